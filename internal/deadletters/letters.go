@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
@@ -68,17 +69,18 @@ func (d *Letters) List(ctx context.Context, kind string) iter.Seq2[Letter, error
 func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
 	return func(yield func(Letter, error) bool) {
 		q := streams.Query{Seq: f.After + 1, NextBySubj: d.Prefix + cmp.Or(f.Kind, ">"), Batch: pageSize, MaxBytes: pageBytes}
-		last, err := d.read(ctx, streams.Query{LastBySubj: q.NextBySubj})
+		first, last, err := d.bounds(ctx, q.NextBySubj)
+		q.Seq = max(q.Seq, first)
 		if err == nil && !f.Since.IsZero() {
-			var first streams.Message
-			first, err = d.read(ctx, streams.Query{StartTime: &f.Since, NextBySubj: q.NextBySubj})
-			q.Seq = max(q.Seq, first.Seq)
+			var since streams.Message
+			since, err = d.read(ctx, streams.Query{StartTime: &f.Since, NextBySubj: q.NextBySubj})
+			q.Seq = max(q.Seq, since.Seq)
 		}
-		for found := 0; err == nil && q.Seq <= last.Seq; {
+		for found := 0; err == nil && q.Seq <= last; {
 			var page []streams.Message
 			page, err = d.page(ctx, q)
 			for _, m := range page {
-				if q.Seq = m.Seq + 1; m.Seq > last.Seq {
+				if q.Seq = m.Seq + 1; m.Seq > last {
 					return
 				}
 				l := d.Read(m)
@@ -94,6 +96,23 @@ func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
 			yield(Letter{}, err)
 		}
 	}
+}
+
+// bounds asks the leader between which sequences the dead letters with a subject are. If there are none, both are 0: a
+// replica may still have some that were dropped.
+func (d *Letters) bounds(ctx context.Context, subject string) (first, last uint64, err error) {
+	js, err := jetstream.New(d.NC)
+	if err != nil {
+		return 0, 0, err
+	}
+	err = streams.Patiently(ctx, func(ctx context.Context) error {
+		i, err := streams.Info(ctx, js, d.Stream, subject)
+		if err == nil && len(i.State.Subjects) > 0 {
+			first, last = i.State.FirstSeq, i.State.LastSeq
+		}
+		return err
+	})
+	return first, last, err
 }
 
 // page reads some dead letters, or at least the next one. A replica may be behind, and a user may be allowed to read
@@ -116,8 +135,8 @@ func (d *Letters) page(ctx context.Context, q streams.Query) ([]streams.Message,
 // read asks the leader.
 func (d *Letters) read(ctx context.Context, q streams.Query) (m streams.Message, err error) {
 	ok := false
-	err = streams.Patiently(ctx, func(ctx context.Context) (err error) {
-		m, ok, err = streams.Get(ctx, d.NC, d.Stream, q)
+	err = streams.MorePatiently(ctx, func(ctx context.Context) (err error) {
+		m, ok, err = streams.GetLarge(ctx, d.NC, d.Stream, q)
 		return err
 	})
 	if err == nil && !ok {
