@@ -19,7 +19,8 @@ type read struct {
 	err      error
 }
 
-// next waits for messages after a position. It returns none if all were removed before a follower began. With outcome.ErrRemoved it returns those that are left.
+// next waits for messages after a position. It returns none if all were removed before a follower began. With
+// outcome.ErrRemoved it returns those that are left.
 func (t *Topics) next(ctx context.Context, f *topic, at *position) ([]streams.Message, error) {
 	for {
 		some, changed := f.after(at)

@@ -25,10 +25,7 @@ func (t *Topics) begin(ctx context.Context, f *topic, s Start) (at position, err
 	if seq, ok := f.beforeRecent(s.Last); ok {
 		return position{seq: seq}, nil
 	}
-	err = ask(ctx, func(ctx context.Context) (err error) {
-		at.seq, err = t.beforeLast(ctx, f.subject, s.Last)
-		return err
-	})
+	at.seq, err = t.beforeLast(ctx, f.subject, s.Last)
 	return at, err
 }
 
@@ -44,7 +41,7 @@ func (t *Topics) sync(ctx context.Context, f *topic, again bool) (seq uint64, er
 	err = ask(ctx, func(ctx context.Context) error {
 		last, _, err := streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: f.subject})
 		if err == nil {
-			_, err = t.count(ctx, f.subject, last.Seq) // finds out whether the user may read
+			_, _, err = t.following(ctx, f.subject, last.Seq) // finds out whether the user may read
 		}
 		if err == nil {
 			err = streams.SubscribeDenied(t.nc, f.feed) // the server has answered to that before
@@ -74,41 +71,49 @@ func (f *topic) beforeRecent(n int) (seq uint64, ok bool) {
 }
 
 // beforeLast returns the number of the message before the last n. The server tells how many messages of a topic follow
-// one, so this looks further and further back.
+// one, so this looks further and further back, and then between the last two places.
 func (t *Topics) beforeLast(ctx context.Context, subject string, n int) (uint64, error) {
-	last, ok, err := streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: subject})
-	if !ok || err != nil || n == 0 {
+	var last streams.Message
+	err := ask(ctx, func(ctx context.Context) (err error) {
+		last, _, err = streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: subject})
+		return err
+	})
+	if err != nil || n == 0 {
 		return last.Seq, err
 	}
-	if all, err := t.count(ctx, subject, 1); err != nil || all <= n {
-		return 0, err
-	}
-	for back := uint64(n); ; back *= 4 {
-		from := last.Seq - min(back, last.Seq-1)
-		count, err := t.count(ctx, subject, from)
-		if err != nil || count <= n && from == 1 { // some were removed meanwhile
+	// It is the one with n messages behind it. From many on, there are more, and from few on, there are fewer.
+	many, few := uint64(0), last.Seq+1
+	for back := uint64(n) + 1; few > many+1; back *= 4 {
+		from := last.Seq + 1 - min(back, last.Seq)
+		if many > 0 {
+			from = many + (few-many)/2
+		}
+		first, behind := uint64(0), 0
+		if err := ask(ctx, func(ctx context.Context) (err error) {
+			first, behind, err = t.following(ctx, subject, from)
+			return err
+		}); err != nil {
 			return 0, err
 		}
-		if count > n {
-			for count > n { // the server ends a page after 64 MB
-				skip, err := streams.Page(ctx, t.nc, t.stream, streams.Query{Seq: from, NextBySubj: subject, Batch: min(count-n, pageSize), MaxBytes: pageBytes})
-				if err != nil || len(skip) == 0 {
-					return 0, err
-				}
-				count, from = count-len(skip), skip[len(skip)-1].Seq+1
-			}
-			return from - 1, nil
+		switch {
+		case behind > n:
+			many = first
+		case behind < n || first == 0:
+			few = from
+		default:
+			return first, nil
 		}
 	}
+	return many, nil
 }
 
-// count returns how many messages a topic has from a number on.
-func (t *Topics) count(ctx context.Context, subject string, from uint64) (int, error) {
+// following returns the first message of a topic from a number on, and how many are behind it.
+func (t *Topics) following(ctx context.Context, subject string, from uint64) (first uint64, behind int, err error) {
 	page, err := streams.Page(ctx, t.nc, t.stream, streams.Query{Seq: from, NextBySubj: subject, Batch: 1})
 	if err != nil || len(page) == 0 {
-		return 0, err
+		return 0, 0, err
 	}
 	pending := page[0].Header["Nats-Num-Pending"] // the server appends its own
-	more, err := strconv.Atoi(pending[len(pending)-1])
-	return more + 1, err
+	behind, err = strconv.Atoi(pending[len(pending)-1])
+	return page[0].Seq, behind, err
 }
