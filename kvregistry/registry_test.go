@@ -2,6 +2,7 @@ package kvregistry_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/kvregistry"
@@ -245,6 +247,65 @@ func TestHooks(t *testing.T) {
 	}
 	if first, second := <-told, <-told; first.String()+second.String() != "Joined aJoined b" {
 		t.Error(first, second)
+	}
+}
+
+// A node that was marked as dead registers again. NATS takes the record late, after Prepare has failed meanwhile: others see
+// the node, so it must get ready.
+func TestNodeIsReadyAfterALateWrite(t *testing.T) {
+	t.Parallel()
+	m := natstest.Memory(t)
+	nc := m.Dial(t)
+	js, err := jetstream.New(nc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kv := func() jetstream.KeyValue {
+		kv, err := js.KeyValue(t.Context(), "catga_test")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return kv
+	}
+	store := func(change map[string]any) {
+		record := map[string]any{}
+		old, err := kv().Get(t.Context(), "node.b")
+		if err == nil {
+			err = json.Unmarshal(old.Value(), &record)
+		}
+		maps.Copy(record, change)
+		data, _ := json.Marshal(record) // it was JSON
+		_, failed := kv().Put(t.Context(), "node.b", data)
+		if err := errors.Join(err, failed); err != nil {
+			t.Error(err)
+		}
+	}
+	calls := make(chan string, 10)
+	n := 0
+	b := newNode(t, nc, kvregistry.Config{Node: "b", Prepare: func(_ context.Context, token string) error {
+		defer func() { calls <- token }()
+		if n++; n != 2 {
+			return nil
+		}
+		store(map[string]any{"token": token, "state": "alive"})
+		return errors.New("no answer from NATS")
+	}})
+	if err := b.Join(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	<-calls
+	store(map[string]any{"state": "lost"})
+	token := <-calls
+	if err := b.SetMetadata(t.Context(), map[string]string{"a": "b"}); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case again := <-calls:
+		if again != token || b.Self().Token != token {
+			t.Errorf("prepared for %s and %s, and the node is %s", token, again, b.Self().Token)
+		}
+	default:
+		t.Error("others see the node, and it is not ready")
 	}
 }
 

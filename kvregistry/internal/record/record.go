@@ -69,6 +69,7 @@ type Keeper struct {
 	prober  Prober
 	prepare func(ctx context.Context, token string) error
 	lock    chan struct{} // held by the one who writes
+	ready   string        // the token for which prepare has succeeded
 	own     atomic.Pointer[wire.Record]
 }
 
@@ -134,18 +135,17 @@ func (k *Keeper) step(ctx context.Context, own *wire.Record, revision *uint64) (
 	if found.Token == own.Token {
 		own.Incarnation = max(own.Incarnation, found.Incarnation)
 	}
-	switch next(found.Record, *own) {
-	case done:
-		return true, nil
-	case ask:
+	do := next(found.Record, *own)
+	if do == ask {
 		if alive, err := k.prober.IsAlive(ctx, found.Token); err != nil {
 			return false, err
 		} else if alive {
 			own.State = wire.Left // until the next Join
 			return true, ErrTaken
 		}
-		fallthrough
-	case register:
+	}
+	if do == register || do == ask {
+		k.ready = ""
 		// After a write without an answer the token stays: the record may be there.
 		if own.Token == "" || own.Incarnation != 0 {
 			own.Token, own.Incarnation, own.Started = rand.Text(), 0, time.Now().UnixMilli()
@@ -154,12 +154,19 @@ func (k *Keeper) step(ctx context.Context, own *wire.Record, revision *uint64) (
 		if found.State != wire.Left && found.Token != "" {
 			own.Previous = &found.End
 		}
+	}
+	// A write that came late may have registered a node that is not ready.
+	if !own.Ended() && k.ready != own.Token {
 		if err := k.prober.Listen(ctx, own.Token); err != nil {
 			return isFinal(err), err
 		}
 		if err := k.prepare(ctx, own.Token); err != nil {
 			return true, err
 		}
+		k.ready = own.Token
+	}
+	if do == done {
+		return true, nil
 	}
 	ttl := time.Duration(0)
 	if own.Ended() {
