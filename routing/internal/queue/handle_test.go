@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -62,6 +63,16 @@ func TestBroadcastForOtherNodes(t *testing.T) {
 	natstest.Eventually(t, "it runs at the other node", func() bool { return b.len() == 1 })
 	if a.len() != 0 {
 		t.Error("it ran at a node that it was not for")
+	}
+
+	// Its second delivery comes while the node leaves.
+	for seq, except := range []string{"a", "nobody"} {
+		header := nats.Header{"Catga-Except": {except}, store.HeaderID: {"not for " + except}, store.HeaderDeliveries: {"2"}}
+		q.GiveBack(q.Entry(streams.Message{Subject: "catga.test.all.k", Seq: uint64(seq + 1), Header: header}, "catga_test_FANOUT"))
+	}
+	natstest.Eventually(t, "what was for this node comes back", func() bool { return a.of("not for nobody") == 1 })
+	if a.len() != 1 {
+		t.Error("what was not for this node comes back, too")
 	}
 }
 
