@@ -146,9 +146,12 @@ func TestRemoveAfterCtrlC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	inVain := begin(t, "remove", "m2", "--yes", "--server", s.url) // two of three are lost
-	if _, err := asked.NextMsg(20 * time.Second); err != nil {
-		t.Fatal(err)
+	inVain := begin(t, "remove", "m2", "--yes", "--server", s.url)
+	inVain.until(t, "2 of 3 servers are lost")
+	for range 2 { // which servers there are, and the removal
+		if _, err := asked.NextMsg(20 * time.Second); err != nil {
+			t.Fatal(err)
+		}
 	}
 	inVain.stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

@@ -35,6 +35,15 @@ type removed struct {
 	Error   string   `json:"error,omitempty"`
 }
 
+func (r removed) lost() (n int) {
+	for _, s := range r.Servers {
+		if !s.Online {
+			n++
+		}
+	}
+	return n
+}
+
 // server is an admin.Peer in JSON.
 type server struct {
 	Name   string `json:"name"`
@@ -117,7 +126,13 @@ NATS servers, there is "nats server cluster peer-remove".`,
 				return err
 			}
 			defer nc.Close()
-			r, err := askServers(c.Context(), nc, removal{args, force})
+			r, err := askServers(c.Context(), nc, removal{})
+			if lost := r.lost(); err == nil && len(args) > 0 && !force && 2*lost >= len(r.Servers) {
+				fmt.Fprintf(c.ErrOrStderr(), "%d of %d servers are lost. This waits until more than half are up: start one, or use --force if all of them are lost forever.\n", lost, len(r.Servers))
+			}
+			if err == nil && len(args) > 0 {
+				r, err = askServers(c.Context(), nc, removal{args, force})
+			}
 			if err != nil {
 				return err
 			}
