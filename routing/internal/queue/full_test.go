@@ -17,7 +17,6 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/queue"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -204,8 +203,8 @@ func TestOthersRunWhileDeadIsFull(t *testing.T) {
 
 // LATER becomes half full while a handler runs for long. The copy of its message can still be replaced, so it does not
 // become due.
-func TestLongHandlerWhileLaterIsFull(t *testing.T) {
-	t.Cleanup(queue.SetLongAfter(1500 * time.Millisecond))
+func longHandlerWhileLaterIsFull(t *testing.T) {
+	t.Helper()
 	url := natstest.Start(t).URL()
 	var ran runs
 	finish := make(chan struct{})

@@ -346,10 +346,16 @@ func TestPoison(t *testing.T) {
 	}
 }
 
-// A handler that runs for long does not hold up the log, and its message is not lost with
-// its node.
 func TestLongHandler(t *testing.T) {
 	t.Cleanup(queue.SetLongAfter(1500 * time.Millisecond))
+	t.Run("its message is copied", func(t *testing.T) { t.Parallel(); longHandler(t) })
+	t.Run("LATER is full", func(t *testing.T) { t.Parallel(); longHandlerWhileLaterIsFull(t) })
+}
+
+// A handler that runs for long does not hold up the log, and its message is not lost with
+// its node.
+func longHandler(t *testing.T) {
+	t.Helper()
 	url := natstest.Start(t).URL()
 	finish := make(chan struct{})
 	var ran runs

@@ -76,6 +76,7 @@ func TestCallHereIsLikeAnyOther(t *testing.T) {
 
 // It needs no NATS.
 func TestCallHereWhileNATSIsAway(t *testing.T) {
+	t.Parallel()
 	srv := natstest.Start(t)
 	self := Node{"a", "token"}
 	nc := dial(t, srv.URL())
