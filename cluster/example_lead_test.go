@@ -49,36 +49,22 @@ func ExampleNode_Lock() {
 	// <nil>
 }
 
-// A schedule skips its times while the last run goes on, on any node. Without the lock, the runs would overlap.
+// The report is made only if nobody makes it at this moment.
 func ExampleWaitAtMost() {
 	d := newDemo()
 	defer d.end()
-	said, enough := make(chan string, 10), make(chan struct{})
-	n := d.join("n1", func(n *cluster.Node) {
-		cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[greeting]) error {
-			err := n.Lock(ctx, "poll", func(context.Context, cluster.Term) error {
-				said <- "it runs for longer than a second"
-				<-enough
-				return nil
-			}, cluster.WaitAtMost(0))
-			if errors.Is(err, cluster.ErrLocked) {
-				said <- "this time is skipped"
-				return nil
-			}
-			return err
-		})
-	})
-	if err := n.Schedule(d.ctx, "poll", "@every 1s", greeting{}); err != nil {
-		panic(err)
-	}
-	fmt.Println(<-said)
-	fmt.Println(<-said)
-	fmt.Println(<-said)
-	close(enough)
+	n1, n2 := d.join("n1", nil), d.join("n2", nil)
+	err := n1.Lock(d.ctx, "report", func(ctx context.Context, _ cluster.Term) error {
+		fmt.Println("n1 makes the report, however long that takes")
+		err := n2.Lock(ctx, "report", func(context.Context, cluster.Term) error { return nil }, cluster.WaitAtMost(0))
+		fmt.Println("n2 does not wait:", errors.Is(err, cluster.ErrLocked))
+		return nil
+	}, cluster.WaitAtMost(300*time.Millisecond))
+	fmt.Println(err)
 	// Output:
-	// it runs for longer than a second
-	// this time is skipped
-	// this time is skipped
+	// n1 makes the report, however long that takes
+	// n2 does not wait: true
+	// <nil>
 }
 
 // Two at a time may ask a slow partner.

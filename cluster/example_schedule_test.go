@@ -43,6 +43,16 @@ func ExampleIn() {
 	// Output: <nil>
 }
 
+// If a poll takes longer than a minute, the times in between are left out.
+func ExampleSkipIfBusy() {
+	d := newDemo()
+	defer d.end()
+	n := d.join("n1", greeter(make(chan string)))
+	err := n.Schedule(d.ctx, "poll", "@every 1m", greeting{"any news?"}, cluster.SkipIfBusy())
+	fmt.Println(err)
+	// Output: <nil>
+}
+
 func ExampleNode_Schedules() {
 	d := newDemo()
 	defer d.end()

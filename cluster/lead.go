@@ -251,7 +251,8 @@ func (n *Node) Holder(ctx context.Context, name string) (Holder, error) {
 }
 
 // Holders returns who has which name, sorted by name. A name that several nodes may have is there once for each. The
-// names that begin with "catga." are those of the cluster itself: the nodes that hand out messages with keys.
+// names that begin with "catga." are those of the cluster itself: the nodes that hand out messages with keys, and
+// those that run a schedule with SkipIfBusy.
 func (n *Node) Holders(ctx context.Context) ([]Holder, error) {
 	reg, err := n.member()
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 )
 
 // Schedule is a message that is sent again and again, once in the whole cluster each time. It has a Name, a Spec that
-// says when, as NATS reads it, the time Zone of the spec, which is empty for UTC, and the Message, which is a Raw.
+// says when, as NATS reads it, the time Zone of the spec, which is empty for UTC, the Message, which is a Raw, and
+// SkipIfBusy.
 type Schedule = routing.Schedule
 
 // ScheduleOption is an option of Schedule.
@@ -40,7 +41,7 @@ func In(zone *time.Location) ScheduleOption {
 // letters.
 //
 // A run that takes longer than the time to the next one does not hold that up. With ClusterLimit, the times wait
-// for each other instead. To skip them, see the example of WaitAtMost.
+// for each other instead, and with SkipIfBusy, they are skipped.
 //
 // If a time comes while all NATS servers are down, the message is sent when they are back. If they have
 // crashed, it may be missing. In spring, times in the hour that does not exist are skipped. In autumn, those
@@ -69,5 +70,9 @@ func (n *Node) Schedules(ctx context.Context) ([]Schedule, error) {
 
 // Unschedule removes a schedule. The error wraps ErrNoSchedule if there is none with that name.
 func (n *Node) Unschedule(ctx context.Context, name string) error {
-	return failed(n.router.RemoveSchedule(ctx, name))
+	err := n.router.RemoveSchedule(ctx, name)
+	if err == nil {
+		n.removeNote(ctx, name)
+	}
+	return failed(err)
 }

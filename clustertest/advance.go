@@ -58,6 +58,9 @@ func (c *Cluster) next(ctx context.Context, ran map[uint64]time.Time, now, end t
 		}
 		d := &due{Message: m}
 		spec := m.Header.Get("Nats-Schedule")
+		if spec == "" {
+			continue // when a schedule has run
+		}
 		if at, ok := strings.CutPrefix(spec, "@at "); ok {
 			if _, known := c.since[m.Seq]; !known {
 				c.since[m.Seq] = c.ahead

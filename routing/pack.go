@@ -20,12 +20,8 @@ type Packed struct {
 
 // Pack returns what Send would store: a message for each node if the target names several. A message without an ID
 // gets a random one.
-func (r *Router) Pack(ctx context.Context, to Target, m Raw, o SendOptions) ([]Packed, error) {
-	all, err := r.pack(ctx, to, m, o)
-	return all, failed("pack", err)
-}
-
-func (r *Router) pack(ctx context.Context, to Target, m Raw, o SendOptions) ([]Packed, error) {
+func (r *Router) Pack(ctx context.Context, to Target, m Raw, o SendOptions) (_ []Packed, err error) {
+	defer func() { err = failed("pack", err) }()
 	parts, err := r.ready()
 	if err != nil {
 		return nil, err

@@ -12,18 +12,16 @@ import (
 
 // Schedule is a message that is sent again and again, once in the whole cluster each time.
 type Schedule struct {
-	Name    string
-	Spec    string // when, such as "30 3 * * mon-fri", "@daily" or "@every 5m"
-	Zone    string // of the spec; empty: UTC
-	Message Raw
+	Name       string
+	Spec       string // when, such as "30 3 * * mon-fri", "@daily" or "@every 5m"
+	Zone       string // of the spec; empty: UTC
+	Message    Raw
+	SkipIfBusy bool // its messages are Skippable
 }
 
 // SetSchedule creates a schedule, or replaces the one with its name. If that is equal, nothing happens.
-func (r *Router) SetSchedule(ctx context.Context, s Schedule) error {
-	return failed("schedule", r.setSchedule(ctx, s))
-}
-
-func (r *Router) setSchedule(ctx context.Context, s Schedule) error {
+func (r *Router) SetSchedule(ctx context.Context, s Schedule) (err error) {
+	defer func() { err = failed("schedule", err) }()
 	parts, err := r.ready()
 	if err == nil {
 		err = wire.CheckSchedule(s.Name)
@@ -43,7 +41,7 @@ func (r *Router) setSchedule(ctx context.Context, s Schedule) error {
 		return err // nobody would handle it
 	}
 	return parts.store.SetSchedule(ctx, store.Schedule{
-		Name: s.Name, Spec: spec, Zone: zone, Kind: s.Message.Name, Header: header, Data: s.Message.Data,
+		Name: s.Name, Spec: spec, Zone: zone, Kind: s.Message.Name, Header: header, Data: s.Message.Data, Skip: s.SkipIfBusy,
 	})
 }
 
@@ -56,7 +54,7 @@ func (r *Router) Schedules(ctx context.Context) ([]Schedule, error) {
 	stored, err := parts.store.Schedules(ctx)
 	all := make([]Schedule, len(stored))
 	for i, s := range stored {
-		all[i] = Schedule{Name: s.Name, Spec: s.Spec, Zone: s.Zone, Message: raw(s.Kind, s.Header, s.Data)}
+		all[i] = Schedule{Name: s.Name, Spec: s.Spec, Zone: s.Zone, Message: raw(s.Kind, s.Header, s.Data), SkipIfBusy: s.Skip}
 	}
 	return all, failed("list schedules", err)
 }

@@ -23,12 +23,11 @@ type Schedule struct {
 	Spec string // as package cron returns it
 	Zone string // of the spec; empty: UTC
 	Kind string
+	Skip bool // times, while an earlier one waits or runs
 	// Header and Data are those of the message.
 	Header nats.Header
 	Data   []byte
 }
-
-const headerZone = "Nats-Schedule-Time-Zone"
 
 // schedules is the subject of a schedule, or of all.
 func (s *Store) schedules(name string) string { return s.prefix + "later.cron." + name }
@@ -44,6 +43,9 @@ func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 	m.Header[headerScheduleTarget] = []string{s.prefix + "due." + string(Any) + "." + c.Kind}
 	if c.Zone != "" {
 		m.Header[headerZone] = []string{c.Zone}
+	}
+	if c.Skip {
+		m.Header[headerSkip] = []string{c.Name}
 	}
 	return streams.Patiently(ctx, func(ctx context.Context) error {
 		old, ok, err := streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{LastBySubj: m.Subject})
@@ -96,7 +98,7 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 				_, kind := split(strings.TrimPrefix(m.Header.Get(headerScheduleTarget), s.prefix+"due."))
 				all = append(all, Schedule{
 					Name: strings.TrimPrefix(subject, s.schedules("")), Spec: m.Header.Get(headerSchedule), Zone: m.Header.Get(headerZone),
-					Kind: kind, Header: m.Header, Data: m.Data,
+					Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(headerSkip) != "",
 				})
 			}
 		}
