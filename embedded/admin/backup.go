@@ -255,7 +255,8 @@ func load(ctx context.Context, nc *nats.Conn, folder string) error {
 	var started struct {
 		Deliver string `json:"deliver_subject"`
 	}
-	if err := insist(ctx, nc, "$JS.API.STREAM.RESTORE."+name, info, &started); err != nil {
+	// A cluster answers when the new stream has a leader, and refuses a repeat meanwhile because the stream exists.
+	if err := insistWithin(ctx, nc, electionLimit, "$JS.API.STREAM.RESTORE."+name, info, &started); err != nil {
 		return err
 	}
 	if err := transfer(ctx, nc, started.Deliver, data); err != nil {

@@ -33,6 +33,10 @@ func (e *apiError) Error() string { return fmt.Sprintf("%s (%d)", e.Description,
 // ask sends a request to a server and decodes the answer. A nil request has no body, a nil answer is
 // not needed.
 func ask(ctx context.Context, nc *nats.Conn, subject string, request, answer any) error {
+	return askWithin(ctx, nc, requestLimit, subject, request, answer)
+}
+
+func askWithin(ctx context.Context, nc *nats.Conn, limit time.Duration, subject string, request, answer any) error {
 	var body []byte
 	if request != nil {
 		var err error
@@ -40,7 +44,7 @@ func ask(ctx context.Context, nc *nats.Conn, subject string, request, answer any
 			return err
 		}
 	}
-	limited, cancel := context.WithTimeout(ctx, requestLimit)
+	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	msg, err := nc.RequestWithContext(limited, subject, body)
 	if err != nil {
@@ -51,8 +55,13 @@ func ask(ctx context.Context, nc *nats.Conn, subject string, request, answer any
 
 // insist repeats a request that nobody has answered, for as long as an election can take.
 func insist(ctx context.Context, nc *nats.Conn, subject string, request, answer any) error {
-	for end := time.Now().Add(electionLimit); ; {
-		err := ask(ctx, nc, subject, request, answer)
+	return insistWithin(ctx, nc, requestLimit, subject, request, answer)
+}
+
+// insistWithin is insist with another limit for each answer.
+func insistWithin(ctx context.Context, nc *nats.Conn, limit time.Duration, subject string, request, answer any) error {
+	for end := time.Now().Add(electionLimit + limit - requestLimit); ; {
+		err := askWithin(ctx, nc, limit, subject, request, answer)
 		if err == nil || !temporary(err) || time.Now().After(end) || wait(ctx, retryPause) != nil {
 			return err
 		}
