@@ -90,7 +90,7 @@ func (r *registry) dialOrStart(ctx context.Context, opts []nats.Option) (*Server
 			last = explain(err)
 		case place != nil:
 			s, err := r.start(ctx, place, opts)
-			if !errors.Is(err, embedded.ErrDirLocked) {
+			if !errors.Is(err, embedded.ErrDirLocked) || name == "" && r.cfg.Cluster.Name != "" { // each server needs its own
 				return s, err
 			}
 			name = "" // another process runs the server of this directory
