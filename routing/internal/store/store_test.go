@@ -201,3 +201,22 @@ func TestManyWithAKeyAreInOrder(t *testing.T) {
 		}
 	}
 }
+
+// A sender repeats a delayed message whose answer is late. The server stores it once: if it is slow, a batch would
+// otherwise keep it busy with repeats for good, and a late one would undo a Cancel.
+func TestRepeatOfADelayedMessage(t *testing.T) {
+	t.Parallel()
+	q := open(t, natstest.Start(t).URL(), store.Config{Node: "a"})
+	sent := must(q.NC.SubscribeSync("catga.test.later.>"))
+	if err := q.Send(t.Context(), store.Message{To: store.Any, Kind: "k", ID: "reminder", After: time.Hour}); err != nil {
+		t.Fatal(err)
+	}
+	m := must(sent.NextMsgWithContext(t.Context()))
+	if err := q.Cancel(t.Context(), "reminder"); err != nil {
+		t.Fatal(err)
+	}
+	must(q.JS.PublishMsg(t.Context(), &nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}))
+	if err := q.Cancel(t.Context(), "reminder"); !errors.Is(err, outcome.ErrNotDelayed) {
+		t.Errorf("the repeat is stored: %v", err)
+	}
+}
