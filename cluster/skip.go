@@ -43,17 +43,17 @@ func (n *Node) unlessBusy(ctx context.Context, m *routing.Msg, run func() error)
 	for {
 		err := n.Lock(ctx, "catga.schedule."+m.Skippable, locked, WaitAtMost(skipWait))
 		switch {
-		case !skipped || err != nil && !errors.Is(err, ErrLocked):
+		case !skipped || err != nil && (ctx.Err() != nil || streams.Final(err)):
 			return err
-		case m.Attempt == 1:
+		case err == nil || errors.Is(err, ErrLocked) && m.Attempt == 1:
 			n.cfg.Log.Info("a time of a schedule is skipped, because an earlier one had not ended",
 				"cluster", n.cfg.Cluster, "node", n.id, "schedule", m.Skippable, "due", m.Sent)
 			return nil
 		}
-		select {
+		select { // a retry waits for its turn, and a time for NATS: as a failure, it would no longer be skipped
 		case <-n.leaving:
 			return ErrLeaving
-		default:
+		case <-time.After(skipWait / 10):
 		}
 	}
 }

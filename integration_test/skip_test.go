@@ -120,6 +120,17 @@ func TestSkipIfBusy(t *testing.T) {
 			p.node("a")
 			p.want(11, "2s/1", "4s/1", "2s/2", "10s/1")
 		},
+		"an outage of NATS is no failure of a time": func(p *polls) {
+			p.opts = append(p.opts, cluster.Concurrency(1))
+			p.node("a")
+			p.until(2.5)
+			p.node("b") // it gets the next time
+			p.until(4.2)
+			p.Cut("a", "b")
+			p.until(6.5)
+			p.Heal("a", "b")
+			p.want(13.5, "2s/1", "8s/1")
+		},
 		"a run goes on after a crash": func(p *polls) {
 			p.node("a")
 			p.until(2.5)
