@@ -40,7 +40,9 @@ func Elsewhere(ctx context.Context, nc *nats.Conn, stream, subject string, wait 
 		}
 		return own && stored < 2 && m.Header.Get("Status") == ""
 	})
-	if err == nil && stored == 1 && !own { // unless another node has just created it
+	// Another node may be creating it: a new stream answers messages a moment before its server admits that it exists.
+	for end := time.Now().Add(AnswerWait); err == nil && stored == 1 && !own && time.Now().Before(end); {
+		Wait(ctx, again)
 		own, err = exists(ctx, nc, stream)
 	}
 	if err == nil && stored > 0 && (stored > 1 || !own) {
