@@ -142,7 +142,11 @@ func TestRemoveAfterCtrlC(t *testing.T) {
 		b.until(t, ready)
 		b.stop()
 	}
-	asked, err := natstest.Dial(t, s.url).SubscribeSync(operators)
+	nc := natstest.Dial(t, s.url)
+	asked, err := nc.SubscribeSync(operators)
+	if err == nil {
+		err = nc.Flush() // or the first request can come before the subscription
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
