@@ -200,7 +200,6 @@ func TestNodeThatIsNeverForgotten(t *testing.T) {
 // The largest message that a server takes fails with a long error. It becomes a dead letter and can be replayed. If the
 // server takes only 8 KiB, there may be no room for the error.
 func TestLargestMessages(t *testing.T) {
-	natstest.Slow(t)
 	t.Parallel()
 	natstest.Scenario(t)
 	for _, limit := range []int{8 << 10, 8 << 20} {

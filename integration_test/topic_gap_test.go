@@ -168,7 +168,6 @@ func TestReadOfAnEmptiedTopic(t *testing.T) {
 
 // Last means the last ones, also if they are large and others lie between them.
 func TestLastOfLargeMessages(t *testing.T) {
-	natstest.Slow(t)
 	w := newWorldAlone(t)
 	n := w.join(t, "n", nil)
 	large := func(i int) {
