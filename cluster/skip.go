@@ -53,6 +53,8 @@ func (n *Node) unlessBusy(ctx context.Context, m *routing.Msg, run func() error)
 		select { // a retry waits for its turn, and a time for NATS: as a failure, it would no longer be skipped
 		case <-n.leaving:
 			return ErrLeaving
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		case <-time.After(skipWait / 10):
 		}
 	}
