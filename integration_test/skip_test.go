@@ -51,17 +51,17 @@ func (p *polls) node(id string) *cluster.Node {
 	return n
 }
 
-// until lets time pass, and returns which node runs then.
-func (p *polls) until(second float64) (running string, runs []string) {
+// until lets time pass, and returns what has run.
+func (p *polls) until(second float64) []string {
 	p.sleep(time.Until(p.begin.Add(time.Duration(second * float64(time.Second)))))
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.running, slices.Clone(p.runs)
+	return slices.Clone(p.runs)
 }
 
 func (p *polls) want(second float64, want ...string) {
 	p.t.Helper()
-	if _, runs := p.until(second); !slices.Equal(runs, want) {
+	if runs := p.until(second); !slices.Equal(runs, want) {
 		p.t.Errorf("after %v s, these have run: %v, want %v", second, runs, want)
 	}
 }
@@ -102,7 +102,7 @@ func TestSkipIfBusy(t *testing.T) {
 			}
 			p.until(20.2)
 			p.node("a")
-			if _, runs := p.until(23); len(runs) != 2 || runs[1] != "22s/1" {
+			if runs := p.until(23); len(runs) != 2 || runs[1] != "22s/1" {
 				p.t.Errorf("these have run: %v", runs)
 			}
 		},
