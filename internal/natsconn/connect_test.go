@@ -225,7 +225,6 @@ func TestConnectSaysWhyThereIsNoServer(t *testing.T) {
 	_, closed := freePort(t)
 	for name, c := range map[string]struct{ url, want string }{
 		"nobody listens":   {closed, "no NATS server at " + closed + " after 1s: connection refused: start one there, or correct the URL"},
-		"unknown host":     {"nats://nosuchhost.invalid:4222", "lookup nosuchhost.invalid"},
 		"hangs":            {stranger(t, silent), "timeout"},
 		"hangs up":         {stranger(t, func(net.Conn) {}), "EOF"},
 		"another protocol": {stranger(t, func(c net.Conn) { _, _ = io.WriteString(c, "220 mail ESMTP\r\n"); _, _ = bufio.NewReader(c).ReadByte() }), "INFO not received"},
@@ -241,6 +240,27 @@ func TestConnectSaysWhyThereIsNoServer(t *testing.T) {
 			}
 		})
 	}
+}
+
+// dialFunc is a fake network. Tests use it for every address that is not on loopback.
+type dialFunc func(network, address string) (net.Conn, error)
+
+func (f dialFunc) Dial(network, address string) (net.Conn, error) { return f(network, address) }
+
+func TestConnectReportsAnUnknownHost(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		resolver := dialFunc(func(network, address string) (net.Conn, error) {
+			host, _, _ := net.SplitHostPort(address)
+			return nil, &net.OpError{Op: "dial", Net: network, Err: &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}}
+		})
+		_, err := Connect(within(t, time.Second), "nats://nosuchhost.invalid:4222", nats.SkipHostLookup(), nats.SetCustomDialer(resolver))
+		if err == nil || !strings.Contains(err.Error(), "lookup nosuchhost.invalid") {
+			t.Errorf("got %v, want the failed lookup", err)
+		}
+		if !errors.Is(err, nats.ErrNoServers) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%v is neither ErrNoServers nor DeadlineExceeded", err)
+		}
+	})
 }
 
 // inside is the address of a server that pretends to be in this process.
@@ -259,7 +279,7 @@ func TestConnectToAServerInThisProcessThatHangs(t *testing.T) {
 func TestConnectWithoutDeadline(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		begin := time.Now()
-		_, err := Connect(context.Background(), "nats://192.0.2.1:4222", nats.SetCustomDialer(unplugged{}))
+		_, err := Connect(context.Background(), "nats://127.0.0.1:4222", nats.SetCustomDialer(unplugged{}))
 		if err == nil || !strings.Contains(err.Error(), "after 10s: dial: unplugged") {
 			t.Errorf("got %v", err)
 		}
@@ -296,7 +316,7 @@ func TestConnectDoesNotRepeatWhatWaitingCannotFix(t *testing.T) {
 		"no certificate file":   {plain.ClientURL(), nats.RootCAs("/no/such/ca.pem"), "/no/such/ca.pem"},
 		"untrusted certificate": {secure.ClientURL(), nil, "certificate"},
 		"no client certificate": {mutual.ClientURL(), nats.Secure(&tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12}), "remote error"}, //nolint:gosec // the server's check is tested
-		"no TLS":                {strings.Replace(plain.ClientURL(), "nats://", "tls://", 1), nil, "secure connection not available: the server has no TLS"},
+		"no TLS":                {strings.Replace(plain.ClientURL(), "nats://", "tls://", 1), nil, "the server has no TLS: use nats:// instead of tls://"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			begin := time.Now()
@@ -321,17 +341,24 @@ func TestConnectWithAContextThatHasEnded(t *testing.T) {
 
 func TestConnectEndsWithItsContext(t *testing.T) {
 	_, closed := freePort(t)
-	for name, url := range map[string]string{
-		"nobody listens": closed,
-		"unreachable":    "nats://192.0.2.1:4222", // reserved for documentation
-		"hangs":          stranger(t, silent),
+	blackhole := dialFunc(func(string, string) (net.Conn, error) {
+		<-t.Context().Done()
+		return nil, os.ErrDeadlineExceeded
+	})
+	for name, c := range map[string]struct {
+		url    string
+		dialer nats.Option
+	}{
+		"nobody listens": {url: closed},
+		"unreachable":    {url: closed, dialer: nats.SetCustomDialer(blackhole)},
+		"hangs":          {url: stranger(t, silent)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer time.AfterFunc(50*time.Millisecond, cancel).Stop()
 			const attempt = 3 * time.Second
 			begin := time.Now()
-			if _, err := Connect(ctx, url, nats.Timeout(attempt)); !errors.Is(err, context.Canceled) {
+			if _, err := Connect(ctx, c.url, nats.Timeout(attempt), c.dialer); !errors.Is(err, context.Canceled) {
 				t.Errorf("got %v", err)
 			}
 			if took := time.Since(begin); took >= attempt {
