@@ -35,11 +35,15 @@ type database struct {
 	server *server // nil for a file
 }
 
-// onEach runs a test on each kind of database. No other test uses their servers at that time.
+// onEach runs a test on PostgreSQL and SQLite and, with -long, on MySQL and MariaDB. No other test uses their servers
+// at the same time.
 func onEach(t *testing.T, test func(t *testing.T, db *database)) {
 	natstest.Scenario(t)
 	for name, server := range shared {
 		t.Run(name, func(t *testing.T) {
+			if name != "PostgreSQL" {
+				natstest.Slow(t) // Initializing a data directory takes these servers about ten seconds.
+			}
 			t.Parallel()
 			s, err := server()
 			if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	faultsFor = flag.Duration("faults", 12*time.Second, "how long TestFaults breaks things, for each database")
+	faultsFor = flag.Duration("faults", 5*time.Second, "how long TestFaults breaks things, for each database")
 	servers   = flag.Int("servers", 1, "how many NATS servers TestFaults has")
 )
 

@@ -115,6 +115,7 @@ func TestLongHandlerHoldsUpNoOthers(t *testing.T) {
 
 // After a pause of the cluster, many messages were handled a week ago. To forget them takes long, and holds up nothing.
 func TestManyOldMessages(t *testing.T) {
+	natstest.Slow(t)
 	natstest.Scenario(t)
 	server, err := shared["PostgreSQL"]()
 	if err != nil {

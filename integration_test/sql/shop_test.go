@@ -1,6 +1,7 @@
-// Package sql_test shows the promises of package sqltx on real databases, which the tests start:
+// Package sql_test checks the guarantees of package sqltx on real databases, which the tests start:
 //
-//	go test ./...
+//	go test ./...       # PostgreSQL and SQLite
+//	go test ./... -long # MySQL and MariaDB as well
 //	go test -run TestFaults -faults 5m -servers 3
 package sql_test
 
