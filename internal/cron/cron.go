@@ -1,5 +1,11 @@
-// Package cron reads schedules as people and their tools write them, and returns what a NATS server runs at
-// the right time. The server only says that it cannot read a schedule. This package says why.
+// Package cron parses cron expressions in their common dialects and normalizes them to the syntax that nats-server
+// accepts. The server only reports that an expression is invalid; this package says why.
+//
+// Where to look:
+//
+//   - Which forms of schedule are accepted? cron.go, and field.go for the fields of an expression.
+//   - When does a schedule fire next? next.go.
+//   - How does a time.Location become a zone name that the server knows? zone.go.
 package cron
 
 import (
@@ -13,34 +19,35 @@ import (
 )
 
 const (
-	use     = `use minute, hour, day, month and weekday, such as "30 3 * * mon-fri", or @daily, or "@every 5m"`
-	longest = 100 * 365 * 24 * time.Hour // the server's clock ends in 2262
-	local   = "Local"                    // the name of time.Local; the server takes its own
+	syntaxHint    = `use minute, hour, day, month and weekday, such as "30 3 * * mon-fri", or @daily, or "@every 5m"`
+	maxInterval   = 100 * 365 * 24 * time.Hour // The server's clock overflows in 2262.
+	localZoneName = "Local"                    // The server resolves this name to its own zone.
 )
 
-// Parse returns a schedule and its time zone as a NATS server reads them: a line with a field for the seconds, a
-// word such as @daily, or @every and @at, which have no time zone.
+// Parse validates spec and returns it, with its time zone, in the form that nats-server accepts: a six-field expression
+// that starts with the second, a descriptor such as @daily, or an @every or @at schedule, which has no time zone. A TZ=
+// or CRON_TZ= prefix in spec overrides zone.
 func Parse(spec, zone string) (line, inZone string, err error) {
 	spec, zone = setting.Clean(spec), setting.Clean(zone)
 	words := strings.Fields(spec)
-	if len(words) > 0 { // as other schedulers write it
+	if len(words) > 0 { // Other schedulers put the time zone in front of the expression.
 		if name, ok := strings.CutPrefix(strings.TrimPrefix(words[0], "CRON_"), "TZ="); ok {
 			zone, words = name, words[1:]
 		}
 	}
 	switch {
 	case len(words) == 0:
-		return "", "", fmt.Errorf("%q says no time: %s", spec, use)
+		return "", "", fmt.Errorf("%q contains no cron expression: %s", spec, syntaxHint)
 	case strings.EqualFold(words[0], "@every"):
-		line, err = every(strings.Join(words[1:], ""))
+		line, err = parseEvery(strings.Join(words[1:], ""))
 		zone = ""
 	case strings.EqualFold(words[0], "@at"):
-		line, err = at(strings.Join(words[1:], " "))
+		line, err = parseAt(strings.Join(words[1:], " "))
 		zone = ""
 	case words[0][0] == '@':
-		line, err = word(words)
+		line, err = parseDescriptor(words)
 	default:
-		line, err = fields(words)
+		line, err = parseFields(words)
 	}
 	switch {
 	case err != nil:
@@ -51,31 +58,34 @@ func Parse(spec, zone string) (line, inZone string, err error) {
 	return line, zone, nil
 }
 
-// every returns a schedule with an interval. The server rounds each time to whole seconds.
-func every(interval string) (string, error) {
+// parseEvery validates the interval of an @every schedule. It must be whole seconds, because the server rounds each
+// tick to a second.
+func parseEvery(interval string) (string, error) {
 	switch d, err := time.ParseDuration(interval); {
 	case err != nil:
-		return "", fmt.Errorf("%q is no interval: use one such as 90s, 5m or 24h", interval)
-	case d < time.Second, d%time.Second != 0, d > longest:
+		return "", fmt.Errorf("%q is not a valid interval: use a duration such as 90s, 5m or 24h", interval)
+	case d < time.Second, d%time.Second != 0, d > maxInterval:
 		return "", fmt.Errorf("the interval is %s: use whole seconds, from 1s to 100 years", interval)
 	}
 	return "@every " + interval, nil
 }
 
-// at returns a schedule with one time. Send with At is the better way, because it needs no name.
-func at(text string) (string, error) {
+// parseAt validates the timestamp of an @at schedule, which fires once.
+func parseAt(text string) (string, error) {
 	if _, err := time.Parse(time.RFC3339, text); err != nil {
-		return "", fmt.Errorf("%q is no time: use one such as 2030-01-31T15:04:05Z", text)
+		return "", fmt.Errorf("%q is not a valid time: use an RFC 3339 timestamp such as 2030-01-31T15:04:05Z", text)
 	}
 	return "@at " + text, nil
 }
 
-// word returns one of the words that stand for a line.
-func word(words []string) (string, error) {
+// parseDescriptor validates a shorthand such as @daily.
+func parseDescriptor(words []string) (string, error) {
 	name := strings.ToLower(words[0])
 	switch {
-	case len(words) > 1 || !slices.Contains([]string{"@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually"}, name):
-		return "", errors.New("use @hourly, @daily, @weekly, @monthly or @yearly, alone")
+	case len(words) > 1 || !slices.Contains([]string{
+		"@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually",
+	}, name):
+		return "", errors.New("invalid descriptor: use @hourly, @daily, @weekly, @monthly or @yearly alone")
 	}
 	return name, nil
 }
