@@ -1,9 +1,11 @@
-// Package handler runs the handlers of a node for calls, stored messages and at-most-once messages. It
-// knows neither NATS subjects nor streams.
+// Package handler runs a node's handlers for calls, durable messages and at-most-once messages. It applies concurrency
+// limits and timeouts, recovers panics, and holds the retry policy. It knows nothing about NATS subjects or streams.
 //
-//   - What becomes of a message after its handler returned? next.go, a table. Package queue does it in
-//     handle.go, and package keys in worker.go.
-//   - How many handlers of a kind run at once, and what does Pause stop? places.go.
-//   - In which order do messages get their places? turn.go.
-//   - How does a handler run? runner.go.
+// Where to look:
+//
+//   - Is a failed message retried, and with what backoff? [Runner.Next] in next.go decides, but schedules nothing.
+//     Package queue schedules the retry in its retry.go; package keys does so for keyed messages in its worker.go.
+//   - How many handlers of a kind run concurrently, and what does Pause stop? slots.go.
+//   - In which order do waiting messages get a handler slot? turn.go.
+//   - How is a handler invoked? runner.go, with its deadline in timeout.go and its goroutine in stack.go.
 package handler

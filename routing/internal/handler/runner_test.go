@@ -20,7 +20,7 @@ func TestRunEndsOnce(t *testing.T) {
 		"returns": {func(context.Context, *Message) (Answer, error) { return Answer{Data: []byte("x")}, nil }, ""},
 		"fails":   {func(context.Context, *Message) (Answer, error) { return Answer{}, errors.New("no") }, "no"},
 		"panics":  {func(context.Context, *Message) (Answer, error) { panic("oh") }, "the handler panicked: oh"},
-		"Goexit":  {func(context.Context, *Message) (Answer, error) { runtime.Goexit(); return Answer{}, nil }, "the handler ended its goroutine"},
+		"Goexit":  {func(context.Context, *Message) (Answer, error) { runtime.Goexit(); return Answer{}, nil }, "the handler called runtime.Goexit"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := New(Kind{Handle: c.handle, Concurrency: 1})

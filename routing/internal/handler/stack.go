@@ -2,19 +2,19 @@ package handler
 
 import "runtime"
 
-// Go runs f, which runs a handler, in a goroutine of its own.
+// Go calls f, which runs a handler, on a new goroutine with a pre-grown stack.
 func Go(f func()) {
 	go func() {
-		room()
+		growStack()
 		f()
 	}()
 }
 
-// room makes the stack of a new goroutine large enough for most handlers. One that grows while JSON is
-// decoded is copied frame by frame: a quarter of the time of a short handler.
+// growStack grows the stack of a new goroutine to a size that suffices for most handlers. Growing it later, deep inside
+// JSON decoding, copies many frames and costs a quarter of a short handler's run time.
 //
 //go:noinline
-func room() {
+func growStack() {
 	var frame [4 << 10]byte
 	runtime.KeepAlive(&frame)
 }

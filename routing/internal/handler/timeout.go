@@ -6,40 +6,40 @@ import (
 	"time"
 )
 
-// timeout is a context with a deadline. It creates its timer when it is asked for more than that, because
-// most handlers end first.
-type timeout struct {
-	parent context.Context
-	end    time.Time
+// lazyDeadlineContext is a context with a deadline that creates its timer only when Done, Err or Value is first called.
+// Most handlers return without calling any of them.
+type lazyDeadlineContext struct {
+	parent   context.Context
+	deadline time.Time
 
-	mu     sync.Mutex
-	timed  context.Context // nil until it is needed
-	cancel context.CancelFunc
-	over   bool // the handler has ended
+	mu      sync.Mutex
+	inner   context.Context // nil until first needed
+	cancel  context.CancelFunc
+	stopped bool // whether the handler has returned
 }
 
-func (t *timeout) Deadline() (time.Time, bool) { return t.end, true }
-func (t *timeout) Done() <-chan struct{}       { return t.start().Done() }
-func (t *timeout) Err() error                  { return t.start().Err() }
-func (t *timeout) Value(key any) any           { return t.start().Value(key) }
+func (t *lazyDeadlineContext) Deadline() (time.Time, bool) { return t.deadline, true }
+func (t *lazyDeadlineContext) Done() <-chan struct{}       { return t.innerContext().Done() }
+func (t *lazyDeadlineContext) Err() error                  { return t.innerContext().Err() }
+func (t *lazyDeadlineContext) Value(key any) any           { return t.innerContext().Value(key) }
 
-func (t *timeout) start() context.Context {
+func (t *lazyDeadlineContext) innerContext() context.Context {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.timed == nil {
-		t.timed, t.cancel = context.WithDeadline(t.parent, t.end)
-		if t.over {
+	if t.inner == nil {
+		t.inner, t.cancel = context.WithDeadline(t.parent, t.deadline)
+		if t.stopped {
 			t.cancel()
 		}
 	}
-	return t.timed
+	return t.inner
 }
 
-func (t *timeout) stop() {
+func (t *lazyDeadlineContext) stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.over = true
-	if t.timed != nil {
+	t.stopped = true
+	if t.inner != nil {
 		t.cancel()
 	}
 }

@@ -12,19 +12,21 @@ import (
 func TestTimeoutEnds(t *testing.T) {
 	errParent := errors.New("the parent has ended")
 	for name, c := range map[string]struct {
-		end        func(parent context.CancelCauseFunc, t *timeout)
+		end        func(parent context.CancelCauseFunc, t *lazyDeadlineContext)
 		err, cause error
 	}{
-		"not yet":    {func(context.CancelCauseFunc, *timeout) {}, nil, nil},
-		"in time":    {func(context.CancelCauseFunc, *timeout) { <-time.After(time.Second) }, context.DeadlineExceeded, context.DeadlineExceeded},
-		"by parent":  {func(parent context.CancelCauseFunc, _ *timeout) { parent(errParent) }, context.Canceled, errParent},
-		"by handler": {func(_ context.CancelCauseFunc, t *timeout) { t.stop() }, context.Canceled, context.Canceled},
+		"not yet": {func(context.CancelCauseFunc, *lazyDeadlineContext) {}, nil, nil},
+		"in time": {func(context.CancelCauseFunc, *lazyDeadlineContext) {
+			time.Sleep(time.Second) // The deadline must pass.
+		}, context.DeadlineExceeded, context.DeadlineExceeded},
+		"by parent":  {func(parent context.CancelCauseFunc, _ *lazyDeadlineContext) { parent(errParent) }, context.Canceled, errParent},
+		"by handler": {func(_ context.CancelCauseFunc, t *lazyDeadlineContext) { t.stop() }, context.Canceled, context.Canceled},
 	} {
 		for _, waiting := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				parent, cancel := context.WithCancelCause(t.Context())
 				defer cancel(nil)
-				ctx := &timeout{parent: parent, end: time.Now().Add(time.Second)}
+				ctx := &lazyDeadlineContext{parent: parent, deadline: time.Now().Add(time.Second)}
 				defer ctx.stop()
 				child := context.Context(ctx)
 				if waiting {

@@ -5,56 +5,57 @@ import (
 	"sync"
 )
 
-// line keeps the messages of a source in order until they have their places.
-type line struct {
+// waitLine keeps the messages of one source in FIFO order while they wait for a handler slot.
+type waitLine struct {
 	mu   sync.Mutex
-	last chan struct{} // closed when the last message has passed
+	last chan struct{} // closed when the most recently added Turn has passed
 }
 
-// Turn is when a message may enter: after all that came before it. So with one place, they run in order.
+// Turn is a message's position in the wait line of its source. A message acquires a slot only after all earlier
+// messages have passed, so with a single slot, messages run in arrival order.
 type Turn struct {
-	before <-chan struct{}
-	passed chan struct{}
-	over   bool
+	previous  <-chan struct{}
+	passed    chan struct{}
+	hasPassed bool
 }
 
-// Join returns the turn of the next message of a source. Enter or Pass must follow.
+// Join appends a message to the wait line of a source. The caller must call Enter or Pass on the result.
 func (r *Runner) Join(s Source) *Turn {
-	l := &r.lines[s]
+	l := &r.waitLines[s]
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.last == nil {
 		l.last = make(chan struct{})
 		close(l.last)
 	}
-	t := &Turn{before: l.last, passed: make(chan struct{})}
+	t := &Turn{previous: l.last, passed: make(chan struct{})}
 	l.last = t.passed
 	return t
 }
 
-// Enter waits for the turn, and then for a place: see Runner.Enter.
+// Enter waits until all earlier messages have passed and then acquires a slot with [Runner.Enter].
 func (t *Turn) Enter(ctx context.Context, r *Runner, s Source) error {
 	defer t.Pass()
 	select {
-	case <-t.before:
+	case <-t.previous:
 		return r.Enter(ctx, s)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// Pass is for a message that needs no place. It may be repeated, and follow Enter.
+// Pass gives up the turn without acquiring a slot. It does nothing after Enter or an earlier Pass.
 func (t *Turn) Pass() {
-	if t.over {
+	if t.hasPassed {
 		return
 	}
-	t.over = true
+	t.hasPassed = true
 	select {
-	case <-t.before:
+	case <-t.previous:
 		close(t.passed)
-	default: // the next one waits for those before this one
+	default: // The next message must still wait for the ones before this one.
 		go func() {
-			<-t.before
+			<-t.previous
 			close(t.passed)
 		}()
 	}
