@@ -1,18 +1,21 @@
-// Package recovery takes care of the stored messages of nodes that are gone, but for
-// those with a key: see package keys.
+// Package recovery fails over the durable messages of nodes that are gone. Keyed messages are the exception: package
+// keys fails them over.
 //
-//   - A node is marked as dead, or its successor has registered: another node releases the shared
-//     work that it had in progress, once for each kind. The messages run elsewhere after 300 ms.
-//   - A node is gone and messages are in its mailbox: they wait, move to another node or become
-//     dead letters, as the node's policy says. Messages whose node a selector had chosen always
-//     move to another node that the selector chooses.
-//   - The record of a node has expired: its mailbox becomes dead letters. So does shared work that
-//     no node handles, once it is 72 h old.
+//   - When a node is declared dead, or a new incarnation of it registers, one other node per kind releases the
+//     work-queue messages that it had in flight. They are redelivered after 300 ms.
+//   - When a node is gone and its mailbox is not empty, the node's mail policy decides whether the messages wait, move
+//     to another node or become dead letters. Messages that a selector routed to the node always move to another node
+//     that matches the selector.
+//   - When a node's membership record has expired, the messages in its mailbox become dead letters. So do work-queue
+//     messages that are 72 hours old and whose kind no node handles.
 //
-// Every node has a Recovery. The view of the members decides which node does what. If the views of
-// two nodes differ for a moment, they may do the same twice, or nobody does it. Both are harmless:
-// package store stores a copy once, and unfinished messages come again after the ack wait.
+// Every node runs a Recovery, and the membership view determines which node is responsible for what. While two views
+// disagree, a task may run twice or not at all. Both are harmless: package store deduplicates copies, and
+// unacknowledged messages are redelivered at the ack deadline.
 //
-// The rules are in plan.go, without a clock or a network. The work itself is in package queue:
-// release.go, transfer.go and expire.go.
+// Where to look:
+//
+//   - Which node does what, and when? plan.go has the rules, free of clocks and I/O. recovery.go runs them.
+//   - How are messages released, moved and expired? Package queue: release.go, transfer.go and expire.go.
+//   - Who declares a node dead? Not this package: the registry does, for example package kvregistry.
 package recovery

@@ -8,52 +8,57 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// releases returns the kinds whose shared work the node self releases when the view changes.
-func releases(before, now *members.View, self string) (kinds []string) {
-	if before == nil { // The node has just started. It releases what only its former process can have had.
+// kindsToRelease returns the kinds whose in-flight work-queue messages the node self must release after the view
+// changed from before to now. before is nil for the node's first view.
+func kindsToRelease(before, now *members.View, self string) (kinds []string) {
+	// A node that has just started releases only the kinds that no other node handles, because only its own previous
+	// incarnation can have held those messages.
+	if before == nil {
 		if m, ok := now.Member(self); ok {
 			kinds = slices.Clone(m.Kinds)
 		}
 		others := func(m *members.Member) bool { return m.ID != self }
-		return slices.DeleteFunc(kinds, func(kind string) bool { return turn(now, kind, others) != "" })
+		return slices.DeleteFunc(kinds, func(kind string) bool { return pickReleaser(now, kind, others) != "" })
 	}
 	for _, m := range before.Members {
-		// If a successor has registered already, nobody knows how m ended: that counts as lost.
+		// If a new incarnation has already registered, it is unknown how m exited, so m counts as lost.
 		if !m.State.Ended() && now.State(m.ID, m.Token) == members.Lost {
 			kinds = append(kinds, m.Kinds...)
 		}
 	}
 	slices.Sort(kinds)
-	// A node that has just registered may not know that m was there.
+	// Only nodes that were in the previous view are eligible: a new node may never have seen the lost one.
 	witnesses := func(m *members.Member) bool { return before.State(m.ID, m.Token) != members.Lost }
-	return slices.DeleteFunc(slices.Compact(kinds), func(kind string) bool { return turn(now, kind, witnesses) != self })
+	return slices.DeleteFunc(slices.Compact(kinds), func(kind string) bool {
+		return pickReleaser(now, kind, witnesses) != self
+	})
 }
 
-// anyEnded returns whether a member has ended since the view before.
-func anyEnded(before, now *members.View) bool {
+// anyMemberEnded reports whether a member has left or been declared dead between the two views.
+func anyMemberEnded(before, now *members.View) bool {
 	return before != nil && slices.ContainsFunc(before.Members, func(m *members.Member) bool {
 		return !m.State.Ended() && now.State(m.ID, m.Token).Ended()
 	})
 }
 
-// task is something that the node in charge does as long as tasks returns it.
+// task is a cleanup job. The responsible node keeps it running for as long as planTasks returns it.
 type task struct {
-	node string     // whose mailbox it is about
-	mail queue.Mail // what becomes of it
-	kind string     // without a node: the kind of shared work that it is about
-	// expired says that the view has no node for the messages: they become dead letters.
+	node   string     // the node whose mailbox is drained
+	policy queue.Mail // what to do with the messages in that mailbox
+	kind   string     // if node is empty, the kind whose work queue is expired
+	// expired is set if the view has no node for the messages, so that they become dead letters.
 	expired bool
 }
 
-// tasks returns what is to be done about the stored messages.
-func tasks(v *members.View, stored store.Contents) map[task]bool {
+// planTasks returns the tasks that the stored messages call for under the view v.
+func planTasks(v *members.View, stored store.Contents) map[task]bool {
 	out := map[task]bool{}
 	for node, chosen := range stored.Mailboxes {
 		switch m, ok := v.Member(node); {
 		case !ok:
-			out[task{node: node, mail: queue.Dead, expired: true}] = true
+			out[task{node: node, policy: queue.Dead, expired: true}] = true
 		case m.State.Ended() && (chosen || m.Mail == string(queue.Move) || m.Mail == string(queue.Dead)):
-			out[task{node: node, mail: queue.Mail(m.Mail)}] = true
+			out[task{node: node, policy: queue.Mail(m.Mail)}] = true
 		}
 	}
 	for kind := range stored.Work {
@@ -64,11 +69,11 @@ func tasks(v *members.View, stored store.Contents) map[task]bool {
 	return out
 }
 
-// turn returns which node releases a kind, of those that may.
-func turn(v *members.View, kind string, may func(*members.Member) bool) string {
+// pickReleaser returns the ID of the eligible node that releases a kind, or "" if there is none.
+func pickReleaser(v *members.View, kind string, eligible func(*members.Member) bool) string {
 	return members.Turn(kind, func(yield func(*members.Member) bool) {
 		for m := range v.Workers(kind) {
-			if may(m) && !yield(m) {
+			if eligible(m) && !yield(m) {
 				return
 			}
 		}

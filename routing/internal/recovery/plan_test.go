@@ -54,7 +54,7 @@ func TestReleases(t *testing.T) {
 		var got []string
 		for _, m := range test.now {
 			if !m.State.Ended() {
-				got = append(got, releases(before, view(test.now), m.ID)...)
+				got = append(got, kindsToRelease(before, view(test.now), m.ID)...)
 			}
 		}
 		if slices.Sort(got); !slices.Equal(got, test.want) {
@@ -78,18 +78,18 @@ func TestTasks(t *testing.T) {
 		"a living node":                         {[]members.Member{node(members.Alive, queue.Move)}, chosen, task{}},
 		"a leaving node":                        {[]members.Member{node(members.Leaving, queue.Move)}, chosen, task{}},
 		"a lost node keeps its mailbox":         {[]members.Member{node(members.Lost, queue.Keep)}, mailbox, task{}},
-		"but not what selectors have sent":      {[]members.Member{node(members.Lost, queue.Keep)}, chosen, task{node: "n", mail: queue.Keep}},
-		"the mailbox of a lost node moves":      {[]members.Member{node(members.Lost, queue.Move)}, mailbox, task{node: "n", mail: queue.Move}},
-		"the mailbox of a node that left moves": {[]members.Member{node(members.Left, queue.Move)}, mailbox, task{node: "n", mail: queue.Move}},
-		"its messages become dead letters":      {[]members.Member{node(members.Lost, queue.Dead)}, mailbox, task{node: "n", mail: queue.Dead}},
-		"a mailbox without a record":            {nil, mailbox, task{node: "n", mail: queue.Dead, expired: true}},
+		"but not what selectors have sent":      {[]members.Member{node(members.Lost, queue.Keep)}, chosen, task{node: "n", policy: queue.Keep}},
+		"the mailbox of a lost node moves":      {[]members.Member{node(members.Lost, queue.Move)}, mailbox, task{node: "n", policy: queue.Move}},
+		"the mailbox of a node that left moves": {[]members.Member{node(members.Left, queue.Move)}, mailbox, task{node: "n", policy: queue.Move}},
+		"its messages become dead letters":      {[]members.Member{node(members.Lost, queue.Dead)}, mailbox, task{node: "n", policy: queue.Dead}},
+		"a mailbox without a record":            {nil, mailbox, task{node: "n", policy: queue.Dead, expired: true}},
 		"work that a living node handles":       {[]members.Member{node(members.Alive, queue.Keep)}, work, task{}},
 		"work that a lost node handled":         {[]members.Member{node(members.Lost, queue.Keep)}, work, task{}},
 		"work that nobody handles":              {[]members.Member{member("m", 1, members.Alive, "l")}, work, task{kind: "k", expired: true}},
 	} {
 		want := map[task]bool{test.want: true}
 		delete(want, task{})
-		if got := tasks(view(test.all), test.stored); !maps.Equal(got, want) {
+		if got := planTasks(view(test.all), test.stored); !maps.Equal(got, want) {
 			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}
@@ -102,13 +102,13 @@ func TestTurn(t *testing.T) {
 	}
 	everybody := func(*members.Member) bool { return true }
 	for kind, want := range map[string]string{"l": "b", "m": "", "x": ""} {
-		if got := turn(view(all), kind, everybody); got != want {
+		if got := pickReleaser(view(all), kind, everybody); got != want {
 			t.Errorf("%s: %q, want %q", kind, got, want)
 		}
 	}
-	first := turn(view(all), "k", everybody)
+	first := pickReleaser(view(all), "k", everybody)
 	for _, m := range all {
-		got := turn(view(all), "k", func(other *members.Member) bool { return other.ID != m.ID })
+		got := pickReleaser(view(all), "k", func(other *members.Member) bool { return other.ID != m.ID })
 		if (got != first) != (m.ID == first) || !slices.Contains([]string{"a", "b", "c"}, got) {
 			t.Errorf("it is the turn of %q and, without %s, of %q", first, m.ID, got)
 		}

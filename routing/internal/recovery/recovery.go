@@ -16,42 +16,43 @@ import (
 )
 
 const (
-	lookEvery = time.Minute
-	lookAgain = 2 * time.Second // if NATS does not answer within this time
+	scanInterval = time.Minute
+	scanTimeout  = 2 * time.Second // also the delay before a failed scan is retried
 )
 
-// Recovery takes care of the stored messages of nodes that are gone.
+// Recovery fails over the durable messages of nodes that are gone.
 type Recovery struct {
-	self string
-	q    *queue.Queue
-	view func() *members.View
-	log  *slog.Logger
-	end  context.CancelFunc
-	all  sync.WaitGroup
+	self   string
+	q      *queue.Queue
+	view   func() *members.View
+	log    *slog.Logger
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 }
 
-// Start starts the recovery at the node self. Its log may be nil.
+// Start starts recovery on the node with the ID self. view returns the current membership view. log may be nil.
 func Start(self string, q *queue.Queue, view func() *members.View, log *slog.Logger) *Recovery {
-	ctx, end := context.WithCancel(context.Background())
-	r := &Recovery{self: self, q: q, view: view, log: cmp.Or(log, slog.New(slog.DiscardHandler)), end: end}
-	r.all.Go(func() { r.watch(ctx) })
-	r.all.Go(func() { r.clean(ctx) })
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &Recovery{self: self, q: q, view: view, log: cmp.Or(log, slog.New(slog.DiscardHandler)), cancel: cancel}
+	r.wg.Go(func() { r.releaseLostWork(ctx) })
+	r.wg.Go(func() { r.superviseTasks(ctx) })
 	return r
 }
 
-// Close stops it. Other nodes take over what this one does.
+// Close stops recovery and waits for its goroutines. Other nodes take over its tasks.
 func (r *Recovery) Close() {
-	r.end()
-	r.all.Wait()
+	r.cancel()
+	r.wg.Wait()
 }
 
-// watch releases the shared work that lost nodes had in progress.
-func (r *Recovery) watch(ctx context.Context) {
+// releaseLostWork follows the membership view and releases the work-queue messages that lost nodes had in flight.
+func (r *Recovery) releaseLostWork(ctx context.Context) {
 	for before := (*members.View)(nil); ; {
 		now := r.view()
-		for _, kind := range releases(before, now, r.self) {
-			r.all.Go(func() {
-				r.warn(ctx, r.q.Release(ctx, kind), "messages of a lost node run again only after 15 s", "kind", kind)
+		for _, kind := range kindsToRelease(before, now, r.self) {
+			r.wg.Go(func() {
+				r.warnOnError(ctx, r.q.Release(ctx, kind),
+					"cannot release the messages of a dead node; they will be redelivered after 15s", "kind", kind)
 			})
 		}
 		before = now
@@ -63,29 +64,29 @@ func (r *Recovery) watch(ctx context.Context) {
 	}
 }
 
-// clean does the tasks while this node is in charge. It lists what is stored when a member has
-// ended, and every minute.
-func (r *Recovery) clean(ctx context.Context) {
+// superviseTasks starts and stops the cleanup tasks while this node is responsible for them. It scans the streams every
+// minute, and whenever a member leaves or is declared dead.
+func (r *Recovery) superviseTasks(ctx context.Context) {
 	var before *members.View
 	var stored store.Contents
 	running := map[task]context.CancelFunc{}
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+	scanTicker := time.NewTicker(scanInterval)
+	defer scanTicker.Stop()
 	for due := true; ; {
 		now := r.view()
-		due, before = due || anyEnded(before, now), now
+		due, before = due || anyMemberEnded(before, now), now
 		var wanted map[task]bool
 		if now.Fresh && members.Turn("", now.Workers("")) == r.self {
 			if due {
-				look.Reset(lookAgain)
-				if is, ok := r.look(ctx); ok {
-					stored, due = is, false
-					look.Reset(lookEvery)
+				scanTicker.Reset(scanTimeout)
+				if contents, ok := r.scanStreams(ctx); ok {
+					stored, due = contents, false
+					scanTicker.Reset(scanInterval)
 				}
 			}
-			wanted = tasks(now, stored)
+			wanted = planTasks(now, stored)
 		} else {
-			due = true // as soon as this node is in charge
+			due = true // Scan as soon as this node becomes responsible.
 		}
 		for t, stop := range running {
 			if !wanted[t] {
@@ -97,12 +98,12 @@ func (r *Recovery) clean(ctx context.Context) {
 			if running[t] == nil {
 				ctx, stop := context.WithCancel(ctx)
 				running[t] = stop
-				r.all.Go(func() { r.do(ctx, t) })
+				r.wg.Go(func() { r.runTask(ctx, t) })
 			}
 		}
 		select {
 		case <-now.Over:
-		case <-look.C:
+		case <-scanTicker.C:
 			due = true
 		case <-ctx.Done():
 			return
@@ -110,45 +111,47 @@ func (r *Recovery) clean(ctx context.Context) {
 	}
 }
 
-// look lists what is stored and removes old broadcasts. It returns false if NATS does not answer.
-func (r *Recovery) look(ctx context.Context) (stored store.Contents, ok bool) {
-	once, cancel := context.WithTimeout(ctx, lookAgain)
+// scanStreams lists the mailboxes and work queues that hold messages, and purges handled broadcasts. It returns false
+// if the listing failed.
+func (r *Recovery) scanStreams(ctx context.Context) (stored store.Contents, ok bool) {
+	scanCtx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
-	stored, err := r.q.Contents(once)
+	stored, err := r.q.Contents(scanCtx)
 	if err != nil {
-		r.warn(ctx, err, "nobody looks yet for the messages of nodes that are gone: trying again")
+		r.warnOnError(ctx, err, "cannot scan for orphaned messages; retrying")
 		return stored, false
 	}
-	_, err = r.q.SweepBroadcasts(once)
-	r.warn(ctx, err, "broadcasts that are handled stay until they are swept again")
+	_, err = r.q.SweepBroadcasts(scanCtx)
+	r.warnOnError(ctx, err, "cannot purge handled broadcasts; retrying at the next scan")
 	return stored, true
 }
 
-// warn logs an error, unless it comes from the end of this node.
-func (r *Recovery) warn(ctx context.Context, err error, what string, more ...any) {
+// warnOnError logs err unless it is nil or caused by this node's shutdown.
+func (r *Recovery) warnOnError(ctx context.Context, err error, msg string, attrs ...any) {
 	if err != nil && ctx.Err() == nil && !errors.Is(err, nats.ErrConnectionClosed) {
-		r.log.Warn(what, append(more, "err", err)...)
+		r.log.Warn(msg, append(attrs, "err", err)...)
 	}
 }
 
-// do does a task until ctx ends.
-func (r *Recovery) do(ctx context.Context, t task) {
-	again := time.NewTicker(lookEvery)
-	defer again.Stop()
-	for wait := t.expired; ; wait = true { // a node that has just registered may not be in the view yet
+// runTask runs t, and repeats it every scanInterval until ctx is canceled.
+func (r *Recovery) runTask(ctx context.Context, t task) {
+	ticker := time.NewTicker(scanInterval)
+	defer ticker.Stop()
+	// An expiry waits one interval first, because a node that has just registered may not be in the view yet.
+	for wait := t.expired; ; wait = true {
 		if wait {
 			select {
-			case <-again.C:
+			case <-ticker.C:
 			case <-ctx.Done():
 				return
 			}
 		}
 		var err error
 		if t.node != "" {
-			err = r.q.Transfer(ctx, t.node, t.mail)
+			err = r.q.Transfer(ctx, t.node, t.policy)
 		} else {
 			err = r.q.Expire(ctx, t.kind)
 		}
-		r.warn(ctx, err, "messages that no node takes stay where they are", "node", t.node, "kind", t.kind)
+		r.warnOnError(ctx, err, "cannot move orphaned messages; retrying", "node", t.node, "kind", t.kind)
 	}
 }
