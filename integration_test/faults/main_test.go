@@ -1,3 +1,5 @@
+//go:build long
+
 // Package faults_test breaks clusters in ways that once broke a promise. Each
 // test begins with its story.
 //
@@ -20,6 +22,6 @@ func TestMain(m *testing.M) {
 		os.Exit(nodeMain(url, os.Getenv(idEnv))) // this process is a node of a test
 	}
 	_ = flag.Set("test.parallel", "12") // they wait most of the time
-	natstest.LongOnly(map[string]string{"rounds": "3"})
+	natstest.Long(map[string]string{"rounds": "3"})
 	natstest.Main(m)
 }

@@ -1,3 +1,5 @@
+//go:build hosts && linux
+
 package hosts
 
 import (

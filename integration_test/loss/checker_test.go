@@ -1,3 +1,5 @@
+//go:build long
+
 package loss_test
 
 import (

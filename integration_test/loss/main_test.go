@@ -1,3 +1,5 @@
+//go:build long
+
 // Package loss_test sends durable messages to all kinds of targets from and to
 // real processes that are killed, stopped and restarted, on NATS servers that
 // are killed and restarted, and then holds what became of every message against
@@ -32,6 +34,6 @@ func TestMain(m *testing.M) {
 	if spec := os.Getenv(nodeEnv); spec != "" {
 		os.Exit(nodeMain(spec)) // this process is a node of a test
 	}
-	natstest.LongOnly(map[string]string{"messages": "30000", "servers": "3"})
+	natstest.Long(map[string]string{"messages": "30000", "servers": "3"})
 	natstest.Main(m)
 }

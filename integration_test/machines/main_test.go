@@ -1,3 +1,5 @@
+//go:build long
+
 // Package machines_test runs clusters whose NATS servers are embedded in
 // processes of their own, as on three machines, and kills and replaces them
 // under load.
@@ -28,6 +30,6 @@ func TestMain(m *testing.M) {
 		os.Exit(serviceMain(spec))
 	}
 	_ = flag.Set("test.parallel", "3") // they wait most of the time
-	natstest.LongOnly(map[string]string{"kills": "5", "moves": "3"})
+	natstest.Long(map[string]string{"kills": "5", "moves": "3"})
 	natstest.Main(m)
 }

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package soak_test lets a cluster of real processes run while processes,
 // connections and NATS servers fail at random, and then holds what every node
 // has seen against what was done to it.
@@ -33,6 +35,6 @@ func TestMain(m *testing.M) {
 		os.Exit(nodeMain(spec)) // this process is a node of a soak
 	}
 	_ = flag.Set("test.parallel", "4") // they wait most of the time
-	natstest.LongOnly(map[string]string{"soak": "1m", "servers": "3", "rounds": "2"})
+	natstest.Long(map[string]string{"soak": "1m", "servers": "3", "rounds": "2"})
 	natstest.Main(m)
 }

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package topics_test follows topics while NATS servers are killed and suspended, at random.
 //
 //	go test ./integration_test/topics -for 5s
@@ -16,6 +18,6 @@ import (
 var lasts = flag.Duration("for", 5*time.Second, "how long NATS servers fail")
 
 func TestMain(m *testing.M) {
-	natstest.LongOnly(map[string]string{"for": "30s"})
+	natstest.Long(map[string]string{"for": "30s"})
 	natstest.Main(m)
 }

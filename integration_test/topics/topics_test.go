@@ -1,3 +1,5 @@
+//go:build long
+
 package topics_test
 
 import (

@@ -10,17 +10,16 @@ import (
 
 var long = flag.Bool("long", false, "run the long version of the tests")
 
-// Slow marks a test that takes about ten seconds or longer. It runs only with -long.
+// Slow marks a test that takes about ten seconds or longer. It runs only with -long, as in .ci/run full.
 func Slow(t testing.TB) {
 	t.Helper()
 	if testing.Short() || !*long {
-		t.Skip("it takes long: -long runs it")
+		t.Skip("slow test: run it with -long")
 	}
 }
 
-// Long lets the flag -long set other flags of a package to the given values, unless the command
-// line has them. So `go test ./integration_test/... -long` runs the long version of everything.
-// TestMain calls Long before Main.
+// Long makes -long set the given flags of a test package, unless the command line sets them. TestMain calls Long
+// before Main.
 func Long(values map[string]string) {
 	flag.Parse()
 	if !*long {
