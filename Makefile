@@ -1,6 +1,6 @@
 # make, or make help, lists the targets.
 .DEFAULT_GOAL := help
-.PHONY: help test short race lint fmt fix fuzz examples hosts ci tools cover release
+.PHONY: help test short race lint fmt fix fuzz examples hosts ci full pin tools cover release
 
 FUZZTIME ?= 50000x
 GOFILES = $(shell git ls-files -co --exclude-standard -- '*.go' ':!:*/testdata/*')
@@ -9,7 +9,7 @@ MODULES = $(shell go list -m -f '{{.Dir}}') # of the workspace
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-test: ## run all tests
+test: ## run the tests of the root module
 	go test ./...
 
 short: ## run the tests that do not depend on real time or chance
@@ -18,8 +18,8 @@ short: ## run the tests that do not depend on real time or chance
 race: ## run all tests of all modules with the race detector
 	for m in $(MODULES); do (cd $$m && go test -race ./...) || exit 1; done
 
-lint: tools ## run go vet and golangci-lint
-	for m in $(MODULES); do (cd $$m && go vet ./... && $(CURDIR)/bin/golangci-lint run ./...) || exit 1; done
+lint: ## run the static checks of the landing gate
+	bash .ci/run 'format|tidy|vet|lint|go fix'
 
 fmt: tools ## format all Go files
 	bin/gofumpt -w $(GOFILES)
@@ -28,8 +28,7 @@ fix: ## modernize the code with go fix
 	for m in $(MODULES); do (cd $$m && go fix ./...) || exit 1; done
 
 fuzz: ## run each fuzz target FUZZTIME times (50000x)
-	go test -list '^Fuzz' ./... | awk '/^Fuzz/ { n[++i] = $$1 } /^ok/ { while (i) print $$2, n[i--] }' | \
-	while read -r pkg target; do go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg || exit 1; done
+	FUZZTIME=$(FUZZTIME) bash .ci/run full '^fuzz'
 
 examples: ## run wordcount, also with a killed worker
 	go run ./examples/wordcount
@@ -38,8 +37,14 @@ examples: ## run wordcount, also with a killed worker
 hosts: ## test clusters over several hosts (Linux, root, ip and nsenter)
 	go test -tags hosts -count=1 ./integration_test/hosts
 
-ci: ## run everything that a change must pass
+ci: ## run the landing gate
 	bash .ci/run
+
+full: ## run the landing gate and the long suites (Linux, root)
+	bash .ci/run full
+
+pin: ## make cmd/catga, otel and redis require the root module at HEAD, or at REVISION
+	@.ci/modules pin $(REVISION)
 
 tools: ## build golangci-lint, gofumpt and govulncheck into bin/
 	GOWORK=off go -C tools build -o ../bin/ tool

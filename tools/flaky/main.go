@@ -1,0 +1,121 @@
+// Flaky runs go test and tells flaky tests from real failures.
+//
+//	flaky [-flag=value ...] ./package ...
+//
+// Flags go to go test and must be single arguments (-run=X, not -run X). A failed real-time test (natstest.Scenario) is
+// rerun alone, with the same flags and seed, at most twice. If it passes, it is reported as flaky and does not fail the
+// run. Nothing else is rerun: not an ordinary test, a lost, duplicated or reordered message (natstest.Violationf), a
+// data race, a panic, a goroutine leak or a build error. A run in which no test ran fails too.
+//
+// If FLAKY_REPORT names a file, the flaky tests and their logs are appended to it.
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const (
+	maxReruns = 2
+
+	// maxFlakyTests bounds the time spent on reruns. More failures than this point to a bug rather than to load.
+	maxFlakyTests = 15
+)
+
+func main() {
+	var report strings.Builder
+	err := run(os.Args[1:], os.Stdout, &report)
+	if path := os.Getenv("FLAKY_REPORT"); path != "" && report.Len() > 0 {
+		err = errors.Join(err, appendFile(path, report.String()))
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "flaky:", err)
+		os.Exit(1)
+	}
+}
+
+// run runs the tests that args select, prints their progress to out, and describes the flaky ones in report.
+func run(args []string, out, report io.Writer) error {
+	var packages, flags []string
+	for _, arg := range args {
+		if strings.HasPrefix(arg, "-") {
+			flags = append(flags, arg)
+		} else {
+			packages = append(packages, arg)
+		}
+	}
+	first, err := goTest(slices.Concat(packages, flags), out)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", first.passed, len(first.failures), first.skipped)
+	if err := first.definiteFailure(); err != nil {
+		return err
+	}
+	if len(first.failures) > maxFlakyTests {
+		return fmt.Errorf("%d tests failed, which is too many to blame on load", len(first.failures))
+	}
+	for _, f := range first.failures {
+		rerun := slices.Concat([]string{f.pkg}, flags, []string{"-count=1", "-run=^" + regexp.QuoteMeta(f.test) + "$", "-seed=" + f.seed})
+		reruns, err := rerunUntilPass(rerun, out)
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.test, err)
+		}
+		fmt.Fprintf(out, "FLAKY %s %s\n", f.pkg, f.test)
+		fmt.Fprintf(report, "\n=== FLAKY, failed in %d of %d runs: go test %s\n%s", reruns, reruns+1, strings.Join(rerun, " "), f.log)
+	}
+	return nil
+}
+
+// rerunUntilPass returns the number of runs that it took for a test to pass.
+func rerunUntilPass(args []string, out io.Writer) (int, error) {
+	for n := 1; n <= maxReruns; n++ {
+		fmt.Fprintf(out, "rerun %d of %d: go test %s\n", n, maxReruns, strings.Join(args, " "))
+		r, err := goTest(args, out)
+		if err != nil {
+			return 0, err
+		}
+		if err := r.definiteFailure(); err != nil {
+			return 0, err
+		}
+		if len(r.failures) == 0 {
+			return n, nil
+		}
+	}
+	return 0, fmt.Errorf("failed %d more times when run alone", maxReruns)
+}
+
+func goTest(args []string, out io.Writer) (*results, error) {
+	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
+	cmd.Stderr = os.Stderr
+	events, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	r, err := readResults(events, out)
+	if err != nil {
+		return nil, errors.Join(err, cmd.Process.Kill(), cmd.Wait())
+	}
+	if err := cmd.Wait(); err != nil && len(r.failures) == 0 {
+		return nil, fmt.Errorf("go test: %w", err)
+	}
+	return r, nil
+}
+
+func appendFile(path, text string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	return errors.Join(err, f.Close())
+}
