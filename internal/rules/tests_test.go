@@ -69,7 +69,13 @@ func checksLeaks(f *file) bool {
 
 // behindTag are the folders whose scenarios have a build tag, and why.
 var behindTag = map[string]string{
-	"integration_test/hosts": "they need root and network namespaces; .ci/run runs them",
+	"integration_test/hosts": "they need root and network namespaces; .ci/run full runs them",
+
+	"integration_test/faults":   "they take minutes; .ci/run full runs them",
+	"integration_test/loss":     "they take minutes; .ci/run runs a short version",
+	"integration_test/machines": "they take minutes; .ci/run full runs them",
+	"integration_test/soak":     "they take minutes; .ci/run full runs them",
+	"integration_test/topics":   "they take minutes; .ci/run full runs them",
 }
 
 // TestNothingSkipsSilently: a test may skip only with -short, and no build tag
