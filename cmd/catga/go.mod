@@ -3,7 +3,7 @@ module github.com/catga/catga-go/cmd/catga
 go 1.26.0
 
 require (
-	github.com/catga/catga-go v0.1.0
+	github.com/catga/catga-go v0.0.0-20261226010342-304f337692bb
 	github.com/nats-io/nats.go v1.56.0
 	github.com/spf13/cobra v1.10.2
 	golang.org/x/term v0.47.0
