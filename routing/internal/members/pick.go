@@ -9,83 +9,83 @@ import (
 	"github.com/catga/catga-go/internal/selector"
 )
 
-// Rule says which of several equally good nodes gets a message.
+// Rule is a load-balancing policy.
 type Rule int
 
-// The rules.
+// The load-balancing policies.
 const (
-	InTurn     Rule = iota // one after the other; this node only if there is no other
-	LeastBusy              // of two at random the one that answers fewer calls of this node
-	LocalFirst             // this node if it handles the kind, else the others in turn
-	Equal                  // all are equally good, also this node
+	InTurn     Rule = iota // round robin; this node only if there is no other
+	LeastBusy              // of two random nodes, the one with fewer pending calls from this node
+	LocalFirst             // this node if it handles the kind, otherwise round robin
+	Equal                  // round robin, including this node
 )
 
-// Choice is what a message asks of its node.
+// Choice holds the criteria for selecting a node.
 type Choice struct {
 	Kind  string
 	Where *selector.Selector
 	Rule  Rule
-	Self  string // the id of this node
+	Self  string // this node's ID
 }
 
-// Pick returns the node for the next attempt. It returns false if every node that handles the
-// kind and matches the selector was tried. tried has their tokens.
+// Pick selects the node for the next attempt, skipping the incarnation tokens in tried. It returns false if no other
+// node handles the kind and matches the selector.
 func (v *View) Pick(c Choice, tried ...string) (*Member, bool) {
-	var room [16]*Member // most kinds need no more, and nothing is allocated
-	left := v.Candidates(c, tried, room[:0])
-	if len(left) == 0 {
+	var buf [16]*Member // avoids an allocation for most kinds
+	candidates := v.Candidates(c, tried, buf[:0])
+	if len(candidates) == 0 {
 		return nil, false
 	}
-	if c.Rule == LeastBusy && len(left) > 1 {
-		// Two choices are nearly as good as all, and callers that know only of their own calls do
-		// not all choose the same node (Mitzenmacher, "The Power of Two Choices", 2001).
-		i, j := rand.IntN(len(left)), rand.IntN(len(left)-1)
+	if c.Rule == LeastBusy && len(candidates) > 1 {
+		// Comparing two random nodes balances almost as well as comparing all, and keeps callers that see only their
+		// own load from converging on one node (Mitzenmacher, "The Power of Two Choices", 2001).
+		i, j := rand.IntN(len(candidates)), rand.IntN(len(candidates)-1)
 		if j >= i {
 			j++
 		}
-		if left[j].Calls.Load() < left[i].Calls.Load() {
+		if candidates[j].Calls.Load() < candidates[i].Calls.Load() {
 			i = j
 		}
-		return left[i], true
+		return candidates[i], true
 	}
-	turn := v.kinds[c.Kind].turns.Add(1)
-	return left[turn%uint64(len(left))], true
+	turn := v.kinds[c.Kind].roundRobin.Add(1)
+	return candidates[turn%uint64(len(candidates))], true
 }
 
-// Candidates appends the nodes from which Pick chooses, sorted by their ids: the best ones that were not tried. A leaving
-// node is a last resort.
-func (v *View) Candidates(c Choice, tried []string, left []*Member) []*Member {
+// Candidates appends to candidates, which must be empty, the most preferred nodes that have not been tried, sorted by
+// ID. Pick selects among these. A leaving node is a last resort.
+func (v *View) Candidates(c Choice, tried []string, candidates []*Member) []*Member {
 	best := 4
 	for _, m := range v.Handlers(c.Kind) {
 		if slices.Contains(tried, m.Token) || !c.Where.Matches(m.Metadata) {
 			continue
 		}
-		class := 0
+		rank := 0
 		if m.State == Leaving {
-			class = 2
+			rank = 2
 		}
 		if c.Rule != Equal && (m.ID == c.Self) != (c.Rule == LocalFirst) {
-			class++
+			rank++
 		}
-		if class < best {
-			best, left = class, left[:0]
+		if rank < best {
+			best, candidates = rank, candidates[:0]
 		}
-		if class == best {
-			left = append(left, m)
+		if rank == best {
+			candidates = append(candidates, m)
 		}
 	}
-	return left
+	return candidates
 }
 
-// Turn returns which of the members does something that one of them does, or "" if there are none. All nodes
-// with the same view agree. When another one comes or goes, most turns stay.
-func Turn(what string, all iter.Seq[*Member]) (chosen string) {
-	var most uint64
+// Turn returns the ID of the member that owns the named task, or "" if there are no members. It uses rendezvous
+// hashing, so nodes with the same view agree, and a membership change moves few tasks.
+func Turn(task string, all iter.Seq[*Member]) (chosen string) {
+	var highest uint64
 	for m := range all {
 		h := fnv.New64a()
-		h.Write([]byte(what + " " + m.ID))
-		if weight := h.Sum64(); chosen == "" || weight > most {
-			chosen, most = m.ID, weight
+		h.Write([]byte(task + " " + m.ID))
+		if weight := h.Sum64(); chosen == "" || weight > highest {
+			chosen, highest = m.ID, weight
 		}
 	}
 	return chosen
