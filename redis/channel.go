@@ -8,25 +8,27 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// Publish handles the messages of a kind by publishing their bodies on a Pub/Sub channel of Redis. Those who do not listen
-// miss them. If Redis is away, the message becomes a dead letter. Call it before Join.
+// Publish registers a handler that publishes the body of each message of the given kind to a Redis Pub/Sub channel.
+// Only clients that are subscribed at that moment receive it. If Redis is unavailable, the message becomes a dead
+// letter without being retried. Call Publish before Join.
 func Publish(n *cluster.Node, db *goredis.Client, kind, channel string, opts ...cluster.HandleOption) {
 	n.HandleRaw(kind, func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
-		err := explain(db.Publish(ctx, channel, m.Body.Data).Err())
-		if ctx.Err() == nil { // else this node ends, and another one publishes it
+		err := addAdvice(db.Publish(ctx, channel, m.Body.Data).Err())
+		if ctx.Err() == nil { // Otherwise the node is shutting down, and the message is redelivered elsewhere.
 			err = cluster.Permanent(err)
 		}
 		return cluster.Raw{}, err
 	}, opts...)
 }
 
-// Subscribe sends what is published on a Pub/Sub channel of Redis to the cluster, at most once: what arrives while Redis,
-// NATS or the node that listens fails is lost. One node listens at a time. Call it on all nodes, before Join.
+// Subscribe forwards the payloads of a Redis Pub/Sub channel to the cluster with at-most-once delivery: payloads that
+// are published during an outage of Redis, NATS or the subscribing node are lost. One elected node subscribes at a
+// time. Call Subscribe on every node, before Join.
 //
-// convert returns what to send for a payload, and where. If the message is nil, the payload is left out.
+// convert maps a payload to a target and a message. It returns a nil message to skip the payload.
 func Subscribe(n *cluster.Node, db *goredis.Client, channel string, convert func(payload string) (cluster.Target, cluster.Message)) {
 	cluster.Lead(n, lockName("subscribe", channel), func(ctx context.Context, _ cluster.Term) error {
-		out := outage{log: n.Config().Log, what: "redis: subscribe to " + channel}
+		out := outageLog{log: n.Config().Log, operation: "redis: subscribe to " + channel}
 		sub := db.Subscribe(ctx, channel)
 		defer sub.Close()
 		for payloads := sub.Channel(); ; {
@@ -36,7 +38,7 @@ func Subscribe(n *cluster.Node, db *goredis.Client, channel string, convert func
 					return nil
 				}
 				if to, m := convert(p.Payload); m != nil {
-					out.note(ctx, n.Send(ctx, to, m, cluster.AtMostOnce()))
+					out.recordAttempt(ctx, n.Send(ctx, to, m, cluster.AtMostOnce()))
 				}
 			case <-ctx.Done():
 				return nil

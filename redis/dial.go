@@ -9,16 +9,17 @@ import (
 	"time"
 )
 
-// lookupLimit is how long a connection to NATS waits for Redis.
-const lookupLimit = 300 * time.Millisecond
+// lookupTimeout limits how long a NATS connection attempt waits for Redis.
+const lookupTimeout = 300 * time.Millisecond
 
-// Dial implements nats.CustomDialer. It follows a server to its new address.
+// Dial implements nats.CustomDialer. It looks up the registered servers first, so that clients can reconnect to a
+// server that restarted at a different address.
 func (r *registry) Dial(network, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), lookupLimit)
-	_, _ = r.read(ctx) // without Redis, the last addresses count
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	_, _ = r.readEntries(ctx) // If Redis is down, the last known addresses are used.
 	cancel()
 	var hosts []string
-	for _, server := range r.urls() {
+	for _, server := range r.serverURLs() {
 		if u, err := url.Parse(server); err == nil {
 			hosts = append(hosts, u.Host)
 		}
@@ -26,15 +27,15 @@ func (r *registry) Dial(network, addr string) (net.Conn, error) {
 	if len(hosts) > 0 && !slices.Contains(hosts, addr) {
 		addr = hosts[rand.IntN(len(hosts))]
 	}
-	return net.DialTimeout(network, addr, dialLimit)
+	return net.DialTimeout(network, addr, dialTimeout)
 }
 
-// urls returns the URLs of the servers that Redis knew when it answered last.
-func (r *registry) urls() []string {
+// serverURLs returns the last known client URLs of the registered servers.
+func (r *registry) serverURLs() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var urls []string
-	for _, e := range r.seen {
+	for _, e := range r.lastEntries {
 		if e.URL != "" {
 			urls = append(urls, e.URL)
 		}
@@ -42,11 +43,11 @@ func (r *registry) urls() []string {
 	return urls
 }
 
-// password returns the one that clients show. nats.go asks for it after each Dial.
-func (r *registry) password() string {
+// currentSecret returns the token that clients authenticate with. nats.go calls it after each Dial.
+func (r *registry) currentSecret() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, e := range r.seen {
+	for _, e := range r.lastEntries {
 		if e.URL != "" {
 			return e.Secret
 		}

@@ -1,4 +1,5 @@
-// Package redis is for people who have Redis and no NATS. Its address is enough to form a cluster:
+// Package redis runs a Catga cluster for services that have Redis but no NATS, and bridges Redis Streams and Pub/Sub
+// channels to a cluster. The address of Redis is all that the processes need to find each other:
 //
 //	srv, err := redis.DialOrStart(ctx, "redis://localhost:6379/0", embedded.Config{Dir: "data"})
 //	if err != nil {
@@ -7,6 +8,15 @@
 //	defer srv.Close()
 //	node, err := cluster.New(srv.Conn(), cluster.Config{Cluster: "shop"})
 //
-// The messages of the cluster go through NATS servers in its processes, with all promises of JetStream. Redis only tells
-// the processes where these servers are, so a cluster works on while Redis is away.
+// Messages travel through NATS servers embedded in those processes, with all the guarantees of JetStream. Redis is used
+// only for service discovery, so a running cluster keeps working during a Redis outage.
+//
+// [Import] and [Export] bridge Redis Streams with at-least-once delivery. [Subscribe] and [Publish] bridge Pub/Sub
+// channels. [Announce] and [Nodes] share the member list with services that do not use NATS.
+//
+// # Where things are
+//
+// start.go implements DialOrStart, registry.go stores the server addresses in Redis, and dial.go follows a server to a
+// new address. stream.go and channel.go are the bridges, nodes.go is the member list, and errors.go adds advice to
+// Redis errors.
 package redis

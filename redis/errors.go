@@ -10,49 +10,49 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-// advice says what to do about the errors of Redis, by their first word.
+// advice maps a Redis error code to the way to fix it.
 var advice = map[string]string{
 	"WRONGPASS": "correct the user and the password in the URL",
 	"NOAUTH":    "add the password to the URL, as in redis://:password@host:6379/0",
 	"NOPERM":    "allow the command for this user with ACL SETUSER",
 	"READONLY":  "use the address of the primary, not of a replica",
 	"OOM":       "raise maxmemory, or delete keys",
-	"MISCONF":   "make room on the disk of Redis, or see its log",
+	"MISCONF":   "free disk space on the Redis host, or check the Redis log",
 	"WRONGTYPE": "another program uses the key: choose another name, or another database such as redis://host:6379/1",
-	"LOADING":   "wait until Redis has read its data",
+	"LOADING":   "wait until Redis has loaded its dataset",
 }
 
-// explain adds what to do to an error of Redis.
-func explain(err error) error {
-	word := answer(err)
+// addAdvice wraps a Redis error with advice on how to fix it. Other errors are returned unchanged.
+func addAdvice(err error) error {
+	code := errorCode(err)
 	switch {
-	case word != "" && advice[word] != "":
-		return fmt.Errorf("refused by Redis: %w: %s", err, advice[word])
-	case word != "":
+	case code != "" && advice[code] != "":
+		return fmt.Errorf("refused by Redis: %w: %s", err, advice[code])
+	case code != "":
 		return fmt.Errorf("refused by Redis: %w", err)
-	case lost(err):
-		return fmt.Errorf("no answer from Redis: %w: start it, or correct its address", err)
+	case isConnectionError(err):
+		return fmt.Errorf("cannot reach Redis: %w: start it, or correct its address", err)
 	}
 	return err
 }
 
-// answer returns the first word of an error that Redis has answered, or nothing.
-func answer(err error) string {
-	said, ok := errors.AsType[goredis.Error](err)
+// errorCode returns the first word of a Redis error reply, or "" if err is not an error reply.
+func errorCode(err error) string {
+	reply, ok := errors.AsType[goredis.Error](err)
 	if !ok {
 		return ""
 	}
-	word, _, _ := strings.Cut(said.Error(), " ")
-	return word
+	code, _, _ := strings.Cut(reply.Error(), " ")
+	return code
 }
 
-// lost reports whether there was no answer.
-func lost(err error) bool {
+// isConnectionError reports whether err means that Redis did not reply.
+func isConnectionError(err error) bool {
 	_, ok := errors.AsType[net.Error](err)
 	return ok || errors.Is(err, io.EOF)
 }
 
-// temporary reports whether Redis may answer later.
-func temporary(err error) bool {
-	return lost(err) || errors.Is(err, errYoung) || answer(err) == "LOADING"
+// isTemporary reports whether retrying may succeed.
+func isTemporary(err error) bool {
+	return isConnectionError(err) || errors.Is(err, errJustStarted) || errorCode(err) == "LOADING"
 }

@@ -5,22 +5,22 @@ import (
 	"log/slog"
 )
 
-// outage logs when something fails, and when it works again.
-type outage struct {
-	log     *slog.Logger // may be nil
-	what    string
-	failing bool
+// outageLog logs the start and the end of an outage, rather than every failed attempt.
+type outageLog struct {
+	log       *slog.Logger // may be nil
+	operation string
+	failing   bool
 }
 
-// note is called after each attempt.
-func (o *outage) note(ctx context.Context, err error) {
+// recordAttempt records the outcome of one attempt. Attempts that ctx interrupted are ignored.
+func (o *outageLog) recordAttempt(ctx context.Context, err error) {
 	if ctx.Err() != nil || o.log == nil || o.failing == (err != nil) {
 		return
 	}
 	o.failing = err != nil
 	if o.failing {
-		o.log.Warn(o.what+" fails, and is tried again", "why", explain(err))
+		o.log.Warn(o.operation+" failed; retrying", "err", addAdvice(err))
 	} else {
-		o.log.Info(o.what + " works again")
+		o.log.Info(o.operation + " recovered")
 	}
 }

@@ -16,27 +16,29 @@ import (
 
 const (
 	nodePrefix = "catga:nodes:"
-	// nodeTTL is how long a node is in Redis after it has registered there.
-	nodeTTL = 5 * time.Second
-	scanned = 1000 // keys in one answer
+	// nodeTTL is how long a node's key remains in Redis after it was last written.
+	nodeTTL   = 5 * time.Second
+	scanCount = 1000 // keys examined per SCAN call
 )
 
-// Node is a service as the key catga:nodes:<ID> describes it, in JSON. Programs in other languages read and write it.
+// Node describes a service that is registered in Redis. It is stored as JSON under the key catga:nodes:<ID>, where
+// programs in any language can read and write it.
 type Node struct {
-	ID       string `json:"NodeId"`
-	Endpoint string
-	LastSeen time.Time
-	Metadata map[string]string
+	ID       string            `json:"NodeId"` // the node ID
+	Endpoint string            // the address at which the service can be reached, from cluster.Config.Endpoint
+	LastSeen time.Time         // when the key was last written
+	Metadata map[string]string // the node's labels, from cluster.Config.Metadata
 }
 
-// Announce keeps the members of the cluster in Redis, where services without NATS find them. One node writes for all of
-// them, once a second. Call it before Join. A node that ends is gone after 5 s.
+// Announce publishes the cluster's members in Redis, so that services without NATS can discover them. One elected node
+// writes the keys of all members once per second, and a key expires 5 seconds after its last write. Call Announce
+// before Join.
 //
-// Give nodes of other clusters on the same database other ids.
+// Node IDs must be unique among all clusters that announce to the same Redis database.
 func Announce(n *cluster.Node, db *goredis.Client) {
 	cluster.Lead(n, "redis.nodes", func(ctx context.Context, _ cluster.Term) error {
-		out := outage{log: n.Config().Log, what: "redis: announce the members"}
-		tick := time.NewTicker(renewal)
+		out := outageLog{log: n.Config().Log, operation: "redis: announce members"}
+		tick := time.NewTicker(renewInterval)
 		defer tick.Stop()
 		for {
 			attempt, cancel := context.WithTimeout(ctx, nodeTTL)
@@ -54,7 +56,7 @@ func Announce(n *cluster.Node, db *goredis.Client) {
 				return nil
 			})
 			cancel()
-			out.note(ctx, err)
+			out.recordAttempt(ctx, err)
 			select {
 			case <-tick.C:
 			case <-ctx.Done():
@@ -64,28 +66,30 @@ func Announce(n *cluster.Node, db *goredis.Client) {
 	})
 }
 
-// Nodes returns the services that are registered in Redis, sorted by id: the members of a cluster that calls Announce, and
-// those that have written such a key themselves. If a key cannot be read, there is an error and all others.
+// Nodes returns the services that are registered in Redis, sorted by ID: the members of clusters that call [Announce],
+// and services that write their own key. If some keys hold invalid JSON, Nodes returns the remaining services together
+// with an error that names those keys.
 func Nodes(ctx context.Context, db *goredis.Client) ([]Node, error) {
-	found := map[string]Node{} // a scan may return a key twice
-	var wrong []error
+	found := map[string]Node{} // SCAN may return a key more than once.
+	var invalid []error
 	for cursor := uint64(0); ; {
-		keys, next, err := db.Scan(ctx, cursor, nodePrefix+"*", scanned).Result()
+		keys, next, err := db.Scan(ctx, cursor, nodePrefix+"*", scanCount).Result()
 		var values []any
 		if err == nil && len(keys) > 0 {
 			values, err = db.MGet(ctx, keys...).Result()
 		}
 		if err != nil {
-			return nil, fmt.Errorf("redis: nodes: %w", explain(err))
+			return nil, fmt.Errorf("redis: nodes: %w", addAdvice(err))
 		}
 		for i, v := range values {
 			text, ok := v.(string)
 			if !ok {
-				continue // it has ended
+				continue // The key expired after the scan.
 			}
 			var n Node
 			if err := json.Unmarshal([]byte(text), &n); err != nil {
-				wrong = append(wrong, fmt.Errorf("redis: nodes: the key %s is not a node in JSON: %w: correct the program that writes it", keys[i], err))
+				invalid = append(invalid, fmt.Errorf("redis: nodes: key %s does not hold a JSON node: %w: "+
+					"fix the program that writes it", keys[i], err))
 				continue
 			}
 			found[keys[i]] = n
@@ -99,5 +103,5 @@ func Nodes(ctx context.Context, db *goredis.Client) ([]Node, error) {
 		nodes = append(nodes, n)
 	}
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
-	return nodes, errors.Join(wrong...)
+	return nodes, errors.Join(invalid...)
 }

@@ -24,28 +24,28 @@ import (
 )
 
 const (
-	prefix = "catga:nats"
-	// renewal is how often a server registers again.
-	renewal = time.Second
-	// memoryTTL is how long the place of a server in memory is kept after the server was killed.
+	serverKeyPrefix = "catga:nats"
+	// renewInterval is how often a server renews its registration.
+	renewInterval = time.Second
+	// memoryTTL is how long the key of an in-memory server stays reserved after the server crashes.
 	memoryTTL = 10 * time.Second
-	// diskTTL is how long a place is kept for a server whose directory has messages.
+	// diskTTL is how long the key of a server with a data directory stays reserved after the server stops.
 	diskTTL = 72 * time.Hour
-	// youth is how long Redis must run before a place counts as free. Otherwise a Redis that lost its keys in a restart
-	// would get a second server while the first one lives.
-	youth = 3 * renewal
+	// minRedisUptime is how long Redis must have been up before a missing key counts as free. If Redis lost its keys in
+	// a restart, running servers need this time to register again.
+	minRedisUptime = 3 * renewInterval
 )
 
-// entry is what Redis knows about a server, as JSON. Processes of other versions read it, so never rename a field.
+// entry is the JSON value that describes a server in Redis. Other versions read it, so never rename a field.
 type entry struct {
-	Name   string // the name of the server, which its directory keeps
-	URL    string `json:",omitempty"` // for clients; empty until the server is ready
-	Route  string `json:",omitempty"` // the address for the other servers of its cluster
-	Secret string `json:",omitempty"` // what clients and servers show if Config has no password
+	Name   string // the server name, which is also saved in its data directory
+	URL    string `json:",omitempty"` // the client URL; empty until the server is ready
+	Route  string `json:",omitempty"` // the address that its cluster peers connect to
+	Secret string `json:",omitempty"` // the password for clients and peers, unless Config sets one
 }
 
-// place is the entry of a server of this process.
-type place struct {
+// registration is the key and the entry of the server that runs in this process.
+type registration struct {
 	key string
 
 	mu    sync.Mutex
@@ -53,64 +53,64 @@ type place struct {
 	ttl   time.Duration
 }
 
-// registry is what Redis knows about the servers of a cluster.
+// registry stores the addresses of NATS servers in Redis, under one key per server.
 type registry struct {
 	db   *goredis.Client
 	cfg  embedded.Config
-	host string   // of this machine, as Redis sees it
+	host string   // this machine's address on the route to Redis
 	keys []string // one for each server
 
-	mu   sync.Mutex
-	seen []entry // when Redis answered last
+	mu          sync.Mutex
+	lastEntries []entry // the last reply from Redis that contained a client URL
 }
 
-func open(address string, cfg embedded.Config) (*registry, error) {
+func openRegistry(address string, cfg embedded.Config) (*registry, error) {
 	if _, err := os.Stat(cfg.Dir); err != nil {
-		cfg.Dir = setting.Clean(cfg.Dir) // as package embedded does
+		cfg.Dir = setting.Clean(cfg.Dir) // Package embedded cleans the path in the same way.
 	}
 	o, err := goredis.ParseURL(strings.TrimSpace(address))
 	if err != nil {
-		if hidden, ok := errors.AsType[*url.Error](err); ok { // it has the password
+		if hidden, ok := errors.AsType[*url.Error](err); ok { // A url.Error would reveal the password.
 			err = hidden.Err
 		}
 		return nil, fmt.Errorf("%w: use a URL such as redis://user:password@localhost:6379/0", err)
 	}
 	o.ContextTimeoutEnabled = true
-	o.DialTimeout, o.DialerRetries = dialLimit, 1 // the callers repeat
-	r := &registry{db: goredis.NewClient(o), cfg: cfg, host: localHost(o.Addr), keys: []string{prefix}}
+	o.DialTimeout, o.DialerRetries = dialTimeout, 1 // The callers retry.
+	r := &registry{db: goredis.NewClient(o), cfg: cfg, host: localHost(o.Addr), keys: []string{serverKeyPrefix}}
 	if name := cfg.Cluster.Name; name != "" {
 		r.keys = nil
 		for i := range cmp.Or(cfg.Cluster.Servers, 3) {
-			r.keys = append(r.keys, fmt.Sprintf("%s:%s:%d", prefix, name, i+1))
+			r.keys = append(r.keys, fmt.Sprintf("%s:%s:%d", serverKeyPrefix, name, i+1))
 		}
 	}
 	return r, nil
 }
 
-// localHost returns the address of this machine from which it reaches another one. It sends nothing.
+// localHost returns the local IP address that the system would use to reach addr. It sends no packets.
 func localHost(addr string) string {
 	conn, err := net.Dial("udp", addr)
-	if err != nil { // a socket file, or a name that is not known yet
+	if err != nil { // addr is a Unix socket, or a name that does not resolve yet.
 		return "127.0.0.1"
 	}
 	defer conn.Close()
 	return conn.LocalAddr().(*net.UDPAddr).IP.String()
 }
 
-// savedName returns the name of the server that the directory belongs to, or nothing.
-func savedName(dir string) string {
+// readServerName returns the name of the server that owns the data directory, or "" if there is none.
+func readServerName(dir string) string {
 	if dir == "" {
 		return ""
 	}
 	var mark struct{ Server string }
 	if text, err := os.ReadFile(filepath.Join(dir, "catga.json")); err == nil {
-		_ = json.Unmarshal(text, &mark) // embedded.Start says what is wrong with it
+		_ = json.Unmarshal(text, &mark) // embedded.Start reports a corrupt file.
 	}
 	return mark.Server
 }
 
-// read reads what is registered. A place that is free has an empty entry.
-func (r *registry) read(ctx context.Context) ([]entry, error) {
+// readEntries returns one entry per server key. The entry of a missing key is the zero value.
+func (r *registry) readEntries(ctx context.Context) ([]entry, error) {
 	values, err := r.db.MGet(ctx, r.keys...).Result()
 	if err != nil {
 		return nil, err
@@ -119,97 +119,104 @@ func (r *registry) read(ctx context.Context) ([]entry, error) {
 	for i, v := range values {
 		if text, ok := v.(string); ok {
 			if err := json.Unmarshal([]byte(text), &all[i]); err != nil || all[i].Name == "" {
-				return nil, fmt.Errorf("the key %s is not from this package: use another database, such as redis://host:6379/1", r.keys[i])
+				return nil, fmt.Errorf("key %s was written by another program: "+
+					"use another database, such as redis://host:6379/1", r.keys[i])
 			}
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if slices.ContainsFunc(all, func(e entry) bool { return e.URL != "" }) { // a Redis that lost its keys says nothing new
-		r.seen = all
+	// Keep the last known addresses if Redis has lost its keys.
+	if slices.ContainsFunc(all, func(e entry) bool { return e.URL != "" }) {
+		r.lastEntries = all
 	}
 	return all, nil
 }
 
-// claim returns the place of the server whose directory has this name, or else a free one. It returns nil if there is none.
-func (r *registry) claim(ctx context.Context, saved string) (*place, error) {
-	all, err := r.read(ctx)
+// claimKey returns the existing registration of the server named saved, or else claims a free key. It returns nil if
+// all keys are taken.
+func (r *registry) claimKey(ctx context.Context, saved string) (*registration, error) {
+	all, err := r.readEntries(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if i := slices.IndexFunc(all, func(e entry) bool { return e.Name == saved }); i >= 0 && saved != "" {
-		return &place{key: r.keys[i], entry: all[i], ttl: diskTTL}, nil
+		return &registration{key: r.keys[i], entry: all[i], ttl: diskTTL}, nil
 	}
 	free := slices.Index(all, entry{})
 	if free < 0 {
 		return nil, nil
 	}
-	if err := r.settled(ctx); err != nil {
+	if err := r.checkUptime(ctx); err != nil {
 		return nil, err
 	}
-	p := &place{key: r.keys[free], ttl: memoryTTL, entry: entry{
+	p := &registration{key: r.keys[free], ttl: memoryTTL, entry: entry{
 		Name:   cmp.Or(saved, r.cfg.Name, "catga-"+strings.ToLower(rand.Text()[:10])),
 		Secret: rand.Text(),
 	}}
 	for _, e := range all {
 		p.entry.Secret = cmp.Or(e.Secret, p.entry.Secret)
 	}
-	// Of several processes that find the place free, Redis lets one have it.
-	err = r.db.SetArgs(ctx, p.key, p.entry.text(), goredis.SetArgs{Mode: "NX", TTL: p.ttl}).Err()
+	// SET NX picks one winner among the processes that found the key free.
+	err = r.db.SetArgs(ctx, p.key, p.entry.marshalJSON(), goredis.SetArgs{Mode: "NX", TTL: p.ttl}).Err()
 	if errors.Is(err, goredis.Nil) {
 		return nil, nil
 	}
 	return p, err
 }
 
-func (e entry) text() string {
-	text, _ := json.Marshal(e) // strings only
+func (e entry) marshalJSON() string {
+	text, _ := json.Marshal(e) // A struct of strings always encodes.
 	return string(text)
 }
 
-// settled returns an error if Redis has just started and may have lost its keys.
-func (r *registry) settled(ctx context.Context) error {
+// checkUptime returns errJustStarted if Redis started so recently that running servers may not have registered again.
+func (r *registry) checkUptime(ctx context.Context) error {
 	info, err := r.db.Info(ctx, "server").Result()
 	if err != nil {
 		return err
 	}
 	_, rest, _ := strings.Cut(info, "uptime_in_seconds:")
 	line, _, _ := strings.Cut(rest, "\r")
-	if n, err := strconv.Atoi(line); err == nil && time.Duration(n)*time.Second < youth {
-		return errYoung
+	if n, err := strconv.Atoi(line); err == nil && time.Duration(n)*time.Second < minRedisUptime {
+		return errJustStarted
 	}
 	return nil
 }
 
-var errYoung = fmt.Errorf("the Redis server has just started: NATS servers that run have %v to register again", youth)
+var errJustStarted = fmt.Errorf("the Redis server has just started: running NATS servers have %v to register again",
+	minRedisUptime)
 
-// replace stores an entry if the place is free or belongs to the same server. Otherwise it returns the entry of the other one.
-var replace = goredis.NewScript(`
+// registerScript stores an entry if the key is free or belongs to the same server. Otherwise it returns the entry of
+// the current owner.
+var registerScript = goredis.NewScript(`
 local old = redis.call('GET', KEYS[1])
 if old and cjson.decode(old).Name ~= ARGV[1] then return old end
 redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])
 return ''`)
 
-// register stores the entry of a place after change.
-func (r *registry) register(ctx context.Context, p *place, change func(*place)) error {
+// updateRegistration applies change to the registration and writes the result to Redis.
+func (r *registry) updateRegistration(ctx context.Context, p *registration, change func(*registration)) error {
 	p.mu.Lock()
 	change(p)
 	e, ttl := p.entry, p.ttl
 	p.mu.Unlock()
-	other, err := replace.Run(ctx, r.db, []string{p.key}, e.Name, e.text(), ttl.Milliseconds()).Text()
+	other, err := registerScript.Run(ctx, r.db, []string{p.key}, e.Name, e.marshalJSON(), ttl.Milliseconds()).Text()
 	if err != nil {
 		return err
 	}
 	if other != "" {
-		return fmt.Errorf("another server has registered as %s, because this one could not for a while: restart this process, so that it connects there", p.key)
+		return fmt.Errorf("another server took over key %s while this one could not renew it: "+
+			"restart this process so that it connects to that server", p.key)
 	}
 	return nil
 }
 
-// keep renews the entry of a place until ctx ends. The server works on without Redis.
-func (r *registry) keep(ctx context.Context, p *place) {
-	out := outage{log: r.cfg.Log, what: "redis: register the NATS server"}
-	tick := time.NewTicker(renewal)
+// renewRegistration renews the registration until ctx is canceled. Failures are only logged, because the server does
+// not depend on Redis.
+func (r *registry) renewRegistration(ctx context.Context, p *registration) {
+	out := outageLog{log: r.cfg.Log, operation: "redis: register NATS server"}
+	tick := time.NewTicker(renewInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -217,16 +224,16 @@ func (r *registry) keep(ctx context.Context, p *place) {
 		case <-ctx.Done():
 			return
 		}
-		attempt, cancel := context.WithTimeout(ctx, renewal)
-		err := r.register(attempt, p, func(*place) {})
+		attempt, cancel := context.WithTimeout(ctx, renewInterval)
+		err := r.updateRegistration(attempt, p, func(*registration) {})
 		cancel()
-		out.note(ctx, err)
+		out.recordAttempt(ctx, err)
 	}
 }
 
-// leave makes a place free.
-func (r *registry) leave(p *place) {
-	ctx, cancel := context.WithTimeout(context.Background(), lookupLimit)
+// releaseRegistration frees the key for another server. If that fails, the key still expires after its TTL.
+func (r *registry) releaseRegistration(p *registration) {
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	_ = r.register(ctx, p, func(p *place) { p.ttl = time.Millisecond }) // if that fails, the place is free after its time
+	_ = r.updateRegistration(ctx, p, func(p *registration) { p.ttl = time.Millisecond })
 }

@@ -17,41 +17,47 @@ import (
 )
 
 const (
-	// firstLimit bounds DialOrStart if its ctx has no deadline. The place of a killed server without a directory is free
-	// by then.
-	firstLimit = 20 * time.Second
-	// dialLimit bounds an attempt to connect, after which Redis may know another server.
-	dialLimit = time.Second
-	pause     = 50 * time.Millisecond
+	// defaultStartTimeout limits DialOrStart if its context has no deadline. It exceeds memoryTTL, so the key of a
+	// crashed in-memory server expires in time.
+	defaultStartTimeout = 20 * time.Second
+	// dialTimeout limits one connection attempt, after which Redis is asked for the address again.
+	dialTimeout  = time.Second
+	pollInterval = 50 * time.Millisecond
 )
 
-// Server is an embedded.Server that others find through Redis, or a connection to one.
+// Server is either an embedded NATS server that is registered in Redis, or a connection to such a server in another
+// process. Its Embedded method reports which.
 type Server struct {
 	*embedded.Server
-	release func() // gives up what the Server has in Redis
+	release func() // releases the registration and closes the Redis client
 }
 
-// Close closes the embedded.Server. If it ran in this process and has no directory, another process may start one at once.
+// Close closes the underlying [embedded.Server]. If that was an in-memory server in this process, Close also removes
+// its registration, so that another process can start a server immediately.
 func (s *Server) Close() error {
 	err := s.Server.Close()
 	s.release()
 	return err
 }
 
-// DialOrStart connects to the NATS server that another process has registered in Redis at address. If there is none, it
-// starts one in this process and registers it. With cfg.Cluster, the first three processes start one each, or as many as
-// Cluster.Servers says. They form a cluster when all of them are there, and need no Peers.
+// DialOrStart connects to the NATS server that another process has registered in the Redis at address, a URL such as
+// redis://user:password@localhost:6379/0. If no server is registered, it starts one in this process and registers it.
+// If cfg.Cluster.Name is set, the first three processes (or Cluster.Servers of them) each start a server. The servers
+// form a NATS cluster once all of them have registered; Cluster.Peers is not needed.
 //
-// If a server ends, its clients wait until it is back, also at another address. Only a process with the same cfg.Dir can
-// bring it back, for three days. Without a Dir its messages are lost with it, and the next process starts a new one.
+// When a server stops, its clients wait for it to return and follow it to a new address. For 72 hours, only a process
+// with the same cfg.Dir can take its place. Without a Dir, the server's messages are lost with it, and the next process
+// starts a new server.
 //
-// These fields of cfg may be empty: Addr and Cluster.Addr are free ports where this machine reaches Redis, and Token and
-// Cluster.Secret are a random password that Redis keeps. So anyone who can read Redis can connect.
+// By default, cfg.Addr and Cluster.Addr are free ports on the interface through which this machine reaches Redis, and
+// cfg.Token and Cluster.Secret are a random password that is stored in Redis. Anyone who can read Redis can then
+// connect to NATS.
 //
-// DialOrStart waits for Redis and for a server until ctx ends, or for 20 s if ctx has no deadline. It waits for the other
-// servers of a new cluster as embedded.Start does. If address is empty, it is embedded.DialOrStart.
+// DialOrStart waits for Redis and for a server until ctx is done, or for 20 seconds if ctx has no deadline. It waits
+// for the other servers of a new cluster as [embedded.Start] does. If address is empty, it behaves like
+// [embedded.DialOrStart].
 //
-// Errors: those of embedded.DialOrStart and of go-redis.
+// The returned error wraps an error of embedded.DialOrStart or of go-redis.
 func DialOrStart(ctx context.Context, address string, cfg embedded.Config, opts ...nats.Option) (*Server, error) {
 	if strings.TrimSpace(address) == "" {
 		srv, err := embedded.DialOrStart(ctx, "", cfg, opts...)
@@ -60,7 +66,7 @@ func DialOrStart(ctx context.Context, address string, cfg embedded.Config, opts 
 		}
 		return &Server{Server: srv, release: func() {}}, nil
 	}
-	reg, err := open(address, cfg)
+	reg, err := openRegistry(address, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("redis: dial or start: %w", err)
 	}
@@ -76,93 +82,96 @@ func (r *registry) dialOrStart(ctx context.Context, opts []nats.Option) (*Server
 	limited := ctx
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, firstLimit)
+		limited, cancel = context.WithTimeout(ctx, defaultStartTimeout)
 		defer cancel()
 	}
-	name := savedName(r.cfg.Dir)
-	last := errors.New("no server is registered")
+	name := readServerName(r.cfg.Dir)
+	lastErr := errors.New("no server is registered")
 	for {
-		place, err := r.claim(limited, name)
+		reg, err := r.claimKey(limited, name)
 		switch {
-		case err != nil && (!temporary(err) || limited.Err() != nil):
-			return nil, explain(err)
+		case err != nil && (!isTemporary(err) || limited.Err() != nil):
+			return nil, addAdvice(err)
 		case err != nil:
-			last = explain(err)
-		case place != nil:
-			s, err := r.start(ctx, place, opts)
-			if !errors.Is(err, embedded.ErrDirLocked) || name == "" && r.cfg.Cluster.Name != "" { // each server needs its own
+			lastErr = addAdvice(err)
+		case reg != nil:
+			s, err := r.startServer(ctx, reg, opts)
+			// Each server of a cluster needs its own directory, so there a locked one is an error.
+			if !errors.Is(err, embedded.ErrDirLocked) || name == "" && r.cfg.Cluster.Name != "" {
 				return s, err
 			}
-			name = "" // another process runs the server of this directory
+			name = "" // Another process is running this directory's server; connect to it.
 		default:
-			srv, err := r.dial(limited, opts)
+			srv, err := r.dialRegistered(limited, opts)
 			if err == nil {
 				return &Server{Server: srv, release: func() { _ = r.db.Close() }}, nil
 			}
-			if errors.Is(err, nats.ErrAuthorization) { // waiting does not help
+			if errors.Is(err, nats.ErrAuthorization) { // Retrying cannot fix a wrong password.
 				return nil, err
 			}
-			last = err
+			lastErr = err
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(pollInterval):
 		case <-limited.Done():
-			return nil, fmt.Errorf("%w: %w", context.Cause(limited), last)
+			return nil, fmt.Errorf("%w: %w", context.Cause(limited), lastErr)
 		}
 	}
 }
 
-// dial connects to a registered server.
-func (r *registry) dial(ctx context.Context, opts []nats.Option) (*embedded.Server, error) {
-	urls := r.urls()
+// dialRegistered connects to one of the registered servers.
+func (r *registry) dialRegistered(ctx context.Context, opts []nats.Option) (*embedded.Server, error) {
+	urls := r.serverURLs()
 	if len(urls) == 0 {
-		return nil, errors.New("the process that starts the server is not ready")
+		return nil, errors.New("the NATS server in another process is still starting")
 	}
 	own := []nats.Option{nats.SetCustomDialer(r)}
 	switch {
 	case r.cfg.Token != "":
 		own = append(own, nats.Token(r.cfg.Token))
 	case len(r.cfg.Users) == 0:
-		own = append(own, nats.TokenHandler(r.password))
+		own = append(own, nats.TokenHandler(r.currentSecret))
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialLimit)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	srv, err := embedded.DialOrStart(ctx, strings.Join(urls, ","), r.cfg, append(own, opts...)...)
 	if errors.Is(err, nats.ErrNoServers) {
-		err = fmt.Errorf("the server that %s names does not answer: start its process again, or delete the key if its data is lost: %w", r.keys[0], err)
+		err = fmt.Errorf("the NATS server registered under %s is not responding: "+
+			"restart its process, or delete the key if its data is lost: %w", r.keys[0], err)
 	}
 	return srv, err
 }
 
-// start starts the server for a place.
-func (r *registry) start(ctx context.Context, p *place, opts []nats.Option) (*Server, error) {
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	var kept sync.WaitGroup
-	kept.Go(func() { r.keep(life, p) })
-	srv, err := r.launch(ctx, p, opts)
+// startServer starts the server for a claimed key and renews the registration for as long as the server runs.
+func (r *registry) startServer(ctx context.Context, p *registration, opts []nats.Option) (*Server, error) {
+	life, stopRenewal := context.WithCancel(context.WithoutCancel(ctx))
+	var renewal sync.WaitGroup
+	renewal.Go(func() { r.renewRegistration(life, p) })
+	srv, err := r.launchAndRegister(ctx, p, opts)
 	if err != nil {
-		end()
-		kept.Wait()
+		stopRenewal()
+		renewal.Wait()
 		if p.ttl == memoryTTL {
-			r.leave(p)
+			r.releaseRegistration(p)
 		}
 		return nil, err
 	}
-	kept.Go(func() {
+	renewal.Go(func() {
 		<-srv.Done()
-		end()
+		stopRenewal()
 	})
 	return &Server{Server: srv, release: sync.OnceFunc(func() {
-		kept.Wait() // the server has ended
+		renewal.Wait() // Renewal stops when the server does.
 		if r.cfg.Dir == "" {
-			r.leave(p)
+			r.releaseRegistration(p)
 		}
 		_ = r.db.Close()
 	})}, nil
 }
 
-// launch starts the server and registers its URL. In a cluster, it first waits for the addresses of the others.
-func (r *registry) launch(ctx context.Context, p *place, opts []nats.Option) (*embedded.Server, error) {
+// launchAndRegister starts the server and registers its client URL. A clustered server first waits for its peers'
+// addresses.
+func (r *registry) launchAndRegister(ctx context.Context, p *registration, opts []nats.Option) (*embedded.Server, error) {
 	cfg := r.cfg
 	cfg.Name = p.entry.Name
 	cfg.Addr = cmp.Or(cfg.Addr, net.JoinHostPort(r.host, "0"))
@@ -170,7 +179,7 @@ func (r *registry) launch(ctx context.Context, p *place, opts []nats.Option) (*e
 		cfg.Token = cmp.Or(cfg.Token, p.entry.Secret)
 	}
 	if cfg.Cluster.Name != "" {
-		if err := r.meet(ctx, p, &cfg.Cluster); err != nil {
+		if err := r.awaitPeers(ctx, p, &cfg.Cluster); err != nil {
 			return nil, err
 		}
 	}
@@ -180,8 +189,8 @@ func (r *registry) launch(ctx context.Context, p *place, opts []nats.Option) (*e
 	}
 	u, err := url.Parse(srv.ClientURL())
 	if err == nil {
-		u.Host = r.reachable(cfg.Addr, u.Port())
-		err = r.register(ctx, p, func(p *place) {
+		u.Host = r.advertisedAddr(cfg.Addr, u.Port())
+		err = r.updateRegistration(ctx, p, func(p *registration) {
 			p.entry.URL = u.String()
 			if cfg.Dir != "" {
 				p.ttl = diskTTL
@@ -189,17 +198,17 @@ func (r *registry) launch(ctx context.Context, p *place, opts []nats.Option) (*e
 		})
 	}
 	if err != nil {
-		return nil, errors.Join(explain(err), srv.Close())
+		return nil, errors.Join(addAdvice(err), srv.Close())
 	}
 	return srv, nil
 }
 
-// meet registers where the others reach this server, and waits for all of them.
-func (r *registry) meet(ctx context.Context, p *place, c *embedded.Cluster) error {
+// awaitPeers registers this server's route address, waits until every peer has done the same, and fills in c.Peers.
+func (r *registry) awaitPeers(ctx context.Context, p *registration, c *embedded.Cluster) error {
 	_, port, _ := net.SplitHostPort(cmp.Or(c.Addr, p.entry.Route))
 	if c.Addr == "" || port == "0" {
 		l, err := net.Listen("tcp", net.JoinHostPort(r.host, cmp.Or(port, "0")))
-		if err != nil { // while the server was down, another program got its port
+		if err != nil { // Another program took the port while the server was down.
 			l, err = net.Listen("tcp", net.JoinHostPort(r.host, "0"))
 		}
 		if err != nil {
@@ -210,12 +219,12 @@ func (r *registry) meet(ctx context.Context, p *place, c *embedded.Cluster) erro
 	}
 	c.Addr = cmp.Or(c.Addr, net.JoinHostPort(r.host, port))
 	c.Secret = cmp.Or(c.Secret, p.entry.Secret)
-	route := r.reachable(c.Addr, port)
-	if err := r.register(ctx, p, func(p *place) { p.entry.Route = route }); err != nil {
-		return explain(err)
+	route := r.advertisedAddr(c.Addr, port)
+	if err := r.updateRegistration(ctx, p, func(p *registration) { p.entry.Route = route }); err != nil {
+		return addAdvice(err)
 	}
-	for said := false; ; said = true {
-		all, err := r.read(ctx)
+	for logged := false; ; logged = true {
+		all, err := r.readEntries(ctx)
 		c.Peers = nil
 		for _, e := range all {
 			if e.Route != "" {
@@ -225,19 +234,20 @@ func (r *registry) meet(ctx context.Context, p *place, c *embedded.Cluster) erro
 		if err == nil && len(c.Peers) == len(r.keys) {
 			return nil
 		}
-		if !said && r.cfg.Log != nil {
-			r.cfg.Log.Info("redis: the cluster of NATS servers begins when all are there", "cluster", c.Name, "servers", len(r.keys))
+		if !logged && r.cfg.Log != nil {
+			r.cfg.Log.Info("redis: waiting for all NATS servers to register", "cluster", c.Name, "servers", len(r.keys))
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %d of %d servers of the cluster %q are there: start the others", context.Cause(ctx), len(c.Peers), len(r.keys), c.Name)
+			return fmt.Errorf("%w: only %d of %d servers of cluster %q have registered: start the others",
+				context.Cause(ctx), len(c.Peers), len(r.keys), c.Name)
 		}
 	}
 }
 
-// reachable returns the address under which other machines reach a listener.
-func (r *registry) reachable(listen, port string) string {
+// advertisedAddr returns the address at which other machines can reach a listener.
+func (r *registry) advertisedAddr(listen, port string) string {
 	host, _, _ := net.SplitHostPort(listen)
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = r.host

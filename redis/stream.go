@@ -14,27 +14,29 @@ import (
 )
 
 const (
-	importBatch = 100
-	importBlock = 500 * time.Millisecond // in Redis; a node that leaves waits for it
-	again       = time.Second            // the pause of Import after a failure
-	exportPause = 5 * time.Second        // the longest pause of Export
+	importBatch      = 100
+	importBlock      = 500 * time.Millisecond // how long XREADGROUP blocks, which also delays a graceful shutdown
+	importBackoff    = time.Second
+	maxExportBackoff = 5 * time.Second
 )
 
-// Import moves the entries of a Redis Stream into the cluster. It reads them with a consumer group, which it creates if it
-// does not exist, from the first entry on. Each entry is stored in the cluster before Redis gets its ack, so none is lost.
-// One node does it at a time, in the order of the entries. Call it on all nodes, before Join.
+// Import moves the entries of a Redis Stream into the cluster with at-least-once delivery. It reads them through a
+// consumer group; if the group does not exist, Import creates it at the start of the stream. An entry is acknowledged
+// in Redis only after its message is stored in the cluster. One elected node imports at a time, in stream order. Call
+// Import on every node, before Join.
 //
-// convert returns what to send for an entry, and where. If the message is nil, the entry is left out:
+// convert maps an entry to a target and a message. It returns a nil message to skip the entry:
 //
 //	redis.Import(node, db, "orders", "catga", func(e goredis.XMessage) (cluster.Target, cluster.Message) {
 //		customer, _ := e.Values["customer"].(string)
 //		return cluster.Key(customer), PlaceOrder{Customer: customer}
 //	})
 //
-// The ID of the message is the stream and the number of the entry, such as orders/1767323045000-0. After a failure, an entry
-// can be stored twice, with the same ID.
+// The message ID consists of the stream name and the entry ID, such as orders/1767323045000-0. After a failure, an
+// entry may be stored twice with the same ID.
 //
-// If an entry cannot be stored, for example because no node handles the kind, those behind it wait, and the log says why.
+// An entry that cannot be stored, for example because no node handles its kind, blocks the entries behind it, and the
+// reason is logged.
 func Import(n *cluster.Node, db *goredis.Client, stream, group string, convert func(goredis.XMessage) (cluster.Target, cluster.Message)) {
 	i := &importer{node: n, db: db, stream: stream, group: group, convert: convert}
 	cluster.Lead(n, lockName("import", stream+" "+group), i.run)
@@ -48,18 +50,18 @@ type importer struct {
 }
 
 const (
-	unacked = "0" // what this consumer has read before and not acked
-	unread  = ">"
+	pendingEntries = "0" // entries that this consumer has read but not acknowledged
+	newEntries     = ">" // entries that no consumer of the group has read
 )
 
 func (i *importer) run(ctx context.Context, _ cluster.Term) error {
-	out := outage{log: i.node.Config().Log, what: "redis: import " + i.stream}
+	out := outageLog{log: i.node.Config().Log, operation: "redis: import " + i.stream}
 	for ctx.Err() == nil {
-		err := i.move(ctx)
-		out.note(ctx, err)
+		err := i.importNextBatch(ctx)
+		out.recordAttempt(ctx, err)
 		if err != nil {
 			select {
-			case <-time.After(again):
+			case <-time.After(importBackoff):
 			case <-ctx.Done():
 			}
 		}
@@ -67,26 +69,29 @@ func (i *importer) run(ctx context.Context, _ cluster.Term) error {
 	return nil
 }
 
-// move stores what this consumer has read and not acked. If that is nothing, it reads more, and leaves it to the next call:
-// the answer can be lost, and a node that led before can read something, too.
-func (i *importer) move(ctx context.Context) error {
-	entries, err := i.read(ctx, unacked)
+// importNextBatch stores this consumer's pending entries. If there are none, it reads new entries, which makes them
+// pending, and leaves them for the next call. Importing only from the pending list covers a lost reply and entries that
+// a previous leader read.
+func (i *importer) importNextBatch(ctx context.Context) error {
+	entries, err := i.readGroup(ctx, pendingEntries)
 	if err == nil && len(entries) == 0 {
-		_, err = i.read(ctx, unread)
+		_, err = i.readGroup(ctx, newEntries)
 		return err
 	}
 	if err != nil {
 		return err
 	}
-	return i.store(ctx, entries)
+	return i.storeAndAck(ctx, entries)
 }
 
-func (i *importer) read(ctx context.Context, from string) ([]goredis.XMessage, error) {
-	// The consumer is the cluster, not the node: the next one that leads goes on with what this one has read.
+func (i *importer) readGroup(ctx context.Context, from string) ([]goredis.XMessage, error) {
+	// The consumer is named after the cluster, not the node, so that the next leader inherits the pending entries.
 	streams, err := i.db.XReadGroup(ctx, &goredis.XReadGroupArgs{
 		Group: i.group, Consumer: i.node.Cluster(), Streams: []string{i.stream, from}, Count: importBatch, Block: importBlock,
 	}).Result()
-	if answer(err) == "NOGROUP" { // not before: a full Redis refuses it also if the group exists
+	// The group is created only on demand, because a Redis that is out of memory rejects XGROUP CREATE even if the
+	// group exists.
+	if errorCode(err) == "NOGROUP" {
 		return nil, i.db.XGroupCreateMkStream(ctx, i.stream, i.group, "0").Err()
 	}
 	if errors.Is(err, goredis.Nil) || err == nil && len(streams) == 0 {
@@ -98,17 +103,17 @@ func (i *importer) read(ctx context.Context, from string) ([]goredis.XMessage, e
 	return streams[0].Messages, nil
 }
 
-// store stores entries in the cluster and acks them. After an error, the rest is not acked.
-func (i *importer) store(ctx context.Context, entries []goredis.XMessage) error {
+// storeAndAck stores entries in the cluster and acknowledges those that were stored. The others remain pending.
+func (i *importer) storeAndAck(ctx context.Context, entries []goredis.XMessage) error {
 	var all []cluster.Packed
-	var ends []int // how many of all belong to the entries up to this one
+	var ends []int // all[ends[k-1]:ends[k]] are the messages of entries[k].
 	var refused error
 	for _, e := range entries {
-		if e.Values != nil { // else it was deleted after it had been read
+		if e.Values != nil { // Values is nil if the entry was deleted while it was pending.
 			if to, m := i.convert(e); m != nil {
 				packed, err := i.node.Pack(ctx, to, m, cluster.ID(i.stream+"/"+e.ID))
 				if err != nil {
-					refused = fmt.Errorf("entry %s: %w: XACK %s %s %[1]s leaves it out", e.ID, err, i.stream, i.group)
+					refused = fmt.Errorf("entry %s: %w: to skip it, run XACK %s %s %[1]s", e.ID, err, i.stream, i.group)
 					break
 				}
 				all = append(all, packed...)
@@ -131,19 +136,21 @@ func (i *importer) store(ctx context.Context, entries []goredis.XMessage) error 
 	return errors.Join(err, refused)
 }
 
-// Export handles the messages of a kind by appending them to a Redis Stream. An entry has the fields ID, Kind and Body,
-// which is JSON unless the sender chose another codec. While Redis is away, the messages wait in the cluster. None is lost,
-// but after a failure some can be there twice, with the same ID. Call it before Join.
+// Export registers a handler that appends each message of the given kind to a Redis Stream, with the fields ID, Kind
+// and Body. Body is JSON unless the sender chose another codec. While Redis is unavailable, messages are retried
+// indefinitely, with a backoff of up to 5 seconds. Delivery is at least once: after a failure, the stream may contain
+// two entries with the same ID field. Call Export before Join.
 func Export(n *cluster.Node, db *goredis.Client, kind, stream string, opts ...cluster.HandleOption) {
-	opts = append([]cluster.HandleOption{cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever, Max: exportPause})}, opts...)
+	opts = append([]cluster.HandleOption{cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever, Max: maxExportBackoff})}, opts...)
 	n.HandleRaw(kind, func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
-		return cluster.Raw{}, explain(db.XAdd(ctx, &goredis.XAddArgs{
+		return cluster.Raw{}, addAdvice(db.XAdd(ctx, &goredis.XAddArgs{
 			Stream: stream, Values: []any{"ID", m.ID, "Kind", kind, "Body", m.Body.Data},
 		}).Err())
 	}, opts...)
 }
 
-// lockName returns the name under which one node works for all. Names in Redis may be any text.
+// lockName returns the leader election name for a stream or channel. Redis names may contain any bytes, so the name is
+// sanitized and a checksum keeps it unique.
 func lockName(what, name string) string {
 	readable := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
