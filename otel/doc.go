@@ -1,20 +1,28 @@
-// Package catgaotel traces and measures a Catga node with OpenTelemetry. It uses the API only: the program chooses the SDK and
-// its exporters.
+// Package catgaotel instruments a Catga node with OpenTelemetry traces and metrics. It depends only on the
+// OpenTelemetry API; the program chooses the SDK and the exporters.
 //
 //	cfg := catgaotel.Trace(cluster.Config{Cluster: "shop"})
 //	node, err := cluster.New(nc, cfg)
 //	stop, err := catgaotel.Measure(node)
 //
-// A span begins with each Send, Call and Gather, and one with each run of a handler. All of them are in the trace of the one
-// who sent the first message, over nodes, retries and delays.
+// [Trace] starts a span for each Send, Call and Gather, and for each handler attempt. The trace context propagates
+// across nodes, retries and delays, so all spans belong to the trace of the original sender.
 //
-// The metrics follow the conventions for messaging, with the kind as destination:
+// Metrics follow the semantic conventions for messaging, with the message kind as the destination name. Trace records:
 //
-//	messaging.client.operation.duration  of Send, Call and Gather
-//	messaging.process.duration           of handlers
-//	catga.handlers.active                handlers that run
-//	catga.members                        nodes by state
-//	catga.queue.waiting, .oldest, .retrying, .handlers; catga.dead_letters
+//	messaging.client.operation.duration  duration of Send, Call and Gather, in seconds
+//	messaging.process.duration           duration of handlers, in seconds
 //
-// The last two lines are true for the whole cluster, so only its oldest member tells them.
+// [Measure] reports:
+//
+//	catga.handlers.active  handlers running on this node
+//	catga.members          nodes by state: up, leaving or lost
+//	catga.queue.waiting    durable messages waiting for a handler
+//	catga.queue.oldest     age of the oldest waiting message, in seconds
+//	catga.queue.retrying   failed messages waiting for a retry
+//	catga.queue.handlers   nodes that handle the kind
+//	catga.dead_letters     dead letters
+//
+// All of these except catga.handlers.active describe the whole cluster, so only its oldest member and observers report
+// them.
 package catgaotel

@@ -15,27 +15,28 @@ import (
 )
 
 const (
-	askLimit = 5 * time.Second  // for the work of the cluster
-	recently = 15 * time.Minute // for which a lost node is counted
+	overviewTimeout = 5 * time.Second  // limits the query for cluster-wide metrics
+	lostNodeWindow  = 15 * time.Minute // how long a node that was declared dead counts as lost
 )
 
-// Measure tells the metrics of a node and its cluster each time that the SDK reads them, until stop is called.
+// Measure registers gauges for a node and its cluster with the global meter provider. They are observed whenever the
+// SDK collects metrics, until stop is called. The package documentation lists them.
 func Measure(node *cluster.Node) (stop func() error, err error) {
 	meter := otel.Meter(scope)
 	var all []metric.Observable
-	gauge := func(name, unit, about string) metric.Float64ObservableGauge {
-		g, failed := meter.Float64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(about))
+	gauge := func(name, unit, description string) metric.Float64ObservableGauge {
+		g, failed := meter.Float64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(description))
 		err = cmp.Or(err, failed)
 		all = append(all, g)
 		return g
 	}
-	active := gauge("catga.handlers.active", "{handler}", "Handlers that run now on this node.")
-	members := gauge("catga.members", "{node}", "Nodes of the cluster; those that were lost for 15 minutes.")
-	waiting := gauge("catga.queue.waiting", "{message}", "Stored messages that have not begun.")
-	oldest := gauge("catga.queue.oldest", "s", "How long the oldest of these has waited.")
-	retrying := gauge("catga.queue.retrying", "{message}", "Messages that failed and wait for their next attempt.")
+	active := gauge("catga.handlers.active", "{handler}", "Handlers running on this node.")
+	members := gauge("catga.members", "{node}", "Cluster members by state. A lost node is counted for 15 minutes.")
+	waiting := gauge("catga.queue.waiting", "{message}", "Durable messages waiting for a handler.")
+	oldest := gauge("catga.queue.oldest", "s", "Age of the oldest waiting message.")
+	retrying := gauge("catga.queue.retrying", "{message}", "Failed messages waiting for a retry.")
 	handlers := gauge("catga.queue.handlers", "{node}", "Nodes that handle the kind.")
-	dead := gauge("catga.dead_letters", "{message}", "Messages that could not be handled.")
+	dead := gauge("catga.dead_letters", "{message}", "Dead letters: messages that failed permanently.")
 	if err != nil {
 		return nil, fmt.Errorf("measure: %w", err)
 	}
@@ -46,17 +47,17 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		for _, s := range node.Stats() {
 			o.ObserveFloat64(active, float64(s.InFlight), kind(s.Kind))
 		}
-		if !tellsForAll(node) {
+		if !reportsClusterMetrics(node) {
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, askLimit)
+		ctx, cancel := context.WithTimeout(ctx, overviewTimeout)
 		defer cancel()
 		work, err := node.Overview(ctx)
 		if err != nil {
-			return err // the members may have changed, too
+			return err // Without NATS, the member list may be stale as well.
 		}
 		view := node.View()
-		for state, n := range states(view, time.Now()) {
+		for state, n := range countMembersByState(view, time.Now()) {
 			o.ObserveFloat64(members, float64(n), metric.WithAttributes(attribute.String("state", state)))
 		}
 		for _, k := range work.Kinds {
@@ -78,14 +79,15 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 	return registration.Unregister, nil
 }
 
-// tellsForAll returns whether a node tells what is true for the whole cluster: it is the oldest member, or an observer.
-func tellsForAll(node *cluster.Node) bool {
+// reportsClusterMetrics reports whether the node is the oldest member or an observer. Other members stay silent, so
+// that sums over nodes count each message once.
+func reportsClusterMetrics(node *cluster.Node) bool {
 	members := node.Members()
 	return node.Self().State == "" || len(members) > 0 &&
 		slices.MinFunc(members, func(a, b cluster.Member) int { return cmp.Compare(a.Incarnation, b.Incarnation) }).ID == node.ID()
 }
 
-func states(v cluster.View, now time.Time) map[string]int {
+func countMembersByState(v cluster.View, now time.Time) map[string]int {
 	n := map[string]int{"up": 0, "leaving": 0, "lost": 0}
 	for _, m := range v.Members {
 		if m.State == cluster.Online {
@@ -95,7 +97,7 @@ func states(v cluster.View, now time.Time) map[string]int {
 		}
 	}
 	for _, m := range v.Offline {
-		if m.Reason != cluster.ReasonLeft && now.Sub(m.LastSeen) < recently {
+		if m.Reason != cluster.ReasonLeft && now.Sub(m.LastSeen) < lostNodeWindow {
 			n["lost"]++
 		}
 	}
