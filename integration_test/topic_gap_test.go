@@ -35,7 +35,7 @@ func TestFollowerThatBeginsWithoutNATS(t *testing.T) {
 				return
 			}
 		}()
-		<-time.After(20 * time.Second)
+		time.Sleep(20 * time.Second) // The outage outlasts the timeout for creating the stream.
 		c.Heal("b")
 		say(t, a, "room", 1, 1)
 		var got []string
@@ -88,7 +88,7 @@ func TestFollowerThatWasCutOff(t *testing.T) {
 			t.Fatal(is)
 		}
 		c.Cut("b")
-		<-time.After(20 * time.Second)
+		time.Sleep(20 * time.Second) // The node must notice the outage.
 		say(t, a, "room", 2, 20)
 		c.Heal("b")
 		var got []string

@@ -144,7 +144,7 @@ func keepAll(ctx context.Context, t *testing.T, n *cluster.Node) {
 // fail kills or suspends one server after the other.
 func fail(t *testing.T, c *natstest.Cluster) {
 	random := rand.New(rand.NewPCG(natstest.Seed(), 0)) //nolint:gosec // the same for each seed
-	upTo := func(most time.Duration) { <-time.After(time.Duration(random.Int64N(int64(most)))) }
+	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
 	kills, stops := 0, 0
 	for end := time.Now().Add(*lasts); time.Now().Before(end); {
 		s := c.Servers[random.IntN(len(c.Servers))]
@@ -183,7 +183,7 @@ func (f follower) run(ctx context.Context, t *testing.T) (all []seen) {
 				return all
 			}
 			if f.slow && rand.IntN(100) == 0 {
-				<-time.After(time.Duration(rand.IntN(2000)) * time.Millisecond)
+				time.Sleep(time.Duration(rand.IntN(2000)) * time.Millisecond) // This simulates a slow follower.
 			}
 			if f.restless && rand.IntN(20) == 0 {
 				break

@@ -1,14 +1,15 @@
-// Package topics follows the messages of topics, as "tail -f" follows a file. Any number of followers on a node
-// share one subscription for each topic, and need no consumer.
+// Package topics follows the messages of topics, as "tail -f" follows a file. All followers of a topic on one node
+// share a single subscription, and no JetStream consumer is needed.
 //
-// The server republishes each stored message as a core message, and tells which one it has stored before in the same
-// topic. So a node notices a gap and reads what is missing. Twice a second it also asks for the last message of each
-// topic, because a new leader does not republish what the former one has stored.
+// The server republishes each stored message over core NATS, together with the sequence number of the previous message
+// in the same topic. A node uses that number to detect gaps, and reads the missing messages from the stream. It also
+// polls for the last message of each topic twice a second, because a new stream leader does not republish the messages
+// that its predecessor stored.
 //
-//   - stream.go says where the messages are stored, and creates the stream.
-//   - topics.go has the followers and what they ask NATS for.
-//   - recent.go keeps the latest messages of a topic in memory for all its followers.
-//   - read.go reads the messages that are not in memory.
-//   - start.go finds out where a follower begins.
-//   - poll.go looks for messages that were not republished.
+//   - stream.go configures and creates the stream.
+//   - topics.go registers followers and runs their loop.
+//   - recent.go caches the latest messages of a topic for all its followers.
+//   - read.go reads the messages that are not in the cache.
+//   - start.go resolves the position at which a follower starts.
+//   - poll.go finds messages that were not republished.
 package topics

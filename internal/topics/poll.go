@@ -13,40 +13,40 @@ import (
 )
 
 const (
-	pollEvery = 500 * time.Millisecond
-	pollSize  = 500 // topics in a request: the server refuses more than 1,024
+	pollInterval  = 500 * time.Millisecond
+	topicsPerPoll = 500 // topics per request; the server refuses more than 1,024
 )
 
-// poll looks for messages that were not republished, until Close.
-func (t *Topics) poll() {
-	back := t.nc.StatusChanged(nats.CONNECTED)
-	defer t.nc.RemoveStatusListener(back)
-	ticks := time.NewTicker(pollEvery)
+// runPoller looks for messages that were not republished. It runs until Close.
+func (t *Topics) runPoller() {
+	reconnected := t.nc.StatusChanged(nats.CONNECTED)
+	defer t.nc.RemoveStatusListener(reconnected)
+	ticks := time.NewTicker(pollInterval)
 	defer ticks.Stop()
-	newest := uint64(0) // that poll has seen
+	newest := uint64(0) // the highest sequence number seen so far
 	for t.ctx.Err() == nil {
 		select {
 		case <-ticks.C:
-		case <-back:
+		case <-reconnected:
 		case <-t.ctx.Done():
 		}
 		t.mu.Lock()
 		t.newest = newest
-		all := slices.Collect(maps.Values(t.all))
+		all := slices.Collect(maps.Values(t.followed))
 		t.mu.Unlock()
-		for some := range slices.Chunk(all, pollSize) {
-			_ = ask(t.ctx, func(ctx context.Context) error {
-				last, err := t.pollSome(ctx, some)
+		for some := range slices.Chunk(all, topicsPerPoll) {
+			_ = requestWithRetry(t.ctx, func(ctx context.Context) error {
+				last, err := t.pollTopics(ctx, some)
 				newest = max(newest, last)
-				return err // if it is final, the followers get it, too
+				return err // The followers run into a permanent error themselves.
 			})
 		}
 	}
 }
 
-// pollSome asks for the last message of each of the topics, and returns the newest of them. A replica may be behind, but
-// it has the messages in order. So the answer knows all that was stored until the newest message in it.
-func (t *Topics) pollSome(ctx context.Context, some []*topic) (newest uint64, err error) {
+// pollTopics fetches the last message of each topic, and returns the highest sequence number among them. A replica may
+// lag, but it stores messages in order, so its reply is complete up to that number.
+func (t *Topics) pollTopics(ctx context.Context, some []*topic) (newest uint64, err error) {
 	q := streams.Query{Seq: math.MaxUint64, Batch: len(some)}
 	for _, f := range some {
 		q.Seq = min(q.Seq, f.polled+1)
@@ -56,15 +56,15 @@ func (t *Topics) pollSome(ctx context.Context, some []*topic) (newest uint64, er
 	if err != nil {
 		return 0, err
 	}
-	heard := map[string]uint64{}
+	latest := map[string]uint64{}
 	for _, m := range found {
-		heard[m.Subject], newest = m.Seq, m.Seq
+		latest[m.Subject], newest = m.Seq, m.Seq
 	}
 	for _, f := range some {
 		f.polled = max(f.polled, newest)
 		f.mu.Lock()
-		f.lives()
-		f.grow(heard[f.subject])
+		f.recordContact()
+		f.advanceLatest(latest[f.subject])
 		f.mu.Unlock()
 	}
 	return newest, nil

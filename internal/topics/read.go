@@ -8,22 +8,23 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 )
 
-const pageSize, pageBytes = 256, 1 << 20 // of a read
+const pageSize, pageBytes = 256, 1 << 20 // the limits of one read
 
-// read is a read that several followers wait for.
-type read struct {
-	ended    chan struct{}
-	heard    uint64 // when it began
-	messages []streams.Message
-	stored   bool // the message before them is still stored
-	err      error
+// sharedRead is a request to the stream that several followers can share.
+type sharedRead struct {
+	done         chan struct{}
+	latest       uint64 // the topic's latest known sequence number when the read started
+	messages     []streams.Message
+	anchorStored bool // whether the message at the follower's position is still stored
+	err          error
 }
 
-// next waits for messages after a position. It returns none if all were removed before a follower began. With
-// outcome.ErrRemoved it returns those that are left.
-func (t *Topics) next(ctx context.Context, f *topic, at *position) ([]streams.Message, error) {
+// nextMessages blocks until there are messages after a position, and returns them. It returns none if they were all
+// removed before the follower started. If the follower missed messages, it returns outcome.ErrRemoved along with the
+// remaining ones.
+func (t *Topics) nextMessages(ctx context.Context, f *topic, at *position) ([]streams.Message, error) {
 	for {
-		some, changed := f.after(at)
+		some, changed := f.cachedAfter(at)
 		if len(some) > 0 {
 			return some, nil
 		}
@@ -35,20 +36,20 @@ func (t *Topics) next(ctx context.Context, f *topic, at *position) ([]streams.Me
 				return nil, context.Cause(ctx)
 			}
 		}
-		r := t.read(ctx, f, at.seq)
+		r := t.readAfter(ctx, f, at.seq)
 		switch {
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
-		case errors.Is(r.err, errLeft):
+		case errors.Is(r.err, errReaderCanceled):
 		case r.err != nil:
 			return nil, r.err
 		case len(r.messages) == 0:
 			begins := at.seq == 0
-			if at.seq = r.heard; begins {
-				return nil, nil // it has missed nothing, and may be at its end
+			if at.seq = r.latest; begins {
+				return nil, nil // A new follower has missed nothing, and a Read may be complete.
 			}
 			return nil, outcome.ErrRemoved
-		case at.seq == 0 || r.stored || f.calm(*at):
+		case at.seq == 0 || r.anchorStored || f.missedNothing(*at):
 			return r.messages, nil
 		default:
 			return r.messages, outcome.ErrRemoved
@@ -56,46 +57,51 @@ func (t *Topics) next(ctx context.Context, f *topic, at *position) ([]streams.Me
 	}
 }
 
-// read reads what follows a message. Followers at the same place share a read.
-func (t *Topics) read(ctx context.Context, f *topic, seq uint64) *read {
+// readAfter fetches the messages after seq. Followers at the same position share one request.
+func (t *Topics) readAfter(ctx context.Context, f *topic, seq uint64) *sharedRead {
 	f.mu.Lock()
 	r := f.reads[seq]
 	if r != nil {
 		f.mu.Unlock()
 		select {
-		case <-r.ended:
+		case <-r.done:
 		case <-ctx.Done():
 		}
 		return r
 	}
-	r = &read{ended: make(chan struct{}), heard: f.heard}
+	r = &sharedRead{done: make(chan struct{}), latest: f.latest}
 	f.reads[seq] = r
 	f.mu.Unlock()
-	r.err = ask(ctx, func(ctx context.Context) (err error) {
-		r.messages, r.stored, err = t.fetch(ctx, f.subject, seq, r.heard)
+	r.err = requestWithRetry(ctx, func(ctx context.Context) (err error) {
+		r.messages, r.anchorStored, err = t.fetchPage(ctx, f.subject, seq, r.latest)
 		return err
 	})
 	if ctx.Err() != nil {
-		r.err = errLeft
+		r.err = errReaderCanceled
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.reads, seq)
-	close(r.ended)
+	close(r.done)
 	return r
 }
 
 var (
-	// errLeft means that the follower that has read for all is gone.
-	errLeft = errors.New("the follower that read is gone")
-	// errBehind means that a replica does not have a message yet that another one has.
-	errBehind = errors.New("a replica of the stream is behind")
+	// errReaderCanceled means that the follower that was performing a shared read was canceled, so another one must
+	// retry.
+	errReaderCanceled = errors.New("the follower that performed the read was canceled")
+	// errReplicaBehind means that a replica does not yet have a message that another replica has.
+	errReplicaBehind = errors.New("a replica of the stream is behind")
 )
 
-// fetch returns messages that follow the one with a number, and whether that is still stored. It returns none if those up
-// to heard were removed.
-func (t *Topics) fetch(ctx context.Context, subject string, seq, heard uint64) (some []streams.Message, stored bool, err error) {
-	page, err := streams.Page(ctx, t.nc, t.stream, streams.Query{Seq: max(seq, 1), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes})
+// fetchPage returns a page of the messages after seq, and reports whether message seq is still stored. An empty page
+// means that all messages up to latest were removed.
+func (t *Topics) fetchPage(
+	ctx context.Context, subject string, seq, latest uint64,
+) (some []streams.Message, stored bool, err error) {
+	page, err := streams.Page(ctx, t.nc, t.stream, streams.Query{
+		Seq: max(seq, 1), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes,
+	})
 	if err != nil {
 		return nil, false, err
 	}
@@ -107,7 +113,8 @@ func (t *Topics) fetch(ctx context.Context, subject string, seq, heard uint64) (
 	if len(some) > 0 {
 		return some, stored, nil
 	}
-	next, ok, err := streams.Get(ctx, t.nc, t.stream, streams.Query{Seq: seq + 1, NextBySubj: subject}) // the replica may be behind
+	// The replica may lag, so only the leader can confirm that nothing follows.
+	next, ok, err := streams.Get(ctx, t.nc, t.stream, streams.Query{Seq: seq + 1, NextBySubj: subject})
 	switch {
 	case err != nil:
 		return nil, false, err
@@ -117,8 +124,8 @@ func (t *Topics) fetch(ctx context.Context, subject string, seq, heard uint64) (
 		}
 		return []streams.Message{next}, stored, err
 	}
-	if _, ok, err = streams.Find(ctx, t.nc, t.stream, heard); ok {
-		err = errBehind
+	if _, ok, err = streams.Find(ctx, t.nc, t.stream, latest); ok {
+		err = errReplicaBehind
 	}
 	return nil, stored, err
 }

@@ -12,105 +12,105 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 )
 
-const keepSize, keepBytes = 1024, 1 << 20 // of a topic in memory
+const cacheSize, cacheBytes = 1024, 1 << 20 // the limits of one topic's cache
 
-// cutOff is for how long a node must have heard nothing from NATS until messages may have been stored and removed
-// unseen.
-const cutOff = 5 * time.Second
+// outageThreshold is how long a node must be out of contact with NATS before it assumes that messages may have been
+// stored and removed without its knowledge.
+const outageThreshold = 5 * time.Second
 
-// topic is what the followers of a topic share.
+// topic is the state that all followers of one topic on this node share.
 type topic struct {
 	name, subject string
-	feed          string // where the server republishes the messages
+	feed          string // the subject on which the server republishes messages
 	sub           *nats.Subscription
 	followers     int    // guarded by Topics.mu
-	polled        uint64 // poll knows all messages up to this one; only poll uses it
+	polled        uint64 // polling is complete up to this sequence number; owned by the poll goroutine
 
-	mu      sync.Mutex
-	recent  []streams.Message // the latest messages without a gap. Nobody changes them
-	size    int               // bytes of recent
-	from    uint64            // recent has everything that is stored after this message
-	last    uint64            // the last one in recent
-	heard   uint64            // a message with this number was stored
-	synced  bool              // the leader of the stream has said once what the last message is
-	changed chan struct{}     // closed when heard grows
-	reads   map[uint64]*read  // that have not ended, by what they follow
-	alive   time.Time         // when the node last heard from NATS
-	cuts    int               // how often it was cut off
+	mu          sync.Mutex
+	recent      []streams.Message      // the latest messages, without gaps; the elements are immutable
+	size        int                    // the total body size of recent, in bytes
+	from        uint64                 // recent is complete from the message after this one
+	last        uint64                 // the sequence number of the last message in recent
+	latest      uint64                 // the highest sequence number known to have been stored
+	synced      bool                   // whether the stream leader has been asked for the last message
+	changed     chan struct{}          // closed and replaced when latest increases
+	reads       map[uint64]*sharedRead // reads in progress, by starting position
+	lastContact time.Time              // when the node last heard from NATS
+	outages     int                    // the number of outages so far
 }
 
 func newTopic(cluster, name string, polled uint64) *topic {
 	return &topic{
 		name: name, subject: subject(cluster, name), feed: republished(cluster, name), polled: polled,
-		changed: make(chan struct{}), reads: map[uint64]*read{}, alive: time.Now(),
+		changed: make(chan struct{}), reads: map[uint64]*sharedRead{}, lastContact: time.Now(),
 	}
 }
 
-// hear takes a message that the server republishes.
-func (f *topic) hear(msg *nats.Msg) {
+// handleRepublished adds a republished message to the cache and wakes the followers.
+func (f *topic) handleRepublished(msg *nats.Msg) {
 	m := streams.Received(msg)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lives()
-	if m.Seq <= f.last { // a new leader repeats it
+	f.recordContact()
+	if m.Seq <= f.last { // A new stream leader can republish a message again.
 		return
 	}
-	if m.Before > f.last || m.Before == 0 { // there is a gap, or the earlier messages were removed: read tells
+	if m.Before > f.last || m.Before == 0 { // There is a gap, or the earlier messages were removed.
 		f.recent, f.size, f.from = nil, 0, cmp.Or(m.Before, m.Seq-1)
 	}
 	f.recent, f.size, f.last = append(f.recent, m), f.size+len(m.Data), m.Seq
-	for len(f.recent) > keepSize || f.size > keepBytes && len(f.recent) > 1 {
+	for len(f.recent) > cacheSize || f.size > cacheBytes && len(f.recent) > 1 {
 		f.size, f.from = f.size-len(f.recent[0].Data), f.recent[0].Seq
 		f.recent = f.recent[1:]
 	}
-	f.grow(m.Seq)
+	f.advanceLatest(m.Seq)
 }
 
-// lives notes that the node hears from NATS.
-func (f *topic) lives() {
+// recordContact records contact with NATS, and counts an outage if the previous contact was too long ago.
+func (f *topic) recordContact() {
 	now := time.Now()
-	if now.Sub(f.alive) > cutOff {
-		f.cuts++
+	if now.Sub(f.lastContact) > outageThreshold {
+		f.outages++
 	}
-	f.alive = now
+	f.lastContact = now
 }
 
-// grow wakes the followers if there are messages up to seq that they do not know.
-func (f *topic) grow(seq uint64) {
-	if seq > f.heard {
-		f.heard = seq
+// advanceLatest records that message seq exists, and wakes the followers if that is news.
+func (f *topic) advanceLatest(seq uint64) {
+	if seq > f.latest {
+		f.latest = seq
 		close(f.changed)
 		f.changed = make(chan struct{})
 	}
 }
 
-// position is the last message that a follower has seen.
+// position identifies the last message that a follower has seen.
 type position struct {
-	seq  uint64
-	calm int // 1 + cuts of the topic when it was the last message of all; else 0
+	seq      uint64
+	caughtUp int // 1 + topic.outages when the follower was last caught up, or 0
 }
 
-// after returns the messages in memory that follow a position. If nothing follows, it returns a channel that is closed
-// when there is more. If it returns neither, the follower must read.
-func (f *topic) after(at *position) ([]streams.Message, <-chan struct{}) {
+// cachedAfter returns the cached messages after a position. If the follower is caught up, it returns a channel that is
+// closed when a new message arrives. If both results are nil, the follower must read from the stream.
+func (f *topic) cachedAfter(at *position) ([]streams.Message, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case at.seq >= f.from && at.seq < f.last:
 		i := sort.Search(len(f.recent), func(i int) bool { return f.recent[i].Seq > at.seq })
 		return slices.Clip(f.recent[i:]), nil
-	case at.seq < f.heard:
+	case at.seq < f.latest:
 		return nil, nil
-	case at.seq == f.heard:
-		at.calm = 1 + f.cuts
+	case at.seq == f.latest:
+		at.caughtUp = 1 + f.outages
 	}
 	return nil, f.changed
 }
 
-// calm returns whether a follower was at the last message of all and was not cut off since. Then it has missed
-// nothing, even if that message has expired.
-func (f *topic) calm(at position) bool {
+// missedNothing reports whether a follower was caught up and the node has had no outage since. Such a follower has
+// missed nothing, even if the last message that it saw has expired.
+func (f *topic) missedNothing(at position) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return at.calm == 1+f.cuts
+	return at.caughtUp == 1+f.outages
 }

@@ -14,7 +14,7 @@ import (
 func TestMain(m *testing.M) { natstest.Main(m) }
 
 func republish(f *topic, seq, before uint64) {
-	f.hear(&nats.Msg{Header: nats.Header{"Nats-Sequence": {fmt.Sprint(seq)}, "Nats-Last-Sequence": {fmt.Sprint(before)}}})
+	f.handleRepublished(&nats.Msg{Header: nats.Header{"Nats-Sequence": {fmt.Sprint(seq)}, "Nats-Last-Sequence": {fmt.Sprint(before)}}})
 }
 
 // What a follower at a position gets from memory: messages, nothing, or the advice to read.
@@ -48,7 +48,7 @@ func TestMessagesInMemory(t *testing.T) {
 			}
 			for seq, want := range c.want {
 				var got any = read
-				some, changed := f.after(&position{seq: seq})
+				some, changed := f.cachedAfter(&position{seq: seq})
 				switch {
 				case len(some) > 0:
 					var all []uint64
@@ -69,13 +69,13 @@ func TestMessagesInMemory(t *testing.T) {
 
 func TestMemoryIsLimited(t *testing.T) {
 	f := newTopic("test", "room", 0)
-	for seq := uint64(2); seq < 2*keepSize; seq++ {
+	for seq := uint64(2); seq < 2*cacheSize; seq++ {
 		republish(f, seq, seq-1)
 	}
-	if some, _ := f.after(&position{seq: f.from}); len(some) != keepSize {
+	if some, _ := f.cachedAfter(&position{seq: f.from}); len(some) != cacheSize {
 		t.Errorf("%d messages", len(some))
 	}
-	if some, changed := f.after(&position{seq: f.from - 1}); some != nil || changed != nil {
+	if some, changed := f.cachedAfter(&position{seq: f.from - 1}); some != nil || changed != nil {
 		t.Error("a follower that is behind must read")
 	}
 }
@@ -85,15 +85,15 @@ func TestCalm(t *testing.T) {
 	f := newTopic("test", "room", 0)
 	republish(f, 3, 2)
 	behind, waits := position{seq: 2}, position{seq: 3}
-	f.after(&behind)
-	f.after(&waits)
+	f.cachedAfter(&behind)
+	f.cachedAfter(&waits)
 	republish(f, 5, 4)
-	if got := []bool{f.calm(behind), f.calm(waits)}; !slices.Equal(got, []bool{false, true}) {
+	if got := []bool{f.missedNothing(behind), f.missedNothing(waits)}; !slices.Equal(got, []bool{false, true}) {
 		t.Error(got)
 	}
-	f.alive = time.Now().Add(-2 * cutOff)
+	f.lastContact = time.Now().Add(-2 * outageThreshold)
 	republish(f, 9, 8)
-	if f.calm(waits) {
+	if f.missedNothing(waits) {
 		t.Error("calm after minutes without NATS")
 	}
 }

@@ -15,77 +15,77 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 )
 
-// An answer can get lost with a server, or be late on a busy machine. So the limit of a request doubles with each
-// failure.
-const firstLimit, lastLimit = 500 * time.Millisecond, 4 * time.Second
+// A reply can be lost with its server or be late on a busy machine, so the request timeout doubles after each failure.
+const minRequestTimeout, maxRequestTimeout = 500 * time.Millisecond, 4 * time.Second
 
-// Topics are the topics that a node follows.
+// Topics tracks the topics that one node follows.
 type Topics struct {
 	nc      *nats.Conn
 	cluster string
 	stream  string
 	create  streams.Options
-	opened  atomic.Bool     // the stream exists
-	ctx     context.Context // ends with Close
+	opened  atomic.Bool     // whether the stream is known to exist
+	ctx     context.Context // canceled by Close
 	stop    context.CancelCauseFunc
 
-	mu      sync.Mutex
-	all     map[string]*topic // that have followers, by name
-	newest  uint64            // a message that was stored before poll has begun its round
-	begun   bool              // poll runs
-	polling sync.WaitGroup
+	mu            sync.Mutex
+	followed      map[string]*topic // the topics that have followers, by escaped name
+	newest        uint64            // a sequence number that was stored before the current poll round
+	pollerStarted bool              // whether the poll goroutine was started
+	polling       sync.WaitGroup
 }
 
-// New returns Topics without followers. They do not own nc.
+// New returns a Topics without followers. The caller keeps ownership of nc.
 func New(ctx context.Context, nc *nats.Conn, cluster string, create streams.Options) *Topics {
-	t := &Topics{nc: nc, cluster: cluster, stream: stream(cluster).Name, create: create, all: map[string]*topic{}}
+	t := &Topics{nc: nc, cluster: cluster, stream: stream(cluster).Name, create: create, followed: map[string]*topic{}}
 	t.ctx, t.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	return t
 }
 
-// Close ends all followers with outcome.ErrClosed.
+// Close stops all followers with outcome.ErrClosed.
 func (t *Topics) Close() {
 	t.mu.Lock()
-	t.stop(outcome.ErrClosed) // nobody begins after this
+	t.stop(outcome.ErrClosed) // No follower can register after this.
 	t.mu.Unlock()
 	t.polling.Wait()
 }
 
-// Follow yields the messages of a topic in the order in which they are stored, until ctx ends. After
-// outcome.ErrRemoved the loop may go on. Any other error is the last one. All followers share the messages.
+// Follow yields the messages of a topic in storage order until ctx is canceled. The loop may continue after
+// outcome.ErrRemoved; any other error is final. Followers share the messages and must not modify them.
 func (t *Topics) Follow(ctx context.Context, name string, start Start) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
 		following, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		defer context.AfterFunc(t.ctx, func() { cancel(context.Cause(t.ctx)) })()
-		err := t.follow(following, name, start, yield)
-		if err != nil && (ctx.Err() == nil || start.Stored) { // else some messages would look like all
+		err := t.runFollower(following, name, start, yield)
+		if err != nil && (ctx.Err() == nil || start.Stored) { // A canceled Read must not look complete.
 			yield(streams.Message{}, err)
 		}
 	}
 }
 
-// follow returns nil if the loop was left, or if it has yielded what it should.
-func (t *Topics) follow(ctx context.Context, name string, start Start, yield func(streams.Message, error) bool) error {
-	patient, cancel := context.WithTimeout(ctx, 100*365*24*time.Hour) // without a deadline, Open gives up after 15 s
+// runFollower returns nil if the caller left the loop, or if all requested messages were yielded.
+func (t *Topics) runFollower(ctx context.Context, name string, start Start, yield func(streams.Message, error) bool) error {
+	// Without a deadline, Open would give up after 15 s, but a follower waits for NATS indefinitely.
+	noTimeout, cancel := context.WithTimeout(ctx, 100*365*24*time.Hour)
 	defer cancel()
-	part, err := t.Open(patient, name)
+	part, err := t.Open(noTimeout, name)
 	if err != nil {
 		return err
 	}
-	f, err := t.enter(part)
+	f, err := t.addFollower(part)
 	if err != nil {
 		return err
 	}
-	defer t.leave(f)
-	at, err := t.begin(ctx, f, start)
+	defer t.removeFollower(f)
+	at, err := t.resolveStart(ctx, f, start)
 	end := uint64(math.MaxUint64)
-	if start.Stored && err == nil { // a loop that sends to the topic would never end otherwise
-		end, err = t.sync(ctx, f, true)
+	if start.Stored && err == nil { // A fixed end lets a loop that sends to the topic terminate.
+		end, err = t.syncWithLeader(ctx, f, true)
 	}
 	for err == nil && at.seq < end {
 		var some []streams.Message
-		some, err = t.next(ctx, f, &at)
+		some, err = t.nextMessages(ctx, f, &at)
 		if errors.Is(err, outcome.ErrRemoved) {
 			if !yield(streams.Message{}, err) {
 				return nil
@@ -108,43 +108,43 @@ func (t *Topics) follow(ctx context.Context, name string, start Start, yield fun
 	return err
 }
 
-// enter adds a follower of a topic.
-func (t *Topics) enter(name string) (*topic, error) {
+// addFollower registers a follower. The first follower of a topic subscribes to its feed.
+func (t *Topics) addFollower(name string) (*topic, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ctx.Err() != nil {
 		return nil, context.Cause(t.ctx)
 	}
-	f := t.all[name]
+	f := t.followed[name]
 	if f == nil {
 		f = newTopic(t.cluster, name, t.newest)
 		var err error
-		if f.sub, err = t.nc.Subscribe(f.feed, f.hear); err != nil {
+		if f.sub, err = t.nc.Subscribe(f.feed, f.handleRepublished); err != nil {
 			return nil, err
 		}
-		t.all[name] = f
+		t.followed[name] = f
 	}
 	f.followers++
-	if !t.begun {
-		t.begun = true
-		t.polling.Go(t.poll)
+	if !t.pollerStarted {
+		t.pollerStarted = true
+		t.polling.Go(t.runPoller)
 	}
 	return f, nil
 }
 
-// leave removes a follower.
-func (t *Topics) leave(f *topic) {
+// removeFollower unregisters a follower. The last follower of a topic unsubscribes from its feed.
+func (t *Topics) removeFollower(f *topic) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if f.followers--; f.followers == 0 {
-		_ = f.sub.Unsubscribe() // fails only if the connection is closed
-		delete(t.all, f.name)
+		_ = f.sub.Unsubscribe() // This fails only if the connection is closed.
+		delete(t.followed, f.name)
 	}
 }
 
-// ask repeats a request until it succeeds, ctx ends or the answer cannot change.
-func ask(ctx context.Context, request func(context.Context) error) error {
-	for limit := firstLimit; ; limit = min(2*limit, lastLimit) {
+// requestWithRetry retries a request until it succeeds, fails permanently or ctx is canceled.
+func requestWithRetry(ctx context.Context, request func(context.Context) error) error {
+	for limit := minRequestTimeout; ; limit = min(2*limit, maxRequestTimeout) {
 		once, cancel := context.WithTimeout(ctx, limit)
 		err := request(once)
 		cancel()
