@@ -86,10 +86,10 @@ func (n *Node) identity(self Member) micro.ServiceIdentity {
 	}
 	metadata := map[string]string{}
 	maps.Copy(metadata, self.Metadata)
-	metadata["catga.incarnation"] = strconv.FormatUint(self.Incarnation, 10)
-	metadata["catga.state"] = string(self.State)
+	metadata[wire.ServiceIncarnation] = strconv.FormatUint(self.Incarnation, 10)
+	metadata[wire.ServiceState] = string(self.State)
 	if self.Endpoint != "" {
-		metadata["catga.endpoint"] = self.Endpoint
+		metadata[wire.ServiceEndpoint] = self.Endpoint
 	}
 	return micro.ServiceIdentity{Name: n.cfg.Cluster, ID: n.id, Version: version, Metadata: metadata}
 }
@@ -99,8 +99,8 @@ func (n *Node) endpoints() []micro.EndpointInfo {
 	all := []micro.EndpointInfo{}
 	for _, kind := range n.router.Kinds() {
 		all = append(all, micro.EndpointInfo{
-			Name: wire.Dashed(kind), Subject: wire.CallSubject(n.cfg.Cluster, kind), QueueGroup: wire.CallQueue,
-			Metadata: map[string]string{"kind": kind, "work_subject": wire.WorkSubject(n.cfg.Cluster, kind)},
+			Name: wire.Dashed(kind), Subject: wire.Cluster(n.cfg.Cluster).CallSubject(kind), QueueGroup: wire.QueueGroup,
+			Metadata: map[string]string{"kind": kind, "work_subject": wire.Cluster(n.cfg.Cluster).Subject(wire.WorkQueue, kind)},
 		})
 	}
 	return all
@@ -112,7 +112,7 @@ func (n *Node) endpointStats() []*micro.EndpointStats {
 	for _, s := range n.Stats() {
 		data, _ := json.Marshal(kindData{s.Received, s.Calls, s.Failed, s.Retried, s.Dead, s.InFlight, s.Paused}) // numbers
 		all = append(all, &micro.EndpointStats{
-			Name: wire.Dashed(s.Kind), Subject: wire.CallSubject(n.cfg.Cluster, s.Kind), QueueGroup: wire.CallQueue,
+			Name: wire.Dashed(s.Kind), Subject: wire.Cluster(n.cfg.Cluster).CallSubject(s.Kind), QueueGroup: wire.QueueGroup,
 			NumRequests: int(s.Received + s.Calls), NumErrors: int(s.Failed), LastError: s.LastError,
 			ProcessingTime: s.Total, AverageProcessingTime: s.Mean, Data: data,
 		})

@@ -41,7 +41,7 @@ func (n *Node) unlessBusy(ctx context.Context, m *routing.Msg, run func() error)
 		return run()
 	}
 	for {
-		err := n.Lock(ctx, "catga.schedule."+m.Skippable, locked, WaitAtMost(skipWait))
+		err := n.Lock(ctx, wire.ScheduleLock(m.Skippable), locked, WaitAtMost(skipWait))
 		switch {
 		case !skipped || err != nil && (ctx.Err() != nil || streams.Final(err)):
 			return err
@@ -102,5 +102,6 @@ func (n *Node) removeNote(ctx context.Context, schedule string) {
 
 // noteOf returns where the note of a schedule is stored.
 func (n *Node) noteOf(schedule string) (stream, subject string) {
-	return wire.Stream(n.cfg.Cluster, "LATER"), "catga." + n.cfg.Cluster + ".later.cron." + schedule + ".ended"
+	names := wire.Cluster(n.cfg.Cluster)
+	return names.Stream(wire.Later), names.LastTickSubject(schedule)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/cron"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // Advance does what is due within d, in the order of the times: delayed messages, retries and schedules, also those that
@@ -52,23 +53,23 @@ type due struct {
 
 // next returns the first message that is due until end, or nil.
 func (c *Cluster) next(ctx context.Context, ran map[uint64]time.Time, now, end time.Time) (first *due, err error) {
-	for m, err := range streams.All(ctx, c.nc, "catga_"+name+"_LATER", streams.Query{Seq: 1, NextBySubj: prefix + "later.>"}) {
+	for m, err := range streams.All(ctx, c.nc, names.Stream(wire.Later), streams.Query{Seq: 1, NextBySubj: names.Subject(wire.Delayed, ">")}) {
 		if err != nil {
 			return nil, err
 		}
 		d := &due{Message: m}
-		spec := m.Header.Get("Nats-Schedule")
+		spec := m.Header.Get(wire.HeaderSchedule)
 		if spec == "" {
 			continue // when a schedule has run
 		}
-		if at, ok := strings.CutPrefix(spec, "@at "); ok {
+		if at, ok := strings.CutPrefix(spec, wire.ScheduleAtPrefix); ok {
 			if _, known := c.since[m.Seq]; !known {
 				c.since[m.Seq] = c.ahead
 			}
 			d.at, _ = time.Parse(time.RFC3339, at)
 			d.at = d.at.Add(c.since[m.Seq])
 		} else {
-			zone := m.Header.Get("Nats-Schedule-Time-Zone")
+			zone := m.Header.Get(wire.HeaderScheduleZone)
 			if _, known := ran[m.Seq]; !known {
 				ran[m.Seq] = now
 			}
@@ -88,22 +89,22 @@ func (c *Cluster) next(ctx context.Context, ran map[uint64]time.Time, now, end t
 // deliver stores a message where the server would, or the node that gets it from there. If the server does it at this
 // moment, too, one of them is dropped, because both have the same ID.
 func (c *Cluster) deliver(d *due) error {
-	out := &nats.Msg{Subject: d.Header.Get("Nats-Schedule-Target"), Header: nats.Header{}, Data: d.Data}
+	out := &nats.Msg{Subject: d.Header.Get(wire.HeaderScheduleTarget), Header: nats.Header{}, Data: d.Data}
 	for header, values := range d.Header {
-		if !strings.HasPrefix(header, "Nats-") {
+		if !wire.IsNATSHeader(header) {
 			out.Header[header] = values
 		}
 	}
-	if out.Header.Get("Catga-Sent") == "" {
-		out.Header.Set("Catga-Sent", strconv.FormatInt(d.at.UnixMilli(), 10))
+	if out.Header.Get(wire.HeaderSent) == "" {
+		out.Header.Set(wire.HeaderSent, strconv.FormatInt(d.at.UnixMilli(), 10))
 	}
 	if d.again == "" {
-		out.Header.Set("Nats-Scheduler", d.Subject)
-		out.Header.Set("Nats-Schedule-Next", "purge") // removes d
+		out.Header.Set(wire.HeaderScheduler, d.Subject)
+		out.Header.Set(wire.HeaderScheduleNext, "purge") // removes d
 	} else {
-		out.Subject = strings.Replace(out.Subject, ".due.", ".", 1)
-		out.Header.Set("Nats-Msg-Id", d.Subject+"-"+out.Header.Get("Catga-Delay")+d.again)
-		out.Header.Set("Catga-Id", strings.TrimPrefix(d.Subject, prefix+"later.cron.")+" before "+d.again)
+		out.Subject = names.Absolute(names.Destination(out.Subject))
+		out.Header.Set(wire.HeaderMsgID, d.Subject+"-"+out.Header.Get(wire.HeaderDelay)+d.again)
+		out.Header.Set(wire.HeaderID, strings.TrimPrefix(d.Subject, names.ScheduleSubject(""))+" before "+d.again)
 	}
 	_, err := c.js.PublishMsg(c.t.Context(), out)
 	return err

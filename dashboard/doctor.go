@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // Doctor implements Source. It checks what the other pages do not show, and says for each finding what to do.
@@ -130,12 +131,11 @@ type stream struct {
 }
 
 func (i *Inspector) streams(ctx context.Context) (all []stream, err error) {
-	name := i.node.Cluster()
-	names := []string{"KV_catga_" + name, "KV_catga-beats_" + name, "KV_catga-locks_" + name}
-	for _, s := range []string{"WORK", "MAIL", "FANOUT", "LATER", "KEYS", "DEAD"} {
-		names = append(names, "catga_"+name+"_"+s)
-	}
-	for _, name := range names {
+	for l := range wire.Layout() {
+		if l.OnDemand {
+			continue
+		}
+		name := wire.Cluster(i.node.Cluster()).Stream(l.Stream)
 		ctx, cancel := context.WithTimeout(ctx, stateLimit)
 		s := stream{name: name}
 		reply, failed := i.node.Conn().RequestWithContext(ctx, "$JS.API.STREAM.INFO."+name, nil)
@@ -215,7 +215,7 @@ func (c *Check) room(all []stream) {
 		used := float64(s.State.Bytes) / float64(s.Config.MaxBytes)
 		most = max(most, used)
 		limit := 0.8
-		if strings.HasSuffix(s.name, "_LATER") { // new messages are refused from 50 % on
+		if _, l, _ := wire.ParseStream(s.name); l.Stream == wire.Later { // new messages are refused from 50 % on
 			limit = 0.4
 		}
 		if used > limit {

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
 	mostEvents  = 60
 	leadersEach = 5 * time.Second // one request for each name
-	ownNames    = "catga."        // how the names begin that the cluster itself needs
 )
 
 // events are made from what the members and leaders say of themselves. So those from before the first viewer are there,
@@ -57,7 +57,7 @@ func (e *events) of(ctx context.Context, node *cluster.Node, now time.Time, v cl
 		}
 	}
 	for _, h := range e.leaders {
-		if _, shown := nodes[h.Node]; shown && !strings.HasPrefix(h.Name, ownNames) {
+		if _, shown := nodes[h.Node]; shown && !strings.HasPrefix(h.Name, wire.InternalLockPrefix) {
 			all = append(all, Event{At: h.Since.UTC(), What: "leader", Node: h.Node, Text: "leads " + h.Name + " now"})
 		}
 	}

@@ -3,18 +3,14 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"hash/fnv"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 )
 
-const (
-	keySlots = 8 // partitions of the messages with keys, see docs/wire.md
-	keyNames = ownNames + "keys."
-)
+const keySlots = wire.Partitions
 
 // Owners implements Source.
 func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
@@ -46,7 +42,7 @@ func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 		m, ok := view.Member(h.Node)
 		switch {
 		case !ok || m.State == cluster.Offline || m.Incarnation != h.Incarnation: // nobody has taken it over
-		case strings.HasPrefix(h.Name, keyNames):
+		case strings.HasPrefix(h.Name, wire.PartitionLockPrefix):
 			slots[h.Node]++
 			o.Keys.Slots = keySlots
 		default:
@@ -65,9 +61,7 @@ func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 
 // Owner implements Source.
 func (i *Inspector) Owner(ctx context.Context, key string) (*KeyOwner, error) {
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(key))
-	slot := int(h.Sum32() % keySlots)
-	holder, err := i.node.Holder(ctx, keyNames+strconv.Itoa(slot))
+	slot := wire.PartitionOf(key)
+	holder, err := i.node.Holder(ctx, wire.PartitionLock(slot))
 	return &KeyOwner{key, slot, holder.Node}, i.problem(err)
 }

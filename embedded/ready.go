@@ -10,6 +10,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -118,8 +120,8 @@ func (i *instance) probe(ctx context.Context) string {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, probeLimit, errNoLeader)
 	defer cancel()
-	name := "CATGA_START_" + i.srv.Name()
-	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{"catga.start." + i.srv.Name()}, Storage: jetstream.MemoryStorage})
+	name, subject := wire.ReadinessProbe(i.srv.Name())
+	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{subject}, Storage: jetstream.MemoryStorage})
 	if err == nil {
 		err = js.DeleteStream(ctx, name)
 	}

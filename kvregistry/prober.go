@@ -94,7 +94,7 @@ func (p *prober) beat(ctx context.Context, token string) error {
 func (p *prober) listen(role, subject string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	sub, err := p.nc.QueueSubscribe(subject, "catga", func(m *nats.Msg) {
+	sub, err := p.nc.QueueSubscribe(subject, wire.QueueGroup, func(m *nats.Msg) {
 		if role == "on" && subject != p.cluster.On(p.nc.ConnectedServerId()) {
 			return // a reconnect has taken the subscription along to another server
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // ErrFenced means that another node has taken over the key of this message and has changed the value since. This handler
@@ -34,7 +35,7 @@ type writer struct {
 }
 
 // headerBy says which message was the last one that has changed a value with By.
-const headerBy = "Catga-By"
+const headerBy = wire.HeaderBy
 
 func (w writer) String() string { return fmt.Sprintf("%d %d %s", w.fence, w.seq, w.key) }
 

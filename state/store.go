@@ -34,10 +34,11 @@ func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], 
 	if err != nil {
 		return nil, fmt.Errorf("state: open %s: %w", name, err)
 	}
-	bucketName := "catga-state_" + n.Cluster() + "_" + name
+	names := wire.Cluster(n.Cluster())
+	kv := names.StateBucket(name)
 	s := &Store[T]{bucket{
-		nc: n.Conn(), js: js, name: bucketName, stream: "KV_" + bucketName, subject: "$KV." + bucketName + ".",
-		feed: "catga." + n.Cluster() + ".state." + name + ".",
+		nc: n.Conn(), js: js, name: string(kv), stream: kv.Stream(), subject: kv.KeySubject(""),
+		feed: names.StateFeedSubject(name, ""),
 	}}
 	if err := n.Provision(ctx, s.bucket.config()); err != nil {
 		return nil, fmt.Errorf("state: open %s: %w", name, err)

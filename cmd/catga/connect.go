@@ -16,12 +16,10 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
+	"github.com/catga/catga-go/internal/wire"
 )
 
-const (
-	connectLimit = 5 * time.Second
-	bucketPrefix = "KV_catga_" // of the members, followed by the name of the cluster
-)
+const connectLimit = 5 * time.Second
 
 // target says which cluster a command is about.
 type target struct {
@@ -98,7 +96,8 @@ func (t *target) name(ctx context.Context, nc *nats.Conn) (string, error) {
 	var names []string
 	list := js.StreamNames(ctx)
 	for name := range list.Name() {
-		if name, ok := strings.CutPrefix(name, bucketPrefix); ok {
+		if owner, l, ok := wire.ParseStream(name); ok && l.Stream == wire.Members {
+			name := string(owner)
 			names = append(names, name)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const shortID = 6 // digits of the ID of a group that people type
@@ -134,7 +135,7 @@ func newDeadShow(t *target) *cobra.Command {
 				p.line("  %s", p.bad(safe(l.Reason)))
 				p.line("  from %s, failed on %s after %s, %s ago", safe(l.From), safe(l.Node), plural(l.Attempts, "attempt"), since(l.Died, time.Now()))
 				for _, name := range slices.Sorted(maps.Keys(l.Header)) {
-					if strings.HasPrefix(name, "Catga-") || strings.HasPrefix(name, "Nats-") { // said above
+					if wire.IsProtocolHeader(name) { // said above
 						continue
 					}
 					p.line("  %s: %s", safe(name), safe(strings.Join(l.Header[name], ", ")))

@@ -16,11 +16,12 @@ import (
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/embedded/admin"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // operators is where catga serve answers catga remove. Only a process that runs one of the servers can remove another one.
 // Anyone who can connect can ask: the same login can delete all streams.
-const operators = "catga-serve.remove"
+const operators = wire.RemoveServerSubject
 
 // removal is a request to remove servers. Without any, the answer only tells which servers there are.
 type removal struct {
@@ -54,7 +55,7 @@ type server struct {
 
 // answerOperators answers requests of catga remove until ctx ends or srv is closed. One that takes long holds up no other.
 func answerOperators(ctx context.Context, srv *embedded.Server) error {
-	sub, err := srv.Conn().QueueSubscribeSync(operators, "catga")
+	sub, err := srv.Conn().QueueSubscribeSync(operators, wire.QueueGroup)
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/disk"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // The files of one stream, as the nats command names them.
@@ -34,9 +35,11 @@ const (
 	codeExists = 10130 // of a stream that is to be restored
 )
 
-// notRestored finds the buckets with the locks and heartbeats of package cluster. With old locks, the fences of
-// leaders would repeat, so the nodes create new ones.
-var notRestored = regexp.MustCompile(`^KV_catga-(beats|locks)_`)
+// isTransient reports whether a restore must skip a stream, because the nodes create a new one.
+func isTransient(stream string) bool {
+	_, l, ok := wire.ParseStream(stream)
+	return ok && l.Transient
+}
 
 // ofTheSystem finds what systems put into the root of a volume. No stream is called like that.
 var ofTheSystem = regexp.MustCompile(`^(\..*|lost\+found|@eaDir|\$RECYCLE\.BIN|System Volume Information|desktop\.ini|Thumbs\.db)$`)
@@ -208,7 +211,7 @@ func restore(ctx context.Context, nc *nats.Conn, dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBackup, err)
 	}
-	folders = slices.DeleteFunc(folders, func(f os.DirEntry) bool { return !f.IsDir() || notRestored.MatchString(f.Name()) })
+	folders = slices.DeleteFunc(folders, func(f os.DirEntry) bool { return !f.IsDir() || isTransient(f.Name()) })
 	if len(folders) == 0 {
 		return fmt.Errorf("%w: %s contains no streams", ErrBackup, dir)
 	}

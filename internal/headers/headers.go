@@ -8,10 +8,12 @@ import (
 	"strings"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // ContentType is the header that says how a body is encoded.
-const ContentType = "Content-Type"
+const ContentType = wire.HeaderContentType
 
 // Join returns the headers of a message: those of its user, more names and values, and those of its trace if the others
 // have none with these names. It refuses what cannot arrive.
@@ -43,14 +45,14 @@ func Join(user, trace nats.Header, more ...string) (nats.Header, error) {
 }
 
 func reserved(name string) bool {
-	return strings.EqualFold(name, ContentType) || len(name) >= 5 && strings.EqualFold(name[:5], "nats-") || len(name) >= 6 && strings.EqualFold(name[:6], "catga-")
+	return strings.EqualFold(name, ContentType) || len(name) >= 5 && strings.EqualFold(name[:5], wire.NATSHeaderPrefix) || len(name) >= 6 && strings.EqualFold(name[:6], wire.CatgaHeaderPrefix)
 }
 
 // OfUser returns a copy of h without the headers of the protocol, or nil if nothing is left.
 func OfUser(h nats.Header) nats.Header {
 	var users nats.Header
 	for name, values := range h {
-		if strings.HasPrefix(name, "Catga-") || strings.HasPrefix(name, "Nats-") {
+		if wire.IsProtocolHeader(name) {
 			continue
 		}
 		if users == nil {

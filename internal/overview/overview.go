@@ -59,8 +59,10 @@ type Answer struct {
 type Stored struct {
 	Work  map[string]Waiting // shared work, by kind
 	Begun map[string]bool    // consumers whose messages were given to nodes. They wait only if these are gone
-	Mail  map[string]int     // messages for one node, by node
-	Dead  map[string]int     // dead letters, by kind
+
+	naming wire.Naming    // The scheme of the names in Begun.
+	Mail   map[string]int // messages for one node, by node
+	Dead   map[string]int // dead letters, by kind
 }
 
 // Waiting are messages that are stored and have not begun.
@@ -112,11 +114,11 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 	}
 	waiting := maps.Clone(stored.Work)
 	maps.DeleteFunc(waiting, func(name string, _ Waiting) bool {
-		return stored.Begun[wire.WorkConsumer(name)] && kind(name).Nodes > 0
+		return stored.Begun[stored.naming.WorkConsumer(name)] && kind(name).Nodes > 0
 	})
 	maps.DeleteFunc(o.Mail, func(node string, _ int) bool {
 		_, there := answers[node]
-		return there && stored.Begun[wire.NodeConsumer(node)]
+		return there && stored.Begun[stored.naming.NodeConsumer(node)]
 	})
 	for name, w := range keyed {
 		if w.Messages -= keyedRuns[name]; w.Messages > 0 {

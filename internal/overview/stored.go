@@ -34,25 +34,28 @@ func stored(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) 
 	if err != nil {
 		return s, err
 	}
-	prefix, all := "catga."+cluster+".", map[string]*consumer{}
-	for _, name := range []string{"WORK", "MAIL", "DEAD"} {
-		stream := wire.Stream(cluster, name)
+	names, all := wire.Cluster(cluster), map[string]*consumer{}
+	for l := range wire.Layout() {
+		if !l.Backlog {
+			continue
+		}
+		stream := names.Stream(l.Stream)
 		i, err := streams.Info(ctx, js, stream, ">")
 		if err != nil {
 			return s, fmt.Errorf("list what is stored in %s: %w", stream, err)
 		}
 		for subject, n := range i.State.Subjects {
-			what, rest, _ := strings.Cut(strings.TrimPrefix(subject, prefix), ".")
+			what, rest := names.ParseSubject(subject)
 			c := &consumer{stream: stream, subject: subject}
 			switch what {
-			case "dead":
+			case wire.DeadLetter:
 				s.Dead[rest] = int(n)
 				continue
-			case "work":
-				c.name, c.waits = wire.WorkConsumer(rest), func(w Waiting) { s.Work[rest] = w }
+			case wire.WorkQueue:
+				c.name, c.waits = s.naming.WorkConsumer(rest), func(w Waiting) { s.Work[rest] = w }
 			default:
 				node, _, _ := strings.Cut(rest, ".")
-				c.name, c.waits, c.subject = wire.NodeConsumer(node), func(w Waiting) { s.Mail[node] = w.Messages }, prefix+"node."+node+".>"
+				c.name, c.waits, c.subject = s.naming.NodeConsumer(node), func(w Waiting) { s.Mail[node] = w.Messages }, names.Subject(wire.Mailbox, node+".>")
 			}
 			if all[c.name] == nil {
 				all[c.name] = c

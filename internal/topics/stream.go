@@ -34,15 +34,18 @@ func (t *Topics) Stream() []jetstream.StreamConfig {
 // stream returns the stream of all topics. The messages of a topic have one subject, and their kind is in a header: the
 // server tells with each message which one it has stored before under the same subject.
 func stream(cluster string) jetstream.StreamConfig {
-	return jetstream.StreamConfig{
-		Name: "catga_" + cluster + "_TOPICS", Subjects: []string{subject(cluster, ">")}, AllowDirect: true, AllowAtomicPublish: true,
+	return wire.Cluster(cluster).StreamConfig(wire.Topics, jetstream.StreamConfig{
+		AllowDirect: true, AllowAtomicPublish: true,
 		MaxMsgsPerSubject: topicSize, MaxAge: 30 * 24 * time.Hour, // the oldest messages make room
-		RePublish: &jetstream.RePublish{Source: subject(cluster, ">"), Destination: republished(cluster, ">")},
-	}
+	})
 }
 
 // subject returns where the messages of a topic are stored.
-func subject(cluster, topic string) string { return "catga." + cluster + ".topic." + topic }
+func subject(cluster, topic string) string {
+	return wire.Cluster(cluster).Subject(wire.TopicLog, topic)
+}
 
 // republished returns where the server republishes them.
-func republished(cluster, topic string) string { return "catga." + cluster + ".live." + topic }
+func republished(cluster, topic string) string {
+	return wire.Cluster(cluster).Subject(wire.TopicFeed, topic)
+}

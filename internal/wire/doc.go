@@ -1,5 +1,16 @@
-// Package wire has what all packages must know about names that leave the process: what the name of a
-// cluster, the id of a node and the kind of a message may contain, and the subjects for plain NATS
-// clients. All other subjects, headers and streams are in the package that uses them. docs/wire.md
-// describes them together.
+// Package wire defines Catga's protocol on NATS: the names of all streams, buckets, subjects, consumers, headers and
+// internal locks. No other package spells or parses these names; a test in internal/rules enforces that. docs/wire.md
+// describes the protocol for other implementations.
+//
+// Released nodes depend on every name in this package, so names can be added but never changed. The golden files in
+// testdata pin them.
+//
+//	layout.go       Which streams and buckets does a cluster have? Add a new one to the table there.
+//	subjects.go     How is a subject built, and how is it parsed?
+//	target.go       Who receives a durable message, and which partition does a key belong to?
+//	consumers.go    What is a consumer called?
+//	headers.go      Which headers and metadata keys does the protocol use?
+//	locks.go        Which lock names are reserved?
+//	names.go        What may the name of a cluster, node, kind, lock, store or schedule contain?
+//	escape.go       How does arbitrary text become part of a subject?
 package wire

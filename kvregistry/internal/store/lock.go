@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/streams"
+	protocol "github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
@@ -59,8 +60,8 @@ func (s *Store) Unlock(ctx context.Context, key string, revision uint64) error {
 // FollowLocks delivers who has a lock, or the locks of a name, each time that this changes, until stop is called. Some
 // changes may be missing. It does not wait for the server, which takes the requests of a connection one after the other.
 func (s *Store) FollowLocks(keys string, feed chan *nats.Msg) (stop func(), err error) {
-	if strings.HasPrefix(keys, "catga.") { // those of this library are few
-		return s.hub.Subscribe(s.cluster.Taken("catga.>"), s.cluster.Taken(keys), feed)
+	if strings.HasPrefix(keys, protocol.InternalLockPrefix) { // those of this library are few
+		return s.hub.Subscribe(s.cluster.Taken(protocol.InternalLockPrefix+">"), s.cluster.Taken(keys), feed)
 	}
 	sub, err := s.nc.ChanSubscribe(s.cluster.Taken(keys), feed)
 	return func() { _ = sub.Unsubscribe() }, err

@@ -18,6 +18,7 @@ import (
 	"github.com/catga/catga-go/internal/natsconn"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	protocol "github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
@@ -50,22 +51,19 @@ func New(nc *nats.Conn, cluster wire.Cluster, replicas int, mustExist bool) *Sto
 // Create makes the buckets if they do not exist, and checks them if they do. Revisions grow
 // even if a bucket is lost and made again: they begin at the time since 1970.
 func (s *Store) Create(ctx context.Context) error {
-	records := jetstream.StreamConfig{
-		Name: wire.Stream(s.records), Subjects: []string{wire.Key(s.records, ">")}, Description: "members of the Catga cluster " + string(s.cluster),
-		Discard: jetstream.DiscardNew, MaxMsgsPerSubject: 1, MaxMsgs: -1, MaxBytes: 64 << 20,
-		AllowRollup: true, AllowDirect: true, AllowMsgTTL: true, SubjectDeleteMarkerTTL: markerTTL,
+	configure := func(bucket protocol.Stream, contents string, maxBytes int64) jetstream.StreamConfig {
+		return protocol.Cluster(s.cluster).StreamConfig(bucket, jetstream.StreamConfig{
+			Description: contents + " of the Catga cluster " + string(s.cluster),
+			Discard:     jetstream.DiscardNew, MaxMsgsPerSubject: 1, MaxMsgs: -1, MaxBytes: maxBytes, AllowRollup: true, AllowDirect: true,
+		})
 	}
-	beats := records
-	beats.Name, beats.Subjects, beats.Description = wire.Stream(s.beats), []string{wire.Key(s.beats, ">")}, "heartbeats of the Catga cluster "+string(s.cluster)
-	beats.MaxBytes = 16 << 20
-	locks := jetstream.StreamConfig{
-		Name: wire.Stream(s.locks), Subjects: []string{wire.Key(s.locks, ">")}, Description: "locks of the Catga cluster " + string(s.cluster),
-		Discard: jetstream.DiscardNew, MaxMsgsPerSubject: 1, MaxMsgs: -1, MaxBytes: 16 << 20, AllowRollup: true, AllowDirect: true,
-		RePublish: &jetstream.RePublish{Source: wire.Key(s.locks, ">"), Destination: s.cluster.Taken(">")},
-	}
+	records := configure(protocol.Members, "members", 64<<20)
+	records.AllowMsgTTL, records.SubjectDeleteMarkerTTL = true, markerTTL
+	beats := configure(protocol.Heartbeats, "heartbeats", 16<<20)
+	beats.AllowMsgTTL, beats.SubjectDeleteMarkerTTL = true, markerTTL
+	locks := configure(protocol.Locks, "locks", 16<<20)
 	records.FirstSeq = uint64(time.Now().UnixMilli())
 	locks.FirstSeq = uint64(time.Now().UnixMicro()) // a cluster may take thousands of locks in a second
-	records.RePublish = &jetstream.RePublish{Source: records.Subjects[0], Destination: s.cluster.Feed(">")}
 	return streams.Ensure(ctx, s.nc, streams.Options{Replicas: s.replicas, NoProvision: s.mustExist}, records, beats, locks)
 }
 

@@ -78,4 +78,4 @@ func (d *dispatcher) crashed(answered map[string]bool) (map[uint64]int, error) {
 	return n.Runs, nil
 }
 
-func (d *dispatcher) hereSubject() string { return d.progressSubject() + ".here" }
+func (d *dispatcher) hereSubject() string { return d.names.LocalCheckpointSubject(d.partition) }

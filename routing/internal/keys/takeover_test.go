@@ -329,7 +329,7 @@ func TestOldMessageWaitsForItsNode(t *testing.T) {
 	if err := n.Queue.Send(t.Context(), store.Message{To: store.Key(key), Kind: "gone", Header: header}); err != nil {
 		t.Fatal(err)
 	}
-	stored, ok, err := streams.Get(t.Context(), n.nc, n.stream, streams.Query{LastBySubj: n.prefix + "key.3"})
+	stored, ok, err := streams.Get(t.Context(), n.nc, n.stream, streams.Query{LastBySubj: n.names.Absolute("key.3")})
 	if err != nil || !ok {
 		t.Fatal(ok, err)
 	}

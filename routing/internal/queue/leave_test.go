@@ -221,7 +221,7 @@ func TestAckThatIsStoredLate(t *testing.T) {
 	for id, late := range map[string]time.Duration{"leaves": 500 * time.Millisecond, "stays": 1800 * time.Millisecond} {
 		t.Run(id, func(t *testing.T) {
 			must(0, join(t, servers[0].URL(), id, (&runs{}).kind()).Leave(t.Context()))
-			leader := must(stream(t, servers[0].URL(), store.Mail).Consumer(t.Context(), wire.NodeConsumer(id))).CachedInfo().Cluster.Leader
+			leader := must(stream(t, servers[0].URL(), store.Mail).Consumer(t.Context(), wire.ClassicNaming.NodeConsumer(id))).CachedInfo().Cluster.Leader
 			var others []*natstest.Server
 			at := servers[0]
 			for _, s := range servers {

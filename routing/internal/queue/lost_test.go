@@ -271,7 +271,7 @@ func load(t *testing.T, q *queue.Queue, to store.Target, pause time.Duration, ra
 
 // stepDown makes another server the leader of the consumer for shared work.
 func stepDown(nc *nats.Conn) {
-	_, _ = nc.Request("$JS.API.CONSUMER.LEADER.STEPDOWN.catga_test_WORK."+wire.WorkConsumer("k"), nil, time.Second)
+	_, _ = nc.Request("$JS.API.CONSUMER.LEADER.STEPDOWN.catga_test_WORK."+wire.ClassicNaming.WorkConsumer("k"), nil, time.Second)
 }
 
 // A leader steps down while messages run that had waited for longer than the ack wait. No other node gets them.

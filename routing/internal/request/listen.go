@@ -38,7 +38,7 @@ func (s *Server) subscribe(ctx context.Context, token string) error {
 		if strings.HasPrefix(name, "-") {
 			continue // nodes ask that of each other, by name
 		}
-		queues[s.prefix+toAny+name] = wire.CallQueue // only those who handle the kind may take its calls
+		queues[s.prefix+toAny+name] = wire.QueueGroup // only those who handle the kind may take its calls
 		queues[s.prefix+toAll+">"] = ""
 	}
 	_ = s.end((*nats.Subscription).Unsubscribe, func(subject string) bool { _, ok := queues[subject]; return !ok })

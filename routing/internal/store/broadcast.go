@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -63,7 +62,7 @@ func (s *Store) makeRoom(ctx context.Context) (ok bool) {
 		nodes, err = s.listeners(ctx)
 		for _, c := range nodes {
 			joins := c.TimeStamp.Sub(c.Created) < joinTime
-			if id := strings.TrimPrefix(c.Name, wire.NodeConsumer("")); !joins && s.Gone(id) && s.JS.DeleteConsumer(ctx, c.Stream, c.Name) == nil {
+			if id, _ := wire.ParseNodeConsumer(c.Name); !joins && s.Gone(id) && s.JS.DeleteConsumer(ctx, c.Stream, c.Name) == nil {
 				s.Log.Warn("the stream of broadcasts was full: a lost node misses what it kept", "node", id)
 			}
 		}
@@ -78,5 +77,8 @@ func (s *Store) makeRoom(ctx context.Context) (ok bool) {
 // missing: what its node has not handled would be removed.
 func (s *Store) listeners(ctx context.Context) ([]*jetstream.ConsumerInfo, error) {
 	all, err := streams.Consumers(ctx, s.NC, s.Stream(Fanout))
-	return slices.DeleteFunc(all, func(c *jetstream.ConsumerInfo) bool { return !strings.HasPrefix(c.Name, wire.NodeConsumer("")) }), err // others are not of nodes
+	return slices.DeleteFunc(all, func(c *jetstream.ConsumerInfo) bool {
+		_, ofNode := wire.ParseNodeConsumer(c.Name)
+		return !ofNode
+	}), err
 }

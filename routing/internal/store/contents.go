@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -27,7 +26,7 @@ func (s *Store) Contents(ctx context.Context) (Contents, error) {
 			return out, fmt.Errorf("list what is stored in %s: %w", stream, err)
 		}
 		for subject := range i.State.Subjects {
-			to, kind := split(strings.TrimPrefix(subject, s.prefix))
+			to, kind := wire.ParseDestination(s.names.Relative(subject))
 			if node, ok := to.ToNode(); ok {
 				out.Mailboxes[node] = out.Mailboxes[node] || to.IsChosen()
 			} else {
@@ -41,7 +40,7 @@ func (s *Store) Contents(ctx context.Context) (Contents, error) {
 // Known returns whether a node has ever handled the kind: then there is a consumer for it.
 func (s *Store) Known(ctx context.Context, kind string) (bool, error) {
 	err := streams.Patiently(ctx, func(ctx context.Context) error {
-		_, err := streams.Consumer(ctx, s.JS, s.Stream(Work), wire.WorkConsumer(kind))
+		_, err := streams.Consumer(ctx, s.JS, s.Stream(Work), s.Naming.WorkConsumer(kind))
 		return err
 	})
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {

@@ -13,27 +13,19 @@ import (
 	"github.com/catga/catga-go/internal/deadletters"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
-)
-
-// The headers that a dead letter has in addition to those of its message.
-const (
-	headerDead         = "Catga-Dead-" // how all of them begin
-	headerDeadReason   = headerDead + "Reason"
-	headerDeadStack    = headerDead + "Stack" // quoted as in Go
-	headerDeadNode     = headerDead + "Node"
-	headerDeadAttempts = headerDead + "Attempts"
-	headerDeadSubject  = headerDead + "Subject"
 )
 
 const stackLimit = 4 << 10 // bytes
 
 // Bury stores e as a dead letter after that many attempts.
 func (s *Store) Bury(ctx context.Context, e *Entry, attempts int, reason error) error {
-	letter := e.copy(s.prefix+"dead."+e.Kind, s.Name(e)+".dead", headerDeadReason, outcome.OneLine(reason), headerDeadNode, s.Node,
-		headerDeadAttempts, strconv.Itoa(attempts), headerDeadSubject, s.prefix+e.Home)
+	letter := e.copy(s.names.Subject(wire.DeadLetter, e.Kind), s.Name(e)+".dead",
+		wire.HeaderDeadReason, outcome.OneLine(reason), wire.HeaderDeadNode, s.Node,
+		wire.HeaderDeadAttempts, strconv.Itoa(attempts), wire.HeaderDeadSubject, s.names.Absolute(e.Home))
 	if p, ok := errors.AsType[*handler.PanicError](reason); ok {
-		letter.Header[headerDeadStack] = []string{strconv.Quote(p.Stack[:min(len(p.Stack), stackLimit)])}
+		letter.Header[wire.HeaderDeadStack] = []string{strconv.Quote(p.Stack[:min(len(p.Stack), stackLimit)])}
 	}
 	return s.putCopy(ctx, letter)
 }
@@ -46,13 +38,13 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 		return max(size-int(s.NC.MaxPayload()), size-len(m.Data)-HeaderLimit)
 	}
 	if excess() > 0 {
-		delete(m.Header, headerDeadStack)
+		delete(m.Header, wire.HeaderDeadStack)
 	}
-	if reason := m.Header.Get(headerDeadReason); reason != "" && excess() > 0 {
-		m.Header[headerDeadReason] = []string{strings.ToValidUTF8(reason[:max(len(reason)-excess(), 0)], "")}
+	if reason := m.Header.Get(wire.HeaderDeadReason); reason != "" && excess() > 0 {
+		m.Header[wire.HeaderDeadReason] = []string{strings.ToValidUTF8(reason[:max(len(reason)-excess(), 0)], "")}
 	}
 	for _, name := range [...]string{
-		headerDeadReason, headerDeadAttempts, HeaderFailures, HeaderDeliveries, headerSent, headerFrom, headerDeadNode, HeaderID, headerMsgID, headerDeadSubject,
+		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, HeaderDeliveries, wire.HeaderSent, wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID, wire.HeaderDeadSubject,
 	} {
 		if excess() > 0 {
 			delete(m.Header, name)
@@ -65,12 +57,12 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 func (s *Store) letter(m streams.Message) deadletters.Letter {
 	h := m.Header
 	l := deadletters.Letter{
-		Seq: m.Seq, Kind: strings.TrimPrefix(m.Subject, s.prefix+"dead."), ID: idOf(h), From: h.Get(headerFrom),
-		Node: h.Get(headerDeadNode), Reason: h.Get(headerDeadReason), Subject: h.Get(headerDeadSubject),
+		Seq: m.Seq, Kind: strings.TrimPrefix(m.Subject, s.dead.Prefix), ID: idOf(h), From: h.Get(wire.HeaderFrom),
+		Node: h.Get(wire.HeaderDeadNode), Reason: h.Get(wire.HeaderDeadReason), Subject: h.Get(wire.HeaderDeadSubject),
 		Sent: sentAt(h, m.Time), Died: m.Time, Header: h, Data: m.Data,
 	}
-	l.Stack, _ = strconv.Unquote(h.Get(headerDeadStack))
-	l.Attempts, _ = strconv.Atoi(h.Get(headerDeadAttempts))
+	l.Stack, _ = strconv.Unquote(h.Get(wire.HeaderDeadStack))
+	l.Attempts, _ = strconv.Atoi(h.Get(wire.HeaderDeadAttempts))
 	return l
 }
 
@@ -80,19 +72,19 @@ func (s *Store) again(ctx context.Context, l deadletters.Letter) error {
 	header := nats.Header{}
 	maps.Copy(header, l.Header)
 	maps.DeleteFunc(header, func(name string, _ []string) bool {
-		return strings.HasPrefix(name, "Nats-") || strings.HasPrefix(name, headerDead) ||
-			name == HeaderFailures || name == HeaderDeliveries || name == headerSent
+		return wire.IsNATSHeader(name) || strings.HasPrefix(name, wire.DeadHeaderPrefix) ||
+			name == HeaderFailures || name == HeaderDeliveries || name == wire.HeaderSent
 	})
 	header[HeaderID] = []string{l.ID}
 	// If the letter cannot be removed, the next Replay does not send the message twice.
-	header[headerMsgID] = []string{fmt.Sprintf("replay.%d.%d", l.Seq, l.Died.UnixNano())}
-	return s.putCopy(ctx, &nats.Msg{Subject: s.Subject(string(s.replayTo(l)) + "." + l.Kind), Header: header, Data: l.Data})
+	header[wire.HeaderMsgID] = []string{fmt.Sprintf("replay.%d.%d", l.Seq, l.Died.UnixNano())}
+	return s.putCopy(ctx, &nats.Msg{Subject: s.Subject(s.replayTo(l).Destination(l.Kind)), Header: header, Data: l.Data})
 }
 
 // replayTo returns who gets the message of a dead letter.
 func (s *Store) replayTo(l deadletters.Letter) Target {
-	to, _ := split(strings.TrimPrefix(l.Subject, s.prefix))
-	if to.keyed() {
+	to, _ := wire.ParseDestination(s.names.Relative(l.Subject))
+	if to.IsKeyed() {
 		return to
 	}
 	switch {

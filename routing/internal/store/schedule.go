@@ -13,6 +13,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // The server keeps the time of schedules: each time, it stores a copy of the message as one that is due.
@@ -29,23 +30,20 @@ type Schedule struct {
 	Data   []byte
 }
 
-// schedules is the subject of a schedule, or of all.
-func (s *Store) schedules(name string) string { return s.prefix + "later.cron." + name }
-
 // SetSchedule creates a schedule, or replaces the one with its name. If that is equal, nothing happens:
 // an interval would begin anew. The error may wrap outcome.ErrSchedule.
 func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
-	m := &nats.Msg{Subject: s.schedules(c.Name), Header: nats.Header{}, Data: c.Data}
+	m := &nats.Msg{Subject: s.names.ScheduleSubject(c.Name), Header: nats.Header{}, Data: c.Data}
 	maps.Copy(m.Header, c.Header)
-	m.Header[headerFrom] = []string{s.Node}
-	m.Header[headerSchedule] = []string{c.Spec}
-	m.Header[headerDelay] = []string{c.Spec} // a new spec may have a time in common with the old one
-	m.Header[headerScheduleTarget] = []string{s.prefix + "due." + string(Any) + "." + c.Kind}
+	m.Header[wire.HeaderFrom] = []string{s.Node}
+	m.Header[wire.HeaderSchedule] = []string{c.Spec}
+	m.Header[wire.HeaderDelay] = []string{c.Spec} // a new spec may have a time in common with the old one
+	m.Header[wire.HeaderScheduleTarget] = []string{s.names.Subject(wire.Due, Any.Destination(c.Kind))}
 	if c.Zone != "" {
-		m.Header[headerZone] = []string{c.Zone}
+		m.Header[wire.HeaderScheduleZone] = []string{c.Zone}
 	}
 	if c.Skip {
-		m.Header[headerSkip] = []string{c.Name}
+		m.Header[wire.HeaderSkip] = []string{c.Name}
 	}
 	return streams.Patiently(ctx, func(ctx context.Context) error {
 		old, ok, err := streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{LastBySubj: m.Subject})
@@ -69,12 +67,12 @@ func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 // sameSchedule returns whether a schedule is stored already. Each node declares it under its own name.
 func sameSchedule(old streams.Message, m *nats.Msg) bool {
 	for name, values := range m.Header {
-		if name != headerFrom && !slices.Equal(old.Header[name], values) {
+		if name != wire.HeaderFrom && !slices.Equal(old.Header[name], values) {
 			return false
 		}
 	}
 	for name := range old.Header {
-		if m.Header[name] == nil && (name == headerZone || !strings.HasPrefix(name, "Nats-")) {
+		if m.Header[name] == nil && (name == wire.HeaderScheduleZone || !wire.IsNATSHeader(name)) {
 			return false
 		}
 	}
@@ -85,7 +83,7 @@ func sameSchedule(old streams.Message, m *nats.Msg) bool {
 func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 	err = streams.Patiently(ctx, func(ctx context.Context) error {
 		all = nil
-		i, err := streams.Info(ctx, s.JS, s.Stream(Later), s.schedules("*"))
+		i, err := streams.Info(ctx, s.JS, s.Stream(Later), s.names.ScheduleSubject("*"))
 		if err != nil {
 			return err
 		}
@@ -95,10 +93,10 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 				return err
 			}
 			if ok {
-				_, kind := split(strings.TrimPrefix(m.Header.Get(headerScheduleTarget), s.prefix+"due."))
+				_, kind := wire.ParseDestination(s.names.Destination(m.Header.Get(wire.HeaderScheduleTarget)))
 				all = append(all, Schedule{
-					Name: strings.TrimPrefix(subject, s.schedules("")), Spec: m.Header.Get(headerSchedule), Zone: m.Header.Get(headerZone),
-					Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(headerSkip) != "",
+					Name: strings.TrimPrefix(subject, s.names.ScheduleSubject("")), Spec: m.Header.Get(wire.HeaderSchedule), Zone: m.Header.Get(wire.HeaderScheduleZone),
+					Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(wire.HeaderSkip) != "",
 				})
 			}
 		}
@@ -110,5 +108,5 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 
 // RemoveSchedule removes a schedule. Its error may be outcome.ErrNoSchedule.
 func (s *Store) RemoveSchedule(ctx context.Context, name string) error {
-	return s.unschedule(ctx, s.schedules(name), outcome.ErrNoSchedule)
+	return s.unschedule(ctx, s.names.ScheduleSubject(name), outcome.ErrNoSchedule)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/dashboard"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // ledger counts tiles by their numbers: what the sender has stored, and what the nodes say that they have begun and done.
@@ -81,15 +82,17 @@ func (l *ledger) read(ctx context.Context) dashboard.Ledger {
 
 // held returns how many tiles NATS has that no node has acknowledged, or that a node has given back.
 func (l *ledger) held(ctx context.Context) (int, error) {
+	const names = wire.Cluster("demo")
 	var back struct{ State struct{ Messages int } }
-	reply, err := l.nc.RequestWithContext(ctx, "$JS.API.STREAM.INFO.catga_demo_LATER", nil)
+	reply, err := l.nc.RequestWithContext(ctx, "$JS.API.STREAM.INFO."+names.Stream(wire.Later), nil)
 	if err == nil {
 		err = json.Unmarshal(reply.Data, &back)
 	}
 	if err != nil {
 		return 0, err
 	}
-	if reply, err = l.nc.RequestWithContext(ctx, "$JS.API.CONSUMER.INFO.catga_demo_WORK.w:tile:render", nil); err != nil {
+	consumer := names.Stream(wire.Work) + "." + wire.ClassicNaming.WorkConsumer("tile.render")
+	if reply, err = l.nc.RequestWithContext(ctx, "$JS.API.CONSUMER.INFO."+consumer, nil); err != nil {
 		return 0, err
 	}
 	var info struct {

@@ -1,0 +1,214 @@
+package wire
+
+import (
+	"iter"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// Cluster is the name of a Catga cluster. Its methods return the names of the cluster's streams and subjects.
+type Cluster string
+
+// Stream identifies one of the JetStream streams that every cluster has. Some of them back a KV bucket.
+// [Cluster.Stream] returns the name on the server.
+type Stream string
+
+// The KV buckets. The value is the prefix of the bucket's name.
+const (
+	Members    Stream = "catga"       // One record per node.
+	Heartbeats Stream = "catga-beats" // The latest heartbeat of each node.
+	Locks      Stream = "catga-locks" // The holder of each lock.
+	Jobs       Stream = "catga-jobs"  // The state of each job.
+)
+
+// The message streams. The value is the suffix of the stream's name.
+const (
+	Work   Stream = "WORK"   // The work queue of each kind.
+	Mail   Stream = "MAIL"   // The mailbox of each node.
+	Later  Stream = "LATER"  // Delayed messages, retries and schedules.
+	Fanout Stream = "FANOUT" // Broadcasts.
+	Keys   Stream = "KEYS"   // Messages with a key, and the checkpoints of their partitions.
+	Dead   Stream = "DEAD"   // Dead letters.
+	Topics Stream = "TOPICS" // The messages of all topics.
+)
+
+// Access is a set of JetStream operations that nodes perform on a stream. Reading the stream's info is always implied.
+type Access uint8
+
+// The operations in an [Access].
+const (
+	Get           Access = 1 << iota // Read a message from the stream's leader.
+	DirectGet                        // Read messages from any replica.
+	Delete                           // Delete one message.
+	Purge                            // Delete the messages of a subject.
+	Consume                          // Create, pull from and delete consumers, and acknowledge messages.
+	ListConsumers                    // List all consumers.
+)
+
+// StateAccess is the access that nodes need to the bucket of a state store.
+const StateAccess = Get | DirectGet
+
+// StreamLayout describes one stream of a cluster. Limits and retention belong to the package that creates the stream.
+type StreamLayout struct {
+	Stream Stream
+	// Access lists the operations that a node's NATS user must be allowed to perform.
+	Access Access
+	// OnDemand means that the stream is created when its feature is first used, so a healthy cluster may lack it.
+	OnDemand bool
+	// Transient means that a restore skips the stream and lets the nodes create a new one. Restoring old locks would
+	// make fencing tokens repeat.
+	Transient bool
+	// Backlog means that the overview counts the stream's messages.
+	Backlog bool
+
+	keys        string   // The keys that a node writes, as a wildcard. It is set for buckets only.
+	families    []Family // The subjects that a message stream stores.
+	republishTo Family   // Where the server republishes a bucket's keys, or a stream's first family.
+	headersOnly bool     // Republished messages have no body.
+}
+
+// ownID stands for the ID of the writing node in StreamLayout.keys.
+const ownID = "<node>"
+
+// layout is the only list of a cluster's streams. Permissions, health checks, the overview, backups and clustertest are
+// derived from it. Its order is the order of the generated permissions.
+var layout = [...]StreamLayout{
+	{Stream: Members, keys: memberKey + "*", republishTo: MemberFeed, Access: Get | DirectGet},
+	{Stream: Heartbeats, keys: heartbeatKey + ownID, Access: Get, Transient: true},
+	{Stream: Locks, keys: ">", republishTo: LockFeed, Access: Get | Delete, Transient: true},
+	{Stream: Work, families: []Family{WorkQueue}, Access: Get | Purge | Consume, Backlog: true},
+	{Stream: Mail, families: []Family{Mailbox}, Access: Get | Delete | Purge | Consume, Backlog: true},
+	{Stream: Later, families: []Family{Delayed, Due}, Access: Get | Purge | Consume},
+	{Stream: Fanout, families: []Family{Broadcast}, Access: Purge | Consume | ListConsumers},
+	{
+		Stream: Keys, families: []Family{Keyed, Checkpoint}, republishTo: KeyedFeed, headersOnly: true,
+		Access: Get | DirectGet | Delete | Purge,
+	},
+	{Stream: Dead, families: []Family{DeadLetter}, Access: Get | DirectGet | Delete, Backlog: true},
+	{Stream: Topics, families: []Family{TopicLog}, republishTo: TopicFeed, Access: Get | DirectGet, OnDemand: true},
+	{Stream: Jobs, keys: "*", republishTo: JobFeed, Access: Get, OnDemand: true},
+}
+
+// Layout iterates over the streams of a cluster. It omits the buckets of state stores, which users name themselves: see
+// [Cluster.StateBucket].
+func Layout() iter.Seq[StreamLayout] {
+	return func(yield func(StreamLayout) bool) {
+		for _, l := range layout {
+			if !yield(l) {
+				return
+			}
+		}
+	}
+}
+
+// IsBucket reports whether the stream backs a KV bucket.
+func (l StreamLayout) IsBucket() bool { return l.keys != "" }
+
+// WritableKeys returns a wildcard for the keys of a bucket that the given node writes.
+func (l StreamLayout) WritableKeys(node string) string {
+	return strings.ReplaceAll(l.keys, ownID, node)
+}
+
+func (s Stream) layout() *StreamLayout {
+	for i := range layout {
+		if layout[i].Stream == s {
+			return &layout[i]
+		}
+	}
+	panic("wire: stream " + string(s) + " is missing from the layout table")
+}
+
+const (
+	streamPrefix       = "catga_"
+	bucketStreamPrefix = "KV_"
+	bucketKeyPrefix    = "$KV."
+)
+
+// Stream returns the name of a stream on the server, such as catga_shop_WORK or KV_catga-locks_shop.
+func (c Cluster) Stream(s Stream) string {
+	if s.layout().IsBucket() {
+		return bucketStreamPrefix + string(s) + "_" + string(c)
+	}
+	return streamPrefix + string(c) + "_" + string(s)
+}
+
+// ParseStream is the inverse of [Cluster.Stream]. It returns false if name is not in the layout of any cluster.
+func ParseStream(name string) (Cluster, StreamLayout, bool) {
+	for _, l := range layout {
+		prefix, suffix := streamPrefix, "_"+string(l.Stream)
+		if l.IsBucket() {
+			prefix, suffix = bucketStreamPrefix+string(l.Stream)+"_", ""
+		}
+		if rest, ok := strings.CutPrefix(name, prefix); ok {
+			if cluster, ok := strings.CutSuffix(rest, suffix); ok {
+				return Cluster(cluster), l, true
+			}
+		}
+	}
+	return "", StreamLayout{}, false
+}
+
+// StreamConfig returns cfg with the name, the subjects and the republish rule of a stream filled in.
+func (c Cluster) StreamConfig(s Stream, cfg jetstream.StreamConfig) jetstream.StreamConfig {
+	l := s.layout()
+	cfg.Name, cfg.Subjects, cfg.RePublish = c.Stream(s), nil, nil
+	if l.IsBucket() {
+		cfg.Subjects = []string{c.KeySubject(s, ">")}
+	}
+	for _, f := range l.families {
+		cfg.Subjects = append(cfg.Subjects, c.Subject(f, ">"))
+	}
+	if l.republishTo != "" {
+		cfg.RePublish = &jetstream.RePublish{
+			Source: cfg.Subjects[0], Destination: c.Subject(l.republishTo, ">"), HeadersOnly: l.headersOnly,
+		}
+	}
+	return cfg
+}
+
+// StreamOf returns the name of the message stream that stores a subject, or "" if none does.
+func (c Cluster) StreamOf(subject string) string {
+	family, _ := c.ParseSubject(subject)
+	for _, l := range layout {
+		for _, f := range l.families {
+			if f == family {
+				return c.Stream(l.Stream)
+			}
+		}
+	}
+	return ""
+}
+
+// Bucket is the name of a KV bucket on the server.
+type Bucket string
+
+// Bucket returns the bucket that a stream backs, such as catga-locks_shop.
+func (c Cluster) Bucket(s Stream) Bucket { return Bucket(string(s) + "_" + string(c)) }
+
+// StateBucket returns the bucket of a state store.
+func (c Cluster) StateBucket(store string) Bucket {
+	return Bucket("catga-state_" + string(c) + "_" + store)
+}
+
+// Stream returns the name of the stream that backs the bucket.
+func (b Bucket) Stream() string { return bucketStreamPrefix + string(b) }
+
+// KeySubject returns the subject under which the bucket stores a key.
+func (b Bucket) KeySubject(key string) string { return bucketKeyPrefix + string(b) + "." + key }
+
+// KeySubject is c.Bucket(s).KeySubject(key) with a single allocation.
+func (c Cluster) KeySubject(s Stream, key string) string {
+	return bucketKeyPrefix + string(s) + "_" + string(c) + "." + key
+}
+
+const (
+	memberKey    = "node."
+	heartbeatKey = "beat."
+)
+
+// MemberKey returns the key of a node's record in [Members].
+func MemberKey(node string) string { return memberKey + node }
+
+// HeartbeatKey returns the key of a node's heartbeat in [Heartbeats].
+func HeartbeatKey(node string) string { return heartbeatKey + node }

@@ -1,0 +1,16 @@
+package wire
+
+import "strconv"
+
+const (
+	// InternalLockPrefix starts the names of the locks that Catga takes for its own work.
+	InternalLockPrefix = "catga."
+	// PartitionLockPrefix starts the names that [PartitionLock] returns.
+	PartitionLockPrefix = InternalLockPrefix + "keys."
+)
+
+// PartitionLock returns the name of the lock whose holder is the dispatcher of a partition.
+func PartitionLock(partition int) string { return PartitionLockPrefix + strconv.Itoa(partition) }
+
+// ScheduleLock returns the name of the lock that prevents overlapping runs of a schedule.
+func ScheduleLock(schedule string) string { return InternalLockPrefix + "schedule." + schedule }
