@@ -1,11 +1,11 @@
-// Package sqltx makes messages part of the transactions of a SQL database: PostgreSQL, MySQL, MariaDB or SQLite, with any
-// driver for database/sql.
+// Package sqltx implements the transactional outbox and inbox patterns on PostgreSQL, MySQL, MariaDB and SQLite. It
+// works with any database/sql driver.
 //
 //	db := sqltx.New(node, "shop", sqlDB, sqltx.Postgres) // before Join
 //	err := db.CreateTables(ctx)
 //
-// A message that [DB.Send] writes in a transaction is sent if the transaction is committed, within 50 ms, and never if it is
-// not:
+// [DB.Send] writes a message to the outbox table as part of a transaction. The message is sent if the transaction
+// commits, typically within 50 ms, and never if it rolls back:
 //
 //	tx, err := sqlDB.BeginTx(ctx, nil)
 //	defer tx.Rollback()
@@ -13,18 +13,18 @@
 //	err = db.Send(ctx, tx, cluster.Any(), OrderPlaced{ID: 17})
 //	err = tx.Commit()
 //
-// A message can be delivered twice. With [Once], its handler changes the database once, and can send messages in the same
-// transaction:
+// Delivery is at least once. [Once] makes a handler idempotent: its database changes, and the messages that it sends
+// in the same transaction, take effect exactly once.
 //
 //	cluster.Handle(node, sqltx.Once(db, func(ctx context.Context, tx *sql.Tx, m *cluster.Msg[OrderPlaced]) error {
 //		_, err := tx.ExecContext(ctx, "UPDATE stock ...")
 //		return err
 //	}))
 //
-// docs/sql.md says what is promised and what is not.
+// See docs/sql.md for the guarantees and their limits.
 //
 // # Where things are
 //
-// db.go writes messages into the table catga_outbox (Send) and the IDs of handled ones into catga_inbox (Once). relay.go
-// sends what is in the outbox. dialect.go has the SQL.
+// db.go writes messages to the table catga_outbox (Send) and records handled messages in catga_inbox (Once). relay.go
+// moves messages from the outbox to NATS and prunes the inbox. dialect.go contains the SQL.
 package sqltx

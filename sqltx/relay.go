@@ -13,30 +13,30 @@ import (
 )
 
 const (
-	pageRows  = 500     // messages that are sent at once
-	pageBytes = 8 << 20 // or fewer
+	pageRows  = 500     // maximum number of rows in a page
+	pageBytes = 8 << 20 // a page ends with the row that exceeds this size
 
-	busyPause = 10 * time.Millisecond // between two looks at the table, for busyFor after a Send
-	busyFor   = 6 * time.Second       // most transactions are committed by then
-	wakeAgain = time.Second           // a node that sends often wakes the relay so often
-	idlePause = time.Second           // otherwise
-	failPause = 100 * time.Millisecond
+	busyPollInterval = 10 * time.Millisecond // how often the outbox is polled for busyPeriod after a Send
+	busyPeriod       = 6 * time.Second       // most transactions commit within this time
+	wakeInterval     = time.Second           // minimum time between two wake-up messages from one node
+	idlePollInterval = time.Second
+	errorBackoff     = 100 * time.Millisecond
 
-	sendLimit  = 3 * time.Second  // for a page: a subject that NATS does not take holds up the others for as long
-	sendAgain  = time.Second      // for such a subject
-	sqlLimit   = 10 * time.Second // for a statement
-	giveUp     = 5 * time.Second  // without the database: another node may reach it
-	warnAgain  = time.Minute
-	cleanPause = time.Minute
-	remember   = 7 * 24 * time.Hour // what was handled
+	sendTimeout      = 3 * time.Second // per page; an unresponsive subject delays the others for this long
+	subjectBackoff   = time.Second     // how long a subject is skipped after NATS rejected its first message
+	statementTimeout = 10 * time.Second
+	resignAfter      = 5 * time.Second // of database errors, because another node may still reach the database
+	warnInterval     = time.Minute
+	pruneInterval    = time.Minute
+	inboxRetention   = 7 * 24 * time.Hour
 )
 
-// relay stores the messages of committed transactions in NATS and deletes them from the table. One node does it at a time.
-// If it crashes in between, the next one sends them again, and NATS drops what it has. The same happens if two nodes do it,
-// because one of them does not know yet that its term is over.
-func (db *DB) relay(ctx context.Context, term cluster.Term) error {
+// runRelay stores committed outbox rows in NATS and then deletes them. It runs on one elected node. If that node
+// crashes between the two steps, its successor sends the rows again and NATS deduplicates them. Deduplication also
+// covers the overlap with a former leader that does not yet know that its term has ended.
+func (db *DB) runRelay(ctx context.Context, term cluster.Term) error {
 	wakes := make(chan struct{}, 1)
-	sub, err := db.node.Conn().Subscribe(db.subject, func(*nats.Msg) {
+	sub, err := db.node.Conn().Subscribe(db.wakeSubject, func(*nats.Msg) {
 		select {
 		case wakes <- struct{}{}:
 		default:
@@ -47,64 +47,66 @@ func (db *DB) relay(ctx context.Context, term cluster.Term) error {
 	}
 	defer func() { _ = sub.Unsubscribe() }()
 	p := page{db: db, term: term, refused: map[string]time.Time{}}
-	var cleaned time.Time
-	for busy, worked := time.Now(), time.Now(); ; {
+	var lastPrune time.Time
+	for lastActivity, lastSuccess := time.Now(), time.Now(); ; {
 		sent, full, err := p.send(ctx)
-		if err == nil && time.Since(cleaned) > cleanPause {
+		if err == nil && time.Since(lastPrune) > pruneInterval {
 			var more bool
-			if more, err = db.forget(ctx); !more {
-				cleaned = time.Now()
+			if more, err = db.pruneInbox(ctx); !more {
+				lastPrune = time.Now()
 			}
 		}
 		switch {
 		case ctx.Err() != nil || !term.Held():
 			return nil
 		case err == nil:
-			worked = time.Now()
-		case time.Since(worked) > giveUp:
+			lastSuccess = time.Now()
+		case time.Since(lastSuccess) > resignAfter:
 			return nil
 		}
-		db.warn(err)
+		db.warnStalled(err)
 		if sent > 0 {
-			busy = time.Now()
+			lastActivity = time.Now()
 		}
-		pause, wake := idlePause, wakes
+		pause, wake := idlePollInterval, wakes
 		switch {
 		case err != nil:
-			pause = failPause
+			pause = errorBackoff
 		case full:
 			pause = 0
-		case time.Since(busy) < busyFor:
-			pause, wake = busyPause, nil
+		case time.Since(lastActivity) < busyPeriod:
+			pause, wake = busyPollInterval, nil
 		}
 		select {
 		case <-time.After(pause):
 		case <-wake:
-			busy = time.Now()
+			lastActivity = time.Now()
 		case <-ctx.Done():
 		}
 	}
 }
 
-// warn logs a failure, but not each time.
-func (db *DB) warn(err error) {
-	if err != nil && time.Since(db.warned) > warnAgain {
-		db.warned = time.Now()
+// warnStalled logs err, if it is not nil, at most once per warnInterval.
+func (db *DB) warnStalled(err error) {
+	if err != nil && time.Since(db.lastWarning) > warnInterval {
+		db.lastWarning = time.Now()
 		cfg := db.node.Config()
-		cfg.Log.Warn("messages of committed transactions wait in catga_outbox", "cluster", cfg.Cluster, "node", cfg.Node, "err", err)
+		cfg.Log.Warn("cannot send committed messages; they remain in catga_outbox",
+			"cluster", cfg.Cluster, "node", cfg.Node, "err", err)
 	}
 }
 
-// page are the oldest messages of the table.
+// page holds the oldest rows of the outbox.
 type page struct {
 	db       *DB
 	term     cluster.Term
-	refused  map[string]time.Time // when NATS did not take the first message for a subject: the later ones wait, too
+	refused  map[string]time.Time // when NATS rejected a subject's first message; later ones wait behind it
 	ids      []any
 	messages []cluster.Packed
 }
 
-// send sends the oldest messages. It returns how many, and whether there may be more.
+// send reads the next page, stores it in NATS and deletes the stored rows. It returns their number and whether the page
+// was full.
 func (p *page) send(ctx context.Context) (sent int, full bool, err error) {
 	if full, err = p.read(ctx); err != nil || !p.term.Held() {
 		return 0, false, err
@@ -113,22 +115,23 @@ func (p *page) send(ctx context.Context) (sent int, full bool, err error) {
 	for i, m := range p.messages {
 		bySubject[m.Subject] = append(bySubject[m.Subject], i)
 	}
-	limited, cancel := context.WithTimeout(ctx, sendLimit)
+	limited, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	errs := make([]error, len(p.messages))
 	var sending sync.WaitGroup
 	for _, all := range bySubject {
-		sending.Go(func() { p.sendSome(limited, all, errs) })
+		sending.Go(func() { p.sendSubject(limited, all, errs) })
 	}
 	sending.Wait()
 	for subject, all := range bySubject {
-		if refusal := errs[all[0]]; refusal != nil { // if a later one fails, there was no time, or it is the first one next time
+		// Only the first message counts. A later one either ran out of time, or comes first in the next page.
+		if refusal := errs[all[0]]; refusal != nil {
 			p.refused[subject] = time.Now()
 			err = refusal
 		}
 	}
-	if ctx.Err() == nil { // else this node stops
-		p.db.warn(err)
+	if ctx.Err() == nil { // Errors during shutdown are expected.
+		p.db.warnStalled(err)
 	}
 	var stored []any
 	for i, err := range errs {
@@ -139,40 +142,40 @@ func (p *page) send(ctx context.Context) (sent int, full bool, err error) {
 	if len(stored) == 0 {
 		return 0, full, nil
 	}
-	return len(stored), full, p.db.remove(ctx, "catga_outbox", stored)
+	return len(stored), full, p.db.deleteRows(ctx, "catga_outbox", stored)
 }
 
-// sendSome sends those messages in their order, and notes the error of each.
-func (p *page) sendSome(ctx context.Context, all []int, errs []error) {
-	some := make([]cluster.Packed, len(all))
-	for n, i := range all {
-		some[n] = p.messages[i]
+// sendSubject sends the messages at the given indexes in order, and records the error of each in errs.
+func (p *page) sendSubject(ctx context.Context, indexes []int, errs []error) {
+	messages := make([]cluster.Packed, len(indexes))
+	for n, i := range indexes {
+		messages[n] = p.messages[i]
 	}
-	err := p.db.node.SendPacked(ctx, some)
+	err := p.db.node.SendPacked(ctx, messages)
 	batch, _ := errors.AsType[*cluster.BatchError](err)
-	for n, i := range all {
+	for n, i := range indexes {
 		if errs[i] = err; batch != nil {
 			errs[i] = batch.Errors[n]
 		}
 	}
 }
 
-// read reads the page. It returns whether there may be more.
+// read loads the oldest rows of all subjects that are not backing off, and reports whether the page is full.
 func (p *page) read(ctx context.Context) (full bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, sqlLimit)
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	waiting := []any{""}
 	for subject, at := range p.refused {
-		if time.Since(at) > sendAgain {
+		if time.Since(at) > subjectBackoff {
 			delete(p.refused, subject)
 		} else {
 			waiting = append(waiting, subject)
 		}
 	}
-	statement, values := p.db.dialect.list("SELECT id, subject, message FROM catga_outbox WHERE subject NOT IN (...) ORDER BY id LIMIT "+fmt.Sprint(pageRows), ", ?", waiting)
+	statement, values := p.db.dialect.expandList("SELECT id, subject, message FROM catga_outbox WHERE subject NOT IN (...) ORDER BY id LIMIT "+fmt.Sprint(pageRows), ", ?", waiting)
 	rows, err := p.db.sql.QueryContext(ctx, statement, values...)
 	if err != nil {
-		return false, fmt.Errorf("read: %w", p.db.explain(err))
+		return false, fmt.Errorf("read: %w", p.db.addSchemaAdvice(err))
 	}
 	defer rows.Close()
 	p.ids, p.messages = nil, nil
@@ -188,23 +191,24 @@ func (p *page) read(ctx context.Context) (full bool, err error) {
 	return full, rows.Err()
 }
 
-// forget deletes a page of messages from the inbox that were handled long ago. It returns whether there may be more.
-func (db *DB) forget(ctx context.Context) (more bool, err error) {
-	old, err := db.old(ctx)
+// pruneInbox deletes one page of expired inbox rows and reports whether more may remain.
+func (db *DB) pruneInbox(ctx context.Context) (more bool, err error) {
+	old, err := db.selectExpired(ctx)
 	if err != nil || len(old) == 0 {
 		return false, err
 	}
-	return len(old) == pageRows, db.remove(ctx, "catga_inbox", old)
+	return len(old) == pageRows, db.deleteRows(ctx, "catga_inbox", old)
 }
 
-// old returns their ids. A DELETE by time would wait for the handlers that run.
-func (db *DB) old(ctx context.Context) (ids []any, err error) {
-	ctx, cancel := context.WithTimeout(ctx, sqlLimit)
+// selectExpired returns the IDs of one page of expired inbox rows. Deleting by time directly would block on the rows of
+// running handlers.
+func (db *DB) selectExpired(ctx context.Context) (ids []any, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	statement := db.dialect.statement("SELECT id FROM catga_inbox WHERE handled_at < ? LIMIT " + fmt.Sprint(pageRows))
-	rows, err := db.sql.QueryContext(ctx, statement, time.Now().Add(-remember).UnixMilli())
+	statement := db.dialect.bindPlaceholders("SELECT id FROM catga_inbox WHERE handled_at < ? LIMIT " + fmt.Sprint(pageRows))
+	rows, err := db.sql.QueryContext(ctx, statement, time.Now().Add(-inboxRetention).UnixMilli())
 	if err != nil {
-		return nil, db.explain(err)
+		return nil, db.addSchemaAdvice(err)
 	}
 	defer rows.Close()
 	for rows.Next() {
@@ -217,10 +221,10 @@ func (db *DB) old(ctx context.Context) (ids []any, err error) {
 	return ids, rows.Err()
 }
 
-func (db *DB) remove(ctx context.Context, table string, ids []any) error {
-	ctx, cancel := context.WithTimeout(ctx, sqlLimit)
+func (db *DB) deleteRows(ctx context.Context, table string, ids []any) error {
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	statement, values := db.dialect.remove(table, ids)
+	statement, values := db.dialect.buildDelete(table, ids)
 	_, err := db.sql.ExecContext(ctx, statement, values...)
-	return db.explain(err)
+	return db.addSchemaAdvice(err)
 }
