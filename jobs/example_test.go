@@ -10,7 +10,7 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-// The messages of the examples, and what their handlers return.
+// These types are the messages and results of the examples.
 type (
 	encode  struct{ URL string }
 	video   struct{ Seconds int }
@@ -21,7 +21,7 @@ type (
 func (encode) Kind() string { return "encode" }
 func (pay) Kind() string    { return "pay" }
 
-// demo returns a node in a cluster of its own.
+// demo starts a single-node cluster on an embedded server.
 func demo(ctx context.Context, register func(*cluster.Node)) (n *cluster.Node, end func()) {
 	srv, err := embedded.Start(ctx, embedded.Config{})
 	if err != nil {
@@ -57,7 +57,7 @@ func ExampleHandle() {
 	// {8} <nil>
 }
 
-// The messages of an order run one after the other, so it is paid only once. A second payment gets the code 409.
+// Jobs with the same key run sequentially, so an order is paid only once. A second payment is rejected with code 409.
 func ExampleResult() {
 	ctx := context.Background()
 	paid := map[int]bool{}
@@ -88,7 +88,7 @@ func ExampleResult() {
 	// request-2 409 the order is paid
 }
 
-// A job can be started again with the same ID, for instance after an error. There is still only one.
+// Start is idempotent: calling it again with the same ID does not create a second job.
 func ExampleStart() {
 	ctx := context.Background()
 	runs := 0
@@ -182,7 +182,7 @@ func ExampleProgress() {
 	n, end := demo(ctx, func(n *cluster.Node) {
 		jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[encode]) (video, error) {
 			for percent := range 100 {
-				jobs.Progress(ctx, percent+1) // at most two of them per second are stored
+				jobs.Progress(ctx, percent+1) // At most two updates per second are stored.
 			}
 			return video{}, nil
 		})

@@ -461,9 +461,9 @@ func TestMistakes(t *testing.T) {
 		start(t, n, "large", encode{"cats.mov"})
 		start(t, n, "fine", pay{}, cluster.ID("another")) // the ID is that of the job
 		time.Sleep(time.Second)
-		is(t, n, "no JSON", "failed 1 jobs: the result of no JSON: json: unsupported type: func() (500)")
+		is(t, n, "no JSON", "failed 1 jobs: encode the result of no JSON: json: unsupported type: func() (500)")
 		is(t, n, "fine", "done 1 1")
-		is(t, n, "large", "failed 1 jobs: step large: too large: the steps, the progress and the result of a job must fit into 1048576 bytes together (500)")
+		is(t, n, "large", "failed 1 jobs: step large: too large: the steps, progress and result of a job must not exceed 1048576 bytes in total (500)")
 		for _, c := range []struct {
 			id   string
 			m    cluster.Message
@@ -471,7 +471,7 @@ func TestMistakes(t *testing.T) {
 			says string
 		}{
 			{"", pay{}, []error{cluster.ErrNotDelivered}, "the ID is empty"},
-			{"fine", encode{}, []error{cluster.ErrNotDelivered}, "fine is the ID of another job, of the kind pay"},
+			{"fine", encode{}, []error{cluster.ErrNotDelivered}, "ID fine is already used by a job of kind pay"},
 			{"lost", thumbnail{}, []error{cluster.ErrNotDelivered, cluster.ErrNoHandler}, "thumbnail"},
 		} {
 			err := jobs.Start(t.Context(), n, c.id, cluster.Any(), c.m)

@@ -26,7 +26,7 @@ func TestLargeResultOfALongJob(t *testing.T) {
 		})
 		start(t, n, "x", encode{})
 		time.Sleep(5 * time.Minute)
-		is(t, n, "x", "failed 1 jobs: store the result of x: too large: the steps, the progress and the result of a job must fit into 1048576 bytes together (500)")
+		is(t, n, "x", "failed 1 jobs: store the result of x: too large: the steps, progress and result of a job must not exceed 1048576 bytes in total (500)")
 		if runs != 1 {
 			t.Errorf("%d runs", runs)
 		}

@@ -21,8 +21,8 @@ func TestHowLongJobsAreKept(t *testing.T) {
 		{Canceled, 0, true, 30 * day},  // its message may still come
 	} {
 		j := record{Job: Job{State: c.state, Code: c.code}}
-		if j.over() != c.over || j.keep() != c.keep {
-			t.Errorf("%s %d: over %t, kept for %v", c.state, c.code, j.over(), j.keep())
+		if j.isFinal() != c.over || j.retention() != c.keep {
+			t.Errorf("%s %d: over %t, kept for %v", c.state, c.code, j.isFinal(), j.retention())
 		}
 	}
 }

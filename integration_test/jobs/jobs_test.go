@@ -117,7 +117,7 @@ func join(ctx context.Context, t *testing.T, c *natstest.Cluster) *cluster.Node 
 // fail kills or suspends workers and servers, until the end.
 func fail(t *testing.T, c *natstest.Cluster, all []*worker, end time.Time) {
 	random := rand.New(rand.NewPCG(natstest.Seed(), 0)) //nolint:gosec // the same for each seed
-	upTo := func(most time.Duration) { <-time.After(time.Duration(random.Int64N(int64(most)))) }
+	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
 	begin := time.Now()
 	for upTo(2 * time.Second); time.Now().Before(end); upTo(4 * time.Second) {
 		w, s := all[random.IntN(len(all))], c.Servers[random.IntN(len(c.Servers))]
@@ -186,7 +186,7 @@ func use(ctx context.Context, t *testing.T, n *cluster.Node, id string) tale {
 			t.Errorf("%s: %v", id, err)
 		}
 	}
-	<-time.After(time.Duration(rand.IntN(100)) * time.Millisecond)
+	time.Sleep(time.Duration(rand.IntN(100)) * time.Millisecond) // This spreads the calls over the life of a job.
 	limited, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	switch rand.IntN(8) {

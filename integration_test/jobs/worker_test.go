@@ -56,7 +56,7 @@ func workerMain(text string) int {
 		jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[checkout]) (bought, error) { return check(ctx, world, m.ID) },
 			cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever, Min: 100 * time.Millisecond, Max: time.Second}), cluster.Concurrency(32))
 		for err = n.Join(ctx); err != nil && !errors.Is(err, cluster.ErrClosed); err = n.Join(ctx) { // NATS may be away
-			<-time.After(100 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond) // Back off before the next attempt.
 		}
 		<-n.Done()
 		return errors.Join(err, n.Err())
