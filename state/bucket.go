@@ -19,16 +19,17 @@ import (
 )
 
 const (
-	callLimit = 10 * time.Second // of a call: longer than an election of NATS, which takes 4 to 9 s
-	pollEvery = time.Second      // Watch also asks, because a new leader does not republish what the former one has stored
+	// callTimeout is the timeout of a call. It outlasts a NATS leader election, which takes 4 to 9 s.
+	callTimeout = 10 * time.Second
+	// pollInterval is how often Watch polls, because a new stream leader does not republish its predecessor's writes.
+	pollInterval = time.Second
+	// maxBackoff caps the exponential backoff after a conflict. It is long enough for hundreds of processes to
+	// update one key concurrently without timing out.
+	maxBackoff = 500 * time.Millisecond
 
-	// Each change that comes too late waits longer, so that hundreds of processes can change one value at once. With 1 ms at
-	// most, 7 of 1,200 changes by 200 of them failed after 10 s.
-	longestPause = 500 * time.Millisecond
+	pageSize, pageBytes = 256, 1 << 20 // the limits of one read
 
-	pageSize, pageBytes = 256, 1 << 20 // of a read
-
-	headerOperation = "KV-Operation" // of a value that was deleted
+	headerOperation = "KV-Operation" // marks a tombstone
 )
 
 // bucket is a JetStream KV bucket.
@@ -37,26 +38,26 @@ type bucket struct {
 	js      jetstream.JetStream
 	name    string
 	stream  string
-	subject string // of a key, without the key
-	feed    string // where the server republishes the headers of changes, without the key
+	subject string // the prefix of the subjects of keys
+	feed    string // the prefix of the subjects on which the server republishes changes
 
-	last sync.Map // by subject: closed when the last caller in line for it has ended
+	queues sync.Map // by subject, a channel that is closed when the last queued caller returns
 }
 
-// config returns the stream of the bucket.
-func (b *bucket) config() jetstream.StreamConfig {
+// streamConfig returns the configuration of the bucket's stream.
+func (b *bucket) streamConfig() jetstream.StreamConfig {
 	return jetstream.StreamConfig{
 		Name: b.stream, Subjects: []string{b.subject + ">"}, Discard: jetstream.DiscardNew, MaxMsgsPerSubject: 1,
-		AllowDirect: true, AllowRollup: true, // as for each KV bucket
+		AllowDirect: true, AllowRollup: true, // Every KV bucket has these settings.
 		RePublish: &jetstream.RePublish{Source: b.subject + ">", Destination: b.feed + ">", HeadersOnly: true},
 	}
 }
 
-// gone returns whether m says that a key has no value.
-func gone(m streams.Message) bool { return m.Seq == 0 || m.Header.Get(headerOperation) != "" }
+// isAbsent reports whether m means that the key has no value.
+func isAbsent(m streams.Message) bool { return m.Seq == 0 || m.Header.Get(headerOperation) != "" }
 
-// get asks the leader of the stream for what is stored under a subject. The zero message means that nothing is.
-func (b *bucket) get(ctx context.Context, subject string) (m streams.Message, err error) {
+// readLatest reads the message under a subject from the stream leader. It returns the zero message if there is none.
+func (b *bucket) readLatest(ctx context.Context, subject string) (m streams.Message, err error) {
 	err = streams.Patiently(ctx, func(ctx context.Context) (err error) {
 		m, _, err = streams.Get(ctx, b.nc, b.stream, streams.Query{LastBySubj: subject})
 		return err
@@ -64,52 +65,52 @@ func (b *bucket) get(ctx context.Context, subject string) (m streams.Message, er
 	return m, err
 }
 
-// edit returns the new value of a key, or nil to delete it. With again, the message of By has changed the value before: then
-// the result does not count.
-type edit func(old streams.Message, again bool) ([]byte, error)
+// editFunc returns the new value of a key, or nil to delete it. If applied is set, the message given to By has already
+// changed the value, and the result is ignored.
+type editFunc func(old streams.Message, applied bool) ([]byte, error)
 
-// change edits what is stored under a subject, again and again if others change it meanwhile. The callers of one process stand
-// in line, or each would make the others begin again.
-func (b *bucket) change(ctx context.Context, subject string, by []Option, edit edit) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+// readModifyWrite performs a read-modify-write of a subject, and starts over after a conflict. Callers in one process
+// queue up per subject, because they would otherwise keep invalidating each other's reads.
+func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Option, edit editFunc) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	ended := make(chan struct{})
 	defer close(ended)
-	before, busy := b.last.Swap(subject, ended)
-	defer b.last.CompareAndDelete(subject, ended)
+	before, busy := b.queues.Swap(subject, ended)
+	defer b.queues.CompareAndDelete(subject, ended)
 	if busy {
 		select {
 		case <-before.(chan struct{}):
-		case <-ctx.Done(): // the next one begins too early, which does no harm
-			return fmt.Errorf("earlier changes of the value take too long: %w", outcome.Ended(ctx))
+		case <-ctx.Done(): // The next caller starts early, which costs it a conflict at worst.
+			return fmt.Errorf("timed out behind earlier changes of this key: %w", outcome.Ended(ctx))
 		}
 	}
-	lost := "" // the id of a message that may be stored, because NATS has not answered
+	unackedID := "" // the ID of a write that got no reply and may be stored
 	defer func() {
-		if err != nil && lost != "" {
+		if err != nil && unackedID != "" {
 			err = fmt.Errorf("%w: %w", cluster.ErrUnknown, err)
 		}
 	}()
-	for pause := time.Millisecond; ; pause = min(2*pause, longestPause) {
-		old, err := b.get(ctx, subject)
+	for backoff := time.Millisecond; ; backoff = min(2*backoff, maxBackoff) {
+		old, err := b.readLatest(ctx, subject)
 		switch {
 		case err != nil:
 			return err
-		case lost != "" && old.Header.Get(jetstream.MsgIDHeader) == lost:
+		case unackedID != "" && old.Header.Get(jetstream.MsgIDHeader) == unackedID:
 			return nil
-		case lost != "" && len(by) == 0:
-			return errors.New("NATS has not answered, and others have changed the value since")
+		case unackedID != "" && len(by) == 0:
+			return errors.New("NATS did not acknowledge the write, and the value has changed since")
 		}
-		lost = "" // or By would know the message
-		last, again := lastWriter(old.Header), false
+		unackedID = "" // If the write was stored, the By header reveals it.
+		last, applied := lastWriter(old.Header), false
 		for _, o := range by {
-			if again, err = o.by.after(last); err != nil {
+			if applied, err = o.by.checkAgainst(last); err != nil {
 				return err
 			}
 			last = o.by
 		}
-		data, err := edit(old, again)
-		if err != nil || again || data == nil && gone(old) {
+		data, err := edit(old, applied)
+		if err != nil || applied || data == nil && isAbsent(old) {
 			return err
 		}
 		m := &nats.Msg{Subject: subject, Data: data, Header: nats.Header{jetstream.MsgIDHeader: {rand.Text()}}}
@@ -119,24 +120,24 @@ func (b *bucket) change(ctx context.Context, subject string, by []Option, edit e
 		if last.seq > 0 {
 			m.Header.Set(headerBy, last.String())
 		}
-		answered, err := b.put(ctx, m, old.Seq)
+		answered, err := b.compareAndSwap(ctx, m, old.Seq)
 		if !answered {
-			lost = m.Header.Get(jetstream.MsgIDHeader)
+			unackedID = m.Header.Get(jetstream.MsgIDHeader)
 		}
-		if !errors.Is(err, errChanged) || !streams.Wait(ctx, mathrand.N(pause)) {
+		if !errors.Is(err, errConflict) || !streams.Wait(ctx, mathrand.N(backoff)) {
 			return err
 		}
 	}
 }
 
 var (
-	errChanged = errors.New("others change the value all the time")
-	errPending = errors.New("NATS is about to store the value")
+	errConflict = errors.New("too many concurrent changes of this key")
+	errPending  = errors.New("an earlier write of this key is still being replicated")
 )
 
-// put stores m if its subject still has that revision, and otherwise returns errChanged. It returns false if an attempt got
-// no answer: then m may be stored although there is an error.
-func (b *bucket) put(ctx context.Context, m *nats.Msg, revision uint64) (answered bool, err error) {
+// compareAndSwap stores m if its subject is still at revision, and otherwise returns errConflict. If answered is false,
+// an attempt got no reply, so m may be stored despite an error.
+func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint64) (answered bool, err error) {
 	answered = true
 	err = streams.Patiently(ctx, func(ctx context.Context) error {
 		_, err := b.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(revision), jetstream.WithRetryAttempts(0))
@@ -144,27 +145,28 @@ func (b *bucket) put(ctx context.Context, m *nats.Msg, revision uint64) (answere
 			answered = false
 		}
 		if !answered && streams.Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
-			return errPending // what NATS has not stored yet may be the last attempt
+			return errPending // The write in progress may be the previous attempt.
 		}
 		return streams.Unanswered(b.nc, err, m.Subject)
 	})
 	switch {
 	case streams.Changed(err):
-		err = errChanged
+		err = errConflict
 	case streams.Code(err) == streams.CodeFull:
-		return true, fmt.Errorf("%w: make it larger with `nats stream edit %s --max-bytes` (%w)", cluster.ErrFull, b.stream, err)
+		return true, fmt.Errorf("%w: enlarge it with `nats stream edit %s --max-bytes` (%w)", cluster.ErrFull, b.stream, err)
 	case errors.Is(err, nats.ErrMaxPayload):
-		err = fmt.Errorf("%w: it has %d bytes, and the NATS server takes %d with all headers", cluster.ErrTooLarge, len(m.Data), b.nc.MaxPayload())
+		err = fmt.Errorf("%w: the value has %d bytes, and the NATS server accepts %d including headers",
+			cluster.ErrTooLarge, len(m.Data), b.nc.MaxPayload())
 	}
 	return answered, err
 }
 
-// after returns messages that were stored after a revision, in their order, or none if there are no more.
-func (b *bucket) after(ctx context.Context, revision uint64) (some []streams.Message, err error) {
-	patient, cancel := context.WithTimeout(ctx, callLimit)
+// readAfter returns the next messages after a revision, in order. It returns none at the end of the stream.
+func (b *bucket) readAfter(ctx context.Context, revision uint64) (some []streams.Message, err error) {
+	patient, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	err = streams.Patiently(patient, func(limited context.Context) error {
-		// The leader knows whether there is one. The others can come from a replica that may be behind.
+		// Only the leader knows for certain whether a message follows. The rest of the page may come from any replica.
 		next, ok, err := streams.Get(limited, b.nc, b.stream, streams.Query{Seq: revision + 1, NextBySubj: b.subject + ">"})
 		if err != nil || !ok {
 			return err
@@ -176,9 +178,9 @@ func (b *bucket) after(ctx context.Context, revision uint64) (some []streams.Mes
 	return some, err
 }
 
-// all returns what is stored under each subject.
-func (b *bucket) all(ctx context.Context) (map[string]streams.Message, error) {
-	limited, cancel := context.WithTimeout(ctx, callLimit)
+// readAll returns the latest message of each subject.
+func (b *bucket) readAll(ctx context.Context) (map[string]streams.Message, error) {
+	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var is jetstream.StreamState
 	err := streams.Patiently(limited, func(ctx context.Context) error {
@@ -189,11 +191,11 @@ func (b *bucket) all(ctx context.Context) (map[string]streams.Message, error) {
 		return streams.Unanswered(b.nc, err, "$JS.API.STREAM.INFO."+b.stream)
 	})
 	latest := map[string]streams.Message{}
-	// A value that changes meanwhile is behind the last one then, so this also counts them.
+	// A value that changes during the read moves past LastSeq, so the loop also counts the subjects.
 	for revision := uint64(0); err == nil && (revision < is.LastSeq || uint64(len(latest)) < is.NumSubjects); {
 		var some []streams.Message
-		if some, err = b.after(ctx, revision); len(some) == 0 {
-			break // some were removed meanwhile
+		if some, err = b.readAfter(ctx, revision); len(some) == 0 {
+			break // Some keys were removed during the read.
 		}
 		for _, m := range some {
 			latest[m.Subject], revision = m, m.Seq
@@ -202,9 +204,9 @@ func (b *bucket) all(ctx context.Context) (map[string]streams.Message, error) {
 	return latest, err
 }
 
-// follow yields what is stored under each subject, and then each change, in the order in which they are stored. After an
-// error there is nothing more.
-func (b *bucket) follow(ctx context.Context) iter.Seq2[streams.Message, error] {
+// followChanges yields the latest message of each subject and then each change, in storage order. An error ends the
+// sequence.
+func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
 		changed := make(chan struct{}, 1)
 		sub, err := b.nc.Subscribe(b.feed+">", func(*nats.Msg) {
@@ -217,11 +219,11 @@ func (b *bucket) follow(ctx context.Context) iter.Seq2[streams.Message, error] {
 			yield(streams.Message{}, err)
 			return
 		}
-		defer func() { _ = sub.Unsubscribe() }() // fails only if the connection is closed
-		ticks := time.NewTicker(pollEvery)
+		defer func() { _ = sub.Unsubscribe() }() // This fails only if the connection is closed.
+		ticks := time.NewTicker(pollInterval)
 		defer ticks.Stop()
 		for revision := uint64(0); ctx.Err() == nil; {
-			some, err := b.after(ctx, revision)
+			some, err := b.readAfter(ctx, revision)
 			if err == nil {
 				err = streams.SubscribeDenied(b.nc, sub.Subject)
 			}

@@ -12,34 +12,35 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// ErrFenced means that another node has taken over the key of this message and has changed the value since. This handler
-// did not answer for too long: let it end.
-var ErrFenced = errors.New("another node has taken over the key of the message")
+// ErrFenced means that the message's fencing token is stale: this node was unresponsive for too long, and another node
+// has taken over the key and changed the value. The handler should return.
+var ErrFenced = errors.New("another node has taken over the message's key")
 
-// Option is an option of Update and Delete: By.
+// Option configures [Store.Update] and [Store.Delete]. [By] is the only option.
 type Option struct{ by writer }
 
-// By lets a message change a value once, however often its handler runs: later runs change nothing, and Update returns
-// what is stored. So call Update once for each value, and change everything in it.
+// By makes a change idempotent: the message m changes the value exactly once, however often it is redelivered. On a
+// redelivery, Update skips the change function and returns the stored value. A handler must therefore make all its
+// changes to one value in a single call.
 //
-// The message needs a key: send it to a [cluster.Key]. If several messages change a value with By, they need the same key,
-// because only then they have an order.
+// m must have been sent to a [cluster.Key]. All messages that change one value with By must have the same key, because
+// only messages with the same key are ordered.
 //
-// A dead letter that is replayed counts as a new message.
+// A replayed dead letter counts as a new message.
 func By[M any](m *cluster.Msg[M]) Option { return Option{writer{m.Key, m.Fence, m.Seq}} }
 
-// writer is the message that changes a value.
+// writer identifies the message that changes a value.
 type writer struct {
 	key        string
-	fence, seq uint64 // those of the cluster.Msg
+	fence, seq uint64 // Msg.Fence and Msg.Seq
 }
 
-// headerBy says which message was the last one that has changed a value with By.
+// headerBy identifies the last message that changed a value with By.
 const headerBy = wire.HeaderBy
 
 func (w writer) String() string { return fmt.Sprintf("%d %d %s", w.fence, w.seq, w.key) }
 
-// lastWriter returns the writer in the header of a value, or the zero writer if there is none.
+// lastWriter parses the writer from the header of a stored value. It returns the zero writer if there is none.
 func lastWriter(h nats.Header) (w writer) {
 	part := strings.SplitN(h.Get(headerBy), " ", 3)
 	if len(part) < 3 {
@@ -51,15 +52,17 @@ func lastWriter(h nats.Header) (w writer) {
 	return w
 }
 
-// after decides whether a message may change a value after the last one that did. again means that it has done so before.
-func (w writer) after(last writer) (again bool, err error) {
+// checkAgainst checks whether w may change a value that last has written. It reports whether w's change was already
+// applied.
+func (w writer) checkAgainst(last writer) (applied bool, err error) {
 	switch {
 	case w.seq == 0:
-		return false, errors.New("the message has no key, which By needs: send it to cluster.Key")
+		return false, errors.New("the message has no key, which By requires: send it to cluster.Key")
 	case last.seq == 0:
 		return false, nil
 	case w.key != last.key:
-		return false, fmt.Errorf("messages with the key %q change this value, and the key of this one is %q: By needs the same key", last.key, w.key)
+		return false, fmt.Errorf("the value is changed by messages with key %q, but this message has key %q: By requires the same key",
+			last.key, w.key)
 	case w.fence < last.fence:
 		return false, ErrFenced
 	}

@@ -26,7 +26,7 @@ func TestWhoMayChangeAValue(t *testing.T) {
 		"one without a key":          {writer: writer{}, last: last, err: true},
 		"one without a key, at once": {writer: writer{}, err: true},
 	} {
-		again, err := is.writer.after(is.last)
+		again, err := is.writer.checkAgainst(is.last)
 		if again != is.again || (err != nil) != is.err || errors.Is(err, ErrFenced) != is.fenced {
 			t.Errorf("%s: %v, %v", name, again, err)
 		}

@@ -1,4 +1,5 @@
-// Package state keeps values by key for all nodes of a cluster: accounts, carts, prices. They survive every crash.
+// Package state is a typed key-value store that all nodes of a cluster share, for data such as accounts, carts and
+// prices. Updates are atomic read-modify-write operations with optimistic concurrency control.
 //
 //	accounts, err := state.Open[account](ctx, node, "accounts")
 //	ann, err := accounts.Update(ctx, "ann", func(a *account) error {
@@ -6,19 +7,25 @@
 //		return nil
 //	})
 //
+// Values are stored in a JetStream KV bucket and survive the crash of any node. Whether they survive the failure of a
+// NATS server depends on that server: memory storage does not outlive it, and a power cut loses the writes that it had
+// not yet synced to disk.
+//
 // # Guarantees
 //
-//  1. If Update or Delete returns nil, the change is stored. Changes of one value happen one after the other: none is
-//     lost, whichever nodes make them.
-//  2. Get and All return what was stored before the call. They ask the NATS server that decides, and no copy that may be
-//     behind.
-//  3. No call waits for longer than 10 s if NATS does not answer. [Store.All] and [Store.Watch] read as long as values come.
-//  4. With [By], a message changes a value once, however often its handler runs.
+//  1. If [Store.Update] or [Store.Delete] returns nil, the change is stored. Changes to one key are serialized across
+//     all nodes, so no update is lost.
+//  2. [Store.Get] and [Store.All] see every write that completed before the call, because they consult the bucket's
+//     leader. The exception is a leader that was just partitioned from its peers, which can return old values for a
+//     few seconds.
+//  3. A call fails after 10 s if NATS does not respond. [Store.All] continues as long as values arrive, and
+//     [Store.Watch] waits for NATS to return.
+//  4. With [By], a message changes a value exactly once, however often it is redelivered.
 //
-// # An actor
+// # Actors
 //
-// Messages to a [cluster.Key] run one after the other. If each of them changes the value with [By], the key is an actor
-// whose memory is never lost and never counts a message twice:
+// Messages sent to a [cluster.Key] are handled sequentially. If each of them updates the value with [By], the key
+// behaves like an actor with durable state that applies every message exactly once:
 //
 //	cluster.Handle(node, func(ctx context.Context, m *cluster.Msg[deposit]) error {
 //		_, err := accounts.Update(ctx, m.Key, func(a *account) error {
@@ -28,10 +35,10 @@
 //		return err
 //	})
 //
-// # Where things are
+// # Source files
 //
-//   - store.go has Open, Get, Update and Delete, and watch.go has All and Watch. They turn values into JSON and back.
+//   - store.go has Open, Get, Update and Delete, and watch.go has All and Watch. They encode and decode values.
 //   - bucket.go reads and writes the JetStream KV bucket.
-//   - by.go decides whether a message may change a value.
-//   - key.go turns a key into a part of a NATS subject.
+//   - by.go deduplicates and fences the changes that messages make.
+//   - key.go maps keys to NATS subjects.
 package state

@@ -16,7 +16,7 @@ type deposit struct{ Cents int }
 
 func (deposit) Kind() string { return "account.deposit" }
 
-// demo returns a node, its accounts, and what ends them.
+// demo returns a node, its store of accounts, and a function that shuts both down.
 func demo(ctx context.Context) (*cluster.Node, *state.Store[account], func()) {
 	srv, err := embedded.Start(ctx, embedded.Config{})
 	if err != nil {
@@ -33,7 +33,7 @@ func demo(ctx context.Context) (*cluster.Node, *state.Store[account], func()) {
 	return node, accounts, func() { _, _ = node.Close(), srv.Close() }
 }
 
-// pay returns a change of an account.
+// pay returns a change function that adds cents to an account.
 func pay(cents int) func(*account) error {
 	return func(a *account) error { a.Cents += cents; return nil }
 }
@@ -77,7 +77,7 @@ func ExampleStore_Get() {
 	// true
 }
 
-// An error of the function changes nothing.
+// If the change function returns an error, the value stays unchanged.
 func ExampleStore_Update() {
 	ctx := context.Background()
 	_, accounts, end := demo(ctx)
@@ -157,8 +157,8 @@ func ExampleStore_Watch() {
 	// ann has closed the account
 }
 
-// An account is an actor: its messages run one after the other, and each counts once. Here, the first one fails after it has
-// changed the account, so it runs again.
+// An account is an actor: its messages are handled sequentially, and each is applied once. The first message fails
+// after it has updated the account, and its retry does not add the deposit again.
 func ExampleBy() {
 	ctx := context.Background()
 	node, accounts, end := demo(ctx)

@@ -6,13 +6,13 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// of returns the subject of a key.
-func (b *bucket) of(key string) (string, error) {
+// subjectOf returns the subject under which a key is stored.
+func (b *bucket) subjectOf(key string) (string, error) {
 	part, err := wire.Escape("the key", key)
 	return b.subject + part, err
 }
 
-// key returns the key of a subject.
-func (b *bucket) key(subject string) string {
+// keyOf returns the key that is stored under a subject.
+func (b *bucket) keyOf(subject string) string {
 	return wire.Unescape(strings.TrimPrefix(subject, b.subject))
 }

@@ -14,18 +14,22 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// ErrNotFound means that a store has no value for the key.
+// ErrNotFound means that the store has no value for the key.
 var ErrNotFound = outcome.WithStatus(http.StatusNotFound, "not found")
 
-// Store keeps a value of type T for each key. All nodes that open the same name share the values.
+// Store maps string keys to values of type T. All nodes that open the same name share the values. A Store is safe for
+// concurrent use.
 //
-// A key is any text. A value is stored as JSON in a JetStream KV bucket, so other programs can read it.
+// A key is any non-empty text of up to 1,000 bytes, where a byte other than a letter, a digit or one of "-_/." counts
+// as three. Values are stored as JSON in a JetStream KV bucket, so programs in other languages can read them.
 type Store[T any] struct{ bucket bucket }
 
-// Open returns the store with a name, which consists of 1 to 64 of A-Z a-z 0-9 _ -. It creates the KV bucket if there is
-// none, as Node.Provision does. Call it before or after Join, and on any number of nodes at once.
+// Open returns the store with the given name, which must consist of 1 to 64 characters from A-Z, a-z, 0-9, "_" and "-".
+// It creates the KV bucket if necessary, like [cluster.Node.Provision]. Open can be called before or after Join, and on
+// any number of nodes concurrently.
 //
-// The error wraps cluster.ErrDenied, ErrMissing, ErrDiffers, ErrNoJetStream or ErrServerTooOld, or says why ctx ended.
+// The error wraps [cluster.ErrDenied], [cluster.ErrMissing], [cluster.ErrDiffers], [cluster.ErrNoJetStream] or
+// [cluster.ErrServerTooOld], or reports why ctx was canceled.
 func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], error) {
 	if err := wire.CheckStore(name); err != nil {
 		return nil, fmt.Errorf("state: open: %w", err)
@@ -40,40 +44,42 @@ func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], 
 		nc: n.Conn(), js: js, name: string(kv), stream: kv.Stream(), subject: kv.KeySubject(""),
 		feed: names.StateFeedSubject(name, ""),
 	}}
-	if err := n.Provision(ctx, s.bucket.config()); err != nil {
+	if err := n.Provision(ctx, s.bucket.streamConfig()); err != nil {
 		return nil, fmt.Errorf("state: open %s: %w", name, err)
 	}
 	return s, nil
 }
 
-// Get returns the value of a key. The error wraps ErrNotFound if there is none.
+// Get returns the value of a key. The error wraps [ErrNotFound] if the key has no value.
 func (s *Store[T]) Get(ctx context.Context, key string) (value T, err error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	subject, err := s.bucket.of(key)
+	subject, err := s.bucket.subjectOf(key)
 	if err != nil {
-		return value, s.failed("get", key, err)
+		return value, s.wrapError("get", key, err)
 	}
-	m, err := s.bucket.get(ctx, subject)
-	if err == nil && gone(m) {
+	m, err := s.bucket.readLatest(ctx, subject)
+	if err == nil && isAbsent(m) {
 		err = ErrNotFound
 	}
 	if err == nil {
-		value, err = decode[T](m)
+		value, err = decodeValue[T](m)
 	}
-	return value, s.failed("get", key, err)
+	return value, s.wrapError("get", key, err)
 }
 
-// Update changes the value of a key and returns the new one. change gets the stored value, or the zero value if there is
-// none. It runs again if others have changed the value meanwhile, so let it do nothing else.
+// Update atomically changes the value of a key and returns the new value. It calls change with the stored value, or
+// with the zero value if there is none. After a conflict with a concurrent writer it calls change again, so change must
+// have no side effects.
 //
-// If change returns an error, Update returns it and changes nothing. Otherwise, the error wraps cluster.ErrUnknown if the
-// value may have changed. After any other error, it has not: see ErrFenced, cluster.ErrFull and cluster.ErrTooLarge.
+// If change returns an error, Update returns that error and leaves the value unchanged. An error that wraps
+// [cluster.ErrUnknown] means that the value may have changed. After any other error, such as [ErrFenced],
+// [cluster.ErrFull] or [cluster.ErrTooLarge], it has not.
 func (s *Store[T]) Update(ctx context.Context, key string, change func(value *T) error, opts ...Option) (T, error) {
 	var value, none T
-	var refused error // by change
-	err := s.edit(ctx, key, opts, func(old streams.Message, again bool) (data []byte, err error) {
-		if value, err = decode[T](old); err != nil || again {
+	var refused error // the error that change returned
+	err := s.editKey(ctx, key, opts, func(old streams.Message, applied bool) (data []byte, err error) {
+		if value, err = decodeValue[T](old); err != nil || applied {
 			return nil, err
 		}
 		if refused = change(&value); refused != nil {
@@ -85,35 +91,36 @@ func (s *Store[T]) Update(ctx context.Context, key string, change func(value *T)
 	case refused != nil:
 		return none, refused
 	case err != nil:
-		return none, s.failed("update", key, err)
+		return none, s.wrapError("update", key, err)
 	}
 	return value, nil
 }
 
-// Delete removes the value of a key, if there is one. The errors are those of Update.
+// Delete removes the value of a key. Deleting a key that has no value is not an error. The errors are those of
+// [Store.Update].
 func (s *Store[T]) Delete(ctx context.Context, key string, opts ...Option) error {
-	return s.failed("delete", key, s.edit(ctx, key, opts, func(streams.Message, bool) ([]byte, error) { return nil, nil }))
+	return s.wrapError("delete", key, s.editKey(ctx, key, opts, func(streams.Message, bool) ([]byte, error) { return nil, nil }))
 }
 
-func (s *Store[T]) edit(ctx context.Context, key string, opts []Option, edit edit) error {
-	subject, err := s.bucket.of(key)
+func (s *Store[T]) editKey(ctx context.Context, key string, opts []Option, edit editFunc) error {
+	subject, err := s.bucket.subjectOf(key)
 	if err != nil {
 		return err
 	}
-	return s.bucket.change(ctx, subject, opts, edit)
+	return s.bucket.readModifyWrite(ctx, subject, opts, edit)
 }
 
-// decode returns the value in m, or the zero value if there is none.
-func decode[T any](m streams.Message) (value T, err error) {
-	if !gone(m) {
+// decodeValue returns the value in m, or the zero value if the key has none.
+func decodeValue[T any](m streams.Message) (value T, err error) {
+	if !isAbsent(m) {
 		err = json.Unmarshal(m.Data, &value)
 	}
 	return value, err
 }
 
-func (s *Store[T]) failed(verb, key string, err error) error {
+func (s *Store[T]) wrapError(operation, key string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("state: %s %q in bucket %s: %w", verb, key, s.bucket.name, err)
+	return fmt.Errorf("state: %s %q in bucket %s: %w", operation, key, s.bucket.name, err)
 }

@@ -6,21 +6,22 @@ import (
 	"iter"
 )
 
-// All returns all values by their keys. If a value is no T, the error names its key, and the map has the others.
+// All returns all values by key. It is not a snapshot: values can change while it reads. If a value cannot be decoded
+// as a T, the error names its key and the map contains the other values.
 func (s *Store[T]) All(ctx context.Context) (map[string]T, error) {
-	latest, err := s.bucket.all(ctx)
+	latest, err := s.bucket.readAll(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("state: read all of bucket %s: %w", s.bucket.name, err)
+		return nil, fmt.Errorf("state: read all values in bucket %s: %w", s.bucket.name, err)
 	}
 	all := make(map[string]T, len(latest))
 	for subject, m := range latest {
-		if gone(m) {
+		if isAbsent(m) {
 			continue
 		}
-		key := s.bucket.key(subject)
-		value, wrong := decode[T](m)
-		if wrong != nil {
-			err = s.failed("read", key, wrong)
+		key := s.bucket.keyOf(subject)
+		value, decodeErr := decodeValue[T](m)
+		if decodeErr != nil {
+			err = s.wrapError("read", key, decodeErr)
 			continue
 		}
 		all[key] = value
@@ -28,14 +29,15 @@ func (s *Store[T]) All(ctx context.Context) (map[string]T, error) {
 	return all, err
 }
 
-// Change is what Watch yields.
+// Change is the new state of a key, as yielded by [Store.Watch].
 type Change[T any] struct {
-	Key     string
-	Value   T
-	Deleted bool // the key has no value any more
+	Key     string // the key that changed
+	Value   T      // the new value, or the zero value if Deleted is set
+	Deleted bool   // the key no longer has a value
 }
 
-// Watch yields the value of each key, and then each change, until ctx ends. So a process can have all values in its memory:
+// Watch yields the current value of every key and then follows changes until ctx is canceled. Use it to keep an
+// in-memory copy of the store:
 //
 //	for c, err := range prices.Watch(ctx) {
 //		switch {
@@ -48,19 +50,19 @@ type Change[T any] struct {
 //		}
 //	}
 //
-// A slow loop misses values in between, but never the latest one of a key. Keys that were deleted before can come, too. To
-// begin with a complete memory, fill it with All.
+// Watch is not a change log: it can skip intermediate values, but always yields the latest value of a key. It can also
+// yield keys that were deleted before the call. To start with a complete copy, fill it with [Store.All] first.
 //
-// The loop may go on after an error, for instance if a value is no T. It ends by itself if there can be no more changes,
-// because the connection is closed, the bucket is deleted or a permission is missing.
+// The loop may continue after an error, such as a value that cannot be decoded as a T. It stops when no more changes
+// can arrive: the connection is closed, the bucket is deleted or a permission is missing.
 func (s *Store[T]) Watch(ctx context.Context) iter.Seq2[Change[T], error] {
 	return func(yield func(Change[T], error) bool) {
-		for m, err := range s.bucket.follow(ctx) {
-			c := Change[T]{Key: s.bucket.key(m.Subject), Deleted: err == nil && gone(m)}
+		for m, err := range s.bucket.followChanges(ctx) {
+			c := Change[T]{Key: s.bucket.keyOf(m.Subject), Deleted: err == nil && isAbsent(m)}
 			if err == nil {
-				c.Value, err = decode[T](m)
+				c.Value, err = decodeValue[T](m)
 			}
-			if !yield(c, s.failed("watch", c.Key, err)) {
+			if !yield(c, s.wrapError("watch", c.Key, err)) {
 				return
 			}
 		}

@@ -102,7 +102,7 @@ func TestRandomFaults(t *testing.T) {
 				copies[i][c.Key] = c.Value
 				h.saw(c.Key, c.Value, 0)
 				if i > 3 && rand.IntN(100) == 0 {
-					<-time.After(time.Duration(rand.IntN(2000)) * time.Millisecond) // a slow one
+					time.Sleep(time.Duration(rand.IntN(2000)) * time.Millisecond) // This simulates a slow watcher.
 				}
 			}
 			t.Errorf("watcher %d ends early", i)
@@ -119,7 +119,7 @@ func TestRandomFaults(t *testing.T) {
 		}
 		return final, h.check(final)
 	}
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); <-time.After(time.Second) { // messages are still on their way
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Second) { // Messages are still in flight.
 		if _, complaints := check(); len(complaints) == 0 {
 			break
 		}
@@ -178,7 +178,7 @@ func join(t *testing.T, c *natstest.Cluster, i int) *cluster.Node {
 func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*worker) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(natstest.Seed(), 0)) //nolint:gosec // the same for each seed
-	upTo := func(most time.Duration) { <-time.After(time.Duration(random.Int64N(int64(most)))) }
+	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
 	operator := natstest.Dial(t, c.URL())
 	count := map[string]int{}
 	for end := time.Now().Add(*lasts); time.Now().Before(end); upTo(4 * time.Second) {
