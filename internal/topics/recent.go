@@ -41,7 +41,7 @@ type topic struct {
 
 func newTopic(cluster, name string, polled uint64) *topic {
 	return &topic{
-		name: name, subject: subject(cluster, name), feed: republished(cluster, name), polled: polled,
+		name: name, subject: logSubject(cluster, name), feed: feedSubject(cluster, name), polled: polled,
 		changed: make(chan struct{}), reads: map[uint64]*sharedRead{}, lastContact: time.Now(),
 	}
 }

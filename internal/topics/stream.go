@@ -10,42 +10,43 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const topicSize = 10_000 // messages
+const topicSize = 10_000 // the number of messages that a topic retains
 
-// Open returns the name of a topic as a part of subjects. The first one creates the stream, because most clusters have no
-// topics.
+// Open returns the name of a topic, escaped for use in a subject. The first call creates the stream, because most
+// clusters do not use topics.
 func (t *Topics) Open(ctx context.Context, name string) (part string, err error) {
 	part, err = wire.Escape("the name of the topic", name)
 	if err == nil && !t.opened.Load() {
-		err = streams.Ensure(ctx, t.nc, t.create, stream(t.cluster))
+		err = streams.Ensure(ctx, t.nc, t.create, streamConfig(t.cluster))
 		t.opened.Store(err == nil)
 	}
 	return part, err
 }
 
-// Stream returns the stream if this node uses topics. Code that creates missing streams creates it, too.
+// Stream returns the stream configuration if this node uses topics, so that a missing stream is recreated with the
+// others.
 func (t *Topics) Stream() []jetstream.StreamConfig {
 	if t == nil || !t.opened.Load() {
 		return nil
 	}
-	return []jetstream.StreamConfig{stream(t.cluster)}
+	return []jetstream.StreamConfig{streamConfig(t.cluster)}
 }
 
-// stream returns the stream of all topics. The messages of a topic have one subject, and their kind is in a header: the
-// server tells with each message which one it has stored before under the same subject.
-func stream(cluster string) jetstream.StreamConfig {
+// streamConfig returns the configuration of the stream that holds all topics. Each topic is a single subject, with the
+// kind in a header, because the server links each republished message to its predecessor under the same subject.
+func streamConfig(cluster string) jetstream.StreamConfig {
 	return wire.Cluster(cluster).StreamConfig(wire.Topics, jetstream.StreamConfig{
 		AllowDirect: true, AllowAtomicPublish: true,
-		MaxMsgsPerSubject: topicSize, MaxAge: 30 * 24 * time.Hour, // the oldest messages make room
+		MaxMsgsPerSubject: topicSize, MaxAge: 30 * 24 * time.Hour, // A full stream evicts its oldest messages.
 	})
 }
 
-// subject returns where the messages of a topic are stored.
-func subject(cluster, topic string) string {
+// logSubject returns the subject under which the messages of a topic are stored.
+func logSubject(cluster, topic string) string {
 	return wire.Cluster(cluster).Subject(wire.TopicLog, topic)
 }
 
-// republished returns where the server republishes them.
-func republished(cluster, topic string) string {
+// feedSubject returns the subject on which the server republishes the messages of a topic.
+func feedSubject(cluster, topic string) string {
 	return wire.Cluster(cluster).Subject(wire.TopicFeed, topic)
 }

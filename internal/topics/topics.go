@@ -37,7 +37,7 @@ type Topics struct {
 
 // New returns a Topics without followers. The caller keeps ownership of nc.
 func New(ctx context.Context, nc *nats.Conn, cluster string, create streams.Options) *Topics {
-	t := &Topics{nc: nc, cluster: cluster, stream: stream(cluster).Name, create: create, followed: map[string]*topic{}}
+	t := &Topics{nc: nc, cluster: cluster, stream: streamConfig(cluster).Name, create: create, followed: map[string]*topic{}}
 	t.ctx, t.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	return t
 }
