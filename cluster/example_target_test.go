@@ -61,7 +61,7 @@ func ExampleWhere() {
 	// c hears "all of you" from a
 	// canary hears "one of you" from a
 	// true
-	// cluster: send: not delivered: bad selector "zone in 1": "zone in 1" does not begin with key, !key, key=value, key!=value, key in (a,b) or key notin (a,b)
+	// cluster: send: not delivered: invalid selector "zone in 1": "zone in 1" does not begin with key, !key, key=value, key!=value, key in (a,b) or key notin (a,b)
 }
 
 // located answers getPrice with the length of its node's id, to tell who it was.

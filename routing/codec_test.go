@@ -85,7 +85,7 @@ func TestBodyThatCannotBeDecoded(t *testing.T) {
 		{Raw{Name: "k"}, &v, "unexpected end"},
 		{Raw{Name: "k", ContentType: "application/protobuf"}, &v, `no codec for content type "application/protobuf": this node reads application/json, application/octet-stream`},
 		{Raw{Name: "k", ContentType: ";;"}, &v, "content type"},
-		{Raw{Name: "k", ContentType: Bytes.ContentType()}, &v, "neither a pointer to a type made of []byte"},
+		{Raw{Name: "k", ContentType: Bytes.ContentType()}, &v, "neither a pointer to a byte slice"},
 	} {
 		if err := router(t, nil).Decode(c.raw, c.into); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%+v: %v", c.raw, err)

@@ -1,4 +1,4 @@
-// Package codec turns the bodies of messages into bytes and back, and finds the codec of a message that has arrived.
+// Package codec implements the built-in codecs for message bodies and selects the codec for a received message.
 package codec
 
 import (
@@ -13,20 +13,20 @@ import (
 	"strings"
 )
 
-// Codec is that of package routing.
+// Codec mirrors routing.Codec, which this package cannot import.
 type Codec interface {
 	ContentType() string
 	Marshal(v any) ([]byte, error)
 	Unmarshal(data []byte, v any) error
 }
 
-// TypeJSON is the content type of a message that names none.
+// TypeJSON is the content type of JSON, and the default for a message without a Content-Type header.
 const TypeJSON = "application/json"
 
 const typeBytes = "application/octet-stream"
 
-// Of returns the codec of a Content-Type, which may have parameters such as a charset. The codec
-// of the Config comes first, so that it can replace JSON and Bytes.
+// Of returns the codec for a content type, ignoring parameters such as a charset. The node's own codec takes
+// precedence, so that it can replace JSON or Bytes.
 func Of(own Codec, contentType string) (Codec, error) {
 	contentType = cmp.Or(contentType, TypeJSON)
 	var known []string
@@ -44,28 +44,29 @@ func Of(own Codec, contentType string) (Codec, error) {
 		return Of(own, media)
 	}
 	slices.Sort(known)
-	return nil, fmt.Errorf("no codec for content type %.100q: this node reads %s", contentType, strings.Join(slices.Compact(known), ", "))
+	return nil, fmt.Errorf("no codec for content type %.100q: this node reads %s",
+		contentType, strings.Join(slices.Compact(known), ", "))
 }
 
-// JSON is encoding/json.
+// JSON is the codec that uses encoding/json.
 type JSON struct{}
 
-// ContentType returns what bodies are announced as.
+// ContentType returns "application/json".
 func (JSON) ContentType() string { return TypeJSON }
 
-// Marshal returns the bytes of v.
+// Marshal encodes v as JSON.
 func (JSON) Marshal(v any) ([]byte, error) { return json.Marshal(v) }
 
-// Unmarshal reads data into the pointer v.
+// Unmarshal decodes data into the value that v points to.
 func (JSON) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
-// Bytes takes what is made of []byte, and what encodes itself.
+// Bytes is the codec for byte slice types and for types that implement their own binary encoding.
 type Bytes struct{}
 
-// ContentType returns what bodies are announced as.
+// ContentType returns "application/octet-stream".
 func (Bytes) ContentType() string { return typeBytes }
 
-// Marshal returns the bytes of v.
+// Marshal returns the binary encoding of v, or v itself if it is a byte slice.
 func (Bytes) Marshal(v any) ([]byte, error) {
 	if m, ok := v.(encoding.BinaryMarshaler); ok {
 		return m.MarshalBinary()
@@ -73,10 +74,10 @@ func (Bytes) Marshal(v any) ([]byte, error) {
 	if is := reflect.Indirect(reflect.ValueOf(v)); is.IsValid() && isBytes(is.Type()) {
 		return is.Bytes(), nil
 	}
-	return nil, fmt.Errorf("%T is neither made of []byte nor an encoding.BinaryMarshaler", v)
+	return nil, fmt.Errorf("%T is neither a byte slice nor an encoding.BinaryMarshaler", v)
 }
 
-// Unmarshal reads data into the pointer v.
+// Unmarshal decodes or copies data into the value that v points to.
 func (Bytes) Unmarshal(data []byte, v any) error {
 	if m, ok := v.(encoding.BinaryUnmarshaler); ok {
 		return m.UnmarshalBinary(data)
@@ -85,10 +86,10 @@ func (Bytes) Unmarshal(data []byte, v any) error {
 		p.Elem().SetBytes(bytes.Clone(data))
 		return nil
 	}
-	return fmt.Errorf("%T is neither a pointer to a type made of []byte nor an encoding.BinaryUnmarshaler", v)
+	return fmt.Errorf("%T is neither a pointer to a byte slice nor an encoding.BinaryUnmarshaler", v)
 }
 
-// isBytes returns whether a type is made of []byte, such as "type Frame []byte".
+// isBytes reports whether t is a byte slice type, such as "type Frame []byte".
 func isBytes(t reflect.Type) bool {
 	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8
 }
