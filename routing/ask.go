@@ -10,13 +10,16 @@ import (
 	"github.com/catga/catga-go/routing/internal/request"
 )
 
-// askLimit is how long a node may take for its answer. One that hangs is not marked as dead before some seconds.
-const askLimit = time.Second
+// askTimeout bounds the wait for each node, because a hung node remains a member for several seconds.
+const askTimeout = time.Second
 
-// Ask asks nodes, or all members if there are no ids, what Config.Answers has for a kind. silent are the errors of those
-// that have not answered within a second.
-func (r *Router) Ask(ctx context.Context, ids []string, kind string, question []byte) (answers map[string][]byte, silent map[string]error, err error) {
-	parts, err := r.ready()
+// Ask sends a control request to the given nodes, or to all members if ids is empty. Each node replies with the
+// function that its Config.Answers has for kind. answers holds the replies by node ID, and silent holds the errors of
+// the nodes that did not reply within one second.
+func (r *Router) Ask(
+	ctx context.Context, ids []string, kind string, question []byte,
+) (answers map[string][]byte, silent map[string]error, err error) {
+	parts, err := r.openComponents()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -30,7 +33,7 @@ func (r *Router) Ask(ctx context.Context, ids []string, kind string, question []
 			nodes = append(nodes, request.Node{ID: m.ID, Token: m.Token})
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	for a, err := range parts.caller.Gather(ctx, nodes, request.Request{Kind: kind, Data: question}) {
 		if err != nil {
@@ -43,14 +46,17 @@ func (r *Router) Ask(ctx context.Context, ids []string, kind string, question []
 	return answers, silent, nil
 }
 
-// answers returns what answers the questions of other nodes, also while this one leaves.
-func (r *Router) answers() map[string]*handler.Runner {
+// controlRunners returns the runners for Config.Answers. They keep replying while the node is leaving.
+func (r *Router) controlRunners() map[string]*handler.Runner {
 	all := map[string]*handler.Runner{}
 	for kind, answer := range r.cfg.Answers {
-		all[kind] = handler.New(handler.Kind{Name: kind, Always: true, Log: r.cfg.Log, Handle: func(ctx context.Context, m *handler.Message) (handler.Answer, error) {
-			data, err := answer(ctx, m.Data)
-			return handler.Answer{Data: data}, err
-		}})
+		all[kind] = handler.New(handler.Kind{
+			Name: kind, Always: true, Log: r.cfg.Log,
+			Handle: func(ctx context.Context, m *handler.Message) (handler.Answer, error) {
+				data, err := answer(ctx, m.Data)
+				return handler.Answer{Data: data}, err
+			},
+		})
 	}
 	return all
 }

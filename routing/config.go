@@ -15,64 +15,68 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// MailPolicy says what becomes of the messages to a node while the node is gone.
+// MailPolicy decides what happens to the messages addressed to a node while it is offline.
 type MailPolicy string
 
 // The mail policies.
 const (
-	MailKeep       MailPolicy = "keep"        // they wait until the node is back
-	MailReroute    MailPolicy = "reroute"     // other nodes that handle the kind get them
-	MailDeadLetter MailPolicy = "dead-letter" // they become dead letters
+	MailKeep       MailPolicy = "keep"        // Messages wait until the node returns.
+	MailReroute    MailPolicy = "reroute"     // Messages move to other nodes that handle the kind.
+	MailDeadLetter MailPolicy = "dead-letter" // Messages become dead letters.
 )
 
-// Config describes the node of a Router. The zero value of a field is its default.
+// Config configures a [Router]. Cluster and Node are required; the zero value of every other field selects its default.
 type Config struct {
-	// Cluster is the name of the cluster. Required.
+	// Cluster is the name of the cluster.
 	Cluster string
-	// Node is the id of the node. Required.
+	// Node is the ID of the node that the Router belongs to.
 	Node string
-	// Anonymous says that no process will come back under this id. Default false.
+	// Anonymous declares that no process will reuse the node ID. Default: false.
 	Anonymous bool
-	// Mail is what becomes of messages to this node whose kind it does not handle. Default MailKeep.
+	// Mail decides what happens to messages addressed to this node whose kind it does not handle. Default: MailKeep.
 	Mail MailPolicy
-	// Replicas of the streams that the Router creates. 0: 3 on a cluster of NATS servers, else 1.
+	// Replicas is the replication factor of the streams that the Router creates. Default: 3 on a NATS cluster,
+	// otherwise 1.
 	Replicas int
-	// MaxBytes is the size of each stream that the Router creates. 0: 1 GiB, or less if the account
-	// has less.
+	// MaxBytes is the size limit of each stream that the Router creates. Default: 1 GiB, or less if the account has
+	// less capacity.
 	MaxBytes int64
-	// NoProvision says that an operator has created the streams. Default false.
+	// NoProvision prevents the Router from creating streams, because an operator does that. Default: false.
 	NoProvision bool
-	// Lock runs do while this node alone has a name. Its ctx ends before another node gets the name. If it
-	// is nil, the node hands out no messages with keys.
+	// Lock runs do while this node holds the named cluster-wide lock, and cancels its context before another node can
+	// acquire the lock. It elects the dispatchers of keyed messages. If it is nil, this node never dispatches them.
 	Lock func(ctx context.Context, name string, do func(context.Context, Term) error) error
-	// Trusted returns a ctx that ends before the others can mark this node as dead. Default: it never ends.
+	// Trusted returns a context that is canceled before other nodes can declare this one dead. Default: a context that
+	// is never canceled.
 	Trusted func() context.Context
-	// Metadata returns what this node says of itself now, for selectors. Default: what Update has told.
+	// Metadata returns the current metadata of this node, for matching selectors. Default: the metadata from the last
+	// Update.
 	Metadata func() map[string]string
-	// Answers answer what other nodes ask with Ask, by kind. These kinds begin with a dash. Default: none.
+	// Answers holds the functions that reply to Router.Ask, by kind. These kinds begin with a dash, so they cannot
+	// collide with message kinds. Default: none.
 	Answers map[string]func(ctx context.Context, question []byte) ([]byte, error)
-	// Codec encodes what typed verbs send. Default JSON.
+	// Codec is the codec that Router.Encode uses. Default: JSON.
 	Codec Codec
-	// Inject adds the trace of a context to the header of a message. Default: traceparent, tracestate
-	// and baggage pass through handlers.
+	// Inject copies the trace context from a context into the headers of an outgoing message. By default, traceparent,
+	// tracestate and baggage propagate from a message to the messages that its handler sends.
 	Inject func(context.Context, nats.Header)
-	// Extract returns the context with which a handler runs. Default: see Inject.
+	// Extract derives the context of a handler from the headers of its message. Default: see Inject.
 	Extract func(context.Context, nats.Header) context.Context
-	// Log gets what an operator should know. Default silent.
+	// Log receives the Router's log messages. Default: logs are discarded.
 	Log *slog.Logger
 }
 
-// Term is the time for which a node has a name.
+// Term is one uninterrupted period during which a node holds a lock.
 type Term interface {
-	// Fence grows with each term of a name.
+	// Fence returns the fencing token, which increases with every term of the lock.
 	Fence() uint64
-	// Held returns whether the term lasts, by the clock.
+	// Held reports whether the term is still valid according to the clock.
 	Held() bool
 }
 
-// checked returns the Config with its defaults, or all its problems.
-func (c Config) checked() (Config, error) {
-	problems := []error{wire.CheckCluster(c.Cluster), wire.CheckNode(c.Node), c.streams().Check()}
+// withDefaults validates c and fills in its defaults. The error lists every problem.
+func (c Config) withDefaults() (Config, error) {
+	problems := []error{wire.CheckCluster(c.Cluster), wire.CheckNode(c.Node), c.streamOptions().Check()}
 	c.Mail = cmp.Or(c.Mail, MailKeep)
 	switch c.Mail {
 	case MailKeep, MailReroute, MailDeadLetter:
@@ -86,17 +90,18 @@ func (c Config) checked() (Config, error) {
 	return c, errors.Join(problems...)
 }
 
-// streams says how the Router creates its streams.
-func (c Config) streams() streams.Options {
+// streamOptions returns the options with which the Router creates its streams.
+func (c Config) streamOptions() streams.Options {
 	return streams.Options{Replicas: c.Replicas, NoProvision: c.NoProvision, MaxBytes: c.MaxBytes, Log: c.Log}
 }
 
-// Forever is for RetryPolicy.Retries: a message that fails never becomes a dead letter.
+// Forever is the value of RetryPolicy.Retries that retries without limit.
 const Forever = math.MaxInt
 
-// RetryPolicy says when and how often a stored message runs again after its handler failed.
+// RetryPolicy configures how a durable message is retried after its handler fails. Retries use exponential backoff: the
+// delay starts at Min and doubles up to Max. When the retries are exhausted, the message becomes a dead letter.
 type RetryPolicy struct {
-	Retries int           // after the first attempt. Default 10; negative: none; or Forever
-	Min     time.Duration // the pause before the first retry, doubled for each further one. Default 1 s
-	Max     time.Duration // the longest pause. Default 1 min
+	Retries int           // retries after the first attempt; default 10, negative for none, or Forever
+	Min     time.Duration // delay before the first retry; default 1 s
+	Max     time.Duration // upper bound of the delay; default 1 min, and at least Min
 }

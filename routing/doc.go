@@ -1,35 +1,36 @@
-// Package routing brings messages to nodes: calls and at-most-once messages over core NATS, stored
-// messages over JetStream. Most programs import package cluster, which joins routing and the
-// members of kvregistry.
+// Package routing delivers messages to the handlers of a cluster: RPC calls and at-most-once messages over core NATS,
+// and durable messages over JetStream. It has no membership of its own. Most programs should import package cluster
+// instead, which combines this package with the membership of package kvregistry and adds typed messages.
 //
-// A [Router] belongs to one node. It knows the others only from [Router.Update]:
+// A [Router] belongs to one node and learns about the other nodes only through [Router.Update]:
 //
 //	r, err := routing.New(nc, routing.Config{Cluster: "shop", Node: "orders-1"})
 //	r.Handle("order.place", placeOrder, routing.HandleOptions{})
-//	err = r.Open(ctx)           // it can send and call
-//	err = r.Prepare(ctx, token) // others can send to this node, which does not answer yet
+//	err = r.Open(ctx)           // the node can send and call
+//	err = r.Prepare(ctx, token) // other nodes can send to it; durable messages wait
 //	r.Update(members, true)
-//	err = r.Start(ctx)          // handlers run
+//	err = r.Start(ctx)          // handlers for durable messages run
 //
-// # Where things are
+// # Errors
 //
-//   - send.go, call.go, gather.go, schedule.go, handle.go, deadletters.go: one file for each verb.
-//   - ask.go: what nodes ask each other. overview.go is what the package internal/overview of this module needs.
-//   - target.go: who gets a message. A new target is a function there, and one in package cluster. If it is
-//     one node that is chosen in a new way, it also needs a rule in internal/members/pick.go, which whom.go must
-//     pass on in homes and chooseAgain.
-//   - whom.go: where a stored message goes, and what it says of its target: if the chosen node is lost,
-//     another one reads this and chooses again. The tests of internal/rules name the documents to change.
-//   - internal/members: the other nodes, who handles a kind, whose turn it is.
-//   - internal/handler: runs handlers, and decides what becomes of a message whose handler fails.
+// The error of a failed send or call is a [*HandlerError], or wraps [ErrNotDelivered] or [ErrUnknown] together with the
+// cause. A canceled context is one such cause.
+//
+// # Source layout
+//
+//   - router.go: the lifecycle of a Router. view.go: its view of the members.
+//   - send.go, call.go, gather.go, schedule.go, topic.go, pack.go, handle.go, deadletters.go: one file per operation.
+//   - ask.go: control requests between nodes. overview.go: the statistics that those requests return.
+//   - target.go: the targets. A new target needs a function there and one in package cluster. If it selects a single
+//     node in a new way, it also needs a rule in internal/members, which destination.go must apply in both destinations
+//     and reselectNode. The tests in internal/rules name the docs to update.
+//   - destination.go: the subject on which a durable message is stored, and the headers that record its target, so that
+//     another node can be selected when the first one is lost.
+//   - internal/members: which nodes handle a kind, and load balancing among them.
+//   - internal/handler: runs handlers, limits their concurrency, and decides between retry and dead letter.
 //   - internal/request: calls and at-most-once messages.
-//   - internal/store: writes stored and delayed messages to their streams, and reads them.
-//   - internal/queue: brings them to handlers.
-//   - internal/keys: messages with a key, one after the other. keys.go connects it to the rest.
-//   - internal/recovery: what happens when a node is gone.
-//
-// # Outcomes
-//
-// The error of a verb that sends wraps [ErrNotDelivered] or [ErrUnknown] together with the reason,
-// or is a [*HandlerError]. A context that ends is a reason.
+//   - internal/store: writes and reads the streams, including delayed messages, retries and schedules.
+//   - internal/queue: pulls durable messages, runs them, and schedules their retries.
+//   - internal/keys: per-key ordering. keys.go connects it to the Router.
+//   - internal/recovery: failover of the messages of a lost node.
 package routing

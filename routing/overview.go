@@ -9,25 +9,28 @@ import (
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
-// What package overview of this module needs to know.
-
-// Report returns what this node says about its work.
+// Report returns this node's contribution to a cluster overview. LastError is cleared, because it may quote message
+// contents. Report exists for package cluster; applications use Node.Overview there.
 func (r *Router) Report(ctx context.Context) overview.Answer {
-	a := overview.Answer{Report: overview.Report{Node: r.cfg.Node, TookOver: r.tookOver.Counts()}, KeyedRuns: map[string]int{}}
+	a := overview.Answer{
+		Report:    overview.Report{Node: r.cfg.Node, TookOver: r.tookOver.Counts()},
+		KeyedRuns: map[string]int{},
+	}
 	for _, s := range r.Stats() {
 		s.LastError = ""
-		a.Kinds, a.KeyedRuns[s.Kind] = append(a.Kinds, meter.Stats(s)), r.runners()[s.Kind].Runs(handler.Keyed)
+		a.Kinds, a.KeyedRuns[s.Kind] = append(a.Kinds, meter.Stats(s)), r.currentRunners()[s.Kind].Runs(handler.Keyed)
 	}
-	if all := r.parts.Load(); all != nil {
+	if all := r.components.Load(); all != nil {
 		a.Keyed = all.keys.Backlog(ctx)
 	}
 	return a
 }
 
-// Past returns what this node has done lately, by kind: see meter.Meter.Past.
+// Past returns this node's activity in the 15 minutes before now, by kind. It exists for package cluster; applications
+// use Node.History there.
 func (r *Router) Past(now time.Time) map[string][]meter.Point {
 	past := map[string][]meter.Point{}
-	for kind, k := range r.runners() {
+	for kind, k := range r.currentRunners() {
 		past[kind] = k.Past(now)
 	}
 	return past

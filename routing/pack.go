@@ -12,17 +12,18 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// Packed is a message that can be kept in a table or a file until SendPacked stores it.
+// Packed is a serialized message that can be kept in a database row or a file until [Router.SendPacked] sends it. All
+// messages of one key or topic have the same Subject and must be sent in order.
 type Packed struct {
-	Subject string // of NATS, where it will be stored. Messages of a key or a topic have the same Subject and need their order
-	Data    []byte
+	Subject string // NATS subject on which the message will be stored
+	Data    []byte // opaque encoding of the message and its options
 }
 
-// Pack returns what Send would store: a message for each node if the target names several. A message without an ID
-// gets a random one.
+// Pack returns the messages that [Router.Send] would store: one, or one per node if the target names several. A message
+// without an ID gets a random one, so that repeating [Router.SendPacked] is safe.
 func (r *Router) Pack(ctx context.Context, to Target, m Raw, o SendOptions) (_ []Packed, err error) {
-	defer func() { err = failed("pack", err) }()
-	parts, err := r.ready()
+	defer func() { err = opError("pack", err) }()
+	parts, err := r.openComponents()
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +31,7 @@ func (r *Router) Pack(ctx context.Context, to Target, m Raw, o SendOptions) (_ [
 		return nil, outcome.NotDelivered(errors.New("a message with AtMostOnce is never stored"))
 	}
 	o.ID = cmp.Or(o.ID, rand.Text())
-	out, err := r.envelopes(ctx, parts.store, meaning(to), m, o)
+	out, err := r.buildEnvelopes(ctx, parts.store, unwrapTarget(to), m, o)
 	if err != nil {
 		return nil, err
 	}
@@ -45,25 +46,26 @@ func (r *Router) Pack(ctx context.Context, to Target, m Raw, o SendOptions) (_ [
 	return all, nil
 }
 
-// SendPacked stores messages that Pack has returned on any node of the cluster. Those that were stored before count as
-// stored. If some are not stored for sure, the error is a *BatchError.
+// SendPacked stores messages that [Router.Pack] returned on any node of the same cluster. Duplicates count as stored.
+// If some messages are not known to be stored, the error wraps a [*BatchError].
 func (r *Router) SendPacked(ctx context.Context, ms []Packed) error {
-	parts, err := r.ready()
+	parts, err := r.openComponents()
 	if err != nil {
-		return failed("send packed", err)
+		return opError("send packed", err)
 	}
 	all := make([]store.Message, len(ms))
 	for i, p := range ms {
 		err := json.Unmarshal(p.Data, &all[i])
 		if err == nil && parts.store.SubjectOf(all[i]) != p.Subject {
-			err = fmt.Errorf("this node would store it at %s: it belongs to another cluster", parts.store.SubjectOf(all[i]))
+			err = fmt.Errorf("this node would store it at %s: it belongs to another cluster",
+				parts.store.SubjectOf(all[i]))
 		}
 		if err != nil {
-			return failed("send packed", outcome.NotDelivered(fmt.Errorf("message %d for %s: %w", i, p.Subject, err)))
+			return opError("send packed", outcome.NotDelivered(fmt.Errorf("message %d for %s: %w", i, p.Subject, err)))
 		}
 	}
-	if err := batchError(parts.store.SendBatch(ctx, all)); !errors.Is(err, outcome.ErrDuplicate) {
-		return failed("send packed", err)
+	if err := newBatchError(parts.store.SendBatch(ctx, all)); !errors.Is(err, outcome.ErrDuplicate) {
+		return opError("send packed", err)
 	}
 	return nil
 }

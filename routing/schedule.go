@@ -10,19 +10,19 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// Schedule is a message that is sent again and again, once in the whole cluster each time.
+// Schedule describes a cron schedule: on every tick, Message is sent once in the whole cluster.
 type Schedule struct {
-	Name       string
-	Spec       string // when, such as "30 3 * * mon-fri", "@daily" or "@every 5m"
-	Zone       string // of the spec; empty: UTC
-	Message    Raw
-	SkipIfBusy bool // its messages are Skippable
+	Name       string // unique in the cluster
+	Spec       string // cron expression or descriptor, such as "30 3 * * mon-fri", "@daily" or "@every 5m"
+	Zone       string // time zone of Spec; empty means UTC
+	Message    Raw    // message that is sent on every tick
+	SkipIfBusy bool   // sets Msg.Skippable, with which package cluster skips overlapping ticks
 }
 
-// SetSchedule creates a schedule, or replaces the one with its name. If that is equal, nothing happens.
+// SetSchedule creates a schedule or replaces the one with the same name. Setting an identical schedule has no effect.
 func (r *Router) SetSchedule(ctx context.Context, s Schedule) (err error) {
-	defer func() { err = failed("schedule", err) }()
-	parts, err := r.ready()
+	defer func() { err = opError("schedule", err) }()
+	parts, err := r.openComponents()
 	if err == nil {
 		err = wire.CheckSchedule(s.Name)
 	}
@@ -33,37 +33,40 @@ func (r *Router) SetSchedule(ctx context.Context, s Schedule) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w %s: %w", outcome.ErrSchedule, s.Name, err)
 	}
-	header, err := r.header(s.Message, nil, nil)
+	header, err := r.buildHeader(s.Message, nil, nil)
 	if err != nil {
 		return err
 	}
-	if _, err := r.homes(ctx, parts.store, target{}, s.Message.Name); err != nil {
-		return err // nobody would handle it
+	if _, err := r.destinations(ctx, parts.store, target{}, s.Message.Name); err != nil {
+		return err // No node would handle the ticks.
 	}
 	return parts.store.SetSchedule(ctx, store.Schedule{
-		Name: s.Name, Spec: spec, Zone: zone, Kind: s.Message.Name, Header: header, Data: s.Message.Data, Skip: s.SkipIfBusy,
+		Name: s.Name, Spec: spec, Zone: zone, Kind: s.Message.Name,
+		Header: header, Data: s.Message.Data, Skip: s.SkipIfBusy,
 	})
 }
 
 // Schedules returns all schedules, sorted by name.
 func (r *Router) Schedules(ctx context.Context) ([]Schedule, error) {
-	parts, err := r.ready()
+	parts, err := r.openComponents()
 	if err != nil {
-		return nil, failed("list schedules", err)
+		return nil, opError("list schedules", err)
 	}
 	stored, err := parts.store.Schedules(ctx)
 	all := make([]Schedule, len(stored))
 	for i, s := range stored {
-		all[i] = Schedule{Name: s.Name, Spec: s.Spec, Zone: s.Zone, Message: raw(s.Kind, s.Header, s.Data), SkipIfBusy: s.Skip}
+		all[i] = Schedule{
+			Name: s.Name, Spec: s.Spec, Zone: s.Zone, Message: newRaw(s.Kind, s.Header, s.Data), SkipIfBusy: s.Skip,
+		}
 	}
-	return all, failed("list schedules", err)
+	return all, opError("list schedules", err)
 }
 
-// RemoveSchedule removes a schedule. The error may wrap ErrNoSchedule.
+// RemoveSchedule deletes a schedule. The error wraps [ErrNoSchedule] if no schedule has that name.
 func (r *Router) RemoveSchedule(ctx context.Context, name string) error {
-	parts, err := r.ready()
+	parts, err := r.openComponents()
 	if err == nil {
 		err = parts.store.RemoveSchedule(ctx, name)
 	}
-	return failed("unschedule", err)
+	return opError("unschedule", err)
 }

@@ -25,7 +25,7 @@ func TestErrorOfAMessageToSeveralNodes(t *testing.T) {
 		{[]error{maybe, no}, outcome.ErrUnknown},
 		{[]error{maybe, nil}, outcome.ErrUnknown},
 	} {
-		err := together(c.errs)
+		err := combineNodeErrors(c.errs)
 		if !errors.Is(err, c.want) || errors.Is(err, no) != errors.Is(c.want, no) {
 			t.Errorf("%v: %v, want %v", c.errs, err, c.want)
 		}
