@@ -8,53 +8,55 @@ import (
 	"github.com/catga/catga-go/routing"
 )
 
-// Call sends q to one node and returns its answer. R is inferred from q. For Any, the nodes that
-// handle q's kind take turns, and the caller's own node is the last resort: see Pick.
+// Call makes a remote procedure call: it sends the request q to one node and returns the reply. The reply type R is
+// inferred from q. With [Any], calls are load-balanced round-robin over the nodes that handle the kind, and the
+// caller's own node is the last resort; see [Pick]. Calls are not stored.
 //
-// If a node did not run the handler and will not (it is gone, busy or leaving), the call goes to
-// another node. If a node is lost while it works, the outcome is unknown, and the call goes elsewhere
-// only with Idempotent. A call lasts as long as its ctx, or 30 s without a deadline.
+// If a node has not run the handler and will not, because it is gone, busy or leaving, the call fails over to another
+// node. If a node is lost while the handler runs, the outcome is unknown, and the call fails over only with
+// [Idempotent]. The call is bounded by ctx, or by 30 s if ctx has no deadline, and the handler gets the same deadline.
 //
-// The error is a *HandlerError if the handler failed: such a call is never repeated. Otherwise it
-// wraps ErrNotDelivered or ErrUnknown, and the reason.
+// If the handler fails, the error is a [*HandlerError] and the call is never retried. Any other error wraps
+// [ErrNotDelivered] or [ErrUnknown], together with the cause.
 func Call[Q Request[R], R any](ctx context.Context, n *Node, to One, q Q, opts ...CallOption) (R, error) {
 	var answer R
-	raw, err := n.encode(q)
+	raw, err := n.encodeMessage(q)
 	if err != nil {
 		return answer, fmt.Errorf("cluster: call: %w", err)
 	}
 	reply, err := n.CallRaw(ctx, to, raw, opts...)
 	if err == nil {
-		err = n.decode("call", reply, &answer)
+		err = n.decodeReply("call", reply, &answer)
 	}
 	return answer, err
 }
 
-// decode reads an answer. The handler ran, but what came of it is unknown if the answer cannot be read.
-func (n *Node) decode(verb string, answer Raw, into any) error {
-	if err := n.router.Decode(answer, into); err != nil {
-		if len(answer.Data) == 0 {
-			err = fmt.Errorf("the handler of %s has returned no answer: register it with HandleCall", answer.Name)
+// decodeReply decodes the reply of a call. A reply that cannot be decoded makes the outcome unknown, because the
+// handler has already run.
+func (n *Node) decodeReply(op string, reply Raw, into any) error {
+	if err := n.router.Decode(reply, into); err != nil {
+		if len(reply.Data) == 0 {
+			err = fmt.Errorf("the handler of %s returned no reply: register it with HandleCall", reply.Name)
 		}
-		return fmt.Errorf("cluster: %s: %w", verb, outcome.Unknown(err))
+		return fmt.Errorf("cluster: %s: %w", op, outcome.Unknown(err))
 	}
 	return nil
 }
 
-// CallRaw is Call for a kind that is known only at run time.
+// CallRaw is like [Call] for a request whose kind is known only at run time.
 func (n *Node) CallRaw(ctx context.Context, to One, r Raw, opts ...CallOption) (Raw, error) {
 	var o routing.CallOptions
 	if len(opts) > 0 {
-		o = n.callOptions(opts)
+		o = n.buildCallOptions(opts)
 	}
-	ctx, ended := n.cfg.sending(ctx, "call", r.Name)
+	ctx, endSend := n.cfg.beginSend(ctx, "call", r.Name)
 	answer, err := n.router.Call(ctx, to, r, o)
-	err = failed(err)
-	ended(err)
+	err = prefixError(err)
+	endSend(err)
 	return answer, err
 }
 
-func (n *Node) callOptions(opts []CallOption) routing.CallOptions {
+func (n *Node) buildCallOptions(opts []CallOption) routing.CallOptions {
 	var o callOptions
 	for _, opt := range opts {
 		if opt != nil {
@@ -62,7 +64,7 @@ func (n *Node) callOptions(opts []CallOption) routing.CallOptions {
 		}
 	}
 	if o.pick != nil {
-		o.Pick = n.picker(o.pick)
+		o.Pick = n.adaptPickFunc(o.pick)
 	}
 	return o.CallOptions
 }

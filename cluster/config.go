@@ -18,80 +18,83 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Config describes a node. The zero value of each field but Cluster is its default. Names can come from
-// files and environment variables: white space and quotes around them do not count.
+// Config configures a [Node]. Cluster is required; the zero value of every other field selects its default. Whitespace
+// and quotes around Cluster and Node are ignored, because names often come from files or environment variables.
 type Config struct {
-	// Cluster is the name of the cluster: 1 to 64 of A-Z a-z 0-9 _ -. It has no default, so that two
-	// applications on one NATS do not merge by accident.
+	// Cluster is the name of the cluster: 1 to 64 characters from A-Z a-z 0-9 _ -. It has no default, so that two
+	// applications that share a NATS server do not merge by accident.
 	Cluster string
-	// Node is the id of the node, unique in the cluster: 1 to 64 of A-Z a-z 0-9 _ -. A process that
-	// comes back under its id gets the messages that waited for it. Default: an anonymous node, whose
-	// id is <program>-<6 random characters>. Nobody comes back under it.
+	// Node is the ID of the node, unique in the cluster: 1 to 64 characters from A-Z a-z 0-9 _ -. A process that
+	// restarts with the same ID receives the messages that were queued for it. By default the node is anonymous: its ID
+	// is <program>-<6 random characters> and is never reused.
 	Node string
-	// Endpoint is where the node's own service listens, for others to read. Default: none.
+	// Endpoint is the address of the node's own service, published to other nodes as Member.Endpoint for service
+	// discovery. Default: none.
 	Endpoint string
-	// Metadata is what others may want to know about the node. See SetMetadata. Default: none.
+	// Metadata holds labels that other nodes can read and select with Where. Node.SetMetadata changes them later.
+	// Default: none.
 	Metadata map[string]string
-	// Codec encodes message bodies. Nodes may have different codecs: a receiver decodes JSON, raw
-	// bytes and its own codec, as the message says. Default: JSON.
+	// Codec encodes message bodies. Nodes may use different codecs: a receiver decodes JSON, raw bytes and its own
+	// codec, according to the content type of each message. Default: JSON.
 	Codec Codec
-	// Middleware wraps every handler of the node, the first one outermost. Default: none.
+	// Middleware wraps every handler of the node. The first element is the outermost. Default: none.
 	Middleware []func(Handler) Handler
-	// Inject adds the trace of a context to the headers of a message that is sent with it. Module
-	// otel sets it for OpenTelemetry. Default: traceparent, tracestate and baggage of a message pass
-	// on to what its handler sends.
+	// Inject copies the trace context from a context into the headers of an outgoing message. Module otel sets it for
+	// OpenTelemetry. By default, the traceparent, tracestate and baggage headers of a message propagate to the messages
+	// that its handler sends.
 	Inject func(context.Context, nats.Header)
-	// Extract returns the context with which the handler of a message runs. Default: see Inject.
+	// Extract derives the context of a handler from the headers of its message. Default: see Inject.
 	Extract func(context.Context, nats.Header) context.Context
-	// Sending is called before a message is sent: with its kind, and with send, call or gather. The context that it returns
-	// goes on to Inject. The function that it returns is called with the outcome. Module otel makes spans with it.
+	// Sending is called before each outgoing operation; verb is "send", "call" or "gather". The returned context is
+	// passed to Inject, and the returned function is called with the result. Module otel uses it to create spans.
 	// Default: none.
 	Sending func(ctx context.Context, verb, kind string) (context.Context, func(error))
-	// Ready tells whether your own part of the service is ready, such as a map that is read at the start. While it returns
-	// an error, Status.Ready is false and /ready says why. It must return at once. Default: always ready.
+	// Ready reports whether the application itself is ready, for example whether a cache has been loaded. While it
+	// returns an error, Status.Ready is false and /ready reports that error. It must not block. Default: always ready.
 	Ready func() error
-	// Log gets what an operator should know. Default: silent.
+	// Log receives the node's log messages. Default: logs are discarded.
 	Log *slog.Logger
-	// Replicas of the buckets and streams that the node creates. Default: 3 on a cluster of NATS
-	// servers, else 1.
+	// Replicas is the replication factor of the streams and buckets that the node creates. Default: 3 on a NATS
+	// cluster, otherwise 1.
 	Replicas int
-	// MaxBytes is the size of each stream that the node creates, 1 MiB or more. Default: 1 GiB, or less if
-	// NATS has less room. See docs/operations.md for what happens when a stream is full.
+	// MaxBytes is the size limit of each stream that the node creates, at least 1 MiB. docs/operations.md describes
+	// what happens when a stream is full. Default: 1 GiB, or less if NATS has less capacity.
 	MaxBytes int64
-	// NoProvision says that an operator has created the buckets and streams: see docs/operations.md.
-	// A missing one is an error. Default: the node creates them.
+	// NoProvision prevents the node from creating streams and buckets, for setups in which an operator creates them
+	// (see docs/operations.md). A missing one is reported as ErrMissing. Default: the node creates them.
 	NoProvision bool
-	// Mail says what becomes of messages to this node while it is gone. Default: MailKeep, and
+	// Mail decides what happens to messages addressed to this node while it is offline. Default: MailKeep, or
 	// MailDeadLetter for an anonymous node.
 	Mail MailPolicy
-	// Forget is how long an offline node and the messages to it are kept. Default: 72 h, and a minute
-	// for an anonymous node.
+	// Forget is how long the cluster retains an offline node and the messages addressed to it, at least one second.
+	// Default: 72 hours, or one minute for an anonymous node.
 	Forget time.Duration
 
-	anonymous bool // check has made up Node
+	anonymous bool // Node was generated by withDefaults.
 }
 
-// sending calls Sending.
-func (cfg *Config) sending(ctx context.Context, verb, kind string) (context.Context, func(error)) {
+// beginSend calls the Sending hook, if there is one.
+func (cfg *Config) beginSend(ctx context.Context, verb, kind string) (context.Context, func(error)) {
 	if cfg.Sending == nil {
 		return ctx, func(error) {}
 	}
 	return cfg.Sending(ctx, verb, kind)
 }
 
-// check returns cfg with its defaults, or all its problems.
-func (cfg Config) check() (Config, error) {
+// withDefaults validates cfg and fills in its defaults. The error lists every problem.
+func (cfg Config) withDefaults() (Config, error) {
 	var problems []error
 	problem := func(err error) {
 		if err != nil {
 			problems = append(problems, err)
 		}
 	}
-	cfg.Cluster, cfg.Node, cfg.Endpoint = setting.Clean(cfg.Cluster), setting.Clean(cfg.Node), strings.TrimSpace(cfg.Endpoint)
+	cfg.Cluster, cfg.Node, cfg.Endpoint = setting.Clean(cfg.Cluster), setting.Clean(cfg.Node),
+		strings.TrimSpace(cfg.Endpoint)
 	problem(wire.CheckCluster(cfg.Cluster))
 	if cfg.Node == "" {
 		cfg.Node, cfg.anonymous = anonymousID(), true
-		cfg.Mail = cmp.Or(cfg.Mail, MailDeadLetter) // nobody comes back under the id
+		cfg.Mail = cmp.Or(cfg.Mail, MailDeadLetter) // No process will ever return to read this mailbox.
 	}
 	cfg.Mail = cmp.Or(cfg.Mail, MailKeep)
 	problem(wire.CheckNode(cfg.Node))
@@ -106,7 +109,7 @@ func (cfg Config) check() (Config, error) {
 	return cfg, errors.Join(problems...)
 }
 
-// anonymousID returns <program>-<6 random>.
+// anonymousID generates a node ID of the form <program>-<6 random characters>.
 func anonymousID() string {
 	program := strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe")
 	clean := strings.Map(func(r rune) rune {
@@ -118,6 +121,6 @@ func anonymousID() string {
 	if clean == "" {
 		clean = "node"
 	}
-	const room = wire.MaxName - 7
-	return clean[:min(len(clean), room)] + "-" + strings.ToLower(rand.Text()[:6])
+	const maxProgramLen = wire.MaxName - 7
+	return clean[:min(len(clean), maxProgramLen)] + "-" + strings.ToLower(rand.Text()[:6])
 }

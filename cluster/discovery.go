@@ -14,23 +14,24 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// discovery answers like a NATS service, so the members and their kinds show up in "nats micro ls",
-// "info", "stats" and "ping".
+// discovery implements the NATS services API, so that members and their kinds appear in "nats micro ls", "info",
+// "stats" and "ping".
 type discovery struct {
 	mu   sync.Mutex
 	subs []*nats.Subscription
 }
 
-// start begins to answer. The node works without it, so a failure is only logged. A service of nats.go/micro would
-// make up its own id and take over the callbacks of the connection.
+// start subscribes to the services API. The node works without it, so a failure is only logged. Package nats.go/micro
+// is not used, because it would generate its own ID and take over the callbacks of the connection.
 func (d *discovery) start(n *Node) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	const all = micro.APIPrefix + ".*" // a subject for each verb
+	const all = micro.APIPrefix + ".*" // The wildcard matches PING, INFO and STATS.
 	for _, subject := range []string{all, all + "." + n.cfg.Cluster, all + "." + n.cfg.Cluster + "." + n.id} {
-		sub, err := n.nc.Subscribe(subject, n.describe)
+		sub, err := n.nc.Subscribe(subject, n.handleServiceRequest)
 		if err != nil {
-			n.cfg.Log.Warn("the node does not show up among the NATS services", "cluster", n.cfg.Cluster, "node", n.id, "subject", subject, "err", err)
+			n.cfg.Log.Warn("cannot subscribe to the NATS services API; nats micro will not list this node",
+				"cluster", n.cfg.Cluster, "node", n.id, "subject", subject, "err", err)
 			continue
 		}
 		d.subs = append(d.subs, sub)
@@ -41,28 +42,31 @@ func (d *discovery) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, sub := range d.subs {
-		_ = sub.Unsubscribe() // the connection may be closed
+		_ = sub.Unsubscribe() // The connection may already be closed.
 	}
 	d.subs = nil
 }
 
-// describe answers a request of the services API. A node that is not a member is silent.
-func (n *Node) describe(m *nats.Msg) {
+// handleServiceRequest replies to a request of the services API, unless the node is not a member.
+func (n *Node) handleServiceRequest(m *nats.Msg) {
 	self, known := n.View().Member(n.id)
 	if m.Reply == "" || !known || self.State == Offline {
 		return
 	}
 	var answer any
-	switch who := n.identity(self); strings.Split(m.Subject, ".")[1] {
+	switch identity := n.serviceIdentity(self); strings.Split(m.Subject, ".")[1] {
 	case micro.PingVerb.String():
-		answer = micro.Ping{ServiceIdentity: who, Type: micro.PingResponseType}
+		answer = micro.Ping{ServiceIdentity: identity, Type: micro.PingResponseType}
 	case micro.InfoVerb.String():
 		answer = micro.Info{
-			ServiceIdentity: who, Type: micro.InfoResponseType,
-			Description: "node of the Catga cluster " + n.cfg.Cluster, Endpoints: n.endpoints(),
+			ServiceIdentity: identity, Type: micro.InfoResponseType,
+			Description: "node of the Catga cluster " + n.cfg.Cluster, Endpoints: n.serviceEndpoints(),
 		}
 	case micro.StatsVerb.String():
-		answer = micro.Stats{ServiceIdentity: who, Type: micro.StatsResponseType, Started: self.Started.UTC(), Endpoints: n.endpointStats()}
+		answer = micro.Stats{
+			ServiceIdentity: identity, Type: micro.StatsResponseType,
+			Started: self.Started.UTC(), Endpoints: n.endpointStats(),
+		}
 	default:
 		return
 	}
@@ -71,15 +75,18 @@ func (n *Node) describe(m *nats.Msg) {
 		err = m.Respond(body)
 	}
 	if err != nil {
-		n.cfg.Log.Warn("cannot answer as a NATS service", "cluster", n.cfg.Cluster, "node", n.id, "subject", m.Subject, "bytes", len(body), "err", err)
+		n.cfg.Log.Warn("cannot reply to a NATS services API request",
+			"cluster", n.cfg.Cluster, "node", n.id, "subject", m.Subject, "bytes", len(body), "err", err)
 	}
 }
 
-// semver is the pattern of semver.org. Clients drop an answer with any other version.
-var semver = regexp.MustCompile(`^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(?:-((?:0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)(?:\.(?:0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*))*))?(?:\+([0-9a-zA-Z-]+(?:\.[0-9a-zA-Z-]+)*))?$`)
+// semver matches a semantic version. Clients of the services API discard a reply with any other version string.
+var semver = regexp.MustCompile(`^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)` +
+	`(?:-((?:0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)(?:\.(?:0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*))*))?` +
+	`(?:\+([0-9a-zA-Z-]+(?:\.[0-9a-zA-Z-]+)*))?$`)
 
-// identity returns the node as an instance of a service, which is the cluster.
-func (n *Node) identity(self Member) micro.ServiceIdentity {
+// serviceIdentity presents the cluster as a service, and the node as one instance of it.
+func (n *Node) serviceIdentity(self Member) micro.ServiceIdentity {
 	version := strings.TrimPrefix(self.Metadata["version"], "v")
 	if !semver.MatchString(version) {
 		version = "0.0.0"
@@ -94,8 +101,8 @@ func (n *Node) identity(self Member) micro.ServiceIdentity {
 	return micro.ServiceIdentity{Name: n.cfg.Cluster, ID: n.id, Version: version, Metadata: metadata}
 }
 
-// endpoints returns an endpoint for each kind. Clients want a list, also if it is empty.
-func (n *Node) endpoints() []micro.EndpointInfo {
+// serviceEndpoints returns one endpoint per kind. The result is never nil, because clients reject a JSON null.
+func (n *Node) serviceEndpoints() []micro.EndpointInfo {
 	all := []micro.EndpointInfo{}
 	for _, kind := range n.router.Kinds() {
 		all = append(all, micro.EndpointInfo{
@@ -106,11 +113,12 @@ func (n *Node) endpoints() []micro.EndpointInfo {
 	return all
 }
 
-// endpointStats returns what the node has done for each kind.
+// endpointStats returns the statistics of each kind in the format of the services API.
 func (n *Node) endpointStats() []*micro.EndpointStats {
 	all := []*micro.EndpointStats{}
 	for _, s := range n.Stats() {
-		data, _ := json.Marshal(kindData{s.Received, s.Calls, s.Failed, s.Retried, s.Dead, s.InFlight, s.Paused}) // numbers
+		// Encoding integers and a bool cannot fail.
+		data, _ := json.Marshal(kindData{s.Received, s.Calls, s.Failed, s.Retried, s.Dead, s.InFlight, s.Paused})
 		all = append(all, &micro.EndpointStats{
 			Name: wire.Dashed(s.Kind), Subject: wire.Cluster(n.cfg.Cluster).CallSubject(s.Kind), QueueGroup: wire.QueueGroup,
 			NumRequests: int(s.Received + s.Calls), NumErrors: int(s.Failed), LastError: s.LastError,
@@ -120,7 +128,7 @@ func (n *Node) endpointStats() []*micro.EndpointStats {
 	return all
 }
 
-// kindData is what KindStats has beyond the services API.
+// kindData holds the fields of KindStats that the services API has no place for.
 type kindData struct {
 	Received uint64 `json:"received"`
 	Calls    uint64 `json:"calls"`

@@ -1,50 +1,124 @@
-// Package cluster makes a Go service a node of a cluster over NATS JetStream. The nodes see each
-// other, what they are (metadata) and what they can do (the kinds of message that they handle).
-// Messages reach one node, every node, or whichever node can do the work. When a node is lost, its
-// work moves.
+// Package cluster provides durable job queues, RPC, pub/sub, per-key ordering, cron schedules, leader election,
+// distributed locks and cluster membership for Go services, on top of NATS JetStream.
 //
-// The smallest program:
+// Each process runs a [Node]. Nodes discover each other, advertise the kinds of message that they handle, and take over
+// the work of a node that crashes, usually within a second. NATS is the only infrastructure, and package embedded can
+// run it inside your own process.
+//
+// # Getting started
+//
+// A message is any type with a Kind method. [Handle] registers a handler for it, [Node.Join] adds the node to the
+// cluster, and [Node.Send] enqueues a message:
+//
+//	type SendEmail struct{ To string }
+//
+//	func (SendEmail) Kind() string { return "email.send" }
 //
 //	nc, err := cluster.Dial(ctx, "nats://127.0.0.1:4222")
-//	node, err := cluster.New(nc, cluster.Config{Cluster: "demo", Node: "n1"})
-//	cluster.Handle(node, func(ctx context.Context, m *cluster.Msg[Greeting]) error {
-//		fmt.Println(m.From, "says", m.Body.Text)
-//		return nil
+//	node, err := cluster.New(nc, cluster.Config{Cluster: "shop"})
+//	cluster.Handle(node, func(ctx context.Context, m *cluster.Msg[SendEmail]) error {
+//		return mailer.Send(ctx, m.Body.To) // an error schedules a retry
 //	})
 //	err = node.Join(ctx)
-//	err = node.Send(ctx, cluster.To("n1"), Greeting{"hello"})
+//	err = node.Send(ctx, cluster.Any(), SendEmail{To: "ann@example.com"})
 //
-// [New] checks the configuration, [Handle] and [HandleCall] register handlers, and [Node.Join] makes
-// the node visible.
+// Register all handlers before Join. A program that only sends, such as a command-line tool, calls [Node.Observe]
+// instead of Join. All methods of Node are safe for concurrent use.
 //
-// # Guarantees
+// # Job queues and at-least-once delivery
 //
-//  1. If Send returns nil, the message is stored: it is handled at least once, or becomes a dead
-//     letter. [ErrNotDelivered] means that nothing is stored. [ErrUnknown] means that the message may
-//     be stored: send it again with the same [ID].
-//  2. Call returns an answer, a [*HandlerError], or one of those two errors. It goes to another node
-//     only if no handler ran, or with [Idempotent].
-//  3. Gather calls many nodes. It yields an answer or an error for each of them.
-//  4. For one incarnation of a member, the event Joined comes first, then Updated, then exactly one
-//     of Left and Lost. Equal revisions of a [View] are equal views.
-//  5. An outage of NATS marks no member as dead. The view stays, and says that it is stale.
+// When [Node.Send] returns nil, the message is stored in JetStream. It is then handled at least once or becomes a dead
+// letter, even if the sender or the worker crashes. A crash can cause a redelivery, so handlers must be idempotent; the
+// ID of a [Msg] is the same in every attempt. The [Target] selects the delivery pattern:
 //
-// docs/guarantees.md has a table for each verb.
+//	Any()        work queue: one of the nodes that handle the kind
+//	Key(k)       work queue with per-key ordering: FIFO per key, different keys in parallel
+//	To(id)       one node, through its durable mailbox
+//	Nodes(ids)   each of the listed nodes
+//	All()        broadcast to every node that handles the kind; Others() excludes the sender
+//	Topic(name)  pub/sub with history, read with Follow or Read
 //
-// # Concurrency
+// [Where] restricts a target by node metadata. [Node.SendBatch] enqueues many messages at once, and [AtMostOnce] skips
+// storage. A kind has one work queue per cluster: if two different services handle the same kind, they split its
+// messages. Use [All] or one kind per service when each service needs its own copy.
 //
-// All methods of [Node] are safe for concurrent use. Handlers are registered before Join. The handlers
-// of a kind run side by side, bounded by [Concurrency].
+// # Retries and dead letters
 //
-// # Failure
+// When a handler returns an error or panics, the message is retried 10 times with exponential backoff (1 s to 1 min,
+// about 5 minutes in total) and then moves to the dead-letter queue. [Retry] sets the [RetryPolicy] of a kind,
+// [RetryAfter] overrides one delay, and [Permanent] skips the remaining retries. [TimeLimit] sets the handler timeout.
+// [Node.DeadLetters] lists, replays and drops dead letters, and [OnDeadLetter] registers a callback.
 //
-// The node reconnects forever if its connection does: see [Dial]. If the others mark a living node as
-// dead, it joins again by itself as a new incarnation, after an Evicted event. [Node.Done] is closed
-// when the node has ended, and [Node.Err] says why.
+// # Deduplication
 //
-// # Where things are
+// [ID] and [Unique] attach an idempotency key. Within a two-minute deduplication window, a message with the same ID,
+// kind and target is stored only once.
 //
-// This package is the lifecycle of a node (node.go), its leaders (lead.go) and the types of messages. Package
-// kvregistry keeps the members and the locks, and package routing brings messages to handlers. Their docs say which file
-// answers which question.
+// # Delayed messages and cron
+//
+// [After] and [At] delay a message, and [Node.Cancel] withdraws it. [Node.Schedule] declares a cron schedule that fires
+// once per tick in the whole cluster, regardless of how many nodes declare it. [SkipIfBusy] prevents overlapping runs.
+//
+// # Concurrency limits and backpressure
+//
+// Workers pull messages as their handler slots become free, so a backlog stays in NATS instead of in memory.
+// [Concurrency] limits the handlers of a kind per node, [ClusterLimit] limits them across the cluster, and [Node.Pause]
+// suspends a kind. Backpressure reaches senders as errors: a full stream rejects new messages with [ErrFull], and an
+// overloaded node rejects calls with [ErrBusy].
+//
+// # RPC
+//
+// [HandleCall] and [Call] provide typed request-reply calls with deadline propagation, load balancing ([Pick]) and
+// failover. A call moves to another node only if no handler has run, unless it is marked [Idempotent]. [Gather] calls
+// many nodes concurrently (scatter-gather) and yields a reply or an error for each of them.
+//
+// # Leader election, locks and fencing tokens
+//
+// [Lead] runs a function on one node at a time and fails over when that node is lost. [Node.Lock] is a distributed
+// lock, or a semaphore with [Places]. Locks are tied to cluster membership and are not leases, so there is no TTL to
+// choose or renew. Every [Term] has a fencing token, with which a database can reject writes from a stalled former
+// holder.
+//
+// # Membership and failure detection
+//
+// [Node.Members] and [Node.View] return the current members, and [Node.Watch] streams changes. Each incarnation of a
+// node produces [Joined], any number of [Updated] events, and then exactly one of [Left] and [Lost]. A crash is
+// normally detected in under a second and a hung process within 6 s. A NATS outage does not cause any node to be
+// declared dead: the view is kept and marked stale. A live node that was declared dead receives [Evicted] and rejoins
+// automatically as a new incarnation.
+//
+// # Graceful shutdown and health checks
+//
+// [Node.Run] joins the cluster, runs your service and shuts down gracefully when its context is canceled. [Node.Leave]
+// is the shutdown step alone: it stops taking work, waits for running handlers and hands the rest to other nodes.
+// [ListenAndServe] drains HTTP requests, and [Node.Health] serves liveness and readiness probes. [Node.Stats] and
+// [Node.Overview] report throughput, failures and backlog.
+//
+// # Errors
+//
+// A failed Send, Call or Gather reports one of three outcomes:
+//
+//   - [ErrNotDelivered]: nothing was stored and no handler ran. Retrying is safe.
+//   - [ErrUnknown]: the message may have arrived. Send it again with the same [ID].
+//   - [*HandlerError]: the handler of a call ran and returned an error.
+//
+// The first two also wrap the cause, such as [ErrNoHandler] or [context.DeadlineExceeded]. [HTTPStatus] maps an error
+// to an HTTP status code. docs/guarantees.md lists the guarantees and caveats of every operation.
+//
+// # Related packages
+//
+// Package jobs adds status, results and checkpointed steps to messages. Package state is a typed key-value store,
+// package sqltx a transactional outbox and inbox, and package clustertest runs clusters in tests.
+//
+// # Source layout
+//
+// This package joins two lower layers: package kvregistry (membership, failure detection and locks) and package routing
+// (message delivery). Their package docs map their own files.
+//
+//   - node.go, run.go, leave.go: the lifecycle of a node, from New to graceful shutdown.
+//   - send.go, call.go, gather.go, topic.go, schedule.go, pack.go: one file per way of sending.
+//   - handle.go, register.go, option.go: handler registration and options.
+//   - lead.go: leader election and locks. skip.go builds SkipIfBusy on them.
+//   - members.go, view.go: membership.
+//   - status.go, health.go, monitor.go, limits.go: readiness, and the checks of what NATS permits.
 package cluster

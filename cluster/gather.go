@@ -8,11 +8,16 @@ import (
 	"github.com/catga/catga-go/routing"
 )
 
-// Answer is the answer of one node to a Gather: a Node and its Body.
+// Answer is the reply of one node to a [Gather]. It is an alias of [routing.Answer]:
+//
+//	type Answer[T any] struct {
+//		Node string // ID of the node that replied or failed
+//		Body T      // the reply
+//	}
 type Answer[R any] = routing.Answer[R]
 
-// Gather calls many nodes side by side and yields their answers as they arrive. R is inferred from
-// q. The calls begin with the loop:
+// Gather calls many nodes concurrently (scatter-gather) and yields their replies as they arrive. The reply type R is
+// inferred from q. The calls start when iteration starts:
 //
 //	for a, err := range cluster.Gather(ctx, node, cluster.All(), GetLoad{}) {
 //		if err != nil {
@@ -22,13 +27,14 @@ type Answer[R any] = routing.Answer[R]
 //		fmt.Println(a.Node, a.Body)
 //	}
 //
-// There is one pair for each node that the target means: its answer, or the error of its call. The
-// loop ends after the last of them and may be left at any time. No node is called twice. If no node
-// matches the selector, there is no pair. An error without a Node means that nobody could be called,
-// for example because no node handles the kind (ErrNoHandler). It is the only pair then.
-func Gather[Q Request[R], R any](ctx context.Context, n *Node, to Many, q Q, opts ...GatherOption) iter.Seq2[Answer[R], error] {
+// Each target node is called once and contributes exactly one result: its reply, or the error of its call. Breaking out
+// of the loop early is safe. If no node matches the selector, Gather yields nothing. If no call could be made at all,
+// for example because no node handles the kind ([ErrNoHandler]), it yields a single error with an empty Node.
+func Gather[Q Request[R], R any](
+	ctx context.Context, n *Node, to Many, q Q, opts ...GatherOption,
+) iter.Seq2[Answer[R], error] {
 	return func(yield func(Answer[R], error) bool) {
-		raw, err := n.encode(q)
+		raw, err := n.encodeMessage(q)
 		if err != nil {
 			yield(Answer[R]{}, fmt.Errorf("cluster: gather: %w", err))
 			return
@@ -36,7 +42,7 @@ func Gather[Q Request[R], R any](ctx context.Context, n *Node, to Many, q Q, opt
 		for a, err := range n.GatherRaw(ctx, to, raw, opts...) {
 			answer := Answer[R]{Node: a.Node}
 			if err == nil {
-				err = n.decode("gather", a.Body, &answer.Body)
+				err = n.decodeReply("gather", a.Body, &answer.Body)
 			}
 			if !yield(answer, err) {
 				return
@@ -45,7 +51,7 @@ func Gather[Q Request[R], R any](ctx context.Context, n *Node, to Many, q Q, opt
 	}
 }
 
-// GatherRaw is Gather for a kind that is known only at run time.
+// GatherRaw is like [Gather] for a request whose kind is known only at run time.
 func (n *Node) GatherRaw(ctx context.Context, to Many, r Raw, opts ...GatherOption) iter.Seq2[Answer[Raw], error] {
 	var o routing.GatherOptions
 	for _, opt := range opts {
@@ -54,14 +60,14 @@ func (n *Node) GatherRaw(ctx context.Context, to Many, r Raw, opts ...GatherOpti
 		}
 	}
 	return func(yield func(Answer[Raw], error) bool) {
-		ctx, ended := n.cfg.sending(ctx, "gather", r.Name)
+		ctx, endSend := n.cfg.beginSend(ctx, "gather", r.Name)
 		var last error
-		defer func() { ended(last) }()
+		defer func() { endSend(last) }()
 		for a, err := range n.router.Gather(ctx, to, r, o) {
 			if err != nil {
-				last = failed(err)
+				last = prefixError(err)
 			}
-			if !yield(a, failed(err)) {
+			if !yield(a, prefixError(err)) {
 				return
 			}
 		}

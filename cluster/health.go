@@ -7,52 +7,51 @@ import (
 	"time"
 )
 
-// checkLimit is how long a check by HTTP may take.
-const checkLimit = 5 * time.Second
+// checkTimeout bounds the round trips to NATS of one health check.
+const checkTimeout = 5 * time.Second
 
-// Health returns an HTTP handler for the probes of an orchestrator and for people. It works from New
-// on:
+// Health returns an HTTP handler that serves liveness, readiness and deep health checks. It is usable before
+// [Node.Join]. Mount it under any path with [http.StripPrefix].
 //
-//	GET /live    200 until the node has ended, then 503
-//	GET /ready   200 if Status.Ready is true, also in an outage of NATS; else 503
-//	GET /check   200 if Check finds nothing wrong within 5 s, else 503
+//	GET /live    200 until the node has stopped, then 503
+//	GET /ready   200 if Status.Ready is true, even during a NATS outage; otherwise 503
+//	GET /check   200 if Check succeeds within 5 s; otherwise 503
 //
-// Do not use /check as the probe of an orchestrator: an outage of NATS would take every node out of
-// service. Mount the handler anywhere with [http.StripPrefix].
+// Use /live and /ready as Kubernetes probes. Do not use /check as a probe: a NATS outage would take every node out of
+// service.
 //
-// The body is JSON:
+// The response body is JSON:
 //
 //	{
-//	  "ok": false,                          // false with every 503
-//	  "reason": "leaving",                  // why; absent when ok
+//	  "ok": false,                                    // false with every 503
+//	  "reason": "leaving",                            // omitted when ok
 //	  "cluster": "shop", "node": "orders-1",
-//	  "status": {"live": true, "ready": false, ...},  // the Status
-//	  "parts": [                            // of /check only
+//	  "status": {"live": true, "ready": false, ...},  // see Status
+//	  "parts": [                                      // /check only
 //	    {"name": "connection", "ok": true},
-//	    {"name": "registry", "ok": true},   // JetStream can be written, the record is there
+//	    {"name": "registry", "ok": true},             // JetStream is writable and the node is registered
 //	    {"name": "consumers", "ok": false, "reason": "..."}
 //	  ]
 //	}
 //
-// If the node has not joined, the only part is "membership". If it has no connection, the only part
-// is "connection".
+// If the node has not joined, the only part is "membership". If it is disconnected, the only part is "connection".
 func (n *Node) Health() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /live", func(w http.ResponseWriter, _ *http.Request) {
 		st := n.Status()
-		n.answer(w, st, st.Live, st.Reason, nil)
+		n.writeHealth(w, st, st.Live, st.Reason, nil)
 	})
 	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) {
 		st := n.Status()
-		n.answer(w, st, st.Ready, st.Reason, nil)
+		n.writeHealth(w, st, st.Ready, st.Reason, nil)
 	})
 	mux.HandleFunc("GET /check", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), checkLimit)
+		ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
 		defer cancel()
-		var parts []checked
+		var parts []partResponse
 		reason := ""
-		for _, p := range n.check(ctx) {
-			c := checked{Name: p.name, OK: p.err == nil}
+		for _, p := range n.runChecks(ctx) {
+			c := partResponse{Name: p.name, OK: p.err == nil}
 			if p.err != nil {
 				c.Reason = p.err.Error()
 				if reason == "" {
@@ -61,41 +60,41 @@ func (n *Node) Health() http.Handler {
 			}
 			parts = append(parts, c)
 		}
-		n.answer(w, n.Status(), reason == "", reason, parts)
+		n.writeHealth(w, n.Status(), reason == "", reason, parts)
 	})
 	return mux
 }
 
-// health is the body of an answer.
-type health struct {
-	OK      bool      `json:"ok"`
-	Reason  string    `json:"reason,omitempty"`
-	Cluster string    `json:"cluster"`
-	Node    string    `json:"node"`
-	Status  Status    `json:"status"`
-	Parts   []checked `json:"parts,omitempty"`
+// healthResponse is the JSON body of every health endpoint.
+type healthResponse struct {
+	OK      bool           `json:"ok"`
+	Reason  string         `json:"reason,omitempty"`
+	Cluster string         `json:"cluster"`
+	Node    string         `json:"node"`
+	Status  Status         `json:"status"`
+	Parts   []partResponse `json:"parts,omitempty"`
 }
 
-// checked is a part and what a check found.
-type checked struct {
+// partResponse is the JSON form of a checkResult.
+type partResponse struct {
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
 	Reason string `json:"reason,omitempty"`
 }
 
-func (n *Node) answer(w http.ResponseWriter, st Status, ok bool, reason string, parts []checked) {
-	h := health{OK: ok, Cluster: n.cfg.Cluster, Node: n.id, Status: st, Parts: parts}
+func (n *Node) writeHealth(w http.ResponseWriter, st Status, ok bool, reason string, parts []partResponse) {
+	h := healthResponse{OK: ok, Cluster: n.cfg.Cluster, Node: n.id, Status: st, Parts: parts}
 	code := http.StatusOK
 	if !ok {
 		code, h.Reason = http.StatusServiceUnavailable, reason
 	}
 	body, err := json.Marshal(h)
-	if err != nil { // a time out of its range
+	if err != nil { // Only a time outside the range of RFC 3339 can cause this.
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_, _ = w.Write(append(body, '\n')) // the client may be gone
+	_, _ = w.Write(append(body, '\n')) // The client may have disconnected.
 }

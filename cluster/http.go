@@ -11,21 +11,22 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-// Together with leaveLimit, these are less than the 30 s that Kubernetes gives a process.
+// These periods and leaveTimeout add up to less than the 30 s termination grace period of Kubernetes.
 const (
-	requestLimit = 3 * time.Second // for requests that run when the service ends
-	endedLimit   = time.Second     // for those that stop because their ctx has ended
+	requestGrace         = 3 * time.Second // for requests that are in flight at shutdown
+	canceledRequestGrace = time.Second     // for requests to return after their context is canceled
 )
 
-// ListenAndServe answers HTTP requests at addr until ctx ends. Requests that run then have 3 s to finish before their contexts
-// end. That of an EventSource ends at once, because the browser opens it again, at another process. In the function of
-// [Node.Run], the node stays in the cluster until the last request has its answer:
+// ListenAndServe serves HTTP on addr until ctx is done, and then shuts down gracefully: requests in flight have 3 s to
+// finish before their contexts are canceled. Server-sent event streams are canceled immediately, because the browser
+// reconnects to another process. Inside [Node.Run], the node stays in the cluster until the last request has been
+// answered:
 //
 //	err := node.Run(ctx, func(ctx context.Context) error {
 //		return cluster.ListenAndServe(ctx, ":8080", mux)
 //	})
 //
-// The error says why it could not listen, or go on. It is nil if ctx has ended.
+// It returns nil after a shutdown, and otherwise the reason why it could not listen or continue serving.
 func ListenAndServe(ctx context.Context, addr string, h http.Handler) error {
 	if h == nil {
 		return errors.New("cluster: listen and serve: the handler is nil")
@@ -36,7 +37,11 @@ func ListenAndServe(ctx context.Context, addr string, h http.Handler) error {
 	}
 	requests, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	web := &http.Server{Handler: endEvents(ctx, h), ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return requests }}
+	web := &http.Server{
+		Handler:           cancelEventStreams(ctx, h),
+		ReadHeaderTimeout: 5 * time.Second,
+		BaseContext:       func(net.Listener) context.Context { return requests },
+	}
 	failed := make(chan error, 1)
 	go func() { failed <- web.Serve(listener) }()
 	select {
@@ -44,19 +49,19 @@ func ListenAndServe(ctx context.Context, addr string, h http.Handler) error {
 		return fmt.Errorf("cluster: listen and serve: %w", errors.Join(err, web.Close()))
 	case <-ctx.Done():
 	}
-	defer time.AfterFunc(requestLimit, end).Stop()
-	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestLimit+endedLimit)
+	defer time.AfterFunc(requestGrace, end).Stop()
+	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestGrace+canceledRequestGrace)
 	defer cancel()
 	_ = web.Shutdown(limit)
-	_ = web.Close() // ends what ignores its ctx
+	_ = web.Close() // This cuts off the requests that ignore their context.
 	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("cluster: listen and serve: %w", err)
 	}
 	return nil
 }
 
-// endEvents returns h. The requests of an EventSource also end with ctx.
-func endEvents(ctx context.Context, h http.Handler) http.Handler {
+// cancelEventStreams wraps h so that server-sent event requests are canceled as soon as ctx is done.
+func cancelEventStreams(ctx context.Context, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Accept") == "text/event-stream" {
 			events, end := context.WithCancel(r.Context())
@@ -68,12 +73,7 @@ func endEvents(ctx context.Context, h http.Handler) http.Handler {
 	})
 }
 
-// HTTPStatus returns the status with which a web service answers if a verb of this module has failed: the Code of a
-// *HandlerError, 404 if there is no such job or value, 409 if the job was canceled or has ended, 413 if the message or the
-// request is too large, and 503 for anything else, because the client may try again. It is 200 if err is nil.
-//
-//	if err != nil {
-//		http.Error(w, err.Error(), cluster.HTTPStatus(err))
-//		return
-//	}
+// HTTPStatus maps an error from this module to an HTTP status code: the Code of a [*HandlerError], 404 if a job or
+// value does not exist, 409 if a job was canceled or has finished, 413 if the message or request is too large, and
+// otherwise 503, which invites the client to retry. It returns 200 for nil.
 func HTTPStatus(err error) int { return outcome.HTTPStatus(err) }

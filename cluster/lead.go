@@ -16,57 +16,69 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// Term is the time for which a node leads, or has a lock.
+// Term is one uninterrupted period during which a node is the leader or holds a lock.
 type Term interface {
-	// Fence grows with each term of a name, also if NATS has lost all its data. It fits into an int64. A store
-	// that refuses a lower fence than the highest one it has seen is safe from a process that was stopped
-	// and does not know yet that its term has ended. See docs/ownership.md.
+	// Fence returns the fencing token of the term. Tokens of a name increase with every term, even if NATS loses all
+	// its data, and fit in an int64. A database that rejects tokens lower than the highest it has seen is safe from a
+	// stalled process that has not yet noticed the end of its term.
 	Fence() uint64
-	// Held returns whether the term lasts. It looks at the clock, so it is false before the ctx has ended
-	// if the process was stopped for a while. Ask it before each act that cannot carry a fence.
+	// Held reports whether the term is still valid. It checks the clock, so after a process stall it returns false even
+	// before the term's context is canceled. Call it before each action that cannot carry a fencing token.
 	Held() bool
 }
 
-// ErrTermEnded is the cause of the ctx of a term that has ended because another node may begin: this node
-// has lost NATS and may be marked as dead, or an operator has taken the name away.
+// ErrTermEnded is the cancellation cause of a term that ended because another node may take over: this node lost its
+// connection to NATS and may be declared dead, or an operator released the lock.
 var ErrTermEnded = kvregistry.ErrTermEnded
 
-// ErrLocked means that others had the name for as long as WaitAtMost allows.
+// ErrLocked means that the lock was held by others for the whole time that [WaitAtMost] allows.
 var ErrLocked = kvregistry.ErrLocked
 
-// Holder is who has a name: the node, its incarnation, and the fence of its term. The zero Holder is
-// nobody.
+// Holder identifies the node that holds a lock or has won an election. The zero Holder means that there is none. It is
+// an alias of [kvregistry.Holder]:
+//
+//	type Holder struct {
+//		Node        string    // ID of the node
+//		Incarnation uint64    // incarnation of the node
+//		Fence       uint64    // fencing token of its term
+//		Name        string    // name of the lock or election; set only by Node.Holders
+//		Since       time.Time // start of the term; set only by Node.Holders
+//	}
 type Holder = kvregistry.Holder
 
-// leader is a function that one node runs at a time.
-type leader struct {
+// election is a function registered with Lead, which runs on one node at a time.
+type election struct {
 	name string
 	run  func(context.Context, Term) error
 }
 
-// leaders are those of a node.
-type leaders struct {
-	all     []leader
+// elections holds the elections in which a node is a candidate, and tracks their goroutines.
+type elections struct {
+	all     []election
 	ctx     context.Context
-	end     context.CancelCauseFunc
+	cancel  context.CancelCauseFunc
 	running sync.WaitGroup
 }
 
-// Pauses before a node leads again after its function has returned. Other nodes begin at once.
+// The backoff before a node campaigns again after its leader function has returned. Other nodes take over immediately.
 const (
-	leadAgain     = time.Second
-	longLeadAgain = time.Minute // after many errors, until there is none for as long
-	leadCloseWait = time.Second // for functions whose ctx has ended
+	minCampaignDelay = time.Second
+	maxCampaignDelay = time.Minute // The backoff resets after this long without an error.
+	leaderCloseWait  = time.Second // Close waits this long for canceled leader functions.
 )
 
-// Lead registers f to run on one node at a time, of those that have registered the name. Its ctx ends
-// before another node begins, unless this process stands still: that is what Term.Fence is for.
+// Lead enters the node into the leader election called name. Among all nodes that registered the name, one at a time
+// runs f. If the leader crashes, another node normally takes over within a second.
 //
-// When f returns, another node begins at once, and this one tries again after a second. After an error it
-// waits longer each time, up to a minute. f must not call Leave or Close, because they wait for it.
+// The context passed to f is canceled before another node takes over, and f must then return. A stalled process can
+// miss that moment, so pass the fencing token from [Term] along with writes to external systems.
 //
-// Lead panics after Join, for an invalid name, and for a name that is registered already: these are
-// programming mistakes, found at the start.
+// When f returns, another candidate takes over immediately, and this node campaigns again after one second. If f fails
+// or panics, that delay grows exponentially up to one minute. f must not call [Node.Leave] or [Node.Close], because
+// they wait for it.
+//
+// A name consists of dot-separated tokens of A-Z a-z 0-9 _ -. Lead panics if it is called after [Node.Join], if the
+// name is invalid, or if the name is already registered.
 func Lead(n *Node, name string, f func(ctx context.Context, t Term) error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -75,10 +87,10 @@ func Lead(n *Node, name string, f func(ctx context.Context, t Term) error) {
 	case err != nil:
 	case f == nil:
 		err = fmt.Errorf("the function for %s is nil", name)
-	case n.phase != isNew:
+	case n.phase != phaseNew:
 		err = fmt.Errorf("%s is registered too late: call Lead before Join", name)
 	}
-	for _, l := range n.leaders.all {
+	for _, l := range n.elections.all {
 		if l.name == name {
 			err = fmt.Errorf("%s is registered twice", name)
 		}
@@ -86,31 +98,31 @@ func Lead(n *Node, name string, f func(ctx context.Context, t Term) error) {
 	if err != nil {
 		panic("cluster: Lead: " + err.Error())
 	}
-	n.leaders.all = append(n.leaders.all, leader{name, f})
+	n.elections.all = append(n.elections.all, election{name, f})
 }
 
-// names returns all names. They do not change after Join.
-func (l *leaders) names() (all []string) {
+// names returns the names of all elections. They do not change after Join.
+func (l *elections) names() (all []string) {
 	for _, one := range l.all {
 		all = append(all, one.name)
 	}
 	return all
 }
 
-// start begins to compete for all names. Only the values of ctx count.
-func (l *leaders) start(ctx context.Context, n *Node, reg *kvregistry.Registry) {
-	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
+// start begins campaigning in all elections. It uses the values of ctx, but not its cancellation.
+func (l *elections) start(ctx context.Context, n *Node, reg *kvregistry.Registry) {
+	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	for _, one := range l.all {
-		l.running.Go(func() { n.lead(l.ctx, reg, one) })
+		l.running.Go(func() { n.runCampaign(l.ctx, reg, one) })
 	}
 }
 
-// stop ends all terms and waits for the functions until ctx ends. It may be called twice.
-func (l *leaders) stop(ctx context.Context, why error) error {
-	if l.end == nil {
+// stop cancels all terms and waits for the leader functions until ctx is done. It is idempotent.
+func (l *elections) stop(ctx context.Context, why error) error {
+	if l.cancel == nil {
 		return nil
 	}
-	l.end(why)
+	l.cancel(why)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -120,60 +132,62 @@ func (l *leaders) stop(ctx context.Context, why error) error {
 	case <-ended:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("a function for Lead still runs: %w", context.Cause(ctx))
+		return fmt.Errorf("a leader function is still running: %w", context.Cause(ctx))
 	}
 }
 
-// close is stop for a second.
-func (l *leaders) close(why error) error {
-	if l.end == nil {
+// close is stop with a timeout of leaderCloseWait.
+func (l *elections) close(why error) error {
+	if l.cancel == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.ctx), leadCloseWait)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.ctx), leaderCloseWait)
 	defer cancel()
 	return l.stop(ctx, why)
 }
 
-// lead runs a function each time that this node gets its name.
-func (n *Node) lead(ctx context.Context, reg *kvregistry.Registry, l leader) {
+// runCampaign competes for one election until ctx is done, and runs its function during every term that it wins.
+func (n *Node) runCampaign(ctx context.Context, reg *kvregistry.Registry, l election) {
 	log := n.cfg.Log.With("cluster", n.cfg.Cluster, "node", n.id, "name", l.name)
-	for pause := leadAgain; ctx.Err() == nil; {
+	for delay := minCampaignDelay; ctx.Err() == nil; {
 		begin := time.Now()
 		err := reg.Lock(ctx, l.name, 1, func(ctx context.Context, t *kvregistry.Term) error {
-			log.Info("this node leads", "fence", t.Fence())
-			err := l.term(ctx, t, log)
-			log.Info("this node no longer leads", "fence", t.Fence(), "why", cmp.Or(err, errors.New("its function has returned")))
+			log.Info("this node is the leader", "fence", t.Fence())
+			err := l.runTerm(ctx, t, log)
+			log.Info("this node is no longer the leader",
+				"fence", t.Fence(), "why", cmp.Or(err, errors.New("the leader function returned")))
 			return err
 		})
 		if ctx.Err() != nil {
 			return
 		}
 		failed := err != nil && !errors.Is(err, ErrTermEnded)
-		if !failed || time.Since(begin) > longLeadAgain { // an operator may want another node to lead
-			pause = leadAgain
+		// Even without a failure the node waits, because an operator may have ended the term to move the leadership.
+		if !failed || time.Since(begin) > maxCampaignDelay {
+			delay = minCampaignDelay
 		}
 		if failed {
-			log.Warn("a function for Lead failed", "pause", pause, "err", err)
+			log.Warn("leader function failed", "pause", delay, "err", err)
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(delay):
 		case <-ctx.Done():
 		}
 		if failed {
-			pause = min(2*pause, longLeadAgain)
+			delay = min(2*delay, maxCampaignDelay)
 		}
 	}
 }
 
-// term runs the function once, in a goroutine of its own: the function may end that.
-func (l leader) term(ctx context.Context, t *kvregistry.Term, log *slog.Logger) error {
-	ended, err := make(chan struct{}), errors.New("the function ended its goroutine")
+// runTerm runs the leader function once. It uses a separate goroutine, so that runtime.Goexit cannot end the campaign.
+func (l election) runTerm(ctx context.Context, t *kvregistry.Term, log *slog.Logger) error {
+	ended, err := make(chan struct{}), errors.New("the leader function called runtime.Goexit")
 	go func() {
 		defer close(ended)
 		defer func() {
 			if v := recover(); v != nil {
-				log.Error("a function for Lead panicked", "panic", v, "stack", string(debug.Stack()))
-				err = fmt.Errorf("the function panicked: %v", v)
+				log.Error("leader function panicked", "panic", v, "stack", string(debug.Stack()))
+				err = fmt.Errorf("the leader function panicked: %v", v)
 			}
 		}()
 		err = l.run(ctx, t)
@@ -181,14 +195,14 @@ func (l leader) term(ctx context.Context, t *kvregistry.Term, log *slog.Logger) 
 	<-ended
 	switch cause := context.Cause(ctx); {
 	case cause != nil:
-		return cause // whatever the function makes of it
+		return cause // The function's own error is only a consequence of the cancellation.
 	case err == nil && !t.Held():
 		return ErrTermEnded
 	}
 	return err
 }
 
-// LockOption is an option of Lock.
+// LockOption is an option for [Node.Lock].
 type LockOption interface{ lock(*lockOptions) }
 
 type lockOptions struct {
@@ -200,31 +214,36 @@ type lockOption func(*lockOptions)
 
 func (f lockOption) lock(o *lockOptions) { f(o) }
 
-// Places lets n have the name at the same time, each one with a fence of its own. All callers must give
-// the same number. The default is 1.
+// Places turns a lock into a semaphore with n permits. Each holder has its own fencing token. All callers must use the
+// same n. The default is 1.
 func Places(n int) LockOption { return lockOption(func(o *lockOptions) { o.places = n }) }
 
-// WaitAtMost limits how long Lock waits for the name, but not how long f runs. With 0, Lock takes the name only if
-// it is free. If others have it, the error wraps ErrLocked. If NATS does not answer, Lock waits a second longer, and
-// the error says so.
+// WaitAtMost limits how long [Node.Lock] waits to acquire the lock; it does not limit how long f runs. WaitAtMost(0) is
+// a try-lock. If the lock is still held after d, the error wraps [ErrLocked]. If NATS does not respond, Lock waits one
+// more second and returns a different error.
 func WaitAtMost(d time.Duration) LockOption {
 	return lockOption(func(o *lockOptions) { o.wait = max(d, 0) })
 }
 
-// Lock waits until nobody else in the cluster has the name, runs f, and gives the name back. The ctx of f
-// ends before another node can get the name, unless this process stands still: that is what Term.Fence
-// is for. Lock and Lead share their names.
+// Lock acquires the cluster-wide lock called name, runs f, and releases the lock. It waits for the lock until ctx is
+// done, or as long as [WaitAtMost] allows. Waiters are not served in FIFO order. Lock and [Lead] share one namespace.
 //
-// The error is that of f, with ErrTermEnded if the term had ended before f returned. If f did not run, it
-// wraps ErrLocked, ErrNotJoined or ErrClosed, or says why ctx ended.
-func (n *Node) Lock(ctx context.Context, name string, f func(ctx context.Context, t Term) error, opts ...LockOption) error {
+// A lock is tied to the node's membership and is not a lease: it is held until f returns or the node is lost. The
+// context passed to f is canceled before another node can acquire the lock. A stalled process can miss that moment, so
+// pass the fencing token from [Term] along with writes to external systems.
+//
+// Lock returns the error of f, which also wraps [ErrTermEnded] if the lock was lost before f returned. If f did not
+// run, the error wraps [ErrLocked], [ErrNotJoined], [ErrClosed] or the cause of ctx.
+func (n *Node) Lock(
+	ctx context.Context, name string, f func(ctx context.Context, t Term) error, opts ...LockOption,
+) error {
 	o := lockOptions{places: 1, wait: math.MaxInt64}
 	for _, opt := range opts {
 		if opt != nil {
 			opt.lock(&o)
 		}
 	}
-	reg, err := n.member()
+	reg, err := n.activeRegistry()
 	if err != nil {
 		return fmt.Errorf("cluster: lock %s: %w", name, err)
 	}
@@ -236,34 +255,35 @@ func (n *Node) Lock(ctx context.Context, name string, f func(ctx context.Context
 	if ran {
 		return err
 	}
-	return failed(err)
+	return prefixError(err)
 }
 
-// Holder returns who has a name, as Lead or Lock have given it. If several may have it, this is the one in
-// the first place. A node that has crashed is the holder until another one gets the name.
+// Holder returns the current leader or lock holder for name, or the zero Holder if there is none. For a semaphore, it
+// returns the holder of the first permit. A crashed node is reported as the holder until another node takes over.
 func (n *Node) Holder(ctx context.Context, name string) (Holder, error) {
-	reg, err := n.member()
+	reg, err := n.activeRegistry()
 	if err != nil {
 		return Holder{}, fmt.Errorf("cluster: holder of %s: %w", name, err)
 	}
 	h, err := reg.Holder(ctx, name)
-	return h, failed(err)
+	return h, prefixError(err)
 }
 
-// Holders returns who has which name, sorted by name. A name that several nodes may have is there once for each. The
-// names that begin with "catga." are those of the cluster itself: the nodes that hand out messages with keys, and
-// those that run a schedule with SkipIfBusy.
+// Holders returns all current leaders and lock holders, sorted by name. A semaphore has one entry per holder. Names
+// that begin with "catga." are internal: they belong to the dispatchers of keyed messages and to running schedules with
+// [SkipIfBusy].
 func (n *Node) Holders(ctx context.Context) ([]Holder, error) {
-	reg, err := n.member()
+	reg, err := n.activeRegistry()
 	if err != nil {
 		return nil, fmt.Errorf("cluster: holders: %w", err)
 	}
 	all, err := reg.Holders(ctx)
-	return all, failed(err)
+	return all, prefixError(err)
 }
 
-// WatchHolder yields who has a name, and then each change, until ctx ends or the node is closed. A slow
-// loop gets the latest one. Before Join it waits for Join.
+// WatchHolder yields the current leader or lock holder for name, and then every change until ctx is done or the node is
+// closed. A slow consumer receives only the latest holder. If the node has not joined yet, WatchHolder waits until it
+// has.
 func (n *Node) WatchHolder(ctx context.Context, name string) iter.Seq[Holder] {
 	return func(yield func(Holder) bool) {
 		if reg, err := n.waitJoined(ctx); err == nil {

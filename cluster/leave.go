@@ -14,84 +14,93 @@ import (
 )
 
 const (
-	attendEvery  = 150 * time.Millisecond
-	offlineLimit = 10 * attendEvery // for an idle node that leaves without a connection
-	sayEvery     = 33               // looks, or 5 s: which handlers still run
-	tellLimit    = 12 * time.Second // for NATS to store that a node leaves
-	tellNobody   = 2 * time.Second  // the same if no other node stays
+	leavePollInterval     = 150 * time.Millisecond // how often superviseLeave polls
+	offlineLeaveTimeout   = 10 * leavePollInterval // how long an idle node waits for a lost connection
+	pollsPerLogLine       = 33                     // polls between two log lines about running handlers (5 s)
+	recordTimeout         = 12 * time.Second       // how long NATS may take to record a step of Leave
+	lastNodeRecordTimeout = 2 * time.Second        // the same for the last node of the cluster
 )
 
 var (
-	errOffline = fmt.Errorf("the connection to NATS is lost, so the others will see that this node has crashed: %w", nats.ErrDisconnected)
-	errUntold  = fmt.Errorf("NATS stores nothing, so the others may see that this node has crashed: more than half of its servers must run (%w)", context.DeadlineExceeded)
+	errOffline = fmt.Errorf("the connection to NATS is lost, so other nodes will report this one as crashed: %w",
+		nats.ErrDisconnected)
+	errNotRecorded = fmt.Errorf("NATS does not accept writes, so other nodes may report this one as crashed: "+
+		"more than half of the NATS servers must be running (%w)", context.DeadlineExceeded)
 )
 
-// Leaving returns a channel that is closed when the node leaves, and when it is closed. A handler that runs for long
-// can end then and return ErrLeaving: another node runs its message at once, and the attempt does not count.
+// Leaving returns a channel that is closed when the node starts draining its handlers or is closed. A long-running
+// handler can watch it and return [ErrLeaving]: its message is then redelivered to another node immediately, and the
+// attempt does not count.
 func (n *Node) Leaving() <-chan struct{} { return n.leaving }
 
-// Leave is the soft stop: the node gets no new work, running handlers finish, what has not begun
-// goes to other nodes, and the others see that the node has left. The log says which handlers it waits for: see
-// Leaving. If ctx ends first, Leave closes the node and returns what it still waited for. It also gives up if the
-// connection is lost and no handler runs. While Join runs, Leave does the same as Close. A handler must not call
-// Leave, because Leave waits for it.
+// Leave shuts the node down gracefully. The node resigns its leaderships, stops taking new work, waits for running
+// handlers, hands unstarted messages to other nodes, and then leaves the cluster. While it waits, it logs which
+// handlers are still running; see [Node.Leaving] for interrupting them.
+//
+// If ctx is done first, Leave closes the node and returns an error that says what it was waiting for. It also gives up
+// if the connection is lost and no handler is running. During [Node.Join], Leave behaves like [Node.Close].
+//
+// A handler must not call Leave, because Leave would wait for that handler.
 func (n *Node) Leave(ctx context.Context) error {
-	leave, end := context.WithCancelCause(context.WithoutCancel(ctx)) // attend ends it, and says why
-	defer end(nil)
+	leave, abort := context.WithCancelCause(context.WithoutCancel(ctx)) // superviseLeave supplies the cause.
+	defer abort(nil)
 	n.mu.Lock()
 	was := n.phase
-	if was == hasJoined {
-		n.unwatch()
-		n.phase, n.cancel = isLeaving, end
+	if was == phaseJoined {
+		n.stopMonitor()
+		n.phase, n.cancel = phaseLeaving, abort
 	}
 	n.mu.Unlock()
 	switch was {
-	case isNew:
+	case phaseNew:
 		return fmt.Errorf("cluster: leave: %w", ErrNotJoined)
-	case isJoining:
-		return failed(n.end(nil))
-	case isLeaving, isClosed:
+	case phaseJoining:
+		return prefixError(n.stop(nil))
+	case phaseLeaving, phaseClosed:
 		select {
 		case <-n.done:
 			if n.err != nil {
-				return fmt.Errorf("cluster: leave: the node had ended by itself: %w", n.err)
+				return fmt.Errorf("cluster: leave: the node had already stopped unexpectedly: %w", n.err)
 			}
 			return nil
 		case <-ctx.Done():
-			return fmt.Errorf("cluster: leave: %s: %w", cmp.Or(n.running(), "another call still ends the node"), context.Cause(ctx))
+			return fmt.Errorf("cluster: leave: %s: %w",
+				cmp.Or(n.describeRunningHandlers(), "another call is still stopping the node"), context.Cause(ctx))
 		}
 	}
-	var step atomic.Value // what Leave waits for if no handler runs
-	step.Store("a function for Lead still runs")
-	go n.attend(ctx, leave, end, &step)
+	var step atomic.Value // It describes what Leave is waiting for when no handler is running.
+	step.Store("a leader function is still running")
+	go n.superviseLeave(ctx, leave, abort, &step)
 	reg := n.registry.Load()
-	err := n.leaders.stop(leave, ErrLeaving) // first, because nobody leads meanwhile
+	err := n.elections.stop(leave, ErrLeaving) // Resign first, so that a successor can take over during the drain.
 	if err == nil {
-		step.Store("NATS has not stored yet that this node leaves")
-		err = n.tell(leave, reg.Drain) // the others stop sending, and ask for answers that are on their way
+		step.Store("NATS has not yet recorded that this node is leaving")
+		err = n.recordLeaveStep(leave, reg.Drain) // Other nodes stop sending and poll for their outstanding replies.
 	}
-	if err == nil || errors.Is(err, errUntold) { // handlers finish in any case
-		step.Store("other nodes may not have their answers yet")
-		n.toLeave.Do(func() { close(n.leaving) }) // not before: this node could get again what its handlers give back
-		drained := n.router.Drain(leave)
-		if leave.Err() != nil || !n.last() { // else end returns it, too
-			err = cmp.Or(err, drained)
+	if err == nil || errors.Is(err, errNotRecorded) { // Handlers may finish even if NATS is unavailable.
+		step.Store("other nodes may not have received their replies yet")
+		// Any earlier, the messages that handlers release could be redelivered to this node.
+		n.leavingOnce.Do(func() { close(n.leaving) })
+		drainErr := n.router.Drain(leave)
+		if leave.Err() != nil || !n.isLastOnline() { // For the last node, stop reports the same error below.
+			err = cmp.Or(err, drainErr)
 		}
 	}
 	if err == nil {
-		step.Store("NATS has not stored yet that this node has left")
-		err = n.tell(leave, reg.Leave)
+		step.Store("NATS has not yet recorded that this node has left")
+		err = n.recordLeaveStep(leave, reg.Leave)
 	}
 	if cause := context.Cause(leave); err != nil && cause != nil {
-		err = cause // instead of what each step says about it
+		err = cause // The cause is more informative than the step's context error.
 	}
-	ended := n.end(nil)
+	stopErr := n.stop(nil)
 	switch {
 	case err != nil:
-	case ended != nil && n.last():
-		n.cfg.Log.Warn("the last node has left, and NATS does not store everything", "cluster", n.cfg.Cluster, "node", n.id, "err", ended)
+	case stopErr != nil && n.isLastOnline():
+		n.cfg.Log.Warn("the last node has left, but NATS did not accept its final writes",
+			"cluster", n.cfg.Cluster, "node", n.id, "err", stopErr)
 	default:
-		err = ended
+		err = stopErr
 	}
 	if err != nil {
 		return fmt.Errorf("cluster: leave: %w", err)
@@ -99,46 +108,47 @@ func (n *Node) Leave(ctx context.Context) error {
 	return nil
 }
 
-// tell does a step of Leave that stores something.
-func (n *Node) tell(ctx context.Context, step func(context.Context) error) error {
-	limit, last := tellLimit, n.last()
+// recordLeaveStep runs a step of Leave that writes to NATS. A timeout is not an error for the last node.
+func (n *Node) recordLeaveStep(ctx context.Context, step func(context.Context) error) error {
+	limit, last := recordTimeout, n.isLastOnline()
 	if last {
-		limit = tellNobody
+		limit = lastNodeRecordTimeout
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errUntold)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errNotRecorded)
 	defer cancel()
-	if err := step(ctx); !last || !errors.Is(err, errUntold) {
+	if err := step(ctx); !last || !errors.Is(err, errNotRecorded) {
 		return err
 	}
 	return nil
 }
 
-// last returns whether no other node stays. If all nodes stop at the same time, their NATS servers may do so, too. Then
-// the last one can store nothing, but that is not an error: there is nobody to tell.
-func (n *Node) last() bool {
+// isLastOnline reports whether no other node is online. When all nodes stop together, their embedded NATS servers stop
+// too, and the last node cannot write anything. That is harmless, because no node is left to inform.
+func (n *Node) isLastOnline() bool {
 	return !slices.ContainsFunc(n.Members(), func(m Member) bool { return m.ID != n.id && m.State == Online })
 }
 
-// attend looks after a Leave until it has ended. It logs what still runs, and ends the Leave when ctx ends, or when it
-// waits for a connection only.
-func (n *Node) attend(ctx, leave context.Context, end context.CancelCauseFunc, step *atomic.Value) {
-	look := time.NewTicker(attendEvery)
-	defer look.Stop()
+// superviseLeave runs for the duration of a Leave and logs the handlers that are still running. It aborts the Leave
+// when ctx is done, or when the node is idle and only waiting for a lost connection.
+func (n *Node) superviseLeave(ctx, leave context.Context, abort context.CancelCauseFunc, step *atomic.Value) {
+	ticker := time.NewTicker(leavePollInterval)
+	defer ticker.Stop()
 	lost := time.Now()
-	for looks := 0; ; looks++ {
+	for polls := 0; ; polls++ {
 		select {
-		case now := <-look.C:
-			running := n.running()
-			if running != "" && looks%sayEvery == 0 {
-				n.cfg.Log.Info("this node leaves when its handlers have ended", "cluster", n.cfg.Cluster, "node", n.id, "waits", running)
+		case now := <-ticker.C:
+			running := n.describeRunningHandlers()
+			if running != "" && polls%pollsPerLogLine == 0 {
+				n.cfg.Log.Info("waiting for running handlers before leaving",
+					"cluster", n.cfg.Cluster, "node", n.id, "waits", running)
 			}
 			if n.nc.IsConnected() || running != "" {
 				lost = now
-			} else if now.Sub(lost) > offlineLimit {
-				end(errOffline)
+			} else if now.Sub(lost) > offlineLeaveTimeout {
+				abort(errOffline)
 			}
 		case <-ctx.Done():
-			end(fmt.Errorf("%s: %w", cmp.Or(n.running(), step.Load().(string)), context.Cause(ctx)))
+			abort(fmt.Errorf("%s: %w", cmp.Or(n.describeRunningHandlers(), step.Load().(string)), context.Cause(ctx)))
 			return
 		case <-leave.Done():
 			return
@@ -146,8 +156,8 @@ func (n *Node) attend(ctx, leave context.Context, end context.CancelCauseFunc, s
 	}
 }
 
-// running says which handlers run: "1 handler of thumb.make still runs".
-func (n *Node) running() string {
+// describeRunningHandlers returns a text such as "1 handler of thumb.make is still running", or "" if there is none.
+func (n *Node) describeRunningHandlers() string {
 	var kinds []string
 	all := 0
 	for _, s := range n.router.Stats() {
@@ -160,7 +170,7 @@ func (n *Node) running() string {
 	case 0:
 		return ""
 	case 1:
-		return "1 handler" + strings.TrimPrefix(kinds[0], "1") + " still runs"
+		return "1 handler" + strings.TrimPrefix(kinds[0], "1") + " is still running"
 	}
-	return "handlers still run: " + strings.Join(kinds, ", ")
+	return "handlers are still running: " + strings.Join(kinds, ", ")
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// Self returns this node as the others see it. Before Join and for an observer, it has no State.
+// Self returns this node as other members see it. Before [Node.Join], and for an observer, its State is empty.
 func (n *Node) Self() Member {
 	if reg := n.registry.Load(); reg != nil {
-		return memberOf(reg.Self())
+		return convertMember(reg.Self())
 	}
 	return Member{}
 }
 
-// Members returns the members that are Online or Leaving, sorted by id. It takes no lock and does no I/O.
+// Members returns the members that are [Online] or [Leaving], sorted by ID. It does not block or perform I/O.
 func (n *Node) Members() []Member { return n.View().Members }
 
-// View returns what the node knows of the cluster. It takes no lock and does no I/O.
+// View returns a snapshot of the cluster membership as this node knows it. It does not block or perform I/O.
 func (n *Node) View() View { return *n.view.Load() }
 
-// Watch yields the present members as Joined events, then Synced, and then each change, until ctx
-// ends or the node is closed. If the loop is slow, it gets the latest state of each member. Before
-// Join it waits for Join.
+// Watch streams membership changes. It yields a [Joined] event for each current member, then [Synced], and then every
+// change until ctx is done or the node is closed. A slow consumer may skip intermediate changes, but always receives
+// the latest state of each member. If the node has not joined yet, Watch waits until it has.
 func (n *Node) Watch(ctx context.Context) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
 		reg, err := n.waitJoined(ctx)
@@ -33,15 +33,15 @@ func (n *Node) Watch(ctx context.Context) iter.Seq[Event] {
 			return
 		}
 		for e := range reg.Watch(ctx) {
-			if !yield(Event{Kind: e.Kind, Member: memberOf(e.Member)}) {
+			if !yield(Event{Kind: e.Kind, Member: convertMember(e.Member)}) {
 				return
 			}
 		}
 	}
 }
 
-// Wait returns nil as soon as ok returns true for the node's view. Before Join it also waits for
-// Join. Otherwise it returns why ctx ended, or ErrClosed.
+// Wait blocks until ok returns true for the node's view, for example until enough workers have joined. If the node has
+// not joined yet, Wait waits for that first. The error wraps the cause of ctx, or [ErrClosed].
 func (n *Node) Wait(ctx context.Context, ok func(View) bool) error {
 	reg, err := n.waitJoined(ctx)
 	if err == nil {
@@ -67,24 +67,24 @@ func (n *Node) waitJoined(ctx context.Context) (*kvregistry.Registry, error) {
 	}
 }
 
-// SetMetadata replaces all metadata of this node and returns when it is stored. The others see an
-// Updated event. Keys and values are any text in UTF-8, 64 KiB at most.
+// SetMetadata replaces all metadata of this node and returns once the change is stored. Other nodes receive an
+// [Updated] event. Keys and values may be any UTF-8 text, up to 64 KiB in total.
 func (n *Node) SetMetadata(ctx context.Context, metadata map[string]string) error {
-	reg, err := n.member()
+	reg, err := n.activeRegistry()
 	if err != nil {
-		return failed(fmt.Errorf("set metadata: %w", err))
+		return prefixError(fmt.Errorf("set metadata: %w", err))
 	}
-	return failed(reg.SetMetadata(ctx, metadata))
+	return prefixError(reg.SetMetadata(ctx, metadata))
 }
 
-// member returns the registry of a node that is in the cluster. Its handlers may need it before Join has
-// returned, and while the node leaves.
-func (n *Node) member() (*kvregistry.Registry, error) {
+// activeRegistry returns the registry unless the node has not started joining or is closed. It also succeeds during
+// Join and Leave, because handlers run in both phases.
+func (n *Node) activeRegistry() (*kvregistry.Registry, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	reg := n.registry.Load()
 	switch {
-	case n.phase == isClosed:
+	case n.phase == phaseClosed:
 		return nil, ErrClosed
 	case reg == nil:
 		return nil, ErrNotJoined

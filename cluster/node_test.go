@@ -237,7 +237,7 @@ func TestClosedConnectionEndsTheNode(t *testing.T) {
 	if err := n.Leave(t.Context()); !errors.Is(err, n.Err()) {
 		t.Errorf("a node that has ended by itself leaves: %v", err)
 	}
-	if lines := strings.Count(log.String(), "\n"); lines != 1 || !strings.Contains(log.String(), "ended by itself") {
+	if lines := strings.Count(log.String(), "\n"); lines != 1 || !strings.Contains(log.String(), "stopped unexpectedly") {
 		t.Errorf("the log does not say it in one line:\n%s", log.String())
 	}
 }
@@ -314,7 +314,7 @@ func TestLongTimeoutIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		join(t, n)
-		if warnings := strings.Count(log.String(), "a NATS server that hangs delays"); warnings != tc.want {
+		if warnings := strings.Count(log.String(), "the connect timeout is long"); warnings != tc.want {
 			t.Errorf("%s: %d warnings, want %d: %s", name, warnings, tc.want, log.String())
 		}
 		if err := n.Leave(t.Context()); err != nil {
@@ -428,7 +428,7 @@ func TestLeaveDuringJoinEndsTheNode(t *testing.T) {
 	log := writer(func() { // Join warns of this connection
 		first.Do(func() {
 			go func() { left <- n.Leave(context.Background()) }()
-			<-time.After(20 * time.Millisecond)
+			time.Sleep(20 * time.Millisecond) // Leave must start while Join is still running.
 		})
 	})
 	n = newNode(t, natstest.Memory(t), cluster.Config{Node: "n", Log: slog.New(slog.NewTextHandler(log, nil))}, nats.MaxReconnects(5))
@@ -627,10 +627,10 @@ func TestLeaveTellsHandlersAndItsCaller(t *testing.T) {
 		t.Error("the message that was given back counts as a failure")
 	}
 	natstest.Eventually(t, "the log says what Leave waits for", func() bool {
-		return strings.Contains(log.String(), `waits="1 handler of greeting still runs"`)
+		return strings.Contains(log.String(), `waits="1 handler of greeting is still running"`)
 	})
 	leave()
-	if err := <-left; !errors.Is(err, context.Canceled) || !strings.HasPrefix(err.Error(), "cluster: leave: 1 handler of greeting still runs: ") {
+	if err := <-left; !errors.Is(err, context.Canceled) || !strings.HasPrefix(err.Error(), "cluster: leave: 1 handler of greeting is still running: ") {
 		t.Errorf("Leave returned %v", err)
 	}
 	close(end)

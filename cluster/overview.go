@@ -8,48 +8,78 @@ import (
 	"github.com/catga/catga-go/internal/overview"
 )
 
-// Overview is the work of the whole cluster at one moment.
+// Overview is a snapshot of the workload of the whole cluster, as returned by [Node.Overview].
 type Overview struct {
-	// Kinds are all that a member handles, or of which messages wait, sorted by name.
+	// Kinds has an entry for every kind that a member handles or that has a backlog, sorted by name.
 	Kinds []KindOverview
-	// Mail are the messages to one node that it has not begun, by node.
+	// Mail is the number of unstarted messages in each node's mailbox, by node ID.
 	Mail map[string]int
-	// Reports are those of the members that answered, sorted by node.
+	// Reports holds the reports of the members that responded, sorted by node ID.
 	Reports []Report
-	// Silent are the errors of the other members, by node. They hang, or run an older version.
+	// Silent holds the error for each member that did not respond, by node ID. Such a member is hung or runs an older
+	// version.
 	Silent map[string]error
 }
 
-// Report is what one node says about itself.
+// Report holds the statistics that one node reports about itself.
 type Report struct {
+	// Node is the ID of the node.
 	Node string
-	// Kinds is what the node has done. It has no LastError, because that may quote a message.
+	// Kinds holds the statistics of each kind. LastError is omitted, because it may quote message contents.
 	Kinds []KindStats
-	// TookOver counts the messages that ran here again because another node was lost, by that node.
+	// TookOver counts the messages that failed over to this node, by the ID of the lost node.
 	TookOver map[string]int
-	// Leads are the names that the node leads, or would if their leader were gone.
+	// Leads lists the elections in which the node is a candidate, whether or not it is the current leader.
 	Leads []string
 }
 
 type (
-	// KindOverview is the work of one kind on all nodes: how many messages are Waiting and since when the Oldest has, how
-	// many handlers are Running on how many Places, and how many messages are Retrying or Dead.
+	// KindOverview is the workload of one kind across all nodes. It is an alias of [overview.Kind]:
+	//
+	//	type KindOverview struct {
+	//		Kind     string
+	//		Waiting  int       // backlog: work queue and keyed messages that have not started
+	//		Oldest   time.Time // when the oldest waiting message was stored; zero if there is none
+	//		Running  int       // handlers in flight, including those of calls
+	//		Places   int       // handler slots for the work queue
+	//		Retrying int       // messages that are waiting for a retry
+	//		Dead     int       // dead letters
+	//		Nodes    int       // members that handle the kind and responded
+	//		Paused   int       // how many of those have paused the kind
+	//	}
 	KindOverview = overview.Kind
-	// Histogram counts durations. Add those of several nodes with Plus, and ask for Quantile(0.99).
+	// Histogram is a latency histogram with two buckets per power of two, from 16 µs to one hour. Unlike means and
+	// quantiles, the histograms of several nodes can be added. It is an alias of [meter.Histogram]:
+	//
+	//	type Histogram [56]uint64
+	//
+	//	func (h Histogram) Count() uint64                    // number of samples
+	//	func (h Histogram) Quantile(q float64) time.Duration // accurate to 25 %; 0 without samples
+	//	func (h Histogram) Plus(o Histogram) Histogram       // samples of both
+	//	func (h Histogram) Minus(before Histogram) Histogram // samples added since before
+	//
+	//	// Buckets yields cumulative counts for exporting metrics, with bounds from 64 µs to 18 min.
+	//	func (h Histogram) Buckets(yield func(bound time.Duration, shorter uint64) bool)
 	Histogram = meter.Histogram
-	// Point is what a node did for a kind in five seconds: the runs that were Done and that Failed, and how many messages
-	// were Waiting behind the last one, which had Waited for so long.
+	// Point is the activity of one node for one kind during one [HistoryStep]. It is an alias of [meter.Point]:
+	//
+	//	type Point struct {
+	//		Done    uint64        // handler runs that finished
+	//		Failed  uint64        // how many of those failed
+	//		Waiting uint64        // work queue backlog behind the last message that the node received
+	//		Waited  time.Duration // how long that message had been queued
+	//	}
 	Point = meter.Point
 )
 
-// The time between two points of a History, and their number.
+// HistoryStep (5 s) is the interval between two points of [Node.History], and HistorySteps (180) is their number.
 const (
 	HistoryStep  = meter.PastStep
 	HistorySteps = meter.PastSteps
 )
 
-// Overview asks all members and NATS for the work of the whole cluster: what waits and for how long, what runs, what
-// has failed. It takes a second if a member does not answer. The cluster does nothing for it at other times.
+// Overview queries all members and NATS for the backlog, running handlers and failures of every kind. It takes one
+// second if a member does not respond. The data is collected on demand, so there is no background cost.
 func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	sum, err := overview.Of(ctx, n.nc, n.cfg.Cluster, n.router)
 	if err != nil {
@@ -57,17 +87,18 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	}
 	o := Overview{Kinds: sum.Kinds, Mail: sum.Mail, Silent: sum.Silent}
 	for _, r := range sum.Reports {
-		is := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads}
+		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads}
 		for _, s := range r.Kinds {
-			is.Kinds = append(is.Kinds, KindStats(s))
+			report.Kinds = append(report.Kinds, KindStats(s))
 		}
-		o.Reports = append(o.Reports, is)
+		o.Reports = append(o.Reports, report)
 	}
 	return o, nil
 }
 
-// History returns the last 15 minutes of nodes, by node and kind: HistorySteps points, the oldest first. Without ids, it
-// asks all members. Those that do not answer within a second are missing. Each node keeps its own history in memory.
+// History returns the last 15 minutes of activity of the given nodes, or of all members if ids is empty. The result is
+// indexed by node ID and kind, and each series has [HistorySteps] points, oldest first. Nodes that do not respond
+// within a second are omitted. Each node keeps its history in memory, so a restart clears it.
 func (n *Node) History(ctx context.Context, ids ...string) (map[string]map[string][]Point, error) {
 	all, err := overview.History(ctx, n.router, ids)
 	if err != nil {
@@ -76,18 +107,18 @@ func (n *Node) History(ctx context.Context, ids ...string) (map[string]map[strin
 	return all, nil
 }
 
-// PauseOn is Pause on other nodes. Without ids, it pauses the kind on all members that handle it now. A node that
-// restarts is no longer paused.
+// PauseOn calls [Node.Pause] on the given nodes, or on all current members that handle the kind if ids is empty. A
+// pause does not survive a restart of the paused node.
 func (n *Node) PauseOn(ctx context.Context, kind string, ids ...string) error {
 	return n.pauseOn(ctx, "pause", kind, ids)
 }
 
-// ResumeOn ends a pause on other nodes. Without ids, it does so on all members that handle the kind.
+// ResumeOn calls [Node.Resume] on the given nodes, or on all members that handle the kind if ids is empty.
 func (n *Node) ResumeOn(ctx context.Context, kind string, ids ...string) error {
 	return n.pauseOn(ctx, "resume", kind, ids)
 }
 
-func (n *Node) pauseOn(ctx context.Context, verb, kind string, ids []string) error {
+func (n *Node) pauseOn(ctx context.Context, op, kind string, ids []string) error {
 	if len(ids) == 0 {
 		for _, m := range n.Members() {
 			if m.Handles(kind) {
@@ -97,10 +128,10 @@ func (n *Node) pauseOn(ctx context.Context, verb, kind string, ids []string) err
 	}
 	err := fmt.Errorf("%w for %s", ErrNoHandler, kind)
 	if len(ids) > 0 {
-		err = overview.Pause(ctx, n.router, kind, verb == "resume", ids)
+		err = overview.Pause(ctx, n.router, kind, op == "resume", ids)
 	}
 	if err != nil {
-		return fmt.Errorf("cluster: %s: %w", verb, err)
+		return fmt.Errorf("cluster: %s: %w", op, err)
 	}
 	return nil
 }

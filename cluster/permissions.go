@@ -12,20 +12,22 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Grants are what a NATS user may do. They fit into embedded.User, and String writes them for nats-server.
+// Grants holds the permissions of a NATS user. Assign them to an embedded.User, or use [Grants.String] to format them
+// for a nats-server configuration file.
 type Grants struct {
-	// Publish and Subscribe are the subjects that the user may use.
+	// Publish and Subscribe list the subjects that the user may publish and subscribe to.
 	Publish   []string `json:"publish"`
 	Subscribe []string `json:"subscribe"`
-	// Responses is how many replies the user may send to a request within a minute, to any reply subject.
+	// Responses is how many replies the user may send to the reply subject of each request, within one minute.
 	Responses int `json:"responses"`
 }
 
-// Permissions returns what the NATS user of a node with this Config needs, and nothing else. Cluster, Node and
-// NoProvision count. It is enough for all verbs of this package, for jobs, and for the named stores of package state.
+// Permissions returns the least privileges that the NATS user of a node needs. It reads the Cluster, Node and
+// NoProvision fields of cfg. The result covers every operation of this package and of package jobs, and the named
+// stores of package state.
 //
-// Connect with nats.CustomInboxPrefix("_INBOX_" + Node): then no other node can read the answers that this one gets. If
-// Node is empty, the user is for any node, with the default prefix.
+// Connect with nats.CustomInboxPrefix("_INBOX_" + cfg.Node), so that other nodes cannot read the replies to this one.
+// If cfg.Node is empty, the permissions suit any node that uses the default inbox prefix.
 func Permissions(cfg Config, stores ...string) (Grants, error) {
 	cluster, node := setting.Clean(cfg.Cluster), cmp.Or(setting.Clean(cfg.Node), "*")
 	problems := []error{wire.CheckCluster(cluster)}
@@ -38,27 +40,28 @@ func Permissions(cfg Config, stores ...string) (Grants, error) {
 		problems = append(problems, wire.CheckStore(name))
 	}
 	if err := errors.Join(problems...); err != nil {
-		return Grants{}, failed(fmt.Errorf("permissions: %w", err))
+		return Grants{}, prefixError(fmt.Errorf("permissions: %w", err))
 	}
 	g := Grants{Responses: 10}
 	g.Publish, g.Subscribe = permissions.Grant(cluster, node, inbox, !cfg.NoProvision, stores)
 	return g, nil
 }
 
-// String returns the permissions as they stand in the configuration of nats-server.
+// String formats the permissions in the configuration syntax of nats-server.
 func (g Grants) String() string {
-	return fmt.Sprintf("permissions: {\n  publish: [%s\n  ]\n  subscribe: [%s\n  ]\n  allow_responses: { max: %d, expires: \"1m\" }\n}",
-		wrap(g.Publish), wrap(g.Subscribe), g.Responses)
+	return fmt.Sprintf("permissions: {\n  publish: [%s\n  ]\n  subscribe: [%s\n  ]\n"+
+		"  allow_responses: { max: %d, expires: \"1m\" }\n}",
+		wrapSubjects(g.Publish), wrapSubjects(g.Subscribe), g.Responses)
 }
 
-// wrap returns quoted subjects in lines that people can read.
-func wrap(subjects []string) string {
-	const most = 140
+// wrapSubjects formats subjects as a quoted, comma-separated list, wrapped into lines.
+func wrapSubjects(subjects []string) string {
+	const maxWidth = 140
 	var b strings.Builder
-	width := most
+	width := maxWidth
 	for _, s := range subjects {
 		s = strconv.Quote(s)
-		if width += len(s) + 2; width > most {
+		if width += len(s) + 2; width > maxWidth {
 			b.WriteString("\n    ")
 			width = len(s)
 		} else {

@@ -2,40 +2,41 @@ package cluster
 
 import "github.com/catga/catga-go/routing"
 
-// Strategy is how Pick chooses: RoundRobin, LeastPending, LocalFirst or a PickFunc.
+// Strategy is a load-balancing strategy for [Pick]: [RoundRobin], [LeastPending], [LocalFirst] or a [PickFunc].
 type Strategy interface{ strategy(*callOptions) }
 
-// standard is a strategy of package routing.
-type standard uint8
+// builtinStrategy identifies one of the strategies that package routing implements.
+type builtinStrategy uint8
 
-// The strategies.
+// The built-in load-balancing strategies.
 const (
-	// RoundRobin rotates through the available nodes. It uses the caller's own node only if there is
-	// no other, and a leaving node only as a last resort. It is the default.
-	RoundRobin standard = iota
-	// LeastPending picks two nodes at random and calls the one with fewer pending calls of this caller. Use
-	// it if the time of a handler varies much, or if some nodes are faster than others.
+	// RoundRobin rotates through the available nodes. It uses the caller's own node only if there is no other, and a
+	// leaving node only as a last resort. It is the default.
+	RoundRobin builtinStrategy = iota
+	// LeastPending samples two nodes at random and picks the one with fewer pending calls from this caller (power of
+	// two choices). Use it when handler latency varies widely, or when some nodes are faster than others.
 	LeastPending
-	// LocalFirst uses the caller's own node if it handles the kind, and otherwise RoundRobin. Such a call stays in its
-	// process and does not need NATS.
+	// LocalFirst uses the caller's own node if it handles the kind, and otherwise RoundRobin. A local call stays in the
+	// process and works without NATS.
 	LocalFirst
 )
 
-func (s standard) strategy(o *callOptions) {
+func (s builtinStrategy) strategy(o *callOptions) {
 	o.pick = nil
 	o.Pick = [...]routing.Strategy{routing.RoundRobin, routing.LeastPending, routing.LocalFirst}[s]
 }
 
-// PickFunc returns the id of one of the candidates, which are sorted by id. They handle the kind,
-// match the target's selector and were not tried by this call. Any other id, such as "", chooses none
-// of them: the call is not delivered (ErrNoMember), or goes back to the nodes that refused it. Several
-// goroutines may call a PickFunc at the same time.
+// PickFunc is a custom load-balancing [Strategy] that returns the ID of one of the candidates. The candidates are
+// sorted by ID, handle the kind, match the target's selector, and have not yet been tried by this call.
+//
+// Any other result, such as "", declines all candidates: the call then fails with [ErrNoMember], or retries the nodes
+// that rejected it earlier. A PickFunc must be safe for concurrent use.
 type PickFunc func(kind string, candidates []Member) string
 
 func (f PickFunc) strategy(o *callOptions) { o.pick = f }
 
-// Pick chooses the node for each attempt of a call to Any. A call never goes to a node that it has
-// tried while there is another one.
+// Pick sets the load-balancing strategy of a call to [Any]. The default is [RoundRobin]. A call never returns to a node
+// that it has already tried while an untried one remains.
 func Pick(s Strategy) CallOption {
 	return callOption(func(o *callOptions) {
 		if s != nil {
@@ -44,8 +45,8 @@ func Pick(s Strategy) CallOption {
 	})
 }
 
-// picker shows the candidates to a user's function as members.
-func (n *Node) picker(f PickFunc) routing.Strategy {
+// adaptPickFunc adapts f to package routing, whose candidates have fewer fields than Member.
+func (n *Node) adaptPickFunc(f PickFunc) routing.Strategy {
 	return routing.PickFunc(func(kind string, candidates []routing.Member) string {
 		view := n.View()
 		var members []Member

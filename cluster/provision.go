@@ -8,15 +8,17 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 )
 
-// Provision creates streams of your own if they are missing, as Join does it for the cluster. Config says how many replicas
-// they have, how large they are if they name no size, and whether the node may create them. Any number of nodes may do
-// this at the same time. A bucket is a stream, too: KV_<bucket>, with the subject $KV.<bucket>.> An object store is
-// OBJ_<bucket>: see docs/patterns.md.
+// Provision creates your own JetStream streams if they are missing, in the same way that [Node.Join] creates those of
+// the cluster. The node's [Config] supplies the replica count and the default size limit, and decides whether creating
+// streams is allowed. Any number of nodes may call Provision concurrently.
 //
-// An existing stream is never changed. If its settings do not do what you ask for, the error wraps ErrDiffers and contains
-// the command that fixes it. The other errors are those of Join.
+// A key-value bucket is a stream named KV_<bucket> with the subject "$KV.<bucket>.>", and an object store is a stream
+// named OBJ_<bucket>; see docs/patterns.md.
+//
+// Provision never modifies an existing stream. If its settings are incompatible, the error wraps [ErrDiffers] and
+// includes the command that fixes them. The other errors are the same as those of Join.
 func (n *Node) Provision(ctx context.Context, want ...jetstream.StreamConfig) error {
-	return failed(streams.Ensure(ctx, n.nc, streams.Options{
+	return prefixError(streams.Ensure(ctx, n.nc, streams.Options{
 		Replicas: n.cfg.Replicas, MaxBytes: n.cfg.MaxBytes, NoProvision: n.cfg.NoProvision, Log: n.cfg.Log,
 	}, want...))
 }

@@ -6,40 +6,45 @@ import (
 	"reflect"
 )
 
-// Register registers the methods of a service as handlers: each exported method with one of these forms.
+// Register registers every exported method of service that has one of these forms as a handler:
 //
-//	func (s *Orders) Place(ctx context.Context, m *cluster.Msg[PlaceOrder]) error         // as with Handle
-//	func (s *Orders) Price(ctx context.Context, m *cluster.Msg[GetPrice]) (Price, error)  // as with HandleCall
+//	func (s *Orders) Place(ctx context.Context, m *cluster.Msg[PlaceOrder]) error         // like Handle
+//	func (s *Orders) Price(ctx context.Context, m *cluster.Msg[GetPrice]) (Price, error)  // like HandleCall
 //
-// Other methods have no part in it. Register panics where Handle does, if no method has such a form, and if one takes a
-// message but does not fit otherwise. Use Handle for a kind that needs options.
+// Other methods are ignored. Use [Handle] or [HandleCall] for a kind that needs options.
+//
+// Register panics in the same cases as Handle, if service has no handler methods, and if a method takes a message but
+// has the wrong signature.
 func Register(n *Node, service any) {
 	v, found := reflect.ValueOf(service), 0
 	if !v.IsValid() {
 		panic("cluster: Register: the service is nil")
 	}
 	for i := range v.NumMethod() {
-		kind, h, wrong := handlerOf(n, v.Method(i))
+		kind, h, problem := handlerFromMethod(n, v.Method(i))
 		switch {
-		case wrong != "":
-			panic(fmt.Sprintf("cluster: Register: %T.%s %s", service, v.Type().Method(i).Name, wrong))
+		case problem != "":
+			panic(fmt.Sprintf("cluster: Register: %T.%s %s", service, v.Type().Method(i).Name, problem))
 		case h != nil:
 			n.HandleRaw(kind, h)
 			found++
 		}
 	}
 	if found == 0 {
-		panic(fmt.Sprintf("cluster: Register: %T has no exported method such as func(context.Context, *cluster.Msg[T]) error. If its methods have a pointer receiver, pass a pointer", service))
+		panic(fmt.Sprintf("cluster: Register: %T has no exported method such as "+
+			"func(context.Context, *cluster.Msg[T]) error. "+
+			"If its methods have a pointer receiver, pass a pointer", service))
 	}
 }
 
 // anyMsg is a *Msg[T] whose T is known only at run time.
 type anyMsg interface {
-	decode(n *Node, raw *Msg[Raw]) error
+	decodeFrom(n *Node, raw *Msg[Raw]) error
 }
 
-// handlerOf returns a method as a handler, nothing if it is none, or what is wrong with it.
-func handlerOf(n *Node, method reflect.Value) (kind string, h Handler, wrong string) {
+// handlerFromMethod converts a method to a Handler. It returns zero values for a method that is not meant to be a
+// handler, and describes the problem if the method looks like a handler but has the wrong signature.
+func handlerFromMethod(n *Node, method reflect.Value) (kind string, h Handler, problem string) {
 	t := method.Type()
 	if t.NumIn() != 2 || t.In(0) != reflect.TypeFor[context.Context]() {
 		return "", nil, ""
@@ -53,19 +58,21 @@ func handlerOf(n *Node, method reflect.Value) (kind string, h Handler, wrong str
 	body, _ := t.In(1).Elem().FieldByName("Body")
 	answers := t.NumOut() == 2
 	if t.NumOut() == 0 || t.NumOut() > 2 || t.Out(t.NumOut()-1) != reflect.TypeFor[error]() {
-		return "", nil, "must return an error, or an answer and an error"
+		return "", nil, "must return an error, or a reply and an error"
 	}
 	if !body.Type.Implements(reflect.TypeFor[Message]()) {
-		return "", nil, fmt.Sprintf("takes %v, which is no message: it has no method Kind() string", body.Type)
+		return "", nil, fmt.Sprintf("takes %v, which is not a message: it has no method Kind() string", body.Type)
 	}
 	if answers {
-		if returns, ok := body.Type.MethodByName("Returns"); !ok || returns.Type.NumIn() != 2 || returns.Type.In(1) != t.Out(0) {
-			return "", nil, fmt.Sprintf("answers %v with %v, so the first one needs the method Returns(%[2]v)", body.Type, t.Out(0))
+		if returns, ok := body.Type.MethodByName("Returns"); !ok || returns.Type.NumIn() != 2 ||
+			returns.Type.In(1) != t.Out(0) {
+			return "", nil, fmt.Sprintf("replies to %v with %v, so the request type needs the method Returns(%[2]v)",
+				body.Type, t.Out(0))
 		}
 	}
 	return kindOfType("Register", body.Type), func(ctx context.Context, raw *Msg[Raw]) (Raw, error) {
 		m := reflect.New(t.In(1).Elem())
-		if err := m.Interface().(anyMsg).decode(n, raw); err != nil {
+		if err := m.Interface().(anyMsg).decodeFrom(n, raw); err != nil {
 			return Raw{}, err
 		}
 		out := method.Call([]reflect.Value{reflect.ValueOf(ctx), m})

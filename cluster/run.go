@@ -8,20 +8,22 @@ import (
 	"time"
 )
 
-// leaveLimit is how long Run lets handlers finish: Kubernetes kills a process 30 s after it has told it to end.
-const leaveLimit = 25 * time.Second
+// leaveTimeout is how long Run waits for handlers. Kubernetes kills a process 30 s after SIGTERM by default.
+const leaveTimeout = 25 * time.Second
 
-// Run is the life of a service: it joins the cluster, calls f, and leaves when f has returned. If f is nil, it waits until
-// ctx ends. So ctx should end with SIGTERM: see [signal.NotifyContext].
+// Run manages the whole lifecycle of a service: it joins the cluster, calls f, and shuts down gracefully with
+// [Node.Leave] when f returns. If f is nil, Run waits until ctx is done. Derive ctx from [signal.NotifyContext] to shut
+// down on SIGTERM.
 //
-// The ctx of f ends with ctx, and also if the node ends by itself. Return from f then, and end your HTTP server before.
-// Running handlers have 25 s to finish. Other nodes do the rest.
+// The context passed to f is canceled when ctx is done or the node stops unexpectedly. f should then stop its own
+// servers and return. Running handlers get another 25 s to finish, and unfinished messages are redelivered to other
+// nodes.
 //
-// Run returns nil if it has ended because ctx was canceled, and otherwise what f has returned, or why the node could not join, has
-// ended, or could not leave as it should.
+// Run returns nil after a clean shutdown, including one caused by canceling ctx. Otherwise it returns the error of f,
+// or the reason why the node could not join, stopped unexpectedly or could not leave cleanly.
 func (n *Node) Run(ctx context.Context, f func(context.Context) error) error {
 	if err := n.Join(ctx); err != nil {
-		return apart(ctx, err)
+		return ignoreCancellation(ctx, err)
 	}
 	if f == nil {
 		f = func(ctx context.Context) error {
@@ -38,19 +40,19 @@ func (n *Node) Run(ctx context.Context, f func(context.Context) error) error {
 		case <-work.Done():
 		}
 	})
-	err := apart(work, f(work))
+	err := ignoreCancellation(work, f(work))
 	end()
 	watch.Wait()
 	if n.Err() != nil {
-		return errors.Join(fmt.Errorf("cluster: run: the node has ended by itself: %w", n.Err()), err)
+		return errors.Join(fmt.Errorf("cluster: run: the node stopped unexpectedly: %w", n.Err()), err)
 	}
-	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveLimit)
+	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
 	return errors.Join(err, n.Leave(leave))
 }
 
-// apart returns err, or nil if it only says that ctx was canceled.
-func apart(ctx context.Context, err error) error {
+// ignoreCancellation returns nil if err only reports that ctx was canceled, and otherwise err.
+func ignoreCancellation(ctx context.Context, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
 		return nil
 	}

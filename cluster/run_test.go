@@ -86,7 +86,7 @@ func TestRegisterNamesWhatDoesNotFit(t *testing.T) {
 		"Greet takes cluster_test.greeting":     wrongBody{},
 		"Greet must return an error":            wrongResult{},
 		"needs the method Returns(int)":         wrongAnswer{},
-		"Add takes int, which is no message":    wrongMessage{},
+		"Add takes int, which is not a message": wrongMessage{},
 		"has no exported method such as":        noHandler{},
 		"orders has no exported method such as": orders{},
 	} {

@@ -9,47 +9,53 @@ import (
 	"github.com/catga/catga-go/routing"
 )
 
-// Schedule is a message that is sent again and again, once in the whole cluster each time. It has a Name, a Spec that
-// says when, as NATS reads it, the time Zone of the spec, which is empty for UTC, the Message, which is a Raw, and
-// SkipIfBusy.
+// Schedule describes a cron schedule, as returned by [Node.Schedules]. It is an alias of [routing.Schedule]:
+//
+//	type Schedule struct {
+//		Name       string // unique in the cluster
+//		Spec       string // cron expression or descriptor, in the form that NATS stores
+//		Zone       string // time zone of Spec; empty means UTC
+//		Message    Raw    // message that is sent on every tick
+//		SkipIfBusy bool   // whether overlapping ticks are skipped
+//	}
 type Schedule = routing.Schedule
 
-// ScheduleOption is an option of Schedule.
+// ScheduleOption is an option for [Node.Schedule].
 type ScheduleOption interface{ schedule(*routing.Schedule) }
 
 type scheduleOption func(*routing.Schedule)
 
 func (f scheduleOption) schedule(s *routing.Schedule) { f(s) }
 
-// In is the time zone of a schedule. The default is UTC. It makes no difference to @every. The NATS server must know
-// the zone: use one from time.LoadLocation, or a fixed offset of whole hours. With
-// time.Local, the server may take the time zone of its own machine.
+// In sets the time zone of a cron schedule. The default is UTC, and @every is not affected. The NATS server must know
+// the zone, so use one from [time.LoadLocation] or a fixed offset of whole hours. With [time.Local], the server may use
+// the time zone of its own machine.
 func In(zone *time.Location) ScheduleOption {
 	return scheduleOption(func(s *routing.Schedule) { s.Zone = cron.Zone(zone, time.Now()) })
 }
 
-// Schedule sends m to a node that handles its kind each time that spec says, once in the whole cluster. The
-// NATS server keeps the time, so it works whichever node is down. spec is one of
+// Schedule creates or updates a cron schedule. On every tick, m is sent once in the whole cluster to a node that
+// handles its kind, with the usual retries and dead letters. The NATS server keeps the time, so the schedule does not
+// depend on any particular node. spec has one of these forms:
 //
-//	30 3 * * mon-fri      minute, hour, day of the month, month and weekday
-//	15 30 3 * * mon-fri   the same with a second in front
+//	30 3 * * mon-fri      minute, hour, day of month, month, day of week
+//	15 30 3 * * mon-fri   the same with a leading seconds field
 //	@hourly               also @daily, @weekly, @monthly and @yearly
-//	@every 5m             an interval of whole seconds
+//	@every 5m             a fixed interval of whole seconds
 //
-// Every node may declare the same schedule when it starts: that changes nothing. Another spec or message
-// replaces the one with that name. Messages of a schedule are handled like all others, with retries and dead
-// letters.
+// Schedule is idempotent, so every node can declare the same schedule at startup. A different spec or message replaces
+// the schedule with that name.
 //
-// A run that takes longer than the time to the next one does not hold that up. With ClusterLimit, the times wait
-// for each other instead, and with SkipIfBusy, they are skipped.
+// By default, runs overlap if one takes longer than the interval. Use [ClusterLimit] on the handler to queue ticks
+// instead, or [SkipIfBusy] to skip them.
 //
-// If a time comes while all NATS servers are down, the message is sent when they are back. If they have
-// crashed, it may be missing. In spring, times in the hour that does not exist are skipped. In autumn, those
-// in the hour that comes twice are sent twice.
+// A tick that falls due while all NATS servers are down is sent when they return, but may be lost if they crashed. When
+// daylight saving time starts, ticks in the missing hour are skipped. When it ends, ticks in the repeated hour fire
+// twice.
 //
-// The error wraps ErrSchedule, ErrNoHandler or ErrFull.
+// The error wraps [ErrSchedule], [ErrNoHandler] or [ErrFull].
 func (n *Node) Schedule(ctx context.Context, name, spec string, m Message, opts ...ScheduleOption) error {
-	raw, err := n.encode(m)
+	raw, err := n.encodeMessage(m)
 	if err != nil {
 		return fmt.Errorf("cluster: schedule: %w", err)
 	}
@@ -59,20 +65,20 @@ func (n *Node) Schedule(ctx context.Context, name, spec string, m Message, opts 
 			opt.schedule(&s)
 		}
 	}
-	return failed(n.router.SetSchedule(ctx, s))
+	return prefixError(n.router.SetSchedule(ctx, s))
 }
 
 // Schedules returns the schedules of the cluster, sorted by name.
 func (n *Node) Schedules(ctx context.Context) ([]Schedule, error) {
 	all, err := n.router.Schedules(ctx)
-	return all, failed(err)
+	return all, prefixError(err)
 }
 
-// Unschedule removes a schedule. The error wraps ErrNoSchedule if there is none with that name.
+// Unschedule deletes a schedule. The error wraps [ErrNoSchedule] if no schedule has that name.
 func (n *Node) Unschedule(ctx context.Context, name string) error {
 	err := n.router.RemoveSchedule(ctx, name)
 	if err == nil {
-		n.removeNote(ctx, name)
+		n.removeEndMarker(ctx, name)
 	}
-	return failed(err)
+	return prefixError(err)
 }

@@ -2,23 +2,41 @@ package cluster
 
 import "github.com/catga/catga-go/routing"
 
-// KindStats is what a node has done for one kind: the numbers Received, Calls, Failed, Retried, Dead, InFlight, Places
-// and Retrying, the durations Total and Mean, the Times of all runs, LastError, and whether the kind is Paused.
+// KindStats holds the handler statistics of one node for one kind, counted since [New]. It is an alias of
+// [routing.KindStats]:
+//
+//	type KindStats struct {
+//		Kind      string
+//		Received  uint64        // attempts started for durable messages
+//		Calls     uint64        // calls and at-most-once messages started
+//		Failed    uint64        // runs that returned an error or panicked
+//		Retried   uint64        // retries scheduled after a failure
+//		Dead      uint64        // messages that became dead letters on this node
+//		InFlight  int           // handlers that are running now
+//		Places    int           // handler slots for the work queue
+//		Retrying  int           // messages that failed here and are waiting for a retry
+//		Total     time.Duration // total duration of all finished runs
+//		Mean      time.Duration // mean duration of a run
+//		Times     Histogram     // distribution of run durations
+//		LastError string        // text of the most recent error, at most 1 KiB
+//		Paused    bool          // whether the kind is paused on this node
+//	}
 type KindStats = routing.KindStats
 
-// Stats returns what this node has done since New for each kind that it handles, sorted by kind. It
-// does no I/O.
+// Stats returns the statistics of every kind that this node handles, sorted by kind. It performs no I/O.
 func (n *Node) Stats() []KindStats { return n.router.Stats() }
 
-// Pause stops new runs of the handler of a kind on this node until Resume, for example because a
-// dependency is down. Handlers that run go on.
+// Pause stops this node from starting handlers for a kind until [Node.Resume], for example while a dependency is down.
+// Running handlers continue.
 //
-//   - Shared work goes to other nodes. If no other node handles the kind, it waits.
-//   - Messages to this node wait. Other kinds share the mailbox: if 64 messages wait, all do.
-//   - Calls are refused as busy, so callers go to another node.
+//   - Work queue messages go to other nodes, or wait if no other node handles the kind.
+//   - Messages addressed to this node wait in its mailbox. All kinds share the mailbox, so 64 waiting messages block
+//     the other kinds too.
+//   - Calls are rejected with [ErrBusy], so callers fail over to another node.
 //
-// Other nodes do not see a pause. The error wraps ErrNoHandler if this node does not handle the kind.
-func (n *Node) Pause(kind string) error { return failed(n.router.Pause(kind)) }
+// A pause is local and is not part of the membership view; [Node.PauseOn] pauses other nodes. The error wraps
+// [ErrNoHandler] if this node does not handle the kind.
+func (n *Node) Pause(kind string) error { return prefixError(n.router.Pause(kind)) }
 
-// Resume ends a Pause. The error wraps ErrNoHandler if this node does not handle the kind.
-func (n *Node) Resume(kind string) error { return failed(n.router.Resume(kind)) }
+// Resume undoes [Node.Pause]. The error wraps [ErrNoHandler] if this node does not handle the kind.
+func (n *Node) Resume(kind string) error { return prefixError(n.router.Resume(kind)) }

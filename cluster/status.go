@@ -12,34 +12,34 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// Status is the state of a node, from memory.
+// Status describes the liveness and readiness of a node, as returned by [Node.Status].
 type Status struct {
-	// Live is false if the node has ended: this process cannot bring it back.
+	// Live is false once the node has stopped. A stopped node cannot be restarted.
 	Live bool `json:"live"`
-	// Ready means that the node has joined, or observes, and works. It is false if NATS refuses what the node
-	// needs, such as its connection or a subscription. It stays true if the store cannot be reached: otherwise an
-	// outage of NATS would take all nodes out of service.
+	// Ready reports whether the node has joined, or is observing, and can work. It is false if NATS rejects something
+	// that the node needs, such as its connection or a subscription. It stays true while NATS is unreachable, because
+	// an outage would otherwise take every node out of service.
 	Ready bool `json:"ready"`
-	// Reason says why the node is not ready.
+	// Reason explains why the node is not ready.
 	Reason string `json:"reason,omitempty"`
-	// Connected means that there is a connection to NATS.
+	// Connected reports whether the node is connected to NATS.
 	Connected bool `json:"connected"`
-	// State is the node's own state. It is empty for an observer and before Join.
+	// State is the node's membership state. It is empty for an observer and before Join.
 	State State `json:"state,omitempty"`
-	// Incarnation is the node's own incarnation. It is 0 for an observer and before Join.
+	// Incarnation is the node's incarnation number. It is 0 for an observer and before Join.
 	Incarnation uint64 `json:"incarnation,omitempty"`
-	// Revision is the revision of the view.
+	// Revision is the revision of the node's membership view.
 	Revision uint64 `json:"revision,omitempty"`
-	// Stale means that the store cannot be read, so the view may be old.
+	// Stale reports that the member registry is unreachable, so the view may be out of date.
 	Stale bool `json:"stale"`
 	// StaleSince is when the view became stale.
 	StaleSince time.Time `json:"stale_since,omitzero"`
-	// Evicted means that the others had marked this node as dead, and that it has not joined again.
+	// Evicted reports that this node was declared dead and has not rejoined yet.
 	Evicted bool `json:"evicted"`
 }
 
-// Status returns whether the node is ready for work, why it is not, and since when its view is
-// stale. It does no I/O.
+// Status reports whether the node is live and ready, and why not. It performs no I/O, so it is cheap enough for
+// frequent probes.
 func (n *Node) Status() Status {
 	n.mu.Lock()
 	phase := n.phase
@@ -49,16 +49,16 @@ func (n *Node) Status() Status {
 		st = reg.Status()
 	}
 	out := Status{
-		Live: phase != isClosed, Connected: n.nc.IsConnected(), State: st.State, Incarnation: st.Incarnation,
+		Live: phase != phaseClosed, Connected: n.nc.IsConnected(), State: st.State, Incarnation: st.Incarnation,
 		Revision: st.Revision, Stale: st.Stale, StaleSince: st.StaleSince, Evicted: st.Evicted,
 	}
 	switch err := n.Err(); {
 	case err != nil:
 		out.Reason = "ended: " + err.Error()
-	case phase != hasJoined:
+	case phase != phaseJoined:
 		out.Reason = string(phase)
 	case st.Evicted:
-		out.Reason = "the others had marked this node as dead, and it joins again"
+		out.Reason = "this node was declared dead and is rejoining"
 	case n.refusal.get() != nil:
 		out.Reason = n.refusal.get().Error()
 	case n.cfg.Ready != nil:
@@ -70,14 +70,14 @@ func (n *Node) Status() Status {
 	return out
 }
 
-// Check makes the round trips that Status does not make: JetStream can be written, it has the
-// record of this node, and every consumer of the node exists. Use it by hand or for monitoring, and
-// Status for an orchestrator.
+// Check is a deep health check that makes round trips to NATS. It verifies that JetStream accepts writes, that this
+// node is registered, and that all of its consumers exist. Use it for monitoring and diagnosis, and use [Node.Status]
+// for orchestrator probes.
 //
-// The error wraps ErrNotJoined, ErrClosed, or what NATS said, possibly several of them.
+// The error wraps [ErrNotJoined], [ErrLeaving], [ErrClosed], or one or more errors from NATS.
 func (n *Node) Check(ctx context.Context) error {
 	var all []error
-	for _, p := range n.check(ctx) {
+	for _, p := range n.runChecks(ctx) {
 		if p.err != nil {
 			all = append(all, p.err)
 		}
@@ -88,35 +88,35 @@ func (n *Node) Check(ctx context.Context) error {
 	return fmt.Errorf("cluster: check: %w", errors.Join(all...))
 }
 
-// part is one thing that a check looked at.
-type part struct {
+// checkResult is the result of checking one part of a node.
+type checkResult struct {
 	name string
 	err  error
 }
 
-// check looks at the parts of the node.
-func (n *Node) check(ctx context.Context) []part {
-	reg, err := n.member()
+// runChecks checks the parts of the node in order of dependency, and stops at a failure that makes the rest pointless.
+func (n *Node) runChecks(ctx context.Context) []checkResult {
+	reg, err := n.activeRegistry()
 	n.mu.Lock()
 	switch n.phase {
-	case isJoining:
+	case phaseJoining:
 		err = ErrNotJoined
-	case isLeaving:
+	case phaseLeaving:
 		err = ErrLeaving
 	}
 	n.mu.Unlock()
 	if err != nil {
-		return []part{{"membership", err}}
+		return []checkResult{{"membership", err}}
 	}
 	if !n.nc.IsConnected() {
-		return []part{{"connection", fmt.Errorf("%w (%v)", nats.ErrDisconnected, n.nc.Status())}}
+		return []checkResult{{"connection", fmt.Errorf("%w (%v)", nats.ErrDisconnected, n.nc.Status())}}
 	}
-	return append([]part{{"connection", n.refusal.get()}}, n.parts(ctx, reg)...)
+	return append([]checkResult{{"connection", n.refusal.get()}}, n.checkJetStream(ctx, reg)...)
 }
 
-// parts looks at what NATS stores for the node.
-func (n *Node) parts(ctx context.Context, reg *kvregistry.Registry) []part {
-	parts := []part{{"registry", nil}, {"consumers", nil}}
+// checkJetStream checks the node's member record and its consumers concurrently.
+func (n *Node) checkJetStream(ctx context.Context, reg *kvregistry.Registry) []checkResult {
+	parts := []checkResult{{"registry", nil}, {"consumers", nil}}
 	var both sync.WaitGroup
 	both.Go(func() { parts[0].err = reg.Check(ctx) })
 	both.Go(func() { parts[1].err = n.router.Check(ctx) })

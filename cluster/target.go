@@ -2,54 +2,78 @@ package cluster
 
 import "github.com/catga/catga-go/routing"
 
-// Target says who gets a message: a One, a Many, or Key.
+// Target selects the recipients of a message. [Any], [Key], [To], [Nodes], [All], [Others] and [Topic] return targets;
+// other packages cannot implement the interface. It is an alias of [routing.Target]:
+//
+//	type Target interface{ /* unexported methods */ }
 type Target = routing.Target
 
-// One is a target that one node answers: To or Any.
+// One is a [Target] that resolves to a single node, as [Call] requires. [To] and [Any] return one. It is an alias of
+// [routing.One]:
+//
+//	type One interface {
+//		Target
+//		// unexported methods
+//	}
 type One = routing.One
 
-// Many is a target of any number of nodes: All, Others or Nodes.
+// Many is a [Target] that resolves to any number of nodes, as [Gather] requires. [All], [Others] and [Nodes] return
+// one. It is an alias of [routing.Many]:
+//
+//	type Many interface {
+//		Target
+//		// unexported methods
+//	}
 type Many = routing.Many
 
-// To is the node with that id.
+// To targets the node with the given ID. If that node has crashed, durable messages wait in its mailbox as its
+// [MailPolicy] specifies. If it has left the cluster, sending fails with [ErrNoMember].
 func To(id string) One { return routing.To(id) }
 
-// Key is one of the nodes that handle the kind. The messages of a key are handled one after the other, in
-// the order in which they were stored, whatever their kinds. Those of other keys are handled at the same
-// time. If a handler fails, only the messages of its key wait for the retry. A key is any text on one line.
+// Key targets one of the nodes that handle the kind, with per-key ordering. Messages with the same key are handled
+// sequentially in the order in which they were stored, even across kinds. Different keys are handled concurrently. A
+// key is a non-empty single line of text without leading or trailing spaces.
 //
-// It is for Send and SendBatch: a Call to a Key does not compile.
+// When a handler fails, later messages with the same key wait for its retries while other keys continue. Keys hash to 8
+// partitions, and a backlog of 30,000 messages blocks the rest of its partition (head-of-line blocking).
+//
+// Key is for durable messages only: a [Call] to a Key does not compile.
 func Key(key string) Target { return routing.Key(key) }
 
-// Any is one of the nodes that handle the kind and match all selectors. If a stored message has a
-// selector, the sender chooses the node. If that node goes away before it has handled the message, the
-// message moves to another matching node.
+// Any targets one of the nodes that handle the kind and match all selectors. Without a selector, durable messages go to
+// the work queue of the kind, from which nodes pull as they have free handler slots. With a selector, the sender
+// chooses a node, and the message moves to another matching node if that one leaves or is lost before handling it.
 func Any(where ...Selector) One { return routing.Any(where...) }
 
-// All is every node that handles the kind and matches all selectors, also the sender.
+// All targets every node that handles the kind and matches all selectors, including the sender.
 func All(where ...Selector) Many { return routing.All(where...) }
 
-// Others is All without the sender.
+// Others is like [All], but excludes the sender.
 func Others(where ...Selector) Many { return routing.Others(where...) }
 
-// Nodes is the nodes with those ids. Each one must be a member that handles the kind: otherwise a
-// message is refused, and Gather returns an error for that node.
+// Nodes targets each of the nodes with the given IDs. Every one of them must be a member that handles the kind.
+// Otherwise [Node.Send] rejects the whole message, and [Gather] yields an error for that node.
 func Nodes(ids ...string) Many { return routing.Nodes(ids...) }
 
-// Selector chooses nodes by their metadata. The zero Selector chooses every node.
+// Selector matches nodes by their metadata; see [Where]. The zero Selector matches every node. It is an alias of
+// [routing.Selector]:
+//
+//	type Selector struct{ /* unexported fields */ }
+//
+//	func (s Selector) String() string // the expression in its shortest equivalent form
 type Selector = routing.Selector
 
-// Where chooses the nodes whose metadata meets every requirement of expr, in the syntax of
+// Where returns a selector for the nodes whose metadata meets every requirement in expr. The syntax is that of
 // Kubernetes label selectors:
 //
-//	zone            there is a zone
-//	!canary         there is no canary
-//	zone = a        the zone is a; also zone == a
-//	zone != a       the zone is not a, or there is none
-//	zone in (a, b)  the zone is a or b
-//	zone notin (a)  the zone is not a, or there is none
+//	zone            the key zone exists
+//	!canary         the key canary does not exist
+//	zone = a        zone is a; also written zone == a
+//	zone != a       zone is not a, or does not exist
+//	zone in (a, b)  zone is a or b
+//	zone notin (a)  zone is not a, or does not exist
 //
-// Commas join requirements: "zone in (a,b), !canary". Keys and values are any text without space
-// and = ! ( ) , < >. Numbers are not compared. A selector has 1,024 bytes at most. A bad one fails the
-// verb that uses it: ErrSelector says where it is wrong.
+// Commas combine requirements: "zone in (a,b), !canary". Keys and values may contain any characters except spaces and =
+// ! ( ) , < >. There are no numeric comparisons, and expr is limited to 1,024 bytes. An invalid expression fails the
+// operation that uses it with [ErrSelector], and the error points to the mistake.
 func Where(expr string) Selector { return routing.Where(expr) }

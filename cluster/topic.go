@@ -10,33 +10,34 @@ import (
 	"github.com/catga/catga-go/routing"
 )
 
-// Topic is everyone who follows a topic, now or later: the users in a chat room, or browsers that show the progress of a
-// job. A message is stored once, whatever the number of followers. A topic exists as soon as it has a message.
+// Topic targets a pub/sub topic with history, such as a chat room or the progress feed of a job. Each message is stored
+// once, and any number of current or future followers read it with [Follow] or [Read]. Topics need no setup, and a name
+// may be any text.
 //
 //	err := node.Send(ctx, cluster.Topic("room.42"), said{"ann", "hello"})
 //
-// A name is any text. A topic keeps its last 10,000 messages for 30 days.
+// A topic retains its last 10,000 messages for 30 days.
 //
-// It is for Send and SendBatch, without a delay: a Call to a Topic does not compile.
+// Topic is for durable messages without a delay: a [Call] to a Topic does not compile.
 func Topic(name string) Target { return routing.Topic(name) }
 
-// Start is where Follow begins: Last or Since.
+// Start is the position in a topic at which [Follow] or [Read] begins. [Last] and [Since] return one.
 type Start struct{ start topics.Start }
 
-// Last begins with the last n messages of a topic. Last(0) yields only new ones.
+// Last starts with the last n messages of a topic. Last(0) yields only new messages.
 func Last(n int) Start { return Start{topics.Start{Last: max(n, 0)}} }
 
-// Since begins after the message with that Msg.Seq, so a follower that was away misses nothing. Since(0) begins with the
-// oldest message of a topic.
+// Since starts after the message whose Msg.Seq is seq, so that a follower can resume without a gap. Since(0) starts
+// with the oldest retained message.
 func Since(seq uint64) Start { return Start{topics.Start{After: &seq}} }
 
-// ErrRemoved means that a follower may have missed messages: it was away for longer than the topic keeps them. The loop
-// may go on with those that are left.
+// ErrRemoved means that a follower fell behind the retention limit of its topic and may have missed messages. If the
+// loop continues, it resumes at the oldest retained message.
 var ErrRemoved = outcome.ErrRemoved
 
-// Follow yields the messages of T's kind in a topic: first those that are stored, then each new one, until ctx ends. All
-// followers on all nodes see them in the same order, without gaps or repeats, also while NATS servers fail. Follow[Raw]
-// yields the messages of all kinds.
+// Follow subscribes to a topic. It yields the stored messages of T's kind starting at from, and then each new one until
+// ctx is done. Follow[Raw] yields messages of all kinds. Every follower on every node sees the same order, without gaps
+// or duplicates, even while NATS servers fail.
 //
 //	for m, err := range cluster.Follow[said](ctx, node, "room.42", cluster.Last(50)) {
 //		if err != nil {
@@ -45,11 +46,11 @@ var ErrRemoved = outcome.ErrRemoved
 //		fmt.Fprintf(w, "id: %d\ndata: %s: %s\n\n", m.Seq, m.Body.Who, m.Body.Text)
 //	}
 //
-// A node may have thousands of followers. A slow one holds up nobody: it reads later what it has missed. Followers share
-// the header of a message and the bytes of a Raw, so they must not change them.
+// A node can serve thousands of followers. A slow follower does not block the others; it catches up from storage.
+// Followers share the header of a message and the bytes of a [Raw], and must not modify them.
 //
-// The loop may go on after an error, for instance after ErrRemoved or a message that cannot be decoded. If there can be no
-// more messages, because the node is closed or a permission is missing, it ends by itself.
+// The loop may continue after an error, such as [ErrRemoved] or a message that cannot be decoded. It ends on its own
+// after an error that rules out further messages, such as a closed node or a missing permission.
 func Follow[T Message](ctx context.Context, n *Node, topic string, from Start) iter.Seq2[*Msg[T], error] {
 	var zero T
 	kind := ""
@@ -57,28 +58,28 @@ func Follow[T Message](ctx context.Context, n *Node, topic string, from Start) i
 		kind = kindOf[T]("Follow")
 	}
 	return func(yield func(*Msg[T], error) bool) {
-		for is, err := range n.router.Follow(ctx, topic, from.start) {
-			if err == nil && kind != "" && is.Body.Name != kind {
+		for entry, err := range n.router.Follow(ctx, topic, from.start) {
+			if err == nil && kind != "" && entry.Body.Name != kind {
 				continue
 			}
 			var m *Msg[T]
 			if err == nil {
-				m = &Msg[T]{ID: is.ID, From: is.From, Seq: is.Seq, Sent: is.Sent, Header: is.Header}
+				m = &Msg[T]{ID: entry.ID, From: entry.From, Seq: entry.Seq, Sent: entry.Sent, Header: entry.Header}
 				if body, ok := any(&m.Body).(*Raw); ok {
-					*body = is.Body
-				} else if err = n.router.Decode(is.Body, &m.Body); err != nil {
-					m, err = nil, fmt.Errorf("follow: message %d: %w", is.Seq, err)
+					*body = entry.Body
+				} else if err = n.router.Decode(entry.Body, &m.Body); err != nil {
+					m, err = nil, fmt.Errorf("follow: message %d: %w", entry.Seq, err)
 				}
 			}
-			if !yield(m, failed(err)) {
+			if !yield(m, prefixError(err)) {
 				return
 			}
 		}
 	}
 }
 
-// Read yields the messages of T's kind that are stored in a topic, such as the history of an order, and ends. It sees
-// everything that was stored before the call, on every node. If ctx ends before, it yields an error. Otherwise, it is like Follow.
+// Read is like [Follow], but stops after the stored messages instead of waiting for new ones. It sees every message
+// that any node stored before the call. If ctx is done before the last message, Read yields an error.
 //
 //	for m, err := range cluster.Read[moved](ctx, node, "order.17", cluster.Since(0)) {
 //		if err != nil {

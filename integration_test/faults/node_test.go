@@ -139,7 +139,7 @@ func TestLeaveWithoutAQuorum(t *testing.T) {
 			took := time.Since(begin).Round(100 * time.Millisecond)
 			t.Logf("Leave took %v and returned %v", took, err)
 			told := err == nil
-			if told != alone || !alone && (!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "NATS stores nothing")) || took > 20*time.Second {
+			if told != alone || !alone && (!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "NATS does not accept writes")) || took > 20*time.Second {
 				t.Error("that is wrong")
 			}
 		})

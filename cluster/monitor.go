@@ -1,0 +1,135 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsconn"
+	"github.com/catga/catga-go/internal/streams"
+)
+
+const (
+	connectionPollInterval = 100 * time.Millisecond // how often the monitor polls the connection state
+	checkInterval          = 5 * time.Second        // base interval between two full checks
+	checkIntervalPerMember = 20 * time.Millisecond  // added per member, to bound the total load on NATS
+	recheckInterval        = time.Second            // a problem that lasts this long is not transient
+	leafReplyWait          = 250 * time.Millisecond // how long to wait for a second JetStream to answer
+)
+
+// refusal records why NATS is preventing a joined node from working, such as a revoked permission. A NATS outage is not
+// a refusal, because reporting it would take every node out of service.
+type refusal struct {
+	err   atomic.Pointer[error] // nil while the node can work
+	since time.Time             // start of the current run of failed checks; owned by monitorNATS
+}
+
+func (r *refusal) get() error {
+	if err := r.err.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// monitorNATS periodically repeats the checks of Join, because an operator can change a permission or a limit, or
+// connect a leaf node, at any time.
+func (n *Node) monitorNATS(ctx context.Context) {
+	tick := time.NewTicker(connectionPollInterval)
+	defer tick.Stop()
+	var (
+		last       = n.nc.LastError()
+		connection = n.nc.Stats().Reconnects
+		next       = time.Now().Add(recheckInterval)
+	)
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if !n.nc.IsConnected() {
+			if err := n.nc.LastError(); isConnectionRefusal(err) {
+				n.recordCheckResult(ctx, fmt.Errorf("NATS refuses the connection: %w", err))
+			}
+			continue
+		}
+		now, seen := n.nc.Stats().Reconnects, n.nc.LastError()
+		newRefusal := seen != last && streams.SubscriptionRefused(seen) //nolint:errorlint // identity tells a new error
+		if now == connection && !newRefusal && time.Now().Before(next) {
+			continue
+		}
+		n.recordCheckResult(ctx, n.findRefusal(ctx, now != connection))
+		connection, last = now, n.nc.LastError()
+		next = time.Now().Add(checkInterval + time.Duration(len(n.View().Members))*checkIntervalPerMember)
+		if !n.refusal.since.IsZero() {
+			next = time.Now().Add(recheckInterval)
+		}
+	}
+}
+
+// isConnectionRefusal reports whether err means that a server responded and rejected the connection.
+func isConnectionRefusal(err error) bool {
+	if err == nil {
+		return false
+	}
+	text := strings.ToLower(err.Error())
+	return strings.Contains(text, "connections exceeded") ||
+		strings.Contains(text, "authorization") || strings.Contains(text, "authentication")
+}
+
+// findRefusal returns the first lasting problem that prevents the node from working, or nil.
+func (n *Node) findRefusal(ctx context.Context, reconnected bool) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if reconnected || errors.Is(n.nc.LastError(), nats.ErrMaxSubscriptionsExceeded) {
+		if err := natsconn.Room(ctx, n.nc, 1); err != nil {
+			return err
+		}
+	}
+	if n.Status().State != "" {
+		if err := n.checkSingleJetStream(ctx, leafReplyWait); err != nil {
+			return err
+		}
+	}
+	for _, p := range n.checkJetStream(ctx, n.registry.Load()) {
+		for _, lasting := range []error{
+			ErrDenied, ErrMissing, ErrDiffers, jetstream.ErrConsumerNotFound, jetstream.ErrStreamNotFound,
+		} {
+			if errors.Is(p.err, lasting) {
+				return p.err
+			}
+		}
+	}
+	return nil
+}
+
+// recordCheckResult updates the node's readiness. A failure counts only after it has lasted for recheckInterval,
+// because some problems, such as a deleted consumer, are repaired automatically.
+func (n *Node) recordCheckResult(ctx context.Context, err error) {
+	before, log := n.refusal.get(), n.cfg.Log.With("cluster", n.cfg.Cluster, "node", n.id)
+	switch {
+	case ctx.Err() != nil:
+	case err == nil:
+		n.refusal.since = time.Time{}
+		n.refusal.err.Store(nil)
+		if before != nil {
+			log.Info("this node works again")
+		}
+		if errors.Is(before, nats.ErrMaxSubscriptionsExceeded) || errors.Is(before, streams.ErrDenied) {
+			_ = n.nc.ForceReconnect() // The server dropped subscriptions, and a reconnect restores them.
+		}
+	case n.refusal.since.IsZero():
+		n.refusal.since = time.Now()
+	case time.Since(n.refusal.since) >= recheckInterval:
+		n.refusal.err.Store(&err)
+		if before == nil {
+			log.Error("this node cannot work", "err", err)
+		}
+	}
+}
