@@ -44,6 +44,11 @@ func stored(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) 
 		if err != nil {
 			return s, fmt.Errorf("list what is stored in %s: %w", stream, err)
 		}
+		if l.Stream == wire.Work { // It is the first of these streams, and records the scheme for all of them.
+			if s.naming, err = wire.ParseNaming(i.Config.Metadata); err != nil {
+				return s, err
+			}
+		}
 		for subject, n := range i.State.Subjects {
 			what, rest := names.ParseSubject(subject)
 			c := &consumer{stream: stream, subject: subject}

@@ -1,6 +1,6 @@
 // Package streams creates the JetStream streams of a cluster and checks the ones that exist.
 //
-// It never changes an existing stream. Sizes and ages are up to the operator. If another setting
+// It never changes the settings of an existing stream. Sizes and ages are up to the operator. If another setting
 // breaks a promise, the error contains the command that fixes it. Any number of nodes may create
 // the same streams at the same time.
 //
@@ -10,6 +10,7 @@
 //   - permission.go finds out what a user may not do.
 //   - answers.go asks what several servers may answer.
 //   - elsewhere.go finds another JetStream that stores the same messages.
+//   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
 //   - read.go, purge.go, batch.go and consumers.go do what nats.go cannot, or not as surely.
 //   - patience.go repeats a request while a server restarts.
 //   - errors.go says for each error what to do.

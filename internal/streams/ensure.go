@@ -126,6 +126,11 @@ func (a *attempt) run(ctx context.Context, want []jetstream.StreamConfig) error 
 			}
 		}
 	}
+	if len(missing) > 0 && !a.NoProvision {
+		if err := checkStreamCase(ctx, a.js, missing); err != nil {
+			return err
+		}
+	}
 	for i, c := range missing {
 		if a.NoProvision {
 			return fmt.Errorf("%w: %s: create it with `nats stream add`, or unset Config.NoProvision", ErrMissing, c.Name)

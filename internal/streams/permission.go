@@ -19,25 +19,10 @@ import (
 // It asks the server. If the server does not tell, the answer is nil: then only an operation that
 // fails shows what is missing.
 func Permitted(ctx context.Context, nc *nats.Conn, publish, subscribe []string) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	type answer struct {
-		Server struct{ ID string }
-		Data   struct {
-			Permissions struct{ Publish, Subscribe permission }
-		}
-	}
-	var user answer
-	err := answers(ctx, nc, &nats.Msg{Subject: "$SYS.REQ.USER.INFO"}, func(m *nats.Msg) bool {
-		user = answer{}
-		silent := m.Header.Get("Status") != "" || json.Unmarshal(m.Data, &user) != nil
-		// The servers behind a leaf node answer, too. They tell what the leaf node may do.
-		return !silent && user.Server.ID != nc.ConnectedServerId()
-	})
+	granted, err := readPermissions(ctx, nc)
 	if err != nil {
 		return inboxDenied(nc)
 	}
-	granted := user.Data.Permissions
 	var lacks []string
 	if missing := granted.Publish.lacks(publish); len(missing) > 0 {
 		lacks = append(lacks, "publish to "+strings.Join(missing, ", "))
@@ -49,6 +34,42 @@ func Permitted(ctx context.Context, nc *nats.Conn, publish, subscribe []string) 
 		return nil
 	}
 	return fmt.Errorf("%w: allow this NATS user to %s", ErrDenied, strings.Join(lacks, ", and to "))
+}
+
+// mayPublish reports whether the server confirms that the user of nc may publish to subject.
+func mayPublish(ctx context.Context, nc *nats.Conn, subject string) bool {
+	if violates(nc.LastError(), "publish", userInfoSubject) {
+		return false // Asking again would only wait for the timeout.
+	}
+	granted, err := readPermissions(ctx, nc)
+	return err == nil && granted.told && len(granted.Publish.lacks([]string{subject})) == 0
+}
+
+const userInfoSubject = "$SYS.REQ.USER.INFO"
+
+// userPermissions are the permissions of a NATS user.
+type userPermissions struct {
+	Publish, Subscribe permission
+	told               bool // False if the server does not reveal them. Both lists are empty then.
+}
+
+// readPermissions asks the connected server for the permissions of the user of nc.
+func readPermissions(ctx context.Context, nc *nats.Conn) (userPermissions, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	type answer struct {
+		Server struct{ ID string }
+		Data   struct{ Permissions userPermissions }
+	}
+	var user answer
+	err := answers(ctx, nc, &nats.Msg{Subject: userInfoSubject}, func(m *nats.Msg) bool {
+		user = answer{}
+		silent := m.Header.Get("Status") != "" || json.Unmarshal(m.Data, &user) != nil
+		// The servers behind a leaf node answer, too. They tell what the leaf node may do.
+		return !silent && user.Server.ID != nc.ConnectedServerId()
+	})
+	user.Data.Permissions.told = user.Server.ID != ""
+	return user.Data.Permissions, err
 }
 
 // permission is what a user may publish or subscribe to. An empty Allow allows everything.
