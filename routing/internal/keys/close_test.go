@@ -35,7 +35,7 @@ func TestCloseWhileNATSHangs(t *testing.T) {
 	}
 	begin := time.Now()
 	k.Close()
-	if took := time.Since(begin); took > askLimit/2 {
+	if took := time.Since(begin); took > requestTimeout/2 {
 		t.Errorf("Close took %v", took)
 	}
 }

@@ -180,7 +180,7 @@ func (l *lab) next(partition int) string {
 			continue
 		}
 		then := now.Next(append(all, members.Member{ID: id, Kinds: []string{"k"}, Mail: "wait"}), true)
-		if members.Turn(turn(partition), then.Workers("")) == id {
+		if members.Turn(lockName(partition), then.Workers("")) == id {
 			return id
 		}
 	}
@@ -218,9 +218,9 @@ func keysOf(partition, n int) (all []string) {
 }
 
 // progressOf reads what the dispatcher of a partition has written down.
-func (n *node) progressOf(t testing.TB, partition int) (progress, uint64, error) {
-	m, _, err := streams.Get(t.Context(), n.nc, n.stream, streams.Query{LastBySubj: n.progressSubject(partition)})
-	return decode[progress](m.Data), m.Seq, err
+func (n *node) progressOf(t testing.TB, partition int) (checkpoint, uint64, error) {
+	m, _, err := streams.Get(t.Context(), n.nc, n.stream, streams.Query{LastBySubj: n.checkpointSubject(partition)})
+	return decodeJSON[checkpoint](m.Data), m.Seq, err
 }
 
 // receive waits for what a handler says.

@@ -48,23 +48,23 @@ func TestEstate(t *testing.T) {
 		"what is done is not written":    {read: 3, done: set(4, 7, 8), cursor: 3, began: 8, wait: []uint64{6, 9}},
 		"a crash is not written":         {read: 3, crashes: map[uint64]int{8: 1}, cursor: 3, began: 8, wait: []uint64{4, 6, 7, 8, 9}},
 	} {
-		e := estate{
-			old: progress{Read: c.read, Open: distancesOf(c.open)}, done: c.done, crashes: c.crashes,
-			runs: map[uint64]*inherited{},
+		e := recoveredState{
+			previous: checkpoint{Read: c.read, Open: encodeDeltas(c.open)}, done: c.done, crashes: c.crashes,
+			runs: map[uint64]*pendingRun{},
 		}
 		for _, seq := range c.runs {
-			e.runs[seq] = &inherited{}
+			e.runs[seq] = &pendingRun{}
 		}
-		d := dispatcher{estate: e}
-		d.cursor = d.begin()
-		if d.cursor != c.cursor || d.began != c.began {
-			t.Errorf("%s: begins to read after %d, and messages begin from %d on", name, d.cursor, d.began)
+		d := dispatcher{recoveredState: e}
+		d.cursor = d.initPositions()
+		if d.cursor != c.cursor || d.lastStarted != c.began {
+			t.Errorf("%s: begins to read after %d, and messages begin from %d on", name, d.cursor, d.lastStarted)
 		}
 		for seq := uint64(1); seq <= 9; seq++ {
-			d.add(streams.Message{Seq: seq, Header: map[string][]string{store.HeaderKey: {string("cab"[seq%3])}, store.HeaderKind: {"k"}}})
+			d.addMessage(streams.Message{Seq: seq, Header: map[string][]string{store.HeaderKey: {string("cab"[seq%3])}, store.HeaderKind: {"k"}}})
 		}
 		var wait []uint64
-		for _, m := range d.lines.open() {
+		for _, m := range d.queues.compact() {
 			wait = append(wait, m.seq)
 		}
 		if !slices.Equal(wait, c.wait) {
@@ -77,26 +77,26 @@ func TestEstate(t *testing.T) {
 func TestEnd(t *testing.T) {
 	const long = time.Hour
 	for name, c := range map[string]struct {
-		answer  answer
+		answer  runResult
 		err     error
 		want    message // its failures and crashes, and whether it is done
 		pauses  bool    // before it begins again
 		fails   error
 		missing bool // no node handles the kind
 	}{
-		"done":                    {answer: answer{Is: isDone}, want: message{done: true}},
-		"failed":                  {answer: answer{Is: failed, Pause: long.Milliseconds()}, want: message{failures: 1}, pauses: true},
-		"no node has room":        {answer: answer{Is: refused}, pauses: true},
-		"its node was closed":     {answer: answer{Is: stopped}},
+		"done":                    {answer: runResult{Is: statusDone}, want: message{done: true}},
+		"failed":                  {answer: runResult{Is: statusFailed, Pause: long.Milliseconds()}, want: message{failures: 1}, pauses: true},
+		"no node has room":        {answer: runResult{Is: statusRefused}, pauses: true},
+		"its node was closed":     {answer: runResult{Is: statusStopped}},
 		"its node is gone":        {err: outcome.ErrUnknown, want: message{crashes: 1}},
 		"it did not arrive":       {err: outcome.NotDelivered(outcome.ErrNoMember), pauses: true},
 		"no node handles it":      {err: outcome.NotDelivered(outcome.ErrNoHandler), pauses: true, missing: true},
-		"another node dispatches": {answer: answer{Is: tooOld}, fails: errSuccessor},
+		"another node dispatches": {answer: runResult{Is: statusSuperseded}, fails: errSuperseded},
 	} {
 		d := dispatcher{}
-		d.lines.add(&message{seq: 1, key: "a", kind: "k"})
-		m := d.lines.next(time.Now())
-		if err := d.end(m, c.answer, c.err); !errors.Is(err, c.fails) {
+		d.queues.add(&message{seq: 1, key: "a", kind: "k"})
+		m := d.queues.startNext(time.Now())
+		if err := d.recordResult(m, c.answer, c.err); !errors.Is(err, c.fails) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if m.done != c.want.done || m.failures != c.want.failures || m.crashes != c.want.crashes {
@@ -105,10 +105,10 @@ func TestEnd(t *testing.T) {
 		if c.fails != nil || m.done {
 			continue
 		}
-		if again := d.lines.next(time.Now()) != nil; again == c.pauses {
+		if again := d.queues.startNext(time.Now()) != nil; again == c.pauses {
 			t.Errorf("%s: it begins again at once: %v", name, again)
 		}
-		if missing := !d.lines.kind("k").missing.IsZero(); missing != c.missing {
+		if missing := !d.queues.forKind("k").unhandledSince.IsZero(); missing != c.missing {
 			t.Errorf("%s: no node handles the kind: %v", name, missing)
 		}
 	}
@@ -117,18 +117,18 @@ func TestEnd(t *testing.T) {
 // A message fails for weeks, and now and then its node is killed. That does not make it a dead letter.
 func TestCrashesBetweenFailures(t *testing.T) {
 	d := dispatcher{}
-	d.lines.add(&message{seq: 1, key: "a", kind: "k"})
+	d.queues.add(&message{seq: 1, key: "a", kind: "k"})
 	for day := range 10 {
 		for _, c := range []struct {
-			answer answer
+			answer runResult
 			err    error
-		}{{answer{Is: failed}, nil}, {answer{}, outcome.ErrUnknown}} {
-			d.lines.tick(time.Now().Add(time.Hour))
-			m := d.lines.next(time.Now())
+		}{{runResult{Is: statusFailed}, nil}, {runResult{}, outcome.ErrUnknown}} {
+			d.queues.tick(time.Now().Add(time.Hour))
+			m := d.queues.startNext(time.Now())
 			if m.crashes > 1 {
 				t.Fatalf("%d crashes in a row on day %d", m.crashes, day)
 			}
-			if err := d.end(m, c.answer, c.err); err != nil {
+			if err := d.recordResult(m, c.answer, c.err); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -137,43 +137,43 @@ func TestCrashesBetweenFailures(t *testing.T) {
 
 // A node has got messages 1 to 4 of a key at once.
 func TestEndOfMany(t *testing.T) {
-	late := &inherited{}
+	late := &pendingRun{}
 	for name, c := range map[string]struct {
-		answer answer
+		answer runResult
 		err    error
 		done   int
 		next   message // what is known of the next one
 	}{
-		"an older node runs one": {answer: answer{Is: isDone}, done: 1},
-		"all are done":           {answer: answer{Is: isDone, Seq: 4}, done: 4},
-		"two are done in time":   {answer: answer{Is: isDone, Seq: 2}, done: 2},
-		"one fails":              {answer: answer{Is: failed, Seq: 3}, done: 2, next: message{failures: 1}},
-		"one takes long":         {answer: answer{Is: goesOn, Seq: 3, old: late}, done: 2, next: message{old: late}},
+		"an older node runs one": {answer: runResult{Is: statusDone}, done: 1},
+		"all are done":           {answer: runResult{Is: statusDone, Seq: 4}, done: 4},
+		"two are done in time":   {answer: runResult{Is: statusDone, Seq: 2}, done: 2},
+		"one fails":              {answer: runResult{Is: statusFailed, Seq: 3}, done: 2, next: message{failures: 1}},
+		"one takes long":         {answer: runResult{Is: statusRunning, Seq: 3, pending: late}, done: 2, next: message{pending: late}},
 		"their node is gone":     {err: outcome.ErrUnknown, next: message{crashes: 1}},
 	} {
 		d := dispatcher{}
 		for seq := range uint64(4) {
-			d.lines.add(&message{seq: seq + 1, key: "a", kind: "k"})
-			d.lines.tick(time.Now())
+			d.queues.add(&message{seq: seq + 1, key: "a", kind: "k"})
+			d.queues.tick(time.Now())
 		}
-		m := d.lines.next(time.Now())
-		d.lines.follow(m)
-		if err := d.end(m, c.answer, c.err); err != nil {
+		m := d.queues.startNext(time.Now())
+		d.queues.extendBatch(m)
+		if err := d.recordResult(m, c.answer, c.err); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		open := d.lines.open()
-		if len(open) != 4-c.done || d.lines.size != len(open) {
+		open := d.queues.compact()
+		if len(open) != 4-c.done || d.queues.size != len(open) {
 			t.Errorf("%s: %d are open", name, len(open))
 		}
 		for i, m := range open {
 			if i > 0 && c.err == nil {
 				c.next = message{}
 			}
-			if m.failures != c.next.failures || m.crashes != c.next.crashes || m.old != c.next.old {
+			if m.failures != c.next.failures || m.crashes != c.next.crashes || m.pending != c.next.pending {
 				t.Errorf("%s: %+v", name, m)
 			}
 		}
-		if m := d.lines.next(time.Now()); m != nil && m != open[0] {
+		if m := d.queues.startNext(time.Now()); m != nil && m != open[0] {
 			t.Errorf("%s: %d begins", name, m.seq)
 		}
 	}
@@ -198,7 +198,7 @@ func (l *ledger) run(_ context.Context, m *handler.Message) error {
 	}
 	l.runs[m.Key] = true
 	l.mu.Unlock()
-	<-time.After(time.Millisecond) // the work
+	time.Sleep(time.Millisecond) // stands in for work, so that runs could overlap
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.runs[m.Key] = false
@@ -335,13 +335,13 @@ func TestOldMessageWaitsForItsNode(t *testing.T) {
 	}
 	l.set(members.Member{ID: "gone", Token: "gone", State: members.Left, Kinds: []string{"gone"}, Mail: "wait"})
 	d := &dispatcher{Keys: n.Keys, partition: 3, term: term{t.Context(), 1}, ctx: t.Context(), results: make(chan func() error)}
-	d.lines.add(&message{seq: stored.Seq, key: key, kind: "gone", stored: time.Now().Add(-73 * time.Hour)})
-	d.lines.kind("gone").missing = time.Now().Add(-5 * time.Hour)
-	d.give()
+	d.queues.add(&message{seq: stored.Seq, key: key, kind: "gone", stored: time.Now().Add(-73 * time.Hour)})
+	d.queues.forKind("gone").unhandledSince = time.Now().Add(-5 * time.Hour)
+	d.assignReady()
 	if err := (<-d.results)(); err != nil {
 		t.Fatal(err)
 	}
-	if len(d.lines.open()) != 1 {
+	if len(d.queues.compact()) != 1 {
 		t.Error("it is a dead letter")
 	}
 }
@@ -355,24 +355,24 @@ func TestPauseWhileDispatchersChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old.Read, old.Open, old.Tries = 1, distancesOf([]uint64{1}), map[int]tries{0: {1, 0, 10_000}}
+	old.Read, old.Open, old.Tries = 1, encodeDeltas([]uint64{1}), map[int]retryState{0: {1, 0, 10_000}}
 	next := func(fence uint64) *dispatcher {
 		return &dispatcher{
 			Keys: n.Keys, partition: 3, term: term{t.Context(), fence}, ctx: t.Context(),
-			estate: estate{done: map[uint64]bool{}, runs: map[uint64]*inherited{}},
+			recoveredState: recoveredState{done: map[uint64]bool{}, runs: map[uint64]*pendingRun{}},
 		}
 	}
-	if _, err := next(old.Term).save(t.Context(), old, revision); err != nil {
+	if _, err := next(old.Term).saveCheckpoint(t.Context(), old, revision); err != nil {
 		t.Fatal(err)
 	}
 	begin := time.Now()
 	for i := range uint64(2) {
-		<-time.After(2 * time.Second)
+		time.Sleep(2 * time.Second) // part of the backoff elapses before each takeover
 		d := next(old.Term + 1 + i)
 		if err := d.takeOver(); err != nil { // and it ends before it has read the message
 			t.Fatal(err)
 		}
-		if pause := d.open[1].after(d.saved).Sub(begin).Round(time.Second); pause != 10*time.Second {
+		if pause := d.open[1].retryAt(d.loadedAt).Sub(begin).Round(time.Second); pause != 10*time.Second {
 			t.Errorf("the retry comes %v after the failure", pause)
 		}
 	}

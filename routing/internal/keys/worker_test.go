@@ -14,21 +14,21 @@ import (
 func TestWorkerBegins(t *testing.T) {
 	w := worker{}
 	for _, c := range []struct {
-		order
-		want result // empty: it runs
+		assignment
+		want runStatus // empty: it runs
 	}{
-		{order{Term: 5, Seq: 1}, ""},
-		{order{Term: 5, Seq: 2}, ""},
-		{order{Term: 5, Seq: 1}, refused},
-		{order{Term: 4, Seq: 3}, tooOld},
-		{order{Term: 6, Seq: 1}, refused},
-		{order{Term: 5, Seq: 4}, tooOld},
-		{order{Term: 4, Seq: 3, Partition: 1}, ""},
-		{order{Term: 9, Seq: 3, Partition: store.Partitions}, tooOld},
-		{order{Term: 9, Seq: 3, Partition: -1}, tooOld},
+		{assignment{Term: 5, Seq: 1}, ""},
+		{assignment{Term: 5, Seq: 2}, ""},
+		{assignment{Term: 5, Seq: 1}, statusRefused},
+		{assignment{Term: 4, Seq: 3}, statusSuperseded},
+		{assignment{Term: 6, Seq: 1}, statusRefused},
+		{assignment{Term: 5, Seq: 4}, statusSuperseded},
+		{assignment{Term: 4, Seq: 3, Partition: 1}, ""},
+		{assignment{Term: 9, Seq: 3, Partition: store.Partitions}, statusSuperseded},
+		{assignment{Term: 9, Seq: 3, Partition: -1}, statusSuperseded},
 	} {
-		if r, v := w.begin(t.Context(), c.order); v.Is != c.want || (r != nil) != (c.want == "") {
-			t.Errorf("%+v: %q", c.order, v.Is)
+		if r, v := w.registerRun(t.Context(), c.assignment); v.Is != c.want || (r != nil) != (c.want == "") {
+			t.Errorf("%+v: %q", c.assignment, v.Is)
 		}
 	}
 }
@@ -58,28 +58,28 @@ func TestWorkerRunsMany(t *testing.T) {
 		}
 		seqs = append(seqs, m.Seq)
 	}
-	call := func(handle handler.Func, seqs ...uint64) (v answer) {
-		a, err := handle(t.Context(), &handler.Message{Data: encode(order{
-			Partition: 3, Term: 1 << 60, Kind: "k", Seq: seqs[0], Next: distancesOf(seqs[1:]), Fence: 10,
+	call := func(handle handler.Func, seqs ...uint64) (v runResult) {
+		a, err := handle(t.Context(), &handler.Message{Data: encodeJSON(assignment{
+			Partition: 3, Term: 1 << 60, Kind: "k", Seq: seqs[0], Next: encodeDeltas(seqs[1:]), Fence: 10,
 		})})
 		if err != nil {
 			t.Error(err)
 		}
-		return decode[answer](a.Data)
+		return decodeJSON[runResult](a.Data)
 	}
-	call(n.worker.tell, seqs[0]) // from now on, it takes nothing from the dispatcher
+	call(n.worker.handleStatus, seqs[0]) // from now on, it takes nothing from the dispatcher
 	n.runner.Resume()
-	if v := call(n.worker.run, seqs[:4]...); v != (answer{Is: goesOn, Seq: seqs[2]}) {
+	if v := call(n.worker.handleRun, seqs[:4]...); v != (runResult{Is: statusRunning, Seq: seqs[2]}) {
 		t.Errorf("while the third one runs: %+v", v)
 	}
 	close(end)
-	if v := call(n.worker.tell, seqs[2]); v.Is != isDone {
+	if v := call(n.worker.handleStatus, seqs[2]); v.Is != statusDone {
 		t.Errorf("when it has ended: %+v", v)
 	}
-	if v := call(n.worker.run, seqs[3:]...); v.Is != failed || v.Seq != seqs[4] {
+	if v := call(n.worker.handleRun, seqs[3:]...); v.Is != statusFailed || v.Seq != seqs[4] {
 		t.Errorf("the second one fails: %+v", v)
 	}
-	if v := call(n.worker.tell, seqs[4]); v.Is != failed || v.Pause == 0 {
+	if v := call(n.worker.handleStatus, seqs[4]); v.Is != statusFailed || v.Pause == 0 {
 		t.Errorf("a dispatcher that asks late hears %+v", v)
 	}
 	for i, want := range []uint64{10, 11, 12, 10, 11} {

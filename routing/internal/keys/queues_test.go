@@ -12,7 +12,7 @@ import (
 func TestLines(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		var l lines
+		var l keyQueues
 		now := time.Unix(0, 0)
 		running := map[string]*message{}
 		ended := map[string]uint64{} // the last one of each key
@@ -27,7 +27,7 @@ func TestLines(t *testing.T) {
 				added++
 			}
 			l.tick(now)
-			for m := l.next(now); m != nil; m = l.next(now) {
+			for m := l.startNext(now); m != nil; m = l.startNext(now) {
 				if running[m.key] != nil {
 					t.Fatalf("seed %d: %d begins while %d runs", seed, m.seq, running[m.key].seq)
 				}
@@ -37,60 +37,60 @@ func TestLines(t *testing.T) {
 				if m.seq != l.keys[m.key][0].seq {
 					t.Fatalf("seed %d: %d begins before %d", seed, m.seq, l.keys[m.key][0].seq)
 				}
-				l.follow(m)
+				l.extendBatch(m)
 				running[m.key] = m
 			}
 			for key, m := range running {
-				for next := m.next; next > 0 && r.IntN(2) == 0; next-- { // its node is done with it, and has begun the next one
-					m = l.pass(m)
+				for next := m.batched; next > 0 && r.IntN(2) == 0; next-- { // its node is done with it, and has begun the next one
+					m = l.popHead(m)
 					running[key] = m
 					done++
 				}
 				switch soon := now.Add(time.Duration(r.IntN(20))); r.IntN(5) {
 				case 0:
-					l.end(m)
+					l.finish(m)
 					ended[key] = m.seq
 					done++
 				case 1:
-					l.again(m, soon)
+					l.retry(m, soon)
 				case 2:
-					l.refuse(m, soon)
+					l.requeueRefused(m, soon)
 				default:
 					continue
 				}
 				delete(running, key)
 			}
-			for i, m := range l.open() {
+			for i, m := range l.compact() {
 				if m.done || i > 0 && m.seq <= l.all[i-1].seq {
 					t.Fatalf("seed %d: %+v is open", seed, m)
 				}
 			}
 			now = now.Add(time.Duration(r.IntN(5)))
 		}
-		if done != added || len(l.rest) != added {
-			t.Fatalf("seed %d: %d of %d have ended, and %d can be removed", seed, done, added, len(l.rest))
+		if done != added || len(l.finished) != added {
+			t.Fatalf("seed %d: %d of %d have ended, and %d can be removed", seed, done, added, len(l.finished))
 		}
 	}
 }
 
 // If a message runs, or is done, the ones of its key before it are done: they had to end first.
 func TestLaterMessageRuns(t *testing.T) {
-	var l lines
+	var l keyQueues
 	now := time.Unix(0, 0)
 	l.add(&message{seq: 1, key: "a"})
 	l.add(&message{seq: 2, key: "b"})
-	l.drop("a")
+	l.dropKey("a")
 	l.add(&message{seq: 3, key: "a"})
 	for _, want := range []uint64{2, 3} {
-		if m := l.next(now); m == nil || m.seq != want {
+		if m := l.startNext(now); m == nil || m.seq != want {
 			t.Errorf("%+v begins, not %d", m, want)
 		}
 		l.tick(now)
 	}
-	if m := l.next(now); m != nil {
+	if m := l.startNext(now); m != nil {
 		t.Errorf("%+v begins", m)
 	}
-	if open := l.open(); len(open) != 2 || l.size != 2 {
+	if open := l.compact(); len(open) != 2 || l.size != 2 {
 		t.Errorf("%d are open", len(open))
 	}
 }
@@ -106,21 +106,21 @@ func TestFollow(t *testing.T) {
 		"another kind":                   {line: []message{{}, {}, {kind: "other"}, {}}, want: 1},
 		"the first one crashed its node": {line: []message{{crashes: 1}, {}}},
 		"a later one did":                {line: []message{{}, {}, {crashes: 1}}, want: 1},
-		"the first one runs already":     {line: []message{{old: &inherited{}}, {}}},
-		"many":                           {line: make([]message, 100), want: mostInOrder - 1},
+		"the first one runs already":     {line: []message{{pending: &pendingRun{}}, {}}},
+		"many":                           {line: make([]message, 100), want: maxBatchSize - 1},
 	} {
-		var l lines
+		var l keyQueues
 		for _, m := range c.line {
 			l.add(&m)
 		}
 		now := time.Unix(0, 0)
-		if m := l.next(now); len(l.follow(m)) != 0 {
+		if m := l.startNext(now); len(l.extendBatch(m)) != 0 {
 			t.Errorf("%s: some follow at once: they are suspect if the node crashes", name)
 		}
-		for range mostInOrder {
+		for range maxBatchSize {
 			l.tick(now)
 		}
-		if got := l.follow(l.keys[""][0]); len(got) != c.want {
+		if got := l.extendBatch(l.keys[""][0]); len(got) != c.want {
 			t.Errorf("%s: %d follow, want %d", name, len(got), c.want)
 		}
 	}
@@ -129,7 +129,7 @@ func TestFollow(t *testing.T) {
 // Nodes that have no room for a kind are not asked again and again, and other kinds do not wait for them.
 func TestBusyKind(t *testing.T) {
 	const room, waiting = 10, 5000
-	var l lines
+	var l keyQueues
 	now := time.Unix(0, 0)
 	for i := range waiting {
 		l.add(&message{seq: uint64(i + 1), key: fmt.Sprint(i), kind: "slow"})
@@ -137,7 +137,7 @@ func TestBusyKind(t *testing.T) {
 	l.add(&message{seq: waiting + 1, key: "x", kind: "fast"})
 	running, refused, fast := 0, 0, false
 	for range 200 { // 10 s in which nothing ends
-		for m := l.next(now); m != nil; m = l.next(now) {
+		for m := l.startNext(now); m != nil; m = l.startNext(now) {
 			switch {
 			case m.kind == "fast":
 				fast = true
@@ -145,10 +145,10 @@ func TestBusyKind(t *testing.T) {
 				running++
 			default:
 				refused++
-				l.refuse(m, now.Add(againSoon))
+				l.requeueRefused(m, now.Add(retryDelay))
 			}
 		}
-		now = now.Add(tickEvery)
+		now = now.Add(tickInterval)
 		l.tick(now)
 	}
 	if running != room || !fast || refused > 3*200 {
@@ -158,23 +158,23 @@ func TestBusyKind(t *testing.T) {
 
 func TestProgress(t *testing.T) {
 	now := time.Unix(1_797_539_555, 0)
-	var p progress
-	p.set([]*message{
+	var p checkpoint
+	p.setOpen([]*message{
 		{seq: 1_797_539_555_257_953},
-		{seq: 1_797_539_555_257_954, failures: 2, after: now.Add(1500 * time.Millisecond)},
+		{seq: 1_797_539_555_257_954, failures: 2, retryAt: now.Add(1500 * time.Millisecond)},
 		{seq: 1_797_539_555_257_999, crashes: 1},
 	}, now)
-	p = decode[progress](encode(p))
+	p = decodeJSON[checkpoint](encodeJSON(p))
 	want := map[int]uint64{0: 1_797_539_555_257_953, 1: 1_797_539_555_257_954, 2: 1_797_539_555_257_999}
 	for i, seq := range p.Open.all {
 		if want[i] != seq {
 			t.Errorf("%d: %d", i, seq)
 		}
 	}
-	if len(p.Open) != 3 || p.Tries[0] != (tries{}) || p.Tries[1] != (tries{2, 0, 1500}) || p.Tries[2] != (tries{0, 1, 0}) {
+	if len(p.Open) != 3 || p.Tries[0] != (retryState{}) || p.Tries[1] != (retryState{2, 0, 1500}) || p.Tries[2] != (retryState{0, 1, 0}) {
 		t.Errorf("%+v", p)
 	}
-	if !p.Tries[0].after(now).IsZero() || !p.Tries[1].after(now).Equal(now.Add(1500*time.Millisecond)) {
+	if !p.Tries[0].retryAt(now).IsZero() || !p.Tries[1].retryAt(now).Equal(now.Add(1500*time.Millisecond)) {
 		t.Errorf("%v", p.Tries)
 	}
 }
@@ -183,11 +183,11 @@ func FuzzOrder(f *testing.F) {
 	f.Add([]byte(`{"p":3,"term":1797539555257,"seq":1797539555257953,"fence":1797539555257954}`))
 	f.Add([]byte(`[]`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		o := decode[order](data)
-		if again := decode[order](encode(o)); !bytes.Equal(encode(again), encode(o)) {
+		o := decodeJSON[assignment](data)
+		if again := decodeJSON[assignment](encodeJSON(o)); !bytes.Equal(encodeJSON(again), encodeJSON(o)) {
 			t.Errorf("%+v is read as %+v", o, again)
 		}
-		for range decode[report](data).Done.all {
+		for range decodeJSON[workerReport](data).Done.all {
 			break
 		}
 	})
@@ -196,13 +196,13 @@ func FuzzOrder(f *testing.F) {
 // As many messages as a dispatcher reads wait for the retry of tomorrow. NATS takes messages of 1 MiB.
 func TestProgressOfManyRetries(t *testing.T) {
 	now := time.Unix(1_797_539_555, 0)
-	open := make([]*message, mostOpen)
+	open := make([]*message, maxOpenMessages)
 	for i := range open {
-		open[i] = &message{seq: 1_797_539 + 100*uint64(i), failures: 12, after: now.Add(24 * time.Hour)} // others are stored in between
+		open[i] = &message{seq: 1_797_539 + 100*uint64(i), failures: 12, retryAt: now.Add(24 * time.Hour)} // others are stored in between
 	}
-	var p progress
-	p.set(open, now)
-	if size := len(encode(p)); size > 1000<<10 {
+	var p checkpoint
+	p.setOpen(open, now)
+	if size := len(encodeJSON(p)); size > 1000<<10 {
 		t.Errorf("the progress has %d bytes", size)
 	}
 }

@@ -1,0 +1,125 @@
+package keys
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/request"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// assignReady assigns every eligible message to a worker.
+func (d *dispatcher) assignReady() {
+	if d.cursor < d.lastStarted {
+		return // a later message of the same key may be running
+	}
+	for now := time.Now(); d.term.Held(); {
+		m := d.queues.startNext(now)
+		if m == nil {
+			return
+		}
+		d.fence++
+		o := assignment{
+			Partition: d.partition, Term: d.term.Fence(), Kind: m.kind, Seq: m.seq, Fence: d.fence,
+			Failures: m.failures, Crashes: m.crashes, Next: encodeDeltas(d.queues.extendBatch(m)),
+		}
+		d.fence += uint64(m.batched)
+		var deadReason error
+		if m.kind == store.NoKind {
+			deadReason = errNoKind
+		} else if missing := d.queues.forKind(m.kind).unhandledSince; !missing.IsZero() &&
+			now.Sub(missing) > unhandledGrace && now.Sub(m.stored) > unhandledMaxAge && !d.View().Known(m.kind) {
+			deadReason = errNoHandler
+		}
+		d.runAsync(func() func() error {
+			var result runResult
+			var err error
+			if m.pending != nil {
+				<-m.pending.done
+				d.local.remove(o)
+				result, err = m.pending.runResult, m.pending.err
+			} else {
+				result, err = d.callWorker(m.kind, o, deadReason)
+			}
+			return func() error { return d.recordResult(m, result, err) }
+		})
+	}
+}
+
+// callWorker offers an assignment to one worker after another and returns the result from the first that accepts it. If
+// no node handles the kind and deadReason is not nil, the message is dead-lettered with that reason.
+func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (result runResult, err error) {
+	next, release := d.Pick(kind)
+	defer release()
+	for busy := []request.Node(nil); ; {
+		var node request.Node
+		a, err := d.Caller.Call(d.ctx, func(tried []request.Node) (n request.Node, err error) {
+			if node, err = next(slices.Concat(busy, tried)); err == nil && node.ID == d.Node {
+				d.persistLocalRun(o, node)
+			}
+			return node, err
+		}, request.Request{Kind: RunKind, Data: encodeJSON(o)})
+		d.local.remove(o)
+		if result = decodeJSON[runResult](a.Data); errors.Is(err, outcome.ErrNoHandler) {
+			m, ok, findErr := streams.Find(d.ctx, d.nc, d.stream, o.Seq)
+			if findErr == nil && (!ok || deadReason != nil && d.Queue.Keyed(m).GiveUp(o.Failures+o.Crashes, deadReason)) {
+				result.Is = statusDone
+			}
+		}
+		if result.Is == statusRunning {
+			result.pending = d.awaitRun(node.Token, result.Seq)
+			if o.Seq = result.Seq; node.ID == d.Node {
+				d.persistLocalRun(o, node)
+			}
+		}
+		if err != nil || result.Is != statusRefused {
+			return result, err
+		}
+		busy = append(busy, node)
+	}
+}
+
+// recordResult applies the result of an assignment: it finishes the message, schedules its retry or requeues it.
+func (d *dispatcher) recordResult(m *message, result runResult, err error) error {
+	now, k := time.Now(), d.queues.forKind(m.kind)
+	if !errors.Is(err, outcome.ErrNoHandler) {
+		k.unhandledSince = time.Time{}
+	} else if k.unhandledSince.IsZero() {
+		k.unhandledSince = now
+	}
+	for next := m.batched; next > 0 && m.seq < result.Seq; next-- { // the worker got past this message
+		m = d.queues.popHead(m)
+		m.running = true
+	}
+	m.pending = result.pending
+	switch {
+	case result.Is == statusDone:
+		d.queues.finish(m)
+	case !k.unhandledSince.IsZero(), errors.Is(err, outcome.ErrNotDelivered), result.Is == statusRefused:
+		pause := retryDelay
+		if !k.unhandledSince.IsZero() {
+			pause = unhandledDelay
+		} else if k.running == 1 { // even a single message was refused, so the kind may be paused
+			pause = refusedDelay
+		}
+		d.queues.requeueRefused(m, now.Add(pause))
+		return nil
+	case err != nil: // the worker's node is gone
+		for _, m := range d.queues.keys[m.key][:m.batched+1] {
+			m.crashes++
+		}
+		d.queues.retry(m, time.Time{})
+	case result.Is == statusFailed:
+		m.failures, m.crashes = m.failures+1, 0 // only consecutive crashes count, as in a work queue
+		d.queues.retry(m, now.Add(result.backoff()))
+	case result.Is == statusSuperseded:
+		return errSuperseded
+	default:
+		d.queues.retry(m, time.Time{})
+	}
+	d.dirty = true
+	return nil
+}

@@ -1,0 +1,98 @@
+package keys
+
+import (
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// The server republishes the headers of every stored message as a core NATS message; this is the feed. Each feed
+// message names the previous sequence of the partition, so the dispatcher detects gaps and fills them from the stream.
+
+// handleFeedMessage adds a republished message unless there is a gap before it.
+func (d *dispatcher) handleFeedMessage(m *nats.Msg) {
+	stored := streams.Received(m)
+	d.lastSeen = max(d.lastSeen, stored.Seq)
+	// An old sequence means that the message was already read or that the stream was rolled back. The next checkpoint
+	// write detects a rollback.
+	d.dirty = d.dirty || stored.Seq <= d.cursor
+	if stored.Before <= d.cursor && !d.reading {
+		d.addMessage(stored)
+	}
+}
+
+// addMessage queues the next message of the partition, unless the recovered state shows that it is done.
+func (d *dispatcher) addMessage(m streams.Message) {
+	if m.Seq <= d.cursor {
+		return
+	}
+	d.cursor = m.Seq
+	tries, open := d.open[m.Seq]
+	delete(d.open, m.Seq)
+	msg := &message{
+		seq: m.Seq, key: m.Header.Get(store.HeaderKey), kind: store.KindOf(m.Header), stored: m.Time,
+		failures: tries.failures(), crashes: tries.crashes(), retryAt: tries.retryAt(d.loadedAt), pending: d.runs[m.Seq],
+	}
+	checkpointed, done := m.Seq <= d.previous.Read && !open, msg.pending == nil && d.done[m.Seq]
+	crashes, crashed := d.crashes[m.Seq]
+	if !checkpointed && (msg.pending != nil || done || crashed) {
+		d.queues.dropKey(msg.key) // this message has started, so the earlier ones of its key are done
+	}
+	if msg.pending == nil {
+		msg.crashes = max(msg.crashes, crashes)
+	}
+	if checkpointed || done {
+		d.queues.finished = append(d.queues.finished, m.Seq)
+		return
+	}
+	d.queues.add(msg)
+	d.dirty = true
+}
+
+// startRead reads the next page in the background if the dispatcher is behind or a periodic read is due.
+func (d *dispatcher) startRead() {
+	if d.reading || d.cursor >= d.lastSeen && time.Now().Before(d.nextPoll) ||
+		d.isFull() || time.Now().Before(d.retryReadAt) {
+		return
+	}
+	d.reading = true
+	from := d.cursor + 1
+	d.runAsync(func() func() error {
+		q := streams.Query{Seq: from, NextBySubj: d.subject()}
+		var all []streams.Message
+		// There is usually nothing to read, and a single get is cheaper than the subscription that a page needs.
+		one, ok, err := streams.Get(d.ctx, d.nc, d.stream, q)
+		if ok {
+			q.Batch, q.MaxBytes = pageSize, pageBytes
+			all, err = streams.Page(d.ctx, d.nc, d.stream, q)
+		}
+		if ok && err == nil && len(all) == 0 { // the page came from a lagging replica
+			all = append(all, one)
+		}
+		return func() error { d.handleRead(all, err); return nil }
+	})
+}
+
+// handleRead applies the result of startRead.
+func (d *dispatcher) handleRead(all []streams.Message, err error) {
+	d.reading = false
+	now := time.Now()
+	if err != nil {
+		d.retryReadAt = now.Add(retryDelay)
+		return
+	}
+	for _, m := range all {
+		d.addMessage(m)
+	}
+	if len(all) == 0 { // the end of the partition; any remaining open messages were removed
+		d.cursor = max(d.cursor, d.previous.Read)
+		d.lastSeen, d.nextPoll = d.cursor, now.Add(pollInterval)
+		d.lastStarted = 0
+		clear(d.done) // sequences are reused if the server loses messages
+		clear(d.runs)
+		clear(d.crashes)
+	}
+}
