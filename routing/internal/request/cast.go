@@ -10,17 +10,17 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-// Cast sends an at-most-once message to one node. Nil means that the connection has it.
+// Cast sends an at-most-once message to one node. A nil error means only that the connection accepted it.
 func (c *Caller) Cast(to Node, r Request) error {
-	return c.cast(toNode+to.ID+"."+to.Token+".", r)
+	return c.sendCast(toNode+to.ID+"."+to.Token+".", r)
 }
 
-// CastAll sends an at-most-once message to every node that handles its kind. Nil means that the
-// connection has it.
-func (c *Caller) CastAll(r Request) error { return c.cast(toAll, r) }
+// CastAll sends an at-most-once message to every node that handles its kind. A nil error means only that the connection
+// accepted it.
+func (c *Caller) CastAll(r Request) error { return c.sendCast(toAll, r) }
 
-func (c *Caller) cast(to string, r Request) error {
-	if !c.nc.IsConnected() { // it may have a buffer, and lose it
+func (c *Caller) sendCast(to string, r Request) error {
+	if !c.nc.IsConnected() { // a reconnect buffer would accept the message and might lose it
 		return outcome.NotDelivered(nats.ErrDisconnected)
 	}
 	header := headers.OfUser(r.Header)
@@ -34,7 +34,7 @@ func (c *Caller) cast(to string, r Request) error {
 	return nil
 }
 
-// publish sends a request. An error means that it was not sent.
+// publish sends a request. An error means that it was definitely not sent.
 func (c *Caller) publish(m *nats.Msg) error {
 	select {
 	case <-c.closed:
@@ -45,7 +45,7 @@ func (c *Caller) publish(m *nats.Msg) error {
 	switch {
 	case errors.Is(err, nats.ErrMaxPayload):
 		return fmt.Errorf("%w: %w", outcome.ErrTooLarge, err)
-	case errors.Is(err, nats.ErrReconnectBufExceeded): // there is no buffer
+	case errors.Is(err, nats.ErrReconnectBufExceeded): // disconnected, and buffering is disabled
 		return nats.ErrDisconnected
 	}
 	return err

@@ -6,19 +6,18 @@ import (
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
-// waitingLimit is how many at-most-once messages of a kind may wait for a place. The next one is
-// dropped.
-const waitingLimit = 16 << 10
+// maxQueuedCasts is how many at-most-once messages of a kind may wait for a handler slot. Further ones are dropped.
+const maxQueuedCasts = 16 << 10
 
-// wait runs an at-most-once message when there is a place for it, also after a pause of its kind.
-// Nobody would hear a refusal. They get their places in the order in which they arrive.
-func (s *Server) wait(m *nats.Msg, k *kind) {
-	if k.line == nil {
-		k.line = make(chan *nats.Msg, waitingLimit)
+// enqueueCast queues an at-most-once message until its kind has a free handler slot and is not paused, because there is
+// no caller that could react to a refusal. Queued messages start in arrival order.
+func (s *Server) enqueueCast(m *nats.Msg, k *kind) {
+	if k.casts == nil {
+		k.casts = make(chan *nats.Msg, maxQueuedCasts)
 		s.reading.Add(1)
-		go s.each(func() (*nats.Msg, *kind) {
+		go s.serveLoop(func() (*nats.Msg, *kind) {
 			select {
-			case m := <-k.line:
+			case m := <-k.casts:
 				if k.Enter(s.ctx, handler.Call) == nil {
 					k.waiting.Add(-1)
 					k.running.Add(1)
@@ -32,9 +31,9 @@ func (s *Server) wait(m *nats.Msg, k *kind) {
 	}
 	k.waiting.Add(1)
 	select {
-	case k.line <- m:
+	case k.casts <- m:
 	default:
 		k.waiting.Add(-1)
-		s.log.Debug("an at-most-once message was dropped: too many wait", "kind", k.Name)
+		s.log.Debug("dropped an at-most-once message: the queue is full", "kind", k.Name)
 	}
 }

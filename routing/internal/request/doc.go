@@ -1,33 +1,35 @@
-// Package request makes and answers calls over core NATS, and sends at-most-once messages.
+// Package request implements RPC and at-most-once messages over core NATS.
 //
-// A caller sends a request to one node and gets its answer. If a connection, a server or a process
-// fails meanwhile, one rule finds out what has happened: the caller asks the node about the call.
+// A caller sends a request to one node and waits for the reply. It handles every failure of a connection, server or
+// process in the same way, by sending the node a status query about the call:
 //
-//  1. After 500 ms without an answer the caller asks: is this call with you? It asks again when
-//     the call is twice as old, and every 100 ms if the node is leaving.
-//  2. The node answers again, or says "running" or "never-seen". After "never-seen" it refuses
-//     the request if it still arrives, so the caller may call another node.
-//  3. If nobody listens, the view of the members decides: the caller waits for a node that is
-//     alive, and the outcome of a call to a node that is gone is unknown.
+//  1. The first query is sent after 500 ms without a reply. Further queries follow whenever the call's age has doubled,
+//     at least every 5 s, and every 100 ms while the node is leaving.
+//  2. The node resends its reply, or reports "running" or "never-seen". After "never-seen" it rejects the request
+//     should it still arrive, so the caller can safely try another node.
+//  3. If a query has no responders, the membership view decides. The caller keeps waiting for a live node; if the node
+//     is gone, the outcome of the call is unknown.
 //
-// An idempotent call whose outcome is unknown is made again, at another node if there is one.
+// An idempotent call with an unknown outcome is retried, on another node if there is one.
 //
-// An at-most-once message is a request that nobody answers. If all places for handlers are taken, or
-// the kind is paused, it waits. It is lost if a connection breaks, if the node ends, or if 16,384
-// others of its kind already wait there.
+// An at-most-once message is a request without a reply. It is queued in memory while its kind is paused or has no free
+// handler slot. It is lost if a connection breaks, if the node stops, or if 16,384 messages of its kind are already
+// queued.
 //
-// Subjects contain the token of a node's record. A process that wakes up after another one has
-// taken its name gets nothing that was sent to its successor. Only a message to all nodes reaches
-// both.
+// Subjects contain the incarnation token of the node, so a process that resumes after another has taken its ID receives
+// nothing addressed to its successor. Only broadcasts reach both.
 //
-//   - What happens next with a call, whatever went wrong? decide.go, a table.
-//   - Which node is called, how often, and what is the error? caller.go.
-//   - How does one attempt go? When does it ask? attempt.go, inbox.go.
-//   - How are many nodes called? gather.go.
-//   - How does an at-most-once message leave? cast.go. How does it wait for a handler? waiting.go.
-//   - What does a node do with a request? server.go. Which subjects are for it? listen.go.
-//   - How does a node leave? drain.go.
-//   - Why does a handler that hangs hold up nobody? reader.go.
-//   - What does a node remember of a call, and for how long? memory.go.
-//   - What is on the wire? wire.go.
+// # Where to look
+//
+//   - Which node is called, how often, and which error is returned? caller.go.
+//   - How does one attempt proceed, and when is a status query sent? attempt.go, inbox.go.
+//   - What does the caller do after each reply or timeout? decide.go, a decision table.
+//   - How does a call to the caller's own node bypass NATS? local.go.
+//   - How are several nodes called concurrently? gather.go.
+//   - How is an at-most-once message sent, and how is it queued? cast.go, castqueue.go.
+//   - How does a node handle a request, and which subjects does it subscribe to? server.go, listen.go.
+//   - Why does a blocked handler not delay other requests? reader.go.
+//   - What does a node remember about a call, and for how long? history.go.
+//   - How does graceful shutdown work? drain.go.
+//   - What is sent on the wire? wire.go.
 package request

@@ -15,57 +15,59 @@ import (
 )
 
 const (
-	// A node that drains stops listening when nothing has arrived for quietFor, which is longer
-	// than lookEvery, or after quietLimit of that.
-	quietFor   = 250 * time.Millisecond
-	quietLimit = 12
-	// closeWait is how long Close waits for handlers.
-	closeWait = time.Second
+	// A draining node unsubscribes once no request has arrived for quietPeriod, which must exceed scanInterval, or
+	// after maxQuietPeriods in which no handler was running.
+	quietPeriod     = 250 * time.Millisecond
+	maxQuietPeriods = 12
+	// closeTimeout is how long Close waits for handlers.
+	closeTimeout = time.Second
 )
 
-// Drain refuses new calls, which then go to other nodes, and returns when the running ones are
-// answered. Call it when the view says Leaving: from then on, callers that wait for an answer of
-// this node ask every 100 ms. When nobody has asked for a while, they all have one.
+// Drain refuses new calls, which callers then send to other nodes, and returns when the running calls have been
+// answered. Call it after the node's state has become Leaving. Callers that still lack a reply then query every 100 ms,
+// so a quiet period shows that all replies have arrived.
 func (s *Server) Drain(ctx context.Context) error {
 	s.leaving.Store(true)
-	err := s.drain(func(subject string) bool { return !strings.HasPrefix(subject, s.prefix+s.self) })
-	for n, quiet := 0, false; !quiet && n < quietLimit; {
-		idle, arrived := s.idle(), s.arrived.Load()
-		if !streams.Wait(ctx, quietFor) {
-			return fmt.Errorf("calls still run: %w", outcome.Ended(ctx))
+	err := s.drainSubscriptions(func(subject string) bool { return !strings.HasPrefix(subject, s.prefix+s.self) })
+	for n, quiet := 0, false; !quiet && n < maxQuietPeriods; {
+		idle, arrived := s.isIdle(), s.arrived.Load()
+		if !streams.Wait(ctx, quietPeriod) {
+			return fmt.Errorf("calls are still running: %w", outcome.Ended(ctx))
 		}
-		if idle = idle && s.idle(); idle {
+		if idle = idle && s.isIdle(); idle {
 			n++
 		}
 		quiet = idle && s.arrived.Load() == arrived
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWait)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	return errors.Join(err, s.drain(all), s.flush(ctx))
+	return errors.Join(err, s.drainSubscriptions(anySubject), s.flushReplies(ctx))
 }
 
-// flush returns when the NATS server has the last answers.
-func (s *Server) flush(ctx context.Context) error {
+// flushReplies waits until the NATS server has received all replies.
+func (s *Server) flushReplies(ctx context.Context) error {
 	for {
 		err := s.nc.FlushWithContext(ctx)
-		// It is an error of the connection before this one, if there is one.
-		if !errors.Is(err, nats.ErrConnectionClosed) || s.nc.IsClosed() || !streams.Wait(ctx, closeWait/20) {
+		// A flush that is interrupted by a reconnect also fails with ErrConnectionClosed, so retry unless nc is really
+		// closed.
+		if !errors.Is(err, nats.ErrConnectionClosed) || s.nc.IsClosed() || !streams.Wait(ctx, closeTimeout/20) {
 			return err
 		}
 	}
 }
 
-func (s *Server) drain(which func(subject string) bool) error {
+func (s *Server) drainSubscriptions(match func(subject string) bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.end((*nats.Subscription).Drain, which)
+	return s.removeSubscriptions((*nats.Subscription).Drain, match)
 }
 
-// idle returns whether no handler runs.
-func (s *Server) idle() bool { return len(s.busy()) == 0 }
+// isIdle reports whether no handler is running.
+func (s *Server) isIdle() bool { return len(s.busyKinds()) == 0 }
 
-// busy returns the kinds whose handlers run, also for a message with a key: others may still ask for its end.
-func (s *Server) busy() (kinds []string) {
+// busyKinds returns the kinds with a running handler. Keyed messages count, because a dispatcher may still ask for
+// their results.
+func (s *Server) busyKinds() (kinds []string) {
 	for name, k := range s.kinds {
 		if k.running.Load() > 0 || k.Runs(handler.Keyed) > 0 {
 			kinds = append(kinds, name)
@@ -74,18 +76,18 @@ func (s *Server) busy() (kinds []string) {
 	return kinds
 }
 
-// Close stops immediately. It ends the ctx of running handlers and gives them a second.
+// Close stops the server immediately. It cancels the contexts of running handlers and waits up to one second for them.
 func (s *Server) Close() {
 	s.mu.Lock()
-	_ = s.end((*nats.Subscription).Unsubscribe, all)
+	_ = s.removeSubscriptions((*nats.Subscription).Unsubscribe, anySubject)
 	s.mu.Unlock()
 	s.cancel(outcome.ErrClosed)
 	s.reading.Wait()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(closeWait); !s.idle(); <-tick.C {
+	for end := time.Now().Add(closeTimeout); !s.isIdle(); <-tick.C {
 		if time.Now().After(end) {
-			s.log.Warn("handlers ignore that their ctx has ended", "kinds", s.busy())
+			s.log.Warn("handlers ignored the cancellation of their context", "kinds", s.busyKinds())
 			return
 		}
 	}

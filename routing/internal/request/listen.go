@@ -13,18 +13,18 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// listenLimit is how long Listen waits for the NATS server.
-const listenLimit = 10 * time.Second
+// listenTimeout is how long Listen waits for the NATS server to confirm the subscriptions.
+const listenTimeout = 10 * time.Second
 
-// Listen subscribes to requests for the incarnation whose record has this token, instead of any
-// other one. It must return before others see the record. After an error the server gets nothing.
+// Listen subscribes to requests for the given incarnation, replacing the subscription of any previous one. It must
+// return before other nodes can see the incarnation. After an error, the server has no subscriptions.
 func (s *Server) Listen(ctx context.Context, token string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, listenLimit)
+	ctx, cancel := context.WithTimeout(ctx, listenTimeout)
 	defer cancel()
 	if err := s.subscribe(ctx, token); err != nil {
-		_ = s.end((*nats.Subscription).Unsubscribe, all)
+		_ = s.removeSubscriptions((*nats.Subscription).Unsubscribe, anySubject)
 		return err
 	}
 	s.token.Store(token)
@@ -33,15 +33,18 @@ func (s *Server) Listen(ctx context.Context, token string) error {
 }
 
 func (s *Server) subscribe(ctx context.Context, token string) error {
-	queues := map[string]string{s.prefix + s.self + token + ".>": ""} // by subject
+	queues := map[string]string{s.prefix + s.self + token + ".>": ""} // queue groups by subject
 	for name := range s.kinds {
 		if strings.HasPrefix(name, "-") {
-			continue // nodes ask that of each other, by name
+			continue // internal kinds are always addressed to a specific node
 		}
-		queues[s.prefix+toAny+name] = wire.QueueGroup // only those who handle the kind may take its calls
+		queues[s.prefix+toAny+name] = wire.QueueGroup // only nodes that handle the kind may join its queue group
 		queues[s.prefix+toAll+">"] = ""
 	}
-	_ = s.end((*nats.Subscription).Unsubscribe, func(subject string) bool { _, ok := queues[subject]; return !ok })
+	_ = s.removeSubscriptions((*nats.Subscription).Unsubscribe, func(subject string) bool {
+		_, ok := queues[subject]
+		return !ok
+	})
 	before := s.nc.LastError()
 	for subject, queue := range queues {
 		if s.subs[subject] != nil {
@@ -64,16 +67,17 @@ func (s *Server) subscribe(ctx context.Context, token string) error {
 	return nil
 }
 
-// end ends some subscriptions in one way or another. It fails only if the connection is closed.
-func (s *Server) end(how func(*nats.Subscription) error, which func(subject string) bool) error {
+// removeSubscriptions applies stop, which is Unsubscribe or Drain, to the matching subscriptions and forgets them. It
+// fails only if the connection is closed. The caller must hold s.mu.
+func (s *Server) removeSubscriptions(stop func(*nats.Subscription) error, match func(subject string) bool) error {
 	var errs []error
 	for subject, sub := range s.subs {
-		if which(subject) {
-			errs = append(errs, how(sub))
+		if match(subject) {
+			errs = append(errs, stop(sub))
 			delete(s.subs, subject)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func all(string) bool { return true }
+func anySubject(string) bool { return true }

@@ -13,9 +13,12 @@ import (
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
-// here runs the handler of a request that is for this process, without NATS. It returns false if the handler does not run
-// now, or if NATS would refuse the request: sent over NATS, it gets an error that says why.
-func (c *Caller) here(ctx context.Context, to Node, r Request, end time.Time) (answer handler.Answer, ran bool, err error) {
+// callLocal runs the handler of a request for this process without going through NATS. It returns ran == false if the
+// handler cannot start immediately or NATS would reject the request. The caller then sends it over NATS, which produces
+// the appropriate error.
+func (c *Caller) callLocal(
+	ctx context.Context, to Node, r Request, deadline time.Time,
+) (answer handler.Answer, ran bool, err error) {
 	s := c.Here
 	if s == nil || ctx.Err() != nil || s.token.Load() != to.Token || int64(len(r.Data)) > s.nc.MaxPayload() {
 		return answer, false, nil
@@ -24,32 +27,33 @@ func (c *Caller) here(ctx context.Context, to Node, r Request, end time.Time) (a
 	if k == nil || !k.TryEnter(handler.Call) {
 		return answer, false, nil
 	}
-	if k.running.Add(1); s.leaving.Load() || s.ctx.Err() != nil { // in this order, or Drain and Close could miss the handler
+	// Count the handler before checking for shutdown, or Drain and Close could miss it.
+	if k.running.Add(1); s.leaving.Load() || s.ctx.Err() != nil {
 		k.Leave(handler.Call)
 		k.running.Add(-1)
 		return answer, false, nil
 	}
 	start := time.Now()
-	limit := end.Sub(start)
+	timeout := deadline.Sub(start)
 	done := make(chan handler.Answer, 1)
-	// The copies keep apart the memory of the caller and of the handler.
+	// Copy the request and the reply so that the caller and the handler share no memory.
 	header, data := maps.Clone(headers.OfUser(r.Header)), bytes.Clone(r.Data)
 	handler.Go(func() {
-		s.handle(k, s.id, header, data, limit, func(a handler.Answer, _ error) {
+		s.invokeHandler(k, s.id, header, data, timeout, func(a handler.Answer, _ error) {
 			done <- handler.Answer{Header: maps.Clone(a.Header), Data: bytes.Clone(a.Data)}
 		})
 	})
-	late := time.NewTimer(limit)
-	defer late.Stop()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
 	case answer = <-done:
-		what, err := readReply(&nats.Msg{Header: answer.Header, Data: answer.Data}, to, r.Kind, start)
-		if what == forgotten {
+		what, err := parseReply(&nats.Msg{Header: answer.Header, Data: answer.Data}, to, r.Kind, start)
+		if what == eventForgotten {
 			err = outcome.Unknown(err)
 		}
 		return answer, true, err
-	case <-late.C:
-		return answer, true, outcome.Unknown(errTime)
+	case <-timer.C:
+		return answer, true, outcome.Unknown(errTimeout)
 	case <-ctx.Done():
 		return answer, true, outcome.Unknown(outcome.Ended(ctx))
 	case <-c.closed:

@@ -68,7 +68,7 @@ func TestPlainClientCallsAll(t *testing.T) {
 	for i, m := range []*nats.Msg{
 		{Subject: "catga.test.call.all.k", Data: []byte("x")},
 		{Subject: "catga.test.call.all.-between"},
-		{Subject: "catga.test.call.all.k", Header: question},
+		{Subject: "catga.test.call.all.k", Header: statusQueryHeader},
 		{Subject: "catga.test.call.any.other"},
 	} {
 		m.Reply = fmt.Sprint(inbox, ".", i)
@@ -81,7 +81,7 @@ func TestPlainClientCallsAll(t *testing.T) {
 		m := must(answers.NextMsg(10 * time.Second))
 		got[string(m.Data)+m.Header.Get(headerCall)]++
 	}
-	if got["a"] != 1 || got[saysNeverSeen] != 1 || got[""] != 1 { // b answers its own kind last, so it has seen the others
+	if got["a"] != 1 || got[statusNeverSeen] != 1 || got[""] != 1 { // b answers its own kind last, so it has seen the others
 		t.Error(got)
 	}
 }
@@ -94,7 +94,7 @@ func TestHeaders(t *testing.T) {
 		return handler.Answer{Header: nats.Header{"Color": {"blue"}, headerError: {"not an error"}}}, nil
 	}})})
 	c := caller(t, dial(t, url), viewOf(a1))
-	sent := nats.Header{"Color": {"red"}, headerCall: {isWithYou}, "Nats-Msg-Id": {"1"}}
+	sent := nats.Header{"Color": {"red"}, headerCall: {statusQuery}, "Nats-Msg-Id": {"1"}}
 	answer, err := c.Call(t.Context(), to(a1), Request{Kind: "k", Header: sent})
 	if err != nil || len(answer.Header) != 1 || answer.Header.Get("Color") != "blue" {
 		t.Errorf("%v, %v", answer, err)
@@ -106,7 +106,7 @@ func TestHeaders(t *testing.T) {
 		t.Errorf("the headers of the request have changed: %v", sent)
 	}
 	m := &nats.Msg{Subject: "catga.test.call.any.k", Header: nats.Header{headerVersion: {"2"}}}
-	if reply := must(c.nc.RequestMsg(m, 10*time.Second)); reply.Header.Get(headerCall) != saysVersion {
+	if reply := must(c.nc.RequestMsg(m, 10*time.Second)); reply.Header.Get(headerCall) != statusVersion {
 		t.Errorf("%v", reply.Header)
 	}
 }
