@@ -41,7 +41,7 @@ func BenchmarkChange(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			now := newView(known.Members(), known.Last(), false)
-			changes("n0", view, now)
+			diffViews("n0", view, now)
 			view = now
 		}
 	})

@@ -3,62 +3,61 @@ package kvregistry
 import "time"
 
 const (
-	// A node that has been behind another one for behindFor reads what it has missed. It looks
-	// for changes every readEvery in any case.
-	behindFor = 100 * time.Millisecond
-	readEvery = 10 * time.Second
-	// Whatever arrives on the feed, the store is not read more often than once per readPause, or
-	// retryPause after a failure, and everything that it has once per allPause.
-	readPause  = 50 * time.Millisecond
-	retryPause = 250 * time.Millisecond
-	allPause   = 5 * time.Second
-	// The store tells for 10 minutes that a record has expired. A node that has not read it for
-	// longAway reads everything.
-	longAway = 5 * time.Minute
+	// A node reads the bucket when it has lagged behind a peer for maxLag, and every pollInterval in any case.
+	maxLag       = 100 * time.Millisecond
+	pollInterval = 10 * time.Second
+	// These rate limits hold whatever arrives on the feed: minReadInterval between reads, readRetryDelay after a failed
+	// read, and minReloadInterval between full reloads.
+	minReadInterval   = 50 * time.Millisecond
+	readRetryDelay    = 250 * time.Millisecond
+	minReloadInterval = 5 * time.Second
+	// The bucket keeps the marker of an expired record for 10 minutes. A node whose read is overdue by maxReadGap could
+	// miss a marker, so it reloads everything.
+	maxReadGap = 5 * time.Minute
 )
 
-// catchUp decides when a node reads the store. The clock comes with the arguments.
+// catchUp decides when a node reads the bucket. It has no clock; callers pass the time.
 type catchUp struct {
-	missed        bool      // there may be changes to read
-	untrue        bool      // what this node knows is not true: read everything
-	busy          bool      // a read has not ended
-	err           error     // of the last read
-	next, nextAll time.Time // not before
-	latest        time.Time // when the store must be read
-	behind        time.Time // since when others know more, or zero
-	looked        uint64    // the others were at this revision when the store was read
+	missed               bool      // the feed may have dropped changes
+	needsReload          bool      // the table conflicts with the bucket
+	busy                 bool      // a read is in progress
+	err                  error     // error of the last read
+	nextRead, nextReload time.Time // earliest times of the next read and the next reload
+	nextPoll             time.Time // when the next periodic read is due
+	behindSince          time.Time // since when a peer has had a higher revision, or zero
+	checkedPeer          uint64    // highest peer revision when the last successful read started
 }
 
-// begin returns from which revision on to read the store now: 1 is everything, and 0 nothing.
-// known is the revision of this node, and heard the greatest one of others.
-func (c *catchUp) begin(known, heard uint64, now time.Time) (from uint64) {
-	if heard <= max(known, c.looked) {
-		c.behind = time.Time{}
-	} else if c.behind.IsZero() {
-		c.behind = now
+// beginRead returns the revision from which to read now: 1 for a full reload, or 0 if no read is due. known is this
+// node's revision, and peer is the highest revision that other nodes have reported.
+func (c *catchUp) beginRead(known, peer uint64, now time.Time) (from uint64) {
+	if peer <= max(known, c.checkedPeer) {
+		c.behindSince = time.Time{}
+	} else if c.behindSince.IsZero() {
+		c.behindSince = now
 	}
-	isBehind := !c.behind.IsZero() && now.Sub(c.behind) > behindFor
-	c.untrue = c.untrue || now.Sub(c.latest) > longAway
-	all := c.untrue && now.After(c.nextAll)
-	if c.busy || now.Before(c.next) || !all && !c.missed && !isBehind && now.Before(c.latest) {
+	isBehind := !c.behindSince.IsZero() && now.Sub(c.behindSince) > maxLag
+	c.needsReload = c.needsReload || now.Sub(c.nextPoll) > maxReadGap
+	reload := c.needsReload && now.After(c.nextReload)
+	if c.busy || now.Before(c.nextRead) || !reload && !c.missed && !isBehind && now.Before(c.nextPoll) {
 		return 0
 	}
 	c.busy, c.missed = true, false
-	if all {
+	if reload {
 		return 1
 	}
 	return max(known, 1)
 }
 
-// end takes the result of a read.
-func (c *catchUp) end(from, heard uint64, err error, now time.Time) {
+// finishRead records the result of a read.
+func (c *catchUp) finishRead(from, peer uint64, err error, now time.Time) {
 	c.busy, c.err = false, err
 	if err != nil {
-		c.missed, c.next = true, now.Add(retryPause)
+		c.missed, c.nextRead = true, now.Add(readRetryDelay)
 		return
 	}
-	c.next, c.latest, c.looked = now.Add(readPause), now.Add(readEvery), heard
+	c.nextRead, c.nextPoll, c.checkedPeer = now.Add(minReadInterval), now.Add(pollInterval), peer
 	if from == 1 {
-		c.untrue, c.nextAll = false, now.Add(allPause)
+		c.needsReload, c.nextReload = false, now.Add(minReloadInterval)
 	}
 }

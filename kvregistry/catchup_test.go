@@ -8,7 +8,7 @@ import (
 
 func TestCatchUp(t *testing.T) {
 	start := time.Unix(1e9, 0)
-	fresh := catchUp{latest: start.Add(readEvery), next: start, nextAll: start.Add(allPause)}
+	fresh := catchUp{nextPoll: start.Add(pollInterval), nextRead: start, nextReload: start.Add(minReloadInterval)}
 	for _, c := range []struct {
 		what   string
 		change func(*catchUp)
@@ -16,19 +16,19 @@ func TestCatchUp(t *testing.T) {
 		after  time.Duration // until the store is read
 		from   uint64
 	}{
-		{"nothing new", func(*catchUp) {}, 7, readEvery, 7},
+		{"nothing new", func(*catchUp) {}, 7, pollInterval, 7},
 		{"a gap", func(c *catchUp) { c.missed = true }, 7, 0, 7},
-		{"another node knows more", func(*catchUp) {}, 8, behindFor + time.Millisecond, 7},
-		{"another node knows more than there is", func(c *catchUp) { c.looked = 8 }, 8, readEvery, 7},
-		{"untrue", func(c *catchUp) { c.untrue = true }, 7, allPause + time.Millisecond, 1},
-		{"a gap after a read", func(c *catchUp) { c.end(7, 7, nil, start); c.missed = true }, 7, readPause, 7},
-		{"the store failed", func(c *catchUp) { c.end(7, 7, errors.New("x"), start) }, 7, retryPause, 7},
-		{"away for long", func(c *catchUp) { c.latest = start.Add(-longAway - 1); c.nextAll = start.Add(-1) }, 7, 0, 1},
-		{"untrue after everything was read", func(c *catchUp) { c.end(1, 7, nil, start); c.untrue = true }, 7, allPause + time.Millisecond, 1},
+		{"another node knows more", func(*catchUp) {}, 8, maxLag + time.Millisecond, 7},
+		{"another node knows more than there is", func(c *catchUp) { c.checkedPeer = 8 }, 8, pollInterval, 7},
+		{"untrue", func(c *catchUp) { c.needsReload = true }, 7, minReloadInterval + time.Millisecond, 1},
+		{"a gap after a read", func(c *catchUp) { c.finishRead(7, 7, nil, start); c.missed = true }, 7, minReadInterval, 7},
+		{"the store failed", func(c *catchUp) { c.finishRead(7, 7, errors.New("x"), start) }, 7, readRetryDelay, 7},
+		{"away for long", func(c *catchUp) { c.nextPoll = start.Add(-maxReadGap - 1); c.nextReload = start.Add(-1) }, 7, 0, 1},
+		{"untrue after everything was read", func(c *catchUp) { c.finishRead(1, 7, nil, start); c.needsReload = true }, 7, minReloadInterval + time.Millisecond, 1},
 	} {
 		state, after, from := fresh, time.Duration(0), uint64(0)
 		for c.change(&state); after < time.Minute; after += time.Millisecond {
-			if from = state.begin(7, c.heard, start.Add(after)); from != 0 {
+			if from = state.beginRead(7, c.heard, start.Add(after)); from != 0 {
 				break
 			}
 		}

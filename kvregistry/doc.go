@@ -1,7 +1,8 @@
-// Package kvregistry keeps the members of a cluster. Each node has a record in a NATS key-value
-// bucket and a view of all records, and the nodes watch each other.
+// Package kvregistry provides cluster membership, failure detection and distributed locks on NATS JetStream key-value
+// buckets. Package cluster builds its membership, locks and leader election on it. Use kvregistry directly if you need
+// those without messaging.
 //
-// The smallest program:
+// Each node stores a record about itself and keeps a local [View] of all records:
 //
 //	r, err := kvregistry.New(nc, kvregistry.Config{Cluster: "shop", Node: "orders-1"})
 //	if err != nil { ... }
@@ -11,59 +12,74 @@
 //		fmt.Println(e.Kind, e.Member.ID)
 //	}
 //
-// # When is a member dead?
+// An incarnation is one lifetime of a node ID. It starts when the node joins and ends when the node leaves or is
+// declared dead. A node that restarts, or finds that it was declared dead, joins as a new incarnation.
 //
-// One rule covers every failure: a watcher writes its suspicion into the record of the suspect,
-// and the suspect can refute it.
+// # Failure detection
 //
-//  1. Each member has three watchers, the next members in a ring. Each watcher probes it once a
-//     second, at a different moment.
-//  2. If nobody listens, or three probes in a row get no answer, the watcher writes "suspect" into
-//     the record. A probe without an answer counts only if the watcher then answers a probe of its own
-//     within 225 ms: on a busy machine everybody is slow. Before the suspicion, a member gets 10 s
-//     if its NATS server is dead, and 2 s if that server may have lost its routes.
-//  3. A living suspect sees its record change and writes it back. After its grace (0.5 s) the
-//     watchers send a last probe. Without an answer they mark it as dead, but only if its record
-//     has not changed. So a store that cannot be written kills nobody.
+// The failure detector uses probes and refutable suspicions, like SWIM, but shares its results through the bucket
+// instead of gossip.
 //
-// A member that is marked as dead is Offline, and the others get the event Lost. One that has left is Offline, too.
+//  1. Members form a hash ring. Each member is monitored by the next three, and each of these monitors probes it once a
+//     second at a different offset.
+//  2. A monitor marks the member's record as suspected if NATS reports no responders, or if three consecutive probes
+//     time out. A timeout counts only if the monitor can then probe itself within 225 ms, so an overloaded monitor does
+//     not blame others. The suspicion is delayed by 10 s if the member's NATS server is down, and by 2 s if that server
+//     may have lost its routes.
+//  3. A live member sees the suspicion and refutes it by rewriting its record. After a grace period of at least 500 ms,
+//     the monitors send a final probe. If it fails, they declare the member dead with a compare-and-swap on the record.
+//     No member is therefore declared dead after it has refuted the suspicion, or while the bucket cannot be written.
 //
-// A node keeps its own record in the same way, whatever has happened to it: it reads the record,
-// decides by a table and writes it. A node that was marked as dead joins again as a new incarnation.
+// A crashed process is typically declared dead within a second, and a hung one after about 5 s. The member becomes
+// [Offline], and [Registry.Watch] yields [Lost]. A member that shuts down gracefully also becomes Offline, with the
+// event [Left].
 //
-// # Who has a lock?
+// # Locks and leader election
 //
-// A lock is a record, too: the node and its incarnation. Another node can have it when there is no record,
-// or when the incarnation has ended. Nothing is renewed. Instead, a node knows until when the others
-// cannot have marked it as dead, and its term ends by then. The revision of the record is a fence: if a
-// process was stopped and continues, a store can refuse what it still writes.
+// [Registry.Lock] runs a function while this node holds a named lock. For leader election, every candidate calls Lock
+// with the same name and leads until its context is canceled.
 //
-// # Where to look
+// Locks are tied to membership and are not leases: they have no TTL and are never renewed. A lock names the incarnation
+// that holds it, and becomes available when it is released or that incarnation ends. The holder tracks the earliest
+// time at which it could be declared dead (see [Registry.Trusted]) and cancels its [Term] before then.
 //
-//	internal/detector    when is a member suspected, and when is it marked as dead? Pure
-//	internal/table       what does a change mean? When does the view contradict the store? Pure
-//	internal/trust       until when is a node sure that it is not marked as dead? Pure
-//	internal/record      what should a node's own record say? Who gets a name? A table and one loop
-//	internal/store       how is the store read and written? No rules
-//	internal/wire        names and JSON; docs/wire.md describes them
-//	catchup.go           when does a node read what it has missed? Pure
-//	loop.go              which goroutine owns the view? Who carries out the decisions?
-//	lock.go              who has a lock, and when can another node have it?
-//	trust.go             what keeps the trust of this node?
-//	prober.go            how does a probe work? How long is a silent member excused, because of its NATS server?
-//	registry.go          Join, Leave and the rest that users call
+// A process that is paused cannot cancel anything, and may resume after another node has acquired the lock. Every term
+// therefore has a fencing token, [Term.Fence]. Send it with each write, and have the storage system reject tokens lower
+// than the highest it has seen.
 //
 // # Guarantees
 //
-//  1. Equal revisions are equal views, on every node.
-//  2. The events of one incarnation come in order: Joined, Updated, then Left or Lost once. A slow
-//     watcher gets the latest state of each member.
-//  3. When Join has returned, the store and the node's own view have the node. When Leave has
-//     returned, the store says that it has left.
-//  4. A view becomes true again by itself, whatever has happened to the store.
-//  5. A name belongs to one living process. A second one gets ErrNodeTaken.
-//  6. The ctx of a Term ends before another node gets the lock. The exceptions are a process that stands
-//     still, and a node whose NATS server loses all its routes at once. The fences of a lock grow.
+//  1. Views with the same revision are identical on every node.
+//  2. The events of an incarnation arrive in order: Joined, any number of Updated, then Left or Lost once. A slow
+//     consumer skips intermediate states and receives the latest state of each member.
+//  3. When Join returns, the node is in the bucket and in its own view. When Leave returns, the bucket records that it
+//     has left.
+//  4. Views converge without intervention, even after the bucket was deleted, edited or rolled back.
+//  5. A node ID belongs to one live process. A second process gets [ErrNodeTaken].
+//  6. The context of a Term is canceled before another node acquires the lock, unless the process is paused or its NATS
+//     server loses all routes at once. The fencing tokens of a lock always increase.
 //
-// All methods are safe for concurrent use. The registry sets no callback of the connection.
+// All methods are safe for concurrent use. The registry sets no callbacks on the NATS connection.
+//
+// # Where to look
+//
+// A node is declared dead in failure.go: declareDead writes the record when Detector.Done in internal/detector decides
+// so.
+//
+//	failure.go           writes suspicions and declares members dead; allows for a failed NATS server
+//	internal/detector    decides when to probe, suspect and declare dead (no I/O)
+//	prober.go            sends and answers probes; writes heartbeats
+//	registry.go          Join, Leave and the rest of the life cycle
+//	internal/record      reconciles a node's own record: registers, refutes suspicions, rejoins
+//	loop.go              the event loop that owns the view and drives the detector
+//	internal/table       applies changes to the member list; detects gaps and rollbacks (no I/O)
+//	catchup.go           decides when to read missed changes from the bucket (no I/O)
+//	watch.go, event.go   deliver views and events to callers
+//	status.go            Status and the health check
+//	lock.go              acquires, monitors and releases locks
+//	holder.go            reports who holds a lock
+//	trust.go             cancels this node's terms before it can be declared dead
+//	internal/trust       computes that deadline (no I/O)
+//	internal/store       reads and writes the buckets
+//	internal/wire        the stored formats, described in docs/wire.md
 package kvregistry

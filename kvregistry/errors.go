@@ -8,32 +8,33 @@ import (
 	"github.com/catga/catga-go/kvregistry/internal/record"
 )
 
+// Errors returned by a [Registry]. They are usually wrapped; test for them with [errors.Is].
 var (
-	// ErrNodeTaken means that a living process has the name of this node.
+	// ErrNodeTaken means that another live process uses this node's ID.
 	ErrNodeTaken = record.ErrTaken
-	// ErrEvicted means that the other nodes have marked this one as dead, or that the store has
-	// lost its record. The node joins again by itself.
-	ErrEvicted = errors.New("this node was marked as dead")
-	// ErrConnectionClosed means that the connection to NATS was closed for good.
+	// ErrEvicted means that other nodes have declared this node dead, or that its record is missing from the bucket.
+	// The node rejoins automatically.
+	ErrEvicted = errors.New("this node was declared dead")
+	// ErrConnectionClosed means that the NATS connection is closed and will not reconnect.
 	ErrConnectionClosed = errors.New("the NATS connection is closed")
 
-	// ErrClosed means that the registry was closed or has left.
+	// ErrClosed means that Close or Leave has been called.
 	ErrClosed = outcome.ErrClosed
-	// ErrNotJoined means that the call needs Join (or Observe) first.
+	// ErrNotJoined means that the method requires a successful Join or, for read-only methods, Observe.
 	ErrNotJoined = outcome.ErrNotJoined
-	// ErrJoined means that Join or Observe has succeeded before.
+	// ErrJoined means that Join or Observe has already succeeded.
 	ErrJoined = outcome.ErrJoined
-	// ErrTooLarge means that the metadata is larger than MaxMetadata, or than the server takes.
+	// ErrTooLarge means that the metadata exceeds MaxMetadata, or the record exceeds the server's max_payload.
 	ErrTooLarge = outcome.ErrTooLarge
 
-	// ErrServerTooOld means that the NATS server lacks what the registry needs.
+	// ErrServerTooOld means that the NATS server is older than the minimum supported version.
 	ErrServerTooOld = streams.ErrServerTooOld
 	// ErrNoJetStream means that JetStream is disabled on the server or for the account.
 	ErrNoJetStream = streams.ErrNoJetStream
-	// ErrDenied means that a permission is missing. The text names the subject.
+	// ErrDenied means that the NATS user lacks a permission. The error message names the subject.
 	ErrDenied = streams.ErrDenied
-	// ErrMissing means that a bucket does not exist and NoProvision is set.
+	// ErrMissing means that a bucket does not exist and Config.NoProvision is set.
 	ErrMissing = streams.ErrMissing
-	// ErrDiffers means that a bucket exists with settings that break a promise.
+	// ErrDiffers means that a bucket exists with settings that would break a guarantee.
 	ErrDiffers = streams.ErrDiffers
 )

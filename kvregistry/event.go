@@ -1,42 +1,44 @@
 package kvregistry
 
-// EventKind is what has happened to a member.
+// EventKind is the type of a membership [Event].
 type EventKind int
 
-// The kinds of events. Those of one incarnation come in this order: Joined, any number of
-// Updated, and Left or Lost.
+// The events of one incarnation arrive in this order: Joined, any number of Updated, then either Left or Lost.
 const (
-	// Joined means that there is a new incarnation.
+	// Joined reports a new incarnation. Watch also yields it for each member that is present when it starts.
 	Joined EventKind = iota + 1
-	// Synced means that Watch has yielded all members that were there when it began. It has no
-	// Member.
+	// Synced reports that Watch has yielded all members that were present when it started. The event has no Member.
 	Synced
-	// Updated means that a member has changed its state, or anything that it tells others.
+	// Updated reports a change to a member's state, endpoint, metadata, kinds or mailbox policy.
 	Updated
-	// Left means that a member has left by itself.
+	// Left reports that a member has shut down gracefully.
 	Left
-	// Lost means that a member is gone without having left, or that nobody knows how it ended.
+	// Lost reports that a member was declared dead, or that its incarnation ended in a way that this node did not
+	// observe. Member.Reason tells which.
 	Lost
-	// Evicted comes after Lost if it was this node itself. It joins again.
+	// Evicted follows Lost if the lost member is this node. The node rejoins automatically.
 	Evicted
 )
 
 // String returns the name of the constant, such as "Joined".
 func (k EventKind) String() string {
-	if names := [...]string{Joined: "Joined", Synced: "Synced", Updated: "Updated", Left: "Left", Lost: "Lost", Evicted: "Evicted"}; k >= Joined && int(k) < len(names) {
+	if names := [...]string{
+		Joined: "Joined", Synced: "Synced", Updated: "Updated", Left: "Left", Lost: "Lost", Evicted: "Evicted",
+	}; k >= Joined && int(k) < len(names) {
 		return names[k]
 	}
 	return "EventKind(?)"
 }
 
-// Event is a change of a member.
+// Event describes a change in membership.
 type Event struct {
+	// Kind is the type of the change.
 	Kind EventKind
-	// Member is the member after the change.
+	// Member is the state of the member after the change. It is the zero Member for Synced.
 	Member Member
 }
 
-// String returns the kind and the id of the member, such as "Joined orders-1".
+// String returns the event kind and the member ID, such as "Joined orders-1".
 func (e Event) String() string {
 	if e.Member.ID == "" {
 		return e.Kind.String()
@@ -44,20 +46,20 @@ func (e Event) String() string {
 	return e.Kind.String() + " " + e.Member.ID
 }
 
-// changes returns the events between two views of a node.
-func changes(self string, old, now View) (events []Event) {
+// diffViews returns the events that lead from one view to the next. self is the ID of this node.
+func diffViews(self string, old, next View) (events []Event) {
 	add := func(k EventKind, m Member) {
 		events = append(events, Event{k, m})
 		if k == Lost && m.ID == self {
 			events = append(events, Event{Evicted, m})
 		}
 	}
-	ended := func(was Member) {
-		switch m, known := find(now.Offline, was.ID); {
+	addEnded := func(was Member) {
+		switch m, known := findMember(next.Offline, was.ID); {
 		case !known:
-			add(Lost, was.lost(ReasonUnknown))
+			add(Lost, was.asLost(ReasonUnknown))
 		case m.Incarnation != was.Incarnation:
-			add(Lost, was.lost(ReasonReplaced))
+			add(Lost, was.asLost(ReasonReplaced))
 		case m.Reason == ReasonLeft:
 			add(Left, m)
 		default:
@@ -65,9 +67,9 @@ func changes(self string, old, now View) (events []Event) {
 		}
 	}
 	before := old.Members
-	for _, m := range now.Members {
+	for _, m := range next.Members {
 		for len(before) > 0 && before[0].ID < m.ID {
-			ended(before[0])
+			addEnded(before[0])
 			before = before[1:]
 		}
 		if len(before) == 0 || before[0].ID != m.ID {
@@ -78,14 +80,14 @@ func changes(self string, old, now View) (events []Event) {
 		before = before[1:]
 		switch {
 		case was.Incarnation != m.Incarnation:
-			add(Lost, was.lost(ReasonReplaced))
+			add(Lost, was.asLost(ReasonReplaced))
 			add(Joined, m)
 		case !was.equal(m):
 			add(Updated, m)
 		}
 	}
 	for _, was := range before {
-		ended(was)
+		addEnded(was)
 	}
 	return events
 }

@@ -37,14 +37,14 @@ func TestChanges(t *testing.T) {
 		around := func(members []wire.Member) View {
 			return newView(append(append([]wire.Member{{Record: wire.Record{ID: "a", State: wire.Alive}}}, members...), wire.Member{Record: wire.Record{ID: "c", State: wire.Alive}}), 0, false)
 		}
-		for _, e := range changes("a", around(c.old), around(c.now)) {
+		for _, e := range diffViews("a", around(c.old), around(c.now)) {
 			got = append(got, fmt.Sprint(e, " ", e.Member.Incarnation, " ", e.Member.State, " ", e.Member.Reason))
 		}
 		if fmt.Sprint(got) != c.want {
 			t.Errorf("%s: %v, want %s", c.what, got, c.want)
 		}
 	}
-	if got := fmt.Sprint(changes("b", newView(one(5, wire.Alive, ""), 0, false), newView(one(5, wire.Lost, ""), 1, false))); got != "[Lost b Evicted b]" {
+	if got := fmt.Sprint(diffViews("b", newView(one(5, wire.Alive, ""), 0, false), newView(one(5, wire.Lost, ""), 1, false))); got != "[Lost b Evicted b]" {
 		t.Error("this node:", got)
 	}
 }

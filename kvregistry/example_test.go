@@ -12,8 +12,7 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// member joins the cluster "shop" over a connection of its own, as each
-// process would.
+// member joins the cluster "shop" over its own connection, as a separate process would.
 func member(ctx context.Context, server *embedded.Server, cfg kvregistry.Config) (*kvregistry.Registry, *nats.Conn) {
 	nc, err := server.Dial(ctx)
 	if err != nil {

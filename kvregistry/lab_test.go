@@ -226,4 +226,6 @@ func await(t testing.TB, what string, ok func() bool) time.Duration {
 }
 
 // pause lets time pass in which something is to happen, or not to happen.
-func pause(d time.Duration) { <-time.After(d) }
+func pause(d time.Duration) {
+	time.Sleep(d) // the nodes are real processes with real timers
+}

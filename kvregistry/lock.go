@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -22,126 +20,142 @@ import (
 	record "github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
-// ErrTermEnded is the cause of a ctx that has ended because another node may have the lock now.
-var ErrTermEnded = errors.New("the term has ended: another node may begin")
+// ErrTermEnded is the cause with which the context of a [Term] is canceled when this node loses the lock, or can no
+// longer be sure that it holds it.
+var ErrTermEnded = errors.New("the term has ended: another node may hold the lock")
 
-// ErrLocked means that others had the lock for as long as TryLock may wait.
-var ErrLocked = errors.New("others have it")
+// ErrLocked is returned by [Registry.TryLock] if the lock is still held when the wait is over. The error message names
+// the holders.
+var ErrLocked = errors.New("lock is held by another node")
 
-// errNoAnswer ends an attempt whose caller may have set no deadline.
+// errNoAnswer bounds a TryLock whose context has no deadline.
 var errNoAnswer = fmt.Errorf("no answer from NATS (%w)", context.DeadlineExceeded)
 
-// errPending means that the store has refused a write and shows no reason: an earlier one is not committed
-// yet, of this node or of another one.
+// errPending means that the bucket rejected a write although it shows no newer record. An earlier write, by this node
+// or another, is still being committed.
 var errPending = errors.New("an earlier write is not committed yet")
 
 const (
-	lockAgain   = 10 * time.Second // a change may get lost on its way, so who waits or has the lock reads it again
-	lockRetry   = 100 * time.Millisecond
-	unlockLimit = time.Second
-	answerLimit = time.Second // for NATS, beyond the time that a caller waits for a lock
+	// Change notifications can be lost, so holders and waiters also read the lock at this interval.
+	lockPollInterval = 10 * time.Second
+	lockRetryDelay   = 100 * time.Millisecond
+	unlockTimeout    = time.Second
+	lockReplyTimeout = time.Second // time allowed for NATS to reply, on top of TryLock's wait
 )
 
-// Term is the time for which a node has a lock.
+// Term is one uninterrupted period during which a node holds a lock. [Registry.Lock] passes it to the function that it
+// runs.
 type Term struct {
-	fence    uint64
-	key      string
-	ctx      context.Context
-	standing *standing
+	fence uint64
+	key   string
+	ctx   context.Context
+	trust *trustMonitor
 }
 
-// Fence grows with each term of a lock, also if NATS has lost its data. It fits into an int64.
+// Fence returns the term's fencing token. It is greater than the token of every earlier term of the same lock, even if
+// NATS has lost the bucket, and it fits in an int64. If a lock has several permits, their tokens are independent and
+// must not be compared.
 func (t *Term) Fence() uint64 { return t.fence }
 
-// Held returns whether the term lasts. It looks at the clock: if the process was stopped for a while, Held
-// is false before the ctx has ended.
-func (t *Term) Held() bool { return t.ctx.Err() == nil && t.standing.holds() }
+// Held reports whether this node still holds the lock. It consults the clock, so after a process pause it returns false
+// even before the term's context is canceled. The process can still be paused right after the check; only the fencing
+// token protects against that.
+func (t *Term) Held() bool { return t.ctx.Err() == nil && t.trust.isTrusted() }
 
-// locks are those of this node.
-type locks struct {
-	mu   sync.Mutex
-	held map[string]uint64 // by key: this node has it, or tries to get it. The number of the attempt
-	sure map[string]bool   // this node has it
-	// unsure has the keys of which the store may believe that this node has them, because an answer was
-	// lost. See tidy: others would wait for as long as this node lives.
-	unsure map[string]uint64
-	last   uint64        // attempt
-	free   chan struct{} // closed when this node gives one back
+// localLocks tracks, by key, the locks that this node holds or is acquiring. A key identifies one permit of a lock.
+type localLocks struct {
+	mu       sync.Mutex
+	attempts map[string]uint64 // attempt numbers of the keys that are held or being acquired
+	held     map[string]bool   // keys that are held
+	// uncertain holds the attempt numbers of keys that the bucket may attribute to this node because a reply was lost.
+	// releaseUncertainLocks frees them; otherwise other nodes would wait for as long as this node lives.
+	uncertain map[string]uint64
+	last      uint64        // the last attempt number issued
+	released  chan struct{} // closed and replaced whenever an attempt or a term ends
 }
 
-// enter returns the number of an attempt, or 0 if this node has the lock already. If it tries to get the lock, the
-// error is errPending. While it is unsure what became of the last attempt, that one goes on. So the store takes its
-// first write only once, however late it comes.
-func (l *locks) enter(key string) (attempt uint64, err error) {
+// beginAttempt returns an attempt number, or 0 if this node already holds the key. It returns errPending if another
+// attempt is in progress. An attempt with an uncertain outcome is continued under the same number, so the bucket
+// deduplicates its write no matter how late that arrives.
+func (l *localLocks) beginAttempt(key string) (attempt uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.sure[key]:
+	case l.held[key]:
 		return 0, nil
-	case l.held[key] > 0:
+	case l.attempts[key] > 0:
 		return 0, errPending
 	}
 	l.last++
-	l.held[key] = cmp.Or(l.unsure[key], l.last)
-	return l.held[key], nil
+	l.attempts[key] = cmp.Or(l.uncertain[key], l.last)
+	return l.attempts[key], nil
 }
 
-// has notes that this node has the lock for sure. What is unsure later is another attempt.
-func (l *locks) has(key string) {
+// markHeld records that this node holds the key. It takes a new attempt number, so that an uncertain release is not
+// deduplicated against the write that acquired the lock.
+func (l *localLocks) markHeld(key string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last++
-	l.held[key], l.sure[key] = l.last, true
+	l.attempts[key], l.held[key] = l.last, true
 }
 
-// leave ends what enter began. err is nil if the store does not believe that this node has the lock.
-func (l *locks) leave(key string, err error) {
+// endAttempt ends an attempt or a term. A nil err means that the bucket does not attribute the key to this node.
+func (l *localLocks) endAttempt(key string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case err == nil:
-		delete(l.unsure, key)
-	case !errors.Is(err, errPending): // else this node is as sure as before
-		l.unsure[key] = l.held[key]
+		delete(l.uncertain, key)
+	case !errors.Is(err, errPending): // errPending leaves the certainty unchanged
+		l.uncertain[key] = l.attempts[key]
 	}
+	delete(l.attempts, key)
 	delete(l.held, key)
-	delete(l.sure, key)
-	close(l.free)
-	l.free = make(chan struct{})
+	close(l.released)
+	l.released = make(chan struct{})
 }
 
-func (l *locks) changed() <-chan struct{} {
+func (l *localLocks) releasedSignal() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.free
+	return l.released
 }
 
-// lost returns the keys that the store may believe to be with this node, and that nobody here tries to get.
-func (l *locks) lost() (keys []string) {
+// uncertainKeys returns the keys that the bucket may attribute to this node and that no caller is acquiring.
+func (l *localLocks) uncertainKeys() (keys []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for key := range l.unsure {
-		if l.held[key] == 0 {
+	for key := range l.uncertain {
+		if l.attempts[key] == 0 {
 			keys = append(keys, key)
 		}
 	}
 	return keys
 }
 
-// Lock waits until fewer than places nodes have the name, and calls do. Its ctx ends before another node
-// can get the same place, unless this process stands still: then Fence tells. The place is free when do
-// has returned.
+// Lock acquires the named lock, calls do, and releases the lock when do returns. places is the number of permits: 1 (or
+// less) gives mutual exclusion, and a higher value gives a counting semaphore. All callers must pass the same value.
+// Locks are neither fair nor reentrant. ctx bounds both the wait and do.
 //
-// The error is that of do, with ErrTermEnded if the term had ended before do has returned. Otherwise it says why
-// the node did not get the name: ErrNotJoined, ErrClosed, or why ctx ended.
+// The lock is tied to this node's membership and is not a lease: do can run for any length of time without renewing it.
+// The context passed to do is canceled, with the cause [ErrTermEnded], before another node can acquire the same permit,
+// and do must then return promptly. A paused process cannot react in time, so protect external writes with
+// [Term.Fence].
+//
+// Lock returns the error from do, which also wraps ErrTermEnded if the term ended first. If do was not called, Lock
+// returns [ErrNotJoined], [ErrClosed], the cause of ctx, or an error for an invalid name.
 func (r *Registry) Lock(ctx context.Context, name string, places int, do func(context.Context, *Term) error) error {
 	return r.TryLock(ctx, name, places, math.MaxInt64, do)
 }
 
-// TryLock is Lock that waits for at most that long, but does not limit do. With 0, it takes a place only if one is
-// free. If others have the name, the error is ErrLocked. If NATS does not answer, that shows a second later.
-func (r *Registry) TryLock(ctx context.Context, name string, places int, wait time.Duration, do func(context.Context, *Term) error) error {
-	ctx, cancel := both(ctx, r.terms)
+// TryLock is like [Registry.Lock] but waits at most wait for the lock, and then returns [ErrLocked]. The limit does not
+// apply to do. If wait is 0, TryLock succeeds only if a permit is free. If NATS does not respond, TryLock returns an
+// error that wraps [context.DeadlineExceeded] one second after the wait is over.
+func (r *Registry) TryLock(
+	ctx context.Context, name string, places int, wait time.Duration, do func(context.Context, *Term) error,
+) error {
+	ctx, cancel := mergeCancel(ctx, r.terms)
 	defer cancel()
 	err := wire.CheckLock(name)
 	switch {
@@ -164,7 +178,7 @@ func (r *Registry) TryLock(ctx context.Context, name string, places int, wait ti
 	}
 	var t *Term
 	if err == nil {
-		t, err = r.acquire(ctx, name, max(places, 1), wait, feed)
+		t, err = r.acquirePermit(ctx, name, max(places, 1), wait, feed)
 	}
 	if err != nil {
 		return fmt.Errorf("lock %s: %w", name, err)
@@ -176,13 +190,13 @@ func (r *Registry) TryLock(ctx context.Context, name string, places int, wait ti
 	watching := make(chan struct{})
 	go func() {
 		defer close(watching)
-		r.keeps(ctx, t, feed, connection)
+		r.waitUntilLost(ctx, t, feed, connection)
 		end(ErrTermEnded)
 	}()
 	defer func() {
 		end(nil)
 		<-watching
-		r.unlock(t)
+		r.releaseLock(t)
 	}()
 	err = do(ctx, t)
 	if err != nil && !errors.Is(err, ErrTermEnded) && errors.Is(context.Cause(ctx), ErrTermEnded) {
@@ -191,16 +205,16 @@ func (r *Registry) TryLock(ctx context.Context, name string, places int, wait ti
 	return err
 }
 
-// keeps returns when the store has another holder, or nobody, or when ctx ends.
-func (r *Registry) keeps(ctx context.Context, t *Term, feed <-chan *nats.Msg, connection uint64) {
-	read := time.NewTicker(lockAgain)
-	defer read.Stop()
+// waitUntilLost blocks until the lock's record is replaced or deleted, or ctx is canceled.
+func (r *Registry) waitUntilLost(ctx context.Context, t *Term, feed <-chan *nats.Msg, connection uint64) {
+	poll := time.NewTicker(lockPollInterval)
+	defer poll.Stop()
 	for missed := false; ; {
-		now, again := r.snapshot.Load(), (<-chan time.Time)(nil)
-		if c := r.nc.Stats().Reconnects; missed || c != connection { // a change in between was not delivered
+		current, retry := r.snapshot.Load(), (<-chan time.Time)(nil)
+		if c := r.nc.Stats().Reconnects; missed || c != connection { // a notification may have been lost
 			switch h, err := r.store.Holder(ctx, t.key); {
 			case err != nil:
-				missed, again = true, time.After(lockRetry)
+				missed, retry = true, time.After(lockRetryDelay)
 			case h.Revision != t.fence:
 				return
 			default:
@@ -209,77 +223,81 @@ func (r *Registry) keeps(ctx context.Context, t *Term, feed <-chan *nats.Msg, co
 		}
 		select {
 		case m := <-feed:
-			if h := store.Change(m).Holder(); strings.HasSuffix(t.key, "."+h.Place) && h.Revision > t.fence { // taken, or deleted by hand
+			// A newer revision means that another node took the lock or an operator deleted it.
+			if h := store.Change(m).Holder(); strings.HasSuffix(t.key, "."+h.Place) && h.Revision > t.fence {
 				return
 			}
-		case <-now.over: // also after each new connection
-		case <-read.C:
+		case <-current.superseded: // every reconnect also publishes a view
+		case <-poll.C:
 			missed = true
-		case <-again:
+		case <-retry:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// acquire waits for one of the places. The ctx of the Term is that of the trust of this node.
-func (r *Registry) acquire(ctx context.Context, name string, places int, wait time.Duration, feed <-chan *nats.Msg) (*Term, error) {
-	begin, over := time.Now(), time.After(wait)
-	ctx, cancel := context.WithTimeoutCause(ctx, max(wait, wait+answerLimit), errNoAnswer) // the sum may overflow
+// acquirePermit waits for a permit of the lock. The returned Term has this node's trust context.
+func (r *Registry) acquirePermit(
+	ctx context.Context, name string, permits int, wait time.Duration, feed <-chan *nats.Msg,
+) (*Term, error) {
+	begin, waitOver := time.Now(), time.After(wait)
+	ctx, cancel := context.WithTimeoutCause(ctx, max(wait, wait+lockReplyTimeout), errNoAnswer) // the sum may overflow
 	defer cancel()
-	known := make([]record.Holder, places) // nobody, until the store says something else
-	first := rand.IntN(places)
-	var failed error // the last attempt
-	read := time.NewTicker(lockAgain)
-	defer read.Stop()
+	known := make([]record.Holder, permits) // assume that each permit is free until the bucket says otherwise
+	first := rand.IntN(permits)
+	var failed error // error of the last attempt
+	poll := time.NewTicker(lockPollInterval)
+	defer poll.Stop()
 	for {
-		now, free := r.snapshot.Load(), r.locks.changed()
-		trusted, back := r.standing.context()
-		again := read.C
+		current, released := r.snapshot.Load(), r.locks.releasedSignal()
+		trusted, restored := r.trust.trustContext()
+		retry := poll.C
 		if cause := context.Cause(trusted); cause != nil {
 			failed = cause
 		} else {
-			back = nil
-			for i := range places {
-				place := (first + i) % places
-				t, h, err := r.take(ctx, name+"."+strconv.Itoa(place), known[place])
+			restored = nil
+			for i := range permits {
+				permit := (first + i) % permits
+				t, h, err := r.tryAcquire(ctx, name+"."+strconv.Itoa(permit), known[permit])
 				if t != nil && trusted.Err() == nil {
 					t.ctx = trusted
 					return t, nil
 				}
 				if t != nil {
-					r.unlock(t)
-					err = context.Cause(trusted) // of this node, and not that others have it
+					r.releaseLock(t)
+					err = context.Cause(trusted) // report the lost trust instead of ErrLocked
 				}
-				if known[place] = h; err != nil {
-					again, free = time.After(lockRetry), nil // the failed attempt has closed free
+				if known[permit] = h; err != nil {
+					retry, released = time.After(lockRetryDelay), nil // the failed attempt itself closed this channel
 				}
-				if ctx.Err() == nil && (!errors.Is(err, errPending) || failed == nil || errors.Is(failed, ErrNotTrusted)) { // else the reason is known
+				// Do not replace a specific error with errPending or with a cancellation.
+				if ctx.Err() == nil && (!errors.Is(err, errPending) || failed == nil || errors.Is(failed, ErrNotTrusted)) {
 					failed = err
 				}
 			}
 		}
 		if failed == nil && time.Since(begin) >= wait {
-			return nil, fmt.Errorf("%w: %s", ErrLocked, nodesOf(known))
+			return nil, fmt.Errorf("%w: %s", ErrLocked, holderNames(known))
 		}
 		select {
 		case m := <-feed:
 			h := store.Change(m).Holder()
-			if place, err := strconv.Atoi(h.Place); err == nil && place < places {
-				known[place] = h
+			if permit, err := strconv.Atoi(h.Place); err == nil && permit < permits {
+				known[permit] = h
 			}
-		case <-now.over:
-		case <-free:
-		case <-back:
-		case <-again:
+		case <-current.superseded:
+		case <-released:
+		case <-restored:
+		case <-retry:
 			clear(known)
-		case <-over:
+		case <-waitOver:
 			clear(known)
 		case <-ctx.Done():
 			if failed != nil {
 				return nil, fmt.Errorf("%w: %w", context.Cause(ctx), failed)
 			}
-			if nodes := nodesOf(known); nodes != "" {
+			if nodes := holderNames(known); nodes != "" {
 				return nil, fmt.Errorf("%w: held by %s", context.Cause(ctx), nodes)
 			}
 			return nil, context.Cause(ctx)
@@ -287,7 +305,7 @@ func (r *Registry) acquire(ctx context.Context, name string, places int, wait ti
 	}
 }
 
-func nodesOf(holders []record.Holder) string {
+func holderNames(holders []record.Holder) string {
 	var nodes []string
 	for _, h := range holders {
 		if h.Node != "" {
@@ -297,19 +315,19 @@ func nodesOf(holders []record.Holder) string {
 	return strings.Join(nodes, ", ")
 }
 
-// take gets a lock if nobody has it. Otherwise it returns who does.
-func (r *Registry) take(ctx context.Context, key string, h record.Holder) (*Term, record.Holder, error) {
+// tryAcquire acquires key if it is available, and otherwise returns its holder. h is the last known holder.
+func (r *Registry) tryAcquire(ctx context.Context, key string, h record.Holder) (*Term, record.Holder, error) {
 	own := r.keeper.Own()
 	me := record.Holder{Node: own.ID, Incarnation: own.Incarnation}
-	ok, wait := available(h, me, r.View())
+	ok, wait := canAcquire(h, me, r.View())
 	if !ok {
 		return nil, h, nil
 	}
-	attempt, err := r.locks.enter(key)
+	attempt, err := r.locks.beginAttempt(key)
 	if attempt == 0 {
 		return nil, me, err
 	}
-	for ; ok && err == nil; ok, wait = available(h, me, r.View()) {
+	for ; ok && err == nil; ok, wait = canAcquire(h, me, r.View()) {
 		if wait > 0 {
 			select {
 			case <-time.After(wait):
@@ -320,8 +338,8 @@ func (r *Registry) take(ctx context.Context, key string, h record.Holder) (*Term
 		var revision uint64
 		revision, err = r.store.Lock(ctx, key, me, expected, attempt)
 		if revision > 0 {
-			r.locks.has(key)
-			return &Term{fence: revision, key: key, standing: r.standing}, h, nil
+			r.locks.markHeld(key)
+			return &Term{fence: revision, key: key, trust: r.trust}, h, nil
 		}
 		if err == nil {
 			h, err = r.store.Holder(ctx, key)
@@ -330,148 +348,59 @@ func (r *Registry) take(ctx context.Context, key string, h record.Holder) (*Term
 			err = errPending
 		}
 	}
-	r.locks.leave(key, err)
+	r.locks.endAttempt(key, err)
 	return nil, h, err
 }
 
-// available returns whether this node can take a lock from the one who had it, and after what time.
-func available(h, me record.Holder, v View) (ok bool, wait time.Duration) {
+// canAcquire reports whether this node may take a lock from its recorded holder h, and how long it must wait first so
+// that the holder can notice.
+func canAcquire(h, me record.Holder, v View) (ok bool, wait time.Duration) {
 	m, known := v.Member(h.Node)
 	switch {
-	case h.Node == "" && h.Revision > 0: // deleted by hand, and the one who had it may not know it yet
+	case h.Node == "" && h.Revision > 0: // deleted by an operator; the holder may not have noticed yet
 		return true, trust.Disconnected
 	case h.Node == "":
 		return true, 0
-	case h.Node == me.Node && h.Incarnation == me.Incarnation: // unless this node has it, an answer was lost
+	case h.Node == me.Node && h.Incarnation == me.Incarnation: // held by this node, or left over after a lost reply
 		return true, 0
-	case !known: // it has ended long ago, or has just joined
+	case !known: // the holder's record has expired, or it joined after this view
 		return v.Revision >= h.Incarnation, 0
-	case m.Incarnation > h.Incarnation: // a process whose name was taken may not know it yet
+	case m.Incarnation > h.Incarnation: // the replaced process may not have noticed yet
 		return true, trust.Disconnected
 	case m.Incarnation < h.Incarnation || m.State != Offline:
 		return false, 0
-	case m.Reason == ReasonLeft: // its function did not end before, and may not know it yet
+	case m.Reason == ReasonLeft: // it left without releasing the lock, so its function may still be running
 		return true, trust.Disconnected
 	}
 	return true, 0
 }
 
-// unlock gives a lock back.
-func (r *Registry) unlock(t *Term) {
-	ctx, cancel := context.WithTimeout(r.ctx, unlockLimit)
+// releaseLock releases the lock of a term. If that fails, releaseUncertainLocks retries.
+func (r *Registry) releaseLock(t *Term) {
+	ctx, cancel := context.WithTimeout(r.ctx, unlockTimeout)
 	defer cancel()
 	err := r.store.Unlock(ctx, t.key, t.fence)
-	r.locks.leave(t.key, err)
+	r.locks.endAttempt(t.key, err)
 }
 
-// tidy gives back what the store believes to be with this node, and is not. It takes the lock first: then
-// no earlier write is still on its way, and those who wait are told.
-func (r *Registry) tidy() {
+// releaseUncertainLocks releases locks that the bucket may wrongly attribute to this node, until the registry stops. It
+// acquires each lock first, which rules out an earlier write still in flight and makes the release notify waiters.
+func (r *Registry) releaseUncertainLocks() {
 	for r.ctx.Err() == nil {
-		changed, again := r.locks.changed(), (<-chan time.Time)(nil)
-		for _, key := range r.locks.lost() {
-			changed, again = nil, time.After(lockRetry)           // each attempt is a change
-			if _, err := r.store.Holder(r.ctx, key); err != nil { // it creates the bucket if that is missing
+		changed, retry := r.locks.releasedSignal(), (<-chan time.Time)(nil)
+		for _, key := range r.locks.uncertainKeys() {
+			changed, retry = nil, time.After(lockRetryDelay)      // our own attempts would wake this loop
+			if _, err := r.store.Holder(r.ctx, key); err != nil { // this recreates a missing bucket
 				continue
 			}
-			if t, _, _ := r.take(r.ctx, key, record.Holder{}); t != nil {
-				r.unlock(t)
+			if t, _, _ := r.tryAcquire(r.ctx, key, record.Holder{}); t != nil {
+				r.releaseLock(t)
 			}
 		}
 		select {
 		case <-changed:
-		case <-again:
+		case <-retry:
 		case <-r.ctx.Done():
 		}
 	}
-}
-
-// Holder is who has a name. The zero Holder is nobody.
-type Holder struct {
-	Node        string
-	Incarnation uint64
-	Fence       uint64
-	// Name and Since are known from Holders only.
-	Name  string
-	Since time.Time
-}
-
-// Holder returns who has a name. If several nodes may have it, it is the one in the first place. A node
-// that has crashed is the holder until another one gets the name.
-func (r *Registry) Holder(ctx context.Context, name string) (Holder, error) {
-	ctx, cancel := r.call(ctx)
-	defer cancel()
-	err := wire.CheckLock(name)
-	if err == nil && !r.isOpen.Load() {
-		err = ErrNotJoined
-	}
-	var h record.Holder
-	if err == nil {
-		h, err = r.store.Holder(ctx, name+".0")
-	}
-	switch {
-	case err != nil:
-		return Holder{}, fmt.Errorf("holder of %s: %w", name, err)
-	case h.Node == "":
-		return Holder{}, nil
-	}
-	return Holder{Node: h.Node, Incarnation: h.Incarnation, Fence: h.Revision}, nil
-}
-
-// WatchHolder yields who has a name, and then each change, until ctx ends or the registry is closed. If
-// the caller is slow, it gets the latest one.
-func (r *Registry) WatchHolder(ctx context.Context, name string) iter.Seq[Holder] {
-	return func(yield func(Holder) bool) {
-		ctx, cancel := r.call(ctx)
-		defer cancel()
-		feed := make(chan *nats.Msg, 256)
-		stop, err := r.store.FollowLocks(name+".0", feed)
-		if err != nil {
-			return
-		}
-		defer stop()
-		first, last, again := true, Holder{}, time.Duration(0)
-		for ctx.Err() == nil {
-			select {
-			case <-feed:
-				for len(feed) > 0 {
-					<-feed
-				}
-			case <-time.After(again):
-			case <-ctx.Done():
-				return
-			}
-			now, err := r.Holder(ctx, name)
-			if again = lockAgain; err != nil {
-				again = lockRetry
-			} else if first || now != last {
-				if first, last = false, now; !yield(now) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// Holders returns who has which name, sorted by name. A name that several nodes may have is there once for each.
-func (r *Registry) Holders(ctx context.Context) ([]Holder, error) {
-	ctx, cancel := r.call(ctx)
-	defer cancel()
-	if !r.isOpen.Load() {
-		return nil, fmt.Errorf("holders: %w", ErrNotJoined)
-	}
-	var all []Holder
-	for m, err := range r.store.Locks(ctx) {
-		if err != nil {
-			return nil, fmt.Errorf("holders: %w", err)
-		}
-		h := record.Change{Data: m.Data}.Holder()
-		if h.Node == "" {
-			continue // someone has deleted it by hand
-		}
-		name := m.Subject[:strings.LastIndexByte(m.Subject, '.')] // without the place
-		all = append(all, Holder{Node: h.Node, Incarnation: h.Incarnation, Fence: m.Seq, Name: name, Since: m.Time})
-	}
-	slices.SortFunc(all, func(a, b Holder) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Fence, b.Fence)) })
-	return all, nil
 }

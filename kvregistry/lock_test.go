@@ -13,11 +13,11 @@ import (
 
 // A node stops what only it may do before the others can mark it as dead.
 func TestTrustEndsBeforeTheOthersAct(t *testing.T) {
-	const noticed = tickEvery // after a lost connection
+	const noticed = tickInterval // after a lost connection
 	if trust.Disconnected+noticed >= minGrace {
 		t.Error("a node without a connection trusts itself for longer than its grace")
 	}
-	if trust.Unanswered >= routesLost+minGrace {
+	if trust.Unanswered >= routesLostAllowance+minGrace {
 		t.Error("a node whose server has lost its routes trusts itself for longer than the others wait")
 	}
 	if trust.Unanswered >= silentProbes*time.Second {
@@ -51,7 +51,7 @@ func TestAvailable(t *testing.T) {
 		{"a forgotten node", wire.Holder{Node: "other", Incarnation: 50}, true, 0},
 		{"a new node that this node does not see yet", wire.Holder{Node: "other", Incarnation: 101}, false, 0},
 	} {
-		if ok, wait := available(c.h, wire.Holder{Node: "me", Incarnation: 50}, v); ok != c.ok || wait != c.wait {
+		if ok, wait := canAcquire(c.h, wire.Holder{Node: "me", Incarnation: 50}, v); ok != c.ok || wait != c.wait {
 			t.Errorf("%s: %v after %v, not %v after %v", c.what, ok, wait, c.ok, c.wait)
 		}
 	}
@@ -68,7 +68,7 @@ func TestAttemptIsNoLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = r.Close() })
-	if _, err := r.locks.enter("name.0"); err != nil {
+	if _, err := r.locks.beginAttempt("name.0"); err != nil {
 		t.Fatal(err)
 	}
 	err = r.TryLock(t.Context(), "name", 1, 0, func(context.Context, *Term) error { return nil })
@@ -94,7 +94,7 @@ func TestLostAnswerToAnUnlock(t *testing.T) {
 		nodes = append(nodes, r)
 	}
 	a, b := nodes[0], nodes[1]
-	term, err := a.acquire(t.Context(), "name", 1, time.Minute, nil)
+	term, err := a.acquirePermit(t.Context(), "name", 1, time.Minute, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,11 +104,11 @@ func TestLostAnswerToAnUnlock(t *testing.T) {
 	go func() {
 		next <- b.Lock(ctx, "name", 1, func(context.Context, *Term) error { return nil })
 	}()
-	<-time.After(100 * time.Millisecond) // it waits
+	time.Sleep(100 * time.Millisecond) // lets b find the lock held and start waiting
 	if _, err := m.Dial(t).Request("$JS.API.STREAM.PURGE.KV_catga-locks_test", nil, time.Second); err != nil {
 		t.Fatal(err)
 	}
-	a.locks.leave(term.key, errors.New("no answer"))
+	a.locks.endAttempt(term.key, errors.New("no answer"))
 	if err := <-next; err != nil {
 		t.Error(err)
 	}

@@ -3,7 +3,6 @@ package kvregistry
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -15,14 +14,15 @@ import (
 )
 
 const (
-	tickEvery = 25 * time.Millisecond
-	// A view costs 0.1 us for each member. If there are more than manyMembers, there is a pause of
-	// viewPause for each member after a view: if many members change at once, their changes share views.
-	manyMembers = 100
-	viewPause   = 200 * time.Microsecond
+	tickInterval = 25 * time.Millisecond
+	// Building a view costs about 0.1 µs per member. Above largeCluster members, the loop waits viewDelayPerMember for
+	// each member between views, so that a burst of changes is coalesced.
+	largeCluster       = 100
+	viewDelayPerMember = 200 * time.Microsecond
 )
 
-// loop is the goroutine that owns what the node knows.
+// loop is the event loop that owns the member table and the failure detector. Its I/O runs in other goroutines, which
+// report back through channels.
 type loop struct {
 	*Registry
 	table    table.Table
@@ -30,31 +30,31 @@ type loop struct {
 	catchUp  catchUp
 
 	sub   *nats.Subscription
-	feed  chan *nats.Msg // changes wait here while the store is read
-	reads chan read
+	feed  chan *nats.Msg // republished changes; they queue here during a read
+	reads chan readResult
 	done  chan detector.Action
 
-	connection uint64    // its number, or 0 if there is none
-	since      time.Time // when it was lost
-	beatAt     time.Time
-	trusted    bool      // this node was sure that it is not marked as dead
-	askAt      time.Time // when it looks for a proof of that
-	changed    bool      // the view is older than the table
-	viewAt     time.Time
+	connection     uint64    // number of the current connection, or 0 while disconnected
+	disconnectedAt time.Time // when the connection was lost, or zero
+	nextHeartbeat  time.Time
+	trusted        bool      // whether this node was trusted at the last tick
+	nextRenewal    time.Time // earliest time of the next attempt to renew the trust
+	changed        bool      // the table has changed since the last view
+	nextView       time.Time
 }
 
-// read is what was read from the store.
-type read struct {
-	from    uint64
-	heard   uint64 // how much others knew at the start
-	changes []wire.Change
-	err     error
+// readResult is the outcome of reading the bucket.
+type readResult struct {
+	from         uint64
+	peerRevision uint64 // the highest revision reported by peers when the read started
+	changes      []wire.Change
+	err          error
 }
 
 func newLoop(ctx context.Context, r *Registry) (*loop, error) {
 	l := &loop{
-		Registry: r, detector: detector.New(r.cfg.Node), catchUp: catchUp{untrue: true},
-		feed: make(chan *nats.Msg, 8192), reads: make(chan read), done: make(chan detector.Action),
+		Registry: r, detector: detector.New(r.cfg.Node), catchUp: catchUp{needsReload: true},
+		feed: make(chan *nats.Msg, 8192), reads: make(chan readResult), done: make(chan detector.Action),
 	}
 	var err error
 	l.sub, err = r.store.Follow(ctx, l.feed)
@@ -63,13 +63,13 @@ func newLoop(ctx context.Context, r *Registry) (*loop, error) {
 
 func (l *loop) run() {
 	defer func() { _ = l.sub.Unsubscribe() }()
-	ticks := time.NewTicker(tickEvery)
+	ticks := time.NewTicker(tickInterval)
 	defer ticks.Stop()
-	l.tick(time.Now())
+	l.onTick(time.Now())
 	for {
 		feed := l.feed
 		if l.catchUp.busy {
-			feed = nil // what is read comes first
+			feed = nil // the read must be merged before later changes
 		}
 		select {
 		case <-l.ctx.Done():
@@ -78,35 +78,35 @@ func (l *loop) run() {
 			c := store.Change(m)
 			result := l.table.Feed(c)
 			if c.ID == l.cfg.Node {
-				l.lookAtRecord()
+				l.requestReconcile()
 			}
-			l.changed = l.changed || result == table.Changed || result == table.Untrue
+			l.changed = l.changed || result == table.Changed || result == table.Conflict
 			l.catchUp.missed = l.catchUp.missed || result == table.Gap
-			l.catchUp.untrue = l.catchUp.untrue || result == table.Untrue
+			l.catchUp.needsReload = l.catchUp.needsReload || result == table.Conflict
 		case r := <-l.reads:
-			l.merge(r)
+			l.handleRead(r)
 		case a := <-l.done:
-			l.act(l.detector.Done(a, time.Now()))
+			l.startActions(l.detector.Done(a, time.Now()))
 		case now := <-ticks.C:
-			l.tick(now)
+			l.onTick(now)
 		}
 		now := time.Now()
-		if l.changed && len(l.feed) == 0 && now.After(l.viewAt) {
-			if n := len(l.table.Members()); n > manyMembers {
-				l.viewAt = now.Add(time.Duration(n) * viewPause)
+		if l.changed && len(l.feed) == 0 && now.After(l.nextView) {
+			if n := len(l.table.Members()); n > largeCluster {
+				l.nextView = now.Add(time.Duration(n) * viewDelayPerMember)
 			}
-			l.publish()
+			l.publishView()
 		}
 		if l.connection != 0 {
-			l.read(now)
+			l.startRead(now)
 		}
 	}
 }
 
-// tick looks at the connection and at the members that this node watches.
-func (l *loop) tick(now time.Time) {
+// onTick checks the connection, renews the trust, drives the failure detector and writes heartbeats.
+func (l *loop) onTick(now time.Time) {
 	if l.nc.IsClosed() {
-		l.end(ErrConnectionClosed)
+		l.stop(ErrConnectionClosed)
 		return
 	}
 	connection := l.nc.Stats().Reconnects + 1
@@ -114,150 +114,98 @@ func (l *loop) tick(now time.Time) {
 		connection = 0
 	}
 	if connection != l.connection {
-		l.reconnected(connection, now)
+		l.handleConnectionChange(connection, now)
 	}
-	l.keepTrust(now, connection != 0)
+	l.renewTrust(now, connection != 0)
 	if connection == 0 {
 		return
 	}
-	l.act(l.detector.Tick(now))
-	if own := l.keeper.Own(); own.Token != "" && !now.Before(l.beatAt) {
-		l.beatAt = now.Add(wire.HeartbeatEvery)
-		l.lookAtRecord()
+	l.startActions(l.detector.Tick(now))
+	if own := l.keeper.Own(); own.Token != "" && !now.Before(l.nextHeartbeat) {
+		l.nextHeartbeat = now.Add(wire.HeartbeatInterval)
+		l.requestReconcile()
 		if !own.Ended() {
-			l.all.Go(func() { _ = l.prober.beat(l.ctx, own.Token) })
+			l.wg.Go(func() { _ = l.prober.writeHeartbeat(l.ctx, own.Token) })
 		}
 	}
 }
 
-// reconnected takes the number of a new connection, or 0 if the connection is lost.
-func (l *loop) reconnected(connection uint64, now time.Time) {
+// handleConnectionChange is called with the number of a new connection, or with 0 after a disconnect.
+func (l *loop) handleConnectionChange(connection uint64, now time.Time) {
 	switch {
 	case connection == 0:
-		l.since = now
-		l.log.Warn("the connection to NATS is lost: the members may change unseen")
-	case !l.since.IsZero():
-		l.log.Info("the connection to NATS is back", "after", now.Sub(l.since), "server", l.nc.ConnectedServerName())
-		l.since = time.Time{}
+		l.disconnectedAt = now
+		l.log.Warn("the connection to NATS is lost; the membership view may be stale")
+	case !l.disconnectedAt.IsZero():
+		l.log.Info("the connection to NATS is back",
+			"after", now.Sub(l.disconnectedAt), "server", l.nc.ConnectedServerName())
+		l.disconnectedAt = time.Time{}
 	}
 	l.connection, l.changed = connection, true
 	if connection != 0 {
 		l.detector.Restart(now)
-		l.catchUp.missed, l.beatAt = true, now
+		l.catchUp.missed, l.nextHeartbeat = true, now
 		if l.cfg.Node != "" {
-			l.all.Go(func() { _ = l.prober.listen("on", l.prober.cluster.On(l.nc.ConnectedServerId())) })
+			l.wg.Go(func() { _ = l.prober.subscribe("on", l.prober.cluster.ServerProbe(l.nc.ConnectedServerId())) })
 		}
 	}
 }
 
-// read reads the store if it is time.
-func (l *loop) read(now time.Time) {
-	heard := l.prober.heard.Load()
-	if from := l.catchUp.begin(l.table.Last(), heard, now); from > 0 {
-		l.all.Go(func() {
+// startRead reads the bucket in the background if a read is due.
+func (l *loop) startRead(now time.Time) {
+	peerRevision := l.prober.peerRevision.Load()
+	if from := l.catchUp.beginRead(l.table.Last(), peerRevision, now); from > 0 {
+		l.wg.Go(func() {
 			changes, err := l.store.Read(l.ctx, from)
-			send(l.ctx, l.reads, read{from, heard, changes, err})
+			sendOrCancel(l.ctx, l.reads, readResult{from, peerRevision, changes, err})
 		})
 	}
 }
 
-func (l *loop) merge(r read) {
+// handleRead merges the result of startRead into the table.
+func (l *loop) handleRead(r readResult) {
 	if r.err != nil && l.catchUp.err == nil {
-		l.log.Warn("the members cannot be read", "err", r.err)
+		l.log.Warn("cannot read cluster members", "err", r.err)
 	}
-	l.catchUp.end(r.from, r.heard, r.err, time.Now())
+	l.catchUp.finishRead(r.from, r.peerRevision, r.err, time.Now())
 	l.changed = true
-	l.lookAtRecord()
+	l.requestReconcile()
 	switch {
 	case r.err != nil:
 	case r.from == 1:
-		l.catchUp.untrue = !l.table.Replace(r.changes)
+		l.catchUp.needsReload = !l.table.Replace(r.changes)
 	case !l.table.Merge(r.changes):
-		l.log.Warn("the store has other members than this node knows: reading everything")
-		l.catchUp.untrue = true
+		l.log.Warn("the membership view conflicts with the bucket; reloading all members")
+		l.catchUp.needsReload = true
 	}
 }
 
-// publish tells everybody in this node what the table says.
-func (l *loop) publish() {
+// publishView passes the table's members to the detector and publishes them as a new view.
+func (l *loop) publishView() {
 	l.changed = false
 	members := l.table.Members()
 	l.detector.Update(members)
 	l.prober.revision.Store(l.table.Last())
 
 	old := l.snapshot.Load()
-	stale := l.catchUp.err != nil || l.catchUp.untrue || l.connection == 0
-	now := &snapshot{
-		View:   newView(members, l.table.Last(), stale),
-		synced: !l.catchUp.nextAll.IsZero(), // everything was read once
-		err:    l.catchUp.err,
-		over:   make(chan struct{}),
+	stale := l.catchUp.err != nil || l.catchUp.needsReload || l.connection == 0
+	next := &snapshot{
+		View:       newView(members, l.table.Last(), stale),
+		synced:     !l.catchUp.nextReload.IsZero(), // set by the first full read
+		err:        l.catchUp.err,
+		superseded: make(chan struct{}),
 	}
 	if stale {
-		now.staleSince = cmp.Or(old.staleSince, time.Now())
+		next.staleSince = cmp.Or(old.staleSince, time.Now())
 	}
-	if now.synced {
-		l.cfg.Changed(now.View, changes(l.cfg.Node, old.View, now.View))
+	if next.synced {
+		l.cfg.Changed(next.View, diffViews(l.cfg.Node, old.View, next.View))
 	}
-	l.snapshot.Store(now)
-	close(old.over)
+	l.snapshot.Store(next)
+	close(old.superseded)
 }
 
-// act begins actions of the detector.
-func (l *loop) act(actions []detector.Action) {
-	for _, a := range actions {
-		l.all.Go(func() {
-			if a.Kind == detector.Probe {
-				a.Answer = l.prober.probe(l.ctx, a.Member.Token)
-			} else {
-				l.accuse(a)
-			}
-			send(l.ctx, l.done, a)
-		})
-	}
-}
-
-// accuse writes into the record of a member that it is suspected or dead.
-func (l *loop) accuse(a detector.Action) {
-	m := a.Member
-	log := l.log.With("member", m.ID, "incarnation", m.Incarnation)
-	if a.Kind == detector.Suspect {
-		h, err := l.store.LastBeat(l.ctx, m.ID)
-		if err != nil {
-			log.Info("a member does not answer, and its heartbeat cannot be read", "err", err)
-			return
-		}
-		if time.Since(a.Since) < l.prober.excuse(l.ctx, m.Token, h) {
-			log.Info("a member does not answer, maybe because of its NATS server")
-			return
-		}
-		err = l.store.Put(l.ctx, m.ID, m.With(map[string]any{"suspect": l.cfg.Node, "seen_ms": a.Since.UnixMilli()}), 0, m.Revision)
-		wrote(log, err, "a member does not answer: suspected")
-		return
-	}
-	reason := wire.Crashed
-	if a.Answer == detector.Silent {
-		reason = wire.Hung
-	}
-	seen := a.Since.UnixMilli()
-	if m.Seen > 0 { // the watcher that suspected it may have noticed earlier
-		seen = min(seen, m.Seen)
-	}
-	dead := m.With(map[string]any{"state": wire.Lost, "reason": reason, "seen_ms": seen, "marked_ms": time.Now().UnixMilli()})
-	err := l.store.Put(l.ctx, m.ID, dead, time.Duration(m.Forget)*time.Second, m.Revision)
-	wrote(log.With("reason", reason), err, "a member does not answer: marked as dead")
-}
-
-// wrote logs what is now in the store. Without an error, it is there.
-func wrote(log *slog.Logger, err error, what string) {
-	if err != nil {
-		log.Info("a member does not answer, and its record was not changed", "err", err)
-		return
-	}
-	log.Info(what)
-}
-
-func send[T any](ctx context.Context, c chan T, v T) {
+func sendOrCancel[T any](ctx context.Context, c chan T, v T) {
 	select {
 	case c <- v:
 	case <-ctx.Done():

@@ -20,17 +20,17 @@ func TestProbe(t *testing.T) {
 		answer      detector.Answer
 	}{
 		{"it answers", 0, 0, detector.Alive},
-		{"it answers late", probeLimit + 100*time.Millisecond, 0, detector.Silent},
+		{"it answers late", probeTimeout + 100*time.Millisecond, 0, detector.Silent},
 		{"it does not answer", never, 0, detector.Silent},
-		{"it answers late, and this node later", probeLimit + 100*time.Millisecond, 150 * time.Millisecond, detector.Alive},
+		{"it answers late, and this node later", probeTimeout + 100*time.Millisecond, 150 * time.Millisecond, detector.Alive},
 		{"this node does not answer itself", never, never, detector.Unclear},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				nc := natstest.Memory(t).Dial(t)
-				p := &prober{nc: nc, standing: newStanding(t.Context()), cluster: wire.Cluster("test"), subs: map[string]*nats.Subscription{}}
+				p := &prober{nc: nc, trust: newTrustMonitor(t.Context()), cluster: wire.Cluster("test"), subs: map[string]*nats.Subscription{}}
 				for token, after := range map[string]time.Duration{"other": c.other, "self": c.self} {
-					sub, err := nc.Subscribe(p.cluster.Ping(token), func(m *nats.Msg) {
+					sub, err := nc.Subscribe(p.cluster.NodeProbe(token), func(m *nats.Msg) {
 						if after != never {
 							time.AfterFunc(after, func() { _ = m.Respond(nil) })
 						}

@@ -10,49 +10,49 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 )
 
-// Status describes how this node is doing. It comes from memory.
+// Status is a summary of this node's health, returned by [Registry.Status].
 type Status struct {
-	// Ready means that the node has joined or observes. It stays true while the store cannot be
-	// reached, and is false while the node joins again after it was marked as dead.
+	// Ready reports that Join or Observe has succeeded and the registry is running. It stays true while NATS is
+	// unreachable, and is false while the node rejoins after being declared dead.
 	Ready bool
-	// State is that of the node, or "" for an observer and before Join.
+	// State is this node's state. It is empty for an observer and before Join.
 	State State
-	// Incarnation is that of the node, or 0 for an observer, before Join, and while it joins again.
+	// Incarnation is this node's incarnation. It is 0 for an observer, before Join and while the node rejoins.
 	Incarnation uint64
-	// Revision is that of the view.
+	// Revision is the revision of the current view.
 	Revision uint64
-	// Stale means that the node cannot read the store, so the members may have changed.
+	// Stale reports that this node cannot currently read the bucket, so its view may be out of date.
 	Stale bool
-	// StaleSince is when this began, or zero.
+	// StaleSince is when the view became stale, or zero if it is not stale.
 	StaleSince time.Time
-	// Evicted means that the node was marked as dead and has not joined again yet.
+	// Evicted reports that this node was declared dead and has not rejoined yet.
 	Evicted bool
 }
 
-// Status returns how this node is doing. It does no I/O.
+// Status returns a summary of this node's health. It does no I/O; use [Registry.Check] to test the connection.
 func (r *Registry) Status() Status {
-	now, self := r.snapshot.Load(), r.Self()
-	s := Status{Revision: now.Revision}
+	current, self := r.snapshot.Load(), r.Self()
+	s := Status{Revision: current.Revision}
 	if !r.isOpen.Load() || r.ctx.Err() != nil {
 		return s
 	}
-	s.Stale, s.StaleSince = now.Stale, now.staleSince
+	s.Stale, s.StaleSince = current.Stale, current.staleSince
 	s.State, s.Incarnation = self.State, self.Incarnation
 	if self.State != "" {
-		m, _ := now.Member(r.cfg.Node)
+		m, _ := current.Member(r.cfg.Node)
 		s.Evicted = m.Token != self.Token || m.State == Offline
 	}
 	s.Ready = !s.Evicted
 	return s
 }
 
-// Check writes a heartbeat and reads the record of this node. It returns nil if the store can be
-// written and has this incarnation. For an observer it only reads.
+// Check is an active health check. It writes a heartbeat, reads this node's record, and returns nil if both succeed and
+// the record belongs to the current incarnation. For an observer, it only reads.
 //
-// Errors: ErrNotJoined, ErrClosed, ErrEvicted if the record is that of another incarnation or
-// does not exist, or what the store has said.
+// It returns [ErrNotJoined], [ErrClosed], [ErrEvicted] if the record is missing or shows that this incarnation has
+// ended, or the error from NATS.
 func (r *Registry) Check(ctx context.Context) error {
-	ctx, cancel := r.call(ctx)
+	ctx, cancel := r.callContext(ctx)
 	defer cancel()
 	own := r.keeper.Own()
 	switch {
@@ -61,8 +61,8 @@ func (r *Registry) Check(ctx context.Context) error {
 	case !r.isOpen.Load():
 		return fmt.Errorf("check: %w", ErrNotJoined)
 	case !own.Ended():
-		if err := r.prober.beat(ctx, own.Token); err != nil {
-			return fmt.Errorf("check: the store cannot be written: %w", err)
+		if err := r.prober.writeHeartbeat(ctx, own.Token); err != nil {
+			return fmt.Errorf("check: cannot write heartbeat: %w", err)
 		}
 	}
 	id := r.cfg.Node
@@ -76,26 +76,26 @@ func (r *Registry) Check(ctx context.Context) error {
 	}
 	c, err := r.store.Get(ctx, cmp.Or(r.cfg.Node, "?"))
 	if err != nil {
-		return fmt.Errorf("check: the store cannot be read: %w", err)
+		return fmt.Errorf("check: cannot read member record: %w", err)
 	}
 	if own.Ended() {
 		return nil
 	}
 	switch m, ok := c.Member(); {
 	case !ok:
-		r.lookAtRecord()
-		return fmt.Errorf("check: %w: its record is not in the store", ErrEvicted)
+		r.requestReconcile()
+		return fmt.Errorf("check: %w: its member record is missing", ErrEvicted)
 	case m.Token != own.Token || m.Ended():
-		r.lookAtRecord()
-		return fmt.Errorf("check: %w: the store has incarnation %d, %s", ErrEvicted, m.Incarnation, m.State)
+		r.requestReconcile()
+		return fmt.Errorf("check: %w: the member record has incarnation %d in state %s", ErrEvicted, m.Incarnation, m.State)
 	}
 	return nil
 }
 
-// lookAtRecord has this node's record looked after.
-func (r *Registry) lookAtRecord() {
+// requestReconcile asks reconcileLoop to check this node's record. It never blocks.
+func (r *Registry) requestReconcile() {
 	select {
-	case r.look <- struct{}{}:
+	case r.reconcileNeeded <- struct{}{}:
 	default:
 	}
 }

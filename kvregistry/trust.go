@@ -12,116 +12,125 @@ import (
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
-// ErrNotTrusted is the cause of a context that has ended because the other nodes may mark this one as
-// dead.
-var ErrNotTrusted = errors.New("this node may be marked as dead")
+// ErrNotTrusted is the cause of a context from [Registry.Trusted] that was canceled because other nodes may declare
+// this node dead.
+var ErrNotTrusted = errors.New("this node may be declared dead")
 
-// proofAge is how old the last answer may be before the node looks for another one. Most nodes never do
-// that, because they probe others once a second.
-const proofAge = 1200 * time.Millisecond
+// renewTrustAfter is how old the last proof of connectivity may get before the node seeks a new one. This is rarely
+// needed, because a node's regular probes provide proof every second.
+const renewTrustAfter = 1200 * time.Millisecond
 
-// standing is whether this node can be sure that it is not marked as dead.
-type standing struct {
-	life  context.Context // of the registry
-	born  time.Time
-	until atomic.Int64 // since born: a process that was stopped sees the end before any timer has run
+// trustMonitor tracks whether this node is trusted, that is, certain that it has not been declared dead. It turns the
+// deadline that package trust computes into a context.
+type trustMonitor struct {
+	// parent is canceled when the registry stops.
+	parent context.Context
+	epoch  time.Time
+	// until is the trust deadline in nanoseconds since epoch. Comparing it with the clock lets a process that was
+	// paused see the expiry before any timer has fired.
+	until atomic.Int64
 
-	mu    sync.Mutex
-	trust trust.Trust
-	is    bool            // trusted
-	ctx   context.Context // ends with the trust
-	end   context.CancelCauseFunc
-	back  chan struct{} // closed when there is trust again
-	over  *time.Timer   // ends the trust, whatever else this node waits for
+	mu       sync.Mutex
+	trust    trust.Trust
+	trusted  bool
+	ctx      context.Context // canceled when the trust expires
+	cancel   context.CancelCauseFunc
+	restored chan struct{} // closed when the trust is restored
+	expiry   *time.Timer   // expires the trust even if the event loop is blocked
 }
 
-func newStanding(life context.Context) *standing {
-	s := &standing{life: life, born: time.Now(), back: make(chan struct{})}
-	s.ctx, s.end = context.WithCancelCause(life)
-	s.end(ErrNotTrusted)
+func newTrustMonitor(parent context.Context) *trustMonitor {
+	s := &trustMonitor{parent: parent, epoch: time.Now(), restored: make(chan struct{})}
+	s.ctx, s.cancel = context.WithCancelCause(parent)
+	s.cancel(ErrNotTrusted)
 	return s
 }
 
-// holds returns whether the trust lasts.
-func (s *standing) holds() bool { return int64(time.Since(s.born)) < s.until.Load() }
+// isTrusted reports whether the trust deadline is still in the future.
+func (s *trustMonitor) isTrusted() bool { return int64(time.Since(s.epoch)) < s.until.Load() }
 
-// context returns a ctx that ends with the trust. If there is none, it has ended, and the channel is
-// closed when there is trust again.
-func (s *standing) context() (context.Context, <-chan struct{}) {
-	if !s.holds() { // the process may have been stopped, and no timer has run yet
-		s.learn(func(*trust.Trust, time.Time) {})
+// trustContext returns a context that is canceled when the trust expires. If it has already expired, the channel is
+// closed when the trust is restored.
+func (s *trustMonitor) trustContext() (context.Context, <-chan struct{}) {
+	if !s.isTrusted() { // after a process pause, the timer may not have fired yet
+		s.update(func(*trust.Trust, time.Time) {})
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.ctx, s.back
+	return s.ctx, s.restored
 }
 
-// Trusted returns a ctx that ends before the others can mark this node as dead. If they may have done that
-// already, it has ended.
+// Trusted returns a context that is canceled, with the cause [ErrNotTrusted], before other nodes can declare this node
+// dead. Use it to stop work that another node would take over. It is canceled 350 ms after the connection is lost, or
+// 2.25 s after the last reply from beyond this node's NATS server.
+//
+// If the node may already have been declared dead, the returned context is already canceled. Call Trusted again later
+// to get a new one.
 func (r *Registry) Trusted() context.Context {
-	ctx, _ := r.standing.context()
+	ctx, _ := r.trust.trustContext()
 	return ctx
 }
 
-// learn takes something new and the time.
-func (s *standing) learn(what func(t *trust.Trust, now time.Time)) {
+// update applies a change to the trust, then cancels or replaces the context and resets the timer to match.
+func (s *trustMonitor) update(change func(t *trust.Trust, now time.Time)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	what(&s.trust, now)
+	change(&s.trust, now)
 	until := s.trust.Until()
-	before := s.until.Swap(int64(until.Sub(s.born)))
-	switch is := now.Before(until); {
-	case s.is && !is:
+	before := s.until.Swap(int64(until.Sub(s.epoch)))
+	switch trusted := now.Before(until); {
+	case s.trusted && !trusted:
 		s.trust.End()
-		s.end(ErrNotTrusted)
-		s.back = make(chan struct{})
-	case !s.is && is:
-		s.ctx, s.end = context.WithCancelCause(s.life)
-		close(s.back)
+		s.cancel(ErrNotTrusted)
+		s.restored = make(chan struct{})
+	case !s.trusted && trusted:
+		s.ctx, s.cancel = context.WithCancelCause(s.parent)
+		close(s.restored)
 	}
-	if s.is = now.Before(until); s.is && s.until.Load() != before {
-		if s.over == nil {
-			s.over = time.AfterFunc(time.Hour, func() { s.learn(func(*trust.Trust, time.Time) {}) })
+	if s.trusted = now.Before(until); s.trusted && s.until.Load() != before {
+		if s.expiry == nil {
+			s.expiry = time.AfterFunc(time.Hour, func() { s.update(func(*trust.Trust, time.Time) {}) })
 		}
-		s.over.Reset(until.Sub(now))
+		s.expiry.Reset(until.Sub(now))
 	}
 }
 
-// keepTrust looks at the connection, and for an answer if the last one is old.
-func (l *loop) keepTrust(now time.Time, connected bool) {
+// renewTrust records the state of the connection and seeks new proof of connectivity if the last one is old.
+func (l *loop) renewTrust(now time.Time, connected bool) {
 	own := l.keeper.Own()
-	old := false
-	l.standing.learn(func(t *trust.Trust, now time.Time) {
+	due := false
+	l.trust.update(func(t *trust.Trust, now time.Time) {
 		t.Connected(connected, now)
 		if own.Ended() || own.Token == "" {
 			t.End()
 		}
-		old = now.After(t.Until().Add(proofAge - trust.Unanswered))
+		due = now.After(t.Until().Add(renewTrustAfter - trust.Unanswered))
 	})
-	if is := l.standing.holds(); is != l.trusted {
+	if is := l.trust.isTrusted(); is != l.trusted {
 		l.trusted = is
-		l.catchUp.missed = true // if nobody answers, the store may be out of reach, too
+		l.catchUp.missed = true // a read shows whether the bucket is unreachable too
 	}
-	if !connected || !old || own.Ended() || own.Token == "" || now.Before(l.askAt) {
+	if !connected || !due || own.Ended() || own.Token == "" || now.Before(l.nextRenewal) {
 		return
 	}
-	l.askAt = now.Add(trust.Unanswered / 5)
-	l.all.Go(func() {
-		// For up to 20 s, a leader that has lost the other replicas still answers. But it can store nothing.
-		if l.prober.beat(l.ctx, own.Token) != nil {
+	l.nextRenewal = now.Add(trust.Unanswered / 5)
+	l.wg.Go(func() {
+		// A bucket leader that has lost its quorum keeps answering reads for up to 20 s, but it cannot commit a write.
+		if l.prober.writeHeartbeat(l.ctx, own.Token) != nil {
 			return
 		}
 		c, err := l.store.Get(l.ctx, own.ID)
 		if m, _ := c.Member(); err == nil && m.Token == own.Token && !m.Ended() && m.Suspect == "" {
-			l.standing.learn(func(t *trust.Trust, _ time.Time) { t.Confirmed(now) })
+			l.trust.update(func(t *trust.Trust, _ time.Time) { t.Confirmed(now) })
 		}
 	})
-	// While the store has no leader, any node will do that is connected to another server: one of three, probably.
+	// While the bucket has no leader, a reply from any node on another server extends the trust. Three random members
+	// probably include one.
 	if all := l.table.Members(); len(all) > 1 {
 		for range 3 {
 			if m := all[rand.IntN(len(all))]; m.ID != own.ID && m.State == wire.Alive {
-				l.all.Go(func() { l.prober.probe(l.ctx, m.Token) })
+				l.wg.Go(func() { l.prober.probe(l.ctx, m.Token) })
 			}
 		}
 	}

@@ -7,16 +7,17 @@ import (
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
-// View is what a node knows of the cluster. Equal revisions are equal views. All callers share
-// the slices: do not change them.
+// View is an immutable snapshot of the cluster's membership. Views with the same Revision have the same members on
+// every node. The slices are shared between callers and must not be modified.
 type View struct {
-	// Revision grows with each change of a record.
+	// Revision increases with every change to a member's record.
 	Revision uint64
-	// Members are the online and leaving members, sorted by id.
+	// Members lists the members that are Online or Leaving, sorted by ID.
 	Members []Member
-	// Offline are the members that have ended and are not forgotten yet, sorted by id.
+	// Offline lists the members that have left or were declared dead, sorted by ID. Each remains for the duration of
+	// its Config.Forget.
 	Offline []Member
-	// Stale means that the node cannot read the store, so the members may have changed.
+	// Stale reports that this node cannot currently read the bucket, so the view may be out of date.
 	Stale bool
 }
 
@@ -32,15 +33,15 @@ func newView(members []wire.Member, revision uint64, stale bool) View {
 	return v
 }
 
-// Member returns the member with an id, online or offline.
+// Member returns the member with the given ID, whether online or offline, and reports whether it exists.
 func (v View) Member(id string) (Member, bool) {
-	if m, ok := find(v.Members, id); ok {
+	if m, ok := findMember(v.Members, id); ok {
 		return m, true
 	}
-	return find(v.Offline, id)
+	return findMember(v.Offline, id)
 }
 
-func find(members []Member, id string) (Member, bool) {
+func findMember(members []Member, id string) (Member, bool) {
 	i, ok := slices.BinarySearchFunc(members, id, func(m Member, id string) int { return cmp.Compare(m.ID, id) })
 	if !ok {
 		return Member{}, false

@@ -1,8 +1,10 @@
-// Package detector decides which members a node probes, which ones it suspects, and when it
-// marks one as dead. It is pure: members, answers and ticks in, actions out.
+// Package detector is the state machine of the failure detector. It decides which members a node probes, when it
+// suspects one, and when it declares one dead. It has no clock and does no I/O: the caller supplies members, ticks and
+// probe results, and carries out the returned actions (see failure.go in package kvregistry).
 //
-// A suspicion is a public question. The suspect reads it in its own record and refutes it. It is
-// marked as dead only if it has not done so within its grace and does not answer a last probe.
+// A suspicion is written into the suspect's record, where the suspect sees it and can refute it. A member is declared
+// dead only if it fails to do so within its grace period and then misses a final probe. [Detector.Done] makes that
+// decision.
 package detector
 
 import (
@@ -14,93 +16,94 @@ import (
 )
 
 const (
-	// Each member has watchers, the next members in the ring. Each of them probes it once a second.
-	watchers = 3
-	every    = time.Second
-	// A member that is silent is suspected after this many probes in a row.
+	// Each member is monitored by the next monitorCount members in the ring, each of which probes it once per
+	// probeInterval.
+	monitorCount  = 3
+	probeInterval = time.Second
+	// A member is suspected after this many consecutive probe timeouts.
 	silentProbes = 3
-	// Ticks come many times a second. After a pause this node knows nothing for sure.
-	pause = 500 * time.Millisecond
-	// A member that refutes, but does not answer probes, is probed less often: the connection between
-	// it and this node is broken. This is the longest pause, in times of every.
-	longestPause = 10
-	// maxWatched is how many members a node watches at most if many do not answer.
-	maxWatched = 30
+	// A longer gap between ticks means that this process was paused, so its probe results are unreliable.
+	maxTickGap = 500 * time.Millisecond
+	// A member that refutes suspicions but does not answer probes is alive and unreachable from this node. It is probed
+	// with a linear backoff of up to this many probe intervals.
+	maxBackoffIntervals = 10
+	// maxTargets limits how many members a node monitors when many are unresponsive.
+	maxTargets = 30
 )
 
-// state is what the detector thinks of a member.
+// state is the detector's assessment of a member.
 type state int
 
 const (
-	healthy   state = iota // it answers, or has not been probed yet
-	missing                // it does not answer
-	suspected              // its record says that it is suspected
+	healthy   state = iota // answers probes, or has not been probed yet
+	missing                // missed its last probe
+	suspected              // its record carries a suspicion
 )
 
-// Answer is what a probe has found out.
+// Answer is the result of a probe.
 type Answer int
 
-// The answers to a probe.
+// The possible results of a probe.
 const (
-	Unclear Answer = iota // says nothing about the member
-	Alive
-	Absent // the NATS server says that nobody listens
-	Silent // no answer, though this node's connection works
+	Unclear Answer = iota // inconclusive: the fault may lie with this node
+	Alive                 // the member replied
+	Absent                // NATS reported no responders
+	Silent                // timed out although this node's connection works
 )
 
-// Kind is what to do with a member.
+// Kind is the type of an Action.
 type Kind int
 
-// The kinds of actions. Each one ends with a call of Done.
+// The types of action.
 const (
-	Probe    Kind = iota // ask whether it is alive
-	Suspect              // write the suspicion into its record
-	MarkDead             // write its end, if its record has not changed
+	Probe       Kind = iota // send a probe
+	Suspect                 // write a suspicion into the member's record
+	DeclareDead             // declare the member dead unless its record has changed
 )
 
-// Action is something to do with a member.
+// Action is a step that the caller must carry out and then report to [Detector.Done].
 type Action struct {
 	Kind   Kind
 	Member wire.Member
-	Since  time.Time // when the member did not answer for the first time
-	// Answer is that to the last probe. Set it after a Probe.
+	Since  time.Time // when the member first missed a probe
+	// Answer is the result of the last probe. The caller sets it after a Probe action.
 	Answer Answer
 }
 
-// watched is a member that this node watches.
-type watched struct {
+// target is a member that this node monitors.
+type target struct {
 	wire.Member
-	state   state
-	since   time.Time // when the first probe was not answered
-	missed  int
-	next    time.Time
-	busy    bool          // an action has not ended
-	refuted time.Duration // how many suspicions since it last answered a probe
+	state     state
+	since     time.Time // when the first of the consecutive missed probes ended
+	missed    int
+	nextProbe time.Time
+	busy      bool          // an action is in progress
+	refuted   time.Duration // number of suspicions refuted since it last answered a probe
 }
 
-// Detector watches the members before this node in the ring.
+// Detector monitors the members that precede this node in the ring. It is not safe for concurrent use.
 type Detector struct {
-	self    string
-	before  []wire.Member // up to maxWatched members before this one in the ring, the next one first
-	watched []*watched
-	ticked  time.Time
+	self         string
+	predecessors []wire.Member // up to maxTargets preceding members, nearest first
+	targets      []*target
+	lastTick     time.Time
 }
 
-// New returns the detector of a node.
+// New returns a Detector for the node with the given ID.
 func New(self string) *Detector { return &Detector{self: self} }
 
-// Update takes the members. A node that is no member itself watches nobody.
+// Update replaces the member list. A node that is not a live member itself monitors nobody.
 func (d *Detector) Update(members []wire.Member) {
 	type neighbor struct {
 		distance uint32
 		*wire.Member
 	}
 	var near []neighbor // sorted by distance
-	self, isMember := wire.Place(d.self), false
+	self, isMember := wire.RingPosition(d.self), false
 	for i := range members {
 		m := &members[i]
-		n := neighbor{self - m.Place, m}
-		if m.Ended() || len(near) == maxWatched && n.distance > near[maxWatched-1].distance {
+		n := neighbor{self - m.RingPosition, m}
+		if m.Ended() || len(near) == maxTargets && n.distance > near[maxTargets-1].distance {
 			continue
 		}
 		if m.ID == d.self {
@@ -111,68 +114,68 @@ func (d *Detector) Update(members []wire.Member) {
 			return cmp.Or(cmp.Compare(a.distance, b.distance), cmp.Compare(a.ID, b.ID))
 		})
 		near = slices.Insert(near, at, n)
-		near = near[:min(len(near), maxWatched)]
+		near = near[:min(len(near), maxTargets)]
 	}
-	d.before = d.before[:0]
+	d.predecessors = d.predecessors[:0]
 	for _, n := range near {
 		if isMember {
-			d.before = append(d.before, *n.Member)
+			d.predecessors = append(d.predecessors, *n.Member)
 		}
 	}
 }
 
-// Restart forgets all answers. Call it when this node's connection was lost: the others may have
-// lost theirs for the same reason, and come back as well.
+// Restart discards all probe results and delays the next probes by one interval. Call it after a reconnect: other nodes
+// may have been disconnected by the same fault and need time to return.
 func (d *Detector) Restart(now time.Time) {
-	d.watched = nil
-	for _, w := range d.watch(now) {
-		w.next = w.next.Add(every)
+	d.targets = nil
+	for _, w := range d.refreshTargets(now) {
+		w.nextProbe = w.nextProbe.Add(probeInterval)
 	}
 }
 
-// Tick returns what is to be done now.
+// Tick returns the probes that are due. It must be called many times a second.
 func (d *Detector) Tick(now time.Time) (actions []Action) {
-	if now.Sub(d.ticked) > pause && !d.ticked.IsZero() {
+	if now.Sub(d.lastTick) > maxTickGap && !d.lastTick.IsZero() {
 		d.Restart(now)
 	}
-	d.ticked = now
-	for i, w := range d.watch(now) {
-		if !w.busy && !now.Before(w.next) {
-			w.busy, w.next = true, moment(w.Place, i, now)
+	d.lastTick = now
+	for i, w := range d.refreshTargets(now) {
+		if !w.busy && !now.Before(w.nextProbe) {
+			w.busy, w.nextProbe = true, nextProbeTime(w.RingPosition, i, now)
 			actions = append(actions, Action{Kind: Probe, Member: w.Member})
 		}
 	}
 	return actions
 }
 
-// watch returns the members that this node watches: those before it in the ring, up to the
-// third one that answers. So if a member dies with all its watchers, others take over.
-func (d *Detector) watch(now time.Time) []*watched {
-	all, answer := make([]*watched, 0, watchers), 0
-	for i := range d.before {
-		if answer == watchers {
+// refreshTargets returns the members to monitor: the predecessors in the ring up to the third healthy one. If a member
+// fails together with all its monitors, the next nodes therefore take over.
+func (d *Detector) refreshTargets(now time.Time) []*target {
+	all, healthyCount := make([]*target, 0, monitorCount), 0
+	for i := range d.predecessors {
+		if healthyCount == monitorCount {
 			break
 		}
-		m := &d.before[i]
-		w := d.find(m.ID, m.Token)
+		m := &d.predecessors[i]
+		w := d.findTarget(m.ID, m.Token)
 		if w == nil {
-			w = &watched{next: now}
+			w = &target{nextProbe: now}
 		}
 		if w.Token != m.Token || w.Revision != m.Revision {
-			w.read(*m, now)
+			w.applyRecord(*m, now)
 		}
 		if w.state == healthy {
-			answer++
+			healthyCount++
 		}
 		all = append(all, w)
 	}
-	d.watched = all
+	d.targets = all
 	return all
 }
 
-// find returns an incarnation that this node watches, or nil.
-func (d *Detector) find(id, token string) *watched {
-	for _, w := range d.watched {
+// findTarget returns the monitored incarnation with the given ID and token, or nil.
+func (d *Detector) findTarget(id, token string) *target {
+	for _, w := range d.targets {
 		if w.ID == id && w.Token == token {
 			return w
 		}
@@ -180,20 +183,21 @@ func (d *Detector) find(id, token string) *watched {
 	return nil
 }
 
-// read takes a new record of a member.
-func (w *watched) read(m wire.Member, now time.Time) {
+// applyRecord updates a target from a new version of its record.
+func (w *target) applyRecord(m wire.Member, now time.Time) {
 	w.Member = m
 	if m.Suspect != "" {
-		w.state, w.next = suspected, now.Add(time.Duration(m.Grace)*time.Millisecond)
-	} else if w.state == suspected { // it has refuted
+		w.state, w.nextProbe = suspected, now.Add(time.Duration(m.Grace)*time.Millisecond)
+	} else if w.state == suspected { // the member has refuted the suspicion
 		w.refuted++
-		w.state, w.missed, w.next = healthy, 0, now.Add(min(w.refuted, longestPause)*every)
+		w.state, w.missed, w.nextProbe = healthy, 0, now.Add(min(w.refuted, maxBackoffIntervals)*probeInterval)
 	}
 }
 
-// Done takes how an action ended. It returns what is to be done next.
+// Done records that an action has completed and returns the follow-up action, if any. A missed probe leads to Suspect
+// or, if the member is already suspected, to DeclareDead.
 func (d *Detector) Done(a Action, now time.Time) []Action {
-	w := d.find(a.Member.ID, a.Member.Token)
+	w := d.findTarget(a.Member.ID, a.Member.Token)
 	if w == nil {
 		return nil
 	}
@@ -211,22 +215,22 @@ func (d *Detector) Done(a Action, now time.Time) []Action {
 	if w.missed++; w.missed == 1 {
 		w.since = now
 	}
-	next := Action{Kind: MarkDead, Member: w.Member, Since: w.since, Answer: a.Answer}
+	next := Action{Kind: DeclareDead, Member: w.Member, Since: w.since, Answer: a.Answer}
 	if w.state != suspected {
 		w.state, next.Kind = missing, Suspect
 		if a.Answer == Silent && w.missed < silentProbes {
 			return nil
 		}
 	} else if w.Revision != a.Member.Revision {
-		return nil // the probe is older than the suspicion
+		return nil // the probe was sent before the suspicion
 	}
 	w.busy = true
 	return []Action{next}
 }
 
-// moment returns when a watcher probes a member next. The watchers of a member do this at
-// different moments, if their clocks agree. If not, a crash is found a little later.
-func moment(place uint32, watcher int, now time.Time) time.Time {
-	offset := time.Duration(place) + time.Duration(watcher%watchers)*every/watchers
-	return now.Add(every - (time.Duration(now.UnixNano())-offset)%every)
+// nextProbeTime returns when a monitor next probes a member. The monitors of a member are staggered across the
+// interval. Clock skew disturbs the staggering, which only delays detection slightly.
+func nextProbeTime(position uint32, monitor int, now time.Time) time.Time {
+	offset := time.Duration(position) + time.Duration(monitor%monitorCount)*probeInterval/monitorCount
+	return now.Add(probeInterval - (time.Duration(now.UnixNano())-offset)%probeInterval)
 }

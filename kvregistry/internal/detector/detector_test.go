@@ -20,7 +20,7 @@ func newCluster() *cluster {
 	for i := range 10 {
 		id := fmt.Sprint("n", i)
 		c.detectors = append(c.detectors, New(id))
-		c.members = append(c.members, wire.Member{Record: wire.Record{ID: id, Token: id, Grace: 500}, Place: wire.Place(id)})
+		c.members = append(c.members, wire.Member{Record: wire.Record{ID: id, Token: id, Grace: 500}, RingPosition: wire.RingPosition(id)})
 	}
 	return c
 }
@@ -88,7 +88,7 @@ func simulate(answer Answer, refutes bool, serverDeadFor time.Duration, crash ti
 					if c.write(a.Member.ID, d.self); refutes {
 						c.write(a.Member.ID, "")
 					}
-				case a.Kind == MarkDead && a.Member.Revision == c.members[0].Revision:
+				case a.Kind == DeclareDead && a.Member.Revision == c.members[0].Revision:
 					return now.Sub(crash)
 				}
 				actions = append(actions, d.Done(a, now)...)

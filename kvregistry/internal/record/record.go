@@ -1,5 +1,5 @@
-// Package record keeps the record of a node as it should be. Whatever has happened to it, the
-// way is the same: read it, decide by a table, write it, and begin again.
+// Package record reconciles a node's own record with its desired state. One loop covers joining, updating, refuting a
+// suspicion, rejoining and leaving: read the record, choose an action, write by compare-and-swap, and repeat.
 package record
 
 import (
@@ -17,77 +17,77 @@ import (
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
-// ErrTaken means that a living process has the id.
+// ErrTaken means that another live process uses the node ID.
 var ErrTaken = errors.New("another process has this node id: stop that process, or choose another id")
 
-// retryEvery is the time between two attempts if the store fails.
-const retryEvery = 100 * time.Millisecond
+// retryDelay is the wait after a failed read or write.
+const retryDelay = 100 * time.Millisecond
 
-// step is what to do with the record.
-type step int
+// action is the next step in reconciling the record.
+type action int
 
 const (
-	done     step = iota // it is as it should be
-	write                // write it as it should be
-	register             // as a new incarnation
-	ask                  // another incarnation has the name: is it alive?
+	actionNone     action = iota // the record is up to date
+	actionWrite                  // overwrite it with the desired record
+	actionRegister               // register a new incarnation
+	actionProbe                  // another incarnation has the ID; check whether it is alive
 )
 
-// next compares the record in the store with what it should be. The zero Record stands for
-// none. own.Incarnation is 0 until the node is registered.
-func next(found, own wire.Record) step {
+// chooseAction compares the stored record with the desired one. A zero found means that there is no record.
+// own.Incarnation is 0 until the node is registered.
+func chooseAction(found, own wire.Record) action {
 	switch {
 	case found.Token != "" && found.Token == own.Token:
 		switch {
 		case bytes.Equal(found.Encode(), own.Encode()), found.Ended() && own.Ended():
-			return done
+			return actionNone
 		case found.Ended():
-			return register // it was marked as dead, or has left and joins again
+			return actionRegister // the node was declared dead, or is joining again after leaving
 		}
-		return write // this also refutes a suspicion
+		return actionWrite // this also refutes a suspicion
 	case found.Incarnation < own.Incarnation:
-		return write // the store has lost the record
+		return actionWrite // the bucket has lost the record
 	case own.Ended():
-		return done // the name belongs to another one
+		return actionNone // the node has left, and the record is not its own
 	case found.Token == "", found.Ended():
-		return register
+		return actionRegister
 	}
-	return ask
+	return actionProbe
 }
 
-// Prober answers the probes of this node, and probes others.
+// Prober answers this node's probes and probes other nodes.
 type Prober interface {
-	// Listen answers probes to a token from now on, and writes the first heartbeat.
+	// Listen starts answering probes for the given incarnation and writes its first heartbeat.
 	Listen(ctx context.Context, token string) error
-	// IsAlive probes an incarnation for as long as a failure detector would.
+	// IsAlive reports whether an incarnation answers, waiting about as long as the failure detector would.
 	IsAlive(ctx context.Context, token string) (bool, error)
 }
 
-// Keeper keeps the record of one node.
+// Keeper maintains the record of one node. It is safe for concurrent use.
 type Keeper struct {
 	store   *store.Store
 	prober  Prober
 	prepare func(ctx context.Context, token string) error
-	lock    chan struct{} // held by the one who writes
+	lock    chan struct{} // semaphore that serializes Reconcile
 	ready   string        // the token for which prepare has succeeded
 	own     atomic.Pointer[wire.Record]
 }
 
-// New returns a keeper for a node that is not registered yet. Before it writes the record of a
-// new incarnation it calls prepare, maybe several times. An error of prepare ends Keep.
+// New returns a Keeper for a node that is not registered yet. The Keeper calls prepare, possibly more than once, before
+// it writes the record of a new incarnation. An error from prepare aborts Reconcile.
 func New(s *store.Store, p Prober, prepare func(ctx context.Context, token string) error, own wire.Record) *Keeper {
 	k := &Keeper{store: s, prober: p, prepare: prepare, lock: make(chan struct{}, 1)}
 	k.own.Store(&own)
 	return k
 }
 
-// Own returns the record as it should be. Its Incarnation is 0 if the node is not registered.
+// Own returns the desired record. Its Incarnation is 0 if the node is not registered.
 func (k *Keeper) Own() wire.Record { return *k.own.Load() }
 
-// Keep changes the record and returns its revision when the store has it. If the store fails,
-// Keep tries again until ctx ends. The change stays even then, and the next call brings it into
-// the store. Only a change that makes the record too large does not stay.
-func (k *Keeper) Keep(ctx context.Context, change func(*wire.Record)) (revision uint64, err error) {
+// Reconcile applies change to the desired record and returns its revision once it is stored. It retries transient
+// errors until ctx is canceled. The change is kept even then, and the next call stores it. Only a change that makes the
+// record too large is discarded.
+func (k *Keeper) Reconcile(ctx context.Context, change func(*wire.Record)) (revision uint64, err error) {
 	select {
 	case k.lock <- struct{}{}:
 		defer func() { <-k.lock }()
@@ -98,13 +98,13 @@ func (k *Keeper) Keep(ctx context.Context, change func(*wire.Record)) (revision 
 	own := before
 	change(&own)
 	now := before
-	now.Metadata = own.Metadata // others may see it before the store has answered
+	now.Metadata = own.Metadata // other nodes may see the write before its reply arrives
 	k.own.Store(&now)
 	for {
-		finished, err := k.step(ctx, &own, &revision)
+		finished, err := k.reconcileOnce(ctx, &own, &revision)
 		now := own
 		if errors.Is(err, outcome.ErrTooLarge) {
-			now = before // or the node could refute no suspicion
+			now = before // a record that cannot be written could not refute a suspicion
 		}
 		k.own.Store(&now)
 		switch {
@@ -116,27 +116,27 @@ func (k *Keeper) Keep(ctx context.Context, change func(*wire.Record)) (revision 
 			return 0, context.Cause(ctx)
 		case err != nil:
 			select {
-			case <-time.After(retryEvery):
+			case <-time.After(retryDelay):
 			case <-ctx.Done():
 			}
 		}
 	}
 }
 
-// step reads the record and does what is to be done. It returns true if that is nothing, or if
-// it is no use to try again.
-func (k *Keeper) step(ctx context.Context, own *wire.Record, revision *uint64) (finished bool, err error) {
+// reconcileOnce reads the record and performs one action. It returns true if the record is up to date or the error is
+// permanent.
+func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *uint64) (finished bool, err error) {
 	c, err := k.store.Get(ctx, own.ID)
 	if err != nil {
-		return isFinal(err), err
+		return isPermanent(err), err
 	}
 	*revision = c.Revision
-	found, _ := c.Member() // what cannot be read is no record
+	found, _ := c.Member() // an unreadable record counts as missing
 	if found.Token == own.Token {
 		own.Incarnation = max(own.Incarnation, found.Incarnation)
 	}
-	do := next(found.Record, *own)
-	if do == ask {
+	act := chooseAction(found.Record, *own)
+	if act == actionProbe {
 		if alive, err := k.prober.IsAlive(ctx, found.Token); err != nil {
 			return false, err
 		} else if alive {
@@ -144,9 +144,9 @@ func (k *Keeper) step(ctx context.Context, own *wire.Record, revision *uint64) (
 			return true, ErrTaken
 		}
 	}
-	if do == register || do == ask {
+	if act == actionRegister || act == actionProbe {
 		k.ready = ""
-		// After a write without an answer the token stays: the record may be there.
+		// Keep the token after a write without a reply, because that write may have succeeded.
 		if own.Token == "" || own.Incarnation != 0 {
 			own.Token, own.Incarnation, own.Started = rand.Text(), 0, time.Now().UnixMilli()
 		}
@@ -155,17 +155,17 @@ func (k *Keeper) step(ctx context.Context, own *wire.Record, revision *uint64) (
 			own.Previous = &found.End
 		}
 	}
-	// A write that came late may have registered a node that is not ready.
+	// Prepare regardless of the action: a delayed write may have registered the node before it was ready.
 	if !own.Ended() && k.ready != own.Token {
 		if err := k.prober.Listen(ctx, own.Token); err != nil {
-			return isFinal(err), err
+			return isPermanent(err), err
 		}
 		if err := k.prepare(ctx, own.Token); err != nil {
 			return true, err
 		}
 		k.ready = own.Token
 	}
-	if do == done {
+	if act == actionNone {
 		return true, nil
 	}
 	ttl := time.Duration(0)
@@ -173,13 +173,15 @@ func (k *Keeper) step(ctx context.Context, own *wire.Record, revision *uint64) (
 		ttl = time.Duration(own.Forget) * time.Second
 	}
 	err = k.store.Put(ctx, own.ID, own.Encode(), ttl, c.Revision)
-	return isFinal(err), err
+	return isPermanent(err), err
 }
 
-// isFinal returns whether it is no use to try again.
-func isFinal(err error) bool {
-	for _, final := range []error{outcome.ErrTooLarge, streams.ErrDenied, streams.ErrMissing, streams.ErrDiffers, streams.ErrNoJetStream} {
-		if errors.Is(err, final) {
+// isPermanent reports whether retrying cannot fix err.
+func isPermanent(err error) bool {
+	for _, permanent := range []error{
+		outcome.ErrTooLarge, streams.ErrDenied, streams.ErrMissing, streams.ErrDiffers, streams.ErrNoJetStream,
+	} {
+		if errors.Is(err, permanent) {
 			return true
 		}
 	}

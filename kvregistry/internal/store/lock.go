@@ -14,27 +14,30 @@ import (
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
-// A lock that nobody has is no message at all. So a thousand names that are used once leave nothing
-// behind, and a node that expects no message takes a free name with one request.
+// A free lock has no message in the bucket, not even a delete marker. Single-use lock names therefore leave nothing
+// behind, and acquiring a free lock takes one request.
 
-// Lock writes who has a lock if its revision is the expected one, and returns the new revision. It returns 0 if it
-// is another one, or if the store has taken this write before.
-func (s *Store) Lock(ctx context.Context, key string, h wire.Holder, expected, attempt uint64) (revision uint64, err error) {
+// Lock stores h as the holder if the key has the expected revision, and returns the new revision. It returns 0 if the
+// revision differs or the write is a duplicate of the same attempt.
+func (s *Store) Lock(
+	ctx context.Context, key string, h wire.Holder, expected, attempt uint64,
+) (revision uint64, err error) {
 	id := fmt.Sprintf("%s.%d.%d.%d", h.Node, h.Incarnation, attempt, expected)
-	revision, err = s.publish(ctx, s.locks, key, h.Encode(), 0, jetstream.WithExpectLastSequencePerSubject(expected), jetstream.WithMsgID(id))
+	revision, err = s.writeKey(ctx, s.locks, key, h.Encode(), 0,
+		jetstream.WithExpectLastSequencePerSubject(expected), jetstream.WithMsgID(id))
 	if streams.Changed(err) {
 		return 0, nil
 	}
 	return revision, err
 }
 
-// Holder reads who has a lock from the leader of the bucket.
+// Holder reads the holder of a lock from the bucket's leader.
 func (s *Store) Holder(ctx context.Context, key string) (wire.Holder, error) {
-	c, _, err := s.leader(ctx, s.locks, streams.Query{LastBySubj: wire.Key(s.locks, key)})
+	c, _, err := s.getFromLeader(ctx, s.locks, streams.Query{LastBySubj: wire.Key(s.locks, key)})
 	return c.Holder(), err
 }
 
-// Locks yields all locks, with their keys as subjects.
+// Locks yields the records of all locks, with Subject set to the key.
 func (s *Store) Locks(ctx context.Context) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
 		for m, err := range streams.All(ctx, s.nc, wire.Stream(s.locks), streams.Query{Seq: 1, NextBySubj: ">"}) {
@@ -46,23 +49,24 @@ func (s *Store) Locks(ctx context.Context) iter.Seq2[streams.Message, error] {
 	}
 }
 
-// Unlock gives a lock back if it still has that revision, and tells those who wait for it.
+// Unlock deletes the lock record with the given revision, if it still exists, and notifies waiters.
 func (s *Store) Unlock(ctx context.Context, key string, revision uint64) error {
-	ctx, cancel := s.limit(ctx, requestLimit)
+	ctx, cancel := s.requestContext(ctx, requestTimeout)
 	defer cancel()
-	// If it has another revision, or none, nothing changes.
+	// Deleting by sequence cannot remove the record of a later holder.
 	if _, err := streams.Delete(ctx, s.nc, wire.Stream(s.locks), revision); err != nil {
 		return err
 	}
-	return s.nc.Publish(s.cluster.Taken(key), nil)
+	return s.nc.Publish(s.cluster.LockFeed(key), nil)
 }
 
-// FollowLocks delivers who has a lock, or the locks of a name, each time that this changes, until stop is called. Some
-// changes may be missing. It does not wait for the server, which takes the requests of a connection one after the other.
+// FollowLocks sends changes of the keys that match a subject pattern to feed until stop is called. Delivery is at most
+// once. No flush is needed, because the server processes the subscription before later requests on the connection.
 func (s *Store) FollowLocks(keys string, feed chan *nats.Msg) (stop func(), err error) {
-	if strings.HasPrefix(keys, protocol.InternalLockPrefix) { // those of this library are few
-		return s.hub.Subscribe(s.cluster.Taken(protocol.InternalLockPrefix+">"), s.cluster.Taken(keys), feed)
+	// The library's own locks are few, so they share one subscription.
+	if strings.HasPrefix(keys, protocol.InternalLockPrefix) {
+		return s.hub.Subscribe(s.cluster.LockFeed(protocol.InternalLockPrefix+">"), s.cluster.LockFeed(keys), feed)
 	}
-	sub, err := s.nc.ChanSubscribe(s.cluster.Taken(keys), feed)
+	sub, err := s.nc.ChanSubscribe(s.cluster.LockFeed(keys), feed)
 	return func() { _ = sub.Unsubscribe() }, err
 }

@@ -1,8 +1,8 @@
-// Package table keeps what a node knows of the members. It is pure: changes in, members out.
+// Package table maintains a node's copy of the member records. It does no I/O.
 //
-// The server republishes each change once, in order, so their revisions grow by one. A gap
-// means that a message was lost. A known revision with other content means that the store
-// went back in time, or that another program has published the message.
+// The server republishes each change once and in order (the feed), so revisions are consecutive. A gap means that a
+// message was lost. A known revision with different content means that the bucket was rolled back, or that another
+// program published the message.
 package table
 
 import (
@@ -13,20 +13,20 @@ import (
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
-// Result is what a change of the feed means.
+// Result tells the caller how to react to a change from the feed.
 type Result int
 
 // The results of Feed.
 const (
-	Known   Result = iota // nothing new
-	Changed               // the members have changed
-	Gap                   // read from Last on
-	Untrue                // read everything
+	Known    Result = iota // the change was already applied
+	Changed                // the change was applied
+	Gap                    // changes are missing; read the bucket from Last
+	Conflict               // the change contradicts the table; reload the bucket
 )
 
-// Table is what a node knows. The zero Table knows nothing.
+// Table is a node's copy of the member records. The zero value is an empty table.
 type Table struct {
-	members []wire.Member // sorted by their ids
+	members []wire.Member // sorted by ID
 	last    wire.Change   // the newest change
 	fed     uint64        // the newest revision that the feed has delivered
 }
@@ -34,37 +34,37 @@ type Table struct {
 // Last returns the revision up to which the table is complete.
 func (t *Table) Last() uint64 { return t.last.Revision }
 
-// Members returns the members, sorted by their ids. They are valid until the next change.
+// Members returns the members sorted by ID. The slice is valid until the table changes.
 func (t *Table) Members() []wire.Member { return t.members }
 
-// Member returns a member, or the zero Member.
+// Member returns the member with the given ID, or the zero Member.
 func (t *Table) Member(id string) (m wire.Member) {
-	if i, ok := t.find(id); ok {
+	if i, ok := t.indexOf(id); ok {
 		m = t.members[i]
 	}
 	return m
 }
 
-func (t *Table) find(id string) (int, bool) {
+func (t *Table) indexOf(id string) (int, bool) {
 	return slices.BinarySearchFunc(t.members, id, func(m wire.Member, id string) int { return cmp.Compare(m.ID, id) })
 }
 
 func (t *Table) set(m wire.Member) {
-	if i, ok := t.find(m.ID); ok {
+	if i, ok := t.indexOf(m.ID); ok {
 		t.members[i] = m
 	} else {
 		t.members = slices.Insert(t.members, i, m)
 	}
 }
 
-// Feed takes a change that the server has republished.
+// Feed applies a change that the server has republished.
 func (t *Table) Feed(c wire.Change) Result {
 	last := t.last.Revision
 	switch {
-	case !same(c, t.last) && (c.Revision <= t.fed || c.Revision == last):
-		return Untrue // the feed went back, or has other content
+	case !sameChange(c, t.last) && (c.Revision <= t.fed || c.Revision == last):
+		return Conflict // the feed was rolled back, or the content differs
 	case c.Revision < last && t.Member(c.ID).Revision < c.Revision:
-		return Untrue // a read has passed this revision and did not find the change
+		return Conflict // a read covered this revision and did not return the change
 	case c.Revision <= last:
 		t.fed = c.Revision
 		return Known
@@ -76,15 +76,15 @@ func (t *Table) Feed(c wire.Change) Result {
 	return Changed
 }
 
-// Merge takes what was read from Last on. It returns false if this does not follow from what
-// is known: then read everything.
+// Merge applies the result of reading the bucket from Last. It returns false if the changes do not continue the table's
+// history, in which case the caller must reload the bucket.
 func (t *Table) Merge(changes []wire.Change) bool {
 	known := t.last
 	if len(changes) == 0 && len(known.Data) == 0 {
-		return true // it was the mark of a record that had expired, and is gone, too
+		return true // the last change was an expiry marker, which has itself expired
 	}
 	follows := slices.ContainsFunc(changes, func(c wire.Change) bool {
-		return same(c, known) || c.ID == known.ID && c.Revision > known.Revision
+		return sameChange(c, known) || c.ID == known.ID && c.Revision > known.Revision
 	})
 	if !follows {
 		return false
@@ -92,45 +92,44 @@ func (t *Table) Merge(changes []wire.Change) bool {
 	for _, c := range changes {
 		if c.Revision > known.Revision {
 			t.apply(c)
-		} else if !same(c, known) {
+		} else if !sameChange(c, known) {
 			return false
 		}
 	}
 	return true
 }
 
-// Replace takes everything that the store has. If the store does not have a member that is
-// alive, or only an earlier incarnation, the member stays: it will write its record again, or
-// the failure detector will miss it. Then Replace returns false, and the next call believes
-// the store.
-func (t *Table) Replace(changes []wire.Change) (sure bool) {
+// Replace rebuilds the table from the full contents of the bucket. If the bucket lacks a live member or has only an
+// earlier incarnation, the member is kept: it will either rewrite its record or be declared dead. Replace then returns
+// false, and the next call accepts the bucket's contents.
+func (t *Table) Replace(changes []wire.Change) (consistent bool) {
 	old := t.members
 	*t = Table{}
 	for _, c := range changes {
 		t.apply(c)
 	}
-	sure = true
+	consistent = true
 	for _, m := range old {
 		if now := t.Member(m.ID); !m.Ended() && !m.Doubtful && now.Incarnation < m.Incarnation {
-			m.Revision, m.Doubtful, sure = now.Revision, true, false
+			m.Revision, m.Doubtful, consistent = now.Revision, true, false
 			t.set(m)
 		}
 	}
-	return sure
+	return consistent
 }
 
 func (t *Table) apply(c wire.Change) {
 	t.last = c
-	i, known := t.find(c.ID)
+	i, known := t.indexOf(c.ID)
 	if m, ok := c.Member(); ok {
 		t.set(m)
-	} else if known && !t.members[i].Ended() { // deleted by hand, see Replace
+	} else if known && !t.members[i].Ended() { // deleted by an operator; keep the member, as Replace does
 		t.members[i].Revision = c.Revision
 	} else if known {
 		t.members = slices.Delete(t.members, i, i+1)
 	}
 }
 
-func same(a, b wire.Change) bool {
+func sameChange(a, b wire.Change) bool {
 	return a.Revision == b.Revision && a.ID == b.ID && bytes.Equal(a.Data, b.Data)
 }

@@ -1,28 +1,28 @@
-// Package trust tells a node until when no other node can have marked it as dead. What only one node may
-// do ends by then. It is pure: the clock comes with the arguments.
+// Package trust computes the time until which a node is trusted: certain that no other node has declared it dead.
+// Exclusive work, such as holding a lock, must stop by then. The package has no clock; callers pass the time.
 //
-// The times are shorter than what the others wait. They are counted from before the last question that
-// was answered, so a late answer is worth nothing.
+// Its timeouts are shorter than the corresponding delays of the failure detector. They are measured from when a request
+// was sent, so a delayed reply cannot extend the trust too far.
 package trust
 
 import "time"
 
 const (
-	// Disconnected is how long a node trusts itself without a connection. The others wait for its grace to
-	// refute a suspicion, which is 500 ms at least.
+	// Disconnected is how long a node stays trusted without a connection. Other nodes wait for its grace period, which
+	// is at least 500 ms.
 	Disconnected = 350 * time.Millisecond
-	// Unanswered is how long it trusts itself if nobody answers from beyond its own NATS server. That server
-	// may have lost its routes: then the others wait for 2 s, and for the grace.
+	// Unanswered is how long a node stays trusted without a reply from beyond its own NATS server. If that server has
+	// lost its routes, other nodes wait 2 s plus the grace period.
 	Unanswered = 2250 * time.Millisecond
 )
 
-// Trust is what a node knows of its own standing. The zero Trust has none.
+// Trust holds a node's evidence that it is still a member. The zero value is untrusted.
 type Trust struct {
-	answered time.Time // when the latest question was asked that was answered
-	lost     time.Time // since when there is no connection, or zero
+	answered time.Time // send time of the latest request that got a reply
+	lost     time.Time // when the connection was lost, or zero
 }
 
-// Until returns when the trust ends.
+// Until returns when the trust expires.
 func (t *Trust) Until() time.Time {
 	end := t.answered.Add(Unanswered)
 	if lost := t.lost.Add(Disconnected); !t.lost.IsZero() && lost.Before(end) {
@@ -31,24 +31,22 @@ func (t *Trust) Until() time.Time {
 	return end
 }
 
-// Answered notes that someone beyond this node's server has answered a question of that time. That
-// prolongs the trust, but does not bring it back.
+// Answered records a reply from beyond this node's server to a request sent at the given time. It extends the trust but
+// does not restore it once it has expired.
 func (t *Trust) Answered(asked, now time.Time) {
 	if now.Before(t.Until()) && asked.After(t.answered) {
 		t.answered = asked
 	}
 }
 
-// Confirmed notes that the store had this node as a living member at that time. That brings the trust
-// back.
+// Confirmed records that the bucket listed this node as a live member at the given time. It restores expired trust.
 func (t *Trust) Confirmed(asked time.Time) {
 	if asked.After(t.answered) {
 		t.answered = asked
 	}
 }
 
-// Connected notes whether there is a connection. A node that finds another server in time keeps its
-// trust.
+// Connected records the state of the connection. A node that reconnects in time stays trusted.
 func (t *Trust) Connected(is bool, now time.Time) {
 	switch {
 	case !is && t.lost.IsZero():
@@ -61,5 +59,5 @@ func (t *Trust) Connected(is bool, now time.Time) {
 	}
 }
 
-// End ends the trust: the node was marked as dead, or leaves.
+// End revokes the trust, because the node was declared dead or has left.
 func (t *Trust) End() { t.answered = time.Time{} }

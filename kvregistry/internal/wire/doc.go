@@ -1,2 +1,3 @@
-// Package wire has what members say to each other and to the store: names and JSON.
+// Package wire defines the JSON formats of member records, heartbeats and locks, and gives the registry access to the
+// protocol's bucket and subject names.
 package wire

@@ -2,17 +2,17 @@ package wire
 
 import "time"
 
-// Heartbeat is what a member writes every HeartbeatEvery.
+// Heartbeat tells monitors which NATS server a member uses. A member writes one every HeartbeatInterval.
 type Heartbeat struct {
-	Token string `json:"token"` // of the incarnation
-	// Server and Addr are of the NATS server that the member is connected to. They are
-	// empty if this server is part of the same process, and dies with it.
+	Token string `json:"token"` // identifies the incarnation
+	// Server and Addr are the ID and address of the member's NATS server. They are empty for an in-process server,
+	// which fails together with the member.
 	Server string `json:"server,omitempty"`
 	Addr   string `json:"addr,omitempty"`
 }
 
-// The times of heartbeats.
+// How often heartbeats are written, and when they expire.
 const (
-	HeartbeatEvery = 5 * time.Second
-	HeartbeatTTL   = 15 * time.Second // an election of the store takes 4 to 9 s
+	HeartbeatInterval = 5 * time.Second
+	HeartbeatTTL      = 15 * time.Second // outlasts a leader election of the bucket, which takes 4 to 9 s
 )
