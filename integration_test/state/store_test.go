@@ -346,7 +346,7 @@ func TestStoreThatCannotBeOpened(t *testing.T) {
 	}
 	for _, name := range []string{"", "my accounts", "a.b", "*"} {
 		_, err := state.Open[account](t.Context(), n, name)
-		contains(t, err, "state: open", "name of a store")
+		contains(t, err, "state: open", "store name")
 	}
 	_, err = open[account](t, nc, cluster.Config{NoProvision: true})
 	if !errors.Is(err, cluster.ErrMissing) {

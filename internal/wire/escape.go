@@ -6,11 +6,13 @@ import (
 	"strings"
 )
 
-// maxText is the longest text as part of a subject, in bytes. The server closes connections with subjects of about 4,000.
-const maxText = 1000
+// maxEscapedLength is the maximum length of escaped text in bytes. The server closes a connection that uses a subject of
+// about 4,000 bytes.
+const maxEscapedLength = 1000
 
-// Escape returns any text as a part of a subject. what names it in errors. What NATS does not allow there becomes "=" and two
-// hexadecimal digits, as in emails: "ann@example.com" becomes "ann=40example.com".
+// Escape encodes arbitrary text for use in a subject. As in quoted-printable encoding, an unsafe byte becomes "=" and two
+// hexadecimal digits: "ann@example.com" becomes "ann=40example.com". Escape returns an error if text is empty or too
+// long; what describes the text in that error.
 func Escape(what, text string) (string, error) {
 	if text == "" {
 		return "", fmt.Errorf("%s is empty", what)
@@ -18,21 +20,22 @@ func Escape(what, text string) (string, error) {
 	var b strings.Builder
 	for i := range len(text) {
 		c := text[i]
-		// A subject has no empty part, so a dot stands between two others.
-		inside := c == '.' && i > 0 && i < len(text)-1 && text[i-1] != '.'
-		if inside || c == '-' || c == '_' || c == '/' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' {
+		// A subject cannot have an empty token, so a leading, trailing or repeated dot is escaped.
+		separates := c == '.' && i > 0 && i < len(text)-1 && text[i-1] != '.'
+		if separates || c == '-' || c == '_' || c == '/' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' {
 			b.WriteByte(c)
 		} else {
 			fmt.Fprintf(&b, "=%02X", c)
 		}
 	}
-	if b.Len() > maxText {
-		return "", fmt.Errorf("%s is too long: use %d bytes at most, or %d if they are neither letters nor digits", what, maxText, maxText/3)
+	if b.Len() > maxEscapedLength {
+		return "", fmt.Errorf("%s is too long: use at most %d bytes, or %d if they are neither letters nor digits",
+			what, maxEscapedLength, maxEscapedLength/3)
 	}
 	return b.String(), nil
 }
 
-// Unescape returns the text of a part of a subject.
+// Unescape is the inverse of [Escape]. It leaves malformed escape sequences as they are.
 func Unescape(s string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
