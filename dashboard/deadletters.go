@@ -13,25 +13,25 @@ import (
 )
 
 const (
-	bodyLimit   = 64 << 10 // bytes of the body of a dead letter that the page gets
-	lettersMost = 500      // dead letters in one answer
+	maxBodyBytes = 64 << 10 // longer bodies are truncated
+	maxLetters   = 500      // per response
 )
 
-// allOf begins the ID of a group that holds all dead letters of a kind.
-const allOf = "kind:"
+// kindGroupPrefix starts the ID of a synthetic group that contains all dead letters of one kind.
+const kindGroupPrefix = "kind:"
 
 func selectionOf(group string) Selection {
-	if kind, ok := strings.CutPrefix(group, allOf); ok {
+	if kind, ok := strings.CutPrefix(group, kindGroupPrefix); ok {
 		return Selection{Kind: kind}
 	}
 	return Selection{Group: group}
 }
 
-// groups returns the groups that a viewer may see. A reason may quote data of a customer, so without
-// Bodies there is one group for each kind.
-func (h *handler) groups(r *http.Request) ([]Group, error) {
+// visibleGroups returns the groups that the viewer may see. An error can quote customer data, so a viewer without
+// Bodies gets one group per kind.
+func (h *handler) visibleGroups(r *http.Request) ([]Group, error) {
 	all, err := h.source.Groups(r.Context())
-	if err != nil || h.may(r, Bodies) {
+	if err != nil || h.isAllowed(r, Bodies) {
 		return all, err
 	}
 	out, at := []Group{}, map[string]int{}
@@ -39,7 +39,7 @@ func (h *handler) groups(r *http.Request) ([]Group, error) {
 		i, ok := at[g.Kind]
 		if !ok {
 			at[g.Kind] = len(out)
-			g.ID, g.Reason = allOf+g.Kind, ""
+			g.ID, g.Reason = kindGroupPrefix+g.Kind, ""
 			out = append(out, g)
 			continue
 		}
@@ -51,34 +51,34 @@ func (h *handler) groups(r *http.Request) ([]Group, error) {
 		if g.Last.After(o.Last) {
 			o.Last = g.Last
 		}
-		o.Nodes, o.From = union(o.Nodes, g.Nodes), union(o.From, g.From)
+		o.Nodes, o.From = sortedUnion(o.Nodes, g.Nodes), sortedUnion(o.From, g.From)
 	}
 	slices.SortStableFunc(out, func(a, b Group) int { return b.Count - a.Count })
 	return out, nil
 }
 
-func union(a, b []string) []string {
+func sortedUnion(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-// dead answers with the groups, or with the letters of one group.
-func (h *handler) dead(r *http.Request) (any, error) {
-	group, bodies := r.FormValue("group"), h.may(r, Bodies)
+// serveDeadLetters returns the groups, or one page of the dead letters in a group.
+func (h *handler) serveDeadLetters(r *http.Request) (any, error) {
+	group, bodies := r.FormValue("group"), h.isAllowed(r, Bodies)
 	if group == "" {
-		groups, err := h.groups(r)
+		groups, err := h.visibleGroups(r)
 		return map[string]any{"groups": groups, "kept_ms": (30 * 24 * time.Hour).Milliseconds()}, err
 	}
 	which := selectionOf(group)
 	if !bodies && which.Kind == "" {
-		return nil, &Problem{404, "no_such_group", "There is no group " + group + "."}
+		return nil, &Problem{404, "no_such_group", "Group " + group + " does not exist."}
 	}
 	limit, err1 := strconv.Atoi(cmp.Or(r.FormValue("limit"), "50"))
 	before, err2 := strconv.ParseUint(cmp.Or(r.FormValue("before"), "0"), 10, 64)
 	if err1 != nil || err2 != nil || limit < 1 {
-		return nil, &Problem{400, "bad_request", "limit and before must be numbers, and limit at least 1."}
+		return nil, &Problem{400, "bad_request", "limit and before must be numbers, and limit must be at least 1."}
 	}
-	limit = min(limit, lettersMost)
-	which.Limit = limit + 1 // one more tells whether there is another page
+	limit = min(limit, maxLetters)
+	which.Limit = limit + 1 // the extra one reveals whether there is another page
 	letters, err := h.source.Letters(r.Context(), which, before)
 	if err != nil {
 		return nil, err
@@ -89,20 +89,20 @@ func (h *handler) dead(r *http.Request) (any, error) {
 		out["next"] = letters[limit-1].Seq
 	}
 	for i := range letters {
-		show(&letters[i], bodies)
+		redactLetter(&letters[i], bodies)
 	}
 	out["letters"] = letters
 	return out, nil
 }
 
-// show leaves out what the viewer may not see, and what a page cannot show.
-func show(l *Letter, bodies bool) {
+// redactLetter removes what the viewer may not see, truncates a long body and omits a binary one.
+func redactLetter(l *Letter, bodies bool) {
 	if !bodies {
 		l.Reason, l.Body, l.Stack, l.Header = "", "", "", nil
 		return
 	}
-	if len(l.Body) > bodyLimit {
-		cut := bodyLimit
+	if len(l.Body) > maxBodyBytes {
+		cut := maxBodyBytes
 		for cut > 0 && !utf8.RuneStart(l.Body[cut]) {
 			cut--
 		}
@@ -113,50 +113,50 @@ func show(l *Letter, bodies bool) {
 	}
 }
 
-func decode(r *http.Request, into any) error {
+func decodeRequest(r *http.Request, into any) error {
 	if err := json.NewDecoder(r.Body).Decode(into); err != nil {
-		return &Problem{400, "bad_request", "The body must be JSON: " + err.Error() + "."}
+		return &Problem{400, "bad_request", "Invalid JSON in the request body: " + err.Error() + "."}
 	}
 	return nil
 }
 
-// settle replays or drops one step of a selection. The caller repeats it until nothing is left.
-func settle(r *http.Request, do func(context.Context, Selection) (Settled, error)) (any, error) {
+// settleBatch replays or drops one batch of a selection. The client repeats the request until none are left.
+func settleBatch(r *http.Request, do func(context.Context, Selection) (Settled, error)) (any, error) {
 	var q struct {
 		Group string    `json:"group"`
 		Seqs  []uint64  `json:"seqs"`
 		Limit int       `json:"limit"`
 		Until time.Time `json:"until"`
 	}
-	if err := decode(r, &q); err != nil {
+	if err := decodeRequest(r, &q); err != nil {
 		return nil, err
 	}
-	if (q.Group == "") == (len(q.Seqs) == 0) || q.Group == allOf { // without a kind, that would be all dead letters
-		return nil, &Problem{400, "bad_request", `Name either a "group" or "seqs".`}
+	if (q.Group == "") == (len(q.Seqs) == 0) || q.Group == kindGroupPrefix { // an empty kind would select all dead letters
+		return nil, &Problem{400, "bad_request", `Specify either "group" or "seqs".`}
 	}
 	which := selectionOf(q.Group)
 	which.Limit, which.Until = q.Limit, q.Until
-	if q.Group == "" { // else "seqs" may be an empty list
+	if q.Group == "" { // a request with a group may also contain an empty "seqs"
 		which.Seqs = q.Seqs
 	}
 	return do(r.Context(), which)
 }
 
-func pause(r *http.Request, do func(context.Context, string, []string) error) (any, error) {
+func applyPause(r *http.Request, do func(context.Context, string, []string) error) (any, error) {
 	var q struct {
 		Nodes []string `json:"nodes"`
 	}
-	if err := decode(r, &q); err != nil {
+	if err := decodeRequest(r, &q); err != nil {
 		return nil, err
 	}
 	return struct{}{}, do(r.Context(), r.PathValue("kind"), q.Nodes)
 }
 
-func act(r *http.Request, do func(context.Context, string) error) (any, error) {
+func applyDemoAction(r *http.Request, do func(context.Context, string) error) (any, error) {
 	var q struct {
 		Node string `json:"node"`
 	}
-	if err := decode(r, &q); err != nil {
+	if err := decodeRequest(r, &q); err != nil {
 		return nil, err
 	}
 	return struct{}{}, do(r.Context(), q.Node)

@@ -8,45 +8,47 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// deadNew are the new dead letters of a kind.
-type deadNew struct {
+// recentCount summarizes the recent dead letters of one kind.
+type recentCount struct {
 	count int
 	last  time.Time
 }
 
-// deadNews knows the dead letters of the last 15 minutes. It reads only those that it does not know, unless some were replayed
-// or dropped.
-type deadNews struct {
-	letters []newLetter
+// recentDeadLetters tracks the dead letters of the last 15 minutes. It reads incrementally, and starts over when a
+// count has decreased because dead letters were replayed or dropped.
+type recentDeadLetters struct {
+	letters []recentLetter
 	after   uint64
 	counts  map[string]int
 }
 
-type newLetter struct {
+type recentLetter struct {
 	kind string
 	died time.Time
 }
 
-func (d *deadNews) read(ctx context.Context, letters cluster.DeadLetters, now time.Time, o cluster.Overview) (map[string]deadNew, error) {
+func (d *recentDeadLetters) refresh(
+	ctx context.Context, letters cluster.DeadLetters, now time.Time, o cluster.Overview,
+) (map[string]recentCount, error) {
 	counts := map[string]int{}
 	for _, k := range o.Kinds {
 		if counts[k.Kind] = k.Dead; k.Dead < d.counts[k.Kind] {
 			d.letters, d.after = nil, 0
 		}
 	}
-	since := now.Add(-recently)
+	since := now.Add(-recentPeriod)
 	for l, err := range letters.Find(ctx, cluster.DeadFilter{Since: since, After: d.after}) {
 		if err != nil {
 			return nil, err
 		}
-		d.letters = append(d.letters, newLetter{l.Kind, l.Died.UTC()})
+		d.letters = append(d.letters, recentLetter{l.Kind, l.Died.UTC()})
 		d.after = l.Seq
 	}
 	d.counts = counts
-	d.letters = slices.DeleteFunc(d.letters, func(l newLetter) bool { return l.died.Before(since) })
-	news := map[string]deadNew{}
+	d.letters = slices.DeleteFunc(d.letters, func(l recentLetter) bool { return l.died.Before(since) })
+	news := map[string]recentCount{}
 	for _, l := range d.letters {
-		news[l.kind] = deadNew{news[l.kind].count + 1, l.died}
+		news[l.kind] = recentCount{news[l.kind].count + 1, l.died}
 	}
 	return news, nil
 }

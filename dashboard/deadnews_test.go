@@ -28,13 +28,13 @@ func TestNewDeadLetters(t *testing.T) {
 		})
 		return last
 	}
-	var d deadNews
+	var d recentDeadLetters
 	news := func(now time.Time) int {
 		o, err := s.a.Overview(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := d.read(t.Context(), all, now, o)
+		n, err := d.refresh(t.Context(), all, now, o)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -42,7 +42,7 @@ func TestNewDeadLetters(t *testing.T) {
 	}
 	s.send(t, "fail: old")
 	old := wait(1, 0)
-	later := old.Died.Add(recently + 1) // the first one is no news any more
+	later := old.Died.Add(recentPeriod + 1) // the first one is no news any more
 	if n := news(later); n != 0 {
 		t.Errorf("%d new dead letters, want none", n)
 	}
@@ -56,7 +56,7 @@ func TestNewDeadLetters(t *testing.T) {
 
 	s.send(t, "fail: new")
 	last := wait(2, again.Seq)
-	later = last.Died.Add(recently)
+	later = last.Died.Add(recentPeriod)
 	if n := news(later); n != 1 {
 		t.Errorf("%d new dead letters, want 1", n)
 	}

@@ -12,47 +12,47 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-const mostHistories = 100 // nodes that a history without a service has
+const maxNodeHistories = 100 // in larger clusters, History needs a service to return per-node series
 
-// member returns a member that the page may ask for.
-func (i *Inspector) member(id string) (cluster.Member, error) {
+// findMember returns the member with the given ID, or a Problem with status 404.
+func (i *Inspector) findMember(id string) (cluster.Member, error) {
 	m, ok := i.node.View().Member(id)
 	if !ok {
-		return m, &Problem{http.StatusNotFound, "no_such_node", "There is no node " + id + "."}
+		return m, &Problem{http.StatusNotFound, "no_such_node", "Node " + id + " does not exist."}
 	}
 	return m, nil
 }
 
-// rates returns the figures of the last State, which are new while there is a viewer.
-func (i *Inspector) rates(ctx context.Context) (figures, error) {
+// currentRates refreshes the state if necessary and returns a copy of its rates.
+func (i *Inspector) currentRates(ctx context.Context) (rateTracker, error) {
 	if _, err := i.State(ctx); err != nil {
-		return figures{}, err
+		return rateTracker{}, err
 	}
 	select {
-	case i.turn <- struct{}{}:
-		defer func() { <-i.turn }()
-		return figures{looks: slices.Clone(i.figures.looks), rates: i.figures.rates}, nil
+	case i.lock <- struct{}{}:
+		defer func() { <-i.lock }()
+		return rateTracker{samples: slices.Clone(i.rates.samples), delta: i.rates.delta}, nil
 	case <-ctx.Done():
-		return figures{}, errStale
+		return rateTracker{}, errStale
 	}
 }
 
-// onNodes returns the work of the nodes that have answered, by node and kind.
-func (i *Inspector) onNodes(ctx context.Context) (map[string]map[string]KindOnNode, error) {
-	f, err := i.rates(ctx)
+// workByNode returns the work of the nodes that responded, by node and kind.
+func (i *Inspector) workByNode(ctx context.Context) (map[string]map[string]KindOnNode, error) {
+	f, err := i.currentRates(ctx)
 	if err != nil {
 		return nil, err
 	}
 	o, err := i.node.Overview(ctx)
 	if err != nil {
-		return nil, i.problem(err)
+		return nil, i.toProblem(err)
 	}
 	all := map[string]map[string]KindOnNode{}
 	for _, r := range o.Reports {
 		all[r.Node] = map[string]KindOnNode{}
 		for _, s := range r.Kinds {
-			node := f.rates.nodes[r.Node]
-			grown, seconds := node.kinds[s.Kind], max(node.seconds, fresh.Seconds())
+			node := f.delta.nodes[r.Node]
+			grown, seconds := node.kinds[s.Kind], max(node.seconds, stateCacheTTL.Seconds())
 			times := grown.times
 			if times.Count() == 0 {
 				times = s.Times
@@ -60,24 +60,27 @@ func (i *Inspector) onNodes(ctx context.Context) (map[string]map[string]KindOnNo
 			all[r.Node][s.Kind] = KindOnNode{
 				Running: s.InFlight, Places: s.Places, Paused: s.Paused,
 				PerS: round3(float64(grown.done) / seconds), FailedPerS: round3(float64(grown.failed) / seconds),
-				P50MS: round3(ms(times.Quantile(0.5))), P99MS: round3(ms(times.Quantile(0.99))),
+				P50MS: round3(toMillis(times.Quantile(0.5))), P99MS: round3(toMillis(times.Quantile(0.99))),
 			}
 		}
 	}
 	return all, nil
 }
 
-// Node implements Source.
+// Node returns the details of a node, or a *[Problem] with status 404 if the node is unknown.
 func (i *Inspector) Node(ctx context.Context, id string) (*NodeDetail, error) {
-	m, err := i.member(id)
+	m, err := i.findMember(id)
 	if err != nil {
 		return nil, err
 	}
-	all, err := i.onNodes(ctx)
+	all, err := i.workByNode(ctx)
 	if err != nil {
 		return nil, err
 	}
-	d := &NodeDetail{ID: id, Incarnation: m.Incarnation, Endpoint: m.Endpoint, Metadata: m.Metadata, MailPolicy: string(m.Mail), Kinds: []KindOnNode{}}
+	d := &NodeDetail{
+		ID: id, Incarnation: m.Incarnation, Endpoint: m.Endpoint, Metadata: m.Metadata,
+		MailPolicy: string(m.Mail), Kinds: []KindOnNode{},
+	}
 	if d.Metadata == nil {
 		d.Metadata = map[string]string{}
 	}
@@ -86,11 +89,14 @@ func (i *Inspector) Node(ctx context.Context, id string) (*NodeDetail, error) {
 		k.Kind = kind
 		d.Kinds = append(d.Kinds, k)
 	}
-	slices.SortFunc(d.Kinds, func(a, b KindOnNode) int { return cmp.Or(cmp.Compare(b.PerS, a.PerS), strings.Compare(a.Kind, b.Kind)) })
+	slices.SortFunc(d.Kinds, func(a, b KindOnNode) int {
+		return cmp.Or(cmp.Compare(b.PerS, a.PerS), strings.Compare(a.Kind, b.Kind))
+	})
 	return d, nil
 }
 
-// Kind implements Source.
+// Kind returns the work for a kind by node, or a *[Problem] with status 404 if the kind has neither handlers nor
+// messages.
 func (i *Inspector) Kind(ctx context.Context, name string) (*KindDetail, error) {
 	s, err := i.State(ctx)
 	if err != nil {
@@ -98,9 +104,9 @@ func (i *Inspector) Kind(ctx context.Context, name string) (*KindDetail, error) 
 	}
 	members := i.node.View().Handlers(name)
 	if _, known := s.Kinds[name]; !known && len(members) == 0 {
-		return nil, &Problem{http.StatusNotFound, "no_such_kind", "No node handles " + name + ", and no message of it waits."}
+		return nil, &Problem{http.StatusNotFound, "no_such_kind", "No node handles " + name + ", and it has no messages."}
 	}
-	all, err := i.onNodes(ctx)
+	all, err := i.workByNode(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,19 +117,20 @@ func (i *Inspector) Kind(ctx context.Context, name string) (*KindDetail, error) 
 	return d, nil
 }
 
-// History implements Source.
+// History returns the last 15 minutes in steps of five seconds. It includes per-node series for the given service or,
+// if service is empty, for all nodes provided that there are at most 100.
 func (i *Inspector) History(ctx context.Context, service string) (*History, error) {
 	members := i.node.View().Members
 	all, err := i.node.History(ctx)
 	if err != nil {
-		return nil, i.problem(err)
+		return nil, i.toProblem(err)
 	}
 	end := time.Now().Truncate(cluster.HistoryStep)
 	h := &History{
 		End: end.UTC(), StepMS: cluster.HistoryStep.Milliseconds(),
 		Services: map[string]Series{}, Nodes: map[string]Series{}, Kinds: map[string]KindHistory{},
 	}
-	const steps = cluster.HistorySteps - 1 // the last one has just begun
+	const steps = cluster.HistorySteps - 1 // the newest step is incomplete
 	per := func(n uint64) float64 { return float64(n) / cluster.HistoryStep.Seconds() }
 	for _, m := range members {
 		kinds, ok := all[m.ID]
@@ -147,7 +154,7 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 				node[s] += per(p.Done)
 				sum[s] += per(p.Done)
 				k.PerS[s] += per(p.Done)
-				k.Waiting[s] = max(k.Waiting[s], float64(p.Waiting)) // each node tells that of the whole cluster
+				k.Waiting[s] = max(k.Waiting[s], float64(p.Waiting)) // each node reports the cluster-wide backlog
 			}
 		}
 		for s := range node {
@@ -155,7 +162,7 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 				node[s] = math.NaN()
 			}
 		}
-		if service == is || service == "" && len(members) <= mostHistories {
+		if service == is || service == "" && len(members) <= maxNodeHistories {
 			h.Nodes[m.ID] = node
 		}
 	}
@@ -171,12 +178,12 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 	return h, nil
 }
 
-// Pause implements Source.
+// Pause pauses a kind on the given nodes, or on all nodes if the list is empty. See [cluster.Node.PauseOn].
 func (i *Inspector) Pause(ctx context.Context, kind string, nodes []string) error {
-	return i.problem(i.node.PauseOn(ctx, kind, nodes...))
+	return i.toProblem(i.node.PauseOn(ctx, kind, nodes...))
 }
 
-// Resume implements Source.
+// Resume resumes a kind on the given nodes, or on all nodes if the list is empty. See [cluster.Node.ResumeOn].
 func (i *Inspector) Resume(ctx context.Context, kind string, nodes []string) error {
-	return i.problem(i.node.ResumeOn(ctx, kind, nodes...))
+	return i.toProblem(i.node.ResumeOn(ctx, kind, nodes...))
 }

@@ -1,21 +1,27 @@
-// Package dashboard shows a cluster in the browser: is everything fine, what is behind, who died, and where did its work go?
+// Package dashboard serves a web dashboard, a JSON API and Prometheus metrics for a Catga cluster. The dashboard shows
+// membership and failovers, the backlog, throughput and latency of each message kind, dead letters, leaders and
+// schedules, and the results of health checks.
 //
 //	http.Handle("/cluster/", http.StripPrefix("/cluster", dashboard.Handler(node, dashboard.Config{})))
+//	http.Handle("/metrics", dashboard.Metrics(node))
 //
-// The page, its JSON API and its event stream are one [http.Handler] for any mount point. The node may be a member or an
-// observer. Without Config.Authorize, viewers may read, but see no body, header or error text of a message, and change
-// nothing.
+// [Handler] serves the dashboard, its API and its event stream under any path. The node may be a member or an observer.
+// The dashboard has no authentication of its own: by default it is read-only and hides the bodies, headers and errors
+// of messages. Set [Config.Authorize] to restrict access or to allow more. [Inspect] gives programs the same data
+// without HTTP.
 //
-// The cluster does nothing for the page while nobody looks. The first viewer starts one reader in this process, which ends
-// ten seconds after the last one has gone.
+// An unwatched dashboard puts no load on the cluster. The first viewer starts a single polling loop in this process,
+// which all viewers share and which stops ten seconds after the last one has disconnected.
 //
 // # Where things are
 //
-//   - handler.go, deadletters.go: the API, and who may do what.
+//   - handler.go, deadletters.go: the API routes and authorization.
 //   - live.go: the event stream.
-//   - inspector.go: what the cluster says, as a [Source]. figures.go makes rates of counters, events.go a history of members.
-//   - findings.go: figures in, words out. Pure.
-//   - doctor.go: checks, and what to do about what they find.
-//   - documents.go: the JSON documents.
-//   - web: the page, as browsers read it.
+//   - documents.go: the [Source] interface and the JSON documents.
+//   - inspector.go, details.go, owners.go, replay.go: [Inspector], the Source for a real cluster.
+//   - rates.go, events.go, deadnews.go: rates from counters, membership events, and recent dead letters.
+//   - findings.go: pure functions that derive totals and findings from a [State]; format.go formats their texts.
+//   - doctor.go: health checks and suggested fixes.
+//   - metrics.go: the Prometheus endpoint. Directory prometheus has alert rules and a Grafana dashboard.
+//   - files.go, web: the static files, which need no build step. Directory checks tests them in a browser.
 package dashboard

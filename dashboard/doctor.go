@@ -14,39 +14,45 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Doctor implements Source. It checks what the other pages do not show, and says for each finding what to do.
+// Doctor checks the connection, the streams, their replicas and capacity, and the responses and versions of the nodes.
+// It also includes the findings of [State.Complete], each with a suggested fix. Failed checks come first.
 func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	r := &Report{Time: time.Now().UTC(), SeenBy: i.node.ID(), Checks: []Check{}}
 	check := func(name string, look func(*Check)) {
 		c := Check{Name: name, Level: "ok"}
 		begin := time.Now()
 		look(&c)
-		c.TookMS = round3(ms(time.Since(begin)))
+		c.TookMS = round3(toMillis(time.Since(begin)))
 		r.Checks = append(r.Checks, c)
 	}
 	check("Connection", i.checkConnection)
-	if r.Checks[0].Level == "bad" { // the others would only wait
+	if r.Checks[0].Level == "bad" { // the other checks would only time out
 		return r, nil
 	}
-	streams, err := i.streams(ctx)
-	check("Streams", func(c *Check) { c.streams(streams, err) })
-	check("Copies", func(c *Check) { c.copies(streams) })
-	check("Room", func(c *Check) { c.room(streams) })
+	streams, err := i.readStreams(ctx)
+	check("Streams", func(c *Check) { c.checkStreams(streams, err) })
+	check("Copies", func(c *Check) { c.checkReplicas(streams) })
+	check("Room", func(c *Check) { c.checkCapacity(streams) })
 	if i.node.Self().State != "" {
 		check("Write and read", func(c *Check) {
-			c.Found = "this node has written to NATS, and its consumers exist"
+			c.Found = "this node can write to NATS, and its consumers exist"
 			if err := i.node.Check(ctx); err != nil {
-				*c = Check{Name: c.Name, Level: "bad", Found: err.Error(), Why: "Messages cannot be stored, or this node gets none."}
+				*c = Check{
+					Name: c.Name, Level: "bad", Found: err.Error(), Why: "This node cannot store or cannot receive messages.",
+				}
 			}
 		})
 	}
-	check("Nodes answer", func(c *Check) { i.checkAnswers(ctx, c) })
-	check("Versions", func(c *Check) { c.versions(i.node.View().Members) })
+	check("Nodes answer", func(c *Check) { i.checkResponses(ctx, c) })
+	check("Versions", func(c *Check) { c.checkVersions(i.node.View().Members) })
 	if s, err := i.State(ctx); err == nil {
 		s.Complete(0)
-		groups, _ := i.Groups(ctx) // without them, the fix is less exact
+		groups, _ := i.Groups(ctx) // without them, the suggested fix is only less specific
 		for _, f := range s.Findings {
-			r.Checks = append(r.Checks, Check{Name: f.Title, Level: f.Level, Found: f.Detail, Fix: fixOf(f, s, groups), Code: f.Code, Node: f.Node, Kind: f.Kind})
+			r.Checks = append(r.Checks, Check{
+				Name: f.Title, Level: f.Level, Found: f.Detail, Fix: suggestFix(f, s, groups),
+				Code: f.Code, Node: f.Node, Kind: f.Kind,
+			})
 		}
 	}
 	rank := map[string]int{"bad": 0, "warn": 1, "ok": 2}
@@ -54,42 +60,43 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	return r, nil
 }
 
-// fixOf returns what mends a finding: commands to copy, after a comment that says what only people can do.
-func fixOf(f Finding, s *State, groups []Group) string {
+// suggestFix returns shell commands that address a finding, preceded by a comment for any manual step.
+func suggestFix(f Finding, s *State, groups []Group) string {
 	switch f.Code {
 	case "nats_away":
 		return "nats server check connection"
 	case "node_lost":
-		todo := "# start it again"
+		todo := "# Restart the node"
 		if s.Nodes[f.Node].Reason == "hung" {
-			todo = "# its process stands still: end it, and start it again"
+			todo = "# The process is hung: kill and restart it"
 		}
-		return todo + ". Its metadata may tell where it ran:\ncatga nodes " + f.Node
+		return todo + ". Its metadata may show where it ran:\ncatga nodes " + f.Node
 	case "nodes_lost", "no_nodes":
-		return "# start them again\ncatga nodes"
+		return "# Restart the nodes.\ncatga nodes"
 	case "node_silent":
-		return "# restart its process: it stands still or is overloaded. Its metadata may tell where it runs:\ncatga nodes " + f.Node
+		return "# The process is hung or overloaded: restart it. Its metadata may show where it runs:\n" +
+			"catga nodes " + f.Node
 	case "kind_behind":
 		if s.Kinds[f.Kind].Paused > 0 {
 			return "catga resume " + f.Kind
 		}
-		return "# start another node that handles " + f.Kind + ", or see whether one is slower than the others:\ncatga work " + f.Kind
+		return "# Add a node that handles " + f.Kind + ", or check for a slow node:\ncatga work " + f.Kind
 	case "kind_stuck":
-		return "# start a node that handles " + f.Kind + "; then its messages run. This lists the nodes that were lost:\ncatga nodes"
+		return "# Start a node that handles " + f.Kind + ". To list the nodes that were declared dead:\ncatga nodes"
 	case "kind_paused":
 		return "catga resume " + f.Kind
 	case "dead_new":
-		return fixDead(f.Since, groups)
+		return suggestDeadLetterFix(f.Since, groups)
 	}
 	return ""
 }
 
-// fixDead returns the commands for the groups of new dead letters, the largest first.
-func fixDead(newest time.Time, groups []Group) string {
+// suggestDeadLetterFix returns commands for the largest groups of new dead letters.
+func suggestDeadLetterFix(newest time.Time, groups []Group) string {
 	const most = 3
-	lines := []string{"# read the reason, mend the handler, then replay them (or: catga dead drop)"}
+	lines := []string{"# Inspect the error, fix the cause, then replay (or delete with catga dead drop):"}
 	for _, g := range groups {
-		if newest.Sub(g.Last) < recently && len(lines) < 2*most {
+		if newest.Sub(g.Last) < recentPeriod && len(lines) < 2*most {
 			id := g.ID[:min(len(g.ID), 6)]
 			lines = append(lines, "catga dead show "+id, "catga dead replay "+id)
 		}
@@ -104,15 +111,16 @@ func (i *Inspector) checkConnection(c *Check) {
 	nc := i.node.Conn()
 	rtt, err := nc.RTT()
 	if err != nil {
-		c.Level, c.Found = "bad", "NATS does not answer: "+err.Error()+"."
-		c.Why, c.Fix = "No message can be stored, and the other checks cannot run.", "nats server check connection"
+		c.Level, c.Found = "bad", "NATS is unreachable: "+err.Error()+"."
+		c.Why, c.Fix = "No messages can be stored, and the other checks cannot run.", "nats server check connection"
 		return
 	}
-	c.Found = fmt.Sprintf("%s, nats-server %s; round trip %s", count(max(len(nc.Servers()), 1), "NATS server"), nc.ConnectedServerVersion(), short(rtt))
+	c.Found = fmt.Sprintf("%s, nats-server %s; round trip %s",
+		formatCount(max(len(nc.Servers()), 1), "NATS server"), nc.ConnectedServerVersion(), formatDuration(rtt))
 }
 
-// stream is what a check needs of the answer to STREAM.INFO.
-type stream struct {
+// streamInfo is the part of a STREAM.INFO response that the checks use.
+type streamInfo struct {
 	name   string
 	Config struct {
 		Replicas int   `json:"num_replicas"`
@@ -130,14 +138,14 @@ type stream struct {
 	Error *struct{ Description string }
 }
 
-func (i *Inspector) streams(ctx context.Context) (all []stream, err error) {
+func (i *Inspector) readStreams(ctx context.Context) (all []streamInfo, err error) {
 	for l := range wire.Layout() {
 		if l.OnDemand {
 			continue
 		}
 		name := wire.Cluster(i.node.Cluster()).Stream(l.Stream)
-		ctx, cancel := context.WithTimeout(ctx, stateLimit)
-		s := stream{name: name}
+		ctx, cancel := context.WithTimeout(ctx, stateTimeout)
+		s := streamInfo{name: name}
 		reply, failed := i.node.Conn().RequestWithContext(ctx, "$JS.API.STREAM.INFO."+name, nil)
 		cancel()
 		if failed == nil {
@@ -155,7 +163,7 @@ func (i *Inspector) streams(ctx context.Context) (all []stream, err error) {
 	return all, err
 }
 
-func (c *Check) streams(all []stream, err error) {
+func (c *Check) checkStreams(all []streamInfo, err error) {
 	c.Found = fmt.Sprintf("all %d exist and have a leader", len(all))
 	var headless []string
 	for _, s := range all {
@@ -165,15 +173,15 @@ func (c *Check) streams(all []stream, err error) {
 	}
 	switch {
 	case err != nil:
-		c.Level, c.Found = "bad", "Some cannot be read: "+strings.ReplaceAll(err.Error(), "\n", "; ")+"."
-		c.Why, c.Fix = "What they hold cannot be read or written.", "nats stream report"
+		c.Level, c.Found = "bad", "Cannot read some streams: "+strings.ReplaceAll(err.Error(), "\n", "; ")+"."
+		c.Why, c.Fix = "Their data can be neither read nor written.", "nats stream report"
 	case len(headless) > 0:
-		c.Level, c.Found = "bad", list(headless)+" have no leader."
-		c.Why, c.Fix = "More than half of the NATS servers that have a copy must run.", "nats stream report"
+		c.Level, c.Found = "bad", joinWithAnd(headless)+" have no leader."
+		c.Why, c.Fix = "A stream needs a quorum: more than half of its replicas must be up.", "nats stream report"
 	}
 }
 
-func (c *Check) copies(all []stream) {
+func (c *Check) checkReplicas(all []streamInfo) {
 	var single, behind, fixes []string
 	copies := 0
 	for _, s := range all {
@@ -191,21 +199,22 @@ func (c *Check) copies(all []stream) {
 			}
 		}
 	}
-	c.Found = count(copies, "copy")
+	c.Found = formatCount(copies, "replica")
 	if copies != 1 {
-		c.Found = fmt.Sprintf("%d copies of each stream, all complete", copies)
+		c.Found = fmt.Sprintf("%d replicas per stream, all up to date", copies)
 	}
 	switch {
 	case len(behind) > 0:
-		c.Level, c.Found = "warn", "Copies are not complete: "+list(shorten(behind, 3, "more"))+"."
-		c.Why, c.Fix = "If another NATS server fails now, messages may have to wait for this one.", "nats stream report"
+		c.Level, c.Found = "warn", "Replicas are offline or lagging: "+joinWithAnd(truncateList(behind, 3, "more"))+"."
+		c.Why, c.Fix = "If another NATS server fails, these streams may lose their quorum.", "nats stream report"
 	case len(single) > 0:
-		c.Level, c.Found = "warn", list(shorten(single, 3, "more"))+" have one copy, on a cluster of NATS servers."
-		c.Why, c.Fix = "If the server that has it fails, work stops until it is back.", strings.Join(fixes, "\n")
+		c.Level, c.Found = "warn", joinWithAnd(truncateList(single, 3,
+			"more"))+" have only one replica, although NATS is clustered."
+		c.Why, c.Fix = "If that replica's server fails, work stops until it returns.", strings.Join(fixes, "\n")
 	}
 }
 
-func (c *Check) room(all []stream) {
+func (c *Check) checkCapacity(all []streamInfo) {
 	var full, fixes []string
 	most := 0.0
 	for _, s := range all {
@@ -215,7 +224,8 @@ func (c *Check) room(all []stream) {
 		used := float64(s.State.Bytes) / float64(s.Config.MaxBytes)
 		most = max(most, used)
 		limit := 0.8
-		if _, l, _ := wire.ParseStream(s.name); l.Stream == wire.Later { // new messages are refused from 50 % on
+		// This stream rejects new messages once it is half full.
+		if _, l, _ := wire.ParseStream(s.name); l.Stream == wire.Later {
 			limit = 0.4
 		}
 		if used > limit {
@@ -223,14 +233,14 @@ func (c *Check) room(all []stream) {
 			fixes = append(fixes, fmt.Sprintf("nats stream edit %s --max-bytes %d", s.name, 2*s.Config.MaxBytes))
 		}
 	}
-	c.Found = fmt.Sprintf("the fullest stream uses %.0f %% of its room", 100*most)
+	c.Found = fmt.Sprintf("the fullest stream uses %.0f %% of its size limit", 100*most)
 	if len(full) > 0 {
-		c.Level, c.Found = "warn", "Almost full: "+list(full)+"."
-		c.Why, c.Fix = "A full stream refuses new messages.", strings.Join(fixes, "\n")
+		c.Level, c.Found = "warn", "Almost full: "+joinWithAnd(full)+"."
+		c.Why, c.Fix = "A full stream rejects new messages.", strings.Join(fixes, "\n")
 	}
 }
 
-func (i *Inspector) checkAnswers(ctx context.Context, c *Check) {
+func (i *Inspector) checkResponses(ctx context.Context, c *Check) {
 	begin := time.Now()
 	o, err := i.node.Overview(ctx)
 	reports, silent := o.Reports, o.Silent
@@ -238,7 +248,7 @@ func (i *Inspector) checkAnswers(ctx context.Context, c *Check) {
 		c.Level, c.Found = "bad", err.Error()
 		return
 	}
-	c.Found = fmt.Sprintf("%d of %d within %s", len(reports), len(reports)+len(silent), short(time.Since(begin)))
+	c.Found = fmt.Sprintf("%d of %d within %s", len(reports), len(reports)+len(silent), formatDuration(time.Since(begin)))
 	var old, others []string
 	for _, id := range slices.Sorted(maps.Keys(silent)) {
 		if errors.Is(silent[id], cluster.ErrNoHandler) {
@@ -249,18 +259,19 @@ func (i *Inspector) checkAnswers(ctx context.Context, c *Check) {
 	}
 	switch {
 	case len(others) > 0:
-		c.Level, c.Found = "warn", list(shorten(others, 5, "more"))+" did not answer within a second."
-		c.Why = "A process that stands still is marked as dead after 5 s. If it is slow, it has too little CPU."
-		c.Fix = "# restart it, or give it more CPU. Its metadata may tell where it runs:\ncatga nodes " + others[0]
+		c.Level, c.Found = "warn", joinWithAnd(truncateList(others, 5, "more"))+" did not respond within a second."
+		c.Why = "A hung process is declared dead after 5 s. A slow one is usually short of CPU."
+		c.Fix = "# Restart it or give it more CPU. Its metadata may show where it runs:\ncatga nodes " + others[0]
 	case len(old) > 0:
-		c.Level, c.Found = "warn", list(shorten(old, 5, "more"))+" run an older version of Catga, which tells no figures."
-		c.Why, c.Fix = "What they handle is missing in rates and times.", "# update them\ncatga nodes"
+		c.Level, c.Found = "warn", joinWithAnd(truncateList(old, 5,
+			"more"))+" run an older version of Catga, which reports no statistics."
+		c.Why, c.Fix = "Their work is missing from rates and latencies.", "# Upgrade these nodes.\ncatga nodes"
 	}
 }
 
-// versions compares the versions of the nodes of each service.
-func (c *Check) versions(members []cluster.Member) {
-	c.Found = "the nodes of each service run the same one"
+// checkVersions warns if the nodes of a service run different versions.
+func (c *Check) checkVersions(members []cluster.Member) {
+	c.Found = "the nodes of each service run the same version"
 	services := map[string]map[string][]string{}
 	for _, m := range members {
 		if v := m.Metadata["version"]; v != "" {
@@ -282,12 +293,12 @@ func (c *Check) versions(members []cluster.Member) {
 			if len(ids) == 1 {
 				verb = " runs "
 			}
-			parts = append(parts, list(shorten(ids, 3, "more"))+verb+v)
+			parts = append(parts, joinWithAnd(truncateList(ids, 3, "more"))+verb+v)
 		}
 	}
 	if len(parts) > 0 {
-		c.Level, c.Found = "warn", list(parts)+"."
-		c.Why = "Old and new nodes work together. If this lasts, a rolling update has stopped halfway."
-		c.Fix = "# finish the update\ncatga nodes"
+		c.Level, c.Found = "warn", joinWithAnd(parts)+"."
+		c.Why = "This is normal during a rolling update. If it persists, the update has stalled."
+		c.Fix = "# Finish the rolling update.\ncatga nodes"
 	}
 }

@@ -13,25 +13,27 @@ import (
 )
 
 const (
-	mostEvents  = 60
-	leadersEach = 5 * time.Second // one request for each name
+	maxEvents             = 60
+	leaderRefreshInterval = 5 * time.Second // each refresh costs one request per lock
 )
 
-// events are made from what the members and leaders say of themselves. So those from before the first viewer are there,
-// too. A loss stays when the node is back.
-type events struct {
-	last    []Event
-	numbers map[string]int // by Event.key
-	leaders []cluster.Holder
-	askedAt time.Time
+// eventLog derives events from membership records and lock holders, so it includes events from before the first viewer
+// connected. The record of a failure is overwritten when the node rejoins, so the log retains those events itself.
+type eventLog struct {
+	last          []Event
+	numbers       map[string]int // by Event.key
+	leaders       []cluster.Holder
+	leadersReadAt time.Time
 }
 
-func (e *events) of(ctx context.Context, node *cluster.Node, now time.Time, v cluster.View, o cluster.Overview, nodes map[string]Node) []Event {
-	if now.Sub(e.askedAt) > leadersEach {
-		if all, err := node.Holders(ctx); err == nil { // an observer may not be allowed to ask
+func (e *eventLog) collectEvents(
+	ctx context.Context, node *cluster.Node, now time.Time, v cluster.View, o cluster.Overview, nodes map[string]Node,
+) []Event {
+	if now.Sub(e.leadersReadAt) > leaderRefreshInterval {
+		if all, err := node.Holders(ctx); err == nil { // an observer may lack the permission
 			e.leaders = all
 		}
-		e.askedAt = now
+		e.leadersReadAt = now
 	}
 	all := []Event{}
 	for _, m := range slices.Concat(v.Members, v.Offline) {
@@ -39,7 +41,7 @@ func (e *events) of(ctx context.Context, node *cluster.Node, now time.Time, v cl
 		if !shown {
 			continue
 		}
-		if p := m.Previous; p != nil && !lost(n) {
+		if p := m.Previous; p != nil && !isDead(n) {
 			ended := p.LastSeen
 			if ended.IsZero() {
 				ended = m.Started
@@ -49,8 +51,8 @@ func (e *events) of(ctx context.Context, node *cluster.Node, now time.Time, v cl
 		all = append(all, Event{At: n.Started, What: "joined", Node: m.ID, Text: "joined"})
 		switch {
 		case m.State == cluster.Leaving:
-			all = append(all, Event{At: now, What: "draining", Node: m.ID, Text: "leaves"})
-		case lost(n):
+			all = append(all, Event{At: now, What: "draining", Node: m.ID, Text: "is shutting down"})
+		case isDead(n):
 			all = append(all, lostEvent(m, n.Ended, n.Moved))
 		case m.State == cluster.Offline:
 			all = append(all, Event{At: n.Ended, What: "left", Node: m.ID, Text: "left"})
@@ -58,55 +60,55 @@ func (e *events) of(ctx context.Context, node *cluster.Node, now time.Time, v cl
 	}
 	for _, h := range e.leaders {
 		if _, shown := nodes[h.Node]; shown && !strings.HasPrefix(h.Name, wire.InternalLockPrefix) {
-			all = append(all, Event{At: h.Since.UTC(), What: "leader", Node: h.Node, Text: "leads " + h.Name + " now"})
+			all = append(all, Event{At: h.Since.UTC(), What: "leader", Node: h.Node, Text: "acquired " + h.Name})
 		}
 	}
-	all = newest(all)
+	all = keepNewest(all)
 	known := map[string]int{}
 	for i, is := range all {
 		known[is.key()] = i
 	}
 	for _, was := range e.last {
 		switch i, ok := known[was.key()]; {
-		case ok && was.moved > all[i].moved: // a node that has taken messages over is gone
+		case ok && was.moved > all[i].moved: // a node that took over messages has since gone
 			all[i] = was
 		case !ok && was.What == "lost":
 			all = append(all, was)
 		}
 	}
-	e.last = newest(all)
-	return e.number(slices.Clone(e.last))
+	e.last = keepNewest(all)
+	return e.assignNumbers(slices.Clone(e.last))
 }
 
-// lostEvent tells how a node was lost, and what became of its messages.
+// lostEvent describes how a node failed and where its messages went.
 func lostEvent(m cluster.Member, ended time.Time, moved map[string]int) Event {
-	text := wordOf(string(m.Reason))
+	text := describeFailure(string(m.Reason))
 	if !m.Marked.IsZero() {
-		text += ", noticed after " + short(m.Marked.Sub(m.LastSeen))
+		text += ", detected after " + formatDuration(m.Marked.Sub(m.LastSeen))
 	}
-	total := sum(moved)
+	total := sumCounts(moved)
 	if total > 0 {
-		text += "; " + count(total, "message") + " moved to " + destinations(moved)
+		text += "; " + formatCount(total, "message") + " failed over to " + formatDestinations(moved)
 	}
 	return Event{At: ended, What: "lost", Node: m.ID, Text: text, moved: total}
 }
 
-// newest sorts events, the oldest first, and drops the oldest of too many.
-func newest(all []Event) []Event {
+// keepNewest sorts events oldest first and keeps the newest maxEvents.
+func keepNewest(all []Event) []Event {
 	slices.SortStableFunc(all, func(a, b Event) int { return cmp.Or(a.At.Compare(b.At), strings.Compare(a.Node, b.Node)) })
-	return all[max(0, len(all)-mostEvents):]
+	return all[max(0, len(all)-maxEvents):]
 }
 
-// key is the same each time that the event is made.
+// key identifies an event across refreshes.
 func (e Event) key() string {
-	if e.What == "draining" { // its time is now
+	if e.What == "draining" { // its time changes with each refresh
 		return "draining " + e.Node
 	}
 	return fmt.Sprint(e.What, " ", e.Node, " ", e.At.Unix())
 }
 
-// number numbers events, so that the page knows them again, and returns the newest first.
-func (e *events) number(all []Event) []Event {
+// assignNumbers gives each event a number that is stable across refreshes, and returns the events newest first.
+func (e *eventLog) assignNumbers(all []Event) []Event {
 	known := map[string]int{}
 	last := 0
 	for _, n := range e.numbers {

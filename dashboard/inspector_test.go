@@ -154,7 +154,7 @@ func TestMovedMessagesAreRemembered(t *testing.T) {
 			o.Reports = append(o.Reports, cluster.Report{Node: node, TookOver: map[string]int{"n2": n}})
 		}
 		n := i.nodeOf(cluster.Member{ID: "n2", State: cluster.Offline, LastSeen: c.ended}, c.ended, o)
-		if got := sum(n.Moved); got != c.want {
+		if got := sumCounts(n.Moved); got != c.want {
 			t.Errorf("%v tell it: %d messages have moved, want %d", c.took, got, c.want)
 		}
 		i.last = &State{Nodes: map[string]Node{"n2": n}}
@@ -174,7 +174,7 @@ func TestEventsKeepTheCrashOfANodeThatIsBack(t *testing.T) {
 			s.state(t, i, who+" knows why orders-2 has restarted", func(d *State) bool {
 				told := 0
 				for _, e := range d.Events {
-					if e.Node == "orders-2" && strings.HasPrefix(e.Text, "crashed, noticed after ") {
+					if e.Node == "orders-2" && strings.HasPrefix(e.Text, "crashed, detected after ") {
 						told++
 					}
 				}
@@ -270,7 +270,7 @@ func TestDetails(t *testing.T) {
 		t.Error("a kind that nobody handles has details")
 	}
 	o, err := i.Owners(t.Context())
-	if err != nil || o.Keys.Slots != keySlots {
+	if err != nil || o.Keys.Slots != keyPartitions {
 		t.Errorf("the owners are %+v (%v)", o, err)
 	}
 	if w, err := i.Owner(t.Context(), "order-17"); err != nil || !strings.HasPrefix(w.Node, "orders-") {

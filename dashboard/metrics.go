@@ -13,21 +13,23 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-const metricsLimit = 5 * time.Second // Prometheus waits for 10 s
+const metricsTimeout = 5 * time.Second // Prometheus's default scrape timeout is 10 s
 
-// Metrics serves the metrics of a node in the text format of Prometheus, for those who do not use OpenTelemetry.
+// Metrics returns a handler that serves the metrics of node in the Prometheus text format. Programs that use
+// OpenTelemetry can use the module github.com/catga/catga-go/otel instead.
 //
-// Each member tells what it has done itself. What is true for the whole cluster, such as what waits, only the oldest member
-// tells, so that nothing is counted twice. An observer tells that, too.
+// Every member reports its own handlers. Cluster-wide metrics, such as the backlog, are reported only by the oldest
+// member and by observers, so scrape all nodes and aggregate those metrics with max. They are omitted while NATS is
+// unreachable.
 func Metrics(node *cluster.Node) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), metricsLimit)
+		ctx, cancel := context.WithTimeout(r.Context(), metricsTimeout)
 		defer cancel()
 		m := &metrics{}
-		m.own(node)
-		if tellsForAll(node) {
-			if o, err := node.Overview(ctx); err == nil { // without NATS, catga_nats_connected is 0
-				m.cluster(node.View(), o, time.Now())
+		m.writeNodeMetrics(node)
+		if reportsClusterMetrics(node) {
+			if o, err := node.Overview(ctx); err == nil { // catga_nats_connected reports an outage
+				m.writeClusterMetrics(node.View(), o, time.Now())
 			}
 		}
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
@@ -35,30 +37,33 @@ func Metrics(node *cluster.Node) http.Handler {
 	})
 }
 
-// tellsForAll returns whether a node tells the metrics of the whole cluster: it is the oldest member, or an observer.
-func tellsForAll(node *cluster.Node) bool {
+// reportsClusterMetrics reports whether node is the oldest member or an observer.
+func reportsClusterMetrics(node *cluster.Node) bool {
 	self := node.Self()
 	if self.State == "" {
 		return true
 	}
 	members := node.Members()
-	return len(members) > 0 && slices.MinFunc(members, func(a, b cluster.Member) int { return cmp.Compare(a.Incarnation, b.Incarnation) }).ID == self.ID
+	return len(members) > 0 && slices.MinFunc(members, func(a, b cluster.Member) int {
+		return cmp.Compare(a.Incarnation, b.Incarnation)
+	}).ID == self.ID
 }
 
 type metrics struct{ bytes.Buffer }
 
-// family begins a metric.
-func (m *metrics) family(name, kind, help string) {
+// writeFamily writes the header of a metric family.
+func (m *metrics) writeFamily(name, kind, help string) {
 	fmt.Fprintf(m, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, kind)
 }
 
-var quoted = strings.NewReplacer(`\`, `\\`, "\n", `\n`, `"`, `\"`)
+var labelEscaper = strings.NewReplacer(`\`, `\\`, "\n", `\n`, `"`, `\"`)
 
-// value writes a value with labels: names and values.
-func (m *metrics) value(name string, v float64, labels ...string) {
+// writeSample writes one sample. The labels alternate between names and values.
+func (m *metrics) writeSample(name string, v float64, labels ...string) {
 	m.WriteString(name)
 	for i := 0; i < len(labels); i += 2 {
-		fmt.Fprintf(m, `%c%s="%s"`, map[bool]byte{true: '{', false: ','}[i == 0], labels[i], quoted.Replace(labels[i+1]))
+		fmt.Fprintf(m, `%c%s="%s"`, map[bool]byte{true: '{', false: ','}[i == 0], labels[i],
+			labelEscaper.Replace(labels[i+1]))
 	}
 	if len(labels) > 0 {
 		m.WriteByte('}')
@@ -66,72 +71,84 @@ func (m *metrics) value(name string, v float64, labels ...string) {
 	fmt.Fprintf(m, " %v\n", v)
 }
 
-func number01(is bool) float64 {
+func boolToFloat(is bool) float64 {
 	if is {
 		return 1
 	}
 	return 0
 }
 
-// own writes what the node itself has done.
-func (m *metrics) own(node *cluster.Node) {
+// writeNodeMetrics writes the metrics that describe this node.
+func (m *metrics) writeNodeMetrics(node *cluster.Node) {
 	st, stats := node.Status(), node.Stats()
-	m.family("catga_nats_connected", "gauge", "1 if this node is connected to NATS.")
-	m.value("catga_nats_connected", number01(st.Connected && !st.Stale))
-	m.family("catga_ready", "gauge", "1 if this node is ready for work.")
-	m.value("catga_ready", number01(st.Ready))
-	m.family("catga_handlers_active", "gauge", "Handlers that run now on this node.")
+	m.writeFamily("catga_nats_connected", "gauge", "1 if this node is connected to NATS.")
+	m.writeSample("catga_nats_connected", boolToFloat(st.Connected && !st.Stale))
+	m.writeFamily("catga_ready", "gauge", "1 if this node is ready for work.")
+	m.writeSample("catga_ready", boolToFloat(st.Ready))
+	m.writeFamily("catga_handlers_active", "gauge", "Handlers currently running on this node.")
 	for _, s := range stats {
-		m.value("catga_handlers_active", float64(s.InFlight), "kind", s.Kind)
+		m.writeSample("catga_handlers_active", float64(s.InFlight), "kind", s.Kind)
 	}
-	m.family("catga_process_failed_total", "counter", "Runs of handlers that failed on this node.")
+	m.writeFamily("catga_process_failed_total", "counter", "Handler attempts that failed on this node.")
 	for _, s := range stats {
-		m.value("catga_process_failed_total", float64(s.Failed), "kind", s.Kind)
+		m.writeSample("catga_process_failed_total", float64(s.Failed), "kind", s.Kind)
 	}
-	m.family("catga_process_duration_seconds", "histogram", "How long the handlers of this node took.")
+	m.writeFamily("catga_process_duration_seconds", "histogram", "Duration of handler attempts on this node.")
 	for _, s := range stats {
 		for bound, shorter := range s.Times.Buckets {
-			m.value("catga_process_duration_seconds_bucket", float64(shorter), "kind", s.Kind, "le", fmt.Sprint(bound.Seconds()))
+			m.writeSample("catga_process_duration_seconds_bucket", float64(shorter),
+				"kind", s.Kind, "le", fmt.Sprint(bound.Seconds()))
 		}
-		m.value("catga_process_duration_seconds_bucket", float64(s.Times.Count()), "kind", s.Kind, "le", "+Inf")
-		m.value("catga_process_duration_seconds_sum", s.Total.Seconds(), "kind", s.Kind)
-		m.value("catga_process_duration_seconds_count", float64(s.Times.Count()), "kind", s.Kind)
+		m.writeSample("catga_process_duration_seconds_bucket", float64(s.Times.Count()), "kind", s.Kind, "le", "+Inf")
+		m.writeSample("catga_process_duration_seconds_sum", s.Total.Seconds(), "kind", s.Kind)
+		m.writeSample("catga_process_duration_seconds_count", float64(s.Times.Count()), "kind", s.Kind)
 	}
 }
 
-// cluster writes what is true for all nodes together.
-func (m *metrics) cluster(v cluster.View, o cluster.Overview, now time.Time) {
+// writeClusterMetrics writes the cluster-wide metrics.
+func (m *metrics) writeClusterMetrics(v cluster.View, o cluster.Overview, now time.Time) {
 	states := map[string]int{"up": 0, "leaving": 0, "lost": 0}
 	for _, one := range v.Members {
 		states[map[bool]string{true: "up", false: "leaving"}[one.State == cluster.Online]]++
 	}
 	for _, one := range v.Offline {
-		if one.Reason != cluster.ReasonLeft && now.Sub(one.LastSeen) < recently {
+		if one.Reason != cluster.ReasonLeft && now.Sub(one.LastSeen) < recentPeriod {
 			states["lost"]++
 		}
 	}
-	m.family("catga_members", "gauge", "Nodes of the cluster; those that were lost for 15 minutes.")
+	m.writeFamily("catga_members", "gauge", "Nodes by state. A node that was declared dead counts as lost for 15 minutes.")
 	for _, state := range []string{"up", "leaving", "lost"} {
-		m.value("catga_members", float64(states[state]), "state", state)
+		m.writeSample("catga_members", float64(states[state]), "state", state)
 	}
 	for _, g := range []struct {
 		name, help string
 		of         func(cluster.KindOverview) float64
 	}{
-		{"catga_queue_waiting", "Stored messages that have not begun.", func(k cluster.KindOverview) float64 { return float64(k.Waiting) }},
-		{"catga_queue_oldest_seconds", "How long the oldest of these has waited.", func(k cluster.KindOverview) float64 {
+		{"catga_queue_waiting", "Backlog: durable messages that have not started.", func(k cluster.KindOverview) float64 {
+			return float64(k.Waiting)
+		}},
+		{"catga_queue_oldest_seconds", "Age of the oldest message in the backlog.", func(k cluster.KindOverview) float64 {
 			if k.Waiting == 0 {
 				return 0
 			}
 			return max(now.Sub(k.Oldest), 0).Seconds()
 		}},
-		{"catga_queue_retrying", "Messages that failed and wait for their next attempt.", func(k cluster.KindOverview) float64 { return float64(k.Retrying) }},
-		{"catga_queue_handlers", "Nodes that handle the kind.", func(k cluster.KindOverview) float64 { return float64(len(v.Handlers(k.Kind))) }},
-		{"catga_dead_letters", "Messages that could not be handled.", func(k cluster.KindOverview) float64 { return float64(k.Dead) }},
+		{"catga_queue_retrying", "Failed messages waiting for a retry.", func(k cluster.KindOverview) float64 {
+			return float64(k.Retrying)
+		}},
+		{"catga_queue_handlers", "Nodes that handle the kind.", func(k cluster.KindOverview) float64 {
+			return float64(len(v.Handlers(k.Kind)))
+		}},
+		{
+			"catga_dead_letters", "Messages that failed permanently or ran out of retries.",
+			func(k cluster.KindOverview) float64 {
+				return float64(k.Dead)
+			},
+		},
 	} {
-		m.family(g.name, "gauge", g.help)
+		m.writeFamily(g.name, "gauge", g.help)
 		for _, k := range o.Kinds {
-			m.value(g.name, g.of(k), "kind", k.Kind)
+			m.writeSample(g.name, g.of(k), "kind", k.Kind)
 		}
 	}
 }

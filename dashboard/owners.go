@@ -10,24 +10,24 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const keySlots = wire.Partitions
+const keyPartitions = wire.Partitions
 
-// Owners implements Source.
+// Owners returns the current leaders and lock holders, the schedules, and the dispatchers of the key partitions.
 func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
-	if err := i.online(); err != nil {
+	if err := i.checkConnected(); err != nil {
 		return nil, err
 	}
 	holders, err := i.node.Holders(ctx)
 	if err != nil {
-		return nil, i.problem(err)
+		return nil, i.toProblem(err)
 	}
 	schedules, err := i.node.Schedules(ctx)
 	if err != nil {
-		return nil, i.problem(err)
+		return nil, i.toProblem(err)
 	}
 	overview, err := i.node.Overview(ctx)
 	if err != nil {
-		return nil, i.problem(err)
+		return nil, i.toProblem(err)
 	}
 	candidates := map[string][]string{}
 	for _, r := range overview.Reports {
@@ -41,27 +41,31 @@ func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 	for _, h := range holders {
 		m, ok := view.Member(h.Node)
 		switch {
-		case !ok || m.State == cluster.Offline || m.Incarnation != h.Incarnation: // nobody has taken it over
+		case !ok || m.State == cluster.Offline || m.Incarnation != h.Incarnation: // the holder is gone
 		case strings.HasPrefix(h.Name, wire.PartitionLockPrefix):
 			slots[h.Node]++
-			o.Keys.Slots = keySlots
+			o.Keys.Slots = keyPartitions
 		default:
-			o.Leaders = append(o.Leaders, Leader{Name: h.Name, Node: h.Node, Since: h.Since.UTC(), Fence: h.Fence, Candidates: notNil(candidates[h.Name])})
+			o.Leaders = append(o.Leaders, Leader{
+				Name: h.Name, Node: h.Node, Since: h.Since.UTC(), Fence: h.Fence, Candidates: notNil(candidates[h.Name]),
+			})
 		}
 	}
 	for id, n := range slots {
 		o.Keys.Owners = append(o.Keys.Owners, KeyShare{id, n})
 	}
-	slices.SortFunc(o.Keys.Owners, func(a, b KeyShare) int { return cmp.Or(b.Slots-a.Slots, strings.Compare(a.Node, b.Node)) })
+	slices.SortFunc(o.Keys.Owners, func(a, b KeyShare) int {
+		return cmp.Or(b.Slots-a.Slots, strings.Compare(a.Node, b.Node))
+	})
 	for _, s := range schedules {
 		o.Schedules = append(o.Schedules, Schedule{Name: s.Name, Spec: s.Spec, Zone: s.Zone, Kind: s.Message.Kind()})
 	}
 	return o, nil
 }
 
-// Owner implements Source.
+// Owner returns the partition of key and the node that dispatches it.
 func (i *Inspector) Owner(ctx context.Context, key string) (*KeyOwner, error) {
 	slot := wire.PartitionOf(key)
 	holder, err := i.node.Holder(ctx, wire.PartitionLock(slot))
-	return &KeyOwner{key, slot, holder.Node}, i.problem(err)
+	return &KeyOwner{key, slot, holder.Node}, i.toProblem(err)
 }

@@ -18,11 +18,11 @@ test("the demo: kill, hang and start nodes, and lose nothing", async t => {
   await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "n2 crashed"));
   const seen = Date.now() - killed;
   // What moved has begun again a moment later. It is what had been delivered to n2. The ledger counts what n2 had begun.
-  await page.until(() => /messages? moved to/.test(document.querySelector(".finding p").textContent));
+  await page.until(() => /messages? failed over to/.test(document.querySelector(".finding p").textContent));
   await page.patches(3);
-  const told = (await page.texts(".finding")).find(f => f.startsWith("n2 crashed")), again = (await ledger())["Run again"];
+  const told = (await page.texts(".finding")).find(f => f.startsWith("n2 crashed")), again = (await ledger())["Redelivered"];
   t.diagnostic(`on the page after ${seen} ms: ${told}; run again: ${again}`);
-  const [, noticed] = /Noticed after ([\d.]+ m?s)\./.exec(told), moved = +/Its (\d+) messages? moved/.exec(told)[1];
+  const [, noticed] = /Detected after ([\d.]+ m?s)\./.exec(told), moved = +/(\d+) messages? failed over/.exec(told)[1];
   assert.ok(parseFloat(noticed) * (noticed.endsWith(" ms") ? 1 : 1000) < 2000, noticed);
   assert.ok(seen < 20_000, `${seen} ms`);
   assert.ok(Math.abs(moved - again) <= 16, `${moved} messages moved, and ${again} have run again`);
@@ -30,10 +30,10 @@ test("the demo: kill, hang and start nodes, and lose nothing", async t => {
   await press(page, "Start n2");
   await page.until(fine);
   const crash = (await page.texts(".events li")).find(e => e.includes("crashed"));
-  assert.match(crash, /^n2 crashed, noticed after \d+ m?s; \d+ messages? moved to n\d/);
+  assert.match(crash, /^n2 crashed, detected after \d+ m?s; \d+ messages? failed over to n\d/);
 
   await press(page, "Hang n3");
-  await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "n3 stopped answering"));
+  await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "n3 stopped responding"));
   await press(page, "Start n3");
   await page.until(() => document.querySelectorAll("tr.online").length === 4);
   const end = await ledger();
@@ -132,13 +132,13 @@ test("a cluster of processes", async t => {
     });
     const address = at(server.url);
     await server.stop();
-    await page.until(() => document.querySelector(".seen").textContent.startsWith("NATS is away since"));
+    await page.until(() => document.querySelector(".seen").textContent.startsWith("NATS unreachable since"));
     await page.patches(3);
-    assert.equal((await titles(page))[0], "NATS does not answer");
+    assert.equal((await titles(page))[0], "NATS is unreachable");
     server = await nats(address);
     await page.until(() => document.querySelector(".seen").textContent === "Live");
     const said = await page.evaluate(() => window.said);
-    assert.ok(said.includes("NATS does not answer, not live") && !said.includes("Everything is fine, not live"), said.join("\n"));
+    assert.ok(said.includes("NATS is unreachable, not live") && !said.includes("Everything is fine, not live"), said.join("\n"));
     await page.until(() => document.querySelectorAll("tr.online").length === 3);
   });
 
@@ -146,7 +146,7 @@ test("a cluster of processes", async t => {
     const address = at(first.url);
     await first.stop();
     await page.until(() => document.querySelector(".seen").textContent === "Not connected");
-    assert.equal((await titles(page))[0], "This page is not connected");
+    assert.equal((await titles(page))[0], "The dashboard is disconnected");
     first = await node("orders-1", server, address);
     await page.until(() => document.querySelector(".seen").textContent === "Live");
   });

@@ -1,4 +1,4 @@
-# Alerts for a Catga cluster: see docs/observability.md.
+# Prometheus alert rules for a Catga cluster. See docs/observability.md.
 groups:
   - name: catga
     rules:
@@ -6,22 +6,22 @@ groups:
         expr: max by (kind) (catga_queue_oldest_seconds) > 300
         for: 1m
         annotations:
-          summary: "The oldest message of {{ $labels.kind }} has waited for {{ $value | humanizeDuration }}."
-          description: "catga work {{ $labels.kind }} shows whether more nodes would help."
+          summary: "{{ $labels.kind }} has a backlog: its oldest message has waited for {{ $value | humanizeDuration }}."
+          description: "Run catga status to see whether more nodes would help, and catga work {{ $labels.kind }} to compare the nodes."
       - alert: CatgaNoHandler
         expr: max by (kind) (catga_queue_waiting) > 0 and max by (kind) (catga_queue_handlers) == 0
         for: 1m
         annotations:
-          summary: "Messages of {{ $labels.kind }} wait, and no node handles them."
+          summary: "{{ $labels.kind }} has a backlog, but no node handles it."
           description: "Start a node that handles this kind."
       - alert: CatgaDeadLetters
         expr: max by (kind) (catga_dead_letters) > (max by (kind) (catga_dead_letters offset 15m) or 0 * max by (kind) (catga_dead_letters))
         annotations:
-          summary: "Handlers have given up on messages of {{ $labels.kind }}."
-          description: "catga dead ls shows the reasons, and catga dead replay sends them again."
+          summary: "{{ $labels.kind }} has new dead letters."
+          description: "Run catga dead ls to see the errors. After fixing the cause, run catga dead replay."
       - alert: CatgaNoNATS
         expr: catga_nats_connected == 0
         for: 1m
         annotations:
-          summary: "{{ $labels.instance }} has no connection to NATS."
-          description: "catga doctor checks NATS."
+          summary: "{{ $labels.instance }} cannot reach NATS."
+          description: "Run catga doctor to check NATS."

@@ -1,4 +1,4 @@
-// The page Owners: which node has what only one node may have.
+// The Owners page: leaders, lock holders, schedules and the dispatchers of the key partitions.
 import { html } from "./render.js";
 import { detail } from "./store.js";
 import { age, bar, command, empty, highest, icon, link, num, pending, plural, up } from "./parts.js";
@@ -6,32 +6,32 @@ import { age, bar, command, empty, highest, icon, link, num, pending, plural, up
 const view = { key: "", found: null };
 
 export function Owners(doc) {
-  const tick = doc.time.slice(0, 18), d = detail("owners", tick).value; // again every 10 seconds
+  const tick = doc.time.slice(0, 18), d = detail("owners", tick).value; // refreshed every 10 seconds
   if (!d) return html`<div><header class="bar page"><h1>Owners</h1></header>${pending(detail("owners", tick))}</div>`;
-  if (!d.leaders.length && !d.schedules.length && !d.keys.slots) return empty("Nothing has an owner yet",
-    html`<p>Leaders, keys and schedules show up here, with the node that has them.</p>`,
-    command(`// On one node at a time
-cluster.Lead(ctx, node, "billing", run)
+  if (!d.leaders.length && !d.schedules.length && !d.keys.slots) return empty("No leaders, locks, partitions or schedules yet",
+    html`<p>Leaders, lock holders, key partitions and schedules appear here.</p>`,
+    command(`// Leader election: runs on one node at a time
+cluster.Lead(node, "billing", run)
 
-// In order for each key
+// FIFO per key
 node.Send(ctx, cluster.Key("order-17"), Ship{})
 
-// Once, on any number of nodes
+// A cron schedule: one message per tick for the whole cluster
 node.Schedule(ctx, "nightly", "0 0 3 * * *", Report{})`));
   return html`<div>
-    <header class="bar page"><h1>Owners</h1><span class="note">What only one node has at a time</span></header>
+    <header class="bar page"><h1>Owners</h1><span class="note">Leaders, lock holders, key partitions and schedules</span></header>
     <div class="split even figures">
       <div>${d.leaders.length > 0 && leaders(doc, d.leaders)}${d.schedules.length > 0 && schedules(d.schedules)}</div>
       ${d.keys.slots > 0 && keys(d.keys, tick)}
     </div></div>`;
 }
 
-const leaders = (doc, list) => html`<section><header class="bar"><h2>Leaders</h2></header>
-  <table class="leaders"><thead><tr><th class="name">Name</th><th>Led by</th><th class="n since">For</th><th class="next">Next in line</th></tr></thead>
+const leaders = (doc, list) => html`<section><header class="bar"><h2>Leaders and locks</h2></header>
+  <table class="leaders"><thead><tr><th class="name">Name</th><th>Holder</th><th class="n since">For</th><th class="next">Standby nodes</th></tr></thead>
   <tbody>${list.map(l => {
     const next = l.candidates.filter(c => c !== l.node && doc.nodes[c] && up(doc.nodes[c]));
     return html`<tr key=${l.name}><td class="name">${l.name}</td><td>${link("node", l.node)}</td><td class="n since">${age(l.since)}</td>
-      <td class="next dim">${l.candidates.length === 0 ? "a lock" : next.join(", ") || html`<b class="late">no other node</b>`}</td></tr>`;
+      <td class="next dim">${l.candidates.length === 0 ? "(lock)" : next.join(", ") || html`<b class="late">none</b>`}</td></tr>`;
   })}</tbody></table></section>`;
 
 const schedules = list => html`<section><header class="bar"><h2>Schedules</h2></header>
@@ -42,14 +42,14 @@ const schedules = list => html`<section><header class="bar"><h2>Schedules</h2></
 function keys(k, tick) {
   const key = view.key.trim();
   if (!key) view.found = null;
-  else view.found = detail("owners/key/" + encodeURIComponent(key), tick).value ?? view.found; // the old answer stays until the new one is there
+  else view.found = detail("owners/key/" + encodeURIComponent(key), tick).value ?? view.found; // keep the previous result while loading
   const most = highest(k.owners.map(o => o.slots)), f = view.found;
-  return html`<section><header class="bar"><h2>Keys</h2>
-      <label class="filter">${icon("search")}<input type="search" placeholder="Find a key" aria-label="Find the node of a key" value=${view.key}
+  return html`<section><header class="bar"><h2>Key partitions</h2>
+      <label class="filter">${icon("search")}<input type="search" placeholder="Find a key" aria-label="Find the dispatcher of a key" value=${view.key}
         autocomplete="off" spellcheck="false" oninput=${e => { view.key = e.target.value; }}/></label></header>
-    <p class="note" aria-live="polite">${f ? html`<span>The messages of <b>${f.key}</b> are handed out by ${link("node", f.node)}.</span>`
-      : "These nodes hand out the messages with keys, so that those of each key run one after the other."}</p>
-    <table class="keys"><thead><tr><th class="name">Node</th><th class="past"><span class="unseen">Share</span></th><th class="n">Slots</th></tr></thead>
+    <p class="note" aria-live="polite">${f ? html`<span>Key <b>${f.key}</b> is in partition ${f.slot}, which is dispatched by ${link("node", f.node)}.</span>`
+      : "Keys hash to partitions. One node dispatches each partition, so the messages of a key run in order."}</p>
+    <table class="keys"><thead><tr><th class="name">Node</th><th class="past"><span class="unseen">Share</span></th><th class="n">Partitions</th></tr></thead>
       <tbody>${k.owners.slice(0, 30).map(o => html`<tr key=${o.node} class=${f?.node === o.node ? "on" : ""}>
       <td class="name">${link("node", o.node)}</td><td class="past">${bar(o.slots / most)}</td><td class="n">${num(o.slots)}</td></tr>`)}</tbody></table>
     ${k.owners.length > 30 && html`<p class="note">and ${plural(k.owners.length - 30, "more node")}</p>`}</section>`;

@@ -1,9 +1,9 @@
-// Command shop is one process of a small real cluster, for the checks of the page in a browser. It says where it can be
-// reached, and ends when its standard input does.
+// Command shop runs one process of a small real cluster for the dashboard's browser tests. It prints its address and
+// exits when its standard input is closed.
 //
 //	shop nats ADDR DIR              a NATS server
-//	shop node NAME URL ADDR         a node that serves the page, on which everything is allowed
-//	shop node NAME URL ADDR read    the same for viewers without rights
+//	shop node NAME URL ADDR         a node that serves the dashboard with all actions allowed
+//	shop node NAME URL ADDR read    a node that serves a read-only dashboard
 package main
 
 import (
@@ -22,10 +22,11 @@ import (
 	"github.com/catga/catga-go/embedded"
 )
 
-// evil would do harm in a page that reads texts of users as HTML. It has quotes, a line break and right-to-left letters.
-const evil = "<img src=x onerror=\"document.title='harmed'\">'\"\nשלום \u202e</td><script>document.title='harmed'</script>"
+// hostileText exposes a dashboard that renders user data as HTML. It also contains quotes, a line break and
+// right-to-left text.
+const hostileText = "<img src=x onerror=\"document.title='harmed'\">'\"\nשלום \u202e</td><script>document.title='harmed'</script>"
 
-// Order is handled within a moment. It fails if it has a Reason.
+// Order is a message that succeeds immediately, or fails permanently if Reason is set.
 type Order struct{ Customer, Reason string }
 
 // Kind implements cluster.Message.
@@ -37,7 +38,7 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("see the documentation of this command")
+	err := errors.New("usage: shop nats ADDR DIR | shop node NAME URL ADDR [read]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
 		err = runNATS(ctx, args[1], args[2])
@@ -67,7 +68,11 @@ func runNode(ctx context.Context, name, url, addr string, readOnly bool) error {
 	}
 	defer nc.Close()
 	n, err := cluster.New(nc, cluster.Config{
-		Cluster: "shop", Node: name, Endpoint: evil, Metadata: map[string]string{"service": "orders", "zone": evil, "version": "1.0" + evil, evil: evil},
+		Cluster: "shop", Node: name, Endpoint: hostileText,
+		Metadata: map[string]string{
+			"service": "orders", "zone": hostileText, "version": "1.0" + hostileText,
+			hostileText: hostileText,
+		},
 	})
 	if err != nil {
 		return err
@@ -101,18 +106,21 @@ func runNode(ctx context.Context, name, url, addr string, readOnly bool) error {
 	defer srv.Close()
 	go func() { _ = srv.Serve(l) }()
 	fmt.Printf("http://%s/\n", l.Addr())
-	return send(ctx, n)
+	return sendOrders(ctx, n)
 }
 
-// send places orders until ctx ends. The first ones of orders-1 fail.
-func send(ctx context.Context, n *cluster.Node) error {
+// sendOrders sends orders until ctx is done. The first four orders from orders-1 become dead letters.
+func sendOrders(ctx context.Context, n *cluster.Node) error {
 	var reasons []string
 	if n.ID() == "orders-1" {
-		reasons = []string{"the bank answered 502", "the bank answered 502", "the bank answered 502", "no user ana@example.com " + evil}
+		reasons = []string{
+			"the bank answered 502", "the bank answered 502", "the bank answered 502",
+			"no user ana@example.com " + hostileText,
+		}
 	}
 	for tick := time.Tick(100 * time.Millisecond); ; {
-		order := Order{Customer: "ana@example.com " + evil}
-		_ = n.Send(ctx, cluster.Key("order-17"), order) // it fails while NATS is away
+		order := Order{Customer: "ana@example.com " + hostileText}
+		_ = n.Send(ctx, cluster.Key("order-17"), order) // errors are expected while NATS is down
 		if len(reasons) > 0 {
 			order.Reason, reasons = reasons[0], reasons[1:]
 		}

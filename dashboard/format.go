@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// round3 keeps three significant digits: more would change with each period and say nothing.
+// round3 rounds to three significant digits. Further digits are noise and would enlarge every patch.
 func round3(v float64) float64 {
 	if v == 0 || math.IsNaN(v) || math.IsInf(v, 0) {
 		return 0
@@ -19,55 +19,57 @@ func round3(v float64) float64 {
 	return math.Round(v*p) / p
 }
 
-func sum(m map[string]int) (total int) {
+func sumCounts(m map[string]int) (total int) {
 	for _, n := range m {
 		total += n
 	}
 	return total
 }
 
-// destinations says where messages went, the node with the most first.
-func destinations(moved map[string]int) string {
-	ids := slices.SortedFunc(maps.Keys(moved), func(a, b string) int { return cmp.Or(moved[b]-moved[a], strings.Compare(a, b)) })
+// formatDestinations lists the nodes that took over messages, the one that took the most first.
+func formatDestinations(moved map[string]int) string {
+	ids := slices.SortedFunc(maps.Keys(moved), func(a, b string) int {
+		return cmp.Or(moved[b]-moved[a], strings.Compare(a, b))
+	})
 	if len(ids) == 1 {
 		return ids[0]
 	}
 	if len(ids) > 4 {
-		return count(len(ids), "node")
+		return formatCount(len(ids), "node")
 	}
 	for i, id := range ids {
 		ids[i] = fmt.Sprintf("%s (%d)", id, moved[id])
 	}
-	return list(ids)
+	return joinWithAnd(ids)
 }
 
-// shorten keeps the first n parts and counts the others.
-func shorten(parts []string, n int, others string) []string {
+// truncateList keeps the first n items and replaces the rest with their count.
+func truncateList(parts []string, n int, others string) []string {
 	if len(parts) <= n {
 		return parts
 	}
 	rest := fmt.Sprintf("%d %s", len(parts)-n, others)
 	if others != "more" {
-		rest = count(len(parts)-n, others)
+		rest = formatCount(len(parts)-n, others)
 	}
 	return append(slices.Clone(parts[:n]), rest)
 }
 
-func list(parts []string) string {
+func joinWithAnd(parts []string) string {
 	if len(parts) < 2 {
 		return strings.Join(parts, "")
 	}
 	return strings.Join(parts[:len(parts)-1], ", ") + " and " + parts[len(parts)-1]
 }
 
-func count(n int, what string) string {
+func formatCount(n int, what string) string {
 	if n != 1 {
 		what += "s"
 	}
-	return thousands(n) + " " + what
+	return formatThousands(n) + " " + what
 }
 
-func thousands(n int) string {
+func formatThousands(n int) string {
 	s := fmt.Sprint(n)
 	for i := len(s) - 3; i > 0; i -= 3 {
 		s = s[:i] + "," + s[i:]
@@ -75,15 +77,15 @@ func thousands(n int) string {
 	return s
 }
 
-func number(v float64) string {
+func formatRate(v float64) string {
 	if v >= 10 {
-		return thousands(int(v + 0.5))
+		return formatThousands(int(v + 0.5))
 	}
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", v), ".0")
 }
 
-// short writes a duration with one unit.
-func short(d time.Duration) string {
+// formatDuration formats d with a single unit.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d < 10*time.Millisecond:
 		return fmt.Sprintf("%.1f ms", float64(d)/1e6)

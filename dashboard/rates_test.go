@@ -28,7 +28,7 @@ func TestRates(t *testing.T) {
 		"it has restarted":               {[]seen{{old, 1000}, {old, 1010}, {restarted, 10}}, 10},
 		"it has restarted and is silent": {[]seen{{old, 1000}, {restarted, -1}, {restarted, 10}}, 10},
 	} {
-		f := figures{looks: []look{{at: begin}}}
+		f := rateTracker{samples: []sample{{at: begin}}}
 		for i, s := range c.looks {
 			var o cluster.Overview
 			if s.done >= 0 {
@@ -36,14 +36,14 @@ func TestRates(t *testing.T) {
 				o.Reports = []cluster.Report{{Node: "n1", Kinds: []cluster.KindStats{{Kind: "job", Times: times}}}}
 			}
 			now := begin.Add(time.Duration(i) * time.Second)
-			if err := f.add(t.Context(), nil, now, cluster.View{Members: []cluster.Member{s.member}}, o); err != nil {
+			if err := f.addSample(t.Context(), nil, now, cluster.View{Members: []cluster.Member{s.member}}, o); err != nil {
 				t.Fatal(err)
 			}
 			if i == 0 {
-				f.looks = f.looks[1:] // without the history that the nodes would tell
+				f.samples = f.samples[1:] // without the history that the nodes would tell
 			}
 		}
-		if n, k := f.node("n1").perS, f.kind("job").perS; n != c.want || k != c.want {
+		if n, k := f.ratesOfNode("n1").perS, f.ratesOfKind("job").perS; n != c.want || k != c.want {
 			t.Errorf("%s: the node did %v per second and the kind %v, want %v", name, n, k, c.want)
 		}
 	}
@@ -53,21 +53,21 @@ func TestRates(t *testing.T) {
 func TestRatesAfterAPause(t *testing.T) {
 	begin := time.Date(2026, 12, 17, 7, 36, 30, 0, time.UTC)
 	n1 := cluster.Member{ID: "n1", State: cluster.Online, Incarnation: 1, Started: begin.Add(-time.Hour)}
-	f := figures{looks: []look{{at: begin.Add(-time.Second), paused: 1}}}
+	f := rateTracker{samples: []sample{{at: begin.Add(-time.Second), paused: 1}}}
 	for second, done := range []uint64{1000, 1000, 1000, 1005, 1015, 1025} { // it goes on at 2.5 s
 		times := cluster.Histogram{done}
 		o := cluster.Overview{
 			Kinds:   []cluster.KindOverview{{Kind: "job", Paused: map[bool]int{true: 1}[second < 3]}},
 			Reports: []cluster.Report{{Node: "n1", Kinds: []cluster.KindStats{{Kind: "job", Times: times}}}},
 		}
-		if err := f.add(t.Context(), nil, begin.Add(time.Duration(second)*time.Second), cluster.View{Members: []cluster.Member{n1}}, o); err != nil {
+		if err := f.addSample(t.Context(), nil, begin.Add(time.Duration(second)*time.Second), cluster.View{Members: []cluster.Member{n1}}, o); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if k := f.kind("job").perS; k != 10 {
+	if k := f.ratesOfKind("job").perS; k != 10 {
 		t.Errorf("2 s after the pause, the kind does %v per second, want 10", k)
 	}
-	if err := f.add(t.Context(), nil, begin.Add(6*time.Second), cluster.View{}, cluster.Overview{}); err != nil || len(f.known) > 0 {
+	if err := f.addSample(t.Context(), nil, begin.Add(6*time.Second), cluster.View{}, cluster.Overview{}); err != nil || len(f.known) > 0 {
 		t.Errorf("of a forgotten node, %v is left (%v)", f.known, err)
 	}
 }
