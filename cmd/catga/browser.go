@@ -7,8 +7,8 @@ import (
 	"runtime"
 )
 
-// opener is the program of the system that opens a page in the browser.
-func opener(url string) []string {
+// browserCommand returns the system command that opens url in a browser.
+func browserCommand(url string) []string {
 	switch runtime.GOOS {
 	case "darwin":
 		return []string{"open", url}
@@ -18,15 +18,16 @@ func opener(url string) []string {
 	return []string{"xdg-open", url}
 }
 
-// hasBrowser returns whether a page can be opened: over ssh and in CI, there is no screen.
+// hasBrowser reports whether a browser can be opened. SSH sessions and CI have no display.
 func hasBrowser() bool {
-	if _, err := exec.LookPath(opener("")[0]); err != nil {
+	if _, err := exec.LookPath(browserCommand("")[0]); err != nil {
 		return false
 	}
-	return runtime.GOOS == "darwin" || runtime.GOOS == "windows" || os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
+	return runtime.GOOS == "darwin" || runtime.GOOS == "windows" ||
+		os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
 }
 
 func openBrowser(ctx context.Context, url string) error {
-	args := opener(url)
+	args := browserCommand(url)
 	return exec.CommandContext(context.WithoutCancel(ctx), args[0], args[1:]...).Run()
 }

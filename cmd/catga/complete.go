@@ -12,17 +12,17 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-const completeLimit = 2 * time.Second // a shell that waits longer seems broken
+const completionTimeout = 2 * time.Second // any longer and the shell seems to hang
 
-// completes offers the words that find returns for the first argument, or for all arguments.
-func (t *target) completes(all bool, find func(context.Context, *cluster.Node) []string) cobra.CompletionFunc {
+// completeArgs returns a completion function that offers the results of find for the first argument, or for all.
+func (t *target) completeArgs(all bool, find func(context.Context, *cluster.Node) []string) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) (words []cobra.Completion, _ cobra.ShellCompDirective) {
 		if len(args) > 0 && !all {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		ctx, cancel := context.WithTimeout(c.Context(), completeLimit)
+		ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 		defer cancel()
-		_ = t.observe(ctx, func(n *cluster.Node) error { // without a connection there are no words
+		_ = t.withObserver(ctx, func(n *cluster.Node) error { // offer nothing if the cluster is unreachable
 			words = find(ctx, n)
 			return nil
 		})
@@ -30,15 +30,15 @@ func (t *target) completes(all bool, find func(context.Context, *cluster.Node) [
 	}
 }
 
-// flag offers words for a flag, also if it takes several with commas between them.
-func (t *target) flag(c *cobra.Command, name string, find func(context.Context, *cluster.Node) []string) {
-	complete := t.completes(true, find)
+// completeFlag registers the completions for a flag.
+func (t *target) completeFlag(c *cobra.Command, name string, find func(context.Context, *cluster.Node) []string) {
+	complete := t.completeArgs(true, find)
 	if err := c.RegisterFlagCompletionFunc(name, complete); err != nil {
-		panic(err) // there is no such flag
+		panic(err) // the flag is not defined
 	}
 }
 
-func kinds(_ context.Context, n *cluster.Node) (names []string) {
+func kindCompletions(_ context.Context, n *cluster.Node) (names []string) {
 	for _, m := range n.Members() {
 		names = append(names, m.Kinds...)
 	}
@@ -46,18 +46,19 @@ func kinds(_ context.Context, n *cluster.Node) (names []string) {
 	return slices.Compact(names)
 }
 
-func nodes(_ context.Context, n *cluster.Node) (ids []string) {
+func nodeCompletions(_ context.Context, n *cluster.Node) (ids []string) {
 	for _, m := range n.Members() {
 		ids = append(ids, m.ID)
 	}
 	return ids
 }
 
-// groups returns groups of dead letters with a description.
-func groups(ctx context.Context, n *cluster.Node) (words []string) {
+// groupCompletions returns the IDs of the dead-letter groups, each with a description.
+func groupCompletions(ctx context.Context, n *cluster.Node) (words []string) {
 	all, _ := n.DeadLetters().Groups(ctx, cluster.DeadFilter{})
 	for _, g := range all {
-		words = append(words, fmt.Sprintf("%s\t%d of %s: %s", g.ID[:shortID], g.Count, g.Kind, strings.TrimSpace(safe(g.Reason))))
+		words = append(words, fmt.Sprintf("%s\t%d of %s: %s",
+			g.ID[:shortID], g.Count, g.Kind, strings.TrimSpace(sanitize(g.Reason))))
 	}
 	return words
 }

@@ -19,19 +19,19 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const connectLimit = 5 * time.Second
+const connectTimeout = 5 * time.Second
 
-// target says which cluster a command is about.
+// target holds the global flags, which select the cluster and the output format.
 type target struct {
 	server, cluster string
 	json            bool
 }
 
-func (t *target) flags(root *cobra.Command) {
+func (t *target) addFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
 	f.StringVar(&t.server, "server", "", "NATS URLs (default: $NATS_URL, the selected nats context, or 127.0.0.1:4222)")
-	f.StringVar(&t.cluster, "cluster", "", "name of the cluster (default: $CATGA_CLUSTER, or the only one there is)")
-	f.Func("output", "table or json (default table)", func(s string) error {
+	f.StringVar(&t.cluster, "cluster", "", "cluster name (default: $CATGA_CLUSTER, or the only cluster on the server)")
+	f.Func("output", "output `format`: table or json (default table)", func(s string) error {
 		switch s {
 		case "table":
 			t.json = false
@@ -47,7 +47,7 @@ func (t *target) flags(root *cobra.Command) {
 
 // dial connects to NATS.
 func (t *target) dial(ctx context.Context) (*nats.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectLimit)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	url := strings.TrimSpace(t.server)
 	if url == "" {
@@ -56,17 +56,17 @@ func (t *target) dial(ctx context.Context) (*nats.Conn, error) {
 	var nc *nats.Conn
 	var err error
 	if url == "" && hasContext() {
-		nc, _, err = natscontext.Connect("", nats.Timeout(connectLimit), nats.MaxReconnects(-1))
+		nc, _, err = natscontext.Connect("", nats.Timeout(connectTimeout), nats.MaxReconnects(-1))
 	} else {
 		nc, err = cluster.Dial(ctx, url, nats.Name("catga"))
 	}
 	if err != nil {
-		return nil, &exitError{exitOffline, fmt.Errorf("%w (--server or NATS_URL chooses another one)", err)}
+		return nil, &exitError{exitOffline, fmt.Errorf("%w (use --server or NATS_URL to choose another server)", err)}
 	}
 	return nc, nil
 }
 
-// hasContext returns whether the nats command has a selected context.
+// hasContext reports whether the nats command has a selected context.
 func hasContext() bool {
 	dir := os.Getenv("XDG_CONFIG_HOME")
 	if dir == "" {
@@ -80,14 +80,14 @@ func hasContext() bool {
 	return err == nil && strings.TrimSpace(string(name)) != ""
 }
 
-// name returns the name of the cluster, or the only one there is.
-func (t *target) name(ctx context.Context, nc *nats.Conn) (string, error) {
+// resolveCluster returns the configured cluster name, or else the name of the only cluster on the server.
+func (t *target) resolveCluster(ctx context.Context, nc *nats.Conn) (string, error) {
 	for _, name := range []string{t.cluster, os.Getenv("CATGA_CLUSTER")} {
 		if name = strings.TrimSpace(name); name != "" {
 			return name, nil
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, connectLimit)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	js, err := jetstream.New(nc)
 	if err != nil {
@@ -106,21 +106,23 @@ func (t *target) name(ctx context.Context, nc *nats.Conn) (string, error) {
 	case len(names) == 1:
 		return names[0], nil
 	case list.Err() != nil:
-		return "", &exitError{exitOffline, fmt.Errorf("list the clusters: %w: name one with --cluster", list.Err())}
+		return "", &exitError{exitOffline, fmt.Errorf("cannot list clusters: %w: specify one with --cluster", list.Err())}
 	case len(names) == 0:
-		return "", &exitError{exitOffline, fmt.Errorf("there is no cluster on %s: start a node, or choose another server with --server", nc.ConnectedUrlRedacted())}
+		return "", &exitError{exitOffline, fmt.Errorf(
+			"there is no cluster on %s: start a node, or choose another server with --server",
+			nc.ConnectedUrlRedacted())}
 	}
-	return "", fmt.Errorf("there are several clusters: choose one with --cluster: %s", strings.Join(names, ", "))
+	return "", fmt.Errorf("found several clusters; choose one with --cluster: %s", strings.Join(names, ", "))
 }
 
-// observe runs do with a node that sees the cluster without being a member.
-func (t *target) observe(ctx context.Context, do func(*cluster.Node) error) error {
+// withObserver calls do with a node that observes the cluster without joining it.
+func (t *target) withObserver(ctx context.Context, do func(*cluster.Node) error) error {
 	nc, err := t.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer nc.Close()
-	name, err := t.name(ctx, nc)
+	name, err := t.resolveCluster(ctx, nc)
 	if err != nil {
 		return err
 	}
@@ -129,7 +131,7 @@ func (t *target) observe(ctx context.Context, do func(*cluster.Node) error) erro
 		return err
 	}
 	defer func() { _ = n.Close() }()
-	joining, cancel := context.WithTimeout(ctx, connectLimit)
+	joining, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if err := n.Observe(joining); err != nil {
 		if errors.Is(err, cluster.ErrMissing) {
@@ -140,22 +142,22 @@ func (t *target) observe(ctx context.Context, do func(*cluster.Node) error) erro
 	return do(n)
 }
 
-// done tells what a command has done. For a script, the exit code does.
-func (t *target) done(c *cobra.Command, format string, args ...any) error {
+// printSuccess confirms that a command succeeded. With JSON output, only the exit code does.
+func (t *target) printSuccess(c *cobra.Command, format string, args ...any) error {
 	if !t.json {
-		newPrinter(c.OutOrStdout()).line(format, args...)
+		newPrinter(c.OutOrStdout()).printLine(format, args...)
 	}
 	return nil
 }
 
-// inspect runs do with what the dashboard shows.
-func (t *target) inspect(ctx context.Context, do func(*dashboard.Inspector) error) error {
-	return t.observe(ctx, func(n *cluster.Node) error { return do(dashboard.Inspect(n)) })
+// withInspector calls do with an Inspector for the cluster.
+func (t *target) withInspector(ctx context.Context, do func(*dashboard.Inspector) error) error {
+	return t.withObserver(ctx, func(n *cluster.Node) error { return do(dashboard.Inspect(n)) })
 }
 
-// state runs do with the state of the cluster in words.
-func (t *target) state(ctx context.Context, do func(*dashboard.State) error) error {
-	return t.inspect(ctx, func(i *dashboard.Inspector) error {
+// withState calls do with the current state of the cluster, including totals and findings.
+func (t *target) withState(ctx context.Context, do func(*dashboard.State) error) error {
+	return t.withInspector(ctx, func(i *dashboard.Inspector) error {
 		s, err := i.State(ctx)
 		if err != nil {
 			return &exitError{exitOffline, err}

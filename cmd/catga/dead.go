@@ -18,15 +18,15 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const shortID = 6 // digits of the ID of a group that people type
+const shortID = 6 // digits of a group ID that are displayed and accepted
 
 func newDead(t *target) *cobra.Command {
 	ls := newDeadLs(t)
 	c := &cobra.Command{
-		Use: "dead", Short: "Messages that could not be handled: list, read, send again, delete", Args: cobra.NoArgs, RunE: ls.RunE,
-		Long: `A message whose handler fails for good becomes a dead letter. It stays until you send it again or delete it.
+		Use: "dead", Short: "List, show, replay and drop dead letters", Args: cobra.NoArgs, RunE: ls.RunE,
+		Long: `A message that fails permanently or runs out of retries becomes a dead letter, which you can replay or drop.
 
-catga dead lists them in groups of the same kind and reason. Read one, mend the handler, then replay the group.`,
+"catga dead" lists the dead letters, grouped by kind and error. Inspect one, fix the cause, then replay its group.`,
 		Example: `  catga dead
   catga dead show e7a03d
   catga dead replay e7a03d --per-second 50
@@ -39,36 +39,39 @@ catga dead lists them in groups of the same kind and reason. Read one, mend the 
 func newDeadLs(t *target) *cobra.Command {
 	var f filter
 	c := &cobra.Command{
-		Use: "ls", Short: "Groups of the same kind and reason", Args: cobra.NoArgs,
+		Use: "ls", Short: "List dead letters, grouped by kind and error", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return t.observe(c.Context(), func(n *cluster.Node) error {
-				groups, err := n.DeadLetters().Groups(c.Context(), f.of(time.Now()))
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				groups, err := n.DeadLetters().Groups(c.Context(), f.toDeadFilter(time.Now()))
 				if err != nil {
 					return err
 				}
 				p := newPrinter(c.OutOrStdout())
 				if t.json {
-					return p.json(documents(groups))
+					return p.printJSON(toGroupDocuments(groups))
 				}
 				if len(groups) == 0 {
-					p.line("%s", "No dead letters.")
+					p.printLine("%s", "No dead letters.")
 					return nil
 				}
 				var rows [][]string
 				for _, g := range groups {
-					rows = append(rows, []string{g.ID[:shortID], safe(g.Kind), num(g.Count), since(g.Last, time.Now()) + " ago", safe(g.Reason)})
+					rows = append(rows, []string{
+						g.ID[:shortID], sanitize(g.Kind), formatCount(g.Count),
+						formatAge(g.Last, time.Now()) + " ago", sanitize(g.Reason),
+					})
 				}
-				p.table([]string{"<GROUP", "<KIND", "COUNT", "LATEST", "<REASON"}, rows)
-				p.line("%s", p.dim("Send a group again: catga dead replay "+groups[0].ID[:shortID]))
+				p.printTable([]string{"<GROUP", "<KIND", "COUNT", "LATEST", "<ERROR"}, rows)
+				p.printLine("%s", p.dim("To replay a group: catga dead replay "+groups[0].ID[:shortID]))
 				return nil
 			})
 		},
 	}
-	f.flags(t, c)
+	f.addFlags(t, c)
 	return c
 }
 
-// groupDocument is a group as the API of the dashboard has it.
+// groupDocument is the JSON form of a group, the same as in the dashboard's API.
 type groupDocument struct {
 	ID     string    `json:"id"`
 	Kind   string    `json:"kind"`
@@ -80,7 +83,7 @@ type groupDocument struct {
 	From   []string  `json:"from"`
 }
 
-func documents(groups []cluster.DeadGroup) []groupDocument {
+func toGroupDocuments(groups []cluster.DeadGroup) []groupDocument {
 	all := make([]groupDocument, len(groups))
 	for i, g := range groups {
 		all[i] = groupDocument{g.ID, g.Kind, g.Reason, g.Count, g.First.UTC(), g.Last.UTC(), g.Nodes, g.From}
@@ -88,19 +91,19 @@ func documents(groups []cluster.DeadGroup) []groupDocument {
 	return all
 }
 
-// filter are the flags that choose dead letters.
+// filter holds the flags that select dead letters.
 type filter struct {
 	kind string
 	ago  time.Duration
 }
 
-func (f *filter) flags(t *target, c *cobra.Command) {
-	c.Flags().StringVar(&f.kind, "kind", "", "only this kind")
-	t.flag(c, "kind", kinds)
-	c.Flags().DurationVar(&f.ago, "since", 0, "only those of the last time, such as 1h")
+func (f *filter) addFlags(t *target, c *cobra.Command) {
+	c.Flags().StringVar(&f.kind, "kind", "", "select only dead letters of this kind")
+	t.completeFlag(c, "kind", kindCompletions)
+	c.Flags().DurationVar(&f.ago, "since", 0, "select only dead letters newer than this, such as 1h")
 }
 
-func (f *filter) of(now time.Time) cluster.DeadFilter {
+func (f *filter) toDeadFilter(now time.Time) cluster.DeadFilter {
 	d := cluster.DeadFilter{Kind: f.kind}
 	if f.ago > 0 {
 		d.Since = now.Add(-f.ago)
@@ -110,14 +113,15 @@ func (f *filter) of(now time.Time) cluster.DeadFilter {
 
 func newDeadShow(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "show GROUP|NUMBER", Short: "One message with its error, headers, body and stack", Args: cobra.ExactArgs(1),
-		Long:              "Prints the newest message of a group, or the one with this number.",
+		Use: "show GROUP|NUMBER", Short: "Show a dead letter's error, headers, body and stack trace",
+		Args:              cobra.ExactArgs(1),
+		Long:              "Shows the newest dead letter of a group, or the dead letter with the given sequence number.",
 		Example:           "  catga dead show e7a03d\n  catga dead show 1214",
-		ValidArgsFunction: t.completes(false, groups),
+		ValidArgsFunction: t.completeArgs(false, groupCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
-			return t.observe(c.Context(), func(n *cluster.Node) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				letters := n.DeadLetters()
-				l, err := newest(c, letters, args[0])
+				l, err := newestInGroup(c, letters, args[0])
 				if seq, bad := strconv.ParseUint(args[0], 10, 64); err != nil && bad == nil {
 					l, err = letters.Get(c.Context(), seq)
 				}
@@ -126,33 +130,36 @@ func newDeadShow(t *target) *cobra.Command {
 				}
 				p := newPrinter(c.OutOrStdout())
 				if t.json {
-					return p.json(map[string]any{
-						"seq": l.Seq, "kind": l.Kind, "id": l.ID, "key": l.Key, "from": l.From, "node": l.Node, "reason": l.Reason, "stack": l.Stack,
-						"attempts": l.Attempts, "sent": l.Sent.UTC(), "died": l.Died.UTC(), "header": l.Header, "body": string(l.Message.Data),
+					return p.printJSON(map[string]any{
+						"seq": l.Seq, "kind": l.Kind, "id": l.ID, "key": l.Key, "from": l.From, "node": l.Node,
+						"reason": l.Reason, "stack": l.Stack,
+						"attempts": l.Attempts, "sent": l.Sent.UTC(), "died": l.Died.UTC(), "header": l.Header,
+						"body": string(l.Message.Data),
 					})
 				}
-				p.line("%d  %s  %s", l.Seq, safe(l.Kind), safe(l.ID))
-				p.line("  %s", p.bad(safe(l.Reason)))
-				p.line("  from %s, failed on %s after %s, %s ago", safe(l.From), safe(l.Node), plural(l.Attempts, "attempt"), since(l.Died, time.Now()))
+				p.printLine("%d  %s  %s", l.Seq, sanitize(l.Kind), sanitize(l.ID))
+				p.printLine("  %s", p.bad(sanitize(l.Reason)))
+				p.printLine("  from %s, failed on %s after %s, %s ago", sanitize(l.From), sanitize(l.Node),
+					formatPlural(l.Attempts, "attempt"), formatAge(l.Died, time.Now()))
 				for _, name := range slices.Sorted(maps.Keys(l.Header)) {
-					if wire.IsProtocolHeader(name) { // said above
+					if wire.IsProtocolHeader(name) { // already summarized above
 						continue
 					}
-					p.line("  %s: %s", safe(name), safe(strings.Join(l.Header[name], ", ")))
+					p.printLine("  %s: %s", sanitize(name), sanitize(strings.Join(l.Header[name], ", ")))
 				}
-				p.text("\n"+string(l.Message.Data), p.plain)
+				p.printText("\n"+string(l.Message.Data), p.plain)
 				if l.Stack != "" {
-					p.text("\n"+l.Stack, p.dim)
+					p.printText("\n"+l.Stack, p.dim)
 				}
-				p.line("\n%s", p.dim(fmt.Sprintf("Send it again: catga dead replay %d", l.Seq)))
+				p.printLine("\n%s", p.dim(fmt.Sprintf("To replay it: catga dead replay %d", l.Seq)))
 				return nil
 			})
 		},
 	}
 }
 
-// newest returns the newest letter of a group.
-func newest(c *cobra.Command, letters cluster.DeadLetters, group string) (last cluster.DeadLetter, err error) {
+// newestInGroup returns the newest dead letter of a group.
+func newestInGroup(c *cobra.Command, letters cluster.DeadLetters, group string) (last cluster.DeadLetter, err error) {
 	g, err := findGroup(c, letters, group)
 	if err != nil {
 		return last, err
@@ -178,35 +185,35 @@ func findGroup(c *cobra.Command, letters cluster.DeadLetters, id string) (cluste
 	return groups[i], nil
 }
 
-// newSettle is replay or drop.
+// newSettle returns the command "replay" or "drop".
 func newSettle(t *target, verb string) *cobra.Command {
 	var f filter
 	var perSecond float64
 	yes := false
-	short, done := "Send them again", "replayed. What fails again is back in catga dead"
+	short, done := "Replay dead letters", "replayed. Messages that fail again return to the dead letters"
 	if verb == "drop" {
-		short, done = "Delete them for good", "deleted"
+		short, done = "Delete dead letters permanently", "deleted"
 	}
 	c := &cobra.Command{
 		Use: verb + " [GROUP|NUMBER...]", Short: short,
-		Long:              short + ". Name groups or numbers, or choose them with --kind and --since.",
+		Long:              short + ". Specify groups or sequence numbers, or select with --kind and --since.",
 		Example:           "  catga dead " + verb + " e7a03d\n  catga dead " + verb + " --kind email.send --since 1h --yes",
-		ValidArgsFunction: t.completes(true, groups),
+		ValidArgsFunction: t.completeArgs(true, groupCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 && f.kind == "" && f.ago == 0 {
-				return errors.New("name groups or numbers, or choose with --kind or --since: catga dead ls lists them")
+				return errors.New("specify groups or sequence numbers, or select with --kind or --since; catga dead ls lists the groups")
 			}
-			return t.observe(c.Context(), func(n *cluster.Node) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				letters, p := n.DeadLetters(), newPrinter(c.OutOrStdout())
-				picks, seqs, total, err := choose(c, letters, args, f)
+				picks, seqs, total, err := selectLetters(c, letters, args, f)
 				if err != nil {
 					return err
 				}
 				if total == 0 {
-					return errors.New("there are no such dead letters")
+					return errors.New("no dead letters match")
 				}
 				if !yes {
-					if err := confirm(c, fmt.Sprintf("%s: %s?", short, plural(total, "message"))); err != nil {
+					if err := confirm(c, fmt.Sprintf("%s: %s?", short, formatPlural(total, "message"))); err != nil {
 						return err
 					}
 				}
@@ -234,24 +241,24 @@ func newSettle(t *target, verb string) *cobra.Command {
 					count += done
 				}
 				if t.json {
-					return errors.Join(p.json(map[string]int{"done": count, "left": total - count}), err)
+					return errors.Join(p.printJSON(map[string]int{"done": count, "left": total - count}), err)
 				}
-				p.line("%s %s.", plural(count, "message"), done)
+				p.printLine("%s %s.", formatPlural(count, "message"), done)
 				return err
 			})
 		},
 	}
-	f.flags(t, c)
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	f.addFlags(t, c)
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	if verb == "replay" {
-		c.Flags().Float64Var(&perSecond, "per-second", 0, "send at most so many in a second (default no limit)")
+		c.Flags().Float64Var(&perSecond, "per-second", 0, "replay at most this many messages per second (default no limit)")
 	}
 	return c
 }
 
-// choose returns what the arguments and flags choose, and how many letters that are.
-func choose(c *cobra.Command, letters cluster.DeadLetters, args []string, f filter) (picks []cluster.DeadFilter, seqs []uint64, total int, err error) {
-	chosen := f.of(time.Now())
+// selectLetters resolves the arguments and flags, and counts the dead letters that they select.
+func selectLetters(c *cobra.Command, letters cluster.DeadLetters, args []string, f filter) (picks []cluster.DeadFilter, seqs []uint64, total int, err error) {
+	chosen := f.toDeadFilter(time.Now())
 	if len(args) == 0 {
 		picks = append(picks, chosen)
 	}
@@ -281,10 +288,10 @@ func choose(c *cobra.Command, letters cluster.DeadLetters, args []string, f filt
 	return picks, seqs, total, nil
 }
 
-// confirm asks a question. Without a terminal, nobody can answer.
+// confirm asks a yes-or-no question. It fails if standard input is not a terminal.
 func confirm(c *cobra.Command, question string) error {
 	if _, file := c.InOrStdin().(*os.File); file && !isTerminal(c.InOrStdin()) {
-		return errors.New("nobody can confirm this without a terminal: add --yes")
+		return errors.New("cannot ask for confirmation because standard input is not a terminal: add --yes")
 	}
 	fmt.Fprint(c.OutOrStdout(), question+" [y/N] ")
 	answer, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
@@ -292,7 +299,7 @@ func confirm(c *cobra.Command, question string) error {
 		return err
 	}
 	if a := strings.ToLower(strings.TrimSpace(answer)); a != "y" && a != "yes" {
-		return errors.New("nothing was changed")
+		return errors.New("canceled; nothing was changed")
 	}
 	return nil
 }

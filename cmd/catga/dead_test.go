@@ -14,7 +14,7 @@ func TestDead(t *testing.T) {
 	s.want(t, 0, `^No dead letters.\n$`, "dead", "ls")
 	close(s.free)
 	s.send(t, "fail: no user 1", "fail: no user 2", "fail: the disk is full")
-	s.eventually(t, `job +2 .* no user …\n(.*\n)*Send a group again: catga dead replay`, "dead")
+	s.eventually(t, `job +2 .* no user …\n(.*\n)*To replay a group: catga dead replay`, "dead")
 	s.eventually(t, `job +1 .* the disk is full`, "dead")
 	s.want(t, 1, `! 3 new dead letters`, "status")
 	all := document[[]groupDocument](t, s, 0, "dead", "ls")
@@ -40,9 +40,9 @@ func TestDead(t *testing.T) {
 	if r := catga(t.Context(), "y\n", append(server, "dead", "drop", users)...); r.code != 0 || !strings.Contains(r.out, "2 messages deleted.") {
 		t.Errorf("drop, yes: %+v", r)
 	}
-	s.want(t, 2, `name groups or numbers`, "dead", "replay")
-	s.want(t, 2, `there are no such dead letters`, "dead", "replay", "--kind", "other")
-	s.want(t, 0, `^1 message replayed. What fails again is back in catga dead.\n$`, "dead", "replay", seq, "--yes")
+	s.want(t, 2, `specify groups or sequence numbers`, "dead", "replay")
+	s.want(t, 2, `no dead letters match`, "dead", "replay", "--kind", "other")
+	s.want(t, 0, `^1 message replayed. Messages that fail again return to the dead letters.\n$`, "dead", "replay", seq, "--yes")
 	s.eventually(t, `the disk is full`, "dead")
 	if d := document[map[string]int](t, s, 0, "dead", "drop", "--kind", "job", "--since", "1h", "--yes"); d["done"] != 1 || d["left"] != 0 {
 		t.Errorf("dropped %v", d)

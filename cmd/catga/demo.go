@@ -20,20 +20,21 @@ func newDemo() *cobra.Command {
 	var addr string
 	var noBrowser bool
 	c := &cobra.Command{
-		Use: "demo", Short: "Start a small cluster here, and kill its nodes in the browser", Args: cobra.NoArgs,
-		Long: `Starts a NATS server, four nodes and a page in the browser with buttons to kill, hang and start the nodes.
-Nothing is installed, and nothing is left when it ends.
+		Use: "demo", Short: "Run a local demo cluster and kill its nodes from the browser", Args: cobra.NoArgs,
+		Long: `Starts a NATS server, four nodes and a dashboard with buttons to kill, suspend and restart the nodes.
+The demo installs nothing and leaves nothing behind.
 
-Break it from another terminal, too, and find out what is wrong with catga status and catga doctor. Set NATS_URL to what the
-demo prints. catga pause tile.render makes a backlog, and a tile with a negative number becomes a dead letter. The process
-of a node is in catga nodes n1. One that has ended starts again on the page.
+To try the other commands, set NATS_URL in a second terminal to the URL that the demo prints. "catga pause tile.render"
+creates a backlog, a tile with a negative number becomes a dead letter, and "catga nodes n1" shows a node's process ID.
+"catga status" and "catga doctor" then report what is wrong.
 
-Without a browser it kills a node by itself and prints what happened. The exit code is 1 if a message was lost.`,
+Without a browser, the demo kills a node itself and prints the outcome. The exit code is 1 if a message was lost.`,
 		RunE: func(c *cobra.Command, _ []string) error { return runDemo(c, addr, noBrowser) },
 	}
 	c.Example = "  catga demo\n  catga send tile.render '{\"N\":-1}'    # from another terminal"
-	c.Flags().StringVar(&addr, "addr", "127.0.0.1:0", "address of the page; it is served there even if no browser is found here")
-	c.Flags().BoolVar(&noBrowser, "no-browser", false, "kill a node and print what happened, without a page")
+	c.Flags().StringVar(&addr, "addr", "127.0.0.1:0",
+		"listen address of the dashboard; if set, it is served even without a browser")
+	c.Flags().BoolVar(&noBrowser, "no-browser", false, "kill a node and print the outcome instead of serving the dashboard")
 	return c
 }
 
@@ -51,42 +52,42 @@ func runDemo(c *cobra.Command, addr string, noBrowser bool) error {
 		}
 	} else {
 		fmt.Fprintln(out, "From another terminal, try: catga status --server "+d.URL())
-		if err := servePage(ctx, c, addr, d, dashboard.Config{Authorize: everything}); err != nil {
+		if err := serveDashboard(ctx, c, addr, d, dashboard.Config{Authorize: allowAll}); err != nil {
 			return fmt.Errorf("demo: %w", err)
 		}
-		fmt.Fprintln(out, "\nFinishing what was sent…")
+		fmt.Fprintln(out, "\nDraining the queue…")
 		lost = d.End(ctx, out)
 	}
-	fmt.Fprintln(out, "Write your own: "+quickstart)
+	fmt.Fprintln(out, "Next, write your own service: "+quickstart)
 	if lost > 0 {
 		return errFound
 	}
 	return nil
 }
 
-// everything allows all actions: who runs this program can also do them with the login of NATS.
-func everything(*http.Request, dashboard.Action) error { return nil }
+// allowAll permits every action. Whoever runs this command can do the same with its NATS credentials.
+func allowAll(*http.Request, dashboard.Action) error { return nil }
 
-// servePage serves the dashboard, opens it in the browser, and returns when ctx ends.
-func servePage(ctx context.Context, c *cobra.Command, addr string, source dashboard.Source, cfg dashboard.Config) error {
+// serveDashboard serves the dashboard, opens it in the browser, and returns when ctx is done.
+func serveDashboard(ctx context.Context, c *cobra.Command, addr string, source dashboard.Source, cfg dashboard.Config) error {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	if err != nil {
-		return fmt.Errorf("serve the page: %w: choose another address with --addr", err)
+		return fmt.Errorf("serve the dashboard: %w: choose another address with --addr", err)
 	}
 	srv := &http.Server{Handler: dashboard.Serve(source, cfg), ReadHeaderTimeout: 5 * time.Second}
 	failed := make(chan error, 1)
 	go func() { failed <- srv.Serve(l) }()
 	url := "http://" + l.Addr().String() + "/"
-	fmt.Fprintln(c.OutOrStdout(), "The page is at "+url+". Ctrl-C ends it.")
+	fmt.Fprintln(c.OutOrStdout(), "The dashboard is at "+url+". Press Ctrl-C to stop.")
 	if !hasBrowser() {
-		fmt.Fprintln(c.OutOrStdout(), "There is no browser here: open the page from elsewhere.")
+		fmt.Fprintln(c.OutOrStdout(), "No browser was found; open the URL manually.")
 	} else if err := openBrowser(ctx, url); err != nil {
-		fmt.Fprintln(c.ErrOrStderr(), "The browser did not open ("+err.Error()+"): open the page yourself.")
+		fmt.Fprintln(c.ErrOrStderr(), "Cannot start the browser ("+err.Error()+"); open the URL manually.")
 	}
 	select {
 	case err := <-failed:
 		if !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("serve the page: %w", err)
+			return fmt.Errorf("serve the dashboard: %w", err)
 		}
 	case <-ctx.Done():
 	}

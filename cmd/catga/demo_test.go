@@ -12,7 +12,7 @@ import (
 func TestDemo(t *testing.T) {
 	natstest.Scenario(t)
 	r := catga(t.Context(), "", "demo", "--no-browser")
-	if r.code != 0 || !matches(`(?s)n2 crashed \(kill -9\).*moved to.*n2 is back.*Sent \d{3,}\. Done \d{3,}\. Lost 0\.\n\d+ have run again`, r.out) {
+	if r.code != 0 || !matches(`(?s)n2 crashed \(kill -9\).*failed over to.*n2 has rejoined.*Sent \d{3,}\. Done \d{3,}\. Lost 0\.\n\d+ were redelivered`, r.out) {
 		t.Errorf("%+v", r)
 	}
 }
@@ -21,7 +21,7 @@ func TestDemo(t *testing.T) {
 func TestMendTheDemo(t *testing.T) {
 	natstest.Scenario(t)
 	d := begin(t, "demo", "--addr", "127.0.0.1:0")
-	page := d.until(t, `The page is at (http://\S+/)`)
+	page := d.until(t, `The dashboard is at (http://\S+/)`)
 	s := &shop{url: d.until(t, `--server (nats://\S+)`)}
 
 	s.want(t, 0, `^Stored.\n$`, "send", "tile.render", `{"N":-1}`)

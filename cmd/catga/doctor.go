@@ -10,9 +10,9 @@ import (
 
 func newDoctor(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "doctor", Short: "Check NATS and the cluster; say how to fix what is wrong", Args: cobra.NoArgs,
+		Use: "doctor", Short: "Diagnose NATS and the cluster, and suggest fixes", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return t.inspect(c.Context(), func(i *dashboard.Inspector) error {
+			return t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
 				r, err := i.Doctor(c.Context())
 				if err != nil {
 					return err
@@ -25,11 +25,11 @@ func newDoctor(t *target) *cobra.Command {
 				}
 				p := newPrinter(c.OutOrStdout())
 				if t.json {
-					if err := p.json(r); err != nil {
+					if err := p.printJSON(r); err != nil {
 						return err
 					}
 				} else {
-					p.checks(r.Checks, wrong)
+					p.printChecks(r.Checks, wrong)
 				}
 				if wrong > 0 {
 					return errFound
@@ -40,7 +40,7 @@ func newDoctor(t *target) *cobra.Command {
 	}
 }
 
-func (p printer) checks(all []dashboard.Check, wrong int) {
+func (p printer) printChecks(all []dashboard.Check, wrong int) {
 	for _, c := range all {
 		if c.Level == "ok" {
 			continue
@@ -49,20 +49,20 @@ func (p printer) checks(all []dashboard.Check, wrong int) {
 		if c.Level == "bad" {
 			mark = p.bad("x")
 		}
-		p.line("%s %s", mark, safe(c.Name))
-		p.wrap(c.Found, "  ")
-		p.wrap(c.Why, "  ")
+		p.printLine("%s %s", mark, sanitize(c.Name))
+		p.printWrapped(c.Found, "  ")
+		p.printWrapped(c.Why, "  ")
 		for line := range strings.Lines(c.Fix) {
-			p.line("    %s", safe(strings.TrimRight(line, "\n")))
+			p.printLine("    %s", sanitize(strings.TrimRight(line, "\n")))
 		}
-		p.line("%s", "")
+		p.printLine("%s", "")
 	}
 	for _, c := range all {
 		if c.Level == "ok" {
-			p.line("%s %-15s %s", p.good("ok"), c.Name, p.dim(safe(c.Found)))
+			p.printLine("%s %-15s %s", p.good("ok"), c.Name, p.dim(sanitize(c.Found)))
 		}
 	}
 	if wrong > 0 {
-		p.line("\n%s to fix, %s passed", plural(wrong, "thing"), plural(len(all)-wrong, "check"))
+		p.printLine("\n%s found, %s passed", formatPlural(wrong, "problem"), formatPlural(len(all)-wrong, "check"))
 	}
 }

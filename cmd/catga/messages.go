@@ -15,8 +15,8 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// body reads the message of a command: JSON, or - for standard input.
-func body(c *cobra.Command, kind string, args []string) (cluster.Raw, error) {
+// readMessage returns the message of a command: its JSON argument, or standard input if the argument is "-".
+func readMessage(c *cobra.Command, kind string, args []string) (cluster.Raw, error) {
 	data := []byte("{}")
 	if len(args) > 0 {
 		data = []byte(args[0])
@@ -36,19 +36,19 @@ func body(c *cobra.Command, kind string, args []string) (cluster.Raw, error) {
 func newCall(t *target) *cobra.Command {
 	node, all := "", false
 	c := &cobra.Command{
-		Use: "call KIND [JSON|-]", Short: "Call a handler and print its answer", Args: cobra.RangeArgs(1, 2),
-		Long: `Sends a request and prints the answer of the handler. Without --node or --all, any node that handles the kind answers.
-The message is JSON. With -, it is read from standard input, and without one it is {}.`,
+		Use: "call KIND [JSON|-]", Short: "Call a handler (RPC) and print its reply", Args: cobra.RangeArgs(1, 2),
+		Long: `Sends a request and prints the handler's reply. By default, any one node that handles the kind replies.
+The message is the JSON argument, standard input if the argument is -, or {} if there is no argument.`,
 		Example: `  catga call price.get '{"SKU":"a"}'
   catga call price.get --node prices-1 - <request.json
   catga call cache.size --all`,
-		ValidArgsFunction: t.completes(false, kinds),
+		ValidArgsFunction: t.completeArgs(false, kindCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
-			m, err := body(c, args[0], args[1:])
+			m, err := readMessage(c, args[0], args[1:])
 			if err != nil {
 				return err
 			}
-			return t.observe(c.Context(), func(n *cluster.Node) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				p := newPrinter(c.OutOrStdout())
 				if all {
 					answers := map[string]any{}
@@ -64,10 +64,10 @@ The message is JSON. With -, it is read from standard input, and without one it 
 						}
 					}
 					if t.json {
-						return errors.Join(append(failed, p.json(answers))...)
+						return errors.Join(append(failed, p.printJSON(answers))...)
 					}
 					for _, id := range slices.Sorted(maps.Keys(answers)) {
-						p.line("%s  %s", id, safe(fmt.Sprintf("%s", answers[id])))
+						p.printLine("%s  %s", id, sanitize(fmt.Sprintf("%s", answers[id])))
 					}
 					return errors.Join(failed...)
 				}
@@ -81,9 +81,9 @@ The message is JSON. With -, it is read from standard input, and without one it 
 				}
 				switch {
 				case json.Valid(answer.Data):
-					return p.jsonLine(json.RawMessage(answer.Data))
+					return p.printJSONLine(json.RawMessage(answer.Data))
 				case isTerminal(p.Writer):
-					p.text(string(answer.Data), p.plain)
+					p.printText(string(answer.Data), p.plain)
 					return nil
 				}
 				_, err = p.Write(answer.Data)
@@ -94,26 +94,27 @@ The message is JSON. With -, it is read from standard input, and without one it 
 	c.Flags().StringVar(&node, "node", "", "call this node")
 	c.Flags().BoolVar(&all, "all", false, "call all nodes that handle the kind")
 	c.MarkFlagsMutuallyExclusive("node", "all")
-	t.flag(c, "node", nodes)
+	t.completeFlag(c, "node", nodeCompletions)
 	return c
 }
 
 func newSend(t *target) *cobra.Command {
 	node, key, id, all, after := "", "", "", false, time.Duration(0)
 	c := &cobra.Command{
-		Use: "send KIND [JSON|-]", Short: "Store a message for a handler", Args: cobra.RangeArgs(1, 2),
-		Long: `Stores a message, and returns. Without --node, --key or --all, it is for any node that handles the kind. If the handler
-fails for good, the message becomes a dead letter: see catga dead.`,
+		Use: "send KIND [JSON|-]", Short: "Send a durable message", Args: cobra.RangeArgs(1, 2),
+		Long: `Sends a durable message and returns once NATS has stored it. By default, it goes to the work queue of its kind.
+If the handler fails permanently, the message becomes a dead letter; see "catga dead".
+The message is the JSON argument, standard input if the argument is -, or {} if there is no argument.`,
 		Example: `  catga send invoice.render '{"Order":17}'
   catga send invoice.render '{"Order":17}' --after 5m --id order-17
   catga send cache.clear --all`,
-		ValidArgsFunction: t.completes(false, kinds),
+		ValidArgsFunction: t.completeArgs(false, kindCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
-			m, err := body(c, args[0], args[1:])
+			m, err := readMessage(c, args[0], args[1:])
 			if err != nil {
 				return err
 			}
-			return t.observe(c.Context(), func(n *cluster.Node) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				var to cluster.Target = cluster.Any()
 				switch {
 				case node != "":
@@ -130,36 +131,37 @@ fails for good, the message becomes a dead letter: see catga dead.`,
 				if err := n.Send(c.Context(), to, m, opts...); err != nil {
 					return err
 				}
-				return t.done(c, "Stored.")
+				return t.printSuccess(c, "Stored.")
 			})
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&node, "node", "", "send it to this node")
-	f.StringVar(&key, "key", "", "messages with the same key run one after the other")
+	f.StringVar(&key, "key", "", "ordering key: messages with the same key are handled sequentially")
 	f.BoolVar(&all, "all", false, "send it to all nodes that handle the kind")
-	f.StringVar(&id, "id", "", "a message with the same ID is stored once")
-	f.DurationVar(&after, "after", 0, "deliver it later, such as 5m")
+	f.StringVar(&id, "id", "", "message ID, for deduplication within the deduplication window")
+	f.DurationVar(&after, "after", 0, "delay the message by this long, such as 5m")
 	c.MarkFlagsMutuallyExclusive("node", "key", "all")
-	t.flag(c, "node", nodes)
+	t.completeFlag(c, "node", nodeCompletions)
 	return c
 }
 
-// newPause is pause or resume.
+// newPause returns the command "pause" or "resume".
 func newPause(t *target, verb string) *cobra.Command {
 	var on []string
-	short, done := "Stop a kind on nodes, until resume", "paused"
-	long := "Nodes finish what they run, and begin no other message of the kind. New ones wait in NATS. A node that restarts is not paused."
+	short, done := "Pause the handlers of a kind", "paused"
+	long := `Running handlers finish, and the nodes start no further messages of the kind. New messages wait in NATS.
+A pause does not survive a restart of the node.`
 	if verb == "resume" {
-		short, done = "End a pause", "resumed"
-		long = "Nodes begin with the messages that have waited longest."
+		short, done = "Resume the handlers of a paused kind", "resumed"
+		long = "The nodes drain the backlog, oldest message first."
 	}
 	c := &cobra.Command{
 		Use: verb + " KIND", Short: short, Long: long, Args: cobra.ExactArgs(1),
 		Example:           "  catga " + verb + " invoice.render\n  catga " + verb + " invoice.render --node billing-1,billing-2",
-		ValidArgsFunction: t.completes(false, kinds),
+		ValidArgsFunction: t.completeArgs(false, kindCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
-			return t.observe(c.Context(), func(n *cluster.Node) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				do := n.PauseOn
 				if verb == "resume" {
 					do = n.ResumeOn
@@ -171,11 +173,11 @@ func newPause(t *target, verb string) *cobra.Command {
 				if len(on) > 0 {
 					where = strings.Join(on, ", ")
 				}
-				return t.done(c, "%s is %s on %s.", args[0], done, where)
+				return t.printSuccess(c, "%s is %s on %s.", args[0], done, where)
 			})
 		},
 	}
-	c.Flags().StringSliceVar(&on, "node", nil, "only on these nodes (default all)")
-	t.flag(c, "node", nodes)
+	c.Flags().StringSliceVar(&on, "node", nil, "apply only to these nodes (default all)")
+	t.completeFlag(c, "node", nodeCompletions)
 	return c
 }

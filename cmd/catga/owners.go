@@ -12,9 +12,9 @@ import (
 func newOwners(t *target) *cobra.Command {
 	key := ""
 	c := &cobra.Command{
-		Use: "owners", Short: "Leaders, locks, keys and schedules, with the node that has them", Args: cobra.NoArgs,
+		Use: "owners", Short: "List leaders, lock holders, key partitions and schedules", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return t.inspect(c.Context(), func(i *dashboard.Inspector) error {
+			return t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
 				p := newPrinter(c.OutOrStdout())
 				if key != "" {
 					o, err := i.Owner(c.Context(), key)
@@ -22,9 +22,9 @@ func newOwners(t *target) *cobra.Command {
 						return err
 					}
 					if t.json {
-						return p.json(o)
+						return p.printJSON(o)
 					}
-					p.line("%s hands out the messages of %s.", o.Node, safe(o.Key))
+					p.printLine("%s dispatches the key %s (partition %d).", o.Node, sanitize(o.Key), o.Slot)
 					return nil
 				}
 				o, err := i.Owners(c.Context())
@@ -32,26 +32,26 @@ func newOwners(t *target) *cobra.Command {
 					return err
 				}
 				if t.json {
-					return p.json(o)
+					return p.printJSON(o)
 				}
-				p.owners(o)
+				p.printOwners(o)
 				return nil
 			})
 		},
 	}
-	c.Flags().StringVar(&key, "key", "", "which node hands out the messages of this key")
+	c.Flags().StringVar(&key, "key", "", "show the partition and the dispatcher of this key")
 	return c
 }
 
-func (p printer) owners(o *dashboard.Owners) {
+func (p printer) printOwners(o *dashboard.Owners) {
 	if len(o.Leaders)+len(o.Schedules)+len(o.Keys.Owners) == 0 {
-		p.line("%s", "Nothing has an owner.")
+		p.printLine("%s", "No leaders, locks, partitions or schedules.")
 		return
 	}
 	if len(o.Leaders) > 0 {
 		var rows [][]string
 		for _, l := range o.Leaders {
-			next := "a lock"
+			next := "(lock)"
 			if len(l.Candidates) > 0 {
 				var others []string
 				for _, id := range l.Candidates {
@@ -60,12 +60,12 @@ func (p printer) owners(o *dashboard.Owners) {
 					}
 				}
 				if next = strings.Join(others, ", "); next == "" {
-					next = p.warn("no other node")
+					next = p.warn("none")
 				}
 			}
-			rows = append(rows, []string{safe(l.Name), l.Node, since(l.Since, time.Now()), next})
+			rows = append(rows, []string{sanitize(l.Name), l.Node, formatAge(l.Since, time.Now()), next})
 		}
-		p.table([]string{"<LEADER OF", "<NODE", "FOR", "<NEXT"}, rows)
+		p.printTable([]string{"<LEADER OR LOCK", "<HOLDER", "FOR", "<STANDBY"}, rows)
 	}
 	if len(o.Schedules) > 0 {
 		var rows [][]string
@@ -74,15 +74,15 @@ func (p printer) owners(o *dashboard.Owners) {
 			if zone == "" {
 				zone = "UTC"
 			}
-			rows = append(rows, []string{safe(s.Name), safe(s.Spec + " " + zone), safe(s.Kind)})
+			rows = append(rows, []string{sanitize(s.Name), sanitize(s.Spec + " " + zone), sanitize(s.Kind)})
 		}
-		p.table([]string{"<SCHEDULE", "<WHEN", "<SENDS"}, rows)
+		p.printTable([]string{"<SCHEDULE", "<WHEN", "<SENDS"}, rows)
 	}
 	if len(o.Keys.Owners) > 0 {
 		var rows [][]string
 		for _, k := range o.Keys.Owners {
-			rows = append(rows, []string{k.Node, num(k.Slots)})
+			rows = append(rows, []string{k.Node, formatCount(k.Slots)})
 		}
-		p.table([]string{"<HANDS OUT KEYS", "PARTS OF 8"}, rows)
+		p.printTable([]string{"<DISPATCHER", "PARTITIONS"}, rows)
 	}
 }

@@ -16,28 +16,30 @@ func newPermissions(t *target) *cobra.Command {
 	var stores []string
 	nsc := false
 	c := &cobra.Command{
-		Use: "permissions CLUSTER [NODE]", Short: "Print what the NATS user of a node needs", Args: cobra.RangeArgs(1, 2),
-		Long: `Prints the permissions for a user in the configuration of nats-server. Without NODE, they are for any node.
+		Use: "permissions CLUSTER [NODE]", Short: "Print the NATS permissions that a node needs", Args: cobra.RangeArgs(1, 2),
+		Long: `Prints the permissions of a NATS user in the configuration format of nats-server. Without NODE, they work for
+any node. This command does not connect to NATS.
 
-If you name the node, it must connect with nats.CustomInboxPrefix("_INBOX_" + NODE). No other node can read its answers then.
-It needs no connection.`,
+With NODE, the node must connect with nats.CustomInboxPrefix("_INBOX_" + NODE), so that no other node can read its replies.`,
 		Example: `  catga permissions shop orders-1 --store accounts
-  catga permissions shop orders-1 --nsc | sh         # adds a user to the account of nsc`,
+  catga permissions shop orders-1 --nsc | sh         # add a user to the current nsc account`,
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg.Cluster = args[0]
 			if len(args) == 2 {
 				cfg.Node = args[1]
 			}
 			if nsc && cfg.Node == "" {
-				return errors.New("--nsc needs the name of the user: NODE")
+				return errors.New("--nsc requires the argument NODE, which becomes the user name")
 			}
 			may, err := cluster.Permissions(cfg, stores...)
 			switch {
 			case err != nil:
 				return err
 			case nsc:
-				// A user that contains so many permissions itself is too long for the first line that a client sends.
-				_, err = fmt.Fprintf(c.OutOrStdout(), `nsc edit signing-key --sk generate --role '%s' --allow-pub '%s' --allow-sub '%s' --allow-pub-response=%d --response-ttl 1m &&
+				// The permissions go on a scoped signing key. In the user's JWT, they would exceed the server's limit
+				// for the CONNECT line.
+				_, err = fmt.Fprintf(c.OutOrStdout(),
+					`nsc edit signing-key --sk generate --role '%s' --allow-pub '%s' --allow-sub '%s' --allow-pub-response=%d --response-ttl 1m &&
 nsc add user --name '%[1]s' --private-key '%[1]s'
 `, cfg.Node, strings.Join(may.Publish, ","), strings.Join(may.Subscribe, ","), may.Responses)
 			case t.json:
@@ -52,8 +54,8 @@ nsc add user --name '%[1]s' --private-key '%[1]s'
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&cfg.NoProvision, "no-provision", false, "the streams exist: the node may not create them")
-	f.StringSliceVar(&stores, "store", nil, "stores of package state that the node uses")
-	f.BoolVar(&nsc, "nsc", false, "print the commands that add a user with them to the account of nsc")
+	f.BoolVar(&cfg.NoProvision, "no-provision", false, "omit the permissions to create streams, because they already exist")
+	f.StringSliceVar(&stores, "store", nil, "names of the state stores that the node uses")
+	f.BoolVar(&nsc, "nsc", false, "print nsc commands that add a user with these permissions")
 	return c
 }

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/term"
 )
 
-// printer writes to a terminal or to a file. In a terminal it uses colors, but never as the only sign.
+// printer formats output for a terminal or a file. Color is never the only indicator of a state.
 type printer struct {
 	io.Writer
 	color bool
@@ -45,24 +45,24 @@ func (p printer) good(s string) string { return p.paint(32, s) }
 func (p printer) dim(s string) string  { return p.paint(2, s) }
 func (printer) plain(s string) string  { return s }
 
-// line prints a line.
-func (p printer) line(format string, args ...any) { fmt.Fprintf(p, format+"\n", args...) }
+// printLine prints a formatted line.
+func (p printer) printLine(format string, args ...any) { fmt.Fprintf(p, format+"\n", args...) }
 
-// text prints the lines of a text of users.
-func (p printer) text(s string, paint func(string) string) {
+// printText prints untrusted text that may span several lines.
+func (p printer) printText(s string, paint func(string) string) {
 	for line := range strings.Lines(s) {
-		p.line("%s", paint(safe(strings.TrimRight(line, "\r\n"))))
+		p.printLine("%s", paint(sanitize(strings.TrimRight(line, "\r\n"))))
 	}
 }
 
-// json prints a document.
-func (p printer) json(v any) error { return p.encode(v, "  ") }
+// printJSON prints v as indented JSON.
+func (p printer) printJSON(v any) error { return p.encodeJSON(v, "  ") }
 
-// jsonLine prints a document on one line.
-func (p printer) jsonLine(v any) error { return p.encode(v, "") }
+// printJSONLine prints v as JSON on a single line.
+func (p printer) printJSONLine(v any) error { return p.encodeJSON(v, "") }
 
-// encode writes JSON. Package json leaves some characters as they are that a terminal obeys.
-func (p printer) encode(v any, indent string) error {
+// encodeJSON writes v as JSON. It also escapes the control characters that encoding/json passes through.
+func (p printer) encodeJSON(v any, indent string) error {
 	var text bytes.Buffer
 	e := json.NewEncoder(&text)
 	e.SetIndent("", indent)
@@ -72,7 +72,7 @@ func (p printer) encode(v any, indent string) error {
 	}
 	var out strings.Builder
 	for _, c := range text.String() {
-		if c != '\n' && obeyed(c) {
+		if c != '\n' && isControl(c) {
 			for _, unit := range utf16.Encode([]rune{c}) {
 				fmt.Fprintf(&out, `\u%04x`, unit)
 			}
@@ -84,17 +84,17 @@ func (p printer) encode(v any, indent string) error {
 	return err
 }
 
-var paints = regexp.MustCompile("\x1b\\[[0-9]*m")
+var colorCodes = regexp.MustCompile("\x1b\\[[0-9]*m")
 
-func width(s string) int { return utf8.RuneCountInString(paints.ReplaceAllString(s, "")) }
+func displayWidth(s string) int { return utf8.RuneCountInString(colorCodes.ReplaceAllString(s, "")) }
 
-// table prints aligned columns. One whose name begins with < is to the left, numbers are to the right.
-func (p printer) table(head []string, rows [][]string) {
+// printTable prints aligned columns. A column is right-aligned unless its heading starts with "<".
+func (p printer) printTable(head []string, rows [][]string) {
 	widths := make([]int, len(head))
 	for i, name := range head {
-		widths[i] = width(strings.TrimPrefix(name, "<"))
+		widths[i] = displayWidth(strings.TrimPrefix(name, "<"))
 		for _, r := range rows {
-			widths[i] = max(widths[i], width(r[i]))
+			widths[i] = max(widths[i], displayWidth(r[i]))
 		}
 	}
 	names := make([]string, len(head))
@@ -104,33 +104,33 @@ func (p printer) table(head []string, rows [][]string) {
 	for _, r := range append([][]string{names}, rows...) {
 		var line strings.Builder
 		for i, cell := range r {
-			pad := strings.Repeat(" ", widths[i]-width(cell))
+			pad := strings.Repeat(" ", widths[i]-displayWidth(cell))
 			if strings.HasPrefix(head[i], "<") {
 				line.WriteString(cell + pad + "  ")
 			} else {
 				line.WriteString(pad + cell + "  ")
 			}
 		}
-		p.line("%s", strings.TrimRight(line.String(), " "))
+		p.printLine("%s", strings.TrimRight(line.String(), " "))
 	}
 }
 
-// obeyed reports whether a terminal does something for a character instead of showing it: control characters, line breaks,
-// and those that change the direction of writing.
-func obeyed(c rune) bool { return unicode.In(c, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) }
+// isControl reports whether a terminal interprets c instead of displaying it: control characters, line breaks and
+// bidirectional overrides.
+func isControl(c rune) bool { return unicode.In(c, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) }
 
-// safe returns a text of users so that it does nothing to a terminal.
-func safe(s string) string {
+// sanitize replaces control characters with spaces, so that untrusted text cannot manipulate the terminal.
+func sanitize(s string) string {
 	return strings.Map(func(c rune) rune {
-		if obeyed(c) {
+		if isControl(c) {
 			return ' '
 		}
 		return c
 	}, s)
 }
 
-// num writes a number. 0 is blank, so that what is not 0 stands out.
-func num(n int) string {
+// formatCount formats n with thousands separators. Zero is blank so that other values stand out.
+func formatCount(n int) string {
 	if n == 0 {
 		return ""
 	}
@@ -141,18 +141,18 @@ func num(n int) string {
 	return s
 }
 
-func rate(v float64) string {
+func formatRate(v float64) string {
 	switch {
 	case v == 0:
 		return ""
 	case v < 10:
 		return fmt.Sprintf("%.1f", v)
 	}
-	return num(int(v + 0.5))
+	return formatCount(int(v + 0.5))
 }
 
-// span writes milliseconds with one unit.
-func span(ms float64) string {
+// formatMillis formats a duration in milliseconds with a single unit.
+func formatMillis(ms float64) string {
 	s := ms / 1000
 	switch {
 	case ms == 0:
@@ -173,35 +173,35 @@ func span(ms float64) string {
 	return fmt.Sprintf("%.0f d", s/86400)
 }
 
-func since(t, now time.Time) string {
-	return cmp.Or(span(float64(max(now.Sub(t), 0).Milliseconds())), "0 s")
+func formatAge(t, now time.Time) string {
+	return cmp.Or(formatMillis(float64(max(now.Sub(t), 0).Milliseconds())), "0 s")
 }
 
-func share(part, all float64) string {
+func formatPercent(part, all float64) string {
 	if all == 0 || part/all < 0.0005 {
 		return ""
 	}
 	return fmt.Sprintf("%.1f %%", 100*part/all)
 }
 
-func plural(n int, what string) string {
+func formatPlural(n int, what string) string {
 	if n != 1 {
 		what += "s"
 	}
-	return cmp.Or(num(n), "0") + " " + what
+	return cmp.Or(formatCount(n), "0") + " " + what
 }
 
-// wrap breaks a text into lines of 96 characters at most.
-func (p printer) wrap(text, indent string) {
+// printWrapped prints text dimmed and wrapped at about 96 columns.
+func (p printer) printWrapped(text, indent string) {
 	line := ""
-	for word := range strings.FieldsSeq(safe(text)) {
-		if line != "" && width(line+word) > 94 {
-			p.line("%s%s", indent, p.dim(strings.TrimSpace(line)))
+	for word := range strings.FieldsSeq(sanitize(text)) {
+		if line != "" && displayWidth(line+word) > 94 {
+			p.printLine("%s%s", indent, p.dim(strings.TrimSpace(line)))
 			line = ""
 		}
 		line += word + " "
 	}
 	if line != "" {
-		p.line("%s%s", indent, p.dim(strings.TrimSpace(line)))
+		p.printLine("%s%s", indent, p.dim(strings.TrimSpace(line)))
 	}
 }

@@ -16,29 +16,29 @@ import (
 	"github.com/catga/catga-go/internal/setting"
 )
 
-const defaultServers = "catga" // the name of a cluster of servers without --cluster
+const defaultServers = "catga" // name of the NATS cluster if --cluster is not set
 
 func newServe(t *target) *cobra.Command {
 	var cfg embedded.Config
 	verbose := false
 	c := &cobra.Command{
-		Use: "serve", Short: "Run a NATS server for the nodes, or one of three", Args: cobra.NoArgs,
+		Use: "serve", Short: "Run a NATS server, standalone or clustered", Args: cobra.NoArgs,
 		Long: `Runs a NATS server with JetStream until Ctrl-C or SIGTERM. Nodes connect to --addr.
 
-With --peers it is one of three or five servers that keep copies of everything. Any one of three may fail. At the very
-first start, all of them must come up. Use the same --peers, --secret and --cluster on all machines, and another --name
-on each.
+With --peers, the server is one of three or five that replicate all data. A cluster of three tolerates one failure,
+but all servers must be up for the first start. Use the same --peers, --secret and --cluster on every machine, and a
+different --name on each.
 
-If other machines can reach an address, set --token and --secret. Without TLS, they travel in the clear. For TLS, or
-users with permissions, use nats-server, or package embedded in a program of your own.
+If other machines can reach the server, set --token and --secret. Both are sent in plain text, because this command
+has no TLS. For TLS or per-user permissions, run nats-server or use package embedded in your own program.
 
-Each flag can be set with an environment variable instead. Then secrets are not in the list of processes.`,
-		Example: `  catga serve                                       # one server, for this machine
-  CATGA_TOKEN=... catga serve --addr :4222          # for others, too
+Every flag can also be set with an environment variable, which keeps secrets out of the process list.`,
+		Example: `  catga serve                                       # standalone, local clients only
+  CATGA_TOKEN=... catga serve --addr :4222          # standalone, remote clients too
   CATGA_TOKEN=... CATGA_SECRET=... catga serve --name nats-1 --addr :4222 \
-    --peers nats-1:6222,nats-2:6222,nats-3:6222     # one of three`,
+    --peers nats-1:6222,nats-2:6222,nats-3:6222     # one server of a cluster of three`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := fromEnvironment(c); err != nil {
+			if err := setFlagsFromEnv(c); err != nil {
 				return err
 			}
 			if len(cfg.Cluster.Peers) > 0 {
@@ -51,40 +51,42 @@ Each flag can be set with an environment variable instead. Then secrets are not 
 				level = slog.LevelInfo
 			}
 			cfg.Log = slog.New(slog.NewTextHandler(c.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
-			return serve(c, cfg)
+			return runServer(c, cfg)
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.Addr, "addr", "127.0.0.1:4222", "host:port where nodes connect")
-	f.StringVar(&cfg.Dir, "dir", "catga-data", `where messages are kept; --dir="" keeps them in memory`)
-	f.StringVar(&cfg.Name, "name", "", "name of this server (default a random one, kept in --dir)")
-	f.StringVar(&cfg.Token, "token", "", "password of the nodes: nats://TOKEN@host:port")
-	f.StringVar(&cfg.EncryptionKey, "encryption-key", "", "encrypts --dir; keep a copy, because without it everything is lost")
-	f.StringVar(&cfg.OldEncryptionKey, "old-encryption-key", "", "the previous key, for the first start with a new one")
-	f.StringVar(&cfg.Monitor, "monitor", "", "host:port of /healthz and other figures of NATS, without a login")
-	f.DurationVar(&cfg.SyncEvery, "sync-every", 0, "sync to disk at this interval, not before each answer: faster, but a power cut loses messages")
-	f.Int64Var(&cfg.MaxStore, "max-store", 0, "bytes on disk (default three quarters of the free space)")
+	f.StringVar(&cfg.Addr, "addr", "127.0.0.1:4222", "host:port for client connections")
+	f.StringVar(&cfg.Dir, "dir", "catga-data", `data directory; --dir="" keeps all data in memory`)
+	f.StringVar(&cfg.Name, "name", "", "server name (default: random, saved in --dir)")
+	f.StringVar(&cfg.Token, "token", "", "token that clients must present: nats://TOKEN@host:port")
+	f.StringVar(&cfg.EncryptionKey, "encryption-key", "",
+		"encrypt --dir with this key; without it, the data is unrecoverable")
+	f.StringVar(&cfg.OldEncryptionKey, "old-encryption-key", "", "the previous key, for the first start after a key rotation")
+	f.StringVar(&cfg.Monitor, "monitor", "", "host:port for the unauthenticated NATS monitoring endpoints, such as /healthz")
+	f.DurationVar(&cfg.SyncEvery, "sync-every", 0,
+		"fsync at this interval instead of before each ack: faster, but a power failure loses messages")
+	f.Int64Var(&cfg.MaxStore, "max-store", 0, "disk limit in bytes (default: 75% of the free space)")
 	f.StringSliceVar(&cfg.Cluster.Peers, "peers", nil, "host:port of all three or five servers, or one DNS name for all")
-	f.StringVar(&cfg.Cluster.Addr, "peer-addr", ":6222", "host:port where the other servers connect")
-	f.StringVar(&cfg.Cluster.Secret, "secret", "", "password of the servers among themselves")
-	f.BoolVar(&verbose, "verbose", false, "write the whole log, not only warnings")
-	f.VisitAll(func(f *pflag.Flag) { f.Usage += " ($" + variable(f.Name) + ")" })
+	f.StringVar(&cfg.Cluster.Addr, "peer-addr", ":6222", "host:port for connections from the other servers")
+	f.StringVar(&cfg.Cluster.Secret, "secret", "", "shared secret with which the servers authenticate each other")
+	f.BoolVar(&verbose, "verbose", false, "also log informational messages")
+	f.VisitAll(func(f *pflag.Flag) { f.Usage += " ($" + envName(f.Name) + ")" })
 	return c
 }
 
-// variable returns the environment variable of a flag.
-func variable(flag string) string {
+// envName returns the name of the environment variable for a flag.
+func envName(flag string) string {
 	return "CATGA_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// fromEnvironment sets the flags of a command that are not on its command line.
-func fromEnvironment(c *cobra.Command) error {
+// setFlagsFromEnv sets the flags that were not given on the command line from their environment variables.
+func setFlagsFromEnv(c *cobra.Command) error {
 	var wrong []error
 	c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		name := variable(f.Name)
+		name := envName(f.Name)
 		value := os.Getenv(name)
 		clean := setting.Clean(value)
-		if f.Value.Type() != "string" { // embedded cleans texts, and leaves secrets as they are
+		if f.Value.Type() != "string" { // package embedded cleans strings itself, except secrets
 			value = strings.Join(setting.List(clean), ",")
 		}
 		if clean != "" && !f.Changed {
@@ -96,49 +98,49 @@ func fromEnvironment(c *cobra.Command) error {
 	return errors.Join(wrong...)
 }
 
-// serve runs a server until ctx ends.
-func serve(c *cobra.Command, cfg embedded.Config) error {
+// runServer runs a NATS server until the command's context is done.
+func runServer(c *cobra.Command, cfg embedded.Config) error {
 	ctx, p := c.Context(), newPrinter(c.OutOrStdout())
 	if len(cfg.Cluster.Peers) > 0 {
-		p.line("Waiting for the other servers: %s", strings.Join(cfg.Cluster.Peers, ", "))
+		p.printLine("Waiting for the other servers: %s", strings.Join(cfg.Cluster.Peers, ", "))
 	}
 	srv, err := embedded.Start(ctx, cfg)
 	if err != nil {
-		if ctx.Err() != nil { // it was ended before it was ready
+		if ctx.Err() != nil { // interrupted during startup
 			return nil
 		}
-		return advise(err)
+		return addFlagHint(err)
 	}
 	var answering sync.WaitGroup
 	defer answering.Wait()
 	defer srv.Close()
-	answering.Go(func() { _ = answerOperators(ctx, srv) }) // until srv is closed
-	p.line("%s is ready at %s.", srv.Name(), srv.ClientURL())
+	answering.Go(func() { _ = serveRemoveRequests(ctx, srv) }) // until srv is closed
+	p.printLine("%s is ready at %s.", srv.Name(), srv.ClientURL())
 	if cfg.Dir == "" {
-		p.line("%s", "Everything is in memory, and gone when it ends.")
+		p.printLine("%s", "Data is kept in memory and is lost when the server stops.")
 	} else {
-		p.line("Messages are kept in %s.", cfg.Dir)
+		p.printLine("Data is stored in %s.", cfg.Dir)
 	}
-	p.line("%s", "Ctrl-C ends it.")
+	p.printLine("%s", "Press Ctrl-C to stop.")
 	select {
 	case <-ctx.Done():
-		p.line("%s", "Ending…")
+		p.printLine("%s", "Shutting down…")
 		return srv.Close()
 	case <-srv.Done():
 		return &exitError{exitOffline, srv.Err()}
 	}
 }
 
-// advise adds the flag that helps to an error of embedded.Start.
-func advise(err error) error {
+// addFlagHint appends the relevant flag to an error from embedded.Start.
+func addFlagHint(err error) error {
 	for _, a := range []struct {
 		is   error
 		flag string
 	}{
-		{embedded.ErrAddrInUse, "--addr, --peer-addr and --monitor choose addresses"},
-		{embedded.ErrDirUnusable, "--dir chooses a directory"},
-		{embedded.ErrDirLocked, "--dir chooses a directory"},
-		{embedded.ErrDirMode, "--dir chooses a directory"},
+		{embedded.ErrAddrInUse, "set the addresses with --addr, --peer-addr and --monitor"},
+		{embedded.ErrDirUnusable, "set the directory with --dir"},
+		{embedded.ErrDirLocked, "set the directory with --dir"},
+		{embedded.ErrDirMode, "set the directory with --dir"},
 	} {
 		if errors.Is(err, a.is) {
 			return fmt.Errorf("%w (%s)", err, a.flag)

@@ -33,10 +33,10 @@ func TestServe(t *testing.T) {
 
 	// Nothing that a server has is lost if it ends, or if a backup moves it to another one.
 	backup := filepath.Join(t.TempDir(), "backup")
-	s.want(t, 0, `^Everything is in .*backup.\n$`, "backup", backup)
+	s.want(t, 0, `^Backup written to .*backup.\n$`, "backup", backup)
 	s.want(t, 2, `is not empty`, "backup", backup)
 	s.want(t, 2, `restore: `, "restore", backup) // the stream exists
-	s.want(t, 2, `is no number of copies`, "replicate", "all")
+	s.want(t, 2, `invalid number of replicas`, "replicate", "all")
 	s.want(t, 2, `cannot have 3 replicas`, "replicate", "3")
 	s.want(t, 2, `not one of a cluster`, "remove")
 	if code := one.stop(); code != 0 {
@@ -45,7 +45,7 @@ func TestServe(t *testing.T) {
 	one = begin(t, "serve", "--addr", "127.0.0.1:0", "--dir", dir)
 	other := begin(t, "serve", "--addr", "127.0.0.1:0", "--dir", filepath.Join(t.TempDir(), "other"))
 	s = &shop{url: other.until(t, ready)}
-	s.want(t, 0, `is back`, "restore", backup)
+	s.want(t, 0, `^Restored `, "restore", backup)
 	for _, url := range []string{one.until(t, ready), s.url} {
 		if text := get(t, url); text != "kept" {
 			t.Errorf("%s has %q", url, text)
@@ -112,7 +112,7 @@ func TestServeThree(t *testing.T) {
 		b.until(t, ready)
 	}
 	put(t, s.url, "kept")
-	s.want(t, 0, `^Every stream has 3 copies or more.\n$`, "replicate", "3")
+	s.want(t, 0, `^Every stream has at least 3 replicas.\n$`, "replicate", "3")
 	s.want(t, 0, `(?s)m1 +up.*m2 +up.*m3 +up`, "remove")
 	s.want(t, 2, `m3 is connected: close it first`, "remove", "m3", "--yes")
 
@@ -143,7 +143,7 @@ func TestRemoveAfterCtrlC(t *testing.T) {
 		b.stop()
 	}
 	nc := natstest.Dial(t, s.url)
-	asked, err := nc.SubscribeSync(operators)
+	asked, err := nc.SubscribeSync(removeSubject)
 	if err == nil {
 		err = nc.Flush() // or the first request can come before the subscription
 	}

@@ -19,24 +19,25 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// operators is where catga serve answers catga remove. Only a process that runs one of the servers can remove another one.
-// Anyone who can connect can ask: the same login can delete all streams.
-const operators = wire.RemoveServerSubject
+// removeSubject is where "catga serve" receives the requests of "catga remove"; only a process that runs one of the
+// servers can remove another. The subject needs no protection of its own, because any client that can reach it can also
+// delete all streams.
+const removeSubject = wire.RemoveServerSubject
 
-// removal is a request to remove servers. Without any, the answer only tells which servers there are.
-type removal struct {
+// removeRequest asks to remove servers. With an empty list, it only asks for the servers and their states.
+type removeRequest struct {
 	Lost  []string `json:"lost"`
-	Force bool     `json:"force,omitempty"` // most servers are lost
+	Force bool     `json:"force,omitempty"` // the quorum is lost
 }
 
-const removeLimit = 15 * time.Minute // copying what a lost server had can take long
+const removeTimeout = 15 * time.Minute // re-replicating a lost server's data can be slow
 
-type removed struct {
+type removeResponse struct {
 	Servers []server `json:"servers"`
 	Error   string   `json:"error,omitempty"`
 }
 
-func (r removed) lost() (n int) {
+func (r removeResponse) countLost() (n int) {
 	for _, s := range r.Servers {
 		if !s.Online {
 			n++
@@ -45,7 +46,7 @@ func (r removed) lost() (n int) {
 	return n
 }
 
-// server is an admin.Peer in JSON.
+// server is the JSON form of an admin.Peer.
 type server struct {
 	Name   string `json:"name"`
 	ID     string `json:"id"`
@@ -53,9 +54,9 @@ type server struct {
 	Online bool   `json:"online"`
 }
 
-// answerOperators answers requests of catga remove until ctx ends or srv is closed. One that takes long holds up no other.
-func answerOperators(ctx context.Context, srv *embedded.Server) error {
-	sub, err := srv.Conn().QueueSubscribeSync(operators, wire.QueueGroup)
+// serveRemoveRequests handles requests concurrently until ctx is done or srv is closed.
+func serveRemoveRequests(ctx context.Context, srv *embedded.Server) error {
+	sub, err := srv.Conn().QueueSubscribeSync(removeSubject, wire.QueueGroup)
 	if err != nil {
 		return err
 	}
@@ -69,17 +70,17 @@ func answerOperators(ctx context.Context, srv *embedded.Server) error {
 			return err
 		}
 		answering.Go(func() {
-			if data, err := json.Marshal(remove(ctx, srv, m.Data)); err == nil {
-				_ = m.Respond(data) // who asked may have gone
+			if data, err := json.Marshal(handleRemoveRequest(ctx, srv, m.Data)); err == nil {
+				_ = m.Respond(data) // the requester may have gone
 			}
 		})
 	}
 }
 
-func remove(ctx context.Context, srv *embedded.Server, request []byte) (r removed) {
-	ctx, cancel := context.WithTimeout(ctx, removeLimit)
+func handleRemoveRequest(ctx context.Context, srv *embedded.Server, request []byte) (r removeResponse) {
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
-	var ask removal
+	var ask removeRequest
 	err := json.Unmarshal(request, &ask)
 	switch {
 	case err != nil || len(ask.Lost) == 0:
@@ -104,21 +105,22 @@ func remove(ctx context.Context, srv *embedded.Server, request []byte) (r remove
 func newRemove(t *target) *cobra.Command {
 	yes, force := false, false
 	c := &cobra.Command{
-		Use: "remove [SERVER...]", Short: "Remove lost NATS servers of catga serve; without a name, list all",
-		Long: `Removes NATS servers that are lost forever. Until then they count in every vote, and the others wait for them.
+		Use: "remove [SERVER...]", Short: "List the servers of catga serve, or remove lost ones",
+		Long: `Removes permanently lost NATS servers from the cluster. Until it is removed, a lost server counts toward the quorum.
+Without arguments, the command lists the servers.
 
-Start a new server under another name first, then remove the lost one. The command returns when the others have copied all
-that it had: do not replace another machine before that. If the new server has the name of the lost one, there is nothing
-to remove. Never start a removed server again with its old directory.
+First start a replacement under a new name, then remove the lost server. The command returns when its data has been
+re-replicated; do not replace another machine before then. If the replacement has the lost server's name, there is
+nothing to remove. Never restart a removed server with its old data directory.
 
-It works if the servers run with catga serve. A program that embeds its server must call admin.Remove itself. For other
-NATS servers, there is "nats server cluster peer-remove".`,
-		Example: `  catga remove                         # which servers are there, and which are lost?
+This command requires servers that run with "catga serve". A program that embeds its server must call admin.Remove.
+For other NATS servers, use "nats server cluster peer-remove".`,
+		Example: `  catga remove                         # list the servers and their states
   catga remove nats-3
-  catga remove nats-2 nats-3 --force   # two of three are lost: the last messages may be missing afterwards`,
+  catga remove nats-2 nats-3 --force   # recover from quorum loss; recent messages may be lost`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 && !yes {
-				if err := confirm(c, "Remove "+strings.Join(args, ", ")+" forever?"); err != nil {
+				if err := confirm(c, "Remove "+strings.Join(args, ", ")+" permanently?"); err != nil {
 					return err
 				}
 			}
@@ -127,42 +129,43 @@ NATS servers, there is "nats server cluster peer-remove".`,
 				return err
 			}
 			defer nc.Close()
-			r, err := askServers(c.Context(), nc, removal{})
-			if lost := r.lost(); err == nil && len(args) > 0 && !force && 2*lost >= len(r.Servers) {
-				fmt.Fprintf(c.ErrOrStderr(), "%d of %d servers are lost. This waits until more than half are up: start one, or use --force if all of them are lost forever.\n", lost, len(r.Servers))
+			r, err := sendRemoveRequest(c.Context(), nc, removeRequest{})
+			if lost := r.countLost(); err == nil && len(args) > 0 && !force && 2*lost >= len(r.Servers) {
+				fmt.Fprintf(c.ErrOrStderr(), "%d of %d servers are lost. Waiting for a quorum: "+
+					"start a server, or use --force if they are permanently lost.\n", lost, len(r.Servers))
 			}
 			if err == nil && len(args) > 0 {
-				r, err = askServers(c.Context(), nc, removal{args, force})
+				r, err = sendRemoveRequest(c.Context(), nc, removeRequest{args, force})
 			}
 			if err != nil {
 				return err
 			}
 			p := newPrinter(c.OutOrStdout())
 			if t.json {
-				return p.json(r.Servers)
+				return p.printJSON(r.Servers)
 			}
-			p.servers(r.Servers)
+			p.printServers(r.Servers)
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "half of the servers or more are lost: name all of them, and be sure that none is alive")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	c.Flags().BoolVar(&force, "force", false, "recover from quorum loss; name all lost servers, and make sure none is running")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return c
 }
 
-func askServers(ctx context.Context, nc *nats.Conn, ask removal) (r removed, err error) {
-	ctx, cancel := context.WithTimeout(ctx, removeLimit)
+func sendRemoveRequest(ctx context.Context, nc *nats.Conn, ask removeRequest) (r removeResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	data, err := json.Marshal(ask)
 	if err != nil {
 		return r, err
 	}
-	m, err := nc.RequestWithContext(ctx, operators, data)
+	m, err := nc.RequestWithContext(ctx, removeSubject, data)
 	if errors.Is(err, nats.ErrNoResponders) {
-		return r, errors.New("these servers do not run with catga serve: catga remove --help says what to do")
+		return r, errors.New("these servers are not run by catga serve; see catga remove --help for alternatives")
 	}
 	if err != nil {
-		return r, fmt.Errorf("the servers have not answered: %w", err)
+		return r, fmt.Errorf("no response from the servers: %w", err)
 	}
 	if err := json.Unmarshal(m.Data, &r); err != nil {
 		return r, err
@@ -173,7 +176,7 @@ func askServers(ctx context.Context, nc *nats.Conn, ask removal) (r removed, err
 	return r, nil
 }
 
-func (p printer) servers(all []server) {
+func (p printer) printServers(all []server) {
 	var rows [][]string
 	for _, s := range all {
 		state, note := p.bad("lost"), ""
@@ -185,11 +188,11 @@ func (p printer) servers(all []server) {
 		}
 		rows = append(rows, []string{cmp.Or(s.Name, s.ID), state, note})
 	}
-	p.table([]string{"<SERVER", "<STATE", "<"}, rows)
+	p.printTable([]string{"<SERVER", "<STATE", "<"}, rows)
 }
 
-// admin runs do with the servers, wherever they are.
-func (t *target) admin(c *cobra.Command, do func(*embedded.Server) error) error {
+// withAdmin calls do with a handle for administering the remote NATS servers.
+func (t *target) withAdmin(c *cobra.Command, do func(*embedded.Server) error) error {
 	nc, err := t.dial(c.Context())
 	if err != nil {
 		return err
@@ -209,17 +212,17 @@ func (t *target) admin(c *cobra.Command, do func(*embedded.Server) error) error 
 
 func newBackup(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "backup DIR", Short: "Write everything that NATS stores into a directory", Args: cobra.ExactArgs(1),
+		Use: "backup DIR", Short: "Back up all streams and buckets to a directory", Args: cobra.ExactArgs(1),
 		Long: `Writes all streams and buckets with their messages into an empty directory, in the format of "nats stream backup".
 
-Stop the nodes first, and everything else that writes. What is written during the backup can be missing.`,
+Stop the nodes and all other writers first. Writes made during the backup may be missing from it.`,
 		Example: "  catga backup /backup/monday",
 		RunE: func(c *cobra.Command, args []string) error {
-			return t.admin(c, func(srv *embedded.Server) error {
+			return t.withAdmin(c, func(srv *embedded.Server) error {
 				if err := admin.Backup(c.Context(), srv, args[0]); err != nil {
 					return err
 				}
-				return t.done(c, "Everything is in %s.", args[0])
+				return t.printSuccess(c, "Backup written to %s.", args[0])
 			})
 		},
 	}
@@ -227,18 +230,18 @@ Stop the nodes first, and everything else that writes. What is written during th
 
 func newRestore(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "restore DIR", Short: "Bring back what backup has written", Args: cobra.ExactArgs(1),
-		Long: `Creates the streams and buckets of a backup, with their messages. Do this on new servers with a directory, before you start the nodes:
-a stream that exists is an error.
+		Use: "restore DIR", Short: "Restore streams and buckets from a backup", Args: cobra.ExactArgs(1),
+		Long: `Recreates the streams and buckets of a backup, with their messages. Run it against new servers that have a data
+directory, before you start the nodes: it fails if a stream already exists.
 
-After a move from one server to three, catga replicate 3 makes the copies.`,
+After moving from one server to three, run "catga replicate 3".`,
 		Example: "  catga restore /backup/monday",
 		RunE: func(c *cobra.Command, args []string) error {
-			return t.admin(c, func(srv *embedded.Server) error {
+			return t.withAdmin(c, func(srv *embedded.Server) error {
 				if err := admin.Restore(c.Context(), srv, args[0]); err != nil {
 					return err
 				}
-				return t.done(c, "Everything of %s is back. Now start the nodes.", args[0])
+				return t.printSuccess(c, "Restored %s. You can start the nodes.", args[0])
 			})
 		},
 	}
@@ -246,20 +249,20 @@ After a move from one server to three, catga replicate 3 makes the copies.`,
 
 func newReplicate(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "replicate N", Short: "Keep N copies of everything, on as many NATS servers", Args: cobra.ExactArgs(1),
-		Long: `Gives all streams and buckets with fewer copies that many, while nodes use them. It returns when the copies are complete.
-Streams have one copy if they were created before there were several servers, or restored from a single one.`,
+		Use: "replicate N", Short: "Raise all streams and buckets to N replicas", Args: cobra.ExactArgs(1),
+		Long: `Raises every stream and bucket to at least N replicas, and returns when the replicas have caught up. The nodes can
+keep running. A stream has one replica if it was created on a standalone server or restored from one.`,
 		Example: "  catga replicate 3",
 		RunE: func(c *cobra.Command, args []string) error {
 			copies, err := strconv.Atoi(args[0])
 			if err != nil {
-				return fmt.Errorf("%s is no number of copies: use 3", args[0])
+				return fmt.Errorf("invalid number of replicas %q: use a number such as 3", args[0])
 			}
-			return t.admin(c, func(srv *embedded.Server) error {
+			return t.withAdmin(c, func(srv *embedded.Server) error {
 				if err := admin.Replicate(c.Context(), srv, copies); err != nil {
 					return err
 				}
-				return t.done(c, "Every stream has %d copies or more.", copies)
+				return t.printSuccess(c, "Every stream has at least %d replicas.", copies)
 			})
 		},
 	}

@@ -19,8 +19,8 @@ func TestAllIsFine(t *testing.T) {
 	s.want(t, 0, `job .* idle\nprice.get`, "work", "--idle")
 	s.want(t, 0, `orders-1(.*\n)orders-2`, "work", "job")
 	s.want(t, 0, `Everything is fine`, "top")
-	s.want(t, 0, `HANDS OUT KEYS`, "owners")
-	s.want(t, 0, `^orders-. hands out the messages of order-17`, "owners", "--key", "order-17")
+	s.want(t, 0, `DISPATCHER +PARTITIONS`, "owners")
+	s.want(t, 0, `^orders-. dispatches the key order-17`, "owners", "--key", "order-17")
 
 	if d := document[struct{ Totals dashboard.Totals }](t, s, 0, "status"); d.Totals.Online != 2 {
 		t.Errorf("status: %+v", d)
@@ -107,7 +107,7 @@ func TestRefused(t *testing.T) {
 	s.want(t, 2, `^catga: unknown command "nonsense" for "catga dead"`, "dead", "nonsense")
 	s.want(t, 2, `^catga: unknown flag: --x`, "status", "--x")
 	s.want(t, 2, `use table or json`, "status", "-o", "xml")
-	s.want(t, 2, `^catga: There is no node nobody.`, "nodes", "nobody")
+	s.want(t, 2, `^catga: Node nobody does not exist.`, "nodes", "nobody")
 	s.want(t, 2, `^catga: No node handles nothing`, "work", "nothing")
 	s.want(t, 2, `^catga: pause: no handler for nothing`, "pause", "nothing")
 	s.want(t, 3, `there is no cluster other`, "status", "--cluster", "other")

@@ -12,25 +12,25 @@ import (
 	"github.com/catga/catga-go/dashboard"
 )
 
-const sparks = 20 // of a kind, for 15 minutes
+const sparklineWidth = 20 // characters that cover 15 minutes
 
 func newTop(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "top", Short: "Status and work, live", Args: cobra.NoArgs,
-		Long: "Draws status and work again each second. Ctrl-C ends it. Without a terminal it prints one picture.",
+		Use: "top", Short: "Show status and work, updated every second", Args: cobra.NoArgs,
+		Long: "Refreshes every second until Ctrl-C. If the output is not a terminal, it prints a single snapshot.",
 		RunE: func(c *cobra.Command, _ []string) error {
-			return t.inspect(c.Context(), func(i *dashboard.Inspector) error {
+			return t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
 				out := newPrinter(c.OutOrStdout())
 				past := map[string][]float64{}
 				if h, err := i.History(c.Context(), ""); err == nil {
 					for name, k := range h.Kinds {
-						for part := range slices.Chunk(k.Waiting, len(k.Waiting)/sparks+1) {
+						for part := range slices.Chunk(k.Waiting, len(k.Waiting)/sparklineWidth+1) {
 							past[name] = append(past[name], slices.Max(part))
 						}
 					}
 				}
 				if out.color {
-					fmt.Fprint(out, "\x1b[?1049h\x1b[?25l") // the second screen, without a cursor
+					fmt.Fprint(out, "\x1b[?1049h\x1b[?25l") // switch to the alternate screen and hide the cursor
 					defer fmt.Fprint(out, "\x1b[?25h\x1b[?1049l")
 				}
 				for {
@@ -43,7 +43,7 @@ func newTop(t *target) *cobra.Command {
 					}
 					s.Complete(0)
 					var picture bytes.Buffer
-					printer{&picture, out.color}.top(s, past)
+					printer{&picture, out.color}.printTop(s, past)
 					if !out.color {
 						_, err := picture.WriteTo(out)
 						return err
@@ -60,27 +60,30 @@ func newTop(t *target) *cobra.Command {
 	}
 }
 
-func (p printer) top(s *dashboard.State, past map[string][]float64) {
-	p.line("%s  %s  %s\n", s.Cluster, s.Time.Local().Format(time.TimeOnly), total(s))
-	p.findings(s)
-	p.line("%s", "")
+func (p printer) printTop(s *dashboard.State, past map[string][]float64) {
+	p.printLine("%s  %s  %s\n", s.Cluster, s.Time.Local().Format(time.TimeOnly), formatTotals(s))
+	p.printFindings(s)
+	p.printLine("%s", "")
 	var rows [][]string
-	for _, name := range troubled(s.Kinds) {
+	for _, name := range sortBySeverity(s.Kinds) {
 		k := s.Kinds[name]
 		if k.Status == "idle" {
 			continue
 		}
-		line := spark(append(slices.Clone(past[name]), float64(k.Waiting)))
+		line := drawSparkline(append(slices.Clone(past[name]), float64(k.Waiting)))
 		if k.Status == "behind" {
 			line = p.warn(line)
 		}
-		rows = append(rows, []string{safe(name), num(k.Waiting), span(float64(k.OldestMS)), line, rate(k.PerS), num(k.Running), share(k.FailedPerS, k.PerS), span(k.P99MS)})
+		rows = append(rows, []string{
+			sanitize(name), formatCount(k.Waiting), formatMillis(float64(k.OldestMS)), line,
+			formatRate(k.PerS), formatCount(k.Running), formatPercent(k.FailedPerS, k.PerS), formatMillis(k.P99MS),
+		})
 	}
-	p.table([]string{"<KIND", "WAITING", "OLDEST", "<LAST 15 MIN", "PER SECOND", "RUNNING", "FAILED", "P99"}, rows)
+	p.printTable([]string{"<KIND", "WAITING", "OLDEST", "<LAST 15 MIN", "PER SECOND", "RUNNING", "FAILED", "P99"}, rows)
 }
 
-// spark draws numbers as a line of blocks. Without any, it is empty.
-func spark(values []float64) string {
+// drawSparkline draws values as a row of block characters. It returns "" if all values are below 1.
+func drawSparkline(values []float64) string {
 	top := slices.Max(values)
 	if top < 1 {
 		return ""

@@ -9,14 +9,15 @@ import (
 func newUI(t *target) *cobra.Command {
 	addr := ""
 	c := &cobra.Command{
-		Use: "ui", Short: "Open the dashboard, served from here", Args: cobra.NoArgs,
-		Long: "Serves the dashboard of the cluster on this machine. Anyone who can reach the address can read and repair everything.",
+		Use: "ui", Short: "Serve the dashboard locally and open it in the browser", Args: cobra.NoArgs,
+		Long: `Serves the dashboard from this machine, without authentication. Anyone who can reach the address can read
+message bodies, replay and drop dead letters, and pause kinds.`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return t.inspect(c.Context(), func(i *dashboard.Inspector) error {
-				return servePage(c.Context(), c, addr, i, dashboard.Config{Authorize: everything})
+			return t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
+				return serveDashboard(c.Context(), c, addr, i, dashboard.Config{Authorize: allowAll})
 			})
 		},
 	}
-	c.Flags().StringVar(&addr, "addr", "127.0.0.1:0", "address of the page")
+	c.Flags().StringVar(&addr, "addr", "127.0.0.1:0", "listen address of the dashboard")
 	return c
 }

@@ -1,6 +1,6 @@
-// Package demo runs a small cluster on this machine: a NATS server in this process, nodes that are processes of their own,
-// and a sender that numbers its messages. The nodes can be killed, stopped and started, and the ledger tells whether a
-// message was lost.
+// Package demo runs a small local cluster: a NATS server in this process, nodes in child processes, and a sender that
+// numbers its messages. The nodes can be killed, suspended and restarted while a ledger verifies that no message is
+// lost.
 package demo
 
 import (
@@ -16,34 +16,34 @@ import (
 	"github.com/catga/catga-go/embedded"
 )
 
-// The load is such that two nodes carry it and one does not.
+// The load is chosen so that two nodes can keep up and one cannot.
 const (
-	places   = 16                     // of a node
-	takes    = 240 * time.Millisecond // to render a tile
-	perBatch = 6
-	batches  = 50 * time.Millisecond // 120 tiles per second
+	handlerSlots  = 16                     // per node
+	renderTime    = 240 * time.Millisecond // per tile
+	batchSize     = 6
+	batchInterval = 50 * time.Millisecond // 120 tiles per second
 )
 
-// Tile is the message of the demo: a piece of a picture that a node renders.
+// Tile is the demo's message: a piece of an image for a node to render.
 type Tile struct{ N int }
 
 // Kind implements cluster.Message.
 func (Tile) Kind() string { return "tile.render" }
 
-// Demo is a running demo. It is a dashboard.Source, and a dashboard.Demo.
+// Demo is a running demo cluster. It implements dashboard.Source and dashboard.Demo.
 type Demo struct {
 	*dashboard.Inspector
 	srv     *embedded.Server
 	node    *cluster.Node // observes and sends
 	ledger  *ledger
-	cancel  context.CancelFunc // ends the sender
+	cancel  context.CancelFunc // stops the sender
 	sending sync.WaitGroup
 
 	mu        sync.Mutex
 	processes map[string]*process
 }
 
-// Start starts nodes with these names. They end with Close, or with this process.
+// Start starts a cluster with the given nodes. They exit on Close, or when this process exits.
 func Start(ctx context.Context, names ...string) (d *Demo, err error) {
 	srv, err := embedded.Start(ctx, embedded.Config{Addr: "127.0.0.1:0"})
 	if err != nil {
@@ -76,18 +76,18 @@ func Start(ctx context.Context, names ...string) (d *Demo, err error) {
 	}
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	d.cancel = cancel
-	d.sending.Go(func() { d.send(sending) })
+	d.sending.Go(func() { d.sendTiles(sending) })
 	return d, nil
 }
 
-// send sends tiles until ctx ends.
-func (d *Demo) send(ctx context.Context) {
-	tick := time.NewTicker(batches)
+// sendTiles sends tiles at a constant rate until ctx is done.
+func (d *Demo) sendTiles(ctx context.Context) {
+	tick := time.NewTicker(batchInterval)
 	defer tick.Stop()
 	for n := 0; ; {
-		for range perBatch {
+		for range batchSize {
 			n++
-			d.ledger.send(n, func() error {
+			d.ledger.recordSend(n, func() error {
 				return d.node.Send(context.WithoutCancel(ctx), cluster.Any(), Tile{n}, cluster.ID(fmt.Sprint(n)))
 			})
 		}
@@ -99,14 +99,14 @@ func (d *Demo) send(ctx context.Context) {
 	}
 }
 
-// Finish ends the sender, and waits until all that was sent is done, or until ctx ends.
+// Finish stops the sender and waits until all messages are handled or ctx is done.
 func (d *Demo) Finish(ctx context.Context) dashboard.Ledger {
 	d.cancel()
 	d.sending.Wait()
-	tick := time.NewTicker(batches)
+	tick := time.NewTicker(batchInterval)
 	defer tick.Stop()
 	for {
-		l := d.ledger.read(ctx)
+		l := d.ledger.snapshot(ctx)
 		if l.Open == 0 || ctx.Err() != nil {
 			return l
 		}
@@ -117,7 +117,7 @@ func (d *Demo) Finish(ctx context.Context) dashboard.Ledger {
 	}
 }
 
-// Close ends the demo at once.
+// Close stops the demo immediately.
 func (d *Demo) Close() {
 	if d.cancel != nil {
 		d.cancel()
@@ -140,24 +140,26 @@ func (d *Demo) State(ctx context.Context) (*dashboard.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := d.ledger.read(ctx)
+	l := d.ledger.snapshot(ctx)
 	s.Ledger = &l
 	return s, nil
 }
 
-// History implements dashboard.Source. The page draws seconds instead of steps of five, from when it was opened.
+// History implements dashboard.Source. It returns an empty history with a step of one second, so that the dashboard
+// builds a fine-grained one from the moment it is opened.
 func (d *Demo) History(context.Context, string) (*dashboard.History, error) {
 	return &dashboard.History{
 		End: time.Now().UTC(), StepMS: time.Second.Milliseconds(),
-		Services: map[string]dashboard.Series{}, Nodes: map[string]dashboard.Series{}, Kinds: map[string]dashboard.KindHistory{},
+		Services: map[string]dashboard.Series{}, Nodes: map[string]dashboard.Series{},
+		Kinds: map[string]dashboard.KindHistory{},
 	}, nil
 }
 
-// URL is where other programs find the cluster, which is called demo.
+// URL returns the NATS URL of the cluster, whose name is "demo".
 func (d *Demo) URL() string { return d.srv.ClientURL() }
 
-// process returns the process of a node.
-func (d *Demo) process(name string) (*process, error) {
+// findProcess returns the process of a node.
+func (d *Demo) findProcess(name string) (*process, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if p := d.processes[name]; p != nil {
@@ -168,7 +170,7 @@ func (d *Demo) process(name string) (*process, error) {
 
 // Kill implements dashboard.Demo: kill -9.
 func (d *Demo) Kill(_ context.Context, name string) error {
-	p, err := d.process(name)
+	p, err := d.findProcess(name)
 	if err == nil {
 		p.kill()
 	}
@@ -177,26 +179,26 @@ func (d *Demo) Kill(_ context.Context, name string) error {
 
 // Hang implements dashboard.Demo: kill -STOP.
 func (d *Demo) Hang(_ context.Context, name string) error {
-	p, err := d.process(name)
+	p, err := d.findProcess(name)
 	if err != nil {
 		return err
 	}
-	return p.hang()
+	return p.suspend()
 }
 
-// Start implements dashboard.Demo. A process that hangs goes on, and one that has ended starts again.
+// Start implements dashboard.Demo. It resumes a suspended process, or restarts one that has exited.
 func (d *Demo) Start(ctx context.Context, name string) error {
 	d.mu.Lock()
 	p := d.processes[name]
 	d.mu.Unlock()
-	if p != nil && p.wake() {
+	if p != nil && p.resume() {
 		return nil
 	}
 	program, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	p, err = start(ctx, program, d.srv.ClientURL(), name, d.ledger)
+	p, err = startProcess(ctx, program, d.srv.ClientURL(), name, d.ledger)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}

@@ -12,13 +12,14 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// ledger counts tiles by their numbers: what the sender has stored, and what the nodes say that they have begun and done.
+// ledger accounts for tiles by number. It compares those that were sent with those that the nodes report as started and
+// done.
 type ledger struct {
 	nc *nats.Conn
 
 	mu    sync.Mutex
 	sent  int
-	begun map[int]bool // that are not done
+	begun map[int]bool // started at least once
 	done  map[int]bool
 	again int
 }
@@ -27,8 +28,8 @@ func newLedger(nc *nats.Conn) *ledger {
 	return &ledger{nc: nc, begun: map[int]bool{}, done: map[int]bool{}}
 }
 
-// send counts a tile if it is stored.
-func (l *ledger) send(n int, store func() error) {
+// recordSend calls store and counts the tile if it succeeds.
+func (l *ledger) recordSend(n int, store func() error) {
 	if store() != nil {
 		return
 	}
@@ -37,11 +38,11 @@ func (l *ledger) send(n int, store func() error) {
 	l.sent++
 }
 
-// hear takes what a node says.
-func (l *ledger) hear(what string, n int) {
+// recordReport records a line that a node has printed.
+func (l *ledger) recordReport(what string, n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if what == saysDone {
+	if what == reportDone {
 		l.done[n] = true
 		return
 	}
@@ -57,22 +58,22 @@ func (l *ledger) counts() (sent, done, again int) {
 	return l.sent, len(l.done), l.again
 }
 
-// hearLimit is how long a line of a node may take to arrive. The acknowledgement to NATS can be faster.
-const hearLimit = 2 * time.Second
+// reportTimeout is how long a node's report may lag behind its ack to NATS.
+const reportTimeout = 2 * time.Second
 
-// read returns the counts. A message is lost if it is not done, and NATS does not have it any more. What was sent is
-// counted before NATS is asked, and what is done after that, so a message on its way is not lost.
-func (l *ledger) read(ctx context.Context) dashboard.Ledger {
-	for end := time.Now().Add(hearLimit); ; {
+// snapshot returns the counts. A message is lost if it is neither done nor stored in NATS. The order of the reads
+// matters: sent before querying NATS and done afterwards, so that a message in transit is never counted as lost.
+func (l *ledger) snapshot(ctx context.Context) dashboard.Ledger {
+	for end := time.Now().Add(reportTimeout); ; {
 		sent, _, _ := l.counts()
-		held, err := l.held(ctx)
+		held, err := l.countStored(ctx)
 		_, done, again := l.counts()
 		open := max(sent-done, 0)
 		r := dashboard.Ledger{Sent: max(sent, done), Done: done, Open: open, Again: again}
 		if err != nil || open <= held {
 			return r
 		}
-		if time.Now().After(end) || pause(ctx, hearLimit/40) != nil {
+		if time.Now().After(end) || sleepContext(ctx, reportTimeout/40) != nil {
 			r.Lost = open - held
 			r.Open = held
 			return r
@@ -80,8 +81,8 @@ func (l *ledger) read(ctx context.Context) dashboard.Ledger {
 	}
 }
 
-// held returns how many tiles NATS has that no node has acknowledged, or that a node has given back.
-func (l *ledger) held(ctx context.Context) (int, error) {
+// countStored returns how many tiles NATS still holds, either unacknowledged or waiting for a retry.
+func (l *ledger) countStored(ctx context.Context) (int, error) {
 	const names = wire.Cluster("demo")
 	var back struct{ State struct{ Messages int } }
 	reply, err := l.nc.RequestWithContext(ctx, "$JS.API.STREAM.INFO."+names.Stream(wire.Later), nil)

@@ -13,33 +13,35 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// NodeCommand is the first argument of a program that is to be a node of the demo: see Node.
+// NodeCommand is the first argument that makes the program run as a demo node. See Node.
 const NodeCommand = "demo-node"
 
-// What a node says on its standard output, each with a number.
+// A node prints these reports on standard output, each followed by a tile number.
 const (
-	saysJoined = "joined"
-	saysBegun  = "begun"
-	saysDone   = "done"
+	reportJoined = "joined"
+	reportBegun  = "begun"
+	reportDone   = "done"
 )
 
-// Node is a node of the demo. It ends when its standard input does, and so with the program that has started it.
+// Node runs a demo node. It returns when standard input is closed, so it does not outlive its parent.
 func Node(ctx context.Context, url, name string) error {
-	signal.Ignore(os.Interrupt) // Ctrl-C reaches all processes, and this one has work to finish
+	signal.Ignore(os.Interrupt) // Ctrl-C reaches the whole process group, but the queue must drain first
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	joining, joined := context.WithTimeout(ctx, joinLimit)
+	joining, joined := context.WithTimeout(ctx, joinTimeout)
 	defer joined()
 	nc, err := cluster.Dial(joining, url)
 	if err != nil {
 		return err
 	}
 	defer nc.Close()
-	n, err := cluster.New(nc, cluster.Config{Cluster: "demo", Node: name, Metadata: map[string]string{"service": "tiles", "pid": strconv.Itoa(os.Getpid())}})
+	n, err := cluster.New(nc, cluster.Config{
+		Cluster: "demo", Node: name, Metadata: map[string]string{"service": "tiles", "pid": strconv.Itoa(os.Getpid())},
+	})
 	if err != nil {
 		return err
 	}
@@ -51,22 +53,22 @@ func Node(ctx context.Context, url, name string) error {
 		fmt.Println(what, n)
 	}
 	cluster.Handle(n, func(ctx context.Context, m *cluster.Msg[Tile]) error {
-		if m.Body.N < 0 { // for those who want to see a dead letter
+		if m.Body.N < 0 { // lets users provoke a dead letter
 			return cluster.Permanent(fmt.Errorf("there is no tile %d", m.Body.N))
 		}
-		say(saysBegun, m.Body.N)
+		say(reportBegun, m.Body.N)
 		select {
-		case <-time.After(takes): // this is where the work would be
+		case <-time.After(renderTime): // stands in for real work
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		say(saysDone, m.Body.N)
+		say(reportDone, m.Body.N)
 		return nil
-	}, cluster.Concurrency(places))
+	}, cluster.Concurrency(handlerSlots))
 	if err := n.Join(joining); err != nil {
 		return err
 	}
-	say(saysJoined, 0)
+	say(reportJoined, 0)
 	select {
 	case <-ctx.Done():
 		return nil

@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	quiet       = 3 * time.Second  // before and after the kill, so that there is work to move
-	finishLimit = 30 * time.Second // for what is on its way at the end
+	stepInterval = 3 * time.Second  // between steps, so that there is work to fail over
+	drainTimeout = 30 * time.Second // for draining the queue at the end
 )
 
-// Play does what a visitor would do in the browser: it kills a node, watches the others take over its work, and starts it
-// again. It tells the story in a few lines, and returns how many messages were lost.
+// Play runs the demo without a browser: it kills a node, waits for the failover and restarts the node. It prints the
+// outcome and returns the number of lost messages.
 func (d *Demo) Play(ctx context.Context, out io.Writer, victim string) (lost int, err error) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format+"\n", args...) }
 	say("%d nodes render 120 tiles per second. Each node is a process.", len(d.node.Members()))
-	if err := pause(ctx, quiet); err != nil {
+	if err := sleepContext(ctx, stepInterval); err != nil {
 		return 0, err
 	}
 	if err := d.Kill(ctx, victim); err != nil {
@@ -29,7 +29,7 @@ func (d *Demo) Play(ctx context.Context, out io.Writer, victim string) (lost int
 	if err := d.node.Wait(ctx, offline); err != nil {
 		return 0, err
 	}
-	if err := pause(ctx, quiet); err != nil {
+	if err := sleepContext(ctx, stepInterval); err != nil {
 		return 0, err
 	}
 	s, err := d.State(ctx)
@@ -45,29 +45,29 @@ func (d *Demo) Play(ctx context.Context, out io.Writer, victim string) (lost int
 	if err := d.Start(ctx, victim); err != nil {
 		return 0, err
 	}
-	say("%s is back.", victim)
-	if err := pause(ctx, quiet); err != nil {
+	say("%s has rejoined.", victim)
+	if err := sleepContext(ctx, stepInterval); err != nil {
 		return 0, err
 	}
 	return d.End(ctx, out), nil
 }
 
-// End lets the nodes finish what was sent, prints the ledger, and returns how many messages were lost.
+// End drains the queue, prints the ledger and returns the number of lost messages.
 func (d *Demo) End(ctx context.Context, out io.Writer) (lost int) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
 	l := d.Finish(ctx)
 	_, _ = fmt.Fprintf(out, "Sent %d. Done %d. Lost %d.\n", l.Sent, l.Done, l.Lost)
 	if l.Again > 0 {
-		_, _ = fmt.Fprintf(out, "%d have run again, because a lost node had begun them.\n", l.Again)
+		_, _ = fmt.Fprintf(out, "%d were redelivered because they were in flight on a node that died.\n", l.Again)
 	}
 	if l.Open > 0 {
-		_, _ = fmt.Fprintf(out, "%d were still on their way after %v.\n", l.Open, finishLimit)
+		_, _ = fmt.Fprintf(out, "%d were still pending after %v.\n", l.Open, drainTimeout)
 	}
 	return l.Lost + l.Open
 }
 
-func pause(ctx context.Context, d time.Duration) error {
+func sleepContext(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 		return nil

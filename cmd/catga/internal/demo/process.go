@@ -12,17 +12,17 @@ import (
 	"time"
 )
 
-// process is a node of the demo.
+// process is the child process of a demo node.
 type process struct {
-	cmd   *exec.Cmd
-	stdin io.Closer // the process ends when this one does
-	ended chan struct{}
-	hangs atomic.Bool
+	cmd       *exec.Cmd
+	stdin     io.Closer // held open so that the child exits with this process
+	exited    chan struct{}
+	suspended atomic.Bool
 }
 
-// start starts a node, and returns when it is a member.
-func start(ctx context.Context, program, url, name string, l *ledger) (*process, error) {
-	p := &process{cmd: exec.Command(program, NodeCommand, url, name), ended: make(chan struct{})}
+// startProcess starts a node and waits until it has joined the cluster.
+func startProcess(ctx context.Context, program, url, name string, l *ledger) (*process, error) {
+	p := &process{cmd: exec.Command(program, NodeCommand, url, name), exited: make(chan struct{})}
 	p.cmd.Stderr = os.Stderr
 	var err error
 	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
@@ -37,25 +37,25 @@ func start(ctx context.Context, program, url, name string, l *ledger) (*process,
 	}
 	joined := make(chan struct{})
 	go func() {
-		defer close(p.ended)
+		defer close(p.exited)
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			var what string
 			var n int
 			switch _, err := fmt.Sscan(lines.Text(), &what, &n); {
 			case err != nil:
-			case what == saysJoined:
+			case what == reportJoined:
 				close(joined)
 			default:
-				l.hear(what, n)
+				l.recordReport(what, n)
 			}
 		}
-		_ = p.cmd.Wait() // it was killed
+		_ = p.cmd.Wait() // an error is expected after a kill
 	}()
 	select {
 	case <-joined:
 		return p, nil
-	case <-p.ended:
-		return nil, errors.New("it ended before it was a member")
+	case <-p.exited:
+		return nil, errors.New("the process exited before joining the cluster")
 	case <-ctx.Done():
 		p.kill()
 		return nil, context.Cause(ctx)
@@ -63,27 +63,27 @@ func start(ctx context.Context, program, url, name string, l *ledger) (*process,
 }
 
 func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // fails if it has ended
-	<-p.ended
+	_ = p.cmd.Process.Kill() // fails only if it has already exited
+	<-p.exited
 }
 
-// wake lets a process go on that hangs. It returns false if it has ended.
-func (p *process) wake() bool {
+// resume resumes the process if it is suspended. It returns false if the process has exited.
+func (p *process) resume() bool {
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		return false
 	default:
 	}
-	if p.hangs.Swap(false) {
-		_ = signalled(p.cmd.Process, true)
+	if p.suspended.Swap(false) {
+		_ = setRunning(p.cmd.Process, true)
 	}
 	return true
 }
 
-func (p *process) hang() error {
-	err := signalled(p.cmd.Process, false)
-	p.hangs.Store(err == nil)
+func (p *process) suspend() error {
+	err := setRunning(p.cmd.Process, false)
+	p.suspended.Store(err == nil)
 	return err
 }
 
-const joinLimit = 30 * time.Second
+const joinTimeout = 30 * time.Second

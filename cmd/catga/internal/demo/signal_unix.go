@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// signalled stops a process or lets it go on.
-func signalled(p *os.Process, run bool) error {
+// setRunning suspends or resumes a process.
+func setRunning(p *os.Process, run bool) error {
 	if run {
 		return p.Signal(syscall.SIGCONT)
 	}

@@ -7,7 +7,10 @@ import (
 	"github.com/catga/catga-go/dashboard"
 )
 
-// signalled stops a process or lets it go on.
-func signalled(*os.Process, bool) error {
-	return &dashboard.Problem{Status: http.StatusNotImplemented, Code: "not_on_windows", Message: "Windows cannot stop a process. Kill it instead."}
+// setRunning suspends or resumes a process.
+func setRunning(*os.Process, bool) error {
+	return &dashboard.Problem{
+		Status: http.StatusNotImplemented, Code: "not_on_windows",
+		Message: "Processes cannot be suspended on Windows. Kill the node instead.",
+	}
 }
