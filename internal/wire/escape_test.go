@@ -20,7 +20,7 @@ func TestTextsAsPartsOfSubjects(t *testing.T) {
 			t.Errorf("%q comes back as %q", key, back)
 		}
 	}
-	for _, key := range []string{"", strings.Repeat("a", maxText+1), strings.Repeat(" ", maxText/3+1)} {
+	for _, key := range []string{"", strings.Repeat("a", maxEscapedLength+1), strings.Repeat(" ", maxEscapedLength/3+1)} {
 		if _, err := Escape("the key", key); err == nil {
 			t.Errorf("%.9q is accepted", key)
 		}
