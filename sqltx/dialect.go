@@ -19,6 +19,10 @@ const (
 type statements struct {
 	createTables []string
 	insertInbox  string // inserts an inbox row, and affects no rows if it already exists
+
+	countObjects    string // counts the objects of createTables that exist in the current schema
+	locateOutbox    string // selects the fields of an outboxTable
+	currentDatabase string // an expression that identifies the database; empty if the table prefix does
 }
 
 var dialects = map[Dialect]statements{
@@ -29,6 +33,11 @@ var dialects = map[Dialect]statements{
 			`CREATE INDEX IF NOT EXISTS catga_inbox_handled_at ON catga_inbox (handled_at)`,
 		},
 		insertInbox: `INSERT INTO catga_inbox (id, handled_at) VALUES (?, ?) ON CONFLICT DO NOTHING`,
+		countObjects: `SELECT count(*) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+			WHERE n.nspname = current_schema() AND c.relname IN ('catga_outbox', 'catga_inbox', 'catga_inbox_handled_at')`,
+		locateOutbox: `SELECT current_database(), quote_ident(n.nspname) || '.'
+			FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = to_regclass('catga_outbox')`,
+		currentDatabase: `current_database()`,
 	},
 	MySQL: {
 		createTables: []string{
@@ -36,6 +45,9 @@ var dialects = map[Dialect]statements{
 			`CREATE TABLE IF NOT EXISTS catga_inbox (id BINARY(16) PRIMARY KEY, handled_at BIGINT NOT NULL, INDEX (handled_at)) ENGINE = InnoDB`,
 		},
 		insertInbox: `INSERT IGNORE INTO catga_inbox (id, handled_at) VALUES (?, ?)`,
+		countObjects: `SELECT count(*) FROM information_schema.tables
+			WHERE table_schema = DATABASE() AND table_name IN ('catga_outbox', 'catga_inbox')`,
+		locateOutbox: "SELECT DATABASE(), CONCAT('`', REPLACE(DATABASE(), '`', '``'), '`.')",
 	},
 	SQLite: {
 		createTables: []string{ // Without AUTOINCREMENT, SQLite would reuse the IDs of deleted rows.
@@ -44,6 +56,10 @@ var dialects = map[Dialect]statements{
 			`CREATE INDEX IF NOT EXISTS catga_inbox_handled_at ON catga_inbox (handled_at)`,
 		},
 		insertInbox: `INSERT INTO catga_inbox (id, handled_at) VALUES (?, ?) ON CONFLICT DO NOTHING`,
+		countObjects: `SELECT count(*) FROM sqlite_master
+			WHERE name IN ('catga_outbox', 'catga_inbox', 'catga_inbox_handled_at')`,
+		locateOutbox:    `SELECT file, '' FROM pragma_database_list WHERE name = 'main'`,
+		currentDatabase: `(SELECT file FROM pragma_database_list WHERE name = 'main')`,
 	},
 }
 

@@ -25,6 +25,7 @@
 //
 // # Where things are
 //
-// db.go writes messages to the table catga_outbox (Send) and records handled messages in catga_inbox (Once). relay.go
-// moves messages from the outbox to NATS and prunes the inbox. dialect.go contains the SQL.
+// outbox.go writes messages to the table catga_outbox (Send), relay.go moves them from there to NATS, and monitor.go
+// reports an outbox that nobody drains. inbox.go records handled messages in catga_inbox (Once, OnceAs). db.go creates
+// the tables, dialect.go contains the SQL that differs between databases, and session.go runs the relay's statements.
 package sqltx

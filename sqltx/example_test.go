@@ -3,6 +3,7 @@ package sqltx_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"testing"
 
@@ -113,4 +114,33 @@ func ExampleDialect_Schema() {
 	// CREATE TABLE IF NOT EXISTS catga_outbox (id INTEGER PRIMARY KEY AUTOINCREMENT, subject TEXT NOT NULL, message BLOB NOT NULL);
 	// CREATE TABLE IF NOT EXISTS catga_inbox (id BLOB PRIMARY KEY, handled_at INTEGER NOT NULL);
 	// CREATE INDEX IF NOT EXISTS catga_inbox_handled_at ON catga_inbox (handled_at);
+}
+
+// Billing and shipping share a database, and each must handle every order once.
+func ExampleOnceAs() {
+	ctx := context.Background()
+	node, end := newNode(ctx)
+	defer end()
+	sqlDB := open()
+	defer sqlDB.Close()
+	db := sqltx.New(node, "orders", sqlDB, sqltx.Postgres)
+	bill := sqltx.OnceAs(db, "billing", func(_ context.Context, _ *sql.Tx, m *cluster.Msg[orderPlaced]) error {
+		fmt.Println("invoice for order", m.Body.ID)
+		return nil
+	})
+	ship := sqltx.OnceAs(db, "shipping", func(_ context.Context, _ *sql.Tx, m *cluster.Msg[orderPlaced]) error {
+		fmt.Println("parcel for order", m.Body.ID)
+		return nil
+	})
+
+	// Each service passes its handler to cluster.Handle. Here, a broadcast is delivered to both of them twice.
+	m := &cluster.Msg[orderPlaced]{ID: "17", Body: orderPlaced{17}}
+	for range 2 {
+		if err := errors.Join(bill(ctx, m), ship(ctx, m)); err != nil {
+			panic(err)
+		}
+	}
+	// Output:
+	// invoice for order 17
+	// parcel for order 17
 }

@@ -77,8 +77,8 @@ func (s *statement) Exec(args []driver.Value) (driver.Result, error) {
 func (s *statement) Query([]driver.Value) (driver.Rows, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if strings.Contains(s.text, "FROM catga_inbox") {
-		return &rows{}, nil // nothing is old
+	if !strings.HasPrefix(s.text, "SELECT id, subject, message FROM catga_outbox") {
+		return &rows{}, nil
 	}
 	return &rows{slices.Clone(s.memory.outbox)}, nil
 }

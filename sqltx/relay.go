@@ -2,8 +2,11 @@ package sqltx
 
 import (
 	"context"
+	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,13 +25,14 @@ const (
 	idlePollInterval = time.Second
 	errorBackoff     = 100 * time.Millisecond
 
-	sendTimeout      = 3 * time.Second // per page; an unresponsive subject delays the others for this long
-	subjectBackoff   = time.Second     // how long a subject is skipped after NATS rejected its first message
-	statementTimeout = 10 * time.Second
-	resignAfter      = 5 * time.Second // of database errors, because another node may still reach the database
-	warnInterval     = time.Minute
-	pruneInterval    = time.Minute
-	inboxRetention   = 7 * 24 * time.Hour
+	sendTimeout    = 3 * time.Second // per page; an unresponsive subject delays the others for this long
+	subjectBackoff = time.Second     // how long a subject is skipped after NATS rejected its first message
+	resignAfter    = 5 * time.Second // of database errors, because another node may still reach the database
+	warnInterval   = time.Minute
+	pruneInterval  = time.Minute
+
+	// unsendablePrefix precedes the subject of a row that NATS can never store. The relay keeps such rows but skips them.
+	unsendablePrefix = "unsendable:"
 )
 
 // runRelay stores committed outbox rows in NATS and then deletes them. It runs on one elected node. If that node
@@ -47,24 +51,28 @@ func (db *DB) runRelay(ctx context.Context, term cluster.Term) error {
 	}
 	defer func() { _ = sub.Unsubscribe() }()
 	p := page{db: db, term: term, refused: map[string]time.Time{}}
+	db.warnOfUnsendable(ctx)
 	var lastPrune time.Time
 	for lastActivity, lastSuccess := time.Now(), time.Now(); ; {
 		sent, full, err := p.send(ctx)
 		if err == nil && time.Since(lastPrune) > pruneInterval {
-			var more bool
-			if more, err = db.pruneInbox(ctx); !more {
+			more, err := db.pruneInbox(ctx)
+			if !more {
 				lastPrune = time.Now()
 			}
+			if err != nil && ctx.Err() == nil {
+				db.log.Warn("cannot delete expired rows from catga_inbox", "err", err)
+			}
 		}
-		switch {
-		case ctx.Err() != nil || !term.Held():
-			return nil
-		case err == nil:
-			lastSuccess = time.Now()
-		case time.Since(lastSuccess) > resignAfter:
+		if ctx.Err() != nil || !term.Held() {
 			return nil
 		}
 		db.warnStalled(err)
+		if err == nil {
+			lastSuccess = time.Now()
+		} else if time.Since(lastSuccess) > resignAfter {
+			return nil
+		}
 		if sent > 0 {
 			lastActivity = time.Now()
 		}
@@ -90,9 +98,18 @@ func (db *DB) runRelay(ctx context.Context, term cluster.Term) error {
 func (db *DB) warnStalled(err error) {
 	if err != nil && time.Since(db.lastWarning) > warnInterval {
 		db.lastWarning = time.Now()
-		cfg := db.node.Config()
-		cfg.Log.Warn("cannot send committed messages; they remain in catga_outbox",
-			"cluster", cfg.Cluster, "node", cfg.Node, "err", err)
+		db.log.Warn("cannot send committed messages; they remain in catga_outbox", "err", err)
+	}
+}
+
+// warnOfUnsendable reports the rows that earlier relays have set aside. If the query fails, so does the next read, which
+// logs the error.
+func (db *DB) warnOfUnsendable(ctx context.Context) {
+	table, _ := db.locateOutbox(ctx)
+	query := table.qualify("SELECT count(*) FROM catga_outbox WHERE subject LIKE '" + unsendablePrefix + "%'")
+	if n, _ := db.queryNumber(ctx, query); n > 0 {
+		db.log.Warn("catga_outbox contains messages that can never be sent; requeue or delete them",
+			"rows", n, "subject", unsendablePrefix+"%")
 	}
 }
 
@@ -101,8 +118,17 @@ type page struct {
 	db       *DB
 	term     cluster.Term
 	refused  map[string]time.Time // when NATS rejected a subject's first message; later ones wait behind it
+	table    outboxTable
 	ids      []any
 	messages []cluster.Packed
+}
+
+// errCorrupt is the error of a row that does not contain a packed message.
+var errCorrupt = errors.New("the message column is corrupt")
+
+// isUnsendable reports whether retrying a message can never succeed.
+func isUnsendable(err error) bool {
+	return errors.Is(err, cluster.ErrTooLarge) || errors.Is(err, errCorrupt)
 }
 
 // send reads the next page, stores it in NATS and deletes the stored rows. It returns their number and whether the page
@@ -125,7 +151,7 @@ func (p *page) send(ctx context.Context) (sent int, full bool, err error) {
 	sending.Wait()
 	for subject, all := range bySubject {
 		// Only the first message counts. A later one either ran out of time, or comes first in the next page.
-		if refusal := errs[all[0]]; refusal != nil {
+		if refusal := errs[all[0]]; refusal != nil && !isUnsendable(refusal) {
 			p.refused[subject] = time.Now()
 			err = refusal
 		}
@@ -139,10 +165,20 @@ func (p *page) send(ctx context.Context) (sent int, full bool, err error) {
 			stored = append(stored, p.ids[i])
 		}
 	}
-	if len(stored) == 0 {
-		return 0, full, nil
+	if len(stored) > 0 {
+		statement, args := p.db.dialect.buildDelete("catga_outbox", stored)
+		if err := p.db.execCommitted(ctx, p.table.qualify(statement), args); err != nil {
+			return 0, false, fmt.Errorf("delete sent messages: %w", err)
+		}
 	}
-	return len(stored), full, p.db.deleteRows(ctx, "catga_outbox", stored)
+	for i, reason := range errs {
+		if isUnsendable(reason) {
+			if err := p.setAside(ctx, i, reason); err != nil {
+				return len(stored), false, fmt.Errorf("set aside a message that cannot be sent (%w): %w", reason, err)
+			}
+		}
+	}
+	return len(stored), full, nil
 }
 
 // sendSubject sends the messages at the given indexes in order, and records the error of each in errs.
@@ -158,12 +194,40 @@ func (p *page) sendSubject(ctx context.Context, indexes []int, errs []error) {
 			errs[i] = batch.Errors[n]
 		}
 	}
+	if err == nil || batch != nil {
+		return
+	}
+	// One corrupt row makes SendPacked reject all of them, so send the rows before it separately.
+	if n := slices.IndexFunc(messages, func(m cluster.Packed) bool { return !json.Valid(m.Data) }); n >= 0 {
+		errs[indexes[n]] = errCorrupt
+		if n > 0 {
+			p.sendSubject(ctx, indexes[:n], errs)
+		}
+	}
+}
+
+// setAside marks row i as unsendable, so that it stops blocking its subject. It deletes the row and inserts a copy,
+// because nodes do not have the UPDATE privilege.
+func (p *page) setAside(ctx context.Context, i int, reason error) error {
+	subject := unsendablePrefix + p.messages[i].Subject
+	err := p.db.transact(ctx, func(ctx context.Context, tx *sql.Tx) error {
+		statement, args := p.db.dialect.buildDelete("catga_outbox", []any{p.ids[i]})
+		if rows, err := execCount(ctx, tx, p.table.qualify(statement), args...); err != nil || rows == 0 {
+			return err // If no row was deleted, another relay was faster.
+		}
+		data := append([]byte{}, p.messages[i].Data...) // Drivers scan an empty column as nil, which is NULL.
+		_, err := tx.ExecContext(ctx, p.table.qualify(p.db.dialect.bindPlaceholders(insertOutbox)), subject, data)
+		return err
+	})
+	if err == nil {
+		p.db.log.Error("a committed message can never be sent; it is set aside in catga_outbox",
+			"subject", subject, "bytes", len(p.messages[i].Data), "err", reason)
+	}
+	return err
 }
 
 // read loads the oldest rows of all subjects that are not backing off, and reports whether the page is full.
 func (p *page) read(ctx context.Context) (full bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
-	defer cancel()
 	waiting := []any{""}
 	for subject, at := range p.refused {
 		if time.Since(at) > subjectBackoff {
@@ -172,59 +236,25 @@ func (p *page) read(ctx context.Context) (full bool, err error) {
 			waiting = append(waiting, subject)
 		}
 	}
-	statement, values := p.db.dialect.expandList("SELECT id, subject, message FROM catga_outbox WHERE subject NOT IN (...) ORDER BY id LIMIT "+fmt.Sprint(pageRows), ", ?", waiting)
-	rows, err := p.db.sql.QueryContext(ctx, statement, values...)
-	if err != nil {
-		return false, fmt.Errorf("read: %w", p.db.addSchemaAdvice(err))
-	}
-	defer rows.Close()
+	query := fmt.Sprintf("SELECT id, subject, message FROM catga_outbox WHERE subject NOT IN (...) "+
+		"AND subject NOT LIKE '%s%%' ORDER BY id LIMIT %d", unsendablePrefix, pageRows)
+	query, args := p.db.dialect.expandList(query, ", ?", waiting)
+	p.table, _ = p.db.locateOutbox(ctx)
 	p.ids, p.messages = nil, nil
-	for size := 0; !full && rows.Next(); full = len(p.ids) == pageRows || size > pageBytes {
+	size := 0
+	err = p.db.queryCommitted(ctx, p.table.qualify(query), args, func(rows *sql.Rows) (bool, error) {
 		var id int64
 		var m cluster.Packed
 		if err := rows.Scan(&id, &m.Subject, &m.Data); err != nil {
-			return false, fmt.Errorf("read: %w", err)
+			return false, err
 		}
 		p.ids, p.messages = append(p.ids, id), append(p.messages, m)
 		size += len(m.Data)
-	}
-	return full, rows.Err()
-}
-
-// pruneInbox deletes one page of expired inbox rows and reports whether more may remain.
-func (db *DB) pruneInbox(ctx context.Context) (more bool, err error) {
-	old, err := db.selectExpired(ctx)
-	if err != nil || len(old) == 0 {
-		return false, err
-	}
-	return len(old) == pageRows, db.deleteRows(ctx, "catga_inbox", old)
-}
-
-// selectExpired returns the IDs of one page of expired inbox rows. Deleting by time directly would block on the rows of
-// running handlers.
-func (db *DB) selectExpired(ctx context.Context) (ids []any, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
-	defer cancel()
-	statement := db.dialect.bindPlaceholders("SELECT id FROM catga_inbox WHERE handled_at < ? LIMIT " + fmt.Sprint(pageRows))
-	rows, err := db.sql.QueryContext(ctx, statement, time.Now().Add(-inboxRetention).UnixMilli())
+		full = len(p.ids) == pageRows || size > pageBytes
+		return !full, nil
+	})
 	if err != nil {
-		return nil, db.addSchemaAdvice(err)
+		return false, fmt.Errorf("read: %w", err)
 	}
-	defer rows.Close()
-	for rows.Next() {
-		var id []byte
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		ids = append(ids, id)
-	}
-	return ids, rows.Err()
-}
-
-func (db *DB) deleteRows(ctx context.Context, table string, ids []any) error {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
-	defer cancel()
-	statement, values := db.dialect.buildDelete(table, ids)
-	_, err := db.sql.ExecContext(ctx, statement, values...)
-	return db.addSchemaAdvice(err)
+	return full, nil
 }

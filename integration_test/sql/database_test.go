@@ -60,7 +60,7 @@ func onEach(t *testing.T, test func(t *testing.T, db *database)) {
 
 func newSQLite(t *testing.T) *database {
 	file := filepath.Join(t.TempDir(), "test.db")
-	return opened(t, source{"sqlite3", "file:" + file + "?_txlock=immediate&_busy_timeout=10000&_journal_mode=WAL"})
+	return opened(t, source{"sqlite3", "file:" + file + "?_txlock=immediate&_busy_timeout=10000&_journal_mode=WAL&_sync=FULL"})
 }
 
 var databases atomic.Int32

@@ -48,7 +48,8 @@ func testFaults(t *testing.T, db *database) {
 		t.Fatal(err)
 	}
 	random, begin := rand.New(rand.NewPCG(natstest.Seed(), uint64(len(t.Name())))), time.Now() // other faults for each database
-	rest := func(most int) { <-time.After(time.Duration(random.IntN(most)) * time.Millisecond) }
+	// Faults happen at random moments and last for a random time.
+	rest := func(most int) { time.Sleep(time.Duration(random.IntN(most)) * time.Millisecond) }
 	for time.Since(begin) < *faultsFor {
 		rest(4000)
 		w, server := workers[random.IntN(len(workers))], nats.Servers[random.IntN(len(nats.Servers))]
@@ -105,7 +106,8 @@ func check(t *testing.T, db *database) {
 		"handlers of orders have not sent on": "SELECT count(*) FROM orders WHERE id NOT IN (SELECT id FROM effects WHERE what = 'shipped')",
 	} {
 		left := 1
-		for end := begin.Add(2 * time.Minute); left > 0 && time.Now().Before(end); <-time.After(50 * time.Millisecond) {
+		for end := begin.Add(2 * time.Minute); left > 0 && time.Now().Before(end); {
+			time.Sleep(50 * time.Millisecond) // The database is polled.
 			left = db.number(t, query)
 		}
 		if left > 0 {

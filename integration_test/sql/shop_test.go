@@ -7,11 +7,15 @@ package sql_test
 
 import (
 	"context"
+	"io"
 	"log/slog"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/sqltx"
 )
 
@@ -30,6 +34,7 @@ type shop struct {
 	url      string
 	maxBytes int64
 	dbs      map[*cluster.Node]*sqltx.DB
+	log      logBuffer // of all nodes
 }
 
 func newShop(t *testing.T, db *database, url string) *shop {
@@ -44,7 +49,7 @@ func (s *shop) join(t *testing.T, id string, register func(*cluster.Node, *sqltx
 		t.Fatal(err)
 	}
 	t.Cleanup(nc.Close)
-	n, err := cluster.New(nc, cluster.Config{Cluster: "shop", Node: id, MaxBytes: s.maxBytes, Log: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	n, err := cluster.New(nc, cluster.Config{Cluster: "shop", Node: id, MaxBytes: s.maxBytes, Log: slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), &s.log), nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,5 +98,43 @@ func handlePlaced(to chan<- *cluster.Msg[placed]) func(*cluster.Node, *sqltx.DB)
 			to <- m
 			return nil
 		})
+	}
+}
+
+// logBuffer collects log output.
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *logBuffer) count(text string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), text)
+}
+
+func (l *logBuffer) await(t *testing.T, text string) {
+	t.Helper()
+	natstest.Eventually(t, "the log contains: "+text, func() bool { return l.count(text) > 0 })
+}
+
+// expectOrders fails unless the given orders arrive next, in that sequence.
+func expectOrders(t *testing.T, got <-chan *cluster.Msg[placed], orders ...int) {
+	t.Helper()
+	for _, want := range orders {
+		select {
+		case m := <-got:
+			if m.Body.Order != want {
+				t.Fatalf("got order %d, want %d", m.Body.Order, want)
+			}
+		case <-time.After(30 * time.Second):
+			t.Fatalf("order %d did not arrive", want)
+		}
 	}
 }

@@ -119,7 +119,7 @@ func work(spec string) error {
 		if err := w.transact(ctx, db, tx); err != nil {
 			n.Config().Log.Info("a transaction failed", "err", err)
 		}
-		<-time.After(time.Duration(rand.IntN(40)) * time.Millisecond)
+		time.Sleep(time.Duration(rand.IntN(40)) * time.Millisecond) // This paces the transactions.
 	}
 	<-ctx.Done()
 	return n.Close()

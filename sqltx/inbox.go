@@ -1,0 +1,157 @@
+package sqltx
+
+import (
+	"context"
+	"crypto/sha256"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"runtime"
+	"runtime/debug"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+)
+
+// inboxRetention is how long the inbox remembers a handled message.
+const inboxRetention = 7 * 24 * time.Hour
+
+// Once returns an idempotent handler for [cluster.Handle]. The handler runs f in a transaction that also records the
+// message in the inbox table, and commits if f returns nil. If the message is delivered again within 7 days, f does not
+// run.
+//
+// A message is identified by its kind and [cluster.ID], for all handlers that use the database. A broadcast therefore
+// takes effect once, not once per node. If several services share the database and each must handle the message, use
+// [OnceAs]. The node logs a warning when it skips a message that was recorded by a different handler, or with a
+// different key or body.
+//
+// A message without an ID, such as a call or an at-most-once message, fails permanently.
+func Once[T cluster.Message](
+	db *DB, f func(context.Context, *sql.Tx, *cluster.Msg[T]) error,
+) func(context.Context, *cluster.Msg[T]) error {
+	return newInboxHandler(db, "", f)
+}
+
+// OnceAs is like [Once], but deduplicates separately for each consumer. Handlers with different consumer names, such as
+// "billing" and "shipping", each process a message once, even though they share a database. Their transactions for the
+// same message run sequentially.
+//
+// It is safe to replace Once with OnceAs in a rolling update, because each skips the messages that the other has
+// recorded. For the same reason, every service that handles the kind must use OnceAs. Keep a consumer's name stable:
+// under a new name, it would process redelivered messages again.
+//
+// OnceAs panics if consumer is empty.
+func OnceAs[T cluster.Message](
+	db *DB, consumer string, f func(context.Context, *sql.Tx, *cluster.Msg[T]) error,
+) func(context.Context, *cluster.Msg[T]) error {
+	if consumer == "" {
+		panic("sqltx: OnceAs: the consumer name is empty")
+	}
+	return newInboxHandler(db, consumer, f)
+}
+
+// newInboxHandler implements Once, for which consumer is empty, and OnceAs.
+func newInboxHandler[T cluster.Message](
+	db *DB, consumer string, f func(context.Context, *sql.Tx, *cluster.Msg[T]) error,
+) func(context.Context, *cluster.Msg[T]) error {
+	handler := runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name()
+	if build, ok := debug.ReadBuildInfo(); ok {
+		handler = build.Path + " " + handler // Two programs may both have a main.handle.
+	}
+	return func(ctx context.Context, m *cluster.Msg[T]) error {
+		if m.ID == "" {
+			return cluster.Permanent(errors.New(
+				"sqltx: once: message has no ID because it was sent with AtMostOnce or Call: use Send"))
+		}
+		body, _ := json.Marshal(m.Body) // A body that is not JSON is left out of the fingerprint.
+		entry := inboxEntry{
+			db: db, message: m.Body.Kind() + " " + m.ID, consumer: consumer,
+			fingerprint: fmt.Sprintf("%q %q %q %x", handler, db.node.Self().Kinds, m.Key, sha256.Sum256(body)),
+		}
+		tx, err := db.sql.BeginTx(ctx, nil)
+		if err != nil {
+			return fmt.Errorf("sqltx: once: %w", err)
+		}
+		defer func() { _ = tx.Rollback() }()
+		first, identical, err := entry.record(ctx, tx)
+		if err != nil {
+			return fmt.Errorf("sqltx: once: %w", db.addSchemaAdvice(err))
+		}
+		if !first {
+			if !identical {
+				db.log.Warn("skipped a message whose ID is in catga_inbox from a different handler, version or content; "+
+					"use sqltx.OnceAs if services share the database, and give different messages different IDs",
+					"kind", m.Body.Kind(), "id", m.ID, "handler", handler)
+			}
+			return nil
+		}
+		if err := f(ctx, tx, m); err != nil {
+			return err
+		}
+		if err := tx.Commit(); err != nil {
+			return fmt.Errorf("sqltx: once: commit: %w", err)
+		}
+		return nil
+	}
+}
+
+// inboxEntry is the record of one handled message. The inbox is a set of hashes, and an entry consists of these:
+//
+//   - The message: its kind and ID. Every handler of every release writes it, so its format must never change.
+//   - For OnceAs, a marker that the message was recorded by named consumers, and the message with the consumer's name.
+//   - The message with a fingerprint of the handler and the content. It only decides whether a skip is worth a warning,
+//     because a refactoring changes it.
+type inboxEntry struct {
+	db                             *DB
+	message, consumer, fingerprint string
+}
+
+// record adds the entry to the inbox. It reports whether the handler should run and, if not, whether the earlier entry
+// has the same fingerprint. If another transaction is handling the message, record blocks until that one ends.
+func (e inboxEntry) record(ctx context.Context, tx *sql.Tx) (first, identical bool, err error) {
+	statement := e.db.dialect.bindPlaceholders(dialects[e.db.dialect].insertInbox)
+	now := time.Now().UnixMilli()
+	// insert reports whether the row is new. It does nothing after an error.
+	insert := func(prefix string) bool {
+		if err != nil {
+			return false
+		}
+		// Hashing bounds the key's length and avoids MySQL's case-insensitive collations.
+		id := sha256.Sum256([]byte(prefix + e.message))
+		var rows int64
+		rows, err = execCount(ctx, tx, statement, id[:16], now)
+		return rows > 0
+	}
+	// No kind contains a NUL byte, so the prefixed rows cannot collide with the row of another message.
+	first = insert("")
+	if e.consumer != "" {
+		// A known message without the marker was recorded by Once, possibly in an earlier version of this service.
+		if marked := !insert("\x00named\x00"); first || marked {
+			first = insert(fmt.Sprintf("\x00consumer %q\x00", e.consumer))
+		}
+	}
+	identical = !insert("\x00fingerprint " + e.fingerprint + "\x00")
+	return first, identical, err
+}
+
+// pruneInbox deletes one page of expired inbox rows and reports whether more may remain. It selects their IDs first,
+// because deleting by time would block on the rows of running handlers.
+func (db *DB) pruneInbox(ctx context.Context) (more bool, err error) {
+	var ids []any
+	query := db.dialect.bindPlaceholders(fmt.Sprint("SELECT id FROM catga_inbox WHERE handled_at < ? LIMIT ", pageRows))
+	args := []any{time.Now().Add(-inboxRetention).UnixMilli()}
+	err = db.queryCommitted(ctx, query, args, func(rows *sql.Rows) (bool, error) {
+		var id []byte
+		err := rows.Scan(&id)
+		ids = append(ids, id)
+		return true, err
+	})
+	if err != nil || len(ids) == 0 {
+		return false, err
+	}
+	statement, args := db.dialect.buildDelete("catga_inbox", ids)
+	err = db.execCommitted(ctx, statement, args)
+	return err == nil && len(ids) == pageRows, err
+}

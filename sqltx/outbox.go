@@ -1,0 +1,135 @@
+package sqltx
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+)
+
+const (
+	insertOutbox = "INSERT INTO catga_outbox (subject, message) VALUES (?, ?)"
+
+	// locateTimeout limits how long Send waits for a second connection while its transaction holds one.
+	locateTimeout = 2 * time.Second
+)
+
+// Send writes m to the outbox as part of tx. The message is sent if tx commits, and never if it rolls back. Targets,
+// options and errors are those of [cluster.Node.Send]; for example, a message that no node handles is rejected here.
+// The exception is a duplicate [cluster.ID], which is detected after the commit and dropped without an error. Roll back
+// tx if Send returns an error.
+//
+// Messages with the same [cluster.Key] or [cluster.Topic] keep their order within a transaction, and across
+// transactions that do not overlap. To order concurrent transactions, have each one update or lock the same row before
+// it calls Send; their messages are then stored in commit order.
+//
+// Send writes to the outbox in the pool's default schema, even if tx has switched to another one. The node logs a
+// warning if committed messages do not leave the outbox.
+func (db *DB) Send(ctx context.Context, tx *sql.Tx, to cluster.Target, m cluster.Message, opts ...cluster.SendOption) error {
+	packed, err := db.node.Pack(ctx, to, m, opts...)
+	if err != nil {
+		return fmt.Errorf("sqltx: send: %w", err)
+	}
+	table, known := db.locateOutboxForSend(ctx, tx)
+	for _, p := range packed {
+		if known {
+			err = db.insertChecked(ctx, tx, table, p)
+		} else {
+			err = db.insertUnqualified(ctx, tx, p)
+		}
+		if err != nil {
+			return fmt.Errorf("sqltx: send: %w", db.addSchemaAdvice(err))
+		}
+	}
+	db.startMonitor(table)
+	if now := time.Now().UnixMilli(); now-db.lastWake.Load() > wakeInterval.Milliseconds() {
+		db.lastWake.Store(now)
+		_ = db.node.Conn().Publish(db.wakeSubject, nil) // If this is lost, the relay polls within a second.
+	}
+	return nil
+}
+
+// insertUnqualified inserts a message into whichever outbox tx sees.
+func (db *DB) insertUnqualified(ctx context.Context, tx *sql.Tx, p cluster.Packed) error {
+	_, err := tx.ExecContext(ctx, db.dialect.bindPlaceholders(insertOutbox), p.Subject, p.Data)
+	return err
+}
+
+// insertChecked inserts a message into the given table. If tx turns out to belong to a different database, it uses the
+// outbox there and warns, because only the relay of another DB can send the message.
+func (db *DB) insertChecked(ctx context.Context, tx *sql.Tx, table outboxTable, p cluster.Packed) error {
+	statement, args := insertOutbox, []any{p.Subject, p.Data}
+	if current := dialects[db.dialect].currentDatabase; current != "" {
+		statement = "INSERT INTO catga_outbox (subject, message) SELECT ?, ? WHERE " + current + " = ?"
+		args = append(args, table.database)
+	}
+	rows, err := execCount(ctx, tx, table.qualify(db.dialect.bindPlaceholders(statement)), args...)
+	if err != nil || rows > 0 || len(args) == 2 {
+		return err
+	}
+	db.foreignTxWarning.Do(func() {
+		db.log.Warn("Send was given a transaction of another database; the message is sent only if another sqltx.DB "+
+			"relays the catga_outbox there", "expected", table.database)
+	})
+	return db.insertUnqualified(ctx, tx, p)
+}
+
+// outboxTable is the location of an outbox. The zero value is whichever outbox the session sees.
+//
+// A transaction can change its schema with SET search_path or USE, so Send and the relay agree on a table only if both
+// qualify its name.
+type outboxTable struct {
+	database string // the value of the dialect's currentDatabase
+	prefix   string // the quoted schema and a dot, or empty
+}
+
+// qualify makes a statement refer to this table.
+func (t outboxTable) qualify(statement string) string {
+	return strings.ReplaceAll(statement, "catga_outbox", t.prefix+"catga_outbox")
+}
+
+// locateOutbox returns the outbox that the pool's connections see by default, and caches it. On failure it returns the
+// zero table; the statement that uses it reports the problem.
+func (db *DB) locateOutbox(ctx context.Context) (outboxTable, error) {
+	if cached := db.outbox.Load(); cached != nil {
+		return *cached, nil
+	}
+	// The query gets none of the values of ctx, because connection hooks may use them to select a tenant's schema.
+	bare, cancel := context.WithTimeout(context.Background(), locateTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	table, err := scanOutboxTable(db.sql.QueryRowContext(bare, dialects[db.dialect].locateOutbox))
+	if err == nil {
+		db.outbox.Store(&table)
+	}
+	return table, err
+}
+
+// locateOutboxForSend returns the pool's outbox and true. If the pool has no outbox, or no connection to spare for the
+// lookup, it returns the outbox that tx sees and false.
+func (db *DB) locateOutboxForSend(ctx context.Context, tx *sql.Tx) (table outboxTable, known bool) {
+	if cached := db.outbox.Load(); cached != nil {
+		return *cached, true
+	}
+	if pool := db.sql.Stats(); pool.MaxOpenConnections == 0 || pool.InUse < pool.MaxOpenConnections {
+		table, err := db.locateOutbox(ctx)
+		// A query that the server rejects is not repeated in tx, because on PostgreSQL that would abort tx.
+		if !errors.Is(err, sql.ErrNoRows) && !errors.Is(err, context.DeadlineExceeded) {
+			return table, err == nil
+		}
+	}
+	table, _ = scanOutboxTable(tx.QueryRowContext(ctx, dialects[db.dialect].locateOutbox))
+	return table, false
+}
+
+func scanOutboxTable(row *sql.Row) (outboxTable, error) {
+	var table outboxTable
+	if err := row.Scan(&table.database, &table.prefix); err != nil {
+		return outboxTable{}, err
+	}
+	return table, nil
+}
