@@ -33,7 +33,7 @@ func TestSweepBroadcasts(t *testing.T) {
 	send(t, q, store.All, "2")
 	natstest.Eventually(t, "one handles the second one", func() bool { return a.len() == 2 })
 	natstest.Eventually(t, "only the second one is left", func() bool {
-		must(q.SweepBroadcasts(t.Context()))
+		must(q.PurgeBroadcasts(t.Context()))
 		left := must(stream(t, url, "FANOUT").Info(t.Context())).State
 		return left.Msgs == 1
 	})

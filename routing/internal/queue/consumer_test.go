@@ -9,11 +9,11 @@ import (
 func TestTimes(t *testing.T) {
 	// A node that hangs is marked as dead after 4.3 s, and then its messages are released. The server
 	// must not give it any more after that.
-	if pullFor > 4200*time.Millisecond {
+	if pullExpiry > 4200*time.Millisecond {
 		t.Error("a pull request outlives its node")
 	}
 	// After its NATS server is lost, a node may need 10 s to connect to another one.
-	if ackWait < renewEvery*lookAround+10*time.Second {
+	if ackWait < ticksPerExtension*tickInterval+10*time.Second {
 		t.Error("messages run twice although their node lives")
 	}
 }

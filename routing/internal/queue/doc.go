@@ -1,24 +1,30 @@
-// Package queue brings stored messages to the handlers of a node. Package store has them.
+// Package queue delivers durable messages from the streams of package store to a node's handlers.
 //
-// If a message is stored, it is handled at least once or becomes a dead letter, whichever process, server or
-// connection fails. The streams are logs: an ack removes nothing, and the nodes that handle messages also sweep
-// them, once a second.
+// Delivery is at least once: a stored message is handled or becomes a dead letter, whichever process, server or
+// connection fails.
 //
-//  1. A node pulls as many messages as it has free places, and renews what it has every 3 s.
-//  2. A message that cannot end now moves: to the stream LATER if it failed or runs for over a
-//     minute, to the stream DEAD if it never will. Its copy is stored before it is acked.
-//  3. When a node is marked as dead, another one shortens the wait for everything in progress to
-//     300 ms and asks all nodes to renew. What nobody renews runs elsewhere. The same happens with 1.5 s after an
-//     election in NATS, and when a node has connected again.
+//  1. A node pulls as many messages as it has free handler slots, and extends their ack deadlines every 3 seconds.
+//  2. If the handler succeeds, the node acknowledges the message. An ack removes nothing from the stream, so the nodes
+//     also purge acknowledged messages, about once a second.
+//  3. If the handler fails, the node schedules a retry: it stores a delayed copy in the stream LATER and then
+//     acknowledges the original. When the copy is due, a node forwards it to the original destination. After the last
+//     attempt, the copy goes to the stream DEAD instead.
+//  4. When a node is declared dead, another node releases its messages: it shortens the ack deadline of all in-flight
+//     messages to 300 ms and asks every node to extend the deadlines of its own. The rest are redelivered. A release
+//     with 1.5 seconds follows a leader election in NATS and a reconnect.
 //
 // Where to look:
 //
-//   - When does a node pull, renew and ack? puller.go. How many messages does it ask for? window.go.
-//   - What does it do with a message? handle.go; long.go if the handler runs for over a minute; transfer.go if the
-//     message was delayed.
-//   - How does a node leave? leave.go.
-//   - Which consumers are there? consumer.go.
-//   - Who removes what is handled? sweep.go. When? sweeper.go.
-//   - How does the work of a lost node continue? release.go, transfer.go, expire.go. Package recovery
-//     decides when.
+//   - Where is a retry scheduled? scheduleRetry in retry.go. Whether to retry, and with what backoff, is decided by
+//     [handler.Runner.Next].
+//   - How does a message become a dead letter? deadletter.go.
+//   - How does a due retry, delayed message or tick reach its destination? forward.go.
+//   - When does a node pull, acknowledge and extend deadlines? puller.go. How many messages does it request? window.go.
+//   - How is a handler started, and what happens when it returns? handle.go. Keyed messages: keyed.go.
+//   - What if a handler runs for more than a minute? backup.go.
+//   - How does graceful shutdown work? leave.go.
+//   - Which JetStream consumers exist? consumer.go.
+//   - How are acknowledged messages purged? purge.go. When? purgetimer.go.
+//   - How do the messages of a dead node fail over? release.go for those in flight, transfer.go for its mailbox, and
+//     expire.go for kinds that no node handles. Package recovery decides when.
 package queue

@@ -10,69 +10,73 @@ import (
 
 var errNoHandler = errors.New("no node handles the kind")
 
-// Expire makes shared work of a kind that no node handles dead letters after 72 h. It returns when it
-// finds a younger message, or when ctx ends.
+// Expire dead-letters the work-queue messages of a kind that no node handles, once they are 72 hours old. It returns
+// when it finds a younger message or ctx is canceled.
 func (q *Queue) Expire(ctx context.Context, kind string) error {
-	work := q.work(kind)
+	work := q.workConsumer(kind)
 	var oldest streams.Message
-	var ok bool // else all are handled
+	var ok bool // false if the work queue is empty
 	err := streams.Patiently(ctx, func(ctx context.Context) (err error) {
-		if err = work.sweep(ctx, true); err == nil {
-			oldest, ok, err = streams.Get(ctx, q.NC, work.stream, streams.Query{Seq: 1, NextBySubj: work.config.FilterSubjects[0]})
+		if err = work.purgeAcked(ctx, true); err == nil {
+			oldest, ok, err = streams.Get(ctx, q.NC, work.stream,
+				streams.Query{Seq: 1, NextBySubj: work.config.FilterSubjects[0]})
 		}
 		return err
 	})
-	if err != nil || !ok || time.Since(oldest.Time) < keepFor {
+	if err != nil || !ok || time.Since(oldest.Time) < unhandledRetention {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	// One at a time: if a younger message is delivered, that counts as an attempt to run it.
-	return work.empty(ctx, 1, func(ctx context.Context, m *message) answer {
-		if time.Since(m.Time) < keepFor { // not m.Sent: its handler may have failed for days
+	// Pull one message at a time, because each delivery of a younger message counts toward maxDeliveries.
+	return work.drainOrphaned(ctx, 1, func(ctx context.Context, m *message) ackVerdict {
+		if time.Since(m.Time) < unhandledRetention { // Not m.Sent: the message may have been retried for days.
 			stop()
-			<-m.puller.leave.Done() // or it would be delivered again and again
-			return nak(0)
+			<-m.puller.leaveCtx.Done() // Wait until pulling has stopped, or the nak would loop.
+			return nakAfter(0)
 		}
-		return q.giveUp(ctx, m, m.Failures, errNoHandler)
+		return q.moveToDeadLetters(ctx, m, m.Failures, errNoHandler)
 	})
 }
 
-// empty does something with each message of a consumer whose nodes are gone, until ctx ends. What has begun by then
-// has closeWait to end.
-func (c *consumer) empty(ctx context.Context, places int, do func(context.Context, *message) answer) error {
-	c.config.InactiveThreshold = anonymousFor // if those nodes have left no consumer, none must remain
+// drainOrphaned calls process for each message of a consumer whose nodes are gone, until ctx is canceled. Calls that
+// are under way by then get handlerExitTimeout to finish.
+func (c *consumer) drainOrphaned(
+	ctx context.Context, slots int, process func(context.Context, *message) ackVerdict,
+) error {
+	c.config.InactiveThreshold = anonymousConsumerTTL // A consumer that is created here must not linger.
 	err := streams.Patiently(ctx, func(ctx context.Context) error {
-		if err := c.createMissing(ctx); err != nil {
+		if err := c.createIfMissing(ctx); err != nil {
 			return err
 		}
-		return c.sweep(ctx, true) // a node may have failed before it could do that
+		return c.purgeAcked(ctx, true) // The node may have crashed before its last purge.
 	})
 	if err == nil {
-		err = c.release(ctx, releaseIn)
+		err = c.releaseInFlight(ctx, releaseDelay)
 	}
 	if err != nil {
 		return err
 	}
-	working, end := context.WithCancel(c.q.ctx)
-	defer end()
-	c.places, c.do = places, func(m *message) {
-		told := do(working, m)
-		for told != ack && streams.Wait(ctx, deadAgain) { // in hand, because each delivery counts
-			told = do(working, m)
+	workCtx, cancelWork := context.WithCancel(c.q.ctx)
+	defer cancelWork()
+	c.slots, c.process = slots, func(m *message) {
+		verdict := process(workCtx, m)
+		// Retry here instead of sending a nak, because each delivery counts toward maxDeliveries.
+		for verdict != ack && streams.Wait(ctx, deadLetterRetryDelay) {
+			verdict = process(workCtx, m)
 		}
-		m.end(told)
+		m.finish(verdict)
 	}
-	p, err := c.pull()
+	p, err := c.startPuller()
 	if err != nil {
 		return err
 	}
 	<-ctx.Done()
 	p.stop()
-	defer time.AfterFunc(closeWait, end).Stop()
+	defer time.AfterFunc(handlerExitTimeout, cancelWork).Stop()
 	<-p.done
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), streams.AnswerWait)
 	defer cancel()
-	_ = c.confirm(ctx, p.acked)
-	return c.sweep(ctx, true)
+	_ = c.confirmAck(ctx, p.unconfirmedAck)
+	return c.purgeAcked(ctx, true)
 }

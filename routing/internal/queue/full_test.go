@@ -94,7 +94,7 @@ func TestFullFanout(t *testing.T) {
 	natstest.Eventually(t, "there is room", func() bool { return q.SendBatch(t.Context(), ms) == nil })
 	natstest.Eventually(t, "the other node handles it", func() bool { return a.of("x") == 1 })
 	_ = q.Close() // nothing writes to the log any more
-	if n := strings.Count(log.String(), "a lost node misses"); n != 1 {
+	if n := strings.Count(log.String(), "retained for an absent node"); n != 1 {
 		t.Errorf("%d nodes miss broadcasts: %s", n, &log)
 	}
 }
@@ -142,7 +142,7 @@ func TestDelayedMessagesForAFullStream(t *testing.T) {
 			if errs := q.SendBatch(t.Context(), delayed); errs != nil {
 				t.Fatal(errs)
 			}
-			<-time.After(time.Second) // they are due
+			time.Sleep(time.Second) // The messages must come due.
 			if err := q.Send(t.Context(), store.Message{To: store.All, Kind: "k", ID: "x", After: time.Millisecond}); err != nil {
 				t.Fatal(err)
 			}
@@ -217,12 +217,12 @@ func longHandlerWhileLaterIsFull(t *testing.T) {
 	send(t, q, store.Any, "long")
 	holds(t, url, "LATER", 1)
 	for _, size := range []int{10_000, 1000, 0, 0, 0, 0, 0, 0, 0, 0} {
-		<-time.After(15 * time.Millisecond) // then the sender looks again how much room there is
+		time.Sleep(15 * time.Millisecond) // The sender's cached size of LATER must expire.
 		for err := error(nil); err == nil; {
 			err = q.Send(t.Context(), store.Message{To: store.Any, Kind: "k", After: time.Hour, Data: make([]byte, size)})
 		}
 	}
-	<-time.After(4 * time.Second) // the first copy was due long ago
+	time.Sleep(4 * time.Second) // The first backup would have come due by then.
 	if n := ran.of("long"); n != 1 {
 		t.Errorf("it ran %d times", n)
 	}

@@ -167,7 +167,7 @@ func playNode(url, id, work string) {
 		case strings.Contains(m.ID, "bad"):
 			return errNo
 		}
-		<-time.After(took)
+		time.Sleep(took) // Simulate the work.
 		fmt.Println("ran", m.ID)
 		return nil
 	})})

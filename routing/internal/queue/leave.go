@@ -11,35 +11,36 @@ import (
 )
 
 const (
-	closeWait = time.Second     // for handlers whose ctx has ended
-	leaveWait = 2 * time.Second // for NATS when no handler runs any more
+	handlerExitTimeout = time.Second     // for handlers to return after their context is canceled
+	cleanupTimeout     = 2 * time.Second // for the requests to NATS after the last handler has returned
 )
 
-// Leave gives back what has not begun and waits for the handlers that run. When ctx ends, it does
-// the same as Close.
+// Leave shuts the Queue down gracefully: it stops pulling, returns the messages whose handlers have not started, and
+// waits for the running handlers. If ctx is canceled first, Leave continues like Close.
 func (q *Queue) Leave(ctx context.Context) error {
-	context.AfterFunc(ctx, q.hurry) // also after the return: package recovery may still end what it does
-	q.leaving.Do(func() { q.left = q.leave() })
-	return q.left
+	// This stays registered after Leave returns, because package recovery may still be finishing its work.
+	context.AfterFunc(ctx, q.abortHandlers)
+	q.leaveOnce.Do(func() { q.leaveErr = q.shutDown() })
+	return q.leaveErr
 }
 
-// Close ends the ctx of all handlers with the cause outcome.ErrClosed and waits for them for a
-// second. Messages that are not handled then run on another node.
+// Close cancels the context of every handler with the cause outcome.ErrClosed and waits up to a second for them to
+// return. Unfinished messages are redelivered to another node.
 func (q *Queue) Close() error {
-	q.stop() // otherwise this node gets again what its handlers give back
-	q.hurry()
-	q.leaving.Do(func() { q.left = q.leave() })
-	return q.left
+	q.stopPullers() // Stop first, or this node would pull the messages that its handlers return.
+	q.abortHandlers()
+	q.leaveOnce.Do(func() { q.leaveErr = q.shutDown() })
+	return q.leaveErr
 }
 
-// hurry ends the handlers, and whatever is left after closeWait.
-func (q *Queue) hurry() {
-	q.endHandlers(outcome.ErrClosed)
-	time.AfterFunc(closeWait, q.end)
+// abortHandlers cancels the handlers immediately, and all background work after handlerExitTimeout.
+func (q *Queue) abortHandlers() {
+	q.cancelHandlers(outcome.ErrClosed)
+	time.AfterFunc(handlerExitTimeout, q.cancel)
 }
 
-// stop ends the pull requests.
-func (q *Queue) stop() []*puller {
+// stopPullers tells all pullers to stop pulling, and returns them.
+func (q *Queue) stopPullers() []*puller {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.stopped = true
@@ -49,41 +50,41 @@ func (q *Queue) stop() []*puller {
 	return q.pullers
 }
 
-// leave waits for the handlers and then cleans up. Close ends the rest: handlers that package keys runs may
-// still need it.
-func (q *Queue) leave() error {
-	pullers := q.stop()
+// shutDown waits for the handlers and then cleans up the consumers. It normally leaves the Queue's context to Close,
+// because the handlers that package keys runs may still need it.
+func (q *Queue) shutDown() error {
+	pullers := q.stopPullers()
 	for _, p := range pullers {
 		<-p.idle
 	}
-	if q.handlers.Err() != nil && !q.NC.IsConnected() {
-		q.end() // nobody hears what this node has to say, and there is no time to wait
+	if q.handlerCtx.Err() != nil && !q.NC.IsConnected() {
+		q.cancel() // An aborted node without a connection has no reason to wait for NATS.
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(q.ctx), leaveWait)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(q.ctx), cleanupTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, q.end)()
+	defer context.AfterFunc(ctx, q.cancel)()
 	for _, p := range pullers {
 		<-p.done
 	}
-	if err := together(pullers, func(p *puller) error { return p.cleanUp(ctx) }); err != nil {
-		return fmt.Errorf("what was handled last may run again: %w", err)
+	if err := forEachConcurrently(pullers, func(p *puller) error { return p.cleanUp(ctx) }); err != nil {
+		return fmt.Errorf("recently handled messages may be redelivered: %w", err)
 	}
 	return nil
 }
 
-// cleanUp sweeps if everything is handled. Otherwise another node will do that, and it must know
-// what is handled. A node with a name keeps its consumers: it may come back.
+// cleanUp confirms the last ack, and purges the consumer's messages if none is left to handle. Otherwise the purge is
+// left to another node. Only an anonymous node deletes its consumers, because a named one may return.
 func (p *puller) cleanUp(ctx context.Context) error {
-	_ = p.confirm(ctx, p.acked) // if the servers do not answer, info says why
-	i, err := p.info(ctx)
+	_ = p.confirmAck(ctx, p.unconfirmedAck) // If this fails, fetchInfo reports why.
+	i, err := p.fetchInfo(ctx)
 	if err != nil {
 		return err
 	}
 	empty := i.NumPending == 0 && i.NumAckPending == 0
 	if empty {
-		err = p.purgeHandled(ctx, i)
+		err = p.purgeToAckFloor(ctx, i)
 	}
-	if p.own && p.q.Anonymous && (empty || p.base == store.Fanout) {
+	if p.exclusive && p.q.Anonymous && (empty || p.base == store.Fanout) {
 		err = errors.Join(err, p.delete(ctx))
 	}
 	return err

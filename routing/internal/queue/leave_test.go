@@ -27,7 +27,7 @@ func TestLeave(t *testing.T) {
 	var a, b runs
 	slow := func(r *runs) handler.Kind {
 		return handler.Kind{Concurrency: 4, Handle: handle(func(_ context.Context, m *handler.Message) error {
-			<-time.After(20 * time.Millisecond)
+			time.Sleep(20 * time.Millisecond) // Simulate the work.
 			r.add(m.ID)
 			return nil
 		})}

@@ -49,7 +49,7 @@ func TestReleaseOfAKilledNode(t *testing.T) {
 		t.Error("they came again after the ack wait")
 	}
 	// What runs twice does so when the server has waited for the 300 ms of the release.
-	<-time.After(500 * time.Millisecond)
+	time.Sleep(500 * time.Millisecond) // The shortened ack deadline must pass.
 	close(finish)
 	holds(t, url, "WORK", 0)
 	for id, n := range ran.n {
@@ -168,7 +168,7 @@ func TestReleaseWhileAllPlacesAreBusy(t *testing.T) {
 	if err := q.Release(t.Context(), "k"); err != nil {
 		t.Fatal(err)
 	}
-	<-time.After(2 * time.Second)
+	time.Sleep(2 * time.Second) // The shortened ack deadline must pass while the handlers are busy.
 	begin := time.Now()
 	close(finish)
 	natstest.Eventually(t, "it runs elsewhere", func() bool { return ran.of("slow") > 0 })
@@ -191,7 +191,7 @@ func TestElectionsWhileMessagesAreDelivered(t *testing.T) {
 	end := load(t, open(t, url, c), store.Any, 0, &ran)
 	nc := natstest.Dial(t, url)
 	for range 8 {
-		<-time.After(700 * time.Millisecond)
+		time.Sleep(700 * time.Millisecond) // Let messages flow between elections.
 		stepDown(nc)
 	}
 	end()
@@ -209,7 +209,7 @@ func TestConnectionBreaksWhileMessagesAreDelivered(t *testing.T) {
 	for to, pause := range map[store.Target]time.Duration{store.Any: 0, store.Node("a"): 8 * time.Millisecond, store.All: 0} {
 		end := load(t, q, to, pause, &ran) // a mailbox must not get full
 		for range 8 {
-			<-time.After(300 * time.Millisecond)
+			time.Sleep(300 * time.Millisecond) // Let messages flow between disconnects.
 			proxy.Drop()
 		}
 		end()
@@ -229,7 +229,7 @@ func TestLeaveWhileMessagesAreDelivered(t *testing.T) {
 	c.Node = "a"
 	for i := range 12 {
 		q := start(t, servers[i%3].URL(), c, ran.kind())
-		<-time.After(300 * time.Millisecond)
+		time.Sleep(300 * time.Millisecond) // Let the node receive messages before it leaves.
 		if err := q.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -246,7 +246,7 @@ func load(t *testing.T, q *queue.Queue, to store.Target, pause time.Duration, ra
 	for sender := range 16 {
 		sending.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				<-time.After(pause)
+				time.Sleep(pause) // Pace the sender.
 				id := fmt.Sprint(to, sender, "-", i)
 				if q.Send(t.Context(), store.Message{To: to, Kind: "k", ID: id}) == nil {
 					sent.add(id)
@@ -284,7 +284,7 @@ func TestElectionWhileOldMessagesRun(t *testing.T) {
 	for i := range 16 {
 		send(t, q, store.Any, fmt.Sprint(i))
 	}
-	<-time.After(16 * time.Second)
+	time.Sleep(16 * time.Second) // The messages must be older than the ack deadline.
 	var ran, again runs
 	finish := make(chan struct{})
 	c.Node = "a"
@@ -292,9 +292,9 @@ func TestElectionWhileOldMessagesRun(t *testing.T) {
 	natstest.Eventually(t, "all run", func() bool { return ran.len() == 16 })
 	c.Node = "b"
 	start(t, url, c, again.kind())
-	<-time.After(time.Second) // the next regular renewal comes after 3 s
+	time.Sleep(time.Second) // Stay ahead of the regular extension after 3 s.
 	stepDown(natstest.Dial(t, url))
-	<-time.After(3 * time.Second)
+	time.Sleep(3 * time.Second) // A wrong redelivery needs time to happen.
 	close(finish)
 	holds(t, url, "WORK", 0)
 	if again.len() > 0 {
@@ -316,7 +316,7 @@ func TestReleaseWhileANodeLosesItsConnection(t *testing.T) {
 	lost.kill()
 	begin := time.Now()
 	for ran.of("slow") == 0 && time.Since(begin) < 12*time.Second {
-		<-time.After(time.Second)
+		time.Sleep(time.Second) // Disconnect once a second.
 		proxy.Drop()
 	}
 	if ran.of("slow") == 0 {
@@ -374,7 +374,7 @@ func longHandler(t *testing.T) {
 	send(t, q, store.Any, "long", "x", "y")
 	natstest.Eventually(t, "all run", func() bool { return ran.len() == 3 })
 	holds(t, url, "WORK", 0)
-	<-time.After(2 * time.Second) // longer than a copy waits
+	time.Sleep(2 * time.Second) // A backup that is not replaced would come due by then.
 	if ran.of("long") != 1 {
 		t.Error("the copy ran although the node lives")
 	}
@@ -405,14 +405,14 @@ func TestBusyAfterAReconnect(t *testing.T) {
 	var ran runs
 	join(t, proxy.URL(), "a", handler.Kind{Handle: handle(func(_ context.Context, m *handler.Message) error { ran.add(m.ID); <-finish; return nil })})
 	q := open(t, server.URL(), config{Node: "sender"})
-	<-time.After(500 * time.Millisecond) // the node asks
+	time.Sleep(500 * time.Millisecond) // Let the node send a pull request.
 	proxy.Drop()
-	<-time.After(1200 * time.Millisecond) // and asks again
+	time.Sleep(1200 * time.Millisecond) // Let it reconnect and send another one.
 	for i := range 17 {
 		send(t, q, store.Any, fmt.Sprint(i))
 	}
 	natstest.Eventually(t, "it runs as many as it can", func() bool { return ran.len() == 16 })
-	<-time.After(500 * time.Millisecond) // the last one comes and goes
+	time.Sleep(500 * time.Millisecond) // Let the surplus message arrive and be returned.
 	close(finish)
 	holds(t, server.URL(), "WORK", 0)
 	for l, err := range q.DeadLetters().List(t.Context(), "") {

@@ -8,50 +8,51 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// held is a message that the server has given us.
-type held struct {
+// delivery is the puller's state for one in-flight message. Only the event loop accesses it.
+type delivery struct {
 	*message
-	reply  string
-	answer answer
-	runs   bool
-	told   bool // the server knows the answer
-	looks  int  // until a copy of it is stored, because it runs for long
-	before int  // what was handled before it began, or before its last copy
+	reply            string // the ack subject of the latest delivery
+	verdict          ackVerdict
+	running          bool
+	settled          bool // whether a final verdict has been published
+	ticksUntilBackup int
+	weightAtStart    int // the puller's ackedWeight at delivery or at the last backup
 }
 
-// message is a message that the server has delivered.
+// message is a delivered message, as a worker sees it.
 type message struct {
 	*store.Entry
 	puller *puller
-	copies copies
-	turn   *handler.Turn // of a message to this node whose kind it handles
+	backup backupState
+	turn   *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
 }
 
-// end tells the puller what has become of m. Nothing of it runs here any more.
-func (m *message) end(a answer) {
+// finish reports the verdict for m to the puller. It must be called exactly once, when processing is over.
+func (m *message) finish(a ackVerdict) {
 	if m.turn != nil {
 		m.turn.Pass()
 	}
-	m.puller.ends <- end{m.Seq, a}
+	m.puller.results <- result{m.Seq, a}
 }
 
-// end says what has become of a message.
-type end struct {
-	seq    uint64
-	answer answer
+// result is a worker's report that a message is finished.
+type result struct {
+	seq     uint64
+	verdict ackVerdict
 }
 
-// answer is what the server is told about a message.
-type answer string
+// ackVerdict is the payload of a JetStream acknowledgment.
+type ackVerdict string
 
 const (
-	ack   answer = "+ACK"
-	renew answer = "+WPI" // it still runs
+	ack        ackVerdict = "+ACK"
+	inProgress ackVerdict = "+WPI" // extends the ack deadline
 )
 
-func nak(d time.Duration) answer {
+// nakAfter returns the negative acknowledgment that redelivers a message after d.
+func nakAfter(d time.Duration) ackVerdict {
 	if d <= 0 {
 		return "-NAK"
 	}
-	return answer(fmt.Sprintf(`-NAK {"delay": %d}`, d))
+	return ackVerdict(fmt.Sprintf(`-NAK {"delay": %d}`, d))
 }

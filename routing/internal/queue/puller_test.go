@@ -31,9 +31,9 @@ func TestIdleTraffic(t *testing.T) {
 		}
 		return v.In + v.Out
 	}
-	<-time.After(time.Second) // what Start does is over
+	time.Sleep(time.Second) // Let the traffic of Start subside.
 	before := messages()
-	<-time.After(8 * time.Second)
+	time.Sleep(8 * time.Second) // This is the measured period.
 	if n := messages() - before; n < 8 || n > 24 {
 		t.Errorf("%d messages in 8 s, want 16", n)
 	}

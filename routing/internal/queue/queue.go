@@ -17,38 +17,40 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// Config says what a node handles, and asks the rest of the node.
+// Config lists what a node handles and gives the Queue access to the node's view of the cluster.
 type Config struct {
-	// Kinds are the kinds that the node handles. A node without kinds only sends.
+	// Kinds maps each kind that the node handles to its runner. A node without kinds only sends.
 	Kinds map[string]*handler.Runner
-	// Mail is what becomes of messages to this node whose kind it does not handle.
-	Mail      Mail
-	Anonymous bool // nobody comes back under the name of the node
-	// Share returns how many nodes handle a kind, or any kind if it is empty: more nodes sweep less
-	// often each. This node does what one of them does for all if mine is true. nil: it is alone.
+	// Mail is the policy for messages in this node's mailbox whose kind it does not handle.
+	Mail Mail
+	// Anonymous is set if the node's ID is never reused, so that its consumers can be deleted when it leaves.
+	Anonymous bool
+	// Share returns the number of nodes that handle a kind, or any kind if kind is empty, and whether this node is the
+	// one that performs the duties they have in common. The more nodes there are, the less often each one purges. If
+	// Share is nil, the node is alone.
 	Share func(kind string) (nodes int, mine bool)
-	// Meant returns whether a broadcast is for this node. nil: always.
+	// Meant reports whether this node matches the selector of a broadcast. If Meant is nil, it always does.
 	Meant func(h nats.Header) bool
-	// TookOver is told when shared work runs here that was delivered before. nil: nobody is.
+	// TookOver, if not nil, is called when a redelivered work-queue message starts on this node.
 	TookOver func()
 }
 
-// Queue brings stored messages to the handlers of a node.
+// Queue delivers durable messages to the handlers of one node.
 type Queue struct {
 	*store.Store
 	Config
-	hub *natsconn.Hub // of touches and elections
+	hub *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
-	ctx         context.Context // of everything in the background
-	end         context.CancelFunc
-	handlers    context.Context // of the handlers
-	endHandlers context.CancelCauseFunc
+	ctx            context.Context // the lifetime of all background work
+	cancel         context.CancelFunc
+	handlerCtx     context.Context // the parent of every handler's context
+	cancelHandlers context.CancelCauseFunc
 
-	mu      sync.Mutex
-	pullers []*puller
-	stopped bool
-	leaving sync.Once
-	left    error
+	mu        sync.Mutex
+	pullers   []*puller
+	stopped   bool
+	leaveOnce sync.Once
+	leaveErr  error
 }
 
 // New returns the Queue of a node. It does no I/O before Prepare.
@@ -63,46 +65,47 @@ func New(s *store.Store, c Config) *Queue {
 		c.TookOver = func() {}
 	}
 	q := &Queue{Store: s, Config: c, hub: natsconn.NewHub(s.NC)}
-	q.ctx, q.end = context.WithCancel(context.Background())
-	q.handlers, q.endHandlers = context.WithCancelCause(context.Background())
+	q.ctx, q.cancel = context.WithCancel(context.Background())
+	q.handlerCtx, q.cancelHandlers = context.WithCancelCause(context.Background())
 	return q
 }
 
-// consumers returns the consumers that the node pulls from: its mailbox, the broadcasts, what is
-// due, and one for each kind.
-func (q *Queue) consumers() []*consumer {
+// allConsumers returns the consumers that the node pulls from: its mailbox, its broadcasts, the due messages, and the
+// work queue of each kind.
+func (q *Queue) allConsumers() []*consumer {
 	if len(q.Kinds) == 0 {
-		return nil // without a filter, all broadcasts would arrive
+		return nil // A broadcast consumer without filters would receive every kind.
 	}
 	kinds := slices.Sorted(maps.Keys(q.Kinds))
-	all := []*consumer{q.mailbox(q.Node), q.broadcasts(q.Node, kinds...), q.due()}
+	all := []*consumer{q.mailboxConsumer(q.Node), q.broadcastConsumer(q.Node, kinds...), q.dueConsumer()}
 	for _, kind := range kinds {
-		all = append(all, q.work(kind))
+		all = append(all, q.workConsumer(kind))
 	}
 	return all
 }
 
-// Prepare creates the consumers of the node, so that what is sent to it waits until Start. It may
-// be repeated.
+// Prepare creates the node's consumers, so that messages sent to the node are retained until Start. It is idempotent.
 func (q *Queue) Prepare(ctx context.Context) error {
-	return together(q.consumers(), func(c *consumer) error { return streams.Patiently(ctx, c.prepare) })
-}
-
-// Start begins to pull messages. It is called once, after Prepare.
-func (q *Queue) Start(ctx context.Context) error {
-	if err := q.pull(); err != nil {
-		return err
-	}
-	// What a former process under this name had comes again at once.
-	return together(q.consumers(), func(c *consumer) error {
-		if !c.own {
-			return nil
-		}
-		return c.release(ctx, releaseIn)
+	return forEachConcurrently(q.allConsumers(), func(c *consumer) error {
+		return streams.Patiently(ctx, c.createAtJoin)
 	})
 }
 
-func (q *Queue) pull() error {
+// Start begins pulling messages. It must be called once, after Prepare.
+func (q *Queue) Start(ctx context.Context) error {
+	if err := q.startPullers(); err != nil {
+		return err
+	}
+	// Release the messages that a previous process with this node ID left in flight.
+	return forEachConcurrently(q.allConsumers(), func(c *consumer) error {
+		if !c.exclusive {
+			return nil
+		}
+		return c.releaseInFlight(ctx, releaseDelay)
+	})
+}
+
+func (q *Queue) startPullers() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -111,8 +114,8 @@ func (q *Queue) pull() error {
 	case q.pullers != nil:
 		return outcome.ErrJoined
 	}
-	for _, c := range q.consumers() {
-		p, err := c.pull()
+	for _, c := range q.allConsumers() {
+		p, err := c.startPuller()
 		if err != nil {
 			return err
 		}
@@ -121,14 +124,13 @@ func (q *Queue) pull() error {
 	return nil
 }
 
-// Check returns an error if a consumer of this node is missing, or if the server does not answer
-// its pull requests.
+// Check returns an error if one of the node's consumers is missing or the server does not answer its pull requests.
 func (q *Queue) Check(ctx context.Context) error {
 	q.mu.Lock()
 	pullers := slices.Clone(q.pullers)
 	q.mu.Unlock()
-	return together(pullers, func(p *puller) error {
-		_, err := p.info(ctx)
+	return forEachConcurrently(pullers, func(p *puller) error {
+		_, err := p.fetchInfo(ctx)
 		if err == nil && p.unanswered.Load() > 1 {
 			err = fmt.Errorf("consumer %s of %s: NATS does not answer pull requests", p.name(), p.stream)
 		}
@@ -136,8 +138,8 @@ func (q *Queue) Check(ctx context.Context) error {
 	})
 }
 
-// together does something with all values at the same time.
-func together[T any](all []T, do func(T) error) error {
+// forEachConcurrently calls do for every value concurrently and joins the errors.
+func forEachConcurrently[T any](all []T, do func(T) error) error {
 	errs := make([]error, len(all))
 	var running sync.WaitGroup
 	for i, v := range all {

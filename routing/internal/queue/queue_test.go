@@ -38,7 +38,7 @@ func TestSendToAnyToOneAndToAll(t *testing.T) {
 	if a.len() < 130 || b.len() < 230 {
 		t.Errorf("the work is not shared: %d, %d", a.len(), b.len())
 	}
-	if _, err := qa.SweepBroadcasts(t.Context()); err != nil {
+	if _, err := qa.PurgeBroadcasts(t.Context()); err != nil {
 		t.Error(err)
 	}
 	for _, name := range []string{"WORK", "MAIL", "FANOUT"} {
@@ -116,7 +116,7 @@ func TestSlowHandlerDoesNotFillTheMailbox(t *testing.T) {
 		}
 		sent += len(batch)
 		natstest.Eventually(t, "they are handled", func() bool { return ran.len() == sent })
-		<-time.After(time.Second / 3)
+		time.Sleep(time.Second / 3) // Leave time for a purge.
 	}
 	close(end)
 	holds(t, url, "MAIL", 0)

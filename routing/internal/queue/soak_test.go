@@ -51,13 +51,13 @@ func TestSoak(t *testing.T) {
 				names[i].Store(id)
 				read := make(chan struct{})
 				go func() { l.read(p, id); close(read) }()
-				<-time.After(min(time.Duration(1000+rand.IntN(4000))*time.Millisecond, time.Until(end)))
+				time.Sleep(min(time.Duration(1000+rand.IntN(4000))*time.Millisecond, time.Until(end))) // Let the node work for a random time.
 				if time.Now().After(end) {
 					return // it handles the rest
 				}
 				p.kill()
 				<-read
-				<-time.After(500 * time.Millisecond) // until a crash is seen
+				time.Sleep(500 * time.Millisecond) // Simulate the time to detect a crash.
 				l.mark(id)
 				if err := q.Release(t.Context(), "k"); err != nil {
 					t.Logf("release: %v", err) // the messages come again after the ack wait
@@ -72,10 +72,10 @@ func TestSoak(t *testing.T) {
 	}
 	nodes.Go(func() {
 		for i := 0; time.Until(end) > 3*time.Second; i++ {
-			<-time.After(min(time.Duration(5**soakServers)*time.Second, *soakFor/3)) // an election takes up to 9 s
+			time.Sleep(min(time.Duration(5**soakServers)*time.Second, *soakFor/3)) // An election takes up to 9 s.
 			s := servers[i%len(servers)]
 			s.Kill()
-			<-time.After(500 * time.Millisecond)
+			time.Sleep(500 * time.Millisecond) // The server stays down for a moment.
 			s.Restart(t)
 		}
 	})
@@ -91,7 +91,7 @@ func TestSoak(t *testing.T) {
 					to = store.Node(name)
 				}
 				l.sent(t, id, q.Send(t.Context(), store.Message{To: to, Kind: "k", ID: id}))
-				<-time.After(time.Duration(rand.IntN(20)) * time.Millisecond)
+				time.Sleep(time.Duration(rand.IntN(20)) * time.Millisecond) // Pace the sender.
 			}
 		})
 	}
@@ -172,7 +172,7 @@ func (l *ledger) compare(t *testing.T, q *queue.Queue) {
 		return ids
 	}
 	for end := time.Now().Add(40 * time.Second); len(missing()) > 0 && time.Now().Before(end); {
-		<-time.After(200 * time.Millisecond)
+		time.Sleep(200 * time.Millisecond) // Poll until the deadline.
 	}
 	if ids := missing(); len(ids) > 0 {
 		t.Errorf("%d were stored and not handled, such as %v", len(ids), ids[:min(len(ids), 10)])

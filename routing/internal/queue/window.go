@@ -6,46 +6,50 @@ import (
 	"time"
 )
 
-// window is what a node has asked a consumer for. The clock comes with the arguments.
-type window struct {
-	places   int       // for messages
-	inbox    string    // all reply subjects begin with this
-	prefix   string    // and those of the requests that are not lost with this
-	requests int       // so far
-	asked    int       // messages that the requests may still bring
-	at       time.Time // of the last one
+// pullWindow tracks a puller's outstanding pull requests. It has no clock of its own: callers pass the time.
+type pullWindow struct {
+	slots       int    // the limit of in-flight messages
+	inbox       string // the prefix of all reply subjects
+	prefix      string // the prefix of the reply subjects of requests that are not abandoned
+	requests    int    // a counter that makes reply subjects unique
+	outstanding int    // messages that the pending requests may still deliver
+	lastRequest time.Time
 }
 
-// wants returns how many messages to ask for while some places are busy. It asks before all of the last ones have
-// arrived, but not for each place by itself.
-func (w *window) wants(busy int) int {
-	free := w.places - busy - w.asked
-	if free < 1 || w.asked > 0 && free < w.places/2 {
+// nextBatchSize returns how many messages to request while busy slots are in use, or 0 to wait. While a request is
+// pending, the next one waits until half of the slots are free, which pipelines requests without sending one per
+// message.
+func (w *pullWindow) nextBatchSize(busy int) int {
+	free := w.slots - busy - w.outstanding
+	if free < 1 || w.outstanding > 0 && free < w.slots/2 {
 		return 0
 	}
 	return free
 }
 
-// ask notes a request for n messages and returns its reply subject. Each one has its own: if two end together with
-// the same, the server says so only once.
-func (w *window) ask(n int, now time.Time) (reply string) {
-	w.asked, w.at = w.asked+n, now
+// addRequest records a request for n messages and returns its reply subject. Each request gets its own, because the
+// server sends only one status for requests that share a subject and expire together.
+func (w *pullWindow) addRequest(n int, now time.Time) (reply string) {
+	w.outstanding, w.lastRequest = w.outstanding+n, now
 	w.requests++
 	return w.prefix + strconv.Itoa(w.requests)
 }
 
-// got notes that n of the messages have arrived, or will not come any more.
-func (w *window) got(n int) { w.asked = max(w.asked-n, 0) }
+// markReceived records that n requested messages have arrived or never will.
+func (w *pullWindow) markReceived(n int) { w.outstanding = max(w.outstanding-n, 0) }
 
-// silent returns whether the last request has no answer although its time is over.
-func (w *window) silent(now time.Time) bool { return w.asked > 0 && now.Sub(w.at) > silence }
+// timedOut reports whether the last request is overdue without a reply.
+func (w *pullWindow) timedOut(now time.Time) bool {
+	return w.outstanding > 0 && now.Sub(w.lastRequest) > pullTimeout
+}
 
-// lose gives up all requests. What the server still says of them is not for the next ones.
-func (w *window) lose() {
-	w.asked = 0
+// abandonRequests gives up on all pending requests. It changes the prefix, so that their late statuses are not
+// attributed to new requests.
+func (w *pullWindow) abandonRequests() {
+	w.outstanding = 0
 	w.requests++
 	w.prefix = w.inbox + strconv.Itoa(w.requests) + "."
 }
 
-// has returns whether a subject is that of a request that is not lost.
-func (w *window) has(subject string) bool { return strings.HasPrefix(subject, w.prefix) }
+// ownsSubject reports whether subject is the reply subject of a request that is not abandoned.
+func (w *pullWindow) ownsSubject(subject string) bool { return strings.HasPrefix(subject, w.prefix) }

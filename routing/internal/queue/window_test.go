@@ -22,8 +22,8 @@ func TestWindowWants(t *testing.T) {
 		{"one place", 1, 0, 0, 1},
 		{"one place, and its message is on its way", 1, 1, 0, 0},
 	} {
-		w := window{places: c.places, asked: c.asked}
-		if n := w.wants(c.busy); n != c.want {
+		w := pullWindow{slots: c.places, outstanding: c.asked}
+		if n := w.nextBatchSize(c.busy); n != c.want {
 			t.Errorf("%s: it wants %d, want %d", c.what, n, c.want)
 		}
 	}
@@ -31,22 +31,22 @@ func TestWindowWants(t *testing.T) {
 
 func TestWindowLosesRequests(t *testing.T) {
 	now := time.Now()
-	w := window{places: 8, inbox: "_INBOX.x."}
-	w.lose()
-	first, second := w.ask(3, now), w.ask(5, now)
-	if first == second || !strings.HasPrefix(first, w.inbox) || !w.has(first) || !w.has(second) {
+	w := pullWindow{slots: 8, inbox: "_INBOX.x."}
+	w.abandonRequests()
+	first, second := w.addRequest(3, now), w.addRequest(5, now)
+	if first == second || !strings.HasPrefix(first, w.inbox) || !w.ownsSubject(first) || !w.ownsSubject(second) {
 		t.Fatalf("the reply subjects are %s and %s", first, second)
 	}
-	if w.wants(0) != 0 || w.silent(now.Add(silence)) || !w.silent(now.Add(silence+1)) {
+	if w.nextBatchSize(0) != 0 || w.timedOut(now.Add(pullTimeout)) || !w.timedOut(now.Add(pullTimeout+1)) {
 		t.Errorf("it does not know what it waits for: %+v", w)
 	}
-	w.got(9) // the server may send more than it was asked for
-	if w.wants(0) != 8 || w.silent(now.Add(time.Hour)) {
+	w.markReceived(9) // the server may send more than it was asked for
+	if w.nextBatchSize(0) != 8 || w.timedOut(now.Add(time.Hour)) {
 		t.Errorf("it still waits: %+v", w)
 	}
-	w.ask(8, now)
-	w.lose()
-	if w.wants(0) != 8 || w.has(first) || w.has(second) || !w.has(w.ask(8, now)) {
+	w.addRequest(8, now)
+	w.abandonRequests()
+	if w.nextBatchSize(0) != 8 || w.ownsSubject(first) || w.ownsSubject(second) || !w.ownsSubject(w.addRequest(8, now)) {
 		t.Errorf("it listens to lost requests: %+v", w)
 	}
 }

@@ -121,7 +121,7 @@ func (r *Recovery) scanStreams(ctx context.Context) (stored store.Contents, ok b
 		r.warnOnError(ctx, err, "cannot scan for orphaned messages; retrying")
 		return stored, false
 	}
-	_, err = r.q.SweepBroadcasts(scanCtx)
+	_, err = r.q.PurgeBroadcasts(scanCtx)
 	r.warnOnError(ctx, err, "cannot purge handled broadcasts; retrying at the next scan")
 	return stored, true
 }

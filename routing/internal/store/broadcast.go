@@ -12,26 +12,25 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// joinTime is how long a node may have a consumer before all others know the node.
-const joinTime = 3 * time.Second
+// joinGracePeriod is how long a joining node may have a consumer before all other nodes know about it.
+const joinGracePeriod = 3 * time.Second
 
-// SweepBroadcasts removes the broadcasts that every node has handled. It returns whether that was at
-// least half of all. One node of the cluster does this from time to time, and a sender that finds the
-// stream full.
-func (s *Store) SweepBroadcasts(ctx context.Context) (most bool, err error) {
+// PurgeBroadcasts removes the broadcasts that every node has handled, and reports whether those were at least half of
+// the stream. One node per cluster calls it periodically, and so does a sender that finds the stream full.
+func (s *Store) PurgeBroadcasts(ctx context.Context) (most bool, err error) {
 	i, err := streams.Info(ctx, s.JS, s.Stream(Fanout), ">")
 	if err != nil {
-		return false, fmt.Errorf("sweep broadcasts: %w", err)
+		return false, fmt.Errorf("purge broadcasts: %w", err)
 	}
 	if i.State.Msgs == 0 {
 		return false, nil
 	}
-	floors := map[string]uint64{} // by subject: up to there, all nodes have handled it
+	floors := map[string]uint64{} // per subject, the sequence up to which all nodes have acknowledged
 	for subject := range i.State.Subjects {
 		floors[subject] = i.State.LastSeq
 	}
-	// A consumer that is created from now on begins after LastSeq.
-	nodes, err := s.listeners(ctx)
+	// A consumer that is missing from this list was created later, so it starts after LastSeq.
+	nodes, err := s.broadcastConsumers(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -53,29 +52,30 @@ func (s *Store) SweepBroadcasts(ctx context.Context) (most bool, err error) {
 	return removed >= int(i.State.Msgs+1)/2, nil
 }
 
-// makeRoom removes broadcasts because their stream is full: first those that every node has handled,
-// and then those that wait only for nodes that are gone.
-func (s *Store) makeRoom(ctx context.Context) (ok bool) {
-	most, err := s.SweepBroadcasts(ctx)
+// freeBroadcastSpace makes space in a full FANOUT. It purges the broadcasts that every node has handled and, if that
+// frees less than half, also those that are retained only for nodes that are gone.
+func (s *Store) freeBroadcastSpace(ctx context.Context) (ok bool) {
+	most, err := s.PurgeBroadcasts(ctx)
 	if err == nil && !most {
 		var nodes []*jetstream.ConsumerInfo
-		nodes, err = s.listeners(ctx)
+		nodes, err = s.broadcastConsumers(ctx)
 		for _, c := range nodes {
-			joins := c.TimeStamp.Sub(c.Created) < joinTime
-			if id, _ := wire.ParseNodeConsumer(c.Name); !joins && s.Gone(id) && s.JS.DeleteConsumer(ctx, c.Stream, c.Name) == nil {
-				s.Log.Warn("the stream of broadcasts was full: a lost node misses what it kept", "node", id)
+			joins := c.TimeStamp.Sub(c.Created) < joinGracePeriod
+			if id, _ := wire.ParseNodeConsumer(c.Name); !joins && s.Gone(id) &&
+				s.JS.DeleteConsumer(ctx, c.Stream, c.Name) == nil {
+				s.Log.Warn("broadcast stream is full; dropped the broadcasts retained for an absent node", "node", id)
 			}
 		}
 		if err == nil {
-			_, err = s.SweepBroadcasts(ctx)
+			_, err = s.PurgeBroadcasts(ctx)
 		}
 	}
 	return err == nil
 }
 
-// listeners returns the consumers of all nodes that get broadcasts. It returns an error if any is
-// missing: what its node has not handled would be removed.
-func (s *Store) listeners(ctx context.Context) ([]*jetstream.ConsumerInfo, error) {
+// broadcastConsumers returns the FANOUT consumers of all nodes. An incomplete list is an error, because the caller
+// would purge broadcasts that an omitted node has not handled.
+func (s *Store) broadcastConsumers(ctx context.Context) ([]*jetstream.ConsumerInfo, error) {
 	all, err := streams.Consumers(ctx, s.NC, s.Stream(Fanout))
 	return slices.DeleteFunc(all, func(c *jetstream.ConsumerInfo) bool {
 		_, ofNode := wire.ParseNodeConsumer(c.Name)

@@ -11,19 +11,19 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Contents says for whom there are messages. Some of them may have just been handled.
+// Contents lists the mailboxes and work queues that hold messages, including handled ones that are not purged yet.
 type Contents struct {
-	Mailboxes map[string]bool // by node: whether a selector chose it for some of the messages
-	Work      map[string]bool // kinds of shared work
+	Mailboxes map[string]bool // per node, whether a selector routed some of the messages to it
+	Work      map[string]bool // the kinds with a non-empty work queue
 }
 
-// Contents lists for whom there are messages.
+// Contents scans MAIL and WORK for subjects that hold messages.
 func (s *Store) Contents(ctx context.Context) (Contents, error) {
 	out := Contents{Mailboxes: map[string]bool{}, Work: map[string]bool{}}
 	for _, stream := range []string{Mail, Work} {
 		i, err := streams.Info(ctx, s.JS, s.Stream(stream), ">")
 		if err != nil {
-			return out, fmt.Errorf("list what is stored in %s: %w", stream, err)
+			return out, fmt.Errorf("list the subjects of %s: %w", stream, err)
 		}
 		for subject := range i.State.Subjects {
 			to, kind := wire.ParseDestination(s.names.Relative(subject))
@@ -37,7 +37,7 @@ func (s *Store) Contents(ctx context.Context) (Contents, error) {
 	return out, nil
 }
 
-// Known returns whether a node has ever handled the kind: then there is a consumer for it.
+// Known reports whether some node has handled the kind, which is the case if the kind's work-queue consumer exists.
 func (s *Store) Known(ctx context.Context, kind string) (bool, error) {
 	err := streams.Patiently(ctx, func(ctx context.Context) error {
 		_, err := streams.Consumer(ctx, s.JS, s.Stream(Work), s.Naming.WorkConsumer(kind))

@@ -19,19 +19,20 @@ import (
 
 const stackLimit = 4 << 10 // bytes
 
-// Bury stores e as a dead letter after that many attempts.
-func (s *Store) Bury(ctx context.Context, e *Entry, attempts int, reason error) error {
-	letter := e.copy(s.names.Subject(wire.DeadLetter, e.Kind), s.Name(e)+".dead",
+// PutDeadLetter stores e as a dead letter, with the number of attempts and the reason for giving up.
+func (s *Store) PutDeadLetter(ctx context.Context, e *Entry, attempts int, reason error) error {
+	letter := e.newCopy(s.names.Subject(wire.DeadLetter, e.Kind), s.UniqueName(e)+".dead",
 		wire.HeaderDeadReason, outcome.OneLine(reason), wire.HeaderDeadNode, s.Node,
-		wire.HeaderDeadAttempts, strconv.Itoa(attempts), wire.HeaderDeadSubject, s.names.Absolute(e.Home))
+		wire.HeaderDeadAttempts, strconv.Itoa(attempts), wire.HeaderDeadSubject, s.names.Absolute(e.Destination))
 	if p, ok := errors.AsType[*handler.PanicError](reason); ok {
 		letter.Header[wire.HeaderDeadStack] = []string{strconv.Quote(p.Stack[:min(len(p.Stack), stackLimit)])}
 	}
 	return s.putCopy(ctx, letter)
 }
 
-// putCopy stores a message that was stored before. A copy has more headers, so those that only explain it are left out if
-// the stream would not take it. Otherwise a message of the largest size could neither move nor become a dead letter.
+// putCopy stores a copy of a message that was stored before. The copy has additional headers, so if it exceeds the size
+// limits, informational headers are dropped, least important first. Otherwise a message of the maximum size could be
+// neither moved nor dead-lettered.
 func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 	excess := func() int {
 		size := m.Size() - len(m.Subject)
@@ -44,17 +45,18 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 		m.Header[wire.HeaderDeadReason] = []string{strings.ToValidUTF8(reason[:max(len(reason)-excess(), 0)], "")}
 	}
 	for _, name := range [...]string{
-		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, HeaderDeliveries, wire.HeaderSent, wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID, wire.HeaderDeadSubject,
+		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, HeaderDeliveries, wire.HeaderSent,
+		wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID, wire.HeaderDeadSubject,
 	} {
 		if excess() > 0 {
 			delete(m.Header, name)
 		}
 	}
-	return s.put(ctx, m)
+	return s.putMessage(ctx, m)
 }
 
-// letter reads a dead letter.
-func (s *Store) letter(m streams.Message) deadletters.Letter {
+// parseDeadLetter parses a message of DEAD.
+func (s *Store) parseDeadLetter(m streams.Message) deadletters.Letter {
 	h := m.Header
 	l := deadletters.Letter{
 		Seq: m.Seq, Kind: strings.TrimPrefix(m.Subject, s.dead.Prefix), ID: idOf(h), From: h.Get(wire.HeaderFrom),
@@ -66,9 +68,8 @@ func (s *Store) letter(m streams.Message) deadletters.Letter {
 	return l
 }
 
-// again sends the message of a dead letter to where it was. If that was a node that is gone now, any node that handles
-// the kind gets it. Its attempts are counted anew.
-func (s *Store) again(ctx context.Context, l deadletters.Letter) error {
+// replayDeadLetter sends a dead letter's message again, with its attempt count reset.
+func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) error {
 	header := nats.Header{}
 	maps.Copy(header, l.Header)
 	maps.DeleteFunc(header, func(name string, _ []string) bool {
@@ -76,13 +77,16 @@ func (s *Store) again(ctx context.Context, l deadletters.Letter) error {
 			name == HeaderFailures || name == HeaderDeliveries || name == wire.HeaderSent
 	})
 	header[HeaderID] = []string{l.ID}
-	// If the letter cannot be removed, the next Replay does not send the message twice.
+	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
 	header[wire.HeaderMsgID] = []string{fmt.Sprintf("replay.%d.%d", l.Seq, l.Died.UnixNano())}
-	return s.putCopy(ctx, &nats.Msg{Subject: s.Subject(s.replayTo(l).Destination(l.Kind)), Header: header, Data: l.Data})
+	return s.putCopy(ctx, &nats.Msg{
+		Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data,
+	})
 }
 
-// replayTo returns who gets the message of a dead letter.
-func (s *Store) replayTo(l deadletters.Letter) Target {
+// replayTarget returns where a dead letter is replayed: at its original target or, if that is a node that is gone, at
+// another node that handles the kind.
+func (s *Store) replayTarget(l deadletters.Letter) Target {
 	to, _ := wire.ParseDestination(s.names.Relative(l.Subject))
 	if to.IsKeyed() {
 		return to
@@ -91,7 +95,7 @@ func (s *Store) replayTo(l deadletters.Letter) Target {
 	case to != All:
 	case l.Header.Get(HeaderSelect) != "":
 		to = Chosen(l.Node)
-	default: // only this node has not handled it
+	default: // Only the node on which the broadcast failed needs it again.
 		to = Node(l.Node)
 	}
 	node, ok := to.ToNode()
@@ -102,7 +106,7 @@ func (s *Store) replayTo(l deadletters.Letter) Target {
 		if id, ok := s.Choose(l.Kind, l.Header); ok {
 			return Chosen(id)
 		}
-		return to // it waits until a node matches the selector
+		return to // The message waits there until a node matches the selector.
 	}
 	return Any
 }

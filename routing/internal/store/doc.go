@@ -1,17 +1,21 @@
-// Package store writes stored messages to the streams of a cluster, and reads what is in them. Package queue
-// brings them to handlers.
+// Package store writes durable messages to a cluster's JetStream streams and parses what it reads from them. Package
+// queue delivers the messages to handlers.
 //
-// A message is for any node that handles its kind, for one node, or for all of them. If Send returns nil, it is in
-// its stream and stays there until it is handled. What a node has in hand and cannot end, it stores a second time:
-// for later, for another target, or as a dead letter. The copy has an id by which the server recognizes it, so the
-// message can be acked after that.
+// A message is addressed to any node that handles its kind (stream WORK), to one node (MAIL), to all nodes (FANOUT) or
+// to a key (KEYS). Once Send returns nil, the message stays in its stream until it has been handled. A node that cannot
+// finish a message stores a copy elsewhere: in LATER for a retry, at another target, or in DEAD as a dead letter. The
+// server deduplicates that copy by its ID, so the original can be acknowledged afterwards without risking a loss or a
+// duplicate.
 //
 // Where to look:
 //
-//   - How is a message sent, and what does an error mean? send.go, batch.go.
-//   - How are messages delayed, and by whose clock? later.go; schedule.go if it happens again and again.
-//   - Which streams are there? streams.go; their subjects and headers are in wire.go, and key.go for messages
-//     with a key.
-//   - Who removes broadcasts? broadcast.go.
-//   - What does a dead letter say, and how is it sent again? deadletter.go.
+//   - How is a message sent, and what does each error mean? send.go and batch.go.
+//   - How is a delayed message or a retry stored, and whose clock counts? later.go. Package queue decides when to
+//     retry, in its retry.go.
+//   - How are recurring schedules stored? schedule.go.
+//   - Which streams exist, and with which settings? streams.go. Package internal/wire names their subjects and headers.
+//   - How is a stored message parsed and copied? entry.go, and key.go for keyed messages.
+//   - Which mailboxes and work queues hold messages? contents.go.
+//   - When are broadcasts purged? broadcast.go.
+//   - What does a dead letter contain, and how is it replayed? deadletter.go.
 package store

@@ -6,26 +6,25 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Messages with a key are stored here and handled by package keys, one of a key after the other. A key
-// belongs to one of a few partitions. The kind is in a header, and not in the subject: the server tells
-// with each message which one was stored before it under the same subject, so nobody misses one unseen.
+// Keyed messages are stored by this package and dispatched by package keys, in FIFO order per key. Each key hashes to a
+// partition, and all messages of a partition share one subject, so their kind is in a header.
 
-// Key is any node that handles the kind. The messages of one key run one after the other. They need both
-// headers.
+// Key returns the target of messages with an ordering key. Any node that handles the kind may run them, one at a time
+// per key. The messages must carry HeaderKey and HeaderKind.
 func Key(key string) Target { return wire.KeyTarget(key) }
 
-// Subject returns where the messages of a home are stored.
-func (s *Store) Subject(home string) string { return s.names.DestinationSubject(home) }
+// Subject returns the full subject under which messages for a destination are stored.
+func (s *Store) Subject(destination string) string { return s.names.DestinationSubject(destination) }
 
-// homeOf returns the home of a message that is stored there.
-func homeOf(subject string, h nats.Header) string {
+// destinationOf returns the destination of a message that is stored under a relative subject.
+func destinationOf(subject string, h nats.Header) string {
 	if to, kind := wire.ParseDestination(subject); to.IsKeyed() && kind == "" {
 		return to.Destination(KindOf(h))
 	}
 	return subject
 }
 
-// KindOf returns the kind of a message with a key.
+// KindOf returns the kind of a keyed message, or NoKind if its header is missing or invalid.
 func KindOf(h nats.Header) string {
 	if kind := h.Get(HeaderKind); wire.CheckKind(kind) == nil {
 		return kind

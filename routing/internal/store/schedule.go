@@ -16,28 +16,31 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// The server keeps the time of schedules: each time, it stores a copy of the message as one that is due.
+// A schedule is a message in LATER with a Nats-Schedule header. The NATS server is the timekeeper: at each tick, it
+// stores a copy of the message under due.<destination>, and a node forwards that copy to the work queue.
 
-// Schedule is a message that is sent again and again.
+// Schedule is a message that is sent at every tick of a cron expression or an interval.
 type Schedule struct {
 	Name string
-	Spec string // as package cron returns it
-	Zone string // of the spec; empty: UTC
+	Spec string // as normalized by package cron
+	Zone string // the time zone of Spec; empty means UTC
 	Kind string
-	Skip bool // times, while an earlier one waits or runs
-	// Header and Data are those of the message.
+	Skip bool // whether a tick is skipped while an earlier one is waiting or running
+	// Header and Data are the content of the message.
 	Header nats.Header
 	Data   []byte
 }
 
-// SetSchedule creates a schedule, or replaces the one with its name. If that is equal, nothing happens:
-// an interval would begin anew. The error may wrap outcome.ErrSchedule.
+// SetSchedule creates a schedule or replaces the one with the same name. An identical schedule is left untouched,
+// because storing it again would restart an @every interval. The error wraps outcome.ErrSchedule if the server rejects
+// the expression or the time zone.
 func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 	m := &nats.Msg{Subject: s.names.ScheduleSubject(c.Name), Header: nats.Header{}, Data: c.Data}
 	maps.Copy(m.Header, c.Header)
 	m.Header[wire.HeaderFrom] = []string{s.Node}
 	m.Header[wire.HeaderSchedule] = []string{c.Spec}
-	m.Header[wire.HeaderDelay] = []string{c.Spec} // a new spec may have a time in common with the old one
+	// The spec becomes part of each tick's deduplication ID, because an old and a new spec may share a tick.
+	m.Header[wire.HeaderDelay] = []string{c.Spec}
 	m.Header[wire.HeaderScheduleTarget] = []string{s.names.Subject(wire.Due, Any.Destination(c.Kind))}
 	if c.Zone != "" {
 		m.Header[wire.HeaderScheduleZone] = []string{c.Zone}
@@ -50,21 +53,24 @@ func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 		if err != nil || ok && sameSchedule(old, m) {
 			return err
 		}
-		if _, err := s.admit(ctx, len(m.Data)); err != nil {
+		if _, err := s.reserveLaterSpace(ctx, len(m.Data)); err != nil {
 			return err
 		}
-		_, err = s.publish(ctx, m)
+		_, err = s.publishOnce(ctx, m)
 		switch {
 		case streams.Code(err) == jetstream.JSErrCodeSchedulePatternInvalid:
-			return fmt.Errorf("%w %s: no day fits %q (%w)", outcome.ErrSchedule, c.Name, c.Spec, err)
+			return fmt.Errorf("%w %s: no date matches %q (%w)", outcome.ErrSchedule, c.Name, c.Spec, err)
 		case streams.Code(err) == streams.CodeZone:
-			return fmt.Errorf("%w %s: the NATS server does not know the time zone %q: use a name such as Europe/Berlin, and install tzdata there if it knows none (%w)", outcome.ErrSchedule, c.Name, c.Zone, err)
+			return fmt.Errorf("%w %s: the NATS server does not know the time zone %q: "+
+				"use an IANA name such as Europe/Berlin, and make sure that tzdata is installed on the server (%w)",
+				outcome.ErrSchedule, c.Name, c.Zone, err)
 		}
 		return err
 	})
 }
 
-// sameSchedule returns whether a schedule is stored already. Each node declares it under its own name.
+// sameSchedule reports whether the stored schedule old equals m. The sender is ignored, because every node may declare
+// the same schedule.
 func sameSchedule(old streams.Message, m *nats.Msg) bool {
 	for name, values := range m.Header {
 		if name != wire.HeaderFrom && !slices.Equal(old.Header[name], values) {
@@ -95,7 +101,8 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 			if ok {
 				_, kind := wire.ParseDestination(s.names.Destination(m.Header.Get(wire.HeaderScheduleTarget)))
 				all = append(all, Schedule{
-					Name: strings.TrimPrefix(subject, s.names.ScheduleSubject("")), Spec: m.Header.Get(wire.HeaderSchedule), Zone: m.Header.Get(wire.HeaderScheduleZone),
+					Name: strings.TrimPrefix(subject, s.names.ScheduleSubject("")),
+					Spec: m.Header.Get(wire.HeaderSchedule), Zone: m.Header.Get(wire.HeaderScheduleZone),
 					Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(wire.HeaderSkip) != "",
 				})
 			}
@@ -106,7 +113,7 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 	return all, err
 }
 
-// RemoveSchedule removes a schedule. Its error may be outcome.ErrNoSchedule.
+// RemoveSchedule removes a schedule. It returns outcome.ErrNoSchedule if there is none with that name.
 func (s *Store) RemoveSchedule(ctx context.Context, name string) error {
-	return s.unschedule(ctx, s.names.ScheduleSubject(name), outcome.ErrNoSchedule)
+	return s.purgeScheduled(ctx, s.names.ScheduleSubject(name), outcome.ErrNoSchedule)
 }

@@ -39,56 +39,59 @@ const (
 	HeaderDeliveries = wire.HeaderDeliveries
 )
 
-// Entry is a message in a stream.
+// Entry is a durable message as read from a stream, with its protocol headers parsed.
 type Entry struct {
 	streams.Message
-	Stream     string
-	Home       string // work.<kind>, node.<id>.<kind>, all.<kind> or key.<partition>.<kind>
-	Target     Target // without the kind
-	Kind       string
-	ID         string
-	Version    string
-	Sent       time.Time
-	Deliveries int // without an end
-	Failures   int
-	Behind     uint64 // how many messages of its consumer wait behind it
-	later      bool   // PutLater has stored a copy
+	Stream         string
+	Destination    string // work.<kind>, node.<id>.<kind>, all.<kind> or key.<partition>.<kind>
+	Target         Target // Destination without the kind
+	Kind           string
+	ID             string
+	Version        string
+	Sent           time.Time
+	Deliveries     int    // deliveries since the handler last returned, including this one
+	Failures       int    // failed attempts so far
+	Behind         uint64 // the consumer's backlog behind this message
+	hasDelayedCopy bool   // whether PutLater has stored a copy
 }
 
-// Delivered reads what a message that a consumer has delivered says of itself.
-func (s *Store) Delivered(m *nats.Msg) (*Entry, error) {
+// ParseDelivery parses a message that a JetStream consumer delivered. It fails if m has no JetStream metadata.
+func (s *Store) ParseDelivery(m *nats.Msg) (*Entry, error) {
 	meta, err := m.Metadata()
 	if err != nil {
 		return nil, err
 	}
-	e := s.Entry(streams.Message{Subject: m.Subject, Seq: meta.Sequence.Stream, Header: m.Header, Data: m.Data, Time: meta.Timestamp}, meta.Stream)
+	e := s.Entry(streams.Message{
+		Subject: m.Subject, Seq: meta.Sequence.Stream, Header: m.Header, Data: m.Data, Time: meta.Timestamp,
+	}, meta.Stream)
 	e.Deliveries += int(meta.NumDelivered)
 	e.Behind = meta.NumPending
 	return e, nil
 }
 
-// Entry reads what a message in a stream says of itself.
+// Entry parses a message that was read from the named stream.
 func (s *Store) Entry(m streams.Message, stream string) *Entry {
 	e := &Entry{
 		Message: m, Stream: stream,
-		Home: homeOf(s.names.Destination(m.Subject), m.Header),
-		ID:   idOf(m.Header), Version: m.Header.Get(wire.HeaderVersion), Sent: sentAt(m.Header, m.Time),
+		Destination: destinationOf(s.names.Destination(m.Subject), m.Header),
+		ID:          idOf(m.Header), Version: m.Header.Get(wire.HeaderVersion), Sent: sentAt(m.Header, m.Time),
 	}
-	e.Target, e.Kind = wire.ParseDestination(e.Home)
+	e.Target, e.Kind = wire.ParseDestination(e.Destination)
 	e.Failures, _ = strconv.Atoi(m.Header.Get(HeaderFailures))
 	e.Deliveries, _ = strconv.Atoi(m.Header.Get(HeaderDeliveries))
 	return e
 }
 
-// ForHandler returns what a handler sees of the message.
+// ForHandler returns the message as a handler sees it.
 func (e *Entry) ForHandler() *handler.Message {
 	return &handler.Message{
-		Kind: e.Kind, ID: e.ID, From: e.Header.Get(wire.HeaderFrom), Key: e.Header.Get(HeaderKey), Attempt: e.Failures + 1, Sent: e.Sent,
+		Kind: e.Kind, ID: e.ID, From: e.Header.Get(wire.HeaderFrom), Key: e.Header.Get(HeaderKey),
+		Attempt: e.Failures + 1, Sent: e.Sent,
 		Header: headers.OfUser(e.Header), Data: e.Data, Skippable: e.Header.Get(wire.HeaderSkip),
 	}
 }
 
-// idOf returns the id of a message, the same in every attempt. A schedule gives a new one each time.
+// idOf returns a message's ID, which is the same in every attempt. Each tick of a schedule has its own ID.
 func idOf(h nats.Header) string {
 	id := cmp.Or(h.Get(HeaderID), h.Get(wire.HeaderMsgID))
 	if next := h.Get(wire.HeaderScheduleNext); id == "" && next != "" {
@@ -98,7 +101,7 @@ func idOf(h nats.Header) string {
 	return id
 }
 
-// sentAt returns when a message was stored for the first time.
+// sentAt returns when a message was first stored. A copy carries that time in a header.
 func sentAt(h nats.Header, stored time.Time) time.Time {
 	if ms, err := strconv.ParseInt(h.Get(wire.HeaderSent), 10, 64); err == nil {
 		return time.UnixMilli(ms)
@@ -106,9 +109,10 @@ func sentAt(h nats.Header, stored time.Time) time.Time {
 	return stored
 }
 
-// copy returns a message with the body of e and what its headers say of it, and with more headers: names and
-// values. The server refuses the headers that it has added itself, and nats.go some names that other clients use.
-func (e *Entry) copy(subject, id string, more ...string) *nats.Msg {
+// newCopy returns a copy of e for subject. A non-empty id becomes its deduplication ID, and extraHeaders are
+// alternating names and values. The copy omits NATS headers, which the server would reject, and header names that other
+// clients allow but nats.go does not.
+func (e *Entry) newCopy(subject, id string, extraHeaders ...string) *nats.Msg {
 	header := nats.Header{HeaderID: {e.ID}, wire.HeaderSent: {strconv.FormatInt(e.Sent.UnixMilli(), 10)}}
 	for name, values := range e.Header {
 		if !wire.IsNATSHeader(name) && headers.IsValid(name) {
@@ -118,15 +122,15 @@ func (e *Entry) copy(subject, id string, more ...string) *nats.Msg {
 	if id != "" {
 		header[wire.HeaderMsgID] = []string{id}
 	}
-	for pair := range slices.Chunk(more, 2) {
+	for pair := range slices.Chunk(extraHeaders, 2) {
 		header[pair[0]] = pair[1:]
 	}
 	return &nats.Msg{Subject: subject, Header: header, Data: e.Data}
 }
 
-// Name returns a name that is unique for each message, also if its stream is created again. Each
-// node has its own copy of a broadcast.
-func (s *Store) Name(e *Entry) string {
+// UniqueName returns a name that identifies e, even across a recreation of its stream. For a broadcast, the name
+// includes this node, because every node handles its own copy.
+func (s *Store) UniqueName(e *Entry) string {
 	name := fmt.Sprintf("%s.%d.%s", e.Stream, e.Seq, strconv.FormatInt(e.Time.UnixNano(), 36))
 	if e.Target == All {
 		name += "." + s.Node

@@ -24,32 +24,32 @@ func TestSweeper(t *testing.T) {
 		"alone, after a second":  {1, []step{{handled: 1}, {at: time.Second}, {at: time.Second + 1, due: true}, {at: time.Hour}}},
 		"ten nodes, after ten":   {10, []step{{handled: 1}, {at: 10 * time.Second, handled: 1}, {at: 10*time.Second + 1, due: true}}},
 		"many nodes, after 30":   {500, []step{{handled: 1}, {at: 30 * time.Second}, {at: 30*time.Second + 1, due: true}}},
-		"many messages, at once": {500, []step{{handled: sweepCount - 1}, {handled: 1, due: true, must: true}}},
-		"a failure, after one":   {500, []step{{handled: sweepCount, due: true, must: true, result: failed}, {at: time.Second}, {at: time.Second + 1, due: true}}},
+		"many messages, at once": {500, []step{{handled: purgeThreshold - 1}, {handled: 1, due: true, must: true}}},
+		"a failure, after one":   {500, []step{{handled: purgeThreshold, due: true, must: true, result: failed}, {at: time.Second}, {at: time.Second + 1, due: true}}},
 		"no place: what it was for still counts": {500, []step{
-			{handled: sweepCount - 1}, {at: 31 * time.Second, due: true, result: errNoPlace}, {at: 31 * time.Second, handled: 1, due: true, must: true},
+			{handled: purgeThreshold - 1}, {at: 31 * time.Second, due: true, result: errNoFreeSlot}, {at: 31 * time.Second, handled: 1, due: true, must: true},
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var s sweeper
+			var s purgeTimer
 			for i, step := range c.steps {
 				now := start.Add(step.at)
 				if step.handled > 0 {
-					s.count(step.handled, func() (int, bool) { return c.nodes, false }, now)
+					s.addHandled(step.handled, func() (int, bool) { return c.nodes, false }, now)
 				}
-				if due := s.due(now); due != step.due {
+				if due := s.isDue(now); due != step.due {
 					t.Fatalf("step %d: due is %v", i, due)
 				} else if !due {
 					continue
 				}
-				if must := s.begin(); must != step.must {
+				if must := s.beginPurge(); must != step.must {
 					t.Errorf("step %d: must is %v", i, must)
 				}
-				if s.count(sweepCount, func() (int, bool) { return 1, true }, now); s.due(now.Add(time.Hour)) {
+				if s.addHandled(purgeThreshold, func() (int, bool) { return 1, true }, now); s.isDue(now.Add(time.Hour)) {
 					t.Errorf("step %d: two sweeps at the same time", i)
 				}
-				s.handled, s.at = 0, time.Time{}
-				s.end(step.result, now)
+				s.handled, s.dueAt = 0, time.Time{}
+				s.endPurge(step.result, now)
 			}
 		})
 	}
@@ -58,16 +58,16 @@ func TestSweeper(t *testing.T) {
 // If all places stay taken, every 30th sweep does not wait for one.
 func TestSweeperStopsWaitingForAPlace(t *testing.T) {
 	now := time.Now()
-	var s sweeper
-	s.count(1, func() (int, bool) { return 1, true }, now)
-	for try := range mostTries + 1 {
+	var s purgeTimer
+	s.addHandled(1, func() (int, bool) { return 1, true }, now)
+	for try := range maxPurgeDeferrals + 1 {
 		now = now.Add(2 * time.Second)
-		if !s.due(now) {
+		if !s.isDue(now) {
 			t.Fatal("it does not try again")
 		}
-		if must := s.begin(); must != (try == mostTries) {
+		if must := s.beginPurge(); must != (try == maxPurgeDeferrals) {
 			t.Fatalf("try %d: must is %v", try, must)
 		}
-		s.end(errNoPlace, now)
+		s.endPurge(errNoFreeSlot, now)
 	}
 }

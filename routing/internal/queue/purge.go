@@ -1,0 +1,85 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// countAcked counts an acknowledged message toward the next purge. Its weight is 1, plus 1 per 4 KiB of payload.
+func (p *puller) countAcked(size int) {
+	if p.base == store.Fanout {
+		return
+	}
+	n := 1 + size>>12
+	p.ackedWeight += n
+	p.purgeTimer.addHandled(n, p.share, time.Now())
+	p.purgeIfDue()
+}
+
+// purgeIfDue starts a background purge if the purgeTimer calls for one.
+func (p *puller) purgeIfDue() {
+	if !p.purgeTimer.isDue(time.Now()) {
+		return
+	}
+	force, acked := p.purgeTimer.beginPurge(), p.unconfirmedAck
+	p.unconfirmedAck = "" // Confirm it only once, because a recreated consumer would never reply.
+	p.startJob(func(ctx context.Context) error {
+		if err := p.confirmAck(ctx, acked); err != nil {
+			return err
+		}
+		return p.purgeAcked(ctx, force)
+	}, func(err error) { p.purgeTimer.endPurge(err, time.Now()) })
+}
+
+// confirmAck repeats an ack and waits until the servers have stored it, and with it all earlier acks of this node.
+func (c *consumer) confirmAck(ctx context.Context, acked string) error {
+	if acked == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	defer cancel()
+	_, err := c.q.NC.RequestWithContext(ctx, acked, []byte(ack))
+	return err
+}
+
+var errNoFreeSlot = errors.New("no handler slot is free")
+
+// purgeAcked removes the consumer's acknowledged messages from the stream. If a node crashes before its purge, the next
+// purge by any node covers them.
+//
+// A purge makes nats-server 2.15 forget which messages are queued for redelivery, so they wait for another full ack
+// deadline. That queue is empty while a pull request is pending. Without one, purgeAcked returns errNoFreeSlot or, if
+// force is set, purges anyway and requests a release.
+func (c *consumer) purgeAcked(ctx context.Context, force bool) error {
+	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	defer cancel()
+	i, err := c.fetchInfo(ctx)
+	switch {
+	case errors.Is(err, jetstream.ErrConsumerNotFound):
+		return nil // Without a consumer, nothing is acknowledged.
+	case err != nil:
+		return err
+	case !force && i.NumWaiting == 0:
+		return errNoFreeSlot
+	}
+	err = c.purgeToAckFloor(ctx, i)
+	if i.NumWaiting == 0 {
+		err = errors.Join(err, c.requestRelease())
+	}
+	return err
+}
+
+// purgeToAckFloor purges the consumer's subject up to its ack floor.
+func (c *consumer) purgeToAckFloor(ctx context.Context, i *jetstream.ConsumerInfo) error {
+	if c.base == store.Fanout {
+		return nil // Other nodes may still need these messages: see store.Store.PurgeBroadcasts.
+	}
+	_, err := c.q.Purge(ctx, c.base, c.config.FilterSubjects[0], i.AckFloor.Stream+1)
+	return err
+}
