@@ -1,0 +1,26 @@
+package queue
+
+import (
+	"context"
+
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// moveToDeadLetters calls the kind's dead-letter hook, stores m as a dead letter, and returns the verdict for m.
+func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int, reason error) ackVerdict {
+	r := q.Kinds[m.Kind]
+	if r != nil {
+		if err := r.GiveUp(ctx, m.ForHandler(), reason); err != nil {
+			return q.ackIfStored(m, err, deadLetterRetryDelay)
+		}
+	}
+	verdict := q.ackIfStored(m, q.PutDeadLetter(ctx, m.Entry, attempts, reason), deadLetterRetryDelay)
+	if verdict == ack {
+		q.Log.Warn("a message is a dead letter", "kind", m.Kind, "id", m.ID,
+			"key", m.Header.Get(store.HeaderKey), "attempts", attempts, "reason", reason)
+		if r != nil {
+			r.Bury()
+		}
+	}
+	return verdict
+}

@@ -1,0 +1,34 @@
+package queue
+
+import (
+	"errors"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// forwardDue moves a due message from LATER to its destination. If a selector chose the node, it chooses again, because
+// that node may be gone by now.
+//
+// A destination can stay full for days, such as the mailbox of a dead node. Its messages go back to LATER, because
+// maxAckPending of them left in flight would block all other due messages.
+func (q *Queue) forwardDue(m *message) {
+	destination := m.Destination
+	if m.Target.IsChosen() {
+		to, ok := q.Choose(m.Kind, m.Header)
+		if !ok {
+			m.finish(q.applyMailPolicy(q.ctx, m, Keep))
+			return
+		}
+		destination = string(store.Chosen(to)) + "." + m.Kind
+	}
+	err := q.Forward(q.ctx, m.Entry, destination)
+	switch {
+	case errors.Is(err, outcome.ErrFull):
+		m.finish(q.requeueLater(q.ctx, m, fullRetryDelay, m.Failures))
+	case errors.Is(err, outcome.ErrTooLarge):
+		m.finish(q.moveToDeadLetters(q.ctx, m, m.Failures, err))
+	default:
+		m.finish(q.ackIfStored(m, err, moveRetryDelay))
+	}
+}

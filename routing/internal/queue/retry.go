@@ -1,0 +1,66 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// scheduleRetry schedules the next attempt of m, whose handler failed with err, and finishes m. copied reports that m
+// has a backup in LATER, which the retry replaces.
+//
+// A retry is a delayed copy in LATER rather than a delayed nak, because a nak would count toward the consumer's
+// maxAckPending for the whole backoff. When the copy is due, forwardDue returns it to its destination.
+func (q *Queue) scheduleRetry(m *message, err error, delay time.Duration, copied bool) {
+	q.Log.Info("a handler failed", "kind", m.Kind, "id", m.ID, "attempt", m.Failures+1, "pause", delay, "err", err)
+	storeErr := q.storeRetry(q.ctx, m, delay, m.Failures+1)
+	verdict := q.ackIfStored(m, storeErr, delay)
+	if (errors.Is(storeErr, outcome.ErrFull) || errors.Is(storeErr, outcome.ErrTooLarge)) && !copied {
+		go q.retryInPlace(m, delay)
+		return
+	}
+	m.finish(verdict)
+}
+
+// retryInPlace is the fallback when LATER cannot take a retry: it waits out the backoff on this node and runs the
+// handler again. The message keeps its puller slot, which applies backpressure: a node whose handlers all fail pulls no
+// more messages until LATER has space.
+func (q *Queue) retryInPlace(m *message, delay time.Duration) {
+	if !streams.Wait(m.puller.leaveCtx, delay) {
+		m.finish(nakAfter(0))
+		return
+	}
+	m.Failures++
+	q.handleMessage(m)
+}
+
+// requeueLater postpones m for a reason other than a retry: it stores a copy in LATER that is due after delay and
+// records the given number of failures. It returns the verdict for the original.
+func (q *Queue) requeueLater(ctx context.Context, m *message, delay time.Duration, failures int) ackVerdict {
+	return q.ackIfStored(m, q.storeRetry(ctx, m, delay, failures), delay)
+}
+
+// storeRetry stores the delayed copy for a retry. Its ID is deterministic: if the node crashes before the ack and the
+// redelivered message fails again, the server drops the second copy as a duplicate.
+func (q *Queue) storeRetry(ctx context.Context, m *message, delay time.Duration, failures int) error {
+	id := fmt.Sprintf("%s.%d", q.UniqueName(m.Entry), failures)
+	return q.PutLater(ctx, m.Entry, delay, id,
+		store.HeaderFailures, strconv.Itoa(failures), store.HeaderDeliveries, "0")
+}
+
+// ackIfStored returns the verdict for m, given the result err of storing its copy elsewhere: an ack if the copy exists,
+// and otherwise a nak that redelivers m after delay.
+func (q *Queue) ackIfStored(m *message, err error, delay time.Duration) ackVerdict {
+	if err == nil || errors.Is(err, outcome.ErrDuplicate) {
+		return ack
+	}
+	q.Log.Warn("cannot move message; it will be redelivered",
+		"subject", m.Subject, "id", m.ID, "pause", delay, "err", err)
+	return nakAfter(delay)
+}
