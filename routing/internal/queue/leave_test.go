@@ -81,7 +81,7 @@ func TestClose(t *testing.T) {
 			t.Errorf("the cause is %v", err)
 		}
 	}
-	if !strings.Contains(log.String(), "handlers have not ended") || !strings.Contains(log.String(), "kind=k") {
+	if !strings.Contains(log.String(), "handlers are still running") || !strings.Contains(log.String(), "kind=k") {
 		t.Errorf("the log does not name the kind: %s", &log)
 	}
 	var b runs
