@@ -198,7 +198,7 @@ func TestScheduleErrors(t *testing.T) {
 		{"", time.UTC, note{}, cluster.ErrSchedule, "nightly"},
 		{"tomorrow", time.UTC, note{}, cluster.ErrSchedule, "tomorrow"},
 		{"0 25 * * *", time.UTC, note{}, cluster.ErrSchedule, `the hour is "25"`},
-		{"0 3 30 2 *", time.UTC, note{}, cluster.ErrSchedule, "no day fits"},
+		{"0 3 30 2 *", time.UTC, note{}, cluster.ErrSchedule, "no date matches"},
 		{"@every 1500ms", time.UTC, note{}, cluster.ErrSchedule, "whole seconds"},
 		{"@daily", time.UTC, echo{}, cluster.ErrNoHandler, ""},
 		{"@daily", time.FixedZone("nowhere", 0), note{}, cluster.ErrSchedule, "nowhere"},
