@@ -48,7 +48,7 @@ func recordNaming(ctx context.Context, js jetstream.JetStream, o Options, cfg je
 	}
 	metadata := map[string]string{}
 	maps.Copy(metadata, cfg.Metadata)
-	metadata[wire.NamingKey] = string(naming)
+	maps.Copy(metadata, naming.Metadata())
 	cfg.Metadata = metadata
 	err := Patiently(ctx, func(ctx context.Context) error {
 		_, err := js.UpdateStream(ctx, cfg)

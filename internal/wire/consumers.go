@@ -38,6 +38,14 @@ func ParseNaming(metadata map[string]string) (Naming, error) {
 	return n, nil
 }
 
+// Metadata returns the stream metadata that records the scheme. It is nil for [ClassicNaming].
+func (n Naming) Metadata() map[string]string {
+	if n == ClassicNaming {
+		return nil
+	}
+	return map[string]string{NamingKey: string(n)}
+}
+
 // WorkConsumer returns the name of the consumer of [Work] that all handlers of a kind share.
 func (n Naming) WorkConsumer(kind string) string {
 	if n == PortableNaming {

@@ -41,6 +41,10 @@ func (s *Store) Contents(ctx context.Context) (Contents, error) {
 func (s *Store) Known(ctx context.Context, kind string) (bool, error) {
 	err := streams.Patiently(ctx, func(ctx context.Context) error {
 		_, err := streams.Consumer(ctx, s.JS, s.Stream(Work), s.Naming.WorkConsumer(kind))
+		if errors.Is(err, jetstream.ErrConsumerNotFound) && s.Naming == wire.ClassicNaming && len(s.Kinds) == 0 {
+			// A pure sender may have started before the first handler chose the scheme.
+			_, err = streams.Consumer(ctx, s.JS, s.Stream(Work), wire.PortableNaming.WorkConsumer(kind))
+		}
 		return err
 	})
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
