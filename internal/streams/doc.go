@@ -12,6 +12,7 @@
 //   - elsewhere.go finds another JetStream that stores the same messages.
 //   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
 //   - read.go, purge.go, batch.go and consumers.go do what nats.go cannot, or not as surely.
+//   - confirm.go confirms a read of a bucket with the quorum.
 //   - patience.go repeats a request while a server restarts.
 //   - errors.go says for each error what to do.
 package streams
