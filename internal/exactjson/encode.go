@@ -27,7 +27,8 @@ func Marshal(v any, onSkip func(field string)) ([]byte, error) {
 		return nil, err
 	}
 	if len(data) > 2*maxDepth && nestingDepth(data) > maxDepth {
-		return nil, outcome.Invalid(fmt.Errorf("the value is nested more than %d levels deep, which cannot be decoded", maxDepth))
+		return nil, outcome.Invalid(
+			fmt.Errorf("the value is nested more than %d levels deep, which cannot be decoded", maxDepth))
 	}
 	if onSkip == nil {
 		onSkip = func(string) {}
@@ -145,7 +146,8 @@ func checkStruct(v reflect.Value, onSkip func(string)) error {
 		}
 		if len(l.encoded) == 0 {
 			return fmt.Errorf("type %s has no exported fields, so JSON would lose %s: export the fields, "+
-				"or implement json.Marshaler and json.Unmarshaler on the type", v.Type(), f.name)
+				"or implement json.Marshaler and json.Unmarshaler (if it does on its pointer, store a pointer)",
+				v.Type(), f.name)
 		}
 		onSkip(v.Type().String() + "." + f.name)
 	}
