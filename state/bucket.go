@@ -1,11 +1,12 @@
 package state
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"iter"
+	"log/slog"
 	mathrand "math/rand/v2"
 	"sync"
 	"time"
@@ -16,18 +17,15 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
 	// callTimeout is the timeout of a call. It outlasts a NATS leader election, which takes 4 to 9 s.
 	callTimeout = 10 * time.Second
-	// pollInterval is how often Watch polls, because a new stream leader does not republish its predecessor's writes.
-	pollInterval = time.Second
 	// maxBackoff caps the exponential backoff after a conflict. It is long enough for hundreds of processes to
 	// update one key concurrently without timing out.
 	maxBackoff = 500 * time.Millisecond
-
-	pageSize, pageBytes = 256, 1 << 20 // the limits of one read
 
 	headerOperation = "KV-Operation" // marks a tombstone
 )
@@ -36,7 +34,8 @@ const (
 type bucket struct {
 	nc      *nats.Conn
 	js      jetstream.JetStream
-	name    string
+	log     *slog.Logger
+	name    wire.Bucket
 	stream  string
 	subject string // the prefix of the subjects of keys
 	feed    string // the prefix of the subjects on which the server republishes changes
@@ -53,8 +52,10 @@ func (b *bucket) streamConfig() jetstream.StreamConfig {
 	}
 }
 
-// isAbsent reports whether m means that the key has no value.
-func isAbsent(m streams.Message) bool { return m.Seq == 0 || m.Header.Get(headerOperation) != "" }
+// isAbsent reports whether m means that the key has no value: m is missing, a tombstone, or the server's expiry marker.
+func isAbsent(m streams.Message) bool {
+	return m.Seq == 0 || m.Header.Get(headerOperation) != "" || m.Header.Get(jetstream.MarkerReasonHeader) != ""
+}
 
 // readLatest reads the message under a subject from the stream leader. It returns the zero message if there is none.
 func (b *bucket) readLatest(ctx context.Context, subject string) (m streams.Message, err error) {
@@ -101,8 +102,10 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 		case unackedID != "" && len(by) == 0:
 			return errors.New("NATS did not acknowledge the write, and the value has changed since")
 		}
+		retrying := unackedID != ""
 		unackedID = "" // If the write was stored, the By header reveals it.
-		last, applied := lastWriter(old.Header), false
+		stored := lastWriter(old.Header)
+		last, applied := stored, false
 		for _, o := range by {
 			if applied, err = o.by.checkAgainst(last); err != nil {
 				return err
@@ -110,24 +113,39 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 			last = o.by
 		}
 		data, err := edit(old, applied)
-		if err != nil || applied || data == nil && isAbsent(old) {
+		switch {
+		case applied: // No later write can undo this, so the read needs no confirmation.
+			if last.fence > 0 && last == stored && !retrying { // Every run of a handler has a new fencing token.
+				b.log.Warn("a second change of a value with the same state.By is ignored: make all changes in one call",
+					"key", b.keyOf(subject))
+			}
 			return err
-		}
-		m := &nats.Msg{Subject: subject, Data: data, Header: nats.Header{jetstream.MsgIDHeader: {rand.Text()}}}
-		if data == nil {
-			m.Header.Set(headerOperation, "DEL")
-		}
-		if last.seq > 0 {
-			m.Header.Set(headerBy, last.String())
-		}
-		answered, err := b.compareAndSwap(ctx, m, old.Seq)
-		if !answered {
-			unackedID = m.Header.Get(jetstream.MsgIDHeader)
+		case err != nil, data == nil && isAbsent(old) && len(by) == 0:
+			// There is no write whose conflict would reveal a stale read.
+			err = cmp.Or(b.confirmRevision(ctx, subject, old.Seq), err)
+		default:
+			m := newEntry(subject, data, last)
+			var answered bool
+			if answered, err = b.compareAndSwap(ctx, m, old.Seq); !answered {
+				unackedID = m.Header.Get(jetstream.MsgIDHeader)
+			}
 		}
 		if !errors.Is(err, errConflict) || !streams.Wait(ctx, mathrand.N(backoff)) {
 			return err
 		}
 	}
+}
+
+// newEntry returns the message that stores a value, or a tombstone if data is nil.
+func newEntry(subject string, data []byte, by writer) *nats.Msg {
+	m := &nats.Msg{Subject: subject, Data: data, Header: nats.Header{jetstream.MsgIDHeader: {rand.Text()}}}
+	if data == nil {
+		m.Header.Set(headerOperation, "DEL")
+	}
+	if by.seq > 0 {
+		m.Header.Set(headerBy, by.String())
+	}
+	return m
 }
 
 var (
@@ -140,7 +158,8 @@ var (
 func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint64) (answered bool, err error) {
 	answered = true
 	err = streams.Patiently(ctx, func(ctx context.Context) error {
-		_, err := b.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(revision), jetstream.WithRetryAttempts(0))
+		_, err := b.js.PublishMsg(ctx, m,
+			jetstream.WithExpectLastSequencePerSubject(revision), jetstream.WithRetryAttempts(0))
 		if streams.MayBeStored(err) {
 			answered = false
 		}
@@ -149,102 +168,27 @@ func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint6
 		}
 		return streams.Unanswered(b.nc, err, m.Subject)
 	})
-	switch {
-	case streams.Changed(err):
-		err = errConflict
-	case streams.Code(err) == streams.CodeFull:
-		return true, fmt.Errorf("%w: enlarge it with `nats stream edit %s --max-bytes` (%w)", cluster.ErrFull, b.stream, err)
-	case errors.Is(err, nats.ErrMaxPayload):
-		err = fmt.Errorf("%w: the value has %d bytes, and the NATS server accepts %d including headers",
+	if errors.Is(err, nats.ErrMaxPayload) {
+		return answered, fmt.Errorf("%w: the value has %d bytes, and the NATS server accepts %d including headers",
 			cluster.ErrTooLarge, len(m.Data), b.nc.MaxPayload())
 	}
-	return answered, err
+	return answered || streams.Code(err) == streams.CodeFull, b.explainWriteError(err)
 }
 
-// readAfter returns the next messages after a revision, in order. It returns none at the end of the stream.
-func (b *bucket) readAfter(ctx context.Context, revision uint64) (some []streams.Message, err error) {
-	patient, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	err = streams.Patiently(patient, func(limited context.Context) error {
-		// Only the leader knows for certain whether a message follows. The rest of the page may come from any replica.
-		next, ok, err := streams.Get(limited, b.nc, b.stream, streams.Query{Seq: revision + 1, NextBySubj: b.subject + ">"})
-		if err != nil || !ok {
-			return err
-		}
-		more, err := streams.Page(ctx, b.nc, b.stream, streams.Query{Seq: next.Seq + 1, NextBySubj: b.subject + ">", Batch: pageSize, MaxBytes: pageBytes})
-		some = append([]streams.Message{next}, more...)
-		return err
-	})
-	return some, err
+// confirmRevision returns errConflict if the quorum has replaced a revision that a partitioned leader has returned.
+func (b *bucket) confirmRevision(ctx context.Context, subject string, revision uint64) error {
+	return b.explainWriteError(streams.Patiently(ctx, func(ctx context.Context) error {
+		return streams.ConfirmRevision(ctx, b.js, b.name, subject, revision)
+	}))
 }
 
-// readAll returns the latest message of each subject.
-func (b *bucket) readAll(ctx context.Context) (map[string]streams.Message, error) {
-	limited, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	var is jetstream.StreamState
-	err := streams.Patiently(limited, func(ctx context.Context) error {
-		s, err := b.js.Stream(ctx, b.stream)
-		if err == nil {
-			is = s.CachedInfo().State
-		}
-		return streams.Unanswered(b.nc, err, "$JS.API.STREAM.INFO."+b.stream)
-	})
-	latest := map[string]streams.Message{}
-	// A value that changes during the read moves past LastSeq, so the loop also counts the subjects.
-	for revision := uint64(0); err == nil && (revision < is.LastSeq || uint64(len(latest)) < is.NumSubjects); {
-		var some []streams.Message
-		if some, err = b.readAfter(ctx, revision); len(some) == 0 {
-			break // Some keys were removed during the read.
-		}
-		for _, m := range some {
-			latest[m.Subject], revision = m, m.Seq
-		}
+// explainWriteError translates the error of a conditional write.
+func (b *bucket) explainWriteError(err error) error {
+	switch {
+	case streams.Changed(err):
+		return errConflict
+	case streams.Code(err) == streams.CodeFull:
+		return fmt.Errorf("%w: enlarge it with `nats stream edit %s --max-bytes` (%w)", cluster.ErrFull, b.stream, err)
 	}
-	return latest, err
-}
-
-// followChanges yields the latest message of each subject and then each change, in storage order. An error ends the
-// sequence.
-func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, error] {
-	return func(yield func(streams.Message, error) bool) {
-		changed := make(chan struct{}, 1)
-		sub, err := b.nc.Subscribe(b.feed+">", func(*nats.Msg) {
-			select {
-			case changed <- struct{}{}:
-			default:
-			}
-		})
-		if err != nil {
-			yield(streams.Message{}, err)
-			return
-		}
-		defer func() { _ = sub.Unsubscribe() }() // This fails only if the connection is closed.
-		ticks := time.NewTicker(pollInterval)
-		defer ticks.Stop()
-		for revision := uint64(0); ctx.Err() == nil; {
-			some, err := b.readAfter(ctx, revision)
-			if err == nil {
-				err = streams.SubscribeDenied(b.nc, sub.Subject)
-			}
-			if ctx.Err() == nil && err != nil && streams.Final(err) {
-				yield(streams.Message{}, err)
-				return
-			}
-			for _, m := range some {
-				if ctx.Err() != nil || !yield(m, nil) {
-					return
-				}
-				revision = m.Seq
-			}
-			if len(some) > 0 {
-				continue
-			}
-			select {
-			case <-changed:
-			case <-ticks.C:
-			case <-ctx.Done():
-			}
-		}
-	}
+	return err
 }

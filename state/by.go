@@ -21,10 +21,10 @@ type Option struct{ by writer }
 
 // By makes a change idempotent: the message m changes the value exactly once, however often it is redelivered. On a
 // redelivery, Update skips the change function and returns the stored value. A handler must therefore make all its
-// changes to one value in a single call.
+// changes to one value in a single call. A second call is skipped too, and logs a warning to [cluster.Config.Log].
 //
-// m must have been sent to a [cluster.Key]. All messages that change one value with By must have the same key, because
-// only messages with the same key are ordered.
+// m must have been sent to a [cluster.Key]; a message without a key, such as one from a topic, is an error. All
+// messages that change one value with By must have the same key, because only messages with the same key are ordered.
 //
 // A replayed dead letter counts as a new message.
 func By[M any](m *cluster.Msg[M]) Option { return Option{writer{m.Key, m.Fence, m.Seq}} }
@@ -56,12 +56,13 @@ func lastWriter(h nats.Header) (w writer) {
 // applied.
 func (w writer) checkAgainst(last writer) (applied bool, err error) {
 	switch {
-	case w.seq == 0:
+	case w.seq == 0 || w.key == "": // A message of a topic has a sequence number, but no key.
 		return false, errors.New("the message has no key, which By requires: send it to cluster.Key")
 	case last.seq == 0:
 		return false, nil
 	case w.key != last.key:
-		return false, fmt.Errorf("the value is changed by messages with key %q, but this message has key %q: By requires the same key",
+		return false, fmt.Errorf(
+			"the value is changed by messages with key %q, but this message has key %q: By requires the same key",
 			last.key, w.key)
 	case w.fence < last.fence:
 		return false, ErrFenced

@@ -38,7 +38,8 @@
 // # Source files
 //
 //   - store.go has Open, Get, Update and Delete, and watch.go has All and Watch. They encode and decode values.
-//   - bucket.go reads and writes the JetStream KV bucket.
+//   - bucket.go reads and writes single keys of the JetStream KV bucket.
+//   - scan.go reads the whole bucket, and follow.go follows its changes.
 //   - by.go deduplicates and fences the changes that messages make.
 //   - key.go maps keys to NATS subjects.
 package state

@@ -3,13 +3,14 @@ package state
 import (
 	"strings"
 
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 // subjectOf returns the subject under which a key is stored.
 func (b *bucket) subjectOf(key string) (string, error) {
 	part, err := wire.Escape("the key", key)
-	return b.subject + part, err
+	return b.subject + part, outcome.Invalid(err)
 }
 
 // keyOf returns the key that is stored under a subject.

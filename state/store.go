@@ -3,12 +3,14 @@ package state
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/exactjson"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
@@ -21,8 +23,14 @@ var ErrNotFound = outcome.WithStatus(http.StatusNotFound, "not found")
 // concurrent use.
 //
 // A key is any non-empty text of up to 1,000 bytes, where a byte other than a letter, a digit or one of "-_/." counts
-// as three. Values are stored as JSON in a JetStream KV bucket, so programs in other languages can read them.
-type Store[T any] struct{ bucket bucket }
+// as three.
+//
+// Values are stored as JSON in a JetStream KV bucket, so programs in other languages can read them. A number in an
+// interface is read back as a float64 if that is exact, and otherwise as an int64, a uint64 or a [json.Number].
+type Store[T any] struct {
+	bucket                   bucket
+	warnSkipped, warnDropped func(field string) // for exactjson
+}
 
 // Open returns the store with the given name, which must consist of 1 to 64 characters from A-Z, a-z, 0-9, "_" and "-".
 // It creates the KV bucket if necessary, like [cluster.Node.Provision]. Open can be called before or after Join, and on
@@ -32,7 +40,7 @@ type Store[T any] struct{ bucket bucket }
 // [cluster.ErrServerTooOld], or reports why ctx was canceled.
 func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], error) {
 	if err := wire.CheckStore(name); err != nil {
-		return nil, fmt.Errorf("state: open: %w", err)
+		return nil, fmt.Errorf("state: open: %w", outcome.Invalid(err))
 	}
 	js, err := jetstream.New(n.Conn())
 	if err != nil {
@@ -40,8 +48,9 @@ func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], 
 	}
 	names := wire.Cluster(n.Cluster())
 	kv := names.StateBucket(name)
-	s := &Store[T]{bucket{
-		nc: n.Conn(), js: js, name: string(kv), stream: kv.Stream(), subject: kv.KeySubject(""),
+	log := n.Config().Log.With("bucket", string(kv))
+	s := &Store[T]{warnSkipped: exactjson.WarnSkipped(log), warnDropped: exactjson.WarnDropped(log), bucket: bucket{
+		nc: n.Conn(), js: js, log: log, name: kv, stream: kv.Stream(), subject: kv.KeySubject(""),
 		feed: names.StateFeedSubject(name, ""),
 	}}
 	if err := n.Provision(ctx, s.bucket.streamConfig()); err != nil {
@@ -72,34 +81,46 @@ func (s *Store[T]) Get(ctx context.Context, key string) (value T, err error) {
 // with the zero value if there is none. After a conflict with a concurrent writer it calls change again, so change must
 // have no side effects.
 //
-// If change returns an error, Update returns that error and leaves the value unchanged. An error that wraps
-// [cluster.ErrUnknown] means that the value may have changed. After any other error, such as [ErrFenced],
-// [cluster.ErrFull] or [cluster.ErrTooLarge], it has not.
+// Stored fields that T does not have are preserved, so an old version of a program does not erase what a newer one has
+// added. The exceptions are modified slice elements and types with their own JSON methods, for which Update logs a
+// warning to [cluster.Config.Log]. Update refuses a value that would not be read back: NaN, a string that is not valid
+// UTF-8, a struct that holds data but has no exported fields, or more than 9,990 levels of nesting.
+//
+// If change returns an error, Update confirms that change saw the current value, returns that error, and leaves the
+// value unchanged. An error that wraps [cluster.ErrUnknown] means that the value may have changed. After any other
+// error, such as [ErrFenced], [cluster.ErrFull] or [cluster.ErrTooLarge], it has not.
 func (s *Store[T]) Update(ctx context.Context, key string, change func(value *T) error, opts ...Option) (T, error) {
 	var value, none T
-	var refused error // the error that change returned
 	err := s.editKey(ctx, key, opts, func(old streams.Message, applied bool) (data []byte, err error) {
 		if value, err = decodeValue[T](old); err != nil || applied {
 			return nil, err
 		}
-		if refused = change(&value); refused != nil {
-			return nil, refused
+		before, beforeErr := json.Marshal(&value)
+		if err := change(&value); err != nil {
+			return nil, &refusal{err}
 		}
-		return json.Marshal(&value)
+		if data, err = exactjson.MarshalReadable(&value, s.warnSkipped); err != nil || isAbsent(old) || beforeErr != nil {
+			return data, err
+		}
+		return exactjson.Merge[T](old.Data, before, data, s.warnDropped), nil
 	})
-	switch {
-	case refused != nil:
-		return none, refused
-	case err != nil:
+	if refused, ok := errors.AsType[*refusal](err); ok {
+		return none, refused.error
+	}
+	if err != nil {
 		return none, s.wrapError("update", key, err)
 	}
 	return value, nil
 }
 
+// refusal distinguishes an error of the change function from the errors of the store.
+type refusal struct{ error }
+
 // Delete removes the value of a key. Deleting a key that has no value is not an error. The errors are those of
 // [Store.Update].
 func (s *Store[T]) Delete(ctx context.Context, key string, opts ...Option) error {
-	return s.wrapError("delete", key, s.editKey(ctx, key, opts, func(streams.Message, bool) ([]byte, error) { return nil, nil }))
+	err := s.editKey(ctx, key, opts, func(streams.Message, bool) ([]byte, error) { return nil, nil })
+	return s.wrapError("delete", key, err)
 }
 
 func (s *Store[T]) editKey(ctx context.Context, key string, opts []Option, edit editFunc) error {
@@ -113,7 +134,7 @@ func (s *Store[T]) editKey(ctx context.Context, key string, opts []Option, edit 
 // decodeValue returns the value in m, or the zero value if the key has none.
 func decodeValue[T any](m streams.Message) (value T, err error) {
 	if !isAbsent(m) {
-		err = json.Unmarshal(m.Data, &value)
+		err = exactjson.Unmarshal(m.Data, &value)
 	}
 	return value, err
 }

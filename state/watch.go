@@ -4,12 +4,16 @@ import (
 	"context"
 	"fmt"
 	"iter"
+
+	"github.com/catga/catga-go/internal/streams"
 )
 
-// All returns all values by key. It is not a snapshot: values can change while it reads. If a value cannot be decoded
-// as a T, the error names its key and the map contains the other values.
+// All returns all values by key. It includes every key that exists throughout the call, but it is not a snapshot:
+// values can change while it reads. If a value cannot be decoded as a T, the error names its key and the map contains
+// the other values.
 func (s *Store[T]) All(ctx context.Context) (map[string]T, error) {
-	latest, err := s.bucket.readAll(ctx)
+	latest := map[string]streams.Message{}
+	err := s.bucket.scanAll(ctx, func(m streams.Message) { latest[m.Subject] = m })
 	if err != nil {
 		return nil, fmt.Errorf("state: read all values in bucket %s: %w", s.bucket.name, err)
 	}
@@ -52,6 +56,9 @@ type Change[T any] struct {
 //
 // Watch is not a change log: it can skip intermediate values, but always yields the latest value of a key. It can also
 // yield keys that were deleted before the call. To start with a complete copy, fill it with [Store.All] first.
+//
+// A key that Watch has yielded is also reported as deleted when it expires or is purged, about a second later. To
+// detect this, Watch keeps the names of all keys in memory.
 //
 // The loop may continue after an error, such as a value that cannot be decoded as a T. It stops when no more changes
 // can arrive: the connection is closed, the bucket is deleted or a permission is missing.

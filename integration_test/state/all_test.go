@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -53,6 +54,30 @@ func TestValueChangesWhileAllReads(t *testing.T) {
 		all, err := reader.All(t.Context())
 		if len(all) != keys || err != nil {
 			t.Errorf("%d of %d values, %v", len(all), keys, err)
+		}
+	})
+}
+
+// New keys that are written during a scan must not make up for the old ones that have moved to the end of the stream.
+func TestAllFindsKeysThatMovePastNewOnes(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		srv := natstest.Memory(t)
+		s, _ := openLogged[string](t, srv.Dial(t))
+		update := func(keys ...string) {
+			for _, key := range keys {
+				_, err := s.Update(t.Context(), key, func(v *string) error { *v = strings.Repeat("x", 600<<10); return nil })
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		}
+		update("old1", "old2")
+		reader, _ := openLogged[string](t, natstest.Dial(t, "", nats.InProcessServer(dialer(func() (net.Conn, error) {
+			nc, err := srv.Server.InProcessConn()
+			return &interrupted{nc, "next_by_subj", func() { update("new1", "new2", "new3", "new4", "old1") }}, err
+		}))))
+		if all, err := reader.All(t.Context()); all["old1"] == "" || all["old2"] == "" || err != nil {
+			t.Errorf("%d values, %v", len(all), err)
 		}
 	})
 }

@@ -1,0 +1,166 @@
+package state
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/streams"
+)
+
+// pollInterval is how often a watcher polls. A new stream leader does not republish its predecessor's writes, and no
+// server announces that a message has expired or was purged.
+const pollInterval = time.Second
+
+// errStopped means that the caller has left its loop or canceled its context.
+var errStopped = errors.New("the watcher was stopped")
+
+// followChanges yields the latest message of each subject and then each change, in storage order. A key that vanishes
+// without a tombstone is yielded as a message without a sequence number. An error ends the sequence.
+func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, error] {
+	return func(yield func(streams.Message, error) bool) {
+		changed := make(chan struct{}, 1)
+		sub, err := b.nc.Subscribe(b.feed+">", func(*nats.Msg) {
+			select {
+			case changed <- struct{}{}:
+			default:
+			}
+		})
+		if err != nil {
+			yield(streams.Message{}, err)
+			return
+		}
+		defer func() { _ = sub.Unsubscribe() }() // This fails only if the connection is closed.
+		w := watcher{bucket: b, known: map[string]knownEntry{}}
+		w.yield = func(m streams.Message) bool { return ctx.Err() == nil && yield(m, nil) }
+		ticks := time.NewTicker(pollInterval)
+		defer ticks.Stop()
+		for polled := (time.Time{}); ctx.Err() == nil; {
+			more, err := w.yieldPage(ctx, sub.Subject)
+			if err == nil && time.Since(polled) >= pollInterval/2 {
+				err = w.reconcile(ctx)
+				polled = time.Now()
+			}
+			switch {
+			case errors.Is(err, errStopped) || ctx.Err() != nil:
+				return
+			case err != nil && streams.Final(err):
+				yield(streams.Message{}, err)
+				return
+			case more:
+				continue
+			}
+			select {
+			case <-changed:
+			case <-ticks.C:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// watcher is the state of one call of Watch.
+//
+// The bucket has one message per subject, and a write replaces it. Once the leader has reached the watcher's revision,
+// it therefore has at least as many messages as the watcher knows subjects, unless some have been removed.
+type watcher struct {
+	*bucket
+	yield func(streams.Message) bool
+
+	created  time.Time             // when the stream was created
+	revision uint64                // the last message that was read
+	written  time.Time             // when that message was stored
+	known    map[string]knownEntry // by subject, including tombstones
+}
+
+type knownEntry struct {
+	revision uint64
+	hasValue bool
+}
+
+// yieldPage yields the next page of changes, and reports whether there was one.
+func (w *watcher) yieldPage(ctx context.Context, feed string) (more bool, err error) {
+	page, _, err := w.readAfter(ctx, w.revision)
+	if err == nil {
+		err = streams.SubscribeDenied(w.nc, feed) // A refusal arrives before the reply to the read.
+	}
+	if err != nil {
+		return false, err
+	}
+	for _, m := range page {
+		w.revision, w.written, w.known[m.Subject] = m.Seq, m.Time, knownEntry{m.Seq, !isAbsent(m)}
+		if !w.isBarrier(m.Subject) && !w.yield(m) {
+			return false, errStopped
+		}
+	}
+	return len(page) > 0, nil
+}
+
+// reconcile detects the changes that leave no message behind: expired keys, purged keys and a replaced stream.
+func (w *watcher) reconcile(ctx context.Context) error {
+	info, err := w.readInfo(ctx)
+	if err != nil {
+		return err
+	}
+	state, recreated := info.State, !w.created.IsZero() && !w.created.Equal(info.Created)
+	w.created = info.Created
+	switch {
+	case recreated, state.LastSeq < w.revision && state.LastTime.After(w.written):
+		w.revision = 0 // The stream was restored or recreated, so everything is read again.
+		return nil
+	case state.LastSeq < w.revision: // The leader lags behind the replica that served the last page.
+		return nil
+	case uint64(len(w.known)) <= state.Msgs:
+		return nil
+	}
+	// Expiry removes the oldest messages, which are cheap to find. They may also have been replaced, so each is
+	// checked.
+	for subject, entry := range w.known {
+		if entry.revision >= state.FirstSeq {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, callTimeout)
+		m, err := w.readLatest(limited, subject)
+		cancel()
+		if err == nil && m.Seq == 0 {
+			err = w.forgetSubject(subject)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if uint64(len(w.known)) <= state.Msgs {
+		return nil
+	}
+	return w.findPurged(ctx)
+}
+
+// findPurged scans the bucket for the subjects that were removed from its middle.
+func (w *watcher) findPurged(ctx context.Context) error {
+	stored := make(map[string]bool, len(w.known))
+	if err := w.scanAll(ctx, func(m streams.Message) { stored[m.Subject] = true }); err != nil {
+		return err
+	}
+	for subject := range w.known {
+		if stored[subject] {
+			continue
+		}
+		if err := w.forgetSubject(subject); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// forgetSubject drops a subject that no longer has a message, and reports its key as deleted if it had a value.
+func (w *watcher) forgetSubject(subject string) error {
+	hadValue := w.known[subject].hasValue
+	delete(w.known, subject)
+	if hadValue && !w.yield(streams.Message{Subject: subject}) {
+		return errStopped
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package state
+
+import (
+	"context"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const pageSize, pageBytes = 1024, 1 << 20 // the limits of one read
+
+// readAfter returns the next messages after a revision, in order. It returns none if the leader has no more. If atEnd
+// is set, the page ends with the last message of the replica that has served it.
+func (b *bucket) readAfter(ctx context.Context, revision uint64) (page []streams.Message, atEnd bool, err error) {
+	retrying, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	// With any other filter than ">", the server matches all subjects for each message, and a scan becomes quadratic.
+	next := streams.Query{Seq: revision + 1, NextBySubj: ">"}
+	batch := next
+	batch.Batch, batch.MaxBytes = pageSize, pageBytes
+	err = streams.Patiently(retrying, func(attempt context.Context) (err error) {
+		if page, err = streams.Page(ctx, b.nc, b.stream, batch); err != nil {
+			return err
+		}
+		if len(page) > 0 {
+			pending := page[len(page)-1].Header["Nats-Num-Pending"] // The server's value follows any that a writer set.
+			atEnd = len(pending) > 0 && pending[len(pending)-1] == "0"
+			return nil
+		}
+		// The replica may lag, so only the leader can confirm that nothing follows.
+		m, ok, err := streams.Get(attempt, b.nc, b.stream, next)
+		if ok {
+			page = append(page, m)
+		}
+		return err
+	})
+	return page, atEnd, err
+}
+
+// readInfo returns the state of the bucket's stream as its leader knows it.
+func (b *bucket) readInfo(ctx context.Context) (info *jetstream.StreamInfo, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	err = streams.Patiently(ctx, func(ctx context.Context) (err error) {
+		info, err = streams.CurrentInfo(ctx, b.js, b.stream)
+		return err
+	})
+	return info, err
+}
+
+// scanAll calls visit for the messages of the bucket in storage order, including every key that exists throughout the
+// scan.
+//
+// A write moves its key to the end of the stream, so no sequence number that is known in advance bounds the scan. It is
+// complete when the leader has no more messages. Under constant writes that may never happen, so a page that reaches
+// the end of a replica also completes it, provided that this replica has everything that the leader had just before.
+// Otherwise the replica might lack a key that an earlier page has skipped because it had moved.
+func (b *bucket) scanAll(ctx context.Context, visit func(streams.Message)) error {
+	var revision, leaderEnd uint64 // leaderEnd is 0 unless it was read just before the current page.
+	for {
+		page, atEnd, err := b.readAfter(ctx, revision)
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		for _, m := range page {
+			visit(m)
+			revision = m.Seq
+		}
+		if atEnd && leaderEnd > 0 && revision >= leaderEnd {
+			return nil
+		}
+		if leaderEnd = 0; atEnd {
+			info, err := b.readInfo(ctx)
+			if err != nil {
+				return err
+			}
+			leaderEnd = info.State.LastSeq
+		}
+	}
+}
+
+// isBarrier reports whether a subject is that of the tombstone with which reads are confirmed.
+func (b *bucket) isBarrier(subject string) bool { return subject == b.subject+wire.BarrierKey }
