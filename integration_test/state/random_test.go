@@ -177,7 +177,7 @@ func join(t *testing.T, c *natstest.Cluster, i int) *cluster.Node {
 // fail kills or stops one server or process after the other, or makes the servers elect a new leader.
 func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*worker) {
 	t.Helper()
-	random := rand.New(rand.NewPCG(natstest.Seed(), 0)) //nolint:gosec // the same for each seed
+	random := rand.New(rand.NewPCG(natstest.Seed(), 0))                                        //nolint:gosec // the same for each seed
 	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
 	operator := natstest.Dial(t, c.URL())
 	count := map[string]int{}

@@ -1,0 +1,110 @@
+package state_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/jobs"
+	"github.com/catga/catga-go/state"
+)
+
+// isolateLeader suspends all servers except the leader of a stream. It calls connect with a node at that leader first.
+func isolateLeader(t *testing.T, c *natstest.Cluster, stream string, connect func(*cluster.Node)) {
+	t.Helper()
+	js, err := jetstream.New(natstest.Dial(t, c.URL()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := js.Stream(t.Context(), stream)
+	if err != nil {
+		t.Fatal(err)
+	}
+	leader := s.CachedInfo().Cluster.Leader
+	for _, srv := range c.Servers {
+		if srv.Name() == leader {
+			connect(newNode(t, srv.URL()))
+		}
+	}
+	for _, srv := range c.Servers {
+		if srv.Name() != leader {
+			srv.Pause()
+			t.Cleanup(srv.Resume)
+		}
+	}
+}
+
+func newNode(t *testing.T, url string) *cluster.Node {
+	t.Helper()
+	n, err := cluster.New(natstest.Dial(t, url), cluster.Config{Cluster: "shop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = n.Close() })
+	return n
+}
+
+// A leader without a quorum still answers reads, although its peers may have replaced the value. A call that writes nothing
+// must not trust such a read.
+func TestDecisionNeedsAQuorum(t *testing.T) {
+	t.Parallel()
+	c := natstest.StartCluster(t, 3)
+	errNoMoney := errors.New("no money")
+	refuse := func(*account) error { return errNoMoney }
+	s := accounts(t, natstest.Dial(t, c.URL()))
+	if _, err := s.Update(t.Context(), "ann", refuse); !errors.Is(err, errNoMoney) {
+		t.Fatal(err)
+	}
+	if err := s.Delete(t.Context(), "bob"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Update(t.Context(), "ann", pay(1)); err != nil {
+		t.Fatal(err)
+	}
+	for change, err := range s.Watch(t.Context()) {
+		if change.Key != "ann" || err != nil {
+			t.Errorf("the confirmation is visible: %+v, %v", change, err)
+		}
+		break
+	}
+
+	isolateLeader(t, c, "KV_"+bucket, func(n *cluster.Node) {
+		var err error
+		if s, err = state.Open[account](t.Context(), n, "accounts"); err != nil {
+			t.Fatal(err)
+		}
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	var deleting sync.WaitGroup
+	defer deleting.Wait()
+	deleting.Go(func() {
+		if err := s.Delete(ctx, "bob"); err == nil {
+			t.Error("Delete succeeds without a quorum")
+		}
+	})
+	if _, err := s.Update(ctx, "ann", refuse); err == nil || errors.Is(err, errNoMoney) || errors.Is(err, cluster.ErrUnknown) {
+		t.Errorf("Update without a quorum: %v", err)
+	}
+}
+
+func TestCancelOfAnUnknownJobNeedsAQuorum(t *testing.T) {
+	t.Parallel()
+	c := natstest.StartCluster(t, 3)
+	n := newNode(t, c.URL())
+	if err := jobs.Cancel(t.Context(), n, "x"); !errors.Is(err, jobs.ErrNotFound) {
+		t.Fatal(err)
+	}
+	isolateLeader(t, c, "KV_catga-jobs_shop", func(atLeader *cluster.Node) { n = atLeader })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if err := jobs.Cancel(ctx, n, "x"); err == nil || errors.Is(err, jobs.ErrNotFound) {
+		t.Errorf("Cancel without a quorum: %v", err)
+	}
+}

@@ -1,0 +1,143 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"sync"
+	"unicode/utf8"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/exactjson"
+)
+
+var errStepReused = errors.New("this attempt has already used the name: give each step its own name, " +
+	"and in a loop, add the ID of the item")
+
+// Step runs f and stores its result as a checkpoint. When the job is retried, on any node, Step returns the stored
+// result without calling f, so a payment is not repeated because a later email failed. ctx must be the handler's
+// context or derived from it. Steps may run concurrently.
+//
+// Each step of a job needs its own name, so in a loop the name must include the item. Using a name twice in one attempt
+// is an error, unless f failed the first time.
+//
+// If f fails, nothing is stored. If f succeeds, its result is stored even if ctx has been canceled in the meantime, and
+// Step waits up to 5 minutes for NATS to accept it. If the process crashes before then, f runs again, so pass the job
+// ID to external systems as an idempotency key.
+//
+// The result must survive a round trip through JSON (see [Handle]), and all step results of a job together must fit in
+// one NATS message (1 MiB by default). After an unstorable result or a reused name, any error that the handler returns
+// fails the job without a retry.
+func Step[R any](ctx context.Context, name string, f func(context.Context) (R, error)) (result R, err error) {
+	fail := func(err error) (R, error) { return result, fmt.Errorf("jobs: step %s: %w", name, err) }
+	r, ok := ctx.Value(runKey{}).(*run)
+	switch {
+	case !ok:
+		return fail(errors.New("the context does not belong to a job: pass on the handler's context"))
+	case ctx.Err() != nil:
+		return fail(context.Cause(ctx))
+	case r == nil:
+		return f(ctx)
+	}
+	key := stepKey(name)
+	if !r.steps.claim(key) {
+		return fail(r.steps.forbidRetry(errStepReused))
+	}
+	succeeded := false
+	defer func() {
+		if !succeeded {
+			r.steps.release(key)
+		}
+	}()
+	if data, stored := r.steps.earlier[key]; stored {
+		if err := exactjson.Unmarshal(data, &result); err != nil {
+			return fail(fmt.Errorf("decode the stored result: %w", err))
+		}
+		succeeded = true
+		return result, nil
+	}
+	if result, err = f(ctx); err != nil {
+		return result, err
+	}
+	succeeded = true
+	data, err := exactjson.MarshalReadable(result, r.warnSkipped)
+	if err != nil {
+		return fail(r.steps.forbidRetry(fmt.Errorf("encode the result: %w", err)))
+	}
+	if err := r.saveStep(ctx, key, data); err != nil {
+		return fail(err)
+	}
+	return result, nil
+}
+
+// stepKey returns the key of a step in record.Steps. JSON would alter a name that is not valid UTF-8, so it is quoted.
+func stepKey(name string) string {
+	if utf8.ValidString(name) {
+		return name
+	}
+	return strconv.Quote(name)
+}
+
+// saveStep stores the result of a step. It ignores the cancellation of ctx, because the step's effect has already
+// happened and would be repeated.
+func (r *run) saveStep(ctx context.Context, key string, data json.RawMessage) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
+	defer cancel()
+	err := r.saveRecord(ctx, func(j *record) {
+		steps := map[string]json.RawMessage{key: data}
+		maps.Copy(steps, j.Steps)
+		j.Steps = steps
+	})
+	if errors.Is(err, cluster.ErrTooLarge) {
+		return r.steps.forbidRetry(err)
+	}
+	return err
+}
+
+// stepTracker tracks the steps of one attempt.
+type stepTracker struct {
+	earlier map[string]json.RawMessage // the results of earlier attempts; read-only
+
+	mu      sync.Mutex
+	claimed map[string]bool // the steps that are running or have succeeded
+	noRetry bool            // whether a retry would repeat side effects only to fail in the same way
+}
+
+// claim reserves the name of a step, and reports whether it was free.
+func (t *stepTracker) claim(key string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.claimed[key] {
+		return false
+	}
+	if t.claimed == nil {
+		t.claimed = map[string]bool{}
+	}
+	t.claimed[key] = true
+	return true
+}
+
+// release frees the name of a step that has failed, so that the handler can try it again.
+func (t *stepTracker) release(key string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.claimed, key)
+}
+
+// forbidRetry marks err as permanent. The tracker remembers this too, because the handler may return another error that
+// does not wrap err.
+func (t *stepTracker) forbidRetry(err error) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.noRetry = true
+	return cluster.Permanent(err)
+}
+
+func (t *stepTracker) isRetryForbidden() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.noRetry
+}
