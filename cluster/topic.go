@@ -24,15 +24,17 @@ func Topic(name string) Target { return routing.Topic(name) }
 // Start is the position in a topic at which [Follow] or [Read] begins. [Last] and [Since] return one.
 type Start struct{ start topics.Start }
 
-// Last starts with the last n messages of a topic. Last(0) yields only new messages.
+// Last starts with the last n messages of the kind that [Follow] or [Read] yields. Last(0) yields only new messages.
 func Last(n int) Start { return Start{topics.Start{Last: max(n, 0)}} }
 
-// Since starts after the message whose Msg.Seq is seq, so that a follower can resume without a gap. Since(0) starts
-// with the oldest retained message.
+// Since starts after the message whose Msg.Seq is seq, so that a follower can resume without a gap. seq must come from
+// the same topic; if that message is no longer stored, the follower first gets [ErrRemoved]. Since(0) starts with the
+// oldest retained message.
 func Since(seq uint64) Start { return Start{topics.Start{After: &seq}} }
 
-// ErrRemoved means that a follower fell behind the retention limit of its topic and may have missed messages. If the
-// loop continues, it resumes at the oldest retained message.
+// ErrRemoved means that a follower may have missed messages, because it fell behind the retention limit of its topic or
+// because the stream was recreated or restored from a backup. If the loop continues, it resumes at the oldest retained
+// message, which after a restore can be one that it has already seen.
 var ErrRemoved = outcome.ErrRemoved
 
 // Follow subscribes to a topic. It yields the stored messages of T's kind starting at from, and then each new one until
@@ -57,6 +59,7 @@ func Follow[T Message](ctx context.Context, n *Node, topic string, from Start) i
 	if _, all := any(zero).(Raw); !all {
 		kind = kindOf[T]("Follow")
 	}
+	from.start.Kind = kind
 	return func(yield func(*Msg[T], error) bool) {
 		for entry, err := range n.router.Follow(ctx, topic, from.start) {
 			if err == nil && kind != "" && entry.Body.Name != kind {

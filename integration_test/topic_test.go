@@ -87,7 +87,7 @@ func TestFollowersBeginAnywhere(t *testing.T) {
 		t.Error(is)
 	}
 	say(t, a, "room.1", all+1, all+1)
-	hears(t, b, "room.1", cluster.Last(3), all, all+1)
+	hears(t, b, "room.1", cluster.Last(3), all-1, all+1)
 }
 
 // Read ends after everything that was stored before, also on a node that has not heard of the last message yet.

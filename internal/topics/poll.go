@@ -31,34 +31,54 @@ func (t *Topics) runPoller() {
 		case <-t.ctx.Done():
 		}
 		t.mu.Lock()
-		t.newest = newest
 		all := slices.Collect(maps.Values(t.followed))
+		if restartReplaced(all) || len(all) == 0 {
+			newest = 0 // The number may belong to a stream that has been replaced.
+		}
+		t.newest = newest
 		t.mu.Unlock()
 		for some := range slices.Chunk(all, topicsPerPoll) {
-			_ = requestWithRetry(t.ctx, func(ctx context.Context) error {
-				last, err := t.pollTopics(ctx, some)
-				newest = max(newest, last)
-				return err // The followers run into a permanent error themselves.
-			})
+			// Every page covers at least one topic, so this bound suffices for the messages stored before the round.
+			for pages, more := 0, true; more && pages < len(some); pages++ {
+				_ = requestWithRetry(t.ctx, func(ctx context.Context) (err error) {
+					var last uint64
+					last, more, err = t.pollTopics(ctx, some)
+					newest = max(newest, last)
+					return err // The followers run into a permanent error themselves.
+				})
+			}
 		}
 	}
 }
 
-// pollTopics fetches the last message of each topic, and returns the highest sequence number among them. A replica may
-// lag, but it stores messages in order, so its reply is complete up to that number.
-func (t *Topics) pollTopics(ctx context.Context, some []*topic) (newest uint64, err error) {
-	q := streams.Query{Seq: math.MaxUint64, Batch: len(some)}
+// restartReplaced makes the poll start over for the topics whose stream was replaced, and reports whether there are
+// any.
+func restartReplaced(all []*topic) (found bool) {
+	for _, f := range all {
+		if epoch := f.endPosition().epoch; epoch != f.polledEpoch {
+			f.polled, f.polledEpoch, found = 0, epoch, true
+		}
+	}
+	return found
+}
+
+// pollTopics fetches the last message of each topic, oldest first, and returns the highest sequence number among them.
+// A replica may lag, but it stores messages in order, so its reply is complete up to that number. If more is set, the
+// reply was cut off at pageBytes; without that limit, it could overflow the connection's buffer on the server.
+func (t *Topics) pollTopics(ctx context.Context, some []*topic) (newest uint64, more bool, err error) {
+	q := streams.Query{Seq: math.MaxUint64, Batch: len(some), MaxBytes: pageBytes}
 	for _, f := range some {
 		q.Seq = min(q.Seq, f.polled+1)
 		q.MultiLast = append(q.MultiLast, f.subject)
 	}
 	found, err := streams.Page(ctx, t.nc, t.stream, q)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
-	latest := map[string]uint64{}
+	latest := map[string]streams.Message{}
 	for _, m := range found {
-		latest[m.Subject], newest = m.Seq, m.Seq
+		latest[m.Subject], newest = m, m.Seq
+		more = countPending(m) > 0
 	}
 	for _, f := range some {
 		f.polled = max(f.polled, newest)
@@ -67,5 +87,5 @@ func (t *Topics) pollTopics(ctx context.Context, some []*topic) (newest uint64, 
 		f.advanceLatest(latest[f.subject])
 		f.mu.Unlock()
 	}
-	return newest, nil
+	return newest, more, nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 )
@@ -36,16 +38,19 @@ func (t *Topics) nextMessages(ctx context.Context, f *topic, at *position) ([]st
 				return nil, context.Cause(ctx)
 			}
 		}
-		r := t.readAfter(ctx, f, at.seq)
-		switch {
+		r := t.readAfter(ctx, f, *at)
+		switch epoch := f.endPosition().epoch; {
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
+		case at.epoch != epoch: // The position belongs to a stream that was replaced.
+			*at = position{epoch: epoch}
+			return nil, outcome.ErrRemoved
 		case errors.Is(r.err, errReaderCanceled):
 		case r.err != nil:
 			return nil, r.err
 		case len(r.messages) == 0:
-			begins := at.seq == 0
-			if at.seq = r.latest; begins {
+			isNew := at.seq == 0
+			if at.seq = r.latest; isNew {
 				return nil, nil // A new follower has missed nothing, and a Read may be complete.
 			}
 			return nil, outcome.ErrRemoved
@@ -57,10 +62,15 @@ func (t *Topics) nextMessages(ctx context.Context, f *topic, at *position) ([]st
 	}
 }
 
-// readAfter fetches the messages after seq. Followers at the same position share one request.
-func (t *Topics) readAfter(ctx context.Context, f *topic, seq uint64) *sharedRead {
+// readAfter fetches the messages after a position. Followers at the same position share one request.
+func (t *Topics) readAfter(ctx context.Context, f *topic, at position) *sharedRead {
 	f.mu.Lock()
-	r := f.reads[seq]
+	if at.epoch != f.epoch {
+		f.mu.Unlock()
+		return &sharedRead{}
+	}
+	seq, reads := at.seq, f.reads
+	r := reads[seq]
 	if r != nil {
 		f.mu.Unlock()
 		select {
@@ -70,10 +80,12 @@ func (t *Topics) readAfter(ctx context.Context, f *topic, seq uint64) *sharedRea
 		return r
 	}
 	r = &sharedRead{done: make(chan struct{}), latest: f.latest}
-	f.reads[seq] = r
+	reads[seq] = r
 	f.mu.Unlock()
 	r.err = requestWithRetry(ctx, func(ctx context.Context) (err error) {
-		r.messages, r.anchorStored, err = t.fetchPage(ctx, f.subject, seq, r.latest)
+		if f.endPosition().epoch == at.epoch { // Otherwise the messages that this read waits for will never come.
+			r.messages, r.anchorStored, err = t.fetchPage(ctx, f.subject, seq, r.latest)
+		}
 		return err
 	})
 	if ctx.Err() != nil {
@@ -81,7 +93,7 @@ func (t *Topics) readAfter(ctx context.Context, f *topic, seq uint64) *sharedRea
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.reads, seq)
+	delete(reads, seq)
 	close(r.done)
 	return r
 }
@@ -124,8 +136,22 @@ func (t *Topics) fetchPage(
 		}
 		return []streams.Message{next}, stored, err
 	}
-	if _, ok, err = streams.Find(ctx, t.nc, t.stream, latest); ok {
+	switch _, ok, err = streams.Find(ctx, t.nc, t.stream, latest); {
+	case ok:
 		err = errReplicaBehind
+	case err != nil: // Find needs a later message as proof of a removal, and an empty stream has none.
+		if info, infoErr := t.readInfo(ctx); infoErr == nil && info.State.FirstSeq > latest {
+			err = nil
+		}
 	}
 	return nil, stored, err
+}
+
+// readInfo returns the state of the stream as its leader knows it.
+func (t *Topics) readInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
+	js, err := jetstream.New(t.nc)
+	if err != nil {
+		return nil, err
+	}
+	return streams.CurrentInfo(ctx, js, t.stream)
 }

@@ -23,8 +23,11 @@ type topic struct {
 	name, subject string
 	feed          string // the subject on which the server republishes messages
 	sub           *nats.Subscription
-	followers     int    // guarded by Topics.mu
-	polled        uint64 // polling is complete up to this sequence number; owned by the poll goroutine
+	followers     int // guarded by Topics.mu
+
+	// These fields are owned by the poll goroutine.
+	polled      uint64 // polling is complete up to this sequence number
+	polledEpoch int    // the epoch to which polled belongs
 
 	mu          sync.Mutex
 	recent      []streams.Message      // the latest messages, without gaps; the elements are immutable
@@ -32,6 +35,8 @@ type topic struct {
 	from        uint64                 // recent is complete from the message after this one
 	last        uint64                 // the sequence number of the last message in recent
 	latest      uint64                 // the highest sequence number known to have been stored
+	latestTime  time.Time              // when message latest was stored
+	epoch       int                    // how often the stream was found to be replaced
 	synced      bool                   // whether the stream leader has been asked for the last message
 	changed     chan struct{}          // closed and replaced when latest increases
 	reads       map[uint64]*sharedRead // reads in progress, by starting position
@@ -52,6 +57,7 @@ func (f *topic) handleRepublished(msg *nats.Msg) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.recordContact()
+	f.resetIfReplaced(m)
 	if m.Seq <= f.last { // A new stream leader can republish a message again.
 		return
 	}
@@ -63,7 +69,7 @@ func (f *topic) handleRepublished(msg *nats.Msg) {
 		f.size, f.from = f.size-len(f.recent[0].Data), f.recent[0].Seq
 		f.recent = f.recent[1:]
 	}
-	f.advanceLatest(m.Seq)
+	f.advanceLatest(m)
 }
 
 // recordContact records contact with NATS, and counts an outage if the previous contact was too long ago.
@@ -75,18 +81,37 @@ func (f *topic) recordContact() {
 	f.lastContact = now
 }
 
-// advanceLatest records that message seq exists, and wakes the followers if that is news.
-func (f *topic) advanceLatest(seq uint64) {
-	if seq > f.latest {
-		f.latest = seq
+// advanceLatest records that m exists, and wakes the followers if that is news.
+func (f *topic) advanceLatest(m streams.Message) {
+	if m.Seq > f.latest {
+		f.latest, f.latestTime = m.Seq, m.Time
 		close(f.changed)
 		f.changed = make(chan struct{})
 	}
 }
 
+// resetIfReplaced starts a new epoch if m is newer than the latest message but has no higher sequence number. That
+// happens only if the stream was recreated or restored from a backup. The caller must pass m to advanceLatest next.
+func (f *topic) resetIfReplaced(m streams.Message) {
+	if m.Seq == 0 || m.Seq > f.latest || !m.Time.After(f.latestTime) {
+		return
+	}
+	f.recent, f.size, f.from, f.last, f.latest = nil, 0, 0, 0, 0
+	f.reads = map[uint64]*sharedRead{}
+	f.epoch++
+}
+
+// endPosition returns the position of the latest known message.
+func (f *topic) endPosition() position {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return position{seq: f.latest, epoch: f.epoch}
+}
+
 // position identifies the last message that a follower has seen.
 type position struct {
 	seq      uint64
+	epoch    int // the topic.epoch to which seq belongs
 	caughtUp int // 1 + topic.outages when the follower was last caught up, or 0
 }
 
@@ -96,6 +121,8 @@ func (f *topic) cachedAfter(at *position) ([]streams.Message, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
+	case at.epoch != f.epoch:
+		return nil, nil
 	case at.seq >= f.from && at.seq < f.last:
 		i := sort.Search(len(f.recent), func(i int) bool { return f.recent[i].Seq > at.seq })
 		return slices.Clip(f.recent[i:]), nil

@@ -2,44 +2,104 @@ package topics
 
 import (
 	"context"
+	"errors"
+	"math"
 	"strconv"
+	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 )
+
+// leaderCheckInterval is how long a follower waits before it asks again whether the stream has reached its position.
+const leaderCheckInterval = time.Second
 
 // Start selects the messages that a follower receives.
 type Start struct {
 	Last   int     // start with the last Last messages
+	Kind   string  // if not empty, Last counts only messages of this kind; the others are still yielded
 	After  *uint64 // if not nil, start after this sequence number instead
 	Stored bool    // stop after the messages that were stored before the call
 }
 
-// resolveStart returns the position just before a follower's first message.
+// resolveStart returns the position just before a follower's first message. If the position that the follower asks for
+// is lost, it returns the start of the topic and outcome.ErrRemoved.
 func (t *Topics) resolveStart(ctx context.Context, f *topic, s Start) (at position, err error) {
-	if _, err := t.syncWithLeader(ctx, f, s.Stored); err != nil {
+	if err := t.syncWithLeader(ctx, f, s.Stored); err != nil {
 		return at, err
 	}
-	if s.After != nil {
-		return position{seq: *s.After}, nil
+	at.epoch = f.endPosition().epoch
+	switch {
+	case s.After != nil:
+		if err = t.checkPosition(ctx, f, *s.After); err == nil {
+			at.seq = *s.After
+		}
+	case s.Kind != "" && s.Last > 0:
+		at.seq, err = t.seekBeforeLastOfKind(ctx, f, s.Last, s.Kind)
+	default:
+		at.seq, err = t.seekBeforeLast(ctx, f, s.Last)
 	}
-	if seq, ok := f.seekInCache(s.Last); ok {
-		return position{seq: seq}, nil
-	}
-	at.seq, err = t.seekBeforeLast(ctx, f.subject, s.Last)
 	return at, err
 }
 
-// syncWithLeader asks the stream leader for the topic's last message and returns its sequence number. Unless force is
-// set, it asks once per topic and returns 0 afterwards, because the feed and the poll report later messages shortly
-// after they are stored.
-func (t *Topics) syncWithLeader(ctx context.Context, f *topic, force bool) (seq uint64, err error) {
+// checkPosition returns outcome.ErrRemoved if seq lies beyond the topic's last message. Then either that message was
+// evicted along with an unknown number of later ones, or the stream was restored to an earlier state. Gaps before the
+// last message are detected when the follower reads.
+//
+// The follower may also come from a server that is ahead of the leader that this node reaches. A stream that has not
+// reached seq therefore counts as restored only if it is unreplicated, or if its leader has a quorum in two successive
+// checks.
+func (t *Topics) checkPosition(ctx context.Context, f *topic, seq uint64) error {
+	for hadQuorum := false; seq > f.endPosition().seq; {
+		var info *jetstream.StreamInfo
+		err := requestWithRetry(ctx, func(ctx context.Context) (err error) {
+			info, err = t.readInfo(ctx)
+			return err
+		})
+		if err == nil {
+			err = t.syncWithLeader(ctx, f, true)
+		}
+		switch {
+		case err != nil || seq <= f.endPosition().seq:
+			return err
+		case info.State.LastSeq >= seq, info.Config.Replicas <= 1, hadQuorum && hasQuorum(info):
+			return outcome.ErrRemoved
+		case !streams.Wait(ctx, leaderCheckInterval):
+			return context.Cause(ctx)
+		}
+		hadQuorum = hasQuorum(info)
+	}
+	return nil
+}
+
+// hasQuorum reports whether the leader has heard from a majority of the replicas so recently that they cannot have
+// elected another one. An election starts after 4 s of silence at the earliest.
+func hasQuorum(info *jetstream.StreamInfo) bool {
+	if info.Cluster == nil || info.Cluster.Leader == "" {
+		return false
+	}
+	inContact := 1
+	for _, peer := range info.Cluster.Replicas {
+		if peer.Active > 0 && peer.Active < 2*time.Second {
+			inContact++
+		}
+	}
+	return 2*inContact > info.Config.Replicas
+}
+
+// syncWithLeader asks the stream leader for the topic's last message. Unless force is set, it asks once per topic,
+// because the feed and the poll report later messages shortly after they are stored.
+func (t *Topics) syncWithLeader(ctx context.Context, f *topic, force bool) error {
 	f.mu.Lock()
 	synced := f.synced
 	f.mu.Unlock()
 	if synced && !force {
-		return 0, nil
+		return nil
 	}
-	err = requestWithRetry(ctx, func(ctx context.Context) error {
+	return requestWithRetry(ctx, func(ctx context.Context) error {
 		last, _, err := streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: f.subject})
 		if err == nil {
 			_, _, err = t.countFrom(ctx, f.subject, last.Seq) // This checks the permission for direct gets.
@@ -53,11 +113,43 @@ func (t *Topics) syncWithLeader(ctx context.Context, f *topic, force bool) (seq 
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.synced = true
-		f.advanceLatest(last.Seq)
-		seq = last.Seq
+		f.resetIfReplaced(last)
+		f.advanceLatest(last)
 		return nil
 	})
-	return seq, err
+}
+
+// seekBeforeLastOfKind returns the sequence number of the message before the last n of a kind. The server cannot filter
+// by a header, so this reads the topic backwards in windows of growing size.
+func (t *Topics) seekBeforeLastOfKind(ctx context.Context, f *topic, n int, kind string) (uint64, error) {
+	var before []uint64 // for each message of the kind so far, the sequence number of its predecessor
+	end := f.endPosition()
+	for window := min(n, math.MaxInt32); ; window = 4 * min(window, math.MaxInt32/4) {
+		from, err := t.seekBeforeLast(ctx, f, window)
+		if err != nil {
+			return 0, err
+		}
+		var found []uint64
+		for at := (position{seq: from, epoch: end.epoch}); at.seq < end.seq && at.epoch == end.epoch; {
+			some, err := t.nextMessages(ctx, f, &at)
+			if err != nil && !errors.Is(err, outcome.ErrRemoved) {
+				return 0, err
+			}
+			for _, m := range some {
+				if m.Seq <= end.seq && m.Header.Get(wire.HeaderKind) == kind {
+					found = append(found, at.seq)
+				}
+				at.seq = m.Seq
+			}
+		}
+		if before = append(found, before...); len(before) >= n {
+			return before[len(before)-n], nil
+		}
+		if from == 0 {
+			return 0, nil
+		}
+		end.seq = min(end.seq, from)
+	}
 }
 
 // seekInCache returns the sequence number of the message before the last n, if that message is cached.
@@ -73,10 +165,13 @@ func (f *topic) seekInCache(n int) (seq uint64, ok bool) {
 
 // seekBeforeLast returns the sequence number of the message before the last n. The server reports how many messages of
 // a topic follow a given one, so this is an exponential search backwards followed by a binary search.
-func (t *Topics) seekBeforeLast(ctx context.Context, subject string, n int) (uint64, error) {
+func (t *Topics) seekBeforeLast(ctx context.Context, f *topic, n int) (uint64, error) {
+	if seq, ok := f.seekInCache(n); ok {
+		return seq, nil
+	}
 	var last streams.Message
 	err := requestWithRetry(ctx, func(ctx context.Context) (err error) {
-		last, _, err = streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: subject})
+		last, _, err = streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: f.subject})
 		return err
 	})
 	if err != nil || n == 0 {
@@ -91,7 +186,7 @@ func (t *Topics) seekBeforeLast(ctx context.Context, subject string, n int) (uin
 		}
 		first, successors := uint64(0), 0
 		if err := requestWithRetry(ctx, func(ctx context.Context) (err error) {
-			first, successors, err = t.countFrom(ctx, subject, from)
+			first, successors, err = t.countFrom(ctx, f.subject, from)
 			return err
 		}); err != nil {
 			return 0, err
@@ -114,7 +209,13 @@ func (t *Topics) countFrom(ctx context.Context, subject string, from uint64) (fi
 	if err != nil || len(page) == 0 {
 		return 0, 0, err
 	}
-	pending := page[0].Header["Nats-Num-Pending"] // The server's value follows any that the sender set.
-	successors, err = strconv.Atoi(pending[len(pending)-1])
-	return page[0].Seq, successors, err
+	return page[0].Seq, countPending(page[0]), nil
+}
+
+// countPending returns how many more messages match the request that has returned m.
+func countPending(m streams.Message) (n int) {
+	if values := m.Header["Nats-Num-Pending"]; len(values) > 0 {
+		n, _ = strconv.Atoi(values[len(values)-1]) // The server's value follows any that the sender set.
+	}
+	return n
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -16,7 +17,10 @@ const topicSize = 10_000 // the number of messages that a topic retains
 // clusters do not use topics.
 func (t *Topics) Open(ctx context.Context, name string) (part string, err error) {
 	part, err = wire.Escape("the name of the topic", name)
-	if err == nil && !t.opened.Load() {
+	if err != nil {
+		return "", outcome.Invalid(err)
+	}
+	if !t.opened.Load() {
 		err = streams.Ensure(ctx, t.nc, t.create, streamConfig(t.cluster))
 		t.opened.Store(err == nil)
 	}

@@ -79,9 +79,16 @@ func (t *Topics) runFollower(ctx context.Context, name string, start Start, yiel
 	}
 	defer t.removeFollower(f)
 	at, err := t.resolveStart(ctx, f, start)
+	if errors.Is(err, outcome.ErrRemoved) {
+		if !yield(streams.Message{}, err) {
+			return nil
+		}
+		err = nil
+	}
 	end := uint64(math.MaxUint64)
 	if start.Stored && err == nil { // A fixed end lets a loop that sends to the topic terminate.
-		end, err = t.syncWithLeader(ctx, f, true)
+		err = t.syncWithLeader(ctx, f, true)
+		end = f.endPosition().seq
 	}
 	for err == nil && at.seq < end {
 		var some []streams.Message
@@ -90,7 +97,9 @@ func (t *Topics) runFollower(ctx context.Context, name string, start Start, yiel
 			if !yield(streams.Message{}, err) {
 				return nil
 			}
-			err = nil
+			if err = nil; start.Stored {
+				end = min(end, f.endPosition().seq) // The stream may have been replaced by a shorter one.
+			}
 		}
 		for _, m := range some {
 			if m.Seq > end {
@@ -102,7 +111,7 @@ func (t *Topics) runFollower(ctx context.Context, name string, start Start, yiel
 			if !yield(m, nil) {
 				return nil
 			}
-			at = position{seq: m.Seq}
+			at = position{seq: m.Seq, epoch: at.epoch}
 		}
 	}
 	return err
