@@ -93,3 +93,18 @@ func TestRulesUseKnownMetrics(t *testing.T) {
 		}
 	}
 }
+
+// When all nodes are down, all metrics vanish. One rule must fire on the absence of a series that a healthy cluster has.
+func TestAnAlertFiresWithoutNodes(t *testing.T) {
+	s := newShop(t)
+	rules, err := os.ReadFile("prometheus/alerts.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rule := regexp.MustCompile(`(?m)^ +expr: absent\((\S+) > 0\)$`).FindSubmatch(rules)
+	if rule == nil {
+		t.Fatal("no rule fires when the metrics are absent")
+	}
+	series := "\n" + string(rule[1]) + " 2\n"
+	natstest.Eventually(t, "a healthy cluster reports"+series, func() bool { return strings.Contains(scrape(s.a), series) })
+}

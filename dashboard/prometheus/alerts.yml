@@ -2,6 +2,13 @@
 groups:
   - name: catga
     rules:
+      # The nodes report the metrics that the other rules need, so those rules cannot fire while all nodes are down.
+      - alert: CatgaNoNodes
+        expr: absent(catga_members{state="up"} > 0)
+        for: 2m
+        annotations:
+          summary: "No node of the Catga cluster is reporting as up."
+          description: "All nodes or NATS are down, or Prometheus cannot scrape the oldest node. Run catga status."
       - alert: CatgaBehind
         expr: max by (kind) (catga_queue_oldest_seconds) > 300
         for: 1m
