@@ -15,7 +15,7 @@
 //
 // # Where things are
 //
-//   - handler.go, deadletters.go: the API routes and authorization.
+//   - handler.go, deadletters.go: the API routes and authorization. proxy.go: mount points, proxies and CSRF.
 //   - live.go: the event stream.
 //   - documents.go: the [Source] interface and the JSON documents.
 //   - inspector.go, details.go, owners.go, replay.go: [Inspector], the Source for a real cluster.
