@@ -113,8 +113,12 @@ func redactLetter(l *Letter, bodies bool) {
 	}
 }
 
+// decodeRequest rejects unknown fields, because ignoring a misspelled one would widen the request: {"node": "a"} would
+// pause a kind on all nodes.
 func decodeRequest(r *http.Request, into any) error {
-	if err := json.NewDecoder(r.Body).Decode(into); err != nil {
+	decoder := json.NewDecoder(r.Body)
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(into); err != nil {
 		return &Problem{400, "bad_request", "Invalid JSON in the request body: " + err.Error() + "."}
 	}
 	return nil
@@ -134,6 +138,9 @@ func settleBatch(r *http.Request, do func(context.Context, Selection) (Settled, 
 	if (q.Group == "") == (len(q.Seqs) == 0) || q.Group == kindGroupPrefix { // an empty kind would select all dead letters
 		return nil, &Problem{400, "bad_request", `Specify either "group" or "seqs".`}
 	}
+	if q.Limit < 0 {
+		return nil, errNegativeLimit
+	}
 	which := selectionOf(q.Group)
 	which.Limit, which.Until = q.Limit, q.Until
 	if q.Group == "" { // a request with a group may also contain an empty "seqs"
@@ -148,6 +155,9 @@ func applyPause(r *http.Request, do func(context.Context, string, []string) erro
 	}
 	if err := decodeRequest(r, &q); err != nil {
 		return nil, err
+	}
+	if q.Nodes != nil && len(q.Nodes) == 0 || slices.Contains(q.Nodes, "") {
+		return nil, &Problem{400, "bad_request", `"nodes" is empty or has an empty ID. Omit it to select all nodes.`}
 	}
 	return struct{}{}, do(r.Context(), r.PathValue("kind"), q.Nodes)
 }

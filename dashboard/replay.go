@@ -10,6 +10,8 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
+var errNegativeLimit = &Problem{http.StatusBadRequest, "bad_request", "The limit must not be negative."}
+
 // Groups returns the dead letters grouped by kind and error, largest group first.
 func (i *Inspector) Groups(ctx context.Context) ([]Group, error) {
 	if err := i.checkConnected(); err != nil {
@@ -84,14 +86,13 @@ func letterOf(l cluster.DeadLetter) Letter {
 	}
 }
 
-// Replay sends the selected dead letters to their handlers again and removes them. If the selection matches none, it
-// returns a *[Problem] with status 409.
+// Replay sends the selected dead letters to their handlers again and removes them. It returns a *[Problem] with status
+// 400 if the selection is empty or its limit is negative, and with status 409 if it matches no dead letter.
 func (i *Inspector) Replay(ctx context.Context, which Selection) (Settled, error) {
 	return i.settleSelection(ctx, which, cluster.DeadLetters.Replay)
 }
 
-// Drop deletes the selected dead letters permanently. If the selection matches none, it returns a *[Problem] with
-// status 409.
+// Drop deletes the selected dead letters permanently. Its errors are those of [Inspector.Replay].
 func (i *Inspector) Drop(ctx context.Context, which Selection) (Settled, error) {
 	return i.settleSelection(ctx, which, cluster.DeadLetters.Drop)
 }
@@ -99,6 +100,12 @@ func (i *Inspector) Drop(ctx context.Context, which Selection) (Settled, error) 
 func (i *Inspector) settleSelection(
 	ctx context.Context, which Selection, do func(cluster.DeadLetters, context.Context, uint64) error,
 ) (r Settled, err error) {
+	switch {
+	case which.Group == "" && which.Kind == "" && which.Seqs == nil:
+		return r, &Problem{http.StatusBadRequest, "bad_request", "The selection is empty: set Group, Kind or Seqs."}
+	case which.Limit < 0:
+		return r, errNegativeLimit
+	}
 	failed := i.visitLetters(ctx, which, func(l cluster.DeadLetter) bool {
 		if !which.Until.IsZero() && l.Died.After(which.Until) {
 			return true
