@@ -14,12 +14,15 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// checkTitles holds the display titles that differ from the names of their checks, which scripts match on.
+var checkTitles = map[string]string{"Copies": "Replicas", "Room": "Capacity", "Nodes answer": "Node responses"}
+
 // Doctor checks the connection, the streams, their replicas and capacity, and the responses and versions of the nodes.
 // It also includes the findings of [State.Complete], each with a suggested fix. Failed checks come first.
 func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	r := &Report{Time: time.Now().UTC(), SeenBy: i.node.ID(), Checks: []Check{}}
 	check := func(name string, look func(*Check)) {
-		c := Check{Name: name, Level: "ok"}
+		c := Check{Name: name, Title: checkTitles[name], Level: "ok"}
 		begin := time.Now()
 		look(&c)
 		c.TookMS = round3(toMillis(time.Since(begin)))
@@ -45,7 +48,11 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	}
 	check("Nodes answer", func(c *Check) { i.checkResponses(ctx, c) })
 	check("Versions", func(c *Check) { c.checkVersions(i.node.View().Members) })
-	if s, err := i.State(ctx); err == nil {
+	if s, err := i.State(ctx); err != nil {
+		r.Checks = append(r.Checks, Check{
+			Name: "Cluster state", Level: "bad", Found: err.Error(), Why: "Backlogs, dead nodes and dead letters were not checked.",
+		})
+	} else {
 		s.Complete(0)
 		groups, _ := i.Groups(ctx) // without them, the suggested fix is only less specific
 		for _, f := range s.Findings {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -80,5 +81,17 @@ func TestPermissionsOfAnObserver(t *testing.T) {
 	i = observer(t, strings.Replace(documented(t, "../docs/dashboard-api.md"), "catga.shop.call.node.>", "nothing", 1))
 	if _, err := i.State(t.Context()); err == nil || !strings.Contains(err.Error(), "catga.shop.call") {
 		t.Errorf("without the permission to ask nodes: %v", err)
+	}
+}
+
+// The doctor must not pass a cluster whose state it cannot read.
+func TestDoctorWithoutTheState(t *testing.T) {
+	permissions := strings.Replace(documented(t, "../docs/dashboard-api.md"), "catga.shop.call.node.>", "nothing", 1)
+	r, err := observer(t, permissions).Doctor(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !slices.ContainsFunc(r.Checks, func(c Check) bool { return c.Name == "Cluster state" && c.Level == "bad" }) {
+		t.Errorf("the checks are %+v", r.Checks)
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -49,7 +50,7 @@ func (p printer) printChecks(all []dashboard.Check, wrong int) {
 		if c.Level == "bad" {
 			mark = p.bad("x")
 		}
-		p.printLine("%s %s", mark, sanitize(c.Name))
+		p.printLine("%s %s", mark, sanitize(cmp.Or(c.Title, c.Name)))
 		p.printWrapped(c.Found, "  ")
 		p.printWrapped(c.Why, "  ")
 		for line := range strings.Lines(c.Fix) {
@@ -59,7 +60,7 @@ func (p printer) printChecks(all []dashboard.Check, wrong int) {
 	}
 	for _, c := range all {
 		if c.Level == "ok" {
-			p.printLine("%s %-15s %s", p.good("ok"), c.Name, p.dim(sanitize(c.Found)))
+			p.printLine("%s %-15s %s", p.good("ok"), cmp.Or(c.Title, c.Name), p.dim(sanitize(c.Found)))
 		}
 	}
 	if wrong > 0 {
