@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +13,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/spf13/cobra"
-	"github.com/synadia-io/orbit.go/natscontext"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
+	"github.com/catga/catga-go/internal/setting"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -23,13 +24,18 @@ const connectTimeout = 5 * time.Second
 
 // target holds the global flags, which select the cluster and the output format.
 type target struct {
-	server, cluster string
-	json            bool
+	root    *cobra.Command // owns the connection flags; see addNATSFlags
+	cluster string
+	timeout time.Duration // 0 if not set
+	json    bool
 }
 
 func (t *target) addFlags(root *cobra.Command) {
+	t.root = root
 	f := root.PersistentFlags()
-	f.StringVar(&t.server, "server", "", "NATS URLs (default: $NATS_URL, the selected nats context, or 127.0.0.1:4222)")
+	addNATSFlags(f)
+	f.Var((*durationValue)(&t.timeout), "timeout", "")
+	f.Lookup("timeout").Hidden = true
 	f.StringVar(&t.cluster, "cluster", "", "cluster name (default: $CATGA_CLUSTER, or the only cluster on the server)")
 	f.Func("output", "output `format`: table or json (default table)", func(s string) error {
 		switch s {
@@ -45,49 +51,64 @@ func (t *target) addFlags(root *cobra.Command) {
 	f.Lookup("output").Shorthand = "o"
 }
 
-// dial connects to NATS.
-func (t *target) dial(ctx context.Context) (*nats.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	url := strings.TrimSpace(t.server)
-	if url == "" {
-		url = strings.TrimSpace(os.Getenv("NATS_URL"))
+// readTimeout validates --timeout, and takes it from the environment if the flag is not set.
+func (t *target) readTimeout() error {
+	value := setting.Clean(os.Getenv("NATS_TIMEOUT"))
+	if !t.root.PersistentFlags().Changed("timeout") {
+		if value == "" {
+			return nil
+		}
+		if err := (*durationValue)(&t.timeout).Set(value); err != nil {
+			return fmt.Errorf("NATS_TIMEOUT is %q: %w", value, err)
+		}
 	}
-	var nc *nats.Conn
-	var err error
-	if url == "" && hasContext() {
-		nc, _, err = natscontext.Connect("", nats.Timeout(connectTimeout), nats.MaxReconnects(-1))
-	} else {
-		nc, err = cluster.Dial(ctx, url, nats.Name("catga"))
+	if t.timeout <= 0 {
+		return errors.New("--timeout and NATS_TIMEOUT must be positive")
 	}
-	if err != nil {
-		return nil, &exitError{exitOffline, fmt.Errorf("%w (use --server or NATS_URL to choose another server)", err)}
-	}
-	return nc, nil
+	return nil
 }
 
-// hasContext reports whether the nats command has a selected context.
-func hasContext() bool {
-	dir := os.Getenv("XDG_CONFIG_HOME")
-	if dir == "" {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			return false
-		}
-		dir = home + "/.config"
+// withTimeout limits one step of connecting to the cluster.
+func (t *target) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, cmp.Or(t.timeout, connectTimeout))
+}
+
+// dial connects to the NATS server that the flags, the environment and the nats context select.
+func (t *target) dial(ctx context.Context) (*nats.Conn, error) {
+	flags := t.root.PersistentFlags()
+	explicit, err := readExplicitSettings(flags)
+	if err := cmp.Or(err, rejectEmptyFlags(flags, "cluster"), t.readTimeout()); err != nil {
+		return nil, err
 	}
-	name, err := os.ReadFile(dir + "/nats/context.txt")
-	return err == nil && strings.TrimSpace(string(name)) != ""
+	warn := func(format string, args ...any) { printWarning(t.root, format, args...) }
+	s, err := resolveSettings(explicit, flags, configDirs(homeDirs()), warn)
+	if err != nil {
+		return nil, &exitError{exitOffline, err}
+	}
+	opts, hint := []nats.Option{nats.Name("catga"), s.apply}, "--server, --context and --creds choose the server and login"
+	if s.context != "" || t.timeout > 0 { // the default for one attempt suits only nearby servers
+		opts = append(opts, nats.Timeout(cmp.Or(t.timeout, connectTimeout)))
+	}
+	if s.context != "" {
+		hint = fmt.Sprintf("using nats context %q; %s", s.context, hint)
+	}
+	ctx, cancel := t.withTimeout(ctx)
+	defer cancel()
+	nc, err := cluster.Dial(ctx, s.URL, opts...)
+	if err != nil {
+		return nil, &exitError{exitOffline, fmt.Errorf("%w (%s)", err, hint)}
+	}
+	return nc, nil
 }
 
 // resolveCluster returns the configured cluster name, or else the name of the only cluster on the server.
 func (t *target) resolveCluster(ctx context.Context, nc *nats.Conn) (string, error) {
 	for _, name := range []string{t.cluster, os.Getenv("CATGA_CLUSTER")} {
-		if name = strings.TrimSpace(name); name != "" {
+		if name = setting.Clean(name); name != "" {
 			return name, nil
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := t.withTimeout(ctx)
 	defer cancel()
 	js, err := jetstream.New(nc)
 	if err != nil {
@@ -131,7 +152,7 @@ func (t *target) withObserver(ctx context.Context, do func(*cluster.Node) error)
 		return err
 	}
 	defer func() { _ = n.Close() }()
-	joining, cancel := context.WithTimeout(ctx, connectTimeout)
+	joining, cancel := t.withTimeout(ctx)
 	defer cancel()
 	if err := n.Observe(joining); err != nil {
 		if errors.Is(err, cluster.ErrMissing) {
@@ -142,10 +163,11 @@ func (t *target) withObserver(ctx context.Context, do func(*cluster.Node) error)
 	return do(n)
 }
 
-// printSuccess confirms that a command succeeded. With JSON output, only the exit code does.
+// printSuccess confirms that a command succeeded. With JSON output, only the exit code does. A write error is ignored,
+// because a script that saw a failure would repeat a change that has already been made.
 func (t *target) printSuccess(c *cobra.Command, format string, args ...any) error {
 	if !t.json {
-		newPrinter(c.OutOrStdout()).printLine(format, args...)
+		newPrinter(unwrapWriter(c.OutOrStdout())).printLine(format, args...)
 	}
 	return nil
 }

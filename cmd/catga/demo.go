@@ -40,6 +40,9 @@ Without a browser, the demo kills a node itself and prints the outcome. The exit
 
 func runDemo(c *cobra.Command, addr string, noBrowser bool) error {
 	ctx, out := c.Context(), c.OutOrStdout()
+	if err := rejectEmptyFlags(c.Flags(), "addr"); err != nil { // an empty address means all interfaces
+		return err
+	}
 	d, err := demo.Start(ctx, "n1", "n2", "n3", "n4")
 	if err != nil {
 		return fmt.Errorf("demo: %w", err)

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
-	"runtime/debug"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -57,7 +56,12 @@ var packagePrefix = regexp.MustCompile(`^(cluster|embedded|admin): `)
 // run executes the command given by args and returns the exit code.
 func run(ctx context.Context, root *cobra.Command, args []string) int {
 	root.SetArgs(args)
+	out := &checkedWriter{w: root.OutOrStdout()}
+	root.SetOut(out)
 	err := root.ExecuteContext(ctx)
+	if out.err != nil && (err == nil || errors.Is(err, errFound)) {
+		err = fmt.Errorf("cannot write the output: %w", out.err)
+	}
 	if err == nil {
 		return 0
 	}
@@ -78,8 +82,15 @@ func newRoot() *cobra.Command {
 		Use: "catga", Short: "Inspect and operate a Catga cluster",
 		Long: `Inspect and operate a Catga cluster. Start with "catga status", or with "catga demo" if you have no cluster yet.
 
-catga connects to --server, $NATS_URL, the selected context of the nats command, or 127.0.0.1:4222, in that order.
-It observes the cluster without joining it.
+catga observes the cluster without joining it. It connects to the first of: --server, $NATS_URL, the context named by
+--context or $NATS_CONTEXT, the selected context of the nats command, 127.0.0.1:4222.
+
+These flags and variables also work as they do for the nats command:
+  --user ($NATS_USER)       --password ($NATS_PASSWORD)   --token ($NATS_TOKEN)
+  --nkey ($NATS_NKEY)       --jwt ($NATS_JWT)             --seed ($NATS_SEED)
+  --tlscert ($NATS_CERT)    --tlskey ($NATS_KEY)          --tlsca ($NATS_CA)
+  --tlsfirst                --inbox-prefix                --socks-proxy ($NATS_SOCKS_PROXY)
+  --no-context              --timeout ($NATS_TIMEOUT)
 
 Exit codes: 0 success; 1 status or doctor found a problem; 2 invalid usage, or the operation failed; 3 NATS is
 unreachable, or the cluster does not exist.`,
@@ -87,10 +98,7 @@ unreachable, or the cluster does not exist.`,
   catga doctor                       # diagnose problems and suggest fixes
   catga work -o json                 # print JSON for scripts
   source <(catga completion bash)    # enable completion of kinds, nodes and groups`,
-		SilenceUsage: true, SilenceErrors: true,
-	}
-	if info, ok := debug.ReadBuildInfo(); ok {
-		root.Version = info.Main.Version
+		SilenceUsage: true, SilenceErrors: true, Version: buildVersion(),
 	}
 	t := &target{}
 	t.addFlags(root)
@@ -106,7 +114,8 @@ unreachable, or the cluster does not exist.`,
 	add("repair", "Repair:", newDead(t), newPause(t, "pause"), newPause(t, "resume"))
 	add("messages", "Messages:", newSend(t), newCall(t))
 	add("run", "Servers and tools:",
-		newDemo(), newServe(t), newBackup(t), newRestore(t), newReplicate(t), newRemove(t), newPermissions(t))
+		newDemo(), newServe(t), newBackup(t), newRestore(t), newReplicate(t), newRemove(t), newPermissions(t),
+		newVersion(t))
 	root.SetHelpCommandGroupID("run")
 	root.SetCompletionCommandGroupID("run")
 	return root

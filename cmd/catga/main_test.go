@@ -31,6 +31,14 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	// The tests must not pick up the NATS settings of whoever runs them.
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, "NATS_") || name == "CATGA_CLUSTER" {
+			_ = os.Unsetenv(name)
+		}
+	}
+	_ = os.Setenv("XDG_CONFIG_HOME", os.DevNull)
 	natstest.Main(m)
 }
 

@@ -1,36 +1,74 @@
 package main
 
 import (
+	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
 )
 
-// readMessage returns the message of a command: its JSON argument, or standard input if the argument is "-".
+// readMessage returns the message of a command: its JSON argument, standard input if the argument is "-", or else {}.
+// The JSON is validated but not re-encoded, so numbers keep their precision.
 func readMessage(c *cobra.Command, kind string, args []string) (cluster.Raw, error) {
-	data := []byte("{}")
-	if len(args) > 0 {
-		data = []byte(args[0])
+	if len(args) == 0 {
+		// Reading standard input here would swallow the input of an enclosing "while read" loop.
+		if isRedirected(c.InOrStdin()) {
+			printWarning(c, "sending {} and ignoring standard input: pass - to read the message from it, or pass {}")
+		}
+		return cluster.Raw{Name: kind, Data: []byte("{}")}, nil
 	}
-	if string(data) == "-" {
-		var err error
+	data, err := []byte(args[0]), error(nil)
+	if args[0] == "-" {
 		if data, err = io.ReadAll(c.InOrStdin()); err != nil {
-			return cluster.Raw{}, err
+			return cluster.Raw{}, fmt.Errorf("read the message: %w", err)
 		}
 	}
-	if !json.Valid(data) {
-		return cluster.Raw{}, fmt.Errorf("the message is no JSON: %.100s", data)
+	if data, err = decodeText(data); err != nil {
+		return cluster.Raw{}, fmt.Errorf("read the message: %w", err)
+	}
+	if len(bytes.TrimSpace(data)) == 0 {
+		return cluster.Raw{}, errors.New("the message is empty: pass JSON, such as {}")
+	}
+	if err := unmarshalJSON(data, new(json.RawMessage), true); err != nil {
+		if fileExists(args[0]) {
+			err = fmt.Errorf("%w; to send a file, use: - < %s", err, args[0])
+		}
+		return cluster.Raw{}, fmt.Errorf("read the message: %w", err)
 	}
 	return cluster.Raw{Name: kind, Data: data}, nil
+}
+
+// isRedirected reports whether in is a pipe or a file with content, rather than a terminal or the null device.
+func isRedirected(in io.Reader) bool {
+	file, ok := in.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice == 0 && (!info.Mode().IsRegular() || info.Size() > 0)
+}
+
+// toReplyDocument returns a value that represents a reply in JSON without loss.
+func toReplyDocument(data []byte) any {
+	switch {
+	case isJSON(data):
+		return json.RawMessage(data)
+	case utf8.Valid(data):
+		return string(data)
+	}
+	return map[string][]byte{"base64": data}
 }
 
 func newCall(t *target) *cobra.Command {
@@ -44,43 +82,33 @@ The message is the JSON argument, standard input if the argument is -, or {} if 
   catga call cache.size --all`,
 		ValidArgsFunction: t.completeArgs(false, kindCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := rejectEmptyFlags(c.Flags(), "node", "key"); err != nil {
+				return err
+			}
 			m, err := readMessage(c, args[0], args[1:])
 			if err != nil {
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				p := newPrinter(c.OutOrStdout())
+				ctx, p := c.Context(), newPrinter(c.OutOrStdout())
+				if t.timeout > 0 {
+					var cancel context.CancelFunc
+					ctx, cancel = t.withTimeout(ctx)
+					defer cancel()
+				}
 				if all {
-					answers := map[string]any{}
-					var failed []error
-					for a, err := range n.GatherRaw(c.Context(), cluster.All(), m) {
-						if err != nil {
-							failed = append(failed, err)
-							continue
-						}
-						answers[a.Node] = string(a.Body.Data)
-						if json.Valid(a.Body.Data) {
-							answers[a.Node] = json.RawMessage(a.Body.Data)
-						}
-					}
-					if t.json {
-						return errors.Join(append(failed, p.printJSON(answers))...)
-					}
-					for _, id := range slices.Sorted(maps.Keys(answers)) {
-						p.printLine("%s  %s", id, sanitize(fmt.Sprintf("%s", answers[id])))
-					}
-					return errors.Join(failed...)
+					return callAll(ctx, n, m, p, t.json)
 				}
 				to := cluster.Any()
 				if node != "" {
 					to = cluster.To(node)
 				}
-				answer, err := n.CallRaw(c.Context(), to, m)
+				answer, err := n.CallRaw(ctx, to, m)
 				if err != nil {
 					return err
 				}
 				switch {
-				case json.Valid(answer.Data):
+				case isJSON(answer.Data):
 					return p.printJSONLine(json.RawMessage(answer.Data))
 				case isTerminal(p.Writer):
 					p.printText(string(answer.Data), p.plain)
@@ -98,6 +126,26 @@ The message is the JSON argument, standard input if the argument is -, or {} if 
 	return c
 }
 
+// callAll calls every node that handles the kind, and prints the replies by node.
+func callAll(ctx context.Context, n *cluster.Node, m cluster.Raw, p printer, asJSON bool) error {
+	replies, documents := map[string][]byte{}, map[string]any{}
+	var failed []error
+	for reply, err := range n.GatherRaw(ctx, cluster.All(), m) {
+		if err != nil {
+			failed = append(failed, err)
+			continue
+		}
+		replies[reply.Node], documents[reply.Node] = reply.Body.Data, toReplyDocument(reply.Body.Data)
+	}
+	if asJSON {
+		return errors.Join(append(failed, p.printJSON(documents))...)
+	}
+	for _, id := range slices.Sorted(maps.Keys(replies)) {
+		p.printLine("%s  %s", id, sanitize(string(replies[id])))
+	}
+	return errors.Join(failed...)
+}
+
 func newSend(t *target) *cobra.Command {
 	node, key, id, all, after := "", "", "", false, time.Duration(0)
 	c := &cobra.Command{
@@ -110,6 +158,9 @@ The message is the JSON argument, standard input if the argument is -, or {} if 
   catga send cache.clear --all`,
 		ValidArgsFunction: t.completeArgs(false, kindCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := rejectEmptyFlags(c.Flags(), "node", "key"); err != nil {
+				return err
+			}
 			m, err := readMessage(c, args[0], args[1:])
 			if err != nil {
 				return err
@@ -123,6 +174,12 @@ The message is the JSON argument, standard input if the argument is -, or {} if 
 					to = cluster.All()
 				case key != "":
 					to = cluster.Key(key)
+				}
+				if isEmptyFlag(c.Flags().Lookup("id")) {
+					printWarning(c, "--id is empty, so the message is not deduplicated")
+				}
+				if after < 0 {
+					printWarning(c, "--after is negative, so the message is not delayed")
 				}
 				opts := []cluster.SendOption{cluster.ID(id)}
 				if after > 0 {
@@ -140,7 +197,7 @@ The message is the JSON argument, standard input if the argument is -, or {} if 
 	f.StringVar(&key, "key", "", "ordering key: messages with the same key are handled sequentially")
 	f.BoolVar(&all, "all", false, "send it to all nodes that handle the kind")
 	f.StringVar(&id, "id", "", "message ID, for deduplication within the deduplication window")
-	f.DurationVar(&after, "after", 0, "delay the message by this long, such as 5m")
+	f.Var((*durationValue)(&after), "after", "delay the message by this long, such as 5m or 7d")
 	c.MarkFlagsMutuallyExclusive("node", "key", "all")
 	t.completeFlag(c, "node", nodeCompletions)
 	return c
@@ -158,9 +215,13 @@ A pause does not survive a restart of the node.`
 	}
 	c := &cobra.Command{
 		Use: verb + " KIND", Short: short, Long: long, Args: cobra.ExactArgs(1),
-		Example:           "  catga " + verb + " invoice.render\n  catga " + verb + " invoice.render --node billing-1,billing-2",
+		Example: "  catga " + verb + " invoice.render\n" +
+			"  catga " + verb + " invoice.render --node billing-1,billing-2",
 		ValidArgsFunction: t.completeArgs(false, kindCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := rejectEmptyFlags(c.Flags(), "node"); err != nil {
+				return err
+			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				do := n.PauseOn
 				if verb == "resume" {

@@ -16,7 +16,7 @@ func TestCall(t *testing.T) {
 	}
 	s.want(t, 2, `no SKU`, "call", "price.get")
 	s.want(t, 2, `no handler for nothing`, "call", "nothing")
-	s.want(t, 2, `the message is no JSON`, "call", "price.get", "{")
+	s.want(t, 2, `invalid JSON at line 1`, "call", "price.get", "{")
 	if r := catga(t.Context(), `{"SKU":"a"}`, "call", "price.get", "-", "--server", s.url); r.out != "42\n" {
 		t.Errorf("from standard input: %+v", r)
 	}

@@ -16,7 +16,8 @@ func newPermissions(t *target) *cobra.Command {
 	var stores []string
 	nsc := false
 	c := &cobra.Command{
-		Use: "permissions CLUSTER [NODE]", Short: "Print the NATS permissions that a node needs", Args: cobra.RangeArgs(1, 2),
+		Use: "permissions CLUSTER [NODE]", Short: "Print the NATS permissions that a node needs",
+		Args: cobra.MatchAll(cobra.RangeArgs(1, 2), noEmptyArgs),
 		Long: `Prints the permissions of a NATS user in the configuration format of nats-server. Without NODE, they work for
 any node. This command does not connect to NATS.
 

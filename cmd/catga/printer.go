@@ -27,8 +27,31 @@ func newPrinter(w io.Writer) printer {
 	return printer{w, os.Getenv("NO_COLOR") == "" && (os.Getenv("FORCE_COLOR") != "" || isTerminal(w))}
 }
 
-func isTerminal(w any) bool {
-	f, ok := w.(*os.File)
+// checkedWriter remembers the first write error, so that the printing methods need not return one.
+type checkedWriter struct {
+	w   io.Writer
+	err error
+}
+
+func (c *checkedWriter) Write(p []byte) (int, error) {
+	n, err := c.w.Write(p)
+	c.err = cmp.Or(c.err, err)
+	return n, err
+}
+
+// unwrapWriter returns the writer behind a checkedWriter, or else w itself.
+func unwrapWriter(w io.Writer) io.Writer {
+	if checked, ok := w.(*checkedWriter); ok {
+		return checked.w
+	}
+	return w
+}
+
+func isTerminal(stream any) bool {
+	if w, ok := stream.(io.Writer); ok {
+		stream = unwrapWriter(w)
+	}
+	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
@@ -119,14 +142,21 @@ func (p printer) printTable(head []string, rows [][]string) {
 // bidirectional overrides.
 func isControl(c rune) bool { return unicode.In(c, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) }
 
-// sanitize replaces control characters with spaces, so that untrusted text cannot manipulate the terminal.
+// sanitize replaces control characters with spaces, so that untrusted text cannot manipulate the terminal. It shows
+// bytes that are not valid UTF-8 as \xNN.
 func sanitize(s string) string {
-	return strings.Map(func(c rune) rune {
-		if isControl(c) {
-			return ' '
+	var out strings.Builder
+	for i, c := range s {
+		switch {
+		case c == utf8.RuneError && !strings.HasPrefix(s[i:], "\ufffd"):
+			fmt.Fprintf(&out, `\x%02x`, s[i])
+		case isControl(c):
+			out.WriteByte(' ')
+		default:
+			out.WriteRune(c)
 		}
-		return c
-	}, s)
+	}
+	return out.String()
 }
 
 // formatCount formats n with thousands separators. Zero is blank so that other values stand out.

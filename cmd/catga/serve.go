@@ -41,8 +41,9 @@ Every flag can also be set with an environment variable, which keeps secrets out
 			if err := setFlagsFromEnv(c); err != nil {
 				return err
 			}
+			warnAboutEmptySettings(c)
 			if len(cfg.Cluster.Peers) > 0 {
-				cfg.Cluster.Name = cmp.Or(t.cluster, os.Getenv("CATGA_CLUSTER"), defaultServers)
+				cfg.Cluster.Name = cmp.Or(t.cluster, setting.Clean(os.Getenv("CATGA_CLUSTER")), defaultServers)
 			} else {
 				cfg.Cluster = embedded.Cluster{}
 			}
@@ -96,6 +97,23 @@ func setFlagsFromEnv(c *cobra.Command) error {
 		}
 	})
 	return errors.Join(wrong...)
+}
+
+// warnAboutEmptySettings warns about settings that are present but empty, where that turns off a protection. It is
+// not an error, because a deployment template may pass optional settings that way.
+func warnAboutEmptySettings(c *cobra.Command) {
+	for _, s := range []struct{ flag, effect string }{
+		{"token", "clients are not authenticated"},
+		{"secret", "other servers are not authenticated"},
+		{"encryption-key", "the data is not encrypted"},
+		{"peers", "the server runs standalone"},
+	} {
+		f := c.Flags().Lookup(s.flag)
+		value, inEnv := os.LookupEnv(envName(s.flag))
+		if f.Changed && (f.Value.String() == "" || f.Value.String() == "[]") || inEnv && !f.Changed && isBlank(value) {
+			printWarning(c, "--%s ($%s) is empty, so %s", s.flag, envName(s.flag), s.effect)
+		}
+	}
 }
 
 // runServer runs a NATS server until the command's context is done.

@@ -105,7 +105,8 @@ func handleRemoveRequest(ctx context.Context, srv *embedded.Server, request []by
 func newRemove(t *target) *cobra.Command {
 	yes, force := false, false
 	c := &cobra.Command{
-		Use: "remove [SERVER...]", Short: "List the servers of catga serve, or remove lost ones",
+		Use: "remove [SERVER...]", Args: noEmptyArgs,
+		Short: "List the servers of catga serve, or remove lost ones",
 		Long: `Removes permanently lost NATS servers from the cluster. Until it is removed, a lost server counts toward the quorum.
 Without arguments, the command lists the servers.
 
@@ -212,7 +213,8 @@ func (t *target) withAdmin(c *cobra.Command, do func(*embedded.Server) error) er
 
 func newBackup(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "backup DIR", Short: "Back up all streams and buckets to a directory", Args: cobra.ExactArgs(1),
+		Use: "backup DIR", Short: "Back up all streams and buckets to a directory",
+		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
 		Long: `Writes all streams and buckets with their messages into an empty directory, in the format of "nats stream backup".
 
 Stop the nodes and all other writers first. Writes made during the backup may be missing from it.`,
@@ -230,7 +232,8 @@ Stop the nodes and all other writers first. Writes made during the backup may be
 
 func newRestore(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "restore DIR", Short: "Restore streams and buckets from a backup", Args: cobra.ExactArgs(1),
+		Use: "restore DIR", Short: "Restore streams and buckets from a backup",
+		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
 		Long: `Recreates the streams and buckets of a backup, with their messages. Run it against new servers that have a data
 directory, before you start the nodes: it fails if a stream already exists.
 
@@ -249,20 +252,21 @@ After moving from one server to three, run "catga replicate 3".`,
 
 func newReplicate(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "replicate N", Short: "Raise all streams and buckets to N replicas", Args: cobra.ExactArgs(1),
+		Use: "replicate N", Short: "Raise all streams and buckets to N replicas",
+		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
 		Long: `Raises every stream and bucket to at least N replicas, and returns when the replicas have caught up. The nodes can
 keep running. A stream has one replica if it was created on a standalone server or restored from one.`,
 		Example: "  catga replicate 3",
 		RunE: func(c *cobra.Command, args []string) error {
-			copies, err := strconv.Atoi(args[0])
-			if err != nil {
+			replicas, err := strconv.Atoi(args[0])
+			if err != nil || replicas < 1 {
 				return fmt.Errorf("invalid number of replicas %q: use a number such as 3", args[0])
 			}
 			return t.withAdmin(c, func(srv *embedded.Server) error {
-				if err := admin.Replicate(c.Context(), srv, copies); err != nil {
+				if err := admin.Replicate(c.Context(), srv, replicas); err != nil {
 					return err
 				}
-				return t.printSuccess(c, "Every stream has at least %d replicas.", copies)
+				return t.printSuccess(c, "Every stream has at least %d replicas.", replicas)
 			})
 		},
 	}

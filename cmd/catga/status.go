@@ -266,6 +266,14 @@ func (p printer) printWork(s *dashboard.State, idle bool) {
 	}
 }
 
+func (p printer) printEvent(e dashboard.Event, asJSON bool) error {
+	if asJSON {
+		return p.printJSONLine(e)
+	}
+	_, err := fmt.Fprintf(p, "%s  %s %s\n", e.At.Local().Format(time.DateTime), e.Node, sanitize(e.Text))
+	return err
+}
+
 func newEvents(t *target) *cobra.Command {
 	return &cobra.Command{
 		Use: "events", Short: "Follow membership and leadership changes", Args: cobra.NoArgs,
@@ -283,13 +291,9 @@ func newEvents(t *target) *cobra.Command {
 								continue
 							}
 							last = e.N
-							if t.json {
-								if err := p.printJSONLine(e); err != nil {
-									return err
-								}
-								continue
+							if err := p.printEvent(e, t.json); err != nil {
+								return err
 							}
-							p.printLine("%s  %s %s", e.At.Local().Format(time.DateTime), e.Node, sanitize(e.Text))
 						}
 					}
 					select {

@@ -13,6 +13,9 @@ func newUI(t *target) *cobra.Command {
 		Long: `Serves the dashboard from this machine, without authentication. Anyone who can reach the address can read
 message bodies, replay and drop dead letters, and pause kinds.`,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if err := rejectEmptyFlags(c.Flags(), "addr"); err != nil { // an empty address means all interfaces
+				return err
+			}
 			return t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
 				return serveDashboard(c.Context(), c, addr, i, dashboard.Config{Authorize: allowAll})
 			})

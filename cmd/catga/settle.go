@@ -1,0 +1,198 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/catga/catga-go/cluster"
+)
+
+// newSettle returns the command "replay" or "drop".
+func newSettle(t *target, verb string) *cobra.Command {
+	var f filter
+	var perSecond float64
+	yes := false
+	short, done := "Replay dead letters", "replayed. Messages that fail again return to the dead letters"
+	settle := cluster.DeadLetters.Replay
+	if verb == "drop" {
+		short, done, settle = "Delete dead letters permanently", "deleted", cluster.DeadLetters.Drop
+	}
+	c := &cobra.Command{
+		Use: verb + " [GROUP|NUMBER...]", Short: short, Args: noEmptyArgs,
+		Long: short + `. Specify groups or sequence numbers, or select with --kind and --since.
+If you do both, the flags narrow the groups and numbers.`,
+		Example:           "  catga dead " + verb + " e7a03d\n  catga dead " + verb + " --kind email.send --since 1h --yes",
+		ValidArgsFunction: t.completeArgs(true, groupCompletions),
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := rejectEmptyFlags(c.Flags(), "kind"); err != nil {
+				return err
+			}
+			switch {
+			case c.Flags().Changed("since") && f.ago <= 0:
+				return errSinceNotPositive
+			case !(perSecond >= 0): // also true for NaN
+				return errors.New("--per-second must be positive, or 0 for no limit")
+			case len(args) == 0 && f.kind == "" && f.ago == 0:
+				return errors.New("specify groups or sequence numbers, or select with --kind or --since; " +
+					"catga dead ls lists the groups")
+			}
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				ctx, letters := c.Context(), n.DeadLetters()
+				seqs, err := selectLetters(ctx, letters, args, f.toDeadFilter(time.Now()))
+				if err != nil {
+					return err
+				}
+				if len(seqs) == 0 {
+					return errors.New("no dead letters match")
+				}
+				if !yes {
+					question := fmt.Sprintf("%s: %s of cluster %s at %s?",
+						short, formatPlural(len(seqs), "message"), n.Cluster(), n.Conn().ConnectedAddr())
+					if err := confirm(c, question); err != nil {
+						return err
+					}
+				}
+				count, err := settleEach(ctx, seqs, perSecond, func(seq uint64) error { return settle(letters, ctx, seq) })
+				p := newPrinter(c.OutOrStdout())
+				if t.json {
+					return errors.Join(p.printJSON(map[string]int{"done": count, "left": len(seqs) - count}), err)
+				}
+				p.printLine("%s %s.", formatPlural(count, "message"), done)
+				return err
+			})
+		},
+	}
+	f.addFlags(t, c)
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	if verb == "replay" {
+		c.Flags().Float64Var(&perSecond, "per-second", 0, "replay at most this many messages per second (default no limit)")
+	}
+	return c
+}
+
+// selectLetters returns the sequence numbers of the dead letters that match both the filter and, if there are any, the
+// arguments, oldest first. The command acts on this fixed list, so it never touches a dead letter that arrives after
+// the user has confirmed.
+func selectLetters(
+	ctx context.Context, letters cluster.DeadLetters, args []string, f cluster.DeadFilter,
+) (seqs []uint64, err error) {
+	refs, err := resolveArgs(ctx, letters, args)
+	if err != nil {
+		return nil, err
+	}
+	groups := map[string]bool{}
+	for _, ref := range refs {
+		switch l := ref.letter; {
+		case ref.group != "":
+			groups[ref.group] = true
+		case (f.Kind == "" || l.Kind == f.Kind) && !l.Died.Before(f.Since):
+			seqs = append(seqs, l.Seq)
+		}
+	}
+	if len(args) == 0 || len(groups) > 0 {
+		for l, err := range letters.Find(ctx, f) {
+			if err != nil {
+				return nil, err
+			}
+			if len(args) == 0 || groups[l.Group()] {
+				seqs = append(seqs, l.Seq)
+			}
+		}
+	}
+	slices.Sort(seqs)
+	return slices.Compact(seqs), nil
+}
+
+// letterRef is what an argument refers to: a group or, if group is empty, a single dead letter.
+type letterRef struct {
+	group  string
+	letter cluster.DeadLetter
+}
+
+// resolveArgs resolves sequence numbers and group IDs, which may be shortened to shortID digits.
+func resolveArgs(ctx context.Context, letters cluster.DeadLetters, args []string) (refs []letterRef, err error) {
+	if len(args) == 0 {
+		return nil, nil
+	}
+	groups, err := letters.Groups(ctx, cluster.DeadFilter{})
+	if err != nil {
+		return nil, err
+	}
+	for _, arg := range args {
+		var ids []string
+		for _, g := range groups {
+			if len(arg) >= shortID && strings.HasPrefix(g.ID, arg) {
+				ids = append(ids, g.ID)
+			}
+		}
+		if len(ids) > 1 {
+			return nil, fmt.Errorf("%s matches several groups: use %s", arg, strings.Join(ids, " or "))
+		}
+		if len(ids) == 1 {
+			refs = append(refs, letterRef{group: ids[0]})
+			continue
+		}
+		l, err := cluster.DeadLetter{}, cluster.ErrNoDeadLetter
+		if seq, parseErr := strconv.ParseUint(arg, 10, 64); parseErr == nil && seq > 0 {
+			l, err = letters.Get(ctx, seq)
+		}
+		if errors.Is(err, cluster.ErrNoDeadLetter) {
+			return nil, fmt.Errorf("there is no group or dead letter %s: catga dead ls lists the groups", arg)
+		}
+		if err != nil {
+			return nil, err
+		}
+		refs = append(refs, letterRef{letter: l})
+	}
+	return refs, nil
+}
+
+// settleEach calls settle for each sequence number, at most perSecond times a second unless that is 0. It returns the
+// number of successful calls.
+func settleEach(ctx context.Context, seqs []uint64, perSecond float64, settle func(uint64) error) (count int, err error) {
+	start := time.Now()
+	for _, seq := range seqs {
+		if perSecond > 0 {
+			offset := min(float64(count)/perSecond, 1e9) // seconds; the bound keeps the Duration from overflowing
+			select {
+			case <-time.After(time.Duration(offset*float64(time.Second)) - time.Since(start)):
+			case <-ctx.Done():
+				return count, context.Cause(ctx)
+			}
+		}
+		switch err := settle(seq); {
+		case err == nil:
+			count++
+		// ErrNoDeadLetter means that someone else has removed it in the meantime.
+		case !errors.Is(err, cluster.ErrNoDeadLetter):
+			return count, err
+		}
+	}
+	return count, nil
+}
+
+// confirm asks a yes-or-no question on standard error. It fails if standard input is not a terminal.
+func confirm(c *cobra.Command, question string) error {
+	if _, file := c.InOrStdin().(*os.File); file && !isTerminal(c.InOrStdin()) {
+		return errors.New("cannot ask for confirmation because standard input is not a terminal: add --yes")
+	}
+	fmt.Fprint(c.ErrOrStderr(), question+" [y/N] ")
+	answer, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if a := strings.ToLower(strings.TrimSpace(answer)); a != "y" && a != "yes" {
+		return errors.New("canceled; nothing was changed")
+	}
+	return nil
+}
