@@ -201,6 +201,9 @@ func (d *Letters) DropAll(ctx context.Context, f Filter) (int, error) {
 }
 
 func (d *Letters) each(ctx context.Context, f Filter, pause time.Duration, do func(context.Context, uint64) error) (done int, err error) {
+	if f.Limit < 0 { // Find would take it for no limit
+		return 0, outcome.Invalid(fmt.Errorf("DeadFilter.Limit is %d: it must be positive, or 0 for no limit", f.Limit))
+	}
 	begin := time.Now()
 	for l, err := range d.Find(ctx, f) {
 		if err != nil {
