@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
@@ -21,6 +22,9 @@ const (
 
 // Measure registers gauges for a node and its cluster with the global meter provider. They are observed whenever the
 // SDK collects metrics, until stop is called. The package documentation lists them.
+//
+// While NATS is unavailable, the cluster-wide gauges are omitted and the error goes to the OpenTelemetry error handler.
+// All other metrics of the program are still exported.
 func Measure(node *cluster.Node) (stop func() error, err error) {
 	meter := otel.Meter(scope)
 	var all []metric.Observable
@@ -50,11 +54,12 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		if !reportsClusterMetrics(node) {
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, overviewTimeout)
-		defer cancel()
-		work, err := node.Overview(ctx)
+		work, err := fetchOverview(ctx, node)
 		if err != nil {
-			return err // Without NATS, the member list may be stale as well.
+			// Returning the error would make the SDK discard the whole collection. The members are omitted too, because
+			// the list may be stale.
+			otel.Handle(fmt.Errorf("catgaotel: cluster metrics are unavailable: %w", err))
+			return nil
 		}
 		view := node.View()
 		for state, n := range countMembersByState(view, time.Now()) {
@@ -77,6 +82,21 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		return nil, fmt.Errorf("measure: %w", err)
 	}
 	return registration.Unregister, nil
+}
+
+// fetchOverview queries the cluster within half of the collection's remaining time, because the SDK discards a
+// collection that exceeds its deadline.
+func fetchOverview(ctx context.Context, node *cluster.Node) (cluster.Overview, error) {
+	if !node.Conn().IsConnected() {
+		return cluster.Overview{}, nats.ErrDisconnected
+	}
+	timeout := overviewTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return node.Overview(ctx)
 }
 
 // reportsClusterMetrics reports whether the node is the oldest member or an observer. Other members stay silent, so

@@ -1,7 +1,9 @@
 package catgaotel_test
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/sdk/metric"
@@ -25,7 +27,11 @@ func TestMembersWhileCutOff(t *testing.T) {
 	defer func() { _ = stop() }()
 	up := func() (values []float64) {
 		var read metricdata.ResourceMetrics
-		_ = reader.Collect(t.Context(), &read) // an error if NATS is away
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := reader.Collect(ctx, &read); err != nil {
+			t.Errorf("a periodic reader would export no metrics at all: %v", err)
+		}
 		for _, s := range read.ScopeMetrics {
 			for _, m := range s.Metrics {
 				if g, ok := m.Data.(metricdata.Gauge[float64]); ok && m.Name == "catga.members" {
