@@ -16,7 +16,8 @@
 //
 // # Where things are
 //
-// start.go implements DialOrStart, registry.go stores the server addresses in Redis, and dial.go follows a server to a
-// new address. stream.go and channel.go are the bridges, nodes.go is the member list, and errors.go adds advice to
-// Redis errors.
+// start.go implements DialOrStart, registry.go stores the server addresses in Redis, presence.go protects them from
+// FLUSHDB, and dial.go follows a server to a new address. stream.go and channel.go are the bridges, audit.go finds
+// abandoned and trimmed entries, and sources.go tracks streams and channels that share a name. nodes.go is the member
+// list, and errors.go adds advice to Redis errors.
 package redis

@@ -10,6 +10,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
+const clusterAdvice = "Redis Cluster is not supported: use a standalone Redis, with or without replicas"
+
 // advice maps a Redis error code to the way to fix it.
 var advice = map[string]string{
 	"WRONGPASS": "correct the user and the password in the URL",
@@ -20,12 +22,19 @@ var advice = map[string]string{
 	"MISCONF":   "free disk space on the Redis host, or check the Redis log",
 	"WRONGTYPE": "another program uses the key: choose another name, or another database such as redis://host:6379/1",
 	"LOADING":   "wait until Redis has loaded its dataset",
+
+	"MOVED":       clusterAdvice,
+	"ASK":         clusterAdvice,
+	"CROSSSLOT":   clusterAdvice,
+	"CLUSTERDOWN": clusterAdvice,
 }
 
 // addAdvice wraps a Redis error with advice on how to fix it. Other errors are returned unchanged.
 func addAdvice(err error) error {
 	code := errorCode(err)
 	switch {
+	case code == "ERR" && strings.Contains(err.Error(), "in cluster mode"): // the reply to SELECT
+		return fmt.Errorf("refused by Redis: %w: %s", err, clusterAdvice)
 	case code != "" && advice[code] != "":
 		return fmt.Errorf("refused by Redis: %w: %s", err, advice[code])
 	case code != "":
@@ -54,5 +63,6 @@ func isConnectionError(err error) bool {
 
 // isTemporary reports whether retrying may succeed.
 func isTemporary(err error) bool {
-	return isConnectionError(err) || errors.Is(err, errJustStarted) || errorCode(err) == "LOADING"
+	return isConnectionError(err) || errors.Is(err, errJustStarted) || errors.Is(err, errKeyVanished) ||
+		errorCode(err) == "LOADING"
 }

@@ -60,6 +60,8 @@ type registry struct {
 	host string   // this machine's address on the route to Redis
 	keys []string // one for each server
 
+	vanishedSince time.Time // when checkPresence first found a subscriber without a key
+
 	mu          sync.Mutex
 	lastEntries []entry // the last reply from Redis that contained a client URL
 }
@@ -68,12 +70,16 @@ func openRegistry(address string, cfg embedded.Config) (*registry, error) {
 	if _, err := os.Stat(cfg.Dir); err != nil {
 		cfg.Dir = setting.Clean(cfg.Dir) // Package embedded cleans the path in the same way.
 	}
-	o, err := goredis.ParseURL(strings.TrimSpace(address))
+	address = strings.TrimSpace(address)
+	if !strings.Contains(address, "://") && !strings.HasPrefix(address, "unix:/") {
+		address = "redis://" + address
+	}
+	o, err := goredis.ParseURL(address)
 	if err != nil {
 		if hidden, ok := errors.AsType[*url.Error](err); ok { // A url.Error would reveal the password.
 			err = hidden.Err
 		}
-		return nil, fmt.Errorf("%w: use a URL such as redis://user:password@localhost:6379/0", err)
+		return nil, fmt.Errorf("%w: use host:port, or a URL such as redis://user:password@localhost:6379/0", err)
 	}
 	o.ContextTimeoutEnabled = true
 	o.DialTimeout, o.DialerRetries = dialTimeout, 1 // The callers retry.
@@ -145,9 +151,13 @@ func (r *registry) claimKey(ctx context.Context, saved string) (*registration, e
 	}
 	free := slices.Index(all, entry{})
 	if free < 0 {
+		r.vanishedSince = time.Time{}
 		return nil, nil
 	}
 	if err := r.checkUptime(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.checkPresence(ctx, all); err != nil {
 		return nil, err
 	}
 	p := &registration{key: r.keys[free], ttl: memoryTTL, entry: entry{
@@ -214,7 +224,8 @@ func (r *registry) updateRegistration(ctx context.Context, p *registration, chan
 
 // renewRegistration renews the registration until ctx is canceled. Failures are only logged, because the server does
 // not depend on Redis.
-func (r *registry) renewRegistration(ctx context.Context, p *registration) {
+func (r *registry) renewRegistration(ctx context.Context, p *registration, presence *goredis.PubSub) {
+	defer presence.Close()
 	out := outageLog{log: r.cfg.Log, operation: "redis: register NATS server"}
 	tick := time.NewTicker(renewInterval)
 	defer tick.Stop()
@@ -226,6 +237,9 @@ func (r *registry) renewRegistration(ctx context.Context, p *registration) {
 		}
 		attempt, cancel := context.WithTimeout(ctx, renewInterval)
 		err := r.updateRegistration(attempt, p, func(*registration) {})
+		if err == nil {
+			renewPresence(attempt, presence)
+		}
 		cancel()
 		out.recordAttempt(ctx, err)
 	}

@@ -40,10 +40,10 @@ func (s *Server) Close() error {
 	return err
 }
 
-// DialOrStart connects to the NATS server that another process has registered in the Redis at address, a URL such as
-// redis://user:password@localhost:6379/0. If no server is registered, it starts one in this process and registers it.
-// If cfg.Cluster.Name is set, the first three processes (or Cluster.Servers of them) each start a server. The servers
-// form a NATS cluster once all of them have registered; Cluster.Peers is not needed.
+// DialOrStart connects to the NATS server that another process has registered in the Redis at address, which is
+// host:port or a URL such as redis://user:password@localhost:6379/0. If no server is registered, it starts one in this
+// process and registers it. If cfg.Cluster.Name is set, the first three processes (or Cluster.Servers of them) each
+// start a server. The servers form a NATS cluster once all of them have registered; Cluster.Peers is not needed.
 //
 // When a server stops, its clients wait for it to return and follow it to a new address. For 72 hours, only a process
 // with the same cfg.Dir can take its place. Without a Dir, the server's messages are lost with it, and the next process
@@ -55,7 +55,7 @@ func (s *Server) Close() error {
 //
 // DialOrStart waits for Redis and for a server until ctx is done, or for 20 seconds if ctx has no deadline. It waits
 // for the other servers of a new cluster as [embedded.Start] does. If address is empty, it behaves like
-// [embedded.DialOrStart].
+// [embedded.DialOrStart]. Redis Cluster is not supported.
 //
 // The returned error wraps an error of embedded.DialOrStart or of go-redis.
 func DialOrStart(ctx context.Context, address string, cfg embedded.Config, opts ...nats.Option) (*Server, error) {
@@ -146,7 +146,8 @@ func (r *registry) dialRegistered(ctx context.Context, opts []nats.Option) (*emb
 func (r *registry) startServer(ctx context.Context, p *registration, opts []nats.Option) (*Server, error) {
 	life, stopRenewal := context.WithCancel(context.WithoutCancel(ctx))
 	var renewal sync.WaitGroup
-	renewal.Go(func() { r.renewRegistration(life, p) })
+	presence := r.subscribePresence(ctx, p.key)
+	renewal.Go(func() { r.renewRegistration(life, p, presence) })
 	srv, err := r.launchAndRegister(ctx, p, opts)
 	if err != nil {
 		stopRenewal()

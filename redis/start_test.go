@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -251,8 +252,13 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 	primary := startRedis(t)
 	replica := startRedis(t, "--replicaof", strings.Replace(primary.addr, ":", " ", 1))
 	full := startRedis(t, "--maxmemory", "1")
+	_, busPort, _ := net.SplitHostPort(natstest.Addrs(t, 1)[0])
+	sharded := startRedis(t, "--cluster-enabled", "yes", "--cluster-port", busPort)
 	for url, want := range map[string]string{
-		"localhost:6379":                     "use a URL such as redis://",
+		"http://" + r.addr:                   "a URL such as redis://",
+		r.addr:                               "add the password to the URL",
+		sharded.url():                        "Redis Cluster is not supported",
+		"redis://" + sharded.addr + "/1":     "Redis Cluster is not supported",
 		"redis://" + natstest.Addrs(t, 1)[0]: "start it, or correct its address",
 		r.url():                              "add the password to the URL",
 		"redis://:wrong@" + r.addr:           "correct the user and the password",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -35,11 +36,23 @@ const (
 // The message ID consists of the stream name and the entry ID, such as orders/1767323045000-0. After a failure, an
 // entry may be stored twice with the same ID.
 //
+// To import streams that have the same name, for example from two regions, use a different group name for each and call
+// Import for all of them on the same nodes. Their IDs then include the group, as in orders/eu/1767323045000-0. Import
+// panics if it is called twice on a node with the same stream and group.
+//
+// Entries that have been pending at another consumer of the group for 5 minutes are claimed and imported, out of order.
+// This requires Redis 6.2. Entries that are trimmed before they are imported are lost, and Import logs a warning if it
+// can detect that.
+//
 // An entry that cannot be stored, for example because no node handles its kind, blocks the entries behind it, and the
 // reason is logged.
 func Import(n *cluster.Node, db *goredis.Client, stream, group string, convert func(goredis.XMessage) (cluster.Target, cluster.Message)) {
 	i := &importer{node: n, db: db, stream: stream, group: group, convert: convert}
+	i.log = n.Config().Log.With("stream", stream, "group", group)
 	cluster.Lead(n, lockName("import", stream+" "+group), i.run)
+	i.source = registerSource(n, "import", stream, streamOrigin(db, group),
+		"redis: nodes import this stream name from different sources, so entries may be skipped as duplicates; "+
+			"give each source its own group name, and call Import for all of them on the same nodes")
 }
 
 type importer struct {
@@ -47,6 +60,14 @@ type importer struct {
 	db            *goredis.Client
 	stream, group string
 	convert       func(goredis.XMessage) (cluster.Target, cluster.Message)
+	log           *slog.Logger
+	source        source
+
+	idPrefix          string // precedes the entry ID in a message ID
+	lastAudit         time.Time
+	claimOutage       outageLog
+	warnedOfConsumers bool
+	reportedLost      int64 // the count in the last warning of warnOfUnread
 }
 
 const (
@@ -56,6 +77,12 @@ const (
 
 func (i *importer) run(ctx context.Context, _ cluster.Term) error {
 	out := outageLog{log: i.node.Config().Log, operation: "redis: import " + i.stream}
+	i.claimOutage = outageLog{log: out.log, operation: "redis: claim abandoned entries of " + i.stream}
+	// Entry IDs are timestamps, so two streams produce the same ones. A stream without namesakes keeps the short form,
+	// which is what handlers and inboxes have recorded for it.
+	if i.idPrefix = i.stream + "/"; len(i.source.namesakes()) > 1 {
+		i.idPrefix += i.group + "/"
+	}
 	for ctx.Err() == nil {
 		err := i.importNextBatch(ctx)
 		out.recordAttempt(ctx, err)
@@ -75,6 +102,16 @@ func (i *importer) run(ctx context.Context, _ cluster.Term) error {
 func (i *importer) importNextBatch(ctx context.Context) error {
 	entries, err := i.readGroup(ctx, pendingEntries)
 	if err == nil && len(entries) == 0 {
+		if time.Since(i.lastAudit) > auditInterval {
+			// A failed claim must not stop the import, because Redis may be too old or may not permit it.
+			found, err := i.claimAbandoned(ctx)
+			i.claimOutage.recordAttempt(ctx, err)
+			if found {
+				return nil
+			}
+			i.warnOfUnread(ctx)
+			i.lastAudit = time.Now()
+		}
 		_, err = i.readGroup(ctx, newEntries)
 		return err
 	}
@@ -108,19 +145,21 @@ func (i *importer) storeAndAck(ctx context.Context, entries []goredis.XMessage) 
 	var all []cluster.Packed
 	var ends []int // all[ends[k-1]:ends[k]] are the messages of entries[k].
 	var refused error
+	var deleted []string
 	for _, e := range entries {
-		if e.Values != nil { // Values is nil if the entry was deleted while it was pending.
-			if to, m := i.convert(e); m != nil {
-				packed, err := i.node.Pack(ctx, to, m, cluster.ID(i.stream+"/"+e.ID))
-				if err != nil {
-					refused = fmt.Errorf("entry %s: %w: to skip it, run XACK %s %s %[1]s", e.ID, err, i.stream, i.group)
-					break
-				}
-				all = append(all, packed...)
+		if e.Values == nil {
+			deleted = append(deleted, e.ID)
+		} else if to, m := i.convert(e); m != nil {
+			packed, err := i.node.Pack(ctx, to, m, cluster.ID(i.idPrefix+e.ID))
+			if err != nil {
+				refused = fmt.Errorf("entry %s: %w: to skip it, run XACK %s %s %[1]s", e.ID, err, i.stream, i.group)
+				break
 			}
+			all = append(all, packed...)
 		}
 		ends = append(ends, len(all))
 	}
+	i.warnOfDeleted(deleted)
 	err := i.node.SendPacked(ctx, all)
 	batch, _ := errors.AsType[*cluster.BatchError](err)
 	var stored []string
