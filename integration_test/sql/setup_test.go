@@ -171,6 +171,9 @@ func TestStrandedMessagesAreReported(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.want == notLeaving {
+				natstest.Slow(t) // The sender waits nine seconds for progress.
+			}
 			t.Parallel()
 			s := newShop(t, newPostgresDatabase(t), natstest.Start(t).URL())
 			member := s.join(t, "member", handlePlaced(nil))
