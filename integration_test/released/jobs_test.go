@@ -1,3 +1,5 @@
+//go:build long
+
 package released_test
 
 import (
@@ -15,11 +17,12 @@ type build struct{}
 
 func (build) Kind() string { return "build" }
 
-// TestJobsBesideOldNodes runs a job in a cluster where a node of the released version knows nothing of jobs. The job fails,
+// TestJobsBesideOldNodes runs a job in a cluster where a node of the first release knows nothing of jobs. The job fails,
 // then its node crashes, and another one goes on after the step that was done.
 func TestJobsBesideOldNodes(t *testing.T) {
 	natstest.Scenario(t)
-	old, _ := release.programs(t)
+	t.Parallel()
+	old := must(t, releases[0].program)
 	srv := natstest.Start(t)
 	a := start(t, old, spec{ID: "a", URL: srv.URL()})
 	a.await(t, "joined")

@@ -1,27 +1,39 @@
-// Package released_test checks what is promised to those who use the released
-// version: their programs compile, their nodes work beside those of this version,
-// and what they have stored is handled. It builds the released version from the
-// history of the repository.
+//go:build long
+
+// Package released_test checks the compatibility guarantees for every release: programs written for it still compile,
+// its nodes work beside current ones, and the data that it stored is processed. The releases are built from the git
+// history.
+//
+//	go test -tags long ./integration_test/released
+//
+// The files named released_test.go in cmd/catga, dashboard, otel and integration_test/sql cover the command line, the
+// HTTP interfaces, the metric names and the SQL tables.
 package released_test
 
 import (
 	"context"
 	"flag"
+	"log"
+	"os"
 	"testing"
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// limit bounds whatever a test waits for.
+// limit bounds every wait in these tests.
 const limit = 3 * time.Minute
 
-var three = flag.Bool("three", false, "also store data on three NATS servers")
+// buildDir holds the workspaces and programs that the tests share.
+var buildDir string
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "3") // they wait most of the time
-	natstest.LongOnly(map[string]string{"three": "true"})
-	natstest.Main(m, release.remove)
+	_ = flag.Set("test.parallel", "6") // The tests mostly wait for their processes.
+	var err error
+	if buildDir, err = os.MkdirTemp("", "released-"); err != nil {
+		log.Fatal(err)
+	}
+	natstest.Main(m, func() { _ = os.RemoveAll(buildDir) })
 }
 
 func bounded(t *testing.T) context.Context {
@@ -29,4 +41,14 @@ func bounded(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
 	return ctx
+}
+
+// must returns the result of build, or fails the test.
+func must[T any](t *testing.T, build func() (T, error)) T {
+	t.Helper()
+	v, err := build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
 }

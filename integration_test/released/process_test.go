@@ -1,3 +1,5 @@
+//go:build long
+
 package released_test
 
 import (
@@ -16,7 +18,7 @@ type (
 	spec struct {
 		ID, URL, Dir, Addr, Route string
 		Peers                     []string
-		Hold                      bool
+		Hold, Stores              bool
 	}
 	event struct {
 		What, Kind, Text string
@@ -27,6 +29,7 @@ type (
 // process is a node of one of the versions.
 type process struct {
 	id     string
+	stores bool // uses jobs, state and topics
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
 	events chan event // closed at its end
@@ -41,7 +44,7 @@ func start(t *testing.T, bin string, s spec) *process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &process{id: s.ID, cmd: exec.Command(bin, string(argument)), events: make(chan event, 10_000), done: make(chan struct{})}
+	p := &process{id: s.ID, stores: s.Stores, cmd: exec.Command(bin, string(argument)), events: make(chan event, 10_000), done: make(chan struct{})}
 	p.cmd.Stderr = os.Stderr
 	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build long
+
 package released_test
 
 import (
@@ -7,23 +9,38 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// directions runs f for an update from the released version to this one, and for the way back.
-func directions(t *testing.T, f func(t *testing.T, from, to string)) {
+// directions runs f with the programs for an update from each release to the working tree, and for the rollback.
+// stores says whether both programs have jobs, state and topics.
+func directions(t *testing.T, f func(t *testing.T, from, to string, stores bool)) {
 	t.Helper()
 	natstest.Scenario(t)
 	t.Parallel()
-	old, today := release.programs(t)
-	t.Run("forward", func(t *testing.T) { f(t, old, today) })
-	t.Run("back", func(t *testing.T) { f(t, today, old) })
+	for _, release := range releases {
+		t.Run("from "+release.commit, func(t *testing.T) {
+			t.Parallel()
+			f(t, must(t, release.program), must(t, current.program), release.hasStores())
+		})
+		t.Run("back to "+release.commit, func(t *testing.T) {
+			t.Parallel()
+			f(t, must(t, current.program), must(t, release.program), release.hasStores())
+		})
+	}
 }
 
 // TestVersionsTalk lets a node of one version use all verbs with one of the other version.
 func TestVersionsTalk(t *testing.T) {
-	directions(t, func(t *testing.T, from, to string) {
+	directions(t, func(t *testing.T, from, to string, stores bool) {
 		url := natstest.Start(t).URL()
-		a, b := start(t, from, spec{ID: "a", URL: url}), start(t, to, spec{ID: "b", URL: url})
+		a := start(t, from, spec{ID: "a", URL: url, Stores: stores})
+		b := start(t, to, spec{ID: "b", URL: url, Stores: stores})
 		a.await(t, "joined")
 		b.await(t, "joined")
+		if stores {
+			a.do(t, "share", "b")
+			b.do(t, "share", "a")
+			a.await(t, "did")
+			b.await(t, "did")
+		}
 		a.do(t, "verbs", "b")
 		a.await(t, "did")
 		b.do(t, "repeat")
@@ -49,10 +66,10 @@ func TestVersionsTalk(t *testing.T) {
 // TestRollingUpdate kills nodes of one version in the middle of their work. Another one takes over, and they come back
 // with the other version.
 func TestRollingUpdate(t *testing.T) {
-	directions(t, func(t *testing.T, from, to string) {
+	directions(t, func(t *testing.T, from, to string, stores bool) {
 		url := natstest.Start(t).URL()
 		join := func(bin, id string, hold bool) *process {
-			p := start(t, bin, spec{ID: id, URL: url, Hold: hold})
+			p := start(t, bin, spec{ID: id, URL: url, Hold: hold, Stores: stores})
 			p.await(t, "joined")
 			return p
 		}

@@ -1,3 +1,5 @@
+//go:build long
+
 package released_test
 
 import (
@@ -8,11 +10,16 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/releasetest"
 )
 
 // store makes the first node store everything that can wait, and returns the fence of a lock that the node keeps.
 func store(t *testing.T, nodes ...*process) (fence int) {
 	t.Helper()
+	if nodes[0].stores {
+		nodes[0].do(t, "fill")
+		nodes[0].await(t, "did")
+	}
 	others := []string{"store"}
 	for _, p := range nodes[1:] {
 		others = append(others, p.id)
@@ -31,6 +38,10 @@ func open(t *testing.T, p *process, fence int) {
 		t.Errorf("fence %d follows %d", got, fence)
 	}
 	p.await(t, "did")
+	if p.stores {
+		p.do(t, "verify")
+		p.await(t, "did")
+	}
 }
 
 func number(t *testing.T, text string) int {
@@ -42,46 +53,51 @@ func number(t *testing.T, text string) int {
 	return n
 }
 
-// TestStoredDataIsHandled stops nodes of the released version in the middle of their work, together with the servers
-// in their processes. Nodes of this version open the data and do all the rest.
+// TestStoredDataIsHandled kills the nodes of a release in the middle of their work, together with their embedded
+// servers. Current nodes open the same directories and finish the work.
 func TestStoredDataIsHandled(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
-	old, today := release.programs(t)
-	counts := []int{1}
-	if *three {
-		counts = append(counts, 3)
+	// Both releases embed the same nats-server, so one of them is enough to check that its files can be read.
+	withOldServer := newVersion(releasetest.Second, releasedDeps)
+	for _, release := range []*version{releases[0], withOldServer} {
+		for _, servers := range []int{1, 3} {
+			t.Run(fmt.Sprintf("%s on %d servers", release.commit, servers), func(t *testing.T) {
+				t.Parallel()
+				restartOnStoredData(t, release, servers)
+			})
+		}
 	}
-	for _, servers := range counts {
-		t.Run(fmt.Sprint(servers), func(t *testing.T) {
-			dir, addrs := t.TempDir(), natstest.Addrs(t, 6)
-			all := func(bin string, hold bool) (nodes []*process) {
-				for i := range 3 {
-					s := spec{ID: fmt.Sprint("n", i+1), Hold: hold}
-					if i < servers {
-						s.Dir, s.Addr = filepath.Join(dir, s.ID), addrs[i]
-					} else {
-						s.URL = "nats://" + addrs[0]
-					}
-					if servers > 1 {
-						s.Route, s.Peers = addrs[3+i], addrs[3:]
-					}
-					nodes = append(nodes, start(t, bin, s))
-				}
-				for _, p := range nodes {
-					p.await(t, "joined")
-				}
-				return nodes
+}
+
+func restartOnStoredData(t *testing.T, release *version, servers int) {
+	dir, addrs := t.TempDir(), natstest.Addrs(t, 6)
+	startAll := func(bin string, hold bool) (nodes []*process) {
+		for i := range 3 {
+			s := spec{ID: fmt.Sprint("n", i+1), Hold: hold, Stores: release.hasStores()}
+			if i < servers {
+				s.Dir, s.Addr = filepath.Join(dir, s.ID), addrs[i]
+			} else {
+				s.URL = "nats://" + addrs[0]
 			}
-			before := all(old, true)
-			fence := store(t, before...)
-			<-time.After(2 * time.Second) // a server writes to its disk about 100 ms later what was acknowledged
-			for _, p := range before {
-				p.kill()
+			if servers > 1 {
+				s.Route, s.Peers = addrs[3+i], addrs[3:]
 			}
-			nodes := all(today, false)
-			open(t, nodes[0], fence)
-			handled(t, stored("n1", "n2", "n3"), nodes...)
-		})
+			nodes = append(nodes, start(t, bin, s))
+		}
+		for _, p := range nodes {
+			p.await(t, "joined")
+		}
+		return nodes
 	}
+	old, today := must(t, release.program), must(t, current.program)
+	before := startAll(old, true)
+	fence := store(t, before...)
+	time.Sleep(2 * time.Second) // A server persists consumer acknowledgments about 100 ms after it receives them.
+	for _, p := range before {
+		p.kill()
+	}
+	nodes := startAll(today, false)
+	open(t, nodes[0], fence)
+	handled(t, stored("n1", "n2", "n3"), nodes...)
 }

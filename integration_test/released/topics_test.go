@@ -1,3 +1,5 @@
+//go:build long
+
 package released_test
 
 import (
@@ -7,12 +9,12 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// TestTopicsBesideOldNodes uses topics in a cluster where a node of the released version knows nothing of them. It works
+// TestTopicsBesideOldNodes uses topics in a cluster where a node of the first release knows nothing of them. It works
 // as before, and so does one that joins later.
 func TestTopicsBesideOldNodes(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
-	old, _ := release.programs(t)
+	old := must(t, releases[0].program)
 	srv := natstest.Start(t)
 	a := start(t, old, spec{ID: "a", URL: srv.URL()})
 	a.await(t, "joined")

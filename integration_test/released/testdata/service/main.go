@@ -1,5 +1,6 @@
-// Service is a node that the tests build twice: from the released version and from this one. So it uses only what
-// both have. It prints what happens as JSON lines, and does what the lines of its standard input say.
+// Service is a node that the tests build against each release and against the working tree. This file therefore uses
+// only the API of the first release. The program runs the commands on its standard input, one per line, and prints
+// events as JSON lines.
 package main
 
 import (
@@ -25,7 +26,8 @@ type spec struct {
 	Dir         string // of the server in this process
 	Addr, Route string // where it listens for clients and for other servers
 	Peers       []string
-	Hold        bool // handlers begin and never end, or fail
+	Hold        bool // handlers block or fail, so that their messages stay stored
+	Stores      bool // use jobs, state and topics
 }
 
 // event is a line of the output.
@@ -59,9 +61,13 @@ func (ask) Returns(answer)  {}
 type service struct {
 	spec spec
 	*cluster.Node
-	mu  sync.Mutex
-	out *json.Encoder
+	commands map[string]func(ctx context.Context, argument string) error
+	mu       sync.Mutex
+	out      *json.Encoder
 }
+
+// registerStores adds the handlers and commands of stores.go. It is nil without the build tag "stores".
+var registerStores func(*service)
 
 func main() {
 	log.SetFlags(0)
@@ -109,14 +115,19 @@ func (s *service) run(ctx context.Context) error {
 		}
 		return answer{s.ID()}, nil
 	})
+	s.commands = map[string]func(context.Context, string) error{
+		"store": s.store, "open": s.open, "verbs": s.verbs, "repeat": s.repeat, "pause": s.pause, "alone": s.alone,
+	}
+	if s.spec.Stores {
+		registerStores(s)
+	}
 	if err := s.Join(ctx); err != nil {
 		return err
 	}
 	s.say("joined", "", "")
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		what, of, _ := strings.Cut(in.Text(), " ")
-		do := map[string]func(context.Context, string) error{"store": s.store, "open": s.open, "verbs": s.verbs, "repeat": s.repeat, "pause": s.pause, "alone": s.alone}[what]
-		if err := do(ctx, of); err != nil {
+		if err := s.commands[what](ctx, of); err != nil {
 			s.say("failed", what, err.Error())
 		} else {
 			s.say("did", what, of)

@@ -1,0 +1,140 @@
+package releasetest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+)
+
+// The commits of the releases.
+const (
+	First  = "a1237d8" // has the packages cluster, embedded, embedded/admin, kvregistry and routing
+	Second = "bf67d1d" // adds all other public packages and the catga command
+)
+
+// Module is the path of the root module.
+const Module = "github.com/catga/catga-go"
+
+// Checkout returns a directory with the files of a commit. Callers must not modify it.
+//
+// The directory is in the user's cache directory and outlives the test. Paths are part of the keys of the Go build
+// cache, so a temporary directory would compile the release again in every run.
+func Checkout(commit string) (string, error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	parent := filepath.Join(cache, "catga-releases")
+	dir := filepath.Join(parent, commit)
+	if exists(dir) {
+		return dir, nil
+	}
+	if err := os.MkdirAll(parent, 0o755); err != nil {
+		return "", err
+	}
+	staging, err := os.MkdirTemp(parent, "staging-")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(staging)
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
+	archive, files := filepath.Join(staging, "files.tar"), filepath.Join(staging, "files")
+	if _, err := runCommand(root, "git", "archive", "--prefix=files/", "-o", archive, commit); err != nil {
+		return "", fmt.Errorf("read release %s (in a shallow clone, run `git fetch --unshallow`): %w", commit, err)
+	}
+	if _, err := runCommand(staging, "tar", "xf", archive); err != nil {
+		return "", err
+	}
+	// The rename fails if a concurrent test has checked out the same commit first.
+	if err := os.Rename(files, dir); err != nil && !exists(dir) {
+		return "", err
+	}
+	return dir, nil
+}
+
+// Root returns the root directory of the working tree.
+func Root() (string, error) {
+	out, err := runCommand(".", "git", "rev-parse", "--show-toplevel")
+	return strings.TrimSpace(string(out)), err
+}
+
+// A Workspace is the directory of a scratch module that depends on one version of Catga.
+type Workspace string
+
+// NewWorkspace turns the empty directory dir into a module that imports Catga, including the otel and redis modules,
+// from the source in tree.
+//
+// Other dependencies have at least the versions that the module in the directory deps requires. With a module of the
+// working tree, a release shares the compiled nats-server with all other tests. With tree, it keeps its own versions.
+func NewWorkspace(dir, tree, deps string) (Workspace, error) {
+	edit := []string{"mod", "edit", "-module=program"}
+	sumFiles := []string{filepath.Join(deps, "go.sum")}
+	for _, nested := range []string{"", "otel", "redis"} {
+		if src := filepath.Join(tree, nested); exists(src) {
+			module := path.Join(Module, nested)
+			edit = append(edit, "-require="+module+"@v0.999.0", "-replace="+module+"="+src)
+			sumFiles = append(sumFiles, filepath.Join(src, "go.sum"))
+		}
+	}
+	err := errors.Join(
+		concatenateFiles(filepath.Join(dir, "go.mod"), filepath.Join(deps, "go.mod")),
+		concatenateFiles(filepath.Join(dir, "go.sum"), sumFiles...),
+	)
+	if err == nil {
+		_, err = runCommand(dir, "go", edit...)
+	}
+	return Workspace(dir), err
+}
+
+func concatenateFiles(dst string, sources ...string) error {
+	var all []byte
+	for _, src := range sources {
+		data, err := os.ReadFile(src)
+		if err != nil {
+			return err
+		}
+		all = append(all, data...)
+	}
+	return os.WriteFile(dst, all, 0o600)
+}
+
+// Go runs a subcommand of go, such as "list", in the workspace and returns its standard output.
+func (w Workspace) Go(subcommand string, args ...string) ([]byte, error) {
+	return runCommand(string(w), "go", append([]string{subcommand, "-mod=mod"}, args...)...)
+}
+
+// Build copies the main package in the directory src into the workspace, builds it with the given build tags, and
+// returns the path of the executable. A workspace holds one program.
+func (w Workspace) Build(src string, tags ...string) (string, error) {
+	if err := os.CopyFS(filepath.Join(string(w), "src"), os.DirFS(src)); err != nil {
+		return "", err
+	}
+	bin := filepath.Join(string(w), "program.exe") // Windows needs the extension, and other systems ignore it.
+	_, err := w.Go("build", "-tags="+strings.Join(tags, ","), "-ldflags=-w", "-o", bin, "./src")
+	return bin, err
+}
+
+// runCommand runs a command in dir. The error includes the command's standard error.
+func runCommand(dir, name string, args ...string) ([]byte, error) {
+	var stderr strings.Builder
+	cmd := exec.Command(name, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Env = append(cmd.Environ(), "GOWORK=off")
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, &stderr)
+	}
+	return out, nil
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

@@ -1,0 +1,7 @@
+// Package releasetest helps tests compare the working tree with past releases. Only tests import it.
+//
+// # Where things are
+//
+// build.go checks out a release from the git history and builds programs against it. golden.go checks that the
+// working tree still has everything that a golden file lists.
+package releasetest

@@ -1,0 +1,42 @@
+package releasetest
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func TestMissingHistoryIsExplained(t *testing.T) {
+	if _, err := Checkout("0000000"); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
+		t.Errorf("%v must say how to get the history", err)
+	}
+}
+
+func TestOnlyAdditionsPassTheGoldenFile(t *testing.T) {
+	golden := filepath.Join(t.TempDir(), "golden.txt")
+	check := func(document string) error {
+		facts := Facts{}
+		if err := facts.AddJSON("nodes", []byte(document)); err != nil {
+			t.Fatal(err)
+		}
+		return facts.Check(golden)
+	}
+	if check(`[{"n": 1, "state": "online", "text": "a"}]`) == nil {
+		t.Error("a golden file that did not exist passes")
+	}
+	for document, missing := range map[string]string{
+		`[{"n": 2, "state": "online", "text": "b", "new": true}]`: "",
+		`[{"state": "online", "text": "a"}]`:                      "nodes: $[].n number",
+		`[{"n": "1", "state": "online", "text": "a"}]`:            "nodes: $[].n number",
+		`[{"n": 1, "state": "up", "text": "a"}]`:                  "nodes: $[].state = online",
+		`{"n": 1, "state": "online", "text": "a"}`:                "nodes: $ array",
+	} {
+		if err := check(document); (err == nil) != (missing == "") || err != nil && !strings.Contains(err.Error(), missing) {
+			t.Errorf("%s: got %v, want %q to be missing", document, err, missing)
+		}
+	}
+}
