@@ -1,0 +1,194 @@
+package main_test
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/releasetest"
+)
+
+// These tests run the command as a script does, in a process of its own, and compare it with golden files that were
+// recorded from the release in their name. They ignore all text that is meant for people.
+
+// helpFlag matches a flag in the help text: its shorthand, name, type and, if that is a string, its default.
+var helpFlag = regexp.MustCompile(`(?m)^ +(?:(-\w), )?(--[\w-]+)(?: (\S+))?  .*?(?:\(default (".*")\))?$`)
+
+func TestReleasedCommandsAndFlags(t *testing.T) {
+	t.Parallel()
+	facts := releasetest.Facts{}
+	for command := range strings.SplitSeq("status,doctor,top,nodes,work,owners,events,ui,dead,dead ls,dead show,"+
+		"dead replay,dead drop,pause,resume,send,call,demo,serve,backup,restore,replicate,remove,permissions,"+
+		"completion bash,completion fish,completion powershell,completion zsh", ",") {
+		help, _ := runToEnd(t, natstest.Command(t.Context(), append(strings.Fields(command), "--help")...))
+		if _, usage, _ := strings.Cut(string(help), "Usage:\n"); strings.HasPrefix(usage, "  catga "+command) {
+			facts.Add("%s", command)
+		}
+		_, flags, _ := strings.Cut(string(help), "Flags:\n")
+		for _, m := range helpFlag.FindAllStringSubmatch(flags, -1) {
+			shorthand, name, kind, byDefault := m[1], m[2], m[3], m[4]
+			if kind == "" {
+				kind = "switch"
+			} else if !slices.Contains([]string{"duration", "float", "int", "strings"}, kind) {
+				kind = "value" // A usage text can choose another placeholder.
+			}
+			facts.Add("%s %s %s", command, name, kind)
+			if shorthand != "" {
+				facts.Add("%s %s is %s", command, shorthand, name)
+			}
+			if byDefault != "" {
+				facts.Add("%s %s defaults to %s", command, name, byDefault)
+			}
+		}
+	}
+	if err := facts.Check("testdata/flags-bf67d1d.txt"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestReleasedOutputAndExitCodes(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	url, node := startReleasedFixture(t)
+	facts := releasetest.Facts{}
+	placeholders := map[string]string{"DIR": filepath.Join(t.TempDir(), "backup"), "CLOSED": natstest.Addrs(t, 1)[0]}
+	command := func(line string) *exec.Cmd {
+		args := strings.Fields(line)
+		for i, arg := range args {
+			args[i] = cmp.Or(placeholders[arg], arg)
+		}
+		cmd := natstest.Command(ctx, append(args, "-o", "json")...)
+		cmd.Env = append(cmd.Env, "NATS_URL="+url, "CATGA_CLUSTER=", "NATS_CONTEXT=", "NATS_CREDS=")
+		return cmd
+	}
+	record := func(situation string, lines ...string) {
+		t.Helper()
+		for _, line := range lines {
+			label := situation + ": " + line
+			out, code := runToEnd(t, command(line))
+			facts.Add("%s: exit code %d", label, code)
+			if len(out) > 0 {
+				if err := facts.AddJSON(label, out); err != nil {
+					t.Error(err)
+				}
+			}
+		}
+	}
+
+	record("healthy", "status", "dead ls", "nodes", "nodes a", "owners", "owners --key k", "permissions shop a",
+		"call price {}", "call price {} --node a", "call price {} --all", "backup DIR", "replicate 1")
+	record("refused", "nonsense", "status --nonsense", "nodes nobody", "work nothing", "dead show 999", "dead drop",
+		"send job {", "send nothing {}", "call nothing {}", "send job {} --node a --all", "restore DIR", "replicate x",
+		"remove")
+	record("no cluster", "status --cluster other")
+	record("no server", "status --server CLOSED")
+
+	record("sending", "send job {} --key k --id one")
+	awaitDeadLetters(t, node, 1)
+	record("sending", "send job {}", "send job {} --node a", "send job {} --all", "send job {} --after 1h")
+	awaitDeadLetters(t, node, 4)
+	for letter, err := range node.DeadLetters().List(ctx, "job") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		placeholders["SEQ"] = fmt.Sprint(letter.Seq)
+	}
+	record("failing", "status", "doctor", "work", "work job", "dead", "dead ls --kind job --since 1h", "dead show SEQ",
+		"dead drop SEQ", "dead drop SEQ --yes", "pause job", "dead replay --kind job --per-second 100 -y",
+		"resume job --node a")
+
+	events := command("events")
+	out, err := events.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := events.Start(); err != nil {
+		t.Fatal(err)
+	}
+	first, err := bufio.NewReader(out).ReadBytes('\n')
+	if err := errors.Join(err, facts.AddJSON("events", first), events.Process.Signal(os.Interrupt)); err != nil {
+		t.Error(err)
+	}
+	_ = events.Wait() // The exit code is checked below.
+	facts.Add("events: exit code %d", events.ProcessState.ExitCode())
+
+	if err := facts.Check("testdata/output-bf67d1d.txt"); err != nil {
+		t.Error(err)
+	}
+}
+
+// startReleasedFixture starts a cluster of one node, which has a schedule, leads an election, answers "price" and
+// turns every "job" into a dead letter.
+func startReleasedFixture(t *testing.T) (url string, node *cluster.Node) {
+	t.Helper()
+	srv, err := embedded.Start(t.Context(), embedded.Config{Addr: "127.0.0.1:0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = srv.Close() })
+	node, err = cluster.New(srv.Conn(), cluster.Config{
+		Cluster: "shop", Node: "a", Endpoint: "http://127.0.0.1:1", Metadata: map[string]string{"zone": "z", "version": "1"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = node.Close() })
+	node.HandleRaw("job", func(context.Context, *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+		return cluster.Raw{}, cluster.Permanent(errors.New("out of stock"))
+	})
+	cluster.HandleCall(node, func(context.Context, *cluster.Msg[priceRequest]) (int, error) { return 42, nil })
+	elected := make(chan struct{}, 10)
+	cluster.Lead(node, "billing", func(ctx context.Context, _ cluster.Term) error {
+		elected <- struct{}{}
+		<-ctx.Done()
+		return nil
+	})
+	if err := node.Join(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := node.Schedule(t.Context(), "yearly", "@every 8760h", cluster.Raw{Name: "job", Data: []byte("{}")}); err != nil {
+		t.Fatal(err)
+	}
+	<-elected
+	return srv.ClientURL(), node
+}
+
+type priceRequest struct{}
+
+func (priceRequest) Kind() string { return "price" }
+func (priceRequest) Returns(int)  {}
+
+func awaitDeadLetters(t *testing.T, node *cluster.Node, n int) {
+	t.Helper()
+	natstest.Eventually(t, "the jobs are dead letters", func() bool {
+		groups, err := node.DeadLetters().Groups(t.Context(), cluster.DeadFilter{})
+		return err == nil && len(groups) == 1 && groups[0].Count == n
+	})
+}
+
+// runToEnd runs cmd and returns its standard output and exit code.
+func runToEnd(t *testing.T, cmd *exec.Cmd) (stdout []byte, code int) {
+	t.Helper()
+	stdout, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		t.Logf("catga %s: %s", strings.Join(cmd.Args[1:], " "), exit.Stderr)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	return stdout, cmd.ProcessState.ExitCode()
+}

@@ -1,0 +1,167 @@
+package dashboard_test
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/dashboard"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/releasetest"
+)
+
+// These tests compare the HTTP interfaces with golden files that were recorded from the release in their name. They
+// ignore all text that is meant for people. Fields that appear only in rare situations are covered by
+// integration_test/released, which compares the JSON tags of all exported types.
+
+func TestReleasedRoutes(t *testing.T) {
+	node := startNodeWithDeadLetters(t)
+	allowAll := func(*http.Request, dashboard.Action) error { return nil }
+	mux := http.NewServeMux()
+	mux.Handle("/", dashboard.Serve(inertDemo{dashboard.Inspect(node)}, dashboard.Config{Authorize: allowAll}))
+	mux.Handle("/readonly/", http.StripPrefix("/readonly", dashboard.Handler(node, dashboard.Config{})))
+	srv := httptest.NewServer(mux)
+	defer srv.Close()
+
+	var newest string
+	for letter, err := range node.DeadLetters().List(t.Context(), "job") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		newest = fmt.Sprint(letter.Seq)
+	}
+	facts := releasetest.Facts{}
+	for _, request := range []string{
+		"GET /", "GET /api/v1/state", "GET /api/v1/live", "GET /api/v1/history", "GET /api/v1/history?service=a",
+		"GET /api/v1/nodes/a", "GET /api/v1/kinds/job", "GET /api/v1/owners", "GET /api/v1/owners/key/k",
+		"GET /api/v1/doctor", "GET /api/v1/dead", "GET /api/v1/dead?group=kind:job&limit=1&before=SEQ",
+		"GET /readonly/api/v1/dead?group=kind:job", `POST /readonly/api/v1/dead/drop {"seqs":[SEQ]}`,
+		"GET /api/v1/nothing", "GET /api/v1/nodes/nobody", "GET /api/v1/kinds/nothing",
+		"GET /api/v1/dead?group=kind:job&limit=0", "POST /api/v1/dead/drop {}",
+		`POST /api/v1/dead/drop {"seqs":[SEQ]}`, `POST /api/v1/dead/drop {"seqs":[999]}`,
+		`POST /api/v1/dead/replay {"group":"kind:job","limit":1,"until":"2100-01-01T00:00:00Z"}`,
+		`POST /api/v1/kinds/job/pause {"nodes":["a"]}`, "POST /api/v1/kinds/job/resume {}",
+		`POST /api/v1/demo/kill {"node":"a"}`, `POST /api/v1/demo/hang {"node":"a"}`,
+		`POST /api/v1/demo/start {"node":"a"}`,
+	} {
+		if err := recordResponse(t.Context(), facts, srv, request, newest); err != nil {
+			t.Errorf("%s: %v", request, err)
+		}
+	}
+	if err := facts.Check("testdata/routes-bf67d1d.txt"); err != nil {
+		t.Error(err)
+	}
+}
+
+// recordResponse sends a request of the form "METHOD PATH [BODY]" and adds the response to facts. SEQ in the
+// request stands for seq.
+func recordResponse(ctx context.Context, facts releasetest.Facts, srv *httptest.Server, request, seq string) error {
+	method, rest, _ := strings.Cut(strings.ReplaceAll(request, "SEQ", seq), " ")
+	path, body, _ := strings.Cut(rest, " ")
+	req, err := http.NewRequestWithContext(ctx, method, srv.URL+path, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	resp, err := srv.Client().Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	mediaType, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
+	if err != nil {
+		return err
+	}
+	facts.Add("%s: %d %s", request, resp.StatusCode, mediaType)
+	switch mediaType {
+	case "application/json":
+		document, err := io.ReadAll(resp.Body)
+		return errors.Join(err, facts.AddJSON(request, document))
+	case "text/event-stream":
+		lines := bufio.NewScanner(resp.Body)
+		for n := 1; n <= 2 && lines.Scan(); {
+			if name, ok := strings.CutPrefix(lines.Text(), "event: "); ok {
+				facts.Add("%s: event %d is %s", request, n, name)
+			} else if document, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
+				if n == 1 { // The contents of the later events, which are patches, depend on timing.
+					err = facts.AddJSON(request, []byte(document))
+				}
+				n++
+			}
+		}
+		return errors.Join(err, lines.Err())
+	}
+	return nil
+}
+
+func TestReleasedMetrics(t *testing.T) {
+	node := startNodeWithDeadLetters(t)
+	w := httptest.NewRecorder()
+	dashboard.Metrics(node).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	facts := releasetest.Facts{}
+	bucketBound := regexp.MustCompile(`le="[^+"]+"`)
+	for line := range strings.SplitSeq(strings.TrimSpace(w.Body.String()), "\n") {
+		if family, ok := strings.CutPrefix(line, "# TYPE "); ok {
+			facts.Add("%s", family)
+		} else if !strings.HasPrefix(line, "#") {
+			series, _, _ := strings.Cut(bucketBound.ReplaceAllString(line, `le="N"`), " ")
+			name, labels, _ := strings.Cut(strings.TrimSuffix(series, "}"), "{")
+			for label := range strings.SplitSeq(labels, ",") {
+				facts.Add("%s{%s}", name, label)
+			}
+		}
+	}
+	if err := facts.Check("testdata/metrics-bf67d1d.txt"); err != nil {
+		t.Error(err)
+	}
+}
+
+// startNodeWithDeadLetters starts a cluster of one node, which has a schedule, leads an election, and has turned three
+// messages of the kind "job" into dead letters.
+func startNodeWithDeadLetters(t *testing.T) *cluster.Node {
+	t.Helper()
+	natstest.Scenario(t)
+	t.Parallel()
+	elected := make(chan struct{}, 10)
+	cfg := cluster.Config{Node: "a", Endpoint: "http://127.0.0.1:1", Metadata: map[string]string{"zone": "z", "version": "1"}}
+	node := clustertest.New(t).Join(cfg, func(n *cluster.Node) {
+		n.HandleRaw("job", func(context.Context, *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+			return cluster.Raw{}, cluster.Permanent(errors.New("out of stock"))
+		})
+		cluster.Lead(n, "billing", func(ctx context.Context, _ cluster.Term) error {
+			elected <- struct{}{}
+			<-ctx.Done()
+			return nil
+		})
+	})
+	job := cluster.Raw{Name: "job", Data: []byte("{}")}
+	err := node.Schedule(t.Context(), "yearly", "@every 8760h", job)
+	for range 3 {
+		err = errors.Join(err, node.Send(t.Context(), cluster.Key("k"), job, cluster.Header("Tenant", "t")))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	natstest.Eventually(t, "the jobs are dead letters", func() bool {
+		groups, err := node.DeadLetters().Groups(t.Context(), cluster.DeadFilter{})
+		return err == nil && len(groups) == 1 && groups[0].Count == 3
+	})
+	<-elected
+	return node
+}
+
+// inertDemo enables the routes of the demo without acting on any process.
+type inertDemo struct{ dashboard.Source }
+
+func (inertDemo) Kill(context.Context, string) error  { return nil }
+func (inertDemo) Hang(context.Context, string) error  { return nil }
+func (inertDemo) Start(context.Context, string) error { return nil }
