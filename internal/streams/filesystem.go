@@ -31,26 +31,28 @@ func rejectsWindowsNames(ctx context.Context, js jetstream.JetStream, stream, id
 	defer done()
 	portable, _, unportable := wire.ProbeConsumers(id)
 	// The error code differs between a single server and a cluster, but the text does not.
-	if err := p.create(unportable); err == nil || !strings.Contains(err.Error(), "error creating store") {
+	_, err := p.create(unportable, 0)
+	if err == nil || !strings.Contains(err.Error(), "error creating store") {
 		return false
 	}
 	// A full or read-only disk rejects every name.
-	return p.create(portable) == nil
+	_, err = p.create(portable, 0)
+	return err == nil
 }
 
 // ignoresCase reports whether the server that stores a stream maps names that differ only in letter case to one directory.
-// If it does, deleting one of two such consumers removes the files of both, and updating the other one fails.
+// If it does, the second of two such consumers loads the position of the first instead of starting at its own. Replicated
+// consumers write their position asynchronously, so the probe can miss the problem there.
 func ignoresCase(ctx context.Context, js jetstream.JetStream, stream, id string) bool {
+	const farAhead = 1 << 62
 	p, done := startProbe(ctx, js, stream)
 	defer done()
 	lower, upper, _ := wire.ProbeConsumers(id)
-	if p.create(lower) != nil || p.create(upper) != nil || js.DeleteConsumer(p.ctx, stream, lower) != nil {
+	if _, err := p.create(lower, farAhead+1); err != nil {
 		return false
 	}
-	changed := probeConfig(upper)
-	changed.Description = "changed"
-	_, err := js.UpdateConsumer(p.ctx, stream, changed)
-	return Code(err) == jetstream.JSErrCodeConsumerCreate || Code(err) == jetstream.JSErrCodeConsumerNameExists
+	second, err := p.create(upper, 0)
+	return err == nil && second.Delivered.Stream == farAhead
 }
 
 // probe creates consumers and remembers them for deletion.
@@ -73,16 +75,18 @@ func startProbe(ctx context.Context, js jetstream.JetStream, stream string) (p *
 	}
 }
 
-func (p *probe) create(name string) error {
-	_, err := p.js.CreateOrUpdateConsumer(p.ctx, p.stream, probeConfig(name))
-	if err == nil {
-		p.created = append(p.created, name)
+// create creates a consumer that starts at the sequence start, or at the end of the stream if start is 0.
+func (p *probe) create(name string, start uint64) (*jetstream.ConsumerInfo, error) {
+	cfg := jetstream.ConsumerConfig{Durable: name, DeliverPolicy: jetstream.DeliverNewPolicy, InactiveThreshold: probeTTL}
+	if start > 0 {
+		cfg.DeliverPolicy, cfg.OptStartSeq = jetstream.DeliverByStartSequencePolicy, start
 	}
-	return err
-}
-
-func probeConfig(name string) jetstream.ConsumerConfig {
-	return jetstream.ConsumerConfig{Durable: name, DeliverPolicy: jetstream.DeliverNewPolicy, InactiveThreshold: probeTTL}
+	c, err := p.js.CreateOrUpdateConsumer(p.ctx, p.stream, cfg)
+	if err != nil {
+		return nil, err
+	}
+	p.created = append(p.created, name)
+	return c.CachedInfo(), nil
 }
 
 // checkConsumerCase returns an error if one of the wanted consumers of a stream would share its directory with another
