@@ -69,7 +69,8 @@ func checksLeaks(f *file) bool {
 
 // behindTag are the folders whose scenarios have a build tag, and why.
 var behindTag = map[string]string{
-	"integration_test/hosts": "they need root and network namespaces; .ci/run full runs them",
+	"integration_test/hosts":   "they need root and network namespaces; .ci/run full runs them",
+	"integration_test/windows": "they need Wine and mingw; .ci/run full runs them",
 
 	"integration_test/faults":   "they take minutes; .ci/run full runs them",
 	"integration_test/loss":     "they take minutes; .ci/run runs a short version",
