@@ -24,8 +24,9 @@
 //     second at a different offset.
 //  2. A monitor marks the member's record as suspected if NATS reports no responders, or if three consecutive probes
 //     time out. A timeout counts only if the monitor can then probe itself within 225 ms, so an overloaded monitor does
-//     not blame others. The suspicion is delayed by 10 s if the member's NATS server is down, and by 2 s if that server
-//     may have lost its routes.
+//     not blame others. The suspicion is delayed by 10 s if the member's NATS server is down or stalled, and by 2 s if
+//     that server may have lost its routes. When the server comes back, the member is suspected only after it has
+//     missed three more probes.
 //  3. A live member sees the suspicion and refutes it by rewriting its record. After a grace period of at least 500 ms,
 //     the monitors send a final probe. If it fails, they declare the member dead with a compare-and-swap on the record.
 //     No member is therefore declared dead after it has refuted the suspicion, or while the bucket cannot be written.
@@ -66,7 +67,7 @@
 // A node is declared dead in failure.go: declareDead writes the record when Detector.Done in internal/detector decides
 // so.
 //
-//	failure.go           writes suspicions and declares members dead; allows for a failed NATS server
+//	failure.go           checks a member's NATS server, writes suspicions and declares members dead
 //	internal/detector    decides when to probe, suspect and declare dead (no I/O)
 //	prober.go            sends and answers probes; writes heartbeats
 //	registry.go          Join, Leave and the rest of the life cycle

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/kvregistry/internal/detector"
 	"github.com/catga/catga-go/kvregistry/internal/trust"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
@@ -17,7 +18,7 @@ func TestTrustEndsBeforeTheOthersAct(t *testing.T) {
 	if trust.Disconnected+noticed >= minGrace {
 		t.Error("a node without a connection trusts itself for longer than its grace")
 	}
-	if trust.Unanswered >= routesLostAllowance+minGrace {
+	if trust.Unanswered >= detector.RoutesLostAllowance+minGrace {
 		t.Error("a node whose server has lost its routes trusts itself for longer than the others wait")
 	}
 	if trust.Unanswered >= silentProbes*time.Second {

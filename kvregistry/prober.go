@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsconn"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/kvregistry/internal/detector"
 	"github.com/catga/catga-go/kvregistry/internal/store"
@@ -175,4 +176,30 @@ func (p *prober) IsAlive(ctx context.Context, token string) (bool, error) {
 		}
 	}
 	return false, ctx.Err()
+}
+
+// probeServer checks the NATS server named in a heartbeat. The server is up if any member connected to it replies.
+// Otherwise, a NATS greeting at its address means that it may only have lost its routes (behind a load balancer, the
+// greeting may come from another server), and no greeting means that it is down.
+func (p *prober) probeServer(ctx context.Context, h wire.Heartbeat) detector.ServerStatus {
+	// Start dialing while the request is still pending, or a brief stall would be over before the dial could see it.
+	greeted := make(chan bool, 1)
+	dial := func() { greeted <- natsconn.Greets(ctx, h.Addr, probeTimeout) }
+	slow := time.AfterFunc(probeTimeout/8, dial)
+	limited, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, err := p.nc.RequestWithContext(limited, p.cluster.ServerProbe(h.Server), p.encodePayload())
+	if slow.Stop() {
+		if err == nil {
+			return detector.ServerUp
+		}
+		dial()
+	}
+	switch greets := <-greeted; {
+	case err == nil:
+		return detector.ServerUp
+	case greets:
+		return detector.ServerIsolated
+	}
+	return detector.ServerDown
 }

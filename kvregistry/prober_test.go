@@ -1,6 +1,7 @@
 package kvregistry
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -47,5 +48,36 @@ func TestProbe(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// A server is down if no member on it replies and it sends no greeting.
+func TestProbeServer(t *testing.T) {
+	t.Parallel()
+	server := natstest.Start(t)
+	stalled := natstest.NewProxy(t, server.URL())
+	stalled.Hold()
+	nc := natstest.Dial(t, server.URL())
+	p := &prober{nc: nc, cluster: wire.Cluster("test")}
+	if _, err := nc.Subscribe(p.cluster.ServerProbe("replies"), func(m *nats.Msg) { _ = m.Respond(nil) }); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := nc.Subscribe(p.cluster.ServerProbe("silent"), func(*nats.Msg) {}); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		members, url string
+		want         detector.ServerStatus
+	}{
+		{"replies", stalled.URL(), detector.ServerUp},
+		{"none", server.URL(), detector.ServerIsolated},
+		{"silent", server.URL(), detector.ServerIsolated},
+		{"none", stalled.URL(), detector.ServerDown},
+		{"silent", stalled.URL(), detector.ServerDown},
+	} {
+		h := wire.Heartbeat{Server: c.members, Addr: strings.TrimPrefix(c.url, "nats://")}
+		if got := p.probeServer(t.Context(), h); got != c.want {
+			t.Errorf("%+v: got status %d, want %d", h, got, c.want)
+		}
 	}
 }

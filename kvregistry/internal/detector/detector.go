@@ -31,6 +31,13 @@ const (
 	maxTargets = 30
 )
 
+// These delay the suspicion of a member whose NATS server has failed, counted from its first missed probe. The clients
+// of a dead server must find another one, whereas a server that has lost its routes restores them after about a second.
+const (
+	ServerDownAllowance = 10 * time.Second
+	RoutesLostAllowance = 2 * time.Second
+)
+
 // state is the detector's assessment of a member.
 type state int
 
@@ -51,12 +58,25 @@ const (
 	Silent                // timed out although this node's connection works
 )
 
+// ServerStatus is the condition of the NATS server to which an unresponsive member is connected.
+type ServerStatus int
+
+// The possible results of a server check.
+const (
+	ServerUnknown  ServerStatus = iota // the member's heartbeat, which names its server, could not be read
+	ServerShared                       // part of the member's process or this node's own server, so never to blame
+	ServerUp                           // another member on that server replied
+	ServerIsolated                     // accepts connections but may have lost its routes
+	ServerDown                         // crashed or stalled
+)
+
 // Kind is the type of an Action.
 type Kind int
 
 // The types of action.
 const (
 	Probe       Kind = iota // send a probe
+	CheckServer             // find out whether the member's NATS server is at fault
 	Suspect                 // write a suspicion into the member's record
 	DeclareDead             // declare the member dead unless its record has changed
 )
@@ -68,17 +88,29 @@ type Action struct {
 	Since  time.Time // when the member first missed a probe
 	// Answer is the result of the last probe. The caller sets it after a Probe action.
 	Answer Answer
+	// Server is set by the caller after a CheckServer action.
+	Server ServerStatus
 }
 
 // target is a member that this node monitors.
 type target struct {
 	wire.Member
+	streak
 	state     state
-	since     time.Time // when the first of the consecutive missed probes ended
-	missed    int
 	nextProbe time.Time
-	busy      bool          // an action is in progress
+	probing   bool          // a probe is in flight
+	checking  bool          // a server check is in flight; it does not delay probes
+	writing   bool          // a Suspect or DeclareDead action is in flight
 	refuted   time.Duration // number of suspicions refuted since it last answered a probe
+}
+
+// streak is a run of consecutive missed probes.
+type streak struct {
+	since      time.Time // when the first miss was noticed
+	answer     Answer    // result of the latest probe
+	missed     int
+	excused    int  // how many of the probes were sent before the member's server recovered
+	serverDown bool // the latest server check found an outage
 }
 
 // Detector monitors the members that precede this node in the ring. It is not safe for concurrent use.
@@ -140,8 +172,8 @@ func (d *Detector) Tick(now time.Time) (actions []Action) {
 	}
 	d.lastTick = now
 	for i, w := range d.refreshTargets(now) {
-		if !w.busy && !now.Before(w.nextProbe) {
-			w.busy, w.nextProbe = true, nextProbeTime(w.RingPosition, i, now)
+		if !w.probing && !w.writing && !now.Before(w.nextProbe) {
+			w.probing, w.nextProbe = true, nextProbeTime(w.RingPosition, i, now)
 			actions = append(actions, Action{Kind: Probe, Member: w.Member})
 		}
 	}
@@ -190,42 +222,100 @@ func (w *target) applyRecord(m wire.Member, now time.Time) {
 		w.state, w.nextProbe = suspected, now.Add(time.Duration(m.Grace)*time.Millisecond)
 	} else if w.state == suspected { // the member has refuted the suspicion
 		w.refuted++
-		w.state, w.missed, w.nextProbe = healthy, 0, now.Add(min(w.refuted, maxBackoffIntervals)*probeInterval)
+		w.state, w.streak, w.nextProbe = healthy, streak{}, now.Add(min(w.refuted, maxBackoffIntervals)*probeInterval)
 	}
 }
 
-// Done records that an action has completed and returns the follow-up action, if any. A missed probe leads to Suspect
-// or, if the member is already suspected, to DeclareDead.
+// Done records that an action has completed and returns the follow-up action, if any. A missed probe leads to
+// CheckServer, which may lead to Suspect. If the member is already suspected, a missed probe leads to DeclareDead.
 func (d *Detector) Done(a Action, now time.Time) []Action {
 	w := d.findTarget(a.Member.ID, a.Member.Token)
 	if w == nil {
 		return nil
 	}
-	w.busy = false
-	if a.Kind != Probe || a.Answer == Unclear {
-		return nil
+	switch a.Kind {
+	case Probe:
+		return w.handleProbeResult(a, now)
+	case CheckServer:
+		return w.handleServerStatus(a.Server, now)
 	}
-	if a.Answer == Alive {
+	w.writing = false
+	return nil
+}
+
+// handleProbeResult counts a missed probe or ends the streak. The server is checked after every miss, because a short
+// outage may be over by the third.
+func (w *target) handleProbeResult(a Action, now time.Time) []Action {
+	w.probing = false
+	switch a.Answer {
+	case Unclear:
+		return nil
+	case Alive:
 		if w.state == missing {
 			w.state = healthy
 		}
-		w.missed, w.refuted = 0, 0
+		w.streak, w.refuted = streak{}, 0
 		return nil
 	}
+	w.answer = a.Answer
 	if w.missed++; w.missed == 1 {
 		w.since = now
 	}
-	next := Action{Kind: DeclareDead, Member: w.Member, Since: w.since, Answer: a.Answer}
-	if w.state != suspected {
-		w.state, next.Kind = missing, Suspect
-		if a.Answer == Silent && w.missed < silentProbes {
-			return nil
+	if w.state == suspected {
+		if w.Revision != a.Member.Revision {
+			return nil // the probe was sent before the suspicion
 		}
-	} else if w.Revision != a.Member.Revision {
-		return nil // the probe was sent before the suspicion
+		w.writing = true
+		return w.newAction(DeclareDead)
 	}
-	w.busy = true
-	return []Action{next}
+	w.state = missing
+	if w.checking || w.writing {
+		return nil
+	}
+	w.checking = true
+	return w.newAction(CheckServer)
+}
+
+// handleServerStatus suspects the member unless its NATS server explains the missed probes.
+func (w *target) handleServerStatus(status ServerStatus, now time.Time) []Action {
+	w.checking = false
+	if w.state != missing {
+		return nil
+	}
+	down := status == ServerDown || status == ServerUnknown
+	if w.serverDown && !down {
+		// The server has recovered. Nothing sent during the outage counts against the member.
+		if w.excused = w.missed; w.probing {
+			w.excused++
+		}
+	}
+	if w.serverDown = down; status == ServerShared {
+		w.excused = 0
+	}
+	if !w.shouldSuspect(status, now) {
+		return nil
+	}
+	w.writing = true
+	return w.newAction(Suspect)
+}
+
+// shouldSuspect reports whether the missed probes are the member's own fault, or its allowance has run out.
+func (s *streak) shouldSuspect(status ServerStatus, now time.Time) bool {
+	switch {
+	case status == ServerUnknown, s.answer == Silent && s.missed < silentProbes:
+		return false
+	case status == ServerDown:
+		return now.Sub(s.since) >= ServerDownAllowance
+	case s.excused > 0: // after an outage, the member may need time to reconnect or to catch up
+		return s.missed-s.excused >= silentProbes
+	case status == ServerIsolated:
+		return now.Sub(s.since) >= RoutesLostAllowance
+	}
+	return true
+}
+
+func (w *target) newAction(kind Kind) []Action {
+	return []Action{{Kind: kind, Member: w.Member, Since: w.since, Answer: w.answer}}
 }
 
 // nextProbeTime returns when a monitor next probes a member. The monitors of a member are staggered across the

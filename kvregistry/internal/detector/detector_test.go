@@ -1,6 +1,7 @@
 package detector
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
@@ -38,64 +39,137 @@ func (c *cluster) write(id, suspect string) {
 	}
 }
 
-// From some moment on, the probes to one member end in the same way. When is it marked as dead?
+// never is the length of a simulation.
+const never = 20 * time.Second
+
+// fault describes what happens to the member n0. Durations count from the start of the fault.
+type fault struct {
+	answer  Answer        // result of probes
+	lasts   time.Duration // if set, the member answers probes and refutes suspicions again after this time
+	refutes bool          // it refutes suspicions throughout
+	outage  time.Duration // a server check returns during for this long, and then after
+	during  ServerStatus
+	after   ServerStatus
+}
+
+// TestDetector checks how long it takes until a member with a given fault is declared dead.
 func TestDetector(t *testing.T) {
-	const never = 20 * time.Second
+	const ms, s = time.Millisecond, time.Second
+	const late = 2200 * ms // a delay that is harmless by itself
 	for _, c := range []struct {
 		what               string
-		answer             Answer
-		refutes            bool
-		serverDeadFor      time.Duration
+		fault              fault
 		earliest, atLatest time.Duration
 	}{
-		{"alive", Alive, true, 0, never, never},
-		{"crashed", Absent, false, 0, 500 * time.Millisecond, 900 * time.Millisecond},
-		{"hangs", Silent, false, 0, 2500 * time.Millisecond, 4 * time.Second},
-		{"this node's connection does not work", Unclear, false, 0, never, never},
-		{"does not get probes, but changes of its record", Absent, true, 0, never, never},
-		{"died with its server", Absent, false, never, 10 * time.Second, 12 * time.Second},
-		{"died with its server, which is back", Absent, false, 5 * time.Second, 5 * time.Second, 7 * time.Second},
+		{"alive", fault{answer: Alive}, never, never},
+		{"crashed", fault{answer: Absent, after: ServerUp}, 500 * ms, 900 * ms},
+		{"crashed on this node's server", fault{answer: Absent, after: ServerShared}, 500 * ms, 900 * ms},
+		{"crashed as the only member on its server", fault{answer: Absent, after: ServerIsolated}, 2500 * ms, 4 * s},
+		{"hangs", fault{answer: Silent, after: ServerUp}, 4 * s, 5 * s},
+		{"hangs as the only member on its server", fault{answer: Silent, after: ServerIsolated}, 4 * s, 6 * s},
+		{"is late", fault{answer: Silent, lasts: late, after: ServerUp}, never, never},
+		{"this node's connection does not work", fault{answer: Unclear}, never, never},
+		{"gets no probes but sees its record", fault{answer: Absent, refutes: true, after: ServerUp}, never, never},
+		{"died with its server", fault{answer: Absent, outage: never, during: ServerDown}, 10 * s, 12 * s},
+		{
+			"died with its server, which is back",
+			fault{answer: Absent, outage: 5 * s, during: ServerDown, after: ServerUp},
+			7500 * ms, 10 * s,
+		},
+		{
+			"died with its in-process server, which led the bucket",
+			fault{answer: Absent, outage: 5 * s, during: ServerUnknown, after: ServerShared},
+			5500 * ms, 7 * s,
+		},
+		{
+			"hangs after its server stalled",
+			fault{answer: Silent, outage: 6 * s, during: ServerDown, after: ServerUp},
+			10 * s, 13 * s,
+		},
+		{
+			"is late after its server stalled",
+			fault{answer: Silent, lasts: 6*s + late, outage: 6 * s, during: ServerDown, after: ServerUp},
+			never, never,
+		},
+		{
+			"is late after its server stalled briefly",
+			fault{answer: Silent, lasts: 2600*ms + late, outage: 2600 * ms, during: ServerDown, after: ServerUp},
+			never, never,
+		},
+		{
+			"is late after its server, which led the bucket, stalled",
+			fault{answer: Silent, lasts: 6*s + late, outage: 6 * s, during: ServerUnknown, after: ServerUp},
+			never, never,
+		},
+		{
+			"reconnects late after its server restarted",
+			fault{answer: Absent, lasts: 4*s + late, outage: 4 * s, during: ServerDown, after: ServerIsolated},
+			never, never,
+		},
 	} {
 		for i := range 10 {
-			crash := time.Unix(1e9, 0).Add(time.Duration(i) * 123 * time.Millisecond)
-			if got := simulate(c.answer, c.refutes, c.serverDeadFor, crash); got < c.earliest || got > c.atLatest {
-				t.Errorf("%s: marked as dead after %v, want %v to %v", c.what, got, c.earliest, c.atLatest)
+			begin := time.Unix(1e9, 0).Add(time.Duration(i) * 123 * ms)
+			if got := simulate(c.fault, begin); got < c.earliest || got > c.atLatest {
+				t.Errorf("%s: declared dead after %v, want %v to %v", c.what, got, c.earliest, c.atLatest)
+				break
 			}
 		}
 	}
 }
 
-func simulate(answer Answer, refutes bool, serverDeadFor time.Duration, crash time.Time) time.Duration {
+// simulate returns how long after the fault began n0 is declared dead, or never.
+func simulate(f fault, begin time.Time) time.Duration {
+	const timeout = 900 * time.Millisecond
+	type call struct {
+		Action
+		d    *Detector
+		sent time.Duration
+	}
 	c := newCluster()
-	start := crash.Add(-5 * time.Second)
 	for _, d := range c.detectors {
 		d.Update(c.members)
 	}
-	for now := start; now.Sub(crash) < 20*time.Second; now = now.Add(25 * time.Millisecond) {
+	var pending []call
+	for at := -2 * time.Second; at < never; at += 25 * time.Millisecond {
+		now := begin.Add(at)
+		failing := at >= 0 && at < cmp.Or(f.lasts, never)
+		if c.members[0].Suspect != "" && (f.refutes || !failing) {
+			c.write("n0", "")
+		}
+		calls := pending
+		start := func(d *Detector, actions []Action) {
+			for _, a := range actions {
+				calls = append(calls, call{a, d, at})
+			}
+		}
 		for _, d := range c.detectors[1:] {
-			for actions := d.Tick(now); len(actions) > 0; actions = actions[1:] {
-				a := actions[0]
-				dead := a.Member.ID == "n0" && now.After(crash)
-				switch {
-				case a.Kind == Probe && dead:
-					a.Answer = answer
-				case a.Kind == Probe:
-					a.Answer = Alive
-				case a.Kind == Suspect:
-					if now.Sub(a.Since) < 10*time.Second && now.Sub(crash) < serverDeadFor {
-						break
-					}
-					if c.write(a.Member.ID, d.self); refutes {
-						c.write(a.Member.ID, "")
-					}
-				case a.Kind == DeclareDead && a.Member.Revision == c.members[0].Revision:
-					return now.Sub(crash)
-				}
-				actions = append(actions, d.Done(a, now)...)
+			start(d, d.Tick(now))
+		}
+		for pending = nil; len(calls) > 0; calls = calls[1:] {
+			a, blocks := calls[0], false
+			current := a.Member.Revision == c.members[0].Revision
+			switch {
+			case a.Kind == Probe && a.Member.ID == "n0" && failing:
+				a.Answer, blocks = f.answer, f.answer == Silent
+			case a.Kind == Probe:
+				a.Answer = Alive
+			case a.Kind == CheckServer && at < f.outage:
+				a.Server, blocks = f.during, f.answer == Silent
+			case a.Kind == CheckServer:
+				a.Server, blocks = f.after, f.answer == Silent && f.after == ServerIsolated
+			case a.Kind == Suspect && current:
+				c.write(a.Member.ID, a.d.self)
+			case a.Kind == DeclareDead && current:
+				return at
+			}
+			if blocks && at-a.sent < timeout {
+				pending = append(pending, a)
+			} else {
+				start(a.d, a.d.Done(a.Action, now))
 			}
 		}
 	}
-	return 20 * time.Second
+	return never
 }
 
 // Each member has three watchers, and each one probes it once a second at another moment.
@@ -145,7 +219,9 @@ func TestPause(t *testing.T) {
 	}
 	for _, a := range probes {
 		a.Answer = Silent
-		if next := d.Done(a, now.Add(time.Minute)); len(next) > 0 {
+		d.Done(a, now.Add(time.Minute))
+		check := Action{Kind: CheckServer, Member: a.Member, Server: ServerUp}
+		if next := d.Done(check, now.Add(time.Minute)); len(next) > 0 {
 			t.Errorf("after a pause: %v", next)
 		}
 	}
