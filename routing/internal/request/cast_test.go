@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -94,5 +96,21 @@ func TestCastWithoutConnection(t *testing.T) {
 		if err := c.CastAll(Request{Kind: "k"}); !errors.Is(err, outcome.ErrNotDelivered) {
 			t.Errorf("%v", err)
 		}
+	}
+}
+
+// Messages that do not fit into the queue are dropped with one warning.
+func TestDroppedCastsAreLogged(t *testing.T) {
+	var log strings.Builder
+	kinds := runner("a", 1, func(string) error { return nil })
+	kinds["k"].Pause()
+	s := NewServer(natstest.Memory(t).Dial(t), cluster, "a", kinds, slog.New(slog.NewTextHandler(&log, nil)))
+	for range maxQueuedCasts + 100 {
+		s.requests <- &nats.Msg{Subject: s.prefix + s.self + "1.k"}
+	}
+	natstest.Eventually(t, "all are read", func() bool { return len(s.requests) == 0 })
+	s.Close()
+	if text := log.String(); strings.Count(text, "level=WARN") != 1 || !strings.Contains(text, "queue is full") {
+		t.Errorf("logged %q", text)
 	}
 }

@@ -1,6 +1,8 @@
 package request
 
 import (
+	"time"
+
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -8,6 +10,9 @@ import (
 
 // maxQueuedCasts is how many at-most-once messages of a kind may wait for a handler slot. Further ones are dropped.
 const maxQueuedCasts = 16 << 10
+
+// dropLogInterval limits how often dropped messages of a kind are logged.
+const dropLogInterval = 10 * time.Second
 
 // enqueueCast queues an at-most-once message until its kind has a free handler slot and is not paused, because there is
 // no caller that could react to a refusal. Queued messages start in arrival order.
@@ -34,6 +39,11 @@ func (s *Server) enqueueCast(m *nats.Msg, k *kind) {
 	case k.casts <- m:
 	default:
 		k.waiting.Add(-1)
-		s.log.Debug("dropped an at-most-once message: the queue is full", "kind", k.Name)
+		k.dropped++
+		if now := time.Now(); now.Sub(k.dropLoggedAt) >= dropLogInterval {
+			s.log.Warn("dropping at-most-once messages because the queue is full: raise Concurrency or send durable messages",
+				"kind", k.Name, "dropped", k.dropped)
+			k.dropLoggedAt = now
+		}
 	}
 }
