@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"errors"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -59,7 +60,9 @@ func (d *dispatcher) startRead() {
 		return
 	}
 	d.reading = true
-	from := d.cursor + 1
+	from, lastStarted := d.cursor+1, d.lastStarted
+	// A checkpoint after lastStarted exists unless the stream was too full for claimPartition.
+	confirm := from <= lastStarted && lastStarted < d.revision
 	d.runAsync(func() func() error {
 		q := streams.Query{Seq: from, NextBySubj: d.subject()}
 		var all []streams.Message
@@ -72,17 +75,35 @@ func (d *dispatcher) startRead() {
 		if ok && err == nil && len(all) == 0 { // the page came from a lagging replica
 			all = append(all, one)
 		}
-		return func() error { d.handleRead(all, err); return nil }
+		if !ok && err == nil && confirm {
+			err = d.confirmRemoved(from, lastStarted)
+		}
+		return func() error { return d.handleRead(all, err) }
 	})
 }
 
-// handleRead applies the result of startRead.
-func (d *dispatcher) handleRead(all []streams.Message, err error) {
+// confirmRemoved checks that the partition has no messages between two sequences. During a takeover, the dispatcher
+// treats missing messages as done, so it must not rely on a deposed stream leader that has never received them. A single
+// query for both messages and checkpoints settles it: a server that returns something later has everything before it.
+func (d *dispatcher) confirmRemoved(from, to uint64) error {
+	q := streams.Query{Seq: from, NextBySubj: d.names.PartitionSubject("*", d.partition)}
+	next, ok, err := streams.Get(d.ctx, d.nc, d.stream, q)
+	if err == nil && (!ok || next.Seq <= to) {
+		return errStaleRead
+	}
+	return err
+}
+
+// handleRead applies the result of startRead. It returns an error if the takeover must start over.
+func (d *dispatcher) handleRead(all []streams.Message, err error) error {
 	d.reading = false
 	now := time.Now()
+	if errors.Is(err, errStaleRead) {
+		return err
+	}
 	if err != nil {
 		d.retryReadAt = now.Add(retryDelay)
-		return
+		return nil
 	}
 	for _, m := range all {
 		d.addMessage(m)
@@ -95,4 +116,5 @@ func (d *dispatcher) handleRead(all []streams.Message, err error) {
 		clear(d.runs)
 		clear(d.crashes)
 	}
+	return nil
 }
