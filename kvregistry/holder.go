@@ -57,42 +57,61 @@ func (r *Registry) Holder(ctx context.Context, name string) (Holder, error) {
 
 // WatchHolder returns an iterator that yields the current holder of the named lock, as [Registry.Holder] reports it,
 // and then every change, until ctx is canceled or the registry is closed. A slow consumer skips intermediate holders.
-// Failed reads are retried.
+// Failed reads are retried. If the name is invalid, WatchHolder logs an error and yields nothing.
 func (r *Registry) WatchHolder(ctx context.Context, name string) iter.Seq[Holder] {
 	return func(yield func(Holder) bool) {
 		ctx, cancel := r.callContext(ctx)
 		defer cancel()
 		feed := make(chan *nats.Msg, 256)
-		stop, err := r.store.FollowLocks(name+".0", feed)
+		var stop func()
+		err := wire.CheckLock(name)
+		if err == nil {
+			stop, err = r.store.FollowLocks(name+".0", feed)
+		}
 		if err != nil {
+			r.log.Error("cannot watch the holder of a lock", "lock", name, "err", err)
 			return
 		}
 		defer stop()
-		first, last, delay := true, Holder{}, time.Duration(0)
+		first, last := true, Holder{}
 		for ctx.Err() == nil {
-			select {
-			case <-feed:
-				for len(feed) > 0 {
-					<-feed
-				}
-			case <-time.After(delay):
-			case <-ctx.Done():
-				return
-			}
+			connection, delay := r.nc.Stats().Reconnects, lockPollInterval
 			current, err := r.Holder(ctx, name)
-			if delay = lockPollInterval; err != nil {
+			if err != nil {
 				delay = lockRetryDelay
 			} else if first || current != last {
 				if first, last = false, current; !yield(current) {
 					return
 				}
 			}
+			r.waitForLockChange(ctx, feed, connection, delay)
 		}
 	}
 }
 
+// waitForLockChange blocks until a lock may have changed: after a notification, after a reconnect that may have lost
+// one, or when delay has passed.
+func (r *Registry) waitForLockChange(ctx context.Context, feed <-chan *nats.Msg, connection uint64, delay time.Duration) {
+	timer := time.NewTimer(delay)
+	defer timer.Stop()
+	for current := r.snapshot.Load(); r.nc.Stats().Reconnects == connection; current = r.snapshot.Load() {
+		select {
+		case <-current.superseded: // every reconnect also publishes a view
+			continue
+		case <-feed:
+			for len(feed) > 0 {
+				<-feed
+			}
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+		return
+	}
+}
+
 // Holders returns the holders of all locks in the cluster, sorted by lock name. A lock with several permits appears
-// once for each permit that is held. It returns [ErrNotJoined] before Join or Observe.
+// once for each permit that is held. The result lists the terms that were running when the call started, and may omit
+// those that end before it returns. Holders returns [ErrNotJoined] before Join or Observe.
 func (r *Registry) Holders(ctx context.Context) ([]Holder, error) {
 	ctx, cancel := r.callContext(ctx)
 	defer cancel()

@@ -249,8 +249,12 @@ func (r *Registry) acquirePermit(
 	var failed error // error of the last attempt
 	poll := time.NewTicker(lockPollInterval)
 	defer poll.Stop()
-	for {
+	for connection := r.nc.Stats().Reconnects; ; {
 		current, released := r.snapshot.Load(), r.locks.releasedSignal()
+		if c := r.nc.Stats().Reconnects; c != connection { // the notification of a release may have been lost
+			connection = c
+			clear(known)
+		}
 		trusted, restored := r.trust.trustContext()
 		retry := poll.C
 		if cause := context.Cause(trusted); cause != nil {
@@ -286,9 +290,10 @@ func (r *Registry) acquirePermit(
 			if permit, err := strconv.Atoi(h.Place); err == nil && permit < permits {
 				known[permit] = h
 			}
-		case <-current.superseded:
+		case <-current.superseded: // every reconnect also publishes a view
 		case <-released:
-		case <-restored:
+		case <-restored: // a node that was cut off may have missed a release
+			clear(known)
 		case <-retry:
 			clear(known)
 		case <-waitOver:

@@ -37,12 +37,21 @@ func (s *Store) Holder(ctx context.Context, key string) (wire.Holder, error) {
 	return c.Holder(), err
 }
 
-// Locks yields the records of all locks, with Subject set to the key.
+// Locks yields the records of all locks, with Subject set to the key. It skips records written after the iteration
+// started. Otherwise a lock that changes hands would appear twice, and busy locks would keep the iteration from ending.
 func (s *Store) Locks(ctx context.Context) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
-		for m, err := range streams.All(ctx, s.nc, wire.Stream(s.locks), streams.Query{Seq: 1, NextBySubj: ">"}) {
+		stream := wire.Stream(s.locks)
+		last, ok, err := streams.Get(ctx, s.nc, stream, streams.Query{LastBySubj: wire.Key(s.locks, ">")})
+		if err != nil {
+			yield(streams.Message{}, err)
+		}
+		if !ok {
+			return
+		}
+		for m, err := range streams.All(ctx, s.nc, stream, streams.Query{Seq: 1, NextBySubj: ">"}) {
 			m.Subject = strings.TrimPrefix(m.Subject, wire.Key(s.locks, ""))
-			if !yield(m, err) {
+			if m.Seq > last.Seq || !yield(m, err) {
 				return
 			}
 		}
