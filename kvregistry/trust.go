@@ -99,10 +99,14 @@ func (s *trustMonitor) update(change func(t *trust.Trust, now time.Time)) {
 // renewTrust records the state of the connection and seeks new proof of connectivity if the last one is old.
 func (l *loop) renewTrust(now time.Time, connected bool) {
 	own := l.keeper.Own()
+	// The trust normally expires before the node is declared dead. If the view shows otherwise, the view wins over
+	// replies from peers and over a read from a bucket leader that may be out of date.
+	recorded := l.table.Member(own.ID)
+	ended := own.Ended() || own.Token == "" || recorded.Token == own.Token && recorded.Ended()
 	due := false
 	l.trust.update(func(t *trust.Trust, now time.Time) {
 		t.Connected(connected, now)
-		if own.Ended() || own.Token == "" {
+		if ended {
 			t.End()
 		}
 		due = now.After(t.Until().Add(renewTrustAfter - trust.Unanswered))
@@ -111,7 +115,7 @@ func (l *loop) renewTrust(now time.Time, connected bool) {
 		l.trusted = is
 		l.catchUp.missed = true // a read shows whether the bucket is unreachable too
 	}
-	if !connected || !due || own.Ended() || own.Token == "" || now.Before(l.nextRenewal) {
+	if !connected || !due || ended || now.Before(l.nextRenewal) {
 		return
 	}
 	l.nextRenewal = now.Add(trust.Unanswered / 5)
