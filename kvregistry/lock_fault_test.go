@@ -35,6 +35,13 @@ func TestLockMoves(t *testing.T) {
 			t.Fatalf("the holder is %+v: %v", h, err)
 		}
 		last = h.Fence
+		// The latest record in the bucket is then a deleted one.
+		if err := all[1].Lock(t.Context(), "brief", 1, func(context.Context, *kvregistry.Term) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if list, err := all[0].Holders(t.Context()); err != nil || len(list) != 1 || list[0].Fence != h.Fence {
+			t.Errorf("the holders are %+v: %v", list, err)
+		}
 		end(p)
 		begin := time.Now()
 		err = all[0].Lock(t.Context(), "name", 1, func(_ context.Context, l *kvregistry.Term) error {
