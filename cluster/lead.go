@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry"
 )
@@ -255,6 +256,14 @@ func (n *Node) Lock(
 	if ran {
 		return err
 	}
+	return lockError(name, err)
+}
+
+// lockError is prefixError for an operation on a lock. It marks the error as invalid input if the name is at fault.
+func lockError(name string, err error) error {
+	if wire.CheckLock(name) != nil {
+		err = outcome.Invalid(err)
+	}
 	return prefixError(err)
 }
 
@@ -266,7 +275,7 @@ func (n *Node) Holder(ctx context.Context, name string) (Holder, error) {
 		return Holder{}, fmt.Errorf("cluster: holder of %s: %w", name, err)
 	}
 	h, err := reg.Holder(ctx, name)
-	return h, prefixError(err)
+	return h, lockError(name, err)
 }
 
 // Holders returns all current leaders and lock holders, sorted by name. A semaphore has one entry per holder. Names

@@ -45,7 +45,9 @@ func Key(key string) Target { return routing.Key(key) }
 // chooses a node, and the message moves to another matching node if that one leaves or is lost before handling it.
 func Any(where ...Selector) One { return routing.Any(where...) }
 
-// All targets every node that handles the kind and matches all selectors, including the sender.
+// All targets every node that handles the kind and matches all selectors, including the sender. A node with a fixed
+// Config.Node that is offline receives durable messages when it returns within 24 hours; an anonymous node does not.
+// Sending fails only if there is no recipient of either sort.
 func All(where ...Selector) Many { return routing.All(where...) }
 
 // Others is like [All], but excludes the sender.

@@ -38,9 +38,8 @@ func inHeader(text string) string {
 	return strings.Trim(strings.NewReplacer("\r", " ", "\n", " ").Replace(text), " \t")
 }
 
-// What a user puts into a message arrives as it was, also when it is delayed, fails and is replayed. Only headers lose
-// their line breaks and the spaces at their ends. What cannot arrive is refused. The texts are made of what has a meaning
-// for NATS or for us.
+// A message arrives exactly as it was sent, even if it is delayed, fails and is replayed, or else Send rejects it. Only
+// the content type is normalized. The texts consist of pieces that have a meaning to NATS or to this module.
 func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 	pieces := []string{
 		"", "", "", "a", "Z", "7", "-", "_", ".", " ", "\t", "\r", "\n", ":", ",", "/", "@", "*", ">", "\"", "%", "\x00", "\x7f", "\xff", "\u00a0", "é", "世",
@@ -83,7 +82,7 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 		opts := []cluster.SendOption{cluster.ID(p.id)}
 		for range random.IntN(3) {
 			name, value := text(2), text(3)
-			p.header[name] = append(p.header[name], inHeader(value))
+			p.header[name] = append(p.header[name], value)
 			opts = append(opts, cluster.Header(name, value))
 		}
 		if i%3 == 0 {

@@ -1,9 +1,13 @@
 package routing
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/catga/catga-go/internal/codec"
+	"github.com/catga/catga-go/internal/exactjson"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 // Codec encodes and decodes message bodies. It must be safe for concurrent use.
@@ -16,7 +20,10 @@ type Codec interface {
 	Unmarshal(data []byte, v any) error
 }
 
-// JSON is the default codec. It uses encoding/json. A body without a Content-Type is decoded as JSON.
+// JSON is the default codec, and the one for a body without a Content-Type. It uses encoding/json, but does not let it
+// change data silently. Encoding fails for a string that is not valid UTF-8, for a struct that holds data but has no
+// exported fields, and for nesting that is too deep to decode. A number that is decoded into an interface and that a
+// float64 cannot hold exactly becomes an int64, a uint64 or a json.Number.
 var JSON Codec = codec.JSON{}
 
 // Bytes is the codec for bodies that are already bytes. It accepts types whose underlying type is []byte, pointers to
@@ -24,7 +31,7 @@ var JSON Codec = codec.JSON{}
 var Bytes Codec = codec.Bytes{}
 
 // Encode encodes v with Config.Codec as a message of the given kind.
-func (r *Router) Encode(kind string, v any) (Raw, error) { return encodeWith(r.cfg.Codec, kind, v) }
+func (r *Router) Encode(kind string, v any) (Raw, error) { return r.encodeWith(r.cfg.Codec, kind, v) }
 
 // EncodeAnswer encodes v as the reply to request. A JSON request always gets a JSON reply, because the caller may not
 // have any other codec.
@@ -33,11 +40,19 @@ func (r *Router) EncodeAnswer(request Raw, v any) (Raw, error) {
 	if asked, _ := codec.Of(c, request.ContentType); asked == JSON {
 		c = JSON
 	}
-	return encodeWith(c, request.Name, v)
+	return r.encodeWith(c, request.Name, v)
 }
 
-func encodeWith(c Codec, kind string, v any) (Raw, error) {
-	data, err := c.Marshal(v)
+func (r *Router) encodeWith(c Codec, kind string, v any) (_ Raw, err error) {
+	var data []byte
+	if _, isJSON := c.(codec.JSON); isJSON {
+		data, err = exactjson.Marshal(v, r.warnOfSkippedField)
+	} else {
+		data, err = c.Marshal(v)
+	}
+	if _, ok := errors.AsType[*json.UnsupportedValueError](err); ok { // The data is at fault, such as a NaN.
+		err = outcome.Invalid(err)
+	}
 	if err != nil {
 		return Raw{}, fmt.Errorf("encode %s as %s: %w", kind, c.ContentType(), err)
 	}

@@ -4,13 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/selector"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/store"
+)
+
+const (
+	// broadcastRetention is how long NATS keeps the broadcast consumer of an offline node; see package queue.
+	broadcastRetention = 24 * time.Hour
+	// packedTopicWait bounds the time for which Pack holds up a transaction while NATS does not respond.
+	packedTopicWait = time.Second
 )
 
 // scopeHeaders returns the name-value pairs with which a durable message records its target. isBroadcastForSelf and
@@ -66,11 +77,11 @@ func (r *Router) destinations(
 ) (dests []store.Target, err error) {
 	switch {
 	case to.keyed && to.key == "":
-		return nil, errors.New("the key is empty")
+		return nil, outcome.Invalid(errors.New("the key is empty"))
 	case to.named && len(to.ids) == 0:
 		return nil, errNoNodes
 	case to.topic:
-		name, err := s.Topics.Open(ctx, to.key)
+		name, err := r.openTopic(ctx, s, to)
 		return []store.Target{store.Topic(name)}, err
 	case to.isWork():
 		return []store.Target{to.workDestination()}, r.checkKindKnown(ctx, s, kind)
@@ -78,7 +89,7 @@ func (r *Router) destinations(
 	err = r.awaitView(ctx, func(v *members.View) error {
 		dests = nil
 		for _, id := range to.ids {
-			if _, err := lookupRecipient(v, id, kind); err != nil {
+			if _, err := lookupRecipient(v, id, kind, to.packed); err != nil {
 				return err
 			}
 			dests = append(dests, store.Node(id))
@@ -87,6 +98,7 @@ func (r *Router) destinations(
 			return nil
 		}
 		if _, err := to.matchMembers(v, kind, r.cfg.Node); err != nil {
+			dests, err = r.offlineDestination(v, to, kind, err)
 			return err
 		}
 		if to.many {
@@ -98,6 +110,50 @@ func (r *Router) destinations(
 		return nil
 	})
 	return dests, err
+}
+
+// offlineDestination returns where a message waits although no live node matches its target, for the reason noneLive.
+// If no offline node could receive it either, the error wraps noneLive.
+func (r *Router) offlineDestination(v *members.View, to target, kind string, noneLive error) ([]store.Target, error) {
+	if to.where.Err() != nil {
+		return nil, noneLive
+	}
+	matches := func(id string, kinds []string, metadata map[string]string) bool {
+		return slices.Contains(kinds, kind) && to.where.Matches(metadata) && (!to.others || id != r.cfg.Node)
+	}
+	if to.many && slices.ContainsFunc(*r.absent.Load(), func(m Member) bool {
+		return matches(m.ID, m.Kinds, m.Metadata) && time.Since(m.LastSeen) < broadcastRetention
+	}) {
+		return []store.Target{store.All}, nil
+	}
+	i := slices.IndexFunc(v.Members, func(m *members.Member) bool { return matches(m.ID, m.Kinds, m.Metadata) })
+	switch {
+	case i >= 0 && to.many:
+		return nil, fmt.Errorf("%w (%s is offline, and a broadcast waits only for a node that sets Config.Node "+
+			"and has been offline for less than 24 hours)", noneLive, v.Members[i].ID)
+	case i >= 0 && to.packed: // Failover moves the message as soon as any matching node is online.
+		return []store.Target{store.Chosen(v.Members[i].ID)}, nil
+	}
+	return nil, noneLive
+}
+
+// openTopic returns the escaped name of a topic, and creates the stream for topics on first use. A packed message does
+// not depend on that, because SendPacked creates the stream too. It is still attempted briefly, so that a lasting
+// problem, such as a missing permission, is reported before the message is committed to an outbox.
+func (r *Router) openTopic(ctx context.Context, s *store.Store, to target) (string, error) {
+	if !to.packed {
+		return s.Topics.Open(ctx, to.key)
+	}
+	ctx, cancel := context.WithTimeout(ctx, packedTopicWait)
+	defer cancel()
+	if !r.nc.IsConnected() {
+		cancel()
+	}
+	name, err := s.Topics.Open(ctx, to.key)
+	if validName := name != ""; validName && !streams.Final(err) {
+		return name, nil
+	}
+	return name, err
 }
 
 // checkKindKnown returns an error if no node has ever handled the kind. NATS remembers the kinds of nodes that the

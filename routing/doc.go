@@ -20,6 +20,7 @@
 //
 //   - router.go: the lifecycle of a Router. view.go: its view of the members.
 //   - send.go, call.go, gather.go, schedule.go, topic.go, pack.go, handle.go, deadletters.go: one file per operation.
+//   - message.go: the validation of headers and sizes. reuse.go: the warning about IDs that are reused for new work.
 //   - ask.go: control requests between nodes. overview.go: the statistics that those requests return.
 //   - target.go: the targets. A new target needs a function there and one in package cluster. If it selects a single
 //     node in a new way, it also needs a rule in internal/members, which destination.go must apply in both destinations

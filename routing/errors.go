@@ -77,6 +77,9 @@ func Permanent(err error) error { return backoff.Permanent(err) }
 // failure uses up an attempt like any other. RetryAfter(d, nil) is nil.
 func RetryAfter(d time.Duration, err error) error { return handler.RetryAfter(d, err) }
 
+// invalidInput returns the error for a message that can never be sent as it is.
+func invalidInput(reason error) error { return outcome.NotDelivered(outcome.Invalid(reason)) }
+
 // opError prefixes a non-nil error with the name of the operation that failed.
 func opError(op string, err error) error {
 	if err == nil {

@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/catga/catga-go/internal/exactjson"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -20,7 +22,8 @@ type Packed struct {
 }
 
 // Pack returns the messages that [Router.Send] would store: one, or one per node if the target names several. A message
-// without an ID gets a random one, so that repeating [Router.SendPacked] is safe.
+// without an ID gets a random one, so that repeating [Router.SendPacked] is safe. Unlike Send, Pack works while NATS is
+// unreachable, and accepts a target node that has left but is still in the view.
 func (r *Router) Pack(ctx context.Context, to Target, m Raw, o SendOptions) (_ []Packed, err error) {
 	defer func() { err = opError("pack", err) }()
 	parts, err := r.openComponents()
@@ -28,10 +31,12 @@ func (r *Router) Pack(ctx context.Context, to Target, m Raw, o SendOptions) (_ [
 		return nil, err
 	}
 	if o.AtMostOnce {
-		return nil, outcome.NotDelivered(errors.New("a message with AtMostOnce is never stored"))
+		return nil, invalidInput(errors.New("a message with AtMostOnce is never stored"))
 	}
 	o.ID = cmp.Or(o.ID, rand.Text())
-	out, err := r.buildEnvelopes(ctx, parts.store, unwrapTarget(to), m, o)
+	later := unwrapTarget(to)
+	later.packed = true
+	out, err := r.buildEnvelopes(ctx, parts.store, later, m, o)
 	if err != nil {
 		return nil, err
 	}
@@ -39,8 +44,8 @@ func (r *Router) Pack(ctx context.Context, to Target, m Raw, o SendOptions) (_ [
 	for i, m := range out {
 		m.From = r.cfg.Node
 		all[i].Subject = parts.store.SubjectOf(m)
-		if all[i].Data, err = json.Marshal(m); err != nil {
-			return nil, outcome.NotDelivered(err)
+		if all[i].Data, err = exactjson.Marshal(m, nil); err != nil {
+			return nil, invalidInput(fmt.Errorf("encode the ID, key, headers and due time: %w", err))
 		}
 	}
 	return all, nil
@@ -64,7 +69,15 @@ func (r *Router) SendPacked(ctx context.Context, ms []Packed) error {
 			return opError("send packed", outcome.NotDelivered(fmt.Errorf("message %d for %s: %w", i, p.Subject, err)))
 		}
 	}
-	if err := newBatchError(parts.store.SendBatch(ctx, all)); !errors.Is(err, outcome.ErrDuplicate) {
+	if i := slices.IndexFunc(all, func(m store.Message) bool { return m.To.IsTopic() }); i >= 0 {
+		// All topics share one stream, which Pack may not have been able to create. Opening any topic creates it.
+		if _, err := parts.store.Topics.Open(ctx, all[i].Kind); err != nil {
+			return opError("send packed", outcome.NotDelivered(err))
+		}
+	}
+	results := parts.store.SendBatch(ctx, all)
+	r.warnOfReusedIDs(all, results)
+	if err := newBatchError(results); !errors.Is(err, outcome.ErrDuplicate) {
 		return opError("send packed", err)
 	}
 	return nil

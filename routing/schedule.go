@@ -24,7 +24,7 @@ func (r *Router) SetSchedule(ctx context.Context, s Schedule) (err error) {
 	defer func() { err = opError("schedule", err) }()
 	parts, err := r.openComponents()
 	if err == nil {
-		err = wire.CheckSchedule(s.Name)
+		err = outcome.Invalid(wire.CheckSchedule(s.Name))
 	}
 	if err != nil {
 		return err

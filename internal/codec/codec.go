@@ -5,12 +5,13 @@ import (
 	"bytes"
 	"cmp"
 	"encoding"
-	"encoding/json"
 	"fmt"
 	"mime"
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/catga/catga-go/internal/exactjson"
 )
 
 // Codec mirrors routing.Codec, which this package cannot import.
@@ -48,17 +49,17 @@ func Of(own Codec, contentType string) (Codec, error) {
 		contentType, strings.Join(slices.Compact(known), ", "))
 }
 
-// JSON is the codec that uses encoding/json.
+// JSON is the codec for JSON. Package exactjson explains how it differs from encoding/json.
 type JSON struct{}
 
 // ContentType returns "application/json".
 func (JSON) ContentType() string { return TypeJSON }
 
 // Marshal encodes v as JSON.
-func (JSON) Marshal(v any) ([]byte, error) { return json.Marshal(v) }
+func (JSON) Marshal(v any) ([]byte, error) { return exactjson.Marshal(v, nil) }
 
 // Unmarshal decodes data into the value that v points to.
-func (JSON) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
+func (JSON) Unmarshal(data []byte, v any) error { return exactjson.Unmarshal(data, v) }
 
 // Bytes is the codec for byte slice types and for types that implement their own binary encoding.
 type Bytes struct{}

@@ -22,7 +22,7 @@ var (
 var (
 	ErrNoMember  = errors.New("no such member")
 	ErrNoHandler = errors.New("no handler")
-	ErrSelector  = errors.New("invalid selector")
+	ErrSelector  = WithStatus(http.StatusBadRequest, "invalid selector")
 	ErrTooLarge  = WithStatus(http.StatusRequestEntityTooLarge, "too large")
 	ErrFull      = errors.New("the stream is full")
 	ErrBusy      = errors.New("the node is busy")
@@ -36,15 +36,15 @@ var (
 // Errors that are returned without an outcome.
 var (
 	// ErrDuplicate means that a message with the same ID, kind and target was stored within the deduplication window.
-	ErrDuplicate = errors.New("a message with this id is already stored")
+	ErrDuplicate = WithStatus(http.StatusConflict, "a message with this id is already stored")
 	// ErrNotDelayed means that no delayed message with the ID is pending.
-	ErrNotDelayed = errors.New("no delayed message with this id")
+	ErrNotDelayed = WithStatus(http.StatusNotFound, "no delayed message with this id")
 	// ErrSchedule means that a schedule spec or time zone is invalid.
-	ErrSchedule = errors.New("invalid schedule")
+	ErrSchedule = WithStatus(http.StatusBadRequest, "invalid schedule")
 	// ErrNoSchedule means that no schedule has the given name.
-	ErrNoSchedule = errors.New("no such schedule")
+	ErrNoSchedule = WithStatus(http.StatusNotFound, "no such schedule")
 	// ErrNoDeadLetter means that no dead letter has the given sequence number.
-	ErrNoDeadLetter = errors.New("no such dead letter")
+	ErrNoDeadLetter = WithStatus(http.StatusNotFound, "no such dead letter")
 	// ErrRemoved means that a follower fell behind the retention limit of its topic and may have missed messages.
 	ErrRemoved = errors.New("messages may have been removed before they were read")
 )
