@@ -195,7 +195,7 @@ func TestReadinessOutlastsAnOutage(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		err := n.Check(ctx)
-		if err != nil && (!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "cannot be")) {
+		if err != nil && (!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "cannot ")) {
 			t.Error("of a silent server:", err)
 		}
 		return err != nil

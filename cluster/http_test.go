@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
@@ -21,6 +22,20 @@ func ExampleListenAndServe() {
 	ctx, stop := context.WithCancel(context.Background()) // signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	stop()                                                // as if SIGTERM had arrived
 	fmt.Println(cluster.ListenAndServe(ctx, "127.0.0.1:0", http.NotFoundHandler()))
+	// Output:
+	// <nil>
+}
+
+func ExampleHTTPServer_ListenAndServe() {
+	ctx, stop := context.WithCancel(context.Background())
+	stop() // as if SIGTERM had arrived
+	server := cluster.HTTPServer{
+		Addr:            "127.0.0.1:0",
+		Handler:         http.NotFoundHandler(),
+		ShutdownDelay:   10 * time.Millisecond, // about 5 s behind a load balancer
+		ShutdownTimeout: time.Minute,
+	}
+	fmt.Println(server.ListenAndServe(ctx))
 	// Output:
 	// <nil>
 }
@@ -48,6 +63,11 @@ func TestHTTPStatus(t *testing.T) {
 		{jobs.ErrNotFound, 404},
 		{jobs.ErrEnded, 409},
 		{jobs.ErrCanceled, 409},
+		{cluster.ErrDuplicate, 409},
+		{cluster.ErrNotDelayed, 404},
+		{cluster.ErrNoSchedule, 404},
+		{cluster.ErrNoDeadLetter, 404},
+		{cluster.ErrSchedule, 400},
 		{cluster.ErrTooLarge, 413},
 		{&http.MaxBytesError{}, 413},
 		{cluster.ErrFull, 503},
@@ -92,7 +112,9 @@ func TestListenAndServeFinishesRequests(t *testing.T) {
 		_, _ = fmt.Fprint(w, "ended")
 	})
 	ended := make(chan error, 1)
-	go func() { ended <- cluster.ListenAndServe(ctx, addr, mux) }()
+	go func() {
+		ended <- cluster.HTTPServer{Addr: addr, Handler: mux, ShutdownTimeout: time.Second}.ListenAndServe(ctx)
+	}()
 	natstest.Eventually(t, "it listens", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		return err == nil && conn.Close() == nil
@@ -125,6 +147,46 @@ func TestListenAndServeFinishesRequests(t *testing.T) {
 	stop()
 	requests.Wait()
 	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}
+
+// With the defaults, a request that takes several seconds after SIGTERM is answered, and so is one that arrives during
+// the shutdown delay.
+func TestShutdownRefusesAndCutsNoRequest(t *testing.T) {
+	t.Parallel()
+	natstest.Scenario(t)
+	addr := natstest.Addrs(t, 1)[0]
+	ctx, sigterm := context.WithCancel(t.Context())
+	defer sigterm()
+	server := cluster.HTTPServer{Addr: addr, ShutdownDelay: 2 * time.Second}
+	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-time.After(server.ShutdownDelay + 3500*time.Millisecond):
+		case <-r.Context().Done():
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	})
+	stopped := make(chan error, 1)
+	go func() { stopped <- server.ListenAndServe(ctx) }()
+	natstest.Eventually(t, "it listens", func() bool {
+		conn, err := net.Dial("tcp", addr)
+		return err == nil && conn.Close() == nil
+	})
+	sigterm()
+	time.Sleep(100 * time.Millisecond) // Without the delay, the listener would be closed by now.
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+addr, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if resp.StatusCode != http.StatusOK || !resp.Close {
+		t.Errorf("got %s with Close = %v, want 200 and a closed connection", resp.Status, resp.Close)
+	}
+	if err := errors.Join(resp.Body.Close(), <-stopped); err != nil {
 		t.Error(err)
 	}
 }

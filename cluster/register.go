@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
 )
 
 // Register registers every exported method of service that has one of these forms as a handler:
@@ -11,10 +12,12 @@ import (
 //	func (s *Orders) Place(ctx context.Context, m *cluster.Msg[PlaceOrder]) error         // like Handle
 //	func (s *Orders) Price(ctx context.Context, m *cluster.Msg[GetPrice]) (Price, error)  // like HandleCall
 //
-// Other methods are ignored. Use [Handle] or [HandleCall] for a kind that needs options.
+// Use [Handle] or [HandleCall] for a kind that needs options. Other methods are ignored, but Register logs a warning
+// for each one that takes a [Msg] of a kind without a handler: for example, a method with a pointer receiver when
+// service is not a pointer, or one that takes the Msg by value.
 //
-// Register panics in the same cases as Handle, if service has no handler methods, and if a method takes a message but
-// has the wrong signature.
+// Register panics in the same cases as Handle, if service has no handler methods, and if a method takes a context and a
+// message but has the wrong types or results.
 func Register(n *Node, service any) {
 	v, found := reflect.ValueOf(service), 0
 	if !v.IsValid() {
@@ -35,6 +38,44 @@ func Register(n *Node, service any) {
 			"func(context.Context, *cluster.Msg[T]) error. "+
 			"If its methods have a pointer receiver, pass a pointer", service))
 	}
+	n.warnOfSkippedMethods(v.Type())
+}
+
+// warnOfSkippedMethods logs the methods of a service type that take a Msg whose kind has no handler. This is not a
+// panic, because such a method may be a helper, or may be registered separately afterwards.
+func (n *Node) warnOfSkippedMethods(service reflect.Type) {
+	withPointerMethods := service
+	if service.Kind() != reflect.Pointer {
+		withPointerMethods = reflect.PointerTo(service)
+	}
+	for method := range withPointerMethods.Methods() {
+		fix := "give it the parameters (context.Context, *cluster.Msg[T])"
+		if _, ok := service.MethodByName(method.Name); !ok {
+			fix = "it has a pointer receiver, so pass a pointer to Register"
+		}
+		for param := range method.Type.Ins() {
+			if kind, ok := kindOfMsgType(param); ok && !slices.Contains(n.router.Kinds(), kind) {
+				n.cfg.Log.Warn("Register skipped a method that takes a message", "cluster", n.cfg.Cluster, "node", n.id,
+					"method", service.String()+"."+method.Name, "kind", kind, "fix", fix)
+			}
+		}
+	}
+}
+
+// kindOfMsgType returns the kind of T if t is Msg[T] or *Msg[T], and T is a message type with a fixed kind.
+func kindOfMsgType(t reflect.Type) (kind string, ok bool) {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Struct || !reflect.PointerTo(t).Implements(reflect.TypeFor[anyMsg]()) {
+		return "", false
+	}
+	body, ok := t.FieldByName("Body")
+	if !ok || !body.Type.Implements(reflect.TypeFor[Message]()) ||
+		body.Type.Kind() == reflect.Interface || body.Type == reflect.TypeFor[Raw]() {
+		return "", false
+	}
+	return kindOfType("Register", body.Type), true
 }
 
 // anyMsg is a *Msg[T] whose T is known only at run time.

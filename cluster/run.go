@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,16 +9,16 @@ import (
 	"time"
 )
 
-// leaveTimeout is how long Run waits for handlers. Kubernetes kills a process 30 s after SIGTERM by default.
-const leaveTimeout = 25 * time.Second
+// defaultShutdownTimeout fits into the 30 s that Kubernetes grants between SIGTERM and SIGKILL by default.
+const defaultShutdownTimeout = 25 * time.Second
 
 // Run manages the whole lifecycle of a service: it joins the cluster, calls f, and shuts down gracefully with
 // [Node.Leave] when f returns. If f is nil, Run waits until ctx is done. Derive ctx from [signal.NotifyContext] to shut
 // down on SIGTERM.
 //
 // The context passed to f is canceled when ctx is done or the node stops unexpectedly. f should then stop its own
-// servers and return. Running handlers get another 25 s to finish, and unfinished messages are redelivered to other
-// nodes.
+// servers and return. After that, running handlers get Config.ShutdownTimeout (25 s by default) to finish, and
+// unfinished messages are redelivered to other nodes.
 //
 // Run returns nil after a clean shutdown, including one caused by canceling ctx. Otherwise it returns the error of f,
 // or the reason why the node could not join, stopped unexpectedly or could not leave cleanly.
@@ -46,9 +47,17 @@ func (n *Node) Run(ctx context.Context, f func(context.Context) error) error {
 	if n.Err() != nil {
 		return errors.Join(fmt.Errorf("cluster: run: the node stopped unexpectedly: %w", n.Err()), err)
 	}
-	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
+	leave, cancel := withOptionalTimeout(context.WithoutCancel(ctx), cmp.Or(n.cfg.ShutdownTimeout, defaultShutdownTimeout))
 	defer cancel()
 	return errors.Join(err, n.Leave(leave))
+}
+
+// withOptionalTimeout is like context.WithTimeout, but a negative timeout means none.
+func withOptionalTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout < 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, timeout)
 }
 
 // ignoreCancellation returns nil if err only reports that ctx was canceled, and otherwise err.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // A service runs until SIGTERM, and leaves the cluster then.
@@ -98,6 +99,50 @@ func TestRegisterNamesWhatDoesNotFit(t *testing.T) {
 			}()
 			cluster.Register(d.node("n"), service)
 		}()
+	}
+}
+
+// nearMisses has one handler, a helper for the same kind, and two methods that Register cannot use.
+type nearMisses struct{}
+
+func (nearMisses) Greet(context.Context, *cluster.Msg[greeting]) error      { return nil }
+func (nearMisses) Validate(*cluster.Msg[greeting]) error                    { return nil }
+func (*nearMisses) OnPointer(context.Context, *cluster.Msg[anyValue]) error { return nil }
+func (nearMisses) ByValue(context.Context, cluster.Msg[getPrice]) error     { return nil }
+
+func TestRegisterWarnsOfSkippedMethods(t *testing.T) {
+	var log warnings
+	cluster.Register(newNode(t, natstest.Memory(t), cluster.Config{Log: log.logger()}), nearMisses{})
+	for text, want := range map[string]int{"OnPointer": 1, "pointer receiver": 1, "ByValue": 1, "Validate": 0, "Greet": 0} {
+		if got := log.count(text); got != want {
+			t.Errorf("the log mentions %q %d times, want %d", text, got, want)
+		}
+	}
+}
+
+func TestRunWaitsForTheShutdownTimeout(t *testing.T) {
+	for timeout, finishes := range map[time.Duration]bool{0: false, 2 * time.Minute: true, -1: true} {
+		natstest.Bubble(t, func(t *testing.T) {
+			ctx, sigterm := context.WithCancel(t.Context())
+			defer sigterm()
+			n := newNode(t, natstest.Memory(t), cluster.Config{ShutdownTimeout: timeout})
+			cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[greeting]) error {
+				sigterm()
+				select {
+				case <-time.After(40 * time.Second):
+				case <-ctx.Done():
+				}
+				return ctx.Err()
+			})
+			err := n.Run(ctx, func(ctx context.Context) error {
+				err := n.Send(t.Context(), cluster.Any(), greeting{})
+				<-ctx.Done()
+				return err
+			})
+			if finishes && err != nil || !finishes && !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("with ShutdownTimeout %v, Run returned %v", timeout, err)
+			}
+		})
 	}
 }
 
