@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"maps"
 	"net/http"
 	"strconv"
@@ -254,10 +255,13 @@ func (s *service) create(w http.ResponseWriter, r *http.Request) {
 
 func answer(w http.ResponseWriter, status int, v any, err error) {
 	if err != nil {
-		if status < 400 {
+		text := err.Error()
+		if status < 400 { // The error comes from the cluster and can name nodes, so only the log gets its text.
+			slog.Warn("request failed", "err", err)
 			status = cluster.HTTPStatus(err)
+			text = http.StatusText(status)
 		}
-		v = map[string]string{"error": err.Error()}
+		v = map[string]string{"error": text}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

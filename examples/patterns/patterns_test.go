@@ -239,7 +239,9 @@ func testFiles(t *testing.T, node *cluster.Node, fail func()) {
 			err = jobs.Start(r.Context(), node, id, cluster.Any(), MakeThumbnail{Upload: id})
 		}
 		if err != nil {
-			http.Error(w, err.Error(), cluster.HTTPStatus(err)) // 413 if the photo is too large
+			log.Print(err)
+			status := cluster.HTTPStatus(err) // 413 if the photo is too large
+			http.Error(w, http.StatusText(status), status)
 			return
 		}
 		w.WriteHeader(http.StatusAccepted)

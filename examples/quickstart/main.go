@@ -67,7 +67,9 @@ func page(answer func(*http.Request) ([]byte, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := answer(r)
 		if err != nil {
-			http.Error(w, err.Error(), cluster.HTTPStatus(err))
+			slog.Warn("request failed", "path", r.URL.Path, "err", err) // The text can name nodes, so only the log gets it.
+			status := cluster.HTTPStatus(err)
+			http.Error(w, http.StatusText(status), status)
 			return
 		}
 		_, _ = w.Write(body) // the client may be gone
