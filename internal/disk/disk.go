@@ -1,4 +1,4 @@
-// Package disk says what to do about errors of files and folders.
+// Package disk turns file system errors into advice for operators.
 package disk
 
 import (
@@ -7,13 +7,13 @@ import (
 	"syscall"
 )
 
-// Codes of Windows for a full disk, instead of syscall.ENOSPC.
+// Windows reports a full disk with these codes instead of syscall.ENOSPC.
 const (
 	errorHandleDiskFull = syscall.Errno(39)
 	errorDiskFull       = syscall.Errno(112)
 )
 
-// Advice returns what an operator can do about err, or nothing if it is no error of a disk.
+// Advice returns what an operator can do about err, or "" if err is not a known file system error.
 func Advice(err error) string {
 	for _, c := range []struct {
 		advice string
