@@ -1,6 +1,6 @@
-// Package meter counts what a node does with the messages of a kind. It does no I/O and starts no goroutine.
+// Package meter keeps a node's statistics for one kind of message. It does no I/O and starts no goroutines.
 //
-//   - How many, how long, and what waits for a retry? meter.go.
-//   - What was it like in the last 15 minutes? past.go.
-//   - How are durations of several nodes added? histogram.go.
+//   - meter.go counts handler runs, failures and pending retries.
+//   - past.go keeps the last 15 minutes as a time series.
+//   - histogram.go records handler durations in a form that can be summed across nodes.
 package meter

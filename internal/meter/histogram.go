@@ -5,23 +5,24 @@ import (
 	"time"
 )
 
-// Histogram counts durations: two buckets for each power of two, from 16 us to an hour. Shorter and longer ones are
-// in the first and the last bucket. Those of several nodes can be added, which means and quantiles cannot.
+// Histogram counts durations in logarithmic buckets: two per power of two, from 16 µs to one hour. Shorter and longer
+// durations fall into the first and the last bucket. Unlike means and quantiles, the histograms of several nodes can be
+// added.
 type Histogram [56]uint64
 
-// bucket returns where a duration is counted.
+// bucket returns the index of the bucket that counts d.
 func bucket(d time.Duration) int {
 	v := uint64(max(d/(8*time.Microsecond), 2))
 	power := bits.Len64(v) - 2
 	return min(2*power+int(v>>power&1), len(Histogram{})-1)
 }
 
-// from returns the shortest duration of a bucket.
+// from returns the shortest duration that a bucket counts.
 func from(bucket int) time.Duration {
 	return time.Duration(2+bucket%2) << (bucket / 2) * 8 * time.Microsecond
 }
 
-// Count returns how many durations there are.
+// Count returns the number of recorded durations.
 func (h Histogram) Count() (total uint64) {
 	for _, n := range h {
 		total += n
@@ -29,8 +30,8 @@ func (h Histogram) Count() (total uint64) {
 	return total
 }
 
-// Buckets yields how many durations are shorter than each bound, for metrics: four times the last one each, from 64 us
-// to 18 min. Count tells how many there are in all.
+// Buckets yields cumulative counts for metrics systems: each upper bound, and the number of durations below it. The
+// bounds grow by a factor of four, from 64 µs to 18 minutes. Count returns the total.
 func (h Histogram) Buckets(yield func(bound time.Duration, shorter uint64) bool) {
 	shorter := uint64(0)
 	for i, n := range h {
@@ -41,7 +42,7 @@ func (h Histogram) Buckets(yield func(bound time.Duration, shorter uint64) bool)
 	}
 }
 
-// Plus returns the durations of both.
+// Plus returns the sum of both histograms.
 func (h Histogram) Plus(o Histogram) Histogram {
 	for i, n := range o {
 		h[i] += n
@@ -49,7 +50,7 @@ func (h Histogram) Plus(o Histogram) Histogram {
 	return h
 }
 
-// Minus returns the durations that have come since h was as before.
+// Minus returns the durations that were recorded after the snapshot before.
 func (h Histogram) Minus(before Histogram) Histogram {
 	for i, n := range before {
 		h[i] -= min(n, h[i])
@@ -57,8 +58,7 @@ func (h Histogram) Minus(before Histogram) Histogram {
 	return h
 }
 
-// Quantile returns the duration that a share q of all others does not exceed, such as 0.99. It is right to a
-// quarter of its value. Without durations it is 0.
+// Quantile estimates the q-quantile, such as 0.99, with an error of at most 25 %. It returns 0 for an empty histogram.
 func (h Histogram) Quantile(q float64) time.Duration {
 	left := q * float64(h.Count())
 	for i, n := range h {

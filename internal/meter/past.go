@@ -2,22 +2,22 @@ package meter
 
 import "time"
 
-// The past has PastSteps points with a PastStep between them.
+// The time series has PastSteps points, PastStep apart.
 const (
 	PastStep  = 5 * time.Second
 	PastSteps = 180
 )
 
-// Point is what a node did for a kind in one step of the past. Nodes send it to each other as JSON.
+// Point is a node's activity for one kind during one step. Nodes exchange it as JSON.
 type Point struct {
-	Done    uint64        `json:",omitzero"` // runs that ended
-	Failed  uint64        `json:",omitzero"` // of them
-	Waiting uint64        `json:",omitzero"` // shared work of the whole cluster that waited behind the last message that this node got
-	Waited  time.Duration `json:",omitzero"` // how long that message had waited
+	Done    uint64        `json:",omitzero"` // Handler runs that finished.
+	Failed  uint64        `json:",omitzero"` // Those that failed.
+	Waiting uint64        `json:",omitzero"` // The cluster's backlog behind the last message that this node received.
+	Waited  time.Duration `json:",omitzero"` // How long that message waited.
 }
 
-// past keeps the totals as they were at the beginning of each step in which a message came. In the steps between,
-// nothing has changed. So it needs no timer.
+// past is a ring of the totals at the start of each step that saw activity. Nothing changes in the other steps, so no
+// timer is needed.
 type past [PastSteps + 1]struct {
 	step int64
 	Point
@@ -25,7 +25,7 @@ type past [PastSteps + 1]struct {
 
 func stepOf(t time.Time) int64 { return t.UnixNano() / int64(PastStep) }
 
-// keep keeps the total if a new step has begun. Call it before the total changes.
+// keep stores total if a new step has begun. It must be called before total changes.
 func (p *past) keep(now time.Time, total Point) {
 	step := stepOf(now)
 	if at := &p[step%int64(len(p))]; at.step != step {
@@ -39,9 +39,9 @@ func (p *past) points(now time.Time, total Point) []Point {
 		step := stepOf(now) - int64(i)
 		at := &p[step%int64(len(p))]
 		if at.step != step {
-			continue // nothing came
+			continue // The step saw no activity.
 		}
-		points[len(points)-1-i] = Point{ // the clock may have been set back
+		points[len(points)-1-i] = Point{ // The clock may have been set back.
 			Done: total.Done - min(at.Done, total.Done), Failed: total.Failed - min(at.Failed, total.Failed), Waiting: total.Waiting, Waited: total.Waited,
 		}
 		total = at.Point
