@@ -1,9 +1,9 @@
-// Package selector reads expressions such as "zone in (a,b), !canary", which choose nodes by their
-// metadata. It is pure.
+// Package selector parses and evaluates expressions such as "zone in (a,b), !canary", which select nodes by their
+// metadata. It does no I/O.
 //
-// The syntax is that of Kubernetes label selectors, without the comparison of numbers (< and >).
-// Keys and values are any text that has neither space nor one of = ! ( ) , < >. A value that is left
-// out is the empty one. "()" has none and is refused.
+// The syntax is that of Kubernetes label selectors, without the numeric comparisons < and >. Keys and values may
+// contain anything except white space and = ! ( ) , < >. An omitted value is the empty string, and an empty list "()"
+// is an error.
 package selector
 
 import (
@@ -16,32 +16,32 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-// maxBytes is the longest selector, all expressions of a target together: it travels in a header
-// of every message.
+// maxBytes limits the combined expressions of a target, because they travel in a header of every message.
 const maxBytes = 1024
 
-// Selector is a parsed expression, or the reason why it is none. A nil Selector chooses every node.
+// Selector is a parsed expression or a parse error. A nil Selector matches every node.
 type Selector struct {
 	all []requirement
 	err error
 }
 
-// requirement is one of the conditions that a selector joins.
+// requirement is one condition of a selector. A node must meet all of them.
 type requirement struct {
 	key    string
-	values []string // nil: any
-	not    bool     // the key is absent or has another value
+	values []string // Nil means any value.
+	not    bool     // The key must be absent or have another value.
 }
 
-const spaces = "\t\n\f\r " // \s in pattern
+const spaces = "\t\n\f\r " // The characters that \s matches in pattern.
 
-// pattern is a requirement at the beginning of an expression, with the comma after it: !key, key, key=value or
-// key in (values). W is a character of a key or a value. They travel in a header, so none is a control character.
+// pattern matches the first requirement of an expression and the comma after it: !key, key, key=value or key in
+// (values). W stands for a character of a key or value. Control characters are excluded because selectors travel in a
+// header.
 var pattern = regexp.MustCompile(strings.ReplaceAll(
 	`^\s*(?:!\s*(W+)|(W+)(?:\s*(==?|!=)\s*(W*)|\s+(in|notin)\s*\(\s*(W*(?:\s*,\s*W*)*)\s*\))?)\s*(,|$)`,
 	"W", `[^\s\p{Cc}\x{FFFD}=!(),<>]`))
 
-// Parse reads an expression.
+// Parse parses an expression. The result's Err method reports a syntax error.
 func Parse(expr string) *Selector {
 	if len(expr) > maxBytes {
 		return &Selector{err: tooLong(expr)}
@@ -49,7 +49,7 @@ func Parse(expr string) *Selector {
 	s := &Selector{}
 	for rest, more := expr, strings.Trim(expr, spaces) != ""; more; {
 		m := pattern.FindStringSubmatch(rest)
-		if m == nil || m[5] != "" && m[6] == "" { // "()" has no value
+		if m == nil || m[5] != "" && m[6] == "" { // An empty list is an error.
 			return &Selector{err: fmt.Errorf("%w %.200q: %.40q does not begin with key, !key, key=value, key!=value, key in (a,b) or key notin (a,b)", outcome.ErrSelector, expr, strings.Trim(rest, spaces))}
 		}
 		absent, key, equals, value, in, values, comma := m[1], m[2], m[3], m[4], m[5], m[6], m[7]
@@ -67,8 +67,7 @@ func Parse(expr string) *Selector {
 	return s
 }
 
-// Join returns the selector that chooses a node if each of the list does. It returns nil if all of
-// them choose every node.
+// Join returns the conjunction of the selectors, or nil if each of them matches every node.
 func Join(list ...*Selector) *Selector {
 	var all *Selector
 	for _, s := range list {
@@ -83,7 +82,7 @@ func Join(list ...*Selector) *Selector {
 	return all
 }
 
-// and joins two selectors.
+// and returns the conjunction of two selectors.
 func (s *Selector) and(other *Selector) *Selector {
 	both := &Selector{all: slices.Concat(s.all, other.all), err: errors.Join(s.err, other.err)}
 	if text := both.String(); both.err == nil && len(text) > maxBytes {
@@ -96,7 +95,7 @@ func tooLong(text string) error {
 	return fmt.Errorf("%w: %.40q... has %d bytes, %d at most", outcome.ErrSelector, text, len(text), maxBytes)
 }
 
-// Err returns why the expression is no selector, or nil.
+// Err returns the parse error, or nil.
 func (s *Selector) Err() error {
 	if s == nil {
 		return nil
@@ -104,7 +103,7 @@ func (s *Selector) Err() error {
 	return s.err
 }
 
-// Matches returns whether a node with that metadata is chosen.
+// Matches reports whether a node with the given metadata is selected.
 func (s *Selector) Matches(metadata map[string]string) bool {
 	if s == nil {
 		return true
@@ -124,7 +123,7 @@ func (s *Selector) Matches(metadata map[string]string) bool {
 	return true
 }
 
-// String returns the selector in its shortest form, which means the same.
+// String returns the shortest equivalent expression.
 func (s *Selector) String() string {
 	if s == nil {
 		return ""
