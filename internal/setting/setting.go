@@ -1,4 +1,4 @@
-// Package setting reads settings as people and their tools write them.
+// Package setting cleans up configuration values as people, editors and env files write them.
 package setting
 
 import (
@@ -7,16 +7,16 @@ import (
 	"unicode"
 )
 
-// around are characters that files and tools put around a value: a byte order mark, and the quotes of
-// an env file or a word processor.
+// around lists characters that files and tools put around a value: a byte order mark, and the quotes of an env file or
+// a word processor.
 const around = "\ufeff\"'“”‘’"
 
 func isAround(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(around, r) }
 
-// Clean returns a value without the white space, line breaks, quotes and the byte order mark around it.
+// Clean strips surrounding white space, line breaks, quotes and byte order marks from a value.
 func Clean(value string) string { return strings.TrimFunc(value, isAround) }
 
-// List returns the values of lists that are separated by commas. It leaves out empty ones.
+// List splits comma-separated lists into cleaned values and drops the empty ones.
 func List(lists ...string) []string {
 	var values []string
 	for value := range strings.SplitSeq(strings.Join(lists, ","), ",") {
@@ -27,11 +27,11 @@ func List(lists ...string) []string {
 	return values
 }
 
-// errAround says what is wrong with a secret, but not the secret.
+// errAround describes the problem without revealing the secret.
 var errAround = errors.New("has white space or quotes around it: remove them on all machines")
 
-// CheckSecret returns an error if a secret begins or ends with white space, or is in quotes. It cannot be cleaned:
-// another machine may show it as it is.
+// CheckSecret returns an error if a secret is quoted, or begins or ends with white space. Secrets are not cleaned
+// silently, because another machine may use the value verbatim.
 func CheckSecret(secret string) error {
 	first, last := secret[:min(1, len(secret))], secret[max(0, len(secret)-1):]
 	quoted := len(secret) > 1 && first == last && strings.Contains(`"'`, first)
