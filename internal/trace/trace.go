@@ -1,5 +1,5 @@
-// Package trace carries the trace of a context in the headers of a message, from the sender to the handler and on to what
-// the handler sends.
+// Package trace propagates trace context in message headers: from the sender to the handler, and on to the messages
+// that the handler sends.
 package trace
 
 import (
@@ -16,13 +16,13 @@ var traceHeaders = [...]string{"traceparent", "tracestate", "baggage"}
 
 type traceKey struct{}
 
-// Carrier carries traces. Its zero value passes the headers of W3C Trace Context and Baggage through handlers.
+// Carrier propagates trace context. The zero value passes the W3C Trace Context and Baggage headers through handlers.
 type Carrier struct {
-	Inject  func(context.Context, nats.Header)                 // adds the trace of a context to a header
-	Extract func(context.Context, nats.Header) context.Context // returns a context with the trace of a header
+	Inject  func(context.Context, nats.Header)                 // Writes a context's trace to a header.
+	Extract func(context.Context, nats.Header) context.Context // Returns a context that carries a header's trace.
 }
 
-// Headers returns the headers with which a message is sent, or nil if ctx has no trace.
+// Headers returns the trace headers for an outgoing message, or nil if ctx has no trace.
 func (c Carrier) Headers(ctx context.Context) nats.Header {
 	trace, _ := ctx.Value(traceKey{}).(nats.Header)
 	if trace == nil && c.Inject == nil {
@@ -38,7 +38,7 @@ func (c Carrier) Headers(ctx context.Context) nats.Header {
 	return add
 }
 
-// lower gives the trace headers their names, whatever the sender wrote, and returns them.
+// lower renames the trace headers in h to their lowercase names, and returns them.
 func lower(h nats.Header) (trace nats.Header) {
 	for name, values := range h {
 		for _, known := range traceHeaders {
@@ -58,8 +58,8 @@ func lower(h nats.Header) (trace nats.Header) {
 	return trace
 }
 
-// Context returns the context with which a handler runs. Extract finds each header also under the name that
-// net/http gives it, because the HeaderCarrier of OpenTelemetry looks only there.
+// Context returns the context for a handler. Extract also sees each header under its canonical MIME name, because
+// OpenTelemetry's HeaderCarrier looks only there.
 func (c Carrier) Context(ctx context.Context, h nats.Header) context.Context {
 	if len(h) == 0 {
 		return ctx
