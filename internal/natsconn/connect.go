@@ -19,37 +19,37 @@ import (
 )
 
 const (
-	// firstLimit bounds Connect if its ctx has no deadline. A server that is started at the same
-	// time is up by then.
+	// firstLimit bounds Connect if its context has no deadline. It leaves time for a server that starts together with
+	// the node.
 	firstLimit = 10 * time.Second
 
-	// With the 2 s of nats.go, a node whose connection was dropped looks dead for 2 s.
+	// With the 2 s default of nats.go, a node whose connection was dropped would look dead for 2 s.
 	reconnectWait   = 50 * time.Millisecond
 	reconnectJitter = 50 * time.Millisecond
 
-	// attemptLimit is how long a server that hangs delays a connection to the next one.
+	// attemptLimit is how long an unresponsive server can delay the connection to the next one.
 	attemptLimit = 500 * time.Millisecond
 
-	// A connection that breaks silently is noticed after 4 to 6 s. nats.go needs 4 to 6 minutes. If a NATS
-	// server is gone, the others mark its clients as dead after 10 s.
+	// These settings detect a silently broken connection after 4 to 6 s, instead of the default 4 to 6 minutes. That is
+	// in time for the failure detector, which declares the clients of a lost NATS server dead after 10 s.
 	pingInterval = 2 * time.Second
 	maxPings     = 2
 
-	// writeLimit is how long a write may take. If the packets of a node get lost and its buffers are full,
-	// everything that uses the connection waits for the write, whatever its ctx says. nats.go waits for a
-	// minute, and then goes on with the same connection.
+	// writeLimit bounds a write to the socket. When packets are lost and the buffers are full, every user of the
+	// connection blocks on that write, regardless of its context. By default, nats.go waits a minute and then keeps the
+	// connection.
 	writeLimit = 3 * time.Second
 )
 
-// Connect connects to one of the servers in a comma-separated list of URLs. An empty list means
-// nats.DefaultURL. It repeats failed attempts until ctx ends, or for 10 s if ctx has no deadline.
-// It does not repeat what waiting cannot fix: a wrong login, certificate or option.
+// Connect connects to one of the servers in a comma-separated list of URLs. An empty list means nats.DefaultURL. It
+// retries until ctx is done, or for 10 s if ctx has no deadline. It does not retry errors that waiting cannot fix, such
+// as wrong credentials, certificates or options.
 //
-// The connection reconnects forever. While it is disconnected, publishing fails at once. opts win
-// over these settings.
+// The connection reconnects forever. While it is disconnected, publishing fails immediately. opts override these
+// settings.
 //
-// Errors: nats.ErrNoServers together with the error of ctx if no server answered in time, or the
-// error of nats.go.
+// If no server answers in time, the error wraps nats.ErrNoServers and the context's error. Other errors come from
+// nats.go.
 func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn, error) {
 	servers, public, err := parse(urls)
 	if err != nil {
@@ -69,7 +69,7 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 	o.MaxPingsOut = maxPings
 	o.FlusherTimeout = writeLimit
 	o.ReconnectOnFlusherError = true
-	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // the default one prints
+	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // The default handler prints to stderr.
 	useForAll(&o, servers)
 	for _, opt := range opts {
 		if opt == nil {
@@ -80,9 +80,9 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 		}
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("the context had ended before: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("context is already done: %w", context.Cause(ctx))
 	}
-	o.RetryOnFailedConnect = false // we do that here, and say why it fails
+	o.RetryOnFailedConnect = false // The loop below retries, and can explain a failure.
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, firstLimit)
@@ -110,10 +110,10 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 			return nil, fmt.Errorf("connect to NATS at %s: %w", public, err)
 		default:
 			if last = err; errors.Is(err, nats.ErrNoServers) {
-				last = errors.New("connection refused") // nats.go does not say it
+				last = errors.New("connection refused") // nats.go hides the cause.
 			}
 			if o.Timeout == attemptLimit && isTimeout(err) {
-				o.Timeout = nats.DefaultTimeout // the server is far away
+				o.Timeout = nats.DefaultTimeout // The server may be far away.
 			}
 		}
 		select {
@@ -132,8 +132,8 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 	}
 }
 
-// useForAll uses the first login in the URLs also for those without one. nats.go would not, and could connect to
-// no other server when the first one fails.
+// useForAll applies the first credentials in the URLs to the URLs that have none. nats.go does not, so it could not
+// fail over to another server.
 func useForAll(o *nats.Options, servers []string) {
 	for _, server := range servers {
 		u, err := parseOne(server)
@@ -149,7 +149,7 @@ func useForAll(o *nats.Options, servers []string) {
 	}
 }
 
-// noServer is the error if there is no first connection in time.
+// noServer is the error for a first connection that did not succeed in time.
 type noServer struct {
 	text string
 	errs []error
@@ -158,8 +158,8 @@ type noServer struct {
 func (e *noServer) Error() string   { return e.text }
 func (e *noServer) Unwrap() []error { return e.errs }
 
-// attempt tries each server once. nats.go has no ctx for that. If ctx ends first, the attempt goes
-// on without us until its own timeout, and closes what it gets.
+// attempt tries each server once. nats.go takes no context, so if ctx is done first, the attempt continues until its
+// own timeout and closes any connection that it gets.
 func attempt(ctx context.Context, o nats.Options) (*nats.Conn, error) {
 	type result struct {
 		nc  *nats.Conn
@@ -184,9 +184,9 @@ func attempt(ctx context.Context, o nats.Options) (*nats.Conn, error) {
 	}
 }
 
-// temporary reports whether the server may answer later: it is not there, or starts, or hangs.
+// temporary reports whether the server may answer later because it is down, starting or unresponsive.
 func temporary(err error) bool {
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // so crypto/tls reports a refusal
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // This is how crypto/tls reports a rejected handshake.
 		return false
 	}
 	if _, ok := errors.AsType[net.Error](err); ok {

@@ -1,8 +1,10 @@
-// Package natsconn connects to NATS with the settings of a service that outlives its servers.
+// Package natsconn connects to NATS with settings that suit a long-running service: it reconnects forever, and detects
+// a broken connection within seconds.
 //
-//   - connect.go waits for the first connection, and says why there is none.
-//   - url.go checks URLs, and hides their logins.
-//   - room.go finds out how many subscriptions the server accepts, and hub.go needs few of them.
-//   - greeting.go looks whether a server answers at an address.
-//   - log.go logs what happens to a connection later.
+//   - connect.go waits for the first connection and explains why it fails.
+//   - url.go validates URLs and hides their credentials.
+//   - capacity.go checks that the server accepts enough subscriptions, and hub.go multiplexes subjects over few of
+//     them.
+//   - greeting.go checks whether a NATS server listens at an address.
+//   - log.go logs disconnects, reconnects and asynchronous errors.
 package natsconn

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Greets returns whether a NATS server answers at an address within the limit.
+// Greets reports whether a NATS server sends its INFO greeting at addr within the limit.
 func Greets(ctx context.Context, addr string, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -6,8 +6,8 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Hub receives many subjects with few subscriptions, because NATS may limit their number. It is safe for
-// concurrent use.
+// Hub multiplexes many subjects over few subscriptions, because NATS may limit their number. It is safe for concurrent
+// use.
 type Hub struct {
 	nc *nats.Conn
 
@@ -15,17 +15,17 @@ type Hub struct {
 	subs map[string]*shared // by pattern
 }
 
-// shared is a subscription to a pattern.
+// shared is a wildcard subscription that serves several subjects.
 type shared struct {
 	*nats.Subscription
 	feeds map[string]chan<- *nats.Msg // by subject
 }
 
-// NewHub returns a Hub. It subscribes to nothing yet.
+// NewHub returns a Hub without subscriptions.
 func NewHub(nc *nats.Conn) *Hub { return &Hub{nc: nc, subs: map[string]*shared{}} }
 
-// Subscribe delivers the messages of a subject to feed until stop is called. All subjects with the same pattern,
-// which must match them, share a subscription. A subject has one feed. If that is full, a message is lost.
+// Subscribe delivers the messages of subject to feed until stop is called. Subjects with the same pattern, which must
+// match them, share one subscription. Each subject has one feed, and messages are dropped while it is full.
 func (h *Hub) Subscribe(pattern, subject string, feed chan<- *nats.Msg) (stop func(), err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -46,18 +46,18 @@ func (h *Hub) deliver(s *shared, m *nats.Msg) {
 	defer h.mu.Unlock()
 	select {
 	case s.feeds[m.Subject] <- m:
-	default: // full, or nobody wants it
+	default: // The feed is full, or the subject has none.
 	}
 }
 
 func (h *Hub) stop(pattern string, s *shared, subject string, feed chan<- *nats.Msg) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if s.feeds[subject] == feed { // else another one has replaced it
+	if s.feeds[subject] == feed { // Otherwise a later Subscribe has replaced the feed.
 		delete(s.feeds, subject)
 	}
 	if len(s.feeds) == 0 && h.subs[pattern] == s {
 		delete(h.subs, pattern)
-		_ = s.Unsubscribe() // fails only if the connection is closed
+		_ = s.Unsubscribe() // It fails only if the connection is closed.
 	}
 }

@@ -6,14 +6,13 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// LogTo returns an option that logs when the connection is lost and when it is back, and the errors
-// that NATS reports asynchronously. An error that repeats is logged once. Handlers of options that
-// come later replace these.
+// LogTo returns an option that logs disconnects, reconnects and asynchronous errors. A repeated error is logged once.
+// Handlers set by later options replace these.
 func LogTo(log *slog.Logger) nats.Option {
 	return func(o *nats.Options) error {
-		last := "" // nats.go calls all handlers of a connection one after another
+		last := "" // nats.go calls the handlers of a connection sequentially.
 		o.DisconnectedErrCB = func(_ *nats.Conn, err error) {
-			if err != nil { // nil: closed by the user
+			if err != nil { // The error is nil if the user closed the connection.
 				log.Warn("the connection to NATS is lost", "err", err)
 			}
 		}

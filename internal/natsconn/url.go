@@ -14,14 +14,14 @@ import (
 	"github.com/catga/catga-go/internal/setting"
 )
 
-// Public returns a list of URLs without their logins. If they cannot be read, it returns nothing.
+// Public returns the URLs without their credentials, or "" if they cannot be parsed.
 func Public(urls string) string {
 	_, public, _ := parse(urls)
 	return public
 }
 
-// parse splits a comma-separated list of URLs. The public one has no logins. An error quotes the list only
-// if there is no login in it: in a URL that cannot be read, nobody knows where the password ends.
+// parse splits a comma-separated list of URLs, and also returns the list without credentials. An error quotes a URL
+// only if the list has no credentials, because the end of a password cannot be found in a malformed URL.
 func parse(urls string) (servers []string, public string, err error) {
 	if setting.Clean(urls) == "" {
 		urls = nats.DefaultURL
@@ -52,7 +52,7 @@ func parseOne(server string) (*url.URL, error) {
 	}
 	u, err := url.Parse(full)
 	if err != nil {
-		return nil, fmt.Errorf("a NATS URL cannot be read: %w: use nats://host:port, and commas between several", err)
+		return nil, fmt.Errorf("cannot parse the NATS URL: %w: use nats://host:port, and commas between several", err)
 	}
 	if _, err := strconv.ParseUint(cmp.Or(u.Port(), "0"), 10, 16); err != nil {
 		return nil, fmt.Errorf("NATS URL %s: the port is greater than 65535", u)
@@ -63,11 +63,11 @@ func parseOne(server string) (*url.URL, error) {
 		return nil, fmt.Errorf("the NATS URL %q has a path: use nats://host:port", server)
 	case !web && u.Scheme != "nats" && u.Scheme != "tls", u.Hostname() == "":
 		return nil, fmt.Errorf("NATS URL %s: use nats://host:port, tls://host:port, ws://host:port or wss://host:port", u)
-	case strings.Trim(u.Hostname(), "0123456789") == "": // the resolver would take it for an address
+	case strings.Trim(u.Hostname(), "0123456789") == "": // The resolver would take a bare port for an IP address.
 		return nil, fmt.Errorf("NATS URL %s: the host is missing: use nats://127.0.0.1:%s", u, u.Hostname())
-	case strings.ContainsAny(u.Hostname(), ":;$*") && !isIP(u.Hostname()): // after 10 s, the resolver would say so
+	case strings.ContainsAny(u.Hostname(), ":;$*") && !isIP(u.Hostname()): // The resolver would fail too, but only after 10 s.
 		return nil, fmt.Errorf("NATS URL %s: the host cannot be %q: use nats://host:port, and commas between several", u, u.Hostname())
-	case strings.Contains(u.Host+u.Path+u.RawQuery+u.Fragment, "@"): // a password with one of /?#
+	case strings.Contains(u.Host+u.Path+u.RawQuery+u.Fragment, "@"): // The password contains one of /?#.
 		return nil, errors.New("a NATS URL has its login in the wrong place")
 	}
 	return u, nil

@@ -9,13 +9,13 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// answerLimit is how long a server takes at most to say who the user is.
+// answerLimit is how long to wait for the reply that proves a subscription works.
 const answerLimit = time.Second
 
-// Room returns nats.ErrMaxSubscriptionsExceeded if the server refuses n more subscriptions of the connection. A server
-// reports that only as an asynchronous error, which does not name the subscription and stays until the next one. So
-// Room makes the subscriptions and, if there is such an error, looks whether the last one works. If the connection is
-// lost, it returns nil.
+// Room returns nats.ErrMaxSubscriptionsExceeded if the server would refuse n more subscriptions on nc. The server
+// reports that limit only as an asynchronous error, which names no subscription and stays in LastError until the next
+// one. Room therefore creates the subscriptions and, if it sees that error, tests whether the last one works. It
+// returns nil if the connection is lost.
 func Room(ctx context.Context, nc *nats.Conn, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, firstLimit)
 	defer cancel()
@@ -29,7 +29,7 @@ func Room(ctx context.Context, nc *nats.Conn, n int) error {
 		if err != nil {
 			return nil //nolint:nilerr // the connection is closed
 		}
-		defer func() { _ = sub.Unsubscribe() }() // fails only if the connection is closed
+		defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
 	}
 	lost := errors.Join(nc.PublishRequest("$SYS.REQ.USER.INFO", inbox, nil), nc.FlushWithContext(ctx))
 	if lost != nil || !errors.Is(nc.LastError(), nats.ErrMaxSubscriptionsExceeded) {
