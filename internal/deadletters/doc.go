@@ -1,3 +1,3 @@
-// Package deadletters finds the dead letters of a cluster, puts those together that failed for the same reason, and
-// replays or drops them. Package routing writes them, and knows how to send a message again.
+// Package deadletters lists, groups, replays and drops the dead letters of a cluster. Package routing writes them, and
+// supplies the function that resends a message.
 package deadletters

@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// Group are dead letters of one kind that failed for the same reason.
+// Group summarizes the dead letters of one kind that failed for the same reason.
 type Group struct {
-	ID     string // names it in a Filter
+	ID     string // Identifies the group in a Filter.
 	Kind   string
-	Reason string // with "…" for what differs, such as numbers of orders
+	Reason string // The error, with "…" for the parts that vary, such as order numbers.
 	Count  int
-	First  time.Time // when the first of them became a dead letter
+	First  time.Time // When the oldest of them became a dead letter.
 	Last   time.Time
-	Nodes  []string // where they failed, sorted
-	From   []string // who sent them, sorted
+	Nodes  []string // The nodes on which they failed, sorted.
+	From   []string // The nodes that sent them, sorted.
 }
 
-// differs finds what differs in errors that are otherwise the same: numbers, ids and addresses. Numbers of three
-// digits stay, because a status code is worth reading.
+// differs matches the parts that vary between otherwise equal errors: numbers, IDs and email addresses. Three-digit
+// numbers are kept, because they are usually status codes.
 var differs = regexp.MustCompile(`\S+@\S+|\b[0-9a-fA-F]+-[0-9a-fA-F-]{7,}\b|\b[0-9a-fA-F]{8,}\b|\d+`)
 
 func sameReason(reason string) string {
@@ -37,14 +37,14 @@ func sameReason(reason string) string {
 	})
 }
 
-// GroupOf returns the ID of the Group of those with that kind and reason.
+// GroupOf returns the ID of the Group for a kind and a reason.
 func GroupOf(kind, reason string) string {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(kind + "\x00" + sameReason(reason)))
 	return fmt.Sprintf("%012x", h.Sum64()>>16)
 }
 
-// Groups returns the dead letters that a filter chooses in groups, the largest first.
+// Groups groups the dead letters that match f, largest group first.
 func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
 	type group struct {
 		Group
@@ -77,6 +77,6 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
 }
 
 func names(set map[string]bool) []string {
-	delete(set, "") // a plain NATS client
+	delete(set, "") // Plain NATS clients have no node ID.
 	return slices.Sorted(maps.Keys(set))
 }

@@ -16,56 +16,56 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 )
 
-// Letter is a message that could not be handled.
+// Letter is a dead letter: a message that could not be handled.
 type Letter struct {
-	Seq      uint64 // names it among the dead letters
+	Seq      uint64 // Identifies the dead letter.
 	Kind     string
 	ID       string
-	From     string    // the node that sent it
-	Node     string    // where it became a dead letter
-	Reason   string    // the last error
-	Stack    string    // of a panic
-	Attempts int       // how often a handler began to run it
-	Subject  string    // where it was stored
-	Sent     time.Time // when it was stored for the first time
+	From     string    // The node that sent the message.
+	Node     string    // The node on which it became a dead letter.
+	Reason   string    // The last error.
+	Stack    string    // The stack trace, if the handler panicked.
+	Attempts int       // How many times a handler started to run it.
+	Subject  string    // The subject under which it was queued.
+	Sent     time.Time // When it was first stored.
 	Died     time.Time
 	Header   nats.Header
 	Data     []byte
 }
 
-// Letters are the dead letters of a cluster.
+// Letters gives access to the dead letters of a cluster.
 type Letters struct {
 	NC     *nats.Conn
-	Stream string // its name
-	Prefix string // of the subjects: the kind follows
-	// Read reads what a message of the stream says. Another program may have stored it, without any of the headers.
+	Stream string // The name of the dead letter stream.
+	Prefix string // The prefix of its subjects, which is followed by the kind.
+	// Read decodes a stored dead letter. Another program may have stored it without any of Catga's headers.
 	Read func(streams.Message) Letter
-	// Again sends the message of a letter again, and only once for each letter.
+	// Again resends the message of a dead letter. Repeated calls for one letter are deduplicated.
 	Again func(context.Context, Letter) error
 
-	singly atomic.Bool // this user may read them only one by one
+	singly atomic.Bool // The NATS user lacks the permission for batched reads.
 }
 
-// Filter chooses dead letters: those that match all fields that are set.
+// Filter selects the dead letters that match all of its non-zero fields.
 type Filter struct {
 	Kind  string
-	Group string    // the ID of a Group
-	Since time.Time // they became dead letters at this time or later
-	After uint64    // their Seq is greater
-	Limit int       // the oldest ones, as many at most
-	// PerSecond bounds how many ReplayAll sends, so that the handlers keep up. Default: no limit.
+	Group string    // The ID of a Group.
+	Since time.Time // Matches letters that died at or after this time.
+	After uint64    // Matches letters whose Seq is greater.
+	Limit int       // The maximum number of letters, oldest first.
+	// PerSecond rate-limits ReplayAll so that the handlers can keep up. The default is no limit.
 	PerSecond float64
 }
 
-const pageSize, pageBytes = 256, 4 << 20 // of a read
+const pageSize, pageBytes = 256, 4 << 20 // Limits of one batched read.
 
-// List yields the dead letters of a kind, or all without a kind: see Find.
+// List yields the dead letters of a kind, or of all kinds if kind is empty. See Find.
 func (d *Letters) List(ctx context.Context, kind string) iter.Seq2[Letter, error] {
 	return d.Find(ctx, Filter{Kind: kind})
 }
 
-// Find yields the dead letters that a filter chooses, the oldest first, up to the last one that is there now: a loop that
-// replays what fails again would never end otherwise. An error ends the loop.
+// Find yields the dead letters that match f, oldest first. It stops at the last letter that existed when it started, so
+// that a loop that replays letters that fail again terminates. An error ends the sequence.
 func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
 	return func(yield func(Letter, error) bool) {
 		q := streams.Query{Seq: f.After + 1, NextBySubj: d.Prefix + cmp.Or(f.Kind, ">"), Batch: pageSize, MaxBytes: pageBytes}
@@ -98,8 +98,8 @@ func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
 	}
 }
 
-// bounds asks the leader between which sequences the dead letters with a subject are. If there are none, both are 0: a
-// replica may still have some that were dropped.
+// bounds asks the stream leader for the sequence range that contains the dead letters of a subject. Both are 0 if there
+// are none, although a lagging replica may still have dropped ones.
 func (d *Letters) bounds(ctx context.Context, subject string) (first, last uint64, err error) {
 	js, err := jetstream.New(d.NC)
 	if err != nil {
@@ -115,8 +115,8 @@ func (d *Letters) bounds(ctx context.Context, subject string) (first, last uint6
 	return first, last, err
 }
 
-// page reads some dead letters, or at least the next one. A replica may be behind, and a user may be allowed to read
-// single ones only: then the leader is asked.
+// page reads a batch of dead letters from any replica. If the replica has none, or the user may not read batches, it
+// asks the leader for the next one.
 func (d *Letters) page(ctx context.Context, q streams.Query) ([]streams.Message, error) {
 	if !d.singly.Load() {
 		page, err := streams.Page(ctx, d.NC, d.Stream, q)
@@ -132,7 +132,7 @@ func (d *Letters) page(ctx context.Context, q streams.Query) ([]streams.Message,
 	return []streams.Message{m}, nil
 }
 
-// read asks the leader.
+// read gets one message from the stream leader.
 func (d *Letters) read(ctx context.Context, q streams.Query) (m streams.Message, err error) {
 	ok := false
 	err = streams.MorePatiently(ctx, func(ctx context.Context) (err error) {
@@ -145,7 +145,7 @@ func (d *Letters) read(ctx context.Context, q streams.Query) (m streams.Message,
 	return m, err
 }
 
-// Get returns one dead letter. Its error may wrap outcome.ErrNoDeadLetter.
+// Get returns one dead letter. If it does not exist, the error wraps outcome.ErrNoDeadLetter.
 func (d *Letters) Get(ctx context.Context, seq uint64) (Letter, error) {
 	m, err := d.read(ctx, streams.Query{Seq: seq})
 	if err != nil {
@@ -154,7 +154,8 @@ func (d *Letters) Get(ctx context.Context, seq uint64) (Letter, error) {
 	return d.Read(m), nil
 }
 
-// Replay sends the message of a dead letter again and then removes the letter. Its error may wrap outcome.ErrNoDeadLetter.
+// Replay resends the message of a dead letter and then removes the letter. If it does not exist, the error wraps
+// outcome.ErrNoDeadLetter.
 func (d *Letters) Replay(ctx context.Context, seq uint64) error {
 	l, err := d.Get(ctx, seq)
 	if err != nil {
@@ -169,7 +170,7 @@ func (d *Letters) Replay(ctx context.Context, seq uint64) error {
 	return nil
 }
 
-// Drop removes a dead letter. Its error may wrap outcome.ErrNoDeadLetter.
+// Drop removes a dead letter. If it does not exist, the error wraps outcome.ErrNoDeadLetter.
 func (d *Letters) Drop(ctx context.Context, seq uint64) error {
 	removed := false
 	err := streams.Patiently(ctx, func(ctx context.Context) (err error) {
@@ -185,8 +186,8 @@ func (d *Letters) Drop(ctx context.Context, seq uint64) error {
 	return nil
 }
 
-// ReplayAll replays the dead letters that a filter chooses, and returns how many. Those that fail again meanwhile are not
-// replayed a second time.
+// ReplayAll replays the dead letters that match f and returns their number. Letters that fail again in the meantime are
+// not replayed a second time.
 func (d *Letters) ReplayAll(ctx context.Context, f Filter) (int, error) {
 	pause := time.Duration(0)
 	if f.PerSecond > 0 {
@@ -195,7 +196,7 @@ func (d *Letters) ReplayAll(ctx context.Context, f Filter) (int, error) {
 	return d.each(ctx, f, pause, d.Replay)
 }
 
-// DropAll drops the dead letters that a filter chooses, and returns how many.
+// DropAll drops the dead letters that match f and returns their number.
 func (d *Letters) DropAll(ctx context.Context, f Filter) (int, error) {
 	return d.each(ctx, f, 0, d.Drop)
 }
@@ -213,7 +214,7 @@ func (d *Letters) each(ctx context.Context, f Filter, pause time.Duration, do fu
 			return done, outcome.Ended(ctx)
 		}
 		err := do(ctx, l.Seq)
-		if errors.Is(err, outcome.ErrNoDeadLetter) { // another caller was faster
+		if errors.Is(err, outcome.ErrNoDeadLetter) { // Another caller was faster.
 			continue
 		}
 		if err != nil {
