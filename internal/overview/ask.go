@@ -15,7 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/meter"
 )
 
-// What nodes ask each other, with JSON in both directions.
+// These are the kinds of the internal calls between nodes. Requests and replies are JSON.
 const (
 	reportKind  = "-report"
 	historyKind = "-history"
@@ -27,19 +27,21 @@ type pauseQuestion struct {
 	Resume bool   `json:"resume,omitempty"`
 }
 
-// Node is a node that asks the others and answers them. Package routing has it.
+// Node is the local node, which queries the other members and answers their queries. Package routing implements it.
 type Node interface {
-	// Ask asks nodes, or all members if there are no ids. silent are the errors of those that have not answered.
+	// Ask calls the given nodes, or all members if ids is empty. silent holds the error of each node that did not
+	// reply.
 	Ask(ctx context.Context, ids []string, kind string, question []byte) (answers map[string][]byte, silent map[string]error, err error)
-	// Report returns what the node says about itself, without the names that it leads.
+	// Report returns the node's own statistics, without the elections that it takes part in.
 	Report(ctx context.Context) Answer
-	// Past returns what the node has done lately, by kind: see meter.Meter.Past.
+	// Past returns the node's recent activity by kind. See meter.Meter.Past.
 	Past(now time.Time) map[string][]meter.Point
 	Pause(kind string) error
 	Resume(kind string) error
 }
 
-// Answers returns what answers the questions of other nodes, by kind. leads returns the names that the node wants to lead.
+// Answers returns the handlers of the internal calls, by kind. leads returns the elections in which the node is a
+// candidate.
 func Answers(node func() Node, leads func() []string) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
 		reportKind: func(ctx context.Context, _ []byte) ([]byte, error) {
@@ -61,7 +63,7 @@ func Answers(node func() Node, leads func() []string) map[string]func(ctx contex
 	}
 }
 
-// Of asks all members and the streams of a cluster for what waits, runs and has failed.
+// Of builds the overview of a cluster from its streams and the reports of all members.
 func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -70,7 +72,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	var unread error
 	both.Go(func() { waits, unread = stored(ctx, nc, cluster) })
 	answers, silent, err := ask[Answer](ctx, n, nil, reportKind)
-	if err != nil { // the node has not joined, or is closed
+	if err != nil { // The node has not joined, or is closed.
 		cancel()
 	}
 	both.Wait()
@@ -80,14 +82,14 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	return New(waits, answers, silent), nil
 }
 
-// History asks nodes, or all members if there are no ids, for what they have done lately, by node and kind. Those that do
-// not answer are missing.
+// History returns the recent activity of the given nodes, or of all members if ids is empty, by node and kind. Nodes
+// that do not reply are omitted.
 func History(ctx context.Context, n Node, ids []string) (map[string]map[string][]meter.Point, error) {
 	all, _, err := ask[map[string][]meter.Point](ctx, n, ids, historyKind)
 	return all, err
 }
 
-// Pause pauses a kind on some nodes, or ends that.
+// Pause pauses or resumes a kind on the given nodes.
 func Pause(ctx context.Context, n Node, kind string, resume bool, ids []string) error {
 	question, err := json.Marshal(pauseQuestion{kind, resume})
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package overview asks the nodes and the streams of a cluster about its work, and adds up what they tell.
+// Package overview combines the state of a cluster's streams and the reports of its nodes into backlog and handler
+// statistics for the whole cluster.
 package overview
 
 import (
@@ -11,67 +12,67 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Overview is the work of the whole cluster at one moment.
+// Overview is a snapshot of the work in the whole cluster.
 type Overview struct {
-	// Kinds are all that a member handles, or of which messages wait, sorted by name.
+	// Kinds lists every kind that has a handler or a backlog, sorted by name.
 	Kinds []Kind
-	// Mail are the messages to one node that it has not begun, by node.
+	// Mail counts the queued messages that are addressed to a single node, by node ID.
 	Mail map[string]int
-	// Reports are those of the members that answered, sorted by node.
+	// Reports holds the report of each member that replied, sorted by node ID.
 	Reports []Report
-	// Silent are the errors of the other members, by node. They hang, or run an older version.
+	// Silent holds the error of each member that did not reply, because it is stalled or runs an older version.
 	Silent map[string]error
 }
 
-// Kind is the work of one kind on all nodes.
+// Kind holds the statistics of one kind across all nodes.
 type Kind struct {
 	Kind     string
-	Waiting  int       // shared work and messages with keys that are stored and have not begun
-	Oldest   time.Time // when the oldest of these was stored; zero if none waits
-	Running  int       // handlers that run, also those of calls
-	Places   int       // handlers of shared work that may run at the same time
-	Retrying int       // messages that failed and wait for their next attempt
-	Dead     int       // dead letters
-	Nodes    int       // members that handle the kind and have answered
-	Paused   int       // of these
+	Waiting  int       // The backlog: work-queue and keyed messages that have not started.
+	Oldest   time.Time // When the oldest of them was stored; zero without a backlog.
+	Running  int       // Running handlers, including those of calls.
+	Places   int       // Handler slots for the work queue.
+	Retrying int       // Failed messages that are waiting for their retry.
+	Dead     int       // Dead letters.
+	Nodes    int       // Members that handle the kind and replied.
+	Paused   int       // How many of those members have paused it.
 }
 
-// Report is what a node says about itself.
+// Report holds the statistics of one node.
 type Report struct {
 	Node string
-	// Kinds is what the node has done. It has no LastError, because that may quote a message.
+	// Kinds holds the node's counters for each kind. LastError is empty, because it may quote customer data.
 	Kinds []meter.Stats
-	// TookOver counts the messages that ran here again because another node was lost, by that node.
+	// TookOver counts the messages that were redelivered to this node after another node died, by the dead node's ID.
 	TookOver map[string]int
-	// Leads are the names that the node leads, or would if their leader were gone.
+	// Leads lists the elections in which the node is the leader or a candidate.
 	Leads []string
 }
 
-// Answer is what a node tells the one that asks for an Overview, as JSON. Of messages with keys, the nodes that hand them
-// out know how many wait or run, and the others how many of these run.
+// Answer is a node's JSON reply to a request for an Overview. Only a dispatcher knows how many keyed messages are
+// unfinished, and only the workers know how many of those are running.
 type Answer struct {
 	Report
-	Keyed     map[string]Waiting // messages with keys that wait or run, by kind
-	KeyedRuns map[string]int     // those that run here
+	Keyed     map[string]Waiting // Unfinished keyed messages in this node's partitions, by kind.
+	KeyedRuns map[string]int     // Keyed messages that are running on this node, by kind.
 }
 
-// Stored is what the streams tell.
+// Stored holds the backlogs that the streams report.
 type Stored struct {
-	Work  map[string]Waiting // shared work, by kind
-	Begun map[string]bool    // consumers whose messages were given to nodes. They wait only if these are gone
+	Work  map[string]Waiting // Work-queue backlogs, by kind.
+	Begun map[string]bool    // Consumers whose messages were all delivered. They are a backlog only if the nodes are gone.
 
 	naming wire.Naming    // The scheme of the names in Begun.
-	Mail   map[string]int // messages for one node, by node
-	Dead   map[string]int // dead letters, by kind
+	Mail   map[string]int // Mailbox backlogs, by node.
+	Dead   map[string]int // Dead letters, by kind.
 }
 
-// Waiting are messages that are stored and have not begun.
+// Waiting describes a backlog: messages that are stored and have not started.
 type Waiting struct {
 	Messages int
-	Oldest   time.Time // when the first of them was stored
+	Oldest   time.Time // When the oldest of them was stored.
 }
 
-// Plus returns the messages of both.
+// Plus returns the combined backlog.
 func (w Waiting) Plus(o Waiting) Waiting {
 	if w.Messages == 0 || o.Messages > 0 && o.Oldest.Before(w.Oldest) {
 		w.Oldest = o.Oldest
@@ -80,7 +81,8 @@ func (w Waiting) Plus(o Waiting) Waiting {
 	return w
 }
 
-// New adds up what the streams and the members tell. silent are the errors of the members without an answer.
+// New combines the state of the streams with the members' answers. silent holds the errors of the members that did not
+// reply.
 func New(stored Stored, answers map[string]Answer, silent map[string]error) Overview {
 	o := Overview{Mail: stored.Mail, Silent: silent}
 	all := map[string]*Kind{}

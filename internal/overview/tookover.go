@@ -6,27 +6,27 @@ import (
 	"time"
 )
 
-// lostFor is how long a message that runs again counts as that of the last node that was lost.
+// lostFor is how long after a node's death redeliveries are attributed to it.
 const lostFor = 30 * time.Second
 
-// TookOver counts the messages that run here again because another node was lost. The server does not tell who had them.
-// If several nodes are lost at the same moment, those of all count for one of them.
+// TookOver counts the messages that fail over to this node. The server does not say which node had a message before, so
+// they are attributed to the node that died last. If several nodes die at the same time, one of them gets all.
 type TookOver struct {
 	mu   sync.Mutex
-	last string // the node that was lost last
+	last string // The node that died last.
 	at   time.Time
 	from map[string]int
 }
 
-// Lost notes that a node is lost now.
+// Lost records that a node has just been declared dead.
 func (t *TookOver) Lost(node string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.last, t.at = node, time.Now()
-	delete(t.from, node) // of an earlier incarnation
+	delete(t.from, node) // The count belongs to an earlier incarnation.
 }
 
-// Count counts a message.
+// Count records one redelivered message.
 func (t *TookOver) Count() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -39,7 +39,7 @@ func (t *TookOver) Count() {
 	t.from[t.last]++
 }
 
-// Counts returns how many there are, by the node that was lost.
+// Counts returns the number of redelivered messages by dead node.
 func (t *TookOver) Counts() map[string]int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
