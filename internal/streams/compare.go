@@ -8,8 +8,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// compare returns ErrDiffers if an existing stream has settings that break a promise. The error
-// names all of them, and the command that fixes them.
+// compare returns ErrDiffers if an existing stream has settings that would break a guarantee. The error lists all of
+// them, and the command that fixes them.
 func compare(have, want jetstream.StreamConfig) error {
 	var wrong, flags []string
 	recreate := false
@@ -29,10 +29,10 @@ func compare(have, want jetstream.StreamConfig) error {
 	check(len(subjects) == len(have.Subjects), "subjects", have.Subjects, subjects, "--subjects='"+strings.Join(subjects, ",")+"'")
 	check(have.Retention == want.Retention, "retention", have.Retention, want.Retention, "")
 	check(have.Discard == want.Discard, "discard", have.Discard, want.Discard, "--discard="+strings.ToLower(strings.TrimPrefix(want.Discard.String(), "Discard")))
-	// With a limit per subject, a stream drops old messages although it refuses new ones when it is full.
+	// With a per-subject limit, a stream drops old messages even though it refuses new ones when it is full.
 	limited := want.Discard == jetstream.DiscardNew && want.MaxMsgsPerSubject != 1 && have.MaxMsgsPerSubject > 0
 	allowed(have.DiscardNewPerSubject, want.DiscardNewPerSubject || limited, "discard per subject", "--discard-per-subject")
-	// The server keeps TTLs of messages only if it keeps one message per subject.
+	// The server honors message TTLs only if it keeps one message per subject.
 	check(want.MaxMsgsPerSubject != 1 || have.MaxMsgsPerSubject == 1, "messages per subject", have.MaxMsgsPerSubject, 1, "--max-msgs-per-subject=1")
 	check(have.MaxBytes > 0, "size", "unlimited", "limited", fmt.Sprintf("--max-bytes=%d", defaultBytes))
 	check(republish(have) == republish(want), "republish", republish(have), republish(want), republishFlags(want))
@@ -44,7 +44,7 @@ func compare(have, want jetstream.StreamConfig) error {
 	allowed(!have.NoAck, true, "acks for publishers", "--ack")
 	check(!have.Sealed, "sealed", true, false, "")
 	check(!have.DenyDelete, "deletes", "denied", "allowed", "")
-	check(!have.DenyPurge, "purge", "denied", "allowed", "") // or handled messages stay
+	check(!have.DenyPurge, "purge", "denied", "allowed", "") // Otherwise handled messages are never removed.
 	if len(wrong) == 0 {
 		return nil
 	}

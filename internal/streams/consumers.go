@@ -11,13 +11,13 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Consumers returns all consumers of a stream, sorted by name. It returns an error if one does not answer, unlike the list of
-// nats.go, which leaves it out.
+// Consumers returns all consumers of a stream, sorted by name. Unlike the listing of nats.go, which omits a consumer
+// that does not respond, it returns an error.
 func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstream.ConsumerInfo, err error) {
 	subject := "$JS.API.CONSUMER.LIST." + stream
 	for {
-		// The pages are sorted by name and overlap. So a consumer that is created or deleted
-		// meanwhile moves no other one out of sight.
+		// Pages are sorted by name and overlap by one entry, so that a concurrent creation or deletion cannot hide
+		// another consumer.
 		request := fmt.Appendf(nil, `{"offset": %d}`, max(len(all)-1, 0))
 		once, cancel := context.WithTimeout(ctx, AnswerWait)
 		reply, err := nc.RequestWithContext(once, subject, request)
@@ -37,11 +37,11 @@ func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstr
 		case page.Error != nil:
 			return nil, page.Error
 		case len(page.Missing) > 0:
-			return nil, fmt.Errorf("consumers of %s do not answer: %s", stream, strings.Join(page.Missing, ", "))
+			return nil, fmt.Errorf("consumers of %s do not respond: %s", stream, strings.Join(page.Missing, ", "))
 		}
 		if len(all) > 0 {
 			if len(page.Consumers) == 0 || page.Consumers[0].Name != all[len(all)-1].Name {
-				return nil, errors.New("the consumers of " + stream + " change")
+				return nil, errors.New("the consumers of " + stream + " changed while they were listed")
 			}
 			page.Consumers = page.Consumers[1:]
 		}

@@ -11,27 +11,27 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// ErrElsewhere means that another JetStream stores the same messages.
+// ErrElsewhere means that a second JetStream also stores the cluster's messages.
 var ErrElsewhere = errors.New("another JetStream behind a leaf node also stores the messages of this cluster, so they would run twice")
 
-// Elsewhere returns ErrElsewhere if another JetStream has a stream with the same name and subject. That happens if
-// nodes connect to both sides of a leaf node with JetStream on each side. Then messages arrive on both sides, but
-// the nodes of each side see only each other.
+// Elsewhere returns ErrElsewhere if a second JetStream has a stream with the same name and subject. That happens when
+// nodes connect to both sides of a leaf node link and each side runs JetStream: messages reach both sides, but the
+// nodes on each side see only each other.
 //
-// It waits so long for the answer of another JetStream if that of this node has the stream. Otherwise, it knows sooner.
+// If this node's JetStream has the stream, Elsewhere waits up to wait for a second reply. Otherwise it returns sooner.
 func Elsewhere(ctx context.Context, nc *nats.Conn, stream, subject string, wait time.Duration) error {
 	own, err := exists(ctx, nc, stream)
 	if err != nil {
-		return nil //nolint:nilerr // Ensure says what is wrong
+		return nil //nolint:nilerr // Ensure reports the problem.
 	}
 	limit := wait
 	if !own {
-		limit = time.Second // only if a listener does not answer
+		limit = time.Second // This applies only if a subscriber does not reply.
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	stored := 0
-	// Every stream with the subject refuses this message, and tells its name.
+	// Every stream that listens on the subject rejects this message, and includes its name in the rejection.
 	question := &nats.Msg{Subject: subject, Header: nats.Header{jetstream.ExpectedStreamHeader: {"?"}}}
 	err = answers(limited, nc, question, func(m *nats.Msg) bool {
 		var is struct{ Stream string }
@@ -40,7 +40,7 @@ func Elsewhere(ctx context.Context, nc *nats.Conn, stream, subject string, wait 
 		}
 		return own && stored < 2 && m.Header.Get("Status") == ""
 	})
-	// Another node may be creating it: a new stream answers messages a moment before its server admits that it exists.
+	// Another node may be creating the stream, which accepts messages shortly before its server reports that it exists.
 	for end := time.Now().Add(AnswerWait); err == nil && stored == 1 && !own && time.Now().Before(end); {
 		Wait(ctx, again)
 		own, err = exists(ctx, nc, stream)

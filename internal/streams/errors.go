@@ -14,11 +14,11 @@ var (
 	ErrServerTooOld = errors.New("nats-server is too old")
 	// ErrNoJetStream means that JetStream is disabled on the server or for the account.
 	ErrNoJetStream = errors.New("JetStream is disabled")
-	// ErrDenied means that the user may not use a subject that is needed.
+	// ErrDenied means that the NATS user lacks a required permission.
 	ErrDenied = errors.New("permission denied")
-	// ErrMissing means that a stream does not exist and must not be created.
+	// ErrMissing means that a stream does not exist and provisioning is turned off.
 	ErrMissing = errors.New("stream does not exist")
-	// ErrDiffers means that an existing stream has a setting that breaks a promise.
+	// ErrDiffers means that an existing stream has a setting that would break a guarantee.
 	ErrDiffers = errors.New("stream has the wrong settings")
 )
 
@@ -36,16 +36,16 @@ const (
 	codeSubjectsOverlap      jetstream.ErrorCode = 10065
 	codeReplicasNotSupported jetstream.ErrorCode = 10074
 	codeNoTier               jetstream.ErrorCode = 10120
-	codeInProcess            jetstream.ErrorCode = 10158 // another message with the same id is about to be stored
+	codeInProcess            jetstream.ErrorCode = 10158 // Another message with the same ID is being stored.
 )
 
-// The same for those who store messages.
+// Error codes that publishers need to tell apart.
 const (
-	CodeFull       jetstream.ErrorCode = 10077 // the stream has no room
-	CodeHeaderSize jetstream.ErrorCode = 10097 // the headers have 64 KiB or more
-	CodeAckPending jetstream.ErrorCode = 10121 // the account allows less in progress
-	CodeBusy       jetstream.ErrorCode = 10167 // the stream has too much to store at the moment
-	CodeZone       jetstream.ErrorCode = 10223 // there is no such time zone
+	CodeFull       jetstream.ErrorCode = 10077 // The stream is full.
+	CodeHeaderSize jetstream.ErrorCode = 10097 // The headers are 64 KiB or larger.
+	CodeAckPending jetstream.ErrorCode = 10121 // The account allows fewer unacknowledged messages.
+	CodeBusy       jetstream.ErrorCode = 10167 // The stream's inbound queue is full.
+	CodeZone       jetstream.ErrorCode = 10223 // The time zone is unknown.
 )
 
 // Code returns the error code of the JetStream API in err, or 0.
@@ -56,7 +56,7 @@ func Code(err error) jetstream.ErrorCode {
 	return 0
 }
 
-// Changed returns whether a message was not stored because its subject has another revision than the expected one.
+// Changed reports whether a conditional write failed because the subject's revision had changed.
 func Changed(err error) bool {
 	code := Code(err)
 	return code == jetstream.JSErrCodeStreamWrongLastSequence || code == jetstream.JSErrCodeStreamWrongLastSequenceConstant
@@ -67,7 +67,7 @@ func noRoom(err error) bool {
 	switch Code(err) {
 	case codeAccountResources, codeServerResources, codeMemoryResources, codeStorageResources:
 		return true
-	case codeNoPeers: // a cluster found no server for the stream, and says why
+	case codeNoPeers: // A cluster found no server for the stream, and the text says why.
 		return strings.Contains(err.Error(), "insufficient storage")
 	}
 	return false
@@ -76,17 +76,17 @@ func noRoom(err error) bool {
 // temporary reports whether the same request can succeed later.
 func temporary(err error) bool {
 	switch Code(err) {
-	case codeUnavailable, jetstream.JSErrCodeStreamNameInUse: // someone else is creating it
+	case codeUnavailable, jetstream.JSErrCodeStreamNameInUse: // Another node is creating the stream.
 		return true
-	case codeNoPeers: // the servers of a cluster that starts do not know each other yet
+	case codeNoPeers: // The servers of a starting cluster do not know each other yet.
 		return !noRoom(err)
-	case codeCreateFailed: // one of several servers that create the same stream at once can say this
+	case codeCreateFailed: // Concurrent creations of one stream can fail this way.
 		return strings.Contains(err.Error(), "error creating store")
 	}
 	return errors.Is(err, errNoAnswer)
 }
 
-// ExplainConsumer adds what to do if a consumer cannot be created.
+// ExplainConsumer adds advice to an error from creating a consumer.
 func ExplainConsumer(err error) error {
 	if Code(err) == codeMaxConsumers {
 		return fmt.Errorf("the stream has as many consumers as the account allows: raise max_consumers, or delete one that `nats consumer report` shows (%w)", err)
@@ -94,7 +94,7 @@ func ExplainConsumer(err error) error {
 	return err
 }
 
-// explain adds what to do.
+// explain adds advice to an error from looking up or creating a stream.
 func explain(err error, c jetstream.StreamConfig) error {
 	advice := ""
 	switch {
@@ -103,7 +103,7 @@ func explain(err error, c jetstream.StreamConfig) error {
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		return fmt.Errorf("%w for the account: add \"jetstream: enabled\" to it (%w)", ErrNoJetStream, err)
 	case noRoom(err):
-		advice = "NATS has no room for it: make other streams smaller with `nats stream edit --max-bytes`, raise the limits that `nats account info` shows, or set Config.MaxBytes"
+		advice = "NATS does not have enough storage: shrink other streams with `nats stream edit --max-bytes`, raise the limits that `nats account info` shows, or set Config.MaxBytes"
 	case Code(err) == codeNoPeers, Code(err) == codeReplicasNotSupported, Code(err) == codeNoTier:
 		advice = fmt.Sprintf("NATS cannot keep %d replicas: set Config.Replicas", c.Replicas)
 	case Code(err) == codeSubjectsOverlap:

@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Purge removes the messages of a subject before seq, or all if seq is 0. It returns how many.
+// Purge removes the messages of a subject before seq, or all of them if seq is 0, and returns their number.
 func Purge(ctx context.Context, nc *nats.Conn, stream, subject string, seq uint64) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerWait)
 	defer cancel()
@@ -52,7 +52,7 @@ func Delete(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (bool
 	return answer.Error == nil, nil
 }
 
-// The error codes if there is no message with that sequence: it depends on how the server stores its neighbours.
+// The server reports a missing sequence with either code, depending on how it stores the neighboring messages.
 const (
 	codeNoSequence   jetstream.ErrorCode = 10043
 	codeDeleteFailed jetstream.ErrorCode = 10057

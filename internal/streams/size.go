@@ -8,26 +8,26 @@ import (
 
 const (
 	defaultBytes = 1 << 30
-	smallBytes   = 64 << 20 // less than a minute of traffic in many clusters
+	smallBytes   = 64 << 20 // Many clusters fill this in less than a minute.
 	leastBytes   = 1 << 20
-	memoryBytes  = 128 << 20 // of a stream in memory
+	memoryBytes  = 128 << 20 // The default size of an in-memory stream.
 )
 
-// size returns how large a new stream is, and where it is stored: as large as wanted, if the account
-// has room for that in all of the missing streams and in one more. Some streams are created later, such as those of
-// topics. Every stream has a size, also in an account without limits: if the account were full, due messages could not
-// be stored.
+// size returns the size limit and the storage type of a new stream. The stream gets the wanted size if the account can
+// afford that for every missing stream plus one, since some streams, such as the one for topics, are created later.
+// Every stream has a limit, even in an unlimited account, because due messages could not be stored if the account were
+// full.
 func size(want int64, a *jetstream.AccountInfo, replicas, missing int) (int64, jetstream.StorageType) {
 	if a == nil {
 		return want, jetstream.FileStorage
 	}
 	tier := a.Tier
 	if t, ok := a.Tiers[fmt.Sprintf("R%d", replicas)]; ok {
-		tier, replicas = t, 1 // the limits of a tier are for each replica
+		tier, replicas = t, 1 // The limits of a tier apply per replica.
 	}
 	storage := jetstream.FileStorage
 	perStream, all, used := tier.Limits.StoreMaxStreamBytes, tier.Limits.MaxStore, max(tier.Store, tier.ReservedStore)
-	if all == 0 { // no files, as on an embedded server without a directory
+	if all == 0 { // File storage is disabled, as on an embedded server without Dir.
 		storage, want = jetstream.MemoryStorage, min(want, memoryBytes)
 		perStream, all, used = tier.Limits.MemoryMaxStreamBytes, tier.Limits.MaxMemory, max(tier.Memory, tier.ReservedMemory)
 	}

@@ -6,15 +6,15 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// answers sends a request that several servers may answer. It returns when more returns false, or with the error
-// of ctx.
+// answers sends a request that several servers may answer, and passes each reply to more until it returns false or ctx
+// is done.
 func answers(ctx context.Context, nc *nats.Conn, request *nats.Msg, more func(*nats.Msg) bool) error {
 	replies := make(chan *nats.Msg, 64)
 	sub, err := nc.ChanSubscribe(nc.NewInbox(), replies)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = sub.Unsubscribe() }() // fails only if the connection is closed
+	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
 	request.Reply = sub.Subject
 	if err := nc.PublishMsg(request); err != nil {
 		return err
