@@ -16,18 +16,19 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const askAtOnce = 16 // consumers
+const askAtOnce = 16
 
-// consumer is whose messages may wait.
+// consumer is a JetStream consumer that may have a backlog.
 type consumer struct {
 	stream, name string
-	subject      string // of its messages
-	stored       int    // for it. Some of them may be handled
-	begun        bool   // its messages were given to nodes, which do not ask for more: all are busy, or gone
+	subject      string // Its filter subject.
+	stored       int    // The messages stored for it, including some that are already handled.
+	begun        bool   // All its messages were delivered, and no node is pulling: they are all busy or gone.
 	waits        func(Waiting)
 }
 
-// stored asks the server what was given to no node. The streams tell of whom to ask: they also have what was handled lately.
+// stored reads the backlogs from the server. The streams' subjects only tell which consumers to ask, because a stream
+// also holds recently handled messages.
 func stored(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) {
 	s := Stored{Work: map[string]Waiting{}, Begun: map[string]bool{}, Mail: map[string]int{}, Dead: map[string]int{}}
 	js, err := jetstream.New(nc)
@@ -87,12 +88,12 @@ func stored(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) 
 	return s, err
 }
 
-// ask returns what waits for the consumer.
+// ask returns the consumer's backlog.
 func (c *consumer) ask(ctx context.Context, js jetstream.JetStream) (w Waiting, err error) {
 	next := uint64(1)
 	is, err := streams.Consumer(ctx, js, c.stream, c.name)
 	switch {
-	case errors.Is(err, jetstream.ErrConsumerNotFound): // nobody has handled any of them
+	case errors.Is(err, jetstream.ErrConsumerNotFound): // No node has ever handled these messages.
 		w.Messages = c.stored
 	case err != nil:
 		return w, err

@@ -1,18 +1,18 @@
-// Package streams creates the JetStream streams of a cluster and checks the ones that exist.
+// Package streams creates and checks the JetStream streams of a cluster, and provides the JetStream operations that
+// nats.go lacks or does not perform reliably enough.
 //
-// It never changes the settings of an existing stream. Sizes and ages are up to the operator. If another setting
-// breaks a promise, the error contains the command that fixes it. Any number of nodes may create
-// the same streams at the same time.
+// It never changes the settings of an existing stream: size and age limits are up to the operator. If another setting
+// would break a guarantee, the error contains the command that fixes it. Any number of nodes may create the same
+// streams concurrently.
 //
-//   - ensure.go creates what is missing, and repeats what a server cannot answer yet.
-//   - size.go decides how large a new stream is, and whether it is in files or in memory.
-//   - compare.go says which settings matter.
-//   - permission.go finds out what a user may not do.
-//   - answers.go asks what several servers may answer.
-//   - elsewhere.go finds another JetStream that stores the same messages.
+//   - ensure.go creates missing streams, and size.go chooses their size and storage type.
+//   - compare.go checks the settings of existing streams, and version.go the server's version.
 //   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
-//   - read.go, purge.go, batch.go and consumers.go do what nats.go cannot, or not as surely.
-//   - confirm.go confirms a read of a bucket with the quorum.
-//   - patience.go repeats a request while a server restarts.
-//   - errors.go says for each error what to do.
+//   - permission.go finds the permissions that a user lacks.
+//   - elsewhere.go detects a second JetStream that stores the same messages.
+//   - read.go reads messages, leaf.go reads large ones across a leaf node, and confirm.go confirms a read with the
+//     quorum.
+//   - batch.go publishes atomic batches, purge.go removes messages, and consumers.go lists consumers.
+//   - retry.go retries requests during restarts and elections, and replies.go collects replies from several servers.
+//   - errors.go classifies errors and adds advice.
 package streams

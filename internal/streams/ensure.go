@@ -14,27 +14,26 @@ import (
 )
 
 const (
-	// totalLimit bounds Ensure if its ctx has no deadline.
+	// totalLimit bounds Ensure if its context has no deadline.
 	totalLimit = 15 * time.Second
 
-	// A stream that is being created in a cluster has no leader for a moment, and requests for it
-	// get no answer then: 5 of 40 when 20 nodes created streams on three servers. So the first
-	// request ends soon. The limit doubles with each attempt, and so does the pause after it.
+	// A new replicated stream has no leader for a moment, and requests for it get no reply. The first request therefore
+	// times out quickly. Both the timeout and the backoff double with each attempt.
 	firstLimit, lastLimit = 300 * time.Millisecond, 5 * time.Second
 	firstPause, lastPause = 20 * time.Millisecond, 250 * time.Millisecond
 
-	sayEvery = 5 * time.Second // why nothing is ready
+	sayEvery = 5 * time.Second // How often to log why NATS is not ready.
 )
 
-// Options say how to create streams.
+// Options configure new streams.
 type Options struct {
-	Replicas    int          // 0: 3 on a cluster of NATS servers, else 1
-	NoProvision bool         // a missing stream is an error
-	MaxBytes    int64        // of each stream that names none; 0: 1 GiB, or less if the account has less
-	Log         *slog.Logger // nil: silent
+	Replicas    int          // Default: 3 on a NATS cluster, otherwise 1.
+	NoProvision bool         // Makes a missing stream an error.
+	MaxBytes    int64        // For streams without a size of their own. Default: 1 GiB, or what the account allows.
+	Log         *slog.Logger // Nil disables logging.
 }
 
-// Check returns what is wrong with the options, or nil.
+// Check validates the options and reports all problems.
 func (o Options) Check() error {
 	var problems []error
 	if o.Replicas < 0 || o.Replicas > 5 {
@@ -46,10 +45,10 @@ func (o Options) Check() error {
 	return errors.Join(problems...)
 }
 
-// Ensure creates the streams that are missing and checks the others. Name all streams in one call,
-// so that a limited account has room for each of them.
+// Ensure creates the missing streams and checks the existing ones. Pass all streams in one call, so that a limited
+// account's storage is shared between them.
 //
-// Errors: ErrServerTooOld, ErrNoJetStream, ErrDenied, ErrMissing, ErrDiffers, and those of ctx.
+// The error may wrap ErrServerTooOld, ErrNoJetStream, ErrDenied, ErrMissing, ErrDiffers or the context's error.
 func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.StreamConfig) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -80,11 +79,11 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 		if !temporary(err) {
 			return err
 		}
-		if reason == nil || !errors.Is(err, errNoAnswer) { // what the server said says more than silence
+		if reason == nil || !errors.Is(err, errNoAnswer) { // A server's error explains more than a timeout.
 			reason = err
 		}
 		if time.Since(said) > sayEvery {
-			a.Log.Warn("NATS is not ready: trying again", "err", reason)
+			a.Log.Warn("NATS is not ready; retrying", "err", reason)
 			said = time.Now()
 		}
 		select {
@@ -95,14 +94,14 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 	}
 }
 
-// attempt looks at all streams once.
+// attempt holds the state that Ensure keeps between its attempts.
 type attempt struct {
 	Options
 	nc      *nats.Conn
 	js      jetstream.JetStream
-	limit   time.Duration // of each request
-	guessed bool          // nobody has set Replicas
-	most    int64         // bytes for a new stream, as far as the servers have shown
+	limit   time.Duration // The timeout of each request.
+	guessed bool          // Replicas was not set explicitly.
+	most    int64         // The largest size that the servers may still accept.
 	made    []jetstream.StreamConfig
 }
 
@@ -144,7 +143,7 @@ func (a *attempt) run(ctx context.Context, want []jetstream.StreamConfig) error 
 
 // create creates one of the missing streams.
 func (a *attempt) create(ctx context.Context, c jetstream.StreamConfig, missing int) error {
-	var account *jetstream.AccountInfo // nil if the user may not ask
+	var account *jetstream.AccountInfo // Nil if the user may not read it.
 	err := a.request(ctx, "$JS.API.INFO", func(ctx context.Context) (err error) {
 		account, err = a.js.AccountInfo(ctx)
 		return err
@@ -155,8 +154,8 @@ func (a *attempt) create(ctx context.Context, c jetstream.StreamConfig, missing 
 	wanted := cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
 	c.Replicas = a.Replicas
 	c.MaxBytes, c.Storage = size(min(wanted, a.most), account, c.Replicas, missing)
-	// A stream that someone deletes and that is created again never reuses a sequence. Otherwise
-	// late acks for old messages would count for new ones.
+	// A stream that is deleted and recreated must never reuse a sequence, or late acks for old messages would count for
+	// new ones.
 	c.FirstSeq = cmp.Or(c.FirstSeq, uint64(time.Now().UnixMicro()))
 	for {
 		err := a.request(ctx, "$JS.API.STREAM.CREATE."+c.Name, func(ctx context.Context) error {
@@ -167,20 +166,20 @@ func (a *attempt) create(ctx context.Context, c jetstream.StreamConfig, missing 
 			return err
 		})
 		switch {
-		case Code(err) == codeReplicasNotSupported && a.guessed: // a single server with a leaf node calls itself a cluster
+		case Code(err) == codeReplicasNotSupported && a.guessed: // A single server with a leaf node reports a cluster name.
 			a.Replicas, c.Replicas = 1, 1
 			continue
 		case err == nil:
 			a.made = append(a.made, c)
 			if c.MaxBytes < min(wanted, smallBytes) {
-				a.Log.Warn("NATS has little room, so a new stream is small and soon full: raise the limits of the server or the account, and then its size with `nats stream edit --max-bytes`", "stream", c.Name, "bytes", c.MaxBytes)
+				a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: raise the limits of the server or account, then resize it with `nats stream edit --max-bytes`", "stream", c.Name, "bytes", c.MaxBytes)
 			}
 			return nil
 		case !noRoom(err), c.MaxBytes <= leastBytes:
 			return explain(err, c)
 		}
-		// The servers have less room than that and do not say how much. The other missing
-		// streams need some of it, too.
+		// The servers have less free storage than that, and do not say how much. The other missing streams need a share
+		// of it.
 		a.most = max(c.MaxBytes/int64(2*missing), leastBytes)
 		c.MaxBytes = a.most
 		if err := a.shrink(ctx); err != nil {
@@ -189,7 +188,7 @@ func (a *attempt) create(ctx context.Context, c jetstream.StreamConfig, missing 
 	}
 }
 
-// shrink makes the streams as small as the next one that Ensure has just created.
+// shrink reduces the streams that this call has created to the size of the next one.
 func (a *attempt) shrink(ctx context.Context) error {
 	for i := range a.made {
 		c := &a.made[i]
@@ -208,10 +207,10 @@ func (a *attempt) shrink(ctx context.Context) error {
 	return nil
 }
 
-// errNoAnswer means that a request got no answer in time, or was not sent.
+// errNoAnswer means that a request timed out or could not be sent.
 var errNoAnswer = errors.New("no answer from NATS")
 
-// request sends one request on subject.
+// request runs send, which makes one request on subject, and explains a missing reply.
 func (a *attempt) request(ctx context.Context, subject string, send func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.limit)
 	defer cancel()

@@ -13,11 +13,11 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Permitted returns ErrDenied with all subjects that the user of nc needs and may not use. A subject
-// with wildcards stands for everything that it matches.
+// Permitted returns ErrDenied, listing every given subject that the user of nc may not use. A wildcard subject stands
+// for everything that it matches.
 //
-// It asks the server. If the server does not tell, the answer is nil: then only an operation that
-// fails shows what is missing.
+// It asks the server for the user's permissions. If the server does not reveal them, Permitted returns nil, and a
+// missing permission shows only when an operation fails.
 func Permitted(ctx context.Context, nc *nats.Conn, publish, subscribe []string) error {
 	granted, err := readPermissions(ctx, nc)
 	if err != nil {
@@ -65,14 +65,14 @@ func readPermissions(ctx context.Context, nc *nats.Conn) (userPermissions, error
 	err := answers(ctx, nc, &nats.Msg{Subject: userInfoSubject}, func(m *nats.Msg) bool {
 		user = answer{}
 		silent := m.Header.Get("Status") != "" || json.Unmarshal(m.Data, &user) != nil
-		// The servers behind a leaf node answer, too. They tell what the leaf node may do.
+		// Servers behind a leaf node reply too, with the permissions of the leaf node.
 		return !silent && user.Server.ID != nc.ConnectedServerId()
 	})
 	user.Data.Permissions.told = user.Server.ID != ""
 	return user.Data.Permissions, err
 }
 
-// permission is what a user may publish or subscribe to. An empty Allow allows everything.
+// permission lists the subjects that a user may publish or subscribe to. An empty Allow allows everything.
 type permission struct{ Allow, Deny []string }
 
 func (p permission) lacks(need []string) (missing []string) {
@@ -104,9 +104,8 @@ func covers(pattern, subject string) bool {
 	return len(p) == len(s)
 }
 
-// PublishDenied returns ErrDenied if a request on subject got no answer because the user of nc may
-// not publish to it, or may not receive answers. A server reports that only as an asynchronous
-// error, and this function looks at the latest one.
+// PublishDenied returns ErrDenied if a request on subject got no reply because the user of nc may not publish to it or
+// receive replies. The server reports that only as an asynchronous error, so PublishDenied inspects the latest one.
 func PublishDenied(nc *nats.Conn, subject string) error {
 	if violates(nc.LastError(), "publish", subject) {
 		return fmt.Errorf("%w: allow this NATS user to publish to %s", ErrDenied, subject)
@@ -114,20 +113,20 @@ func PublishDenied(nc *nats.Conn, subject string) error {
 	return inboxDenied(nc)
 }
 
-// Unanswered returns err, and why a request on subject got no answer if that is what err means: its ctx may have had
-// a limit that the user does not know.
+// Unanswered explains err if it means that a request on subject got no reply. A bare deadline error would be confusing,
+// because the user did not set that deadline. Other errors are returned unchanged.
 func Unanswered(nc *nats.Conn, err error, subject string) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return cmp.Or(PublishDenied(nc, subject), fmt.Errorf("%w on %s (%w)", errNoAnswer, subject, err))
-	case errors.Is(err, nats.ErrReconnectBufExceeded): // there is no buffer
+	case errors.Is(err, nats.ErrReconnectBufExceeded): // The reconnect buffer is disabled.
 		return fmt.Errorf("%w (%w)", nats.ErrDisconnected, err)
 	}
 	return err
 }
 
-// SubscribeDenied returns ErrDenied if the user of nc may not subscribe to subject. Flush the
-// connection after subscribing, then ask: this looks at the latest error, too.
+// SubscribeDenied returns ErrDenied if the user of nc may not subscribe to subject. It inspects the latest asynchronous
+// error, so flush the connection after subscribing.
 func SubscribeDenied(nc *nats.Conn, subject string) error {
 	if last := nc.LastError(); violates(last, "subscription", subject) && strings.Contains(strings.ToLower(last.Error()), strings.ToLower(subject)+`"`) {
 		return fmt.Errorf("%w: allow this NATS user to subscribe to %s", ErrDenied, subject)
@@ -135,18 +134,17 @@ func SubscribeDenied(nc *nats.Conn, subject string) error {
 	return nil
 }
 
-// Denied returns the error of the connection that says that this user may not publish or subscribe to
-// a subject, if it is newer than before. The server tells it in no other way.
+// Denied returns ErrDenied if the connection has reported a permission violation for subject since the error before.
 func Denied(nc *nats.Conn, subject string, before error) error {
 	last := nc.LastError()
-	if last != before && //nolint:errorlint // another one than before, not one like it
+	if last != before && //nolint:errorlint // Identity tells a new error from an equal old one.
 		errors.Is(last, nats.ErrPermissionViolation) && strings.Contains(last.Error(), `"`+subject+`"`) {
 		return fmt.Errorf("%w: %w", ErrDenied, last)
 	}
 	return nil
 }
 
-// SubscriptionRefused returns whether an error of a connection says that the server refuses or has ended a subscription.
+// SubscriptionRefused reports whether a connection error means that the server has refused or canceled a subscription.
 func SubscriptionRefused(err error) bool {
 	return errors.Is(err, nats.ErrMaxSubscriptionsExceeded) || errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), "Subscription")
 }
@@ -159,8 +157,8 @@ func inboxDenied(nc *nats.Conn) error {
 	return nil
 }
 
-// violates reports whether err refuses subject, or one that begins with it: the subject that creates
-// a consumer ends with its filter.
+// violates reports whether err is a permission violation for subject or a subject below it. The subject that creates a
+// consumer, for example, ends with the consumer's filter.
 func violates(err error, operation, subject string) bool {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return false
