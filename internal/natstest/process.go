@@ -148,6 +148,13 @@ func (s *Server) Name() string { return s.name }
 // URL returns the URL for clients.
 func (s *Server) URL() string { return fmt.Sprintf("nats://127.0.0.1:%d", s.port) }
 
+// Log returns what the server has logged.
+func (s *Server) Log() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.log.String()
+}
+
 // MonitorURL returns the URL for monitoring.
 func (s *Server) MonitorURL() string { return fmt.Sprintf("http://127.0.0.1:%d", s.mon) }
 

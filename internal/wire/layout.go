@@ -77,9 +77,9 @@ var layout = [...]StreamLayout{
 	{Stream: Members, keys: memberKey + "*", republishTo: MemberFeed, Access: Get | DirectGet},
 	{Stream: Heartbeats, keys: heartbeatKey + ownID, Access: Get, Transient: true},
 	{Stream: Locks, keys: ">", republishTo: LockFeed, Access: Get | Delete, Transient: true},
-	{Stream: Work, families: []Family{WorkQueue}, Access: Get | Purge | Consume, Backlog: true},
-	{Stream: Mail, families: []Family{Mailbox}, Access: Get | Delete | Purge | Consume, Backlog: true},
-	{Stream: Later, families: []Family{Delayed, Due}, Access: Get | Purge | Consume},
+	{Stream: Work, families: []Family{WorkQueue}, Access: Get | DirectGet | Purge | Consume, Backlog: true},
+	{Stream: Mail, families: []Family{Mailbox}, Access: Get | DirectGet | Delete | Purge | Consume, Backlog: true},
+	{Stream: Later, families: []Family{Delayed, Due}, Access: Get | DirectGet | Purge | Consume},
 	{Stream: Fanout, families: []Family{Broadcast}, Access: Purge | Consume | ListConsumers},
 	{
 		Stream: Keys, families: []Family{Keyed, Checkpoint}, republishTo: KeyedFeed, headersOnly: true,
@@ -87,7 +87,7 @@ var layout = [...]StreamLayout{
 	},
 	{Stream: Dead, families: []Family{DeadLetter}, Access: Get | DirectGet | Delete, Backlog: true},
 	{Stream: Topics, families: []Family{TopicLog}, republishTo: TopicFeed, Access: Get | DirectGet, OnDemand: true},
-	{Stream: Jobs, keys: "*", republishTo: JobFeed, Access: Get, OnDemand: true},
+	{Stream: Jobs, keys: "*", republishTo: JobFeed, Access: Get | DirectGet, OnDemand: true},
 }
 
 // Layout iterates over the streams of a cluster. It omits the buckets of state stores, which users name themselves: see

@@ -38,11 +38,14 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 		size := m.Size() - len(m.Subject)
 		return max(size-int(s.NC.MaxPayload()), size-len(m.Data)-HeaderLimit)
 	}
-	if excess() > 0 {
+	// A direct get adds headers of its own, and a leaf node disconnects if they take the reply past max_payload.
+	const directGetBytes = 512
+	if excess()+directGetBytes > 0 {
 		delete(m.Header, wire.HeaderDeadStack)
 	}
-	if reason := m.Header.Get(wire.HeaderDeadReason); reason != "" && excess() > 0 {
-		m.Header[wire.HeaderDeadReason] = []string{strings.ToValidUTF8(reason[:max(len(reason)-excess(), 0)], "")}
+	if reason := m.Header.Get(wire.HeaderDeadReason); reason != "" && excess()+directGetBytes > 0 {
+		keep := max(len(reason)-excess()-directGetBytes, 0)
+		m.Header[wire.HeaderDeadReason] = []string{strings.ToValidUTF8(reason[:keep], "")}
 	}
 	for _, name := range [...]string{
 		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, HeaderDeliveries, wire.HeaderSent,
