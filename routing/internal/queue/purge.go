@@ -34,7 +34,11 @@ func (p *puller) purgeIfDue() {
 			return err
 		}
 		return p.purgeAcked(ctx, force)
-	}, func(err error) { p.purgeTimer.endPurge(err, time.Now()) })
+	}, func(err error) {
+		if p.purgeTimer.endPurge(err, time.Now()) {
+			_ = p.requestRelease() // Without a connection, onTick requests one after the reconnect.
+		}
+	})
 }
 
 // confirmAck repeats an ack and waits until the servers have stored it, and with it all earlier acks of this node.

@@ -6,19 +6,28 @@ import (
 )
 
 const (
-	maxPurgeDelay     = 30 * time.Second // from an ack to its purge
-	purgeThreshold    = 5000             // the acknowledged weight that forces a purge; half a mailbox
-	purgeRetryDelay   = time.Second      // after a failed or deferred purge
-	maxPurgeDeferrals = 30               // consecutive purges deferred for lack of a free slot
+	maxPurgeDelay   = 30 * time.Second // from an ack to its purge
+	purgeThreshold  = 5000             // the acknowledged weight that forces a purge; half a mailbox
+	purgeRetryDelay = time.Second      // after a failed or deferred purge
+	// releaseGrace is how long after a release its messages may still enter the server's redelivery queue.
+	releaseGrace      = missedReleaseDelay + tickInterval
+	maxPurgeDeferrals = 30 // consecutive purges deferred for lack of a free slot
 )
 
 // purgeTimer decides when a puller purges. It has no clock of its own: callers pass the time.
+//
+// It also keeps purges from undoing a release. A purge clears the server's redelivery queue (see purgeAcked), which a
+// release fills. So no regular purge starts during releaseGrace, and a release that overlaps a purge is repeated.
 type purgeTimer struct {
 	running   bool
 	dueAt     time.Time // zero if there is nothing to purge
 	handled   int       // the weight acknowledged since the last purge began
 	purging   int       // the weight that the running purge covers
 	deferrals int       // consecutive purges that returned errNoFreeSlot
+
+	holdUntil  time.Time // the end of the latest release's grace period
+	unanswered bool      // whether a purge may still be on its way to the server
+	overlapped bool      // whether a release happened while unanswered was set
 }
 
 // addHandled adds acknowledged weight. The first ack after a purge arms the timer, so an idle node sends nothing. The
@@ -31,20 +40,28 @@ func (s *purgeTimer) addHandled(n int, share func() (nodes int, mine bool), now 
 	}
 }
 
+// noteRelease records that some node has released the consumer's in-flight messages.
+func (s *purgeTimer) noteRelease(now time.Time) {
+	s.holdUntil = now.Add(releaseGrace)
+	s.overlapped = s.overlapped || s.unanswered
+}
+
 // isDue reports whether a purge should start now.
 func (s *purgeTimer) isDue(now time.Time) bool {
-	return !s.running && !s.dueAt.IsZero() && (s.handled >= purgeThreshold || now.After(s.dueAt))
+	return !s.running && !s.dueAt.IsZero() && (s.handled >= purgeThreshold || now.After(s.dueAt) && now.After(s.holdUntil))
 }
 
 // beginPurge records the start of a purge, and reports whether it must go ahead even without a free slot.
 func (s *purgeTimer) beginPurge() (force bool) {
 	force = s.handled >= purgeThreshold || s.deferrals >= maxPurgeDeferrals
 	s.running, s.purging, s.handled, s.dueAt = true, s.handled, 0, time.Time{}
+	s.unanswered = true
 	return force
 }
 
-// endPurge records the result of a purge, and arms the timer again if the purge failed.
-func (s *purgeTimer) endPurge(err error, now time.Time) {
+// endPurge records the result of a purge, and arms the timer again if the purge failed. It reports whether a release
+// must be repeated. A purge that timed out may still arrive, so that decision waits for the next answer.
+func (s *purgeTimer) endPurge(err error, now time.Time) (releaseAgain bool) {
 	s.running = false
 	if errors.Is(err, errNoFreeSlot) {
 		s.handled += s.purging
@@ -55,4 +72,9 @@ func (s *purgeTimer) endPurge(err error, now time.Time) {
 	if err != nil && s.dueAt.IsZero() {
 		s.dueAt = now.Add(purgeRetryDelay)
 	}
+	if err == nil || errors.Is(err, errNoFreeSlot) {
+		releaseAgain = s.overlapped
+		s.unanswered, s.overlapped = false, false
+	}
+	return releaseAgain
 }

@@ -71,3 +71,44 @@ func TestSweeperStopsWaitingForAPlace(t *testing.T) {
 		s.endPurge(errNoFreeSlot, now)
 	}
 }
+
+func TestPurgeWaitsForARelease(t *testing.T) {
+	now := time.Now()
+	var s purgeTimer
+	s.addHandled(1, func() (int, bool) { return 1, true }, now)
+	s.noteRelease(now)
+	if s.isDue(now.Add(missedReleaseDelay)) {
+		t.Error("a purge starts while released messages may enter the redelivery queue")
+	}
+	if !s.isDue(now.Add(releaseGrace + 1)) {
+		t.Error("no purge starts after the grace period")
+	}
+	s.beginPurge()
+	if s.endPurge(nil, now) {
+		t.Error("a release that preceded the purge is repeated")
+	}
+}
+
+func TestReleaseIsRepeatedAfterAnOverlappingPurge(t *testing.T) {
+	now := time.Now()
+	var s purgeTimer
+	s.beginPurge()
+	s.noteRelease(now)
+	if !s.endPurge(nil, now) {
+		t.Error("a release during a purge is not repeated")
+	}
+
+	s.beginPurge()
+	s.endPurge(errors.New("timeout"), now)
+	s.noteRelease(now)
+	s.beginPurge()
+	if !s.endPurge(errNoFreeSlot, now) {
+		t.Error("a release after a purge that timed out is not repeated")
+	}
+
+	s.noteRelease(now)
+	s.beginPurge()
+	if s.endPurge(nil, now) {
+		t.Error("the repeated release causes another one")
+	}
+}
