@@ -38,13 +38,18 @@ func In(zone *time.Location) ScheduleOption {
 // handles its kind, with the usual retries and dead letters. The NATS server keeps the time, so the schedule does not
 // depend on any particular node. spec has one of these forms:
 //
-//	30 3 * * mon-fri      minute, hour, day of month, month, day of week
-//	15 30 3 * * mon-fri   the same with a leading seconds field
-//	@hourly               also @daily, @weekly, @monthly and @yearly
-//	@every 5m             a fixed interval of whole seconds
+//	30 3 * * mon-fri           minute, hour, day of month, month, day of week
+//	15 30 3 * * mon-fri        the same with a leading seconds field
+//	@hourly                    also @daily, @weekly, @monthly and @yearly
+//	@every 5m                  a fixed interval of whole seconds
+//	@at 2030-01-31T15:04:05Z   a single tick
 //
 // Schedule is idempotent, so every node can declare the same schedule at startup. A different spec or message replaces
-// the schedule with that name.
+// the schedule with that name. An @at schedule that has fired does not fire again. If its time has passed before it is
+// first declared, it fires immediately, unless that time is more than 30 days ago.
+//
+// While no node is running, ticks wait in NATS. If they outgrow the schedule's share of the stream, the oldest ones
+// expire, and the node that forwards the rest logs a warning.
 //
 // By default, runs overlap if one takes longer than the interval. Use [ClusterLimit] on the handler to queue ticks
 // instead, or [SkipIfBusy] to skip them.
@@ -76,9 +81,5 @@ func (n *Node) Schedules(ctx context.Context) ([]Schedule, error) {
 
 // Unschedule deletes a schedule. The error wraps [ErrNoSchedule] if no schedule has that name.
 func (n *Node) Unschedule(ctx context.Context, name string) error {
-	err := n.router.RemoveSchedule(ctx, name)
-	if err == nil {
-		n.removeEndMarker(ctx, name)
-	}
-	return prefixError(err)
+	return prefixError(n.router.RemoveSchedule(ctx, name))
 }

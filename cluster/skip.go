@@ -99,15 +99,6 @@ func (n *Node) storeEndMarker(ctx context.Context, m *routing.Msg) {
 	}
 }
 
-// removeEndMarker deletes the end marker of a removed schedule. Errors are ignored, because a leftover marker is
-// harmless.
-func (n *Node) removeEndMarker(ctx context.Context, schedule string) {
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
-	defer cancel()
-	stream, subject := n.endMarkerLocation(schedule)
-	_, _ = streams.Purge(ctx, n.nc, stream, subject, 0)
-}
-
 // endMarkerLocation returns the stream and subject of a schedule's end marker.
 func (n *Node) endMarkerLocation(schedule string) (stream, subject string) {
 	names := wire.Cluster(n.cfg.Cluster)

@@ -104,7 +104,8 @@ func (c *Cluster) deliver(d *due) error {
 	} else {
 		out.Subject = names.Absolute(names.Destination(out.Subject))
 		out.Header.Set(wire.HeaderMsgID, d.Subject+"-"+out.Header.Get(wire.HeaderDelay)+d.again)
-		out.Header.Set(wire.HeaderID, strings.TrimPrefix(d.Subject, names.ScheduleSubject(""))+" before "+d.again)
+		schedule := strings.TrimPrefix(d.Subject, names.ScheduleSubject(""))
+		out.Header.Set(wire.HeaderID, wire.TickID(schedule, out.Header.Get(wire.HeaderDelay), d.again))
 	}
 	_, err := c.js.PublishMsg(c.t.Context(), out)
 	return err

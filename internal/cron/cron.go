@@ -4,7 +4,7 @@
 // Where to look:
 //
 //   - Which forms of schedule are accepted? cron.go, and field.go for the fields of an expression.
-//   - When does a schedule fire next? next.go.
+//   - When does a schedule fire next? next.go. How often? rate.go.
 //   - How does a time.Location become a zone name that the server knows? zone.go.
 package cron
 
@@ -21,6 +21,7 @@ import (
 const (
 	syntaxHint    = `use minute, hour, day, month and weekday, such as "30 3 * * mon-fri", or @daily, or "@every 5m"`
 	maxInterval   = 100 * 365 * 24 * time.Hour // The server's clock overflows in 2262.
+	lastYear      = 2261                       // A later time would overflow and fire immediately.
 	localZoneName = "Local"                    // The server resolves this name to its own zone.
 )
 
@@ -72,8 +73,12 @@ func parseEvery(interval string) (string, error) {
 
 // parseAt validates the timestamp of an @at schedule, which fires once.
 func parseAt(text string) (string, error) {
-	if _, err := time.Parse(time.RFC3339, text); err != nil {
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
 		return "", fmt.Errorf("%q is not a valid time: use an RFC 3339 timestamp such as 2030-01-31T15:04:05Z", text)
+	}
+	if at.Year() > lastYear {
+		return "", fmt.Errorf("%q is too far in the future: use a time up to the year %d", text, lastYear)
 	}
 	return "@at " + text, nil
 }

@@ -53,6 +53,7 @@ func TestErrors(t *testing.T) {
 		{"@reboot", "", "@reboot", "@daily"},
 		{"@daily 3", "", "@daily 3", "alone"},
 		{"@at noon", "", `"noon"`, "2030-01-31T15:04:05Z"},
+		{"@at 9999-01-01T00:00:00Z", "", "9999", "2261"},
 		{"@every 5", "", `"5"`, "5m"},
 		{"@every", "", `""`, "5m"},
 		{"@every 1.5s", "", "1.5s", "whole seconds"},

@@ -37,7 +37,8 @@ func compare(have, want jetstream.StreamConfig) error {
 	check(have.MaxBytes > 0, "size", "unlimited", "limited", fmt.Sprintf("--max-bytes=%d", defaultBytes))
 	check(republish(have) == republish(want), "republish", republish(have), republish(want), republishFlags(want))
 	allowed(have.AllowMsgSchedules, want.AllowMsgSchedules, "message schedules", "--allow-schedules")
-	allowed(have.AllowMsgTTL, want.AllowMsgTTL, "message TTL", "--allow-msg-ttl")
+	// Schedules work without TTLs, and package store enables them when a schedule needs one.
+	allowed(have.AllowMsgTTL, want.AllowMsgTTL && !want.AllowMsgSchedules, "message TTL", "--allow-msg-ttl")
 	check(have.SubjectDeleteMarkerTTL >= want.SubjectDeleteMarkerTTL, "TTL of delete markers", have.SubjectDeleteMarkerTTL, want.SubjectDeleteMarkerTTL, "--subject-del-markers-ttl="+want.SubjectDeleteMarkerTTL.String())
 	allowed(have.AllowDirect, want.AllowDirect, "direct get", "--allow-direct")
 	allowed(have.AllowRollup, want.AllowRollup, "rollup", "--allow-rollup")

@@ -18,7 +18,8 @@
 //   - Where is a retry scheduled? scheduleRetry in retry.go. Whether to retry, and with what backoff, is decided by
 //     [handler.Runner.Next].
 //   - How does a message become a dead letter? deadletter.go.
-//   - How does a due retry, delayed message or tick reach its destination? forward.go.
+//   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
+//     fire it? watchdog.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go. How many messages does it request? window.go.
 //   - How is a handler started, and what happens when it returns? handle.go. Keyed messages: keyed.go.
 //   - What if a handler runs for more than a minute? backup.go.

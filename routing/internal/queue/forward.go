@@ -23,6 +23,7 @@ func (q *Queue) forwardDue(m *message) {
 		destination = string(store.Chosen(to)) + "." + m.Kind
 	}
 	err := q.Forward(q.ctx, m.Entry, destination)
+	q.RecordTick(q.ctx, m.Entry)
 	switch {
 	case errors.Is(err, outcome.ErrFull):
 		m.finish(q.requeueLater(q.ctx, m, fullRetryDelay, m.Failures))

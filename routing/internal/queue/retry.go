@@ -21,7 +21,9 @@ func (q *Queue) scheduleRetry(m *message, err error, delay time.Duration, copied
 	q.Log.Info("a handler failed", "kind", m.Kind, "id", m.ID, "attempt", m.Failures+1, "pause", delay, "err", err)
 	storeErr := q.storeRetry(q.ctx, m, delay, m.Failures+1)
 	verdict := q.ackIfStored(m, storeErr, delay)
-	if (errors.Is(storeErr, outcome.ErrFull) || errors.Is(storeErr, outcome.ErrTooLarge)) && !copied {
+	noSpace := errors.Is(storeErr, outcome.ErrFull) || errors.Is(storeErr, outcome.ErrTooLarge) ||
+		store.IsOutOfStorage(storeErr)
+	if noSpace && !copied {
 		go q.retryInPlace(m, delay)
 		return
 	}

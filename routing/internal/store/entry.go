@@ -96,7 +96,7 @@ func idOf(h nats.Header) string {
 	id := cmp.Or(h.Get(HeaderID), h.Get(wire.HeaderMsgID))
 	if next := h.Get(wire.HeaderScheduleNext); id == "" && next != "" {
 		subject := h.Get(wire.HeaderScheduler)
-		return subject[strings.LastIndexByte(subject, '.')+1:] + " before " + next
+		return wire.TickID(subject[strings.LastIndexByte(subject, '.')+1:], h.Get(wire.HeaderDelay), next)
 	}
 	return id
 }

@@ -3,14 +3,17 @@ package store
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/cron"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
@@ -32,8 +35,8 @@ type Schedule struct {
 }
 
 // SetSchedule creates a schedule or replaces the one with the same name. An identical schedule is left untouched,
-// because storing it again would restart an @every interval. The error wraps outcome.ErrSchedule if the server rejects
-// the expression or the time zone.
+// because storing it again would restart an @every interval. So is an @at schedule that has already fired. The error
+// wraps outcome.ErrSchedule if the server rejects the expression or the time zone.
 func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 	m := &nats.Msg{Subject: s.names.ScheduleSubject(c.Name), Header: nats.Header{}, Data: c.Data}
 	maps.Copy(m.Header, c.Header)
@@ -48,32 +51,118 @@ func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 	if c.Skip {
 		m.Header[wire.HeaderSkip] = []string{c.Name}
 	}
-	return streams.Patiently(ctx, func(ctx context.Context) error {
-		old, ok, err := streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{LastBySubj: m.Subject})
-		if err != nil || ok && sameSchedule(old, m) {
-			return err
-		}
-		if _, err := s.reserveLaterSpace(ctx, len(m.Data)); err != nil {
-			return err
-		}
-		_, err = s.publishOnce(ctx, m)
-		switch {
-		case streams.Code(err) == jetstream.JSErrCodeSchedulePatternInvalid:
-			return fmt.Errorf("%w %s: no date matches %q (%w)", outcome.ErrSchedule, c.Name, c.Spec, err)
-		case streams.Code(err) == streams.CodeZone:
-			return fmt.Errorf("%w %s: the NATS server does not know the time zone %q: "+
-				"use an IANA name such as Europe/Berlin, and make sure that tzdata is installed on the server (%w)",
-				outcome.ErrSchedule, c.Name, c.Zone, err)
-		}
+	var info *laterInfo
+	err := streams.Patiently(ctx, func(ctx context.Context) (err error) {
+		info, err = s.putSchedule(ctx, c, m)
 		return err
 	})
+	if err != nil || info == nil {
+		return err
+	}
+	if err := s.balanceRetention(ctx, info); err != nil && !errors.Is(err, errCannotExpire) {
+		s.Log.Warn("cannot adjust the retention of scheduled ticks; retrying in the background", "err", err)
+	}
+	return nil
 }
 
-// sameSchedule reports whether the stored schedule old equals m. The sender is ignored, because every node may declare
-// the same schedule.
+// putSchedule makes one attempt to store m, the encoded form of c. It returns the state of LATER, or nil if the
+// declaration is a repetition that cannot affect the retention of any schedule.
+func (s *Store) putSchedule(ctx context.Context, c Schedule, m *nats.Msg) (*laterInfo, error) {
+	old, exists, err := streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{LastBySubj: m.Subject})
+	if err != nil {
+		return nil, err
+	}
+	unchanged := exists && sameSchedule(old, m)
+	at, oneShot := cron.At(c.Spec)
+	if unchanged && !oneShot && s.balancedShare.Load() != 0 {
+		return nil, nil
+	}
+	info, err := s.inspectLater(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if oneShot && old.Header.Get(wire.HeaderSchedule) != c.Spec {
+		fired, err := s.hasFired(ctx, c, info.TimeStamp.Sub(at))
+		if fired && exists { // The declaration still replaces the previous schedule with its name.
+			_, err = s.Purge(ctx, Later, m.Subject, old.Seq+1)
+		}
+		if fired || err != nil {
+			return nil, err
+		}
+	}
+	if !exists {
+		info.Schedules++
+	}
+	if !unchanged {
+		if _, err := s.reserveLaterSpace(ctx, len(m.Data)); err != nil {
+			return nil, err
+		}
+		s.setRetention(ctx, info, m)
+		if _, err := s.publishOnce(ctx, m); err != nil {
+			return nil, explainScheduleError(c, err)
+		}
+	}
+	if oneShot {
+		err = s.recordOneShot(ctx, info, c, at)
+	}
+	return info, err
+}
+
+// explainScheduleError wraps outcome.ErrSchedule around err if it means that the server rejected the spec or the zone.
+func explainScheduleError(c Schedule, err error) error {
+	switch streams.Code(err) {
+	case jetstream.JSErrCodeSchedulePatternInvalid:
+		return fmt.Errorf("%w %s: no date matches %q (%w)", outcome.ErrSchedule, c.Name, c.Spec, err)
+	case streams.CodeZone:
+		return fmt.Errorf("%w %s: the NATS server does not know the time zone %q: "+
+			"use an IANA name such as Europe/Berlin, and make sure that tzdata is installed on the server (%w)",
+			outcome.ErrSchedule, c.Name, c.Zone, err)
+	}
+	return err
+}
+
+// oneShotMemory is how long after its time an @at schedule is remembered. The server deletes such a schedule when it
+// fires, and fires one with a past time immediately. Without a record, every new declaration would run it again.
+const oneShotMemory = 30 * 24 * time.Hour
+
+// hasFired reports whether an @at schedule that is not stored has fired before. age is how long ago it was due.
+func (s *Store) hasFired(ctx context.Context, c Schedule, age time.Duration) (bool, error) {
+	if age < 0 {
+		return false, nil
+	}
+	if age > oneShotMemory {
+		s.Log.Warn("ignoring an @at schedule whose time passed more than 30 days ago", "schedule", c.Name, "spec", c.Spec)
+		return true, nil
+	}
+	subject := s.names.ScheduleRecordSubject(c.Name, wire.OneShotRecord)
+	record, _, err := streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{LastBySubj: subject})
+	return string(record.Data) == c.Spec, err
+}
+
+// recordOneShot records that an @at schedule has been stored.
+func (s *Store) recordOneShot(ctx context.Context, info *laterInfo, c Schedule, at time.Time) error {
+	m := s.newScheduleRecord(c.Name, wire.OneShotRecord, c.Spec)
+	if info.Config.AllowMsgTTL && at.Before(latestDueTime) {
+		ttl := max(at.Sub(info.TimeStamp), 0) + oneShotMemory + time.Second // The server rounds down to seconds.
+		m.Header[wire.HeaderTTL] = []string{ttl.String()}
+	}
+	_, err := s.publishOnce(ctx, m)
+	return err
+}
+
+// newScheduleRecord returns a message that replaces one of the records about a schedule.
+func (s *Store) newScheduleRecord(schedule, record, data string) *nats.Msg {
+	return &nats.Msg{
+		Subject: s.names.ScheduleRecordSubject(schedule, record), Data: []byte(data),
+		Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
+	}
+}
+
+// sameSchedule reports whether the stored schedule old equals m. It ignores the sender, because every node may declare
+// the same schedule, and the retention, which is not part of the declaration.
 func sameSchedule(old streams.Message, m *nats.Msg) bool {
 	for name, values := range m.Header {
-		if name != wire.HeaderFrom && !slices.Equal(old.Header[name], values) {
+		if name != wire.HeaderFrom && name != wire.HeaderScheduleTTL && !slices.Equal(old.Header[name], values) {
 			return false
 		}
 	}
@@ -101,7 +190,7 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 			if ok {
 				_, kind := wire.ParseDestination(s.names.Destination(m.Header.Get(wire.HeaderScheduleTarget)))
 				all = append(all, Schedule{
-					Name: strings.TrimPrefix(subject, s.names.ScheduleSubject("")),
+					Name: s.scheduleName(subject),
 					Spec: m.Header.Get(wire.HeaderSchedule), Zone: m.Header.Get(wire.HeaderScheduleZone),
 					Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(wire.HeaderSkip) != "",
 				})
@@ -113,7 +202,14 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 	return all, err
 }
 
-// RemoveSchedule removes a schedule. It returns outcome.ErrNoSchedule if there is none with that name.
+// RemoveSchedule removes a schedule and the records about it. It returns outcome.ErrNoSchedule if there is none with
+// that name.
 func (s *Store) RemoveSchedule(ctx context.Context, name string) error {
-	return s.purgeScheduled(ctx, s.names.ScheduleSubject(name), outcome.ErrNoSchedule)
+	if err := s.purgeScheduled(ctx, s.names.ScheduleSubject(name), outcome.ErrNoSchedule); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	defer cancel()
+	_, _ = s.Purge(ctx, Later, s.names.ScheduleRecordSubject(name, "*"), 0) // Leftover records are harmless.
+	return nil
 }

@@ -1,0 +1,35 @@
+package wire
+
+import (
+	"fmt"
+	"hash/fnv"
+)
+
+// Headers that NATS defines for the expiry of single messages.
+const (
+	HeaderTTL         = "Nats-TTL"          // How long the server keeps the message.
+	HeaderScheduleTTL = "Nats-Schedule-TTL" // The HeaderTTL that the server gives each tick of a schedule.
+)
+
+// The records that nodes keep about a schedule, as [Cluster.ScheduleRecordSubject] takes them.
+const (
+	// NextTickRecord holds the stream sequence of the latest forwarded tick, a space, and its HeaderScheduleNext.
+	NextTickRecord = "next"
+	// OneShotRecord holds the HeaderSchedule of an @at schedule, and outlives the schedule itself.
+	OneShotRecord = "at"
+)
+
+// ScheduleRecordSubject returns the subject of a record about a schedule. The record "*" matches all of them, including
+// [Cluster.LastTickSubject].
+func (c Cluster) ScheduleRecordSubject(schedule, record string) string {
+	return c.ScheduleSubject(schedule) + "." + record
+}
+
+// TickID returns the message ID of a tick, given the name of its schedule and the tick's HeaderDelay and
+// HeaderScheduleNext. The server does not say when a tick was due, only when the next one will be. Two specs can agree
+// on that, so the ID also contains a hash of the spec.
+func TickID(schedule, spec, next string) string {
+	h := fnv.New32a()
+	h.Write([]byte(spec))
+	return fmt.Sprintf("%s before %s %08x", schedule, next, h.Sum32())
+}

@@ -1,0 +1,203 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"math/bits"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/cron"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// The server stores every tick in LATER, even if no node is running to forward it, and a full LATER evicts its oldest
+// messages: the schedules and the delayed messages. To prevent that, ticks expire. All schedules together get a third
+// of LATER, in equal shares, and a schedule's retention is the time that its ticks need to fill its share.
+
+const (
+	// unlimitedRetention is the retention from which on ticks are stored without an expiry.
+	unlimitedRetention = 365 * 24 * time.Hour
+	// maxIntervalShift is how far changing the retention may shift an @every schedule, whose interval restarts whenever
+	// it is stored.
+	maxIntervalShift = time.Minute
+	// minRetainedTicks is how many ticks a share must hold for reportExpiredTicks to notice every expiry.
+	minRetainedTicks = 3
+	// expiryLogInterval limits the rate of the warnings about retention.
+	expiryLogInterval = time.Minute
+)
+
+var (
+	errNoProvision = errors.New("this node does not change streams, because NoProvision is set")
+	// errCannotExpire stops the adjustment of further schedules. setRetention has already logged the cause.
+	errCannotExpire = errors.New("the stream does not allow per-message TTLs")
+)
+
+// laterInfo is the state of LATER.
+type laterInfo struct {
+	jetstream.StreamInfo
+	Schedules int                 `json:"total"`
+	Error     *jetstream.APIError `json:"error"`
+}
+
+// inspectLater returns the state of LATER. nats.go would download the name of every schedule to count them, so this
+// asks for a page of names beyond the last one.
+func (s *Store) inspectLater(ctx context.Context) (*laterInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	defer cancel()
+	subject := "$JS.API.STREAM.INFO." + s.Stream(Later)
+	request := fmt.Appendf(nil, `{"subjects_filter":%q,"offset":%d}`, s.names.ScheduleSubject("*"), math.MaxInt32)
+	reply, err := s.NC.RequestWithContext(ctx, subject, request)
+	if err != nil {
+		return nil, streams.Unanswered(s.NC, err, subject)
+	}
+	var info laterInfo
+	if err := json.Unmarshal(reply.Data, &info); err != nil {
+		return nil, err
+	}
+	if info.Error != nil {
+		return nil, info.Error
+	}
+	return &info, nil
+}
+
+// tickShare returns how many bytes the ticks of one schedule may occupy. It rounds the number of schedules up to a
+// power of two, so that adding a schedule rarely changes the share of the others.
+func (i *laterInfo) tickShare() int64 {
+	return i.Config.MaxBytes / 3 >> bits.Len(uint(max(i.Schedules, 1)-1))
+}
+
+// tickSize returns an upper bound of the space that one tick of a schedule occupies.
+func tickSize(h nats.Header, data []byte) int64 {
+	size := len(data) + headerAllowance
+	for name, values := range h {
+		if wire.IsNATSHeader(name) {
+			continue
+		}
+		for _, value := range values {
+			size += len(name) + len(value) + len(": \r\n")
+		}
+	}
+	return int64(size)
+}
+
+// retentionFor returns how long the ticks of a schedule may be kept, given the size of one tick. It leaves space for
+// one more tick, because the server removes expired messages with a small delay.
+func (i *laterInfo) retentionFor(h nats.Header, size int64) time.Duration {
+	ticks := min(max(i.tickShare()/size-1, 1), math.MaxInt32)
+	return min(cron.Span(h.Get(wire.HeaderSchedule), int(ticks)), unlimitedRetention)
+}
+
+// needsNewRetention reports whether a stored schedule should be stored again now to change its retention. A retention
+// is lengthened only if it is far too short, so that it does not flap. An @every schedule waits until just after a tick.
+func (i *laterInfo) needsNewRetention(h nats.Header, size int64, lastTick time.Time) bool {
+	if min(i.TimeStamp.Sub(lastTick), cron.Interval(h.Get(wire.HeaderSchedule))) > maxIntervalShift {
+		return false
+	}
+	have, err := time.ParseDuration(h.Get(wire.HeaderScheduleTTL))
+	if err != nil {
+		have = unlimitedRetention
+	}
+	want := i.retentionFor(h, size)
+	return have > want || have <= want/4
+}
+
+// setRetention sets or removes the expiry of ticks in the header of a schedule that is about to be stored. It returns
+// false, after a warning, if the schedule needs an expiry that LATER does not allow.
+func (s *Store) setRetention(ctx context.Context, info *laterInfo, m *nats.Msg) bool {
+	delete(m.Header, wire.HeaderScheduleTTL)
+	size := tickSize(m.Header, m.Data)
+	retention := info.retentionFor(m.Header, size)
+	if retention == unlimitedRetention {
+		return true
+	}
+	advice := "nats stream edit " + s.Stream(Later)
+	if err := s.allowExpiry(ctx, info); err != nil {
+		s.warnAboutRetention("ticks cannot expire, so they may evict delayed messages while no node is running",
+			"schedule", s.scheduleName(m.Subject), "fix", advice+" --allow-msg-ttl", "err", err)
+		return false
+	}
+	if minRetainedTicks*size > info.tickShare() {
+		s.warnAboutRetention("schedule is too large for its stream; ticks may be dropped or evict delayed messages",
+			"schedule", s.scheduleName(m.Subject), "fix", advice+" --max-bytes")
+	}
+	m.Header[wire.HeaderScheduleTTL] = []string{retention.String()}
+	return true
+}
+
+// allowExpiry enables per-message TTLs on a LATER that was created without them.
+func (s *Store) allowExpiry(ctx context.Context, info *laterInfo) error {
+	if info.Config.AllowMsgTTL {
+		return nil
+	}
+	if s.Streams.NoProvision {
+		return errNoProvision
+	}
+	// Half of AnswerWait leaves the caller time to store the schedule if this node may not update the stream.
+	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait/2)
+	defer cancel()
+	config := info.Config
+	config.AllowMsgTTL = true
+	if _, err := s.JS.UpdateStream(ctx, config); err != nil {
+		return err
+	}
+	info.Config = config
+	return nil
+}
+
+// balanceRetention adjusts the retention of all schedules, unless this Store has already done so for the current share.
+// If it is interrupted, the [Watchdog] completes the work.
+func (s *Store) balanceRetention(ctx context.Context, info *laterInfo) error {
+	if s.balancedShare.Swap(info.tickShare()) == info.tickShare() {
+		return nil
+	}
+	all := streams.Query{Seq: 1, NextBySubj: s.names.ScheduleSubject("*")}
+	for m, err := range streams.All(ctx, s.NC, s.Stream(Later), all) {
+		if err == nil && info.needsNewRetention(m.Header, tickSize(m.Header, m.Data), m.Time) {
+			err = s.changeRetention(ctx, info, m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeRetention stores a schedule again with the retention that its share allows.
+func (s *Store) changeRetention(ctx context.Context, info *laterInfo, schedule streams.Message) error {
+	m := replacementFor(schedule)
+	if !s.setRetention(ctx, info, m) {
+		return errCannotExpire
+	}
+	return s.replace(ctx, m)
+}
+
+// reportExpiredTicks warns if a tick has waited for so long that earlier ticks of its schedule may have expired. The
+// server drops those without a trace.
+func (s *Store) reportExpiredTicks(tick *Entry) {
+	retention, err := time.ParseDuration(tick.Header.Get(wire.HeaderTTL))
+	if err == nil && time.Since(tick.Time) >= retention/2 {
+		s.warnAboutRetention("ticks piled up while no node forwarded them; those older than the retention were dropped",
+			"schedule", s.scheduleName(tick.Header.Get(wire.HeaderScheduler)), "retention", retention)
+	}
+}
+
+// warnAboutRetention logs each message at most once per expiryLogInterval.
+func (s *Store) warnAboutRetention(msg string, attrs ...any) {
+	if last, ok := s.lastWarnings.Load(msg); !ok || time.Since(last.(time.Time)) > expiryLogInterval {
+		s.lastWarnings.Store(msg, time.Now())
+		s.Log.Warn(msg, attrs...)
+	}
+}
+
+// scheduleName returns the name of the schedule with the given subject.
+func (s *Store) scheduleName(subject string) string {
+	return strings.TrimPrefix(subject, s.names.ScheduleSubject(""))
+}

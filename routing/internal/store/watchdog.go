@@ -1,0 +1,207 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/cron"
+	"github.com/catga/catga-go/internal/headers"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	// firingTime is how long a healthy server may take to fire a message that is due.
+	firingTime = 2 * time.Second
+	// maxStaleEntries is how many canceled messages the index may hold, beyond the size of LATER, before it is rebuilt.
+	maxStaleEntries = 10_000
+)
+
+// Watchdog restarts the delayed messages, retries and schedules that the server has stopped firing.
+//
+// nats-server tries only once to store a message that is due. If that fails, because the server or the account is out
+// of storage, it treats the message as in flight until it restarts or the message is stored again. Nothing reports
+// this to a client, so the Watchdog keeps an index of the due times in LATER, reading each message once, and stores
+// overdue messages again. It also keeps the retention of ticks up to date.
+//
+// One node per cluster should run a Watchdog. A second one is harmless, because each write is conditional or
+// deduplicated. A Watchdog is not safe for concurrent use.
+type Watchdog struct {
+	s         *Store
+	started   time.Time // of the first Check, by the server's clock like all times here
+	lastCheck time.Time
+
+	cursor    uint64                      // the sequence up to which LATER is indexed
+	delayed   map[uint64]time.Time        // due times of the messages that fire once, by sequence
+	schedules map[string]*watchedSchedule // recurring schedules, by name
+}
+
+// NewWatchdog returns a Watchdog. It does nothing between calls of Check.
+func (s *Store) NewWatchdog() *Watchdog { return &Watchdog{s: s} }
+
+// Check restarts whatever was already overdue at the previous Check. The server answered then, so it has had the time
+// since to catch up, even after an outage.
+func (w *Watchdog) Check(ctx context.Context) error {
+	info, err := w.s.inspectLater(ctx)
+	if err != nil {
+		return err
+	}
+	if c := info.Config; w.started.IsZero() && (c.MaxAge > 0 || c.MaxMsgs > 0 || c.MaxMsgsPerSubject > 0) {
+		w.s.Log.Warn("the stream of delayed messages has an age or message limit, which drops messages and schedules",
+			"fix", "nats stream edit "+c.Name+" --max-age=0 --max-msgs=-1 --max-msgs-per-subject=-1")
+	}
+	horizon := w.lastCheck.Add(-firingTime)
+	w.started, w.lastCheck = cmp.Or(w.started, info.TimeStamp), info.TimeStamp
+	if err := w.updateIndex(ctx, info); err != nil {
+		return err
+	}
+	return errors.Join(w.restartDelayed(ctx, horizon), w.restartSchedules(ctx, info, horizon), w.adjustRetention(ctx, info))
+}
+
+// updateIndex adds the messages that were stored in LATER since the last call.
+func (w *Watchdog) updateIndex(ctx context.Context, info *laterInfo) error {
+	last := info.State.LastSeq
+	restored := last < w.cursor
+	if w.delayed == nil || restored || uint64(len(w.delayed)+len(w.schedules)) > 2*info.State.Msgs+maxStaleEntries {
+		w.cursor, w.delayed, w.schedules = 0, map[uint64]time.Time{}, map[string]*watchedSchedule{}
+	}
+	for w.cursor < last && info.State.Msgs > 0 {
+		m, ok, err := w.s.nextDelayed(ctx, w.cursor+1)
+		if err != nil {
+			return err
+		}
+		if !ok {
+			break
+		}
+		w.cursor = m.Seq
+		spec := m.Header.Get(wire.HeaderSchedule)
+		name, record, _ := strings.Cut(w.s.scheduleName(m.Subject), ".")
+		if at, ok := cron.At(spec); ok {
+			w.delayed[m.Seq] = laterOf(at, m.Time)
+		} else if spec != "" && m.Subject == w.s.names.ScheduleSubject(name) {
+			w.schedules[name] = watchSchedule(m)
+		} else if schedule := w.schedules[name]; schedule != nil && record == wire.NextTickRecord {
+			schedule.applyRecord(m)
+		}
+	}
+	w.cursor = max(w.cursor, last)
+	return nil
+}
+
+// restartDelayed stores the delayed messages again that were due before horizon and are still in LATER.
+func (w *Watchdog) restartDelayed(ctx context.Context, horizon time.Time) (err error) {
+	var overdue []uint64
+	for seq, due := range w.delayed {
+		if due.Before(horizon) {
+			overdue = append(overdue, seq)
+		}
+	}
+	slices.Sort(overdue)
+	restarted := 0
+	defer func() {
+		if restarted > 0 {
+			w.s.Log.Warn("restarted overdue delayed messages; NATS may have been out of storage", "messages", restarted)
+		}
+	}()
+	var next streams.Message // Normally all of them have fired, and one request skips the whole gap.
+	for _, seq := range overdue {
+		if next.Seq < seq {
+			var ok bool
+			if next, ok, err = w.s.nextDelayed(ctx, seq); err != nil {
+				return err
+			} else if !ok {
+				next.Seq = w.cursor + 1
+			}
+		}
+		if next.Seq == seq {
+			switch err := w.s.replace(ctx, replacementFor(next)); {
+			case err == nil:
+				restarted++
+			case IsOutOfStorage(err) || !streams.Final(err):
+				return err
+			default: // One message that can never be stored again must not block the others.
+				w.s.Log.Error("cannot restart an overdue delayed message", "subject", next.Subject, "err", err)
+			}
+		}
+		delete(w.delayed, seq)
+	}
+	return nil
+}
+
+// adjustRetention changes the retention of the schedules whose share of LATER has changed.
+func (w *Watchdog) adjustRetention(ctx context.Context, info *laterInfo) error {
+	for _, name := range slices.Sorted(maps.Keys(w.schedules)) {
+		schedule := w.schedules[name]
+		if !info.needsNewRetention(schedule.header, schedule.tickSize, schedule.lastTick) {
+			continue
+		}
+		m, ok, err := w.loadSchedule(ctx, name)
+		if ok {
+			err = w.s.changeRetention(ctx, info, m)
+		}
+		if errors.Is(err, errCannotExpire) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadSchedule reads an indexed schedule. If it has been removed or replaced, loadSchedule drops it from the index and
+// returns false.
+func (w *Watchdog) loadSchedule(ctx context.Context, name string) (streams.Message, bool, error) {
+	m, _, err := streams.Get(ctx, w.s.NC, w.s.Stream(Later), streams.Query{LastBySubj: w.s.names.ScheduleSubject(name)})
+	if err != nil {
+		return m, false, fmt.Errorf("read schedule %s: %w", name, err)
+	}
+	if m.Seq != w.schedules[name].seq {
+		delete(w.schedules, name)
+		return m, false, nil
+	}
+	return m, true, nil
+}
+
+// nextDelayed returns the first delayed message, schedule or schedule record with a sequence of at least seq.
+func (s *Store) nextDelayed(ctx context.Context, seq uint64) (streams.Message, bool, error) {
+	return streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{Seq: seq, NextBySubj: s.names.Subject(wire.Delayed, ">")})
+}
+
+// replacementFor returns a copy of a delayed message or schedule that the server accepts only while the original is
+// still stored. It can therefore neither revive a canceled message nor overwrite a newer one.
+func replacementFor(m streams.Message) *nats.Msg {
+	header := nats.Header{jetstream.ExpectedLastSubjSeqHeader: {strconv.FormatUint(m.Seq, 10)}}
+	for name, values := range m.Header {
+		if strings.HasPrefix(name, wire.HeaderSchedule) || !wire.IsNATSHeader(name) && headers.IsValid(name) {
+			header[name] = values
+		}
+	}
+	return &nats.Msg{Subject: m.Subject, Header: header, Data: m.Data}
+}
+
+// replace publishes a result of replacementFor. It is not an error if the original is gone.
+func (s *Store) replace(ctx context.Context, m *nats.Msg) error {
+	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	defer cancel()
+	if _, err := s.publishOnce(ctx, m); !streams.Changed(err) {
+		return err
+	}
+	return nil
+}
+
+func laterOf(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
