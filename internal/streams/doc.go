@@ -6,6 +6,7 @@
 // streams concurrently.
 //
 //   - ensure.go creates missing streams, and size.go chooses their size and storage type.
+//   - layout.go turns an entry of wire.Layout into a stream configuration.
 //   - compare.go checks the settings of existing streams, and version.go the server's version.
 //   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
 //   - permission.go finds the permissions that a user lacks.

@@ -39,7 +39,7 @@ func (t *Topics) Stream() []jetstream.StreamConfig {
 // streamConfig returns the configuration of the stream that holds all topics. Each topic is a single subject, with the
 // kind in a header, because the server links each republished message to its predecessor under the same subject.
 func streamConfig(cluster string) jetstream.StreamConfig {
-	return wire.Cluster(cluster).StreamConfig(wire.Topics, jetstream.StreamConfig{
+	return streams.Config(wire.Cluster(cluster), wire.Topics, jetstream.StreamConfig{
 		AllowDirect: true, AllowAtomicPublish: true,
 		MaxMsgsPerSubject: topicSize, MaxAge: 30 * 24 * time.Hour, // A full stream evicts its oldest messages.
 	})

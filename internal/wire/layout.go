@@ -3,8 +3,6 @@ package wire
 import (
 	"iter"
 	"strings"
-
-	"github.com/nats-io/nats.go/jetstream"
 )
 
 // Cluster is the name of a Catga cluster. Its methods return the names of the cluster's streams and subjects.
@@ -149,22 +147,25 @@ func ParseStream(name string) (Cluster, StreamLayout, bool) {
 	return "", StreamLayout{}, false
 }
 
-// StreamConfig returns cfg with the name, the subjects and the republish rule of a stream filled in.
-func (c Cluster) StreamConfig(s Stream, cfg jetstream.StreamConfig) jetstream.StreamConfig {
+// StoredSubjects returns wildcards for the subjects that a stream stores.
+func (c Cluster) StoredSubjects(s Stream) (subjects []string) {
+	if s.layout().IsBucket() {
+		return []string{c.KeySubject(s, ">")}
+	}
+	for _, f := range s.layout().families {
+		subjects = append(subjects, c.Subject(f, ">"))
+	}
+	return subjects
+}
+
+// RepublishSubject returns the wildcard to which the server republishes the first of a stream's [Cluster.StoredSubjects],
+// or "" if it republishes nothing. headersOnly reports whether it omits the bodies.
+func (c Cluster) RepublishSubject(s Stream) (destination string, headersOnly bool) {
 	l := s.layout()
-	cfg.Name, cfg.Subjects, cfg.RePublish = c.Stream(s), nil, nil
-	if l.IsBucket() {
-		cfg.Subjects = []string{c.KeySubject(s, ">")}
+	if l.republishTo == "" {
+		return "", false
 	}
-	for _, f := range l.families {
-		cfg.Subjects = append(cfg.Subjects, c.Subject(f, ">"))
-	}
-	if l.republishTo != "" {
-		cfg.RePublish = &jetstream.RePublish{
-			Source: cfg.Subjects[0], Destination: c.Subject(l.republishTo, ">"), HeadersOnly: l.headersOnly,
-		}
-	}
-	return cfg
+	return c.Subject(l.republishTo, ">"), l.headersOnly
 }
 
 // StreamOf returns the name of the message stream that stores a subject, or "" if none does.

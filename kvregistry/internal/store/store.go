@@ -56,7 +56,7 @@ func New(nc *nats.Conn, cluster wire.Cluster, replicas int, mustExist bool) *Sto
 // increasing even if a bucket is lost and recreated.
 func (s *Store) Create(ctx context.Context) error {
 	configure := func(bucket protocol.Stream, contents string, maxBytes int64) jetstream.StreamConfig {
-		return protocol.Cluster(s.cluster).StreamConfig(bucket, jetstream.StreamConfig{
+		return streams.Config(protocol.Cluster(s.cluster), bucket, jetstream.StreamConfig{
 			Description: contents + " of the Catga cluster " + string(s.cluster),
 			Discard:     jetstream.DiscardNew, MaxMsgsPerSubject: 1, MaxMsgs: -1, MaxBytes: maxBytes,
 			AllowRollup: true, AllowDirect: true,
