@@ -103,8 +103,8 @@ func fetchOverview(ctx context.Context, node *cluster.Node) (cluster.Overview, e
 // that sums over nodes count each message once.
 func reportsClusterMetrics(node *cluster.Node) bool {
 	members := node.Members()
-	return node.Self().State == "" || len(members) > 0 &&
-		slices.MinFunc(members, func(a, b cluster.Member) int { return cmp.Compare(a.Incarnation, b.Incarnation) }).ID == node.ID()
+	byAge := func(a, b cluster.Member) int { return cmp.Compare(a.Incarnation, b.Incarnation) }
+	return node.Self().State == "" || len(members) > 0 && slices.MinFunc(members, byAge).ID == node.ID()
 }
 
 func countMembersByState(v cluster.View, now time.Time) map[string]int {

@@ -180,7 +180,8 @@ func (i *importer) storeAndAck(ctx context.Context, entries []goredis.XMessage) 
 // indefinitely, with a backoff of up to 5 seconds. Delivery is at least once: after a failure, the stream may contain
 // two entries with the same ID field. Call Export before Join.
 func Export(n *cluster.Node, db *goredis.Client, kind, stream string, opts ...cluster.HandleOption) {
-	opts = append([]cluster.HandleOption{cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever, Max: maxExportBackoff})}, opts...)
+	retry := cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever, Max: maxExportBackoff})
+	opts = append([]cluster.HandleOption{retry}, opts...)
 	n.HandleRaw(kind, func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
 		return cluster.Raw{}, addAdvice(db.XAdd(ctx, &goredis.XAddArgs{
 			Stream: stream, Values: []any{"ID", m.ID, "Kind", kind, "Body", m.Body.Data},

@@ -48,8 +48,7 @@ func testFaults(t *testing.T, db *database) {
 		t.Fatal(err)
 	}
 	random, begin := rand.New(rand.NewPCG(natstest.Seed(), uint64(len(t.Name())))), time.Now() // other faults for each database
-	// Faults happen at random moments and last for a random time.
-	rest := func(most int) { time.Sleep(time.Duration(random.IntN(most)) * time.Millisecond) }
+	rest := func(most int) { time.Sleep(time.Duration(random.IntN(most)) * time.Millisecond) } // Faults take time.
 	for time.Since(begin) < *faultsFor {
 		rest(4000)
 		w, server := workers[random.IntN(len(workers))], nats.Servers[random.IntN(len(nats.Servers))]
