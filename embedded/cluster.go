@@ -21,56 +21,56 @@ import (
 	"github.com/catga/catga-go/internal/setting"
 )
 
-// Cluster makes a server one of three or five that replicate their streams. Use the same Cluster on
-// all of them. Other processes connect as clients. The zero value is a single server.
+// Cluster makes a server one of three or five that replicate their streams. Use the same Cluster on all of them; any
+// further processes connect as clients. The zero value means a standalone server.
 type Cluster struct {
-	// Name is the name of the cluster of servers, 1 to 64 of A-Z a-z 0-9 _ -. Empty: no cluster.
+	// Name is the name of the NATS cluster: 1 to 64 characters from A-Z, a-z, 0-9, _ and -. If it is empty, clustering
+	// is off.
 	Name string
 
-	// Addr is the host:port where the other servers connect, usually :6222. An empty host means all
-	// interfaces. The port is the one in Peers.
+	// Addr is the host:port on which this server accepts its peers, usually :6222. An empty host means all interfaces.
+	// The port must match this server's entry in Peers.
 	Addr string
 
-	// Peers are the addresses of all three or five servers as host:port, including this one. Or it is
-	// one DNS name that resolves to all of them, like a headless service of Kubernetes: see Servers.
+	// Peers lists the host:port of all three or five servers, including this one. Alternatively it holds a single entry
+	// whose DNS name resolves to all of them, such as a headless Kubernetes Service (see Servers).
 	Peers []string
 
-	// Servers is the number of servers when the cluster starts for the first time. 0: as many as
-	// Peers, or 3 if Peers is one name. A server with an empty directory waits until the name resolves
-	// to that many addresses.
+	// Servers is the initial size of the cluster. The default is len(Peers), or 3 if Peers is a single DNS name. A
+	// server with an empty directory waits until that name resolves to this many addresses.
 	Servers int
 
-	// Secret is the password that servers show each other, the same on all of them. Without TLS it
-	// travels in the clear. It can be empty only with TLS, or if Addr and Peers are loopback addresses.
+	// Secret is the password with which the servers authenticate to each other. Without TLS it is sent in plaintext. It
+	// may be empty only if TLS is set, or if Addr and all Peers are loopback addresses.
 	Secret string
 
-	// TLS protects the connections between servers. Each server checks the certificates of the
-	// others: it needs Certificates, RootCAs and ClientCAs. Do not change it after Start. Nil: no TLS.
+	// TLS enables mutual TLS between the servers, and needs Certificates, RootCAs and ClientCAs. Do not modify it after
+	// Start.
 	TLS *tls.Config
 }
 
 const (
 	minServers = 3
-	// routeUser is the user name for Cluster.Secret. nats-server needs one.
+	// routeUser is the user name that goes with Cluster.Secret, because nats-server requires one.
 	routeUser = "catga"
-	// resolveWait is the pause before the name in Peers is resolved again.
-	resolveWait = 250 * time.Millisecond
-	// reportEvery is how many attempts to connect to a lost server pass between two errors in the log. There is one
-	// each second.
-	reportEvery = 600
+	// resolveInterval is the delay between two lookups of the DNS name in Peers.
+	resolveInterval = 250 * time.Millisecond
+	// routeErrorInterval is the number of failed connection attempts to a peer per logged error. nats-server makes one
+	// attempt per second.
+	routeErrorInterval = 600
 )
 
-// on reports whether the server belongs to a cluster.
-func (c Cluster) on() bool { return c.Name != "" }
+// isEnabled reports whether the server is clustered.
+func (c Cluster) isEnabled() bool { return c.Name != "" }
 
-// check returns a copy of c with its defaults.
-func (c Cluster) check(problem, doubt func(format string, args ...any)) (_ Cluster, host string, port int) {
-	if !validName(c.Name) {
-		problem("Cluster.Name %q is not 1 to %d of A-Z a-z 0-9 _ -", c.Name, maxName)
+// validate returns a copy of c with defaults applied, and the parsed Addr.
+func (c Cluster) validate(problem, warn func(format string, args ...any)) (_ Cluster, host string, port int) {
+	if !isValidName(c.Name) {
+		problem("Cluster.Name %q must be 1 to %d characters from A-Z a-z 0-9 _ -", c.Name, maxNameLen)
 	}
 	host, port, err := splitAddr(c.Addr)
 	if err != nil || port == 0 {
-		problem("Cluster.Addr %q is not a host:port with the port of Peers: use :6222", c.Addr)
+		problem("Cluster.Addr %q is not a host:port with this server's port in Peers: use :6222", c.Addr)
 	}
 	for i, p := range c.Peers {
 		if slices.Contains(c.Peers[:i], p) {
@@ -80,18 +80,20 @@ func (c Cluster) check(problem, doubt func(format string, args ...any)) (_ Clust
 			problem("Cluster.Peers has %q, which is not host:port: use nats-1.example.com:6222", p)
 		}
 	}
-	one := len(c.Peers) == 1 && net.ParseIP(hostOf(c.Peers[0])) == nil
-	if len(c.Peers) < minServers && !one {
-		problem("Cluster.Peers has %d addresses: use those of all three or five servers, including this one, or one DNS name that resolves to all of them", len(c.Peers))
+	isDNSName := len(c.Peers) == 1 && net.ParseIP(hostOf(c.Peers[0])) == nil
+	if len(c.Peers) < minServers && !isDNSName {
+		problem("Cluster.Peers has %d addresses: use those of all three or five servers, including this one, "+
+			"or one DNS name that resolves to all of them", len(c.Peers))
 	}
 	if c.Servers == 0 {
 		c.Servers = max(len(c.Peers), minServers)
 	}
-	if c.Servers < minServers || !one && c.Servers != len(c.Peers) {
-		problem("Cluster.Servers is %d: use 0, or the number of servers behind the one name in Peers, three or more", c.Servers)
+	if c.Servers < minServers || !isDNSName && c.Servers != len(c.Peers) {
+		problem("Cluster.Servers is %d: use 0, or the number of servers behind the one name in Peers, three or more",
+			c.Servers)
 	}
 	if err := setting.CheckSecret(c.Secret); err != nil {
-		doubt("Cluster.Secret %v", err)
+		warn("Cluster.Secret %v", err)
 	}
 	if strings.ContainsAny(c.Secret, " \t\r\n") {
 		problem("Cluster.Secret contains a space")
@@ -101,13 +103,16 @@ func (c Cluster) check(problem, doubt func(format string, args ...any)) (_ Clust
 			problem("Cluster.TLS has no certificate: set Certificates")
 		}
 		if c.TLS.ClientCAs == nil {
-			problem("Cluster.TLS has no ClientCAs, so servers with a certificate of any public authority could join: set ClientCAs")
+			problem("Cluster.TLS has no ClientCAs, so servers with a certificate of any public authority could " +
+				"join: set ClientCAs")
 		}
 		c.TLS = c.TLS.Clone()
 		c.TLS.ClientAuth = tls.RequireAndVerifyClientCert
 	}
-	if c.Secret == "" && c.TLS == nil && (!loopback(host) || slices.ContainsFunc(c.Peers, func(p string) bool { return !loopback(hostOf(p)) })) {
-		problem("Cluster has neither Secret nor TLS, so every server that reaches Cluster.Addr could join and read everything: set Secret")
+	if c.Secret == "" && c.TLS == nil &&
+		(!isLoopback(host) || slices.ContainsFunc(c.Peers, func(p string) bool { return !isLoopback(hostOf(p)) })) {
+		problem("Cluster has neither Secret nor TLS, so every server that reaches Cluster.Addr could join and " +
+			"read everything: set Secret")
 	}
 	return c, host, port
 }
@@ -117,15 +122,15 @@ func hostOf(addr string) string {
 	return host
 }
 
-// clusterOptions adds the cluster to the options of nats-server.
-func (s settings) clusterOptions(o *server.Options, routes []string) {
+// applyClusterOptions adds the cluster settings to the options of nats-server.
+func (s settings) applyClusterOptions(o *server.Options, routes []string) {
 	o.Cluster = server.ClusterOpts{
 		Name: s.Cluster.Name, Host: s.clusterHost, Port: s.clusterPort,
-		NoAdvertise: s.hidden(),
+		NoAdvertise: s.hidesClientAddr(),
 		TLSConfig:   s.Cluster.TLS, TLSTimeout: 2,
-		AuthTimeout: 2, // seconds; more than TLSTimeout is of no use
+		AuthTimeout: 2, // Both timeouts are in seconds.
 	}
-	o.ReconnectErrorReports = reportEvery
+	o.ReconnectErrorReports = routeErrorInterval
 	for _, r := range routes {
 		u := &url.URL{Scheme: "nats-route", Host: r}
 		if s.Cluster.Secret != "" {
@@ -138,10 +143,10 @@ func (s settings) clusterOptions(o *server.Options, routes []string) {
 	}
 }
 
-// hidden reports whether clients of other servers must not learn this server's address: a loopback
-// address is useless on another machine.
-func (s settings) hidden() bool {
-	if s.exposed() {
+// hidesClientAddr reports whether the server must not advertise its client address to the clients of its peers. A
+// loopback address is useless on another machine.
+func (s settings) hidesClientAddr() bool {
+	if s.isExposed() {
 		return false
 	}
 	return slices.ContainsFunc(s.Cluster.Peers, func(p string) bool {
@@ -150,47 +155,48 @@ func (s settings) hidden() bool {
 	})
 }
 
-// routes returns the addresses of the other servers. If Peers is a name, it waits until the name
-// resolves to enough of them.
+// resolveRoutes returns the addresses of the peers. If Peers is a DNS name, it waits until the name resolves to enough
+// addresses.
 //
-// The number of routes tells a new cluster how many servers it has. So two halves that cannot see
-// each other never become two clusters. A server that was in the cluster before waits for as many
-// others as make a majority. nats-server stops trying a name after the first connection, and if the
-// name is only its own: five restarted servers could stay apart as two and three.
-func (s settings) routes(ctx context.Context) ([]string, error) {
+// A new cluster derives its size from the number of routes, so waiting for all of them prevents a split brain. A
+// returning server waits only for enough peers to form a quorum. The name alone is not enough as a route, because
+// nats-server stops dialing it after the first connection, or if it resolves only to the server itself. Five restarted
+// servers could then stay split into groups of two and three.
+func (s settings) resolveRoutes(ctx context.Context) ([]string, error) {
 	c := s.Cluster
 	if len(c.Peers) > 1 {
 		return c.Peers, nil
 	}
-	known := s.hasMeta()
+	known := s.hasMetaLog()
 	host, port, _ := net.SplitHostPort(c.Peers[0])
-	why := "no answer from the name server"
+	why := "no response from the DNS server"
 	for {
-		found, err := lookup(ctx, host)
+		found, err := lookupHost(ctx, host)
 		if err != nil && ctx.Err() == nil {
 			why = err.Error()
 		}
 		if err == nil {
-			others := withoutOwn(found)
+			others := withoutLocalAddrs(found)
 			switch {
 			case known && len(others) >= c.Servers/2:
-				return nameFirst(c.Peers[0], others, port), nil
+				return buildRoutes(c.Peers[0], others, port), nil
 			case !known && len(found) >= c.Servers:
 				if len(others) == len(found) {
-					others = others[1:] // one of them is this one
+					others = others[1:] // One of the addresses must be this server's, although no interface has it.
 				}
-				return nameFirst(c.Peers[0], others, port), nil
+				return buildRoutes(c.Peers[0], others, port), nil
 			}
-			why = fmt.Sprintf("%s resolves to %d addresses (%s), and there should be %d servers", host, len(found), strings.Join(found, ", "), c.Servers)
+			why = fmt.Sprintf("%s resolves to %d addresses (%s), and there should be %d servers",
+				host, len(found), strings.Join(found, ", "), c.Servers)
 		}
-		if wait(ctx, resolveWait) != nil {
-			return nil, notReady(ctx, why+": start them all; on Kubernetes set publishNotReadyAddresses")
+		if sleepContext(ctx, resolveInterval) != nil {
+			return nil, notReadyError(ctx, why+": start them all; on Kubernetes set publishNotReadyAddresses")
 		}
 	}
 }
 
-// lookup returns the addresses behind a name. Servers that have IPv4 and IPv6 count once.
-func lookup(ctx context.Context, host string) (found []string, err error) {
+// lookupHost returns the addresses of host. It prefers IPv4, so that dual-stack servers are counted once.
+func lookupHost(ctx context.Context, host string) (found []string, err error) {
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	four := slices.ContainsFunc(all, func(ip netip.Addr) bool { return ip.Unmap().Is4() })
 	for _, ip := range all {
@@ -201,8 +207,8 @@ func lookup(ctx context.Context, host string) (found []string, err error) {
 	return found, err
 }
 
-// withoutOwn returns the addresses that do not belong to this machine.
-func withoutOwn(found []string) []string {
+// withoutLocalAddrs returns the addresses that do not belong to an interface of this machine.
+func withoutLocalAddrs(found []string) []string {
 	local, _ := net.InterfaceAddrs()
 	return slices.DeleteFunc(slices.Clone(found), func(addr string) bool {
 		ip := net.ParseIP(addr)
@@ -213,9 +219,9 @@ func withoutOwn(found []string) []string {
 	})
 }
 
-// nameFirst returns the name and the addresses. nats-server resolves the name again at each attempt,
-// so it finds servers that have moved.
-func nameFirst(name string, addrs []string, port string) []string {
+// buildRoutes returns the DNS name followed by the addresses. nats-server resolves the name on every attempt, which
+// finds servers whose address has changed.
+func buildRoutes(name string, addrs []string, port string) []string {
 	routes := []string{name}
 	for _, addr := range addrs {
 		routes = append(routes, net.JoinHostPort(addr, port))
@@ -223,19 +229,19 @@ func nameFirst(name string, addrs []string, port string) []string {
 	return routes
 }
 
-// metaDir is where a server keeps the log of the cluster.
+// metaDir returns the directory of the Raft log that holds the cluster's metadata.
 func metaDir(dir string) string { return filepath.Join(dir, storeDir, "$SYS", "_js_", "_meta_") }
 
-func (s settings) hasMeta() bool {
+func (s settings) hasMetaLog() bool {
 	_, err := os.Stat(metaDir(s.Dir))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// missing returns which servers do not answer, and why. routed is the number of connected ones.
-func (s settings) missing(routed int) string {
+// diagnosePeers explains why the cluster has not formed. routed is the number of peers that are connected.
+func (s settings) diagnosePeers(routed int) string {
 	var missing []string
 	for _, p := range s.Cluster.Peers {
-		conn, err := net.DialTimeout("tcp", p, dialWait)
+		conn, err := net.DialTimeout("tcp", p, peerDialTimeout)
 		if err != nil {
 			if op, ok := errors.AsType[*net.OpError](err); ok {
 				err = op.Err
@@ -249,24 +255,24 @@ func (s settings) missing(routed int) string {
 	case len(missing) > 0:
 		return fmt.Sprintf("waiting for the servers %s: start them, or correct Cluster.Peers", strings.Join(missing, ", "))
 	case routed+1 < s.Cluster.Servers:
-		return fmt.Sprintf("all peers accept connections and %d of %d are in the cluster %q: compare Cluster.Name, Secret and TLS on all servers",
+		return fmt.Sprintf("all peers accept connections and %d of %d are in the cluster %q: "+
+			"compare Cluster.Name, Secret and TLS on all servers",
 			routed+1, s.Cluster.Servers, s.Cluster.Name)
 	}
-	return "all servers are connected and elect a leader"
+	return "all servers are connected and are electing a leader"
 }
 
-// dialWait bounds the connection of missing to one server.
-const dialWait = 300 * time.Millisecond
+// peerDialTimeout bounds each connection attempt of diagnosePeers.
+const peerDialTimeout = 300 * time.Millisecond
 
-const maxName = 64
+const maxNameLen = 64
 
-func validName(name string) bool {
-	return name != "" && len(name) <= maxName && !strings.ContainsFunc(name, func(r rune) bool {
+func isValidName(name string) bool {
+	return name != "" && len(name) <= maxNameLen && !strings.ContainsFunc(name, func(r rune) bool {
 		return r != '_' && r != '-' && (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z')
 	})
 }
 
-// splitAddr splits host:port.
 func splitAddr(addr string) (host string, port int, err error) {
 	host, text, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -25,7 +25,7 @@ func TestValuesOfFiles(t *testing.T) {
 			Name: "shop", Addr: ":6222", Secret: "s", Peers: []string{"NATS-1.example.com:6222", "nats-2:6222", "nats-3:6222"},
 		},
 	}
-	want, err := clean.check()
+	want, err := clean.validate()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestValuesOfFiles(t *testing.T) {
 			{NKey: around(key.NKey), Publish: []string{around("a.>"), around("b,c"), ""}, Subscribe: []string{around("d jobs")}},
 			{Name: "u", Password: "correct horse", Publish: []string{around("")}},
 		}
-		if got, err := c.check(); err != nil || !reflect.DeepEqual(got, want) {
+		if got, err := c.validate(); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %v:\n%+v, want\n%+v", name, err, got, want)
 		}
 	}
@@ -74,8 +74,8 @@ func TestDoubtfulValues(t *testing.T) {
 		`MaxMemory is 512: use 0 for the default, or bytes`:  {MaxMemory: 512},
 		`SyncEvery is 5ns: use`:                              {SyncEvery: 5},
 	} {
-		if s, err := c.check(); err != nil || len(s.doubts) != 1 || !strings.Contains(s.doubts[0], want) {
-			t.Errorf("%q, %v, want %q", s.doubts, err, want)
+		if s, err := c.validate(); err != nil || len(s.warnings) != 1 || !strings.Contains(s.warnings[0], want) {
+			t.Errorf("%q, %v, want %q", s.warnings, err, want)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		`Addr "4222" is not host:port: use 127.0.0.1:4222`:        {Addr: "4222"},
 		`Addr "localhost" is not host:port`:                       {Addr: "localhost"},
 		`Monitor "8222" is not host:port`:                         {Monitor: "8222"},
-		`Name "nats-1.example.com" is not`:                        {Name: "nats-1.example.com"},
+		`Name "nats-1.example.com" must be`:                       {Name: "nats-1.example.com"},
 		`MaxStore is -1: use 0 for the default, or bytes`:         {MaxStore: -1},
 		`SyncEvery is -1ns: use`:                                  {SyncEvery: -1},
 		`Users[0] "u" has "c..d", which is not a subject`:         {Addr: ":0", Users: []User{{Name: "u", Password: "p", Publish: []string{"c..d"}}}},
@@ -108,7 +108,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		`Cluster.Peers has "nats-route://a:1", which is not host`: peers("nats-route://a:1", "b:1", "c:1"),
 		`Cluster.Peers has 0 addresses`:                           peers(""),
 	} {
-		if _, err := c.check(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
+		if _, err := c.validate(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

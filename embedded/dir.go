@@ -12,39 +12,38 @@ import (
 	"strings"
 )
 
-// A directory contains catga.lock and catga.pid (lock.go), catga.json (below), and the folder jetstream
-// of nats-server.
+// A data directory contains catga.lock and catga.pid (see lock.go), the marker file, and the store of nats-server.
 const (
 	markerFile = "catga.json"
 	storeDir   = "jetstream"
 )
 
-// The modes of a server.
+// These are the values of marker.Mode.
 const (
-	modeAlone   = "alone"
-	modeCluster = "cluster"
+	modeStandalone = "alone"
+	modeCluster    = "cluster"
 )
 
-// marker describes the server that a directory belongs to. It is stored as JSON, so never rename a
-// field.
+// marker identifies the server that a directory belongs to. Its JSON form is part of the storage format.
 type marker struct {
 	Version int    `json:"version"`
 	Mode    string `json:"mode"`
-	Server  string `json:"server"` // unique name of the server, never changes
+	Server  string `json:"server"`
 	Cluster string `json:"cluster,omitempty"`
 }
 
-// dir is a locked directory.
-type dir struct {
-	path string
-	lock *dirLock
-	mark marker
+// dataDir is a data directory that this process has locked.
+type dataDir struct {
+	path   string
+	lock   *dirLock
+	marker marker
 }
 
-// openDir locks a directory and compares its marker with the wanted one. It creates what is missing.
-func openDir(path string, want marker) (_ *dir, err error) {
+// openDir locks a directory and checks that its marker matches want. It creates the directory and the marker if
+// necessary.
+func openDir(path string, want marker) (_ *dataDir, err error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, unusable(path, err)
+		return nil, unusableDirError(path, err)
 	}
 	lock, err := lockDir(path)
 	if err != nil {
@@ -55,12 +54,12 @@ func openDir(path string, want marker) (_ *dir, err error) {
 			_ = lock.release()
 		}
 	}()
-	d := &dir{path: path, lock: lock}
-	if d.mark, err = readMarker(path); errors.Is(err, fs.ErrNotExist) {
-		err = d.adopt(want)
+	d := &dataDir{path: path, lock: lock}
+	if d.marker, err = readMarker(path); errors.Is(err, fs.ErrNotExist) {
+		err = d.createMarker(want)
 	}
 	if err == nil {
-		err = d.fits(want)
+		err = d.checkMarker(want)
 	}
 	if err != nil {
 		return nil, err
@@ -68,17 +67,19 @@ func openDir(path string, want marker) (_ *dir, err error) {
 	return d, nil
 }
 
-// fits returns an error if the directory belongs to another server or mode.
-func (d *dir) fits(want marker) error {
+// checkMarker returns an error if the directory belongs to another server, cluster or mode.
+func (d *dataDir) checkMarker(want marker) error {
 	switch {
-	case d.mark.Mode != want.Mode:
-		return wrongMode(d.path, d.mark.Mode, want.Mode)
-	case d.mark.Cluster != want.Cluster:
-		return &fault{is: ErrDirMode, text: fmt.Sprintf(
-			"directory %s belongs to the cluster %q, not to %q: correct Cluster.Name, or choose another directory", d.path, d.mark.Cluster, want.Cluster)}
-	case want.Server != "" && d.mark.Server != want.Server:
-		return &fault{is: ErrDirMode, text: fmt.Sprintf(
-			"directory %s belongs to the server %q, not to %q: correct Name or leave it empty, or choose another directory", d.path, d.mark.Server, want.Server)}
+	case d.marker.Mode != want.Mode:
+		return wrongModeError(d.path, d.marker.Mode, want.Mode)
+	case d.marker.Cluster != want.Cluster:
+		return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
+			"directory %s belongs to the cluster %q, not to %q: correct Cluster.Name, "+
+				"or choose another directory", d.path, d.marker.Cluster, want.Cluster)}
+	case want.Server != "" && d.marker.Server != want.Server:
+		return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
+			"directory %s belongs to the server %q, not to %q: correct Name or leave it empty, "+
+				"or choose another directory", d.path, d.marker.Server, want.Server)}
 	}
 	return nil
 }
@@ -90,50 +91,50 @@ func readMarker(path string) (marker, error) {
 		return marker{}, err
 	}
 	if err != nil {
-		return marker{}, unusable(path, err)
+		return marker{}, unusableDirError(path, err)
 	}
 	var m marker
 	if err := json.Unmarshal(text, &m); err != nil || m.Mode == "" || m.Server == "" {
-		return marker{}, &fault{is: ErrDirUnusable, errs: []error{err}, text: fmt.Sprintf(
-			"%s cannot be read (%v): restore it, or remove it if a server that stands alone made the directory", file, err)}
+		return marker{}, &detailedError{sentinel: ErrDirUnusable, causes: []error{err}, text: fmt.Sprintf(
+			"%s cannot be read (%v): restore it, or remove it if the directory belongs to a standalone server", file, err)}
 	}
 	return m, nil
 }
 
-// adopt writes the marker of a directory that has none: a new one, or one of a plain nats-server in the
-// same mode.
-func (d *dir) adopt(want marker) error {
+// createMarker writes the marker of a directory that has none. The directory must be new, or come from a plain
+// nats-server that ran in the same mode.
+func (d *dataDir) createMarker(want marker) error {
 	mode := want.Mode
 	if _, err := os.Stat(metaDir(d.path)); err == nil {
 		mode = modeCluster
 	} else if _, err := os.Stat(filepath.Join(d.path, storeDir)); err == nil {
-		mode = modeAlone
+		mode = modeStandalone
 	}
 	if mode != want.Mode {
-		return wrongMode(d.path, mode, want.Mode)
+		return wrongModeError(d.path, mode, want.Mode)
 	}
-	d.mark = want
-	d.mark.Version, d.mark.Server = 1, cmp.Or(want.Server, serverName())
-	text, err := json.MarshalIndent(d.mark, "", "\t")
+	d.marker = want
+	d.marker.Version, d.marker.Server = 1, cmp.Or(want.Server, randomServerName())
+	text, err := json.MarshalIndent(d.marker, "", "\t")
 	if err != nil {
 		return err
 	}
 	if err := writeSynced(filepath.Join(d.path, markerFile), append(text, '\n')); err != nil {
-		return unusable(d.path, err)
+		return unusableDirError(d.path, err)
 	}
 	return nil
 }
 
-func wrongMode(path, mode, want string) error {
-	return &fault{is: ErrDirMode, text: fmt.Sprintf(
-		"directory %s was made in mode %q and would lose its streams in mode %q: start it as before and call admin.Backup, then start with an empty directory and call admin.Restore",
+func wrongModeError(path, mode, want string) error {
+	return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
+		"directory %s was created in mode %q and would lose its streams in mode %q: "+
+			"start it as before and call admin.Backup, then start with an empty directory and call admin.Restore",
 		path, mode, want)}
 }
 
-// serverName returns a new unique name.
-func serverName() string { return "catga-" + strings.ToLower(rand.Text()[:10]) }
+func randomServerName() string { return "catga-" + strings.ToLower(rand.Text()[:10]) }
 
-// writeSynced replaces a file. After a power cut it has either its old or its new content.
+// writeSynced replaces a file atomically: after a power loss it has either the old or the new content.
 func writeSynced(file string, content []byte) error {
 	tmp := file + ".tmp"
 	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
@@ -148,10 +149,10 @@ func writeSynced(file string, content []byte) error {
 	return os.Rename(tmp, file)
 }
 
-// removeHalfMade removes streams that a crash has left half created, and returns their folders. Nobody
-// has seen these streams: the last file of their creation is missing, and they have no messages.
-// nats-server cannot recover them and would stay unhealthy.
-func (d *dir) removeHalfMade() (removed []string) {
+// removeIncompleteStreams removes streams whose creation was interrupted by a crash, and returns their directories.
+// nats-server cannot recover them and would stay unhealthy. No client has seen such a stream, because meta.sum, the
+// last file to be written, is missing and there are no messages.
+func (d *dataDir) removeIncompleteStreams() (removed []string) {
 	streams, _ := fs.Glob(os.DirFS(d.path), storeDir+"/*/streams/*")
 	for _, name := range streams {
 		s := filepath.Join(d.path, filepath.FromSlash(name))
@@ -166,7 +167,7 @@ func (d *dir) removeHalfMade() (removed []string) {
 	return removed
 }
 
-// holdsData reports whether the folder of a stream can contain messages or consumers.
+// holdsData reports whether the directory of a stream may contain messages or consumers. If in doubt, it reports true.
 func holdsData(stream string) bool {
 	for _, sub := range []string{"msgs", "obs"} {
 		files, err := os.ReadDir(filepath.Join(stream, sub))
@@ -182,8 +183,8 @@ func holdsData(stream string) bool {
 	return false
 }
 
-// size returns how many bytes the files below a folder have.
-func size(path string) (sum int64) {
+// dirSize returns the total size of the files under path, in bytes.
+func dirSize(path string) (sum int64) {
 	_ = filepath.WalkDir(path, func(_ string, f fs.DirEntry, err error) error {
 		if err != nil {
 			return nil //nolint:nilerr // nats-server reports it
@@ -196,4 +197,4 @@ func size(path string) (sum int64) {
 	return sum
 }
 
-func (d *dir) close() error { return d.lock.release() }
+func (d *dataDir) close() error { return d.lock.release() }

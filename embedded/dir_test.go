@@ -91,7 +91,7 @@ func TestFullDiskAdvice(t *testing.T) {
 		&os.PathError{Op: "open", Path: "d/x", Err: syscall.ENOTDIR}: "move the file away",
 		&os.PathError{Op: "open", Path: "d/x", Err: syscall.EROFS}:   "mount it with write access",
 	} {
-		if got := unusable("d", err); !errors.Is(got, ErrDirUnusable) || !strings.Contains(got.Error(), want) {
+		if got := unusableDirError("d", err); !errors.Is(got, ErrDirUnusable) || !strings.Contains(got.Error(), want) {
 			t.Errorf("%v: %v", err, got)
 		}
 	}
@@ -166,7 +166,7 @@ func TestDiskThatGetsFull(t *testing.T) {
 	if err := f.Truncate(15 << 30); err != nil { // takes no room
 		t.Fatal(err)
 	}
-	if held := size(dir); held != 15<<30 || littleRoom(5<<30, held) || !littleRoom(5<<30, 0) || littleRoom(math.MaxInt64, held) {
+	if held := dirSize(dir); held != 15<<30 || isSmallDisk(5<<30, held) || !isSmallDisk(5<<30, 0) || isSmallDisk(math.MaxInt64, held) {
 		t.Errorf("holds %d", held)
 	}
 }
@@ -175,11 +175,11 @@ func TestHalfDeletedStreamIsIgnored(t *testing.T) {
 	h := &server.HealthStatus{Errors: []server.HealthzError{
 		{Type: server.HealthzErrorStream, Stream: ".S", Error: "deleted"},
 	}}
-	if got := unhealthy(h); got != "" {
+	if got := healthProblems(h); got != "" {
 		t.Error(got)
 	}
 	h.Errors = append(h.Errors, server.HealthzError{Type: server.HealthzErrorStream, Stream: "S", Error: "lost"})
-	if got := unhealthy(h); got != "lost" {
+	if got := healthProblems(h); got != "lost" {
 		t.Error(got)
 	}
 }

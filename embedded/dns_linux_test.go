@@ -180,11 +180,11 @@ func TestPeersWithTwoAddressesEach(t *testing.T) {
 	cfgs, addrs := behindOneName(t, 3)
 	dns := resolveWith(t)
 	dns.set(append(addrs, "2001:db8::1", "2001:db8::2", "2001:db8::3")...) // nobody connects to the last ones
-	set, err := cfgs[0].check()
+	set, err := cfgs[0].validate()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if routes, err := set.routes(within(t, 10*time.Second)); err != nil || len(routes) != 3 {
+	if routes, err := set.resolveRoutes(within(t, 10*time.Second)); err != nil || len(routes) != 3 {
 		t.Errorf("%v, %v", routes, err)
 	}
 }

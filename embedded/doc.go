@@ -1,7 +1,7 @@
-// Package embedded runs nats-server with JetStream in your process: in memory for development and
-// tests, on disk for a service that runs alone, or as one of three replicated servers.
+// Package embedded runs nats-server with JetStream inside your process: in memory for development and tests, on disk
+// for a single-process service, or as one server of a replicated cluster of three or five.
 //
-// The smallest program:
+// A minimal program:
 //
 //	srv, err := embedded.Start(ctx, embedded.Config{})
 //	if err != nil {
@@ -10,49 +10,52 @@
 //	defer srv.Close()
 //	js, err := jetstream.New(srv.Conn())
 //
-// With DialOrStart, an environment variable decides whether a service embeds NATS or connects to a
-// NATS server elsewhere:
+// With [DialOrStart], an environment variable decides whether a service embeds NATS or connects to an external server:
 //
 //	srv, err := embedded.DialOrStart(ctx, os.Getenv("NATS_URL"), embedded.Config{Dir: "data"})
 //
-// Package admin backs up embedded servers and replaces lost ones.
+// Package [github.com/catga/catga-go/embedded/admin] backs up embedded servers and replaces lost ones.
 //
 // # Guarantees
 //
-//  1. Start returns when JetStream accepts writes. After an error it leaves no goroutine, listener
-//     or lock behind.
-//  2. On disk, each write is synced before it is acknowledged, unless you set Config.SyncEvery.
-//     Without Config.Dir, everything is in memory and ends with the server.
-//  3. A directory has one server. A second one, in any process of the machine, gets ErrDirLocked.
-//     The lock ends with the process, however it ends.
-//  4. A directory keeps its server name and its mode. A single server and a server of a cluster
-//     would delete each other's streams.
-//  5. Close may be called at any time, several times and concurrently. When it returns, all
-//     goroutines and connections of the server have ended and the directory is free.
-//  6. The server handles no signals and never exits the process. If it fails, Done is closed and Err
-//     says why.
+//  1. Start returns once JetStream accepts writes. A failed Start leaks no goroutine, listener or lock.
+//  2. With Config.Dir, every write is synced to disk before it is acknowledged, unless Config.SyncEvery is set. Without
+//     Config.Dir, all data is in memory and is lost when the server stops.
+//  3. Only one server can use a directory at a time. A second one, in any process on the machine, gets ErrDirLocked.
+//     The operating system releases the lock when the process exits or crashes.
+//  4. A directory is bound to its server name and its mode (standalone or clustered), because a server in the other
+//     mode would delete the streams in it.
+//  5. Close may be called at any time, repeatedly and concurrently. When it returns, the server's goroutines have
+//     exited, its connections are closed and the directory is unlocked.
+//  6. The server installs no signal handlers and never exits the process. If it fails, Done is closed and Err returns
+//     the cause.
 //
 // # Failures
 //
-// Neither a killed process nor a power cut loses an acknowledged message, unless SyncEvery is set.
+// An acknowledged message survives a crash of the process. It also survives a power loss unless SyncEvery is set.
 //
-// A full store (Config.MaxStore, Config.MaxMemory) refuses writes until there is room again. If the
-// disk is full before MaxStore is reached, or fails, the stream that was being written stops: writes
-// get no answer, reads still work, and the log says why. Make room and restart the program. Leave
-// MaxStore at its default if other programs use the disk.
+// A server that has reached Config.MaxStore or Config.MaxMemory rejects writes until space is freed. If the disk fills
+// up before MaxStore is reached, or fails, the stream that was being written stalls: writes time out, reads still work,
+// and the log gives the cause. Free some space and restart the program. Leave MaxStore at its default if other programs
+// share the disk.
 //
-// If a stream on disk cannot be recovered, Start returns ErrNotReady with its name. Starting without
-// it would look like an empty cluster.
+// If a stream on disk cannot be recovered, Start returns ErrNotReady and names the stream. Starting without it would
+// make the cluster look empty.
 //
 // # Profiler
 //
-// nats-server imports net/http/pprof and expvar, so http.DefaultServeMux serves the profiler, the command
-// line and the memory of the process. This package cannot remove them without removing those that the
-// program imports itself. Serve an http.ServeMux of your own on ports that others reach.
+// nats-server imports net/http/pprof and expvar, so [net/http.DefaultServeMux] exposes the profiler, the command line
+// and the memory statistics of the process. This package cannot remove those handlers without also removing the ones
+// that your program imports deliberately. Serve your own ServeMux on ports that others can reach.
 //
 // # Tests with fake time
 //
-// A server without Dir and Addr works in a testing/synctest bubble. Call ats.Register of
-// nats-server's package server/ats in TestMain. Otherwise the server's clock starts in the first
-// bubble and ends with it.
+// A server without Dir and Addr works in a testing/synctest bubble. Call ats.Register (from nats-server's package
+// server/ats) in TestMain. Otherwise the server's clock goroutine starts in the first bubble and stops with it.
+//
+// # Where things are
+//
+// start.go and server.go hold the API. config.go, cluster.go and users.go validate the configuration. instance.go
+// starts and stops nats-server, and ready.go waits until it accepts writes. dir.go and lock.go manage the data
+// directory. log.go adapts the server's log to slog.
 package embedded

@@ -139,7 +139,7 @@ func ExampleServer_System() {
 	defer srv.Close()
 	_, err = srv.System(context.Background())
 	fmt.Println(err)
-	// Output: embedded: system: the server is not one of a cluster
+	// Output: embedded: system: the server is not part of a cluster
 }
 
 func ExampleServer_SetUsers() {

@@ -4,5 +4,5 @@ package embedded
 
 import "math"
 
-// free returns that there is enough: only small disks matter.
-func free(string) int64 { return math.MaxInt64 }
+// freeSpace assumes a large disk on systems without statfs. The result matters only for small disks.
+func freeSpace(string) int64 { return math.MaxInt64 }

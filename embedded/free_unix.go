@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// free returns the free space of the disk that holds dir, in bytes.
-func free(dir string) int64 {
+// freeSpace returns the free space on the file system of dir, in bytes.
+func freeSpace(dir string) int64 {
 	var disk syscall.Statfs_t
 	if err := syscall.Statfs(dir, &disk); err != nil {
 		return math.MaxInt64

@@ -20,87 +20,87 @@ import (
 )
 
 const (
-	// At Close, clients have lameDuck to connect to another server. The first one is disconnected after
-	// lameDuckGrace.
+	// During Close, the server is in lame duck mode: it tells its clients to move to another server, and disconnects
+	// them between lameDuckGrace and lameDuck.
 	lameDuck      = 200 * time.Millisecond
 	lameDuckGrace = 20 * time.Millisecond
 
-	// A client that disappeared silently is noticed after 20 to 30 s. The defaults of nats-server need
-	// 4 to 6 minutes.
+	// These values detect a vanished client after 20 to 30 s. The defaults of nats-server take 4 to 6 minutes.
 	pingInterval = 10 * time.Second
 	maxPings     = 2
 
-	// stopLimit is how long Close waits for nats-server.
-	stopLimit = 10 * time.Second
+	// stopTimeout is how long Close waits for nats-server to shut down.
+	stopTimeout = 10 * time.Second
 
-	// stopGrace is how long a failed Start waits for a server that still reads its directory.
-	stopGrace = 2 * time.Second
+	// abortTimeout is how long a failed Start waits for a server that is still recovering its directory.
+	abortTimeout = 2 * time.Second
 )
 
 // instance is a running nats-server with its log and directory.
 type instance struct {
 	srv   *server.Server
 	log   *serverLog
-	dir   *dir   // nil in memory
-	url   string // for clients; empty without a listener
+	dir   *dataDir // nil for an in-memory server
+	url   string   // for clients; empty without a listener
 	token string
 	logins
 
 	set  settings
-	base *server.Options // without users
+	base *server.Options // without users, so that SetUsers can add others
 
-	stopped context.Context // ends when the server has stopped
-	end     context.CancelFunc
+	stopped     context.Context // canceled when the server has stopped
+	markStopped context.CancelFunc
 }
 
 // startInstance starts a server and waits until JetStream accepts writes.
 func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 	i := &instance{token: set.Token}
-	i.stopped, i.end = context.WithCancel(context.WithoutCancel(ctx))
-	name, store := cmp.Or(set.Name, serverName()), ""
+	i.stopped, i.markStopped = context.WithCancel(context.WithoutCancel(ctx))
+	name, store := cmp.Or(set.Name, randomServerName()), ""
 	if set.Dir != "" {
-		if i.dir, err = openDir(set.Dir, set.mark()); err != nil {
+		if i.dir, err = openDir(set.Dir, set.wantedMarker()); err != nil {
 			return nil, err
 		}
-		name, store = i.dir.mark.Server, i.dir.path
+		name, store = i.dir.marker.Server, i.dir.path
 	} else {
-		// nats-server needs a folder even for streams in memory. All servers of a machine share the
-		// default one.
+		// nats-server needs a store directory even for in-memory streams, and its default is shared by all servers on
+		// the machine.
 		if store, err = os.MkdirTemp("", "catga-memory-"); err != nil {
-			return nil, unusable(os.TempDir(), err)
+			return nil, unusableDirError(os.TempDir(), err)
 		}
 		defer func() { _ = os.RemoveAll(store) }()
 	}
 	i.log = newServerLog(set.Log, name, set.Users)
-	for _, d := range set.doubts {
+	for _, d := range set.warnings {
 		i.log.warn(d)
 	}
 	if i.dir != nil {
-		for _, s := range i.dir.removeHalfMade() {
-			i.log.warn("removed a stream that a crash had left half created", slog.String("folder", s))
+		for _, s := range i.dir.removeIncompleteStreams() {
+			i.log.warn("removed a stream whose creation was interrupted by a crash", slog.String("folder", s))
 		}
 	}
-	o := set.options(name, store)
-	if set.Cluster.on() {
-		routes, err := set.routes(ctx)
+	o := set.serverOptions(name, store)
+	if set.Cluster.isEnabled() {
+		routes, err := set.resolveRoutes(ctx)
 		if err != nil {
-			return nil, errors.Join(err, i.release())
+			return nil, errors.Join(err, i.unlockDir())
 		}
-		set.clusterOptions(o, routes)
+		set.applyClusterOptions(o, routes)
 	}
 	i.set, i.base, i.logins = set, o.Clone(), newLogins()
-	i.logins = set.userOptions(o, i.logins)
+	i.logins = set.applyUserOptions(o, i.logins)
 	i.srv, err = server.NewServer(o)
 	if err != nil {
-		err = &fault{is: ErrFailed, text: err.Error(), errs: []error{err}}
-		return nil, errors.Join(err, i.release())
+		err = &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}
+		return nil, errors.Join(err, i.unlockDir())
 	}
-	i.srv.SetLoggerV2(i.log, i.log.debugging(), false, false)
-	if set.exposed() && !set.login() {
-		loud(set.Log).Warn("other machines can read and write everything on this NATS server: set Token or Users, or listen on 127.0.0.1", "addr", set.Addr)
+	i.srv.SetLoggerV2(i.log, i.log.isDebugEnabled(), false, false)
+	if set.isExposed() && !set.requiresAuth() {
+		logOrStderr(set.Log).Warn("other machines can read and write everything on this NATS server: "+
+			"set Token or Users, or listen on 127.0.0.1", "addr", set.Addr)
 	}
 
-	// Start of nats-server returns when the streams are recovered and the listener is open.
+	// The Start method of nats-server blocks until the streams are recovered and the listener is open.
 	started := make(chan struct{})
 	go func() {
 		defer close(started)
@@ -108,25 +108,25 @@ func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 	}()
 	select {
 	case <-started:
-		err = i.ready(ctx, set)
+		err = i.awaitReady(ctx, set)
 	case <-ctx.Done():
-		err = notReady(ctx, "the server still recovers its streams")
+		err = notReadyError(ctx, "the server is still recovering its streams")
 	}
 	if err != nil {
-		return nil, errors.Join(err, i.abandon(started))
+		return nil, errors.Join(err, i.abortStart(started))
 	}
 	return i, nil
 }
 
-// abandon stops a server that may still be starting. nats-server cannot be interrupted while it reads
-// a large directory. Then it stops in the background.
-func (i *instance) abandon(started <-chan struct{}) error {
+// abortStart stops a server that may still be starting. nats-server cannot be interrupted while it recovers a large
+// directory; in that case it is stopped in the background.
+func (i *instance) abortStart(started <-chan struct{}) error {
 	stopped := make(chan error, 1)
 	go func() {
-		<-started // Shutdown would leave goroutines behind
+		<-started // A Shutdown during Start would leak goroutines.
 		stopped <- i.stop()
 	}()
-	grace := time.NewTimer(stopGrace)
+	grace := time.NewTimer(abortTimeout)
 	defer grace.Stop()
 	select {
 	case err := <-stopped:
@@ -136,26 +136,26 @@ func (i *instance) abandon(started <-chan struct{}) error {
 	}
 }
 
-// clusterStore is the least that all streams of a clustered server may take on disk. A cluster counts
-// new streams seconds late, so it creates more than a small disk has room for. After a restart,
-// nats-server would refuse all of them. The streams of one cluster of nodes reserve 5.4 GiB.
-const clusterStore = 6 << 30
+// minClusterStore is the lower bound of the default MaxStore for a clustered server. A cluster accounts for new streams
+// with a delay of seconds, so it accepts more reservations than a small disk can hold, and nats-server would reject all
+// those streams after a restart. One Catga cluster reserves 5.4 GiB.
+const minClusterStore = 6 << 30
 
-// littleRoom reports whether nats-server would choose less than clusterStore: three quarters of what is free and of what the
-// directory holds.
-func littleRoom(free, held int64) bool { return free/4*3+held/4*3 < clusterStore }
+// isSmallDisk reports whether the default limit of nats-server, three quarters of the free and the held bytes, is below
+// minClusterStore.
+func isSmallDisk(free, held int64) bool { return free/4*3+held/4*3 < minClusterStore }
 
-// options returns the options of nats-server.
-func (s settings) options(name, store string) *server.Options {
+// serverOptions translates the settings into options for nats-server, except for the cluster and the users.
+func (s settings) serverOptions(name, store string) *server.Options {
 	o := &server.Options{
 		ServerName:             name,
-		NoSigs:                 true, // or it would exit the process on Ctrl-C
+		NoSigs:                 true, // Otherwise nats-server exits the process on SIGINT.
 		DontListen:             !s.listen,
 		JetStream:              true,
 		DisableJetStreamBanner: true,
 		StoreDir:               store,
 		JetStreamMaxMemory:     s.MaxMemory,
-		MaxPayload:             int32(s.MaxPayload), //nolint:gosec // checked: 64 MiB at most
+		MaxPayload:             int32(s.MaxPayload), //nolint:gosec // validated to be at most 64 MiB
 		PingInterval:           pingInterval,
 		MaxPingsOut:            maxPings,
 		LameDuckDuration:       lameDuck,
@@ -174,13 +174,13 @@ func (s settings) options(name, store string) *server.Options {
 	}
 	switch {
 	case s.Dir == "":
-		o.JetStreamMaxStore = 1 // 0 would mean the free space of the disk
+		o.JetStreamMaxStore = 1 // Zero would mean the free space on the disk.
 	case s.MaxStore > 0:
 		o.JetStreamMaxStore = s.MaxStore
-	case s.Cluster.on() && littleRoom(free(s.Dir), size(s.Dir)):
-		o.JetStreamMaxStore = clusterStore
+	case s.Cluster.isEnabled() && isSmallDisk(freeSpace(s.Dir), dirSize(s.Dir)):
+		o.JetStreamMaxStore = minClusterStore
 	default:
-		o.JetStreamMaxStore = -1 // nats-server chooses
+		o.JetStreamMaxStore = -1 // nats-server derives the limit from the free space.
 	}
 	if s.SyncEvery > 0 {
 		o.SyncInterval = s.SyncEvery
@@ -196,26 +196,27 @@ func (s settings) options(name, store string) *server.Options {
 	return o
 }
 
-// mark returns the marker that the directory must have.
-func (s settings) mark() marker {
-	if s.Cluster.on() {
+// wantedMarker returns the marker that the directory must have.
+func (s settings) wantedMarker() marker {
+	if s.Cluster.isEnabled() {
 		return marker{Mode: modeCluster, Cluster: s.Cluster.Name, Server: s.Name}
 	}
-	return marker{Mode: modeAlone, Server: s.Name}
+	return marker{Mode: modeStandalone, Server: s.Name}
 }
 
-// startError explains a fatal error of nats-server during its start.
-func (s settings) startError(err error) error {
-	switch text := err.Error(); { // some texts have lost their cause, so try again
+// explainStartError turns a fatal startup error of nats-server into one with a sentinel and advice. Some of those
+// errors carry no cause, so the failed operation is repeated to find it.
+func (s settings) explainStartError(err error) error {
+	switch text := err.Error(); {
 	case strings.Contains(text, "storage directory"):
 		store := filepath.Join(s.Dir, storeDir)
 		f, cause := os.CreateTemp(store, "")
 		if cause != nil {
-			return unusable(store, cause)
+			return unusableDirError(store, cause)
 		}
 		_ = f.Close()
 		_ = os.Remove(f.Name())
-		return unusable(store, err)
+		return unusableDirError(store, err)
 	case strings.Contains(text, "monitor port"):
 		l, cause := net.Listen("tcp", s.Monitor)
 		if cause == nil {
@@ -233,51 +234,52 @@ func (s settings) startError(err error) error {
 		addr = op.Addr.String()
 	}
 	switch {
-	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, syscall.Errno(10048)): // on Windows
-		return &fault{is: ErrAddrInUse, errs: []error{err}, text: fmt.Sprintf(
+	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, syscall.Errno(10048)): // WSAEADDRINUSE on Windows
+		return &detailedError{sentinel: ErrAddrInUse, causes: []error{err}, text: fmt.Sprintf(
 			"another program listens on %s: stop it, choose another address, or connect to it", addr)}
 	case errors.Is(err, fs.ErrPermission):
 		advice = "use a port above 1023"
 	}
-	return &fault{is: ErrFailed, errs: []error{err}, text: fmt.Sprintf("cannot listen on %s: %v: %s", addr, op.Err, advice)}
+	return &detailedError{sentinel: ErrFailed, causes: []error{err}, text: fmt.Sprintf(
+		"cannot listen on %s: %v: %s", addr, op.Err, advice)}
 }
 
-// inProcess returns the option that connects to i inside the process. It must be the last one: it
-// replaces logins and TLS settings of the caller, which are for a server elsewhere.
-func (i *instance) inProcess() nats.Option {
+// inProcessOption returns the option that connects to i without a socket. It must come last, because it overrides the
+// caller's credentials and TLS settings, which are meant for an external server.
+func (i *instance) inProcessOption() nats.Option {
 	return func(o *nats.Options) error {
 		o.InProcessServer = i
 		o.Secure, o.TLSConfig, o.TLSHandshakeFirst = false, nil, false
 		o.TLSCertCB, o.RootCAsCB = nil, nil
 		o.User, o.Password, o.UserInfo, o.TokenHandler = "", "", nil, nil
 		o.UserJWT, o.Nkey, o.SignatureCB = nil, "", nil
-		o.Token, o.User, o.Password = i.token, i.all.user, i.all.password
+		o.Token, o.User, o.Password = i.token, i.client.user, i.client.password
 		return nil
 	}
 }
 
-// InProcessConn implements nats.InProcessConnProvider. nats-server does not close connections that it
-// gets while it stops, and a client would wait for it for a minute.
+// InProcessConn implements nats.InProcessConnProvider. It closes the connection when the server has stopped:
+// nats-server leaves connections open that arrive during its shutdown, and their clients would hang for a minute.
 func (i *instance) InProcessConn() (net.Conn, error) {
 	c, err := i.srv.InProcessConn()
 	if err != nil {
 		return nil, err
 	}
-	return &pipe{c, context.AfterFunc(i.stopped, func() { _ = c.Close() })}, nil
+	return &inProcessConn{c, context.AfterFunc(i.stopped, func() { _ = c.Close() })}, nil
 }
 
-type pipe struct {
+type inProcessConn struct {
 	net.Conn
-	forget func() bool
+	stopWatching func() bool
 }
 
-func (p *pipe) Close() error {
-	p.forget()
+func (p *inProcessConn) Close() error {
+	p.stopWatching()
 	return p.Conn.Close()
 }
 
-// stop stops the server and waits for its goroutines. If other servers are gone, nats-server can wait for them for
-// minutes.
+// stop shuts the server down and waits for its goroutines. The wait is bounded, because nats-server can block for
+// minutes if its peers are gone.
 func (i *instance) stop() error {
 	stopped := make(chan error, 1)
 	go func() {
@@ -286,20 +288,20 @@ func (i *instance) stop() error {
 		}
 		i.srv.Shutdown()
 		i.srv.WaitForShutdown()
-		i.end()
-		stopped <- i.release()
+		i.markStopped()
+		stopped <- i.unlockDir()
 	}()
 	select {
 	case err := <-stopped:
 		return err
-	case <-time.After(stopLimit):
-		i.end()
-		return &fault{is: ErrFailed, text: fmt.Sprintf("close: nats-server has not stopped after %v: end the process, which loses nothing", stopLimit)}
+	case <-time.After(stopTimeout):
+		i.markStopped()
+		return &detailedError{sentinel: ErrFailed, text: fmt.Sprintf(
+			"close: nats-server has not stopped after %v: exit the process; no data will be lost", stopTimeout)}
 	}
 }
 
-// release unlocks the directory.
-func (i *instance) release() error {
+func (i *instance) unlockDir() error {
 	if i.dir == nil {
 		return nil
 	}
@@ -312,20 +314,20 @@ func (i *instance) clientURL(set settings) string {
 	if set.TLS != nil {
 		scheme = "tls"
 	}
-	return scheme + "://" + local(set.host, i.srv.Addr())
+	return scheme + "://" + localHostPort(set.host, i.srv.Addr())
 }
 
-// monitorURL returns the URL for monitoring, as seen from this machine, or nothing.
+// monitorURL returns the monitoring URL as seen from this machine, or "" if monitoring is off.
 func (i *instance) monitorURL() string {
 	addr := i.srv.MonitorAddr()
 	if addr == nil {
 		return ""
 	}
-	return "http://" + local(addr.IP.String(), addr)
+	return "http://" + localHostPort(addr.IP.String(), addr)
 }
 
-// local returns the host:port of a listener, as seen from this machine.
-func local(host string, addr net.Addr) string {
+// localHostPort returns the host:port at which this machine reaches a listener.
+func localHostPort(host string, addr net.Addr) string {
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
 		if ip.To4() == nil {

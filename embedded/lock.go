@@ -18,14 +18,14 @@ const (
 	pidFile  = "catga.pid"
 )
 
-// dirLock keeps other servers out of a directory. The kernel releases it when the process ends. The
-// lock file stays: if it were removed, two processes could lock two files with the same name.
+// dirLock is a file lock that keeps other servers out of a directory. The kernel releases it when the process exits.
+// The lock file is never removed, because two processes could then lock two different files with the same name.
 type dirLock struct {
 	lock *flock.Flock
-	pid  string // path of a second file, because Windows does not let others read a locked one
+	pid  string // path of the PID file, which is separate because a locked file is unreadable on Windows
 }
 
-// lockDir locks dir, or returns who uses it.
+// lockDir locks dir. If it is locked already, the error names the holder.
 func lockDir(dir string) (*dirLock, error) {
 	l := &dirLock{
 		lock: flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600)),
@@ -33,21 +33,22 @@ func lockDir(dir string) (*dirLock, error) {
 	}
 	ok, err := l.lock.TryLock()
 	if err != nil {
-		return nil, unusable(dir, err)
+		return nil, unusableDirError(dir, err)
 	}
 	if !ok {
-		return nil, &fault{is: ErrDirLocked, text: fmt.Sprintf(
-			"directory %s is in use by %s: stop it, choose another directory, or connect to that server", dir, l.holder())}
+		return nil, &detailedError{sentinel: ErrDirLocked, text: fmt.Sprintf(
+			"directory %s is in use by %s: stop it, choose another directory, "+
+				"or connect to that server", dir, l.describeHolder())}
 	}
 	if err := os.WriteFile(l.pid, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600); err != nil {
 		_ = l.lock.Unlock()
-		return nil, unusable(dir, err)
+		return nil, unusableDirError(dir, err)
 	}
 	return l, nil
 }
 
-// holder describes the process that has the lock.
-func (l *dirLock) holder() string {
+// describeHolder names the process that holds the lock.
+func (l *dirLock) describeHolder() string {
 	text, err := os.ReadFile(l.pid)
 	pid := strings.TrimSpace(string(text))
 	switch {
@@ -64,8 +65,8 @@ func (l *dirLock) release() error {
 	return l.lock.Unlock()
 }
 
-func unusable(dir string, err error) error {
+func unusableDirError(dir string, err error) error {
 	advice := cmp.Or(disk.Advice(err), "give this user write access")
-	return &fault{is: ErrDirUnusable, errs: []error{err}, text: fmt.Sprintf(
+	return &detailedError{sentinel: ErrDirUnusable, causes: []error{err}, text: fmt.Sprintf(
 		"directory %s cannot be used: %v: %s, or choose another one", dir, err, advice)}
 }

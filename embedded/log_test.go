@@ -29,14 +29,14 @@ func TestLogOfALostServer(t *testing.T) {
 	log := records{mu: new(sync.Mutex), texts: new([]string)}
 	cfgs[0].Log = slog.New(log)
 	servers := startAll(t, cfgs)
-	lost, before := "dial tcp "+cfgs[2].Cluster.Addr, log.count(toRoute)
+	lost, before := "dial tcp "+cfgs[2].Cluster.Addr, log.count(routeAttemptText)
 	if err := servers[2].Close(); err != nil {
 		t.Fatal(err)
 	}
 	// On a busy machine, the log may have said so at the start.
 	natstest.Eventually(t, "the log names the lost server", func() bool { return log.count(lost) > 0 })
 	startAll(t, cfgs[2:]) // meanwhile, four connections try again each second
-	if n := log.count(toRoute) - before; n > 1 {
+	if n := log.count(routeAttemptText) - before; n > 1 {
 		t.Errorf("%d lines about one lost server", n)
 	}
 	if n := log.count("Plaintext passwords"); n > 0 {
@@ -51,7 +51,7 @@ func TestLogKeepsWhatDiffers(t *testing.T) {
 	for _, host := range []string{"b", "b", "c", "b"} {
 		l.Errorf(format, 1, errors.New(host))
 	}
-	if n := r.count(toRoute); n != 3 {
+	if n := r.count(routeAttemptText); n != 3 {
 		t.Errorf("%d lines about connections, want 3", n)
 	}
 	for range 2 {

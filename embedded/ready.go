@@ -16,22 +16,22 @@ import (
 
 const (
 	readyTick = 5 * time.Millisecond
-	// unhealthyWait is how long a single server may be unhealthy after its start. It has recovered all
-	// streams by then, so more time would not help.
-	unhealthyWait = time.Second
+	// unhealthyTimeout is how long a standalone server may be unhealthy after it has started. Recovery is complete by
+	// then, so waiting longer would not help.
+	unhealthyTimeout = time.Second
 )
 
-// ready waits until JetStream accepts writes.
-func (i *instance) ready(ctx context.Context, set settings) error {
-	if err := i.log.failed(); err != nil {
-		return set.startError(err)
+// awaitReady waits until JetStream accepts writes.
+func (i *instance) awaitReady(ctx context.Context, set settings) error {
+	if err := i.log.takeFatalError(); err != nil {
+		return set.explainStartError(err)
 	}
-	if err := i.limit(); err != nil {
+	if err := i.restrictToMemory(); err != nil {
 		return err
 	}
-	wait := i.healthy
-	if set.Cluster.on() {
-		wait = i.agreed
+	wait := i.awaitHealthy
+	if set.Cluster.isEnabled() {
+		wait = i.awaitCluster
 	}
 	if err := wait(ctx, set); err != nil {
 		return err
@@ -42,74 +42,76 @@ func (i *instance) ready(ctx context.Context, set settings) error {
 	return nil
 }
 
-// healthy waits until a single server is healthy. Only this check of nats-server reports streams that
-// were not recovered.
-func (i *instance) healthy(ctx context.Context, set settings) error {
+// awaitHealthy waits until a standalone server passes its health check, which is the only place where nats-server
+// reports streams that it failed to recover.
+func (i *instance) awaitHealthy(ctx context.Context, set settings) error {
 	tick := time.NewTicker(readyTick)
 	defer tick.Stop()
-	end := time.NewTimer(unhealthyWait)
+	end := time.NewTimer(unhealthyTimeout)
 	defer end.Stop()
 	for {
-		missing := unhealthy(i.srv.Healthz(&server.HealthzOptions{Details: true}))
+		missing := healthProblems(i.srv.Healthz(&server.HealthzOptions{Details: true}))
 		if missing == "" {
 			return nil
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return notReady(ctx, missing)
+			return notReadyError(ctx, missing)
 		case <-end.C:
-			return &fault{is: ErrNotReady, text: fmt.Sprintf(
-				"JetStream is not ready: %s: set EncryptionKey if the directory %s is encrypted, restore it from a backup, or move the folder of the stream away to start without it",
+			return &detailedError{sentinel: ErrNotReady, text: fmt.Sprintf(
+				"JetStream is not ready: %s: set EncryptionKey if the directory %s is encrypted, "+
+					"restore it from a backup, or move the stream's directory away to start without it",
 				missing, set.Dir)}
 		}
 	}
 }
 
-// agreed waits until the cluster accepts writes and this server has caught up. Without a deadline it
-// waits forever: machines can start hours apart. Every 5 s it logs what it waits for.
-func (i *instance) agreed(ctx context.Context, set settings) error {
+// awaitCluster waits until the cluster accepts writes and this server has caught up, and periodically logs what it is
+// waiting for. It has no timeout of its own, because machines can start hours apart.
+func (i *instance) awaitCluster(ctx context.Context, set settings) error {
 	tick := time.NewTicker(10 * readyTick)
 	defer tick.Stop()
-	say := time.NewTicker(sayEvery)
-	defer say.Stop()
+	logTick := time.NewTicker(waitLogInterval)
+	defer logTick.Stop()
 	for {
-		what := i.pending()
-		if what == "" {
-			if what = i.probe(ctx); what == "" {
+		reason := i.notReadyReason()
+		if reason == "" {
+			if reason = i.probeWrite(ctx); reason == "" {
 				return nil
 			}
 		}
 		select {
 		case <-tick.C:
 		case err := <-i.log.fatal:
-			return set.startError(err)
-		case <-say.C:
-			loud(set.Log).Warn("JetStream is not ready", "server", i.srv.Name(), "why", i.explain(set, what))
+			return set.explainStartError(err)
+		case <-logTick.C:
+			logOrStderr(set.Log).Warn("JetStream is not ready", "server", i.srv.Name(), "why", i.explainNotReady(set, reason))
 		case <-ctx.Done():
-			return notReady(ctx, i.explain(set, what))
+			return notReadyError(ctx, i.explainNotReady(set, reason))
 		}
 	}
 }
 
-// pending returns what is missing before the cluster accepts writes.
-func (i *instance) pending() string {
+// notReadyReason returns why this server cannot accept writes yet, or "" if it can.
+func (i *instance) notReadyReason() string {
 	info, err := i.srv.Jsz(nil)
 	switch {
 	case err != nil:
 		return err.Error()
 	case info.Meta == nil || info.Meta.Leader == "":
 		return "no leader"
-	case len(info.Meta.Replicas) >= info.Meta.Size: // the others, and all who vote
-		return "the cluster does not count this server yet. If it was removed in the last five minutes, wait, or start it with a new Name and an empty Dir"
+	case len(info.Meta.Replicas) >= info.Meta.Size: // Replicas excludes this server, so Size must be larger.
+		return "this server is not a voting member of the cluster yet. " +
+			"If it was removed in the last five minutes, wait, or start it with a new Name and an empty Dir"
 	}
-	return unhealthy(i.srv.Healthz(&server.HealthzOptions{Details: true}))
+	return healthProblems(i.srv.Healthz(&server.HealthzOptions{Details: true}))
 }
 
-// probe creates a stream and deletes it. Only a write shows that this server reaches the leader and
-// that a majority agrees. An election can lose a request, so each one has a short limit.
-func (i *instance) probe(ctx context.Context) string {
-	nc, err := nats.Connect("", i.inProcess())
+// probeWrite creates and deletes a stream, and returns why that failed, or "". Only a write proves that this server
+// reaches the leader and that there is a quorum. The timeout is short because an election can drop a request.
+func (i *instance) probeWrite(ctx context.Context) string {
+	nc, err := nats.Connect("", i.inProcessOption())
 	if err != nil {
 		return err.Error()
 	}
@@ -118,10 +120,13 @@ func (i *instance) probe(ctx context.Context) string {
 	if err != nil {
 		return err.Error()
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, probeLimit, errNoLeader)
+	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, errNoLeader)
 	defer cancel()
 	name, subject := wire.ReadinessProbe(i.srv.Name())
-	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{subject}, Storage: jetstream.MemoryStorage})
+	_, err = js.CreateStream(ctx, jetstream.StreamConfig{
+		Name: name, Subjects: []string{subject},
+		Storage: jetstream.MemoryStorage,
+	})
 	if err == nil {
 		err = js.DeleteStream(ctx, name)
 	}
@@ -134,13 +139,13 @@ func (i *instance) probe(ctx context.Context) string {
 	return ""
 }
 
-// probeLimit bounds the two requests of a probe.
-const probeLimit = 2 * time.Second
+// probeTimeout bounds the two requests of probeWrite together.
+const probeTimeout = 2 * time.Second
 
-var errNoLeader = fmt.Errorf("the leader of the cluster has not answered for %v", probeLimit)
+var errNoLeader = fmt.Errorf("the leader of the cluster has not answered for %v", probeTimeout)
 
-// wait waits for d, or returns the error of ctx.
-func wait(ctx context.Context, d time.Duration) error {
+// sleepContext sleeps for d, or returns the error of ctx if that is done first.
+func sleepContext(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 		return nil
@@ -149,8 +154,8 @@ func wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// explain adds which servers are missing.
-func (i *instance) explain(set settings, what string) string {
+// explainNotReady adds the state of the peers to a reason, unless the cluster already has a leader.
+func (i *instance) explainNotReady(set settings, reason string) string {
 	routed := map[string]bool{}
 	if routes, err := i.srv.Routez(nil); err == nil {
 		for _, r := range routes.Routes {
@@ -158,19 +163,19 @@ func (i *instance) explain(set settings, what string) string {
 		}
 	}
 	if info, err := i.srv.Jsz(nil); err == nil && info.Meta != nil && info.Meta.Leader != "" {
-		return what
+		return reason
 	}
-	return what + ": " + set.missing(len(routed)) + i.log.aboutPeers()
+	return reason + ": " + set.diagnosePeers(len(routed)) + i.log.describePeerError()
 }
 
-// sayEvery is how often a server logs that it waits for others.
-const sayEvery = 5 * time.Second
+// waitLogInterval is how often a server logs that it is waiting for its peers.
+const waitLogInterval = 5 * time.Second
 
-// unhealthy returns the problems of a server, or nothing.
-func unhealthy(h *server.HealthStatus) string {
+// healthProblems returns the errors of a health check, or "" if there are none.
+func healthProblems(h *server.HealthStatus) string {
 	var missing []string
 	for _, e := range h.Errors {
-		// The folder of a deleted stream begins with a dot until nats-server has removed it.
+		// nats-server prefixes the directory of a deleted stream with a dot until it has removed it.
 		if e.Type == server.HealthzErrorStream && strings.HasPrefix(e.Stream, ".") {
 			continue
 		}
@@ -179,19 +184,20 @@ func unhealthy(h *server.HealthStatus) string {
 	return strings.Join(missing, "; ")
 }
 
-// limit allows a server without a directory no stream on disk. nats-server forgets that when it reloads its options.
-func (i *instance) limit() error {
+// restrictToMemory forbids file storage on a server without a directory. It must be called again after a reload of the
+// options, which resets the account limits.
+func (i *instance) restrictToMemory() error {
 	if i.dir != nil {
 		return nil
 	}
-	if err := i.srv.GlobalAccount().UpdateJetStreamLimits(memoryOnly()); err != nil {
-		return &fault{is: ErrFailed, text: err.Error(), errs: []error{err}}
+	if err := i.srv.GlobalAccount().UpdateJetStreamLimits(memoryOnlyLimits()); err != nil {
+		return &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}
 	}
 	return nil
 }
 
-// memoryOnly returns account limits that allow no stream on disk.
-func memoryOnly() map[string]server.JetStreamAccountLimits {
+// memoryOnlyLimits returns account limits that allow no file storage.
+func memoryOnlyLimits() map[string]server.JetStreamAccountLimits {
 	return map[string]server.JetStreamAccountLimits{"": {
 		MaxMemory: -1, MaxStore: 0, MaxStreams: -1, MaxConsumers: -1, MaxAckPending: -1,
 		MemoryMaxStreamBytes: -1, StoreMaxStreamBytes: -1,

@@ -156,7 +156,7 @@ func TestServersWithoutASecretJoinOnLoopbackOnly(t *testing.T) {
 	} {
 		cluster := Cluster{Name: "shop", Addr: ":1", Peers: []string{"a:1", "b:1", "c:1"}}
 		c.edit(&cluster)
-		_, err := Config{Dir: t.TempDir(), Cluster: cluster}.check()
+		_, err := Config{Dir: t.TempDir(), Cluster: cluster}.validate()
 		if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -13,79 +13,79 @@ import (
 	"github.com/catga/catga-go/internal/natsconn"
 )
 
-// Server is a nats-server in this process, or a connection to one elsewhere: see DialOrStart. All
-// methods may be called concurrently.
+// Server is a nats-server embedded in this process or, if [DialOrStart] was given a URL, a connection to an external
+// one. Its methods are safe for concurrent use.
 type Server struct {
-	inst *instance     // nil if the server is elsewhere
-	url  string        // of a server elsewhere
-	opts []nats.Option // of every connection
+	inst *instance     // nil for an external server
+	url  string        // of the external server
+	opts []nats.Option // apply to every connection
 	conn *nats.Conn
 
-	life context.Context // ends when Close is called or the server fails
-	end  context.CancelCauseFunc
-	done chan struct{} // closed when all has ended
-	err  error         // why the server ended by itself; set before done is closed
-	shut error         // the error of Close; set before done is closed
+	lifetime context.Context // canceled when Close is called or the server fails
+	cancel   context.CancelCauseFunc
+	done     chan struct{} // closed when the shutdown is complete
+	err      error         // why the server failed; set before done is closed
+	closeErr error         // the error of Close; set before done is closed
 
-	mu    sync.Mutex
-	conns []*nats.Conn // nil after the end
-	ended bool
+	mu     sync.Mutex
+	conns  []*nats.Conn // from Dial; nil after the shutdown
+	closed bool
 }
 
 func newServer(inst *instance, url string, opts []nats.Option) *Server {
 	s := &Server{inst: inst, url: url, opts: slices.Clone(opts), done: make(chan struct{})}
-	s.life, s.end = context.WithCancelCause(context.Background())
+	s.lifetime, s.cancel = context.WithCancelCause(context.Background())
 	return s
 }
 
-// run waits until the server ends or Close is called, and cleans up.
+// run waits until the server fails or Close is called, and then shuts everything down.
 func (s *Server) run() {
 	defer close(s.done)
 	if s.inst != nil {
 		select {
-		case <-s.life.Done():
+		case <-s.lifetime.Done():
 		case err := <-s.inst.log.fatal:
-			s.end(err)
+			s.cancel(err)
 		}
 	} else {
 		closed := s.conn.StatusChanged(nats.CLOSED)
-		if s.conn.IsClosed() { // before StatusChanged
-			s.end(s.lost())
+		if s.conn.IsClosed() { // It may have closed before the listener was registered.
+			s.cancel(s.connClosedError())
 		}
 		select {
-		case <-s.life.Done():
+		case <-s.lifetime.Done():
 		case <-closed:
-			s.end(s.lost())
+			s.cancel(s.connClosedError())
 		}
 		s.conn.RemoveStatusListener(closed)
 	}
-	if cause := context.Cause(s.life); !errors.Is(cause, ErrClosed) {
+	if cause := context.Cause(s.lifetime); !errors.Is(cause, ErrClosed) {
 		s.err = fmt.Errorf("embedded: %w", cause)
 	}
 	s.closeConns()
 	if s.inst != nil {
-		s.shut = s.inst.stop()
+		s.closeErr = s.inst.stop()
 	}
 }
 
-// lost returns why the connection to a server elsewhere was closed.
-func (s *Server) lost() error {
+// connClosedError explains why the connection to an external server was closed.
+func (s *Server) connClosedError() error {
 	text := "the connection to " + s.ClientURL() + " was closed"
 	if err := s.conn.LastError(); err != nil {
-		return &fault{is: nats.ErrConnectionClosed, text: text + ": " + err.Error(), errs: []error{err}}
+		return &detailedError{sentinel: nats.ErrConnectionClosed, text: text + ": " + err.Error(), causes: []error{err}}
 	}
-	return &fault{is: nats.ErrConnectionClosed, text: text}
+	return &detailedError{sentinel: nats.ErrConnectionClosed, text: text}
 }
 
-// Conn returns a connection to the server. Close closes it. Several nodes can share it. With
-// connections of their own from Server.Dial, they are faster, and fail separately.
+// Conn returns the default connection to the server, which [Server.Close] closes. Several nodes can share it, but with
+// their own connections from [Server.Dial] they are faster and fail independently.
 func (s *Server) Conn() *nats.Conn { return s.conn }
 
-// Embedded reports whether the server is in this process.
+// Embedded reports whether the server runs in this process.
 func (s *Server) Embedded() bool { return s.inst != nil }
 
-// ClientURL returns the URL where other processes connect, without a login. If the server listens on
-// all interfaces, the URL is for this machine. It is empty if there is no Config.Addr.
+// ClientURL returns the URL at which other processes connect, without credentials. If the server listens on all
+// interfaces, the URL has a loopback address. It is empty if the server has no client listener.
 func (s *Server) ClientURL() string {
 	if s.inst != nil {
 		return s.inst.url
@@ -93,8 +93,8 @@ func (s *Server) ClientURL() string {
 	return natsconn.Public(s.url)
 }
 
-// MonitorURL returns the URL of Config.Monitor, as seen from this machine. It is empty if there is no
-// Config.Monitor.
+// MonitorURL returns the URL of the monitoring endpoints as seen from this machine. It is empty if Config.Monitor is
+// not set or the server is external.
 func (s *Server) MonitorURL() string {
 	if s.inst == nil {
 		return ""
@@ -110,13 +110,12 @@ func (s *Server) Name() string {
 	return s.inst.srv.Name()
 }
 
-// Done is closed when the server has ended: because of Close, because it failed, or because the
-// connection to a server elsewhere was closed.
+// Done returns a channel that is closed once the server has stopped: after Close, after a failure, or when the
+// connection to an external server has been closed.
 func (s *Server) Done() <-chan struct{} { return s.done }
 
-// Err returns why the server ended by itself. It is nil before Done is closed, and after Close.
-//
-// Errors: ErrFailed, or nats.ErrConnectionClosed if the server is elsewhere.
+// Err returns why the server stopped without being closed. The error wraps [ErrFailed], or nats.ErrConnectionClosed for
+// an external server. Err returns nil while the server is running, and if Close stopped it.
 func (s *Server) Err() error {
 	select {
 	case <-s.done:
@@ -126,55 +125,55 @@ func (s *Server) Err() error {
 	}
 }
 
-// Dial returns another connection to the server. It has the options of Start or DialOrStart, then
-// opts. Close closes it, if the caller has not done so before.
+// Dial opens another connection to the server, with the options of Start or DialOrStart followed by opts.
+// [Server.Close] closes the connection if it is still open.
 //
-// Errors: ErrClosed, and those of DialOrStart.
+// The error wraps [ErrClosed], or is one of those of [DialOrStart].
 func (s *Server) Dial(ctx context.Context, opts ...nats.Option) (*nats.Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(s.life, func() { cancel(ErrClosed) })()
-	nc, err := s.connect(ctx, opts)
-	if s.life.Err() != nil {
+	defer context.AfterFunc(s.lifetime, func() { cancel(ErrClosed) })()
+	nc, err := s.openConn(ctx, opts)
+	if s.lifetime.Err() != nil {
 		if nc != nil {
 			nc.Close()
 		}
-		return nil, errDial(ErrClosed)
+		return nil, dialError(ErrClosed)
 	}
 	if err != nil {
-		return nil, errDial(err)
+		return nil, dialError(err)
 	}
 	s.mu.Lock()
-	ended := s.ended
+	ended := s.closed
 	if !ended {
 		s.conns = append(slices.DeleteFunc(s.conns, (*nats.Conn).IsClosed), nc)
 	}
 	s.mu.Unlock()
 	if ended {
 		nc.Close()
-		return nil, errDial(ErrClosed)
+		return nil, dialError(ErrClosed)
 	}
 	return nc, nil
 }
 
-func errDial(err error) error { return fmt.Errorf("embedded: dial: %w", err) }
+func dialError(err error) error { return fmt.Errorf("embedded: dial: %w", err) }
 
-func (s *Server) connect(ctx context.Context, opts []nats.Option) (*nats.Conn, error) {
+func (s *Server) openConn(ctx context.Context, opts []nats.Option) (*nats.Conn, error) {
 	opts = slices.Concat(s.opts, opts)
 	url := s.url
 	if s.inst != nil {
-		opts, url = append(opts, s.inst.inProcess()), ""
+		opts, url = append(opts, s.inst.inProcessOption()), ""
 	}
 	return natsconn.Connect(ctx, url, opts...)
 }
 
-// System returns a new connection to the system account, which controls the servers of a cluster.
-// Package admin uses it. It does not reconnect. The caller closes it.
+// System opens a connection to the system account, through which package admin manages the servers of a cluster. The
+// connection does not reconnect, and the caller must close it.
 //
-// Errors: ErrClosed, and ErrNotClustered if the server is elsewhere or has no Config.Cluster.
+// The error wraps [ErrClosed], or [ErrNotClustered] if the server is external or standalone.
 func (s *Server) System(ctx context.Context) (*nats.Conn, error) {
 	switch {
-	case s.life.Err() != nil:
+	case s.lifetime.Err() != nil:
 		return nil, fmt.Errorf("embedded: system: %w", ErrClosed)
 	case s.inst == nil || s.inst.system.user == "":
 		return nil, fmt.Errorf("embedded: system: %w", ErrNotClustered)
@@ -183,22 +182,22 @@ func (s *Server) System(ctx context.Context) (*nats.Conn, error) {
 	return natsconn.Connect(ctx, "", nats.InProcessServer(s.inst), nats.UserInfo(l.user, l.password), nats.NoReconnect())
 }
 
-// Close flushes and closes all connections of Conn and Dial and stops the server. Other clients are
-// told to connect to another server; that takes 0.2 s. If nats-server has not stopped after 10 s, Close returns an
-// error, and the process should end. If the server is elsewhere, Close only closes
-// the connections. It may be called again.
+// Close flushes and closes the connections from Conn and Dial, and shuts the embedded server down gracefully. Other
+// clients are told to move to another server, which takes 0.2 s. If nats-server has not stopped after 10 s, Close
+// returns an error and the process should exit. For an external server, Close only closes the connections. It is safe
+// to call Close more than once.
 func (s *Server) Close() error {
-	s.end(ErrClosed)
+	s.cancel(ErrClosed)
 	<-s.done
-	return s.shut
+	return s.closeErr
 }
 
 func (s *Server) closeConns() {
 	s.mu.Lock()
 	conns := append(s.conns, s.conn)
-	s.conns, s.ended = nil, true
+	s.conns, s.closed = nil, true
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), flushWait)
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	for _, nc := range conns {
 		if nc.IsConnected() {
@@ -208,5 +207,5 @@ func (s *Server) closeConns() {
 	}
 }
 
-// flushWait bounds the last flush of all connections.
-const flushWait = 250 * time.Millisecond
+// flushTimeout bounds the final flush of all connections together.
+const flushTimeout = 250 * time.Millisecond

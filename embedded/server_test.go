@@ -286,7 +286,7 @@ func TestCloseDoesNotWaitForever(t *testing.T) {
 		t.Fatal(err)
 	}
 	begin := time.Now()
-	if err := s.Close(); !errors.Is(err, ErrFailed) || time.Since(begin) > 2*stopLimit {
+	if err := s.Close(); !errors.Is(err, ErrFailed) || time.Since(begin) > 2*stopTimeout {
 		t.Errorf("Close returned %v after %v", err, time.Since(begin))
 	}
 	close(until)

@@ -14,41 +14,41 @@ import (
 	"github.com/catga/catga-go/internal/setting"
 )
 
-// Start starts a server and returns when JetStream accepts writes. ctx only bounds the start. Without
-// a deadline, Start waits as long as the server reads its directory, or for the other servers of its
-// cluster.
+// Start starts a server and returns once JetStream accepts writes. ctx bounds only the startup, not the lifetime of the
+// server. Without a deadline, Start waits indefinitely for the server to recover its directory and for its peers to
+// come up.
 //
-// opts are for the connections of Conn and Dial. Logins and TLS settings in them are ignored, because
-// a connection inside the process needs none.
+// opts apply to the connections from [Server.Conn] and [Server.Dial]. Credentials and TLS settings among them are
+// ignored, because in-process connections need neither.
 //
-// Errors: ErrConfig, ErrDirUnusable, ErrDirLocked, ErrDirMode, ErrAddrInUse, ErrFailed, and
-// ErrNotReady together with the error of ctx. If ctx ends while the server reads a large directory,
-// the directory stays locked until that is done.
+// The error wraps [ErrConfig], [ErrDirUnusable], [ErrDirLocked], [ErrDirMode], [ErrAddrInUse], [ErrFailed] or
+// [ErrNotReady], the last one together with the error of ctx if that is done. Recovery cannot be interrupted: if ctx is
+// canceled while the server reads a large directory, the directory stays locked until it has finished.
 func Start(ctx context.Context, cfg Config, opts ...nats.Option) (*Server, error) {
-	s, err := launch(ctx, cfg, opts)
+	s, err := startServer(ctx, cfg, opts)
 	if err != nil {
 		return nil, fmt.Errorf("embedded: start: %w", err)
 	}
 	return s, nil
 }
 
-func launch(ctx context.Context, cfg Config, opts []nats.Option) (*Server, error) {
-	set, err := cfg.check()
+func startServer(ctx context.Context, cfg Config, opts []nats.Option) (*Server, error) {
+	set, err := cfg.validate()
 	if err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {
-		return nil, notReady(ctx, "the context had ended before Start")
+		return nil, notReadyError(ctx, "the context was already done when Start was called")
 	}
 	inst, err := startInstance(ctx, set)
 	if err != nil {
 		return nil, err
 	}
-	s := newServer(inst, "", withLog(cfg.Log, opts))
-	s.conn, err = s.connect(ctx, nil)
+	s := newServer(inst, "", withLogOption(cfg.Log, opts))
+	s.conn, err = s.openConn(ctx, nil)
 	if err != nil {
 		if ctx.Err() != nil {
-			err = notReady(ctx, "this process was not connected to the server yet")
+			err = notReadyError(ctx, "this process was not connected to the server yet")
 		}
 		return nil, errors.Join(err, inst.stop())
 	}
@@ -56,26 +56,28 @@ func launch(ctx context.Context, cfg Config, opts []nats.Option) (*Server, error
 	return s, nil
 }
 
-// DialOrStart connects to the NATS servers at url, a comma-separated list. If url is empty, it starts a
-// server in this process and logs that: see Config.Required.
+// DialOrStart connects to the NATS servers at url, a comma-separated list. If url is empty, it calls [Start] instead,
+// or fails if Config.Required is set. It logs a warning if no other process can connect to the server that it starts.
 //
-// The connection reconnects forever, after 50 to 100 ms, and buffers nothing while it is
-// disconnected. DialOrStart waits for a server until ctx ends, or for 10 s if ctx has no deadline.
-// Then only Log and Required of cfg are used.
+// With a URL, only the Log field of cfg is used. DialOrStart retries until ctx is done, or for 10 s if ctx has no
+// deadline. The connection reconnects indefinitely, every 50 to 100 ms, and does not buffer messages while it is
+// disconnected.
 //
-// Errors: those of Start; nats.ErrNoServers together with the error of ctx if no server answered in
-// time; nats.ErrAuthorization and other errors of nats.go and crypto/tls at once.
+// The error is one of those of Start, or wraps nats.ErrNoServers and the error of ctx if no server responded in time.
+// Permanent failures, such as nats.ErrAuthorization and TLS errors, are returned immediately.
 func DialOrStart(ctx context.Context, url string, cfg Config, opts ...nats.Option) (*Server, error) {
 	if setting.Clean(url) == "" {
 		if cfg.Required {
-			return nil, fmt.Errorf("embedded: start: %w: the URL of the NATS server is empty and Config.Required is set: set the URL", ErrConfig)
+			return nil, fmt.Errorf("embedded: start: %w: the URL of the NATS server is empty and Config.Required "+
+				"is set: set the URL", ErrConfig)
 		}
-		if cfg.Addr == "" && !cfg.Cluster.on() {
-			loud(cfg.Log).Warn("the URL of the NATS server is empty: this process starts a private one, which other services do not use", "dir", cmp.Or(cfg.Dir, "none, in memory"))
+		if cfg.Addr == "" && !cfg.Cluster.isEnabled() {
+			logOrStderr(cfg.Log).Warn("the URL of the NATS server is empty: "+
+				"starting a private server that other processes cannot reach", "dir", cmp.Or(cfg.Dir, "none, in memory"))
 		}
 		return Start(ctx, cfg, opts...)
 	}
-	opts = withLog(cfg.Log, opts)
+	opts = withLogOption(cfg.Log, opts)
 	nc, err := natsconn.Connect(ctx, url, opts...)
 	if err != nil {
 		return nil, fmt.Errorf("embedded: dial: %w", err)
@@ -86,18 +88,18 @@ func DialOrStart(ctx context.Context, url string, cfg Config, opts ...nats.Optio
 	return s, nil
 }
 
-// withLog puts an option first that logs what happens to the connection. opts win.
-func withLog(log *slog.Logger, opts []nats.Option) []nats.Option {
+// withLogOption prepends an option that logs connection events, so that opts can override it.
+func withLogOption(log *slog.Logger, opts []nats.Option) []nats.Option {
 	if log == nil {
 		return opts
 	}
 	return slices.Concat([]nats.Option{natsconn.LogTo(log)}, opts)
 }
 
-// notReady returns the error if ctx ends, with what was missing.
-func notReady(ctx context.Context, missing string) error {
-	return &fault{
-		is: ErrNotReady, errs: []error{ctx.Err(), context.Cause(ctx)},
+// notReadyError returns the error for a ctx that is done, with the reason why the server was not ready.
+func notReadyError(ctx context.Context, missing string) error {
+	return &detailedError{
+		sentinel: ErrNotReady, causes: []error{ctx.Err(), context.Cause(ctx)},
 		text: fmt.Sprintf("JetStream is not ready: %v: %s", context.Cause(ctx), missing),
 	}
 }

@@ -15,37 +15,39 @@ import (
 	"github.com/catga/catga-go/internal/setting"
 )
 
-// User is a login for Config.Addr with its permissions.
+// User holds the credentials and permissions of a client that connects to Config.Addr.
 type User struct {
-	// Name and Password are for nats.UserInfo. Password can be a bcrypt hash from "nats server passwd".
+	// Name and Password are the credentials that the client passes to nats.UserInfo. Password can be a bcrypt hash from
+	// "nats server passwd".
 	Name, Password string
 
-	// NKey is the public key for nats.Nkey. It begins with U. Set either NKey or Name.
+	// NKey is the public key (starting with U) of a client that authenticates with nats.Nkey. NKey and Name are
+	// mutually exclusive.
 	NKey string
 
-	// Publish and Subscribe are the subjects that the user may use, with or without wildcards.
-	// cluster.Permissions returns what a node needs. Nil allows all subjects, an empty list none.
+	// Publish and Subscribe list the subjects that the user may use, and can contain wildcards. A nil slice allows all
+	// subjects and an empty slice allows none. cluster.Permissions returns the subjects that a node needs.
 	Publish, Subscribe []string
 
-	// Responses is how many replies the user may send to a request within a minute, to any reply
-	// subject. 0: only to subjects in Publish.
+	// Responses is the number of replies that the user may send to each request within a minute, whatever the reply
+	// subject. With the default of 0, reply subjects must be listed in Publish.
 	Responses int
 }
 
-// checkUsers returns a copy of the users, and reports problems and doubts.
-func checkUsers(users []User, problem, doubt func(format string, args ...any)) []User {
+// validateUsers returns a trimmed copy of users, and reports problems and warnings.
+func validateUsers(users []User, problem, warn func(format string, args ...any)) []User {
 	users = slices.Clone(users)
 	seen := map[string]bool{}
 	for i := range users {
 		u := &users[i]
 		u.NKey = setting.Clean(u.NKey)
-		u.Publish, u.Subscribe = cleanSubjects(u.Publish), cleanSubjects(u.Subscribe)
+		u.Publish, u.Subscribe = trimSubjects(u.Publish), trimSubjects(u.Subscribe)
 		id := u.Name + u.NKey
 		if err := cmp.Or(setting.CheckSecret(u.Name), setting.CheckSecret(u.Password)); err != nil {
-			doubt("Users[%d] has a Name or Password that %v", i, err)
+			warn("Users[%d] has a Name or Password that %v", i, err)
 		}
 		for _, s := range slices.Concat(u.Publish, u.Subscribe) {
-			if subject, _, _ := strings.Cut(s, " "); !server.IsValidSubject(subject) { // with a queue group after it
+			if subject, _, _ := strings.Cut(s, " "); !server.IsValidSubject(subject) { // A queue group may follow.
 				problem("Users[%d] %q has %q, which is not a subject", i, id, s)
 			}
 		}
@@ -57,17 +59,17 @@ func checkUsers(users []User, problem, doubt func(format string, args ...any)) [
 		case u.NKey != "" && !nkeys.IsValidPublicUserKey(u.NKey):
 			problem("Users[%d] has the NKey %q, which is not the public key of a user", i, u.NKey)
 		case seen[id]:
-			problem("Users[%d] %q exists twice", i, id)
-		case strings.HasPrefix(u.Name, ownPrefix):
-			problem("Users[%d] %q begins with %s, which is reserved for the server", i, u.Name, ownPrefix)
+			problem("Users[%d] %q is listed twice", i, id)
+		case strings.HasPrefix(u.Name, internalUserPrefix):
+			problem("Users[%d] %q begins with %s, which is reserved for the server", i, u.Name, internalUserPrefix)
 		}
 		seen[id] = true
 	}
 	return users
 }
 
-// cleanSubjects returns a copy. Nil stays nil, because an empty list allows nothing.
-func cleanSubjects(subjects []string) []string {
+// trimSubjects returns a trimmed copy of subjects. It preserves the difference between nil and empty.
+func trimSubjects(subjects []string) []string {
 	if subjects == nil {
 		return nil
 	}
@@ -80,30 +82,30 @@ func cleanSubjects(subjects []string) []string {
 	return clean
 }
 
-// responseLife is how long after a request User.Responses allows replies.
-const responseLife = time.Minute
+// responseWindow is how long after a request User.Responses allows replies.
+const responseWindow = time.Minute
 
-// ownPrefix begins the names of the users that a server creates for itself.
-const ownPrefix = "catga."
+// internalUserPrefix starts the names of the users that a server creates for itself.
+const internalUserPrefix = "catga."
 
-// login is a name and a password.
 type login struct{ user, password string }
 
-// newLogin returns a login that only this process knows.
-func newLogin(name string) login { return login{ownPrefix + name, rand.Text()} }
+// newLogin returns credentials that only this process knows.
+func newLogin(name string) login { return login{internalUserPrefix + name, rand.Text()} }
 
-// logins are for connections inside the process. They are new at each start.
+// logins holds the credentials of in-process connections. They are regenerated on every start.
 type logins struct {
-	all    login // for Conn and Dial; empty if they need none
-	system login // for System; empty without a cluster
+	client login // for Conn and Dial; empty if they need none
+	system login // for System; empty on a standalone server
 }
 
-func newLogins() logins { return logins{all: newLogin("own"), system: newLogin("system")} }
+func newLogins() logins { return logins{client: newLogin("own"), system: newLogin("system")} }
 
-// userOptions adds the users to the options of nats-server, and returns those of the logins that are needed.
-func (s settings) userOptions(o *server.Options, own logins) (l logins) {
+// applyUserOptions adds the configured and the internal users to the options of nats-server. It returns the subset of
+// own that this configuration uses.
+func (s settings) applyUserOptions(o *server.Options, own logins) (l logins) {
 	for _, u := range s.Users {
-		perms := u.permissions()
+		perms := u.serverPermissions()
 		if u.NKey != "" {
 			o.Nkeys = append(o.Nkeys, &server.NkeyUser{Nkey: u.NKey, Permissions: perms})
 			continue
@@ -111,10 +113,10 @@ func (s settings) userOptions(o *server.Options, own logins) (l logins) {
 		o.Users = append(o.Users, &server.User{Username: u.Name, Password: u.Password, Permissions: perms})
 	}
 	if len(s.Users) > 0 {
-		l.all = own.all
-		o.Users = append(o.Users, &server.User{Username: l.all.user, Password: l.all.password})
+		l.client = own.client
+		o.Users = append(o.Users, &server.User{Username: l.client.user, Password: l.client.password})
 	}
-	if !s.Cluster.on() {
+	if !s.Cluster.isEnabled() {
 		return l
 	}
 	system := server.NewAccount(server.DEFAULT_SYSTEM_ACCOUNT)
@@ -122,7 +124,7 @@ func (s settings) userOptions(o *server.Options, own logins) (l logins) {
 	o.Accounts, o.SystemAccount = []*server.Account{system}, system.Name
 	o.Users = append(o.Users, &server.User{Username: l.system.user, Password: l.system.password, Account: system})
 	if len(s.Users) > 0 || s.Token != "" {
-		refuseOthers(o)
+		refuseAnonymous(o)
 	} else {
 		anyone := newLogin("anyone")
 		o.Users = append(o.Users, &server.User{Username: anyone.user, Password: anyone.password})
@@ -131,30 +133,31 @@ func (s settings) userOptions(o *server.Options, own logins) (l logins) {
 	return l
 }
 
-// refuseOthers makes the server refuse clients without a login. If the system account is the only other
-// account, nats-server accepts them, unless its configuration has an authorization block.
-func refuseOthers(o *server.Options) {
+// refuseAnonymous makes the server reject clients without credentials. If the system account is the only configured
+// account, nats-server accepts them unless its configuration has an authorization block.
+func refuseAnonymous(o *server.Options) {
 	token := o.Authorization
 	if err := o.ProcessConfigString("authorization {}"); err != nil {
-		panic(err) // the text is a constant
+		panic(err) // The input is a constant.
 	}
 	o.Authorization = token
 }
 
-func (u User) permissions() *server.Permissions {
+func (u User) serverPermissions() *server.Permissions {
 	if u.Publish == nil && u.Subscribe == nil {
 		return nil
 	}
 	p := &server.Permissions{}
-	p.Publish, p.Subscribe = allow(u.Publish), allow(u.Subscribe)
+	p.Publish, p.Subscribe = allowSubjects(u.Publish), allowSubjects(u.Subscribe)
 	if u.Responses > 0 {
-		p.Response = &server.ResponsePermission{MaxMsgs: u.Responses, Expires: responseLife}
+		p.Response = &server.ResponsePermission{MaxMsgs: u.Responses, Expires: responseWindow}
 	}
 	return p
 }
 
-// allow returns the permission for a list of subjects. For nats-server an empty list allows everything.
-func allow(subjects []string) *server.SubjectPermission {
+// allowSubjects returns the permission for a list of subjects. An empty list needs an explicit deny, because
+// nats-server takes it to allow everything.
+func allowSubjects(subjects []string) *server.SubjectPermission {
 	switch {
 	case subjects == nil:
 		return nil
@@ -164,14 +167,15 @@ func allow(subjects []string) *server.SubjectPermission {
 	return &server.SubjectPermission{Allow: slices.Clone(subjects)}
 }
 
-// String hides the password.
+// String identifies the user without revealing the password.
 func (u User) String() string { return fmt.Sprintf("user %s%s", u.Name, u.NKey) }
 
-// SetUsers replaces Config.Users without a restart. A client whose user is gone, or has another password or other
-// permissions, is disconnected, and comes back if it may. On a cluster, call it on each server. Messages are not affected.
+// SetUsers replaces Config.Users without a restart. Clients whose user was removed, or whose password or permissions
+// have changed, are disconnected, and reconnect if they are still authorized. Stored messages are not affected. In a
+// cluster, call SetUsers on every server.
 //
-// The error wraps ErrConfig if a user is invalid, or if the server was started without Config.Users, and ErrClosed after the
-// end.
+// The error wraps [ErrConfig] if users is empty or invalid or if the server was started without Config.Users, and
+// [ErrClosed] if the server has stopped.
 func (s *Server) SetUsers(users []User) error {
 	if err := s.setUsers(users); err != nil {
 		return fmt.Errorf("embedded: set users: %w", err)
@@ -181,27 +185,27 @@ func (s *Server) SetUsers(users []User) error {
 
 func (s *Server) setUsers(users []User) error {
 	switch {
-	case s.life.Err() != nil:
+	case s.lifetime.Err() != nil:
 		return ErrClosed
 	case s.inst == nil || len(s.inst.set.Users) == 0:
-		return &fault{is: ErrConfig, text: "the server has no Config.Users: set them at the start"}
+		return &detailedError{sentinel: ErrConfig, text: "the server has no Config.Users: set them when you call Start"}
 	case len(users) == 0:
-		return &fault{is: ErrConfig, text: "there are no users, so everybody could connect"}
+		return &detailedError{sentinel: ErrConfig, text: "the list of users is empty, which would let anyone connect"}
 	}
 	cfg := s.inst.set.Config
 	cfg.Users = users
-	set, err := cfg.check()
+	set, err := cfg.validate()
 	if err != nil {
 		return err
 	}
 	o := s.inst.base.Clone()
-	set.userOptions(o, s.inst.logins)
+	set.applyUserOptions(o, s.inst.logins)
 	err = s.inst.srv.ReloadOptions(o)
 	if s.inst.dir == nil {
-		_ = os.RemoveAll(o.StoreDir) // nats-server has created it again
+		_ = os.RemoveAll(o.StoreDir) // The reload has recreated it.
 	}
 	if err != nil {
-		return &fault{is: ErrFailed, text: err.Error(), errs: []error{err}}
+		return &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}
 	}
-	return s.inst.limit()
+	return s.inst.restrictToMemory()
 }

@@ -222,7 +222,7 @@ func TestInvalidUsers(t *testing.T) {
 		"Users[0] needs either":                                {{Name: "a", Password: "b", NKey: key.NKey}},
 		`"a" has no Password`:                                  {{Name: "a"}},
 		"which is not the public key of a user":                {{NKey: "SUACSSL3"}},
-		`Users[1] "a" exists twice`:                            {{Name: "a", Password: "b"}, {Name: "a", Password: "c"}},
+		`Users[1] "a" is listed twice`:                         {{Name: "a", Password: "b"}, {Name: "a", Password: "c"}},
 		"begins with catga., which is reserved for the server": {{Name: "catga.system", Password: "b"}},
 	} {
 		_, err := Start(t.Context(), Config{Addr: "127.0.0.1:0", Users: users})
