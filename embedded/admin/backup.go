@@ -21,58 +21,60 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// The files of one stream, as the nats command names them.
+// These are the files of one stream, named as by the nats command.
 const (
-	infoFile = "backup.json"
-	dataFile = "stream.tar.s2"
-	partial  = ".part" // ends the name of an incomplete folder
+	infoFile      = "backup.json"
+	dataFile      = "stream.tar.s2"
+	partialSuffix = ".part" // suffix of a stream's directory until it is complete
 )
 
 const (
-	chunk     = 128 << 10        // of a stream in one message
-	chunkWait = 30 * time.Second // without a chunk, the server has stopped
+	chunkSize    = 128 << 10        // bytes of a snapshot per message
+	chunkTimeout = 30 * time.Second // A transfer that is idle for this long has stalled.
 
-	codeExists = 10130 // of a stream that is to be restored
+	codeExists = 10130 // JetStream error code: the stream to restore already exists
 )
 
-// isTransient reports whether a restore must skip a stream, because the nodes create a new one.
+// isTransient reports whether Restore skips a stream, because the nodes must recreate it.
 func isTransient(stream string) bool {
 	_, l, ok := wire.ParseStream(stream)
 	return ok && l.Transient
 }
 
-// ofTheSystem finds what systems put into the root of a volume. No stream is called like that.
-var ofTheSystem = regexp.MustCompile(`^(\..*|lost\+found|@eaDir|\$RECYCLE\.BIN|System Volume Information|desktop\.ini|Thumbs\.db)$`)
+// systemFileName matches the files that operating systems put into the root of a volume. Backups contain no such names.
+var systemFileName = regexp.MustCompile(`^(\..*|lost\+found|@eaDir|\$RECYCLE\.BIN|System Volume Information|desktop\.ini|Thumbs\.db)$`)
 
-var errSilent = errors.New("the server has stopped sending: try again")
+var errSnapshotStalled = errors.New("the server has stopped sending: try again")
 
-// Backup writes all streams with their messages and consumers into dir, which must be empty or
-// missing. It can be the root of a volume, with a folder like lost+found. Each stream has a folder, in the
-// format of "nats stream backup".
+// Backup writes all streams, with their messages and consumers, into dir. The directory must be empty or not exist;
+// system files such as lost+found are ignored, so it can be the root of a volume. Each stream gets a subdirectory in
+// the format of "nats stream backup".
 //
-// Stop the nodes first, and everything else that writes. Otherwise the streams are from different moments,
-// and a key of a bucket that is written meanwhile can be missing. After an error, the folders of incomplete
-// streams end in ".part".
+// Stop the nodes and all other writers first. Otherwise the streams are captured at different times, and a key that is
+// written to a bucket during the backup can be missing from it. After an error, the directories of incomplete streams
+// end in ".part".
 //
-// Errors: ErrBackup with the name of the stream, and the error of ctx.
+// The error wraps [ErrBackup] and names the stream. It also wraps the error of ctx if that is done.
 func Backup(ctx context.Context, srv *embedded.Server, dir string) error {
-	return failed("backup", connected(ctx, srv.Conn(), func(ctx context.Context) error { return backup(ctx, srv.Conn(), dir) }))
+	return wrapError("backup", whileConnected(ctx, srv.Conn(), func(ctx context.Context) error {
+		return backUpAll(ctx, srv.Conn(), dir)
+	}))
 }
 
-func backup(ctx context.Context, nc *nats.Conn, dir string) error {
+func backUpAll(ctx context.Context, nc *nats.Conn, dir string) error {
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return unusable(err)
+		return fileError(err)
 	}
-	files, err := list(dir)
+	files, err := listBackupDir(dir)
 	if err != nil {
-		return unusable(err)
+		return fileError(err)
 	}
 	if len(files) > 0 {
-		return fmt.Errorf("%w: %s is not empty, it contains %s: choose another folder", ErrBackup, dir, files[0].Name())
+		return fmt.Errorf("%w: %s is not empty, it contains %s: choose another directory", ErrBackup, dir, files[0].Name())
 	}
 	streams := js.StreamNames(ctx)
 	var names []string
@@ -80,22 +82,23 @@ func backup(ctx context.Context, nc *nats.Conn, dir string) error {
 		names = append(names, name)
 	}
 	if err := streams.Err(); err != nil {
-		return fmt.Errorf("%w: list the streams: %w", ErrBackup, noAnswer(ctx, "$JS.API.STREAM.NAMES", err))
+		return fmt.Errorf("%w: list the streams: %w", ErrBackup, explainTimeout(ctx, "$JS.API.STREAM.NAMES", err))
 	}
 	for _, name := range names {
-		if err := save(ctx, nc, dir, name); err != nil {
-			return unusable(fmt.Errorf("stream %s: %w", name, err))
+		if err := backUpStream(ctx, nc, dir, name); err != nil {
+			return fileError(fmt.Errorf("stream %s: %w", name, err))
 		}
 	}
 	return nil
 }
 
-// connected runs do until ctx ends or the connection is lost: what was on its way then never arrives.
-func connected(ctx context.Context, nc *nats.Conn, do func(context.Context) error) error {
+// whileConnected runs do with a context that is canceled if the connection drops, because chunks in flight are lost
+// then.
+func whileConnected(ctx context.Context, nc *nats.Conn, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	lost := nc.StatusChanged(nats.RECONNECTING, nats.CLOSED)
-	defer nc.RemoveStatusListener(lost) // which closes it
+	defer nc.RemoveStatusListener(lost) // This closes the channel.
 	go func() {
 		if _, ok := <-lost; ok {
 			cancel(nats.ErrDisconnected)
@@ -103,54 +106,54 @@ func connected(ctx context.Context, nc *nats.Conn, do func(context.Context) erro
 	}()
 	err := do(ctx)
 	if err != nil && errors.Is(context.Cause(ctx), nats.ErrDisconnected) {
-		return fmt.Errorf("%w: %w meanwhile: try again", ErrBackup, nats.ErrDisconnected)
+		return fmt.Errorf("%w: %w during the transfer: try again", ErrBackup, nats.ErrDisconnected)
 	}
 	return err
 }
 
-// list returns what the folder of a backup contains, without what belongs to the system.
-func list(dir string) ([]os.DirEntry, error) {
+// listBackupDir returns the entries of a backup directory, except for system files.
+func listBackupDir(dir string) ([]os.DirEntry, error) {
 	files, err := os.ReadDir(dir)
-	return slices.DeleteFunc(files, func(f os.DirEntry) bool { return ofTheSystem.MatchString(f.Name()) }), err
+	return slices.DeleteFunc(files, func(f os.DirEntry) bool { return systemFileName.MatchString(f.Name()) }), err
 }
 
-// unusable returns the error of a file or folder, with what to do.
-func unusable(err error) error {
+// fileError wraps a file system error in ErrBackup, with advice if there is any.
+func fileError(err error) error {
 	if advice := disk.Advice(err); advice != "" {
-		return fmt.Errorf("%w: %w: %s, or choose another folder", ErrBackup, err, advice)
+		return fmt.Errorf("%w: %w: %s, or choose another directory", ErrBackup, err, advice)
 	}
 	return fmt.Errorf("%w: %w", ErrBackup, err)
 }
 
-// snapshot describes a stream in a backup.
+// snapshot is the content of infoFile.
 type snapshot struct {
 	Config json.RawMessage `json:"config"`
 	State  json.RawMessage `json:"state"`
 }
 
-// save writes one stream.
-func save(ctx context.Context, nc *nats.Conn, dir, name string) error {
-	folder := filepath.Join(dir, name+partial)
+// backUpStream writes one stream into a subdirectory of dir.
+func backUpStream(ctx context.Context, nc *nats.Conn, dir, name string) error {
+	folder := filepath.Join(dir, name+partialSuffix)
 	if err := os.Mkdir(folder, 0o700); err != nil {
 		return err
 	}
 	var info snapshot
-	err := write(filepath.Join(folder, dataFile), func(w io.Writer) (err error) {
-		info, err = receive(ctx, nc, name, w)
+	err := writeSynced(filepath.Join(folder, dataFile), func(w io.Writer) (err error) {
+		info, err = receiveSnapshot(ctx, nc, name, w)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	err = write(filepath.Join(folder, infoFile), func(w io.Writer) error { return json.NewEncoder(w).Encode(info) })
+	err = writeSynced(filepath.Join(folder, infoFile), func(w io.Writer) error { return json.NewEncoder(w).Encode(info) })
 	if err != nil {
 		return err
 	}
 	return os.Rename(folder, filepath.Join(dir, name))
 }
 
-// write creates a file and syncs it to disk.
-func write(path string, fill func(io.Writer) error) error {
+// writeSynced creates a file, fills it and syncs it to disk.
+func writeSynced(path string, fill func(io.Writer) error) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -158,27 +161,28 @@ func write(path string, fill func(io.Writer) error) error {
 	return errors.Join(fill(f), f.Sync(), f.Close())
 }
 
-// receive asks the server to send a stream, and writes it to w.
-func receive(ctx context.Context, nc *nats.Conn, name string, w io.Writer) (info snapshot, err error) {
+// receiveSnapshot requests a snapshot of a stream and copies its data to w.
+func receiveSnapshot(ctx context.Context, nc *nats.Conn, name string, w io.Writer) (info snapshot, err error) {
 	sub, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
 		return info, err
 	}
 	defer func() { _ = sub.Unsubscribe() }()
-	if err := ask(ctx, nc, "$JS.API.STREAM.SNAPSHOT."+name, map[string]any{"deliver_subject": sub.Subject, "chunk_size": chunk}, &info); err != nil {
+	if err := requestJSON(ctx, nc, "$JS.API.STREAM.SNAPSHOT."+name,
+		map[string]any{"deliver_subject": sub.Subject, "chunk_size": chunkSize}, &info); err != nil {
 		return info, err
 	}
 	for {
-		limited, cancel := context.WithTimeoutCause(ctx, chunkWait, errSilent)
+		limited, cancel := context.WithTimeoutCause(ctx, chunkTimeout, errSnapshotStalled)
 		msg, err := sub.NextMsgWithContext(limited)
 		cause := context.Cause(limited)
 		cancel()
 		if err != nil {
 			return info, cmp.Or(cause, err)
 		}
-		if len(msg.Data) == 0 { // the end, with a status
+		if len(msg.Data) == 0 { // An empty message ends the snapshot and carries its status.
 			if status := msg.Header.Get("Status"); status != "" && status != "204" {
-				return info, fmt.Errorf("the server stopped: %s %s", status, msg.Header.Get("Description"))
+				return info, fmt.Errorf("the server aborted the snapshot: %s %s", status, msg.Header.Get("Description"))
 			}
 			return info, nil
 		}
@@ -193,21 +197,23 @@ func receive(ctx context.Context, nc *nats.Conn, name string, w io.Writer) (info
 	}
 }
 
-// Restore creates the streams of a backup with their messages and consumers. The backup can be from
-// Backup or from "nats stream backup". Restore before you start the nodes.
+// Restore recreates the streams in a backup, with their messages and consumers. The backup can come from [Backup] or
+// from "nats stream backup". Call Restore before you start the nodes.
 //
-// The buckets with the locks and heartbeats of nodes are left out, because the nodes create new ones.
+// The buckets for locks and heartbeats are skipped, because the nodes recreate them.
 //
-// A stream that exists is an error; the streams before it stay. On a single server, streams have one replica,
-// and in a cluster as many as in the backup: see Replicate.
+// Restore fails at the first stream that already exists, and keeps the streams that it has restored until then. Streams
+// get one replica on a standalone server, and in a cluster as many as they had in the backup (see [Replicate]).
 //
-// Errors: ErrBackup with the name of the stream, and the error of ctx.
+// The error wraps [ErrBackup] and names the stream. It also wraps the error of ctx if that is done.
 func Restore(ctx context.Context, srv *embedded.Server, dir string) error {
-	return failed("restore", connected(ctx, srv.Conn(), func(ctx context.Context) error { return restore(ctx, srv.Conn(), dir) }))
+	return wrapError("restore", whileConnected(ctx, srv.Conn(), func(ctx context.Context) error {
+		return restoreAll(ctx, srv.Conn(), dir)
+	}))
 }
 
-func restore(ctx context.Context, nc *nats.Conn, dir string) error {
-	folders, err := list(dir)
+func restoreAll(ctx context.Context, nc *nats.Conn, dir string) error {
+	folders, err := listBackupDir(dir)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBackup, err)
 	}
@@ -216,20 +222,20 @@ func restore(ctx context.Context, nc *nats.Conn, dir string) error {
 		return fmt.Errorf("%w: %s contains no streams", ErrBackup, dir)
 	}
 	for _, f := range folders {
-		if filepath.Ext(f.Name()) == partial {
+		if filepath.Ext(f.Name()) == partialSuffix {
 			return fmt.Errorf("%w: %s is incomplete: back up again, or delete it to restore the others", ErrBackup, f.Name())
 		}
 	}
 	for _, f := range folders {
-		if err := load(ctx, nc, filepath.Join(dir, f.Name())); err != nil {
+		if err := restoreStream(ctx, nc, filepath.Join(dir, f.Name())); err != nil {
 			return fmt.Errorf("%w: stream %s: %w", ErrBackup, f.Name(), err)
 		}
 	}
 	return nil
 }
 
-// load sends one stream to the server.
-func load(ctx context.Context, nc *nats.Conn, folder string) error {
+// restoreStream restores the stream in one subdirectory of a backup.
+func restoreStream(ctx context.Context, nc *nats.Conn, folder string) error {
 	text, err := os.ReadFile(filepath.Join(folder, infoFile))
 	if err != nil {
 		return err
@@ -258,45 +264,48 @@ func load(ctx context.Context, nc *nats.Conn, folder string) error {
 	var started struct {
 		Deliver string `json:"deliver_subject"`
 	}
-	// A cluster answers when the new stream has a leader, and refuses a repeat meanwhile because the stream exists.
-	if err := insistWithin(ctx, nc, electionLimit, "$JS.API.STREAM.RESTORE."+name, info, &started); err != nil {
+	// A cluster responds only once the new stream has a leader, and until then rejects a retry because the stream
+	// exists. The first request therefore gets enough time for an election.
+	if err := requestWithRetryTimeout(ctx, nc, electionTimeout, "$JS.API.STREAM.RESTORE."+name, info, &started); err != nil {
 		return err
 	}
-	if err := transfer(ctx, nc, started.Deliver, data); err != nil {
-		discard(context.WithoutCancel(ctx), nc, name, started.Deliver, err)
+	if err := sendSnapshot(ctx, nc, started.Deliver, data); err != nil {
+		discardPartialStream(context.WithoutCancel(ctx), nc, name, started.Deliver, err)
 		return err
 	}
 	return nil
 }
 
-// discard removes what a restore that failed has left: a stream with some of its messages, which would look complete.
-func discard(ctx context.Context, nc *nats.Conn, name, subject string, why error) {
-	ctx, cancel := context.WithTimeout(ctx, electionLimit)
+// discardPartialStream deletes the stream that a failed restore has left behind. It has only some of its messages, but
+// would look complete.
+func discardPartialStream(ctx context.Context, nc *nats.Conn, name, subject string, why error) {
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
 	defer cancel()
-	for !nc.IsConnected() && wait(ctx, retryPause) == nil { // until it is back
+	for !nc.IsConnected() && sleepContext(ctx, retryDelay) == nil { // Wait for the reconnect.
 	}
 	api, refused := errors.AsType[*apiError](why)
-	if refused && api.ErrCode == codeExists { // another program has just made it
+	if refused && api.ErrCode == codeExists { // Another program has just created the stream.
 		return
 	}
 	if !refused {
-		_ = send(ctx, nc, subject, nil) // the server waits for more
+		_ = sendChunk(ctx, nc, subject, nil) // The server is still waiting for more chunks.
 	}
-	_ = insist(ctx, nc, "$JS.API.STREAM.DELETE."+name, nil, nil) // fails if there is nothing yet
+	_ = requestWithRetry(ctx, nc, "$JS.API.STREAM.DELETE."+name, nil, nil) // The stream may not exist yet.
 }
 
-// transfer sends the data of a stream.
-func transfer(ctx context.Context, nc *nats.Conn, subject string, data io.Reader) error {
-	buf := make([]byte, chunk)
+// sendSnapshot sends the data of a stream in chunks. The response to the final, empty chunk says whether the stream was
+// restored.
+func sendSnapshot(ctx context.Context, nc *nats.Conn, subject string, data io.Reader) error {
+	buf := make([]byte, chunkSize)
 	for {
 		n, err := io.ReadFull(data, buf)
 		if n > 0 {
-			if err := send(ctx, nc, subject, buf[:n]); err != nil {
+			if err := sendChunk(ctx, nc, subject, buf[:n]); err != nil {
 				return err
 			}
 		}
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return send(ctx, nc, subject, nil) // the end: the answer says whether the stream is restored
+			return sendChunk(ctx, nc, subject, nil)
 		}
 		if err != nil {
 			return err
@@ -304,26 +313,26 @@ func transfer(ctx context.Context, nc *nats.Conn, subject string, data io.Reader
 	}
 }
 
-// send sends one chunk and waits for the answer, which is empty or an error. In a cluster it takes a
-// moment until the servers know who receives the chunks.
-func send(ctx context.Context, nc *nats.Conn, subject string, data []byte) error {
+// sendChunk sends one chunk and waits for the response, which is empty or an error. It retries while there are no
+// responders, because the subscription takes a moment to propagate through a cluster.
+func sendChunk(ctx context.Context, nc *nats.Conn, subject string, data []byte) error {
 	whole := ctx
-	if len(data) > 0 { // after the last chunk, the server reads the stream, which can take minutes
+	if len(data) > 0 { // After the final chunk, the server loads the stream, which can take minutes.
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, chunkWait)
+		ctx, cancel = context.WithTimeout(ctx, chunkTimeout)
 		defer cancel()
 	}
-	for end := time.Now().Add(requestLimit); ; {
+	for end := time.Now().Add(requestTimeout); ; {
 		msg, err := nc.RequestWithContext(ctx, subject, data)
-		if errors.Is(err, nats.ErrNoResponders) && time.Now().Before(end) && wait(ctx, retryPause) == nil {
+		if errors.Is(err, nats.ErrNoResponders) && time.Now().Before(end) && sleepContext(ctx, retryDelay) == nil {
 			continue
 		}
 		if err != nil {
-			return noAnswer(whole, subject, err)
+			return explainTimeout(whole, subject, err)
 		}
 		if len(msg.Data) == 0 {
 			return nil
 		}
-		return decode(msg.Data, nil)
+		return decodeResponse(msg.Data, nil)
 	}
 }

@@ -1,12 +1,14 @@
-// Package admin has what an operator of embedded servers does now and then: back up and restore
-// streams, replicate them, and replace machines that are lost.
+// Package admin provides the operator tasks for embedded servers: backing up and restoring streams, raising their
+// replica count, and removing lost servers from a cluster.
 //
-//   - backup.go: Backup and Restore, in the format of the nats command.
-//   - replicate.go: Replicate gives existing streams more replicas.
-//   - peers.go: Peers lists the servers of a cluster, Remove removes lost ones, and ForceQuorum
-//     does it if most servers are lost.
-//   - copies.go finds out whether all replicas are complete.
+// [Backup], [Restore] and [Replicate] also work with an external server from embedded.DialOrStart. [Peers], [Remove]
+// and [ForceQuorum] need a clustered server that is embedded in this process.
 //
-// Backup, Restore and Replicate also work if embedded.DialOrStart has connected to a NATS server
-// elsewhere.
+// # Where things are
+//
+//   - backup.go has Backup and Restore, which use the format of the nats command.
+//   - replicate.go has Replicate.
+//   - peers.go has Peers, Remove and ForceQuorum.
+//   - replicas.go checks whether all replicas have caught up.
+//   - request.go sends and retries requests to the JetStream API.
 package admin

@@ -8,14 +8,14 @@ import (
 var (
 	// ErrBackup means that a backup could not be written, read or restored.
 	ErrBackup = errors.New("the backup failed")
-	// ErrPeer means that a server cannot be removed.
+	// ErrPeer means that a server could not be removed from the cluster.
 	ErrPeer = errors.New("the server cannot be removed")
-	// ErrIncomplete means that some replicas were not complete in time.
+	// ErrIncomplete means that some replicas did not catch up in time.
 	ErrIncomplete = errors.New("not all replicas are complete")
 )
 
-// failed names the function that the user called.
-func failed(verb string, err error) error {
+// wrapError prefixes a non-nil error with the operation that the user called.
+func wrapError(verb string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -105,7 +105,7 @@ func stored(t testing.TB, srv *embedded.Server, names ...string) (counts []uint6
 		t.Fatal(err)
 	}
 	defer sys.Close()
-	kept, err := askAll[server.JSInfo](t.Context(), sys, "JSZ", server.JSzOptions{Streams: true}, names)
+	kept, err := requestAll[server.JSInfo](t.Context(), sys, "JSZ", server.JSzOptions{Streams: true}, names)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,46 +17,46 @@ import (
 )
 
 const (
-	// metaGroup is nats-server's name for the group in which all servers vote.
+	// metaGroup is the Raft group of nats-server in which all servers vote.
 	metaGroup = "_meta_"
 
-	// A server that was closed can look connected for a moment, and a living one can be away while
-	// it reconnects.
+	// A closed server can appear connected for up to closedWait, and a healthy one can disappear for less than goneFor
+	// while it reconnects.
 	closedWait = time.Second
 	goneFor    = 500 * time.Millisecond
 )
 
-// Peer is a server of a cluster, as another server sees it.
+// Peer is a server of a NATS cluster, as seen by the local server.
 type Peer struct {
-	Name   string // empty if the other server has not seen it since its own start
+	Name   string // empty if the local server has not seen the peer since it started
 	ID     string // derived from the name
-	Leader bool   // decides which servers keep a stream
-	Online bool   // is connected to the other server
+	Leader bool   // the peer is the metadata leader, which assigns streams to servers
+	Online bool   // the peer is the local server or is connected to it
 }
 
-// Peers returns the servers that vote in the cluster, sorted by name. Lost ones are among them until
-// they are removed. A cluster can only be changed while more than half of them are online.
+// Peers returns the voting members of the cluster, sorted by name. Lost servers are included until they are removed.
+// The cluster can be changed only while a majority of them (a quorum) is online.
 //
-// Errors: embedded.ErrClosed, embedded.ErrNotClustered.
+// The error wraps [embedded.ErrClosed] or [embedded.ErrNotClustered] if srv is closed or not clustered.
 func Peers(ctx context.Context, srv *embedded.Server) ([]Peer, error) {
 	sys, err := srv.System(ctx)
 	if err != nil {
-		return nil, failed("peers", err)
+		return nil, wrapError("peers", err)
 	}
 	defer sys.Close()
-	all, err := peers(ctx, sys)
-	return all, failed("peers", err)
+	all, err := listPeers(ctx, sys)
+	return all, wrapError("peers", err)
 }
 
-// peers asks the server that sys is connected to.
-func peers(ctx context.Context, sys *nats.Conn) ([]Peer, error) {
+// listPeers returns the peers as seen by the server that sys is connected to.
+func listPeers(ctx context.Context, sys *nats.Conn) ([]Peer, error) {
 	var raft struct{ Data server.RaftzStatus }
 	var routes struct{ Data server.Routez }
 	subject := "$SYS.REQ.SERVER." + sys.ConnectedServerId()
-	if err := ask(ctx, sys, subject+".RAFTZ", server.RaftzOptions{GroupFilter: metaGroup}, &raft); err != nil {
+	if err := requestJSON(ctx, sys, subject+".RAFTZ", server.RaftzOptions{GroupFilter: metaGroup}, &raft); err != nil {
 		return nil, err
 	}
-	if err := ask(ctx, sys, subject+".ROUTEZ", nil, &routes); err != nil {
+	if err := requestJSON(ctx, sys, subject+".ROUTEZ", nil, &routes); err != nil {
 		return nil, err
 	}
 	meta := raft.Data[server.DEFAULT_SYSTEM_ACCOUNT][metaGroup]
@@ -72,8 +72,8 @@ func peers(ctx context.Context, sys *nats.Conn) ([]Peer, error) {
 	return all, nil
 }
 
-// is reports whether the peer has that name or ID.
-func (p Peer) is(name string) bool {
+// hasName reports whether name is the peer's name or ID.
+func (p Peer) hasName(name string) bool {
 	return name != "" && (p.Name == name || p.ID == name || p.Name == "" && p.ID == peerID(name))
 }
 
@@ -88,30 +88,30 @@ func peerID(name string) string {
 	return string(id)
 }
 
-// Remove removes lost servers from the cluster, by name or ID. Until then they count in every vote.
-// The others copy what the lost ones kept. Remove returns when all replicas are complete: do not
-// replace another machine before that, because some messages may have a single copy.
+// Remove removes lost servers, given by name or ID, from the cluster, where they otherwise keep counting toward the
+// quorum. The remaining servers take over their replicas, and Remove returns once all replicas are complete. Do not
+// replace another machine before that, because some messages may have only one copy.
 //
-// Start the replacement first. Remove refuses a server that is connected: close it first. Never start
-// a removed server with its old directory. A new server can have its name after five minutes: before that,
-// embedded.Start waits.
+// Start the replacement first. Remove refuses to remove a server that is still connected. Never restart a removed
+// server with its old directory. Its name can be reused after five minutes; until then, [embedded.Start] waits.
 //
-// If ctx ends while replicas are copied, copying goes on. Call Remove without a name to wait for it.
+// If ctx is canceled while replicas are catching up, they continue to do so. Call Remove without names to wait for
+// them.
 //
-// Errors: embedded.ErrClosed, embedded.ErrNotClustered, ErrPeer, ErrIncomplete, the error of ctx. If
-// half of the servers or more are lost, Remove fails: see ForceQuorum.
+// The error wraps [ErrPeer], [ErrIncomplete], [embedded.ErrClosed], [embedded.ErrNotClustered] or the error of ctx.
+// Remove needs a quorum: if half of the servers or more are lost, use [ForceQuorum].
 func Remove(ctx context.Context, srv *embedded.Server, lost ...string) error {
-	return failed("remove", withSystem(ctx, srv, func(ctx context.Context, sys *nats.Conn) error {
+	return wrapError("remove", withSystem(ctx, srv, func(ctx context.Context, sys *nats.Conn) error {
 		for _, name := range lost {
-			if err := remove(ctx, sys, name); err != nil {
+			if err := removePeer(ctx, sys, name); err != nil {
 				return err
 			}
 		}
-		return awaitCopies(ctx, sys)
+		return awaitCompleteReplicas(ctx, sys)
 	}))
 }
 
-// withSystem runs do until ctx ends or the server is closed.
+// withSystem runs do with a connection to the system account, and a context that is canceled when the server closes.
 func withSystem(ctx context.Context, srv *embedded.Server, do func(ctx context.Context, sys *nats.Conn) error) error {
 	sys, err := srv.System(ctx)
 	if err != nil {
@@ -120,62 +120,61 @@ func withSystem(ctx context.Context, srv *embedded.Server, do func(ctx context.C
 	defer sys.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	sys.SetClosedHandler(func(*nats.Conn) { cancel(embedded.ErrClosed) }) // it never reconnects
+	sys.SetClosedHandler(func(*nats.Conn) { cancel(embedded.ErrClosed) })
 	if sys.IsClosed() {
 		return embedded.ErrClosed
 	}
 	return do(ctx, sys)
 }
 
-// remove removes one server and waits until this one knows it.
-func remove(ctx context.Context, sys *nats.Conn, name string) error {
-	p, err := awaitGone(ctx, sys, name)
+// removePeer removes one server and waits until the local server has applied the change.
+func removePeer(ctx context.Context, sys *nats.Conn, name string) error {
+	p, err := awaitOffline(ctx, sys, name)
 	if err != nil {
 		return err
 	}
 	for {
-		err := ask(ctx, sys, "$JS.API.SERVER.REMOVE", map[string]string{"peer": p.Name, "peer_id": p.ID}, nil)
+		err := requestJSON(ctx, sys, "$JS.API.SERVER.REMOVE", map[string]string{"peer": p.Name, "peer_id": p.ID}, nil)
 		if api, ok := errors.AsType[*apiError](err); err == nil || ok && api.ErrCode == codeNotMember {
-			break // it was a member before: the answer was lost, or another operator has removed it
+			break // If it is not a member anymore, an earlier attempt or another operator has removed it.
 		}
-		if ctx.Err() == nil && !temporary(err) {
+		if ctx.Err() == nil && !isTemporary(err) {
 			return fmt.Errorf("%w: %s: %w", ErrPeer, name, err)
 		}
-		if cause := wait(ctx, retryPause); cause != nil {
-			return fmt.Errorf("%w: %s: more than half of the servers must be online, else use ForceQuorum (%w, %w)", ErrPeer, name, err, cause)
+		if cause := sleepContext(ctx, retryDelay); cause != nil {
+			return fmt.Errorf("%w: %s: more than half of the servers must be online; otherwise use ForceQuorum (%w, %w)",
+				ErrPeer, name, err, cause)
 		}
 	}
 	for {
-		all, err := peers(ctx, sys)
+		all, err := listPeers(ctx, sys)
 		if err == nil && !slices.ContainsFunc(all, func(q Peer) bool { return q.ID == p.ID }) {
 			return nil
 		}
-		if err := wait(ctx, retryPause); err != nil {
+		if err := sleepContext(ctx, retryDelay); err != nil {
 			return err
 		}
 	}
 }
 
-// errUnknown means that no server of the cluster has the name.
-var errUnknown = errors.New("no server of the cluster has this name")
+var errUnknownPeer = errors.New("no server of the cluster has this name")
 
-// awaitGone returns the peer when it has been offline for a while. It returns an error if the peer
-// stays connected.
-func awaitGone(ctx context.Context, sys *nats.Conn, name string) (Peer, error) {
+// awaitOffline returns the peer once it has been offline for goneFor. It fails if the peer stays connected.
+func awaitOffline(ctx context.Context, sys *nats.Conn, name string) (Peer, error) {
 	var offline time.Time
 	var gone Peer
 	for begin := time.Now(); ; {
-		all, err := peers(ctx, sys)
+		all, err := listPeers(ctx, sys)
 		if err != nil {
 			return Peer{}, err
 		}
 		now := time.Now()
-		i := slices.IndexFunc(all, func(p Peer) bool { return p.is(name) })
+		i := slices.IndexFunc(all, func(p Peer) bool { return p.hasName(name) })
 		switch {
-		case i < 0 && gone.ID != "": // another operator has removed it
+		case i < 0 && gone.ID != "": // Another operator has removed it.
 			return gone, nil
 		case i < 0:
-			return Peer{}, fmt.Errorf("%w: %s: %w", ErrPeer, name, errUnknown)
+			return Peer{}, fmt.Errorf("%w: %s: %w", ErrPeer, name, errUnknownPeer)
 		case !all[i].Online:
 			if offline.IsZero() {
 				offline, gone = now, all[i]
@@ -188,69 +187,72 @@ func awaitGone(ctx context.Context, sys *nats.Conn, name string) (Peer, error) {
 		default:
 			offline = time.Time{}
 		}
-		if err := wait(ctx, goneFor/5); err != nil {
+		if err := sleepContext(ctx, goneFor/5); err != nil {
 			return Peer{}, err
 		}
 	}
 }
 
-// ForceQuorum makes a cluster work again if half of its servers or more are lost forever. For five
-// minutes it lowers the number of servers that must agree to those that are online, and removes the
-// lost ones. Name all of them. Streams that had most of their replicas on lost servers come
-// back within a minute, with what the others have. The latest messages can be missing.
+// ForceQuorum recovers a cluster that has permanently lost its quorum, that is, half of its servers or more. lost must
+// name all lost servers. ForceQuorum lowers the quorum to the number of online servers for five minutes, and removes
+// the lost ones. Streams that had most of their replicas on lost servers return within a minute with the data of the
+// survivors, so the latest messages can be missing. Afterwards, start new servers under new names.
 //
-// Then start new servers under new names. Use it only if the lost servers are dead. If one is alive and cut off,
-// there are two clusters afterwards, and you lose what one of them stores.
+// Use ForceQuorum only if the lost servers are certainly dead. If one is merely partitioned from the network, the
+// result is a split brain, and the writes of one side are lost.
 //
-// Errors: those of Remove; ErrPeer if a server is offline that you did not name.
+// The errors are those of [Remove]. ForceQuorum also returns [ErrPeer] if an offline server is not named in lost.
 func ForceQuorum(ctx context.Context, srv *embedded.Server, lost ...string) error {
-	return failed("force quorum", withSystem(ctx, srv, func(ctx context.Context, sys *nats.Conn) error { return forceQuorum(ctx, sys, lost) }))
+	return wrapError("force quorum", withSystem(ctx, srv, func(ctx context.Context, sys *nats.Conn) error {
+		return forceQuorum(ctx, sys, lost)
+	}))
 }
 
 func forceQuorum(ctx context.Context, sys *nats.Conn, lost []string) error {
-	for _, name := range lost { // one that is unknown was removed before
-		if _, err := awaitGone(ctx, sys, name); err != nil && !errors.Is(err, errUnknown) {
+	for _, name := range lost { // An unknown name belongs to a server that was removed earlier.
+		if _, err := awaitOffline(ctx, sys, name); err != nil && !errors.Is(err, errUnknownPeer) {
 			return err
 		}
 	}
-	online, offline, err := count(ctx, sys, lost)
+	online, offline, err := classifyPeers(ctx, sys, lost)
 	if err != nil {
 		return err
 	}
 	if len(offline) == 0 {
-		return fmt.Errorf("%w: %s: %w, and all servers are online", ErrPeer, strings.Join(lost, ", "), errUnknown)
+		return fmt.Errorf("%w: %s: %w, and all servers are online", ErrPeer, strings.Join(lost, ", "), errUnknownPeer)
 	}
-	for online <= len(offline) { // else the others can decide, and NATS refuses to be rescued
-		err := ask(ctx, sys, "$JS.API.META.RESCUE", map[string]int{"quorum_needed": online}, nil)
+	for online <= len(offline) { // NATS refuses a rescue while there is a quorum.
+		err := requestJSON(ctx, sys, "$JS.API.META.RESCUE", map[string]int{"quorum_needed": online}, nil)
 		if err == nil {
 			break
 		}
-		// A leader that has lost the others notices it after some seconds.
-		if cause := wait(ctx, retryPause); cause != nil {
+		// A leader takes several seconds to notice that it has lost its quorum.
+		if cause := sleepContext(ctx, retryDelay); cause != nil {
 			return fmt.Errorf("%w: %w (%w)", ErrPeer, err, cause)
 		}
 	}
 	for {
-		_, offline, err := count(ctx, sys, lost)
+		_, offline, err := classifyPeers(ctx, sys, lost)
 		if err != nil || len(offline) == 0 {
 			return err
 		}
-		if err := remove(ctx, sys, offline[0]); err != nil && !errors.Is(err, errUnknown) {
+		if err := removePeer(ctx, sys, offline[0]); err != nil && !errors.Is(err, errUnknownPeer) {
 			return err
 		}
 	}
 }
 
-// count returns how many servers are online, and the IDs of the others. All of those must be among
-// the lost.
-func count(ctx context.Context, sys *nats.Conn, lost []string) (online int, offline []string, err error) {
-	all, err := peers(ctx, sys)
+// classifyPeers returns the number of online servers and the IDs of the offline ones. It fails if one of those is not
+// named in lost.
+func classifyPeers(ctx context.Context, sys *nats.Conn, lost []string) (online int, offline []string, err error) {
+	all, err := listPeers(ctx, sys)
 	for _, p := range all {
 		switch {
 		case p.Online:
 			online++
-		case !slices.ContainsFunc(lost, p.is):
-			return 0, nil, fmt.Errorf("%w: server %s is offline, too: start it, or name it if it is lost forever", ErrPeer, cmp.Or(p.Name, p.ID))
+		case !slices.ContainsFunc(lost, p.hasName):
+			return 0, nil, fmt.Errorf("%w: server %s is offline, too: start it, or name it if it is lost forever",
+				ErrPeer, cmp.Or(p.Name, p.ID))
 		default:
 			offline = append(offline, p.ID)
 		}

@@ -93,7 +93,7 @@ func replaceMachines(t *testing.T, rename bool) {
 	}
 	slices.Sort(names)
 	for i, p := range peers {
-		if len(peers) != 3 || p.Name != names[i] || !p.Online || p.ID != peerID(p.Name) || !(Peer{ID: p.ID}).is(p.Name) || p.is("") {
+		if len(peers) != 3 || p.Name != names[i] || !p.Online || p.ID != peerID(p.Name) || !(Peer{ID: p.ID}).hasName(p.Name) || p.hasName("") {
 			t.Errorf("peers %+v", peers)
 		}
 	}

@@ -11,22 +11,23 @@ import (
 	"github.com/catga/catga-go/embedded"
 )
 
-// updatePause is between two looks at the replicas of a stream.
-const updatePause = 100 * time.Millisecond
+// streamPollInterval is the delay between two requests about the same stream.
+const streamPollInterval = 100 * time.Millisecond
 
-// Replicate gives every stream with fewer replicas that many, and its consumers too. The streams can
-// be used meanwhile. It is for streams that were created before there were enough servers, or
-// restored from a single server. It returns when all replicas are complete.
+// Replicate raises the replica count of all streams and their consumers to at least replicas, which must be between 1
+// and 5. Use it for streams that were created before the cluster had enough servers, or that were restored from a
+// standalone server. The streams stay available, and Replicate returns once all replicas are complete.
 //
-// If the servers are elsewhere, it only knows what the leader of a stream says about the others. They
-// have the latest messages then, and may still copy older ones.
+// With an external server, Replicate can only rely on each stream's leader. It then returns when the replicas have the
+// latest messages, although they may still be fetching older ones.
 //
-// Errors: ErrIncomplete with the stream if ctx ends first, and those of the server.
+// The error wraps [ErrIncomplete] and names the stream if the server refuses the change or ctx is done first. It wraps
+// [embedded.ErrConfig] if replicas is out of range.
 func Replicate(ctx context.Context, srv *embedded.Server, replicas int) error {
-	return failed("replicate", replicate(ctx, srv, replicas))
+	return wrapError("replicate", replicateAll(ctx, srv, replicas))
 }
 
-func replicate(ctx context.Context, srv *embedded.Server, replicas int) error {
+func replicateAll(ctx context.Context, srv *embedded.Server, replicas int) error {
 	if replicas < 1 || replicas > 5 {
 		return fmt.Errorf("%w: %d replicas: use 3, or 1 to 5", embedded.ErrConfig, replicas)
 	}
@@ -34,54 +35,55 @@ func replicate(ctx context.Context, srv *embedded.Server, replicas int) error {
 	if err != nil {
 		return err
 	}
-	var few []jetstream.StreamConfig
+	var underReplicated []jetstream.StreamConfig
 	list := js.ListStreams(ctx)
-	for info := range list.Info() { // without a deadline, the list ends after 5 s, so nothing else happens here
+	for info := range list.Info() { // The listing times out after 5 s by default, so the updates come later.
 		if info.Config.Replicas < replicas {
-			few = append(few, info.Config)
+			underReplicated = append(underReplicated, info.Config)
 		}
 	}
 	if err := list.Err(); err != nil {
-		return fmt.Errorf("list the streams: %w", noAnswer(ctx, "$JS.API.STREAM.LIST", err))
+		return fmt.Errorf("list the streams: %w", explainTimeout(ctx, "$JS.API.STREAM.LIST", err))
 	}
-	for _, cfg := range few {
+	for _, cfg := range underReplicated {
 		cfg.Replicas = replicas
-		if err := update(ctx, js, cfg); err != nil {
+		if err := updateStream(ctx, js, cfg); err != nil {
 			return err
 		}
 	}
-	for _, cfg := range few {
-		if err := awaitReplicas(ctx, js, cfg.Name, replicas); err != nil {
+	for _, cfg := range underReplicated {
+		if err := awaitCurrentReplicas(ctx, js, cfg.Name, replicas); err != nil {
 			return err
 		}
 	}
 	sys, err := srv.System(ctx)
 	if errors.Is(err, embedded.ErrNotClustered) {
-		return nil // only the leaders tell
+		return nil // Without the system account, the leaders' reports are all there is.
 	}
 	if err != nil {
 		return err
 	}
 	defer sys.Close()
-	return awaitCopies(ctx, sys)
+	return awaitCompleteReplicas(ctx, sys)
 }
 
-// update changes one stream. An election can lose the answer.
-func update(ctx context.Context, js jetstream.JetStream, cfg jetstream.StreamConfig) error {
+// updateStream updates one stream. It retries, because a leader election can drop the response.
+func updateStream(ctx context.Context, js jetstream.JetStream, cfg jetstream.StreamConfig) error {
 	for {
 		_, err := js.UpdateStream(ctx, cfg)
 		if err == nil {
 			return nil
 		}
 		api, refused := errors.AsType[*jetstream.APIError](err)
-		if refused && api.Code != codeUnavailable || wait(ctx, updatePause) != nil {
-			return fmt.Errorf("%w: stream %s cannot have %d replicas: start as many servers (%w)", ErrIncomplete, cfg.Name, cfg.Replicas, err)
+		if refused && api.Code != codeUnavailable || sleepContext(ctx, streamPollInterval) != nil {
+			return fmt.Errorf("%w: stream %s cannot have %d replicas: start as many servers (%w)",
+				ErrIncomplete, cfg.Name, cfg.Replicas, err)
 		}
 	}
 }
 
-// awaitReplicas waits until the leader of a stream calls that many replicas current.
-func awaitReplicas(ctx context.Context, js jetstream.JetStream, name string, replicas int) error {
+// awaitCurrentReplicas waits until the leader of a stream reports that many replicas as current.
+func awaitCurrentReplicas(ctx context.Context, js jetstream.JetStream, name string, replicas int) error {
 	for {
 		current := 0
 		if s, err := js.Stream(ctx, name); err == nil {
@@ -97,7 +99,7 @@ func awaitReplicas(ctx context.Context, js jetstream.JetStream, name string, rep
 		if current >= replicas {
 			return nil
 		}
-		if err := wait(ctx, updatePause); err != nil {
+		if err := sleepContext(ctx, streamPollInterval); err != nil {
 			return fmt.Errorf("%w: stream %s has %d of %d (%w)", ErrIncomplete, name, current, replicas, err)
 		}
 	}

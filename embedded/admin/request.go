@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// requestLimit bounds one request. During an election nobody answers.
-	requestLimit  = 2 * time.Second
-	electionLimit = 10 * time.Second
-	retryPause    = 50 * time.Millisecond
+	// requestTimeout bounds a single request. Requests during a leader election get no response.
+	requestTimeout  = 2 * time.Second
+	electionTimeout = 10 * time.Second
+	retryDelay      = 50 * time.Millisecond
 
 	codeUnavailable = 503
-	codeInFlight    = 10202 // another server is being removed
+	codeInFlight    = 10202 // Another server is being removed.
 	codeNotMember   = 10044
 )
 
-// apiError is an error of the JetStream API.
+// apiError is an error response of the JetStream API.
 type apiError struct {
 	Code        int    `json:"code"`
 	ErrCode     int    `json:"err_code"`
@@ -30,13 +30,12 @@ type apiError struct {
 
 func (e *apiError) Error() string { return fmt.Sprintf("%s (%d)", e.Description, e.ErrCode) }
 
-// ask sends a request to a server and decodes the answer. A nil request has no body, a nil answer is
-// not needed.
-func ask(ctx context.Context, nc *nats.Conn, subject string, request, answer any) error {
-	return askWithin(ctx, nc, requestLimit, subject, request, answer)
+// requestJSON sends a JSON request and decodes the response into answer. Both request and answer may be nil.
+func requestJSON(ctx context.Context, nc *nats.Conn, subject string, request, answer any) error {
+	return requestJSONTimeout(ctx, nc, requestTimeout, subject, request, answer)
 }
 
-func askWithin(ctx context.Context, nc *nats.Conn, limit time.Duration, subject string, request, answer any) error {
+func requestJSONTimeout(ctx context.Context, nc *nats.Conn, limit time.Duration, subject string, request, answer any) error {
 	var body []byte
 	if request != nil {
 		var err error
@@ -48,46 +47,47 @@ func askWithin(ctx context.Context, nc *nats.Conn, limit time.Duration, subject 
 	defer cancel()
 	msg, err := nc.RequestWithContext(limited, subject, body)
 	if err != nil {
-		return noAnswer(ctx, subject, err)
+		return explainTimeout(ctx, subject, err)
 	}
-	return decode(msg.Data, answer)
+	return decodeResponse(msg.Data, answer)
 }
 
-// insist repeats a request that nobody has answered, for as long as an election can take.
-func insist(ctx context.Context, nc *nats.Conn, subject string, request, answer any) error {
-	return insistWithin(ctx, nc, requestLimit, subject, request, answer)
+// requestWithRetry retries temporary failures for as long as a leader election can take.
+func requestWithRetry(ctx context.Context, nc *nats.Conn, subject string, request, answer any) error {
+	return requestWithRetryTimeout(ctx, nc, requestTimeout, subject, request, answer)
 }
 
-// insistWithin is insist with another limit for each answer.
-func insistWithin(ctx context.Context, nc *nats.Conn, limit time.Duration, subject string, request, answer any) error {
-	for end := time.Now().Add(electionLimit + limit - requestLimit); ; {
-		err := askWithin(ctx, nc, limit, subject, request, answer)
-		if err == nil || !temporary(err) || time.Now().After(end) || wait(ctx, retryPause) != nil {
+// requestWithRetryTimeout is like requestWithRetry, with another timeout for each attempt.
+func requestWithRetryTimeout(ctx context.Context, nc *nats.Conn, limit time.Duration, subject string, request, answer any) error {
+	for end := time.Now().Add(electionTimeout + limit - requestTimeout); ; {
+		err := requestJSONTimeout(ctx, nc, limit, subject, request, answer)
+		if err == nil || !isTemporary(err) || time.Now().After(end) || sleepContext(ctx, retryDelay) != nil {
 			return err
 		}
 	}
 }
 
-// silence is the error if a request has a limit of its own, and nobody answers in time.
-type silence struct {
+// timeoutError reports a request that reached its own timeout.
+type timeoutError struct {
 	subject string
 	err     error
 }
 
-func (s *silence) Error() string {
+func (s *timeoutError) Error() string {
 	return fmt.Sprintf("NATS has not answered %s in time: more than half of its servers must be online", s.subject)
 }
-func (s *silence) Unwrap() error { return s.err }
+func (s *timeoutError) Unwrap() error { return s.err }
 
-// noAnswer names the request if err comes from its own limit, not from ctx.
-func noAnswer(ctx context.Context, subject string, err error) error {
+// explainTimeout returns a timeoutError if err comes from the request's own timeout rather than from ctx, and otherwise
+// err.
+func explainTimeout(ctx context.Context, subject string, err error) error {
 	if ctx.Err() == nil && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrTimeout)) {
-		return &silence{subject, err}
+		return &timeoutError{subject, err}
 	}
 	return err
 }
 
-func decode(data []byte, answer any) error {
+func decodeResponse(data []byte, answer any) error {
 	var refused struct {
 		Error *apiError `json:"error"`
 	}
@@ -103,16 +103,16 @@ func decode(data []byte, answer any) error {
 	return json.Unmarshal(data, answer)
 }
 
-// temporary reports whether the same request can succeed later.
-func temporary(err error) bool {
+// isTemporary reports whether a request that failed with err can succeed later.
+func isTemporary(err error) bool {
 	if api, ok := errors.AsType[*apiError](err); ok {
 		return api.ErrCode == codeInFlight || api.Code == codeUnavailable
 	}
 	return errors.Is(err, nats.ErrNoResponders) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrTimeout)
 }
 
-// wait waits for d, or returns the error of ctx.
-func wait(ctx context.Context, d time.Duration) error {
+// sleepContext sleeps for d, or returns the cause of ctx if that is done first.
+func sleepContext(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 		return nil

@@ -23,13 +23,13 @@ func TestSilenceIsNamed(t *testing.T) {
 	if _, err := s.Conn().SubscribeSync("silent"); err != nil {
 		t.Fatal(err)
 	}
-	err := ask(t.Context(), s.Conn(), "silent", nil, nil)
-	if !temporary(err) || !strings.Contains(err.Error(), "NATS has not answered silent in time") {
+	err := requestJSON(t.Context(), s.Conn(), "silent", nil, nil)
+	if !isTemporary(err) || !strings.Contains(err.Error(), "NATS has not answered silent in time") {
 		t.Errorf("err %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := ask(ctx, s.Conn(), "silent", nil, nil); !errors.Is(err, context.Canceled) {
+	if err := requestJSON(ctx, s.Conn(), "silent", nil, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("err %v", err)
 	}
 }
@@ -47,7 +47,7 @@ func TestInsistRepeatsALostRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	var answer struct{ Done bool }
-	if err := insist(t.Context(), s.Conn(), "busy", nil, &answer); err != nil || !answer.Done {
+	if err := requestWithRetry(t.Context(), s.Conn(), "busy", nil, &answer); err != nil || !answer.Done {
 		t.Errorf("answer %+v, %v", answer, err)
 	}
 	if _, err := s.Conn().Subscribe("refusing", func(m *nats.Msg) {
@@ -55,7 +55,7 @@ func TestInsistRepeatsALostRequest(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := insist(within(t, time.Minute), s.Conn(), "refusing", nil, nil); err == nil || !strings.Contains(err.Error(), "already in use") {
+	if err := requestWithRetry(within(t, time.Minute), s.Conn(), "refusing", nil, nil); err == nil || !strings.Contains(err.Error(), "already in use") {
 		t.Errorf("err %v", err)
 	}
 }
@@ -76,7 +76,7 @@ func TestRestoreWaitsForALateAnswer(t *testing.T) {
 		answer := `{"error": {"code": 400, "err_code": 10130, "description": "stream name already in use, cannot restore"}}`
 		if !asked {
 			asked, answer = true, `{"deliver_subject": "chunks"}`
-			time.Sleep(requestLimit + requestLimit/2) // the work
+			time.Sleep(requestTimeout + requestTimeout/2) // the work
 		}
 		_ = m.Respond([]byte(answer))
 	})
@@ -87,7 +87,7 @@ func TestRestoreWaitsForALateAnswer(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	if err := load(within(t, time.Minute), nc, folder); err != nil {
+	if err := restoreStream(within(t, time.Minute), nc, folder); err != nil {
 		t.Error(err)
 	}
 }

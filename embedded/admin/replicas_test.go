@@ -51,7 +51,7 @@ func TestIncomplete(t *testing.T) {
 		{"a consumer without a leader", kept(3, full, views{"a": led("", "a")}), "consumer c of stream S has no leader"},
 		{"a consumer with fewer replicas", kept(3, full, views{"a": led("a", "b"), "b": led("a", "a")}), "consumer c of stream S has 2 of 3 replicas"},
 	} {
-		if got := incomplete(c.kept); got != c.want {
+		if got := describeIncomplete(c.kept); got != c.want {
 			t.Errorf("%s: %q instead of %q", c.name, got, c.want)
 		}
 	}
@@ -60,7 +60,7 @@ func TestIncomplete(t *testing.T) {
 	for i := range 5 {
 		many.Streams = append(many.Streams, server.StreamDetail{Name: fmt.Sprint("S", i), Cluster: led(""), Config: &server.StreamConfig{Replicas: 3}})
 	}
-	got := incomplete(map[string]server.JSInfo{"a": {AccountDetails: []*server.AccountDetail{&many}}})
+	got := describeIncomplete(map[string]server.JSInfo{"a": {AccountDetails: []*server.AccountDetail{&many}}})
 	if !strings.HasPrefix(got, "stream S0 of account other has no leader, ") || !strings.HasSuffix(got, ", and 2 more") {
 		t.Errorf("%q", got)
 	}

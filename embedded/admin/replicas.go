@@ -12,32 +12,32 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// copiesPause is between two looks at all servers.
-const copiesPause = 200 * time.Millisecond
+// replicaPollInterval is the delay between two checks of all servers.
+const replicaPollInterval = 200 * time.Millisecond
 
-// awaitCopies waits until all replicas of all streams and consumers are complete.
+// awaitCompleteReplicas waits until all replicas of all streams and consumers are complete.
 //
-// The leader of a stream does not know that. It calls a replica current that has the latest messages.
-// The replica copies older ones later, and they are lost if the leader's disk fails before that. So
-// this function asks each server what it keeps and whether it is complete.
-func awaitCopies(ctx context.Context, sys *nats.Conn) error {
+// The leader of a stream cannot tell: it reports a replica as current once that has the latest messages. The replica
+// fetches older messages afterwards, and they are lost if the leader's disk fails first. This function therefore asks
+// every server what it stores and whether it is healthy.
+func awaitCompleteReplicas(ctx context.Context, sys *nats.Conn) error {
 	for {
-		missing := missingCopies(ctx, sys)
+		missing := checkReplicas(ctx, sys)
 		if missing == "" {
 			return nil
 		}
-		if err := wait(ctx, copiesPause); err != nil {
+		if err := sleepContext(ctx, replicaPollInterval); err != nil {
 			return fmt.Errorf("%w: %s (%w)", ErrIncomplete, missing, err)
 		}
-		if !sys.IsConnected() { // it never reconnects: the server is closed
+		if !sys.IsConnected() { // This connection never reconnects, so the server is closed.
 			return fmt.Errorf("%w: %s (%w)", ErrIncomplete, missing, nats.ErrConnectionClosed)
 		}
 	}
 }
 
-// missingCopies looks once and returns what is incomplete, or nothing.
-func missingCopies(ctx context.Context, sys *nats.Conn) string {
-	all, err := peers(ctx, sys)
+// checkReplicas describes what is incomplete at the moment, or returns "".
+func checkReplicas(ctx context.Context, sys *nats.Conn) string {
+	all, err := listPeers(ctx, sys)
 	if err != nil {
 		return err.Error()
 	}
@@ -47,14 +47,15 @@ func missingCopies(ctx context.Context, sys *nats.Conn) string {
 			online = append(online, p.Name)
 		}
 	}
-	kept, err := askAll[server.JSInfo](ctx, sys, "JSZ", server.JSzOptions{Streams: true, Consumer: true, Config: true}, online)
+	kept, err := requestAll[server.JSInfo](ctx, sys, "JSZ",
+		server.JSzOptions{Streams: true, Consumer: true, Config: true}, online)
 	if err != nil {
 		return err.Error()
 	}
-	if missing := incomplete(kept); missing != "" {
+	if missing := describeIncomplete(kept); missing != "" {
 		return missing
 	}
-	health, err := askAll[server.HealthStatus](ctx, sys, "HEALTHZ", server.HealthzOptions{Details: true}, online)
+	health, err := requestAll[server.HealthStatus](ctx, sys, "HEALTHZ", server.HealthzOptions{Details: true}, online)
 	if err != nil {
 		return err.Error()
 	}
@@ -66,8 +67,8 @@ func missingCopies(ctx context.Context, sys *nats.Conn) string {
 	return ""
 }
 
-// askAll asks all servers and returns the answers of those with the names.
-func askAll[T any](ctx context.Context, sys *nats.Conn, what string, request any, names []string) (map[string]T, error) {
+// requestAll sends a monitoring request to all servers, and returns the responses of the named ones.
+func requestAll[T any](ctx context.Context, sys *nats.Conn, what string, request any, names []string) (map[string]T, error) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
@@ -80,20 +81,20 @@ func askAll[T any](ctx context.Context, sys *nats.Conn, what string, request any
 	if err := sys.PublishRequest("$SYS.REQ.SERVER.PING."+what, sub.Subject, body); err != nil {
 		return nil, err
 	}
-	limited, cancel := context.WithTimeout(ctx, requestLimit)
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	answers := map[string]T{}
 	for len(answers) < len(names) {
 		msg, err := sub.NextMsgWithContext(limited)
 		if err != nil {
 			silent := slices.DeleteFunc(slices.Clone(names), func(n string) bool { _, ok := answers[n]; return ok })
-			return nil, fmt.Errorf("no answer from %s: %w", strings.Join(silent, ", "), noAnswer(ctx, what, err))
+			return nil, fmt.Errorf("no answer from %s: %w", strings.Join(silent, ", "), explainTimeout(ctx, what, err))
 		}
 		var a struct {
 			Server struct{ Name string }
 			Data   T
 		}
-		if err := decode(msg.Data, &a); err != nil {
+		if err := decodeResponse(msg.Data, &a); err != nil {
 			return nil, err
 		}
 		if slices.Contains(names, a.Server.Name) {
@@ -103,24 +104,24 @@ func askAll[T any](ctx context.Context, sys *nats.Conn, what string, request any
 	return answers, nil
 }
 
-// group is a stream or a consumer, as the servers describe it that keep it.
-type group struct {
+// raftGroup is a replicated stream or consumer, as reported by each server that stores it.
+type raftGroup struct {
 	name     string
 	replicas int                            // as configured
 	views    map[string]*server.ClusterInfo // by server
 }
 
-// incomplete returns which streams and consumers have fewer replicas than they should, or are being
-// moved to other servers. kept is what each server keeps.
-func incomplete(kept map[string]server.JSInfo) string {
-	groups := map[string]*group{}
+// describeIncomplete lists the streams and consumers that have too few replicas or are being moved to other servers.
+// kept holds the report of each server.
+func describeIncomplete(kept map[string]server.JSInfo) string {
+	groups := map[string]*raftGroup{}
 	add := func(by, name string, replicas int, info *server.ClusterInfo) {
 		if info == nil {
 			return
 		}
 		g := groups[name]
 		if g == nil {
-			g = &group{name: name, views: map[string]*server.ClusterInfo{}}
+			g = &raftGroup{name: name, views: map[string]*server.ClusterInfo{}}
 			groups[name] = g
 		}
 		g.replicas = max(g.replicas, replicas)
@@ -139,7 +140,8 @@ func incomplete(kept map[string]server.JSInfo) string {
 				add(by, stream, s.Config.Replicas, s.Cluster)
 				for _, c := range s.Consumer {
 					if c.Config != nil {
-						add(by, fmt.Sprintf("consumer %s of %s", c.Name, stream), consumerReplicas(c.Config, s.Config), c.Cluster)
+						add(by, fmt.Sprintf("consumer %s of %s", c.Name, stream),
+							consumerReplicas(c.Config, s.Config), c.Cluster)
 					}
 				}
 			}
@@ -147,7 +149,7 @@ func incomplete(kept map[string]server.JSInfo) string {
 	}
 	var missing []string
 	for _, g := range groups {
-		if text := g.missing(len(kept)); text != "" {
+		if text := g.describeShortfall(len(kept)); text != "" {
 			missing = append(missing, text)
 		}
 	}
@@ -159,8 +161,8 @@ func incomplete(kept map[string]server.JSInfo) string {
 	return strings.Join(missing, ", ")
 }
 
-// missing returns what the group lacks on that many servers, or nothing.
-func (g *group) missing(servers int) string {
+// describeShortfall returns what the group lacks in a cluster with that many online servers, or "".
+func (g *raftGroup) describeShortfall(servers int) string {
 	var leader *server.ClusterInfo
 	for by, info := range g.views {
 		if info.Leader == by {
@@ -172,7 +174,7 @@ func (g *group) missing(servers int) string {
 	}
 	have := 1
 	for _, r := range leader.Replicas {
-		if g.views[r.Name] != nil { // for a while, a lost server is among the replicas
+		if g.views[r.Name] != nil { // A lost server stays in the leader's list for a while.
 			have++
 		}
 	}
