@@ -13,19 +13,20 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Advance does what is due within d, in the order of the times: delayed messages, retries and schedules, also those that
-// these cause. It lets the cluster settle after each one. That takes milliseconds, because no time passes: time.Now stays
-// as it is, and a handler finds in Msg.Sent when its message was due.
+// Advance simulates the passage of d. It delivers the delayed messages, retries and schedule ticks that fall due in
+// that period, including those that they cause in turn, in chronological order, and lets the cluster settle after each
+// one. This takes milliseconds because the clock is not changed: time.Now is unaffected, and a handler finds the time
+// at which its message was due in Msg.Sent.
 //
-// Messages with a key wait for their retries in real time.
+// The backoff of a message with a key is not skipped. It passes in real time, or instantly under [FakeTime].
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
-	now := time.Now().Add(c.ahead) // it stands still while the cluster works
-	ran := map[uint64]time.Time{}  // when each schedule was due last, by sequence: several can have the same time
+	now := time.Now().Add(c.ahead) // Simulated time does not pass while handlers run.
+	ran := map[uint64]time.Time{}  // last tick of each schedule by sequence, because ticks can coincide
 	for end := now.Add(d); ; {
-		c.wait(c.busy)
+		c.waitUntilIdle(c.pendingWork)
 		c.ahead = time.Until(now)
-		next, err := c.next(c.t.Context(), ran, now, end)
+		next, err := c.nextDue(c.t.Context(), ran, now, end)
 		if err != nil {
 			c.t.Fatal("clustertest:", err)
 		}
@@ -37,37 +38,38 @@ func (c *Cluster) Advance(d time.Duration) {
 			now = next.at
 			c.ahead = time.Until(now)
 		}
-		if err := c.deliver(next); err != nil {
+		if err := c.deliverDue(next); err != nil {
 			c.t.Fatal("clustertest:", err)
 		}
 		ran[next.Seq] = next.at
 	}
 }
 
-// due is a message of LATER and the time when the server would deliver it.
-type due struct {
+// dueMessage is a delayed message or schedule, with the simulated time at which the server would deliver it.
+type dueMessage struct {
 	streams.Message
-	at    time.Time
-	again string // when it is due the next time, if it is a schedule
+	at       time.Time
+	nextTick string // time of the following tick; empty unless it is a schedule
 }
 
-// next returns the first message that is due until end, or nil.
-func (c *Cluster) next(ctx context.Context, ran map[uint64]time.Time, now, end time.Time) (first *due, err error) {
-	for m, err := range streams.All(ctx, c.nc, names.Stream(wire.Later), streams.Query{Seq: 1, NextBySubj: names.Subject(wire.Delayed, ">")}) {
+// nextDue returns the earliest message that is due by end, or nil.
+func (c *Cluster) nextDue(ctx context.Context, ran map[uint64]time.Time, now, end time.Time) (first *dueMessage, err error) {
+	for m, err := range streams.All(ctx, c.nc, names.Stream(wire.Later),
+		streams.Query{Seq: 1, NextBySubj: names.Subject(wire.Delayed, ">")}) {
 		if err != nil {
 			return nil, err
 		}
-		d := &due{Message: m}
+		d := &dueMessage{Message: m}
 		spec := m.Header.Get(wire.HeaderSchedule)
 		if spec == "" {
-			continue // when a schedule has run
+			continue // This entry only records a tick of a schedule.
 		}
 		if at, ok := strings.CutPrefix(spec, wire.ScheduleAtPrefix); ok {
-			if _, known := c.since[m.Seq]; !known {
-				c.since[m.Seq] = c.ahead
+			if _, known := c.aheadAt[m.Seq]; !known {
+				c.aheadAt[m.Seq] = c.ahead
 			}
 			d.at, _ = time.Parse(time.RFC3339, at)
-			d.at = d.at.Add(c.since[m.Seq])
+			d.at = d.at.Add(c.aheadAt[m.Seq])
 		} else {
 			zone := m.Header.Get(wire.HeaderScheduleZone)
 			if _, known := ran[m.Seq]; !known {
@@ -77,7 +79,7 @@ func (c *Cluster) next(ctx context.Context, ran map[uint64]time.Time, now, end t
 				return nil, err
 			}
 			again, _ := cron.Next(spec, zone, m.Time, d.at)
-			d.again = again.Format(time.RFC3339Nano)
+			d.nextTick = again.Format(time.RFC3339Nano)
 		}
 		if !d.at.After(end) && (first == nil || d.at.Before(first.at)) {
 			first = d
@@ -86,9 +88,9 @@ func (c *Cluster) next(ctx context.Context, ran map[uint64]time.Time, now, end t
 	return first, nil
 }
 
-// deliver stores a message where the server would, or the node that gets it from there. If the server does it at this
-// moment, too, one of them is dropped, because both have the same ID.
-func (c *Cluster) deliver(d *due) error {
+// deliverDue publishes a message to its destination, as the server's scheduler would. If the server delivers it at the
+// same moment, one copy is deduplicated because both have the same ID.
+func (c *Cluster) deliverDue(d *dueMessage) error {
 	out := &nats.Msg{Subject: d.Header.Get(wire.HeaderScheduleTarget), Header: nats.Header{}, Data: d.Data}
 	for header, values := range d.Header {
 		if !wire.IsNATSHeader(header) {
@@ -98,14 +100,14 @@ func (c *Cluster) deliver(d *due) error {
 	if out.Header.Get(wire.HeaderSent) == "" {
 		out.Header.Set(wire.HeaderSent, strconv.FormatInt(d.at.UnixMilli(), 10))
 	}
-	if d.again == "" {
+	if d.nextTick == "" {
 		out.Header.Set(wire.HeaderScheduler, d.Subject)
-		out.Header.Set(wire.HeaderScheduleNext, "purge") // removes d
+		out.Header.Set(wire.HeaderScheduleNext, "purge") // The server deletes the delayed original.
 	} else {
 		out.Subject = names.Absolute(names.Destination(out.Subject))
-		out.Header.Set(wire.HeaderMsgID, d.Subject+"-"+out.Header.Get(wire.HeaderDelay)+d.again)
+		out.Header.Set(wire.HeaderMsgID, d.Subject+"-"+out.Header.Get(wire.HeaderDelay)+d.nextTick)
 		schedule := strings.TrimPrefix(d.Subject, names.ScheduleSubject(""))
-		out.Header.Set(wire.HeaderID, wire.TickID(schedule, out.Header.Get(wire.HeaderDelay), d.again))
+		out.Header.Set(wire.HeaderID, wire.TickID(schedule, out.Header.Get(wire.HeaderDelay), d.nextTick))
 	}
 	_, err := c.js.PublishMsg(c.t.Context(), out)
 	return err

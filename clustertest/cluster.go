@@ -16,22 +16,23 @@ import (
 	"github.com/catga/catga-go/embedded"
 )
 
-// Cluster is a NATS server in memory and the nodes on it. They end with the test.
+// Cluster is an in-memory NATS server and the nodes that are connected to it. All of them are closed when the test
+// ends.
 type Cluster struct {
-	t   testing.TB
-	nc  *nats.Conn
-	js  jetstream.JetStream
-	log log
+	t        testing.TB
+	nc       *nats.Conn
+	js       jetstream.JetStream
+	recorder recorder
 
 	mu    sync.Mutex
-	nodes map[string]*node // the last one of each ID
+	nodes map[string]*node // the latest incarnation of each ID
 	all   []*node
 
-	ahead time.Duration            // how far Advance is ahead of the clock
-	since map[uint64]time.Duration // how far it was when it first saw a delayed message, by sequence
+	ahead   time.Duration            // how far Advance is ahead of the clock
+	aheadAt map[uint64]time.Duration // the value of ahead when each delayed message was first seen, by sequence
 }
 
-// node stands for a process.
+// node simulates a process: a cluster.Node with a connection that can be broken.
 type node struct {
 	*cluster.Node
 	link  *link
@@ -39,14 +40,15 @@ type node struct {
 	mail  cluster.MailPolicy
 }
 
-// New starts a NATS server in memory, without a port. Tests with a Cluster can run in parallel.
+// New starts an in-memory NATS server that opens no port. Each Cluster is independent, so tests can run in parallel. If
+// the test fails, its [Cluster.History] is logged.
 func New(t testing.TB) *Cluster {
 	t.Helper()
 	srv, err := embedded.Start(t.Context(), embedded.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{t: t, nc: srv.Conn(), nodes: map[string]*node{}, since: map[uint64]time.Duration{}}
+	c := &Cluster{t: t, nc: srv.Conn(), nodes: map[string]*node{}, aheadAt: map[uint64]time.Duration{}}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(c.History())
@@ -55,12 +57,12 @@ func New(t testing.TB) *Cluster {
 		if err := srv.Close(); err != nil {
 			t.Error(err)
 		}
-		c.log.reading.Wait()
+		c.recorder.reading.Wait()
 	})
 	if c.js, err = jetstream.New(c.nc); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.log.listen(c.nc); err != nil {
+	if err := c.recorder.subscribe(c.nc); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -78,14 +80,15 @@ func (c *Cluster) close() {
 	closing.Wait()
 }
 
-// Node starts a node with a connection of its own, as if it were a process. It returns when all nodes see each other.
-// register adds the handlers, and may be nil. After a node has ended, another one can start with its ID.
+// Node starts a node with its own connection, like a separate process, and returns once all nodes see each other.
+// register adds the handlers before the node joins, and may be nil. The ID of a node that has stopped can be reused.
 func (c *Cluster) Node(id string, register func(*cluster.Node)) *cluster.Node {
 	c.t.Helper()
 	return c.Join(cluster.Config{Node: id}, register)
 }
 
-// Join is Node for a node with more than an ID. The name of the cluster is always "test".
+// Join is like [Cluster.Node] but takes a whole configuration. cfg.Cluster is ignored: the cluster is always named
+// "test".
 func (c *Cluster) Join(cfg cluster.Config, register func(*cluster.Node)) *cluster.Node {
 	c.t.Helper()
 	n := &node{link: &link{server: c.nc.Opts.InProcessServer}, codec: cmp.Or(cfg.Codec, cluster.JSON), mail: cfg.Mail}
@@ -93,9 +96,10 @@ func (c *Cluster) Join(cfg cluster.Config, register func(*cluster.Node)) *cluste
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	cfg.Cluster = name
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.NewTextHandler(&c.log, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: short})))
-	cfg.Middleware = slices.Concat([]func(cluster.Handler) cluster.Handler{c.log.watch(n)}, cfg.Middleware)
+	cfg.Cluster = clusterName
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.NewTextHandler(&c.recorder,
+		&slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: dropCommonAttrs})))
+	cfg.Middleware = slices.Concat([]func(cluster.Handler) cluster.Handler{c.recorder.recordRuns(n)}, cfg.Middleware)
 	if n.Node, err = cluster.New(nc, cfg); err != nil {
 		nc.Close()
 		c.t.Fatal(err)
@@ -109,15 +113,14 @@ func (c *Cluster) Join(cfg cluster.Config, register func(*cluster.Node)) *cluste
 	if err := n.Join(c.t.Context()); err != nil {
 		c.t.Fatal(err)
 	}
-	c.wait(c.strangers)
+	c.waitUntilIdle(c.pendingMembership)
 	return n.Node
 }
 
-// name is that of the cluster.
-const name = "test"
+const clusterName = "test"
 
-// last returns the last node of each ID, sorted.
-func (c *Cluster) last() (all []*node) {
+// latestNodes returns the latest incarnation of each node, sorted by ID.
+func (c *Cluster) latestNodes() (all []*node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
@@ -126,12 +129,12 @@ func (c *Cluster) last() (all []*node) {
 	return all
 }
 
-// living returns the nodes that have not ended and can reach NATS.
-func (c *Cluster) living() []*node {
-	return slices.DeleteFunc(c.last(), func(n *node) bool { return n.ended() || !n.link.up() })
+// liveNodes returns the nodes that are running and can reach NATS.
+func (c *Cluster) liveNodes() []*node {
+	return slices.DeleteFunc(c.latestNodes(), func(n *node) bool { return n.hasStopped() || !n.link.isUp() })
 }
 
-func (n *node) ended() bool {
+func (n *node) hasStopped() bool {
 	select {
 	case <-n.Done():
 		return true

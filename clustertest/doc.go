@@ -1,5 +1,5 @@
-// Package clustertest tests services with several nodes in one process. They run on a NATS server in memory, without a
-// port, and a test takes milliseconds. Only tests import it.
+// Package clustertest runs several Catga nodes inside a test, on an in-memory NATS server that opens no port. A test
+// takes milliseconds. Import this package from tests only.
 //
 //	func TestOrderIsCharged(t *testing.T) {
 //		c := clustertest.New(t)
@@ -14,17 +14,23 @@
 //		}
 //	}
 //
-// A test does not sleep:
+// Tests wait, skip time and inject faults without sleeping:
 //
-//	c.Settle()                // returns when everything is done that was caused so far
-//	c.Advance(24 * time.Hour) // does at once what is due until tomorrow: retries, delayed messages, schedules
-//	c.Kill("shop-1")          // a crash; Node starts it again
-//	c.Hang("shop-1")          // a process that stands still
-//	c.Cut("shop-1")           // a broken connection; without an ID, all are broken, as if NATS were down
-//	c.Heal("shop-1")          // ends Hang and Cut
+//	c.Settle()                // waits until the cluster is idle
+//	c.Advance(24 * time.Hour) // runs the retries, delayed messages and schedules of the next day
+//	c.Kill("shop-1")          // simulates a crash; Node restarts it
+//	c.Hang("shop-1")          // simulates a frozen process
+//	c.Cut("shop-1")           // drops a connection; without an ID, simulates a NATS outage
+//	c.Heal("shop-1")          // reverts Hang and Cut
 //
-// [Sent], [Handled], [Failed] and [Cluster.DeadLetters] return what has happened so far. If a test fails, its log says who
-// has sent what to whom, and what became of it. [FakeTime] is for code that waits by itself.
+// [Sent], [Handled], [Failed] and [Cluster.DeadLetters] return what has happened so far. A failed test logs every
+// message with its sender, target and outcome. Use [FakeTime] if the code under test sleeps or has timeouts.
 //
-// Streams and buckets of your own need jetstream.MemoryStorage.
+// Streams and buckets that you create with nats.go need jetstream.MemoryStorage.
+//
+// # Where things are
+//
+// cluster.go starts the server and the nodes. settle.go detects that they are idle, and advance.go skips time.
+// faults.go injects faults. recorder.go records messages and handler runs, messages.go queries the record, and
+// history.go formats it.
 package clustertest

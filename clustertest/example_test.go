@@ -61,7 +61,7 @@ func ExampleCluster_Kill() {
 	fmt.Println(clustertest.Failed[charge](c))
 	fmt.Println(clustertest.Handled[charge](c))
 	// Output:
-	// [{Order:7 Cents:500} on shop-1, attempt 1: the node has ended]
+	// [{Order:7 Cents:500} on shop-1, attempt 1: the node has stopped]
 	// [{Order:7 Cents:500} on shop-2, attempt 1: handled]
 }
 
@@ -178,9 +178,9 @@ func ExampleCluster_History() {
 	c.Settle()
 	fmt.Println(regexp.MustCompile(`\d+\.\d+`).ReplaceAllString(c.History(), "0.012"))
 	// Output:
-	// what happened, in seconds:
+	// cluster history (times in seconds):
 	//   0.012  shop-1 sends payment.charge to Any(): {"Order":"7","Cents":500}
 	//            shop-1, attempt 1: no such card
-	//            it is a dead letter: no such card
+	//            dead letter: no such card
 	//   0.012  msg="a message is a dead letter" node=shop-1 kind=payment.charge id=7 key="" attempts=1 reason="no such card"
 }

@@ -8,16 +8,18 @@ import (
 	"github.com/nats-io/nats-server/v2/server/ats"
 )
 
-// FakeTime runs a test in which waiting takes no time, such as the second until a crash is noticed, or time.Sleep. It is
-// synctest.Test with what NATS needs in addition. Such a test must not call t.Parallel.
+// FakeTime runs a test with a fake clock, on which waiting takes no real time. That covers time.Sleep, timeouts, and
+// the second that the failure detector needs to notice a crash. It is [synctest.Test] with the additional setup that
+// NATS needs. The test must not call t.Parallel.
 //
-// Use Advance for days: an hour of fake time takes seconds, because idle nodes do something all the time.
+// Use [Cluster.Advance] for long periods. An hour of fake time takes seconds, because idle nodes keep sending
+// heartbeats.
 func FakeTime(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	ats.Register() // the clock of nats-server must not stop with the test
+	ats.Register() // This starts the clock goroutine of nats-server outside the bubble.
 	defer ats.Unregister()
-	// nats.go has one pool of timers for the whole process, and a timer must stay where time is the same. Two garbage
-	// collections empty a pool.
+	// nats.go pools timers across the whole process, but a timer must not cross the boundary of a bubble. Two garbage
+	// collections empty a sync.Pool.
 	empty := func() { runtime.GC(); runtime.GC() }
 	empty()
 	defer empty()

@@ -13,67 +13,69 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Kill ends a node as if its process had crashed. Go cannot stop its handlers, but what they return is lost.
+// Kill simulates a crash of a node. Go cannot stop its running handlers, but their results are discarded.
 func (c *Cluster) Kill(id string) {
 	c.t.Helper()
-	for _, n := range c.some("is killed", id) {
+	for _, n := range c.selectNodes("is killed", id) {
 		n.link.cut(false)
 		n.Conn().Close()
 	}
 }
 
-// Hang makes a node silent, as if its process stood still. Its connection stays open. Heal ends that.
+// Hang simulates a frozen process until [Cluster.Heal] is called: the node stops responding, but the server still sees
+// its connection as open.
 func (c *Cluster) Hang(id string) {
 	c.t.Helper()
-	for _, n := range c.some("hangs", id) {
+	for _, n := range c.selectNodes("hangs", id) {
 		n.link.cut(true)
 	}
 }
 
-// Cut breaks the connections of nodes to NATS until Heal. Without an ID, it breaks those of all nodes, as if NATS were
-// down.
+// Cut disconnects the given nodes from NATS until [Cluster.Heal] is called. Without IDs it disconnects all nodes, which
+// simulates a NATS outage.
 func (c *Cluster) Cut(ids ...string) {
 	c.t.Helper()
-	for _, n := range c.some("is cut off", ids...) {
+	for _, n := range c.selectNodes("is disconnected", ids...) {
 		n.link.cut(false)
 	}
 }
 
-// Heal ends Hang and Cut. Without an ID, it does so for all nodes.
+// Heal reverts [Cluster.Hang] and [Cluster.Cut] for the given nodes, or for all nodes if no ID is given.
 func (c *Cluster) Heal(ids ...string) {
 	c.t.Helper()
-	for _, n := range c.some("can connect again", ids...) {
+	for _, n := range c.selectNodes("can reconnect", ids...) {
 		n.link.heal()
 	}
 }
 
-// some returns the nodes with those IDs, or all that have not ended, and notes what happens to them.
-func (c *Cluster) some(what string, ids ...string) (some []*node) {
+// selectNodes returns the nodes with the given IDs, or all running nodes if there are none, and records the event for
+// each of them.
+func (c *Cluster) selectNodes(event string, ids ...string) (nodes []*node) {
 	c.t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(ids) == 0 {
 		ids = slices.Sorted(maps.Keys(c.nodes))
-		ids = slices.DeleteFunc(ids, func(id string) bool { return c.nodes[id].ended() })
+		ids = slices.DeleteFunc(ids, func(id string) bool { return c.nodes[id].hasStopped() })
 	}
 	for _, id := range ids {
 		n := c.nodes[id]
 		if n == nil {
 			c.t.Fatalf("clustertest: there is no node %q: start it with Node", id)
 		}
-		c.log.note(id + " " + what)
-		some = append(some, n)
+		c.recorder.recordEvent(id + " " + event)
+		nodes = append(nodes, n)
 	}
-	return some
+	return nodes
 }
 
-// link is the way of a node to NATS. nats.go asks it for each new connection.
+// link is the network path from a node to NATS. nats.go calls it for every new connection.
 type link struct {
 	server nats.InProcessConnProvider
 
 	mu   sync.Mutex
 	down bool
-	last *conn
+	last *linkConn
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
@@ -87,18 +89,18 @@ func (l *link) InProcessConn() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.last = &conn{Conn: nc}
+	l.last = &linkConn{Conn: nc}
 	return l.last, nil
 }
 
-// cut breaks the connection. If open is true, the server does not notice it.
+// cut breaks the connection and refuses new ones. If open is true, the server's side stays open.
 func (l *link) cut(open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.down = true
 	if open {
 		l.last.open.Store(true)
-		_ = l.last.SetReadDeadline(time.Unix(1, 0)) // nats.go gives up and calls Close
+		_ = l.last.SetReadDeadline(time.Unix(1, 0)) // This makes nats.go give up and call Close.
 	} else {
 		_ = l.last.Conn.Close()
 	}
@@ -113,23 +115,23 @@ func (l *link) heal() {
 	}
 }
 
-func (l *link) up() bool {
+func (l *link) isUp() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.down
 }
 
-// conn stays open for the server after Close if open is true.
-type conn struct {
+// linkConn is a connection whose server side survives Close if open is set.
+type linkConn struct {
 	net.Conn
 	open atomic.Bool
 }
 
-func (c *conn) Close() error {
+func (c *linkConn) Close() error {
 	if !c.open.Load() {
 		return c.Conn.Close()
 	}
 	_ = c.SetReadDeadline(time.Time{})
-	go func() { _, _ = io.Copy(io.Discard, c.Conn) }() // until heal; the server would wait for a reader
+	go func() { _, _ = io.Copy(io.Discard, c.Conn) }() // The server blocks without a reader. heal ends the copy.
 	return nil
 }

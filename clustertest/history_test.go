@@ -26,8 +26,8 @@ func TestFailedTestSaysWhatHappened(t *testing.T) {
 		f.end()
 		want := []string{
 			`shop-1 sends order.place to Any(): {"Order":"7"}`, `shop-1, attempt 1: handled`,
-			`shop-1 sends payment.charge to Any(): {"Order":"7","Cents":500}`, `shop-1, attempt 1: no such card`, `it is a dead letter: no such card`,
-			`shop-1 sends order.remind to Any(): {"Order":"7"}`, `it is due at 2000-01-02 00:00:0\d`,
+			`shop-1 sends payment.charge to Any(): {"Order":"7","Cents":500}`, `shop-1, attempt 1: no such card`, `dead letter: no such card`,
+			`shop-1 sends order.remind to Any(): {"Order":"7"}`, `due at 2000-01-02 00:00:0\d`,
 			`shop-1 is killed`,
 		}
 		for i, line := range want {
@@ -68,7 +68,7 @@ func TestSettleSaysWhatIsMissing(t *testing.T) {
 			t.Error("it has settled")
 		}()
 		<-settled
-		if want := "clustertest: not settled after 20s: shop-1 runs payment.charge\n"; f.log != want {
+		if want := "clustertest: not settled after 20s: shop-1 is handling payment.charge\n"; f.log != want {
 			t.Errorf("%q, want %q", f.log, want)
 		}
 		close(free)

@@ -1,0 +1,170 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// recorder records the messages, handler runs and events of a cluster.
+type recorder struct {
+	reading sync.WaitGroup
+	nc      *nats.Conn
+	in      chan *nats.Msg
+
+	mu      sync.Mutex
+	begin   time.Time
+	events  []event
+	sent    []*sentRecord
+	dead    map[string]string // reasons of dead letters, by ID and kind
+	keyed   map[string]string // the targets of messages with a key, by ID and kind
+	known   map[string]bool   // deduplication IDs of the messages in sent
+	running map[*runRecord]bool
+	runs    []*runRecord // finished runs, in order of completion
+}
+
+type event struct {
+	at   time.Time
+	text string
+}
+
+// sentRecord is a durable message that was sent.
+type sentRecord struct {
+	Sending[cluster.Raw]
+	at time.Time // when it was sent, even if it is due later
+}
+
+// runRecord is one invocation of a handler.
+type runRecord struct {
+	Run[cluster.Raw]
+	codec cluster.Codec
+	begun time.Time
+}
+
+// names has the names of the cluster's streams and subjects.
+const names = wire.Cluster(clusterName)
+
+// barrier is the subject of the request with which flush waits for the subscriptions.
+var barrier = names.Absolute(string(wire.TestBarrier))
+
+// subscribe starts recording the durable messages (see docs/wire.md). It must not subscribe to the subjects of calls,
+// because callers rely on the "no responders" error.
+func (l *recorder) subscribe(nc *nats.Conn) error {
+	l.nc, l.in, l.begin = nc, make(chan *nats.Msg, 1<<16), time.Now()
+	l.known, l.dead, l.keyed, l.running = map[string]bool{}, map[string]string{}, map[string]string{}, map[*runRecord]bool{}
+	for _, subject := range []string{
+		names.Subject(wire.WorkQueue, ">"), names.Subject(wire.Mailbox, ">"), names.Subject(wire.Broadcast, ">"),
+		names.Subject(wire.Keyed, "*"), names.Subject(wire.TopicLog, ">"), names.Subject(wire.Delayed, "*.*"),
+		names.Subject(wire.DeadLetter, ">"), barrier,
+	} {
+		if _, err := nc.ChanSubscribe(subject, l.in); err != nil {
+			return err
+		}
+	}
+	closed := nc.StatusChanged(nats.CLOSED)
+	l.reading.Go(func() {
+		for {
+			select {
+			case m := <-l.in:
+				l.recordMessage(m)
+			case <-closed:
+				return
+			}
+		}
+	})
+	return nil
+}
+
+func (l *recorder) recordMessage(m *nats.Msg) {
+	if m.Subject == barrier || m.Subject == names.Subject(wire.WorkQueue, wire.NoKind) { // from flush, or a node's probe
+		_ = m.Respond(nil)
+		return
+	}
+	// A schedule itself is not a message.
+	if spec := m.Header.Get(wire.HeaderSchedule); spec != "" && !strings.HasPrefix(spec, wire.ScheduleAtPrefix) {
+		return
+	}
+	family, _ := names.ParseSubject(m.Subject)
+	s := &sentRecord{Sending: parseSending(m), at: time.Now()}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	id := s.ID + " " + s.Body.Name
+	if family == wire.DeadLetter {
+		l.dead[id] = m.Header.Get(wire.HeaderDeadReason)
+		return
+	}
+	delete(l.dead, id) // A dead letter that is sent again has been replayed.
+	if family == wire.Keyed {
+		l.keyed[id] = s.To
+	}
+	once := m.Header.Get(wire.HeaderMsgID) + m.Header.Get(wire.HeaderDelay)
+	if m.Header.Get(wire.HeaderSent) == "" && !l.known[once] { // Moved messages and duplicates are not new sends.
+		l.known[once] = true
+		l.sent = append(l.sent, s)
+	}
+}
+
+// flush returns once every message that was published before the call has been recorded.
+func (l *recorder) flush(ctx context.Context) error {
+	_, err := l.nc.RequestWithContext(ctx, barrier, nil)
+	return err
+}
+
+func (l *recorder) recordEvent(text string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.events = append(l.events, event{time.Now(), text})
+}
+
+// Write records a log line of a node.
+func (l *recorder) Write(line []byte) (int, error) {
+	l.recordEvent(strings.TrimSpace(string(line)))
+	return len(line), nil
+}
+
+// dropCommonAttrs removes the attributes that would only clutter the history.
+func dropCommonAttrs(_ []string, a slog.Attr) slog.Attr {
+	if slices.Contains([]string{slog.TimeKey, slog.LevelKey, "cluster", "stack"}, a.Key) {
+		return slog.Attr{}
+	}
+	return a
+}
+
+var (
+	errPanic       = errors.New("the handler panicked")
+	errNodeStopped = errors.New("the node has stopped")
+)
+
+// recordRuns returns a middleware that records every handler run on n.
+func (l *recorder) recordRuns(n *node) func(cluster.Handler) cluster.Handler {
+	return func(next cluster.Handler) cluster.Handler {
+		return func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (answer cluster.Raw, err error) {
+			r := &runRecord{Run: Run[cluster.Raw]{*m, n.ID(), nil}, codec: n.codec, begun: time.Now()}
+			l.mu.Lock()
+			l.running[r] = true
+			l.mu.Unlock()
+			r.Err = errPanic
+			defer func() {
+				if n.Conn().IsClosed() || errors.Is(context.Cause(ctx), cluster.ErrClosed) {
+					r.Err = errNodeStopped
+				}
+				l.mu.Lock()
+				defer l.mu.Unlock()
+				delete(l.running, r)
+				l.runs = append(l.runs, r)
+			}()
+			answer, err = next(ctx, m)
+			r.Err = err
+			return answer, err
+		}
+	}
+}
