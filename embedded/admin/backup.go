@@ -244,14 +244,16 @@ func restoreStream(ctx context.Context, nc *nats.Conn, folder string) error {
 	if err := json.Unmarshal(text, &info); err != nil {
 		return fmt.Errorf("%s: %w", infoFile, err)
 	}
-	var config map[string]any
-	err = json.Unmarshal(info.Config, &config)
-	name, _ := config["name"].(string)
+	var config map[string]json.RawMessage // Decoding the values would round 64-bit limits to float64.
+	var name string
+	if err = json.Unmarshal(info.Config, &config); err == nil {
+		err = json.Unmarshal(config["name"], &name)
+	}
 	if err != nil || name == "" {
 		return fmt.Errorf("%s has no stream name (%w)", infoFile, err)
 	}
 	if nc.ConnectedClusterName() == "" {
-		config["num_replicas"] = 1
+		config["num_replicas"] = json.RawMessage("1")
 		if info.Config, err = json.Marshal(config); err != nil {
 			return err
 		}

@@ -293,3 +293,22 @@ func TestRestoreEndsWithTheConnection(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestRestoreKeepsLargeLimits(t *testing.T) {
+	t.Parallel()
+	from, to, dir := start(t, embedded.Config{Dir: t.TempDir()}), start(t, embedded.Config{Dir: t.TempDir()}), t.TempDir()
+	want := jetstream.StreamConfig{Name: "S", MaxMsgs: 1<<63 - 1, MaxMsgsPerSubject: 1<<53 + 1}
+	if _, err := jetStream(t, from.Conn()).CreateStream(t.Context(), want); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(Backup(t.Context(), from, dir), Restore(t.Context(), to, dir)); err != nil {
+		t.Fatal(err)
+	}
+	s, err := jetStream(t, to.Conn()).Stream(t.Context(), "S")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := s.CachedInfo().Config; got.MaxMsgs != want.MaxMsgs || got.MaxMsgsPerSubject != want.MaxMsgsPerSubject {
+		t.Errorf("the limits are %d and %d", got.MaxMsgs, got.MaxMsgsPerSubject)
+	}
+}
