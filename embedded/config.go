@@ -24,8 +24,8 @@ type Config struct {
 	// Dir is the directory in which the server stores its streams. If it does not exist, it is created with access for
 	// the current user only.
 	//
-	// If Dir is empty, all data is kept in memory. Your own streams and buckets then need jetstream.MemoryStorage;
-	// Catga selects it automatically.
+	// If Dir is empty, all data is kept in memory, and the server only needs a writable [os.TempDir] while it starts.
+	// Your own streams and buckets then need jetstream.MemoryStorage; Catga selects it automatically.
 	Dir string
 
 	// Addr is the host:port on which the server accepts clients. An empty host means all interfaces, and port 0 picks a

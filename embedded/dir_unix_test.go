@@ -3,8 +3,10 @@
 package embedded
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -17,5 +19,13 @@ func TestDirIsForThisUserOnly(t *testing.T) {
 		if i, err := os.Stat(path); err != nil || i.Mode().Perm() != want {
 			t.Errorf("%s: %v, %v", path, i, err)
 		}
+	}
+}
+
+// A container image built from scratch has no /tmp, and the caller has not chosen any directory that it could correct.
+func TestMissingTempDirNamesTMPDIR(t *testing.T) {
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
+	if _, err := Start(t.Context(), Config{}); !errors.Is(err, ErrDirUnusable) || !strings.Contains(err.Error(), "set TMPDIR") {
+		t.Errorf("got %v, want advice to set TMPDIR", err)
 	}
 }

@@ -66,7 +66,9 @@ func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 		// nats-server needs a store directory even for in-memory streams, and its default is shared by all servers on
 		// the machine.
 		if store, err = os.MkdirTemp("", "catga-memory-"); err != nil {
-			return nil, unusableDirError(os.TempDir(), err)
+			return nil, &detailedError{sentinel: ErrDirUnusable, causes: []error{err}, text: fmt.Sprintf(
+				"temporary directory %s cannot be used: %v: an in-memory server needs one while it starts; "+
+					"set TMPDIR (TMP on Windows) to a writable directory, or mount one there", os.TempDir(), err)}
 		}
 		defer func() { _ = os.RemoveAll(store) }()
 	}
@@ -95,6 +97,10 @@ func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 		return nil, errors.Join(err, i.unlockDir())
 	}
 	i.srv.SetLoggerV2(i.log, i.log.isDebugEnabled(), false, false)
+	if set.Dir == "" && (set.SyncEvery > 0 || set.MaxStore > 0) {
+		logOrStderr(set.Log).Warn("SyncEvery or MaxStore is set but Dir is empty, so all data is in memory and " +
+			"is lost when the server stops: set Dir")
+	}
 	if set.isExposed() && !set.requiresAuth() {
 		logOrStderr(set.Log).Warn("other machines can read and write everything on this NATS server: "+
 			"set Token or Users, or listen on 127.0.0.1", "addr", set.Addr)

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // printed returns what do writes to standard error.
@@ -52,6 +53,7 @@ func TestDangerousSettingsAreNotSilent(t *testing.T) {
 		"a private server that was asked for":        {begin, Config{}, ""},
 		"an address that others reach without login": {begin, Config{Addr: "0.0.0.0:0"}, "other machines can read and write everything"},
 		"an address that others reach with login":    {begin, Config{Addr: "0.0.0.0:0", Token: "open"}, ""},
+		"disk settings without a directory":          {begin, Config{SyncEvery: time.Second}, "Dir is empty, so all data is in memory"},
 		"a loopback address":                         {begin, Config{Addr: "127.0.0.1:0"}, ""},
 	} {
 		text := printed(t, func() { c.do(c.cfg) })

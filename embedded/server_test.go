@@ -447,6 +447,8 @@ func TestLog(t *testing.T) {
 			t.Errorf("the log lacks %q:\n%s", want, all)
 		}
 	}
+	// nats-server logs this error on a machine that has only a loopback interface.
+	all = strings.ReplaceAll(all, `ERROR nats-server: Address "0.0.0.0" can not be resolved`, "")
 	if strings.Contains(all, "DEBUG") || strings.Contains(all, "ERROR") {
 		t.Errorf("log:\n%s", all)
 	}
