@@ -18,30 +18,44 @@ import (
 // one. This takes milliseconds because the clock is not changed: time.Now is unaffected, and a handler finds the time
 // at which its message was due in Msg.Sent.
 //
+// Deduplication windows age by d too: the two minutes of cluster.ID and cluster.Unique, the seven days of the sqltx
+// inbox, and the retention during which a job's ID cannot be reused. An expired job stays readable until its ID is
+// reused, so that the test can inspect it.
+//
 // The backoff of a message with a key is not skipped. It passes in real time, or instantly under [FakeTime].
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
-	now := time.Now().Add(c.ahead) // Simulated time does not pass while handlers run.
-	ran := map[uint64]time.Time{}  // last tick of each schedule by sequence, because ticks can coincide
+	now := c.clock.Now()          // Simulated time does not pass while handlers run.
+	ran := map[uint64]time.Time{} // last tick of each schedule by sequence, because ticks can coincide
 	for end := now.Add(d); ; {
 		c.waitUntilIdle(c.pendingWork)
-		c.ahead = time.Until(now)
+		c.clock.set(now)
 		next, err := c.nextDue(c.t.Context(), ran, now, end)
 		if err != nil {
 			c.t.Fatal("clustertest:", err)
 		}
 		if next == nil {
-			c.ahead = time.Until(end)
+			if end.After(now) {
+				c.skipTo(end)
+			}
 			return
 		}
 		if next.at.After(now) {
 			now = next.at
-			c.ahead = time.Until(now)
+			c.skipTo(now)
 		}
 		if err := c.deliverDue(next); err != nil {
 			c.t.Fatal("clustertest:", err)
 		}
 		ran[next.Seq] = next.at
+	}
+}
+
+// skipTo moves simulated time forward.
+func (c *Cluster) skipTo(now time.Time) {
+	c.clock.set(now)
+	for _, n := range c.liveNodes() {
+		n.pruneInboxes(c.t.Context())
 	}
 }
 
@@ -66,7 +80,7 @@ func (c *Cluster) nextDue(ctx context.Context, ran map[uint64]time.Time, now, en
 		}
 		if at, ok := strings.CutPrefix(spec, wire.ScheduleAtPrefix); ok {
 			if _, known := c.aheadAt[m.Seq]; !known {
-				c.aheadAt[m.Seq] = c.ahead
+				c.aheadAt[m.Seq] = c.clock.offsetAt(time.Now())
 			}
 			d.at, _ = time.Parse(time.RFC3339, at)
 			d.at = d.at.Add(c.aheadAt[m.Seq])

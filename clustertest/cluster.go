@@ -28,14 +28,14 @@ type Cluster struct {
 	nodes map[string]*node // the latest incarnation of each ID
 	all   []*node
 
-	ahead   time.Duration            // how far Advance is ahead of the clock
-	aheadAt map[uint64]time.Duration // the value of ahead when each delayed message was first seen, by sequence
+	clock   clock
+	aheadAt map[uint64]time.Duration // the offset of the clock when each delayed message was first seen, by sequence
 }
 
 // node simulates a process: a cluster.Node with a connection that can be broken.
 type node struct {
 	*cluster.Node
-	link  *link
+	*harness
 	codec cluster.Codec
 	mail  cluster.MailPolicy
 }
@@ -49,6 +49,7 @@ func New(t testing.TB) *Cluster {
 		t.Fatal(err)
 	}
 	c := &Cluster{t: t, nc: srv.Conn(), nodes: map[string]*node{}, aheadAt: map[uint64]time.Duration{}}
+	c.clock.windows = map[string]window{}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(c.History())
@@ -91,8 +92,9 @@ func (c *Cluster) Node(id string, register func(*cluster.Node)) *cluster.Node {
 // "test".
 func (c *Cluster) Join(cfg cluster.Config, register func(*cluster.Node)) *cluster.Node {
 	c.t.Helper()
-	n := &node{link: &link{server: c.nc.Opts.InProcessServer}, codec: cmp.Or(cfg.Codec, cluster.JSON), mail: cfg.Mail}
-	nc, err := cluster.Dial(c.t.Context(), "", nats.InProcessServer(n.link))
+	h := &harness{link: &link{server: c.nc.Opts.InProcessServer}, clock: &c.clock, js: c.js, followers: map[*follower]bool{}}
+	n := &node{harness: h, codec: cmp.Or(cfg.Codec, cluster.JSON), mail: cfg.Mail}
+	nc, err := cluster.Dial(c.t.Context(), "", nats.InProcessServer(h))
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -21,15 +21,17 @@ type recorder struct {
 	nc      *nats.Conn
 	in      chan *nats.Msg
 
-	mu      sync.Mutex
-	begin   time.Time
-	events  []event
-	sent    []*sentRecord
-	dead    map[string]string // reasons of dead letters, by ID and kind
-	keyed   map[string]string // the targets of messages with a key, by ID and kind
-	known   map[string]bool   // deduplication IDs of the messages in sent
-	running map[*runRecord]bool
-	runs    []*runRecord // finished runs, in order of completion
+	mu         sync.Mutex
+	begin      time.Time
+	events     []event
+	sent       []*sentRecord
+	dead       map[string]string // reasons of dead letters, by ID and kind
+	keyed      map[string]string // the targets of messages with a key, by ID and kind
+	keyedSends map[string]int    // messages with a key that were sent and are not dead letters, by ID and kind
+	messages   uint64            // the number of messages seen on all subjects
+	known      map[string]bool   // the deduplication IDs seen so far
+	running    map[*runRecord]bool
+	runs       []*runRecord // finished runs, in order of completion
 }
 
 type event struct {
@@ -61,6 +63,7 @@ var barrier = names.Absolute(string(wire.TestBarrier))
 func (l *recorder) subscribe(nc *nats.Conn) error {
 	l.nc, l.in, l.begin = nc, make(chan *nats.Msg, 1<<16), time.Now()
 	l.known, l.dead, l.keyed, l.running = map[string]bool{}, map[string]string{}, map[string]string{}, map[*runRecord]bool{}
+	l.keyedSends = map[string]int{}
 	for _, subject := range []string{
 		names.Subject(wire.WorkQueue, ">"), names.Subject(wire.Mailbox, ">"), names.Subject(wire.Broadcast, ">"),
 		names.Subject(wire.Keyed, "*"), names.Subject(wire.TopicLog, ">"), names.Subject(wire.Delayed, "*.*"),
@@ -98,19 +101,31 @@ func (l *recorder) recordMessage(m *nats.Msg) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	id := s.ID + " " + s.Body.Name
+	l.messages++
 	if family == wire.DeadLetter {
 		l.dead[id] = m.Header.Get(wire.HeaderDeadReason)
+		l.keyedSends[id] = max(l.keyedSends[id]-1, 0)
 		return
 	}
+	once := string(family) + m.Header.Get(wire.HeaderMsgID) + m.Header.Get(wire.HeaderDelay)
+	if l.known[once] { // The server drops this duplicate.
+		return
+	}
+	l.known[once] = true
 	delete(l.dead, id) // A dead letter that is sent again has been replayed.
 	if family == wire.Keyed {
 		l.keyed[id] = s.To
+		l.keyedSends[id]++
 	}
-	once := m.Header.Get(wire.HeaderMsgID) + m.Header.Get(wire.HeaderDelay)
-	if m.Header.Get(wire.HeaderSent) == "" && !l.known[once] { // Moved messages and duplicates are not new sends.
-		l.known[once] = true
+	if m.Header.Get(wire.HeaderSent) == "" { // A message that has moved is not a new send.
 		l.sent = append(l.sent, s)
 	}
+}
+
+func (l *recorder) countMessages() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.messages
 }
 
 // flush returns once every message that was published before the call has been recorded.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/testhook"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -40,6 +41,7 @@ func Start(
 	s, j := store{n}, record{Job: Job{ID: id, Kind: m.Kind(), State: Waiting}, Due: dueTime(opts)}
 	digest := digestMessage(m, orderingKey(to))
 	j.addDigest(digest)
+	s.expireInTest(ctx, id)
 	existing, created, err := s.createRecord(ctx, &j)
 	switch {
 	case err != nil:
@@ -118,4 +120,9 @@ func (s store) warnIfReused(j *record, digest string) {
 			"job ID is reused for a different message, which does not become a second job: use a new ID for new work",
 			"id", j.ID, "kind", j.Kind)
 	}
+}
+
+// expireInTest lets clustertest delete a record whose retention it has skipped, before the job's ID is used again.
+func (s store) expireInTest(ctx context.Context, id string) {
+	testhook.Of(s.node.Conn()).ExpireMessage(ctx, s.names().Stream(wire.Jobs), s.recordSubject(id))
 }

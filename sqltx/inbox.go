@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/testhook"
 )
 
 // inboxRetention is how long the inbox remembers a handled message.
@@ -112,7 +113,7 @@ type inboxEntry struct {
 // has the same fingerprint. If another transaction is handling the message, record blocks until that one ends.
 func (e inboxEntry) record(ctx context.Context, tx *sql.Tx) (first, identical bool, err error) {
 	statement := e.db.dialect.bindPlaceholders(dialects[e.db.dialect].insertInbox)
-	now := time.Now().UnixMilli()
+	now := testhook.Of(e.db.node.Conn()).Now().UnixMilli()
 	// insert reports whether the row is new. It does nothing after an error.
 	insert := func(prefix string) bool {
 		if err != nil {
@@ -141,7 +142,7 @@ func (e inboxEntry) record(ctx context.Context, tx *sql.Tx) (first, identical bo
 func (db *DB) pruneInbox(ctx context.Context) (more bool, err error) {
 	var ids []any
 	query := db.dialect.bindPlaceholders(fmt.Sprint("SELECT id FROM catga_inbox WHERE handled_at < ? LIMIT ", pageRows))
-	args := []any{time.Now().Add(-inboxRetention).UnixMilli()}
+	args := []any{testhook.Of(db.node.Conn()).Now().Add(-inboxRetention).UnixMilli()}
 	err = db.queryCommitted(ctx, query, args, func(rows *sql.Rows) (bool, error) {
 		var id []byte
 		err := rows.Scan(&id)

@@ -113,6 +113,12 @@ func (db *DB) warnOfUnsendable(ctx context.Context) {
 	}
 }
 
+// countOutbox returns the number of committed rows that the relay has yet to send.
+func (db *DB) countOutbox(ctx context.Context) (int64, error) {
+	table, _ := db.locateOutbox(ctx)
+	return db.queryNumber(ctx, table.qualify("SELECT count(*) FROM catga_outbox WHERE subject NOT LIKE '"+unsendablePrefix+"%'"))
+}
+
 // page holds the oldest rows of the outbox.
 type page struct {
 	db       *DB

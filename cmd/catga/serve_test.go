@@ -38,7 +38,7 @@ func TestServe(t *testing.T) {
 	s.want(t, 2, `restore: `, "restore", backup) // the stream exists
 	s.want(t, 2, `invalid number of replicas`, "replicate", "all")
 	s.want(t, 2, `cannot have 3 replicas`, "replicate", "3")
-	s.want(t, 2, `not one of a cluster`, "remove")
+	s.want(t, 2, `not part of a cluster`, "remove")
 	if code := one.stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}

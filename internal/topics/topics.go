@@ -13,6 +13,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/testhook"
 )
 
 // A reply can be lost with its server or be late on a busy machine, so the request timeout doubles after each failure.
@@ -66,6 +67,8 @@ func (t *Topics) Follow(ctx context.Context, name string, start Start) iter.Seq2
 
 // runFollower returns nil if the caller left the loop, or if all requested messages were yielded.
 func (t *Topics) runFollower(ctx context.Context, name string, start Start, yield func(streams.Message, error) bool) error {
+	report, stopReporting := testhook.Of(t.nc).TrackFollower(name)
+	defer stopReporting()
 	// Without a deadline, Open would give up after 15 s, but a follower waits for NATS indefinitely.
 	noTimeout, cancel := context.WithTimeout(ctx, 100*365*24*time.Hour)
 	defer cancel()
@@ -91,6 +94,7 @@ func (t *Topics) runFollower(ctx context.Context, name string, start Start, yiel
 		end = f.endPosition().seq
 	}
 	for err == nil && at.seq < end {
+		report(at.seq)
 		var some []streams.Message
 		some, err = t.nextMessages(ctx, f, &at)
 		if errors.Is(err, outcome.ErrRemoved) {
@@ -112,6 +116,7 @@ func (t *Topics) runFollower(ctx context.Context, name string, start Start, yiel
 				return nil
 			}
 			at = position{seq: m.Seq, epoch: at.epoch}
+			report(at.seq)
 		}
 	}
 	return err

@@ -1,0 +1,60 @@
+// Package testhook connects the library to package clustertest, for the few things that a test harness cannot observe or
+// simulate from the outside: unsent outbox rows, the progress of topic followers, and the age of deduplication IDs.
+//
+// It has no global state. clustertest attaches its [Harness] to the connection of each node that it starts, and every
+// other connection gets one that does nothing.
+package testhook
+
+import (
+	"context"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// Harness is the test harness that runs a node. Its methods are safe for concurrent use.
+type Harness interface {
+	// Now returns the simulated time, which includes the periods that the test has skipped.
+	Now() time.Time
+
+	// DeduplicationID returns the ID under which the server deduplicates a message. The server measures its window in
+	// real time, so the result for an id changes whenever the window has passed in simulated time.
+	DeduplicationID(id string) string
+
+	// ExpireMessage deletes the last message on a subject if its TTL has passed in simulated time.
+	ExpireMessage(ctx context.Context, stream, subject string)
+
+	// TrackFollower registers a follower of a topic until stop is called. The follower calls report with the sequence
+	// number up to which it has processed the topic, starting as soon as it knows where to begin.
+	TrackFollower(topic string) (report func(seq uint64), stop func())
+
+	// TrackDatabase registers a database for the lifetime of the node.
+	TrackDatabase(Database)
+}
+
+// Database gives the harness access to the tables of package sqltx.
+type Database struct {
+	// CountOutbox returns the number of committed messages that have yet to be sent.
+	CountOutbox func(context.Context) (int64, error)
+	// PruneInbox deletes a page of the inbox rows that have expired by Harness.Now, and reports whether more may remain.
+	PruneInbox func(context.Context) (more bool, err error)
+}
+
+// Of returns the harness of a connection. Outside of clustertest, it uses real time and has no effect.
+func Of(nc *nats.Conn) Harness {
+	if nc != nil {
+		if h, ok := nc.Opts.InProcessServer.(Harness); ok {
+			return h
+		}
+	}
+	return production{}
+}
+
+type production struct{}
+
+func (production) Now() time.Time                                { return time.Now() }
+func (production) DeduplicationID(id string) string              { return id }
+func (production) ExpireMessage(context.Context, string, string) {}
+func (production) TrackDatabase(Database)                        {}
+
+func (production) TrackFollower(string) (func(uint64), func()) { return func(uint64) {}, func() {} }
