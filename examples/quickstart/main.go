@@ -65,14 +65,12 @@ func routes(node *cluster.Node) http.Handler {
 
 func page(answer func(*http.Request) ([]byte, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, err := answer(r)
-		if err != nil {
+		if body, err := answer(r); err != nil {
 			slog.Warn("request failed", "path", r.URL.Path, "err", err) // The text can name nodes, so only the log gets it.
-			status := cluster.HTTPStatus(err)
-			http.Error(w, http.StatusText(status), status)
-			return
+			http.Error(w, http.StatusText(cluster.HTTPStatus(err)), cluster.HTTPStatus(err))
+		} else {
+			_, _ = w.Write(body) // the client may be gone
 		}
-		_, _ = w.Write(body) // the client may be gone
 	})
 }
 
