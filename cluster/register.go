@@ -120,7 +120,6 @@ func handlerFromMethod(n *Node, method reflect.Value) (kind string, h Handler, p
 		if err, _ := out[len(out)-1].Interface().(error); err != nil || !answers {
 			return Raw{}, err
 		}
-		reply, err := n.router.EncodeAnswer(raw.Body, out[0].Interface())
-		return reply, Permanent(err)
+		return n.encodeReply(raw, out[0].Interface())
 	}, ""
 }

@@ -175,6 +175,23 @@ func TestJSONDoesNotChangeMessages(t *testing.T) {
 	})
 }
 
+func TestUnencodableReplyFailsOnlyACall(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		n := newNode(t, natstest.Memory(t), cluster.Config{})
+		cluster.HandleCall(n, func(context.Context, *cluster.Msg[anyValue]) (anyValue, error) {
+			return anyValue{"caf\xe9"}, nil
+		})
+		must(t, join(t, n).Send(t.Context(), cluster.Any(), anyValue{}))
+		time.Sleep(time.Second) // The handler runs.
+		if s := n.Stats()[0]; s.Received != 1 || s.Failed != 0 {
+			t.Errorf("%d of %d durable messages failed, want 0 of 1", s.Failed, s.Received)
+		}
+		if _, err := cluster.Call(t.Context(), n, cluster.Any(), anyValue{}); err == nil || !strings.Contains(err.Error(), "UTF-8") {
+			t.Errorf("got %v, want an error about UTF-8", err)
+		}
+	})
+}
+
 func TestReusedIDIsReported(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		var log warnings
