@@ -60,7 +60,7 @@ func (n *Node) buildCallOptions(opts []CallOption) routing.CallOptions {
 	var o callOptions
 	for _, opt := range opts {
 		if opt != nil {
-			opt.call(&o)
+			opt.applyToCall(&o)
 		}
 	}
 	if o.pick != nil {

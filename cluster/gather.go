@@ -56,7 +56,7 @@ func (n *Node) GatherRaw(ctx context.Context, to Many, r Raw, opts ...GatherOpti
 	var o routing.GatherOptions
 	for _, opt := range opts {
 		if opt != nil {
-			opt.gather(&o)
+			opt.applyToGather(&o)
 		}
 	}
 	return func(yield func(Answer[Raw], error) bool) {

@@ -204,7 +204,7 @@ func (l election) runTerm(ctx context.Context, t *kvregistry.Term, log *slog.Log
 }
 
 // LockOption is an option for [Node.Lock].
-type LockOption interface{ lock(*lockOptions) }
+type LockOption interface{ applyToLock(*lockOptions) }
 
 type lockOptions struct {
 	places int
@@ -213,7 +213,7 @@ type lockOptions struct {
 
 type lockOption func(*lockOptions)
 
-func (f lockOption) lock(o *lockOptions) { f(o) }
+func (f lockOption) applyToLock(o *lockOptions) { f(o) }
 
 // Places turns a lock into a semaphore with n permits. Each holder has its own fencing token. All callers must use the
 // same n. The default is 1.
@@ -241,7 +241,7 @@ func (n *Node) Lock(
 	o := lockOptions{places: 1, wait: math.MaxInt64}
 	for _, opt := range opts {
 		if opt != nil {
-			opt.lock(&o)
+			opt.applyToLock(&o)
 		}
 	}
 	reg, err := n.activeRegistry()

@@ -3,7 +3,7 @@ package cluster
 import "github.com/catga/catga-go/routing"
 
 // Strategy is a load-balancing strategy for [Pick]: [RoundRobin], [LeastPending], [LocalFirst] or a [PickFunc].
-type Strategy interface{ strategy(*callOptions) }
+type Strategy interface{ applyStrategy(*callOptions) }
 
 // builtinStrategy identifies one of the strategies that package routing implements.
 type builtinStrategy uint8
@@ -21,7 +21,7 @@ const (
 	LocalFirst
 )
 
-func (s builtinStrategy) strategy(o *callOptions) {
+func (s builtinStrategy) applyStrategy(o *callOptions) {
 	o.pick = nil
 	o.Pick = [...]routing.Strategy{routing.RoundRobin, routing.LeastPending, routing.LocalFirst}[s]
 }
@@ -33,14 +33,14 @@ func (s builtinStrategy) strategy(o *callOptions) {
 // that rejected it earlier. A PickFunc must be safe for concurrent use.
 type PickFunc func(kind string, candidates []Member) string
 
-func (f PickFunc) strategy(o *callOptions) { o.pick = f }
+func (f PickFunc) applyStrategy(o *callOptions) { o.pick = f }
 
 // Pick sets the load-balancing strategy of a call to [Any]. The default is [RoundRobin]. A call never returns to a node
 // that it has already tried while an untried one remains.
 func Pick(s Strategy) CallOption {
 	return callOption(func(o *callOptions) {
 		if s != nil {
-			s.strategy(o)
+			s.applyStrategy(o)
 		}
 	})
 }

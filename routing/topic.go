@@ -15,8 +15,8 @@ func Topic(name string) Target { return topicTarget(name) }
 // topicTarget implements Many but not One, so that operations on a single node cannot accept it.
 type topicTarget string
 
-func (t topicTarget) target() target { return target{topic: true, key: string(t)} }
-func (topicTarget) many()            {}
+func (t topicTarget) asTarget() target { return target{topic: true, key: string(t)} }
+func (topicTarget) isMany()            {}
 
 // Follow yields the messages of a topic in storage order until ctx is done. The loop may continue after an error; it
 // ends on its own if no further messages are possible.
