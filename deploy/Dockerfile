@@ -1,11 +1,11 @@
-# One static binary that runs as nobody. By default it is catga, which runs NATS servers: see README.md.
+# Builds an image with one static binary that runs as a non-root user. The default program is catga: see README.md.
 #   docker build -f deploy/Dockerfile -t registry.example.com/catga .
 #   docker build -f deploy/Dockerfile -t registry.example.com/orders --build-arg PROGRAM=./examples/orders .
 FROM golang:1.26 AS build
 ARG PROGRAM=./cmd/catga
 WORKDIR /src
 COPY . .
-# timetzdata is for schedules in a time zone.
+# The image has no time zone database, so timetzdata embeds one for schedules.
 RUN CGO_ENABLED=0 go build -trimpath -tags timetzdata -ldflags="-s -w" -o /out/ "$PROGRAM"
 RUN mkdir /data
 

@@ -1,4 +1,4 @@
-# A NATS server and two processes of a service, on one machine.
+# One NATS server and two replicas of a service, on a single machine.
 #   NATS_TOKEN=$(openssl rand -hex 16) docker compose -f deploy/compose.yaml up --build
 name: shop
 services:
@@ -22,7 +22,7 @@ services:
     deploy: { replicas: 2 }
     ports: ["127.0.0.1:8080-8081:8080"]
     depends_on: [nats]
-    restart: unless-stopped # also if NATS is not there yet
-    stop_grace_period: 30s
+    restart: unless-stopped # The service also exits if NATS is not up yet.
+    stop_grace_period: 60s # The graceful shutdown takes at most 21 s for HTTP requests and 25 s for message handlers.
 volumes:
   nats:

@@ -198,3 +198,12 @@ func variables(t *testing.T, catga string) {
 		t.Errorf("%d variables, %v", found, err)
 	}
 }
+
+// With the default rate limit, systemd stops restarting a server that fails five times in 10 s. systemd documents the
+// setting in the section [Unit].
+func TestUnitRestartsIndefinitely(t *testing.T) {
+	unit, service, _ := strings.Cut(read(t, "systemd/catga.service"), "[Service]")
+	if !strings.Contains(unit, "\nStartLimitIntervalSec=0\n") || !strings.Contains(service, "\nRestart=always\n") {
+		t.Error("the unit needs StartLimitIntervalSec=0 in [Unit] and Restart=always in [Service]")
+	}
+}

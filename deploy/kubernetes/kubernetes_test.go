@@ -124,3 +124,17 @@ func TestPeersFindEachOther(t *testing.T) {
 	}
 	t.Error("no headless service has the name and the port of CATGA_PEERS")
 }
+
+// A pod keeps receiving connections for a moment after its termination has begun, so SIGTERM must be delayed, and the
+// grace period must cover that delay and the default timeouts of cluster.ListenAndServe and Node.Run.
+func TestRollingUpdateRefusesNoRequest(t *testing.T) {
+	const shutdownSeconds = 21 + 25
+	pod := read(t, "service.yaml").template.Spec
+	hooks := pod.Containers[0].Lifecycle
+	if hooks == nil || hooks.PreStop == nil || hooks.PreStop.Sleep == nil || hooks.PreStop.Sleep.Seconds < 1 {
+		t.Fatal("no preStop sleep delays SIGTERM")
+	}
+	if got, want := *pod.TerminationGracePeriodSeconds, hooks.PreStop.Sleep.Seconds+shutdownSeconds; got <= want {
+		t.Errorf("the grace period is %d s, but the shutdown can take %d s", got, want)
+	}
+}

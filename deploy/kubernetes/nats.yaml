@@ -1,4 +1,5 @@
-# Three NATS servers on three machines. The image is that of deploy/Dockerfile. The secret nats must exist: see README.md.
+# A NATS cluster of three servers on separate machines. The image is built from deploy/Dockerfile. Create the Secret
+# "nats" first: see deploy/README.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -7,7 +8,7 @@ metadata:
 spec:
   replicas: 3
   serviceName: nats-peers
-  podManagementPolicy: Parallel # at the first start, each one waits for the others
+  podManagementPolicy: Parallel # On the first start, each server waits for the others.
   selector:
     matchLabels: { app: nats }
   template:
@@ -48,7 +49,7 @@ spec:
             - { name: clients, containerPort: 4222 }
             - { name: peers, containerPort: 6222 }
             - { name: monitor, containerPort: 8222 }
-          # The first one waits until the server has caught up, so an upgrade never stops two at once.
+          # The startup probe passes once the server has caught up, so a rolling update never stops two servers at a time.
           startupProbe: { httpGet: { path: /healthz, port: monitor }, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 120 }
           readinessProbe: { httpGet: { path: "/healthz?js-server-only=true", port: monitor }, periodSeconds: 10, timeoutSeconds: 5 }
           livenessProbe: { httpGet: { path: "/healthz?js-enabled-only=true", port: monitor }, periodSeconds: 30, timeoutSeconds: 5 }
@@ -69,7 +70,7 @@ spec:
         resources:
           requests: { storage: 20Gi }
 ---
-# The servers find each other here before they are ready.
+# The servers discover each other through this headless Service before they are ready.
 apiVersion: v1
 kind: Service
 metadata:

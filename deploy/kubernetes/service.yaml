@@ -1,5 +1,5 @@
-# A service whose nodes use the NATS that you have. This one is examples/orders. The secret orders has the URL of NATS, and
-# ca.crt if your own authority has signed its certificate.
+# A Deployment of a service that connects to an existing NATS cluster; examples/orders stands in for your service. The
+# Secret "orders" holds the NATS URL and, if a private CA has signed the servers' certificate, ca.crt.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -15,7 +15,8 @@ spec:
     metadata:
       labels: { app: orders }
     spec:
-      terminationGracePeriodSeconds: 30 # Node.Run leaves within 25 s
+      # The graceful shutdown takes at most 5 s for preStop, 21 s for HTTP requests and 25 s for message handlers.
+      terminationGracePeriodSeconds: 60
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -36,9 +37,13 @@ spec:
           env:
             - { name: NATS_URL, valueFrom: { secretKeyRef: { name: orders, key: url } } }
             - { name: HTTP_ADDR, value: ":8080" }
-            - { name: SSL_CERT_DIR, value: "/etc/nats:/etc/ssl/certs" } # Go trusts the authorities in these folders
+            - { name: SSL_CERT_DIR, value: "/etc/nats:/etc/ssl/certs" } # Go trusts the CAs in these directories.
           ports:
             - { name: http, containerPort: 8080 }
+          # Kubernetes stops a pod and removes it from the Service concurrently, so new connections still arrive for a
+          # moment. The sleep action delays SIGTERM until they have stopped. It needs Kubernetes 1.30, but no shell.
+          lifecycle:
+            preStop: { sleep: { seconds: 5 } }
           startupProbe: { httpGet: { path: /health/ready, port: http }, periodSeconds: 1, failureThreshold: 60 }
           readinessProbe: { httpGet: { path: /health/ready, port: http }, periodSeconds: 2 }
           livenessProbe: { httpGet: { path: /health/live, port: http }, periodSeconds: 10 }
