@@ -118,9 +118,11 @@ func sendOrders(ctx context.Context, n *cluster.Node) error {
 			"no user ana@example.com " + hostileText,
 		}
 	}
-	for tick := time.Tick(100 * time.Millisecond); ; {
+	for i, tick := 0, time.Tick(100*time.Millisecond); ; i++ {
 		order := Order{Customer: "ana@example.com " + hostileText}
-		_ = n.Send(ctx, cluster.Key("order-17"), order) // errors are expected while NATS is down
+		if i%10 == 0 { // one key is handled sequentially, so a higher rate would build a backlog on a busy machine
+			_ = n.Send(ctx, cluster.Key("order-17"), order) // errors are expected while NATS is down
+		}
 		if len(reasons) > 0 {
 			order.Reason, reasons = reasons[0], reasons[1:]
 		}
