@@ -166,6 +166,9 @@ The message is the JSON argument, standard input if the argument is -, or {} if 
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				if !utf8.ValidString(key) || !utf8.ValidString(id) { // it would not match the same text from a service
+					return errors.New("the encoding of --key or --id is not UTF-8")
+				}
 				var to cluster.Target = cluster.Any()
 				switch {
 				case node != "":

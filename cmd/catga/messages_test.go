@@ -29,6 +29,8 @@ func TestSend(t *testing.T) {
 	s.want(t, 0, `^$`, "send", "job", `{"Text":"3"}`, "--all", "-o", "json")
 	s.want(t, 0, `^Stored.\n$`, "send", "job", `{"Text":"4"}`, "--key", "k", "--id", "4")
 	s.want(t, 0, `^Stored.\n$`, "send", "job", `{"Text":"5"}`, "--after", "1h")
+	s.want(t, 2, `not UTF-8`, "send", "job", "--key", "K\xf6ln")
+	s.want(t, 2, `not UTF-8`, "send", "job", "--id", "K\xf6ln")
 	s.want(t, 2, `none of the others can be`, "send", "job", "--node", "orders-1", "--all")
 	close(s.free)
 	natstest.Eventually(t, "four are done, one of them on both nodes, and the last one is not due", func() bool {
