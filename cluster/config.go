@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/setting"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -52,7 +53,8 @@ type Config struct {
 	// Ready reports whether the application itself is ready, for example whether a cache has been loaded. While it
 	// returns an error, Status.Ready is false and /ready reports that error. It must not block. Default: always ready.
 	Ready func() error
-	// Log receives the node's log messages. Default: logs are discarded.
+	// Log receives the node's log messages. By default they are discarded, except for warnings about skipped, stranded
+	// or lost data. Those have the attribute data_at_risk=true and are written to standard error.
 	Log *slog.Logger
 	// Replicas is the replication factor of the streams and buckets that the node creates. Default: 3 on a NATS
 	// cluster, otherwise 1.
@@ -107,7 +109,7 @@ func (cfg Config) withDefaults() (Config, error) {
 		}
 	}
 	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
+		cfg.Log = risk.DefaultLogger()
 	}
 	return cfg, errors.Join(problems...)
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+
+	"github.com/catga/catga-go/internal/risk"
 )
 
 // Register registers every exported method of service that has one of these forms as a handler:
@@ -56,7 +58,7 @@ func (n *Node) warnOfSkippedMethods(service reflect.Type) {
 		for param := range method.Type.Ins() {
 			if kind, ok := kindOfMsgType(param); ok && !slices.Contains(n.router.Kinds(), kind) {
 				n.cfg.Log.Warn("Register skipped a method that takes a message", "cluster", n.cfg.Cluster, "node", n.id,
-					"method", service.String()+"."+method.Name, "kind", kind, "fix", fix)
+					"method", service.String()+"."+method.Name, "kind", kind, "fix", fix, risk.Attr())
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/testhook"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -118,7 +119,7 @@ func (s store) warnIfReused(j *record, digest string) {
 	if digest != "" && len(j.Digests) > 0 && !slices.Contains(j.Digests, digest) {
 		s.node.Config().Log.Warn(
 			"job ID is reused for a different message, which does not become a second job: use a new ID for new work",
-			"id", j.ID, "kind", j.Kind)
+			"id", j.ID, "kind", j.Kind, risk.Attr())
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/catga/catga-go/internal/risk"
 )
 
 // This file finds the entries of a stream that reading from the consumer group would never return.
@@ -54,7 +56,7 @@ func (i *importer) claimAbandoned(ctx context.Context) (found bool, err error) {
 func (i *importer) warnOfDeleted(ids []string) {
 	if len(ids) > 0 {
 		i.log.Warn("redis: pending entries were trimmed or deleted before they were imported; raise the stream's MAXLEN",
-			"entries", ids)
+			"entries", ids, risk.Attr())
 	}
 }
 
@@ -76,7 +78,7 @@ func (i *importer) warnOfUnread(ctx context.Context) {
 		if err == nil && len(read) == 0 && lost != i.reportedLost {
 			i.reportedLost = lost
 			i.log.Warn("redis: unread entries were trimmed or deleted before they were imported; raise the stream's MAXLEN",
-				"count", lost, "after", g.LastDeliveredID)
+				"count", lost, "after", g.LastDeliveredID, risk.Attr())
 		}
 	}
 }

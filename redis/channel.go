@@ -9,6 +9,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/risk"
 )
 
 const (
@@ -58,7 +59,7 @@ func Subscribe(n *cluster.Node, db *goredis.Client, channel string, convert func
 				if err := n.Send(ctx, to, m, forwardOptions(to)...); err != nil && ctx.Err() == nil {
 					if dropped++; dropped&(dropped-1) == 0 {
 						log.Warn("redis: cannot forward a Pub/Sub message; it is dropped",
-							"channel", channel, "dropped", dropped, "err", err)
+							"channel", channel, "dropped", dropped, "err", err, risk.Attr())
 					}
 				} else {
 					dropped = 0

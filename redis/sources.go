@@ -13,6 +13,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/risk"
 )
 
 // The name of a stream or channel is unique only within one Redis. This file tracks the sources that share a name.
@@ -47,7 +48,7 @@ func registerSource(n *cluster.Node, operation, name, origin, warning string) so
 		for _, h := range holders {
 			alive := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Incarnation == h.Incarnation })
 			if alive && strings.HasPrefix(h.Name, s.prefix) && !slices.Contains(own, h.Name) {
-				n.Config().Log.Warn(warning, "name", name, "source", origin, "other_node", h.Node)
+				n.Config().Log.Warn(warning, "name", name, "source", origin, "other_node", h.Node, risk.Attr())
 			}
 		}
 		<-ctx.Done()

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -59,7 +60,7 @@ func (r *Router) warnOfReusedIDs(ms []store.Message, results []error) {
 		}
 		if r.reuse.observe(m, result) {
 			r.cfg.Log.Warn("message dropped as a duplicate, but its body differs from the first one with this ID: "+
-				"use a new ID for new work", "kind", m.Kind, "id", m.ID)
+				"use a new ID for new work", "kind", m.Kind, "id", m.ID, risk.Attr())
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/testhook"
 )
 
@@ -84,7 +85,7 @@ func newInboxHandler[T cluster.Message](
 			if !identical {
 				db.log.Warn("skipped a message whose ID is in catga_inbox from a different handler, version or content; "+
 					"use sqltx.OnceAs if services share the database, and give different messages different IDs",
-					"kind", m.Body.Kind(), "id", m.ID, "handler", handler)
+					"kind", m.Body.Kind(), "id", m.ID, "handler", handler, risk.Attr())
 			}
 			return nil
 		}

@@ -3,6 +3,8 @@ package sqltx
 import (
 	"context"
 	"time"
+
+	"github.com/catga/catga-go/internal/risk"
 )
 
 const (
@@ -55,7 +57,7 @@ func (db *DB) monitorOutbox(ctx context.Context, table outboxTable) {
 		if checks >= stalledChecks && ctx.Err() == nil {
 			db.log.Warn("committed messages are not leaving catga_outbox; check that a member of the cluster calls "+
 				"sqltx.New with this name for this database and schema, that no other database has the name, "+
-				"and the log of the relaying node", "table", table.qualify("catga_outbox"))
+				"and the log of the relaying node", "table", table.qualify("catga_outbox"), risk.Attr())
 			pause = warnInterval
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/risk"
 )
 
 const (
@@ -73,7 +74,7 @@ func (db *DB) insertChecked(ctx context.Context, tx *sql.Tx, table outboxTable, 
 	}
 	db.foreignTxWarning.Do(func() {
 		db.log.Warn("Send was given a transaction of another database; the message is sent only if another sqltx.DB "+
-			"relays the catga_outbox there", "expected", table.database)
+			"relays the catga_outbox there", "expected", table.database, risk.Attr())
 	})
 	return db.insertUnqualified(ctx, tx, p)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/risk"
 )
 
 const (
@@ -109,7 +110,7 @@ func (db *DB) warnOfUnsendable(ctx context.Context) {
 	query := table.qualify("SELECT count(*) FROM catga_outbox WHERE subject LIKE '" + unsendablePrefix + "%'")
 	if n, _ := db.queryNumber(ctx, query); n > 0 {
 		db.log.Warn("catga_outbox contains messages that can never be sent; requeue or delete them",
-			"rows", n, "subject", unsendablePrefix+"%")
+			"rows", n, "subject", unsendablePrefix+"%", risk.Attr())
 	}
 }
 
@@ -227,7 +228,7 @@ func (p *page) setAside(ctx context.Context, i int, reason error) error {
 	})
 	if err == nil {
 		p.db.log.Error("a committed message can never be sent; it is set aside in catga_outbox",
-			"subject", subject, "bytes", len(p.messages[i].Data), "err", reason)
+			"subject", subject, "bytes", len(p.messages[i].Data), "err", reason, risk.Attr())
 	}
 	return err
 }

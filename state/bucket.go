@@ -16,6 +16,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -117,7 +118,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 		case applied: // No later write can undo this, so the read needs no confirmation.
 			if last.fence > 0 && last == stored && !retrying { // Every run of a handler has a new fencing token.
 				b.log.Warn("a second change of a value with the same state.By is ignored: make all changes in one call",
-					"key", b.keyOf(subject))
+					"key", b.keyOf(subject), risk.Attr())
 			}
 			return err
 		case err != nil, data == nil && isAbsent(old) && len(by) == 0:

@@ -3,6 +3,8 @@ package exactjson
 import (
 	"log/slog"
 	"sync"
+
+	"github.com/catga/catga-go/internal/risk"
 )
 
 // maxWarnings limits the fields that one callback reports, because their names can come from stored data.
@@ -31,7 +33,7 @@ func warnOnce(log *slog.Logger, message string) func(field string) {
 		}
 		mu.Unlock()
 		if first {
-			log.Warn(message, "field", field)
+			log.Warn(message, "field", field, risk.Attr())
 		}
 	}
 }

@@ -128,9 +128,9 @@ func Bubble(t *testing.T, f func(t *testing.T)) {
 	// one, and two garbage collections empty a pool.
 	runtime.GC()
 	runtime.GC()
+	defer runtime.GC()
+	defer runtime.GC()
 	synctest.Test(t, f)
-	runtime.GC()
-	runtime.GC()
 }
 
 // Eventually waits until ok returns true, for 20 s at most. If there is an event, wait for that instead.
