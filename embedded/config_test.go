@@ -148,7 +148,7 @@ func TestErrorsOfTheServerSayWhatToDo(t *testing.T) {
 	}{
 		"a port for monitoring that is taken": {Config{Monitor: l.Addr().String()}, ErrAddrInUse, "another program listens on " + l.Addr().String()},
 		"a file instead of the store":         {Config{Dir: dir}, ErrDirUnusable, "move the file away"},
-		"an address of another machine":       {Config{Addr: "192.0.2.1:4222"}, ErrFailed, "use an address of this machine"},
+		"an address of another machine":       {Config{Addr: "[fe80::dead%lo]:4222"}, ErrFailed, "use an address of this machine"},
 	} {
 		if _, err := Start(t.Context(), c.cfg); !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)

@@ -144,9 +144,10 @@ func TestPortTaken(t *testing.T) {
 	start(t, Config{Dir: dir}) // the failed one has unlocked it
 }
 
+// The address is scoped to the loopback interface, which does not have it.
 func TestAddressOfAnotherMachine(t *testing.T) {
-	_, err := Start(t.Context(), Config{Addr: "192.0.2.1:4222"})
-	if !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "cannot listen on 192.0.2.1:4222") {
+	_, err := Start(t.Context(), Config{Addr: "[fe80::dead%lo]:4222"})
+	if !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "cannot listen on [fe80::dead%lo]:4222") {
 		t.Errorf("err %v", err)
 	}
 }

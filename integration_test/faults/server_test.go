@@ -24,8 +24,8 @@ func TestClusterOfServersWithoutASecret(t *testing.T) {
 	s, err := embedded.Start(t.Context(), embedded.Config{
 		Dir: t.TempDir(),
 		Cluster: embedded.Cluster{
-			// No machine has this address: it is for documentation.
-			Name: "shop", Addr: "203.0.113.1:6222", Peers: []string{"203.0.113.1:6222", "203.0.113.2:6222", "203.0.113.3:6222"},
+			// These count as network addresses, but are scoped to the loopback interface.
+			Name: "shop", Addr: "[fe80::d1%lo]:6222", Peers: []string{"[fe80::d1%lo]:6222", "[fe80::d2%lo]:6222", "[fe80::d3%lo]:6222"},
 		},
 		Users: []embedded.User{{Name: "app", Password: "secret"}},
 	})
