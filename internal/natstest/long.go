@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"strings"
 	"testing"
 )
 
@@ -35,18 +34,5 @@ func Long(values map[string]string) {
 			fmt.Fprintf(os.Stderr, "natstest: -%s %s: %v\n", name, value, err)
 			os.Exit(2)
 		}
-	}
-}
-
-// LongOnly is Long for a package whose scenarios take too long for `go test ./...`. They run with -long, with any
-// other flag of the package, and if -run names them. Otherwise, the package is tested as with -short.
-func LongOnly(values map[string]string) {
-	Long(values)
-	asked := false
-	flag.Visit(func(f *flag.Flag) {
-		asked = asked || f.Name == "test.run" || !strings.HasPrefix(f.Name, "test.")
-	})
-	if !asked {
-		_ = flag.Set("test.short", "true")
 	}
 }
