@@ -1,4 +1,4 @@
-// Package patterns_test has the code of docs/patterns.md, to the letter, and runs it.
+// Package patterns_test runs the code of docs/patterns.md, which it contains verbatim.
 package patterns_test
 
 import (
@@ -50,18 +50,18 @@ func join(t *testing.T, node *cluster.Node) {
 	}
 }
 
-// A map in the memory of every node.
+// A local cache on every node.
 
 type Prices struct {
 	mu    sync.Mutex
-	cents map[string]int // nil until it is read
+	cents map[string]int // nil until the first load
 }
 
 func (p *Prices) Ready() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.cents == nil {
-		return errors.New("the prices are not read yet")
+		return errors.New("prices are not loaded yet")
 	}
 	return nil
 }
@@ -76,7 +76,7 @@ func (p *Prices) Follow(ctx context.Context, store *state.Store[int]) error {
 	p.mu.Unlock()
 	for change, err := range store.Watch(ctx) {
 		if err != nil {
-			log.Println(err) // the loop goes on
+			log.Println(err) // Watch recovers by itself.
 			continue
 		}
 		p.mu.Lock()
@@ -114,7 +114,7 @@ func TestMapInMemory(t *testing.T) {
 	set(300)
 	ctx, end := context.WithCancel(t.Context())
 	var follow sync.WaitGroup
-	follow.Go(func() { _ = prices.Follow(ctx, store) }) // it ends with ctx
+	follow.Go(func() { _ = prices.Follow(ctx, store) }) // It returns when ctx is canceled.
 	natstest.Eventually(t, "it is ready", func() bool { return node.Status().Ready })
 	if get() != 300 {
 		t.Error("ready with the price", get())
@@ -143,7 +143,7 @@ func openUploads(ctx context.Context, node *cluster.Node) (jetstream.ObjectStore
 	err := node.Provision(ctx, jetstream.StreamConfig{
 		Name: "OBJ_uploads", Subjects: []string{"$O.uploads.C.>", "$O.uploads.M.>"},
 		AllowRollup: true, Discard: jetstream.DiscardNew,
-		MaxAge: 7 * 24 * time.Hour, // longer than messages wait
+		MaxAge: 7 * 24 * time.Hour, // must exceed the time that a message can wait
 	})
 	if err != nil {
 		return nil, err
@@ -155,14 +155,14 @@ func openUploads(ctx context.Context, node *cluster.Node) (jetstream.ObjectStore
 	return js.ObjectStore(ctx, "uploads")
 }
 
-// patiently asks again after 10 s: if a NATS server fails, answers of others get lost, too.
-func patiently(ctx context.Context, ask func(context.Context) error) error {
+// retryOnTimeout repeats a request that gets no reply within 10 s.
+func retryOnTimeout(ctx context.Context, request func(context.Context) error) error {
 	for {
-		once, cancel := context.WithTimeout(ctx, 10*time.Second)
-		err := ask(once)
-		late := once.Err() != nil
+		attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
+		err := request(attempt)
+		timedOut := attempt.Err() != nil
 		cancel()
-		if err == nil || !late || ctx.Err() != nil {
+		if err == nil || !timedOut || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -206,7 +206,7 @@ func TestFilesWhileNATSElectsALeader(t *testing.T) {
 func testFiles(t *testing.T, node *cluster.Node, fail func()) {
 	t.Helper()
 	var uploads jetstream.ObjectStore
-	for range 2 { // the second time, it exists
+	for range 2 { // The second call finds the existing store.
 		var err error
 		if uploads, err = openUploads(t.Context(), node); err != nil {
 			t.Fatal(err)
@@ -215,7 +215,7 @@ func testFiles(t *testing.T, node *cluster.Node, fail func()) {
 	seen := make(chan []byte, 1)
 	jobs.Handle(node, func(ctx context.Context, m *cluster.Msg[MakeThumbnail]) (int, error) {
 		var photo []byte
-		err := patiently(ctx, func(ctx context.Context) (err error) {
+		err := retryOnTimeout(ctx, func(ctx context.Context) (err error) {
 			photo, err = uploads.GetBytes(ctx, m.Body.Upload)
 			return err
 		})
@@ -230,7 +230,7 @@ func testFiles(t *testing.T, node *cluster.Node, fail func()) {
 		id := rand.Text()
 		photo, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 20<<20))
 		if err == nil {
-			err = patiently(r.Context(), func(ctx context.Context) error {
+			err = retryOnTimeout(r.Context(), func(ctx context.Context) error {
 				_, err := uploads.PutBytes(ctx, id, photo)
 				return err
 			})
@@ -262,13 +262,13 @@ func testFiles(t *testing.T, node *cluster.Node, fail func()) {
 	}
 }
 
-// A partner with a limit.
+// A rate-limited API.
 
 type Charge struct{ Cents int }
 
 func (Charge) Kind() string { return "card.charge" }
 
-// partner refuses the first request.
+// partner rejects the first request.
 type partner struct{ asked []string }
 
 var errTooMany = errors.New("429 Too Many Requests")
@@ -302,12 +302,13 @@ func TestPartnerWithALimit(t *testing.T) {
 
 func handleCharges(node *cluster.Node, charge func(ctx context.Context, id string, cents int) (time.Duration, error)) {
 	cluster.Handle(node, func(ctx context.Context, m *cluster.Msg[Charge]) error {
-		wait, err := charge(ctx, m.ID, m.Body.Cents) // the partner knows a repeat by the ID
+		wait, err := charge(ctx, m.ID, m.Body.Cents) // m.ID is the idempotency key.
 		if wait > 0 {
 			return cluster.RetryAfter(wait, err) // 429 Too Many Requests
 		}
 		return err
-	}, cluster.ClusterLimit(4), cluster.TimeLimit(10*time.Second), cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever}))
+	}, cluster.ClusterLimit(4), cluster.TimeLimit(10*time.Second),
+		cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever}))
 }
 
 // A saga.
@@ -347,12 +348,12 @@ func TestSaga(t *testing.T) {
 			return agency.Flight(ctx, m.ID, m.Body.To)
 		})
 		if err != nil {
-			return Booking{}, err // the job runs again
+			return Booking{}, err // The job is retried.
 		}
 		room, err := jobs.Step(ctx, "room", func(ctx context.Context) (string, error) {
 			room, err := agency.Room(ctx, m.ID, m.Body.To)
 			if errors.Is(err, errNoRoom) {
-				return "", nil // an answer, and no failure: it is stored, too
+				return "", nil // A refusal is a result, so it is checkpointed too.
 			}
 			return room, err
 		})
@@ -361,9 +362,9 @@ func TestSaga(t *testing.T) {
 		}
 		if room == "" {
 			if err := agency.CancelFlight(ctx, flight); err != nil {
-				return Booking{}, err // both steps are stored, so only this runs again
+				return Booking{}, err // Both steps are stored, so a retry repeats only this call.
 			}
-			return Booking{}, &cluster.HandlerError{Code: 409, Message: "there is no room"}
+			return Booking{}, &cluster.HandlerError{Code: 409, Message: "no room is available"}
 		}
 		return Booking{flight, room}, nil
 	}

@@ -1,4 +1,4 @@
-// Quickstart is a web service that makes thumbnails. Any number of processes share the work, and any of them may crash.
+// Quickstart is a web service that makes thumbnails. Its processes share a work queue, and any of them may crash.
 package main
 
 import (
@@ -6,10 +6,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
 	"image"
 	"image/jpeg"
-	_ "image/png" // it reads both
+	_ "image/png" // registers the PNG decoder
 	"io"
 	"log"
 	"log/slog"
@@ -18,21 +17,20 @@ import (
 	"os/signal"
 	"syscall"
 
-	"golang.org/x/image/draw"
-
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/jobs"
+	"golang.org/x/image/draw"
 )
 
 type MakeThumbnail struct{ Photo []byte }
 
 func (MakeThumbnail) Kind() string { return "thumbnail.make" }
 
-// thumbnail runs in any of the processes. If that crashes, it runs again in another one.
+// thumbnail runs in any process. If that process crashes, the job is redelivered to another one.
 func thumbnail(_ context.Context, m *cluster.Msg[MakeThumbnail]) ([]byte, error) {
 	photo, _, err := image.Decode(bytes.NewReader(m.Body.Photo))
-	if err != nil { // an answer, so it does not run again
+	if err != nil { // A code below 500 rejects the job without a retry.
 		return nil, &cluster.HandlerError{Code: http.StatusUnsupportedMediaType, Message: err.Error()}
 	}
 	w, h := photo.Bounds().Dx(), photo.Bounds().Dy()
@@ -45,37 +43,37 @@ func thumbnail(_ context.Context, m *cluster.Msg[MakeThumbnail]) ([]byte, error)
 
 func routes(node *cluster.Node) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("POST /thumbnails", page(func(r *http.Request) ([]byte, error) {
+	mux.Handle("POST /thumbnails", serve(func(r *http.Request) ([]byte, error) {
 		id := rand.Text()
-		photo, err := io.ReadAll(io.LimitReader(r.Body, 1<<20)) // Start refuses what is too large for a message
+		photo, err := io.ReadAll(io.LimitReader(r.Body, 1<<20)) // Start rejects a photo that is too large.
 		if err != nil {
 			return nil, err
 		}
 		return []byte(id + "\n"), jobs.Start(r.Context(), node, id, cluster.Any(), MakeThumbnail{photo})
 	}))
-	mux.Handle("GET /thumbnails/{id}", page(func(r *http.Request) ([]byte, error) {
-		return jobs.Result[[]byte](r.Context(), node, r.PathValue("id")) // waits until it is done
+	mux.Handle("GET /thumbnails/{id}", serve(func(r *http.Request) ([]byte, error) {
+		return jobs.Result[[]byte](r.Context(), node, r.PathValue("id")) // Result waits for the job to finish.
 	}))
-	mux.Handle("GET /thumbnails/{id}/status", page(func(r *http.Request) ([]byte, error) {
+	mux.Handle("GET /thumbnails/{id}/status", serve(func(r *http.Request) ([]byte, error) {
 		job, err := jobs.Get(r.Context(), node, r.PathValue("id"))
-		return fmt.Appendln(nil, job.State, job.Node), err
+		return []byte(string(job.State) + " " + job.Node + "\n"), err
 	}))
 	return mux
 }
 
-func page(answer func(*http.Request) ([]byte, error)) http.Handler {
+func serve(respond func(*http.Request) ([]byte, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if body, err := answer(r); err != nil {
-			slog.Warn("request failed", "path", r.URL.Path, "err", err) // The text can name nodes, so only the log gets it.
+		if body, err := respond(r); err != nil {
+			slog.Warn("request failed", "path", r.URL.Path, "err", err) // The text can name nodes, so it is only logged.
 			http.Error(w, http.StatusText(cluster.HTTPStatus(err)), cluster.HTTPStatus(err))
 		} else {
-			_, _ = w.Write(body) // the client may be gone
+			_, _ = w.Write(body) // The client may have disconnected.
 		}
 	})
 }
 
 func run(ctx context.Context) error {
-	// Without a NATS_URL, this process runs the NATS server for the others.
+	// Without NATS_URL, this process embeds the NATS server that the others connect to.
 	srv, err := embedded.DialOrStart(ctx, os.Getenv("NATS_URL"), embedded.Config{Dir: "data", Addr: cmp.Or(os.Getenv("LISTEN"), "127.0.0.1:4222")})
 	if err != nil {
 		return err

@@ -172,14 +172,15 @@ func TestReadmeCommands(t *testing.T) {
 
 // TestPatternsAreTested: the code of docs/patterns.md is in a test, to the letter.
 func TestPatternsAreTested(t *testing.T) {
-	text, tested := read(t, "docs/patterns.md"), unindented(read(t, "examples/patterns/patterns_test.go"))
+	text := read(t, "docs/patterns.md")
+	tested := unindented(read(t, "examples/patterns/patterns_test.go") + read(t, "examples/patterns/unique_test.go"))
 	blocks := regexp.MustCompile("(?s)\n```go\n(.*?)\n```").FindAllStringSubmatch(text, -1)
 	if len(blocks) == 0 {
 		t.Error("no code")
 	}
 	for _, m := range blocks {
 		if !strings.Contains(tested, unindented(m[1])) {
-			t.Errorf("not in examples/patterns/patterns_test.go:\n%s", m[1])
+			t.Errorf("not in examples/patterns:\n%s", m[1])
 		}
 	}
 }

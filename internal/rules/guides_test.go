@@ -1,0 +1,73 @@
+package rules
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/types"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// guides are the pages whose Go blocks are type-checked together, as one package with testdata/guides.
+var guides = []string{
+	"README.md", "docs/concepts.md", "docs/leader-election.md", "docs/messaging.md", "docs/ordering.md",
+	"docs/retries.md", "docs/rpc.md",
+}
+
+// TestGuidesCompile checks the Go blocks of the guides against the current API. A block holds either declarations or
+// the statements of a function that has a ctx and returns an error.
+func TestGuidesCompile(t *testing.T) {
+	imports := []string{
+		"context", "errors", "log", "os", "os/signal", "syscall", "time", module + "/cluster", module + "/embedded",
+	}
+	header := `package guides; import ("` + strings.Join(imports, `"; "`) + `");`
+	shared, err := parser.ParseFile(fset, "testdata/guides/context.go", nil, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	syntax := []*ast.File{shared}
+	goBlock := regexp.MustCompile("(?s)\n```go\n(.*?)\n```")
+	for _, page := range guides {
+		text := read(t, page)
+		blocks := goBlock.FindAllStringSubmatchIndex(text, -1)
+		if len(blocks) == 0 {
+			t.Errorf("%s has no Go block", page)
+		}
+		for _, m := range blocks {
+			// The line directive makes errors point into the page.
+			code := fmt.Sprintf("\n//line %s:%d\n%s\n", page, 1+strings.Count(text[:m[2]], "\n"), text[m[2]:m[3]])
+			f, err := parser.ParseFile(fset, "", header+code, parser.SkipObjectResolution)
+			if err != nil {
+				code = "func _(ctx context.Context) error {" + code + "return nil }"
+				f, err = parser.ParseFile(fset, "", header+code, parser.SkipObjectResolution)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			syntax = append(syntax, f)
+		}
+	}
+	conf := types.Config{
+		Importer: exportData(t, append(imports, "database/sql", "net/http", module+"/state")...),
+		Error: func(err error) {
+			if !strings.Contains(err.Error(), "and not used") {
+				t.Error(err)
+			}
+		},
+	}
+	_, _ = conf.Check("guides", fset, syntax, nil) // The errors went to conf.Error.
+}
+
+// TestManualIndexIsComplete checks that docs/README.md links to every page of the manual.
+func TestManualIndexIsComplete(t *testing.T) {
+	const index = "docs/README.md"
+	text := read(t, index)
+	for _, page := range markdown() {
+		if path.Dir(page) == "docs" && page != index && !strings.Contains(text, "]("+path.Base(page)+")") {
+			t.Errorf("%s does not list %s", index, page)
+		}
+	}
+}
