@@ -160,6 +160,9 @@ func (s *Store) balanceRetention(ctx context.Context, info *laterInfo) error {
 	}
 	all := streams.Query{Seq: 1, NextBySubj: s.names.ScheduleSubject("*")}
 	for m, err := range streams.All(ctx, s.NC, s.Stream(Later), all) {
+		if m.Seq > info.State.LastSeq {
+			break // It was stored after info was read, perhaps by this loop.
+		}
 		if err == nil && info.needsNewRetention(m.Header, tickSize(m.Header, m.Data), m.Time) {
 			err = s.changeRetention(ctx, info, m)
 		}
