@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 func start(t *testing.T) (processes []*exec.Cmd, servers []string) {
 	t.Helper()
 	ports := natstest.Addrs(t, 6)
-	for !strings.HasSuffix(ports[5], strconv.Itoa(port(t, ports[0])+5)) { // another program has one in between
+	for !strings.HasSuffix(ports[5], strconv.Itoa(port(t, ports[0])+5)) { // Another program is using a port in the range.
 		ports = natstest.Addrs(t, 6)
 	}
 	dir := t.TempDir()
@@ -57,7 +57,7 @@ func port(t *testing.T, addr string) int {
 	return n
 }
 
-// client does what the page does.
+// client behaves like page.html.
 type client struct {
 	name    string
 	servers []string
@@ -115,7 +115,7 @@ func (c *client) step(ctx context.Context, ws *websocket.Conn, react func() bool
 	return react(), nil
 }
 
-// 30 users talk as fast as they can, and one process is killed. In the end, all have seen the same.
+// 30 users talk as fast as they can, and one process is killed. All of them must see the same messages.
 func TestCrashUnderLoad(t *testing.T) {
 	natstest.Scenario(t)
 	const users, texts = 30, 10 // texts of each user
@@ -129,7 +129,7 @@ func TestCrashUnderLoad(t *testing.T) {
 	defer banish()
 	ghost := &client{name: "ghost", servers: servers[:1]}
 	all.Go(func() error {
-		_ = ghost.run(haunt, func() bool { ghost.servers = servers[:1]; return false }) // it ends with haunt
+		_ = ghost.run(haunt, func() bool { ghost.servers = servers[:1]; return false }) // It returns when haunt is canceled.
 		return nil
 	})
 	want, clients := []string{"end"}, make([]*client, users)
@@ -151,7 +151,7 @@ func TestCrashUnderLoad(t *testing.T) {
 		})
 	}
 
-	// The host kills the process in the middle, and says when it is over.
+	// The host kills the process halfway, and announces the end.
 	host, killed := &client{name: "host", servers: servers[1:]}, time.Time{}
 	err := host.run(ctx, func() bool {
 		ghosts := slices.Contains(host.users, "ghost")

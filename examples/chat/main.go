@@ -1,7 +1,7 @@
-// Chat has rooms with a history, and shows who is in them. It runs on three processes and needs nothing else, because
-// each of them embeds a NATS server. Kill one, and its users go on with another one. The pattern to copy is in room.go.
+// Chat is a chat server with rooms, history and presence. It runs as three processes, each of which embeds a NATS
+// server. If you kill one, its users reconnect to another. The pattern to copy is in room.go.
 //
-//	go run ./examples/chat 1    in three terminals: with 1, 2 and 3
+//	go run ./examples/chat 1    and the same with 2 and 3, in separate terminals
 //
 // Then open http://127.0.0.1:8081/ in several windows.
 package main
@@ -35,8 +35,8 @@ func main() {
 	log.SetFlags(0)
 	log.SetPrefix("chat: ")
 	port := flag.Int("port", 8081, "the first of six `ports`: three for browsers, and three for NATS")
-	dir := flag.String("dir", filepath.Join(os.TempDir(), "catga-chat"), "keep the messages in this `folder`")
-	url := flag.String("nats", "", "use the NATS server at this `URL`, and embed none")
+	dir := flag.String("dir", filepath.Join(os.TempDir(), "catga-chat"), "store the messages in this `directory`")
+	url := flag.String("nats", "", "use the NATS server at this `URL` instead of embedding one")
 	flag.Usage = func() {
 		fmt.Fprintln(flag.CommandLine.Output(), "usage: chat [flags] 1|2|3")
 		flag.PrintDefaults()
@@ -48,7 +48,7 @@ func main() {
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C does not wait
+	context.AfterFunc(ctx, stop) // A second Ctrl+C exits immediately.
 	if err := run(ctx, number, *port, *dir, *url); err != nil && ctx.Err() == nil {
 		log.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func run(ctx context.Context, number, port int, dir, url string) error {
 	defer listener.Close()
 
 	if url == "" {
-		log.Print("waiting for the others: the first start needs all three, and later two are enough")
+		log.Print("waiting for the other processes: the first start needs all three, later starts need two")
 	}
 	srv, err := embedded.DialOrStart(ctx, url, embedded.Config{
 		Name: name, Dir: filepath.Join(dir, name),
@@ -89,13 +89,13 @@ func run(ctx context.Context, number, port int, dir, url string) error {
 	mux.HandleFunc("GET /room", c.serve)
 	web := &http.Server{
 		Handler: mux, ReadHeaderTimeout: 5 * time.Second,
-		BaseContext: func(net.Listener) context.Context { return ctx }, // ends the WebSockets
+		BaseContext: func(net.Listener) context.Context { return ctx }, // Canceling ctx closes the WebSockets.
 	}
 	defer web.Close()
 	failed := make(chan error, 1)
 	go func() { failed <- web.Serve(listener) }()
-	go func() { _ = every(ctx, 500*time.Millisecond, func() error { return c.askUsers(ctx) }) }()
-	log.Printf("open http://%s/, and end this process with Ctrl-C or kill -9 %d", listener.Addr(), os.Getpid())
+	go func() { _ = every(ctx, 500*time.Millisecond, func() error { return c.refreshUsers(ctx) }) }()
+	log.Printf("open http://%s/, and stop this process with Ctrl+C or kill -9 %d", listener.Addr(), os.Getpid())
 	select {
 	case <-ctx.Done():
 		return nil
@@ -104,5 +104,5 @@ func run(ctx context.Context, number, port int, dir, url string) error {
 	case <-srv.Done():
 	case <-node.Done():
 	}
-	return cmp.Or(node.Err(), srv.Err(), errors.New("the node has ended"))
+	return cmp.Or(node.Err(), srv.Err(), errors.New("the node has stopped"))
 }

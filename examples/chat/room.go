@@ -19,7 +19,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// said is a message in a room. Its topic keeps the history, and its order is the same for all.
+// said is a message in a room. The room's topic retains the history, and all followers see the same order.
 type said struct{ Who, Text string }
 
 func (said) Kind() string { return "chat.said" }
@@ -32,13 +32,13 @@ func (getUsers) Returns([]user) {}
 
 type user struct{ Name, Room string }
 
-// chat is what one process knows.
+// chat holds the state of one process.
 type chat struct {
 	node *cluster.Node
 
 	mu    sync.Mutex
-	here  map[*websocket.Conn]user // the users of this process
-	rooms map[string][]string      // the names of all users, by room
+	here  map[*websocket.Conn]user // users connected to this process
+	rooms map[string][]string      // names of the users of all processes, by room
 }
 
 func newChat(node *cluster.Node) *chat {
@@ -51,8 +51,8 @@ func newChat(node *cluster.Node) *chat {
 	return c
 }
 
-// askUsers asks all processes who is connected to them. One that has crashed does not answer, so its users are gone.
-func (c *chat) askUsers(ctx context.Context) error {
+// refreshUsers gathers the connected users of all processes. A crashed process does not reply, so its users disappear.
+func (c *chat) refreshUsers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	rooms := map[string][]string{}
@@ -66,7 +66,7 @@ func (c *chat) askUsers(ctx context.Context) error {
 	}
 	for room, names := range rooms {
 		slices.Sort(names)
-		rooms[room] = slices.Compact(names) // someone with two windows is there once
+		rooms[room] = slices.Compact(names) // A user with two windows is listed once.
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,22 +74,22 @@ func (c *chat) askUsers(ctx context.Context) error {
 	return nil
 }
 
-// serve is the connection of a browser: /room?room=lobby&name=ann, and &since=17 after a break.
+// serve handles a browser's WebSocket at /room?room=lobby&name=ann. A browser that reconnects adds &since=17.
 func (c *chat) serve(w http.ResponseWriter, r *http.Request) {
-	// A real service takes the name from its login.
+	// A real service would take the name from the authenticated session.
 	u := user{strings.TrimSpace(r.FormValue("name")), strings.TrimSpace(r.FormValue("room"))}
 	if u.Name == "" || u.Room == "" || len(u.Name+u.Room) > 500 {
-		http.Error(w, "a name and a room are needed, with 500 bytes at most", http.StatusBadRequest)
+		http.Error(w, "name and room are required, and limited to 500 bytes in total", http.StatusBadRequest)
 		return
 	}
 	start := cluster.Last(100)
 	if seq, err := strconv.ParseUint(r.FormValue("since"), 10, 64); err == nil {
 		start = cluster.Since(seq)
 	}
-	// The page comes from one process and connects to any of them. Put the name of your site here.
+	// The page is served by one process and may connect to another. List your site's origins here.
 	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{OriginPatterns: []string{"127.0.0.1:*", "localhost:*"}})
 	if err != nil {
-		return // the browser has the error
+		return // Accept has already sent the error response.
 	}
 	c.mu.Lock()
 	c.here[ws] = u
@@ -105,14 +105,14 @@ func (c *chat) serve(w http.ResponseWriter, r *http.Request) {
 	all, ctx := errgroup.WithContext(r.Context())
 	all.Go(func() error { return c.receive(ctx, ws, topic, u) })
 	all.Go(func() error { return c.sendMessages(ctx, ws, topic, start) })
-	// The page notices that this process hangs if it hears nothing.
+	// The user list doubles as a heartbeat, by which the page detects a hung process.
 	all.Go(func() error { return every(ctx, time.Second, func() error { return c.sendUsers(ctx, ws, u.Room) }) })
 	all.Go(func() error { return every(ctx, 10*time.Second, func() error { return ping(ctx, ws) }) })
-	_ = all.Wait() // the first error is the end of the connection
+	_ = all.Wait() // The first error closes the connection.
 }
 
-// receive stores what the user says. The page knows that a message is stored when it comes back with all others. Until
-// then, it sends the message again after each break, and for two minutes the ID prevents doubles.
+// receive publishes the user's messages. The page resends a message after each reconnect until it sees that message in
+// the topic, and the ID deduplicates those sends for two minutes.
 func (c *chat) receive(ctx context.Context, ws *websocket.Conn, topic string, u user) error {
 	for {
 		var m struct{ ID, Text string }
@@ -127,21 +127,21 @@ func (c *chat) receive(ctx context.Context, ws *websocket.Conn, topic string, u 
 	}
 }
 
-// sendMessages sends what was said in the room, and then what everybody says.
+// sendMessages streams the room's history to the browser, followed by new messages.
 func (c *chat) sendMessages(ctx context.Context, ws *websocket.Conn, topic string, start cluster.Start) error {
 	for m, err := range cluster.Follow[said](ctx, c.node, topic, start) {
 		if err != nil {
-			log.Print(err) // for instance ErrRemoved. The loop goes on.
+			log.Print(err) // Follow continues after errors such as ErrRemoved.
 			continue
 		}
 		if err := wsjson.Write(ctx, ws, map[string]any{"Seq": m.Seq, "ID": m.ID, "Sent": m.Sent, "Who": m.Body.Who, "Text": m.Body.Text}); err != nil {
 			return err
 		}
 	}
-	return errors.New("the node has ended")
+	return errors.New("the node has stopped")
 }
 
-// sendUsers sends who is in the room, and where else the page can connect.
+// sendUsers sends the users in the room, and the addresses to which the page can reconnect.
 func (c *chat) sendUsers(ctx context.Context, ws *websocket.Conn, room string) error {
 	c.mu.Lock()
 	names := c.rooms[room]
@@ -153,16 +153,16 @@ func (c *chat) sendUsers(ctx context.Context, ws *websocket.Conn, room string) e
 	return wsjson.Write(ctx, ws, map[string][]string{"Users": names, "Servers": servers})
 }
 
-// ping notices if the browser is gone and has not said so, like that of a laptop that was closed.
+// ping detects a browser that vanished without closing its connection, such as one on a suspended laptop.
 func ping(ctx context.Context, ws *websocket.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute) // receive may wait for NATS, and reads no answer meanwhile
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // receive reads no pong while it is waiting for NATS.
 	defer cancel()
 	return ws.Ping(ctx)
 }
 
-// every calls f again and again until it fails or ctx ends.
-func every(ctx context.Context, pause time.Duration, f func() error) error {
-	for tick := time.Tick(pause); ; {
+// every calls f periodically until it fails or ctx is done.
+func every(ctx context.Context, interval time.Duration, f func() error) error {
+	for tick := time.Tick(interval); ; {
 		if err := f(); err != nil {
 			return err
 		}

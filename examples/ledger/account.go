@@ -9,7 +9,7 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
-// transfer takes money from one account and sends a deposit to the other one. Its key is From.
+// transfer debits one account and sends a deposit to the other. Its key is From.
 type transfer struct {
 	From, To string
 	Cents    int
@@ -18,7 +18,7 @@ type transfer struct {
 // deposit is the second half of a transfer. Its key is To.
 type deposit struct {
 	transfer
-	Number uint64 // grows from one transfer of an account to the next
+	Number uint64 // increases with each transfer from the same account
 }
 
 func (transfer) Kind() string { return "ledger.transfer" }
@@ -26,17 +26,17 @@ func (deposit) Kind() string  { return "ledger.deposit" }
 
 type account struct {
 	Cents  int
-	Booked int               // how many transfers and deposits have changed the account
-	Last   map[string]uint64 // the Number of the last deposit from each other account
+	Booked int               // number of transfers and deposits applied to the account
+	Last   map[string]uint64 // Number of the latest deposit, by source account
 }
 
-// bank handles the messages.
+// bank holds the message handlers.
 type bank struct {
 	node     *cluster.Node
 	accounts *state.Store[account]
 }
 
-// join makes the process a worker.
+// join registers the handlers and joins the cluster as a worker.
 func join(ctx context.Context, nc *nats.Conn) (*bank, error) {
 	node, err := cluster.New(nc, cluster.Config{Cluster: "ledger"})
 	if err != nil {
@@ -47,7 +47,7 @@ func join(ctx context.Context, nc *nats.Conn) (*bank, error) {
 		return nil, err
 	}
 	b := &bank{node, accounts}
-	// Without a limit, no transfer becomes a dead letter after its first half. By would take a replayed one for a new one.
+	// A transfer must not become a dead letter after its debit, because state.By treats a replayed message as new.
 	forever := cluster.Retry(cluster.RetryPolicy{Retries: cluster.Forever})
 	cluster.Handle(node, b.transfer, forever)
 	cluster.Handle(node, b.deposit, forever)
@@ -63,12 +63,12 @@ func (b *bank) transfer(ctx context.Context, m *cluster.Msg[transfer]) error {
 	if err != nil {
 		return err
 	}
-	// If the worker dies here or after Send, the transfer runs again. So a deposit may be sent twice.
+	// If the worker crashes here or after Send, the transfer is redelivered, so the deposit may be sent twice.
 	return b.node.Send(ctx, cluster.Key(m.Body.To), deposit{m.Body, m.Seq})
 }
 
-// deposit books each deposit once. An account sends its deposits in the order of their numbers, so one that comes again has
-// no greater number than the last one.
+// deposit applies each deposit once. An account sends its deposits in the order of their numbers, so a number that is
+// not above the latest one from that account identifies a duplicate.
 func (b *bank) deposit(ctx context.Context, m *cluster.Msg[deposit]) error {
 	d := m.Body
 	_, err := b.accounts.Update(ctx, d.To, func(a *account) error {

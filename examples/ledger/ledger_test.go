@@ -54,7 +54,7 @@ func TestNoCentIsMissing(t *testing.T) {
 	}
 }
 
-// What runs again changes nothing.
+// A redelivered message changes nothing.
 func TestMessagesCountOnce(t *testing.T) {
 	srv, err := embedded.Start(t.Context(), embedded.Config{Dir: t.TempDir()})
 	if err != nil {

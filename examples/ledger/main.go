@@ -1,8 +1,8 @@
-// Ledger moves money between accounts. Meanwhile it kills and stops most of the processes that do the work,
-// and in the end no cent is missing. The pattern to copy is in account.go.
+// Ledger transfers money between accounts while it kills and pauses most of the worker processes, and then verifies
+// that the total is unchanged. The pattern to copy is in account.go.
 //
-//	go run ./examples/ledger                     kill 3 workers, and stop 2 for some seconds
-//	go run ./examples/ledger -kill 0 -stop 0     leave them alone
+//	go run ./examples/ledger                     kill 3 workers and pause 2 for a few seconds
+//	go run ./examples/ledger -kill 0 -stop 0     inject no faults
 package main
 
 import (
@@ -28,10 +28,10 @@ import (
 
 var names = strings.Fields("alice bob carol dave erin frank grace heidi ivan judy")
 
-// report is what the program prints.
+// report holds the parameters and the result of a run.
 type report struct {
 	Transfers, Killed, Stopped int
-	Before, After              int // cents in all accounts
+	Before, After              int // total of all accounts, in cents
 }
 
 func main() {
@@ -40,7 +40,7 @@ func main() {
 	var r report
 	flag.IntVar(&r.Transfers, "transfers", 3000, "make `N` transfers")
 	flag.IntVar(&r.Killed, "kill", 3, "kill `N` workers")
-	flag.IntVar(&r.Stopped, "stop", defaultStop, "stop `N` workers until others have taken their work")
+	flag.IntVar(&r.Stopped, "stop", defaultStop, "pause `N` workers until their work has failed over")
 	asJSON := flag.Bool("json", false, "print JSON")
 	url := flag.String("worker", "", "internal: run as a worker, with NATS at this `URL`")
 	flag.Parse()
@@ -58,18 +58,18 @@ func main() {
 	if *asJSON {
 		_ = json.NewEncoder(os.Stdout).Encode(r)
 	} else {
-		fmt.Printf("%d transfers, %d workers killed, %d stopped for a while\n", r.Transfers, r.Killed, r.Stopped)
+		fmt.Printf("%d transfers, %d workers killed, %d paused\n", r.Transfers, r.Killed, r.Stopped)
 		fmt.Printf("%d cents before, %d cents after\n", r.Before, r.After)
 	}
 	if r.Before != r.After {
-		log.Fatal("the sum is wrong")
+		log.Fatal("the total of all accounts has changed")
 	}
 }
 
 // work handles messages until the process is killed.
 func work(ctx context.Context, url string) error {
-	signal.Ignore(os.Interrupt) // Ctrl-C reaches all processes of a terminal. The parent kills this one.
-	// If the parent dies, its NATS server does, too. The node ends after 50 attempts to reconnect, or about 4 s.
+	signal.Ignore(os.Interrupt) // Ctrl+C reaches every process of the terminal, but the parent stops the workers.
+	// The NATS server dies with the parent. Limiting the reconnect attempts lets an orphaned worker exit.
 	nc, err := cluster.Dial(ctx, url, nats.MaxReconnects(50))
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func work(ctx context.Context, url string) error {
 	return b.node.Err()
 }
 
-// run makes the transfers. This process and one of the others are left alone.
+// run makes the transfers. This process and one other worker are never killed or paused.
 func (r *report) run(ctx context.Context) error {
 	ctx, end := context.WithTimeout(ctx, time.Minute+time.Duration(r.Transfers)*20*time.Millisecond)
 	defer end()
@@ -115,16 +115,16 @@ func (r *report) run(ctx context.Context) error {
 		if err := cmd.Start(); err != nil {
 			return err
 		}
-		defer func() { end(); _ = cmd.Wait() }() // end kills it
+		defer func() { end(); _ = cmd.Wait() }() // Canceling the context kills the worker.
 		workers = append(workers, cmd.Process)
 	}
-	if err := b.members(ctx, 1+len(workers)); err != nil {
+	if err := b.awaitMembers(ctx, 1+len(workers)); err != nil {
 		return err
 	}
-	if err := b.send(ctx, r.Transfers); err != nil {
+	if err := b.sendTransfers(ctx, r.Transfers); err != nil {
 		return err
 	}
-	if _, err := b.sum(ctx, r.Transfers/2); err != nil { // a quarter of the work
+	if _, err := b.sum(ctx, r.Transfers/2); err != nil { // Wait for a quarter of the bookings.
 		return err
 	}
 	for i, w := range workers[1:] {
@@ -136,8 +136,8 @@ func (r *report) run(ctx context.Context) error {
 			return fmt.Errorf("send a signal to a worker: %w", err)
 		}
 	}
-	// The others notice a crash within a second, and a hang after 4 to 6 s. Then they take over the work.
-	if err := b.members(ctx, 2); err != nil {
+	// A crashed worker is declared dead within a second and a paused one after 4 to 6 s. Their work then fails over.
+	if err := b.awaitMembers(ctx, 2); err != nil {
 		return err
 	}
 	for _, w := range workers[1+r.Killed:] {
@@ -147,13 +147,13 @@ func (r *report) run(ctx context.Context) error {
 	return err
 }
 
-// members waits until the cluster has n members.
-func (b *bank) members(ctx context.Context, n int) error {
+// awaitMembers waits until the cluster has n members.
+func (b *bank) awaitMembers(ctx context.Context, n int) error {
 	return b.node.Wait(ctx, func(v cluster.View) bool { return len(v.Members) == n })
 }
 
-// send sends n transfers between random accounts.
-func (b *bank) send(ctx context.Context, n int) error {
+// sendTransfers sends n transfers between random accounts.
+func (b *bank) sendTransfers(ctx context.Context, n int) error {
 	for range n {
 		i, j := rand.IntN(len(names)), 1+rand.IntN(len(names)-1)
 		t := transfer{From: names[i], To: names[(i+j)%len(names)], Cents: 1 + rand.IntN(100)}
@@ -164,7 +164,7 @@ func (b *bank) send(ctx context.Context, n int) error {
 	return nil
 }
 
-// sum waits until n transfers and deposits are booked, and returns the money in all accounts.
+// sum waits until n transfers and deposits are booked, and returns the total of all accounts.
 func (b *bank) sum(ctx context.Context, n int) (int, error) {
 	for {
 		all, err := b.accounts.All(ctx)

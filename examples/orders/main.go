@@ -1,17 +1,17 @@
-// Orders is a small service to copy: an HTTP API whose orders survive every crash, and are handled in order for each
-// customer. What it does is in service.go. It is the same program in all three settings:
+// Orders is a template for a service: an HTTP API whose orders survive the crash of any process and are handled
+// sequentially for each customer. The business logic is in service.go. The same program runs in three setups:
 //
 //	go run ./examples/orders                                  one process, which embeds NATS
-//	NATS_URL=nats://nats:4222 NODE=orders-1 orders            any number of processes on the NATS that you have
+//	NATS_URL=nats://nats:4222 NODE=orders-1 orders            any number of processes on an existing NATS
 //	PEERS=a:6222,b:6222,c:6222 NODE=orders-1 orders           three machines, each with an embedded server
 //
 // Then:
 //
 //	curl -X PUT localhost:8080/prices/tea -d 350
 //	curl localhost:8080/orders -d '{"customer": "ann", "item": "tea"}'
-//	curl localhost:8080/orders/<the ID>
+//	curl localhost:8080/orders/<id>
 //
-// The cluster is at http://localhost:8080/cluster/. To repair something there, log in as operator with the PASSWORD.
+// The dashboard is at http://localhost:8080/cluster/. Its actions require a login with the password in PASSWORD.
 package main
 
 import (
@@ -33,20 +33,23 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C does not wait
+	context.AfterFunc(ctx, stop) // A second Ctrl+C exits immediately.
 	if err := run(ctx); err != nil && ctx.Err() == nil {
 		log.Fatal(err)
 	}
 }
 
 func run(ctx context.Context) error {
-	url, name := os.Getenv("NATS_URL"), os.Getenv("NODE") // without a name, the process is one of many: see cluster.Config
+	url, name := os.Getenv("NATS_URL"), os.Getenv("NODE") // Without NODE, the node is anonymous.
 	if url == "" {
 		name = cmp.Or(name, "orders-1")
 	}
 	cfg := embedded.Config{Name: name, Dir: filepath.Join(cmp.Or(os.Getenv("DATA"), "data"), name), Log: slog.Default()}
 	if peers := os.Getenv("PEERS"); peers != "" {
-		cfg.Cluster = embedded.Cluster{Name: "shop", Addr: cmp.Or(os.Getenv("CLUSTER_ADDR"), ":6222"), Peers: strings.Split(peers, ","), Secret: os.Getenv("CLUSTER_SECRET")}
+		cfg.Cluster = embedded.Cluster{
+			Name: "shop", Addr: cmp.Or(os.Getenv("CLUSTER_ADDR"), ":6222"),
+			Peers: strings.Split(peers, ","), Secret: os.Getenv("CLUSTER_SECRET"),
+		}
 	}
 	srv, err := embedded.DialOrStart(ctx, url, cfg)
 	if err != nil {
@@ -69,7 +72,7 @@ func run(ctx context.Context) error {
 		}
 		addr := cmp.Or(os.Getenv("HTTP_ADDR"), "localhost:8080")
 		log.Printf("open http://%s/cluster/", addr)
-		work, ctx := errgroup.WithContext(ctx) // if one of them fails, the other one ends, too
+		work, ctx := errgroup.WithContext(ctx) // If either goroutine fails, the other is canceled.
 		work.Go(func() error { return s.followPrices(ctx) })
 		work.Go(func() error { return cluster.ListenAndServe(ctx, addr, s.routes(os.Getenv("PASSWORD"))) })
 		return work.Wait()

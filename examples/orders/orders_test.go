@@ -62,7 +62,7 @@ func (s *shop) start(i int) {
 	s.nodes[i] = cmd
 }
 
-// ready waits until a process takes requests.
+// ready waits until a process accepts requests.
 func (s *shop) ready(i int) {
 	s.t.Helper()
 	natstest.Eventually(s.t, fmt.Sprint("orders-", i+1, " is ready"), func() bool {
@@ -71,13 +71,13 @@ func (s *shop) ready(i int) {
 	})
 }
 
-// end ends a process and returns how it has ended.
+// end stops a process and returns its exit status.
 func (s *shop) end(i int, sig syscall.Signal) error {
 	_ = s.nodes[i].Process.Signal(sig)
 	return s.nodes[i].Wait()
 }
 
-// request returns the body of an answer, and an error if its status says that it has failed.
+// request returns the body of the response, and an error if its status reports a failure.
 func (s *shop) request(ctx context.Context, i int, method, path, key, body string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
@@ -100,8 +100,8 @@ func (s *shop) request(ctx context.Context, i int, method, path, key, body strin
 	return data, err
 }
 
-// patiently repeats a request, as clients do, at one process after the other.
-func (s *shop) patiently(ctx context.Context, i int, method, path, key, body string) (data []byte, err error) {
+// requestWithRetries repeats a request like a real client, trying each process in turn.
+func (s *shop) requestWithRetries(ctx context.Context, i int, method, path, key, body string) (data []byte, err error) {
 	for ; ctx.Err() == nil; i++ {
 		if data, err = s.request(ctx, i, method, path, key, body); err == nil {
 			return data, nil
@@ -114,14 +114,14 @@ func (s *shop) patiently(ctx context.Context, i int, method, path, key, body str
 	return nil, errors.Join(context.Cause(ctx), err)
 }
 
-// Customers order all the time, while the processes are killed, frozen and restarted in turn. Every order that was answered
-// with 201 is there once, with its steps in order, and those of a customer are handled one after the other.
+// Customers keep ordering while the processes are killed, paused and restarted in turn. Every order that got a 201 exists
+// once with its steps in order, and each customer's orders are handled sequentially.
 func TestOrdersSurvive(t *testing.T) {
 	natstest.Scenario(t)
 	s := open(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	if _, err := s.patiently(ctx, 0, "PUT", "/prices/tea", "", "350"); err != nil {
+	if _, err := s.requestWithRetries(ctx, 0, "PUT", "/prices/tea", "", "350"); err != nil {
 		t.Fatal(err)
 	}
 	refuse(t, s)
@@ -137,7 +137,7 @@ func TestOrdersSurvive(t *testing.T) {
 				default:
 				}
 				id := fmt.Sprintf("%d-%d", c, n)
-				_, err := s.patiently(ctx, c, "POST", "/orders", id, fmt.Sprintf(`{"customer": "customer %d", "item": "tea"}`, c))
+				_, err := s.requestWithRetries(ctx, c, "POST", "/orders", id, fmt.Sprintf(`{"customer": "customer %d", "item": "tea"}`, c))
 				if err != nil {
 					return fmt.Errorf("order %s: %w", id, err)
 				}
@@ -152,7 +152,7 @@ func TestOrdersSurvive(t *testing.T) {
 	if err := s.nodes[1].Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Error(err)
 	}
-	<-time.After(7 * time.Second) // longer than until the others take over its work
+	time.Sleep(7 * time.Second) // The pause must last until the work has failed over.
 	if err := s.nodes[1].Process.Signal(syscall.SIGCONT); err != nil {
 		t.Error(err)
 	}
@@ -173,8 +173,8 @@ func TestOrdersSurvive(t *testing.T) {
 		total += len(ids)
 		for i, id := range ids {
 			var o order
-			for { // a message that has failed during a fault holds up those of its customer until its next attempt
-				data, err := s.patiently(ctx, c, "GET", "/orders/"+id, "", "")
+			for { // A message that failed during a fault blocks its customer's key until its retry.
+				data, err := s.requestWithRetries(ctx, c, "GET", "/orders/"+id, "", "")
 				if err != nil {
 					t.Fatalf("order %s has not gone on after %v: %v", id, o.Steps, err)
 				}
@@ -194,7 +194,7 @@ func TestOrdersSurvive(t *testing.T) {
 	t.Log(total, "orders")
 }
 
-// A client can repeat its request when NATS has forgotten the ID of the message.
+// A client can repeat its request after the deduplication window.
 func TestLateRepeat(t *testing.T) {
 	clustertest.FakeTime(t, func(t *testing.T) {
 		c, s := clustertest.New(t), &service{price: map[string]int{"tea": 350}}
@@ -223,7 +223,7 @@ func TestLateRepeat(t *testing.T) {
 	})
 }
 
-// refuse sends what must not be accepted.
+// refuse checks that invalid requests are rejected.
 func refuse(t *testing.T, s *shop) {
 	t.Helper()
 	for _, c := range []struct{ method, path, body, want string }{

@@ -21,25 +21,25 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
-// What the service keeps.
+// The values in the state stores.
 type (
 	order struct {
 		ID       string   `json:"id"`
 		Customer string   `json:"customer"`
 		Item     string   `json:"item"`
 		Cents    int      `json:"cents"`
-		Number   int      `json:"number,omitempty"` // among the orders of its customer
+		Number   int      `json:"number,omitempty"` // position among the customer's orders
 		Steps    []string `json:"steps"`            // received, paid, shipped
 	}
 	customer struct{ Orders, Cents int }
 )
 
-// The messages. Those of a customer have the key of the customer, so they run one after the other.
+// The messages. pay and ship use the customer as their key, so each customer's orders are handled sequentially.
 type (
 	pay        struct{ Order string }
 	ship       struct{ Order string }
-	shipped    struct{ Item string } // for all processes
-	makeReport struct{}              // every night, for one of them
+	shipped    struct{ Item string } // broadcast to all nodes
+	makeReport struct{}              // sent by the nightly schedule
 )
 
 func (pay) Kind() string        { return "order.pay" }
@@ -47,7 +47,7 @@ func (ship) Kind() string       { return "order.ship" }
 func (shipped) Kind() string    { return "order.shipped" }
 func (makeReport) Kind() string { return "report.make" }
 
-// service is what one process knows. Its exported methods are the handlers.
+// service holds the state of one process. Its exported methods are the handlers that cluster.Register finds.
 type service struct {
 	node      *cluster.Node
 	orders    *state.Store[order]
@@ -55,8 +55,8 @@ type service struct {
 	prices    *state.Store[int] // in cents, by item
 
 	mu      sync.Mutex
-	price   map[string]int // all prices; nil until they are read
-	shipped map[string]int // how many of each item were shipped since this process began
+	price   map[string]int // local cache of all prices; nil until the first load
+	shipped map[string]int // shipments by item since this process started
 }
 
 func (s *service) open(ctx context.Context) (err error) {
@@ -70,17 +70,17 @@ func (s *service) open(ctx context.Context) (err error) {
 	return err
 }
 
-// ready keeps requests away from this process until it knows the prices.
+// ready fails the readiness probe until the price cache is loaded.
 func (s *service) ready() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.price == nil {
-		return errors.New("the prices are not read yet")
+		return errors.New("prices are not loaded yet")
 	}
 	return nil
 }
 
-// followPrices keeps all prices in memory, so that a request needs no question to NATS.
+// followPrices keeps all prices in memory, so that reading one costs no round trip to NATS.
 func (s *service) followPrices(ctx context.Context) error {
 	all, err := s.prices.All(ctx)
 	for ; err != nil; all, err = s.prices.All(ctx) {
@@ -110,8 +110,8 @@ func (s *service) followPrices(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Pay lets the customer pay, and sends the order on. If a client repeats its request after some minutes, the message is a new
-// one. So the steps of the order say what is left to do.
+// Pay charges the customer and enqueues the shipment. A client that repeats its request after the deduplication window
+// causes a second message, so the order's recorded steps decide what is left to do.
 func (s *service) Pay(ctx context.Context, m *cluster.Msg[pay]) error {
 	o, err := s.orders.Get(ctx, m.Body.Order)
 	if err == nil && len(o.Steps) == 1 {
@@ -123,7 +123,7 @@ func (s *service) Pay(ctx context.Context, m *cluster.Msg[pay]) error {
 	return s.node.Send(ctx, cluster.Key(o.Customer), ship{o.ID}, cluster.Unique("ship "+o.ID))
 }
 
-// charge may run again after a crash. By changes each value once only.
+// charge is idempotent: state.By applies each update once, even if the message is redelivered after a crash.
 func (s *service) charge(ctx context.Context, m *cluster.Msg[pay], o order) error {
 	c, err := s.customers.Update(ctx, o.Customer, func(c *customer) error {
 		c.Orders++
@@ -133,7 +133,7 @@ func (s *service) charge(ctx context.Context, m *cluster.Msg[pay], o order) erro
 	if err != nil {
 		return err
 	}
-	// Here, a real service asks its payment provider, with m.ID as the idempotency key.
+	// A real service would call its payment provider here, with m.ID as the idempotency key.
 	_, err = s.orders.Update(ctx, o.ID, func(o *order) error {
 		o.Number = c.Orders
 		o.Steps = append(o.Steps, "paid")
@@ -142,7 +142,7 @@ func (s *service) charge(ctx context.Context, m *cluster.Msg[pay], o order) erro
 	return err
 }
 
-// Ship sends the parcel, and tells all processes.
+// Ship marks the order as shipped and broadcasts the shipment.
 func (s *service) Ship(ctx context.Context, m *cluster.Msg[ship]) error {
 	o, err := s.orders.Update(ctx, m.Body.Order, func(o *order) error {
 		if len(o.Steps) == 2 {
@@ -156,7 +156,7 @@ func (s *service) Ship(ctx context.Context, m *cluster.Msg[ship]) error {
 	return s.node.Send(ctx, cluster.All(), shipped{o.Item}, cluster.Unique("shipped "+o.ID))
 }
 
-// Shipped counts for the start page of this process.
+// Shipped counts shipments for GET /shipped. The count is approximate, because a redelivery is counted again.
 func (s *service) Shipped(_ context.Context, m *cluster.Msg[shipped]) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +167,7 @@ func (s *service) Shipped(_ context.Context, m *cluster.Msg[shipped]) error {
 	return nil
 }
 
-// Report runs every night on one process.
+// Report logs the totals. The nightly schedule runs it once per cluster.
 func (s *service) Report(ctx context.Context, _ *cluster.Msg[makeReport]) error {
 	all, err := s.customers.All(ctx)
 	if err != nil {
@@ -178,26 +178,26 @@ func (s *service) Report(ctx context.Context, _ *cluster.Msg[makeReport]) error 
 		sum.Orders += c.Orders
 		sum.Cents += c.Cents
 	}
-	log.Printf("%d customers have ordered %d times, for %d.%02d", len(all), sum.Orders, sum.Cents/100, sum.Cents%100)
+	log.Printf("%d customers have placed %d orders for a total of %d.%02d", len(all), sum.Orders, sum.Cents/100, sum.Cents%100)
 	return nil
 }
 
-// routes is the HTTP API.
+// routes returns the HTTP API.
 func (s *service) routes(password string) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("PUT /prices/{item}", s.setPrice)
 	mux.HandleFunc("POST /orders", s.create)
 	mux.HandleFunc("GET /orders/{id}", func(w http.ResponseWriter, r *http.Request) {
 		o, err := s.orders.Get(r.Context(), r.PathValue("id"))
-		answer(w, http.StatusOK, o, err)
+		respond(w, http.StatusOK, o, err)
 	})
 	mux.HandleFunc("GET /shipped", func(w http.ResponseWriter, _ *http.Request) {
 		s.mu.Lock()
 		count := maps.Clone(s.shipped)
 		s.mu.Unlock()
-		answer(w, http.StatusOK, count, nil)
+		respond(w, http.StatusOK, count, nil)
 	})
-	mux.Handle("/health/", http.StripPrefix("/health", s.node.Health())) // for Kubernetes: /health/ready and /health/live
+	mux.Handle("/health/", http.StripPrefix("/health", s.node.Health())) // probes: /health/ready and /health/live
 	mux.Handle("/metrics", dashboard.Metrics(s.node))
 	mux.Handle("/cluster/", http.StripPrefix("/cluster", dashboard.Handler(s.node, dashboard.Config{
 		Authorize: func(r *http.Request, a dashboard.Action) error {
@@ -205,7 +205,7 @@ func (s *service) routes(password string) http.Handler {
 			if a == dashboard.Read || password != "" && subtle.ConstantTimeCompare([]byte(given), []byte(password)) == 1 {
 				return nil
 			}
-			return errors.New("only operators may do that")
+			return errors.New("this action requires the operator password")
 		},
 	})))
 	return mux
@@ -215,26 +215,26 @@ func (s *service) setPrice(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(io.LimitReader(r.Body, 20))
 	cents, err := strconv.Atoi(string(body))
 	if err != nil || cents < 0 {
-		answer(w, http.StatusBadRequest, nil, errors.New("the body must be a price in cents, such as 350"))
+		respond(w, http.StatusBadRequest, nil, errors.New("the body must be a price in cents, such as 350"))
 		return
 	}
 	_, err = s.prices.Update(r.Context(), r.PathValue("item"), func(p *int) error { *p = cents; return nil })
-	answer(w, http.StatusOK, cents, err)
+	respond(w, http.StatusOK, cents, err)
 }
 
-// create stores an order and the message that makes it go on. If this process crashes in between, the client gets no answer.
-// It repeats its request with the same Idempotency-Key, and that does the rest.
+// create stores an order and then enqueues its payment. If the process crashes in between, the client gets no response
+// and retries with the same Idempotency-Key, which finds the stored order and sends the missing message.
 func (s *service) create(w http.ResponseWriter, r *http.Request) {
 	o := order{}
 	if err := json.NewDecoder(io.LimitReader(r.Body, 10_000)).Decode(&o); err != nil || o.Customer == "" {
-		answer(w, http.StatusBadRequest, nil, errors.New(`the body must be like {"customer": "ann", "item": "tea"}`))
+		respond(w, http.StatusBadRequest, nil, errors.New(`the body must be JSON such as {"customer": "ann", "item": "tea"}`))
 		return
 	}
 	s.mu.Lock()
 	cents, ok := s.price[o.Item]
 	s.mu.Unlock()
 	if !ok {
-		answer(w, http.StatusUnprocessableEntity, nil, fmt.Errorf("there is no price for %q", o.Item))
+		respond(w, http.StatusUnprocessableEntity, nil, fmt.Errorf("there is no price for %q", o.Item))
 		return
 	}
 	o = order{ID: r.Header.Get("Idempotency-Key"), Customer: o.Customer, Item: o.Item, Cents: cents, Steps: []string{"received"}}
@@ -250,13 +250,13 @@ func (s *service) create(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.node.Send(r.Context(), cluster.Key(stored.Customer), pay{stored.ID}, cluster.Unique("pay "+stored.ID))
 	}
-	answer(w, http.StatusCreated, stored, err)
+	respond(w, http.StatusCreated, stored, err)
 }
 
-func answer(w http.ResponseWriter, status int, v any, err error) {
+func respond(w http.ResponseWriter, status int, v any, err error) {
 	if err != nil {
 		text := err.Error()
-		if status < 400 { // The error comes from the cluster and can name nodes, so only the log gets its text.
+		if status < 400 { // The error comes from the cluster and can name nodes, so its text is only logged.
 			slog.Warn("request failed", "err", err)
 			status = cluster.HTTPStatus(err)
 			text = http.StatusText(status)
@@ -265,5 +265,5 @@ func answer(w http.ResponseWriter, status int, v any, err error) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // the client may be gone
+	_ = json.NewEncoder(w).Encode(v) // The client may have disconnected.
 }

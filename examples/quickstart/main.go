@@ -74,7 +74,8 @@ func serve(respond func(*http.Request) ([]byte, error)) http.Handler {
 
 func run(ctx context.Context) error {
 	// Without NATS_URL, this process embeds the NATS server that the others connect to.
-	srv, err := embedded.DialOrStart(ctx, os.Getenv("NATS_URL"), embedded.Config{Dir: "data", Addr: cmp.Or(os.Getenv("LISTEN"), "127.0.0.1:4222")})
+	cfg := embedded.Config{Dir: "data", Addr: cmp.Or(os.Getenv("LISTEN"), "127.0.0.1:4222")}
+	srv, err := embedded.DialOrStart(ctx, os.Getenv("NATS_URL"), cfg)
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ func photo(t *testing.T, width, height int) []byte {
 	return out.Bytes()
 }
 
-// The thumbnail of a photo like a line needs little memory, too.
+// A photo that is one pixel wide must not be scaled up to a huge thumbnail.
 func TestThinPhoto(t *testing.T) {
 	small, err := thumbnail(t.Context(), &cluster.Msg[MakeThumbnail]{Body: MakeThumbnail{photo(t, 1, 2000)}})
 	if err != nil {
@@ -48,7 +48,7 @@ func TestThinPhoto(t *testing.T) {
 	}
 }
 
-// TestGettingStarted does what docs/getting-started.md says: three processes make thumbnails, and one of them is killed.
+// TestGettingStarted follows docs/getting-started.md: three processes make thumbnails, and one of them is killed.
 func TestGettingStarted(t *testing.T) {
 	const photos = 20
 	addrs, dir := natstest.Addrs(t, 4), t.TempDir()

@@ -23,15 +23,15 @@ import (
 
 const (
 	coordinatorID = "coordinator"
-	senders       = 16 // tasks that are sent at the same time
+	senders       = 16 // number of concurrent sends
 	dialLimit     = 5 * time.Second
 	formLimit     = time.Minute
 	cleanLimit    = 10 * time.Second
-	arriveLimit   = 20 * time.Millisecond // for what a worker had sent before it was stopped
-	moveLimit     = 5 * time.Second       // until others have begun the tasks of a killed worker
+	arriveLimit   = 20 * time.Millisecond // time for a paused worker's last messages to arrive
+	moveLimit     = 5 * time.Second       // time for a killed worker's tasks to fail over
 )
 
-// job is one run.
+// job holds the parameters of a run.
 type job struct {
 	cluster string
 	files   []string
@@ -45,7 +45,7 @@ type job struct {
 type result struct {
 	tally    *tally
 	seconds  float64
-	lostSeen time.Duration // from the kill until the cluster has noticed it
+	lostSeen time.Duration // time from the kill until the workers were declared dead
 }
 
 // run counts the files with worker processes.
@@ -134,7 +134,7 @@ func (j *job) run(ctx context.Context) (res *result, err error) {
 	return res, nil
 }
 
-// orCause returns why ctx ended, or err if it has not.
+// orCause returns the cause of ctx if it is done, and otherwise err.
 func orCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
@@ -157,18 +157,18 @@ func (j *job) sendAll(ctx context.Context, node *cluster.Node) error {
 	return sending.Wait()
 }
 
-// killSome kills workers when a quarter of the files are counted, because it may need several attempts. It returns how long it took until the
-// cluster had noticed.
+// killSome kills workers and returns how long the cluster took to declare them dead. It starts when a quarter of the
+// files are counted, because catching a worker in the middle of a task can take several attempts.
 func (j *job) killSome(ctx context.Context, work *errgroup.Group, node *cluster.Node, t *tally, workers *workers) (time.Duration, error) {
 	select {
 	case <-t.quarter:
 	case <-t.done:
-		return 0, nil // the run has failed
+		return 0, nil // The run has failed.
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
 	victims := workers.ids[:j.kill]
-	if err := j.catch(ctx, node, t, workers, victims); err != nil {
+	if err := j.pauseWhileBusy(ctx, node, t, workers, victims); err != nil {
 		return 0, err
 	}
 	start := t.killed
@@ -197,10 +197,9 @@ func (j *job) killSome(ctx context.Context, work *errgroup.Group, node *cluster.
 	return time.Since(start), err
 }
 
-// catch stops the victims while each of them runs at least one task. Tasks take less than a
-// millisecond, so it stops the workers first, waits for their last results, and then looks whether
-// they were in the middle of something.
-func (j *job) catch(ctx context.Context, node *cluster.Node, t *tally, workers *workers, victims []string) error {
+// pauseWhileBusy pauses the victims at a moment when each is running a task. Tasks take less than a millisecond, so it
+// pauses the workers first, waits for their last results, and then checks whether they have unfinished tasks.
+func (j *job) pauseWhileBusy(ctx context.Context, node *cluster.Node, t *tally, workers *workers, victims []string) error {
 	poll := time.NewTicker(200 * time.Microsecond)
 	defer poll.Stop()
 	for {
@@ -208,7 +207,7 @@ func (j *job) catch(ctx context.Context, node *cluster.Node, t *tally, workers *
 			select {
 			case <-poll.C:
 			case <-t.done:
-				return errors.New("no task was running when the worker should be killed: use more files")
+				return errors.New("no task was running when the worker was to be killed: use more files")
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
@@ -264,7 +263,7 @@ type workers struct {
 	wg     sync.WaitGroup
 
 	mu     sync.Mutex
-	killed map[string]bool // on purpose
+	killed map[string]bool // workers whose exit is expected
 }
 
 // startWorkers starts the worker processes. If one of them exits by itself, the run fails.
@@ -277,11 +276,11 @@ func (j *job) startWorkers(url string, fail context.CancelCauseFunc) (*workers, 
 	for i := range j.workers {
 		id := fmt.Sprintf("worker-%d", i+1)
 		cmd := exec.Command(self, "-worker", id, "-cluster", j.cluster)
-		// The URL may contain a password, and everybody can read command lines.
+		// The URL may contain a password, and other users can read command lines.
 		cmd.Env = append(os.Environ(), workerURL+"="+url)
-		var complaint bytes.Buffer // the coordinator prints it
-		cmd.Stderr = &complaint
-		// A worker ends when its standard input is closed, even if the coordinator is killed.
+		var stderr bytes.Buffer // The coordinator reports its last line.
+		cmd.Stderr = &stderr
+		// A worker exits when its standard input is closed, which also happens if the coordinator is killed.
 		stdin, err := cmd.StdinPipe()
 		if err != nil {
 			return w, err
@@ -293,16 +292,16 @@ func (j *job) startWorkers(url string, fail context.CancelCauseFunc) (*workers, 
 		w.procs[id] = cmd
 		w.stdins = append(w.stdins, stdin)
 		w.wg.Go(func() {
-			_ = cmd.Wait() // the error is also in ProcessState
+			_ = cmd.Wait() // ProcessState holds the same error.
 			if !w.expected(id) {
-				fail(fmt.Errorf("%s exited: %v: %s", id, cmd.ProcessState, lastLine(complaint.String())))
+				fail(fmt.Errorf("%s exited: %v: %s", id, cmd.ProcessState, lastLine(stderr.String())))
 			}
 		})
 	}
 	return w, nil
 }
 
-// freeze stops or continues workers.
+// freeze pauses or resumes the given workers.
 func (w *workers) freeze(ids []string, stop bool) error {
 	for _, id := range ids {
 		if err := freeze(w.procs[id].Process, stop); err != nil {
@@ -312,7 +311,7 @@ func (w *workers) freeze(ids []string, stop bool) error {
 	return nil
 }
 
-// kill kills workers.
+// kill kills the given workers without failing the run.
 func (w *workers) kill(ids []string) error {
 	w.expect(ids)
 	for _, id := range ids {
@@ -323,7 +322,7 @@ func (w *workers) kill(ids []string) error {
 	return nil
 }
 
-// stop ends the workers. It kills those that are still running after 3 s.
+// stop asks the workers to exit, and kills those that are still running after 3 s.
 func (w *workers) stop() {
 	w.expect(w.ids)
 	for _, stdin := range w.stdins {

@@ -33,7 +33,7 @@ func countFile(path string) (figures, error) {
 	return f, nil
 }
 
-// findGoFiles returns all .go files in dir and its folders.
+// findGoFiles returns all .go files in dir and its subdirectories.
 func findGoFiles(dir string) ([]string, error) {
 	var files []string
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {

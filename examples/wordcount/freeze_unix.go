@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// freeze stops or continues a process.
+// freeze pauses or resumes a process.
 func freeze(p *os.Process, stop bool) error {
 	if stop {
 		return p.Signal(syscall.SIGSTOP)

@@ -2,5 +2,5 @@ package main
 
 import "os"
 
-// freeze does nothing, because Windows cannot stop a process.
+// freeze does nothing, because Windows has no SIGSTOP.
 func freeze(*os.Process, bool) error { return nil }

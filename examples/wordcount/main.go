@@ -1,8 +1,7 @@
-// Wordcount counts the lines and words of all .go files in a folder. A coordinator sends one message
-// per file to any of its worker processes, and the workers send back what they have counted. In the
-// end, the program counts all files again by itself and compares.
+// Wordcount counts the lines and words of all .go files in a directory. A coordinator enqueues one message per file,
+// and its worker processes send back their counts. The program then verifies the result by counting without the cluster.
 //
-//	go run ./examples/wordcount            count the source of Go
+//	go run ./examples/wordcount            count the Go source tree
 //	go run ./examples/wordcount -kill 1    kill a worker halfway
 package main
 
@@ -24,7 +23,7 @@ import (
 	"golang.org/x/term"
 )
 
-// workerURL is the environment variable with the URL of NATS for a worker.
+// workerURL is the environment variable that passes the NATS URL to a worker.
 const workerURL = "WORDCOUNT_NATS_URL"
 
 func main() {
@@ -47,7 +46,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	flags := flag.NewFlagSet("wordcount", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	var (
-		dir     = flags.String("dir", "", "count the .go files in this `folder` (default: the source of Go)")
+		dir     = flags.String("dir", "", "count the .go files in this `directory` (default: the Go source tree)")
 		workers = flags.Int("workers", 3, "start this many worker `processes`")
 		kill    = flags.Int("kill", 0, "kill this many `workers` halfway, while they are working")
 		url     = flags.String("url", "", "use the NATS server at this `URL` (default: start one in this process)")
@@ -69,7 +68,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	switch {
 	case flags.NArg() > 0:
-		return fmt.Errorf("unexpected argument %q: use -dir for the folder", flags.Arg(0))
+		return fmt.Errorf("unexpected argument %q: use -dir for the directory", flags.Arg(0))
 	case *workers < 1 || *workers > 64:
 		return fmt.Errorf("-workers %d: use 1 to 64", *workers)
 	case *kill < 0 || *kill >= *workers:
@@ -105,16 +104,16 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return errors.Join(err, r.check(plain))
 }
 
-// find returns the .go files in dir. The default is the source of Go.
+// find returns the .go files in dir. The default is the Go source tree.
 func find(ctx context.Context, dir string) ([]string, error) {
 	if dir == "" {
 		out, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 		if err != nil {
-			return nil, fmt.Errorf("go env GOROOT: %w: choose a folder with -dir", err)
+			return nil, fmt.Errorf("go env GOROOT: %w: choose a directory with -dir", err)
 		}
 		dir = filepath.Join(strings.TrimSpace(string(out)), "src")
 	}
-	dir, err := filepath.Abs(dir) // workers may have another working directory
+	dir, err := filepath.Abs(dir) // Workers may have a different working directory.
 	if err != nil {
 		return nil, err
 	}

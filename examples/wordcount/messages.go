@@ -2,7 +2,7 @@ package main
 
 // countTask asks any worker to count one file.
 type countTask struct {
-	File int // its index in the list of the coordinator
+	File int // index in the coordinator's list of files
 	Path string
 }
 

@@ -40,7 +40,7 @@ func (p progress) end() {
 	}
 }
 
-// report is what -json prints.
+// report is the output of -json.
 type report struct {
 	Files       int64   `json:"files"`
 	Lines       int64   `json:"lines"`
@@ -69,15 +69,15 @@ func newReport(j *job, res *result, plain figures) report {
 
 func (r report) writeJSON(w io.Writer) error { return json.NewEncoder(w).Encode(r) }
 
-// check returns what is wrong with the run, or nil.
+// check returns an error if the counts are wrong or the failover was too slow.
 func (r report) check(plain figures) error {
 	switch {
 	case !r.Match:
 		return fmt.Errorf("the result is wrong: there are %d files, %d lines and %d words", plain.Files, plain.Lines, plain.Words)
 	case r.Killed > 0 && r.LostSeenMS >= 2000:
-		return fmt.Errorf("the cluster noticed the killed worker after %d ms, expected less than 2000 ms", r.LostSeenMS)
+		return fmt.Errorf("the killed worker was declared dead after %d ms, expected less than 2000 ms", r.LostSeenMS)
 	case r.Killed > 0 && r.MovedMS >= moveLimit.Milliseconds():
-		return fmt.Errorf("no other worker has begun the tasks of the killed one after %d ms", r.MovedMS)
+		return fmt.Errorf("the tasks of the killed worker had not failed over after %d ms", r.MovedMS)
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func writeTable(w io.Writer, r report, res *result, plainSeconds float64) error 
 	fmt.Fprintf(w, "\n%d workers: %.2f s, %.0f MB/s; without a cluster: %.2f s, %.0f MB/s\n",
 		r.Workers, r.Seconds, mb/r.Seconds, plainSeconds, mb/plainSeconds)
 	if r.Killed > 0 {
-		fmt.Fprintf(w, "%d worker(s) killed halfway: noticed after %d ms; others had begun the %d unfinished tasks after %d ms\n",
+		fmt.Fprintf(w, "%d worker(s) killed halfway: declared dead after %d ms; %d unfinished tasks failed over after %d ms\n",
 			r.Killed, r.LostSeenMS, t.moved, r.MovedMS)
 	}
 	if r.Match {

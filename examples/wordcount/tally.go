@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// tally is what the coordinator knows. It counts each file once, even if two workers count it.
+// tally is the coordinator's record of the results. It counts each file once, even if two workers count it.
 type tally struct {
 	mu          sync.Mutex
 	counted     []bool
@@ -14,15 +14,15 @@ type tally struct {
 	total       figures
 	perNode     map[string]*nodeFigures
 	begunOnce   []bool
-	redelivered int                     // tasks that were begun again
-	running     map[string]map[int]bool // by worker: begun and not counted yet
+	redelivered int                     // tasks that were started more than once
+	running     map[string]map[int]bool // unfinished tasks, by worker
 
 	killed  time.Time
 	victims map[string]bool
-	orphans map[int]bool  // tasks of the victims that are not counted and that nobody else has begun
-	gaveUp  bool          // do not wait for the orphans any longer
-	moved   int           // tasks that others have begun again after the kill
-	movedIn time.Duration // from the kill until the last of them
+	orphans map[int]bool  // unfinished tasks of the victims that have not failed over
+	gaveUp  bool          // whether the wait for the orphans has timed out
+	moved   int           // tasks that failed over after the kill
+	movedIn time.Duration // time from the kill until the last of them started
 
 	quarter chan struct{} // closed when a quarter of the files are counted
 	done    chan struct{} // closed when all files are counted and no orphan is left, or if a file cannot be read
@@ -44,7 +44,7 @@ func newTally(files int) *tally {
 	}
 }
 
-// begun notes that a worker has begun a task.
+// begun records that a worker has started a task.
 func (t *tally) begun(b taskBegun, node string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -98,7 +98,7 @@ func (t *tally) count(r taskCounted, node string) (first bool) {
 	return true
 }
 
-// over returns whether done is closed. t.mu is locked.
+// over reports whether done is closed. The caller holds t.mu.
 func (t *tally) over() bool {
 	select {
 	case <-t.done:
@@ -108,14 +108,14 @@ func (t *tally) over() bool {
 	}
 }
 
-// finish closes done if nothing is left to do. t.mu is locked.
+// finish closes done if nothing is left to do. The caller holds t.mu.
 func (t *tally) finish() {
 	if t.left == 0 && (t.victims == nil || t.gaveUp || t.taken()) {
 		close(t.done)
 	}
 }
 
-// taken returns whether others have begun all tasks of the victims. t.mu is locked.
+// taken reports whether all tasks of the victims have failed over. The caller holds t.mu.
 func (t *tally) taken() bool { return t.moved > 0 && len(t.orphans) == 0 }
 
 // giveUp stops waiting for the tasks of the victims.
@@ -139,7 +139,7 @@ func (t *tally) node(id string) *nodeFigures {
 	return n
 }
 
-// idle returns whether one of the workers runs nothing.
+// idle reports whether any of the workers has no running task.
 func (t *tally) idle(nodes []string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -151,8 +151,8 @@ func (t *tally) idle(nodes []string) bool {
 	return false
 }
 
-// orphan notes the tasks of workers that are about to be killed. Others must begin them again. It
-// returns false if one of the workers runs nothing.
+// orphan records the tasks of workers that are about to be killed, which must then fail over. It returns false
+// if any of the workers has no running task.
 func (t *tally) orphan(victims []string, now time.Time) bool {
 	if t.idle(victims) {
 		return false

@@ -13,7 +13,7 @@ import (
 // runWorker joins the cluster and counts files until its standard input is closed. This also happens
 // if the coordinator is killed.
 func runWorker(ctx context.Context, url, clusterName, id string, stdin io.Reader) error {
-	// Ctrl-C reaches all processes of a terminal. The coordinator ends the workers.
+	// Ctrl+C reaches every process of the terminal, but the coordinator stops the workers.
 	signal.Ignore(os.Interrupt)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -38,7 +38,7 @@ func runWorker(ctx context.Context, url, clusterName, id string, stdin io.Reader
 		if done.Figures, err = countFile(m.Body.Path); err != nil {
 			done.Err = err.Error()
 		}
-		// If two workers count a file, the ID is the same, and the result is stored once.
+		// The ID deduplicates the result if two workers count the same file.
 		return node.Send(ctx, cluster.To(coordinatorID), done, cluster.Unique(strconv.Itoa(m.Body.File)))
 	})
 	if err := node.Join(ctx); err != nil {
