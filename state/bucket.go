@@ -59,12 +59,14 @@ func isAbsent(m streams.Message) bool {
 }
 
 // readLatest reads the message under a subject from the stream leader. It returns the zero message if there is none.
-func (b *bucket) readLatest(ctx context.Context, subject string) (m streams.Message, err error) {
-	err = streams.Patiently(ctx, func(ctx context.Context) (err error) {
-		m, _, err = streams.Get(ctx, b.nc, b.stream, streams.Query{LastBySubj: subject})
-		return err
+func (b *bucket) readLatest(ctx context.Context, subject string) (streams.Message, error) {
+	return latestReads.Do(ctx, subjectKey{b.key(), subject}, func() (m streams.Message, err error) {
+		err = b.requestWithRetry(ctx, func(ctx context.Context) (err error) {
+			m, _, err = streams.Get(ctx, b.nc, b.stream, streams.Query{LastBySubj: subject})
+			return err
+		})
+		return m, err
 	})
-	return m, err
 }
 
 // editFunc returns the new value of a key, or nil to delete it. If applied is set, the message given to By has already
@@ -158,7 +160,7 @@ var (
 // an attempt got no reply, so m may be stored despite an error.
 func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint64) (answered bool, err error) {
 	answered = true
-	err = streams.Patiently(ctx, func(ctx context.Context) error {
+	err = b.requestWithRetry(ctx, func(ctx context.Context) error {
 		_, err := b.js.PublishMsg(ctx, m,
 			jetstream.WithExpectLastSequencePerSubject(revision), jetstream.WithRetryAttempts(0))
 		if streams.MayBeStored(err) {
@@ -178,7 +180,7 @@ func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint6
 
 // confirmRevision returns errConflict if the quorum has replaced a revision that a partitioned leader has returned.
 func (b *bucket) confirmRevision(ctx context.Context, subject string, revision uint64) error {
-	return b.explainWriteError(streams.Patiently(ctx, func(ctx context.Context) error {
+	return b.explainWriteError(b.requestWithRetry(ctx, func(ctx context.Context) error {
 		return streams.ConfirmRevision(ctx, b.js, b.name, subject, revision)
 	}))
 }

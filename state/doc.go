@@ -40,6 +40,7 @@
 //   - store.go has Open, Get, Update and Delete, and watch.go has All and Watch. They encode and decode values.
 //   - bucket.go reads and writes single keys of the JetStream KV bucket.
 //   - scan.go reads the whole bucket, and follow.go follows its changes.
+//   - share.go coalesces and bounds the requests of concurrent callers, and feed.go is what watchers share.
 //   - by.go deduplicates and fences the changes that messages make.
 //   - key.go maps keys to NATS subjects.
 package state

@@ -6,8 +6,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/catga/catga-go/internal/streams"
 )
 
@@ -22,27 +20,24 @@ var errStopped = errors.New("the watcher was stopped")
 // without a tombstone is yielded as a message without a sequence number. An error ends the sequence.
 func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
-		changed := make(chan struct{}, 1)
-		sub, err := b.nc.Subscribe(b.feed+">", func(*nats.Msg) {
-			select {
-			case changed <- struct{}{}:
-			default:
-			}
-		})
+		feed, stop, err := b.openFeed()
+		defer stop()
 		if err != nil {
 			yield(streams.Message{}, err)
 			return
 		}
-		defer func() { _ = sub.Unsubscribe() }() // This fails only if the connection is closed.
-		w := watcher{bucket: b, known: map[string]knownEntry{}}
+		w := watcher{bucket: b, shared: feed, known: map[string]knownEntry{}, behind: true}
 		w.yield = func(m streams.Message) bool { return ctx.Err() == nil && yield(m, nil) }
-		ticks := time.NewTicker(pollInterval)
-		defer ticks.Stop()
-		for polled := (time.Time{}); ctx.Err() == nil; {
-			more, err := w.yieldPage(ctx, sub.Subject)
-			if err == nil && time.Since(polled) >= pollInterval/2 {
+		var changed <-chan struct{}
+		for pollAt := (time.Time{}); ctx.Err() == nil; {
+			var err error
+			if w.behind {
+				changed = feed.nextChange()
+				err = w.yieldPage(ctx)
+			}
+			if err == nil && !time.Now().Before(pollAt) {
 				err = w.reconcile(ctx)
-				polled = time.Now()
+				pollAt = feed.nextPoll()
 			}
 			switch {
 			case errors.Is(err, errStopped) || ctx.Err() != nil:
@@ -50,12 +45,15 @@ func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, e
 			case err != nil && streams.Final(err):
 				yield(streams.Message{}, err)
 				return
-			case more:
+			case err != nil:
+				pollAt = feed.nextPoll()
+			case w.behind:
 				continue
 			}
 			select {
 			case <-changed:
-			case <-ticks.C:
+				w.behind = true
+			case <-time.After(time.Until(pollAt)):
 			case <-ctx.Done():
 			}
 		}
@@ -68,8 +66,10 @@ func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, e
 // it therefore has at least as many messages as the watcher knows subjects, unless some have been removed.
 type watcher struct {
 	*bucket
-	yield func(streams.Message) bool
+	shared *changeFeed
+	yield  func(streams.Message) bool
 
+	behind   bool                  // whether the bucket may have messages after revision
 	created  time.Time             // when the stream was created
 	revision uint64                // the last message that was read
 	written  time.Time             // when that message was stored
@@ -81,35 +81,37 @@ type knownEntry struct {
 	hasValue bool
 }
 
-// yieldPage yields the next page of changes, and reports whether there was one.
-func (w *watcher) yieldPage(ctx context.Context, feed string) (more bool, err error) {
+// yieldPage yields the next page of changes, if there is one.
+func (w *watcher) yieldPage(ctx context.Context) error {
 	page, _, err := w.readAfter(ctx, w.revision)
 	if err == nil {
-		err = streams.SubscribeDenied(w.nc, feed) // A refusal arrives before the reply to the read.
+		err = streams.SubscribeDenied(w.nc, w.shared.sub.Subject) // A refusal arrives before the reply to the read.
 	}
 	if err != nil {
-		return false, err
+		return err
 	}
 	for _, m := range page {
 		w.revision, w.written, w.known[m.Subject] = m.Seq, m.Time, knownEntry{m.Seq, !isAbsent(m)}
 		if !w.isBarrier(m.Subject) && !w.yield(m) {
-			return false, errStopped
+			return errStopped
 		}
 	}
-	return len(page) > 0, nil
+	w.behind = len(page) > 0
+	return nil
 }
 
-// reconcile detects the changes that leave no message behind: expired keys, purged keys and a replaced stream.
+// reconcile detects the changes that come without a notification: writes that were not republished, expired keys, purged
+// keys and a replaced stream.
 func (w *watcher) reconcile(ctx context.Context) error {
-	info, err := w.readInfo(ctx)
+	info, err := w.shared.pollInfo(ctx, w.bucket, w.revision)
 	if err != nil {
 		return err
 	}
 	state, recreated := info.State, !w.created.IsZero() && !w.created.Equal(info.Created)
-	w.created = info.Created
+	w.created, w.behind = info.Created, w.behind || state.LastSeq > w.revision && state.Msgs > 0
 	switch {
 	case recreated, state.LastSeq < w.revision && state.LastTime.After(w.written):
-		w.revision = 0 // The stream was restored or recreated, so everything is read again.
+		w.revision, w.behind = 0, true // The stream was restored or recreated, so everything is read again.
 		return nil
 	case state.LastSeq < w.revision: // The leader lags behind the replica that served the last page.
 		return nil

@@ -13,7 +13,26 @@ const pageSize, pageBytes = 1024, 1 << 20 // the limits of one read
 
 // readAfter returns the next messages after a revision, in order. It returns none if the leader has no more. If atEnd
 // is set, the page ends with the last message of the replica that has served it.
-func (b *bucket) readAfter(ctx context.Context, revision uint64) (page []streams.Message, atEnd bool, err error) {
+func (b *bucket) readAfter(ctx context.Context, revision uint64) ([]streams.Message, bool, error) {
+	p, err := pageReads.Do(ctx, pageKey{b.key(), revision}, func() (p scanPage, err error) {
+		release, err := pagePermits.Acquire(ctx, b.key())
+		if err != nil {
+			return p, err
+		}
+		defer release()
+		p.messages, p.atEnd, err = b.fetchPage(ctx, revision)
+		return p, err
+	})
+	return p.messages, p.atEnd, err
+}
+
+// scanPage is the result of readAfter, which concurrent readers of one revision share.
+type scanPage struct {
+	messages []streams.Message
+	atEnd    bool
+}
+
+func (b *bucket) fetchPage(ctx context.Context, revision uint64) (page []streams.Message, atEnd bool, err error) {
 	retrying, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	// With any other filter than ">", the server matches all subjects for each message, and a scan becomes quadratic.
@@ -40,14 +59,16 @@ func (b *bucket) readAfter(ctx context.Context, revision uint64) (page []streams
 }
 
 // readInfo returns the state of the bucket's stream as its leader knows it.
-func (b *bucket) readInfo(ctx context.Context) (info *jetstream.StreamInfo, err error) {
+func (b *bucket) readInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err = streams.Patiently(ctx, func(ctx context.Context) (err error) {
-		info, err = streams.CurrentInfo(ctx, b.js, b.stream)
-		return err
+	return infoReads.Do(ctx, b.key(), func() (info *jetstream.StreamInfo, err error) {
+		err = streams.Patiently(ctx, func(ctx context.Context) (err error) {
+			info, err = streams.CurrentInfo(ctx, b.js, b.stream)
+			return err
+		})
+		return info, err
 	})
-	return info, err
 }
 
 // scanAll calls visit for the messages of the bucket in storage order, including every key that exists throughout the

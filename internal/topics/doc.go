@@ -11,5 +11,6 @@
 //   - recent.go caches the latest messages of a topic for all its followers.
 //   - read.go reads the messages that are not in the cache.
 //   - start.go resolves the position at which a follower starts.
+//   - request.go bounds and retries the requests of followers.
 //   - poll.go finds messages that were not republished.
 package topics

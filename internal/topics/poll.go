@@ -15,6 +15,7 @@ import (
 const (
 	pollInterval  = 500 * time.Millisecond
 	topicsPerPoll = 500 // topics per request; the server refuses more than 1,024
+	probeFrom     = 16  // From this many topics on, a round first checks whether the stream has been idle.
 )
 
 // runPoller looks for messages that were not republished. It runs until Close.
@@ -24,6 +25,8 @@ func (t *Topics) runPoller() {
 	ticks := time.NewTicker(pollInterval)
 	defer ticks.Stop()
 	newest := uint64(0) // the highest sequence number seen so far
+	var probe streams.ActivityProbe
+	permit := make(chan struct{}, 1) // The poll does not queue behind the followers, or a crowd would look like an outage.
 	for t.ctx.Err() == nil {
 		select {
 		case <-ticks.C:
@@ -33,14 +36,17 @@ func (t *Topics) runPoller() {
 		t.mu.Lock()
 		all := slices.Collect(maps.Values(t.followed))
 		if restartReplaced(all) || len(all) == 0 {
-			newest = 0 // The number may belong to a stream that has been replaced.
+			newest, probe = 0, streams.ActivityProbe{} // The numbers may belong to a stream that has been replaced.
 		}
 		t.newest = newest
 		t.mu.Unlock()
+		if len(all) >= probeFrom && t.isIdle(&probe, all) {
+			continue
+		}
 		for some := range slices.Chunk(all, topicsPerPoll) {
 			// Every page covers at least one topic, so this bound suffices for the messages stored before the round.
 			for pages, more := 0, true; more && pages < len(some); pages++ {
-				_ = requestWithRetry(t.ctx, func(ctx context.Context) (err error) {
+				_ = retryWithPermits(t.ctx, permit, func(ctx context.Context) (err error) {
 					var last uint64
 					last, more, err = t.pollTopics(ctx, some)
 					newest = max(newest, last)
@@ -49,6 +55,21 @@ func (t *Topics) runPoller() {
 			}
 		}
 	}
+}
+
+// isIdle reports whether the round can be skipped because the stream has no new messages.
+func (t *Topics) isIdle(probe *streams.ActivityProbe, all []*topic) bool {
+	ctx, cancel := context.WithTimeout(t.ctx, minRequestTimeout)
+	defer cancel()
+	if active, err := probe.ShouldPoll(ctx, t.nc, t.stream); active || err != nil {
+		return false
+	}
+	for _, f := range all {
+		f.mu.Lock()
+		f.recordContact()
+		f.mu.Unlock()
+	}
+	return true
 }
 
 // restartReplaced makes the poll start over for the topics whose stream was replaced, and reports whether there are
@@ -78,7 +99,7 @@ func (t *Topics) pollTopics(ctx context.Context, some []*topic) (newest uint64, 
 	latest := map[string]streams.Message{}
 	for _, m := range found {
 		latest[m.Subject], newest = m, m.Seq
-		more = countPending(m) > 0
+		more = m.Pending() > 0
 	}
 	for _, f := range some {
 		f.polled = max(f.polled, newest)

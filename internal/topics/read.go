@@ -82,7 +82,7 @@ func (t *Topics) readAfter(ctx context.Context, f *topic, at position) *sharedRe
 	r = &sharedRead{done: make(chan struct{}), latest: f.latest}
 	reads[seq] = r
 	f.mu.Unlock()
-	r.err = requestWithRetry(ctx, func(ctx context.Context) (err error) {
+	r.err = t.requestWithRetry(ctx, func(ctx context.Context) (err error) {
 		if f.endPosition().epoch == at.epoch { // Otherwise the messages that this read waits for will never come.
 			r.messages, r.anchorStored, err = t.fetchPage(ctx, f.subject, seq, r.latest)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -37,12 +36,22 @@ func (t *Topics) resolveStart(ctx context.Context, f *topic, s Start) (at positi
 		if err = t.checkPosition(ctx, f, *s.After); err == nil {
 			at.seq = *s.After
 		}
-	case s.Kind != "" && s.Last > 0:
-		at.seq, err = t.seekBeforeLastOfKind(ctx, f, s.Last, s.Kind)
 	default:
-		at.seq, err = t.seekBeforeLast(ctx, f, s.Last)
+		at.seq, err = t.seeks.Do(ctx, seekKey{f, s.Last, s.Kind}, func() (uint64, error) {
+			if s.Kind != "" && s.Last > 0 {
+				return t.seekBeforeLastOfKind(ctx, f, s.Last, s.Kind)
+			}
+			return t.seekBeforeLast(ctx, f, s.Last)
+		})
 	}
 	return at, err
+}
+
+// seekKey identifies the followers that can share the search for their start.
+type seekKey struct {
+	topic *topic
+	last  int
+	kind  string
 }
 
 // checkPosition returns outcome.ErrRemoved if seq lies beyond the topic's last message. Then either that message was
@@ -54,10 +63,12 @@ func (t *Topics) resolveStart(ctx context.Context, f *topic, s Start) (at positi
 // checks.
 func (t *Topics) checkPosition(ctx context.Context, f *topic, seq uint64) error {
 	for hadQuorum := false; seq > f.endPosition().seq; {
-		var info *jetstream.StreamInfo
-		err := requestWithRetry(ctx, func(ctx context.Context) (err error) {
-			info, err = t.readInfo(ctx)
-			return err
+		info, err := t.infos.Do(ctx, struct{}{}, func() (info *jetstream.StreamInfo, err error) {
+			err = t.requestWithRetry(ctx, func(ctx context.Context) (err error) {
+				info, err = t.readInfo(ctx)
+				return err
+			})
+			return info, err
 		})
 		if err == nil {
 			err = t.syncWithLeader(ctx, f, true)
@@ -93,30 +104,59 @@ func hasQuorum(info *jetstream.StreamInfo) bool {
 // syncWithLeader asks the stream leader for the topic's last message. Unless force is set, it asks once per topic,
 // because the feed and the poll report later messages shortly after they are stored.
 func (t *Topics) syncWithLeader(ctx context.Context, f *topic, force bool) error {
+	if err := t.checkDirectGets(ctx, f); err != nil {
+		return err
+	}
+	_, err := t.syncs.Do(ctx, syncKey{f, force}, func() (none struct{}, err error) {
+		f.mu.Lock()
+		synced := f.synced
+		f.mu.Unlock()
+		if synced && !force {
+			return none, nil
+		}
+		return none, t.requestWithRetry(ctx, func(ctx context.Context) error { return t.fetchLatest(ctx, f) })
+	})
+	return err
+}
+
+// syncKey identifies the followers that can share a call of syncWithLeader.
+type syncKey struct {
+	topic *topic
+	force bool
+}
+
+// fetchLatest asks the stream leader for the topic's last message and records it.
+func (t *Topics) fetchLatest(ctx context.Context, f *topic) error {
+	last, _, err := streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: f.subject})
+	if err == nil {
+		err = streams.SubscribeDenied(t.nc, f.feed) // A refusal arrives before the reply above.
+	}
+	if err != nil {
+		return err
+	}
 	f.mu.Lock()
-	synced := f.synced
-	f.mu.Unlock()
-	if synced && !force {
+	defer f.mu.Unlock()
+	f.synced = true
+	f.resetIfReplaced(last)
+	f.advanceLatest(last)
+	return nil
+}
+
+// checkDirectGets verifies once per node that the NATS user may use direct gets. A follower that only waits for new
+// messages would otherwise not notice that the poll fails.
+func (t *Topics) checkDirectGets(ctx context.Context, f *topic) error {
+	if t.mayGetDirect.Load() {
 		return nil
 	}
-	return requestWithRetry(ctx, func(ctx context.Context) error {
-		last, _, err := streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: f.subject})
-		if err == nil {
-			_, _, err = t.countFrom(ctx, f.subject, last.Seq) // This checks the permission for direct gets.
-		}
-		if err == nil {
-			err = streams.SubscribeDenied(t.nc, f.feed) // A refusal arrives before the replies above.
-		}
-		if err != nil {
+	_, err := t.directChecks.Do(ctx, struct{}{}, func() (none struct{}, err error) {
+		err = t.requestWithRetry(ctx, func(ctx context.Context) error {
+			_, _, err := t.countFrom(ctx, f.subject, math.MaxInt64)
 			return err
-		}
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.synced = true
-		f.resetIfReplaced(last)
-		f.advanceLatest(last)
-		return nil
+		})
+		t.mayGetDirect.Store(err == nil)
+		return none, err
 	})
+	return err
 }
 
 // seekBeforeLastOfKind returns the sequence number of the message before the last n of a kind. The server cannot filter
@@ -170,7 +210,7 @@ func (t *Topics) seekBeforeLast(ctx context.Context, f *topic, n int) (uint64, e
 		return seq, nil
 	}
 	var last streams.Message
-	err := requestWithRetry(ctx, func(ctx context.Context) (err error) {
+	err := t.requestWithRetry(ctx, func(ctx context.Context) (err error) {
 		last, _, err = streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: f.subject})
 		return err
 	})
@@ -185,7 +225,7 @@ func (t *Topics) seekBeforeLast(ctx context.Context, f *topic, n int) (uint64, e
 			from = low + (high-low)/2
 		}
 		first, successors := uint64(0), 0
-		if err := requestWithRetry(ctx, func(ctx context.Context) (err error) {
+		if err := t.requestWithRetry(ctx, func(ctx context.Context) (err error) {
 			first, successors, err = t.countFrom(ctx, f.subject, from)
 			return err
 		}); err != nil {
@@ -209,13 +249,5 @@ func (t *Topics) countFrom(ctx context.Context, subject string, from uint64) (fi
 	if err != nil || len(page) == 0 {
 		return 0, 0, err
 	}
-	return page[0].Seq, countPending(page[0]), nil
-}
-
-// countPending returns how many more messages match the request that has returned m.
-func countPending(m streams.Message) (n int) {
-	if values := m.Header["Nats-Num-Pending"]; len(values) > 0 {
-		n, _ = strconv.Atoi(values[len(values)-1]) // The server's value follows any that the sender set.
-	}
-	return n
+	return page[0].Seq, page[0].Pending(), nil
 }

@@ -21,8 +21,8 @@ func (t *Topics) Open(ctx context.Context, name string) (part string, err error)
 		return "", outcome.Invalid(err)
 	}
 	if !t.opened.Load() {
-		err = streams.Ensure(ctx, t.nc, t.create, streamConfig(t.cluster))
-		t.opened.Store(err == nil)
+		err = streams.EnsureShared(ctx, t.nc, t.create, streamConfig(t.cluster))
+		t.opened.CompareAndSwap(false, err == nil)
 	}
 	return part, err
 }

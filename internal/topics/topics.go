@@ -10,14 +10,13 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/flight"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/testhook"
 )
-
-// A reply can be lost with its server or be late on a busy machine, so the request timeout doubles after each failure.
-const minRequestTimeout, maxRequestTimeout = 500 * time.Millisecond, 4 * time.Second
 
 // Topics tracks the topics that one node follows.
 type Topics struct {
@@ -29,6 +28,13 @@ type Topics struct {
 	ctx     context.Context // canceled by Close
 	stop    context.CancelCauseFunc
 
+	permits      chan struct{} // a semaphore for the requests of followers
+	syncs        flight.Group[syncKey, struct{}]
+	seeks        flight.Group[seekKey, uint64]
+	infos        flight.Group[struct{}, *jetstream.StreamInfo]
+	directChecks flight.Group[struct{}, struct{}]
+	mayGetDirect atomic.Bool // whether a direct get has succeeded
+
 	mu            sync.Mutex
 	followed      map[string]*topic // the topics that have followers, by escaped name
 	newest        uint64            // a sequence number that was stored before the current poll round
@@ -39,6 +45,7 @@ type Topics struct {
 // New returns a Topics without followers. The caller keeps ownership of nc.
 func New(ctx context.Context, nc *nats.Conn, cluster string, create streams.Options) *Topics {
 	t := &Topics{nc: nc, cluster: cluster, stream: streamConfig(cluster).Name, create: create, followed: map[string]*topic{}}
+	t.permits = make(chan struct{}, maxInFlight)
 	t.ctx, t.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	return t
 }
@@ -153,22 +160,5 @@ func (t *Topics) removeFollower(f *topic) {
 	if f.followers--; f.followers == 0 {
 		_ = f.sub.Unsubscribe() // This fails only if the connection is closed.
 		delete(t.followed, f.name)
-	}
-}
-
-// requestWithRetry retries a request until it succeeds, fails permanently or ctx is canceled.
-func requestWithRetry(ctx context.Context, request func(context.Context) error) error {
-	for limit := minRequestTimeout; ; limit = min(2*limit, maxRequestTimeout) {
-		once, cancel := context.WithTimeout(ctx, limit)
-		err := request(once)
-		cancel()
-		if err == nil || errors.Is(err, streams.ErrDenied) || errors.Is(err, nats.ErrConnectionClosed) {
-			return err
-		}
-		select {
-		case <-time.After(limit / 5):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
 	}
 }
