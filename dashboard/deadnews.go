@@ -1,54 +1,68 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/deadletters"
+)
+
+const (
+	kindsPerRound = 16               // how many kinds are counted concurrently
+	recountAfter  = 10 * time.Second // the count may have come from a replica that was lagging
 )
 
 // recentCount summarizes the recent dead letters of one kind.
 type recentCount struct {
-	count int
-	last  time.Time
+	deadletters.Recent
+	total   int       // all dead letters of the kind at the time of counting
+	counted time.Time // when they were counted
 }
 
-// recentDeadLetters tracks the dead letters of the last 15 minutes. It reads incrementally, and starts over when a
-// count has decreased because dead letters were replayed or dropped.
+// recentDeadLetters counts the dead letters of the last 15 minutes without reading them, so its cost depends only on the
+// number of kinds.
 type recentDeadLetters struct {
-	letters []recentLetter
-	after   uint64
-	counts  map[string]int
-}
-
-type recentLetter struct {
-	kind string
-	died time.Time
+	lastSeq uint64
+	counts  map[string]recentCount
 }
 
 func (d *recentDeadLetters) refresh(
-	ctx context.Context, letters cluster.DeadLetters, now time.Time, o cluster.Overview,
+	ctx context.Context, letters *deadletters.Letters, now time.Time, o cluster.Overview,
 ) (map[string]recentCount, error) {
-	counts := map[string]int{}
-	for _, k := range o.Kinds {
-		if counts[k.Kind] = k.Dead; k.Dead < d.counts[k.Kind] {
-			d.letters, d.after = nil, 0
-		}
+	kinds := slices.DeleteFunc(slices.Clone(o.Kinds), func(k cluster.KindOverview) bool { return k.Dead == 0 })
+	if len(kinds) == 0 {
+		d.counts = nil
+		return nil, nil
 	}
-	since := now.Add(-recentPeriod)
-	for l, err := range letters.Find(ctx, cluster.DeadFilter{Since: since, After: d.after}) {
-		if err != nil {
+	lastSeq, err := letters.LastSeq(ctx)
+	if err != nil {
+		return nil, err
+	}
+	since, counts := now.Add(-recentPeriod), map[string]recentCount{}
+	kinds = slices.DeleteFunc(kinds, func(k cluster.KindOverview) bool {
+		c := d.counts[k.Kind]
+		counts[k.Kind] = c
+		isCurrent := c.Count == 0 || !c.First.Before(since) && now.Sub(c.counted) < recountAfter
+		return isCurrent && lastSeq == d.lastSeq && c.total == k.Dead
+	})
+	for round := range slices.Chunk(kinds, kindsPerRound) {
+		recent, errs := make([]deadletters.Recent, len(round)), make([]error, len(round))
+		var counting sync.WaitGroup
+		for n, k := range round {
+			counting.Go(func() { recent[n], errs[n] = letters.CountRecent(ctx, k.Kind, since) })
+		}
+		counting.Wait()
+		if err := cmp.Or(errs...); err != nil {
 			return nil, err
 		}
-		d.letters = append(d.letters, recentLetter{l.Kind, l.Died.UTC()})
-		d.after = l.Seq
+		for n, k := range round {
+			counts[k.Kind] = recentCount{recent[n], k.Dead, now}
+		}
 	}
-	d.counts = counts
-	d.letters = slices.DeleteFunc(d.letters, func(l recentLetter) bool { return l.died.Before(since) })
-	news := map[string]recentCount{}
-	for _, l := range d.letters {
-		news[l.kind] = recentCount{news[l.kind].count + 1, l.died}
-	}
-	return news, nil
+	d.lastSeq, d.counts = lastSeq, counts
+	return counts, nil
 }

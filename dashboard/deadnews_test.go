@@ -34,11 +34,11 @@ func TestNewDeadLetters(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := d.refresh(t.Context(), all, now, o)
+		n, err := d.refresh(t.Context(), Inspect(s.a).dead(), now, o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return n["job"].count
+		return n["job"].Count
 	}
 	s.send(t, "fail: old")
 	old := wait(1, 0)

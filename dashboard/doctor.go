@@ -54,7 +54,7 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 		})
 	} else {
 		s.Complete(0)
-		groups, _ := i.Groups(ctx) // without them, the suggested fix is only less specific
+		groups := i.groupsForFix(ctx, s.Findings)
 		for _, f := range s.Findings {
 			r.Checks = append(r.Checks, Check{
 				Name: f.Title, Level: f.Level, Found: f.Detail, Fix: suggestFix(f, s, groups),
@@ -65,6 +65,18 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	rank := map[string]int{"bad": 0, "warn": 1, "ok": 2}
 	slices.SortStableFunc(r.Checks, func(a, b Check) int { return rank[a.Level] - rank[b.Level] })
 	return r, nil
+}
+
+// groupsForFix returns the groups of dead letters if a finding needs them and they can be read quickly. Without them,
+// the suggested fix is only less specific.
+func (i *Inspector) groupsForFix(ctx context.Context, findings []Finding) []Group {
+	if !slices.ContainsFunc(findings, func(f Finding) bool { return f.Code == "dead_new" }) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, stateTimeout)
+	defer cancel()
+	groups, _ := i.Groups(ctx)
+	return groups
 }
 
 // suggestFix returns shell commands that address a finding, preceded by a comment for any manual step.

@@ -8,9 +8,11 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/deadletters"
 )
 
 const (
@@ -22,7 +24,8 @@ const (
 // [Inspector.State], then [State.Complete]. It is safe for concurrent use.
 type Inspector struct {
 	node *cluster.Node
-	lock chan struct{} // a mutex that a context can stop waiting for
+	dead func() *deadletters.Letters // counts and indexes the dead letters
+	lock chan struct{}        // a mutex that a context can stop waiting for
 
 	// The remaining fields are guarded by lock.
 	last               *State
@@ -37,7 +40,10 @@ type Inspector struct {
 // Inspect returns an Inspector for the cluster of node, which must have called Join or Observe. The Inspector does no
 // work in the background and does not need to be closed.
 func Inspect(node *cluster.Node) *Inspector {
-	return &Inspector{node: node, lock: make(chan struct{}, 1)}
+	return &Inspector{
+		node: node, lock: make(chan struct{}, 1),
+		dead: sync.OnceValue(func() *deadletters.Letters { return deadletters.Inspect(node.Conn(), node.Cluster()) }),
+	}
 }
 
 // toProblem converts an error into the Problem that the viewer sees.
@@ -124,7 +130,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 	if err := i.rates.addSample(ctx, i.node, now, v, o); err != nil {
 		return err
 	}
-	news, err := i.recentDead.refresh(ctx, i.node.DeadLetters(), now, o)
+	news, err := i.recentDead.refresh(ctx, i.dead(), now, o)
 	if err != nil {
 		return err
 	}
@@ -226,7 +232,7 @@ func (i *Inspector) kindOf(k cluster.KindOverview, now time.Time, nodes int, o c
 		Waiting: k.Waiting, Running: k.Running, Places: k.Places, Retrying: k.Retrying,
 		ArrivingPerS: f.arrivingPerS, PerS: f.perS, FailedPerS: f.failedPerS,
 		P50MS: toMillis(f.times.Quantile(0.5)), P99MS: toMillis(f.times.Quantile(0.99)),
-		Nodes: nodes, Dead: k.Dead, DeadNew: min(news.count, k.Dead), DeadLast: news.last,
+		Nodes: nodes, Dead: k.Dead, DeadNew: min(news.Count, k.Dead), DeadLast: news.Last.UTC(),
 	}
 	if k.Waiting > 0 {
 		r.OldestMS = max(now.Sub(k.Oldest), 0).Milliseconds()

@@ -8,16 +8,24 @@ import (
 	"strings"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/deadletters"
 )
 
-var errNegativeLimit = &Problem{http.StatusBadRequest, "bad_request", "The limit must not be negative."}
+var (
+	errNegativeLimit = &Problem{http.StatusBadRequest, "bad_request", "The limit must not be negative."}
+	errIndexing      = &Problem{
+		http.StatusServiceUnavailable, "indexing", "There are many dead letters, and they are still being read. Try again to continue.",
+	}
+)
 
-// Groups returns the dead letters grouped by kind and error, largest group first.
+// Groups returns the dead letters grouped by kind and error, largest group first. The first call of Groups,
+// Letters, Replay or Drop reads all dead letters, and the Inspector keeps an index of them from then on.
 func (i *Inspector) Groups(ctx context.Context) ([]Group, error) {
 	if err := i.checkConnected(); err != nil {
 		return nil, err
 	}
-	all, err := i.node.DeadLetters().Groups(ctx, cluster.DeadFilter{})
+	scanned := i.dead().Scanned()
+	all, err := i.dead().Groups(ctx, cluster.DeadFilter{})
 	out := make([]Group, len(all))
 	for n, g := range all {
 		out[n] = Group{
@@ -25,52 +33,60 @@ func (i *Inspector) Groups(ctx context.Context) ([]Group, error) {
 			First: g.First.UTC(), Last: g.Last.UTC(), Nodes: notNil(g.Nodes), From: notNil(g.From),
 		}
 	}
-	return out, i.toProblem(err)
+	return out, i.explainIndexError(err, scanned)
+}
+
+// explainIndexError is toProblem, except that it does not blame NATS for a timeout if the index has advanced beyond
+// scanned.
+func (i *Inspector) explainIndexError(err error, scanned uint64) error {
+	if errors.Is(err, context.DeadlineExceeded) && i.dead().Scanned() > scanned {
+		return errIndexing
+	}
+	return i.toProblem(err)
 }
 
 func notNil(list []string) []string { return slices.Concat([]string{}, list) }
 
-// visitLetters calls visit for each selected dead letter, oldest first, until visit returns false.
-func (i *Inspector) visitLetters(ctx context.Context, which Selection, visit func(cluster.DeadLetter) bool) error {
+// selectEntries returns the selected dead letters, without their contents. They are oldest first unless the selection
+// lists them.
+func (i *Inspector) selectEntries(ctx context.Context, which Selection) (entries []deadletters.Entry, err error) {
 	if err := i.checkConnected(); err != nil {
-		return err
+		return nil, err
 	}
-	letters := i.node.DeadLetters()
-	if which.Seqs != nil {
-		for _, seq := range which.Seqs {
-			l, err := letters.Get(ctx, seq)
-			if errors.Is(err, cluster.ErrNoDeadLetter) {
-				continue
-			}
-			if err != nil || !visit(l) {
-				return i.toProblem(err)
-			}
-		}
-		return nil
+	if which.Seqs == nil {
+		scanned := i.dead().Scanned()
+		entries, err = i.dead().Select(ctx, cluster.DeadFilter{Kind: which.Kind, Group: which.Group})
+		return entries, i.explainIndexError(err, scanned)
 	}
-	for l, err := range letters.Find(ctx, cluster.DeadFilter{Kind: which.Kind, Group: which.Group}) {
-		if err != nil || !visit(l) {
-			return i.toProblem(err)
+	for _, seq := range which.Seqs {
+		switch l, err := i.node.DeadLetters().Get(ctx, seq); {
+		case err == nil:
+			entries = append(entries, deadletters.Entry{Seq: l.Seq, Died: l.Died})
+		case !errors.Is(err, cluster.ErrNoDeadLetter):
+			return nil, i.toProblem(err)
 		}
 	}
-	return nil
+	return entries, nil
 }
 
 // Letters returns the selected dead letters, newest first. If before is not 0, it returns only those with a lower Seq.
-// It scans the selection from the start, because JetStream only reads forward.
 func (i *Inspector) Letters(ctx context.Context, which Selection, before uint64) ([]Letter, error) {
 	newest := []Letter{}
-	err := i.visitLetters(ctx, which, func(l cluster.DeadLetter) bool {
-		if before > 0 && l.Seq >= before {
-			return false
+	entries, err := i.selectEntries(ctx, which)
+	for _, e := range slices.Backward(entries) {
+		if before > 0 && e.Seq >= before {
+			continue
+		}
+		switch l, err := i.node.DeadLetters().Get(ctx, e.Seq); {
+		case err == nil:
+			newest = append(newest, letterOf(l))
+		case !errors.Is(err, cluster.ErrNoDeadLetter):
+			return newest, i.toProblem(err)
 		}
 		if which.Limit > 0 && len(newest) == which.Limit {
-			newest = slices.Delete(newest, 0, 1)
+			break
 		}
-		newest = append(newest, letterOf(l))
-		return true
-	})
-	slices.Reverse(newest)
+	}
 	return newest, err
 }
 
@@ -106,28 +122,27 @@ func (i *Inspector) settleSelection(
 	case which.Limit < 0:
 		return r, errNegativeLimit
 	}
-	failed := i.visitLetters(ctx, which, func(l cluster.DeadLetter) bool {
-		if !which.Until.IsZero() && l.Died.After(which.Until) {
-			return true
+	entries, err := i.selectEntries(ctx, which)
+	if err != nil {
+		return r, err
+	}
+	for _, e := range entries {
+		if !which.Until.IsZero() && e.Died.After(which.Until) {
+			continue
 		}
 		if which.Limit > 0 && r.Done == which.Limit {
 			r.Left++
-			return true
+			continue
 		}
-		switch err = do(i.node.DeadLetters(), ctx, l.Seq); {
+		switch err := do(i.node.DeadLetters(), ctx, e.Seq); {
 		case err == nil:
 			r.Done++
-		case errors.Is(err, cluster.ErrNoDeadLetter): // another caller removed it first
-			err = nil
+			i.dead().Forget(e.Seq)
+		case !errors.Is(err, cluster.ErrNoDeadLetter): // otherwise another caller removed it first
+			return r, i.toProblem(err)
 		}
-		return err == nil
-	})
-	switch {
-	case err != nil:
-		return r, i.toProblem(err)
-	case failed != nil:
-		return r, failed
-	case r.Done == 0:
+	}
+	if r.Done == 0 {
 		return r, &Problem{http.StatusConflict, "gone", "These dead letters have already been replayed or dropped."}
 	}
 	return r, nil

@@ -16,7 +16,10 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const shortID = 6 // digits of a group ID that are displayed and accepted
+const (
+	shortID = 6  // digits of a group ID that are displayed and accepted
+	fullID  = 12 // digits of a whole group ID
+)
 
 func newDead(t *target) *cobra.Command {
 	ls := newDeadLs(t)
@@ -159,8 +162,8 @@ func findLetter(ctx context.Context, letters cluster.DeadLetters, arg string) (c
 		return cluster.DeadLetter{}, err
 	}
 	newest := refs[0].letter
-	if refs[0].group != "" {
-		for newest, err = range letters.Find(ctx, cluster.DeadFilter{Group: refs[0].group}) {
+	if g := refs[0].group; g.ID != "" {
+		for newest, err = range letters.Find(ctx, cluster.DeadFilter{Group: g.ID, Since: g.Last}) {
 			if err != nil {
 				return newest, err
 			}

@@ -91,55 +91,57 @@ func selectLetters(
 		return nil, err
 	}
 	groups := map[string]bool{}
+	if len(args) == 0 {
+		groups[""] = true // a filter without a group matches all of them
+	}
 	for _, ref := range refs {
 		switch l := ref.letter; {
-		case ref.group != "":
-			groups[ref.group] = true
+		case ref.group.ID != "":
+			groups[ref.group.ID] = true
 		case (f.Kind == "" || l.Kind == f.Kind) && !l.Died.Before(f.Since):
 			seqs = append(seqs, l.Seq)
 		}
 	}
-	if len(args) == 0 || len(groups) > 0 {
+	for f.Group = range groups {
 		for l, err := range letters.Find(ctx, f) {
 			if err != nil {
 				return nil, err
 			}
-			if len(args) == 0 || groups[l.Group()] {
-				seqs = append(seqs, l.Seq)
-			}
+			seqs = append(seqs, l.Seq)
 		}
 	}
 	slices.Sort(seqs)
 	return slices.Compact(seqs), nil
 }
 
-// letterRef is what an argument refers to: a group or, if group is empty, a single dead letter.
+// letterRef is what an argument refers to: a group or, if the group has no ID, a single dead letter.
 type letterRef struct {
-	group  string
+	group  cluster.DeadGroup
 	letter cluster.DeadLetter
 }
 
 // resolveArgs resolves sequence numbers and group IDs, which may be shortened to shortID digits.
 func resolveArgs(ctx context.Context, letters cluster.DeadLetters, args []string) (refs []letterRef, err error) {
-	if len(args) == 0 {
-		return nil, nil
-	}
-	groups, err := letters.Groups(ctx, cluster.DeadFilter{})
-	if err != nil {
-		return nil, err
+	var groups []cluster.DeadGroup
+	// Grouping reads all dead letters. Sequence numbers are longer than group IDs, so they do not need it.
+	if slices.ContainsFunc(args, func(arg string) bool { return len(arg) >= shortID && len(arg) <= fullID }) {
+		if groups, err = letters.Groups(ctx, cluster.DeadFilter{}); err != nil {
+			return nil, err
+		}
 	}
 	for _, arg := range args {
 		var ids []string
+		var group cluster.DeadGroup
 		for _, g := range groups {
 			if len(arg) >= shortID && strings.HasPrefix(g.ID, arg) {
-				ids = append(ids, g.ID)
+				ids, group = append(ids, g.ID), g
 			}
 		}
 		if len(ids) > 1 {
 			return nil, fmt.Errorf("%s matches several groups: use %s", arg, strings.Join(ids, " or "))
 		}
 		if len(ids) == 1 {
-			refs = append(refs, letterRef{group: ids[0]})
+			refs = append(refs, letterRef{group: group})
 			continue
 		}
 		l, err := cluster.DeadLetter{}, cluster.ErrNoDeadLetter

@@ -1,3 +1,8 @@
 // Package deadletters lists, groups, replays and drops the dead letters of a cluster. Package routing writes them, and
 // supplies the function that resends a message.
+//
+//   - letters.go finds, reads, replays and drops dead letters.
+//   - index.go keeps a summary of each one in memory, for the queries that the server cannot answer.
+//   - group.go groups them by kind and reason.
+//   - recent.go counts the recent ones without reading them.
 package deadletters

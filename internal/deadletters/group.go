@@ -49,23 +49,28 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
 	type group struct {
 		Group
 		nodes, from map[string]bool
+		varies      bool // The reasons differ in their variable parts.
 	}
 	all := map[string]*group{}
-	for l, err := range d.Find(ctx, f) {
-		if err != nil {
-			return nil, err
-		}
-		id := GroupOf(l.Kind, l.Reason)
+	entries, err := d.entriesToGroup(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		id, reason := e.group.Value(), e.reason.Value()
 		g := all[id]
 		if g == nil {
-			g = &group{Group{ID: id, Kind: l.Kind, Reason: l.Reason, First: l.Died}, map[string]bool{}, map[string]bool{}}
+			g = &group{
+				Group: Group{ID: id, Kind: e.kind.Value(), Reason: reason, First: e.Died},
+				nodes: map[string]bool{}, from: map[string]bool{},
+			}
 			all[id] = g
 		}
-		if l.Reason != g.Reason {
-			g.Reason = sameReason(l.Reason)
+		if !g.varies && reason != g.Reason {
+			g.Reason, g.varies = sameReason(reason), true
 		}
-		g.Count, g.Last = g.Count+1, l.Died
-		g.nodes[l.Node], g.from[l.From] = true, true
+		g.Count, g.Last = g.Count+1, e.Died
+		g.nodes[e.node.Value()], g.from[e.from.Value()] = true, true
 	}
 	out := make([]Group, 0, len(all))
 	for _, g := range all {
@@ -74,6 +79,23 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
 	}
 	slices.SortFunc(out, func(a, b Group) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.ID, b.ID)) })
 	return out, nil
+}
+
+// entriesToGroup returns the entries that match f. It builds the index only if it has to read everything anyway.
+func (d *Letters) entriesToGroup(ctx context.Context, f Filter) (entries []Entry, err error) {
+	isNarrow := f.Kind != "" || !f.Since.IsZero() || f.After > 0 || f.Limit > 0
+	if f.Group != "" || !isNarrow {
+		return d.Select(ctx, f)
+	}
+	var previous Entry
+	for m, err := range d.findStored(ctx, f) {
+		if err != nil {
+			return nil, err
+		}
+		previous = d.newEntry(m, previous)
+		entries = append(entries, previous)
+	}
+	return entries, nil
 }
 
 func names(set map[string]bool) []string {

@@ -1,7 +1,6 @@
 package deadletters
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // Letter is a dead letter: a message that could not be handled.
@@ -44,6 +44,13 @@ type Letters struct {
 	Again func(context.Context, Letter) error
 
 	singly atomic.Bool // The NATS user lacks the permission for batched reads.
+	index  index
+}
+
+// Inspect returns a Letters that can only count, select and group the dead letters of a cluster.
+func Inspect(nc *nats.Conn, cluster string) *Letters {
+	names := wire.Cluster(cluster)
+	return &Letters{NC: nc, Stream: names.Stream(wire.Dead), Prefix: names.Subject(wire.DeadLetter, "")}
 }
 
 // Filter selects the dead letters that match all of its non-zero fields.
@@ -59,6 +66,9 @@ type Filter struct {
 
 const pageSize, pageBytes = 256, 4 << 20 // Limits of one batched read.
 
+// maxKindBytes is more than a subject can hold, so a filter with a longer kind matches nothing and is not sent.
+const maxKindBytes = 64 << 10
+
 // List yields the dead letters of a kind, or of all kinds if kind is empty. See Find.
 func (d *Letters) List(ctx context.Context, kind string) iter.Seq2[Letter, error] {
 	return d.Find(ctx, Filter{Kind: kind})
@@ -68,7 +78,35 @@ func (d *Letters) List(ctx context.Context, kind string) iter.Seq2[Letter, error
 // that a loop that replays letters that fail again terminates. An error ends the sequence.
 func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
 	return func(yield func(Letter, error) bool) {
-		q := streams.Query{Seq: f.After + 1, NextBySubj: d.Prefix + cmp.Or(f.Kind, ">"), Batch: pageSize, MaxBytes: pageBytes}
+		find := d.findStored
+		if f.Group != "" {
+			find = d.findIndexed
+		}
+		for m, err := range find(ctx, f) {
+			if err != nil {
+				yield(Letter{}, err)
+				return
+			}
+			if !yield(d.Read(m), nil) {
+				return
+			}
+		}
+	}
+}
+
+// findStored yields the messages that match f, which has no Group, so that the server can do the filtering.
+func (d *Letters) findStored(ctx context.Context, f Filter) iter.Seq2[streams.Message, error] {
+	return func(yield func(streams.Message, error) bool) {
+		if len(f.Kind) > maxKindBytes {
+			return
+		}
+		q := streams.Query{Seq: f.After + 1, NextBySubj: ">", Batch: pageSize} // Only ">" takes the server's fast path.
+		if f.Kind != "" {
+			q.NextBySubj = d.Prefix + f.Kind
+		}
+		if f.Limit > 0 {
+			q.Batch = min(q.Batch, f.Limit)
+		}
 		first, last, err := d.bounds(ctx, q.NextBySubj)
 		q.Seq = max(q.Seq, first)
 		if err == nil && !f.Since.IsZero() {
@@ -76,24 +114,63 @@ func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
 			since, err = d.read(ctx, streams.Query{StartTime: &f.Since, NextBySubj: q.NextBySubj})
 			q.Seq = max(q.Seq, since.Seq)
 		}
-		for found := 0; err == nil && q.Seq <= last; {
+		if err != nil {
+			if !errors.Is(err, outcome.ErrNoDeadLetter) {
+				yield(streams.Message{}, err)
+			}
+			return
+		}
+		found := 0
+		for m, err := range d.scan(ctx, q, last) {
+			if found++; !yield(m, err) || found == f.Limit {
+				return
+			}
+		}
+	}
+}
+
+// findIndexed yields the messages that match f, and uses the index to skip the others.
+func (d *Letters) findIndexed(ctx context.Context, f Filter) iter.Seq2[streams.Message, error] {
+	return func(yield func(streams.Message, error) bool) {
+		wanted, err := d.Select(ctx, f)
+		for err == nil && len(wanted) > 0 {
+			// A batch has only as many messages as there are wanted ones nearby, so a sparse group costs few others.
+			first := wanted[0]
 			var page []streams.Message
-			page, err = d.page(ctx, q)
+			page, err = d.page(ctx, streams.Query{
+				Seq: first.Seq, NextBySubj: d.Prefix + first.kind.Value(),
+				Batch: firstAfter(wanted, first.Seq+pageSize-1), MaxBytes: pageBytes,
+			})
 			for _, m := range page {
-				if q.Seq = m.Seq + 1; m.Seq > last {
+				passed := firstAfter(wanted, m.Seq)
+				if passed > 0 && wanted[passed-1].Seq == m.Seq && !yield(m, nil) {
 					return
 				}
-				l := d.Read(m)
-				if f.Group != "" && GroupOf(l.Kind, l.Reason) != f.Group {
-					continue
-				}
-				if found++; !yield(l, nil) || found == f.Limit {
-					return
-				}
+				wanted = wanted[passed:]
 			}
 		}
 		if err != nil && !errors.Is(err, outcome.ErrNoDeadLetter) {
-			yield(Letter{}, err)
+			yield(streams.Message{}, err)
+		}
+	}
+}
+
+// scan yields the messages of a batched query up to the sequence last. An error ends the sequence.
+func (d *Letters) scan(ctx context.Context, q streams.Query, last uint64) iter.Seq2[streams.Message, error] {
+	return func(yield func(streams.Message, error) bool) {
+		for q.MaxBytes = pageBytes; q.Seq <= last; {
+			page, err := d.page(ctx, q)
+			if err != nil {
+				if !errors.Is(err, outcome.ErrNoDeadLetter) {
+					yield(streams.Message{}, err)
+				}
+				return
+			}
+			for _, m := range page {
+				if q.Seq = m.Seq + 1; m.Seq > last || !yield(m, nil) {
+					return
+				}
+			}
 		}
 	}
 }
@@ -118,18 +195,24 @@ func (d *Letters) bounds(ctx context.Context, subject string) (first, last uint6
 // page reads a batch of dead letters from any replica. If the replica has none, or the user may not read batches, it
 // asks the leader for the next one.
 func (d *Letters) page(ctx context.Context, q streams.Query) ([]streams.Message, error) {
-	if !d.singly.Load() {
-		page, err := streams.Page(ctx, d.NC, d.Stream, q)
-		if len(page) > 0 {
-			return page, nil
-		}
-		d.singly.CompareAndSwap(false, errors.Is(err, streams.ErrDenied))
+	if page := d.pageFromReplica(ctx, q); len(page) > 0 {
+		return page, nil
 	}
 	m, err := d.read(ctx, streams.Query{Seq: q.Seq, NextBySubj: q.NextBySubj})
 	if err != nil {
 		return nil, err
 	}
 	return []streams.Message{m}, nil
+}
+
+// pageFromReplica reads a batch of dead letters from any replica. It returns none if that fails.
+func (d *Letters) pageFromReplica(ctx context.Context, q streams.Query) []streams.Message {
+	if d.singly.Load() {
+		return nil
+	}
+	page, err := streams.Page(ctx, d.NC, d.Stream, q)
+	d.singly.CompareAndSwap(false, errors.Is(err, streams.ErrDenied))
+	return page
 }
 
 // read gets one message from the stream leader.
@@ -177,6 +260,9 @@ func (d *Letters) Drop(ctx context.Context, seq uint64) error {
 		removed, err = streams.Delete(ctx, d.NC, d.Stream, seq)
 		return err
 	})
+	if err == nil && removed {
+		d.Forget(seq)
+	}
 	if err == nil && !removed {
 		err = outcome.ErrNoDeadLetter
 	}
