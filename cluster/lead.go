@@ -246,7 +246,7 @@ func (n *Node) Lock(
 	}
 	reg, err := n.activeRegistry()
 	if err != nil {
-		return fmt.Errorf("cluster: lock %s: %w", name, err)
+		return fmt.Errorf("cluster: lock %.200s: %w", name, err)
 	}
 	ran := false
 	err = reg.TryLock(ctx, name, o.places, o.wait, func(ctx context.Context, t *kvregistry.Term) error {
@@ -272,7 +272,7 @@ func lockError(name string, err error) error {
 func (n *Node) Holder(ctx context.Context, name string) (Holder, error) {
 	reg, err := n.activeRegistry()
 	if err != nil {
-		return Holder{}, fmt.Errorf("cluster: holder of %s: %w", name, err)
+		return Holder{}, fmt.Errorf("cluster: holder of %.200s: %w", name, err)
 	}
 	h, err := reg.Holder(ctx, name)
 	return h, lockError(name, err)

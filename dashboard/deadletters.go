@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -70,7 +71,7 @@ func (h *handler) serveDeadLetters(r *http.Request) (any, error) {
 	}
 	which := selectionOf(group)
 	if !bodies && which.Kind == "" {
-		return nil, &Problem{404, "no_such_group", "Group " + group + " does not exist."}
+		return nil, &Problem{404, "no_such_group", fmt.Sprintf("Group %.200s does not exist.", group)}
 	}
 	limit, err1 := strconv.Atoi(cmp.Or(r.FormValue("limit"), "50"))
 	before, err2 := strconv.ParseUint(cmp.Or(r.FormValue("before"), "0"), 10, 64)
@@ -119,7 +120,7 @@ func decodeRequest(r *http.Request, into any) error {
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		return &Problem{400, "bad_request", "Invalid JSON in the request body: " + err.Error() + "."}
+		return &Problem{400, "bad_request", fmt.Sprintf("Invalid JSON in the request body: %.200v.", err)}
 	}
 	return nil
 }

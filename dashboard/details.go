@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"net/http"
 	"slices"
@@ -18,7 +19,7 @@ const maxNodeHistories = 100 // in larger clusters, History needs a service to r
 func (i *Inspector) findMember(id string) (cluster.Member, error) {
 	m, ok := i.node.View().Member(id)
 	if !ok {
-		return m, &Problem{http.StatusNotFound, "no_such_node", "Node " + id + " does not exist."}
+		return m, &Problem{http.StatusNotFound, "no_such_node", fmt.Sprintf("Node %.200s does not exist.", id)}
 	}
 	return m, nil
 }
@@ -104,7 +105,9 @@ func (i *Inspector) Kind(ctx context.Context, name string) (*KindDetail, error) 
 	}
 	members := i.node.View().Handlers(name)
 	if _, known := s.Kinds[name]; !known && len(members) == 0 {
-		return nil, &Problem{http.StatusNotFound, "no_such_kind", "No node handles " + name + ", and it has no messages."}
+		return nil, &Problem{
+			http.StatusNotFound, "no_such_kind", fmt.Sprintf("No node handles %.200s, and it has no messages.", name),
+		}
 	}
 	all, err := i.workByNode(ctx)
 	if err != nil {

@@ -25,7 +25,7 @@ const (
 type Inspector struct {
 	node *cluster.Node
 	dead func() *deadletters.Letters // counts and indexes the dead letters
-	lock chan struct{}        // a mutex that a context can stop waiting for
+	lock chan struct{}               // a mutex that a context can stop waiting for
 
 	// The remaining fields are guarded by lock.
 	last               *State

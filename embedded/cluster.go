@@ -66,18 +66,18 @@ func (c Cluster) isEnabled() bool { return c.Name != "" }
 // validate returns a copy of c with defaults applied, and the parsed Addr.
 func (c Cluster) validate(problem, warn func(format string, args ...any)) (_ Cluster, host string, port int) {
 	if !isValidName(c.Name) {
-		problem("Cluster.Name %q must be 1 to %d characters from A-Z a-z 0-9 _ -", c.Name, maxNameLen)
+		problem("Cluster.Name %.200q must be 1 to %d characters from A-Z a-z 0-9 _ -", c.Name, maxNameLen)
 	}
 	host, port, err := splitAddr(c.Addr)
 	if err != nil || port == 0 {
-		problem("Cluster.Addr %q is not a host:port with this server's port in Peers: use :6222", c.Addr)
+		problem("Cluster.Addr %.200q is not a host:port with this server's port in Peers: use :6222", c.Addr)
 	}
 	for i, p := range c.Peers {
 		if slices.Contains(c.Peers[:i], p) {
-			problem("Cluster.Peers contains %q twice", p)
+			problem("Cluster.Peers contains %.200q twice", p)
 		}
 		if h, n, err := splitAddr(p); err != nil || h == "" || n == 0 {
-			problem("Cluster.Peers has %q, which is not host:port: use nats-1.example.com:6222", p)
+			problem("Cluster.Peers has %.200q, which is not host:port: use nats-1.example.com:6222", p)
 		}
 	}
 	isDNSName := len(c.Peers) == 1 && net.ParseIP(hostOf(c.Peers[0])) == nil
@@ -255,7 +255,7 @@ func (s settings) diagnosePeers(routed int) string {
 	case len(missing) > 0:
 		return fmt.Sprintf("waiting for the servers %s: start them, or correct Cluster.Peers", strings.Join(missing, ", "))
 	case routed+1 < s.Cluster.Servers:
-		return fmt.Sprintf("all peers accept connections and %d of %d are in the cluster %q: "+
+		return fmt.Sprintf("all peers accept connections and %d of %d are in the cluster %.200q: "+
 			"compare Cluster.Name, Secret and TLS on all servers",
 			routed+1, s.Cluster.Servers, s.Cluster.Name)
 	}

@@ -136,7 +136,7 @@ func (c Config) validate() (settings, error) {
 	if c.Dir != "" {
 		dir, err := filepath.Abs(c.Dir)
 		if err != nil {
-			problem("Dir %q: %v", c.Dir, err)
+			problem("Dir %.200q: %v", c.Dir, err)
 		}
 		s.Dir = dir
 	}
@@ -144,9 +144,9 @@ func (c Config) validate() (settings, error) {
 		s.listen = true
 		host, port, err := net.SplitHostPort(c.Addr)
 		if err != nil {
-			problem("Addr %q is not host:port: use 127.0.0.1:4222, :4222 or 127.0.0.1:0", c.Addr)
+			problem("Addr %.200q is not host:port: use 127.0.0.1:4222, :4222 or 127.0.0.1:0", c.Addr)
 		} else if n, err := strconv.ParseUint(port, 10, 16); err != nil {
-			problem("Addr %q has an invalid port %q: use a number from 0 to 65535", c.Addr, port)
+			problem("Addr %.200q has an invalid port %.200q: use a number from 0 to 65535", c.Addr, port)
 		} else {
 			s.host, s.port = cmp.Or(host, anyHost), int(n)
 		}
@@ -173,12 +173,12 @@ func (c Config) validate() (settings, error) {
 		problem("Cluster needs Name")
 	}
 	if c.Name != "" && !isValidName(c.Name) {
-		problem("Name %q must be 1 to %d characters from A-Z a-z 0-9 _ -", c.Name, maxNameLen)
+		problem("Name %.200q must be 1 to %d characters from A-Z a-z 0-9 _ -", c.Name, maxNameLen)
 	}
 	if c.Monitor != "" {
 		host, port, err := splitAddr(c.Monitor)
 		if err != nil {
-			problem("Monitor %q is not host:port: use 127.0.0.1:8222", c.Monitor)
+			problem("Monitor %.200q is not host:port: use 127.0.0.1:8222", c.Monitor)
 		}
 		s.monitorHost, s.monitorPort = cmp.Or(host, anyHost), port
 	}

@@ -48,20 +48,20 @@ func validateUsers(users []User, problem, warn func(format string, args ...any))
 		}
 		for _, s := range slices.Concat(u.Publish, u.Subscribe) {
 			if subject, _, _ := strings.Cut(s, " "); !server.IsValidSubject(subject) { // A queue group may follow.
-				problem("Users[%d] %q has %q, which is not a subject", i, id, s)
+				problem("Users[%d] %.200q has %.200q, which is not a subject", i, id, s)
 			}
 		}
 		switch {
 		case (u.Name == "") == (u.NKey == ""):
 			problem("Users[%d] needs either Name and Password or NKey", i)
 		case u.Name != "" && u.Password == "":
-			problem("Users[%d] %q has no Password", i, u.Name)
+			problem("Users[%d] %.200q has no Password", i, u.Name)
 		case u.NKey != "" && !nkeys.IsValidPublicUserKey(u.NKey):
-			problem("Users[%d] has the NKey %q, which is not the public key of a user", i, u.NKey)
+			problem("Users[%d] has the NKey %.200q, which is not the public key of a user", i, u.NKey)
 		case seen[id]:
-			problem("Users[%d] %q is listed twice", i, id)
+			problem("Users[%d] %.200q is listed twice", i, id)
 		case strings.HasPrefix(u.Name, internalUserPrefix):
-			problem("Users[%d] %q begins with %s, which is reserved for the server", i, u.Name, internalUserPrefix)
+			problem("Users[%d] %.200q begins with %s, which is reserved for the server", i, u.Name, internalUserPrefix)
 		}
 		seen[id] = true
 	}

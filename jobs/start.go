@@ -17,6 +17,9 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// maxIDBytes is the size limit of a message's headers, in which the ID and the key of a job travel.
+const maxIDBytes = 64 << 10
+
 // Start enqueues m as a job with the given ID, which can be any single line of text without leading or trailing spaces.
 // It is idempotent: if a job with this ID exists, Start returns nil without creating a second one, so it is safe to
 // call again after an error. To rerun a failed job, use a new ID or replay its dead letter.
@@ -35,6 +38,13 @@ func Start(
 	if id == "" {
 		return refuse(outcome.Invalid(errors.New("the ID is empty: use a unique ID such as rand.Text()")))
 	}
+	// The record and the digest copy these, so what the send would refuse for its length is refused first.
+	if size := len(id) + len(orderingKey(to)); size > maxIDBytes {
+		return refuse(fmt.Errorf("%w: the ID and the key have %d bytes, and the limit is %d", cluster.ErrTooLarge, size, maxIDBytes))
+	}
+	if kind := m.Kind(); len(kind) > wire.MaxKind {
+		return refuse(outcome.Invalid(fmt.Errorf("%w: %w", cluster.ErrNoHandler, wire.CheckKind(kind))))
+	}
 	if _, many := to.(cluster.Many); many {
 		return refuse(errors.New("a job runs on one node: use the target Any, To or Key"))
 	}
@@ -48,7 +58,7 @@ func Start(
 	case err != nil:
 		return refuse(err)
 	case existing.Kind != j.Kind:
-		return refuse(outcome.Conflict(fmt.Errorf("ID %s is already used by a job of kind %s", id, existing.Kind)))
+		return refuse(outcome.Conflict(fmt.Errorf("ID %.200s is already used by a job of kind %s", id, existing.Kind)))
 	}
 	s.warnIfReused(&existing, digest)
 	if existing.State != Waiting || existing.Attempt > 0 {

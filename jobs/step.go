@@ -32,7 +32,7 @@ var errStepReused = errors.New("this attempt has already used the name: give eac
 // one NATS message (1 MiB by default). After an unstorable result or a reused name, any error that the handler returns
 // fails the job without a retry.
 func Step[R any](ctx context.Context, name string, f func(context.Context) (R, error)) (result R, err error) {
-	fail := func(err error) (R, error) { return result, fmt.Errorf("jobs: step %s: %w", name, err) }
+	fail := func(err error) (R, error) { return result, fmt.Errorf("jobs: step %.200s: %w", name, err) }
 	r, ok := ctx.Value(runKey{}).(*run)
 	switch {
 	case !ok:
@@ -41,6 +41,8 @@ func Step[R any](ctx context.Context, name string, f func(context.Context) (R, e
 		return fail(context.Cause(ctx))
 	case r == nil:
 		return f(ctx)
+	case int64(len(name)) > r.node.Conn().MaxPayload(): // f would take effect, but could never be recorded.
+		return fail(r.steps.forbidRetry(fmt.Errorf("%w: the name has %d bytes", cluster.ErrTooLarge, len(name))))
 	}
 	key := stepKey(name)
 	if !r.steps.claim(key) {

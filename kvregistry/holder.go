@@ -48,7 +48,7 @@ func (r *Registry) Holder(ctx context.Context, name string) (Holder, error) {
 	}
 	switch {
 	case err != nil:
-		return Holder{}, fmt.Errorf("holder of %s: %w", name, err)
+		return Holder{}, fmt.Errorf("holder of %.200s: %w", name, err)
 	case h.Node == "":
 		return Holder{}, nil
 	}
@@ -69,7 +69,7 @@ func (r *Registry) WatchHolder(ctx context.Context, name string) iter.Seq[Holder
 			stop, err = r.store.FollowLocks(name+".0", feed)
 		}
 		if err != nil {
-			r.log.Error("cannot watch the holder of a lock", "lock", name, "err", err)
+			r.log.Error("cannot watch the holder of a lock", "lock", fmt.Sprintf("%.200s", name), "err", err)
 			return
 		}
 		defer stop()

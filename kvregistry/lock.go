@@ -181,7 +181,7 @@ func (r *Registry) TryLock(
 		t, err = r.acquirePermit(ctx, name, max(places, 1), wait, feed)
 	}
 	if err != nil {
-		return fmt.Errorf("lock %s: %w", name, err)
+		return fmt.Errorf("lock %.200s: %w", name, err)
 	}
 	trusted := t.ctx
 	ctx, end := context.WithCancelCause(ctx)

@@ -54,7 +54,7 @@ func (r *Router) encodeWith(c Codec, kind string, v any) (_ Raw, err error) {
 		err = outcome.Invalid(err)
 	}
 	if err != nil {
-		return Raw{}, fmt.Errorf("encode %s as %s: %w", kind, c.ContentType(), err)
+		return Raw{}, fmt.Errorf("encode %.200s as %s: %w", kind, c.ContentType(), err)
 	}
 	return Raw{Name: kind, ContentType: c.ContentType(), Data: data}, nil
 }
@@ -67,7 +67,7 @@ func (r *Router) Decode(m Raw, v any) error {
 		err = c.Unmarshal(m.Data, v)
 	}
 	if err != nil {
-		return fmt.Errorf("decode %s into a %T: %w", m.Name, v, err)
+		return fmt.Errorf("decode %.200s into a %T: %w", m.Name, v, err)
 	}
 	return nil
 }

@@ -62,11 +62,11 @@ func (r *Router) SendPacked(ctx context.Context, ms []Packed) error {
 	for i, p := range ms {
 		err := json.Unmarshal(p.Data, &all[i])
 		if err == nil && parts.store.SubjectOf(all[i]) != p.Subject {
-			err = fmt.Errorf("this node would store it at %s: it belongs to another cluster",
+			err = fmt.Errorf("this node would store it at %.200s: it belongs to another cluster",
 				parts.store.SubjectOf(all[i]))
 		}
 		if err != nil {
-			return opError("send packed", outcome.NotDelivered(fmt.Errorf("message %d for %s: %w", i, p.Subject, err)))
+			return opError("send packed", outcome.NotDelivered(fmt.Errorf("message %d for %.200s: %w", i, p.Subject, err)))
 		}
 	}
 	if i := slices.IndexFunc(all, func(m store.Message) bool { return m.To.IsTopic() }); i >= 0 {

@@ -65,8 +65,12 @@ func (r *Router) Schedules(ctx context.Context) ([]Schedule, error) {
 // RemoveSchedule deletes a schedule. The error wraps [ErrNoSchedule] if no schedule has that name.
 func (r *Router) RemoveSchedule(ctx context.Context, name string) error {
 	parts, err := r.openComponents()
-	if err == nil {
-		err = parts.store.RemoveSchedule(ctx, name)
+	if err != nil {
+		return opError("unschedule", err)
 	}
+	if err := wire.CheckSchedule(name); err != nil { // In a subject, a name such as "*" would match every schedule.
+		return opError("unschedule", fmt.Errorf("%w: %w", outcome.ErrNoSchedule, err))
+	}
+	err = parts.store.RemoveSchedule(ctx, name)
 	return opError("unschedule", err)
 }

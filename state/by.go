@@ -62,7 +62,7 @@ func (w writer) checkAgainst(last writer) (applied bool, err error) {
 		return false, nil
 	case w.key != last.key:
 		return false, fmt.Errorf(
-			"the value is changed by messages with key %q, but this message has key %q: By requires the same key",
+			"the value is changed by messages with key %.200q, but this message has key %.200q: By requires the same key",
 			last.key, w.key)
 	case w.fence < last.fence:
 		return false, ErrFenced

@@ -143,5 +143,5 @@ func (s *Store[T]) wrapError(operation, key string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("state: %s %q in bucket %s: %w", operation, key, s.bucket.name, err)
+	return fmt.Errorf("state: %s %.200q in bucket %s: %w", operation, key, s.bucket.name, err)
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -73,8 +74,19 @@ func run(ctx context.Context, root *cobra.Command, args []string) int {
 		}
 	}
 	p := newPrinter(root.ErrOrStderr())
-	p.printText("catga: "+packagePrefix.ReplaceAllString(err.Error(), ""), p.plain) // sanitized, as it may quote a handler
+	text := packagePrefix.ReplaceAllString(shortenError(err.Error()), "")
+	p.printText("catga: "+text, p.plain) // sanitized, as it may quote a handler
 	return code
+}
+
+// shortenError omits the middle of a long error, which usually quotes an argument. The advice at its end is kept.
+func shortenError(text string) string {
+	const keep = 2 << 10 // bytes at either end
+	if len(text) <= 2*keep {
+		return text
+	}
+	return fmt.Sprintf("%s ... (%d bytes omitted) ... %s",
+		strings.ToValidUTF8(text[:keep], ""), len(text)-2*keep, strings.ToValidUTF8(text[len(text)-keep:], ""))
 }
 
 func newRoot() *cobra.Command {

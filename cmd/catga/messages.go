@@ -19,6 +19,9 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
+// maxInputBytes is the largest max_payload that NATS supports. It keeps an endless pipe from exhausting the memory.
+const maxInputBytes = 64 << 20
+
 // readMessage returns the message of a command: its JSON argument, standard input if the argument is "-", or else {}.
 // The JSON is validated but not re-encoded, so numbers keep their precision.
 func readMessage(c *cobra.Command, kind string, args []string) (cluster.Raw, error) {
@@ -31,8 +34,12 @@ func readMessage(c *cobra.Command, kind string, args []string) (cluster.Raw, err
 	}
 	data, err := []byte(args[0]), error(nil)
 	if args[0] == "-" {
-		if data, err = io.ReadAll(c.InOrStdin()); err != nil {
+		if data, err = io.ReadAll(io.LimitReader(c.InOrStdin(), maxInputBytes+1)); err != nil {
 			return cluster.Raw{}, fmt.Errorf("read the message: %w", err)
+		}
+		if len(data) > maxInputBytes {
+			return cluster.Raw{}, fmt.Errorf("read the message: %w: standard input has more than %d MiB",
+				cluster.ErrTooLarge, maxInputBytes>>20)
 		}
 	}
 	if data, err = decodeText(data); err != nil {

@@ -25,11 +25,21 @@ const (
 	localZoneName = "Local"                    // The server resolves this name to its own zone.
 )
 
+const (
+	// maxSpecBytes is more than can be stored: the normalized spec travels in a header, and headers are limited to 64 KiB.
+	maxSpecBytes = 256 << 10
+	// maxZoneBytes is more than the server can resolve, because a zone is the path of a file.
+	maxZoneBytes = 4 << 10
+)
+
 // Parse validates spec and returns it, with its time zone, in the form that nats-server accepts: a six-field expression
 // that starts with the second, a descriptor such as @daily, or an @every or @at schedule, which has no time zone. A TZ=
 // or CRON_TZ= prefix in spec overrides zone.
 func Parse(spec, zone string) (line, inZone string, err error) {
 	spec, zone = setting.Clean(spec), setting.Clean(zone)
+	if len(spec) > maxSpecBytes {
+		return "", "", fmt.Errorf("%.40q... has %d bytes, and the limit is %d", spec, len(spec), maxSpecBytes)
+	}
 	words := strings.Fields(spec)
 	if len(words) > 0 { // Other schedulers put the time zone in front of the expression.
 		if name, ok := strings.CutPrefix(strings.TrimPrefix(words[0], "CRON_"), "TZ="); ok {
@@ -38,7 +48,7 @@ func Parse(spec, zone string) (line, inZone string, err error) {
 	}
 	switch {
 	case len(words) == 0:
-		return "", "", fmt.Errorf("%q contains no cron expression: %s", spec, syntaxHint)
+		return "", "", fmt.Errorf("%.200q contains no cron expression: %s", spec, syntaxHint)
 	case strings.EqualFold(words[0], "@every"):
 		line, err = parseEvery(strings.Join(words[1:], ""))
 		zone = ""
@@ -52,7 +62,9 @@ func Parse(spec, zone string) (line, inZone string, err error) {
 	}
 	switch {
 	case err != nil:
-		return "", "", fmt.Errorf("%q: %w", spec, err)
+		return "", "", fmt.Errorf("%.200q: %w", spec, err)
+	case len(zone) > maxZoneBytes:
+		return "", "", fmt.Errorf("the time zone %.40q... has %d bytes: use an IANA name such as Europe/Berlin", zone, len(zone))
 	case strings.EqualFold(zone, "UTC"):
 		zone = "UTC"
 	}
@@ -64,9 +76,9 @@ func Parse(spec, zone string) (line, inZone string, err error) {
 func parseEvery(interval string) (string, error) {
 	switch d, err := time.ParseDuration(interval); {
 	case err != nil:
-		return "", fmt.Errorf("%q is not a valid interval: use a duration such as 90s, 5m or 24h", interval)
+		return "", fmt.Errorf("%.200q is not a valid interval: use a duration such as 90s, 5m or 24h", interval)
 	case d < time.Second, d%time.Second != 0, d > maxInterval:
-		return "", fmt.Errorf("the interval is %s: use whole seconds, from 1s to 100 years", interval)
+		return "", fmt.Errorf("the interval is %.200s: use whole seconds, from 1s to 100 years", interval)
 	}
 	return "@every " + interval, nil
 }
@@ -75,10 +87,10 @@ func parseEvery(interval string) (string, error) {
 func parseAt(text string) (string, error) {
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return "", fmt.Errorf("%q is not a valid time: use an RFC 3339 timestamp such as 2030-01-31T15:04:05Z", text)
+		return "", fmt.Errorf("%.200q is not a valid time: use an RFC 3339 timestamp such as 2030-01-31T15:04:05Z", text)
 	}
 	if at.Year() > lastYear {
-		return "", fmt.Errorf("%q is too far in the future: use a time up to the year %d", text, lastYear)
+		return "", fmt.Errorf("%.200q is too far in the future: use a time up to the year %d", text, lastYear)
 	}
 	return "@at " + text, nil
 }

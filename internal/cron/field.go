@@ -40,12 +40,12 @@ func parseFields(words []string) (string, error) {
 		for j, part := range parts {
 			read, ok := f.normalizeItem(part)
 			if !ok {
-				return "", fmt.Errorf("the %s is %q: use %s", f.name, part, f.validRange)
+				return "", fmt.Errorf("the %s is %.200q: use %s", f.name, part, f.validRange)
 			}
 			parts[j] = read
 		}
 		if len(parts) == 0 {
-			return "", fmt.Errorf("the %s is %q: use %s", f.name, words[i], f.validRange)
+			return "", fmt.Errorf("the %s is %.200q: use %s", f.name, words[i], f.validRange)
 		}
 		line[i] = strings.Join(parts, ",")
 	}

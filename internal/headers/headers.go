@@ -26,7 +26,7 @@ func Join(user, trace nats.Header, more ...string) (nats.Header, error) {
 	}
 	for name, values := range user {
 		if isReserved(name) {
-			return nil, fmt.Errorf("header %s is reserved, as are Content-Type and all names that start with Nats- or Catga-: "+
+			return nil, fmt.Errorf("header %.100s is reserved, as are Content-Type and all names that start with Nats- or Catga-: "+
 				"use another name", name)
 		}
 		h[name] = values
@@ -89,7 +89,7 @@ func CheckStored(h nats.Header, idAndKey ...string) error {
 	}
 	for name, values := range h {
 		if slices.ContainsFunc(values, adjacentNATSHeaders.MatchString) {
-			return fmt.Errorf("the value of header %s has names such as Nats-Msg-Id side by side, which NATS misparses: "+
+			return fmt.Errorf("the value of header %.100s has names such as Nats-Msg-Id side by side, which NATS misparses: "+
 				"put a word between them", name)
 		}
 	}

@@ -55,18 +55,18 @@ func parseOne(server string) (*url.URL, error) {
 		return nil, fmt.Errorf("cannot parse the NATS URL: %w: use nats://host:port, and commas between several", err)
 	}
 	if _, err := strconv.ParseUint(cmp.Or(u.Port(), "0"), 10, 16); err != nil {
-		return nil, fmt.Errorf("NATS URL %s: the port is greater than 65535", u)
+		return nil, fmt.Errorf("NATS URL %.200s: the port is greater than 65535", u)
 	}
 	web := u.Scheme == "ws" || u.Scheme == "wss"
 	switch {
 	case !web && strings.Trim(u.Path, "/") != "":
-		return nil, fmt.Errorf("the NATS URL %q has a path: use nats://host:port", server)
+		return nil, fmt.Errorf("the NATS URL %.200q has a path: use nats://host:port", server)
 	case !web && u.Scheme != "nats" && u.Scheme != "tls", u.Hostname() == "":
-		return nil, fmt.Errorf("NATS URL %s: use nats://host:port, tls://host:port, ws://host:port or wss://host:port", u)
+		return nil, fmt.Errorf("NATS URL %.200s: use nats://host:port, tls://host:port, ws://host:port or wss://host:port", u)
 	case strings.Trim(u.Hostname(), "0123456789") == "": // The resolver would take a bare port for an IP address.
-		return nil, fmt.Errorf("NATS URL %s: the host is missing: use nats://127.0.0.1:%s", u, u.Hostname())
+		return nil, fmt.Errorf("NATS URL %.200s: the host is missing: use nats://127.0.0.1:%s", u, u.Hostname())
 	case strings.ContainsAny(u.Hostname(), ":;$*") && !isIP(u.Hostname()): // The resolver would fail too, but only after 10 s.
-		return nil, fmt.Errorf("NATS URL %s: the host cannot be %q: use nats://host:port, and commas between several", u, u.Hostname())
+		return nil, fmt.Errorf("NATS URL %.200s: the host cannot be %.200q: use nats://host:port, and commas between several", u, u.Hostname())
 	case strings.Contains(u.Host+u.Path+u.RawQuery+u.Fragment, "@"): // The password contains one of /?#.
 		return nil, errors.New("a NATS URL has its login in the wrong place")
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -13,6 +14,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/meter"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // These are the kinds of the internal calls between nodes. Requests and replies are JSON.
@@ -91,15 +94,35 @@ func History(ctx context.Context, n Node, ids []string) (map[string]map[string][
 
 // Pause pauses or resumes a kind on the given nodes.
 func Pause(ctx context.Context, n Node, kind string, resume bool, ids []string) error {
+	if len(kind) > wire.MaxKind {
+		return outcome.Invalid(fmt.Errorf("%w: %w", outcome.ErrNoHandler, wire.CheckKind(kind)))
+	}
 	question, err := json.Marshal(pauseQuestion{kind, resume})
 	if err != nil {
 		return err
 	}
 	_, silent, err := n.Ask(ctx, ids, pauseKind, question)
-	for _, id := range slices.Sorted(maps.Keys(silent)) {
-		err = errors.Join(err, silent[id])
+	if err != nil || len(silent) == 0 {
+		return err
 	}
-	return err
+	failed := make(nodeErrors, 0, len(silent))
+	for _, id := range slices.Sorted(maps.Keys(silent)) {
+		failed = append(failed, silent[id])
+	}
+	return failed
+}
+
+// nodeErrors is like the result of errors.Join, except that its text is limited to the first few errors.
+type nodeErrors []error
+
+func (e nodeErrors) Unwrap() []error { return e }
+
+func (e nodeErrors) Error() string {
+	const listed = 10
+	if len(e) <= listed {
+		return errors.Join(e...).Error()
+	}
+	return fmt.Sprintf("%v\nand %d more nodes", errors.Join(e[:listed]...), len(e)-listed)
 }
 
 func ask[A any](ctx context.Context, n Node, ids []string, kind string) (answers map[string]A, silent map[string]error, err error) {

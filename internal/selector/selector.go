@@ -75,6 +75,9 @@ func Join(list ...*Selector) *Selector {
 		case s == nil || s.err == nil && len(s.all) == 0:
 		case all == nil:
 			all = s
+		case all.err != nil && len(all.err.Error()) > maxBytes: // More errors would only grow with the list.
+			return all
+		case all.err != nil && s.err == nil:
 		default:
 			all = all.and(s)
 		}

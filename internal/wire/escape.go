@@ -18,7 +18,7 @@ func Escape(what, text string) (string, error) {
 		return "", fmt.Errorf("%s is empty", what)
 	}
 	var b strings.Builder
-	for i := range len(text) {
+	for i := 0; i < len(text) && b.Len() <= maxEscapedLength; i++ {
 		c := text[i]
 		// A subject cannot have an empty token, so a leading, trailing or repeated dot is escaped.
 		separates := c == '.' && i > 0 && i < len(text)-1 && text[i-1] != '.'

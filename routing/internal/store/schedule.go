@@ -112,9 +112,9 @@ func (s *Store) putSchedule(ctx context.Context, c Schedule, m *nats.Msg) (*late
 func explainScheduleError(c Schedule, err error) error {
 	switch streams.Code(err) {
 	case jetstream.JSErrCodeSchedulePatternInvalid:
-		return fmt.Errorf("%w %s: no date matches %q (%w)", outcome.ErrSchedule, c.Name, c.Spec, err)
+		return fmt.Errorf("%w %s: no date matches %.200q (%w)", outcome.ErrSchedule, c.Name, c.Spec, err)
 	case streams.CodeZone:
-		return fmt.Errorf("%w %s: the NATS server does not know the time zone %q: "+
+		return fmt.Errorf("%w %s: the NATS server does not know the time zone %.200q: "+
 			"use an IANA name such as Europe/Berlin, and make sure that tzdata is installed on the server (%w)",
 			outcome.ErrSchedule, c.Name, c.Zone, err)
 	}
