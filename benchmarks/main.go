@@ -21,6 +21,7 @@ import (
 	"syscall"
 
 	"github.com/catga/catga-go/benchmarks/embedded"
+	"github.com/catga/catga-go/benchmarks/growth"
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/benchmarks/jobs"
 	"github.com/catga/catga-go/benchmarks/membership"
@@ -32,6 +33,7 @@ import (
 // suites are what -suite names. Each has flags of its own.
 var suites = map[string]bench.Suite{
 	"embedded":   &embedded.Suite{Progress: os.Stderr},
+	"growth":     &growth.Suite{Progress: os.Stderr},
 	"jobs":       &jobs.Suite{Progress: os.Stderr},
 	"membership": &membership.Suite{Progress: os.Stderr},
 	"ownership":  &ownership.Suite{},

@@ -33,6 +33,8 @@ type Result struct {
 	// OursUsed and TheirsUsed are nil where they were not measured.
 	OursUsed   *Used `json:"ours_used,omitempty"`
 	TheirsUsed *Used `json:"theirs_used,omitempty"`
+	// Growth is set only by suites that compare two input sizes. Ours is then the highest of its ratios.
+	Growth *Growth `json:"growth,omitempty"`
 	// LowerIsBetter tells which way the ratio is good.
 	LowerIsBetter bool `json:"lower_is_better"`
 	// Note says what a reader of the figure must know.
@@ -126,6 +128,14 @@ func (p *Printer) Print(r Result) {
 			panic(err) // a figure that is not a number: a mistake of the suite
 		}
 		fmt.Fprintf(p.w, "%s\n", line)
+		return
+	}
+	if r.Growth != nil {
+		if !p.titled {
+			p.titled = true
+			printGrowthHeader(p.w, r.Growth)
+		}
+		printGrowthRow(p.w, r)
 		return
 	}
 	if !p.titled {

@@ -277,6 +277,7 @@ func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	go s.Start()
 	defer s.Shutdown()
 	var profile profiler
+	var meter *Meter
 	for {
 		var order string
 		if err := in.Decode(&order); err != nil {
@@ -293,6 +294,10 @@ func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 				return err
 			}
 			answer = Usage{CPU: ProcessorTime(), Memory: v.Mem, InMsgs: v.InMsgs}
+		case "start-meter":
+			meter, answer = StartMeter(), struct{}{}
+		case "stop-meter":
+			answer = meter.Stop()
 		case "profile":
 			err := profile.end()
 			if err == nil && path != "" {
