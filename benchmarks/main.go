@@ -1,10 +1,10 @@
-// Command benchmarks measures this library beside its peers, in the same run
-// and on the same machine, and prints one line per case:
+// Command benchmarks measures Catga and comparable libraries in the same run on the same machine, and prints one line
+// per case:
 //
 //	go -C benchmarks run . -suite membership -nodes 20 -json
 //
-// It starts what it needs itself, servers and members as processes of its own,
-// and ends it. -help lists the suites and what they take.
+// It starts the servers and nodes that it needs as child processes, and stops them afterwards. Use -help to list the
+// suites and their flags.
 package main
 
 import (
@@ -30,7 +30,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/topics"
 )
 
-// suites are what -suite names. Each has flags of its own.
+// suites maps the values of -suite to their implementations. Each suite adds its own flags.
 var suites = map[string]bench.Suite{
 	"embedded":   &embedded.Suite{Progress: os.Stderr},
 	"growth":     &growth.Suite{Progress: os.Stderr},
@@ -58,10 +58,10 @@ func main() {
 func run(ctx context.Context, args []string) error {
 	names := slices.Sorted(maps.Keys(suites))
 	flags := flag.NewFlagSet("benchmarks", flag.ContinueOnError)
-	name := flags.String("suite", "", "what to measure: "+strings.Join(names, ", "))
+	name := flags.String("suite", "", "suite to run: "+strings.Join(names, ", "))
 	asJSON := flags.Bool("json", false, "print one JSON object per line instead of a table")
-	rounds := flags.Int("rounds", 0, "how often a quick case is measured; 0 is the suite's default")
-	cases := flags.String("cases", "", "the cases to run, with commas; empty is the suite's default")
+	rounds := flags.Int("rounds", 0, "number of samples per fast case; 0 selects the suite's default")
+	cases := flags.String("cases", "", "comma-separated cases to run; empty selects the suite's default")
 	check := flags.Bool("check", false, "fail when a target is missed")
 	profile := flags.String("cpuprofile", "", "write a CPU profile of this process to a file")
 	for _, n := range names {

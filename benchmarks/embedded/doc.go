@@ -1,4 +1,4 @@
-// Package embedded measures NATS in the process, alone and as a cluster of
-// three processes: how soon it can be used, and how long writes wait when one of
-// the servers stops or is killed. There is no peer to compare with.
+// Package embedded is the benchmark suite "embedded". It measures the embedded NATS server, standalone and as a cluster
+// of three processes: startup time, write latency, and how long writes stall when a server shuts down or is killed. It
+// has no baseline.
 package embedded

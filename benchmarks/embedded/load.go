@@ -16,19 +16,18 @@ const (
 	clusterName = "bench"
 	workStream  = "catga_" + clusterName + "_WORK"
 	kindJob     = "job"
-	// between two sends of a sender.
+	// between is the delay between two sends of one sender.
 	between = time.Millisecond
-	// sendLimit bounds a send; it is longer than an election takes.
+	// sendLimit is the timeout of a send. It exceeds the duration of a leader election.
 	sendLimit = 30 * time.Second
-	// settleLimit bounds the wait for what was stored to be handled, and for
-	// servers to catch up.
+	// settleLimit is how long to wait for stored messages to be handled, and for replicas to catch up.
 	settleLimit = 2 * time.Minute
-	// askLimit bounds one question to the server.
+	// askLimit is the timeout of one request to the server.
 	askLimit = 2 * time.Second
 )
 
-// load is a node that sends stored messages and handles them, and one that only
-// watches. It remembers what was stored and what was handled.
+// load is a workload of two nodes: one sends and handles durable messages, and the other watches the membership. It
+// records which messages were stored and handled.
 type load struct {
 	node, watcher *cluster.Node
 	js            jetstream.JetStream
@@ -39,13 +38,13 @@ type load struct {
 	mu      sync.Mutex
 	stored  map[string]bool // sends that returned nil
 	handled map[string]bool
-	unclear int       // sends whose outcome is not known
-	deaths  int       // of nodes, which all live
+	unclear int       // sends with an unknown outcome
+	deaths  int       // nodes declared dead, although all are alive
 	last    time.Time // when the last send returned nil
 	gap     time.Duration
 }
 
-// newLoad joins and begins to send.
+// newLoad joins the cluster and starts the senders.
 func newLoad(ctx context.Context, url string, senders int) (_ *load, err error) {
 	l := &load{stored: map[string]bool{}, handled: map[string]bool{}, stop: func() {}}
 	defer func() {
@@ -107,7 +106,7 @@ func (l *load) join(ctx context.Context, url, id string) (*cluster.Node, error) 
 	return n, n.Join(ctx)
 }
 
-// send sends one message after the other.
+// send sends messages sequentially until ctx is done.
 func (l *load) send(ctx context.Context, sender int) {
 	for n := 0; ctx.Err() == nil; n++ {
 		id := fmt.Sprintf("%d-%d", sender, n)
@@ -128,15 +127,15 @@ func (l *load) send(ctx context.Context, sender int) {
 	}
 }
 
-// forget begins to look for the longest pause.
+// forget resets the longest gap between sends.
 func (l *load) forget() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.gap = 0
 }
 
-// longest returns the longest pause between two sends since forget. It waits
-// until sends have gone on for a while.
+// longest waits until sends have succeeded without interruption for goneOn, and returns the longest gap between two
+// sends since forget.
 func (l *load) longest(ctx context.Context, goneOn time.Duration) (time.Duration, error) {
 	look := time.NewTicker(10 * time.Millisecond)
 	defer look.Stop()
@@ -157,7 +156,7 @@ func (l *load) longest(ctx context.Context, goneOn time.Duration) (time.Duration
 			return gap, nil
 		}
 		if time.Since(begin) > settleLimit {
-			return 0, fmt.Errorf("sends do not go on: the last one was %v ago", silent)
+			return 0, fmt.Errorf("sends have not resumed: the last one succeeded %v ago", silent)
 		}
 	}
 }
@@ -173,13 +172,13 @@ func (l *load) leader(ctx context.Context) (string, error) {
 	return st.CachedInfo().Cluster.Leader, nil
 }
 
-// complete waits until all three servers have all of the work stream.
+// complete waits until all three replicas of the work stream are up to date.
 func (l *load) complete(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleLimit)
 	defer cancel()
 	for {
 		current := 0
-		// A request that meets the end of a leader is never answered.
+		// A request that is in flight when the leader stops gets no reply.
 		asking, cancel := context.WithTimeout(ctx, askLimit)
 		st, err := l.js.Stream(asking, workStream)
 		cancel()
@@ -196,13 +195,12 @@ func (l *load) complete(ctx context.Context) error {
 			return nil
 		}
 		if err := pause(ctx, 50*time.Millisecond); err != nil {
-			return fmt.Errorf("the work stream has %d of 2 current followers: %w", current, err)
+			return fmt.Errorf("the work stream has %d of 2 followers up to date: %w", current, err)
 		}
 	}
 }
 
-// lost stops the senders, waits until what was stored is handled, and counts
-// what is not.
+// lost stops the senders, waits for the stored messages to be handled, and returns how many never are.
 func (l *load) lost(ctx context.Context) (int, error) {
 	l.stop()
 	l.wg.Wait()
@@ -224,11 +222,11 @@ func (l *load) lost(ctx context.Context) (int, error) {
 	}
 }
 
-// String tells what was sent.
+// String summarizes the workload so far.
 func (l *load) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return fmt.Sprintf("%d sends stored, %d unclear, %d messages handled, %d living nodes declared lost, longest pause %v",
+	return fmt.Sprintf("%d sends stored, %d unknown, %d messages handled, %d live nodes declared dead, longest gap %v",
 		len(l.stored), l.unclear, len(l.handled), l.deaths, l.gap.Round(time.Millisecond))
 }
 

@@ -15,27 +15,26 @@ import (
 	"github.com/catga/catga-go/embedded"
 )
 
-// serverConfig is what a server process is told. It answers with what it said.
+// serverConfig is the first command for a server process, which replies with a said.
 type serverConfig struct {
 	embedded.Config
-	// Node makes the process join as a node, and handle a message that it sends,
-	// before it says that it is ready.
+	// Node makes the process join as a node, and send and handle one message, before it reports that it is ready.
 	Node bool
 }
 
-// said is an answer of a server process.
+// said is the reply of a server process.
 type said struct{ Err string }
 
 const (
-	// startLimit bounds the start of a server.
+	// startLimit is the timeout for starting a server.
 	startLimit = time.Minute
 	orderClose = "close"
 )
 
 var roleServer = bench.AddRole("embedded-server", serve)
 
-// serve is the process of a server: it starts it, says so, and closes it when it
-// is told to.
+// serve is the main function of a server process. It starts the server, reports the result, and closes the server on
+// the next command.
 func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	var cfg serverConfig
 	if err := in.Decode(&cfg); err != nil {
@@ -65,7 +64,7 @@ func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	return out.Encode(a)
 }
 
-// handleOne joins, sends a stored message, and waits until it is handled.
+// handleOne joins the cluster, sends a durable message, and waits until it is handled.
 func handleOne(ctx context.Context, s *embedded.Server) error {
 	n, err := cluster.New(s.Conn(), cluster.Config{Cluster: clusterName, Node: "first"})
 	if err != nil {
@@ -90,13 +89,13 @@ func handleOne(ctx context.Context, s *embedded.Server) error {
 	}
 }
 
-// machine is a server process that is started, stopped and killed.
+// machine is a server process that can be started, stopped and killed.
 type machine struct {
 	cfg  serverConfig
 	proc *bench.Process
 }
 
-// launch starts the process and does not wait for it.
+// launch starts the process without waiting for it to be ready.
 func (m *machine) launch() error {
 	proc, err := bench.StartRole(roleServer)
 	if err != nil {
@@ -106,7 +105,7 @@ func (m *machine) launch() error {
 	return proc.Tell(m.cfg)
 }
 
-// ready waits until the server says that it can be written.
+// ready waits until the server accepts writes.
 func (m *machine) ready() error { return m.hear("start") }
 
 func (m *machine) hear(what string) error {
@@ -120,7 +119,7 @@ func (m *machine) hear(what string) error {
 	return nil
 }
 
-// stop closes the server and ends its process.
+// stop shuts the server down gracefully and waits for its process to exit.
 func (m *machine) stop() error {
 	if err := m.proc.Tell(orderClose); err != nil {
 		return err
@@ -131,7 +130,7 @@ func (m *machine) stop() error {
 	return err
 }
 
-// kill is SIGKILL.
+// kill sends SIGKILL.
 func (m *machine) kill() {
 	if m.proc != nil {
 		m.proc.Kill()
@@ -145,8 +144,7 @@ type trio struct {
 	machines []*machine
 }
 
-// newTrio makes three machines with empty directories, which are not started.
-// syncEvery is that of the configuration: 0 is before each acknowledgement.
+// newTrio configures three machines with empty directories, without starting them. syncEvery is their Config.SyncEvery.
 func newTrio(syncEvery time.Duration) (*trio, error) {
 	const n = 3
 	dir, err := os.MkdirTemp("", "catga-bench-")
@@ -172,8 +170,7 @@ func newTrio(syncEvery time.Duration) (*trio, error) {
 	return t, nil
 }
 
-// start starts all machines and returns how long after the last start all of
-// them could be written.
+// start starts all machines and returns the time from launching the last one until all accept writes.
 func (t *trio) start() (time.Duration, error) {
 	for _, m := range t.machines {
 		if err := m.launch(); err != nil {
@@ -189,7 +186,7 @@ func (t *trio) start() (time.Duration, error) {
 	return time.Since(last), nil
 }
 
-// again starts one machine again and waits until it can be written.
+// again starts or restarts the machine and waits until it accepts writes.
 func (m *machine) again() error {
 	if err := m.launch(); err != nil {
 		return err
@@ -203,10 +200,10 @@ func (t *trio) named(name string) (*machine, error) {
 			return m, nil
 		}
 	}
-	return nil, fmt.Errorf("no server %q", name)
+	return nil, fmt.Errorf("unknown server %q", name)
 }
 
-// url is where clients connect: to any of them.
+// url returns the comma-separated client URLs of all machines.
 func (t *trio) url() string {
 	var urls []string
 	for _, m := range t.machines {

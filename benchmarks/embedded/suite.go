@@ -21,7 +21,6 @@ const (
 	defaultRounds = 10
 )
 
-// The cases.
 const (
 	caseFirst  = "start_to_first_message_ms"
 	caseThree  = "three_servers_writable_s"
@@ -37,7 +36,7 @@ const (
 
 // Suite is the suite "embedded".
 type Suite struct {
-	// Progress gets a line now and then; nil is silent.
+	// Progress receives progress messages. It may be nil.
 	Progress io.Writer
 	cycles   int
 	seed     uint64
@@ -45,8 +44,8 @@ type Suite struct {
 
 // Flags implements bench.Suite.
 func (s *Suite) Flags(flags *flag.FlagSet) {
-	flags.IntVar(&s.cycles, "cycles", 100, "embedded: how often one of three servers is killed under load")
-	flags.Uint64Var(&s.seed, "seed", 0, "embedded: of the kills under load; 0 is one by the clock")
+	flags.IntVar(&s.cycles, "cycles", 100, "embedded: number of times that one of three servers is killed under load")
+	flags.Uint64Var(&s.seed, "seed", 0, "embedded: random seed for the kills under load; 0 picks one")
 }
 
 // Cases implements bench.Suite.
@@ -109,7 +108,7 @@ func (s *Suite) say(format string, args ...any) {
 	}
 }
 
-// first is a process that stands alone, with an empty directory.
+// first measures the startup of a standalone server with an empty directory.
 func (s *Suite) first(_ context.Context, rounds int) (bench.Result, error) {
 	var took []float64
 	for range rounds {
@@ -121,7 +120,7 @@ func (s *Suite) first(_ context.Context, rounds int) (bench.Result, error) {
 	}
 	return bench.Result{
 		Unit: "ms", Servers: 1,
-		Note: "from the start of the process until its node has joined and handled the first message that it stored, synced",
+		Note: "from process start until its node has joined, and has stored, synced and handled a message",
 	}.Of(took), nil
 }
 
@@ -141,7 +140,7 @@ func (s *Suite) firstOnce() (_ time.Duration, err error) {
 	return took, m.stop()
 }
 
-// three are three processes with empty directories.
+// three measures the startup of a cluster of three servers with empty directories.
 func (s *Suite) three(_ context.Context, rounds int) (bench.Result, error) {
 	var took []float64
 	for range rounds {
@@ -158,23 +157,23 @@ func (s *Suite) three(_ context.Context, rounds int) (bench.Result, error) {
 	}
 	return bench.Result{
 		Unit: "s", Servers: 3,
-		Note: "processes with empty directories; from the start of the last one until all three can be written",
+		Note: "empty directories; from starting the last process until all three accept writes",
 	}.Of(took), nil
 }
 
-// stopLeader closes the server that leads the work stream.
+// stopLeader measures a graceful shutdown of the server that leads the work stream.
 func (s *Suite) stopLeader(ctx context.Context, rounds int) (bench.Result, error) {
-	return s.withoutLeader(ctx, rounds, "Close of the server that leads the work stream: the longest pause between two sends of a node",
+	return s.withoutLeader(ctx, rounds, "longest gap between sends after Close of the work stream's leader",
 		func(m *machine) error { return m.stop() })
 }
 
-// killLeader kills it.
+// killLeader measures a crash of the server that leads the work stream.
 func (s *Suite) killLeader(ctx context.Context, rounds int) (bench.Result, error) {
-	return s.withoutLeader(ctx, rounds, "SIGKILL of the server that leads the work stream: the longest pause between two sends of a node",
+	return s.withoutLeader(ctx, rounds, "longest gap between sends after SIGKILL of the work stream's leader",
 		func(m *machine) error { m.kill(); return nil })
 }
 
-// withoutLeader ends the leader again and again, while a node sends.
+// withoutLeader repeatedly stops the leader with end while a node sends.
 func (s *Suite) withoutLeader(ctx context.Context, rounds int, note string, end func(*machine) error) (bench.Result, error) {
 	t, err := newTrio(0)
 	if err != nil {
@@ -219,10 +218,10 @@ func (s *Suite) withoutLeader(ctx context.Context, rounds int, note string, end 
 	return bench.Result{Unit: "s", Servers: 3, Note: note}.Of(took), nil
 }
 
-// resumed is for how long sends must have gone on before a pause is over.
+// resumed is how long sends must succeed without interruption before an outage counts as over.
 const resumed = 2 * time.Second
 
-// killCycles kills one of three servers again and again, while nodes send.
+// killCycles repeatedly kills one of three servers under load, and counts the lost messages.
 func (s *Suite) killCycles(ctx context.Context, _ int) (bench.Result, error) {
 	const senders = 4
 	seed := cmp.Or(s.seed, rand.Uint64())
@@ -244,7 +243,7 @@ func (s *Suite) killCycles(ctx context.Context, _ int) (bench.Result, error) {
 	for n := range s.cycles {
 		m := t.machines[random.IntN(len(t.machines))]
 		m.kill()
-		// Down for a moment, or for longer than an election takes.
+		// The downtime ranges from a moment to longer than a leader election.
 		if err := pause(ctx, time.Duration(random.Int64N(int64(8*time.Second)))/time.Duration(1+random.IntN(4))); err != nil {
 			return bench.Result{}, err
 		}
@@ -260,10 +259,10 @@ func (s *Suite) killCycles(ctx context.Context, _ int) (bench.Result, error) {
 		return bench.Result{}, fmt.Errorf("seed %d: %w", seed, err)
 	}
 	return bench.Result{Unit: "msgs", Servers: 3, Note: fmt.Sprintf(
-		"%d times SIGKILL and restart of one of three under load, seed %d: %v", s.cycles, seed, l)}.Of([]float64{float64(lost)}), nil
+		"%d cycles of SIGKILL and restart of one of three servers under load, seed %d: %v", s.cycles, seed, l)}.Of([]float64{float64(lost)}), nil
 }
 
-// pause waits.
+// pause waits for d, or until ctx is done.
 func pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

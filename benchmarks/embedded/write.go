@@ -17,19 +17,18 @@ import (
 )
 
 const (
-	// later is SyncEvery of the cases that do not sync each write: what
-	// nats-server by itself does.
+	// later is the SyncEvery of the cases that do not sync each write. It is the default of nats-server.
 	later = 2 * time.Minute
 	// writeSize is the size of a write, in bytes.
 	writeSize = 256
-	// writeRound is how long a round of writes takes.
+	// writeRound is the duration of one round.
 	writeRound = time.Second
-	// crowd is how many writers there are where there are many.
+	// crowd is the number of concurrent writers in the throughput measurement.
 	crowd = 64
 )
 
-// writes measures what an acknowledged write costs a single writer, who waits for
-// each, at a server alone or at three that replicate.
+// writes measures the latency of an acknowledged write for one sequential writer, on a standalone server or with three
+// replicas.
 func writes(servers int, syncEvery time.Duration) func(context.Context, int) (bench.Result, error) {
 	return func(ctx context.Context, rounds int) (_ bench.Result, err error) {
 		url, end, err := writable(servers, syncEvery)
@@ -42,7 +41,7 @@ func writes(servers int, syncEvery time.Duration) func(context.Context, int) (be
 			return bench.Result{}, err
 		}
 		defer nc.Close()
-		js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(startLimit)) // many writers wait for one disk
+		js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(startLimit)) // The writers queue for one disk.
 		if err != nil {
 			return bench.Result{}, err
 		}
@@ -51,7 +50,7 @@ func writes(servers int, syncEvery time.Duration) func(context.Context, int) (be
 		}); err != nil {
 			return bench.Result{}, err
 		}
-		if _, err := write(ctx, js, 1); err != nil { // what comes first is not measured
+		if _, err := write(ctx, js, 1); err != nil { // The first round is a warm-up.
 			return bench.Result{}, err
 		}
 		var one, many []float64
@@ -76,7 +75,7 @@ func writes(servers int, syncEvery time.Duration) func(context.Context, int) (be
 	}
 }
 
-// writable starts a server alone, or three, in processes of their own.
+// writable starts one or three servers, each in its own process.
 func writable(servers int, syncEvery time.Duration) (url string, end func() error, err error) {
 	if servers == 1 {
 		dir, err := os.MkdirTemp("", "catga-bench-")
@@ -106,8 +105,7 @@ func writable(servers int, syncEvery time.Duration) (url string, end func() erro
 	return t.url(), end, nil
 }
 
-// write lets writers write for a round, each one message after the other, and
-// returns how many were stored.
+// write runs sequential writers for one round and returns how many messages they stored.
 func write(ctx context.Context, js jetstream.JetStream, writers int) (stored int, err error) {
 	var (
 		wg   sync.WaitGroup

@@ -12,7 +12,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-const asynqName = "default" // of asynq's queue
+const asynqName = "default" // name of the asynq queue
 
 type asynqQueue struct {
 	tuned     bool
@@ -37,7 +37,7 @@ func (a *asynqQueue) send(ctx context.Context, j Job) error {
 	return err
 }
 
-// sendBatch has many senders: asynq stores one job at a time.
+// sendBatch uses concurrent senders, because asynq has no batch operation.
 func (a *asynqQueue) sendBatch(ctx context.Context, all []Job) error {
 	jobs := make(chan Job, len(all))
 	for _, j := range all {

@@ -4,7 +4,6 @@ import (
 	"time"
 )
 
-// The cases.
 const (
 	caseSend1   = "send_1"
 	caseSend16  = "send_16"
@@ -16,19 +15,19 @@ const (
 
 const (
 	manySenders = 16
-	// batchSize is how many jobs a batch has.
+	// batchSize is the number of jobs in a batch.
 	batchSize = 1000
-	// mostBacklog limits a backlog: some peers need long to store it.
+	// mostBacklog caps the size of a backlog, because some peers are slow to store it.
 	mostBacklog = 10_000
 )
 
-// jobCase is one case, with and without a sync of each job.
+// jobCase is one case. It runs both with and without syncing each job to disk.
 type jobCase struct {
 	name          string
 	unit          string
 	lowerIsBetter bool
 	processes     int
-	// sample measures a side once and returns the figure.
+	// sample measures a side once.
 	sample func(*side) (float64, error)
 }
 
@@ -42,7 +41,7 @@ var cases = []jobCase{
 	{name: caseLatency, unit: "ms", lowerIsBetter: true, processes: 1, sample: latency},
 }
 
-// sends stores jobs for a while. Nobody handles them.
+// sends measures how many jobs per second are stored while no worker runs.
 func sends(do string, n int) func(*side) (float64, error) {
 	return func(s *side) (float64, error) {
 		rate, err := s.measure(order{Do: do, N: n, For: s.size.sample})
@@ -53,8 +52,8 @@ func sends(do string, n int) func(*side) (float64, error) {
 	}
 }
 
-// backlog handles jobs that wait. The size of the next backlog follows from the rate, so that each sample takes about as
-// long as in other cases.
+// backlog measures how many jobs per second a worker drains. It sizes the next backlog by that rate, so that a sample
+// takes about as long as in the other cases.
 func backlog(s *side) (float64, error) {
 	n := s.backlog
 	if err := s.tell(order{Do: doFill, N: n}); err != nil {
@@ -68,9 +67,9 @@ func backlog(s *side) (float64, error) {
 	return rate, s.tell(order{Do: doStop})
 }
 
-// latency is the time from before a job is sent until its handler begins.
+// latency measures the time from sending a job until its handler starts.
 func latency(s *side) (float64, error) {
-	if err := s.tell(order{Do: doTrickle, N: 1}); err != nil { // the worker starts
+	if err := s.tell(order{Do: doTrickle, N: 1}); err != nil { // This starts the worker.
 		return 0, err
 	}
 	if _, err := s.measure(order{Do: doTrickle, N: s.size.latency}); err != nil {

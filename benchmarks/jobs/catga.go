@@ -12,12 +12,12 @@ import (
 
 const clusterName = "bench"
 
-// catga is this library with its defaults.
+// catga is the queue of this library, with default settings.
 type catga struct {
 	jobStream
 	url  string
 	nc   *nats.Conn
-	node *cluster.Node // sends
+	node *cluster.Node // used only for sending
 }
 
 func openCatga(ctx context.Context, url string) (queue, error) {
@@ -31,7 +31,7 @@ func openCatga(ctx context.Context, url string) (queue, error) {
 	return c, err
 }
 
-// startCatga starts a NATS server on which a worker has already been, so that there is a consumer.
+// startCatga starts a NATS server and briefly runs a worker, so that the consumer exists.
 func startCatga(ctx context.Context, synced bool) (*server, error) {
 	s, err := startNATS(ctx, synced)
 	if err != nil {
@@ -48,7 +48,7 @@ func startCatga(ctx context.Context, synced bool) (*server, error) {
 	return s, nil
 }
 
-// join starts a node with a connection of its own. A nil handle is a node that only sends.
+// join starts a node with its own connection. If handle is nil, the node only sends.
 func (c *catga) join(ctx context.Context, handle func(Job)) (*nats.Conn, *cluster.Node, error) {
 	nc, err := cluster.Dial(ctx, c.url)
 	if err != nil {

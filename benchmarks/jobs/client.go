@@ -13,7 +13,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-// order tells a client what to do.
+// order is a command for a client process.
 type order struct {
 	Do  string
 	N   int
@@ -21,19 +21,19 @@ type order struct {
 }
 
 const (
-	doSend    = "send"    // N senders store one job after the other
+	doSend    = "send"    // N senders each store jobs sequentially
 	doBatch   = "batch"   // one sender stores batches of N jobs
-	doClear   = "clear"   // removes what was stored
+	doClear   = "clear"   // removes the stored jobs
 	doFill    = "fill"    // stores a backlog of N jobs
-	doDrain   = "drain"   // starts a worker, which handles the backlog
-	doTrickle = "trickle" // sends N jobs now and then to a worker, which it starts if there is none
+	doDrain   = "drain"   // starts a worker that drains the backlog
+	doTrickle = "trickle" // sends N jobs at random intervals, and starts a worker if there is none
 	doStop    = "stop"    // stops the worker
 )
 
 type answer struct {
 	Jobs   int
 	Took   time.Duration
-	Median time.Duration // of the latencies of doTrickle
+	Median time.Duration // median latency of doTrickle
 	Err    string
 }
 
@@ -44,11 +44,11 @@ var roleClient = bench.AddRole("jobs-client", runClient)
 // client is a process that sends and handles jobs.
 type client struct {
 	queue queue
-	stop  func() error // of the worker; nil: there is none
+	stop  func() error // stops the worker; nil if there is none
 	done  handled
 }
 
-// runClient is the process.
+// runClient is the main function of a client process.
 func runClient(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	var cfg clientConfig
 	if err := in.Decode(&cfg); err != nil {
@@ -105,10 +105,10 @@ func (c *client) do(ctx context.Context, o order) (answer, error) {
 		c.stop = nil
 		return answer{}, stop()
 	}
-	return answer{}, fmt.Errorf("no order %q", o.Do)
+	return answer{}, fmt.Errorf("unknown command %q", o.Do)
 }
 
-// repeat lets senders store so many jobs at once, again and again for a while.
+// repeat calls store in a loop on each sender for the given duration. Each call stores the given number of jobs.
 func repeat(senders int, long time.Duration, jobs int, store func() error) (answer, error) {
 	var (
 		wg     sync.WaitGroup
@@ -140,7 +140,7 @@ func (c *client) start(ctx context.Context) (err error) {
 	return err
 }
 
-// drain measures from the first job that a worker handles until the server knows that all are done.
+// drain measures the time from the first handled job until the server has recorded that all jobs are done.
 func (c *client) drain(ctx context.Context, n int) (answer, error) {
 	if err := c.start(ctx); err != nil {
 		return answer{}, err
@@ -152,7 +152,7 @@ func (c *client) drain(ctx context.Context, n int) (answer, error) {
 	return answer{Jobs: n, Took: time.Since(c.done.first)}, err
 }
 
-// trickle sends jobs at random times, because some workers look for new ones at an interval.
+// trickle sends jobs at random times, because some workers poll at a fixed interval.
 func (c *client) trickle(ctx context.Context, n int) (answer, error) {
 	if c.stop == nil {
 		if err := c.start(ctx); err != nil {
@@ -175,7 +175,7 @@ func (c *client) trickle(ctx context.Context, n int) (answer, error) {
 	return answer{Jobs: n, Took: time.Since(begin), Median: c.done.median()}, err
 }
 
-// handled are the jobs that a worker has handled.
+// handled records the jobs that a worker has handled.
 type handled struct {
 	mu        sync.Mutex
 	first     time.Time

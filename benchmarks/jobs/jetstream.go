@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// jobStream is where NATS has the jobs.
+// jobStream is the JetStream stream and consumer that hold the jobs.
 type jobStream struct {
 	js               jetstream.JetStream
 	stream, consumer string
@@ -34,7 +34,7 @@ func (s jobStream) clear(ctx context.Context) error {
 	return stream.Purge(ctx)
 }
 
-// plain is a work queue with nats.go alone.
+// plain is a work queue that uses only nats.go.
 type plain struct {
 	jobStream
 	url string
@@ -43,9 +43,9 @@ type plain struct {
 
 const (
 	plainSubject = "jobs.invoice"
-	// plainHeartbeat ends a stall of nats.go's Consume, which can miss the moment for its next pull request.
+	// plainHeartbeat recovers from a stall in Consume of nats.go, which can fail to send its next pull request.
 	plainHeartbeat = 500 * time.Millisecond
-	// storedWithin limits how long a batch takes.
+	// storedWithin is the timeout for storing a batch.
 	storedWithin = time.Minute
 )
 
@@ -98,7 +98,7 @@ func (p *plain) sendBatch(ctx context.Context, all []Job) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-late:
-			return fmt.Errorf("%d of %d jobs are stored after %v", i, len(all), storedWithin)
+			return fmt.Errorf("only %d of %d jobs were stored after %v", i, len(all), storedWithin)
 		}
 	}
 	return nil
@@ -122,7 +122,7 @@ func (p *plain) work(ctx context.Context, handle func(Job)) (func() error, error
 		if json.Unmarshal(m.Data(), &j) == nil {
 			handle(j)
 		}
-		_ = m.Ack() // a job without an ack comes again, and is waited for
+		_ = m.Ack() // Without the ack, the job is redelivered, and the benchmark waits for that.
 	}, jetstream.PullHeartbeat(plainHeartbeat))
 	return func() error {
 		defer nc.Close()

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// endWithThis makes the system kill a process with this one. PostgreSQL refuses to run as root, so root is another user in
-// the namespace of the process.
+// endWithThis makes the kernel kill the child when this process exits. PostgreSQL refuses to run as root, so the child
+// gets a user namespace in which root is an ordinary user.
 func endWithThis(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if os.Getuid() == 0 {
@@ -26,7 +26,7 @@ func endWithThis(cmd *exec.Cmd) {
 // tick is the unit of times in /proc/PID/stat.
 const tick = 10 * time.Millisecond
 
-// used returns the processor time and the memory in bytes of processes and their children. Memory that processes share is
+// used returns the CPU time, and the memory in bytes, of the given processes and their children. Shared memory is
 // counted once.
 func used(pids []int) (cpu time.Duration, memory int64, err error) {
 	children := map[int][]int{}
@@ -35,14 +35,14 @@ func used(pids []int) (cpu time.Duration, memory int64, err error) {
 	for _, file := range files {
 		stat, err := os.ReadFile(file)
 		if err != nil {
-			continue // it has ended
+			continue // The process has exited.
 		}
-		// The name of a program is in parentheses and can have spaces.
+		// The program name is in parentheses and can contain spaces.
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 		pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
 		parent, _ := strconv.Atoi(string(fields[1]))
 		children[parent] = append(children[parent], pid)
-		for _, field := range fields[11:15] { // user and system time, of the process and of children that have ended
+		for _, field := range fields[11:15] { // user and system time of the process and of its exited children
 			n, _ := strconv.Atoi(string(field))
 			times[pid] += time.Duration(n) * tick
 		}
@@ -62,7 +62,7 @@ func used(pids []int) (cpu time.Duration, memory int64, err error) {
 func memoryOf(pid int) (int64, error) {
 	rollup, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-		return 0, nil // it has ended
+		return 0, nil // The process has exited.
 	}
 	if err != nil {
 		return 0, err

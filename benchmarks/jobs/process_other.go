@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// endWithThis does nothing on this system: do not run the suite as root.
+// endWithThis does nothing on this platform, so do not run the suite as root.
 func endWithThis(*exec.Cmd) {}
 
-// used is 0: this system is not asked.
+// used returns 0, because resource usage is not measured on this platform.
 func used([]int) (time.Duration, int64, error) { return 0, 0, nil }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// missingError says which program is missing and how to install it.
+// missingError names a missing program and the command that installs it.
 type missingError struct{ program, get string }
 
 func (e *missingError) Error() string { return fmt.Sprintf("there is no %s: %s", e.program, e.get) }
@@ -21,14 +21,14 @@ func find(name, get string) (string, error) {
 	if path, err := exec.LookPath(name); err == nil {
 		return path, nil
 	}
-	paths, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + name) // Debian has its programs only there
+	paths, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + name) // Debian does not put these programs on the PATH.
 	if len(paths) == 0 {
 		return "", &missingError{name, get}
 	}
 	return paths[len(paths)-1], nil
 }
 
-// program is a server that is not written in Go. It runs in a folder of its own.
+// program is an external server that runs in its own temporary directory.
 type program struct {
 	dir string
 	cmd *exec.Cmd
@@ -62,16 +62,16 @@ func (p *program) server(url string) *server {
 	return &server{url: url, pid: p.cmd.Process.Pid, end: p.end}
 }
 
-// failed ends the program. The error has what the program has said.
+// failed stops the program and adds its output to err.
 func (p *program) failed(err error) error {
 	p.end()
 	return fmt.Errorf("%w\n%s", err, p.log.String())
 }
 
-// end ends the program and removes its folder.
+// end stops the program and removes its directory.
 func (p *program) end() {
 	if p.cmd != nil {
-		if p.cmd.Process.Signal(os.Interrupt) != nil { // PostgreSQL ends its own processes
+		if p.cmd.Process.Signal(os.Interrupt) != nil { // SIGINT lets PostgreSQL stop its own child processes.
 			_ = p.cmd.Process.Kill()
 		}
 		_ = p.cmd.Wait()
@@ -79,12 +79,12 @@ func (p *program) end() {
 	_ = os.RemoveAll(p.dir)
 }
 
-// waitAtMost limits how long until waits.
+// waitAtMost is the timeout of until.
 const waitAtMost = time.Minute
 
-var errLate = errors.New("not done")
+var errLate = errors.New("timed out")
 
-// until asks again and again until the answer is true.
+// until polls done until it returns true or an error.
 func until(ctx context.Context, done func() (bool, error)) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitAtMost, fmt.Errorf("%w after %v", errLate, waitAtMost))
 	defer cancel()

@@ -9,7 +9,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-// Job is what every peer stores as JSON: about 200 bytes.
+// Job is the payload that every peer stores, about 200 bytes of JSON.
 type Job struct {
 	Sent     time.Time `json:"sent"`
 	Customer string    `json:"customer"`
@@ -35,34 +35,34 @@ func newJobs(n int) []Job {
 	return all
 }
 
-// queue is a job queue as a program uses it.
+// queue is the application's view of a job queue.
 type queue interface {
 	// send returns when the job is stored.
 	send(ctx context.Context, j Job) error
-	// sendBatch stores many jobs in the fastest way that the peer has.
+	// sendBatch stores many jobs with the peer's fastest method.
 	sendBatch(ctx context.Context, all []Job) error
 	// work handles jobs until stop is called.
 	work(ctx context.Context, handle func(Job)) (stop func() error, err error)
-	// empty tells whether the server knows that all jobs are done.
+	// empty reports whether the server has recorded that all jobs are done.
 	empty(ctx context.Context) (bool, error)
-	// clear removes the jobs that wait.
+	// clear removes the waiting jobs.
 	clear(ctx context.Context) error
 	close()
 }
 
-// peer is one way to have a job queue.
+// peer is one job queue implementation with its settings.
 type peer struct {
 	name string
 	// server is a key of servers.
 	server string
 	open   func(ctx context.Context, url string) (queue, error)
-	// cases are those in which the settings of a tuned peer have an effect; nil is all.
+	// cases lists the cases that the settings of a tuned peer affect. nil means all cases.
 	cases []string
 }
 
 const ours = "ours"
 
-// peers are those that are compared; the first one is ours.
+// peers lists the implementations to compare. Catga comes first.
 var peers = []peer{
 	{name: ours, server: "nats with catga", open: openCatga},
 	{name: "jetstream", server: "nats", open: openJetStream},
@@ -75,7 +75,7 @@ var peers = []peer{
 func peerNamed(name string) (peer, error) {
 	i := slices.IndexFunc(peers, func(p peer) bool { return p.name == name })
 	if i < 0 {
-		return peer{}, fmt.Errorf("no peer %q", name)
+		return peer{}, fmt.Errorf("unknown peer %q", name)
 	}
 	return peers[i], nil
 }
@@ -90,7 +90,8 @@ type server struct {
 // syncEvery is how often servers sync to disk in the cases that do not sync each job.
 const syncEvery = time.Second
 
-// servers start those of the peers. A synced one syncs each job to disk before it acknowledges it.
+// servers holds the functions that start the peers' servers. A synced server syncs each job to disk before
+// acknowledging it.
 var servers = map[string]func(ctx context.Context, synced bool) (*server, error){
 	"nats with catga": startCatga, "nats": startNATS, "postgres": startPostgres, "redis": startRedis,
 }

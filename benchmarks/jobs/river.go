@@ -20,13 +20,13 @@ import (
 type riverQueue struct {
 	tuned  bool
 	pool   *pgxpool.Pool
-	client *river.Client[pgx.Tx] // sends
+	client *river.Client[pgx.Tx] // used only for inserting
 }
 
 func openRiver(tuned bool) func(context.Context, string) (queue, error) {
 	return func(ctx context.Context, url string) (queue, error) {
 		if tuned {
-			url += fmt.Sprintf(" pool_max_conns=%d", manySenders+4) // River itself needs some
+			url += fmt.Sprintf(" pool_max_conns=%d", manySenders+4) // River needs some connections itself.
 		}
 		pool, err := pgxpool.New(ctx, url)
 		if err != nil {
@@ -69,8 +69,8 @@ func (r *riverQueue) work(ctx context.Context, handle func(Job)) (func() error, 
 	workers := river.NewWorkers()
 	river.AddWorker(workers, &riverWorker{handle: handle})
 	cfg := &river.Config{Logger: slog.New(slog.DiscardHandler), Workers: workers}
-	places := 100 // there is no default: as in River's README
-	if r.tuned {  // as the command "river bench" has them
+	places := 100 // River has no default; this is the value in its README.
+	if r.tuned {  // These are the settings of "river bench".
 		places, cfg.FetchCooldown, cfg.FetchPollInterval = 2000, 2*time.Millisecond, 20*time.Millisecond
 	}
 	cfg.Queues = map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: places}}

@@ -10,14 +10,14 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-// side is a peer in one case: its server, and the processes that use it.
+// side is a peer in one case: its server and its client processes.
 type side struct {
 	name      string
 	processes []*bench.Process
-	pids      []int // with the server
+	pids      []int // including the server
 	size      size
-	backlog   int           // the size of the next one
-	median    time.Duration // of the last latencies
+	backlog   int           // size of the next backlog
+	median    time.Duration // median latency of the last sample
 
 	figures []float64
 	jobs    int
@@ -51,7 +51,7 @@ func openSide(p peer, srv *server, processes int, sz size) (*side, error) {
 
 func (s *side) hear(p *bench.Process, a *answer) error {
 	if err := p.Hear(a); err != nil {
-		return fmt.Errorf("the process of %s has ended: %w", s.name, err)
+		return fmt.Errorf("the process of %s has exited: %w", s.name, err)
 	}
 	if a.Err != "" {
 		return errors.New(a.Err)
@@ -59,7 +59,7 @@ func (s *side) hear(p *bench.Process, a *answer) error {
 	return nil
 }
 
-// tell lets the first process carry out an order that is not measured.
+// tell runs a command in the first process without measuring it.
 func (s *side) tell(o order) error {
 	if err := s.processes[0].Tell(o); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (s *side) tell(o order) error {
 	return s.hear(s.processes[0], &answer{})
 }
 
-// measure lets all processes carry out an order at the same time. It returns the jobs per second of all of them.
+// measure runs a command in all processes concurrently, and returns their combined jobs per second.
 func (s *side) measure(o order) (rate float64, err error) {
 	before, _, err := used(s.pids)
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *side) measure(o order) (rate float64, err error) {
 	return rate, err
 }
 
-// forget removes what was measured.
+// forget discards the measurements so far.
 func (s *side) forget() { s.figures, s.jobs, s.cpu, s.memory = nil, 0, 0, 0 }
 
 func (s *side) used() *bench.Used {

@@ -16,22 +16,22 @@ import (
 const (
 	suiteName     = "jobs"
 	defaultRounds = 5
-	// syncedSuffix ends the names of cases in which each job is synced to disk before it is acknowledged.
+	// syncedSuffix marks the cases in which each job is synced to disk before it is acknowledged.
 	syncedSuffix = "_synced"
 )
 
 // Suite is the suite "jobs".
 type Suite struct {
-	// Progress gets a line for each peer that is left out; nil is silent.
+	// Progress receives a line for each peer that is skipped. It may be nil.
 	Progress io.Writer
-	size     size // zero values are defaults
+	size     size // zero values select the defaults
 }
 
-// size is how much a sample does.
+// size is the amount of work in one sample.
 type size struct {
-	sample  time.Duration // how long it takes, about
-	backlog int           // the least jobs of a backlog
-	latency int           // the jobs whose latency is measured
+	sample  time.Duration // approximate duration
+	backlog int           // minimum number of jobs in a backlog
+	latency int           // number of jobs whose latency is measured
 }
 
 // Flags implements bench.Suite.
@@ -66,7 +66,7 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 	return nil
 }
 
-// runAll runs cases on servers that all sync each job, or all do not.
+// runAll runs cases on one set of servers. They all sync each job if suffix is syncedSuffix.
 func (s *Suite) runAll(ctx context.Context, out *bench.Printer, wanted []jobCase, suffix string, rounds int) error {
 	running := map[string]*server{}
 	defer func() {
@@ -101,8 +101,8 @@ func (s *Suite) leaveOut(server string, why error) {
 	}
 }
 
-// compare measures every peer in each round. Each round begins with another one, so a machine that becomes slower is
-// slower for all of them.
+// compare measures every peer in each round. The order rotates, so that a machine that slows down affects all peers
+// equally.
 func (s *Suite) compare(ctx context.Context, out *bench.Printer, c jobCase, suffix string, running map[string]*server, rounds int) error {
 	var sides []*side
 	defer func() {
@@ -124,7 +124,7 @@ func (s *Suite) compare(ctx context.Context, out *bench.Printer, c jobCase, suff
 	for round := range rounds + 1 {
 		for i := range sides {
 			side := sides[(i+round)%len(sides)]
-			if round == 1 { // the first one warms up
+			if round == 1 { // The first round is a warm-up.
 				side.forget()
 			}
 			figure, err := c.sample(side)

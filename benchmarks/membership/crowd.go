@@ -17,26 +17,24 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// atOnce is how many members of one process connect and join at the same time,
-// unless the crowd says otherwise.
+// atOnce is the default number of members in one process that connect and join concurrently.
 const atOnce = 256
 
-// joinLimit is how long each of many may take to join, on average.
+// joinLimit is the average time per member that a large crowd may take to join.
 const joinLimit = 60 * time.Millisecond
 
-// member is one node: a connection of its own and its part in the registry.
+// member is one node, with its own connection and registry.
 type member struct {
 	id  string
 	nc  *nats.Conn
 	reg *kvregistry.Registry
 
-	// alive is how many members it has heard of that are there, and heard holds a
-	// token when that has changed.
+	// alive counts the live members according to the events so far. heard receives a signal when it changes.
 	alive atomic.Int64
 	heard chan struct{}
 }
 
-// count takes what the member was told.
+// count updates m.alive from membership events.
 func (m *member) count(events []kvregistry.Event) {
 	for _, e := range events {
 		switch e.Kind {
@@ -52,39 +50,39 @@ func (m *member) count(events []kvregistry.Event) {
 	}
 }
 
-// hears waits until the member has heard of n members that are there.
+// hears waits until the events add up to n live members.
 func (m *member) hears(ctx context.Context, n int) error {
 	for m.alive.Load() != int64(n) {
 		select {
 		case <-m.heard:
 		case <-ctx.Done():
-			return fmt.Errorf("%s has heard of %d members, not of %d: %w", m.id, m.alive.Load(), n, context.Cause(ctx))
+			return fmt.Errorf("%s counts %d members instead of %d: %w", m.id, m.alive.Load(), n, context.Cause(ctx))
 		}
 	}
 	return nil
 }
 
-// crowd is many members in one process.
+// crowd is a set of members in one process.
 type crowd struct {
 	cluster, url string
-	// atOnce is how many connect and join at the same time; 0 is the default.
+	// atOnce limits how many members connect and join concurrently. 0 selects the default.
 	atOnce int
-	// progress is told how many have joined, now and then; nil where nobody asks.
+	// progress is called after every 1,000 joins. It may be nil.
 	progress func(n int64)
-	// deaths hears of every loss; nil where nobody counts.
+	// deaths records every lost member. It may be nil.
 	deaths *deaths
-	// ended says that the members go away and may hear anything of each other.
+	// ended is set during shutdown, when members may see each other as lost.
 	ended atomic.Bool
 
 	mu      sync.Mutex
 	members []*member
 }
 
-// join adds members, all at once, and returns when each is one.
+// join adds members concurrently and returns once all have joined.
 func (c *crowd) join(ctx context.Context, ids []string) error {
 	ctx, cancel := context.WithTimeout(ctx, max(limit, time.Duration(len(ids))*joinLimit))
 	defer cancel()
-	// The first failure ends the others.
+	// The first failure cancels the other joins.
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var (
@@ -109,7 +107,7 @@ func (c *crowd) join(ctx context.Context, ids []string) error {
 	return context.Cause(ctx)
 }
 
-// add connects one member through url and has it join.
+// add connects one member to url and joins it to the cluster.
 func (c *crowd) add(ctx context.Context, url, id string) (*member, error) {
 	m, err := c.dial(ctx, url, id)
 	if err != nil {
@@ -121,7 +119,7 @@ func (c *crowd) add(ctx context.Context, url, id string) (*member, error) {
 	return m, nil
 }
 
-// dial connects one member that has yet to join.
+// dial connects one member without joining.
 func (c *crowd) dial(ctx context.Context, url, id string) (*member, error) {
 	nc, err := natsconn.Connect(ctx, url, nats.Name(id))
 	if err != nil {
@@ -160,7 +158,7 @@ func (c *crowd) all() []*member {
 	return slices.Clone(c.members)
 }
 
-// watch has every member wait until ok holds for it.
+// watch waits in the background until ok returns true for every member.
 func (c *crowd) watch(ctx context.Context, ok func(m *member, v kvregistry.View) bool) *sighting {
 	var watchers []func(context.Context) error
 	for _, m := range c.all() {
@@ -174,9 +172,8 @@ func (c *crowd) watch(ctx context.Context, ok func(m *member, v kvregistry.View)
 	return watchFor(ctx, watchers)
 }
 
-// see has every member wait until it shows n members and is
-// not stale. Nobody looks at a view before its member has heard of as many: a
-// thousand that read a thousand views for each change measure the reading.
+// see waits in the background until every member has a fresh view with n members. A view is read only once the member's
+// events add up to n, because reading a thousand views after each change would dominate the measurement.
 func (c *crowd) see(ctx context.Context, n int) *sighting {
 	var watchers []func(context.Context) error
 	for _, m := range c.all() {
@@ -185,7 +182,7 @@ func (c *crowd) see(ctx context.Context, n int) *sighting {
 				if err := m.hears(ctx, n); err != nil {
 					return err
 				}
-				// What it has heard is shown next.
+				// The view is published after the events.
 				all := false
 				if err := m.reg.Wait(ctx, func(v kvregistry.View) bool {
 					all = everybody(n)(m, v)
@@ -204,9 +201,8 @@ func (c *crowd) see(ctx context.Context, n int) *sighting {
 
 var errStale = errors.New("a view is stale")
 
-// truth returns what is wrong with the views: each must show exactly the
-// members of this crowd in their present incarnations, and others, which may
-// have joined again since.
+// truth returns an error unless every view shows exactly the members of this crowd, in their current incarnations, and
+// others. Those in others may have rejoined since.
 func (c *crowd) truth(others map[string]uint64) error {
 	c.mu.Lock()
 	want := make(map[string]uint64, len(c.members)+len(others))
@@ -218,24 +214,24 @@ func (c *crowd) truth(others map[string]uint64) error {
 	for _, m := range c.all() {
 		v := m.reg.View()
 		if v.Stale {
-			return fmt.Errorf("%w: that of %s", errStale, m.id)
+			return fmt.Errorf("%w: member %s", errStale, m.id)
 		}
 		if len(v.Members) != len(want) {
-			return fmt.Errorf("%s sees %d members, there are %d", m.id, len(v.Members), len(want))
+			return fmt.Errorf("%s sees %d members instead of %d", m.id, len(v.Members), len(want))
 		}
 		for _, o := range v.Members {
 			if since, ok := others[o.ID]; ok && o.Incarnation > since {
 				continue
 			}
 			if want[o.ID] != o.Incarnation {
-				return fmt.Errorf("%s sees %s in incarnation %d, it is %d", m.id, o.ID, o.Incarnation, want[o.ID])
+				return fmt.Errorf("%s sees %s in incarnation %d instead of %d", m.id, o.ID, o.Incarnation, want[o.ID])
 			}
 		}
 	}
 	return nil
 }
 
-// lost is how many connections of members were lost.
+// lost returns how often members have lost their connection.
 func (c *crowd) lost() (n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,7 +244,7 @@ func (c *crowd) lost() (n uint64) {
 	return n
 }
 
-// remove has one member say goodbye and closes its connection.
+// remove closes one member, which announces its departure, and then its connection.
 func (c *crowd) remove(m *member) {
 	c.mu.Lock()
 	for i, o := range c.members {
@@ -262,8 +258,7 @@ func (c *crowd) remove(m *member) {
 	m.nc.Close()
 }
 
-// close ends all members. There is nobody left to say goodbye to: their
-// connections are closed first.
+// close stops all members. It closes the connections first, because no member remains to be notified.
 func (c *crowd) close() {
 	c.ended.Store(true)
 	c.mu.Lock()
@@ -278,13 +273,13 @@ func (c *crowd) close() {
 	wg.Wait()
 }
 
-// is tells whether the view shows the node alive in a later incarnation than after.
+// is reports whether the view shows the node alive, with an incarnation greater than after.
 func is(v kvregistry.View, id string, after uint64) bool {
 	m, ok := v.Member(id)
 	return ok && m.State != kvregistry.Offline && m.Incarnation > after
 }
 
-// gone tells whether the view shows the end of the node's incarnation, or a later one.
+// gone reports whether the view shows that the incarnation of the node has ended or was replaced.
 func gone(v kvregistry.View, id string, incarnation uint64) bool {
 	m, ok := v.Member(id)
 	return ok && (m.Incarnation > incarnation || m.Incarnation == incarnation && m.State == kvregistry.Offline)

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// deaths counts members that were declared dead while they lived.
+// deaths counts false positives: live members that were declared dead.
 type deaths struct {
 	progress io.Writer
 
@@ -19,7 +19,7 @@ func newDeaths(progress io.Writer) *deaths {
 	return &deaths{progress: progress, expected: map[string]bool{}, wrong: map[string]bool{}}
 }
 
-// expect says that these may be declared dead from now on.
+// expect allows the members to be declared dead from now on.
 func (d *deaths) expect(ids ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -28,7 +28,7 @@ func (d *deaths) expect(ids ...string) {
 	}
 }
 
-// back says that these live again.
+// back undoes expect.
 func (d *deaths) back(ids ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -37,7 +37,7 @@ func (d *deaths) back(ids ...string) {
 	}
 }
 
-// told takes what a member was told: that one life of a node is over.
+// told records that member by has seen one incarnation of a node declared dead.
 func (d *deaths) told(by, id, life, reason string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -45,10 +45,10 @@ func (d *deaths) told(by, id, life, reason string) {
 		return
 	}
 	d.wrong[life] = true
-	fmt.Fprintf(d.progress, "FALSE DEATH: %s heard that %s is dead (%s)\n", by, life, reason)
+	fmt.Fprintf(d.progress, "FALSE DEATH: %s saw %s declared dead (%s)\n", by, life, reason)
 }
 
-// count is how many there were.
+// count returns the number of false positives.
 func (d *deaths) count() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,9 +1,7 @@
-// Package membership measures how fast the members of a cluster agree on who
-// is there: ours over NATS, and hashicorp/memberlist in the same run with the
-// same faults.
+// Package membership is the benchmark suite "membership". It measures how quickly the members of a cluster converge
+// after a change, for Catga and for hashicorp/memberlist, in the same run and under the same faults.
 //
-// The members that watch are many in one process, each with a connection of
-// its own. What is killed or stopped is a process of its own, so SIGKILL and
-// SIGSTOP are what they are in life. All times are from the moment of the cause
-// until the last of the watchers shows its effect in its view.
+// The observing members share one process, and each has its own connection. A member that is killed or suspended has
+// its own process, so SIGKILL and SIGSTOP are real. Every time is measured from the cause until the last observer shows
+// the effect in its view.
 package membership

@@ -2,5 +2,5 @@
 
 package membership
 
-// filesFor does nothing here: there is no such limit.
+// filesFor does nothing, because this platform has no limit on open files.
 func filesFor(int) error { return nil }

@@ -11,11 +11,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// errCut is what dialling through a link that is cut ends with.
+// errCut is the error for dialing through a link that is cut.
 var errCut = errors.New("the link is cut")
 
-// link is memberlist's own transport with a switch: while it is cut, packets
-// are lost in both directions and no connection is made.
+// link wraps the transport of memberlist to simulate a network partition. While it is cut, it drops packets in both
+// directions and refuses connections.
 type link struct {
 	*memberlist.NetTransport
 	isCut   atomic.Bool
@@ -25,13 +25,13 @@ type link struct {
 	wg      sync.WaitGroup
 }
 
-// newLink makes the transport that memberlist would make for cfg, and sets it.
+// newLink wraps the transport that memberlist would create for cfg, and installs it in cfg.
 func newLink(cfg *memberlist.Config) (*link, error) {
 	var (
 		inner *memberlist.NetTransport
 		err   error
 	)
-	// A free port of TCP need not be one of UDP.
+	// A port that is free for TCP may be in use for UDP.
 	for range 10 {
 		inner, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{
 			BindAddrs: []string{cfg.BindAddr}, BindPort: cfg.BindPort, Logger: log.New(cfg.LogOutput, "", 0),

@@ -13,18 +13,17 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// ours is a cluster of this library: n-1 members in this process, and the
-// member that a case is about.
+// ours is a Catga cluster: n-1 members in this process, and the member under test.
 type ours struct {
 	servers *bench.Servers
 	n       int
 	deaths  *deaths
 	crowd   *crowd
-	// formed counts clusters and subjects: each has a name of its own.
+	// formed and subjects count clusters and members under test, so that each gets a unique name.
 	formed, subjects int
 }
 
-// names returns n ids.
+// names returns n IDs.
 func names(prefix string, n int) []string {
 	ids := make([]string, n)
 	for i := range ids {
@@ -33,12 +32,12 @@ func names(prefix string, n int) []string {
 	return ids
 }
 
-// everybody tells whether a view shows n members and is not stale.
+// everybody returns a condition that holds for a fresh view with n members.
 func everybody(n int) func(*member, kvregistry.View) bool {
 	return func(_ *member, v kvregistry.View) bool { return len(v.Members) == n && !v.Stale }
 }
 
-// newCrowd returns the members-to-be of another cluster.
+// newCrowd returns an empty crowd for a new cluster.
 func (o *ours) newCrowd() *crowd {
 	o.formed++
 	return &crowd{cluster: fmt.Sprintf("bench%d-%d", o.n, o.formed), url: o.servers.URL(), deaths: o.deaths}
@@ -52,7 +51,7 @@ func (o *ours) form(ctx context.Context, rounds int) (m measured, err error) {
 		}
 		m.samples = append(m.samples, took)
 	}
-	m.note = "all connect and join at once, buckets made"
+	m.note = "all members connect and join concurrently, including bucket creation"
 	return m, nil
 }
 
@@ -84,7 +83,7 @@ func (o *ours) churn(ctx context.Context, rounds int) (join, update, leave measu
 			return join, update, leave, err
 		}
 	}
-	join.note, update.note, leave.note = "from the call of Join", "from the call of SetMetadata", "from the call of Leave"
+	join.note, update.note, leave.note = "from calling Join", "from calling SetMetadata", "from calling Leave"
 	return join, update, leave, nil
 }
 
@@ -122,13 +121,13 @@ func (o *ours) churnOne(ctx context.Context, join, update, leave *measured) erro
 	})
 }
 
-// name returns an id that was not used before.
+// name returns an unused ID.
 func (o *ours) name(prefix string) string {
 	o.subjects++
 	return fmt.Sprintf("%s%d", prefix, o.subjects)
 }
 
-// begin starts a process with one member and returns when all see it.
+// begin starts a process with one member and waits until all others see it.
 func (o *ours) begin(ctx context.Context, id string) (*subject, error) {
 	s, err := launch(joinOrder{URL: o.servers.URL(), Cluster: o.crowd.cluster, IDs: []string{id}})
 	if err != nil {
@@ -142,7 +141,7 @@ func (o *ours) begin(ctx context.Context, id string) (*subject, error) {
 		s.kill()
 		return nil, err
 	}
-	// Not in step with the rounds of the pings.
+	// A random delay keeps the fault out of phase with the probes.
 	if err := pause(ctx, rand.N(time.Second)); err != nil {
 		s.kill()
 		return nil, err
@@ -150,12 +149,12 @@ func (o *ours) begin(ctx context.Context, id string) (*subject, error) {
 	return s, nil
 }
 
-// seen waits until all see the node in a later incarnation than after.
+// seen watches for all members to see the node with an incarnation greater than after.
 func (o *ours) seen(ctx context.Context, id string, after uint64) *sighting {
 	return o.crowd.watch(ctx, func(_ *member, v kvregistry.View) bool { return is(v, id, after) })
 }
 
-// gone waits until all see the end of the subject's incarnation.
+// gone watches for all members to see that the subject's incarnation has ended.
 func (o *ours) gone(ctx context.Context, s *subject) *sighting {
 	id := s.ids[0]
 	incarnation := s.incarnations[id]
@@ -190,7 +189,7 @@ func (o *ours) hang(ctx context.Context, rounds int) (m measured, err error) {
 		return m, err
 	}
 	defer s.kill()
-	defer o.deaths.expect(id) // it is killed in the end
+	defer o.deaths.expect(id) // It is killed on return.
 	var backs []float64
 	for range rounds {
 		o.deaths.expect(id)
@@ -257,7 +256,7 @@ func (o *ours) restart(ctx context.Context, rounds int) (m measured, err error) 
 			return m, err
 		}
 	}
-	m.note = "SIGKILL, and a new process under the same name at once, its start included"
+	m.note = "SIGKILL and immediate restart with the same ID, including process startup"
 	return m, nil
 }
 
@@ -304,11 +303,11 @@ func (o *ours) rejoin(ctx context.Context, seconds float64) (m measured, err err
 	var again []*sighting
 	for _, c := range members {
 		if !gone(v, c.id, before[c.id]) {
-			return m, errors.New("a member that is cut off was not lost: cut it for longer")
+			return m, errors.New("a partitioned member was not declared dead: increase -cut")
 		}
 		again = append(again, o.crowd.watch(ctx, func(w *member, v kvregistry.View) bool {
 			if w != c && before[w.id] != 0 {
-				return true // another one that is cut off has its own sample
+				return true // Each partitioned member has its own sample.
 			}
 			return is(v, c.id, before[c.id]) && (w != c || len(v.Members) == o.n-1+len(members) && !v.Stale)
 		}))
@@ -324,7 +323,7 @@ func (o *ours) rejoin(ctx context.Context, seconds float64) (m measured, err err
 		}
 		m.samples = append(m.samples, took)
 	}
-	m.note = fmt.Sprintf("%d cut off for %.0f s, from the moment that the link is whole again", len(members), seconds)
+	m.note = fmt.Sprintf("%d members partitioned for %.0f s; from the moment the partition heals", len(members), seconds)
 	return m, nil
 }
 

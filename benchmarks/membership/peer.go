@@ -11,22 +11,22 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// peer is a member of memberlist, with its LAN defaults and nothing else.
+// peer is a memberlist member with the default LAN configuration.
 type peer struct {
 	name string
 	list *memberlist.Memberlist
 	link *link
-	// deaths hears of every loss; nil where nobody counts.
+	// deaths records every lost member. It may be nil.
 	deaths *deaths
 
 	mu      sync.Mutex
 	ended   bool
 	meta    string
-	online  map[string]string // the living by name, with their metadata
+	online  map[string]string // metadata of the live members, by name
 	changed chan struct{}     // closed and replaced when online changes
 }
 
-// newPeer makes a member that has yet to join. Port 0 is a free one.
+// newPeer creates a member without joining. Port 0 selects a free port.
 func newPeer(name, meta string, port int, d *deaths) (*peer, error) {
 	p := &peer{name: name, meta: meta, deaths: d, online: map[string]string{}, changed: make(chan struct{})}
 	cfg := memberlist.DefaultLANConfig()
@@ -43,10 +43,10 @@ func newPeer(name, meta string, port int, d *deaths) (*peer, error) {
 	return p, nil
 }
 
-// address is where others reach it.
+// address returns the address at which other members reach p.
 func (p *peer) address() string { return p.list.LocalNode().Address() }
 
-// wait returns nil as soon as ok holds for who is online.
+// wait blocks until ok returns true for the live members.
 func (p *peer) wait(ctx context.Context, ok func(online map[string]string) bool) error {
 	for {
 		p.mu.Lock()
@@ -63,7 +63,7 @@ func (p *peer) wait(ctx context.Context, ok func(online map[string]string) bool)
 	}
 }
 
-// update changes its metadata for all.
+// update changes the metadata of p and broadcasts the change.
 func (p *peer) update(meta string) error {
 	p.mu.Lock()
 	p.meta = meta
@@ -71,7 +71,7 @@ func (p *peer) update(meta string) error {
 	return p.list.UpdateNode(10 * time.Second)
 }
 
-// close ends it without a goodbye.
+// close stops p without announcing its departure.
 func (p *peer) close() {
 	p.mu.Lock()
 	p.ended = true
@@ -79,7 +79,7 @@ func (p *peer) close() {
 	_ = p.list.Shutdown()
 }
 
-// set notes that a member is online with meta, or that it is not.
+// set records whether a member is online, and its metadata.
 func (p *peer) set(name, meta string, online bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,15 +95,14 @@ func (p *peer) set(name, meta string, online bool) {
 	p.changed = make(chan struct{})
 }
 
-// eventDelegate takes what memberlist tells. NotifyLeave is the same for who left
-// and for who died.
+// eventDelegate receives the events of memberlist. NotifyLeave does not distinguish a graceful leave from a failure.
 type eventDelegate struct{ p *peer }
 
 func (e eventDelegate) NotifyJoin(n *memberlist.Node)   { e.p.set(n.Name, string(n.Meta), true) }
 func (e eventDelegate) NotifyUpdate(n *memberlist.Node) { e.p.set(n.Name, string(n.Meta), true) }
 func (e eventDelegate) NotifyLeave(n *memberlist.Node)  { e.p.set(n.Name, "", false) }
 
-// delegate gives memberlist the metadata, and has no messages of its own.
+// delegate supplies the metadata to memberlist. It sends no messages.
 type delegate struct{ p *peer }
 
 func (d delegate) NodeMeta(int) []byte {

@@ -11,8 +11,7 @@ import (
 
 var rolePeer = bench.AddRole("memberlist", bePeer)
 
-// peerSubject is a process with one member of memberlist, which can be killed
-// or stopped.
+// peerSubject is a process with one memberlist member, which can be killed or suspended.
 type peerSubject struct {
 	proc *bench.Process
 	name string
@@ -29,7 +28,7 @@ type peerAnswer struct {
 	Err  string
 }
 
-// launchPeer starts a process whose member joins at once; it does not wait for it.
+// launchPeer starts a process whose member joins immediately. It does not wait for the join.
 func launchPeer(order peerOrder) (*peerSubject, error) {
 	proc, err := bench.StartRole(rolePeer)
 	if err != nil {
@@ -56,14 +55,14 @@ func (s *peerSubject) joined() error {
 	return nil
 }
 
-// kill is SIGKILL.
+// kill sends SIGKILL.
 func (s *peerSubject) kill() {
 	if s != nil {
 		s.proc.Kill()
 	}
 }
 
-// bePeer is the process of a peerSubject.
+// bePeer is the main function of a peerSubject.
 func bePeer(_ context.Context, in *json.Decoder, out *json.Encoder) error {
 	var order peerOrder
 	if err := in.Decode(&order); err != nil {

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// proxy stands between a member and its server. While it is cut nothing
-// passes, as if every packet were lost; the sockets of both ends stay open.
+// proxy simulates a network partition between a member and its server. While it is cut, it forwards nothing, but the
+// sockets on both sides stay open.
 type proxy struct {
 	target string
 	lis    net.Listener
@@ -19,7 +19,7 @@ type proxy struct {
 	flow  chan struct{} // closed while bytes may pass
 }
 
-// newProxy starts a proxy in front of the server at a nats:// url.
+// newProxy starts a proxy for the server at a nats:// URL.
 func newProxy(server string) (*proxy, error) {
 	u, err := url.Parse(server)
 	if err != nil {
@@ -37,14 +37,14 @@ func newProxy(server string) (*proxy, error) {
 
 func (p *proxy) url() string { return "nats://" + p.lis.Addr().String() }
 
-// cut lets nothing pass from now on.
+// cut stops forwarding.
 func (p *proxy) cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.flow = make(chan struct{})
 }
 
-// heal lets pass what waits and what comes.
+// heal resumes forwarding, starting with the buffered data.
 func (p *proxy) heal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,15 +14,14 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// crashed is how many members of one process are gone at once.
+// crashed is the number of members that are lost together when their process is killed.
 const crashed = 100
 
-// settle is how long a cluster is left alone before it is called idle, but no
-// longer than it is then watched.
+// settle is how long a cluster rests before it counts as idle. The value of -idle caps it.
 const settle = 15 * time.Second
 
-// scale measures a whole cluster: how it forms, what it costs while nothing
-// happens, and how it takes the loss of many and of its server.
+// scale measures a whole cluster: its formation, its idle cost, and its recovery from a mass crash and from a server
+// restart.
 func (r *run) scale() error {
 	whole := []string{"crash_100_seen_by_all", "restart_all_true_again", "idle_cpu_cores", "server_mb", "msgs_per_s"}
 	form := r.opts.Wants("form") && r.n >= manyNodes
@@ -38,12 +37,12 @@ func (r *run) scale() error {
 			c.close()
 		}
 	}()
-	// A process has one view, not a thousand: what the collector spends on all of
-	// them is no cost of a member.
+	// A real process holds one view, not a thousand, so collecting the garbage of all of them is an artifact of the
+	// simulation.
 	defer debug.SetGCPercent(debug.SetGCPercent(manyViewsGC))
 	rounds := 1
 	if form && r.n < 500 {
-		rounds = r.rounds() // it takes less than a second
+		rounds = r.rounds() // A round takes less than a second.
 	}
 	for i := range rounds {
 		if c != nil {
@@ -57,7 +56,7 @@ func (r *run) scale() error {
 		formed.samples = append(formed.samples, took)
 	}
 	if form {
-		formed.note = fmt.Sprintf("buckets made, %d at a time connect and join; every view true", min(*r.atOnce, r.n))
+		formed.note = fmt.Sprintf("%d members connect and join at a time, including bucket creation; until every view is correct", min(*r.atOnce, r.n))
 		r.print("form", "s", formed, measured{})
 	}
 	for _, f := range []func(*crowd) error{r.idleScale, r.crashScale, r.restartScale} {
@@ -68,17 +67,17 @@ func (r *run) scale() error {
 	return nil
 }
 
-// manyViewsGC is how much the heap may grow between two collections, in percent.
+// manyViewsGC is the GOGC value while this process holds many views.
 const manyViewsGC = 400
 
-// phase is a part of a run whose use of the processor is told.
+// phase is a part of a run whose CPU time is reported.
 type phase struct {
 	r       *run
 	own     time.Duration
 	servers bench.Usage
 }
 
-// begin begins a phase, and a profile of the servers if there is to be one.
+// begin starts a phase, and a server profile if -serverprofile is set.
 func (r *run) begin(name string) (*phase, error) {
 	if *r.profile != "" {
 		if err := r.at.Profile(fmt.Sprintf("%s.%d.%s", *r.profile, r.n, name)); err != nil {
@@ -89,17 +88,17 @@ func (r *run) begin(name string) (*phase, error) {
 	return &phase{r: r, own: bench.ProcessorTime(), servers: u}, err
 }
 
-// used says what has been used since the phase began.
+// used describes the CPU time since the start of the phase.
 func (p *phase) used() string {
 	own := bench.ProcessorTime() - p.own
 	u, err := p.r.at.Usage()
 	if err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("%.1f s of processor here, %.1f s in the servers", own.Seconds(), (u.CPU - p.servers.CPU).Seconds())
+	return fmt.Sprintf("%.1f s of CPU in this process, %.1f s in the servers", own.Seconds(), (u.CPU - p.servers.CPU).Seconds())
 }
 
-// end ends the phase and says what it has used.
+// end finishes the phase and describes its CPU time.
 func (p *phase) end() string {
 	used := p.used()
 	if *p.r.profile != "" {
@@ -121,7 +120,7 @@ func (r *run) formScale(c *crowd) (float64, error) {
 		r.say("%d have joined after %.1f s, %d connections were lost; %s", n, time.Since(start).Seconds(), c.lost(), phase.used())
 	}
 	if err := c.join(r.ctx, names("n", r.n)); err != nil {
-		return 0, fmt.Errorf("%w after %.0f s, when %d of %d had begun and %d connections were lost; %s", err, time.Since(start).Seconds(), len(c.members), r.n, c.lost(), phase.end())
+		return 0, fmt.Errorf("%w after %.0f s, when %d of %d had started and %d connections were lost; %s", err, time.Since(start).Seconds(), len(c.members), r.n, c.lost(), phase.end())
 	}
 	joined := time.Since(start).Seconds()
 	took, err := c.see(r.ctx, r.n).since(start)
@@ -135,7 +134,7 @@ func (r *run) formScale(c *crowd) (float64, error) {
 	return took, nil
 }
 
-// idleScale measures what the cluster costs while nothing happens.
+// idleScale measures the cost of an idle cluster.
 func (r *run) idleScale(c *crowd) error {
 	if !r.opts.Wants("idle_cpu_cores") && !r.opts.Wants("server_mb") && !r.opts.Wants("msgs_per_s") {
 		return nil
@@ -170,7 +169,7 @@ func (r *run) idleScale(c *crowd) error {
 	return c.truth(nil)
 }
 
-// crashScale has a process with 100 further members join and kills it.
+// crashScale starts a process with 100 additional members and kills it.
 func (r *run) crashScale(c *crowd) error {
 	if !r.opts.Wants("crash_100_seen_by_all") {
 		return nil
@@ -187,7 +186,7 @@ func (r *run) crashScale(c *crowd) error {
 		}
 		m.samples = append(m.samples, took)
 	}
-	m.note = fmt.Sprintf("SIGKILL of a process with %d more members; every view of the other %d true again", crashed, r.n)
+	m.note = fmt.Sprintf("SIGKILL of a process with %d more members; until the views of the other %d are correct", crashed, r.n)
 	r.print("crash_100_seen_by_all", "s", m, measured{})
 	return nil
 }
@@ -212,7 +211,7 @@ func (r *run) crashOnce(c *crowd, prefix string) (float64, error) {
 		return 0, err
 	}
 	r.deaths.expect(slices.Collect(maps.Keys(s.incarnations))...)
-	runtime.GC() // as a benchmark of the standard library does: the garbage is of the joining
+	runtime.GC() // As in testing.B, the garbage of the setup is not measured.
 	phase, err := r.begin("crash")
 	if err != nil {
 		return 0, err
@@ -228,10 +227,10 @@ func (r *run) crashOnce(c *crowd, prefix string) (float64, error) {
 	return took, c.truth(nil)
 }
 
-// lookAgain is the pause after a look at all views that found one stale.
+// lookAgain is the delay before checking the views again after one was stale.
 const lookAgain = 100 * time.Millisecond
 
-// restartScale kills the servers and starts them again at once.
+// restartScale kills the servers and restarts them immediately.
 func (r *run) restartScale(c *crowd) error {
 	if !r.opts.Wants("restart_all_true_again") {
 		return nil
@@ -246,9 +245,9 @@ func (r *run) restartScale(c *crowd) error {
 		if err != nil {
 			return fmt.Errorf("restart_all_true_again: %w", err)
 		}
-		r.say("all true again %.3f s after the SIGKILL of the server", took)
+		r.say("all views correct %.3f s after the SIGKILL of the server", took)
 		m.samples = append(m.samples, took)
-		m.note = fmt.Sprintf("from SIGKILL of the server, started again at once on its files and healthy after %.2f s, until every view is fresh and true at once", healthy)
+		m.note = fmt.Sprintf("from SIGKILL of the server, which restarts immediately and is healthy after %.2f s, until all views are fresh and correct", healthy)
 	}
 	r.print("restart_all_true_again", "s", m, measured{})
 	return nil
@@ -271,10 +270,10 @@ func (r *run) restartOnce(c *crowd) (took, healthy float64, err error) {
 		return 0, 0, err
 	}
 	healthy = time.Since(start).Seconds()
-	// A view that was fresh may be stale again while thousands still reconnect:
-	// what counts is when all are fresh and true at once.
+	// A fresh view can become stale again while thousands of members reconnect, so all views must be fresh and correct
+	// at the same time.
 	for {
-		// A view is published when it gets fresh, which is after the reconnect.
+		// A view is published when it becomes fresh, which follows the reconnect.
 		took, err = c.watch(ctx, func(m *member, v kvregistry.View) bool {
 			return m.nc.Stats().Reconnects > before[m] && !v.Stale && len(v.Members) == r.n
 		}).since(start)
@@ -284,7 +283,7 @@ func (r *run) restartOnce(c *crowd) (took, healthy float64, err error) {
 		if err = c.truth(nil); !errors.Is(err, errStale) {
 			return took, healthy, err
 		}
-		r.say("after %.3f s, but by now %v", took, err)
+		r.say("all views were fresh after %.3f s, but then: %v", took, err)
 		if err := pause(ctx, lookAgain); err != nil {
 			return 0, 0, err
 		}

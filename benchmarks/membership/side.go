@@ -2,19 +2,18 @@ package membership
 
 import "context"
 
-// measured is what a case measured on one side.
+// measured holds the samples of one side in one case.
 type measured struct {
 	samples []float64
-	// note is what a reader must know.
+	// note explains how to interpret the samples.
 	note string
 }
 
-// side is one of the two that are measured: a cluster of n members, one of
-// which comes and goes.
+// side is one of the two implementations: a cluster of n members, one of which joins, leaves and fails.
 type side interface {
-	// form measures whole clusters from nothing.
+	// form measures the formation of new clusters.
 	form(ctx context.Context, rounds int) (measured, error)
-	// start makes the cluster of the other cases.
+	// start creates the cluster for the other cases.
 	start(ctx context.Context) error
 	// churn measures a member that joins, updates its metadata and leaves.
 	churn(ctx context.Context, rounds int) (join, update, leave measured, err error)
@@ -22,7 +21,7 @@ type side interface {
 	hang(ctx context.Context, rounds int) (measured, error)
 	restart(ctx context.Context, rounds int) (measured, error)
 	rejoin(ctx context.Context, seconds float64) (measured, error)
-	// falseDeaths is how many members were declared dead that lived.
+	// falseDeaths returns the number of live members that were declared dead.
 	falseDeaths() int
 	close()
 }

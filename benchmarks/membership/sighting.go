@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// limit bounds how long anything is waited for that should come.
+// limit is the timeout for every expected event.
 const limit = 3 * time.Minute
 
-// sighting is when each of several watchers has seen something.
+// sighting records when the last of several watchers observes an event.
 type sighting struct {
 	wg sync.WaitGroup
 
@@ -18,7 +18,7 @@ type sighting struct {
 	err  error
 }
 
-// watchFor has every watcher wait for something, from now on.
+// watchFor starts the watchers in the background.
 func watchFor(ctx context.Context, watchers []func(context.Context) error) *sighting {
 	s := &sighting{}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -43,7 +43,7 @@ func watchFor(ctx context.Context, watchers []func(context.Context) error) *sigh
 	return s
 }
 
-// since returns the seconds from start until the last watcher had seen it.
+// since waits for all watchers and returns the seconds from start until the last one finished.
 func (s *sighting) since(start time.Time) (float64, error) {
 	s.wg.Wait()
 	s.mu.Lock()
@@ -51,13 +51,13 @@ func (s *sighting) since(start time.Time) (float64, error) {
 	return s.last.Sub(start).Seconds(), s.err
 }
 
-// seen waits until all have seen it.
+// seen waits for all watchers.
 func (s *sighting) seen() error {
 	_, err := s.since(time.Time{})
 	return err
 }
 
-// pause waits for d, or for the end of ctx.
+// pause waits for d, or until ctx is done.
 func pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// small measures the cases of one member that comes or goes, beside memberlist.
+// small runs the cases in which a single member changes, and compares them with memberlist.
 func (r *run) small() error {
 	var wanted []string
 	for name := range strings.SplitSeq(smallCases, ",") {
@@ -55,11 +55,10 @@ func (r *run) small() error {
 	return nil
 }
 
-// theirRounds bounds the rounds of what takes memberlist about a second.
+// theirRounds caps the rounds of the cases that take memberlist about a second.
 func (r *run) theirRounds() int { return min(r.rounds(), 10) }
 
-// form has each side form clusters, one side after the other: it takes all the
-// processor that there is.
+// form measures cluster formation. The sides run sequentially, because each saturates the CPU.
 func (r *run) form(sides []side) error {
 	results := make([]measured, 2)
 	for i, s := range sides {
@@ -72,8 +71,8 @@ func (r *run) form(sides []side) error {
 	return nil
 }
 
-// churn measures join, update and leave, one side after the other: ours takes
-// milliseconds.
+// churn measures join, update and leave. The sides run sequentially, because Catga's times are only milliseconds and
+// easily disturbed.
 func (r *run) churn(sides []side, wanted []string) error {
 	names := []string{"join_seen_by_all", "update_seen_by_all", "leave_seen_by_all"}
 	if !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(wanted, name) }) {
@@ -96,8 +95,8 @@ func (r *run) churn(sides []side, wanted []string) error {
 	return nil
 }
 
-// faults measures what happens to a process of its own, both sides at the same
-// time: they are seconds apart in speed and take little of the processor.
+// faults runs the cases in which a member fails. The sides run concurrently, because they use little CPU and their
+// results are seconds apart.
 func (r *run) faults(sides []side, wanted []string) error {
 	slow := *r.slow
 	for _, c := range []struct {

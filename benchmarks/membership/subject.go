@@ -11,12 +11,11 @@ import (
 
 var roleMembers = bench.AddRole("members", beMembers)
 
-// subject is a process with one or more members, which can be killed or
-// stopped. It is in the hand of one goroutine.
+// subject is a process with one or more members, which can be killed or suspended. It is not safe for concurrent use.
 type subject struct {
 	proc *bench.Process
 	ids  []string
-	// incarnations are those that the members joined in.
+	// incarnations holds the incarnation with which each member joined.
 	incarnations map[string]uint64
 }
 
@@ -30,7 +29,7 @@ type joinAnswer struct {
 	Err          string
 }
 
-// launch starts a process whose members join at once; it does not wait for them.
+// launch starts a process whose members join immediately. It does not wait for them.
 func launch(order joinOrder) (*subject, error) {
 	proc, err := bench.StartRole(roleMembers)
 	if err != nil {
@@ -57,14 +56,14 @@ func (s *subject) joined() error {
 	return nil
 }
 
-// kill is SIGKILL.
+// kill sends SIGKILL.
 func (s *subject) kill() {
 	if s != nil {
 		s.proc.Kill()
 	}
 }
 
-// beMembers is the process of a subject.
+// beMembers is the main function of a subject.
 func beMembers(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	var order joinOrder
 	if err := in.Decode(&order); err != nil {

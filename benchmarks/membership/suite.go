@@ -14,17 +14,16 @@ import (
 )
 
 const (
-	// suiteName is what results call this suite.
 	suiteName = "membership"
-	// manyNodes is the size from which on the cases of scale are the default.
+	// manyNodes is the smallest cluster for which scaleCases are the default.
 	manyNodes = 100
-	// mostPeers is the largest cluster of memberlist that is measured beside ours.
+	// mostPeers is the largest cluster that is compared with memberlist.
 	mostPeers = 50
 )
 
 // Suite measures membership.
 type Suite struct {
-	// Progress gets what is going on.
+	// Progress receives progress messages.
 	Progress io.Writer
 
 	nodes   *string
@@ -37,19 +36,19 @@ type Suite struct {
 	profile *string
 }
 
-// Flags adds what the suite takes.
+// Flags implements bench.Suite.
 func (s *Suite) Flags(flags *flag.FlagSet) {
-	s.nodes = flags.String("nodes", "20", "membership: how many members; several with commas")
+	s.nodes = flags.String("nodes", "20", "membership: comma-separated cluster sizes")
 	s.servers = bench.ServersFlag(flags)
-	s.slow = flags.Int("slow-rounds", 5, "membership: how often a case is measured that takes seconds")
-	s.cut = flags.Duration("cut", time.Minute, "membership: how long a member is cut off from its server")
-	s.idle = flags.Duration("idle", 40*time.Second, "membership: how long an idle cluster is watched")
-	s.atOnce = flags.Int("at-once", 64, "membership: how many of a large cluster connect and join at the same time")
-	s.profile = flags.String("serverprofile", "", "membership: write CPU profiles of the servers to files of that name with the size, the phase and the number of the server, from 100 members on")
-	s.peers = flags.Bool("peers", true, "membership: measure memberlist beside ours, up to 50 members")
+	s.slow = flags.Int("slow-rounds", 5, "membership: number of samples for cases that take seconds")
+	s.cut = flags.Duration("cut", time.Minute, "membership: duration of the partition between a member and its server")
+	s.idle = flags.Duration("idle", 40*time.Second, "membership: how long an idle cluster is measured")
+	s.atOnce = flags.Int("at-once", 64, "membership: number of members of a large cluster that join concurrently")
+	s.profile = flags.String("serverprofile", "", "membership: with 100 or more members, write server CPU profiles to PREFIX.size.phase.server")
+	s.peers = flags.Bool("peers", true, "membership: compare with memberlist, up to 50 members")
 }
 
-// Cases are the names of the cases, in their order.
+// Cases implements bench.Suite.
 func (s *Suite) Cases() []string {
 	return append(strings.Split(smallCases, ","), "crash_100_seen_by_all", "restart_all_true_again", "idle_cpu_cores", "server_mb", "msgs_per_s")
 }
@@ -59,18 +58,18 @@ const (
 	scaleCases = "form,crash_100_seen_by_all,restart_all_true_again,idle_cpu_cores,server_mb,msgs_per_s,false_deaths"
 )
 
-// Run measures each of the sizes that were asked for.
+// Run implements bench.Suite. It measures each cluster size in -nodes.
 func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options) error {
 	if s.servers() < 1 || s.servers() == 2 || s.servers() > 5 {
-		return fmt.Errorf("-servers %d: use 1, or 3 (or 5) as a cluster", s.servers())
+		return fmt.Errorf("-servers %d: use 1, or 3 to 5 for a cluster", s.servers())
 	}
 	if *s.slow < 1 {
-		return fmt.Errorf("-slow-rounds %d: at least 1", *s.slow)
+		return fmt.Errorf("-slow-rounds %d: must be at least 1", *s.slow)
 	}
 	for text := range strings.SplitSeq(*s.nodes, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 3 {
-			return fmt.Errorf("-nodes %s: numbers from 3 on, with commas", *s.nodes)
+			return fmt.Errorf("-nodes %s: use comma-separated numbers of at least 3", *s.nodes)
 		}
 		if err := s.size(ctx, out, opts, n); err != nil {
 			return fmt.Errorf("%d nodes: %w", n, err)
@@ -79,7 +78,7 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 	return nil
 }
 
-// size measures one size of cluster.
+// size measures one cluster size.
 func (s *Suite) size(ctx context.Context, out *bench.Printer, opts bench.Options, n int) error {
 	if err := filesFor(n); err != nil {
 		return err
@@ -105,12 +104,12 @@ func (s *Suite) size(ctx context.Context, out *bench.Printer, opts bench.Options
 		return err
 	}
 	if opts.Wants("false_deaths") {
-		r.print("false_deaths", "", measured{samples: []float64{float64(r.deaths.count())}, note: "live members declared dead by ours in all of the run"}, r.peerDeaths)
+		r.print("false_deaths", "", measured{samples: []float64{float64(r.deaths.count())}, note: "live members that Catga declared dead during the whole run"}, r.peerDeaths)
 	}
 	return nil
 }
 
-// run is the measurement of one size of cluster.
+// run is the measurement of one cluster size.
 type run struct {
 	*Suite
 	ctx    context.Context
@@ -119,19 +118,19 @@ type run struct {
 	n      int
 	at     *bench.Servers
 	deaths *deaths
-	// peerDeaths are those of memberlist, if it was measured.
+	// peerDeaths holds the false positives of memberlist, if it was measured.
 	peerDeaths measured
 }
 
-// say tells the user what is going on.
+// say prints a progress message.
 func (r *run) say(format string, args ...any) {
 	fmt.Fprintf(r.Progress, "%s %d nodes: "+format+"\n", append([]any{time.Now().Format("15:04:05"), r.n}, args...)...)
 }
 
-// rounds is how often a case is measured that takes less than a second.
+// rounds returns the number of samples for cases that take less than a second.
 func (r *run) rounds() int { return cmp.Or(r.opts.Rounds, 20) }
 
-// print prints one case, with what memberlist did beside it.
+// print prints the result of one case together with that of memberlist.
 func (r *run) print(name, unit string, ours, theirs measured) {
 	result := bench.Result{Suite: suiteName, Case: name, Nodes: r.n, Servers: r.servers(), Unit: cmp.Or(unit, "count"), LowerIsBetter: true}
 	result = result.Of(ours.samples).Beside(peerName, theirs.samples)

@@ -2,7 +2,7 @@ package membership
 
 import "github.com/catga/catga-go/benchmarks/internal/bench"
 
-// Targets are what the results must reach on 2 cores.
+// Targets implements bench.Suite. The thresholds assume 2 cores.
 func (s *Suite) Targets() []bench.Target {
 	under := func(limit float64) func(bench.Result) bool {
 		return func(r bench.Result) bool { return r.Ours < limit }
@@ -24,7 +24,7 @@ func (s *Suite) Targets() []bench.Target {
 		{Case: "crash_100_seen_by_all", Says: "under 5 s", Met: under(5)},
 		{Case: "restart_all_true_again", Says: "under 15 s", Applies: upTo(1000), Met: under(15)},
 		{Case: "idle_cpu_cores", Says: "under 0.3 cores", Applies: upTo(1000), Met: under(0.3)},
-		{Case: "msgs_per_s", Says: "under 8 for each member", Met: func(r bench.Result) bool { return r.Ours < 8*float64(r.Nodes) }},
+		{Case: "msgs_per_s", Says: "under 8 per member", Met: func(r bench.Result) bool { return r.Ours < 8*float64(r.Nodes) }},
 		{Case: "form", Says: "under 60 s", Applies: upTo(1000), Met: under(60)},
 	}
 	for _, name := range []string{"join_seen_by_all", "update_seen_by_all", "leave_seen_by_all"} {

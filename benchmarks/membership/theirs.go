@@ -13,11 +13,10 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-// peerName is what results call the other side.
+// peerName is the name of the baseline in results.
 const peerName = "memberlist"
 
-// theirs is a cluster of memberlist: n-1 members in this process, and the
-// member that a case is about.
+// theirs is a memberlist cluster: n-1 members in this process, and the member under test.
 type theirs struct {
 	n      int
 	deaths *deaths
@@ -27,7 +26,7 @@ type theirs struct {
 	subjects int
 }
 
-// gather makes n members that join all at once.
+// gather creates n members that join concurrently.
 func gather(n int, d *deaths) ([]*peer, error) {
 	var (
 		wg    sync.WaitGroup
@@ -55,7 +54,7 @@ func gather(n int, d *deaths) ([]*peer, error) {
 	return peers, errors.Join(errs...)
 }
 
-// dismiss ends members without a goodbye.
+// dismiss stops members without announcing their departure.
 func dismiss(peers []*peer) {
 	var wg sync.WaitGroup
 	for _, p := range peers {
@@ -69,7 +68,7 @@ func dismiss(peers []*peer) {
 	wg.Wait()
 }
 
-// watchPeers has each of peers wait until ok holds for who is online.
+// watchPeers waits in the background until ok returns true for the live members that each peer sees.
 func watchPeers(ctx context.Context, peers []*peer, ok func(online map[string]string) bool) *sighting {
 	var watchers []func(context.Context) error
 	for _, p := range peers {
@@ -127,7 +126,7 @@ func (t *theirs) churn(ctx context.Context, rounds int) (join, update, leave mea
 			return join, update, leave, err
 		}
 	}
-	leave.note = "memberlist tells NotifyLeave alike for who left and who died"
+	leave.note = "memberlist does not distinguish a graceful leave from a failure"
 	return join, update, leave, nil
 }
 
@@ -158,7 +157,7 @@ func (t *theirs) churnOne(ctx context.Context, join, update, leave *measured) er
 	return step(leave, func() error { return p.list.Leave(10 * time.Second) }, absent(name))
 }
 
-// begin starts a process with one member and returns when all see it.
+// begin starts a process with one member and waits until all others see it.
 func (t *theirs) begin(ctx context.Context, name string) (*peerSubject, error) {
 	s, err := launchPeer(peerOrder{Name: name, Meta: "a", Seed: t.crowd[0].address()})
 	if err != nil {
@@ -231,8 +230,8 @@ func (t *theirs) hang(ctx context.Context, rounds int) (m measured, err error) {
 	return m, nil
 }
 
-// restart measures a new process at a new address, as a rescheduled container
-// has one, and notes what it takes at the old address.
+// restart measures a restart at a new address, like that of a rescheduled container. The note gives the time for a
+// restart at the old address.
 func (t *theirs) restart(ctx context.Context, rounds int) (m measured, err error) {
 	same, err := t.restarts(ctx, min(rounds, 3), func(s *peerSubject) int { return s.port })
 	if err != nil {
@@ -279,8 +278,7 @@ func (t *theirs) restarts(ctx context.Context, rounds int, port func(*peerSubjec
 	return samples, nil
 }
 
-// patience is how long a member of memberlist has to come back after its link
-// is whole again.
+// patience is how long a memberlist member may take to rejoin after the partition heals.
 const patience = 30 * time.Second
 
 func (t *theirs) rejoin(ctx context.Context, seconds float64) (m measured, err error) {
@@ -313,7 +311,7 @@ func (t *theirs) rejoin(ctx context.Context, seconds float64) (m measured, err e
 	case err == nil:
 		m.samples = append(m.samples, took)
 	case ctx.Err() == nil && bounded.Err() != nil:
-		m.note = fmt.Sprintf("memberlist: not back %.0f s after it", patience.Seconds())
+		m.note = fmt.Sprintf("memberlist: not back after %.0f s", patience.Seconds())
 	default:
 		return m, err
 	}

@@ -1,3 +1,3 @@
-// Package ownership measures how soon another node goes on with what exactly one node does at a time:
-// leaders, locks, and messages with keys. docs/benchmarks.md describes the cases.
+// Package ownership is the benchmark suite "ownership". It measures the failover time and cost of work that one node
+// does at a time: leader election, locks and keyed messages. docs/benchmarks.md describes the cases.
 package ownership

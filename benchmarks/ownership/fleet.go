@@ -13,30 +13,30 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// limit is how long anything may take that is waited for.
+// limit is the timeout of every wait.
 const limit = time.Minute
 
-var errSilent = errors.New("the nodes tell nothing more")
+var errSilent = errors.New("timed out waiting for an event from a node")
 
-// fleet is the nodes of a cluster, each one in a process of its own.
+// fleet is a cluster whose nodes each run in their own process.
 type fleet struct {
 	*run
-	leads   bool // the nodes compete for leadName, and handle nothing
+	leads   bool // whether the nodes campaign for leadName instead of handling messages
 	nodes   []*node
 	events  chan event
-	hear    func(event) // gets each event that next returns; nil if nobody asks
-	streams int         // that were begun
+	hear    func(event) // receives each event that next returns; may be nil
+	streams int         // number of streams started
 }
 
-// node is one of the processes.
+// node is one process of a fleet.
 type node struct {
 	id     string
 	server int
 	proc   *bench.Process
-	silent chan struct{} // closed when all its events were read
+	silent chan struct{} // closed once all of its events have been read
 }
 
-// size returns how many nodes there are. With several servers, each one keeps a node when one is killed.
+// size returns the number of nodes. With several servers, each has two, so that it keeps one when the other is killed.
 func size(servers int) int {
 	if servers == 1 {
 		return 4
@@ -61,7 +61,7 @@ func (r *run) newFleet(ctx context.Context, leads bool) (*fleet, error) {
 	return f, nil
 }
 
-// close ends all processes.
+// close kills all processes.
 func (f *fleet) close() {
 	for _, n := range slices.Clone(f.nodes) {
 		f.kill(n)
@@ -90,7 +90,7 @@ func (f *fleet) start(server int) (*node, error) {
 	return n, proc.Tell(nodeConfig{URL: f.servers.All()[server].URL(), ID: n.id, Leads: f.leads})
 }
 
-// kill is SIGKILL. It returns when, after all events of the node were read.
+// kill sends SIGKILL to a node, reads its remaining events, and returns the time of the kill.
 func (f *fleet) kill(n *node) time.Time {
 	f.nodes = slices.DeleteFunc(f.nodes, func(o *node) bool { return o == n })
 	at := time.Now()
@@ -99,11 +99,11 @@ func (f *fleet) kill(n *node) time.Time {
 	}
 	f.events <- event{Is: killed, At: at, node: n.id}
 	<-n.silent
-	n.proc.Kill() // now it may close the pipe
+	n.proc.Kill() // This closes the pipe, which is safe only after the last event.
 	return at
 }
 
-// leave has a node leave the cluster. It does not wait for that.
+// leave tells a node to leave the cluster, without waiting for it.
 func (f *fleet) leave(n *node) error {
 	f.nodes = slices.DeleteFunc(f.nodes, func(o *node) bool { return o == n })
 	go func() {
@@ -113,7 +113,7 @@ func (f *fleet) leave(n *node) error {
 	return n.proc.Tell("leave")
 }
 
-// complete waits until the caller sees all nodes, and no others.
+// complete waits until the caller sees exactly the nodes of the fleet.
 func (f *fleet) complete(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -146,7 +146,7 @@ func (f *fleet) next(ctx context.Context) (event, error) {
 	}
 }
 
-// await waits for an event of one node. Only hear gets the ones before it.
+// await waits for a certain event of one node. Earlier events go only to f.hear.
 func (f *fleet) await(ctx context.Context, n *node, is string) error {
 	for {
 		e, err := f.next(ctx)
@@ -159,14 +159,14 @@ func (f *fleet) await(ctx context.Context, n *node, is string) error {
 	}
 }
 
-// node returns the node with that id.
+// node returns the node with the given ID.
 func (f *fleet) node(id string) (*node, error) {
 	for _, n := range f.nodes {
 		if n.id == id {
 			return n, nil
 		}
 	}
-	return nil, fmt.Errorf("%q is none of the nodes", id)
+	return nil, fmt.Errorf("unknown node %q", id)
 }
 
 func pause(ctx context.Context, d time.Duration) error {

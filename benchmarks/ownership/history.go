@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// partitions is how many parts the keys have. One node dispatches the messages of a part.
+// partitions is the number of key partitions. Each partition has one dispatcher.
 const partitions = 8
 
 // partitionOf returns the partition of a key.
@@ -17,13 +17,13 @@ func partitionOf(key string) int {
 	return int(h.Sum32() % partitions)
 }
 
-// heldUp is how long a message waits that is held up.
+// heldUp is the wait above which a message counts as delayed.
 const heldUp = 200 * time.Millisecond
 
-// history is what nodes have told about steps, by id.
+// history holds what the nodes have reported about each step, by ID.
 type history map[int]*course
 
-// course is what became of a step.
+// course is the history of one step.
 type course struct {
 	sent time.Time
 	runs []attempt
@@ -36,7 +36,7 @@ type attempt struct {
 	begin, end time.Time
 }
 
-// add takes an event. Those of one node come in order. It returns true when a step is done.
+// add records an event and reports whether it completes a step. The events of one node arrive in order.
 func (h history) add(e event) bool {
 	if e.Is != begins && e.Is != ends {
 		return false
@@ -64,7 +64,7 @@ func (c *course) first() attempt {
 	return slices.MinFunc(c.runs, func(a, b attempt) int { return a.begin.Compare(b.begin) })
 }
 
-// split returns how long steps have waited that began before a time, and the others.
+// split returns the waits of the steps that started before at, and those of the other steps.
 func (h history) split(at time.Time) (before, since []time.Duration) {
 	for _, c := range h {
 		begin := c.first().begin
@@ -77,23 +77,23 @@ func (h history) split(at time.Time) (before, since []time.Duration) {
 	return before, since
 }
 
-// kill is the end of a node.
+// kill describes the crash of a node.
 type kill struct {
 	node       string
 	at         time.Time
-	dispatched [partitions]bool // by that node
+	dispatched [partitions]bool // partitions that the node dispatched
 }
 
-// waits are the longest ones after a kill.
+// waits holds the longest waits after a kill, by class of key.
 type waits struct {
-	dispatched time.Duration // of keys that the node dispatched
-	inHand     time.Duration // of other keys, of which it ran a message; 0 if there are none
+	dispatched time.Duration // keys that the node dispatched
+	inHand     time.Duration // other keys for which it was running a handler; 0 if there were none
 	others     time.Duration
-	heldUp     float64 // the share of the keys
+	heldUp     float64 // fraction of the keys that were delayed
 }
 
-// after returns how long steps have waited because of a kill. A step that the killed node ran waits from
-// the kill until it begins again.
+// after returns how long steps waited because of a kill. A step that the killed node was running waits from the kill
+// until its redelivery.
 func (h history) after(k kill) (w waits) {
 	inHand, wait := map[string]bool{}, map[string]time.Duration{}
 	for id, c := range h {
@@ -133,7 +133,7 @@ func longest(waits []time.Duration) time.Duration {
 	return slices.Max(append(waits, 0))
 }
 
-// median returns the median of values in any order, or 0.
+// median returns the median of unsorted values, or 0 if there are none.
 func median[T cmp.Ordered](values []T) (m T) {
 	if len(values) > 0 {
 		m = slices.Sorted(slices.Values(values))[len(values)/2]

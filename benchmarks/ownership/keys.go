@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	streamKeys = 256 // of a stream of steps
+	streamKeys = 256 // number of keys in a stream of steps
 	senders    = 8
-	sendEvery  = 20 * time.Millisecond // each sender
+	sendEvery  = 20 * time.Millisecond // per sender
 
 	shortWork = 2 * time.Millisecond
-	longWork  = 50 * time.Millisecond // so that a killed node had some in hand
+	longWork  = 50 * time.Millisecond // long enough for a kill to interrupt some handlers
 
-	quiet = time.Second // before something happens to a node
+	quiet = time.Second // steady state before a node joins, leaves or is killed
 	after = 1500 * time.Millisecond
 
 	taskKeys   = 64
@@ -28,7 +28,7 @@ const (
 	taskWork   = time.Millisecond
 )
 
-// measureKeys measures messages with keys.
+// measureKeys runs the cases for keyed messages.
 func (r *run) measureKeys(ctx context.Context) error {
 	if !r.opts.Wants(caseJoin) && !r.opts.Wants(caseWorker) && !r.opts.Wants(caseConductor) && !r.opts.Wants(caseRate) {
 		return nil
@@ -45,7 +45,7 @@ func (r *run) measureKeys(ctx context.Context) error {
 	}
 	if r.opts.Wants(caseWorker) || r.opts.Wants(caseConductor) {
 		if err := r.measureKills(ctx, f); err != nil {
-			return fmt.Errorf("a node is killed: %w", err)
+			return fmt.Errorf("kill a node: %w", err)
 		}
 	}
 	if r.opts.Wants(caseRate) {
@@ -56,11 +56,11 @@ func (r *run) measureKeys(ctx context.Context) error {
 	return nil
 }
 
-// stream sends steps of many keys at a steady rate, and keeps what nodes tell about them.
+// stream sends steps to many keys at a steady rate, and records the events that the nodes report for them.
 type stream struct {
 	f    *fleet
 	h    history
-	done int // steps
+	done int // number of finished steps
 	stop context.CancelFunc
 	all  sync.WaitGroup
 
@@ -79,7 +79,7 @@ func (f *fleet) stream(ctx context.Context, work time.Duration) *stream {
 	sending, stop := context.WithCancel(ctx)
 	s.stop = stop
 	f.streams++
-	first := f.streams * 1_000_000 // no two streams have the same ids
+	first := f.streams * 1_000_000 // IDs are unique across streams.
 	for i := range senders {
 		s.all.Go(func() {
 			tick := time.NewTicker(sendEvery)
@@ -116,13 +116,13 @@ func (s *stream) end(ctx context.Context) error {
 	}
 	for s.done < s.sent {
 		if _, err := s.f.next(ctx); err != nil {
-			return fmt.Errorf("only %d of %d messages are handled: %w", s.done, s.sent, err)
+			return fmt.Errorf("only %d of %d messages were handled: %w", s.done, s.sent, err)
 		}
 	}
 	return nil
 }
 
-// measureJoin has one node join and another one leave.
+// measureJoin measures how long messages wait while one node joins and another leaves.
 func (r *run) measureJoin(ctx context.Context, f *fleet) error {
 	var worst, calm []float64
 	for range r.rounds(5) {
@@ -138,12 +138,12 @@ func (r *run) measureJoin(ctx context.Context, f *fleet) error {
 	}
 	r.print(bench.Result{
 		Case: caseJoin, Nodes: len(f.nodes), Unit: "ms", LowerIsBetter: true,
-		Note: fmt.Sprintf("the longest wait above the median, of %d messages per second; %.0f ms while no node joins or leaves", int(senders*time.Second/sendEvery), median(calm)),
+		Note: fmt.Sprintf("longest wait above the median, at %d messages per second; %.0f ms with stable membership", int(senders*time.Second/sendEvery), median(calm)),
 	}.Of(worst))
 	return nil
 }
 
-// exchange has a new node join, and the oldest one leave. It returns when it began.
+// exchange adds a new node and removes the oldest one. It returns the time at which it started.
 func (f *fleet) exchange(ctx context.Context) (began time.Time, err error) {
 	if err := pause(ctx, quiet); err != nil {
 		return began, err
@@ -169,7 +169,7 @@ func (f *fleet) exchange(ctx context.Context) (began time.Time, err error) {
 	return began, pause(ctx, quiet/2)
 }
 
-// measureKills kills a node that dispatches some partitions and runs messages of all.
+// measureKills kills a node that dispatches some partitions and handles messages from all of them.
 func (r *run) measureKills(ctx context.Context, f *fleet) error {
 	var worker, others, conductor, share []float64
 	for round := range r.rounds(5) {
@@ -195,18 +195,18 @@ func (r *run) measureKills(ctx context.Context, f *fleet) error {
 	result := bench.Result{Nodes: len(f.nodes), Unit: "ms", LowerIsBetter: true}
 	if r.opts.Wants(caseWorker) {
 		result.Case = caseWorker
-		result.Note = fmt.Sprintf("keys of which it ran a message and that others dispatch; other keys: %.0f ms", median(others))
+		result.Note = fmt.Sprintf("keys that the node was handling but not dispatching; other keys: %.0f ms", median(others))
 		r.print(result.Of(worker))
 	}
 	if r.opts.Wants(caseConductor) {
 		result.Case = caseConductor
-		result.Note = fmt.Sprintf("keys that it dispatched; %.0f%% of all keys waited longer than %v", median(share), heldUp)
+		result.Note = fmt.Sprintf("keys that the node dispatched; %.0f%% of all keys waited longer than %v", median(share), heldUp)
 		r.print(result.Of(conductor))
 	}
 	return nil
 }
 
-// killDispatcher kills the node that dispatches a partition. It also returns the server of that node.
+// killDispatcher kills the dispatcher of a partition. It also returns the server to which that node was connected.
 func (f *fleet) killDispatcher(ctx context.Context, partition int) (k kill, server int, err error) {
 	if err := pause(ctx, quiet); err != nil {
 		return k, 0, err
@@ -230,13 +230,14 @@ func (f *fleet) killDispatcher(ctx context.Context, partition int) (k kill, serv
 	return k, victim.server, pause(ctx, after)
 }
 
-// measureRate stores many tasks at once and waits until all are handled: in turn with keys and without.
+// measureRate stores many tasks concurrently and waits until all are handled. Rounds alternate between keyed and
+// unkeyed tasks.
 func (r *run) measureRate(ctx context.Context, f *fleet) error {
 	rounds := r.rounds(5)
 	var (
-		rates       = map[bool][]float64{} // with keys?
+		rates       = map[bool][]float64{} // by whether the tasks have keys
 		last        = tallies{}
-		used, nodes time.Duration // with keys
+		used, nodes time.Duration // CPU time of the keyed rounds
 	)
 	for round := range 2 * (rounds + 1) {
 		keyed := round%2 == 0
@@ -253,7 +254,7 @@ func (r *run) measureRate(ctx context.Context, f *fleet) error {
 		for last.handled() < want {
 			e, err := f.next(ctx)
 			if err != nil {
-				return fmt.Errorf("%d of the messages are not handled: %w", want-last.handled(), err)
+				return fmt.Errorf("%d messages were not handled: %w", want-last.handled(), err)
 			}
 			if e.Is == handled {
 				last[e.node] = e
@@ -264,7 +265,7 @@ func (r *run) measureRate(ctx context.Context, f *fleet) error {
 		if err != nil {
 			return err
 		}
-		if round < 2 { // it warms up
+		if round < 2 { // The first round of each sort is a warm-up.
 			continue
 		}
 		rates[keyed] = append(rates[keyed], taskKeys*tasksOfKey/end.Sub(begin).Seconds())
@@ -275,13 +276,13 @@ func (r *run) measureRate(ctx context.Context, f *fleet) error {
 	each := func(d time.Duration) int64 { return d.Microseconds() / int64(rounds*taskKeys*tasksOfKey) }
 	r.print(bench.Result{
 		Case: caseRate, Nodes: len(f.nodes), Unit: "msgs/s",
-		Note: fmt.Sprintf("%v handlers, %d keys, %d messages sent at once; CPU for each: servers %d us, nodes %d us",
+		Note: fmt.Sprintf("%v handlers, %d keys, %d messages sent concurrently; CPU per message: servers %d us, nodes %d us",
 			taskWork, taskKeys, taskKeys*tasksOfKey, each(used), each(nodes)),
 	}.Of(rates[true]).Beside("without keys", rates[false]))
 	return nil
 }
 
-// sendTasks sends a batch for each key, all at the same time, or the same batches without their keys.
+// sendTasks concurrently sends one batch per key. Unless keyed is set, the batches go to the work queue instead.
 func (r *run) sendTasks(ctx context.Context, keyed bool) error {
 	batch := make([]cluster.Message, tasksOfKey)
 	for i := range batch {
@@ -302,7 +303,7 @@ func (r *run) sendTasks(ctx context.Context, keyed bool) error {
 	return errors.Join(errs[:]...)
 }
 
-// tallies are the last ones of each node.
+// tallies holds the latest tally of each node.
 type tallies map[string]event
 
 func (t tallies) handled() (n int64) {

@@ -9,7 +9,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-// measureLead ends the leader again and again.
+// measureLead measures failover by repeatedly stopping the leader.
 func (r *run) measureLead(ctx context.Context) error {
 	if !r.opts.Wants(caseLeaderKilled) && !r.opts.Wants(caseLeaderLeft) {
 		return nil
@@ -27,15 +27,15 @@ func (r *run) measureLead(ctx context.Context) error {
 		name, note string
 		end        func(*node) error
 	}{
-		{caseLeaderKilled, "SIGKILL until the function of the next leader begins", func(n *node) error { f.kill(n); return nil }},
-		{caseLeaderLeft, "Leave until the function of the next leader begins", f.leave},
+		{caseLeaderKilled, "from SIGKILL until the next leader's function starts", func(n *node) error { f.kill(n); return nil }},
+		{caseLeaderLeft, "from Leave until the next leader's function starts", f.leave},
 	} {
 		if !r.opts.Wants(c.name) {
 			continue
 		}
 		var took []float64
 		for range r.rounds(10) {
-			// The failure detector has a rhythm, and a kill may come at any time.
+			// A random delay keeps the kills out of phase with the probes of the failure detector.
 			if err := pause(ctx, time.Second/2+rand.N(time.Second/2)); err != nil {
 				return err
 			}
@@ -63,8 +63,8 @@ func (r *run) measureLead(ctx context.Context) error {
 	return nil
 }
 
-// change waits until another node leads, and returns how long after the end of the last leader that was.
-// The events of two nodes may come in any order.
+// change waits for a new leader and returns the time since the previous one stopped. Events of different nodes may
+// arrive in any order.
 func (f *fleet) change(ctx context.Context, last string) (leader string, took time.Duration, err error) {
 	var ended, began time.Time
 	for began.IsZero() || ended.IsZero() && last != "" {

@@ -11,10 +11,10 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// peerWrite is what results call the write beside a lock.
+// peerWrite is the name of the baseline, a plain write to the bucket.
 const peerWrite = "put"
 
-// measureLock takes names that nobody has, and puts keys into the same bucket, in turn.
+// measureLock alternates between acquiring an uncontended lock and writing a key to the same bucket.
 func (r *run) measureLock(ctx context.Context) error {
 	if !r.opts.Wants(caseLock) {
 		return nil
@@ -48,7 +48,7 @@ func (r *run) measureLock(ctx context.Context) error {
 		}
 	}
 	r.print(bench.Result{
-		Case: caseLock, Nodes: 1, Unit: "us", LowerIsBetter: true, Note: "Lock until its function begins, beside one write to the same bucket",
+		Case: caseLock, Nodes: 1, Unit: "us", LowerIsBetter: true, Note: "from Lock until its function starts, compared with one write to the same bucket",
 	}.Of(locks).Beside(peerWrite, puts))
 	return nil
 }

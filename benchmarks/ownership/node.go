@@ -14,13 +14,13 @@ import (
 
 const (
 	clusterName = "bench"
-	// leadName is the name for which the nodes compete.
+	// leadName is the name of the leader election.
 	leadName = "bench"
-	// tallyEvery is how often a node says how many tasks it has handled.
+	// tallyEvery is how often a node reports the number of tasks that it has handled.
 	tallyEvery = 10 * time.Millisecond
 )
 
-// step is a message of which the node tells when its handler begins and ends.
+// step is a message for which the node reports when the handler starts and returns.
 type step struct {
 	ID   int
 	Work time.Duration // how long the handler takes
@@ -36,36 +36,36 @@ func (task) Kind() string { return "task" }
 // nodeConfig configures a node in a process of its own.
 type nodeConfig struct {
 	URL, ID string
-	// Leads says that the node competes for leadName. Otherwise it handles steps and tasks.
+	// Leads makes the node campaign for leadName instead of handling steps and tasks.
 	Leads bool
 }
 
-// The events of a node.
+// The events that a node reports.
 const (
 	hasJoined = "joined"
-	leads     = "leads"   // its function for Lead begins
-	begins    = "begins"  // the handler of step ID begins
-	ends      = "ends"    // the handler of step ID ends
-	handled   = "handled" // it has handled N tasks
-	leaves    = "leaves"  // it calls Leave
-	hasLeft   = "left"    // Leave has returned
-	killed    = "killed"  // told by the parent
+	leads     = "leads"   // Its leader function has started.
+	begins    = "begins"  // The handler of step ID has started.
+	ends      = "ends"    // The handler of step ID is returning.
+	handled   = "handled" // It has handled N tasks.
+	leaves    = "leaves"  // It is calling Leave.
+	hasLeft   = "left"    // Leave has returned.
+	killed    = "killed"  // The parent reports this event on the node's behalf.
 )
 
-// event is what a node tells. All processes run on one machine, so they share its clock.
+// event is a report from a node. All processes run on one machine, so their times are comparable.
 type event struct {
 	Is   string
 	At   time.Time
 	ID   int           `json:",omitzero"`
 	Sent time.Time     `json:",omitzero"` // when the step was stored
 	N    int64         `json:",omitzero"`
-	CPU  time.Duration `json:",omitzero"` // that the process has used
-	node string        // that has told it
+	CPU  time.Duration `json:",omitzero"` // CPU time of the process so far
+	node string        // the node that reported the event
 }
 
 var roleNode = bench.AddRole("ownership-node", runNode)
 
-// runNode is the process. It leaves the cluster after any order.
+// runNode is the main function of a node process. Any command after the configuration makes it leave the cluster.
 func runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	var cfg nodeConfig
 	if err := in.Decode(&cfg); err != nil {
@@ -75,7 +75,7 @@ func runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	tell := func(e event) {
 		mu.Lock()
 		defer mu.Unlock()
-		_ = out.Encode(e) // without it, the parent fails
+		_ = out.Encode(e) // If the event is lost, the parent times out.
 	}
 	nc, err := cluster.Dial(ctx, cfg.URL)
 	if err != nil {
@@ -126,7 +126,7 @@ func handleAll(n *cluster.Node, tell func(event)) {
 		tasks.Add(1)
 		return nil
 	})
-	go func() { // until the process ends
+	go func() { // It runs until the process exits.
 		told := int64(0)
 		for range time.Tick(tallyEvery) {
 			if now := tasks.Load(); now != told {

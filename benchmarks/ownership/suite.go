@@ -14,7 +14,6 @@ import (
 
 const suiteName = "ownership"
 
-// The cases.
 const (
 	caseLeaderKilled = "leader_killed_ms"
 	caseLeaderLeft   = "leader_left_ms"
@@ -60,7 +59,7 @@ func (s *Suite) Targets() []bench.Target {
 func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options) error {
 	n := s.servers()
 	if n != 1 && n != 3 {
-		return fmt.Errorf("-servers %d: use 1, or 3 as a cluster", n)
+		return fmt.Errorf("-servers %d: use 1, or 3 for a cluster", n)
 	}
 	servers, err := bench.StartServers(n)
 	if err != nil {
@@ -93,13 +92,13 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 type run struct {
 	servers *bench.Servers
 	nc      *nats.Conn
-	caller  *cluster.Node // sends and locks
-	started int           // nodes
+	caller  *cluster.Node // sends messages and acquires locks
+	started int           // number of nodes started
 	out     *bench.Printer
 	opts    bench.Options
 }
 
-// rounds returns how often a case is measured.
+// rounds returns the number of samples for a case whose default is standard.
 func (r *run) rounds(standard int) int { return cmp.Or(r.opts.Rounds, standard) }
 
 func (r *run) print(result bench.Result) {

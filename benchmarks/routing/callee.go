@@ -12,25 +12,25 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-// callee answers the calls and handles the messages: in a process of its own, or in this one.
+// callee answers calls and handles messages, in its own process or in this one.
 type callee interface {
-	// do carries out an order.
+	// do runs a command.
 	do(ctx context.Context, o order) (answer, error)
 }
 
-// order tells a callee what to do.
+// order is a command for a callee.
 type order struct {
-	// Do is what to do: doMallocs, doHandle or doGather.
+	// Do is doMallocs, doHandle or doGather.
 	Do string
-	// Side and Kind say in which way, N how often.
+	// Side and Kind select the implementation and the message kind, and N is the count.
 	Side, Kind string
 	N          int
 }
 
 const (
-	// doMallocs returns how many allocations the process has made.
+	// doMallocs returns the number of allocations that the process has made.
 	doMallocs = "mallocs"
-	// doHandle handles N stored messages of Kind and returns how long that took.
+	// doHandle handles N durable messages of Kind and returns the elapsed time.
 	doHandle = "handle"
 	// doGather starts N nodes and N plain subscribers for gathers.
 	doGather = "gather"
@@ -62,7 +62,7 @@ func startCallee(cfg calleeConfig) (*remoteCallee, error) {
 		proc.Kill()
 		return nil, err
 	}
-	if _, err := c.hear(); err != nil { // it has joined
+	if _, err := c.hear(); err != nil { // The first reply means that it has joined.
 		proc.Kill()
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (c *remoteCallee) do(_ context.Context, o order) (answer, error) {
 func (c *remoteCallee) hear() (answer, error) {
 	var a answer
 	if err := c.proc.Hear(&a); err != nil {
-		return a, fmt.Errorf("the callee has ended: %w", err)
+		return a, fmt.Errorf("the callee has exited: %w", err)
 	}
 	if a.Err != "" {
 		return a, errors.New("callee: " + a.Err)
@@ -93,7 +93,7 @@ func (c *remoteCallee) close() {
 	}
 }
 
-// runCallee is the process.
+// runCallee is the main function of a callee process.
 func runCallee(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	var cfg calleeConfig
 	if err := in.Decode(&cfg); err != nil {
@@ -133,7 +133,7 @@ func runCallee(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	}
 }
 
-// mallocs returns how many allocations this process has made.
+// mallocs returns the number of allocations that this process has made.
 func mallocs() uint64 {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)

@@ -15,13 +15,13 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// call makes one call and checks the answer.
+// call makes one call and verifies the reply.
 type call func(ctx context.Context) error
 
-// manyCallers is how many callers call at the same time.
+// manyCallers is the number of callers in the concurrent cases.
 const manyCallers = 16
 
-var errAnswer = errors.New("not the answer that was expected")
+var errAnswer = errors.New("unexpected reply")
 
 // ourCall calls any node that handles the kind.
 func (g *ground) ourCall(kind string) call {
@@ -45,7 +45,7 @@ func (g *ground) request(subject string) call {
 	}
 }
 
-// callSides are the three ways to call a kind. how returns how to measure one.
+// callSides returns the three implementations of a call to kind. how turns a call into a measurement.
 func callSides(g *ground, kind string, how func(call) func(context.Context) (float64, error)) []side {
 	return []side{
 		{ours, how(g.ourCall(kind))},
@@ -54,7 +54,7 @@ func callSides(g *ground, kind string, how func(call) func(context.Context) (flo
 	}
 }
 
-// calls is a case in which callers call a kind. figure returns the result of a sample.
+// calls returns a case in which callers call a kind. figure extracts the value of a sample.
 func calls(name, unit, kind string, callers int, figure func(run) float64) benchCase {
 	return benchCase{
 		name: name, unit: unit, lowerIsBetter: unit == "us",
@@ -76,7 +76,7 @@ func (g *ground) sampleOf(callers int, c call, figure func(run) float64) func(co
 	}
 }
 
-// jsonCalls are typed calls, beside a program with nats.go/micro and encoding/json.
+// jsonCalls returns a case that compares typed calls with nats.go/micro and encoding/json.
 func jsonCalls(name string, callers int) benchCase {
 	return benchCase{
 		name: name, unit: "calls/s", note: "JSON on both sides",
@@ -119,7 +119,7 @@ func jsonCalls(name string, callers int) benchCase {
 func allocs(name string) benchCase {
 	const n = 2000
 	return benchCase{
-		name: name, unit: "allocs", lowerIsBetter: true, note: "of caller and callee; inproc: also of the server",
+		name: name, unit: "allocs", lowerIsBetter: true, note: "caller and callee, and with inproc also the server",
 		sides: func(_ context.Context, g *ground) ([]side, error) {
 			return callSides(g, kindEcho, func(c call) func(context.Context) (float64, error) {
 				return func(ctx context.Context) (float64, error) {
@@ -140,7 +140,7 @@ func allocs(name string) benchCase {
 	}
 }
 
-// mallocs returns how many allocations caller and callee have made.
+// mallocs returns the number of allocations that the caller and the callee have made.
 func (g *ground) mallocs(ctx context.Context) (uint64, error) {
 	a, err := g.callee.do(ctx, order{Do: doMallocs})
 	if g.oneProcess {
@@ -149,10 +149,10 @@ func (g *ground) mallocs(ctx context.Context) (uint64, error) {
 	return mallocs() + a.Mallocs, err
 }
 
-// run is what callers did in one sample.
+// run holds the timings of one sample.
 type run struct {
 	elapsed time.Duration
-	took    []time.Duration // each call, sorted
+	took    []time.Duration // duration of each call, sorted
 }
 
 func (r run) perSecond() float64 { return float64(len(r.took)) / r.elapsed.Seconds() }
@@ -168,7 +168,7 @@ func (r run) percentile(p float64) float64 {
 func (r run) p50() float64 { return r.percentile(50) }
 func (r run) p99() float64 { return r.percentile(99) }
 
-// runCalls lets several callers call for the time d, each one call after the other.
+// runCalls runs concurrent callers for d. Each one makes its calls sequentially.
 func runCalls(ctx context.Context, callers int, d time.Duration, c call) (run, error) {
 	var (
 		stop atomic.Bool

@@ -2,8 +2,7 @@ package routing
 
 import "github.com/catga/catga-go/benchmarks/internal/bench"
 
-// cases are those that compare with plain NATS, in the order in which they run. The cases that kill a
-// process come after them.
+// cases lists the comparisons with plain NATS, in the order in which they run. The failover cases follow them.
 var cases = []benchCase{
 	calls("call_per_s_1", "calls/s", kindEcho, 1, run.perSecond),
 	calls("call_per_s_16", "calls/s", kindEcho, manyCallers, run.perSecond),
@@ -22,7 +21,7 @@ var cases = []benchCase{
 	batches("batch_synced_per_s"),
 }
 
-// The cases that kill a process.
+// The failover cases, which kill a process.
 const (
 	caseInFlight = "failover_in_flight_ms"
 	caseMoved    = "moved_after_kill_ms"

@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	// castEvery is after how many messages the receiver reports its count.
+	// castEvery is the number of messages between two progress reports of the receiver.
 	castEvery = 512
-	// castWindow is how many messages may be on their way. With more, NATS may drop some.
+	// castWindow limits the messages in flight, because NATS drops messages for a slow consumer.
 	castWindow = 8 * castEvery
 	// castWait is how long the sender waits for a report.
 	castWait = 10 * time.Second
 )
 
-// castSides are the sides of casts.
+// castSides lists the implementations that casts compares.
 var castSides = []string{ours, raw}
 
 func castControl(side string) string { return "control.cast." + side }
 
-// castCounter counts in the handler, and reports over a connection of its own.
+// castCounter counts handled messages, and reports the count over a separate connection.
 type castCounter struct {
 	nc      *nats.Conn
 	subject string
@@ -35,14 +35,14 @@ type castCounter struct {
 
 func (c *castCounter) count() {
 	if n := c.n.Add(1); n%castEvery == 0 {
-		_ = c.nc.Publish(c.subject, strconv.AppendInt(nil, n, 10)) // without it, the sender fails
+		_ = c.nc.Publish(c.subject, strconv.AppendInt(nil, n, 10)) // If the report is lost, the sender times out.
 	}
 }
 
-// casts are at-most-once messages from one sender, counted in their handler.
+// casts returns a case in which one sender sends at-most-once messages, which the handler counts.
 func casts(name string) benchCase {
 	return benchCase{
-		name: name, unit: "msgs/s", note: fmt.Sprintf("at most %d on their way", castWindow),
+		name: name, unit: "msgs/s", note: fmt.Sprintf("at most %d in flight", castWindow),
 		sides: func(ctx context.Context, g *ground) ([]side, error) {
 			control, err := g.conn(ctx)
 			if err != nil {
@@ -73,8 +73,7 @@ func casts(name string) benchCase {
 	}
 }
 
-// castSender sends as fast as the receiver handles. Like those of the receiver, its counts go on from
-// one sample to the next.
+// castSender sends as fast as the receiver handles. The counts on both sides accumulate across samples.
 type castSender struct {
 	send          func() error
 	heard         chan *nats.Msg

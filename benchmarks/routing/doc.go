@@ -1,4 +1,4 @@
-// Package routing measures calls and messages beside nats.go and nats.go/micro, in the same run and on
-// the same server. It also measures how soon other nodes continue the work of a killed process.
-// docs/benchmarks.md describes the cases.
+// Package routing is the benchmark suite "routing". It compares calls and messages with nats.go and nats.go/micro, in
+// the same run and on the same server, and measures the failover time after a process is killed. docs/benchmarks.md
+// describes the cases.
 package routing

@@ -12,7 +12,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// gatherNodes is how many nodes answer.
+// gatherNodes is the number of nodes that reply.
 const gatherNodes = 10
 
 // startMany starts n nodes and n plain subscribers. Each one has its own connection.
@@ -31,7 +31,7 @@ func (c *localCallee) startMany(ctx context.Context, n int) error {
 			return err
 		}
 		if _, err := nc.Subscribe(rawCall(kindLoad), func(m *nats.Msg) {
-			_ = m.Respond(m.Data) // without an answer, the gather fails
+			_ = m.Respond(m.Data) // If the reply is lost, the gather fails.
 		}); err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (c *localCallee) startMany(ctx context.Context, n int) error {
 	return nil
 }
 
-// gathers call all nodes and wait for every answer.
+// gathers returns a case that calls all nodes and waits for every reply.
 func gathers(name string, callers int) benchCase {
 	return benchCase{
 		name: name, unit: "gathers/s", note: fmt.Sprintf("%d nodes with a connection each; callers: %d", gatherNodes, callers),
@@ -72,7 +72,7 @@ func gathers(name string, callers int) benchCase {
 					}
 				}
 				if n != gatherNodes {
-					return fmt.Errorf("%w: %d of %d answers", errShort, n, gatherNodes)
+					return fmt.Errorf("%w: %d of %d replies", errShort, n, gatherNodes)
 				}
 				return nil
 			}
@@ -85,8 +85,8 @@ func gathers(name string, callers int) benchCase {
 	}
 }
 
-// handGather is a gather written by hand: one inbox for all gathers, one message to all subscribers,
-// and a count of the answers. It knows how many there will be.
+// handGather is a hand-written scatter-gather. It publishes one request to all subscribers and counts the replies in a
+// shared inbox. It knows the number of subscribers in advance.
 type handGather struct {
 	nc    *nats.Conn
 	sub   *nats.Subscription

@@ -17,26 +17,25 @@ import (
 
 const (
 	clusterName = "bench"
-	// seenWithin is how long the other nodes may need to see a node.
+	// seenWithin is how long a node may take to appear in the views of the others.
 	seenWithin = 30 * time.Second
 )
 
-// ground is what the cases of one transport run on: a server, a callee that answers every side, and
-// the callers. Every side has two connections of its own with the same settings: one for its caller
-// and one for its callee.
+// ground is the fixture for the cases of one transport: a server, a callee that serves every side, and the callers.
+// Each side has one connection for its caller and one for its callee, all with the same settings.
 type ground struct {
 	transport  string
 	sample     time.Duration
-	oneProcess bool // caller and callee are one
+	oneProcess bool // whether the caller and the callee share a process
 	dial       dialer
 
 	callee callee
-	node   *cluster.Node // our caller
-	nc     *nats.Conn    // of the other callers
+	node   *cluster.Node // the Catga caller
+	nc     *nats.Conn    // connection of the other callers
 	js     jetstream.JetStream
 	body   []byte
 
-	many bool // the nodes for gathers have started
+	many bool // whether the nodes for gathers have been started
 	ends []func()
 }
 
@@ -109,7 +108,7 @@ func (g *ground) startInProcess(ctx context.Context) error {
 	return nil
 }
 
-// conn opens one more connection. It ends with the ground.
+// conn opens another connection, which g.close closes.
 func (g *ground) conn(ctx context.Context) (*nats.Conn, error) {
 	nc, err := g.dial(ctx)
 	if err == nil {
@@ -122,7 +121,7 @@ func dialTo(url string) dialer {
 	return func(ctx context.Context) (*nats.Conn, error) { return cluster.Dial(ctx, url) }
 }
 
-// close ends everything in reverse order.
+// close releases everything in reverse order.
 func (g *ground) close() {
 	for _, end := range slices.Backward(g.ends) {
 		end()
@@ -148,19 +147,20 @@ func join(ctx context.Context, dial dialer, id string, ends *[]func(), register 
 	return n, nc, n.Join(ctx)
 }
 
-// awaitHandlers waits until n sees that many nodes that handle kind.
+// awaitHandlers waits until n sees count nodes that handle kind.
 func awaitHandlers(ctx context.Context, n *cluster.Node, kind string, count int) error {
 	ctx, cancel := context.WithTimeout(ctx, seenWithin)
 	defer cancel()
 	if err := n.Wait(ctx, func(v cluster.View) bool { return len(v.Handlers(kind)) == count }); err != nil {
-		return fmt.Errorf("%d nodes that handle %s are not seen: %w", count, kind, err)
+		return fmt.Errorf("waiting for %d nodes that handle %s: %w", count, kind, err)
 	}
 	return nil
 }
 
 const (
-	// ourStream has our shared work, and rawStream that of the plain program. Their configurations are
-	// the same, but rawStream is a work queue, as in any program that does not remove messages itself.
+	// ourStream holds the work queues of Catga, and rawStream those of the plain program. They have the same
+	// configuration, except that rawStream has work-queue retention, like any program that does not delete messages
+	// itself.
 	ourStream = "catga_" + clusterName + "_WORK"
 	rawStream = "RAW_WORK"
 )
@@ -202,4 +202,4 @@ func (g *ground) purge(ctx context.Context, stream, subject string) error {
 	return s.Purge(ctx, jetstream.WithPurgeSubject(subject))
 }
 
-var errShort = errors.New("not everything arrived")
+var errShort = errors.New("some messages did not arrive")

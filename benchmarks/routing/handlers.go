@@ -15,18 +15,18 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// The kinds. The subjects of the other sides are the same names after "raw." or "micro.".
+// The message kinds. The other sides use the same names as subjects, prefixed with "raw." or "micro.".
 const (
 	kindEcho  = "echo"  // returns the body of the request
-	kindSlow  = "slow"  // the same after slowTime
-	kindMixed = "mixed" // the same, but one call in mixedOf takes mixedTime
-	kindJSON  = "json"  // a request and an answer in JSON
-	kindCast  = "cast"  // counts
+	kindSlow  = "slow"  // like kindEcho, after slowTime
+	kindMixed = "mixed" // like kindEcho, but one in mixedOf calls takes mixedTime
+	kindJSON  = "json"  // has a JSON request and reply
+	kindCast  = "cast"  // is only counted
 	kindLoad  = "load"  // for gathers
 
 	kindSink = "sink" // is stored, but not handled
-	kindJob  = "job"  // jobPlaces handlers run at the same time
-	kindTask = "task" // taskPlaces handlers run at the same time
+	kindJob  = "job"  // has jobPlaces handler slots
+	kindTask = "task" // has taskPlaces handler slots
 
 	slowTime   = 5 * time.Millisecond
 	mixedTime  = 20 * time.Millisecond
@@ -35,13 +35,13 @@ const (
 	taskPlaces = 16 // the default
 )
 
-// storedKinds are those of stored messages.
+// storedKinds lists the kinds that are sent as durable messages.
 var storedKinds = []string{kindSink, kindJob, kindTask}
 
 func rawCall(kind string) string   { return "raw." + kind }
 func microCall(kind string) string { return "micro." + kind }
 
-// placesOf returns how many handlers of a stored kind run at the same time.
+// placesOf returns the number of handler slots for a durable kind.
 func placesOf(kind string) int {
 	if kind == kindJob {
 		return jobPlaces
@@ -67,7 +67,7 @@ type price struct {
 // Kind implements cluster.Message.
 func (quote) Kind() string { return kindJSON }
 
-// Returns ties the types together.
+// Returns implements cluster.Request.
 func (quote) Returns(price) {}
 
 func aQuote() quote {
@@ -78,16 +78,16 @@ func (q quote) price() price {
 	return price{Cents: int64(q.Quantity) * 995, Currency: q.Currency, Note: q.Note}
 }
 
-// localCallee is the callee of all sides, in this process.
+// localCallee is a callee in this process. It serves all sides.
 type localCallee struct {
 	dial dialer
-	nc   *nats.Conn // of all sides but ours
+	nc   *nats.Conn // connection of the baselines
 	js   jetstream.JetStream
 	ends []func()
 
 	casts   map[string]*castCounter // by side
 	workers map[string]*worker      // by kind
-	joined  int                     // workers so far
+	joined  int                     // number of workers started
 }
 
 func newLocalCallee(ctx context.Context, dial dialer) (c *localCallee, err error) {
@@ -127,7 +127,7 @@ func newLocalCallee(ctx context.Context, dial dialer) (c *localCallee, err error
 	return c, c.nc.Flush()
 }
 
-// conn opens a connection. It ends with the callee.
+// conn opens a connection, which c.close closes.
 func (c *localCallee) conn(ctx context.Context) (*nats.Conn, error) {
 	nc, err := c.dial(ctx)
 	if err == nil {
@@ -146,10 +146,10 @@ func (c *localCallee) close() {
 	c.ends = nil
 }
 
-// slowWork waits like a handler that asks a database.
+// slowWork simulates a handler that waits for a database.
 func slowWork() { <-time.After(slowTime) }
 
-// mixedWork returns work that waits in one of mixedOf calls. Each side has its own.
+// mixedWork returns a function that blocks on one in mixedOf calls. Each side needs its own.
 func mixedWork() func() {
 	var n atomic.Int64
 	return func() {
@@ -159,7 +159,7 @@ func mixedWork() func() {
 	}
 }
 
-// register adds our side.
+// register adds the Catga handlers.
 func (c *localCallee) register(n *cluster.Node) {
 	echo := func(work func()) cluster.Handler {
 		return func(_ context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
@@ -177,12 +177,12 @@ func (c *localCallee) register(n *cluster.Node) {
 	})
 }
 
-// subscribeRaw adds the side of plain nats.go.
+// subscribeRaw adds the handlers for plain nats.go.
 func (c *localCallee) subscribeRaw() error {
 	echo := func(work func()) nats.MsgHandler {
 		return func(m *nats.Msg) {
 			work()
-			_ = m.Respond(m.Data) // without an answer, the call fails
+			_ = m.Respond(m.Data) // If the reply is lost, the call fails.
 		}
 	}
 	for subject, handler := range map[string]nats.MsgHandler{
@@ -198,7 +198,7 @@ func (c *localCallee) subscribeRaw() error {
 	return nil
 }
 
-// addService adds the side of nats.go/micro.
+// addService adds the handlers for nats.go/micro.
 func (c *localCallee) addService(ctx context.Context) error {
 	nc, err := c.conn(ctx)
 	if err != nil {
@@ -245,5 +245,5 @@ func (c *localCallee) do(ctx context.Context, o order) (answer, error) {
 	case doGather:
 		return answer{}, c.startMany(ctx, o.N)
 	}
-	return answer{}, fmt.Errorf("no order %q", o.Do)
+	return answer{}, fmt.Errorf("unknown command %q", o.Do)
 }

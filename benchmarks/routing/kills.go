@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	kindHang = "hang" // a call: the victim hangs, the others answer
-	kindMove = "move" // stored: the victim hangs, the others handle it
+	kindHang = "hang" // a call that blocks in the victim and succeeds on other nodes
+	kindMove = "move" // a durable message that blocks in the victim and succeeds on other nodes
 
 	survivors = 3
-	// inHand is how many stored messages the victim handles when it is killed.
+	// inHand is the number of durable messages that the victim is handling when it is killed.
 	inHand = 10
-	// moveWait is how long the other nodes may need until they handle them.
+	// moveWait is the timeout for their redelivery to other nodes.
 	moveWait = time.Minute
 )
 
-// victimConfig configures a victim. The victim prints its id when it has joined, and the kind of each
-// message that its handlers begin to run.
+// victimConfig configures a victim. The victim reports its ID once it has joined, and the kind of each message whose
+// handler starts.
 type victimConfig struct{ URL, ID string }
 
 var roleVictim = bench.AddRole("routing-victim", runVictim)
@@ -39,7 +39,7 @@ func runVictim(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	say := func(word string) {
 		mu.Lock()
 		defer mu.Unlock()
-		_ = out.Encode(word) // without it, the parent fails
+		_ = out.Encode(word) // If the report is lost, the parent fails.
 	}
 	hang := func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
 		say(m.Body.Name)
@@ -61,15 +61,15 @@ func runVictim(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	}
 	say(cfg.ID)
 	var nothing any
-	return in.Decode(&nothing) // waits until the process is killed
+	return in.Decode(&nothing) // This blocks until the process is killed.
 }
 
-// arena is a cluster with one or three servers, a caller, some survivors, and a process for each victim.
+// arena is the fixture of the failover cases: one or three servers, a caller, the survivors, and a process per victim.
 type arena struct {
 	url    string
 	caller *cluster.Node
 	others []*cluster.Node
-	moved  chan string // ids of the messages that survivors handle
+	moved  chan string // IDs of the messages that survivors handle
 	rounds int
 	ends   []func()
 }
@@ -81,8 +81,8 @@ func killAll(ctx context.Context, out *bench.Printer, opts bench.Options, server
 		once func(*arena, context.Context) (time.Duration, error)
 		note string
 	}{
-		{caseInFlight, (*arena).inFlight, fmt.Sprintf("SIGKILL until the answer of one of %d others", survivors)},
-		{caseMoved, (*arena).move, fmt.Sprintf("SIGKILL until all %d messages run at %d others", inHand, survivors)},
+		{caseInFlight, (*arena).inFlight, fmt.Sprintf("from SIGKILL until one of %d other nodes replies", survivors)},
+		{caseMoved, (*arena).move, fmt.Sprintf("from SIGKILL until all %d messages run on %d other nodes", inHand, survivors)},
 	} {
 		if !opts.Wants(c.name) {
 			continue
@@ -179,21 +179,21 @@ func (a *arena) newVictim(ctx context.Context) (*victim, error) {
 	return v, nil
 }
 
-// await waits until the victim has printed a word n times.
+// await waits until the victim has reported word n times.
 func (v *victim) await(word string, n int) error {
 	for range n {
 		var said string
 		if err := v.proc.Hear(&said); err != nil {
-			return fmt.Errorf("%s has ended: %w", v.id, err)
+			return fmt.Errorf("%s has exited: %w", v.id, err)
 		}
 		if said != word {
-			return fmt.Errorf("%s says %q instead of %q", v.id, said, word)
+			return fmt.Errorf("%s reported %q instead of %q", v.id, said, word)
 		}
 	}
 	return nil
 }
 
-// kill sends SIGKILL and returns when. It waits for the end of the process in the background.
+// kill sends SIGKILL and returns the time of the kill. It reaps the process in the background.
 func (v *victim) kill(wg *sync.WaitGroup) time.Time {
 	at := time.Now()
 	wg.Go(v.proc.Kill)
@@ -241,7 +241,7 @@ func (a *arena) inFlight(ctx context.Context) (time.Duration, error) {
 	return o.at.Sub(killed), a.settle(ctx)
 }
 
-// move kills the victim while it handles stored messages.
+// move kills the victim while it handles durable messages.
 func (a *arena) move(ctx context.Context) (time.Duration, error) {
 	v, err := a.newVictim(ctx)
 	if err != nil {
@@ -250,7 +250,7 @@ func (a *arena) move(ctx context.Context) (time.Duration, error) {
 	var killing sync.WaitGroup
 	defer killing.Wait()
 	ready := func() error {
-		// The victim gets all messages, because the kind is paused at the others.
+		// The kind is paused on the other nodes, so that the victim gets all messages.
 		for _, n := range a.others {
 			if err := n.Pause(kindMove); err != nil {
 				return err
@@ -291,7 +291,7 @@ func (a *arena) move(ctx context.Context) (time.Duration, error) {
 	return time.Since(killed), a.settle(ctx)
 }
 
-// settle waits until no node sees the victim any more.
+// settle waits until the victim has disappeared from every view.
 func (a *arena) settle(ctx context.Context) error {
 	for _, n := range append(slices.Clone(a.others), a.caller) {
 		if err := awaitHandlers(ctx, n, kindHang, survivors); err != nil {

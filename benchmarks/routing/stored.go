@@ -15,7 +15,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// idPrefix begins the ids of plain messages. They are as long as ours.
+// idPrefix makes the IDs of plain messages as long as those that Catga generates.
 const idPrefix = "plain-message-"
 
 // rawID counts the plain messages.
@@ -26,7 +26,7 @@ func rawMsg(kind string, body []byte) *nats.Msg {
 	return &nats.Msg{Subject: rawSubject(kind), Data: body, Header: nats.Header{jetstream.MsgIDHeader: {id}}}
 }
 
-// syncSends is one sender that waits until each message is stored.
+// syncSends returns a case in which one sender waits for each message to be stored.
 func syncSends(name string) benchCase {
 	return benchCase{
 		name: name, unit: "msgs/s",
@@ -43,11 +43,11 @@ func syncSends(name string) benchCase {
 	}
 }
 
-// batchSize is how many messages a batch has.
+// batchSize is the number of messages in a batch.
 const batchSize = 1000
 
-// batches is one sender of batches. The plain program publishes as many messages without waiting in
-// between.
+// batches returns a case in which one sender stores batches. The plain program publishes the same number of messages
+// asynchronously.
 func batches(name string) benchCase {
 	return benchCase{
 		name: name, unit: "msgs/s", synced: true, note: fmt.Sprintf("batches of %d", batchSize),
@@ -60,7 +60,7 @@ func batches(name string) benchCase {
 	}
 }
 
-// purged are the sides of a case that stores messages of kindSink. They are purged after each sample.
+// purged returns the sides of a case that stores messages of kindSink, and purges those messages after each sample.
 func (g *ground) purged(ourSample, rawSample func(context.Context) (float64, error)) []side {
 	then := func(sample func(context.Context) (float64, error), stream, subject string) func(context.Context) (float64, error) {
 		return func(ctx context.Context) (float64, error) {
@@ -77,7 +77,7 @@ func (g *ground) purged(ourSample, rawSample func(context.Context) (float64, err
 	}
 }
 
-// sendBatch stores n of our messages.
+// sendBatch stores n messages with Catga.
 func (g *ground) sendBatch(ctx context.Context, kind string, n int) error {
 	ms := make([]cluster.Message, n)
 	for i := range ms {
@@ -100,30 +100,29 @@ func (g *ground) publishBatch(ctx context.Context, kind string, n int) error {
 		select {
 		case <-s.Ok():
 		case err := <-s.Err():
-			return fmt.Errorf("message %d of %d is not stored: %w", i+1, n, err)
+			return fmt.Errorf("message %d of %d was not stored: %w", i+1, n, err)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-late:
-			return fmt.Errorf("%w: %d of %d are stored", errShort, i, n)
+			return fmt.Errorf("%w: %d of %d were stored", errShort, i, n)
 		}
 	}
 	return nil
 }
 
 const (
-	// firstBacklog is the size of the first backlog. The size of the next one follows from the
-	// measured rate, so that each sample takes about as long as in other cases.
+	// firstBacklog is the size of the first backlog. Later ones are sized by the measured rate, so that a sample takes
+	// about as long as in the other cases.
 	firstBacklog = 2_000
-	// handleWait limits how long a backlog takes.
+	// handleWait is the timeout for storing or draining a backlog.
 	handleWait = time.Minute
-	// rawHeartbeat ends a stall of nats.go's Consume after twice as long. Consume checks whether to
-	// send a pull request only when a message arrives, and not while it is sending one. If the last
-	// messages arrive in that moment, it waits for its heartbeat: by default 30 s. The median leaves
-	// such a sample out.
+	// rawHeartbeat limits a stall in Consume of nats.go to two heartbeats. Consume decides whether to send a pull
+	// request only when a message arrives, and not while it is already sending one. If the last messages arrive in that
+	// moment, it waits for a missed heartbeat, 30 s by default. The median discards such a sample.
 	rawHeartbeat = 500 * time.Millisecond
 )
 
-// handles works off a backlog: pull, run, ack.
+// handles returns a case that drains a backlog: pull, handle and ack.
 func handles(name, kind string) benchCase {
 	return benchCase{
 		name: name, unit: "msgs/s", note: fmt.Sprintf("%d at a time", placesOf(kind)),
@@ -150,15 +149,15 @@ func handles(name, kind string) benchCase {
 	}
 }
 
-// syncedHandles is handles on a server that syncs each write.
+// syncedHandles is like handles, on a server that syncs each write.
 func syncedHandles(name, kind string) benchCase {
 	c := handles(name, kind)
 	c.synced = true
 	return c
 }
 
-// worker is a node that handles one stored kind. The kind is paused until there is a backlog. Each
-// backlog has a worker of its own: a node that pauses a kind still gets messages for a moment.
+// worker is a node that handles one durable kind, which stays paused until there is a backlog. Each backlog gets a new
+// worker, because a node still receives messages for a moment after it pauses a kind.
 type worker struct {
 	node *cluster.Node
 	nc   *nats.Conn
@@ -175,7 +174,7 @@ func (c *localCallee) startWorker(ctx context.Context, kind string) (err error) 
 			w.job.count()
 			return cluster.Raw{}, nil
 		}, cluster.Concurrency(placesOf(kind)))
-		_ = n.Pause(kind) // fails only if the node does not handle the kind
+		_ = n.Pause(kind) // It fails only if the node does not handle the kind.
 	})
 	return err
 }
@@ -186,10 +185,10 @@ func (w *worker) close() {
 	}
 }
 
-// jobCounter counts stored messages in their handler.
+// jobCounter counts handled messages.
 type jobCounter struct {
 	n, last atomic.Int64
-	done    chan struct{} // closed by the last one
+	done    chan struct{} // closed when n reaches last
 }
 
 func newJobCounter() *jobCounter { return &jobCounter{done: make(chan struct{})} }
@@ -200,7 +199,7 @@ func (j *jobCounter) count() {
 	}
 }
 
-// handle works off o.N messages. It returns how long that took, until the server has the last ack.
+// handle drains o.N messages and returns the time until the server has received the last ack.
 func (c *localCallee) handle(ctx context.Context, o order) (time.Duration, error) {
 	if o.Side == ours {
 		w := c.workers[o.Kind]
@@ -230,7 +229,7 @@ func (c *localCallee) handle(ctx context.Context, o order) (time.Duration, error
 	}
 	start := time.Now()
 	consuming, err := consumer.Consume(func(m jetstream.Msg) {
-		_ = m.Ack() // a message without an ack comes again, and the next count is wrong
+		_ = m.Ack() // Without the ack, the message is redelivered and distorts the next count.
 		job.count()
 	}, jetstream.PullMaxMessages(placesOf(o.Kind)), jetstream.PullHeartbeat(rawHeartbeat))
 	if err != nil {
@@ -239,7 +238,7 @@ func (c *localCallee) handle(ctx context.Context, o order) (time.Duration, error
 	defer func() {
 		consuming.Stop()
 		<-consuming.Closed()
-		_ = c.nc.Flush() // otherwise the server sends messages of the next backlog to the old pull request
+		_ = c.nc.Flush() // Otherwise the server sends the next backlog to the old pull request.
 	}()
 	if err := job.await(ctx); err != nil {
 		return 0, errors.Join(err, stateOf(ctx, consumer))
@@ -248,7 +247,7 @@ func (c *localCallee) handle(ctx context.Context, o order) (time.Duration, error
 	return time.Since(start), err
 }
 
-// stateOf returns an error that says which messages of a consumer are missing.
+// stateOf returns an error that describes the outstanding messages of a consumer.
 func stateOf(ctx context.Context, c jetstream.Consumer) error {
 	info, err := c.Info(ctx)
 	if err != nil {

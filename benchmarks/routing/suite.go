@@ -13,16 +13,16 @@ import (
 const (
 	suiteName     = "routing"
 	defaultRounds = 9
-	// bodySize is the size of what is sent, in bytes.
+	// bodySize is the size of a message body, in bytes.
 	bodySize = 128
 )
 
 // The transports.
 const (
-	tcp    = "tcp"    // server, caller and callee have a process each
-	synced = "synced" // the same, and the server syncs each write to disk before it acknowledges it
-	inproc = "inproc" // one process with an embedded server
-	both   = "both"   // of what -transport takes
+	tcp    = "tcp"    // The server, the caller and the callee each have a process.
+	synced = "synced" // Like tcp, but the server syncs each write before acknowledging it.
+	inproc = "inproc" // Everything runs in one process, with an embedded server.
+	both   = "both"   // This value of -transport selects all of them.
 )
 
 // Suite is the suite "routing".
@@ -34,7 +34,7 @@ type Suite struct {
 
 // Flags implements bench.Suite.
 func (s *Suite) Flags(flags *flag.FlagSet) {
-	flags.StringVar(&s.transport, "transport", both, "routing: tcp (server, caller and callee have a process each), inproc (one process) or both")
+	flags.StringVar(&s.transport, "transport", both, "routing: tcp (separate processes for server, caller and callee), inproc (one process) or both")
 	flags.DurationVar(&s.sample, "sample", 400*time.Millisecond, "routing: how long one side of a case runs in each round")
 	flags.StringVar(&s.profile, "calleeprofile", "", "routing: write a CPU profile of the callee to a file")
 }
@@ -64,7 +64,7 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 			return fmt.Errorf("%s: %w", transport, err)
 		}
 	}
-	if s.transport == inproc { // the server must survive the process that is killed
+	if s.transport == inproc { // Failover needs a server outside the killed process.
 		return nil
 	}
 	for _, servers := range []int{1, 3} {
@@ -75,7 +75,7 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 	return nil
 }
 
-// compareAll runs the cases that compare, over one transport.
+// compareAll runs the comparison cases over one transport.
 func (s *Suite) compareAll(ctx context.Context, out *bench.Printer, opts bench.Options, transport string) error {
 	var g *ground
 	for _, c := range cases {
@@ -96,21 +96,21 @@ func (s *Suite) compareAll(ctx context.Context, out *bench.Printer, opts bench.O
 	return nil
 }
 
-// benchCase is one case that compares.
+// benchCase is a case that compares Catga with baselines.
 type benchCase struct {
 	name          string
 	unit          string
 	lowerIsBetter bool
-	synced        bool // runs on a server that syncs each write, instead of the others
+	synced        bool // whether it runs only on a server that syncs each write
 	note          string
-	// sides returns who is compared; the first one is ours.
+	// sides returns the implementations to compare. Catga comes first.
 	sides func(ctx context.Context, g *ground) ([]side, error)
 }
 
-// side is one way to do the thing that a case is about.
+// side is one implementation of a case.
 type side struct {
 	name string
-	// sample does it for a while and returns the figure.
+	// sample runs the implementation for a while and returns the measured value.
 	sample func(ctx context.Context) (float64, error)
 }
 
@@ -121,8 +121,8 @@ const (
 	micro = "micro"
 )
 
-// run measures every side in each round. Each round begins with another side, so a machine that
-// becomes slower is slower for all of them.
+// run measures every side in each round. The order rotates, so that a machine that slows down affects all sides
+// equally.
 func (c benchCase) run(ctx context.Context, g *ground, out *bench.Printer, rounds int) error {
 	sides, err := c.sides(ctx, g)
 	if err != nil {
@@ -136,7 +136,7 @@ func (c benchCase) run(ctx context.Context, g *ground, out *bench.Printer, round
 			if err != nil {
 				return fmt.Errorf("%s: %w", s.name, err)
 			}
-			if round > 0 { // the first one warms up
+			if round > 0 { // The first round is a warm-up.
 				samples[s.name] = append(samples[s.name], figure)
 			}
 		}

@@ -1,3 +1,3 @@
-// Package topics is the suite "topics": how long a message of a topic takes until all of its followers have it, beside a
-// plain subscription whose history is written by hand.
+// Package topics is the benchmark suite "topics". It measures the latency from sending a message to a topic until its
+// followers receive it. The baseline is a plain NATS subscription with a hand-written history.
 package topics

@@ -21,7 +21,7 @@ const (
 	rawSubject = "plain.room"
 )
 
-// order is what a process with followers gets: first where and how many, then what to do.
+// order is a command for a follower process. The first one sets URL and Followers, and each later one starts a round.
 type order struct {
 	URL       string
 	Followers int
@@ -29,7 +29,8 @@ type order struct {
 	Messages  int
 }
 
-// answer is empty when all follow, and has the lags when they have the last message.
+// answer is a reply of a follower process. It is empty once all followers have started, and has their latencies after
+// the last message.
 type answer struct {
 	Lags []float64 // in ms
 	Err  string
@@ -74,10 +75,11 @@ func runFollowers(ctx context.Context, in *json.Decoder, out *json.Encoder) erro
 	}
 }
 
-// lagOf returns how long a message took to a follower.
+// lagOf returns the time since m was sent.
 func lagOf(m said) time.Duration { return time.Duration(time.Now().UnixNano() - m.Sent) }
 
-// measure lets n followers begin, says when each has its first message, and then how long the later ones have taken.
+// measure starts n followers. It replies once each has received its first message, and again with the latencies of the
+// remaining messages.
 func measure(ctx context.Context, n, messages int, follow func(context.Context, int, chan<- time.Duration) error, out *json.Encoder) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -120,14 +122,15 @@ func followOurs(ctx context.Context, node *cluster.Node, n int, lags chan<- time
 	return context.Cause(ctx)
 }
 
-// followRaw is what a service writes without topics: one subscription, the history before it, and a channel for each user.
+// followRaw is what a service would write without topics: one subscription, a lookup of the history, and a channel per
+// user.
 func followRaw(ctx context.Context, nc *nats.Conn, n int, lags chan<- time.Duration) error {
 	live := make(chan *nats.Msg, 1000)
 	sub, err := nc.ChanSubscribe(rawSubject, live)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = sub.Unsubscribe() }() // fails only if the connection is closed
+	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
 	old, err := last(ctx, nc)
 	if err != nil {
 		return err
@@ -150,7 +153,7 @@ func followRaw(ctx context.Context, nc *nats.Conn, n int, lags chan<- time.Durat
 	newest := int64(0)
 	tell := func(data []byte) {
 		var m said
-		if json.Unmarshal(data, &m) != nil || m.Sent <= newest { // it is in both
+		if json.Unmarshal(data, &m) != nil || m.Sent <= newest { // The subscription overlaps the history.
 			return
 		}
 		newest = m.Sent

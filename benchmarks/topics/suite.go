@@ -20,7 +20,7 @@ const (
 	caseFollow    = "follow"
 	defaultRounds = 5
 	processes     = 3
-	pause         = 20 * time.Millisecond // between two messages
+	pause         = 20 * time.Millisecond // between consecutive messages
 
 	ours = "ours"
 	raw  = "raw"
@@ -34,8 +34,8 @@ type Suite struct {
 
 // Flags implements bench.Suite.
 func (s *Suite) Flags(flags *flag.FlagSet) {
-	flags.IntVar(&s.followers, "followers", 1000, "topics: how many follow the topic, in 3 processes")
-	flags.IntVar(&s.messages, "said", 50, "topics: how many messages are sent in a round, one each 20 ms")
+	flags.IntVar(&s.followers, "followers", 1000, "topics: number of followers, spread over 3 processes")
+	flags.IntVar(&s.messages, "said", 50, "topics: number of messages per round, one every 20 ms")
 	s.servers = bench.ServersFlag(flags)
 }
 
@@ -45,15 +45,15 @@ func (*Suite) Cases() []string { return []string{caseFollow} }
 // Targets implements bench.Suite.
 func (*Suite) Targets() []bench.Target {
 	return []bench.Target{{
-		Case: caseFollow, Says: "under 5 ms, and under twice as long as a plain subscription",
+		Case: caseFollow, Says: "under 5 ms, and under twice the latency of a plain subscription",
 		Met: func(r bench.Result) bool { return r.Ours < 5 && *r.Ratio < 2 },
 	}}
 }
 
-// said is a message. It has the time when it was sent, by the clock that all processes share.
+// said is the benchmark's message. All processes share one clock, so its send time yields the latency.
 type said struct {
 	N    int
-	Sent int64 // unix time in ns
+	Sent int64 // Unix time in nanoseconds
 }
 
 // Kind implements cluster.Message.
@@ -129,7 +129,7 @@ func (s *Suite) compare(procs []*bench.Process, send map[string]func(said) error
 			if err != nil {
 				return fmt.Errorf("%s: %w", side, err)
 			}
-			if round > 0 { // the first one warms up
+			if round > 0 { // The first round is a warm-up.
 				samples[side] = append(samples[side], bench.Median(lags))
 			}
 		}
@@ -141,10 +141,10 @@ func (s *Suite) compare(procs []*bench.Process, send map[string]func(said) error
 	return nil
 }
 
-// sample sends messages while all follow, and returns how long they took, sorted.
+// sample sends one round of messages and returns their latencies at all followers, sorted.
 func (s *Suite) sample(procs []*bench.Process, side string, send func(said) error) (lags []float64, err error) {
 	var a answer
-	if err := send(said{-1, time.Now().UnixNano()}); err != nil { // each follower begins with this one
+	if err := send(said{-1, time.Now().UnixNano()}); err != nil { // Each follower starts with this message.
 		return nil, err
 	}
 	for _, p := range procs {
@@ -152,9 +152,9 @@ func (s *Suite) sample(procs []*bench.Process, side string, send func(said) erro
 			return nil, err
 		}
 	}
-	for _, p := range procs { // they follow
+	for _, p := range procs { // Wait until all followers have started.
 		if err := p.Hear(&a); err != nil || a.Err != "" {
-			return nil, fmt.Errorf("a process with followers: %s %w", a.Err, err)
+			return nil, fmt.Errorf("follower process: %s %w", a.Err, err)
 		}
 	}
 	tick := time.NewTicker(pause)
@@ -168,7 +168,7 @@ func (s *Suite) sample(procs []*bench.Process, side string, send func(said) erro
 	for _, p := range procs {
 		a = answer{}
 		if err := p.Hear(&a); err != nil || a.Err != "" {
-			return nil, fmt.Errorf("a process with followers: %s %w", a.Err, err)
+			return nil, fmt.Errorf("follower process: %s %w", a.Err, err)
 		}
 		lags = append(lags, a.Lags...)
 	}

@@ -1,4 +1,3 @@
-// Package bench is what all suites share: results and how they are printed,
-// medians, and processes of this program in other roles (a NATS server, a
-// member, a peer).
+// Package bench is the framework that all suites share. It aggregates and prints results, checks targets, and runs this
+// program in child processes with other roles, such as a NATS server or a cluster member.
 package bench

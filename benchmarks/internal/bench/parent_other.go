@@ -4,5 +4,5 @@ package bench
 
 import "os/exec"
 
-// dieWithParent does nothing here: the child ends when its input does.
+// dieWithParent does nothing on this platform. The child exits when its standard input is closed.
 func dieWithParent(*exec.Cmd) {}

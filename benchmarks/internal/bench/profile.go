@@ -9,7 +9,7 @@ import (
 // profiler writes a CPU profile of this process.
 type profiler struct{ file *os.File }
 
-// begin writes to the file at path from now on. An earlier profile ends.
+// begin stops the current profile, if any, and starts writing a new one to path.
 func (p *profiler) begin(path string) error {
 	if err := p.end(); err != nil {
 		return err
@@ -33,9 +33,8 @@ func (p *profiler) end() error {
 	return err
 }
 
-// Profile writes a CPU profile of each server from now on, to path with the
-// number of the server appended. An earlier one ends; with no path nothing else
-// happens.
+// Profile starts a CPU profile in each server, which is written to path with the server's number appended. It first
+// stops any current profile. With an empty path, it does only that.
 func (ss *Servers) Profile(path string) error {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()

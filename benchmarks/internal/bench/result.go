@@ -9,11 +9,11 @@ import (
 	"sync"
 )
 
-// Result is one case of a suite, as it is printed.
+// Result is the outcome of one case, and one line of output.
 type Result struct {
 	Suite string `json:"suite"`
 	Case  string `json:"case"`
-	// Nodes is the size of the cluster; 0 where it says nothing.
+	// Nodes is the size of the cluster, or 0 if it is irrelevant.
 	Nodes     int    `json:"nodes,omitempty"`
 	Servers   int    `json:"servers,omitempty"`
 	Transport string `json:"transport,omitempty"`
@@ -24,24 +24,24 @@ type Result struct {
 	Max     float64  `json:"max"`
 	P95     *float64 `json:"p95,omitempty"`
 	Samples int      `json:"samples"`
-	// Peer is what was measured beside it in the same run; empty when nothing was.
+	// Peer names the baseline that was measured in the same run. It is empty if there is none.
 	Peer      string   `json:"peer,omitempty"`
 	Theirs    *float64 `json:"theirs,omitempty"`
 	TheirsMin *float64 `json:"theirs_min,omitempty"`
 	TheirsMax *float64 `json:"theirs_max,omitempty"`
 	Ratio     *float64 `json:"ratio,omitempty"`
-	// OursUsed and TheirsUsed are nil where they were not measured.
+	// OursUsed and TheirsUsed are nil if resource usage was not measured.
 	OursUsed   *Used `json:"ours_used,omitempty"`
 	TheirsUsed *Used `json:"theirs_used,omitempty"`
 	// Growth is set only by suites that compare two input sizes. Ours is then the highest of its ratios.
 	Growth *Growth `json:"growth,omitempty"`
-	// LowerIsBetter tells which way the ratio is good.
+	// LowerIsBetter reports whether a lower value, and so a ratio below 1, is an improvement.
 	LowerIsBetter bool `json:"lower_is_better"`
-	// Note says what a reader of the figure must know.
+	// Note explains how to interpret the value.
 	Note string `json:"note,omitempty"`
 }
 
-// Used is what a side needed: its processes and its server together.
+// Used is the combined resource usage of one contender's clients and server.
 type Used struct {
 	// CPU is the processor time for 1,000 jobs, in milliseconds.
 	CPU float64 `json:"cpu_ms_per_1000"`
@@ -49,12 +49,12 @@ type Used struct {
 	Memory float64 `json:"mb"`
 }
 
-// String is what the table prints.
+// String formats the usage for the table.
 func (u Used) String() string {
 	return fmt.Sprintf("%.4g ms CPU per 1,000 jobs, %.0f MB", u.CPU, u.Memory)
 }
 
-// Of fills the figures of r from samples, which it leaves as they are.
+// Of returns r with the statistics of samples filled in. It does not modify samples.
 func (r Result) Of(samples []float64) Result {
 	if len(samples) == 0 {
 		return r
@@ -68,7 +68,7 @@ func (r Result) Of(samples []float64) Result {
 	return r
 }
 
-// Beside adds the samples of the peer, and the ratio of the medians.
+// Beside returns r with the statistics of a peer's samples and the ratio of the two medians.
 func (r Result) Beside(peer string, samples []float64) Result {
 	if len(samples) == 0 {
 		return r
@@ -83,7 +83,7 @@ func (r Result) Beside(peer string, samples []float64) Result {
 	return r
 }
 
-// Median returns the middle of sorted, which has at least one.
+// Median returns the median of sorted, which must not be empty.
 func Median(sorted []float64) float64 {
 	n := len(sorted)
 	if n%2 == 1 {
@@ -92,13 +92,13 @@ func Median(sorted []float64) float64 {
 	return (sorted[n/2-1] + sorted[n/2]) / 2
 }
 
-// Percentile returns the p-th percentile of sorted by the nearest rank.
+// Percentile returns the p-th percentile of sorted, using the nearest-rank method.
 func Percentile(sorted []float64, p float64) float64 {
 	rank := int(p/100*float64(len(sorted)) + 0.999999)
 	return sorted[min(max(rank, 1), len(sorted))-1]
 }
 
-// Printer writes results as they come. It is safe for concurrent use.
+// Printer writes each result as soon as it is available. It is safe for concurrent use.
 type Printer struct {
 	mu     sync.Mutex
 	w      io.Writer
@@ -107,10 +107,10 @@ type Printer struct {
 	all    []Result
 }
 
-// NewPrinter returns a printer of JSON lines or of a table.
+// NewPrinter returns a Printer that writes JSON lines if asJSON is set, and otherwise a table.
 func NewPrinter(w io.Writer, asJSON bool) *Printer { return &Printer{w: w, json: asJSON} }
 
-// Results returns what was printed.
+// Results returns the results printed so far.
 func (p *Printer) Results() []Result {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,7 +125,7 @@ func (p *Printer) Print(r Result) {
 	if p.json {
 		line, err := json.Marshal(r)
 		if err != nil {
-			panic(err) // a figure that is not a number: a mistake of the suite
+			panic(err) // A value is NaN or infinite, which is a bug in the suite.
 		}
 		fmt.Fprintf(p.w, "%s\n", line)
 		return

@@ -12,12 +12,11 @@ import (
 	"sync"
 )
 
-// envRole makes this program run one of its roles instead of a suite.
+// envRole is the environment variable that makes this program run a role instead of a suite.
 const envRole = "CATGA_BENCH_ROLE"
 
-// Role is what a process of this program does when it was started by another
-// one. It reads its orders from in, one JSON value per line, says what it has
-// to say to out in the same way, and ends when in ends.
+// Role is the main function of a child process. It reads commands from in and writes replies to out, one JSON value per
+// line, and returns when in is closed.
 type Role func(ctx context.Context, in *json.Decoder, out *json.Encoder) error
 
 var (
@@ -25,21 +24,21 @@ var (
 	roles   = map[string]Role{}
 )
 
-// AddRole names a role. Roles are added before main runs, as package variables:
+// AddRole registers a role and returns its name. Call it from the initializer of a package variable, so that the role
+// exists before main runs:
 //
 //	var _ = bench.AddRole("server", serve)
 func AddRole(name string, role Role) string {
 	rolesMu.Lock()
 	defer rolesMu.Unlock()
 	if roles[name] != nil {
-		panic("bench: role " + name + " twice")
+		panic("bench: role " + name + " is registered twice")
 	}
 	roles[name] = role
 	return name
 }
 
-// RunRole runs the role of this process and ends it. If it has none, because it was not started by another process of this
-// program, RunRole returns.
+// RunRole runs the role of this process and exits. It returns immediately if the process was not started by StartRole.
 func RunRole() {
 	name := os.Getenv(envRole)
 	if name == "" {
@@ -47,7 +46,7 @@ func RunRole() {
 	}
 	role := roles[name]
 	if role == nil {
-		fmt.Fprintln(os.Stderr, "benchmarks: no role", name)
+		fmt.Fprintln(os.Stderr, "benchmarks: unknown role", name)
 		os.Exit(1)
 	}
 	if err := role(context.Background(), json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)); err != nil && !errors.Is(err, io.EOF) {
@@ -57,7 +56,7 @@ func RunRole() {
 	os.Exit(0)
 }
 
-// Process is a process of this program in a role. It dies with this one.
+// Process is a child process that runs a role. It does not outlive its parent.
 type Process struct {
 	cmd *exec.Cmd
 	in  *json.Encoder
@@ -65,7 +64,7 @@ type Process struct {
 	out *json.Decoder
 }
 
-// StartRole starts a process in a role.
+// StartRole starts a child process that runs the named role.
 func StartRole(name string) (*Process, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -92,19 +91,19 @@ func StartRole(name string) (*Process, error) {
 // Tell sends v to the process.
 func (p *Process) Tell(v any) error { return p.in.Encode(v) }
 
-// Hear reads what the process says next into v.
+// Hear decodes the next reply of the process into v.
 func (p *Process) Hear(v any) error { return p.out.Decode(v) }
 
-// PID returns the id of the process.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Kill is SIGKILL, and returns when the process is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
 	_ = p.cmd.Process.Kill()
 	_ = p.cmd.Wait()
 }
 
-// Close ends the input of the process and waits for its end.
+// Close closes the standard input of the process and waits for it to exit.
 func (p *Process) Close() error {
 	_ = p.end.Close()
 	return p.cmd.Wait()

@@ -20,20 +20,19 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// ready bounds the wait for a server to become healthy.
+// ready is how long a server may take to become healthy.
 const ready = 60 * time.Second
 
 var roleServer = AddRole("nats-server", serve)
 
-// Servers are one NATS server, or several as a JetStream cluster, each a
-// process of its own with a file store.
+// Servers is a single NATS server or a JetStream cluster. Each server runs in its own process and uses file storage.
 type Servers struct {
 	dir string
-	mu  sync.Mutex // for one order at a time
+	mu  sync.Mutex // serializes commands
 	all []*Server
 }
 
-// Server is one of them.
+// Server is one process of Servers.
 type Server struct {
 	cfg  serverConfig
 	proc *Process
@@ -46,25 +45,25 @@ type serverConfig struct {
 	Route  int
 	Routes []string
 	Synced bool
-	// SyncEvery is the interval of Synced. At 0, each write is synced before it is acknowledged.
+	// SyncEvery is the sync interval if Synced is set. With 0, each write is synced before it is acknowledged.
 	SyncEvery time.Duration
 }
 
-// Usage is what a server has used since its start.
+// Usage is the resource usage of a server since its start.
 type Usage struct {
-	// CPU is the time that its process was running.
+	// CPU is the sum of user and system time.
 	CPU time.Duration
 	// Memory is its resident memory in bytes.
 	Memory int64
-	// InMsgs is what it received from its clients.
+	// InMsgs is the number of messages received from clients.
 	InMsgs int64
 }
 
-// StartServers starts n servers and returns when JetStream can be written.
+// StartServers starts n servers and returns once JetStream accepts writes.
 func StartServers(n int) (*Servers, error) { return startServers(n, serverConfig{}) }
 
-// StartSynced starts one server that syncs its writes to disk at this interval. At 0, it syncs each write before it
-// acknowledges it.
+// StartSynced starts one server that syncs its writes to disk at the given interval. With 0, it syncs each write before
+// acknowledging it.
 func StartSynced(every time.Duration) (*Servers, error) {
 	return startServers(1, serverConfig{Synced: true, SyncEvery: every})
 }
@@ -109,8 +108,8 @@ func startServers(n int, common serverConfig) (*Servers, error) {
 	return ss, nil
 }
 
-// written waits until a stream on all servers can be made, and makes one: each
-// server is healthy before all know that of the others.
+// written waits until it can create and delete a stream that is replicated to all servers. Health checks are not
+// enough, because a server is healthy before the others know it.
 func (ss *Servers) written() error {
 	nc, err := nats.Connect(ss.URL())
 	if err != nil {
@@ -135,12 +134,12 @@ func (ss *Servers) written() error {
 			}
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("no stream on %d servers could be made and deleted within %v: %w", len(ss.all), ready, err)
+			return fmt.Errorf("cannot create and delete a stream on %d servers within %v: %w", len(ss.all), ready, err)
 		}
 	}
 }
 
-// URL is where clients connect: to any of them.
+// URL returns the comma-separated client URLs of all servers.
 func (ss *Servers) URL() string {
 	var urls []string
 	for _, s := range ss.all {
@@ -149,11 +148,10 @@ func (ss *Servers) URL() string {
 	return strings.Join(urls, ",")
 }
 
-// All returns each of the servers.
+// All returns the individual servers.
 func (ss *Servers) All() []*Server { return ss.all }
 
-// Restart starts killed servers again, each on its ports and store, and returns
-// when all are healthy.
+// Restart restarts killed servers with their previous ports and storage, and waits until all are healthy.
 func (ss *Servers) Restart() error {
 	for _, s := range ss.all {
 		if err := s.start(); err != nil {
@@ -168,7 +166,7 @@ func (ss *Servers) Restart() error {
 	return nil
 }
 
-// Usage returns what all of them have used together.
+// Usage returns the combined usage of all servers.
 func (ss *Servers) Usage() (Usage, error) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -185,7 +183,7 @@ func (ss *Servers) Usage() (Usage, error) {
 	return sum, nil
 }
 
-// Close ends the servers and removes what they stored.
+// Close kills the servers and deletes their data.
 func (ss *Servers) Close() {
 	for _, s := range ss.all {
 		s.Kill()
@@ -193,13 +191,13 @@ func (ss *Servers) Close() {
 	_ = os.RemoveAll(ss.dir)
 }
 
-// URL is where clients connect.
+// URL returns the client URL.
 func (s *Server) URL() string { return fmt.Sprintf("nats://127.0.0.1:%d", s.cfg.Port) }
 
-// PID returns the id of the process.
+// PID returns the process ID.
 func (s *Server) PID() int { return s.proc.PID() }
 
-// Kill is SIGKILL.
+// Kill sends SIGKILL and waits for the server to exit.
 func (s *Server) Kill() {
 	if s.proc != nil {
 		s.proc.Kill()
@@ -207,8 +205,7 @@ func (s *Server) Kill() {
 	}
 }
 
-// Restart starts a killed server again, on its port and store, and returns
-// when it is healthy.
+// Restart restarts a killed server with its previous port and storage, and waits until it is healthy.
 func (s *Server) Restart() error {
 	if err := s.start(); err != nil {
 		return err
@@ -244,12 +241,12 @@ func (s *Server) ask(order string, answer any) error {
 		return fmt.Errorf("nats-server %s: %w", s.cfg.Name, err)
 	}
 	if err := s.proc.Hear(answer); err != nil {
-		return fmt.Errorf("nats-server %s has ended: %w", s.cfg.Name, err)
+		return fmt.Errorf("nats-server %s has exited: %w", s.cfg.Name, err)
 	}
 	return nil
 }
 
-// serve is the process of a server.
+// serve is the main function of a server process.
 func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	var cfg serverConfig
 	if err := in.Decode(&cfg); err != nil {
@@ -308,7 +305,7 @@ func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 				answer = err.Error()
 			}
 		default:
-			return fmt.Errorf("no order %q", order)
+			return fmt.Errorf("unknown command %q", order)
 		}
 		if err := out.Encode(answer); err != nil {
 			return err
@@ -316,8 +313,7 @@ func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	}
 }
 
-// awaitHealthy waits until JetStream can be written, and returns what is wrong
-// when it never can.
+// awaitHealthy waits until the server is healthy. It returns the last problem after a timeout, and otherwise "".
 func awaitHealthy(ctx context.Context, s *server.Server) string {
 	ctx, cancel := context.WithTimeout(ctx, ready)
 	defer cancel()
@@ -338,17 +334,16 @@ func awaitHealthy(ctx context.Context, s *server.Server) string {
 
 const firstPort, lastPort = 20_000, 32_000
 
-// nextPort is where this process looks for a port next: it counts on, so that
-// no port is given twice. Processes that run side by side begin at different
-// places.
+// nextPort is the next port to probe. It only increases, so no port is handed out twice, and it starts at a random
+// offset, so concurrent processes rarely collide.
 var nextPort = func() *atomic.Int64 {
 	var n atomic.Int64
 	n.Store(rand.Int64N(lastPort - firstPort))
 	return &n
 }()
 
-// FreePorts returns ports that nothing listens on. They lie below those that
-// the system gives to outgoing connections.
+// FreePorts returns n ports on which nothing listens. They are below the ephemeral range, so outgoing connections
+// cannot take them.
 func FreePorts(n int) ([]int, error) {
 	var ports []int
 	for range lastPort - firstPort {
@@ -357,10 +352,10 @@ func FreePorts(n int) ([]int, error) {
 		if err != nil {
 			continue
 		}
-		_ = lis.Close() // it was only a look
+		_ = lis.Close() // The listener only probed the port.
 		if ports = append(ports, port); len(ports) == n {
 			return ports, nil
 		}
 	}
-	return nil, fmt.Errorf("no %d free ports between %d and %d", n, firstPort, lastPort)
+	return nil, fmt.Errorf("cannot find %d free ports between %d and %d", n, firstPort, lastPort)
 }

@@ -8,32 +8,32 @@ import (
 	"strings"
 )
 
-// Suite is one family of measurements.
+// Suite is a group of related benchmark cases.
 type Suite interface {
-	// Flags adds what only this suite takes. Names are shared by all suites.
+	// Flags registers the flags of the suite. All suites share one flag namespace.
 	Flags(flags *flag.FlagSet)
-	// Cases are the names of its cases, in the order in which they run.
+	// Cases returns the names of the cases, in the order in which they run.
 	Cases() []string
-	// Targets are what its results must reach.
+	// Targets returns the thresholds that -check enforces.
 	Targets() []Target
-	// Run measures and prints. It ends everything that it started.
+	// Run runs the cases and prints their results. It stops everything that it starts.
 	Run(ctx context.Context, out *Printer, opts Options) error
 }
 
-// Options are what every suite takes.
+// Options are the settings that all suites share.
 type Options struct {
-	// Rounds is how often a quick case is measured; 0 is the suite's default.
+	// Rounds is the number of samples per fast case. 0 selects the suite's default.
 	Rounds int
-	// Cases are those to run; empty is the suite's default.
+	// Cases lists the cases to run. Empty selects the suite's default.
 	Cases []string
 }
 
-// Wants tells whether the case is one of those to run.
+// Wants reports whether the named case is selected.
 func (o Options) Wants(name string) bool {
 	return len(o.Cases) == 0 || slices.Contains(o.Cases, name)
 }
 
-// ParseCases reads a list with commas and checks its names against the suite's.
+// ParseCases parses a comma-separated list of cases and checks that s has each of them.
 func ParseCases(list string, s Suite) ([]string, error) {
 	if list == "" {
 		return nil, nil
@@ -41,18 +41,18 @@ func ParseCases(list string, s Suite) ([]string, error) {
 	cases := strings.Split(list, ",")
 	for _, name := range cases {
 		if !slices.Contains(s.Cases(), name) {
-			return nil, fmt.Errorf("-cases: no case %q: use some of %s", name, strings.Join(s.Cases(), ","))
+			return nil, fmt.Errorf("-cases: unknown case %q: choose from %s", name, strings.Join(s.Cases(), ","))
 		}
 	}
 	return cases, nil
 }
 
-// ServersFlag adds the flag -servers, unless another suite has done so, and returns its value after flags
-// are parsed.
+// ServersFlag registers the flag -servers, unless another suite already has. The returned function reads its value
+// after parsing.
 func ServersFlag(flags *flag.FlagSet) func() int {
 	const name = "servers"
 	if flags.Lookup(name) == nil {
-		flags.Int(name, 1, "membership, ownership: 1 NATS server, or 3 as a cluster")
+		flags.Int(name, 1, "membership, ownership, topics: number of NATS servers, 1 or 3")
 	}
 	return func() int {
 		n, _ := flags.Lookup(name).Value.(flag.Getter).Get().(int)

@@ -5,15 +5,15 @@ import (
 	"fmt"
 )
 
-// Target is what a result must reach.
+// Target is a threshold that a result must meet.
 type Target struct {
-	// Case is the case that it is about.
+	// Case is the name of the case that the target covers.
 	Case string
-	// Says is the target in words, such as "under 0.7 s".
+	// Says describes the target, such as "under 0.7 s".
 	Says string
-	// Applies tells for which results of the case it holds; nil is all.
+	// Applies reports whether the target covers a result of the case. If it is nil, the target covers all of them.
 	Applies func(Result) bool
-	// Met tells whether a result reaches it.
+	// Met reports whether a result meets the target.
 	Met func(Result) bool
 }
 
@@ -30,7 +30,7 @@ func Check(results []Result, targets []Target) error {
 	return errors.Join(missed...)
 }
 
-// figures is what a result measured, in words.
+// figures describes the measured values for an error message.
 func (r Result) figures() string {
 	text := fmt.Sprintf("%.4g %s", r.Ours, r.Unit)
 	if r.P95 != nil {

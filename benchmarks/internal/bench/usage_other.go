@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// ProcessorTime is 0: this system is not asked.
+// ProcessorTime returns 0, because CPU time is not measured on this platform.
 func ProcessorTime() time.Duration { return 0 }
 
-// Stop is not possible here.
+// Stop is not supported on this platform.
 func (p *Process) Stop() error { return errors.ErrUnsupported }
 
-// Resume is not possible here.
+// Resume is not supported on this platform.
 func (p *Process) Resume() error { return errors.ErrUnsupported }

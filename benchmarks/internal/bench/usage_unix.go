@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// ProcessorTime is how long this process was running on a processor.
+// ProcessorTime returns the user and system CPU time of this process.
 func ProcessorTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -16,8 +16,8 @@ func ProcessorTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// Stop is SIGSTOP: the process hangs until Resume.
+// Stop suspends the process with SIGSTOP until Resume is called.
 func (p *Process) Stop() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
 
-// Resume is SIGCONT.
+// Resume sends SIGCONT.
 func (p *Process) Resume() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
