@@ -266,7 +266,10 @@ func (s *Server) WaitReady(t testing.TB) {
 }
 
 // Cluster is a JetStream cluster of nats-server processes.
-type Cluster struct{ Servers []*Server }
+type Cluster struct {
+	Servers []*Server
+	routes  []routeProxy // set by StartPartitionable
+}
 
 // StartCluster starts a cluster of n servers and returns when JetStream accepts writes.
 func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
@@ -286,16 +289,22 @@ func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 		s.start(t)
 		c.Servers = append(c.Servers, s)
 	}
+	c.waitComplete(t)
+	return c
+}
+
+// waitComplete waits until every server is healthy and can host streams.
+func (c *Cluster) waitComplete(t testing.TB) {
+	t.Helper()
 	for _, s := range c.Servers {
 		s.WaitReady(t)
 	}
 	for end := time.Now().Add(ready); !c.complete(); {
 		if time.Now().After(end) {
-			t.Fatalf("natstest: not all of %d servers take streams after %v", n, ready)
+			t.Fatalf("natstest: not all of %d servers take streams after %v", len(c.Servers), ready)
 		}
-		<-time.After(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond) // The servers report this only when polled.
 	}
-	return c
 }
 
 // complete reports whether the leader can place streams on all servers. Each server is healthy before

@@ -1,0 +1,68 @@
+package natstest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// routeProxy carries the routes that one server opens to another.
+type routeProxy struct {
+	*Proxy
+	from, to int
+}
+
+// StartPartitionable is like StartCluster, but the routes between the servers pass through proxies, so that Partition
+// can cut them.
+func StartPartitionable(t testing.TB, n int, opts ...Option) *Cluster {
+	t.Helper()
+	Scenario(t)
+	addrs := Addrs(t, n)
+	// Servers also dial the addresses that their peers advertise, which would bypass the proxies. They therefore
+	// advertise a proxy that refuses every connection.
+	deadEnd := NewProxy(t, "nats://"+addrs[0])
+	deadEnd.Refuse()
+	c := &Cluster{}
+	for from := range n {
+		routes := []string{"nats://" + addrs[from]} // JetStream derives the size of the cluster from this list.
+		for to := range n {
+			if to != from {
+				p := NewProxy(t, "nats://"+addrs[to])
+				c.routes, routes = append(c.routes, routeProxy{p, from, to}), append(routes, p.URL())
+			}
+		}
+		s := newServer(t, fmt.Sprintf("s%d", from+1), append([]Option{
+			Args("-cluster_name", "test", "-cluster", routes[0], "-routes", strings.Join(routes, ",")),
+			ConfigText(fmt.Sprintf("cluster { no_advertise: true, advertise: %q }", deadEnd.lis.Addr())),
+		}, opts...)...)
+		s.start(t)
+		c.Servers = append(c.Servers, s)
+	}
+	c.waitComplete(t)
+	return c
+}
+
+// Partition cuts s off from the other servers until heal is called. Its clients stay connected. If silent is true, the
+// routes stay open and carry nothing, as if every packet were lost; otherwise they are closed. The cluster must come
+// from StartPartitionable.
+func (c *Cluster) Partition(s *Server, silent bool) (heal func()) {
+	i := slices.Index(c.Servers, s)
+	cut := slices.DeleteFunc(slices.Clone(c.routes), func(r routeProxy) bool { return r.from != i && r.to != i })
+	if len(cut) == 0 {
+		panic("natstest: Partition needs a server of a cluster from StartPartitionable")
+	}
+	for _, r := range cut {
+		if silent {
+			r.Hold()
+		} else {
+			r.Refuse()
+		}
+	}
+	return func() {
+		for _, r := range cut {
+			r.Accept()
+			r.Release()
+		}
+	}
+}
