@@ -18,9 +18,14 @@ import (
 // Dial waits for a server until ctx is done, or for 10 s if ctx has no deadline. An invalid URL, credential or
 // certificate fails immediately.
 //
-// The connection reconnects indefinitely, with a delay of 50 to 100 ms. While it is disconnected, publishing fails
-// immediately with [nats.ErrReconnectBufExceeded]; nothing is buffered for later. If a server does not respond within
-// 500 ms, the connection tries the next one. Set [nats.Timeout] if your servers need longer to accept a connection.
+// The connection reconnects indefinitely. While it is disconnected, publishing fails immediately with
+// [nats.ErrReconnectBufExceeded]; nothing is buffered for later. A connection that receives nothing for 6 s counts as
+// broken. That limit doubles, up to 24 s, if the same server falls silent again within a minute.
+//
+// The first reconnect attempts are 50 to 100 ms apart. A server has 500 ms to send its greeting and then 2 s to complete
+// the login; these timeouts grow to 2 s and 8 s while attempts fail. The delay grows too, with jitter: to under a second
+// while no server responds, to 3 s while logins are rejected, and to 30 s while logins time out. [nats.Timeout] and
+// [nats.ReconnectWait] set the initial values, and [nats.CustomReconnectDelay] replaces the delay.
 func Dial(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn, error) {
 	nc, err := natsconn.Connect(ctx, urls, opts...)
 	if err != nil {
@@ -47,7 +52,7 @@ func (n *Node) warnAboutConnectionOptions() {
 			"set nats.ReconnectWait or use cluster.Dial",
 			"ReconnectWait", wait, "want", maxReconnectWait)
 	}
-	if len(n.nc.Servers()) > 1 && n.nc.Opts.Timeout > maxTimeout {
+	if len(n.nc.Servers()) > 1 && n.nc.Opts.InProcessServer == nil && n.nc.Opts.Timeout > maxTimeout {
 		log.Warn("the connect timeout is long, so this node may be declared dead while a NATS server hangs: "+
 			"set nats.Timeout or use cluster.Dial",
 			"Timeout", n.nc.Opts.Timeout, "want", maxTimeout)

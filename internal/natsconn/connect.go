@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -27,13 +26,15 @@ const (
 	reconnectWait   = 50 * time.Millisecond
 	reconnectJitter = 50 * time.Millisecond
 
-	// attemptLimit is how long an unresponsive server can delay the connection to the next one.
+	// attemptLimit is how long an unresponsive server can delay the connection to the next one at first.
 	attemptLimit = 500 * time.Millisecond
 
-	// These settings detect a silently broken connection after 4 to 6 s, instead of the default 4 to 6 minutes. That is
-	// in time for the failure detector, which declares the clients of a lost NATS server dead after 10 s.
-	pingInterval = 2 * time.Second
-	maxPings     = 2
+	// The pings make a working server send something, so that silence reveals a broken connection (see silenceLimit).
+	// maxPings applies if the caller sets another interval. Otherwise, unanswered pings only have to catch a connection
+	// that receives but cannot send.
+	pingInterval           = 2 * time.Second
+	maxPings               = 2
+	maxPingsWhileReceiving = 15
 
 	// writeLimit bounds a write to the socket. When packets are lost and the buffers are full, every user of the
 	// connection blocks on that write, regardless of its context. By default, nats.go waits a minute and then keeps the
@@ -45,8 +46,8 @@ const (
 // retries until ctx is done, or for 10 s if ctx has no deadline. It does not retry errors that waiting cannot fix, such
 // as wrong credentials, certificates or options.
 //
-// The connection reconnects forever. While it is disconnected, publishing fails immediately. opts override these
-// settings.
+// The connection reconnects forever, with timeouts and delays that grow while attempts fail. While it is disconnected,
+// publishing fails immediately. opts override these settings.
 //
 // If no server answers in time, the error wraps nats.ErrNoServers and the context's error. Other errors come from
 // nats.go.
@@ -90,10 +91,12 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 	}
 
 	last := errors.New("no answer")
-	for begin := time.Now(); ; {
+	d := installDialer(&o)
+	for begin, round := time.Now(), 1; ; round++ {
 		nc, err := attempt(ctx, o)
 		switch {
 		case err == nil:
+			d.recordLogin()
 			return nc, nil
 		case ctx.Err() != nil:
 		case strings.Contains(strings.ToLower(err.Error()), "authorization"):
@@ -112,12 +115,9 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 			if last = err; errors.Is(err, nats.ErrNoServers) {
 				last = errors.New("connection refused") // nats.go hides the cause.
 			}
-			if o.Timeout == attemptLimit && isTimeout(err) {
-				o.Timeout = nats.DefaultTimeout // The server may be far away.
-			}
 		}
 		select {
-		case <-time.After(reconnectWait + rand.N(reconnectJitter)):
+		case <-time.After(reconnectWait + jitter(reconnectJitter) + d.extraDelay(round)):
 		case <-ctx.Done():
 			took := time.Since(begin).Round(100 * time.Millisecond)
 			text := fmt.Sprintf("no NATS server at %s after %v: %v: start one there, or correct the URL", public, took, last)
@@ -197,7 +197,13 @@ func temporary(err error) bool {
 			return true
 		}
 	}
-	return false
+	return IsLoginTimeout(err)
+}
+
+// IsLoginTimeout reports whether a server closed the connection because it did not get to the login in time. That is a
+// sign of overload and says nothing about the credentials.
+func IsLoginTimeout(err error) bool {
+	return err != nil && strings.Contains(strings.ToLower(err.Error()), "authentication timeout")
 }
 
 func isTimeout(err error) bool {

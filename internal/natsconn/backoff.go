@@ -1,0 +1,116 @@
+package natsconn
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+const (
+	// An attempt that no server answers costs the servers little, so the delay grows slowly and stays short. Nodes must
+	// return within about a second of each other, or the first ones declare the last ones dead.
+	freeRounds       = 4
+	spreadPerRound   = 25 * time.Millisecond
+	maxSpread        = 750 * time.Millisecond
+	maxGreetingLimit = 2 * time.Second
+
+	// A login can be expensive (TLS, bcrypt), and the server completes it even if the client has given up. A server that
+	// has sent its greeting therefore gets more time, and repeated failures back off exponentially. nats.go locks the
+	// connection during a login, so maxLoginLimit is also how long its users can be blocked.
+	maxLoginLimit      = 8 * time.Second
+	loginBackoff       = 100 * time.Millisecond
+	maxRejectedBackoff = 3 * time.Second
+	maxTimedOutBackoff = 30 * time.Second
+
+	// A connection is broken if it receives nothing for silenceLimit, although it sends a ping every 2 s. That is in time
+	// for the failure detector, which declares the clients of a lost NATS server dead after 10 s. A server that falls
+	// silent again within stallMemory is probably overloaded, and reconnecting adds to its load, so the limit doubles.
+	silenceLimit    = 6 * time.Second
+	maxSilenceLimit = 24 * time.Second
+	stallMemory     = time.Minute
+)
+
+// backoff derives the delays and timeouts of one connection from its recent failures. It is safe for concurrent use.
+type backoff struct {
+	timeout time.Duration // nats.Options.Timeout
+
+	mu           sync.Mutex
+	rounds       int  // failed passes over the server list since the last login
+	logins       int  // logins begun since the last successful one
+	loginTimeout bool // the latest of them timed out
+
+	stalledAddr  string        // the server that last fell silent
+	stalledAt    time.Time     // when it did
+	stalledAfter time.Duration // the silence limit at that time
+}
+
+// extraDelay records the number of failed passes over the server list, and returns a random time to wait in addition to
+// the configured reconnect delay. It is zero for the first attempts.
+func (b *backoff) extraDelay(rounds int) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.rounds = rounds
+	spread := min(time.Duration(rounds-freeRounds)*spreadPerRound, maxSpread)
+	switch {
+	case b.loginTimeout:
+		spread = doubled(loginBackoff, 2*b.logins, maxTimedOutBackoff)
+	case b.logins > 1:
+		spread = max(spread, doubled(loginBackoff, b.logins, maxRejectedBackoff))
+	}
+	return jitter(spread)
+}
+
+// beginAttempt returns how long a server may take to accept the connection, and again to send its greeting.
+func (b *backoff) beginAttempt() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.loginTimeout = false
+	return max(b.timeout, doubled(b.timeout, b.rounds, maxGreetingLimit))
+}
+
+// beginLogin records that a server has sent its greeting, and returns how long it may take to complete the login.
+func (b *backoff) beginLogin() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.logins++
+	return max(b.timeout, doubled(b.timeout, b.logins+1, maxLoginLimit))
+}
+
+func (b *backoff) recordLoginTimeout() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.loginTimeout = true
+}
+
+// recordLogin resets the backoff after a successful login.
+func (b *backoff) recordLogin() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.rounds, b.logins, b.loginTimeout = 0, 0, false
+}
+
+// checkSilence reports whether the server at addr has been silent for too long, and remembers it if so.
+func (b *backoff) checkSilence(addr string, silence time.Duration) (broken bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	limit := silenceLimit
+	if addr == b.stalledAddr && time.Since(b.stalledAt) < stallMemory {
+		limit = doubled(b.stalledAfter, 1, maxSilenceLimit)
+	}
+	if silence < limit {
+		return false
+	}
+	b.stalledAddr, b.stalledAt, b.stalledAfter = addr, time.Now(), limit
+	return true
+}
+
+// doubled returns d doubled n times, but at most limit.
+func doubled(d time.Duration, n int, limit time.Duration) time.Duration {
+	for ; n > 0 && d < limit; n-- {
+		d *= 2
+	}
+	return min(d, limit)
+}
+
+// jitter returns a random duration below d, or zero if d is not positive.
+func jitter(d time.Duration) time.Duration { return rand.N(max(d, 1)) }

@@ -1,0 +1,180 @@
+package natsconn
+
+import (
+	"cmp"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// watchInterval is how often a connection is checked for silence.
+const watchInterval = 250 * time.Millisecond
+
+// dialer applies a backoff to the sockets of one connection. nats.go has a single fixed timeout for all attempts, and
+// drops a connection whose pongs are late even while other data arrives. Both keep an overloaded server overloaded.
+type dialer struct {
+	backoff
+	custom       nats.CustomDialer // the caller's dialer, or nil
+	standard     net.Dialer
+	watchSilence bool
+}
+
+// installDialer makes o use growing timeouts and delays. It builds on the dialer, timeout and delay that o already has,
+// and leaves the detection of broken connections to nats.go if the caller has changed the ping settings.
+func installDialer(o *nats.Options) *dialer {
+	d := &dialer{custom: o.CustomDialer, watchSilence: o.PingInterval == pingInterval && o.MaxPingsOut == maxPings}
+	if d.watchSilence {
+		o.MaxPingsOut = maxPingsWhileReceiving
+	}
+	if o.InProcessServer == nil {
+		o.CustomDialer = d
+	} else if o.Timeout == attemptLimit {
+		o.Timeout = maxLoginLimit // There is no other server to try.
+	}
+	if d.timeout = cmp.Or(o.Timeout, nats.DefaultTimeout); o.Dialer != nil {
+		d.standard = *o.Dialer
+	}
+	custom, wait, spread := o.CustomReconnectDelayCB, o.ReconnectWait, o.ReconnectJitter
+	if o.Secure || o.TLSConfig != nil {
+		spread = o.ReconnectJitterTLS
+	}
+	o.CustomReconnectDelayCB = func(round int) time.Duration {
+		extra := d.extraDelay(round - 1) // nats.go also waits before the first round.
+		if custom != nil {
+			return custom(round)
+		}
+		return wait + jitter(spread) + extra
+	}
+	return d
+}
+
+// Dial implements nats.CustomDialer.
+func (d *dialer) Dial(network, addr string) (net.Conn, error) {
+	limit, inner := d.beginAttempt(), d.custom
+	if inner == nil {
+		standard := d.standard
+		standard.Timeout = cmp.Or(standard.Timeout, limit)
+		inner = &standard
+	}
+	conn, err := inner.Dial(network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return &socket{Conn: conn, dialer: d, addr: addr, greetingLimit: limit}, nil
+}
+
+// SkipTLSHandshake forwards the optional method with which a custom dialer tells nats.go that it handles TLS itself.
+func (d *dialer) SkipTLSHandshake() bool {
+	custom, ok := d.custom.(interface{ SkipTLSHandshake() bool })
+	return ok && custom.SkipTLSHandshake()
+}
+
+// phase is how far a socket has come in the NATS handshake.
+type phase int
+
+const (
+	dialed phase = iota
+	awaitingGreeting
+	loggingIn
+	handshakeEnded // nats.go writes again only if the login succeeded
+	established
+)
+
+// socket is one attempt of a connection. It follows the handshake through SetDeadline, which nats.go calls with a
+// deadline before the handshake and with the zero time after it.
+type socket struct {
+	net.Conn
+	dialer        *dialer
+	addr          string
+	greetingLimit time.Duration
+	received      atomic.Bool // data has arrived since the last check
+
+	mu       sync.Mutex
+	phase    phase
+	watchdog *time.Timer
+	silence  time.Duration
+	closed   bool
+	stale    bool // closed because of silence
+}
+
+// SetDeadline replaces the fixed handshake deadline of nats.go.
+func (s *socket) SetDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case !t.IsZero():
+		s.phase, t = awaitingGreeting, time.Now().Add(s.greetingLimit)
+	case s.phase == loggingIn:
+		s.phase = handshakeEnded
+	}
+	return s.Conn.SetDeadline(t)
+}
+
+// Write takes the first write after the handshake as proof that the login succeeded, and starts the watchdog. nats.go
+// sends a ping right after a reconnect, and every 2 s in any case.
+func (s *socket) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	if s.phase == handshakeEnded {
+		s.phase = established
+		s.dialer.recordLogin()
+		if s.dialer.watchSilence && !s.closed {
+			s.watchdog = time.AfterFunc(watchInterval, s.checkSilence)
+		}
+	}
+	s.mu.Unlock()
+	return s.Conn.Write(p)
+}
+
+// Read records signs of life and advances the handshake.
+func (s *socket) Read(p []byte) (int, error) {
+	n, err := s.Conn.Read(p)
+	if n > 0 {
+		s.received.Store(true)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err != nil && s.stale:
+		err = nats.ErrStaleConnection
+	case s.phase == awaitingGreeting && n > 0:
+		s.phase = loggingIn
+		_ = s.Conn.SetDeadline(time.Now().Add(s.dialer.beginLogin())) // If this fails, so does the next read.
+	case s.phase < handshakeEnded && err != nil:
+		if s.phase == loggingIn && isTimeout(err) {
+			s.dialer.recordLoginTimeout()
+		}
+		s.closed = true
+		_ = s.Conn.Close() // nats.go leaves the socket of a failed reconnect to the garbage collector.
+	}
+	return n, err
+}
+
+// checkSilence closes the socket if it has been silent for too long. It counts checks instead of reading the clock, so
+// that time during which this process was paused or starved is not held against the server.
+func (s *socket) checkSilence() {
+	s.mu.Lock()
+	if s.silence += watchInterval; s.received.Swap(false) {
+		s.silence = 0
+	}
+	stale := !s.closed && s.dialer.checkSilence(s.addr, s.silence)
+	if s.stale = stale; !stale && !s.closed {
+		s.watchdog.Reset(watchInterval)
+	}
+	s.mu.Unlock()
+	if stale {
+		_ = s.Close() // The pending read fails, and nats.go reconnects.
+	}
+}
+
+// Close stops the watchdog and closes the socket.
+func (s *socket) Close() error {
+	s.mu.Lock()
+	if s.closed = true; s.watchdog != nil {
+		s.watchdog.Stop()
+	}
+	s.mu.Unlock()
+	return s.Conn.Close()
+}

@@ -1,0 +1,155 @@
+package natsconn
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+// fakeServer speaks just enough of the NATS protocol to log clients in, over pipes and in fake time.
+type fakeServer struct {
+	t          *testing.T
+	loginCost  atomic.Int64 // processor time per login; logins queue for one processor
+	ignorePing atomic.Bool
+	logins     atomic.Int64
+
+	mu        sync.Mutex
+	busyUntil time.Time
+	conns     []net.Conn
+}
+
+func newFakeServer(t *testing.T) *fakeServer {
+	s := &fakeServer{t: t}
+	t.Cleanup(s.dropAll)
+	return s
+}
+
+func (s *fakeServer) connect(opts ...nats.Option) *nats.Conn {
+	return connect(s.t, "nats://127.0.0.1:4222", append(opts, nats.SetCustomDialer(s))...)
+}
+
+func (s *fakeServer) Dial(string, string) (net.Conn, error) {
+	client, server := net.Pipe()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.conns = append(s.conns, server)
+	go s.serve(server)
+	return client, nil
+}
+
+func (s *fakeServer) serve(c net.Conn) {
+	_, _ = io.WriteString(c, "INFO {\"max_payload\":1024}\r\n")
+	for lines, loggedIn := bufio.NewScanner(c), false; lines.Scan(); {
+		if !strings.HasPrefix(lines.Text(), "PING") || loggedIn && s.ignorePing.Load() {
+			continue
+		}
+		if !loggedIn {
+			loggedIn = true
+			select {
+			case <-time.After(s.queueLogin()):
+			case <-s.t.Context().Done():
+			}
+		}
+		_, _ = io.WriteString(c, "PONG\r\n")
+	}
+}
+
+// queueLogin returns how long a login takes. The server does the work even if the client gives up.
+func (s *fakeServer) queueLogin() time.Duration {
+	s.logins.Add(1)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	wait := max(time.Until(s.busyUntil), 0) + time.Duration(s.loginCost.Load())
+	s.busyUntil = time.Now().Add(wait)
+	return wait
+}
+
+func (s *fakeServer) dropAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.conns {
+		_ = c.Close()
+	}
+	s.conns = nil
+}
+
+// Clients that give up on a slow login and retry immediately would keep the server busy forever.
+func TestManyClientsReconnectToSlowServer(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const clients = 200
+		s, back := newFakeServer(t), make(chan struct{}, clients)
+		for range clients {
+			s.connect(nats.ReconnectHandler(func(*nats.Conn) { back <- struct{}{} }))
+		}
+		s.loginCost.Store(int64(70 * time.Millisecond))
+		s.dropAll()
+		limit := time.After(2 * time.Minute)
+		for i := range clients {
+			select {
+			case <-back:
+			case <-limit:
+				t.Fatalf("%d of %d clients are back after %d logins", i, clients, s.logins.Load())
+			}
+		}
+	})
+}
+
+func TestDroppedConnectionReturnsQuicklyEveryTime(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		s, back := newFakeServer(t), make(chan struct{})
+		s.connect(nats.ReconnectHandler(func(*nats.Conn) { back <- struct{}{} }))
+		for range 20 {
+			begin := time.Now()
+			s.dropAll()
+			if <-back; time.Since(begin) > reconnectWait+reconnectJitter {
+				t.Fatalf("back after %v", time.Since(begin))
+			}
+			time.Sleep(time.Millisecond) // The connection is in use before it drops again.
+		}
+	})
+}
+
+func TestSilenceLimitGrowsForTheSameServer(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		s, lost := newFakeServer(t), make(chan error, 10)
+		if err := s.connect(nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { lost <- err })).Flush(); err != nil {
+			t.Fatal(err)
+		}
+		s.ignorePing.Store(true)
+		for _, want := range []time.Duration{silenceLimit, 2 * silenceLimit, maxSilenceLimit} {
+			begin := time.Now()
+			err := <-lost
+			if took := time.Since(begin); !errors.Is(err, nats.ErrStaleConnection) || (took-want).Abs() > time.Second {
+				t.Errorf("lost after %v, want %v: %v", took, want, err)
+			}
+		}
+	})
+}
+
+// A server that is working through a client's requests answers its pings late, but is not silent.
+func TestLatePongsDoNotBreakAWorkingConnection(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		nc := s.connect()
+		s.ignorePing.Store(true)
+		for range 20 {
+			time.Sleep(time.Second) // The server sends something once a second.
+			if _, err := io.WriteString(s.conns[0], "+OK\r\n"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n := nc.Stats().Reconnects; n > 0 {
+			t.Errorf("reconnected %d times", n)
+		}
+	})
+}
