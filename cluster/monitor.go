@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,8 +19,9 @@ import (
 const (
 	connectionPollInterval = 100 * time.Millisecond // how often the monitor polls the connection state
 	checkInterval          = 5 * time.Second        // base interval between two full checks
-	checkIntervalPerMember = 20 * time.Millisecond  // added per member, to bound the total load on NATS
+	checkSpreadPerMember   = 50 * time.Millisecond  // bounds the total load on NATS to about 40 checks per second
 	recheckInterval        = time.Second            // a problem that lasts this long is not transient
+	slowCheckFactor        = 10                     // a check that took d is not repeated for this many times d
 	leafReplyWait          = 250 * time.Millisecond // how long to wait for a second JetStream to answer
 )
 
@@ -43,9 +45,10 @@ func (n *Node) monitorNATS(ctx context.Context) {
 	tick := time.NewTicker(connectionPollInterval)
 	defer tick.Stop()
 	var (
-		last       = n.nc.LastError()
-		connection = n.nc.Stats().Reconnects
-		next       = time.Now().Add(recheckInterval)
+		last        = n.nc.LastError()
+		connection  = n.nc.Stats().Reconnects
+		next        = time.Now().Add(recheckInterval + n.checkSpread())
+		reconnected bool // since the last check
 	)
 	for {
 		select {
@@ -61,21 +64,31 @@ func (n *Node) monitorNATS(ctx context.Context) {
 		}
 		now, seen := n.nc.Stats().Reconnects, n.nc.LastError()
 		newRefusal := seen != last && streams.SubscriptionRefused(seen) //nolint:errorlint // identity tells a new error
-		if now == connection && !newRefusal && time.Now().Before(next) {
+		if now != connection {
+			// All nodes may have reconnected together, and the server has enough to do without their checks.
+			connection, reconnected, next = now, true, time.Now().Add(n.checkSpread())
+		}
+		if !newRefusal && time.Now().Before(next) {
 			continue
 		}
-		n.recordCheckResult(ctx, n.findRefusal(ctx, now != connection))
-		connection, last = now, n.nc.LastError()
-		next = time.Now().Add(checkInterval + time.Duration(len(n.View().Members))*checkIntervalPerMember)
+		begin := time.Now()
+		n.recordCheckResult(ctx, n.findRefusal(ctx, reconnected))
+		reconnected, last = false, n.nc.LastError()
+		next = time.Now().Add(max(checkInterval, slowCheckFactor*time.Since(begin)) + n.checkSpread())
 		if !n.refusal.since.IsZero() {
 			next = time.Now().Add(recheckInterval)
 		}
 	}
 }
 
+// checkSpread returns a random delay that grows with the cluster, so that its nodes do not all check at the same time.
+func (n *Node) checkSpread() time.Duration {
+	return rand.N(time.Duration(len(n.View().Members))*checkSpreadPerMember + 1)
+}
+
 // isConnectionRefusal reports whether err means that a server responded and rejected the connection.
 func isConnectionRefusal(err error) bool {
-	if err == nil {
+	if err == nil || natsconn.IsLoginTimeout(err) {
 		return false
 	}
 	text := strings.ToLower(err.Error())
