@@ -6,10 +6,11 @@ const (
 	// A node reads the bucket when it has lagged behind a peer for maxLag, and every pollInterval in any case.
 	maxLag       = 100 * time.Millisecond
 	pollInterval = 10 * time.Second
-	// These rate limits hold whatever arrives on the feed: minReadInterval between reads, readRetryDelay after a failed
-	// read, and minReloadInterval between full reloads.
+	// These rate limits hold whatever arrives on the feed: minReadInterval between reads, readRetryDelay (growing to
+	// maxReadRetryDelay) after a failed read, and minReloadInterval between full reloads.
 	minReadInterval   = 50 * time.Millisecond
 	readRetryDelay    = 250 * time.Millisecond
+	maxReadRetryDelay = time.Second
 	minReloadInterval = 5 * time.Second
 	// The bucket keeps the marker of an expired record for 10 minutes. A node whose read is overdue by maxReadGap could
 	// miss a marker, so it reloads everything.
@@ -22,6 +23,7 @@ type catchUp struct {
 	needsReload          bool      // the table conflicts with the bucket
 	busy                 bool      // a read is in progress
 	err                  error     // error of the last read
+	failingSince         time.Time // when reads began to fail
 	nextRead, nextReload time.Time // earliest times of the next read and the next reload
 	nextPoll             time.Time // when the next periodic read is due
 	behindSince          time.Time // since when a peer has had a higher revision, or zero
@@ -51,9 +53,12 @@ func (c *catchUp) beginRead(known, peer uint64, now time.Time) (from uint64) {
 
 // finishRead records the result of a read.
 func (c *catchUp) finishRead(from, peer uint64, err error, now time.Time) {
+	if c.err == nil {
+		c.failingSince = now
+	}
 	c.busy, c.err = false, err
 	if err != nil {
-		c.missed, c.nextRead = true, now.Add(readRetryDelay)
+		c.missed, c.nextRead = true, now.Add(retryDelay(now.Sub(c.failingSince), readRetryDelay, maxReadRetryDelay))
 		return
 	}
 	c.nextRead, c.nextPoll, c.checkedPeer = now.Add(minReadInterval), now.Add(pollInterval), peer

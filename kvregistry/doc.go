@@ -26,7 +26,8 @@
 //     time out. A timeout counts only if the monitor can then probe itself within 225 ms, so an overloaded monitor does
 //     not blame others. The suspicion is delayed by 10 s if the member's NATS server is down or stalled, and by 2 s if
 //     that server may have lost its routes. When the server comes back, the member is suspected only after it has
-//     missed three more probes.
+//     missed three more probes. A reply that arrives after its probe has timed out also proves that the member is
+//     alive, so a node whose handlers saturate its CPU is not suspected as long as it answers within about 3 s.
 //  3. A live member sees the suspicion and refutes it by rewriting its record. After a grace period of at least 500 ms,
 //     the monitors send a final probe. If it fails, they declare the member dead with a compare-and-swap on the record.
 //     No member is therefore declared dead after it has refuted the suspicion, or while the bucket cannot be written.
@@ -79,6 +80,8 @@
 //	status.go            Status and the health check
 //	lock.go              acquires, monitors and releases locks
 //	holder.go            reports who holds a lock
+//	sharing.go           lets the callers that use one lock share their requests
+//	overload.go          measures CPU starvation; computes retry delays
 //	trust.go             cancels this node's terms before it can be declared dead
 //	internal/trust       computes that deadline (no I/O)
 //	internal/store       reads and writes the buckets

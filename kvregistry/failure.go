@@ -14,7 +14,8 @@ func (l *loop) startActions(actions []detector.Action) {
 		l.wg.Go(func() {
 			switch a.Kind {
 			case detector.Probe:
-				a.Answer = l.prober.probe(l.ctx, a.Member.Token)
+				l.probeMember(a)
+				return
 			case detector.CheckServer:
 				a.Server = l.checkServer(a.Member)
 			case detector.Suspect:
@@ -25,6 +26,25 @@ func (l *loop) startActions(actions []detector.Action) {
 			sendOrCancel(l.ctx, l.done, a)
 		})
 	}
+}
+
+// probeMember reports the result of a probe to the loop, and after a timeout also a reply that still arrives.
+func (l *loop) probeMember(a detector.Action) {
+	sent := time.Now()
+	answer, timedOut := l.prober.probePatiently(l.ctx, a.Member.Token, func(answer detector.Answer) {
+		missed := a
+		missed.Answer = answer
+		sendOrCancel(l.ctx, l.done, missed)
+	})
+	switch {
+	case !timedOut:
+		a.Answer = answer
+	case answer == detector.Alive:
+		a.Kind, a.Since = detector.LateReply, sent
+	default:
+		return
+	}
+	sendOrCancel(l.ctx, l.done, a)
 }
 
 // checkServer returns the condition of the NATS server that an unresponsive member names in its heartbeat.

@@ -44,7 +44,7 @@ func (r *Registry) Holder(ctx context.Context, name string) (Holder, error) {
 	}
 	var h record.Holder
 	if err == nil {
-		h, err = r.store.Holder(ctx, name+".0")
+		h, _, err = r.locks.reads.do(ctx, name, func() (record.Holder, error) { return r.store.Holder(ctx, name+".0") })
 	}
 	switch {
 	case err != nil:
@@ -57,43 +57,135 @@ func (r *Registry) Holder(ctx context.Context, name string) (Holder, error) {
 
 // WatchHolder returns an iterator that yields the current holder of the named lock, as [Registry.Holder] reports it,
 // and then every change, until ctx is canceled or the registry is closed. A slow consumer skips intermediate holders.
-// Failed reads are retried. If the name is invalid, WatchHolder logs an error and yields nothing.
+// Failed reads are retried, and all of a node's watchers of one lock share their requests. If the name is invalid,
+// WatchHolder logs an error and yields nothing.
 func (r *Registry) WatchHolder(ctx context.Context, name string) iter.Seq[Holder] {
 	return func(yield func(Holder) bool) {
 		ctx, cancel := r.callContext(ctx)
 		defer cancel()
-		feed := make(chan *nats.Msg, 256)
-		var stop func()
-		err := wire.CheckLock(name)
-		if err == nil {
-			stop, err = r.store.FollowLocks(name+".0", feed)
-		}
-		if err != nil {
+		if err := wire.CheckLock(name); err != nil {
 			r.log.Error("cannot watch the holder of a lock", "lock", fmt.Sprintf("%.200s", name), "err", err)
 			return
 		}
-		defer stop()
-		first, last := true, Holder{}
-		for ctx.Err() == nil {
-			connection, delay := r.nc.Stats().Reconnects, lockPollInterval
-			current, err := r.Holder(ctx, name)
-			if err != nil {
-				delay = lockRetryDelay
-			} else if first || current != last {
-				if first, last = false, current; !yield(current) {
+		users, done := r.locks.users.use(name)
+		defer done()
+		w, reading, leave := r.joinHolderWatch(users, name)
+		defer leave()
+		for first, last := true, (Holder{}); ; {
+			select {
+			case <-reading.done:
+			case <-w.stopped:
+				return
+			case <-ctx.Done():
+				return
+			}
+			users.mu.Lock()
+			latest := w.latest
+			users.mu.Unlock()
+			if reading = latest.next; first || latest.holder != last {
+				if first, last = false, latest.holder; ctx.Err() != nil || !yield(last) {
 					return
 				}
 			}
-			r.waitForLockChange(ctx, feed, connection, delay)
 		}
 	}
 }
 
+// holderWatch follows the holder of one lock on behalf of all of this node's watchers. lockUsers.mu guards its first
+// three fields.
+type holderWatch struct {
+	watchers int
+	latest   *holderReading // the last successful read
+	upcoming *holderReading // the next read, which has not started yet
+
+	refresh chan struct{} // asks for a read
+	cancel  context.CancelFunc
+	stopped chan struct{}
+}
+
+// holderReading is the result of one read. Its fields are set when done is closed.
+type holderReading struct {
+	done   chan struct{}
+	holder Holder
+	next   *holderReading
+}
+
+// joinHolderWatch adds a watcher to the watch of a lock, which it starts if necessary. The returned reading starts after
+// the call, so a new watcher never sees an outdated holder.
+func (r *Registry) joinHolderWatch(u *lockUsers, name string) (w *holderWatch, first *holderReading, leave func()) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if w = u.watch; w == nil {
+		ctx, cancel := context.WithCancel(r.calls)
+		w = &holderWatch{
+			upcoming: &holderReading{done: make(chan struct{})},
+			refresh:  make(chan struct{}, 1), cancel: cancel, stopped: make(chan struct{}),
+		}
+		u.watch = w
+		go r.runHolderWatch(ctx, u, w, name)
+	}
+	w.watchers++
+	select {
+	case w.refresh <- struct{}{}:
+	default:
+	}
+	return w, w.upcoming, func() {
+		u.mu.Lock()
+		w.watchers--
+		isLast := w.watchers == 0
+		if isLast {
+			u.watch = nil
+		}
+		u.mu.Unlock()
+		if isLast {
+			w.cancel()
+			<-w.stopped
+		}
+	}
+}
+
+// runHolderWatch reads the holder of a lock whenever it may have changed, until ctx is canceled.
+func (r *Registry) runHolderWatch(ctx context.Context, u *lockUsers, w *holderWatch, name string) {
+	defer close(w.stopped)
+	feed := make(chan *nats.Msg, 16)
+	stop, err := r.store.FollowLocks(name+".0", feed)
+	if err != nil {
+		r.log.Error("cannot watch the holder of a lock", "lock", name, "err", err)
+		return
+	}
+	defer stop()
+	for ctx.Err() == nil {
+		u.mu.Lock()
+		reading := w.upcoming
+		reading.next = &holderReading{done: make(chan struct{})}
+		w.upcoming = reading.next
+		select {
+		case <-w.refresh: // this read serves everyone who has asked so far
+		default:
+		}
+		u.mu.Unlock()
+		var connection uint64
+		for retries := (lockRetry{}); ; r.waitForLockChange(ctx, feed, nil, connection, retries.next()) {
+			connection = r.nc.Stats().Reconnects
+			if reading.holder, err = r.Holder(ctx, name); err == nil {
+				break
+			} else if ctx.Err() != nil {
+				return
+			}
+		}
+		u.mu.Lock()
+		w.latest = reading
+		u.mu.Unlock()
+		close(reading.done)
+		r.waitForLockChange(ctx, feed, w.refresh, connection, r.locks.users.nextPoll())
+	}
+}
+
 // waitForLockChange blocks until a lock may have changed: after a notification, after a reconnect that may have lost
-// one, or when delay has passed.
-func (r *Registry) waitForLockChange(ctx context.Context, feed <-chan *nats.Msg, connection uint64, delay time.Duration) {
-	timer := time.NewTimer(delay)
-	defer timer.Stop()
+// one, on a request to refresh, or when the timer fires.
+func (r *Registry) waitForLockChange(
+	ctx context.Context, feed <-chan *nats.Msg, refresh <-chan struct{}, connection uint64, timer <-chan time.Time,
+) {
 	for current := r.snapshot.Load(); r.nc.Stats().Reconnects == connection; current = r.snapshot.Load() {
 		select {
 		case <-current.superseded: // every reconnect also publishes a view
@@ -102,7 +194,8 @@ func (r *Registry) waitForLockChange(ctx context.Context, feed <-chan *nats.Msg,
 			for len(feed) > 0 {
 				<-feed
 			}
-		case <-timer.C:
+		case <-refresh:
+		case <-timer:
 		case <-ctx.Done():
 		}
 		return

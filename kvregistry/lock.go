@@ -36,11 +36,12 @@ var errNoAnswer = fmt.Errorf("no answer from NATS (%w)", context.DeadlineExceede
 var errPending = errors.New("an earlier write is not committed yet")
 
 const (
-	// Change notifications can be lost, so holders and waiters also read the lock at this interval.
-	lockPollInterval = 10 * time.Second
-	lockRetryDelay   = 100 * time.Millisecond
-	unlockTimeout    = time.Second
-	lockReplyTimeout = time.Second // time allowed for NATS to reply, on top of TryLock's wait
+	// Change notifications can be lost, so holders and waiters also read the lock at this interval; see nextPoll.
+	lockPollInterval  = 10 * time.Second
+	lockRetryDelay    = 100 * time.Millisecond
+	maxLockRetryDelay = time.Second
+	unlockTimeout     = time.Second
+	lockReplyTimeout  = time.Second // time allowed for NATS to reply, on top of TryLock's wait
 )
 
 // Term is one uninterrupted period during which a node holds a lock. [Registry.Lock] passes it to the function that it
@@ -72,6 +73,16 @@ type localLocks struct {
 	uncertain map[string]uint64
 	last      uint64        // the last attempt number issued
 	released  chan struct{} // closed and replaced whenever an attempt or a term ends
+
+	users    lockTable
+	acquires coalescer[acquisition]
+	reads    coalescer[record.Holder]
+}
+
+// acquisition is the outcome of an attempt: a term, or else the holder that prevented it.
+type acquisition struct {
+	term   *Term
+	holder record.Holder
 }
 
 // beginAttempt returns an attempt number, or 0 if this node already holds the key. It returns errPending if another
@@ -114,6 +125,7 @@ func (l *localLocks) endAttempt(key string, err error) {
 	delete(l.held, key)
 	close(l.released)
 	l.released = make(chan struct{})
+	l.users.signalRelease(key[:strings.LastIndexByte(key, '.')])
 }
 
 func (l *localLocks) releasedSignal() <-chan struct{} {
@@ -136,7 +148,8 @@ func (l *localLocks) uncertainKeys() (keys []string) {
 
 // Lock acquires the named lock, calls do, and releases the lock when do returns. places is the number of permits: 1 (or
 // less) gives mutual exclusion, and a higher value gives a counting semaphore. All callers must pass the same value.
-// Locks are neither fair nor reentrant. ctx bounds both the wait and do.
+// Locks are neither fair nor reentrant. ctx bounds both the wait and do. Callers on one node that wait for the same lock
+// queue in memory and cost NATS no more than one of them.
 //
 // The lock is tied to this node's membership and is not a lease: do can run for any length of time without renewing it.
 // The context passed to do is canceled, with the cause [ErrTermEnded], before another node can acquire the same permit,
@@ -165,21 +178,28 @@ func (r *Registry) TryLock(
 	case !r.isOpen.Load() || r.keeper.Own().Ended():
 		err = ErrNotJoined
 	}
-	feed, connection := make(chan *nats.Msg, 256), r.nc.Stats().Reconnects
+	users, done := r.locks.users.use(name)
+	defer done()
+	begin, endTurn := time.Now(), func() {}
 	if err == nil {
-		keys := name + ".0"
-		if places > 1 {
-			keys = name + ".*"
-		}
-		var stop func()
-		if stop, err = r.store.FollowLocks(keys, feed); err == nil {
-			defer stop()
-		}
+		endTurn, err = users.awaitTurn(ctx, wait)
+	}
+	if err != nil {
+		return fmt.Errorf("lock %.200s: %w", name, err)
+	}
+	feed, connection := make(chan *nats.Msg, 256), r.nc.Stats().Reconnects
+	keys := name + ".0"
+	if places > 1 {
+		keys = name + ".*"
 	}
 	var t *Term
+	queued := time.Since(begin)
+	stop, err := r.store.FollowLocks(keys, feed)
 	if err == nil {
-		t, err = r.acquirePermit(ctx, name, max(places, 1), wait, feed)
+		defer stop()
+		t, err = r.acquirePermit(ctx, name, max(places, 1), max(wait, queued)-queued, feed)
 	}
+	endTurn()
 	if err != nil {
 		return fmt.Errorf("lock %.200s: %w", name, err)
 	}
@@ -207,18 +227,17 @@ func (r *Registry) TryLock(
 
 // waitUntilLost blocks until the lock's record is replaced or deleted, or ctx is canceled.
 func (r *Registry) waitUntilLost(ctx context.Context, t *Term, feed <-chan *nats.Msg, connection uint64) {
-	poll := time.NewTicker(lockPollInterval)
-	defer poll.Stop()
+	poll, retries := r.locks.users.nextPoll(), lockRetry{}
 	for missed := false; ; {
 		current, retry := r.snapshot.Load(), (<-chan time.Time)(nil)
 		if c := r.nc.Stats().Reconnects; missed || c != connection { // a notification may have been lost
 			switch h, err := r.store.Holder(ctx, t.key); {
 			case err != nil:
-				missed, retry = true, time.After(lockRetryDelay)
+				missed, retry = true, retries.next()
 			case h.Revision != t.fence:
 				return
 			default:
-				missed, connection = false, c
+				missed, connection, retries = false, c, lockRetry{}
 			}
 		}
 		select {
@@ -228,8 +247,8 @@ func (r *Registry) waitUntilLost(ctx context.Context, t *Term, feed <-chan *nats
 				return
 			}
 		case <-current.superseded: // every reconnect also publishes a view
-		case <-poll.C:
-			missed = true
+		case <-poll:
+			missed, poll = true, r.locks.users.nextPoll()
 		case <-retry:
 		case <-ctx.Done():
 			return
@@ -247,16 +266,17 @@ func (r *Registry) acquirePermit(
 	known := make([]record.Holder, permits) // assume that each permit is free until the bucket says otherwise
 	first := rand.IntN(permits)
 	var failed error // error of the last attempt
-	poll := time.NewTicker(lockPollInterval)
-	defer poll.Stop()
+	users, done := r.locks.users.use(name)
+	defer done()
+	poll, retries := r.locks.users.nextPoll(), lockRetry{}
 	for connection := r.nc.Stats().Reconnects; ; {
-		current, released := r.snapshot.Load(), r.locks.releasedSignal()
+		current, released := r.snapshot.Load(), users.releasedSignal()
 		if c := r.nc.Stats().Reconnects; c != connection { // the notification of a release may have been lost
 			connection = c
 			clear(known)
 		}
 		trusted, restored := r.trust.trustContext()
-		retry := poll.C
+		var retry <-chan time.Time
 		if cause := context.Cause(trusted); cause != nil {
 			failed = cause
 		} else {
@@ -273,7 +293,7 @@ func (r *Registry) acquirePermit(
 					err = context.Cause(trusted) // report the lost trust instead of ErrLocked
 				}
 				if known[permit] = h; err != nil {
-					retry, released = time.After(lockRetryDelay), nil // the failed attempt itself closed this channel
+					retry, released = retries.next(), nil // the failed attempt itself closed this channel
 				}
 				// Do not replace a specific error with errPending or with a cancellation.
 				if ctx.Err() == nil && (!errors.Is(err, errPending) || failed == nil || errors.Is(failed, ErrNotTrusted)) {
@@ -281,6 +301,10 @@ func (r *Registry) acquirePermit(
 				}
 			}
 		}
+		if retry == nil {
+			retries = lockRetry{}
+		}
+		users.setHolders(holderNames(known))
 		if failed == nil && time.Since(begin) >= wait {
 			return nil, fmt.Errorf("%w: %s", ErrLocked, holderNames(known))
 		}
@@ -296,18 +320,26 @@ func (r *Registry) acquirePermit(
 			clear(known)
 		case <-retry:
 			clear(known)
+		case <-poll:
+			poll = r.locks.users.nextPoll()
+			clear(known)
 		case <-waitOver:
 			clear(known)
 		case <-ctx.Done():
 			if failed != nil {
 				return nil, fmt.Errorf("%w: %w", context.Cause(ctx), failed)
 			}
-			if nodes := holderNames(known); nodes != "" {
-				return nil, fmt.Errorf("%w: held by %s", context.Cause(ctx), nodes)
-			}
-			return nil, context.Cause(ctx)
+			return nil, canceledWhileHeld(ctx, holderNames(known))
 		}
 	}
+}
+
+// canceledWhileHeld returns the cause of ctx, together with the holders of the lock if they are known.
+func canceledWhileHeld(ctx context.Context, holders string) error {
+	if holders == "" {
+		return context.Cause(ctx)
+	}
+	return fmt.Errorf("%w: held by %s", context.Cause(ctx), holders)
 }
 
 func holderNames(holders []record.Holder) string {
@@ -321,18 +353,30 @@ func holderNames(holders []record.Holder) string {
 }
 
 // tryAcquire acquires key if it is available, and otherwise returns its holder. h is the last known holder.
+// Concurrent callers share an attempt, and only one of them gets the term.
 func (r *Registry) tryAcquire(ctx context.Context, key string, h record.Holder) (*Term, record.Holder, error) {
 	own := r.keeper.Own()
 	me := record.Holder{Node: own.ID, Incarnation: own.Incarnation}
-	ok, wait := canAcquire(h, me, r.View())
-	if !ok {
+	if ok, _ := canAcquire(h, me, r.View()); !ok {
 		return nil, h, nil
 	}
+	a, shared, err := r.locks.acquires.do(ctx, key, func() (acquisition, error) {
+		t, holder, err := r.runAttempt(ctx, key, h, me)
+		return acquisition{t, holder}, err
+	})
+	if shared && a.term != nil {
+		return nil, me, nil
+	}
+	return a.term, a.holder, err
+}
+
+// runAttempt writes me into the lock's record until that succeeds, fails, or finds a holder that must be respected.
+func (r *Registry) runAttempt(ctx context.Context, key string, h, me record.Holder) (*Term, record.Holder, error) {
 	attempt, err := r.locks.beginAttempt(key)
 	if attempt == 0 {
 		return nil, me, err
 	}
-	for ; ok && err == nil; ok, wait = canAcquire(h, me, r.View()) {
+	for ok, wait := canAcquire(h, me, r.View()); ok && err == nil; ok, wait = canAcquire(h, me, r.View()) {
 		if wait > 0 {
 			select {
 			case <-time.After(wait):
@@ -391,16 +435,19 @@ func (r *Registry) releaseLock(t *Term) {
 // releaseUncertainLocks releases locks that the bucket may wrongly attribute to this node, until the registry stops. It
 // acquires each lock first, which rules out an earlier write still in flight and makes the release notify waiters.
 func (r *Registry) releaseUncertainLocks() {
-	for r.ctx.Err() == nil {
+	for retries := (lockRetry{}); r.ctx.Err() == nil; {
 		changed, retry := r.locks.releasedSignal(), (<-chan time.Time)(nil)
 		for _, key := range r.locks.uncertainKeys() {
-			changed, retry = nil, time.After(lockRetryDelay)      // our own attempts would wake this loop
+			changed, retry = nil, retries.next()                  // our own attempts would wake this loop
 			if _, err := r.store.Holder(r.ctx, key); err != nil { // this recreates a missing bucket
 				continue
 			}
 			if t, _, _ := r.tryAcquire(r.ctx, key, record.Holder{}); t != nil {
 				r.releaseLock(t)
 			}
+		}
+		if retry == nil {
+			retries = lockRetry{}
 		}
 		select {
 		case <-changed:

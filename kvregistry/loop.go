@@ -3,6 +3,7 @@ package kvregistry
 import (
 	"cmp"
 	"context"
+	"runtime"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -38,6 +39,7 @@ type loop struct {
 	disconnectedAt time.Time // when the connection was lost, or zero
 	nextHeartbeat  time.Time
 	trusted        bool      // whether this node was trusted at the last tick
+	trustChanged   time.Time // when trusted last changed
 	nextRenewal    time.Time // earliest time of the next attempt to renew the trust
 	changed        bool      // the table has changed since the last view
 	nextView       time.Time
@@ -87,8 +89,8 @@ func (l *loop) run() {
 			l.handleRead(r)
 		case a := <-l.done:
 			l.startActions(l.detector.Done(a, time.Now()))
-		case now := <-ticks.C:
-			l.onTick(now)
+		case <-ticks.C:
+			l.onTick(time.Now()) // the time in the channel is old if this process is starved
 		}
 		now := time.Now()
 		if l.changed && len(l.feed) == 0 && now.After(l.nextView) {
@@ -112,6 +114,13 @@ func (l *loop) onTick(now time.Time) {
 	connection := l.nc.Stats().Reconnects + 1
 	if !l.nc.IsConnected() {
 		connection = 0
+	}
+	if connection == 0 || connection != l.connection {
+		l.lag.lastTick = time.Time{} // nats.go blocks the loop while it reconnects, which is not starvation
+	}
+	if l.lag.recordTick(now) {
+		l.log.Warn("this process was paused or starved of CPU, and may be declared dead: "+
+			"lower Concurrency or give it more CPU", "lag", l.lag.recent(), "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	}
 	if connection != l.connection {
 		l.handleConnectionChange(connection, now)
@@ -139,12 +148,13 @@ func (l *loop) handleConnectionChange(connection uint64, now time.Time) {
 	case !l.disconnectedAt.IsZero():
 		l.log.Info("the connection to NATS is back",
 			"after", now.Sub(l.disconnectedAt), "server", l.nc.ConnectedServerName())
+		l.detector.AwaitReconnects(now.Sub(l.disconnectedAt), now)
 		l.disconnectedAt = time.Time{}
 	}
 	l.connection, l.changed = connection, true
 	if connection != 0 {
 		l.detector.Restart(now)
-		l.catchUp.missed, l.nextHeartbeat = true, now
+		l.catchUp.missed, l.nextHeartbeat, l.nextRenewal = true, now, now
 		if l.cfg.Node != "" {
 			l.wg.Go(func() { _ = l.prober.subscribe("on", l.prober.cluster.ServerProbe(l.nc.ConnectedServerId())) })
 		}

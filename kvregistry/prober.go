@@ -26,6 +26,8 @@ import (
 const (
 	// probeTimeout is how long a member has to answer a probe.
 	probeTimeout = 900 * time.Millisecond
+	// lateReplyLimit is how long a reply to a probe that has timed out still counts as a sign of life.
+	lateReplyLimit = 6 * time.Second
 	// A process loses its node ID to a joining process after this many unanswered probes.
 	silentProbes = 4
 )
@@ -41,6 +43,7 @@ type prober struct {
 	cluster      wire.Cluster
 	revision     atomic.Uint64 // revision of this node's view
 	peerRevision atomic.Uint64 // highest revision that a peer has reported
+	lag          lagMeter
 	mu           sync.Mutex
 	subs         map[string]*nats.Subscription // by role: "ping" for this incarnation, "on" for its server
 }
@@ -66,13 +69,21 @@ func (p *prober) Listen(ctx context.Context, token string) error {
 	if err := p.subscribe("ping", p.cluster.NodeProbe(token)); err != nil {
 		return err
 	}
-	if p.probe(ctx, token) != detector.Alive {
+	if !p.answersOwnProbe(ctx, token) {
 		if err := streams.PublishDenied(p.nc, cmp.Or(p.nc.Opts.InboxPrefix, "_INBOX")); err != nil {
 			return fmt.Errorf("this node is not permitted to answer probes: grant it allow_responses: %w", err)
 		}
 		return errors.New("this node did not receive a reply to its own probe")
 	}
 	return p.writeHeartbeat(ctx, token)
+}
+
+// answersOwnProbe reports whether this node's probe of itself gets a reply, allowing for a process that is starved.
+func (p *prober) answersOwnProbe(ctx context.Context, token string) bool {
+	ctx, cancel := context.WithTimeout(ctx, p.lag.extend(probeTimeout+probeTimeout/4))
+	defer cancel()
+	answer, _ := p.probePatiently(ctx, token, func(detector.Answer) {})
+	return answer == detector.Alive
 }
 
 // writeHeartbeat stores a heartbeat, which tells monitors which NATS server this node uses.
@@ -106,7 +117,7 @@ func (p *prober) subscribe(role, subject string) error {
 		_ = old.Unsubscribe()
 	}
 	p.subs[role] = sub
-	if err := p.nc.FlushTimeout(probeTimeout); err != nil {
+	if err := p.nc.FlushTimeout(p.lag.extend(probeTimeout)); err != nil {
 		return err
 	}
 	return streams.SubscribeDenied(p.nc, subject)
@@ -120,32 +131,55 @@ func (p *prober) close() {
 	}
 }
 
-// probe checks whether an incarnation is alive. A timeout may be the fault of this node or its NATS server, so the node
-// then probes itself. The member counts as silent only if that reply arrives first.
+// probe checks whether an incarnation answers in time.
 func (p *prober) probe(ctx context.Context, token string) detector.Answer {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	asked, connection, selfOK := time.Now(), p.nc.Stats().Reconnects, make(chan bool, 1)
-	late := time.AfterFunc(probeTimeout, func() {
-		selfOK <- p.probeSelf(ctx)
+	var missed detector.Answer
+	answer, timedOut := p.probePatiently(ctx, token, func(answer detector.Answer) {
+		missed = answer
 		cancel()
+	})
+	if timedOut {
+		return missed
+	}
+	return answer
+}
+
+// probePatiently sends a probe and waits up to lateReplyLimit for the reply. If there is none after probeTimeout, it
+// calls onTimeout. The fault may lie with this node or its NATS server, so the node first probes itself, and the member
+// counts as silent only if that reply arrives first.
+func (p *prober) probePatiently(
+	ctx context.Context, token string, onTimeout func(detector.Answer),
+) (answer detector.Answer, timedOut bool) {
+	ctx, cancel := context.WithTimeout(ctx, p.lag.extend(lateReplyLimit))
+	defer cancel()
+	asked, connection, reported := time.Now(), p.nc.Stats().Reconnects, make(chan bool, 1)
+	timeout := time.AfterFunc(probeTimeout, func() {
+		missed := detector.Unclear
+		if p.probeSelf(ctx) && p.nc.Stats().Reconnects == connection {
+			missed = detector.Silent
+		}
+		pending := ctx.Err() == nil
+		if pending {
+			onTimeout(missed)
+		}
+		reported <- pending
 	})
 	reply, err := p.nc.RequestWithContext(ctx, p.cluster.NodeProbe(token), p.encodePayload())
 	cancel()
-	isSilent := !late.Stop() && <-selfOK
+	timedOut = !timeout.Stop() && <-reported
 	switch {
 	case err == nil:
 		// In a NATS cluster, only a reply through another server proves that this node's server is not isolated.
 		if server := p.observePayload(reply.Data); p.nc.ConnectedClusterName() == "" || server != p.nc.ConnectedServerId() {
 			p.trust.update(func(t *trust.Trust, now time.Time) { t.Answered(asked, now) })
 		}
-		return detector.Alive
+		return detector.Alive, timedOut
 	case errors.Is(err, nats.ErrNoResponders):
-		return detector.Absent
-	case !isSilent, p.nc.Stats().Reconnects != connection:
-		return detector.Unclear
+		return detector.Absent, timedOut
 	}
-	return detector.Silent
+	return detector.Unclear, timedOut
 }
 
 // probeSelf reports whether this node answers its own probe in time.
@@ -164,18 +198,26 @@ func (p *prober) probeSelf(ctx context.Context) bool {
 
 // IsAlive reports whether an incarnation answers, waiting about as long as the failure detector would.
 func (p *prober) IsAlive(ctx context.Context, token string) (bool, error) {
-	for i := range silentProbes {
-		if i == 1 {
+	// The first probe stays open while the others are sent, because a busy process answers all of them late.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var last detector.Answer
+	first, timedOut := p.probePatiently(ctx, token, func(missed detector.Answer) {
+		defer cancel()
+		if last = missed; last == detector.Silent {
 			p.log.Info("an unresponsive process has this node's ID; waiting to confirm that it is hung")
 		}
-		switch answer := p.probe(ctx, token); answer {
-		case detector.Alive, detector.Absent:
-			return answer == detector.Alive, nil
-		case detector.Unclear:
-			return false, errors.New("cannot probe the process that has this node's ID: the NATS connection is not working")
+		for i := 1; i < silentProbes && last == detector.Silent; i++ {
+			last = p.probe(ctx, token)
 		}
+	})
+	if !timedOut || first != detector.Unclear {
+		last = first
 	}
-	return false, ctx.Err()
+	if last == detector.Unclear {
+		return false, errors.New("cannot probe the process that has this node's ID: the NATS connection is not working")
+	}
+	return last == detector.Alive, nil
 }
 
 // probeServer checks the NATS server named in a heartbeat. The server is up if any member connected to it replies.

@@ -20,6 +20,13 @@ var ErrNotTrusted = errors.New("this node may be declared dead")
 // needed, because a node's regular probes provide proof every second.
 const renewTrustAfter = 1200 * time.Millisecond
 
+// The attempts to renew the trust are renewalInterval apart, and up to maxRenewalInterval once it has expired. All nodes
+// lose their trust together when NATS is overloaded, and their attempts must not keep it overloaded.
+const (
+	renewalInterval    = trust.Unanswered / 5
+	maxRenewalInterval = 2 * time.Second
+)
+
 // trustMonitor tracks whether this node is trusted, that is, certain that it has not been declared dead. It turns the
 // deadline that package trust computes into a context.
 type trustMonitor struct {
@@ -112,13 +119,16 @@ func (l *loop) renewTrust(now time.Time, connected bool) {
 		due = now.After(t.Until().Add(renewTrustAfter - trust.Unanswered))
 	})
 	if is := l.trust.isTrusted(); is != l.trusted {
-		l.trusted = is
+		l.trusted, l.trustChanged = is, now
 		l.catchUp.missed = true // a read shows whether the bucket is unreachable too
 	}
 	if !connected || !due || ended || now.Before(l.nextRenewal) {
 		return
 	}
-	l.nextRenewal = now.Add(trust.Unanswered / 5)
+	l.nextRenewal = now.Add(renewalInterval)
+	if !l.trusted && !l.trustChanged.IsZero() {
+		l.nextRenewal = now.Add(retryDelay(now.Sub(l.trustChanged), renewalInterval, maxRenewalInterval))
+	}
 	l.wg.Go(func() {
 		// A bucket leader that has lost its quorum keeps answering reads for up to 20 s, but it cannot commit a write.
 		if l.prober.writeHeartbeat(l.ctx, own.Token) != nil {
@@ -130,8 +140,8 @@ func (l *loop) renewTrust(now time.Time, connected bool) {
 		}
 	})
 	// While the bucket has no leader, a reply from any node on another server extends the trust. Three random members
-	// probably include one.
-	if all := l.table.Members(); len(all) > 1 {
+	// probably include one. Such a reply cannot restore expired trust.
+	if all := l.table.Members(); len(all) > 1 && l.trusted {
 		for range 3 {
 			if m := all[rand.IntN(len(all))]; m.ID != own.ID && m.State == wire.Alive {
 				l.wg.Go(func() { l.prober.probe(l.ctx, m.Token) })

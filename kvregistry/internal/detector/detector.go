@@ -24,6 +24,12 @@ const (
 	silentProbes = 3
 	// A longer gap between ticks means that this process was paused, so its probe results are unreliable.
 	maxTickGap = 500 * time.Millisecond
+	// Gaps that recur within this time mean that the process is starved of CPU instead.
+	recurringGap = 5 * time.Second
+	// After a late reply, timeouts are ignored for twice its delay, up to maxPatience.
+	maxPatience = 10 * time.Second
+	// After an outage, other members get half its length to reconnect, up to maxReconnectWait.
+	maxReconnectWait = 5 * time.Second
 	// A member that refutes suspicions but does not answer probes is alive and unreachable from this node. It is probed
 	// with a linear backoff of up to this many probe intervals.
 	maxBackoffIntervals = 10
@@ -79,6 +85,9 @@ const (
 	CheckServer             // find out whether the member's NATS server is at fault
 	Suspect                 // write a suspicion into the member's record
 	DeclareDead             // declare the member dead unless its record has changed
+	// LateReply is never requested. The caller reports it when a probe that has timed out is answered after all, with
+	// Since set to the time at which the probe was sent.
+	LateReply
 )
 
 // Action is a step that the caller must carry out and then report to [Detector.Done].
@@ -102,6 +111,7 @@ type target struct {
 	checking  bool          // a server check is in flight; it does not delay probes
 	writing   bool          // a Suspect or DeclareDead action is in flight
 	refuted   time.Duration // number of suspicions refuted since it last answered a probe
+	busyUntil time.Time     // the member answers late, so timeouts before this time do not count
 }
 
 // streak is a run of consecutive missed probes.
@@ -115,10 +125,12 @@ type streak struct {
 
 // Detector monitors the members that precede this node in the ring. It is not safe for concurrent use.
 type Detector struct {
-	self         string
-	predecessors []wire.Member // up to maxTargets preceding members, nearest first
-	targets      []*target
-	lastTick     time.Time
+	self            string
+	predecessors    []wire.Member // up to maxTargets preceding members, nearest first
+	targets         []*target
+	lastTick        time.Time
+	lastGap         time.Time // when a gap between ticks last ended
+	reconnectsUntil time.Time // members may still be reconnecting until this time
 }
 
 // New returns a Detector for the node with the given ID.
@@ -165,10 +177,25 @@ func (d *Detector) Restart(now time.Time) {
 	}
 }
 
+// AwaitReconnects records that this node's connection is back after an outage of the given length. If other nodes shared
+// the outage, their reconnect attempts have backed off, so they are not suspected for a while.
+func (d *Detector) AwaitReconnects(outage time.Duration, now time.Time) {
+	d.reconnectsUntil = now.Add(min(outage/2, maxReconnectWait))
+}
+
 // Tick returns the probes that are due. It must be called many times a second.
 func (d *Detector) Tick(now time.Time) (actions []Action) {
 	if now.Sub(d.lastTick) > maxTickGap && !d.lastTick.IsZero() {
-		d.Restart(now)
+		// A starved process has a gap before every tick. If it restarted each time, it would never notice a crash.
+		if d.lastTick.Sub(d.lastGap) > recurringGap {
+			d.Restart(now)
+		}
+		for _, w := range d.targets {
+			if w.answer == Silent {
+				w.streak = streak{}
+			}
+		}
+		d.lastGap = now
 	}
 	d.lastTick = now
 	for i, w := range d.refreshTargets(now) {
@@ -235,7 +262,20 @@ func (d *Detector) Done(a Action, now time.Time) []Action {
 	}
 	switch a.Kind {
 	case Probe:
+		if a.Answer == Silent && now.Before(w.busyUntil) || a.Answer == Absent && now.Before(d.reconnectsUntil) {
+			a.Answer = Unclear
+		}
 		return w.handleProbeResult(a, now)
+	case LateReply:
+		// A crash is still noticed immediately, because NATS then reports no responders. A reply that was in flight does not
+		// undo that.
+		if w.answer != Absent {
+			w.recordReply()
+		}
+		if until := now.Add(min(2*now.Sub(a.Since), maxPatience)); until.After(w.busyUntil) {
+			w.busyUntil = until
+		}
+		return nil
 	case CheckServer:
 		return w.handleServerStatus(a.Server, now)
 	}
@@ -251,10 +291,7 @@ func (w *target) handleProbeResult(a Action, now time.Time) []Action {
 	case Unclear:
 		return nil
 	case Alive:
-		if w.state == missing {
-			w.state = healthy
-		}
-		w.streak, w.refuted = streak{}, 0
+		w.recordReply()
 		return nil
 	}
 	w.answer = a.Answer
@@ -274,6 +311,14 @@ func (w *target) handleProbeResult(a Action, now time.Time) []Action {
 	}
 	w.checking = true
 	return w.newAction(CheckServer)
+}
+
+// recordReply ends the streak of missed probes.
+func (w *target) recordReply() {
+	if w.state == missing {
+		w.state = healthy
+	}
+	w.streak, w.refuted = streak{}, 0
 }
 
 // handleServerStatus suspects the member unless its NATS server explains the missed probes.

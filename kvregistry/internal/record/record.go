@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -20,8 +21,12 @@ import (
 // ErrTaken means that another live process uses the node ID.
 var ErrTaken = errors.New("another process has this node id: stop that process, or choose another id")
 
-// retryDelay is the wait after a failed read or write.
-const retryDelay = 100 * time.Millisecond
+// The wait after a failed read or write starts at retryDelay and grows by a quarter up to maxRetryDelay. Jitter takes
+// off up to half of it, because many nodes join or fail together.
+const (
+	retryDelay    = 100 * time.Millisecond
+	maxRetryDelay = time.Second
+)
 
 // action is the next step in reconciling the record.
 type action int
@@ -100,7 +105,7 @@ func (k *Keeper) Reconcile(ctx context.Context, change func(*wire.Record)) (revi
 	now := before
 	now.Metadata = own.Metadata // other nodes may see the write before its reply arrives
 	k.own.Store(&now)
-	for {
+	for delay := retryDelay; ; {
 		finished, err := k.reconcileOnce(ctx, &own, &revision)
 		now := own
 		if errors.Is(err, outcome.ErrTooLarge) {
@@ -116,7 +121,8 @@ func (k *Keeper) Reconcile(ctx context.Context, change func(*wire.Record)) (revi
 			return 0, context.Cause(ctx)
 		case err != nil:
 			select {
-			case <-time.After(retryDelay):
+			case <-time.After(delay - mathrand.N(delay/2)):
+				delay = min(delay+delay/4, maxRetryDelay)
 			case <-ctx.Done():
 			}
 		}

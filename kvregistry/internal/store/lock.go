@@ -17,11 +17,30 @@ import (
 // A free lock has no message in the bucket, not even a delete marker. Single-use lock names therefore leave nothing
 // behind, and acquiring a free lock takes one request.
 
+// maxLockRequests bounds the reads and acquisitions of locks that are in flight. Without it, thousands of callers that
+// start together would all time out in the server's queue and retry. Releases are exempt, because others wait for them.
+const maxLockRequests = 64
+
+// admitLockRequest waits until another lock request may be sent. The request's timeout starts only afterwards.
+func (s *Store) admitLockRequest(ctx context.Context) (done func(), err error) {
+	select {
+	case s.lockRequests <- struct{}{}:
+		return func() { <-s.lockRequests }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
 // Lock stores h as the holder if the key has the expected revision, and returns the new revision. It returns 0 if the
 // revision differs or the write is a duplicate of the same attempt.
 func (s *Store) Lock(
 	ctx context.Context, key string, h wire.Holder, expected, attempt uint64,
 ) (revision uint64, err error) {
+	done, err := s.admitLockRequest(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
 	id := fmt.Sprintf("%s.%d.%d.%d", h.Node, h.Incarnation, attempt, expected)
 	revision, err = s.writeKey(ctx, s.locks, key, h.Encode(), 0,
 		jetstream.WithExpectLastSequencePerSubject(expected), jetstream.WithMsgID(id))
@@ -33,6 +52,11 @@ func (s *Store) Lock(
 
 // Holder reads the holder of a lock from the bucket's leader.
 func (s *Store) Holder(ctx context.Context, key string) (wire.Holder, error) {
+	done, err := s.admitLockRequest(ctx)
+	if err != nil {
+		return wire.Holder{}, err
+	}
+	defer done()
 	c, _, err := s.getFromLeader(ctx, s.locks, streams.Query{LastBySubj: wire.Key(s.locks, key)})
 	return c.Holder(), err
 }

@@ -33,6 +33,9 @@ const (
 
 // Store gives access to the three buckets of a cluster: member records, heartbeats and locks.
 type Store struct {
+	// ExtendTimeout adjusts the timeout of each request. It must be set before the Store is used, if at all.
+	ExtendTimeout func(time.Duration) time.Duration
+
 	nc                    *nats.Conn
 	js                    jetstream.JetStream
 	hub                   *natsconn.Hub
@@ -40,6 +43,7 @@ type Store struct {
 	records, beats, locks string // bucket names
 	replicas              int
 	mustExist             bool
+	lockRequests          chan struct{} // semaphore
 }
 
 // New returns the Store of a cluster. It does no I/O. Missing buckets are later created with the given number of
@@ -49,6 +53,8 @@ func New(nc *nats.Conn, cluster wire.Cluster, replicas int, mustExist bool) *Sto
 	return &Store{
 		nc: nc, js: js, hub: natsconn.NewHub(nc), cluster: cluster, replicas: replicas, mustExist: mustExist,
 		records: cluster.Records(), beats: cluster.Heartbeats(), locks: cluster.Locks(),
+		lockRequests:  make(chan struct{}, maxLockRequests),
+		ExtendTimeout: func(d time.Duration) time.Duration { return d },
 	}
 }
 
@@ -75,7 +81,7 @@ func (s *Store) Create(ctx context.Context) error {
 // requestContext returns a context that is canceled after d or when the connection is lost, since the reply is lost
 // with it.
 func (s *Store) requestContext(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, d)
+	ctx, cancel := context.WithTimeout(ctx, s.ExtendTimeout(d))
 	lost, ended := s.nc.StatusChanged(nats.RECONNECTING), make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -1,0 +1,69 @@
+package kvregistry
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A tick that is this late shows that the process gets too little CPU time.
+	starvedLag = 500 * time.Millisecond
+	// lagMemory is how long the worst lag is remembered, and maxLagAllowance caps what it adds to a timeout.
+	lagMemory       = 30 * time.Second
+	maxLagAllowance = 20 * time.Second
+)
+
+// lagMeter tracks how long this process's goroutines wait for a CPU. When handlers saturate every processor, each step of
+// a request waits that long, and fixed timeouts would keep the node from refuting a suspicion or rejoining.
+type lagMeter struct {
+	worst    atomic.Int64 // the highest recent lag, or 0 if there was none above starvedLag
+	lastTick time.Time    // owned by the event loop, like worstAt
+	worstAt  time.Time
+}
+
+// recordTick measures the time since the previous tick. It reports whether a period of starvation has begun.
+func (m *lagMeter) recordTick(now time.Time) (began bool) {
+	lag, worst := now.Sub(m.lastTick), m.recent()
+	switch {
+	case m.lastTick.IsZero():
+	case lag >= starvedLag && (lag > worst || now.Sub(m.worstAt) > lagMemory/2):
+		m.worst.Store(int64(lag))
+		m.worstAt, began = now, worst == 0
+	case now.Sub(m.worstAt) > lagMemory:
+		m.worst.Store(0)
+	}
+	m.lastTick = now
+	return began
+}
+
+// recent returns the highest lag of the last 30 s, or 0 if the process was not starved.
+func (m *lagMeter) recent() time.Duration { return time.Duration(m.worst.Load()) }
+
+// extend returns a timeout with an allowance for the recent lag. A request and its reply wait for a CPU several times.
+func (m *lagMeter) extend(timeout time.Duration) time.Duration {
+	return timeout + min(4*m.recent(), maxLagAllowance)
+}
+
+// jittered returns a random duration between 3/4 of d and d, so that nodes that fail together do not retry together.
+func jittered(d time.Duration) time.Duration { return d - rand.N(d/4+1) }
+
+// retryDelay returns the delay before the next try of something that has been failing for the given time: a quarter of
+// that time within the given bounds, with jitter. The delays thus grow exponentially.
+func retryDelay(failing, least, most time.Duration) time.Duration {
+	if failing/4 <= least {
+		return least
+	}
+	return jittered(min(failing/4, most))
+}
+
+// lockRetry times the retries of a lock request. The zero value is ready to use.
+type lockRetry struct{ failingSince time.Time }
+
+// next returns a channel that fires when a failed request should be repeated.
+func (r *lockRetry) next() <-chan time.Time {
+	if r.failingSince.IsZero() {
+		r.failingSince = time.Now()
+	}
+	return time.After(retryDelay(time.Since(r.failingSince), lockRetryDelay, maxLockRetryDelay))
+}
