@@ -26,7 +26,7 @@ func TestJobsEndAndStepsAreNotRepeated(t *testing.T) {
 	if *servers == 1 {
 		c.Servers = append(c.Servers, natstest.Start(t))
 	} else {
-		c = natstest.StartCluster(t, *servers)
+		c = natstest.StartPartitionable(t, *servers)
 	}
 	world := filepath.Join(t.TempDir(), "world")
 	if err := os.WriteFile(world, nil, 0o600); err != nil {
@@ -114,15 +114,18 @@ func join(ctx context.Context, t *testing.T, c *natstest.Cluster) *cluster.Node 
 	return n
 }
 
-// fail kills or suspends workers and servers, until the end.
+// fail kills or suspends workers and servers, and partitions the servers, until the end.
 func fail(t *testing.T, c *natstest.Cluster, all []*worker, end time.Time) {
-	random := rand.New(rand.NewPCG(natstest.Seed(), 0)) //nolint:gosec // the same for each seed
+	random := rand.New(rand.NewPCG(natstest.Seed(), 0))                                        //nolint:gosec // the same for each seed
 	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
-	begin := time.Now()
+	begin, kinds := time.Now(), 8
+	if len(c.Servers) > 1 {
+		kinds = 10
+	}
 	for upTo(2 * time.Second); time.Now().Before(end); upTo(4 * time.Second) {
 		w, s := all[random.IntN(len(all))], c.Servers[random.IntN(len(c.Servers))]
 		say := func(what string) { t.Logf("%5.1f s: %s", time.Since(begin).Seconds(), what) }
-		switch random.IntN(8) {
+		switch random.IntN(kinds) {
 		case 0, 1, 2:
 			say("kill " + w.spec.ID)
 			w.kill()
@@ -147,6 +150,12 @@ func fail(t *testing.T, c *natstest.Cluster, all []*worker, end time.Time) {
 			s.Pause()
 			upTo(4 * time.Second)
 			s.Resume()
+		case 8, 9:
+			say("partition NATS server " + s.Name())
+			heal := c.Partition(s, random.IntN(2) == 0)
+			upTo(15 * time.Second) // The other servers elect a leader after 4 to 9 s, and stale reads begin then.
+			heal()
+			s.WaitReady(t)
 		case 7:
 			say("kill all workers")
 			for _, w := range all {

@@ -13,9 +13,17 @@ import (
 // and one server are away at a time.
 func (w *world) fault(random *rand.Rand) {
 	n := w.nodes[random.IntN(len(w.nodes))]
-	which := random.IntN(12)
+	kinds := 12
+	if w.routes != nil {
+		kinds = 14
+	}
+	which := random.IntN(kinds)
 	between := func(a, b time.Duration) time.Duration { return a + time.Duration(random.Int64N(int64(b-a))) }
 	short, long, back := between(300*time.Millisecond, 2*time.Second), between(7*time.Second, 9*time.Second), between(0, time.Second)
+	if which >= 12 {
+		w.partition(w.servers[random.IntN(len(w.servers))], which == 12, between(time.Second, 8*time.Second))
+		return
+	}
 	if which >= 10 {
 		w.serverFault(random.IntN(len(w.servers)), which == 10, back)
 		return
@@ -94,15 +102,32 @@ func (w *world) serverFault(i int, kill bool, back time.Duration) {
 	}
 	w.after(back, func() {
 		s.RestartNoWait(w.t)
-		// The next server fails when this one is healthy again, or else a cluster
-		// of three has lost two.
-		healthy := make(chan struct{})
-		go func() {
-			defer close(healthy)
-			s.WaitReady(w.t)
-		}()
-		w.backUp(healthy)
+		w.awaitRecovery(s)
 	})
+}
+
+// partition cuts a server off from the others for the given time, while its clients stay connected.
+func (w *world) partition(s *natstest.Server, silent bool, lasts time.Duration) {
+	if w.down {
+		return
+	}
+	w.down = true
+	w.note("server partitioned", s.Name())
+	heal := w.routes.Partition(s, silent)
+	w.after(lasts, func() {
+		heal()
+		w.awaitRecovery(s)
+	})
+}
+
+// awaitRecovery allows the next server fault once s is healthy. Otherwise a cluster of three could lose two servers.
+func (w *world) awaitRecovery(s *natstest.Server) {
+	healthy := make(chan struct{})
+	go func() {
+		defer close(healthy)
+		s.WaitReady(w.t)
+	}()
+	w.backUp(healthy)
 }
 
 func (w *world) backUp(healthy <-chan struct{}) {

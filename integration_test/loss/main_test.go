@@ -2,7 +2,7 @@
 
 // Package loss_test sends durable messages to all kinds of targets from and to
 // real processes that are killed, stopped and restarted, on NATS servers that
-// are killed and restarted, and then holds what became of every message against
+// are killed, restarted and partitioned, and then holds what became of every message against
 // what its sender was told.
 //
 //	go test ./integration_test/loss -messages 2000                               # a few seconds

@@ -24,6 +24,7 @@ type world struct {
 	t       *testing.T
 	dir     string // of the histories
 	servers []*natstest.Server
+	routes  *natstest.Cluster // nil with a single server
 	zones   map[string]string
 	nodes   []*node
 	rate    float64 // of one node
@@ -69,13 +70,15 @@ const clusterName = "loss"
 func newWorld(t *testing.T) *world {
 	t.Helper()
 	var nats []*natstest.Server
+	var routes *natstest.Cluster
 	if *servers == 1 {
 		nats = append(nats, natstest.Start(t))
 	} else {
-		nats = natstest.StartCluster(t, *servers).Servers
+		routes = natstest.StartPartitionable(t, *servers)
+		nats = routes.Servers
 	}
 	w := &world{
-		t: t, dir: t.TempDir(), servers: nats, begin: time.Now(),
+		t: t, dir: t.TempDir(), servers: nats, routes: routes, begin: time.Now(),
 		zones:  map[string]string{"n0": "x", "n1": "x", "n2": "y", "n3": "y", "n4": "z"},
 		faults: map[string]int{}, there: map[string]int64{},
 	}

@@ -14,7 +14,7 @@ import (
 // do does what a fault of the script says, and puts its end on the agenda.
 func (w *world) do(f fault) {
 	switch f.what {
-	case serverKill, serverStop, serverRestart:
+	case serverKill, serverStop, serverRestart, routesClosed, routesSilent:
 		w.doServer(f)
 	default:
 		w.doNode(f)
@@ -100,6 +100,22 @@ func (w *world) signal(p *process, send func(*os.Process) error) {
 	}
 }
 
+// routesRestored is how long servers may take to restore their routes after a partition has healed.
+const routesRestored = 3 * time.Second
+
+// isolateClients records every node that uses a partitioned server before the given time as unreachable until then.
+func (w *world) isolateClients(server int, until time.Time, isolated map[*node]bool) {
+	for _, n := range w.nodes {
+		if !isolated[n] && n.proxies[server].InUse() {
+			isolated[n] = true
+			w.at(until, w.away(n.id, false))
+		}
+	}
+	if next := time.Now().Add(tick); next.Before(until) {
+		w.at(next, func() { w.isolateClients(server, until, isolated) })
+	}
+}
+
 func (w *world) doServer(f fault) {
 	s := w.servers[f.target]
 	w.mu.Lock()
@@ -110,21 +126,21 @@ func (w *world) doServer(f fault) {
 		return
 	}
 	w.logf("%s %s for %v", f.what, s.Name(), f.lasts.Round(time.Millisecond))
-	back := w.serverAway()
+	back, restore := w.serverAway(), func() { s.RestartNoWait(w.t) }
 	switch f.what {
+	case routesClosed, routesSilent:
+		restore = w.routes.Partition(s, f.what == routesSilent)
+		w.isolateClients(f.target, time.Now().Add(f.lasts+routesRestored), map[*node]bool{})
 	case serverKill:
 		s.Kill()
 	case serverStop:
 		s.Pause()
+		restore = s.Resume
 	case serverRestart:
 		s.Stop(w.t)
 	}
 	w.at(time.Now().Add(f.lasts), func() {
-		if f.what == serverStop {
-			s.Resume()
-		} else {
-			s.RestartNoWait(w.t)
-		}
+		restore()
 		w.wg.Go(func() {
 			ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 			defer cancel()

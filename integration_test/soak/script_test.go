@@ -26,6 +26,10 @@ const (
 	serverKill    act = "server-kill"    // SIGKILL, started again after a time
 	serverStop    act = "server-stop"    // SIGSTOP for a time
 	serverRestart act = "server-restart" // stopped as an operator does, and started again
+
+	// To the routes between one server and the others. Its clients stay connected.
+	routesClosed act = "routes-closed" // closed and refused for a time
+	routesSilent act = "routes-silent" // open, but nothing passes for a time
 )
 
 // fault is one act of a script.
@@ -109,7 +113,15 @@ func script(seed uint64, length time.Duration, nodes, servers int) []fault {
 	r = rand.New(rand.NewPCG(^seed, uint64(servers)))
 	for at := between(2*time.Second, 5*time.Second); at < length; {
 		f := fault{at: at, target: r.IntN(servers)}
-		switch r.IntN(3) {
+		kinds := 3
+		if servers > 1 {
+			kinds = 5
+		}
+		switch r.IntN(kinds) {
+		case 3:
+			f.what, f.lasts = routesClosed, between(time.Second, 15*time.Second)
+		case 4:
+			f.what, f.lasts = routesSilent, between(time.Second, 15*time.Second)
 		case 0:
 			f.what, f.lasts = serverKill, between(200*time.Millisecond, 6*time.Second)
 		case 1:

@@ -19,12 +19,15 @@ const convergence = time.Minute
 func TestSoak(t *testing.T) {
 	t.Parallel()
 	var servers []*natstest.Server
+	var routes *natstest.Cluster
 	if *numServers == 1 {
 		servers = append(servers, natstest.Start(t))
 	} else {
-		servers = natstest.StartCluster(t, *numServers).Servers
+		routes = natstest.StartPartitionable(t, *numServers)
+		servers = routes.Servers
 	}
 	w := newWorld(t, "soak", servers, *numNodes)
+	w.routes = routes
 	ctx, cancel := context.WithCancel(t.Context())
 	defer w.wg.Wait()
 	defer cancel()

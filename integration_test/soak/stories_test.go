@@ -185,7 +185,8 @@ func TestScriptIsAFunctionOfTheSeed(t *testing.T) {
 	away := make([]time.Duration, 6)
 	for _, f := range a {
 		count[f.what]++
-		if f.what == serverKill || f.what == serverStop || f.what == serverRestart {
+		if f.what == serverKill || f.what == serverStop || f.what == serverRestart ||
+			f.what == routesClosed || f.what == routesSilent {
 			continue
 		}
 		if f.at < away[f.target] {
@@ -202,7 +203,9 @@ func TestScriptIsAFunctionOfTheSeed(t *testing.T) {
 			t.Errorf("%v: only %d nodes have no fault", f, well)
 		}
 	}
-	for _, what := range []act{kill, leave, stop, drop, refuse, hold, serverKill, serverStop, serverRestart} {
+	for _, what := range []act{
+		kill, leave, stop, drop, refuse, hold, serverKill, serverStop, serverRestart, routesClosed, routesSilent,
+	} {
 		if count[what] < 5 {
 			t.Errorf("in ten minutes there is only %d times %q: %v", count[what], what, slices.Sorted(maps.Keys(count)))
 		}

@@ -27,6 +27,7 @@ type world struct {
 	t       *testing.T
 	name    string // of the cluster
 	servers []*natstest.Server
+	routes  *natstest.Cluster // set if the servers can be partitioned
 	nodes   []*node
 	begin   time.Time
 	agenda  []entry

@@ -27,7 +27,7 @@ func anyKey() string { return fmt.Sprint("journal ", rand.IntN(keys)) }
 // messages that change a value, for readers and for watchers.
 func TestRandomFaults(t *testing.T) {
 	natstest.Slow(t)
-	c := natstest.StartCluster(t, 3)
+	c := natstest.StartPartitionable(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), *lasts+3*time.Minute)
 	defer cancel()
 	h := newHistory()
@@ -174,7 +174,7 @@ func join(t *testing.T, c *natstest.Cluster, i int) *cluster.Node {
 	return n
 }
 
-// fail kills or stops one server or process after the other, or makes the servers elect a new leader.
+// fail kills or stops one server or process after the other, partitions the servers, or forces a leader election.
 func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*worker) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(natstest.Seed(), 0))                                        //nolint:gosec // the same for each seed
@@ -183,7 +183,8 @@ func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*wor
 	count := map[string]int{}
 	for end := time.Now().Add(*lasts); time.Now().Before(end); upTo(4 * time.Second) {
 		s, i := c.Servers[random.IntN(len(c.Servers))], random.IntN(len(workers))
-		what := []string{"kill a server", "stop a server", "elect", "kill a worker", "stop a worker"}[random.IntN(5)]
+		faults := []string{"kill a server", "stop a server", "partition", "elect", "kill a worker", "stop a worker"}
+		what := faults[random.IntN(len(faults))]
 		count[what]++
 		switch what {
 		case "kill a server":
@@ -194,6 +195,11 @@ func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*wor
 			s.Pause()
 			upTo(6 * time.Second)
 			s.Resume()
+		case "partition":
+			heal := c.Partition(s, random.IntN(2) == 0)
+			upTo(15 * time.Second) // The other servers elect a leader after 4 to 9 s, and stale reads begin then.
+			heal()
+			s.WaitReady(t)
 		case "elect":
 			limited, cancel := context.WithTimeout(ctx, time.Second)
 			_, _ = operator.RequestWithContext(limited, "$JS.API.STREAM.LEADER.STEPDOWN.KV_catga-state_test_journals", nil) // there may be none
