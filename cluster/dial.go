@@ -22,10 +22,10 @@ import (
 // [nats.ErrReconnectBufExceeded]; nothing is buffered for later. A connection that receives nothing for 6 s counts as
 // broken. That limit doubles, up to 24 s, if the same server falls silent again within a minute.
 //
-// The first reconnect attempts are 50 to 100 ms apart. A server has 500 ms to send its greeting and then 2 s to complete
-// the login; these timeouts grow to 2 s and 8 s while attempts fail. The delay grows too, with jitter: to under a second
-// while no server responds, to 3 s while logins are rejected, and to 30 s while logins time out. [nats.Timeout] and
-// [nats.ReconnectWait] set the initial values, and [nats.CustomReconnectDelay] replaces the delay.
+// The first reconnect attempts are 50 to 100 ms apart. A server has 500 ms to send its greeting and then 5 s to complete
+// the login; these timeouts grow to 2 s and 10 s while attempts fail. The delay grows too, with jitter: to under a second
+// while no server responds, to 3 s while logins are rejected, and to 30 s while logins are too slow. [nats.Timeout]
+// and [nats.ReconnectWait] set the initial values, and [nats.CustomReconnectDelay] replaces the delay.
 func Dial(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn, error) {
 	nc, err := natsconn.Connect(ctx, urls, opts...)
 	if err != nil {

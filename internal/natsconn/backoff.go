@@ -17,10 +17,13 @@ const (
 	// A login can be expensive (TLS, bcrypt), and the server completes it even if the client has given up. A server that
 	// has sent its greeting therefore gets more time, and repeated failures back off exponentially. nats.go locks the
 	// connection during a login, so maxLoginLimit is also how long its users can be blocked.
-	maxLoginLimit      = 8 * time.Second
+	loginLimit         = 5 * time.Second
+	maxLoginLimit      = 10 * time.Second
 	loginBackoff       = 100 * time.Millisecond
 	maxRejectedBackoff = 3 * time.Second
-	maxTimedOutBackoff = 30 * time.Second
+	// A login that fails after this long is a sign of overload, and the delay grows from the time that it took.
+	slowLogin          = time.Second
+	maxOverloadBackoff = 30 * time.Second
 
 	// A connection is broken if it receives nothing for silenceLimit, although it sends a ping every 2 s. That is in time
 	// for the failure detector, which declares the clients of a lost NATS server dead after 10 s. A server that falls
@@ -34,10 +37,10 @@ const (
 type backoff struct {
 	timeout time.Duration // nats.Options.Timeout
 
-	mu           sync.Mutex
-	rounds       int  // failed passes over the server list since the last login
-	logins       int  // logins begun since the last successful one
-	loginTimeout bool // the latest of them timed out
+	mu        sync.Mutex
+	rounds    int           // failed passes over the server list since the last login
+	logins    int           // logins begun since the last successful one
+	loginTook time.Duration // duration of the latest of them, or 0 if its server has gone since
 
 	stalledAddr  string        // the server that last fell silent
 	stalledAt    time.Time     // when it did
@@ -52,8 +55,8 @@ func (b *backoff) extraDelay(rounds int) time.Duration {
 	b.rounds = rounds
 	spread := min(time.Duration(rounds-freeRounds)*spreadPerRound, maxSpread)
 	switch {
-	case b.loginTimeout:
-		spread = doubled(loginBackoff, 2*b.logins, maxTimedOutBackoff)
+	case b.loginTook >= slowLogin:
+		spread = doubled(b.loginTook, b.logins, maxOverloadBackoff)
 	case b.logins > 1:
 		spread = max(spread, doubled(loginBackoff, b.logins, maxRejectedBackoff))
 	}
@@ -64,7 +67,6 @@ func (b *backoff) extraDelay(rounds int) time.Duration {
 func (b *backoff) beginAttempt() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.loginTimeout = false
 	return max(b.timeout, doubled(b.timeout, b.rounds, maxGreetingLimit))
 }
 
@@ -73,20 +75,20 @@ func (b *backoff) beginLogin() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.logins++
-	return max(b.timeout, doubled(b.timeout, b.logins+1, maxLoginLimit))
+	return max(b.timeout, doubled(loginLimit, b.logins-1, maxLoginLimit))
 }
 
-func (b *backoff) recordLoginTimeout() {
+func (b *backoff) setLoginDuration(d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.loginTimeout = true
+	b.loginTook = d
 }
 
 // recordLogin resets the backoff after a successful login.
 func (b *backoff) recordLogin() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.rounds, b.logins, b.loginTimeout = 0, 0, false
+	b.rounds, b.logins, b.loginTook = 0, 0, 0
 }
 
 // checkSilence reports whether the server at addr has been silent for too long, and remembers it if so.

@@ -334,7 +334,7 @@ func TestConnectDoesNotRepeatWhatWaitingCannotFix(t *testing.T) {
 func TestConnectWithAContextThatHasEnded(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := Connect(ctx, listen(t, server.Options{}).ClientURL()); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "ended before") {
+	if _, err := Connect(ctx, listen(t, server.Options{}).ClientURL()); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "already done") {
 		t.Error(err)
 	}
 }

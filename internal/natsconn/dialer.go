@@ -32,7 +32,7 @@ func installDialer(o *nats.Options) *dialer {
 	if o.InProcessServer == nil {
 		o.CustomDialer = d
 	} else if o.Timeout == attemptLimit {
-		o.Timeout = maxLoginLimit // There is no other server to try.
+		o.Timeout = loginLimit // There is no other server to try.
 	}
 	if d.timeout = cmp.Or(o.Timeout, nats.DefaultTimeout); o.Dialer != nil {
 		d.standard = *o.Dialer
@@ -61,9 +61,18 @@ func (d *dialer) Dial(network, addr string) (net.Conn, error) {
 	}
 	conn, err := inner.Dial(network, addr)
 	if err != nil {
+		d.recordUnanswered(err)
 		return nil, err
 	}
 	return &socket{Conn: conn, dialer: d, addr: addr, greetingLimit: limit}, nil
+}
+
+// recordUnanswered ends the long delays for an overloaded server if err shows that it is down, because it will start
+// without a backlog.
+func (d *dialer) recordUnanswered(err error) {
+	if !isTimeout(err) {
+		d.setLoginDuration(0)
+	}
 }
 
 // SkipTLSHandshake forwards the optional method with which a custom dialer tells nats.go that it handles TLS itself.
@@ -94,6 +103,7 @@ type socket struct {
 
 	mu       sync.Mutex
 	phase    phase
+	greeted  time.Time
 	watchdog *time.Timer
 	silence  time.Duration
 	closed   bool
@@ -109,6 +119,7 @@ func (s *socket) SetDeadline(t time.Time) error {
 		s.phase, t = awaitingGreeting, time.Now().Add(s.greetingLimit)
 	case s.phase == loggingIn:
 		s.phase = handshakeEnded
+		s.dialer.setLoginDuration(time.Since(s.greeted))
 	}
 	return s.Conn.SetDeadline(t)
 }
@@ -140,11 +151,11 @@ func (s *socket) Read(p []byte) (int, error) {
 	case err != nil && s.stale:
 		err = nats.ErrStaleConnection
 	case s.phase == awaitingGreeting && n > 0:
-		s.phase = loggingIn
+		s.phase, s.greeted = loggingIn, time.Now()
 		_ = s.Conn.SetDeadline(time.Now().Add(s.dialer.beginLogin())) // If this fails, so does the next read.
 	case s.phase < handshakeEnded && err != nil:
-		if s.phase == loggingIn && isTimeout(err) {
-			s.dialer.recordLoginTimeout()
+		if s.phase == awaitingGreeting {
+			s.dialer.recordUnanswered(err)
 		}
 		s.closed = true
 		_ = s.Conn.Close() // nats.go leaves the socket of a failed reconnect to the garbage collector.

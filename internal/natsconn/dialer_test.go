@@ -60,7 +60,7 @@ func (s *fakeServer) serve(c net.Conn) {
 			case <-s.t.Context().Done():
 			}
 		}
-		_, _ = io.WriteString(c, "PONG\r\n")
+		go func() { _, _ = io.WriteString(c, "PONG\r\n") }() // Unlike a socket, a pipe has no buffer.
 	}
 }
 
