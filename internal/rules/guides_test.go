@@ -71,3 +71,20 @@ func TestManualIndexIsComplete(t *testing.T) {
 		}
 	}
 }
+
+// TestArchitectureNamesFunctions checks that the functions named in docs/architecture.md are in the linked files.
+func TestArchitectureNamesFunctions(t *testing.T) {
+	reference := regexp.MustCompile("`(\\w+)`(?: and `(\\w+)`)? in \\[[^]]+\\]\\(\\.\\./([^)]+\\.go)\\)")
+	found := reference.FindAllStringSubmatch(read(t, "docs/architecture.md"), -1)
+	if len(found) == 0 {
+		t.Error("docs/architecture.md names no functions")
+	}
+	for _, m := range found {
+		for _, name := range m[1:3] {
+			declaration := regexp.MustCompile(`(?m)^func (\([^)]*\) )?` + name + `\(`)
+			if name != "" && !declaration.MatchString(read(t, m[3])) {
+				t.Errorf("docs/architecture.md names %s, which %s does not declare", name, m[3])
+			}
+		}
+	}
+}
