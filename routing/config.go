@@ -100,8 +100,11 @@ const Forever = math.MaxInt
 
 // RetryPolicy configures how a durable message is retried after its handler fails. Retries use exponential backoff: the
 // delay starts at Min and doubles up to Max. When the retries are exhausted, the message becomes a dead letter.
+//
+// Each delay has a jitter of up to 25 % in either direction, but stays between Min and Max, so that messages that fail
+// together are not retried together. There is no jitter if Min equals Max, after [RetryAfter], or under clustertest.
 type RetryPolicy struct {
 	Retries int           // retries after the first attempt; default 10, negative for none, or Forever
-	Min     time.Duration // delay before the first retry; default 1 s
+	Min     time.Duration // shortest delay, and the base of the backoff; default 1 s
 	Max     time.Duration // upper bound of the delay; default 1 min, and at least Min
 }

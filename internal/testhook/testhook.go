@@ -50,6 +50,9 @@ func Of(nc *nats.Conn) Harness {
 	return production{}
 }
 
+// Active reports whether a connection belongs to a node that clustertest runs.
+func Active(nc *nats.Conn) bool { return Of(nc) != production{} }
+
 type production struct{}
 
 func (production) Now() time.Time                                { return time.Now() }
