@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"time"
 
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -14,7 +15,9 @@ func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int,
 			return q.ackIfStored(m, err, deadLetterRetryDelay)
 		}
 	}
-	verdict := q.ackIfStored(m, q.PutDeadLetter(ctx, m.Entry, attempts, reason), deadLetterRetryDelay)
+	err := q.PutDeadLetter(ctx, m.Entry, attempts, reason,
+		func() time.Duration { return q.blockedDelay(deadLetterTarget, m) })
+	verdict := q.ackIfStored(m, err, deadLetterRetryDelay)
 	if verdict == ack {
 		q.Log.Warn("a message is a dead letter", "kind", m.Kind, "id", m.ID,
 			"key", m.Header.Get(store.HeaderKey), "attempts", attempts, "reason", reason)

@@ -19,7 +19,7 @@
 //     [handler.Runner.Next].
 //   - How does a message become a dead letter? deadletter.go.
 //   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
-//     fire it? watchdog.go.
+//     fire it? watchdog.go. What if the destination is full? blocked.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go. How many messages does it request? window.go.
 //   - How is a handler started, and what happens when it returns? handle.go. Keyed messages: keyed.go.
 //   - What if a handler runs for more than a minute? backup.go.

@@ -62,7 +62,7 @@ func (c *consumer) drainOrphaned(
 	c.slots, c.process = slots, func(m *message) {
 		verdict := process(workCtx, m)
 		// Retry here instead of sending a nak, because each delivery counts toward maxDeliveries.
-		for verdict != ack && streams.Wait(ctx, deadLetterRetryDelay) {
+		for verdict != ack && streams.Wait(ctx, jittered(min(max(verdict.delay(), moveRetryDelay), deadLetterRetryDelay))) {
 			verdict = process(workCtx, m)
 		}
 		m.finish(verdict)

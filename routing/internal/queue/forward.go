@@ -26,7 +26,10 @@ func (q *Queue) forwardDue(m *message) {
 	q.RecordTick(q.ctx, m.Entry)
 	switch {
 	case errors.Is(err, outcome.ErrFull):
-		m.finish(q.requeueLater(q.ctx, m, fullRetryDelay, m.Failures))
+		delay := q.blockedDelay(m.Target, m)
+		m.finish(q.ackIfStored(m, q.PutBlocked(q.ctx, m.Entry, delay), delay))
+	case errors.Is(err, outcome.ErrTooLarge) && m.Target == deadLetterTarget:
+		m.finish(q.ackIfStored(m, q.PutBlocked(q.ctx, m.Entry, deadLetterRetryDelay), deadLetterRetryDelay))
 	case errors.Is(err, outcome.ErrTooLarge):
 		m.finish(q.moveToDeadLetters(q.ctx, m, m.Failures, err))
 	default:

@@ -54,5 +54,13 @@ func nakAfter(d time.Duration) ackVerdict {
 	if d <= 0 {
 		return "-NAK"
 	}
-	return ackVerdict(fmt.Sprintf(`-NAK {"delay": %d}`, d))
+	return ackVerdict(fmt.Sprintf(delayedNakFormat, d))
+}
+
+const delayedNakFormat = `-NAK {"delay": %d}`
+
+// delay returns the delay of a verdict from nakAfter, and 0 for any other.
+func (v ackVerdict) delay() (d time.Duration) {
+	_, _ = fmt.Sscanf(string(v), delayedNakFormat, &d)
+	return d
 }

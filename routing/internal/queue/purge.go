@@ -28,6 +28,7 @@ func (p *puller) purgeIfDue() {
 		return
 	}
 	force, acked := p.purgeTimer.beginPurge(), p.unconfirmedAck
+	force = force || p.purgeTimer.deferrals >= maxDeferralsWhenFull && p.isDestinationFull()
 	p.unconfirmedAck = "" // Confirm it only once, because a recreated consumer would never reply.
 	p.startJob(func(ctx context.Context) error {
 		if err := p.confirmAck(ctx, acked); err != nil {
@@ -39,6 +40,13 @@ func (p *puller) purgeIfDue() {
 			_ = p.requestRelease() // Without a connection, onTick requests one after the reconnect.
 		}
 	})
+}
+
+// isDestinationFull reports whether due messages are waiting for the space that this puller's purge would free.
+func (p *puller) isDestinationFull() bool {
+	isBlocked := func(to store.Target) bool { return p.q.blocked.isBlocked(to, time.Now()) }
+	return p.base == store.Work && isBlocked(store.Any) ||
+		p.base == store.Mail && (isBlocked(store.Node(p.q.Node)) || isBlocked(store.Chosen(p.q.Node)))
 }
 
 // confirmAck repeats an ack and waits until the servers have stored it, and with it all earlier acks of this node.

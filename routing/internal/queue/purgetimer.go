@@ -10,8 +10,9 @@ const (
 	purgeThreshold  = 5000             // the acknowledged weight that forces a purge; half a mailbox
 	purgeRetryDelay = time.Second      // after a failed or deferred purge
 	// releaseGrace is how long after a release its messages may still enter the server's redelivery queue.
-	releaseGrace      = missedReleaseDelay + tickInterval
-	maxPurgeDeferrals = 30 // consecutive purges deferred for lack of a free slot
+	releaseGrace         = missedReleaseDelay + tickInterval
+	maxPurgeDeferrals    = 30 // consecutive purges deferred for lack of a free slot
+	maxDeferralsWhenFull = 3  // the same while due messages wait for space
 )
 
 // purgeTimer decides when a puller purges. It has no clock of its own: callers pass the time.
@@ -31,11 +32,16 @@ type purgeTimer struct {
 }
 
 // addHandled adds acknowledged weight. The first ack after a purge arms the timer, so an idle node sends nothing. The
-// delay is one second per node that shares the consumer, which keeps the cluster at about one purge per second.
+// delay is one second per node that shares the consumer, which keeps the cluster at about one purge per second. The
+// responsible node always waits one second, or a large cluster that starts a backlog together would free no space until
+// all of its timers fire.
 func (s *purgeTimer) addHandled(n int, share func() (nodes int, mine bool), now time.Time) {
 	s.handled += n
 	if s.dueAt.IsZero() {
-		nodes, _ := share()
+		nodes, mine := share()
+		if mine {
+			nodes = 1
+		}
 		s.dueAt = now.Add(min(time.Duration(nodes)*time.Second, maxPurgeDelay))
 	}
 }

@@ -39,7 +39,8 @@ type Config struct {
 type Queue struct {
 	*store.Store
 	Config
-	hub *natsconn.Hub // shares the subscriptions to touch requests and leader elections
+	blocked blockedPacer
+	hub     *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
 	ctx            context.Context // the lifetime of all background work
 	cancel         context.CancelFunc
@@ -138,12 +139,21 @@ func (q *Queue) Check(ctx context.Context) error {
 	})
 }
 
-// forEachConcurrently calls do for every value concurrently and joins the errors.
+// maxConcurrentRequests bounds forEachConcurrently. If nodes with hundreds of kinds sent all requests together, these
+// would time out in the server's queue and be sent again.
+const maxConcurrentRequests = 32
+
+// forEachConcurrently calls do for every value, several at a time, and joins the errors.
 func forEachConcurrently[T any](all []T, do func(T) error) error {
 	errs := make([]error, len(all))
 	var running sync.WaitGroup
+	permits := make(chan struct{}, maxConcurrentRequests)
 	for i, v := range all {
-		running.Go(func() { errs[i] = do(v) })
+		permits <- struct{}{}
+		running.Go(func() {
+			defer func() { <-permits }()
+			errs[i] = do(v)
+		})
 	}
 	running.Wait()
 	return errors.Join(errs...)

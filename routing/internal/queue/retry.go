@@ -32,9 +32,24 @@ func (q *Queue) scheduleRetry(m *message, err error, delay time.Duration, copied
 
 // retryInPlace is the fallback when LATER cannot take a retry: it waits out the backoff on this node and runs the
 // handler again. The message keeps its puller slot, which applies backpressure: a node whose handlers all fail pulls no
-// more messages until LATER has space.
+// more messages until LATER has space. Meanwhile it keeps trying to store the retry, or a long backoff would stall the
+// kind long after that.
 func (q *Queue) retryInPlace(m *message, delay time.Duration) {
-	if !streams.Wait(m.puller.leaveCtx, delay) {
+	due := time.Now().Add(delay)
+	for time.Until(due) > minBlockedDelay+streams.AnswerWait &&
+		streams.Wait(m.puller.leaveCtx, jittered(minBlockedDelay)) {
+		ctx, cancel := context.WithTimeout(q.ctx, streams.AnswerWait)
+		err := q.storeRetry(ctx, m, time.Until(due), m.Failures+1)
+		cancel()
+		if err == nil || errors.Is(err, outcome.ErrDuplicate) {
+			m.finish(ack)
+			return
+		}
+		if errors.Is(err, outcome.ErrTooLarge) {
+			break
+		}
+	}
+	if !streams.Wait(m.puller.leaveCtx, time.Until(due)) {
 		m.finish(nakAfter(0))
 		return
 	}

@@ -5,19 +5,25 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/queue"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
 const (
-	scanInterval = time.Minute
-	scanTimeout  = 2 * time.Second // also the delay before a failed scan is retried
+	scanInterval   = time.Minute
+	minScanTimeout = 2 * time.Second // also the delay before a failed scan is retried; doubles with each failure
+	maxScanTimeout = 8 * time.Second // no task can be stopped during a scan
+	minTaskBackoff = time.Second     // after a task has failed, for example because a stream is full
+	maxTaskBackoff = 5 * time.Second
 )
 
 // Recovery fails over the durable messages of nodes that are gone.
@@ -28,6 +34,8 @@ type Recovery struct {
 	log    *slog.Logger
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+
+	purging atomic.Bool // whether a purge of broadcasts is under way
 }
 
 // Start starts recovery on the node with the ID self. view returns the current membership view. log may be nil.
@@ -72,6 +80,7 @@ func (r *Recovery) superviseTasks(ctx context.Context) {
 	running := map[task]context.CancelFunc{}
 	scanTicker := time.NewTicker(scanInterval)
 	defer scanTicker.Stop()
+	scanTimeout := minScanTimeout
 	for due := true; ; {
 		now := r.view()
 		due, before = due || anyMemberEnded(before, now), now
@@ -79,9 +88,11 @@ func (r *Recovery) superviseTasks(ctx context.Context) {
 		if now.Fresh && members.Turn("", now.Workers("")) == r.self {
 			if due {
 				scanTicker.Reset(scanTimeout)
-				if contents, ok := r.scanStreams(ctx); ok {
-					stored, due = contents, false
+				if contents, ok := r.scanStreams(ctx, scanTimeout); ok {
+					stored, due, scanTimeout = contents, false, minScanTimeout
 					scanTicker.Reset(scanInterval)
+				} else {
+					scanTimeout = min(2*scanTimeout, maxScanTimeout)
 				}
 			}
 			wanted = planTasks(now, stored)
@@ -113,16 +124,24 @@ func (r *Recovery) superviseTasks(ctx context.Context) {
 
 // scanStreams lists the mailboxes and work queues that hold messages, and purges handled broadcasts. It returns false
 // if the listing failed.
-func (r *Recovery) scanStreams(ctx context.Context) (stored store.Contents, ok bool) {
-	scanCtx, cancel := context.WithTimeout(ctx, scanTimeout)
+func (r *Recovery) scanStreams(ctx context.Context, timeout time.Duration) (stored store.Contents, ok bool) {
+	scanCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stored, err := r.q.Contents(scanCtx)
 	if err != nil {
 		r.warnOnError(ctx, err, "cannot scan for orphaned messages; retrying")
 		return stored, false
 	}
-	_, err = r.q.PurgeBroadcasts(scanCtx)
-	r.warnOnError(ctx, err, "cannot purge handled broadcasts; retrying at the next scan")
+	// The purge takes a request per kind, so it must not delay the failover that the scan prepares.
+	if r.purging.CompareAndSwap(false, true) {
+		r.wg.Go(func() {
+			defer r.purging.Store(false)
+			purgeCtx, cancel := context.WithTimeout(ctx, scanInterval/2)
+			defer cancel()
+			_, err := r.q.PurgeBroadcasts(purgeCtx)
+			r.warnOnError(ctx, err, "cannot purge handled broadcasts; retrying at the next scan")
+		})
+	}
 	return stored, true
 }
 
@@ -133,25 +152,32 @@ func (r *Recovery) warnOnError(ctx context.Context, err error, msg string, attrs
 	}
 }
 
-// runTask runs t, and repeats it every scanInterval until ctx is canceled.
+// runTask runs t, and repeats it every scanInterval until ctx is canceled. After a failure it repeats t within seconds.
 func (r *Recovery) runTask(ctx context.Context, t task) {
-	ticker := time.NewTicker(scanInterval)
-	defer ticker.Stop()
 	// An expiry waits one interval first, because a node that has just registered may not be in the view yet.
-	for wait := t.expired; ; wait = true {
-		if wait {
-			select {
-			case <-ticker.C:
-			case <-ctx.Done():
-				return
-			}
-		}
+	if t.expired && !streams.Wait(ctx, scanInterval) {
+		return
+	}
+	var lastWarning time.Time
+	for backoff := minTaskBackoff; ; {
 		var err error
 		if t.node != "" {
 			err = r.q.Transfer(ctx, t.node, t.policy)
 		} else {
 			err = r.q.Expire(ctx, t.kind)
 		}
-		r.warnOnError(ctx, err, "cannot move orphaned messages; retrying", "node", t.node, "kind", t.kind)
+		if err != nil && time.Since(lastWarning) >= scanInterval {
+			r.warnOnError(ctx, err, "cannot move orphaned messages; retrying", "node", t.node, "kind", t.kind)
+			lastWarning = time.Now()
+		}
+		delay := scanInterval
+		if err == nil {
+			backoff = minTaskBackoff
+		} else {
+			delay, backoff = backoff-rand.N(backoff/2), min(2*backoff, maxTaskBackoff)
+		}
+		if !streams.Wait(ctx, delay) {
+			return
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -14,6 +15,9 @@ import (
 
 // joinGracePeriod is how long a joining node may have a consumer before all other nodes know about it.
 const joinGracePeriod = 3 * time.Second
+
+// cleanupTimeout bounds an attempt to free space in FANOUT, for which other senders may be waiting.
+const cleanupTimeout = 10 * time.Second
 
 // PurgeBroadcasts removes the broadcasts that every node has handled, and reports whether those were at least half of
 // the stream. One node per cluster calls it periodically, and so does a sender that finds the stream full.
@@ -43,6 +47,9 @@ func (s *Store) PurgeBroadcasts(ctx context.Context) (most bool, err error) {
 	}
 	removed := 0
 	for subject, floor := range floors {
+		if floor < i.State.FirstSeq {
+			continue // The request would remove nothing.
+		}
 		n, err := s.Purge(ctx, Fanout, subject, floor+1)
 		if err != nil {
 			return false, err
@@ -52,21 +59,57 @@ func (s *Store) PurgeBroadcasts(ctx context.Context) (most bool, err error) {
 	return removed >= int(i.State.Msgs+1)/2, nil
 }
 
-// freeBroadcastSpace makes space in a full FANOUT. It purges the broadcasts that every node has handled and, if that
+// broadcastCleanup lets the senders that find FANOUT full share one attempt to free space. An attempt lists the
+// consumers of all nodes, so one per refused message would add to the overload.
+type broadcastCleanup struct {
+	mu   sync.Mutex
+	done chan struct{} // closed when the running attempt ends; nil if there is none
+}
+
+// freeBroadcastSpace calls cleanUpBroadcasts, or waits for a call that is under way. It reports whether another publish
+// is worthwhile.
+func (s *Store) freeBroadcastSpace(ctx context.Context) bool {
+	c := &s.broadcastCleanup
+	c.mu.Lock()
+	if done := c.done; done != nil {
+		c.mu.Unlock()
+		select {
+		case <-done:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+	c.done = make(chan struct{})
+	c.mu.Unlock()
+	defer func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		close(c.done)
+		c.done = nil
+	}()
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
+	return s.cleanUpBroadcasts(ctx)
+}
+
+// cleanUpBroadcasts makes space in a full FANOUT. It purges the broadcasts that every node has handled and, if that
 // frees less than half, also those that are retained only for nodes that are gone.
-func (s *Store) freeBroadcastSpace(ctx context.Context) (ok bool) {
+func (s *Store) cleanUpBroadcasts(ctx context.Context) (ok bool) {
 	most, err := s.PurgeBroadcasts(ctx)
 	if err == nil && !most {
 		var nodes []*jetstream.ConsumerInfo
 		nodes, err = s.broadcastConsumers(ctx)
+		deleted := false
 		for _, c := range nodes {
 			joins := c.TimeStamp.Sub(c.Created) < joinGracePeriod
 			if id, _ := wire.ParseNodeConsumer(c.Name); !joins && s.Gone(id) &&
 				s.JS.DeleteConsumer(ctx, c.Stream, c.Name) == nil {
 				s.Log.Warn("broadcast stream is full; dropped the broadcasts retained for an absent node", "node", id)
+				deleted = true
 			}
 		}
-		if err == nil {
+		if err == nil && deleted {
 			_, err = s.PurgeBroadcasts(ctx)
 		}
 	}

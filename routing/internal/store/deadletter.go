@@ -7,6 +7,7 @@ import (
 	"maps"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -20,14 +21,27 @@ import (
 const stackLimit = 4 << 10 // bytes
 
 // PutDeadLetter stores e as a dead letter, with the number of attempts and the reason for giving up.
-func (s *Store) PutDeadLetter(ctx context.Context, e *Entry, attempts int, reason error) error {
+//
+// If DEAD is full, the finished dead letter waits in LATER for the time that blockedDelay returns, and is then forwarded
+// like any due message. Neither the handler nor the dead-letter hook has to run again.
+func (s *Store) PutDeadLetter(
+	ctx context.Context, e *Entry, attempts int, reason error, blockedDelay func() time.Duration,
+) error {
 	letter := e.newCopy(s.names.Subject(wire.DeadLetter, e.Kind), s.UniqueName(e)+".dead",
 		wire.HeaderDeadReason, outcome.OneLine(reason), wire.HeaderDeadNode, s.Node,
 		wire.HeaderDeadAttempts, strconv.Itoa(attempts), wire.HeaderDeadSubject, s.names.Absolute(e.Destination))
 	if p, ok := errors.AsType[*handler.PanicError](reason); ok {
 		letter.Header[wire.HeaderDeadStack] = []string{strconv.Quote(p.Stack[:min(len(p.Stack), stackLimit)])}
 	}
-	return s.putCopy(ctx, letter)
+	err := s.putCopy(ctx, letter)
+	if !errors.Is(err, outcome.ErrFull) {
+		return err
+	}
+	name, destination := wire.BlockedName(s.UniqueName(e)), s.names.Relative(letter.Subject)
+	if failed := s.setDueTime(ctx, name, destination, time.Time{}, blockedDelay(), shareForNew, letter); failed != nil {
+		return errors.Join(err, failed)
+	}
+	return s.putMessage(ctx, letter)
 }
 
 // putCopy stores a copy of a message that was stored before. The copy has additional headers, so if it exceeds the size
