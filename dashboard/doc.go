@@ -21,6 +21,7 @@
 //   - inspector.go, details.go, owners.go, replay.go: [Inspector], the Source for a real cluster.
 //   - rates.go, events.go, deadnews.go: rates from counters, membership events, and recent dead letters.
 //   - findings.go: pure functions that derive totals and findings from a [State]; format.go formats their texts.
+//   - capacity.go: detects and reports full streams and mailboxes.
 //   - doctor.go: health checks and suggested fixes.
 //   - metrics.go: the Prometheus endpoint. Directory prometheus has alert rules and a Grafana dashboard.
 //   - files.go, web: the static files, which need no build step. Directory checks tests them in a browser.

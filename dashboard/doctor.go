@@ -102,6 +102,10 @@ func suggestFix(f Finding, s *State, groups []Group) string {
 		return "# Add a node that handles " + f.Kind + ", or check for a slow node:\ncatga work " + f.Kind
 	case "kind_stuck":
 		return "# Start a node that handles " + f.Kind + ". To list the nodes that were declared dead:\ncatga nodes"
+	case "stream_full":
+		return suggestCapacityFix(s.FullStreams)
+	case "mailbox_full":
+		return "# Start the node, or find out why its handlers are slow:\ncatga nodes " + f.Node
 	case "kind_paused":
 		return "catga resume " + f.Kind
 	case "dead_new":
@@ -144,8 +148,10 @@ type streamInfo struct {
 	Config struct {
 		Replicas int   `json:"num_replicas"`
 		MaxBytes int64 `json:"max_bytes"`
+		MaxMsgs  int64 `json:"max_msgs"`
+		Discard  string
 	}
-	State   struct{ Bytes int64 }
+	State   struct{ Bytes, Messages int64 }
 	Cluster *struct {
 		Name     string
 		Leader   string
@@ -162,24 +168,29 @@ func (i *Inspector) readStreams(ctx context.Context) (all []streamInfo, err erro
 		if l.OnDemand {
 			continue
 		}
-		name := wire.Cluster(i.node.Cluster()).Stream(l.Stream)
-		ctx, cancel := context.WithTimeout(ctx, stateTimeout)
-		s := streamInfo{name: name}
-		reply, failed := i.node.Conn().RequestWithContext(ctx, "$JS.API.STREAM.INFO."+name, nil)
-		cancel()
-		if failed == nil {
-			failed = json.Unmarshal(reply.Data, &s)
-		}
-		if failed == nil && s.Error != nil {
-			failed = errors.New(s.Error.Description)
-		}
+		s, failed := i.readStream(ctx, l.Stream)
 		if failed != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", name, failed))
+			err = errors.Join(err, fmt.Errorf("%s: %w", s.name, failed))
 			continue
 		}
 		all = append(all, s)
 	}
 	return all, err
+}
+
+// readStream returns the info of a stream. Its name is set even after an error.
+func (i *Inspector) readStream(ctx context.Context, stream wire.Stream) (streamInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, stateTimeout)
+	defer cancel()
+	s := streamInfo{name: wire.Cluster(i.node.Cluster()).Stream(stream)}
+	reply, err := i.node.Conn().RequestWithContext(ctx, "$JS.API.STREAM.INFO."+s.name, nil)
+	if err == nil {
+		err = json.Unmarshal(reply.Data, &s)
+	}
+	if err == nil && s.Error != nil {
+		err = errors.New(s.Error.Description)
+	}
+	return s, err
 }
 
 func (c *Check) checkStreams(all []streamInfo, err error) {

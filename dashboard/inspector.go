@@ -112,6 +112,7 @@ func (i *Inspector) copyState() *State {
 	s := *i.last
 	s.Time = i.lastAt.UTC() // even if the data is stale
 	s.Nodes, s.Kinds, s.Events = maps.Clone(s.Nodes), maps.Clone(s.Kinds), slices.Clone(s.Events)
+	s.FullStreams = slices.Clone(s.FullStreams)
 	return &s
 }
 
@@ -152,6 +153,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 	for _, k := range o.Kinds {
 		s.Kinds[k.Kind] = i.kindOf(k, now, handlers[k.Kind], o, news[k.Kind])
 	}
+	s.FullStreams = i.readFullStreams(ctx, now)
 	s.Events = i.eventLog.collectEvents(ctx, i.node, now, v, o, s.Nodes)
 	i.last = s
 	return nil
