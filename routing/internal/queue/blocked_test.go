@@ -3,11 +3,15 @@ package queue_test
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/queue"
 	"github.com/catga/catga-go/routing/internal/store"
@@ -139,6 +143,56 @@ func TestJoinDoesNotUpdateAnUnchangedConsumer(t *testing.T) {
 		l.check(nc.Flush())
 		if n, _, _ := creates.Pending(); n != 1 {
 			t.Errorf("%d requests to create the consumer", n)
+		}
+	})
+}
+
+func TestReleaseSkipsTheMessagesOfOtherKinds(t *testing.T) {
+	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
+		k := handler.New(handler.Kind{Name: "k"})
+		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
+		defer func() { _ = q.Close() }()
+		l.check(q.Prepare(t.Context()))
+		send(t, q, store.Any, "first")
+		l.check(errors.Join(q.SendBatch(t.Context(), slices.Repeat([]store.Message{{To: store.Any, Kind: "other"}}, 1500))...))
+		send(t, q, store.Any, "last")
+		work := must(l.js.Consumer(t.Context(), q.Stream(store.Work), q.Naming.WorkConsumer("k")))
+		fetch := func() (n int) {
+			for range must(work.Fetch(2, jetstream.FetchMaxWait(time.Second))).Messages() {
+				n++
+			}
+			return n
+		}
+		nc := l.server.Dial(t)
+		acks := must(nc.SubscribeSync("$JS.ACK.>"))
+		l.check(nc.Flush())
+		delivered := fetch()
+		l.check(q.Release(t.Context(), "k"))
+		redelivered := fetch()
+		if n, _, _ := acks.Pending(); delivered != 2 || redelivered != 2 || n > 10 {
+			t.Errorf("%d delivered, and %d redelivered after %d naks", delivered, redelivered, n)
+		}
+	})
+}
+
+func TestSendersShareTheCleanupOfFanout(t *testing.T) {
+	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
+		l.refuseWrites(store.Fanout)
+		nc := l.server.Dial(t)
+		lists := must(nc.SubscribeSync("$JS.API.CONSUMER.LIST.>"))
+		l.check(nc.Flush())
+		var senders sync.WaitGroup
+		for range 200 {
+			senders.Go(func() {
+				if err := l.sender.Send(t.Context(), store.Message{To: store.All, Kind: "k"}); !errors.Is(err, outcome.ErrFull) {
+					t.Errorf("Send: %v", err)
+				}
+			})
+		}
+		senders.Wait()
+		l.check(nc.Flush())
+		if n, _, _ := lists.Pending(); n == 0 || n >= 200 {
+			t.Errorf("200 senders listed the consumers %d times", n)
 		}
 	})
 }

@@ -256,3 +256,36 @@ func TestOldWorkWaitsForItsNode(t *testing.T) {
 		c.await(t, "patient", "back")
 	})
 }
+
+func TestChosenMessageMovesSoonAfterAFullStream(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		c := inMemory(t)
+		a, gone := c.join(t, "a", queue.Keep, "k"), c.join(t, "gone", queue.Keep, "k")
+		c.crash(gone)
+		m := store.Message{To: store.Chosen("gone"), Kind: "k", ID: "x", Header: nats.Header{"Catga-Select": {"gone a"}}}
+		if err := a.Send(t.Context(), m); err != nil {
+			t.Fatal(err)
+		}
+		limitMail := func(messages int64) {
+			mail, err := a.JS.Stream(t.Context(), a.Stream(store.Mail))
+			if err == nil {
+				config := mail.CachedInfo().Config
+				config.MaxMsgs = messages
+				_, err = a.JS.UpdateStream(t.Context(), config)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		limitMail(1)
+		c.end(gone, members.Lost)
+		time.Sleep(10 * time.Second) // The move is refused.
+		c.await(t, "x")
+		limitMail(-1)
+		start := time.Now()
+		c.await(t, "x", "a")
+		if took := time.Since(start); took > 6*time.Second {
+			t.Errorf("it moved after %v", took)
+		}
+	})
+}
