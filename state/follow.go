@@ -13,6 +13,11 @@ import (
 // server announces that a message has expired or was purged.
 const pollInterval = time.Second
 
+// keysPerSingleRead decides when a watcher reads a page. The server's cost for a page grows with the number of keys, so a
+// watcher that has caught up reads further changes one at a time. It returns to pages if it is still behind after one
+// such read for every keysPerSingleRead keys, which keeps the amortized cost per change constant.
+const keysPerSingleRead = 256
+
 // errStopped means that the caller has left its loop or canceled its context.
 var errStopped = errors.New("the watcher was stopped")
 
@@ -70,6 +75,7 @@ type watcher struct {
 	yield  func(streams.Message) bool
 
 	behind   bool                  // whether the bucket may have messages after revision
+	singles  int                   // how many changes to read one at a time before the next page
 	created  time.Time             // when the stream was created
 	revision uint64                // the last message that was read
 	written  time.Time             // when that message was stored
@@ -83,7 +89,7 @@ type knownEntry struct {
 
 // yieldPage yields the next page of changes, if there is one.
 func (w *watcher) yieldPage(ctx context.Context) error {
-	page, _, err := w.readAfter(ctx, w.revision)
+	page, atEnd, err := w.readAfter(ctx, w.revision, w.singles > 0)
 	if err == nil {
 		err = streams.SubscribeDenied(w.nc, w.shared.sub.Subject) // A refusal arrives before the reply to the read.
 	}
@@ -96,7 +102,10 @@ func (w *watcher) yieldPage(ctx context.Context) error {
 			return errStopped
 		}
 	}
-	w.behind = len(page) > 0
+	w.behind, w.singles = len(page) > 0, max(w.singles-1, 0)
+	if atEnd || !w.behind {
+		w.singles = len(w.known) / keysPerSingleRead
+	}
 	return nil
 }
 

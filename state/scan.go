@@ -9,18 +9,22 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const pageSize, pageBytes = 1024, 1 << 20 // the limits of one read
+// pageSize and pageBytes are the limits of one read. Once a key has been overwritten, the server visits every key of the
+// bucket for each page, to count the messages that remain. Pages are therefore large.
+const pageSize, pageBytes = 4096, 1 << 20
 
 // readAfter returns the next messages after a revision, in order. It returns none if the leader has no more. If atEnd
 // is set, the page ends with the last message of the replica that has served it.
-func (b *bucket) readAfter(ctx context.Context, revision uint64) ([]streams.Message, bool, error) {
-	p, err := pageReads.Do(ctx, pageKey{b.key(), revision}, func() (p scanPage, err error) {
+//
+// With single, it asks the leader for one message instead of a page. That cost does not depend on the number of keys.
+func (b *bucket) readAfter(ctx context.Context, revision uint64, single bool) ([]streams.Message, bool, error) {
+	p, err := pageReads.Do(ctx, pageKey{b.key(), revision, single}, func() (p scanPage, err error) {
 		release, err := pagePermits.Acquire(ctx, b.key())
 		if err != nil {
 			return p, err
 		}
 		defer release()
-		p.messages, p.atEnd, err = b.fetchPage(ctx, revision)
+		p.messages, p.atEnd, err = b.fetchPage(ctx, revision, single)
 		return p, err
 	})
 	return p.messages, p.atEnd, err
@@ -32,7 +36,9 @@ type scanPage struct {
 	atEnd    bool
 }
 
-func (b *bucket) fetchPage(ctx context.Context, revision uint64) (page []streams.Message, atEnd bool, err error) {
+func (b *bucket) fetchPage(
+	ctx context.Context, revision uint64, single bool,
+) (page []streams.Message, atEnd bool, err error) {
 	retrying, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	// With any other filter than ">", the server matches all subjects for each message, and a scan becomes quadratic.
@@ -40,8 +46,10 @@ func (b *bucket) fetchPage(ctx context.Context, revision uint64) (page []streams
 	batch := next
 	batch.Batch, batch.MaxBytes = pageSize, pageBytes
 	err = streams.Patiently(retrying, func(attempt context.Context) (err error) {
-		if page, err = streams.Page(ctx, b.nc, b.stream, batch); err != nil {
-			return err
+		if !single {
+			if page, err = streams.Page(ctx, b.nc, b.stream, batch); err != nil {
+				return err
+			}
 		}
 		if len(page) > 0 {
 			pending := page[len(page)-1].Header["Nats-Num-Pending"] // The server's value follows any that a writer set.
@@ -81,7 +89,7 @@ func (b *bucket) readInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
 func (b *bucket) scanAll(ctx context.Context, visit func(streams.Message)) error {
 	var revision, leaderEnd uint64 // leaderEnd is 0 unless it was read just before the current page.
 	for {
-		page, atEnd, err := b.readAfter(ctx, revision)
+		page, atEnd, err := b.readAfter(ctx, revision, false)
 		if err != nil || len(page) == 0 {
 			return err
 		}

@@ -26,7 +26,8 @@ type subjectKey struct {
 
 type pageKey struct {
 	bucketKey
-	after uint64
+	after  uint64
+	single bool
 }
 
 var (
