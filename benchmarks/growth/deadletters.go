@@ -25,11 +25,11 @@ var deadLetterOperations = []operation{
 	{name: "dead_replay", size: 50_000, unit: "dead letters", note: "ReplayAll, and handle them", run: withDeadLetters(replayLetters, removesAll)},
 	{name: "dead_drop", size: 50_000, unit: "dead letters", note: "DropAll", run: withDeadLetters(dropLetters, removesAll)},
 	{
-		name: "dashboard_page", size: 20_000, unit: "dead letters", note: "the groups, then all pages of 100",
+		name: "dashboard_page", size: 10_000, unit: "dead letters", note: "the groups, then all pages of 100",
 		run: withDeadLetters(pageInDashboard, keepsAll),
 	},
 	{
-		name: "dashboard_replay", size: 20_000, unit: "dead letters", note: "the groups, then replay in steps of 100",
+		name: "dashboard_replay", size: 10_000, unit: "dead letters", note: "the groups, then replay in steps of 100",
 		run: withDeadLetters(replayInDashboard, removesAll),
 	},
 }

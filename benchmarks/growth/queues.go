@@ -16,7 +16,7 @@ var queueOperations = []operation{
 	{name: "send_batch", size: 100_000, unit: "messages", note: "SendBatch, all in one call", run: measureEnqueue(sendOneBatch)},
 	{name: "send_packed", size: 50_000, unit: "messages", note: "Pack, and SendPacked in batches", run: measureEnqueue(sendPacked)},
 	{name: "backlog", size: 100_000, unit: "messages", note: "3 workers join and drain a work queue", run: measureBacklog},
-	{name: "mailbox", size: 10_000, unit: "messages", note: "a node drains its mailbox, which is full at 10,000", run: measureMailbox},
+	{name: "mailbox", size: 10_000, unit: "messages", note: "fill and drain a mailbox, which holds 10,000", run: measureMailbox},
 	{name: "broadcast", size: 20_000, unit: "messages", note: "Broadcast, handled by each of 3 nodes", run: measureBroadcast},
 	{name: "retry", size: 20_000, unit: "messages", note: "drain a backlog in which each message fails once", run: measureRetry},
 	{name: "delayed", size: 30_000, unit: "messages", note: "store and handle messages that are due together", run: measureDelayed},
@@ -124,10 +124,11 @@ func measureMailbox(ctx context.Context, t *trial) error {
 	if err := node.Pause(item{}.Kind()); err != nil {
 		return err
 	}
-	if err := sendBatches(ctx, node, cluster.To(node.ID()), t.size); err != nil {
-		return err
-	}
 	return t.measure(func() error {
+		// Filling the mailbox is measured too, because a paused node already fetches the first messages.
+		if err := sendBatches(ctx, node, cluster.To(node.ID()), t.size); err != nil {
+			return err
+		}
 		if err := node.Resume(item{}.Kind()); err != nil {
 			return err
 		}

@@ -11,7 +11,7 @@ var stateOperations = []operation{
 	{name: "state_update", size: 100_000, unit: "keys", note: "Update creates each key", run: measureUpdate},
 	{name: "state_contended", size: 5000, unit: "updates", note: "16 callers Update one key", run: measureContendedUpdate},
 	{name: "state_get_delete", size: 20_000, unit: "keys", note: "Get and Delete each key", run: measureGetAndDelete},
-	{name: "state_all", size: 100_000, unit: "keys", note: "All, 3 times", run: measureAll},
+	{name: "state_all", size: 100_000, unit: "keys", note: "All, 3 times, after one key was overwritten", run: measureAll},
 	{name: "state_watch", size: 100_000, unit: "keys", note: "Watch yields all keys, then changes to a tenth of them", run: measureWatch},
 }
 
@@ -114,6 +114,10 @@ func measureGetAndDelete(ctx context.Context, t *trial) error {
 func measureAll(ctx context.Context, t *trial) error {
 	store, err := openStore(ctx, t, t.size)
 	if err != nil {
+		return err
+	}
+	// A gap in the middle of the stream disables a fast path of the server, and every real store has such gaps.
+	if _, err := store.Update(ctx, itemName(t.size/2), func(it *item) error { it.Padding = ""; return nil }); err != nil {
 		return err
 	}
 	return t.measure(func() error {
