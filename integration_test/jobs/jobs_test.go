@@ -171,6 +171,7 @@ func fail(t *testing.T, c *natstest.Cluster, all []*worker, end time.Time) {
 // tale is what a user knows of a job.
 type tale struct {
 	id       string
+	to       cluster.Target
 	started  bool // for sure
 	canceled bool // for sure
 	tried    bool // to cancel it
@@ -184,6 +185,7 @@ func use(ctx context.Context, t *testing.T, n *cluster.Node, id string) tale {
 	if rand.IntN(3) == 0 {
 		to = cluster.Key(fmt.Sprint("customer ", rand.IntN(20)))
 	}
+	a.to = to
 	for range 10 {
 		limited, cancel := context.WithTimeout(ctx, time.Duration(1+rand.IntN(5000))*time.Millisecond)
 		err := jobs.Start(limited, n, id, to, checkout{id})
@@ -216,6 +218,15 @@ func use(ctx context.Context, t *testing.T, n *cluster.Node, id string) tale {
 // check waits until the job has ended, and compares it with what its user knows.
 func (a tale) check(ctx context.Context, t *testing.T, n *cluster.Node) (jobs.Job, bought) {
 	t.Helper()
+	// A Start that fails can leave a record without a message, which waits until Start is called again. A partition can
+	// outlast all of a user's attempts.
+	if !a.started {
+		if _, err := jobs.Get(ctx, n, a.id); err == nil {
+			if err := jobs.Start(ctx, n, a.id, a.to, checkout{a.id}); err != nil {
+				t.Errorf("%s: %v", a.id, err)
+			}
+		}
+	}
 	got, err := jobs.Result[bought](ctx, n, a.id)
 	if errors.Is(err, jobs.ErrNotFound) && !a.started {
 		return jobs.Job{State: "refused"}, got
