@@ -21,7 +21,7 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 		a.Kinds, a.KeyedRuns[s.Kind] = append(a.Kinds, meter.Stats(s)), r.currentRunners()[s.Kind].Runs(handler.Keyed)
 	}
 	if all := r.components.Load(); all != nil {
-		a.Keyed = all.keys.Backlog(ctx)
+		a.Keyed, a.KeyedPast = all.keys.Backlog(ctx), all.keys.PastBacklog(time.Now())
 	}
 	return a
 }

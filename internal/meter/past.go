@@ -12,8 +12,8 @@ const (
 type Point struct {
 	Done    uint64        `json:",omitzero"` // Handler runs that finished.
 	Failed  uint64        `json:",omitzero"` // Those that failed.
-	Waiting uint64        `json:",omitzero"` // The cluster's backlog behind the last message that this node received.
-	Waited  time.Duration `json:",omitzero"` // How long that message waited.
+	Waiting uint64        `json:",omitzero"` // The cluster's backlog: keyed messages, and the work queue behind the last message received.
+	Waited  time.Duration `json:",omitzero"` // How long that message or the oldest keyed one waited, whichever is longer.
 }
 
 // past is a ring of the totals at the start of each step that saw activity. Nothing changes in the other steps, so no

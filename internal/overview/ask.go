@@ -25,6 +25,10 @@ const (
 	pauseKind   = "-pause"
 )
 
+type reportQuestion struct {
+	KeyedPast bool `json:"keyed_past,omitempty"` // Older nodes ignore it.
+}
+
 type pauseQuestion struct {
 	Kind   string `json:"kind"`
 	Resume bool   `json:"resume,omitempty"`
@@ -47,8 +51,12 @@ type Node interface {
 // candidate.
 func Answers(node func() Node, leads func() []string) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
-		reportKind: func(ctx context.Context, _ []byte) ([]byte, error) {
+		reportKind: func(ctx context.Context, question []byte) ([]byte, error) {
 			a := node().Report(ctx)
+			var q reportQuestion
+			if err := json.Unmarshal(question, &q); err != nil || !q.KeyedPast {
+				a.KeyedPast = nil
+			}
 			a.Leads = leads()
 			return json.Marshal(a)
 		},
@@ -74,7 +82,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	var waits Stored
 	var unread error
 	both.Go(func() { waits, unread = stored(ctx, nc, cluster) })
-	answers, silent, err := ask[Answer](ctx, n, nil, reportKind)
+	answers, silent, err := ask[Answer](ctx, n, nil, reportKind, nil)
 	if err != nil { // The node has not joined, or is closed.
 		cancel()
 	}
@@ -86,10 +94,48 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 }
 
 // History returns the recent activity of the given nodes, or of all members if ids is empty, by node and kind. Nodes
-// that do not reply are omitted.
+// that do not reply are omitted. The backlog in each point includes the keyed messages of the whole cluster.
 func History(ctx context.Context, n Node, ids []string) (map[string]map[string][]meter.Point, error) {
-	all, _, err := ask[map[string][]meter.Point](ctx, n, ids, historyKind)
-	return all, err
+	var both sync.WaitGroup
+	var reports map[string]Answer
+	var reportErr error
+	both.Go(func() { reports, _, reportErr = ask[Answer](ctx, n, nil, reportKind, reportQuestion{KeyedPast: true}) })
+	all, _, err := ask[map[string][]meter.Point](ctx, n, ids, historyKind, nil)
+	both.Wait()
+	addKeyedBacklog(all, reports)
+	return all, cmp.Or(err, reportErr)
+}
+
+// addKeyedBacklog adds the backlogs of all dispatchers to the history of each node that handles the kind. A kind that no
+// member handles appears in the history of its dispatchers.
+func addKeyedBacklog(history map[string]map[string][]meter.Point, reports map[string]Answer) {
+	keyed, handled := map[string][]meter.Point{}, map[string]bool{}
+	for _, a := range reports {
+		for _, s := range a.Kinds {
+			handled[s.Kind] = true
+		}
+		for kind, points := range a.KeyedPast {
+			keyed[kind] = addBacklog(keyed[kind], points)
+		}
+	}
+	for node, kinds := range history {
+		for kind, points := range keyed {
+			if kinds[kind] != nil || kinds != nil && !handled[kind] && reports[node].KeyedPast[kind] != nil {
+				kinds[kind] = addBacklog(kinds[kind], points)
+			}
+		}
+	}
+}
+
+// addBacklog adds the backlog of one series to another, which may be nil, and returns the result.
+func addBacklog(sum, points []meter.Point) []meter.Point {
+	if sum == nil {
+		sum = make([]meter.Point, meter.PastSteps)
+	}
+	for i, p := range points[:min(len(points), len(sum))] {
+		sum[i].Waiting, sum[i].Waited = sum[i].Waiting+p.Waiting, max(sum[i].Waited, p.Waited)
+	}
+	return sum
 }
 
 // Pause pauses or resumes a kind on the given nodes.
@@ -125,9 +171,13 @@ func (e nodeErrors) Error() string {
 	return fmt.Sprintf("%v\nand %d more nodes", errors.Join(e[:listed]...), len(e)-listed)
 }
 
-func ask[A any](ctx context.Context, n Node, ids []string, kind string) (answers map[string]A, silent map[string]error, err error) {
-	told, silent, err := n.Ask(ctx, ids, kind, []byte("null"))
-	answers = map[string]A{}
+func ask[A any](ctx context.Context, n Node, ids []string, kind string, question any) (map[string]A, map[string]error, error) {
+	encoded, err := json.Marshal(question)
+	if err != nil {
+		return nil, nil, err
+	}
+	told, silent, err := n.Ask(ctx, ids, kind, encoded)
+	answers := map[string]A{}
 	for id, data := range told {
 		var answer A
 		if err := json.Unmarshal(data, &answer); err != nil {

@@ -54,6 +54,8 @@ type Answer struct {
 	Report
 	Keyed     map[string]Waiting // Unfinished keyed messages in this node's partitions, by kind.
 	KeyedRuns map[string]int     // Keyed messages that are running on this node, by kind.
+	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
+	KeyedPast map[string][]meter.Point `json:",omitempty"`
 }
 
 // Stored holds the backlogs that the streams report.

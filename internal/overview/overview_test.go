@@ -38,6 +38,27 @@ func TestOverviewAddsUp(t *testing.T) {
 	}
 }
 
+// The history of a kind includes the keyed backlogs of all dispatchers, also of those that do not handle it.
+func TestHistoryIncludesKeyedBacklog(t *testing.T) {
+	series := func(waiting uint64, waited time.Duration) []meter.Point {
+		points := make([]meter.Point, meter.PastSteps)
+		points[7] = meter.Point{Waiting: waiting, Waited: waited}
+		return points
+	}
+	history := map[string]map[string][]meter.Point{"a": {"k": series(5, time.Second)}, "b": {}}
+	addKeyedBacklog(history, map[string]Answer{
+		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "k"}}}, KeyedPast: map[string][]meter.Point{"k": series(100, 0)}},
+		"b": {KeyedPast: map[string][]meter.Point{"k": series(20, time.Hour), "unhandled": series(3, time.Minute)}},
+		"c": {}, // an older release
+	})
+	want := map[string]map[string][]meter.Point{
+		"a": {"k": series(125, time.Hour)}, "b": {"unhandled": series(3, time.Minute)},
+	}
+	if !reflect.DeepEqual(history, want) {
+		t.Errorf("the history is %v", history)
+	}
+}
+
 func TestTookOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c TookOver

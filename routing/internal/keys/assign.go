@@ -26,7 +26,10 @@ func (d *dispatcher) assignReady() {
 			Partition: d.partition, Term: d.term.Fence(), Kind: m.kind, Seq: m.seq, Fence: d.fence,
 			Failures: m.failures, Crashes: m.crashes, Next: encodeDeltas(d.queues.extendBatch(m)),
 		}
-		d.fence += uint64(m.batched)
+		d.fence += uint64(len(o.Next))
+		for _, other := range m.others {
+			o.otherHeads = append(o.otherHeads, other.seq)
+		}
 		var deadReason error
 		if m.kind == store.NoKind {
 			deadReason = errNoKind
@@ -69,9 +72,9 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 				result.Is = statusDone
 			}
 		}
-		if result.Is == statusRunning {
+		if result.worker = node.Token; result.Is == statusRunning {
 			result.pending = d.awaitRun(node.Token, result.Seq)
-			if o.Seq = result.Seq; node.ID == d.Node {
+			if o.Seq, o.otherHeads = result.Seq, nil; node.ID == d.Node {
 				d.persistLocalRun(o, node)
 			}
 		}
@@ -90,14 +93,27 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 	} else if k.unhandledSince.IsZero() {
 		k.unhandledSince = now
 	}
-	for next := m.batched; next > 0 && m.seq < result.Seq; next-- { // the worker got past this message
-		m = d.queues.popHead(m)
-		m.running = true
+	if result.Slots > 0 {
+		k.recordOffer(result.worker, result.Slots, d.View().Handlers(m.kind))
 	}
+	crashed := err != nil && result.Is != statusDone && k.unhandledSince.IsZero() &&
+		!errors.Is(err, outcome.ErrNotDelivered)
+	if crashed {
+		m.countCrash()
+	}
+	awaited := m.pending != nil
+	m, passed := d.queues.advanceBatch(m, result.Seq)
 	m.pending = result.pending
+	if !awaited && result.Is == statusDone {
+		k.recordBatch(passed+1, !result.Slow)
+	} else if result.Is == statusRunning {
+		k.recordBatch(passed, false)
+	}
 	switch {
 	case result.Is == statusDone:
 		d.queues.finish(m)
+	case crashed:
+		d.queues.retry(m, time.Time{})
 	case !k.unhandledSince.IsZero(), errors.Is(err, outcome.ErrNotDelivered), result.Is == statusRefused:
 		pause := retryDelay
 		if !k.unhandledSince.IsZero() {
@@ -107,11 +123,6 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 		}
 		d.queues.requeueRefused(m, now.Add(pause))
 		return nil
-	case err != nil: // the worker's node is gone
-		for _, m := range d.queues.keys[m.key][:m.batched+1] {
-			m.crashes++
-		}
-		d.queues.retry(m, time.Time{})
 	case result.Is == statusFailed:
 		m.failures, m.crashes = m.failures+1, 0 // only consecutive crashes count, as in a work queue
 		d.queues.retry(m, now.Add(result.backoff()))

@@ -21,11 +21,13 @@ type checkpoint struct {
 	Ended bool `json:"ended,omitempty"`
 	// Fence is an upper bound for the fencing tokens that messages have received.
 	Fence uint64 `json:"fence"`
-	// Read is the last sequence that the dispatcher has read. All messages up to it are done, except those in Open.
+	// Read is a sequence up to which all messages are done, except those in Open.
 	Read uint64    `json:"read"`
 	Open seqDeltas `json:"open,omitempty"`
 	// Tries holds the retry state of open messages, keyed by index into Open.
 	Tries map[int]retryState `json:"tries,omitempty"`
+	// Marks describes the messages after Read. Older releases ignore it, and drop it when they store the checkpoint.
+	Marks marks `json:"marks,omitzero"`
 }
 
 // retryState holds a message's failure count, crash count and remaining backoff in milliseconds.
@@ -42,38 +44,47 @@ func (t retryState) retryAt(saved time.Time) (at time.Time) {
 	return at
 }
 
-// setOpen records the unfinished messages and their retry state.
-func (p *checkpoint) setOpen(open []*message, now time.Time) {
-	seqs := make([]uint64, len(open))
-	p.Tries = nil
-	for i, m := range open {
-		seqs[i] = m.seq
-		if m.failures+m.crashes > 0 {
-			if p.Tries == nil {
-				p.Tries = map[int]retryState{}
-			}
-			p.Tries[i] = retryState{m.failures, m.crashes, int(max(m.retryAt.Sub(now), 0).Milliseconds())}
-		}
-	}
-	p.Open = encodeDeltas(seqs)
+// minus returns the state after part of the backoff has elapsed.
+func (t retryState) minus(elapsed time.Duration) retryState {
+	return retryState{t[0], t[1], max(t[2]-int(max(elapsed, 0).Milliseconds()), 0)}
 }
 
-// markDone removes finished messages from Open and reports whether any of them was listed.
-func (p *checkpoint) markDone(done map[uint64]bool) (changed bool) {
+// retryState returns the state of m at the given time.
+func (m *message) retryState(now time.Time) retryState {
+	if m.retryAt.IsZero() {
+		return retryState{m.failures, m.crashes, 0}
+	}
+	return retryState{m.failures, m.crashes, int(max(m.retryAt.Sub(now), 0).Milliseconds())}
+}
+
+// markDone records finished messages and reports whether that changed the checkpoint. It returns false for ok if one of
+// them is beyond what the checkpoint covers.
+func (p *checkpoint) markDone(done map[uint64]finishedRun) (changed, ok bool) {
+	ok = true
+	for seq, run := range done {
+		if _, marked := p.Marks.lookup(seq, run.kind, run.keyHash); seq <= p.Read || marked {
+			continue
+		}
+		if seq > p.Marks.Kinds[run.kind] {
+			ok = false
+			continue
+		}
+		p.Marks.Keys[run.keyHash], changed = keyMark{From: seq + 1}, true
+	}
 	var open []uint64
 	left := map[int]retryState{}
 	for i, seq := range p.Open.all {
-		if done[seq] {
+		if _, finished := done[seq]; finished {
 			changed = true
 			continue
 		}
-		if t, ok := p.Tries[i]; ok {
+		if t, tried := p.Tries[i]; tried {
 			left[len(open)] = t
 		}
 		open = append(open, seq)
 	}
 	p.Open, p.Tries = encodeDeltas(open), left
-	return changed
+	return changed, ok
 }
 
 // checkpointSubject returns the subject of the partition's checkpoint.
@@ -81,8 +92,11 @@ func (d *dispatcher) checkpointSubject() string { return d.Keys.checkpointSubjec
 
 // buildCheckpoint returns the state that a successor needs to resume.
 func (d *dispatcher) buildCheckpoint(now time.Time) checkpoint {
-	p := checkpoint{Version: 1, Term: d.term.Fence(), Fence: d.fence + reservedFences, Read: d.cursor}
-	p.setOpen(d.queues.compact(), now)
+	p := d.queues.snapshot(now, maxListed)
+	p.Version, p.Term, p.Fence = 1, d.term.Fence(), d.fence+reservedFences
+	if d.unlistedAfter = 0; p.Read < d.queues.horizon {
+		d.unlistedAfter = p.Read
+	}
 	return p
 }
 
@@ -91,12 +105,12 @@ func (d *dispatcher) startCheckpoint(now time.Time) {
 	if c := d.nc.Stats().Reconnects; c != d.reconnects { // a write detects whether the stream was rolled back
 		d.reconnects, d.dirty = c, true
 	}
-	if !d.dirty || d.writing || now.Before(d.nextCheckpoint) || d.cursor < d.previous.Read {
+	if !d.dirty || d.writing || now.Before(d.nextCheckpoint) || d.cursor < d.previous.horizon() {
 		return
 	}
 	p, revision := d.buildCheckpoint(now), d.revision
-	d.dirty, d.writing, d.nextCheckpoint = false, true,
-		now.Add(checkpointInterval+time.Duration(len(p.Open))*10*time.Microsecond)
+	cost := time.Duration(10*(len(p.Open)+len(p.Marks.Keys))+2*len(d.queues.keys)) * time.Microsecond
+	d.dirty, d.writing, d.nextCheckpoint = false, true, now.Add(checkpointInterval+cost)
 	d.runAsync(func() func() error {
 		revision, err := d.saveCheckpoint(d.ctx, p, revision)
 		return func() error { return d.handleCheckpointResult(revision, err) }

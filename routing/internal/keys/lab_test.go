@@ -29,6 +29,7 @@ func TestMain(m *testing.M) { natstest.Main(m) }
 type lab struct {
 	*natstest.Mem
 	options streams.Options
+	onPick  func() // if set, it is called whenever a worker is chosen
 
 	mu    sync.Mutex
 	all   map[string]members.Member
@@ -158,6 +159,9 @@ func (l *lab) pick(kind string) (request.Pick, func()) {
 			tokens = append(tokens, n.Token)
 		}
 		if m, ok := view.Pick(members.Choice{Kind: kind, Rule: members.LeastBusy}, tokens...); ok {
+			if l.onPick != nil {
+				l.onPick()
+			}
 			return request.Node{ID: m.ID, Token: m.Token}, nil
 		}
 		if len(view.Handlers(kind)) == 0 {

@@ -42,6 +42,9 @@ func (d *dispatcher) persistLocalRun(o assignment, at request.Node) {
 		h.runs = map[uint64]int{}
 	}
 	h.runs[o.Seq] = o.Crashes + 1
+	for _, seq := range o.otherHeads { // only heads, because a successor infers that earlier messages of the key are done
+		h.runs[seq] = 1
+	}
 	h.started++
 	mine := h.started
 	h.mu.Unlock()
@@ -65,6 +68,9 @@ func (h *localRuns) remove(o assignment) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.runs, o.Seq)
+	for _, seq := range o.otherHeads {
+		delete(h.runs, seq)
+	}
 }
 
 // loadCrashCounts returns the crash counts of the messages that the previous dispatcher's node was running. It returns

@@ -2,46 +2,142 @@ package keys
 
 import (
 	"context"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/internal/streams"
 )
 
-// startPurge purges the messages before the oldest unfinished one. If that message is older than maxPurgeDelay,
-// finished messages after it are deleted individually so that they do not fill the stream. The same happens when there
-// is no space for a checkpoint, since a deleted message cannot be redelivered.
+// One purge removes all messages before the oldest unfinished one. Finished messages after it can only be deleted one by
+// one, which costs the server a hundred times as much per message and delays its other requests. The dispatcher
+// therefore gives a purge time to reach them, and paces the deletes unless the stream is running out of space.
+
+const (
+	maxPurgeDelay      = time.Minute // how long a finished message normally waits for a purge
+	maxDeletesPerRound = 8192        // a round lasts about purgeInterval
+	deletePauseFactor  = 3           // a paced delete is followed by a pause of this many times its duration
+	urgentDeletes      = 4           // concurrent deletes when they are not paced
+	usageInterval      = 5 * time.Second
+)
+
+// cleanup is a dispatcher's state for removing finished messages from the stream.
+type cleanup struct {
+	purgedBelow    uint64 // the last purge covered all sequences below this one
+	purging        bool
+	nextPurge      time.Time
+	halfFull       bool // the stream was more than half full at the last check
+	nextUsageCheck time.Time
+	// unlistedAfter is the Read of the last checkpoint if later messages have started, and 0 otherwise. A dispatcher of an
+	// older release would repeat the finished messages after it.
+	unlistedAfter uint64
+}
+
+// startPurge removes finished messages from the stream in the background, if a round is due.
 func (d *dispatcher) startPurge(now time.Time) {
 	if d.purging || now.Before(d.nextPurge) {
 		return
 	}
 	d.nextPurge = now.Add(purgeInterval)
-	keep, blocked := d.cursor+1, d.storageFull
-	if open := d.queues.compact(); len(open) > 0 {
-		keep, blocked = open[0].seq, blocked || now.Sub(open[0].stored) > maxPurgeDelay
-	}
-	finished := slices.DeleteFunc(d.queues.finished, func(seq uint64) bool { return seq < keep })
-	if blocked {
-		d.queues.finished = nil
-	} else if d.queues.finished, finished = finished, nil; keep <= d.purgedBelow {
+	keep := d.queues.firstUnfinished(d.cursor + 1)
+	if keep <= d.purgedBelow && len(d.queues.finished) == 0 {
 		return
 	}
-	d.purgedBelow, d.purging = keep, true
-	d.runAsync(func() func() error { // if this fails, the next dispatcher removes the leftovers
-		_, _ = streams.Purge(d.ctx, d.nc, d.stream, d.subject(), keep)
-		d.deleteMessages(d.ctx, finished)
-		return func() error { d.purging = false; return nil }
+	seqs, urgent := d.selectDeletes(now, keep)
+	purged, halfFull := d.purgedBelow, d.halfFull
+	checkUsage := !now.Before(d.nextUsageCheck) && len(d.queues.finishedBefore(now.Add(-purgeInterval), keep)) > 0
+	if checkUsage {
+		d.nextUsageCheck = now.Add(usageInterval)
+	}
+	d.purging = true
+	d.runAsync(func() func() error { // the next round repeats whatever fails
+		if keep > purged {
+			if _, err := streams.Purge(d.ctx, d.nc, d.stream, d.subject(), keep); err == nil {
+				purged = keep
+			}
+		}
+		if checkUsage {
+			halfFull = d.isHalfFull()
+		}
+		deleted := d.deleteMessages(d.ctx, seqs, urgent)
+		return func() error {
+			d.purging, d.purgedBelow, d.halfFull = false, purged, halfFull
+			d.queues.forgetRemoved(purged, deleted)
+			return nil
+		}
 	})
 }
 
-// deleteMessages deletes finished messages from the stream, 32 at a time.
-func (d *dispatcher) deleteMessages(ctx context.Context, done []uint64) {
-	for some := range slices.Chunk(done, 32) {
+// selectDeletes returns the finished messages from keep on that must not wait for a purge any longer, and whether the
+// stream needs their space urgently.
+func (d *dispatcher) selectDeletes(now time.Time, keep uint64) (seqs []uint64, urgent bool) {
+	if d.storageFull { // no checkpoint can be stored, but a deleted message cannot be redelivered either
+		return d.queues.finishedBefore(now, keep), true
+	}
+	if d.halfFull {
+		return d.queues.finishedBefore(now.Add(-purgeInterval), keep), true
+	}
+	if d.unlistedAfter > 0 {
+		if seqs = d.queues.finishedBefore(now.Add(-purgeInterval), max(keep, d.unlistedAfter+1)); len(seqs) > 0 {
+			return seqs, false
+		}
+	}
+	return d.queues.finishedBefore(now.Add(-maxPurgeDelay), keep), false
+}
+
+// finishedBefore returns up to maxDeletesPerRound messages from a sequence on that had finished by the given time. They
+// are in the order of completion, so deleting a prefix never leaves a gap in the messages of a key.
+func (l *keyQueues) finishedBefore(t time.Time, from uint64) (seqs []uint64) {
+	for _, m := range l.finished {
+		if m.at > t.UnixNano() || len(seqs) == maxDeletesPerRound {
+			break
+		}
+		if m.seq >= from {
+			seqs = append(seqs, m.seq)
+		}
+	}
+	return seqs
+}
+
+// isHalfFull reports whether the stream has used more than half of its size. It returns false if NATS does not answer.
+func (d *dispatcher) isHalfFull() bool {
+	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
+	defer cancel()
+	s, err := d.js.Stream(ctx, d.stream)
+	if err != nil {
+		return false
+	}
+	info := s.CachedInfo()
+	return info.Config.MaxBytes > 0 && info.State.Bytes > uint64(info.Config.MaxBytes)/2
+}
+
+// deleteMessages deletes finished messages in order for up to purgeInterval and returns the ones that are gone. Unless
+// they are urgent, it deletes one at a time and pauses in between, for longer if the server is slow.
+func (d *dispatcher) deleteMessages(ctx context.Context, seqs []uint64, urgent bool) (deleted []uint64) {
+	width, n := 1, 0
+	if urgent {
+		width = urgentDeletes
+	}
+	for end := time.Now().Add(purgeInterval); n < len(seqs) && time.Now().Before(end); {
+		some, begin := seqs[n:min(n+width, len(seqs))], time.Now()
+		var failed atomic.Bool
 		var all sync.WaitGroup
 		for _, seq := range some {
-			all.Go(func() { _, _ = streams.Delete(ctx, d.nc, d.stream, seq) })
+			all.Go(func() {
+				if _, err := streams.Delete(ctx, d.nc, d.stream, seq); err != nil {
+					failed.Store(true)
+				}
+			})
 		}
 		all.Wait()
+		if failed.Load() {
+			break
+		}
+		n += len(some)
+		pause := min(max(deletePauseFactor*time.Since(begin), 2*time.Millisecond), purgeInterval)
+		if !urgent && !streams.Wait(ctx, pause) {
+			break
+		}
 	}
+	return seqs[:n]
 }

@@ -1,11 +1,13 @@
 package keys
 
 import (
+	"container/heap"
 	"slices"
 	"time"
 )
 
-// message is the dispatcher's record of a message that it has read. It does not include the payload.
+// message is the oldest unfinished message of a key, called its head, together with the queue behind it. It does not
+// include the payload.
 type message struct {
 	seq      uint64
 	key      string
@@ -16,152 +18,212 @@ type message struct {
 
 	pending *pendingRun // a run in progress whose result must be awaited
 	retryAt time.Time   // when the retry is due; zero unless the message is in backoff
-	batched int         // how many following messages are in the same assignment
 	running bool
 	done    bool
+
+	rest    []queued   // the later messages of the key, in stream order
+	batched int        // how many of rest are in the same assignment
+	others  []*message // the heads of other keys that follow in the assignment that this message leads
+}
+
+// queued is a message behind the head of its key. It takes 24 bytes, because one key may have millions of them.
+type queued struct {
+	seq     uint64
+	stored  int64 // in Unix nanoseconds
+	kind    int32 // index into keyQueues.kinds
+	crashes int32
+}
+
+// finishedMessage is a message that is done and may still be in the stream.
+type finishedMessage struct {
+	seq uint64
+	at  int64 // when it finished, in Unix nanoseconds
 }
 
 // keyQueues holds the unfinished messages of a partition in one FIFO queue per key. Only the head of a queue is
-// eligible to run. The type has no clock and does no I/O.
+// eligible to run, and eligible keys take turns. The type has no clock and does no I/O.
 type keyQueues struct {
-	all       []*message            // in stream order; includes finished messages until compact runs
-	keys      map[string][]*message // the queue of each key
+	keys      map[string]*message // the head of each key
 	kinds     []*kindQueue
+	kindNames map[string]*kindQueue
 	kindIndex int        // round-robin position in kinds
-	delayed   []*message // queue heads in retry backoff
+	awaited   []*message // heads that are already running, and so are exempt from concurrency limits
+	delayed   retryHeap  // heads in retry backoff
 	size      int        // number of unfinished messages
-	finished  []uint64   // finished messages that may still be in the stream
+	now       time.Time  // the time of the last tick
+	// horizon is at least the sequence of every message that has been assigned or has finished.
+	horizon uint64
+	// finished is in the order of completion, so the messages of a key are in stream order.
+	finished []finishedMessage
 }
 
-// kindQueue holds the queue heads of one kind. Each kind has its own adaptive concurrency limit, which shrinks when
-// workers refuse a message, so a saturated kind does not delay the others.
+// kindQueue holds the eligible heads of one kind. Each kind has its own concurrency limit, so a saturated kind does not
+// delay the others.
 type kindQueue struct {
-	name    string
-	ready   []*message // in the order in which they became eligible
-	running int
-	// limit caps running. It starts at 1, because a message that crashes its node also gets a crash counted against
-	// every message that runs beside it.
-	limit          int
-	pausedUntil    time.Time // no message starts before this time
-	unhandledSince time.Time // since when no node has handled the kind; zero if one does
+	window
+	name           string
+	index          int32
+	ready          []*message // in the order in which they became eligible
+	returned       []*message // a stack of heads that were assigned but did not start; they go before ready
+	horizon        uint64     // like keyQueues.horizon, for this kind alone
+	pausedUntil    time.Time  // no message starts before this time
+	unhandledSince time.Time  // since when no node has handled the kind; zero if one does
+}
+
+// eligible returns the number of heads that wait for an assignment.
+func (k *kindQueue) eligible() int { return len(k.ready) + len(k.returned) }
+
+// takeEligible removes and returns the next eligible head, or nil if there is none.
+func (k *kindQueue) takeEligible() (m *message) {
+	for k.eligible() > 0 {
+		if last := len(k.returned) - 1; last >= 0 {
+			m, k.returned[last], k.returned = k.returned[last], nil, k.returned[:last]
+		} else {
+			m, k.ready[0], k.ready = k.ready[0], nil, k.ready[1:]
+		}
+		if !m.done {
+			return m
+		}
+	}
+	return nil
+}
+
+// putBack makes a head that did not start the next eligible one.
+func (k *kindQueue) putBack(m *message) {
+	m.running = false
+	k.returned = append(k.returned, m)
 }
 
 // forKind returns the queue of a kind, creating it if necessary.
 func (l *keyQueues) forKind(name string) *kindQueue {
-	for _, k := range l.kinds {
-		if k.name == name {
-			return k
+	k := l.kindNames[name]
+	if k == nil {
+		if l.kindNames == nil {
+			l.kindNames = map[string]*kindQueue{}
 		}
+		k = &kindQueue{name: name, index: int32(len(l.kinds)), window: newWindow()}
+		l.kinds, l.kindNames[name] = append(l.kinds, k), k
 	}
-	k := &kindQueue{name: name, limit: 1}
-	l.kinds = append(l.kinds, k)
 	return k
 }
 
-// add appends a message. Messages must be added in stream order.
+// add appends a message to the queue of its key. Messages must be added in stream order.
 func (l *keyQueues) add(m *message) {
 	if l.keys == nil {
-		l.keys = map[string][]*message{}
+		l.keys = map[string]*message{}
 	}
-	l.all = append(l.all, m)
+	k := l.forKind(m.kind)
+	if m.pending != nil || m.failures+m.crashes > 0 {
+		l.extendHorizon(k, m.seq)
+	}
 	l.size++
-	l.keys[m.key] = append(l.keys[m.key], m)
-	if len(l.keys[m.key]) == 1 {
-		l.scheduleHead(m)
+	if head := l.keys[m.key]; head != nil {
+		head.rest = append(head.rest, queued{m.seq, m.stored.UnixNano(), k.index, int32(m.crashes)})
+		return
 	}
+	l.keys[m.key] = m
+	l.scheduleHead(m)
 }
 
-// scheduleHead makes the head of a key's queue eligible, either immediately or after its backoff.
+// extendHorizon records that a message of a kind has been assigned or has finished.
+func (l *keyQueues) extendHorizon(k *kindQueue, seq uint64) {
+	k.horizon, l.horizon = max(k.horizon, seq), max(l.horizon, seq)
+}
+
+// addFinished records a finished message that may still be in the stream.
+func (l *keyQueues) addFinished(kind string, seq uint64) {
+	l.extendHorizon(l.forKind(kind), seq)
+	l.finished = append(l.finished, finishedMessage{seq, l.now.UnixNano()})
+}
+
+// scheduleHead makes the head of a key's queue eligible, either immediately or after its backoff. m may be nil.
 func (l *keyQueues) scheduleHead(m *message) {
-	k := l.forKind(m.kind)
 	switch {
-	case m.pending != nil: // already running, so it must not wait for the limit
-		k.ready = slices.Insert(k.ready, 0, m)
-		k.limit++
+	case m == nil:
+	case m.pending != nil:
+		l.awaited = append(l.awaited, m)
 	case m.retryAt.IsZero():
+		k := l.forKind(m.kind)
 		k.ready = append(k.ready, m)
 	default:
-		l.delayed = append(l.delayed, m)
+		heap.Push(&l.delayed, m)
 	}
 }
 
 // dropKey marks all queued messages of a key as done. This dispatcher must not have assigned any of them.
 func (l *keyQueues) dropKey(key string) {
-	for _, m := range l.keys[key] {
-		m.done = true
-		l.size--
+	for m := l.keys[key]; m != nil; {
+		m = l.popHead(m)
 	}
-	delete(l.keys, key)
 }
 
-// tick makes messages eligible whose backoff has elapsed. It also raises each kind's concurrency limit, because workers
-// may have free handler slots again.
+// tick makes messages eligible whose backoff has elapsed, and widens the window of each kind.
 func (l *keyQueues) tick(now time.Time) {
-	l.delayed = slices.DeleteFunc(l.delayed, func(m *message) bool {
-		due := !now.Before(m.retryAt)
-		if due {
-			m.retryAt = time.Time{}
-			l.scheduleHead(m)
-		}
-		return due
-	})
+	l.now = now
+	for len(l.delayed) > 0 && !now.Before(l.delayed[0].retryAt) {
+		m := heap.Pop(&l.delayed).(*message)
+		m.retryAt = time.Time{}
+		l.scheduleHead(m)
+	}
 	for _, k := range l.kinds {
-		k.limit = min(k.limit+1+k.limit/8, maxRunsPerKind)
+		k.widen(k.eligible() > 0)
 	}
 }
 
-// startNext returns the next message to assign, or nil if none is eligible. The message counts as running until it is
-// passed to finish, retry or requeueRefused.
+// startNext returns the next message to assign, or nil if none is eligible. The assignment counts as running until a
+// message of it is passed to finish, retry or requeueRefused.
 func (l *keyQueues) startNext(now time.Time) *message {
+	for len(l.awaited) > 0 {
+		m := l.awaited[0]
+		if l.awaited[0], l.awaited = nil, l.awaited[1:]; !m.done {
+			return l.markRunning(m)
+		}
+	}
 	for range l.kinds {
 		l.kindIndex = (l.kindIndex + 1) % len(l.kinds)
-		k := l.kinds[l.kindIndex]
-		for len(k.ready) > 0 && k.running < k.limit && !now.Before(k.pausedUntil) {
-			m := k.ready[0]
-			k.ready[0], k.ready = nil, k.ready[1:]
-			if !m.done {
-				k.running++
-				m.running = true
-				return m
+		if k := l.kinds[l.kindIndex]; k.running < k.limit && !now.Before(k.pausedUntil) {
+			if m := k.takeEligible(); m != nil {
+				return l.markRunning(m)
 			}
 		}
 	}
 	return nil
 }
 
-// extendBatch returns the messages after m that can join its assignment. A message that may have crashed a node always
-// runs alone.
-func (l *keyQueues) extendBatch(m *message) (next []uint64) {
-	queue := l.keys[m.key]
-	for _, n := range queue[1:min(len(queue), l.forKind(m.kind).limit, maxBatchSize)] {
-		if m.pending != nil || m.crashes > 0 || n.kind != m.kind || n.pending != nil || n.failures+n.crashes > 0 {
-			break
-		}
-		next = append(next, n.seq)
-	}
-	m.batched = len(next)
-	return next
+// markRunning counts m as the start of an assignment and returns it.
+func (l *keyQueues) markRunning(m *message) *message {
+	k := l.forKind(m.kind)
+	k.running++
+	m.running, m.batched = true, 0
+	l.extendHorizon(k, m.seq)
+	return m
 }
 
 // finish marks a running message as done and schedules the next message of its key.
 func (l *keyQueues) finish(m *message) {
 	l.forKind(m.kind).running--
-	if next := l.popHead(m); next != nil {
-		l.scheduleHead(next)
-	}
+	l.scheduleHead(l.popHead(m))
 }
 
 // popHead marks the head of a queue as done and returns the new head, or nil.
 func (l *keyQueues) popHead(m *message) *message {
-	m.done = true
+	rest := m.rest
+	m.done, m.rest = true, nil
 	l.size--
-	queue := l.keys[m.key][1:]
-	if len(queue) == 0 {
+	l.addFinished(m.kind, m.seq)
+	if len(rest) == 0 {
 		delete(l.keys, m.key)
 		return nil
 	}
-	l.keys[m.key] = queue
-	return queue[0]
+	q := rest[0]
+	next := &message{
+		seq: q.seq, key: m.key, kind: l.kinds[q.kind].name, stored: time.Unix(0, q.stored), crashes: int(q.crashes),
+	}
+	if len(rest) > 1 { // an empty slice would keep the array alive
+		next.rest = rest[1:]
+	}
+	l.keys[m.key] = next
+	return next
 }
 
 // retry schedules another attempt at the given time, or immediately if the time is zero. Later messages of the key keep
@@ -177,18 +239,41 @@ func (l *keyQueues) retry(m *message, after time.Time) {
 func (l *keyQueues) requeueRefused(m *message, pause time.Time) {
 	k := l.forKind(m.kind)
 	k.running--
-	m.running = false
-	k.ready = slices.Insert(k.ready, 0, m)
-	k.limit, k.pausedUntil = max(k.running, 1), pause
+	k.putBack(m)
+	k.limit, k.pausedUntil = max(min(k.running, k.limit), 1), pause
 }
 
-// compact moves finished messages to the finished list and returns the unfinished ones in stream order.
-func (l *keyQueues) compact() []*message {
-	l.all = slices.DeleteFunc(l.all, func(m *message) bool {
-		if m.done {
-			l.finished = append(l.finished, m.seq)
-		}
-		return m.done
+// firstUnfinished returns the sequence of the oldest unfinished message, or limit if that is lower.
+func (l *keyQueues) firstUnfinished(limit uint64) uint64 {
+	for _, m := range l.keys {
+		limit = min(limit, m.seq)
+	}
+	return limit
+}
+
+// forgetRemoved drops the finished messages that have left the stream: those before a sequence, and the deleted ones.
+func (l *keyQueues) forgetRemoved(before uint64, deleted []uint64) {
+	deleted = slices.Sorted(slices.Values(deleted))
+	l.finished = slices.DeleteFunc(l.finished, func(m finishedMessage) bool {
+		_, found := slices.BinarySearch(deleted, m.seq)
+		return found || m.seq < before
 	})
-	return l.all
+	if len(l.finished) == 0 {
+		l.finished = nil // release the array after a large backlog
+	}
+}
+
+// retryHeap is a min-heap of messages by retryAt.
+type retryHeap []*message
+
+func (h *retryHeap) Len() int           { return len(*h) }
+func (h *retryHeap) Less(i, j int) bool { return (*h)[i].retryAt.Before((*h)[j].retryAt) }
+func (h *retryHeap) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *retryHeap) Push(m any)         { *h = append(*h, m.(*message)) }
+
+func (h *retryHeap) Pop() any {
+	last := len(*h) - 1
+	m := (*h)[last]
+	(*h)[last], *h = nil, (*h)[:last]
+	return m
 }

@@ -2,75 +2,23 @@ package keys
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
-	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
 
-// Random things happen to messages. Those of a key begin one after the other, in order, and none is left.
-func TestLines(t *testing.T) {
-	for seed := range uint64(300) {
-		r := rand.New(rand.NewPCG(seed, 0))
-		var l keyQueues
-		now := time.Unix(0, 0)
-		running := map[string]*message{}
-		ended := map[string]uint64{} // the last one of each key
-		added, done, seq := 0, 0, uint64(0)
-		for step := 0; step < 300 || l.size > 0; step++ {
-			if step > 20_000 {
-				t.Fatalf("seed %d: %d messages are left", seed, l.size)
-			}
-			if step < 300 && r.IntN(2) == 0 {
-				seq++
-				l.add(&message{seq: seq, key: fmt.Sprint(r.IntN(5)), kind: fmt.Sprint(r.IntN(3))})
-				added++
-			}
-			l.tick(now)
-			for m := l.startNext(now); m != nil; m = l.startNext(now) {
-				if running[m.key] != nil {
-					t.Fatalf("seed %d: %d begins while %d runs", seed, m.seq, running[m.key].seq)
-				}
-				if m.seq <= ended[m.key] {
-					t.Fatalf("seed %d: %d begins after %d has ended", seed, m.seq, ended[m.key])
-				}
-				if m.seq != l.keys[m.key][0].seq {
-					t.Fatalf("seed %d: %d begins before %d", seed, m.seq, l.keys[m.key][0].seq)
-				}
-				l.extendBatch(m)
-				running[m.key] = m
-			}
-			for key, m := range running {
-				for next := m.batched; next > 0 && r.IntN(2) == 0; next-- { // its node is done with it, and has begun the next one
-					m = l.popHead(m)
-					running[key] = m
-					done++
-				}
-				switch soon := now.Add(time.Duration(r.IntN(20))); r.IntN(5) {
-				case 0:
-					l.finish(m)
-					ended[key] = m.seq
-					done++
-				case 1:
-					l.retry(m, soon)
-				case 2:
-					l.requeueRefused(m, soon)
-				default:
-					continue
-				}
-				delete(running, key)
-			}
-			for i, m := range l.compact() {
-				if m.done || i > 0 && m.seq <= l.all[i-1].seq {
-					t.Fatalf("seed %d: %+v is open", seed, m)
-				}
-			}
-			now = now.Add(time.Duration(r.IntN(5)))
-		}
-		if done != added || len(l.finished) != added {
-			t.Fatalf("seed %d: %d of %d have ended, and %d can be removed", seed, done, added, len(l.finished))
+// unfinished returns the unfinished messages in stream order.
+func (l *keyQueues) unfinished() (all []*message) {
+	for _, m := range l.keys {
+		all = append(all, m)
+		for _, q := range m.rest {
+			all = append(all, &message{seq: q.seq, key: m.key, crashes: int(q.crashes)})
 		}
 	}
+	slices.SortFunc(all, func(a, b *message) int { return cmp.Compare(a.seq, b.seq) })
+	return all
 }
 
 // If a message runs, or is done, the ones of its key before it are done: they had to end first.
@@ -90,7 +38,7 @@ func TestLaterMessageRuns(t *testing.T) {
 	if m := l.startNext(now); m != nil {
 		t.Errorf("%+v begins", m)
 	}
-	if open := l.compact(); len(open) != 2 || l.size != 2 {
+	if open := l.unfinished(); len(open) != 2 || l.size != 2 {
 		t.Errorf("%d are open", len(open))
 	}
 }
@@ -120,7 +68,7 @@ func TestFollow(t *testing.T) {
 		for range maxBatchSize {
 			l.tick(now)
 		}
-		if got := l.extendBatch(l.keys[""][0]); len(got) != c.want {
+		if got := l.extendBatch(l.keys[""]); len(got) != c.want {
 			t.Errorf("%s: %d follow, want %d", name, len(got), c.want)
 		}
 	}
@@ -158,13 +106,11 @@ func TestBusyKind(t *testing.T) {
 
 func TestProgress(t *testing.T) {
 	now := time.Unix(1_797_539_555, 0)
-	var p checkpoint
-	p.setOpen([]*message{
-		{seq: 1_797_539_555_257_953},
-		{seq: 1_797_539_555_257_954, failures: 2, retryAt: now.Add(1500 * time.Millisecond)},
-		{seq: 1_797_539_555_257_999, crashes: 1},
-	}, now)
-	p = decodeJSON[checkpoint](encodeJSON(p))
+	var l keyQueues
+	l.add(&message{seq: 1_797_539_555_257_953, key: "a"})
+	l.add(&message{seq: 1_797_539_555_257_954, key: "b", failures: 2, retryAt: now.Add(1500 * time.Millisecond)})
+	l.add(&message{seq: 1_797_539_555_257_999, key: "a", crashes: 1})
+	p := decodeJSON[checkpoint](encodeJSON(l.snapshot(now, maxListed)))
 	want := map[int]uint64{0: 1_797_539_555_257_953, 1: 1_797_539_555_257_954, 2: 1_797_539_555_257_999}
 	for i, seq := range p.Open.all {
 		if want[i] != seq {
@@ -193,16 +139,18 @@ func FuzzOrder(f *testing.F) {
 	})
 }
 
-// As many messages as a dispatcher reads wait for the retry of tomorrow. NATS takes messages of 1 MiB.
+// Many keys wait for the retry of tomorrow. NATS takes messages of 1 MiB.
 func TestProgressOfManyRetries(t *testing.T) {
 	now := time.Unix(1_797_539_555, 0)
-	open := make([]*message, maxOpenMessages)
-	for i := range open {
-		open[i] = &message{seq: 1_797_539 + 100*uint64(i), failures: 12, retryAt: now.Add(24 * time.Hour)} // others are stored in between
-	}
-	var p checkpoint
-	p.setOpen(open, now)
-	if size := len(encodeJSON(p)); size > 1000<<10 {
-		t.Errorf("the progress has %d bytes", size)
+	for _, keys := range []int{maxListed, 3 * maxListed} {
+		var l keyQueues
+		for i := range keys {
+			seq := 1_797_539 + 100*uint64(i) // other partitions store messages in between
+			l.add(&message{seq: seq, key: fmt.Sprint(i), failures: 12, retryAt: now.Add(24 * time.Hour)})
+		}
+		p := l.snapshot(now, maxListed)
+		if size, covered := len(encodeJSON(p)), len(p.Open)+len(p.Marks.Keys); size > 1000<<10 || covered < maxListed {
+			t.Errorf("the checkpoint of %d keys has %d bytes and covers %d", keys, size, covered)
+		}
 	}
 }

@@ -31,13 +31,13 @@ func (d *dispatcher) addMessage(m streams.Message) {
 		return
 	}
 	d.cursor = m.Seq
-	tries, open := d.open[m.Seq]
-	delete(d.open, m.Seq)
+	key, kind := m.Header.Get(store.HeaderKey), store.KindOf(m.Header)
+	tries, checkpointed := d.recoverMessage(m.Seq, kind, key)
 	msg := &message{
-		seq: m.Seq, key: m.Header.Get(store.HeaderKey), kind: store.KindOf(m.Header), stored: m.Time,
+		seq: m.Seq, key: key, kind: kind, stored: m.Time,
 		failures: tries.failures(), crashes: tries.crashes(), retryAt: tries.retryAt(d.loadedAt), pending: d.runs[m.Seq],
 	}
-	checkpointed, done := m.Seq <= d.previous.Read && !open, msg.pending == nil && d.done[m.Seq]
+	done := msg.pending == nil && d.done[m.Seq]
 	crashes, crashed := d.crashes[m.Seq]
 	if !checkpointed && (msg.pending != nil || done || crashed) {
 		d.queues.dropKey(msg.key) // this message has started, so the earlier ones of its key are done
@@ -46,17 +46,16 @@ func (d *dispatcher) addMessage(m streams.Message) {
 		msg.crashes = max(msg.crashes, crashes)
 	}
 	if checkpointed || done {
-		d.queues.finished = append(d.queues.finished, m.Seq)
+		d.queues.addFinished(kind, m.Seq)
 		return
 	}
 	d.queues.add(msg)
-	d.dirty = true
+	d.dirty = true // a checkpoint after the message is what reveals a rollback that loses it
 }
 
 // startRead reads the next page in the background if the dispatcher is behind or a periodic read is due.
 func (d *dispatcher) startRead() {
-	if d.reading || d.cursor >= d.lastSeen && time.Now().Before(d.nextPoll) ||
-		d.isFull() || time.Now().Before(d.retryReadAt) {
+	if d.reading || d.cursor >= d.lastSeen && time.Now().Before(d.nextPoll) || time.Now().Before(d.retryReadAt) {
 		return
 	}
 	d.reading = true
@@ -109,7 +108,7 @@ func (d *dispatcher) handleRead(all []streams.Message, err error) error {
 		d.addMessage(m)
 	}
 	if len(all) == 0 { // the end of the partition; any remaining open messages were removed
-		d.cursor = max(d.cursor, d.previous.Read)
+		d.cursor = max(d.cursor, d.previous.horizon())
 		d.lastSeen, d.nextPoll = d.cursor, now.Add(pollInterval)
 		d.lastStarted = 0
 		clear(d.done) // sequences are reused if the server loses messages

@@ -64,7 +64,7 @@ func TestEstate(t *testing.T) {
 			d.addMessage(streams.Message{Seq: seq, Header: map[string][]string{store.HeaderKey: {string("cab"[seq%3])}, store.HeaderKind: {"k"}}})
 		}
 		var wait []uint64
-		for _, m := range d.queues.compact() {
+		for _, m := range d.queues.unfinished() {
 			wait = append(wait, m.seq)
 		}
 		if !slices.Equal(wait, c.wait) {
@@ -161,7 +161,7 @@ func TestEndOfMany(t *testing.T) {
 		if err := d.recordResult(m, c.answer, c.err); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		open := d.queues.compact()
+		open := d.queues.unfinished()
 		if len(open) != 4-c.done || d.queues.size != len(open) {
 			t.Errorf("%s: %d are open", name, len(open))
 		}
@@ -173,7 +173,7 @@ func TestEndOfMany(t *testing.T) {
 				t.Errorf("%s: %+v", name, m)
 			}
 		}
-		if m := d.queues.startNext(time.Now()); m != nil && m != open[0] {
+		if m := d.queues.startNext(time.Now()); m != nil && m.seq != open[0].seq {
 			t.Errorf("%s: %d begins", name, m.seq)
 		}
 	}
@@ -341,7 +341,7 @@ func TestOldMessageWaitsForItsNode(t *testing.T) {
 	if err := (<-d.results)(); err != nil {
 		t.Fatal(err)
 	}
-	if len(d.queues.compact()) != 1 {
+	if len(d.queues.unfinished()) != 1 {
 		t.Error("it is a dead letter")
 	}
 }

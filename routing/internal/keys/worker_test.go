@@ -69,7 +69,7 @@ func TestWorkerRunsMany(t *testing.T) {
 	}
 	call(n.worker.handleStatus, seqs[0]) // from now on, it takes nothing from the dispatcher
 	n.runner.Resume()
-	if v := call(n.worker.handleRun, seqs[:4]...); v != (runResult{Is: statusRunning, Seq: seqs[2]}) {
+	if v := call(n.worker.handleRun, seqs[:4]...); v.Is != statusRunning || v.Seq != seqs[2] || v.Slots != 16 {
 		t.Errorf("while the third one runs: %+v", v)
 	}
 	close(end)

@@ -1,0 +1,226 @@
+package keys
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// storeMany stores messages of the kind "k" in a partition. key returns the key of each.
+func (n *node) storeMany(t testing.TB, partition, count, size int, key func(i int) string) {
+	t.Helper()
+	for i := range count {
+		m := &nats.Msg{
+			Subject: n.names.Absolute(fmt.Sprint("key.", partition)), Data: make([]byte, size),
+			Header: nats.Header{store.HeaderKey: {key(i)}, store.HeaderKind: {"k"}},
+		}
+		err := error(nil)
+		if i%500 == 499 || i == count-1 {
+			_, err = n.js.PublishMsg(t.Context(), m)
+		} else {
+			err = n.nc.PublishMsg(m)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// countStored returns the number of messages in the stream, including checkpoints.
+func (n *node) countStored(t testing.TB) int {
+	t.Helper()
+	s, err := n.js.Stream(t.Context(), n.stream)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return int(s.CachedInfo().State.Msgs)
+}
+
+// A key has more messages than a checkpoint lists. Other keys run, exactly once even across a takeover, and the backlog
+// is counted in full.
+func TestHotKeyDelaysOnlyItself(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const backlog = maxListed + 500
+		l := newLab(t)
+		keys := keysOf(3, 21)
+		var ran runs
+		handle := func(ctx context.Context, m *handler.Message) error {
+			if m.Key == keys[0] {
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			ran.add(m.ID)
+			return nil
+		}
+		a := l.join(t, "a", handle)
+		begin := time.Now()
+		a.storeMany(t, 3, backlog, 0, func(int) string { return keys[0] })
+		for _, key := range keys[1:] {
+			a.send(t, key, key)
+		}
+		natstest.Eventually(t, "the other keys have run", func() bool { return ran.len() == 20 })
+		natstest.Eventually(t, "the checkpoint has marks", func() bool {
+			p, _, err := a.progressOf(t, 3)
+			return err == nil && len(p.Open) == maxListed && len(p.Marks.Keys) == 1
+		})
+		if w := a.Backlog(t.Context())["k"]; w.Messages != backlog || w.Oldest.Sub(begin).Abs() > time.Second {
+			t.Errorf("the backlog is %+v", w)
+		}
+		a.kill()
+		b := l.join(t, "b", handle)
+		b.send(t, keys[1], "after the takeover")
+		natstest.Eventually(t, "the next message has run", func() bool { return ran.len() == 21 })
+		if twice := ran.twice(); twice != nil {
+			natstest.Violationf(t, "these ran twice: %v", twice)
+		}
+		// An older release would repeat finished messages beyond the list, so they do not stay in the stream for a minute.
+		natstest.Eventually(t, "the finished messages are deleted", func() bool {
+			return b.countStored(t) <= backlog+store.Partitions+1
+		})
+		time.Sleep(10 * time.Second) // two steps of the history
+		past := b.PastBacklog(time.Now())["k"]
+		if p := past[len(past)-2]; p.Waiting != backlog-1 || p.Waited <= 0 {
+			t.Errorf("the history has %+v", p)
+		}
+	})
+}
+
+func TestQueuedMessagesAreSmall(t *testing.T) {
+	const messages = 500_000
+	heapSize := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	var d dispatcher
+	before := heapSize()
+	for seq := range uint64(messages) {
+		d.addMessage(streams.Message{Seq: seq + 1, Header: nats.Header{store.HeaderKey: {"hot"}, store.HeaderKind: {"k"}}})
+	}
+	if each := (heapSize() - before) / d.queues.size; each > 48 {
+		t.Errorf("a queued message takes %d bytes", each)
+	}
+	runtime.KeepAlive(&d)
+}
+
+// A kind that nobody handles has more keys than a checkpoint can mark. What other kinds finish is still recorded.
+func TestStalledKindNeedsNoMarks(t *testing.T) {
+	var l keyQueues
+	for seq := range uint64(100) {
+		l.add(&message{seq: seq + 1, key: fmt.Sprint(seq), kind: "stalled"})
+	}
+	l.addFinished("other", 101)
+	p := l.snapshot(time.Time{}, 10)
+	if _, done := p.Marks.lookup(101, "other", hashKey("x")); !done || len(p.Marks.Keys) > 0 || p.Read != 10 {
+		t.Errorf("the checkpoint is %+v", p)
+	}
+}
+
+// With one message per key, the dispatcher does not offer more than the workers can start, and quick messages share
+// assignments.
+func TestManyKeysCostFewCalls(t *testing.T) {
+	for name, c := range map[string]struct {
+		messages int
+		work     time.Duration
+		maxCalls float64 // per message
+	}{
+		"quick": {messages: 4000, work: time.Millisecond, maxCalls: 0.25},
+		"slow":  {messages: 1000, work: 80 * time.Millisecond, maxCalls: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				l := newLab(t)
+				var done, calls atomic.Int64
+				l.onPick = func() { calls.Add(1) }
+				n := l.join(t, "n", func(context.Context, *handler.Message) error {
+					time.Sleep(c.work) // stands in for work
+					done.Add(1)
+					return nil
+				})
+				n.runner.Pause()
+				for partition := range store.Partitions {
+					n.storeMany(t, partition, c.messages/store.Partitions, 0, func(i int) string { return fmt.Sprint(i) })
+				}
+				time.Sleep(time.Second) // the dispatchers read the backlog
+				calls.Store(0)
+				begin := time.Now()
+				n.runner.Resume()
+				natstest.Eventually(t, "all have run", func() bool { return int(done.Load()) == c.messages })
+				took, ideal := time.Since(begin), c.work*time.Duration(c.messages)/16
+				each := float64(calls.Load()) / float64(c.messages)
+				t.Logf("%.2f calls per message; %v, ideally %v", each, took, ideal)
+				if each > c.maxCalls || took > ideal*5/4+time.Second/2 {
+					t.Error("too many calls, or idle slots")
+				}
+			})
+		})
+	}
+}
+
+// The limit follows the offers of the workers, however long the backlog lasts.
+func TestWindowFollowsOffers(t *testing.T) {
+	w, workers := newWindow(), []*members.Member{{Token: "a"}, {Token: "b"}, {Token: "of an older release"}}
+	for range 200 {
+		w.running = w.limit
+		w.widen(true)
+		w.recordOffer("a", slotUsage{1: 10, 2: 10, 3: 10}.offer(0, 16), workers) // an equal share: 4
+		w.recordOffer("b", slotUsage{0: 9, 1: 4}.offer(0, 16), workers)          // the free slots: 12
+	}
+	if w.limit != 30 {
+		t.Errorf("the limit is %d, want 3 × 8 and a quarter", w.limit)
+	}
+	if w.recordOffer("a", 4, workers[:1]); w.limit != 5 || len(w.slots) != 1 {
+		t.Errorf("after two workers have left: %+v", w)
+	}
+}
+
+// Messages that finish behind a stuck one are deleted only after a minute, and then gradually. If they use up half of
+// the stream, they are deleted without delay.
+func TestDeletesArePaced(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const messages = 2000
+		l := newLab(t)
+		l.options.MaxBytes = 4 << 20
+		var done atomic.Int64
+		n := l.join(t, "n", func(ctx context.Context, m *handler.Message) error {
+			if m.ID == "stuck" {
+				<-ctx.Done()
+			}
+			done.Add(1)
+			return nil
+		})
+		n.send(t, keysOf(3, 1)[0], "stuck")
+		time.Sleep(2 * maxPurgeDelay) // the age of the stuck message does not matter
+		n.storeMany(t, 3, messages, 0, func(i int) string { return fmt.Sprint(i) })
+		natstest.Eventually(t, "all have run", func() bool { return done.Load() == messages })
+		time.Sleep(maxPurgeDelay - 5*time.Second) // a purge could still reach them
+		stored := n.countStored(t)
+		if stored < messages {
+			t.Errorf("only %d messages are left before the delay has passed", stored)
+		}
+		for range 200 {
+			time.Sleep(100 * time.Millisecond) // the interval in which deletes are counted
+			before := stored
+			if stored = n.countStored(t); before-stored > 60 {
+				t.Fatalf("%d deletes within 100 ms", before-stored)
+			}
+		}
+		if stored > 20 {
+			t.Errorf("%d messages are left", stored)
+		}
+		n.storeMany(t, 3, 300, 10_000, func(i int) string { return fmt.Sprint(i) })
+		natstest.Eventually(t, "the space is free again", func() bool { return n.countStored(t) <= 20 })
+	})
+}
