@@ -66,8 +66,8 @@ type (
 	//	type Point struct {
 	//		Done    uint64        // handler runs that finished
 	//		Failed  uint64        // how many of those failed
-	//		Waiting uint64        // work queue backlog behind the last message that the node received
-	//		Waited  time.Duration // how long that message had been queued
+	//		Waiting uint64        // keyed backlog, plus the work queue behind the last message that the node received
+	//		Waited  time.Duration // the age of that message or of the oldest keyed one, whichever is greater
 	//	}
 	Point = meter.Point
 )

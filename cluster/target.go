@@ -34,8 +34,8 @@ func To(id string) One { return routing.To(id) }
 // sequentially in the order in which they were stored, even across kinds. Different keys are handled concurrently. A
 // key is a non-empty single line of text without leading or trailing spaces.
 //
-// When a handler fails, later messages with the same key wait for its retries while other keys continue. Keys hash to 8
-// partitions, and a backlog of 30,000 messages blocks the rest of its partition (head-of-line blocking).
+// When a handler fails, later messages with the same key wait for its retries while other keys continue. A backlog
+// on one key delays only that key, until it fills the stream.
 //
 // Key is for durable messages only: a [Call] to a Key does not compile.
 func Key(key string) Target { return routing.Key(key) }

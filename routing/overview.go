@@ -18,10 +18,13 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 	}
 	for _, s := range r.Stats() {
 		s.LastError = ""
-		a.Kinds, a.KeyedRuns[s.Kind] = append(a.Kinds, meter.Stats(s)), r.currentRunners()[s.Kind].Runs(handler.Keyed)
+		a.Kinds = append(a.Kinds, meter.Stats(s))
+		// A message that holds a slot while it is being fetched is still waiting.
+		a.KeyedRuns[s.Kind] = min(r.currentRunners()[s.Kind].Runs(handler.Keyed), s.InFlight)
 	}
 	if all := r.components.Load(); all != nil {
 		a.Keyed, a.KeyedPast = all.keys.Backlog(ctx), all.keys.PastBacklog(time.Now())
+		a.Undispatched = all.keys.UndispatchedBacklog
 	}
 	return a
 }

@@ -90,7 +90,23 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	if err := cmp.Or(err, unread); err != nil {
 		return Overview{}, err
 	}
+	if waits.Keyed, err = countUndispatched(ctx, n, answers); err != nil {
+		return Overview{}, fmt.Errorf("count keyed messages: %w", err)
+	}
 	return New(waits, answers, silent), nil
+}
+
+// countUndispatched returns the keyed backlog if no node is there to report it.
+func countUndispatched(ctx context.Context, n Node, answers map[string]Answer) (map[string]Waiting, error) {
+	for _, a := range answers {
+		if len(a.Keyed) > 0 {
+			return nil, nil
+		}
+	}
+	if count := n.Report(ctx).Undispatched; count != nil {
+		return count(ctx)
+	}
+	return nil, nil
 }
 
 // History returns the recent activity of the given nodes, or of all members if ids is empty, by node and kind. Nodes

@@ -4,6 +4,7 @@ package overview
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -56,6 +57,9 @@ type Answer struct {
 	KeyedRuns map[string]int     // Keyed messages that are running on this node, by kind.
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
 	KeyedPast map[string][]meter.Point `json:",omitempty"`
+	// Undispatched counts the keyed messages of the whole cluster while it has no worker. It is for the local node only,
+	// and is nil if that is not connected.
+	Undispatched func(context.Context) (map[string]Waiting, error) `json:"-"`
 }
 
 // Stored holds the backlogs that the streams report.
@@ -63,9 +67,10 @@ type Stored struct {
 	Work  map[string]Waiting // Work-queue backlogs, by kind.
 	Begun map[string]bool    // Consumers whose messages were all delivered. They are a backlog only if the nodes are gone.
 
-	naming wire.Naming    // The scheme of the names in Begun.
-	Mail   map[string]int // Mailbox backlogs, by node.
-	Dead   map[string]int // Dead letters, by kind.
+	naming wire.Naming        // The scheme of the names in Begun.
+	Mail   map[string]int     // Mailbox backlogs, by node.
+	Dead   map[string]int     // Dead letters, by kind.
+	Keyed  map[string]Waiting // Keyed backlogs that have no dispatcher, by kind.
 }
 
 // Waiting describes a backlog: messages that are stored and have not started.
@@ -95,6 +100,7 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 		return all[name]
 	}
 	keyed, keyedRuns := map[string]Waiting{}, map[string]int{}
+	maps.Copy(keyed, stored.Keyed)
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		a := answers[node]
 		o.Reports = append(o.Reports, a.Report)

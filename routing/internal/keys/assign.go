@@ -101,13 +101,13 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 	if crashed {
 		m.countCrash()
 	}
-	awaited := m.pending != nil
+	awaited, assigned := m.pending != nil, m.batchSize()
 	m, passed := d.queues.advanceBatch(m, result.Seq)
 	m.pending = result.pending
 	if !awaited && result.Is == statusDone {
-		k.recordBatch(passed+1, !result.Slow)
+		k.recordBatch(passed+1, assigned, result.Quick)
 	} else if result.Is == statusRunning {
-		k.recordBatch(passed, false)
+		k.recordBatch(passed, assigned, result.Quick)
 	}
 	switch {
 	case result.Is == statusDone:

@@ -52,6 +52,14 @@ func (l *keyQueues) appendFollowers(batch []uint64, head *message, length int) [
 // heads returns the first message of each key in the assignment that m leads.
 func (m *message) heads() []*message { return append([]*message{m}, m.others...) }
 
+// batchSize returns the number of messages in the assignment that m leads.
+func (m *message) batchSize() (n int) {
+	for _, head := range m.heads() {
+		n += 1 + head.batched
+	}
+	return n
+}
+
 // countCrash counts a crash against every message in the assignment that m leads.
 func (m *message) countCrash() {
 	for _, head := range m.heads() {

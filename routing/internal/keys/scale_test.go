@@ -186,6 +186,30 @@ func TestWindowFollowsOffers(t *testing.T) {
 	}
 }
 
+// Quick handlers get through fewer messages per assignment if the machine is saturated, which less concurrency cures,
+// or if NATS is far away, which it does not.
+func TestWindowBacksOffUnderCongestion(t *testing.T) {
+	for name, c := range map[string]struct {
+		finished func(limit int) int
+		min, max int
+	}{
+		"saturated": {func(limit int) int { return min(160/limit, maxBatchSize) }, 8, 16},
+		"far away":  {func(int) int { return 3 }, 100, 100},
+	} {
+		w := newWindow()
+		w.capacity, w.bestBatch = 100, maxBatchSize
+		for range 200 {
+			w.widen(true)
+			for range w.limit / 2 { // an assignment lasts two ticks
+				w.recordBatch(c.finished(w.limit), maxBatchSize, true)
+			}
+		}
+		if w.limit < c.min || w.limit > c.max {
+			t.Errorf("%s: the limit is %d, want %d to %d", name, w.limit, c.min, c.max)
+		}
+	}
+}
+
 // Messages that finish behind a stuck one are deleted only after a minute, and then gradually. If they use up half of
 // the stream, they are deleted without delay.
 func TestDeletesArePaced(t *testing.T) {

@@ -19,6 +19,7 @@ type window struct {
 	// mixedBatchLimit caps the messages of an assignment with several keys. It follows the speed of the handler, so that
 	// keys do not wait behind each other in a batch of slow messages.
 	mixedBatchLimit int
+	bestBatch       int            // the most messages that a worker has finished in one assignment; see recordBatch
 	slots           map[string]int // the slots that each worker last offered, by incarnation token
 	capacity        int            // the limit that those offers justify; 0 until a worker has made one
 }
@@ -65,13 +66,28 @@ func (w *window) recordOffer(token string, slots int, workers []*members.Member)
 	}
 }
 
-// recordBatch adapts mixedBatchLimit to an assignment in which the worker finished the given number of messages. quick
-// reports that it had time for more.
-func (w *window) recordBatch(finished int, quick bool) {
-	if quick {
-		w.mixedBatchLimit = min(max(w.mixedBatchLimit, 2*finished), maxBatchSize)
-	} else {
+// minCongestedLimit is the limit below which congestion does not push a window.
+const minCongestedLimit = 4
+
+// recordBatch adapts the window to an assignment in which the worker finished some of the assigned messages. quick
+// reports that the handlers left time for more.
+//
+// If quick handlers get through clearly fewer messages than they used to, the time goes into queues in front of a CPU or
+// NATS. More concurrency would only shorten the batches and add RPCs, so the limit falls, as in delay-based congestion
+// control. A delay that remains at the lowest limit is not congestion, and becomes the baseline.
+func (w *window) recordBatch(finished, assigned int, quick bool) {
+	if !quick {
 		w.mixedBatchLimit = max(finished, 1)
+		return
+	}
+	w.mixedBatchLimit = min(max(w.mixedBatchLimit, 2*finished), maxBatchSize)
+	switch {
+	case finished == assigned || 4*finished >= 3*w.bestBatch:
+		w.bestBatch = max(w.bestBatch, finished)
+	case w.limit > minCongestedLimit:
+		w.limit--
+	case w.running <= w.limit:
+		w.bestBatch = finished
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/store"
@@ -34,7 +35,9 @@ func TestWorkerBegins(t *testing.T) {
 }
 
 // A node runs messages of a key one after the other, and tells soon which ones are done.
-func TestWorkerRunsMany(t *testing.T) {
+func TestWorkerRunsMany(t *testing.T) { natstest.Bubble(t, testWorkerRunsMany) }
+
+func testWorkerRunsMany(t *testing.T) {
 	l := newLab(t)
 	ran, end := make(chan *handler.Message, 10), make(chan struct{})
 	n := l.join(t, "n", func(_ context.Context, m *handler.Message) error {
