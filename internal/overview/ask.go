@@ -34,6 +34,9 @@ type pauseQuestion struct {
 	Resume bool   `json:"resume,omitempty"`
 }
 
+// BacklogCounter reads backlogs from NATS and returns them by kind.
+type BacklogCounter func(context.Context) (map[string]Waiting, error)
+
 // Node is the local node, which queries the other members and answers their queries. Package routing implements it.
 type Node interface {
 	// Ask calls the given nodes, or all members if ids is empty. silent holds the error of each node that did not

@@ -4,7 +4,6 @@ package overview
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -59,7 +58,7 @@ type Answer struct {
 	KeyedPast map[string][]meter.Point `json:",omitempty"`
 	// Undispatched counts the keyed messages of the whole cluster while it has no worker. It is for the local node only,
 	// and is nil if that is not connected.
-	Undispatched func(context.Context) (map[string]Waiting, error) `json:"-"`
+	Undispatched BacklogCounter `json:"-"`
 }
 
 // Stored holds the backlogs that the streams report.
