@@ -9,7 +9,10 @@ import (
 var callOperations = []operation{
 	{name: "call", size: 50_000, unit: "calls", note: "Call, balanced over 3 nodes", run: measureCall},
 	{name: "gather", size: 20_000, unit: "gathers", note: "Gather from 3 nodes", run: measureGather},
-	{name: "at_most_once", size: 100_000, unit: "messages", note: "Send with AtMostOnce, 64 in flight", run: measureAtMostOnce},
+	{
+		name: "at_most_once", size: 100_000, unit: "messages", run: measureAtMostOnce,
+		note: "Send with AtMostOnce, 64 in flight",
+	},
 }
 
 // startService joins nodeCount members and returns an observer, whose requests all go through NATS.

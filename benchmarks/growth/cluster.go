@@ -10,7 +10,10 @@ import (
 )
 
 var clusterOperations = []operation{
-	{name: "kinds_handle", size: 300, unit: "kinds", note: "3 nodes join, handle 20 messages per kind and leave", run: measureKinds},
+	{
+		name: "kinds_handle", size: 300, unit: "kinds", run: measureKinds,
+		note: "3 nodes join, handle 20 messages per kind and leave",
+	},
 	{name: "kinds_overview", size: 300, unit: "kinds", note: "Overview of 3 nodes, 20 times", run: measureKindsOverview},
 	{
 		name: "nodes_form", size: 200 * 200, minSize: 4, unit: "node pairs", run: measureFormation,
@@ -21,7 +24,10 @@ var clusterOperations = []operation{
 		note: "one more node joins, sets its metadata and leaves, and all see each step; 5 times",
 	},
 	{name: "nodes_idle", size: 200, unit: "nodes", note: "an idle cluster for 3 s", run: measureIdle},
-	{name: "nodes_broadcast", size: 200, unit: "nodes", note: "200 broadcasts, handled by each node", run: measureNodesBroadcast},
+	{
+		name: "nodes_broadcast", size: 200, unit: "nodes", run: measureNodesBroadcast,
+		note: "200 broadcasts, handled by each node",
+	},
 	{name: "nodes_gather", size: 200, unit: "nodes", note: "Gather from all nodes, 200 times", run: measureNodesGather},
 	{name: "nodes_overview", size: 200, unit: "nodes", note: "Overview and History, 20 times", run: measureNodesOverview},
 }

@@ -20,10 +20,22 @@ const pageSize = 100
 
 var deadLetterOperations = []operation{
 	{name: "dead_list", size: 50_000, unit: "dead letters", note: "List", run: withDeadLetters(listLetters, keepsAll)},
-	{name: "dead_page", size: 50_000, unit: "dead letters", note: "Find, all pages of 100", run: withDeadLetters(pageLetters, keepsAll)},
-	{name: "dead_group", size: 50_000, unit: "dead letters", note: "Groups", run: withDeadLetters(groupLetters, keepsAll)},
-	{name: "dead_replay", size: 50_000, unit: "dead letters", note: "ReplayAll, and handle them", run: withDeadLetters(replayLetters, removesAll)},
-	{name: "dead_drop", size: 50_000, unit: "dead letters", note: "DropAll", run: withDeadLetters(dropLetters, removesAll)},
+	{
+		name: "dead_page", size: 50_000, unit: "dead letters", run: withDeadLetters(pageLetters, keepsAll),
+		note: "Find, all pages of 100",
+	},
+	{
+		name: "dead_group", size: 50_000, unit: "dead letters", run: withDeadLetters(groupLetters, keepsAll),
+		note: "Groups",
+	},
+	{
+		name: "dead_replay", size: 50_000, unit: "dead letters", run: withDeadLetters(replayLetters, removesAll),
+		note: "ReplayAll, and handle them",
+	},
+	{
+		name: "dead_drop", size: 50_000, unit: "dead letters", run: withDeadLetters(dropLetters, removesAll),
+		note: "DropAll",
+	},
 	{
 		name: "dashboard_page", size: 10_000, unit: "dead letters", note: "the groups, then all pages of 100",
 		run: withDeadLetters(pageInDashboard, keepsAll),

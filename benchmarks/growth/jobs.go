@@ -9,7 +9,10 @@ import (
 
 var jobOperations = []operation{
 	{name: "job_start", size: 20_000, unit: "jobs", note: "Start", run: measureEnqueue(startJobs)},
-	{name: "job_result", size: 10_000, unit: "jobs", note: "each job has a caller in Result while 3 workers run them", run: measureResult},
+	{
+		name: "job_result", size: 10_000, unit: "jobs", run: measureResult,
+		note: "each job has a caller in Result while 3 workers run them",
+	},
 	{name: "job_cancel", size: 10_000, unit: "jobs", note: "Cancel and Get each waiting job", run: measureJobCancel},
 }
 

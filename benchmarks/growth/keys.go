@@ -9,8 +9,14 @@ import (
 
 var keyOperations = []operation{
 	{name: "keyed_send", size: 30_000, unit: "messages", note: "Send, each to its own key", run: measureKeyedSend},
-	{name: "keyed_many", size: 200_000, unit: "messages", note: "3 workers drain a backlog with one key per message", run: measureManyKeys},
-	{name: "keyed_hot", size: 200_000, unit: "messages", note: "3 workers drain a backlog on a single key", run: measureHotKey},
+	{
+		name: "keyed_many", size: 200_000, unit: "messages", run: measureManyKeys,
+		note: "3 workers drain a backlog with one key per message",
+	},
+	{
+		name: "keyed_hot", size: 200_000, unit: "messages", run: measureHotKey,
+		note: "3 workers drain a backlog on a single key",
+	},
 }
 
 func sendToManyKeys(ctx context.Context, sender *cluster.Node, count int) error {

@@ -10,10 +10,22 @@ import (
 )
 
 var lockOperations = []operation{
-	{name: "lock_names", size: 10_000, unit: "locks", note: "acquire and release each lock, 16 at a time", run: measureLockNames},
-	{name: "lock_held", size: 3000, unit: "locks", note: "hold all locks together, list the Holders, release", run: measureHeldLocks},
-	{name: "lock_waiters", size: 3000, unit: "callers", note: "callers on 3 nodes wait for one lock", run: measureLockWaiters},
-	{name: "lead", size: 1000, unit: "elections", note: "3 candidates join, and each election gets a leader", run: measureElections},
+	{
+		name: "lock_names", size: 10_000, unit: "locks", run: measureLockNames,
+		note: "acquire and release each lock, 16 at a time",
+	},
+	{
+		name: "lock_held", size: 3000, unit: "locks", run: measureHeldLocks,
+		note: "hold all locks together, list the Holders, release",
+	},
+	{
+		name: "lock_waiters", size: 3000, unit: "callers", run: measureLockWaiters,
+		note: "callers on 3 nodes wait for one lock",
+	},
+	{
+		name: "lead", size: 1000, unit: "elections", run: measureElections,
+		note: "3 candidates join, and each election gets a leader",
+	},
 }
 
 func measureLockNames(ctx context.Context, t *trial) error {

@@ -12,16 +12,43 @@ import (
 
 var queueOperations = []operation{
 	{name: "send", size: 50_000, unit: "messages", note: "Send to a work queue", run: measureEnqueue(sendToQueue)},
-	{name: "send_unique", size: 20_000, unit: "messages", note: "Send each message twice with Unique", run: measureEnqueue(sendTwice)},
-	{name: "send_batch", size: 100_000, unit: "messages", note: "SendBatch, all in one call", run: measureEnqueue(sendOneBatch)},
-	{name: "send_packed", size: 50_000, unit: "messages", note: "Pack, and SendPacked in batches", run: measureEnqueue(sendPacked)},
-	{name: "backlog", size: 100_000, unit: "messages", note: "3 workers join and drain a work queue", run: measureBacklog},
-	{name: "mailbox", size: 10_000, unit: "messages", note: "fill and drain a mailbox, which holds 10,000", run: measureMailbox},
-	{name: "broadcast", size: 20_000, unit: "messages", note: "Broadcast, handled by each of 3 nodes", run: measureBroadcast},
-	{name: "retry", size: 20_000, unit: "messages", note: "drain a backlog in which each message fails once", run: measureRetry},
-	{name: "delayed", size: 30_000, unit: "messages", note: "store and handle messages that are due together", run: measureDelayed},
+	{
+		name: "send_unique", size: 20_000, unit: "messages", run: measureEnqueue(sendTwice),
+		note: "Send each message twice with Unique",
+	},
+	{
+		name: "send_batch", size: 100_000, unit: "messages", run: measureEnqueue(sendOneBatch),
+		note: "SendBatch, all in one call",
+	},
+	{
+		name: "send_packed", size: 50_000, unit: "messages", run: measureEnqueue(sendPacked),
+		note: "Pack, and SendPacked in batches",
+	},
+	{
+		name: "backlog", size: 100_000, unit: "messages", run: measureBacklog,
+		note: "3 workers join and drain a work queue",
+	},
+	{
+		name: "mailbox", size: 10_000, unit: "messages", run: measureMailbox,
+		note: "fill and drain a mailbox, which holds 10,000",
+	},
+	{
+		name: "broadcast", size: 20_000, unit: "messages", run: measureBroadcast,
+		note: "Broadcast, handled by each of 3 nodes",
+	},
+	{
+		name: "retry", size: 20_000, unit: "messages", run: measureRetry,
+		note: "drain a backlog in which each message fails once",
+	},
+	{
+		name: "delayed", size: 30_000, unit: "messages", run: measureDelayed,
+		note: "store and handle messages that are due together",
+	},
 	{name: "delayed_cancel", size: 10_000, unit: "messages", note: "Cancel each delayed message", run: measureCancel},
-	{name: "schedules", size: 5000, unit: "schedules", note: "Schedule each, list them, Unschedule each", run: measureSchedules},
+	{
+		name: "schedules", size: 5000, unit: "schedules", run: measureSchedules,
+		note: "Schedule each, list them, Unschedule each",
+	},
 }
 
 // measureEnqueue measures how enqueue builds up a backlog.

@@ -9,10 +9,19 @@ import (
 
 var stateOperations = []operation{
 	{name: "state_update", size: 100_000, unit: "keys", note: "Update creates each key", run: measureUpdate},
-	{name: "state_contended", size: 5000, unit: "updates", note: "16 callers Update one key", run: measureContendedUpdate},
+	{
+		name: "state_contended", size: 5000, unit: "updates", run: measureContendedUpdate,
+		note: "16 callers Update one key",
+	},
 	{name: "state_get_delete", size: 20_000, unit: "keys", note: "Get and Delete each key", run: measureGetAndDelete},
-	{name: "state_all", size: 100_000, unit: "keys", note: "All, 3 times, after one key was overwritten", run: measureAll},
-	{name: "state_watch", size: 100_000, unit: "keys", note: "Watch yields all keys, then changes to a tenth of them", run: measureWatch},
+	{
+		name: "state_all", size: 100_000, unit: "keys", run: measureAll,
+		note: "All, 3 times, after one key was overwritten",
+	},
+	{
+		name: "state_watch", size: 100_000, unit: "keys", run: measureWatch,
+		note: "Watch yields all keys, then changes to a tenth of them",
+	},
 }
 
 // openStore returns a store that holds count items under their names.

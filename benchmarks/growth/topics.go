@@ -11,7 +11,10 @@ const sharedTopic = "shared"
 
 var topicOperations = []operation{
 	{name: "topic_send", size: 50_000, unit: "topics", note: "Send one message to each topic", run: measureTopicSend},
-	{name: "topic_read", size: 10_000, unit: "messages", note: "Read a topic 10 times; it retains 10,000", run: measureTopicRead},
+	{
+		name: "topic_read", size: 10_000, unit: "messages", run: measureTopicRead,
+		note: "Read a topic 10 times; it retains 10,000",
+	},
 	{
 		name: "follow_one_topic", size: 10_000, unit: "followers", note: "all start together and get 1 stored and 50 new messages",
 		run: measureSharedTopic,
