@@ -17,8 +17,8 @@ var queueOperations = []operation{
 		note: "Send each message twice with Unique",
 	},
 	{
-		name: "send_batch", size: 100_000, unit: "messages", run: measureEnqueue(sendOneBatch),
-		note: "SendBatch, all in one call",
+		name: "send_batch", size: 100_000, unit: "messages", run: measureEnqueue(sendBatchToQueue),
+		note: "one SendBatch with an ID",
 	},
 	{
 		name: "send_packed", size: 50_000, unit: "messages", run: measureEnqueue(sendPacked),
@@ -75,12 +75,18 @@ func sendTwice(ctx context.Context, sender *cluster.Node, count int) error {
 	})
 }
 
-func sendOneBatch(ctx context.Context, sender *cluster.Node, count int) error {
+func sendBatchToQueue(ctx context.Context, sender *cluster.Node, count int) error {
+	return sendOneBatch(ctx, sender, cluster.Any(), count)
+}
+
+// sendOneBatch stores count items in one call. Without an ID, SendBatch times the server and chooses between pipelined
+// writes and atomic batches, which need half as many messages. The two sizes could then measure different protocols.
+func sendOneBatch(ctx context.Context, sender *cluster.Node, to cluster.Target, count int) error {
 	batch := make([]cluster.Message, count)
 	for i := range batch {
 		batch[i] = newItem(i)
 	}
-	return sender.SendBatch(ctx, cluster.Any(), batch)
+	return sender.SendBatch(ctx, to, batch, cluster.ID("batch"))
 }
 
 func sendPacked(ctx context.Context, sender *cluster.Node, count int) error {
@@ -153,7 +159,7 @@ func measureMailbox(ctx context.Context, t *trial) error {
 	}
 	return t.measure(func() error {
 		// Filling the mailbox is measured too, because a paused node already fetches the first messages.
-		if err := sendBatches(ctx, node, cluster.To(node.ID()), t.size); err != nil {
+		if err := sendOneBatch(ctx, node, cluster.To(node.ID()), t.size); err != nil {
 			return err
 		}
 		if err := node.Resume(item{}.Kind()); err != nil {
