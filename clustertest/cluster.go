@@ -73,7 +73,7 @@ func (c *Cluster) close() {
 	var closing sync.WaitGroup
 	for _, n := range c.all {
 		closing.Go(func() {
-			n.link.heal()
+			n.heal()
 			_ = n.Close()
 			n.Conn().Close()
 		})
@@ -133,7 +133,7 @@ func (c *Cluster) latestNodes() (all []*node) {
 
 // liveNodes returns the nodes that are running and can reach NATS.
 func (c *Cluster) liveNodes() []*node {
-	return slices.DeleteFunc(c.latestNodes(), func(n *node) bool { return n.hasStopped() || !n.link.isUp() })
+	return slices.DeleteFunc(c.latestNodes(), func(n *node) bool { return n.hasStopped() || !n.isUp() })
 }
 
 func (n *node) hasStopped() bool {

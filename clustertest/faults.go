@@ -17,7 +17,7 @@ import (
 func (c *Cluster) Kill(id string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes("is killed", id) {
-		n.link.cut(false)
+		n.cut(false)
 		n.Conn().Close()
 	}
 }
@@ -27,7 +27,7 @@ func (c *Cluster) Kill(id string) {
 func (c *Cluster) Hang(id string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes("hangs", id) {
-		n.link.cut(true)
+		n.cut(true)
 	}
 }
 
@@ -36,7 +36,7 @@ func (c *Cluster) Hang(id string) {
 func (c *Cluster) Cut(ids ...string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes("is disconnected", ids...) {
-		n.link.cut(false)
+		n.cut(false)
 	}
 }
 
@@ -44,7 +44,7 @@ func (c *Cluster) Cut(ids ...string) {
 func (c *Cluster) Heal(ids ...string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes("can reconnect", ids...) {
-		n.link.heal()
+		n.heal()
 	}
 }
 

@@ -18,8 +18,10 @@ func follow(t *testing.T, n *cluster.Node, body func()) {
 	t.Cleanup(func() { <-stopped })
 	go func() {
 		defer close(stopped)
-		for range cluster.Follow[remind](t.Context(), n, "room", cluster.Last(0)) {
-			body()
+		for _, err := range cluster.Follow[remind](t.Context(), n, "room", cluster.Last(0)) {
+			if err == nil {
+				body()
+			}
 		}
 	}()
 }

@@ -116,7 +116,7 @@ func join(ctx context.Context, t *testing.T, c *natstest.Cluster) *cluster.Node 
 
 // fail kills or suspends workers and servers, and partitions the servers, until the end.
 func fail(t *testing.T, c *natstest.Cluster, all []*worker, end time.Time) {
-	random := rand.New(rand.NewPCG(natstest.Seed(), 0))                                        //nolint:gosec // the same for each seed
+	random := rand.New(rand.NewPCG(natstest.Seed(), 0))
 	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
 	begin, kinds := time.Now(), 8
 	if len(c.Servers) > 1 {

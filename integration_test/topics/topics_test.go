@@ -143,7 +143,7 @@ func keepAll(ctx context.Context, t *testing.T, n *cluster.Node) {
 
 // fail kills or suspends one server after the other.
 func fail(t *testing.T, c *natstest.Cluster) {
-	random := rand.New(rand.NewPCG(natstest.Seed(), 0)) //nolint:gosec // the same for each seed
+	random := rand.New(rand.NewPCG(natstest.Seed(), 0))
 	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
 	kills, stops := 0, 0
 	for end := time.Now().Add(*lasts); time.Now().Before(end); {
