@@ -303,7 +303,7 @@ func (c *Cluster) waitComplete(t testing.TB) {
 		if time.Now().After(end) {
 			t.Fatalf("natstest: not all of %d servers take streams after %v", len(c.Servers), ready)
 		}
-		<-time.After(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond) // The servers announce this in no event.
 	}
 }
 
