@@ -58,11 +58,11 @@ func TestMinorityMayBeLost(t *testing.T) {
 	awaitReplicas(t, js, n)
 	all := messages(t, nc)
 	if all != stored && all != stored+1 {
-		t.Errorf("%d of %d messages", all, stored)
+		natstest.Violationf(t, "%d of %d messages", all, stored)
 	}
 	for _, s := range servers {
 		if got := messages(t, s.Conn()); got != all {
-			t.Errorf("%s has %d of %d messages", s.Name(), got, all)
+			natstest.Violationf(t, "%s has %d of %d messages", s.Name(), got, all)
 		}
 	}
 }

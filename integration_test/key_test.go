@@ -53,13 +53,13 @@ func newLedger(t *testing.T) *ledger {
 func (l *ledger) run(node, order string, n, attempt int, fence uint64) error {
 	l.mu.Lock()
 	if l.runs[order] {
-		l.t.Errorf("two messages of %s run at once", order)
+		natstest.Violationf(l.t, "two messages of %s run at once", order)
 	}
 	if n != l.next[order] {
-		l.t.Errorf("message %d of %s runs, and not %d", n, order, l.next[order])
+		natstest.Violationf(l.t, "message %d of %s runs, and not %d", n, order, l.next[order])
 	}
 	if fence <= l.fences[order] {
-		l.t.Errorf("message %d of %s has fence %d after %d", n, order, fence, l.fences[order])
+		natstest.Violationf(l.t, "message %d of %s has fence %d after %d", n, order, fence, l.fences[order])
 	}
 	l.runs[order], l.fences[order] = true, fence
 	l.tries[order]++
@@ -183,7 +183,7 @@ func TestDeadLetterOfAKey(t *testing.T) {
 	}
 	for _, want := range []string{"attempt 1", "attempt 2", "attempt 3", "a 2"} {
 		if got := receive(t, heard, want); got != want {
-			t.Errorf("%s instead of %s", got, want)
+			natstest.Violationf(t, "%s instead of %s", got, want)
 		}
 	}
 	mended.Store(true)
@@ -253,7 +253,7 @@ func TestOptionsOfMessagesWithAKey(t *testing.T) {
 	}
 	for _, want := range []string{"now 3", "later 2"} {
 		if got := receive(t, heard, want); got != want {
-			t.Errorf("%s instead of %s", got, want)
+			natstest.Violationf(t, "%s instead of %s", got, want)
 		}
 	}
 	for _, bad := range []string{"", " a", "a\nb"} {
@@ -425,7 +425,7 @@ func TestFencesOfKeysGrowAfterNATSHasLostItsData(t *testing.T) {
 			}
 			fence := receive(t, fences, "the message")
 			if fence <= last[key] {
-				t.Errorf("%s, the fence of %s falls by %d", when, key, last[key]-fence)
+				natstest.Violationf(t, "%s, the fence of %s falls by %d", when, key, last[key]-fence)
 			}
 			last[key] = fence
 		}
@@ -470,6 +470,6 @@ func TestDeadLetterOfANodeThatLeaves(t *testing.T) {
 	}
 	deadLetters(t, other, "order.placed", 1)
 	if len(began) > 0 {
-		t.Error("the message runs again")
+		natstest.Violationf(t, "the message runs again")
 	}
 }

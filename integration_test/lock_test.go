@@ -38,7 +38,7 @@ func TestPlacesOfALock(t *testing.T) {
 							was = most.Load()
 						}
 						if _, twice := fences.LoadOrStore(l.Fence(), true); twice || !l.Held() || ctx.Err() != nil {
-							t.Errorf("fence %d twice: %v, held %v", l.Fence(), twice, l.Held())
+							natstest.Violationf(t, "fence %d twice: %v, held %v", l.Fence(), twice, l.Held())
 						}
 						time.Sleep(time.Millisecond) // the work
 						return nil

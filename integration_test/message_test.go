@@ -97,7 +97,7 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 		case err == nil:
 			sent[p.body] = p
 			if i%3 != 0 && !errors.Is(n.Send(bounded(t), to, m, opts...), cluster.ErrDuplicate) {
-				t.Errorf("%q is stored twice", p)
+				natstest.Violationf(t, "%q is stored twice", p)
 			}
 		}
 	}

@@ -255,7 +255,7 @@ func TestLeaveFinishesWhatRuns(t *testing.T) {
 		t.Errorf("send after Leave: %v", err)
 	}
 	if len(got)+len(begun) > 0 {
-		t.Errorf("%d messages ran twice", len(got)+len(begun))
+		natstest.Violationf(t, "%d messages ran twice", len(got)+len(begun))
 	}
 	noDeadLetters(t, stays)
 }

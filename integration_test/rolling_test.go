@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 var (
@@ -262,17 +263,17 @@ func (r *rolling) check(t *testing.T) {
 		different := slices.Compact(slices.Clone(got))
 		repeats += len(got) - len(different)
 		if !slices.Equal(different, nodes) {
-			t.Errorf("%s: handled by %q, want %q", text, got, nodes)
+			natstest.Violationf(t, "%s: handled by %q, want %q", text, got, nodes)
 		}
 	}
 	// A leaving node that needs more than 300 ms to renew what it runs gets or gives a message twice.
 	// On a quiet machine, there are none.
 	if repeats > 5+len(r.sent)/200 {
-		t.Errorf("%d of %d messages ran twice", repeats, len(r.sent))
+		natstest.Violationf(t, "%d of %d messages ran twice", repeats, len(r.sent))
 	}
 	for text, runs := range r.runs {
 		if _, ok := r.sent[text]; !ok {
-			t.Errorf("%s: not stored, and handled by %v", text, runs)
+			natstest.Violationf(t, "%s: not stored, and handled by %v", text, runs)
 		}
 	}
 	steps := 0

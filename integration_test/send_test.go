@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // received is a note and the node that handled it.
@@ -130,7 +131,7 @@ func TestNewMetadataCountsAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m := receive(t, got, "the message to "+v); m.Body.Text != v {
-			t.Errorf("%s instead of %s", m.Body.Text, v)
+			natstest.Violationf(t, "%s instead of %s", m.Body.Text, v)
 		}
 		setting.Wait()
 	}
@@ -316,6 +317,6 @@ func TestBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m := receive(t, got, "the end"); m.Body.Text != "end" {
-		t.Errorf("handled too much: %q", m.Body.Text)
+		natstest.Violationf(t, "handled too much: %q", m.Body.Text)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/redis"
 )
 
@@ -60,7 +61,7 @@ func TestImportWhenAnAnswerIsLost(t *testing.T) {
 		select {
 		case g := <-got:
 			if g != n {
-				t.Errorf("%s arrives instead of %s", g, n)
+				natstest.Violationf(t, "%s arrives instead of %s", g, n)
 			}
 		case <-time.After(20 * time.Second):
 			p, err := r.client(t).XPending(t.Context(), "in", "catga").Result()

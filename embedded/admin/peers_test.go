@@ -79,7 +79,7 @@ func replaceMachines(t *testing.T, rename bool) {
 		}
 		for j, n := range stored(t, servers[i], names...) {
 			if n != uint64(count) {
-				t.Errorf("%s is replaced and %s has %d of %d messages", lost, names[j], n, count)
+				natstest.Violationf(t, "%s is replaced and %s has %d of %d messages", lost, names[j], n, count)
 			}
 		}
 		write()

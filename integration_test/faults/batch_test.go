@@ -106,7 +106,7 @@ func TestBatchesOfAKeyAreInOrder(t *testing.T) {
 			for key, all := range ran {
 				for i := 1; i < len(all); i++ {
 					if all[i] < all[i-1] {
-						t.Errorf("%s: %d was handled after %d", key, all[i], all[i-1])
+						natstest.Violationf(t, "%s: %d was handled after %d", key, all[i], all[i-1])
 					}
 				}
 				t.Logf("%s: %d messages", key, len(all))

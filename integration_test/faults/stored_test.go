@@ -46,7 +46,7 @@ func TestDeadLetterAfterAStreamWasDeleted(t *testing.T) {
 	must(t, js.DeleteStream(t.Context(), stream))
 	await(t, "the second job is stored", send)
 	if !within(20*time.Second, func() bool { return len(letters()) == 2 }) {
-		t.Errorf("2 jobs failed, there are %d dead letters", len(letters()))
+		natstest.Violationf(t, "2 jobs failed, there are %d dead letters", len(letters()))
 	}
 }
 
@@ -87,7 +87,7 @@ func TestIDsOfMessagesCannotBeGuessed(t *testing.T) {
 		must(t, node.Send(t.Context(), cluster.Any(), job{ID: fmt.Sprint("job-", i)}))
 	}
 	if !within(5*time.Second, func() bool { return ran.atLeast(1, "job", n) == n }) {
-		t.Errorf("%d of %d jobs were lost", n-ran.atLeast(1, "job", n), n)
+		natstest.Violationf(t, "%d of %d jobs were lost", n-ran.atLeast(1, "job", n), n)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestIDsAreFreeAfterAServerWasKilled(t *testing.T) {
 		t.Errorf("%d of %d ids are refused as duplicates", refused, n)
 	}
 	if !within(15*time.Second, func() bool { return ran.atLeast(1, "second", n) == n }) {
-		t.Errorf("%d of %d messages were handled", ran.atLeast(1, "second", n), n)
+		natstest.Violationf(t, "%d of %d messages were handled", ran.atLeast(1, "second", n), n)
 	}
 }
 
@@ -207,7 +207,7 @@ func TestSecondDelayedMessageReplacesTheFirst(t *testing.T) {
 	}
 	await(t, "the last message is handled", func() bool { return ran.of("third") > 0 })
 	if ran.of("first")+ran.of("second") > 0 || ran.of("third") != 1 {
-		t.Errorf("the messages ran %d, %d and %d times, want the last one once", ran.of("first"), ran.of("second"), ran.of("third"))
+		natstest.Violationf(t, "the messages ran %d, %d and %d times, want the last one once", ran.of("first"), ran.of("second"), ran.of("third"))
 	}
 	if err := node.Cancel(t.Context(), "reminder"); !errors.Is(err, cluster.ErrNotDelayed) {
 		t.Errorf("something still waits: %v", err)

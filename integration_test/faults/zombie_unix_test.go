@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // The processes of three nodes hang, and the others mark them as dead. New
@@ -56,6 +57,6 @@ func TestProcessesThatWakeUpRunNothingTwice(t *testing.T) {
 	}
 	within(3*time.Second, func() bool { return ran.atLeast(2, "job", jobs) > 0 })
 	if twice := ran.atLeast(2, "job", jobs); twice > 0 {
-		t.Errorf("%d of %d jobs ran twice", twice, jobs)
+		natstest.Violationf(t, "%d of %d jobs ran twice", twice, jobs)
 	}
 }

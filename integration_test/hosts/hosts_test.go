@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 var long = flag.Duration("for", 0, "how long faults go on; 0 = each of them once")
@@ -128,7 +130,7 @@ func (l *lab) cutOff(h *host) {
 	more, _ := l.since(known)
 	for _, e := range more {
 		if e.What == stored && e.Node == h.name {
-			l.t.Errorf("%s, cut off, was told that %s is stored", h.name, e.ID)
+			natstest.Violationf(l.t, "%s, cut off, was told that %s is stored", h.name, e.ID)
 		}
 	}
 	l.heal(h)

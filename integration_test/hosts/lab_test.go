@@ -262,7 +262,7 @@ func (l *lab) finish() {
 		l.save(*keep, more)
 	}
 	for _, wrong := range check(more, l.names()) {
-		l.t.Error(wrong)
+		natstest.Violationf(l.t, "%s", wrong)
 	}
 	if counts[stored] < 100 {
 		l.t.Errorf("only %d messages were stored: the run shows nothing", counts[stored])

@@ -234,7 +234,7 @@ func (a tale) check(ctx context.Context, t *testing.T, n *cluster.Node) (jobs.Jo
 	j, lost := jobs.Get(ctx, n, a.id)
 	switch {
 	case lost != nil || !j.State.Ended():
-		t.Errorf("%s: %v, %v, %+v", a.id, err, lost, j)
+		natstest.Violationf(t, "%s: %v, %v, %+v", a.id, err, lost, j)
 	case a.canceled && j.State != jobs.Canceled, !a.tried && j.State == jobs.Canceled, j.State == jobs.Failed:
 		t.Errorf("%+v: %+v", a, j)
 	case a.result != bought{} && a.result != got:

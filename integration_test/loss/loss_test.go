@@ -70,7 +70,7 @@ func TestNothingIsLost(t *testing.T) {
 			t.Errorf("and %d more", len(wrong)-i)
 			break
 		}
-		t.Error(complaint)
+		natstest.Violationf(t, "%s", complaint)
 	}
 	if len(wrong) > 0 && *logs != "" {
 		w.save()

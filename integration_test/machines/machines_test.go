@@ -164,7 +164,7 @@ func (l *load) check(t *testing.T) {
 	l.mu.Lock() // a repeat may come at any time
 	defer l.mu.Unlock()
 	if len(missing) > 0 {
-		t.Errorf("%d of %d stored messages were never handled: %v", len(missing), len(l.stored), missing[:min(len(missing), 10)])
+		natstest.Violationf(t, "%d of %d stored messages were never handled: %v", len(missing), len(l.stored), missing[:min(len(missing), 10)])
 	}
 	if len(l.lost) > 0 {
 		t.Errorf("living nodes were Lost: %v", l.lost)

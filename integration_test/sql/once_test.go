@@ -72,10 +72,10 @@ func TestOnce(t *testing.T) {
 			seen[(<-got).Body.Text] = true
 		}
 		if len(seen) != orders {
-			t.Errorf("%d of %d handlers have sent their message", len(seen), orders)
+			natstest.Violationf(t, "%d of %d handlers have sent their message", len(seen), orders)
 		}
 		if all := db.number(t, "SELECT count(*) FROM effects"); all != orders {
-			t.Errorf("%d effects of %d messages", all, orders)
+			natstest.Violationf(t, "%d effects of %d messages", all, orders)
 		}
 	})
 }

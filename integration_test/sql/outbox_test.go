@@ -32,7 +32,7 @@ func TestCommittedMessagesAreSent(t *testing.T) {
 			m := <-got
 			took = append(took, time.Since(committed))
 			if m.Body.Order != i || m.From != "sender" {
-				t.Errorf("after the transaction %d, the message %d arrives from %s", i, m.Body.Order, m.From)
+				natstest.Violationf(t, "after the transaction %d, the message %d arrives from %s", i, m.Body.Order, m.From)
 			}
 		}
 		slices.Sort(took)
@@ -119,7 +119,7 @@ func TestTransactionsWithoutNATS(t *testing.T) {
 		srv.Restart(t)
 		for i := range 3 {
 			if m := <-got; m.Body.Order != i {
-				t.Errorf("%d arrives instead of %d", m.Body.Order, i)
+				natstest.Violationf(t, "%d arrives instead of %d", m.Body.Order, i)
 			}
 		}
 	})

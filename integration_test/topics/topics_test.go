@@ -74,13 +74,13 @@ func TestFollowersSeeWhatIsStored(t *testing.T) {
 		stored[i] = read(ctx, t, nodes[0].Conn(), topic(i))
 		for _, m := range stored[i] {
 			if times[m.text]++; times[m.text] > 1 && m.text != "" {
-				t.Errorf("%s is stored %d times", m.text, times[m.text])
+				natstest.Violationf(t, "%s is stored %d times", m.text, times[m.text])
 			}
 		}
 	}
 	for _, text := range slices.Concat(sent...) {
 		if times[text] == 0 {
-			t.Errorf("%s is not stored", text)
+			natstest.Violationf(t, "%s is not stored", text)
 		}
 	}
 	for i, got := range followers {
@@ -89,7 +89,7 @@ func TestFollowersSeeWhatIsStored(t *testing.T) {
 			at++
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("follower %d has seen %d messages of %d; from number %d on %v, stored are %v", i, len(got), len(want), at, got[at:min(at+3, len(got))], want[at:min(at+3, len(want))])
+			natstest.Violationf(t, "follower %d has seen %d messages of %d; from number %d on %v, stored are %v", i, len(got), len(want), at, got[at:min(at+3, len(got))], want[at:min(at+3, len(want))])
 		}
 	}
 	t.Logf("%d messages", len(times))

@@ -129,7 +129,7 @@ func TestLeaveWithAFullStream(t *testing.T) {
 		return err == nil && !p.Ended && len(p.Open) == 0
 	})
 	if twice := ran.twice(); twice != nil {
-		t.Errorf("%d of %d messages have run twice", len(twice), stored)
+		natstest.Violationf(t, "%d of %d messages have run twice", len(twice), stored)
 	}
 }
 

@@ -224,6 +224,6 @@ func longHandlerWhileLaterIsFull(t *testing.T) {
 	}
 	time.Sleep(4 * time.Second) // The first backup would have come due by then.
 	if n := ran.of("long"); n != 1 {
-		t.Errorf("it ran %d times", n)
+		natstest.Violationf(t, "it ran %d times", n)
 	}
 }

@@ -54,7 +54,7 @@ func TestReleaseOfAKilledNode(t *testing.T) {
 	holds(t, url, "WORK", 0)
 	for id, n := range ran.n {
 		if n != 1 {
-			t.Errorf("%s ran %d times", id, n)
+			natstest.Violationf(t, "%s ran %d times", id, n)
 		}
 	}
 }
@@ -298,7 +298,7 @@ func TestElectionWhileOldMessagesRun(t *testing.T) {
 	close(finish)
 	holds(t, url, "WORK", 0)
 	if again.len() > 0 {
-		t.Errorf("%d messages ran twice", again.len())
+		natstest.Violationf(t, "%d messages ran twice", again.len())
 	}
 }
 
@@ -342,7 +342,7 @@ func TestPoison(t *testing.T) {
 	join(t, url, "last", ran.kind())
 	holds(t, url, "DEAD", 1)
 	if ran.len() != 0 {
-		t.Error("it ran again")
+		natstest.Violationf(t, "it ran again")
 	}
 }
 
@@ -419,6 +419,6 @@ func TestBusyAfterAReconnect(t *testing.T) {
 		t.Errorf("%s is a dead letter: %s %v", l.ID, l.Reason, err)
 	}
 	if ran.len() != 17 {
-		t.Errorf("%d of 17 ran", ran.len())
+		natstest.Violationf(t, "%d of 17 ran", ran.len())
 	}
 }

@@ -175,7 +175,7 @@ func (l *ledger) compare(t *testing.T, q *queue.Queue) {
 		time.Sleep(200 * time.Millisecond) // Poll until the deadline.
 	}
 	if ids := missing(); len(ids) > 0 {
-		t.Errorf("%d were stored and not handled, such as %v", len(ids), ids[:min(len(ids), 10)])
+		natstest.Violationf(t, "%d were stored and not handled, such as %v", len(ids), ids[:min(len(ids), 10)])
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
