@@ -101,7 +101,7 @@ func (n *Node) findRefusal(ctx context.Context, reconnected bool) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if reconnected || errors.Is(n.nc.LastError(), nats.ErrMaxSubscriptionsExceeded) {
-		if err := natsconn.Room(ctx, n.nc, 1); err != nil {
+		if err := natsconn.CheckSubscriptionCapacity(ctx, n.nc, 1); err != nil {
 			return err
 		}
 	}

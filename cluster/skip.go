@@ -46,7 +46,7 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, run func() err
 	for {
 		err := n.Lock(ctx, wire.ScheduleLock(m.Skippable), locked, WaitAtMost(skipLockWait))
 		switch {
-		case !skipped || err != nil && (ctx.Err() != nil || streams.Final(err)):
+		case !skipped || err != nil && (ctx.Err() != nil || streams.IsPermanent(err)):
 			return err
 		case err == nil || errors.Is(err, ErrLocked) && m.Attempt == 1:
 			n.cfg.Log.Info("skipping a scheduled tick because an earlier run had not finished",
@@ -71,7 +71,7 @@ func (n *Node) isOvertaken(ctx context.Context, m *routing.Msg) (late bool, err 
 		return false, nil
 	}
 	stream, subject := n.endMarkerLocation(m.Skippable)
-	err = streams.Patiently(ctx, func(ctx context.Context) error {
+	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
 		marker, ok, err := streams.Get(ctx, n.nc, stream, streams.Query{LastBySubj: subject})
 		late = ok && string(marker.Data) != m.ID && marker.Time.After(m.Sent)
 		return err
@@ -84,7 +84,7 @@ func (n *Node) isOvertaken(ctx context.Context, m *routing.Msg) (late bool, err 
 
 // storeEndMarker records that a run has finished, even if ctx is already canceled.
 func (n *Node) storeEndMarker(ctx context.Context, m *routing.Msg) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), streams.RequestTimeout)
 	defer cancel()
 	_, subject := n.endMarkerLocation(m.Skippable)
 	js, err := jetstream.New(n.nc)

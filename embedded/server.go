@@ -90,7 +90,7 @@ func (s *Server) ClientURL() string {
 	if s.inst != nil {
 		return s.inst.url
 	}
-	return natsconn.Public(s.url)
+	return natsconn.RedactURLs(s.url)
 }
 
 // MonitorURL returns the URL of the monitoring endpoints as seen from this machine. It is empty if Config.Monitor is

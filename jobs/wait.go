@@ -81,13 +81,13 @@ func (j *record) isNewerThan(other *record) bool {
 
 // rereadJob replaces j with the stored record. It ignores transient errors, so that a wait outlasts a NATS outage.
 func (s store) rereadJob(ctx context.Context, id string, j *record) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, 2*streams.RequestTimeout)
 	defer cancel()
 	current, err := s.findJob(ctx, id)
 	switch {
 	case err == nil:
 		*j = current
-	case errors.Is(err, ErrNotFound), streams.Final(err):
+	case errors.Is(err, ErrNotFound), streams.IsPermanent(err):
 		return err
 	}
 	return nil
@@ -153,7 +153,7 @@ func (w *watchedJob) wakeWaiters(change func(*watchState)) {
 func (w *watchedJob) requestReread() { w.wakeWaiters(func(s *watchState) { s.rereads++ }) }
 
 func (w *watchedJob) handleChange(m *nats.Msg) {
-	j, err := decodeRecord(streams.Received(m))
+	j, err := decodeRecord(streams.DecodeDirect(m))
 	if err != nil || j.State == "" { // The read reports what is wrong with the record.
 		w.requestReread()
 		return

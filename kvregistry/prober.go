@@ -226,7 +226,7 @@ func (p *prober) IsAlive(ctx context.Context, token string) (bool, error) {
 func (p *prober) probeServer(ctx context.Context, h wire.Heartbeat) detector.ServerStatus {
 	// Start dialing while the request is still pending, or a brief stall would be over before the dial could see it.
 	greeted := make(chan bool, 1)
-	dial := func() { greeted <- natsconn.Greets(ctx, h.Addr, probeTimeout) }
+	dial := func() { greeted <- natsconn.IsListening(ctx, h.Addr, probeTimeout) }
 	slow := time.AfterFunc(probeTimeout/8, dial)
 	limited, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -51,7 +51,7 @@ func (r *Router) controlRunners() map[string]*handler.Runner {
 	all := map[string]*handler.Runner{}
 	for kind, answer := range r.cfg.Answers {
 		all[kind] = handler.New(handler.Kind{
-			Name: kind, Always: true, Log: r.cfg.Log,
+			Name: kind, ServeWhileLeaving: true, Log: r.cfg.Log,
 			Handle: func(ctx context.Context, m *handler.Message) (handler.Answer, error) {
 				data, err := answer(ctx, m.Data)
 				return handler.Answer{Data: data}, err

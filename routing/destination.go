@@ -64,7 +64,7 @@ func (r *Router) reselectNode(kind string, h nats.Header) (id string, ok bool) {
 	if where == "" {
 		return "", false
 	}
-	m, ok := r.view.Load().Pick(members.Choice{Kind: kind, Where: selector.Parse(where)})
+	m, ok := r.view.Load().Pick(members.Criteria{Kind: kind, Where: selector.Parse(where)})
 	if !ok {
 		return "", false
 	}
@@ -105,7 +105,7 @@ func (r *Router) destinations(
 			dests = []store.Target{store.All}
 			return nil
 		}
-		m, _ := v.Pick(members.Choice{Kind: kind, Where: to.where, Self: r.cfg.Node}) // matchMembers found one.
+		m, _ := v.Pick(members.Criteria{Kind: kind, Where: to.where, Self: r.cfg.Node}) // matchMembers found one.
 		dests = []store.Target{store.Chosen(m.ID)}
 		return nil
 	})
@@ -150,7 +150,7 @@ func (r *Router) openTopic(ctx context.Context, s *store.Store, to target) (stri
 		cancel()
 	}
 	name, err := s.Topics.Open(ctx, to.key)
-	if validName := name != ""; validName && !streams.Final(err) {
+	if validName := name != ""; validName && !streams.IsPermanent(err) {
 		return name, nil
 	}
 	return name, err
@@ -162,16 +162,16 @@ func (r *Router) checkKindKnown(ctx context.Context, s *store.Store, kind string
 	if _, ok := r.known.Load(kind); ok {
 		return nil
 	}
-	known := r.view.Load().Known(kind)
+	known := r.view.Load().KnowsKind(kind)
 	if !known {
 		var err error
-		if known, err = s.Known(ctx, kind); err != nil {
+		if known, err = s.HasWorkConsumer(ctx, kind); err != nil {
 			return fmt.Errorf("ask NATS whether a node has handled %s: %w", kind, err)
 		}
 	}
 	if !known { // The first node that handles the kind may be joining right now.
 		err := r.awaitView(ctx, func(v *members.View) error {
-			if !v.Known(kind) {
+			if !v.KnowsKind(kind) {
 				return noHandlerError(kind)
 			}
 			return nil

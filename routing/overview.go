@@ -20,7 +20,7 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 		s.LastError = ""
 		a.Kinds = append(a.Kinds, meter.Stats(s))
 		// A message that holds a slot while it is being fetched is still waiting.
-		a.KeyedRuns[s.Kind] = min(r.currentRunners()[s.Kind].Runs(handler.Keyed), s.InFlight)
+		a.KeyedRuns[s.Kind] = min(r.currentRunners()[s.Kind].SlotsInUse(handler.Keyed), s.InFlight)
 	}
 	if all := r.components.Load(); all != nil {
 		a.Keyed, a.KeyedPast = all.keys.Backlog(ctx), all.keys.PastBacklog(time.Now())

@@ -169,7 +169,7 @@ func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint6
 		if !answered && streams.Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
 			return errPending // The write in progress may be the previous attempt.
 		}
-		return streams.Unanswered(b.nc, err, m.Subject)
+		return streams.ExplainTimeout(b.nc, err, m.Subject)
 	})
 	if errors.Is(err, nats.ErrMaxPayload) {
 		return answered, fmt.Errorf("%w: the value has %d bytes, and the NATS server accepts %d including headers",
@@ -188,7 +188,7 @@ func (b *bucket) confirmRevision(ctx context.Context, subject string, revision u
 // explainWriteError translates the error of a conditional write.
 func (b *bucket) explainWriteError(err error) error {
 	switch {
-	case streams.Changed(err):
+	case streams.IsRevisionConflict(err):
 		return errConflict
 	case streams.Code(err) == streams.CodeFull:
 		return fmt.Errorf("%w: enlarge it with `nats stream edit %s --max-bytes` (%w)", cluster.ErrFull, b.stream, err)

@@ -47,7 +47,7 @@ func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, e
 			switch {
 			case errors.Is(err, errStopped) || ctx.Err() != nil:
 				return
-			case err != nil && streams.Final(err):
+			case err != nil && streams.IsPermanent(err):
 				yield(streams.Message{}, err)
 				return
 			case err != nil:

@@ -45,7 +45,7 @@ func (b *bucket) fetchPage(
 	next := streams.Query{Seq: revision + 1, NextBySubj: ">"}
 	batch := next
 	batch.Batch, batch.MaxBytes = pageSize, pageBytes
-	err = streams.Patiently(retrying, func(attempt context.Context) (err error) {
+	err = streams.RetryTransient(retrying, func(attempt context.Context) (err error) {
 		if !single {
 			if page, err = streams.Page(ctx, b.nc, b.stream, batch); err != nil {
 				return err
@@ -71,7 +71,7 @@ func (b *bucket) readInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return infoReads.Do(ctx, b.key(), func() (info *jetstream.StreamInfo, err error) {
-		err = streams.Patiently(ctx, func(ctx context.Context) (err error) {
+		err = streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
 			info, err = streams.CurrentInfo(ctx, b.js, b.stream)
 			return err
 		})

@@ -48,5 +48,5 @@ func (b *bucket) requestWithRetry(ctx context.Context, request func(context.Cont
 		return err
 	}
 	defer release()
-	return streams.Patiently(ctx, request)
+	return streams.RetryTransient(ctx, request)
 }

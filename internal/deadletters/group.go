@@ -24,12 +24,12 @@ type Group struct {
 	From   []string // The nodes that sent them, sorted.
 }
 
-// differs matches the parts that vary between otherwise equal errors: numbers, IDs and email addresses. Three-digit
+// variableParts matches the parts that vary between otherwise equal errors: numbers, IDs and email addresses. Three-digit
 // numbers are kept, because they are usually status codes.
-var differs = regexp.MustCompile(`\S+@\S+|\b[0-9a-fA-F]+-[0-9a-fA-F-]{7,}\b|\b[0-9a-fA-F]{8,}\b|\d+`)
+var variableParts = regexp.MustCompile(`\S+@\S+|\b[0-9a-fA-F]+-[0-9a-fA-F-]{7,}\b|\b[0-9a-fA-F]{8,}\b|\d+`)
 
-func sameReason(reason string) string {
-	return differs.ReplaceAllStringFunc(reason, func(s string) string {
+func normalizeReason(reason string) string {
+	return variableParts.ReplaceAllStringFunc(reason, func(s string) string {
 		if len(s) == 3 {
 			return s
 		}
@@ -40,7 +40,7 @@ func sameReason(reason string) string {
 // GroupOf returns the ID of the Group for a kind and a reason.
 func GroupOf(kind, reason string) string {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(kind + "\x00" + sameReason(reason)))
+	_, _ = h.Write([]byte(kind + "\x00" + normalizeReason(reason)))
 	return fmt.Sprintf("%012x", h.Sum64()>>16)
 }
 
@@ -67,14 +67,14 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
 			all[id] = g
 		}
 		if !g.varies && reason != g.Reason {
-			g.Reason, g.varies = sameReason(reason), true
+			g.Reason, g.varies = normalizeReason(reason), true
 		}
 		g.Count, g.Last = g.Count+1, e.Died
 		g.nodes[e.node.Value()], g.from[e.from.Value()] = true, true
 	}
 	out := make([]Group, 0, len(all))
 	for _, g := range all {
-		g.Nodes, g.From = names(g.nodes), names(g.from)
+		g.Nodes, g.From = sortedNodeIDs(g.nodes), sortedNodeIDs(g.from)
 		out = append(out, g.Group)
 	}
 	slices.SortFunc(out, func(a, b Group) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.ID, b.ID)) })
@@ -98,7 +98,7 @@ func (d *Letters) entriesToGroup(ctx context.Context, f Filter) (entries []Entry
 	return entries, nil
 }
 
-func names(set map[string]bool) []string {
+func sortedNodeIDs(set map[string]bool) []string {
 	delete(set, "") // Plain NATS clients have no node ID.
 	return slices.Sorted(maps.Keys(set))
 }

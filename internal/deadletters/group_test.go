@@ -9,7 +9,7 @@ func TestSameReason(t *testing.T) {
 		"job 7d444840-9dc0-11d1-b245-5ffdce74fad2":  "job …",
 		"the database is away":                      "the database is away",
 	} {
-		if got := sameReason(reason); got != want {
+		if got := normalizeReason(reason); got != want {
 			t.Errorf("%q becomes %q, want %q", reason, got, want)
 		}
 	}

@@ -199,7 +199,7 @@ func (d *Letters) readInfo(ctx context.Context, opts ...jetstream.StreamInfoOpt)
 	if err != nil {
 		return nil, err
 	}
-	err = streams.MorePatiently(ctx, func(ctx context.Context) error {
+	err = streams.RetryLargeRead(ctx, func(ctx context.Context) error {
 		s, err := js.Stream(ctx, d.Stream)
 		switch {
 		case err != nil:
@@ -208,7 +208,7 @@ func (d *Letters) readInfo(ctx context.Context, opts ...jetstream.StreamInfoOpt)
 		default:
 			info, err = s.Info(ctx, opts...)
 		}
-		return streams.Unanswered(d.NC, err, "$JS.API.STREAM.INFO."+d.Stream)
+		return streams.ExplainTimeout(d.NC, err, "$JS.API.STREAM.INFO."+d.Stream)
 	})
 	return info, err
 }

@@ -43,8 +43,8 @@ type Letters struct {
 	// Again resends the message of a dead letter. Repeated calls for one letter are deduplicated.
 	Again func(context.Context, Letter) error
 
-	singly atomic.Bool // The NATS user lacks the permission for batched reads.
-	index  index
+	directGetDenied atomic.Bool // The NATS user lacks the permission for batched reads.
+	index           index
 }
 
 // Inspect returns a Letters that can only count, select and group the dead letters of a cluster.
@@ -107,11 +107,11 @@ func (d *Letters) findStored(ctx context.Context, f Filter) iter.Seq2[streams.Me
 		if f.Limit > 0 {
 			q.Batch = min(q.Batch, f.Limit)
 		}
-		first, last, err := d.bounds(ctx, q.NextBySubj)
+		first, last, err := d.sequenceRange(ctx, q.NextBySubj)
 		q.Seq = max(q.Seq, first)
 		if err == nil && !f.Since.IsZero() {
 			var since streams.Message
-			since, err = d.read(ctx, streams.Query{StartTime: &f.Since, NextBySubj: q.NextBySubj})
+			since, err = d.readFromLeader(ctx, streams.Query{StartTime: &f.Since, NextBySubj: q.NextBySubj})
 			q.Seq = max(q.Seq, since.Seq)
 		}
 		if err != nil {
@@ -137,7 +137,7 @@ func (d *Letters) findIndexed(ctx context.Context, f Filter) iter.Seq2[streams.M
 			// A batch has only as many messages as there are wanted ones nearby, so a sparse group costs few others.
 			first := wanted[0]
 			var page []streams.Message
-			page, err = d.page(ctx, streams.Query{
+			page, err = d.readPage(ctx, streams.Query{
 				Seq: first.Seq, NextBySubj: d.Prefix + first.kind.Value(),
 				Batch: firstAfter(wanted, first.Seq+pageSize-1), MaxBytes: pageBytes,
 			})
@@ -159,7 +159,7 @@ func (d *Letters) findIndexed(ctx context.Context, f Filter) iter.Seq2[streams.M
 func (d *Letters) scan(ctx context.Context, q streams.Query, last uint64) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
 		for q.MaxBytes = pageBytes; q.Seq <= last; {
-			page, err := d.page(ctx, q)
+			page, err := d.readPage(ctx, q)
 			if err != nil {
 				if !errors.Is(err, outcome.ErrNoDeadLetter) {
 					yield(streams.Message{}, err)
@@ -175,14 +175,14 @@ func (d *Letters) scan(ctx context.Context, q streams.Query, last uint64) iter.S
 	}
 }
 
-// bounds asks the stream leader for the sequence range that contains the dead letters of a subject. Both are 0 if there
+// sequenceRange asks the stream leader for the sequence range that contains the dead letters of a subject. Both are 0 if there
 // are none, although a lagging replica may still have dropped ones.
-func (d *Letters) bounds(ctx context.Context, subject string) (first, last uint64, err error) {
+func (d *Letters) sequenceRange(ctx context.Context, subject string) (first, last uint64, err error) {
 	js, err := jetstream.New(d.NC)
 	if err != nil {
 		return 0, 0, err
 	}
-	err = streams.Patiently(ctx, func(ctx context.Context) error {
+	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
 		i, err := streams.Info(ctx, js, d.Stream, subject)
 		if err == nil && len(i.State.Subjects) > 0 {
 			first, last = i.State.FirstSeq, i.State.LastSeq
@@ -192,13 +192,13 @@ func (d *Letters) bounds(ctx context.Context, subject string) (first, last uint6
 	return first, last, err
 }
 
-// page reads a batch of dead letters from any replica. If the replica has none, or the user may not read batches, it
+// readPage reads a batch of dead letters from any replica. If the replica has none, or the user may not read batches, it
 // asks the leader for the next one.
-func (d *Letters) page(ctx context.Context, q streams.Query) ([]streams.Message, error) {
+func (d *Letters) readPage(ctx context.Context, q streams.Query) ([]streams.Message, error) {
 	if page := d.pageFromReplica(ctx, q); len(page) > 0 {
 		return page, nil
 	}
-	m, err := d.read(ctx, streams.Query{Seq: q.Seq, NextBySubj: q.NextBySubj})
+	m, err := d.readFromLeader(ctx, streams.Query{Seq: q.Seq, NextBySubj: q.NextBySubj})
 	if err != nil {
 		return nil, err
 	}
@@ -207,18 +207,18 @@ func (d *Letters) page(ctx context.Context, q streams.Query) ([]streams.Message,
 
 // pageFromReplica reads a batch of dead letters from any replica. It returns none if that fails.
 func (d *Letters) pageFromReplica(ctx context.Context, q streams.Query) []streams.Message {
-	if d.singly.Load() {
+	if d.directGetDenied.Load() {
 		return nil
 	}
 	page, err := streams.Page(ctx, d.NC, d.Stream, q)
-	d.singly.CompareAndSwap(false, errors.Is(err, streams.ErrDenied))
+	d.directGetDenied.CompareAndSwap(false, errors.Is(err, streams.ErrDenied))
 	return page
 }
 
-// read gets one message from the stream leader.
-func (d *Letters) read(ctx context.Context, q streams.Query) (m streams.Message, err error) {
+// readFromLeader gets one message from the stream leader.
+func (d *Letters) readFromLeader(ctx context.Context, q streams.Query) (m streams.Message, err error) {
 	ok := false
-	err = streams.MorePatiently(ctx, func(ctx context.Context) (err error) {
+	err = streams.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
 		m, ok, err = streams.GetLarge(ctx, d.NC, d.Stream, q)
 		return err
 	})
@@ -230,7 +230,7 @@ func (d *Letters) read(ctx context.Context, q streams.Query) (m streams.Message,
 
 // Get returns one dead letter. If it does not exist, the error wraps outcome.ErrNoDeadLetter.
 func (d *Letters) Get(ctx context.Context, seq uint64) (Letter, error) {
-	m, err := d.read(ctx, streams.Query{Seq: seq})
+	m, err := d.readFromLeader(ctx, streams.Query{Seq: seq})
 	if err != nil {
 		return Letter{}, fmt.Errorf("get dead letter %d: %w", seq, err)
 	}
@@ -256,7 +256,7 @@ func (d *Letters) Replay(ctx context.Context, seq uint64) error {
 // Drop removes a dead letter. If it does not exist, the error wraps outcome.ErrNoDeadLetter.
 func (d *Letters) Drop(ctx context.Context, seq uint64) error {
 	removed := false
-	err := streams.Patiently(ctx, func(ctx context.Context) (err error) {
+	err := streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
 		removed, err = streams.Delete(ctx, d.NC, d.Stream, seq)
 		return err
 	})
@@ -279,15 +279,15 @@ func (d *Letters) ReplayAll(ctx context.Context, f Filter) (int, error) {
 	if f.PerSecond > 0 {
 		pause = time.Duration(float64(time.Second) / f.PerSecond)
 	}
-	return d.each(ctx, f, pause, d.Replay)
+	return d.forEachMatch(ctx, f, pause, d.Replay)
 }
 
 // DropAll drops the dead letters that match f and returns their number.
 func (d *Letters) DropAll(ctx context.Context, f Filter) (int, error) {
-	return d.each(ctx, f, 0, d.Drop)
+	return d.forEachMatch(ctx, f, 0, d.Drop)
 }
 
-func (d *Letters) each(ctx context.Context, f Filter, pause time.Duration, do func(context.Context, uint64) error) (done int, err error) {
+func (d *Letters) forEachMatch(ctx context.Context, f Filter, pause time.Duration, do func(context.Context, uint64) error) (done int, err error) {
 	if f.Limit < 0 { // Find would take it for no limit
 		return 0, outcome.Invalid(fmt.Errorf("DeadFilter.Limit is %d: it must be positive, or 0 for no limit", f.Limit))
 	}

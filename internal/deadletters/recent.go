@@ -20,9 +20,9 @@ type Recent struct {
 func (d *Letters) CountRecent(ctx context.Context, kind string, since time.Time) (Recent, error) {
 	subject := d.Prefix + kind
 	var last streams.Message
-	first, err := d.read(ctx, streams.Query{StartTime: &since, NextBySubj: subject})
+	first, err := d.readFromLeader(ctx, streams.Query{StartTime: &since, NextBySubj: subject})
 	if err == nil {
-		last, err = d.read(ctx, streams.Query{LastBySubj: subject})
+		last, err = d.readFromLeader(ctx, streams.Query{LastBySubj: subject})
 	}
 	if errors.Is(err, outcome.ErrNoDeadLetter) || err == nil && last.Seq < first.Seq {
 		return Recent{}, nil

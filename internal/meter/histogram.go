@@ -10,15 +10,15 @@ import (
 // added.
 type Histogram [56]uint64
 
-// bucket returns the index of the bucket that counts d.
-func bucket(d time.Duration) int {
+// bucketIndex returns the index of the bucket that counts d.
+func bucketIndex(d time.Duration) int {
 	v := uint64(max(d/(8*time.Microsecond), 2))
 	power := bits.Len64(v) - 2
 	return min(2*power+int(v>>power&1), len(Histogram{})-1)
 }
 
-// from returns the shortest duration that a bucket counts.
-func from(bucket int) time.Duration {
+// bucketStart returns the shortest duration that a bucket counts.
+func bucketStart(bucket int) time.Duration {
 	return time.Duration(2+bucket%2) << (bucket / 2) * 8 * time.Microsecond
 }
 
@@ -35,7 +35,7 @@ func (h Histogram) Count() (total uint64) {
 func (h Histogram) Buckets(yield func(bound time.Duration, shorter uint64) bool) {
 	shorter := uint64(0)
 	for i, n := range h {
-		if i > 0 && i%4 == 0 && !yield(from(i), shorter) {
+		if i > 0 && i%4 == 0 && !yield(bucketStart(i), shorter) {
 			return
 		}
 		shorter += n
@@ -63,8 +63,8 @@ func (h Histogram) Quantile(q float64) time.Duration {
 	left := q * float64(h.Count())
 	for i, n := range h {
 		if n > 0 && left <= float64(n) {
-			begin := from(i)
-			return begin + time.Duration(max(left, 0)/float64(n)*float64(from(i+1)-begin))
+			begin := bucketStart(i)
+			return begin + time.Duration(max(left, 0)/float64(n)*float64(bucketStart(i+1)-begin))
 		}
 		left -= float64(n)
 	}

@@ -9,26 +9,26 @@ import (
 
 func TestHistogramCountsEachDurationInItsBucket(t *testing.T) {
 	for i := range len(Histogram{}) {
-		begin, end := from(i), from(i+1)
+		begin, end := bucketStart(i), bucketStart(i+1)
 		for _, d := range []time.Duration{begin, begin + (end-begin)/2, end - 1} {
-			if got := bucket(d); got != i {
+			if got := bucketIndex(d); got != i {
 				t.Errorf("%v is in bucket %d, want %d (from %v to %v)", d, got, i, begin, end)
 			}
 		}
 	}
-	if bucket(0) != 0 || bucket(time.Hour) != len(Histogram{})-1 {
-		t.Errorf("0 is in bucket %d and an hour in %d, want the first and the last one", bucket(0), bucket(time.Hour))
+	if bucketIndex(0) != 0 || bucketIndex(time.Hour) != len(Histogram{})-1 {
+		t.Errorf("0 is in bucket %d and an hour in %d, want the first and the last one", bucketIndex(0), bucketIndex(time.Hour))
 	}
 }
 
 func TestHistogramQuantile(t *testing.T) {
 	var fast, slow, long Histogram
-	long[bucket(5*time.Minute)] = 1
+	long[bucketIndex(5*time.Minute)] = 1
 	for i := range 1000 {
-		fast[bucket(time.Duration(i)*time.Microsecond)]++ // up to 1 ms
+		fast[bucketIndex(time.Duration(i)*time.Microsecond)]++ // up to 1 ms
 	}
 	for range 50 {
-		slow[bucket(time.Second)]++
+		slow[bucketIndex(time.Second)]++
 	}
 	all := fast.Plus(slow)
 	for _, tt := range []struct {
@@ -51,9 +51,9 @@ func TestPast(t *testing.T) {
 		var m Meter
 		run := func(times int, err error) {
 			for range times {
-				m.Behind(7, time.Second)
-				m.Begin(time.Now(), false)
-				m.End(time.Now(), time.Millisecond, err)
+				m.RecordBacklog(7, time.Second)
+				m.BeginRun(time.Now(), false)
+				m.EndRun(time.Now(), time.Millisecond, err)
 			}
 		}
 		time.Sleep(time.Until(time.Now().Truncate(PastStep).Add(PastStep)))
@@ -85,7 +85,7 @@ func TestRetryingEndsWithThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m Meter
 		for _, pause := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second} {
-			m.Retry(pause)
+			m.CountRetry(pause)
 		}
 		for _, want := range []int{3, 2, 1, 1, 0} {
 			if got := m.Stats().Retrying; got != want {

@@ -25,15 +25,15 @@ type past [PastSteps + 1]struct {
 
 func stepOf(t time.Time) int64 { return t.UnixNano() / int64(PastStep) }
 
-// keep stores total if a new step has begun. It must be called before total changes.
-func (p *past) keep(now time.Time, total Point) {
+// snapshotStep stores total if a new step has begun. It must be called before total changes.
+func (p *past) snapshotStep(now time.Time, total Point) {
 	step := stepOf(now)
 	if at := &p[step%int64(len(p))]; at.step != step {
 		at.step, at.Point = step, total
 	}
 }
 
-func (p *past) points(now time.Time, total Point) []Point {
+func (p *past) series(now time.Time, total Point) []Point {
 	points := make([]Point, PastSteps)
 	for i := range points {
 		step := stepOf(now) - int64(i)

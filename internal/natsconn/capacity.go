@@ -9,15 +9,15 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// answerLimit is how long to wait for the reply that proves a subscription works.
-const answerLimit = time.Second
+// replyTimeout is how long to wait for the reply that proves a subscription works.
+const replyTimeout = time.Second
 
-// Room returns nats.ErrMaxSubscriptionsExceeded if the server would refuse n more subscriptions on nc. The server
+// CheckSubscriptionCapacity returns nats.ErrMaxSubscriptionsExceeded if the server would refuse n more subscriptions on nc. The server
 // reports that limit only as an asynchronous error, which names no subscription and stays in LastError until the next
 // one. Room therefore creates the subscriptions and, if it sees that error, tests whether the last one works. It
 // returns nil if the connection is lost.
-func Room(ctx context.Context, nc *nats.Conn, n int) error {
-	ctx, cancel := context.WithTimeout(ctx, firstLimit)
+func CheckSubscriptionCapacity(ctx context.Context, nc *nats.Conn, n int) error {
+	ctx, cancel := context.WithTimeout(ctx, defaultConnectTimeout)
 	defer cancel()
 	inbox, received := nc.NewInbox(), make(chan *nats.Msg, 64)
 	for i := range n {
@@ -40,7 +40,7 @@ func Room(ctx context.Context, nc *nats.Conn, n int) error {
 		return nil
 	case <-ctx.Done():
 		return nil
-	case <-time.After(answerLimit):
+	case <-time.After(replyTimeout):
 		return fmt.Errorf("%w: the node needs %d more: raise max_subscriptions of the server, the account or the user", nats.ErrMaxSubscriptionsExceeded, n)
 	}
 }

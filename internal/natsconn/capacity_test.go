@@ -22,7 +22,7 @@ func TestRoomTellsWhetherSubscriptionsWork(t *testing.T) {
 		}
 		taken = append(taken, sub)
 		for n := 4; n <= 10; n++ { // the error of a refusal stays, and must not count later
-			err := Room(t.Context(), nc, n)
+			err := CheckSubscriptionCapacity(t.Context(), nc, n)
 			if refused := errors.Is(err, nats.ErrMaxSubscriptionsExceeded); refused != (i+1+n > 10) || refused != (err != nil) {
 				t.Errorf("%d of 10 are taken, %d more: %v", i+1, n, err)
 			}
@@ -31,7 +31,7 @@ func TestRoomTellsWhetherSubscriptionsWork(t *testing.T) {
 	for _, sub := range taken {
 		_ = sub.Unsubscribe()
 	}
-	if err := Room(t.Context(), nc, 10); err != nil {
+	if err := CheckSubscriptionCapacity(t.Context(), nc, 10); err != nil {
 		t.Error("all are free again:", err)
 	}
 }

@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	// firstLimit bounds Connect if its context has no deadline. It leaves time for a server that starts together with
+	// defaultConnectTimeout bounds Connect if its context has no deadline. It leaves time for a server that starts together with
 	// the node.
-	firstLimit = 10 * time.Second
+	defaultConnectTimeout = 10 * time.Second
 
 	// With the 2 s default of nats.go, a node whose connection was dropped would look dead for 2 s.
 	reconnectWait   = 50 * time.Millisecond
 	reconnectJitter = 50 * time.Millisecond
 
-	// attemptLimit is how long an unresponsive server can delay the connection to the next one at first.
-	attemptLimit = 500 * time.Millisecond
+	// dialTimeout is how long an unresponsive server can delay the connection to the next one at first.
+	dialTimeout = 500 * time.Millisecond
 
 	// The pings make a working server send something, so that silence reveals a broken connection (see silenceLimit).
 	// maxPings applies if the caller sets another interval. Otherwise, unanswered pings only have to catch a connection
@@ -36,10 +36,10 @@ const (
 	maxPings               = 2
 	maxPingsWhileReceiving = 15
 
-	// writeLimit bounds a write to the socket. When packets are lost and the buffers are full, every user of the
+	// writeTimeout bounds a write to the socket. When packets are lost and the buffers are full, every user of the
 	// connection blocks on that write, regardless of its context. By default, nats.go waits a minute and then keeps the
 	// connection.
-	writeLimit = 3 * time.Second
+	writeTimeout = 3 * time.Second
 )
 
 // Connect connects to one of the servers in a comma-separated list of URLs. An empty list means nats.DefaultURL. It
@@ -52,7 +52,7 @@ const (
 // If no server answers in time, the error wraps nats.ErrNoServers and the context's error. Other errors come from
 // nats.go.
 func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn, error) {
-	servers, public, err := parse(urls)
+	servers, public, err := parseURLs(urls)
 	if err != nil {
 		return nil, err
 	}
@@ -65,13 +65,13 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 	o.ReconnectJitterTLS = reconnectJitter
 	o.ReconnectBufSize = -1
 	o.IgnoreAuthErrorAbort = true
-	o.Timeout = attemptLimit
+	o.Timeout = dialTimeout
 	o.PingInterval = pingInterval
 	o.MaxPingsOut = maxPings
-	o.FlusherTimeout = writeLimit
+	o.FlusherTimeout = writeTimeout
 	o.ReconnectOnFlusherError = true
 	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // The default handler prints to stderr.
-	useForAll(&o, servers)
+	shareCredentials(&o, servers)
 	for _, opt := range opts {
 		if opt == nil {
 			continue
@@ -86,14 +86,14 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 	o.RetryOnFailedConnect = false // The loop below retries, and can explain a failure.
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, firstLimit)
+		ctx, cancel = context.WithTimeout(ctx, defaultConnectTimeout)
 		defer cancel()
 	}
 
 	last := errors.New("no answer")
 	d := installDialer(&o)
 	for begin, round := time.Now(), 1; ; round++ {
-		nc, err := attempt(ctx, o)
+		nc, err := connectOnce(ctx, o)
 		switch {
 		case err == nil:
 			d.recordLogin()
@@ -109,7 +109,7 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 			return nil, fmt.Errorf("connect to NATS at %s: %w: close others, or raise max_connections of the server or the account", public, err)
 		case errors.Is(err, nats.ErrSecureConnWanted):
 			return nil, fmt.Errorf("connect to NATS at %s: %w: the server has no TLS: use nats:// instead of tls://", public, err)
-		case !temporary(err):
+		case !isTransient(err):
 			return nil, fmt.Errorf("connect to NATS at %s: %w", public, err)
 		default:
 			if last = err; errors.Is(err, nats.ErrNoServers) {
@@ -124,7 +124,7 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 			if o.InProcessServer != nil {
 				text = fmt.Sprintf("the NATS server in this process has not answered for %v: %v", took, last)
 			}
-			return nil, &noServer{
+			return nil, &noServerError{
 				text: text,
 				errs: []error{nats.ErrNoServers, ctx.Err(), context.Cause(ctx), last},
 			}
@@ -132,11 +132,11 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 	}
 }
 
-// useForAll applies the first credentials in the URLs to the URLs that have none. nats.go does not, so it could not
+// shareCredentials applies the first credentials in the URLs to the URLs that have none. nats.go does not, so it could not
 // fail over to another server.
-func useForAll(o *nats.Options, servers []string) {
+func shareCredentials(o *nats.Options, servers []string) {
 	for _, server := range servers {
-		u, err := parseOne(server)
+		u, err := parseURL(server)
 		if err != nil || u.User == nil {
 			continue
 		}
@@ -149,18 +149,18 @@ func useForAll(o *nats.Options, servers []string) {
 	}
 }
 
-// noServer is the error for a first connection that did not succeed in time.
-type noServer struct {
+// noServerError is the error for a first connection that did not succeed in time.
+type noServerError struct {
 	text string
 	errs []error
 }
 
-func (e *noServer) Error() string   { return e.text }
-func (e *noServer) Unwrap() []error { return e.errs }
+func (e *noServerError) Error() string   { return e.text }
+func (e *noServerError) Unwrap() []error { return e.errs }
 
-// attempt tries each server once. nats.go takes no context, so if ctx is done first, the attempt continues until its
+// connectOnce tries each server once. nats.go takes no context, so if ctx is done first, the attempt continues until its
 // own timeout and closes any connection that it gets.
-func attempt(ctx context.Context, o nats.Options) (*nats.Conn, error) {
+func connectOnce(ctx context.Context, o nats.Options) (*nats.Conn, error) {
 	type result struct {
 		nc  *nats.Conn
 		err error
@@ -184,8 +184,8 @@ func attempt(ctx context.Context, o nats.Options) (*nats.Conn, error) {
 	}
 }
 
-// temporary reports whether the server may answer later because it is down, starting or unresponsive.
-func temporary(err error) bool {
+// isTransient reports whether the server may answer later because it is down, starting or unresponsive.
+func isTransient(err error) bool {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // This is how crypto/tls reports a rejected handshake.
 		return false
 	}

@@ -190,7 +190,7 @@ func TestReconnectBesideAServerThatHangs(t *testing.T) {
 	begin := time.Now()
 	proxy.Drop()
 	<-back
-	if took := time.Since(begin); took < attemptLimit || took >= nats.DefaultTimeout {
+	if took := time.Since(begin); took < dialTimeout || took >= nats.DefaultTimeout {
 		t.Errorf("connected again after %v", took)
 	}
 }
@@ -200,7 +200,7 @@ func TestConnectToAServerFarAway(t *testing.T) {
 	s := listen(t, server.Options{})
 	target := strings.TrimPrefix(s.ClientURL(), "nats://")
 	url := stranger(t, func(c net.Conn) {
-		<-time.After(attemptLimit + 100*time.Millisecond)
+		<-time.After(dialTimeout + 100*time.Millisecond)
 		up, err := net.Dial("tcp", target)
 		if err != nil {
 			return
@@ -283,7 +283,7 @@ func TestConnectWithoutDeadline(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "after 10s: dial: unplugged") {
 			t.Errorf("got %v", err)
 		}
-		if took := time.Since(begin); took != firstLimit {
+		if took := time.Since(begin); took != defaultConnectTimeout {
 			t.Errorf("waited %v", took)
 		}
 	})
@@ -324,7 +324,7 @@ func TestConnectDoesNotRepeatWhatWaitingCannotFix(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "wrong") {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
-			if took := time.Since(begin); took > firstLimit/2 {
+			if took := time.Since(begin); took > defaultConnectTimeout/2 {
 				t.Errorf("took %v", took)
 			}
 		})

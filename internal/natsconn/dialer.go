@@ -31,7 +31,7 @@ func installDialer(o *nats.Options) *dialer {
 	}
 	if o.InProcessServer == nil {
 		o.CustomDialer = d
-	} else if o.Timeout == attemptLimit {
+	} else if o.Timeout == dialTimeout {
 		o.Timeout = loginLimit // There is no other server to try.
 	}
 	if d.timeout = cmp.Or(o.Timeout, nats.DefaultTimeout); o.Dialer != nil {

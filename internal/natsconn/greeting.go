@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Greets reports whether a NATS server sends its INFO greeting at addr within the limit.
-func Greets(ctx context.Context, addr string, limit time.Duration) bool {
+// IsListening reports whether a NATS server sends its INFO greeting at addr within the limit.
+func IsListening(ctx context.Context, addr string, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)

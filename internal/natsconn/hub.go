@@ -12,17 +12,17 @@ type Hub struct {
 	nc *nats.Conn
 
 	mu   sync.Mutex
-	subs map[string]*shared // by pattern
+	subs map[string]*sharedSubscription // by pattern
 }
 
-// shared is a wildcard subscription that serves several subjects.
-type shared struct {
+// sharedSubscription is a wildcard subscription that serves several subjects.
+type sharedSubscription struct {
 	*nats.Subscription
 	feeds map[string]chan<- *nats.Msg // by subject
 }
 
 // NewHub returns a Hub without subscriptions.
-func NewHub(nc *nats.Conn) *Hub { return &Hub{nc: nc, subs: map[string]*shared{}} }
+func NewHub(nc *nats.Conn) *Hub { return &Hub{nc: nc, subs: map[string]*sharedSubscription{}} }
 
 // Subscribe delivers the messages of subject to feed until stop is called. Subjects with the same pattern, which must
 // match them, share one subscription. Each subject has one feed, and messages are dropped while it is full.
@@ -31,17 +31,17 @@ func (h *Hub) Subscribe(pattern, subject string, feed chan<- *nats.Msg) (stop fu
 	defer h.mu.Unlock()
 	s := h.subs[pattern]
 	if s == nil {
-		s = &shared{feeds: map[string]chan<- *nats.Msg{}}
-		if s.Subscription, err = h.nc.Subscribe(pattern, func(m *nats.Msg) { h.deliver(s, m) }); err != nil {
+		s = &sharedSubscription{feeds: map[string]chan<- *nats.Msg{}}
+		if s.Subscription, err = h.nc.Subscribe(pattern, func(m *nats.Msg) { h.routeMessage(s, m) }); err != nil {
 			return nil, err
 		}
 		h.subs[pattern] = s
 	}
 	s.feeds[subject] = feed
-	return func() { h.stop(pattern, s, subject, feed) }, nil
+	return func() { h.removeFeed(pattern, s, subject, feed) }, nil
 }
 
-func (h *Hub) deliver(s *shared, m *nats.Msg) {
+func (h *Hub) routeMessage(s *sharedSubscription, m *nats.Msg) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	select {
@@ -50,7 +50,7 @@ func (h *Hub) deliver(s *shared, m *nats.Msg) {
 	}
 }
 
-func (h *Hub) stop(pattern string, s *shared, subject string, feed chan<- *nats.Msg) {
+func (h *Hub) removeFeed(pattern string, s *sharedSubscription, subject string, feed chan<- *nats.Msg) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.feeds[subject] == feed { // Otherwise a later Subscribe has replaced the feed.

@@ -14,21 +14,21 @@ import (
 	"github.com/catga/catga-go/internal/setting"
 )
 
-// Public returns the URLs without their credentials, or "" if they cannot be parsed.
-func Public(urls string) string {
-	_, public, _ := parse(urls)
+// RedactURLs returns the URLs without their credentials, or "" if they cannot be parsed.
+func RedactURLs(urls string) string {
+	_, public, _ := parseURLs(urls)
 	return public
 }
 
-// parse splits a comma-separated list of URLs, and also returns the list without credentials. An error quotes a URL
+// parseURLs splits a comma-separated list of URLs, and also returns the list without credentials. An error quotes a URL
 // only if the list has no credentials, because the end of a password cannot be found in a malformed URL.
-func parse(urls string) (servers []string, public string, err error) {
+func parseURLs(urls string) (servers []string, public string, err error) {
 	if setting.Clean(urls) == "" {
 		urls = nats.DefaultURL
 	}
 	var shown []string
 	for _, server := range setting.List(urls) {
-		u, err := parseOne(server)
+		u, err := parseURL(server)
 		switch {
 		case err != nil && strings.Contains(urls, "@"):
 			return nil, "", fmt.Errorf("NATS URL %d of the list cannot be used: write nats://user:password@host:port, "+
@@ -45,7 +45,7 @@ func parse(urls string) (servers []string, public string, err error) {
 	return servers, strings.Join(shown, ","), nil
 }
 
-func parseOne(server string) (*url.URL, error) {
+func parseURL(server string) (*url.URL, error) {
 	full := server
 	if !strings.Contains(full, "://") {
 		full = "nats://" + full

@@ -20,7 +20,7 @@ func TestPublic(t *testing.T) {
 		"a:1,\n  b:2,\n":                "nats://a:1,nats://b:2",
 		`""`:                            "nats://127.0.0.1:4222",
 	} {
-		if got := Public(in); got != want {
+		if got := RedactURLs(in); got != want {
 			t.Errorf("Public(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -42,7 +42,7 @@ func TestWrongURL(t *testing.T) {
 		"nats://u:se%cret@a:4222": "percent-encode special characters",
 		"a,nats://u:secret@b/c":   "NATS URL 2 of the list cannot be used",
 	} {
-		if _, _, err := parse(in); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := parseURLs(in); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", in, err, want)
 		}
 	}
@@ -63,7 +63,7 @@ func FuzzLoginIsHidden(f *testing.F) {
 			return
 		}
 		in := scheme + "u:" + secret + mark + "@" + host
-		if _, public, err := parse(in); strings.Contains(public, mark) || err != nil && strings.Contains(err.Error(), mark) {
+		if _, public, err := parseURLs(in); strings.Contains(public, mark) || err != nil && strings.Contains(err.Error(), mark) {
 			t.Errorf("%q: public %q, error %v", in, public, err)
 		}
 	})

@@ -29,7 +29,7 @@ type reportQuestion struct {
 	KeyedPast bool `json:"keyed_past,omitempty"` // Older nodes ignore it.
 }
 
-type pauseQuestion struct {
+type pauseRequest struct {
 	Kind   string `json:"kind"`
 	Resume bool   `json:"resume,omitempty"`
 }
@@ -65,7 +65,7 @@ func Answers(node func() Node, leads func() []string) map[string]func(ctx contex
 		},
 		historyKind: func(context.Context, []byte) ([]byte, error) { return json.Marshal(node().Past(time.Now())) },
 		pauseKind: func(_ context.Context, question []byte) ([]byte, error) {
-			var q pauseQuestion
+			var q pauseRequest
 			if err := json.Unmarshal(question, &q); err != nil {
 				return nil, err
 			}
@@ -84,8 +84,8 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	var both sync.WaitGroup
 	var waits Stored
 	var unread error
-	both.Go(func() { waits, unread = stored(ctx, nc, cluster) })
-	answers, silent, err := ask[Answer](ctx, n, nil, reportKind, nil)
+	both.Go(func() { waits, unread = readBacklogs(ctx, nc, cluster) })
+	answers, silent, err := queryNodes[Answer](ctx, n, nil, reportKind, nil)
 	if err != nil { // The node has not joined, or is closed.
 		cancel()
 	}
@@ -118,8 +118,10 @@ func History(ctx context.Context, n Node, ids []string) (map[string]map[string][
 	var both sync.WaitGroup
 	var reports map[string]Answer
 	var reportErr error
-	both.Go(func() { reports, _, reportErr = ask[Answer](ctx, n, nil, reportKind, reportQuestion{KeyedPast: true}) })
-	all, _, err := ask[map[string][]meter.Point](ctx, n, ids, historyKind, nil)
+	both.Go(func() {
+		reports, _, reportErr = queryNodes[Answer](ctx, n, nil, reportKind, reportQuestion{KeyedPast: true})
+	})
+	all, _, err := queryNodes[map[string][]meter.Point](ctx, n, ids, historyKind, nil)
 	both.Wait()
 	addKeyedBacklog(all, reports)
 	return all, cmp.Or(err, reportErr)
@@ -162,7 +164,7 @@ func Pause(ctx context.Context, n Node, kind string, resume bool, ids []string) 
 	if len(kind) > wire.MaxKind {
 		return outcome.Invalid(fmt.Errorf("%w: %w", outcome.ErrNoHandler, wire.CheckKind(kind)))
 	}
-	question, err := json.Marshal(pauseQuestion{kind, resume})
+	question, err := json.Marshal(pauseRequest{kind, resume})
 	if err != nil {
 		return err
 	}
@@ -190,7 +192,7 @@ func (e nodeErrors) Error() string {
 	return fmt.Sprintf("%v\nand %d more nodes", errors.Join(e[:listed]...), len(e)-listed)
 }
 
-func ask[A any](ctx context.Context, n Node, ids []string, kind string, question any) (map[string]A, map[string]error, error) {
+func queryNodes[A any](ctx context.Context, n Node, ids []string, kind string, question any) (map[string]A, map[string]error, error) {
 	encoded, err := json.Marshal(question)
 	if err != nil {
 		return nil, nil, err

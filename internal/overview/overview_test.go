@@ -68,7 +68,7 @@ func TestTookOver(t *testing.T) {
 		c.Lost("b")
 		c.Count()
 		c.Count()
-		time.Sleep(lostFor + time.Second)
+		time.Sleep(attributionWindow + time.Second)
 		c.Count()
 		if got, want := c.Counts(), map[string]int{"a": 1, "b": 2}; !reflect.DeepEqual(got, want) {
 			t.Errorf("taken over: %v, want %v", got, want)

@@ -16,7 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const askAtOnce = 16
+const maxConcurrentLookups = 16
 
 // consumer is a JetStream consumer that may have a backlog.
 type consumer struct {
@@ -27,9 +27,9 @@ type consumer struct {
 	waits        func(Waiting)
 }
 
-// stored reads the backlogs from the server. The streams' subjects only tell which consumers to ask, because a stream
+// readBacklogs reads the backlogs from the server. The streams' subjects only tell which consumers to ask, because a stream
 // also holds recently handled messages.
-func stored(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) {
+func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) {
 	s := Stored{Work: map[string]Waiting{}, Begun: map[string]bool{}, Mail: map[string]int{}, Dead: map[string]int{}}
 	js, err := jetstream.New(nc)
 	if err != nil {
@@ -70,11 +70,11 @@ func stored(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) 
 		}
 	}
 	var mu sync.Mutex
-	for some := range slices.Chunk(slices.Collect(maps.Values(all)), askAtOnce) {
+	for some := range slices.Chunk(slices.Collect(maps.Values(all)), maxConcurrentLookups) {
 		var asking sync.WaitGroup
 		for _, c := range some {
 			asking.Go(func() {
-				w, failed := c.ask(ctx, js)
+				w, failed := c.readBacklog(ctx, js)
 				mu.Lock()
 				defer mu.Unlock()
 				if err = errors.Join(err, failed); w.Messages > 0 {
@@ -88,8 +88,8 @@ func stored(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) 
 	return s, err
 }
 
-// ask returns the consumer's backlog.
-func (c *consumer) ask(ctx context.Context, js jetstream.JetStream) (w Waiting, err error) {
+// readBacklog returns the consumer's backlog.
+func (c *consumer) readBacklog(ctx context.Context, js jetstream.JetStream) (w Waiting, err error) {
 	next := uint64(1)
 	is, err := streams.Consumer(ctx, js, c.stream, c.name)
 	switch {

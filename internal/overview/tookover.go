@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// lostFor is how long after a node's death redeliveries are attributed to it.
-const lostFor = 30 * time.Second
+// attributionWindow is how long after a node's death redeliveries are attributed to it.
+const attributionWindow = 30 * time.Second
 
 // TookOver counts the messages that fail over to this node. The server does not say which node had a message before, so
 // they are attributed to the node that died last. If several nodes die at the same time, one of them gets all.
@@ -30,7 +30,7 @@ func (t *TookOver) Lost(node string) {
 func (t *TookOver) Count() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.last == "" || time.Since(t.at) > lostFor {
+	if t.last == "" || time.Since(t.at) > attributionWindow {
 		return
 	}
 	if t.from == nil {

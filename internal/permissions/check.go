@@ -36,7 +36,7 @@ func Member(ctx context.Context, nc *nats.Conn, cluster, id string) error {
 		apiSubjects(c.Stream(wire.Locks), locks),
 		writes,
 	)
-	return streams.Permitted(ctx, nc, publish, subscribe)
+	return streams.CheckPermissions(ctx, nc, publish, subscribe)
 }
 
 // Messages is like [Member], but checks the permissions for messaging. A node that handles no messages only needs to
@@ -45,7 +45,7 @@ func Messages(ctx context.Context, nc *nats.Conn, cluster, node string, handles 
 	c := wire.Cluster(cluster)
 	subscribe := []string{c.Subject(wire.Reply, node+".>")}
 	if !handles {
-		return streams.Permitted(ctx, nc, nil, subscribe)
+		return streams.CheckPermissions(ctx, nc, nil, subscribe)
 	}
 	publish := slices.Concat(
 		consumerSubjects(c.Stream(wire.Work), wire.Purge),
@@ -62,7 +62,7 @@ func Messages(ctx context.Context, nc *nats.Conn, cluster, node string, handles 
 	subscribe = append(subscribe,
 		c.Subject(wire.Call, wire.CallToNode+node+".>"), c.CallSubject(">"), c.Subject(wire.Call, wire.CallToAll+">"),
 		c.Subject(wire.KeyedFeed, ">"), c.Subject(wire.LockFeed, ">"), c.Subject(wire.Touch, ">"))
-	return streams.Permitted(ctx, nc, publish, subscribe)
+	return streams.CheckPermissions(ctx, nc, publish, subscribe)
 }
 
 // consumerSubjects is [apiSubjects] plus the individual consumer operations. It avoids the wildcard of [wire.Consume],

@@ -44,7 +44,7 @@ var pattern = regexp.MustCompile(strings.ReplaceAll(
 // Parse parses an expression. The result's Err method reports a syntax error.
 func Parse(expr string) *Selector {
 	if len(expr) > maxBytes {
-		return &Selector{err: tooLong(expr)}
+		return &Selector{err: tooLongError(expr)}
 	}
 	s := &Selector{}
 	for rest, more := expr, strings.Trim(expr, spaces) != ""; more; {
@@ -89,12 +89,12 @@ func Join(list ...*Selector) *Selector {
 func (s *Selector) and(other *Selector) *Selector {
 	both := &Selector{all: slices.Concat(s.all, other.all), err: errors.Join(s.err, other.err)}
 	if text := both.String(); both.err == nil && len(text) > maxBytes {
-		both.err = tooLong(text)
+		both.err = tooLongError(text)
 	}
 	return both
 }
 
-func tooLong(text string) error {
+func tooLongError(text string) error {
 	return fmt.Errorf("%w: %.40q... has %d bytes, %d at most", outcome.ErrSelector, text, len(text), maxBytes)
 }
 

@@ -7,14 +7,14 @@ import (
 	"unicode"
 )
 
-// around lists characters that files and tools put around a value: a byte order mark, and the quotes of an env file or
+// wrappingChars lists characters that files and tools put around a value: a byte order mark, and the quotes of an env file or
 // a word processor.
-const around = "\ufeff\"'“”‘’"
+const wrappingChars = "\ufeff\"'“”‘’"
 
-func isAround(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(around, r) }
+func isWrappingChar(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(wrappingChars, r) }
 
 // Clean strips surrounding white space, line breaks, quotes and byte order marks from a value.
-func Clean(value string) string { return strings.TrimFunc(value, isAround) }
+func Clean(value string) string { return strings.TrimFunc(value, isWrappingChar) }
 
 // List splits comma-separated lists into cleaned values and drops the empty ones.
 func List(lists ...string) []string {
@@ -27,8 +27,8 @@ func List(lists ...string) []string {
 	return values
 }
 
-// errAround describes the problem without revealing the secret.
-var errAround = errors.New("has white space or quotes around it: remove them on all machines")
+// errWrappedSecret describes the problem without revealing the secret.
+var errWrappedSecret = errors.New("has white space or quotes around it: remove them on all machines")
 
 // CheckSecret returns an error if a secret is quoted, or begins or ends with white space. Secrets are not cleaned
 // silently, because another machine may use the value verbatim.
@@ -36,7 +36,7 @@ func CheckSecret(secret string) error {
 	first, last := secret[:min(1, len(secret))], secret[max(0, len(secret)-1):]
 	quoted := len(secret) > 1 && first == last && strings.Contains(`"'`, first)
 	if quoted || strings.TrimFunc(secret, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' }) != secret {
-		return errAround
+		return errWrappedSecret
 	}
 	return nil
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// compare returns ErrDiffers if an existing stream has settings that would break a guarantee. The error lists all of
+// checkConfig returns ErrDiffers if an existing stream has settings that would break a guarantee. The error lists all of
 // them, and the command that fixes them.
-func compare(have, want jetstream.StreamConfig) error {
+func checkConfig(have, want jetstream.StreamConfig) error {
 	var wrong, flags []string
 	recreate := false
 	check := func(ok bool, setting string, have, want any, flag string) {
@@ -35,7 +35,7 @@ func compare(have, want jetstream.StreamConfig) error {
 	// The server honors message TTLs only if it keeps one message per subject.
 	check(want.MaxMsgsPerSubject != 1 || have.MaxMsgsPerSubject == 1, "messages per subject", have.MaxMsgsPerSubject, 1, "--max-msgs-per-subject=1")
 	check(have.MaxBytes > 0, "size", "unlimited", "limited", fmt.Sprintf("--max-bytes=%d", defaultBytes))
-	check(republish(have) == republish(want), "republish", republish(have), republish(want), republishFlags(want))
+	check(describeRepublish(have) == describeRepublish(want), "republish", describeRepublish(have), describeRepublish(want), republishFlags(want))
 	allowed(have.AllowMsgSchedules, want.AllowMsgSchedules, "message schedules", "--allow-schedules")
 	// Schedules work without TTLs, and package store enables them when a schedule needs one.
 	allowed(have.AllowMsgTTL, want.AllowMsgTTL && !want.AllowMsgSchedules, "message TTL", "--allow-msg-ttl")
@@ -56,7 +56,7 @@ func compare(have, want jetstream.StreamConfig) error {
 	return fmt.Errorf("%w: %s: %s: fix it with: %s", ErrDiffers, want.Name, strings.Join(wrong, ", "), fix)
 }
 
-func republish(c jetstream.StreamConfig) string {
+func describeRepublish(c jetstream.StreamConfig) string {
 	if c.RePublish == nil {
 		return "off"
 	}

@@ -38,7 +38,7 @@ func TestCompareNamesEachDifferenceAndItsFix(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			have := bucket()
 			c.edit(&have)
-			err := compare(have, bucket())
+			err := checkConfig(have, bucket())
 			if !errors.Is(err, ErrDiffers) {
 				t.Fatalf("got %v", err)
 			}
@@ -62,7 +62,7 @@ func TestCompareLeavesTheRestToTheOperator(t *testing.T) {
 	have.Duplicates = time.Minute
 	have.SubjectDeleteMarkerTTL = time.Hour
 	have.AllowMsgSchedules = true
-	if err := compare(have, bucket()); err != nil {
+	if err := checkConfig(have, bucket()); err != nil {
 		t.Error(err)
 	}
 	log := jetstream.StreamConfig{
@@ -70,7 +70,7 @@ func TestCompareLeavesTheRestToTheOperator(t *testing.T) {
 	}
 	have = log
 	have.MaxMsgsPerSubject = 500
-	if err := compare(have, log); err != nil {
+	if err := checkConfig(have, log); err != nil {
 		t.Error(err)
 	}
 }
@@ -80,11 +80,11 @@ func TestCompareLimitPerSubject(t *testing.T) {
 	want := jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Discard: jetstream.DiscardNew, MaxBytes: 1 << 30}
 	have := want
 	have.MaxMsgsPerSubject = 500
-	if err := compare(have, want); !errors.Is(err, ErrDiffers) || !strings.Contains(err.Error(), "--discard-per-subject") {
+	if err := checkConfig(have, want); !errors.Is(err, ErrDiffers) || !strings.Contains(err.Error(), "--discard-per-subject") {
 		t.Error(err)
 	}
 	have.DiscardNewPerSubject = true
-	if err := compare(have, want); err != nil {
+	if err := checkConfig(have, want); err != nil {
 		t.Error(err)
 	}
 }

@@ -29,14 +29,14 @@ func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket,
 	if Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
 		return errUnconfirmed // Another write, possibly the previous attempt, is still being replicated.
 	}
-	return Unanswered(js.Conn(), err, barrier.Subject)
+	return ExplainTimeout(js.Conn(), err, barrier.Subject)
 }
 
 // CurrentInfo returns the configuration and state of a stream in a single request, without listing its subjects.
 func CurrentInfo(ctx context.Context, js jetstream.JetStream, stream string) (*jetstream.StreamInfo, error) {
 	s, err := js.Stream(ctx, stream)
 	if err != nil {
-		return nil, Unanswered(js.Conn(), err, "$JS.API.STREAM.INFO."+stream)
+		return nil, ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.INFO."+stream)
 	}
 	return s.CachedInfo(), nil
 }

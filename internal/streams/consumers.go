@@ -19,11 +19,11 @@ func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstr
 		// Pages are sorted by name and overlap by one entry, so that a concurrent creation or deletion cannot hide
 		// another consumer.
 		request := fmt.Appendf(nil, `{"offset": %d}`, max(len(all)-1, 0))
-		once, cancel := context.WithTimeout(ctx, AnswerWait)
+		once, cancel := context.WithTimeout(ctx, RequestTimeout)
 		reply, err := nc.RequestWithContext(once, subject, request)
 		cancel()
 		if err != nil {
-			return nil, fmt.Errorf("list the consumers of %s: %w", stream, Unanswered(nc, err, subject))
+			return nil, fmt.Errorf("list the consumers of %s: %w", stream, ExplainTimeout(nc, err, subject))
 		}
 		var page struct {
 			Consumers []*jetstream.ConsumerInfo `json:"consumers"`
@@ -56,7 +56,7 @@ func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstr
 func Consumer(ctx context.Context, js jetstream.JetStream, stream, name string) (*jetstream.ConsumerInfo, error) {
 	is, err := js.Consumer(ctx, stream, name)
 	if err != nil {
-		err = Unanswered(js.Conn(), err, "$JS.API.CONSUMER.INFO."+stream+"."+name)
+		err = ExplainTimeout(js.Conn(), err, "$JS.API.CONSUMER.INFO."+stream+"."+name)
 		return nil, fmt.Errorf("look up consumer %s of %s: %w", name, stream, err)
 	}
 	return is.CachedInfo(), nil

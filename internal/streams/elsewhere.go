@@ -11,16 +11,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// ErrElsewhere means that a second JetStream also stores the cluster's messages.
-var ErrElsewhere = errors.New("another JetStream behind a leaf node also stores the messages of this cluster, so they would run twice")
+// ErrSecondJetStream means that a second JetStream also stores the cluster's messages.
+var ErrSecondJetStream = errors.New("another JetStream behind a leaf node also stores the messages of this cluster, so they would run twice")
 
-// Elsewhere returns ErrElsewhere if a second JetStream has a stream with the same name and subject. That happens when
+// CheckSingleJetStream returns ErrElsewhere if a second JetStream has a stream with the same name and subject. That happens when
 // nodes connect to both sides of a leaf node link and each side runs JetStream: messages reach both sides, but the
 // nodes on each side see only each other.
 //
 // If this node's JetStream has the stream, Elsewhere waits up to wait for a second reply. Otherwise it returns sooner.
-func Elsewhere(ctx context.Context, nc *nats.Conn, stream, subject string, wait time.Duration) error {
-	own, err := exists(ctx, nc, stream)
+func CheckSingleJetStream(ctx context.Context, nc *nats.Conn, stream, subject string, wait time.Duration) error {
+	own, err := streamExists(ctx, nc, stream)
 	if err != nil {
 		return nil //nolint:nilerr // Ensure reports the problem.
 	}
@@ -33,7 +33,7 @@ func Elsewhere(ctx context.Context, nc *nats.Conn, stream, subject string, wait 
 	stored := 0
 	// Every stream that listens on the subject rejects this message, and includes its name in the rejection.
 	question := &nats.Msg{Subject: subject, Header: nats.Header{jetstream.ExpectedStreamHeader: {"?"}}}
-	err = answers(limited, nc, question, func(m *nats.Msg) bool {
+	err = collectReplies(limited, nc, question, func(m *nats.Msg) bool {
 		var is struct{ Stream string }
 		if json.Unmarshal(m.Data, &is) == nil && is.Stream == stream {
 			stored++
@@ -41,18 +41,18 @@ func Elsewhere(ctx context.Context, nc *nats.Conn, stream, subject string, wait 
 		return own && stored < 2 && m.Header.Get("Status") == ""
 	})
 	// Another node may be creating the stream, which accepts messages shortly before its server reports that it exists.
-	for end := time.Now().Add(AnswerWait); err == nil && stored == 1 && !own && time.Now().Before(end); {
-		Wait(ctx, again)
-		own, err = exists(ctx, nc, stream)
+	for end := time.Now().Add(RequestTimeout); err == nil && stored == 1 && !own && time.Now().Before(end); {
+		Wait(ctx, retryDelay)
+		own, err = streamExists(ctx, nc, stream)
 	}
 	if err == nil && stored > 0 && (stored > 1 || !own) {
-		return fmt.Errorf("%w: let all nodes use one of them, as docs/operations.md says, or give this cluster another name", ErrElsewhere)
+		return fmt.Errorf("%w: let all nodes use one of them, as docs/operations.md says, or give this cluster another name", ErrSecondJetStream)
 	}
 	return nil
 }
 
-func exists(ctx context.Context, nc *nats.Conn, stream string) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, AnswerWait)
+func streamExists(ctx context.Context, nc *nats.Conn, stream string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	reply, err := nc.RequestWithContext(ctx, "$JS.API.STREAM.INFO."+stream, nil)
 	if err != nil {

@@ -25,14 +25,14 @@ func TestStreamThatIsBeingCreatedIsNotElsewhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := Elsewhere(t.Context(), nc, "S", "s", 0); !errors.Is(err, ErrElsewhere) {
+	if err := CheckSingleJetStream(t.Context(), nc, "S", "s", 0); !errors.Is(err, ErrSecondJetStream) {
 		t.Errorf("a stream that never appears: %v", err)
 	}
 	<-asked
 	found := make(chan error)
-	go func() { found <- Elsewhere(t.Context(), nc, "S", "s", 0) }()
+	go func() { found <- CheckSingleJetStream(t.Context(), nc, "S", "s", 0) }()
 	<-asked
-	Wait(t.Context(), AnswerWait/10)
+	Wait(t.Context(), RequestTimeout/10)
 	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: jetstream.MemoryStorage}); err != nil {
 		t.Error(err)
 	}

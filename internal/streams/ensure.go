@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// totalLimit bounds Ensure if its context has no deadline.
-	totalLimit = 15 * time.Second
+	// defaultEnsureTimeout bounds Ensure if its context has no deadline.
+	defaultEnsureTimeout = 15 * time.Second
 
 	// A new replicated stream has no leader for a moment, and requests for it get no reply. The first request therefore
 	// times out quickly. Both the timeout and the backoff double with each attempt.
-	firstLimit, lastLimit = 300 * time.Millisecond, 5 * time.Second
-	firstPause, lastPause = 20 * time.Millisecond, 250 * time.Millisecond
+	firstTimeout, maxTimeout = 300 * time.Millisecond, 5 * time.Second
+	firstBackoff, maxBackoff = 20 * time.Millisecond, 250 * time.Millisecond
 
-	sayEvery = 5 * time.Second // How often to log why NATS is not ready.
+	warnInterval = 5 * time.Second // How often to log why NATS is not ready.
 )
 
 // Options configure new streams.
@@ -39,7 +39,7 @@ func (o Options) Check() error {
 	if o.Replicas < 0 || o.Replicas > 5 {
 		problems = append(problems, fmt.Errorf("%d replicas: use 1 to 5, or 0 for the default", o.Replicas))
 	}
-	if o.MaxBytes != 0 && o.MaxBytes < leastBytes {
+	if o.MaxBytes != 0 && o.MaxBytes < minStreamBytes {
 		problems = append(problems, fmt.Errorf("a stream of %d bytes is too small: use 1 MiB or more, or 0 for the default", o.MaxBytes))
 	}
 	return errors.Join(problems...)
@@ -52,7 +52,7 @@ func (o Options) Check() error {
 func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.StreamConfig) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, totalLimit)
+		ctx, cancel = context.WithTimeout(ctx, defaultEnsureTimeout)
 		defer cancel()
 	}
 	if err := checkVersion(nc.ConnectedServerVersion()); err != nil {
@@ -62,27 +62,27 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 	if err != nil {
 		return err
 	}
-	a := attempt{Options: o, nc: nc, js: js, most: math.MaxInt64}
+	a := provisioner{Options: o, nc: nc, js: js, maxBytes: math.MaxInt64}
 	if a.Log == nil {
 		a.Log = slog.New(slog.DiscardHandler)
 	}
-	if a.guessed = a.Replicas == 0; a.guessed {
+	if a.defaultReplicas = a.Replicas == 0; a.defaultReplicas {
 		a.Replicas = 1
 		if nc.ConnectedClusterName() != "" {
 			a.Replicas = 3
 		}
 	}
 	var reason error
-	pause, said := firstPause, time.Now()
-	for a.limit = firstLimit; ; a.limit, pause = min(2*a.limit, lastLimit), min(2*pause, lastPause) {
-		err := a.run(ctx, want)
-		if !temporary(err) {
+	pause, said := firstBackoff, time.Now()
+	for a.timeout = firstTimeout; ; a.timeout, pause = min(2*a.timeout, maxTimeout), min(2*pause, maxBackoff) {
+		err := a.provisionOnce(ctx, want)
+		if !isTransient(err) {
 			return err
 		}
 		if reason == nil || !errors.Is(err, errNoAnswer) { // A server's error explains more than a timeout.
 			reason = err
 		}
-		if time.Since(said) > sayEvery {
+		if time.Since(said) > warnInterval {
 			a.Log.Warn("NATS is not ready; retrying", "err", reason)
 			said = time.Now()
 		}
@@ -94,22 +94,22 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 	}
 }
 
-// attempt holds the state that Ensure keeps between its attempts.
-type attempt struct {
+// provisioner holds the state that Ensure keeps between its attempts.
+type provisioner struct {
 	Options
-	nc      *nats.Conn
-	js      jetstream.JetStream
-	limit   time.Duration // The timeout of each request.
-	guessed bool          // Replicas was not set explicitly.
-	most    int64         // The largest size that the servers may still accept.
-	made    []jetstream.StreamConfig
+	nc              *nats.Conn
+	js              jetstream.JetStream
+	timeout         time.Duration // The timeout of each request.
+	defaultReplicas bool          // Replicas was not set explicitly.
+	maxBytes        int64         // The largest size that the servers may still accept.
+	created         []jetstream.StreamConfig
 }
 
-func (a *attempt) run(ctx context.Context, want []jetstream.StreamConfig) error {
+func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.StreamConfig) error {
 	var missing []jetstream.StreamConfig
 	for _, c := range want {
 		var s jetstream.Stream
-		err := a.request(ctx, "$JS.API.STREAM.INFO."+c.Name, func(ctx context.Context) (err error) {
+		err := a.sendRequest(ctx, "$JS.API.STREAM.INFO."+c.Name, func(ctx context.Context) (err error) {
 			s, err = a.js.Stream(ctx, c.Name)
 			return err
 		})
@@ -117,10 +117,10 @@ func (a *attempt) run(ctx context.Context, want []jetstream.StreamConfig) error 
 		case errors.Is(err, jetstream.ErrStreamNotFound):
 			missing = append(missing, c)
 		case err != nil:
-			return explain(err, c)
+			return explainStreamError(err, c)
 		default:
 			have := s.CachedInfo().Config
-			if err := cmp.Or(checkVersion(have.Metadata[versionKey]), compare(have, c)); err != nil {
+			if err := cmp.Or(checkVersion(have.Metadata[versionKey]), checkConfig(have, c)); err != nil {
 				return err
 			}
 		}
@@ -134,31 +134,31 @@ func (a *attempt) run(ctx context.Context, want []jetstream.StreamConfig) error 
 		if a.NoProvision {
 			return fmt.Errorf("%w: %s: create it with `nats stream add`, or unset Config.NoProvision", ErrMissing, c.Name)
 		}
-		if err := a.create(ctx, c, len(missing)-i); err != nil {
+		if err := a.createStream(ctx, c, len(missing)-i); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// create creates one of the missing streams.
-func (a *attempt) create(ctx context.Context, c jetstream.StreamConfig, missing int) error {
+// createStream creates one of the missing streams.
+func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig, missing int) error {
 	var account *jetstream.AccountInfo // Nil if the user may not read it.
-	err := a.request(ctx, "$JS.API.INFO", func(ctx context.Context) (err error) {
+	err := a.sendRequest(ctx, "$JS.API.INFO", func(ctx context.Context) (err error) {
 		account, err = a.js.AccountInfo(ctx)
 		return err
 	})
 	if err != nil && !errors.Is(err, ErrDenied) {
-		return explain(err, c)
+		return explainStreamError(err, c)
 	}
 	wanted := cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
 	c.Replicas = a.Replicas
-	c.MaxBytes, c.Storage = size(min(wanted, a.most), account, c.Replicas, missing)
+	c.MaxBytes, c.Storage = planStorage(min(wanted, a.maxBytes), account, c.Replicas, missing)
 	// A stream that is deleted and recreated must never reuse a sequence, or late acks for old messages would count for
 	// new ones.
 	c.FirstSeq = cmp.Or(c.FirstSeq, uint64(time.Now().UnixMicro()))
 	for {
-		err := a.request(ctx, "$JS.API.STREAM.CREATE."+c.Name, func(ctx context.Context) error {
+		err := a.sendRequest(ctx, "$JS.API.STREAM.CREATE."+c.Name, func(ctx context.Context) error {
 			s, err := a.js.CreateStream(ctx, c)
 			if err == nil {
 				err = checkVersion(s.CachedInfo().Config.Metadata[versionKey])
@@ -166,37 +166,37 @@ func (a *attempt) create(ctx context.Context, c jetstream.StreamConfig, missing 
 			return err
 		})
 		switch {
-		case Code(err) == codeReplicasNotSupported && a.guessed: // A single server with a leaf node reports a cluster name.
+		case Code(err) == codeReplicasNotSupported && a.defaultReplicas: // A single server with a leaf node reports a cluster name.
 			a.Replicas, c.Replicas = 1, 1
 			continue
 		case err == nil:
-			a.made = append(a.made, c)
+			a.created = append(a.created, c)
 			if c.MaxBytes < min(wanted, smallBytes) {
 				a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: raise the limits of the server or account, then resize it with `nats stream edit --max-bytes`", "stream", c.Name, "bytes", c.MaxBytes)
 			}
 			return nil
-		case !noRoom(err), c.MaxBytes <= leastBytes:
-			return explain(err, c)
+		case !isOutOfStorage(err), c.MaxBytes <= minStreamBytes:
+			return explainStreamError(err, c)
 		}
 		// The servers have less free storage than that, and do not say how much. The other missing streams need a share
 		// of it.
-		a.most = max(c.MaxBytes/int64(2*missing), leastBytes)
-		c.MaxBytes = a.most
-		if err := a.shrink(ctx); err != nil {
-			return explain(err, c)
+		a.maxBytes = max(c.MaxBytes/int64(2*missing), minStreamBytes)
+		c.MaxBytes = a.maxBytes
+		if err := a.shrinkCreated(ctx); err != nil {
+			return explainStreamError(err, c)
 		}
 	}
 }
 
-// shrink reduces the streams that this call has created to the size of the next one.
-func (a *attempt) shrink(ctx context.Context) error {
-	for i := range a.made {
-		c := &a.made[i]
-		if c.MaxBytes <= a.most {
+// shrinkCreated reduces the streams that this call has created to the size of the next one.
+func (a *provisioner) shrinkCreated(ctx context.Context) error {
+	for i := range a.created {
+		c := &a.created[i]
+		if c.MaxBytes <= a.maxBytes {
 			continue
 		}
-		c.MaxBytes = a.most
-		err := a.request(ctx, "$JS.API.STREAM.UPDATE."+c.Name, func(ctx context.Context) error {
+		c.MaxBytes = a.maxBytes
+		err := a.sendRequest(ctx, "$JS.API.STREAM.UPDATE."+c.Name, func(ctx context.Context) error {
 			_, err := a.js.UpdateStream(ctx, *c)
 			return err
 		})
@@ -210,9 +210,9 @@ func (a *attempt) shrink(ctx context.Context) error {
 // errNoAnswer means that a request timed out or could not be sent.
 var errNoAnswer = errors.New("no answer from NATS")
 
-// request runs send, which makes one request on subject, and explains a missing reply.
-func (a *attempt) request(ctx context.Context, subject string, send func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, a.limit)
+// sendRequest runs send, which makes one request on subject, and explains a missing reply.
+func (a *provisioner) sendRequest(ctx context.Context, subject string, send func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	err := send(ctx)
 	for _, lost := range []error{context.DeadlineExceeded, context.Canceled, nats.ErrTimeout, nats.ErrDisconnected, nats.ErrReconnectBufExceeded} {

@@ -101,7 +101,7 @@ func TestEnsureByManyNodesAtOnceInACluster(t *testing.T) {
 	if got := info(t, nodes[0], "X0A").Config.Replicas; got != 3 {
 		t.Errorf("%d replicas", got)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*sayEvery)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*warnInterval)
 	defer cancel()
 	var log strings.Builder
 	err := Ensure(ctx, nodes[0], Options{Replicas: 5, Log: slog.New(slog.NewTextHandler(&log, nil))}, some("FIVE")...)
@@ -200,7 +200,7 @@ func TestEnsureOnSmallServers(t *testing.T) {
 	}{
 		"one server":                       {natstest.Start(t, natstest.ConfigText("jetstream { max_file: 1GB }")).URL(), smallBytes},
 		"the first streams could take all": {natstest.Start(t, natstest.ConfigText("jetstream { max_file: 3GB }")).URL(), smallBytes},
-		"three servers":                    {natstest.StartCluster(t, 3, natstest.ConfigText("jetstream { max_file: 100MB }")).URL(), leastBytes},
+		"three servers":                    {natstest.StartCluster(t, 3, natstest.ConfigText("jetstream { max_file: 100MB }")).URL(), minStreamBytes},
 	} {
 		t.Run(name, func(t *testing.T) {
 			nc := natstest.Dial(t, c.url)
@@ -315,7 +315,7 @@ func TestEnsureRepeatsLostRequests(t *testing.T) {
 		if c := <-created; c.Storage != jetstream.MemoryStorage {
 			t.Errorf("created in %v", c.Storage)
 		}
-		if took, most := time.Since(begin), 7*firstLimit+8*firstPause; took > most {
+		if took, most := time.Since(begin), 7*firstTimeout+8*firstBackoff; took > most {
 			t.Errorf("took %v, more than %v", took, most)
 		}
 	})

@@ -56,14 +56,14 @@ func Code(err error) jetstream.ErrorCode {
 	return 0
 }
 
-// Changed reports whether a conditional write failed because the subject's revision had changed.
-func Changed(err error) bool {
+// IsRevisionConflict reports whether a conditional write failed because the subject's revision had changed.
+func IsRevisionConflict(err error) bool {
 	code := Code(err)
 	return code == jetstream.JSErrCodeStreamWrongLastSequence || code == jetstream.JSErrCodeStreamWrongLastSequenceConstant
 }
 
-// noRoom reports whether the account or the servers have less free space than a stream reserves.
-func noRoom(err error) bool {
+// isOutOfStorage reports whether the account or the servers have less free space than a stream reserves.
+func isOutOfStorage(err error) bool {
 	switch Code(err) {
 	case codeAccountResources, codeServerResources, codeMemoryResources, codeStorageResources:
 		return true
@@ -73,13 +73,13 @@ func noRoom(err error) bool {
 	return false
 }
 
-// temporary reports whether the same request can succeed later.
-func temporary(err error) bool {
+// isTransient reports whether the same request can succeed later.
+func isTransient(err error) bool {
 	switch Code(err) {
 	case codeUnavailable, jetstream.JSErrCodeStreamNameInUse: // Another node is creating the stream.
 		return true
 	case codeNoPeers: // The servers of a starting cluster do not know each other yet.
-		return !noRoom(err)
+		return !isOutOfStorage(err)
 	case codeCreateFailed: // Concurrent creations of one stream can fail this way.
 		return strings.Contains(err.Error(), "error creating store")
 	}
@@ -94,15 +94,15 @@ func ExplainConsumer(err error) error {
 	return err
 }
 
-// explain adds advice to an error from looking up or creating a stream.
-func explain(err error, c jetstream.StreamConfig) error {
+// explainStreamError adds advice to an error from looking up or creating a stream.
+func explainStreamError(err error, c jetstream.StreamConfig) error {
 	advice := ""
 	switch {
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, nats.ErrNoResponders):
 		return fmt.Errorf("%w on the NATS server: start nats-server with -js, or set default_js_domain if it is a leaf node (%w)", ErrNoJetStream, err)
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		return fmt.Errorf("%w for the account: add \"jetstream: enabled\" to it (%w)", ErrNoJetStream, err)
-	case noRoom(err):
+	case isOutOfStorage(err):
 		advice = "NATS does not have enough storage: shrink other streams with `nats stream edit --max-bytes`, raise the limits that `nats account info` shows, or set Config.MaxBytes"
 	case Code(err) == codeNoPeers, Code(err) == codeReplicasNotSupported, Code(err) == codeNoTier:
 		advice = fmt.Sprintf("NATS cannot keep %d replicas: set Config.Replicas", c.Replicas)

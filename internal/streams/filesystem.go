@@ -137,7 +137,7 @@ func listNames(ctx context.Context, nc *nats.Conn, subject string) (names []stri
 	if !mayPublish(ctx, nc, subject) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	for {
 		var page struct {

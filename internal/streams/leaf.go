@@ -65,19 +65,19 @@ func getDirect(ctx context.Context, nc *nats.Conn, stream string, q Query) (Mess
 
 	request, _ := json.Marshal(q) // A Query always encodes.
 	if err := nc.PublishRequest(subject, sub.Subject, request); err != nil {
-		return Message{}, Unanswered(nc, err, subject)
+		return Message{}, ExplainTimeout(nc, err, subject)
 	}
 	// The server reports a permission violation before it answers the flush.
-	flushCtx, cancel := context.WithTimeout(ctx, AnswerWait)
+	flushCtx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	if nc.FlushWithContext(flushCtx) == nil && denied() {
 		return Message{}, nil
 	}
 	select {
 	case <-ctx.Done():
-		return Message{}, Unanswered(nc, ctx.Err(), subject)
+		return Message{}, ExplainTimeout(nc, ctx.Err(), subject)
 	case reply := <-replies:
-		m := Received(reply)
+		m := DecodeDirect(reply)
 		removeServerHeaders(m.Header)
 		return m, nil
 	}

@@ -19,7 +19,7 @@ func TestPermittedIgnoresLeafNodes(t *testing.T) {
 	for _, s := range []*natstest.Server{hub, leaf} {
 		nc := natstest.Dial(t, s.URL())
 		for i := range 200 {
-			if err := Permitted(t.Context(), nc, []string{"$JS.API.STREAM.INFO.*", "$KV.>"}, []string{"$KV.>"}); err != nil {
+			if err := CheckPermissions(t.Context(), nc, []string{"$JS.API.STREAM.INFO.*", "$KV.>"}, []string{"$KV.>"}); err != nil {
 				t.Fatal(fmt.Sprintf("question %d:", i), err)
 			}
 		}
@@ -30,9 +30,11 @@ func TestElsewhere(t *testing.T) {
 	t.Parallel()
 	hub, leaf := natstest.StartLeaf(t)
 	a, b := natstest.Dial(t, hub.URL()), natstest.Dial(t, leaf.URL())
-	look := func(nc *nats.Conn) error { return Elsewhere(t.Context(), nc, "shop", "shop.work.x", 10*time.Second) }
+	look := func(nc *nats.Conn) error {
+		return CheckSingleJetStream(t.Context(), nc, "shop", "shop.work.x", 10*time.Second)
+	}
 	soon := func(nc *nats.Conn) error {
-		return Elsewhere(t.Context(), nc, "shop", "shop.work.x", 50*time.Millisecond)
+		return CheckSingleJetStream(t.Context(), nc, "shop", "shop.work.x", 50*time.Millisecond)
 	}
 	want := jetstream.StreamConfig{Name: "shop", Subjects: []string{"shop.work.>"}}
 	if err := errors.Join(look(a), look(b)); err != nil {
@@ -44,9 +46,9 @@ func TestElsewhere(t *testing.T) {
 	if err := soon(a); err != nil {
 		t.Error("only this node's JetStream has the stream:", err)
 	}
-	natstest.Eventually(t, "the leaf node knows of the stream", func() bool { return errors.Is(look(b), ErrElsewhere) })
+	natstest.Eventually(t, "the leaf node knows of the stream", func() bool { return errors.Is(look(b), ErrSecondJetStream) })
 	if err := Ensure(t.Context(), b, Options{}, want); err != nil {
 		t.Fatal(err)
 	}
-	natstest.Eventually(t, "both know of both streams", func() bool { return errors.Is(look(a), ErrElsewhere) && errors.Is(look(b), ErrElsewhere) })
+	natstest.Eventually(t, "both know of both streams", func() bool { return errors.Is(look(a), ErrSecondJetStream) && errors.Is(look(b), ErrSecondJetStream) })
 }

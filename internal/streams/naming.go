@@ -50,9 +50,9 @@ func recordNaming(ctx context.Context, js jetstream.JetStream, o Options, cfg je
 	maps.Copy(metadata, cfg.Metadata)
 	maps.Copy(metadata, naming.Metadata())
 	cfg.Metadata = metadata
-	err := Patiently(ctx, func(ctx context.Context) error {
+	err := RetryTransient(ctx, func(ctx context.Context) error {
 		_, err := js.UpdateStream(ctx, cfg)
-		return Unanswered(js.Conn(), err, "$JS.API.STREAM.UPDATE."+cfg.Name)
+		return ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.UPDATE."+cfg.Name)
 	})
 	if err != nil {
 		return fmt.Errorf("record the scheme for consumer names in stream %s: %w", cfg.Name, err)

@@ -13,21 +13,21 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Permitted returns ErrDenied, listing every given subject that the user of nc may not use. A wildcard subject stands
+// CheckPermissions returns ErrDenied, listing every given subject that the user of nc may not use. A wildcard subject stands
 // for everything that it matches.
 //
 // It asks the server for the user's permissions. If the server does not reveal them, Permitted returns nil, and a
 // missing permission shows only when an operation fails.
-func Permitted(ctx context.Context, nc *nats.Conn, publish, subscribe []string) error {
+func CheckPermissions(ctx context.Context, nc *nats.Conn, publish, subscribe []string) error {
 	granted, err := readPermissions(ctx, nc)
 	if err != nil {
 		return inboxDenied(nc)
 	}
 	var lacks []string
-	if missing := granted.Publish.lacks(publish); len(missing) > 0 {
+	if missing := granted.Publish.missingSubjects(publish); len(missing) > 0 {
 		lacks = append(lacks, "publish to "+strings.Join(missing, ", "))
 	}
-	if missing := granted.Subscribe.lacks(subscribe); len(missing) > 0 {
+	if missing := granted.Subscribe.missingSubjects(subscribe); len(missing) > 0 {
 		lacks = append(lacks, "subscribe to "+strings.Join(missing, ", "))
 	}
 	if len(lacks) == 0 {
@@ -38,11 +38,11 @@ func Permitted(ctx context.Context, nc *nats.Conn, publish, subscribe []string) 
 
 // mayPublish reports whether the server confirms that the user of nc may publish to subject.
 func mayPublish(ctx context.Context, nc *nats.Conn, subject string) bool {
-	if violates(nc.LastError(), "publish", userInfoSubject) {
+	if isViolation(nc.LastError(), "publish", userInfoSubject) {
 		return false // Asking again would only wait for the timeout.
 	}
 	granted, err := readPermissions(ctx, nc)
-	return err == nil && granted.told && len(granted.Publish.lacks([]string{subject})) == 0
+	return err == nil && granted.told && len(granted.Publish.missingSubjects([]string{subject})) == 0
 }
 
 const userInfoSubject = "$SYS.REQ.USER.INFO"
@@ -62,7 +62,7 @@ func readPermissions(ctx context.Context, nc *nats.Conn) (userPermissions, error
 		Data   struct{ Permissions userPermissions }
 	}
 	var user answer
-	err := answers(ctx, nc, &nats.Msg{Subject: userInfoSubject}, func(m *nats.Msg) bool {
+	err := collectReplies(ctx, nc, &nats.Msg{Subject: userInfoSubject}, func(m *nats.Msg) bool {
 		user = answer{}
 		silent := m.Header.Get("Status") != "" || json.Unmarshal(m.Data, &user) != nil
 		// Servers behind a leaf node reply too, with the permissions of the leaf node.
@@ -75,9 +75,9 @@ func readPermissions(ctx context.Context, nc *nats.Conn) (userPermissions, error
 // permission lists the subjects that a user may publish or subscribe to. An empty Allow allows everything.
 type permission struct{ Allow, Deny []string }
 
-func (p permission) lacks(need []string) (missing []string) {
+func (p permission) missingSubjects(need []string) (missing []string) {
 	for _, subject := range need {
-		covered := func(pattern string) bool { return covers(pattern, subject) }
+		covered := func(pattern string) bool { return patternCovers(pattern, subject) }
 		if slices.ContainsFunc(p.Deny, covered) || len(p.Allow) > 0 && !slices.ContainsFunc(p.Allow, covered) {
 			missing = append(missing, subject)
 		}
@@ -85,9 +85,9 @@ func (p permission) lacks(need []string) (missing []string) {
 	return missing
 }
 
-// covers reports whether pattern matches everything that subject matches. A pattern for
+// patternCovers reports whether pattern matches everything that subject matches. A pattern for
 // subscriptions can end with a queue group after a space.
-func covers(pattern, subject string) bool {
+func patternCovers(pattern, subject string) bool {
 	pattern, _, _ = strings.Cut(pattern, " ")
 	p, s := strings.Split(pattern, "."), strings.Split(subject, ".")
 	for i, token := range p {
@@ -107,15 +107,15 @@ func covers(pattern, subject string) bool {
 // PublishDenied returns ErrDenied if a request on subject got no reply because the user of nc may not publish to it or
 // receive replies. The server reports that only as an asynchronous error, so PublishDenied inspects the latest one.
 func PublishDenied(nc *nats.Conn, subject string) error {
-	if violates(nc.LastError(), "publish", subject) {
+	if isViolation(nc.LastError(), "publish", subject) {
 		return fmt.Errorf("%w: allow this NATS user to publish to %s", ErrDenied, subject)
 	}
 	return inboxDenied(nc)
 }
 
-// Unanswered explains err if it means that a request on subject got no reply. A bare deadline error would be confusing,
+// ExplainTimeout explains err if it means that a request on subject got no reply. A bare deadline error would be confusing,
 // because the user did not set that deadline. Other errors are returned unchanged.
-func Unanswered(nc *nats.Conn, err error, subject string) error {
+func ExplainTimeout(nc *nats.Conn, err error, subject string) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return cmp.Or(PublishDenied(nc, subject), fmt.Errorf("%w on %s (%w)", errNoAnswer, subject, err))
@@ -128,7 +128,7 @@ func Unanswered(nc *nats.Conn, err error, subject string) error {
 // SubscribeDenied returns ErrDenied if the user of nc may not subscribe to subject. It inspects the latest asynchronous
 // error, so flush the connection after subscribing.
 func SubscribeDenied(nc *nats.Conn, subject string) error {
-	if last := nc.LastError(); violates(last, "subscription", subject) && strings.Contains(strings.ToLower(last.Error()), strings.ToLower(subject)+`"`) {
+	if last := nc.LastError(); isViolation(last, "subscription", subject) && strings.Contains(strings.ToLower(last.Error()), strings.ToLower(subject)+`"`) {
 		return fmt.Errorf("%w: allow this NATS user to subscribe to %s", ErrDenied, subject)
 	}
 	return nil
@@ -151,15 +151,15 @@ func SubscriptionRefused(err error) bool {
 
 func inboxDenied(nc *nats.Conn) error {
 	inbox := cmp.Or(nc.Opts.InboxPrefix, strings.TrimSuffix(nats.InboxPrefix, "."))
-	if violates(nc.LastError(), "subscription", inbox) {
+	if isViolation(nc.LastError(), "subscription", inbox) {
 		return fmt.Errorf("%w: allow this NATS user to subscribe to %s.>, where answers arrive, or set nats.CustomInboxPrefix", ErrDenied, inbox)
 	}
 	return nil
 }
 
-// violates reports whether err is a permission violation for subject or a subject below it. The subject that creates a
+// isViolation reports whether err is a permission violation for subject or a subject below it. The subject that creates a
 // consumer, for example, ends with the consumer's filter.
-func violates(err error, operation, subject string) bool {
+func isViolation(err error, operation, subject string) bool {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return false
 	}

@@ -33,7 +33,7 @@ func TestCovers(t *testing.T) {
 		{"*.b", "a.b", true},
 		{"a.b queue", "a.b", true},
 	} {
-		if got := covers(c.pattern, c.subject); got != c.want {
+		if got := patternCovers(c.pattern, c.subject); got != c.want {
 			t.Errorf("covers(%q, %q) = %v", c.pattern, c.subject, got)
 		}
 	}
@@ -56,7 +56,7 @@ func TestPermittedNamesAllThatIsMissing(t *testing.T) {
 		"deaf":   "subscribe to _INBOX.>, where answers arrive",
 	} {
 		nc := natstest.Dial(t, s.URL(), nats.UserInfo(user, "p"))
-		err := Permitted(t.Context(), nc, []string{"a.x", "b", "c.x"}, []string{"c.*", "d.*"})
+		err := CheckPermissions(t.Context(), nc, []string{"a.x", "b", "c.x"}, []string{"c.*", "d.*"})
 		switch {
 		case want == "" && err != nil:
 			t.Errorf("%s: %v", user, err)

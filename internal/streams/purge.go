@@ -12,7 +12,7 @@ import (
 
 // Purge removes the messages of a subject before seq, or all of them if seq is 0, and returns their number.
 func Purge(ctx context.Context, nc *nats.Conn, stream, subject string, seq uint64) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	request, err := json.Marshal(jetstream.StreamPurgeRequest{Subject: subject, Sequence: seq})
 	if err != nil {
@@ -21,7 +21,7 @@ func Purge(ctx context.Context, nc *nats.Conn, stream, subject string, seq uint6
 	api := "$JS.API.STREAM.PURGE." + stream
 	reply, err := nc.RequestWithContext(ctx, api, request)
 	if err != nil {
-		return 0, fmt.Errorf("purge %s: %w", subject, Unanswered(nc, err, api))
+		return 0, fmt.Errorf("purge %s: %w", subject, ExplainTimeout(nc, err, api))
 	}
 	var answer struct {
 		Purged int                 `json:"purged"`
@@ -35,12 +35,12 @@ func Purge(ctx context.Context, nc *nats.Conn, stream, subject string, seq uint6
 
 // Delete removes a message. It returns false if there is none with that sequence.
 func Delete(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	subject := "$JS.API.STREAM.MSG.DELETE." + stream
 	reply, err := nc.RequestWithContext(ctx, subject, fmt.Appendf(nil, `{"seq": %d, "no_erase": true}`, seq))
 	if err != nil {
-		return false, Unanswered(nc, err, subject)
+		return false, ExplainTimeout(nc, err, subject)
 	}
 	var answer struct{ Error *jetstream.APIError }
 	switch err := json.Unmarshal(reply.Data, &answer); {

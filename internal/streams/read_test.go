@@ -121,8 +121,8 @@ func TestSlowPage(t *testing.T) {
 		every time.Duration
 		read  int
 	}{
-		{"slow", AnswerWait * 3 / 4, changes},
-		{"silent", AnswerWait * 5 / 4, 0},
+		{"slow", RequestTimeout * 3 / 4, changes},
+		{"silent", RequestTimeout * 5 / 4, 0},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {

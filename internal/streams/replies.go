@@ -6,9 +6,9 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// answers sends a request that several servers may answer, and passes each reply to more until it returns false or ctx
+// collectReplies sends a request that several servers may answer, and passes each reply to more until it returns false or ctx
 // is done.
-func answers(ctx context.Context, nc *nats.Conn, request *nats.Msg, more func(*nats.Msg) bool) error {
+func collectReplies(ctx context.Context, nc *nats.Conn, request *nats.Msg, more func(*nats.Msg) bool) error {
 	replies := make(chan *nats.Msg, 64)
 	sub, err := nc.ChanSubscribe(nc.NewInbox(), replies)
 	if err != nil {

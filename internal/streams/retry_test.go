@@ -12,7 +12,7 @@ import (
 func TestLargeAnswersGetTheirTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var waits []time.Duration
-		err := MorePatiently(t.Context(), func(ctx context.Context) error {
+		err := RetryLargeRead(t.Context(), func(ctx context.Context) error {
 			end, _ := ctx.Deadline()
 			waits = append(waits, time.Until(end))
 			if len(waits) < 3 {
@@ -25,7 +25,7 @@ func TestLargeAnswersGetTheirTime(t *testing.T) {
 				return ctx.Err()
 			}
 		})
-		if last := waits[len(waits)-1]; err != nil || waits[2] != AnswerWait || last != 16*time.Second {
+		if last := waits[len(waits)-1]; err != nil || waits[2] != RequestTimeout || last != 16*time.Second {
 			t.Errorf("%v after waits of %v", err, waits)
 		}
 	})

@@ -27,7 +27,7 @@ var (
 func EnsureShared(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.StreamConfig) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, totalLimit)
+		ctx, cancel = context.WithTimeout(ctx, defaultEnsureTimeout)
 		defer cancel()
 	}
 	configs, err := json.Marshal(want)

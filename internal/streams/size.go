@@ -7,17 +7,17 @@ import (
 )
 
 const (
-	defaultBytes = 1 << 30
-	smallBytes   = 64 << 20 // Many clusters fill this in less than a minute.
-	leastBytes   = 1 << 20
-	memoryBytes  = 128 << 20 // The default size of an in-memory stream.
+	defaultBytes   = 1 << 30
+	smallBytes     = 64 << 20 // Many clusters fill this in less than a minute.
+	minStreamBytes = 1 << 20
+	memoryBytes    = 128 << 20 // The default size of an in-memory stream.
 )
 
-// size returns the size limit and the storage type of a new stream. The stream gets the wanted size if the account can
+// planStorage returns the size limit and the storage type of a new stream. The stream gets the wanted size if the account can
 // afford that for every missing stream plus one, since some streams, such as the one for topics, are created later.
 // Every stream has a limit, even in an unlimited account, because due messages could not be stored if the account were
 // full.
-func size(want int64, a *jetstream.AccountInfo, replicas, missing int) (int64, jetstream.StorageType) {
+func planStorage(want int64, a *jetstream.AccountInfo, replicas, missing int) (int64, jetstream.StorageType) {
 	if a == nil {
 		return want, jetstream.FileStorage
 	}
@@ -37,5 +37,5 @@ func size(want int64, a *jetstream.AccountInfo, replicas, missing int) (int64, j
 	if all > 0 {
 		want = min(want, (all-int64(used))/int64(replicas*(missing+1)))
 	}
-	return max(want, leastBytes), storage
+	return max(want, minStreamBytes), storage
 }

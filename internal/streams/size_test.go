@@ -25,14 +25,14 @@ func TestSize(t *testing.T) {
 		}}, 1, 5, 100 * mb, jetstream.FileStorage},
 		"all of it is used": {&jetstream.AccountInfo{Tier: jetstream.Tier{
 			Store: 1000 * mb, Limits: jetstream.AccountLimits{MaxStore: 1000 * mb},
-		}}, 1, 5, leastBytes, jetstream.FileStorage},
+		}}, 1, 5, minStreamBytes, jetstream.FileStorage},
 		"tier, limits per replica": {&jetstream.AccountInfo{Tiers: map[string]jetstream.Tier{
 			"R1": limits(open), "R3": limits(jetstream.AccountLimits{MaxStore: 600 * mb}),
 		}}, 3, 5, 100 * mb, jetstream.FileStorage},
 		"memory only": {&jetstream.AccountInfo{Tier: limits(jetstream.AccountLimits{MaxMemory: 600 * mb})}, 1, 5, 100 * mb, jetstream.MemoryStorage},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got, storage := size(1024*mb, c.account, c.replicas, c.missing); got != c.want || storage != c.storage {
+			if got, storage := planStorage(1024*mb, c.account, c.replicas, c.missing); got != c.want || storage != c.storage {
 				t.Errorf("%d bytes in %v, want %d in %v", got, storage, c.want, c.storage)
 			}
 		})

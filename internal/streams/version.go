@@ -6,11 +6,11 @@ import (
 )
 
 const (
-	// oldest is the oldest nats-server that nodes accept. Earlier versions lose queued messages when a node purges
+	// oldestServer is the oldest nats-server that nodes accept. Earlier versions lose queued messages when a node purges
 	// handled ones. Up to 2.12.9 and 2.14.1, purging everything before message 1 removes all messages (nats-server
 	// #8241). Up to 2.14.6, and in every 2.12, purging one kind of broadcast moves multi-filter consumers to the end of
 	// the stream (#8571).
-	oldest = "2.14.7"
+	oldestServer = "2.14.7"
 
 	// versionKey is the stream metadata that holds the version of the stream's leader.
 	versionKey = "_nats.ver"
@@ -18,14 +18,14 @@ const (
 
 // checkVersion returns ErrServerTooOld if a server is older than oldest. A version that cannot be parsed counts as new.
 func checkVersion(version string) error {
-	if is := numbers(version); is == nil || slices.Compare(is, numbers(oldest)) >= 0 {
+	if is := parseVersion(version); is == nil || slices.Compare(is, parseVersion(oldestServer)) >= 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: it is %s, which loses messages: update all NATS servers to %s or newer", ErrServerTooOld, version, oldest)
+	return fmt.Errorf("%w: it is %s, which loses messages: update all NATS servers to %s or newer", ErrServerTooOld, version, oldestServer)
 }
 
-// numbers returns the major, minor and patch number of a version, or nil.
-func numbers(version string) []int {
+// parseVersion returns the major, minor and patch number of a version, or nil.
+func parseVersion(version string) []int {
 	var major, minor, patch int
 	if n, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); n < 3 {
 		return nil

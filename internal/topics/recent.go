@@ -53,7 +53,7 @@ func newTopic(cluster, name string, polled uint64) *topic {
 
 // handleRepublished adds a republished message to the cache and wakes the followers.
 func (f *topic) handleRepublished(msg *nats.Msg) {
-	m := streams.Received(msg)
+	m := streams.DecodeDirect(msg)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.recordContact()

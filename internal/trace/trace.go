@@ -32,14 +32,14 @@ func (c Carrier) Headers(ctx context.Context) nats.Header {
 	maps.Copy(add, trace)
 	if c.Inject != nil {
 		c.Inject(ctx, own)
-		lower(own)
+		normalizeTraceHeaders(own)
 	}
 	maps.Copy(add, own)
 	return add
 }
 
-// lower renames the trace headers in h to their lowercase names, and returns them.
-func lower(h nats.Header) (trace nats.Header) {
+// normalizeTraceHeaders renames the trace headers in h to their lowercase names, and returns them.
+func normalizeTraceHeaders(h nats.Header) (trace nats.Header) {
 	for name, values := range h {
 		for _, known := range traceHeaders {
 			if !strings.EqualFold(name, known) {
@@ -64,7 +64,7 @@ func (c Carrier) Context(ctx context.Context, h nats.Header) context.Context {
 	if len(h) == 0 {
 		return ctx
 	}
-	if trace := lower(h); trace != nil {
+	if trace := normalizeTraceHeaders(h); trace != nil {
 		ctx = context.WithValue(ctx, traceKey{}, trace)
 	}
 	if c.Extract != nil {

@@ -44,7 +44,7 @@ func (s *Store) Lock(
 	id := fmt.Sprintf("%s.%d.%d.%d", h.Node, h.Incarnation, attempt, expected)
 	revision, err = s.writeKey(ctx, s.locks, key, h.Encode(), 0,
 		jetstream.WithExpectLastSequencePerSubject(expected), jetstream.WithMsgID(id))
-	if streams.Changed(err) {
+	if streams.IsRevisionConflict(err) {
 		return 0, nil
 	}
 	return revision, err

@@ -126,7 +126,7 @@ func (s *Store) writeKey(
 	case errors.Is(err, nats.ErrMaxPayload):
 		return 0, fmt.Errorf("%w: the NATS server's max_payload is %d bytes", outcome.ErrTooLarge, s.nc.MaxPayload())
 	case err != nil:
-		return 0, streams.Unanswered(s.nc, err, msg.Subject)
+		return 0, streams.ExplainTimeout(s.nc, err, msg.Subject)
 	case ack.Duplicate:
 		return 0, nil
 	}
@@ -197,7 +197,7 @@ func (s *Store) Follow(ctx context.Context, feed chan *nats.Msg) (*nats.Subscrip
 
 // Change decodes a message from Follow or FollowLocks.
 func Change(msg *nats.Msg) wire.Change {
-	m := streams.Received(msg)
+	m := streams.DecodeDirect(msg)
 	m.Subject = msg.Subject // a release is published by the node and has no subject header
 	return toChange(m)
 }

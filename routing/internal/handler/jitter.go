@@ -22,8 +22,8 @@ func (r *Runner) addJitter(delay time.Duration) time.Duration {
 	if r.JitterSeed == "" {
 		return delay
 	}
-	earliest := max(delay-delay/4, r.MinPause)
-	latest := delay + min(delay/4, r.MaxPause-delay) // Adding first could overflow.
+	earliest := max(delay-delay/4, r.MinBackoff)
+	latest := delay + min(delay/4, r.MaxBackoff-delay) // Adding first could overflow.
 	offset, _ := bits.Mul64(r.jitter.Add(goldenStep), uint64(latest-earliest))
 	return earliest + time.Duration(offset)
 }

@@ -11,7 +11,7 @@ import (
 func retryDelays(k Kind, err error, failures int) (delays []time.Duration) {
 	r := New(k)
 	for range 100 {
-		_, delay := r.Next(err, failures, false)
+		_, delay := r.NextStep(err, failures, false)
 		delays = append(delays, delay)
 	}
 	return delays
@@ -33,7 +33,7 @@ func TestJitterFillsItsBounds(t *testing.T) {
 		"RetryAfter":  {s, 60 * s, RetryAfter(7*s, failed), 3, 7 * s, 7 * s},
 		"no overflow": {s, math.MaxInt64, failed, 99, math.MaxInt64 - math.MaxInt64/4, math.MaxInt64},
 	} {
-		delays := retryDelays(Kind{Retries: 100, MinPause: c.min, MaxPause: c.max, JitterSeed: "a"}, c.err, c.failures)
+		delays := retryDelays(Kind{Retries: 100, MinBackoff: c.min, MaxBackoff: c.max, JitterSeed: "a"}, c.err, c.failures)
 		first, last := slices.Min(delays), slices.Max(delays)
 		if first < c.earliest || last > c.latest || last-first < (c.latest-c.earliest)/10*9 {
 			t.Errorf("%s: delays from %v to %v, want %v to %v", name, first, last, c.earliest, c.latest)

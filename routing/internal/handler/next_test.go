@@ -11,7 +11,7 @@ import (
 )
 
 func TestNext(t *testing.T) {
-	k := New(Kind{Retries: 3, MinPause: time.Second, MaxPause: 3 * time.Second})
+	k := New(Kind{Retries: 3, MinBackoff: time.Second, MaxBackoff: 3 * time.Second})
 	err := errors.New("no")
 	const open, closed = false, true
 	for _, c := range []struct {
@@ -34,16 +34,16 @@ func TestNext(t *testing.T) {
 		{RetryAfter(time.Hour, err), 3, open, Dead, 0},
 		{backoff.Permanent(err), 0, open, Dead, 0},
 	} {
-		if step, pause := k.Next(c.err, c.failures, c.closed); step != c.step || pause != c.pause {
+		if step, pause := k.NextStep(c.err, c.failures, c.closed); step != c.step || pause != c.pause {
 			t.Errorf("%v after %d failures, closed %v: step %d, pause %v; want %d, %v", c.err, c.failures, c.closed, step, pause, c.step, c.pause)
 		}
 	}
-	forever := New(Kind{Retries: math.MaxInt, MaxPause: math.MaxInt64})
-	if step, pause := forever.Next(err, 1000, open); step != Retry || pause != math.MaxInt64 {
+	forever := New(Kind{Retries: math.MaxInt, MaxBackoff: math.MaxInt64})
+	if step, pause := forever.NextStep(err, 1000, open); step != Retry || pause != math.MaxInt64 {
 		t.Errorf("after 1000 of endless retries: step %d, pause %v", step, pause)
 	}
-	rare := New(Kind{Retries: 100, MinPause: 3 * time.Hour, MaxPause: 24 * time.Hour})
-	if _, pause := rare.Next(err, 99, open); pause != 24*time.Hour {
+	rare := New(Kind{Retries: 100, MinBackoff: 3 * time.Hour, MaxBackoff: 24 * time.Hour})
+	if _, pause := rare.NextStep(err, 99, open); pause != 24*time.Hour {
 		t.Errorf("the last of many pauses is %v", pause)
 	}
 }

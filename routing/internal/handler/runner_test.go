@@ -25,7 +25,7 @@ func TestRunEndsOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := New(Kind{Handle: c.handle, Concurrency: 1})
 			for range 3 {
-				if err := r.Enter(t.Context(), Mail); err != nil {
+				if err := r.AcquireSlot(t.Context(), Mail); err != nil {
 					t.Fatal(err)
 				}
 				ended := make(chan error, 2)
@@ -62,7 +62,7 @@ func TestLast(t *testing.T) {
 			last = m.Last
 			return Answer{}, nil
 		}})
-		if !r.TryEnter(c.source) {
+		if !r.TryAcquireSlot(c.source) {
 			t.Fatal("there is no place")
 		}
 		r.Run(t.Context(), c.source, &Message{Attempt: c.attempt}, 0, func(Answer, error) {})
@@ -77,11 +77,11 @@ func TestPauseHoldsBackWhatHasNotBegun(t *testing.T) {
 		r := New(Kind{Handle: func(context.Context, *Message) (Answer, error) { return Answer{}, nil }})
 		r.Pause()
 		r.Pause()
-		if r.TryEnter(Call) {
+		if r.TryAcquireSlot(Call) {
 			t.Error("a call has a place although its kind is paused")
 		}
 		entered := make(chan error)
-		go func() { entered <- r.Enter(t.Context(), Mail) }()
+		go func() { entered <- r.AcquireSlot(t.Context(), Mail) }()
 		synctest.Wait()
 		select {
 		case err := <-entered:
@@ -92,7 +92,7 @@ func TestPauseHoldsBackWhatHasNotBegun(t *testing.T) {
 		if err := <-entered; err != nil {
 			t.Fatal(err)
 		}
-		if r.Resume(); !r.TryEnter(Call) {
+		if r.Resume(); !r.TryAcquireSlot(Call) {
 			t.Error("there is no place after Resume")
 		}
 	})
@@ -108,13 +108,13 @@ func TestTheShorterTimeLimitCounts(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var got time.Duration
-			r := New(Kind{TimeLimit: c.own, Handle: func(ctx context.Context, _ *Message) (Answer, error) {
+			r := New(Kind{Timeout: c.own, Handle: func(ctx context.Context, _ *Message) (Answer, error) {
 				if end, ok := ctx.Deadline(); ok {
 					got = time.Until(end)
 				}
 				return Answer{}, nil
 			}})
-			r.TryEnter(Call)
+			r.TryAcquireSlot(Call)
 			r.Run(t.Context(), Call, &Message{}, c.sender, func(Answer, error) {})
 			if got != c.want {
 				t.Errorf("own %v, sender %v: the handler has %v, want %v", c.own, c.sender, got, c.want)

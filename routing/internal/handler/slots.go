@@ -23,9 +23,9 @@ var defaultSlots = [numSources]int{Work: 16, Mail: 16, Call: 256, Keyed: 16}
 // semaphore is a pool of handler slots. It holds one element for each slot in use.
 type semaphore chan struct{}
 
-// Enter acquires a handler slot. It blocks while all slots are in use or the kind is paused, and returns the cause of
+// AcquireSlot acquires a handler slot. It blocks while all slots are in use or the kind is paused, and returns the cause of
 // ctx if that is canceled first. After a nil result, the caller must call Run or Leave.
-func (r *Runner) Enter(ctx context.Context, s Source) error {
+func (r *Runner) AcquireSlot(ctx context.Context, s Source) error {
 	for {
 		select {
 		case r.slots[s] <- struct{}{}:
@@ -36,7 +36,7 @@ func (r *Runner) Enter(ctx context.Context, s Source) error {
 		if resumed == nil && ctx.Err() == nil { // The select may acquire a slot even if ctx is done.
 			return nil
 		}
-		r.Leave(s)
+		r.ReleaseSlot(s)
 		select {
 		case <-resumed:
 		case <-ctx.Done():
@@ -45,9 +45,9 @@ func (r *Runner) Enter(ctx context.Context, s Source) error {
 	}
 }
 
-// TryEnter acquires a handler slot without blocking. It returns false if none is free or the kind is paused. After
+// TryAcquireSlot acquires a handler slot without blocking. It returns false if none is free or the kind is paused. After
 // true, the caller must call Run or Leave.
-func (r *Runner) TryEnter(s Source) bool {
+func (r *Runner) TryAcquireSlot(s Source) bool {
 	if r.Paused() {
 		return false
 	}
@@ -59,14 +59,14 @@ func (r *Runner) TryEnter(s Source) bool {
 	}
 }
 
-// Leave releases a slot that was acquired but not passed on to Run.
-func (r *Runner) Leave(s Source) { <-r.slots[s] }
+// ReleaseSlot releases a slot that was acquired but not passed on to Run.
+func (r *Runner) ReleaseSlot(s Source) { <-r.slots[s] }
 
-// Places returns the number of handler slots of a source, which is its concurrency limit.
-func (r *Runner) Places(s Source) int { return cap(r.slots[s]) }
+// Slots returns the number of handler slots of a source, which is its concurrency limit.
+func (r *Runner) Slots(s Source) int { return cap(r.slots[s]) }
 
-// Runs returns the number of handler slots of a source that are in use.
-func (r *Runner) Runs(s Source) int { return len(r.slots[s]) }
+// SlotsInUse returns the number of handler slots of a source that are in use.
+func (r *Runner) SlotsInUse(s Source) int { return len(r.slots[s]) }
 
 // pauseState records whether a kind is paused.
 type pauseState struct {

@@ -19,8 +19,8 @@ type Turn struct {
 	hasPassed bool
 }
 
-// Join appends a message to the wait line of a source. The caller must call Enter or Pass on the result.
-func (r *Runner) Join(s Source) *Turn {
+// JoinWaitLine appends a message to the wait line of a source. The caller must call Enter or Pass on the result.
+func (r *Runner) JoinWaitLine(s Source) *Turn {
 	l := &r.waitLines[s]
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -33,12 +33,12 @@ func (r *Runner) Join(s Source) *Turn {
 	return t
 }
 
-// Enter waits until all earlier messages have passed and then acquires a slot with [Runner.Enter].
-func (t *Turn) Enter(ctx context.Context, r *Runner, s Source) error {
+// AcquireSlot waits until all earlier messages have passed and then acquires a slot with [Runner.Enter].
+func (t *Turn) AcquireSlot(ctx context.Context, r *Runner, s Source) error {
 	defer t.Pass()
 	select {
 	case <-t.previous:
-		return r.Enter(ctx, s)
+		return r.AcquireSlot(ctx, s)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

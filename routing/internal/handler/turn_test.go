@@ -18,7 +18,7 @@ func TestTurns(t *testing.T) {
 		}})
 		var turns []*Turn
 		for range 9 {
-			turns = append(turns, r.Join(Mail))
+			turns = append(turns, r.JoinWaitLine(Mail))
 		}
 		for i, turn := range slices.Backward(turns) {
 			synctest.Wait() // the later ones already wait
@@ -27,7 +27,7 @@ func TestTurns(t *testing.T) {
 				continue
 			}
 			go func() {
-				if err := turn.Enter(t.Context(), r, Mail); err != nil {
+				if err := turn.AcquireSlot(t.Context(), r, Mail); err != nil {
 					t.Error(err)
 				}
 				r.Run(t.Context(), Mail, &Message{Attempt: i}, 0, func(Answer, error) { turn.Pass() })
@@ -46,7 +46,7 @@ func TestNoTurnAfterTheEnd(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	leave()
 	for range 100 { // select takes any case
-		if r.Join(Mail).Enter(ctx, r, Mail) == nil {
+		if r.JoinWaitLine(Mail).AcquireSlot(ctx, r, Mail) == nil {
 			t.Fatal("a message has a place although its node leaves")
 		}
 	}

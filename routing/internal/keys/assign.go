@@ -34,7 +34,7 @@ func (d *dispatcher) assignReady() {
 		if m.kind == store.NoKind {
 			deadReason = errNoKind
 		} else if missing := d.queues.forKind(m.kind).unhandledSince; !missing.IsZero() &&
-			now.Sub(missing) > unhandledGrace && now.Sub(m.stored) > unhandledMaxAge && !d.View().Known(m.kind) {
+			now.Sub(missing) > unhandledGrace && now.Sub(m.stored) > unhandledMaxAge && !d.View().KnowsKind(m.kind) {
 			deadReason = errNoHandler
 		}
 		d.runAsync(func() func() error {
@@ -68,7 +68,7 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 		d.local.remove(o)
 		if result = decodeJSON[runResult](a.Data); errors.Is(err, outcome.ErrNoHandler) {
 			m, ok, findErr := streams.Find(d.ctx, d.nc, d.stream, o.Seq)
-			if findErr == nil && (!ok || deadReason != nil && d.Queue.Keyed(m).GiveUp(o.Failures+o.Crashes, deadReason)) {
+			if findErr == nil && (!ok || deadReason != nil && d.Queue.Keyed(m).DeadLetter(o.Failures+o.Crashes, deadReason)) {
 				result.Is = statusDone
 			}
 		}

@@ -121,7 +121,7 @@ func TestLeaveWithAFullStream(t *testing.T) {
 	if err := n.server.Drain(t.Context()); err != nil {
 		t.Error(err)
 	}
-	n.Settle(t.Context())
+	n.FlushCheckpoints(t.Context())
 	n.end(members.Left)
 	n = l.join(t, "n", handle)
 	natstest.Eventually(t, "all are done", func() bool {

@@ -58,7 +58,7 @@ func (l *lab) set(m members.Member) {
 	l.all[m.ID] = m
 	before := l.now
 	l.now = before.Next(slices.Collect(maps.Values(l.all)), true)
-	close(before.Over)
+	close(before.Superseded)
 }
 
 // term is the time for which a node has a lock.
@@ -123,7 +123,7 @@ func (l *lab) join(t testing.TB, id string, handle func(context.Context, *handle
 	}
 	q := queue.New(stored, queue.Config{Kinds: kinds})
 	n.Keys, err = New(n.nc, Config{
-		Cluster: "test", Node: id, Kinds: kinds, Queue: q, Caller: caller, Log: log, View: l.view, Pick: l.pick, TookOver: func() {},
+		Cluster: "test", Node: id, Kinds: kinds, Queue: q, Caller: caller, Log: log, View: l.view, Pick: l.pick, OnFailover: func() {},
 		Lock: func(ctx context.Context, name string, do func(context.Context, Term) error) error {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
@@ -158,7 +158,7 @@ func (l *lab) pick(kind string) (request.Pick, func()) {
 		for _, n := range tried {
 			tokens = append(tokens, n.Token)
 		}
-		if m, ok := view.Pick(members.Choice{Kind: kind, Rule: members.LeastBusy}, tokens...); ok {
+		if m, ok := view.Pick(members.Criteria{Kind: kind, Policy: members.LeastBusy}, tokens...); ok {
 			if l.onPick != nil {
 				l.onPick()
 			}
@@ -184,7 +184,7 @@ func (l *lab) next(partition int) string {
 			continue
 		}
 		then := now.Next(append(all, members.Member{ID: id, Kinds: []string{"k"}, Mail: "wait"}), true)
-		if members.Turn(lockName(partition), then.Workers("")) == id {
+		if members.Owner(lockName(partition), then.Workers("")) == id {
 			return id
 		}
 	}

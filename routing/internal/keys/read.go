@@ -15,7 +15,7 @@ import (
 
 // handleFeedMessage adds a republished message unless there is a gap before it.
 func (d *dispatcher) handleFeedMessage(m *nats.Msg) {
-	stored := streams.Received(m)
+	stored := streams.DecodeDirect(m)
 	d.lastSeen = max(d.lastSeen, stored.Seq)
 	// An old sequence means that the message was already read or that the stream was rolled back. The next checkpoint
 	// write detects a rollback.

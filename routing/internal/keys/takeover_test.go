@@ -237,7 +237,7 @@ func TestTakeover(t *testing.T) {
 			if err := n.server.Drain(t.Context()); err != nil {
 				t.Error(err)
 			}
-			n.Settle(t.Context())
+			n.FlushCheckpoints(t.Context())
 			n.end(members.Left)
 		}
 	}

@@ -31,24 +31,24 @@ func view(before *View, members ...string) *View {
 func TestPick(t *testing.T) {
 	for name, c := range map[string]struct {
 		members []string
-		choice  Choice
+		choice  Criteria
 		tried   []string
 		want    string // nodes that are chosen, in turn
 	}{
-		"in turn":                         {[]string{"a", "b", "c"}, Choice{}, nil, "b c a b"},
-		"this node last":                  {[]string{"a", "b", "c"}, Choice{Self: "b"}, nil, "c a c a"},
-		"this node if there is no other":  {[]string{"a", "b lost", "c left"}, Choice{Self: "a"}, nil, "a a a a"},
-		"this node first":                 {[]string{"a", "b", "c"}, Choice{Self: "b", Rule: LocalFirst}, nil, "b b b b"},
-		"this node does not handle it":    {[]string{"a", "b alive l", "c"}, Choice{Self: "b", Rule: LocalFirst}, nil, "c a c a"},
-		"a leaving node is a last resort": {[]string{"a leaving", "b"}, Choice{Self: "b"}, nil, "b b b b"},
+		"in turn":                         {[]string{"a", "b", "c"}, Criteria{}, nil, "b c a b"},
+		"this node last":                  {[]string{"a", "b", "c"}, Criteria{Self: "b"}, nil, "c a c a"},
+		"this node if there is no other":  {[]string{"a", "b lost", "c left"}, Criteria{Self: "a"}, nil, "a a a a"},
+		"this node first":                 {[]string{"a", "b", "c"}, Criteria{Self: "b", Policy: LocalFirst}, nil, "b b b b"},
+		"this node does not handle it":    {[]string{"a", "b alive l", "c"}, Criteria{Self: "b", Policy: LocalFirst}, nil, "c a c a"},
+		"a leaving node is a last resort": {[]string{"a leaving", "b"}, Criteria{Self: "b"}, nil, "b b b b"},
 		"a leaving node if there is no other": {
-			[]string{"a leaving", "b"}, Choice{}, []string{"token-of-b"}, "a a a a",
+			[]string{"a leaving", "b"}, Criteria{}, []string{"token-of-b"}, "a a a a",
 		},
-		"a node that was tried is not chosen": {[]string{"a", "b", "c"}, Choice{}, []string{"token-of-b"}, "c a c a"},
-		"all were tried":                      {[]string{"a"}, Choice{}, []string{"token-of-a"}, ""},
-		"no node handles the kind":            {[]string{"a alive l"}, Choice{}, nil, ""},
-		"a selector":                          {[]string{"a alive k z1", "b alive k z2", "c alive k z2"}, Choice{Where: selector.Parse("zone=z2")}, nil, "c b c b"},
-		"a selector matches no node":          {[]string{"a alive k z1"}, Choice{Where: selector.Parse("zone=z2")}, nil, ""},
+		"a node that was tried is not chosen": {[]string{"a", "b", "c"}, Criteria{}, []string{"token-of-b"}, "c a c a"},
+		"all were tried":                      {[]string{"a"}, Criteria{}, []string{"token-of-a"}, ""},
+		"no node handles the kind":            {[]string{"a alive l"}, Criteria{}, nil, ""},
+		"a selector":                          {[]string{"a alive k z1", "b alive k z2", "c alive k z2"}, Criteria{Where: selector.Parse("zone=z2")}, nil, "c b c b"},
+		"a selector matches no node":          {[]string{"a alive k z1"}, Criteria{Where: selector.Parse("zone=z2")}, nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := view(nil, c.members...)
@@ -70,10 +70,10 @@ func TestPick(t *testing.T) {
 func TestLeastBusyAvoidsTheBusyNode(t *testing.T) {
 	v := view(nil, "a", "b")
 	a, _ := v.Member("a")
-	a.Calls.Add(5)
+	a.PendingCalls.Add(5)
 	v = view(v, "a", "b")
 	for range 20 {
-		if m, _ := v.Pick(Choice{Kind: "k", Rule: LeastBusy}); m.ID != "b" {
+		if m, _ := v.Pick(Criteria{Kind: "k", Policy: LeastBusy}); m.ID != "b" {
 			t.Fatal("the busy node was chosen")
 		}
 	}
@@ -96,7 +96,7 @@ func TestStateOfAnIncarnation(t *testing.T) {
 			t.Errorf("%s %s: %v, want %v", c.id, c.token, got, c.want)
 		}
 	}
-	if !v.Known("k") || v.Known("l") || len(v.kinds) != 1 || len(v.Handlers("k")) == 0 {
+	if !v.KnowsKind("k") || v.KnowsKind("l") || len(v.kinds) != 1 || len(v.Handlers("k")) == 0 {
 		t.Error("the kinds are wrong")
 	}
 }
@@ -104,7 +104,7 @@ func TestStateOfAnIncarnation(t *testing.T) {
 // Most calls choose a node, so this allocates nothing.
 func TestPickDoesNotAllocate(t *testing.T) {
 	v := view(nil, "a", "b", "c")
-	if n := testing.AllocsPerRun(100, func() { v.Pick(Choice{Kind: "k", Self: "a"}) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { v.Pick(Criteria{Kind: "k", Self: "a"}) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -9,41 +9,41 @@ import (
 	"github.com/catga/catga-go/internal/selector"
 )
 
-// Rule is a load-balancing policy.
-type Rule int
+// Policy is a load-balancing policy.
+type Policy int
 
 // The load-balancing policies.
 const (
-	InTurn     Rule = iota // round robin; this node only if there is no other
-	LeastBusy              // of two random nodes, the one with fewer pending calls from this node
-	LocalFirst             // this node if it handles the kind, otherwise round robin
-	Equal                  // round robin, including this node
+	RoundRobin    Policy = iota // round robin; this node only if there is no other
+	LeastBusy                   // of two random nodes, the one with fewer pending calls from this node
+	LocalFirst                  // this node if it handles the kind, otherwise round robin
+	RoundRobinAll               // round robin, including this node
 )
 
-// Choice holds the criteria for selecting a node.
-type Choice struct {
-	Kind  string
-	Where *selector.Selector
-	Rule  Rule
-	Self  string // this node's ID
+// Criteria holds the criteria for selecting a node.
+type Criteria struct {
+	Kind   string
+	Where  *selector.Selector
+	Policy Policy
+	Self   string // this node's ID
 }
 
 // Pick selects the node for the next attempt, skipping the incarnation tokens in tried. It returns false if no other
 // node handles the kind and matches the selector.
-func (v *View) Pick(c Choice, tried ...string) (*Member, bool) {
+func (v *View) Pick(c Criteria, tried ...string) (*Member, bool) {
 	var buf [16]*Member // avoids an allocation for most kinds
 	candidates := v.Candidates(c, tried, buf[:0])
 	if len(candidates) == 0 {
 		return nil, false
 	}
-	if c.Rule == LeastBusy && len(candidates) > 1 {
+	if c.Policy == LeastBusy && len(candidates) > 1 {
 		// Comparing two random nodes balances almost as well as comparing all, and keeps callers that see only their
 		// own load from converging on one node (Mitzenmacher, "The Power of Two Choices", 2001).
 		i, j := rand.IntN(len(candidates)), rand.IntN(len(candidates)-1)
 		if j >= i {
 			j++
 		}
-		if candidates[j].Calls.Load() < candidates[i].Calls.Load() {
+		if candidates[j].PendingCalls.Load() < candidates[i].PendingCalls.Load() {
 			i = j
 		}
 		return candidates[i], true
@@ -54,7 +54,7 @@ func (v *View) Pick(c Choice, tried ...string) (*Member, bool) {
 
 // Candidates appends to candidates, which must be empty, the most preferred nodes that have not been tried, sorted by
 // ID. Pick selects among these. A leaving node is a last resort.
-func (v *View) Candidates(c Choice, tried []string, candidates []*Member) []*Member {
+func (v *View) Candidates(c Criteria, tried []string, candidates []*Member) []*Member {
 	best := 4
 	for _, m := range v.Handlers(c.Kind) {
 		if slices.Contains(tried, m.Token) || !c.Where.Matches(m.Metadata) {
@@ -64,7 +64,7 @@ func (v *View) Candidates(c Choice, tried []string, candidates []*Member) []*Mem
 		if m.State == Leaving {
 			rank = 2
 		}
-		if c.Rule != Equal && (m.ID == c.Self) != (c.Rule == LocalFirst) {
+		if c.Policy != RoundRobinAll && (m.ID == c.Self) != (c.Policy == LocalFirst) {
 			rank++
 		}
 		if rank < best {
@@ -77,9 +77,9 @@ func (v *View) Candidates(c Choice, tried []string, candidates []*Member) []*Mem
 	return candidates
 }
 
-// Turn returns the ID of the member that owns the named task, or "" if there are no members. It uses rendezvous
+// Owner returns the ID of the member that owns the named task, or "" if there are no members. It uses rendezvous
 // hashing, so nodes with the same view agree, and a membership change moves few tasks.
-func Turn(task string, all iter.Seq[*Member]) (chosen string) {
+func Owner(task string, all iter.Seq[*Member]) (chosen string) {
 	var highest uint64
 	for m := range all {
 		h := fnv.New64a()

@@ -11,7 +11,7 @@ import (
 func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int, reason error) ackVerdict {
 	r := q.Kinds[m.Kind]
 	if r != nil {
-		if err := r.GiveUp(ctx, m.ForHandler(), reason); err != nil {
+		if err := r.CallDeadLetterHook(ctx, m.ForHandler(), reason); err != nil {
 			return q.ackIfStored(m, err, deadLetterRetryDelay)
 		}
 	}
@@ -22,7 +22,7 @@ func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int,
 		q.Log.Warn("a message is a dead letter", "kind", m.Kind, "id", m.ID,
 			"key", m.Header.Get(store.HeaderKey), "attempts", attempts, "reason", reason)
 		if r != nil {
-			r.Bury()
+			r.CountDeadLetter()
 		}
 	}
 	return verdict

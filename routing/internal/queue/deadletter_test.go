@@ -41,7 +41,7 @@ func letters(t testing.TB, q *queue.Queue, n int) (all []deadletters.Letter) {
 func TestDeadLetter(t *testing.T) {
 	url := natstest.Start(t).URL()
 	attempts := make(chan int, 10)
-	q := join(t, url, "n", handler.Kind{Retries: 1, MinPause: time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
+	q := join(t, url, "n", handler.Kind{Retries: 1, MinBackoff: time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
 		attempts <- m.Attempt
 		panic("no\nluck")
 	})})
@@ -123,7 +123,7 @@ func TestDeadLetterOfTheLargestMessage(t *testing.T) {
 	url := natstest.Start(t).URL()
 	runs := make(chan *handler.Message, 10)
 	var count atomic.Int32
-	q := join(t, url, "n", handler.Kind{Retries: 1, MinPause: time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
+	q := join(t, url, "n", handler.Kind{Retries: 1, MinBackoff: time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
 		runs <- m
 		if count.Add(1)%3 != 0 { // the first run and its retry
 			return errNo

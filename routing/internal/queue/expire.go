@@ -16,7 +16,7 @@ func (q *Queue) Expire(ctx context.Context, kind string) error {
 	work := q.workConsumer(kind)
 	var oldest streams.Message
 	var ok bool // false if the work queue is empty
-	err := streams.Patiently(ctx, func(ctx context.Context) (err error) {
+	err := streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
 		if err = work.purgeAcked(ctx, true); err == nil {
 			oldest, ok, err = streams.Get(ctx, q.NC, work.stream,
 				streams.Query{Seq: 1, NextBySubj: work.config.FilterSubjects[0]})
@@ -45,7 +45,7 @@ func (c *consumer) drainOrphaned(
 	ctx context.Context, slots int, process func(context.Context, *message) ackVerdict,
 ) error {
 	c.config.InactiveThreshold = anonymousConsumerTTL // A consumer that is created here must not linger.
-	err := streams.Patiently(ctx, func(ctx context.Context) error {
+	err := streams.RetryTransient(ctx, func(ctx context.Context) error {
 		if err := c.createIfMissing(ctx); err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (c *consumer) drainOrphaned(
 	p.stop()
 	defer time.AfterFunc(handlerExitTimeout, cancelWork).Stop()
 	<-p.done
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), streams.RequestTimeout)
 	defer cancel()
 	_ = c.confirmAck(ctx, p.unconfirmedAck)
 	return c.purgeAcked(ctx, true)

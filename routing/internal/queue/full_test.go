@@ -26,7 +26,7 @@ func TestFullLater(t *testing.T) {
 	url := natstest.Start(t).URL()
 	var ran runs
 	k := ran.kind()
-	k.Retries, k.MinPause, k.MaxPause = 11, time.Millisecond, 10*time.Millisecond
+	k.Retries, k.MinBackoff, k.MaxBackoff = 11, time.Millisecond, 10*time.Millisecond
 	count := k.Handle
 	k.Handle = func(ctx context.Context, m *handler.Message) (handler.Answer, error) {
 		if m.ID == "bad" || m.ID == "retried" && m.Attempt < 12 {

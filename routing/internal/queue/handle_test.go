@@ -22,7 +22,7 @@ func TestWhatAHandlerSees(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
 	seen := make(chan handler.Message, 2)
-	join(t, url, "a", handler.Kind{MinPause: time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
+	join(t, url, "a", handler.Kind{MinBackoff: time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
 		if seen <- *m; m.Attempt == 1 {
 			return errNo
 		}
@@ -135,7 +135,7 @@ func TestNodesDisagreeAboutTheLimitOfAKind(t *testing.T) {
 		var log strings.Builder
 		var ran runs
 		k := ran.kind()
-		k.Shared = limit
+		k.ClusterLimit = limit
 		if err := start(t, url, config{Node: id, Log: slog.New(slog.NewTextHandler(&log, nil))}, k).Close(); err != nil {
 			t.Error(err)
 		}

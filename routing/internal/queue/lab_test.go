@@ -69,7 +69,7 @@ func open(t testing.TB, url string, c config) *queue.Queue {
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := queue.New(s, queue.Config{Kinds: c.Kinds, Mail: c.Mail, Anonymous: c.Anonymous, Meant: c.Meant})
+	q := queue.New(s, queue.Config{Kinds: c.Kinds, Mail: c.Mail, Anonymous: c.Anonymous, MatchesBroadcast: c.Meant})
 	t.Cleanup(func() { _ = q.Close() })
 	return q
 }
@@ -157,7 +157,7 @@ func playNode(url, id, work string) {
 	}()
 	took := must(time.ParseDuration(work))
 	nc := must(nats.Connect(url, nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond), nats.ReconnectBufSize(-1), nats.RetryOnFailedConnect(true)))
-	k := handler.New(handler.Kind{Name: "k", Concurrency: 32, Retries: 1, MinPause: 200 * time.Millisecond, Handle: handle(func(ctx context.Context, m *handler.Message) error {
+	k := handler.New(handler.Kind{Name: "k", Concurrency: 32, Retries: 1, MinBackoff: 200 * time.Millisecond, Handle: handle(func(ctx context.Context, m *handler.Message) error {
 		fmt.Println("run", m.ID)
 		switch {
 		case strings.Contains(m.ID, "poison"):

@@ -206,10 +206,10 @@ func TestPrepare(t *testing.T) {
 	if err := next.Check(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if known, err := next.Known(t.Context(), "k"); err != nil || !known {
+	if known, err := next.HasWorkConsumer(t.Context(), "k"); err != nil || !known {
 		t.Errorf("%v, %v", known, err)
 	}
-	if known, err := next.Known(t.Context(), "other"); err != nil || known {
+	if known, err := next.HasWorkConsumer(t.Context(), "other"); err != nil || known {
 		t.Errorf("%v, %v", known, err)
 	}
 }

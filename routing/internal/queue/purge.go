@@ -54,7 +54,7 @@ func (c *consumer) confirmAck(ctx context.Context, acked string) error {
 	if acked == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	_, err := c.q.NC.RequestWithContext(ctx, acked, []byte(ack))
 	return err
@@ -69,7 +69,7 @@ var errNoFreeSlot = errors.New("no handler slot is free")
 // deadline. That queue is empty while a pull request is pending. Without one, purgeAcked returns errNoFreeSlot or, if
 // force is set, purges anyway and requests a release.
 func (c *consumer) purgeAcked(ctx context.Context, force bool) error {
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	i, err := c.fetchInfo(ctx)
 	switch {

@@ -29,10 +29,10 @@ type Config struct {
 	// one that performs the duties they have in common. The more nodes there are, the less often each one purges. If
 	// Share is nil, the node is alone.
 	Share func(kind string) (nodes int, mine bool)
-	// Meant reports whether this node matches the selector of a broadcast. If Meant is nil, it always does.
-	Meant func(h nats.Header) bool
-	// TookOver, if not nil, is called when a redelivered work-queue message starts on this node.
-	TookOver func()
+	// MatchesBroadcast reports whether this node matches the selector of a broadcast. If Meant is nil, it always does.
+	MatchesBroadcast func(h nats.Header) bool
+	// OnFailover, if not nil, is called when a redelivered work-queue message starts on this node.
+	OnFailover func()
 }
 
 // Queue delivers durable messages to the handlers of one node.
@@ -59,11 +59,11 @@ func New(s *store.Store, c Config) *Queue {
 	if c.Share == nil {
 		c.Share = func(string) (int, bool) { return 1, true }
 	}
-	if c.Meant == nil {
-		c.Meant = func(nats.Header) bool { return true }
+	if c.MatchesBroadcast == nil {
+		c.MatchesBroadcast = func(nats.Header) bool { return true }
 	}
-	if c.TookOver == nil {
-		c.TookOver = func() {}
+	if c.OnFailover == nil {
+		c.OnFailover = func() {}
 	}
 	q := &Queue{Store: s, Config: c, hub: natsconn.NewHub(s.NC)}
 	q.ctx, q.cancel = context.WithCancel(context.Background())
@@ -88,7 +88,7 @@ func (q *Queue) allConsumers() []*consumer {
 // Prepare creates the node's consumers, so that messages sent to the node are retained until Start. It is idempotent.
 func (q *Queue) Prepare(ctx context.Context) error {
 	return forEachConcurrently(q.allConsumers(), func(c *consumer) error {
-		return streams.Patiently(ctx, c.createAtJoin)
+		return streams.RetryTransient(ctx, c.createAtJoin)
 	})
 }
 

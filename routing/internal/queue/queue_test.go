@@ -131,7 +131,7 @@ func TestRetries(t *testing.T) {
 	url := natstest.Start(t).URL()
 	var ran runs
 	var attempts atomic.Int64
-	q := join(t, url, "a", handler.Kind{Retries: 2, MinPause: 100 * time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
+	q := join(t, url, "a", handler.Kind{Retries: 2, MinBackoff: 100 * time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
 		ran.add(m.ID)
 		switch {
 		case m.ID == "panic":

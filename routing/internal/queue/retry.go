@@ -36,9 +36,9 @@ func (q *Queue) scheduleRetry(m *message, err error, delay time.Duration, copied
 // kind long after that.
 func (q *Queue) retryInPlace(m *message, delay time.Duration) {
 	due := time.Now().Add(delay)
-	for time.Until(due) > minBlockedDelay+streams.AnswerWait &&
+	for time.Until(due) > minBlockedDelay+streams.RequestTimeout &&
 		streams.Wait(m.puller.leaveCtx, jittered(minBlockedDelay)) {
-		ctx, cancel := context.WithTimeout(q.ctx, streams.AnswerWait)
+		ctx, cancel := context.WithTimeout(q.ctx, streams.RequestTimeout)
 		err := q.storeRetry(ctx, m, time.Until(due), m.Failures+1)
 		cancel()
 		if err == nil || errors.Is(err, outcome.ErrDuplicate) {

@@ -73,7 +73,7 @@ func (l *scheduleLab) openStore() *store.Store {
 
 // startNode starts a node whose handler fails the first attempt of the message "retry".
 func (l *scheduleLab) startNode() *queue.Queue {
-	k := handler.New(handler.Kind{Name: "k", MinPause: 5 * time.Second, Handle: handle(func(_ context.Context, m *handler.Message) error {
+	k := handler.New(handler.Kind{Name: "k", MinBackoff: 5 * time.Second, Handle: handle(func(_ context.Context, m *handler.Message) error {
 		if m.ID == "retry" && m.Attempt == 1 {
 			return errNo
 		}
@@ -383,7 +383,7 @@ func TestLargeDelayedBatchEvictsNothing(t *testing.T) {
 func TestRetriesDoNotCountAsCrashesWhileNATSIsOutOfStorage(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		attempts := 0
-		k := handler.New(handler.Kind{Name: "k", Retries: 20, MaxPause: time.Second, Handle: handle(func(_ context.Context, m *handler.Message) error {
+		k := handler.New(handler.Kind{Name: "k", Retries: 20, MaxBackoff: time.Second, Handle: handle(func(_ context.Context, m *handler.Message) error {
 			time.Sleep(100 * time.Millisecond) // The storage runs out during the first attempt.
 			l.mu.Lock()
 			defer l.mu.Unlock()

@@ -47,7 +47,7 @@ func (v *view) change(f func()) {
 	f()
 	before := v.now
 	v.now = before.Next(slices.Collect(maps.Values(v.all)), !v.stale)
-	close(before.Over)
+	close(before.Superseded)
 }
 
 func (v *view) set(m members.Member) { v.change(func() { v.all[m.ID] = m }) }

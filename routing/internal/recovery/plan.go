@@ -62,7 +62,7 @@ func planTasks(v *members.View, stored store.Contents) map[task]bool {
 		}
 	}
 	for kind := range stored.Work {
-		if !v.Known(kind) {
+		if !v.KnowsKind(kind) {
 			out[task{kind: kind, expired: true}] = true
 		}
 	}
@@ -71,7 +71,7 @@ func planTasks(v *members.View, stored store.Contents) map[task]bool {
 
 // pickReleaser returns the ID of the eligible node that releases a kind, or "" if there is none.
 func pickReleaser(v *members.View, kind string, eligible func(*members.Member) bool) string {
-	return members.Turn(kind, func(yield func(*members.Member) bool) {
+	return members.Owner(kind, func(yield func(*members.Member) bool) {
 		for m := range v.Workers(kind) {
 			if eligible(m) && !yield(m) {
 				return

@@ -65,7 +65,7 @@ func (r *Recovery) releaseLostWork(ctx context.Context) {
 		}
 		before = now
 		select {
-		case <-now.Over:
+		case <-now.Superseded:
 		case <-ctx.Done():
 			return
 		}
@@ -85,7 +85,7 @@ func (r *Recovery) superviseTasks(ctx context.Context) {
 		now := r.view()
 		due, before = due || anyMemberEnded(before, now), now
 		var wanted map[task]bool
-		if now.Fresh && members.Turn("", now.Workers("")) == r.self {
+		if now.Fresh && members.Owner("", now.Workers("")) == r.self {
 			if due {
 				scanTicker.Reset(scanTimeout)
 				if contents, ok := r.scanStreams(ctx, scanTimeout); ok {
@@ -113,7 +113,7 @@ func (r *Recovery) superviseTasks(ctx context.Context) {
 			}
 		}
 		select {
-		case <-now.Over:
+		case <-now.Superseded:
 		case <-scanTicker.C:
 			due = true
 		case <-ctx.Done():

@@ -23,7 +23,7 @@ func (s *Server) enqueueCast(m *nats.Msg, k *kind) {
 		go s.serveLoop(func() (*nats.Msg, *kind) {
 			select {
 			case m := <-k.casts:
-				if k.Enter(s.ctx, handler.Call) == nil {
+				if k.AcquireSlot(s.ctx, handler.Call) == nil {
 					k.waiting.Add(-1)
 					k.running.Add(1)
 					return m, k

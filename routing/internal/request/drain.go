@@ -69,7 +69,7 @@ func (s *Server) isIdle() bool { return len(s.busyKinds()) == 0 }
 // their results.
 func (s *Server) busyKinds() (kinds []string) {
 	for name, k := range s.kinds {
-		if k.running.Load() > 0 || k.Runs(handler.Keyed) > 0 {
+		if k.running.Load() > 0 || k.SlotsInUse(handler.Keyed) > 0 {
 			kinds = append(kinds, name)
 		}
 	}

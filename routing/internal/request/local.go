@@ -19,17 +19,17 @@ import (
 func (c *Caller) callLocal(
 	ctx context.Context, to Node, r Request, deadline time.Time,
 ) (answer handler.Answer, ran bool, err error) {
-	s := c.Here
+	s := c.Local
 	if s == nil || ctx.Err() != nil || s.token.Load() != to.Token || int64(len(r.Data)) > s.nc.MaxPayload() {
 		return answer, false, nil
 	}
 	k := s.kinds[r.Kind]
-	if k == nil || !k.TryEnter(handler.Call) {
+	if k == nil || !k.TryAcquireSlot(handler.Call) {
 		return answer, false, nil
 	}
 	// Count the handler before checking for shutdown, or Drain and Close could miss it.
 	if k.running.Add(1); s.leaving.Load() || s.ctx.Err() != nil {
-		k.Leave(handler.Call)
+		k.ReleaseSlot(handler.Call)
 		k.running.Add(-1)
 		return answer, false, nil
 	}

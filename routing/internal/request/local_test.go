@@ -46,7 +46,7 @@ func TestCallHereIsLikeAnyOther(t *testing.T) {
 	call := func(here *Server, r Request) string {
 		caller := must(NewCaller(nc, cluster, self.ID, viewOf(self).State, nil))
 		defer caller.Close()
-		caller.Here = here
+		caller.Local = here
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		data, header := string(r.Data), maps.Clone(r.Header)
@@ -83,7 +83,7 @@ func TestCallHereWhileNATSIsAway(t *testing.T) {
 	caller := must(NewCaller(nc, cluster, self.ID, viewOf(self).State, nil))
 	defer caller.Close()
 	var ran runs
-	caller.Here = serve(t, nc, self, 1, func(id string) error { ran.add(id); return nil })
+	caller.Local = serve(t, nc, self, 1, func(id string) error { ran.add(id); return nil })
 	srv.Kill()
 	if answer, err := caller.Call(t.Context(), to(self), Request{Kind: "k"}); err != nil || string(answer.Data) != self.ID {
 		t.Errorf("%q, %v", answer.Data, err)
@@ -91,7 +91,7 @@ func TestCallHereWhileNATSIsAway(t *testing.T) {
 	if _, err := caller.Call(t.Context(), to(Node{"a", "another incarnation"}), Request{Kind: "k"}); err == nil {
 		t.Error("it took a call for another process")
 	}
-	caller.Here.Close()
+	caller.Local.Close()
 	if _, err := call(t, caller, to(self), "after its end", false); err == nil || ran.of("after its end") > 0 {
 		t.Errorf("a handler has run after the end of the node: %v", err)
 	}

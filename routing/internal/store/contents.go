@@ -37,9 +37,9 @@ func (s *Store) Contents(ctx context.Context) (Contents, error) {
 	return out, nil
 }
 
-// Known reports whether some node has handled the kind, which is the case if the kind's work-queue consumer exists.
-func (s *Store) Known(ctx context.Context, kind string) (bool, error) {
-	err := streams.Patiently(ctx, func(ctx context.Context) error {
+// HasWorkConsumer reports whether some node has handled the kind, which is the case if the kind's work-queue consumer exists.
+func (s *Store) HasWorkConsumer(ctx context.Context, kind string) (bool, error) {
+	err := streams.RetryTransient(ctx, func(ctx context.Context) error {
 		_, err := streams.Consumer(ctx, s.JS, s.Stream(Work), s.Naming.WorkConsumer(kind))
 		if errors.Is(err, jetstream.ErrConsumerNotFound) && s.Naming == wire.ClassicNaming && len(s.Kinds) == 0 {
 			// A pure sender may have started before the first handler chose the scheme.

@@ -50,13 +50,13 @@ type laterInfo struct {
 // inspectLater returns the state of LATER. nats.go would download the name of every schedule to count them, so this
 // asks for a page of names beyond the last one.
 func (s *Store) inspectLater(ctx context.Context) (*laterInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	subject := "$JS.API.STREAM.INFO." + s.Stream(Later)
 	request := fmt.Appendf(nil, `{"subjects_filter":%q,"offset":%d}`, s.names.ScheduleSubject("*"), math.MaxInt32)
 	reply, err := s.NC.RequestWithContext(ctx, subject, request)
 	if err != nil {
-		return nil, streams.Unanswered(s.NC, err, subject)
+		return nil, streams.ExplainTimeout(s.NC, err, subject)
 	}
 	var info laterInfo
 	if err := json.Unmarshal(reply.Data, &info); err != nil {
@@ -141,7 +141,7 @@ func (s *Store) allowExpiry(ctx context.Context, info *laterInfo) error {
 		return errNoProvision
 	}
 	// Half of AnswerWait leaves the caller time to store the schedule if this node may not update the stream.
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait/2)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout/2)
 	defer cancel()
 	config := info.Config
 	config.AllowMsgTTL = true

@@ -52,7 +52,7 @@ func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 		m.Header[wire.HeaderSkip] = []string{c.Name}
 	}
 	var info *laterInfo
-	err := streams.Patiently(ctx, func(ctx context.Context) (err error) {
+	err := streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
 		info, err = s.putSchedule(ctx, c, m)
 		return err
 	})
@@ -176,7 +176,7 @@ func sameSchedule(old streams.Message, m *nats.Msg) bool {
 
 // Schedules returns all schedules, sorted by name.
 func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
-	err = streams.Patiently(ctx, func(ctx context.Context) error {
+	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
 		all = nil
 		i, err := streams.Info(ctx, s.JS, s.Stream(Later), s.names.ScheduleSubject("*"))
 		if err != nil {
@@ -208,7 +208,7 @@ func (s *Store) RemoveSchedule(ctx context.Context, name string) error {
 	if err := s.purgeScheduled(ctx, s.names.ScheduleSubject(name), outcome.ErrNoSchedule); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	_, _ = s.Purge(ctx, Later, s.names.ScheduleRecordSubject(name, "*"), 0) // Leftover records are harmless.
 	return nil

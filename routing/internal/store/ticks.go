@@ -39,7 +39,7 @@ func (s *Store) RecordTick(ctx context.Context, e *Entry) {
 	if next.Before(time.Now()) {
 		return // A backlog is forwarded concurrently, and only its newest tick may set the record.
 	}
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	subject := e.Header.Get(wire.HeaderScheduler)
 	if name := s.scheduleName(subject); name != subject {
@@ -110,7 +110,7 @@ func (w *Watchdog) restartSchedules(ctx context.Context, info *laterInfo, horizo
 	for _, name := range overdue {
 		err := w.restartSchedule(ctx, name, horizon)
 		errs = errors.Join(errs, err)
-		if err != nil && (IsOutOfStorage(err) || !streams.Final(err)) {
+		if err != nil && (IsOutOfStorage(err) || !streams.IsPermanent(err)) {
 			break
 		}
 	}
@@ -119,7 +119,7 @@ func (w *Watchdog) restartSchedules(ctx context.Context, info *laterInfo, horizo
 
 // allForwarded reports whether all due messages up to a sequence have been acknowledged.
 func (s *Store) allForwarded(ctx context.Context, seq uint64) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	consumer, err := streams.Consumer(ctx, s.JS, s.Stream(Later), wire.DueConsumer)
 	if err != nil {
@@ -184,7 +184,7 @@ func (w *Watchdog) skipOldTicks(name string, schedule *watchedSchedule) {
 
 // sendTick stores the tick of a schedule at its destination, exactly as if the server had fired it at the time due.
 func (s *Store) sendTick(ctx context.Context, schedule streams.Message, due, next time.Time) error {
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	header := replacementFor(schedule).Header
 	header[wire.HeaderScheduler] = []string{schedule.Subject}

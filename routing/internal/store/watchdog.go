@@ -127,7 +127,7 @@ func (w *Watchdog) restartDelayed(ctx context.Context, horizon time.Time) (err e
 			switch err := w.s.replace(ctx, replacementFor(next)); {
 			case err == nil:
 				restarted++
-			case IsOutOfStorage(err) || !streams.Final(err):
+			case IsOutOfStorage(err) || !streams.IsPermanent(err):
 				return err
 			default: // One message that can never be stored again must not block the others.
 				w.s.Log.Error("cannot restart an overdue delayed message", "subject", next.Subject, "err", err)
@@ -191,9 +191,9 @@ func replacementFor(m streams.Message) *nats.Msg {
 
 // replace publishes a result of replacementFor. It is not an error if the original is gone.
 func (s *Store) replace(ctx context.Context, m *nats.Msg) error {
-	ctx, cancel := context.WithTimeout(ctx, streams.AnswerWait)
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
-	if _, err := s.publishOnce(ctx, m); !streams.Changed(err) {
+	if _, err := s.publishOnce(ctx, m); !streams.IsRevisionConflict(err) {
 		return err
 	}
 	return nil
