@@ -6,6 +6,7 @@ import (
 
 	"github.com/catga/catga-go/internal/meter"
 	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // Overview is a snapshot of the workload of the whole cluster, as returned by [Node.Overview].
@@ -126,8 +127,8 @@ func (n *Node) pauseOn(ctx context.Context, op, kind string, ids []string) error
 			}
 		}
 	}
-	err := fmt.Errorf("%w for %s", ErrNoHandler, kind)
-	if len(ids) > 0 {
+	err := fmt.Errorf("%w for %.200s", ErrNoHandler, kind)
+	if len(ids) > 0 && wire.CheckKind(kind) == nil {
 		err = overview.Pause(ctx, n.router, kind, op == "resume", ids)
 	}
 	if err != nil {

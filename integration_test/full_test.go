@@ -27,7 +27,7 @@ func TestBroadcastsForAForgottenNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	sees(t, n, "the other node", online("forgotten"))
-	<-time.After(3 * time.Second) // until then, others could think that it is about to join
+	time.Sleep(3 * time.Second) // until then, others could think that it is about to join
 	crash()
 	sees(t, n, "that it is forgotten", func(v cluster.View) bool { _, ok := v.Member("forgotten"); return !ok })
 	for i := range 20 {

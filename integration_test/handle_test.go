@@ -175,7 +175,7 @@ func killProcesses(t *testing.T, to func(i int) cluster.Target) {
 	if deaths < 2 {
 		t.Errorf("it became a dead letter after %d crashes", deaths)
 	}
-	<-time.After(2 * time.Second) // now the others have run, or are dead letters
+	time.Sleep(2 * time.Second) // now the others have run, or are dead letters
 	if letters := list(t, sender, "test.poison"); len(letters) > 50 {
 		t.Errorf("%d messages are dead letters", len(letters))
 	}
@@ -304,7 +304,7 @@ func TestMessageWhileAllNodesPause(t *testing.T) {
 	if err := all[0].Send(bounded(t), cluster.Any(), note{"x"}); err != nil {
 		t.Fatal(err)
 	}
-	<-time.After(300 * time.Millisecond) // each of them has had it
+	time.Sleep(300 * time.Millisecond) // each of them has had it
 	for _, n := range all {
 		if err := n.Resume("test.note"); err != nil {
 			t.Fatal(err)

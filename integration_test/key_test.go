@@ -284,7 +284,7 @@ func TestHandoversHarmNoMessage(t *testing.T) {
 		defer l.mu.Unlock()
 		return l.tries["later"] == 1
 	})
-	<-time.After(time.Second) // until the pause is written down. If a node takes over before, the attempt does not count
+	time.Sleep(time.Second) // until the pause is written down. If a node takes over before, the attempt does not count
 	kv, err := w.jetstream(t).KeyValue(bounded(t), "catga-locks_"+w.cluster)
 	if err != nil {
 		t.Fatal(err)
@@ -300,7 +300,7 @@ func TestHandoversHarmNoMessage(t *testing.T) {
 			}
 			return len(held) == 8
 		})
-		<-time.After(60 * time.Millisecond) // it writes its progress within 50 ms
+		time.Sleep(60 * time.Millisecond) // it writes its progress within 50 ms
 		for key, revision := range held {
 			_ = kv.Delete(bounded(t), key, jetstream.LastRevision(revision)) // it fails if the lock has moved by itself
 		}
@@ -463,7 +463,7 @@ func TestDeadLetterOfANodeThatLeaves(t *testing.T) {
 	left := make(chan error, 1)
 	go func() { left <- n.Leave(bounded(t)) }()
 	natstest.Eventually(t, "it leaves", func() bool { return errors.Is(n.Check(t.Context()), cluster.ErrLeaving) })
-	<-time.After(200 * time.Millisecond) // everything else of the node has ended
+	time.Sleep(200 * time.Millisecond) // everything else of the node has ended
 	close(release)
 	if err := receive(t, left, "the end"); err != nil {
 		t.Error(err)

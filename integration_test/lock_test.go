@@ -89,7 +89,7 @@ func TestLockWithoutAConnection(t *testing.T) {
 	<-began
 	proxy.Drop()
 	natstest.Eventually(t, "the connection is back", nc.IsConnected)
-	<-time.After(500 * time.Millisecond)
+	time.Sleep(500 * time.Millisecond) // The lock must still be held afterwards.
 	if ended.Load() != 0 {
 		t.Fatal("it has lost the lock")
 	}

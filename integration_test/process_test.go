@@ -87,7 +87,7 @@ var handlers = map[string]func(n *cluster.Node, say func(said)){
 			if !m.Body.Harmless {
 				say(said{Event: "begun", Kind: "test.poison", Attempt: m.Attempt})
 			}
-			<-time.After(20 * time.Millisecond)
+			time.Sleep(20 * time.Millisecond) // This stands in for work.
 			if m.Body.Harmless {
 				return nil
 			}

@@ -145,7 +145,7 @@ func TestSelectedMessageWaitsForAMatch(t *testing.T) {
 	receive(t, begun, "the handler begins")
 	crash()
 	sees(t, n, "the crash", func(v cluster.View) bool { return len(v.Members) == 1 })
-	<-time.After(2 * time.Second) // the message has nowhere to go
+	time.Sleep(2 * time.Second) // the message has nowhere to go
 	noDeadLetters(t, n)
 	joined(t, w.nodeOver(t, w.dial(t), cluster.Config{Node: "next", Metadata: metadata("zone", "a")}, notes(got)))
 	if got := collect(t, got, 1); got[0] != "next patient" {
@@ -182,7 +182,7 @@ func TestRestartsWhileMessagesWait(t *testing.T) {
 			t.Fatal(err)
 		}
 		n = w.join(t, "n", register)
-		<-time.After(100 * time.Millisecond) // it takes some messages
+		time.Sleep(100 * time.Millisecond) // it takes some messages
 	}
 	close(run)
 	natstest.Eventually(t, "all have run", func() bool { return ran.Load() >= messages })

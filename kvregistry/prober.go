@@ -82,7 +82,7 @@ func (p *prober) Listen(ctx context.Context, token string) error {
 func (p *prober) answersOwnProbe(ctx context.Context, token string) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.lag.extend(probeTimeout+probeTimeout/4))
 	defer cancel()
-	answer, _ := p.probePatiently(ctx, token, func(detector.Answer) {})
+	answer, _ := p.probeWithGrace(ctx, token, func(detector.Answer) {})
 	return answer == detector.Alive
 }
 
@@ -136,7 +136,7 @@ func (p *prober) probe(ctx context.Context, token string) detector.Answer {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var missed detector.Answer
-	answer, timedOut := p.probePatiently(ctx, token, func(answer detector.Answer) {
+	answer, timedOut := p.probeWithGrace(ctx, token, func(answer detector.Answer) {
 		missed = answer
 		cancel()
 	})
@@ -146,10 +146,10 @@ func (p *prober) probe(ctx context.Context, token string) detector.Answer {
 	return answer
 }
 
-// probePatiently sends a probe and waits up to lateReplyLimit for the reply. If there is none after probeTimeout, it
+// probeWithGrace sends a probe and waits up to lateReplyLimit for the reply. If there is none after probeTimeout, it
 // calls onTimeout. The fault may lie with this node or its NATS server, so the node first probes itself, and the member
 // counts as silent only if that reply arrives first.
-func (p *prober) probePatiently(
+func (p *prober) probeWithGrace(
 	ctx context.Context, token string, onTimeout func(detector.Answer),
 ) (answer detector.Answer, timedOut bool) {
 	ctx, cancel := context.WithTimeout(ctx, p.lag.extend(lateReplyLimit))
@@ -202,7 +202,7 @@ func (p *prober) IsAlive(ctx context.Context, token string) (bool, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var last detector.Answer
-	first, timedOut := p.probePatiently(ctx, token, func(missed detector.Answer) {
+	first, timedOut := p.probeWithGrace(ctx, token, func(missed detector.Answer) {
 		defer cancel()
 		if last = missed; last == detector.Silent {
 			p.log.Info("an unresponsive process has this node's ID; waiting to confirm that it is hung")

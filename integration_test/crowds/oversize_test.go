@@ -66,6 +66,7 @@ func TestOversizedInputIsRefusedCheaply(t *testing.T) {
 			"lock":            func() error { return n.Lock(ctx, huge, nil) },
 			"holder":          func() error { return errorOf(n.Holder(ctx, huge)) },
 			"paused kind":     func() error { return n.Pause(huge) },
+			"remote pause":    func() error { return n.PauseOn(ctx, huge, n.ID()) },
 			"paused nodes":    func() error { return n.PauseOn(ctx, "note", ids...) },
 			"schedule name":   func() error { return n.Schedule(ctx, huge, "@daily", note{}) },
 			"cron spec":       func() error { return n.Schedule(ctx, "a", huge, note{}) },

@@ -82,7 +82,7 @@ func (r *relay) pass(to io.WriteCloser, from io.ReadCloser, toServer bool) {
 			return
 		}
 		data = append(data, buf[:n]...)
-		<-time.After(r.delay)
+		time.Sleep(r.delay) // The relay simulates a slow link.
 		whole := bytes.LastIndexByte(data, '\n') + 1
 		out := data[:whole]
 		if r.rewrite != nil {

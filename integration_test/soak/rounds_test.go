@@ -177,7 +177,7 @@ func (c *crowd) round(t *testing.T, round int, begin func(), lasts time.Duration
 		c.sees(ctx, t, n, all)
 	}
 	begin()
-	<-time.After(time.Second)
+	time.Sleep(time.Second) // The fault lasts for a fixed time.
 	p := victim.proc
 	p.kill()
 	<-p.done
@@ -197,7 +197,7 @@ func (c *crowd) round(t *testing.T, round int, begin func(), lasts time.Duration
 			last = max(last, time.Since(crashed))
 		})
 	}
-	<-time.After(lasts - time.Second)
+	time.Sleep(lasts - time.Second) // The fault lasts for a fixed time.
 	end()
 	wg.Wait()
 	for _, n := range c.nodes {

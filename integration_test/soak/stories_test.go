@@ -263,7 +263,7 @@ func TestNodesTellHowLongTheyHadNoConnection(t *testing.T) {
 	dropped := time.Now()
 	n.proxies[0].Drop()
 	// An attempt to connect ends after two seconds: the second one is under way.
-	<-time.After(2500 * time.Millisecond)
+	time.Sleep(2500 * time.Millisecond) // The outage lasts for a fixed time.
 	resumed := time.Now()
 	server.Resume()
 	var told period

@@ -12,10 +12,10 @@ import (
 // replyTimeout is how long to wait for the reply that proves a subscription works.
 const replyTimeout = time.Second
 
-// CheckSubscriptionCapacity returns nats.ErrMaxSubscriptionsExceeded if the server would refuse n more subscriptions on nc. The server
-// reports that limit only as an asynchronous error, which names no subscription and stays in LastError until the next
-// one. Room therefore creates the subscriptions and, if it sees that error, tests whether the last one works. It
-// returns nil if the connection is lost.
+// CheckSubscriptionCapacity returns nats.ErrMaxSubscriptionsExceeded if the server would refuse n more subscriptions on
+// nc. The server reports that limit only as an asynchronous error, which names no subscription and stays in LastError
+// until the next one. CheckSubscriptionCapacity therefore creates the subscriptions and, if it sees that error, tests
+// whether the last one works. It returns nil if the connection is lost.
 func CheckSubscriptionCapacity(ctx context.Context, nc *nats.Conn, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, defaultConnectTimeout)
 	defer cancel()

@@ -200,7 +200,7 @@ func TestConnectToAServerFarAway(t *testing.T) {
 	s := listen(t, server.Options{})
 	target := strings.TrimPrefix(s.ClientURL(), "nats://")
 	url := stranger(t, func(c net.Conn) {
-		<-time.After(dialTimeout + 100*time.Millisecond)
+		time.Sleep(dialTimeout + 100*time.Millisecond) // The server is slower than the first timeout.
 		up, err := net.Dial("tcp", target)
 		if err != nil {
 			return

@@ -23,7 +23,7 @@ func put(t *testing.T, js jetstream.JetStream) (err error) {
 		if err == nil {
 			return nil
 		}
-		<-time.After(50 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond) // Back off before the next attempt.
 	}
 	return err
 }

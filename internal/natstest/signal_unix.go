@@ -22,7 +22,7 @@ func Resume(p *os.Process) error { return p.Signal(syscall.SIGCONT) }
 func (s *Server) Pause() {
 	s.signal(syscall.SIGSTOP)
 	for end := time.Now().Add(time.Second); s.running() && time.Now().Before(end); {
-		<-time.After(time.Millisecond)
+		time.Sleep(time.Millisecond) // The signal takes effect asynchronously.
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 var errUnconfirmed = errors.New("the replicas of the bucket have not confirmed the value that was read")
 
 // ConfirmRevision verifies that a subject of a KV bucket is still at revision, where 0 means that it has no message. If
-// it is not, [Changed] reports true for the error. ConfirmRevision makes a single attempt.
+// it is not, [IsRevisionConflict] reports true for the error. ConfirmRevision makes a single attempt.
 //
 // A leader that is partitioned from its peers keeps answering reads for several seconds, even after they have elected a
 // successor. Only a write proves that the quorum agrees. The write goes to a separate key, so that it neither wakes the

@@ -14,11 +14,12 @@ import (
 // ErrSecondJetStream means that a second JetStream also stores the cluster's messages.
 var ErrSecondJetStream = errors.New("another JetStream behind a leaf node also stores the messages of this cluster, so they would run twice")
 
-// CheckSingleJetStream returns ErrElsewhere if a second JetStream has a stream with the same name and subject. That happens when
-// nodes connect to both sides of a leaf node link and each side runs JetStream: messages reach both sides, but the
-// nodes on each side see only each other.
+// CheckSingleJetStream returns ErrSecondJetStream if a second JetStream has a stream with the same name and subject.
+// That happens when nodes connect to both sides of a leaf node link and each side runs JetStream: messages reach both
+// sides, but the nodes on each side see only each other.
 //
-// If this node's JetStream has the stream, Elsewhere waits up to wait for a second reply. Otherwise it returns sooner.
+// If this node's JetStream has the stream, CheckSingleJetStream waits up to wait for a second reply. Otherwise it
+// returns sooner.
 func CheckSingleJetStream(ctx context.Context, nc *nats.Conn, stream, subject string, wait time.Duration) error {
 	own, err := streamExists(ctx, nc, stream)
 	if err != nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// CheckPermissions returns ErrDenied, listing every given subject that the user of nc may not use. A wildcard subject stands
-// for everything that it matches.
+// CheckPermissions returns ErrDenied, listing every given subject that the user of nc may not use. A wildcard subject
+// stands for everything that it matches.
 //
-// It asks the server for the user's permissions. If the server does not reveal them, Permitted returns nil, and a
+// It asks the server for the user's permissions. If the server does not reveal them, CheckPermissions returns nil, and a
 // missing permission shows only when an operation fails.
 func CheckPermissions(ctx context.Context, nc *nats.Conn, publish, subscribe []string) error {
 	granted, err := readPermissions(ctx, nc)
@@ -113,8 +113,8 @@ func PublishDenied(nc *nats.Conn, subject string) error {
 	return inboxDenied(nc)
 }
 
-// ExplainTimeout explains err if it means that a request on subject got no reply. A bare deadline error would be confusing,
-// because the user did not set that deadline. Other errors are returned unchanged.
+// ExplainTimeout explains err if it means that a request on subject got no reply. A bare deadline error would be
+// confusing, because the user did not set that deadline. Other errors are returned unchanged.
 func ExplainTimeout(nc *nats.Conn, err error, subject string) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):

@@ -3,7 +3,7 @@
 //
 // Where to look:
 //
-//   - Is a failed message retried, and with what backoff? [Runner.Next] in next.go decides, but schedules nothing.
+//   - Is a failed message retried, and with what backoff? [Runner.NextStep] in next.go decides, but schedules nothing.
 //     jitter.go spreads the backoffs.
 //     Package queue schedules the retry in its retry.go; package keys does so for keyed messages in its worker.go.
 //   - How many handlers of a kind run concurrently, and what does Pause stop? slots.go.

@@ -33,7 +33,7 @@ func (r *Runner) JoinWaitLine(s Source) *Turn {
 	return t
 }
 
-// AcquireSlot waits until all earlier messages have passed and then acquires a slot with [Runner.Enter].
+// AcquireSlot waits until all earlier messages have passed and then acquires a slot with [Runner.AcquireSlot].
 func (t *Turn) AcquireSlot(ctx context.Context, r *Runner, s Source) error {
 	defer t.Pass()
 	select {

@@ -16,7 +16,7 @@
 // Where to look:
 //
 //   - Where is a retry scheduled? scheduleRetry in retry.go. Whether to retry, and with what backoff, is decided by
-//     [handler.Runner.Next].
+//     [handler.Runner.NextStep].
 //   - How does a message become a dead letter? deadletter.go.
 //   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
 //     fire it? watchdog.go. What if the destination is full? blocked.go.

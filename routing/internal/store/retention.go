@@ -140,7 +140,7 @@ func (s *Store) allowExpiry(ctx context.Context, info *laterInfo) error {
 	if s.Streams.NoProvision {
 		return errNoProvision
 	}
-	// Half of AnswerWait leaves the caller time to store the schedule if this node may not update the stream.
+	// Half of RequestTimeout leaves the caller time to store the schedule if this node may not update the stream.
 	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout/2)
 	defer cancel()
 	config := info.Config
