@@ -172,7 +172,7 @@ func typeString(expr ast.Expr) string {
 	if !ok {
 		return packageQualifier.ReplaceAllString(types.ExprString(expr), "$1")
 	}
-	signature := "func"
+	signature := []string{"func"}
 	for _, list := range []*ast.FieldList{fn.Params, fn.Results} {
 		if list == nil {
 			continue
@@ -181,9 +181,9 @@ func typeString(expr ast.Expr) string {
 		for _, field := range list.List {
 			each = append(each, slices.Repeat([]string{typeString(field.Type)}, max(len(field.Names), 1))...)
 		}
-		signature += "(" + strings.Join(each, ", ") + ")"
+		signature = append(signature, "("+strings.Join(each, ", ")+")")
 	}
-	return signature
+	return strings.Join(signature, "")
 }
 
 // genericBase returns T for an instantiation T[A], and otherwise expr.

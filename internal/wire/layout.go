@@ -2,6 +2,7 @@ package wire
 
 import (
 	"iter"
+	"slices"
 	"strings"
 )
 
@@ -172,10 +173,8 @@ func (c Cluster) RepublishSubject(s Stream) (destination string, headersOnly boo
 func (c Cluster) StreamOf(subject string) string {
 	family, _ := c.ParseSubject(subject)
 	for _, l := range layout {
-		for _, f := range l.families {
-			if f == family {
-				return c.Stream(l.Stream)
-			}
+		if slices.Contains(l.families, family) {
+			return c.Stream(l.Stream)
 		}
 	}
 	return ""

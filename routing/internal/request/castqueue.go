@@ -5,6 +5,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
@@ -42,7 +43,7 @@ func (s *Server) enqueueCast(m *nats.Msg, k *kind) {
 		k.dropped++
 		if now := time.Now(); now.Sub(k.dropLoggedAt) >= dropLogInterval {
 			s.log.Warn("dropping at-most-once messages because the queue is full: raise Concurrency or send durable messages",
-				"kind", k.Name, "dropped", k.dropped)
+				"kind", k.Name, "dropped", k.dropped, risk.Attr())
 			k.dropLoggedAt = now
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -105,7 +106,7 @@ func (s *Store) cleanUpBroadcasts(ctx context.Context) (ok bool) {
 			joins := c.TimeStamp.Sub(c.Created) < joinGracePeriod
 			if id, _ := wire.ParseNodeConsumer(c.Name); !joins && s.Gone(id) &&
 				s.JS.DeleteConsumer(ctx, c.Stream, c.Name) == nil {
-				s.Log.Warn("broadcast stream is full; dropped the broadcasts retained for an absent node", "node", id)
+				s.Log.Warn("broadcast stream is full; dropped the broadcasts retained for an absent node", "node", id, risk.Attr())
 				deleted = true
 			}
 		}

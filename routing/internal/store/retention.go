@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/cron"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -188,7 +189,7 @@ func (s *Store) reportExpiredTicks(tick *Entry) {
 	retention, err := time.ParseDuration(tick.Header.Get(wire.HeaderTTL))
 	if err == nil && time.Since(tick.Time) >= retention/2 {
 		s.warnAboutRetention("ticks piled up while no node forwarded them; those older than the retention were dropped",
-			"schedule", s.scheduleName(tick.Header.Get(wire.HeaderScheduler)), "retention", retention)
+			"schedule", s.scheduleName(tick.Header.Get(wire.HeaderScheduler)), "retention", retention, risk.Attr())
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/catga/catga-go/internal/cron"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -131,7 +132,7 @@ func (s *Store) hasFired(ctx context.Context, c Schedule, age time.Duration) (bo
 		return false, nil
 	}
 	if age > oneShotMemory {
-		s.Log.Warn("ignoring an @at schedule whose time passed more than 30 days ago", "schedule", c.Name, "spec", c.Spec)
+		s.Log.Warn("ignoring an @at schedule whose time passed more than 30 days ago", "schedule", c.Name, "spec", c.Spec, risk.Attr())
 		return true, nil
 	}
 	subject := s.names.ScheduleRecordSubject(c.Name, wire.OneShotRecord)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/catga/catga-go/internal/cron"
 	"github.com/catga/catga-go/internal/headers"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -58,7 +59,7 @@ func (w *Watchdog) Check(ctx context.Context) error {
 	}
 	if c := info.Config; w.started.IsZero() && (c.MaxAge > 0 || c.MaxMsgs > 0 || c.MaxMsgsPerSubject > 0) {
 		w.s.Log.Warn("the stream of delayed messages has an age or message limit, which drops messages and schedules",
-			"fix", "nats stream edit "+c.Name+" --max-age=0 --max-msgs=-1 --max-msgs-per-subject=-1")
+			"fix", "nats stream edit "+c.Name+" --max-age=0 --max-msgs=-1 --max-msgs-per-subject=-1", risk.Attr())
 	}
 	horizon := w.lastCheck.Add(-firingTime)
 	w.started, w.lastCheck = cmp.Or(w.started, info.TimeStamp), info.TimeStamp
