@@ -1,3 +1,5 @@
+//go:build long
+
 package jobs_test
 
 import (
@@ -21,7 +23,6 @@ const users, workers = 8, 4
 
 // Whatever fails, each job that was started ends, and a step that has returned is not repeated.
 func TestJobsEndAndStepsAreNotRepeated(t *testing.T) {
-	natstest.Slow(t)
 	c := &natstest.Cluster{}
 	if *servers == 1 {
 		c.Servers = append(c.Servers, natstest.Start(t))

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package jobs_test starts, cancels and awaits jobs while their workers and the NATS servers are killed and suspended, at
 // random. Then it compares what users were told with what the workers have done.
 //
