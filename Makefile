@@ -18,8 +18,8 @@ short: ## run the tests that do not depend on real time or chance
 race: ## run all tests of all modules with the race detector
 	for m in $(MODULES); do (cd $$m && go test -race ./...) || exit 1; done
 
-lint: ## run the static checks of the landing gate
-	bash .ci/run 'format|tidy|vet|lint|go fix'
+lint: ## check formatting, go.mod files, vet, lint and go fix
+	bash .ci/run full 'format|tidy|^vet$$|lint|go fix'
 
 fmt: tools ## format all Go files
 	bin/gofumpt -w $(GOFILES)
