@@ -30,9 +30,6 @@ func Marshal(v any, onSkip func(field string)) ([]byte, error) {
 		return nil, outcome.Invalid(
 			fmt.Errorf("the value is nested more than %d levels deep, which cannot be decoded", maxDepth))
 	}
-	if onSkip == nil {
-		onSkip = func(string) {}
-	}
 	if err := checkValue(reflect.ValueOf(v), onSkip); err != nil {
 		return nil, err
 	}
@@ -141,7 +138,8 @@ func checkString(s string) error {
 func checkStruct(v reflect.Value, onSkip func(string)) error {
 	l := layoutOf(v.Type())
 	for _, f := range l.skipped {
-		if !holdsData(v, f) {
+		// Unexported fields may be in concurrent use, so they are read only if the answer matters.
+		if onSkip == nil && len(l.encoded) > 0 || !holdsData(v, f) {
 			continue
 		}
 		if len(l.encoded) == 0 {
@@ -162,13 +160,17 @@ func checkStruct(v reflect.Value, onSkip func(string)) error {
 
 func holdsData(v reflect.Value, f field) bool {
 	elem, err := v.FieldByIndexErr(f.index)
-	return err == nil && !elem.IsZero() && elem.Kind() != reflect.Func && elem.Kind() != reflect.Chan
+	if err != nil || elem.Kind() == reflect.Func || elem.Kind() == reflect.Chan {
+		return false
+	}
+	pkg := elem.Type().PkgPath()
+	return pkg != "sync" && pkg != "sync/atomic" && !elem.IsZero() // Reading these would be a data race.
 }
 
 // reportPromotedMarshaler handles a struct that inherits its marshaler from an embedded field, such as a time.Time.
 // Only that field is encoded, so all other fields are skipped.
 func reportPromotedMarshaler(v reflect.Value, onSkip func(string)) {
-	if v.Kind() != reflect.Struct || v.NumField() < 2 {
+	if onSkip == nil || v.Kind() != reflect.Struct || v.NumField() < 2 {
 		return
 	}
 	encode := func(v reflect.Value) []byte {

@@ -89,6 +89,18 @@ func TestMarshalAcceptsOrdinaryValues(t *testing.T) {
 	}
 }
 
+func TestMarshalIgnoresLocks(t *testing.T) {
+	v := &struct {
+		Name string
+		mu   sync.Mutex
+	}{}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if _, err := Marshal(v, func(field string) { t.Errorf("%s was read", field) }); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestMarshalReportsSkippedFields(t *testing.T) {
 	type mixed struct {
 		Name  string
@@ -188,6 +200,16 @@ func TestMerge(t *testing.T) {
 		},
 		{`{"Items":[{"N":1,"New":1},{"N":2,"New":2}]}`, func(c *cart) { c.Items = c.Items[1:] }, `{"Items":[{"N":2,"New":2}]}`, ""},
 		{`{"Items":[{"N":1,"New":1}]}`, func(c *cart) { c.Items[0].N++ }, `{"Items":[{"N":2}]}`, "Items[].New"},
+		{
+			`{"Items":[{"N":1,"New":1},{"N":1,"New":2}]}`,
+			func(c *cart) { c.Items = c.Items[1:] },
+			`{"Items":[{"N":1}]}`, "Items[].NewItems[].New",
+		},
+		{
+			`{"Items":[{"N":1,"New":1},{"N":2,"New":2}]}`,
+			func(c *cart) { c.Items[0].N++; c.Items[1].N++ },
+			`{"Items":[{"N":2},{"N":3}]}`, "Items[].NewItems[].New",
+		},
 		{`{"Total":{"Euros":2}}`, func(*cart) {}, `{"Total":{"Cents":200}}`, "Total.Euros"},
 	} {
 		var v cart

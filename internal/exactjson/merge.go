@@ -82,6 +82,7 @@ func (m merger) mergeObject(t reflect.Type, path string, stored, before, after [
 }
 
 // mergeArray matches elements by their content, so unmodified elements keep their unknown members wherever they move.
+// Where the match is ambiguous, it drops and reports them rather than attach them to the wrong element.
 func (m merger) mergeArray(t reflect.Type, path string, stored, before, after []byte) []byte {
 	type array = []json.RawMessage
 	s, b, a := parseAs[array](stored), parseAs[array](before), parseAs[array](after)
@@ -89,10 +90,22 @@ func (m merger) mergeArray(t reflect.Type, path string, stored, before, after []
 	for i := range min(len(s), len(b)) {
 		unmatched[string(b[i])] = append(unmatched[string(b[i])], i)
 	}
+	remaining := map[string]int{}
+	for _, elem := range a {
+		remaining[string(elem)]++
+	}
+	ambiguous, editedInPlace := map[string]bool{}, false
+	for content, count := range remaining {
+		same := unmatched[content]
+		editedInPlace = editedInPlace || len(same) == 0 && len(a) == len(b)
+		ambiguous[content] = count < len(same) &&
+			slices.ContainsFunc(same, func(i int) bool { return !bytes.Equal(s[i], s[same[0]]) })
+	}
 	changed, modified := false, false
 	for k, elem := range a {
 		same := unmatched[string(elem)]
-		if len(same) == 0 {
+		// After an edit in place, an element may equal another one's old content by coincidence.
+		if len(same) == 0 || ambiguous[string(elem)] || editedInPlace && same[0] != k {
 			modified = true
 			continue
 		}
