@@ -182,6 +182,9 @@ func (p *poller) run(ctx context.Context) {
 	rereads := rereadsPerPoll
 	for round := 1; streams.Wait(ctx, resultPollInterval); round++ {
 		all := slices.DeleteFunc(p.jobs.Values(), func(w *watchedJob) bool { return w.revision.Load() == 0 })
+		for _, w := range all {
+			w.rereadRound = cmp.Or(w.rereadRound, round) // New jobs join the end of the rotation, or they would starve old ones.
+		}
 		slices.SortFunc(all, func(a, b *watchedJob) int { return cmp.Compare(a.rereadRound, b.rereadRound) })
 		for _, w := range all[:min(len(all), rereads)] {
 			w.rereadRound = round

@@ -31,7 +31,8 @@ func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, e
 			yield(streams.Message{}, err)
 			return
 		}
-		w := watcher{bucket: b, shared: feed, known: map[string]knownEntry{}, behind: true}
+		// The first message comes from the leader, so a store with one key never starts with a stale value.
+		w := watcher{bucket: b, shared: feed, known: map[string]knownEntry{}, behind: true, singles: 1}
 		w.yield = func(m streams.Message) bool { return ctx.Err() == nil && yield(m, nil) }
 		var changed <-chan struct{}
 		for pollAt := (time.Time{}); ctx.Err() == nil; {
