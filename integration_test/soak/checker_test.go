@@ -142,19 +142,19 @@ func (h *history) checkLost(complain complainer) {
 // tick is the precision of the times in a history.
 const tick = 50 * time.Millisecond
 
-// runOf is the process that had an incarnation: the one that says so, or else
-// the latest of that name that had begun by then and could not say it: it died
-// before it said anything, or was killed after it had said an earlier one.
+// runOf returns the process that had an incarnation. A process does not report every incarnation that it registers: it
+// can be killed first, or be cut off until that incarnation is declared dead and then register the next one.
 func (h *history) runOf(l life, at time.Time) *run {
 	var latest *run
 	for _, r := range h.runs {
 		if r.id != l.id || r.begin.After(at) {
 			continue
 		}
-		if slices.Contains(r.lives, l.incarnation) {
+		n := len(r.lives)
+		if n > 0 && r.lives[0] <= l.incarnation && l.incarnation <= r.lives[n-1] {
 			return r
 		}
-		if n := len(r.lives); n == 0 || r.killed && r.lives[n-1] < l.incarnation {
+		if n == 0 || r.killed && r.lives[n-1] < l.incarnation {
 			latest = r
 		}
 	}

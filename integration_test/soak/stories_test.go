@@ -112,6 +112,10 @@ func TestCheckerComplains(t *testing.T) {
 		{"an unknown event", func(h *history) { replace(h, 5, saw(10, "Burnt", "b", 12)) }, `kind "Burnt"`},
 		{"someone who was never there", func(h *history) { replace(h, 5, saw(10, "Joined", "ghost", 1)) }, "ghost/1 Joined, and there was no such process"},
 		{"a life that its process does not have", func(h *history) { h.runs[3].lives = []uint64{13} }, "c/48 Joined, and there was no such process"},
+		{"an unreported incarnation is taken for dead although its process was there", func(h *history) {
+			h.away["c"] = []span{{from: after(30), to: after(36)}}
+			replace(h, 8, saw(35, "Lost", "c", 13), saw(36, "Joined", "c", 41), saw(45.5, "Lost", "c", 41))
+		}, "c/41: Lost"},
 		{"equal revisions, other views", func(h *history) { h.seers[1].views[1].Digest = "other" }, "revision 12"},
 		{"someone missing at the end", func(h *history) { delete(h.seers[0].last.Members, "b") }, "a: sees"},
 		{"someone too many at the end", func(h *history) { h.seers[0].last.Members["d"] = 14 }, "a: sees"},
@@ -157,6 +161,12 @@ func TestCheckerExcuses(t *testing.T) {
 			for _, s := range h.seers {
 				s.events = slices.Insert(s.events, 10, saw(49.5, "Lost", "c", 48))
 				delete(s.last.Members, "c")
+			}
+		}},
+		{"a process that was stopped again before it learned its new incarnation", func(h *history) {
+			h.away["c"] = []span{{from: after(35), to: after(41)}, {from: after(41.1), to: after(48)}}
+			for _, s := range h.seers {
+				s.events = slices.Replace(s.events, 8, 9, saw(40, "Lost", "c", 13), saw(41, "Joined", "c", 41), saw(45.5, "Lost", "c", 41))
 			}
 		}},
 		{"a death so late that not everybody has seen it", func(h *history) { h.seers[0].events = h.seers[0].events[:10]; h.end = after(61) }},
