@@ -71,6 +71,7 @@ func TestFullFanout(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
 	var a, b runs
+	begin := time.Now()
 	absent := start(t, url, config{Node: "absent", Streams: streams.Options{MaxBytes: 1 << 20}}, b.kind())
 	if err := absent.Close(); err != nil {
 		t.Fatal(err)
@@ -88,10 +89,10 @@ func TestFullFanout(t *testing.T) {
 	}
 	dead = "absent"
 	ms := []store.Message{{To: store.All, Kind: "k", ID: "x", Data: make([]byte, 100_000)}}
-	if errs := q.SendBatch(t.Context(), ms); errs == nil {
-		t.Error("a node that may join just now misses broadcasts")
-	}
 	natstest.Eventually(t, "there is room", func() bool { return q.SendBatch(t.Context(), ms) == nil })
+	if took := time.Since(begin); took < 3*time.Second {
+		t.Errorf("a node lost its broadcasts after %v, while it could still have been joining", took)
+	}
 	natstest.Eventually(t, "the other node handles it", func() bool { return a.of("x") == 1 })
 	_ = q.Close() // nothing writes to the log any more
 	if n := strings.Count(log.String(), "retained for an absent node"); n != 1 {
