@@ -1,5 +1,5 @@
 // Package sqltx implements the transactional outbox and inbox patterns on PostgreSQL, MySQL, MariaDB and SQLite. It
-// works with any database/sql driver.
+// works with any database/sql driver, and with the transactions of pgx, sqlc and GORM ([DB.SendTx], [OnceTx]).
 //
 //	db := sqltx.New(node, "shop", sqlDB, sqltx.Postgres) // before Join
 //	err := db.CreateTables(ctx)
@@ -28,4 +28,5 @@
 // outbox.go writes messages to the table catga_outbox (Send), relay.go moves them from there to NATS, and monitor.go
 // reports an outbox that nobody drains. inbox.go records handled messages in catga_inbox (Once, OnceAs). db.go creates
 // the tables, dialect.go contains the SQL that differs between databases, and session.go runs the relay's statements.
+// transaction.go adapts the transactions of database/sql, pgx and GORM.
 package sqltx

@@ -33,7 +33,7 @@ const inboxRetention = 7 * 24 * time.Hour
 func Once[T cluster.Message](
 	db *DB, f func(context.Context, *sql.Tx, *cluster.Msg[T]) error,
 ) func(context.Context, *cluster.Msg[T]) error {
-	return newInboxHandler(db, "", f)
+	return newInboxHandler(db, "", db.beginTx, f)
 }
 
 // OnceAs is like [Once], but deduplicates separately for each consumer. Handlers with different consumer names, such as
@@ -51,12 +51,33 @@ func OnceAs[T cluster.Message](
 	if consumer == "" {
 		panic("sqltx: OnceAs: the consumer name is empty")
 	}
-	return newInboxHandler(db, consumer, f)
+	return newInboxHandler(db, consumer, db.beginTx, f)
 }
 
-// newInboxHandler implements Once, for which consumer is empty, and OnceAs.
-func newInboxHandler[T cluster.Message](
-	db *DB, consumer string, f func(context.Context, *sql.Tx, *cluster.Msg[T]) error,
+// OnceTx is like [OnceAs], or like [Once] if consumer is empty, but calls begin to start each transaction. Use it for
+// any type of transaction that [DB.SendTx] accepts, or to choose an isolation level. With a pgxpool.Pool:
+//
+//	sqltx.OnceTx(db, "billing", pool.Begin, func(ctx context.Context, tx pgx.Tx, m *cluster.Msg[OrderPaid]) error {
+//		_, err := tx.Exec(ctx, "INSERT INTO invoices (order_id) VALUES ($1)", m.Body.ID)
+//		return err
+//	})
+//
+// The handler commits or rolls back the transaction; f must do neither. If begin returns something other than a
+// transaction, the handler fails without calling f. OnceTx panics if begin or f is nil.
+func OnceTx[T cluster.Message, Tx any](
+	db *DB, consumer string, begin func(context.Context) (Tx, error), f func(context.Context, Tx, *cluster.Msg[T]) error,
+) func(context.Context, *cluster.Msg[T]) error {
+	if begin == nil || f == nil {
+		panic("sqltx: OnceTx: the begin function or the handler is nil")
+	}
+	return newInboxHandler(db, consumer, begin, f)
+}
+
+func (db *DB) beginTx(ctx context.Context) (*sql.Tx, error) { return db.sql.BeginTx(ctx, nil) }
+
+// newInboxHandler implements Once, for which consumer is empty, OnceAs and OnceTx.
+func newInboxHandler[T cluster.Message, Tx any](
+	db *DB, consumer string, begin func(context.Context) (Tx, error), f func(context.Context, Tx, *cluster.Msg[T]) error,
 ) func(context.Context, *cluster.Msg[T]) error {
 	handler := runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name()
 	if build, ok := debug.ReadBuildInfo(); ok {
@@ -72,11 +93,15 @@ func newInboxHandler[T cluster.Message](
 			db: db, message: m.Body.Kind() + " " + m.ID, consumer: consumer,
 			fingerprint: fmt.Sprintf("%q %q %q %x", handler, db.node.Self().Kinds, m.Key, sha256.Sum256(body)),
 		}
-		tx, err := db.sql.BeginTx(ctx, nil)
+		native, err := begin(ctx)
 		if err != nil {
 			return fmt.Errorf("sqltx: once: %w", err)
 		}
-		defer func() { _ = tx.Rollback() }()
+		tx, err := adaptTransaction(native)
+		if err != nil {
+			return fmt.Errorf("sqltx: once: %w", err)
+		}
+		defer func() { _ = tx.rollback(ctx) }() // If ctx has ended, pgx closes the connection, which also rolls back.
 		first, identical, err := entry.record(ctx, tx)
 		if err != nil {
 			return fmt.Errorf("sqltx: once: %w", db.addSchemaAdvice(err))
@@ -89,10 +114,10 @@ func newInboxHandler[T cluster.Message](
 			}
 			return nil
 		}
-		if err := f(ctx, tx, m); err != nil {
+		if err := f(ctx, native, m); err != nil {
 			return err
 		}
-		if err := tx.Commit(); err != nil {
+		if err := tx.commit(ctx); err != nil {
 			return fmt.Errorf("sqltx: once: commit: %w", err)
 		}
 		return nil
@@ -112,7 +137,7 @@ type inboxEntry struct {
 
 // record adds the entry to the inbox. It reports whether the handler should run and, if not, whether the earlier entry
 // has the same fingerprint. If another transaction is handling the message, record blocks until that one ends.
-func (e inboxEntry) record(ctx context.Context, tx *sql.Tx) (first, identical bool, err error) {
+func (e inboxEntry) record(ctx context.Context, tx transaction) (first, identical bool, err error) {
 	statement := e.db.dialect.bindPlaceholders(dialects[e.db.dialect].insertInbox)
 	now := testhook.Of(e.db.node.Conn()).Now().UnixMilli()
 	// insert reports whether the row is new. It does nothing after an error.
@@ -123,7 +148,7 @@ func (e inboxEntry) record(ctx context.Context, tx *sql.Tx) (first, identical bo
 		// Hashing bounds the key's length and avoids MySQL's case-insensitive collations.
 		id := sha256.Sum256([]byte(prefix + e.message))
 		var rows int64
-		rows, err = execCount(ctx, tx, statement, id[:16], now)
+		rows, err = tx.exec(ctx, statement, id[:16], now)
 		return rows > 0
 	}
 	// No kind contains a NUL byte, so the prefixed rows cannot collide with the row of another message.

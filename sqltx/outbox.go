@@ -30,11 +30,37 @@ const (
 //
 // Send writes to the outbox in the pool's default schema, even if tx has switched to another one. The node logs a
 // warning if committed messages do not leave the outbox.
+//
+// For a transaction of pgx or GORM, use [DB.SendTx].
 func (db *DB) Send(ctx context.Context, tx *sql.Tx, to cluster.Target, m cluster.Message, opts ...cluster.SendOption) error {
-	packed, err := db.node.Pack(ctx, to, m, opts...)
+	return db.SendTx(ctx, tx, to, m, opts...)
+}
+
+// SendTx is like [DB.Send], but accepts the transactions of other libraries too:
+//
+//   - a pgx.Tx, from a connection or a pgxpool.Pool
+//   - the *gorm.DB of a GORM transaction
+//   - a *sql.Tx, or a wrapper with the same methods, such as a *sqlx.Tx
+//
+// With sqlc, pass the transaction that you gave to WithTx, or a DBTX that holds it. Any other value is an error. That
+// includes a pool, a connection and a *gorm.DB outside a transaction, which would send m even after a rollback.
+func (db *DB) SendTx(ctx context.Context, tx any, to cluster.Target, m cluster.Message, opts ...cluster.SendOption) error {
+	adapted, err := adaptTransaction(tx)
 	if err != nil {
 		return fmt.Errorf("sqltx: send: %w", err)
 	}
+	packed, err := db.node.Pack(ctx, to, m, opts...)
+	if err == nil {
+		err = db.insertMessages(ctx, adapted, packed...)
+	}
+	if err != nil {
+		return fmt.Errorf("sqltx: send: %w", err)
+	}
+	return nil
+}
+
+// insertMessages writes messages to the outbox and wakes the relay.
+func (db *DB) insertMessages(ctx context.Context, tx transaction, packed ...cluster.Packed) (err error) {
 	table, known := db.locateOutboxForSend(ctx, tx)
 	for _, p := range packed {
 		if known {
@@ -43,7 +69,7 @@ func (db *DB) Send(ctx context.Context, tx *sql.Tx, to cluster.Target, m cluster
 			err = db.insertUnqualified(ctx, tx, p)
 		}
 		if err != nil {
-			return fmt.Errorf("sqltx: send: %w", db.addSchemaAdvice(err))
+			return db.addSchemaAdvice(err)
 		}
 	}
 	db.startMonitor(table)
@@ -55,20 +81,20 @@ func (db *DB) Send(ctx context.Context, tx *sql.Tx, to cluster.Target, m cluster
 }
 
 // insertUnqualified inserts a message into whichever outbox tx sees.
-func (db *DB) insertUnqualified(ctx context.Context, tx *sql.Tx, p cluster.Packed) error {
-	_, err := tx.ExecContext(ctx, db.dialect.bindPlaceholders(insertOutbox), p.Subject, p.Data)
+func (db *DB) insertUnqualified(ctx context.Context, tx transaction, p cluster.Packed) error {
+	_, err := tx.exec(ctx, db.dialect.bindPlaceholders(insertOutbox), p.Subject, p.Data)
 	return err
 }
 
 // insertChecked inserts a message into the given table. If tx turns out to belong to a different database, it uses the
 // outbox there and warns, because only the relay of another DB can send the message.
-func (db *DB) insertChecked(ctx context.Context, tx *sql.Tx, table outboxTable, p cluster.Packed) error {
+func (db *DB) insertChecked(ctx context.Context, tx transaction, table outboxTable, p cluster.Packed) error {
 	statement, args := insertOutbox, []any{p.Subject, p.Data}
 	if current := dialects[db.dialect].currentDatabase; current != "" {
 		statement = "INSERT INTO catga_outbox (subject, message) SELECT ?, ? WHERE " + current + " = ?"
 		args = append(args, table.database)
 	}
-	rows, err := execCount(ctx, tx, table.qualify(db.dialect.bindPlaceholders(statement)), args...)
+	rows, err := tx.exec(ctx, table.qualify(db.dialect.bindPlaceholders(statement)), args...)
 	if err != nil || rows > 0 || len(args) == 2 {
 		return err
 	}
@@ -103,16 +129,18 @@ func (db *DB) locateOutbox(ctx context.Context) (outboxTable, error) {
 	bare, cancel := context.WithTimeout(context.Background(), locateTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	table, err := scanOutboxTable(db.sql.QueryRowContext(bare, dialects[db.dialect].locateOutbox))
-	if err == nil {
-		db.outbox.Store(&table)
+	var table outboxTable
+	err := db.sql.QueryRowContext(bare, dialects[db.dialect].locateOutbox).Scan(&table.database, &table.prefix)
+	if err != nil {
+		return outboxTable{}, err
 	}
-	return table, err
+	db.outbox.Store(&table)
+	return table, nil
 }
 
 // locateOutboxForSend returns the pool's outbox and true. If the pool has no outbox, or no connection to spare for the
 // lookup, it returns the outbox that tx sees and false.
-func (db *DB) locateOutboxForSend(ctx context.Context, tx *sql.Tx) (table outboxTable, known bool) {
+func (db *DB) locateOutboxForSend(ctx context.Context, tx transaction) (table outboxTable, known bool) {
 	if cached := db.outbox.Load(); cached != nil {
 		return *cached, true
 	}
@@ -123,14 +151,8 @@ func (db *DB) locateOutboxForSend(ctx context.Context, tx *sql.Tx) (table outbox
 			return table, err == nil
 		}
 	}
-	table, _ = scanOutboxTable(tx.QueryRowContext(ctx, dialects[db.dialect].locateOutbox))
-	return table, false
-}
-
-func scanOutboxTable(row *sql.Row) (outboxTable, error) {
-	var table outboxTable
-	if err := row.Scan(&table.database, &table.prefix); err != nil {
-		return outboxTable{}, err
+	if tx.queryRow(ctx, dialects[db.dialect].locateOutbox, &table.database, &table.prefix) != nil {
+		return outboxTable{}, false
 	}
-	return table, nil
+	return table, false
 }

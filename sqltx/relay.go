@@ -219,7 +219,7 @@ func (p *page) setAside(ctx context.Context, i int, reason error) error {
 	subject := unsendablePrefix + p.messages[i].Subject
 	err := p.db.transact(ctx, func(ctx context.Context, tx *sql.Tx) error {
 		statement, args := p.db.dialect.buildDelete("catga_outbox", []any{p.ids[i]})
-		if rows, err := execCount(ctx, tx, p.table.qualify(statement), args...); err != nil || rows == 0 {
+		if rows, err := (stdTx{tx}).exec(ctx, p.table.qualify(statement), args...); err != nil || rows == 0 {
 			return err // If no row was deleted, another relay was faster.
 		}
 		data := append([]byte{}, p.messages[i].Data...) // Drivers scan an empty column as nil, which is NULL.

@@ -94,12 +94,3 @@ func (db *DB) execCommitted(ctx context.Context, statement string, args []any) e
 		return err
 	})
 }
-
-// execCount runs a statement and returns the number of affected rows.
-func execCount(ctx context.Context, tx *sql.Tx, statement string, args ...any) (int64, error) {
-	result, err := tx.ExecContext(ctx, statement, args...)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected()
-}
