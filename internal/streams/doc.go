@@ -15,5 +15,6 @@
 //     quorum.
 //   - batch.go publishes atomic batches, purge.go removes messages, and consumers.go lists consumers.
 //   - retry.go retries requests during restarts and elections, and replies.go collects replies from several servers.
+//   - resend.go repeats a write early if a failover has lost it.
 //   - errors.go classifies errors and adds advice.
 package streams
