@@ -14,7 +14,8 @@
 //
 //	srv, err := embedded.DialOrStart(ctx, os.Getenv("NATS_URL"), embedded.Config{Dir: "data"})
 //
-// Package [github.com/catga/catga-go/embedded/admin] backs up embedded servers and replaces lost ones.
+// Package [github.com/catga/catga-go/embedded/admin] backs up embedded servers and replaces lost ones. Package
+// [github.com/catga/catga-go/embedded/failover] shortens the stall after a crash of a clustered server.
 //
 // # Guarantees
 //

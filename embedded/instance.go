@@ -17,6 +17,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/embedded/internal/process"
 )
 
 const (
@@ -91,6 +93,7 @@ func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 	}
 	i.set, i.base, i.logins = set, o.Clone(), newLogins()
 	i.logins = set.applyUserOptions(o, i.logins)
+	process.MarkStarted()
 	i.srv, err = server.NewServer(o)
 	if err != nil {
 		err = &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}

@@ -1,0 +1,84 @@
+// Package failover shortens the time that a cluster of embedded servers takes to replace a crashed server.
+//
+// nats-server waits 4 to 9 s for a stream's leader before it elects a new one, and writes to that stream stall in the
+// meantime. With [RecommendedElectionTimeout], they stall for about a second:
+//
+//	if err := failover.SetElectionTimeout(failover.RecommendedElectionTimeout); err != nil {
+//		log.Fatal(err)
+//	}
+//	srv, err := embedded.Start(ctx, cfg)
+//
+// # Trade-off
+//
+// A server that pauses for longer than the timeout, because of a slow disk sync or a starved CPU, loses the streams
+// that it leads. Such a spurious election loses no acknowledged message, but it briefly stalls writes and can cause
+// redeliveries. Idle servers also use more CPU, because they send more heartbeats.
+//
+// # Compatibility
+//
+// nats-server has no option for the timeout, so this package sets three of its unexported variables through
+// go:linkname, which its maintainers do not support. It needs no build flags. A program that does not import this
+// package contains none of it.
+package failover
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"runtime/pprof"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/internal/process"
+)
+
+// RecommendedElectionTimeout suits servers in one region that have SSDs.
+const RecommendedElectionTimeout = 500 * time.Millisecond
+
+// shortestTimeout leaves time for an election, which takes a round trip and several disk syncs.
+const shortestTimeout = 250 * time.Millisecond
+
+// SetElectionTimeout makes the NATS servers in this process start an election after they have not heard from a leader
+// for a random time between timeout and twice that. Leaders send a heartbeat every quarter of timeout, which must be
+// between 250 ms and 4 s. Use the same value on all servers of a cluster.
+//
+// Call it before the process starts its first server, for example at the top of main or TestMain. Repeating a
+// successful call with the same timeout does nothing. It is safe to call concurrently with [embedded.Start].
+//
+// The error wraps [embedded.ErrConfig] if timeout is out of range or the call comes too late. It wraps
+// [errors.ErrUnsupported] if the linked version of nats-server does not have the expected variables and defaults.
+// After an error nothing has changed, so a program may log it and continue with the slower failover.
+func SetElectionTimeout(timeout time.Duration) error {
+	if timeout < shortestTimeout || timeout > defaultTimers().minElection {
+		return fmt.Errorf("failover: %w: the election timeout is %v: use %v to %v, such as %v", embedded.ErrConfig,
+			timeout, shortestTimeout, defaultTimers().minElection, RecommendedElectionTimeout)
+	}
+	// An idle leader can skip every other heartbeat, so followers hear from it at least twice per timeout.
+	want := timers{minElection: timeout, maxElection: 2 * timeout, heartbeat: timeout / 4}
+	return process.Configure(func(started bool) error {
+		switch have := readTimers(); {
+		case have != expected:
+			return fmt.Errorf("failover: %w: nats-server %s has %v instead of %v: "+
+				"update Catga, or use the version of nats-server that it requires",
+				errors.ErrUnsupported, server.VERSION, have, expected)
+		case have == want:
+			return nil
+		case started || isServerRunning():
+			return fmt.Errorf("failover: %w: this process has already started a NATS server: "+
+				"set the election timeout before the first one", embedded.ErrConfig)
+		}
+		writeTimers(want)
+		expected = want
+		return nil
+	})
+}
+
+// isServerRunning finds the servers that a program has started without package embedded. nats-server keeps no list of
+// them, but each has goroutines.
+func isServerRunning() bool {
+	var stacks bytes.Buffer
+	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // Writing to a buffer cannot fail.
+	return bytes.Contains(stacks.Bytes(), []byte("nats-server/v2/server.(*Server)."))
+}

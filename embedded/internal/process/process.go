@@ -1,0 +1,26 @@
+// Package process records whether this process has started an embedded server. The package variables of nats-server
+// are shared by all servers in a process, which read them without a lock, so they may change only before the first one
+// starts.
+package process
+
+import "sync"
+
+var (
+	mu      sync.Mutex
+	started bool
+)
+
+// MarkStarted records that a server is about to be created. It waits for a running call of Configure.
+func MarkStarted() {
+	mu.Lock()
+	defer mu.Unlock()
+	started = true
+}
+
+// Configure calls change, and tells it whether a server has ever been started. No server starts, and no other change
+// runs, until it returns. A closed server still counts, because its timers can outlive it.
+func Configure(change func(started bool) error) error {
+	mu.Lock()
+	defer mu.Unlock()
+	return change(started)
+}
