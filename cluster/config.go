@@ -62,6 +62,10 @@ type Config struct {
 	// MaxBytes is the size limit of each stream that the node creates, at least 1 MiB. docs/operations.md describes
 	// what happens when a stream is full. Default: 1 GiB, or less if NATS has less capacity.
 	MaxBytes int64
+	// Streams sets the size and retention of individual streams when the node creates them, and takes precedence over
+	// MaxBytes. The keys are short names such as "work", "later", "dead", "topics", "jobs" and "state.<store>";
+	// docs/operations.md lists them all. Use Node.Streams to change an existing stream. Default: none.
+	Streams map[string]StreamLimits
 	// NoProvision prevents the node from creating streams and buckets, for setups in which an operator creates them
 	// (see docs/operations.md). A missing one is reported as ErrMissing. Default: the node creates them.
 	NoProvision bool
@@ -103,6 +107,7 @@ func (cfg Config) withDefaults() (Config, error) {
 	}
 	cfg.Mail = cmp.Or(cfg.Mail, MailKeep)
 	problem(wire.CheckNode(cfg.Node))
+	problem(cfg.checkStreams())
 	for i, mw := range cfg.Middleware {
 		if mw == nil {
 			problem(fmt.Errorf("middleware %d is nil", i))

@@ -20,5 +20,6 @@ import (
 func (n *Node) Provision(ctx context.Context, want ...jetstream.StreamConfig) error {
 	return prefixError(streams.EnsureShared(ctx, n.nc, streams.Options{
 		Replicas: n.cfg.Replicas, MaxBytes: n.cfg.MaxBytes, NoProvision: n.cfg.NoProvision, Log: n.cfg.Log,
+		Configure: n.cfg.configureStream,
 	}, want...))
 }

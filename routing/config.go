@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
@@ -41,6 +42,9 @@ type Config struct {
 	// MaxBytes is the size limit of each stream that the Router creates. Default: 1 GiB, or less if the account has
 	// less capacity.
 	MaxBytes int64
+	// ConfigureStream may set the limits of a stream before the Router creates it. Package cluster uses it for its
+	// Config.Streams. Default: none.
+	ConfigureStream func(*jetstream.StreamConfig)
 	// NoProvision prevents the Router from creating streams, because an operator does that. Default: false.
 	NoProvision bool
 	// Lock runs do while this node holds the named cluster-wide lock, and cancels its context before another node can
@@ -92,7 +96,9 @@ func (c Config) withDefaults() (Config, error) {
 
 // streamOptions returns the options with which the Router creates its streams.
 func (c Config) streamOptions() streams.Options {
-	return streams.Options{Replicas: c.Replicas, NoProvision: c.NoProvision, MaxBytes: c.MaxBytes, Log: c.Log}
+	return streams.Options{
+		Replicas: c.Replicas, NoProvision: c.NoProvision, MaxBytes: c.MaxBytes, Configure: c.ConfigureStream, Log: c.Log,
+	}
 }
 
 // Forever is the value of RetryPolicy.Retries that retries without limit.

@@ -191,7 +191,7 @@ func (b *bucket) explainWriteError(err error) error {
 	case streams.IsRevisionConflict(err):
 		return errConflict
 	case streams.Code(err) == streams.CodeFull:
-		return fmt.Errorf("%w: enlarge it with `nats stream edit %s --max-bytes` (%w)", cluster.ErrFull, b.stream, err)
+		return fmt.Errorf("%w: enlarge it with `catga streams set %s --max-bytes` (%w)", cluster.ErrFull, b.stream, err)
 	}
 	return err
 }

@@ -243,7 +243,7 @@ func TestRefusedChanges(t *testing.T) {
 	if !errors.Is(err, cluster.ErrFull) {
 		t.Error(err)
 	}
-	contains(t, err, "nats stream edit KV_"+bucket+" --max-bytes")
+	contains(t, err, "catga streams set KV_"+bucket+" --max-bytes")
 	if v, err := s.Get(t.Context(), "a"); err != nil || len(v) != limit-500 {
 		t.Error(len(v), err)
 	}

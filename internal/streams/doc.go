@@ -1,11 +1,12 @@
 // Package streams creates and checks the JetStream streams of a cluster, and provides the JetStream operations that
 // nats.go lacks or does not perform reliably enough.
 //
-// It never changes the settings of an existing stream: size and age limits are up to the operator. If another setting
-// would break a guarantee, the error contains the command that fixes it. Any number of nodes may create the same
-// streams concurrently.
+// Ensure never changes the settings of an existing stream: size and age limits are up to the operator. If another
+// setting would break a guarantee, the error contains the command that fixes it. Any number of nodes may create the
+// same streams concurrently.
 //
 //   - ensure.go creates missing streams, and size.go chooses their size and storage type.
+//   - limits.go validates the limits that users choose, and update.go changes them on an existing stream.
 //   - layout.go turns an entry of wire.Layout into a stream configuration.
 //   - compare.go checks the settings of existing streams, and version.go the server's version.
 //   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.

@@ -31,6 +31,9 @@ type Options struct {
 	NoProvision bool         // Makes a missing stream an error.
 	MaxBytes    int64        // For streams without a size of their own. Default: 1 GiB, or what the account allows.
 	Log         *slog.Logger // Nil disables logging.
+	// Configure, if not nil, sets the limits that the user has chosen for a stream. Such a size is never reduced to fit
+	// the account.
+	Configure func(*jetstream.StreamConfig)
 }
 
 // Check validates the options and reports all problems.
@@ -65,6 +68,9 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 	a := provisioner{Options: o, nc: nc, js: js, maxBytes: math.MaxInt64}
 	if a.Log == nil {
 		a.Log = slog.New(slog.DiscardHandler)
+	}
+	if a.Configure == nil {
+		a.Configure = func(*jetstream.StreamConfig) {}
 	}
 	if a.defaultReplicas = a.Replicas == 0; a.defaultReplicas {
 		a.Replicas = 1
@@ -123,6 +129,7 @@ func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.Stream
 			if err := cmp.Or(checkVersion(have.Metadata[versionKey]), checkConfig(have, c)); err != nil {
 				return err
 			}
+			a.warnIfLimitsDiffer(have)
 		}
 	}
 	if len(missing) > 0 && !a.NoProvision {
@@ -141,6 +148,15 @@ func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.Stream
 	return nil
 }
 
+// warnIfLimitsDiffer warns if an existing stream does not have the limits that the user has chosen for it.
+func (a *provisioner) warnIfLimitsDiffer(have jetstream.StreamConfig) {
+	want := have
+	if a.Configure(&want); LimitsOf(want) != LimitsOf(have) {
+		a.Log.Warn("Config.Streams applies only to new streams; change this one with `catga streams set`",
+			"stream", have.Name, "limits", LimitsOf(have), "configured", LimitsOf(want))
+	}
+}
+
 // createStream creates one of the missing streams.
 func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig, missing int) error {
 	var account *jetstream.AccountInfo // Nil if the user may not read it.
@@ -153,7 +169,11 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 	}
 	wanted := cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
 	c.Replicas = a.Replicas
-	c.MaxBytes, c.Storage = planStorage(min(wanted, a.maxBytes), account, c.Replicas, missing)
+	planned, storage := planStorage(min(wanted, a.maxBytes), account, c.Replicas, missing)
+	c.MaxBytes, c.Storage = 0, storage
+	a.Configure(&c)
+	chosen := c.MaxBytes > 0
+	c.MaxBytes = cmp.Or(c.MaxBytes, planned)
 	// A stream that is deleted and recreated must never reuse a sequence, or late acks for old messages would count for
 	// new ones.
 	c.FirstSeq = cmp.Or(c.FirstSeq, uint64(time.Now().UnixMicro()))
@@ -169,13 +189,15 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 		case Code(err) == codeReplicasNotSupported && a.defaultReplicas: // A single server with a leaf node reports a cluster name.
 			a.Replicas, c.Replicas = 1, 1
 			continue
+		case err == nil && chosen:
+			return nil
 		case err == nil:
 			a.created = append(a.created, c)
 			if c.MaxBytes < min(wanted, smallBytes) {
-				a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: raise the limits of the server or account, then resize it with `nats stream edit --max-bytes`", "stream", c.Name, "bytes", c.MaxBytes)
+				a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: raise the limits of the server or account, then resize it with `catga streams set`", "stream", c.Name, "bytes", c.MaxBytes)
 			}
 			return nil
-		case !isOutOfStorage(err), c.MaxBytes <= minStreamBytes:
+		case !isOutOfStorage(err), chosen, c.MaxBytes <= minStreamBytes:
 			return explainStreamError(err, c)
 		}
 		// The servers have less free storage than that, and do not say how much. The other missing streams need a share

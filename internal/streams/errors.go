@@ -103,7 +103,7 @@ func explainStreamError(err error, c jetstream.StreamConfig) error {
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		return fmt.Errorf("%w for the account: add \"jetstream: enabled\" to it (%w)", ErrNoJetStream, err)
 	case isOutOfStorage(err):
-		advice = "NATS does not have enough storage: shrink other streams with `nats stream edit --max-bytes`, raise the limits that `nats account info` shows, or set Config.MaxBytes"
+		advice = "NATS does not have enough storage: shrink other streams with `catga streams set`, raise the limits that `nats account info` shows, or set lower sizes in Config.MaxBytes and Config.Streams"
 	case Code(err) == codeNoPeers, Code(err) == codeReplicasNotSupported, Code(err) == codeNoTier:
 		advice = fmt.Sprintf("NATS cannot keep %d replicas: set Config.Replicas", c.Replicas)
 	case Code(err) == codeSubjectsOverlap:

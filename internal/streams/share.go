@@ -12,9 +12,11 @@ import (
 )
 
 type ensureKey struct {
-	nc      *nats.Conn
-	options Options
-	want    string // The configurations, as JSON.
+	nc          *nats.Conn
+	replicas    int
+	noProvision bool
+	maxBytes    int64
+	want        string // The configurations, as JSON.
 }
 
 var (
@@ -34,7 +36,8 @@ func EnsureShared(ctx context.Context, nc *nats.Conn, o Options, want ...jetstre
 	if err != nil {
 		return fmt.Errorf("encode the stream configuration: %w", err)
 	}
-	_, err = ensureCalls.Do(ctx, ensureKey{nc, o, string(configs)}, func() (none struct{}, err error) {
+	key := ensureKey{nc, o.Replicas, o.NoProvision, o.MaxBytes, string(configs)}
+	_, err = ensureCalls.Do(ctx, key, func() (none struct{}, err error) {
 		release, err := ensurePermits.Acquire(ctx, nc)
 		if err != nil {
 			return none, err

@@ -60,6 +60,9 @@ type StreamLayout struct {
 	Transient bool
 	// Backlog means that the overview counts the stream's messages.
 	Backlog bool
+	// AgeLimit and SubjectLimit mean that users may choose how long the stream retains a message, and how many it holds
+	// per subject.
+	AgeLimit, SubjectLimit bool
 
 	keys        string   // The keys that a node writes, as a wildcard. It is set for buckets only.
 	families    []Family // The subjects that a message stream stores.
@@ -76,16 +79,22 @@ var layout = [...]StreamLayout{
 	{Stream: Members, keys: memberKey + "*", republishTo: MemberFeed, Access: Get | DirectGet},
 	{Stream: Heartbeats, keys: heartbeatKey + ownID, Access: Get, Transient: true},
 	{Stream: Locks, keys: ">", republishTo: LockFeed, Access: Get | Delete, Transient: true},
-	{Stream: Work, families: []Family{WorkQueue}, Access: Get | DirectGet | Purge | Consume, Backlog: true},
-	{Stream: Mail, families: []Family{Mailbox}, Access: Get | DirectGet | Delete | Purge | Consume, Backlog: true},
-	{Stream: Later, families: []Family{Delayed, Due}, Access: Get | DirectGet | Purge | Consume},
-	{Stream: Fanout, families: []Family{Broadcast}, Access: Purge | Consume | ListConsumers},
+	{Stream: Work, families: []Family{WorkQueue}, Access: Get | DirectGet | Delete | Purge | Consume, Backlog: true},
+	{
+		Stream: Mail, families: []Family{Mailbox}, Access: Get | DirectGet | Delete | Purge | Consume, Backlog: true,
+		SubjectLimit: true,
+	},
+	{Stream: Later, families: []Family{Delayed, Due}, Access: Get | DirectGet | Delete | Purge | Consume},
+	{Stream: Fanout, families: []Family{Broadcast}, Access: Purge | Consume | ListConsumers, AgeLimit: true},
 	{
 		Stream: Keys, families: []Family{Keyed, Checkpoint}, republishTo: KeyedFeed, headersOnly: true,
 		Access: Get | DirectGet | Delete | Purge,
 	},
-	{Stream: Dead, families: []Family{DeadLetter}, Access: Get | DirectGet | Delete, Backlog: true},
-	{Stream: Topics, families: []Family{TopicLog}, republishTo: TopicFeed, Access: Get | DirectGet, OnDemand: true},
+	{Stream: Dead, families: []Family{DeadLetter}, Access: Get | DirectGet | Delete, Backlog: true, AgeLimit: true},
+	{
+		Stream: Topics, families: []Family{TopicLog}, republishTo: TopicFeed, Access: Get | DirectGet, OnDemand: true,
+		AgeLimit: true, SubjectLimit: true,
+	},
 	{Stream: Jobs, keys: "*", republishTo: JobFeed, Access: Get | DirectGet, OnDemand: true},
 }
 

@@ -35,6 +35,8 @@ const (
 type Store struct {
 	// ExtendTimeout adjusts the timeout of each request. It must be set before the Store is used, if at all.
 	ExtendTimeout func(time.Duration) time.Duration
+	// ConfigureStream is streams.Options.Configure for the buckets. The same rule applies.
+	ConfigureStream func(*jetstream.StreamConfig)
 
 	nc                    *nats.Conn
 	js                    jetstream.JetStream
@@ -75,7 +77,8 @@ func (s *Store) Create(ctx context.Context) error {
 	locks := configure(protocol.Locks, "locks", 16<<20)
 	records.FirstSeq = uint64(time.Now().UnixMilli())
 	locks.FirstSeq = uint64(time.Now().UnixMicro()) // microseconds, as a cluster may take thousands of locks per second
-	return streams.Ensure(ctx, s.nc, streams.Options{Replicas: s.replicas, NoProvision: s.mustExist}, records, beats, locks)
+	options := streams.Options{Replicas: s.replicas, NoProvision: s.mustExist, Configure: s.ConfigureStream}
+	return streams.Ensure(ctx, s.nc, options, records, beats, locks)
 }
 
 // requestContext returns a context that is canceled after d or when the connection is lost, since the reply is lost

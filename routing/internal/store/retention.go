@@ -119,15 +119,14 @@ func (s *Store) setRetention(ctx context.Context, info *laterInfo, m *nats.Msg) 
 	if retention == unlimitedRetention {
 		return true
 	}
-	advice := "nats stream edit " + s.Stream(Later)
 	if err := s.allowExpiry(ctx, info); err != nil {
 		s.warnAboutRetention("ticks cannot expire, so they may evict delayed messages while no node is running",
-			"schedule", s.scheduleName(m.Subject), "fix", advice+" --allow-msg-ttl", "err", err)
+			"schedule", s.scheduleName(m.Subject), "fix", "catga streams upgrade", "err", err)
 		return false
 	}
 	if minRetainedTicks*size > info.tickShare() {
 		s.warnAboutRetention("schedule is too large for its stream; ticks may be dropped or evict delayed messages",
-			"schedule", s.scheduleName(m.Subject), "fix", advice+" --max-bytes")
+			"schedule", s.scheduleName(m.Subject), "fix", "catga streams set later --max-bytes")
 	}
 	m.Header[wire.HeaderScheduleTTL] = []string{retention.String()}
 	return true

@@ -1,0 +1,183 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// StreamLimits are the size and retention of a stream. A zero field selects the default in [Config], and leaves the
+// limit unchanged in [Streams.Update]. docs/operations.md lists the defaults.
+type StreamLimits struct {
+	// MaxBytes is the size limit, at least 1 MiB.
+	MaxBytes int64
+	// MaxAge is how long a message is retained: at least 2 minutes, or negative for no limit. Only the streams that
+	// keep a history, such as "dead" and "topics", and state stores can have an age limit. The others would lose work.
+	MaxAge time.Duration
+	// MaxPerSubject is the number of messages per topic in "topics", and per node and kind in "mail". A negative value
+	// means no limit, for "topics" only. It cannot be set for other streams.
+	MaxPerSubject int64
+}
+
+// Stream describes one JetStream stream or bucket of a cluster.
+type Stream struct {
+	Name     string       // short name, such as "work" or "state.accounts"
+	NATSName string       // name on the NATS server, such as "catga_shop_WORK"
+	Limits   StreamLimits // current limits; a negative field means no limit
+	Messages int64        // stored messages, including handled ones that have not been purged yet
+	Bytes    int64        // their total size
+	Oldest   time.Time    // when the oldest of them was stored; zero if there is none
+	Replicas int          // replication factor
+}
+
+// Streams shows and changes the sizes and retention of a running cluster. Its methods take the short name of a stream,
+// as in Config.Streams, or its name on the NATS server.
+type Streams struct{ n *Node }
+
+// Streams returns the streams and buckets of the cluster. Changing them needs the [Permissions] of a node without
+// Config.NoProvision.
+func (n *Node) Streams() Streams { return Streams{n} }
+
+// List returns the streams that exist. State stores come last, and are included only if the NATS user may publish to
+// $JS.API.STREAM.NAMES and read them.
+func (s Streams) List(ctx context.Context) ([]Stream, error) {
+	cluster := wire.Cluster(s.n.cfg.Cluster)
+	var names []string
+	for l := range wire.Layout() {
+		names = append(names, l.Stream.ShortName())
+	}
+	var all []Stream
+	for _, name := range append(names, streams.StateStreams(ctx, s.n.nc, cluster)...) {
+		named, info, err := s.describe(ctx, name)
+		switch {
+		case err == nil:
+			all = append(all, convertStream(named, info))
+		case errors.Is(err, ErrMissing), errors.Is(err, ErrDenied) && named.Store != "":
+		default:
+			return nil, fmt.Errorf("cluster: list streams: %w", err)
+		}
+	}
+	return all, nil
+}
+
+// Get returns one stream. The error wraps [ErrMissing] if it has not been created yet.
+func (s Streams) Get(ctx context.Context, name string) (Stream, error) {
+	named, info, err := s.describe(ctx, name)
+	if err != nil {
+		return Stream{}, fmt.Errorf("cluster: get stream: %w", err)
+	}
+	return convertStream(named, info), nil
+}
+
+// Update sets the non-zero limits of l and returns the changed stream. It takes effect immediately, and nodes keep the
+// new limits when they restart. If NATS would have to discard stored messages, Update changes nothing and the error
+// wraps [ErrWouldDiscard].
+func (s Streams) Update(ctx context.Context, name string, l StreamLimits) (Stream, error) {
+	return s.update(ctx, name, l, false)
+}
+
+// ForceUpdate is like [Streams.Update], but lets NATS discard the oldest messages that exceed the new limits, whether
+// or not they have been handled.
+func (s Streams) ForceUpdate(ctx context.Context, name string, l StreamLimits) (Stream, error) {
+	return s.update(ctx, name, l, true)
+}
+
+func (s Streams) update(ctx context.Context, name string, l StreamLimits, force bool) (Stream, error) {
+	named, info, err := s.describe(ctx, name)
+	if err == nil {
+		if err = streams.Limits(l).Check(named); err != nil {
+			err = outcome.Invalid(err)
+		} else {
+			info, err = streams.Update(ctx, s.jetStream(), info, streams.Limits(l), force)
+		}
+	}
+	if err != nil {
+		return Stream{}, fmt.Errorf("cluster: update stream: %w", err)
+	}
+	return convertStream(named, info), nil
+}
+
+// Upgrade enables the optional JetStream features that streams lack if an earlier release or an operator created them:
+// the expiry of ticks, and atomic batches. It returns the short names of the streams that it changed. Nodes of earlier
+// releases keep working.
+func (s Streams) Upgrade(ctx context.Context) (changed []string, err error) {
+	for l := range wire.Layout() {
+		named, info, err := s.describe(ctx, l.Stream.ShortName())
+		upgraded := false
+		if err == nil {
+			upgraded, err = streams.Upgrade(ctx, s.jetStream(), l.Stream, info.Config)
+		}
+		if upgraded {
+			changed = append(changed, named.Short)
+		} else if err != nil && !errors.Is(err, ErrMissing) {
+			return changed, fmt.Errorf("cluster: upgrade streams: %w", err)
+		}
+	}
+	return changed, nil
+}
+
+func (s Streams) describe(ctx context.Context, name string) (wire.NamedStream, *jetstream.StreamInfo, error) {
+	cluster := wire.Cluster(s.n.cfg.Cluster)
+	named, err := streams.Lookup(cluster, name)
+	if err != nil {
+		return named, nil, outcome.Invalid(err)
+	}
+	info, err := streams.Describe(ctx, s.jetStream(), named.Name)
+	if err != nil || named.Store == "" {
+		return named, info, err
+	}
+	// The store "eu_users" of the cluster "shop" has the same bucket name as the store "users" of "shop_eu".
+	if feed := info.Config.RePublish; feed == nil || feed.Destination != cluster.StateFeedSubject(named.Store, ">") {
+		return named, nil, fmt.Errorf("%w: %s is not a state store of this cluster", ErrMissing, named.Name)
+	}
+	return named, info, nil
+}
+
+func (s Streams) jetStream() jetstream.JetStream {
+	js, _ := jetstream.New(s.n.nc) // Only options can make it fail.
+	return js
+}
+
+func convertStream(named wire.NamedStream, info *jetstream.StreamInfo) Stream {
+	s := Stream{
+		Name: named.Short, NATSName: named.Name, Limits: StreamLimits(streams.LimitsOf(info.Config)),
+		Messages: int64(info.State.Msgs), Bytes: int64(info.State.Bytes), Replicas: info.Config.Replicas,
+	}
+	if s.Messages > 0 {
+		s.Oldest = info.State.FirstTime
+	}
+	return s
+}
+
+// checkStreams reports all problems in cfg.Streams.
+func (cfg *Config) checkStreams() error {
+	var problems []error
+	for _, name := range slices.Sorted(maps.Keys(cfg.Streams)) {
+		named, err := streams.Lookup(wire.Cluster(cfg.Cluster), name)
+		switch {
+		case err != nil:
+		case named.Short != name:
+			err = fmt.Errorf("stream %s: use its short name %q", name, named.Short)
+		default:
+			err = streams.Limits(cfg.Streams[name]).Check(named)
+		}
+		problems = append(problems, err)
+	}
+	return errors.Join(problems...)
+}
+
+// configureStream applies cfg.Streams to the configuration of a new stream.
+func (cfg *Config) configureStream(c *jetstream.StreamConfig) {
+	if named, ok := wire.Cluster(cfg.Cluster).LookupStream(c.Name); ok && named.Name == c.Name {
+		streams.Limits(cfg.Streams[named.Short]).Apply(c)
+	}
+}
