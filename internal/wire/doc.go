@@ -11,6 +11,7 @@
 //	consumers.go    What is a consumer called?
 //	headers.go      Which headers and metadata keys does the protocol use?
 //	locks.go        Which lock names are reserved?
+//	jobs.go         Which keys does the jobs bucket have?
 //	names.go        What may the name of a cluster, node, kind, lock, store or schedule contain?
 //	escape.go       How does arbitrary text become part of a subject?
 package wire

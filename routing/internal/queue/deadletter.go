@@ -14,6 +14,8 @@ func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int,
 		if err := r.CallDeadLetterHook(ctx, m.ForHandler(), reason); err != nil {
 			return q.ackIfStored(m, err, deadLetterRetryDelay)
 		}
+	} else if err := q.Jobs.Fail(ctx, m.Kind, m.ID, reason.Error()); err != nil { // The hook of package jobs is not here.
+		q.Log.Debug("cannot mark the job of a dead letter as failed", "kind", m.Kind, "id", m.ID, "err", err)
 	}
 	err := q.PutDeadLetter(ctx, m.Entry, attempts, reason,
 		func() time.Duration { return q.blockedDelay(deadLetterTarget, m) })

@@ -96,9 +96,8 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	header[HeaderID] = []string{l.ID}
 	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
 	header[wire.HeaderMsgID] = []string{fmt.Sprintf("replay.%d.%d", l.Seq, l.Died.UnixNano())}
-	return s.putCopy(ctx, &nats.Msg{
-		Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data,
-	})
+	m := &nats.Msg{Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data}
+	return s.Jobs.Replay(ctx, l.Kind, l.ID, func() error { return s.putCopy(ctx, m) })
 }
 
 // replayTarget returns where a dead letter is replayed: at its original target or, if that is a node that is gone, at

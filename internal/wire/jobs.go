@@ -1,0 +1,32 @@
+package wire
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strconv"
+)
+
+// HeaderJobLabel carries one label of a job, as name=value. It may be repeated.
+const HeaderJobLabel = "Job-Label"
+
+const (
+	// maxJobIDBytes is more than the ID of any job that can be stored.
+	maxJobIDBytes = 64<<10 + 1
+	jobKeyBytes   = 16
+)
+
+// JobKey returns the key of a job's record in [Jobs]. It is a hash, because an ID is arbitrary text that often comes
+// from a client.
+func JobKey(id string) string {
+	sum := sha256.Sum256([]byte(id[:min(len(id), maxJobIDBytes)]))
+	return hex.EncodeToString(sum[:jobKeyBytes])
+}
+
+// IsJobKey reports whether a key of [Jobs] is that of a job's record.
+func IsJobKey(key string) bool {
+	decoded, err := hex.DecodeString(key)
+	return err == nil && len(decoded) == jobKeyBytes
+}
+
+// JobIndexKey returns the key of the nth segment of the index in [Jobs].
+func JobIndexKey(n uint64) string { return "index-" + strconv.FormatUint(n, 10) }
