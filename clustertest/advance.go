@@ -2,19 +2,21 @@ package clustertest
 
 import (
 	"context"
+	"iter"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/cron"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Advance simulates the passage of d. It delivers the delayed messages, retries and schedule ticks that fall due in
-// that period, including those that they cause in turn, in chronological order, and lets the cluster settle after each
+// Advance simulates the passage of d. It delivers the delayed messages, retries, timers of jobs and schedule ticks
+// that fall due in that period, including those that they cause in turn, in chronological order, and lets the cluster settle after each
 // one. This takes milliseconds because the clock is not changed: time.Now is unaffected, and a handler finds the time
 // at which its message was due in Msg.Sent.
 //
@@ -47,7 +49,9 @@ func (c *Cluster) Advance(d time.Duration) {
 		if err := c.deliverDue(next); err != nil {
 			c.t.Fatal("clustertest:", err)
 		}
-		ran[next.Seq] = next.at
+		if next.nextTick != "" {
+			ran[next.Seq] = next.at
+		}
 	}
 }
 
@@ -66,10 +70,29 @@ type dueMessage struct {
 	nextTick string // time of the following tick; empty unless it is a schedule
 }
 
+// storedAt identifies a message across streams.
+type storedAt struct {
+	subject string
+	seq     uint64
+}
+
+// listDelayed yields the messages that wait in LATER, and the timers of suspended jobs.
+func (c *Cluster) listDelayed(ctx context.Context) iter.Seq2[streams.Message, error] {
+	return func(yield func(streams.Message, error) bool) {
+		for _, family := range []wire.Family{wire.Delayed, wire.Timer} {
+			subject := names.Subject(family, ">")
+			for m, err := range streams.All(ctx, c.nc, names.StreamOf(subject), streams.Query{Seq: 1, NextBySubj: subject}) {
+				if family == wire.Timer && streams.Code(err) == jetstream.JSErrCodeStreamNotFound || !yield(m, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // nextDue returns the earliest message that is due by end, or nil.
 func (c *Cluster) nextDue(ctx context.Context, ran map[uint64]time.Time, now, end time.Time) (first *dueMessage, err error) {
-	for m, err := range streams.All(ctx, c.nc, names.Stream(wire.Later),
-		streams.Query{Seq: 1, NextBySubj: names.Subject(wire.Delayed, ">")}) {
+	for m, err := range c.listDelayed(ctx) {
 		if err != nil {
 			return nil, err
 		}
@@ -79,11 +102,12 @@ func (c *Cluster) nextDue(ctx context.Context, ran map[uint64]time.Time, now, en
 			continue // This entry only records a tick of a schedule.
 		}
 		if at, ok := strings.CutPrefix(spec, wire.ScheduleAtPrefix); ok {
-			if _, known := c.aheadAt[m.Seq]; !known {
-				c.aheadAt[m.Seq] = c.clock.offsetAt(time.Now())
+			key := storedAt{m.Subject, m.Seq}
+			if _, known := c.aheadAt[key]; !known {
+				c.aheadAt[key] = c.clock.offsetAt(time.Now())
 			}
 			d.at, _ = time.Parse(time.RFC3339, at)
-			d.at = d.at.Add(c.aheadAt[m.Seq])
+			d.at = d.at.Add(c.aheadAt[key])
 		} else {
 			zone := m.Header.Get(wire.HeaderScheduleZone)
 			if _, known := ran[m.Seq]; !known {

@@ -29,7 +29,7 @@ type Cluster struct {
 	all   []*node
 
 	clock   clock
-	aheadAt map[uint64]time.Duration // the offset of the clock when each delayed message was first seen, by sequence
+	aheadAt map[storedAt]time.Duration // the offset of the clock when each delayed message was first seen
 }
 
 // node simulates a process: a cluster.Node with a connection that can be broken.
@@ -48,7 +48,7 @@ func New(t testing.TB) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{t: t, nc: srv.Conn(), nodes: map[string]*node{}, aheadAt: map[uint64]time.Duration{}}
+	c := &Cluster{t: t, nc: srv.Conn(), nodes: map[string]*node{}, aheadAt: map[storedAt]time.Duration{}}
 	c.clock.windows = map[string]window{}
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -463,7 +463,7 @@ func TestMistakes(t *testing.T) {
 		time.Sleep(time.Second)
 		is(t, n, "no JSON", "failed 1 jobs: encode the result of no JSON: json: unsupported type: func() (500)")
 		is(t, n, "fine", "done 1 1")
-		is(t, n, "large", "failed 1 jobs: step large: too large: the steps, progress and result of a job must not exceed 1048576 bytes in total (500)")
+		is(t, n, "large", "failed 1 jobs: step large: too large: the result of a step, and the record of a job with its result, must not exceed 1048576 bytes (500)")
 		for _, c := range []struct {
 			id   string
 			m    cluster.Message

@@ -26,7 +26,7 @@ func TestLargeResultOfALongJob(t *testing.T) {
 		})
 		start(t, n, "x", encode{})
 		time.Sleep(5 * time.Minute)
-		is(t, n, "x", "failed 1 jobs: store the result of x: too large: the steps, progress and result of a job must not exceed 1048576 bytes in total (500)")
+		is(t, n, "x", "failed 1 jobs: store the result of x: too large: the result of a step, and the record of a job with its result, must not exceed 1048576 bytes (500)")
 		if runs != 1 {
 			t.Errorf("%d runs", runs)
 		}

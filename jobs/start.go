@@ -30,6 +30,8 @@ const maxIDBytes = 64 << 10
 // The target and options are those of [cluster.Node.Send], except that a job runs on one node: the target must be
 // [cluster.Any], [cluster.To] or [cluster.Key].
 //
+// If ctx belongs to a job handler, the new job is a child of that job: see [AwaitJobs] and [CancelWithChildren].
+//
 // The error wraps [cluster.ErrNotDelivered] or [cluster.ErrUnknown], along with the reason, such as [cluster.ErrFull].
 func Start(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
@@ -52,6 +54,12 @@ func Start(
 	s, j := store{n}, record{Job: Job{ID: id, Kind: m.Kind(), State: Waiting}, Due: dueTime(opts)}
 	digest := digestMessage(m, orderingKey(to))
 	j.addDigest(digest)
+	parent := currentRun(ctx, n)
+	if _, awaited := parent.findOutcome(id); awaited {
+		return nil // The child may have expired, and must not run again whenever its parent resumes.
+	} else if parent != nil {
+		j.notes.Parent = parent.id
+	}
 	s.expireInTest(ctx, id)
 	existing, created, err := s.createRecord(ctx, &j)
 	switch {
@@ -61,6 +69,9 @@ func Start(
 		return refuse(outcome.Conflict(fmt.Errorf("ID %.200s is already used by a job of kind %s", id, existing.Kind)))
 	}
 	s.warnIfReused(&existing, digest)
+	if parent != nil && existing.notes.Parent == parent.id {
+		parent.children.add(id, s.now())
+	}
 	if existing.State != Waiting || existing.Attempt > 0 {
 		return nil
 	}
@@ -113,7 +124,11 @@ func digestMessage(m cluster.Message, key string) string {
 	if err != nil {
 		return ""
 	}
-	sum := sha256.Sum256(append(data, key...))
+	return digestBytes(append(data, key...))
+}
+
+func digestBytes(data []byte) string {
+	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:8])
 }
 

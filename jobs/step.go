@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"github.com/catga/catga-go/cluster"
@@ -28,8 +30,8 @@ var errStepReused = errors.New("this attempt has already used the name: give eac
 // Step waits up to 5 minutes for NATS to accept it. If the process crashes before then, f runs again, so pass the job
 // ID to external systems as an idempotency key.
 //
-// The result must survive a round trip through JSON (see [Handle]), and all step results of a job together must fit in
-// one NATS message (1 MiB by default). After an unstorable result or a reused name, any error that the handler returns
+// The result must survive a round trip through JSON (see [Handle]), and must fit in one NATS message (1 MiB by
+// default) with 10 KiB to spare. After an unstorable result or a reused name, any error that the handler returns
 // fails the job without a retry.
 func Step[R any](ctx context.Context, name string, f func(context.Context) (R, error)) (result R, err error) {
 	fail := func(err error) (R, error) { return result, fmt.Errorf("jobs: step %.200s: %w", name, err) }
@@ -41,6 +43,8 @@ func Step[R any](ctx context.Context, name string, f func(context.Context) (R, e
 		return fail(context.Cause(ctx))
 	case r == nil:
 		return f(ctx)
+	case r.stopReason() != nil:
+		return fail(r.stopReason())
 	case int64(len(name)) > r.node.Conn().MaxPayload(): // f would take effect, but could never be recorded.
 		return fail(r.steps.forbidRetry(fmt.Errorf("%w: the name has %d bytes", cluster.ErrTooLarge, len(name))))
 	}
@@ -54,13 +58,18 @@ func Step[R any](ctx context.Context, name string, f func(context.Context) (R, e
 			r.steps.release(key)
 		}
 	}()
-	if data, stored := r.steps.earlier[key]; stored {
+	if data, stored := r.steps.lookUp(key); stored {
 		if err := exactjson.Unmarshal(data, &result); err != nil {
-			return fail(fmt.Errorf("decode the stored result: %w", err))
+			return fail(fmt.Errorf("decode the stored result: %w (a step whose result type changes needs a new name)", err))
 		}
 		succeeded = true
 		return result, nil
 	}
+	if err := r.claimJob(ctx); err != nil {
+		return fail(err)
+	}
+	r.steps.running.Add(1)
+	defer r.steps.running.Add(-1)
 	if result, err = f(ctx); err != nil {
 		return result, err
 	}
@@ -75,23 +84,22 @@ func Step[R any](ctx context.Context, name string, f func(context.Context) (R, e
 	return result, nil
 }
 
-// stepKey returns the key of a step in record.Steps. JSON would alter a name that is not valid UTF-8, so it is quoted.
+// stepKey returns the key of a step in record.Steps. A name is quoted if it is not valid UTF-8, which JSON would
+// alter, or if it could be mistaken for one of this package's keys.
 func stepKey(name string) string {
-	if utf8.ValidString(name) {
+	reserved := name == notesKey || strings.HasPrefix(name, sleepPrefix) || strings.HasPrefix(name, outcomePrefix) ||
+		strings.HasPrefix(name, signalPrefix)
+	if utf8.ValidString(name) && !reserved {
 		return name
 	}
 	return strconv.Quote(name)
 }
 
-// saveStep stores the result of a step. It ignores the cancellation of ctx, because the step's effect has already
-// happened and would be repeated.
+// saveStep stores the result of a step, even if ctx is canceled.
 func (r *run) saveStep(ctx context.Context, key string, data json.RawMessage) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
-	defer cancel()
-	err := r.saveRecord(ctx, func(j *record) {
-		steps := map[string]json.RawMessage{key: data}
-		maps.Copy(steps, j.Steps)
-		j.Steps = steps
+	err := r.saveCheckpoints(ctx, checkpoints{
+		Steps:    map[string]json.RawMessage{key: data},
+		Finished: []checkpoint{{Type: typeStep, Name: key, At: r.now().UnixMilli(), Attempt: r.attempt}},
 	})
 	if errors.Is(err, cluster.ErrTooLarge) {
 		return r.steps.forbidRetry(err)
@@ -101,11 +109,27 @@ func (r *run) saveStep(ctx context.Context, key string, data json.RawMessage) er
 
 // stepTracker tracks the steps of one attempt.
 type stepTracker struct {
-	earlier map[string]json.RawMessage // the results of earlier attempts; read-only
+	running atomic.Int32 // the number of step functions that are executing
 
 	mu      sync.Mutex
-	claimed map[string]bool // the steps that are running or have succeeded
-	noRetry bool            // whether a retry would repeat side effects only to fail in the same way
+	results map[string]json.RawMessage // the stored results of this and earlier runs
+	claimed map[string]bool            // the steps that are running or have succeeded
+	noRetry bool                       // whether a retry would repeat side effects only to fail in the same way
+}
+
+func (t *stepTracker) isAnyRunning() bool { return t.running.Load() > 0 }
+
+func (t *stepTracker) lookUp(key string) (data json.RawMessage, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	data, ok = t.results[key]
+	return data, ok
+}
+
+func (t *stepTracker) addResults(more map[string]json.RawMessage) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.Copy(t.results, more)
 }
 
 // claim reserves the name of a step, and reports whether it was free.

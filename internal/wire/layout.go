@@ -30,6 +30,7 @@ const (
 	Keys   Stream = "KEYS"   // Messages with a key, and the checkpoints of their partitions.
 	Dead   Stream = "DEAD"   // Dead letters.
 	Topics Stream = "TOPICS" // The messages of all topics.
+	Waits  Stream = "WAITS"  // The timers of suspended jobs.
 )
 
 // Access is a set of JetStream operations that nodes perform on a stream. Reading the stream's info is always implied.
@@ -96,6 +97,7 @@ var layout = [...]StreamLayout{
 		AgeLimit: true, SubjectLimit: true,
 	},
 	{Stream: Jobs, keys: "*", republishTo: JobFeed, Access: Get | DirectGet, OnDemand: true},
+	{Stream: Waits, families: []Family{Timer, Woken}, Access: Get | DirectGet | Purge | Consume, OnDemand: true},
 }
 
 // Layout iterates over the streams of a cluster. It omits the buckets of state stores, which users name themselves: see

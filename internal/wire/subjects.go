@@ -86,10 +86,10 @@ func (c Cluster) ParseSubject(subject string) (f Family, rest string) {
 	return Family(family), rest
 }
 
-// Destination returns the relative subject of a stored message without the [Due] family that a delayed message passes
-// through. [ParseDestination] splits the result.
+// Destination returns the relative subject of a stored message without the [Due] or [Woken] family that a delayed
+// message passes through. [ParseDestination] splits the result.
 func (c Cluster) Destination(subject string) string {
-	return strings.TrimPrefix(c.Relative(subject), string(Due)+".")
+	return strings.TrimPrefix(strings.TrimPrefix(c.Relative(subject), string(Due)+"."), string(Woken)+".")
 }
 
 // CallSubject returns the subject on which any node that handles kind answers calls.

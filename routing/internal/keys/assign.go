@@ -124,7 +124,9 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 		d.queues.requeueRefused(m, now.Add(pause))
 		return nil
 	case result.Is == statusFailed:
-		m.failures, m.crashes = m.failures+1, 0 // only consecutive crashes count, as in a work queue
+		if m.crashes = 0; !result.Snoozed { // only consecutive crashes count, as in a work queue
+			m.failures++
+		}
 		d.queues.retry(m, now.Add(result.backoff()))
 	case result.Is == statusSuperseded:
 		return errSuperseded

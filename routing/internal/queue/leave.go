@@ -44,6 +44,9 @@ func (q *Queue) stopPullers() []*puller {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.stopped = true
+	if q.timers.stopLooking != nil {
+		q.timers.stopLooking()
+	}
 	for _, p := range q.pullers {
 		p.stop()
 	}
@@ -54,6 +57,7 @@ func (q *Queue) stopPullers() []*puller {
 // because the handlers that package keys runs may still need it.
 func (q *Queue) shutDown() error {
 	pullers := q.stopPullers()
+	defer q.timers.looking.Wait()
 	for _, p := range pullers {
 		<-p.idle
 	}

@@ -40,6 +40,7 @@ type Queue struct {
 	*store.Store
 	Config
 	blocked blockedPacer
+	timers  timerState
 	hub     *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
 	ctx            context.Context // the lifetime of all background work
@@ -122,7 +123,10 @@ func (q *Queue) startPullers() error {
 		}
 		q.pullers = append(q.pullers, p)
 	}
-	return nil
+	if len(q.Kinds) == 0 {
+		return nil
+	}
+	return q.startLookingForTimers()
 }
 
 // Check returns an error if one of the node's consumers is missing or the server does not answer its pull requests.

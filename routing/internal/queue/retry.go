@@ -12,19 +12,18 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// scheduleRetry schedules the next attempt of m, whose handler failed with err, and finishes m. copied reports that m
-// has a backup in LATER, which the retry replaces.
+// scheduleRetry schedules the next attempt of m with the given number of failures, and finishes m. copied reports
+// that m has a backup in LATER, which the retry replaces.
 //
 // A retry is a delayed copy in LATER rather than a delayed nak, because a nak would count toward the consumer's
 // maxAckPending for the whole backoff. When the copy is due, forwardDue returns it to its destination.
-func (q *Queue) scheduleRetry(m *message, err error, delay time.Duration, copied bool) {
-	q.Log.Info("a handler failed", "kind", m.Kind, "id", m.ID, "attempt", m.Failures+1, "pause", delay, "err", err)
-	storeErr := q.storeRetry(q.ctx, m, delay, m.Failures+1)
+func (q *Queue) scheduleRetry(m *message, failures int, delay time.Duration, copied bool) {
+	storeErr := q.storeRetry(q.ctx, m, delay, failures)
 	verdict := q.ackIfStored(m, storeErr, delay)
 	noSpace := errors.Is(storeErr, outcome.ErrFull) || errors.Is(storeErr, outcome.ErrTooLarge) ||
 		store.IsOutOfStorage(storeErr)
 	if noSpace && !copied {
-		go q.retryInPlace(m, delay)
+		go q.retryInPlace(m, failures, delay)
 		return
 	}
 	m.finish(verdict)
@@ -34,12 +33,12 @@ func (q *Queue) scheduleRetry(m *message, err error, delay time.Duration, copied
 // handler again. The message keeps its puller slot, which applies backpressure: a node whose handlers all fail pulls no
 // more messages until LATER has space. Meanwhile it keeps trying to store the retry, or a long backoff would stall the
 // kind long after that.
-func (q *Queue) retryInPlace(m *message, delay time.Duration) {
+func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 	due := time.Now().Add(delay)
 	for time.Until(due) > minBlockedDelay+streams.RequestTimeout &&
 		streams.Wait(m.puller.leaveCtx, jittered(minBlockedDelay)) {
 		ctx, cancel := context.WithTimeout(q.ctx, streams.RequestTimeout)
-		err := q.storeRetry(ctx, m, time.Until(due), m.Failures+1)
+		err := q.storeRetry(ctx, m, time.Until(due), failures)
 		cancel()
 		if err == nil || errors.Is(err, outcome.ErrDuplicate) {
 			m.finish(ack)
@@ -53,7 +52,7 @@ func (q *Queue) retryInPlace(m *message, delay time.Duration) {
 		m.finish(nakAfter(0))
 		return
 	}
-	m.Failures++
+	m.Failures = failures
 	q.handleMessage(m)
 }
 

@@ -1,0 +1,60 @@
+// Package timers ends the wait of a suspended job early. The timer of such a job is its own message, scheduled in the
+// stream [wire.Waits]. Package routing stores timers and forwards them when they are due.
+package timers
+
+import (
+	"context"
+	"errors"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+var errUnconfirmed = errors.New("the replicas have not confirmed that the timer is missing")
+
+// Fire makes the named timer due now, if it exists. It retries while NATS is unavailable.
+func Fire(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return err
+	}
+	subject := c.Subject(wire.Timer, name)
+	return streams.RetryTransient(ctx, func(ctx context.Context) error {
+		m, ok, err := streams.Get(ctx, nc, c.Stream(wire.Waits), streams.Query{LastBySubj: subject})
+		switch {
+		case streams.Code(err) == jetstream.JSErrCodeStreamNotFound:
+			return nil // No job has stored a timer yet.
+		case err != nil:
+			return err
+		case ok:
+			return FireMessage(ctx, js, m)
+		}
+		// A deposed leader answers reads for a few seconds, so only a write proves that there is no timer.
+		barrier := &nats.Msg{
+			Subject: c.Subject(wire.Timer, wire.BarrierKey), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
+		}
+		_, err = js.PublishMsg(ctx, barrier, jetstream.WithExpectLastSequenceForSubject(0, subject), jetstream.WithRetryAttempts(0))
+		if streams.IsRevisionConflict(err) {
+			return errUnconfirmed
+		}
+		return streams.ExplainTimeout(nc, err, barrier.Subject)
+	})
+}
+
+// FireMessage does in one write what the server does when the timer m is due: it stores the message at the timer's
+// target and removes the timer. If the server does the same, the two copies are deduplicated when they are forwarded.
+func FireMessage(ctx context.Context, js jetstream.JetStream, m streams.Message) error {
+	due := &nats.Msg{Subject: m.Header.Get(wire.HeaderScheduleTarget), Data: m.Data, Header: nats.Header{
+		wire.HeaderScheduler: {m.Subject}, wire.HeaderScheduleNext: {wire.SchedulePurge},
+	}}
+	for name, values := range m.Header {
+		if !wire.IsNATSHeader(name) {
+			due.Header[name] = values
+		}
+	}
+	_, err := js.PublishMsg(ctx, due, jetstream.WithRetryAttempts(0))
+	return streams.ExplainTimeout(js.Conn(), err, due.Subject)
+}

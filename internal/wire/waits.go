@@ -1,0 +1,23 @@
+package wire
+
+import "strconv"
+
+// The families of the stream [Waits]. They correspond to [Delayed] and [Due].
+const (
+	Timer Family = "wait"  // <name> of the timer of a suspended job
+	Woken Family = "woken" // <destination> of a job whose wait is over
+)
+
+// HeaderJobWait has the name of the timer that a job's message was last stored as.
+const HeaderJobWait = "Job-Wait"
+
+// SchedulePurge is the [HeaderScheduleNext] that removes the schedule named in [HeaderScheduler].
+const SchedulePurge = "purge"
+
+// WaitsCreatedSubject returns where a node announces that the stream [Waits] exists.
+func (c Cluster) WaitsCreatedSubject() string { return c.TouchSubject(Waits, "created") }
+
+// JobPageKey returns the key in [Jobs] of page n of the job whose record has the key record.
+func JobPageKey(record, generation string, n int) string {
+	return record + "-" + generation + "-" + strconv.Itoa(n)
+}

@@ -1,0 +1,152 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+const (
+	// ParkRetryDelay is how long a job waits on its node after its timer could not be stored.
+	ParkRetryDelay = 5 * time.Second
+	// waitsPollInterval is how often a node checks whether WAITS exists, in case it has missed the announcement.
+	waitsPollInterval = time.Minute
+)
+
+// timerState tracks whether a node forwards due timers. WAITS is created by the first job that waits, and from then on
+// every node with handlers pulls from it.
+type timerState struct {
+	pulling     atomic.Bool
+	stopLooking context.CancelFunc // guarded by Queue.mu; nil before Start
+	looking     sync.WaitGroup
+}
+
+// timerConsumer returns the consumer that all nodes share to forward due timers out of WAITS.
+func (q *Queue) timerConsumer() *consumer {
+	c := q.newConsumer(store.Waits, wire.DueConsumer, dueAckWait, wire.Woken.Relative(">"))
+	c.share = func() (int, bool) { return q.Share("") }
+	c.slots, c.process = dueSlots, q.forwardDue
+	return c
+}
+
+// park stores m as the timer of its suspended job. If it fails, the handler must run again.
+func (q *Queue) park(m *message, s *outcome.Snoozed) error {
+	err := q.prepareTimers(q.ctx)
+	if err == nil {
+		err = q.PutTimer(q.ctx, m.Entry, s.Timer, s.Delay)
+	}
+	if err = s.AfterStore(q.ctx, err); err != nil {
+		q.Log.Warn("cannot suspend a job; it stays on its node and tries again", "kind", m.Kind, "id", m.ID, "err", err)
+	}
+	return err
+}
+
+// parkOrHold parks m and reports whether that worked. Otherwise it finishes m, possibly later. A job that cannot be
+// parked keeps its puller slot instead of moving to LATER, where it would take the space of retries.
+func (q *Queue) parkOrHold(m *message, s *outcome.Snoozed, copied bool) bool {
+	switch {
+	case q.park(m, s) == nil:
+		return true
+	case copied: // The backup delivers the message again.
+		m.finish(ack)
+	default:
+		go func() {
+			if streams.Wait(m.puller.leaveCtx, ParkRetryDelay) {
+				q.handleMessage(m)
+			} else {
+				m.finish(nakAfter(0))
+			}
+		}()
+	}
+	return false
+}
+
+// Park stores the message as the timer of its suspended job, and reports whether that worked.
+func (k Keyed) Park(s *outcome.Snoozed) bool { return k.q.park(k.m, s) == nil }
+
+// prepareTimers creates WAITS if necessary, and tells the other nodes about it.
+func (q *Queue) prepareTimers(ctx context.Context) error {
+	if q.timers.pulling.Load() {
+		return nil
+	}
+	if err := q.ProvisionWaits(ctx); err != nil {
+		return err
+	}
+	if err := q.pullTimers(ctx); err != nil {
+		return err
+	}
+	return q.NC.Publish(wire.Cluster(q.Cluster).WaitsCreatedSubject(), nil)
+}
+
+// pullTimers starts the puller of due timers, unless it is running or the node is leaving.
+func (q *Queue) pullTimers(ctx context.Context) error {
+	c := q.timerConsumer()
+	if err := streams.RetryTransient(ctx, c.createIfMissing); err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.stopped || q.timers.pulling.Load() {
+		return nil
+	}
+	p, err := c.startPuller()
+	if err != nil {
+		return err
+	}
+	q.pullers = append(q.pullers, p)
+	q.timers.pulling.Store(true)
+	return nil
+}
+
+// startLookingForTimers starts the puller of due timers as soon as WAITS exists. The caller must hold q.mu.
+func (q *Queue) startLookingForTimers() error {
+	announced := make(chan *nats.Msg, 1)
+	unsubscribe, err := q.hub.Subscribe(q.Subject(wire.Touch.Relative(">")), wire.Cluster(q.Cluster).WaitsCreatedSubject(), announced)
+	if err != nil {
+		return fmt.Errorf("subscribe to the announcement of %s: %w", q.Stream(store.Waits), err)
+	}
+	var ctx context.Context
+	ctx, q.timers.stopLooking = context.WithCancel(q.ctx)
+	q.timers.looking.Go(func() {
+		defer unsubscribe()
+		q.lookForTimers(ctx, announced)
+	})
+	return nil
+}
+
+func (q *Queue) lookForTimers(ctx context.Context, announced <-chan *nats.Msg) {
+	// Unlike a request for the stream's info, a direct get for a missing stream does not count as an API error.
+	probe := "$JS.API.DIRECT.GET." + q.Stream(store.Waits)
+	// Permissions that predate WAITS must not cause violations in a cluster that has no waiting jobs.
+	err := streams.CheckPermissions(ctx, q.NC, []string{probe}, nil)
+	for !errors.Is(err, streams.ErrDenied) && !q.timers.pulling.Load() {
+		request, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+		_, err = q.NC.RequestWithContext(request, probe, []byte(`{"seq":1}`))
+		cancel()
+		if err = streams.ExplainTimeout(q.NC, err, probe); err == nil {
+			if err = q.pullTimers(ctx); err == nil {
+				return
+			}
+		}
+		select {
+		case <-announced:
+			// A new stream may not answer direct gets yet.
+			if q.pullTimers(ctx) == nil {
+				return
+			}
+		case <-time.After(waitsPollInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
