@@ -71,12 +71,16 @@ type (
 	// [routing.DeadFilter]:
 	//
 	//	type DeadFilter struct {
-	//		Kind      string    // only this kind
-	//		Group     string    // only the DeadGroup with this ID
-	//		Since     time.Time // only those that became dead letters at or after this time
-	//		After     uint64    // only those with a greater Seq, for pagination
-	//		Limit     int       // at most this many, oldest first
-	//		PerSecond float64   // rate limit for ReplayAll; 0 means unlimited
+	//		Kind        string    // only this kind
+	//		Group       string    // only the DeadGroup with this ID
+	//		Since       time.Time // only those that became dead letters at or after this time
+	//		After       uint64    // only those with a greater Seq, for pagination
+	//		Limit       int       // at most this many, oldest first
+	//		PerSecond   float64   // rate limit for ReplayAll; 0 means unlimited
+	//		Key         string    // only this ordering key
+	//		Lane        string    // only this lane
+	//		Header      string    // only those that have this header; the name is case-insensitive
+	//		HeaderValue string    // only those in which Header has this value; an error without Header
 	//	}
 	DeadFilter = routing.DeadFilter
 )

@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/catga/catga-go/internal/cron"
 	"github.com/catga/catga-go/internal/outcome"
@@ -17,6 +18,9 @@ type Schedule struct {
 	Zone       string // time zone of Spec; empty means UTC
 	Message    Raw    // message that is sent on every tick
 	SkipIfBusy bool   // sets Msg.Skippable, with which package cluster skips overlapping ticks
+
+	Last time.Time // latest recorded run, scheduled or triggered, or zero; ignored by SetSchedule
+	Next time.Time // next tick; ignored by SetSchedule
 }
 
 // SetSchedule creates a schedule or replaces the one with the same name. Setting an identical schedule has no effect.
@@ -57,9 +61,23 @@ func (r *Router) Schedules(ctx context.Context) ([]Schedule, error) {
 	for i, s := range stored {
 		all[i] = Schedule{
 			Name: s.Name, Spec: s.Spec, Zone: s.Zone, Message: newRaw(s.Kind, s.Header, s.Data), SkipIfBusy: s.Skip,
+			Last: s.Last, Next: s.Next,
 		}
 	}
 	return all, opError("list schedules", err)
+}
+
+// TriggerSchedule sends the message of a schedule once, without changing its ticks. The error wraps [ErrNoSchedule] if
+// no schedule has that name.
+func (r *Router) TriggerSchedule(ctx context.Context, name string) error {
+	parts, err := r.openComponents()
+	if err != nil {
+		return opError("trigger schedule", err)
+	}
+	if err := wire.CheckSchedule(name); err != nil {
+		return opError("trigger schedule", fmt.Errorf("%w: %w", outcome.ErrNoSchedule, err))
+	}
+	return opError("trigger schedule", parts.store.TriggerSchedule(ctx, name))
 }
 
 // RemoveSchedule deletes a schedule. The error wraps [ErrNoSchedule] if no schedule has that name.

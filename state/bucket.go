@@ -17,6 +17,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/stores"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -27,8 +28,6 @@ const (
 	// maxBackoff caps the exponential backoff after a conflict. It is long enough for hundreds of processes to
 	// update one key concurrently without timing out.
 	maxBackoff = 500 * time.Millisecond
-
-	headerOperation = "KV-Operation" // marks a tombstone
 )
 
 // bucket is a JetStream KV bucket.
@@ -51,11 +50,6 @@ func (b *bucket) streamConfig() jetstream.StreamConfig {
 		AllowDirect: true, AllowRollup: true, // Every KV bucket has these settings.
 		RePublish: &jetstream.RePublish{Source: b.subject + ">", Destination: b.feed + ">", HeadersOnly: true},
 	}
-}
-
-// isAbsent reports whether m means that the key has no value: m is missing, a tombstone, or the server's expiry marker.
-func isAbsent(m streams.Message) bool {
-	return m.Seq == 0 || m.Header.Get(headerOperation) != "" || m.Header.Get(jetstream.MarkerReasonHeader) != ""
 }
 
 // readLatest reads the message under a subject from the stream leader. It returns the zero message if there is none.
@@ -123,7 +117,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 					"key", b.keyOf(subject), risk.Attr())
 			}
 			return err
-		case err != nil, data == nil && isAbsent(old) && len(by) == 0:
+		case err != nil, data == nil && stores.IsAbsent(old) && len(by) == 0:
 			// There is no write whose conflict would reveal a stale read.
 			err = cmp.Or(b.confirmRevision(ctx, subject, old.Seq), err)
 		default:
@@ -143,7 +137,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 func newEntry(subject string, data []byte, by writer) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Data: data, Header: nats.Header{jetstream.MsgIDHeader: {rand.Text()}}}
 	if data == nil {
-		m.Header.Set(headerOperation, "DEL")
+		m.Header.Set(stores.HeaderOperation, "DEL")
 	}
 	if by.seq > 0 {
 		m.Header.Set(headerBy, by.String())

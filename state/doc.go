@@ -38,6 +38,7 @@
 // # Source files
 //
 //   - store.go has Open, Get, Update and Delete, and watch.go has All and Watch. They encode and decode values.
+//   - list.go lists the stores of a cluster.
 //   - bucket.go reads and writes single keys of the JetStream KV bucket.
 //   - scan.go reads the whole bucket, and follow.go follows its changes.
 //   - share.go coalesces and bounds the requests of concurrent callers, and feed.go is what watchers share.

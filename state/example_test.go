@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -187,4 +188,27 @@ func ExampleBy() {
 	// Output:
 	// {500}
 	// {520}
+}
+
+// A tool reads every store without knowing the types of the values.
+func ExampleList() {
+	ctx := context.Background()
+	node, accounts, stop := demo(ctx)
+	defer stop()
+	if _, err := accounts.Update(ctx, "ann", pay(500)); err != nil {
+		panic(err)
+	}
+	names, err := state.List(ctx, node)
+	if err != nil {
+		panic(err)
+	}
+	for _, name := range names {
+		store, err := state.Open[json.RawMessage](ctx, node, name)
+		if err != nil {
+			panic(err)
+		}
+		values, err := store.All(ctx)
+		fmt.Printf("%s %s %v\n", name, values, err)
+	}
+	// Output: accounts map[ann:{"Cents":500}] <nil>
 }

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/catga/catga-go/internal/stores"
 	"github.com/catga/catga-go/internal/streams"
 )
 
@@ -98,7 +99,7 @@ func (w *watcher) yieldPage(ctx context.Context) error {
 		return err
 	}
 	for _, m := range page {
-		w.revision, w.written, w.known[m.Subject] = m.Seq, m.Time, knownEntry{m.Seq, !isAbsent(m)}
+		w.revision, w.written, w.known[m.Subject] = m.Seq, m.Time, knownEntry{m.Seq, !stores.IsAbsent(m)}
 		if !w.isBarrier(m.Subject) && !w.yield(m) {
 			return errStopped
 		}

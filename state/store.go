@@ -5,19 +5,19 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/exactjson"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/stores"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 // ErrNotFound means that the store has no value for the key.
-var ErrNotFound = outcome.WithStatus(http.StatusNotFound, "not found")
+var ErrNotFound = stores.ErrNoKey
 
 // Store maps string keys to values of type T. All nodes that open the same name share the values. A Store is safe for
 // concurrent use.
@@ -68,7 +68,7 @@ func (s *Store[T]) Get(ctx context.Context, key string) (value T, err error) {
 		return value, s.wrapError("get", key, err)
 	}
 	m, err := s.bucket.readLatest(ctx, subject)
-	if err == nil && isAbsent(m) {
+	if err == nil && stores.IsAbsent(m) {
 		err = ErrNotFound
 	}
 	if err == nil {
@@ -99,7 +99,7 @@ func (s *Store[T]) Update(ctx context.Context, key string, change func(value *T)
 		if err := change(&value); err != nil {
 			return nil, &refusal{err}
 		}
-		if data, err = exactjson.MarshalReadable(&value, s.warnSkipped); err != nil || isAbsent(old) || beforeErr != nil {
+		if data, err = exactjson.MarshalReadable(&value, s.warnSkipped); err != nil || stores.IsAbsent(old) || beforeErr != nil {
 			return data, err
 		}
 		return exactjson.Merge[T](old.Data, before, data, s.warnDropped), nil
@@ -133,7 +133,7 @@ func (s *Store[T]) editKey(ctx context.Context, key string, opts []Option, edit 
 
 // decodeValue returns the value in m, or the zero value if the key has none.
 func decodeValue[T any](m streams.Message) (value T, err error) {
-	if !isAbsent(m) {
+	if !stores.IsAbsent(m) {
 		err = exactjson.Unmarshal(m.Data, &value)
 	}
 	return value, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/catga/catga-go/internal/stores"
 	"github.com/catga/catga-go/internal/streams"
 )
 
@@ -19,7 +20,7 @@ func (s *Store[T]) All(ctx context.Context) (map[string]T, error) {
 	}
 	all := make(map[string]T, len(latest))
 	for subject, m := range latest {
-		if isAbsent(m) {
+		if stores.IsAbsent(m) {
 			continue
 		}
 		key := s.bucket.keyOf(subject)
@@ -67,7 +68,7 @@ type Change[T any] struct {
 func (s *Store[T]) Watch(ctx context.Context) iter.Seq2[Change[T], error] {
 	return func(yield func(Change[T], error) bool) {
 		for m, err := range s.bucket.followChanges(ctx) {
-			c := Change[T]{Key: s.bucket.keyOf(m.Subject), Deleted: err == nil && isAbsent(m)}
+			c := Change[T]{Key: s.bucket.keyOf(m.Subject), Deleted: err == nil && stores.IsAbsent(m)}
 			if err == nil {
 				c.Value, err = decodeValue[T](m)
 			}

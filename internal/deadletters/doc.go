@@ -3,6 +3,7 @@
 //
 //   - letters.go finds, reads, replays and drops dead letters.
 //   - index.go keeps a summary of each one in memory, for the queries that the server cannot answer.
-//   - group.go groups them by kind and reason.
+//   - filter.go says which ones a query selects.
+//   - group.go groups them by kind and reason, and reason.go removes the IDs from a reason.
 //   - recent.go counts the recent ones without reading them.
 package deadletters

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -22,19 +21,6 @@ type Group struct {
 	Last   time.Time
 	Nodes  []string // The nodes on which they failed, sorted.
 	From   []string // The nodes that sent them, sorted.
-}
-
-// variableParts matches the parts that vary between otherwise equal errors: numbers, IDs and email addresses. Three-digit
-// numbers are kept, because they are usually status codes.
-var variableParts = regexp.MustCompile(`\S+@\S+|\b[0-9a-fA-F]+-[0-9a-fA-F-]{7,}\b|\b[0-9a-fA-F]{8,}\b|\d+`)
-
-func normalizeReason(reason string) string {
-	return variableParts.ReplaceAllStringFunc(reason, func(s string) string {
-		if len(s) == 3 {
-			return s
-		}
-		return "…"
-	})
 }
 
 // GroupOf returns the ID of the Group for a kind and a reason.
@@ -82,20 +68,12 @@ func (d *Letters) Groups(ctx context.Context, f Filter) ([]Group, error) {
 }
 
 // entriesToGroup returns the entries that match f. It builds the index only if it has to read everything anyway.
-func (d *Letters) entriesToGroup(ctx context.Context, f Filter) (entries []Entry, err error) {
+func (d *Letters) entriesToGroup(ctx context.Context, f Filter) ([]Entry, error) {
 	isNarrow := f.Kind != "" || !f.Since.IsZero() || f.After > 0 || f.Limit > 0
-	if f.Group != "" || !isNarrow {
+	if f.needsIndex() || !isNarrow {
 		return d.Select(ctx, f)
 	}
-	var previous Entry
-	for m, err := range d.findStored(ctx, f) {
-		if err != nil {
-			return nil, err
-		}
-		previous = d.newEntry(m, previous)
-		entries = append(entries, previous)
-	}
-	return entries, nil
+	return d.readEntries(ctx, f)
 }
 
 func sortedNodeIDs(set map[string]bool) []string {

@@ -20,11 +20,11 @@ type Entry struct {
 	Seq  uint64
 	Died time.Time
 
-	kind, group, reason, node, from unique.Handle[string]
+	kind, group, reason, node, from, key, lane unique.Handle[string]
 }
 
-// index holds an Entry for every dead letter. The server cannot filter by group, read backwards or omit bodies, so
-// without it every page and every step of a replay would transfer all dead letters.
+// index holds an Entry for every dead letter. The server cannot filter by group, key or lane, read backwards or omit
+// bodies, so without it every page and every step of a replay would transfer all dead letters.
 type index struct {
 	lock flight.Limiter[struct{}] // a mutex that a context can stop waiting for
 
@@ -38,8 +38,30 @@ type index struct {
 }
 
 // Select returns the entries of the dead letters that match f, oldest first. The first call reads all dead letters, and
-// later calls read only new ones. If ctx is done before that, the next call resumes where this one has stopped.
+// later calls read only new ones. If ctx is done before that, the next call resumes where this one has stopped. Headers are not
+// indexed, so a filter for one reads the dead letters that match its other fields.
 func (d *Letters) Select(ctx context.Context, f Filter) ([]Entry, error) {
+	if f.Header != "" || f.HeaderValue != "" {
+		return d.readEntries(ctx, f)
+	}
+	return d.selectIndexed(ctx, f)
+}
+
+// readEntries is Select for dead letters that are read from the stream.
+func (d *Letters) readEntries(ctx context.Context, f Filter) (entries []Entry, err error) {
+	var previous Entry
+	for m, err := range d.findMessages(ctx, f) {
+		if err != nil {
+			return nil, err
+		}
+		previous = d.newEntry(m, previous)
+		entries = append(entries, previous)
+	}
+	return entries, nil
+}
+
+// selectIndexed is Select without the filter for a header.
+func (d *Letters) selectIndexed(ctx context.Context, f Filter) ([]Entry, error) {
 	unlock, err := d.index.lock.Acquire(ctx, struct{}{})
 	if err != nil {
 		return nil, err
@@ -50,7 +72,7 @@ func (d *Letters) Select(ctx context.Context, f Filter) ([]Entry, error) {
 	}
 	var found []Entry
 	for _, e := range d.index.entries[firstAfter(d.index.entries, f.After):] {
-		if f.Kind != "" && e.kind.Value() != f.Kind || f.Group != "" && e.group.Value() != f.Group || e.Died.Before(f.Since) {
+		if !f.matchesEntry(e) {
 			continue
 		}
 		if found = append(found, e); len(found) == f.Limit {
@@ -159,6 +181,7 @@ func (d *Letters) newEntry(m streams.Message, previous Entry) Entry {
 		Seq: m.Seq, Died: m.Time, kind: unique.Make(m.Subject[min(len(d.Prefix), len(m.Subject)):]), group: previous.group,
 		reason: unique.Make(m.Header.Get(wire.HeaderDeadReason)),
 		node:   unique.Make(m.Header.Get(wire.HeaderDeadNode)), from: unique.Make(m.Header.Get(wire.HeaderFrom)),
+		key: unique.Make(m.Header.Get(wire.HeaderKey)), lane: unique.Make(m.Header.Get(wire.HeaderLane)),
 	}
 	if e.kind != previous.kind || e.reason != previous.reason {
 		e.group = unique.Make(GroupOf(e.kind.Value(), e.reason.Value()))

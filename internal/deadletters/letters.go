@@ -53,17 +53,6 @@ func Inspect(nc *nats.Conn, cluster string) *Letters {
 	return &Letters{NC: nc, Stream: names.Stream(wire.Dead), Prefix: names.Subject(wire.DeadLetter, "")}
 }
 
-// Filter selects the dead letters that match all of its non-zero fields.
-type Filter struct {
-	Kind  string
-	Group string    // The ID of a Group.
-	Since time.Time // Matches letters that died at or after this time.
-	After uint64    // Matches letters whose Seq is greater.
-	Limit int       // The maximum number of letters, oldest first.
-	// PerSecond rate-limits ReplayAll so that the handlers can keep up. The default is no limit.
-	PerSecond float64
-}
-
 const pageSize, pageBytes = 256, 4 << 20 // Limits of one batched read.
 
 // maxKindBytes is more than a subject can hold, so a filter with a longer kind matches nothing and is not sent.
@@ -78,11 +67,7 @@ func (d *Letters) List(ctx context.Context, kind string) iter.Seq2[Letter, error
 // that a loop that replays letters that fail again terminates. An error ends the sequence.
 func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
 	return func(yield func(Letter, error) bool) {
-		find := d.findStored
-		if f.Group != "" {
-			find = d.findIndexed
-		}
-		for m, err := range find(ctx, f) {
+		for m, err := range d.findMessages(ctx, f) {
 			if err != nil {
 				yield(Letter{}, err)
 				return
@@ -94,7 +79,34 @@ func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
 	}
 }
 
-// findStored yields the messages that match f, which has no Group, so that the server can do the filtering.
+// findMessages is Find without decoding.
+func (d *Letters) findMessages(ctx context.Context, f Filter) iter.Seq2[streams.Message, error] {
+	find := d.findStored
+	if f.needsIndex() {
+		find = d.findIndexed
+	}
+	if f.Header == "" && f.HeaderValue == "" {
+		return find(ctx, f)
+	}
+	return func(yield func(streams.Message, error) bool) {
+		if f.Header == "" {
+			yield(streams.Message{}, outcome.Invalid(errValueWithoutHeader))
+			return
+		}
+		candidates, found := f, 0
+		candidates.Limit = 0
+		for m, err := range find(ctx, candidates) {
+			if err == nil && !f.matchesHeader(m.Header) {
+				continue
+			}
+			if found++; !yield(m, err) || found == f.Limit {
+				return
+			}
+		}
+	}
+}
+
+// findStored yields the messages that match the fields of f by which the server can filter.
 func (d *Letters) findStored(ctx context.Context, f Filter) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
 		if len(f.Kind) > maxKindBytes {
@@ -129,10 +141,10 @@ func (d *Letters) findStored(ctx context.Context, f Filter) iter.Seq2[streams.Me
 	}
 }
 
-// findIndexed yields the messages that match f, and uses the index to skip the others.
+// findIndexed yields the messages whose entries in the index match f.
 func (d *Letters) findIndexed(ctx context.Context, f Filter) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
-		wanted, err := d.Select(ctx, f)
+		wanted, err := d.selectIndexed(ctx, f)
 		for err == nil && len(wanted) > 0 {
 			// A batch has only as many messages as there are wanted ones nearby, so a sparse group costs few others.
 			first := wanted[0]

@@ -13,4 +13,5 @@
 //   - start.go resolves the position at which a follower starts.
 //   - request.go bounds and retries the requests of followers.
 //   - poll.go finds messages that were not republished.
+//   - list.go lists the topics that have messages.
 package topics

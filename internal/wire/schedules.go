@@ -17,6 +17,8 @@ const (
 	NextTickRecord = "next"
 	// OneShotRecord holds the HeaderSchedule of an @at schedule, and outlives the schedule itself.
 	OneShotRecord = "at"
+	// TriggerRecord holds the ID of the latest run that was triggered by hand.
+	TriggerRecord = "triggered"
 )
 
 // ScheduleRecordSubject returns the subject of a record about a schedule. The record "*" matches all of them, including

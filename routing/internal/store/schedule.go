@@ -33,6 +33,8 @@ type Schedule struct {
 	// Header and Data are the content of the message.
 	Header nats.Header
 	Data   []byte
+	// Last and Next are the latest recorded run and the next tick. Only Schedules sets them.
+	Last, Next time.Time
 }
 
 // SetSchedule creates a schedule or replaces the one with the same name. An identical schedule is left untouched,
@@ -175,32 +177,104 @@ func sameSchedule(old streams.Message, m *nats.Msg) bool {
 	return bytes.Equal(old.Data, m.Data)
 }
 
+// TriggerSchedule sends the message of a schedule once, without changing its ticks. It returns outcome.ErrNoSchedule if
+// there is no schedule with that name.
+func (s *Store) TriggerSchedule(ctx context.Context, name string) error {
+	schedule, ok, err := s.readLater(ctx, s.names.ScheduleSubject(name))
+	if err != nil {
+		return outcome.NotDelivered(err)
+	}
+	if !ok {
+		return outcome.ErrNoSchedule
+	}
+	// As a delayed message that is already due, the run takes the same path to its destination as a tick.
+	id := name + " triggered " + newID()
+	m := (&Entry{Message: schedule, ID: id}).newCopy("", id)
+	delete(m.Header, wire.HeaderSent)
+	destination := s.names.Destination(schedule.Header.Get(wire.HeaderScheduleTarget))
+	if err := s.setDueTime(ctx, hashToken(id)+"."+hashToken(name), destination, time.Time{}, 0, shareForNew, m); err != nil {
+		return err
+	}
+	if err := s.putMessage(ctx, m); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	defer cancel()
+	// The run is stored, so an error about its record would only make the caller trigger a second one.
+	_, _ = s.publishOnce(ctx, s.newScheduleRecord(name, wire.TriggerRecord, id))
+	return nil
+}
+
+// readLater returns the last message on a subject of LATER, or false if there is none.
+func (s *Store) readLater(ctx context.Context, subject string) (m streams.Message, ok bool, err error) {
+	err = streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		m, ok, err = streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{LastBySubj: subject})
+		return err
+	})
+	return m, ok, err
+}
+
 // Schedules returns all schedules, sorted by name.
 func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
-	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
-		all = nil
-		i, err := streams.Info(ctx, s.JS, s.Stream(Later), s.names.ScheduleSubject("*"))
-		if err != nil {
-			return err
-		}
-		for subject := range i.State.Subjects {
-			m, ok, err := streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{LastBySubj: subject})
-			if err != nil {
-				return err
-			}
-			if ok {
-				_, kind := wire.ParseDestination(s.names.Destination(m.Header.Get(wire.HeaderScheduleTarget)))
-				all = append(all, Schedule{
-					Name: s.scheduleName(subject),
-					Spec: m.Header.Get(wire.HeaderSchedule), Zone: m.Header.Get(wire.HeaderScheduleZone),
-					Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(wire.HeaderSkip) != "",
-				})
-			}
-		}
-		return nil
+	var info *jetstream.StreamInfo
+	err = streams.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+		info, err = streams.Info(ctx, s.JS, s.Stream(Later), s.names.ScheduleSubject(">"))
+		return err
 	})
-	slices.SortFunc(all, func(a, b Schedule) int { return strings.Compare(a.Name, b.Name) })
-	return all, err
+	if err != nil {
+		return nil, err
+	}
+	for _, subject := range slices.Sorted(maps.Keys(info.State.Subjects)) {
+		name := s.scheduleName(subject)
+		if strings.Contains(name, ".") {
+			continue // This is a record about a schedule.
+		}
+		m, ok, err := s.readLater(ctx, subject)
+		if err != nil {
+			return nil, err
+		}
+		if !ok {
+			continue
+		}
+		last, next, err := s.findRuns(ctx, info, m)
+		if err != nil {
+			return nil, err
+		}
+		_, kind := wire.ParseDestination(s.names.Destination(m.Header.Get(wire.HeaderScheduleTarget)))
+		all = append(all, Schedule{
+			Name: name, Spec: m.Header.Get(wire.HeaderSchedule), Zone: m.Header.Get(wire.HeaderScheduleZone),
+			Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(wire.HeaderSkip) != "", Last: last, Next: next,
+		})
+	}
+	return all, nil
+}
+
+// findRuns returns the latest recorded run of a schedule and its next tick. info tells which records exist.
+func (s *Store) findRuns(
+	ctx context.Context, info *jetstream.StreamInfo, schedule streams.Message,
+) (last, next time.Time, err error) {
+	watched := watchSchedule(schedule)
+	for _, kind := range []string{wire.NextTickRecord, wire.TriggerRecord} {
+		subject := s.names.ScheduleRecordSubject(s.scheduleName(schedule.Subject), kind)
+		if info.State.Subjects[subject] == 0 {
+			continue
+		}
+		record, _, err := s.readLater(ctx, subject)
+		if err != nil {
+			return last, next, err
+		}
+		if last = laterOf(last, record.Time); kind == wire.NextTickRecord {
+			watched.applyRecord(record)
+		}
+	}
+	next, oneShot := cron.At(schedule.Header.Get(wire.HeaderSchedule))
+	if oneShot {
+		return last, next, nil
+	}
+	if next = watched.next; !next.After(info.TimeStamp) {
+		next = watched.tickAfter(info.TimeStamp)
+	}
+	return last, next.UTC(), nil
 }
 
 // RemoveSchedule removes a schedule and the records about it. It returns outcome.ErrNoSchedule if there is none with
