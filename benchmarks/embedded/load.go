@@ -16,7 +16,7 @@ const (
 	clusterName = "bench"
 	workStream  = "catga_" + clusterName + "_WORK"
 	kindJob     = "job"
-	// between is the delay between two sends of one sender.
+	// between is the usual delay between two sends of one sender.
 	between = time.Millisecond
 	// sendLimit is the timeout of a send. It exceeds the duration of a leader election.
 	sendLimit = 30 * time.Second
@@ -44,8 +44,8 @@ type load struct {
 	gap     time.Duration
 }
 
-// newLoad joins the cluster and starts the senders.
-func newLoad(ctx context.Context, url string, senders int) (_ *load, err error) {
+// newLoad joins the cluster and starts the senders, each of which waits for pace between two sends.
+func newLoad(ctx context.Context, url string, senders int, pace time.Duration) (_ *load, err error) {
 	l := &load{stored: map[string]bool{}, handled: map[string]bool{}, stop: func() {}}
 	defer func() {
 		if err != nil {
@@ -74,7 +74,7 @@ func newLoad(ctx context.Context, url string, senders int) (_ *load, err error) 
 	})
 	l.last = time.Now()
 	for n := range senders {
-		l.wg.Go(func() { l.send(living, n) })
+		l.wg.Go(func() { l.send(living, n, pace) })
 	}
 	return l, nil
 }
@@ -107,7 +107,7 @@ func (l *load) join(ctx context.Context, url, id string) (*cluster.Node, error) 
 }
 
 // send sends messages sequentially until ctx is done.
-func (l *load) send(ctx context.Context, sender int) {
+func (l *load) send(ctx context.Context, sender int, pace time.Duration) {
 	for n := 0; ctx.Err() == nil; n++ {
 		id := fmt.Sprintf("%d-%d", sender, n)
 		sending, cancel := context.WithTimeout(ctx, sendLimit)
@@ -123,7 +123,7 @@ func (l *load) send(ctx context.Context, sender int) {
 			l.unclear++
 		}
 		l.mu.Unlock()
-		_ = pause(ctx, between)
+		_ = pause(ctx, pace)
 	}
 }
 
@@ -220,6 +220,15 @@ func (l *load) lost(ctx context.Context) (int, error) {
 			return 0, err
 		}
 	}
+}
+
+// verify stops the senders and fails if a stored message is never handled.
+func (l *load) verify(ctx context.Context) error {
+	lost, err := l.lost(ctx)
+	if lost > 0 {
+		return fmt.Errorf("%d messages were lost: %v", lost, l)
+	}
+	return err
 }
 
 // String summarizes the workload so far.

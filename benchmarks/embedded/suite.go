@@ -9,11 +9,15 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/failover"
 )
 
 const (
@@ -28,6 +32,12 @@ const (
 	caseKill   = "leader_kill_resume_s"
 	caseCycles = "kill_cycles_lost"
 
+	caseKillFast     = "leader_kill_fast_resume_s"
+	caseCPULoad      = "elections_cpu_load"
+	caseSlowSync     = "elections_slow_sync"
+	caseNetworkDelay = "elections_network_delay"
+	caseIdle         = "idle_cpu_percent"
+
 	caseWriteOne        = "write_us"
 	caseWriteOneLater   = "write_synced_later_us"
 	caseWriteThree      = "write_three_us"
@@ -40,20 +50,39 @@ type Suite struct {
 	Progress io.Writer
 	cycles   int
 	seed     uint64
+
+	electionTimeout time.Duration
+	window          time.Duration
+	busyThreads     int
+	syncDelay       time.Duration
+	networkDelay    time.Duration
 }
 
 // Flags implements bench.Suite.
 func (s *Suite) Flags(flags *flag.FlagSet) {
 	flags.IntVar(&s.cycles, "cycles", 100, "embedded: number of times that one of three servers is killed under load")
 	flags.Uint64Var(&s.seed, "seed", 0, "embedded: random seed for the kills under load; 0 picks one")
+	flags.DurationVar(&s.electionTimeout, "election-timeout", failover.RecommendedElectionTimeout,
+		"embedded: the short election timeout")
+	flags.DurationVar(&s.window, "election-window", time.Minute, "embedded: how long to count elections and idle CPU")
+	flags.IntVar(&s.busyThreads, "busy-threads", 8*runtime.NumCPU(), "embedded: spinning threads in "+caseCPULoad)
+	flags.DurationVar(&s.syncDelay, "sync-delay", 50*time.Millisecond, "embedded: delay of each fsync in "+caseSlowSync)
+	flags.DurationVar(&s.networkDelay, "network-delay", 50*time.Millisecond, "embedded: one-way delay in "+caseNetworkDelay)
 }
 
-// Cases implements bench.Suite.
+// Cases implements bench.Suite. It omits the cases that cannot run on this machine.
 func (s *Suite) Cases() []string {
-	return []string{
-		caseFirst, caseThree, caseStop, caseKill, caseCycles,
-		caseWriteOne, caseWriteOneLater, caseWriteThree, caseWriteThreeLater,
+	cases := []string{
+		caseFirst, caseThree, caseStop, caseKill, caseKillFast, caseCycles,
+		caseWriteOne, caseWriteOneLater, caseWriteThree, caseWriteThreeLater, caseIdle, caseCPULoad,
 	}
+	if runtime.GOOS == "linux" {
+		cases = append(cases, caseNetworkDelay)
+		if _, err := exec.LookPath("strace"); err == nil {
+			cases = append(cases, caseSlowSync)
+		}
+	}
+	return cases
 }
 
 // Targets implements bench.Suite.
@@ -68,6 +97,7 @@ func (s *Suite) Targets() []bench.Target {
 		{Case: caseKill, Says: "under 8 s, at most 12 s", Met: func(r bench.Result) bool {
 			return r.Samples > 0 && r.Ours < 8 && r.Max < 12
 		}},
+		{Case: caseKillFast, Says: "at most 2 s", Met: func(r bench.Result) bool { return r.Samples > 0 && r.Max < 2 }},
 		{Case: caseCycles, Says: "0", Met: func(r bench.Result) bool { return r.Samples > 0 && r.Ours == 0 }},
 	}
 }
@@ -82,14 +112,19 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 		{caseFirst, s.first},
 		{caseThree, s.three},
 		{caseStop, s.stopLeader},
-		{caseKill, s.killLeader},
+		{caseKill, s.killLeader(0)},
+		{caseKillFast, s.killLeader(s.electionTimeout)},
 		{caseCycles, s.killCycles},
 		{caseWriteOne, writes(1, 0)},
 		{caseWriteOneLater, writes(1, later)},
 		{caseWriteThree, writes(3, 0)},
 		{caseWriteThreeLater, writes(3, later)},
+		{caseIdle, s.idleCPU},
+		{caseCPULoad, s.electionsUnderCPULoad},
+		{caseNetworkDelay, s.electionsWithNetworkDelay},
+		{caseSlowSync, s.electionsWithSlowSyncs},
 	} {
-		if !opts.Wants(c.name) {
+		if !opts.Wants(c.name) || !slices.Contains(s.Cases(), c.name) {
 			continue
 		}
 		r, err := c.run(ctx, rounds)
@@ -163,27 +198,35 @@ func (s *Suite) three(_ context.Context, rounds int) (bench.Result, error) {
 
 // stopLeader measures a graceful shutdown of the server that leads the work stream.
 func (s *Suite) stopLeader(ctx context.Context, rounds int) (bench.Result, error) {
-	return s.withoutLeader(ctx, rounds, "longest gap between sends after Close of the work stream's leader",
+	return s.withoutLeader(ctx, rounds, 0, "longest gap between sends after Close of the work stream's leader",
 		func(m *machine) error { return m.stop() })
 }
 
-// killLeader measures a crash of the server that leads the work stream.
-func (s *Suite) killLeader(ctx context.Context, rounds int) (bench.Result, error) {
-	return s.withoutLeader(ctx, rounds, "longest gap between sends after SIGKILL of the work stream's leader",
-		func(m *machine) error { m.kill(); return nil })
+// killLeader measures a crash of the server that leads the work stream. A timeout of 0 selects the default.
+func (s *Suite) killLeader(timeout time.Duration) func(context.Context, int) (bench.Result, error) {
+	note := "longest gap between sends after SIGKILL of the work stream's leader"
+	if timeout != 0 {
+		note += fmt.Sprintf(", with an election timeout of %v", timeout)
+	}
+	return func(ctx context.Context, rounds int) (bench.Result, error) {
+		return s.withoutLeader(ctx, rounds, timeout, note, func(m *machine) error { m.kill(); return nil })
+	}
 }
 
 // withoutLeader repeatedly stops the leader with end while a node sends.
-func (s *Suite) withoutLeader(ctx context.Context, rounds int, note string, end func(*machine) error) (bench.Result, error) {
+func (s *Suite) withoutLeader(ctx context.Context, rounds int, electionTimeout time.Duration, note string,
+	end func(*machine) error,
+) (bench.Result, error) {
 	t, err := newTrio(0)
 	if err != nil {
 		return bench.Result{}, err
 	}
 	defer t.close()
+	t.setElectionTimeout(electionTimeout)
 	if _, err := t.start(); err != nil {
 		return bench.Result{}, err
 	}
-	l, err := newLoad(ctx, t.url(), 1)
+	l, err := newLoad(ctx, t.url(), 1, between)
 	if err != nil {
 		return bench.Result{}, err
 	}
@@ -215,7 +258,9 @@ func (s *Suite) withoutLeader(ctx context.Context, rounds int, note string, end 
 			return bench.Result{}, err
 		}
 	}
-	return bench.Result{Unit: "s", Servers: 3, Note: note}.Of(took), nil
+	err = l.verify(ctx)
+	s.say("%v", l)
+	return bench.Result{Unit: "s", Servers: 3, Note: note}.Of(took), err
 }
 
 // resumed is how long sends must succeed without interruption before an outage counts as over.
@@ -234,7 +279,7 @@ func (s *Suite) killCycles(ctx context.Context, _ int) (bench.Result, error) {
 	if _, err := t.start(); err != nil {
 		return bench.Result{}, err
 	}
-	l, err := newLoad(ctx, t.url(), senders)
+	l, err := newLoad(ctx, t.url(), senders, between)
 	if err != nil {
 		return bench.Result{}, err
 	}

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
+	"github.com/catga/catga-go/embedded/failover"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -21,7 +23,10 @@ func TestMain(m *testing.M) {
 func TestEveryCasePrintsItsLine(t *testing.T) {
 	natstest.Scenario(t)
 	var buf bytes.Buffer
-	s := &Suite{cycles: 2, seed: 1}
+	s := &Suite{
+		cycles: 2, seed: 1, electionTimeout: failover.RecommendedElectionTimeout, window: 2 * time.Second,
+		syncDelay: 5 * time.Millisecond, networkDelay: 10 * time.Millisecond,
+	}
 	out := bench.NewPrinter(&buf, true)
 	if err := s.Run(t.Context(), out, bench.Options{Rounds: 1}); err != nil {
 		t.Fatal(err)
@@ -32,7 +37,11 @@ func TestEveryCasePrintsItsLine(t *testing.T) {
 		if err := json.Unmarshal(lines.Bytes(), &l); err != nil {
 			t.Fatalf("%s: %v", lines.Text(), err)
 		}
-		if l.Suite != suiteName || l.Unit == "" || l.Samples != 1 || !l.LowerIsBetter || l.Note == "" || l.Ours <= 0 != (l.Case == caseCycles) {
+		plausible := l.Ours <= 0 == (l.Case == caseCycles)
+		if l.Peer == peerDefault { // There may be no election, and Windows reports no CPU time.
+			plausible = l.Ours >= 0 && l.Theirs != nil
+		}
+		if l.Suite != suiteName || l.Unit == "" || l.Samples != 1 || !l.LowerIsBetter || l.Note == "" || !plausible {
 			t.Errorf("incomplete: %s", lines.Text())
 		}
 		got = append(got, l.Case)

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"sync"
 )
 
@@ -64,13 +65,15 @@ type Process struct {
 	out *json.Decoder
 }
 
-// StartRole starts a child process that runs the named role.
-func StartRole(name string) (*Process, error) {
+// StartRole starts a child process that runs the named role. wrapper is an optional command that runs the program in
+// its own process ID, such as strace -D.
+func StartRole(name string, wrapper ...string) (*Process, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(self)
+	args := slices.Concat(wrapper, []string{self})
+	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), envRole+"="+name)
 	cmd.Stderr = os.Stderr
 	dieWithParent(cmd)
