@@ -45,7 +45,9 @@ func (s *Suite) compareTimeouts(unit, note string, measure func(*trio) (sample, 
 		t.setElectionTimeout(timeout)
 		wg.Go(func() {
 			defer t.close()
-			samples[i], errs[i] = measure(t)
+			if samples[i], errs[i] = measure(t); errs[i] != nil {
+				errs[i] = fmt.Errorf("election timeout %v: %w", timeout, errs[i])
+			}
 		})
 	}
 	wg.Wait()

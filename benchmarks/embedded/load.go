@@ -103,6 +103,8 @@ func (l *load) join(ctx context.Context, url, id string) (*cluster.Node, error) 
 			return cluster.Raw{}, nil
 		})
 	}
+	ctx, cancel := context.WithTimeout(ctx, settleLimit) // Injected delays slow down the creation of the streams.
+	defer cancel()
 	return n, n.Join(ctx)
 }
 

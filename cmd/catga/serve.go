@@ -8,11 +8,13 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/failover"
 	"github.com/catga/catga-go/internal/setting"
 )
 
@@ -20,6 +22,7 @@ const defaultServers = "catga" // name of the NATS cluster if --cluster is not s
 
 func newServe(t *target) *cobra.Command {
 	var cfg embedded.Config
+	var electionTimeout time.Duration
 	verbose := false
 	c := &cobra.Command{
 		Use: "serve", Short: "Run a NATS server, standalone or clustered", Args: cobra.NoArgs,
@@ -28,6 +31,9 @@ func newServe(t *target) *cobra.Command {
 With --peers, the server is one of three or five that replicate all data. A cluster of three tolerates one failure,
 but all servers must be up for the first start. Use the same --peers, --secret and --cluster on every machine, and a
 different --name on each.
+
+When a server crashes, writes to the streams that it led stall for 4 to 9 s. With --election-timeout 500ms on all
+servers they stall for about a second, but a server that pauses for longer than the timeout causes an election.
 
 If other machines can reach the server, set --token and --secret. Both are sent in plain text, because this command
 has no TLS. For TLS or per-user permissions, run nats-server or use package embedded in your own program.
@@ -46,6 +52,11 @@ Every flag can also be set with an environment variable, which keeps secrets out
 				cfg.Cluster.Name = cmp.Or(t.cluster, setting.Clean(os.Getenv("CATGA_CLUSTER")), defaultServers)
 			} else {
 				cfg.Cluster = embedded.Cluster{}
+			}
+			if electionTimeout != 0 {
+				if err := failover.SetElectionTimeout(electionTimeout); err != nil {
+					return fmt.Errorf("--election-timeout: %w", err)
+				}
 			}
 			level := slog.LevelWarn
 			if verbose {
@@ -70,6 +81,9 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.StringSliceVar(&cfg.Cluster.Peers, "peers", nil, "host:port of all three or five servers, or one DNS name for all")
 	f.StringVar(&cfg.Cluster.Addr, "peer-addr", ":6222", "host:port for connections from the other servers")
 	f.StringVar(&cfg.Cluster.Secret, "secret", "", "shared secret with which the servers authenticate each other")
+	f.DurationVar(&electionTimeout, "election-timeout", 0, fmt.Sprintf(
+		"replace a silent leader after 1 to 2 times this; %v is recommended (default: 4 to 9 s)",
+		failover.RecommendedElectionTimeout))
 	f.BoolVar(&verbose, "verbose", false, "also log informational messages")
 	f.VisitAll(func(f *pflag.Flag) { f.Usage += " ($" + envName(f.Name) + ")" })
 	return c

@@ -34,15 +34,17 @@ import (
 	"github.com/catga/catga-go/embedded/internal/process"
 )
 
-// RecommendedElectionTimeout suits servers in one region that have SSDs.
+// RecommendedElectionTimeout keeps the stall after a crash under two seconds. It suits servers that are at most 50 ms
+// apart. Use a second or more if they often pause for half a second.
 const RecommendedElectionTimeout = 500 * time.Millisecond
 
-// shortestTimeout leaves time for an election, which takes a round trip and several disk syncs.
-const shortestTimeout = 250 * time.Millisecond
+// shortestTimeout leaves time for an election, which takes a round trip and several disk syncs. With half of it,
+// elections on an overloaded machine time out and restart for many seconds.
+const shortestTimeout = 500 * time.Millisecond
 
 // SetElectionTimeout makes the NATS servers in this process start an election after they have not heard from a leader
 // for a random time between timeout and twice that. Leaders send a heartbeat every quarter of timeout, which must be
-// between 250 ms and 4 s. Use the same value on all servers of a cluster.
+// between 500 ms and 4 s. Use the same value on all servers of a cluster.
 //
 // Call it before the process starts its first server, for example at the top of main or TestMain. Repeating a
 // successful call with the same timeout does nothing. It is safe to call concurrently with [embedded.Start].

@@ -45,7 +45,7 @@ func TestSetsTheTimers(t *testing.T) {
 	inOwnProcess(t, func() {
 		for _, want := range []timers{
 			{4 * time.Second, 8 * time.Second, time.Second},
-			{250 * time.Millisecond, 500 * time.Millisecond, 62500 * time.Microsecond},
+			{500 * time.Millisecond, time.Second, 125 * time.Millisecond},
 		} {
 			if err := SetElectionTimeout(want.minElection); err != nil || readTimers() != want {
 				t.Errorf("got %v and error %v, want %v", readTimers(), err, want)
@@ -56,7 +56,7 @@ func TestSetsTheTimers(t *testing.T) {
 
 func TestRefusesTimeoutOutOfRange(t *testing.T) {
 	inOwnProcess(t, func() {
-		for _, timeout := range []time.Duration{-time.Second, 0, 500, 249 * time.Millisecond, 4*time.Second + 1, 1<<63 - 1} {
+		for _, timeout := range []time.Duration{-time.Second, 0, 500, 499 * time.Millisecond, 4*time.Second + 1, 1<<63 - 1} {
 			wantRefusal(t, timeout, embedded.ErrConfig)
 		}
 	})
