@@ -102,8 +102,8 @@ func TestThreeWaysCompile(t *testing.T) {
 	const (
 		head = `package p
 import ("context"; "crypto/tls"; "crypto/x509"; "net/http"; "os"; "os/signal"; "syscall"; "time"; "github.com/nats-io/nats.go"
-"` + module + `/cluster"; "` + module + `/embedded"; "` + module + `/embedded/admin")
-var (_ tls.Config; _ x509.CertPool; _ http.Handler; _ = os.Args; _ = signal.Stop; _ syscall.Errno; _ time.Duration; _ nats.Conn; _ admin.Peer)
+"` + module + `/cluster"; "` + module + `/embedded"; "` + module + `/embedded/admin"; "` + module + `/embedded/failover")
+var (_ tls.Config; _ x509.CertPool; _ http.Handler; _ = os.Args; _ = signal.Stop; _ syscall.Errno; _ time.Duration; _ nats.Conn; _ admin.Peer; _ = failover.SetElectionTimeout)
 var (node *cluster.Node; srv *embedded.Server)
 // OpenTelemetry is no dependency of the project.
 type propagator struct { Inject func(context.Context, any); Extract func(context.Context, any) context.Context }
@@ -113,7 +113,7 @@ func _(ctx context.Context) error {
 		least = 4
 	)
 	imp := exportData(t, "context", "crypto/tls", "crypto/x509", "net/http", "os", "os/signal", "syscall", "time", "github.com/nats-io/nats.go",
-		module+"/cluster", module+"/embedded", module+"/embedded/admin")
+		module+"/cluster", module+"/embedded", module+"/embedded/admin", module+"/embedded/failover")
 	block := regexp.MustCompile("(?s)\n```go\n(.*?)\n```")
 	_, ways, _ := strings.Cut(read(t, "README.md"), "\n## Three ways to use it\n")
 	ways, _, _ = strings.Cut(ways, "\n## ")
