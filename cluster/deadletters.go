@@ -9,6 +9,7 @@ import "github.com/catga/catga-go/routing"
 //		Kind     string      // kind of the message
 //		ID       string      // ID of the message
 //		Key      string      // ordering key of the message, or empty
+//		Lane     string      // lane of the message, or empty
 //		From     string      // node that sent the message
 //		Node     string      // node on which it became a dead letter
 //		Reason   string      // text of the last error

@@ -13,6 +13,11 @@ import (
 type Overview struct {
 	// Kinds has an entry for every kind that a member handles or that has a backlog, sorted by name.
 	Kinds []KindOverview
+	// Flows has an entry for every kind that a member handles with RateLimit, PerLane or ClusterLimit, sorted by name.
+	Flows []FlowOverview
+	// Keys lists, for each kind, up to 10 keys with the longest queues and up to 10 more whose first message is failing.
+	// It is sorted by kind, and then by the length of the queue, longest first.
+	Keys []KeyOverview
 	// Mail is the number of unstarted messages in each node's mailbox, by node ID.
 	Mail map[string]int
 	// Reports holds the reports of the members that responded, sorted by node ID.
@@ -39,7 +44,7 @@ type (
 	//
 	//	type KindOverview struct {
 	//		Kind     string
-	//		Waiting  int       // backlog: work queue and keyed messages that have not started
+	//		Waiting  int       // backlog: work queue, lanes and keyed messages that have not started
 	//		Oldest   time.Time // when the oldest waiting message was stored; zero if there is none
 	//		Running  int       // handlers in flight, including those of calls
 	//		Places   int       // handler slots for the work queue
@@ -87,6 +92,7 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 		return Overview{}, fmt.Errorf("cluster: overview: %w", err)
 	}
 	o := Overview{Kinds: sum.Kinds, Mail: sum.Mail, Silent: sum.Silent}
+	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	for _, r := range sum.Reports {
 		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads}
 		for _, s := range r.Kinds {

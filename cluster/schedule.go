@@ -17,6 +17,10 @@ import (
 //		Zone       string // time zone of Spec; empty means UTC
 //		Message    Raw    // message that is sent on every tick
 //		SkipIfBusy bool   // whether overlapping ticks are skipped
+//		To         Target // argument of SendTo, which prints as in Go code; nil means Any
+//
+//		Last time.Time // latest recorded run, scheduled or triggered, or zero
+//		Next time.Time // next tick
 //	}
 type Schedule = routing.Schedule
 
@@ -34,6 +38,12 @@ func In(zone *time.Location) ScheduleOption {
 	return scheduleOption(func(s *routing.Schedule) { s.Zone = cron.Zone(zone, time.Now()) })
 }
 
+// SendTo sets the target of a schedule's ticks to a [Lane] or a [Key]. The default is [Any]. For a target that selects
+// nodes or a topic, [Node.Schedule] fails with [ErrSchedule].
+func SendTo(to Target) ScheduleOption {
+	return scheduleOption(func(s *routing.Schedule) { s.To = to })
+}
+
 // Schedule creates or updates a cron schedule. On every tick, m is sent once in the whole cluster to a node that
 // handles its kind, with the usual retries and dead letters. The NATS server keeps the time, so the schedule does not
 // depend on any particular node. spec has one of these forms:
@@ -44,9 +54,9 @@ func In(zone *time.Location) ScheduleOption {
 //	@every 5m                  a fixed interval of whole seconds
 //	@at 2030-01-31T15:04:05Z   a single tick
 //
-// Schedule is idempotent, so every node can declare the same schedule at startup. A different spec or message replaces
-// the schedule with that name. An @at schedule that has fired does not fire again. If its time has passed before it is
-// first declared, it fires immediately, unless that time is more than 30 days ago.
+// Schedule is idempotent, so every node can declare the same schedule at startup. A different spec, message or target
+// replaces the schedule with that name. An @at schedule that has fired does not fire again. If its time has passed
+// before it is first declared, it fires immediately, unless that time is more than 30 days ago.
 //
 // While no node is running, ticks wait in NATS. If they outgrow the schedule's share of the stream, the oldest ones
 // expire, and the node that forwards the rest logs a warning.

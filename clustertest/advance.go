@@ -25,6 +25,7 @@ import (
 // reused, so that the test can inspect it.
 //
 // The backoff of a message with a key is not skipped. It passes in real time, or instantly under [FakeTime].
+// Neither is the wait for a rate limit, but the token buckets of idle kinds and lanes refill by d.
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
 	now := c.clock.Now()          // Simulated time does not pass while handlers run.
@@ -142,7 +143,7 @@ func (c *Cluster) deliverDue(d *dueMessage) error {
 		out.Header.Set(wire.HeaderScheduler, d.Subject)
 		out.Header.Set(wire.HeaderScheduleNext, "purge") // The server deletes the delayed original.
 	} else {
-		out.Subject = names.Absolute(names.Destination(out.Subject))
+		out.Subject = names.DestinationSubject(names.Destination(out.Subject))
 		out.Header.Set(wire.HeaderMsgID, d.Subject+"-"+out.Header.Get(wire.HeaderDelay)+d.nextTick)
 		schedule := strings.TrimPrefix(d.Subject, names.ScheduleSubject(""))
 		out.Header.Set(wire.HeaderID, wire.TickID(schedule, out.Header.Get(wire.HeaderDelay), d.nextTick))

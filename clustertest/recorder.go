@@ -67,7 +67,7 @@ func (l *recorder) subscribe(nc *nats.Conn) error {
 	for _, subject := range []string{
 		names.Subject(wire.WorkQueue, ">"), names.Subject(wire.Mailbox, ">"), names.Subject(wire.Broadcast, ">"),
 		names.Subject(wire.Keyed, "*"), names.Subject(wire.TopicLog, ">"), names.Subject(wire.Delayed, "*.*"),
-		names.Subject(wire.DeadLetter, ">"), barrier,
+		names.Subject(wire.DeadLetter, ">"), names.Subject(wire.LaneQueue, ">"), barrier,
 	} {
 		if _, err := nc.ChanSubscribe(subject, l.in); err != nil {
 			return err

@@ -33,6 +33,9 @@ func (t target) scopeHeaders(kind, self string) (all []string) {
 	if t.keyed || t.topic {
 		all = append(all, store.HeaderKind, kind)
 	}
+	if t.lane != "" {
+		all = append(all, store.HeaderLane, t.lane)
+	}
 	if t.where != nil {
 		all = append(all, store.HeaderSelect, t.where.String())
 	}
@@ -83,8 +86,14 @@ func (r *Router) destinations(
 	case to.topic:
 		name, err := r.openTopic(ctx, s, to)
 		return []store.Target{store.Topic(name)}, err
+	case to.keyed:
+		return []store.Target{store.Key(to.key)}, r.checkKindKnown(ctx, s, kind)
 	case to.isWork():
-		return []store.Target{to.workDestination()}, r.checkKindKnown(ctx, s, kind)
+		if err := r.checkKindKnown(ctx, s, kind); err != nil {
+			return nil, err
+		}
+		dest, err := r.workQueueDestination(ctx, s, to, kind)
+		return []store.Target{dest}, err
 	}
 	err = r.awaitView(ctx, func(v *members.View) error {
 		dests = nil

@@ -14,17 +14,21 @@ import (
 func (r *Router) Report(ctx context.Context) overview.Answer {
 	a := overview.Answer{
 		Report:    overview.Report{Node: r.cfg.Node, TookOver: r.tookOver.Counts()},
-		KeyedRuns: map[string]int{},
+		KeyedRuns: map[string]int{}, ClusterLimits: map[string]int{}, WorkRuns: map[string]int{},
 	}
 	for _, s := range r.Stats() {
 		s.LastError = ""
 		a.Kinds = append(a.Kinds, meter.Stats(s))
 		// A message that holds a slot while it is being fetched is still waiting.
 		a.KeyedRuns[s.Kind] = min(r.currentRunners()[s.Kind].SlotsInUse(handler.Keyed), s.InFlight)
+		if k := r.currentRunners()[s.Kind]; k.ClusterLimit > 0 {
+			a.ClusterLimits[s.Kind], a.WorkRuns[s.Kind] = k.ClusterLimit, k.SlotsInUse(handler.Work)
+		}
 	}
 	if all := r.components.Load(); all != nil {
 		a.Keyed, a.KeyedPast = all.keys.Backlog(ctx), all.keys.PastBacklog(time.Now())
-		a.Undispatched = all.keys.UndispatchedBacklog
+		a.Keys, a.Flows = all.keys.NotableKeys(ctx), all.keys.Flows(ctx)
+		a.Undispatched, a.UndispatchedLanes = all.keys.UndispatchedBacklog, all.keys.UndispatchedLanes
 	}
 	return a
 }

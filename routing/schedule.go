@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/catga/catga-go/internal/cron"
+	"github.com/catga/catga-go/internal/headers"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/store"
@@ -21,6 +24,8 @@ type Schedule struct {
 
 	Last time.Time // latest recorded run, scheduled or triggered, or zero; ignored by SetSchedule
 	Next time.Time // next tick; ignored by SetSchedule
+	// To is the target of the ticks: a Lane or a Key, which print as in Go code. Nil means Any.
+	To Target `json:"-"`
 }
 
 // SetSchedule creates a schedule or replaces the one with the same name. Setting an identical schedule has no effect.
@@ -37,17 +42,50 @@ func (r *Router) SetSchedule(ctx context.Context, s Schedule) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w %s: %w", outcome.ErrSchedule, s.Name, err)
 	}
-	header, err := r.buildHeader(s.Message, nil, nil)
+	dest, header, err := r.resolveTicks(ctx, parts.store, s)
 	if err != nil {
 		return err
 	}
-	if _, err := r.destinations(ctx, parts.store, target{}, s.Message.Name); err != nil {
-		return err // No node would handle the ticks.
-	}
 	return parts.store.SetSchedule(ctx, store.Schedule{
-		Name: s.Name, Spec: spec, Zone: zone, Kind: s.Message.Name,
+		Name: s.Name, Spec: spec, Zone: zone, Kind: s.Message.Name, To: dest,
 		Header: header, Data: s.Message.Data, Skip: s.SkipIfBusy,
 	})
+}
+
+// resolveTicks returns the destination and the headers of a schedule's ticks. It fails if no node would handle them.
+func (r *Router) resolveTicks(ctx context.Context, st *store.Store, s Schedule) (store.Target, nats.Header, error) {
+	var to target
+	if s.To != nil {
+		to = s.To.asTarget()
+	}
+	if to.many || to.named || to.topic || to.where != nil {
+		return "", nil, outcome.Invalid(fmt.Errorf(
+			"%w %s: ticks cannot go to particular nodes or to a topic: use Any, Lane or Key", outcome.ErrSchedule, s.Name))
+	}
+	header, err := r.buildHeader(s.Message, nil, nil, to.scopeHeaders(s.Message.Name, r.cfg.Node)...)
+	if err != nil {
+		return "", nil, err
+	}
+	if err := headers.CheckStored(header, to.key, to.lane); err != nil {
+		return "", nil, invalidInput(err)
+	}
+	to.delayed = true
+	dests, err := r.destinations(ctx, st, to, s.Message.Name)
+	if err != nil {
+		return "", nil, err
+	}
+	return dests[0], header, nil
+}
+
+// targetOfTicks is the inverse of resolveTicks.
+func targetOfTicks(s store.Schedule) Target {
+	switch lane := s.Header.Get(store.HeaderLane); {
+	case s.To.IsKeyed():
+		return Key(s.Header.Get(store.HeaderKey))
+	case lane != "":
+		return Lane(lane)
+	}
+	return nil
 }
 
 // Schedules returns all schedules, sorted by name.
@@ -61,7 +99,7 @@ func (r *Router) Schedules(ctx context.Context) ([]Schedule, error) {
 	for i, s := range stored {
 		all[i] = Schedule{
 			Name: s.Name, Spec: s.Spec, Zone: s.Zone, Message: newRaw(s.Kind, s.Header, s.Data), SkipIfBusy: s.Skip,
-			Last: s.Last, Next: s.Next,
+			Last: s.Last, Next: s.Next, To: targetOfTicks(s),
 		}
 	}
 	return all, opError("list schedules", err)

@@ -80,11 +80,11 @@ func IsValid(name string) bool { return (&nats.Msg{Header: nats.Header{name: nil
 var adjacentNATSHeaders = regexp.MustCompile(`Nats-(Msg-Id|Schedule[A-Za-z-]*).?Nats-(Msg-Id|Schedule)`)
 
 // CheckStored returns an error if JetStream cannot store a message with the headers h intact. idAndKey are the message's
-// ID and ordering key, which travel in headers and would lose line breaks and surrounding spaces.
+// ID, ordering key and lane, which travel in headers and would lose line breaks and surrounding spaces.
 func CheckStored(h nats.Header, idAndKey ...string) error {
 	for _, text := range idAndKey {
 		if strings.Trim(text, " \t") != text || strings.ContainsAny(text, "\r\n") {
-			return fmt.Errorf("%.100q cannot be an ID or a key: remove line breaks, and leading and trailing spaces", text)
+			return fmt.Errorf("%.100q cannot be an ID, a key or a lane: remove line breaks, and leading and trailing spaces", text)
 		}
 	}
 	for name, values := range h {

@@ -96,6 +96,9 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	if waits.Keyed, err = countUndispatched(ctx, n, answers); err != nil {
 		return Overview{}, fmt.Errorf("count keyed messages: %w", err)
 	}
+	if waits.Lanes, err = countUndispatchedLanes(ctx, n, answers); err != nil {
+		return Overview{}, fmt.Errorf("count the messages in lanes: %w", err)
+	}
 	return New(waits, answers, silent), nil
 }
 

@@ -4,6 +4,7 @@ package overview
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -16,6 +17,10 @@ import (
 type Overview struct {
 	// Kinds lists every kind that has a handler or a backlog, sorted by name.
 	Kinds []Kind
+	// Flows lists the kinds that have flow control, sorted by name.
+	Flows []Flow
+	// Keys lists the longest and the failing keys; see SelectKeys.
+	Keys []Key
 	// Mail counts the queued messages that are addressed to a single node, by node ID.
 	Mail map[string]int
 	// Reports holds the report of each member that replied, sorted by node ID.
@@ -54,6 +59,13 @@ type Answer struct {
 	Report
 	Keyed     map[string]Waiting // Unfinished keyed messages in this node's partitions, by kind.
 	KeyedRuns map[string]int     // Keyed messages that are running on this node, by kind.
+	Keys      []Key              `json:",omitempty"` // The longest and the failing keys of this node's partitions.
+	Flows     []Flow             `json:",omitempty"` // The lanes that this node dispatches.
+	// ClusterLimits and WorkRuns hold the limit and the running work-queue messages of each kind that has a ClusterLimit.
+	ClusterLimits map[string]int `json:",omitempty"`
+	WorkRuns      map[string]int `json:",omitempty"`
+	// UndispatchedLanes counts the messages in the lanes of all kinds but the given ones. It is for the local node only.
+	UndispatchedLanes func(ctx context.Context, except []string) (map[string]Waiting, error) `json:"-"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
 	KeyedPast map[string][]meter.Point `json:",omitempty"`
 	// Undispatched counts the keyed messages of the whole cluster while it has no worker. It is for the local node only,
@@ -70,6 +82,7 @@ type Stored struct {
 	Mail   map[string]int     // Mailbox backlogs, by node.
 	Dead   map[string]int     // Dead letters, by kind.
 	Keyed  map[string]Waiting // Keyed backlogs that have no dispatcher, by kind.
+	Lanes  map[string]Waiting // Backlogs in lanes that have no dispatcher, by kind.
 }
 
 // Waiting describes a backlog: messages that are stored and have not started.
@@ -111,6 +124,7 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 			}
 			k.Running, k.Places, k.Retrying = k.Running+s.InFlight, k.Places+s.Places, k.Retrying+s.Retrying
 		}
+		o.Keys = append(o.Keys, a.Keys...)
 		for name, w := range a.Keyed {
 			keyed[name] = keyed[name].Plus(w)
 		}
@@ -129,6 +143,15 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 		_, there := answers[node]
 		return there && stored.Begun[stored.naming.NodeConsumer(node)]
 	})
+	o.Flows, o.Keys = combineFlows(waiting, answers), SelectKeys(o.Keys)
+	for _, f := range o.Flows {
+		if f.Dispatcher != "" && f.Waiting.Messages > 0 {
+			waiting[f.Kind] = waiting[f.Kind].Plus(f.Waiting)
+		}
+	}
+	for name, w := range stored.Lanes {
+		waiting[name] = waiting[name].Plus(w)
+	}
 	for name, w := range keyed {
 		if w.Messages -= keyedRuns[name]; w.Messages > 0 {
 			waiting[name] = waiting[name].Plus(w)

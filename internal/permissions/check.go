@@ -72,3 +72,11 @@ func consumerSubjects(stream string, access wire.Access) []string {
 		"$JS.API.CONSUMER.CREATE."+stream+".>", "$JS.API.CONSUMER.INFO."+stream+".*", "$JS.API.CONSUMER.DELETE."+stream+".*",
 		"$JS.API.CONSUMER.MSG.NEXT."+stream+".*", "$JS.ACK."+stream+".>")
 }
+
+// Lanes is like [Member], but checks what a node needs in addition if it handles a kind with lanes.
+func Lanes(ctx context.Context, nc *nats.Conn, cluster string) error {
+	c := wire.Cluster(cluster)
+	publish := append(apiSubjects(c.Stream(wire.Lanes), wire.Get|wire.DirectGet|wire.Purge|wire.Delete),
+		c.Subject(wire.LaneQueue, ">"), c.Subject(wire.LaneState, ">"))
+	return streams.CheckPermissions(ctx, nc, publish, []string{c.Subject(wire.LaneFeed, ">")})
+}

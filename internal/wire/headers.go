@@ -24,7 +24,7 @@ const (
 // Headers of durable messages.
 const (
 	HeaderKey        = "Catga-Key"        // The ordering key.
-	HeaderLane       = "Catga-Lane"       // The lane.
+	HeaderLane       = "Catga-Lane"       // The lane. It stays with the message in every stream.
 	HeaderKind       = "Catga-Kind"       // The kind, where the subject does not contain it.
 	HeaderSent       = "Catga-Sent"       // When the original of a copy was stored, in Unix milliseconds.
 	HeaderDelay      = "Catga-Delay"      // Distinguishes delayed messages that have the same ID.

@@ -31,6 +31,7 @@ const (
 	Dead   Stream = "DEAD"   // Dead letters.
 	Topics Stream = "TOPICS" // The messages of all topics.
 	Waits  Stream = "WAITS"  // The timers of suspended jobs.
+	Lanes  Stream = "LANES"  // Messages of kinds with a rate limit or lanes, and the state of their dispatchers.
 )
 
 // Access is a set of JetStream operations that nodes perform on a stream. Reading the stream's info is always implied.
@@ -95,6 +96,10 @@ var layout = [...]StreamLayout{
 	{
 		Stream: Topics, families: []Family{TopicLog}, republishTo: TopicFeed, Access: Get | DirectGet, OnDemand: true,
 		AgeLimit: true, SubjectLimit: true,
+	},
+	{
+		Stream: Lanes, families: []Family{LaneQueue, LaneState}, republishTo: LaneFeed, headersOnly: true,
+		Access: Get | DirectGet | Delete | Purge, OnDemand: true,
 	},
 	{Stream: Jobs, keys: "*", republishTo: JobFeed, Access: Get | DirectGet, OnDemand: true},
 	{Stream: Waits, families: []Family{Timer, Woken}, Access: Get | DirectGet | Purge | Consume, OnDemand: true},

@@ -80,6 +80,9 @@ func (t Target) DeduplicationScope(kind, extra string) string {
 	if t.IsChosen() {
 		return mailboxPrefix + NoKind + "." + kind + extra
 	}
+	if t == AnyLane { // A message for a lane may be stored under either target.
+		t = AnyNode
+	}
 	return t.Destination(kind) + extra
 }
 

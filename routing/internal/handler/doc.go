@@ -7,6 +7,7 @@
 //     jitter.go spreads the backoffs.
 //     Package queue schedules the retry in its retry.go; package keys does so for keyed messages in its worker.go.
 //   - How many handlers of a kind run concurrently, and what does Pause stop? slots.go.
+//   - Which messages do the cluster-wide limits not cover? limits.go.
 //   - In which order do waiting messages get a handler slot? turn.go.
 //   - How is a handler invoked? runner.go, with its deadline in timeout.go and its goroutine in stack.go.
 package handler

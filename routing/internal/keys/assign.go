@@ -17,15 +17,16 @@ func (d *dispatcher) assignReady() {
 		return // a later message of the same key may be running
 	}
 	for now := time.Now(); d.term.Held(); {
-		m := d.queues.startNext(now)
+		m, next := d.startAssignment(now)
 		if m == nil {
 			return
 		}
 		d.fence++
 		o := assignment{
 			Partition: d.partition, Term: d.term.Fence(), Kind: m.kind, Seq: m.seq, Fence: d.fence,
-			Failures: m.failures, Crashes: m.crashes, Next: encodeDeltas(d.queues.extendBatch(m)),
+			Failures: m.failures, Crashes: m.crashes, Next: encodeDeltas(next),
 		}
+		o.Limits, o.worker = d.limits, m.worker
 		d.fence += uint64(len(o.Next))
 		for _, other := range m.others {
 			o.otherHeads = append(o.otherHeads, other.seq)
@@ -47,15 +48,44 @@ func (d *dispatcher) assignReady() {
 			} else {
 				result, err = d.callWorker(m.kind, o, deadReason)
 			}
+			if m.lane != nil {
+				return func() error { return d.recordLaneResult(m, result, err) }
+			}
 			return func() error { return d.recordResult(m, result, err) }
 		})
 	}
 }
 
+// startAssignment returns the message that leads the next assignment, or nil, and the sequences of those that follow.
+func (d *dispatcher) startAssignment(now time.Time) (m *message, next []uint64) {
+	if d.lanes != nil {
+		return d.startNextInLane()
+	}
+	if m = d.queues.startNext(now); m != nil {
+		next = d.queues.extendBatch(m)
+	}
+	return m, next
+}
+
+// pickWorkers returns the function that selects the workers to which an assignment is offered.
+func (d *dispatcher) pickWorkers(kind string, o assignment) (next request.Pick, release func()) {
+	if o.worker.ID == "" {
+		return d.Pick(kind)
+	}
+	offered := false
+	return func([]request.Node) (request.Node, error) {
+		if offered {
+			return request.Node{}, outcome.ErrBusy
+		}
+		offered = true
+		return o.worker, nil
+	}, func() {}
+}
+
 // callWorker offers an assignment to one worker after another and returns the result from the first that accepts it. If
 // no node handles the kind and deadReason is not nil, the message is dead-lettered with that reason.
 func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (result runResult, err error) {
-	next, release := d.Pick(kind)
+	next, release := d.pickWorkers(kind, o)
 	defer release()
 	for busy := []request.Node(nil); ; {
 		var node request.Node
@@ -64,11 +94,11 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 				d.persistLocalRun(o, node)
 			}
 			return node, err
-		}, request.Request{Kind: RunKind, Data: encodeJSON(o)})
+		}, request.Request{Kind: d.callKind(RunKind), Data: encodeJSON(o)})
 		d.local.remove(o)
 		if result = decodeJSON[runResult](a.Data); errors.Is(err, outcome.ErrNoHandler) {
 			m, ok, findErr := streams.Find(d.ctx, d.nc, d.stream, o.Seq)
-			if findErr == nil && (!ok || deadReason != nil && d.Queue.Keyed(m).DeadLetter(o.Failures+o.Crashes, deadReason)) {
+			if findErr == nil && (!ok || deadReason != nil && d.Queue.Keyed(m, d.stream).DeadLetter(o.Failures+o.Crashes, deadReason)) {
 				result.Is = statusDone
 			}
 		}
@@ -126,6 +156,7 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 	case result.Is == statusFailed:
 		if m.crashes = 0; !result.Snoozed { // only consecutive crashes count, as in a work queue
 			m.failures++
+			m.recordFailure(result, now)
 		}
 		d.queues.retry(m, now.Add(result.backoff()))
 	case result.Is == statusSuperseded:

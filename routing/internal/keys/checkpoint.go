@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/flow"
 	"github.com/catga/catga-go/internal/streams"
 )
 
@@ -28,6 +29,8 @@ type checkpoint struct {
 	Tries map[int]retryState `json:"tries,omitempty"`
 	// Marks describes the messages after Read. Older releases ignore it, and drop it when they store the checkpoint.
 	Marks marks `json:"marks,omitzero"`
+	// Lanes is set if the partition is the lanes of a kind. Its heads are further exceptions to Read.
+	Lanes flow.State `json:"lanes,omitzero"`
 }
 
 // retryState holds a message's failure count, crash count and remaining backoff in milliseconds.
@@ -61,7 +64,15 @@ func (m *message) retryState(now time.Time) retryState {
 // them is beyond what the checkpoint covers.
 func (p *checkpoint) markDone(done map[uint64]finishedRun) (changed, ok bool) {
 	ok = true
+	var lanes flow.Progress
+	if p.Lanes.At != 0 {
+		lanes = p.progress()
+	}
 	for seq, run := range done {
+		if lanes.At != 0 && lanes.IsWaiting(seq, run.lane) {
+			ok = false
+			continue
+		}
 		if _, marked := p.Marks.lookup(seq, run.kind, run.keyHash); seq <= p.Read || marked {
 			continue
 		}
@@ -92,7 +103,13 @@ func (d *dispatcher) checkpointSubject() string { return d.Keys.checkpointSubjec
 
 // buildCheckpoint returns the state that a successor needs to resume.
 func (d *dispatcher) buildCheckpoint(now time.Time) checkpoint {
-	p := d.queues.snapshot(now, maxListed)
+	var p checkpoint
+	if d.lanes == nil {
+		p = d.queues.snapshot(now, maxListed)
+	} else {
+		p = d.lanes.snapshot(d.laneTime(), maxListed)
+		p.Lanes.Seen = d.cursor
+	}
 	p.Version, p.Term, p.Fence = 1, d.term.Fence(), d.fence+reservedFences
 	if d.unlistedAfter = 0; p.Read < d.queues.horizon {
 		d.unlistedAfter = p.Read
@@ -110,7 +127,8 @@ func (d *dispatcher) startCheckpoint(now time.Time) {
 	}
 	p, revision := d.buildCheckpoint(now), d.revision
 	cost := time.Duration(10*(len(p.Open)+len(p.Marks.Keys))+2*len(d.queues.keys)) * time.Microsecond
-	d.dirty, d.writing, d.nextCheckpoint = false, true, now.Add(checkpointInterval+cost)
+	cost += time.Duration(len(p.Lanes.Heads)+len(p.Lanes.Buckets)) * time.Microsecond
+	d.dirty, d.writing, d.writeStarted, d.nextCheckpoint = false, true, now, now.Add(checkpointInterval+cost)
 	d.runAsync(func() func() error {
 		revision, err := d.saveCheckpoint(d.ctx, p, revision)
 		return func() error { return d.handleCheckpointResult(revision, err) }

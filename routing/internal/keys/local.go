@@ -86,5 +86,3 @@ func (d *dispatcher) loadCrashCounts(answered map[string]bool) (map[uint64]int, 
 	}
 	return n.Runs, nil
 }
-
-func (d *dispatcher) localRunsSubject() string { return d.names.LocalCheckpointSubject(d.partition) }

@@ -40,6 +40,9 @@ func (d *dispatcher) startPurge(now time.Time) {
 	}
 	d.nextPurge = now.Add(purgeInterval)
 	keep := d.queues.firstUnfinished(d.cursor + 1)
+	if d.lanes != nil {
+		keep = d.lanes.firstWaiting(keep)
+	}
 	if keep <= d.purgedBelow && len(d.queues.finished) == 0 {
 		return
 	}

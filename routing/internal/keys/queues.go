@@ -4,6 +4,8 @@ import (
 	"container/heap"
 	"slices"
 	"time"
+
+	"github.com/catga/catga-go/routing/internal/request"
 )
 
 // message is the oldest unfinished message of a key, called its head, together with the queue behind it. It does not
@@ -20,6 +22,11 @@ type message struct {
 	retryAt time.Time   // when the retry is due; zero unless the message is in backoff
 	running bool
 	done    bool
+	failure *failure // nil until an attempt fails under this dispatcher
+
+	// These fields are set only for a message from a lane.
+	lane   *lane
+	worker request.Node // of the assignment that this message leads
 
 	rest    []queued   // the later messages of the key, in stream order
 	batched int        // how many of rest are in the same assignment
@@ -173,11 +180,8 @@ func (l *keyQueues) tick(now time.Time) {
 // startNext returns the next message to assign, or nil if none is eligible. The assignment counts as running until a
 // message of it is passed to finish, retry or requeueRefused.
 func (l *keyQueues) startNext(now time.Time) *message {
-	for len(l.awaited) > 0 {
-		m := l.awaited[0]
-		if l.awaited[0], l.awaited = nil, l.awaited[1:]; !m.done {
-			return l.markRunning(m)
-		}
+	if m := l.startAwaited(); m != nil {
+		return m
 	}
 	for range l.kinds {
 		l.kindIndex = (l.kindIndex + 1) % len(l.kinds)
@@ -185,6 +189,17 @@ func (l *keyQueues) startNext(now time.Time) *message {
 			if m := k.takeEligible(); m != nil {
 				return l.markRunning(m)
 			}
+		}
+	}
+	return nil
+}
+
+// startAwaited is startNext for the messages that are already running on a worker.
+func (l *keyQueues) startAwaited() *message {
+	for len(l.awaited) > 0 {
+		m := l.awaited[0]
+		if l.awaited[0], l.awaited = nil, l.awaited[1:]; !m.done {
+			return l.markRunning(m)
 		}
 	}
 	return nil

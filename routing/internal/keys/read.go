@@ -2,11 +2,13 @@ package keys
 
 import (
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -31,6 +33,11 @@ func (d *dispatcher) addMessage(m streams.Message) {
 		return
 	}
 	d.cursor = m.Seq
+	if d.lanes != nil {
+		omitted, _ := strconv.Atoi(m.Header.Get(wire.HeaderMsgSize))
+		d.readLaneMessage(m, len(m.Data)+omitted)
+		return
+	}
 	key, kind := m.Header.Get(store.HeaderKey), store.KindOf(m.Header)
 	tries, checkpointed := d.recoverMessage(m.Seq, kind, key)
 	msg := &message{
@@ -85,7 +92,7 @@ func (d *dispatcher) startRead() {
 // treats missing messages as done, so it must not rely on a deposed stream leader that has never received them. A single
 // query for both messages and checkpoints settles it: a server that returns something later has everything before it.
 func (d *dispatcher) confirmRemoved(from, to uint64) error {
-	q := streams.Query{Seq: from, NextBySubj: d.names.PartitionSubject("*", d.partition)}
+	q := streams.Query{Seq: from, NextBySubj: d.names.Subject("*", d.partitionName(d.partition))}
 	next, ok, err := streams.Get(d.ctx, d.nc, d.stream, q)
 	if err == nil && (!ok || next.Seq <= to) {
 		return errStaleRead

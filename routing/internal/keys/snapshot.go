@@ -56,7 +56,7 @@ func (p *checkpoint) horizon() uint64 {
 // snapshot returns a checkpoint of the queues that lists at most limit messages and marks at most limit keys and kinds.
 // It marks fewer if the checkpoint would exceed maxCheckpointBytes.
 func (l *keyQueues) snapshot(now time.Time, limit int) checkpoint {
-	p := l.listOldest(now, limit)
+	p := l.listOpen(now, l.horizon, limit)
 	if p.Read == l.horizon {
 		return p
 	}
@@ -71,9 +71,9 @@ func (l *keyQueues) snapshot(now time.Time, limit int) checkpoint {
 	return p
 }
 
-// listOldest returns a checkpoint without marks that reaches as far toward the horizon as limit open messages allow.
-func (l *keyQueues) listOldest(now time.Time, limit int) checkpoint {
-	open := lowest[retryState]{limit: limit, bound: l.horizon}
+// listOpen returns a checkpoint without marks that reaches as far toward a sequence as limit open messages allow.
+func (l *keyQueues) listOpen(now time.Time, bound uint64, limit int) checkpoint {
+	open := lowest[retryState]{limit: limit, bound: bound}
 	for _, m := range l.keys {
 		if !open.add(m.seq, m.retryState(now)) {
 			continue

@@ -33,6 +33,7 @@ const (
 	NoKind           = wire.NoKind
 	HeaderID         = wire.HeaderID
 	HeaderKey        = wire.HeaderKey
+	HeaderLane       = wire.HeaderLane
 	HeaderKind       = wire.HeaderKind
 	HeaderSelect     = wire.HeaderSelect
 	HeaderFailures   = wire.HeaderFailures
@@ -86,7 +87,7 @@ func (s *Store) Entry(m streams.Message, stream string) *Entry {
 func (e *Entry) ForHandler() *handler.Message {
 	return &handler.Message{
 		Kind: e.Kind, ID: e.ID, From: e.Header.Get(wire.HeaderFrom), Key: e.Header.Get(HeaderKey),
-		Attempt: e.Failures + 1, Sent: e.Sent,
+		Attempt: e.Failures + 1, Sent: e.Sent, Lane: e.Header.Get(HeaderLane),
 		Header: headers.OfUser(e.Header), Data: e.Data, Skippable: e.Header.Get(wire.HeaderSkip),
 	}
 }

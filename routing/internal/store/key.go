@@ -16,10 +16,13 @@ func Key(key string) Target { return wire.KeyTarget(key) }
 // Subject returns the full subject under which messages for a destination are stored.
 func (s *Store) Subject(destination string) string { return s.names.DestinationSubject(destination) }
 
-// destinationOf returns the destination of a message that is stored under a relative subject.
+// destinationOf returns the destination of a message that is stored under a relative subject. That of a
+// message in a lane is the work queue, so its retry or replay is handled even if the kind has no lanes by then.
 func destinationOf(subject string, h nats.Header) string {
 	if to, kind := wire.ParseDestination(subject); to.IsKeyed() && kind == "" {
 		return to.Destination(KindOf(h))
+	} else if to == Lane {
+		return Any.Destination(kind)
 	}
 	return subject
 }

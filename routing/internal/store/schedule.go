@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,8 @@ type Schedule struct {
 	Spec string // as normalized by package cron
 	Zone string // the time zone of Spec; empty means UTC
 	Kind string
-	Skip bool // whether a tick is skipped while an earlier one is waiting or running
+	To   Target // where the ticks go; empty means Any
+	Skip bool   // whether a tick is skipped while an earlier one is waiting or running
 	// Header and Data are the content of the message.
 	Header nats.Header
 	Data   []byte
@@ -47,7 +49,7 @@ func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 	m.Header[wire.HeaderSchedule] = []string{c.Spec}
 	// The spec becomes part of each tick's deduplication ID, because an old and a new spec may share a tick.
 	m.Header[wire.HeaderDelay] = []string{c.Spec}
-	m.Header[wire.HeaderScheduleTarget] = []string{s.names.Subject(wire.Due, Any.Destination(c.Kind))}
+	m.Header[wire.HeaderScheduleTarget] = []string{s.names.Subject(wire.Due, cmp.Or(c.To, Any).Destination(c.Kind))}
 	if c.Zone != "" {
 		m.Header[wire.HeaderScheduleZone] = []string{c.Zone}
 	}
@@ -240,10 +242,11 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 		if err != nil {
 			return nil, err
 		}
-		_, kind := wire.ParseDestination(s.names.Destination(m.Header.Get(wire.HeaderScheduleTarget)))
+		to, kind := wire.ParseDestination(s.names.Destination(m.Header.Get(wire.HeaderScheduleTarget)))
 		all = append(all, Schedule{
 			Name: name, Spec: m.Header.Get(wire.HeaderSchedule), Zone: m.Header.Get(wire.HeaderScheduleZone),
 			Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(wire.HeaderSkip) != "", Last: last, Next: next,
+			To: to,
 		})
 	}
 	return all, nil

@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/catga/catga-go/internal/overview"
+)
+
+// Bottleneck names the limit that holds messages back. It is empty if none does.
+type Bottleneck string
+
+// The limits that can hold messages back.
+const (
+	// BottleneckKindRate is the [RateLimit] of the kind.
+	BottleneckKindRate Bottleneck = "kind-rate"
+	// BottleneckLaneRate is the LaneLimit.Rate of a lane.
+	BottleneckLaneRate Bottleneck = "lane-rate"
+	// BottleneckLaneConcurrency is the LaneLimit.Concurrency of a lane.
+	BottleneckLaneConcurrency Bottleneck = "lane-concurrency"
+	// BottleneckClusterLimit is the [ClusterLimit] of the kind.
+	BottleneckClusterLimit Bottleneck = "cluster-limit"
+	// BottleneckSlots means that all handler slots are busy or paused. Raise [Concurrency], or add nodes.
+	BottleneckSlots Bottleneck = "slots"
+	// BottleneckPerLane means that the function of [PerLane] has not returned a valid limit for a lane yet.
+	BottleneckPerLane Bottleneck = "per-lane"
+)
+
+// FlowOverview is the state of the flow control of a kind that has [RateLimit], [PerLane] or [ClusterLimit].
+type FlowOverview struct {
+	// Kind is the name of the kind.
+	Kind string
+	// Dispatcher is the ID of the node that enforces the limits. It is empty if the kind has only a ClusterLimit, which
+	// NATS enforces.
+	Dispatcher string
+	// Rate and Per are the arguments of RateLimit, and are zero without one.
+	Rate int
+	Per  time.Duration
+	// ClusterLimit is the argument of ClusterLimit, and is zero without one.
+	ClusterLimit int
+	// Waiting and Running count the messages that the limits cover. Those that are waiting for a retry are excluded.
+	Waiting, Running int
+	// Lanes is the number of lanes that have waiting or running messages.
+	Lanes int
+	// HeldBy is the limit of the kind that holds messages back or, if there is none, that of the largest lane that is held
+	// back. HeldSince is since when it has done so without interruption, at most since the dispatcher started. Without a
+	// dispatcher, it is when the oldest waiting message was stored.
+	HeldBy    Bottleneck
+	HeldSince time.Time
+	// Largest lists up to 10 lanes with the most waiting messages, largest first.
+	Largest []LaneOverview
+	// Unlimited lists the nodes that handle the kind without RateLimit and PerLane although others have them, for example
+	// because they run an older version. Their share of the work queue bypasses the limits.
+	Unlimited []string
+}
+
+// LaneOverview is the state of one lane of a kind.
+type LaneOverview struct {
+	// Lane is the name of the lane. It is empty for the messages to Any.
+	Lane string
+	// Waiting and Running count the lane's messages.
+	Waiting, Running int
+	// Oldest is when the oldest waiting message entered the lane. It is zero if there is none.
+	Oldest time.Time
+	// Limit is the latest valid result of the function of PerLane.
+	Limit LaneLimit
+	// Full reports that the lane has reached Limit.MaxBacklog, so that sends to it fail.
+	Full bool
+	// HeldBy is the limit that holds the lane's next message back, and HeldSince is since when it has done so.
+	HeldBy    Bottleneck
+	HeldSince time.Time
+}
+
+// KeyOverview is the state of a [Key] that has a long queue or whose first message is failing.
+type KeyOverview struct {
+	// Kind is the kind of the key's first message.
+	Kind string
+	// Key is the key, truncated to 512 bytes.
+	Key string
+	// Waiting is the number of unfinished messages of the key, including the first, which may be running.
+	Waiting int
+	// Oldest is when the first message was stored.
+	Oldest time.Time
+	// Attempts is how often the first message has failed. If it is 0, the remaining fields are zero too.
+	Attempts int
+	// MessageID is the ID of the first message. After the key's dispatcher has changed, MessageID and LastError are empty
+	// until the next attempt fails.
+	MessageID string
+	// FailingSince is when the first attempt failed, or when the key's dispatcher took over if that is later.
+	FailingSince time.Time
+	// RetryAt is when the next attempt is due. It is zero if that attempt is due or running.
+	RetryAt time.Time
+	// LastError is the text of the latest error, truncated to 512 bytes. It may quote message contents, so it is omitted
+	// from JSON.
+	LastError string `json:"-"`
+}
+
+func convertFlows(flows []overview.Flow) (all []FlowOverview) {
+	for _, f := range flows {
+		is := FlowOverview{
+			Kind: f.Kind, Dispatcher: f.Dispatcher, Rate: f.Rate, Per: f.Per, ClusterLimit: f.ClusterLimit,
+			Waiting: f.Waiting.Messages, Running: f.Running, Lanes: f.Lanes,
+			HeldBy: Bottleneck(f.Held.By), HeldSince: f.Held.Since, Unlimited: f.Unlimited,
+		}
+		for _, l := range f.Largest {
+			is.Largest = append(is.Largest, LaneOverview{
+				Lane: l.Lane, Waiting: l.Waiting.Messages, Running: l.Running, Oldest: l.Waiting.Oldest,
+				Limit: LaneLimit(l.Limit), Full: l.Full, HeldBy: Bottleneck(l.Held.By), HeldSince: l.Held.Since,
+			})
+		}
+		all = append(all, is)
+	}
+	return all
+}
+
+func convertKeys(keys []overview.Key) (all []KeyOverview) {
+	for _, k := range keys {
+		all = append(all, KeyOverview{
+			Kind: k.Kind, Key: k.Key, Waiting: k.Waiting.Messages, Oldest: k.Waiting.Oldest, Attempts: k.Attempts,
+			MessageID: k.MessageID, FailingSince: k.FailingSince, RetryAt: k.RetryAt, LastError: k.LastError,
+		})
+	}
+	return all
+}

@@ -1,0 +1,124 @@
+package lanes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/jobs"
+)
+
+type report struct{}
+
+func (report) Kind() string { return "lane.report" }
+
+func TestEveryWayToSendKeepsTheLane(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, w *world) {
+		ctx, jobLane := t.Context(), make(chan string, 1)
+		n := w.Node("a", func(n *cluster.Node) {
+			cluster.Handle(n, w.handle, cluster.PerLane(nil), cluster.Retry(cluster.RetryPolicy{Retries: 1}))
+			jobs.Handle(n, func(_ context.Context, m *cluster.Msg[report]) (int, error) {
+				jobLane <- m.Lane
+				return 0, nil
+			}, cluster.PerLane(nil))
+		})
+		packed, packErr := n.Pack(ctx, cluster.Lane("packed"), task{})
+		if err := errors.Join(packErr, n.SendPacked(ctx, packed),
+			n.Send(ctx, cluster.Lane("unique"), task{}, cluster.Unique("u")),
+			n.Send(ctx, cluster.Lane("unique"), task{}, cluster.Unique("u")),
+			n.Send(ctx, cluster.Lane("delayed"), task{}, cluster.After(time.Minute)),
+			n.Send(ctx, cluster.Lane("dead"), task{Fails: 2}),
+			n.Schedule(ctx, "lane", "@every 50m", task{}, cluster.SendTo(cluster.Lane("tick"))),
+			n.Schedule(ctx, "key", "@every 50m", task{}, cluster.SendTo(cluster.Key("k"))),
+			jobs.Start(ctx, n, "job-1", cluster.Lane("job"), report{}),
+		); err != nil {
+			t.Fatal(err)
+		}
+		w.Advance(time.Hour)
+		var handled, sent []string
+		for _, r := range clustertest.Handled[task](w.Cluster) {
+			handled = append(handled, r.Lane+r.Key)
+		}
+		for _, s := range clustertest.Sent[task](w.Cluster) {
+			sent = append(sent, s.To)
+		}
+		if slices.Sort(handled); fmt.Sprint(handled) != "[delayed k packed tick unique]" || <-jobLane != "job" {
+			t.Errorf("messages were handled in %v", handled)
+		}
+		if fmt.Sprint(sent) != "[Lane(packed) Lane(unique) Lane(delayed) Lane(dead)]" {
+			t.Errorf("messages were sent to %v", sent)
+		}
+		dead := w.DeadLetters()
+		if len(dead) != 1 || dead[0].Lane != "dead" || dead[0].Attempts != 2 {
+			t.Fatalf("the dead letters are %+v", dead)
+		}
+		if err := n.DeadLetters().Replay(ctx, dead[0].Seq); err != nil {
+			t.Fatal(err)
+		}
+		w.Settle()
+		if runs := len(w.startsOf("dead")); runs != 3 {
+			t.Errorf("the replayed message has run %d times in its lane, want 3", runs)
+		}
+	})
+}
+
+func TestOptionCanBeAddedAndRemovedWithABacklog(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, w *world) {
+		sender := w.Node("sender", nil)
+		leave := func(n *cluster.Node) {
+			if err := n.Leave(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		leave(w.join("a"))
+		w.send(sender, cluster.Lane("x"), 10, task{})
+		limited := w.join("a", sameLimit(cluster.LaneLimit{Rate: 1, Per: time.Hour, Burst: 4}))
+		time.Sleep(time.Second) // Only the burst can run.
+		leave(limited)
+		w.send(sender, cluster.Lane("x"), 5, task{})
+		if k := w.overview(sender).Kinds; len(k) != 1 || k[0].Waiting != 11 || k[0].Oldest.IsZero() {
+			t.Errorf("without workers, the overview has %+v, want 11 waiting", k)
+		}
+		w.join("a")
+		w.Settle()
+		w.wantHandled(15)
+		if starts := len(w.startsOf("x")); starts != 15 {
+			t.Errorf("15 messages have run %d times", starts)
+		}
+		w.wantLogged("have moved to the work queue")
+	})
+}
+
+func TestFullStreamRefusesSendsAndRecovers(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, w *world) {
+		n := w.Join(cluster.Config{Node: "a", MaxBytes: 1 << 20}, func(n *cluster.Node) {
+			cluster.Handle(n, w.handle, cluster.PerLane(func(lane string) cluster.LaneLimit {
+				if lane == "slow" {
+					return cluster.LaneLimit{Rate: 1, Per: time.Hour}
+				}
+				return cluster.LaneLimit{Rate: 20}
+			}))
+		})
+		w.send(n, cluster.Lane("slow"), 2, task{}) // The second one keeps purges from reaching later messages.
+		stored := 0
+		for _, size := range []int{20_000, 500, 0} { // Smaller messages fill the space that a checkpoint would need.
+			body := cluster.Raw{Name: task{}.Kind(), Data: fmt.Appendf(nil, `{"Fails":1,"Padding":"%*s"}`, size, "")}
+			var err error
+			for ; err == nil; stored++ {
+				err = n.Send(t.Context(), cluster.Lane("x"), body)
+			}
+			if stored--; !errors.Is(err, cluster.ErrFull) {
+				t.Fatal(err)
+			}
+		}
+		w.send(n, cluster.Any(), 5, task{})
+		time.Sleep(20 * time.Second) // Every message needs two attempts, and LATER cannot take all retries.
+		w.wantHandled(1 + stored + 5)
+		w.send(n, cluster.Lane("x"), 1, task{})
+	})
+}

@@ -1,0 +1,152 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/internal/flow"
+)
+
+// Listed is how many lanes, long keys and failing keys an overview lists for each kind.
+const Listed = 10
+
+// Bottleneck names the limit that holds messages back. cluster.Bottleneck documents the values.
+type Bottleneck string
+
+// The bottlenecks.
+const (
+	KindRate        Bottleneck = "kind-rate"
+	LaneRate        Bottleneck = "lane-rate"
+	LaneConcurrency Bottleneck = "lane-concurrency"
+	ClusterLimit    Bottleneck = "cluster-limit"
+	Slots           Bottleneck = "slots"
+	PerLane         Bottleneck = "per-lane"
+)
+
+// Hold says which limit holds messages back, and since when. It is zero if none does.
+type Hold struct {
+	By    Bottleneck
+	Since time.Time
+}
+
+// Flow is the state of a kind's flow control. cluster.FlowOverview documents the fields.
+type Flow struct {
+	Kind, Dispatcher   string
+	Rate, ClusterLimit int
+	Per                time.Duration
+	Waiting            Waiting
+	Running, Lanes     int
+	Held               Hold
+	Largest            []Lane
+	Unlimited          []string
+}
+
+// Lane is the state of one lane. cluster.LaneOverview documents the fields.
+type Lane struct {
+	Lane    string
+	Waiting Waiting
+	Running int
+	Limit   flow.LaneLimit
+	Full    bool
+	Held    Hold
+}
+
+// Key is the state of one key. cluster.KeyOverview documents the fields.
+type Key struct {
+	Kind, Key             string
+	Waiting               Waiting
+	Attempts              int
+	MessageID, LastError  string
+	FailingSince, RetryAt time.Time
+}
+
+// SelectKeys returns, for each kind, the keys with the longest queues and the failing keys with the oldest messages. They
+// are sorted by kind and then by length, longest first. It reorders its argument.
+func SelectKeys(all []Key) (selected []Key) {
+	longestFirst := func(a, b Key) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), b.Waiting.Messages-a.Waiting.Messages, cmp.Compare(a.Key, b.Key))
+	}
+	slices.SortFunc(all, longestFirst)
+	var others []Key
+	long, failing := map[string]int{}, map[string]int{}
+	for _, k := range all {
+		if k.Waiting.Messages > 1 && long[k.Kind] < Listed {
+			long[k.Kind]++
+			selected = append(selected, k)
+		} else if k.Attempts > 0 {
+			others = append(others, k)
+		}
+	}
+	slices.SortStableFunc(others, func(a, b Key) int { return a.Waiting.Oldest.Compare(b.Waiting.Oldest) })
+	for _, k := range others {
+		if failing[k.Kind]++; failing[k.Kind] <= Listed {
+			selected = append(selected, k)
+		}
+	}
+	slices.SortFunc(selected, longestFirst)
+	return selected
+}
+
+// combineFlows returns the flow control of each kind that has any, sorted by kind. A kind that has only a cluster limit
+// has no dispatcher, so its state is inferred from its work queue.
+func combineFlows(work map[string]Waiting, answers map[string]Answer) (all []Flow) {
+	flows := map[string]Flow{}
+	for _, a := range answers {
+		for kind, limit := range a.ClusterLimits {
+			f := flows[kind]
+			flows[kind] = Flow{
+				Kind: kind, ClusterLimit: max(f.ClusterLimit, limit), Waiting: work[kind], Running: f.Running + a.WorkRuns[kind],
+			}
+		}
+	}
+	for kind, f := range flows {
+		if f.Waiting.Messages > 0 {
+			f.Held = Hold{Slots, f.Waiting.Oldest}
+			if f.ClusterLimit <= countActiveSlots(kind, answers) {
+				f.Held.By = ClusterLimit
+			}
+			flows[kind] = f
+		}
+	}
+	for _, a := range answers {
+		for _, f := range a.Flows {
+			flows[f.Kind] = f
+		}
+	}
+	for _, f := range flows {
+		all = append(all, f)
+	}
+	slices.SortFunc(all, func(a, b Flow) int { return cmp.Compare(a.Kind, b.Kind) })
+	return all
+}
+
+// countActiveSlots returns the work-queue slots of the nodes that have not paused a kind.
+func countActiveSlots(kind string, answers map[string]Answer) (slots int) {
+	for _, a := range answers {
+		for _, s := range a.Kinds {
+			if s.Kind == kind && !s.Paused {
+				slots += s.Places
+			}
+		}
+	}
+	return slots
+}
+
+// countUndispatchedLanes returns the backlogs in lanes that no dispatcher has reported.
+func countUndispatchedLanes(ctx context.Context, n Node, answers map[string]Answer) (map[string]Waiting, error) {
+	var reported []string
+	for _, a := range answers {
+		for _, f := range a.Flows {
+			reported = append(reported, f.Kind)
+		}
+	}
+	// A canceled context makes the node skip its dispatchers, whose reports are not needed here.
+	canceled, cancel := context.WithCancel(ctx)
+	cancel()
+	if count := n.Report(canceled).UndispatchedLanes; count != nil {
+		return count(ctx, reported)
+	}
+	return nil, nil
+}

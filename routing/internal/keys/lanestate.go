@@ -1,0 +1,134 @@
+package keys
+
+import (
+	"maps"
+	"time"
+
+	"github.com/catga/catga-go/internal/flow"
+)
+
+// The messages of a lane start in stream order, so a checkpoint needs one sequence per lane, however long the lane is:
+// that of its first waiting message. The messages that have started are listed as for keys. This file has no clock and
+// does no I/O.
+
+const (
+	maxLaneRows = 40_000 // heads and buckets in a checkpoint, of up to 18 bytes each
+	// A successor takes longer to start than a bucket that is this close to being full takes to fill.
+	negligibleRefill = 5 * time.Millisecond
+)
+
+// snapshot returns a checkpoint that has the heads of at most limit lanes. If more lanes need one, it ends before the
+// first head that does not fit, and later messages count as unfinished.
+func (q *laneQueues) snapshot(now time.Time, limit int) checkpoint {
+	s := flow.State{At: now.UnixMilli(), Waiting: q.waiting, Bucket: max(q.bucket.FullAt.Sub(now).Milliseconds(), 0)}
+	heads := lowest[flow.Hash]{limit: limit, bound: q.queues.horizon}
+	for _, l := range q.lanes {
+		if len(l.waiting) == 0 {
+			continue
+		}
+		heads.add(l.waiting[0].seq, l.hash)
+		if stored := time.Unix(0, l.waiting[0].stored); s.Oldest.IsZero() || stored.Before(s.Oldest) {
+			s.Oldest = stored
+		}
+	}
+	heads.trim()
+	last := uint64(0)
+	for _, head := range heads.items {
+		s.Heads, last = s.Heads.Append(head.value, head.seq-last), head.seq
+	}
+	rows := len(heads.items)
+	addBucket := func(lane flow.Hash, fullAt time.Time) {
+		if left := fullAt.Sub(now); left > negligibleRefill {
+			if rows++; rows > maxLaneRows {
+				s.Truncated = true
+				return
+			}
+			s.Buckets = s.Buckets.Append(lane, uint64(left.Milliseconds())+1)
+		}
+	}
+	for _, l := range q.lanes {
+		addBucket(l.hash, l.bucket.FullAt)
+	}
+	for lane, fullAt := range q.inherited.fullAt {
+		addBucket(lane, fullAt)
+	}
+	p := q.queues.listOpen(q.queues.now, heads.bound, maxListed)
+	p.Lanes = s
+	return p
+}
+
+// progress returns what the checkpoint of a kind's lanes says about their messages.
+func (p *checkpoint) progress() flow.Progress { return flow.NewProgress(p.Read, p.Open, p.Lanes) }
+
+// inheritedBuckets holds the token buckets of a checkpoint until their lanes have a message or they are full.
+type inheritedBuckets struct {
+	fullAt map[flow.Hash]time.Time
+	// othersFullAt applies to the lanes that a truncated checkpoint omits. It is zero if the checkpoint omits none.
+	othersFullAt time.Time
+}
+
+// resumeFrom adopts the token buckets of a checkpoint. The clocks of the two nodes may differ, which shifts the next
+// token by that difference, but never by more than it takes to fill the bucket.
+func (q *laneQueues) resumeFrom(s flow.State, now time.Time) {
+	at := now.Add(time.UnixMilli(s.At).Sub(now)) // This keeps the monotonic reading.
+	if s.Bucket > 0 {
+		q.bucket.FullAt = at.Add(time.Duration(s.Bucket+1) * time.Millisecond)
+		q.bucket.Convert(flow.Rate{}, q.rate, now)
+	}
+	q.inherited.fullAt = map[flow.Hash]time.Time{}
+	for lane, ms := range s.Buckets.All {
+		fullAt := at.Add(time.Duration(ms) * time.Millisecond)
+		if q.inherited.fullAt[lane] = fullAt; s.Truncated && fullAt.After(q.inherited.othersFullAt) {
+			q.inherited.othersFullAt = fullAt
+		}
+	}
+}
+
+// restore gives a new lane the bucket that it had under the previous dispatcher.
+func (b *inheritedBuckets) restore(l *lane) {
+	fullAt, ok := b.fullAt[l.hash]
+	if !ok {
+		fullAt = b.othersFullAt
+	}
+	l.bucket.FullAt = fullAt
+	delete(b.fullAt, l.hash)
+}
+
+func (b *inheritedBuckets) expire(now time.Time) {
+	maps.DeleteFunc(b.fullAt, func(_ flow.Hash, fullAt time.Time) bool { return !fullAt.After(now) })
+}
+
+// addToLane queues the next message of the kind, unless the recovered state shows that it is done. It reports whether
+// the message is unfinished.
+func (d *dispatcher) addToLane(name []byte, w waitingMessage, now time.Time) (unfinished bool) {
+	q := d.lanes.laneQueues
+	l := q.forName(name)
+	tries, open := d.open[w.seq]
+	delete(d.open, w.seq)
+	waiting, pending := d.lanes.progress.IsWaiting(w.seq, l.hash), d.runs[w.seq]
+	done, crashes := pending == nil && d.done[w.seq], d.crashes[w.seq]
+	if waiting && (pending != nil || done || crashes > 0) { // It started after the checkpoint.
+		l.owed++
+		q.bucket.Take(q.rate, now)
+		q.bucket.Convert(q.rate, q.rate, now)
+	}
+	switch {
+	case done || !open && !waiting && pending == nil:
+		d.queues.extendHorizon(d.queues.forKind(q.kind), w.seq)
+		return false
+	case pending != nil:
+		crashes = 0
+		fallthrough
+	case open:
+		q.open(&message{
+			seq: w.seq, stored: time.Unix(0, w.stored), lane: l, pending: pending,
+			failures: tries.failures(), crashes: max(tries.crashes(), crashes), retryAt: tries.retryAt(d.loadedAt),
+		})
+	default:
+		if crashes > 0 {
+			q.crashes[w.seq] = crashes
+		}
+		q.add(l, w, now)
+	}
+	return true
+}

@@ -1,0 +1,191 @@
+package keys
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// Only nodes with RateLimit or PerLane dispatch the lanes of a kind. If there is none, one worker looks after the
+// messages: it returns them to the work queue if the kind is handled without those options, and lets them expire like
+// those of a work queue if it is not handled at all.
+
+// unservedScanInterval is the time between two scans. A kind must be unserved in both, so that a restart moves nothing.
+const unservedScanInterval = 30 * time.Second
+
+// lanesAccess remembers whether this node may read LANES. Permissions that predate the stream do not allow it, and
+// must not cause a violation on every scan.
+type lanesAccess struct{ checked, denied atomic.Bool }
+
+// listLaneKinds returns the kinds that have messages in LANES, including finished ones.
+func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
+	stream := k.names.Stream(wire.Lanes)
+	probe := "$JS.API.DIRECT.GET." + stream
+	if !k.access.checked.Load() {
+		k.access.denied.Store(streams.CheckPermissions(ctx, k.nc, []string{probe}, nil) != nil)
+		k.access.checked.Store(ctx.Err() == nil)
+	}
+	if k.access.denied.Load() {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	// Unlike a request for the stream's info, a direct get for a missing stream does not count as an API error.
+	_, err = k.nc.RequestWithContext(ctx, probe, []byte(`{"seq":1}`))
+	var info *jetstream.StreamInfo
+	if err = streams.ExplainTimeout(k.nc, err, probe); err == nil {
+		info, err = streams.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
+	}
+	switch {
+	case errors.Is(err, streams.ErrDenied):
+		k.access.denied.Store(true)
+		return nil, nil
+	case errors.Is(err, nats.ErrNoResponders), errors.Is(err, jetstream.ErrStreamNotFound):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	for subject := range info.State.Subjects {
+		if _, kind := k.names.ParseSubject(subject); wire.CheckKind(kind) == nil {
+			kinds = append(kinds, kind)
+		}
+	}
+	return kinds, nil
+}
+
+// UndispatchedLanes returns the backlog in LANES, by kind, of all kinds except those that a dispatcher has reported.
+func (k *Keys) UndispatchedLanes(ctx context.Context, reported []string) (map[string]overview.Waiting, error) {
+	kinds, err := k.listLaneKinds(ctx)
+	all := map[string]overview.Waiting{}
+	for _, kind := range kinds {
+		if slices.Contains(reported, kind) {
+			continue
+		}
+		n, oldest, err := flow.CountUnfinished(ctx, k.nc, k.names, kind)
+		if err != nil {
+			return nil, err
+		}
+		if n > 0 {
+			all[kind] = overview.Waiting{Messages: n, Oldest: oldest.UTC()}
+		}
+	}
+	return all, err
+}
+
+// isUnserved reports whether no node is expected to dispatch the lanes of a kind.
+func isUnserved(v *members.View, kind string) bool { return v.Fresh && !v.HasLanes(kind) }
+
+// superviseUnserved scans for unserved lanes while this node is responsible for that, until ctx is canceled.
+func (k *Keys) superviseUnserved(ctx context.Context) {
+	var before []string
+	for streams.Wait(ctx, unservedScanInterval) {
+		var unserved []string
+		if members.Owner(wire.LanesLockPrefix, k.View().Workers("")) == k.Node {
+			kinds, _ := k.listLaneKinds(ctx) // The next scan tries again.
+			unserved = slices.DeleteFunc(kinds, func(kind string) bool { return !isUnserved(k.View(), kind) })
+		}
+		for _, kind := range unserved {
+			if !slices.Contains(before, kind) {
+				continue
+			}
+			if err := k.drainWhileUnserved(ctx, kind); err != nil && ctx.Err() == nil && isUnserved(k.View(), kind) {
+				k.Log.Warn("cannot move the messages of unserved lanes; retrying", "kind", kind, "err", err)
+			}
+		}
+		before = unserved
+	}
+}
+
+// drainWhileUnserved runs drainLanes under the dispatcher's lock, and gives way as soon as a node serves the lanes.
+func (k *Keys) drainWhileUnserved(ctx context.Context, kind string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	k.wg.Go(func() {
+		defer cancel()
+		for v := k.View(); isUnserved(v, kind); v = k.View() {
+			select {
+			case <-v.Superseded:
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return k.Lock(ctx, wire.LanesLock(kind), func(ctx context.Context, _ Term) error { return k.drainLanes(ctx, kind) })
+}
+
+// drainLanes moves the unfinished messages of a kind to its work queue or, if no node knows the kind, dead-letters the
+// expired ones.
+func (k *Keys) drainLanes(ctx context.Context, kind string) (err error) {
+	progress, err := flow.ReadProgress(ctx, k.nc, k.names, kind)
+	if err != nil {
+		return err
+	}
+	stream, subject := k.names.Stream(wire.Lanes), k.names.Subject(wire.LaneQueue, kind)
+	drained, moved := uint64(0), 0
+	purge := func(ctx context.Context) error {
+		if drained == 0 {
+			return nil
+		}
+		// The index goes first, or a dispatcher would count the messages that it lists as waiting.
+		_, err := streams.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneIndex), 0)
+		if err == nil {
+			_, err = streams.Purge(ctx, k.nc, stream, subject, drained+1)
+		}
+		return err
+	}
+	defer func() {
+		if err = errors.Join(err, purge(context.WithoutCancel(ctx))); moved > 0 {
+			k.Log.Warn("no node has RateLimit or PerLane for the kind, so the messages in its lanes have moved to the work queue",
+				"kind", kind, "messages", moved, risk.Attr())
+		}
+	}()
+	query := streams.Query{Seq: progress.Floor(), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
+	drained = query.Seq - 1
+	for m, err := range streams.All(ctx, k.nc, stream, query) {
+		switch {
+		case err != nil:
+			return err
+		case !progress.IsUnfinished(m.Seq, flow.HashOf(flow.LaneOf(m.Header))):
+		case k.View().KnowsKind(kind):
+			err := k.Queue.Move(ctx, k.Queue.Entry(m, stream), store.Any)
+			if err != nil && !errors.Is(err, outcome.ErrDuplicate) {
+				return err
+			}
+			if moved++; moved%pageSize == 0 { // This bounds the repeats if the node crashes.
+				if err := purge(ctx); err != nil {
+					return err
+				}
+			}
+		case time.Since(m.Time) < unhandledMaxAge:
+			return nil
+		case !k.Queue.Keyed(m, stream).DeadLetter(0, errNoHandler):
+			return fmt.Errorf("store message %d as a dead letter", m.Seq)
+		}
+		drained = m.Seq
+	}
+	// The lanes are empty, so their counts and full marks must not outlive them.
+	if err := purge(ctx); err != nil {
+		return err
+	}
+	drained = 0
+	_, err = streams.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneFull), 0)
+	if err == nil {
+		_, err = streams.Purge(ctx, k.nc, stream, k.names.Subject(wire.LaneState, kind), 0)
+	}
+	return err
+}

@@ -1,0 +1,39 @@
+package queue
+
+import (
+	"errors"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// laneMoveSlots is how many messages a node moves to lanes concurrently. It is independent of the handler's concurrency.
+const laneMoveSlots = 64
+
+// moveToLane moves a work-queue message to where the limits of its kind apply. While LANES is full, the message keeps its
+// puller slot, so that the others wait in WORK.
+func (q *Queue) moveToLane(m *message) ackVerdict {
+	for {
+		err := q.Move(q.ctx, m.Entry, store.Lane)
+		switch {
+		case err == nil, errors.Is(err, outcome.ErrDuplicate):
+			return ack
+		case errors.Is(err, outcome.ErrTooLarge):
+			return q.moveToDeadLetters(q.ctx, m, m.Failures, err)
+		case !errors.Is(err, outcome.ErrFull) && q.ctx.Err() == nil:
+			q.Log.Warn("cannot move a message to its lane; retrying", "kind", m.Kind, "id", m.ID, "err", err)
+		}
+		if !streams.Wait(m.puller.leaveCtx, jittered(moveRetryDelay)) {
+			return q.returnUnstarted(m, false)
+		}
+	}
+}
+
+// StoreRetry schedules the next attempt of a message from a lane, which has failed the given number of times. It returns
+// false if LATER cannot take the message.
+func (k Keyed) StoreRetry(delay time.Duration, failures int) bool {
+	err := k.q.storeRetry(k.q.ctx, k.m, delay, failures)
+	return err == nil || errors.Is(err, outcome.ErrDuplicate)
+}
