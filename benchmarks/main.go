@@ -28,6 +28,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/ownership"
 	"github.com/catga/catga-go/benchmarks/routing"
 	"github.com/catga/catga-go/benchmarks/topics"
+	"github.com/catga/catga-go/benchmarks/workflows"
 )
 
 // suites maps the values of -suite to their implementations. Each suite adds its own flags.
@@ -39,6 +40,7 @@ var suites = map[string]bench.Suite{
 	"ownership":  &ownership.Suite{},
 	"routing":    &routing.Suite{},
 	"topics":     &topics.Suite{},
+	"workflows":  &workflows.Suite{},
 }
 
 func main() {

@@ -64,7 +64,7 @@ func (i *Inspector) findBlockedStream(ctx context.Context) string {
 // completely full, and under load its size hovers just below the limit.
 func (s streamInfo) isOutOfSpace(stream wire.Stream, maxPayload int64) bool {
 	limit := s.Config.MaxBytes
-	if stream == wire.Later {
+	if stream == wire.Later || stream == wire.Waits {
 		limit /= 2 // Senders refuse new messages once this stream is half full.
 	} else if s.Config.Discard != "new" {
 		return false // The stream evicts old messages instead.

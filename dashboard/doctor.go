@@ -255,7 +255,7 @@ func (c *Check) checkCapacity(all []streamInfo) {
 		most = max(most, used)
 		limit := 0.8
 		// This stream rejects new messages once it is half full.
-		if _, l, _ := wire.ParseStream(s.name); l.Stream == wire.Later {
+		if _, l, _ := wire.ParseStream(s.name); l.Stream == wire.Later || l.Stream == wire.Waits {
 			limit = 0.4
 		}
 		if used > limit {

@@ -10,29 +10,31 @@ import (
 // watchdogInterval is the time between two checks for overdue messages in LATER.
 const watchdogInterval = 10 * time.Second
 
-// watchdogState is the store.Watchdog of the puller for due messages.
+// watchdogState is the watchdog of a puller for due messages or due timers.
 type watchdogState struct {
-	*store.Watchdog           // nil unless this node is responsible
-	running         bool      // whether a check is under way
-	nextCheck       time.Time // counted from the end of the previous one
+	check     func(context.Context) error // nil unless this node is responsible
+	running   bool                        // whether a check is under way
+	nextCheck time.Time                   // counted from the end of the previous one
 }
 
 // runWatchdogIfDue starts a background check if this node is responsible for the cluster's due messages.
 func (p *puller) runWatchdogIfDue() {
 	w := &p.watchdog
-	if p.base != store.Later || p.leaving || w.running || time.Now().Before(w.nextCheck) {
+	if p.base != store.Later && p.base != store.Waits || p.leaving || w.running || time.Now().Before(w.nextCheck) {
 		return
 	}
 	if _, mine := p.share(); !mine {
-		w.Watchdog, w.nextCheck = nil, time.Now().Add(watchdogInterval)
+		w.check, w.nextCheck = nil, time.Now().Add(watchdogInterval)
 		return
 	}
-	if w.Watchdog == nil {
-		w.Watchdog = p.q.NewWatchdog()
+	if w.check == nil && p.base == store.Waits {
+		w.check = p.q.NewTimerWatchdog().Check
+	} else if w.check == nil {
+		w.check = p.q.NewWatchdog().Check
 	}
 	w.running = true
-	watchdog := w.Watchdog
-	p.startJob(func(context.Context) error { return watchdog.Check(p.leaveCtx) }, func(err error) {
+	check := w.check
+	p.startJob(func(context.Context) error { return check(p.leaveCtx) }, func(err error) {
 		w.running, w.nextCheck = false, time.Now().Add(watchdogInterval)
 		if err != nil && p.leaveCtx.Err() == nil && p.q.NC.IsConnected() {
 			p.q.Log.Warn("cannot check for overdue delayed messages and schedules; retrying", "err", err)

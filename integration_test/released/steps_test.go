@@ -1,0 +1,148 @@
+//go:build long
+
+package released_test
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/releasetest"
+	"github.com/catga/catga-go/jobs"
+)
+
+// rows is the job of testdata/steps.
+type rows struct{ Steps int }
+
+func (rows) Kind() string { return "rows" }
+
+var stepsProgram = sync.OnceValues(func() (string, error) {
+	w, err := newVersion(releasetest.Second, currentDeps).workspace()
+	if err != nil {
+		return "", err
+	}
+	return w.Build("testdata/steps")
+})
+
+// startSteps runs testdata/steps of the second release. count returns how often its ledger contains a text.
+func startSteps(t *testing.T, url string, starts ...string) (kill func(), count func(text string) int) {
+	t.Helper()
+	ledger := filepath.Join(t.TempDir(), "ledger")
+	cmd := exec.CommandContext(t.Context(), must(t, stepsProgram), append([]string{"old", url, ledger}, starts...)...)
+	natstest.EndWithTest(cmd)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	t.Cleanup(kill)
+	return kill, func(text string) int {
+		data, _ := os.ReadFile(ledger) // The program may not have created it yet.
+		return strings.Count(string(data), text)
+	}
+}
+
+// joinSteps joins a current node that runs the steps of rows, and then returns the result of finish.
+func joinSteps(t *testing.T, url string, executed *atomic.Int64, limit int, finish func(context.Context) error) *cluster.Node {
+	t.Helper()
+	n, err := cluster.New(natstest.Dial(t, url), cluster.Config{Cluster: "shop", Node: "new"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[rows]) (string, error) {
+		for i := range min(m.Body.Steps, limit) {
+			_, err := jobs.Step(ctx, fmt.Sprint(i), func(context.Context) (string, error) {
+				executed.Add(1)
+				return strings.Repeat(rand.Text(), 20), nil
+			})
+			if err != nil {
+				return "", err
+			}
+		}
+		return m.ID, finish(ctx)
+	})
+	t.Cleanup(func() { _ = n.Close() })
+	if err := n.Join(bounded(t)); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+// TestJobsStoredByARelease resumes jobs that the second release has left in every state, with a handler that also waits.
+func TestJobsStoredByARelease(t *testing.T) {
+	t.Parallel()
+	srv := natstest.Start(t)
+	halfway := func(how string) string { return fmt.Sprintf(`%s={"Steps":100,"StopAt":50,"Stop":%q}`, how, how) }
+	kill, count := startSteps(t, srv.URL(), `done={"Steps":100}`, halfway("reject"), halfway("hang"), halfway("retry"), halfway("dead"))
+	natstest.Eventually(t, "the release has run its jobs", func() bool { return count("stopped hang")*count("stopped retry") > 0 })
+	observer, err := cluster.New(natstest.Dial(t, srv.URL()), cluster.Config{Cluster: "shop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer observer.Close()
+	if err := observer.Observe(bounded(t)); err != nil {
+		t.Fatal(err)
+	}
+	for id, code := range map[string]int{"done": 0, "reject": 409, "dead": 500} {
+		natstest.Eventually(t, id+" has ended", func() bool {
+			j, _ := jobs.Get(t.Context(), observer, id)
+			return j.State.Ended() && j.Code == code
+		})
+	}
+	var letter cluster.DeadLetter
+	natstest.Eventually(t, "the dead letter is stored", func() bool {
+		for letter, err = range observer.DeadLetters().List(t.Context(), "rows") {
+			return err == nil
+		}
+		return false
+	})
+	kill()
+
+	var executed atomic.Int64
+	n := joinSteps(t, srv.URL(), &executed, 100, func(ctx context.Context) error { return jobs.Sleep(ctx, "added", 1) })
+	if err := n.DeadLetters().Replay(bounded(t), letter.Seq); err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range []string{"done", "hang", "retry", "dead"} {
+		natstest.Eventually(t, id+" is done", func() bool {
+			got, _ := jobs.Result[string](bounded(t), n, id)
+			return got == id
+		})
+	}
+	if executed.Load() != 3*50 {
+		natstest.Violationf(t, "%d steps were executed for three jobs with 50 steps left", executed.Load())
+	}
+}
+
+// TestReleaseResumesAJobWithManySteps rolls back while a job has more steps than its record normally holds.
+func TestReleaseResumesAJobWithManySteps(t *testing.T) {
+	t.Parallel()
+	must(t, stepsProgram)
+	srv := natstest.Start(t)
+	var executed atomic.Int64
+	n := joinSteps(t, srv.URL(), &executed, 80, func(context.Context) error { return errors.New("not yet") })
+	if err := jobs.Start(bounded(t), n, "x", cluster.Any(), rows{100}); err != nil {
+		t.Fatal(err)
+	}
+	natstest.Eventually(t, "the first attempt has failed", func() bool {
+		j, _ := jobs.Get(t.Context(), n, "x")
+		return j.Error == "not yet"
+	})
+	if err := n.Leave(bounded(t)); err != nil {
+		t.Fatal(err)
+	}
+	_, count := startSteps(t, srv.URL())
+	natstest.Eventually(t, "the release has finished the job", func() bool { return count("got x 99 ") > 0 })
+	if executed.Load() != 80 || count("ran x ") != 20 {
+		natstest.Violationf(t, "100 steps were executed %d and %d times", executed.Load(), count("ran x "))
+	}
+}
