@@ -22,7 +22,7 @@ const maxIDBytes = 64 << 10
 
 // Start enqueues m as a job with the given ID, which can be any single line of text without leading or trailing spaces.
 // It is idempotent: if a job with this ID exists, Start returns nil without creating a second one, so it is safe to
-// call again after an error. To rerun a failed job, use a new ID or replay its dead letter.
+// call again after an error. To rerun a failed job, use a new ID or call [Retry].
 //
 // Different work needs a different ID. If the existing job has another message or key, Start logs a warning to
 // [cluster.Config.Log]. If it has another kind, Start returns an error.
@@ -54,6 +54,10 @@ func Start(
 	s, j := store{n}, record{Job: Job{ID: id, Kind: m.Kind(), State: Waiting}, Due: dueTime(opts)}
 	digest := digestMessage(m, orderingKey(to))
 	j.addDigest(digest)
+	j.Key, j.Created = orderingKey(to), s.now().UnixMilli()
+	if err := j.addLabelOptions(opts); err != nil {
+		return refuse(err)
+	}
 	parent := currentRun(ctx, n)
 	if _, awaited := parent.findOutcome(id); awaited {
 		return nil // The child may have expired, and must not run again whenever its parent resumes.
@@ -65,6 +69,8 @@ func Start(
 	switch {
 	case err != nil:
 		return refuse(err)
+	case existing.Deleted:
+		return refuse(outcome.Conflict(fmt.Errorf("ID %.200s is reserved by a job that was canceled and deleted: use a new ID", id)))
 	case existing.Kind != j.Kind:
 		return refuse(outcome.Conflict(fmt.Errorf("ID %.200s is already used by a job of kind %s", id, existing.Kind)))
 	}
@@ -76,6 +82,10 @@ func Start(
 		return nil
 	}
 	opts = slices.Concat(opts, []cluster.SendOption{cluster.ID(id)})
+	if existing.Reused && j.Due.IsZero() {
+		// The server would drop the message as a duplicate of the deleted job's, but does not deduplicate delayed ones.
+		opts = append(opts, cluster.After(time.Millisecond))
+	}
 	if !created {
 		// The creator of the record may have crashed before it stored the message, so the message is sent again. The
 		// write advances the revision, which stops the creator from removing the record if its own send is refused.

@@ -1,0 +1,66 @@
+package jobs
+
+import (
+	"context"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/streams"
+)
+
+const (
+	// A record is written before its message becomes a dead letter or begins its backoff. A call that finds a recent
+	// record but no message therefore keeps looking for settleTime.
+	settleTime, settleInterval = 2 * time.Second, 50 * time.Millisecond
+
+	// unhandledRetention is when the message of a kind that no node handles becomes a dead letter.
+	unhandledRetention = 72 * time.Hour
+)
+
+// awaitSettling pauses and returns true if the message of a job may still be on its way to where the record says it is.
+func awaitSettling(ctx context.Context, j *record) bool {
+	return time.Since(j.Changed).Abs() < settleTime && streams.Wait(ctx, settleInterval)
+}
+
+// mayHaveDeadLetter reports whether the job has failed with a dead letter, or is old enough for its message to have
+// expired. An expiry does not change a canceled job, and in the first releases it does not change any job.
+func (j *record) mayHaveDeadLetter() bool {
+	switch j.State {
+	case Waiting:
+		return time.Since(j.Changed) > unhandledRetention && time.Since(j.Due) > unhandledRetention
+	case Canceled:
+		return time.Since(j.Changed) > unhandledRetention || j.Created != 0 && time.Since(fromMillis(j.Created)) > unhandledRetention
+	default:
+		return !j.isFinal() && j.State == Failed
+	}
+}
+
+// findDeadLetter returns the sequence of a job's dead letter, or 0 if it has none.
+func (s store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
+	if !j.mayHaveDeadLetter() {
+		return 0, nil
+	}
+	// The dead letter is normally the first of its kind after the record.
+	for {
+		if seq, err := s.searchDeadLetters(ctx, j, j.Changed, time.Time{}); seq != 0 || err != nil {
+			return seq, err
+		}
+		// It is older if the record was rewritten, or if the two streams are led by servers whose clocks differ.
+		since := fromMillis(j.Created).Add(-maxClockSkew)
+		if seq, err := s.searchDeadLetters(ctx, j, since, j.Changed); seq != 0 || err != nil || !awaitSettling(ctx, j) {
+			return seq, err
+		}
+	}
+}
+
+func (s store) searchDeadLetters(ctx context.Context, j *record, since, until time.Time) (uint64, error) {
+	for l, err := range s.node.DeadLetters().Find(ctx, cluster.DeadFilter{Kind: j.Kind, Since: since}) {
+		if err != nil || l.ID == j.ID {
+			return l.Seq, err
+		}
+		if !until.IsZero() && l.Died.After(until) {
+			break
+		}
+	}
+	return 0, nil
+}

@@ -1,0 +1,212 @@
+package jobs
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"weak"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// The server can filter only by subject, and the subject of a record is the hash of its ID. The index therefore tells a
+// search which sequences of the bucket it need not read.
+//
+// A node describes each record that it writes in about 8 bytes: its sequence, the sequence that it replaces, and hashes
+// of its kind, state and labels. The node whose write happens to get the sequence n*segmentSpan publishes its buffered
+// entries as segment n. This needs no coordination, and costs one write per segmentSpan for any number of nodes.
+//
+// The message at a sequence never changes, so an entry is never out of date. A sequence without an entry is read, so
+// nothing is missed if a node crashes, a segment is lost, or a writer keeps no index.
+const (
+	segmentSpan    = 251 // It is prime, so that two nodes that write in turns both get to publish.
+	segmentVersion = 1
+	maxSegment     = 32 << 10 // bytes
+
+	// queuedLifetime is a generous guess of how long a job that is due stays queued. A longer one would let the index
+	// outgrow the records of a busy kind with a short retention.
+	queuedLifetime = 3 * time.Hour
+)
+
+// tag is a hash of one property of a job. A collision only makes a search read a record in vain.
+type tag uint16
+
+func tagOf(property string) tag { return tag(crc32.ChecksumIEEE([]byte(property))) } //nolint:gosec // The truncation is intended.
+
+func kindTag(kind string) tag  { return tagOf("kind:" + kind) }
+func stateTag(state State) tag { return tagOf("state:" + string(state)) }
+
+// appendTags appends the tags by which the record can be found.
+func (j *record) appendTags(tags []tag) []tag {
+	tags = append(tags, kindTag(j.Kind), stateTag(j.State))
+	if j.State == Running { // The job is reported as waiting if its node dies.
+		tags = append(tags, stateTag(Waiting))
+	}
+	for _, digest := range j.Digests {
+		if strings.HasPrefix(digest, labelPrefix) {
+			tags = append(tags, tagOf(digest))
+		}
+	}
+	return tags
+}
+
+// tags returns the tags that every job that matches the filter has.
+func (f *Filter) tags() (tags []tag) {
+	if f.Kind != "" {
+		tags = append(tags, kindTag(f.Kind))
+	}
+	if f.State != "" {
+		tags = append(tags, stateTag(f.State))
+	}
+	for name, value := range f.Labels {
+		tags = append(tags, tagOf(labelPrefix+name+"="+value))
+	}
+	return tags
+}
+
+// indexEntry describes one write to the bucket.
+type indexEntry struct {
+	seq      uint64
+	replaced uint64 // the previous revision of the key, or 0
+	tags     []tag
+}
+
+// segment is a sequence of encoded index entries.
+type segment struct {
+	data      []byte
+	last      uint64          // the sequence of the last entry, to which the next one is relative
+	lifetimes []time.Duration // how long each record will probably exist
+}
+
+func (s *segment) add(e indexEntry, lifetime time.Duration) {
+	if s.data == nil {
+		s.data = append(make([]byte, 0, 1<<10), segmentVersion)
+	}
+	s.data = binary.AppendVarint(s.data, int64(e.seq-s.last)) //nolint:gosec // Replies arrive out of order.
+	distance := uint64(0)
+	if e.replaced != 0 {
+		distance = e.seq - e.replaced
+	}
+	s.data = binary.AppendUvarint(binary.AppendUvarint(s.data, distance), uint64(len(e.tags)))
+	for _, t := range e.tags {
+		s.data = binary.BigEndian.AppendUint16(s.data, uint16(t))
+	}
+	s.last, s.lifetimes = e.seq, append(s.lifetimes, lifetime)
+}
+
+// ttl returns the time after which 15 of 16 records are gone. The rest are cheaper to read than to index.
+func (s *segment) ttl() time.Duration {
+	slices.Sort(s.lifetimes)
+	return s.lifetimes[len(s.lifetimes)*15/16].Round(time.Second)
+}
+
+// decodeSegment calls visit for each entry, up to the first malformed one. The tags are valid only during the call.
+func decodeSegment(data []byte, visit func(indexEntry)) {
+	if len(data) == 0 || data[0] != segmentVersion {
+		return
+	}
+	var e indexEntry
+	for data = data[1:]; ; {
+		delta, n := binary.Varint(data)
+		if n <= 0 {
+			return
+		}
+		distance, m := binary.Uvarint(data[n:])
+		if m <= 0 {
+			return
+		}
+		count, k := binary.Uvarint(data[n+m:])
+		if k <= 0 || count > uint64(len(data[n+m+k:]))/2 {
+			return
+		}
+		data = data[n+m+k:]
+		e.seq, e.replaced, e.tags = e.seq+uint64(delta), 0, e.tags[:0] //nolint:gosec // The sum wraps around as in add.
+		if distance != 0 {
+			e.replaced = e.seq - distance
+		}
+		for range count {
+			e.tags, data = append(e.tags, tag(binary.BigEndian.Uint16(data))), data[2:]
+		}
+		visit(e)
+	}
+}
+
+// hasTags reports whether the entry has all of the wanted tags.
+func (e *indexEntry) hasTags(wanted []tag) bool {
+	return !slices.ContainsFunc(wanted, func(t tag) bool { return !slices.Contains(e.tags, t) })
+}
+
+// indexer is the state that the writers and the searches of one node share.
+type indexer struct {
+	pacer pacer
+
+	mu         sync.Mutex
+	pending    segment
+	reconnects uint64 // of the connection, when the pending entries were written
+}
+
+// indexers maps a weak pointer to a node to its *indexer, until the node is garbage collected.
+var indexers sync.Map
+
+func (s store) indexer() *indexer {
+	key := weak.Make(s.node)
+	x, ok := indexers.Load(key)
+	if !ok {
+		if x, ok = indexers.LoadOrStore(key, &indexer{}); !ok {
+			runtime.AddCleanup(s.node, func(key weak.Pointer[cluster.Node]) { indexers.Delete(key) }, key)
+		}
+	}
+	return x.(*indexer) //nolint:forcetypeassert // The map holds nothing else.
+}
+
+// beginIndexedWrite is called before j is written. The result is called with the sequence of a successful write.
+func (s store) beginIndexedWrite(j *record) (written func(seq uint64)) {
+	x, replaced := s.indexer(), j.revision
+	x.mu.Lock()
+	known := x.pending.last
+	x.mu.Unlock()
+	return func(seq uint64) {
+		var tags [3 + maxLabels]tag
+		e := indexEntry{seq: seq, replaced: replaced, tags: j.appendTags(tags[:0])}
+		lifetime := max(time.Until(j.Due), 0) + queuedLifetime
+		if j.State.Ended() {
+			lifetime = j.retention()
+		}
+		full := x.add(e, lifetime, seq <= known, s.node.Conn().Stats().Reconnects)
+		if full.data == nil {
+			return
+		}
+		_ = s.node.Conn().PublishMsg(&nats.Msg{ // Without the segment, searches read its records.
+			Subject: s.indexSubject(seq / segmentSpan), Data: full.data,
+			Header: nats.Header{jetstream.MsgTTLHeader: {full.ttl().String()}},
+		})
+	}
+}
+
+// add buffers an entry, and returns the buffer if it is this node's turn to publish it.
+func (x *indexer) add(e indexEntry, lifetime time.Duration, rewound bool, reconnects uint64) (full segment) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	// Sequences are reused if the bucket is replaced or a server loses its newest writes, and the buffered entries
+	// would then hide other jobs.
+	if rewound || reconnects != x.reconnects || len(x.pending.data) > maxSegment {
+		x.pending, x.reconnects = segment{}, reconnects
+	}
+	x.pending.add(e, lifetime)
+	if e.seq%segmentSpan == 0 {
+		full, x.pending = x.pending, segment{}
+	}
+	return full
+}
+
+func (s store) indexSubject(n uint64) string {
+	return s.names().KeySubject(wire.Jobs, wire.JobIndexKey(n))
+}

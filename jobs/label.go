@@ -1,0 +1,109 @@
+package jobs
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const maxLabels, maxLabelName, maxLabelValue = 16, 64, 256
+
+// labelPrefix marks the labels in record.Digests. Nodes that know no labels drop unknown fields when they rewrite a
+// record, but keep the digests.
+const labelPrefix = "label:"
+
+// Label attaches a label to a job, by which [List] can find it:
+//
+//	jobs.Start(ctx, node, id, cluster.Any(), Export{}, jobs.Label("customer", "17"))
+//
+// A job has at most 16 labels with distinct names, which never change. A name has 1 to 64 letters, digits and any of
+// "_-./". A value is 1 to 256 bytes of UTF-8 without control characters and without leading or trailing spaces.
+// [Start] refuses other labels with [cluster.ErrNotDelivered].
+//
+// The option also applies to a job that is sent as a plain message. Such a job gets its labels when it first runs, and
+// invalid ones are dropped with a warning to [cluster.Config.Log].
+func Label(name, value string) cluster.SendOption {
+	return labelOption{cluster.Header(wire.HeaderJobLabel, name+"="+value), name, value}
+}
+
+type labelOption struct {
+	cluster.HeaderOption
+	name, value string
+}
+
+func checkLabel(name, value string) error {
+	isForeign := func(c rune) bool {
+		return !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("_-./", c)
+	}
+	switch {
+	case name == "" || len(name) > maxLabelName || strings.ContainsFunc(name, isForeign):
+		return outcome.Invalid(fmt.Errorf(`label name %.80q is invalid: use 1 to %d bytes of letters, digits and "_-./"`,
+			name, maxLabelName))
+	case value == "" || len(value) > maxLabelValue:
+		return outcome.Invalid(fmt.Errorf("the value of label %s has %d bytes: use 1 to %d", name, len(value), maxLabelValue))
+	case !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl) || strings.TrimSpace(value) != value:
+		return outcome.Invalid(fmt.Errorf(
+			"the value %q of label %s is invalid: use UTF-8 without control characters or surrounding spaces", value, name))
+	}
+	return nil
+}
+
+// addLabel adds a label to the record. Repeating a label has no effect.
+func (j *record) addLabel(name, value string) error {
+	if err := checkLabel(name, value); err != nil {
+		return err
+	}
+	labels := j.labels()
+	switch previous, exists := labels[name]; {
+	case exists && previous == value:
+		return nil
+	case exists:
+		return outcome.Invalid(fmt.Errorf("label %s has two values: give each label its own name", name))
+	case len(labels) == maxLabels:
+		return outcome.Invalid(fmt.Errorf("a job can have at most %d labels", maxLabels))
+	}
+	j.Digests = append(slices.Clip(j.Digests), labelPrefix+name+"="+value)
+	return nil
+}
+
+// addLabelOptions adds the labels among the options of Start.
+func (j *record) addLabelOptions(opts []cluster.SendOption) error {
+	for _, o := range opts {
+		if l, ok := o.(labelOption); ok {
+			if err := j.addLabel(l.name, l.value); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// addLabelHeaders gives a job that Start did not create the labels of its message.
+func (s store) addLabelHeaders(j *record, headers []string) {
+	for _, header := range headers {
+		name, value, _ := strings.Cut(header, "=")
+		if err := j.addLabel(name, value); err != nil {
+			s.node.Config().Log.Warn("job label is invalid and is dropped", "id", j.ID, "kind", j.Kind, "err", err)
+		}
+	}
+}
+
+// labels returns the labels of the job, or nil if it has none.
+func (j *record) labels() (labels map[string]string) {
+	for _, digest := range j.Digests {
+		if label, ok := strings.CutPrefix(digest, labelPrefix); ok {
+			if labels == nil {
+				labels = map[string]string{}
+			}
+			name, value, _ := strings.Cut(label, "=")
+			labels[name] = value
+		}
+	}
+	return labels
+}

@@ -1,0 +1,184 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// Filter selects the jobs that match all of its non-zero fields, and a page of them.
+type Filter struct {
+	// Kind is the kind of the job's message.
+	Kind string
+	// State is the state that Get would report.
+	State State
+	// Labels are labels that the job has, with these exact values. See Label.
+	Labels map[string]string
+	// Since and Until select the jobs whose last update, Job.Changed, is at or after Since and before Until.
+	Since, Until time.Time
+
+	// Limit is the number of jobs on a page. The default is 50, and the maximum is 1,000.
+	Limit int
+	// Cursor is the Page.Next of the previous page, or empty for the first page.
+	Cursor string
+	// MaxWait makes List return what it has found after about this long, which may be nothing, together with a cursor
+	// to continue from. Use it to show the progress of a long search. By default, List returns when the page is full or
+	// all jobs have been searched.
+	MaxWait time.Duration
+}
+
+// Page is one page of the jobs that match a [Filter].
+type Page struct {
+	// Jobs are the matches, most recently updated first. To keep a page small, they have no Result, no Progress that
+	// exceeds 1 KiB, and at most 1 KiB of their Error.
+	Jobs []Job `json:"jobs"`
+	// Next is the Filter.Cursor of the next page, or empty after the last one. It is safe to use in a URL and is valid
+	// on any node. The next page may turn out to be empty.
+	Next string `json:"next,omitempty"`
+	// Searched is the share of the search that this page and the previous ones have covered, from 0 to 1.
+	Searched float64 `json:"searched"`
+}
+
+const defaultLimit, maxLimit, maxListedText = 50, 1000, 1 << 10
+
+// List returns a page of the jobs that match f, most recently updated first. A job that is updated while you read the
+// pages moves to the front of the list, so the later pages do not include it.
+//
+// An index lets List skip most of the jobs that do not match. Jobs without an entry in it, such as those written by an
+// earlier release, are read one by one. A search uses a bounded amount of memory and stops when ctx is done. While the
+// cluster is busy, the searches of a node slow down after their first 300 ms, so that they do not compete with handlers.
+//
+// If f is invalid, [cluster.HTTPStatus] of the error is 400.
+func List(ctx context.Context, n *cluster.Node, f Filter) (Page, error) {
+	page, err := store{n}.listJobs(ctx, f)
+	if err != nil && ctx.Err() != nil {
+		err = outcome.Ended(ctx)
+	}
+	if err != nil {
+		return Page{}, fmt.Errorf("jobs: list: %w", err)
+	}
+	return page, nil
+}
+
+func (s store) listJobs(ctx context.Context, f Filter) (Page, error) {
+	at, err := parseCursor(f.Cursor)
+	if err := errors.Join(err, f.check()); err != nil {
+		return Page{}, outcome.Invalid(err)
+	}
+	begin, page := time.Now(), Page{Jobs: []Job{}, Searched: 1}
+	q, err := s.newSearch(ctx, &f, at)
+	if err != nil {
+		return page, err
+	}
+	for limit := cmp.Or(f.Limit, defaultLimit); !q.isDone(); {
+		if err := q.advance(ctx); err != nil {
+			return page, err
+		}
+		for len(page.Jobs) < limit {
+			j, ok := q.takeMatch()
+			if !ok {
+				break
+			}
+			// A replica that lags can return an earlier revision of a job that is already on the page.
+			if !slices.ContainsFunc(page.Jobs, func(listed Job) bool { return listed.ID == j.ID }) {
+				page.Jobs = append(page.Jobs, j)
+			}
+		}
+		// A cursor that has not moved would let a caller with a short MaxWait repeat the same work forever.
+		if len(page.Jobs) == limit || f.MaxWait > 0 && time.Since(begin) >= f.MaxWait && q.position() < q.start {
+			break
+		}
+	}
+	if !q.isDone() {
+		at = cursor{top: cmp.Or(at.top, q.start), next: q.position()}
+		page.Next, page.Searched = at.String(), float64(at.top-at.next)/float64(at.top-q.floor+1)
+	}
+	return page, nil
+}
+
+func (f *Filter) check() error {
+	var problems []error
+	if f.Kind != "" {
+		problems = append(problems, wire.CheckKind(f.Kind))
+	}
+	if f.State != "" && !f.State.isKnown() {
+		problems = append(problems, fmt.Errorf("unknown state %.40q: use waiting, running, done, failed or canceled", f.State))
+	}
+	if len(f.Labels) > maxLabels {
+		problems = append(problems, fmt.Errorf("the filter has %d labels, but a job has at most %d", len(f.Labels), maxLabels))
+	} else {
+		for name, value := range f.Labels {
+			problems = append(problems, checkLabel(name, value))
+		}
+	}
+	if f.Limit < 0 || f.Limit > maxLimit {
+		problems = append(problems, fmt.Errorf("the limit is %d: use 1 to %d, and a cursor for more", f.Limit, maxLimit))
+	}
+	if f.MaxWait < 0 {
+		problems = append(problems, errors.New("Filter.MaxWait is negative"))
+	}
+	return errors.Join(problems...)
+}
+
+func (s State) isKnown() bool { return s == Waiting || s == Running || s.Ended() }
+
+// matchMessage returns the job that a message of the bucket holds, as it is listed, or nil if it does not match f.
+func (s store) matchMessage(m streams.Message, f *Filter) *Job {
+	if !wire.IsJobKey(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]) {
+		return nil
+	}
+	j, err := decodeRecord(m)
+	if err != nil || !j.State.isKnown() || j.Deleted || f.Kind != "" && j.Kind != f.Kind {
+		return nil
+	}
+	s.adjustToMembership(&j)
+	if f.State != "" && j.State != f.State || j.Changed.Before(f.Since) || !f.Until.IsZero() && !j.Changed.Before(f.Until) {
+		return nil
+	}
+	job := j.Job
+	job.Labels = j.labels()
+	for name, value := range f.Labels {
+		if job.Labels[name] != value {
+			return nil
+		}
+	}
+	job.Result, job.Error = nil, truncateText(job.Error, maxListedText)
+	if len(job.Progress) > maxListedText {
+		job.Progress = nil
+	}
+	return &job
+}
+
+// truncateText returns a copy of at most limit bytes of text, so that the rest can be garbage collected.
+func truncateText(text string, limit int) string {
+	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), limit)], ""))
+}
+
+// cursor is a position in a search, which runs from high sequences of the bucket to low ones.
+type cursor struct {
+	top  uint64 // where the first page began
+	next uint64 // the highest sequence that has not been searched
+}
+
+func (c cursor) String() string { return fmt.Sprintf("%x-%x", c.top, c.next) }
+
+// parseCursor returns the zero cursor for the empty string.
+func parseCursor(text string) (c cursor, err error) {
+	if text == "" {
+		return c, nil
+	}
+	_, err = fmt.Sscanf(text[:min(len(text), 40)], "%x-%x", &c.top, &c.next)
+	if err != nil || c.String() != text || c.next == 0 || c.next > c.top {
+		return c, fmt.Errorf("the cursor %.40q is invalid: use the cursor of the previous page", text)
+	}
+	return c, nil
+}

@@ -1,0 +1,243 @@
+package jobs
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	segmentsPerWindow = 128
+	windowSpan        = segmentsPerWindow * segmentSpan
+
+	// The replies to concurrent reads must stay well below the 64 MiB that a server buffers for a client.
+	maxReads, maxReadBytes = 32, 32 << 20
+)
+
+// search walks the bucket from its newest message to its oldest, one window of sequences at a time. The index reduces a
+// window to the spans that may hold a match.
+//
+// The server reads only forwards. A read at the start of a span returns its first message, and the rest of the span is
+// bisected, upper half first. This takes at most two reads per message, however many sequences have been deleted.
+type search struct {
+	store
+	filter *Filter
+	tags   []tag
+
+	start, floor uint64 // the highest and the lowest sequence to search
+	unopened     uint64 // the highest sequence below the windows so far
+	windowSize   uint64
+	nextSegment  uint64            // the highest segment that has not been read
+	skipped      map[uint64]uint64 // a sparse bit set of the sequences that the index rules out
+	spans        []span            // the rest of the current window, as a stack with the highest span on top
+	load         loadProbe
+}
+
+// span is a range of sequences that has yet to be read, or a match that waits for the spans above it.
+type span struct {
+	low, high uint64
+	match     *Job
+}
+
+func (s store) newSearch(ctx context.Context, f *Filter, at cursor) (*search, error) {
+	q := &search{store: s, filter: f, tags: f.tags(), floor: 1, windowSize: windowSpan, skipped: map[uint64]uint64{}}
+	info, err := s.readStreamInfo(ctx, wire.Jobs)
+	if streams.Code(err) == jetstream.JSErrCodeStreamNotFound { // No job has been started yet.
+		return q, nil
+	}
+	if err != nil || info.State.Msgs == 0 {
+		return q, err
+	}
+	state := &info.State
+	if q.floor, err = s.findSequence(ctx, state, f.Since); err != nil {
+		return nil, err
+	}
+	q.start = state.LastSeq
+	if at.next != 0 {
+		q.start = min(q.start, at.next)
+	} else if !f.Until.IsZero() {
+		end, err := s.findSequence(ctx, state, f.Until)
+		if err != nil {
+			return nil, err
+		}
+		q.start = min(q.start, end-1)
+	}
+	// An entry is published some time after its write, so the segments above the start also describe the first window.
+	q.unopened, q.nextSegment = q.start, min(q.start+windowSpan, state.LastSeq)/segmentSpan
+	return q, nil
+}
+
+func (s store) readStreamInfo(ctx context.Context, stream wire.Stream) (info *jetstream.StreamInfo, err error) {
+	js, err := jetstream.New(s.node.Conn())
+	if err != nil {
+		return nil, err
+	}
+	name := s.names().Stream(stream)
+	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
+		found, err := js.Stream(ctx, name)
+		if err == nil {
+			info = found.CachedInfo()
+		}
+		return streams.ExplainTimeout(s.node.Conn(), err, "$JS.API.STREAM.INFO."+name)
+	})
+	return info, err
+}
+
+// findSequence returns the sequence of the first message that was stored at or after t, or that follows the last one.
+func (s store) findSequence(ctx context.Context, state *jetstream.StreamState, t time.Time) (seq uint64, err error) {
+	switch {
+	case !t.After(state.FirstTime):
+		return state.FirstSeq, nil
+	case t.After(state.LastTime):
+		return state.LastSeq + 1, nil
+	}
+	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
+		m, ok, err := streams.Get(ctx, s.node.Conn(), s.names().Stream(wire.Jobs), streams.Query{StartTime: &t, NextBySubj: ">"})
+		if seq = m.Seq; !ok {
+			seq = state.LastSeq + 1
+		}
+		return err
+	})
+	return seq, err
+}
+
+// position returns the highest sequence that has not been searched.
+func (q *search) position() uint64 {
+	if len(q.spans) > 0 {
+		return q.spans[len(q.spans)-1].high
+	}
+	return q.unopened
+}
+
+func (q *search) isDone() bool { return q.position() < q.floor }
+
+// takeMatch returns the next job of the list, if it is known.
+func (q *search) takeMatch() (Job, bool) {
+	top := len(q.spans) - 1
+	if top < 0 || q.spans[top].match == nil {
+		return Job{}, false
+	}
+	j := *q.spans[top].match
+	q.spans[top], q.spans = span{}, q.spans[:top]
+	return j, true
+}
+
+// advance makes one round of requests.
+func (q *search) advance(ctx context.Context) error {
+	step := q.readSpans
+	if len(q.spans) == 0 {
+		step = q.openWindow
+	}
+	return q.pace(ctx, func() error { return streams.RetryLargeRead(ctx, step) })
+}
+
+// openWindow reads the index of the next window, and stacks the spans that remain.
+func (q *search) openWindow(ctx context.Context) error {
+	high := q.unopened
+	low := high + 1 - min(windowSpan, high+1-q.floor)
+	lowestSegment := (low + segmentSpan - 1) / segmentSpan
+	var subjects []string
+	for n := lowestSegment; n <= min(q.nextSegment, lowestSegment+2*segmentsPerWindow); n++ {
+		subjects = append(subjects, q.indexSubject(n))
+	}
+	var segments []streams.Message
+	if len(subjects) > 0 {
+		var err error
+		segments, err = streams.Page(ctx, q.node.Conn(), q.names().Stream(wire.Jobs),
+			streams.Query{MultiLast: subjects, Batch: len(subjects), MaxBytes: maxReadBytes})
+		if err != nil {
+			return err
+		}
+	}
+	if len(segments) == 0 {
+		// The index has expired here, and so have most records. Doubling the window crosses any gap quickly.
+		low = high + 1 - min(q.windowSize, high+1-q.floor)
+		q.windowSize *= 2
+		q.spans = append(q.spans, span{low: low, high: high})
+	} else {
+		q.windowSize = windowSpan
+		q.applySegments(segments)
+		q.stackSpans(low, high)
+	}
+	q.unopened, q.nextSegment = low-1, (low-1)/segmentSpan
+	maps.DeleteFunc(q.skipped, func(word, _ uint64) bool { return word > q.unopened/64 })
+	return nil
+}
+
+func (q *search) applySegments(segments []streams.Message) {
+	for _, m := range segments {
+		q.skip(m.Seq)
+		decodeSegment(m.Data, func(e indexEntry) {
+			q.skip(e.replaced)
+			if !e.hasTags(q.tags) {
+				q.skip(e.seq)
+			}
+		})
+	}
+}
+
+func (q *search) skip(seq uint64) {
+	if q.floor <= seq && seq <= q.unopened {
+		q.skipped[seq/64] |= 1 << (seq % 64)
+	}
+}
+
+// stackSpans stacks the runs of sequences that the index has not ruled out.
+func (q *search) stackSpans(low, high uint64) {
+	word := q.skipped[low/64]
+	for seq := low; seq <= high; seq++ {
+		if seq%64 == 0 {
+			word = q.skipped[seq/64]
+		}
+		switch top := len(q.spans) - 1; {
+		case word&(1<<(seq%64)) != 0:
+		case top >= 0 && q.spans[top].high == seq-1:
+			q.spans[top].high = seq
+		default:
+			q.spans = append(q.spans, span{low: seq, high: seq})
+		}
+	}
+}
+
+// readSpans reads the first message of each of the highest spans.
+func (q *search) readSpans(ctx context.Context) error {
+	reads := min(max(int(maxReadBytes/max(q.node.Conn().MaxPayload(), 1)), 1), maxReads)
+	var seqs []uint64
+	bottom := len(q.spans)
+	for bottom > 0 && len(seqs) < reads {
+		if bottom--; q.spans[bottom].match == nil {
+			seqs = append(seqs, q.spans[bottom].low)
+		}
+	}
+	found, err := streams.NextEach(ctx, q.node.Conn(), q.names().Stream(wire.Jobs), seqs)
+	if err != nil {
+		return err
+	}
+	var rest []span
+	for _, s := range q.spans[bottom:] {
+		if s.match != nil {
+			rest = append(rest, s)
+			continue
+		}
+		m := found[len(found)-1]
+		if found = found[:len(found)-1]; m.Seq < s.low || m.Seq > s.high {
+			continue
+		}
+		if j := q.matchMessage(m, q.filter); j != nil {
+			rest = append(rest, span{low: m.Seq, high: m.Seq, match: j})
+		}
+		middle := m.Seq + (s.high-m.Seq)/2
+		for _, half := range []span{{low: m.Seq + 1, high: middle}, {low: middle + 1, high: s.high}} {
+			if half.low <= half.high {
+				rest = append(rest, half)
+			}
+		}
+	}
+	q.spans = append(q.spans[:bottom], rest...)
+	return nil
+}
