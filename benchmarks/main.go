@@ -22,6 +22,7 @@ import (
 
 	"github.com/catga/catga-go/benchmarks/embedded"
 	"github.com/catga/catga-go/benchmarks/growth"
+	"github.com/catga/catga-go/benchmarks/inspect"
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/benchmarks/jobs"
 	"github.com/catga/catga-go/benchmarks/membership"
@@ -35,6 +36,7 @@ import (
 var suites = map[string]bench.Suite{
 	"embedded":   &embedded.Suite{Progress: os.Stderr},
 	"growth":     &growth.Suite{Progress: os.Stderr},
+	"inspect":    &inspect.Suite{},
 	"jobs":       &jobs.Suite{Progress: os.Stderr},
 	"membership": &membership.Suite{Progress: os.Stderr},
 	"ownership":  &ownership.Suite{},

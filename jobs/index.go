@@ -27,7 +27,7 @@ import (
 // The message at a sequence never changes, so an entry is never out of date. A sequence without an entry is read, so
 // nothing is missed if a node crashes, a segment is lost, or a writer keeps no index.
 const (
-	segmentSpan    = 251 // It is prime, so that two nodes that write in turns both get to publish.
+	segmentSpan    = wire.JobIndexSpan
 	segmentVersion = 1
 	maxSegment     = 32 << 10 // bytes
 

@@ -146,8 +146,8 @@ func TestListWithPartialIndex(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i := range uint64(8) {
-			subject := names.KeySubject(wire.Jobs, wire.JobIndexKey(i))
+		for i := range uint64(9) {
+			subject := names.KeySubject(wire.Jobs, wire.JobIndexKey(bucket.CachedInfo().State.FirstSeq/wire.JobIndexSpan+i))
 			if i == 3 {
 				_, err = js.PublishMsg(t.Context(), &nats.Msg{Subject: subject, Data: []byte("\x01\x02\x00\xff")})
 			} else {
@@ -178,7 +178,7 @@ func TestListCrossesExpiredSequences(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		writeUnindexed(t, n, "new", "failed")
-		if info, err := bucket.Info(t.Context()); err != nil || info.State.LastSeq < 70_000 {
+		if info, err := bucket.Info(t.Context()); err != nil || info.State.LastSeq-info.State.FirstSeq < 70_000 {
 			t.Fatalf("got %+v, %v", info, err)
 		}
 		reads, err := n.Conn().SubscribeSync("$JS.API.DIRECT.GET." + name)

@@ -28,5 +28,9 @@ func IsJobKey(key string) bool {
 	return err == nil && len(decoded) == jobKeyBytes
 }
 
-// JobIndexKey returns the key of the nth segment of the index in [Jobs].
+// JobIndexSpan is the number of sequences of [Jobs] per segment of its index. It is prime, so that two nodes that write
+// in turns both get to publish segments.
+const JobIndexSpan = 251
+
+// JobIndexKey returns the key of the segment that follows the sequence n*JobIndexSpan in [Jobs].
 func JobIndexKey(n uint64) string { return "index-" + strconv.FormatUint(n, 10) }
