@@ -63,8 +63,13 @@
 //
 // Workers pull messages as their handler slots become free, so a backlog stays in NATS instead of in memory.
 // [Concurrency] limits the handlers of a kind per node, [ClusterLimit] limits them across the cluster, and [Node.Pause]
-// suspends a kind. Backpressure reaches senders as errors: a full stream rejects new messages with [ErrFull], and an
+// suspends a kind on one node. Backpressure reaches senders as errors: a full stream rejects new messages with [ErrFull], and an
 // overloaded node rejects calls with [ErrBusy].
+//
+// # Inspecting and managing queues
+//
+// [Node.Queued] lists the messages that are waiting, runs one now, and drops one or many. [Node.PauseKind] pauses a kind
+// in the whole cluster, also across restarts. Config.Streams and [Node.Streams] set the size and retention of streams.
 //
 // # RPC
 //
@@ -119,6 +124,7 @@
 //   - send.go, call.go, gather.go, topic.go, schedule.go, pack.go: one file per way of sending.
 //   - handle.go, register.go, option.go: handler registration and options.
 //   - lead.go: leader election and locks. skip.go builds SkipIfBusy on them.
+//   - queued.go, pause.go, streams.go, deadletters.go, overview.go: what operators inspect and manage.
 //   - members.go, view.go: membership.
 //   - status.go, health.go, monitor.go, limits.go: readiness, and the checks of what NATS permits.
 package cluster

@@ -25,6 +25,8 @@ type Overview struct {
 	// Silent holds the error for each member that did not respond, by node ID. Such a member is hung or runs an older
 	// version.
 	Silent map[string]error
+	// PausedKinds lists the kinds that Node.PauseKind has paused, sorted by name.
+	PausedKinds []PausedKind
 }
 
 // Report holds the statistics that one node reports about itself.
@@ -87,11 +89,25 @@ const (
 // Overview queries all members and NATS for the backlog, running handlers and failures of every kind. It takes one
 // second if a member does not respond. The data is collected on demand, so there is no background cost.
 func (n *Node) Overview(ctx context.Context) (Overview, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var paused []PausedKind
+	pausedErr := make(chan error, 1)
+	go func() {
+		var err error
+		paused, err = n.PausedKinds(ctx)
+		pausedErr <- err
+	}()
 	sum, err := overview.Of(ctx, n.nc, n.cfg.Cluster, n.router)
 	if err != nil {
+		cancel()
+		<-pausedErr
 		return Overview{}, fmt.Errorf("cluster: overview: %w", err)
 	}
-	o := Overview{Kinds: sum.Kinds, Mail: sum.Mail, Silent: sum.Silent}
+	if err := <-pausedErr; err != nil {
+		return Overview{}, err
+	}
+	o := Overview{Kinds: sum.Kinds, Mail: sum.Mail, Silent: sum.Silent, PausedKinds: paused}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	for _, r := range sum.Reports {
 		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads}
@@ -115,7 +131,7 @@ func (n *Node) History(ctx context.Context, ids ...string) (map[string]map[strin
 }
 
 // PauseOn calls [Node.Pause] on the given nodes, or on all current members that handle the kind if ids is empty. A
-// pause does not survive a restart of the paused node.
+// pause does not survive a restart of the paused node; use [Node.PauseKind] for one that does.
 func (n *Node) PauseOn(ctx context.Context, kind string, ids ...string) error {
 	return n.pauseOn(ctx, "pause", kind, ids)
 }

@@ -2,10 +2,12 @@ package routing
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/queued"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/request"
 )
@@ -46,10 +48,14 @@ func (r *Router) Ask(
 	return answers, silent, nil
 }
 
-// controlRunners returns the runners for Config.Answers. They keep replying while the node is leaving.
+// controlRunners returns the runners for Config.Answers and the Router's own answers. They keep replying while the node is leaving.
 func (r *Router) controlRunners() map[string]*handler.Runner {
 	all := map[string]*handler.Runner{}
-	for kind, answer := range r.cfg.Answers {
+	answers := map[string]func(context.Context, []byte) ([]byte, error){
+		queued.HeldKind: r.answerHeld, pausesKind: r.answerPauses,
+	}
+	maps.Copy(answers, r.cfg.Answers)
+	for kind, answer := range answers {
 		all[kind] = handler.New(handler.Kind{
 			Name: kind, ServeWhileLeaving: true, Log: r.cfg.Log,
 			Handle: func(ctx context.Context, m *handler.Message) (handler.Answer, error) {

@@ -15,6 +15,7 @@
 //   - read.go reads messages, leaf.go reads large ones across a leaf node, and confirm.go confirms a read with the
 //     quorum.
 //   - next.go reads many single messages without stalling the writers of a large bucket.
+//   - each.go reads ranges of a stream that has many subjects.
 //   - batch.go publishes atomic batches, purge.go removes messages, and consumers.go lists consumers.
 //   - retry.go retries requests during restarts and elections, and replies.go collects replies from several servers.
 //   - resend.go repeats a write early if a failover has lost it.

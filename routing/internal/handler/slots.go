@@ -32,7 +32,7 @@ func (r *Runner) AcquireSlot(ctx context.Context, s Source) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		resumed := r.Resumed()
+		resumed := r.pause.gateOf(s)
 		if resumed == nil && ctx.Err() == nil { // The select may acquire a slot even if ctx is done.
 			return nil
 		}
@@ -48,7 +48,7 @@ func (r *Runner) AcquireSlot(ctx context.Context, s Source) error {
 // TryAcquireSlot acquires a handler slot without blocking. It returns false if none is free or the kind is paused. After
 // true, the caller must call Run or Leave.
 func (r *Runner) TryAcquireSlot(s Source) bool {
-	if r.Paused() {
+	if r.pause.gateOf(s) != nil {
 		return false
 	}
 	select {
@@ -68,37 +68,61 @@ func (r *Runner) Slots(s Source) int { return cap(r.slots[s]) }
 // SlotsInUse returns the number of handler slots of a source that are in use.
 func (r *Runner) SlotsInUse(s Source) int { return len(r.slots[s]) }
 
-// pauseState records whether a kind is paused.
+// pauseState records whether a kind is paused. The pause of this node stops all sources, and the cluster-wide pause
+// stops all but calls.
 type pauseState struct {
-	mu      sync.Mutex
-	resumed chan struct{} // closed by Resume; nil if the kind is not paused
+	mu             sync.Mutex
+	cluster        bool
+	calls, durable gate // calls is shut exactly during the pause of this node
+}
+
+// gate is nil while it is open. Otherwise it is a channel that is closed when the gate opens.
+type gate chan struct{}
+
+func (g *gate) set(shut bool) {
+	switch {
+	case shut && *g == nil:
+		*g = make(gate)
+	case !shut && *g != nil:
+		close(*g)
+		*g = nil
+	}
+}
+
+func (p *pauseState) gateOf(s Source) <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s == Call {
+		return p.calls
+	}
+	return p.durable
+}
+
+func (p *pauseState) setLocal(paused bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.calls.set(paused)
+	p.durable.set(paused || p.cluster)
 }
 
 // Pause prevents new handler runs until Resume is called. Running handlers are not interrupted.
-func (r *Runner) Pause() {
-	r.pause.mu.Lock()
-	defer r.pause.mu.Unlock()
-	if r.pause.resumed == nil {
-		r.pause.resumed = make(chan struct{})
-	}
+func (r *Runner) Pause() { r.pause.setLocal(true) }
+
+// Resume undoes Pause. It does nothing if the kind is not paused, and does not end a cluster-wide pause.
+func (r *Runner) Resume() { r.pause.setLocal(false) }
+
+// SetClusterPause begins or ends the cluster-wide pause, and reports whether that is a change.
+func (r *Runner) SetClusterPause(paused bool) (changed bool) {
+	p := &r.pause
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	changed, p.cluster = p.cluster != paused, paused
+	p.durable.set(paused || p.calls != nil)
+	return changed
 }
 
-// Resume lets handlers start again after Pause. It does nothing if the kind is not paused.
-func (r *Runner) Resume() {
-	r.pause.mu.Lock()
-	defer r.pause.mu.Unlock()
-	if r.pause.resumed != nil {
-		close(r.pause.resumed)
-		r.pause.resumed = nil
-	}
-}
-
-// Paused reports whether the kind is paused.
+// Paused reports whether the kind's durable messages are paused, on this node or in the whole cluster.
 func (r *Runner) Paused() bool { return r.Resumed() != nil }
 
-// Resumed returns a channel that the next Resume closes, or nil if the kind is not paused.
-func (r *Runner) Resumed() <-chan struct{} {
-	r.pause.mu.Lock()
-	defer r.pause.mu.Unlock()
-	return r.pause.resumed
-}
+// Resumed returns a channel that is closed when Paused becomes false, or nil if it is false.
+func (r *Runner) Resumed() <-chan struct{} { return r.pause.gateOf(Work) }

@@ -23,6 +23,7 @@
 //   - When does a node pull, acknowledge and extend deadlines? puller.go. How many messages does it request? window.go.
 //   - How is a handler started, and what happens when it returns? handle.go. Keyed messages: keyed.go.
 //   - What if a handler runs for more than a minute? backup.go.
+//   - How does a node learn of a cluster-wide pause? pause.go. How does an operator reach its messages? held.go.
 //   - How does graceful shutdown work? leave.go.
 //   - Which JetStream consumers exist? consumer.go.
 //   - How are acknowledged messages purged? purge.go. When? purgetimer.go.

@@ -57,6 +57,7 @@ func (q *Queue) stopPullers() []*puller {
 // because the handlers that package keys runs may still need it.
 func (q *Queue) shutDown() error {
 	pullers := q.stopPullers()
+	q.stopFollowingPauses()
 	defer q.timers.looking.Wait()
 	for _, p := range pullers {
 		<-p.idle

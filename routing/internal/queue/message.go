@@ -25,12 +25,14 @@ type message struct {
 	puller *puller
 	backup backupState
 	turn   *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
+	wait   *slotWait     // set together with turn
 }
 
 // finish reports the verdict for m to the puller. It must be called exactly once, when processing is over.
 func (m *message) finish(a ackVerdict) {
 	if m.turn != nil {
 		m.turn.Pass()
+		m.wait.cancel()
 	}
 	m.puller.results <- result{m.Seq, a}
 }

@@ -40,6 +40,7 @@ type Queue struct {
 	*store.Store
 	Config
 	blocked blockedPacer
+	pauses  pauseFollower
 	timers  timerState
 	hub     *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
@@ -86,8 +87,12 @@ func (q *Queue) allConsumers() []*consumer {
 	return all
 }
 
-// Prepare creates the node's consumers, so that messages sent to the node are retained until Start. It is idempotent.
+// Prepare creates the node's consumers, so that messages sent to the node are retained until Start, and applies the
+// cluster-wide pauses, because keyed messages can arrive before Start. It is idempotent.
 func (q *Queue) Prepare(ctx context.Context) error {
+	if err := q.followPauses(ctx); err != nil {
+		return err
+	}
 	return forEachConcurrently(q.allConsumers(), func(c *consumer) error {
 		return streams.RetryTransient(ctx, c.createAtJoin)
 	})

@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// PausedKind is a kind that [Node.PauseKind] has paused.
+type PausedKind struct {
+	Kind string
+	// Since is when the pause began, by the clock of the NATS server.
+	Since time.Time
+	// Unconfirmed lists the members that handle the kind and may not honor the pause, because they run an older release
+	// or did not respond within a second.
+	Unconfirmed []string
+}
+
+// PauseKind pauses the durable messages of a kind in the whole cluster until [Node.ResumeKind]. The pause is stored in
+// NATS: it survives restarts, and a new node applies it before it takes its first message. The kind need not have a
+// handler yet, and pausing it again changes nothing.
+//
+// When PauseKind returns nil, no further handler starts for a durable message of the kind. Running handlers continue,
+// senders can still enqueue messages, and calls are still answered. Later messages of the same key wait too, whatever
+// their kind, and so does the mailbox of a node that holds 64 paused messages.
+//
+// This pause is independent of the per-node pause of [Node.Pause] and [Node.PauseOn]: a handler starts only if neither
+// applies.
+//
+// If the error wraps [ErrUnconfirmed], the pause is stored, but the nodes that the error names may still be handling the
+// kind, because they run an older release or did not respond.
+func (n *Node) PauseKind(ctx context.Context, kind string) error {
+	if err := n.router.SetClusterPause(ctx, kind, true); err != nil {
+		return fmt.Errorf("cluster: pause kind: %w", err)
+	}
+	return nil
+}
+
+// ResumeKind undoes [Node.PauseKind]. It returns nil if the kind is not paused. If the error wraps [ErrUnconfirmed], the
+// pause has ended, and the nodes that the error names resume when they reach NATS again.
+func (n *Node) ResumeKind(ctx context.Context, kind string) error {
+	if err := n.router.SetClusterPause(ctx, kind, false); err != nil {
+		return fmt.Errorf("cluster: resume kind: %w", err)
+	}
+	return nil
+}
+
+// PausedKinds returns the kinds that [Node.PauseKind] has paused, sorted by name.
+func (n *Node) PausedKinds(ctx context.Context) (kinds []PausedKind, err error) {
+	pauses, err := n.router.ClusterPauses(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("cluster: list paused kinds: %w", err)
+	}
+	for _, p := range pauses {
+		kinds = append(kinds, PausedKind(p))
+	}
+	return kinds, nil
+}

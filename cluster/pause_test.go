@@ -1,0 +1,82 @@
+package cluster_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/kvregistry"
+)
+
+func TestPauseKindSurvivesRestartsAndCoversEveryPath(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		ctx := l.Context()
+		first := l.startWorker("a")
+		noError(l.T, l.operator.PauseKind(ctx, "chore"))
+		since := time.Now()
+		l.send(cluster.Any(), "work")
+		l.send(cluster.Key("k"), "keyed")
+		l.send(cluster.To("a"), "mail")
+		l.send(cluster.All(), "broadcast")
+		l.send(cluster.Any(), "delayed", cluster.After(time.Millisecond))
+		l.expectDone("")
+
+		noError(l.T, first.Leave(ctx))
+		l.startWorker("a")
+		l.startWorker("b")
+		noError(l.T, l.operator.PauseKind(ctx, "chore"))
+		l.expectDone("")
+		o, err := l.operator.Overview(ctx)
+		noError(l.T, err)
+		if p := o.PausedKinds; len(p) != 1 || p[0].Kind != "chore" || p[0].Since.Sub(since).Abs() > 100*time.Millisecond ||
+			p[0].Unconfirmed != nil {
+			l.Errorf("got %+v, want a pause since %v", p, since)
+		}
+		noError(l.T, l.operator.ResumeKind(ctx, "chore"))
+		time.Sleep(3 * time.Second) // The messages that the first node returned are released.
+		l.expectDone("work keyed mail broadcast delayed")
+	})
+}
+
+func TestClusterPauseAndNodePauseAreIndependent(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		ctx := l.Context()
+		w := l.startWorker("w")
+		noError(l.T, l.operator.PauseKind(ctx, "chore"))
+		if slices.ContainsFunc(w.Stats(), func(s cluster.KindStats) bool { return s.Paused }) {
+			l.Error("the node reports a pause of its own")
+		}
+		l.send(cluster.Any(), "durable")
+		noError(l.T, l.operator.Send(ctx, cluster.Any(), chore{"cast"}, cluster.AtMostOnce()))
+		l.expectDone("cast")
+		noError(l.T, w.Pause("chore"))
+		noError(l.T, w.Resume("chore"))
+		l.expectDone("cast")
+		noError(l.T, w.Pause("chore"))
+		noError(l.T, l.operator.ResumeKind(ctx, "chore"))
+		l.expectDone("cast")
+		noError(l.T, w.Resume("chore"))
+		l.expectDone("cast durable")
+	})
+}
+
+func TestPauseKindReportsNodesThatDoNotConfirm(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		ctx := l.Context()
+		l.startWorker("w")
+		mute, err := kvregistry.New(l.server.Dial(l.T), kvregistry.Config{Cluster: "shop", Node: "mute", Kinds: []string{"chore"}})
+		noError(l.T, err)
+		noError(l.T, mute.Join(ctx))
+		defer mute.Close()
+		l.settle()
+		if err := l.operator.PauseKind(ctx, "chore"); !errors.Is(err, cluster.ErrUnconfirmed) || !strings.HasSuffix(err.Error(), ": mute") {
+			l.Errorf("got %v, want ErrUnconfirmed for mute", err)
+		}
+		if p, err := l.operator.PausedKinds(ctx); err != nil || !slices.Equal(p[0].Unconfirmed, []string{"mute"}) {
+			l.Errorf("got %+v, %v", p, err)
+		}
+	})
+}

@@ -1,0 +1,180 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/headers"
+	"github.com/catga/catga-go/internal/queued"
+)
+
+// QueuedState says why a [QueuedMessage] is waiting.
+type QueuedState string
+
+// The states of a queued message.
+const (
+	QueuedReady    QueuedState = "ready"    // It is due, and waits for its turn or for the end of a pause.
+	QueuedDelayed  QueuedState = "delayed"  // It waits for the time that its sender chose.
+	QueuedRetrying QueuedState = "retrying" // It has failed, and waits for the end of its backoff.
+)
+
+// QueuedMessage is a durable message whose handler is not running.
+type QueuedMessage struct {
+	// Ref identifies the message in Get, RunNow, Drop and QueuedFilter.After. It is opaque and safe to use in a URL. A
+	// message gets a new Ref when it moves to another queue, for example because it has become due.
+	Ref      string
+	State    QueuedState
+	Kind     string
+	ID       string
+	Key      string      // ordering key, or empty
+	Lane     string      // lane, or empty
+	Node     string      // node to whose mailbox the message is addressed, or empty
+	From     string      // node that sent the message
+	Failures int         // number of failed attempts
+	Sent     time.Time   // when it was first stored or, after a delay, when it became due
+	Due      time.Time   // when its delay or backoff ends; zero if it is ready
+	Message  Raw         // encoded body
+	Header   nats.Header // headers that its sender has set
+}
+
+// QueuedFilter selects the queued messages that match all of its non-zero fields.
+type QueuedFilter struct {
+	Kind  string
+	Key   string
+	Lane  string
+	Node  string
+	ID    string
+	State QueuedState
+	// Header requires a value for each of these headers. The names are case-insensitive.
+	Header map[string]string
+	// Before selects the messages that were sent before this time. Use the same time for Count and DropAll, so that a
+	// confirmation does not cover newer messages.
+	Before time.Time
+	// After continues a listing: it is the Ref of the last message of the previous page, or a QueuedProgress.Cursor.
+	After string
+	// Limit is the maximum number of messages. Default: no limit.
+	Limit int
+	// All confirms that DropAll may run without a Kind, Key, Lane, Node, ID or Header.
+	All bool
+	// Progress is called on the caller's goroutine after each batch of up to 1,000 messages. Default: none.
+	Progress func(QueuedProgress)
+}
+
+// QueuedProgress reports how far a search has come.
+type QueuedProgress struct {
+	Scanned int    // messages that were examined
+	Matched int    // how many of those have matched
+	Cursor  string // the QueuedFilter.After that resumes the search here
+}
+
+// QueuedMessages gives access to the durable messages that are waiting in a cluster: in work queues, mailboxes, keys and
+// lanes, for their due time, or for a retry. It does not cover running messages, broadcasts that are due, or the
+// history of topics. docs/inspecting.md is the guide.
+//
+// A search reads the queues in batches, so its memory is bounded, and it slows down while the cluster is busy. Cancel
+// its context to stop it.
+type QueuedMessages struct{ n *Node }
+
+// Queued returns the waiting messages of the whole cluster. Its methods require a prior [Node.Join] or [Node.Observe].
+func (n *Node) Queued() QueuedMessages { return QueuedMessages{n} }
+
+// Find yields the messages that match f, queue by queue and oldest first within each queue. Delayed messages come last.
+// Iteration stops after an error.
+//
+// The result is not a snapshot: a message that moves to another queue during the search can be missed or yielded twice.
+func (q QueuedMessages) Find(ctx context.Context, f QueuedFilter) iter.Seq2[QueuedMessage, error] {
+	return func(yield func(QueuedMessage, error) bool) {
+		err := q.withInspector("find queued messages", func(in *queued.Inspector) error {
+			for m, err := range in.Find(ctx, f.convert()) {
+				if err != nil || !yield(convertQueued(m), nil) {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			yield(QueuedMessage{}, err)
+		}
+	}
+}
+
+// Count returns the number of messages that match f.
+func (q QueuedMessages) Count(ctx context.Context, f QueuedFilter) (count int, err error) {
+	err = q.withInspector("count queued messages", func(in *queued.Inspector) error {
+		count, err = in.Count(ctx, f.convert())
+		return err
+	})
+	return count, err
+}
+
+// Get returns the message with the given Ref. The error wraps [ErrNotQueued] if it is not waiting there any more.
+func (q QueuedMessages) Get(ctx context.Context, ref string) (QueuedMessage, error) {
+	var m queued.Message
+	err := q.withInspector("get queued message", func(in *queued.Inspector) (err error) {
+		m, err = in.Get(ctx, ref)
+		return err
+	})
+	return convertQueued(m), err
+}
+
+// RunNow ends the delay or backoff of a message. The message then waits for its turn like any other, and limits and
+// pauses still apply. The error wraps [ErrNotQueued] like that of Get, or [ErrNotDelayed] if the message is ready.
+func (q QueuedMessages) RunNow(ctx context.Context, ref string) error {
+	return q.withInspector("run queued message", func(in *queued.Inspector) error { return in.RunNow(ctx, ref) })
+}
+
+// Drop deletes a message without making it a dead letter. If it is the message of a job, the job is canceled. If it is
+// the first message of its key, the next one starts immediately. The error wraps [ErrNotQueued] like that of Get.
+//
+// A message whose handler starts at the same moment can still run. Use [Node.PauseKind] first to rule that out.
+func (q QueuedMessages) Drop(ctx context.Context, ref string) error {
+	return q.withInspector("drop queued message", func(in *queued.Inspector) error { return in.Drop(ctx, ref) })
+}
+
+// DropAll drops the messages that match f and returns their number, also if it fails partway. It refuses a filter that
+// has none of Kind, Key, Lane, Node, ID and Header, unless All is set.
+//
+// Running handlers continue, and are retried if they fail.
+func (q QueuedMessages) DropAll(ctx context.Context, f QueuedFilter) (dropped int, err error) {
+	err = q.withInspector("drop queued messages", func(in *queued.Inspector) error {
+		dropped, err = in.DropAll(ctx, f.convert())
+		return err
+	})
+	return dropped, err
+}
+
+func (q QueuedMessages) withInspector(op string, do func(*queued.Inspector) error) error {
+	in, err := q.n.router.Inspector()
+	if err == nil {
+		err = do(in)
+	}
+	if err != nil {
+		return fmt.Errorf("cluster: %s: %w", op, err)
+	}
+	return nil
+}
+
+func (f QueuedFilter) convert() queued.Filter {
+	out := queued.Filter{
+		Kind: f.Kind, Key: f.Key, Lane: f.Lane, Node: f.Node, ID: f.ID, State: queued.State(f.State),
+		Header: f.Header, Before: f.Before, After: f.After, Limit: f.Limit, All: f.All,
+	}
+	if f.Progress != nil {
+		out.Progress = func(p queued.Progress) { f.Progress(QueuedProgress(p)) }
+	}
+	return out
+}
+
+func convertQueued(m queued.Message) QueuedMessage {
+	user := headers.OfUser(m.Header)
+	delete(user, headers.ContentType)
+	return QueuedMessage{
+		Ref: m.Ref, State: QueuedState(m.State), Kind: m.Kind, ID: m.ID, Key: m.Key, Lane: m.Lane, Node: m.Node,
+		From: m.From, Failures: m.Failures, Sent: m.Sent, Due: m.Due, Header: user,
+		Message: Raw{Name: m.Kind, ContentType: m.Header.Get(headers.ContentType), Data: m.Data},
+	}
+}

@@ -1,0 +1,14 @@
+// Package queued finds, expedites and drops the durable messages that are waiting in a cluster.
+//
+// Nothing is indexed, so the package costs nothing until it is called. A search reads one queue after another in
+// batches. The streams also hold messages that are running or done, so each kind of queue has its own way to tell which
+// of them still wait.
+//
+//   - inspector.go has the operations, and message.go the messages and filters.
+//   - scan.go decides which queues a filter can match, and reads them. pace.go leaves capacity to the handlers.
+//   - consumer.go reads the queues that have a JetStream consumer: work queues, mailboxes and due messages. held.go asks
+//     the nodes about the messages that were delivered to them.
+//   - later.go reads delayed messages and retries.
+//   - dispatched.go reads the queues that have a dispatcher: key partitions and lanes.
+//   - remove.go deletes messages and cancels their jobs.
+package queued

@@ -1,0 +1,69 @@
+package queued
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// The two parts of the family [wire.Delayed].
+const (
+	delayedFamily wire.Family = "delayed"
+	retryFamily   wire.Family = "retry"
+)
+
+// families returns the families of queues in the order in which they are listed.
+func families() []wire.Family {
+	return []wire.Family{wire.WorkQueue, wire.LaneQueue, wire.Mailbox, wire.Keyed, wire.Due, retryFamily, delayedFamily}
+}
+
+// queueName identifies a queue. The part is a kind, a node or a partition, and is empty for the queues in LATER.
+type queueName struct {
+	family wire.Family
+	part   string
+}
+
+func (n queueName) compare(o queueName) int {
+	all := families()
+	return cmp.Or(slices.Index(all, n.family)-slices.Index(all, o.family), strings.Compare(n.part, o.part))
+}
+
+func (n queueName) isValid() bool {
+	switch n.family {
+	case wire.WorkQueue, wire.LaneQueue:
+		return wire.CheckKind(n.part) == nil
+	case wire.Mailbox:
+		return wire.CheckNode(n.part) == nil
+	case wire.Keyed:
+		p, err := strconv.Atoi(n.part)
+		return err == nil && p >= 0 && p < wire.Partitions && n.part == strconv.Itoa(p)
+	default:
+		return n.part == "" && slices.Contains(families(), n.family)
+	}
+}
+
+// position is a stream sequence in a queue. Its text is the reference of a message, such as work.order.place.1797505.
+type position struct {
+	queueName
+	seq uint64
+}
+
+func (p position) String() string {
+	return strings.TrimSuffix(p.family.Relative(p.part), ".") + "." + strconv.FormatUint(p.seq, 10)
+}
+
+func parseRef(ref string) (position, error) {
+	dot := strings.LastIndexByte(ref, '.')
+	family, part, _ := strings.Cut(ref[:max(dot, 0)], ".")
+	seq, err := strconv.ParseUint(ref[dot+1:], 10, 63)
+	p := position{queueName{wire.Family(family), part}, seq}
+	if err != nil || !p.isValid() {
+		return p, outcome.Invalid(fmt.Errorf("%.200q is not the reference of a queued message: copy it from a listing", ref))
+	}
+	return p, nil
+}

@@ -1,0 +1,100 @@
+package queued
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// maxConcurrentWrites is low because other requests to JetStream wait behind the writes that are in flight.
+const maxConcurrentWrites = 8
+
+// drop cancels the jobs of messages and then removes the messages. In that order, an interruption leaves a message that
+// does nothing instead of a job that waits forever.
+func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
+	if len(ms) == 0 {
+		return 0, nil
+	}
+	if err := s.cancelJobs(ctx, ms); err != nil {
+		return 0, fmt.Errorf("cancel the jobs of the messages: %w", err)
+	}
+	return q.remove(ctx, ms)
+}
+
+// finishDrops does the work that drop has deferred.
+func (s *scan) finishDrops(ctx context.Context) error {
+	return errors.Join(s.releaseHeld(ctx), s.removeWithdrawn(ctx))
+}
+
+func (s *scan) cancelJobs(ctx context.Context, ms []Message) error {
+	var candidates []Message
+	for _, m := range ms {
+		if m.Header.Get(wire.HeaderID) != "" { // Only a sender that chose the ID can have started a job.
+			candidates = append(candidates, m)
+		}
+	}
+	if len(candidates) > maxConcurrentWrites {
+		if _, err := s.streamInfo(ctx, wire.Jobs); errors.Is(err, streams.ErrMissing) {
+			return nil
+		}
+	}
+	return writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
+		return s.CancelJob(ctx, m.Kind, m.ID)
+	})
+}
+
+func sequencesOf(ms []Message) []uint64 {
+	seqs := make([]uint64, len(ms))
+	for i := range ms {
+		seqs[i] = ms[i].Seq
+	}
+	return seqs
+}
+
+// deleteAll deletes messages one by one, and returns how many of them existed.
+func deleteAll(ctx context.Context, nc *nats.Conn, stream string, seqs []uint64) (int, error) {
+	var n atomic.Int64
+	err := writeConcurrently(ctx, seqs, func(ctx context.Context, seq uint64) error {
+		existed, err := streams.Delete(ctx, nc, stream, seq)
+		if existed {
+			n.Add(1)
+		}
+		return err
+	})
+	return int(n.Load()), err
+}
+
+// purgeBefore removes the messages of a span before a sequence, which must not be 0.
+func purgeBefore(ctx context.Context, nc *nats.Conn, in span, seq uint64) error {
+	return streams.RetryTransient(ctx, func(ctx context.Context) error {
+		_, err := streams.Purge(ctx, nc, in.stream, in.subject, seq)
+		return err
+	})
+}
+
+// writeConcurrently calls write for the values in about their order, with retries. It stops at the first error.
+func writeConcurrently[T any](ctx context.Context, all []T, write func(context.Context, T) error) error {
+	var next atomic.Int64
+	var errs [maxConcurrentWrites]error
+	var wg sync.WaitGroup
+	for w := range min(len(all), len(errs)) {
+		wg.Go(func() {
+			for i := int(next.Add(1)) - 1; i < len(all); i = int(next.Add(1)) - 1 {
+				errs[w] = streams.RetryTransient(ctx, func(ctx context.Context) error { return write(ctx, all[i]) })
+				if errs[w] != nil {
+					next.Store(int64(len(all)))
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return cmp.Or(errs[:]...)
+}

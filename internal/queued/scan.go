@@ -1,0 +1,276 @@
+package queued
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	firstBatchSize = 128 // Most searches want only one page.
+	maxBatchSize   = 1000
+	maxBatchBytes  = 4 << 20
+)
+
+// queue is one queue during one scan.
+type queue interface {
+	// read examines about size messages after a sequence. It may omit those that cannot match the scan's filter.
+	read(ctx context.Context, after uint64, size int) (batch, error)
+	// remove removes messages of the latest batch, and returns how many of them were still waiting.
+	remove(ctx context.Context, ms []Message) (int, error)
+}
+
+// timedQueue is a queue in which messages can wait for a time.
+type timedQueue interface {
+	// makeDue ends the delay or backoff of m, and returns false if m is not waiting for it any more.
+	makeDue(ctx context.Context, m Message) (bool, error)
+}
+
+// batch is the result of reading a queue.
+type batch struct {
+	waiting []Message // in stream order
+	counted int       // further matches, which a scan that only counts did not have to read
+	scanned int
+	last    uint64 // the sequence after which the next read continues
+	more    bool
+}
+
+// scan is the state of one operation.
+type scan struct {
+	*Inspector
+	filter             Filter
+	counting, dropping bool
+	progress           Progress
+
+	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
+	release     map[string][]uint64                   // see releaseHeld
+	withdrawing []*dispatchedQueue                    // see removeWithdrawn
+	load        loadProbe
+}
+
+// run passes each batch of matches to visit, until that returns false.
+func (s *scan) run(ctx context.Context, visit func(queue, batch) (bool, error)) error {
+	if err := s.filter.check(); err != nil {
+		return err
+	}
+	starts, err := s.planQueues(ctx)
+	for _, at := range starts {
+		if more, err := s.scanQueue(ctx, at, visit); err != nil || !more {
+			return err
+		}
+	}
+	return err
+}
+
+// planQueues returns where to start in each queue that can hold matches.
+func (s *scan) planQueues(ctx context.Context) (starts []position, err error) {
+	cursor, _ := parseRef(s.filter.After)
+	for _, family := range families() {
+		parts, err := s.listParts(ctx, family)
+		if err != nil {
+			return nil, err
+		}
+		for _, part := range parts {
+			at := position{queueName: queueName{family, part}}
+			if order := at.compare(cursor.queueName); order == 0 {
+				starts = append(starts, cursor)
+			} else if order > 0 {
+				starts = append(starts, at)
+			}
+		}
+	}
+	if s.dropping && s.filter.Limit == 0 {
+		// The scan follows the way that messages move, so that none escapes by becoming due.
+		if i := slices.IndexFunc(starts, func(p position) bool { return p.part == "" }); i >= 0 {
+			slices.Reverse(starts[i:])
+			starts = slices.Concat(starts[i:], starts[:i])
+		}
+	}
+	return starts, nil
+}
+
+// listParts returns the queues of a family that can hold matches, sorted.
+func (s *scan) listParts(ctx context.Context, family wire.Family) ([]string, error) {
+	f := &s.filter
+	ready := allows(f.State, Ready)
+	switch {
+	case family == wire.WorkQueue && ready && f.Key == "" && f.Node == "":
+		return s.listStored(ctx, wire.Work, family, f.Kind)
+	case family == wire.LaneQueue && f.State != Delayed && f.Key == "" && f.Node == "":
+		return s.listStored(ctx, wire.Lanes, family, f.Kind)
+	case family == wire.Mailbox && ready && f.Key == "" && f.Lane == "":
+		return s.listStored(ctx, wire.Mail, family, f.Node)
+	case family == wire.Keyed && f.State != Delayed && f.Node == "" && f.Lane == "" && f.Key != "":
+		return []string{strconv.Itoa(wire.PartitionOf(f.Key))}, nil
+	case family == wire.Keyed && f.State != Delayed && f.Node == "" && f.Lane == "":
+		return s.listStored(ctx, wire.Keys, family, "")
+	case family == wire.Due && ready, family == retryFamily, family == delayedFamily && allows(f.State, Delayed):
+		return []string{""}, nil
+	}
+	return nil, nil
+}
+
+// listStored returns the queues of a family for which a stream holds messages. If only is set, it omits the others.
+func (s *scan) listStored(ctx context.Context, stream wire.Stream, family wire.Family, only string) (parts []string, err error) {
+	var info *jetstream.StreamInfo
+	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
+		info, err = streams.Info(ctx, s.JS, s.Cluster.Stream(stream), s.Cluster.Subject(family, ">"))
+		return err
+	})
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	for subject := range info.State.Subjects {
+		_, part := s.Cluster.ParseSubject(subject)
+		if family == wire.Mailbox {
+			part, _, _ = strings.Cut(part, ".")
+		}
+		if allows(only, part) && (queueName{family, part}).isValid() {
+			parts = append(parts, part)
+		}
+	}
+	slices.Sort(parts)
+	return slices.Compact(parts), nil
+}
+
+// scanQueue reads one queue from a position on. It returns false if the scan is over.
+func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, batch) (bool, error)) (bool, error) {
+	q, err := s.openQueue(ctx, at.queueName)
+	if err != nil {
+		return false, err
+	}
+	for size := firstBatchSize; ; size = min(4*size, maxBatchSize) {
+		begin := time.Now()
+		b, err := readWithRetries(ctx, q, at.seq, size)
+		if err != nil {
+			return false, err
+		}
+		b.waiting = slices.DeleteFunc(b.waiting, func(m Message) bool { return !s.filter.matches(&m) })
+		worked, full := time.Since(begin), s.applyLimit(&b)
+		for i := range b.waiting {
+			b.waiting[i].Ref = position{at.queueName, b.waiting[i].Seq}.String()
+		}
+		if more, err := visit(q, b); err != nil || !more {
+			return false, err
+		}
+		at.seq = max(at.seq, b.last)
+		s.progress = Progress{s.progress.Scanned + b.scanned, s.progress.Matched + len(b.waiting) + b.counted, at.String()}
+		if s.filter.Progress != nil {
+			s.filter.Progress(s.progress)
+		}
+		if full {
+			return false, nil
+		}
+		// Whoever drops messages wants them gone before they run, so only the search for them is paced.
+		if !s.dropping || len(b.waiting) == 0 {
+			s.pace(ctx, worked)
+		}
+		if err := context.Cause(ctx); err != nil || !b.more {
+			return err == nil, err
+		}
+	}
+}
+
+// applyLimit cuts the matches beyond the filter's limit from b, and reports whether the limit is reached.
+func (s *scan) applyLimit(b *batch) bool {
+	left := s.filter.Limit - s.progress.Matched
+	if s.filter.Limit == 0 || len(b.waiting)+b.counted < left {
+		return false
+	}
+	if len(b.waiting) >= left {
+		b.waiting, b.last = b.waiting[:left], b.waiting[left-1].Seq
+	}
+	b.counted = left - len(b.waiting)
+	return true
+}
+
+// readWithRetries retries a read through a leader election in NATS or a takeover of a dispatcher.
+func readWithRetries(ctx context.Context, q queue, after uint64, size int) (b batch, err error) {
+	err = streams.RetryLargeRead(ctx, func(ctx context.Context) error {
+		b, err = q.read(ctx, after, size)
+		return err
+	})
+	if err != nil && ctx.Err() != nil {
+		err = errors.Join(context.Cause(ctx), err)
+	}
+	return b, err
+}
+
+func (s *scan) openQueue(ctx context.Context, name queueName) (queue, error) {
+	switch name.family {
+	case retryFamily, delayedFamily:
+		return s.openLater(ctx, name)
+	case wire.Keyed, wire.LaneQueue:
+		return s.openDispatched(ctx, name)
+	default:
+		return s.openConsumer(ctx, name)
+	}
+}
+
+// streamInfo returns the state that a stream had when the scan first needed it.
+func (s *scan) streamInfo(ctx context.Context, stream wire.Stream) (*jetstream.StreamInfo, error) {
+	if info := s.infos[stream]; info != nil {
+		return info, nil
+	}
+	info, err := streams.Describe(ctx, s.JS, s.Cluster.Stream(stream))
+	if s.infos == nil {
+		s.infos = map[wire.Stream]*jetstream.StreamInfo{}
+	}
+	s.infos[stream] = info
+	return info, err
+}
+
+// lookUp returns the message with a reference if it is waiting.
+func (s *scan) lookUp(ctx context.Context, ref string) (queue, Message, error) {
+	at, err := parseRef(ref)
+	if err != nil {
+		return nil, Message{}, err
+	}
+	q, err := s.openQueue(ctx, at.queueName)
+	if errors.Is(err, streams.ErrMissing) {
+		return nil, Message{}, notQueued(ref)
+	} else if err != nil {
+		return nil, Message{}, err
+	}
+	b, err := readWithRetries(ctx, q, max(at.seq, 1)-1, 1)
+	if err != nil {
+		return nil, Message{}, err
+	}
+	if len(b.waiting) == 0 || b.waiting[0].Seq != at.seq {
+		return nil, Message{}, notQueued(ref)
+	}
+	b.waiting[0].Ref = ref
+	return q, b.waiting[0], nil
+}
+
+// span is the part of a stream that holds a queue.
+type span struct {
+	stream, subject string
+	end             uint64 // the last sequence that the scan covers
+}
+
+// readSpan returns up to size consecutive messages of a span after a sequence, and none only at its end. It finds the
+// first one at the leader, and takes the rest from any replica.
+func (s *scan) readSpan(ctx context.Context, in span, after uint64, size int) ([]streams.Message, error) {
+	first, ok, err := streams.Get(ctx, s.NC, in.stream, streams.Query{Seq: after + 1, NextBySubj: in.subject})
+	if err != nil || !ok || first.Seq > in.end {
+		return nil, err
+	}
+	all := []streams.Message{first}
+	if size == 1 || first.Seq == in.end {
+		return all, nil
+	}
+	page, err := streams.Page(ctx, s.NC, in.stream,
+		streams.Query{Seq: first.Seq + 1, NextBySubj: in.subject, Batch: size - 1, MaxBytes: maxBatchBytes})
+	return append(all, slices.DeleteFunc(page, func(m streams.Message) bool { return m.Seq > in.end })...), err
+}

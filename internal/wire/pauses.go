@@ -1,0 +1,10 @@
+package wire
+
+const pausePrefix = "pause."
+
+// PauseSubject returns the subject whose message means that a kind is paused in the whole cluster. kind may be a
+// wildcard, or empty for the common prefix.
+func (c Cluster) PauseSubject(kind string) string { return c.Subject(Delayed, pausePrefix+kind) }
+
+// PausesChangedSubject returns where nodes are asked to read the pauses again.
+func (c Cluster) PausesChangedSubject() string { return c.Subject(Touch, "pauses") }

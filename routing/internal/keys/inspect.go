@@ -1,0 +1,264 @@
+package keys
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/outcome"
+	backlog "github.com/catga/catga-go/internal/queued"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/request"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// InspectKind is the RPC kind with which any node lists and changes the waiting messages of a partition. The request is
+// an inspection, and the reply is an inspectionResult.
+const InspectKind = "-inspect"
+
+// askWorkersTimeout is short because a hung node remains a member for several seconds.
+const askWorkersTimeout = time.Second
+
+// inspection is a request to the dispatcher of a partition or, if Started is set, to any worker.
+type inspection struct {
+	Partition int `json:"p"`
+	// Through is a message that the dispatcher must have read, so that a sender finds what it has just sent.
+	Through    uint64         `json:"through,omitempty"`
+	List       *backlog.Query `json:"list,omitempty"`
+	Withdraw   []uint64       `json:"withdraw,omitempty"`
+	EndBackoff uint64         `json:"end_backoff,omitempty"`
+	// Started asks which of these messages have started on the worker.
+	Started []uint64 `json:"started,omitempty"`
+}
+
+type inspectionResult struct {
+	backlog.Withdrawal
+	Ready   bool           `json:"ready,omitempty"` // false if the node does not dispatch the partition, or is behind
+	Entries []waitingEntry `json:"entries,omitempty"`
+	Last    uint64         `json:"last,omitempty"`
+	Ended   bool           `json:"ended,omitempty"` // the backoff
+	Started []uint64       `json:"started,omitempty"`
+}
+
+var (
+	errNotReady     = errors.New("the dispatcher of the partition is still taking over")
+	errNoDispatcher = errors.New("no node with handlers is running, or the dispatcher of the partition runs an older release")
+)
+
+// ListWaiting implements [backlog.Dispatchers]. Without a dispatcher that can answer, it relies on the checkpoint.
+func (k *Keys) ListWaiting(ctx context.Context, subject string, q backlog.Query) (backlog.Listing, error) {
+	k, partition := k.forSubject(subject)
+	last, ok, err := streams.Get(ctx, k.nc, k.stream, streams.Query{LastBySubj: subject})
+	if err != nil || !ok || last.Seq <= q.After {
+		return backlog.Listing{}, err
+	}
+	r, err := k.askDispatcher(ctx, inspection{Partition: partition, Through: last.Seq, List: &q})
+	if errors.Is(err, errNoDispatcher) {
+		return k.listCheckpointed(ctx, partition, subject, q)
+	} else if err != nil {
+		return backlog.Listing{}, err
+	}
+	listing, started := backlog.Listing{Last: r.Last}, k.findStarted(ctx, partition, r.Entries)
+	for _, e := range r.Entries {
+		if !started[e.Seq] {
+			listing.Entries = append(listing.Entries, e.Entry)
+		}
+	}
+	return listing, nil
+}
+
+// Withdraw implements [backlog.Dispatchers].
+func (k *Keys) Withdraw(ctx context.Context, subject string, seqs []uint64) (backlog.Withdrawal, error) {
+	k, partition := k.forSubject(subject)
+	r, err := k.askDispatcher(ctx, inspection{Partition: partition, Withdraw: seqs})
+	if errors.Is(err, errNoDispatcher) { // The dispatchers of every release skip a message that has left the stream.
+		return backlog.Withdrawal{Remaining: seqs}, nil
+	}
+	return r.Withdrawal, err
+}
+
+// EndBackoff implements [backlog.Dispatchers].
+func (k *Keys) EndBackoff(ctx context.Context, subject string, seq uint64) (bool, error) {
+	k, partition := k.forSubject(subject)
+	r, err := k.askDispatcher(ctx, inspection{Partition: partition, EndBackoff: seq})
+	if errors.Is(err, errNoDispatcher) {
+		err = fmt.Errorf("%w: %w", outcome.ErrNoHandler, err)
+	}
+	return r.Ended, err
+}
+
+// forSubject returns the partition that stores a subject, and the Keys that can send requests about it.
+func (k *Keys) forSubject(subject string) (*Keys, int) {
+	family, rest := k.names.ParseSubject(subject)
+	if family == wire.LaneQueue {
+		return &Keys{Config: k.Config, nc: k.nc, names: k.names, stream: k.names.Stream(wire.Lanes), kind: rest}, 0
+	}
+	partition, _ := strconv.Atoi(rest)
+	return k, partition
+}
+
+func (k *Keys) newRequest(in inspection) request.Request {
+	return request.Request{Kind: k.callKind(InspectKind), Data: encodeJSON(in)}
+}
+
+// askDispatcher makes one attempt to reach the owner of a partition.
+func (k *Keys) askDispatcher(ctx context.Context, in inspection) (r inspectionResult, err error) {
+	view := k.View()
+	lock, candidates := lockName(in.Partition), view.Workers("")
+	if k.kind != "" {
+		lock, candidates = wire.LanesLock(k.kind), view.LaneWorkers(k.kind)
+	}
+	owner, ok := view.Member(members.Owner(lock, candidates))
+	if !ok {
+		return r, errNoDispatcher
+	}
+	nodes := []request.Node{{ID: owner.ID, Token: owner.Token}}
+	for a, err := range k.Caller.Gather(ctx, nodes, k.newRequest(in)) {
+		if errors.Is(err, outcome.ErrNoHandler) {
+			return r, errNoDispatcher
+		} else if err != nil {
+			return r, fmt.Errorf("ask the dispatcher of partition %d: %w", in.Partition, err)
+		}
+		r = decodeJSON[inspectionResult](a.Data)
+	}
+	if !r.Ready {
+		return r, errNotReady
+	}
+	return r, nil
+}
+
+// findStarted returns the assigned messages that have started. The others wait on a worker for a handler slot or for an
+// earlier message of their batch. If a worker does not answer, all of them count as started.
+func (k *Keys) findStarted(ctx context.Context, partition int, entries []waitingEntry) map[uint64]bool {
+	in, started := inspection{Partition: partition}, map[uint64]bool{}
+	for _, e := range entries {
+		if e.Assigned {
+			in.Started = append(in.Started, e.Seq)
+		}
+	}
+	if len(in.Started) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askWorkersTimeout)
+	defer cancel()
+	for a, err := range k.Caller.Gather(ctx, k.workerNodes(), k.newRequest(in)) {
+		seqs := in.Started
+		if err == nil {
+			seqs = decodeJSON[inspectionResult](a.Data).Started
+		}
+		for _, seq := range seqs {
+			started[seq] = true
+		}
+	}
+	return started
+}
+
+// listCheckpointed reads a page of the partition and returns the matches that its checkpoint has as unfinished.
+func (k *Keys) listCheckpointed(ctx context.Context, partition int, subject string, q backlog.Query) (backlog.Listing, error) {
+	var listing backlog.Listing
+	saved, _, err := streams.Get(ctx, k.nc, k.stream, streams.Query{LastBySubj: k.checkpointSubject(partition)})
+	if err != nil {
+		return listing, err
+	}
+	state, read := recoveredState{previous: decodeJSON[checkpoint](saved.Data)}, 0
+	from, progress := max(state.initPositions(), q.After)+1, state.previous.progress()
+	if k.kind != "" {
+		from = max(progress.Floor(), q.After+1)
+	}
+	page := streams.Query{Seq: from, NextBySubj: subject, Batch: q.Limit, MaxBytes: pageBytes}
+	for m, err := range streams.All(ctx, k.nc, k.stream, page) {
+		if err != nil {
+			return listing, err
+		}
+		kind, key := store.KindOf(m.Header), m.Header.Get(store.HeaderKey)
+		tries, done := state.recoverMessage(m.Seq, kind, key)
+		if k.kind != "" {
+			kind, key = k.kind, flow.LaneOf(m.Header)
+			done = !progress.IsUnfinished(m.Seq, flow.HashOf(key))
+		}
+		e := backlog.Entry{Seq: m.Seq, Failures: tries.failures(), RetryAt: tries.retryAt(saved.Time)}
+		if !done && q.Matches(kind, e) && (len(q.Key) == 0 || string(q.Key) == key) {
+			listing.Entries = append(listing.Entries, e)
+		}
+		if read++; read == q.Limit {
+			listing.Last = m.Seq
+			break
+		}
+	}
+	return listing, nil
+}
+
+// handleInspection handles InspectKind.
+func (k *Keys) handleInspection(ctx context.Context, m *handler.Message) (handler.Answer, error) {
+	in := decodeJSON[inspection](m.Data)
+	if in.Partition < 0 || in.Partition >= store.Partitions || in.List != nil && in.List.Limit < 1 {
+		return handler.Answer{}, errors.New("the partition or the limit is invalid")
+	}
+	slices.Sort(in.Withdraw)
+	var r inspectionResult
+	if len(in.Started) > 0 {
+		r.Started = k.worker.filterStarted(in.Partition, in.Started)
+	} else {
+		k.visitDispatchers(ctx, func(d *dispatcher) {
+			if d.partition == in.Partition {
+				r = d.inspect(in)
+			}
+		})
+	}
+	return handler.Answer{Data: encodeJSON(r)}, nil
+}
+
+// inspect runs in the event loop.
+func (d *dispatcher) inspect(in inspection) (r inspectionResult) {
+	d.lastSeen = max(d.lastSeen, in.Through)
+	if r.Ready = d.cursor >= max(in.Through, d.lastStarted) && d.term.Held(); !r.Ready {
+		return r
+	}
+	if n := len(in.Withdraw); n > 0 && d.cursor < in.Withdraw[n-1] && d.cursor < d.lastSeen {
+		return inspectionResult{} // A takeover has happened since the messages were listed.
+	}
+	switch {
+	case in.List != nil && d.lanes != nil:
+		r.Entries, r.Last = d.lanes.listWaiting(*in.List)
+	case in.List != nil:
+		r.Entries, r.Last = d.queues.listWaiting(*in.List)
+	case in.EndBackoff > 0:
+		r.Ended = d.queues.endBackoff(in.EndBackoff)
+	case d.lanes != nil:
+		r.Withdrawal = d.lanes.withdraw(in.Withdraw, d.laneTime())
+		r.Keep = d.lanes.firstWaiting(d.queues.firstUnfinished(d.cursor + 1))
+		for _, seq := range r.Withdrawn {
+			d.lanes.index.recordFinished(seq)
+		}
+	default:
+		r.Withdrawal = d.queues.withdraw(in.Withdraw)
+		r.Keep = d.queues.firstUnfinished(d.cursor + 1)
+	}
+	d.dirty = d.dirty || r.Ended || len(r.Withdrawn) > 0
+	return r
+}
+
+// filterStarted returns those of the ascending sequences that are running on this worker or that it has recently finished.
+func (w *worker) filterStarted(partition int, seqs []uint64) (started []uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p := &w.partitions[partition]
+	for _, e := range p.finished {
+		if _, ok := slices.BinarySearch(seqs, e.seq); ok && e.Is == statusDone {
+			started = append(started, e.seq)
+		}
+	}
+	for _, seq := range seqs {
+		if r := p.runs[seq]; r != nil && r.began.Load() != nil {
+			started = append(started, seq)
+		}
+	}
+	return started
+}

@@ -1,0 +1,193 @@
+package keys
+
+import (
+	"cmp"
+	"container/heap"
+	"math"
+	"slices"
+	"time"
+
+	backlog "github.com/catga/catga-go/internal/queued"
+)
+
+// This file has the operations with which an operator inspects and changes the queues of a partition. Like queues.go,
+// it has no clock and does no I/O.
+
+// waitingEntry is a message that has not started, or that is assigned and may have.
+type waitingEntry struct {
+	backlog.Entry
+	Assigned bool `json:"a,omitempty"`
+}
+
+// listWaiting returns the first unfinished messages that match q, and the sequence of the last one if more follow.
+func (l *keyQueues) listWaiting(q backlog.Query) (entries []waitingEntry, last uint64) {
+	found, heads := lowest[waitingEntry]{limit: q.Limit, bound: math.MaxUint64}, l.keys
+	if len(q.Key) > 0 {
+		heads = map[string]*message{}
+		if head := l.keys[string(q.Key)]; head != nil {
+			heads[head.key] = head
+		}
+	}
+	for _, head := range heads {
+		if e := (backlog.Entry{Seq: head.seq, Failures: head.failures, RetryAt: head.retryAt}); head.pending == nil &&
+			q.Matches(head.kind, e) {
+			found.add(e.Seq, waitingEntry{e, head.running})
+		}
+		for i := head.firstAfter(q.After); i < len(head.rest) && q.State != backlog.Retrying; i++ {
+			e := backlog.Entry{Seq: head.rest[i].seq}
+			if q.Matches(l.kinds[head.rest[i].kind].name, e) && !found.add(e.Seq, waitingEntry{e, i < head.assignedFollowers()}) {
+				break
+			}
+		}
+	}
+	return collectEntries(found)
+}
+
+func collectEntries(found lowest[waitingEntry]) (entries []waitingEntry, last uint64) {
+	found.trim()
+	for _, item := range found.items {
+		entries = append(entries, item.value)
+	}
+	if len(entries) == found.limit {
+		last = entries[len(entries)-1].Seq
+	}
+	return entries, last
+}
+
+// firstAfter returns the index of the first message behind the head m that comes after a sequence.
+func (m *message) firstAfter(seq uint64) int {
+	i, _ := slices.BinarySearchFunc(m.rest, seq+1, func(q queued, seq uint64) int { return cmp.Compare(q.seq, seq) })
+	return i
+}
+
+// assignedFollowers returns how many messages behind the head m are in its assignment.
+func (m *message) assignedFollowers() int {
+	if !m.running {
+		return 0
+	}
+	return m.batched
+}
+
+// withdraw finishes the messages with the given ascending sequences without running them. If one is the head of its key,
+// the next message becomes eligible. Assigned messages stay, because their worker decides whether they start.
+func (l *keyQueues) withdraw(seqs []uint64) (w backlog.Withdrawal) {
+	if len(seqs) == 0 {
+		return w
+	}
+	wanted := func(seq uint64) bool { _, ok := slices.BinarySearch(seqs, seq); return ok }
+	for _, head := range l.keys {
+		from, to := head.firstAfter(seqs[0]-1), head.firstAfter(seqs[len(seqs)-1])
+		kept := from
+		for i := from; i < to; i++ {
+			q := head.rest[i]
+			if wanted(q.seq) && i >= head.assignedFollowers() {
+				w.Withdrawn, l.size = append(w.Withdrawn, q.seq), l.size-1
+				l.finished = append(l.finished, finishedMessage{q.seq, l.now.UnixNano()})
+				continue
+			}
+			if wanted(q.seq) {
+				w.Remaining = append(w.Remaining, q.seq)
+			}
+			head.rest[kept], kept = q, kept+1
+		}
+		if kept < to {
+			head.rest = cutRange(head.rest, kept, to)
+		}
+		switch {
+		case !wanted(head.seq) || head.pending != nil:
+		case head.running:
+			w.Remaining = append(w.Remaining, head.seq)
+		default:
+			w.Withdrawn = append(w.Withdrawn, head.seq)
+			l.scheduleHead(l.popHead(head))
+		}
+	}
+	l.delayed = slices.DeleteFunc(l.delayed, func(m *message) bool { return m.done })
+	heap.Init(&l.delayed)
+	return w
+}
+
+// endBackoff makes a head eligible, and returns false if it is not in a backoff.
+func (l *keyQueues) endBackoff(seq uint64) bool {
+	i := slices.IndexFunc(l.delayed, func(m *message) bool { return m.seq == seq && !m.done })
+	if i < 0 {
+		return false
+	}
+	m := heap.Remove(&l.delayed, i).(*message)
+	m.retryAt = time.Time{}
+	l.scheduleHead(m)
+	return true
+}
+
+// listWaiting is keyQueues.listWaiting for lanes. The key of the query is the name of a lane.
+func (q *laneQueues) listWaiting(query backlog.Query) (entries []waitingEntry, last uint64) {
+	found, name := lowest[waitingEntry]{limit: query.Limit, bound: math.MaxUint64}, string(query.Key)
+	for _, m := range q.queues.keys {
+		e := backlog.Entry{Seq: m.seq, Failures: m.failures, RetryAt: m.retryAt}
+		if m.pending == nil && (name == "" || name == m.lane.name) && query.Matches(q.kind, e) {
+			found.add(e.Seq, waitingEntry{e, m.running})
+		}
+	}
+	for _, l := range q.lanes {
+		if name != "" && name != l.name {
+			continue
+		}
+		from, _ := l.findWaiting(query.After + 1)
+		for _, w := range l.waiting[from:] {
+			if e := (backlog.Entry{Seq: w.seq}); !query.Matches(q.kind, e) || !found.add(e.Seq, waitingEntry{Entry: e}) {
+				break
+			}
+		}
+	}
+	return collectEntries(found)
+}
+
+// withdraw is keyQueues.withdraw for lanes.
+func (q *laneQueues) withdraw(seqs []uint64, now time.Time) (w backlog.Withdrawal) {
+	if len(seqs) == 0 {
+		return w
+	}
+	var open []*message
+	for _, seq := range seqs {
+		if m := q.queues.keys[keyOfSeq(seq)]; m != nil {
+			open = append(open, m)
+		}
+	}
+	w = q.queues.withdraw(seqs)
+	for _, m := range open {
+		if l := m.lane; m.done {
+			l.again, l.open = slices.DeleteFunc(l.again, func(m *message) bool { return m.done }), l.open-1
+			q.place(l, now)
+		}
+	}
+	for _, l := range q.lanes {
+		from, _ := l.findWaiting(seqs[0])
+		to, _ := l.findWaiting(seqs[len(seqs)-1] + 1)
+		kept := slices.DeleteFunc(l.waiting[from:to], func(m waitingMessage) bool {
+			_, wanted := slices.BinarySearch(seqs, m.seq)
+			if wanted {
+				w.Withdrawn, q.waiting = append(w.Withdrawn, m.seq), q.waiting-1
+				q.queues.addFinished(q.kind, m.seq)
+				delete(q.crashes, m.seq)
+			}
+			return wanted
+		})
+		if len(kept) < to-from {
+			l.waiting = cutRange(l.waiting, from+len(kept), to)
+			q.place(l, now)
+		}
+	}
+	return w
+}
+
+// cutRange is slices.Delete, but moves the shorter side, so that dropping a long queue from its front takes linear time.
+func cutRange[T any](s []T, from, to int) []T {
+	switch {
+	case to-from == len(s):
+		return nil // An empty slice would keep the array alive.
+	case from < len(s)-to:
+		copy(s[to-from:], s[:from])
+		return s[to-from:]
+	}
+	return slices.Delete(s, from, to)
+}

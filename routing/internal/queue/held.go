@@ -1,0 +1,102 @@
+package queue
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/catga/catga-go/internal/queued"
+	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// slotWait is the wait of a mailbox message or broadcast for a handler slot. It can last as long as a pause, so an
+// operator must be able to see the message and to drop it.
+type slotWait struct {
+	ctx    context.Context // canceled when the message is dropped or the node starts to leave
+	cancel context.CancelFunc
+	state  atomic.Int32
+}
+
+// The states of a slotWait. It leaves the first one exactly once.
+const (
+	stillWaiting int32 = iota
+	claimed            // by the worker, which starts or returns the message
+	dropped
+)
+
+func newSlotWait(leaveCtx context.Context) *slotWait {
+	w := &slotWait{}
+	w.ctx, w.cancel = context.WithCancel(leaveCtx)
+	return w
+}
+
+// claim ends the wait, and returns false if the message was dropped first. w may be nil.
+func (w *slotWait) claim() bool {
+	return w == nil || w.state.CompareAndSwap(stillWaiting, claimed) || w.state.Load() == claimed
+}
+
+// waitForSlot acquires a handler slot for a mailbox message or broadcast. It returns false if the message is dropped or
+// the node starts to leave first.
+func (m *message) waitForSlot(r *handler.Runner, source handler.Source) bool {
+	if m.turn.AcquireSlot(m.wait.ctx, r, source) != nil {
+		return false
+	}
+	if !m.wait.claim() {
+		r.ReleaseSlot(source)
+		return false
+	}
+	return true
+}
+
+// discard disposes of a dropped message. copied reports that it has a backup in LATER.
+func (q *Queue) discard(m *message, copied bool) ackVerdict {
+	if copied {
+		if err := q.RemoveLater(q.ctx, m.Entry); err != nil {
+			q.Log.Warn("cannot remove the backup of a dropped message; it will be redelivered",
+				"kind", m.Kind, "id", m.ID, "err", err)
+		}
+	}
+	return ack
+}
+
+// Held returns the messages of a work queue or of the mailbox that are on this node, by stream sequence, after it has
+// dropped those that the request names.
+func (q *Queue) Held(ctx context.Context, request queued.HeldRequest) (map[uint64]queued.Held, error) {
+	base, name := store.Mail, q.Naming.NodeConsumer(q.Node)
+	if request.Kind != "" {
+		base, name = store.Work, q.Naming.WorkConsumer(request.Kind)
+	}
+	q.mu.Lock()
+	pullers := q.pullers
+	q.mu.Unlock()
+	i := slices.IndexFunc(pullers, func(p *puller) bool { return p.base == base && p.name() == name })
+	if i < 0 {
+		return nil, nil
+	}
+	p, held := pullers[i], make(chan map[uint64]queued.Held, 1)
+	select {
+	case p.jobDone <- func() { held <- p.describeHeld(request.Drop) }: // The event loop calls it immediately.
+		return <-held, nil
+	case <-p.done:
+		return nil, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+func (p *puller) describeHeld(drop []uint64) map[uint64]queued.Held {
+	for _, seq := range drop {
+		if h := p.inFlight[seq]; h != nil && h.wait != nil && h.wait.state.CompareAndSwap(stillWaiting, dropped) {
+			h.wait.cancel()
+		}
+	}
+	held := make(map[uint64]queued.Held, len(p.inFlight))
+	for seq, h := range p.inFlight {
+		held[seq] = queued.Held{
+			Waiting:  h.running && h.wait != nil && h.wait.state.Load() == stillWaiting,
+			BackedUp: h.running && h.verdict == ack,
+		}
+	}
+	return held
+}

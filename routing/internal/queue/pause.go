@@ -1,0 +1,114 @@
+package queue
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// pausePollInterval is how often a node with a paused kind checks for a resume that it has missed.
+const pausePollInterval = 10 * time.Second
+
+// pauseFollower applies the cluster-wide pauses to the node's runners. It reads them when the node joins, when they
+// change and after a reconnect, so it sends nothing while no kind is paused.
+type pauseFollower struct {
+	mu      sync.Mutex
+	started uint64 // counts the reads
+	applied uint64 // the latest read whose result was applied
+	active  bool   // whether one of the node's kinds is paused
+	stop    func() // nil until the goroutine runs
+}
+
+// LoadPauses reads the cluster-wide pauses and applies them. When it returns, no further handler of a paused kind starts
+// for a durable message.
+func (q *Queue) LoadPauses(ctx context.Context) error {
+	f := &q.pauses
+	f.mu.Lock()
+	f.started++
+	read := f.started
+	f.mu.Unlock()
+	since, err := q.ReadPauses(ctx)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err != nil || read < f.applied {
+		return err
+	}
+	f.applied, f.active = read, false
+	for kind, r := range q.Kinds {
+		at, paused := since[kind]
+		if changed := r.SetClusterPause(paused); changed && paused {
+			q.Log.Info("a kind is paused in the whole cluster", "kind", kind, "since", at)
+		} else if changed {
+			q.Log.Info("the cluster-wide pause of a kind has ended", "kind", kind)
+		}
+		f.active = f.active || paused
+	}
+	return nil
+}
+
+// followPauses applies the current pauses, and keeps them up to date until stopFollowingPauses. It is idempotent.
+func (q *Queue) followPauses(ctx context.Context) error {
+	if len(q.Kinds) == 0 {
+		return nil
+	}
+	if err := q.startPauseFollower(); err != nil {
+		return err
+	}
+	return streams.RetryTransient(ctx, q.LoadPauses)
+}
+
+func (q *Queue) startPauseFollower() error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.stopped || q.pauses.stop != nil {
+		return nil
+	}
+	changed := make(chan *nats.Msg, 1)
+	unsubscribe, err := q.hub.Subscribe(
+		q.Subject(wire.Touch.Relative(">")), wire.Cluster(q.Cluster).PausesChangedSubject(), changed)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(q.ctx)
+	done, reconnects := make(chan struct{}), q.NC.Stats().Reconnects
+	q.pauses.stop = func() { cancel(); <-done }
+	go func() {
+		defer close(done)
+		defer unsubscribe()
+		q.reloadPauses(ctx, changed, reconnects)
+	}()
+	return nil
+}
+
+// reloadPauses loads the pauses whenever they may have changed, until ctx is canceled.
+func (q *Queue) reloadPauses(ctx context.Context, changed <-chan *nats.Msg, reconnects uint64) {
+	tick := time.NewTicker(tickInterval)
+	defer tick.Stop()
+	for stale, loadedAt := false, time.Now(); ; {
+		select {
+		case <-changed:
+			stale = true
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		q.pauses.mu.Lock()
+		poll := q.pauses.active && time.Since(loadedAt) > pausePollInterval
+		q.pauses.mu.Unlock()
+		if now := q.NC.Stats().Reconnects; (stale || poll || now != reconnects) && q.NC.IsConnected() {
+			stale, loadedAt, reconnects = q.LoadPauses(ctx) != nil, time.Now(), now
+		}
+	}
+}
+
+// stopFollowingPauses must be called after q.stopped is set.
+func (q *Queue) stopFollowingPauses() {
+	if q.pauses.stop != nil {
+		q.pauses.stop()
+	}
+}

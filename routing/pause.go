@@ -1,0 +1,106 @@
+package routing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// pausesKind is the kind of the internal call that makes a node apply the cluster-wide pauses. Request and reply are
+// empty.
+const pausesKind = "-pauses"
+
+// SetClusterPause stores or removes the cluster-wide pause of a kind, and waits until its handlers have applied it. It
+// exists for package cluster; applications use Node.PauseKind and Node.ResumeKind there.
+func (r *Router) SetClusterPause(ctx context.Context, kind string, paused bool) error {
+	all, err := r.openComponents()
+	if err != nil {
+		return err
+	}
+	if err := wire.CheckKind(kind); err != nil {
+		return outcome.Invalid(err)
+	}
+	if err := all.store.SetPaused(ctx, kind, paused); err != nil {
+		return err
+	}
+	silent, err := r.confirmPauses(ctx, r.listHandlers(kind))
+	var old, unanswered []string
+	for _, id := range slices.Sorted(maps.Keys(silent)) {
+		if !errors.Is(silent[id], outcome.ErrNoHandler) {
+			unanswered = append(unanswered, id)
+		} else if paused {
+			old = append(old, id)
+		}
+	}
+	if len(old) > 0 {
+		err = errors.Join(err, fmt.Errorf("nodes of an older release keep handling %s: upgrade them, or pause each of "+
+			"them with PauseOn: %.1000s", kind, strings.Join(old, ", ")))
+	}
+	if len(unanswered) > 0 {
+		err = errors.Join(err, fmt.Errorf("nodes that did not answer apply it when they reach NATS again: %.1000s",
+			strings.Join(unanswered, ", ")))
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", outcome.ErrUnconfirmed, err)
+	}
+	return nil
+}
+
+// ClusterPauses returns the kinds that are paused in the whole cluster, sorted. It exists for package cluster;
+// applications use Node.PausedKinds there.
+func (r *Router) ClusterPauses(ctx context.Context) (pauses []overview.PausedKind, err error) {
+	all, err := r.openComponents()
+	if err != nil {
+		return nil, err
+	}
+	var since map[string]time.Time
+	if err := streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		since, err = all.store.ReadPauses(ctx)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	var ids []string
+	for kind := range since {
+		ids = append(ids, r.listHandlers(kind)...)
+	}
+	silent, err := r.confirmPauses(ctx, ids)
+	for _, kind := range slices.Sorted(maps.Keys(since)) {
+		p := overview.PausedKind{Kind: kind, Since: since[kind]}
+		for _, id := range r.listHandlers(kind) {
+			if silent[id] != nil {
+				p.Unconfirmed = append(p.Unconfirmed, id)
+			}
+		}
+		pauses = append(pauses, p)
+	}
+	return pauses, err
+}
+
+// confirmPauses makes nodes apply the pauses, and returns the errors of those that are still members and have not.
+func (r *Router) confirmPauses(ctx context.Context, ids []string) (map[string]error, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	_, silent, err := r.Ask(ctx, ids, pausesKind, nil)
+	maps.DeleteFunc(silent, func(id string, _ error) bool { return r.isGone(id) })
+	return silent, err
+}
+
+// answerPauses answers pausesKind.
+func (r *Router) answerPauses(ctx context.Context, _ []byte) ([]byte, error) {
+	all, err := r.openComponents()
+	if err != nil {
+		return nil, err
+	}
+	return nil, all.queue.LoadPauses(ctx)
+}
