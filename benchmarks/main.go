@@ -21,6 +21,7 @@ import (
 	"syscall"
 
 	"github.com/catga/catga-go/benchmarks/embedded"
+	"github.com/catga/catga-go/benchmarks/events"
 	"github.com/catga/catga-go/benchmarks/growth"
 	"github.com/catga/catga-go/benchmarks/inspect"
 	"github.com/catga/catga-go/benchmarks/internal/bench"
@@ -35,6 +36,7 @@ import (
 // suites maps the values of -suite to their implementations. Each suite adds its own flags.
 var suites = map[string]bench.Suite{
 	"embedded":   &embedded.Suite{Progress: os.Stderr},
+	"events":     &events.Suite{},
 	"growth":     &growth.Suite{Progress: os.Stderr},
 	"inspect":    &inspect.Suite{},
 	"jobs":       &jobs.Suite{Progress: os.Stderr},

@@ -27,6 +27,8 @@ type Overview struct {
 	Silent map[string]error
 	// PausedKinds lists the kinds that Node.PauseKind has paused, sorted by name.
 	PausedKinds []PausedKind
+	// Subscriptions has an entry for every subscription of every consumer group, sorted by kind.
+	Subscriptions []SubscriptionOverview `json:",omitempty"`
 }
 
 // Report holds the statistics that one node reports about itself.
@@ -109,6 +111,7 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	}
 	o := Overview{Kinds: sum.Kinds, Mail: sum.Mail, Silent: sum.Silent, PausedKinds: paused}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
+	o.Subscriptions = convertSubscriptions(sum.Subscriptions)
 	for _, r := range sum.Reports {
 		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads}
 		for _, s := range r.Kinds {

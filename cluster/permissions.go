@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,7 +25,7 @@ type Grants struct {
 
 // Permissions returns the least privileges that the NATS user of a node needs. It reads the Cluster, Node and
 // NoProvision fields of cfg. The result covers every operation of this package and of package jobs, and the named
-// stores of package state.
+// stores of package state. For [SubscribeStream], add [Grants.WithSource].
 //
 // Connect with nats.CustomInboxPrefix("_INBOX_" + cfg.Node), so that other nodes cannot read the replies to this one.
 // If cfg.Node is empty, the permissions suit any node that uses the default inbox prefix.
@@ -44,6 +45,17 @@ func Permissions(cfg Config, stores ...string) (Grants, error) {
 	}
 	g := Grants{Responses: 10}
 	g.Publish, g.Subscribe = permissions.Grant(cluster, node, inbox, !cfg.NoProvision, stores)
+	return g, nil
+}
+
+// WithSource returns a copy of g that also permits [SubscribeStream] with the given group and source, as well as
+// [Node.Overview] and [Node.RewindGroup] for that subscription. The user can read every message of the stream, but can
+// use no other consumer of it.
+func (g Grants) WithSource(group string, from Source) (Grants, error) {
+	if err := errors.Join(wire.CheckGroup(group), wire.CheckForeignStream(from.Stream)); err != nil {
+		return Grants{}, prefixError(fmt.Errorf("permissions: %w", err))
+	}
+	g.Publish, g.Subscribe = slices.Concat(g.Publish, permissions.ForeignStream(from.Stream, group)), slices.Clone(g.Subscribe)
 	return g, nil
 }
 

@@ -2,8 +2,8 @@ package cluster
 
 import "github.com/catga/catga-go/routing"
 
-// Target selects the recipients of a message. [Any], [Lane], [Key], [To], [Nodes], [All], [Others] and [Topic] return
-// targets; other packages cannot implement the interface. It is an alias of [routing.Target]:
+// Target selects the recipients of a message. [Any], [Lane], [Key], [To], [Nodes], [All], [Others], [Topic] and
+// [Subscribers] return targets; other packages cannot implement the interface. It is an alias of [routing.Target]:
 //
 //	type Target interface{ /* unexported methods */ }
 type Target = routing.Target

@@ -24,7 +24,7 @@ import (
 // inbox, and the retention during which a job's ID cannot be reused. An expired job stays readable until its ID is
 // reused, so that the test can inspect it.
 //
-// The backoff of a message with a key is not skipped. It passes in real time, or instantly under [FakeTime].
+// The backoff of a message or event with a key is not skipped. It passes in real time, or instantly under [FakeTime].
 // Neither is the wait for a rate limit, but the token buckets of idle kinds and lanes refill by d.
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
@@ -68,7 +68,8 @@ func (c *Cluster) skipTo(now time.Time) {
 type dueMessage struct {
 	streams.Message
 	at       time.Time
-	nextTick string // time of the following tick; empty unless it is a schedule
+	nextTick string      // time of the following tick; empty unless it is a schedule
+	retry    *eventRetry // set instead of Message for the retry of an event
 }
 
 // storedAt identifies a message across streams.
@@ -124,12 +125,16 @@ func (c *Cluster) nextDue(ctx context.Context, ran map[uint64]time.Time, now, en
 			first = d
 		}
 	}
-	return first, nil
+	return c.nextEventRetry(ctx, first, end)
 }
 
 // deliverDue publishes a message to its destination, as the server's scheduler would. If the server delivers it at the
 // same moment, one copy is deduplicated because both have the same ID.
 func (c *Cluster) deliverDue(d *dueMessage) error {
+	if d.retry != nil { // This is repeated until the checkpoint shows its effect.
+		c.groups().Notify(d.retry.reader, d.retry.Notice)
+		return nil
+	}
 	out := &nats.Msg{Subject: d.Header.Get(wire.HeaderScheduleTarget), Header: nats.Header{}, Data: d.Data}
 	for header, values := range d.Header {
 		if !wire.IsNATSHeader(header) {

@@ -31,6 +31,7 @@
 // # Where things are
 //
 // cluster.go starts the server and the nodes. settle.go detects that they are idle. advance.go skips time, which clock.go
-// keeps. harness.go tracks the followers and SQL outboxes of a node. faults.go injects faults. recorder.go records
+// keeps. harness.go tracks the followers and SQL outboxes of a node, and events.go
+// the consumer groups. faults.go injects faults. recorder.go records
 // messages and handler runs, messages.go queries the record, and history.go formats it.
 package clustertest

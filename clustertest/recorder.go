@@ -67,7 +67,7 @@ func (l *recorder) subscribe(nc *nats.Conn) error {
 	for _, subject := range []string{
 		names.Subject(wire.WorkQueue, ">"), names.Subject(wire.Mailbox, ">"), names.Subject(wire.Broadcast, ">"),
 		names.Subject(wire.Keyed, "*"), names.Subject(wire.TopicLog, ">"), names.Subject(wire.Delayed, "*.*"),
-		names.Subject(wire.DeadLetter, ">"), names.Subject(wire.LaneQueue, ">"), barrier,
+		names.Subject(wire.DeadLetter, ">"), names.Subject(wire.LaneQueue, ">"), names.Subject(wire.EventLog, ">"), barrier,
 	} {
 		if _, err := nc.ChanSubscribe(subject, l.in); err != nil {
 			return err
@@ -104,11 +104,14 @@ func (l *recorder) recordMessage(m *nats.Msg) {
 	l.messages++
 	if family == wire.DeadLetter {
 		l.dead[id] = m.Header.Get(wire.HeaderDeadReason)
+		if event := m.Header.Get(wire.HeaderEvent); event != "" {
+			l.dead[s.ID+" "+event] = l.dead[id] + " (" + s.Body.Name + ")"
+		}
 		l.keyedSends[id] = max(l.keyedSends[id]-1, 0)
 		return
 	}
 	once := string(family) + m.Header.Get(wire.HeaderMsgID) + m.Header.Get(wire.HeaderDelay)
-	if l.known[once] { // The server drops this duplicate.
+	if l.known[once] && once != string(family) { // The server drops this duplicate.
 		return
 	}
 	l.known[once] = true
@@ -117,7 +120,7 @@ func (l *recorder) recordMessage(m *nats.Msg) {
 		l.keyed[id] = s.To
 		l.keyedSends[id]++
 	}
-	if m.Header.Get(wire.HeaderSent) == "" { // A message that has moved is not a new send.
+	if m.Header.Get(wire.HeaderSent) == "" && m.Header.Get(wire.HeaderSubscription) == "" { // A message that has moved is not a new send.
 		l.sent = append(l.sent, s)
 	}
 }

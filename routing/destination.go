@@ -27,7 +27,7 @@ const (
 // scopeHeaders returns the name-value pairs with which a durable message records its target. isBroadcastForSelf and
 // reselectNode read them.
 func (t target) scopeHeaders(kind, self string) (all []string) {
-	if t.keyed {
+	if t.keyed || t.event && t.key != "" {
 		all = append(all, store.HeaderKey, t.key)
 	}
 	if t.keyed || t.topic {
@@ -78,7 +78,10 @@ func (r *Router) reselectNode(kind string, h nats.Header) (id string, ok bool) {
 func (r *Router) destinations(
 	ctx context.Context, s *store.Store, to target, kind string,
 ) (dests []store.Target, err error) {
+	r.hintAtWrongModel(to, kind)
 	switch {
+	case to.event:
+		return []store.Target{store.Subscribers}, r.openEvents(ctx, s, to)
 	case to.keyed && to.key == "":
 		return nil, outcome.Invalid(errors.New("the key is empty"))
 	case to.named && len(to.ids) == 0:
@@ -185,6 +188,9 @@ func (r *Router) checkKindKnown(ctx context.Context, s *store.Store, kind string
 			}
 			return nil
 		})
+		if err != nil && hasSubscriber(r.view.Load(), kind) {
+			return fmt.Errorf("%w: it has subscribers, which receive only what is sent with Publish", err)
+		}
 		if err != nil {
 			return err
 		}

@@ -33,5 +33,6 @@
 //   - internal/store: writes and reads the streams, including delayed messages, retries and schedules.
 //   - internal/queue: pulls durable messages, runs them, and schedules their retries.
 //   - internal/keys: per-key ordering. keys.go connects it to the Router.
+//   - internal/groups: consumer groups. event.go connects it to the Router, and hints.go points out the wrong model.
 //   - internal/recovery: failover of the messages of a lost node.
 package routing

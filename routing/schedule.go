@@ -24,7 +24,7 @@ type Schedule struct {
 
 	Last time.Time // latest recorded run, scheduled or triggered, or zero; ignored by SetSchedule
 	Next time.Time // next tick; ignored by SetSchedule
-	// To is the target of the ticks: a Lane or a Key, which print as in Go code. Nil means Any.
+	// To is the target of the ticks: a Lane, a Key or Subscribers, which print as in Go code. Nil means Any.
 	To Target `json:"-"`
 }
 
@@ -60,7 +60,12 @@ func (r *Router) resolveTicks(ctx context.Context, st *store.Store, s Schedule) 
 	}
 	if to.many || to.named || to.topic || to.where != nil {
 		return "", nil, outcome.Invalid(fmt.Errorf(
-			"%w %s: ticks cannot go to particular nodes or to a topic: use Any, Lane or Key", outcome.ErrSchedule, s.Name))
+			"%w %s: ticks cannot go to particular nodes or to a topic: use Any, Lane, Key or Subscribers",
+			outcome.ErrSchedule, s.Name))
+	}
+	if to.event && s.SkipIfBusy {
+		return "", nil, outcome.Invalid(fmt.Errorf(
+			"%w %s: SkipIfBusy does not apply to events, which each group handles at its own pace", outcome.ErrSchedule, s.Name))
 	}
 	header, err := r.buildHeader(s.Message, nil, nil, to.scopeHeaders(s.Message.Name, r.cfg.Node)...)
 	if err != nil {
@@ -82,6 +87,8 @@ func targetOfTicks(s store.Schedule) Target {
 	switch lane := s.Header.Get(store.HeaderLane); {
 	case s.To.IsKeyed():
 		return Key(s.Header.Get(store.HeaderKey))
+	case s.To == store.Subscribers:
+		return Subscribers()
 	case lane != "":
 		return Lane(lane)
 	}

@@ -29,6 +29,8 @@ const inboxRetention = 7 * 24 * time.Hour
 // [OnceAs]. The node logs a warning when it skips a message that was recorded by a different handler, or with a
 // different key or body.
 //
+// With [cluster.Subscribe], the consumer group is part of the identity, so groups can share a database.
+//
 // A message without an ID, such as a call or an at-most-once message, fails permanently.
 func Once[T cluster.Message](
 	db *DB, f func(context.Context, *sql.Tx, *cluster.Msg[T]) error,
@@ -92,6 +94,9 @@ func newInboxHandler[T cluster.Message, Tx any](
 		entry := inboxEntry{
 			db: db, message: m.Body.Kind() + " " + m.ID, consumer: consumer,
 			fingerprint: fmt.Sprintf("%q %q %q %x", handler, db.node.Self().Kinds, m.Key, sha256.Sum256(body)),
+		}
+		if m.Group != "" { // All groups see the same ID. A kind has no colon, so this cannot collide with a message.
+			entry.message = m.Group + ":" + entry.message
 		}
 		native, err := begin(ctx)
 		if err != nil {

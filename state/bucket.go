@@ -107,7 +107,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 			if applied, err = o.by.checkAgainst(last); err != nil {
 				return err
 			}
-			last = o.by
+			last = o.by.succeeding(last)
 		}
 		data, err := edit(old, applied)
 		switch {
@@ -141,6 +141,9 @@ func newEntry(subject string, data []byte, by writer) *nats.Msg {
 	}
 	if by.seq > 0 {
 		m.Header.Set(headerBy, by.String())
+		if by.seen != "" {
+			m.Header.Add(headerBy, by.seen)
+		}
 	}
 	return m
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/events"
 	"github.com/catga/catga-go/internal/meter"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -85,12 +86,15 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	var waits Stored
 	var unread error
 	both.Go(func() { waits, unread = readBacklogs(ctx, nc, cluster) })
+	var lags []events.Lag
+	var lagErr error
+	both.Go(func() { lags, lagErr = readLags(ctx, nc, cluster) })
 	answers, silent, err := queryNodes[Answer](ctx, n, nil, reportKind, nil)
 	if err != nil { // The node has not joined, or is closed.
 		cancel()
 	}
 	both.Wait()
-	if err := cmp.Or(err, unread); err != nil {
+	if err := cmp.Or(err, unread, lagErr); err != nil {
 		return Overview{}, err
 	}
 	if waits.Keyed, err = countUndispatched(ctx, n, answers); err != nil {
@@ -99,7 +103,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	if waits.Lanes, err = countUndispatchedLanes(ctx, n, answers); err != nil {
 		return Overview{}, fmt.Errorf("count the messages in lanes: %w", err)
 	}
-	return New(waits, answers, silent), nil
+	return New(waits, answers, silent).withSubscriptions(lags), nil
 }
 
 // countUndispatched returns the keyed backlog if no node is there to report it.

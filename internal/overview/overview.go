@@ -27,6 +27,8 @@ type Overview struct {
 	Reports []Report
 	// Silent holds the error of each member that did not reply, because it is stalled or runs an older version.
 	Silent map[string]error
+	// Subscriptions lists the subscriptions of all consumer groups, sorted by kind.
+	Subscriptions []Subscription
 }
 
 // Kind holds the statistics of one kind across all nodes.

@@ -10,6 +10,7 @@
 //	target.go       Who receives a durable message, and which partition does a key belong to?
 //	consumers.go    What is a consumer called?
 //	headers.go      Which headers and metadata keys does the protocol use?
+//	events.go       What are subscriptions and the state of consumer groups called?
 //	locks.go        Which lock names are reserved?
 //	jobs.go         Which keys does the jobs bucket have?
 //	names.go        What may the name of a cluster, node, kind, lock, store or schedule contain?

@@ -30,6 +30,7 @@ const (
 	Keys   Stream = "KEYS"   // Messages with a key, and the checkpoints of their partitions.
 	Dead   Stream = "DEAD"   // Dead letters.
 	Topics Stream = "TOPICS" // The messages of all topics.
+	Events Stream = "EVENTS" // The events of all kinds.
 	Waits  Stream = "WAITS"  // The timers of suspended jobs.
 	Lanes  Stream = "LANES"  // Messages of kinds with a rate limit or lanes, and the state of their dispatchers.
 )
@@ -101,6 +102,7 @@ var layout = [...]StreamLayout{
 		Stream: Lanes, families: []Family{LaneQueue, LaneState}, republishTo: LaneFeed, headersOnly: true,
 		Access: Get | DirectGet | Delete | Purge, OnDemand: true,
 	},
+	{Stream: Events, families: []Family{EventLog}, republishTo: EventFeed, Access: Get | DirectGet, OnDemand: true, AgeLimit: true},
 	{Stream: Jobs, keys: "*", republishTo: JobFeed, Access: Get | DirectGet, OnDemand: true},
 	{Stream: Waits, families: []Family{Timer, Woken}, Access: Get | DirectGet | Purge | Consume, OnDemand: true},
 }

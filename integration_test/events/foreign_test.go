@@ -1,0 +1,131 @@
+package events_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/clustertest"
+)
+
+// foreignStream is the stream ORDERS of another project, and a group that reads it.
+type foreignStream struct {
+	t    *testing.T
+	c    *clustertest.Cluster
+	js   jetstream.JetStream
+	node *cluster.Node // It has no handlers.
+	seen []int         // All messages have one key, which orders the writes.
+}
+
+func newForeignStream(t *testing.T, retention jetstream.RetentionPolicy) *foreignStream {
+	f := &foreignStream{t: t, c: clustertest.New(t)}
+	f.node = f.c.Node("other", nil)
+	f.js, _ = jetstream.New(f.node.Conn())
+	_, err := f.js.CreateStream(t.Context(), jetstream.StreamConfig{
+		Name: "ORDERS", Subjects: []string{"orders.>"}, Retention: retention, Storage: jetstream.MemoryStorage, MaxBytes: 1 << 20,
+	})
+	check(t, err)
+	return f
+}
+
+func (f *foreignStream) join(id string) *cluster.Node {
+	return f.c.Node(id, func(n *cluster.Node) {
+		from := cluster.Source{Stream: "ORDERS", Subject: "orders.*", OrderingKey: func(m *nats.Msg) string {
+			if len(m.Data) == 0 {
+				panic("no body")
+			}
+			return m.Subject
+		}}
+		cluster.SubscribeStream(n, "billing", from, func(_ context.Context, m *cluster.Msg[change]) error {
+			f.seen = append(f.seen, m.Body.N)
+			return nil
+		})
+	})
+}
+
+func (f *foreignStream) publish(bodies ...string) {
+	for _, body := range bodies {
+		_, err := f.js.Publish(f.t.Context(), "orders.17", []byte(body))
+		check(f.t, err)
+	}
+}
+
+func (f *foreignStream) expect(want ...int) {
+	f.t.Helper()
+	if f.c.Settle(); !slices.Equal(f.seen, want) {
+		f.t.Fatalf("handled %v, want %v", f.seen, want)
+	}
+}
+
+func TestForeignStreams(t *testing.T) {
+	t.Parallel()
+	for _, retention := range []jetstream.RetentionPolicy{jetstream.LimitsPolicy, jetstream.InterestPolicy, jetstream.WorkQueuePolicy} {
+		t.Run(retention.String(), func(t *testing.T) {
+			t.Parallel()
+			f := newForeignStream(t, retention)
+			n := f.join("billing-1")
+			f.publish(`{"N":1}`, "not JSON", `{"N":2}`, "")
+			f.expect(1, 2)
+			check(t, n.Leave(t.Context()))
+			f.publish(`{"N":3}`)
+			if s := subscription(t, f.node, "billing.from.ORDERS"); s.Lag != 1 || s.Oldest.IsZero() || s.Lost != 0 {
+				t.Errorf("while the group is down: %+v", s)
+			}
+			f.join("billing-2")
+			f.expect(1, 2, 3)
+			if dead := f.c.DeadLetters(); len(dead) != 2 || dead[0].ID != "ORDERS/2" && dead[1].ID != "ORDERS/2" {
+				t.Errorf("dead letters: %+v", dead)
+			}
+			if s := subscription(t, f.node, "billing.from.ORDERS"); s.Lag != 0 || s.Lost != 0 {
+				t.Errorf("at the end: %+v", s)
+			}
+		})
+	}
+}
+
+func TestAForeignStreamIsRewoundAndSkipped(t *testing.T) {
+	t.Parallel()
+	f := newForeignStream(t, jetstream.LimitsPolicy)
+	f.publish(`{"N":1}`)
+	n := f.join("billing-1")
+	f.publish(`{"N":2}`)
+	f.expect(2)
+	check(t, f.node.RewindGroup(t.Context(), "billing", time.Time{}, "ORDERS"))
+	f.expect(2, 1, 2)
+	check(t, n.Leave(t.Context()))
+	f.publish(`{"N":3}`)
+	check(t, f.node.SkipGroup(t.Context(), "billing", time.Time{}))
+	f.publish(`{"N":4}`)
+	f.join("billing-1")
+	f.expect(2, 1, 2, 4)
+}
+
+func TestAnExistingConsumerKeepsItsPosition(t *testing.T) {
+	t.Parallel()
+	f := newForeignStream(t, jetstream.LimitsPolicy)
+	consumer, err := f.js.CreateConsumer(t.Context(), "ORDERS", jetstream.ConsumerConfig{Durable: "billing", MaxAckPending: 2, MaxDeliver: 3})
+	check(t, err)
+	f.publish(`{"N":1}`, `{"N":2}`, `{"N":3}`, `{"N":4}`, `{"N":5}`)
+	m, err := consumer.Next()
+	check(t, err)
+	check(t, m.DoubleAck(t.Context()))
+	f.join("billing-1")
+	f.expect(2, 3, 4, 5)
+}
+
+func TestAMissingForeignStreamFailsJoin(t *testing.T) {
+	t.Parallel()
+	n, err := cluster.New(clustertest.New(t).Node("other", nil).Conn(), cluster.Config{Cluster: "test"})
+	check(t, err)
+	defer n.Close()
+	cluster.SubscribeStream(n, "billing", cluster.Source{Stream: "ORDERS"}, accept[change])
+	if err := n.Join(t.Context()); !errors.Is(err, cluster.ErrMissing) {
+		t.Errorf("Join: %v", err)
+	}
+}

@@ -1,0 +1,5 @@
+//go:build !long
+
+package events_test
+
+func prepareFaults() {}

@@ -1,0 +1,122 @@
+package events
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const maxConcurrentReaders = 16
+
+// Lag describes how far a subscription is behind. It is derived from stored state, so it also covers a group that is
+// down. For a running group, it is as recent as the last checkpoint.
+type Lag struct {
+	Group, Pattern, Stream, Kind string
+
+	Events int       // unfinished events
+	Oldest time.Time // when the oldest of them was stored
+	Retention
+	Lost   int
+	LostAt time.Time
+	Err    error // why the stream could not be read
+}
+
+// Lags returns the lag of every subscription, sorted by kind.
+func (s Store) Lags(ctx context.Context) (all []Lag, err error) {
+	readers, err := s.Readers(ctx)
+	for some := range slices.Chunk(readers, maxConcurrentReaders) {
+		lags, errs := make([][]Lag, len(some)), make([]error, len(some))
+		var wg sync.WaitGroup
+		for i, r := range some {
+			wg.Go(func() { lags[i], errs[i] = s.lagsOf(ctx, r) })
+		}
+		wg.Wait()
+		if err := errors.Join(errs...); err != nil {
+			return nil, err
+		}
+		all = append(all, slices.Concat(lags...)...)
+	}
+	slices.SortFunc(all, func(a, b Lag) int { return cmp.Compare(a.Kind, b.Kind) })
+	return all, err
+}
+
+func (s Store) lagsOf(ctx context.Context, r wire.Reader) (all []Lag, err error) {
+	c, err := s.Load(ctx, r)
+	if err != nil || len(c.Positions) == 0 {
+		return nil, err
+	}
+	group, stream := r.Split()
+	b, boundsErr := s.Bounds(ctx, r)
+	for kind, p := range c.Positions {
+		l := Lag{Group: group, Pattern: p.Pattern, Stream: stream, Kind: kind, Lost: p.Lost, Err: boundsErr}
+		if l.Headroom = -1; p.LostAt > 0 {
+			l.LostAt = time.UnixMilli(p.LostAt)
+		}
+		if l.Err == nil {
+			l.Err = s.measureLag(ctx, r, p, b, &l)
+		}
+		all = append(all, l)
+	}
+	return all, nil
+}
+
+// measureLag completes l. It adds the losses that no dispatcher has recorded yet.
+func (s Store) measureLag(ctx context.Context, r wire.Reader, p *Position, b Bounds, l *Lag) error {
+	lost, first := b.RemovedAfter(p.At), p.At+1
+	for _, m := range p.Marks {
+		if m.Count > 0 {
+			removed := min(m.Count, b.RemovedAfter(m.From-1))
+			lost, l.Events, first = lost+removed, l.Events+m.Count-removed, min(first, m.From)
+		}
+	}
+	if lost > 0 {
+		l.Lost, l.LostAt = l.Lost+lost, time.Now()
+	}
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	defer cancel()
+	filter := s.Names.Subject(wire.EventLog, p.Pattern)
+	if l.Stream != "" {
+		consumer, err := streams.Consumer(ctx, s.JS, l.Stream, l.Group)
+		if err != nil {
+			return err
+		}
+		l.Events, filter = int(consumer.NumPending)+consumer.NumAckPending, cmp.Or(consumer.Config.FilterSubject, ">")
+	} else if p.At < b.Last {
+		unread, err := s.countFrom(ctx, s.StreamOf(r), filter, p.At+1)
+		if err != nil {
+			return err
+		}
+		l.Events += unread
+	}
+	if l.Events == 0 {
+		return nil
+	}
+	oldest, ok, err := streams.Get(ctx, s.JS.Conn(), s.StreamOf(r), streams.Query{Seq: first, NextBySubj: filter})
+	if ok {
+		l.Oldest, l.Retention = oldest.Time, b.RetentionOf(oldest.Seq, oldest.Time)
+	}
+	return err
+}
+
+// countFrom returns the number of messages that match a filter, from a sequence on. The server counts them for the
+// header of a batched read, so the cost does not grow with the lag.
+func (s Store) countFrom(ctx context.Context, stream, filter string, seq uint64) (int, error) {
+	page, err := streams.Page(ctx, s.JS.Conn(), stream, streams.Query{Seq: seq, NextBySubj: filter, Batch: 1})
+	if err != nil || len(page) == 0 {
+		return 0, err
+	}
+	values := append([]string{""}, page[0].Header["Nats-Num-Pending"]...) // The server's value follows the sender's.
+	behind, err := strconv.Atoi(values[len(values)-1])
+	if err != nil {
+		return 0, fmt.Errorf("count the events in %s: %w", stream, err)
+	}
+	return behind + 1, nil
+}

@@ -1,0 +1,278 @@
+package groups
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/testhook"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/members"
+)
+
+const (
+	checkpointInterval = 100 * time.Millisecond // plus 10 µs per mark and 2 µs per queued key
+	pollInterval       = 2 * time.Second
+	retryDelay         = 100 * time.Millisecond
+	stopTimeout        = 500 * time.Millisecond // for the final checkpoint
+	reservedFences     = 1 << 20                // fencing tokens that a checkpoint reserves
+	maxMarkBytes       = 100                    // an upper bound for the encoded size of a mark
+	maxMarks           = 10_000
+)
+
+var (
+	errSuperseded = errors.New("a newer dispatcher has taken over the group")
+	// errRestart ends a term in the normal course of events, so that the next takeover picks up a change.
+	errRestart = errors.New("the subscriptions, the positions or the connection have changed")
+)
+
+// dispatcher assigns the events of one reader to workers for the duration of one lock term.
+//
+// Invariants:
+//
+//  1. The goroutine that executes run owns every field. I/O happens in background goroutines, which hand their results
+//     back through channels.
+//  2. The cursor never decreases, and every unfinished event up to it is in queues. Reading pauses only while every
+//     subscription has enough eligible events, so a long queue delays only its own key.
+//  3. Each key has at most one assignment in flight, for its oldest unfinished event.
+//  4. Nothing is assigned or checkpointed until the cursor has passed the events that the predecessor may have started.
+//  5. Events are assigned only while the term is held, and a worker that has seen a later term rejects them.
+//  6. A checkpoint never records an unfinished event as done. It is written by compare-and-swap, and any conflict ends
+//     the term.
+type dispatcher struct {
+	*Groups
+	reader wire.Reader
+	term   Term
+	ctx    context.Context // bounds all I/O of this dispatcher
+	view   *members.View
+	token  string // of this node's incarnation
+	queues
+	reading
+	recovering
+
+	wg      sync.WaitGroup
+	results chan func() error // callbacks from background work, executed by run
+	notices chan *nats.Msg
+
+	saved          *events.Checkpoint // the last one that was stored or loaded
+	claimed        uint64             // the revision at the takeover
+	fence          uint64             // the last fencing token that was issued
+	dirty          bool               // the stored checkpoint is out of date
+	writing        chan func() error  // receives the result of the write in flight; nil without one
+	nextCheckpoint time.Time
+	held           []func() // starts assignments once a checkpoint records them; see assign.go
+	suspectRuns    bool     // an event that may crash its node is running
+}
+
+// dispatch takes over a reader and dispatches its events until ctx is canceled or the term has to end.
+func (g *Groups) dispatch(ctx context.Context, t Term, reader wire.Reader) error {
+	d := &dispatcher{
+		Groups: g, reader: reader, term: t, view: g.View(), queues: queues{keys: map[keyID]*key{}},
+		results: make(chan func() error, 256), notices: make(chan *nats.Msg, 64),
+	}
+	defer d.wg.Wait()
+	// An RPC without a deadline times out after 30 s, but an assignment must last as long as its handler.
+	ctx, cancel := context.WithDeadline(ctx, time.Now().AddDate(10, 0, 0))
+	defer cancel()
+	d.ctx, d.reconnects = ctx, g.Store.NC.Stats().Reconnects
+	notices, err := g.Store.NC.ChanSubscribe(g.stored.Names.GroupNoticeSubject(reader), d.notices)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = notices.Unsubscribe() }()
+	defer d.closeSource()
+	if err := d.takeOver(); err != nil {
+		return err
+	}
+	defer d.stop()
+	return d.run()
+}
+
+// run is the dispatcher's event loop.
+func (d *dispatcher) run() error {
+	timer := time.NewTimer(pollInterval)
+	defer timer.Stop()
+	for d.term.Held() {
+		now := time.Now()
+		d.releaseDue(now)
+		wake := d.assignReady(now)
+		wake = earliest(wake, d.startCheckpoint(now), d.startRead(now), d.startPoll(now))
+		if len(d.delayed) > 0 {
+			wake = earliest(wake, time.UnixMilli(int64(d.delayed[0].rank)))
+		}
+		timer.Reset(earliest(wake, now.Add(pollInterval)).Sub(now))
+		feed := d.feed
+		if d.readInFlight {
+			feed = nil // Events must be added in stream order.
+		}
+		var err error
+		select {
+		case m := <-feed:
+			err = d.handleFeedMessage(m)
+			for n := len(feed); n > 0 && err == nil; n-- {
+				err = d.handleFeedMessage(<-feed)
+			}
+		case apply := <-d.results:
+			err = apply()
+		case apply := <-d.writing:
+			err = apply()
+		case m := <-d.notices:
+			err = d.handleNotice(m)
+		case <-d.view.Superseded:
+			err = d.handleViewChange()
+		case <-timer.C:
+		case <-d.ctx.Done():
+			return nil
+		}
+		// An event that was published after Unsubscribe or Skip must not overtake the notice.
+		for err == nil && len(d.notices) > 0 {
+			err = d.handleNotice(<-d.notices)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// earliest returns the earliest of the times that are not zero.
+func earliest(times ...time.Time) (first time.Time) {
+	for _, t := range times {
+		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
+			first = t
+		}
+	}
+	return first
+}
+
+// handleNotice ends the term if the checkpoint was edited, or ends the backoff of an event.
+func (d *dispatcher) handleNotice(m *nats.Msg) error {
+	n := decodeJSON[events.Notice](m.Data)
+	if n.Revision > d.claimed {
+		return errRestart
+	}
+	for _, s := range d.subs {
+		k := d.keys[keyID{events.MarkName("", n.Seq), s}]
+		if s.kind == n.Kind && k != nil && !k.running && k.head().RetryAt == n.RetryAt {
+			k.head().RetryAt, d.dirty = 0, true
+			d.rescheduleAll()
+		}
+	}
+	return nil
+}
+
+// handleViewChange updates the workers. It ends the term if a subscription has lost its last node or gained its first.
+func (d *dispatcher) handleViewChange() error {
+	d.view = d.View()
+	for kind, p := range d.saved.Positions {
+		if p.Active != (len(d.view.Handlers(kind)) > 0) {
+			return errRestart
+		}
+	}
+	for _, s := range d.subs {
+		s.setWorkers(d.view.Handlers(s.kind))
+	}
+	return nil
+}
+
+// buildCheckpoint returns the state that a successor needs to resume.
+func (d *dispatcher) buildCheckpoint() (c *events.Checkpoint, marks int) {
+	c = &events.Checkpoint{
+		Term: d.term.Fence(), Node: d.token, Fence: d.fence + reservedFences,
+		Positions: maps.Clone(d.saved.Positions), Revision: d.saved.Revision,
+	}
+	if !d.caughtUp {
+		return c, 0
+	}
+	limit := min(int(d.Store.NC.MaxPayload())/maxMarkBytes, maxMarks)
+	for _, p := range c.Positions {
+		if !p.Active { // It keeps its marks, but must leave space for those of the others.
+			limit -= min(len(p.Marks), limit/2)
+		}
+	}
+	for kind, p := range d.snapshot(d.cursor, limit) {
+		c.Positions[kind], marks = p, marks+len(p.Marks)
+	}
+	return c, marks
+}
+
+// startCheckpoint stores a checkpoint in the background if one is due. Otherwise it returns when that will be.
+func (d *dispatcher) startCheckpoint(now time.Time) (due time.Time) {
+	switch {
+	case !d.dirty || d.writing != nil || !d.caughtUp:
+		return due
+	case len(d.held) == 0 && now.Before(d.nextCheckpoint):
+		return d.nextCheckpoint
+	}
+	c, marks := d.buildCheckpoint()
+	interval := checkpointInterval
+	if testhook.Active(d.Store.NC) { // Settle waits for the checkpoint.
+		interval = time.Millisecond
+	}
+	d.nextCheckpoint = now.Add(interval + time.Duration(10*marks+2*len(d.keys))*time.Microsecond)
+	held, writing := d.held, make(chan func() error, 1)
+	d.dirty, d.held, d.writing = false, nil, writing
+	d.wg.Go(func() {
+		// The write outlives the term briefly, because the final checkpoint needs its revision.
+		ctx, cancel := context.WithCancel(context.WithoutCancel(d.ctx))
+		defer cancel()
+		defer context.AfterFunc(d.ctx, func() {
+			streams.Wait(ctx, stopTimeout)
+			cancel()
+		})()
+		revision, err := d.stored.Save(ctx, d.reader, c)
+		writing <- func() error {
+			if d.writing, d.dirty = nil, d.dirty || err != nil; errors.Is(err, events.ErrChanged) {
+				return errRestart
+			} else if err == nil {
+				c.Revision, d.saved = revision, c
+			} else if streams.IsPermanent(err) {
+				d.warnOfUnsavedProgress(err)
+			}
+			for _, start := range held { // They start even if the write has failed, for example because the stream is full.
+				start()
+			}
+			return nil
+		}
+	})
+	return due
+}
+
+// stop stores a final checkpoint. Running handlers continue, and the successor collects their results.
+func (d *dispatcher) stop() {
+	d.stopped = true
+	if d.writing != nil && (<-d.writing)() != nil {
+		return
+	}
+	for len(d.results) > 0 {
+		_ = (<-d.results)()
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(d.ctx), stopTimeout)
+	defer cancel()
+	c, _ := d.buildCheckpoint()
+	c.Node = ""
+	_, _ = d.stored.Save(ctx, d.reader, c) // If this fails, the successor has the reports of the workers.
+}
+
+// runAsync calls do in a new goroutine and has the event loop execute the callback that do returns.
+func (d *dispatcher) runAsync(do func() (apply func() error)) {
+	if d.stopped {
+		return
+	}
+	d.wg.Go(func() {
+		apply := do()
+		if d.ctx.Err() != nil {
+			return // The result only says that the term is over.
+		}
+		select {
+		case d.results <- apply:
+		case <-d.ctx.Done():
+		}
+	})
+}

@@ -1,0 +1,254 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/handler"
+)
+
+// A foreign stream has no feed and may be a work queue, so it is read through a durable consumer that is named after the
+// group. The consumer only supplies the messages in order and is told which are done. Retries and progress are managed
+// as for any event, and a new dispatcher resets the consumer to its oldest unacknowledged message.
+
+// foreignAckWait is long, because a redelivery tells the dispatcher nothing new.
+const foreignAckWait = 24 * time.Hour
+
+var errDeliveryGap = errors.New("deliveries of the consumer are missing: they were lost, or another program pulls from it")
+
+// keyOf returns the ordering key of a message of a foreign stream. A panic of the user's function becomes an error.
+func (s Subscription) keyOf(m streams.Message) (key string, err error) {
+	if s.OrderingKey == nil {
+		return "", nil
+	}
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("compute the ordering key: %w", &handler.PanicError{Value: v})
+		}
+	}()
+	return s.OrderingKey(&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}), nil
+}
+
+// ensureConsumer returns the consumer of a subscription. If there is none, it creates one that starts at a sequence, or
+// at the beginning for 0.
+func (g *Groups) ensureConsumer(ctx context.Context, s Subscription, from uint64) (*jetstream.ConsumerInfo, error) {
+	info, err := streams.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
+	if errors.Is(err, jetstream.ErrConsumerNotFound) {
+		return g.createConsumer(ctx, s, jetstream.ConsumerConfig{
+			Durable: s.Group, FilterSubject: s.Pattern, AckWait: foreignAckWait, MaxAckPending: -1,
+		}, from)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if c := info.Config; c.AckPolicy != jetstream.AckExplicitPolicy || c.DeliverSubject != "" || c.HeadersOnly {
+		return nil, fmt.Errorf("%w: consumer %s of %s must be a pull consumer with explicit acks that delivers bodies: "+
+			"delete it, or use another group name", streams.ErrDiffers, s.Group, s.Stream)
+	}
+	return info, nil
+}
+
+func (g *Groups) createConsumer(
+	ctx context.Context, s Subscription, config jetstream.ConsumerConfig, from uint64,
+) (*jetstream.ConsumerInfo, error) {
+	config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = jetstream.DeliverAllPolicy, from, nil
+	if from > 0 {
+		config.DeliverPolicy = jetstream.DeliverByStartSequencePolicy
+	}
+	c, err := g.Store.JS.CreateConsumer(ctx, s.Stream, config)
+	if streams.Code(err) == streams.CodeAckPending { // The account has a limit, which then is the default.
+		config.MaxAckPending = 0
+		c, err = g.Store.JS.CreateConsumer(ctx, s.Stream, config)
+	}
+	if errors.Is(err, jetstream.ErrConsumerExists) { // Another node was faster.
+		return streams.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
+	} else if err != nil {
+		err = streams.ExplainTimeout(g.Store.NC, streams.ExplainConsumer(err), "$JS.API.CONSUMER.CREATE."+s.Stream)
+		return nil, fmt.Errorf("create consumer %s of %s: %w", s.Group, s.Stream, err)
+	}
+	return c.CachedInfo(), nil
+}
+
+// newForeignPosition creates the consumer of a new subscription, or adopts an existing one, and returns its position.
+func (g *Groups) newForeignPosition(ctx context.Context, s Subscription, b events.Bounds) (*events.Position, error) {
+	from := b.Last + 1
+	if s.FromBeginning || !b.Evicts { // Whatever is in a work queue still has to be done.
+		from = 0
+	}
+	info, err := g.ensureConsumer(ctx, s, from)
+	if err != nil {
+		return nil, err
+	}
+	at := info.AckFloor.Stream
+	if info.NumAckPending == 0 {
+		at = info.Delivered.Stream
+	}
+	return events.NewPosition(s.Pattern, max(at, b.Gone), b), nil
+}
+
+// foreignSource pulls from the consumer of a foreign stream.
+type foreignSource struct {
+	Subscription
+	js         jetstream.JetStream
+	inbox      *nats.Subscription
+	deliveries chan *nats.Msg
+	request    pullRequest
+
+	limitsDeliveries bool // the consumer has MaxDeliver
+
+	// These fields belong to the read in flight.
+	requested int    // how many deliveries the current request may still bring
+	delivered uint64 // the consumer sequence of the last delivery
+	pending   uint64 // the backlog behind it
+	confirmed bool   // the end has been confirmed at least once
+
+	acks map[uint64]string // the ack subjects of unfinished messages; it belongs to the event loop
+}
+
+type pullRequest struct {
+	Batch    int           `json:"batch"`
+	MaxBytes int           `json:"max_bytes"`
+	Expires  time.Duration `json:"expires"`
+}
+
+// openForeign makes the consumer deliver again from the oldest unfinished message, counting its deliveries from 1.
+func (d *dispatcher) openForeign(s Subscription, p *events.Position) error {
+	ctx, cancel := context.WithTimeout(d.ctx, 2*streams.RequestTimeout)
+	defer cancel()
+	js, nc := d.Store.JS, d.Store.NC
+	info, err := d.ensureConsumer(ctx, s, 0)
+	if err == nil && p.Rewound && d.bounds.Evicts { // A consumer cannot be reset to before its start.
+		if err = js.DeleteConsumer(ctx, s.Stream, s.Group); err == nil {
+			first, _ := p.Span()
+			info, err = d.createConsumer(ctx, s, info.Config, first)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := js.ResetConsumer(ctx, s.Stream, s.Group); err != nil {
+		return fmt.Errorf("reset consumer %s of %s: %w", s.Group, s.Stream,
+			streams.ExplainTimeout(nc, err, "$JS.API.CONSUMER.RESET."+s.Stream))
+	}
+	c, maxBytes := info.Config, max(pageBytes, 2*int(nc.MaxPayload()))
+	f := &foreignSource{
+		Subscription: s, js: js, deliveries: make(chan *nats.Msg, 2*pageSize), acks: map[uint64]string{},
+		limitsDeliveries: c.MaxDeliver > 0,
+		request: pullRequest{
+			Batch:    min(pageSize, cmp.Or(c.MaxRequestBatch, pageSize)),
+			MaxBytes: min(maxBytes, cmp.Or(c.MaxRequestMaxBytes, maxBytes)),
+			Expires:  min(pollInterval, cmp.Or(c.MaxRequestExpires, pollInterval)),
+		},
+	}
+	if f.inbox, err = nc.ChanSubscribe(nc.NewInbox(), f.deliveries); err == nil {
+		d.foreign = f
+	}
+	return err
+}
+
+// readPage waits for deliveries and returns those that have arrived. When a request expires, the page is empty.
+func (f *foreignSource) readPage(ctx context.Context) (p page, err error) {
+	if !f.confirmed && f.pending == 0 { // A takeover should not have to wait for a request to expire.
+		if p, err = f.confirmEnd(ctx); p.end || err != nil {
+			return p, err
+		}
+	}
+	if f.requested == 0 {
+		subject := "$JS.API.CONSUMER.MSG.NEXT." + f.Stream + "." + f.Group
+		if err := f.js.Conn().PublishRequest(subject, f.inbox.Subject, encodeJSON(f.request)); err != nil {
+			return p, err
+		}
+		f.requested = f.request.Batch
+	}
+	timeout := time.NewTimer(f.request.Expires + time.Second)
+	defer timeout.Stop()
+	for len(p.events) == 0 || len(f.deliveries) > 0 {
+		var m *nats.Msg
+		select {
+		case m = <-f.deliveries:
+		case <-timeout.C:
+		case <-ctx.Done():
+			return p, ctx.Err()
+		}
+		if m == nil || m.Reply == "" { // The request is over.
+			if f.requested = 0; len(p.events) > 0 {
+				break
+			}
+			if m != nil && m.Header.Get("Status") != "408" && !streams.Wait(ctx, retryDelay/10) { // It was cut short.
+				return p, ctx.Err()
+			}
+			return f.confirmEnd(ctx)
+		}
+		meta, err := m.Metadata()
+		if err != nil || meta.Sequence.Consumer != f.delivered+1 {
+			return p, errDeliveryGap
+		}
+		f.delivered, f.pending, f.requested = f.delivered+1, meta.NumPending, max(f.requested-1, 0)
+		p.replies, p.more = append(p.replies, m.Reply), meta.NumPending > 0
+		p.events = append(p.events, streams.Message{
+			Subject: m.Subject, Seq: meta.Sequence.Stream, Time: meta.Timestamp, Header: m.Header, Data: m.Data,
+		})
+	}
+	return p, nil
+}
+
+// confirmEnd asks the consumer whether it has delivered everything, and whether all of that has arrived.
+func (f *foreignSource) confirmEnd(ctx context.Context) (p page, err error) {
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	defer cancel()
+	info, err := streams.Consumer(ctx, f.js, f.Stream, f.Group)
+	if err != nil {
+		return p, err
+	}
+	if f.requested == 0 && len(f.deliveries) == 0 && info.Delivered.Consumer != f.delivered {
+		return p, errDeliveryGap
+	}
+	p.end = info.NumPending == 0 && info.Delivered.Consumer == f.delivered
+	f.confirmed = f.confirmed || p.end
+	return p, nil
+}
+
+// maintainAcks drops the ack subjects of messages that the stream has removed. It extends the ack deadlines of the
+// others if the consumer limits deliveries, because it would otherwise give up on a message that is being retried.
+func (f *foreignSource) maintainAcks(gone uint64) {
+	maps.DeleteFunc(f.acks, func(seq uint64, _ string) bool { return seq <= gone })
+	if !f.limitsDeliveries {
+		return
+	}
+	for _, reply := range f.acks {
+		_ = f.js.Conn().Publish(reply, []byte("+WPI"))
+	}
+}
+
+// addDelivery queues a message of a foreign stream, or acknowledges it if it is done.
+func (d *dispatcher) addDelivery(m streams.Message, reply string) {
+	_, unfinished := d.foreign.acks[m.Seq]
+	d.foreign.acks[m.Seq] = reply
+	if m.Seq > d.cursor {
+		unfinished = d.addEvent(m)
+	}
+	if !unfinished {
+		d.acknowledge(m.Seq)
+	}
+}
+
+// acknowledge tells the consumer of a foreign stream that a message is done. If that is lost, the message is delivered
+// again, and is recognized as done.
+func (d *dispatcher) acknowledge(seq uint64) {
+	if d.foreign == nil {
+		return
+	}
+	if reply, ok := d.foreign.acks[seq]; ok {
+		delete(d.foreign.acks, seq)
+		_ = d.Store.NC.Publish(reply, nil)
+	}
+}

@@ -1,0 +1,271 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/request"
+)
+
+// cautiousPeriod is how long after the crash of a dispatcher's node its successor checkpoints local events before it
+// starts them. A poison event ran shortly after the last checkpoint, so it is among the first to run again.
+const cautiousPeriod = 2 * time.Second
+
+// recovering is what a new dispatcher needs until it has caught up with its predecessor.
+type recovering struct {
+	reports       map[request.Node]report
+	lastStarted   uint64 // the last event that may have started before the takeover
+	goneAtStart   uint64 // bounds.Gone at the takeover
+	afterCrash    bool
+	caughtUp      bool
+	cautiousUntil time.Time
+	stopped       bool // the term is over, so nothing new may start
+}
+
+// takeOver fences off the previous dispatcher, recovers its state and claims the reader.
+func (d *dispatcher) takeOver() error {
+	if err := d.collectReports(); err != nil {
+		return err
+	}
+	c, err := d.stored.Load(d.ctx, d.reader)
+	if err != nil {
+		return err
+	}
+	if d.bounds, err = d.stored.Bounds(d.ctx, d.reader); err != nil {
+		return err
+	}
+	if c.Revision == 0 {
+		d.recreatePositions(c)
+	}
+	d.applyReports(c)
+	if self, ok := d.view.Member(d.Store.Node); ok {
+		d.token = self.Token
+	}
+	d.fence = max(d.fence, c.Fence, uint64(time.Now().UnixMicro()))
+	c.Term, c.Node, c.Fence = d.term.Fence(), d.token, d.fence+reservedFences
+	d.cursor, d.newestSeen, d.goneAtStart, d.behind = d.bounds.Last, d.bounds.Newest, d.bounds.Gone, true
+	for _, kind := range slices.Sorted(maps.Keys(c.Positions)) {
+		p := c.Positions[kind]
+		if p.Active = len(d.view.Handlers(kind)) > 0; p.Active {
+			if err := d.activate(kind, p); err != nil {
+				return err
+			}
+		}
+	}
+	if err := d.openSource(); err != nil {
+		return err
+	}
+	// The claim makes the predecessor's writes fail. If the stream is full, they fail anyway.
+	switch revision, err := d.stored.Save(d.ctx, d.reader, c); {
+	case err == nil:
+		c.Revision = revision
+	case streams.Code(err) == streams.CodeFull, errors.Is(err, nats.ErrMaxPayload):
+		d.warnOfUnsavedProgress(err)
+	default:
+		return err
+	}
+	d.saved, d.claimed, d.nextPoll = c, c.Revision, time.Now().Add(pollInterval)
+	return nil
+}
+
+// collectReports asks every node of the group for its report until each has replied or is gone. Workers reject earlier
+// terms from then on.
+func (d *dispatcher) collectReports() error {
+	d.reports = map[request.Node]report{}
+	q := request.Request{Kind: statusKind, Data: assignment{Reader: d.reader, Run: events.Run{Term: d.term.Fence()}}.encode()}
+	for round := 0; ; round++ {
+		d.view = d.View()
+		var nodes []request.Node
+		for _, m := range d.view.Members {
+			n := request.Node{ID: m.ID, Token: m.Token}
+			if _, replied := d.reports[n]; !replied && !m.State.Ended() && slices.ContainsFunc(m.Kinds, d.ownsKind) {
+				nodes = append(nodes, n)
+			}
+		}
+		if len(nodes) == 0 {
+			return nil
+		}
+		if round > 0 && !streams.Wait(d.ctx, retryDelay/5) {
+			return context.Cause(d.ctx)
+		}
+		ctx, cancel := context.WithTimeout(d.ctx, streams.RequestTimeout)
+		for a, err := range d.Caller.Gather(ctx, nodes, q) {
+			// A node without subscriptions may have an ordinary kind that looks like one.
+			if err == nil || errors.Is(err, outcome.ErrNoHandler) {
+				d.reports[a.Node] = decodeJSON[report](a.Data)
+			}
+		}
+		cancel()
+		for _, r := range d.reports {
+			if r.Superseded {
+				return errSuperseded
+			}
+		}
+	}
+}
+
+// ownsKind reports whether kind is that of a subscription of this reader.
+func (d *dispatcher) ownsKind(kind string) bool {
+	_, reader, ok := wire.ParseSubscriptionKind(kind)
+	return ok && reader == d.reader
+}
+
+// recreatePositions starts the subscriptions of all workers at the beginning, because NATS has lost the checkpoint.
+func (d *dispatcher) recreatePositions(c *events.Checkpoint) {
+	for _, r := range d.reports {
+		for kind, pattern := range r.Patterns {
+			c.Positions[kind] = events.NewPosition(pattern, d.bounds.Gone, d.bounds)
+		}
+	}
+	d.Store.Log.Warn("the position of a consumer group is lost; it resumes at the oldest retained event",
+		"group", d.reader, risk.Attr())
+}
+
+// applyReports adds to the checkpoint what has happened since it was stored.
+func (d *dispatcher) applyReports(c *events.Checkpoint) {
+	var runs []events.Run
+	d.afterCrash = c.Node != ""
+	for n, r := range d.reports {
+		runs, d.fence = slices.Concat(runs, r.Finished, r.Running), max(d.fence, r.Fence)
+		d.afterCrash = d.afterCrash && n.Token != c.Node
+	}
+	for _, p := range c.Positions {
+		for name, m := range p.Marks {
+			if m.Local && d.afterCrash {
+				m.Crashes++
+			}
+			m.Local = false
+			p.Marks[name] = m
+		}
+	}
+	applyRuns(c, runs)
+}
+
+// applyRuns adds runs to a checkpoint and reports whether that changed it. It sorts runs.
+func applyRuns(c *events.Checkpoint, runs []events.Run) (changed bool) {
+	slices.SortStableFunc(runs, func(a, b events.Run) int {
+		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Failures, b.Failures))
+	})
+	for _, r := range runs {
+		changed = c.Apply(r) || changed
+	}
+	return changed
+}
+
+// activate adds a subscription to the dispatcher.
+func (d *dispatcher) activate(kind string, p *events.Position) error {
+	if err := d.undoRollback(p); err != nil {
+		return err
+	}
+	first, last := p.Span()
+	d.cursor, d.lastStarted = min(d.cursor, first-1), max(d.lastStarted, min(last, d.bounds.Last))
+	s := &subscription{kind: kind, start: p, horizon: p.At, newest: p.Newest, lost: p.Lost, lostAt: p.LostAt}
+	for _, m := range p.Marks {
+		if m.From <= d.bounds.Gone && d.bounds.Evicts {
+			s.missing += m.Count
+		}
+	}
+	s.bucket.FullAt = time.UnixMilli(p.FullAt)
+	s.setWorkers(d.view.Handlers(kind))
+	for n, r := range d.reports {
+		s.recordOffer(s.worker(n), r.Offers[kind])
+	}
+	d.subs = append(d.subs, s)
+	return nil
+}
+
+// undoRollback moves a position back if it is ahead of the stream, because NATS has lost events or was restored from a
+// backup. New events would otherwise count as done.
+func (d *dispatcher) undoRollback(p *events.Position) error {
+	if p.At < d.bounds.Origin {
+		d.Store.Log.Warn("the stream of events was created anew; a consumer group misses those that it had not read",
+			"group", d.reader, "pattern", p.Pattern, risk.Attr())
+	}
+	p.Rewind(d.bounds.Last + 1)
+	if _, foreign := d.reader.Split(); foreign != "" || d.bounds.Newest <= p.Newest {
+		return nil // A consumer delivers new messages regardless of the position.
+	}
+	m, ok, err := streams.Get(d.ctx, d.Store.NC, d.stored.StreamOf(d.reader), streams.Query{
+		StartTime: new(time.Unix(0, p.Newest+1).UTC()), NextBySubj: d.stored.Names.Subject(wire.EventLog, p.Pattern),
+	})
+	if ok && m.Time.UnixNano() > p.Newest {
+		p.Rewind(m.Seq)
+	}
+	return err
+}
+
+// openSource prepares for reading the events of the active subscriptions.
+func (d *dispatcher) openSource() (err error) {
+	if len(d.subs) == 0 {
+		return nil
+	}
+	if _, foreign := d.reader.Split(); foreign == "" {
+		err = d.openFeed()
+	} else {
+		d.cursor = 0 // The consumer decides where to start.
+		err = d.openForeign(d.subscriptions[d.subs[0].kind], d.subs[0].start)
+	}
+	for _, s := range d.subs {
+		s.start.Rewound = false
+	}
+	return err
+}
+
+// finishTakeover begins normal operation, once all events that the predecessor may have started have been read.
+func (d *dispatcher) finishTakeover() {
+	d.caughtUp, d.dirty, d.cursor = true, true, max(d.cursor, d.lastStarted)
+	if d.afterCrash {
+		d.cautiousUntil = time.Now().Add(cautiousPeriod)
+	}
+	for _, s := range d.subs {
+		d.recordLoss(s, s.missing)
+		s.missing = 0
+	}
+	for n, r := range d.reports {
+		for _, run := range r.Running {
+			d.awaitRun(n, run)
+		}
+	}
+	d.reports = nil
+	d.rescheduleAll()
+}
+
+// awaitRun blocks the key of an event that a predecessor has started until its handler returns. The result counts only
+// if the event is still the head of its key, which it is not after a rewind or a skip.
+func (d *dispatcher) awaitRun(n request.Node, run events.Run) {
+	var s *subscription
+	if i := slices.IndexFunc(d.subs, func(s *subscription) bool { return s.kind == run.Kind }); i >= 0 {
+		s = d.subs[i]
+		d.extendHorizon(s, min(run.Seq, d.cursor))
+	}
+	k := d.keyFor(s, run.Key, run.Seq)
+	if k.running { // The node was declared dead in between, so the key has moved on.
+		return
+	}
+	k.running = true
+	l := k.head()
+	if l == nil || l.sub != s || l.entries[0].seq != run.Seq {
+		a := assignment{Reader: d.reader, Run: events.Run{Term: d.term.Fence(), Kind: run.Kind, Seq: run.Seq}}
+		d.callWorker(n, statusKind, a, func(result, error) error {
+			d.schedule(k)
+			return nil
+		})
+		return
+	}
+	w := s.worker(n)
+	s.running, w.running, k.local, l.RetryAt = s.running+1, w.running+1, n.Token == d.token, 0
+	d.callWorker(n, statusKind, assignment{Reader: d.reader, Run: d.describeRun(k, l)}, func(r result, err error) error {
+		return d.recordResult(k, l, w, r, err)
+	})
+}
