@@ -1,0 +1,122 @@
+package jobs_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/jobs"
+)
+
+// handleEncoding registers a handler that fails for a missing URL.
+func handleEncoding(n *cluster.Node) {
+	jobs.Handle(n, func(_ context.Context, m *cluster.Msg[encode]) (video, error) {
+		if m.Body.URL == "" {
+			return video{}, cluster.Permanent(errors.New("no URL"))
+		}
+		return video{Seconds: len(m.Body.URL)}, nil
+	})
+}
+
+func ExampleList() {
+	ctx := context.Background()
+	n, end := demo(ctx, handleEncoding)
+	defer end()
+	for i, url := range []string{"", "cats.mov", ""} {
+		id := fmt.Sprint("video-", i)
+		if err := jobs.Start(ctx, n, id, cluster.Any(), encode{url}); err != nil {
+			panic(err)
+		}
+		_, _ = jobs.Result[video](ctx, n, id)
+	}
+
+	for f := (jobs.Filter{Kind: "encode", State: jobs.Failed, Limit: 1}); ; {
+		page, err := jobs.List(ctx, n, f)
+		if err != nil {
+			panic(err)
+		}
+		for _, job := range page.Jobs {
+			fmt.Println(job.ID, job.Error)
+		}
+		if f.Cursor = page.Next; f.Cursor == "" {
+			break
+		}
+	}
+	// Output:
+	// video-2 no URL
+	// video-0 no URL
+}
+
+func ExampleLabel() {
+	ctx := context.Background()
+	n, end := demo(ctx, handleEncoding)
+	defer end()
+	for _, customer := range []string{"17", "18"} {
+		err := jobs.Start(ctx, n, "video-"+customer, cluster.Any(), encode{"cats.mov"},
+			jobs.Label("customer", customer), cluster.After(time.Hour))
+		if err != nil {
+			panic(err)
+		}
+	}
+	page, err := jobs.List(ctx, n, jobs.Filter{Labels: map[string]string{"customer": "17"}})
+	fmt.Println(len(page.Jobs), page.Jobs[0].ID, page.Jobs[0].Labels, err)
+	// Output: 1 video-17 map[customer:17] <nil>
+}
+
+func ExampleInspect() {
+	ctx := context.Background()
+	n, end := demo(ctx, handleEncoding)
+	defer end()
+	if err := jobs.Start(ctx, n, "video-1", cluster.Any(), encode{}); err != nil {
+		panic(err)
+	}
+	_, _ = jobs.Result[video](ctx, n, "video-1")
+
+	detail, err := jobs.Inspect(ctx, n, "video-1")
+	if err != nil {
+		panic(err)
+	}
+	for _, e := range detail.Timeline {
+		fmt.Printf("%s %q\n", e.Type, e.Error)
+	}
+	letter, err := n.DeadLetters().Get(ctx, detail.DeadLetter)
+	fmt.Println(letter.ID, err)
+	// Output:
+	// created ""
+	// attempt ""
+	// error "no URL"
+	// failed "no URL"
+	// video-1 <nil>
+}
+
+func ExampleRetry() {
+	ctx := context.Background()
+	n, end := demo(ctx, handleEncoding)
+	defer end()
+	fmt.Println(jobs.Start(ctx, n, "video-1", cluster.Any(), encode{"cats.mov"}, cluster.After(24*time.Hour)))
+	fmt.Println(jobs.Retry(ctx, n, "video-1"))
+	fmt.Println(jobs.Result[video](ctx, n, "video-1"))
+	// Output:
+	// <nil>
+	// <nil>
+	// {8} <nil>
+}
+
+func ExampleDelete() {
+	ctx := context.Background()
+	n, end := demo(ctx, handleEncoding)
+	defer end()
+	if err := jobs.Start(ctx, n, "video-1", cluster.Any(), encode{}); err != nil {
+		panic(err)
+	}
+	_, _ = jobs.Result[video](ctx, n, "video-1")
+
+	fmt.Println(jobs.Delete(ctx, n, "video-1"))
+	_, err := jobs.Get(ctx, n, "video-1")
+	fmt.Println(errors.Is(err, jobs.ErrNotFound))
+	// Output:
+	// <nil>
+	// true
+}
