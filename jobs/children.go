@@ -39,24 +39,30 @@ func AwaitJobs(ctx context.Context, ids ...string) error {
 			if len(pending) == 0 || err != nil {
 				return err
 			}
-			s := r.planJobWait(pending)
-			err = r.updateRecord(ctx, s.Name, func(j *record) error {
-				if j.State == "" || j.State.Ended() {
-					return ErrEnded
-				}
-				if j.notes.Waiters[hashID(r.id)] == s.Timer {
-					return errNoChange
-				}
-				j.notes.Waiters = withEntry(j.notes.Waiters, hashID(r.id), s.Timer)
-				return nil
-			})
-			if err == nil {
-				return r.suspend(s)
-			} else if !errors.Is(err, ErrEnded) {
+			if err := r.suspendForJob(ctx, pending); !errors.Is(err, ErrEnded) {
 				return err
 			}
 		}
 	})
+}
+
+// suspendForJob suspends the run until one of the given jobs has ended. It returns ErrEnded if that has just happened.
+func (r *run) suspendForJob(ctx context.Context, pending []string) error {
+	s := r.planJobWait(pending)
+	err := r.updateRecord(ctx, s.Name, func(j *record) error {
+		if j.State == "" || j.State.Ended() {
+			return ErrEnded
+		}
+		if j.notes.Waiters[hashID(r.id)] == s.Timer {
+			return errNoChange
+		}
+		j.notes.Waiters = withEntry(j.notes.Waiters, hashID(r.id), s.Timer)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.suspend(s)
 }
 
 // planJobWait chooses the one unfinished job that will wake this one, so that children do not contend for a counter.
@@ -128,12 +134,18 @@ func (r *run) collectOutcomes(ctx context.Context, ids []string) (pending []stri
 
 // readAwaited returns the record of a job that must exist.
 func (s store) readAwaited(ctx context.Context, id string) (found record, err error) {
-	err = s.updateRecord(ctx, id, func(j *record) error { // Unlike a plain read, this confirms that a job is missing.
-		if found = *j; j.State != "" {
-			return errNoChange
-		}
-		return cluster.Permanent(fmt.Errorf("%.200s: %w: start it first, and await it before its retention expires "+
-			"(24 hours after it finished, unless its kind has a longer jobs.Retention)", id, ErrNotFound))
+	read := func(id string) error {
+		return s.updateRecord(ctx, id, func(j *record) error { // Unlike a plain read, this confirms that a job is missing.
+			if found = *j; j.State != "" && !j.isPointer() {
+				return errNoChange
+			}
+			return cluster.Permanent(fmt.Errorf("%.200s: %w: start it first, and await it before its retention expires "+
+				"(24 hours after it finished, unless its kind has a longer jobs.Retention)", id, ErrNotFound))
+		})
+	}
+	err = s.applyToJob(ctx, id, read, func(series) error { // The latest run would change between two runs of the handler.
+		return cluster.Permanent(fmt.Errorf("%.200s was started with Coalesce or Reusable: await the ID of a run, "+
+			"which Get returns, and store it in the step that starts the job", id))
 	})
 	return found, err
 }
@@ -216,6 +228,14 @@ func (t *childTracker) listStarted() []checkpoint {
 // are missed if its node crashes first.
 func CancelWithChildren(ctx context.Context, n *cluster.Node, id string) error {
 	s := store{n}
+	if err := s.applyToRuns(ctx, id, func(id string) error { return s.cancelTree(ctx, id) }); err != nil {
+		return fmt.Errorf("jobs: cancel: %w", err)
+	}
+	return nil
+}
+
+// cancelTree cancels one job and its descendants.
+func (s store) cancelTree(ctx context.Context, id string) error {
 	j, err := s.cancelJob(ctx, id, true, nil)
 	if err == nil || errors.Is(err, ErrEnded) {
 		all, failure := s.readCheckpoints(ctx, &j)
@@ -226,10 +246,7 @@ func CancelWithChildren(ctx context.Context, n *cluster.Node, id string) error {
 			err = failure
 		}
 	}
-	if err != nil {
-		return fmt.Errorf("jobs: cancel: %w", err)
-	}
-	return nil
+	return err
 }
 
 // cancelDescendants cancels children of the job root and their descendants, breadth first.

@@ -85,7 +85,8 @@ func (j *record) isAwaiting(signalKey string) bool {
 // value came first, [ErrEnded] if the job cannot run again, [ErrNotFound] if no job has this ID, and
 // [cluster.ErrTooLarge] if the name or the value does not fit.
 func Signal(ctx context.Context, n *cluster.Node, id, name string, value any) error {
-	if err := (store{n}).sendSignal(ctx, id, name, value); err != nil {
+	s := store{n}
+	if err := s.applyToActiveRun(ctx, id, func(id string) error { return s.sendSignal(ctx, id, name, value) }); err != nil {
 		return describeWait(typeSignal, name, err)
 	}
 	return nil
@@ -106,7 +107,7 @@ func (s store) sendSignal(ctx context.Context, id, name string, value any) error
 			timer = j.notes.Wait.Timer
 		}
 		switch first, exists := j.notes.Signals[key]; {
-		case j.State == "":
+		case j.State == "", j.isPointer():
 			return ErrNotFound
 		case first.TimedOut:
 			return ErrTimeout

@@ -2,17 +2,20 @@ package jobs
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/testhook"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -20,9 +23,17 @@ import (
 // maxIDBytes is the size limit of a message's headers, in which the ID and the key of a job travel.
 const maxIDBytes = 64 << 10
 
+// reusedDelay delays the message of a job that has the ID of a deleted one. The server would drop the message as a
+// duplicate of the deleted job's, but does not deduplicate delayed ones.
+const reusedDelay = time.Millisecond
+
+// starterLength is the number of base32 characters in record.Starter.
+const starterLength = 10
+
 // Start enqueues m as a job with the given ID, which can be any single line of text without leading or trailing spaces.
 // It is idempotent: if a job with this ID exists, Start returns nil without creating a second one, so it is safe to
-// call again after an error. To rerun a failed job, use a new ID or call [Retry].
+// call again after an error. To rerun a failed job, use a new ID or call [Retry]. For an ID that can be started
+// again, pass [Coalesce] or [Reusable].
 //
 // Different work needs a different ID. If the existing job has another message or key, Start logs a warning to
 // [cluster.Config.Log]. If it has another kind, Start returns an error.
@@ -33,79 +44,156 @@ const maxIDBytes = 64 << 10
 // If ctx belongs to a job handler, the new job is a child of that job: see [AwaitJobs] and [CancelWithChildren].
 //
 // The error wraps [cluster.ErrNotDelivered] or [cluster.ErrUnknown], along with the reason, such as [cluster.ErrFull].
+// After ErrUnknown, the node keeps trying to enqueue the job until it is closed.
 func Start(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) error {
-	refuse := func(reason error) error { return fmt.Errorf("jobs: start: %w: %w", cluster.ErrNotDelivered, reason) }
+	var err error
+	s := store{n}
+	if mode, opts := cutSeriesOption(opts); mode == "" {
+		err = s.startJob(ctx, id, to, m, opts)
+	} else {
+		var job *packedJob
+		if job, err = s.packJob(ctx, id, to, m, mode, opts); err == nil {
+			err = s.startRun(ctx, job)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("jobs: start: %w", err)
+	}
+	return nil
+}
+
+// newRecord validates the arguments of a start, and returns the job's first record and the digest of its message.
+func (s store) newRecord(
+	id string, to cluster.Target, m cluster.Message, opts []cluster.SendOption,
+) (j record, digest string, err error) {
 	if id == "" {
-		return refuse(outcome.Invalid(errors.New("the ID is empty: use a unique ID such as rand.Text()")))
+		return j, "", outcome.Invalid(errors.New("the ID is empty: use a unique ID such as rand.Text()"))
+	}
+	if v := reflect.ValueOf(m); !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() {
+		return j, "", outcome.Invalid(errors.New("the message is nil"))
 	}
 	// The record and the digest copy these, so what the send would refuse for its length is refused first.
 	if size := len(id) + len(orderingKey(to)); size > maxIDBytes {
-		return refuse(fmt.Errorf("%w: the ID and the key have %d bytes, and the limit is %d", cluster.ErrTooLarge, size, maxIDBytes))
+		return j, "", fmt.Errorf("%w: the ID and the key have %d bytes, and the limit is %d", cluster.ErrTooLarge, size, maxIDBytes)
 	}
 	if kind := m.Kind(); len(kind) > wire.MaxKind {
-		return refuse(outcome.Invalid(fmt.Errorf("%w: %w", cluster.ErrNoHandler, wire.CheckKind(kind))))
+		return j, "", outcome.Invalid(fmt.Errorf("%w: %w", cluster.ErrNoHandler, wire.CheckKind(kind)))
 	}
 	if _, many := to.(cluster.Many); many {
-		return refuse(errors.New("a job runs on one node: use the target Any, To or Key"))
+		return j, "", errors.New("a job runs on one node: use the target Any, To or Key")
 	}
-	// The record is written before the message, so that a full bucket refuses the job before anything can run.
-	s, j := store{n}, record{Job: Job{ID: id, Kind: m.Kind(), State: Waiting}, Due: dueTime(opts)}
-	digest := digestMessage(m, orderingKey(to))
+	j = record{Job: Job{ID: id, Kind: m.Kind(), State: Waiting}, Due: dueTime(opts), Starter: rand.Text()[:starterLength]}
+	digest = digestMessage(m, orderingKey(to))
 	j.addDigest(digest)
 	j.Key, j.Created = orderingKey(to), s.now().UnixMilli()
-	if err := j.addLabelOptions(opts); err != nil {
-		return refuse(err)
+	err = j.addLabelOptions(opts)
+	return j, digest, err
+}
+
+// startJob implements Start for a plain job. The record is written before the message, so that a full bucket refuses
+// the job before anything can run.
+func (s store) startJob(ctx context.Context, id string, to cluster.Target, m cluster.Message, opts []cluster.SendOption) error {
+	j, digest, err := s.newRecord(id, to, m, opts)
+	if err != nil {
+		return outcome.NotDelivered(err)
 	}
-	parent := currentRun(ctx, n)
+	parent := currentRun(ctx, s.node)
 	if _, awaited := parent.findOutcome(id); awaited {
 		return nil // The child may have expired, and must not run again whenever its parent resumes.
 	} else if parent != nil {
 		j.notes.Parent = parent.id
 	}
-	s.expireInTest(ctx, id)
-	existing, created, err := s.createRecord(ctx, &j)
-	switch {
-	case err != nil:
-		return refuse(err)
-	case existing.Deleted:
-		return refuse(outcome.Conflict(fmt.Errorf("ID %.200s is reserved by a job that was canceled and deleted: use a new ID", id)))
-	case existing.Kind != j.Kind:
-		return refuse(outcome.Conflict(fmt.Errorf("ID %.200s is already used by a job of kind %s", id, existing.Kind)))
+	delayed := !j.Due.IsZero()
+	claim, err := s.claimID(ctx, &j, digest)
+	if err != nil {
+		if claim == claimUnconfirmed {
+			s.undoStart(&j)
+		}
+		return outcome.NotDelivered(err)
 	}
-	s.warnIfReused(&existing, digest)
-	if parent != nil && existing.notes.Parent == parent.id {
+	if parent != nil && j.notes.Parent == parent.id {
 		parent.children.add(id, s.now())
 	}
-	if existing.State != Waiting || existing.Attempt > 0 {
+	if claim == claimBegun {
 		return nil
 	}
 	opts = slices.Concat(opts, []cluster.SendOption{cluster.ID(id)})
-	if existing.Reused && j.Due.IsZero() {
-		// The server would drop the message as a duplicate of the deleted job's, but does not deduplicate delayed ones.
-		opts = append(opts, cluster.After(time.Millisecond))
+	if j.Reused && !delayed {
+		opts = append(opts, cluster.After(reusedDelay))
 	}
-	if !created {
-		// The creator of the record may have crashed before it stored the message, so the message is sent again. The
-		// write advances the revision, which stops the creator from removing the record if its own send is refused.
-		if j.Due.After(existing.Due) {
-			existing.Due = j.Due // Sending a delayed message again postpones it.
-		}
-		err := s.writeRecord(ctx, &existing)
-		if err != nil && !errors.Is(err, errConflict) && time.Until(j.Due) > retentionDefault {
-			return fmt.Errorf("jobs: start: %w: extend the retention of the job: %w", cluster.ErrUnknown, err)
-		}
-		opts = append(opts, cluster.Header(wire.HeaderJobAgain, "1"))
+	again := append(slices.Clip(opts), cluster.Header(wire.HeaderJobAgain, "1"))
+	if claim == claimRepeated {
+		opts = again
 	}
-	err = n.Send(ctx, to, m, opts...)
-	switch {
+	switch err = s.node.Send(ctx, to, m, opts...); {
 	case err == nil, errors.Is(err, cluster.ErrDuplicate):
 		return nil
-	case created && errors.Is(err, cluster.ErrNotDelivered):
-		s.removeRecord(ctx, &j)
+	case !errors.Is(err, cluster.ErrNotDelivered):
+		s.completeStart(ctx, &j, to, m, again)
+	case claim == claimFirst && s.removeRecord(ctx, &j) != nil:
+		s.undoStart(&j)
 	}
-	return fmt.Errorf("jobs: start: %w", err)
+	return err
+}
+
+var (
+	errIDInUse    = errors.New("is already used")
+	errIDReserved = errors.New("reserved by a job that was canceled and deleted")
+)
+
+// idClaim says what a start has found under its ID.
+type idClaim int
+
+const (
+	claimRefused     idClaim = iota // The start has failed and written no record.
+	claimUnconfirmed                // The start has failed, but may have written its record.
+	claimFirst                      // The record belongs to this start.
+	claimRepeated                   // An earlier start has written the record, but perhaps not the message.
+	claimBegun                      // The job has run or was canceled, so it needs no message.
+)
+
+// claimID stores j, the first record of a job. If the job exists, it replaces j with the stored record.
+func (s store) claimID(ctx context.Context, j *record, digest string) (idClaim, error) {
+	s.expireInTest(ctx, j.ID)
+	for conflicted := false; ; conflicted = true {
+		existing, _, err := s.createRecord(ctx, j)
+		switch {
+		case streams.IsPermanent(err), errors.Is(err, cluster.ErrTooLarge):
+			return claimRefused, err
+		case err != nil:
+			return claimUnconfirmed, err
+		case existing.Deleted:
+			return claimRefused, outcome.Conflict(fmt.Errorf("ID %.200s is %w: use a new ID", j.ID, errIDReserved))
+		case existing.Kind != j.Kind:
+			return claimRefused, outcome.Conflict(fmt.Errorf("ID %.200s %w by a job of kind %s", j.ID, errIDInUse, existing.Kind))
+		}
+		claim := claimRepeated
+		if existing.State != Waiting || existing.Attempt > 0 {
+			claim = claimBegun
+		} else if existing.Starter == j.Starter {
+			claim = claimFirst
+		}
+		if claim == claimRepeated && existing.Starter == "" && conflicted {
+			*j = existing // A concurrent start has taken the record over.
+			return claim, nil
+		}
+		if claim == claimRepeated {
+			// Clearing Starter stops the first start from removing the record if its own send is refused.
+			existing.Starter = ""
+			existing.postponeExpiry(j.Due) // Sending a delayed message again postpones it.
+			err := s.writeRecord(ctx, &existing)
+			if errors.Is(err, errConflict) {
+				continue // The record may have been removed.
+			} else if err != nil && time.Until(j.Due) > retentionDefault {
+				return claimRefused, fmt.Errorf("%w: extend the retention of the job: %w", cluster.ErrUnknown, err)
+			}
+		}
+		s.warnIfReused(&existing, digest)
+		*j = existing
+		return claim, nil
+	}
 }
 
 // dueTime returns when a message with these options is due, or the zero time if it is not delayed.

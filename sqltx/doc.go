@@ -28,5 +28,6 @@
 // outbox.go writes messages to the table catga_outbox (Send), relay.go moves them from there to NATS, and monitor.go
 // reports an outbox that nobody drains. inbox.go records handled messages in catga_inbox (Once, OnceAs). db.go creates
 // the tables, dialect.go contains the SQL that differs between databases, and session.go runs the relay's statements.
-// transaction.go adapts the transactions of database/sql, pgx and GORM.
+// transaction.go adapts the transactions of database/sql, pgx and GORM. jobs.go starts jobs and finds them in the
+// outbox (StartJob, EnableJobs).
 package sqltx

@@ -1,6 +1,7 @@
 package sqltx_test
 
 import (
+	"bytes"
 	"context"
 	"database/sql/driver"
 	"io"
@@ -74,19 +75,33 @@ func (s *statement) Exec(args []driver.Value) (driver.Result, error) {
 	return driver.RowsAffected(1), nil
 }
 
-func (s *statement) Query([]driver.Value) (driver.Rows, error) {
+func (s *statement) Query(args []driver.Value) (driver.Rows, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !strings.HasPrefix(s.text, "SELECT id, subject, message FROM catga_outbox") {
-		return &rows{}, nil
+	result := &rows{}
+	for _, row := range s.memory.outbox {
+		switch {
+		case strings.HasPrefix(s.text, "SELECT id, subject, message FROM catga_outbox"):
+			result.left = append(result.left, row)
+		case strings.HasPrefix(s.text, "SELECT substr(message") && bytes.HasPrefix(row[2].([]byte), args[0].([]byte)):
+			result.left = append(result.left, []driver.Value{args[0], row[0], row[0]})
+		case strings.HasPrefix(s.text, "SELECT message FROM catga_outbox") && row[0] == args[0]:
+			result.left = append(result.left, row[2:])
+		}
 	}
-	return &rows{slices.Clone(s.memory.outbox)}, nil
+	return result, nil
 }
 
 type rows struct{ left [][]driver.Value }
 
-func (r *rows) Columns() []string { return []string{"id", "subject", "message"} }
-func (r *rows) Close() error      { return nil }
+func (r *rows) Columns() []string {
+	if len(r.left) == 0 {
+		return nil
+	}
+	return make([]string, len(r.left[0]))
+}
+
+func (r *rows) Close() error { return nil }
 
 func (r *rows) Next(to []driver.Value) error {
 	if len(r.left) == 0 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/jobs"
 )
 
 const (
@@ -194,7 +195,7 @@ func (p *page) sendSubject(ctx context.Context, indexes []int, errs []error) {
 	for n, i := range indexes {
 		messages[n] = p.messages[i]
 	}
-	err := p.db.node.SendPacked(ctx, messages)
+	err := jobs.SendPacked(ctx, p.db.node, messages)
 	batch, _ := errors.AsType[*cluster.BatchError](err)
 	for n, i := range indexes {
 		if errs[i] = err; batch != nil {
