@@ -11,7 +11,7 @@ import (
 
 // pageSize and pageBytes are the limits of one read. Once a key has been overwritten, the server visits every key of the
 // bucket for each page, to count the messages that remain. Pages are therefore large.
-const pageSize, pageBytes = 4096, 1 << 20
+const pageSize, pageBytes = 16384, 4 << 20
 
 // readAfter returns the next messages after a revision, in order. It returns none if the leader has no more. If atEnd
 // is set, the page ends with the last message of the replica that has served it.
@@ -19,7 +19,11 @@ const pageSize, pageBytes = 4096, 1 << 20
 // With single, it asks the leader for one message instead of a page. That cost does not depend on the number of keys.
 func (b *bucket) readAfter(ctx context.Context, revision uint64, single bool) ([]streams.Message, bool, error) {
 	p, err := pageReads.Do(ctx, pageKey{b.key(), revision, single}, func() (p scanPage, err error) {
-		release, err := pagePermits.Acquire(ctx, b.key())
+		permits := &pagePermits
+		if single {
+			permits = &keyPermits
+		}
+		release, err := permits.Acquire(ctx, b.key())
 		if err != nil {
 			return p, err
 		}

@@ -37,7 +37,7 @@ var (
 
 	keyPermits = flight.Limiter[bucketKey]{Max: 128}
 	// The pages in flight must fit into the 64 MiB that a server buffers for a connection.
-	pagePermits = flight.Limiter[bucketKey]{Max: 16}
+	pagePermits = flight.Limiter[bucketKey]{Max: 4}
 )
 
 // requestWithRetry retries a request for a single key while NATS is unavailable. The timeout of an attempt starts only

@@ -94,6 +94,45 @@ func TestDecisionNeedsAQuorum(t *testing.T) {
 	}
 }
 
+func TestFullBucketStillConfirmsADecision(t *testing.T) {
+	t.Parallel()
+	c := natstest.StartCluster(t, 3)
+	errNoMoney := errors.New("no money")
+	refuse := func(*account) error { return errNoMoney }
+	nc := natstest.Dial(t, c.URL())
+	s := accounts(t, nc)
+	js, err := jetstream.New(nc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream, err := js.Stream(t.Context(), "KV_"+bucket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := stream.CachedInfo().Config
+	config.MaxBytes = 1
+	if _, err := js.UpdateStream(t.Context(), config); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Update(t.Context(), "ann", pay(1)); !errors.Is(err, cluster.ErrFull) {
+		t.Fatalf("a change: %v", err)
+	}
+	if _, err := s.Update(t.Context(), "ann", refuse); !errors.Is(err, errNoMoney) {
+		t.Errorf("a refusal: %v", err)
+	}
+
+	isolateLeader(t, c, config.Name, func(n *cluster.Node) {
+		if s, err = state.Open[account](t.Context(), n, "accounts"); err != nil {
+			t.Fatal(err)
+		}
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
+	defer cancel()
+	if _, err := s.Update(ctx, "ann", refuse); err == nil || errors.Is(err, errNoMoney) {
+		t.Errorf("a refusal without a quorum: %v", err)
+	}
+}
+
 func TestCancelOfAnUnknownJobNeedsAQuorum(t *testing.T) {
 	t.Parallel()
 	c := natstest.StartCluster(t, 3)

@@ -104,7 +104,7 @@ func Get(ctx context.Context, nc *nats.Conn, cluster, store, key string) (Entry,
 	return newEntry(bucket, m), nil
 }
 
-const pageSize, pageBytes = 4096, 1 << 20 // The limits of one read.
+const pageSize, pageBytes = 16384, 4 << 20 // The limits of one read, for which the server may visit every key.
 
 // Scan yields the values whose revision is greater than after, least recently changed first. A key that changes during
 // the scan can be yielded again. An error, which may wrap ErrNoStore, ends the sequence.

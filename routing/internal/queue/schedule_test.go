@@ -341,7 +341,7 @@ func TestScheduleWarnsIfTicksCannotExpire(t *testing.T) {
 		l.startNode()
 		time.Sleep(3500 * time.Millisecond) // Three ticks are due.
 		l.wantRuns("tick", 3)
-		if !l.logged("--allow-msg-ttl") {
+		if !l.logged("catga streams upgrade") {
 			t.Error("the log does not name the fix")
 		}
 	})

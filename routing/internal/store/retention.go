@@ -31,6 +31,8 @@ const (
 	maxIntervalShift = time.Minute
 	// minRetainedTicks is how many ticks a share must hold for reportExpiredTicks to notice every expiry.
 	minRetainedTicks = 3
+	// maxCountAge is how long removed schedules may still count, which keeps the share of the others smaller.
+	maxCountAge = time.Second
 	// expiryLogInterval limits the rate of the warnings about retention.
 	expiryLogInterval = time.Minute
 )
@@ -46,6 +48,36 @@ type laterInfo struct {
 	jetstream.StreamInfo
 	Schedules int                 `json:"total"`
 	Error     *jetstream.APIError `json:"error"`
+}
+
+// scheduleCount is the number of schedules that LATER held when its last sequence was lastSeq.
+type scheduleCount struct {
+	schedules int
+	lastSeq   uint64
+	at        time.Time // by the server's clock
+}
+
+// estimateLater is like inspectLater, but Schedules is only an upper bound that results in the same tickShare, even with
+// one more schedule. The server visits every schedule to count them, so counting for each new one would be quadratic.
+// The last count remains usable as long as the messages stored since are too few to change the share.
+func (s *Store) estimateLater(ctx context.Context) (*laterInfo, error) {
+	count := s.laterUsage.schedules.Load()
+	if count == nil {
+		return s.inspectLater(ctx)
+	}
+	limited, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	defer cancel()
+	info, err := streams.CurrentInfo(limited, s.JS, s.Stream(Later))
+	if err != nil {
+		return nil, err
+	}
+	if info.TimeStamp.Sub(count.at).Abs() < maxCountAge && info.State.LastSeq >= count.lastSeq {
+		atMost := count.schedules + int(min(info.State.LastSeq-count.lastSeq, math.MaxInt32/2))
+		if shareShift(atMost+1) == shareShift(count.schedules) {
+			return &laterInfo{StreamInfo: *info, Schedules: atMost}, nil
+		}
+	}
+	return s.inspectLater(ctx)
 }
 
 // inspectLater returns the state of LATER. nats.go would download the name of every schedule to count them, so this
@@ -66,14 +98,18 @@ func (s *Store) inspectLater(ctx context.Context) (*laterInfo, error) {
 	if info.Error != nil {
 		return nil, info.Error
 	}
+	s.laterUsage.schedules.Store(&scheduleCount{schedules: info.Schedules, lastSeq: info.State.LastSeq, at: info.TimeStamp})
 	return &info, nil
 }
 
 // tickShare returns how many bytes the ticks of one schedule may occupy. It rounds the number of schedules up to a
 // power of two, so that adding a schedule rarely changes the share of the others.
 func (i *laterInfo) tickShare() int64 {
-	return i.Config.MaxBytes / 3 >> bits.Len(uint(max(i.Schedules, 1)-1))
+	return i.Config.MaxBytes / 3 >> shareShift(i.Schedules)
 }
+
+// shareShift returns the binary logarithm of a number of schedules, rounded up.
+func shareShift(schedules int) int { return bits.Len(uint(max(schedules, 1) - 1)) }
 
 // tickSize returns an upper bound of the space that one tick of a schedule occupies.
 func tickSize(h nats.Header, data []byte) int64 {
@@ -152,25 +188,59 @@ func (s *Store) allowExpiry(ctx context.Context, info *laterInfo) error {
 	return nil
 }
 
-// balanceRetention adjusts the retention of all schedules, unless this Store has already done so for the current share.
-// If it is interrupted, the [Watchdog] completes the work.
-func (s *Store) balanceRetention(ctx context.Context, info *laterInfo) error {
-	if s.balancedShare.Swap(info.tickShare()) == info.tickShare() {
-		return nil
+// settleRetention adjusts retentions after the schedule on subject has been stored for the share assumed. Concurrent
+// declarations cannot count each other beforehand, so it reads the share again.
+func (s *Store) settleRetention(ctx context.Context, subject string, assumed int64) error {
+	info, err := s.estimateLater(ctx)
+	if err != nil {
+		return err
 	}
-	all := streams.Query{Seq: 1, NextBySubj: s.names.ScheduleSubject("*")}
-	for m, err := range streams.All(ctx, s.NC, s.Stream(Later), all) {
-		if m.Seq > info.State.LastSeq {
-			break // It was stored after info was read, perhaps by this loop.
-		}
-		if err == nil && info.needsNewRetention(m.Header, tickSize(m.Header, m.Data), m.Time) {
-			err = s.changeRetention(ctx, info, m)
+	if info.tickShare() < assumed {
+		m, _, err := s.readLater(ctx, subject)
+		if err == nil {
+			err = s.updateRetention(ctx, info, m)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
+	return s.balanceRetention(ctx, info)
+}
+
+// balanceRetention adjusts the retention of all schedules, unless this Store has already done so for the current share.
+// If it is interrupted, the [Watchdog] completes the work.
+func (s *Store) balanceRetention(ctx context.Context, info *laterInfo) error {
+	// A caller that was overtaken by a change of the share would make the next one repeat all the work.
+	count := s.laterUsage.schedules.Load()
+	isOutdated := count.lastSeq > info.State.LastSeq && shareShift(count.schedules) != shareShift(info.Schedules)
+	if isOutdated || s.balancedShare.Swap(info.tickShare()) == info.tickShare() {
+		return nil
+	}
+	// Each schedule is adjusted only after the next one has been read. Storing it again removes the oldest message of
+	// LATER, and the server visits every schedule for a read that starts at the beginning of the stream.
+	var previous streams.Message
+	all := streams.Query{Seq: 1, NextBySubj: s.names.ScheduleSubject("*")}
+	for m, err := range streams.All(ctx, s.NC, s.Stream(Later), all) {
+		if m.Seq > info.State.LastSeq {
+			break // It was stored after info was read, perhaps by this loop.
+		}
+		if err == nil {
+			err = s.updateRetention(ctx, info, previous)
+		}
+		if err != nil {
+			return err
+		}
+		previous = m
+	}
+	return s.updateRetention(ctx, info, previous)
+}
+
+// updateRetention calls changeRetention if a schedule needs it. The zero message stands for no schedule.
+func (s *Store) updateRetention(ctx context.Context, info *laterInfo, schedule streams.Message) error {
+	if schedule.Seq == 0 || !info.needsNewRetention(schedule.Header, tickSize(schedule.Header, schedule.Data), schedule.Time) {
+		return nil
+	}
+	return s.changeRetention(ctx, info, schedule)
 }
 
 // changeRetention stores a schedule again with the retention that its share allows.
@@ -190,6 +260,23 @@ func (s *Store) reportExpiredTicks(tick *Entry) {
 		s.warnAboutRetention("ticks piled up while no node forwarded them; those older than the retention were dropped",
 			"schedule", s.scheduleName(tick.Header.Get(wire.HeaderScheduler)), "retention", retention, risk.Attr())
 	}
+}
+
+// inheritExpiry makes m, a delayed copy of e, expire when e would have. Otherwise the ticks for a full
+// destination would fill LATER. It returns false, after a warning, if e expires before the copy is due.
+func (s *Store) inheritExpiry(e *Entry, m *nats.Msg) bool {
+	ttl, err := time.ParseDuration(e.Header.Get(wire.HeaderTTL))
+	if err != nil {
+		return true
+	}
+	due, _ := cron.At(m.Header.Get(wire.HeaderSchedule))
+	if ttl -= max(due.Sub(e.Time), 0); ttl < time.Second { // The server accepts no shorter TTL.
+		s.warnAboutRetention("ticks piled up while their destination was full; those older than the retention were dropped",
+			"kind", e.Kind, "id", e.ID, risk.Attr())
+		return false
+	}
+	m.Header[wire.HeaderScheduleTTL] = []string{ttl.String()}
+	return true
 }
 
 // warnAboutRetention logs each message at most once per expiryLogInterval.

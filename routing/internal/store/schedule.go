@@ -64,7 +64,8 @@ func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 	if err != nil || info == nil {
 		return err
 	}
-	if err := s.balanceRetention(ctx, info); err != nil && !errors.Is(err, errCannotExpire) {
+	err = s.settleRetention(ctx, m.Subject, info.tickShare())
+	if err != nil && !errors.Is(err, errCannotExpire) {
 		s.Log.Warn("cannot adjust the retention of scheduled ticks; retrying in the background", "err", err)
 	}
 	return nil
@@ -82,7 +83,7 @@ func (s *Store) putSchedule(ctx context.Context, c Schedule, m *nats.Msg) (*late
 	if unchanged && !oneShot && s.balancedShare.Load() != 0 {
 		return nil, nil
 	}
-	info, err := s.inspectLater(ctx)
+	info, err := s.estimateLater(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -103,7 +103,7 @@ func (w *Watchdog) restartSchedules(ctx context.Context, info *laterInfo, horizo
 	if len(overdue) == 0 {
 		return nil
 	}
-	if forwarded, err := w.s.allForwarded(ctx, info.State.LastSeq); !forwarded {
+	if forwarded, err := w.s.allForwarded(ctx, &w.s.laterUsage, info.State.LastSeq); !forwarded {
 		return err // The missing ticks may be among the waiting messages.
 	}
 	var errs error
@@ -117,16 +117,16 @@ func (w *Watchdog) restartSchedules(ctx context.Context, info *laterInfo, horizo
 	return errs
 }
 
-// allForwarded reports whether all due messages up to a sequence have been acknowledged.
-func (s *Store) allForwarded(ctx context.Context, seq uint64) (bool, error) {
+// allForwarded reports whether all due messages of the stream l up to a sequence have been acknowledged.
+func (s *Store) allForwarded(ctx context.Context, l *laterUsage, seq uint64) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
-	consumer, err := streams.Consumer(ctx, s.JS, s.Stream(Later), wire.DueConsumer)
+	consumer, err := streams.Consumer(ctx, s.JS, s.Stream(l.stream), wire.DueConsumer)
 	if err != nil {
 		return false, err
 	}
-	waiting := streams.Query{Seq: consumer.AckFloor.Stream + 1, NextBySubj: s.names.Subject(wire.Due, ">")}
-	first, ok, err := streams.Get(ctx, s.NC, s.Stream(Later), waiting)
+	waiting := streams.Query{Seq: consumer.AckFloor.Stream + 1, NextBySubj: s.names.Subject(l.due, ">")}
+	first, ok, err := streams.Get(ctx, s.NC, s.Stream(l.stream), waiting)
 	return err == nil && (!ok || first.Seq > seq), err
 }
 
