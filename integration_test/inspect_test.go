@@ -71,6 +71,32 @@ func TestSearchDeadLetters(t *testing.T) {
 	}
 }
 
+func TestTriggeredRunIsFoundByItsLane(t *testing.T) {
+	w := newWorld(t)
+	n := w.join(t, "n", func(n *cluster.Node) {
+		cluster.Handle(n, func(context.Context, *cluster.Msg[note]) error { return cluster.Permanent(errors.New("no")) })
+	})
+	observer := w.observe(t)
+	err := errors.Join(
+		n.Send(bounded(t), cluster.Lane("other"), note{"sent"}),
+		n.Schedule(bounded(t), "report", "@yearly", note{"triggered"}, cluster.SendTo(cluster.Lane("tenant 17"))),
+		observer.TriggerSchedule(bounded(t), "report"),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	count := func(lane string) int {
+		groups, _ := observer.DeadLetters().Groups(bounded(t), cluster.DeadFilter{Lane: lane})
+		if len(groups) != 1 {
+			return 0
+		}
+		return groups[0].Count
+	}
+	natstest.Eventually(t, "one of two dead letters is in the lane", func() bool {
+		return count("") == 2 && count("tenant 17") == 1
+	})
+}
+
 func TestObserverReadsTopicsAndStores(t *testing.T) {
 	w := newWorld(t)
 	n, observer, ctx := w.join(t, "n", nil), w.observe(t), bounded(t)

@@ -175,7 +175,14 @@ func (w *Watchdog) loadSchedule(ctx context.Context, name string) (streams.Messa
 
 // nextDelayed returns the first delayed message, schedule or schedule record with a sequence of at least seq.
 func (s *Store) nextDelayed(ctx context.Context, seq uint64) (streams.Message, bool, error) {
-	return streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{Seq: seq, NextBySubj: s.names.Subject(wire.Delayed, ">")})
+	// The server visits every subject for a filtered read at the start of the stream, which is where a reader stays
+	// while messages are removed in order. So the filter is used only to skip due messages.
+	m, ok, err := streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{Seq: seq, NextBySubj: ">"})
+	if !ok || strings.HasPrefix(m.Subject, s.names.Subject(wire.Delayed, "")) {
+		return m, ok, err
+	}
+	behind := streams.Query{Seq: m.Seq + 1, NextBySubj: s.names.Subject(wire.Delayed, ">")}
+	return streams.Get(ctx, s.NC, s.Stream(Later), behind)
 }
 
 // replacementFor returns a copy of a delayed message or schedule that the server accepts only while the original is
