@@ -76,12 +76,12 @@ func TestAPausedSubscriptionDoesNotStallItsGroup(t *testing.T) {
 	t.Parallel()
 	c := clustertest.New(t)
 	n := c.Node("billing-1", func(n *cluster.Node) { on[placed]("billing")(n); on[paid]("billing")(n) })
-	check(t, n.Pause("billing.on.order.placed"))
+	check(t, n.PauseKind(t.Context(), "billing.on.order.placed"))
 	check(t, n.SendBatch(t.Context(), cluster.Subscribers(), slices.Repeat([]cluster.Message{placed{}}, 2500)))
 	check(t, n.Publish(t.Context(), paid{N: 1}))
 	expect[paid](t, c, "billing 1")
 	expect[placed](t, c)
-	check(t, n.Resume("billing.on.order.placed"))
+	check(t, n.ResumeKind(t.Context(), "billing.on.order.placed"))
 	if c.Settle(); len(clustertest.Handled[placed](c)) != 2500 {
 		natstest.Violationf(t, "%d of 2500 events were handled", len(clustertest.Handled[placed](c)))
 	}
