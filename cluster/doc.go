@@ -36,11 +36,18 @@
 //	To(id)       one node, through its durable mailbox
 //	Nodes(ids)   each of the listed nodes
 //	All()        broadcast to every node that handles the kind; Others() excludes the sender
+//	Subscribers()  one node of each consumer group
 //	Topic(name)  pub/sub with history, read with Follow or Read
 //
 // [Where] restricts a target by node metadata. [Node.SendBatch] enqueues many messages at once, and [AtMostOnce] skips
 // storage. A kind has one work queue per cluster: if two different services handle the same kind, they split its
-// messages. Use [All] or one kind per service when each service needs its own copy.
+// messages. When each service needs every message, use events.
+//
+// # Events and consumer groups
+//
+// [Node.Publish] stores an event for every consumer group that has called [Subscribe]. Each group has its own position,
+// retries and dead letters, and catches up after an outage. [OrderingKey] orders events per key, [SubscribeStream] reads
+// a JetStream stream of another project, and [Node.RewindGroup] replays retained events.
 //
 // # Retries and dead letters
 //
@@ -121,6 +128,7 @@
 // (message delivery). Their package docs map their own files.
 //
 //   - node.go, run.go, leave.go: the lifecycle of a node, from New to graceful shutdown.
+//   - event.go: Publish and Subscribe. groups.go: the lag of consumer groups, and rewinding them.
 //   - send.go, call.go, gather.go, topic.go, schedule.go, pack.go: one file per way of sending.
 //   - handle.go, register.go, option.go: handler registration and options.
 //   - lead.go: leader election and locks. skip.go builds SkipIfBusy on them.

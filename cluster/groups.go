@@ -41,7 +41,8 @@ type SubscriptionOverview struct {
 	Lost int
 	// LostAt is the time of the latest loss, or zero.
 	LostAt time.Time
-	// Err says why the stream could not be read. The lag is then unknown.
+	// Err says why the lag is unknown, usually for lack of a permission. If not even the group's subscriptions could be
+	// read, one entry stands for all of them, and its Kind is the name of the group.
 	Err error `json:"-"`
 }
 

@@ -3,7 +3,6 @@ package events
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -33,27 +32,27 @@ type Lag struct {
 func (s Store) Lags(ctx context.Context) (all []Lag, err error) {
 	readers, err := s.Readers(ctx)
 	for some := range slices.Chunk(readers, maxConcurrentReaders) {
-		lags, errs := make([][]Lag, len(some)), make([]error, len(some))
+		lags := make([][]Lag, len(some))
 		var wg sync.WaitGroup
 		for i, r := range some {
-			wg.Go(func() { lags[i], errs[i] = s.lagsOf(ctx, r) })
+			wg.Go(func() { lags[i] = s.lagsOf(ctx, r) })
 		}
 		wg.Wait()
-		if err := errors.Join(errs...); err != nil {
-			return nil, err
-		}
 		all = append(all, slices.Concat(lags...)...)
 	}
 	slices.SortFunc(all, func(a, b Lag) int { return cmp.Compare(a.Kind, b.Kind) })
 	return all, err
 }
 
-func (s Store) lagsOf(ctx context.Context, r wire.Reader) (all []Lag, err error) {
-	c, err := s.Load(ctx, r)
-	if err != nil || len(c.Positions) == 0 {
-		return nil, err
-	}
+func (s Store) lagsOf(ctx context.Context, r wire.Reader) (all []Lag) {
 	group, stream := r.Split()
+	c, err := s.Load(ctx, r)
+	if err != nil { // A monitoring user may predate the groups, and must still see the rest of the cluster.
+		return []Lag{{Group: group, Stream: stream, Kind: string(r), Retention: Retention{Headroom: -1}, Err: err}}
+	}
+	if len(c.Positions) == 0 {
+		return nil
+	}
 	b, boundsErr := s.Bounds(ctx, r)
 	for kind, p := range c.Positions {
 		l := Lag{Group: group, Pattern: p.Pattern, Stream: stream, Kind: kind, Lost: p.Lost, Err: boundsErr}
@@ -65,7 +64,7 @@ func (s Store) lagsOf(ctx context.Context, r wire.Reader) (all []Lag, err error)
 		}
 		all = append(all, l)
 	}
-	return all, nil
+	return all
 }
 
 // measureLag completes l. It adds the losses that no dispatcher has recorded yet.

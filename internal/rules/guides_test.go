@@ -13,7 +13,7 @@ import (
 
 // guides are the pages whose Go blocks are type-checked together, as one package with testdata/guides.
 var guides = []string{
-	"README.md", "docs/concepts.md", "docs/leader-election.md", "docs/messaging.md", "docs/ordering.md",
+	"README.md", "docs/concepts.md", "docs/events.md", "docs/leader-election.md", "docs/messaging.md", "docs/ordering.md",
 	"docs/retries.md", "docs/rpc.md",
 }
 

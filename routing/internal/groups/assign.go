@@ -13,7 +13,9 @@ import (
 )
 
 const (
-	refusedDelay = 100 * time.Millisecond // before a worker that refused an event gets another one
+	// A worker that refuses an event gets no other for a while. The delay doubles for as long as it keeps refusing, as a
+	// paused one does.
+	minRefusedDelay, maxRefusedDelay = 50 * time.Millisecond, 800 * time.Millisecond
 	// suspectCrashes is the crash count from which on an event may be poison. Such events run one at a time, so that
 	// those that merely ran beside the culprit are not dead-lettered with it.
 	suspectCrashes = 3
@@ -34,6 +36,7 @@ type workerState struct {
 	request.Node
 	slots, running int
 	pausedUntil    time.Time
+	refusedDelay   time.Duration
 }
 
 // setWorkers makes the live nodes among handlers the workers.
@@ -169,6 +172,9 @@ func (d *dispatcher) recordResult(k *key, l *line, w *workerState, r result, err
 	s.running, w.running, d.dirty = s.running-1, w.running-1, true
 	s.recordOffer(w, r.offer)
 	defer d.schedule(k)
+	if r.Is == statusDone || r.Is == statusFailed {
+		w.refusedDelay = 0
+	}
 	switch {
 	case r.Is == statusMissing:
 		d.recordLoss(s, 1)
@@ -187,6 +193,9 @@ func (d *dispatcher) recordResult(k *key, l *line, w *workerState, r result, err
 	default:
 		s.bucket.Refund(s.rate)
 	}
-	w.pausedUntil = now.Add(refusedDelay)
+	if !now.Before(w.pausedUntil) {
+		w.refusedDelay = min(max(2*w.refusedDelay, minRefusedDelay), maxRefusedDelay)
+		w.pausedUntil = now.Add(w.refusedDelay)
+	}
 	return nil
 }

@@ -86,8 +86,9 @@ func (a assignment) encode() []byte {
 		return out
 	}
 	out = appendField(appendField(out, a.event.Subject), a.event.Data)
+	_, foreign := a.Reader.Split() // Its key function may read any header.
 	for name, values := range a.event.Header {
-		if wire.IsNATSHeader(name) && name != wire.HeaderMsgID {
+		if foreign == "" && wire.IsNATSHeader(name) && name != wire.HeaderMsgID {
 			continue
 		}
 		for _, value := range values {
