@@ -215,8 +215,7 @@ func (r *run) spillChildren(ctx context.Context) ([]checkpoint, error) {
 
 // appendCheckpoints adds c to the record or to the last page. The caller must hold the record's lock.
 func (r *run) appendCheckpoints(ctx context.Context, c checkpoints) (err error) {
-	inline := r.pages == nil &&
-		(len(r.job.Steps)+len(r.job.Children) < inlineCheckpoints || r.job.estimateSize() < pageBytes)
+	inline := r.staysInRecord(c)
 	if inline {
 		err = r.writeChange(ctx, func(j *record) { j.checkpoints = mergeCheckpoints(j.checkpoints, c) })
 	}
@@ -228,6 +227,17 @@ func (r *run) appendCheckpoints(ctx context.Context, c checkpoints) (err error) 
 		r.children.markStored(len(c.Children))
 	}
 	return err
+}
+
+// staysInRecord reports whether c belongs in the record and not in a page.
+func (r *run) staysInRecord(c checkpoints) bool {
+	switch {
+	case r.pages != nil:
+		return false
+	case r.steps.reachedWait.Load(): // No earlier release runs this handler, and signals need the space.
+		return r.job.estimateSize()+c.estimateSize() < pageBytes
+	}
+	return len(r.job.Steps)+len(r.job.Children) < inlineCheckpoints || r.job.estimateSize() < pageBytes
 }
 
 func (r *run) appendToPage(ctx context.Context, c checkpoints) error {

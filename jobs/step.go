@@ -109,7 +109,8 @@ func (r *run) saveStep(ctx context.Context, key string, data json.RawMessage) er
 
 // stepTracker tracks the steps of one attempt.
 type stepTracker struct {
-	running atomic.Int32 // the number of step functions that are executing
+	running     atomic.Int32 // the number of step functions that are executing
+	reachedWait atomic.Bool  // whether the handler has called a function that can suspend the job
 
 	mu      sync.Mutex
 	results map[string]json.RawMessage // the stored results of this and earlier runs

@@ -78,6 +78,7 @@ func runWait(ctx context.Context, t checkpointType, name string, wait func(r *ru
 	case t != typeJob && !r.steps.claim(reservedPrefix+string(t)+" "+stepKey(name)):
 		err = r.stop(cluster.Permanent(describeWait(t, name, errWaitReused)))
 	default:
+		r.steps.reachedWait.Store(true)
 		if err = wait(r, stepKey(name)); err != nil {
 			err = describeWait(t, name, err)
 		}
