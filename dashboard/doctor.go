@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -165,11 +166,13 @@ type streamInfo struct {
 
 func (i *Inspector) readStreams(ctx context.Context) (all []streamInfo, err error) {
 	for l := range wire.Layout() {
-		if l.OnDemand {
+		if l.OnDemand && l.Stream != wire.Waits {
 			continue
 		}
 		s, failed := i.readStream(ctx, l.Stream)
-		if failed != nil {
+		if failed != nil && l.OnDemand {
+			continue
+		} else if failed != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", s.name, failed))
 			continue
 		}
@@ -183,6 +186,9 @@ func (i *Inspector) readStream(ctx context.Context, stream wire.Stream) (streamI
 	ctx, cancel := context.WithTimeout(ctx, stateTimeout)
 	defer cancel()
 	s := streamInfo{name: wire.Cluster(i.node.Cluster()).Stream(stream)}
+	if !i.mayReadStream(ctx, stream) {
+		return s, streams.ErrDenied
+	}
 	reply, err := i.node.Conn().RequestWithContext(ctx, "$JS.API.STREAM.INFO."+s.name, nil)
 	if err == nil {
 		err = json.Unmarshal(reply.Data, &s)
@@ -191,6 +197,21 @@ func (i *Inspector) readStream(ctx context.Context, stream wire.Stream) (streamI
 		err = errors.New(s.Error.Description)
 	}
 	return s, err
+}
+
+// mayReadStream returns false for a stream that is created on demand and that the NATS user has no permission for.
+// Permissions can predate such a stream, and a denied request would time out and be logged as a violation.
+func (i *Inspector) mayReadStream(ctx context.Context, stream wire.Stream) bool {
+	if allowed, known := i.readable.Load(stream); known {
+		return allowed.(bool)
+	}
+	name := wire.Cluster(i.node.Cluster()).Stream(stream)
+	_, l, _ := wire.ParseStream(name)
+	allowed := !l.OnDemand || streams.CheckPermissions(ctx, i.node.Conn(), []string{"$JS.API.STREAM.INFO." + name}, nil) == nil
+	if ctx.Err() == nil {
+		i.readable.Store(stream, allowed)
+	}
+	return allowed
 }
 
 func (c *Check) checkStreams(all []streamInfo, err error) {

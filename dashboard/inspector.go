@@ -26,6 +26,8 @@ type Inspector struct {
 	node *cluster.Node
 	dead func() *deadletters.Letters // counts and indexes the dead letters
 	lock chan struct{}               // a mutex that a context can stop waiting for
+	// readable caches mayReadStream, by wire.Stream.
+	readable sync.Map
 
 	// The remaining fields are guarded by lock.
 	last               *State
