@@ -87,10 +87,10 @@ func (w worker) runStep(ctx context.Context, job, name string, f func(context.Co
 func doNothing(context.Context) error { return nil }
 
 func (w worker) awaitID(ctx context.Context, job string) (string, error) {
-	_ = w.node.Conn().Publish("running."+job, nil)
 	if err := w.runStep(ctx, job, "before", doNothing); err != nil {
 		return "", err
 	}
+	_ = w.node.Conn().Publish("running."+job, nil)
 	value, err := jobs.AwaitSignal[string](ctx, "go", 24*time.Hour) // A missed signal outlasts the test.
 	if err != nil {
 		_, _ = fmt.Fprintln(w.ledger, "waited", job, "go", "-")
