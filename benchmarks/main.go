@@ -26,6 +26,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/inspect"
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/benchmarks/jobs"
+	"github.com/catga/catga-go/benchmarks/lanes"
 	"github.com/catga/catga-go/benchmarks/membership"
 	"github.com/catga/catga-go/benchmarks/ownership"
 	"github.com/catga/catga-go/benchmarks/routing"
@@ -40,6 +41,7 @@ var suites = map[string]bench.Suite{
 	"growth":     &growth.Suite{Progress: os.Stderr},
 	"inspect":    &inspect.Suite{},
 	"jobs":       &jobs.Suite{Progress: os.Stderr},
+	"lanes":      &lanes.Suite{},
 	"membership": &membership.Suite{Progress: os.Stderr},
 	"ownership":  &ownership.Suite{},
 	"routing":    &routing.Suite{},
