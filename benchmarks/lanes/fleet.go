@@ -143,6 +143,14 @@ func (f *fleet) flow(ctx context.Context) (flow cluster.FlowOverview, err error)
 	return flow, err
 }
 
+// awaitBacklog waits until the dispatcher accounts for the n messages that were sent, except for a few running ones.
+func (f *fleet) awaitBacklog(ctx context.Context, n int) error {
+	return await(ctx, "the dispatcher knows the backlog", func() bool {
+		flow, err := f.flow(ctx)
+		return pause(ctx, time.Second) == nil && err == nil && flow.Waiting+len(f.runsSince(time.Time{}))+100 > n
+	})
+}
+
 // killDispatcher kills the worker that dispatches the lanes, and returns when it did.
 func (f *fleet) killDispatcher(ctx context.Context) (at time.Time, err error) {
 	flow, err := f.flow(ctx)

@@ -21,6 +21,9 @@ func (s *Suite) measureQuietLane(ctx context.Context, rounds int) (r bench.Resul
 		if err := f.sendTo(ctx, s.backlog/5, handlerTime, "noisy"); err != nil {
 			return err
 		}
+		if err := f.awaitBacklog(ctx, s.backlog/5); err != nil {
+			return err
+		}
 		busy, err := f.sampleWaits(ctx, 40*rounds)
 		if err != nil {
 			return err

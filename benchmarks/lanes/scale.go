@@ -23,12 +23,7 @@ func (s *Suite) measureTakeover(ctx context.Context, rounds int) (r bench.Result
 		var cpu time.Duration
 		known := s.backlog
 		for range rounds {
-			// The dispatcher has caught up once it accounts for every message. The margin covers running ones.
-			err := await(ctx, "the dispatcher knows the backlog", func() bool {
-				flow, err := f.flow(ctx)
-				return pause(ctx, time.Second) == nil && err == nil && flow.Waiting+len(f.runsSince(time.Time{}))+100 > s.backlog
-			})
-			if err != nil {
+			if err := f.awaitBacklog(ctx, s.backlog); err != nil {
 				return err
 			}
 			killed, err := f.killDispatcher(ctx)
