@@ -127,7 +127,9 @@ func (d *dispatcher) startCheckpoint(now time.Time) {
 	}
 	p, revision := d.buildCheckpoint(now), d.revision
 	cost := time.Duration(10*(len(p.Open)+len(p.Marks.Keys))+2*len(d.queues.keys)) * time.Microsecond
-	cost += time.Duration(len(p.Lanes.Heads)+len(p.Lanes.Buckets)) * time.Microsecond
+	if d.lanes != nil {
+		cost += time.Duration(len(p.Lanes.Heads)+len(p.Lanes.Buckets)+len(d.lanes.lanes)) * time.Microsecond
+	}
 	d.dirty, d.writing, d.writeStarted, d.nextCheckpoint = false, true, now, now.Add(checkpointInterval+cost)
 	d.runAsync(func() func() error {
 		revision, err := d.saveCheckpoint(d.ctx, p, revision)

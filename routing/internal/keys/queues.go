@@ -269,9 +269,15 @@ func (l *keyQueues) firstUnfinished(limit uint64) uint64 {
 // forgetRemoved drops the finished messages that have left the stream: those before a sequence, and the deleted ones.
 func (l *keyQueues) forgetRemoved(before uint64, deleted []uint64) {
 	deleted = slices.Sorted(slices.Values(deleted))
+	left := len(deleted) // They are among the first of what may be millions, so the search stops early.
 	l.finished = slices.DeleteFunc(l.finished, func(m finishedMessage) bool {
-		_, found := slices.BinarySearch(deleted, m.seq)
-		return found || m.seq < before
+		if left > 0 {
+			if _, found := slices.BinarySearch(deleted, m.seq); found {
+				left--
+				return true
+			}
+		}
+		return m.seq < before
 	})
 	if len(l.finished) == 0 {
 		l.finished = nil // release the array after a large backlog

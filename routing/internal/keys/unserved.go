@@ -37,7 +37,8 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 	stream := k.names.Stream(wire.Lanes)
 	probe := "$JS.API.DIRECT.GET." + stream
 	if !k.access.checked.Load() {
-		k.access.denied.Store(streams.CheckPermissions(ctx, k.nc, []string{probe}, nil) != nil)
+		reads := []string{probe, "$JS.API.STREAM.INFO." + stream, "$JS.API.STREAM.MSG.GET." + stream}
+		k.access.denied.Store(streams.CheckPermissions(ctx, k.nc, reads, nil) != nil)
 		k.access.checked.Store(ctx.Err() == nil)
 	}
 	if k.access.denied.Load() {
@@ -125,12 +126,14 @@ func (k *Keys) drainWhileUnserved(ctx context.Context, kind string) error {
 			}
 		}
 	})
-	return k.Lock(ctx, wire.LanesLock(kind), func(ctx context.Context, _ Term) error { return k.drainLanes(ctx, kind) })
+	return k.Lock(ctx, wire.LanesLock(kind), func(ctx context.Context, _ Term) error {
+		return k.drainLanes(ctx, kind, time.Now().Add(-unhandledMaxAge))
+	})
 }
 
-// drainLanes moves the unfinished messages of a kind to its work queue or, if no node knows the kind, dead-letters the
-// expired ones.
-func (k *Keys) drainLanes(ctx context.Context, kind string) (err error) {
+// drainLanes moves the unfinished messages of a kind to its work queue or, if no node knows the kind, dead-letters those
+// that were stored before expiry.
+func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (err error) {
 	progress, err := flow.ReadProgress(ctx, k.nc, k.names, kind)
 	if err != nil {
 		return err
@@ -171,7 +174,7 @@ func (k *Keys) drainLanes(ctx context.Context, kind string) (err error) {
 					return err
 				}
 			}
-		case time.Since(m.Time) < unhandledMaxAge:
+		case !m.Time.Before(expiry):
 			return nil
 		case !k.Queue.Keyed(m, stream).DeadLetter(0, errNoHandler):
 			return fmt.Errorf("store message %d as a dead letter", m.Seq)

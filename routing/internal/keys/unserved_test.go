@@ -1,0 +1,45 @@
+package keys
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/deadletters"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+func TestLanesOfAnUnknownKindExpire(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		l := newLab(t)
+		n := l.join(t, "a", nil)
+		sender, err := store.Open(t.Context(), n.nc, store.Config{Cluster: "test", Node: "a", Streams: l.options, Lanes: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, id := range []string{"old", "young"} {
+			time.Sleep(time.Second) // The messages differ in age.
+			m := store.Message{To: store.Lane, Kind: "gone", ID: id, Header: nats.Header{store.HeaderLane: {"x"}}}
+			if err := sender.Send(t.Context(), m); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := n.drainLanes(t.Context(), "gone", time.Now().Add(-time.Second/2)); err != nil {
+			t.Fatal(err)
+		}
+		var dead []string
+		for letter, err := range sender.DeadLetters().Find(t.Context(), deadletters.Filter{}) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			dead = append(dead, letter.ID, letter.Header.Get(store.HeaderLane))
+		}
+		left, err := n.UndispatchedLanes(t.Context(), nil)
+		if !slices.Equal(dead, []string{"old", "x"}) || left["gone"].Messages != 1 || err != nil {
+			t.Errorf("the dead letters are %v, and %v are left: %v", dead, left, err)
+		}
+	})
+}
