@@ -25,12 +25,13 @@ const (
 	BottleneckPerLane Bottleneck = "per-lane"
 )
 
-// FlowOverview is the state of the flow control of a kind that has [RateLimit], [PerLane] or [ClusterLimit].
+// FlowOverview is the state of the flow control of a kind that has [RateLimit], [PerLane] or [ClusterLimit]. The kind
+// may be that of a subscription, which has no lanes.
 type FlowOverview struct {
 	// Kind is the name of the kind.
 	Kind string
-	// Dispatcher is the ID of the node that enforces the limits. It is empty if the kind has only a ClusterLimit, which
-	// NATS enforces.
+	// Dispatcher is the ID of the node that enforces the limits. It is empty for a work queue with only a ClusterLimit,
+	// which NATS enforces.
 	Dispatcher string
 	// Rate and Per are the arguments of RateLimit, and are zero without one.
 	Rate int

@@ -41,6 +41,9 @@ func (o Overview) withSubscriptions(lags []events.Lag) Overview {
 			if w := (Waiting{Messages: k.Waiting, Oldest: k.Oldest}).Plus(unstarted); w.Messages > 0 {
 				k.Waiting, k.Oldest = w.Messages, w.Oldest
 			}
+			if at := slices.IndexFunc(o.Flows, func(f Flow) bool { return f.Kind == l.Kind }); at >= 0 {
+				o.Flows[at].Waiting, o.Flows[at].Running = unstarted, k.Running
+			}
 			s.Nodes, s.Paused = k.Nodes, k.Paused
 		}
 		o.Subscriptions = append(o.Subscriptions, s)

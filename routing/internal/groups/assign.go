@@ -8,6 +8,7 @@ import (
 	"github.com/catga/catga-go/internal/events"
 	"github.com/catga/catga-go/internal/flow"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/overview"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/request"
 )
@@ -29,6 +30,8 @@ type flowControl struct {
 	running int
 	rate    flow.Rate
 	bucket  flow.Bucket
+
+	published *overview.Flow // see holds.go; immutable
 }
 
 // workerState is what the dispatcher knows about a node that has a subscription.
@@ -94,14 +97,16 @@ func (f *flowControl) pickWorker(now time.Time) (best *workerState, retry time.T
 // time.
 func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 	for _, s := range d.subs {
+		var heldBy overview.Bottleneck
 		for _, ok := s.nextSeq(); ok && d.caughtUp; _, ok = s.nextSeq() {
 			w, at := s.pickWorker(now)
 			if w == nil {
-				retry = earliest(retry, at)
+				retry, heldBy = earliest(retry, at), s.bottleneck(now)
 				break
 			}
 			d.assign(d.startNext(s), w, now)
 		}
+		d.publishHold(s, heldBy, now)
 	}
 	return retry
 }

@@ -90,6 +90,7 @@ func (g *Groups) dispatch(ctx context.Context, t Term, reader wire.Reader) error
 	if err := d.takeOver(); err != nil {
 		return err
 	}
+	defer d.withdrawHolds()
 	defer d.stop()
 	return d.run()
 }

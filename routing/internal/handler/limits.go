@@ -16,6 +16,7 @@ var bypassPaths = [numSources]string{
 // warnOfBypass logs the first message of each source that is not treated as its sender or its handler's options suggest.
 func (r *Runner) warnOfBypass(s Source, m *Message) {
 	switch {
+	case r.Subscription:
 	case s == Work:
 		if m.Lane != "" && r.Lanes == nil && !r.warned[s].Swap(true) {
 			r.Log.Warn("a message has a lane, but its handler has neither PerLane nor RateLimit, so lanes do not take turns: "+
