@@ -32,6 +32,7 @@
 // ID of a [Msg] is the same in every attempt. The [Target] selects the delivery pattern:
 //
 //	Any()        work queue: one of the nodes that handle the kind
+//	Lane(name)   work queue with fairness and limits per tenant or class of work
 //	Key(k)       work queue with per-key ordering: FIFO per key, different keys in parallel
 //	To(id)       one node, through its durable mailbox
 //	Nodes(ids)   each of the listed nodes
@@ -65,6 +66,11 @@
 //
 // [After] and [At] delay a message, and [Node.Cancel] withdraws it. [Node.Schedule] declares a cron schedule that fires
 // once per tick in the whole cluster, regardless of how many nodes declare it. [SkipIfBusy] prevents overlapping runs.
+//
+// # Rate limits, fairness and priorities
+//
+// [RateLimit] throttles a kind across the cluster. Senders name a [Lane] for each tenant or class of work, and with
+// [PerLane] the lanes take turns, each with its own concurrency, rate and weight. A noisy neighbor then delays only itself.
 //
 // # Concurrency limits and backpressure
 //

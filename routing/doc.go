@@ -32,7 +32,7 @@
 //   - internal/request: calls and at-most-once messages.
 //   - internal/store: writes and reads the streams, including delayed messages, retries and schedules.
 //   - internal/queue: pulls durable messages, runs them, and schedules their retries.
-//   - internal/keys: per-key ordering. keys.go connects it to the Router.
+//   - internal/keys: per-key ordering, rate limits and lanes. keys.go and lanes.go connect it to the Router.
 //   - internal/groups: consumer groups. event.go connects it to the Router, and hints.go points out the wrong model.
 //   - internal/recovery: failover of the messages of a lost node.
 package routing
