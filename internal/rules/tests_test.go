@@ -79,6 +79,8 @@ var behindTag = map[string]string{
 	"integration_test/released": "they build the releases from the git history; .ci/run runs them",
 	"integration_test/soak":     "they take minutes; .ci/run full runs them",
 	"integration_test/topics":   "they take minutes; .ci/run full runs them",
+
+	"integration_test/workflows": "they take minutes; .ci/run full runs them",
 }
 
 // TestNothingSkipsSilently: a test may skip only with -short, and no build tag
