@@ -123,7 +123,7 @@ unreachable, or the cluster does not exist.`,
 	}
 	add("see", "Inspect:",
 		newStatus(t), newDoctor(t), newTop(t), newNodes(t), newWork(t), newOwners(t), newEvents(t), newUI(t))
-	add("repair", "Repair:", newDead(t), newPause(t, "pause"), newPause(t, "resume"))
+	add("repair", "Repair:", newDead(t), newJobs(t), newPause(t, "pause"), newPause(t, "resume"))
 	add("messages", "Messages:", newSend(t), newCall(t))
 	add("run", "Servers and tools:",
 		newDemo(), newServe(t), newBackup(t), newRestore(t), newReplicate(t), newRemove(t), newPermissions(t),

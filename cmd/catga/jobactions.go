@@ -1,0 +1,149 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+
+	"github.com/spf13/cobra"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/jobs"
+)
+
+// jobAction is a command that changes the jobs that its arguments name. It takes no filter, so it cannot affect more
+// jobs than it was given.
+type jobAction struct {
+	done     string // the past participle for the summary
+	question string // asked before the action, unless it is empty or yes is set
+	yes      bool
+	apply    func(context.Context, *cluster.Node, string) error
+}
+
+// newJobAction completes c. Its arguments are completed with the jobs in the given states.
+func newJobAction(t *target, c *cobra.Command, a *jobAction, states ...jobs.State) *cobra.Command {
+	c.Args = cobra.MatchAll(cobra.MinimumNArgs(1), noEmptyArgs)
+	c.ValidArgsFunction = t.completeArgs(true, jobCompletions(states...))
+	c.RunE = func(c *cobra.Command, ids []string) error {
+		return t.withObserver(c.Context(), func(n *cluster.Node) error { return a.run(t, c, n, ids) })
+	}
+	if a.question != "" {
+		c.Flags().BoolVarP(&a.yes, "yes", "y", false, "do not ask for confirmation")
+	}
+	return c
+}
+
+func (a *jobAction) run(t *target, c *cobra.Command, n *cluster.Node, args []string) error {
+	var ids []string
+	seen := map[string]bool{}
+	for _, id := range args {
+		if seen[id] {
+			continue
+		}
+		if _, err := jobs.Get(c.Context(), n, id); err != nil { // A typo must not leave the work half done.
+			return explainJobError(id, err)
+		}
+		ids, seen[id] = append(ids, id), true
+	}
+	if a.question != "" && !a.yes {
+		err := confirm(c, fmt.Sprintf("%s: %s of cluster %s at %s?",
+			a.question, formatPlural(len(ids), "job"), n.Cluster(), n.Conn().ConnectedAddr()))
+		if err != nil {
+			return err
+		}
+	}
+	count := 0
+	var problems []error
+	for _, id := range ids {
+		err := a.apply(c.Context(), n, id)
+		if err == nil {
+			count++
+			continue
+		}
+		problems = append(problems, explainJobError(id, err))
+		if cluster.HTTPStatus(err) >= 500 { // The other jobs would fail in the same way.
+			break
+		}
+	}
+	if t.json {
+		problems = append(problems, newPrinter(c.OutOrStdout()).printJSON(map[string]int{"done": count, "left": len(ids) - count}))
+	} else if count > 0 {
+		problems = append(problems, t.printSuccess(c, "%s %s.", formatPlural(count, "job"), a.done))
+	}
+	return errors.Join(problems...)
+}
+
+// jobErrorPrefix matches the package and the operation at the start of an error, which the command line already shows.
+var jobErrorPrefix = regexp.MustCompile(`^jobs: \w+: `)
+
+func explainJobError(id string, err error) error {
+	if errors.Is(err, jobs.ErrNotFound) || errors.Is(err, cluster.ErrMissing) { // The first job creates the bucket.
+		return fmt.Errorf("there is no job %s: catga jobs ls lists the jobs", sanitize(id))
+	}
+	return fmt.Errorf("job %s: %s", sanitize(id), jobErrorPrefix.ReplaceAllString(err.Error(), ""))
+}
+
+func newJobsRetry(t *target) *cobra.Command {
+	return newJobAction(t, &cobra.Command{
+		Use: "retry ID...", Short: "Run failed or delayed jobs now",
+		Long: `Replays the dead letter of a failed job, or ends the delay or backoff of a waiting job. The job resumes after
+its stored steps. A job that its handler has rejected cannot be retried.`,
+		Example: "  catga jobs retry export-17",
+	}, &jobAction{done: "queued to run now", apply: jobs.Retry}, jobs.Failed, jobs.Waiting)
+}
+
+func newJobsCancel(t *target) *cobra.Command {
+	children := false
+	cancel := func(ctx context.Context, n *cluster.Node, id string) error {
+		if children {
+			return jobs.CancelWithChildren(ctx, n, id)
+		}
+		return jobs.Cancel(ctx, n, id)
+	}
+	c := newJobAction(t, &cobra.Command{
+		Use: "cancel ID...", Short: "Cancel waiting or running jobs",
+		Long:    "Prevents a waiting job from running, interrupts a running job, and unblocks the job's key. This cannot be undone.",
+		Example: "  catga jobs cancel export-17\n  catga jobs cancel newsletter-12 --children --yes",
+	}, &jobAction{done: "canceled", question: "Cancel jobs", apply: cancel}, jobs.Running, jobs.Waiting)
+	c.Flags().BoolVar(&children, "children", false, "also cancel the jobs that they have started")
+	return c
+}
+
+func newJobsDelete(t *target) *cobra.Command {
+	return newJobAction(t, &cobra.Command{
+		Use: "delete ID...", Short: "Delete finished jobs permanently",
+		Long:    "Deletes jobs that are done, failed or canceled, with their results, steps and dead letters.",
+		Example: "  catga jobs delete export-17 --yes",
+	}, &jobAction{done: "deleted", question: "Delete jobs permanently", apply: jobs.Delete}, jobs.Failed, jobs.Canceled, jobs.Done)
+}
+
+func newJobsSignal(t *target) *cobra.Command {
+	return &cobra.Command{
+		Use: "signal ID NAME [JSON|-]", Short: "Send a signal to a job, such as an approval",
+		Args: cobra.MatchAll(cobra.RangeArgs(2, 3), noEmptyArgs),
+		Long: `Sends the signal that a job waits for, or will wait for. "catga jobs show" prints the name of the signal.
+The value is the JSON argument, standard input if the argument is -, or null if there is no argument.`,
+		Example:           `  catga jobs signal order-17 approval '{"By":"support"}'`,
+		ValidArgsFunction: t.completeArgs(false, jobCompletions(jobs.Waiting)),
+		RunE: func(c *cobra.Command, args []string) error {
+			id, name, value := args[0], args[1], json.RawMessage("null")
+			if len(args) == 3 {
+				m, err := readMessage(c, "", args[2:])
+				if err != nil {
+					return err
+				}
+				value = m.Data
+			} else if isRedirected(c.InOrStdin()) {
+				printWarning(c, "sending null and ignoring standard input: pass - to read the value from it")
+			}
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				if err := jobs.Signal(c.Context(), n, id, name, value); err != nil {
+					return explainJobError(id, err)
+				}
+				return t.printSuccess(c, "Sent the signal %s to job %s.", sanitize(name), sanitize(id))
+			})
+		},
+	}
+}

@@ -1,0 +1,301 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/jobs"
+)
+
+const (
+	jobsPerPage      = 1000 // the maximum of jobs.Filter.Limit
+	progressInterval = 500 * time.Millisecond
+	maxCellRunes     = 80
+)
+
+func newJobs(t *target) *cobra.Command {
+	c := newJobsLs(t)
+	c.Use, c.Short = "jobs", "List, show, retry, cancel, delete and signal jobs"
+	c.Long = `Finds and manages the jobs of package jobs. "catga jobs" is short for "catga jobs ls".`
+	c.Example = `  catga jobs --state failed --label customer=17
+  catga jobs show export-17
+  catga jobs retry export-17
+  catga jobs signal order-17 approval '{"By":"support"}'`
+	c.AddCommand(newJobsLs(t), newJobsShow(t), newJobsRetry(t), newJobsCancel(t), newJobsDelete(t), newJobsSignal(t))
+	return c
+}
+
+// jobFilter holds the flags that select jobs.
+type jobFilter struct {
+	kind, state, cursor string
+	labels              []string
+	since, before       time.Duration
+	limit               int
+}
+
+func (f *jobFilter) addFlags(t *target, c *cobra.Command) {
+	flags := c.Flags()
+	flags.StringVar(&f.kind, "kind", "", "list only jobs of this kind")
+	flags.StringVar(&f.state, "state", "", "list only jobs that are waiting, running, done, failed or canceled")
+	flags.StringArrayVarP(&f.labels, "label", "l", nil, "list only jobs with the label `NAME=VALUE`; may be repeated")
+	flags.Var((*durationValue)(&f.since), "since", "list only jobs updated within this time, such as 1h or 7d")
+	flags.Var((*durationValue)(&f.before), "before", "list only jobs last updated longer ago than this")
+	flags.IntVar(&f.limit, "limit", 50, "list at most this many jobs")
+	flags.StringVar(&f.cursor, "cursor", "", "continue a list at the cursor that it has printed")
+	t.completeFlag(c, "kind", kindCompletions)
+	states := []string{string(jobs.Waiting), string(jobs.Running), string(jobs.Done), string(jobs.Failed), string(jobs.Canceled)}
+	if err := c.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(states, cobra.ShellCompDirectiveNoFileComp)); err != nil {
+		panic(err) // the flag is not defined
+	}
+}
+
+// parse rejects empty flags, because scripts pass the list on to commands that change the jobs.
+func (f *jobFilter) parse(c *cobra.Command, now time.Time) (jobs.Filter, error) {
+	filter := jobs.Filter{Kind: f.kind, State: jobs.State(f.state), Cursor: f.cursor, Labels: map[string]string{}}
+	switch err := rejectEmptyFlags(c.Flags(), "kind", "state", "label", "cursor"); {
+	case err != nil:
+		return filter, err
+	case c.Flags().Changed("since") && f.since <= 0:
+		return filter, errSinceNotPositive
+	case c.Flags().Changed("before") && f.before <= 0:
+		return filter, errors.New("--before must be a positive duration: use 1h for jobs older than an hour")
+	case f.limit <= 0:
+		return filter, errors.New("--limit must be positive")
+	}
+	for _, label := range f.labels {
+		name, value, ok := strings.Cut(label, "=")
+		if !ok {
+			return filter, fmt.Errorf("--label %s has no value: use NAME=VALUE", label)
+		}
+		if previous, repeated := filter.Labels[name]; repeated && previous != value {
+			return filter, fmt.Errorf("--label %s is given with two values, but a job has only one", name)
+		}
+		filter.Labels[name] = value
+	}
+	if f.since > 0 {
+		filter.Since = now.Add(-f.since)
+	}
+	if f.before > 0 {
+		filter.Until = now.Add(-f.before)
+	}
+	return filter, nil
+}
+
+func newJobsLs(t *target) *cobra.Command {
+	var f jobFilter
+	c := &cobra.Command{
+		Use: "ls", Short: "List jobs, most recently updated first", Args: cobra.NoArgs,
+		Long: `Lists the jobs that match all flags, most recently updated first. A long search shows its progress on a
+terminal. Ctrl-C stops it, and prints the jobs found so far with a cursor to continue from.`,
+		Example: "  catga jobs ls --state failed --label customer=17\n  catga jobs ls --kind export --since 1h -o json",
+		RunE: func(c *cobra.Command, _ []string) error {
+			filter, err := f.parse(c, time.Now())
+			if err != nil {
+				return err
+			}
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				page, err := searchJobs(c, n, filter, f.limit)
+				if err != nil && page.Searched == 0 {
+					return err
+				}
+				p := newPrinter(c.OutOrStdout())
+				if t.json {
+					return errors.Join(p.printJSON(page), err)
+				}
+				p.printJobs(page, time.Now())
+				return err
+			})
+		},
+	}
+	f.addFlags(t, c)
+	return c
+}
+
+// searchJobs collects up to limit jobs. After an error, it also returns what it has found.
+func searchJobs(c *cobra.Command, n *cluster.Node, f jobs.Filter, limit int) (jobs.Page, error) {
+	all := jobs.Page{Jobs: []jobs.Job{}}
+	showProgress := func(string) {}
+	if isTerminal(c.ErrOrStderr()) {
+		showProgress = func(text string) { fmt.Fprintf(c.ErrOrStderr(), "\r%-50s\r", text) }
+		defer showProgress("")
+	}
+	for f.MaxWait = progressInterval; ; f.Cursor = all.Next {
+		f.Limit = min(limit-len(all.Jobs), jobsPerPage)
+		page, err := jobs.List(c.Context(), n, f)
+		if err != nil {
+			return all, err
+		}
+		all = jobs.Page{Jobs: append(all.Jobs, page.Jobs...), Next: page.Next, Searched: page.Searched}
+		if all.Next == "" || len(all.Jobs) == limit {
+			return all, nil
+		}
+		showProgress(fmt.Sprintf("Searched %.0f %%, found %s", 100*all.Searched, formatPlural(len(all.Jobs), "job")))
+	}
+}
+
+func (p printer) printJobs(page jobs.Page, now time.Time) {
+	var rows [][]string
+	for _, j := range page.Jobs {
+		note := j.Error
+		if j.WaitsFor != "" {
+			note = "waits for " + j.WaitsFor
+		}
+		rows = append(rows, []string{
+			sanitize(j.ID), sanitize(j.Kind), p.paintJobState(j.State), formatCount(j.Attempt),
+			formatAge(j.Changed, now) + " ago", shortenCell(formatLabels(j.Labels)), shortenCell(sanitize(note)),
+		})
+	}
+	if len(rows) > 0 {
+		p.printTable([]string{"<ID", "<KIND", "<STATE", "ATTEMPT", "UPDATED", "<LABELS", "<NOTE"}, rows)
+	} else {
+		p.printLine("%s", "No jobs found.")
+	}
+	if page.Next != "" {
+		p.printLine("%s", p.dim("For older jobs, repeat the command with --cursor "+page.Next))
+	}
+}
+
+func (p printer) paintJobState(state jobs.State) string {
+	switch state {
+	case jobs.Done:
+		return p.good(string(state))
+	case jobs.Failed:
+		return p.bad(string(state))
+	default:
+		return sanitize(string(state))
+	}
+}
+
+func formatLabels(labels map[string]string) string {
+	var pairs []string
+	for _, name := range slices.Sorted(maps.Keys(labels)) {
+		pairs = append(pairs, name+"="+labels[name])
+	}
+	return sanitize(strings.Join(pairs, ", "))
+}
+
+func shortenCell(text string) string {
+	if runes := []rune(text); len(runes) > maxCellRunes {
+		return string(runes[:maxCellRunes-1]) + "…"
+	}
+	return text
+}
+
+func newJobsShow(t *target) *cobra.Command {
+	return &cobra.Command{
+		Use: "show ID", Short: "Show a job with its timeline", Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
+		Long:              "Shows the state and result of a job, its dead letter, and its attempts, errors, steps, waits and children.",
+		Example:           "  catga jobs show export-17",
+		ValidArgsFunction: t.completeArgs(false, jobCompletions("")),
+		RunE: func(c *cobra.Command, args []string) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				d, err := jobs.Inspect(c.Context(), n, args[0])
+				if err != nil {
+					return explainJobError(args[0], err)
+				}
+				p := newPrinter(c.OutOrStdout())
+				if t.json {
+					return p.printJSON(d)
+				}
+				p.printJob(d, time.Now())
+				return nil
+			})
+		},
+	}
+}
+
+func (p printer) printJob(d jobs.Detail, now time.Time) {
+	p.printLine("%s  %s  %s", sanitize(d.ID), sanitize(d.Kind), p.paintJobState(d.State))
+	field := func(name, value string) {
+		if value != "" {
+			p.printLine("  %-10s %s", name, sanitize(value))
+		}
+	}
+	field("updated", formatAge(d.Changed, now)+" ago")
+	field("labels", formatLabels(d.Labels))
+	field("parent", d.Parent)
+	field("node", d.Node)
+	field("waits for", d.WaitsFor)
+	if !d.Due.IsZero() {
+		field("due", "in "+formatAge(now, d.Due))
+	}
+	if d.Code != 0 {
+		field("code", fmt.Sprint(d.Code))
+	}
+	field("error", d.Error)
+	field("progress", string(d.Progress))
+	field("result", string(d.Result))
+
+	var rows [][]string
+	for _, e := range d.Timeline {
+		rows = append(rows, []string{formatEventTime(e.Time), sanitize(string(e.Type)), sanitize(describeEvent(e))})
+	}
+	if len(rows) > 0 {
+		p.printLine("")
+		p.printTable([]string{"<TIME", "<EVENT", "<DETAILS"}, rows)
+	}
+	if d.Omitted > 0 {
+		p.printLine("%s", p.dim("Not shown: "+formatPlural(d.Omitted, "earlier event")))
+	}
+	if d.DeadLetter != 0 {
+		p.printLine("\n%s", p.dim(fmt.Sprintf("Its message is a dead letter: catga dead show %d", d.DeadLetter)))
+		p.printLine("%s", p.dim("To run it again: catga jobs retry "+quoteJobID(d.ID)))
+	}
+}
+
+func formatEventTime(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.Local().Format("2006-01-02 15:04:05.000")
+}
+
+func describeEvent(e jobs.Event) string {
+	var parts []string
+	if e.Type == jobs.EventAttempt {
+		parts = append(parts, fmt.Sprintf("%d on %s", e.Attempt, e.Node))
+	}
+	if text := cmp.Or(e.Name, e.Error); text != "" {
+		parts = append(parts, text)
+	}
+	if !e.Until.IsZero() {
+		parts = append(parts, "until "+formatEventTime(e.Until))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// quoteJobID returns an ID as the last argument of a suggested command. An ID that a shell or the flag parser would
+// interpret becomes a placeholder, because no quoting suits every shell.
+func quoteJobID(id string) string {
+	isSpecial := func(c rune) bool {
+		return !strings.ContainsRune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:", c)
+	}
+	if strings.HasPrefix(id, "-") || strings.ContainsFunc(id, isSpecial) {
+		return "ID"
+	}
+	return id
+}
+
+// jobCompletions offers the IDs of the most recently updated jobs in some states, where "" stands for all.
+func jobCompletions(states ...jobs.State) func(context.Context, *cluster.Node) []string {
+	return func(ctx context.Context, n *cluster.Node) (words []string) {
+		for _, state := range states {
+			page, _ := jobs.List(ctx, n, jobs.Filter{State: state, MaxWait: completionTimeout / 8})
+			for _, j := range page.Jobs {
+				if sanitize(j.ID) == j.ID {
+					words = append(words, j.ID+"\t"+sanitize(fmt.Sprintf("%s, %s", j.Kind, j.State)))
+				}
+			}
+		}
+		return words
+	}
+}

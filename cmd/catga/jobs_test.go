@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+	"unicode"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/jobs"
+)
+
+type report struct {
+	Error    string
+	Approval bool
+}
+
+func (report) Kind() string { return "report" }
+
+// joinReports adds a node that runs reports. They fail with their Error until fixed is set.
+func (s *shop) joinReports(t *testing.T, fixed *atomic.Bool) (start func(id string, r report, opts ...cluster.SendOption)) {
+	t.Helper()
+	n := must(cluster.New(s.srv.Conn(), cluster.Config{Cluster: "shop", Node: "reports"}))
+	jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[report]) (int64, error) {
+		switch {
+		case m.Body.Approval:
+			return jobs.AwaitSignal[int64](ctx, "approval", time.Hour)
+		case m.Body.Error != "" && !fixed.Load():
+			return 0, cluster.Permanent(errors.New(m.Body.Error))
+		}
+		return 1, nil
+	})
+	if err := n.Join(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = n.Close() })
+	return func(id string, r report, opts ...cluster.SendOption) {
+		t.Helper()
+		if err := jobs.Start(t.Context(), n, id, cluster.Any(), r, opts...); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestJobs(t *testing.T) {
+	s := newShop(t)
+	s.want(t, 0, `^No jobs found.\n$`, "jobs")
+	s.want(t, 0, `"jobs": \[\]`, "jobs", "ls", "-o", "json")
+	s.want(t, 2, `there is no job x`, "jobs", "show", "x")
+	var fixed atomic.Bool
+	start := s.joinReports(t, &fixed)
+	start("r17", report{Error: "the disk is full"}, jobs.Label("customer", "17"))
+	start("r18", report{Error: "the disk is full"}, jobs.Label("customer", "18"))
+	start("later", report{}, cluster.After(time.Hour))
+	start("order", report{Approval: true})
+	s.eventually(t, `^ID .*\nr17 +report +failed +1 .* ago +customer=17 +the disk is full\n$`,
+		"jobs", "ls", "--state", "failed", "--label", "customer=17")
+	s.eventually(t, `r18 +report +failed`, "jobs")
+	s.eventually(t, `order .* waits for signal approval`, "jobs", "--kind", "report", "--since", "1h")
+	s.want(t, 0, `^No jobs found`, "jobs", "--before", "1h")
+
+	first := document[jobs.Page](t, s, 0, "jobs", "ls", "--limit", "3")
+	if rest := document[jobs.Page](t, s, 0, "jobs", "ls", "--cursor", first.Next); len(first.Jobs) != 3 || len(rest.Jobs) != 1 {
+		t.Errorf("the pages are %+v and %+v", first, rest)
+	}
+	s.want(t, 0, `(?s)^r17  report  failed\n.*attempt +1 on reports\n.*error +the disk is full.*catga dead show \d+.*catga jobs retry r17`,
+		"jobs", "show", "r17")
+	if r := catga(t.Context(), "", "__complete", "jobs", "delete", "--server", s.url, ""); !strings.Contains(r.out, "r17\treport, failed") {
+		t.Errorf("the completions are %+v", r)
+	}
+
+	fixed.Store(true)
+	s.want(t, 2, `^catga: there is no job typo`, "jobs", "retry", "r17", "typo")
+	s.want(t, 0, `^1 job queued to run now.\n$`, "jobs", "retry", "r17", "r17")
+	s.eventually(t, `^r17  report  done`, "jobs", "show", "r17")
+	s.want(t, 2, `^catga: job r17: the job cannot be retried: it is done\n$`, "jobs", "retry", "r17")
+
+	s.want(t, 2, `invalid JSON`, "jobs", "signal", "order", "approval", "{")
+	s.want(t, 0, `^Sent the signal`, "jobs", "signal", "order", "approval", "9007199254740993")
+	s.eventually(t, `result +9007199254740993`, "jobs", "show", "order")
+
+	s.want(t, 2, `nothing was changed`, "jobs", "cancel", "later")
+	if d := document[map[string]int](t, s, 2, "jobs", "delete", "later", "r18", "--yes"); d["done"] != 1 || d["left"] != 1 {
+		t.Errorf("deleted %v", d)
+	}
+	s.want(t, 0, `^No dead letters.\n$`, "dead")
+	s.want(t, 0, `^1 job canceled.\n$`, "jobs", "cancel", "later", "--yes")
+}
+
+func TestJobsRefusesEmptyInput(t *testing.T) {
+	for pattern, args := range map[string][]string{
+		`--kind is empty`:     {"ls", "--kind", ""},
+		`--state is empty`:    {"--state", ""},
+		`--label is empty`:    {"ls", "--label", ""},
+		`--cursor is empty`:   {"ls", "--cursor", ""},
+		`has no value`:        {"ls", "--label", "customer"},
+		`two values`:          {"ls", "-l", "a=1", "-l", "a=2"},
+		`--since must be`:     {"ls", "--since", "0"},
+		`--before must be`:    {"ls", "--before", "-1h"},
+		`--limit must be`:     {"ls", "--limit", "0"},
+		`argument 2 is empty`: {"delete", "x", "", "--yes"},
+		`at least 1 arg`:      {"cancel", "--yes"},
+		`unknown command`:     {"remove", "x"},
+	} {
+		// The empty server makes the command fail in another way if it gets as far as connecting.
+		if r := catga(t.Context(), "", append([]string{"jobs", "--server="}, args...)...); r.code != 2 || !matches(pattern, r.err) {
+			t.Errorf("catga jobs %q: %+v, want %s", args, r, pattern)
+		}
+	}
+}
+
+func TestTextOfJobsStaysText(t *testing.T) {
+	s := newShop(t)
+	const id, evil = "a\x1b[2Jשלום\u202eb", "\x1b[2Jשלום \u202etxt\r\nnext\x07 \u009b31m"
+	s.joinReports(t, new(atomic.Bool))(id, report{Error: evil}, jobs.Label("name", "\u202eשלום"))
+	s.eventually(t, `failed`, "jobs")
+	for _, args := range [][]string{{"ls"}, {"show", id}, {"show", evil}, {"cancel", id, "--yes"}, {"signal", id, evil}} {
+		for _, format := range []string{"table", "json"} {
+			r := s.run(t, append([]string{"jobs", "-o", format}, args...)...)
+			if strings.ContainsFunc(r.out+r.err, func(c rune) bool { return c != '\n' && unicode.In(c, unicode.Cc, unicode.Cf) }) ||
+				args[0] != "signal" && !strings.Contains(r.out+r.err, "שלום") {
+				t.Errorf("catga jobs %q -o %s printed %q", args, format, r.out+r.err)
+			}
+		}
+	}
+}
