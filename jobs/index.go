@@ -5,7 +5,6 @@ import (
 	"hash/crc32"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 	"weak"
@@ -44,16 +43,16 @@ func tagOf(property string) tag { return tag(crc32.ChecksumIEEE([]byte(property)
 func kindTag(kind string) tag  { return tagOf("kind:" + kind) }
 func stateTag(state State) tag { return tagOf("state:" + string(state)) }
 
+func labelTag(name, value string) tag { return tagOf("label:" + name + "=" + value) }
+
 // appendTags appends the tags by which the record can be found.
 func (j *record) appendTags(tags []tag) []tag {
 	tags = append(tags, kindTag(j.Kind), stateTag(j.State))
 	if j.State == Running { // The job is reported as waiting if its node dies.
 		tags = append(tags, stateTag(Waiting))
 	}
-	for _, digest := range j.Digests {
-		if strings.HasPrefix(digest, labelPrefix) {
-			tags = append(tags, tagOf(digest))
-		}
+	for name, value := range j.Labels {
+		tags = append(tags, labelTag(name, value))
 	}
 	return tags
 }
@@ -67,7 +66,7 @@ func (f *Filter) tags() (tags []tag) {
 		tags = append(tags, stateTag(f.State))
 	}
 	for name, value := range f.Labels {
-		tags = append(tags, tagOf(labelPrefix+name+"="+value))
+		tags = append(tags, labelTag(name, value))
 	}
 	return tags
 }
@@ -195,7 +194,7 @@ func (s store) beginIndexedWrite(j *record) (written func(seq uint64)) {
 func (x *indexer) add(e indexEntry, lifetime time.Duration, rewound bool, reconnects uint64) (full segment) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	// Sequences are reused if the bucket is replaced or a server loses its newest writes, and the buffered entries
+	// Sequences are reused if the bucket is restored from a backup or a server loses its newest writes, and the buffered entries
 	// would then hide other jobs.
 	if rewound || reconnects != x.reconnects || len(x.pending.data) > maxSegment {
 		x.pending, x.reconnects = segment{}, reconnects

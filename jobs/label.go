@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -13,10 +12,6 @@ import (
 )
 
 const maxLabels, maxLabelName, maxLabelValue = 16, 64, 256
-
-// labelPrefix marks the labels in record.Digests. Nodes that know no labels drop unknown fields when they rewrite a
-// record, but keep the digests.
-const labelPrefix = "label:"
 
 // Label attaches a label to a job, by which [List] can find it:
 //
@@ -59,16 +54,15 @@ func (j *record) addLabel(name, value string) error {
 	if err := checkLabel(name, value); err != nil {
 		return err
 	}
-	labels := j.labels()
-	switch previous, exists := labels[name]; {
+	switch previous, exists := j.Labels[name]; {
 	case exists && previous == value:
 		return nil
 	case exists:
 		return outcome.Invalid(fmt.Errorf("label %s has two values: give each label its own name", name))
-	case len(labels) == maxLabels:
+	case len(j.Labels) == maxLabels:
 		return outcome.Invalid(fmt.Errorf("a job can have at most %d labels", maxLabels))
 	}
-	j.Digests = append(slices.Clip(j.Digests), labelPrefix+name+"="+value)
+	j.Labels = withEntry(j.Labels, name, value)
 	return nil
 }
 
@@ -84,7 +78,8 @@ func (j *record) addLabelOptions(opts []cluster.SendOption) error {
 	return nil
 }
 
-// addLabelHeaders gives a job that Start did not create the labels of its message.
+// addLabelHeaders gives a job the labels of its message. The record lacks them if Start did not create it, or if a
+// release without labels has rewritten it.
 func (s store) addLabelHeaders(j *record, headers []string) {
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, "=")
@@ -92,18 +87,4 @@ func (s store) addLabelHeaders(j *record, headers []string) {
 			s.node.Config().Log.Warn("job label is invalid and is dropped", "id", j.ID, "kind", j.Kind, "err", err)
 		}
 	}
-}
-
-// labels returns the labels of the job, or nil if it has none.
-func (j *record) labels() (labels map[string]string) {
-	for _, digest := range j.Digests {
-		if label, ok := strings.CutPrefix(digest, labelPrefix); ok {
-			if labels == nil {
-				labels = map[string]string{}
-			}
-			name, value, _ := strings.Cut(label, "=")
-			labels[name] = value
-		}
-	}
-	return labels
 }

@@ -145,7 +145,6 @@ func (s store) matchMessage(m streams.Message, f *Filter) *Job {
 		return nil
 	}
 	job := j.Job
-	job.Labels = j.labels()
 	for name, value := range f.Labels {
 		if job.Labels[name] != value {
 			return nil

@@ -161,6 +161,16 @@ func TestListWithPartialIndex(t *testing.T) {
 	})
 }
 
+func TestLabelsReturnWithTheMessage(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		n := clustertest.New(t).Node("n", handleExports)
+		start(t, n, "x", export{}, jobs.Label("customer", "17"), cluster.After(time.Second))
+		writeUnindexed(t, n, "x", "waiting")
+		time.Sleep(3 * time.Second)
+		wantListed(t, n, jobs.Filter{State: jobs.Done, Labels: map[string]string{"customer": "17"}}, "x")
+	})
+}
+
 func TestListCrossesExpiredSequences(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", handleExports)

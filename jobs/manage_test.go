@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
@@ -94,6 +95,27 @@ func TestRetrySkipsDelays(t *testing.T) {
 			is(t, n, backoff, "done 2 2")
 			wantError(t, jobs.Retry(ctx, n, delayed), jobs.ErrNotRetryable)
 		}
+	})
+}
+
+func TestCancelUnblocksKey(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		n := clustertest.New(t).Node("n", func(n *cluster.Node) {
+			jobs.Handle(n, func(_ context.Context, m *cluster.Msg[export]) (int, error) {
+				if m.ID == "head" {
+					return 0, cluster.RetryAfter(time.Hour, errors.New("the disk is full"))
+				}
+				return 1, nil
+			})
+		})
+		wantError(t, n.Send(ctx, cluster.Key("customer-17"), export{}, cluster.ID("head")), nil)
+		wantError(t, jobs.Start(ctx, n, "next", cluster.Key("customer-17"), export{}), nil)
+		time.Sleep(5 * time.Second)
+		is(t, n, "next", "waiting 0")
+		wantError(t, jobs.Cancel(ctx, n, "head"), nil)
+		time.Sleep(time.Second)
+		is(t, n, "next", "done 1 1")
 	})
 }
 
@@ -222,4 +244,44 @@ func TestTimelineOfAWorkflow(t *testing.T) {
 		wantTimeline(waiting + ", signal approval, done")
 		wantError(t, jobs.Delete(ctx, n, "child"), nil)
 	})
+}
+
+func TestObserverManagesJobsWithGeneratedPermissions(t *testing.T) {
+	t.Parallel()
+	ctx, cfg := t.Context(), cluster.Config{Cluster: "shop", NoProvision: true}
+	grants, err := cluster.Permissions(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	srv := natstest.Start(t, natstest.ConfigText(fmt.Sprintf(
+		"authorization { users: [\n{user: worker, password: pw}\n{user: observer, password: pw, %s}\n] }", grants)))
+	connect := func(user string, cfg cluster.Config) *cluster.Node {
+		n, err := cluster.New(natstest.Dial(t, srv.URL(), nats.UserInfo(user, "pw")), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = n.Close() })
+		return n
+	}
+	worker, n := connect("worker", cluster.Config{Cluster: "shop"}), connect("observer", cfg)
+	handleExports(worker)
+	if err := errors.Join(worker.Join(ctx), n.Observe(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	start(t, worker, "x", export{"fail"}, cluster.After(time.Hour))
+	for range 2 { // The first retry skips the delay, and the second replays the dead letter.
+		if err := jobs.Retry(ctx, n, "x"); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = jobs.Result[string](ctx, n, "x")
+	}
+	if d := inspect(t, n, "x"); d.DeadLetter == 0 || len(d.Timeline) != 6 {
+		t.Errorf("got %+v", d)
+	}
+	for i := range wire.JobIndexSpan { // One of these writes publishes a segment of the index.
+		start(t, n, fmt.Sprint(i), export{}, cluster.After(time.Hour))
+	}
+	wantListed(t, n, jobs.Filter{State: jobs.Failed}, "x")
+	wantError(t, jobs.Delete(ctx, n, "x"), nil)
+	wantError(t, n.Conn().LastError(), nil)
 }

@@ -106,6 +106,14 @@ func TestJobsStoredByARelease(t *testing.T) {
 		return false
 	})
 	kill()
+	for state, want := range map[jobs.State]int{"": 5, jobs.Failed: 2, jobs.Done: 1} {
+		if page, err := jobs.List(bounded(t), observer, jobs.Filter{Kind: "rows", State: state}); err != nil || len(page.Jobs) != want {
+			t.Errorf("the list of state %q has %d jobs, want %d (%v)", state, len(page.Jobs), want, err)
+		}
+	}
+	if d, err := jobs.Inspect(bounded(t), observer, "dead"); err != nil || d.DeadLetter != letter.Seq || len(d.Timeline) != 50+1 {
+		t.Errorf("the failed job has dead letter %d and %d events (%v)", d.DeadLetter, len(d.Timeline), err)
+	}
 
 	var executed atomic.Int64
 	n := joinSteps(t, srv.URL(), &executed, 100, func(ctx context.Context) error { return jobs.Sleep(ctx, "added", 1) })
