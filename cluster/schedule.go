@@ -17,10 +17,10 @@ import (
 //		Zone       string // time zone of Spec; empty means UTC
 //		Message    Raw    // message that is sent on every tick
 //		SkipIfBusy bool   // whether overlapping ticks are skipped
-//		To         Target // argument of SendTo, which prints as in Go code; nil means Any
 //
 //		Last time.Time // latest recorded run, scheduled or triggered, or zero
 //		Next time.Time // next tick
+//		To   Target    // argument of SendTo, which prints as in Go code; nil means Any
 //	}
 type Schedule = routing.Schedule
 

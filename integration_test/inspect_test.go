@@ -108,6 +108,9 @@ func TestObserverReadsTopicsAndStores(t *testing.T) {
 		}
 	}
 	check(n.Send(ctx, cluster.Topic("room *"), note{"hello"}))
+	if all, err := observer.Topics(ctx); !slices.Equal(all, []cluster.TopicInfo{{Name: "room *", Messages: 1}}) || err != nil {
+		t.Errorf("the topics are %v (%v)", all, err)
+	}
 	for topic, want := range map[string]int{"room *": 1, "*": 0} {
 		if got, err := topics.Count(ctx, nc, name, topic); got != want || err != nil {
 			t.Errorf("topic %q has %d messages (%v), want %d", topic, got, err, want)
