@@ -90,7 +90,7 @@ func runWorker(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 			return nil
 		}
 		start := time.Now()
-		time.Sleep(m.Body.Work)
+		time.Sleep(m.Body.Work) // This stands for the work.
 		tell(event{Run: &run{m.Lane, m.Body.Sent, start, time.Now()}})
 		return nil
 	}, opts...)

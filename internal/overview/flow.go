@@ -134,6 +134,9 @@ func countActiveSlots(kind string, answers map[string]Answer) (slots int) {
 	return slots
 }
 
+// LaneCounter reads the backlogs in lanes from NATS and returns them by kind, except for the given kinds.
+type LaneCounter func(ctx context.Context, except []string) (map[string]Waiting, error)
+
 // countUndispatchedLanes returns the backlogs in lanes that no dispatcher has reported.
 func countUndispatchedLanes(ctx context.Context, n Node, answers map[string]Answer) (map[string]Waiting, error) {
 	var reported []string

@@ -4,7 +4,6 @@ package overview
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -67,7 +66,7 @@ type Answer struct {
 	ClusterLimits map[string]int `json:",omitempty"`
 	WorkRuns      map[string]int `json:",omitempty"`
 	// UndispatchedLanes counts the messages in the lanes of all kinds but the given ones. It is for the local node only.
-	UndispatchedLanes func(ctx context.Context, except []string) (map[string]Waiting, error) `json:"-"`
+	UndispatchedLanes LaneCounter `json:"-"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
 	KeyedPast map[string][]meter.Point `json:",omitempty"`
 	// Undispatched counts the keyed messages of the whole cluster while it has no worker. It is for the local node only,
