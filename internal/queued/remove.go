@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -29,8 +30,18 @@ func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
 	return q.remove(ctx, ms)
 }
 
-// finishDrops does the work that drop has deferred.
-func (s *scan) finishDrops(ctx context.Context) error {
+// finishTimeout limits how long finishDrops continues after its caller has given up.
+const finishTimeout = 10 * time.Second
+
+// finishDrops does the work that drop has deferred. It outlasts ctx, because the messages have been counted as dropped
+// and would otherwise run after the next takeover.
+func (s *scan) finishDrops(caller context.Context) error {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(caller))
+	defer cancel()
+	defer context.AfterFunc(caller, func() {
+		streams.Wait(ctx, finishTimeout)
+		cancel()
+	})()
 	return errors.Join(s.releaseHeld(ctx), s.removeWithdrawn(ctx))
 }
 
