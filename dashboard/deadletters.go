@@ -11,12 +11,13 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/jobs"
 )
 
-const (
-	maxBodyBytes = 64 << 10 // longer bodies are truncated
-	maxLetters   = 500      // per response
-)
+const maxBodyBytes = 64 << 10 // longer bodies are truncated
 
 // kindGroupPrefix starts the ID of a synthetic group that contains all dead letters of one kind.
 const kindGroupPrefix = "kind:"
@@ -28,9 +29,29 @@ func selectionOf(group string) Selection {
 	return Selection{Group: group}
 }
 
+// parseDeadSearch reads the parameters that narrow a request to the dead letters with a key, a lane or a header.
+func (h *handler) parseDeadSearch(r *http.Request) (f cluster.DeadFilter, err error) {
+	given := r.URL.Query()
+	if !given.Has("key") && !given.Has("lane") && !given.Has("header") {
+		return f, nil
+	} else if h.inspector == nil { // Another Source would ignore the search, and drop the whole group.
+		return f, errUnsupported
+	}
+	q := h.parseQuery(r, []string{"group", "limit", "before"}, []string{"key", "lane", "header"})
+	name, value, hasValue := strings.Cut(q.text("header"), "=")
+	if hasValue && (name == "" || value == "") {
+		q.fail("The parameter header must have the form name or name=value.")
+	}
+	f = cluster.DeadFilter{Key: q.text("key"), Lane: q.text("lane"), Header: name, HeaderValue: value}
+	return f, q.err
+}
+
 // visibleGroups returns the groups that the viewer may see. An error can quote customer data, so a viewer without
 // Bodies gets one group per kind.
-func (h *handler) visibleGroups(r *http.Request) ([]Group, error) {
+func (h *handler) visibleGroups(r *http.Request, search cluster.DeadFilter) ([]Group, error) {
+	if search != (cluster.DeadFilter{}) { // parseDeadSearch has required Bodies
+		return h.inspector.findGroups(r.Context(), search)
+	}
 	all, err := h.source.Groups(r.Context())
 	if err != nil || h.isAllowed(r, Bodies) {
 		return all, err
@@ -65,11 +86,19 @@ func sortedUnion(a, b []string) []string {
 // serveDeadLetters returns the groups, or one page of the dead letters in a group.
 func (h *handler) serveDeadLetters(r *http.Request) (any, error) {
 	group, bodies := r.FormValue("group"), h.isAllowed(r, Bodies)
+	search, err := h.parseDeadSearch(r)
+	if err != nil {
+		return nil, err
+	}
 	if group == "" {
-		groups, err := h.visibleGroups(r)
-		return map[string]any{"groups": groups, "kept_ms": (30 * 24 * time.Hour).Milliseconds()}, err
+		groups, err := h.visibleGroups(r, search)
+		if err != nil {
+			return nil, err
+		}
+		return map[string]any{"groups": groups, "kept_ms": h.readDeadRetention(r.Context())}, nil
 	}
 	which := selectionOf(group)
+	which.search = search
 	if !bodies && which.Kind == "" {
 		return nil, &Problem{404, "no_such_group", fmt.Sprintf("Group %.200s does not exist.", group)}
 	}
@@ -78,7 +107,7 @@ func (h *handler) serveDeadLetters(r *http.Request) (any, error) {
 	if err1 != nil || err2 != nil || limit < 1 {
 		return nil, &Problem{400, "bad_request", "limit and before must be numbers, and limit must be at least 1."}
 	}
-	limit = min(limit, maxLetters)
+	limit = min(limit, maxPageSize)
 	which.Limit = limit + 1 // the extra one reveals whether there is another page
 	letters, err := h.source.Letters(r.Context(), which, before)
 	if err != nil {
@@ -96,22 +125,64 @@ func (h *handler) serveDeadLetters(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// redactLetter removes what the viewer may not see, truncates a long body and omits a binary one.
+// readDeadRetention returns for how many milliseconds dead letters are kept, or -1 if they do not expire.
+func (h *handler) readDeadRetention(ctx context.Context) int64 {
+	if h.inspector != nil {
+		if s, err := h.inspector.node.Streams().Get(ctx, wire.Dead.ShortName()); err == nil {
+			return streamOf(s).MaxAgeMS
+		}
+	}
+	return (30 * 24 * time.Hour).Milliseconds() // the default
+}
+
+// serveDeadLetter returns one dead letter, and tells a viewer with Bodies whether it belongs to a job.
+func (h *handler) serveDeadLetter(r *http.Request) (any, error) {
+	seq, err := strconv.ParseUint(r.PathValue("seq"), 10, 64)
+	if err != nil {
+		return nil, badRequest("The sequence of a dead letter is a number.")
+	}
+	letters, err := h.source.Letters(r.Context(), Selection{Seqs: []uint64{seq}, Limit: 1}, 0)
+	if err != nil {
+		return nil, err
+	} else if len(letters) == 0 {
+		return nil, &Problem{http.StatusNotFound, "not_found", "This dead letter has been replayed or dropped, or has expired."}
+	}
+	l, bodies, isJob := letters[0], h.isAllowed(r, Bodies), false
+	if bodies {
+		// The dead letter is worth showing even if the NATS user may not read jobs.
+		j, err := jobs.Get(r.Context(), h.inspector.node, l.ID)
+		isJob = err == nil && j.Kind == l.Kind
+	}
+	redactLetter(&l, bodies)
+	return struct {
+		Letter
+		Job bool `json:"job,omitempty"`
+	}{l, isJob}, nil
+}
+
+// redactLetter removes what the viewer may not see, and formats the body.
 func redactLetter(l *Letter, bodies bool) {
 	if !bodies {
-		l.Reason, l.Body, l.Stack, l.Header = "", "", "", nil
+		l.Reason, l.Body, l.Stack, l.Header, l.Key, l.Lane = "", "", "", nil, "", ""
 		return
 	}
-	if len(l.Body) > maxBodyBytes {
+	body, truncated := formatBody(l.Body)
+	l.Body, l.Truncated = body, l.Truncated || truncated
+}
+
+// formatBody truncates a long body and omits a binary one.
+func formatBody(body string) (text string, truncated bool) {
+	if truncated = len(body) > maxBodyBytes; truncated {
 		cut := maxBodyBytes
-		for cut > 0 && !utf8.RuneStart(l.Body[cut]) {
+		for cut > 0 && !utf8.RuneStart(body[cut]) {
 			cut--
 		}
-		l.Body, l.Truncated = l.Body[:cut], true
+		body = body[:cut]
 	}
-	if !utf8.ValidString(l.Body) {
-		l.Body = ""
+	if !utf8.ValidString(body) {
+		body = ""
 	}
+	return body, truncated
 }
 
 // decodeRequest rejects unknown fields, because ignoring a misspelled one would widen the request: {"node": "a"} would
@@ -126,7 +197,7 @@ func decodeRequest(r *http.Request, into any) error {
 }
 
 // settleBatch replays or drops one batch of a selection. The client repeats the request until none are left.
-func settleBatch(r *http.Request, do func(context.Context, Selection) (Settled, error)) (any, error) {
+func (h *handler) settleBatch(r *http.Request, do func(context.Context, Selection) (Settled, error)) (any, error) {
 	var q struct {
 		Group string    `json:"group"`
 		Seqs  []uint64  `json:"seqs"`
@@ -142,25 +213,18 @@ func settleBatch(r *http.Request, do func(context.Context, Selection) (Settled, 
 	if q.Limit < 0 {
 		return nil, errNegativeLimit
 	}
+	search, err := h.parseDeadSearch(r)
+	if err != nil {
+		return nil, err
+	} else if q.Group == "" && search != (cluster.DeadFilter{}) {
+		return nil, badRequest(`A search narrows a "group", and cannot be combined with "seqs".`)
+	}
 	which := selectionOf(q.Group)
-	which.Limit, which.Until = q.Limit, q.Until
+	which.Limit, which.Until, which.search = q.Limit, q.Until, search
 	if q.Group == "" { // a request with a group may also contain an empty "seqs"
 		which.Seqs = q.Seqs
 	}
 	return do(r.Context(), which)
-}
-
-func applyPause(r *http.Request, do func(context.Context, string, []string) error) (any, error) {
-	var q struct {
-		Nodes []string `json:"nodes"`
-	}
-	if err := decodeRequest(r, &q); err != nil {
-		return nil, err
-	}
-	if q.Nodes != nil && len(q.Nodes) == 0 || slices.Contains(q.Nodes, "") {
-		return nil, &Problem{400, "bad_request", `"nodes" is empty or has an empty ID. Omit it to select all nodes.`}
-	}
-	return struct{}{}, do(r.Context(), r.PathValue("kind"), q.Nodes)
 }
 
 func applyDemoAction(r *http.Request, do func(context.Context, string) error) (any, error) {

@@ -38,15 +38,15 @@ func (i *Inspector) currentRates(ctx context.Context) (rateTracker, error) {
 	}
 }
 
-// workByNode returns the work of the nodes that responded, by node and kind.
-func (i *Inspector) workByNode(ctx context.Context) (map[string]map[string]KindOnNode, error) {
+// workByNode returns the work of the nodes that responded, by node and kind, and the overview that it comes from.
+func (i *Inspector) workByNode(ctx context.Context) (map[string]map[string]KindOnNode, *cluster.Overview, error) {
 	f, err := i.currentRates(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	o, err := i.node.Overview(ctx)
 	if err != nil {
-		return nil, i.toProblem(err)
+		return nil, nil, i.toProblem(err)
 	}
 	all := map[string]map[string]KindOnNode{}
 	for _, r := range o.Reports {
@@ -65,7 +65,7 @@ func (i *Inspector) workByNode(ctx context.Context) (map[string]map[string]KindO
 			}
 		}
 	}
-	return all, nil
+	return all, &o, nil
 }
 
 // Node returns the details of a node, or a *[Problem] with status 404 if the node is unknown.
@@ -74,7 +74,7 @@ func (i *Inspector) Node(ctx context.Context, id string) (*NodeDetail, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := i.workByNode(ctx)
+	all, _, err := i.workByNode(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -109,11 +109,11 @@ func (i *Inspector) Kind(ctx context.Context, name string) (*KindDetail, error) 
 			http.StatusNotFound, "no_such_kind", fmt.Sprintf("No node handles %.200s, and it has no messages.", name),
 		}
 	}
-	all, err := i.workByNode(ctx)
+	all, o, err := i.workByNode(ctx)
 	if err != nil {
 		return nil, err
 	}
-	d := &KindDetail{Kind: name, Nodes: map[string]KindOnNode{}}
+	d := &KindDetail{Kind: name, Nodes: map[string]KindOnNode{}, overview: o}
 	for _, m := range members {
 		d.Nodes[m.ID] = all[m.ID][name]
 	}

@@ -1,14 +1,14 @@
 // Package dashboard serves a web dashboard, a JSON API and Prometheus metrics for a Catga cluster. The dashboard shows
-// membership and failovers, the backlog, throughput and latency of each message kind, dead letters, leaders and
-// schedules, and the results of health checks.
+// membership and failovers, the backlog, throughput and latency of each message kind, jobs, queued messages, dead
+// letters, consumer groups, leaders, schedules and streams, and the results of health checks.
 //
 //	http.Handle("/cluster/", http.StripPrefix("/cluster", dashboard.Handler(node, dashboard.Config{})))
 //	http.Handle("/metrics", dashboard.Metrics(node))
 //
 // [Handler] serves the dashboard, its API and its event stream under any path. The node may be a member or an observer.
-// The dashboard has no authentication of its own: by default it is read-only and hides the bodies, headers and errors
-// of messages. Set [Config.Authorize] to restrict access or to allow more. [Inspect] gives programs the same data
-// without HTTP.
+// The dashboard has no authentication of its own: by default it is read-only and hides everything that can contain
+// customer data. Set [Config.Authorize] to restrict access or to allow more, and [Config.Enable] to manage jobs, queued
+// messages, consumer groups and streams. [Inspect] gives programs the state of the cluster without HTTP.
 //
 // An unwatched dashboard puts no load on the cluster. The first viewer starts a single polling loop in this process,
 // which all viewers share and which stops ten seconds after the last one has disconnected.
@@ -16,6 +16,8 @@
 // # Where things are
 //
 //   - handler.go, deadletters.go: the API routes and authorization. proxy.go: mount points, proxies and CSRF.
+//   - manage.go: the routes that need an [Inspector], and their query parameters. They are implemented in jobs.go,
+//     queued.go, pause.go, subscriptions.go and streams.go. flow.go: the lanes and keys of a kind.
 //   - live.go: the event stream.
 //   - documents.go: the [Source] interface and the JSON documents.
 //   - inspector.go, details.go, owners.go, replay.go: [Inspector], the Source for a real cluster.

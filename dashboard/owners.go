@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -58,7 +59,9 @@ func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 		return cmp.Or(b.Slots-a.Slots, strings.Compare(a.Node, b.Node))
 	})
 	for _, s := range schedules {
-		o.Schedules = append(o.Schedules, Schedule{Name: s.Name, Spec: s.Spec, Zone: s.Zone, Kind: s.Message.Kind()})
+		o.Schedules = append(o.Schedules, Schedule{
+			Name: s.Name, Spec: s.Spec, Zone: s.Zone, Kind: s.Message.Kind(), Last: s.Last.UTC(), Next: s.Next.UTC(),
+		})
 	}
 	return o, nil
 }
@@ -68,4 +71,16 @@ func (i *Inspector) Owner(ctx context.Context, key string) (*KeyOwner, error) {
 	slot := wire.PartitionOf(key)
 	holder, err := i.node.Holder(ctx, wire.PartitionLock(slot))
 	return &KeyOwner{key, slot, holder.Node}, i.toProblem(err)
+}
+
+func (h *handler) triggerSchedule(r *http.Request) (any, error) {
+	var q struct {
+		Name string `json:"name"`
+	}
+	if err := decodeRequest(r, &q); err != nil {
+		return nil, err
+	} else if q.Name == "" {
+		return nil, badRequest(`Specify the schedule's "name".`)
+	}
+	return struct{}{}, h.inspector.node.TriggerSchedule(r.Context(), q.Name)
 }

@@ -21,11 +21,15 @@ var (
 // Groups returns the dead letters grouped by kind and error, largest group first. The first call of Groups,
 // Letters, Replay or Drop reads all dead letters, and the Inspector keeps an index of them from then on.
 func (i *Inspector) Groups(ctx context.Context) ([]Group, error) {
+	return i.findGroups(ctx, cluster.DeadFilter{})
+}
+
+func (i *Inspector) findGroups(ctx context.Context, f cluster.DeadFilter) ([]Group, error) {
 	if err := i.checkConnected(); err != nil {
 		return nil, err
 	}
 	scanned := i.dead().Scanned()
-	all, err := i.dead().Groups(ctx, cluster.DeadFilter{})
+	all, err := i.dead().Groups(ctx, f)
 	out := make([]Group, len(all))
 	for n, g := range all {
 		out[n] = Group{
@@ -54,8 +58,9 @@ func (i *Inspector) selectEntries(ctx context.Context, which Selection) (entries
 		return nil, err
 	}
 	if which.Seqs == nil {
-		scanned := i.dead().Scanned()
-		entries, err = i.dead().Select(ctx, cluster.DeadFilter{Kind: which.Kind, Group: which.Group})
+		f, scanned := which.search, i.dead().Scanned()
+		f.Kind, f.Group = which.Kind, which.Group
+		entries, err = i.dead().Select(ctx, f)
 		return entries, i.explainIndexError(err, scanned)
 	}
 	for _, seq := range which.Seqs {
@@ -90,15 +95,20 @@ func (i *Inspector) Letters(ctx context.Context, which Selection, before uint64)
 	return newest, err
 }
 
-func letterOf(l cluster.DeadLetter) Letter {
-	header := map[string]string{}
-	for name, values := range l.Header {
-		header[name] = strings.Join(values, ", ")
+func flattenHeader(h map[string][]string) map[string]string {
+	flat := map[string]string{}
+	for name, values := range h {
+		flat[name] = strings.Join(values, ", ")
 	}
+	return flat
+}
+
+func letterOf(l cluster.DeadLetter) Letter {
 	return Letter{
 		Seq: l.Seq, Kind: l.Kind, ID: l.ID, From: l.From, Node: l.Node, Attempts: l.Attempts,
 		Sent: l.Sent.UTC(), Died: l.Died.UTC(), ContentType: l.Message.ContentType, Size: len(l.Message.Data),
-		Reason: l.Reason, Body: string(l.Message.Data), Header: header, Stack: l.Stack,
+		Reason: l.Reason, Body: string(l.Message.Data), Header: flattenHeader(l.Header), Stack: l.Stack,
+		Key: l.Key, Lane: l.Lane,
 	}
 }
 
@@ -121,6 +131,10 @@ func (i *Inspector) settleSelection(
 		return r, &Problem{http.StatusBadRequest, "bad_request", "The selection is empty: set Group, Kind or Seqs."}
 	case which.Limit < 0:
 		return r, errNegativeLimit
+	}
+	if which.search.Header != "" && which.Limit > 0 {
+		// Headers are not indexed, so an exact Left would make every batch read all remaining dead letters.
+		which.search.Limit = which.Limit + 1
 	}
 	entries, err := i.selectEntries(ctx, which)
 	if err != nil {

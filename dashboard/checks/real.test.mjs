@@ -49,7 +49,7 @@ test("a cluster of processes", async t => {
   const type = async (...keys) => { for (const k of keys) { await page.keyboard.press(k); await wait(30); } };
 
   await t.test("texts of users stay text", async () => {
-    for (const hash of ["#/dead", "#/owners", "#/work/order.place", "#/doctor", "#/node/orders-1"]) {
+    for (const hash of ["#/dead", "#/schedules", "#/owners", "#/work/order.place", "#/doctor", "#/node/orders-1"]) {
       await page.evaluate(h => { location.hash = h; }, hash);
       await page.patches(2);
       assert.equal(await page.evaluate(() => document.querySelectorAll("main :is(img, script)").length), 0, hash);
@@ -59,7 +59,7 @@ test("a cluster of processes", async t => {
   });
 
   await t.test("a group of dead letters is replayed by keyboard alone", async () => {
-    await type("3");
+    await type("5");
     await page.until(() => document.querySelectorAll(".letters nav a").length === 2);
     await type("j", "Enter");
     await page.until(() => document.querySelector(".group h2")?.textContent.startsWith("the bank answered"));

@@ -42,6 +42,8 @@ test("a real cluster behind a proxy", async t => {
     for (const [hash, text] of [
       ["#/node/orders-1", "<img src=x"], ["#/work", "order.place"], ["#/work/order.place", "Nodes that handle it"],
       ["#/dead", "the bank answered 502"], ["#/owners", "Partitions"], ["#/doctor", "Replicas"],
+      ["#/jobs", "There are no jobs"], ["#/queued?key=nobody", "No queued message matches"], ["#/groups", "No consumer groups"],
+      ["#/schedules", "nightly"], ["#/streams", "dead letters"],
     ]) {
       await visit(hash);
       await shows(text);
@@ -51,6 +53,8 @@ test("a real cluster behind a proxy", async t => {
 
   await t.test("dead letters are replayed", async () => {
     await visit("#/dead");
+    await shows("Attempts");
+    await page.patches(1); // the open dead letter is looked up once more, which must not overlap with its replay
     await confirm("Replay all 3");
     await shows("3 messages replayed.");
   });

@@ -1,4 +1,4 @@
-// The Owners page: leaders, lock holders, schedules and the dispatchers of the key partitions.
+// The Owners page: leaders, lock holders and the dispatchers of the key partitions.
 import { html } from "./render.js";
 import { detail } from "./store.js";
 import { age, bar, command, empty, highest, icon, link, num, pending, plural, up } from "./parts.js";
@@ -8,20 +8,17 @@ const view = { key: "", found: null };
 export function Owners(doc) {
   const tick = doc.time.slice(0, 18), d = detail("owners", tick).value; // refreshed every 10 seconds
   if (!d) return html`<div><header class="bar page"><h1>Owners</h1></header>${pending(detail("owners", tick))}</div>`;
-  if (!d.leaders.length && !d.schedules.length && !d.keys.slots) return empty("No leaders, locks, partitions or schedules yet",
-    html`<p>Leaders, lock holders, key partitions and schedules appear here.</p>`,
+  if (!d.leaders.length && !d.keys.slots) return empty("No leaders, locks or partitions yet",
+    html`<p>Leaders, lock holders and key partitions appear here.</p>`,
     command(`// Leader election: runs on one node at a time
 cluster.Lead(node, "billing", run)
 
 // FIFO per key
-node.Send(ctx, cluster.Key("order-17"), Ship{})
-
-// A cron schedule: one message per tick for the whole cluster
-node.Schedule(ctx, "nightly", "0 0 3 * * *", Report{})`));
+node.Send(ctx, cluster.Key("order-17"), Ship{})`));
   return html`<div>
-    <header class="bar page"><h1>Owners</h1><span class="note">Leaders, lock holders, key partitions and schedules</span></header>
+    <header class="bar page"><h1>Owners</h1><span class="note">Leaders, lock holders and key partitions</span></header>
     <div class="split even figures">
-      <div>${d.leaders.length > 0 && leaders(doc, d.leaders)}${d.schedules.length > 0 && schedules(d.schedules)}</div>
+      <div>${d.leaders.length > 0 && leaders(doc, d.leaders)}</div>
       ${d.keys.slots > 0 && keys(d.keys, tick)}
     </div></div>`;
 }
@@ -33,11 +30,6 @@ const leaders = (doc, list) => html`<section><header class="bar"><h2>Leaders and
     return html`<tr key=${l.name}><td class="name">${l.name}</td><td>${link("node", l.node)}</td><td class="n since">${age(l.since)}</td>
       <td class="next dim">${l.candidates.length === 0 ? "(lock)" : next.join(", ") || html`<b class="late">none</b>`}</td></tr>`;
   })}</tbody></table></section>`;
-
-const schedules = list => html`<section><header class="bar"><h2>Schedules</h2></header>
-  <table class="schedules"><thead><tr><th class="name">Name</th><th class="next">When</th><th class="last">Sends</th></tr></thead>
-  <tbody>${list.map(s => html`<tr key=${s.name}><td class="name">${s.name}</td><td class="next dim">${s.spec}${!s.spec.startsWith("@every") && ` ${s.zone ?? "UTC"}`}</td>
-    <td class="last">${link("work", s.kind)}</td></tr>`)}</tbody></table></section>`;
 
 function keys(k, tick) {
   const key = view.key.trim();

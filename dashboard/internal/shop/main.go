@@ -1,9 +1,10 @@
 // Command shop runs one process of a small real cluster for the dashboard's browser tests. It prints its address and
 // exits when its standard input is closed.
 //
-//	shop nats ADDR DIR              a NATS server
-//	shop node NAME URL ADDR         a node that serves the dashboard with all actions allowed
-//	shop node NAME URL ADDR read    a node that serves a read-only dashboard
+//	shop nats ADDR DIR               a NATS server
+//	shop node NAME URL ADDR          a node that serves the dashboard with all actions allowed
+//	shop node NAME URL ADDR read     a node that serves a read-only dashboard
+//	shop node NAME URL ADDR office   like the first, with jobs, backlogs and consumer groups to manage
 package main
 
 import (
@@ -15,6 +16,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -38,12 +40,12 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("usage: shop nats ADDR DIR | shop node NAME URL ADDR [read]")
+	err := errors.New("usage: shop nats ADDR DIR | shop node NAME URL ADDR [read|office]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
 		err = runNATS(ctx, args[1], args[2])
 	case len(args) > 3 && args[0] == "node":
-		err = runNode(ctx, args[1], args[2], args[3], len(args) > 4)
+		err = runNode(ctx, args[1], args[2], args[3], strings.Join(args[4:], " "))
 	}
 	if err != nil && ctx.Err() == nil {
 		log.Fatal(err)
@@ -61,7 +63,7 @@ func runNATS(ctx context.Context, addr, dir string) error {
 	return nil
 }
 
-func runNode(ctx context.Context, name, url, addr string, readOnly bool) error {
+func runNode(ctx context.Context, name, url, addr, mode string) error {
 	nc, err := cluster.Dial(ctx, url)
 	if err != nil {
 		return err
@@ -88,8 +90,16 @@ func runNode(ctx context.Context, name, url, addr string, readOnly bool) error {
 		<-ctx.Done()
 		return nil
 	})
+	if mode == "office" {
+		handleBackOffice(n)
+	}
 	if err := n.Join(ctx); err != nil {
 		return err
+	}
+	if mode == "office" {
+		if err := seedBackOffice(ctx, n); err != nil {
+			return err
+		}
 	}
 	if err := n.Schedule(ctx, "nightly", "0 3 * * *", Order{}); err != nil {
 		return err
@@ -98,8 +108,11 @@ func runNode(ctx context.Context, name, url, addr string, readOnly bool) error {
 	if err != nil {
 		return err
 	}
-	cfg := dashboard.Config{Authorize: func(*http.Request, dashboard.Action) error { return nil }}
-	if readOnly {
+	cfg := dashboard.Config{
+		Authorize: func(*http.Request, dashboard.Action) error { return nil },
+		Enable:    []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure},
+	}
+	if mode == "read" {
 		cfg = dashboard.Config{}
 	}
 	srv := &http.Server{Handler: dashboard.Handler(n, cfg), ReadHeaderTimeout: 5 * time.Second}

@@ -1,0 +1,69 @@
+// The Consumer groups page: the lag of each subscription, how close it is to losing events, and rewind and skip.
+import { html } from "./render.js";
+import { detail, post } from "./store.js";
+import { age, ago, announce, announcement, bytes, command, empty, icon, meter, num, openDialog, pending, plural, some, to, until } from "./parts.js";
+import { pausedKinds } from "./flow.js";
+
+const view = { again: 0 };
+
+export function Groups(doc) {
+  const d = detail("groups", `${Math.floor(Date.parse(doc.time) / 2000)} ${view.again}`), list = d.value?.subscriptions, seek = doc.may.includes("seek");
+  if (list?.length === 0 && !d.error) return empty("No consumer groups yet", html`<p>Each consumer group receives every event that it subscribes to, and appears here with its lag.</p>`,
+    command(`cluster.Subscribe(node, "billing", bill)
+node.Publish(ctx, OrderPaid{ID: 17})`));
+  const paused = new Set(pausedKinds(doc).map(p => p.kind));
+  return html`<div>
+    <header class="bar page"><h1>Consumer groups</h1><span class="note" role="status">${announcement() || "Lag is the number of events that a group has not handled yet"}</span></header>
+    ${(!list || d.error) && pending(d, () => { view.again++; })}
+    ${list && html`<table class="list groups figures"><thead><tr><th class="name">Group</th><th class="pattern lesser">Events</th><th class="n">Lag</th><th class="n">Oldest</th>
+      <th class="risk lesser">Retention used</th><th class="lost lesser">Lost</th><th class="n lesser">Nodes</th>${seek && html`<th class="act"><span class="unseen">Actions</span></th>`}</tr></thead>
+      <tbody>${list.map(s => html`<tr key=${s.kind}>
+        <td class="name"><a href=${to("work", s.kind)}>${icon(...status(s, paused.has(s.kind)))}<span>${s.group}<small class="narrow"> ${s.pattern}</small></span></a></td>
+        <td class="pattern lesser">${s.pattern}${s.stream && html`<span class="dim"> in ${s.stream}</span>`}</td>
+        <td class="n">${some(s.lag)}</td><td class="n">${s.oldest && age(s.oldest)}</td><td class="risk wraps lesser">${retention(s)}</td>
+        <td class="lost lesser">${s.lost > 0 && [html`<b class="bad">${num(s.lost)}</b>`, s.lost_at && html`<span class="dim"> ${ago(s.lost_at)}</span>`]}</td>
+        <td class="n lesser">${s.nodes ? num(s.nodes) : html`<b class="bad">none</b>`}</td>
+        ${seek && html`<td class="act"><span class="actions"><button aria-label="Rewind ${s.kind}" onclick=${() => askSeek("rewind", s)}>Rewind…</button>
+          <button aria-label="Skip ${s.kind}" onclick=${() => askSeek("skip", s)}>Skip…</button></span></td>`}</tr>`)}</tbody></table>`}
+  </div>`;
+}
+
+function status(s, pausedInCluster) {
+  if (s.error) return ["bad", "unreadable"];
+  if (s.retention_used >= 1) return ["bad", "losing events"];
+  if (s.at_risk) return ["warn", "at risk of losing events"];
+  return !s.nodes ? ["warn", "down"] : s.paused || pausedInCluster ? ["paused", "paused"] : ["online"];
+}
+
+function retention(s) {
+  if (s.error) return html`<span class="problem" title=${s.error}>${s.error}</span>`;
+  const limits = s.retention_used >= 1 ? "losing events" : (s.expires || s.headroom_bytes >= 0) && ["loses events ", s.expires && until(s.expires),
+    s.headroom_bytes >= 0 && `${s.expires ? " or " : ""}after ${bytes(s.headroom_bytes)} more`];
+  return s.lag > 0 && html`<span class="usage">${meter(s.retention_used, s.at_risk)}<span class=${s.at_risk ? "late" : "dim"}>${limits}</span></span>`;
+}
+
+const seeks = {
+  rewind: { word: "Rewind", farthest: "beginning", all: "All retained events", part: "Events published since",
+    effect: "The group handles the selected events again, with all side effects that its handlers have." },
+  skip: { word: "Skip", farthest: "end", all: "All events so far", part: "Events published before", danger: true,
+    effect: "The group never handles the selected events, and they do not become dead letters. A rewind brings them back while they are retained." },
+};
+
+function askSeek(action, s) {
+  const { word, farthest, all, part, effect, danger } = seeks[action];
+  const choosePart = (_, input) => { input.form.elements.range.value = "part"; };
+  openDialog({
+    title: `${word} ${s.group}?`, action: word, danger,
+    content: [html`<p>The subscription to <b>${s.pattern}</b> has a lag of ${plural(s.lag, "event")}. ${effect}</p>`,
+      html`<label class="option"><input type="radio" name="range" value="part" required/>${part}</label>`,
+      html`<div class="field indented"><input type="datetime-local" name="time" step="1" aria-label=${part} oninput=${choosePart}/></div>`,
+      html`<label class="option"><input type="radio" name="range" value="all"/>${all}</label>`],
+    run: async (_, form) => {
+      if (form.get("range") === "part" && !form.get("time")) throw new Error("Enter a time.");
+      const time = form.get("range") === "all" ? farthest : new Date(form.get("time")).toISOString();
+      await post("groups/" + action, { group: s.group, subscriptions: [s.kind], to: time });
+      view.again++;
+      announce(`${s.group} has ${action === "skip" ? "skipped the events" : "been rewound"}.`);
+    },
+  });
+}

@@ -1,0 +1,121 @@
+// The page of one job: its status, its timeline, and the actions on it.
+import { html } from "./render.js";
+import { detail, now, post } from "./store.js";
+import { ago, announce, announcement, at, dur, icon, link, num, openDialog, pairs, pending, plural, pretty, to, until } from "./parts.js";
+import { find } from "./search.js";
+import { actions, hasEnded, jobState, labels } from "./jobs.js";
+
+const view = { again: 0, all: "" };
+const shownEvents = 100;
+
+export function Job(doc, id) {
+  const d = detail("job?id=" + encodeURIComponent(id), `${Math.floor(Date.parse(doc.time) / 2000)} ${view.again}`);
+  const j = d.code === "not_found" ? null : d.value;
+  return html`<div>
+    <header class="bar page wrap"><h1><a href="#/jobs">Jobs</a>${icon("next")}<bdi>${id}</bdi></h1>
+      <span class="note" role="status">${announcement()}</span>${j && buttons(doc, j)}</header>
+    ${d.code === "not_found" ? html`<p class="none">No job has this ID. It was deleted, its retention has expired, or it was never started.</p>`
+      : (!j || d.error) && pending(d, () => { view.again++; })}
+    ${j && html`<div class="split job">
+      <div>
+        ${j.error && html`<section><h2>${j.state === "failed" ? "Error" : "Last error"}</h2><pre class="body error" tabindex="0">${j.error}</pre></section>`}
+        ${timeline(j)}
+        ${[["Progress", j.progress], ["Result", j.result]].map(([name, text]) => text && html`<section><h2>${name}</h2>
+          <pre class="body" tabindex="0">${pretty(text)}</pre></section>`)}
+        ${j.truncated && html`<p class="note">Only the first 64 KB are shown.</p>`}
+      </div>
+      <aside aria-label="Status">${facts(j)}</aside></div>`}
+  </div>`;
+}
+
+const facts = j => pairs([
+  ["State", jobState(j)],
+  ["Waits for", j.waits_for?.startsWith("job ") ? ["job ", link("jobs", j.waits_for.slice(4))] : j.waits_for],
+  [j.waits_for?.startsWith("signal ") ? "Times out" : "Due", j.due && !j.waits_for?.startsWith("job ") && until(j.due)],
+  ["Kind", link("work", j.kind)],
+  ["Labels", j.labels && labels(j)],
+  ["Attempt", j.attempt > 0 && [String(j.attempt), j.node && [" on ", link("node", j.node)]]],
+  ["Code", j.code > 0 && String(j.code)],
+  ["Updated", ago(j.changed)],
+  ["Parent", j.parent && link("jobs", j.parent)],
+  ["Dead letter", j.dead_letter && html`<a href=${find("dead", { seq: j.dead_letter })}>Show its message</a>`],
+  ["Retry", j.state === "failed" && !j.dead_letter && "Not possible: its handler rejected it, or its dead letter was dropped."],
+  ["Message", j.state === "waiting" && !j.waits_for && html`<a href=${find("queued", { kind: j.kind, id: j.id })}>Find it in the queue</a>`],
+]);
+
+// ---- The timeline ----------------------------------------------------------------------
+
+function timeline(j) {
+  const events = view.all === j.id ? j.timeline : j.timeline.slice(-shownEvents), skipped = j.timeline.length - events.length;
+  const start = Date.parse(j.timeline.find(e => e.time)?.time);
+  return html`<section><h2>Timeline</h2>
+    ${skipped > 0 ? html`<button class="more" onclick=${() => { view.all = j.id; }}>Show ${plural(skipped, "earlier event")}</button>`
+      : j.omitted > 0 && html`<p class="note">${num(j.omitted)} earlier events are omitted.</p>`}
+    ${!events.length && html`<p class="none">No events were recorded for this job.</p>`}
+    <ol class="timeline">${events.map(e => {
+      const [sign, ...text] = describeEvent(e, j), offset = Date.parse(e.time) - start;
+      return html`<li class=${e.type}><time title=${e.time}>${e.time && at(e.time)}</time>${icon(sign)}
+        <div>${text}${e.error && e.type !== "failed" && html`<p>${e.error}</p>`}</div><span class="dim">${offset > 0 && "+" + dur(offset)}</span></li>`;
+    })}</ol></section>`;
+}
+
+// describeEvent returns the icon of an event, followed by its text.
+function describeEvent(e, j) {
+  const name = html`<b><bdi>${e.name}</bdi></b>`, waiting = j.waits_for && e === j.timeline.findLast(x => x.type === "wait" || x.type === "sleep");
+  const ahead = Date.parse(e.until) - now(), lasted = e.until ? dur(Math.max(0, Date.parse(e.until) - Date.parse(e.time))) + " " : "";
+  const deadline = ahead > 0 && ahead < 50 * 365 * 86400e3 && until(e.until); // a wait without a timeout ends centuries from now
+  const child = Object.hasOwn(j.children, e.name) && j.children[e.name];
+  switch (e.type) {
+    case "created": return ["left", "Created"];
+    case "attempt": return ["online", `Attempt ${e.attempt} started`, e.node && [" on ", link("node", e.node)]];
+    case "error": return ["warn", `Attempt ${e.attempt} failed`];
+    case "step": return ["ok", "Step ", name, " finished"];
+    case "sleep": return waiting ? ["paused", "Sleeping in ", name, deadline && [", wakes ", deadline]] : ["left", `Slept ${lasted}in `, name];
+    case "wait": return waiting ? ["paused", "Waiting for ", name, deadline && [", times out ", deadline]] : ["left", `Waited ${lasted}for `, name];
+    case "signal": return ["leader", "Signal ", name, " arrived"];
+    case "timeout": return ["warn", "Signal ", name, " timed out"];
+    case "child": return ["next", "Started child ", link("jobs", e.name), child && [html`<span class="dim"> ${child.kind} </span>`, jobState(child)]];
+    case "done": return ["ok", "Done"];
+    case "failed": return ["bad", "Failed"];
+    case "canceled": return ["close", "Canceled"];
+    default: return ["left", e.type, " ", e.name];
+  }
+}
+
+// ---- Actions ---------------------------------------------------------------------------
+
+function buttons(doc, j) {
+  const awaited = j.waits_for?.startsWith("signal ") ? j.waits_for.slice(7) : "";
+  return html`<div class="actions">
+    ${doc.may.includes("signal") && !hasEnded(j) && html`<button class=${awaited && "primary"} onclick=${() => askSignal(j, awaited)}>Send signal…</button>`}
+    ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && a.fits(j) && html`<button key=${name}
+      class=${name === "retry" && j.state === "failed" ? "primary" : ""} onclick=${() => ask(name, a, j)}>
+      ${name === "retry" && j.state === "waiting" ? "Run now" : a.label}…</button>`)}</div>`;
+}
+
+const ask = (name, a, j) => openDialog({
+  title: `${a.label} this job?`, action: `${a.label} job`, dismiss: "Back", danger: a.danger,
+  content: [html`<p><b>${j.kind}</b> ${j.id}</p>`, html`<p>${a.effect}</p>`, name === "cancel" && j.timeline.some(e => e.type === "child") &&
+    html`<label class="option"><input type="checkbox" name="children"/>Also cancel its children and their descendants</label>`],
+  run: async (_, form) => {
+    await post("job/" + name, form.has("children") ? { id: j.id, children: true } : { id: j.id });
+    view.again++;
+    if (name === "delete") location.hash = to("jobs");
+    announce(`Job ${a.done}.`);
+  },
+});
+
+const askSignal = (j, awaited) => openDialog({
+  title: "Send a signal", action: "Send",
+  content: [html`<p>A job accepts one value per signal, so this cannot be changed later. The value must have the type that the handler expects, or the job fails.</p>`,
+    html`<label class="field"><span>Name</span><input name="name" value=${awaited} required autocomplete="off" spellcheck="false"/></label>`,
+    html`<label class="field"><span>Value (JSON)</span><textarea name="value" rows="4" required spellcheck="false"></textarea></label>`],
+  run: async (_, form) => {
+    const value = form.get("value");
+    try { JSON.parse(value); } catch { throw new Error("The value is not valid JSON. Put a text in double quotes."); }
+    // The value is sent as typed, because JavaScript would round 64-bit numbers.
+    await post("job/signal", `{"id":${JSON.stringify(j.id)},"name":${JSON.stringify(form.get("name"))},"value":${value}}`);
+    view.again++;
+    announce("Signal sent.");
+  },
+});

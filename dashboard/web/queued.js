@@ -1,0 +1,108 @@
+// The Queued page: find the messages that are waiting, run or drop one, or purge all that match a filter.
+import { html } from "./render.js";
+import { get, post, refresh } from "./store.js";
+import { ago, announce, announcement, at, hidden, icon, link, messageBody, num, openDialog, pairs, some, until } from "./parts.js";
+import { changed, field, kindField, pager, params, pick, reload, search, searchForm, searchStatus, stateTabs } from "./search.js";
+
+const view = { url: "", open: "", pointed: false };
+const selectors = { kind: "Kind", key: "Key", lane: "Lane", id: "ID", header: "Header", node: "Mailbox" };
+const icons = { ready: "left", delayed: "paused", retrying: "warn" };
+
+export function Queued(doc) {
+  const q = params(), may = action => doc.may.includes(action);
+  const filter = pick(q, ...Object.keys(selectors), "state"), selective = Object.keys(selectors).some(name => q.has(name));
+  const s = search("queued", "messages", pick(q, ...filter.keys(), "cursor"), view.pointed || view.open !== "");
+  if (view.url !== s.url) Object.assign(view, { url: s.url, open: "", pointed: false });
+  return html`<div>
+    <header class="bar page"><h1>Queued</h1><span class="note" role="status">${announcement() || "Messages that wait for their turn, their due time or a retry"}</span></header>
+    ${searchForm("queued", ["state"], kindField(doc, q),
+      may("bodies") && [field(q, "key", "Key"), field(q, "lane", "Lane"), field(q, "id", "Message ID"), field(q, "header", "Header", { hint: "Name=value" })],
+      q.has("node") && field(q, "node", "Mailbox of node"))}
+    <div class="tools">${stateTabs("queued", q, Object.keys(icons))}
+      ${may("discard") && html`<div class="actions">${!selective && html`<span class="dim lesser">To purge, search first.</span>`}
+        <button disabled=${!selective} onclick=${() => askPurge(filter)}>Purge…</button></div>`}</div>
+    ${!may("bodies") && html`<p class="note">You do not have permission to see the IDs, keys, lanes, headers and bodies of messages.</p>`}
+    ${s.items.length > 0 && html`<table class="list queued" onpointerenter=${() => { view.pointed = true; }} onpointerleave=${() => { view.pointed = false; }}>
+      <thead><tr><th class="name">Kind</th><th class="status">State</th><th class="target lesser">Key or lane</th><th class="lesser">Body</th>
+        <th class="n tries lesser">Failures</th><th class="n time lesser">Sent</th><th class="n time">Due</th></tr></thead>
+      <tbody>${s.items.map(m => messageRows(m, may))}</tbody></table>`}
+    ${searchStatus(s, String(filter) ? "No queued message matches. Running messages are not listed." : "No messages are waiting.")}
+    ${pager("queued", s)}
+  </div>`;
+}
+
+const narrow = (name, value) => value && html`<a class="chip" href=${changed("queued", name, value)}>${name} <bdi>${value}</bdi></a>`;
+
+function messageRows(m, may) {
+  const open = view.open === m.ref;
+  return [html`<tr key=${m.ref}>
+    <td class="name"><button class="disclose" aria-expanded=${open} onclick=${() => { view.open = open ? "" : m.ref; }}>${icon("next")}<span>${m.kind}</span></button></td>
+    <td class="status"><span class="state">${icon(icons[m.state])}${m.state}</span></td>
+    <td class="target lesser">${narrow("key", m.key)}${narrow("lane", m.lane)}${narrow("node", m.node)}</td>
+    <td class="peek lesser">${may("bodies") ? m.body?.slice(0, 200) : hidden}</td>
+    <td class="n tries lesser">${some(m.failures)}</td><td class="n time dim lesser">${ago(m.sent)}</td><td class="n time">${m.due && until(m.due)}</td></tr>`,
+  open && html`<tr key=${m.ref + " open"} class="opened"><td colspan=${innerWidth > 760 ? 7 : 3}><div class="letter">${messageBody(m)}
+    ${pairs([["ID", m.id], ["Kind", link("work", m.kind)], ["Key", m.key], ["Lane", m.lane], ["Sent", [at(m.sent), m.from && [" by ", link("node", m.from)]]],
+      ["Due", m.due && at(m.due)], ...Object.entries(m.header ?? {})])}
+    <div class="actions">${may("run") && m.state !== "ready" && html`<button onclick=${() => askRun(m)}>Run now…</button>`}
+      ${may("discard") && html`<button onclick=${() => askDrop(m)}>Drop…</button>`}</div></div></td></tr>`];
+}
+
+const apply = (action, m, result) => async () => {
+  await post("queued/" + action, { ref: m.ref });
+  view.open = "";
+  announce(result);
+  reload();
+};
+
+const askRun = m => openDialog({
+  title: "Run this message now?", action: "Run now", run: apply("run", m, "The message is due."),
+  content: [html`<p><b>${m.kind}</b> ${m.id}</p>`, html`<p>Its delay or backoff ends. Limits and pauses still apply.</p>`],
+});
+
+const askDrop = m => openDialog({
+  title: "Drop this message permanently?", action: "Drop", danger: true, run: apply("drop", m, "1 message dropped."),
+  content: [html`<p><b>${m.kind}</b> ${m.id}</p>`,
+    html`<p>It is never handled and does not become a dead letter. If it belongs to a job, the job is canceled. If it blocks a key, the next message starts.</p>`],
+});
+
+// askPurge counts the matches, and only then offers to drop them. The purge spares messages that were sent after the count
+// began.
+async function askPurge(filter) {
+  const described = pairs([...filter].map(([name, value]) => [selectors[name] ?? "State", value])), q = new URLSearchParams(filter);
+  const question = { title: "Counting…", action: "Drop", danger: true, preparing: true, content: described }, isOpen = openDialog(question);
+  let count = 0, scanned = 0, step;
+  try {
+    do {
+      step = await get("queued/count?" + q);
+      count += step.count;
+      scanned += step.scanned;
+      q.set("before", step.before);
+      if (step.next) q.set("cursor", step.next); else q.delete("cursor");
+      question.content = [described, html`<p role="status">Searched ${num(scanned)} messages, found ${num(count)}…</p>`];
+      refresh();
+    } while (step.next && isOpen());
+  } catch (e) {
+    Object.assign(question, { title: "The count failed", action: "Close", danger: false, preparing: false, content: html`<p role="alert">${e.message}</p>` });
+    return refresh();
+  }
+  const exact = n => `${n.toLocaleString("en-US")} message${n === 1 ? "" : "s"}`;
+  let done = 0;
+  const run = async report => {
+    try {
+      do {
+        step = await post("queued/purge?" + q, {});
+        done += step.done;
+        if (step.next) q.set("cursor", step.next);
+      } while (report({ done, left: Math.max(1, count - done) }) && step.next);
+    } finally {
+      announce(`${exact(done)} dropped.`);
+      reload();
+    }
+  };
+  Object.assign(question, { preparing: false, danger: count > 0 }, count === 0 ? { title: "No message matches", action: "Close", content: described } : {
+    title: `Drop ${exact(count)} permanently?`, action: `Drop ${exact(count)}`, run,
+    content: [described, html`<p>This cannot be undone. Their jobs are canceled. Running messages and those sent after ${at(step.before)} are kept.</p>`],
+  });
+  refresh();
+}
