@@ -22,7 +22,8 @@ func newDemo() *cobra.Command {
 	c := &cobra.Command{
 		Use: "demo", Short: "Run a local demo cluster and kill its nodes from the browser", Args: cobra.NoArgs,
 		Long: `Starts a NATS server, four nodes and a dashboard with buttons to kill, suspend and restart the nodes.
-The demo installs nothing and leaves nothing behind.
+The demo installs nothing and leaves nothing behind. On the Jobs page, a large poster waits until you send it the signal
+"approval" with the value true.
 
 To try the other commands, set NATS_URL in a second terminal to the URL that the demo prints. "catga pause tile.render"
 creates a backlog, a tile with a negative number becomes a dead letter, and "catga nodes n1" shows a node's process ID.
@@ -55,7 +56,7 @@ func runDemo(c *cobra.Command, addr string, noBrowser bool) error {
 		}
 	} else {
 		fmt.Fprintln(out, "From another terminal, try: catga status --server "+d.URL())
-		if err := serveDashboard(ctx, c, addr, d, dashboard.Config{Authorize: allowAll}); err != nil {
+		if err := serveDashboard(ctx, c, addr, d, allowAll()); err != nil {
 			return fmt.Errorf("demo: %w", err)
 		}
 		fmt.Fprintln(out, "\nDraining the queue…")
@@ -69,7 +70,12 @@ func runDemo(c *cobra.Command, addr string, noBrowser bool) error {
 }
 
 // allowAll permits every action. Whoever runs this command can do the same with its NATS credentials.
-func allowAll(*http.Request, dashboard.Action) error { return nil }
+func allowAll() dashboard.Config {
+	return dashboard.Config{
+		Authorize: func(*http.Request, dashboard.Action) error { return nil },
+		Enable:    []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure},
+	}
+}
 
 // serveDashboard serves the dashboard, opens it in the browser, and returns when ctx is done.
 func serveDashboard(ctx context.Context, c *cobra.Command, addr string, source dashboard.Source, cfg dashboard.Config) error {

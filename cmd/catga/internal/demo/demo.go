@@ -77,6 +77,7 @@ func Start(ctx context.Context, names ...string) (d *Demo, err error) {
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	d.cancel = cancel
 	d.sending.Go(func() { d.sendTiles(sending) })
+	d.sending.Go(func() { d.sendOrders(sending) })
 	return d, nil
 }
 

@@ -65,6 +65,7 @@ func Node(ctx context.Context, url, name string) error {
 		say(reportDone, m.Body.N)
 		return nil
 	}, cluster.Concurrency(handlerSlots))
+	handleOrders(n)
 	if err := n.Join(joining); err != nil {
 		return err
 	}
