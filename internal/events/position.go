@@ -144,6 +144,7 @@ type Run struct {
 	Kind     string `json:"kind"`
 	Position string `json:"position"` // Position.ID
 	Seq      uint64 `json:"seq"`
+	Fence    uint64 `json:"fence"`         // unique to the attempt
 	Time     int64  `json:"time"`          // the event's timestamp, in Unix nanoseconds
 	Key      string `json:"key,omitempty"` // from HashKey
 	Attempts

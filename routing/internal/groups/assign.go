@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/catga/catga-go/internal/flow"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/request"
 )
@@ -93,6 +95,14 @@ func (f *flowControl) pickWorker(now time.Time) (best *workerState, retry time.T
 	return best, retry
 }
 
+// attempt is an assignment that has no result yet.
+type attempt struct {
+	assignment
+	key    *key
+	line   *line
+	worker *workerState
+}
+
 // assignReady assigns eligible events until the workers are busy. It returns when to call it again, if that depends on
 // time.
 func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
@@ -108,99 +118,157 @@ func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 		}
 		d.publishHold(s, heldBy, now)
 	}
+	d.sendOutgoing()
 	return retry
 }
 
-// assign sends the head of a key to a worker.
+// assign gives the head of a key to a worker.
 //
 // A dispatcher notices when another node crashes, but nobody observes its own node. A checkpoint therefore says which
 // events run there, and a successor counts the crash against them. A quick poison event would never get into a
 // checkpoint, so after a crash, local events wait until one has recorded them.
 func (d *dispatcher) assign(k *key, w *workerState, now time.Time) {
 	l := k.head()
-	s, suspect := l.sub, l.Crashes >= suspectCrashes
-	if suspect && d.suspectRuns {
+	if l.Crashes >= suspectCrashes && d.suspect != nil {
 		l.RetryAt = now.Add(retryDelay).UnixMilli()
 		d.schedule(k)
 		return
 	}
 	d.fence++
-	a := assignment{Reader: d.reader, Run: d.describeRun(k, l), Fence: d.fence, event: l.entries[0].cached}
-	if a.event != nil && sizeOf(a.event) > int(d.Store.NC.MaxPayload())/2 {
+	a := d.beginAttempt(k, w, d.fence)
+	if a.event = l.entries[0].cached; a.size() > d.maxBatchBytes() {
 		a.event = nil
 	}
-	d.suspectRuns, d.dirty, k.local = d.suspectRuns || suspect, true, w.Token == d.token
-	s.turn, s.running, w.running = s.turn+1, s.running+1, w.running+1
-	s.bucket.Take(s.rate, now)
-	start := func() {
-		d.callWorker(w.Node, runKind, a, func(r result, err error) error {
-			d.suspectRuns = d.suspectRuns && !suspect
-			return d.recordResult(k, l, w, r, err)
-		})
+	if l.Crashes >= suspectCrashes {
+		d.suspect = a
 	}
+	l.sub.turn++
+	l.sub.bucket.Take(l.sub.rate, now)
 	if k.local && (l.Crashes > 0 || now.Before(d.cautiousUntil)) {
-		d.held = append(d.held, start)
+		d.held = append(d.held, a)
 	} else {
-		start()
+		d.outgoing = append(d.outgoing, a)
 	}
 }
 
-// describeRun returns the record of running the first event of a line.
-func (d *dispatcher) describeRun(k *key, l *line) events.Run {
-	e := l.entries[0]
-	r := events.Run{Term: d.term.Fence(), Kind: l.sub.kind, Position: l.sub.start.ID, Seq: e.seq, Time: e.stored, Attempts: l.Attempts}
+// beginAttempt counts the head of a key as running on a worker.
+func (d *dispatcher) beginAttempt(k *key, w *workerState, fence uint64) *attempt {
+	l := k.head()
+	a := &attempt{key: k, line: l, worker: w}
+	a.Run = events.Run{Seq: l.entries[0].seq, Time: l.entries[0].stored, Fence: fence, Attempts: l.Attempts}
 	if k.owner == nil {
-		r.Key = k.name
+		a.Key = k.name
 	}
-	return r
+	l.sub.running, w.running, k.local, d.dirty = l.sub.running+1, w.running+1, w.Token == d.token, true
+	return a
 }
 
-// callWorker sends a request to one node in the background, and has the event loop call done with the outcome.
-func (d *dispatcher) callWorker(to request.Node, kind string, a assignment, done func(result, error) error) {
-	d.runAsync(func() func() error {
-		picked := false
-		answer, err := d.Caller.Call(d.ctx, func([]request.Node) (request.Node, error) {
-			if picked {
-				return request.Node{}, outcome.ErrGone
+func (d *dispatcher) maxBatchBytes() int { return min(d.maxPayload/2, 256<<10) }
+
+// sendOutgoing sends the new assignments, in one batch per worker if they fit.
+func (d *dispatcher) sendOutgoing() {
+	for all := d.outgoing; len(all) > 0; {
+		var some []*attempt
+		w, size := all[0].worker, 0
+		all = slices.DeleteFunc(all, func(a *attempt) bool {
+			fits := a.worker == w && (size == 0 || size+a.size() <= d.maxBatchBytes())
+			if fits {
+				some, size = append(some, a), size+a.size()
 			}
-			picked = true
-			return to, nil
-		}, request.Request{Kind: kind, Data: a.encode()})
-		r := decodeJSON[result](answer.Data)
-		return func() error { return done(r, err) }
+			return fits
+		})
+		d.sendBatch(some)
+	}
+	d.outgoing = d.outgoing[:0]
+}
+
+// sendBatch sends assignments to their common worker in the background.
+func (d *dispatcher) sendBatch(attempts []*attempt) {
+	s, w := attempts[0].line.sub, attempts[0].worker
+	b := batch{Reader: d.reader, Term: d.term.Fence(), Kind: s.kind, Position: s.start.ID}
+	for _, a := range attempts {
+		b.assignments = append(b.assignments, a.assignment)
+	}
+	d.runAsync(func() func() error {
+		reply, err := d.callWorker(w.Node, runKind, b.encode())
+		results := decodeJSON[batchResult](reply)
+		return func() (stop error) {
+			s.recordOffer(w, results.offer)
+			for i, a := range attempts {
+				switch r := results.at(i); {
+				case errors.Is(err, outcome.ErrNotDelivered):
+					stop = d.recordResult(a, result{Is: statusRefused})
+				case err != nil, r.Is == statusRunning: // The key must not move on while the event may be running.
+					d.awaitResult(w.Node, a.Fence, s.start.ID, func(r result) error { return d.recordResult(a, r) })
+				default:
+					stop = cmp.Or(d.recordResult(a, r), stop)
+				}
+			}
+			return stop
+		}
 	})
 }
 
-// recordResult applies the outcome of an assignment: it finishes the event, schedules its retry or requeues it.
-func (d *dispatcher) recordResult(k *key, l *line, w *workerState, r result, err error) error {
-	s, now := l.sub, time.Now()
+// callWorker sends a request to one node and returns its reply.
+func (d *dispatcher) callWorker(to request.Node, kind string, data []byte) ([]byte, error) {
+	picked := false
+	answer, err := d.Caller.Call(d.ctx, func([]request.Node) (request.Node, error) {
+		if picked {
+			return request.Node{}, outcome.ErrGone
+		}
+		picked = true
+		return to, nil
+	}, request.Request{Kind: kind, Data: data})
+	return answer.Data, err
+}
+
+// awaitResult asks a node in the background for the result of an assignment, until it replies or is gone. The event loop
+// then calls done.
+func (d *dispatcher) awaitResult(n request.Node, fence uint64, position string, done func(result) error) {
+	q := encodeJSON(query{Reader: d.reader, Term: d.term.Fence(), Fence: fence, Position: position})
+	d.runAsync(func() func() error {
+		r := result{Is: statusCrashed}
+		for !d.View().State(n.ID, n.Token).Ended() {
+			if reply, err := d.callWorker(n, statusKind, q); err == nil {
+				r = decodeJSON[result](reply)
+				break
+			}
+			if !streams.Wait(d.ctx, retryDelay) {
+				break
+			}
+		}
+		return func() error { return done(r) }
+	})
+}
+
+// recordResult applies the outcome of an attempt: it finishes the event, schedules its retry or requeues it.
+func (d *dispatcher) recordResult(a *attempt, r result) error {
+	l, w, s := a.line, a.worker, a.line.sub
 	s.running, w.running, d.dirty = s.running-1, w.running-1, true
-	s.recordOffer(w, r.offer)
-	defer d.schedule(k)
-	if r.Is == statusDone || r.Is == statusFailed {
-		w.refusedDelay = 0
+	if d.suspect == a {
+		d.suspect = nil
 	}
-	switch {
-	case r.Is == statusMissing:
+	defer d.schedule(a.key)
+	switch r.Is {
+	case statusMissing:
 		d.recordLoss(s, 1)
 		fallthrough
-	case r.Is == statusDone:
-		d.acknowledge(l.entries[0].seq)
-		d.removeEntries(k, l, 0, 1)
-		return nil
-	case r.Is == statusFailed:
-		l.Attempts = r.attemptsAfter(l.Attempts, now)
-		return nil
-	case r.Is == statusSuperseded:
-		return errSuperseded
-	case err != nil && !errors.Is(err, outcome.ErrNotDelivered):
+	case statusDone:
+		w.refusedDelay = 0
+		d.acknowledge(a.Seq)
+		d.removeEntries(a.key, l, 0, 1)
+	case statusFailed:
+		w.refusedDelay, l.Attempts = 0, r.attemptsAfter(l.Attempts, time.Now())
+	case statusCrashed:
 		l.Crashes++
+	case statusSuperseded:
+		return errSuperseded
 	default:
 		s.bucket.Refund(s.rate)
-	}
-	if !now.Before(w.pausedUntil) {
-		w.refusedDelay = min(max(2*w.refusedDelay, minRefusedDelay), maxRefusedDelay)
-		w.pausedUntil = now.Add(w.refusedDelay)
+		if now := time.Now(); !now.Before(w.pausedUntil) {
+			w.refusedDelay = min(max(2*w.refusedDelay, minRefusedDelay), maxRefusedDelay)
+			w.pausedUntil = now.Add(w.refusedDelay)
+		}
 	}
 	return nil
 }

@@ -47,11 +47,12 @@ var (
 //     the term.
 type dispatcher struct {
 	*Groups
-	reader wire.Reader
-	term   Term
-	ctx    context.Context // bounds all I/O of this dispatcher
-	view   *members.View
-	token  string // of this node's incarnation
+	reader     wire.Reader
+	term       Term
+	ctx        context.Context // bounds all I/O of this dispatcher
+	view       *members.View
+	token      string // of this node's incarnation
+	maxPayload int
 	queues
 	reading
 	recovering
@@ -66,14 +67,16 @@ type dispatcher struct {
 	dirty          bool               // the stored checkpoint is out of date
 	writing        chan func() error  // receives the result of the write in flight; nil without one
 	nextCheckpoint time.Time
-	held           []func() // starts assignments once a checkpoint records them; see assign.go
-	suspectRuns    bool     // an event that may crash its node is running
+	outgoing       []*attempt // assigned, and about to be sent
+	held           []*attempt // assigned, and waiting for a checkpoint that records them; see assign
+	suspect        *attempt   // the one that runs an event that may crash its node, if any
 }
 
 // dispatch takes over a reader and dispatches its events until ctx is canceled or the term has to end.
 func (g *Groups) dispatch(ctx context.Context, t Term, reader wire.Reader) error {
 	d := &dispatcher{
-		Groups: g, reader: reader, term: t, view: g.View(), queues: queues{keys: map[keyID]*key{}},
+		Groups: g, reader: reader, term: t, view: g.View(), maxPayload: int(g.Store.NC.MaxPayload()),
+		queues:  queues{keys: map[keyID]*key{}},
 		results: make(chan func() error, 256), notices: make(chan *nats.Msg, 64),
 	}
 	defer d.wg.Wait()
@@ -121,6 +124,9 @@ func (d *dispatcher) run() error {
 			}
 		case apply := <-d.results:
 			err = apply()
+			for n := len(d.results); n > 0 && err == nil; n-- {
+				err = (<-d.results)()
+			}
 		case apply := <-d.writing:
 			err = apply()
 		case m := <-d.notices:
@@ -191,7 +197,7 @@ func (d *dispatcher) buildCheckpoint() (c *events.Checkpoint, marks int) {
 	if !d.caughtUp {
 		return c, 0
 	}
-	limit := min(int(d.Store.NC.MaxPayload())/maxMarkBytes, maxMarks)
+	limit := min(d.maxPayload/maxMarkBytes, maxMarks)
 	for _, p := range c.Positions {
 		if !p.Active { // It keeps its marks, but must leave space for those of the others.
 			limit -= min(len(p.Marks), limit/2)
@@ -236,9 +242,7 @@ func (d *dispatcher) startCheckpoint(now time.Time) (due time.Time) {
 			} else if streams.IsPermanent(err) {
 				d.warnOfUnsavedProgress(err)
 			}
-			for _, start := range held { // They start even if the write has failed, for example because the stream is full.
-				start()
-			}
+			d.outgoing = append(d.outgoing, held...) // They start even after a failure, such as a full stream.
 			return nil
 		}
 	})

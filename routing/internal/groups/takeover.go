@@ -83,7 +83,7 @@ func (d *dispatcher) takeOver() error {
 // terms from then on.
 func (d *dispatcher) collectReports() error {
 	d.reports = map[request.Node]report{}
-	q := request.Request{Kind: statusKind, Data: assignment{Reader: d.reader, Run: events.Run{Term: d.term.Fence()}}.encode()}
+	q := request.Request{Kind: statusKind, Data: encodeJSON(query{Reader: d.reader, Term: d.term.Fence()})}
 	for round := 0; ; round++ {
 		d.view = d.View()
 		var nodes []request.Node
@@ -256,16 +256,13 @@ func (d *dispatcher) awaitRun(n request.Node, run events.Run) {
 	k.running = true
 	l := k.head()
 	if l == nil || l.sub != s || l.entries[0].seq != run.Seq {
-		a := assignment{Reader: d.reader, Run: events.Run{Term: d.term.Fence(), Kind: run.Kind, Seq: run.Seq}}
-		d.callWorker(n, statusKind, a, func(result, error) error {
+		d.awaitResult(n, run.Fence, "", func(result) error {
 			d.schedule(k)
 			return nil
 		})
 		return
 	}
-	w := s.worker(n)
-	s.running, w.running, k.local, l.RetryAt = s.running+1, w.running+1, n.Token == d.token, 0
-	d.callWorker(n, statusKind, assignment{Reader: d.reader, Run: d.describeRun(k, l)}, func(r result, err error) error {
-		return d.recordResult(k, l, w, r, err)
-	})
+	l.RetryAt = 0
+	a := d.beginAttempt(k, s.worker(n), run.Fence)
+	d.awaitResult(n, run.Fence, s.start.ID, func(r result) error { return d.recordResult(a, r) })
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -15,19 +16,36 @@ import (
 
 // These are the RPC kinds that a dispatcher sends to workers. User kinds never start with a dash.
 const (
-	// runKind asks a worker to run an event. The request is an assignment, and the reply is a result.
+	// runKind asks a worker to run events. The request is a batch, and the reply is a batchResult.
 	runKind = "-event"
-	// statusKind asks for a report if the assignment has no Seq. Otherwise it awaits the result of a running event.
+	// statusKind takes a query. The reply is a result if the query has a Fence, and otherwise a report.
 	statusKind = "-events"
 )
 
-// assignment is a dispatcher's request to a worker.
-type assignment struct {
-	Reader wire.Reader `json:"reader"`
-	events.Run
-	Fence uint64 `json:"fence,omitempty"`
+// batch holds assignments of one subscription, which the worker runs concurrently. An RPC costs more than a quick
+// handler, so the events that become eligible together share one.
+type batch struct {
+	Reader   wire.Reader `json:"reader"`
+	Term     uint64      `json:"term"`
+	Kind     string      `json:"kind"`
+	Position string      `json:"position"`
 
+	assignments []assignment
+}
+
+// assignment asks for one attempt at an event.
+type assignment struct {
+	events.Run
 	event *streams.Message // nil if the worker has to read it from the stream
+}
+
+// query asks a worker for its status.
+type query struct {
+	Reader wire.Reader `json:"reader"`
+	Term   uint64      `json:"term"`
+	// Fence identifies the assignment whose result is awaited. If its result counts for this term, Position is set.
+	Fence    uint64 `json:"fence,omitempty"`
+	Position string `json:"position,omitempty"`
 }
 
 // status says what happened to an event at a worker.
@@ -39,6 +57,8 @@ const (
 	statusMissing    status = "gone"   // the stream has removed the event
 	statusRefused    status = "busy"   // the handler was not started
 	statusStopped    status = "closed" // the node shut down before the handler finished
+	statusRunning    status = "runs"   // await the result with statusKind
+	statusCrashed    status = "lost"   // set by the dispatcher: the node is gone
 	statusSuperseded status = "old"    // a newer dispatcher has taken over
 )
 
@@ -47,7 +67,21 @@ type result struct {
 	Is      status        `json:"is"`
 	Backoff time.Duration `json:"backoff,omitempty"`
 	Snoozed bool          `json:"snoozed,omitempty"` // the attempt does not count as a failure
+}
+
+// batchResult holds the outcomes of a batch.
+type batchResult struct {
+	Size    int            `json:"size"`
+	NotDone map[int]result `json:"not_done,omitempty"` // by index
 	offer
+}
+
+// at returns the outcome of one assignment, or the zero result if the reply does not cover it.
+func (b batchResult) at(i int) result {
+	if r, ok := b.NotDone[i]; ok || i >= b.Size {
+		return r
+	}
+	return result{Is: statusDone}
 }
 
 // attemptsAfter returns the retry state after a result with statusFailed. Only consecutive crashes count, as in a work
@@ -78,53 +112,101 @@ type report struct {
 	Patterns   map[string]string `json:"patterns,omitempty"` // by kind, in case NATS has lost the checkpoint
 }
 
-// encode returns a as a line of JSON. The event follows as length-prefixed fields, because headers need not be UTF-8:
-// the subject, the body, and then a name and a value for each header.
-func (a assignment) encode() []byte {
-	out := append(encodeJSON(a), '\n')
-	if a.event == nil {
-		return out
+// encode returns b as a line of JSON, followed by its assignments in binary, because headers need not be UTF-8. Numbers
+// are uvarints, and texts have a length prefix. An assignment is its sequence, timestamp, fencing token, failures,
+// crashes and key hash, and the number of texts that describe its event: none, or the subject, the body, and a name and
+// a value for each header.
+func (b batch) encode() []byte {
+	size := 0
+	for _, a := range b.assignments {
+		size += a.size()
 	}
-	out = appendField(appendField(out, a.event.Subject), a.event.Data)
-	_, foreign := a.Reader.Split() // Its key function may read any header.
-	for name, values := range a.event.Header {
-		if foreign == "" && wire.IsNATSHeader(name) && name != wire.HeaderMsgID {
+	out := append(slices.Grow(encodeJSON(b), size), '\n')
+	_, foreign := b.Reader.Split() // Its key function may read any header.
+	var header []string
+	for _, a := range b.assignments {
+		for _, n := range [...]uint64{a.Seq, uint64(a.Time), a.Fence, uint64(a.Failures), uint64(a.Crashes)} {
+			out = binary.AppendUvarint(out, n)
+		}
+		if out = appendText(out, a.Key); a.event == nil {
+			out = append(out, 0)
 			continue
 		}
-		for _, value := range values {
-			out = appendField(appendField(out, name), value)
+		header = header[:0]
+		for name, values := range a.event.Header {
+			if foreign != "" || !wire.IsNATSHeader(name) || name == wire.HeaderMsgID {
+				for _, value := range values {
+					header = append(header, name, value)
+				}
+			}
+		}
+		out = appendText(appendText(binary.AppendUvarint(out, uint64(2+len(header))), a.event.Subject), a.event.Data)
+		for _, text := range header {
+			out = appendText(out, text)
 		}
 	}
 	return out
 }
 
-func appendField[T string | []byte](out []byte, field T) []byte {
-	return append(binary.AppendUvarint(out, uint64(len(field))), field...)
+// size estimates the encoded size of a.
+func (a assignment) size() int {
+	if a.event == nil {
+		return 64
+	}
+	return sizeOf(a.event) + len(a.event.Subject)
 }
 
-// decodeAssignment is the inverse of encode. A malformed event is left out.
-func decodeAssignment(data []byte) assignment {
+func appendText[T string | []byte](out []byte, text T) []byte {
+	return append(binary.AppendUvarint(out, uint64(len(text))), text...)
+}
+
+// decodeBatch is the inverse of encode. A malformed batch has no assignments.
+func decodeBatch(data []byte) batch {
 	line, rest, _ := bytes.Cut(data, []byte{'\n'})
-	a := decodeJSON[assignment](line)
-	var fields [][]byte
-	for len(rest) > 0 {
-		size, n := binary.Uvarint(rest)
-		if n <= 0 || size > uint64(len(rest)-n) {
-			return a
+	b, in := decodeJSON[batch](line), decoder{rest: rest}
+	for len(in.rest) > 0 {
+		a := assignment{Run: events.Run{Term: b.Term, Kind: b.Kind, Position: b.Position}}
+		a.Seq, a.Time, a.Fence = in.readNumber(), int64(in.readNumber()), in.readNumber()
+		a.Failures, a.Crashes, a.Key = int(in.readNumber()), int(in.readNumber()), string(in.readText())
+		if texts := in.readNumber(); texts > 0 {
+			a.event = &streams.Message{Seq: a.Seq, Time: time.Unix(0, a.Time), Header: nats.Header{}}
+			a.event.Subject, a.event.Data = string(in.readText()), in.readText()
+			for i := uint64(2); i < texts && !in.failed; i += 2 {
+				a.event.Header.Add(string(in.readText()), string(in.readText()))
+			}
 		}
-		end := n + int(size)
-		fields, rest = append(fields, rest[n:end:end]), rest[end:]
+		b.assignments = append(b.assignments, a)
 	}
-	if len(fields) == 0 || len(fields)%2 != 0 {
-		return a
+	if in.failed {
+		b.assignments = nil
 	}
-	a.event = &streams.Message{
-		Subject: string(fields[0]), Data: fields[1], Seq: a.Seq, Time: time.Unix(0, a.Time), Header: nats.Header{},
+	return b
+}
+
+// decoder reads the binary part of a batch. After a failure, it returns zero values.
+type decoder struct {
+	rest   []byte
+	failed bool
+}
+
+func (d *decoder) readNumber() uint64 {
+	v, n := binary.Uvarint(d.rest)
+	if n <= 0 {
+		d.rest, d.failed = nil, true
+		return 0
 	}
-	for i := 2; i < len(fields); i += 2 {
-		a.event.Header.Add(string(fields[i]), string(fields[i+1]))
+	d.rest = d.rest[n:]
+	return v
+}
+
+func (d *decoder) readText() (text []byte) {
+	size := d.readNumber()
+	if size > uint64(len(d.rest)) {
+		d.rest, d.failed = nil, true
+		return nil
 	}
-	return a
+	text, d.rest = d.rest[:size:size], d.rest[size:]
+	return text
 }
 
 func decodeJSON[T any](data []byte) (v T) {

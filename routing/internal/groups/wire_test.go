@@ -11,16 +11,17 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 )
 
-func FuzzAssignment(f *testing.F) {
+func FuzzBatch(f *testing.F) {
 	f.Add("value\xff", []byte("line\nline"))
 	f.Add("", []byte("{}\n\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
 	f.Fuzz(func(t *testing.T, value string, data []byte) {
-		decodeAssignment(data) // It must not panic.
+		decodeBatch(data) // It must not panic.
+		run := events.Run{Seq: 7, Time: 8, Fence: 9, Key: value, Attempts: events.Attempts{Failures: 1, Crashes: 2}}
 		event := &streams.Message{Subject: "a.b", Header: nats.Header{"Name": {value, "second"}}, Data: data}
-		want := assignment{Reader: "billing", Run: events.Run{Seq: 7}, event: event}
-		got := decodeAssignment(want.encode())
-		if got.Run != want.Run || got.event == nil || !bytes.Equal(got.event.Data, data) || !reflect.DeepEqual(got.event.Header, event.Header) {
-			t.Errorf("decoded %+v, want %+v", got, want)
+		got := decodeBatch(batch{Reader: "billing", assignments: []assignment{{run, nil}, {run, event}}}.encode()).assignments
+		if len(got) != 2 || got[0] != (assignment{run, nil}) || got[1].Run != run ||
+			!bytes.Equal(got[1].event.Data, data) || !reflect.DeepEqual(got[1].event.Header, event.Header) {
+			t.Errorf("decoded %+v", got)
 		}
 	})
 }

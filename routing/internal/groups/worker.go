@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
 const (
-	slotWait = 100 * time.Millisecond // how long an event waits for a handler slot before the worker refuses it
+	slotWait  = 100 * time.Millisecond // how long an event waits for a handler slot before the worker refuses it
+	batchWait = 20 * time.Millisecond  // how long a finished event may wait for the others of its batch
 	// maxRemembered is how many results a worker keeps per reader. A successor needs those since the last checkpoint.
 	maxRemembered        = 4000
 	maxReportedRunBytes  = 250              // an upper bound for the encoded size of a result, with a kind of usual length
@@ -26,8 +28,8 @@ type worker struct {
 	mu       sync.Mutex
 	term     uint64 // the highest term seen; earlier ones are rejected
 	fence    uint64 // the highest fencing token seen
-	running  map[runID]*activeRun
-	finished []events.Run
+	running  map[runID]*workerRun
+	finished []*workerRun // the latest ones, in the order of completion
 }
 
 type runID struct {
@@ -35,36 +37,70 @@ type runID struct {
 	seq  uint64
 }
 
-// activeRun is an event that the worker has accepted and not yet finished.
-type activeRun struct {
+// workerRun is an assignment that the worker has accepted.
+type workerRun struct {
 	record events.Run // guarded by worker.mu
 	result result     // valid once done is closed
-	cancel context.CancelCauseFunc
 	done   chan struct{}
 }
 
-// wait returns the result of the run. If ctx is canceled during the wait, the handler is canceled too.
-func (r *activeRun) wait(ctx context.Context) result {
-	defer context.AfterFunc(ctx, func() { r.cancel(context.Cause(ctx)) })()
-	<-r.done
-	return r.result
+// acceptTerm records the term of a request, and returns false if it is superseded. The caller must hold w.mu.
+func (w *worker) acceptTerm(term uint64) bool {
+	w.term = max(w.term, term)
+	return term == w.term
 }
 
-// acceptTerm records the term of an assignment, and returns false if it is superseded. The caller must hold w.mu.
-func (w *worker) acceptTerm(a assignment) bool {
-	w.term, w.fence = max(w.term, a.Term), max(w.fence, a.Fence)
-	return a.Term == w.term
-}
-
-// handleRun handles runKind.
-func (g *Groups) handleRun(ctx context.Context, m *handler.Message) (handler.Answer, error) {
-	a := decodeAssignment(m.Data)
-	r := result{Is: statusRefused}
-	if s, ok := g.subscriptions[a.Kind]; ok {
-		r = g.runEvent(ctx, s, a)
-		r.offer = g.offerFor(a.Kind)
+// handleRun handles runKind. It replies when all events have finished, or shortly after the first one has.
+func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answer, error) {
+	b := decodeBatch(m.Data)
+	s, ok := g.subscriptions[b.Kind]
+	if !ok {
+		return handler.Answer{Data: encodeJSON(batchResult{})}, nil
 	}
-	return handler.Answer{Data: encodeJSON(r)}, nil
+	w, ctx := g.workers[s.reader()], g.handlerContext()
+	runs, finished := make([]*workerRun, len(b.assignments)), make(chan struct{}, len(b.assignments))
+	for i, a := range b.assignments {
+		run, accepted := w.registerRun(a)
+		if runs[i] = run; !accepted {
+			finished <- struct{}{}
+			continue
+		}
+		handler.Go(func() {
+			defer func() { // The handler may call runtime.Goexit.
+				w.finishRun(run)
+				finished <- struct{}{}
+			}()
+			g.invokeHandler(ctx, s, a, &run.result)
+		})
+	}
+	awaitBatch(finished)
+	reply := batchResult{Size: len(runs), NotDone: map[int]result{}, offer: g.offerFor(b.Kind)}
+	for i, run := range runs {
+		select {
+		case <-run.done:
+			if run.result.Is != statusDone {
+				reply.NotDone[i] = run.result
+			}
+		default:
+			reply.NotDone[i] = result{Is: statusRunning}
+		}
+	}
+	return handler.Answer{Data: encodeJSON(reply)}, nil
+}
+
+// awaitBatch waits until finished has yielded as many values as it can hold, but at most batchWait after the first.
+func awaitBatch(finished <-chan struct{}) {
+	var timeout <-chan time.Time
+	for left := cap(finished); left > 0; left-- {
+		select {
+		case <-finished:
+		case <-timeout:
+			return
+		}
+		if timeout == nil && left > 1 {
+			timeout = time.After(batchWait)
+		}
+	}
 }
 
 func (g *Groups) offerFor(kind string) offer {
@@ -72,56 +108,77 @@ func (g *Groups) offerFor(kind string) offer {
 	return offer{Slots: r.Slots(handler.Keyed), ClusterLimit: r.ClusterLimit, Rate: s.Rate, Per: s.Per}
 }
 
-// runEvent runs an assignment and remembers its result.
-func (g *Groups) runEvent(ctx context.Context, s Subscription, a assignment) result {
-	w, id := g.workers[s.reader()], runID{a.Kind, a.Seq}
-	runCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer cancel(nil)
-	run := &activeRun{record: a.Run, result: result{Is: statusRefused}, cancel: cancel, done: make(chan struct{})}
+// registerRun records that an event is running. If it must not run, the returned run is already done.
+func (w *worker) registerRun(a assignment) (run *workerRun, accepted bool) {
+	run, id := &workerRun{record: a.Run, result: result{Is: statusRefused}, done: make(chan struct{})}, runID{a.Kind, a.Seq}
 	w.mu.Lock()
-	current, duplicate := w.acceptTerm(a), w.running[id] != nil
-	if current && !duplicate {
+	defer w.mu.Unlock()
+	w.fence = max(w.fence, a.Fence)
+	if !w.acceptTerm(a.Term) {
+		run.result.Is = statusSuperseded
+	} else if w.running[id] == nil { // Otherwise it is still running from before this node was declared dead.
 		w.running[id] = run
+		return run, true
 	}
-	w.mu.Unlock()
-	switch {
-	case !current:
-		return result{Is: statusSuperseded}
-	case duplicate: // It is still running from before this node was declared dead.
-		return run.result
-	}
-	handler.Go(func() { // The handler may call runtime.Goexit.
-		defer w.finishRun(id, run)
-		g.invokeHandler(runCtx, s, a, run)
-	})
-	return run.wait(ctx)
+	close(run.done)
+	return run, false
 }
 
 // finishRun remembers the result of a run and wakes its waiters.
-func (w *worker) finishRun(id runID, run *activeRun) {
+func (w *worker) finishRun(run *workerRun) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	defer close(run.done)
-	delete(w.running, id)
-	record := run.record
-	switch run.result.Is {
-	case statusDone:
-		record.Done = true
-	case statusFailed:
-		record.Attempts = run.result.attemptsAfter(record.Attempts, time.Now())
-	default:
-		return
+	delete(w.running, runID{run.record.Kind, run.record.Seq})
+	if run.record.Done = run.result.Is == statusDone; run.result.Is == statusFailed {
+		run.record.Attempts = run.result.attemptsAfter(run.record.Attempts, time.Now())
 	}
-	w.finished = append(w.finished[max(len(w.finished)-maxRemembered+1, 0):], record)
+	w.finished = append(w.finished[max(len(w.finished)-maxRemembered+1, 0):], run)
+	close(run.done)
 }
 
-// invokeHandler acquires a handler slot, runs the handler and stores the outcome in run.
-func (g *Groups) invokeHandler(ctx context.Context, s Subscription, a assignment, run *activeRun) {
-	r, trusted := g.Kinds[a.Kind], g.Trusted()
-	if r.Paused() || trusted.Err() != nil {
-		return // An untrusted node may be declared dead and its events run elsewhere.
+// recentRuns returns the remembered runs whose handlers have succeeded or failed.
+func (w *worker) recentRuns() (all []events.Run) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, run := range w.finished {
+		if run.result.Is == statusDone || run.result.Is == statusFailed {
+			all = append(all, run.record)
+		}
 	}
-	defer context.AfterFunc(trusted, func() { run.cancel(context.Cause(trusted)) })()
+	return all
+}
+
+// handlerContexts caches the context of the handlers for the current period of trust.
+type handlerContexts struct {
+	mu              sync.Mutex
+	open            context.Context // canceled by CancelHandlers
+	cancel          context.CancelCauseFunc
+	trusted, merged context.Context
+}
+
+// handlerContext returns a context that is canceled when the node closes, and before it can be declared dead and its
+// events run elsewhere. It does not depend on an RPC, which a handler may outlive.
+func (g *Groups) handlerContext() context.Context {
+	c, trusted := &g.contexts, g.Trusted()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.trusted != trusted {
+		merged, cancel := context.WithCancelCause(c.open)
+		context.AfterFunc(trusted, func() { cancel(context.Cause(trusted)) })
+		c.trusted, c.merged = trusted, merged
+	}
+	return c.merged
+}
+
+// CancelHandlers cancels the contexts of all running and future handlers, with the cause outcome.ErrClosed.
+func (g *Groups) CancelHandlers() { g.contexts.cancel(outcome.ErrClosed) }
+
+// invokeHandler acquires a handler slot, runs the handler and stores the outcome in out.
+func (g *Groups) invokeHandler(ctx context.Context, s Subscription, a assignment, out *result) {
+	r := g.Kinds[a.Kind]
+	if r.Paused() || ctx.Err() != nil {
+		return
+	}
 	if !r.TryAcquireSlot(handler.Keyed) {
 		waiting, stop := context.WithTimeout(ctx, slotWait)
 		defer stop()
@@ -129,7 +186,7 @@ func (g *Groups) invokeHandler(ctx context.Context, s Subscription, a assignment
 			return
 		}
 	}
-	in, deadLetter := g.loadEvent(ctx, s, a, &run.result)
+	in, deadLetter := g.loadEvent(ctx, s, a, out)
 	if in == nil || g.Trusted().Err() != nil {
 		r.ReleaseSlot(handler.Keyed)
 		return
@@ -143,17 +200,17 @@ func (g *Groups) invokeHandler(ctx context.Context, s Subscription, a assignment
 	r.Run(ctx, handler.Keyed, in, 0, func(_ handler.Answer, err error) {
 		switch step, backoff := r.NextStep(err, a.Failures, ctx.Err() != nil); step {
 		case handler.Done:
-			run.result.Is = statusDone
+			out.Is = statusDone
 		case handler.Retry:
 			g.Store.Log.Info("a handler failed",
 				"kind", in.Kind, "id", in.ID, "key", in.Key, "attempt", in.Attempt, "pause", backoff, "err", err)
-			run.result = result{Is: statusFailed, Backoff: backoff}
+			*out = result{Is: statusFailed, Backoff: backoff}
 		case handler.Snooze, handler.Park: // An event is not a job, so it has no timer to be parked in.
-			run.result = result{Is: statusFailed, Backoff: backoff, Snoozed: true}
+			*out = result{Is: statusFailed, Backoff: backoff, Snoozed: true}
 		case handler.Release:
-			run.result.Is = statusStopped
+			out.Is = statusStopped
 		case handler.Dead:
-			run.result = deadLetter(in.Attempt, err)
+			*out = deadLetter(in.Attempt, err)
 		}
 	})
 }
@@ -208,19 +265,19 @@ func (g *Groups) findEvent(ctx context.Context, s Subscription, seq uint64) (str
 }
 
 // handleStatus handles statusKind.
-func (g *Groups) handleStatus(ctx context.Context, m *handler.Message) (handler.Answer, error) {
-	a := decodeAssignment(m.Data)
-	w := g.workers[a.Reader]
+func (g *Groups) handleStatus(_ context.Context, m *handler.Message) (handler.Answer, error) {
+	q := decodeJSON[query](m.Data)
+	w := g.workers[q.Reader]
 	switch {
 	case w == nil:
 		return handler.Answer{Data: encodeJSON(report{})}, nil
-	case a.Seq > 0:
-		return handler.Answer{Data: encodeJSON(w.awaitResult(ctx, a))}, nil
+	case q.Fence > 0:
+		return handler.Answer{Data: encodeJSON(w.awaitResult(q))}, nil
 	}
-	r := w.buildReport(a)
+	r := w.buildReport(q.Term)
 	r.Offers, r.Patterns = map[string]offer{}, map[string]string{}
 	for kind, s := range g.subscriptions {
-		if s.reader() == a.Reader {
+		if s.reader() == q.Reader {
 			r.Offers[kind], r.Patterns[kind] = g.offerFor(kind), s.Pattern
 		}
 	}
@@ -234,41 +291,48 @@ func (g *Groups) handleStatus(ctx context.Context, m *handler.Message) (handler.
 	return handler.Answer{Data: data}, nil
 }
 
-func (w *worker) buildReport(a assignment) report {
+func (w *worker) buildReport(term uint64) report {
 	w.mu.Lock()
-	defer w.mu.Unlock()
-	r := report{Superseded: !w.acceptTerm(a), Fence: w.fence, Finished: slices.Clone(w.finished)}
+	r := report{Superseded: !w.acceptTerm(term), Fence: w.fence}
 	for _, run := range w.running {
 		r.Running = append(r.Running, run.record)
 	}
+	w.mu.Unlock()
+	r.Finished = w.recentRuns() // A run that has just finished is in both lists, which is harmless.
 	return r
 }
 
-// awaitResult returns the result of an event that an earlier dispatcher has assigned.
-func (w *worker) awaitResult(ctx context.Context, a assignment) result {
+// awaitResult returns the result of the assignment with a fencing token.
+func (w *worker) awaitResult(q query) result {
 	w.mu.Lock()
-	if !w.acceptTerm(a) {
-		w.mu.Unlock()
+	current, run := w.acceptTerm(q.Term), w.findRun(q.Fence)
+	if current && run != nil {
+		run.record.Term, run.record.Position = q.Term, q.Position
+	}
+	w.mu.Unlock()
+	switch {
+	case !current:
 		return result{Is: statusSuperseded}
+	case run == nil:
+		return result{Is: statusRefused}
 	}
-	if run := w.running[runID{a.Kind, a.Seq}]; run != nil {
-		run.record.Term, run.record.Position = a.Term, a.Position
-		w.mu.Unlock()
-		return run.wait(ctx)
-	}
-	defer w.mu.Unlock()
-	for i, r := range slices.Backward(w.finished) {
-		if r.Kind != a.Kind || r.Seq != a.Seq {
-			continue
+	<-run.done
+	return run.result
+}
+
+// findRun returns the run with a fencing token, or nil. The caller must hold w.mu.
+func (w *worker) findRun(fence uint64) *workerRun {
+	for _, run := range w.running {
+		if run.record.Fence == fence {
+			return run
 		}
-		if w.finished[i].Term, w.finished[i].Position = a.Term, a.Position; r.Done {
-			return result{Is: statusDone}
-		} else if r.Failures > a.Failures {
-			return result{Is: statusFailed, Backoff: time.Until(time.UnixMilli(r.RetryAt))}
-		}
-		break
 	}
-	return result{Is: statusStopped}
+	for _, run := range slices.Backward(w.finished) {
+		if run.record.Fence == fence {
+			return run
+		}
+	}
+	return nil
 }
 
 // FlushCheckpoints waits up to 2 s until the checkpoints record every event that this node has finished. A node calls it
@@ -278,9 +342,7 @@ func (g *Groups) FlushCheckpoints(ctx context.Context) {
 	defer cancel()
 	var wg sync.WaitGroup
 	for reader, w := range g.workers {
-		w.mu.Lock()
-		runs := slices.Clone(w.finished)
-		w.mu.Unlock()
+		runs := w.recentRuns()
 		wg.Go(func() {
 			for len(runs) > 0 && !g.ensureCheckpointed(ctx, reader, runs) && streams.Wait(ctx, retryDelay/2) {
 			}
