@@ -27,7 +27,7 @@ type part struct {
 	run     func(context.Context, *trial) error
 }
 
-func parts() []part { return []part{jobPart()} }
+func parts() []part { return []part{jobPart(), queuedPart()} }
 
 // Suite is the suite "inspect".
 type Suite struct {
