@@ -24,6 +24,9 @@ type PausedKind struct {
 // senders can still enqueue messages, and calls are still answered. Later messages of the same key wait too, whatever
 // their kind, and so does the mailbox of a node that holds 64 paused messages.
 //
+// The pause also covers the subscriptions to exactly this kind. To pause a single subscription, or one with a wildcard,
+// pass its own kind, such as "billing.on.order.paid".
+//
 // This pause is independent of the per-node pause of [Node.Pause] and [Node.PauseOn]: a handler starts only if neither
 // applies.
 //

@@ -41,6 +41,25 @@ func TestPauseKindSurvivesRestartsAndCoversEveryPath(t *testing.T) {
 	})
 }
 
+func TestPauseKindCoversSubscriptions(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		ctx := l.Context()
+		noError(l.T, l.operator.PauseKind(ctx, "chore"))
+		noError(l.T, l.operator.PauseKind(ctx, "audit.on.chore"))
+		startNode(l.T, l.server.Dial(l.T), cluster.Config{}, func(n *cluster.Node) {
+			cluster.Subscribe(n, "billing", l.handle)
+			cluster.Subscribe(n, "audit", l.handle)
+		})
+		l.settle()
+		l.send(cluster.Subscribers(), "event")
+		l.expectDone("")
+		noError(l.T, l.operator.ResumeKind(ctx, "chore"))
+		l.expectDone("event")
+		noError(l.T, l.operator.ResumeKind(ctx, "audit.on.chore"))
+		l.expectDone("event event")
+	})
+}
+
 func TestClusterPauseAndNodePauseAreIndependent(t *testing.T) {
 	withQueueLab(t, func(l *queueLab) {
 		ctx := l.Context()

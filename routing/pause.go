@@ -32,7 +32,7 @@ func (r *Router) SetClusterPause(ctx context.Context, kind string, paused bool) 
 	if err := all.store.SetPaused(ctx, kind, paused); err != nil {
 		return err
 	}
-	silent, err := r.confirmPauses(ctx, r.listHandlers(kind))
+	silent, err := r.confirmPauses(ctx, r.listPausable(kind))
 	var old, unanswered []string
 	for _, id := range slices.Sorted(maps.Keys(silent)) {
 		if !errors.Is(silent[id], outcome.ErrNoHandler) {
@@ -71,12 +71,12 @@ func (r *Router) ClusterPauses(ctx context.Context) (pauses []overview.PausedKin
 	}
 	var ids []string
 	for kind := range since {
-		ids = append(ids, r.listHandlers(kind)...)
+		ids = append(ids, r.listPausable(kind)...)
 	}
 	silent, err := r.confirmPauses(ctx, ids)
 	for _, kind := range slices.Sorted(maps.Keys(since)) {
 		p := overview.PausedKind{Kind: kind, Since: since[kind]}
-		for _, id := range r.listHandlers(kind) {
+		for _, id := range r.listPausable(kind) {
 			if silent[id] != nil {
 				p.Unconfirmed = append(p.Unconfirmed, id)
 			}
@@ -84,6 +84,27 @@ func (r *Router) ClusterPauses(ctx context.Context) (pauses []overview.PausedKin
 		pauses = append(pauses, p)
 	}
 	return pauses, err
+}
+
+// mapEventKinds returns the pattern of each subscription to the cluster's events, by the kind of the subscription.
+func (r *Router) mapEventKinds() map[string]string {
+	kinds := map[string]string{}
+	for _, s := range r.subscriptions {
+		if s.Stream == "" {
+			kinds[s.Kind()] = s.Pattern
+		}
+	}
+	return kinds
+}
+
+// listPausable returns the IDs of the members that handle a kind or subscribe to it.
+func (r *Router) listPausable(kind string) (ids []string) {
+	for _, m := range r.view.Load().Members {
+		if !m.State.Ended() && slices.ContainsFunc(m.Kinds, func(own string) bool { return wire.PauseCovers(kind, own) }) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
 }
 
 // confirmPauses makes nodes apply the pauses, and returns the errors of those that are still members and have not.

@@ -8,3 +8,9 @@ func (c Cluster) PauseSubject(kind string) string { return c.Subject(Delayed, pa
 
 // PausesChangedSubject returns where nodes are asked to read the pauses again.
 func (c Cluster) PausesChangedSubject() string { return c.Subject(Touch, "pauses") }
+
+// PauseCovers reports whether kind is the paused kind, or has the form of a subscription to it.
+func PauseCovers(paused, kind string) bool {
+	group, _, _ := ParseSubscriptionKind(kind)
+	return kind == paused || kind == SubscriptionKind(group, paused)
+}

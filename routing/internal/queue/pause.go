@@ -41,6 +41,9 @@ func (q *Queue) LoadPauses(ctx context.Context) error {
 	f.applied, f.active = read, false
 	for kind, r := range q.Kinds {
 		at, paused := since[kind]
+		if !paused {
+			at, paused = since[q.EventKinds[kind]]
+		}
 		if changed := r.SetClusterPause(paused); changed && paused {
 			q.Log.Info("a kind is paused in the whole cluster", "kind", kind, "since", at)
 		} else if changed {

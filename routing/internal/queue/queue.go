@@ -21,6 +21,8 @@ import (
 type Config struct {
 	// Kinds maps each kind that the node handles to its runner. A node without kinds only sends.
 	Kinds map[string]*handler.Runner
+	// EventKinds maps those Kinds that are subscriptions to the kind of their events, whose pause applies to them too.
+	EventKinds map[string]string
 	// Mail is the policy for messages in this node's mailbox whose kind it does not handle.
 	Mail Mail
 	// Anonymous is set if the node's ID is never reused, so that its consumers can be deleted when it leaves.
