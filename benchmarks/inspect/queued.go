@@ -147,19 +147,24 @@ func (t *trial) measureQueuedPage(ctx context.Context, c queuedCase) error {
 		return nil
 	}
 	var samples []float64
+	var cpu time.Duration
 	found := 0
 	c.filter.Limit = queuedPageSize
 	for range t.Rounds {
 		err := t.withNode(ctx, nil, func(n *cluster.Node) error {
-			begin := time.Now()
-			found = 0
-			for _, err := range n.Queued().Find(ctx, c.filter) {
-				if found++; err != nil {
-					return err
+			cost, err := t.measure(func() error {
+				begin := time.Now()
+				found = 0
+				for _, err := range n.Queued().Find(ctx, c.filter) {
+					if found++; err != nil {
+						return err
+					}
 				}
-			}
-			samples = append(samples, time.Since(begin).Seconds()*1000)
-			return nil
+				samples = append(samples, time.Since(begin).Seconds()*1000)
+				return nil
+			})
+			cpu = max(cpu, cost.CPU)
+			return err
 		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
@@ -168,7 +173,8 @@ func (t *trial) measureQueuedPage(ctx context.Context, c queuedCase) error {
 	if found == 0 && c.filter.State != cluster.QueuedRetrying {
 		return fmt.Errorf("%s: found no message", c.name)
 	}
-	r := t.newResult(c.name, "ms", fmt.Sprintf("first page, with %d of %d queued messages", found, t.size))
+	r := t.newResult(c.name, "ms", fmt.Sprintf("first page, with %d of %d queued messages; at most %d ms of CPU, servers included",
+		found, t.size, cpu.Milliseconds()))
 	r.LowerIsBetter = true
 	t.out.Print(r.Of(samples))
 	return nil
@@ -237,7 +243,7 @@ func (t *trial) measureQueuedThroughput(ctx context.Context, worker, observer *c
 	if !t.Wants(caseQueuedThroughput) {
 		return nil
 	}
-	count, samples := t.size/2, map[bool][]float64{}
+	count, samples := t.size/10, map[bool][]float64{}
 	for i := range 2 * t.Rounds {
 		searching := i%4 == 1 || i%4 == 2 // This order cancels out a drift.
 		searchCtx, stop := context.WithCancel(ctx)

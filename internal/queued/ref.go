@@ -17,9 +17,10 @@ const (
 	retryFamily   wire.Family = "retry"
 )
 
-// families returns the families of queues in the order in which they are listed.
+// families returns the families of queues in the order in which they are listed. Messages move from later
+// families to earlier ones.
 func families() []wire.Family {
-	return []wire.Family{wire.WorkQueue, wire.LaneQueue, wire.Mailbox, wire.Keyed, wire.Due, retryFamily, delayedFamily}
+	return []wire.Family{wire.LaneQueue, wire.WorkQueue, wire.Mailbox, wire.Keyed, wire.Due, retryFamily, delayedFamily}
 }
 
 // queueName identifies a queue. The part is a kind, a node or a partition, and is empty for the queues in LATER.

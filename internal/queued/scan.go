@@ -89,10 +89,7 @@ func (s *scan) planQueues(ctx context.Context) (starts []position, err error) {
 	}
 	if s.dropping && s.filter.Limit == 0 {
 		// The scan follows the way that messages move, so that none escapes by becoming due.
-		if i := slices.IndexFunc(starts, func(p position) bool { return p.part == "" }); i >= 0 {
-			slices.Reverse(starts[i:])
-			starts = slices.Concat(starts[i:], starts[:i])
-		}
+		slices.Reverse(starts)
 	}
 	return starts, nil
 }
