@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,18 +23,17 @@ const (
 )
 
 func newDead(t *target) *cobra.Command {
-	ls := newDeadLs(t)
-	c := &cobra.Command{
-		Use: "dead", Short: "List, show, replay and drop dead letters", Args: cobra.NoArgs, RunE: ls.RunE,
-		Long: `A message that fails permanently or runs out of retries becomes a dead letter, which you can replay or drop.
+	c := newDeadLs(t)
+	c.Use, c.Short = "dead", "List, show, replay and drop dead letters"
+	c.Long = `A message that fails permanently or runs out of retries becomes a dead letter, which you can replay or drop.
 
-"catga dead" lists the dead letters, grouped by kind and error. Inspect one, fix the cause, then replay its group.`,
-		Example: `  catga dead
+"catga dead" lists the dead letters, grouped by kind and error. Inspect one, fix the cause, then replay its group.`
+	c.Example = `  catga dead
+  catga dead --lane org-17
   catga dead show e7a03d
   catga dead replay e7a03d --per-second 50
-  catga dead drop --kind email.send --since 1h`,
-	}
-	c.AddCommand(ls, newDeadShow(t), newSettle(t, "replay"), newSettle(t, "drop"))
+  catga dead drop --kind email.send --since 1h`
+	c.AddCommand(newDeadLs(t), newDeadShow(t), newSettle(t, "replay"), newSettle(t, "drop"))
 	return c
 }
 
@@ -44,6 +44,9 @@ func newDeadLs(t *target) *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error {
 			if f.ago < 0 {
 				return errSinceNotPositive
+			}
+			if err := f.checkSearch(c); err != nil {
+				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				groups, err := n.DeadLetters().Groups(c.Context(), f.toDeadFilter(time.Now()))
@@ -99,18 +102,30 @@ var errSinceNotPositive = errors.New("--since must be a positive duration: use 1
 
 // filter holds the flags that select dead letters.
 type filter struct {
-	kind string
-	ago  time.Duration
+	kind, key, lane, header string
+	ago                     time.Duration
 }
 
 func (f *filter) addFlags(t *target, c *cobra.Command) {
 	c.Flags().StringVar(&f.kind, "kind", "", "select only dead letters of this kind")
 	t.completeFlag(c, "kind", kindCompletions)
+	c.Flags().StringVar(&f.key, "key", "", "select only dead letters with this ordering key")
+	c.Flags().StringVar(&f.lane, "lane", "", "select only dead letters from this lane")
+	c.Flags().StringVar(&f.header, "header", "", "select only dead letters with the header `NAME[=VALUE]`")
 	c.Flags().Var((*durationValue)(&f.ago), "since", "select only dead letters newer than this, such as 1h or 7d")
 }
 
+// checkSearch validates the flags that search by key, lane and header.
+func (f *filter) checkSearch(c *cobra.Command) error {
+	if strings.HasPrefix(f.header, "=") || strings.Index(f.header, "=") == len(f.header)-1 && f.header != "" {
+		return errors.New("--header is incomplete: use NAME=VALUE, or NAME for any value")
+	}
+	return cmp.Or(rejectEmptyFlags(c.Flags(), "key", "lane", "header"), rejectInvalidUTF8(c.Flags(), "key", "lane", "header"))
+}
+
 func (f *filter) toDeadFilter(now time.Time) cluster.DeadFilter {
-	d := cluster.DeadFilter{Kind: f.kind}
+	d := cluster.DeadFilter{Kind: f.kind, Key: f.key, Lane: f.lane}
+	d.Header, d.HeaderValue, _ = strings.Cut(f.header, "=")
 	if f.ago > 0 {
 		d.Since = now.Add(-f.ago)
 	}
@@ -138,6 +153,9 @@ func newDeadShow(t *target) *cobra.Command {
 				p.printLine("  %s", p.bad(sanitize(l.Reason)))
 				p.printLine("  from %s, failed on %s after %s, %s ago", sanitize(l.From), sanitize(l.Node),
 					formatPlural(l.Attempts, "attempt"), formatAge(l.Died, time.Now()))
+				if to := describeTarget(l.Key, l.Lane, ""); to != "" {
+					p.printLine("  %s", to)
+				}
 				for _, name := range slices.Sorted(maps.Keys(l.Header)) {
 					if wire.IsProtocolHeader(name) { // already summarized above
 						continue
@@ -179,7 +197,7 @@ func findLetter(ctx context.Context, letters cluster.DeadLetters, arg string) (c
 // such a body is also included in base64.
 func toLetterDocument(l cluster.DeadLetter) map[string]any {
 	document := map[string]any{
-		"seq": l.Seq, "kind": l.Kind, "id": l.ID, "key": l.Key, "from": l.From, "node": l.Node,
+		"seq": l.Seq, "kind": l.Kind, "id": l.ID, "key": l.Key, "lane": l.Lane, "from": l.From, "node": l.Node,
 		"reason": l.Reason, "stack": l.Stack, "attempts": l.Attempts, "sent": l.Sent.UTC(), "died": l.Died.UTC(),
 		"header": l.Header, "body": string(l.Message.Data),
 	}

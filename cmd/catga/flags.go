@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -21,6 +22,17 @@ func rejectEmptyFlags(flags *pflag.FlagSet, names ...string) error {
 	for _, name := range names {
 		if isEmptyFlag(flags.Lookup(name)) {
 			return fmt.Errorf("--%s is empty: give it a value, or omit the flag", name)
+		}
+	}
+	return nil
+}
+
+// rejectInvalidUTF8 returns an error if one of the named flags is in another encoding, because its value would not match
+// the same text from a service.
+func rejectInvalidUTF8(flags *pflag.FlagSet, names ...string) error {
+	for _, name := range names {
+		if f := flags.Lookup(name); f != nil && !utf8.ValidString(f.Value.String()) {
+			return fmt.Errorf("the encoding of --%s is not UTF-8", name)
 		}
 	}
 	return nil

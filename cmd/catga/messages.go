@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -154,7 +153,8 @@ func callAll(ctx context.Context, n *cluster.Node, m cluster.Raw, p printer, asJ
 }
 
 func newSend(t *target) *cobra.Command {
-	node, key, id, all, after := "", "", "", false, time.Duration(0)
+	var f sendFlags
+	node, key, lane, all := "", "", "", false
 	c := &cobra.Command{
 		Use: "send KIND [JSON|-]", Short: "Send a durable message", Args: cobra.RangeArgs(1, 2),
 		Long: `Sends a durable message and returns once NATS has stored it. By default, it goes to the work queue of its kind.
@@ -165,90 +165,88 @@ The message is the JSON argument, standard input if the argument is -, or {} if 
   catga send cache.clear --all`,
 		ValidArgsFunction: t.completeArgs(false, kindCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := rejectEmptyFlags(c.Flags(), "node", "key"); err != nil {
-				return err
+			var to cluster.Target = cluster.Any()
+			switch {
+			case node != "":
+				to = cluster.To(node)
+			case all:
+				to = cluster.All()
+			case key != "":
+				to = cluster.Key(key)
+			case lane != "":
+				to = cluster.Lane(lane)
 			}
-			m, err := readMessage(c, args[0], args[1:])
-			if err != nil {
-				return err
-			}
-			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				if !utf8.ValidString(key) || !utf8.ValidString(id) { // it would not match the same text from a service
-					return errors.New("the encoding of --key or --id is not UTF-8")
-				}
-				var to cluster.Target = cluster.Any()
-				switch {
-				case node != "":
-					to = cluster.To(node)
-				case all:
-					to = cluster.All()
-				case key != "":
-					to = cluster.Key(key)
-				}
-				if isEmptyFlag(c.Flags().Lookup("id")) {
-					printWarning(c, "--id is empty, so the message is not deduplicated")
-				}
-				if after < 0 {
-					printWarning(c, "--after is negative, so the message is not delayed")
-				}
-				opts := []cluster.SendOption{cluster.ID(id)}
-				if after > 0 {
-					opts = append(opts, cluster.After(after))
-				}
-				if err := n.Send(c.Context(), to, m, opts...); err != nil {
-					return err
-				}
-				return t.printSuccess(c, "Stored.")
-			})
+			return f.send(t, c, args, to)
 		},
 	}
-	f := c.Flags()
-	f.StringVar(&node, "node", "", "send it to this node")
-	f.StringVar(&key, "key", "", "ordering key: messages with the same key are handled sequentially")
-	f.BoolVar(&all, "all", false, "send it to all nodes that handle the kind")
-	f.StringVar(&id, "id", "", "message ID, for deduplication within the deduplication window")
-	f.Var((*durationValue)(&after), "after", "delay the message by this long, such as 5m or 7d")
-	c.MarkFlagsMutuallyExclusive("node", "key", "all")
+	f.add(c)
+	flags := c.Flags()
+	flags.StringVar(&node, "node", "", "send it to this node")
+	flags.StringVar(&key, "key", "", "ordering key: messages with the same key are handled sequentially")
+	flags.StringVar(&lane, "lane", "", "send it to this lane, such as a tenant")
+	flags.BoolVar(&all, "all", false, "send it to all nodes that handle the kind")
+	c.MarkFlagsMutuallyExclusive("node", "key", "lane", "all")
 	t.completeFlag(c, "node", nodeCompletions)
 	return c
 }
 
-// newPause returns the command "pause" or "resume".
-func newPause(t *target, verb string) *cobra.Command {
-	var on []string
-	short, done := "Pause the handlers of a kind", "paused"
-	long := `Running handlers finish, and the nodes start no further messages of the kind. New messages wait in NATS.
-A pause does not survive a restart of the node.`
-	if verb == "resume" {
-		short, done = "Resume the handlers of a paused kind", "resumed"
-		long = "The nodes drain the backlog, oldest message first."
-	}
+func newPublish(t *target) *cobra.Command {
+	var f sendFlags
+	key := ""
 	c := &cobra.Command{
-		Use: verb + " KIND", Short: short, Long: long, Args: cobra.ExactArgs(1),
-		Example: "  catga " + verb + " invoice.render\n" +
-			"  catga " + verb + " invoice.render --node billing-1,billing-2",
-		ValidArgsFunction: t.completeArgs(false, kindCompletions),
+		Use: "publish KIND [JSON|-]", Short: "Publish an event to all consumer groups", Args: cobra.RangeArgs(1, 2),
+		Long: `Publishes an event and returns once NATS has stored it. Every consumer group that subscribes to its kind handles it.
+The event is the JSON argument, standard input if the argument is -, or {} if there is no argument.`,
+		Example: `  catga publish order.paid '{"ID":17}' --key order-17`,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := rejectEmptyFlags(c.Flags(), "node"); err != nil {
-				return err
+			if key != "" {
+				return f.send(t, c, args, cluster.Subscribers(), cluster.OrderingKey(key))
 			}
-			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				do := n.PauseOn
-				if verb == "resume" {
-					do = n.ResumeOn
-				}
-				if err := do(c.Context(), args[0], on...); err != nil {
-					return err
-				}
-				where := "all nodes that handle it"
-				if len(on) > 0 {
-					where = strings.Join(on, ", ")
-				}
-				return t.printSuccess(c, "%s is %s on %s.", args[0], done, where)
-			})
+			return f.send(t, c, args, cluster.Subscribers())
 		},
 	}
-	c.Flags().StringSliceVar(&on, "node", nil, "apply only to these nodes (default all)")
-	t.completeFlag(c, "node", nodeCompletions)
+	f.add(c)
+	c.Flags().StringVar(&key, "key", "", "ordering key: each group handles the events of a key sequentially")
 	return c
+}
+
+// sendFlags holds the flags that "send" and "publish" share.
+type sendFlags struct {
+	id    string
+	after time.Duration
+}
+
+func (f *sendFlags) add(c *cobra.Command) {
+	c.Flags().StringVar(&f.id, "id", "", "message ID, for deduplication within the deduplication window")
+	c.Flags().Var((*durationValue)(&f.after), "after", "delay the message by this long, such as 5m or 7d")
+}
+
+// send stores the message that args describe.
+func (f *sendFlags) send(t *target, c *cobra.Command, args []string, to cluster.Target, opts ...cluster.SendOption) error {
+	if err := rejectEmptyFlags(c.Flags(), "node", "key", "lane"); err != nil {
+		return err
+	}
+	m, err := readMessage(c, args[0], args[1:])
+	if err != nil {
+		return err
+	}
+	return t.withObserver(c.Context(), func(n *cluster.Node) error {
+		if err := rejectInvalidUTF8(c.Flags(), "key", "lane", "id"); err != nil {
+			return err
+		}
+		if isEmptyFlag(c.Flags().Lookup("id")) {
+			printWarning(c, "--id is empty, so the message is not deduplicated")
+		}
+		if f.after < 0 {
+			printWarning(c, "--after is negative, so the message is not delayed")
+		}
+		opts = append(opts, cluster.ID(f.id))
+		if f.after > 0 {
+			opts = append(opts, cluster.After(f.after))
+		}
+		if err := n.Send(c.Context(), to, m, opts...); err != nil {
+			return err
+		}
+		return t.printSuccess(c, "Stored.")
+	})
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,12 +30,12 @@ func newSettle(t *target, verb string) *cobra.Command {
 	}
 	c := &cobra.Command{
 		Use: verb + " [GROUP|NUMBER...]", Short: short, Args: noEmptyArgs,
-		Long: short + `. Specify groups or sequence numbers, or select with --kind and --since.
+		Long: short + `. Specify groups or sequence numbers, or select with the flags.
 If you do both, the flags narrow the groups and numbers.`,
 		Example:           "  catga dead " + verb + " e7a03d\n  catga dead " + verb + " --kind email.send --since 1h --yes",
 		ValidArgsFunction: t.completeArgs(true, groupCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := rejectEmptyFlags(c.Flags(), "kind"); err != nil {
+			if err := cmp.Or(rejectEmptyFlags(c.Flags(), "kind"), f.checkSearch(c)); err != nil {
 				return err
 			}
 			switch {
@@ -42,8 +43,8 @@ If you do both, the flags narrow the groups and numbers.`,
 				return errSinceNotPositive
 			case !(perSecond >= 0): // also true for NaN
 				return errors.New("--per-second must be positive, or 0 for no limit")
-			case len(args) == 0 && f.kind == "" && f.ago == 0:
-				return errors.New("specify groups or sequence numbers, or select with --kind or --since; " +
+			case len(args) == 0 && f == filter{}:
+				return errors.New("specify groups or sequence numbers, or select with --kind, --key, --lane, --header or --since; " +
 					"catga dead ls lists the groups")
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
@@ -98,7 +99,7 @@ func selectLetters(
 		switch l := ref.letter; {
 		case ref.group.ID != "":
 			groups[ref.group.ID] = true
-		case (f.Kind == "" || l.Kind == f.Kind) && !l.Died.Before(f.Since):
+		case matchesLetter(f, l):
 			seqs = append(seqs, l.Seq)
 		}
 	}
@@ -112,6 +113,18 @@ func selectLetters(
 	}
 	slices.Sort(seqs)
 	return slices.Compact(seqs), nil
+}
+
+// matchesLetter reports whether a dead letter that was given by its number also matches the flags.
+func matchesLetter(f cluster.DeadFilter, l cluster.DeadLetter) bool {
+	hasHeader := f.Header == ""
+	for name, values := range l.Header {
+		if strings.EqualFold(name, f.Header) && (f.HeaderValue == "" || slices.Contains(values, f.HeaderValue)) {
+			hasHeader = true
+		}
+	}
+	return hasHeader && cmp.Or(f.Kind, l.Kind) == l.Kind && cmp.Or(f.Key, l.Key) == l.Key &&
+		cmp.Or(f.Lane, l.Lane) == l.Lane && !l.Died.Before(f.Since)
 }
 
 // letterRef is what an argument refers to: a group or, if the group has no ID, a single dead letter.

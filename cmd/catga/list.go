@@ -1,0 +1,55 @@
+package main
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// withDefaultSubcommand returns a command that has ls as a subcommand, and runs it if no subcommand is given.
+func withDefaultSubcommand(ls *cobra.Command, name, short string) *cobra.Command {
+	c := &cobra.Command{Use: name, Short: short, Args: cobra.NoArgs, RunE: ls.RunE}
+	c.AddCommand(ls)
+	return c
+}
+
+// printList prints the document of a listing as JSON, or else its rows, or the text none if there are no rows.
+func (t *target) printList(c *cobra.Command, document any, none string, head []string, rows [][]string) error {
+	p := newPrinter(c.OutOrStdout())
+	if t.json {
+		return p.printJSON(document)
+	}
+	if len(rows) == 0 {
+		p.printLine("%s", none)
+	}
+	p.printTableIfAny(head, rows)
+	return nil
+}
+
+// printTableIfAny is like printTable, but omits the heading of an empty table.
+func (p printer) printTableIfAny(head []string, rows [][]string) {
+	if len(rows) > 0 {
+		p.printTable(head, rows)
+	}
+}
+
+// newProgressLine returns a function that replaces a status line on standard error, if that is a terminal. An empty text
+// clears the line.
+func newProgressLine(c *cobra.Command) func(text string) {
+	if !isTerminal(c.ErrOrStderr()) {
+		return func(string) {}
+	}
+	return func(text string) { fmt.Fprintf(c.ErrOrStderr(), "\r%-50s\r", text) }
+}
+
+// formatRelative formats a time as "3 min ago" or "in 2 h". The zero time is blank.
+func formatRelative(t, now time.Time) string {
+	switch {
+	case t.IsZero():
+		return ""
+	case t.After(now):
+		return "in " + formatAge(now, t)
+	}
+	return formatAge(t, now) + " ago"
+}

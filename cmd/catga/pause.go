@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/catga/catga-go/cluster"
+)
+
+// newPause returns the command "pause" or "resume".
+func newPause(t *target, verb string) *cobra.Command {
+	var on []string
+	persistent := false
+	short, done := "Pause the handlers of a kind", "paused"
+	long := `Running handlers finish, and the nodes start no further messages of the kind. New messages wait in NATS.
+By default, the pause applies to the current nodes and ends when they restart. With --persistent, it is stored in NATS, and
+also applies to restarted and new nodes until "catga resume KIND --persistent".`
+	perNode, wholeCluster := (*cluster.Node).PauseOn, (*cluster.Node).PauseKind
+	if verb == "resume" {
+		short, done = "Resume the handlers of a paused kind", "resumed"
+		long = "The nodes drain the backlog, oldest message first. A pause that was set with --persistent ends only with --persistent."
+		perNode, wholeCluster = (*cluster.Node).ResumeOn, (*cluster.Node).ResumeKind
+	}
+	c := &cobra.Command{
+		Use: verb + " KIND", Short: short, Long: long, Args: cobra.ExactArgs(1),
+		Example: "  catga " + verb + " invoice.render --persistent\n" +
+			"  catga " + verb + " invoice.render --node billing-1,billing-2",
+		ValidArgsFunction: t.completeArgs(false, kindCompletions),
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := rejectEmptyFlags(c.Flags(), "node"); err != nil {
+				return err
+			}
+			kind := args[0]
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				if persistent {
+					if err := wholeCluster(n, c.Context(), kind); err != nil {
+						return err
+					}
+					if verb == "pause" && !isKnownKind(c, n, kind) {
+						printWarning(c, "no running node handles %s; check its spelling with catga work --idle", kind)
+					}
+					return t.printSuccess(c, "%s is %s in the whole cluster.", kind, done)
+				}
+				if err := perNode(n, c.Context(), kind, on...); err != nil {
+					return err
+				}
+				if verb == "resume" && isPausedPersistently(c, n, kind) {
+					printWarning(c, "%s still has a persistent pause; end it with: catga resume %s --persistent", kind, kind)
+					return nil
+				}
+				where := "all nodes that handle it"
+				if len(on) > 0 {
+					where = strings.Join(on, ", ")
+				}
+				return t.printSuccess(c, "%s is %s on %s.", kind, done, where)
+			})
+		},
+	}
+	c.Flags().StringSliceVar(&on, "node", nil, "apply only to these nodes (default all)")
+	c.Flags().BoolVar(&persistent, "persistent", false, "apply to the whole cluster, including restarted and new nodes")
+	c.MarkFlagsMutuallyExclusive("node", "persistent")
+	t.completeFlag(c, "node", nodeCompletions)
+	return c
+}
+
+func isKnownKind(c *cobra.Command, n *cluster.Node, kind string) bool {
+	return slices.Contains(kindCompletions(c.Context(), n), kind)
+}
+
+// isPausedPersistently only decides about a warning, so it ignores errors such as a missing permission.
+func isPausedPersistently(c *cobra.Command, n *cluster.Node, kind string) bool {
+	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
+	defer cancel()
+	pauses, _ := n.PausedKinds(ctx)
+	return slices.ContainsFunc(pauses, func(p cluster.PausedKind) bool { return p.Kind == kind })
+}

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/catga/catga-go/cluster"
+)
+
+func newSchedules(t *target) *cobra.Command {
+	c := withDefaultSubcommand(newSchedulesLs(t), "schedules", "List schedules, and trigger one")
+	c.Example = "  catga schedules\n  catga schedules trigger nightly-report"
+	c.AddCommand(&cobra.Command{
+		Use: "trigger NAME", Short: "Run a schedule now, in addition to its ticks",
+		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs), ValidArgsFunction: t.completeArgs(false, scheduleCompletions),
+		RunE: func(c *cobra.Command, args []string) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				if err := n.TriggerSchedule(c.Context(), args[0]); err != nil {
+					return err
+				}
+				return t.printSuccess(c, "Triggered %s.", sanitize(args[0]))
+			})
+		},
+	})
+	return c
+}
+
+// scheduleDocument is the JSON form of a schedule.
+type scheduleDocument struct {
+	Name string    `json:"name"`
+	Spec string    `json:"spec"`
+	Zone string    `json:"zone"`
+	Kind string    `json:"kind"`
+	To   string    `json:"to,omitempty"`
+	Last time.Time `json:"last,omitzero"`
+	Next time.Time `json:"next,omitzero"`
+}
+
+func newSchedulesLs(t *target) *cobra.Command {
+	return &cobra.Command{
+		Use: "ls", Short: "List the schedules with their last and next run", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				schedules, err := n.Schedules(c.Context())
+				if err != nil {
+					return err
+				}
+				all, now := []scheduleDocument{}, time.Now()
+				var rows [][]string
+				for _, s := range schedules {
+					d := scheduleDocument{s.Name, s.Spec, cmp.Or(s.Zone, "UTC"), s.Message.Name, "", s.Last.UTC(), s.Next.UTC()}
+					if s.To != nil {
+						d.To = fmt.Sprint(s.To)
+					}
+					all = append(all, d)
+					rows = append(rows, []string{
+						sanitize(d.Name), sanitize(d.Spec + " " + d.Zone), sanitize(d.Kind), shortenCell(sanitize(d.To)),
+						formatRelative(d.Last, now), formatRelative(d.Next, now),
+					})
+				}
+				return t.printList(c, all, "No schedules.", []string{"<SCHEDULE", "<WHEN", "<SENDS", "<TO", "LAST", "NEXT"}, rows)
+			})
+		},
+	}
+}
+
+func scheduleCompletions(ctx context.Context, n *cluster.Node) (names []string) {
+	all, _ := n.Schedules(ctx)
+	for _, s := range all {
+		names = append(names, sanitize(s.Name))
+	}
+	return names
+}
