@@ -123,11 +123,8 @@ terminal. Ctrl-C stops it, and prints the jobs found so far with a cursor to con
 // searchJobs collects up to limit jobs. After an error, it also returns what it has found.
 func searchJobs(c *cobra.Command, n *cluster.Node, f jobs.Filter, limit int) (jobs.Page, error) {
 	all := jobs.Page{Jobs: []jobs.Job{}}
-	showProgress := func(string) {}
-	if isTerminal(c.ErrOrStderr()) {
-		showProgress = func(text string) { fmt.Fprintf(c.ErrOrStderr(), "\r%-50s\r", text) }
-		defer showProgress("")
-	}
+	showProgress := newProgressLine(c)
+	defer showProgress("")
 	for f.MaxWait = progressInterval; ; f.Cursor = all.Next {
 		f.Limit = min(limit-len(all.Jobs), jobsPerPage)
 		page, err := jobs.List(c.Context(), n, f)

@@ -1,5 +1,5 @@
-// Command catga inspects and operates a Catga cluster: it reports health, manages dead letters, sends messages and runs
-// NATS servers. Run "catga help" for the commands, or see docs/cli.md.
+// Command catga inspects and operates a Catga cluster: it reports health, manages jobs and messages, and runs NATS
+// servers. Run "catga help" for the commands, or see docs/cli.md.
 package main
 
 import (
@@ -122,9 +122,11 @@ unreachable, or the cluster does not exist.`,
 		}
 	}
 	add("see", "Inspect:",
-		newStatus(t), newDoctor(t), newTop(t), newNodes(t), newWork(t), newOwners(t), newEvents(t), newUI(t))
-	add("repair", "Repair:", newDead(t), newJobs(t), newPause(t, "pause"), newPause(t, "resume"))
-	add("messages", "Messages:", newSend(t), newCall(t))
+		newStatus(t), newDoctor(t), newTop(t), newNodes(t), newWork(t), newLimits(t), newOwners(t), newEvents(t),
+		newTopics(t), newState(t), newUI(t))
+	add("repair", "Manage:", newJobs(t), newQueue(t), newDead(t), newGroups(t), newSchedules(t), newStreams(t),
+		newPause(t, "pause"), newPause(t, "resume"))
+	add("messages", "Messages:", newSend(t), newPublish(t), newCall(t))
 	add("run", "Servers and tools:",
 		newDemo(), newServe(t), newBackup(t), newRestore(t), newReplicate(t), newRemove(t), newPermissions(t),
 		newVersion(t))
