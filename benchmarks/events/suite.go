@@ -214,7 +214,7 @@ func (s *Suite) measureLatency(side *side, c scenario, events int) (float64, err
 				return 0, err
 			}
 		}
-		time.Sleep(pause) // Each event must find the system idle.
+		time.Sleep(pause) // The pause lets each event find the system idle.
 		if err := side.publish(newEvent(i), c.ordered); err != nil {
 			return 0, err
 		}

@@ -90,8 +90,8 @@ func TestAnObserverRewindsAndSkips(t *testing.T) {
 	check(t, operator.Observe(t.Context()))
 	publish := func(event cluster.Message) (after time.Time) {
 		check(t, n.Publish(t.Context(), event, cluster.OrderingKey("a")))
-		time.Sleep(20 * time.Millisecond) // Timestamps must differ even with a coarse clock.
-		defer time.Sleep(20 * time.Millisecond)
+		time.Sleep(20 * time.Millisecond)       // Timestamps must differ even with a coarse clock.
+		defer time.Sleep(20 * time.Millisecond) // The next event must be later than the returned time.
 		return time.Now()
 	}
 	afterFirst := publish(placed{N: 1})

@@ -72,6 +72,7 @@ var behindTag = map[string]string{
 	"integration_test/hosts":   "they need root and network namespaces; .ci/run full runs them",
 	"integration_test/windows": "they need Wine and mingw; .ci/run full runs them",
 
+	"integration_test/events":   "the fault test takes minutes; .ci/run full runs it",
 	"integration_test/faults":   "they take minutes; .ci/run full runs them",
 	"integration_test/jobs":     "they take minutes; .ci/run full runs them",
 	"integration_test/loss":     "they take minutes; .ci/run runs a short version",
