@@ -56,10 +56,10 @@ export function limits(name, f) {
         <td class="lesser">${l.held_by && [bottleneck(l), l.held_since && html`<span class="dim"> ${lasting(l.held_since)}</span>`]}</td></tr>`)}</tbody></table>`}</section>`;
 }
 
-export const keys = list => html`<section class="flow figures"><header class="bar"><h2>Hot and failing keys</h2></header>
+export const keys = (list, listed) => html`<section class="flow figures"><header class="bar"><h2>Hot and failing keys</h2></header>
   <table class="list lanes"><thead><tr><th class="name">Key</th><th class="n">Waiting</th><th class="n">Oldest</th><th class="text">First message</th></tr></thead>
     <tbody>${list.map((k, i) => html`<tr key=${k.key ?? i}>
-      <td class="name">${k.key ? html`<a href=${find("queued", { key: k.key })}><span>${k.key}</span></a>` : hidden}</td>
+      <td class="name">${k.key && listed ? html`<a href=${find("queued", { key: k.key })}><span>${k.key}</span></a>` : k.key ?? hidden}</td>
       <td class="n">${num(k.waiting)}</td><td class="n">${k.oldest && age(k.oldest)}</td>
       <td class="text wraps">${k.attempts > 0 && [html`<b class="late">Failing</b>`, k.failing_since && [" ", lasting(k.failing_since)], `: ${plural(k.attempts, "attempt")}`,
         k.retry_at && [", the next ", until(k.retry_at)], (k.message_id || k.error) && html`<p class="dim"><bdi>${k.message_id}</bdi>: ${k.error}</p>`]}</td></tr>`)}</tbody></table></section>`;
