@@ -208,13 +208,16 @@ func (s *Suite) measureThroughput(side *side, c scenario, events int) (float64, 
 // measureLatency returns the median time from the call of publish to the start of a handler, for one event at a time.
 func (s *Suite) measureLatency(side *side, c scenario, events int) (float64, error) {
 	var all []float64
+	idle := time.NewTimer(pause)
+	defer idle.Stop()
 	for i := range events {
 		if c.mixed {
 			if err := side.publish(viewed(newEvent(i)), false); err != nil {
 				return 0, err
 			}
 		}
-		time.Sleep(pause) // The pause lets each event find the system idle.
+		idle.Reset(pause) // The pause lets each event find the system idle.
+		<-idle.C
 		if err := side.publish(newEvent(i), c.ordered); err != nil {
 			return 0, err
 		}
