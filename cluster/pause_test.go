@@ -41,6 +41,25 @@ func TestPauseKindSurvivesRestartsAndCoversEveryPath(t *testing.T) {
 	})
 }
 
+func TestPausedKeysAndLanesWriteNothing(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		noError(l.T, l.operator.PauseKind(l.Context(), "chore"))
+		w := l.startWorker("w", cluster.PerLane(nil))
+		idle := func() uint64 {
+			l.settle()
+			before := w.Conn().Stats().OutMsgs
+			time.Sleep(30 * time.Second) // This covers the node's periodic requests.
+			return w.Conn().Stats().OutMsgs - before
+		}
+		empty := idle()
+		l.send(cluster.Key("k"), "keyed")
+		l.send(cluster.Lane("a"), "laned")
+		if paused := idle(); paused > empty+150 {
+			l.Errorf("the node sent %d messages with a paused backlog, and %d without", paused, empty)
+		}
+	})
+}
+
 func TestPauseKindCoversSubscriptions(t *testing.T) {
 	withQueueLab(t, func(l *queueLab) {
 		ctx := l.Context()

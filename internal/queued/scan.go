@@ -168,8 +168,7 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 		if full {
 			return false, nil
 		}
-		// Whoever drops messages wants them gone before they run, so only the search for them is paced.
-		if !s.dropping || len(b.waiting) == 0 {
+		if !s.dropping { // Whoever drops messages wants them gone before they run.
 			s.pace(ctx, worked)
 		}
 		if err := context.Cause(ctx); err != nil || !b.more {

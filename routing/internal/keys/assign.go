@@ -82,6 +82,16 @@ func (d *dispatcher) pickWorkers(kind string, o assignment) (next request.Pick, 
 	}, func() {}
 }
 
+// holdPausedKinds stops offering the kinds that are paused in the whole cluster. Every worker would refuse them, and the
+// offers would keep NATS busy for as long as the pause lasts.
+func (d *dispatcher) holdPausedKinds(now time.Time) {
+	for _, k := range d.queues.kinds {
+		if k.eligible() > 0 && d.Queue.IsPaused(k.name) {
+			k.pausedUntil = now.Add(2 * tickInterval)
+		}
+	}
+}
+
 // callWorker offers an assignment to one worker after another and returns the result from the first that accepts it. If
 // no node handles the kind and deadReason is not nil, the message is dead-lettered with that reason.
 func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (result runResult, err error) {

@@ -139,6 +139,9 @@ func (s *laneDispatch) loadOf(token string) *workerLoad {
 // chooseWorker returns the worker with the largest share of free slots, and how many assignments all workers can take.
 // This node loses ties, because it has to persist what it runs.
 func (d *dispatcher) chooseWorker() (chosen request.Node, c capacity) {
+	if d.Queue.IsPaused(d.kind) {
+		return chosen, capacity{limit: overview.Slots}
+	}
 	all, lowestUse := d.View().Handlers(d.kind), 0.0
 	for i := range all {
 		m := all[(d.lanes.turn+i)%len(all)]

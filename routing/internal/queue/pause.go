@@ -11,17 +11,17 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// pausePollInterval is how often a node with a paused kind checks for a resume that it has missed.
+// pausePollInterval is how often a node checks for a resume that it has missed, while a kind is paused.
 const pausePollInterval = 10 * time.Second
 
 // pauseFollower applies the cluster-wide pauses to the node's runners. It reads them when the node joins, when they
 // change and after a reconnect, so it sends nothing while no kind is paused.
 type pauseFollower struct {
 	mu      sync.Mutex
-	started uint64 // counts the reads
-	applied uint64 // the latest read whose result was applied
-	active  bool   // whether one of the node's kinds is paused
-	stop    func() // nil until the goroutine runs
+	started uint64               // counts the reads
+	applied uint64               // the latest read whose result was applied
+	kinds   map[string]time.Time // all paused kinds, including those that other nodes handle
+	stop    func()               // nil until the goroutine runs
 }
 
 // LoadPauses reads the cluster-wide pauses and applies them. When it returns, no further handler of a paused kind starts
@@ -38,7 +38,7 @@ func (q *Queue) LoadPauses(ctx context.Context) error {
 	if err != nil || read < f.applied {
 		return err
 	}
-	f.applied, f.active = read, false
+	f.applied, f.kinds = read, since
 	for kind, r := range q.Kinds {
 		at, paused := since[kind]
 		if !paused {
@@ -49,9 +49,16 @@ func (q *Queue) LoadPauses(ctx context.Context) error {
 		} else if changed {
 			q.Log.Info("the cluster-wide pause of a kind has ended", "kind", kind)
 		}
-		f.active = f.active || paused
 	}
 	return nil
+}
+
+// IsPaused reports whether a kind is paused in the whole cluster.
+func (q *Queue) IsPaused(kind string) bool {
+	q.pauses.mu.Lock()
+	defer q.pauses.mu.Unlock()
+	_, paused := q.pauses.kinds[kind]
+	return paused
 }
 
 // followPauses applies the current pauses, and keeps them up to date until stopFollowingPauses. It is idempotent.
@@ -101,7 +108,7 @@ func (q *Queue) reloadPauses(ctx context.Context, changed <-chan *nats.Msg, reco
 			return
 		}
 		q.pauses.mu.Lock()
-		poll := q.pauses.active && time.Since(loadedAt) > pausePollInterval
+		poll := len(q.pauses.kinds) > 0 && time.Since(loadedAt) > pausePollInterval
 		q.pauses.mu.Unlock()
 		if now := q.NC.Stats().Reconnects; (stale || poll || now != reconnects) && q.NC.IsConnected() {
 			stale, loadedAt, reconnects = q.LoadPauses(ctx) != nil, time.Now(), now
