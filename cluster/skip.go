@@ -26,18 +26,37 @@ const skipLockWait = 500 * time.Millisecond
 // queued or running on any node. Ticks therefore do not pile up: after an hour without workers, only one of them runs.
 //
 // A failed run that is waiting for its retry does not block later ticks. Retries are never skipped; they wait until no
-// other run is in progress.
+// other run is in progress. A job that has begun is not skipped either, whatever has interrupted it.
 func SkipIfBusy() ScheduleOption {
 	return scheduleOption(func(s *routing.Schedule) { s.SkipIfBusy = true })
 }
 
-// runUnlessBusy calls run for m, a tick of a schedule with SkipIfBusy, or skips it.
-func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, run func() error) error {
-	skipped := true
+// jobOption is the HandleOption with which package jobs identifies its handlers.
+type jobOption interface {
+	// IsUnfinishedJob reports whether the message with this ID is a job that has a record and can still run.
+	IsUnfinishedJob(ctx context.Context, id string) (bool, error)
+}
+
+// isUnfinishedJob reports whether skipping a tick would leave a job waiting forever. The attempt number cannot tell,
+// because it is still 1 after a snooze, a shutdown, a crash or a replay.
+func isUnfinishedJob(ctx context.Context, id string, opts []HandleOption) (bool, error) {
+	for _, o := range opts {
+		if job, ok := o.(jobOption); ok {
+			return job.IsUnfinishedJob(ctx, id)
+		}
+	}
+	return false, nil
+}
+
+// runUnlessBusy calls run for m, a tick of a schedule with SkipIfBusy, or skips it. opts are those of its handler.
+func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleOption, run func() error) error {
+	skipped, mustRun := true, m.Attempt > 1
 	// The term's context is ignored, so that the run survives a NATS outage like any other handler.
 	locked := func(context.Context, Term) error {
-		if late, err := n.isOvertaken(ctx, m); late || err != nil {
-			return err
+		if !mustRun {
+			if late, err := n.isOvertaken(ctx, m); late || err != nil {
+				return err
+			}
 		}
 		skipped = false
 		defer n.storeEndMarker(ctx, m)
@@ -48,7 +67,12 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, run func() err
 		switch {
 		case !skipped || err != nil && (ctx.Err() != nil || streams.IsPermanent(err)):
 			return err
-		case err == nil || errors.Is(err, ErrLocked) && m.Attempt == 1:
+		case err == nil || errors.Is(err, ErrLocked) && !mustRun:
+			if mustRun, err = isUnfinishedJob(ctx, m.ID, opts); err != nil {
+				return err
+			} else if mustRun {
+				continue
+			}
 			n.cfg.Log.Info("skipping a scheduled tick because an earlier run had not finished",
 				"cluster", n.cfg.Cluster, "node", n.id, "schedule", m.Skippable, "due", m.Sent)
 			return nil
@@ -65,11 +89,8 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, run func() err
 	}
 }
 
-// isOvertaken reports whether another tick has finished since m was due. It is always false for a retry.
+// isOvertaken reports whether another tick has finished since m was due.
 func (n *Node) isOvertaken(ctx context.Context, m *routing.Msg) (late bool, err error) {
-	if m.Attempt > 1 {
-		return false, nil
-	}
 	stream, subject := n.endMarkerLocation(m.Skippable)
 	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
 		marker, ok, err := streams.Get(ctx, n.nc, stream, streams.Query{LastBySubj: subject})

@@ -11,7 +11,8 @@ import (
 // a message can be snoozed indefinitely. The error may be wrapped.
 //
 // A snoozed message with a [Key] keeps its position, so later messages with that key wait. For a call or an at-most-once
-// message, Snooze is an ordinary error.
+// message, Snooze is an ordinary error. With [SkipIfBusy], a snoozed tick that is not a job is skipped if another tick
+// has run in the meantime.
 func Snooze(d time.Duration) error { return &outcome.Snoozed{Delay: max(d, 0)} }
 
 // ErrSnoozed tells middleware that a handler has not failed: it has returned [Snooze], or its job is suspended.

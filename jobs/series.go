@@ -154,6 +154,9 @@ func (s store) readRun(ctx context.Context, run seriesRun) (record, error) {
 // findCoveringRun returns the run that makes another one unnecessary. The result is not active if there is none.
 func (s store) findCoveringRun(ctx context.Context, runs series, mode seriesMode) (record, error) {
 	next, err := s.readRun(ctx, runs.Next)
+	if mode == modeCoalesce && (len(next.Steps) > 0 || next.notes.Paged) {
+		return record{}, err // A replayed dead letter resumes after its stored steps, which have not seen the new start.
+	}
 	if err != nil || next.isActive() || mode == modeCoalesce {
 		return next, err
 	}

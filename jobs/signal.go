@@ -107,7 +107,7 @@ func (s store) sendSignal(ctx context.Context, id, name string, value any) error
 			timer = j.notes.Wait.Timer
 		}
 		switch first, exists := j.notes.Signals[key]; {
-		case j.State == "", j.isPointer():
+		case j.State == "", j.Deleted, j.isPointer():
 			return ErrNotFound
 		case first.TimedOut:
 			return ErrTimeout

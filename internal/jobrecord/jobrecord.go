@@ -92,6 +92,7 @@ func (s *Store) updateOnce(ctx context.Context, kind, id string, change func(*Re
 	if err := json.Unmarshal(changed, &fields); err != nil {
 		return false, err
 	}
+	delete(fields, "waits_for") // Whatever has happened to the message, it is not a timer anymore.
 	data, err := json.Marshal(fields)
 	if err != nil {
 		return false, err

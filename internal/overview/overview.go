@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/internal/meter"
@@ -162,8 +163,11 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 		k := kind(name)
 		k.Waiting, k.Oldest = w.Messages, w.Oldest
 	}
-	for _, k := range all {
-		o.Kinds = append(o.Kinds, *k)
+	for name, k := range all {
+		// The lookups of package sqltx are not part of the application, so they appear only if they need attention.
+		if !strings.HasPrefix(name, wire.OutboxKindPrefix) || k.Paused+k.Waiting+k.Dead > 0 {
+			o.Kinds = append(o.Kinds, *k)
+		}
 	}
 	slices.SortFunc(o.Kinds, func(a, b Kind) int { return cmp.Compare(a.Kind, b.Kind) })
 	return o

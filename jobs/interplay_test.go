@@ -1,0 +1,121 @@
+package jobs_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/jobs"
+)
+
+// The first tick comes back as a first attempt while the second one is running, or after it has finished.
+func TestSkipIfBusyDoesNotAbandonAJob(t *testing.T) {
+	for name, snooze := range map[string]time.Duration{"busy": 3 * time.Second, "overtaken": 5500 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				var (
+					first   = make(chan string, 1)
+					once    sync.Once
+					running sync.Mutex
+				)
+				n := clustertest.New(t).Node("n", handleFlows(func(_ context.Context, _ *cluster.Node, id string) (_ bool, err error) {
+					if !running.TryLock() {
+						natstest.Violationf(t, "two ticks overlap")
+						return false, nil
+					}
+					defer running.Unlock()
+					once.Do(func() { first <- id; err = cluster.Snooze(snooze) })
+					if err == nil {
+						time.Sleep(3 * time.Second) // The next tick is due meanwhile.
+					}
+					return true, err
+				}, cluster.Concurrency(4)))
+				if err := n.Schedule(t.Context(), "poll", "*/2 * * * * *", flow{}, cluster.SkipIfBusy()); err != nil {
+					t.Fatal(err)
+				}
+				id := <-first
+				time.Sleep(3 * time.Second) // The second tick begins.
+				if err := n.Unschedule(t.Context(), "poll"); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(10 * time.Second) // Both ticks finish.
+				wantFlow(t, n, id, jobs.Done, "true")
+			})
+		})
+	}
+}
+
+func TestStartIsNotMergedIntoAReplayedRun(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx, indexed := t.Context(), make(chan int, 10)
+		var fail sync.Once
+		x := &indexer{t: t, work: func(ctx context.Context, m *cluster.Msg[reindex]) error {
+			_, err := jobs.Step(ctx, "index", func(context.Context) (bool, error) {
+				indexed <- m.Body.Version
+				return true, nil
+			})
+			fail.Do(func() { err = cluster.Permanent(errors.New("the first run becomes a dead letter")) })
+			if err == nil && m.Body.Version == 2 {
+				time.Sleep(4 * time.Second) // The replay and the last start arrive meanwhile.
+			}
+			return err
+		}}
+		n := clustertest.New(t).Node("n", x.register)
+		start(t, n, "x", reindex{1}, jobs.Coalesce())
+		time.Sleep(time.Second)
+		failed, err := jobs.Get(ctx, n, "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		start(t, n, "x", reindex{2}, jobs.Coalesce())
+		time.Sleep(time.Second)
+		if err := jobs.Retry(ctx, n, failed.ID); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		start(t, n, "x", reindex{3}, jobs.Coalesce())
+		time.Sleep(4 * time.Second)
+		var got []int
+		for len(indexed) > 0 {
+			got = append(got, <-indexed)
+		}
+		if !slices.Equal(got, []int{1, 2, 3}) {
+			natstest.Violationf(t, "the step ran for the versions %v, want [1 2 3]", got)
+		}
+	})
+}
+
+func TestSignalDoesNotFindADeletedJob(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx, n := t.Context(), clustertest.New(t).Node("n", handleFlows(func(ctx context.Context, _ *cluster.Node, _ string) (bool, error) {
+			return jobs.AwaitSignal[bool](ctx, "go", day)
+		}))
+		startFlows(t, n, cluster.Any(), "a")
+		if err := errors.Join(jobs.Cancel(ctx, n, "a"), jobs.Delete(ctx, n, "a")); err != nil {
+			t.Fatal(err)
+		}
+		if err := jobs.Signal(ctx, n, "a", "go", true); !errors.Is(err, jobs.ErrNotFound) {
+			t.Errorf("got %v, want ErrNotFound", err)
+		}
+	})
+}
+
+func TestOverviewOmitsOutboxLookups(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		n := clustertest.New(t).Node("n", func(n *cluster.Node) {
+			for _, kind := range []string{"order", wire.OutboxKindPrefix + "main"} {
+				n.HandleRaw(kind, func(context.Context, *cluster.Msg[cluster.Raw]) (cluster.Raw, error) { return cluster.Raw{}, nil })
+			}
+		})
+		if o, err := n.Overview(t.Context()); err != nil || len(o.Kinds) != 1 || o.Kinds[0].Kind != "order" {
+			t.Errorf("the kinds are %+v, %v; want only order", o.Kinds, err)
+		}
+	})
+}
