@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
@@ -89,6 +90,23 @@ func TestStartIsNotMergedIntoAReplayedRun(t *testing.T) {
 		if !slices.Equal(got, []int{1, 2, 3}) {
 			natstest.Violationf(t, "the step ran for the versions %v, want [1 2 3]", got)
 		}
+	})
+}
+
+// The child finds its result stored already, as it does when it repeats a write whose reply was lost.
+func TestParentResumesAfterALostReply(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		n := clustertest.New(t).Node("n", handleFlows(func(ctx context.Context, n *cluster.Node, id string) (bool, error) {
+			if id == "parent" {
+				return true, jobs.AwaitJobs(ctx, "child")
+			}
+			time.Sleep(time.Second) // The parent suspends itself meanwhile.
+			s := &jobrecord.Store{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())}
+			return s.Update(ctx, "flow", id, func(r *jobrecord.Record) bool { r.State = string(jobs.Done); return true })
+		}, cluster.Concurrency(2)))
+		startFlows(t, n, cluster.Any(), "child", "parent")
+		time.Sleep(3 * time.Second) // This is too short for the parent to poll.
+		wantFlow(t, n, "parent", jobs.Done, "true")
 	})
 }
 

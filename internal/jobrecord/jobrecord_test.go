@@ -27,7 +27,7 @@ func TestFailAndReplay(t *testing.T) {
 			t.Fatal(err)
 		}
 		subject := names.KeySubject(wire.Jobs, wire.JobKey("x"))
-		const record = `{"id":"x","kind":"pay","state":"waiting","steps":{"a":9007199254740993}}`
+		const record = `{"id":"x","kind":"pay","state":"waiting","waits_for":"sleep a","steps":{"a":9007199254740993}}`
 		if _, err := js.Publish(ctx, subject, []byte(record), jetstream.WithMsgTTL(1e12)); err != nil {
 			t.Fatal(err)
 		}
@@ -39,9 +39,10 @@ func TestFailAndReplay(t *testing.T) {
 			}
 			var got struct {
 				jobrecord.Record
-				Steps json.RawMessage
+				Steps    json.RawMessage
+				WaitsFor string `json:"waits_for"`
 			}
-			if err := json.Unmarshal(m.Data, &got); err != nil || got.Record != want ||
+			if err := json.Unmarshal(m.Data, &got); err != nil || got.Record != want || got.WaitsFor != "" ||
 				string(got.Steps) != `{"a":9007199254740993}` || m.Header.Get(jetstream.MsgTTLHeader) == "" {
 				t.Fatalf("the record is %s with %v, want %+v", m.Data, m.Header, want)
 			}
