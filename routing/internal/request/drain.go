@@ -65,11 +65,11 @@ func (s *Server) drainSubscriptions(match func(subject string) bool) error {
 // isIdle reports whether no handler is running.
 func (s *Server) isIdle() bool { return len(s.busyKinds()) == 0 }
 
-// busyKinds returns the kinds with a running handler. Keyed messages count, because a dispatcher may still ask for
-// their results.
+// busyKinds returns the kinds with a running handler. Keyed messages, events and messages from lanes count, because
+// they may outlive their RPC and a dispatcher may still ask for their results.
 func (s *Server) busyKinds() (kinds []string) {
 	for name, k := range s.kinds {
-		if k.running.Load() > 0 || k.SlotsInUse(handler.Keyed) > 0 {
+		if k.running.Load() > 0 || k.SlotsInUse(handler.Keyed) > 0 || k.Lanes != nil && k.SlotsInUse(handler.Work) > 0 {
 			kinds = append(kinds, name)
 		}
 	}
