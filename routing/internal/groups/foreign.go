@@ -233,7 +233,8 @@ func (f *foreignSource) maintainAcks(gone uint64) {
 func (d *dispatcher) addDelivery(m streams.Message, reply string) {
 	_, unfinished := d.foreign.acks[m.Seq]
 	d.foreign.acks[m.Seq] = reply
-	if m.Seq > d.cursor {
+	// The cursor passes messages that the consumer has not seen yet if the consumer's server lags behind the stream.
+	if m.Seq > d.cursor || !unfinished && m.Time.UnixNano() > d.subs[0].newest {
 		unfinished = d.addEvent(m)
 	}
 	if !unfinished {

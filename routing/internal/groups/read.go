@@ -112,7 +112,7 @@ func (d *dispatcher) wantsMore() bool {
 
 // addEvent advances the cursor to an event and queues it for the subscriptions that want it. It reports whether any did.
 func (d *dispatcher) addEvent(m streams.Message) (queued bool) {
-	d.cursor, d.newestSeen, d.dirty = m.Seq, max(d.newestSeen, m.Time.UnixNano()), true
+	d.cursor, d.newestSeen, d.dirty = max(d.cursor, m.Seq), max(d.newestSeen, m.Time.UnixNano()), true
 	var kind, key, only string
 	if d.foreign != nil {
 		key, _ = d.foreign.keyOf(m) // The worker dead-letters a message for which the function panics.
@@ -256,7 +256,7 @@ func (d *dispatcher) startPoll(now time.Time) (due time.Time) {
 	return due
 }
 
-// handleBounds drops the events that retention has removed, and warns of those that it will remove soon.
+// handleBounds drops the events that retention has removed, and warns of subscriptions that are falling behind.
 func (d *dispatcher) handleBounds(b events.Bounds) error {
 	if b.Last < d.bounds.Last || b.Origin != d.bounds.Origin {
 		return errRestart
@@ -275,6 +275,12 @@ func (d *dispatcher) handleBounds(b events.Bounds) error {
 				"fix or scale its handlers, or raise the limits of the stream",
 				"kind", s.kind, "stream", d.stored.StreamOf(d.reader), "age", time.Since(time.Unix(0, e.stored)),
 				"headroom_bytes", r.Headroom, risk.Attr())
+		}
+	}
+	for _, s := range d.subs {
+		if s.retrying >= maxRetrying && d.mayLog("backoff", s.kind) {
+			d.Store.Log.Warn("a subscription starts no new events because too many are in backoff or snoozed: "+
+				"fix its handler, or send a delayed message for a long wait", "kind", s.kind, "events", s.retrying)
 		}
 	}
 	return nil
