@@ -18,11 +18,13 @@ const (
 	capacityTimeout = time.Second
 	// mailboxLimit is how many messages of one kind a mailbox holds.
 	mailboxLimit = 10_000
+	// nearlyFull is the share of its usable size from which on a stream is reported.
+	nearlyFull = 0.8
 )
 
 // readFullStreams returns the streams that are out of space, or for which due messages are waiting. A stream that
-// cannot be read keeps its entry from the last State.
-func (i *Inspector) readFullStreams(ctx context.Context, now time.Time) (full []FullStream) {
+// cannot be read keeps its entry from the last State. The streams that can be read are added to e.
+func (i *Inspector) readFullStreams(ctx context.Context, now time.Time, e *evidence) (full []FullStream) {
 	ctx, cancel := context.WithTimeout(ctx, capacityTimeout)
 	defer cancel()
 	layout := slices.Collect(wire.Layout())
@@ -36,13 +38,23 @@ func (i *Inspector) readFullStreams(ctx context.Context, now time.Time) (full []
 	for n, info := range infos {
 		f := FullStream{Name: info.name, Bytes: info.State.Bytes, MaxBytes: info.Config.MaxBytes}
 		f.Blocking = f.Name == blocked
-		isFull := f.Blocking || info.isOutOfSpace(layout[n].Stream, i.node.Conn().MaxPayload())
+		stream, began := layout[n].Stream, now
+		isFull := info.isOutOfSpace(stream, i.node.Conn().MaxPayload())
+		if isFull && info.State.Messages > 0 && info.State.LastWrite.Before(now) {
+			began = info.State.LastWrite // Only a write makes a stream grow.
+		}
+		isFull = isFull || f.Blocking
+		if errs[n] == nil {
+			e.streams[stream] = info
+			usable := float64(info.usableBytes(stream))
+			i.trackCondition("filling "+f.Name, usable > 0 && float64(f.Bytes) > nearlyFull*usable, now)
+		}
 		if errs[n] != nil && i.last != nil {
 			if at := slices.IndexFunc(i.last.FullStreams, func(s FullStream) bool { return s.Name == f.Name }); at >= 0 {
 				f, isFull = i.last.FullStreams[at], true
 			}
 		}
-		if f.Since = i.trackCondition("full "+f.Name, isFull, now); isFull {
+		if f.Since = i.trackCondition("full "+f.Name, isFull, began); isFull {
 			full = append(full, f)
 		}
 	}
@@ -63,14 +75,64 @@ func (i *Inspector) findBlockedStream(ctx context.Context) string {
 // isOutOfSpace reports whether a stream rejects messages, or is about to. A stream rejects a large message before it is
 // completely full, and under load its size hovers just below the limit.
 func (s streamInfo) isOutOfSpace(stream wire.Stream, maxPayload int64) bool {
-	limit := s.Config.MaxBytes
-	if stream == wire.Later || stream == wire.Waits {
-		limit /= 2 // Senders refuse new messages once this stream is half full.
-	} else if s.Config.Discard != "new" {
-		return false // The stream evicts old messages instead.
-	}
+	limit := s.usableBytes(stream)
 	return limit > 0 && limit-s.State.Bytes < max(limit/20, min(maxPayload, limit/4)) ||
-		s.Config.MaxMsgs > 0 && s.State.Messages >= s.Config.MaxMsgs
+		!s.evicts(stream) && s.Config.MaxMsgs > 0 && s.State.Messages >= s.Config.MaxMsgs
+}
+
+// isHalfUsable reports whether senders refuse new messages once a stream is half full.
+func isHalfUsable(stream wire.Stream) bool { return stream == wire.Later || stream == wire.Waits }
+
+// evicts reports whether a stream makes space by removing its oldest messages, so that being full is normal.
+func (s streamInfo) evicts(stream wire.Stream) bool {
+	return s.Config.Discard != "new" && !isHalfUsable(stream)
+}
+
+// usableBytes returns the size at which a stream rejects messages. It is not positive if there is none.
+func (s streamInfo) usableBytes(stream wire.Stream) int64 {
+	switch {
+	case s.evicts(stream):
+		return 0
+	case isHalfUsable(stream):
+		return s.Config.MaxBytes / 2
+	}
+	return s.Config.MaxBytes
+}
+
+// jobCapacityFindings warns before the streams of jobs are full. Their contents stay for days, so unlike a queue, they do
+// not drain in time by themselves.
+func jobCapacityFindings(s *State) (out []Finding) {
+	for _, c := range []struct {
+		stream wire.Stream
+		effect string
+	}{
+		{wire.Jobs, "When it is full, new jobs are rejected. Raise the limit, or shorten jobs.Retention."},
+		{wire.Waits, "At 50 %, jobs that sleep or wait keep their handler slots. Raise the limit."},
+	} {
+		info := s.evidence.stream(c.stream)
+		since := s.evidence.since("filling " + info.name)
+		if since.IsZero() || len(findFullStreams(s, c.stream)) > 0 {
+			continue
+		}
+		out = append(out, Finding{
+			Level: "warn", Code: "stream_filling", Title: info.name + " is nearly full", Since: since, Lasts: true,
+			Detail: fmt.Sprintf("It uses %d %% of its size limit. %s", 100*info.State.Bytes/info.Config.MaxBytes, c.effect),
+			fix:    suggestDoubling(info.name, info.Config.MaxBytes),
+		})
+	}
+	return out
+}
+
+// findFullStreams returns those of the given streams that are full.
+func findFullStreams(s *State, among ...wire.Stream) []FullStream {
+	return slices.DeleteFunc(slices.Clone(s.FullStreams), func(f FullStream) bool {
+		_, l, _ := wire.ParseStream(f.Name)
+		return !slices.Contains(among, l.Stream)
+	})
+}
+
+func suggestDoubling(stream string, maxBytes int64) string {
+	return fmt.Sprintf("catga streams set %s --max-bytes %d", stream, max(2*maxBytes, 1<<20))
 }
 
 // capacityFindings reports full streams and mailboxes. The mailbox of a dead node is part of that node's finding.
@@ -78,6 +140,7 @@ func capacityFindings(s *State) (out []Finding) {
 	if len(s.FullStreams) > 0 {
 		out = append(out, summarizeFullStreams(s.FullStreams))
 	}
+	out = append(out, jobCapacityFindings(s)...)
 	for _, id := range slices.Sorted(maps.Keys(s.Nodes)) {
 		if n := s.Nodes[id]; n.Mail >= mailboxLimit && !isDead(n) {
 			out = append(out, Finding{
@@ -117,7 +180,7 @@ func suggestCapacityFix(full []FullStream) string {
 	lines := []string{"# Drain the backlog or the dead letters, or raise the limit:", "catga work", "catga nodes"}
 	for _, s := range full {
 		if s.Bytes > s.MaxBytes/3 && s.MaxBytes > 0 { // Otherwise another limit was reached, such as a mailbox's.
-			lines = append(lines, fmt.Sprintf("nats stream edit %s --max-bytes %d", s.Name, 2*s.MaxBytes))
+			lines = append(lines, suggestDoubling(s.Name, s.MaxBytes))
 		}
 	}
 	return strings.Join(lines, "\n")

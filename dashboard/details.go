@@ -157,7 +157,6 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 				node[s] += per(p.Done)
 				sum[s] += per(p.Done)
 				k.PerS[s] += per(p.Done)
-				k.Waiting[s] = max(k.Waiting[s], float64(p.Waiting)) // each node reports the cluster-wide backlog
 			}
 		}
 		for s := range node {
@@ -169,6 +168,7 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 			h.Nodes[m.ID] = node
 		}
 	}
+	i.addBacklogs(ctx, h, all)
 	for _, k := range h.Kinds {
 		for s := range k.PerS {
 			grown := k.Waiting[s]

@@ -23,6 +23,9 @@
 //   - inspector.go, details.go, owners.go, replay.go: [Inspector], the Source for a real cluster.
 //   - rates.go, events.go, deadnews.go: rates from counters, membership events, and recent dead letters.
 //   - findings.go: pure functions that derive totals and findings from a [State]; format.go formats their texts.
+//   - causes.go: why a backlog waits, and the remedy. evidence.go: the data behind it that a State does not encode.
+//   - warnings.go: findings and hints about consumer groups, limits, pauses and shared kinds.
+//   - backlogs.go: completes the history of a backlog for the periods in which no node received a message.
 //   - capacity.go: detects and reports full streams and mailboxes.
 //   - doctor.go: health checks and suggested fixes.
 //   - metrics.go: the Prometheus endpoint. Directory prometheus has alert rules and a Grafana dashboard.

@@ -19,7 +19,8 @@ import (
 var checkTitles = map[string]string{"Copies": "Replicas", "Room": "Capacity", "Nodes answer": "Node responses"}
 
 // Doctor checks the connection, the streams, their replicas and capacity, and the responses and versions of the nodes.
-// It also includes the findings of [State.Complete], each with a suggested fix. Failed checks come first.
+// It also includes the findings of [State.Complete], each with a suggested fix, and hints. Failed checks come first. The
+// report contains no customer data until [Report.RevealCustomerData] is called.
 func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	r := &Report{Time: time.Now().UTC(), SeenBy: i.node.ID(), Checks: []Check{}}
 	check := func(name string, look func(*Check)) {
@@ -49,23 +50,44 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	}
 	check("Nodes answer", func(c *Check) { i.checkResponses(ctx, c) })
 	check("Versions", func(c *Check) { c.checkVersions(i.node.View().Members) })
-	if s, err := i.State(ctx); err != nil {
+	s, err := i.State(ctx)
+	if err != nil {
 		r.Checks = append(r.Checks, Check{
 			Name: "Cluster state", Level: "bad", Found: err.Error(), Why: "Backlogs, dead nodes and dead letters were not checked.",
 		})
-	} else {
-		s.Complete(0)
-		groups := i.groupsForFix(ctx, s.Findings)
-		for _, f := range s.Findings {
-			r.Checks = append(r.Checks, Check{
-				Name: f.Title, Level: f.Level, Found: f.Detail, Fix: suggestFix(f, s, groups),
-				Code: f.Code, Node: f.Node, Kind: f.Kind,
-			})
-		}
+		r.Checks = sortChecks(r.Checks)
+		return r, nil
 	}
-	rank := map[string]int{"bad": 0, "warn": 1, "ok": 2}
-	slices.SortStableFunc(r.Checks, func(a, b Check) int { return rank[a.Level] - rank[b.Level] })
+	s.Complete(0)
+	groups := i.groupsForFix(ctx, s.Findings)
+	health := append(r.Checks, hintAtSharedKinds(s, i.node.View())...)
+	r.Checks = sortChecks(slices.Concat(health, checksOfFindings(s, groups)))
+	s.RevealCustomerData()
+	r.revealed = sortChecks(slices.Concat(health, checksOfFindings(s, groups)))
 	return r, nil
+}
+
+// RevealCustomerData makes the checks of r name the keys, lanes, message IDs and errors that they are about.
+func (r *Report) RevealCustomerData() {
+	if r.revealed != nil {
+		r.Checks = r.revealed
+	}
+}
+
+func checksOfFindings(s *State, groups []Group) (checks []Check) {
+	for _, f := range s.Findings {
+		checks = append(checks, Check{
+			Name: f.Title, Level: f.Level, Found: f.Detail, Fix: suggestFix(f, s, groups),
+			Code: f.Code, Node: f.Node, Kind: f.Kind, Cause: f.Cause,
+		})
+	}
+	return checks
+}
+
+func sortChecks(checks []Check) []Check {
+	rank := map[string]int{"bad": 0, "warn": 1, "ok": 2}
+	slices.SortStableFunc(checks, func(a, b Check) int { return rank[a.Level] - rank[b.Level] })
+	return checks
 }
 
 // groupsForFix returns the groups of dead letters if a finding needs them and they can be read quickly. Without them,
@@ -96,23 +118,14 @@ func suggestFix(f Finding, s *State, groups []Group) string {
 	case "node_silent":
 		return "# The process is hung or overloaded: restart it. Its metadata may show where it runs:\n" +
 			"catga nodes " + f.Node
-	case "kind_behind":
-		if s.Kinds[f.Kind].Paused > 0 {
-			return "catga resume " + f.Kind
-		}
-		return "# Add a node that handles " + f.Kind + ", or check for a slow node:\ncatga work " + f.Kind
-	case "kind_stuck":
-		return "# Start a node that handles " + f.Kind + ". To list the nodes that were declared dead:\ncatga nodes"
 	case "stream_full":
 		return suggestCapacityFix(s.FullStreams)
 	case "mailbox_full":
 		return "# Start the node, or find out why its handlers are slow:\ncatga nodes " + f.Node
-	case "kind_paused":
-		return "catga resume " + f.Kind
 	case "dead_new":
 		return suggestDeadLetterFix(f.Since, groups)
 	}
-	return ""
+	return f.fix
 }
 
 // suggestDeadLetterFix returns commands for the largest groups of new dead letters.
@@ -152,7 +165,10 @@ type streamInfo struct {
 		MaxMsgs  int64 `json:"max_msgs"`
 		Discard  string
 	}
-	State   struct{ Bytes, Messages int64 }
+	State struct {
+		Bytes, Messages int64
+		LastWrite       time.Time `json:"last_ts"`
+	}
 	Cluster *struct {
 		Name     string
 		Leader   string
@@ -166,9 +182,6 @@ type streamInfo struct {
 
 func (i *Inspector) readStreams(ctx context.Context) (all []streamInfo, err error) {
 	for l := range wire.Layout() {
-		if l.OnDemand && l.Stream != wire.Waits {
-			continue
-		}
 		s, failed := i.readStream(ctx, l.Stream)
 		if failed != nil && l.OnDemand {
 			continue
@@ -200,16 +213,21 @@ func (i *Inspector) readStream(ctx context.Context, stream wire.Stream) (streamI
 }
 
 // mayReadStream returns false for a stream that is created on demand and that the NATS user has no permission for.
-// Permissions can predate such a stream, and a denied request would time out and be logged as a violation.
 func (i *Inspector) mayReadStream(ctx context.Context, stream wire.Stream) bool {
-	if allowed, known := i.readable.Load(stream); known {
-		return allowed.(bool)
-	}
 	name := wire.Cluster(i.node.Cluster()).Stream(stream)
 	_, l, _ := wire.ParseStream(name)
-	allowed := !l.OnDemand || streams.CheckPermissions(ctx, i.node.Conn(), []string{"$JS.API.STREAM.INFO." + name}, nil) == nil
+	return !l.OnDemand || i.mayRequest(ctx, "$JS.API.STREAM.INFO."+name)
+}
+
+// mayRequest reports whether the NATS user may publish to a subject. Permissions can predate a feature, and a denied
+// request would time out and be logged as a violation.
+func (i *Inspector) mayRequest(ctx context.Context, subject string) bool {
+	if allowed, known := i.permitted.Load(subject); known {
+		return allowed.(bool)
+	}
+	allowed := streams.CheckPermissions(ctx, i.node.Conn(), []string{subject}, nil) == nil
 	if ctx.Err() == nil {
-		i.readable.Store(stream, allowed)
+		i.permitted.Store(subject, allowed)
 	}
 	return allowed
 }
@@ -233,7 +251,7 @@ func (c *Check) checkStreams(all []streamInfo, err error) {
 }
 
 func (c *Check) checkReplicas(all []streamInfo) {
-	var single, behind, fixes []string
+	var single, behind []string
 	copies := 0
 	for _, s := range all {
 		copies = max(copies, s.Config.Replicas)
@@ -242,7 +260,6 @@ func (c *Check) checkReplicas(all []streamInfo) {
 		}
 		if s.Config.Replicas < 2 {
 			single = append(single, s.name)
-			fixes = append(fixes, "nats stream edit "+s.name+" --replicas 3")
 		}
 		for _, r := range s.Cluster.Replicas {
 			if !r.Current || r.Offline {
@@ -261,7 +278,7 @@ func (c *Check) checkReplicas(all []streamInfo) {
 	case len(single) > 0:
 		c.Level, c.Found = "warn", joinWithAnd(truncateList(single, 3,
 			"more"))+" have only one replica, although NATS is clustered."
-		c.Why, c.Fix = "If that replica's server fails, work stops until it returns.", strings.Join(fixes, "\n")
+		c.Why, c.Fix = "If that replica's server fails, work stops until it returns.", "catga replicate 3"
 	}
 }
 
@@ -269,19 +286,17 @@ func (c *Check) checkCapacity(all []streamInfo) {
 	var full, fixes []string
 	most := 0.0
 	for _, s := range all {
-		if s.Config.MaxBytes <= 0 {
+		_, l, _ := wire.ParseStream(s.name)
+		usable := s.usableBytes(l.Stream)
+		if usable <= 0 {
 			continue
 		}
 		used := float64(s.State.Bytes) / float64(s.Config.MaxBytes)
 		most = max(most, used)
-		limit := 0.8
-		// This stream rejects new messages once it is half full.
-		if _, l, _ := wire.ParseStream(s.name); l.Stream == wire.Later || l.Stream == wire.Waits {
-			limit = 0.4
-		}
-		if used > limit {
+		// The streams of jobs have a finding of their own.
+		if float64(s.State.Bytes) > nearlyFull*float64(usable) && l.Stream != wire.Waits && l.Stream != wire.Jobs {
 			full = append(full, fmt.Sprintf("%s (%.0f %%)", s.name, 100*used))
-			fixes = append(fixes, fmt.Sprintf("nats stream edit %s --max-bytes %d", s.name, 2*s.Config.MaxBytes))
+			fixes = append(fixes, suggestDoubling(s.name, s.Config.MaxBytes))
 		}
 	}
 	c.Found = fmt.Sprintf("the fullest stream uses %.0f %% of its size limit", 100*most)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 )
 
 // round3 rounds to three significant digits. Further digits are noise and would enlarge every patch.
@@ -101,4 +103,25 @@ func formatDuration(d time.Duration) string {
 		return fmt.Sprintf("%.0f h", d.Hours())
 	}
 	return fmt.Sprintf("%.0f d", d.Hours()/24)
+}
+
+// formatLimit formats a rate limit, such as "50 per second".
+func formatLimit(n int, per time.Duration) string {
+	per = cmp.Or(per, time.Second)
+	units := map[time.Duration]string{time.Second: "second", time.Minute: "minute", time.Hour: "hour"}
+	return formatThousands(n) + " per " + cmp.Or(units[per], per.String())
+}
+
+// formatFlag returns a command-line flag with a leading space and a value that is quoted for a POSIX shell. It returns
+// "" for a value that cannot be copied from a screen.
+func formatFlag(name, value string) string {
+	if value == "" || strings.ContainsFunc(value, func(c rune) bool { return !unicode.IsPrint(c) || c == utf8.RuneError }) {
+		return ""
+	}
+	if strings.ContainsFunc(value, func(c rune) bool {
+		return !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("-_.:/@", c)
+	}) {
+		value = "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
+	}
+	return " --" + name + " " + value
 }

@@ -26,8 +26,8 @@ type Inspector struct {
 	node *cluster.Node
 	dead func() *deadletters.Letters // counts and indexes the dead letters
 	lock chan struct{}               // a mutex that a context can stop waiting for
-	// readable caches mayReadStream, by wire.Stream.
-	readable sync.Map
+	// permitted caches mayRequest, by subject.
+	permitted sync.Map
 
 	// The remaining fields are guarded by lock.
 	last               *State
@@ -130,7 +130,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 		}
 	}
 	now, v := time.Now().UTC(), i.node.View()
-	if err := i.rates.addSample(ctx, i.node, now, v, o); err != nil {
+	if err := i.rates.addSample(ctx, i, now, v, o); err != nil {
 		return err
 	}
 	news, err := i.recentDead.refresh(ctx, i.dead(), now, o)
@@ -138,6 +138,9 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 		return err
 	}
 	i.previousConditions, i.conditions = i.conditions, map[string]time.Time{}
+	if i.last != nil && now.Sub(i.last.Time) > maxSampleGap { // A condition may have ended and begun again unobserved.
+		i.previousConditions = nil
+	}
 	s := &State{Time: now, Cluster: i.node.Cluster(), SeenBy: i.node.ID(), Nodes: map[string]Node{}, Kinds: map[string]Kind{}}
 	for _, m := range slices.Concat(v.Members, v.Offline) {
 		if m.State != cluster.Offline || now.Sub(m.LastSeen) < recentPeriod || o.Mail[m.ID] > 0 {
@@ -152,10 +155,12 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 			}
 		}
 	}
+	s.evidence = newEvidence(o, i.conditions)
 	for _, k := range o.Kinds {
-		s.Kinds[k.Kind] = i.kindOf(k, now, handlers[k.Kind], o, news[k.Kind])
+		s.Kinds[k.Kind] = i.kindOf(k, now, handlers[k.Kind], s.evidence, news[k.Kind])
 	}
-	s.FullStreams = i.readFullStreams(ctx, now)
+	i.trackFlowsAndGroups(o, now)
+	s.FullStreams = i.readFullStreams(ctx, now, s.evidence)
 	s.Events = i.eventLog.collectEvents(ctx, i.node, now, v, o, s.Nodes)
 	i.last = s
 	return nil
@@ -229,7 +234,7 @@ func serviceOf(m cluster.Member) string {
 	return m.ID
 }
 
-func (i *Inspector) kindOf(k cluster.KindOverview, now time.Time, nodes int, o cluster.Overview, news recentCount) Kind {
+func (i *Inspector) kindOf(k cluster.KindOverview, now time.Time, nodes int, e *evidence, news recentCount) Kind {
 	f := i.rates.ratesOfKind(k.Kind)
 	r := Kind{
 		Call:    f.called && !f.stored && k.Waiting == 0,
@@ -241,27 +246,39 @@ func (i *Inspector) kindOf(k cluster.KindOverview, now time.Time, nodes int, o c
 	if k.Waiting > 0 {
 		r.OldestMS = max(now.Sub(k.Oldest), 0).Milliseconds()
 	}
-	r.WaitingSince = i.trackCondition("waiting "+k.Kind, k.Waiting > 0,
-		now.Add(-time.Duration(r.OldestMS)*time.Millisecond))
-	pause := now
-	if i.last == nil { // the pause predates this first sample, so estimate its start from the oldest message
-		pause = now.Add(-time.Duration(r.OldestMS) * time.Millisecond)
-	}
+	oldest := now.Add(-time.Duration(r.OldestMS) * time.Millisecond)
+	r.WaitingSince = i.trackCondition("waiting "+k.Kind, k.Waiting > 0, earliest(oldest, i.rates.backlogSince[k.Kind]))
+	var pausedAt time.Time
 	if k.Paused > 0 {
-		for _, n := range o.Reports {
+		for _, n := range e.overview.Reports {
 			m, _ := i.node.View().Member(n.Node)
-			if m.State == cluster.Online &&
-				slices.ContainsFunc(n.Kinds, func(s cluster.KindStats) bool { return s.Kind == k.Kind && s.Paused }) {
-				r.PausedOn = append(r.PausedOn, n.Node)
+			at := slices.IndexFunc(n.Kinds, func(s cluster.KindStats) bool { return s.Kind == k.Kind && s.Paused })
+			if m.State == cluster.Online && at >= 0 {
+				r.PausedOn, pausedAt = append(r.PausedOn, n.Node), earliest(pausedAt, n.Kinds[at].PausedAt)
 			}
 		}
 	}
 	r.Paused = len(r.PausedOn)
-	r.PausedSince = i.trackCondition("paused "+k.Kind, r.Paused > 0, pause)
+	estimate := now // Older nodes do not report when they paused.
+	if i.last == nil {
+		estimate = oldest
+	}
+	r.PausedSince = cmp.Or(pausedAt, i.trackCondition("paused "+k.Kind, r.Paused > 0, estimate))
+	if p := e.pauseOf(k.Kind); p != nil {
+		r.PausedSince = p.Since.UTC()
+	}
 	if r.Paused > maxNamedNodes {
 		r.PausedOn = nil
 	}
 	return r
+}
+
+// earliest returns the earlier of two times, ignoring a zero one.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }
 
 func toMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

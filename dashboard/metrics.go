@@ -29,7 +29,11 @@ func Metrics(node *cluster.Node) http.Handler {
 		m.writeNodeMetrics(node)
 		if reportsClusterMetrics(node) {
 			if o, err := node.Overview(ctx); err == nil { // catga_nats_connected reports an outage
-				m.writeClusterMetrics(node.View(), o, time.Now())
+				now := time.Now()
+				m.writeClusterMetrics(node.View(), o, now)
+				m.writeFlowMetrics(o)
+				m.writePauseMetrics(o, now)
+				m.writeGroupMetrics(o.Subscriptions, now)
 			}
 		}
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
@@ -149,6 +153,96 @@ func (m *metrics) writeClusterMetrics(v cluster.View, o cluster.Overview, now ti
 		m.writeFamily(g.name, "gauge", g.help)
 		for _, k := range o.Kinds {
 			m.writeSample(g.name, g.of(k), "kind", k.Kind)
+		}
+	}
+}
+
+// writeFlowMetrics writes the metrics of limits, lanes and keys. The names of lanes and keys are customer data and
+// unbounded in number, so they are never labels.
+func (m *metrics) writeFlowMetrics(o cluster.Overview) {
+	m.writeFamily("catga_queue_held", "gauge", "1 for the limit that holds the messages of a kind back.")
+	for _, f := range o.Flows {
+		for _, limit := range []cluster.Bottleneck{
+			cluster.BottleneckKindRate, cluster.BottleneckLaneRate, cluster.BottleneckLaneConcurrency,
+			cluster.BottleneckClusterLimit, cluster.BottleneckSlots, cluster.BottleneckPerLane,
+		} {
+			m.writeSample("catga_queue_held", boolToFloat(f.HeldBy == limit), "kind", f.Kind, "limit", string(limit))
+		}
+	}
+	for _, g := range []struct {
+		name, help string
+		of         func(cluster.FlowOverview) int
+	}{
+		{"catga_queue_unlimited_handlers", "Nodes that handle a limited kind without its limits.", func(f cluster.FlowOverview) int {
+			return len(f.Unlimited)
+		}},
+		{"catga_lanes_active", "Lanes with waiting or running messages.", func(f cluster.FlowOverview) int { return f.Lanes }},
+		{"catga_lanes_largest_backlog", "Waiting messages in the largest lane.", func(f cluster.FlowOverview) int {
+			if len(f.Largest) == 0 {
+				return 0
+			}
+			return f.Largest[0].Waiting
+		}},
+		{"catga_lanes_full", "How many of the 10 largest lanes reject sends.", func(f cluster.FlowOverview) int {
+			return len(findFullLanes(f))
+		}},
+	} {
+		m.writeFamily(g.name, "gauge", g.help)
+		for _, f := range o.Flows {
+			m.writeSample(g.name, float64(g.of(f)), "kind", f.Kind)
+		}
+	}
+	m.writeFamily("catga_keys_largest_backlog", "gauge", "Unfinished messages of the key with the longest queue.")
+	for n, k := range o.Keys {
+		if n == 0 || o.Keys[n-1].Kind != k.Kind { // The longest key of each kind comes first.
+			m.writeSample("catga_keys_largest_backlog", float64(k.Waiting), "kind", k.Kind)
+		}
+	}
+}
+
+func (m *metrics) writePauseMetrics(o cluster.Overview, now time.Time) {
+	m.writeFamily("catga_queue_paused_handlers", "gauge", "Nodes that have paused the kind for themselves.")
+	for _, k := range o.Kinds {
+		m.writeSample("catga_queue_paused_handlers", float64(k.Paused), "kind", k.Kind)
+	}
+	m.writeFamily("catga_queue_paused_seconds", "gauge", "Duration of the persistent pause of a kind; absent without one.")
+	for _, p := range o.PausedKinds {
+		m.writeSample("catga_queue_paused_seconds", max(now.Sub(p.Since), 0).Seconds(), "kind", p.Kind)
+	}
+}
+
+// writeGroupMetrics writes the metrics of each subscription. One that cannot be read has no figures, because zeros would
+// look healthy.
+func (m *metrics) writeGroupMetrics(all []cluster.SubscriptionOverview, now time.Time) {
+	type subscription = cluster.SubscriptionOverview
+	m.writeFamily("catga_group_readable", "gauge", "1 if the position and the stream of a subscription can be read.")
+	for _, s := range all {
+		m.writeSample("catga_group_readable", boolToFloat(s.Err == nil), "group", s.Group, "kind", s.Kind)
+	}
+	for _, g := range []struct {
+		name, help string
+		of         func(subscription) float64
+	}{
+		{"catga_group_lag", "Events that a subscription has not handled yet.", func(s subscription) float64 {
+			return float64(s.Lag)
+		}},
+		{"catga_group_oldest_seconds", "Age of the oldest unhandled event.", func(s subscription) float64 {
+			return max(now.Sub(cmp.Or(s.Oldest, now)), 0).Seconds()
+		}},
+		{
+			"catga_group_retention_used_ratio", "Share of the retention that the oldest unhandled event has used up.",
+			func(s subscription) float64 { return s.RetentionUsed },
+		},
+		// This is not a counter, because an upper bound can be corrected downwards.
+		{"catga_group_lost_events", "Events that retention removed before they were handled.", func(s subscription) float64 {
+			return float64(s.Lost)
+		}},
+	} {
+		m.writeFamily(g.name, "gauge", g.help)
+		for _, s := range all {
+			if s.Err == nil {
+				m.writeSample(g.name, g.of(s), "group", s.Group, "kind", s.Kind)
+			}
 		}
 	}
 }

@@ -12,12 +12,18 @@ import (
 // rateWindow is the period over which rates are averaged. A shorter one is noisy, and a longer one lags.
 const rateWindow = 5 * time.Second
 
+// maxSampleGap is the age from which on an earlier sample says nothing about the present.
+const maxSampleGap = 10 * rateWindow
+
 // rateTracker computes rates from successive samples of the counters that the nodes report.
 type rateTracker struct {
 	samples []sample // covering the last rateWindow, oldest first
 	delta   sample   // the difference between the newest and the oldest sample
 	kinds   map[string]kindRates
 	known   map[string]nodeSample // the latest sample of each member, including dead ones
+
+	// backlogSince holds when the backlog of each kind began. It is set only by a sample that has read the history.
+	backlogSince map[string]time.Time
 }
 
 // sample holds the counters at one time, or the difference between two samples.
@@ -52,9 +58,9 @@ type kindSample struct {
 // addSample records a sample and recomputes the rates. The baseline for the first sample comes from the history that
 // the nodes keep.
 func (f *rateTracker) addSample(
-	ctx context.Context, node *cluster.Node, now time.Time, v cluster.View, o cluster.Overview,
+	ctx context.Context, i *Inspector, now time.Time, v cluster.View, o cluster.Overview,
 ) error {
-	l := sample{at: now, nodes: map[string]nodeSample{}, waiting: map[string]int{}}
+	l := sample{at: now, nodes: map[string]nodeSample{}, waiting: map[string]int{}, paused: len(o.PausedKinds)}
 	for _, k := range o.Kinds {
 		l.waiting[k.Kind] = k.Waiting
 		l.paused += k.Paused
@@ -68,11 +74,14 @@ func (f *rateTracker) addSample(
 		}
 		l.nodes[r.Node] = n
 	}
-	if len(f.samples) == 0 || now.Sub(f.samples[len(f.samples)-1].at) > 10*rateWindow {
-		before, err := sampleFromHistory(ctx, node, l)
+	f.backlogSince = nil
+	if len(f.samples) == 0 || now.Sub(f.samples[len(f.samples)-1].at) > maxSampleGap {
+		history, err := i.node.History(ctx)
 		if err != nil {
 			return err
 		}
+		before := sampleFromHistory(history, l)
+		f.backlogSince = i.rewindBacklogs(ctx, history, o, now, before)
 		f.samples = []sample{before}
 	}
 	// Carry forward the counters of an unresponsive node. Otherwise all its work would appear as a spike when it
@@ -114,10 +123,9 @@ func (f *rateTracker) trackRejoins(l sample) {
 	}
 }
 
-// sampleFromHistory reconstructs the counters as they were two history steps ago.
-func sampleFromHistory(ctx context.Context, node *cluster.Node, now sample) (sample, error) {
-	const steps = 2
-	history, err := node.History(ctx)
+// sampleFromHistory reconstructs the counters as they were baselineSteps ago. The backlogs are those of now.
+func sampleFromHistory(history map[string]map[string][]cluster.Point, now sample) sample {
+	const steps = baselineSteps
 	before := sample{
 		now.at.Truncate(cluster.HistoryStep).Add(-steps * cluster.HistoryStep),
 		map[string]nodeSample{},
@@ -127,9 +135,6 @@ func sampleFromHistory(ctx context.Context, node *cluster.Node, now sample) (sam
 		kinds := map[string]kindSample{}
 		for kind, k := range n.kinds {
 			if points := history[id][kind]; len(points) > steps+1 {
-				if w := points[len(points)-2-steps].Waiting; w > 0 { // 0 can also mean that the node received nothing
-					before.waiting[kind] = int(w)
-				}
 				for _, p := range points[len(points)-1-steps:] { // includes the newest, incomplete step
 					k.done, k.failed = k.done-min(p.Done, k.done), k.failed-min(p.Failed, k.failed)
 				}
@@ -139,7 +144,7 @@ func sampleFromHistory(ctx context.Context, node *cluster.Node, now sample) (sam
 		}
 		before.nodes[id] = nodeSample{incarnation: n.incarnation, started: n.started, kinds: kinds}
 	}
-	return before, err
+	return before
 }
 
 // minus returns how much the counters have increased since an earlier sample. A node that started in between counts

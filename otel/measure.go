@@ -41,15 +41,13 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 	retrying := gauge("catga.queue.retrying", "{message}", "Failed messages waiting for a retry.")
 	handlers := gauge("catga.queue.handlers", "{node}", "Nodes that handle the kind.")
 	dead := gauge("catga.dead_letters", "{message}", "Dead letters: messages that failed permanently.")
+	observeFlows, observePauses, observeGroups := newFlowGauges(gauge), newPauseGauges(gauge), newGroupGauges(gauge)
 	if err != nil {
 		return nil, fmt.Errorf("measure: %w", err)
 	}
 	registration, err := meter.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
-		kind := func(name string) metric.ObserveOption {
-			return metric.WithAttributes(attribute.String("messaging.destination.name", name))
-		}
 		for _, s := range node.Stats() {
-			o.ObserveFloat64(active, float64(s.InFlight), kind(s.Kind))
+			o.ObserveFloat64(active, float64(s.InFlight), withKind(s.Kind))
 		}
 		if !reportsClusterMetrics(node) {
 			return nil
@@ -70,12 +68,15 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 			if k.Waiting > 0 {
 				age = max(time.Since(k.Oldest), 0)
 			}
-			o.ObserveFloat64(waiting, float64(k.Waiting), kind(k.Kind))
-			o.ObserveFloat64(oldest, age.Seconds(), kind(k.Kind))
-			o.ObserveFloat64(retrying, float64(k.Retrying), kind(k.Kind))
-			o.ObserveFloat64(handlers, float64(len(view.Handlers(k.Kind))), kind(k.Kind))
-			o.ObserveFloat64(dead, float64(k.Dead), kind(k.Kind))
+			o.ObserveFloat64(waiting, float64(k.Waiting), withKind(k.Kind))
+			o.ObserveFloat64(oldest, age.Seconds(), withKind(k.Kind))
+			o.ObserveFloat64(retrying, float64(k.Retrying), withKind(k.Kind))
+			o.ObserveFloat64(handlers, float64(len(view.Handlers(k.Kind))), withKind(k.Kind))
+			o.ObserveFloat64(dead, float64(k.Dead), withKind(k.Kind))
 		}
+		observeFlows(o, work)
+		observePauses(o, work)
+		observeGroups(o, work)
 		return nil
 	}, all...)
 	if err != nil {

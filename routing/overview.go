@@ -27,7 +27,8 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 	}
 	if all := r.components.Load(); all != nil {
 		a.Keyed, a.KeyedPast = all.keys.Backlog(ctx), all.keys.PastBacklog(time.Now())
-		a.Keys, a.Flows = all.keys.NotableKeys(ctx), append(all.keys.Flows(ctx), all.groups.Flows(r.cfg.Node)...)
+		a.Keys = append(all.keys.NotableKeys(ctx), all.groups.NotableKeys(ctx)...)
+		a.Flows = append(all.keys.Flows(ctx), all.groups.Flows(r.cfg.Node)...)
 		a.Undispatched, a.UndispatchedLanes = all.keys.UndispatchedBacklog, all.keys.UndispatchedLanes
 	}
 	return a

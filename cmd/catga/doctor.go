@@ -18,6 +18,7 @@ func newDoctor(t *target) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				r.RevealCustomerData()
 				wrong := 0
 				for _, check := range r.Checks {
 					if check.Level != "ok" {
@@ -43,13 +44,10 @@ func newDoctor(t *target) *cobra.Command {
 
 func (p printer) printChecks(all []dashboard.Check, wrong int) {
 	for _, c := range all {
-		if c.Level == "ok" {
+		if c.Level == "ok" && c.Fix == "" {
 			continue
 		}
-		mark := p.warn("!")
-		if c.Level == "bad" {
-			mark = p.bad("x")
-		}
+		mark := map[string]string{"bad": p.bad("x"), "warn": p.warn("!"), "ok": p.dim("hint:")}[c.Level]
 		p.printLine("%s %s", mark, sanitize(cmp.Or(c.Title, c.Name)))
 		p.printWrapped(c.Found, "  ")
 		p.printWrapped(c.Why, "  ")
@@ -58,12 +56,14 @@ func (p printer) printChecks(all []dashboard.Check, wrong int) {
 		}
 		p.printLine("%s", "")
 	}
+	passed := 0
 	for _, c := range all {
-		if c.Level == "ok" {
+		if c.Level == "ok" && c.Fix == "" {
+			passed++
 			p.printLine("%s %-15s %s", p.good("ok"), cmp.Or(c.Title, c.Name), p.dim(sanitize(c.Found)))
 		}
 	}
 	if wrong > 0 {
-		p.printLine("\n%s found, %s passed", formatPlural(wrong, "problem"), formatPlural(len(all)-wrong, "check"))
+		p.printLine("\n%s found, %s passed", formatPlural(wrong, "problem"), formatPlural(passed, "check"))
 	}
 }

@@ -19,6 +19,7 @@ func newStatus(t *target) *cobra.Command {
 		Long: "Prints the problems that need attention. The exit code is 1 if there are any, so it can serve as a monitor.",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return t.withState(c.Context(), func(s *dashboard.State) error {
+				s.RevealCustomerData()
 				p := newPrinter(c.OutOrStdout())
 				if t.json {
 					if err := p.printJSON(struct {
@@ -235,7 +236,10 @@ func sortBySeverity(kinds map[string]dashboard.Kind) []string {
 
 func (p printer) printWork(s *dashboard.State, idle bool) {
 	var rows [][]string
-	hidden := 0
+	hidden, causes := 0, map[string]string{}
+	for _, f := range s.Findings {
+		causes[f.Kind] = cmp.Or(causes[f.Kind], f.Cause)
+	}
 	for _, name := range sortBySeverity(s.Kinds) {
 		k := s.Kinds[name]
 		if k.Status == "idle" && k.Dead == 0 && !idle {
@@ -252,6 +256,9 @@ func (p printer) printWork(s *dashboard.State, idle bool) {
 		note := map[string]string{
 			"behind": p.warn("behind"), "stuck": p.bad("no handler"), "paused": p.warn("paused"), "idle": p.dim("idle"),
 		}[k.Status]
+		if k.Status == "behind" && causes[name] != "" {
+			note = p.warn("behind: " + causes[name])
+		}
 		rows = append(rows, []string{
 			sanitize(name), formatCount(k.Waiting), formatMillis(float64(k.OldestMS)), formatRate(k.PerS), running,
 			formatCount(k.Retrying), formatPercent(k.FailedPerS, k.PerS), formatMillis(k.P50MS), formatMillis(k.P99MS),

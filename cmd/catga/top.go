@@ -41,6 +41,7 @@ func newTop(t *target) *cobra.Command {
 					if err != nil {
 						return &exitError{exitOffline, err}
 					}
+					s.RevealCustomerData()
 					s.Complete(0)
 					var picture bytes.Buffer
 					printer{&picture, out.color}.printTop(s, past)

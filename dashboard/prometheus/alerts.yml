@@ -14,7 +14,7 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.kind }} has a backlog: its oldest message has waited for {{ $value | humanizeDuration }}."
-          description: "Run catga status to see whether more nodes would help, and catga work {{ $labels.kind }} to compare the nodes."
+          description: "Run catga doctor for the cause and its remedy. More nodes help only if all handler slots are busy."
       - alert: CatgaNoHandler
         expr: max by (kind) (catga_queue_waiting) > 0 and max by (kind) (catga_queue_handlers) == 0
         for: 1m
@@ -32,3 +32,38 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach NATS."
           description: "Run catga doctor to check NATS."
+      # At 1, the stream removes events that the group has not handled.
+      - alert: CatgaGroupAtRisk
+        expr: max by (group, kind) (catga_group_retention_used_ratio) >= 0.5
+        annotations:
+          summary: "{{ $labels.kind }} is at risk of losing events: its oldest has used {{ $value | humanizePercentage }} of the retention."
+          description: "Run catga doctor to see why the group lags. To gain time, raise the retention with catga streams set events."
+      - alert: CatgaGroupLostEvents
+        expr: max by (group, kind) (catga_group_lost_events) - (max by (group, kind) (catga_group_lost_events offset 15m) or 0 * max by (group, kind) (catga_group_lost_events)) > 0
+        annotations:
+          summary: "{{ $labels.kind }} has lost up to {{ $value }} events to retention."
+          description: "Run catga groups. Publish the events again, or rebuild the group's data from another source."
+      - alert: CatgaGroupUnreadable
+        expr: max by (group, kind) (catga_group_readable) == 0
+        for: 5m
+        annotations:
+          summary: "The lag of {{ $labels.kind }} is unknown, so CatgaGroupAtRisk cannot fire for it."
+          description: "Run catga status to see the error."
+      - alert: CatgaLaneFull
+        expr: max by (kind) (catga_lanes_full) > 0
+        for: 5m
+        annotations:
+          summary: "A lane of {{ $labels.kind }} has reached its MaxBacklog and rejects sends."
+          description: "Run catga limits {{ $labels.kind }} to see the lane and the limit that holds it back."
+      # The delay outlasts a rolling update that introduces the limits.
+      - alert: CatgaLimitsBypassed
+        expr: max by (kind) (catga_queue_unlimited_handlers) > 0
+        for: 15m
+        annotations:
+          summary: "Some nodes handle {{ $labels.kind }} without its RateLimit and PerLane."
+          description: "Run catga status to see the nodes, and give all of them the same options."
+      - alert: CatgaLongPause
+        expr: max by (kind) (catga_queue_paused_seconds) > 3600
+        annotations:
+          summary: "{{ $labels.kind }} has been paused in the whole cluster for {{ $value | humanizeDuration }}."
+          description: "If the pause was forgotten, run catga resume {{ $labels.kind }} --persistent."

@@ -186,6 +186,7 @@ func (d *dispatcher) sendOutgoing() {
 func (d *dispatcher) sendBatch(attempts []*attempt) {
 	s, w := attempts[0].line.sub, attempts[0].worker
 	b := batch{Reader: d.reader, Term: d.term.Fence(), Kind: s.kind, Position: s.start.ID}
+	b.Behind = d.estimateBacklog(s, attempts[len(attempts)-1].Seq)
 	for _, a := range attempts {
 		b.assignments = append(b.assignments, a.assignment)
 	}
@@ -259,6 +260,7 @@ func (d *dispatcher) recordResult(a *attempt, r result) error {
 		d.removeEntries(a.key, l, 0, 1)
 	case statusFailed:
 		w.refusedDelay, l.Attempts = 0, r.attemptsAfter(l.Attempts, time.Now())
+		l.recordFailure(r, time.Now())
 	case statusCrashed:
 		l.Crashes++
 	case statusSuperseded:

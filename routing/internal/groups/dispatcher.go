@@ -67,6 +67,7 @@ type dispatcher struct {
 	dirty          bool               // the stored checkpoint is out of date
 	writing        chan func() error  // receives the result of the write in flight; nil without one
 	nextCheckpoint time.Time
+	tookOver       time.Time
 	outgoing       []*attempt // assigned, and about to be sent
 	held           []*attempt // assigned, and waiting for a checkpoint that records them; see assign
 	suspect        *attempt   // the one that runs an event that may crash its node, if any
@@ -93,6 +94,9 @@ func (g *Groups) dispatch(ctx context.Context, t Term, reader wire.Reader) error
 	if err := d.takeOver(); err != nil {
 		return err
 	}
+	d.tookOver = time.Now()
+	g.dispatchers.Store(reader, d)
+	defer g.dispatchers.CompareAndDelete(reader, d)
 	defer d.withdrawHolds()
 	defer d.stop()
 	return d.run()

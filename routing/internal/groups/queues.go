@@ -32,7 +32,8 @@ type entry struct {
 type line struct {
 	sub             *subscription
 	entries         []entry
-	events.Attempts // of the first entry
+	events.Attempts          // of the first entry
+	failure         *failure // the latest one in this term, possibly of an earlier entry
 }
 
 // keyID identifies a key within a group. An event without a key is the only event of a key of its subscription.

@@ -29,6 +29,7 @@ type batch struct {
 	Term     uint64      `json:"term"`
 	Kind     string      `json:"kind"`
 	Position string      `json:"position"`
+	Behind   uint64      `json:"behind,omitempty"` // the estimated backlog behind the batch, for the history
 
 	assignments []assignment
 }
@@ -67,6 +68,7 @@ type result struct {
 	Is      status        `json:"is"`
 	Backoff time.Duration `json:"backoff,omitempty"`
 	Snoozed bool          `json:"snoozed,omitempty"` // the attempt does not count as a failure
+	Error   string        `json:"error,omitempty"`   // of a failed attempt, for the overview
 }
 
 // batchResult holds the outcomes of a batch.

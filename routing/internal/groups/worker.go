@@ -58,6 +58,9 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 		return handler.Answer{Data: encodeJSON(batchResult{})}, nil
 	}
 	w, ctx := g.workers[s.reader()], g.handlerContext()
+	if len(b.assignments) > 0 {
+		g.Kinds[b.Kind].RecordBacklog(b.Behind, time.Since(time.Unix(0, b.assignments[0].Time)))
+	}
 	runs, finished := make([]*workerRun, len(b.assignments)), make(chan struct{}, len(b.assignments))
 	for i, a := range b.assignments {
 		run, accepted := w.registerRun(a)
@@ -78,8 +81,11 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 	for i, run := range runs {
 		select {
 		case <-run.done:
-			if run.result.Is != statusDone {
-				reply.NotDone[i] = run.result
+			if r := run.result; r.Is != statusDone {
+				if len(reply.NotDone) >= maxErrorsPerReply {
+					r.Error = ""
+				}
+				reply.NotDone[i] = r
 			}
 		default:
 			reply.NotDone[i] = result{Is: statusRunning}
@@ -204,7 +210,7 @@ func (g *Groups) invokeHandler(ctx context.Context, s Subscription, a assignment
 		case handler.Retry:
 			g.Store.Log.Info("a handler failed",
 				"kind", in.Kind, "id", in.ID, "key", in.Key, "attempt", in.Attempt, "pause", backoff, "err", err)
-			*out = result{Is: statusFailed, Backoff: backoff}
+			*out = result{Is: statusFailed, Backoff: backoff, Error: truncateText(err.Error())}
 		case handler.Snooze, handler.Park: // An event is not a job, so it has no timer to be parked in.
 			*out = result{Is: statusFailed, Backoff: backoff, Snoozed: true}
 		case handler.Release:
@@ -236,7 +242,7 @@ func (g *Groups) loadEvent(
 		if m.DeadLetter(attempts, reason) {
 			return result{Is: statusDone}
 		}
-		return result{Is: statusFailed, Backoff: deadLetterRetryDelay}
+		return result{Is: statusFailed, Backoff: deadLetterRetryDelay, Error: truncateText(reason.Error())}
 	}
 	in, err := m.Read(a.Failures, a.Crashes)
 	if err = errors.Join(err, keyErr); err != nil {

@@ -3,6 +3,7 @@ package handler
 import (
 	"context"
 	"sync"
+	"time"
 )
 
 // Source identifies how a message reached the node. Each source has its own pool of handler slots, so that a backlog
@@ -73,7 +74,8 @@ func (r *Runner) SlotsInUse(s Source) int { return len(r.slots[s]) }
 type pauseState struct {
 	mu             sync.Mutex
 	cluster        bool
-	calls, durable gate // calls is shut exactly during the pause of this node
+	calls, durable gate      // calls is shut exactly during the pause of this node
+	since          time.Time // when the pause of this node began; zero without one
 }
 
 // gate is nil while it is open. Otherwise it is a channel that is closed when the gate opens.
@@ -98,9 +100,20 @@ func (p *pauseState) gateOf(s Source) <-chan struct{} {
 	return p.durable
 }
 
+func (p *pauseState) localSince() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.since
+}
+
 func (p *pauseState) setLocal(paused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if !paused {
+		p.since = time.Time{}
+	} else if p.calls == nil {
+		p.since = time.Now().UTC()
+	}
 	p.calls.set(paused)
 	p.durable.set(paused || p.cluster)
 }

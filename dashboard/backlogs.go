@@ -1,0 +1,190 @@
+package dashboard
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// A node learns the backlog of a work queue or a subscription from the messages that it receives, so its history has a
+// gap while the kind is paused, has no handler, or has only busy ones. This file closes such gaps on demand, so that idle
+// nodes need not poll.
+
+const (
+	// baselineSteps is how many complete history steps the first rates of an Inspector cover.
+	baselineSteps = 2
+	// maxCountedKinds limits the kinds whose arrivals are counted in their streams for one request.
+	maxCountedKinds = 8
+	countTimeout    = time.Second
+)
+
+// mergeBacklogs returns the history of a kind's backlog as all nodes together have seen it, with Done as the sum.
+func mergeBacklogs(history map[string]map[string][]cluster.Point, kind string) []cluster.Point {
+	merged := make([]cluster.Point, cluster.HistorySteps)
+	for _, kinds := range history {
+		for s, p := range kinds[kind][:min(len(kinds[kind]), len(merged))] {
+			m := &merged[s] // Each node reports the backlog of the whole cluster.
+			m.Done, m.Waiting, m.Waited = m.Done+p.Done, max(m.Waiting, p.Waiting), max(m.Waited, p.Waited)
+		}
+	}
+	return merged
+}
+
+func isGap(p cluster.Point) bool { return p.Done == 0 && p.Waiting == 0 }
+
+// endOfStep returns when a step of a history ends, given the time at which the history was read.
+func endOfStep(step int, now time.Time) time.Time {
+	return now.Truncate(cluster.HistoryStep).Add(time.Duration(step+2-cluster.HistorySteps) * cluster.HistoryStep)
+}
+
+// findBacklogStart follows a backlog back through its history, starting from the time of its oldest message.
+func findBacklogStart(points []cluster.Point, oldest, now time.Time) time.Time {
+	for s, p := range slices.Backward(points) {
+		end := endOfStep(s, now)
+		if end.Before(oldest) {
+			break
+		}
+		if p.Waiting > 0 {
+			oldest = earliest(oldest, end.Add(-p.Waited))
+		}
+	}
+	return oldest.UTC()
+}
+
+// rewindBacklogs changes the backlogs of a baseline to what they were at its time, and returns when each backlog began.
+func (i *Inspector) rewindBacklogs(
+	ctx context.Context, history map[string]map[string][]cluster.Point, o cluster.Overview, now time.Time, baseline sample,
+) map[string]time.Time {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	const step = cluster.HistorySteps - 2 - baselineSteps // the one that ends at the time of the baseline
+	e, began, counted := newEvidence(o, nil), map[string]time.Time{}, 0
+	for _, k := range o.Kinds {
+		points, known := mergeBacklogs(history, k.Kind), e.of(k.Kind)
+		if k.Waiting > 0 && !k.Oldest.IsZero() {
+			began[k.Kind] = findBacklogStart(points, k.Oldest, now)
+		}
+		switch waiting := int(points[step].Waiting); {
+		case waiting > 0 && known.subscription == nil && (len(known.keys) > 0 || known.flow.Lanes > 0):
+			// Dispatchers take their samples in the middle of a step.
+			baseline.waiting[k.Kind] = (waiting + int(points[step+1].Waiting)) / 2
+		case waiting > 0:
+			baseline.waiting[k.Kind] = waiting
+		case began[k.Kind].After(baseline.at):
+			baseline.waiting[k.Kind] = 0
+		case k.Waiting > 0 && counted < maxCountedKinds:
+			counted++
+			if arrived, _, ok := i.countArrivals(ctx, k.Kind, known.subscription, baseline.at); ok {
+				done := 0
+				for _, p := range points[step+1:] {
+					done += int(p.Done)
+				}
+				baseline.waiting[k.Kind] = max(k.Waiting-arrived+done, 0)
+			}
+		}
+	}
+	return began
+}
+
+// addBacklogs sets the Waiting series of h, and adds the kinds that have a backlog but no handler.
+func (i *Inspector) addBacklogs(ctx context.Context, h *History, history map[string]map[string][]cluster.Point) {
+	const steps = cluster.HistorySteps - 1
+	s, err := i.State(ctx)
+	if err != nil { // The history of the nodes is useful without the present backlogs.
+		s = &State{}
+	}
+	for name, k := range s.Kinds {
+		if k.Waiting > 0 && h.Kinds[name].PerS == nil {
+			h.Kinds[name] = KindHistory{Waiting: make(Series, steps), PerS: make(Series, steps), ArrivingPerS: make(Series, steps)}
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	var counting sync.WaitGroup
+	defer counting.Wait()
+	counted := 0
+	for name, series := range h.Kinds {
+		k, points := s.Kinds[name], mergeBacklogs(history, name)
+		waited := time.Duration(k.OldestMS) * time.Millisecond
+		if k.Waiting > 0 {
+			points[steps] = cluster.Point{Waiting: uint64(k.Waiting), Waited: waited}
+		}
+		copy(series.Waiting, interpolateGaps(points))
+		gap := steps
+		for gap > 0 && isGap(points[gap-1]) && endOfStep(gap-1, h.End).After(s.Time.Add(-waited)) {
+			gap--
+		}
+		if k.Waiting == 0 || steps-gap <= baselineSteps || counted == maxCountedKinds {
+			continue
+		}
+		counted++
+		counting.Go(func() { i.countStalledBacklog(ctx, s, name, series.Waiting[gap:], endOfStep(gap, h.End)) })
+	}
+}
+
+// interpolateGaps returns the backlog in each step. A gap is filled linearly as far as the message after it had waited.
+func interpolateGaps(points []cluster.Point) Series {
+	waiting, previous := make(Series, len(points)), -1
+	for s, p := range points {
+		if isGap(p) {
+			continue
+		}
+		waiting[s] = float64(p.Waiting)
+		from, base := s-1-int(p.Waited/cluster.HistoryStep), 0.0
+		if previous >= max(from, 0) {
+			from, base = previous, waiting[previous]
+		}
+		for gap := max(from+1, 0); gap < s; gap++ {
+			waiting[gap] = base + (waiting[s]-base)*float64(gap-from)/float64(s-from)
+		}
+		previous = s
+	}
+	return waiting
+}
+
+// countStalledBacklog replaces the estimates for the latest steps, in which no message started. The backlog at the end
+// of such a step is the present one without the messages that arrived later. The estimates stay if counting fails.
+func (i *Inspector) countStalledBacklog(ctx context.Context, s *State, kind string, series Series, firstEnd time.Time) {
+	counted := make(Series, len(series))
+	var arrived int
+	var next time.Time
+	for step := range counted {
+		end := firstEnd.Add(time.Duration(step) * cluster.HistoryStep)
+		if step == 0 || arrived > 0 && next.Before(end) {
+			var ok bool
+			if arrived, next, ok = i.countArrivals(ctx, kind, s.evidence.of(kind).subscription, end); !ok {
+				return
+			}
+		}
+		counted[step] = float64(max(s.Kinds[kind].Waiting-arrived, 0))
+	}
+	copy(series, counted)
+}
+
+// countArrivals returns how many messages in the work queue or the subscription of a kind were stored since a time, and
+// when the first of them was stored. The server counts them for the header of a batched read.
+func (i *Inspector) countArrivals(
+	ctx context.Context, kind string, sub *cluster.SubscriptionOverview, since time.Time,
+) (n int, first time.Time, ok bool) {
+	names := wire.Cluster(i.node.Cluster())
+	stream, subject := names.Stream(wire.Work), names.Subject(wire.WorkQueue, kind)
+	if sub != nil {
+		stream, subject = names.Stream(wire.Events), names.Subject(wire.EventLog, sub.Pattern)
+	}
+	if sub != nil && sub.Stream != "" || !i.mayRequest(ctx, "$JS.API.DIRECT.GET."+stream) {
+		return 0, first, false
+	}
+	page, err := streams.Page(ctx, i.node.Conn(), stream, streams.Query{StartTime: &since, NextBySubj: subject, Batch: 1})
+	if err != nil || len(page) == 0 {
+		return 0, first, err == nil
+	}
+	values := append([]string{""}, page[0].Header["Nats-Num-Pending"]...) // The server's value follows the sender's.
+	behind, err := strconv.Atoi(values[len(values)-1])
+	return behind + 1, page[0].Time, err == nil
+}

@@ -1,0 +1,107 @@
+package dashboard
+
+import (
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// evidence is what an Inspector knows about the cluster beyond the encoded fields of a State. It includes customer data.
+// It is immutable once its State is complete. The methods accept a nil receiver, which stands for any other Source.
+type evidence struct {
+	overview   cluster.Overview
+	kinds      map[string]kindEvidence
+	streams    map[wire.Stream]streamInfo
+	conditions map[string]time.Time // see Inspector.trackCondition
+}
+
+// kindEvidence holds the parts of an overview that concern one kind.
+type kindEvidence struct {
+	flow         cluster.FlowOverview
+	keys         []cluster.KeyOverview // longest first
+	pause        *cluster.PausedKind   // the persistent pause that applies to it, which may be that of its event kind
+	subscription *cluster.SubscriptionOverview
+}
+
+func newEvidence(o cluster.Overview, conditions map[string]time.Time) *evidence {
+	e := &evidence{overview: o, kinds: map[string]kindEvidence{}, streams: map[wire.Stream]streamInfo{}, conditions: conditions}
+	update := func(kind string, change func(*kindEvidence)) {
+		k := e.kinds[kind]
+		change(&k)
+		e.kinds[kind] = k
+	}
+	for _, f := range o.Flows {
+		update(f.Kind, func(k *kindEvidence) { k.flow = f })
+	}
+	for _, key := range o.Keys {
+		update(key.Kind, func(k *kindEvidence) { k.keys = append(k.keys, key) })
+	}
+	for _, p := range o.PausedKinds {
+		update(p.Kind, func(k *kindEvidence) { k.pause = &p })
+	}
+	for _, s := range o.Subscriptions {
+		update(s.Kind, func(k *kindEvidence) {
+			if k.subscription = &s; k.pause == nil && s.Stream == "" {
+				k.pause = e.pauseOf(s.Pattern)
+			}
+		})
+	}
+	return e
+}
+
+func (e *evidence) all() cluster.Overview {
+	if e == nil {
+		return cluster.Overview{}
+	}
+	return e.overview
+}
+
+func (e *evidence) of(kind string) kindEvidence {
+	if e == nil {
+		return kindEvidence{}
+	}
+	return e.kinds[kind]
+}
+
+func (e *evidence) pauseOf(kind string) *cluster.PausedKind { return e.of(kind).pause }
+
+// stream returns the zero value for a stream that does not exist or could not be read.
+func (e *evidence) stream(s wire.Stream) streamInfo {
+	if e == nil {
+		return streamInfo{}
+	}
+	return e.streams[s]
+}
+
+// since returns when a condition began, or zero if it does not hold.
+func (e *evidence) since(condition string) time.Time {
+	if e == nil {
+		return time.Time{}
+	}
+	return e.conditions[condition]
+}
+
+// trackFlowsAndGroups records the conditions for which an overview has no start time.
+func (i *Inspector) trackFlowsAndGroups(o cluster.Overview, now time.Time) {
+	for _, f := range o.Flows {
+		i.trackCondition("lane full "+f.Kind, len(findFullLanes(f)) > 0, now)
+		joined := now
+		for _, id := range f.Unlimited {
+			m, _ := i.node.View().Member(id)
+			joined = earliest(joined, m.Started.UTC())
+		}
+		if m, _ := i.node.View().Member(f.Dispatcher); m.Started.After(joined) { // The limits may be the newer part.
+			joined = m.Started.UTC()
+		}
+		i.trackCondition("unlimited "+f.Kind, len(f.Unlimited) > 0, joined)
+	}
+	for _, s := range o.Subscriptions {
+		began := now
+		if !s.Expires.IsZero() {
+			began = earliest(now, s.Oldest.Add(s.Expires.Sub(s.Oldest)/2).UTC())
+		}
+		i.trackCondition("at risk "+s.Kind, s.AtRisk(), began)
+		i.trackCondition("unreadable "+s.Kind, s.Err != nil, now)
+	}
+}
