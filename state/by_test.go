@@ -8,7 +8,7 @@ import (
 )
 
 func TestWhoMayChangeAValue(t *testing.T) {
-	last := writer{"ann smith", 20, 7}
+	last := writer{key: "ann smith", fence: 20, seq: 7}
 	for name, is := range map[string]struct {
 		writer writer
 		last   writer
@@ -16,13 +16,13 @@ func TestWhoMayChangeAValue(t *testing.T) {
 		fenced bool
 		err    bool
 	}{
-		"the first one":              {writer: writer{"ann smith", 5, 1}},
-		"the next one":               {writer: writer{"ann smith", 21, 8}, last: last},
-		"the next one, in one run":   {writer: writer{"ann smith", 20, 8}, last: last},
-		"the same one again":         {writer: writer{"ann smith", 21, 7}, last: last, again: true},
-		"an earlier one again":       {writer: writer{"ann smith", 22, 3}, last: last, again: true},
-		"one that has lost its key":  {writer: writer{"ann smith", 19, 7}, last: last, fenced: true, err: true},
-		"one with another key":       {writer: writer{"bob", 21, 8}, last: last, err: true},
+		"the first one":              {writer: writer{key: "ann smith", fence: 5, seq: 1}},
+		"the next one":               {writer: writer{key: "ann smith", fence: 21, seq: 8}, last: last},
+		"the next one, in one run":   {writer: writer{key: "ann smith", fence: 20, seq: 8}, last: last},
+		"the same one again":         {writer: writer{key: "ann smith", fence: 21, seq: 7}, last: last, again: true},
+		"an earlier one again":       {writer: writer{key: "ann smith", fence: 22, seq: 3}, last: last, again: true},
+		"one that has lost its key":  {writer: writer{key: "ann smith", fence: 19, seq: 7}, last: last, fenced: true, err: true},
+		"one with another key":       {writer: writer{key: "bob", fence: 21, seq: 8}, last: last, err: true},
 		"one without a key":          {writer: writer{}, last: last, err: true},
 		"one without a key, at once": {writer: writer{}, err: true},
 	} {

@@ -84,13 +84,16 @@ func runWorker(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 		opts = append(opts, cluster.PerLane(limitOf))
 	}
 	var counted atomic.Int64
-	cluster.Handle(n, func(_ context.Context, m *cluster.Msg[task]) error {
+	cluster.Handle(n, func(ctx context.Context, m *cluster.Msg[task]) error {
 		if m.Body.Work == 0 {
 			counted.Add(1)
 			return nil
 		}
 		start := time.Now()
-		time.Sleep(m.Body.Work) // This stands for the work.
+		select {
+		case <-time.After(m.Body.Work): // This stands for the work.
+		case <-ctx.Done():
+		}
 		tell(event{Run: &run{m.Lane, m.Body.Sent, start, time.Now()}})
 		return nil
 	}, opts...)

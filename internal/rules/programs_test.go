@@ -104,7 +104,7 @@ func TestThreeWaysCompile(t *testing.T) {
 import ("context"; "crypto/tls"; "crypto/x509"; "net/http"; "os"; "os/signal"; "syscall"; "time"; "github.com/nats-io/nats.go"
 "` + module + `/cluster"; "` + module + `/embedded"; "` + module + `/embedded/admin"; "` + module + `/embedded/failover")
 var (_ tls.Config; _ x509.CertPool; _ http.Handler; _ = os.Args; _ = signal.Stop; _ syscall.Errno; _ time.Duration; _ nats.Conn; _ admin.Peer; _ = failover.SetElectionTimeout)
-var (node *cluster.Node; srv *embedded.Server)
+var (node *cluster.Node; srv *embedded.Server; nc *nats.Conn)
 // OpenTelemetry is no dependency of the project.
 type propagator struct { Inject func(context.Context, any); Extract func(context.Context, any) context.Context }
 var (otel struct { GetTextMapPropagator func() propagator }; propagation struct { HeaderCarrier func(nats.Header) any })
