@@ -26,7 +26,7 @@ const (
 
 // flowControl limits the events that one subscription runs.
 type flowControl struct {
-	offer   // the latest one; it also applies to workers that have made none
+	offer   // the strictest limits among the workers, and the slots of a worker that has made no offer
 	workers []*workerState
 	turn    int // round-robin position in workers
 	running int
@@ -39,6 +39,7 @@ type flowControl struct {
 // workerState is what the dispatcher knows about a node that has a subscription.
 type workerState struct {
 	request.Node
+	offer          offer // zero until the node has made one
 	slots, running int
 	pausedUntil    time.Time
 	refusedDelay   time.Duration
@@ -53,6 +54,7 @@ func (f *flowControl) setWorkers(handlers []*members.Member) {
 		}
 	}
 	f.workers = all
+	f.applyStrictest(offer{})
 }
 
 // worker returns the state of a node, which is new unless the node is one of the workers.
@@ -64,14 +66,33 @@ func (f *flowControl) worker(n request.Node) *workerState {
 }
 
 func (f *flowControl) recordOffer(w *workerState, o offer) {
-	if o.Slots <= 0 {
+	if o.Slots > 0 && o != w.offer {
+		w.offer, w.slots = o, o.Slots
+		f.applyStrictest(o)
+	}
+}
+
+// applyStrictest adopts the strictest limits among o and the offers of the workers, which differ during a rolling update.
+// Without any offer, the limits stay as they are.
+func (f *flowControl) applyStrictest(o offer) {
+	for _, w := range f.workers {
+		other := w.offer
+		o.Slots = cmp.Or(o.Slots, other.Slots)
+		if other.ClusterLimit > 0 && (o.ClusterLimit == 0 || other.ClusterLimit < o.ClusterLimit) {
+			o.ClusterLimit = other.ClusterLimit
+		}
+		if other.Rate > 0 && (o.Rate == 0 || other.Per/time.Duration(other.Rate) > o.Per/time.Duration(o.Rate)) {
+			o.Rate, o.Per = other.Rate, other.Per
+		}
+	}
+	if o.Slots == 0 || o == f.offer {
 		return
 	}
 	if rate := flow.NewRate(o.Rate, o.Per, 1); rate != f.rate {
 		f.bucket.Convert(f.rate, rate, time.Now())
 		f.rate = rate
 	}
-	f.offer, w.slots = o, o.Slots
+	f.offer = o
 }
 
 // pickWorker returns the worker with the lowest share of busy slots. If no event may start, it returns nil and, unless

@@ -262,6 +262,12 @@ func (d *dispatcher) stop() {
 	for len(d.results) > 0 {
 		_ = (<-d.results)()
 	}
+	// The death of a subscription's last node ends the term before its RPCs fail, but a poison event must be counted.
+	for _, k := range d.keys {
+		if l := k.head(); k.running && l != nil && len(d.view.Handlers(l.sub.kind)) == 0 {
+			l.Crashes++
+		}
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(d.ctx), stopTimeout)
 	defer cancel()
 	c, _ := d.buildCheckpoint()

@@ -9,7 +9,14 @@ import (
 // publishHold records which limit holds the events of a subscription back, for Flows. It ignores a subscription without
 // limits.
 func (d *dispatcher) publishHold(s *subscription, by overview.Bottleneck, now time.Time) {
-	if !s.rate.IsLimited() && s.ClusterLimit == 0 || s.published != nil && s.published.Held.By == by {
+	if !s.rate.IsLimited() && s.ClusterLimit == 0 {
+		if s.published != nil {
+			d.holds.CompareAndDelete(s.kind, s.published)
+			s.published = nil
+		}
+		return
+	}
+	if p := s.published; p != nil && p.Held.By == by && p.Rate == s.Rate && p.Per == s.Per && p.ClusterLimit == s.ClusterLimit {
 		return
 	}
 	s.published = &overview.Flow{Kind: s.kind, Rate: s.Rate, Per: s.Per, ClusterLimit: s.ClusterLimit}
