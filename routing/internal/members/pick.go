@@ -1,7 +1,6 @@
 package members
 
 import (
-	"hash/fnv"
 	"iter"
 	"math/rand/v2"
 	"slices"
@@ -81,12 +80,21 @@ func (v *View) Candidates(c Criteria, tried []string, candidates []*Member) []*M
 // hashing, so nodes with the same view agree, and a membership change moves few tasks.
 func Owner(task string, all iter.Seq[*Member]) (chosen string) {
 	var highest uint64
+	prefix := extendHash(extendHash(fnvOffset, task), " ")
 	for m := range all {
-		h := fnv.New64a()
-		h.Write([]byte(task + " " + m.ID))
-		if weight := h.Sum64(); chosen == "" || weight > highest {
+		if weight := extendHash(prefix, m.ID); chosen == "" || weight > highest {
 			chosen, highest = m.ID, weight
 		}
 	}
 	return chosen
+}
+
+const fnvOffset, fnvPrime = 14695981039346656037, 1099511628211
+
+// extendHash continues the 64-bit FNV-1a hash h with s. Unlike hash/fnv, it can resume from a common prefix.
+func extendHash(h uint64, s string) uint64 {
+	for i := range len(s) {
+		h = (h ^ uint64(s[i])) * fnvPrime
+	}
+	return h
 }
