@@ -5,7 +5,7 @@
 //
 //  1. A node pulls as many messages as it has free handler slots, and extends their ack deadlines every 3 seconds.
 //  2. If the handler succeeds, the node acknowledges the message. An ack removes nothing from the stream, so the nodes
-//     also purge acknowledged messages, about once a second.
+//     also purge acknowledged messages, about once a second, or less often if many kinds are busy.
 //  3. If the handler fails, the node schedules a retry: it stores a delayed copy in the stream LATER and then
 //     acknowledges the original. When the copy is due, a node forwards it to the original destination. After the last
 //     attempt, the copy goes to the stream DEAD instead.

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 )
 
@@ -9,6 +10,9 @@ const (
 	maxPurgeDelay   = 30 * time.Second // from an ack to its purge
 	purgeThreshold  = 5000             // the acknowledged weight that forces a purge; half a mailbox
 	purgeRetryDelay = time.Second      // after a failed or deferred purge
+	// purgeSpacing is the extra delay for each other purge that is pending on the node. The server visits every consumer
+	// of the stream for each purge, so one purge per kind and second would cost it the square of the number of kinds.
+	purgeSpacing = 30 * time.Millisecond
 	// releaseGrace is how long after a release its messages may still enter the server's redelivery queue.
 	releaseGrace         = missedReleaseDelay + tickInterval
 	maxPurgeDeferrals    = 30 // consecutive purges deferred for lack of a free slot
@@ -20,6 +24,8 @@ const (
 // It also keeps purges from undoing a release. A purge clears the server's redelivery queue (see purgeAcked), which a
 // release fills. So no regular purge starts during releaseGrace, and a release that overlaps a purge is repeated.
 type purgeTimer struct {
+	armed *atomic.Int32 // how many of the node's timers have a dueAt; nil if this is the only timer
+
 	running   bool
 	dueAt     time.Time // zero if there is nothing to purge
 	handled   int       // the weight acknowledged since the last purge began
@@ -42,8 +48,16 @@ func (s *purgeTimer) addHandled(n int, share func() (nodes int, mine bool), now 
 		if mine {
 			nodes = 1
 		}
-		s.dueAt = now.Add(min(time.Duration(nodes)*time.Second, maxPurgeDelay))
+		s.arm(now, time.Duration(nodes)*time.Second)
 	}
+}
+
+// arm sets dueAt, which must be zero. The delay grows with the node's other pending purges; see purgeSpacing.
+func (s *purgeTimer) arm(now time.Time, delay time.Duration) {
+	if s.armed != nil {
+		delay += time.Duration(s.armed.Add(1)-1) * purgeSpacing
+	}
+	s.dueAt = now.Add(min(delay, maxPurgeDelay))
 }
 
 // noteRelease records that some node has released the consumer's in-flight messages.
@@ -62,6 +76,9 @@ func (s *purgeTimer) beginPurge() (force bool) {
 	force = s.handled >= purgeThreshold || s.deferrals >= maxPurgeDeferrals
 	s.running, s.purging, s.handled, s.dueAt = true, s.handled, 0, time.Time{}
 	s.unanswered = true
+	if s.armed != nil {
+		s.armed.Add(-1)
+	}
 	return force
 }
 
@@ -76,7 +93,7 @@ func (s *purgeTimer) endPurge(err error, now time.Time) (releaseAgain bool) {
 		s.deferrals = 0
 	}
 	if err != nil && s.dueAt.IsZero() {
-		s.dueAt = now.Add(purgeRetryDelay)
+		s.arm(now, purgeRetryDelay)
 	}
 	if err == nil || errors.Is(err, errNoFreeSlot) {
 		releaseAgain = s.overlapped

@@ -2,6 +2,8 @@ package queue
 
 import (
 	"errors"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -110,5 +112,33 @@ func TestReleaseIsRepeatedAfterAnOverlappingPurge(t *testing.T) {
 	s.beginPurge()
 	if s.endPurge(nil, now) {
 		t.Error("the repeated release causes another one")
+	}
+}
+
+func TestPurgeRateOfANodeIsBounded(t *testing.T) {
+	const seconds = 60
+	countPurges := func(kinds int) (total, fewest int) {
+		var armed atomic.Int32
+		timers, purges := make([]purgeTimer, kinds), make([]int, kinds)
+		start := time.Now()
+		for now := start; now.Sub(start) < seconds*time.Second; now = now.Add(100 * time.Millisecond) {
+			for i := range timers {
+				s := &timers[i]
+				s.armed = &armed
+				if s.addHandled(1, func() (int, bool) { return 1, true }, now); s.isDue(now) {
+					s.beginPurge()
+					s.endPurge(nil, now)
+					purges[i]++
+					total++
+				}
+			}
+		}
+		return total, slices.Min(purges)
+	}
+	if total, _ := countPurges(1); total < seconds*3/4 {
+		t.Errorf("a single busy kind was purged %d times in %d s, want about once a second", total, seconds)
+	}
+	if total, fewest := countPurges(300); total > 40*seconds || fewest < 5 {
+		t.Errorf("300 busy kinds: %d purges in %d s, and %d for the rarest kind", total, seconds, fewest)
 	}
 }

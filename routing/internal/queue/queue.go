@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
 
@@ -45,6 +46,8 @@ type Queue struct {
 	pauses  pauseFollower
 	timers  timerState
 	hub     *natsconn.Hub // shares the subscriptions to touch requests and leader elections
+
+	armedPurges atomic.Int32 // see purgeTimer.armed
 
 	ctx            context.Context // the lifetime of all background work
 	cancel         context.CancelFunc
