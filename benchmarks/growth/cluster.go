@@ -14,6 +14,10 @@ var clusterOperations = []operation{
 		name: "kinds_handle", size: 300, unit: "kinds", run: measureKinds,
 		note: "3 nodes join, handle 20 messages per kind and leave",
 	},
+	{
+		name: "kinds_steady", size: 300, unit: "kinds", run: measureSteadyKinds,
+		note: "3 nodes handle 20 messages per kind, at most 5 a second for each",
+	},
 	{name: "kinds_overview", size: 300, unit: "kinds", note: "Overview of 3 nodes, 20 times", run: measureKindsOverview},
 	{
 		name: "nodes_form", size: 200 * 200, minSize: 4, unit: "node pairs", run: measureFormation,
@@ -21,7 +25,7 @@ var clusterOperations = []operation{
 	},
 	{
 		name: "nodes_join", size: 200, unit: "nodes", run: measureJoin,
-		note: "one more node joins, sets its metadata and leaves, and all see each step; 5 times",
+		note: "one more node joins, sets its metadata and leaves, and all see each step; 15 times",
 	},
 	{name: "nodes_idle", size: 200, unit: "nodes", note: "an idle cluster for 3 s", run: measureIdle},
 	{
@@ -74,6 +78,30 @@ func measureKinds(ctx context.Context, t *trial) error {
 			return err
 		}
 		return forEach(ctx, workers, func(ctx context.Context, i int) error { return nodes[i].Leave(ctx) })
+	})
+}
+
+// measureSteadyKinds gives each kind the same load at both sizes. In measureKinds, ten times the kinds get a tenth of the
+// rate each, so the server, which writes a consumer's state at most every 100 ms, combines fewer of those writes.
+func measureSteadyKinds(ctx context.Context, t *trial) error {
+	handled := newChecklist(t.size * messagesPerKind)
+	sender, err := startService(ctx, t, workers, registerKinds(t.size, handled))
+	if err != nil {
+		return err
+	}
+	return t.measure(func() error {
+		for round := range messagesPerKind {
+			err := forEach(ctx, t.size, func(ctx context.Context, i int) error {
+				return sender.Send(ctx, cluster.Any(), cluster.Raw{Name: itemName(i), Data: fmt.Append(nil, round*t.size+i)})
+			})
+			if err != nil {
+				return err
+			}
+			if err := sleep(ctx, 200*time.Millisecond); err != nil {
+				return err
+			}
+		}
+		return handled.wait(ctx)
 	})
 }
 
@@ -144,7 +172,8 @@ func measureJoin(ctx context.Context, t *trial) error {
 		}
 		return waitForMembers(ctx, nodes, t.size)
 	}
-	return t.measure(func() error { return repeat(5, joinAndLeave) })
+	// The small cluster must produce enough garbage for a collection too, or the two memory peaks are not comparable.
+	return t.measure(func() error { return repeat(15, joinAndLeave) })
 }
 
 func measureIdle(ctx context.Context, t *trial) error {

@@ -33,8 +33,9 @@ type operation struct {
 }
 
 var operations = slices.Concat(
-	queueOperations, callOperations, keyOperations, deadLetterOperations, topicOperations, stateOperations,
-	jobOperations, lockOperations, clusterOperations, oversizedOperations,
+	queueOperations, callOperations, keyOperations, laneOperations, eventOperations, queuedOperations,
+	deadLetterOperations, topicOperations, stateOperations, jobOperations, lockOperations, clusterOperations,
+	oversizedOperations,
 )
 
 // sample is the result of one trial.
