@@ -28,9 +28,11 @@ import (
 // unservedScanInterval is the time between two scans. A kind must be unserved in both, so that a restart moves nothing.
 const unservedScanInterval = 30 * time.Second
 
+const probeTimeout = 500 * time.Millisecond
+
 // lanesAccess remembers whether this node may read LANES. Permissions that predate the stream do not allow it, and
 // must not cause a violation on every scan.
-type lanesAccess struct{ checked, denied atomic.Bool }
+type lanesAccess struct{ checked, denied, unanswered atomic.Bool }
 
 // listLaneKinds returns the kinds that have messages in LANES, including finished ones.
 func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
@@ -44,14 +46,12 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 	if k.access.denied.Load() {
 		return nil, nil
 	}
+	if k.isReportedMissing(ctx, probe) {
+		return nil, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	// Unlike a request for the stream's info, a direct get for a missing stream does not count as an API error.
-	_, err = k.nc.RequestWithContext(ctx, probe, []byte(`{"seq":1}`))
-	var info *jetstream.StreamInfo
-	if err = streams.ExplainTimeout(k.nc, err, probe); err == nil {
-		info, err = streams.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
-	}
+	info, err := streams.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
 	switch {
 	case errors.Is(err, streams.ErrDenied):
 		k.access.denied.Store(true)
@@ -67,6 +67,22 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 		}
 	}
 	return kinds, nil
+}
+
+// isReportedMissing sends a direct get to find out whether LANES is missing, because a request for the info of a missing
+// stream counts as an API error of the account. Behind a leaf node, nobody reports that a direct get has no responders,
+// so a probe that goes unanswered is not sent again.
+func (k *Keys) isReportedMissing(ctx context.Context, probe string) bool {
+	if k.access.unanswered.Load() {
+		return false
+	}
+	request, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, err := k.nc.RequestWithContext(request, probe, []byte(`{"seq":1}`))
+	if request.Err() != nil && ctx.Err() == nil && k.nc.IsConnected() {
+		k.access.unanswered.Store(true)
+	}
+	return errors.Is(err, nats.ErrNoResponders)
 }
 
 // UndispatchedLanes returns the backlog in LANES, by kind, of all kinds except those that a dispatcher has reported.
