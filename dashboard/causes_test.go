@@ -157,7 +157,7 @@ func TestCausesOfBacklogs(t *testing.T) {
 		{"hot key", "kind_behind", "hot-key", func(s *scene) {
 			s.handle("mail-1", cluster.Concurrency(1)) // All slots are busy, but more would not help.
 			s.send(40, cluster.Key("secret's key"))
-		}, []string{`the key "secret's key"`, "finer keys", `catga queue --key 'secret'\''s key'`, "catga_keys_largest_backlog{"}},
+		}, []string{`the key "secret's key"`, "finer keys", `catga queue --key 'secret'\''s key'`, "catga_queue_largest_key{"}},
 		{"failing key", "kind_behind", "failing-key", func(s *scene) {
 			s.handle("mail-1")
 			s.must(s.sender.Send(s.t.Context(), cluster.Key("secret-17"), job{"fail"}, cluster.ID("secret-id")))

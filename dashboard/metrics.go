@@ -192,10 +192,10 @@ func (m *metrics) writeFlowMetrics(o cluster.Overview) {
 			m.writeSample(g.name, float64(g.of(f)), "kind", f.Kind)
 		}
 	}
-	m.writeFamily("catga_keys_largest_backlog", "gauge", "Unfinished messages of the key with the longest queue.")
+	m.writeFamily("catga_queue_largest_key", "gauge", "Unfinished messages of the key with the longest queue.")
 	for n, k := range o.Keys {
 		if n == 0 || o.Keys[n-1].Kind != k.Kind { // The longest key of each kind comes first.
-			m.writeSample("catga_keys_largest_backlog", float64(k.Waiting), "kind", k.Kind)
+			m.writeSample("catga_queue_largest_key", float64(k.Waiting), "kind", k.Kind)
 		}
 	}
 }

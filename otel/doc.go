@@ -29,7 +29,7 @@
 //	catga.lanes.active              lanes with waiting or running messages
 //	catga.lanes.largest_backlog     waiting messages in the largest lane
 //	catga.lanes.full                how many of the 10 largest lanes reject sends
-//	catga.keys.largest_backlog      unfinished messages of the longest key
+//	catga.queue.largest_key         unfinished messages of the longest key
 //	catga.group.lag                 events that a subscription has not handled
 //	catga.group.oldest              age of the oldest of them, in seconds
 //	catga.group.retention_used      share of the retention that it has used up, from 0 to 1

@@ -34,7 +34,7 @@ func newFlowGauges(gauge gaugeFactory) overviewObserver {
 	lanes := gauge("catga.lanes.active", "{lane}", "Lanes with waiting or running messages.")
 	largestLane := gauge("catga.lanes.largest_backlog", "{message}", "Waiting messages in the largest lane.")
 	fullLanes := gauge("catga.lanes.full", "{lane}", "How many of the 10 largest lanes reject sends.")
-	largestKey := gauge("catga.keys.largest_backlog", "{message}", "Unfinished messages of the key with the longest queue.")
+	largestKey := gauge("catga.queue.largest_key", "{message}", "Unfinished messages of the key with the longest queue.")
 	return func(o metric.Observer, work cluster.Overview) {
 		for _, f := range work.Flows {
 			for _, limit := range []cluster.Bottleneck{
