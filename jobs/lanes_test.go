@@ -8,10 +8,12 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 )
 
 func TestJobsInALaneWaitAndSnooze(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	var snoozed atomic.Bool
 	c := clustertest.New(t)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
@@ -36,6 +37,7 @@ func handleFlows[R any](h flowFunc[R], opts ...cluster.HandleOption) func(*clust
 }
 
 func newFlowCluster[R any](t *testing.T, h flowFunc[R]) (*clustertest.Cluster, *cluster.Node) {
+	natstest.Scenario(t)
 	t.Parallel()
 	c := clustertest.New(t)
 	return c, c.Node("n", handleFlows(h))
@@ -365,6 +367,7 @@ func TestSnoozeUsesNoAttempt(t *testing.T) {
 }
 
 func TestRetentionPerKind(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	var runs atomic.Int64
 	c := clustertest.New(t)

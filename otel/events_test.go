@@ -13,10 +13,12 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 	catgaotel "github.com/catga/catga-go/otel"
 )
 
 func TestEachGroupLinksToThePublisher(t *testing.T) {
+	natstest.Scenario(t)
 	spans := tracetest.NewSpanRecorder()
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)))
 	otel.SetTextMapPropagator(propagation.TraceContext{})

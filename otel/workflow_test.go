@@ -13,11 +13,13 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 	catgaotel "github.com/catga/catga-go/otel"
 )
 
 func TestTraceContinuesAcrossWaits(t *testing.T) {
+	natstest.Scenario(t)
 	spans := tracetest.NewInMemoryExporter()
 	otel.SetTracerProvider(trace.NewTracerProvider(trace.WithSyncer(spans)))
 	otel.SetTextMapPropagator(propagation.TraceContext{})

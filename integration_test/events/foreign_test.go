@@ -12,6 +12,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // foreignStream is the stream ORDERS of another project, and a group that reads it.
@@ -24,6 +25,7 @@ type foreignStream struct {
 }
 
 func newForeignStream(t *testing.T, retention jetstream.RetentionPolicy) *foreignStream {
+	natstest.Scenario(t)
 	f := &foreignStream{t: t, c: clustertest.New(t)}
 	f.node = f.c.Node("other", nil)
 	f.js, _ = jetstream.New(f.node.Conn())
@@ -120,6 +122,7 @@ func TestAnExistingConsumerKeepsItsPosition(t *testing.T) {
 }
 
 func TestAMissingForeignStreamFailsJoin(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	n, err := cluster.New(clustertest.New(t).Node("other", nil).Conn(), cluster.Config{Cluster: "test"})
 	check(t, err)

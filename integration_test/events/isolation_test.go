@@ -15,6 +15,7 @@ import (
 )
 
 func TestAStuckKeyDelaysNothingElse(t *testing.T) {
+	natstest.Scenario(t)
 	const backlog = 8000 // The test does not run in parallel, because it needs the processor.
 	c := clustertest.New(t)
 	var fixed atomic.Bool
@@ -72,6 +73,7 @@ func TestAStuckKeyDelaysNothingElse(t *testing.T) {
 }
 
 func TestAPausedSubscriptionDoesNotStallItsGroup(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	c := clustertest.New(t)
 	n := c.Node("billing-1", func(n *cluster.Node) { on[placed]("billing")(n); on[paid]("billing")(n) })
@@ -87,6 +89,7 @@ func TestAPausedSubscriptionDoesNotStallItsGroup(t *testing.T) {
 }
 
 func TestClusterLimitCountsTheWholeGroup(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	c := clustertest.New(t)
 	var running, excess atomic.Int64
@@ -115,6 +118,7 @@ func TestClusterLimitCountsTheWholeGroup(t *testing.T) {
 
 // The dispatcher leaves while an event is running on its node. Its successor waits for that run and does not repeat it.
 func TestATakeoverKeepsTheOrder(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	c := clustertest.New(t)
 	started, release := make(chan struct{}), make(chan struct{})
@@ -151,6 +155,7 @@ func TestATakeoverKeepsTheOrder(t *testing.T) {
 
 // The only node of a group leaves while an event is running, so no dispatcher sees the result.
 func TestTheLastNodeRecordsItsResults(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	c := clustertest.New(t)
 	shop, started := c.Node("shop-1", nil), make(chan struct{})

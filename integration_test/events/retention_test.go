@@ -28,6 +28,7 @@ func large(n int) []cluster.Message {
 }
 
 func TestAGroupThatIsDownIsWarnedAndItsLossCounted(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	const kind = "billing.on.order.placed"
 	c := clustertest.New(t)
@@ -81,6 +82,7 @@ func TestAStuckKeyIsWarnedAndItsLossCounted(t *testing.T) {
 }
 
 func TestAnObserverRewindsAndSkips(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	c := clustertest.New(t)
 	n := c.Node("billing-1", func(n *cluster.Node) { on[placed]("billing")(n); on[paid]("billing")(n) })
@@ -117,6 +119,7 @@ func TestAnObserverRewindsAndSkips(t *testing.T) {
 
 // A backup of the events is older than that of the positions, so new events reuse the sequences of handled ones.
 func TestReusedSequencesAreNotSkipped(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	c := clustertest.New(t)
 	shop, n := c.Node("shop-1", nil), c.Node("billing-1", on[placed]("billing"))
