@@ -137,3 +137,39 @@ func TestOverviewOmitsOutboxLookups(t *testing.T) {
 		}
 	})
 }
+
+func TestJobEndedFromOutsideWakesItsParent(t *testing.T) {
+	for want, end := range map[jobs.State]func(context.Context, *cluster.Node) error{
+		jobs.Canceled: func(ctx context.Context, n *cluster.Node) error {
+			_, err := n.Queued().DropAll(ctx, cluster.QueuedFilter{Kind: "export"})
+			return err
+		},
+		jobs.Failed: func(ctx context.Context, n *cluster.Node) error {
+			s := &jobrecord.Store{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())}
+			return s.Fail(ctx, "export", "child", "expired")
+		},
+	} {
+		t.Run(string(want), func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				n := clustertest.New(t).Node("n", func(n *cluster.Node) {
+					handleExports(n)
+					handleFlows(func(ctx context.Context, _ *cluster.Node, _ string) (bool, error) {
+						return true, jobs.AwaitJobs(ctx, "child")
+					})(n)
+				})
+				start(t, n, "child", export{}, cluster.After(time.Hour))
+				start(t, n, "parent", flow{})
+				time.Sleep(2 * time.Second)
+				if err := end(t.Context(), n); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(5 * time.Second) // The parent first polls after a minute.
+				for id, want := range map[string]jobs.State{"child": want, "parent": jobs.Done} {
+					if j, err := jobs.Get(t.Context(), n, id); err != nil || j.State != want {
+						t.Errorf("got %+v, %v, want the state %s", j, err, want)
+					}
+				}
+			})
+		})
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"maps"
 	"time"
+
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // notes is the part of a record that other nodes may change while the job runs. A run whose write conflicts adopts the
@@ -53,7 +55,7 @@ type signal struct {
 // The keys in checkpoints.Steps that belong to this package. stepKey keeps the names of users away from them.
 const (
 	reservedPrefix = "catga:"
-	notesKey       = reservedPrefix + "notes"
+	notesKey       = wire.JobNotesKey
 	sleepPrefix    = reservedPrefix + "sleep "
 	signalPrefix   = reservedPrefix + "signal " // only claimed, never stored
 	outcomePrefix  = reservedPrefix + "job "

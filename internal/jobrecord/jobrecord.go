@@ -43,6 +43,7 @@ type Store struct {
 
 // Update applies change to the record of a job with a compare-and-swap, and reports whether it has stored the result.
 // It does nothing if change returns false, if no job has this kind and ID, or if the NATS user has no access to jobs.
+// If the change ends the job, Update wakes the jobs that wait for it.
 func (s *Store) Update(ctx context.Context, kind, id string, change func(*Record) bool) (bool, error) {
 	if id == "" || !s.mayAccess(ctx) {
 		return false, nil
@@ -101,13 +102,16 @@ func (s *Store) updateOnce(ctx context.Context, kind, id string, change func(*Re
 	if err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	writeCtx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	out := &nats.Msg{Subject: subject, Header: nats.Header{}, Data: data}
 	if ttl := m.Header.Get(jetstream.MsgTTLHeader); ttl != "" {
 		out.Header.Set(jetstream.MsgTTLHeader, ttl)
 	}
-	_, err = js.PublishMsg(ctx, out, jetstream.WithExpectLastSequencePerSubject(m.Seq), jetstream.WithRetryAttempts(0))
+	_, err = js.PublishMsg(writeCtx, out, jetstream.WithExpectLastSequencePerSubject(m.Seq), jetstream.WithRetryAttempts(0))
+	if err == nil && (stored.State == Failed || stored.State == canceled) {
+		s.wakeWaiters(ctx, fields["steps"])
+	}
 	return err == nil, streams.ExplainTimeout(s.NC, err, subject)
 }
 

@@ -9,6 +9,9 @@ import (
 // HeaderJobLabel carries one label of a job, as name=value. It may be repeated.
 const HeaderJobLabel = "Job-Label"
 
+// JobNotesKey is the entry of a record's steps that holds what other nodes may change while the job runs.
+const JobNotesKey = "catga:notes"
+
 const (
 	// maxJobIDBytes is more than the ID of any job that can be stored.
 	maxJobIDBytes = 64<<10 + 1
