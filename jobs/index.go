@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/pace"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -145,7 +146,7 @@ func (e *indexEntry) hasTags(wanted []tag) bool {
 
 // indexer is the state that the writers and the searches of one node share.
 type indexer struct {
-	pacer pacer
+	pacer pace.Pacer
 
 	mu         sync.Mutex
 	pending    segment

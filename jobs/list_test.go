@@ -161,6 +161,33 @@ func TestListWithPartialIndex(t *testing.T) {
 	})
 }
 
+func TestPageCostIsIndependentOfTheNumberOfJobs(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		n := clustertest.New(t).Node("n", handleExports)
+		for i := range 3000 {
+			start(t, n, fmt.Sprint("job-", i), export{}, cluster.After(time.Hour))
+		}
+		page, err := jobs.List(t.Context(), n, jobs.Filter{Limit: 1000})
+		if err != nil {
+			t.Fatal(err)
+		}
+		reads, err := n.Conn().SubscribeSync("$JS.API.DIRECT.GET." + wire.Cluster(n.Cluster()).Stream(wire.Jobs))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if page, err = jobs.List(t.Context(), n, jobs.Filter{Cursor: page.Next}); err != nil || len(page.Jobs) != 50 {
+			t.Fatalf("got %d jobs, %v", len(page.Jobs), err)
+		}
+		requests, segments := 0, 0
+		for m, err := reads.NextMsg(time.Second); err == nil; m, err = reads.NextMsg(time.Second) {
+			requests, segments = requests+1, segments+strings.Count(string(m.Data), ".index-")
+		}
+		if segments == 0 || segments > 4 || requests > 200 {
+			t.Errorf("a page of 50 jobs took %d requests and %d segments of the index", requests, segments)
+		}
+	})
+}
+
 func TestLabelsReturnWithTheMessage(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", handleExports)

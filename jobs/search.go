@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"time"
 
@@ -14,28 +15,31 @@ import (
 const (
 	segmentsPerWindow = 128
 	windowSpan        = segmentsPerWindow * segmentSpan
+	firstWindowSpan   = 2 * segmentSpan
 
 	// The replies to concurrent reads must stay well below the 64 MiB that a server buffers for a client.
 	maxReads, maxReadBytes = 32, 32 << 20
 )
 
 // search walks the bucket from its newest message to its oldest, one window of sequences at a time. The index reduces a
-// window to the spans that may hold a match.
+// window to the spans that may hold a match. The windows start small and double, so that the cost of a page is
+// proportional to the sequences that it covers.
 //
 // The server reads only forwards. A read at the start of a span returns its first message, and the rest of the span is
 // bisected, upper half first. This takes at most two reads per message, however many sequences have been deleted.
 type search struct {
 	store
+	js     jetstream.JetStream
 	filter *Filter
 	tags   []tag
 
-	start, floor uint64 // the highest and the lowest sequence to search
-	unopened     uint64 // the highest sequence below the windows so far
-	windowSize   uint64
-	nextSegment  uint64            // the highest segment that has not been read
-	skipped      map[uint64]uint64 // a sparse bit set of the sequences that the index rules out
-	spans        []span            // the rest of the current window, as a stack with the highest span on top
-	load         loadProbe
+	start, floor     uint64 // the highest and the lowest sequence to search
+	unopened         uint64 // the highest sequence below the windows so far
+	windowSize       uint64
+	nextSegment      uint64            // the highest segment below the start that has not been read
+	above, lastAbove uint64            // the highest segment above the start that has been read, and that is worth reading
+	skipped          map[uint64]uint64 // a sparse bit set of the sequences that the index rules out
+	spans            []span            // the rest of the current window, as a stack with the highest span on top
 }
 
 // span is a range of sequences that has yet to be read, or a match that waits for the spans above it.
@@ -45,9 +49,13 @@ type span struct {
 }
 
 func (s store) newSearch(ctx context.Context, f *Filter, at cursor) (*search, error) {
-	q := &search{store: s, filter: f, tags: f.tags(), floor: 1, windowSize: windowSpan, skipped: map[uint64]uint64{}}
-	info, err := s.readStreamInfo(ctx, wire.Jobs)
-	if streams.Code(err) == jetstream.JSErrCodeStreamNotFound { // No job has been started yet.
+	js, err := jetstream.New(s.node.Conn())
+	if err != nil {
+		return nil, err
+	}
+	q := &search{store: s, js: js, filter: f, tags: f.tags(), floor: 1, windowSize: firstWindowSpan, skipped: map[uint64]uint64{}}
+	info, err := streams.Describe(ctx, js, s.names().Stream(wire.Jobs))
+	if errors.Is(err, streams.ErrMissing) { // No job has been started yet.
 		return q, nil
 	}
 	if err != nil || info.State.Msgs == 0 {
@@ -67,25 +75,9 @@ func (s store) newSearch(ctx context.Context, f *Filter, at cursor) (*search, er
 		}
 		q.start = min(q.start, end-1)
 	}
-	// An entry is published some time after its write, so the segments above the start also describe the first window.
-	q.unopened, q.nextSegment = q.start, min(q.start+windowSpan, state.LastSeq)/segmentSpan
+	q.unopened, q.nextSegment = q.start, q.start/segmentSpan
+	q.above, q.lastAbove = q.nextSegment, min(q.start+windowSpan, state.LastSeq)/segmentSpan
 	return q, nil
-}
-
-func (s store) readStreamInfo(ctx context.Context, stream wire.Stream) (info *jetstream.StreamInfo, err error) {
-	js, err := jetstream.New(s.node.Conn())
-	if err != nil {
-		return nil, err
-	}
-	name := s.names().Stream(stream)
-	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
-		found, err := js.Stream(ctx, name)
-		if err == nil {
-			info = found.CachedInfo()
-		}
-		return streams.ExplainTimeout(s.node.Conn(), err, "$JS.API.STREAM.INFO."+name)
-	})
-	return info, err
 }
 
 // findSequence returns the sequence of the first message that was stored at or after t, or that follows the last one.
@@ -133,16 +125,28 @@ func (q *search) advance(ctx context.Context) error {
 	if len(q.spans) == 0 {
 		step = q.openWindow
 	}
-	return q.pace(ctx, func() error { return streams.RetryLargeRead(ctx, step) })
+	pacer := &q.indexer().pacer
+	if pacer.Wait(ctx, q.js, q.names()); ctx.Err() != nil {
+		return ctx.Err()
+	}
+	begin := time.Now()
+	err := streams.RetryLargeRead(ctx, step)
+	pacer.Charge(time.Since(begin))
+	return err
 }
 
 // openWindow reads the index of the next window, and stacks the spans that remain.
 func (q *search) openWindow(ctx context.Context) error {
 	high := q.unopened
-	low := high + 1 - min(windowSpan, high+1-q.floor)
-	lowestSegment := (low + segmentSpan - 1) / segmentSpan
+	low := high + 1 - min(q.windowSize, windowSpan, high+1-q.floor)
 	var subjects []string
-	for n := lowestSegment; n <= min(q.nextSegment, lowestSegment+2*segmentsPerWindow); n++ {
+	for n := (low + segmentSpan - 1) / segmentSpan; n <= q.nextSegment; n++ {
+		subjects = append(subjects, q.indexSubject(n))
+	}
+	// The more nodes write, the later each one publishes its entries. The segments above the start therefore also describe
+	// the first windows, and the search reads further up as it goes further down.
+	above := min(q.above+q.windowSize/segmentSpan, q.lastAbove)
+	for n := q.above + 1; n <= above; n++ {
 		subjects = append(subjects, q.indexSubject(n))
 	}
 	var segments []streams.Message
@@ -160,11 +164,11 @@ func (q *search) openWindow(ctx context.Context) error {
 		q.windowSize *= 2
 		q.spans = append(q.spans, span{low: low, high: high})
 	} else {
-		q.windowSize = windowSpan
+		q.windowSize = min(2*q.windowSize, windowSpan)
 		q.applySegments(segments)
 		q.stackSpans(low, high)
 	}
-	q.unopened, q.nextSegment = low-1, (low-1)/segmentSpan
+	q.unopened, q.nextSegment, q.above = low-1, (low-1)/segmentSpan, above
 	maps.DeleteFunc(q.skipped, func(word, _ uint64) bool { return word > q.unopened/64 })
 	return nil
 }

@@ -5,7 +5,7 @@
 // of them still wait.
 //
 //   - inspector.go has the operations, and message.go the messages and filters.
-//   - scan.go decides which queues a filter can match, and reads them. pace.go leaves capacity to the handlers.
+//   - scan.go decides which queues a filter can match, and reads them.
 //   - consumer.go reads the queues that have a JetStream consumer: work queues, mailboxes and due messages. held.go asks
 //     the nodes about the messages that were delivered to them.
 //   - later.go reads delayed messages and retries.

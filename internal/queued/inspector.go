@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/pace"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -35,7 +36,7 @@ type Inspector struct {
 	CancelJob   func(ctx context.Context, kind, id string) error
 	Dispatchers Dispatchers
 
-	pacer pacer
+	pacer pace.Pacer
 }
 
 var errUnselective = errors.New("the filter would drop the messages of every kind: " +

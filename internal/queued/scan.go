@@ -53,7 +53,6 @@ type scan struct {
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
 	release     map[string][]uint64                   // see releaseHeld
 	withdrawing []*dispatchedQueue                    // see removeWithdrawn
-	load        loadProbe
 }
 
 // run passes each batch of matches to visit, until that returns false.
@@ -169,7 +168,8 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 			return false, nil
 		}
 		if !s.dropping { // Whoever drops messages wants them gone before they run.
-			s.pace(ctx, worked)
+			s.pacer.Charge(worked)
+			s.pacer.Wait(ctx, s.JS, s.Cluster)
 		}
 		if err := context.Cause(ctx); err != nil || !b.more {
 			return err == nil, err
