@@ -243,14 +243,15 @@ func TestOptionsOfMessagesWithAKey(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
+	begin := time.Now()
 	send("cancelled", nil, cluster.After(time.Second), cluster.ID("1"))
-	send("later", nil, cluster.After(2*time.Second), cluster.ID("2"))
+	if err := n.Cancel(bounded(t), "1"); err != nil || time.Since(begin) >= time.Second {
+		t.Fatalf("the message was not canceled within its delay: %v", err)
+	}
 	send("now", nil, cluster.ID("3"))
+	send("later", nil, cluster.After(2*time.Second), cluster.ID("2"))
 	send("again", cluster.ErrDuplicate, cluster.ID("3"))
 	send("not stored", cluster.ErrNotDelivered, cluster.AtMostOnce())
-	if err := n.Cancel(bounded(t), "1"); err != nil {
-		t.Error(err)
-	}
 	for _, want := range []string{"now 3", "later 2"} {
 		if got := receive(t, heard, want); got != want {
 			natstest.Violationf(t, "%s instead of %s", got, want)
