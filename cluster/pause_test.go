@@ -102,10 +102,16 @@ func TestClusterPauseAndNodePauseAreIndependent(t *testing.T) {
 }
 
 func TestPauseKindReportsNodesThatDoNotConfirm(t *testing.T) {
+	t.Run("handler", func(t *testing.T) { testUnconfirmedPause(t, "chore") })
+	t.Run("subscriber", func(t *testing.T) { testUnconfirmedPause(t, "billing.on.chore") })
+}
+
+func testUnconfirmedPause(t *testing.T, muteKind string) {
+	t.Helper()
 	withQueueLab(t, func(l *queueLab) {
 		ctx := l.Context()
 		l.startWorker("w")
-		mute, err := kvregistry.New(l.server.Dial(l.T), kvregistry.Config{Cluster: "shop", Node: "mute", Kinds: []string{"chore"}})
+		mute, err := kvregistry.New(l.server.Dial(l.T), kvregistry.Config{Cluster: "shop", Node: "mute", Kinds: []string{muteKind}})
 		noError(l.T, err)
 		noError(l.T, mute.Join(ctx))
 		defer mute.Close()
