@@ -75,7 +75,7 @@ func reportProgress(c *cobra.Command, f *cluster.QueuedFilter, resumeAt *string)
 	show := newProgressLine(c)
 	f.Progress = func(p cluster.QueuedProgress) {
 		*resumeAt = p.Cursor
-		show(fmt.Sprintf("Searched %s, found %d", formatPlural(p.Scanned, "message"), p.Matched))
+		show(fmt.Sprintf("Searched %s, found %s", formatPlural(p.Scanned, "message"), cmp.Or(formatCount(p.Matched), "0")))
 	}
 	return func() { show("") }
 }

@@ -90,11 +90,15 @@ async function askPurge(filter) {
   let done = 0;
   const run = async report => {
     try {
+      // A message can move to a queue that the purge has passed, so the purge repeats until a pass finds nothing.
+      let passBegan;
+      q.delete("cursor");
       do {
+        if (!q.has("cursor")) passBegan = done;
         step = await post("queued/purge?" + q, {});
         done += step.done;
-        if (step.next) q.set("cursor", step.next);
-      } while (report({ done, left: Math.max(1, count - done) }) && step.next);
+        if (step.next) q.set("cursor", step.next); else q.delete("cursor");
+      } while (report({ done, left: Math.max(1, count - done) }) && (step.next || done > passBegan));
     } finally {
       announce(`${exact(done)} dropped.`);
       reload();
@@ -102,7 +106,8 @@ async function askPurge(filter) {
   };
   Object.assign(question, { preparing: false, danger: count > 0 }, count === 0 ? { title: "No message matches", action: "Close", content: described } : {
     title: `Drop ${exact(count)} permanently?`, action: `Drop ${exact(count)}`, run,
-    content: [described, html`<p>This cannot be undone. Their jobs are canceled. Running messages and those sent after ${at(step.before)} are kept.</p>`],
+    content: [described, html`<p>This cannot be undone. Their jobs are canceled. Running messages and those sent after ${at(step.before)} are kept.</p>`,
+      html`<p>Handlers continue during the purge, so the number can differ. To prevent that, pause the kind first.</p>`],
   });
   refresh();
 }

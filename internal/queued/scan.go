@@ -167,7 +167,7 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 		if full {
 			return false, nil
 		}
-		if !s.dropping { // Whoever drops messages wants them gone before they run.
+		if !s.isUrgent() {
 			s.pacer.Charge(worked)
 			s.pacer.Wait(ctx, s.JS, s.Cluster)
 		}
@@ -176,6 +176,10 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 		}
 	}
 }
+
+// isUrgent reports whether the scan is a purge or the count that precedes one. Neither is paced, because the messages
+// are meant to be gone before they run.
+func (s *scan) isUrgent() bool { return s.dropping || s.counting && !s.filter.Before.IsZero() }
 
 // applyLimit cuts the matches beyond the filter's limit from b, and reports whether the limit is reached.
 func (s *scan) applyLimit(b *batch) bool {
