@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const completionTimeout = 2 * time.Second // any longer and the shell seems to hang
@@ -38,10 +39,12 @@ func (t *target) completeFlag(c *cobra.Command, name string, find func(context.C
 	}
 }
 
+// kindCompletions returns the kinds that the members handle, without the internal lookups of outboxes.
 func kindCompletions(_ context.Context, n *cluster.Node) (names []string) {
 	for _, m := range n.Members() {
 		names = append(names, m.Kinds...)
 	}
+	names = slices.DeleteFunc(names, func(kind string) bool { return strings.HasPrefix(kind, wire.OutboxKindPrefix) })
 	slices.Sort(names)
 	return slices.Compact(names)
 }

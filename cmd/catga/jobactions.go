@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -139,8 +140,12 @@ The value is the JSON argument, standard input if the argument is -, or null if 
 				printWarning(c, "sending null and ignoring standard input: pass - to read the value from it")
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				before, _ := jobs.Get(c.Context(), n, id) // It only decides about the warning.
 				if err := jobs.Signal(c.Context(), n, id, name, value); err != nil {
 					return explainJobError(id, err)
+				}
+				if awaited, ok := strings.CutPrefix(before.WaitsFor, "signal "); ok && awaited != name {
+					printWarning(c, "job %s is waiting for the signal %s, so %s does not resume it", id, awaited, name)
 				}
 				return t.printSuccess(c, "Sent the signal %s to job %s.", sanitize(name), sanitize(id))
 			})

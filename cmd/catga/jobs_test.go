@@ -79,6 +79,9 @@ func TestJobs(t *testing.T) {
 	s.want(t, 2, `^catga: job r17: the job cannot be retried: it is done\n$`, "jobs", "retry", "r17")
 
 	s.want(t, 2, `invalid JSON`, "jobs", "signal", "order", "approval", "{")
+	if r := s.run(t, "jobs", "signal", "order", "approve"); r.code != 0 || !strings.Contains(r.err, "waiting for the signal approval") {
+		t.Errorf("a mistyped signal gave %+v", r)
+	}
 	s.want(t, 0, `^Sent the signal`, "jobs", "signal", "order", "approval", "9007199254740993")
 	s.eventually(t, `result +9007199254740993`, "jobs", "show", "order")
 

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"testing"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -43,6 +45,34 @@ func TestSend(t *testing.T) {
 		return done == 5
 	})
 }
+
+func TestEventAndOutboxKinds(t *testing.T) {
+	s := newShop(t)
+	n, err := cluster.New(s.conns["orders-1"], cluster.Config{Cluster: "shop", Node: "billing-1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ignore := func(context.Context, *cluster.Msg[cluster.Raw]) error { return nil }
+	n.SubscribeRaw("billing", "order.paid", ignore)
+	cluster.HandleCall(n, func(context.Context, *cluster.Msg[outboxLookup]) (int, error) { return 0, nil })
+	if err := n.Join(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	r := catga(t.Context(), "", "__complete", "--server", s.url, "work", "")
+	if !matches(`^billing.on.order.paid\njob\nprice.get\n:4`, r.out) {
+		t.Errorf("the completions are %+v", r)
+	}
+	s.want(t, exitFailed, "use --persistent", "pause", "order.paid")
+	if r := s.run(t, "pause", "order.paid", "--persistent"); r.code != 0 || r.err != "" {
+		t.Errorf("pausing an event gave %+v", r)
+	}
+}
+
+type outboxLookup struct{}
+
+func (outboxLookup) Kind() string { return "catga.outbox.main" }
+func (outboxLookup) Returns(int)  {}
 
 func TestCompletion(t *testing.T) {
 	s := newShop(t)

@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // newPause returns the command "pause" or "resume".
@@ -39,12 +42,15 @@ also applies to restarted and new nodes until "catga resume KIND --persistent".`
 					if err := wholeCluster(n, c.Context(), kind); err != nil {
 						return err
 					}
-					if verb == "pause" && !isKnownKind(c, n, kind) {
+					if verb == "pause" && !isPausable(c, n, kind) {
 						printWarning(c, "no running node handles %s; check its spelling with catga work --idle", kind)
 					}
 					return t.printSuccess(c, "%s is %s in the whole cluster.", kind, done)
 				}
 				if err := perNode(n, c.Context(), kind, on...); err != nil {
+					if errors.Is(err, cluster.ErrNoHandler) && !isKnownKind(c, n, kind) && isPausable(c, n, kind) {
+						return fmt.Errorf("%w; for the subscriptions to this event, use --persistent", err)
+					}
 					return err
 				}
 				if verb == "resume" && isPausedPersistently(c, n, kind) {
@@ -64,6 +70,11 @@ also applies to restarted and new nodes until "catga resume KIND --persistent".`
 	c.MarkFlagsMutuallyExclusive("node", "persistent")
 	t.completeFlag(c, "node", nodeCompletions)
 	return c
+}
+
+// isPausable reports whether a member handles a kind or subscribes to it.
+func isPausable(c *cobra.Command, n *cluster.Node, kind string) bool {
+	return slices.ContainsFunc(kindCompletions(c.Context(), n), func(own string) bool { return wire.PauseCovers(kind, own) })
 }
 
 func isKnownKind(c *cobra.Command, n *cluster.Node, kind string) bool {
