@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -103,10 +104,9 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	sum, err := overview.Of(ctx, n.nc, n.cfg.Cluster, n.router)
 	if err != nil {
 		cancel()
-		<-pausedErr
-		return Overview{}, fmt.Errorf("cluster: overview: %w", err)
+		err = fmt.Errorf("cluster: overview: %w", err)
 	}
-	if err := <-pausedErr; err != nil {
+	if err := cmp.Or(err, <-pausedErr); err != nil {
 		return Overview{}, err
 	}
 	o := Overview{Kinds: sum.Kinds, Mail: sum.Mail, Silent: sum.Silent, PausedKinds: paused}

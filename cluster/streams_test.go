@@ -83,11 +83,11 @@ func TestConfigStreamsAppliesToNewStreams(t *testing.T) {
 
 func TestConfigStreamsRefusesUnsafeLimits(t *testing.T) {
 	_, err := cluster.New(&nats.Conn{}, cluster.Config{Cluster: "shop", Streams: map[string]cluster.StreamLimits{
-		"wrok": {}, "work": {MaxAge: time.Hour}, "dead": {MaxAge: time.Second}, "later": {MaxPerSubject: 1},
+		"queue": {}, "work": {MaxAge: time.Hour}, "dead": {MaxAge: time.Second}, "later": {MaxPerSubject: 1},
 		"keys": {MaxBytes: -1}, "catga_shop_MAIL": {},
 	}})
 	for _, want := range []string{
-		`unknown stream "wrok"`, "work: it cannot have an age limit", "dead: an age limit of 1s", "later: its limit",
+		`unknown stream "queue"`, "work: it cannot have an age limit", "dead: an age limit of 1s", "later: its limit",
 		"keys: a size limit", `short name "mail"`,
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -140,7 +140,7 @@ func (s store) applyToJob(ctx context.Context, id string, op func(id string) err
 // one would start.
 func (s store) applyToRuns(ctx context.Context, id string, op func(id string) error) error {
 	return s.applyToJob(ctx, id, op, func(runs series) error {
-		var result error = ErrNotFound
+		result := ErrNotFound
 		for _, run := range []seriesRun{runs.Next, runs.Current} {
 			if run.ID == "" {
 				continue

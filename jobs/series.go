@@ -90,8 +90,8 @@ func seriesIDOf(runID string) string {
 
 // The state and the kind of a pointer match those of no job, so nodes of every release refuse its ID for a plain one.
 const (
-	pointerState      State = "series"
-	pointerKindSuffix       = " (started with Coalesce or Reusable)"
+	pointerState      = State("series")
+	pointerKindSuffix = " (started with Coalesce or Reusable)"
 )
 
 // series is the content of a pointer. A run that has ended may still be listed.

@@ -255,8 +255,8 @@ func TestMisuseOfWaits(t *testing.T) {
 			return nil
 		}, "while a step is running"},
 		"forks": {func(ctx context.Context) error {
-			done := make(chan error)
-			go func() { done <- sleep(ctx) }()
+			done := make(chan struct{})
+			go func() { _ = sleep(ctx); close(done) }()
 			<-done
 			return nil
 		}, "only in the goroutine of its handler"},

@@ -17,8 +17,8 @@
 // # Compatibility
 //
 // nats-server has no option for the timeout, so this package sets three of its unexported variables through
-// go:linkname, which its maintainers do not support. It needs no build flags. A program that does not import this
-// package contains none of it.
+// the directive go:linkname, which its maintainers do not support. It needs no build flags. A program that does not
+// import this package contains none of it.
 package failover
 
 import (

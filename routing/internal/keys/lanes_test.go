@@ -190,7 +190,7 @@ func TestHeavyLaneOvertakesManyLightOnes(t *testing.T) {
 			runNext()
 		}
 		add("click", 1000, 1)
-		if runNext() != "click" && runNext() != "click" {
+		if first := runNext(); first != "click" && runNext() != "click" {
 			t.Fatal("a lane with as much weight as all others together waits for more than one of them")
 		}
 	}

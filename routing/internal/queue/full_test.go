@@ -197,7 +197,9 @@ func TestOthersRunWhileDeadIsFull(t *testing.T) {
 	if errs := q.SendBatch(t.Context(), bad); errs != nil {
 		t.Fatal(errs)
 	}
-	natstest.Eventually(t, "they fail", func() bool { return ran.len() >= 1000 })
+	for failed := 100; failed <= 1000; failed += 100 { // A slow machine only has to make progress.
+		natstest.Eventually(t, "they fail", func() bool { return ran.len() >= failed })
+	}
 	send(t, q, store.Any, "good")
 	natstest.Eventually(t, "another one runs", func() bool { return ran.of("good") == 1 })
 }
