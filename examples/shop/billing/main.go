@@ -56,7 +56,9 @@ func (b billing) settle(ctx context.Context, order, status string) error {
 		if i.Status == "" {
 			return cluster.Permanent(errors.New("order " + order + " has no invoice"))
 		}
-		i.Status = status
+		if i.Status == "open" { // An order ID that is used again after its job has expired must not void a paid invoice.
+			i.Status = status
+		}
 		return nil
 	})
 	return err
