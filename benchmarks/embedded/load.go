@@ -224,7 +224,7 @@ func (l *load) lost(ctx context.Context) (int, error) {
 	}
 }
 
-// verify stops the senders and fails if a stored message is never handled.
+// verify stops the senders and fails if a durable message is never handled.
 func (l *load) verify(ctx context.Context) error {
 	lost, err := l.lost(ctx)
 	if lost > 0 {
