@@ -3,13 +3,10 @@ package jobs
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hibiken/asynq"
-
-	"github.com/catga/catga-go/benchmarks/internal/bench"
+	"github.com/redis/go-redis/v9"
 )
 
 const asynqName = "default" // name of the asynq queue
@@ -17,14 +14,23 @@ const asynqName = "default" // name of the asynq queue
 type asynqQueue struct {
 	tuned     bool
 	redis     asynq.RedisClientOpt
+	senders   *redis.Client // the connections of client
 	client    *asynq.Client
 	inspector *asynq.Inspector
 }
 
-func openAsynq(tuned bool) func(context.Context, string) (queue, error) {
-	return func(_ context.Context, url string) (queue, error) {
-		redis := asynq.RedisClientOpt{Addr: url}
-		return &asynqQueue{tuned, redis, asynq.NewClient(redis), asynq.NewInspector(redis)}, nil
+func openAsynq(tuned bool) func(context.Context, endpoint) (queue, error) {
+	return func(_ context.Context, at endpoint) (queue, error) {
+		opts := &redis.Options{Addr: at.URL, ReadTimeout: waitAtMost}
+		if tuned {
+			opts.PoolSize = mostSenders
+		}
+		a := &asynqQueue{tuned: tuned, redis: asynq.RedisClientOpt{Addr: at.URL}, senders: redis.NewClient(opts)}
+		if at.Replicated {
+			a.senders.AddHook(replicaWait{a.senders})
+		}
+		a.client, a.inspector = asynq.NewClientFromRedisClient(a.senders), asynq.NewInspector(a.redis)
+		return a, nil
 	}
 }
 
@@ -39,26 +45,7 @@ func (a *asynqQueue) send(ctx context.Context, j Job) error {
 
 // sendBatch uses concurrent senders, because asynq has no batch operation.
 func (a *asynqQueue) sendBatch(ctx context.Context, all []Job) error {
-	jobs := make(chan Job, len(all))
-	for _, j := range all {
-		jobs <- j
-	}
-	close(jobs)
-	var wg sync.WaitGroup
-	failed := make(chan error, manySenders)
-	for range manySenders {
-		wg.Go(func() {
-			for j := range jobs {
-				if err := a.send(ctx, j); err != nil {
-					failed <- err
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
-	close(failed)
-	return <-failed
+	return sendConcurrently(ctx, a, manySenders, all)
 }
 
 func (a *asynqQueue) work(_ context.Context, handle func(Job)) (func() error, error) {
@@ -83,40 +70,14 @@ func (a *asynqQueue) empty(context.Context) (bool, error) {
 }
 
 func (a *asynqQueue) clear(context.Context) error {
+	if known, err := a.inspector.Queues(); err != nil || len(known) == 0 { // The first job creates the queue.
+		return err
+	}
 	_, err := a.inspector.DeleteAllPendingTasks(asynqName)
 	return err
 }
 
 func (a *asynqQueue) close() {
-	_ = a.client.Close()
+	_ = a.senders.Close()
 	_ = a.inspector.Close()
-}
-
-func startRedis(ctx context.Context, synced bool) (*server, error) {
-	redis, err := find("redis-server", "apt-get install redis-server")
-	if err != nil {
-		return nil, err
-	}
-	ports, err := bench.FreePorts(1)
-	if err != nil {
-		return nil, err
-	}
-	p, err := newProgram()
-	if err != nil {
-		return nil, err
-	}
-	fsync := "everysec"
-	if synced {
-		fsync = "always"
-	}
-	if err := p.start(redis, "--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0]), "--save", "", "--appendonly", "yes", "--appendfsync", fsync); err != nil {
-		return nil, p.failed(err)
-	}
-	url := fmt.Sprintf("127.0.0.1:%d", ports[0])
-	client := asynq.NewClient(asynq.RedisClientOpt{Addr: url})
-	defer client.Close()
-	if err := until(ctx, func() (bool, error) { return client.Ping() == nil, nil }); err != nil {
-		return nil, p.failed(err)
-	}
-	return p.server(url), nil
 }

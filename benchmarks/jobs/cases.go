@@ -1,44 +1,108 @@
 package jobs
 
 import (
+	"fmt"
 	"time"
+
+	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
 const (
-	caseSend1   = "send_1"
-	caseSend16  = "send_16"
-	caseSend4x4 = "send_4x4"
-	caseBatch   = "batch"
-	caseBacklog = "backlog"
-	caseLatency = "latency"
+	caseSend1       = "send_1"
+	caseSend16      = "send_16"
+	caseSend64      = "send_64"
+	caseSend4x4     = "send_4x4"
+	caseBatch       = "batch"
+	caseBacklog     = "backlog"
+	caseKeyed       = "backlog_keyed"
+	caseLatency     = "latency"
+	caseJobsStart1  = "jobs_start_1"
+	caseJobsStart16 = "jobs_start_16"
+	caseJobsBacklog = "jobs_backlog"
+	caseJobsLatency = "jobs_latency"
 )
 
 const (
 	manySenders = 16
+	mostSenders = 64
 	// batchSize is the number of jobs in a batch.
 	batchSize = 1000
 	// mostBacklog caps the size of a backlog, because some peers are slow to store it.
-	mostBacklog = 10_000
+	mostBacklog = 20_000
 )
 
 // jobCase is one case. It runs both with and without syncing each job to disk.
 type jobCase struct {
-	name          string
-	unit          string
-	lowerIsBetter bool
-	processes     int
+	name      string
+	isLatency bool // whether the figure is in milliseconds, and not in jobs per second
+	processes int  // 0 means 1
 	// sample measures a side once.
 	sample func(*side) (float64, error)
+	// peers starts with the side of Catga that all others are compared with. A tuned peer is listed only if its
+	// settings affect the case.
+	peers []string
 }
 
 // cases are in the order in which they run.
 var cases = []jobCase{
-	{name: caseSend1, unit: "jobs/s", processes: 1, sample: sends(doSend, 1)},
-	{name: caseSend16, unit: "jobs/s", processes: 1, sample: sends(doSend, manySenders)},
-	{name: caseSend4x4, unit: "jobs/s", processes: 4, sample: sends(doSend, 4)},
-	{name: caseBatch, unit: "jobs/s", processes: 1, sample: sends(doBatch, batchSize)},
-	{name: caseBacklog, unit: "jobs/s", processes: 1, sample: backlog},
-	{name: caseLatency, unit: "ms", lowerIsBetter: true, processes: 1, sample: latency},
+	{name: caseSend1, sample: sends(doSend, 1), peers: []string{peerMessages, peerJetStream, peerRiver, peerAsynq}},
+	{
+		name: caseSend16, sample: sends(doSend, manySenders),
+		peers: []string{peerMessages, peerJetStream, peerRiver, peerRiverTuned, peerAsynq},
+	},
+	{
+		name: caseSend64, sample: sends(doSend, mostSenders),
+		peers: []string{peerMessages, peerJetStream, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned},
+	},
+	{
+		name: caseSend4x4, processes: 4, sample: sends(doSend, 4),
+		peers: []string{peerMessages, peerJetStream, peerRiver, peerAsynq},
+	},
+	{
+		name: caseBatch, sample: sends(doBatch, batchSize),
+		peers: []string{peerMessages, peerJetStream, peerRiver, peerRiverTuned, peerAsynq},
+	},
+	{
+		name: caseBacklog, sample: backlog,
+		peers: []string{peerMessages, peerJetStream, peerJetStreamTuned, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned},
+	},
+	{name: caseKeyed, sample: keyedBacklog, peers: []string{peerKeyed, peerMessages}},
+	{
+		name: caseLatency, isLatency: true, sample: latency,
+		peers: []string{peerMessages, peerJetStream, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned},
+	},
+	{name: caseJobsStart1, sample: sends(doSend, 1), peers: []string{peerJobs, peerRiver}},
+	{name: caseJobsStart16, sample: sends(doSend, manySenders), peers: []string{peerJobs, peerRiver, peerRiverTuned}},
+	{name: caseJobsBacklog, sample: backlog, peers: []string{peerJobs, peerJobsTuned, peerRiver, peerRiverTuned}},
+	{name: caseJobsLatency, isLatency: true, sample: latency, peers: []string{peerJobs, peerRiver, peerRiverTuned}},
+}
+
+// Targets implements bench.Suite.
+func (s *Suite) Targets() []bench.Target {
+	target := func(name string, servers int, peer, says string, met func(ratio float64) bool) bench.Target {
+		return bench.Target{
+			Case: name, Says: says,
+			Applies: func(r bench.Result) bool { return r.Servers == servers && r.Peer == peer },
+			Met:     func(r bench.Result) bool { return r.Ratio != nil && met(*r.Ratio) },
+		}
+	}
+	ahead := func(name string, servers int, peer string) bench.Target {
+		return target(name, servers, peer, "ahead of "+peer, func(ratio float64) bool { return ratio > 1 })
+	}
+	atLeast := func(name string, servers int, least float64, peer string) bench.Target {
+		says := fmt.Sprintf("at least %g of %s", least, peer)
+		return target(name, servers, peer, says, func(ratio float64) bool { return ratio >= least })
+	}
+	return []bench.Target{
+		ahead(caseJobsBacklog+syncedSuffix, 1, peerRiverTuned),
+		ahead(caseJobsStart16+syncedSuffix, 1, peerRiver),
+		ahead(caseJobsStart16+syncedSuffix, 1, peerRiverTuned),
+		atLeast(caseBacklog, 1, 0.8, peerJetStream),
+		atLeast(caseKeyed, 1, 0.25, peerMessages),
+		atLeast(caseKeyed+syncedSuffix, 1, 0.25, peerMessages),
+		atLeast(caseSend64, 3, 0.9, peerJetStream),
+		atLeast(caseSend64+syncedSuffix, 3, 0.9, peerJetStream),
+	}
 }
 
 // sends measures how many jobs per second are stored while no worker runs.
@@ -53,17 +117,28 @@ func sends(do string, n int) func(*side) (float64, error) {
 }
 
 // backlog measures how many jobs per second a worker drains. It sizes the next backlog by that rate, so that a sample
-// takes about as long as in the other cases.
+// takes about twice as long as in the other cases: the first and the last jobs of a backlog are not representative.
 func backlog(s *side) (float64, error) {
-	n := s.backlog
-	if err := s.tell(order{Do: doFill, N: n}); err != nil {
+	rate, err := drainBacklog(s, order{Do: doDrain, N: s.backlog})
+	s.backlog = min(max(int(2*rate*s.size.sample.Seconds()), s.size.backlog), mostBacklog)
+	return rate, err
+}
+
+// keyedBacklog is like backlog with one message per key. It measures from the start of the worker, because a dispatcher
+// reads the backlog before the first handler runs.
+func keyedBacklog(s *side) (float64, error) {
+	return drainBacklog(s, order{Do: doDrain, N: s.size.keys, FromStart: true})
+}
+
+// drainBacklog stores a backlog and measures the command that drains it.
+func drainBacklog(s *side, drain order) (float64, error) {
+	if err := s.tell(order{Do: doFill, N: drain.N}); err != nil {
 		return 0, err
 	}
-	rate, err := s.measure(order{Do: doDrain, N: n})
+	rate, err := s.measure(drain)
 	if err != nil {
 		return 0, err
 	}
-	s.backlog = min(max(int(rate*s.size.sample.Seconds()), s.size.backlog), mostBacklog)
 	return rate, s.tell(order{Do: doStop})
 }
 

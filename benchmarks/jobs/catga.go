@@ -2,55 +2,79 @@ package jobs
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
+	"strconv"
+	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/jobs"
 )
 
-const clusterName = "bench"
+const (
+	clusterName = "bench"
+	workStream  = "catga_" + clusterName + "_WORK"
+	// tunedSlots is the Concurrency of the tuned side of package jobs.
+	tunedSlots = 256
+)
 
-// catga is the queue of this library, with default settings.
-type catga struct {
+// messageQueue is a work queue of plain durable messages, with default settings.
+type messageQueue struct {
 	jobStream
 	url  string
 	nc   *nats.Conn
 	node *cluster.Node // used only for sending
 }
 
-func openCatga(ctx context.Context, url string) (queue, error) {
-	c := &catga{url: url}
+func connectCatga(ctx context.Context, url string) (*messageQueue, error) {
+	q := &messageQueue{url: url, jobStream: jobStream{stream: workStream, consumer: "w:" + Job{}.Kind()}}
 	var err error
-	if c.nc, c.node, err = c.join(ctx, nil); err != nil {
+	if q.nc, q.node, err = q.join(ctx, func(*cluster.Node) {}); err != nil {
 		return nil, err
 	}
-	c.js, err = jetstream.New(c.nc)
-	c.stream, c.consumer = "catga_"+clusterName+"_WORK", "w:"+Job{}.Kind()
-	return c, err
+	q.js, err = jetstream.New(q.nc)
+	return q, err
 }
 
-// startCatga starts a NATS server and briefly runs a worker, so that the consumer exists.
-func startCatga(ctx context.Context, synced bool) (*server, error) {
-	s, err := startNATS(ctx, synced)
+func openMessages(ctx context.Context, at endpoint) (queue, error) { return connectCatga(ctx, at.URL) }
+
+// startCatga starts NATS and runs one job, so that the consumer and the bucket exist.
+func startCatga(ctx context.Context, env environment) (*server, error) {
+	srv, err := startNATS(ctx, env)
 	if err != nil {
 		return nil, err
 	}
-	stop, err := (&catga{url: s.url}).work(ctx, func(Job) {})
-	if err == nil {
-		err = stop()
-	}
-	if err != nil {
-		s.end()
+	if err := runOneJob(ctx, srv.endpoint()); err != nil {
+		srv.stop()
 		return nil, err
 	}
-	return s, nil
+	return srv, nil
 }
 
-// join starts a node with its own connection. If handle is nil, the node only sends.
-func (c *catga) join(ctx context.Context, handle func(Job)) (*nats.Conn, *cluster.Node, error) {
-	nc, err := cluster.Dial(ctx, c.url)
+func runOneJob(ctx context.Context, at endpoint) error {
+	q, err := openJobs()(ctx, at)
+	if err != nil {
+		return err
+	}
+	defer q.close()
+	stop, err := q.work(ctx, func(Job) {})
+	if err != nil {
+		return err
+	}
+	if err = q.send(ctx, newJob()); err == nil {
+		err = until(ctx, func() (bool, error) { return q.empty(ctx) })
+	}
+	return errors.Join(err, stop())
+}
+
+// join starts a node with its own connection. register adds its handlers.
+func (q *messageQueue) join(ctx context.Context, register func(*cluster.Node)) (*nats.Conn, *cluster.Node, error) {
+	nc, err := cluster.Dial(ctx, q.url)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -59,12 +83,7 @@ func (c *catga) join(ctx context.Context, handle func(Job)) (*nats.Conn, *cluste
 		nc.Close()
 		return nil, nil, err
 	}
-	if handle != nil {
-		cluster.Handle(n, func(_ context.Context, m *cluster.Msg[Job]) error {
-			handle(m.Body)
-			return nil
-		})
-	}
+	register(n)
 	if err := n.Join(ctx); err != nil {
 		nc.Close()
 		return nil, nil, err
@@ -72,18 +91,8 @@ func (c *catga) join(ctx context.Context, handle func(Job)) (*nats.Conn, *cluste
 	return nc, n, nil
 }
 
-func (c *catga) send(ctx context.Context, j Job) error { return c.node.Send(ctx, cluster.Any(), j) }
-
-func (c *catga) sendBatch(ctx context.Context, all []Job) error {
-	ms := make([]cluster.Message, len(all))
-	for i, j := range all {
-		ms[i] = j
-	}
-	return c.node.SendBatch(ctx, cluster.Any(), ms)
-}
-
-func (c *catga) work(ctx context.Context, handle func(Job)) (func() error, error) {
-	nc, n, err := c.join(ctx, handle)
+func (q *messageQueue) startWorker(ctx context.Context, register func(*cluster.Node)) (stop func() error, err error) {
+	nc, n, err := q.join(ctx, register)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +102,110 @@ func (c *catga) work(ctx context.Context, handle func(Job)) (func() error, error
 	}, nil
 }
 
-func (c *catga) close() {
-	_ = c.node.Close()
-	c.nc.Close()
+func (q *messageQueue) send(ctx context.Context, j Job) error {
+	return q.node.Send(ctx, cluster.Any(), j)
+}
+
+func (q *messageQueue) sendBatch(ctx context.Context, all []Job) error {
+	ms := make([]cluster.Message, len(all))
+	for i, j := range all {
+		ms[i] = j
+	}
+	return q.node.SendBatch(ctx, cluster.Any(), ms)
+}
+
+func (q *messageQueue) work(ctx context.Context, handle func(Job)) (func() error, error) {
+	return q.startWorker(ctx, func(n *cluster.Node) {
+		cluster.Handle(n, func(_ context.Context, m *cluster.Msg[Job]) error {
+			handle(m.Body)
+			return nil
+		})
+	})
+}
+
+func (q *messageQueue) close() {
+	_ = q.node.Close()
+	q.nc.Close()
+}
+
+// keyedQueue sends each message to a key of its own.
+type keyedQueue struct {
+	*messageQueue
+	sent atomic.Int64
+}
+
+func openKeyed(ctx context.Context, at endpoint) (queue, error) {
+	q, err := connectCatga(ctx, at.URL)
+	return &keyedQueue{messageQueue: q}, err
+}
+
+func (q *keyedQueue) send(ctx context.Context, j Job) error {
+	return q.node.Send(ctx, cluster.Key("order-"+strconv.FormatInt(q.sent.Add(1), 10)), j)
+}
+
+// sendBatch uses concurrent senders, because a batch has only one key.
+func (q *keyedQueue) sendBatch(ctx context.Context, all []Job) error {
+	return sendConcurrently(ctx, q, mostSenders, all)
+}
+
+// empty always reports true, because keyed messages have no acks to wait for. Their dispatcher stores a checkpoint on a
+// timer, and when the worker stops.
+func (q *keyedQueue) empty(context.Context) (bool, error) { return true, nil }
+
+// jobQueue is package jobs, which stores the state and the result of each job.
+type jobQueue struct {
+	*messageQueue
+	opts   []cluster.HandleOption
+	lastID atomic.Pointer[string] // of the job that was started last
+}
+
+// receipt is the result of a job.
+type receipt struct {
+	Address string `json:"address"`
+}
+
+func openJobs(opts ...cluster.HandleOption) func(context.Context, endpoint) (queue, error) {
+	return func(ctx context.Context, at endpoint) (queue, error) {
+		q, err := connectCatga(ctx, at.URL)
+		return &jobQueue{messageQueue: q, opts: opts}, err
+	}
+}
+
+func (q *jobQueue) send(ctx context.Context, j Job) error {
+	id := rand.Text()
+	q.lastID.Store(&id)
+	return jobs.Start(ctx, q.node, id, cluster.Any(), j)
+}
+
+// sendBatch uses concurrent senders, because package jobs has no batch operation.
+func (q *jobQueue) sendBatch(ctx context.Context, all []Job) error {
+	return sendConcurrently(ctx, q, mostSenders, all)
+}
+
+func (q *jobQueue) work(ctx context.Context, handle func(Job)) (func() error, error) {
+	return q.startWorker(ctx, func(n *cluster.Node) {
+		jobs.Handle(n, func(_ context.Context, m *cluster.Msg[Job]) (receipt, error) {
+			handle(m.Body)
+			return receipt{m.Body.Address}, nil
+		}, q.opts...)
+	})
+}
+
+// empty relies on the guarantee that a message is acknowledged only after its job's result is stored, and verifies
+// that for the last job.
+func (q *jobQueue) empty(ctx context.Context) (bool, error) {
+	if acked, err := q.messageQueue.empty(ctx); !acked {
+		return false, err
+	}
+	job, err := jobs.Get(ctx, q.node, *q.lastID.Load())
+	if err == nil && (job.State != jobs.Done || len(job.Result) == 0) {
+		err = fmt.Errorf("all messages are acknowledged, but job %s is %s and has the result %q", job.ID, job.State, job.Result)
+	}
+	return err == nil, err
+}
+
+// clear also removes the records, as River's side truncates its table.
+func (q *jobQueue) clear(ctx context.Context) error {
+	records := jobStream{js: q.js, stream: wire.Cluster(clusterName).Stream(wire.Jobs)}
+	return errors.Join(q.messageQueue.clear(ctx), records.clear(ctx))
 }

@@ -18,6 +18,8 @@ type order struct {
 	Do  string
 	N   int
 	For time.Duration
+	// FromStart makes doDrain also count the time between the worker's start and its first handler.
+	FromStart bool
 }
 
 const (
@@ -37,7 +39,10 @@ type answer struct {
 	Err    string
 }
 
-type clientConfig struct{ Peer, URL string }
+type clientConfig struct {
+	Peer string
+	At   endpoint
+}
 
 var roleClient = bench.AddRole("jobs-client", runClient)
 
@@ -54,14 +59,11 @@ func runClient(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	if err := in.Decode(&cfg); err != nil {
 		return err
 	}
-	p, err := peerNamed(cfg.Peer)
+	q, err := peers[cfg.Peer].open(ctx, cfg.At)
 	if err != nil {
 		return err
 	}
-	c := &client{}
-	if c.queue, err = p.open(ctx, cfg.URL); err != nil {
-		return err
-	}
+	c := &client{queue: q}
 	defer c.queue.close()
 	if err := out.Encode(answer{}); err != nil {
 		return err
@@ -97,7 +99,7 @@ func (c *client) do(ctx context.Context, o order) (answer, error) {
 		}
 		return answer{}, nil
 	case doDrain:
-		return c.drain(ctx, o.N)
+		return c.drain(ctx, o)
 	case doTrickle:
 		return c.trickle(ctx, o.N)
 	case doStop:
@@ -141,15 +143,19 @@ func (c *client) start(ctx context.Context) (err error) {
 }
 
 // drain measures the time from the first handled job until the server has recorded that all jobs are done.
-func (c *client) drain(ctx context.Context, n int) (answer, error) {
+func (c *client) drain(ctx context.Context, o order) (answer, error) {
 	if err := c.start(ctx); err != nil {
 		return answer{}, err
 	}
-	if err := c.done.await(ctx, n); err != nil {
+	begin := time.Now()
+	if err := c.done.await(ctx, o.N); err != nil {
 		return answer{}, err
 	}
+	if !o.FromStart || c.done.first.Before(begin) {
+		begin = c.done.first
+	}
 	err := until(ctx, func() (bool, error) { return c.queue.empty(ctx) })
-	return answer{Jobs: n, Took: time.Since(c.done.first)}, err
+	return answer{Jobs: o.N, Took: time.Since(begin)}, err
 }
 
 // trickle sends jobs at random times, because some workers poll at a fixed interval.

@@ -37,35 +37,45 @@ func (s jobStream) clear(ctx context.Context) error {
 // plain is a work queue that uses only nats.go.
 type plain struct {
 	jobStream
-	url string
-	nc  *nats.Conn
+	url, subject string
+	nc           *nats.Conn
 }
 
 const (
-	plainSubject = "jobs.invoice"
+	plainStream = "JOBS"
+	keptStream  = "KEPT"
 	// plainHeartbeat recovers from a stall in Consume of nats.go, which can fail to send its next pull request.
 	plainHeartbeat = 500 * time.Millisecond
 	// storedWithin is the timeout for storing a batch.
 	storedWithin = time.Minute
 )
 
-func openJetStream(ctx context.Context, url string) (queue, error) {
-	nc, err := nats.Connect(url)
-	if err != nil {
-		return nil, err
+// openJetStream opens a stream with work-queue retention. The tuned stream keeps its messages instead, because a synced
+// server syncs each deletion.
+func openJetStream(tuned bool) func(context.Context, endpoint) (queue, error) {
+	return func(ctx context.Context, at endpoint) (queue, error) {
+		cfg := jetstream.StreamConfig{Name: plainStream, Subjects: []string{"jobs.invoice"}, Retention: jetstream.WorkQueuePolicy}
+		if tuned {
+			cfg = jetstream.StreamConfig{Name: keptStream, Subjects: []string{"kept.invoice"}}
+		}
+		if at.Replicated {
+			cfg.Replicas = 3
+		}
+		nc, err := nats.Connect(at.URL)
+		if err != nil {
+			return nil, err
+		}
+		p := &plain{url: at.URL, subject: cfg.Subjects[0], nc: nc, jobStream: jobStream{stream: cfg.Name, consumer: "workers"}}
+		if p.js, err = jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(1000)); err != nil {
+			return nil, err
+		}
+		s, err := p.js.CreateOrUpdateStream(ctx, cfg)
+		if err != nil {
+			return nil, err
+		}
+		_, err = s.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: p.consumer, AckPolicy: jetstream.AckExplicitPolicy})
+		return p, err
 	}
-	p := &plain{url: url, nc: nc, jobStream: jobStream{stream: "JOBS", consumer: "workers"}}
-	if p.js, err = jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(1000)); err != nil {
-		return nil, err
-	}
-	s, err := p.js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
-		Name: p.stream, Subjects: []string{"jobs.>"}, Retention: jetstream.WorkQueuePolicy,
-	})
-	if err != nil {
-		return nil, err
-	}
-	_, err = s.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: p.consumer, AckPolicy: jetstream.AckExplicitPolicy})
-	return p, err
 }
 
 func (p *plain) send(ctx context.Context, j Job) error {
@@ -73,7 +83,7 @@ func (p *plain) send(ctx context.Context, j Job) error {
 	if err != nil {
 		return err
 	}
-	_, err = p.js.Publish(ctx, plainSubject, data, jetstream.WithMsgID(rand.Text()))
+	_, err = p.js.Publish(ctx, p.subject, data, jetstream.WithMsgID(rand.Text()))
 	return err
 }
 
@@ -84,7 +94,7 @@ func (p *plain) sendBatch(ctx context.Context, all []Job) error {
 		if err != nil {
 			return err
 		}
-		stored[i], err = p.js.PublishAsync(plainSubject, data, jetstream.WithMsgID(rand.Text()), jetstream.WithStallWait(storedWithin))
+		stored[i], err = p.js.PublishAsync(p.subject, data, jetstream.WithMsgID(rand.Text()), jetstream.WithStallWait(storedWithin))
 		if err != nil {
 			return err
 		}

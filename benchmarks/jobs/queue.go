@@ -1,12 +1,13 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
-	"fmt"
-	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/catga/catga-go/benchmarks/internal/bench"
+	"github.com/catga/catga-go/cluster"
 )
 
 // Job is the payload that every peer stores, about 200 bytes of JSON.
@@ -45,65 +46,66 @@ type queue interface {
 	work(ctx context.Context, handle func(Job)) (stop func() error, err error)
 	// empty reports whether the server has recorded that all jobs are done.
 	empty(ctx context.Context) (bool, error)
-	// clear removes the waiting jobs.
+	// clear removes all jobs.
 	clear(ctx context.Context) error
 	close()
 }
 
 // peer is one job queue implementation with its settings.
 type peer struct {
-	name string
 	// server is a key of servers.
 	server string
-	open   func(ctx context.Context, url string) (queue, error)
-	// cases lists the cases that the settings of a tuned peer affect. nil means all cases.
-	cases []string
+	open   func(ctx context.Context, at endpoint) (queue, error)
 }
 
-const ours = "ours"
-
-// peers lists the implementations to compare. Catga comes first.
-var peers = []peer{
-	{name: ours, server: "nats with catga", open: openCatga},
-	{name: "jetstream", server: "nats", open: openJetStream},
-	{name: "river", server: "postgres", open: openRiver(false)},
-	{name: "river tuned", server: "postgres", open: openRiver(true), cases: []string{caseSend16, caseBatch, caseBacklog, caseLatency}},
-	{name: "asynq", server: "redis", open: openAsynq(false)},
-	{name: "asynq tuned", server: "redis", open: openAsynq(true), cases: []string{caseBacklog, caseLatency}},
+// endpoint tells a client how to reach its server.
+type endpoint struct {
+	URL        string
+	Replicated bool
 }
 
-func peerNamed(name string) (peer, error) {
-	i := slices.IndexFunc(peers, func(p peer) bool { return p.name == name })
-	if i < 0 {
-		return peer{}, fmt.Errorf("unknown peer %q", name)
+// The names of the peers.
+const (
+	peerMessages       = "messages"
+	peerKeyed          = "keyed messages"
+	peerJobs           = "jobs"
+	peerJobsTuned      = "jobs tuned"
+	peerJetStream      = "jetstream"
+	peerJetStreamTuned = "jetstream tuned"
+	peerRiver          = "river"
+	peerRiverTuned     = "river tuned"
+	peerAsynq          = "asynq"
+	peerAsynqTuned     = "asynq tuned"
+)
+
+// peers holds the implementations to compare, by name.
+var peers = map[string]peer{
+	peerMessages:       {serverCatga, openMessages},
+	peerKeyed:          {serverCatga, openKeyed},
+	peerJobs:           {serverCatga, openJobs()},
+	peerJobsTuned:      {serverCatga, openJobs(cluster.Concurrency(tunedSlots))},
+	peerJetStream:      {serverNATS, openJetStream(false)},
+	peerJetStreamTuned: {serverNATS, openJetStream(true)},
+	peerRiver:          {serverPostgres, openRiver(false)},
+	peerRiverTuned:     {serverPostgres, openRiver(true)},
+	peerAsynq:          {serverRedis, openAsynq(false)},
+	peerAsynqTuned:     {serverRedis, openAsynq(true)},
+}
+
+// sendConcurrently stores a batch with concurrent senders, for peers that have no batch operation.
+func sendConcurrently(ctx context.Context, q queue, senders int, all []Job) error {
+	var (
+		wg     sync.WaitGroup
+		next   atomic.Int64
+		failed = make([]error, senders)
+	)
+	for sender := range senders {
+		wg.Go(func() {
+			for i := next.Add(1); i <= int64(len(all)) && failed[sender] == nil; i = next.Add(1) {
+				failed[sender] = q.send(ctx, all[i-1])
+			}
+		})
 	}
-	return peers[i], nil
-}
-
-// server is a running server.
-type server struct {
-	url string
-	pid int
-	end func()
-}
-
-// syncEvery is how often servers sync to disk in the cases that do not sync each job.
-const syncEvery = time.Second
-
-// servers holds the functions that start the peers' servers. A synced server syncs each job to disk before
-// acknowledging it.
-var servers = map[string]func(ctx context.Context, synced bool) (*server, error){
-	"nats with catga": startCatga, "nats": startNATS, "postgres": startPostgres, "redis": startRedis,
-}
-
-func startNATS(_ context.Context, synced bool) (*server, error) {
-	every := syncEvery
-	if synced {
-		every = 0
-	}
-	s, err := bench.StartSynced(every)
-	if err != nil {
-		return nil, err
-	}
-	return &server{url: s.URL(), pid: s.All()[0].PID(), end: s.Close}, nil
+	wg.Wait()
+	return cmp.Or(failed...)
 }

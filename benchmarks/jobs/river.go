@@ -12,8 +12,6 @@ import (
 	"github.com/riverqueue/river/riverdriver/riverpgxv5"
 	"github.com/riverqueue/river/rivermigrate"
 	"github.com/riverqueue/river/rivertype"
-
-	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
 // riverQueue is River with its pgx driver.
@@ -23,10 +21,11 @@ type riverQueue struct {
 	client *river.Client[pgx.Tx] // used only for inserting
 }
 
-func openRiver(tuned bool) func(context.Context, string) (queue, error) {
-	return func(ctx context.Context, url string) (queue, error) {
+func openRiver(tuned bool) func(context.Context, endpoint) (queue, error) {
+	return func(ctx context.Context, at endpoint) (queue, error) {
+		url := at.URL
 		if tuned {
-			url += fmt.Sprintf(" pool_max_conns=%d", manySenders+4) // River needs some connections itself.
+			url += fmt.Sprintf(" pool_max_conns=%d", mostSenders+4) // River needs some connections itself.
 		}
 		pool, err := pgxpool.New(ctx, url)
 		if err != nil {
@@ -94,51 +93,33 @@ func (r *riverQueue) clear(ctx context.Context) error {
 
 func (r *riverQueue) close() { r.pool.Close() }
 
-// startPostgres starts PostgreSQL with River's tables.
-func startPostgres(ctx context.Context, synced bool) (*server, error) {
-	const get = "apt-get install postgresql"
-	initdb, err := find("initdb", get)
+// startRiver starts PostgreSQL with River's tables.
+func startRiver(ctx context.Context, env environment) (*server, error) {
+	start := startPostgres
+	if env.servers > 1 {
+		start = startPostgresPair
+	}
+	srv, err := start(ctx, env.synced)
 	if err != nil {
 		return nil, err
 	}
-	postgres, err := find("postgres", get)
-	if err != nil {
+	if err := migrateRiver(ctx, srv.url); err != nil {
+		srv.stop()
 		return nil, err
 	}
-	ports, err := bench.FreePorts(1)
-	if err != nil {
-		return nil, err
-	}
-	p, err := newProgram()
-	if err != nil {
-		return nil, err
-	}
-	if err := p.run(initdb, "-D", "data", "-U", "bench", "-A", "trust", "-E", "UTF8", "--no-locale", "-N"); err != nil {
-		return nil, p.failed(err)
-	}
-	commit := "off"
-	if synced {
-		commit = "on"
-	}
-	if err := p.start(postgres, "-D", "data", "-h", "127.0.0.1", "-p", fmt.Sprint(ports[0]), "-k", "",
-		"-c", "max_connections=300", "-c", "synchronous_commit="+commit); err != nil {
-		return nil, p.failed(err)
-	}
-	url := fmt.Sprintf("host=127.0.0.1 port=%d user=bench dbname=postgres sslmode=disable", ports[0])
+	return srv, nil
+}
+
+func migrateRiver(ctx context.Context, url string) error {
 	pool, err := pgxpool.New(ctx, url)
 	if err != nil {
-		return nil, p.failed(err)
+		return err
 	}
 	defer pool.Close()
-	if err := until(ctx, func() (bool, error) { return pool.Ping(ctx) == nil, nil }); err != nil {
-		return nil, p.failed(err)
-	}
 	m, err := rivermigrate.New(riverpgxv5.New(pool), &rivermigrate.Config{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
-		return nil, p.failed(err)
+		return err
 	}
-	if _, err := m.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
-		return nil, p.failed(err)
-	}
-	return p.server(url), nil
+	_, err = m.Migrate(ctx, rivermigrate.DirectionUp, nil)
+	return err
 }

@@ -14,7 +14,7 @@ import (
 type side struct {
 	name      string
 	processes []*bench.Process
-	pids      []int // including the server
+	pids      []int // including the servers
 	size      size
 	backlog   int           // size of the next backlog
 	median    time.Duration // median latency of the last sample
@@ -25,9 +25,12 @@ type side struct {
 	memory  int64
 }
 
-func openSide(p peer, srv *server, processes int, sz size) (*side, error) {
-	sz = size{cmp.Or(sz.sample, 400*time.Millisecond), cmp.Or(sz.backlog, 1000), cmp.Or(sz.latency, 20)}
-	s := &side{name: p.name, pids: []int{srv.pid}, size: sz, backlog: sz.backlog}
+func openSide(name string, srv *server, processes int, sz size) (*side, error) {
+	sz = size{
+		sample: cmp.Or(sz.sample, 400*time.Millisecond), backlog: cmp.Or(sz.backlog, 1000),
+		keys: cmp.Or(sz.keys, 20_000), latency: cmp.Or(sz.latency, 20),
+	}
+	s := &side{name: name, pids: srv.listPIDs(), size: sz, backlog: sz.backlog}
 	for range processes {
 		proc, err := bench.StartRole(roleClient)
 		if err != nil {
@@ -35,7 +38,7 @@ func openSide(p peer, srv *server, processes int, sz size) (*side, error) {
 			return nil, err
 		}
 		s.processes, s.pids = append(s.processes, proc), append(s.pids, proc.PID())
-		if err := proc.Tell(clientConfig{Peer: p.name, URL: srv.url}); err != nil {
+		if err := proc.Tell(clientConfig{Peer: name, At: srv.endpoint()}); err != nil {
 			s.close()
 			return nil, err
 		}

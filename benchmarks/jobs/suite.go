@@ -7,7 +7,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
@@ -24,18 +26,25 @@ const (
 type Suite struct {
 	// Progress receives a line for each peer that is skipped. It may be nil.
 	Progress io.Writer
-	size     size // zero values select the defaults
+
+	servers func() int // the value of -servers; nil means 1
+	beside  string     // the value of -beside
+	size    size       // zero values select the defaults
 }
 
 // size is the amount of work in one sample.
 type size struct {
 	sample  time.Duration // approximate duration
 	backlog int           // minimum number of jobs in a backlog
+	keys    int           // number of keys, and of messages, in a keyed backlog
 	latency int           // number of jobs whose latency is measured
 }
 
 // Flags implements bench.Suite.
-func (s *Suite) Flags(*flag.FlagSet) {}
+func (s *Suite) Flags(flags *flag.FlagSet) {
+	s.servers = bench.ServersFlag(flags)
+	flags.StringVar(&s.beside, "beside", "", "jobs: comma-separated peers to compare with, such as 'river tuned'; empty selects all")
+}
 
 // Cases implements bench.Suite.
 func (s *Suite) Cases() []string {
@@ -48,78 +57,119 @@ func (s *Suite) Cases() []string {
 	return names
 }
 
-// Targets implements bench.Suite. The suite has none.
-func (s *Suite) Targets() []bench.Target { return nil }
-
 // Run implements bench.Suite.
 func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options) error {
-	opts.Rounds = cmp.Or(opts.Rounds, defaultRounds)
-	for _, suffix := range []string{"", syncedSuffix} {
-		wanted := slices.DeleteFunc(slices.Clone(cases), func(c jobCase) bool { return !opts.Wants(c.name + suffix) })
-		if len(wanted) == 0 {
-			continue
+	count := 1
+	if s.servers != nil {
+		count = s.servers()
+	}
+	if count != 1 && count != 3 {
+		return fmt.Errorf("-servers %d: use 1 or 3", count)
+	}
+	selected, err := s.selectPeers()
+	if err != nil {
+		return err
+	}
+	for _, synced := range []bool{false, true} {
+		env := environment{servers: count, synced: synced}
+		var wanted []jobCase
+		for _, c := range cases {
+			if opts.Wants(env.caseName(c)) {
+				others := slices.DeleteFunc(slices.Clone(c.peers[1:]), func(p string) bool { return !slices.Contains(selected, p) })
+				c.peers = slices.Concat(c.peers[:1], others)
+				wanted = append(wanted, c)
+			}
 		}
-		if err := s.runAll(ctx, out, wanted, suffix, opts.Rounds); err != nil {
+		if err := s.runAll(ctx, out, wanted, env, cmp.Or(opts.Rounds, defaultRounds)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// runAll runs cases on one set of servers. They all sync each job if suffix is syncedSuffix.
-func (s *Suite) runAll(ctx context.Context, out *bench.Printer, wanted []jobCase, suffix string, rounds int) error {
-	running := map[string]*server{}
+// selectPeers returns the peers that -beside selects.
+func (s *Suite) selectPeers() ([]string, error) {
+	all := slices.Sorted(maps.Keys(peers))
+	if s.beside == "" {
+		return all, nil
+	}
+	selected := strings.Split(s.beside, ",")
+	for _, name := range selected {
+		if !slices.Contains(all, name) {
+			return nil, fmt.Errorf("-beside: unknown peer %q: choose from %s", name, strings.Join(all, ","))
+		}
+	}
+	return selected, nil
+}
+
+// runAll runs cases on one set of servers. A server starts when a case first needs it.
+func (s *Suite) runAll(ctx context.Context, out *bench.Printer, wanted []jobCase, env environment, rounds int) error {
+	running := map[string]*server{} // nil for a server that is not installed
 	defer func() {
 		for _, srv := range running {
-			srv.end()
+			if srv != nil {
+				srv.stop()
+			}
 		}
 	}()
-	for name, start := range servers {
-		srv, err := start(ctx, suffix == syncedSuffix)
-		if missing, ok := errors.AsType[*missingError](err); ok {
-			s.leaveOut(name, missing)
-			continue
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		running[name] = srv
-	}
 	for _, c := range wanted {
-		if err := s.compare(ctx, out, c, suffix, running, rounds); err != nil {
-			return fmt.Errorf("%s%s: %w", c.name, suffix, err)
+		for _, name := range c.peers {
+			kind := peers[name].server
+			if _, ok := running[kind]; ok {
+				continue
+			}
+			srv, err := servers[kind](ctx, env)
+			if missing, ok := errors.AsType[*missingError](err); ok {
+				s.leaveOut(kind, missing)
+			} else if err != nil {
+				return fmt.Errorf("%s: %w", kind, err)
+			}
+			running[kind] = srv
+		}
+		if err := s.compare(ctx, out, c, env, running, rounds); err != nil {
+			return fmt.Errorf("%s: %w", env.caseName(c), err)
 		}
 	}
 	return nil
 }
 
 func (s *Suite) leaveOut(server string, why error) {
-	for _, p := range peers {
-		if p.server == server && s.Progress != nil {
-			fmt.Fprintf(s.Progress, "jobs: without %s: %v\n", p.name, why)
+	for _, name := range slices.Sorted(maps.Keys(peers)) {
+		if peers[name].server == server && s.Progress != nil {
+			fmt.Fprintf(s.Progress, "jobs: without %s: %v\n", name, why)
 		}
 	}
 }
 
 // compare measures every peer in each round. The order rotates, so that a machine that slows down affects all peers
 // equally.
-func (s *Suite) compare(ctx context.Context, out *bench.Printer, c jobCase, suffix string, running map[string]*server, rounds int) error {
+func (s *Suite) compare(
+	ctx context.Context, out *bench.Printer, c jobCase, env environment, running map[string]*server, rounds int,
+) error {
 	var sides []*side
 	defer func() {
 		for _, s := range sides {
 			s.close()
 		}
 	}()
-	for _, p := range peers {
-		srv := running[p.server]
-		if srv == nil || p.cases != nil && !slices.Contains(p.cases, c.name) {
+	for _, name := range c.peers {
+		srv := running[peers[name].server]
+		if srv == nil {
 			continue
 		}
-		side, err := openSide(p, srv, c.processes, s.size)
+		side, err := openSide(name, srv, max(c.processes, 1), s.size)
 		if err != nil {
-			return fmt.Errorf("%s: %w", p.name, err)
+			return fmt.Errorf("%s: %w", name, err)
 		}
 		sides = append(sides, side)
+		if err := side.tell(order{Do: doClear}); err != nil { // An earlier case may have left finished jobs.
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	for _, side := range sides {
+		if err := running[peers[side.name].server].prepare(ctx); err != nil {
+			return fmt.Errorf("%s: %w", side.name, err)
+		}
 	}
 	for round := range rounds + 1 {
 		for i := range sides {
@@ -138,8 +188,14 @@ func (s *Suite) compare(ctx context.Context, out *bench.Printer, c jobCase, suff
 		}
 	}
 	result := bench.Result{
-		Suite: suiteName, Case: c.name + suffix, Unit: c.unit, LowerIsBetter: c.lowerIsBetter, OursUsed: sides[0].used(),
+		Suite: suiteName, Case: env.caseName(c), Servers: env.servers, Unit: "jobs/s", OursUsed: sides[0].used(),
 	}.Of(sides[0].figures)
+	if c.isLatency {
+		result.Unit, result.LowerIsBetter = "ms", true
+	}
+	if len(sides) == 1 {
+		out.Print(result)
+	}
 	for _, s := range sides[1:] {
 		row := result.Beside(s.name, s.figures)
 		row.TheirsUsed = s.used()

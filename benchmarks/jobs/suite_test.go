@@ -3,13 +3,19 @@ package jobs
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
+	"fmt"
+	"io"
 	"os"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/internal/natstest"
@@ -24,7 +30,7 @@ func TestMain(m *testing.M) {
 func run(t *testing.T, s *Suite, names ...string) map[string][]string {
 	t.Helper()
 	natstest.Scenario(t)
-	s.size = size{sample: 10 * time.Millisecond, backlog: 20, latency: 2}
+	s.size = size{sample: 10 * time.Millisecond, backlog: 20, keys: 50, latency: 2}
 	var buf bytes.Buffer
 	if err := s.Run(t.Context(), bench.NewPrinter(&buf, true), bench.Options{Rounds: 1, Cases: names}); err != nil {
 		t.Fatal(err)
@@ -36,7 +42,7 @@ func run(t *testing.T, s *Suite, names ...string) map[string][]string {
 			t.Fatalf("%s: %v", lines.Text(), err)
 		}
 		if r.Suite != suiteName || r.Unit == "" || r.Ours <= 0 || r.Theirs == nil || *r.Theirs <= 0 || r.Ratio == nil ||
-			r.LowerIsBetter != strings.HasPrefix(r.Case, caseLatency) {
+			r.LowerIsBetter != strings.Contains(r.Case, caseLatency) || s.servers != nil && r.Servers != s.servers() {
 			t.Errorf("incomplete: %s", lines.Text())
 		}
 		if runtime.GOOS == "linux" && (r.OursUsed == nil || r.OursUsed.Memory <= 1 || r.TheirsUsed == nil || r.TheirsUsed.Memory <= 1) {
@@ -47,24 +53,134 @@ func run(t *testing.T, s *Suite, names ...string) map[string][]string {
 	return got
 }
 
-// TestEveryCasePrintsItsLines needs all servers. The figures mean nothing, but each line must be complete.
-func TestEveryCasePrintsItsLines(t *testing.T) {
+// expectLines runs cases on all servers. The figures mean nothing, but each line must be complete.
+func expectLines(t *testing.T, servers int, names ...string) {
+	t.Helper()
 	var missing strings.Builder
-	s := &Suite{Progress: &missing}
-	got := run(t, s)
+	got := run(t, &Suite{Progress: &missing, servers: func() int { return servers }}, names...)
 	if missing.Len() > 0 {
 		t.Fatalf("this test needs all servers:\n%s", missing.String())
 	}
-	for _, name := range s.Cases() {
-		want := []string{"jetstream", "river", "asynq"}
-		switch strings.TrimSuffix(name, syncedSuffix) {
-		case caseSend16, caseBatch:
-			want = []string{"jetstream", "river", "river tuned", "asynq"}
-		case caseBacklog, caseLatency:
-			want = []string{"jetstream", "river", "river tuned", "asynq", "asynq tuned"}
-		}
-		if !slices.Equal(got[name], want) {
+	for _, name := range names {
+		i := slices.IndexFunc(cases, func(c jobCase) bool { return c.name == strings.TrimSuffix(name, syncedSuffix) })
+		if want := cases[i].peers[1:]; !slices.Equal(got[name], want) {
 			t.Errorf("%s: lines for %v, want %v", name, got[name], want)
+		}
+	}
+}
+
+func TestEveryCasePrintsItsLines(t *testing.T) { expectLines(t, 1, (&Suite{}).Cases()...) }
+
+func TestEveryPeerRunsOnReplicatedServers(t *testing.T) {
+	expectLines(t, 3, caseSend64, caseKeyed, caseBacklog+syncedSuffix, caseJobsBacklog+syncedSuffix)
+}
+
+// TestReplicationIsSynchronous checks that no peer acknowledges a job that only one server has.
+func TestReplicationIsSynchronous(t *testing.T) {
+	natstest.Scenario(t)
+	for _, name := range []string{peerMessages, peerJetStream, peerRiver, peerAsynq} {
+		for _, synced := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s,synced=%t", name, synced), func(t *testing.T) {
+				srv, err := servers[peers[name].server](t.Context(), environment{servers: 3, synced: synced})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer srv.stop()
+				q, err := peers[name].open(t.Context(), srv.endpoint())
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer q.close()
+				if peers[name].server == serverCatga || peers[name].server == serverNATS {
+					// The surviving server must be the leader, or the send would fail for lack of one.
+					if err := moveLeaders(t.Context(), srv.url); err != nil {
+						t.Fatal(err)
+					}
+					expectReplicas(t, srv.url)
+				}
+				if err := q.send(t.Context(), newJob()); err != nil {
+					t.Fatal(err)
+				}
+				srv.stopOthers()
+				ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+				defer cancel()
+				if q.send(ctx, newJob()) == nil {
+					t.Error("a job was acknowledged without a replica")
+				}
+			})
+		}
+	}
+}
+
+// expectReplicas checks that all streams have three replicas, and that the server at url leads them.
+func expectReplicas(t *testing.T, url string) {
+	t.Helper()
+	nc, err := nats.Connect(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	js, err := jetstream.New(nc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	streams, count := js.ListStreams(t.Context()), 0
+	for info := range streams.Info() {
+		if count++; info.Config.Replicas != 3 || info.Cluster.Leader != nc.ConnectedServerName() {
+			t.Errorf("%s has %d replicas and the leader %q", info.Config.Name, info.Config.Replicas, info.Cluster.Leader)
+		}
+	}
+	if count == 0 || streams.Err() != nil {
+		t.Errorf("%d streams: %v", count, streams.Err())
+	}
+}
+
+func TestBesideSelectsPeers(t *testing.T) {
+	got := run(t, &Suite{beside: peerJetStreamTuned}, caseBacklog)[caseBacklog]
+	if !slices.Equal(got, []string{peerJetStreamTuned}) {
+		t.Errorf("lines for %v", got)
+	}
+}
+
+func TestInvalidFlagsAreRejected(t *testing.T) {
+	for want, s := range map[string]*Suite{
+		`unknown peer "rivers"`: {beside: "asynq,rivers"},
+		"use 1 or 3":            {servers: func() int { return 2 }},
+	} {
+		err := s.Run(t.Context(), bench.NewPrinter(io.Discard, true), bench.Options{})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+// TestTargetsJudge checks a result on each side of every target.
+func TestTargetsJudge(t *testing.T) {
+	for _, c := range []struct {
+		name, peer string
+		servers    int
+		good, bad  float64
+	}{
+		{"jobs_backlog_synced", "river tuned", 1, 101, 100},
+		{"jobs_start_16_synced", "river", 1, 101, 100},
+		{"jobs_start_16_synced", "river tuned", 1, 101, 100},
+		{"backlog", "jetstream", 1, 80, 79},
+		{"backlog_keyed", "messages", 1, 25, 24},
+		{"backlog_keyed_synced", "messages", 1, 25, 24},
+		{"send_64", "jetstream", 3, 90, 89},
+		{"send_64_synced", "jetstream", 3, 90, 89},
+	} {
+		if !slices.ContainsFunc(cases, func(j jobCase) bool {
+			return j.name == strings.TrimSuffix(c.name, syncedSuffix) && slices.Contains(j.peers[1:], c.peer)
+		}) {
+			t.Errorf("no case %s beside %s", c.name, c.peer)
+		}
+		check := func(ours float64) error {
+			r := bench.Result{Case: c.name, Servers: c.servers}.Of([]float64{ours}).Beside(c.peer, []float64{100})
+			return bench.Check([]bench.Result{r}, (&Suite{}).Targets())
+		}
+		if good, bad := check(c.good), check(c.bad); good != nil || bad == nil {
+			t.Errorf("%s beside %s: %v%% gives %v, and %v%% gives %v", c.name, c.peer, c.good, good, c.bad, bad)
 		}
 	}
 }

@@ -64,8 +64,11 @@ func StartServers(n int) (*Servers, error) { return startServers(n, serverConfig
 
 // StartSynced starts one server that syncs its writes to disk at the given interval. With 0, it syncs each write before
 // acknowledging it.
-func StartSynced(every time.Duration) (*Servers, error) {
-	return startServers(1, serverConfig{Synced: true, SyncEvery: every})
+func StartSynced(every time.Duration) (*Servers, error) { return StartSyncedServers(1, every) }
+
+// StartSyncedServers is like StartSynced for n servers.
+func StartSyncedServers(n int, every time.Duration) (*Servers, error) {
+	return startServers(n, serverConfig{Synced: true, SyncEvery: every})
 }
 
 func startServers(n int, common serverConfig) (*Servers, error) {

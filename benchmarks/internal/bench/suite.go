@@ -52,7 +52,7 @@ func ParseCases(list string, s Suite) ([]string, error) {
 func ServersFlag(flags *flag.FlagSet) func() int {
 	const name = "servers"
 	if flags.Lookup(name) == nil {
-		flags.Int(name, 1, "lanes, membership, ownership, topics: number of NATS servers, 1 or 3")
+		flags.Int(name, 1, "number of NATS servers, 1 or 3, in the suites that support both")
 	}
 	return func() int {
 		n, _ := flags.Lookup(name).Value.(flag.Getter).Get().(int)
