@@ -103,7 +103,10 @@ func (q QueuedMessages) Find(ctx context.Context, f QueuedFilter) iter.Seq2[Queu
 }
 
 // Count returns the number of messages that match f. It is not a snapshot: it can miss messages that move to another
-// queue during the count. If f.Before is set, Count prepares a purge, and does not slow down for a busy cluster.
+// queue during the count.
+//
+// If f.Before is set, Count prepares a purge. It does not slow down for a busy cluster and, without a Limit, errs on the
+// high side: it follows moving messages and can count them twice.
 func (q QueuedMessages) Count(ctx context.Context, f QueuedFilter) (count int, err error) {
 	err = q.withInspector("count queued messages", func(in *queued.Inspector) error {
 		count, err = in.Count(ctx, f.convert())

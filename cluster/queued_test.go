@@ -330,6 +330,45 @@ func TestQueuedInLanes(t *testing.T) {
 	})
 }
 
+func TestCountBeforeAPurgeFollowsMessagesIntoLanes(t *testing.T) {
+	for _, resume := range []bool{false, true} {
+		withQueueLab(t, func(l *queueLab) {
+			w := l.startWorker("w", cluster.RateLimit(1, time.Hour))
+			l.send(cluster.Any(), "first") // It uses up the rate.
+			l.expectDone("first")
+			noError(l.T, w.Pause("chore"))
+			l.settle()
+			l.send(cluster.Any(), numbered("a", 300))
+			l.settle()
+
+			ctx, cancel := context.WithCancel(l.Context())
+			defer cancel()
+			f := cluster.QueuedFilter{Kind: "chore", Before: time.Now()}
+			counting, moved := f, false
+			counting.Progress = func(p cluster.QueuedProgress) {
+				if moved || p.Matched == 0 {
+					return
+				}
+				noError(l.T, w.Resume("chore"))
+				time.Sleep(5 * time.Second) // The rest of the work queue moves to the lanes.
+				if moved, counting.After = true, p.Cursor; resume {
+					cancel()
+				}
+			}
+			count, err := l.queued.Count(ctx, counting)
+			if resume && errors.Is(err, context.Canceled) {
+				var rest int
+				rest, err = l.queued.Count(l.Context(), counting)
+				count += rest
+			}
+			if err != nil || count < 300 {
+				l.Errorf("resume=%v: counted %d, %v, want at least 300", resume, count, err)
+			}
+			l.expectDropped(f, 300)
+		})
+	}
+}
+
 func TestDroppingTheMessageOfAJobCancelsIt(t *testing.T) {
 	withQueueLab(t, func(l *queueLab) {
 		ctx := l.Context()

@@ -168,7 +168,7 @@ func (h *handler) purgeQueued(r *http.Request) (any, error) {
 	if err := decodeRequest(r, &struct{}{}); err != nil { // Part of a filter in the body must not be ignored.
 		return nil, err
 	}
-	f.Limit = maxPurged // With a limit, DropAll proceeds in the order that a cursor can resume.
+	f.Limit = maxPurged
 	done := 0
 	slice, err := runSlice(r.Context(), f, h.searchSlice, func(ctx context.Context, f cluster.QueuedFilter) (err error) {
 		done, err = h.inspector.node.Queued().DropAll(ctx, f)

@@ -68,7 +68,7 @@ func (f *Filter) check() error {
 		problems = append(problems, fmt.Errorf("the limit is %d: use 1 or more, or 0 for none", f.Limit))
 	}
 	if f.After != "" {
-		_, err := parseRef(f.After)
+		_, err := parseCursor(f.After)
 		problems = append(problems, err)
 	}
 	return outcome.Invalid(errors.Join(problems...))

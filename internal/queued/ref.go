@@ -1,7 +1,6 @@
 package queued
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -27,11 +26,6 @@ func families() []wire.Family {
 type queueName struct {
 	family wire.Family
 	part   string
-}
-
-func (n queueName) compare(o queueName) int {
-	all := families()
-	return cmp.Or(slices.Index(all, n.family)-slices.Index(all, o.family), strings.Compare(n.part, o.part))
 }
 
 func (n queueName) isValid() bool {
@@ -67,4 +61,25 @@ func parseRef(ref string) (position, error) {
 		return p, outcome.Invalid(fmt.Errorf("%.200q is not the reference of a queued message: copy it from a listing", ref))
 	}
 	return p, nil
+}
+
+// cursor is where a scan resumes. The reference of a message is a cursor in the order of a listing.
+type cursor struct {
+	position
+	downstream bool // see scan.run
+}
+
+const downstreamPrefix = "~"
+
+func (c cursor) String() string {
+	if c.downstream {
+		return downstreamPrefix + c.position.String()
+	}
+	return c.position.String()
+}
+
+func parseCursor(text string) (c cursor, err error) {
+	text, c.downstream = strings.CutPrefix(text, downstreamPrefix)
+	c.position, err = parseRef(text)
+	return c, err
 }

@@ -48,6 +48,7 @@ type scan struct {
 	*Inspector
 	filter             Filter
 	counting, dropping bool
+	downstream         bool // see run
 	progress           Progress
 
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
@@ -56,41 +57,40 @@ type scan struct {
 }
 
 // run passes each batch of matches to visit, until that returns false.
+//
+// A purge and its count visit the queues downstream, in the direction in which messages move, and look at each family
+// only when they reach it. A message that moves meanwhile is then met again instead of being missed.
 func (s *scan) run(ctx context.Context, visit func(queue, batch) (bool, error)) error {
 	if err := s.filter.check(); err != nil {
 		return err
 	}
-	starts, err := s.planQueues(ctx)
-	for _, at := range starts {
-		if more, err := s.scanQueue(ctx, at, visit); err != nil || !more {
-			return err
-		}
+	from, _ := parseCursor(s.filter.After)
+	s.downstream = from.downstream || s.isUrgent() && s.filter.After == "" && s.filter.Limit == 0
+	order := families()
+	if s.downstream {
+		slices.Reverse(order)
 	}
-	return err
-}
-
-// planQueues returns where to start in each queue that can hold matches.
-func (s *scan) planQueues(ctx context.Context) (starts []position, err error) {
-	cursor, _ := parseRef(s.filter.After)
-	for _, family := range families() {
+	for _, family := range order[max(slices.Index(order, from.family), 0):] {
+		if s.downstream {
+			clear(s.infos)
+		}
 		parts, err := s.listParts(ctx, family)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, part := range parts {
 			at := position{queueName: queueName{family, part}}
-			if order := at.compare(cursor.queueName); order == 0 {
-				starts = append(starts, cursor)
-			} else if order > 0 {
-				starts = append(starts, at)
+			if family == from.family && part < from.part {
+				continue
+			} else if at.queueName == from.queueName {
+				at = from.position
+			}
+			if more, err := s.scanQueue(ctx, at, visit); err != nil || !more {
+				return err
 			}
 		}
 	}
-	if s.dropping && s.filter.Limit == 0 {
-		// The scan follows the way that messages move, so that none escapes by becoming due.
-		slices.Reverse(starts)
-	}
-	return starts, nil
+	return nil
 }
 
 // listParts returns the queues of a family that can hold matches, sorted.
@@ -160,7 +160,9 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 			return false, err
 		}
 		at.seq = max(at.seq, b.last)
-		s.progress = Progress{s.progress.Scanned + b.scanned, s.progress.Matched + len(b.waiting) + b.counted, at.String()}
+		s.progress.Scanned += b.scanned
+		s.progress.Matched += len(b.waiting) + b.counted
+		s.progress.Cursor = cursor{at, s.downstream}.String()
 		if s.filter.Progress != nil {
 			s.filter.Progress(s.progress)
 		}
