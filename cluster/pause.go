@@ -33,7 +33,7 @@ type PausedKind struct {
 // If the error wraps [ErrUnconfirmed], the pause is stored, but the nodes that the error names may still be handling the
 // kind, because they run an older release or did not respond.
 func (n *Node) PauseKind(ctx context.Context, kind string) error {
-	if err := n.router.SetClusterPause(ctx, kind, true); err != nil {
+	if err := n.routerInternals().SetClusterPause(ctx, kind, true); err != nil {
 		return fmt.Errorf("cluster: pause kind: %w", err)
 	}
 	return nil
@@ -42,7 +42,7 @@ func (n *Node) PauseKind(ctx context.Context, kind string) error {
 // ResumeKind undoes [Node.PauseKind]. It returns nil if the kind is not paused. If the error wraps [ErrUnconfirmed], the
 // pause has ended, and the nodes that the error names resume when they reach NATS again.
 func (n *Node) ResumeKind(ctx context.Context, kind string) error {
-	if err := n.router.SetClusterPause(ctx, kind, false); err != nil {
+	if err := n.routerInternals().SetClusterPause(ctx, kind, false); err != nil {
 		return fmt.Errorf("cluster: resume kind: %w", err)
 	}
 	return nil
@@ -50,7 +50,7 @@ func (n *Node) ResumeKind(ctx context.Context, kind string) error {
 
 // PausedKinds returns the kinds that [Node.PauseKind] has paused, sorted by name.
 func (n *Node) PausedKinds(ctx context.Context) (kinds []PausedKind, err error) {
-	pauses, err := n.router.ClusterPauses(ctx)
+	pauses, err := n.routerInternals().ClusterPauses(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: list paused kinds: %w", err)
 	}

@@ -51,9 +51,9 @@ type QueuedFilter struct {
 	State QueuedState
 	// Header requires a value for each of these headers. The names are case-insensitive.
 	Header map[string]string
-	// Before selects the messages that were sent before this time. Use the same time for Count and DropAll, so that a
-	// confirmation does not cover newer messages.
-	Before time.Time
+	// SentBefore selects the messages that were sent before this time. Use the same time for Count and DropAll, so that
+	// a confirmation does not cover newer messages.
+	SentBefore time.Time
 	// After continues a listing: it is the Ref of the last message of the previous page, or a QueuedProgress.Cursor.
 	After string
 	// Limit is the maximum number of messages. Default: no limit.
@@ -105,8 +105,8 @@ func (q QueuedMessages) Find(ctx context.Context, f QueuedFilter) iter.Seq2[Queu
 // Count returns the number of messages that match f. It is not a snapshot: it can miss messages that move to another
 // queue during the count.
 //
-// If f.Before is set, Count prepares a purge. It does not slow down for a busy cluster and, without a Limit, errs on the
-// high side: it follows moving messages and can count them twice.
+// If f.SentBefore is set, Count prepares a purge. It does not slow down for a busy cluster and, without a Limit, errs
+// on the high side: it follows moving messages and can count them twice.
 func (q QueuedMessages) Count(ctx context.Context, f QueuedFilter) (count int, err error) {
 	err = q.withInspector("count queued messages", func(in *queued.Inspector) error {
 		count, err = in.Count(ctx, f.convert())
@@ -152,7 +152,7 @@ func (q QueuedMessages) DropAll(ctx context.Context, f QueuedFilter) (dropped in
 }
 
 func (q QueuedMessages) withInspector(op string, do func(*queued.Inspector) error) error {
-	in, err := q.n.router.Inspector()
+	in, err := q.n.routerInternals().Inspector()
 	if err == nil {
 		err = do(in)
 	}
@@ -165,7 +165,7 @@ func (q QueuedMessages) withInspector(op string, do func(*queued.Inspector) erro
 func (f QueuedFilter) convert() queued.Filter {
 	out := queued.Filter{
 		Kind: f.Kind, Key: f.Key, Lane: f.Lane, Node: f.Node, ID: f.ID, State: queued.State(f.State),
-		Header: f.Header, Before: f.Before, After: f.After, Limit: f.Limit, All: f.All,
+		Header: f.Header, SentBefore: f.SentBefore, After: f.After, Limit: f.Limit, All: f.All,
 	}
 	if f.Progress != nil {
 		out.Progress = func(p queued.Progress) { f.Progress(QueuedProgress(p)) }

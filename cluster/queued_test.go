@@ -270,7 +270,7 @@ func TestDropAllPurgesUpToTheFirstMessageToKeep(t *testing.T) {
 		l.settle()
 		before := time.Now()
 		l.send(cluster.Any(), "keep2")
-		l.expectDropped(cluster.QueuedFilter{Kind: "chore", Before: before}, 201)
+		l.expectDropped(cluster.QueuedFilter{Kind: "chore", SentBefore: before}, 201)
 		noError(l.T, l.operator.ResumeKind(l.Context(), "chore"))
 		l.expectDone("keep2")
 	})
@@ -343,7 +343,7 @@ func TestCountBeforeAPurgeFollowsMessagesIntoLanes(t *testing.T) {
 
 			ctx, cancel := context.WithCancel(l.Context())
 			defer cancel()
-			f := cluster.QueuedFilter{Kind: "chore", Before: time.Now()}
+			f := cluster.QueuedFilter{Kind: "chore", SentBefore: time.Now()}
 			counting, moved := f, false
 			counting.Progress = func(p cluster.QueuedProgress) {
 				if moved || p.Matched == 0 {

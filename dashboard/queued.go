@@ -53,7 +53,7 @@ func (h *handler) parseQueuedFilter(r *http.Request, extra ...string) (cluster.Q
 	q := h.parseQuery(r, append(extra, "kind", "state", "node", "before", "cursor"), []string{"key", "lane", "id", "header"})
 	return cluster.QueuedFilter{
 		Kind: q.text("kind"), State: cluster.QueuedState(q.text("state")), Node: q.text("node"), Key: q.text("key"),
-		Lane: q.text("lane"), ID: q.text("id"), Header: q.pairs("header"), Before: q.time("before"), After: q.text("cursor"),
+		Lane: q.text("lane"), ID: q.text("id"), Header: q.pairs("header"), SentBefore: q.time("before"), After: q.text("cursor"),
 	}, q
 }
 
@@ -138,8 +138,8 @@ func (h *handler) countQueued(r *http.Request) (any, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	if f.Before.IsZero() {
-		f.Before = time.Now()
+	if f.SentBefore.IsZero() {
+		f.SentBefore = time.Now()
 	}
 	count := 0
 	slice, err := runSlice(r.Context(), f, h.searchSlice, func(ctx context.Context, f cluster.QueuedFilter) (err error) {
@@ -150,13 +150,13 @@ func (h *handler) countQueued(r *http.Request) (any, error) {
 		Count  int       `json:"count"`
 		Before time.Time `json:"before"`
 		scanSlice
-	}{count, f.Before.UTC(), slice}, err
+	}{count, f.SentBefore.UTC(), slice}, err
 }
 
 // purgeQueued drops the matches in one slice of the search. Its filter is in the query, like that of the count.
 func (h *handler) purgeQueued(r *http.Request) (any, error) {
 	f, q := h.parseQueuedFilter(r)
-	if f.Before.IsZero() {
+	if f.SentBefore.IsZero() {
 		q.fail("Pass the time that the count returned as the parameter before, so that newer messages are kept.")
 	}
 	if f.Kind+f.Key+f.Lane+f.Node+f.ID == "" && len(f.Header) == 0 {

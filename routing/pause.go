@@ -19,9 +19,8 @@ import (
 // empty.
 const pausesKind = "-pauses"
 
-// SetClusterPause stores or removes the cluster-wide pause of a kind, and waits until its handlers have applied it. It
-// exists for package cluster; applications use Node.PauseKind and Node.ResumeKind there.
-func (r *Router) SetClusterPause(ctx context.Context, kind string, paused bool) error {
+// SetClusterPause stores or removes the cluster-wide pause of a kind, and waits until its handlers have applied it.
+func (r internals) SetClusterPause(ctx context.Context, kind string, paused bool) error {
 	all, err := r.openComponents()
 	if err != nil {
 		return err
@@ -55,9 +54,8 @@ func (r *Router) SetClusterPause(ctx context.Context, kind string, paused bool) 
 	return nil
 }
 
-// ClusterPauses returns the kinds that are paused in the whole cluster, sorted. It exists for package cluster;
-// applications use Node.PausedKinds there.
-func (r *Router) ClusterPauses(ctx context.Context) (pauses []overview.PausedKind, err error) {
+// ClusterPauses returns the kinds that are paused in the whole cluster, sorted.
+func (r internals) ClusterPauses(ctx context.Context) (pauses []overview.PausedKind, err error) {
 	all, err := r.openComponents()
 	if err != nil {
 		return nil, err

@@ -9,9 +9,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Inspector returns the access to the cluster's waiting messages. It exists for package cluster; applications use
-// Node.Queued there.
-func (r *Router) Inspector() (*queued.Inspector, error) {
+// Inspector returns the access to the cluster's waiting messages.
+func (r internals) Inspector() (*queued.Inspector, error) {
 	all, err := r.openComponents()
 	if err != nil {
 		return nil, err

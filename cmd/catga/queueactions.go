@@ -72,7 +72,7 @@ message may start in the meantime. The count can differ from the result if messa
 				return errors.New("select messages with --kind, --key, --lane, --node, --id or --header, or pass --all")
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				filter.Before = time.Now()
+				filter.SentBefore = time.Now()
 				clearLine := reportProgress(c, &filter, new(string))
 				count, err := n.Queued().Count(c.Context(), filter)
 				clearLine()

@@ -39,7 +39,7 @@ type Filter struct {
 	Kind, Key, Lane, Node, ID string
 	State                     State
 	Header                    map[string]string
-	Before                    time.Time
+	SentBefore                time.Time
 	After                     string
 	Limit                     int
 	All                       bool
@@ -81,7 +81,9 @@ func (f *Filter) isSelective() bool {
 }
 
 // needsContents reports whether the filter depends on something that only the stored message reveals.
-func (f *Filter) needsContents() bool { return f.ID != "" || len(f.Header) > 0 || !f.Before.IsZero() }
+func (f *Filter) needsContents() bool {
+	return f.ID != "" || len(f.Header) > 0 || !f.SentBefore.IsZero()
+}
 
 func (f *Filter) matches(m *Message) bool {
 	for name, value := range f.Header {
@@ -90,7 +92,7 @@ func (f *Filter) matches(m *Message) bool {
 		}
 	}
 	return allows(f.Kind, m.Kind) && allows(f.Key, m.Key) && allows(f.Lane, m.Lane) && allows(f.Node, m.Node) &&
-		allows(f.ID, m.ID) && allows(f.State, m.State) && (f.Before.IsZero() || m.Sent.Before(f.Before))
+		allows(f.ID, m.ID) && allows(f.State, m.State) && (f.SentBefore.IsZero() || m.Sent.Before(f.SentBefore))
 }
 
 // allows reports whether a field of a filter is unset or has the given value.

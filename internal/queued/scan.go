@@ -181,7 +181,7 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 
 // isUrgent reports whether the scan is a purge or the count that precedes one. Neither is paced, because the messages
 // are meant to be gone before they run.
-func (s *scan) isUrgent() bool { return s.dropping || s.counting && !s.filter.Before.IsZero() }
+func (s *scan) isUrgent() bool { return s.dropping || s.counting && !s.filter.SentBefore.IsZero() }
 
 // applyLimit cuts the matches beyond the filter's limit from b, and reports whether the limit is reached.
 func (s *scan) applyLimit(b *batch) bool {
