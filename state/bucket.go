@@ -112,7 +112,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 		data, err := edit(old, applied)
 		switch {
 		case applied: // No later write can undo this, so the read needs no confirmation.
-			if last.fence > 0 && last == stored && !retrying { // Every run of a handler has a new fencing token.
+			if last.repeats(stored) && !retrying {
 				b.log.Warn("a second change of a value with the same state.By is ignored: make all changes in one call",
 					"key", b.keyOf(subject), risk.Attr())
 			}
@@ -141,9 +141,6 @@ func newEntry(subject string, data []byte, by writer) *nats.Msg {
 	}
 	if by.seq > 0 {
 		m.Header.Set(headerBy, by.String())
-		if by.seen != "" {
-			m.Header.Add(headerBy, by.seen)
-		}
 	}
 	return m
 }

@@ -2,9 +2,12 @@ package state
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/cluster"
 )
 
 func TestWhoMayChangeAValue(t *testing.T) {
@@ -38,5 +41,55 @@ func TestWhoMayChangeAValue(t *testing.T) {
 		if got := lastWriter(nats.Header{headerBy: {bad}}); got.seq != 0 {
 			t.Errorf("%q is %+v", bad, got)
 		}
+	}
+}
+
+func byEvent(subscription, kind, key string, seq uint64) writer {
+	group, _, _ := strings.Cut(subscription, ".")
+	return By(&cluster.Msg[cluster.Raw]{
+		Body: cluster.Raw{Name: kind}, Group: group, Subscription: subscription, Key: key, Seq: seq, Fence: 100,
+	}).by
+}
+
+func TestEventsChangeAValueFromOneSourceOnly(t *testing.T) {
+	last := byEvent("billing.on.order.paid", "order.paid", "ann", 7).succeeding(writer{})
+	for name, c := range map[string]struct {
+		writer           writer
+		applied, repeats bool
+		err              string
+	}{
+		"a later event":                  {writer: byEvent("billing.on.order.paid", "order.paid", "ann", 8)},
+		"an older event of another kind": {writer: byEvent("billing.on.order.placed", "order.placed", "ann", 3)},
+		"an older event":                 {writer: byEvent("billing.on.order.paid", "order.paid", "ann", 3), applied: true},
+		"an overlapping subscription": {
+			writer:  writer{key: "ann", fence: 101, seq: 7, subscription: "billing.on.ALL", kind: "order.paid"},
+			applied: true, repeats: true,
+		},
+		"a redelivery": {
+			writer:  writer{key: "ann", fence: 101, seq: 7, subscription: last.subscription, kind: "order.paid"},
+			applied: true,
+		},
+		"a foreign stream": {writer: byEvent("billing.from.ORDERS", "order.paid", "ann", 3), err: "stream ORDERS in group billing"},
+		"another group":    {writer: byEvent("mail.on.order.paid", "order.paid", "ann", 3), err: "the events of group mail"},
+		"a keyed message":  {writer: writer{key: "ann", fence: 101, seq: 3}, err: "from messages to cluster.Key"},
+		"another key":      {writer: byEvent("billing.on.order.paid", "order.paid", "bob", 8), err: "the same key"},
+		"a foreign replay": {writer: byEvent("billing.from.ORDERS", "order.paid", "ann", 0), err: "replayed dead letter"},
+	} {
+		applied, err := c.writer.checkAgainst(last)
+		if applied != c.applied || (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) {
+			t.Errorf("%s: applied is %v, and the error is %v", name, applied, err)
+		}
+		if applied && c.writer.repeats(last) != c.repeats {
+			t.Errorf("%s: repeats is %v", name, !c.repeats)
+		}
+	}
+}
+
+// An update without By on release bf67d1d keeps the first value of the header and drops any others.
+func TestTheWriterOfAnEventIsOneHeaderValue(t *testing.T) {
+	want := byEvent("billing.from.ORDERS", "orders.paid", " any\ntext ", 7).succeeding(writer{seen: "orders.placed=5"})
+	stored := newEntry("subject", []byte("1"), want).Header.Get(headerBy)
+	if got := lastWriter(nats.Header{headerBy: {stored}}); got != want || strings.Contains(stored, "\n") {
+		t.Errorf("%+v is stored as %q and comes back as %+v", want, stored, got)
 	}
 }

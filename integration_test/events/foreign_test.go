@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/state"
 )
 
 // foreignStream is the stream ORDERS of another project, and a group that reads it.
@@ -130,5 +132,30 @@ func TestAMissingForeignStreamFailsJoin(t *testing.T) {
 	cluster.SubscribeStream(n, "billing", cluster.Source{Stream: "ORDERS"}, accept[change])
 	if err := n.Join(t.Context()); !errors.Is(err, cluster.ErrMissing) {
 		t.Errorf("Join: %v", err)
+	}
+}
+
+// Both streams count from 1, so the second message looks like a redelivery of the first.
+func TestStateByRefusesASecondStream(t *testing.T) {
+	t.Parallel()
+	f := newForeignStream(t, jetstream.LimitsPolicy)
+	totals, err := state.Open[int](t.Context(), f.node, "totals")
+	check(t, err)
+	count := func(ctx context.Context, m *cluster.Msg[placed]) error {
+		if _, err := totals.Update(ctx, m.Key, func(total *int) error { *total++; return nil }, state.By(m)); err != nil {
+			return cluster.Permanent(err)
+		}
+		return nil
+	}
+	f.c.Node("billing-1", func(n *cluster.Node) {
+		cluster.Subscribe(n, "billing", count)
+		cluster.SubscribeStream(n, "billing", cluster.Source{Stream: "ORDERS", OrderingKey: func(*nats.Msg) string { return "a" }}, count)
+	})
+	check(t, f.node.Publish(t.Context(), placed{}, cluster.OrderingKey("a")))
+	f.c.Settle()
+	f.publish(`{}`)
+	f.c.Settle()
+	if dead := f.c.DeadLetters(); len(dead) != 1 || !strings.Contains(dead[0].Reason, "this message is from stream ORDERS") {
+		t.Errorf("dead letters: %+v", dead)
 	}
 }
