@@ -23,10 +23,13 @@ const (
 	BottleneckSlots Bottleneck = "slots"
 	// BottleneckPerLane means that the function of [PerLane] has not returned a valid limit for a lane yet.
 	BottleneckPerLane Bottleneck = "per-lane"
+	// BottleneckBackoff means that a subscription starts no new events, because 5,000 are snoozed or waiting for a retry.
+	BottleneckBackoff Bottleneck = "backoff"
 )
 
 // FlowOverview is the state of the flow control of a kind that has [RateLimit], [PerLane] or [ClusterLimit]. The kind
-// may be that of a subscription, which has no lanes.
+// may be that of a subscription, which has no lanes. A subscription without limits is listed while
+// [BottleneckBackoff] holds it back.
 type FlowOverview struct {
 	// Kind is the name of the kind.
 	Kind string

@@ -268,6 +268,9 @@ func (b backlog) explainLimit() (cause, bool) {
 	case cluster.BottleneckPerLane:
 		text = "The function of PerLane hangs, panics or returns an invalid limit for " + lane + "."
 		remedy = "Fix the function; the log of " + f.Dispatcher + " has the details"
+	case cluster.BottleneckBackoff:
+		text = "It starts no new events, because too many are snoozed or waiting for a retry."
+		remedy = "Fix the handler, or send a delayed message for a long wait"
 	default:
 		return cause{}, false
 	}

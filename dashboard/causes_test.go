@@ -210,6 +210,12 @@ func TestCausesOfBacklogs(t *testing.T) {
 			s.must(s.sender.Publish(s.t.Context(), job{"fail"}, cluster.OrderingKey("secret-17"), cluster.ID("secret-id")))
 			s.send(5, cluster.Subscribers(), cluster.OrderingKey("secret-17"))
 		}, []string{`(ID "secret-id") of the key "secret-17"`, "in 15 s and blocks 5 messages", "secret@example.com"}},
+		{"too many snoozed events", "kind_behind", "backoff", func(s *scene) {
+			s.Node("billing-1", func(n *cluster.Node) {
+				cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[job]) error { return cluster.Snooze(time.Hour) })
+			})
+			s.must(s.sender.SendBatch(s.t.Context(), cluster.Subscribers(), slices.Repeat([]cluster.Message{job{}}, 5200)))
+		}, []string{"starts no new events", `catga_queue_held{kind="billing.on.job",limit="backoff"} 1`}},
 		{"full stream", "kind_behind", "stream-full", func(s *scene) {
 			_, err := s.sender.Streams().Update(s.t.Context(), "dead", cluster.StreamLimits{MaxBytes: 1 << 20})
 			s.must(err)

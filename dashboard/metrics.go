@@ -164,7 +164,7 @@ func (m *metrics) writeFlowMetrics(o cluster.Overview) {
 	for _, f := range o.Flows {
 		for _, limit := range []cluster.Bottleneck{
 			cluster.BottleneckKindRate, cluster.BottleneckLaneRate, cluster.BottleneckLaneConcurrency,
-			cluster.BottleneckClusterLimit, cluster.BottleneckSlots, cluster.BottleneckPerLane,
+			cluster.BottleneckClusterLimit, cluster.BottleneckSlots, cluster.BottleneckPerLane, cluster.BottleneckBackoff,
 		} {
 			m.writeSample("catga_queue_held", boolToFloat(f.HeldBy == limit), "kind", f.Kind, "limit", string(limit))
 		}

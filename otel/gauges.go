@@ -39,7 +39,7 @@ func newFlowGauges(gauge gaugeFactory) overviewObserver {
 		for _, f := range work.Flows {
 			for _, limit := range []cluster.Bottleneck{
 				cluster.BottleneckKindRate, cluster.BottleneckLaneRate, cluster.BottleneckLaneConcurrency,
-				cluster.BottleneckClusterLimit, cluster.BottleneckSlots, cluster.BottleneckPerLane,
+				cluster.BottleneckClusterLimit, cluster.BottleneckSlots, cluster.BottleneckPerLane, cluster.BottleneckBackoff,
 			} {
 				o.ObserveFloat64(held, boolToFloat(f.HeldBy == limit), withKind(f.Kind, attribute.String("limit", string(limit))))
 			}

@@ -186,5 +186,6 @@ func describeBottleneck(b cluster.Bottleneck) string {
 		cluster.BottleneckClusterLimit:    "ClusterLimit",
 		cluster.BottleneckSlots:           "busy or paused handler slots",
 		cluster.BottleneckPerLane:         "a PerLane function without a valid result",
+		cluster.BottleneckBackoff:         "too many events in backoff",
 	}[b], sanitize(string(b)))
 }

@@ -37,6 +37,7 @@ export function pauseButton(doc, name, inCluster) {
 const bottlenecks = {
   "kind-rate": "the rate limit of the kind", "lane-rate": "the rate limit of the lane", "lane-concurrency": "the concurrency limit of the lane",
   "cluster-limit": "the cluster limit", slots: "a lack of free handler slots", "per-lane": "a PerLane function that has returned no valid limit",
+  backoff: "too many events in backoff",
 };
 const bottleneck = x => bottlenecks[x.held_by] ?? x.held_by;
 const rateLimit = x => x.rate > 0 && `${num(x.rate)} per ${{ 1e3: "second", 60e3: "minute", 3600e3: "hour" }[x.per_ms] ?? dur(x.per_ms)}`;

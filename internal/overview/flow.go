@@ -23,6 +23,7 @@ const (
 	ClusterLimit    Bottleneck = "cluster-limit"
 	Slots           Bottleneck = "slots"
 	PerLane         Bottleneck = "per-lane"
+	Backoff         Bottleneck = "backoff"
 )
 
 // Hold says which limit holds messages back, and since when. It is zero if none does.

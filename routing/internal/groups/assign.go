@@ -137,6 +137,9 @@ func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 			}
 			d.assign(d.startNext(s), w, now)
 		}
+		if s.isStalled() {
+			heldBy = overview.Backoff
+		}
 		d.publishHold(s, heldBy, now)
 	}
 	d.sendOutgoing()

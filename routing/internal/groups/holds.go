@@ -7,9 +7,9 @@ import (
 )
 
 // publishHold records which limit holds the events of a subscription back, for Flows. It ignores a subscription without
-// limits.
+// limits unless it is stalled.
 func (d *dispatcher) publishHold(s *subscription, by overview.Bottleneck, now time.Time) {
-	if !s.rate.IsLimited() && s.ClusterLimit == 0 {
+	if !s.rate.IsLimited() && s.ClusterLimit == 0 && by != overview.Backoff {
 		if s.published != nil {
 			d.holds.CompareAndDelete(s.kind, s.published)
 			s.published = nil

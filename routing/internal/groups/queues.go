@@ -11,7 +11,8 @@ import (
 
 const (
 	// maxRetrying is how many events of a subscription may be in backoff before it starts no new ones. So many failures
-	// mean that a dependency is down, and the limit keeps the checkpoint small.
+	// mean that a dependency is down. Each of them needs a mark, and without the limit a checkpoint would soon have to omit
+	// some, so that every takeover would repeat finished events. The events that wait behind a failing one do not count.
 	maxRetrying = 5000
 	// readAhead is how many eligible events a subscription wants to have in memory.
 	readAhead = 2000
@@ -228,6 +229,12 @@ func (s *subscription) nextSeq() (seq uint64, ok bool) {
 		seq, ok = s.unkeyed[0].seq, true
 	}
 	return seq, ok && (seq <= s.horizon || s.retrying < maxRetrying)
+}
+
+// isStalled reports whether only maxRetrying keeps the subscription from starting an event.
+func (s *subscription) isStalled() bool {
+	_, ok := s.nextSeq()
+	return !ok && len(s.ready)+len(s.unkeyed) > 0
 }
 
 // startNext returns the key of the event that nextSeq has reported. It runs until it is passed to schedule.

@@ -277,13 +277,17 @@ func (d *dispatcher) handleBounds(b events.Bounds) error {
 				"headroom_bytes", r.Headroom, risk.Attr())
 		}
 	}
+	d.warnOfStalls()
+	return nil
+}
+
+func (d *dispatcher) warnOfStalls() {
 	for _, s := range d.subs {
 		if s.retrying >= maxRetrying && d.mayLog("backoff", s.kind) {
 			d.Store.Log.Warn("a subscription starts no new events because too many are in backoff or snoozed: "+
 				"fix its handler, or send a delayed message for a long wait", "kind", s.kind, "events", s.retrying)
 		}
 	}
-	return nil
 }
 
 // recordLoss counts and logs events that retention removed before a subscription had handled them.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/overview"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -40,12 +41,61 @@ func TestALateDeliveryOfAForeignStreamIsQueuedOnce(t *testing.T) {
 	}
 }
 
-func TestASubscriptionThatIsStalledByBackoffsWarns(t *testing.T) {
+// failNext starts the next event of a subscription and lets it wait for a retry until retryAt.
+func failNext(d *dispatcher, s *subscription, retryAt time.Time) {
+	k := d.startNext(s)
+	k.head().RetryAt = retryAt.UnixMilli()
+	d.schedule(k)
+}
+
+func TestTheBacklogOfAFailingKeyStallsNothing(t *testing.T) {
+	const backlog = 4 * max(maxRetrying, maxMarks, readAhead)
+	d, s, _ := newOfflineDispatcher()
+	d.caughtUp = true
+	for seq := range uint64(backlog) {
+		d.add(s, &streams.Message{Seq: seq + 1}, "stuck")
+	}
+	if failNext(d, s, time.Now()); !d.wantsMore() {
+		t.Error("the dispatcher stops reading")
+	}
+	for i, key := range []string{"other", ""} {
+		want := uint64(backlog + 1 + i)
+		d.add(s, &streams.Message{Seq: want}, key)
+		if seq, ok := s.nextSeq(); !ok || seq != want {
+			t.Fatalf("the next event is %d (%v), want %d", seq, ok, want)
+		}
+		k := d.startNext(s)
+		d.removeEntries(k, k.head(), 0, 1)
+		d.schedule(k)
+	}
+	if p := d.snapshot(backlog+2, maxMarks)[s.kind]; p.At != backlog+2 || len(p.Marks) != 1 {
+		t.Errorf("the checkpoint is at %d with %d marks", p.At, len(p.Marks))
+	}
+}
+
+func TestAStallByBackoffsIsReported(t *testing.T) {
 	d, s, log := newOfflineDispatcher()
-	for i, retrying := range []int{maxRetrying - 1, maxRetrying} {
-		s.retrying = retrying
-		if err := d.handleBounds(events.Bounds{}); err != nil || strings.Count(log.String(), "starts no new events") != i {
-			t.Errorf("with %d events in backoff: error %v, log %q", retrying, err, log)
+	d.caughtUp = true
+	for seq := range uint64(maxRetrying + 1) {
+		d.add(s, &streams.Message{Seq: seq + 1}, "")
+	}
+	now := time.Now()
+	expect := func(stalled bool, warnings int) {
+		t.Helper()
+		d.assignReady(now) // There is no worker, so nothing starts.
+		if flows := d.Flows("billing-1"); (len(flows) > 0) != stalled || stalled && flows[0].Held.By != overview.Backoff {
+			t.Errorf("with %d events in backoff, the flows are %+v", s.retrying, flows)
+		}
+		if d.warnOfStalls(); strings.Count(log.String(), "starts no new events") != warnings {
+			t.Errorf("with %d events in backoff, the log is %q", s.retrying, log)
 		}
 	}
+	for range maxRetrying - 1 {
+		failNext(d, s, now)
+	}
+	expect(false, 0)
+	failNext(d, s, now)
+	expect(true, 1)
+	d.releaseDue(now)
+	expect(false, 1)
 }
