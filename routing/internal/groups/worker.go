@@ -25,9 +25,12 @@ const (
 
 // worker runs the events that the dispatcher of one reader assigns to this node.
 type worker struct {
-	mu       sync.Mutex
-	term     uint64 // the highest term seen; earlier ones are rejected
-	fence    uint64 // the highest fencing token seen
+	mu    sync.Mutex
+	term  uint64 // the highest term seen; earlier ones are rejected
+	fence uint64 // the highest fencing token seen
+	// revoked is the highest fencing token of this term that was queried before its assignment arrived. The dispatcher
+	// then assigns the event again, so an assignment that is still in transit must not start.
+	revoked  uint64
 	running  map[runID]*workerRun
 	finished []*workerRun // the latest ones, in the order of completion
 }
@@ -46,7 +49,9 @@ type workerRun struct {
 
 // acceptTerm records the term of a request, and returns false if it is superseded. The caller must hold w.mu.
 func (w *worker) acceptTerm(term uint64) bool {
-	w.term = max(w.term, term)
+	if term > w.term {
+		w.term, w.revoked = term, 0
+	}
 	return term == w.term
 }
 
@@ -122,7 +127,7 @@ func (w *worker) registerRun(a assignment) (run *workerRun, accepted bool) {
 	w.fence = max(w.fence, a.Fence)
 	if !w.acceptTerm(a.Term) {
 		run.result.Is = statusSuperseded
-	} else if w.running[id] == nil { // Otherwise it is still running from before this node was declared dead.
+	} else if a.Fence > w.revoked && w.running[id] == nil { // It may still run from before this node was declared dead.
 		w.running[id] = run
 		return run, true
 	}
@@ -230,6 +235,9 @@ func (g *Groups) loadEvent(
 		m, ok, err := g.findEvent(ctx, s, a.Seq)
 		if err == nil && !ok {
 			out.Is = statusMissing
+		} else if err != nil && ctx.Err() == nil && g.mayLog("read", a.Kind) {
+			g.Store.Log.Warn("cannot read an event from its stream; retrying",
+				"kind", a.Kind, "stream", g.stored.StreamOf(s.reader()), "seq", a.Seq, "err", err)
 		}
 		if !ok {
 			return nil, nil
@@ -314,6 +322,8 @@ func (w *worker) awaitResult(q query) result {
 	current, run := w.acceptTerm(q.Term), w.findRun(q.Fence)
 	if current && run != nil {
 		run.record.Term, run.record.Position = q.Term, q.Position
+	} else if current {
+		w.revoked = max(w.revoked, q.Fence)
 	}
 	w.mu.Unlock()
 	switch {
