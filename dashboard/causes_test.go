@@ -178,7 +178,7 @@ func TestCausesOfBacklogs(t *testing.T) {
 			s.handle("mail-1")
 			s.must(s.sender.PauseKind(s.t.Context(), "job"))
 			s.send(5, cluster.Any())
-		}, []string{"Backlog of", "catga resume job --persistent", `catga_queue_paused_seconds{kind="job"} 15`}},
+		}, []string{"Backlog of 5", "catga resume job --persistent", `catga_queue_paused_seconds{kind="job"} 15`}},
 		{"persistent pause of an unknown kind", "kind_paused", "persistent-pause", func(s *scene) {
 			s.must(s.sender.PauseKind(s.t.Context(), "job"))
 		}, []string{"catga resume job --persistent"}},

@@ -78,13 +78,15 @@ type Answer struct {
 // Stored holds the backlogs that the streams report.
 type Stored struct {
 	Work  map[string]Waiting // Work-queue backlogs, by kind.
-	Begun map[string]bool    // Consumers whose messages were all delivered. They are a backlog only if the nodes are gone.
+	Mail  map[string]int     // Mailbox backlogs, by node.
+	Dead  map[string]int     // Dead letters, by kind.
+	Keyed map[string]Waiting // Keyed backlogs that have no dispatcher, by kind.
+	Lanes map[string]Waiting // Backlogs in lanes that have no dispatcher, by kind.
 
-	naming wire.Naming        // The scheme of the names in Begun.
-	Mail   map[string]int     // Mailbox backlogs, by node.
-	Dead   map[string]int     // Dead letters, by kind.
-	Keyed  map[string]Waiting // Keyed backlogs that have no dispatcher, by kind.
-	Lanes  map[string]Waiting // Backlogs in lanes that have no dispatcher, by kind.
+	// UnackedWork and UnackedMail are the delivered messages of consumers from which no node is pulling. They belong to
+	// the backlog if no node has them: a paused node has returned them, or their node is gone.
+	UnackedWork map[string]Waiting
+	UnackedMail map[string]int
 }
 
 // Waiting describes a backlog: messages that are stored and have not started.
@@ -137,14 +139,21 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 	for name, n := range stored.Dead {
 		kind(name).Dead = n
 	}
-	waiting := maps.Clone(stored.Work)
-	maps.DeleteFunc(waiting, func(name string, _ Waiting) bool {
-		return stored.Begun[stored.naming.WorkConsumer(name)] && kind(name).Nodes > 0
-	})
-	maps.DeleteFunc(o.Mail, func(node string, _ int) bool {
-		_, there := answers[node]
-		return there && stored.Begun[stored.naming.NodeConsumer(node)]
-	})
+	waiting := map[string]Waiting{}
+	for name, w := range stored.Work {
+		if k := kind(name); k.Running+k.Retrying == 0 {
+			w = w.Plus(stored.UnackedWork[name])
+		}
+		if w.Messages > 0 {
+			waiting[name] = w
+		}
+	}
+	for node, n := range stored.UnackedMail {
+		if _, there := answers[node]; !there {
+			o.Mail[node] += n
+		}
+	}
+	maps.DeleteFunc(o.Mail, func(_ string, n int) bool { return n == 0 })
 	o.Flows, o.Keys = combineFlows(waiting, answers), SelectKeys(o.Keys)
 	for _, f := range o.Flows {
 		if f.Dispatcher != "" && f.Waiting.Messages > 0 {

@@ -79,3 +79,26 @@ func TestTookOver(t *testing.T) {
 		}
 	})
 }
+
+// A paused node returns the messages that its last pull request still receives. The server counts them as delivered.
+func TestUnackedMessagesThatNoNodeHoldsAreBacklog(t *testing.T) {
+	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	later := first.Add(time.Hour)
+	o := New(Stored{
+		Work:        map[string]Waiting{"paused": {1, later}, "busy": {1, later}, "started": {}, "abandoned": {}},
+		UnackedWork: map[string]Waiting{"paused": {4, first}, "busy": {2, first}, "started": {1, first}, "abandoned": {3, first}},
+		Mail:        map[string]int{"a": 0, "gone": 1},
+		UnackedMail: map[string]int{"a": 2, "gone": 2},
+	}, map[string]Answer{
+		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "paused"}, {Kind: "busy", InFlight: 2}, {Kind: "started", InFlight: 1}}}},
+	}, nil)
+	want := []Kind{
+		{Kind: "abandoned", Waiting: 3, Oldest: first},
+		{Kind: "busy", Waiting: 1, Oldest: later, Running: 2, Nodes: 1},
+		{Kind: "paused", Waiting: 5, Oldest: first, Nodes: 1},
+		{Kind: "started", Running: 1, Nodes: 1},
+	}
+	if !reflect.DeepEqual(o.Kinds, want) || !reflect.DeepEqual(o.Mail, map[string]int{"gone": 3}) {
+		t.Errorf("the kinds are\n%+v, want\n%+v\nand the mailboxes are %v", o.Kinds, want, o.Mail)
+	}
+}

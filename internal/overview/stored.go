@@ -23,19 +23,22 @@ type consumer struct {
 	stream, name string
 	subject      string // Its filter subject.
 	stored       int    // The messages stored for it, including some that are already handled.
-	begun        bool   // All its messages were delivered, and no node is pulling: they are all busy or gone.
-	waits        func(Waiting)
+	record       func(undelivered, unacked Waiting)
 }
 
 // readBacklogs reads the backlogs from the server. The streams' subjects only tell which consumers to ask, because a stream
 // also holds recently handled messages.
 func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) {
-	s := Stored{Work: map[string]Waiting{}, Begun: map[string]bool{}, Mail: map[string]int{}, Dead: map[string]int{}}
+	s := Stored{
+		Work: map[string]Waiting{}, UnackedWork: map[string]Waiting{},
+		Mail: map[string]int{}, UnackedMail: map[string]int{}, Dead: map[string]int{},
+	}
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return s, err
 	}
 	names, all := wire.Cluster(cluster), map[string]*consumer{}
+	var naming wire.Naming
 	for l := range wire.Layout() {
 		if !l.Backlog {
 			continue
@@ -46,7 +49,7 @@ func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, e
 			return s, fmt.Errorf("list what is stored in %s: %w", stream, err)
 		}
 		if l.Stream == wire.Work { // It is the first of these streams, and records the scheme for all of them.
-			if s.naming, err = wire.ParseNaming(i.Config.Metadata); err != nil {
+			if naming, err = wire.ParseNaming(i.Config.Metadata); err != nil {
 				return s, err
 			}
 		}
@@ -58,10 +61,14 @@ func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, e
 				s.Dead[rest] = int(n)
 				continue
 			case wire.WorkQueue:
-				c.name, c.waits = s.naming.WorkConsumer(rest), func(w Waiting) { s.Work[rest] = w }
+				c.name = naming.WorkConsumer(rest)
+				c.record = func(undelivered, unacked Waiting) { s.Work[rest], s.UnackedWork[rest] = undelivered, unacked }
 			default:
 				node, _, _ := strings.Cut(rest, ".")
-				c.name, c.waits, c.subject = s.naming.NodeConsumer(node), func(w Waiting) { s.Mail[node] = w.Messages }, names.Subject(wire.Mailbox, node+".>")
+				c.name, c.subject = naming.NodeConsumer(node), names.Subject(wire.Mailbox, node+".>")
+				c.record = func(undelivered, unacked Waiting) {
+					s.Mail[node], s.UnackedMail[node] = undelivered.Messages, unacked.Messages
+				}
 			}
 			if all[c.name] == nil {
 				all[c.name] = c
@@ -74,12 +81,11 @@ func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, e
 		var asking sync.WaitGroup
 		for _, c := range some {
 			asking.Go(func() {
-				w, failed := c.readBacklog(ctx, js)
+				undelivered, unacked, failed := c.readBacklog(ctx, js)
 				mu.Lock()
 				defer mu.Unlock()
-				if err = errors.Join(err, failed); w.Messages > 0 {
-					c.waits(w)
-					s.Begun[c.name] = c.begun
+				if err = errors.Join(err, failed); undelivered.Messages+unacked.Messages > 0 {
+					c.record(undelivered, unacked)
 				}
 			})
 		}
@@ -88,22 +94,28 @@ func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, e
 	return s, err
 }
 
-// readBacklog returns the consumer's backlog.
-func (c *consumer) readBacklog(ctx context.Context, js jetstream.JetStream) (w Waiting, err error) {
-	next := uint64(1)
-	is, err := streams.Consumer(ctx, js, c.stream, c.name)
+// readBacklog returns the messages that the consumer has not delivered and, if no node is pulling, those that it has
+// delivered without getting an acknowledgment.
+func (c *consumer) readBacklog(ctx context.Context, js jetstream.JetStream) (undelivered, unacked Waiting, err error) {
+	info, err := streams.Consumer(ctx, js, c.stream, c.name)
 	switch {
 	case errors.Is(err, jetstream.ErrConsumerNotFound): // No node has ever handled these messages.
-		w.Messages = c.stored
+		undelivered, err = c.readAge(ctx, js, c.stored, 1)
+		return undelivered, unacked, err
 	case err != nil:
-		return w, err
-	default:
-		next, w.Messages = is.Delivered.Stream+1, int(is.NumPending)
-		if c.begun = w.Messages+is.NumWaiting == 0; c.begun {
-			next, w.Messages = is.AckFloor.Stream+1, is.NumAckPending
-		}
+		return undelivered, unacked, err
 	}
-	if w.Messages == 0 {
+	undelivered, err = c.readAge(ctx, js, int(info.NumPending), info.Delivered.Stream+1)
+	if err == nil && info.NumWaiting == 0 {
+		unacked, err = c.readAge(ctx, js, info.NumAckPending, info.AckFloor.Stream+1)
+	}
+	return undelivered, unacked, err
+}
+
+// readAge describes a number of the consumer's messages, the oldest of which is the first from the sequence next on.
+func (c *consumer) readAge(ctx context.Context, js jetstream.JetStream, messages int, next uint64) (Waiting, error) {
+	w := Waiting{Messages: messages}
+	if messages == 0 {
 		return w, nil
 	}
 	first, ok, err := streams.Get(ctx, js.Conn(), c.stream, streams.Query{Seq: next, NextBySubj: c.subject})
