@@ -59,6 +59,9 @@ func TestManyStepsAreSmallWrites(t *testing.T) {
 	c.Settle()
 	bucket := openStream(t, n, wire.Jobs)
 	for subject := range listJobSubjects(t, bucket) {
+		if strings.Contains(subject, ".index-") { // A segment of the index may expire before its jobs.
+			continue
+		}
 		m, err := bucket.GetLastMsgForSubject(t.Context(), subject)
 		if err != nil {
 			t.Fatal(err)
