@@ -25,7 +25,7 @@ const (
 	// The rare jobs are the oldest ones, so that their first page has to cover the whole bucket.
 	rareJobs  = 5
 	customers = 1000
-	starters  = 64
+	starters  = 256
 )
 
 type export struct{ Fail bool }
@@ -200,34 +200,15 @@ func removeJobIndex(ctx context.Context, n *cluster.Node) error {
 	return nil
 }
 
-// measureJobThroughput alternates between running jobs alone and while an observer repeats a search.
 func (t *trial) measureJobThroughput(ctx context.Context, load *jobLoad, f jobs.Filter) error {
-	count := t.size / 10
-	samples := map[bool][]float64{}
+	count := t.size / 100
 	return t.withNode(ctx, nil, func(observer *cluster.Node) error {
-		for i := range 2 * t.Rounds {
-			searching := i%4 == 1 || i%4 == 2 // This order cancels out a drift.
-			searchCtx, stop := context.WithCancel(ctx)
-			var search sync.WaitGroup
-			var searchErr error
-			search.Go(func() {
-				for searching && searchErr == nil {
-					_, searchErr = jobs.List(searchCtx, observer, f)
-				}
-			})
-			begin := time.Now()
-			err := load.run(ctx, count, export{})
-			samples[searching] = append(samples[searching], float64(count)/time.Since(begin).Seconds())
-			stop()
-			if search.Wait(); !errors.Is(searchErr, context.Canceled) {
-				err = errors.Join(err, searchErr)
-			}
-			if err != nil {
+		r := t.newResult(caseJobThroughput, "jobs/s", "started and handled while a search has to scan")
+		return t.compareThroughput(ctx, r, count,
+			func() error { return load.run(ctx, count, export{}) },
+			func(ctx context.Context) error {
+				_, err := jobs.List(ctx, observer, f)
 				return err
-			}
-		}
-		t.out.Print(t.newResult(caseJobThroughput, "jobs/s", "started and handled while a search has to scan").
-			Of(samples[true]).Beside("no search", samples[false]))
-		return nil
+			})
 	})
 }

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -238,36 +239,22 @@ func (t *trial) timeOnce(name string, do func() (note string, err error)) error 
 	return nil
 }
 
-// measureQueuedThroughput alternates between handling messages alone and while an observer repeats a scan.
 func (t *trial) measureQueuedThroughput(ctx context.Context, worker, observer *cluster.Node, pings *atomic.Int64) error {
 	if !t.Wants(caseQueuedThroughput) {
 		return nil
 	}
-	count, samples := t.size/10, map[bool][]float64{}
-	for i := range 2 * t.Rounds {
-		searching := i%4 == 1 || i%4 == 2 // This order cancels out a drift.
-		searchCtx, stop := context.WithCancel(ctx)
-		var search sync.WaitGroup
-		var searchErr error
-		search.Go(func() {
-			for searching && searchErr == nil {
-				_, searchErr = observer.Queued().Count(searchCtx, unmatchedHeader())
+	count := t.size / 10
+	r := t.newResult(caseQueuedThroughput, "msgs/s", "sent and handled while a search has to scan")
+	return t.compareThroughput(ctx, r, count,
+		func() error {
+			want := pings.Load() + int64(count)
+			err := sendMany(ctx, worker, cluster.Any(), ping{}, count)
+			for err == nil && pings.Load() < want && streams.Wait(ctx, time.Millisecond) {
 			}
-		})
-		begin, want := time.Now(), pings.Load()+int64(count)
-		err := sendMany(ctx, worker, cluster.Any(), ping{}, count)
-		for err == nil && pings.Load() < want && streams.Wait(ctx, time.Millisecond) {
-		}
-		samples[searching] = append(samples[searching], float64(count)/time.Since(begin).Seconds())
-		stop()
-		if search.Wait(); !errors.Is(searchErr, context.Canceled) {
-			err = errors.Join(err, searchErr)
-		}
-		if err != nil {
+			return cmp.Or(err, ctx.Err())
+		},
+		func(ctx context.Context) error {
+			_, err := observer.Queued().Count(ctx, unmatchedHeader())
 			return err
-		}
-	}
-	t.out.Print(t.newResult(caseQueuedThroughput, "msgs/s", "sent and handled while a search has to scan").
-		Of(samples[true]).Beside("no search", samples[false]))
-	return nil
+		})
 }
