@@ -18,7 +18,8 @@
 //
 // # Source layout
 //
-//   - router.go: the lifecycle of a Router. view.go: its view of the members.
+//   - router.go: the lifecycle of a Router. view.go: its view of the members. internals.go: what only package cluster
+//     may call.
 //   - send.go, call.go, gather.go, schedule.go, topic.go, pack.go, handle.go, deadletters.go: one file per operation.
 //   - message.go: the validation of headers and sizes. reuse.go: the warning about IDs that are reused for new work.
 //   - ask.go: control requests between nodes. overview.go: the statistics that those requests return.
