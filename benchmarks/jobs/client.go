@@ -110,7 +110,8 @@ func (c *client) do(ctx context.Context, o order) (answer, error) {
 	return answer{}, fmt.Errorf("unknown command %q", o.Do)
 }
 
-// repeat calls store in a loop on each sender for the given duration. Each call stores the given number of jobs.
+// repeat calls store in a loop on each sender for the given duration, and at least once. Each call stores the given
+// number of jobs.
 func repeat(senders int, long time.Duration, jobs int, store func() error) (answer, error) {
 	var (
 		wg     sync.WaitGroup
@@ -120,7 +121,7 @@ func repeat(senders int, long time.Duration, jobs int, store func() error) (answ
 	)
 	for i := range senders {
 		wg.Go(func() {
-			for failed[i] == nil && time.Since(begin) < long {
+			for failed[i] == nil && (stored[i] == 0 || time.Since(begin) < long) {
 				if failed[i] = store(); failed[i] == nil {
 					stored[i] += jobs
 				}

@@ -55,7 +55,15 @@ func startRedisProcess(ctx context.Context, synced bool, ready string, args ...s
 	url := fmt.Sprintf("127.0.0.1:%d", ports[0])
 	client := redis.NewClient(&redis.Options{Addr: url})
 	defer client.Close()
-	if err := until(ctx, func() (bool, error) { return strings.Contains(client.Info(ctx).Val(), ready), nil }); err != nil {
+	// A replica rewrites its append-only file after the initial synchronization, and until then ignores SIGINT and
+	// does not sync writes.
+	lines := []string{ready, "aof_rewrite_scheduled:0", "aof_rewrite_in_progress:0"}
+	err = until(ctx, func() (bool, error) {
+		info := client.Info(ctx).Val()
+		return !slices.ContainsFunc(lines, func(line string) bool { return !strings.Contains(info, line) }), nil
+	})
+	if err != nil {
+		_ = p.cmd.Process.Kill()
 		return nil, p.failed(err)
 	}
 	return p.server(url), nil
