@@ -78,9 +78,17 @@ func (s *Store) Entry(m streams.Message, stream string) *Entry {
 		ID:          idOf(m.Header), Version: m.Header.Get(wire.HeaderVersion), Sent: sentAt(m.Header, m.Time),
 	}
 	e.Target, e.Kind = wire.ParseDestination(e.Destination)
-	e.Failures, _ = strconv.Atoi(m.Header.Get(HeaderFailures))
-	e.Deliveries, _ = strconv.Atoi(m.Header.Get(HeaderDeliveries))
+	e.Failures, e.Deliveries = parseCount(m.Header, HeaderFailures), parseCount(m.Header, HeaderDeliveries)
 	return e
+}
+
+// parseCount returns the number in a header, or 0 if there is none. Most messages lack the header, and a failed parse
+// would allocate an error.
+func parseCount(h nats.Header, name string) (n int) {
+	if text := h.Get(name); text != "" {
+		n, _ = strconv.Atoi(text)
+	}
+	return n
 }
 
 // ForHandler returns the message as a handler sees it.
@@ -105,8 +113,10 @@ func idOf(h nats.Header) string {
 
 // sentAt returns when a message was first stored. A copy carries that time in a header.
 func sentAt(h nats.Header, stored time.Time) time.Time {
-	if ms, err := strconv.ParseInt(h.Get(wire.HeaderSent), 10, 64); err == nil {
-		return time.UnixMilli(ms)
+	if text := h.Get(wire.HeaderSent); text != "" {
+		if ms, err := strconv.ParseInt(text, 10, 64); err == nil {
+			return time.UnixMilli(ms)
+		}
 	}
 	return stored
 }
