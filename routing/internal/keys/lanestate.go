@@ -2,6 +2,7 @@ package keys
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/flow"
@@ -12,7 +13,8 @@ import (
 // does no I/O.
 
 const (
-	maxLaneRows = 40_000 // heads and buckets in a checkpoint, of up to 18 bytes each
+	maxLaneRows      = 40_000 // heads and buckets in a checkpoint, of up to 18 bytes each
+	typicalHeadBytes = 10     // a hash and a short distance
 	// A successor takes longer to start than a bucket that is this close to being full takes to fill.
 	negligibleRefill = 5 * time.Millisecond
 )
@@ -22,7 +24,12 @@ const (
 func (q *laneQueues) snapshot(now time.Time, limit int) checkpoint {
 	s := flow.State{At: now.UnixMilli(), Waiting: q.waiting, Bucket: max(q.bucket.FullAt.Sub(now).Milliseconds(), 0)}
 	heads := lowest[flow.Hash]{limit: limit, bound: q.queues.horizon}
+	heads.reserve(min(len(q.lanes), q.waiting))
+	var refilling []*lane
 	for _, l := range q.lanes {
+		if l.bucket.FullAt.After(now) {
+			refilling = append(refilling, l)
+		}
 		if len(l.waiting) == 0 {
 			continue
 		}
@@ -32,6 +39,7 @@ func (q *laneQueues) snapshot(now time.Time, limit int) checkpoint {
 		}
 	}
 	heads.trim()
+	s.Heads = slices.Grow(s.Heads, len(heads.items)*typicalHeadBytes)
 	last := uint64(0)
 	for _, head := range heads.items {
 		s.Heads, last = s.Heads.Append(head.value, head.seq-last), head.seq
@@ -46,7 +54,7 @@ func (q *laneQueues) snapshot(now time.Time, limit int) checkpoint {
 			s.Buckets = s.Buckets.Append(lane, uint64(left.Milliseconds())+1)
 		}
 	}
-	for _, l := range q.lanes {
+	for _, l := range refilling {
 		addBucket(l.hash, l.bucket.FullAt)
 	}
 	for lane, fullAt := range q.inherited.fullAt {

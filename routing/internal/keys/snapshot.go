@@ -152,6 +152,9 @@ type sequenced[T any] struct {
 	value T
 }
 
+// reserve allocates space for n calls of add.
+func (s *lowest[T]) reserve(n int) { s.items = slices.Grow(s.items, min(n, 2*s.limit+1)) }
+
 // add offers an item and reports whether it was within the bound.
 func (s *lowest[T]) add(seq uint64, value T) bool {
 	if seq > s.bound {
