@@ -3,7 +3,9 @@ package jobs_test
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -83,4 +85,44 @@ func TestFailedStartLeavesNoJobWaiting(t *testing.T) {
 			}
 		})
 	}
+}
+
+// An outage interrupts more starts than a node keeps track of. Afterwards no job is left without its message.
+func TestManyFailedStartsLeaveNoJobWaiting(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const count = 1030
+		srv := natstest.Memory(t)
+		nc := srv.Dial(t)
+		var sends atomic.Int32
+		stalled, resume := context.WithCancel(t.Context())
+		n, err := cluster.New(nc, cluster.Config{Cluster: "c", Inject: func(context.Context, nats.Header) {
+			sends.Add(1)
+			<-stalled.Done()
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.Close()
+		jobs.Handle(n, func(context.Context, *cluster.Msg[reindex]) (int, error) { return 0, nil })
+		if err := n.Join(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		is(t, n, "x", "not found 0") // This creates the bucket.
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var starts sync.WaitGroup
+		for i := range count {
+			starts.Go(func() { _ = jobs.Start(ctx, n, strconv.Itoa(i), cluster.Any(), reindex{i}) })
+		}
+		time.Sleep(2 * time.Second)
+		if got := sends.Load(); got != 1024 {
+			t.Errorf("%d starts have written a record, want as many as can be repaired", got)
+		}
+		resume()
+		starts.Wait()
+		time.Sleep(10 * time.Second)
+		if page, err := jobs.List(t.Context(), n, jobs.Filter{State: jobs.Waiting}); err != nil || len(page.Jobs) > 0 {
+			t.Errorf("%d jobs are waiting, %v", len(page.Jobs), err)
+		}
+	})
 }

@@ -44,7 +44,8 @@ const starterLength = 10
 // If ctx belongs to a job handler, the new job is a child of that job: see [AwaitJobs] and [CancelWithChildren].
 //
 // The error wraps [cluster.ErrNotDelivered] or [cluster.ErrUnknown], along with the reason, such as [cluster.ErrFull].
-// After ErrUnknown, the node keeps trying to enqueue the job until it is closed.
+// After ErrUnknown, the node keeps trying to enqueue the job until it is closed. While 1,024 starts on the node are in
+// progress or unresolved, further ones wait.
 func Start(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) error {
@@ -105,11 +106,17 @@ func (s store) startJob(ctx context.Context, id string, to cluster.Target, m clu
 	} else if parent != nil {
 		j.notes.Parent = parent.id
 	}
+	release, err := s.acquireStartPermit(ctx)
+	if err != nil {
+		return outcome.NotDelivered(err)
+	}
+	var fix repair
+	defer func() { s.resolveStart(id, fix, release) }()
 	delayed := !j.Due.IsZero()
 	claim, err := s.claimID(ctx, &j, digest)
 	if err != nil {
 		if claim == claimUnconfirmed {
-			s.undoStart(&j)
+			fix = s.undoStart(&j)
 		}
 		return outcome.NotDelivered(err)
 	}
@@ -131,9 +138,9 @@ func (s store) startJob(ctx context.Context, id string, to cluster.Target, m clu
 	case err == nil, errors.Is(err, cluster.ErrDuplicate):
 		return nil
 	case !errors.Is(err, cluster.ErrNotDelivered):
-		s.completeStart(ctx, &j, to, m, again)
+		fix = s.completeStart(ctx, &j, to, m, again)
 	case claim == claimFirst && s.removeRecord(ctx, &j) != nil:
-		s.undoStart(&j)
+		fix = s.undoStart(&j)
 	}
 	return err
 }
