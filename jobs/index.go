@@ -14,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/pace"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -146,7 +147,9 @@ func (e *indexEntry) hasTags(wanted []tag) bool {
 
 // indexer is the state that the writers and the searches of one node share.
 type indexer struct {
-	pacer pace.Pacer
+	pacer  pace.Pacer
+	writes streams.GroupCommit
+	reads  streams.GroupRead
 
 	mu         sync.Mutex
 	pending    segment

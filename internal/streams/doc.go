@@ -17,6 +17,7 @@
 //   - next.go reads many single messages without stalling the writers of a large bucket.
 //   - each.go reads ranges of a stream that has many subjects.
 //   - batch.go publishes atomic batches, purge.go removes messages, and consumers.go lists consumers.
+//   - grouper.go merges concurrent requests: writes in groupcommit.go, and reads in groupread.go.
 //   - retry.go retries requests during restarts and elections, and replies.go collects replies from several servers.
 //   - resend.go repeats a write early if a failover has lost it.
 //   - errors.go classifies errors and adds advice.

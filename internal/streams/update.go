@@ -93,7 +93,7 @@ func Upgrade(ctx context.Context, js jetstream.JetStream, s wire.Stream, c jetst
 	switch {
 	case s == wire.Later && !c.AllowMsgTTL:
 		c.AllowMsgTTL = true
-	case slices.Contains([]wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Topics}, s) && !c.AllowAtomicPublish:
+	case slices.Contains([]wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Topics, wire.Jobs}, s) && !c.AllowAtomicPublish:
 		c.AllowAtomicPublish = true
 	default:
 		return false, nil

@@ -1,0 +1,115 @@
+package streams
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+const (
+	// maxGroupSize keeps a group well within RequestTimeout and the server's limits.
+	maxGroupSize = 500
+	// verdictLifetime is how long a finding counts that groups are faster than individual requests, slower, or refused.
+	verdictLifetime = 5 * time.Second
+)
+
+// grouper merges concurrent requests into groups. It uses no timer: a request waits only while others are in flight.
+// At most one group is in flight, and one of its callers sends it. The zero value is ready to use.
+type grouper[In, Out any] struct {
+	mu         sync.Mutex
+	queue      []*groupedRequest[In, Out]
+	individual int       // the number of individual requests in flight
+	sending    bool      // whether a group is in flight
+	offUntil   time.Time // until when no request is queued
+}
+
+type groupPolicy struct {
+	busy    int // the number of individual requests in flight from which further ones queue up
+	minSize int // the size from which a group is worth its cost
+}
+
+type groupedRequest[In, Out any] struct {
+	in    In
+	ready chan struct{} // closed once the caller may read the fields below
+
+	group    []*groupedRequest[In, Out] // the requests that this caller has to send, beginning with its own
+	out      Out
+	answered bool
+}
+
+// send returns the answer that sendGroup has set for in, and otherwise the result of sendAlone. sendGroup returns how
+// long to send no further group. Other callers depend on it, so it is not canceled with ctx, and needs a timeout.
+func (g *grouper[In, Out]) send(
+	ctx context.Context, p groupPolicy, in In, sendAlone func() (Out, error),
+	sendGroup func(context.Context, []*groupedRequest[In, Out]) (pause time.Duration),
+) (out Out, err error) {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < RequestTimeout {
+		return sendAlone()
+	}
+	r := &groupedRequest[In, Out]{in: in, ready: make(chan struct{})}
+	g.update(p, func() { g.queue = append(g.queue, r) })
+	select {
+	case <-r.ready:
+	case <-ctx.Done():
+		if g.withdraw(r) {
+			return out, outcome.Ended(ctx)
+		}
+		<-r.ready // A write must not be sent after its caller has given up.
+	}
+	if r.group != nil {
+		g.finishGroup(p, r.group, sendGroup(context.WithoutCancel(ctx), r.group))
+	}
+	if r.answered {
+		return r.out, nil
+	}
+	defer g.update(p, func() { g.individual-- })
+	return sendAlone()
+}
+
+// update applies change under the lock, and then dispatches the queued requests that can proceed.
+func (g *grouper[In, Out]) update(p groupPolicy, change func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if change(); g.sending || len(g.queue) == 0 {
+		return
+	}
+	switch off := time.Until(g.offUntil) > 0; {
+	case len(g.queue) >= p.minSize && !off:
+		sender, size := g.queue[0], min(len(g.queue), maxGroupSize)
+		sender.group, g.queue, g.sending = g.queue[:size], slices.Clone(g.queue[size:]), true
+		close(sender.ready)
+	case g.individual < p.busy, off:
+		for _, r := range g.queue {
+			close(r.ready)
+		}
+		g.individual, g.queue = g.individual+len(g.queue), nil
+	}
+}
+
+// withdraw removes a request from the queue. It returns false if the request has already been dispatched.
+func (g *grouper[In, Out]) withdraw(r *groupedRequest[In, Out]) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	i := slices.Index(g.queue, r)
+	if i >= 0 {
+		g.queue = slices.Delete(g.queue, i, i+1)
+	}
+	return i >= 0
+}
+
+func (g *grouper[In, Out]) finishGroup(p groupPolicy, group []*groupedRequest[In, Out], pause time.Duration) {
+	g.update(p, func() {
+		g.sending, g.offUntil = false, time.Now().Add(pause)
+		for _, r := range group {
+			if !r.answered {
+				g.individual++
+			}
+		}
+	})
+	for _, r := range group[1:] {
+		close(r.ready)
+	}
+}

@@ -1,0 +1,71 @@
+package streams
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+const (
+	busyReads, minGroupedReads = 4, 4
+	maxGroupReadBytes          = 1 << 20
+	// deniedPause is how often to ask again whether the NATS user may use direct gets.
+	deniedPause = 10 * time.Minute
+)
+
+// GroupRead lets concurrent reads of the last messages of subjects in one stream share a direct get, which costs a
+// fraction of the CPU time of a request to the leader for each. It does so only on a single server, where no lagging
+// replica can answer. A result is never older than the call.
+//
+// The zero value is ready to use.
+type GroupRead struct {
+	reads     grouper[string, Message]
+	permitted bool // whether the NATS user is known to have the permission; used by the sender of a group only
+}
+
+type groupedRead = groupedRequest[string, Message]
+
+// ReadLast returns the last message on a subject. It calls get to read it individually, unless a group has found it.
+func (g *GroupRead) ReadLast(
+	ctx context.Context, nc *nats.Conn, stream, subject string, get func() (Message, error),
+) (Message, error) {
+	if nc.ConnectedClusterName() != "" || MayCrossLeafNode(nc) {
+		return get()
+	}
+	return g.reads.send(ctx, groupPolicy{busy: busyReads, minSize: minGroupedReads}, subject, get,
+		func(ctx context.Context, group []*groupedRead) time.Duration {
+			switch err := g.readGroup(ctx, nc, stream, group); {
+			case errors.Is(err, ErrDenied):
+				return deniedPause
+			case err != nil:
+				return verdictLifetime
+			}
+			return 0
+		})
+}
+
+func (g *GroupRead) readGroup(ctx context.Context, nc *nats.Conn, stream string, group []*groupedRead) error {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	if !g.permitted { // A denied request would be logged as a violation and time out.
+		if g.permitted = mayPublish(ctx, nc, "$JS.API.DIRECT.GET."+stream); !g.permitted {
+			return ErrDenied
+		}
+	}
+	q := Query{MultiLast: make([]string, len(group)), Batch: len(group), MaxBytes: maxGroupReadBytes}
+	bySubject := make(map[string]*groupedRead, len(group))
+	for i, r := range group {
+		q.MultiLast[i], bySubject[r.in] = r.in, r
+	}
+	page, err := Page(ctx, nc, stream, q)
+	for _, m := range page {
+		// A mirror of the stream can answer too, and may lag.
+		if r := bySubject[m.Subject]; r != nil && m.Header.Get(jetstream.StreamHeader) == stream {
+			r.out, r.answered = m, true
+		}
+	}
+	return err
+}
