@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
@@ -140,13 +141,13 @@ func TestObserverReadsTopicsAndStores(t *testing.T) {
 	for after, want := range map[uint64]string{
 		0: "eve=1 ann@example.com=2 ", eve.Revision: "ann@example.com=2 ", eve.Revision + 1: "", math.MaxUint64: "",
 	} {
-		got := ""
+		var got strings.Builder
 		for e, err := range stores.Scan(ctx, nc, name, "carts", after) {
 			check(err)
-			got += fmt.Sprintf("%s=%s ", e.Key, e.Value)
+			fmt.Fprintf(&got, "%s=%s ", e.Key, e.Value)
 		}
-		if got != want {
-			t.Errorf("after revision %d: got %q, want %q", after, got, want)
+		if got.String() != want {
+			t.Errorf("after revision %d: got %q, want %q", after, &got, want)
 		}
 	}
 	if e, err := stores.Get(ctx, nc, name, "carts", "ann@example.com"); string(e.Value) != "2" || err != nil {
