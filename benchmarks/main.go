@@ -46,7 +46,7 @@ var suites = map[string]bench.Suite{
 	"ownership":  &ownership.Suite{},
 	"routing":    &routing.Suite{},
 	"topics":     &topics.Suite{},
-	"workflows":  &workflows.Suite{},
+	"workflows":  &workflows.Suite{Progress: os.Stderr},
 }
 
 func main() {

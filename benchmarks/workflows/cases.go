@@ -5,13 +5,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"runtime"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
+	"github.com/catga/catga-go/benchmarks/workflows/workload"
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/jobs"
 )
@@ -44,8 +43,8 @@ type trial struct {
 	out     *bench.Printer
 	rounds  int
 
-	reached            chan time.Time // when the handler of approval began, or had its signal
-	asleep, parentRuns atomic.Int64
+	reached    chan time.Time // when the handler of approval began, or had its signal
+	parentRuns atomic.Int64
 }
 
 func newTrial(s *Suite, n *cluster.Node, servers *bench.Servers, out *bench.Printer, rounds int) *trial {
@@ -59,7 +58,6 @@ func newTrial(s *Suite, n *cluster.Node, servers *bench.Servers, out *bench.Prin
 		return approved, err
 	})
 	jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[sleeper]) (bool, error) {
-		t.asleep.Add(1)
 		return true, jobs.Sleep(ctx, "trial", 30*24*time.Hour)
 	}, cluster.Concurrency(concurrency))
 	jobs.Handle(n, func(_ context.Context, m *cluster.Msg[flaky]) (int, error) {
@@ -93,7 +91,7 @@ func (t *trial) handleParent(ctx context.Context, m *cluster.Msg[parent]) (sum i
 	_, err = jobs.Step(ctx, "start", func(ctx context.Context) (bool, error) {
 		// The children are paused so that the parent has to wait for all of them.
 		return true, errors.Join(t.node.Pause(child{}.Kind()),
-			forEach(len(ids), func(i int) error { return jobs.Start(ctx, t.node, ids[i], cluster.Any(), child{}) }))
+			workload.ForEach(len(ids), concurrency, func(i int) error { return jobs.Start(ctx, t.node, ids[i], cluster.Any(), child{}) }))
 	})
 	if err != nil {
 		return 0, err
@@ -105,22 +103,6 @@ func (t *trial) handleParent(ctx context.Context, m *cluster.Msg[parent]) (sum i
 		sum += one
 	}
 	return sum, err
-}
-
-// forEach calls f for 0 to n-1 concurrently.
-func forEach(n int, f func(i int) error) error {
-	var next atomic.Int64
-	var running sync.WaitGroup
-	errs := make([]error, concurrency)
-	for w := range errs {
-		running.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n && errs[w] == nil; i = int(next.Add(1)) - 1 {
-				errs[w] = f(i)
-			}
-		})
-	}
-	running.Wait()
-	return errors.Join(errs...)
 }
 
 func (t *trial) print(name, unit, note string, ours []float64, baseline string, theirs []float64) {
@@ -216,62 +198,5 @@ func (t *trial) measureChildren(ctx context.Context) error {
 	note := fmt.Sprintf("node CPU time per child; %d children took %v, and the parent ran %d times",
 		t.children, took.Round(time.Millisecond), t.parentRuns.Load())
 	t.print(caseChildren, "ms", note, cpu[1:], "a tenth", cpu[:1])
-	return nil
-}
-
-// idleCost is what an idle cluster uses, and how long a job with one retry takes in it.
-type idleCost struct{ megabytes, cpu, retry, serverMegabytes, serverCPU float64 }
-
-// measureIdle puts the jobs from up to to to sleep, and measures the cluster afterwards.
-func (t *trial) measureIdle(ctx context.Context, from, to int) (c idleCost, err error) {
-	err = forEach(to-from, func(i int) error {
-		return jobs.Start(ctx, t.node, fmt.Sprint("sleeper ", from+i), cluster.Any(), sleeper{})
-	})
-	for err == nil && t.asleep.Load() < int64(to) {
-		err = sleep(ctx, 100*time.Millisecond)
-	}
-	if err != nil {
-		return c, err
-	}
-	if err := sleep(ctx, t.idle/2); err != nil { // Handled messages are purged, and idle goroutines exit.
-		return c, err
-	}
-	server, err := t.cluster.Usage()
-	cpu := bench.ProcessorTime()
-	if err := errors.Join(err, sleep(ctx, t.idle)); err != nil {
-		return c, err
-	}
-	c.cpu = toMillis(bench.ProcessorTime()-cpu) / t.idle.Seconds()
-	serverAfter, err := t.cluster.Usage()
-	c.serverMegabytes, c.serverCPU = float64(serverAfter.Memory)/1e6, toMillis(serverAfter.CPU-server.CPU)/t.idle.Seconds()
-	var memory runtime.MemStats
-	runtime.GC()
-	runtime.GC() // The second collection empties the pools.
-	runtime.ReadMemStats(&memory)
-	begin := time.Now()
-	err = errors.Join(err, t.runJob(ctx, flaky{}, 1))
-	c.megabytes, c.retry = float64(memory.HeapAlloc+memory.StackInuse)/1e6, toMillis(time.Since(begin))
-	return c, err
-}
-
-func (t *trial) measureSleeping(ctx context.Context) error {
-	one, err := t.measureIdle(ctx, 0, 1) // The first job creates the stream of timers and its consumer.
-	if err != nil {
-		return err
-	}
-	all, err := t.measureIdle(ctx, 1, t.sleepers)
-	if err != nil {
-		return err
-	}
-	if j, err := jobs.Get(ctx, t.node, fmt.Sprint("sleeper ", t.sleepers-1)); err != nil || j.WaitsFor == "" || j.Error != "" {
-		return errors.Join(fmt.Errorf("the last job is not asleep: %+v", j), err)
-	}
-	report := func(name, unit, note string, all, one float64) {
-		t.print(name, unit, fmt.Sprintf("%d jobs sleep; %s", t.sleepers, note), []float64{all}, "one job", []float64{one})
-	}
-	report(resultMemory, "MB", fmt.Sprintf("heap and stacks of the node; servers %.0f MB, from %.0f", all.serverMegabytes,
-		one.serverMegabytes), all.megabytes, one.megabytes)
-	report(resultCPU, "ms/s", fmt.Sprintf("idle node; servers %.1f ms/s, from %.1f", all.serverCPU, one.serverCPU), all.cpu, one.cpu)
-	report(resultRetry, "ms", "a job with one retry after 1 s", all.retry, one.retry)
 	return nil
 }

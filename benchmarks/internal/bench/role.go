@@ -75,6 +75,11 @@ func StartRole(name string, wrapper ...string) (*Process, error) {
 	args := slices.Concat(wrapper, []string{self})
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), envRole+"="+name)
+	return StartProcess(cmd)
+}
+
+// StartProcess starts a program that reads commands and writes replies like a [Role].
+func StartProcess(cmd *exec.Cmd) (*Process, error) {
 	cmd.Stderr = os.Stderr
 	dieWithParent(cmd)
 	stdin, err := cmd.StdinPipe()
@@ -86,7 +91,7 @@ func StartRole(name string, wrapper ...string) (*Process, error) {
 		return nil, err
 	}
 	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("role %s: %w", name, err)
+		return nil, err
 	}
 	return &Process{cmd: cmd, in: json.NewEncoder(stdin), end: stdin, out: json.NewDecoder(bufio.NewReader(stdout))}, nil
 }
