@@ -64,7 +64,9 @@ var cases = []jobCase{
 	},
 	{
 		name: caseBacklog, sample: backlog,
-		peers: []string{peerMessages, peerJetStream, peerJetStreamTuned, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned},
+		peers: []string{
+			peerMessages, peerMessagesTuned, peerJetStream, peerJetStreamTuned, peerRiver, peerRiverTuned, peerAsynq, peerAsynqTuned,
+		},
 	},
 	{name: caseKeyed, sample: keyedBacklog, peers: []string{peerKeyed, peerMessages}},
 	{

@@ -19,20 +19,21 @@ import (
 const (
 	clusterName = "bench"
 	workStream  = "catga_" + clusterName + "_WORK"
-	// tunedSlots is the Concurrency of the tuned side of package jobs.
-	tunedSlots = 256
+	// tunedSlots is the Concurrency of Catga's tuned sides.
+	tunedSlots = 1000
 )
 
-// messageQueue is a work queue of plain durable messages, with default settings.
+// messageQueue is a work queue of plain durable messages.
 type messageQueue struct {
 	jobStream
 	url  string
 	nc   *nats.Conn
 	node *cluster.Node // used only for sending
+	opts []cluster.HandleOption
 }
 
-func connectCatga(ctx context.Context, url string) (*messageQueue, error) {
-	q := &messageQueue{url: url, jobStream: jobStream{stream: workStream, consumer: "w:" + Job{}.Kind()}}
+func connectCatga(ctx context.Context, url string, opts ...cluster.HandleOption) (*messageQueue, error) {
+	q := &messageQueue{url: url, opts: opts, jobStream: jobStream{stream: workStream, consumer: "w:" + Job{}.Kind()}}
 	var err error
 	if q.nc, q.node, err = q.join(ctx, func(*cluster.Node) {}); err != nil {
 		return nil, err
@@ -41,7 +42,9 @@ func connectCatga(ctx context.Context, url string) (*messageQueue, error) {
 	return q, err
 }
 
-func openMessages(ctx context.Context, at endpoint) (queue, error) { return connectCatga(ctx, at.URL) }
+func openMessages(opts ...cluster.HandleOption) func(context.Context, endpoint) (queue, error) {
+	return func(ctx context.Context, at endpoint) (queue, error) { return connectCatga(ctx, at.URL, opts...) }
+}
 
 // startCatga starts NATS and runs one job, so that the consumer and the bucket exist.
 func startCatga(ctx context.Context, env environment) (*server, error) {
@@ -119,7 +122,7 @@ func (q *messageQueue) work(ctx context.Context, handle func(Job)) (func() error
 		cluster.Handle(n, func(_ context.Context, m *cluster.Msg[Job]) error {
 			handle(m.Body)
 			return nil
-		})
+		}, q.opts...)
 	})
 }
 
@@ -155,7 +158,6 @@ func (q *keyedQueue) empty(context.Context) (bool, error) { return true, nil }
 // jobQueue is package jobs, which stores the state and the result of each job.
 type jobQueue struct {
 	*messageQueue
-	opts   []cluster.HandleOption
 	lastID atomic.Pointer[string] // of the job that was started last
 }
 
@@ -166,8 +168,8 @@ type receipt struct {
 
 func openJobs(opts ...cluster.HandleOption) func(context.Context, endpoint) (queue, error) {
 	return func(ctx context.Context, at endpoint) (queue, error) {
-		q, err := connectCatga(ctx, at.URL)
-		return &jobQueue{messageQueue: q, opts: opts}, err
+		q, err := connectCatga(ctx, at.URL, opts...)
+		return &jobQueue{messageQueue: q}, err
 	}
 }
 

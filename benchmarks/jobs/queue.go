@@ -67,6 +67,7 @@ type endpoint struct {
 // The names of the peers.
 const (
 	peerMessages       = "messages"
+	peerMessagesTuned  = "messages tuned"
 	peerKeyed          = "keyed messages"
 	peerJobs           = "jobs"
 	peerJobsTuned      = "jobs tuned"
@@ -80,7 +81,8 @@ const (
 
 // peers holds the implementations to compare, by name.
 var peers = map[string]peer{
-	peerMessages:       {serverCatga, openMessages},
+	peerMessages:       {serverCatga, openMessages()},
+	peerMessagesTuned:  {serverCatga, openMessages(cluster.Concurrency(tunedSlots))},
 	peerKeyed:          {serverCatga, openKeyed},
 	peerJobs:           {serverCatga, openJobs()},
 	peerJobsTuned:      {serverCatga, openJobs(cluster.Concurrency(tunedSlots))},

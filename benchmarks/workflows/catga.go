@@ -14,7 +14,7 @@ import (
 
 // tunedConcurrency is the number of handler slots of the tuned node. The peers run at least 1,000 workflows at a time
 // by default.
-const tunedConcurrency = 256
+const tunedConcurrency = 1000
 
 var roleCatga = bench.AddRole("workflows-catga", func(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	return workload.Serve(ctx, in, out, openCatga)
