@@ -105,14 +105,18 @@ func TestClusterLimitCountsTheWholeGroup(t *testing.T) {
 	}
 	n := c.Node("billing-1", billing)
 	c.Node("billing-2", billing)
-	check(t, n.SendBatch(t.Context(), cluster.Subscribers(), slices.Repeat([]cluster.Message{placed{}}, 40)))
-	c.Settle()
-	nodes := map[string]int{}
-	for _, r := range clustertest.Handled[placed](c) {
-		nodes[r.Node]++
-	}
-	if excess.Load() > 0 || len(nodes) != 2 {
-		t.Errorf("%d runs exceeded the limit; runs by node: %v", excess.Load(), nodes)
+	// A node that is not ready for its first event gets no other for 50 ms, which is longer than one batch takes.
+	natstest.Eventually(t, "both nodes have handled events", func() bool {
+		check(t, n.SendBatch(t.Context(), cluster.Subscribers(), slices.Repeat([]cluster.Message{placed{}}, 40)))
+		c.Settle()
+		nodes := map[string]bool{}
+		for _, r := range clustertest.Handled[placed](c) {
+			nodes[r.Node] = true
+		}
+		return len(nodes) == 2
+	})
+	if excess.Load() > 0 {
+		t.Errorf("%d runs exceeded the limit", excess.Load())
 	}
 }
 
