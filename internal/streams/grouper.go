@@ -46,18 +46,28 @@ func (g *grouper[In, Out]) send(
 	ctx context.Context, p groupPolicy, in In, sendAlone func() (Out, error),
 	sendGroup func(context.Context, []*groupedRequest[In, Out]) (pause time.Duration),
 ) (out Out, err error) {
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < RequestTimeout {
+	queueing := ctx
+	if deadline, ok := ctx.Deadline(); ok { // A group may take RequestTimeout, and must not overrun the deadline.
+		var cancel context.CancelFunc
+		queueing, cancel = context.WithDeadline(ctx, deadline.Add(-RequestTimeout))
+		defer cancel()
+	}
+	if queueing.Err() != nil {
 		return sendAlone()
 	}
 	r := &groupedRequest[In, Out]{in: in, ready: make(chan struct{})}
 	g.update(p, func() { g.queue = append(g.queue, r) })
 	select {
 	case <-r.ready:
-	case <-ctx.Done():
-		if g.withdraw(r) {
+	case <-queueing.Done():
+		switch {
+		case !g.withdraw(r):
+			<-r.ready // A write must not be sent after its caller has given up.
+		case ctx.Err() != nil:
 			return out, outcome.Ended(ctx)
+		default:
+			return sendAlone()
 		}
-		<-r.ready // A write must not be sent after its caller has given up.
 	}
 	if r.group != nil {
 		g.finishGroup(p, r.group, sendGroup(context.WithoutCancel(ctx), r.group))
