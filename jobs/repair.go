@@ -9,6 +9,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/background"
 	"github.com/catga/catga-go/internal/flight"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 )
@@ -26,6 +27,9 @@ var startPermits = flight.Limiter[*cluster.Node]{Max: 1024}
 type repair func(ctx context.Context, stored *record) error
 
 func (s store) acquireStartPermit(ctx context.Context) (release func(), err error) {
+	if ctx.Err() != nil { // Such a start writes nothing, so it must not leave a repair behind.
+		return nil, outcome.Ended(ctx)
+	}
 	ctx, cancel := withRequestTimeout(ctx)
 	defer cancel()
 	if release, err = startPermits.Acquire(ctx, s.node); err != nil {
@@ -45,10 +49,16 @@ func (s store) resolveStart(id string, fix repair, release func()) {
 		defer release()
 		for streams.Wait(ctx, repairInterval) {
 			j, err := s.readRecord(ctx, id)
-			if errors.Is(err, streams.ErrMissing) || err == nil && (j.State != Waiting || j.Attempt > 0 || fix(ctx, &j) == nil) {
+			if errors.Is(err, streams.ErrMissing) {
 				return
 			}
-			if streams.IsPermanent(err) {
+			if err == nil && j.State == Waiting && j.Attempt == 0 {
+				err = fix(ctx, &j)
+			}
+			if err == nil || errors.Is(err, cluster.ErrDuplicate) {
+				return
+			}
+			if streams.IsPermanent(err) && !errors.Is(err, cluster.ErrFull) {
 				break
 			}
 		}

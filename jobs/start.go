@@ -45,7 +45,7 @@ const starterLength = 10
 //
 // The error wraps [cluster.ErrNotDelivered] or [cluster.ErrUnknown], along with the reason, such as [cluster.ErrFull].
 // After ErrUnknown, the node keeps trying to enqueue the job until it is closed. While 1,024 starts on the node are in
-// progress or unresolved, further ones wait.
+// progress or unresolved, further ones wait, unless they use Coalesce or Reusable.
 func Start(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) error {
