@@ -198,7 +198,7 @@ test("an operator's tasks", async t => {
   await t.test("a viewer without rights sees no customer data and no action", async () => {
     const viewer = await open((await node("viewer-1", server, "127.0.0.1:0", "read")).url);
     for (const [hash, text] of [
-      ["#/jobs", "report.export"], ["#/queued", "newsletter.send"], ["#/work/webhook.deliver", "Largest lanes"],
+      ["#/jobs", "report.export"], ["#/queued", "webhook.deliver"], ["#/work/webhook.deliver", "Largest lanes"],
       ["#/work/account.sync", "1 attempt"], ["#/groups", "billing"], ["#/schedules", "nightly"], ["#/streams", "work queues"],
     ]) {
       await viewer.evaluate(h => { location.hash = h; }, hash);
