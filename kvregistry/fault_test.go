@@ -22,6 +22,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/kvregistry"
+	"github.com/catga/catga-go/kvregistry/internal/detector"
 )
 
 func (p *process) signal(s syscall.Signal) { _ = p.cmd.Process.Signal(s) }
@@ -78,6 +79,20 @@ func TestCrashAndHangAreSeen(t *testing.T) {
 	}
 	if m, _ := all[0].View().Member("p"); time.Since(m.LastSeen) > time.Minute {
 		t.Error("last seen", m.LastSeen)
+	}
+}
+
+// No other member can vouch for the server of the crashed node, so the server itself has to.
+func TestCrashOfTheOnlyNodeOnAServer(t *testing.T) {
+	t.Parallel()
+	servers := natstest.StartCluster(t, 3).Servers
+	all := []node{join(t, servers[0].URL(), "a"), join(t, servers[1].URL(), "b")}
+	p := startNode(t, servers[2].URL(), "p")
+	await(t, "all see it", allSee(all, "p", "online"))
+	p.kill()
+	took := await(t, "all see the crash", allSee(all, "p", "crashed"))
+	if slow := detector.RoutesLostAllowance + 500*time.Millisecond; took >= slow {
+		t.Errorf("the crash was seen after %v, as if the server had lost its routes", took)
 	}
 }
 

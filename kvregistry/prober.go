@@ -220,9 +220,10 @@ func (p *prober) IsAlive(ctx context.Context, token string) (bool, error) {
 	return last == detector.Alive, nil
 }
 
-// probeServer checks the NATS server named in a heartbeat. The server is up if any member connected to it replies.
-// Otherwise, a NATS greeting at its address means that it may only have lost its routes (behind a load balancer, the
-// greeting may come from another server), and no greeting means that it is down.
+// probeServer checks the NATS server named in a heartbeat. The server is up if any member connected to it replies, or
+// if it confirms that the member is no longer its client. Otherwise, a NATS greeting at its address means that it may
+// only have lost its routes (behind a load balancer, the greeting may come from another server), and no greeting means
+// that it is down.
 func (p *prober) probeServer(ctx context.Context, h wire.Heartbeat) detector.ServerStatus {
 	// Start dialing while the request is still pending, or a brief stall would be over before the dial could see it.
 	greeted := make(chan bool, 1)
@@ -240,8 +241,18 @@ func (p *prober) probeServer(ctx context.Context, h wire.Heartbeat) detector.Ser
 	switch greets := <-greeted; {
 	case err == nil:
 		return detector.ServerUp
-	case greets:
-		return detector.ServerIsolated
+	case !greets:
+		return detector.ServerDown
+	case p.isDisconnected(ctx, h):
+		return detector.ServerUp
 	}
-	return detector.ServerDown
+	return detector.ServerIsolated
+}
+
+// isDisconnected reports whether a member's NATS server confirms that the member has lost its connection. The member's
+// trust then expires within its grace period, so it needs no allowance for lost routes.
+func (p *prober) isDisconnected(ctx context.Context, h wire.Heartbeat) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout/4)
+	defer cancel()
+	return streams.LacksSubscriber(ctx, p.nc, h.Server, p.cluster.NodeProbe(h.Token))
 }

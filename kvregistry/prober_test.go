@@ -81,3 +81,23 @@ func TestProbeServer(t *testing.T) {
 		}
 	}
 }
+
+// A server without other members is up if it confirms that the member is gone. That needs a route and a permission.
+func TestProbeServerWithoutOtherMembers(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		nc := natstest.Memory(t).Dial(t)
+		p := &prober{nc: nc, cluster: wire.Cluster("test")}
+		if _, err := nc.QueueSubscribeSync(p.cluster.NodeProbe("connected"), wire.QueueGroup); err != nil {
+			t.Fatal(err)
+		}
+		for h, want := range map[wire.Heartbeat]bool{
+			{Token: "gone", Server: nc.ConnectedServerId()}:      true,
+			{Token: "connected", Server: nc.ConnectedServerId()}: false,
+			{Token: "gone", Server: "isolated"}:                  false,
+		} {
+			if got := p.isDisconnected(t.Context(), h); got != want {
+				t.Errorf("%+v: got %v, want %v", h, got, want)
+			}
+		}
+	})
+}

@@ -11,6 +11,7 @@
 //   - compare.go checks the settings of existing streams, and version.go the server's version.
 //   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
 //   - permission.go finds the permissions that a user lacks.
+//   - subscriber.go asks a server whether one of its clients subscribes to a subject.
 //   - elsewhere.go detects a second JetStream that stores the same messages.
 //   - read.go reads messages, leaf.go reads large ones across a leaf node, and confirm.go confirms a read with the
 //     quorum.

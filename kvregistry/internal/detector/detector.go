@@ -71,7 +71,7 @@ type ServerStatus int
 const (
 	ServerUnknown  ServerStatus = iota // the member's heartbeat, which names its server, could not be read
 	ServerShared                       // part of the member's process or this node's own server, so never to blame
-	ServerUp                           // another member on that server replied
+	ServerUp                           // another member on it replied, or it confirmed that the member is gone
 	ServerIsolated                     // accepts connections but may have lost its routes
 	ServerDown                         // crashed or stalled
 )

@@ -1,0 +1,39 @@
+package streams
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/nats-io/nats.go"
+)
+
+// connzSubject makes every server list its connections that belong to the account of the caller.
+const connzSubject = "$SYS.REQ.ACCOUNT.PING.CONNZ"
+
+// LacksSubscriber reports whether the server with the given ID confirms that none of its clients subscribes to subject.
+// That is more than a no-responders reply says, which also results from a server that has lost its routes.
+//
+// It returns false if the server does not reply before ctx is done, or if the NATS user may not ask.
+func LacksSubscriber(ctx context.Context, nc *nats.Conn, server, subject string) (confirmed bool) {
+	if !mayPublish(ctx, nc, connzSubject) { // A denied request would be logged as a violation.
+		return false
+	}
+	request := &nats.Msg{Subject: connzSubject, Data: fmt.Appendf(nil, `{"filter_subject":%q,"limit":1}`, subject)}
+	_ = collectReplies(ctx, nc, request, func(m *nats.Msg) bool { // An error confirms nothing.
+		var reply struct {
+			Server struct{ ID string }
+			Data   *struct{ Connections []struct{} }
+			Error  *struct{}
+		}
+		if json.Unmarshal(m.Data, &reply) != nil {
+			return false // There are no responders.
+		}
+		if reply.Server.ID != server {
+			return true
+		}
+		confirmed = reply.Error == nil && reply.Data != nil && len(reply.Data.Connections) == 0
+		return false
+	})
+	return confirmed
+}
