@@ -65,11 +65,15 @@ func runOneJob(ctx context.Context, at endpoint) error {
 		return err
 	}
 	defer q.close()
-	stop, err := q.work(ctx, func(Job) {})
+	var done handled
+	stop, err := q.work(ctx, done.add)
 	if err != nil {
 		return err
 	}
 	if err = q.send(ctx, newJob()); err == nil {
+		err = done.await(ctx, 1) // A consumer counts a message shortly after the sender has its ack.
+	}
+	if err == nil {
 		err = until(ctx, func() (bool, error) { return q.empty(ctx) })
 	}
 	return errors.Join(err, stop())
