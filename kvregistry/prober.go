@@ -249,8 +249,8 @@ func (p *prober) probeServer(ctx context.Context, h wire.Heartbeat) detector.Ser
 	return detector.ServerIsolated
 }
 
-// isDisconnected reports whether a member's NATS server confirms that the member has lost its connection. The member's
-// trust then expires within its grace period, so it needs no allowance for lost routes.
+// isDisconnected reports whether a member's NATS server confirms that the member has lost its connection. The missed
+// probes then have another cause than lost routes of that server.
 func (p *prober) isDisconnected(ctx context.Context, h wire.Heartbeat) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout/4)
 	defer cancel()

@@ -23,8 +23,10 @@ func LacksSubscriber(ctx context.Context, nc *nats.Conn, server, subject string)
 	_ = collectReplies(ctx, nc, request, func(m *nats.Msg) bool { // An error confirms nothing.
 		var reply struct {
 			Server struct{ ID string }
-			Data   *struct{ Connections []struct{} }
-			Error  *struct{}
+			Data   struct {
+				ServerID    string `json:"server_id"` // empty after an error, or if the server does not know the account
+				Connections []struct{}
+			}
 		}
 		if json.Unmarshal(m.Data, &reply) != nil {
 			return false // There are no responders.
@@ -32,7 +34,7 @@ func LacksSubscriber(ctx context.Context, nc *nats.Conn, server, subject string)
 		if reply.Server.ID != server {
 			return true
 		}
-		confirmed = reply.Error == nil && reply.Data != nil && len(reply.Data.Connections) == 0
+		confirmed = reply.Data.ServerID == server && len(reply.Data.Connections) == 0
 		return false
 	})
 	return confirmed

@@ -64,7 +64,7 @@ func TestDetector(t *testing.T) {
 		{"alive", fault{answer: Alive}, never, never},
 		{"crashed", fault{answer: Absent, after: ServerUp}, 500 * ms, 900 * ms},
 		{"crashed on this node's server", fault{answer: Absent, after: ServerShared}, 500 * ms, 900 * ms},
-		{"crashed as the only member on its server", fault{answer: Absent, after: ServerIsolated}, 2500 * ms, 4 * s},
+		{"crashed as the only member on a server that cannot be asked", fault{answer: Absent, after: ServerIsolated}, 2500 * ms, 4 * s},
 		{"hangs", fault{answer: Silent, after: ServerUp}, 4 * s, 5 * s},
 		{"hangs as the only member on its server", fault{answer: Silent, after: ServerIsolated}, 4 * s, 6 * s},
 		{"is late", fault{answer: Silent, lasts: late, after: ServerUp}, never, never},
