@@ -59,9 +59,6 @@ func TestConcurrentDeclarationsShareTheSpaceForTicks(t *testing.T) {
 			})
 		}
 		declaring.Wait()
-		// Two declarations that adjust the same schedule can leave it with the older share, until the watchdog's next check.
-		l.startNode()
-		time.Sleep(25 * time.Second) // The time is fake.
 		var reserved int64
 		for _, s := range must(l.sender.Schedules(t.Context())) {
 			reserved += size * int64(must(time.ParseDuration(s.Header.Get(wire.HeaderScheduleTTL))).Seconds())

@@ -188,23 +188,27 @@ func (s *Store) allowExpiry(ctx context.Context, info *laterInfo) error {
 	return nil
 }
 
-// settleRetention adjusts retentions after the schedule on subject has been stored for the share assumed. Concurrent
-// declarations cannot count each other beforehand, so it reads the share again.
+// settleRetention adjusts retentions after the schedule on subject has been stored for the share assumed.
 func (s *Store) settleRetention(ctx context.Context, subject string, assumed int64) error {
-	info, err := s.estimateLater(ctx)
+	info, err := s.recheckRetention(ctx, subject, assumed)
 	if err != nil {
 		return err
 	}
-	if info.tickShare() < assumed {
-		m, _, err := s.readLater(ctx, subject)
-		if err == nil {
-			err = s.updateRetention(ctx, info, m)
-		}
-		if err != nil {
-			return err
-		}
-	}
 	return s.balanceRetention(ctx, info)
+}
+
+// recheckRetention must follow every write of a schedule, because a concurrent declaration can shrink the share that the
+// write has assumed, and can miss that write. It adjusts the schedule if necessary, and returns the state of LATER.
+func (s *Store) recheckRetention(ctx context.Context, subject string, assumed int64) (*laterInfo, error) {
+	info, err := s.estimateLater(ctx)
+	if err != nil || info.tickShare() >= assumed {
+		return info, err
+	}
+	m, _, err := s.readLater(ctx, subject)
+	if err != nil {
+		return nil, err
+	}
+	return info, s.updateRetention(ctx, info, m)
 }
 
 // balanceRetention adjusts the retention of all schedules, unless this Store has already done so for the current share.
@@ -249,7 +253,11 @@ func (s *Store) changeRetention(ctx context.Context, info *laterInfo, schedule s
 	if !s.setRetention(ctx, info, m) {
 		return errCannotExpire
 	}
-	return s.replace(ctx, m)
+	if err := s.replace(ctx, m); err != nil {
+		return err
+	}
+	_, err := s.recheckRetention(ctx, m.Subject, info.tickShare())
+	return err
 }
 
 // reportExpiredTicks warns if a tick has waited for so long that earlier ticks of its schedule may have expired. The
