@@ -53,6 +53,30 @@ func TestSkipIfBusyDoesNotAbandonAJob(t *testing.T) {
 	}
 }
 
+func TestReplayedRunKeepsItsMergedBody(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		seen := make(chan int, 10)
+		var fail sync.Once
+		x := &indexer{t: t, work: func(_ context.Context, m *cluster.Msg[reindex]) (err error) {
+			seen <- m.Body.Version
+			fail.Do(func() { err = cluster.Permanent(errors.New("the first run becomes a dead letter")) })
+			return err
+		}}
+		n := clustertest.New(t).Node("n", x.register)
+		start(t, n, "x", reindex{1}, jobs.Coalesce(), cluster.After(time.Second))
+		start(t, n, "x", reindex{2}, jobs.Coalesce())
+		time.Sleep(3 * time.Second) // The merged run fails.
+		failed, err := jobs.Get(t.Context(), n, "x")
+		wantError(t, err, nil)
+		start(t, n, "x", reindex{3}, jobs.Coalesce())
+		time.Sleep(time.Second) // The next run finishes.
+		wantError(t, jobs.Retry(t.Context(), n, failed.ID), nil)
+		if got := []int{<-seen, <-seen, <-seen}; !slices.Equal(got, []int{2, 3, 2}) {
+			t.Errorf("the handler saw the versions %v, want [2 3 2]", got)
+		}
+	})
+}
+
 func TestStartIsNotMergedIntoAReplayedRun(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, indexed := t.Context(), make(chan int, 10)

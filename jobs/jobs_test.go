@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -130,6 +131,27 @@ func TestAnswers(t *testing.T) {
 
 // A job that waits for its worker is started again after more than two minutes, when NATS has forgotten the ID of its message. It
 // runs once.
+func TestSecondMessageDoesNotReviveAJob(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		var runs atomic.Int32
+		n := c.Node("n", func(n *cluster.Node) {
+			jobs.Handle(n, func(context.Context, *cluster.Msg[encode]) (int32, error) { return runs.Add(1), nil })
+		})
+		wantError(t, n.Pause("encode"), nil)
+		start(t, n, "x", encode{})
+		start(t, n, "x", encode{}, cluster.After(10*time.Second)) // A delayed message is not deduplicated.
+		wantError(t, n.Resume("encode"), nil)
+		time.Sleep(2 * time.Second) // The first message runs.
+		wantError(t, jobs.Delete(t.Context(), n, "x"), nil)
+		time.Sleep(15 * time.Second) // The second one arrives.
+		is(t, n, "x", "not found 0")
+		if runs.Load() != 1 {
+			natstest.Violationf(t, "the job ran %d times", runs.Load())
+		}
+	})
+}
+
 func TestJobIsStartedAgainWhileItWaits(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		join := clustertest.New(t).Node

@@ -132,6 +132,7 @@ func TestDeletedIDs(t *testing.T) {
 			is(t, n, "again", fmt.Sprint("done 1 ", want+1))
 			wantError(t, jobs.Delete(ctx, n, "again"), nil)
 			is(t, n, "again", "not found 0")
+			wantError(t, jobs.Start(ctx, n, "again", cluster.To("nobody"), export{}), cluster.ErrNotDelivered)
 		}
 
 		wantError(t, n.Pause("export"), nil)

@@ -27,6 +27,8 @@ type notes struct {
 	Signals map[string]signal `json:"signals,omitempty"`
 	// Waiters holds the timers of the jobs that wait for this one, by the hash of their IDs.
 	Waiters map[string]string `json:"waiters,omitempty"`
+	// Body replaces the body of the message of a coalesced run that has been a dead letter; see keepMergedBody.
+	Body *encodedBody `json:"body,omitempty"`
 	// CancelChildren reports that the job was canceled together with its children.
 	CancelChildren bool `json:"cancel_children,omitempty"`
 }
@@ -93,7 +95,7 @@ func (j *record) extractNotes() error {
 
 // dropResults removes the data that only a handler needs from a record that has become final.
 func (j *record) dropResults() {
-	j.Steps, j.notes.Signals = nil, maps.Clone(j.notes.Signals)
+	j.Steps, j.notes.Body, j.notes.Signals = nil, nil, maps.Clone(j.notes.Signals)
 	for name, s := range j.notes.Signals {
 		s.Value = nil
 		j.notes.Signals[name] = s

@@ -25,7 +25,8 @@ import (
 const jobsPerRound = 64
 
 // Pack validates and encodes a job like [Start], but returns it instead of starting it. The job does not exist until
-// [SendPacked] is called. Like [cluster.Node.Pack], Pack works while NATS is unreachable.
+// [SendPacked] is called. Like [cluster.Node.Pack], Pack works while NATS is unreachable. Do not pass the result to
+// [cluster.Node.SendPacked], which would send it as a plain message without first creating the job.
 //
 // Pack is the building block of a transactional outbox. For a SQL database, use DB.StartJob of package sqltx, whose
 // jobs can also be looked up while they are still in the outbox.
@@ -125,7 +126,7 @@ func (job *packedJob) rewriteMessage(again bool, delay time.Duration) error {
 		return err
 	}
 	if again {
-		header.Set(wire.HeaderJobAgain, "1")
+		header.Set(wire.HeaderJobAgain, job.Record.resendMark())
 	}
 	fields["header"], _ = json.Marshal(header) // Strings can always be encoded.
 	fields["id"], _ = json.Marshal(job.Record.ID)

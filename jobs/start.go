@@ -39,7 +39,7 @@ const starterLength = 10
 // [cluster.Config.Log]. If it has another kind, Start returns an error.
 //
 // The target and options are those of [cluster.Node.Send], except that a job runs on one node: the target must be
-// [cluster.Any], [cluster.To] or [cluster.Key].
+// [cluster.Any], [cluster.Lane], [cluster.Key] or [cluster.To].
 //
 // If ctx belongs to a job handler, the new job is a child of that job: see [AwaitJobs] and [CancelWithChildren].
 //
@@ -83,7 +83,7 @@ func (s store) newRecord(
 		return j, "", outcome.Invalid(fmt.Errorf("%w: %w", cluster.ErrNoHandler, wire.CheckKind(kind)))
 	}
 	if _, many := to.(cluster.Many); many {
-		return j, "", errors.New("a job runs on one node: use the target Any, To or Key")
+		return j, "", errors.New("a job runs on one node: use the target Any, Lane, Key or To")
 	}
 	j = record{Job: Job{ID: id, Kind: m.Kind(), State: Waiting}, Due: dueTime(opts), Starter: rand.Text()[:starterLength]}
 	digest = digestMessage(m, orderingKey(to))
@@ -130,7 +130,7 @@ func (s store) startJob(ctx context.Context, id string, to cluster.Target, m clu
 	if j.Reused && !delayed {
 		opts = append(opts, cluster.After(reusedDelay))
 	}
-	again := append(slices.Clip(opts), cluster.Header(wire.HeaderJobAgain, "1"))
+	again := append(slices.Clip(opts), cluster.Header(wire.HeaderJobAgain, j.resendMark()))
 	if claim == claimRepeated {
 		opts = again
 	}
@@ -188,12 +188,15 @@ func (s store) claimID(ctx context.Context, j *record, digest string) (idClaim, 
 		}
 		if claim == claimRepeated {
 			// Clearing Starter stops the first start from removing the record if its own send is refused.
-			existing.Starter = ""
-			existing.postponeExpiry(j.Due) // Sending a delayed message again postpones it.
-			err := s.writeRecord(ctx, &existing)
-			if errors.Is(err, errConflict) {
+			taken := existing
+			taken.Starter = ""
+			taken.postponeExpiry(j.Due) // Sending a delayed message again postpones it.
+			switch err := s.writeRecord(ctx, &taken); {
+			case err == nil:
+				existing = taken
+			case errors.Is(err, errConflict):
 				continue // The record may have been removed.
-			} else if err != nil && time.Until(j.Due) > retentionDefault {
+			case time.Until(j.Due) > retentionDefault:
 				return claimRefused, fmt.Errorf("%w: extend the retention of the job: %w", cluster.ErrUnknown, err)
 			}
 		}
@@ -201,6 +204,15 @@ func (s store) claimID(ctx context.Context, j *record, digest string) (idClaim, 
 		*j = existing
 		return claim, nil
 	}
+}
+
+// resendMark returns the value of wire.HeaderJobAgain for a message that may be the second one of the job. If no start can
+// remove the record any more, the value is the job's key. The message is then obsolete once the record is gone.
+func (j *record) resendMark() string {
+	if j.Starter == "" {
+		return hashID(j.ID)
+	}
+	return "1"
 }
 
 // dueTime returns when a message with these options is due, or the zero time if it is not delayed.

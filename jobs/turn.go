@@ -102,7 +102,34 @@ func (r *run) tryTurn(ctx context.Context, job Job, mode seriesMode) (*encodedBo
 		runs.Current, runs.Next, r.finishedJobWait = runs.Next, seriesRun{}, true
 	}
 	// The current run writes too. If it is a replayed dead letter, the next run may be about to replace it.
-	return runs.Current.Body, r.writeRecord(ctx, &p)
+	return cmp.Or(runs.Current.Body, r.loaded.notes.Body), r.writeRecord(ctx, &p)
+}
+
+// readMergedBody returns the body that a later start has given to a run, or nil.
+func (s store) readMergedBody(ctx context.Context, runID string, header nats.Header) (*encodedBody, error) {
+	if seriesModeOf(runID, header) != modeCoalesce {
+		return nil, nil
+	}
+	p, err := s.readRecord(ctx, seriesIDOf(runID))
+	for _, run := range []seriesRun{p.Series.Current, p.Series.Next} {
+		if run.ID == runID {
+			return run.Body, err
+		}
+	}
+	return nil, err
+}
+
+// keepMergedBody copies a result of readMergedBody into the record of a failed run, if it fits. The next run replaces the
+// body in the pointer, but a replay must resume with the body that its stored steps have seen.
+func (s store) keepMergedBody(j *record, body *encodedBody) {
+	if body == nil {
+		return
+	}
+	with := *j
+	with.notes.Body = body
+	if data, err := encodeRecord(with); err == nil && int64(len(data))+recordReserve <= s.node.Conn().MaxPayload() {
+		*j = with
+	}
 }
 
 // yieldTurn cancels the run, provided that the pointer which lists the covering run is still current.
