@@ -13,7 +13,9 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/events"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/state"
 )
 
@@ -121,6 +123,54 @@ func TestAnExistingConsumerKeepsItsPosition(t *testing.T) {
 	check(t, m.DoubleAck(t.Context()))
 	f.join("billing-1")
 	f.expect(2, 3, 4, 5)
+}
+
+func TestADeletedConsumerKeepsItsBacklogAndFilter(t *testing.T) {
+	t.Parallel()
+	f := newForeignStream(t, jetstream.LimitsPolicy)
+	_, err := f.js.CreateConsumer(t.Context(), "ORDERS", jetstream.ConsumerConfig{Durable: "billing", FilterSubject: "orders.17"})
+	check(t, err)
+	n := f.join("billing-1")
+	f.publish(`{"N":1}`)
+	f.expect(1)
+	check(t, n.Leave(t.Context()))
+	f.publish(`{"N":2}`)
+	_, err = f.js.Publish(t.Context(), "orders.18", []byte(`{"N":-1}`))
+	check(t, errors.Join(err, f.js.DeleteConsumer(t.Context(), "ORDERS", "billing")))
+	f.join("billing-2")
+	f.publish(`{"N":3}`)
+	f.expect(1, 2, 3)
+}
+
+// The crashed dispatcher had finished message 5, but the consumer now stops after two unfinished messages.
+func TestATakeoverGetsPastMaxAckPending(t *testing.T) {
+	t.Parallel()
+	f := newForeignStream(t, jetstream.LimitsPolicy)
+	_, err := f.js.CreateConsumer(t.Context(), "ORDERS", jetstream.ConsumerConfig{Durable: "billing", MaxAckPending: 2})
+	check(t, err)
+	check(t, f.join("billing-1").Leave(t.Context()))
+	f.publish(`{"N":1}`, `{"N":2}`, `{"N":3}`, `{"N":4}`, `{"N":5}`)
+	stored := events.Store{JS: f.js, Names: wire.Cluster(f.node.Cluster())}
+	check(t, stored.Edit(t.Context(), wire.ReaderOf("billing", "ORDERS"), func(c *events.Checkpoint) bool {
+		c.Positions["billing.from.ORDERS"].Marks = map[string]events.Mark{events.HashKey("orders.18"): {From: 6}}
+		return true
+	}))
+	f.join("billing-2")
+	f.expect(1, 2, 3, 4, 5)
+}
+
+func TestAConsumerWithoutRedeliveriesFailsJoin(t *testing.T) {
+	t.Parallel()
+	f := newForeignStream(t, jetstream.LimitsPolicy)
+	_, err := f.js.CreateConsumer(t.Context(), "ORDERS", jetstream.ConsumerConfig{Durable: "billing", MaxDeliver: 1})
+	check(t, err)
+	n, err := cluster.New(f.node.Conn(), cluster.Config{Cluster: f.node.Cluster()})
+	check(t, err)
+	defer n.Close()
+	cluster.SubscribeStream(n, "billing", cluster.Source{Stream: "ORDERS"}, accept[change])
+	if err := n.Join(t.Context()); err == nil || !strings.Contains(err.Error(), "MaxDeliver 1") {
+		t.Errorf("Join: %v", err)
+	}
 }
 
 func TestAMissingForeignStreamFailsJoin(t *testing.T) {

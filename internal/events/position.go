@@ -6,13 +6,15 @@ import (
 	"encoding/base64"
 	"strconv"
 	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 // Position records which events a subscription has handled. An event whose key has a mark is done if it precedes the
 // mark. Any other event is done if its sequence is at most At. The size of a Position therefore does not depend on how
 // many events wait behind a failing one.
 type Position struct {
-	// ID changes when the position is created or moved, which invalidates the results that workers remember.
+	// ID changes when the position is created or rewound, which invalidates the results that workers remember.
 	ID string `json:"id"`
 	// Pattern selects kinds, or the subjects of a foreign stream.
 	Pattern string `json:"pattern"`
@@ -26,6 +28,8 @@ type Position struct {
 	Newest int64 `json:"newest,omitempty"`
 	// Rewound asks the next dispatcher to move the consumer of a foreign stream back.
 	Rewound bool `json:"rewound,omitempty"`
+	// Consumer is the last known configuration of that consumer, with which it is recreated if it is missing.
+	Consumer *jetstream.ConsumerConfig `json:"consumer,omitempty"`
 	// FullAt is when the token bucket of a rate limit is full again, in Unix milliseconds.
 	FullAt int64 `json:"full_at,omitempty"`
 	// Lost counts the events that retention removed before they were handled. LostAt is in Unix milliseconds.

@@ -21,7 +21,7 @@ func (s Store) Rewind(ctx context.Context, group string, to time.Time, names []s
 	first := func(b Bounds) uint64 { return b.Gone + 1 }
 	return s.seek(ctx, group, to, names, first, func(p *Position, seq uint64, _ Bounds) {
 		p.Rewind(seq)
-		p.Rewound = true
+		p.ID, p.Active, p.Rewound = newID(), false, true
 	})
 }
 
@@ -61,7 +61,6 @@ func (s Store) seek(
 			for _, kind := range kinds {
 				if p := c.Positions[kind]; p != nil {
 					move(p, seq, b)
-					p.ID, p.Active = newID(), false
 				}
 			}
 			return c.Revision > 0

@@ -135,7 +135,9 @@ func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 				retry, heldBy = earliest(retry, at), s.bottleneck(now)
 				break
 			}
-			d.assign(d.startNext(s), w, now)
+			if k := d.startNext(s); k != nil {
+				d.assign(k, w, now)
+			}
 		}
 		if s.isStalled() {
 			heldBy = overview.Backoff

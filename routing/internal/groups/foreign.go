@@ -39,13 +39,15 @@ func (s Subscription) keyOf(m streams.Message) (key string, err error) {
 }
 
 // ensureConsumer returns the consumer of a subscription. If there is none, it creates one that starts at a sequence, or
-// at the beginning for 0.
-func (g *Groups) ensureConsumer(ctx context.Context, s Subscription, from uint64) (*jetstream.ConsumerInfo, error) {
+// at the beginning for 0, with the former configuration unless that is nil.
+func (g *Groups) ensureConsumer(
+	ctx context.Context, s Subscription, former *jetstream.ConsumerConfig, from uint64,
+) (*jetstream.ConsumerInfo, error) {
 	info, err := streams.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		return g.createConsumer(ctx, s, jetstream.ConsumerConfig{
+		return g.createConsumer(ctx, s, *cmp.Or(former, &jetstream.ConsumerConfig{
 			Durable: s.Group, FilterSubject: s.Pattern, AckWait: foreignAckWait, MaxAckPending: -1,
-		}, from)
+		}), from)
 	}
 	if err != nil {
 		return nil, err
@@ -53,6 +55,10 @@ func (g *Groups) ensureConsumer(ctx context.Context, s Subscription, from uint64
 	if c := info.Config; c.AckPolicy != jetstream.AckExplicitPolicy || c.DeliverSubject != "" || c.HeadersOnly {
 		return nil, fmt.Errorf("%w: consumer %s of %s must be a pull consumer with explicit acks that delivers bodies: "+
 			"delete it, or use another group name", streams.ErrDiffers, s.Group, s.Stream)
+	}
+	if info.Config.MaxDeliver == 1 {
+		return nil, fmt.Errorf("%w: consumer %s of %s has MaxDeliver 1, so it would drop unfinished messages while the group "+
+			"is down: set MaxDeliver to -1, and limit the attempts with the option Retry", streams.ErrDiffers, s.Group, s.Stream)
 	}
 	return info, nil
 }
@@ -78,13 +84,21 @@ func (g *Groups) createConsumer(
 	return c.CachedInfo(), nil
 }
 
-// newForeignPosition creates the consumer of a new subscription, or adopts an existing one, and returns its position.
-func (g *Groups) newForeignPosition(ctx context.Context, s Subscription, b events.Bounds) (*events.Position, error) {
+// findForeignPosition returns the position of a subscription. For a new one, it creates a consumer or adopts an existing
+// one. Otherwise a missing consumer is left to the dispatcher, which recreates it without skipping the backlog.
+func (g *Groups) findForeignPosition(ctx context.Context, s Subscription, b events.Bounds) (*events.Position, error) {
+	c, err := g.stored.Load(ctx, s.reader())
+	if err != nil {
+		return nil, err
+	}
+	if p := c.Positions[s.Kind()]; p != nil {
+		return p, nil
+	}
 	from := b.Last + 1
 	if s.FromBeginning || !b.Evicts { // Whatever is in a work queue still has to be done.
 		from = 0
 	}
-	info, err := g.ensureConsumer(ctx, s, from)
+	info, err := g.ensureConsumer(ctx, s, nil, from)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +106,9 @@ func (g *Groups) newForeignPosition(ctx context.Context, s Subscription, b event
 	if info.NumAckPending == 0 {
 		at = info.Delivered.Stream
 	}
-	return events.NewPosition(s.Pattern, max(at, b.Gone), b), nil
+	p := events.NewPosition(s.Pattern, max(at, b.Gone), b)
+	p.Consumer = &info.Config
+	return p, nil
 }
 
 // foreignSource pulls from the consumer of a foreign stream.
@@ -104,6 +120,7 @@ type foreignSource struct {
 	request    pullRequest
 
 	limitsDeliveries bool // the consumer has MaxDeliver
+	maxAckPending    int  // of the consumer; negative if it has no limit
 
 	// These fields belong to the read in flight.
 	requested int    // how many deliveries the current request may still bring
@@ -125,7 +142,7 @@ func (d *dispatcher) openForeign(s Subscription, p *events.Position) error {
 	ctx, cancel := context.WithTimeout(d.ctx, 2*streams.RequestTimeout)
 	defer cancel()
 	js, nc := d.Store.JS, d.Store.NC
-	info, err := d.ensureConsumer(ctx, s, 0)
+	info, err := d.ensureConsumer(ctx, s, p.Consumer, 0)
 	if err == nil && p.Rewound && d.bounds.Evicts { // A consumer cannot be reset to before its start.
 		if err = js.DeleteConsumer(ctx, s.Stream, s.Group); err == nil {
 			first, _ := p.Span()
@@ -140,9 +157,10 @@ func (d *dispatcher) openForeign(s Subscription, p *events.Position) error {
 			streams.ExplainTimeout(nc, err, "$JS.API.CONSUMER.RESET."+s.Stream))
 	}
 	c, maxBytes := info.Config, max(pageBytes, 2*int(nc.MaxPayload()))
+	p.Consumer = &c
 	f := &foreignSource{
 		Subscription: s, js: js, deliveries: make(chan *nats.Msg, 2*pageSize), acks: map[uint64]string{},
-		limitsDeliveries: c.MaxDeliver > 0,
+		limitsDeliveries: c.MaxDeliver > 0, maxAckPending: c.MaxAckPending,
 		request: pullRequest{
 			Batch:    min(pageSize, cmp.Or(c.MaxRequestBatch, pageSize)),
 			MaxBytes: min(maxBytes, cmp.Or(c.MaxRequestMaxBytes, maxBytes)),
@@ -227,6 +245,11 @@ func (f *foreignSource) maintainAcks(gone uint64) {
 	for _, reply := range f.acks {
 		_ = f.js.Conn().Publish(reply, []byte("+WPI"))
 	}
+}
+
+// isBlocked reports whether the consumer delivers nothing more until a message is acknowledged.
+func (f *foreignSource) isBlocked() bool {
+	return f.maxAckPending > 0 && len(f.acks) >= f.maxAckPending
 }
 
 // addDelivery queues a message of a foreign stream, or acknowledges it if it is done.

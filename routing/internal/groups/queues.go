@@ -237,10 +237,14 @@ func (s *subscription) isStalled() bool {
 	return !ok && len(s.ready)+len(s.unkeyed) > 0
 }
 
-// startNext returns the key of the event that nextSeq has reported. It runs until it is passed to schedule.
+// startNext returns the key of the event that nextSeq has reported. It runs until it is passed to schedule. The
+// result is nil if the event is still running from before a rewind.
 func (q *queues) startNext(s *subscription) *key {
 	seq, _ := s.nextSeq()
 	q.extendHorizon(s, seq)
+	if len(s.ready) == 0 || s.ready[0].rank != seq {
+		return nil
+	}
 	k := heap.Pop(&s.ready).(*key)
 	k.running = true
 	return k

@@ -218,6 +218,12 @@ func (d *dispatcher) handlePage(p page, b events.Bounds) {
 	if len(p.events) > 0 || p.end {
 		d.behind = p.more
 	}
+	if !d.caughtUp && d.cursor < d.lastStarted && d.foreign != nil && d.foreign.isBlocked() {
+		// The takeover cannot read as far as the predecessor got, so the messages after the cursor are repeated.
+		s := d.subs[0]
+		s.start.Rewind(d.cursor + 1)
+		s.horizon, d.lastStarted = min(s.horizon, d.cursor), d.cursor
+	}
 	if !d.caughtUp && (p.end || d.cursor >= d.lastStarted) {
 		d.finishTakeover()
 	}

@@ -28,7 +28,7 @@ func (q *queues) snapshot(cursor uint64, limit int) map[string]*events.Position 
 	for i, s := range subs {
 		p := &events.Position{
 			ID: s.start.ID, Pattern: s.start.Pattern, Active: true, At: s.horizon, Newest: s.newest,
-			Lost: s.lost, LostAt: s.lostAt, Marks: map[string]events.Mark{},
+			Consumer: s.start.Consumer, Lost: s.lost, LostAt: s.lostAt, Marks: map[string]events.Mark{},
 		}
 		if s.rate.IsLimited() && !s.bucket.FullAt.IsZero() {
 			p.FullAt = s.bucket.FullAt.UnixMilli()
