@@ -94,6 +94,57 @@ func TestOptionCanBeAddedAndRemovedWithABacklog(t *testing.T) {
 	})
 }
 
+func TestWorkerUsesAllSlotsAfterAPause(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, w *world) {
+		n := w.join("a", cluster.PerLane(nil), cluster.Concurrency(4))
+		if err := n.Pause(task{}.Kind()); err != nil {
+			t.Fatal(err)
+		}
+		w.send(n, cluster.Lane("x"), 4, task{Sleep: 5 * time.Second})
+		time.Sleep(time.Second) // The worker refuses the messages.
+		if err := n.Resume(task{}.Kind()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second) // No handler returns yet.
+		if running := w.mostRunning()["x"]; running != 4 {
+			t.Errorf("%d handlers are running, want 4", running)
+		}
+	})
+}
+
+func TestSkippedTicksUseNoTokens(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, w *world) {
+		n := w.join("a", cluster.RateLimit(1, 3*time.Second))
+		if err := n.Schedule(t.Context(), "sync", "@every 1s", task{}, cluster.SkipIfBusy()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(30 * time.Second) // The rate allows 10 runs.
+		if runs := len(w.startsOf("")); runs < 8 || runs > 10 {
+			t.Errorf("%d ticks have run, want about 10", runs)
+		}
+	})
+}
+
+func TestLaneStaysFullAfterItsWorkersAreForgotten(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, w *world) {
+		sender := w.Node("sender", nil)
+		worker := w.Join(cluster.Config{Node: "a", Forget: time.Second}, func(n *cluster.Node) {
+			cluster.Handle(n, w.handle, sameLimit(cluster.LaneLimit{Rate: 1, Per: time.Hour, MaxBacklog: 3}))
+		})
+		w.send(sender, cluster.Lane("x"), 5, task{})
+		time.Sleep(time.Second) // The dispatcher reports the lane as full.
+		if err := worker.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := sender.Wait(t.Context(), func(v cluster.View) bool { return len(v.Members) == 1 }); err != nil {
+			t.Fatal(err)
+		}
+		if err := sender.Send(t.Context(), cluster.Lane("x"), task{}); !errors.Is(err, cluster.ErrFull) {
+			t.Errorf("a send to the full lane returns %v", err)
+		}
+	})
+}
+
 func TestFullStreamRefusesSendsAndRecovers(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, w *world) {
 		n := w.Join(cluster.Config{Node: "a", MaxBytes: 1 << 20}, func(n *cluster.Node) {

@@ -25,6 +25,8 @@ const (
 	// stallThreshold is how long a checkpoint may take before messages with a rate are held back.
 	stallThreshold = 100 * time.Millisecond
 	sweepInterval  = 250 * time.Millisecond
+	// refusalLifetime is how long a refusal limits a worker. One that still refuses does so again within this time.
+	refusalLifetime = 5 * refusedDelay
 	// fullListGrace keeps a successor from publishing an empty list of full lanes before it knows their limits.
 	fullListGrace = 500 * time.Millisecond
 )
@@ -146,10 +148,10 @@ func (d *dispatcher) chooseWorker() (chosen request.Node, c capacity) {
 	for i := range all {
 		m := all[(d.lanes.turn+i)%len(all)]
 		load, slots := d.lanes.loadOf(m.Token), m.Lanes[d.kind]
-		if !load.refusedAt.IsZero() {
-			if slots = min(slots, 1); time.Since(load.refusedAt) < refusedDelay {
-				continue
-			}
+		if since := time.Since(load.refusedAt); since < refusedDelay {
+			continue
+		} else if since < refusalLifetime {
+			slots = min(slots, 1)
 		}
 		if m.State != members.Alive || load.running >= slots {
 			continue
@@ -186,7 +188,7 @@ func (d *dispatcher) recordLaneResult(m *message, result runResult, err error) e
 		if head.done {
 			s.index.recordFinished(head.seq)
 		}
-		s.release(head, !awaited && len(heads) == 1 && (refused || result.Missing), now)
+		s.release(head, !awaited && len(heads) == 1 && (refused || result.Skipped), now)
 	}
 	return stop
 }

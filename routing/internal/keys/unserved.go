@@ -1,9 +1,11 @@
 package keys
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -21,7 +23,7 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// Only nodes with RateLimit or PerLane dispatch the lanes of a kind. If there is none, one worker looks after the
+// Only nodes with RateLimit or PerLane dispatch the lanes of a kind. If there is none, another worker looks after the
 // messages: it returns them to the work queue if the kind is handled without those options, and lets them expire like
 // those of a work queue if it is not handled at all.
 
@@ -107,29 +109,45 @@ func (k *Keys) UndispatchedLanes(ctx context.Context, reported []string) (map[st
 // isUnserved reports whether no node is expected to dispatch the lanes of a kind.
 func isUnserved(v *members.View, kind string) bool { return v.Fresh && !v.HasLanes(kind) }
 
-// superviseUnserved scans for unserved lanes while this node is responsible for that, until ctx is canceled.
+// isSupervising reports whether this node looks after the lanes of a kind while they are unserved. One worker does so for
+// all kinds, but it may run an older release or lack the permissions, so one handler of the kind does it too.
+func (k *Keys) isSupervising(kind string) bool {
+	v := k.View()
+	return members.Owner(wire.LanesLockPrefix, v.Workers("")) == k.Node || members.Owner(wire.LanesLock(kind), v.Workers(kind)) == k.Node
+}
+
+// superviseUnserved scans for the unserved lanes that this node is responsible for, until ctx is canceled.
 func (k *Keys) superviseUnserved(ctx context.Context) {
-	var before []string
+	ownKinds := slices.Collect(maps.Keys(k.Kinds))
+	var unservedSince map[string]time.Time
 	for streams.Wait(ctx, unservedScanInterval) {
-		var unserved []string
-		if members.Owner(wire.LanesLockPrefix, k.View().Workers("")) == k.Node {
-			kinds, _ := k.listLaneKinds(ctx) // The next scan tries again.
-			unserved = slices.DeleteFunc(kinds, func(kind string) bool { return !isUnserved(k.View(), kind) })
+		var kinds []string
+		if slices.ContainsFunc(ownKinds, k.isSupervising) {
+			kinds, _ = k.listLaneKinds(ctx) // The next scan tries again.
 		}
-		for _, kind := range unserved {
-			if !slices.Contains(before, kind) {
+		before := unservedSince
+		unservedSince = map[string]time.Time{}
+		for _, kind := range kinds {
+			if !isUnserved(k.View(), kind) || !k.isSupervising(kind) {
 				continue
 			}
-			if err := k.drainWhileUnserved(ctx, kind); err != nil && ctx.Err() == nil && isUnserved(k.View(), kind) {
+			since, seen := before[kind]
+			if unservedSince[kind] = cmp.Or(since, time.Now()); !seen {
+				continue
+			}
+			var expiry time.Time // A throttled backlog is often old, and must survive a short outage of its workers.
+			if time.Since(since) > unhandledGrace {
+				expiry = time.Now().Add(-unhandledMaxAge)
+			}
+			if err := k.drainWhileUnserved(ctx, kind, expiry); err != nil && ctx.Err() == nil && isUnserved(k.View(), kind) {
 				k.Log.Warn("cannot move the messages of unserved lanes; retrying", "kind", kind, "err", err)
 			}
 		}
-		before = unserved
 	}
 }
 
 // drainWhileUnserved runs drainLanes under the dispatcher's lock, and gives way as soon as a node serves the lanes.
-func (k *Keys) drainWhileUnserved(ctx context.Context, kind string) error {
+func (k *Keys) drainWhileUnserved(ctx context.Context, kind string, expiry time.Time) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	k.wg.Go(func() {
@@ -143,7 +161,7 @@ func (k *Keys) drainWhileUnserved(ctx context.Context, kind string) error {
 		}
 	})
 	return k.Lock(ctx, wire.LanesLock(kind), func(ctx context.Context, _ Term) error {
-		return k.drainLanes(ctx, kind, time.Now().Add(-unhandledMaxAge))
+		return k.drainLanes(ctx, kind, expiry)
 	})
 }
 

@@ -42,8 +42,14 @@ func (s *Store) laneStreams() []jetstream.StreamConfig {
 // fullLanes caches which lanes of a kind have reached their maximum backlog.
 type fullLanes struct {
 	refreshing atomic.Bool
-	expires    time.Time // belongs to the goroutine that has set refreshing
-	limits     atomic.Pointer[map[flow.Hash]uint64]
+	expires    time.Time                            // belongs to the goroutine that has set refreshing
+	limits     atomic.Pointer[map[flow.Hash]uint64] // nil unless a dispatcher has stored a list
+}
+
+// HasLaneRecord reports whether a dispatcher has served the lanes of a kind. This outlasts the membership records of the
+// kind's workers.
+func (s *Store) HasLaneRecord(ctx context.Context, kind string) bool {
+	return s.loadFullLanes(ctx, kind) != nil
 }
 
 // CheckLaneBacklog returns an error that wraps outcome.ErrFull if the dispatcher has recently reported a lane as full.
@@ -51,6 +57,16 @@ func (s *Store) CheckLaneBacklog(ctx context.Context, kind, lane string) error {
 	if lane != "" && !s.sentToLane.Load() {
 		s.sentToLane.Store(true)
 	}
+	if full := s.loadFullLanes(ctx, kind); full != nil && len(*full) > 0 {
+		if limit, ok := (*full)[flow.HashOf(lane)]; ok {
+			return fmt.Errorf("%w: lane %q of %s has reached its MaxBacklog of %d", outcome.ErrFull, lane, kind, limit)
+		}
+	}
+	return nil
+}
+
+// loadFullLanes returns the cached list of full lanes, after refreshing it if that is due.
+func (s *Store) loadFullLanes(ctx context.Context, kind string) *map[flow.Hash]uint64 {
 	cached, ok := s.fullLanes.Load(kind)
 	if !ok {
 		cached, _ = s.fullLanes.LoadOrStore(kind, &fullLanes{})
@@ -62,19 +78,14 @@ func (s *Store) CheckLaneBacklog(ctx context.Context, kind, lane string) error {
 		}
 		f.refreshing.Store(false)
 	}
-	if full := f.limits.Load(); full != nil && len(*full) > 0 {
-		if limit, ok := (*full)[flow.HashOf(lane)]; ok {
-			return fmt.Errorf("%w: lane %q of %s has reached its MaxBacklog of %d", outcome.ErrFull, lane, kind, limit)
-		}
-	}
-	return nil
+	return f.limits.Load()
 }
 
 // refreshFullLanes reads the list of full lanes. After an error, the previous list stays in effect.
 func (s *Store) refreshFullLanes(ctx context.Context, kind string, f *fullLanes) {
 	ctx, cancel := context.WithTimeout(ctx, fullLanesTimeout)
 	defer cancel()
-	m, _, err := streams.Get(ctx, s.NC, s.names.Stream(wire.Lanes),
+	m, ok, err := streams.Get(ctx, s.NC, s.names.Stream(wire.Lanes),
 		streams.Query{LastBySubj: s.names.LaneRecordSubject(kind, wire.LaneFull)})
 	switch {
 	case errors.Is(err, streams.ErrDenied):
@@ -83,6 +94,9 @@ func (s *Store) refreshFullLanes(ctx context.Context, kind string, f *fullLanes)
 			"kind", kind, "err", err, risk.Attr())
 	case err != nil:
 		f.expires = time.Now().Add(streams.RequestTimeout)
+	case !ok:
+		f.limits.Store(nil)
+		f.expires = time.Now().Add(fullLanesMaxAge)
 	default:
 		f.limits.Store(new(maps.Collect(flow.Table(m.Data).All)))
 		f.expires = time.Now().Add(fullLanesMaxAge)
