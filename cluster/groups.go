@@ -31,9 +31,9 @@ type SubscriptionOverview struct {
 	Oldest time.Time
 	// Expires is when the age limit of the stream removes that event. It is zero without a lag or an age limit.
 	Expires time.Time
-	// Headroom estimates how many bytes can be published until the size limit removes that event. It is -1 without a
+	// HeadroomBytes estimates how many bytes can be published until the size limit removes that event. It is -1 without a
 	// lag or a size limit.
-	Headroom int64
+	HeadroomBytes int64
 	// RetentionUsed is the fraction of the nearer limit that this event has used up, from 0 to 1. At 1, it is lost.
 	RetentionUsed float64
 	// Lost is the number of events that were removed before they were handled, since the subscription began. The kind
@@ -53,7 +53,7 @@ func convertSubscriptions(subscriptions []overview.Subscription) (all []Subscrip
 	for _, s := range subscriptions {
 		all = append(all, SubscriptionOverview{
 			Group: s.Group, Pattern: s.Pattern, Stream: s.Stream, Kind: s.Kind, Nodes: s.Nodes, Paused: s.Paused,
-			Lag: s.Events, Oldest: s.Oldest, Expires: s.Expires, Headroom: s.Headroom, RetentionUsed: s.Used,
+			Lag: s.Events, Oldest: s.Oldest, Expires: s.Expires, HeadroomBytes: s.Headroom, RetentionUsed: s.Used,
 			Lost: s.Lost, LostAt: s.LostAt, Err: s.Err,
 		})
 	}
@@ -70,12 +70,12 @@ func convertSubscriptions(subscriptions []overview.Subscription) (all []Subscrip
 // stream can be rewound only if it retains acknowledged messages. The error wraps [ErrNoSubscription] if the group or a
 // subscription does not exist.
 func (n *Node) RewindGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error {
-	return prefixError(n.router.RewindGroup(ctx, group, to, subscriptions...))
+	return prefixError(n.routerInternals().RewindGroup(ctx, group, to, subscriptions...))
 }
 
 // SkipGroup makes a consumer group drop its unhandled events that were stored before to, including those that are
 // waiting for a retry. The zero time means all events so far. No event is repeated, and none becomes a dead letter.
 // [Node.RewindGroup] brings them back while they are retained, and describes the other arguments and the errors.
 func (n *Node) SkipGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error {
-	return prefixError(n.router.SkipGroup(ctx, group, to, subscriptions...))
+	return prefixError(n.routerInternals().SkipGroup(ctx, group, to, subscriptions...))
 }

@@ -24,7 +24,7 @@ const (
 
 // QueuedMessage is a durable message whose handler is not running.
 type QueuedMessage struct {
-	// Ref identifies the message in Get, RunNow, Drop and QueuedFilter.After. It is opaque and safe to use in a URL. A
+	// Ref identifies the message in Get, RunNow, Drop and QueuedFilter.Cursor. It is opaque and safe to use in a URL. A
 	// message gets a new Ref when it moves to another queue, for example because it has become due.
 	Ref      string
 	State    QueuedState
@@ -54,8 +54,8 @@ type QueuedFilter struct {
 	// SentBefore selects the messages that were sent before this time. Use the same time for Count and DropAll, so that
 	// a confirmation does not cover newer messages.
 	SentBefore time.Time
-	// After continues a listing: it is the Ref of the last message of the previous page, or a QueuedProgress.Cursor.
-	After string
+	// Cursor continues a listing: it is the Ref of the last message of the previous page, or a QueuedProgress.Cursor.
+	Cursor string
 	// Limit is the maximum number of messages. Default: no limit.
 	Limit int
 	// All confirms that DropAll may run without a Kind, Key, Lane, Node, ID or Header.
@@ -68,7 +68,7 @@ type QueuedFilter struct {
 type QueuedProgress struct {
 	Scanned int    // messages that were examined
 	Matched int    // how many of those have matched
-	Cursor  string // the QueuedFilter.After that resumes the search here
+	Cursor  string // the QueuedFilter.Cursor that resumes the search here
 }
 
 // QueuedMessages gives access to the durable messages that are waiting in a cluster: in work queues, mailboxes, keys and
@@ -165,7 +165,7 @@ func (q QueuedMessages) withInspector(op string, do func(*queued.Inspector) erro
 func (f QueuedFilter) convert() queued.Filter {
 	out := queued.Filter{
 		Kind: f.Kind, Key: f.Key, Lane: f.Lane, Node: f.Node, ID: f.ID, State: queued.State(f.State),
-		Header: f.Header, SentBefore: f.SentBefore, After: f.After, Limit: f.Limit, All: f.All,
+		Header: f.Header, SentBefore: f.SentBefore, After: f.Cursor, Limit: f.Limit, All: f.All,
 	}
 	if f.Progress != nil {
 		out.Progress = func(p queued.Progress) { f.Progress(QueuedProgress(p)) }

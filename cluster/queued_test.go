@@ -114,7 +114,7 @@ func (l *queueLab) expectQueued(f cluster.QueuedFilter, names string) {
 			break
 		}
 		for _, m := range page {
-			got, f.After = append(got, m.ID), m.Ref
+			got, f.Cursor = append(got, m.ID), m.Ref
 		}
 	}
 	if slices.Sort(got); !slices.Equal(got, want) {
@@ -351,7 +351,7 @@ func TestCountBeforeAPurgeFollowsMessagesIntoLanes(t *testing.T) {
 				}
 				noError(l.T, w.Resume("chore"))
 				time.Sleep(5 * time.Second) // The rest of the work queue moves to the lanes.
-				if moved, counting.After = true, p.Cursor; resume {
+				if moved, counting.Cursor = true, p.Cursor; resume {
 					cancel()
 				}
 			}
@@ -404,7 +404,7 @@ func TestQueuedSearchReportsProgressAndResumes(t *testing.T) {
 		if !errors.Is(err, context.Canceled) || n != last.Matched || n == 0 || n == 200 {
 			l.Fatalf("got %d, %v after %+v", n, err, last)
 		}
-		if rest := l.find(cluster.QueuedFilter{After: last.Cursor}); n+len(rest) != 200 {
+		if rest := l.find(cluster.QueuedFilter{Cursor: last.Cursor}); n+len(rest) != 200 {
 			l.Errorf("found %d and %d messages, want 200", n, len(rest))
 		}
 	})
@@ -423,7 +423,7 @@ func TestQueuedRefusesBadInput(t *testing.T) {
 			{Node: "*"},
 			{All: true, State: "done"},
 			{All: true, Limit: -1},
-			{All: true, After: "work.>.1"},
+			{All: true, Cursor: "work.>.1"},
 		} {
 			if n, err := l.queued.DropAll(ctx, f); n != 0 || cluster.HTTPStatus(err) != http.StatusBadRequest {
 				l.Errorf("%+v: got %d, %v", f, n, err)

@@ -38,8 +38,8 @@ func In(zone *time.Location) ScheduleOption {
 	return scheduleOption(func(s *routing.Schedule) { s.Zone = cron.Zone(zone, time.Now()) })
 }
 
-// SendTo sets the target of a schedule's ticks to a [Lane] or a [Key]. The default is [Any]. For a target that selects
-// nodes or a topic, [Node.Schedule] fails with [ErrSchedule].
+// SendTo sets the target of a schedule's ticks to a [Lane], a [Key] or [Subscribers]. The default is [Any].
+// [Node.Schedule] fails with [ErrSchedule] for a target that selects nodes or a topic, and for Subscribers with [SkipIfBusy].
 func SendTo(to Target) ScheduleOption {
 	return scheduleOption(func(s *routing.Schedule) { s.To = to })
 }

@@ -139,7 +139,7 @@ func TestBadRequests(t *testing.T) {
 		`POST job/retry {"job":"1"}`, `POST job/signal {"id":"1","name":"approval"}`, `POST queued/drop {"ref":"x"}`,
 		"POST queued/purge?kind=a {}", "POST queued/purge?state=ready" + before + " {}", "POST queued/purge?kind=a&key=" + before + " {}",
 		"POST queued/purge?kind=a&key=x;y" + before + " {}", "POST queued/purge?kind=a" + before + ` {"key":"k"}`,
-		`POST kinds/a/pause {"cluster":true,"nodes":["a"]}`, `POST kinds/a*b/pause {"cluster":true}`,
+		`POST kinds/a/pause {"persistent":true,"nodes":["a"]}`, `POST kinds/a*b/pause {"persistent":true}`,
 		`POST groups/skip {"group":"g"}`, `POST groups/skip {"group":"g","to":"beginning"}`,
 		`POST groups/skip {"group":"g","to":"0001-01-01T00:00:00Z"}`, `POST groups/skip {"group":"g","to":"end","subscriptions":[]}`,
 		`POST streams/nothing {"max_bytes":2000000}`, `POST streams/work {"max_age_ms":3600000}`, `POST streams/dead {"max_bytes":5}`,
@@ -164,7 +164,7 @@ func TestOtherSourcesRefuseWhatTheyCannotDo(t *testing.T) {
 	}
 	c.want(404, "GET jobs", "no_such_path")
 	c.want(501, `POST dead/drop?key=k {"group":"kind:job"}`)
-	c.want(501, `POST kinds/job/pause {"cluster":true}`)
+	c.want(501, `POST kinds/job/pause {"persistent":true}`)
 }
 
 func TestJobRoutes(t *testing.T) {
@@ -255,7 +255,7 @@ func TestQueuedRoutes(t *testing.T) {
 	// With slices of no length, each request reads one batch.
 	c := client{t, newHandler(Inspect(n), Config{Authorize: allowAll, Enable: optInActions()}, 0)}
 	viewer, ctx := client{t, Handler(n, Config{})}, t.Context()
-	c.want(200, `POST kinds/job/pause {"cluster":true}`)
+	c.want(200, `POST kinds/job/pause {"persistent":true}`)
 	viewer.want(200, "GET paused", `"kind":"job","since":"`)
 	for i := range 300 {
 		must(t, n.Send(ctx, cluster.Key("secret-key"), job{"secret"}, cluster.Header("Tenant", fmt.Sprint("secret-", i%3))))
@@ -296,7 +296,7 @@ func TestQueuedRoutes(t *testing.T) {
 	c.want(404, "POST queued/drop"+ref)
 	c.want(200, fmt.Sprintf(`POST queued/run {"ref":%q}`, delayed.Messages[0].Ref))
 
-	c.want(200, `POST kinds/job/resume {"cluster":true}`)
+	c.want(200, `POST kinds/job/resume {"persistent":true}`)
 	c.want(200, "GET paused", `"kinds":[]`)
 	natstest.Eventually(t, "the remaining messages are handled", func() bool { return handled.Load() == 201 })
 }
@@ -352,7 +352,7 @@ func TestGroupsAreSkippedAndRewound(t *testing.T) {
 		cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[paid]) error { handled.Add(1); return nil })
 	})
 	c := operatorOf(t, n)
-	c.want(200, `POST kinds/billing.on.order.paid/pause {"cluster":true}`)
+	c.want(200, `POST kinds/billing.on.order.paid/pause {"persistent":true}`)
 	must(t, n.Publish(t.Context(), paid{1}), n.Publish(t.Context(), paid{2}))
 	c.await("GET groups", `"group":"billing"`, `"lag":2`, `"oldest":"`, `"expires":"`)
 	c.want(200, `POST groups/skip {"group":"billing","subscriptions":["billing.on.order.paid"],"to":"end"}`)
@@ -360,7 +360,7 @@ func TestGroupsAreSkippedAndRewound(t *testing.T) {
 	if handled.Load() != 0 {
 		t.Errorf("a paused group handled %d events", handled.Load())
 	}
-	c.want(200, `POST kinds/billing.on.order.paid/resume {"cluster":true}`)
+	c.want(200, `POST kinds/billing.on.order.paid/resume {"persistent":true}`)
 	c.want(200, `POST groups/rewind {"group":"billing","to":"2000-01-01T00:00:00Z"}`)
 	natstest.Eventually(t, "the skipped events are handled", func() bool { return handled.Load() >= 2 })
 }

@@ -31,18 +31,18 @@ func (h *handler) applyPause(
 ) route {
 	return func(r *http.Request) (any, error) {
 		var q struct {
-			Nodes   []string `json:"nodes"`
-			Cluster bool     `json:"cluster"`
+			Nodes      []string `json:"nodes"`
+			Persistent bool     `json:"persistent"`
 		}
 		switch err := decodeRequest(r, &q); {
 		case err != nil:
 			return nil, err
 		case q.Nodes != nil && len(q.Nodes) == 0 || slices.Contains(q.Nodes, ""):
 			return nil, badRequest(`"nodes" is empty or has an empty ID. Omit it to select all nodes.`)
-		case !q.Cluster:
+		case !q.Persistent:
 			return struct{}{}, onNodes(h.source, r.Context(), r.PathValue("kind"), q.Nodes)
 		case q.Nodes != nil:
-			return nil, badRequest(`Specify either "nodes" or "cluster".`)
+			return nil, badRequest(`Specify either "nodes" or "persistent".`)
 		case h.inspector == nil:
 			return nil, errUnsupported
 		}

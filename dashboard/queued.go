@@ -53,7 +53,7 @@ func (h *handler) parseQueuedFilter(r *http.Request, extra ...string) (cluster.Q
 	q := h.parseQuery(r, append(extra, "kind", "state", "node", "before", "cursor"), []string{"key", "lane", "id", "header"})
 	return cluster.QueuedFilter{
 		Kind: q.text("kind"), State: cluster.QueuedState(q.text("state")), Node: q.text("node"), Key: q.text("key"),
-		Lane: q.text("lane"), ID: q.text("id"), Header: q.pairs("header"), SentBefore: q.time("before"), After: q.text("cursor"),
+		Lane: q.text("lane"), ID: q.text("id"), Header: q.pairs("header"), SentBefore: q.time("before"), Cursor: q.text("cursor"),
 	}, q
 }
 
@@ -71,7 +71,7 @@ func runSlice(
 ) (s scanSlice, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	begin, start := time.Now(), f.After
+	begin, start := time.Now(), f.Cursor
 	f.Progress = func(p cluster.QueuedProgress) {
 		s.Scanned = p.Scanned
 		// A cursor that has not moved would make the client repeat the same slice forever.

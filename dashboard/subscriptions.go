@@ -33,7 +33,7 @@ func (h *handler) serveSubscriptions(r *http.Request) (any, error) {
 	for _, s := range o.Subscriptions {
 		out := subscription{
 			Group: s.Group, Pattern: s.Pattern, Stream: s.Stream, Kind: s.Kind, Nodes: s.Nodes, Paused: s.Paused,
-			Lag: s.Lag, Oldest: s.Oldest.UTC(), Expires: s.Expires.UTC(), HeadroomBytes: s.Headroom,
+			Lag: s.Lag, Oldest: s.Oldest.UTC(), Expires: s.Expires.UTC(), HeadroomBytes: s.HeadroomBytes,
 			RetentionUsed: round3(s.RetentionUsed), AtRisk: s.AtRisk(), Lost: s.Lost, LostAt: s.LostAt.UTC(),
 		}
 		if s.Err != nil {

@@ -52,7 +52,7 @@ func describeRetentionRisk(s *State, sub cluster.SubscriptionOverview) Finding {
 	if sub.RetentionUsed >= criticalRetention {
 		f.Level = "bad"
 	}
-	when := fmt.Sprintf("after about %.1f MiB of new events", float64(sub.Headroom)/(1<<20))
+	when := fmt.Sprintf("after about %.1f MiB of new events", float64(sub.HeadroomBytes)/(1<<20))
 	if isLimitedByAge(sub, s.Time) {
 		when = "in " + formatDuration(max(sub.Expires.Sub(s.Time), 0))
 	}
@@ -65,7 +65,7 @@ func describeRetentionRisk(s *State, sub cluster.SubscriptionOverview) Finding {
 func isLimitedByAge(sub cluster.SubscriptionOverview, now time.Time) bool {
 	const clockSkew = 0.05 // RetentionUsed is measured by the clock of the server.
 	return !sub.Expires.IsZero() &&
-		(sub.Headroom < 0 || float64(now.Sub(sub.Oldest))/float64(sub.Expires.Sub(sub.Oldest)) > sub.RetentionUsed-clockSkew)
+		(sub.HeadroomBytes < 0 || float64(now.Sub(sub.Oldest))/float64(sub.Expires.Sub(sub.Oldest)) > sub.RetentionUsed-clockSkew)
 }
 
 func suggestLongerRetention(s *State, sub cluster.SubscriptionOverview) string {

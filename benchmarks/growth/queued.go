@@ -41,7 +41,7 @@ func measureQueuedPages(ctx context.Context, t *trial) error {
 				found.mark(it.N)
 				last = m.Ref
 			}
-			if filter.After = last; last == "" {
+			if filter.Cursor = last; last == "" {
 				return found.verify()
 			}
 		}

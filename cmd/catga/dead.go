@@ -102,8 +102,9 @@ var errSinceNotPositive = errors.New("--since must be a positive duration: use 1
 
 // filter holds the flags that select dead letters.
 type filter struct {
-	kind, key, lane, header string
-	ago                     time.Duration
+	kind, key, lane string
+	headers         []string // A second one is an error, because ignoring it would select too much.
+	ago             time.Duration
 }
 
 func (f *filter) addFlags(t *target, c *cobra.Command) {
@@ -111,13 +112,20 @@ func (f *filter) addFlags(t *target, c *cobra.Command) {
 	t.completeFlag(c, "kind", kindCompletions)
 	c.Flags().StringVar(&f.key, "key", "", "select only dead letters with this ordering key")
 	c.Flags().StringVar(&f.lane, "lane", "", "select only dead letters from this lane")
-	c.Flags().StringVar(&f.header, "header", "", "select only dead letters with the header `NAME[=VALUE]`")
+	c.Flags().StringArrayVar(&f.headers, "header", nil, "select only dead letters with the header `NAME[=VALUE]`")
 	c.Flags().Var((*durationValue)(&f.ago), "since", "select only dead letters newer than this, such as 1h or 7d")
+}
+
+func (f *filter) isEmpty() bool {
+	return f.kind+f.key+f.lane == "" && len(f.headers) == 0 && f.ago == 0
 }
 
 // checkSearch validates the flags that search by key, lane and header.
 func (f *filter) checkSearch(c *cobra.Command) error {
-	if strings.HasPrefix(f.header, "=") || strings.Index(f.header, "=") == len(f.header)-1 && f.header != "" {
+	if len(f.headers) > 1 {
+		return errors.New("--header is repeated: dead letters can be selected by one header only")
+	}
+	if h := cmp.Or(f.headers...); strings.HasPrefix(h, "=") || strings.Index(h, "=") == len(h)-1 && h != "" {
 		return errors.New("--header is incomplete: use NAME=VALUE, or NAME for any value")
 	}
 	return cmp.Or(rejectEmptyFlags(c.Flags(), "key", "lane", "header"), rejectInvalidUTF8(c.Flags(), "key", "lane", "header"))
@@ -125,7 +133,7 @@ func (f *filter) checkSearch(c *cobra.Command) error {
 
 func (f *filter) toDeadFilter(now time.Time) cluster.DeadFilter {
 	d := cluster.DeadFilter{Kind: f.kind, Key: f.key, Lane: f.lane}
-	d.Header, d.HeaderValue, _ = strings.Cut(f.header, "=")
+	d.Header, d.HeaderValue, _ = strings.Cut(cmp.Or(f.headers...), "=")
 	if f.ago > 0 {
 		d.Since = now.Add(-f.ago)
 	}

@@ -193,6 +193,7 @@ func TestDeadLettersByKeyLaneAndHeader(t *testing.T) {
 	s.eventually(t, `job +3`, "dead")
 	s.want(t, 0, `job +1`, "dead", "--key", "order-1")
 	s.want(t, exitFailed, "--key is empty", "dead", "drop", "--kind", "job", "--key", "", "--yes")
+	s.want(t, exitFailed, "--header is repeated", "dead", "drop", "--header", "Tenant=17", "--header", "Campaign=spring", "--yes")
 	s.want(t, exitFailed, "--header is incomplete", "dead", "drop", "--header", "Campaign=", "--yes")
 	s.want(t, 0, "1 message deleted", "dead", "drop", "--lane", "org-1", "--yes")
 	s.want(t, 0, "1 message deleted", "dead", "drop", "--header", "campaign=spring", "--yes")

@@ -38,7 +38,7 @@ func newJobs(t *target) *cobra.Command {
 type jobFilter struct {
 	kind, state, cursor string
 	labels              []string
-	since, before       time.Duration
+	since, until        time.Duration
 	limit               int
 }
 
@@ -48,7 +48,7 @@ func (f *jobFilter) addFlags(t *target, c *cobra.Command) {
 	flags.StringVar(&f.state, "state", "", "list only jobs that are waiting, running, done, failed or canceled")
 	flags.StringArrayVarP(&f.labels, "label", "l", nil, "list only jobs with the label `NAME=VALUE`; may be repeated")
 	flags.Var((*durationValue)(&f.since), "since", "list only jobs updated within this time, such as 1h or 7d")
-	flags.Var((*durationValue)(&f.before), "before", "list only jobs last updated longer ago than this")
+	flags.Var((*durationValue)(&f.until), "until", "list only jobs last updated longer ago than this")
 	flags.IntVar(&f.limit, "limit", 50, "list at most this many jobs")
 	flags.StringVar(&f.cursor, "cursor", "", "continue a list at the cursor that it has printed")
 	t.completeFlag(c, "kind", kindCompletions)
@@ -66,8 +66,8 @@ func (f *jobFilter) parse(c *cobra.Command, now time.Time) (jobs.Filter, error) 
 		return filter, err
 	case c.Flags().Changed("since") && f.since <= 0:
 		return filter, errSinceNotPositive
-	case c.Flags().Changed("before") && f.before <= 0:
-		return filter, errors.New("--before must be a positive duration: use 1h for jobs older than an hour")
+	case c.Flags().Changed("until") && f.until <= 0:
+		return filter, errors.New("--until must be a positive duration: use 1h for jobs older than an hour")
 	case f.limit <= 0:
 		return filter, errors.New("--limit must be positive")
 	}
@@ -84,8 +84,8 @@ func (f *jobFilter) parse(c *cobra.Command, now time.Time) (jobs.Filter, error) 
 	if f.since > 0 {
 		filter.Since = now.Add(-f.since)
 	}
-	if f.before > 0 {
-		filter.Until = now.Add(-f.before)
+	if f.until > 0 {
+		filter.Until = now.Add(-f.until)
 	}
 	return filter, nil
 }

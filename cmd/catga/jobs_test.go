@@ -60,7 +60,7 @@ func TestJobs(t *testing.T) {
 		"jobs", "ls", "--state", "failed", "--label", "customer=17")
 	s.eventually(t, `r18 +report +failed`, "jobs")
 	s.eventually(t, `order .* waits for signal approval`, "jobs", "--kind", "report", "--since", "1h")
-	s.want(t, 0, `^No jobs found`, "jobs", "--before", "1h")
+	s.want(t, 0, `^No jobs found`, "jobs", "--until", "1h")
 
 	first := document[jobs.Page](t, s, 0, "jobs", "ls", "--limit", "3")
 	if rest := document[jobs.Page](t, s, 0, "jobs", "ls", "--cursor", first.Next); len(first.Jobs) != 3 || len(rest.Jobs) != 1 {
@@ -102,7 +102,7 @@ func TestJobsRefusesEmptyInput(t *testing.T) {
 		`has no value`:        {"ls", "--label", "customer"},
 		`two values`:          {"ls", "-l", "a=1", "-l", "a=2"},
 		`--since must be`:     {"ls", "--since", "0"},
-		`--before must be`:    {"ls", "--before", "-1h"},
+		`--until must be`:     {"ls", "--until", "-1h"},
 		`--limit must be`:     {"ls", "--limit", "0"},
 		`argument 2 is empty`: {"delete", "x", "", "--yes"},
 		`at least 1 arg`:      {"cancel", "--yes"},

@@ -44,28 +44,30 @@ type limitsDocument struct {
 type flowDocument struct {
 	Kind string `json:"kind"`
 	limitedWork
-	Lanes     int            `json:"lanes"`
-	Largest   []laneDocument `json:"largest_lanes"`
-	Unlimited []string       `json:"unlimited_nodes,omitempty"`
+	ClusterLimit int            `json:"cluster_limit,omitempty"`
+	Dispatcher   string         `json:"dispatcher,omitempty"`
+	Lanes        int            `json:"lanes"`
+	Largest      []laneDocument `json:"largest"`
+	Unlimited    []string       `json:"unlimited,omitempty"`
 }
 
 type laneDocument struct {
 	Lane string `json:"lane"`
 	limitedWork
-	Weight int       `json:"weight,omitempty"`
-	Full   bool      `json:"full"`
-	Oldest time.Time `json:"oldest,omitzero"`
+	Concurrency int       `json:"concurrency,omitempty"`
+	Weight      int       `json:"weight,omitempty"`
+	Full        bool      `json:"full"`
+	Oldest      time.Time `json:"oldest,omitzero"`
 }
 
 // limitedWork holds the fields that a kind and a lane have in common.
 type limitedWork struct {
-	Waiting     int                `json:"waiting"`
-	Running     int                `json:"running"`
-	Concurrency int                `json:"concurrency,omitempty"`
-	Rate        int                `json:"rate,omitempty"`
-	PerMS       int64              `json:"per_ms,omitempty"`
-	HeldBy      cluster.Bottleneck `json:"held_by,omitempty"`
-	HeldSince   time.Time          `json:"held_since,omitzero"`
+	Waiting   int                `json:"waiting"`
+	Running   int                `json:"running"`
+	Rate      int                `json:"rate,omitempty"`
+	PerMS     int64              `json:"per_ms,omitempty"`
+	HeldBy    cluster.Bottleneck `json:"held_by,omitempty"`
+	HeldSince time.Time          `json:"held_since,omitzero"`
 }
 
 type keyDocument struct {
@@ -77,13 +79,13 @@ type keyDocument struct {
 	MessageID    string    `json:"message_id,omitempty"`
 	FailingSince time.Time `json:"failing_since,omitzero"`
 	RetryAt      time.Time `json:"retry_at,omitzero"`
-	LastError    string    `json:"last_error,omitempty"`
+	LastError    string    `json:"error,omitempty"`
 }
 
 type pauseDocument struct {
 	Kind        string    `json:"kind"`
 	Since       time.Time `json:"since"`
-	Unconfirmed []string  `json:"unconfirmed_nodes,omitempty"`
+	Unconfirmed []string  `json:"unconfirmed,omitempty"`
 }
 
 // toLimitsDocument selects one kind of an overview, or all of them if kind is empty.
@@ -112,15 +114,13 @@ func toLimitsDocument(o cluster.Overview, kind string) limitsDocument {
 
 func toFlowDocument(f cluster.FlowOverview) flowDocument {
 	d := flowDocument{
-		Kind: f.Kind, Lanes: f.Lanes, Largest: []laneDocument{}, Unlimited: f.Unlimited,
-		limitedWork: limitedWork{f.Waiting, f.Running, f.ClusterLimit, f.Rate, f.Per.Milliseconds(), f.HeldBy, f.HeldSince.UTC()},
+		Kind: f.Kind, ClusterLimit: f.ClusterLimit, Dispatcher: f.Dispatcher, Lanes: f.Lanes, Largest: []laneDocument{}, Unlimited: f.Unlimited,
+		limitedWork: limitedWork{f.Waiting, f.Running, f.Rate, f.Per.Milliseconds(), f.HeldBy, f.HeldSince.UTC()},
 	}
 	for _, l := range f.Largest {
 		d.Largest = append(d.Largest, laneDocument{
-			Lane: l.Lane, Weight: l.Limit.Weight, Full: l.Full, Oldest: l.Oldest.UTC(),
-			limitedWork: limitedWork{
-				l.Waiting, l.Running, l.Limit.Concurrency, l.Limit.Rate, l.Limit.Per.Milliseconds(), l.HeldBy, l.HeldSince.UTC(),
-			},
+			Lane: l.Lane, Concurrency: l.Limit.Concurrency, Weight: l.Limit.Weight, Full: l.Full, Oldest: l.Oldest.UTC(),
+			limitedWork: limitedWork{l.Waiting, l.Running, l.Limit.Rate, l.Limit.Per.Milliseconds(), l.HeldBy, l.HeldSince.UTC()},
 		})
 	}
 	return d
@@ -137,12 +137,13 @@ func (p printer) printLimits(d limitsDocument, now time.Time) {
 		if len(k.Unlimited) > 0 {
 			note = p.bad("not enforced by " + strings.Join(k.Unlimited, ", "))
 		}
-		kinds = append(kinds, p.limitRow(sanitize(k.Kind), k.limitedWork, note, now))
+		kinds = append(kinds, p.limitRow(sanitize(k.Kind), k.limitedWork, k.ClusterLimit, note, now))
 		for _, l := range k.Largest {
 			if note = ""; l.Full {
 				note = p.bad("full")
 			}
-			kinds = append(kinds, p.limitRow("  "+cmp.Or(shortenCell(sanitize(l.Lane)), "(no lane)"), l.limitedWork, note, now))
+			name := "  " + cmp.Or(shortenCell(sanitize(l.Lane)), "(no lane)")
+			kinds = append(kinds, p.limitRow(name, l.limitedWork, l.Concurrency, note, now))
 		}
 	}
 	for _, k := range d.Keys {
@@ -163,13 +164,13 @@ func (p printer) printLimits(d limitsDocument, now time.Time) {
 	p.printTableIfAny([]string{"<PAUSED KIND", "FOR", "<NOT CONFIRMED BY"}, pauses)
 }
 
-func (p printer) limitRow(name string, w limitedWork, note string, now time.Time) []string {
+func (p printer) limitRow(name string, w limitedWork, concurrency int, note string, now time.Time) []string {
 	var limits []string
 	if w.Rate > 0 {
 		limits = append(limits, fmt.Sprintf("%d per %v", w.Rate, time.Duration(cmp.Or(w.PerMS, 1000))*time.Millisecond))
 	}
-	if w.Concurrency > 0 {
-		limits = append(limits, fmt.Sprintf("%d at a time", w.Concurrency))
+	if concurrency > 0 {
+		limits = append(limits, fmt.Sprintf("%d at a time", concurrency))
 	}
 	held := ""
 	if w.HeldBy != "" {

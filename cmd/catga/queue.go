@@ -110,7 +110,7 @@ terminal. Ctrl-C stops it, and prints the messages found so far with a cursor to
 	}
 	f.addFlags(t, c)
 	c.Flags().IntVar(&f.Limit, "limit", 50, "list at most this many messages")
-	c.Flags().StringVar(&f.After, "cursor", "", "continue a list at the cursor that it has printed")
+	c.Flags().StringVar(&f.Cursor, "cursor", "", "continue a list at the cursor that it has printed")
 	return c
 }
 

@@ -43,7 +43,7 @@ If you do both, the flags narrow the groups and numbers.`,
 				return errSinceNotPositive
 			case !(perSecond >= 0): // also true for NaN
 				return errors.New("--per-second must be positive, or 0 for no limit")
-			case len(args) == 0 && f == filter{}:
+			case len(args) == 0 && f.isEmpty():
 				return errors.New("specify groups or sequence numbers, or select with --kind, --key, --lane, --header or --since; " +
 					"catga dead ls lists the groups")
 			}

@@ -22,10 +22,10 @@ export function pauseButton(doc, name, inCluster) {
   const onNodes = doc.kinds[name]?.paused > 0;
   if (inCluster || onNodes) return html`<button class="primary" onclick=${() => openDialog({
     title: `Resume ${name}?`, action: "Resume", content: html`<p>The nodes start draining the backlog.</p>`,
-    run: () => Promise.all([inCluster && send(name, "resume", { cluster: true }), onNodes && send(name, "resume", {})]),
+    run: () => Promise.all([inCluster && send(name, "resume", { persistent: true }), onNodes && send(name, "resume", {})]),
   })}>Resume…</button>`;
   return html`<button onclick=${() => openDialog({
-    title: `Pause ${name}?`, action: "Pause", run: (_, form) => send(name, "pause", form.get("scope") === "cluster" ? { cluster: true } : {}),
+    title: `Pause ${name}?`, action: "Pause", run: (_, form) => send(name, "pause", form.get("scope") === "cluster" ? { persistent: true } : {}),
     content: [html`<p>No node starts new messages of this kind until you resume it. Running handlers finish, and new messages wait in the queue.</p>`,
       doc.browsable && [html`<label class="option"><input type="radio" name="scope" value="cluster" checked/>In the whole cluster, also after restarts and on new nodes</label>`,
         html`<label class="option"><input type="radio" name="scope" value="nodes"/>On the current nodes, until each of them restarts</label>`]],

@@ -35,7 +35,7 @@ func TestAGroupThatIsDownIsWarnedAndItsLossCounted(t *testing.T) {
 	shop := newShop(t, c)
 	check(t, c.Node("billing-1", on[placed]("billing")).Leave(t.Context()))
 	check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(20)))
-	if s := subscription(t, shop, kind); s.Lag != 20 || s.AtRisk() || s.Expires.Sub(s.Oldest) != time.Hour || s.Headroom < 700<<10 {
+	if s := subscription(t, shop, kind); s.Lag != 20 || s.AtRisk() || s.Expires.Sub(s.Oldest) != time.Hour || s.HeadroomBytes < 700<<10 {
 		t.Errorf("with a small lag: %+v", s)
 	}
 	check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), large(50)))
