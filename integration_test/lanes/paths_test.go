@@ -136,8 +136,9 @@ func TestLaneStaysFullAfterItsWorkersAreForgotten(t *testing.T) {
 		if err := worker.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if err := sender.Wait(t.Context(), func(v cluster.View) bool { return len(v.Members) == 1 }); err != nil {
-			t.Fatal(err)
+		time.Sleep(10 * time.Second) // The record of the worker expires.
+		if m, known := sender.View().Member("a"); known {
+			t.Fatalf("the worker is still known: %+v", m)
 		}
 		if err := sender.Send(t.Context(), cluster.Lane("x"), task{}); !errors.Is(err, cluster.ErrFull) {
 			t.Errorf("a send to the full lane returns %v", err)
