@@ -129,8 +129,6 @@ func TestAnswers(t *testing.T) {
 	})
 }
 
-// A job that waits for its worker is started again after more than two minutes, when NATS has forgotten the ID of its message. It
-// runs once.
 func TestSecondMessageDoesNotReviveAJob(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		c := clustertest.New(t)
@@ -152,6 +150,8 @@ func TestSecondMessageDoesNotReviveAJob(t *testing.T) {
 	})
 }
 
+// A job that waits for its worker is started again after more than two minutes, when NATS has forgotten the ID of its message. It
+// runs once.
 func TestJobIsStartedAgainWhileItWaits(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		join := clustertest.New(t).Node

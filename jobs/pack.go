@@ -126,7 +126,7 @@ func (job *packedJob) rewriteMessage(again bool, delay time.Duration) error {
 		return err
 	}
 	if again {
-		header.Set(wire.HeaderJobAgain, job.Record.resendMark())
+		header.Set(wire.HeaderJobAgain, job.Record.resendMark(claimRepeated))
 	}
 	fields["header"], _ = json.Marshal(header) // Strings can always be encoded.
 	fields["id"], _ = json.Marshal(job.Record.ID)

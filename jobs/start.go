@@ -130,7 +130,7 @@ func (s store) startJob(ctx context.Context, id string, to cluster.Target, m clu
 	if j.Reused && !delayed {
 		opts = append(opts, cluster.After(reusedDelay))
 	}
-	again := append(slices.Clip(opts), cluster.Header(wire.HeaderJobAgain, j.resendMark()))
+	again := append(slices.Clip(opts), cluster.Header(wire.HeaderJobAgain, j.resendMark(claim)))
 	if claim == claimRepeated {
 		opts = again
 	}
@@ -206,10 +206,10 @@ func (s store) claimID(ctx context.Context, j *record, digest string) (idClaim, 
 	}
 }
 
-// resendMark returns the value of wire.HeaderJobAgain for a message that may be the second one of the job. If no start can
-// remove the record any more, the value is the job's key. The message is then obsolete once the record is gone.
-func (j *record) resendMark() string {
-	if j.Starter == "" {
+// resendMark returns the value of wire.HeaderJobAgain for a message that may be the second one of the job. Unless another
+// start can still remove the record, the value is the job's key. The message is then obsolete once the record is gone.
+func (j *record) resendMark(claim idClaim) string {
+	if claim == claimFirst || j.Starter == "" {
 		return hashID(j.ID)
 	}
 	return "1"
