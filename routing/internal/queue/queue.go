@@ -56,6 +56,7 @@ type Queue struct {
 
 	mu        sync.Mutex
 	pullers   []*puller
+	started   bool
 	stopped   bool
 	leaveOnce sync.Once
 	leaveErr  error
@@ -123,9 +124,10 @@ func (q *Queue) startPullers() error {
 	switch {
 	case q.stopped:
 		return outcome.ErrClosed
-	case q.pullers != nil:
+	case q.started: // A keyed job that suspends can add the puller of timers earlier.
 		return outcome.ErrJoined
 	}
+	q.started = true
 	for _, c := range q.allConsumers() {
 		p, err := c.startPuller()
 		if err != nil {
