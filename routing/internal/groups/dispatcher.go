@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/testhook"
 	"github.com/catga/catga-go/internal/wire"
@@ -209,6 +210,12 @@ func (d *dispatcher) buildCheckpoint() (c *events.Checkpoint, marks int) {
 	}
 	for kind, p := range d.snapshot(d.cursor, limit) {
 		c.Positions[kind], marks = p, marks+len(p.Marks)
+	}
+	for _, s := range d.subs {
+		if c.Positions[s.kind].At < s.horizon && d.mayLog("marks", s.kind) {
+			d.Store.Log.Warn("a subscription has too many blocked keys to store its progress; a restart would repeat events: "+
+				"resume or fix the subscription of its group that blocks them", "kind", s.kind, risk.Attr())
+		}
 	}
 	return c, marks
 }

@@ -241,8 +241,8 @@ func (d *dispatcher) finishTakeover() {
 	d.rescheduleAll()
 }
 
-// awaitRun blocks the key of an event that a predecessor has started until its handler returns. The result counts only
-// if the event is still the head of its key, which it is not after a rewind or a skip.
+// awaitRun blocks the key of an event that a predecessor has started until its handler returns. The result does not
+// count after a rewind or a skip.
 func (d *dispatcher) awaitRun(n request.Node, run events.Run) {
 	var s *subscription
 	if i := slices.IndexFunc(d.subs, func(s *subscription) bool { return s.kind == run.Kind }); i >= 0 {
@@ -256,13 +256,33 @@ func (d *dispatcher) awaitRun(n request.Node, run events.Run) {
 	k.running = true
 	l := k.head()
 	if l == nil || l.sub != s || l.entries[0].seq != run.Seq {
-		d.awaitResult(n, run.Fence, "", func(result) error {
-			d.schedule(k)
-			return nil
-		})
+		d.awaitOvertakenRun(n, run, s, k)
 		return
 	}
 	l.RetryAt = 0
 	a := d.beginAttempt(k, s.worker(n), run.Fence)
 	d.awaitResult(n, run.Fence, s.start.ID, func(r result) error { return d.recordResult(a, r) })
+}
+
+// awaitOvertakenRun is awaitRun for an event that is not the head of its key. Apart from a rewind or a skip, that happens
+// when a subscription that has just become active has an older event of the key. s is nil if its own is inactive.
+func (d *dispatcher) awaitOvertakenRun(n request.Node, run events.Run, s *subscription, k *key) {
+	if s != nil {
+		s.running++
+	}
+	// The worker must not report the run to a successor, which would infer that the older events of the key are done.
+	d.awaitResult(n, run.Fence, "", func(r result) error {
+		defer d.schedule(k)
+		if s == nil {
+			return nil
+		}
+		s.running--
+		i := slices.IndexFunc(k.lines, func(l *line) bool { return l.sub == s && l.entries[0].seq == run.Seq })
+		if i >= 0 && r.Is == statusDone && run.Position == s.start.ID {
+			d.acknowledge(run.Seq)
+			d.removeEntries(k, k.lines[i], 0, 1)
+			d.dirty = true
+		}
+		return nil
+	})
 }

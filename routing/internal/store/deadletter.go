@@ -98,6 +98,10 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
 	header[wire.HeaderMsgID] = []string{fmt.Sprintf("replay.%d.%d", l.Seq, l.Died.UnixNano())}
 	m := &nats.Msg{Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data}
+	// An event with a key returns to the end of the events, because the work queue would reorder a key's dead letters.
+	if kind := header.Get(wire.HeaderEvent); kind != "" && header.Get(HeaderKey) != "" && subscribesToEvents(l.Kind) {
+		m.Subject, header[wire.HeaderSubscription] = s.Subject(Subscribers.Destination(kind)), []string{l.Kind}
+	}
 	return s.Jobs.Replay(ctx, l.Kind, l.ID, func() error { return s.putCopy(ctx, m) })
 }
 
