@@ -35,7 +35,8 @@ func Publish(n *cluster.Node, db *goredis.Client, kind, channel string, opts ...
 // every node, before Join. The channel is a literal name, not a pattern.
 //
 // convert maps a payload to a target and a message. It returns a nil message to skip the payload. Messages for a
-// [cluster.Key] or a [cluster.Topic] are sent as durable messages, and all others with [cluster.AtMostOnce].
+// [cluster.Key], a [cluster.Lane], a [cluster.Topic] or [cluster.Subscribers] are sent as durable messages, and all
+// others with [cluster.AtMostOnce].
 func Subscribe(n *cluster.Node, db *goredis.Client, channel string, convert func(payload string) (cluster.Target, cluster.Message)) {
 	cluster.Lead(n, lockName("subscribe", channel), func(ctx context.Context, _ cluster.Term) error {
 		log := n.Config().Log
@@ -94,11 +95,12 @@ func awaitSubscription(ctx context.Context, log *slog.Logger, db *goredis.Client
 	}
 }
 
-// forwardOptions returns the options for forwarding a payload. Messages for a key or a topic are always stored, so
+// forwardOptions returns the options for forwarding a payload. Messages for some targets are always stored, so
 // AtMostOnce does not apply to them. Targets are opaque and can be told apart only by their type.
 func forwardOptions(to cluster.Target) []cluster.SendOption {
 	switch reflect.TypeOf(to) {
-	case reflect.TypeOf(cluster.Key("")), reflect.TypeOf(cluster.Topic("")):
+	case reflect.TypeOf(cluster.Key("")), reflect.TypeOf(cluster.Topic("")),
+		reflect.TypeOf(cluster.Lane("")), reflect.TypeOf(cluster.Subscribers()):
 		return nil
 	}
 	return []cluster.SendOption{cluster.AtMostOnce()}
