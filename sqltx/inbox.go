@@ -29,7 +29,8 @@ const inboxRetention = 7 * 24 * time.Hour
 // [OnceAs]. The node logs a warning when it skips a message that was recorded by a different handler, or with a
 // different key or body.
 //
-// With [cluster.Subscribe], the consumer group is part of the identity, so groups can share a database.
+// With [cluster.Subscribe], the consumer group is part of the identity, so groups can share a database. If two
+// subscriptions of one group match the same event and both must handle it, use [OnceAs].
 //
 // A message without an ID, such as a call or an at-most-once message, fails permanently.
 func Once[T cluster.Message](
@@ -114,7 +115,7 @@ func newInboxHandler[T cluster.Message, Tx any](
 		if !first {
 			if !identical {
 				db.log.Warn("skipped a message whose ID is in catga_inbox from a different handler, version or content; "+
-					"use sqltx.OnceAs if services share the database, and give different messages different IDs",
+					"use sqltx.OnceAs if services share the database or subscriptions overlap, and give different messages different IDs",
 					"kind", m.Body.Kind(), "id", m.ID, "handler", handler, risk.Attr())
 			}
 			return nil

@@ -185,6 +185,27 @@ func TestAMissingForeignStreamFailsJoin(t *testing.T) {
 	}
 }
 
+func TestStateBySurvivesARecreatedStream(t *testing.T) {
+	t.Parallel()
+	f := newForeignStream(t, jetstream.LimitsPolicy)
+	totals, err := state.Open[int](t.Context(), f.node, "totals")
+	check(t, err)
+	begin := time.Now()
+	for i, c := range []struct {
+		seq   uint64
+		after time.Duration
+		want  int
+	}{{5, 0, 1}, {5, 0, 1}, {1, time.Hour, 2}, {1, time.Hour, 2}, {2, time.Hour, 3}} {
+		m := &cluster.Msg[placed]{
+			Group: "billing", Subscription: "billing.from.ORDERS", Key: "a", Seq: c.seq, Fence: uint64(i + 1), Sent: begin.Add(c.after),
+		}
+		got, err := totals.Update(t.Context(), "a", func(total *int) error { *total++; return nil }, state.By(m))
+		if check(t, err); got != c.want {
+			t.Errorf("after message %d, the total is %d, want %d", i+1, got, c.want)
+		}
+	}
+}
+
 // Both streams count from 1, so the second message looks like a redelivery of the first.
 func TestStateByRefusesASecondStream(t *testing.T) {
 	t.Parallel()
