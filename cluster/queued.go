@@ -142,7 +142,8 @@ func (q QueuedMessages) Drop(ctx context.Context, ref string) error {
 // DropAll drops the messages that match f and returns their number, also if it fails partway. It refuses a filter that
 // has none of Kind, Key, Lane, Node, ID and Header, unless All is set.
 //
-// Running handlers continue, and are retried if they fail.
+// Running handlers continue, and are retried if they fail. Unless the kind is paused, a job that starts meanwhile can be
+// canceled while it runs.
 func (q QueuedMessages) DropAll(ctx context.Context, f QueuedFilter) (dropped int, err error) {
 	err = q.withInspector("drop queued messages", func(in *queued.Inspector) error {
 		dropped, err = in.DropAll(ctx, f.convert())

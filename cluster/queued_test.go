@@ -55,6 +55,9 @@ func (l *queueLab) handle(ctx context.Context, m *cluster.Msg[chore]) error {
 	if strings.HasPrefix(m.Body.Name, "fail") && m.Attempt == 1 {
 		return cluster.RetryAfter(time.Hour, errors.New("failed"))
 	}
+	if m.Body.Name == "snooze" {
+		return cluster.Snooze(time.Hour)
+	}
 	if strings.HasPrefix(m.Body.Name, "slow") {
 		select {
 		case <-l.released:
@@ -273,6 +276,43 @@ func TestDropAllPurgesUpToTheFirstMessageToKeep(t *testing.T) {
 		l.expectDropped(cluster.QueuedFilter{Kind: "chore", SentBefore: before}, 201)
 		noError(l.T, l.operator.ResumeKind(l.Context(), "chore"))
 		l.expectDone("keep2")
+	})
+}
+
+func TestDropAllStartsNoMessageOfABlockedKey(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		l.startWorker("w")
+		l.send(cluster.Key("k"), "fail")
+		l.settle()
+		noError(l.T, l.operator.SendBatch(l.Context(), cluster.Key("k"), slices.Repeat([]cluster.Message{chore{"next"}}, 500)))
+		l.settle()
+		l.expectDropped(cluster.QueuedFilter{Key: "k", Progress: func(cluster.QueuedProgress) { l.settle() }}, 501)
+		l.expectDone("")
+	})
+}
+
+func TestDropAllIncludesMessagesThatBecomeDue(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		noError(l.T, l.startWorker("w").Pause("chore"))
+		l.send(cluster.Any(), "counted", cluster.After(2*time.Second))
+		l.settle()
+		f := cluster.QueuedFilter{Kind: "chore", SentBefore: time.Now()}
+		l.settle()
+		l.send(cluster.Any(), "later", cluster.After(time.Second))
+		time.Sleep(3 * time.Second) // Both become due.
+		l.expectDropped(f, 1)
+		l.expectQueued(cluster.QueuedFilter{Kind: "chore"}, "later")
+	})
+}
+
+func TestSnoozedKeyedMessageIsDelayed(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		l.startWorker("w")
+		l.send(cluster.Key("a"), "snooze next")
+		l.send(cluster.Key("b"), "fail")
+		l.settle()
+		l.expectQueued(cluster.QueuedFilter{State: cluster.QueuedDelayed}, "snooze")
+		l.expectQueued(cluster.QueuedFilter{State: cluster.QueuedRetrying}, "fail")
 	})
 }
 

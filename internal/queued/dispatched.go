@@ -1,6 +1,7 @@
 package queued
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -34,11 +35,7 @@ type Query struct {
 
 // Matches reports whether a message of a kind matches q, apart from its key.
 func (q *Query) Matches(kind string, e Entry) bool {
-	state := Ready
-	if !e.RetryAt.IsZero() {
-		state = Retrying
-	}
-	return e.Seq > q.After && allows(q.Kind, kind) && allows(q.State, state)
+	return e.Seq > q.After && allows(q.Kind, kind) && allows(q.State, e.state())
 }
 
 // Listing is the answer to a Query.
@@ -52,6 +49,16 @@ type Entry struct {
 	Seq      uint64    `json:"s"`
 	Failures int       `json:"f,omitempty"`
 	RetryAt  time.Time `json:"r,omitzero"`
+}
+
+func (e Entry) state() State {
+	switch {
+	case e.RetryAt.IsZero():
+		return Ready
+	case e.Failures == 0: // It is snoozed.
+		return Delayed
+	}
+	return Retrying
 }
 
 // Withdrawal is the result of [Dispatchers.Withdraw].
@@ -70,7 +77,7 @@ type dispatchedQueue struct {
 	*scan
 	span
 	name      queueName
-	withdrawn []withdrawnMessage // in stream order
+	withdrawn []withdrawnMessage
 }
 
 // withdrawnMessage is a dropped message that is still in the stream.
@@ -113,7 +120,7 @@ func (q *dispatchedQueue) read(ctx context.Context, after uint64, size int) (bat
 	for _, stored := range all {
 		m, e := q.Decode(stored, stored.Subject), entries[stored.Seq]
 		if m.Failures = max(m.Failures, e.Failures); !e.RetryAt.IsZero() {
-			m.State, m.Due = Retrying, e.RetryAt
+			m.State, m.Due = e.state(), e.RetryAt
 		}
 		b.waiting = append(b.waiting, m)
 	}
@@ -163,6 +170,7 @@ const cleanupGrace = time.Second
 func (s *scan) removeWithdrawn(ctx context.Context) error {
 	deadline := time.Now().Add(cleanupGrace)
 	for _, q := range s.withdrawing {
+		slices.SortFunc(q.withdrawn, func(a, b withdrawnMessage) int { return cmp.Compare(a.seq, b.seq) })
 		for len(q.withdrawn) > maxConcurrentWrites {
 			if err := q.removeInBulk(ctx); err != nil {
 				return err

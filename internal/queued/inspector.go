@@ -69,11 +69,12 @@ func (in *Inspector) DropAll(ctx context.Context, f Filter) (dropped int, err er
 	}
 	s := &scan{Inspector: in, filter: f, dropping: true}
 	err = s.run(ctx, func(q queue, b batch) (bool, error) {
-		n, err := s.drop(ctx, q, b.waiting)
+		n, err := s.drop(ctx, q, s.holdBackBlockers(q, b.waiting))
 		dropped += n
 		return true, err
 	})
-	return dropped, errors.Join(err, s.finishDrops(ctx))
+	n, finishErr := s.finishDrops(ctx)
+	return dropped + n, errors.Join(err, finishErr)
 }
 
 // Get returns the message with a reference.
@@ -90,7 +91,8 @@ func (in *Inspector) Drop(ctx context.Context, ref string) error {
 		return err
 	}
 	n, err := s.drop(ctx, q, []Message{m})
-	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n == 0 {
+	_, finishErr := s.finishDrops(ctx)
+	if err = errors.Join(err, finishErr); err == nil && n == 0 {
 		return notQueued(ref)
 	}
 	return err

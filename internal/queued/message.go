@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -92,7 +93,16 @@ func (f *Filter) matches(m *Message) bool {
 		}
 	}
 	return allows(f.Kind, m.Kind) && allows(f.Key, m.Key) && allows(f.Lane, m.Lane) && allows(f.Node, m.Node) &&
-		allows(f.ID, m.ID) && allows(f.State, m.State) && (f.SentBefore.IsZero() || m.Sent.Before(f.SentBefore))
+		allows(f.ID, m.ID) && allows(f.State, m.State) && (f.SentBefore.IsZero() || m.wasSentBefore(f.SentBefore))
+}
+
+// wasSentBefore also considers when a delayed message was accepted, because its Sent changes when it becomes due.
+func (m *Message) wasSentBefore(t time.Time) bool {
+	if m.Sent.Before(t) {
+		return true
+	}
+	accepted, err := strconv.ParseInt(m.Header.Get(wire.HeaderAccepted), 10, 64)
+	return err == nil && time.Unix(0, accepted).Before(t)
 }
 
 // allows reports whether a field of a filter is unset or has the given value.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,19 +31,45 @@ func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
 	return q.remove(ctx, ms)
 }
 
+// holdBackBlockers returns the messages to drop now. It leaves those that block their key to finishDrops, or the messages
+// behind them would start before the scan has reached them.
+func (s *scan) holdBackBlockers(q queue, ms []Message) (now []Message) {
+	if d, ok := q.(*dispatchedQueue); !ok || d.name.family != wire.Keyed {
+		return ms
+	}
+	for _, m := range ms {
+		if m.State == Ready {
+			now = append(now, m)
+			continue
+		}
+		if s.blockers == nil {
+			s.blockers = map[queue][]Message{}
+		}
+		m.Data = nil
+		s.blockers[q] = append(s.blockers[q], m)
+	}
+	return now
+}
+
 // finishTimeout limits how long finishDrops continues after its caller has given up.
 const finishTimeout = 10 * time.Second
 
-// finishDrops does the work that drop has deferred. It outlasts ctx, because the messages have been counted as dropped
-// and would otherwise run after the next takeover.
-func (s *scan) finishDrops(caller context.Context) error {
+// finishDrops does the work that was deferred, and returns how many further messages it has dropped. It outlasts ctx,
+// because the other messages have been counted as dropped and would otherwise run after the next takeover.
+func (s *scan) finishDrops(caller context.Context) (dropped int, err error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(caller))
 	defer cancel()
 	defer context.AfterFunc(caller, func() {
 		streams.Wait(ctx, finishTimeout)
 		cancel()
 	})()
-	return errors.Join(s.releaseHeld(ctx), s.removeWithdrawn(ctx))
+	for q, blockers := range s.blockers {
+		for some := range slices.Chunk(blockers, maxBatchSize) {
+			n, failure := s.drop(ctx, q, some)
+			dropped, err = dropped+n, cmp.Or(err, failure)
+		}
+	}
+	return dropped, errors.Join(err, s.releaseHeld(ctx), s.removeWithdrawn(ctx))
 }
 
 func (s *scan) cancelJobs(ctx context.Context, ms []Message) error {

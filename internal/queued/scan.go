@@ -53,6 +53,7 @@ type scan struct {
 
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
 	release     map[string][]uint64                   // see releaseHeld
+	blockers    map[queue][]Message                   // see holdBackBlockers
 	withdrawing []*dispatchedQueue                    // see removeWithdrawn
 }
 
@@ -100,13 +101,13 @@ func (s *scan) listParts(ctx context.Context, family wire.Family) ([]string, err
 	switch {
 	case family == wire.WorkQueue && ready && f.Key == "" && f.Node == "":
 		return s.listStored(ctx, wire.Work, family, f.Kind)
-	case family == wire.LaneQueue && f.State != Delayed && f.Key == "" && f.Node == "":
+	case family == wire.LaneQueue && f.Key == "" && f.Node == "":
 		return s.listStored(ctx, wire.Lanes, family, f.Kind)
 	case family == wire.Mailbox && ready && f.Key == "" && f.Lane == "":
 		return s.listStored(ctx, wire.Mail, family, f.Node)
-	case family == wire.Keyed && f.State != Delayed && f.Node == "" && f.Lane == "" && f.Key != "":
+	case family == wire.Keyed && f.Node == "" && f.Lane == "" && f.Key != "":
 		return []string{strconv.Itoa(wire.PartitionOf(f.Key))}, nil
-	case family == wire.Keyed && f.State != Delayed && f.Node == "" && f.Lane == "":
+	case family == wire.Keyed && f.Node == "" && f.Lane == "":
 		return s.listStored(ctx, wire.Keys, family, "")
 	case family == wire.Due && ready, family == retryFamily, family == delayedFamily && allows(f.State, Delayed):
 		return []string{""}, nil

@@ -33,7 +33,7 @@ func (l *keyQueues) listWaiting(q backlog.Query) (entries []waitingEntry, last u
 			q.Matches(head.kind, e) {
 			found.add(e.Seq, waitingEntry{e, head.running})
 		}
-		for i := head.firstAfter(q.After); i < len(head.rest) && q.State != backlog.Retrying; i++ {
+		for i := head.firstAfter(q.After); i < len(head.rest) && (q.State == "" || q.State == backlog.Ready); i++ {
 			e := backlog.Entry{Seq: head.rest[i].seq}
 			if q.Matches(l.kinds[head.rest[i].kind].name, e) && !found.add(e.Seq, waitingEntry{e, i < head.assignedFollowers()}) {
 				break

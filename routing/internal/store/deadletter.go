@@ -92,7 +92,7 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	maps.Copy(header, l.Header)
 	maps.DeleteFunc(header, func(name string, _ []string) bool {
 		return wire.IsNATSHeader(name) || strings.HasPrefix(name, wire.DeadHeaderPrefix) ||
-			slices.Contains([]string{HeaderFailures, HeaderDeliveries, wire.HeaderSent, wire.HeaderJobAgain}, name)
+			slices.Contains([]string{HeaderFailures, HeaderDeliveries, wire.HeaderSent, wire.HeaderAccepted, wire.HeaderJobAgain}, name)
 	})
 	header[HeaderID] = []string{l.ID}
 	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
