@@ -67,6 +67,7 @@ func TestEventAndOutboxKinds(t *testing.T) {
 	if r := s.run(t, "pause", "order.paid", "--persistent"); r.code != 0 || r.err != "" {
 		t.Errorf("pausing an event gave %+v", r)
 	}
+	s.want(t, 0, "catga resume order.paid --persistent", "resume", "billing.on.order.paid", "--persistent")
 }
 
 type outboxLookup struct{}

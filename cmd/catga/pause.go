@@ -42,7 +42,10 @@ also applies to restarted and new nodes until "catga resume KIND --persistent".`
 					if err := wholeCluster(n, c.Context(), kind); err != nil {
 						return err
 					}
-					if verb == "pause" && !isPausable(c, n, kind) {
+					if verb == "resume" && warnOfPersistentPause(c, n, kind) {
+						return nil
+					}
+					if !isPausable(c, n, kind) {
 						printWarning(c, "no running node handles %s; check its spelling with catga work --idle", kind)
 					}
 					return t.printSuccess(c, "%s is %s in the whole cluster.", kind, done)
@@ -53,8 +56,7 @@ also applies to restarted and new nodes until "catga resume KIND --persistent".`
 					}
 					return err
 				}
-				if verb == "resume" && isPausedPersistently(c, n, kind) {
-					printWarning(c, "%s still has a persistent pause; end it with: catga resume %s --persistent", kind, kind)
+				if verb == "resume" && warnOfPersistentPause(c, n, kind) {
 					return nil
 				}
 				where := "all nodes that handle it"
@@ -81,10 +83,15 @@ func isKnownKind(c *cobra.Command, n *cluster.Node, kind string) bool {
 	return slices.Contains(kindCompletions(c.Context(), n), kind)
 }
 
-// isPausedPersistently only decides about a warning, so it ignores errors such as a missing permission.
-func isPausedPersistently(c *cobra.Command, n *cluster.Node, kind string) bool {
+// warnOfPersistentPause prints a warning and returns true if a persistent pause covers a kind. It ignores errors such as a
+// missing permission.
+func warnOfPersistentPause(c *cobra.Command, n *cluster.Node, kind string) bool {
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
 	pauses, _ := n.PausedKinds(ctx)
-	return slices.ContainsFunc(pauses, func(p cluster.PausedKind) bool { return p.Kind == kind })
+	i := slices.IndexFunc(pauses, func(p cluster.PausedKind) bool { return wire.PauseCovers(p.Kind, kind) })
+	if i >= 0 {
+		printWarning(c, "%s still has a persistent pause; end it with: catga resume %s --persistent", kind, pauses[i].Kind)
+	}
+	return i >= 0
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,8 @@ func newQueueDrop(t *target) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				// The first message of a key goes last, or the next one would start. Refs end with a sequence.
+				slices.SortFunc(refs, func(a, b string) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(b, a)) })
 				done, err := forEachRef(c.Context(), refs, n.Queued().Drop)
 				return t.printOutcome(c, done, "deleted", err)
 			})
