@@ -44,6 +44,25 @@ func TestDeadLettersOfAKeyAreReplayedInOrder(t *testing.T) {
 	})
 }
 
+func TestAReplayedEventWaitsForItsSubscription(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		operator := c.Node("operator", nil)
+		n := c.Node("n", func(n *cluster.Node) {
+			cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[placed]) error {
+				return cluster.Permanent(errors.New("the database is down"))
+			})
+		})
+		check(t, n.Publish(t.Context(), placed{N: 1}, cluster.OrderingKey("a")))
+		c.Settle()
+		letter := c.DeadLetters()[0]
+		check(t, errors.Join(n.Leave(t.Context()), operator.Unsubscribe(t.Context(), "billing", "order.placed")))
+		check(t, operator.DeadLetters().Replay(t.Context(), letter.Seq))
+		c.Node("n", on[placed]("billing"))
+		expect[placed](t, c, "billing 1")
+	})
+}
+
 // The new subscription has an older event of the key whose event is running.
 func TestANewSubscriptionRepeatsNoRunningEvent(t *testing.T) {
 	clustertest.FakeTime(t, func(t *testing.T) {
@@ -63,6 +82,8 @@ func TestANewSubscriptionRepeatsNoRunningEvent(t *testing.T) {
 		time.Sleep(time.Second) // Event 2 starts.
 		c.Node("new", on[placed]("billing", cluster.FromBeginning()))
 		time.Sleep(time.Second) // The dispatcher restarts.
+		c.Node("newer", func(n *cluster.Node) { n.SubscribeRaw("billing", "refund.*", accept[cluster.Raw]) })
+		time.Sleep(time.Second) // It restarts again.
 		if runs.Load() != 1 {
 			t.Errorf("%d handlers are running with a limit of 1", runs.Load())
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -267,18 +268,23 @@ func (d *dispatcher) awaitRun(n request.Node, run events.Run) {
 // awaitOvertakenRun is awaitRun for an event that is not the head of its key. Apart from a rewind or a skip, that happens
 // when a subscription that has just become active has an older event of the key. s is nil if its own is inactive.
 func (d *dispatcher) awaitOvertakenRun(n request.Node, run events.Run, s *subscription, k *key) {
+	// The prefix keeps a successor from applying the result, from which it would infer that the older events of the key
+	// are done. It can still tell whether the position has been rewound.
+	const prefix = "~"
+	position := ""
 	if s != nil {
-		s.running++
+		if s.running++; strings.TrimPrefix(run.Position, prefix) == s.start.ID {
+			position = prefix + s.start.ID
+		}
 	}
-	// The worker must not report the run to a successor, which would infer that the older events of the key are done.
-	d.awaitResult(n, run.Fence, "", func(r result) error {
+	d.awaitResult(n, run.Fence, position, func(r result) error {
 		defer d.schedule(k)
 		if s == nil {
 			return nil
 		}
 		s.running--
 		i := slices.IndexFunc(k.lines, func(l *line) bool { return l.sub == s && l.entries[0].seq == run.Seq })
-		if i >= 0 && r.Is == statusDone && run.Position == s.start.ID {
+		if i >= 0 && r.Is == statusDone && position != "" {
 			d.acknowledge(run.Seq)
 			d.removeEntries(k, k.lines[i], 0, 1)
 			d.dirty = true

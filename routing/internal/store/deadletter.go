@@ -99,8 +99,12 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	header[wire.HeaderMsgID] = []string{fmt.Sprintf("replay.%d.%d", l.Seq, l.Died.UnixNano())}
 	m := &nats.Msg{Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data}
 	// An event with a key returns to the end of the events, because the work queue would reorder a key's dead letters.
-	if kind := header.Get(wire.HeaderEvent); kind != "" && header.Get(HeaderKey) != "" && subscribesToEvents(l.Kind) {
-		m.Subject, header[wire.HeaderSubscription] = s.Subject(Subscribers.Destination(kind)), []string{l.Kind}
+	if kind := header.Get(wire.HeaderEvent); kind != "" && header.Get(HeaderKey) != "" {
+		if subscribed, err := s.hasSubscription(ctx, l.Kind); subscribed {
+			m.Subject, header[wire.HeaderSubscription] = s.Subject(Subscribers.Destination(kind)), []string{l.Kind}
+		} else if err != nil && !errors.Is(err, streams.ErrDenied) {
+			return err
+		}
 	}
 	return s.Jobs.Replay(ctx, l.Kind, l.ID, func() error { return s.putCopy(ctx, m) })
 }
