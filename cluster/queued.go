@@ -18,7 +18,7 @@ type QueuedState string
 // The states of a queued message.
 const (
 	QueuedReady    QueuedState = "ready"    // It is due, and waits for its turn or for the end of a pause.
-	QueuedDelayed  QueuedState = "delayed"  // It waits for the time that its sender chose.
+	QueuedDelayed  QueuedState = "delayed"  // It waits for the time that After, At or Snooze has set.
 	QueuedRetrying QueuedState = "retrying" // It has failed, and waits for the end of its backoff.
 )
 
@@ -143,7 +143,7 @@ func (q QueuedMessages) Drop(ctx context.Context, ref string) error {
 // has none of Kind, Key, Lane, Node, ID and Header, unless All is set.
 //
 // Running handlers continue, and are retried if they fail. Unless the kind is paused, a job that starts meanwhile can be
-// canceled while it runs.
+// canceled while it runs. Suspended jobs are not queued, so they are neither dropped nor canceled.
 func (q QueuedMessages) DropAll(ctx context.Context, f QueuedFilter) (dropped int, err error) {
 	err = q.withInspector("drop queued messages", func(in *queued.Inspector) error {
 		dropped, err = in.DropAll(ctx, f.convert())

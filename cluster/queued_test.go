@@ -286,7 +286,17 @@ func TestDropAllStartsNoMessageOfABlockedKey(t *testing.T) {
 		l.settle()
 		noError(l.T, l.operator.SendBatch(l.Context(), cluster.Key("k"), slices.Repeat([]cluster.Message{chore{"next"}}, 500)))
 		l.settle()
-		l.expectDropped(cluster.QueuedFilter{Key: "k", Progress: func(cluster.QueuedProgress) { l.settle() }}, 501)
+		ctx, interrupt := context.WithCancel(l.Context())
+		defer interrupt()
+		first, err := l.queued.DropAll(ctx, cluster.QueuedFilter{Key: "k", Progress: func(p cluster.QueuedProgress) {
+			if p.Matched > 0 {
+				interrupt()
+			}
+		}})
+		if l.settle(); first == 0 || !errors.Is(err, context.Canceled) {
+			l.Fatalf("the interrupted purge returned %d, %v", first, err)
+		}
+		l.expectDropped(cluster.QueuedFilter{Key: "k", Progress: func(cluster.QueuedProgress) { l.settle() }}, 501-first)
 		l.expectDone("")
 	})
 }

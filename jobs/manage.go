@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/queued"
 )
 
 var (
@@ -73,11 +74,12 @@ func (s store) retryJob(ctx context.Context, id string) error {
 // applyToDelayed applies do to the message of a job if it waits for a delay or a backoff, and reports whether it does.
 func (s store) applyToDelayed(ctx context.Context, j *record, do func(context.Context, string) error) (bool, error) {
 	states := []cluster.QueuedState{cluster.QueuedRetrying, cluster.QueuedDelayed}
-	if j.Attempt == 0 {
-		states = states[1:]
+	cursor := ""
+	if j.Attempt == 0 { // It has neither failed nor snoozed, so no key or lane has to be searched.
+		states, cursor = states[1:], queued.DelayedCursor
 	}
 	for _, state := range states {
-		f := cluster.QueuedFilter{Kind: j.Kind, ID: j.ID, Key: j.Key, State: state}
+		f := cluster.QueuedFilter{Kind: j.Kind, ID: j.ID, Key: j.Key, State: state, Cursor: cursor}
 		if found, err := s.applyToFirst(ctx, j, f, do); found || err != nil {
 			return found, err
 		}

@@ -64,7 +64,8 @@ func newQueuePurge(t *target) *cobra.Command {
 		Use: "purge", Short: "Delete the queued messages that match a filter", Args: cobra.NoArgs,
 		Long: `Counts the waiting messages that match all flags, asks for confirmation, deletes them and cancels their jobs.
 Messages that are sent after the count are not touched, and running handlers continue. Pause the kind first if no further
-message may start in the meantime. The count can differ from the result if messages are being handled or moved.`,
+message may start in the meantime. The count can differ from the result if messages are being handled or moved.
+Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 		Example: "  catga queue purge --kind email.send --lane newsletter\n  catga queue purge --key order-17 --dry-run",
 		RunE: func(c *cobra.Command, _ []string) error {
 			filter, err := f.parse(c)

@@ -69,12 +69,11 @@ func (in *Inspector) DropAll(ctx context.Context, f Filter) (dropped int, err er
 	}
 	s := &scan{Inspector: in, filter: f, dropping: true}
 	err = s.run(ctx, func(q queue, b batch) (bool, error) {
-		n, err := s.drop(ctx, q, s.holdBackBlockers(q, b.waiting))
+		n, err := s.dropBatch(ctx, q, b)
 		dropped += n
 		return true, err
 	})
-	n, finishErr := s.finishDrops(ctx)
-	return dropped + n, errors.Join(err, finishErr)
+	return dropped, errors.Join(err, s.finishDrops(ctx))
 }
 
 // Get returns the message with a reference.
@@ -91,8 +90,7 @@ func (in *Inspector) Drop(ctx context.Context, ref string) error {
 		return err
 	}
 	n, err := s.drop(ctx, q, []Message{m})
-	_, finishErr := s.finishDrops(ctx)
-	if err = errors.Join(err, finishErr); err == nil && n == 0 {
+	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n == 0 {
 		return notQueued(ref)
 	}
 	return err

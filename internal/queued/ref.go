@@ -16,6 +16,9 @@ const (
 	retryFamily   wire.Family = "retry"
 )
 
+// DelayedCursor makes a listing skip all queues but that of the delayed messages.
+const DelayedCursor = string(delayedFamily) + ".0"
+
 // families returns the families of queues in the order in which they are listed. Messages move from later
 // families to earlier ones.
 func families() []wire.Family {

@@ -31,45 +31,47 @@ func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
 	return q.remove(ctx, ms)
 }
 
-// holdBackBlockers returns the messages to drop now. It leaves those that block their key to finishDrops, or the messages
-// behind them would start before the scan has reached them.
-func (s *scan) holdBackBlockers(q queue, ms []Message) (now []Message) {
+// dropBatch is drop for a batch of a purge. A message that blocks its key is dropped only after the last batch of its
+// partition, or the messages behind it would start before the purge has reached them.
+func (s *scan) dropBatch(ctx context.Context, q queue, b batch) (dropped int, err error) {
 	if d, ok := q.(*dispatchedQueue); !ok || d.name.family != wire.Keyed {
-		return ms
+		return s.drop(ctx, q, b.waiting)
 	}
-	for _, m := range ms {
-		if m.State == Ready {
-			now = append(now, m)
-			continue
+	var ready []Message
+	for _, m := range b.waiting {
+		if m.Data = nil; m.State == Ready {
+			ready = append(ready, m)
+		} else {
+			s.blockers = append(s.blockers, m)
 		}
-		if s.blockers == nil {
-			s.blockers = map[queue][]Message{}
-		}
-		m.Data = nil
-		s.blockers[q] = append(s.blockers[q], m)
 	}
-	return now
+	atLimit := s.filter.Limit > 0 && s.progress.Matched+len(b.waiting) >= s.filter.Limit
+	if dropped, err = s.drop(ctx, q, ready); err != nil || b.more && !atLimit {
+		return dropped, err
+	}
+	for some := range slices.Chunk(s.blockers, maxBatchSize) {
+		n, err := s.drop(ctx, q, some)
+		if dropped += n; err != nil {
+			return dropped, err
+		}
+	}
+	s.blockers = nil
+	return dropped, nil
 }
 
 // finishTimeout limits how long finishDrops continues after its caller has given up.
 const finishTimeout = 10 * time.Second
 
-// finishDrops does the work that was deferred, and returns how many further messages it has dropped. It outlasts ctx,
-// because the other messages have been counted as dropped and would otherwise run after the next takeover.
-func (s *scan) finishDrops(caller context.Context) (dropped int, err error) {
+// finishDrops does the work that drop has deferred. It outlasts ctx, because the messages have been counted as dropped
+// and would otherwise run after the next takeover.
+func (s *scan) finishDrops(caller context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(caller))
 	defer cancel()
 	defer context.AfterFunc(caller, func() {
 		streams.Wait(ctx, finishTimeout)
 		cancel()
 	})()
-	for q, blockers := range s.blockers {
-		for some := range slices.Chunk(blockers, maxBatchSize) {
-			n, failure := s.drop(ctx, q, some)
-			dropped, err = dropped+n, cmp.Or(err, failure)
-		}
-	}
-	return dropped, errors.Join(err, s.releaseHeld(ctx), s.removeWithdrawn(ctx))
+	return errors.Join(s.releaseHeld(ctx), s.removeWithdrawn(ctx))
 }
 
 func (s *scan) cancelJobs(ctx context.Context, ms []Message) error {

@@ -53,7 +53,7 @@ type scan struct {
 
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
 	release     map[string][]uint64                   // see releaseHeld
-	blockers    map[queue][]Message                   // see holdBackBlockers
+	blockers    []Message                             // see dropBatch
 	withdrawing []*dispatchedQueue                    // see removeWithdrawn
 }
 
