@@ -96,8 +96,10 @@ func (r *run) collectOutcomes(ctx context.Context, ids []string) (pending []stri
 	for some := range slices.Chunk(ids, 4*maxConcurrentReads) {
 		records := make([]record, len(some))
 		err := forEachIndex(len(some), func(i int) (err error) {
-			records[i], err = r.readAwaited(ctx, some[i])
-			return err
+			if records[i], err = r.readAwaited(ctx, some[i]); err != nil || len(ids) == 1 {
+				return err
+			}
+			return r.markAwaited(ctx, &records[i])
 		})
 		if err != nil {
 			return nil, err
@@ -130,6 +132,23 @@ func (r *run) collectOutcomes(ctx context.Context, ids []string) (pending []stri
 		err = r.saveCheckpoints(ctx, batch)
 	}
 	return pending, err
+}
+
+// markAwaited keeps an unfinished job from expiring between two polls of the job that awaits it, and updates j.
+func (s store) markAwaited(ctx context.Context, j *record) error {
+	if j.State.Ended() || j.isAwaited() {
+		return nil
+	}
+	return s.updateRecord(ctx, j.ID, func(stored *record) error {
+		if stored.State.Ended() {
+			*j = *stored
+		}
+		if !stored.isActive() {
+			return errNoChange
+		}
+		stored.notes.Awaited = true
+		return nil
+	})
 }
 
 // readAwaited returns the record of a job that must exist.

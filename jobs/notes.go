@@ -27,6 +27,8 @@ type notes struct {
 	Signals map[string]signal `json:"signals,omitempty"`
 	// Waiters holds the timers of the jobs that wait for this one, by the hash of their IDs.
 	Waiters map[string]string `json:"waiters,omitempty"`
+	// Awaited reports that a job needs the outcome of this one, even if it is not among the Waiters.
+	Awaited bool `json:"awaited,omitempty"`
 	// Body replaces the body of the message of a coalesced run that has been a dead letter; see keepMergedBody.
 	Body *encodedBody `json:"body,omitempty"`
 	// CancelChildren reports that the job was canceled together with its children.
@@ -91,6 +93,11 @@ func (j *record) extractNotes() error {
 	}
 	delete(j.Steps, notesKey)
 	return json.Unmarshal(data, &j.notes)
+}
+
+// isAwaited reports whether another job may need the outcome of this one.
+func (j *record) isAwaited() bool {
+	return j.notes.Parent != "" || j.notes.Awaited || len(j.notes.Waiters) > 0
 }
 
 // dropResults removes the data that only a handler needs from a record that has become final.

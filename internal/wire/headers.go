@@ -28,6 +28,7 @@ const (
 	HeaderKind       = "Catga-Kind"       // The kind, where the subject does not contain it.
 	HeaderSent       = "Catga-Sent"       // When the original of a copy was stored, in Unix milliseconds.
 	HeaderAccepted   = "Catga-Accepted"   // When a delayed message was sent, in Unix nanoseconds.
+	HeaderWoken      = "Catga-Woken"      // When the timer of a suspended job fired, in Unix milliseconds.
 	HeaderDelay      = "Catga-Delay"      // Distinguishes delayed messages that have the same ID.
 	HeaderSkip       = "Catga-Skip"       // The name of a schedule that prevents overlapping runs.
 	HeaderFailures   = "Catga-Failures"   // The number of failed attempts.

@@ -2,8 +2,10 @@ package queue
 
 import (
 	"errors"
+	"strconv"
 
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -13,6 +15,9 @@ import (
 // A destination can stay full for days, such as the mailbox of a dead node. Its messages go back to LATER, because
 // maxAckPending of them left in flight would block all other due messages.
 func (q *Queue) forwardDue(m *message) {
+	if m.Stream == q.Stream(store.Waits) && m.Header != nil {
+		m.Header.Set(wire.HeaderWoken, strconv.FormatInt(m.Time.UnixMilli(), 10))
+	}
 	destination := m.Destination
 	if m.Target.IsChosen() {
 		to, ok := q.Choose(m.Kind, m.Header)

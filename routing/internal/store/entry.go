@@ -121,6 +121,14 @@ func sentAt(h nats.Header, stored time.Time) time.Time {
 	return stored
 }
 
+// DueSince returns when the message began to wait for a handler: when it was sent, or when its suspended job was woken.
+func (e *Entry) DueSince() time.Time {
+	if ms, err := strconv.ParseInt(e.Header.Get(wire.HeaderWoken), 10, 64); err == nil {
+		return laterOf(e.Sent, time.UnixMilli(ms))
+	}
+	return e.Sent
+}
+
 // newCopy returns a copy of e for subject. A non-empty id becomes its deduplication ID, and extraHeaders are
 // alternating names and values. The copy omits NATS headers, which the server would reject, and header names that other
 // clients allow but nats.go does not.
