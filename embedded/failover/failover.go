@@ -34,8 +34,8 @@ import (
 	"github.com/catga/catga-go/embedded/internal/process"
 )
 
-// RecommendedElectionTimeout keeps the stall after a crash under two seconds. It suits servers that are at most 50 ms
-// apart. Use a second or more if they often pause for half a second.
+// RecommendedElectionTimeout usually limits the stall after a crash to a second. It suits servers that are at most
+// 50 ms apart. Use a second or more if they often pause for half a second.
 const RecommendedElectionTimeout = 500 * time.Millisecond
 
 // shortestTimeout leaves time for an election, which takes a round trip and several disk syncs. With half of it,
