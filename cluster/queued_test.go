@@ -288,15 +288,16 @@ func TestDropAllStartsNoMessageOfABlockedKey(t *testing.T) {
 		l.settle()
 		ctx, interrupt := context.WithCancel(l.Context())
 		defer interrupt()
+		var cursor string
 		first, err := l.queued.DropAll(ctx, cluster.QueuedFilter{Key: "k", Progress: func(p cluster.QueuedProgress) {
-			if p.Matched > 0 {
+			if cursor = p.Cursor; p.Matched > 0 {
 				interrupt()
 			}
 		}})
 		if l.settle(); first == 0 || !errors.Is(err, context.Canceled) {
 			l.Fatalf("the interrupted purge returned %d, %v", first, err)
 		}
-		l.expectDropped(cluster.QueuedFilter{Key: "k", Progress: func(cluster.QueuedProgress) { l.settle() }}, 501-first)
+		l.expectDropped(cluster.QueuedFilter{Key: "k", Cursor: cursor, Progress: func(cluster.QueuedProgress) { l.settle() }}, 501-first)
 		l.expectDone("")
 	})
 }

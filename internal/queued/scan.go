@@ -163,7 +163,11 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 		at.seq = max(at.seq, b.last)
 		s.progress.Scanned += b.scanned
 		s.progress.Matched += len(b.waiting) + b.counted
-		s.progress.Cursor = cursor{at, s.downstream}.String()
+		resume := cursor{at, s.downstream}
+		if len(s.blockers) > 0 { // A purge that resumes must meet them again.
+			resume.seq = s.blockers[0].Seq - 1
+		}
+		s.progress.Cursor = resume.String()
 		if s.filter.Progress != nil {
 			s.filter.Progress(s.progress)
 		}
