@@ -12,7 +12,7 @@ import (
 const connzSubject = "$SYS.REQ.ACCOUNT.PING.CONNZ"
 
 // LacksSubscriber reports whether the server with the given ID confirms that none of its clients subscribes to subject.
-// That is more than a no-responders reply says, which also results from a server that has lost its routes.
+// A no-responders reply does not prove that, because a server that has lost its routes causes one too.
 //
 // It returns false if the server does not reply before ctx is done, or if the NATS user may not ask.
 func LacksSubscriber(ctx context.Context, nc *nats.Conn, server, subject string) (confirmed bool) {
