@@ -99,8 +99,20 @@ func (p *prober) writeHeartbeat(ctx context.Context, token string) error {
 	return err
 }
 
-// subscribe answers probes on subject, replacing the previous subscription with the same role.
+// subscribe answers probes on subject, replacing the previous subscription with the same role, and waits until the
+// server has accepted the subscription.
 func (p *prober) subscribe(role, subject string) error {
+	if err := p.replaceSubscription(role, subject); err != nil {
+		return err
+	}
+	if err := p.nc.FlushTimeout(p.lag.extend(probeTimeout)); err != nil {
+		return err
+	}
+	return streams.SubscribeDenied(p.nc, subject)
+}
+
+// replaceSubscription is the part of subscribe that needs the lock. It does not wait for the server.
+func (p *prober) replaceSubscription(role, subject string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	sub, err := p.nc.QueueSubscribe(subject, wire.QueueGroup, func(m *nats.Msg) {
@@ -117,10 +129,7 @@ func (p *prober) subscribe(role, subject string) error {
 		_ = old.Unsubscribe()
 	}
 	p.subs[role] = sub
-	if err := p.nc.FlushTimeout(p.lag.extend(probeTimeout)); err != nil {
-		return err
-	}
-	return streams.SubscribeDenied(p.nc, subject)
+	return nil
 }
 
 func (p *prober) close() {

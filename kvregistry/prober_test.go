@@ -101,3 +101,22 @@ func TestProbeServerWithoutOtherMembers(t *testing.T) {
 		}
 	})
 }
+
+// While a subscription waits for the server, the node can still probe itself and shut down.
+func TestSubscribeHoldsNoLockWhileItWaits(t *testing.T) {
+	t.Parallel()
+	proxy := natstest.NewProxy(t, natstest.Start(t).URL())
+	p := &prober{nc: natstest.Dial(t, proxy.URL()), cluster: wire.Cluster("test"), subs: map[string]*nats.Subscription{}}
+	proxy.Hold()
+	subscribed := make(chan error, 1)
+	go func() { subscribed <- p.subscribe("ping", p.cluster.NodeProbe("self")) }()
+	natstest.Eventually(t, "the subscription is recorded", func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.subs["ping"] != nil
+	})
+	proxy.Release()
+	if err := <-subscribed; err != nil {
+		t.Errorf("the lock was held until the round trip failed: %v", err)
+	}
+}
