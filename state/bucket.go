@@ -169,7 +169,7 @@ func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint6
 		return answered, fmt.Errorf("%w: the value has %d bytes, and the NATS server accepts %d including headers",
 			cluster.ErrTooLarge, len(m.Data), b.nc.MaxPayload())
 	}
-	return answered || streams.Code(err) == streams.CodeFull, b.explainWriteError(err)
+	return answered || streams.FullnessOf(err) == streams.StreamFull, b.explainWriteError(err)
 }
 
 // confirmRevision returns errConflict if the quorum has replaced a revision that a partitioned leader has returned.
@@ -184,8 +184,8 @@ func (b *bucket) explainWriteError(err error) error {
 	switch {
 	case streams.IsRevisionConflict(err):
 		return errConflict
-	case streams.Code(err) == streams.CodeFull:
-		return fmt.Errorf("%w: enlarge it with `catga streams set %s --max-bytes` (%w)", cluster.ErrFull, b.stream, err)
+	case streams.IsFull(err):
+		return streams.ExplainFull(err, "enlarge it with `catga streams set "+b.stream+" --max-bytes`")
 	}
 	return err
 }

@@ -31,7 +31,7 @@ func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket,
 	if Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
 		return errUnconfirmed // Another write, possibly the previous attempt, is still being replicated.
 	}
-	if Code(err) == CodeFull && info.Cluster != nil { // The leader compares the revision before it checks the space.
+	if FullnessOf(err) == StreamFull && info.Cluster != nil { // The leader compares the revision before it checks the space.
 		return awaitQuorum(ctx, js, b.Stream(), info.Cluster.Leader)
 	}
 	return ExplainTimeout(js.Conn(), err, barrier.Subject)

@@ -197,7 +197,7 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 				a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: raise the limits of the server or account, then resize it with `catga streams set`", "stream", c.Name, "bytes", c.MaxBytes)
 			}
 			return nil
-		case !isOutOfStorage(err), chosen, c.MaxBytes <= minStreamBytes:
+		case !cannotReserve(err), chosen, c.MaxBytes <= minStreamBytes:
 			return explainStreamError(err, c)
 		}
 		// The servers have less free storage than that, and do not say how much. The other missing streams need a share

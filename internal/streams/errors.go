@@ -35,13 +35,13 @@ const (
 	codeCreateFailed         jetstream.ErrorCode = 10049
 	codeSubjectsOverlap      jetstream.ErrorCode = 10065
 	codeReplicasNotSupported jetstream.ErrorCode = 10074
+	codeStoreFailed          jetstream.ErrorCode = 10077
 	codeNoTier               jetstream.ErrorCode = 10120
 	codeInProcess            jetstream.ErrorCode = 10158 // Another message with the same ID is being stored.
 )
 
 // Error codes that publishers need to tell apart.
 const (
-	CodeFull       jetstream.ErrorCode = 10077 // The stream is full.
 	CodeHeaderSize jetstream.ErrorCode = 10097 // The headers are 64 KiB or larger.
 	CodeAckPending jetstream.ErrorCode = 10121 // The account allows fewer unacknowledged messages.
 	CodeBusy       jetstream.ErrorCode = 10167 // The stream's inbound queue is full.
@@ -62,24 +62,13 @@ func IsRevisionConflict(err error) bool {
 	return code == jetstream.JSErrCodeStreamWrongLastSequence || code == jetstream.JSErrCodeStreamWrongLastSequenceConstant
 }
 
-// isOutOfStorage reports whether the account or the servers have less free space than a stream reserves.
-func isOutOfStorage(err error) bool {
-	switch Code(err) {
-	case codeAccountResources, codeServerResources, codeMemoryResources, codeStorageResources:
-		return true
-	case codeNoPeers: // A cluster found no server for the stream, and the text says why.
-		return strings.Contains(err.Error(), "insufficient storage")
-	}
-	return false
-}
-
 // isTransient reports whether the same request can succeed later.
 func isTransient(err error) bool {
 	switch Code(err) {
 	case codeUnavailable, jetstream.JSErrCodeStreamNameInUse: // Another node is creating the stream.
 		return true
 	case codeNoPeers: // The servers of a starting cluster do not know each other yet.
-		return !isOutOfStorage(err)
+		return !cannotReserve(err)
 	case codeCreateFailed: // Concurrent creations of one stream can fail this way.
 		return strings.Contains(err.Error(), "error creating store")
 	}
@@ -102,7 +91,7 @@ func explainStreamError(err error, c jetstream.StreamConfig) error {
 		return fmt.Errorf("%w on the NATS server: start nats-server with -js, or set default_js_domain if it is a leaf node (%w)", ErrNoJetStream, err)
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		return fmt.Errorf("%w for the account: add \"jetstream: enabled\" to it (%w)", ErrNoJetStream, err)
-	case isOutOfStorage(err):
+	case cannotReserve(err):
 		advice = "NATS does not have enough storage: shrink other streams with `catga streams set`, raise the limits that `nats account info` shows, or set lower sizes in Config.MaxBytes and Config.Streams"
 	case Code(err) == codeNoPeers, Code(err) == codeReplicasNotSupported, Code(err) == codeNoTier:
 		advice = fmt.Sprintf("NATS cannot keep %d replicas: set Config.Replicas", c.Replicas)

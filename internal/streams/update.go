@@ -109,7 +109,7 @@ func updateConfig(ctx context.Context, js jetstream.JetStream, c jetstream.Strea
 		switch {
 		case err == nil:
 			info = s.CachedInfo()
-		case isOutOfStorage(err):
+		case cannotReserve(err):
 			noSpace = fmt.Errorf("NATS does not have %d bytes for %s: shrink other streams, or raise the storage limit of "+
 				"the server or account (%w)", c.MaxBytes, c.Name, err)
 			return nil

@@ -71,7 +71,7 @@ func (d *dispatcher) takeOver() error {
 	switch revision, err := d.stored.Save(d.ctx, d.reader, c); {
 	case err == nil:
 		c.Revision = revision
-	case streams.Code(err) == streams.CodeFull, errors.Is(err, nats.ErrMaxPayload):
+	case streams.IsFull(err), errors.Is(err, nats.ErrMaxPayload):
 		d.warnOfUnsavedProgress(err)
 	default:
 		return err

@@ -3,7 +3,6 @@ package keys
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -164,20 +163,10 @@ func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision 
 
 // handleCheckpointResult applies the result of startCheckpoint. It returns an error if the dispatcher must stop.
 func (d *dispatcher) handleCheckpointResult(revision uint64, err error) error {
-	d.writing, d.revision, d.storageFull = false, revision, isStorageFull(err)
+	d.writing, d.revision, d.storageFull = false, revision, streams.IsFull(err)
 	if errors.Is(err, errSuperseded) || errors.Is(err, errRolledBack) {
 		return err
 	}
 	d.dirty = d.dirty || err != nil
 	return nil
-}
-
-// errCodeAccountFull is the JetStream error code for an account that has exceeded its storage limit.
-const errCodeAccountFull = 10002
-
-// isStorageFull reports whether the server rejected a write because the stream or the account is full.
-func isStorageFull(err error) bool {
-	api, ok := errors.AsType[*jetstream.APIError](err)
-	// Other 400s are revision conflicts.
-	return ok && (api.Code != http.StatusBadRequest || api.ErrorCode == errCodeAccountFull)
 }

@@ -20,8 +20,7 @@ import (
 func (q *Queue) scheduleRetry(m *message, failures int, delay time.Duration, copied bool) {
 	storeErr := q.storeRetry(q.ctx, m, delay, failures)
 	verdict := q.ackIfStored(m, storeErr, delay)
-	noSpace := errors.Is(storeErr, outcome.ErrFull) || errors.Is(storeErr, outcome.ErrTooLarge) ||
-		store.IsOutOfStorage(storeErr)
+	noSpace := errors.Is(storeErr, outcome.ErrFull) || errors.Is(storeErr, outcome.ErrTooLarge)
 	if noSpace && !copied {
 		go q.retryInPlace(m, failures, delay)
 		return

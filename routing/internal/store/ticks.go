@@ -110,7 +110,7 @@ func (w *Watchdog) restartSchedules(ctx context.Context, info *laterInfo, horizo
 	for _, name := range overdue {
 		err := w.restartSchedule(ctx, name, horizon)
 		errs = errors.Join(errs, err)
-		if err != nil && (IsOutOfStorage(err) || !streams.IsPermanent(err)) {
+		if err != nil && (streams.IsAccountOrServerFull(err) || !streams.IsPermanent(err)) {
 			break
 		}
 	}

@@ -50,7 +50,7 @@ func (w *TimerWatchdog) Check(ctx context.Context) error {
 		}
 		for _, m := range page {
 			if at, ok := cron.At(m.Header.Get(wire.HeaderSchedule)); ok && laterOf(at, m.Time).Before(horizon) {
-				if err := w.s.replace(ctx, replacementFor(m)); IsOutOfStorage(err) || err != nil && !streams.IsPermanent(err) {
+				if err := w.s.replace(ctx, replacementFor(m)); streams.IsAccountOrServerFull(err) || err != nil && !streams.IsPermanent(err) {
 					return err
 				} else if err != nil { // One timer that can never be stored again must not block the others.
 					w.s.Log.Error("cannot restart an overdue delayed message", "subject", m.Subject, "err", err)

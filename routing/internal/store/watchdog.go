@@ -128,7 +128,7 @@ func (w *Watchdog) restartDelayed(ctx context.Context, horizon time.Time) (err e
 			switch err := w.s.replace(ctx, replacementFor(next)); {
 			case err == nil:
 				restarted++
-			case IsOutOfStorage(err) || !streams.IsPermanent(err):
+			case streams.IsAccountOrServerFull(err) || !streams.IsPermanent(err):
 				return err
 			default: // One message that can never be stored again must not block the others.
 				w.s.Log.Error("cannot restart an overdue delayed message", "subject", next.Subject, "err", err)
