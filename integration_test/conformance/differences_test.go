@@ -1,0 +1,48 @@
+package conformance
+
+// difference marks the cells of one behavior that do not follow its rule.
+type difference struct {
+	behavior string
+	paths    string // separated by spaces
+	symptom  string // part of the error that the behavior returns
+	reason   string
+}
+
+const (
+	pinned     = "the message is addressed to its node, and waits for it"
+	unlimited  = "limits cover the messages that any node may handle"
+	keptByTime = "a broadcast or an event has no owner that could be missing, and is retained for a fixed time"
+)
+
+// differences lists the cells that differ by design, and then those that are faults.
+var differences = []difference{
+	{"crash and failover", "To All JobTo", "not handled", pinned},
+	{"long handler and crash", "To All JobTo", "not handled", pinned},
+	{"full stream", "Event", "it was accepted", "a slow group must not block publishers, so the oldest events are evicted"},
+	{"expiry", "To JobTo", "within the hour", "a mailbox expires with its node, after Config.Forget"},
+	{"expiry", "All Event", "the dead letters are []", keptByTime},
+	{"expiry and pause", "To JobTo", "the dead letters are", "a mailbox expires with its node, after Config.Forget"},
+	{"expiry and pause", "All", "not handled", "a broadcast waits 24 hours for a node that is away"},
+	{"cluster limit", "To All JobTo", "ran concurrently", unlimited},
+	{"conflicting limits", "To All JobTo", "ran concurrently", unlimited},
+	{"rate limit", "To All JobTo", "apart", unlimited},
+	{"list and drop", "All", "the queued messages are []", "all nodes share one copy of a broadcast"},
+
+	{"poison message", "Any Lane Key To All JobAny JobLane JobKey JobTo", "m0", "fault: only groups run suspects alone"},
+
+	{"long handler and crash", "Any JobAny", "not handled", "fault: the message has moved to LATER, and is due in a minute"},
+
+	{"full account", "Lane Key JobLane JobKey", "[1 1 2]", "fault: a new dispatcher learns of failures from the checkpoint only"},
+
+	{"expiry", "Any JobAny", "within the hour", "fault: a work queue has no grace period"},
+	{"expiry and pause", "Any Lane JobAny JobLane", "the dead letters are", "fault: the expiry ignores the pause"},
+
+	{"cluster limit", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},
+	{"rate limit", "Key JobKey", "apart", "fault: keys ignore limits"},
+	{"conflicting limits", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},
+	{"conflicting limits", "Any JobAny", "ran concurrently", "fault: the last node to join wins"},
+	{"conflicting limits", "Lane JobLane", "ran concurrently", "fault: the dispatcher wins"},
+	{"conflicting limits", "Event", "ran concurrently", "fault: a node's limit counts only after its first event"},
+
+	{"list and drop", "Event", "the queued messages are []", "fault: Queued does not search consumer groups"},
+}

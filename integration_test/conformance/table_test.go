@@ -1,0 +1,105 @@
+// Package conformance runs every delivery path against every behavior, on real nodes and a real NATS server in fake time.
+//
+// A behavior states one rule, and returns an error if a path does not follow it. The cells in which a path is known to
+// differ are listed in differences. Such a cell must still differ, in the way that is listed, so the list cannot go stale.
+//
+// Run one cell with go test ./integration_test/conformance -run 'TestConformance/poison_message/^Key$'.
+package conformance
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+func TestMain(m *testing.M) { natstest.Main(m) }
+
+// behavior is a row of the table. It has either check or checkAll.
+type behavior struct {
+	name string
+	// check runs one path in a cluster of its own.
+	check func(*lab, path) error
+	// checkAll runs all paths in one cluster and returns the results by path. It is for rules that take an hour of fake
+	// time, which costs seconds.
+	checkAll func(*lab, []path) map[string]error
+}
+
+var behaviors = []behavior{
+	{name: "retry", check: checkRetry},
+	{name: "dead letter", check: checkDeadLetter},
+	{name: "snooze", check: checkSnooze},
+	{name: "pause", check: checkPause},
+	{name: "busy slot", check: checkBusySlot},
+	{name: "crash and restart", check: checkRestart},
+	{name: "crash and failover", check: checkFailover},
+	{name: "poison message", check: checkPoison},
+	{name: "long handler", check: checkLongHandler},
+	{name: "long handler and crash", check: checkLongFailover},
+	{name: "full stream", check: checkFullStream},
+	{name: "full account", check: checkFullAccount},
+	{name: "expiry", checkAll: checkExpiry},
+	{name: "expiry and pause", checkAll: checkPausedExpiry},
+	{name: "cluster limit", check: checkClusterLimit},
+	{name: "conflicting limits", check: checkConflictingLimits},
+	{name: "rate limit", check: checkRateLimit},
+	{name: "list and drop", check: checkListAndDrop},
+}
+
+func findDifference(b behavior, p path) (difference, bool) {
+	for _, d := range differences {
+		if d.behavior == b.name && slices.Contains(strings.Fields(d.paths), p.name) {
+			return d, true
+		}
+	}
+	return difference{}, false
+}
+
+func TestConformance(t *testing.T) {
+	for _, b := range behaviors {
+		t.Run(b.name, func(t *testing.T) {
+			var results map[string]error
+			if b.checkAll != nil {
+				natstest.Bubble(t, func(t *testing.T) { results = b.checkAll(newLab(t), paths) })
+			}
+			for _, p := range paths {
+				t.Run(p.name, func(t *testing.T) {
+					err := results[p.name]
+					if b.check != nil {
+						natstest.Bubble(t, func(t *testing.T) { err = b.check(newLab(t), p) })
+					}
+					judge(t, b, p, err)
+				})
+			}
+		})
+	}
+}
+
+func judge(t *testing.T, b behavior, p path, err error) {
+	t.Helper()
+	switch d, marked := findDifference(b, p); {
+	case !marked && err != nil:
+		t.Error(err)
+	case marked && err == nil:
+		t.Errorf("the path follows the rule now, so remove it from this difference: %s", d.reason)
+	case marked && !strings.Contains(err.Error(), d.symptom):
+		t.Errorf("the path differs in a new way: %v; want %q, because %s", err, d.symptom, d.reason)
+	}
+}
+
+func TestDifferencesNameCells(t *testing.T) {
+	for _, d := range differences {
+		if !slices.ContainsFunc(behaviors, func(b behavior) bool { return b.name == d.behavior }) {
+			t.Errorf("there is no behavior %q", d.behavior)
+		}
+		for name := range strings.FieldsSeq(d.paths) {
+			if !slices.ContainsFunc(paths, func(p path) bool { return p.name == name }) {
+				t.Errorf("%s: there is no path %q", d.behavior, name)
+			}
+		}
+		if d.symptom == "" || d.reason == "" {
+			t.Errorf("%s on %s needs a symptom and a reason", d.behavior, d.paths)
+		}
+	}
+}
