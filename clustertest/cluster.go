@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"log/slog"
 	"maps"
+	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,13 +15,15 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/testbed"
 )
 
-// Cluster is an in-memory NATS server and the nodes that are connected to it. All of them are closed when the test
+// Cluster is an in-process NATS server and the nodes that are connected to it. All of them are closed when the test
 // ends.
 type Cluster struct {
 	t        testing.TB
+	server   *testbed.Server
+	latency  atomic.Int64 // a time.Duration
 	nc       *nats.Conn
 	js       jetstream.JetStream
 	recorder recorder
@@ -38,26 +42,42 @@ type node struct {
 	*harness
 	codec cluster.Codec
 	mail  cluster.MailPolicy
+	runs  atomic.Int64 // how many handlers have started
 }
 
 // New starts an in-memory NATS server that opens no port. Each Cluster is independent, so tests can run in parallel. If
 // the test fails, its [Cluster.History] is logged.
 func New(t testing.TB) *Cluster {
 	t.Helper()
-	srv, err := embedded.Start(t.Context(), embedded.Config{})
+	return startCluster(t, testbed.Config{})
+}
+
+// NewOnDisk is like [New], but the server stores its streams in a temporary directory, so that they survive
+// [Cluster.RestartServer].
+func NewOnDisk(t testing.TB) *Cluster {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "clustertest-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{t: t, nc: srv.Conn(), nodes: map[string]*node{}, aheadAt: map[storedAt]time.Duration{}}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return startCluster(t, testbed.Config{Dir: dir})
+}
+
+func startCluster(t testing.TB, cfg testbed.Config) *Cluster {
+	t.Helper()
+	server, err := testbed.Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &Cluster{t: t, server: server, nc: server.Conn(), nodes: map[string]*node{}, aheadAt: map[storedAt]time.Duration{}}
 	c.clock.windows = map[string]window{}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(c.History())
 		}
 		c.close()
-		if err := srv.Close(); err != nil {
-			t.Error(err)
-		}
+		server.Close()
 		c.recorder.reading.Wait()
 	})
 	if c.js, err = jetstream.New(c.nc); err != nil {
@@ -70,10 +90,11 @@ func New(t testing.TB) *Cluster {
 }
 
 func (c *Cluster) close() {
+	c.server.ClearTraps()
 	var closing sync.WaitGroup
 	for _, n := range c.all {
 		closing.Go(func() {
-			n.heal()
+			n.link.Heal()
 			_ = n.Close()
 			n.Conn().Close()
 		})
@@ -92,7 +113,7 @@ func (c *Cluster) Node(id string, register func(*cluster.Node)) *cluster.Node {
 // "test".
 func (c *Cluster) Join(cfg cluster.Config, register func(*cluster.Node)) *cluster.Node {
 	c.t.Helper()
-	h := &harness{link: &link{server: c.nc.Opts.InProcessServer}, clock: &c.clock, js: c.js, followers: map[*follower]bool{}}
+	h := &harness{link: c.server.NewLink(cfg.Node), clock: &c.clock, js: c.js, followers: map[*follower]bool{}}
 	n := &node{harness: h, codec: cmp.Or(cfg.Codec, cluster.JSON), mail: cfg.Mail}
 	nc, err := cluster.Dial(c.t.Context(), "", nats.InProcessServer(h))
 	if err != nil {
@@ -133,7 +154,7 @@ func (c *Cluster) latestNodes() (all []*node) {
 
 // liveNodes returns the nodes that are running and can reach NATS.
 func (c *Cluster) liveNodes() []*node {
-	return slices.DeleteFunc(c.latestNodes(), func(n *node) bool { return n.hasStopped() || !n.isUp() })
+	return slices.DeleteFunc(c.latestNodes(), func(n *node) bool { return n.hasStopped() || !n.link.IsUp() })
 }
 
 func (n *node) hasStopped() bool {

@@ -23,6 +23,9 @@
 //	c.Cut("shop-1")           // drops a connection; without an ID, simulates a NATS outage
 //	c.Heal("shop-1")          // reverts Hang and Cut
 //
+// [Cluster.KillAtWrite] and [Cluster.LoseReply] strike between two writes of a handler, which reveals whether it is
+// idempotent. [Cluster.SetLatency] slows the network down, and [Cluster.RestartServer] restarts NATS.
+//
 // [Sent], [Handled], [Failed] and [Cluster.DeadLetters] return what has happened so far. A failed test logs every
 // message with its sender, target and outcome. Use [FakeTime] if the code under test sleeps or has timeouts.
 //

@@ -184,3 +184,60 @@ func ExampleCluster_History() {
 	//            dead letter: no such card
 	//   0.012  msg="a message is a dead letter" node=shop-1 kind=payment.charge id=7 key="" attempts=1 reason="no such card"
 }
+
+// The node crashes after it has charged the card, and before it acknowledges the message.
+func ExampleCluster_KillAtWrite() {
+	c := clustertest.New(t)
+	c.Node("shop-1", shop(open))
+	killed := c.KillAtWrite("shop-1", 1)
+	if err := c.Node("gateway", nil).Send(t.Context(), cluster.Any(), charge{"7", 500}); err != nil {
+		t.Fatal(err)
+	}
+	c.Settle()
+	fmt.Println("killed:", killed())
+	c.Node("shop-2", shop(open))
+	c.Settle()
+	fmt.Println("the card was charged", len(clustertest.Handled[charge](c)), "times")
+	// Output:
+	// killed: true
+	// the card was charged 2 times
+}
+
+// The sender cannot tell whether the message is stored.
+func ExampleCluster_LoseReply() {
+	c := clustertest.New(t)
+	c.Node("shop-1", shop(open))
+	n := c.Node("gateway", nil)
+	lost := c.LoseReply("gateway", 1)
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	err := n.Send(ctx, cluster.Any(), remind{"7"})
+	c.Settle()
+	fmt.Println(lost(), errors.Is(err, cluster.ErrUnknown), clustertest.Handled[remind](c))
+	// Output: true true [{Order:7} on shop-1, attempt 1: handled]
+}
+
+func ExampleCluster_SetLatency() {
+	c := clustertest.New(t)
+	n := c.Node("shop-1", shop(open))
+	c.SetLatency(10 * time.Millisecond)
+	begin := time.Now()
+	if err := n.Send(t.Context(), cluster.Any(), remind{"7"}); err != nil {
+		t.Fatal(err)
+	}
+	fmt.Println("a round trip or more:", time.Since(begin) >= 20*time.Millisecond)
+	// Output: a round trip or more: true
+}
+
+// A delayed message survives a restart of NATS.
+func ExampleCluster_RestartServer() {
+	c := clustertest.NewOnDisk(t)
+	n := c.Node("shop-1", shop(open))
+	if err := n.Send(t.Context(), cluster.Any(), remind{"7"}, cluster.After(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	c.RestartServer()
+	c.Advance(time.Hour)
+	fmt.Println(clustertest.Handled[remind](c))
+	// Output: [{Order:7} on shop-1, attempt 1: handled]
+}

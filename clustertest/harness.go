@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/testbed"
 	"github.com/catga/catga-go/internal/testhook"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -24,9 +26,9 @@ const blockedAfter = 2 * time.Second
 // harness implements testhook.Harness for one node. It reaches the library as the InProcessConnProvider of the node's
 // connection.
 type harness struct {
-	*link
 	*clock
-	js jetstream.JetStream // not affected by faults
+	link *testbed.Link
+	js   jetstream.JetStream // not affected by faults
 
 	mu        sync.Mutex
 	followers map[*follower]bool
@@ -34,6 +36,9 @@ type harness struct {
 }
 
 var _ testhook.Harness = (*harness)(nil)
+
+// InProcessConn implements nats.InProcessConnProvider.
+func (h *harness) InProcessConn() (net.Conn, error) { return h.link.InProcessConn() }
 
 // follower is a loop over cluster.Follow or cluster.Read. harness.mu guards its fields, except for topic.
 type follower struct {

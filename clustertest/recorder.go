@@ -167,6 +167,7 @@ func (l *recorder) recordRuns(n *node) func(cluster.Handler) cluster.Handler {
 	return func(next cluster.Handler) cluster.Handler {
 		return func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (answer cluster.Raw, err error) {
 			r := &runRecord{Run: Run[cluster.Raw]{*m, n.ID(), nil}, codec: n.codec, begun: time.Now()}
+			n.runs.Add(1)
 			l.mu.Lock()
 			l.running[r] = true
 			l.mu.Unlock()

@@ -215,6 +215,9 @@ func (b Bucket) Stream() string { return bucketStreamPrefix + string(b) }
 // KeySubject returns the subject under which the bucket stores a key.
 func (b Bucket) KeySubject(key string) string { return bucketKeyPrefix + string(b) + "." + key }
 
+// IsKeySubject reports whether a subject belongs to a key of any bucket.
+func IsKeySubject(subject string) bool { return strings.HasPrefix(subject, bucketKeyPrefix) }
+
 // KeySubject is c.Bucket(s).KeySubject(key) with a single allocation.
 func (c Cluster) KeySubject(s Stream, key string) string {
 	return bucketKeyPrefix + string(s) + "_" + string(c) + "." + key

@@ -1,0 +1,164 @@
+package testbed
+
+import (
+	"errors"
+	"net"
+	"slices"
+	"sync"
+)
+
+// Link is the network path from one process to the server. Pass it to nats.InProcessServer. Its methods are safe for
+// concurrent use.
+type Link struct {
+	name   string
+	server *Server
+
+	mu          sync.Mutex
+	down        bool          // It refuses new connections.
+	killed      bool          // It stays down.
+	thawed      chan struct{} // closed unless the link is frozen
+	connections []*connection // those whose server end is open
+}
+
+// NewLink returns the link of a new process.
+func (s *Server) NewLink(name string) *Link {
+	l := &Link{name: name, server: s, thawed: make(chan struct{})}
+	close(l.thawed)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.links = append(s.links, l)
+	return l
+}
+
+// Name returns the name that was passed to [Server.NewLink].
+func (l *Link) Name() string { return l.name }
+
+var errDown = errors.New("the test has cut the connection")
+
+// InProcessConn implements nats.InProcessConnProvider.
+func (l *Link) InProcessConn() (net.Conn, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.down {
+		return nil, errDown
+	}
+	serverEnd, err := l.server.dial(true)
+	if err != nil {
+		return nil, err
+	}
+	client, clientEnd := net.Pipe()
+	l.connections = append(l.connections, openConnection(l, clientEnd, serverEnd))
+	return client, nil
+}
+
+// IsUp reports whether the link is free of lasting faults.
+func (l *Link) IsUp() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.down
+}
+
+// Cut breaks the connection and refuses new ones until [Link.Heal]. Both sides notice. Frames that are under way still
+// reach the server.
+func (l *Link) Cut() {
+	l.takeDown(func(c *connection) {
+		c.severed = true
+		_ = c.clientEnd.Close()
+	})
+}
+
+// Hang is like [Link.Cut], but only the process notices. The server still sees an open connection.
+func (l *Link) Hang() {
+	l.takeDown(func(c *connection) {
+		c.severed = true
+		c.lingers = true
+		_ = c.clientEnd.Close()
+	})
+}
+
+// Silence is like [Link.Cut], but neither side notices until its timeouts expire.
+func (l *Link) Silence() {
+	l.takeDown(func(c *connection) {
+		c.severed = true
+		c.lingers = true
+	})
+}
+
+// Freeze holds back all frames until [Link.Heal], and then delivers them, as the socket buffers of a stopped process
+// would. Go cannot stop the goroutines of the process: its handlers can wait for [Link.Thawed], but its timers run on.
+func (l *Link) Freeze() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.down {
+		return
+	}
+	l.down = true
+	l.thawed = make(chan struct{})
+}
+
+// Thawed returns a channel that is closed once the link is not frozen.
+func (l *Link) Thawed() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.thawed
+}
+
+// Kill cuts the link for good, as a crash of the process does.
+func (l *Link) Kill() {
+	l.mu.Lock()
+	l.killed = true
+	l.thaw()
+	l.mu.Unlock()
+	l.Cut()
+}
+
+// Heal ends all faults of the link, except for [Link.Kill].
+func (l *Link) Heal() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.down = l.killed
+	l.thaw()
+	for _, c := range l.connections {
+		if c.lingers {
+			c.closeEnds()
+		}
+	}
+}
+
+// takeDown refuses new connections, and applies a fault to the existing ones with mu held.
+func (l *Link) takeDown(apply func(*connection)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.down = true
+	for _, c := range l.connections {
+		apply(c)
+	}
+}
+
+// thaw must be called with mu held.
+func (l *Link) thaw() {
+	select {
+	case <-l.thawed:
+	default:
+		close(l.thawed)
+	}
+}
+
+func (l *Link) closeServerEnds() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.connections {
+		_ = c.serverEnd.Close()
+	}
+}
+
+func (l *Link) close() {
+	l.Kill()
+	l.closeServerEnds()
+}
+
+func (l *Link) forget(c *connection) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.connections = slices.DeleteFunc(l.connections, func(other *connection) bool { return other == c })
+}
