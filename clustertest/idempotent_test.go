@@ -2,7 +2,6 @@ package clustertest_test
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -64,8 +63,8 @@ func findDoubleCharges(t *testing.T, to cluster.Target, idempotent bool) (writes
 }
 
 func TestKillAtWriteRevealsAHandlerThatIsNotIdempotent(t *testing.T) {
-	for _, to := range []cluster.Target{cluster.Any(), cluster.Key("7")} {
-		t.Run(fmt.Sprint(to), func(t *testing.T) {
+	for name, to := range map[string]cluster.Target{"Any": cluster.Any(), "Key": cluster.Key("7")} {
+		t.Run(name, func(t *testing.T) {
 			if len(findDoubleCharges(t, to, false)) == 0 {
 				t.Error("no crash makes the careless handler charge twice")
 			}
