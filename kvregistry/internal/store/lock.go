@@ -63,6 +63,7 @@ func (s *Store) Holder(ctx context.Context, key string) (wire.Holder, error) {
 
 // Locks yields the records of all locks, with Subject set to the key. It skips records written after the iteration
 // started. Otherwise a lock that changes hands would appear twice, and busy locks would keep the iteration from ending.
+// Keys with a single token belong to package ballast.
 func (s *Store) Locks(ctx context.Context) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
 		stream := wire.Stream(s.locks)
@@ -73,7 +74,7 @@ func (s *Store) Locks(ctx context.Context) iter.Seq2[streams.Message, error] {
 		if !ok {
 			return
 		}
-		for m, err := range streams.All(ctx, s.nc, stream, streams.Query{Seq: 1, NextBySubj: ">"}) {
+		for m, err := range streams.All(ctx, s.nc, stream, streams.Query{Seq: 1, NextBySubj: wire.Key(s.locks, "*.>")}) {
 			m.Subject = strings.TrimPrefix(m.Subject, wire.Key(s.locks, ""))
 			if m.Seq > last.Seq || !yield(m, err) {
 				return
