@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"strconv"
+	"strings"
 )
 
 // HeaderJobLabel carries one label of a job, as name=value. It may be repeated.
@@ -16,6 +17,8 @@ const (
 	// maxJobIDBytes is more than the ID of any job that can be stored.
 	maxJobIDBytes = 64<<10 + 1
 	jobKeyBytes   = 16
+
+	jobIndexPrefix = "index-"
 )
 
 // JobKey returns the key of a job's record in [Jobs]. It is a hash, because an ID is arbitrary text that often comes
@@ -36,4 +39,14 @@ func IsJobKey(key string) bool {
 const JobIndexSpan = 251
 
 // JobIndexKey returns the key of the segment that follows the sequence n*JobIndexSpan in [Jobs].
-func JobIndexKey(n uint64) string { return "index-" + strconv.FormatUint(n, 10) }
+func JobIndexKey(n uint64) string { return jobIndexPrefix + strconv.FormatUint(n, 10) }
+
+// IsJobIndexKey reports whether a key of [Jobs] is that of a segment of its index.
+func IsJobIndexKey(key string) bool { return strings.HasPrefix(key, jobIndexPrefix) }
+
+// JobSweepKey is the key in [Jobs] that records how far finished jobs have been removed ahead of their retention.
+const JobSweepKey = "sweep"
+
+// JobLimitMetadata is the metadata of [Jobs] once a node has raised its size limit for accepted jobs. The value is
+// "<limit for new jobs>/<raised limit>", in bytes.
+const JobLimitMetadata = "catga.job_limit"

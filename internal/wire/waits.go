@@ -1,6 +1,9 @@
 package wire
 
-import "strconv"
+import (
+	"strconv"
+	"strings"
+)
 
 // The families of the stream [Waits]. They correspond to [Delayed] and [Due].
 const (
@@ -20,4 +23,10 @@ func (c Cluster) WaitsCreatedSubject() string { return c.TouchSubject(Waits, "cr
 // JobPageKey returns the key in [Jobs] of page n of the job whose record has the key record.
 func JobPageKey(record, generation string, n int) string {
 	return record + "-" + generation + "-" + strconv.Itoa(n)
+}
+
+// ParseJobPageKey returns the key of the record to which a page belongs. It returns false for any other key of [Jobs].
+func ParseJobPageKey(key string) (record string, ok bool) {
+	record, _, ok = strings.Cut(key, "-")
+	return record, ok && IsJobKey(record)
 }

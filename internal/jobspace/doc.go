@@ -1,0 +1,28 @@
+// Package jobspace manages the capacity of the bucket of jobs, so that accepted jobs always finish and finished jobs
+// never block new ones.
+//
+// The record of a new job is padded with the space that a small outcome needs, so the size of the bucket already includes
+// what its backlog will need. Everything else follows from that size, as a share of the limit:
+//
+//	below 25 %   waiting jobs may store optional data
+//	from 90.6 %  the oldest finished jobs are removed, down to 87.5 %, and outcomes omit optional data
+//	from 96.9 %  new jobs are refused; the rest is for steps and larger outcomes
+//
+// If NATS refuses a write of an accepted job all the same, the node tries these remedies in order:
+//
+//	full bucket             remove finished jobs, raise the limit for accepted jobs only, remove index segments
+//	full account or server  release the ballast, remove finished jobs
+//
+// The decisions are pure:
+//
+//	usage.go   the thresholds, and when a node has to measure the bucket again
+//	entry.go   which entries may be removed
+//	cursor.go  where a sweep continues, and the effective retention
+//
+// The other files perform the requests:
+//
+//	space.go   admission and measuring
+//	room.go    the remedies after a refused write
+//	sweep.go   the removal of finished jobs
+//	bucket.go  reading and deleting entries
+package jobspace

@@ -1,0 +1,207 @@
+package jobspace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/ballast"
+	"github.com/catga/catga-go/internal/flight"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	// maxWait limits how long a write waits for a sweep that is making progress.
+	maxWait = 10 * time.Second
+	// settleDelay is how long to wait for writes that are in flight.
+	settleDelay = 5 * time.Millisecond
+)
+
+// Config describes the node that a Space belongs to.
+type Config struct {
+	// NC is the connection of the node.
+	NC *nats.Conn
+	// Cluster names the bucket.
+	Cluster wire.Cluster
+	// Log receives the warnings about early removal and a raised limit.
+	Log *slog.Logger
+	// NoProvision forbids raising the limit of the bucket.
+	NoProvision bool
+	// Go calls f in a goroutine, with a context that is canceled when the node stops.
+	Go func(f func(context.Context))
+}
+
+// Space is one node's view of the capacity of the bucket. It is safe for concurrent use. It works in the background only
+// after a write, and does not need to be closed.
+type Space struct {
+	cfg     Config
+	bucket  *bucket
+	ballast ballast.Ballast
+	sweeper sweeper
+
+	// Concurrent callers share these requests.
+	measurements     flight.Group[struct{}, usage]
+	restores         flight.Group[struct{}, struct{}]
+	releases, raises flight.Group[struct{}, bool]
+
+	maintaining atomic.Bool
+
+	mu          sync.Mutex
+	ledger      ledger
+	ballastSeen time.Time // when the ballast was last known to be in place
+	raiseFailed time.Time
+}
+
+// New returns a Space. It makes no request.
+func New(cfg Config) *Space {
+	b := &bucket{nc: cfg.NC, cluster: cfg.Cluster}
+	return &Space{
+		cfg: cfg, bucket: b, ballast: ballast.Ballast{NC: cfg.NC, Cluster: cfg.Cluster},
+		sweeper: sweeper{bucket: b, log: cfg.Log}, ledger: ledger{usage: usage{limit: assumedLimit}},
+	}
+}
+
+// IsRoomy reports whether a waiting job may store optional data. It makes no request.
+func (s *Space) IsRoomy() bool { return s.snapshot().usage.isRoomy() }
+
+// IsTight reports whether an outcome should omit optional data. It makes no request.
+func (s *Space) IsTight() bool { return s.snapshot().usage.isTight() }
+
+func (s *Space) snapshot() ledger {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ledger
+}
+
+func (s *Space) update(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+}
+
+// newJobKey marks the context of a write that may not use the space of accepted jobs.
+type newJobKey struct{}
+
+// Admit calls create, which stores a new job's record of size bytes with the context that it is given, unless accepted
+// jobs need the space. In that case the error wraps [outcome.ErrFull]. ctx should have a deadline, because Admit waits
+// for NATS.
+func (s *Space) Admit(ctx context.Context, size int, create func(context.Context) error) error {
+	stored := int64(size) + entryOverhead
+	if err := s.awaitAdmission(ctx, stored); err != nil {
+		return err
+	}
+	defer s.update(func() { s.ledger.settled += stored })
+	if err := s.restoreBallast(ctx); err != nil {
+		return s.explainRefusal(err)
+	}
+	return create(context.WithValue(ctx, newJobKey{}, true))
+}
+
+func (s *Space) awaitAdmission(ctx context.Context, size int64) error {
+	begin := time.Now()
+	for fresh := false; ; fresh = true {
+		var answer admission
+		s.update(func() { answer = s.ledger.admit(size, fresh, time.Now()) })
+		switch u := s.snapshot().usage; {
+		case answer == granted:
+			return nil
+		case answer == needsSpace:
+			// Nothing is removed for a record that would not fit in the empty bucket.
+			need := max(u.excess(), size-u.headroom())
+			if need > u.bytes || time.Since(begin) > maxWait || !s.sweeper.runRound(ctx, u, need) {
+				return s.explainRefusal(outcome.ErrFull)
+			}
+		case fresh && !streams.Wait(ctx, settleDelay):
+			return outcome.Ended(ctx)
+		}
+		if _, err := s.measure(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// restoreBallast returns an error if the account or the server has no space beyond what accepted work may need.
+func (s *Space) restoreBallast(ctx context.Context) error {
+	isInPlace := func() (is bool) {
+		s.update(func() { is = time.Since(s.ballastSeen) <= measurementLifetime })
+		return is
+	}
+	if isInPlace() {
+		return nil
+	}
+	_, err := s.restores.Do(ctx, struct{}{}, func() (none struct{}, err error) {
+		if isInPlace() {
+			return none, nil
+		}
+		if err = s.ballast.Restore(ctx); err == nil {
+			s.update(func() { s.ballastSeen = time.Now() })
+		}
+		return none, err
+	})
+	return err
+}
+
+// explainRefusal adds advice to an error that means "full".
+func (s *Space) explainRefusal(err error) error {
+	advice := s.bucket.name() + " holds only jobs that are unfinished or must be retained: wait until jobs finish, " +
+		"or enlarge it with `catga streams set jobs --max-bytes`"
+	if errors.Is(err, outcome.ErrFull) {
+		return fmt.Errorf("%w: %s", outcome.ErrFull, advice)
+	}
+	return streams.ExplainFull(err, advice)
+}
+
+// measure reads the size of the bucket into the ledger, with retries.
+func (s *Space) measure(ctx context.Context) (usage, error) {
+	u, err := s.measurements.Do(ctx, struct{}{}, func() (usage, error) {
+		before := s.snapshot()
+		u, err := s.bucket.readUsage(ctx)
+		if err == nil {
+			s.update(func() { s.ledger.record(u, before, time.Now()) })
+		}
+		return u, err
+	})
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("%w: %w", outcome.Ended(ctx), err)
+	}
+	return u, err
+}
+
+// countWrite starts the background work that a successful write calls for. Every node that writes takes part, because
+// jobs that are sent as plain messages, or started by an earlier release, do not pass through Admit.
+func (s *Space) countWrite(size int64) {
+	var due bool
+	s.update(func() {
+		s.ledger.written += size
+		due = s.ledger.isOutdated(time.Now()) || s.ledger.usage.isTight()
+	})
+	if due && s.maintaining.CompareAndSwap(false, true) {
+		s.cfg.Go(func(ctx context.Context) {
+			defer s.maintaining.Store(false)
+			s.maintain(ctx)
+		})
+	}
+}
+
+// maintain measures the bucket, and sweeps it if it is nearly full. After an error, the next write starts it again.
+func (s *Space) maintain(ctx context.Context) {
+	u, err := s.measure(ctx)
+	if err != nil || !u.isTight() {
+		return
+	}
+	for err == nil && u.excess() > 0 {
+		if !s.sweeper.runRound(ctx, u, u.excess()) {
+			streams.Wait(ctx, idleDelay)
+			return
+		}
+		u, err = s.measure(ctx)
+	}
+}
