@@ -12,12 +12,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/releasetest"
+	"github.com/catga/catga-go/jobs"
 )
 
 // These tests compare the HTTP interfaces with golden files that were recorded from the release in their name. They
@@ -25,14 +27,33 @@ import (
 // integration_test/released, which compares the JSON tags of all exported types.
 
 func TestReleasedRoutes(t *testing.T) {
-	node := startNodeWithDeadLetters(t)
+	natstest.Scenario(t)
+	t.Parallel()
+	facts := releasetest.Facts{}
+	recordBasicRoutes(t, facts)
+	recordManagementRoutes(t, facts)
+	if err := facts.Check("testdata/routes-bf67d1d.txt", "testdata/routes-0cb1e6f.txt"); err != nil {
+		t.Error(err)
+	}
+}
+
+// serveReleasedRoutes serves a dashboard that allows everything, and under /readonly one with the default authorization.
+func serveReleasedRoutes(t *testing.T, source dashboard.Source, node *cluster.Node) *httptest.Server {
+	t.Helper()
 	allowAll := func(*http.Request, dashboard.Action) error { return nil }
+	optIn := []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure}
 	mux := http.NewServeMux()
-	mux.Handle("/", dashboard.Serve(inertDemo{dashboard.Inspect(node)}, dashboard.Config{Authorize: allowAll}))
+	mux.Handle("/", dashboard.Serve(source, dashboard.Config{Authorize: allowAll, Enable: optIn}))
 	mux.Handle("/readonly/", http.StripPrefix("/readonly", dashboard.Handler(node, dashboard.Config{})))
 	srv := httptest.NewServer(mux)
-	defer srv.Close()
+	t.Cleanup(srv.Close)
+	return srv
+}
 
+func recordBasicRoutes(t *testing.T, facts releasetest.Facts) {
+	t.Helper()
+	node := startNodeWithDeadLetters(t)
+	srv := serveReleasedRoutes(t, inertDemo{dashboard.Inspect(node)}, node)
 	var newest string
 	for letter, err := range node.DeadLetters().List(t.Context(), "job") {
 		if err != nil {
@@ -40,7 +61,6 @@ func TestReleasedRoutes(t *testing.T) {
 		}
 		newest = fmt.Sprint(letter.Seq)
 	}
-	facts := releasetest.Facts{}
 	for _, request := range []string{
 		"GET /", "GET /api/v1/state", "GET /api/v1/live", "GET /api/v1/history", "GET /api/v1/history?service=a",
 		"GET /api/v1/nodes/a", "GET /api/v1/kinds/job", "GET /api/v1/owners", "GET /api/v1/owners/key/k",
@@ -54,19 +74,68 @@ func TestReleasedRoutes(t *testing.T) {
 		`POST /api/v1/demo/kill {"node":"a"}`, `POST /api/v1/demo/hang {"node":"a"}`,
 		`POST /api/v1/demo/start {"node":"a"}`,
 	} {
-		if err := recordResponse(t.Context(), facts, srv, request, newest); err != nil {
+		if err := recordResponse(t.Context(), facts, srv, request, strings.NewReplacer("SEQ", newest)); err != nil {
 			t.Errorf("%s: %v", request, err)
 		}
 	}
-	if err := facts.Check("testdata/routes-bf67d1d.txt"); err != nil {
-		t.Error(err)
+}
+
+func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
+	t.Helper()
+	node := startNodeWithWorkload(t)
+	srv := serveReleasedRoutes(t, dashboard.Inspect(node), node)
+	failed, err := jobs.Inspect(t.Context(), node, "failed")
+	if err != nil {
+		t.Fatal(err)
+	}
+	placeholders := []string{"SEQ", fmt.Sprint(failed.DeadLetter)}
+	for name, f := range map[string]cluster.QueuedFilter{
+		"READY":    {Lane: "org", Limit: 1},
+		"RETRYING": {Kind: "ledger", State: cluster.QueuedRetrying},
+	} {
+		for m, err := range node.Queued().Find(t.Context(), f) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			placeholders = append(placeholders, name, m.Ref)
+		}
+	}
+	for _, request := range []string{
+		"GET /api/v1/state", "GET /api/v1/doctor", "GET /api/v1/kinds/render", "GET /api/v1/kinds/ledger",
+		"GET /api/v1/kinds/billing.on.paid", "GET /readonly/api/v1/kinds/render", "GET /api/v1/paused", "GET /api/v1/groups",
+		"GET /api/v1/streams", "GET /api/v1/dead/SEQ", "GET /api/v1/dead?lane=org&header=Tenant=t",
+		"GET /api/v1/dead?group=kind:render", "GET /api/v1/jobs", "GET /api/v1/jobs?limit=1", "GET /readonly/api/v1/jobs",
+		"GET /api/v1/jobs?kind=export&state=failed&label=customer=17&since=2000-01-01T00:00:00Z&until=2100-01-01T00:00:00Z",
+		"GET /api/v1/job?id=done", "GET /api/v1/job?id=failed", "GET /api/v1/job?id=delayed", "GET /api/v1/job?id=suspended",
+		"GET /api/v1/job?id=suspended-child", "GET /api/v1/queued", "GET /readonly/api/v1/queued",
+		"GET /api/v1/queued?kind=ledger&key=k&header=Tenant=t&limit=1", "GET /api/v1/queued?node=a&id=mail&state=delayed",
+		"GET /api/v1/queued/count?lane=org",
+
+		"GET /api/v1/job?id=nothing", "GET /readonly/api/v1/job?id=done", "GET /api/v1/jobs?nonsense=1",
+		"GET /readonly/api/v1/queued?key=k", "GET /api/v1/dead/999", `POST /api/v1/job/retry {"id":"done"}`,
+		`POST /api/v1/job/delete {"id":"delayed"}`, `POST /api/v1/queued/run {"ref":"READY"}`,
+		"POST /api/v1/queued/purge?lane=org {}", `POST /api/v1/groups/skip {"group":"nobody","to":"end"}`,
+		`POST /api/v1/schedules/trigger {"name":"nothing"}`, `POST /api/v1/streams/events {"max_age_ms":1}`,
+		`POST /readonly/api/v1/queued/drop {"ref":"READY"}`,
+
+		`POST /api/v1/queued/run {"ref":"RETRYING"}`, `POST /api/v1/queued/drop {"ref":"READY"}`,
+		"POST /api/v1/queued/purge?lane=org&before=2100-01-01T00:00:00Z {}", `POST /api/v1/job/retry {"id":"failed"}`,
+		`POST /api/v1/job/cancel {"id":"delayed","children":true}`, `POST /api/v1/job/delete {"id":"done"}`,
+		`POST /api/v1/job/signal {"id":"suspended","name":"approval","value":"yes"}`,
+		`POST /api/v1/groups/rewind {"group":"billing","to":"beginning"}`,
+		`POST /api/v1/groups/skip {"group":"billing","to":"end","subscriptions":["paid"]}`,
+		`POST /api/v1/schedules/trigger {"name":"daily"}`, `POST /api/v1/streams/dead {"max_age_ms":3600000000,"force":true}`,
+		`POST /api/v1/kinds/render/pause {"persistent":true}`, `POST /api/v1/kinds/parked/resume {"persistent":true}`,
+	} {
+		if err := recordResponse(t.Context(), facts, srv, request, strings.NewReplacer(placeholders...)); err != nil {
+			t.Errorf("%s: %v", request, err)
+		}
 	}
 }
 
-// recordResponse sends a request of the form "METHOD PATH [BODY]" and adds the response to facts. SEQ in the
-// request stands for seq.
-func recordResponse(ctx context.Context, facts releasetest.Facts, srv *httptest.Server, request, seq string) error {
-	method, rest, _ := strings.Cut(strings.ReplaceAll(request, "SEQ", seq), " ")
+// recordResponse sends a request of the form "METHOD PATH [BODY]" and adds the response to facts.
+func recordResponse(ctx context.Context, facts releasetest.Facts, srv *httptest.Server, request string, placeholders *strings.Replacer) error {
+	method, rest, _ := strings.Cut(placeholders.Replace(request), " ")
 	path, body, _ := strings.Cut(rest, " ")
 	req, err := http.NewRequestWithContext(ctx, method, srv.URL+path, strings.NewReader(body))
 	if err != nil {
@@ -104,10 +173,19 @@ func recordResponse(ctx context.Context, facts releasetest.Facts, srv *httptest.
 }
 
 func TestReleasedMetrics(t *testing.T) {
-	node := startNodeWithDeadLetters(t)
+	natstest.Scenario(t)
+	t.Parallel()
+	facts := releasetest.Facts{}
+	recordMetrics(facts, startNodeWithDeadLetters(t))
+	recordMetrics(facts, startNodeWithWorkload(t))
+	if err := facts.Check("testdata/metrics-bf67d1d.txt", "testdata/metrics-0cb1e6f.txt"); err != nil {
+		t.Error(err)
+	}
+}
+
+func recordMetrics(facts releasetest.Facts, node *cluster.Node) {
 	w := httptest.NewRecorder()
 	dashboard.Metrics(node).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	facts := releasetest.Facts{}
 	bucketBound := regexp.MustCompile(`le="[^+"]+"`)
 	for line := range strings.SplitSeq(strings.TrimSpace(w.Body.String()), "\n") {
 		if family, ok := strings.CutPrefix(line, "# TYPE "); ok {
@@ -120,17 +198,23 @@ func TestReleasedMetrics(t *testing.T) {
 			}
 		}
 	}
-	if err := facts.Check("testdata/metrics-bf67d1d.txt"); err != nil {
-		t.Error(err)
+}
+
+func startNodeWithWorkload(t *testing.T) *cluster.Node {
+	t.Helper()
+	node := clustertest.New(t).Join(cluster.Config{Node: "a"}, releasetest.HandleWorkload)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := releasetest.StartWorkload(ctx, node); err != nil {
+		t.Fatal(err)
 	}
+	return node
 }
 
 // startNodeWithDeadLetters starts a cluster of one node, which has a schedule, leads an election, and has turned three
 // messages of the kind "job" into dead letters.
 func startNodeWithDeadLetters(t *testing.T) *cluster.Node {
 	t.Helper()
-	natstest.Scenario(t)
-	t.Parallel()
 	elected := make(chan struct{}, 10)
 	cfg := cluster.Config{Node: "a", Endpoint: "http://127.0.0.1:1", Metadata: map[string]string{"zone": "z", "version": "1"}}
 	node := clustertest.New(t).Join(cfg, func(n *cluster.Node) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -18,8 +19,8 @@ import (
 	catgaotel "github.com/catga/catga-go/otel"
 )
 
-// TestReleasedTelemetry compares the names, types, units and attributes of metrics and spans with a golden file that
-// was recorded from the release in its name. Alerts and dashboards depend on all of them.
+// TestReleasedTelemetry compares the names, types, units and attributes of metrics and spans with golden files that
+// were recorded from the release in their name. Alerts and dashboards depend on all of them.
 func TestReleasedTelemetry(t *testing.T) {
 	spans, reader := tracetest.NewInMemoryExporter(), metric.NewManualReader()
 	otel.SetTracerProvider(trace.NewTracerProvider(trace.WithSyncer(spans)))
@@ -29,6 +30,7 @@ func TestReleasedTelemetry(t *testing.T) {
 		n.HandleRaw("job", func(context.Context, *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
 			return cluster.Raw{}, cluster.Permanent(errors.New("out of stock"))
 		})
+		releasetest.HandleWorkload(n)
 	})
 	stop, err := catgaotel.Measure(node)
 	if err != nil {
@@ -42,6 +44,11 @@ func TestReleasedTelemetry(t *testing.T) {
 		t.Fatal("the call succeeded although its handler failed")
 	}
 	c.Settle()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := releasetest.StartWorkload(ctx, node); err != nil {
+		t.Fatal(err)
+	}
 	var collected metricdata.ResourceMetrics
 	if err := errors.Join(reader.Collect(t.Context(), &collected), stop()); err != nil {
 		t.Fatal(err)
@@ -77,7 +84,7 @@ func TestReleasedTelemetry(t *testing.T) {
 		facts.Add("span %s: %s", span.Name, span.SpanKind)
 		addAttributes("span "+span.Name, span.Attributes)
 	}
-	if err := facts.Check("testdata/telemetry-bf67d1d.txt"); err != nil {
+	if err := facts.Check("testdata/telemetry-bf67d1d.txt", "testdata/telemetry-0cb1e6f.txt"); err != nil {
 		t.Error(err)
 	}
 }

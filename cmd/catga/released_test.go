@@ -32,7 +32,11 @@ func TestReleasedCommandsAndFlags(t *testing.T) {
 	facts := releasetest.Facts{}
 	for command := range strings.SplitSeq("status,doctor,top,nodes,work,owners,events,ui,dead,dead ls,dead show,"+
 		"dead replay,dead drop,pause,resume,send,call,demo,serve,backup,restore,replicate,remove,permissions,"+
-		"completion bash,completion fish,completion powershell,completion zsh", ",") {
+		"completion bash,completion fish,completion powershell,completion zsh,"+
+		"limits,topics,topics ls,topics read,state,state ls,state get,queue,queue ls,queue show,queue run,queue drop,"+
+		"queue purge,groups,groups ls,groups rewind,groups skip,schedules,schedules ls,schedules trigger,streams,"+
+		"streams ls,streams set,streams upgrade,jobs,jobs ls,jobs show,jobs retry,jobs cancel,jobs delete,jobs signal,"+
+		"publish,version", ",") {
 		help, _ := runToEnd(t, natstest.Command(t.Context(), append(strings.Fields(command), "--help")...))
 		if _, usage, _ := strings.Cut(string(help), "Usage:\n"); strings.HasPrefix(usage, "  catga "+command) {
 			facts.Add("%s", command)
@@ -54,7 +58,7 @@ func TestReleasedCommandsAndFlags(t *testing.T) {
 			}
 		}
 	}
-	if err := facts.Check("testdata/flags-bf67d1d.txt"); err != nil {
+	if err := facts.Check("testdata/flags-bf67d1d.txt", "testdata/flags-0cb1e6f.txt"); err != nil {
 		t.Error(err)
 	}
 }
@@ -64,7 +68,7 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	url, node := startReleasedFixture(t)
+	url, node := startReleasedFixture(t, func(*cluster.Node) {})
 	facts := releasetest.Facts{}
 	placeholders := map[string]string{"DIR": filepath.Join(t.TempDir(), "backup"), "CLOSED": natstest.Addrs(t, 1)[0]}
 	command := func(line string) *exec.Cmd {
@@ -127,14 +131,50 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 	_ = events.Wait() // The exit code is checked below.
 	facts.Add("events: exit code %d", events.ProcessState.ExitCode())
 
-	if err := facts.Check("testdata/output-bf67d1d.txt"); err != nil {
+	url, node = startReleasedFixture(t, releasetest.HandleWorkload)
+	if err := releasetest.StartWorkload(ctx, node); err != nil {
+		t.Fatal(err)
+	}
+	placeholders["READY"] = findQueued(t, node, cluster.QueuedFilter{Lane: "org"})
+	placeholders["DELAYED"] = findQueued(t, node, cluster.QueuedFilter{ID: "mail"})
+	placeholders["RETRYING"] = findQueued(t, node, cluster.QueuedFilter{Kind: "ledger", State: cluster.QueuedRetrying})
+	record("inspecting", "version", "status", "doctor", "work", "work render", "limits", "limits render", "limits ledger",
+		"topics", "topics read room", "state", "state ls accounts", "state get accounts ann", "groups", "schedules",
+		"streams", "dead ls --lane org --header Tenant=t", "queue", "queue --kind ledger --key k --header Tenant=t --limit 1",
+		"queue show RETRYING", "queue show READY", "queue show DELAYED", "queue purge --lane org --dry-run", "jobs",
+		"jobs --state failed --label customer=17 --since 1h", "jobs --limit 1", "jobs show done", "jobs show failed",
+		"jobs show delayed", "jobs show suspended", "jobs show suspended-child")
+	record("refused", "state get accounts nobody", "queue show nonsense", "queue run READY", "queue purge",
+		"queue drop READY", "jobs show nothing", "jobs retry done", "jobs delete delayed --yes", "jobs cancel delayed",
+		"groups rewind nobody --to beginning --yes", "groups skip billing --to end", "schedules trigger nothing",
+		"streams set nothing --max-age 1h")
+	record("managing", "queue run RETRYING", "queue drop READY --yes", "queue purge --lane org --yes", "jobs retry failed",
+		"jobs cancel delayed --children --yes", "jobs delete done --yes", "jobs signal suspended approval true",
+		"publish paid {} --key k --id one", "send render {} --lane org", "groups rewind billing --to beginning --yes",
+		"groups skip billing paid --to end --yes", "schedules trigger daily", "streams set dead --max-age 1000h",
+		"streams upgrade", "pause render --persistent", "resume parked --persistent")
+
+	if err := facts.Check("testdata/output-bf67d1d.txt", "testdata/output-0cb1e6f.txt"); err != nil {
 		t.Error(err)
 	}
 }
 
+// findQueued returns the ref of the first message that matches f.
+func findQueued(t *testing.T, node *cluster.Node, f cluster.QueuedFilter) string {
+	t.Helper()
+	for m, err := range node.Queued().Find(t.Context(), f) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m.Ref
+	}
+	t.Fatalf("no message matches %+v", f)
+	return ""
+}
+
 // startReleasedFixture starts a cluster of one node, which has a schedule, leads an election, answers "price" and
-// turns every "job" into a dead letter.
-func startReleasedFixture(t *testing.T) (url string, node *cluster.Node) {
+// turns every "job" into a dead letter. setup can add handlers.
+func startReleasedFixture(t *testing.T, setup func(*cluster.Node)) (url string, node *cluster.Node) {
 	t.Helper()
 	srv, err := embedded.Start(t.Context(), embedded.Config{Addr: "127.0.0.1:0"})
 	if err != nil {
@@ -158,6 +198,7 @@ func startReleasedFixture(t *testing.T) (url string, node *cluster.Node) {
 		<-ctx.Done()
 		return nil
 	})
+	setup(node)
 	if err := node.Join(t.Context()); err != nil {
 		t.Fatal(err)
 	}

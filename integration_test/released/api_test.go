@@ -20,9 +20,11 @@ import (
 // TestProgramsCompile checks that every public package of every release has only grown.
 func TestProgramsCompile(t *testing.T) {
 	first := []string{"cluster", "embedded", "embedded/admin", "kvregistry", "routing"}
+	second := append([]string{"clustertest", "dashboard", "jobs", "otel", "redis", "sqltx", "state"}, first...)
 	public := map[string][]string{
 		releasetest.First:  first,
-		releasetest.Second: append([]string{"clustertest", "dashboard", "jobs", "otel", "redis", "sqltx", "state"}, first...),
+		releasetest.Second: second,
+		releasetest.Third:  append([]string{"embedded/failover"}, second...),
 	}
 	for _, release := range releases {
 		t.Run(release.commit, func(t *testing.T) {

@@ -22,7 +22,7 @@ func (build) Kind() string { return "build" }
 func TestJobsBesideOldNodes(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
-	old := must(t, releases[0].program)
+	old := must(t, first.program)
 	srv := natstest.Start(t)
 	a := start(t, old, spec{ID: "a", URL: srv.URL()})
 	a.await(t, "joined")
@@ -34,18 +34,18 @@ func TestJobsBesideOldNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[build]) (string, error) {
-			first, err := jobs.Step(ctx, "first", func(context.Context) (string, error) { return id, nil })
+			began, err := jobs.Step(ctx, "first", func(context.Context) (string, error) { return id, nil })
 			switch {
 			case err != nil:
 				return "", err
 			case m.Attempt == 1:
 				return "", errors.New("not yet")
-			case id == first:
+			case id == began:
 				again <- struct{}{}
 				<-ctx.Done()
 				return "", context.Cause(ctx)
 			}
-			return first + id, nil
+			return began + id, nil
 		}, cluster.Retry(cluster.RetryPolicy{Min: 10 * time.Millisecond}))
 		t.Cleanup(func() { _ = n.Close() })
 		if err := n.Join(bounded(t)); err != nil {

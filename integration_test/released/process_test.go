@@ -18,7 +18,8 @@ type (
 	spec struct {
 		ID, URL, Dir, Addr, Route string
 		Peers                     []string
-		Hold, Stores              bool
+		Hold                      bool
+		API                       api
 	}
 	event struct {
 		What, Kind, Text string
@@ -29,7 +30,7 @@ type (
 // process is a node of one of the versions.
 type process struct {
 	id     string
-	stores bool // uses jobs, state and topics
+	api    api
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
 	events chan event // closed at its end
@@ -44,7 +45,7 @@ func start(t *testing.T, bin string, s spec) *process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &process{id: s.ID, stores: s.Stores, cmd: exec.Command(bin, string(argument)), events: make(chan event, 10_000), done: make(chan struct{})}
+	p := &process{id: s.ID, api: s.API, cmd: exec.Command(bin, string(argument)), events: make(chan event, 10_000), done: make(chan struct{})}
 	p.cmd.Stderr = os.Stderr
 	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
@@ -83,6 +84,13 @@ func (p *process) do(t *testing.T, what ...string) {
 	if _, err := fmt.Fprintln(p.stdin, strings.Join(what, " ")); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// run tells the process to do something, and waits until it has.
+func (p *process) run(t *testing.T, what ...string) {
+	t.Helper()
+	p.do(t, what...)
+	p.await(t, "did")
 }
 
 // await waits for an event of that kind and returns its text.

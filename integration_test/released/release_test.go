@@ -12,13 +12,26 @@ import (
 // A version is a release or the working tree. Its workspace and program are built once, on first use.
 type version struct {
 	commit    string // empty for the working tree
+	api       api
 	workspace func() (releasetest.Workspace, error)
 	program   func() (string, error) // the executable of testdata/service
 }
 
+// api numbers the releases. A node of testdata/service uses the features of one release and of all earlier ones.
+type api int
+
+const (
+	firstAPI  api = iota + 1 // messages, keys, calls and locks
+	secondAPI                // jobs, state, topics and printed permissions
+	thirdAPI                 // events, lanes, workflows and coalesced jobs
+)
+
 var (
-	current  = newVersion("", currentDeps)
-	releases = []*version{newVersion(releasetest.First, currentDeps), newVersion(releasetest.Second, currentDeps)}
+	current  = newVersion("", thirdAPI, currentDeps)
+	first    = newVersion(releasetest.First, firstAPI, currentDeps)
+	second   = newVersion(releasetest.Second, secondAPI, currentDeps)
+	third    = newVersion(releasetest.Third, thirdAPI, releasedDeps)
+	releases = []*version{first, second, third}
 )
 
 // dependencies says which versions of nats-server and nats.go a program links.
@@ -29,8 +42,8 @@ const (
 	releasedDeps                     // those of the release
 )
 
-func newVersion(commit string, deps dependencies) *version {
-	v := &version{commit: commit}
+func newVersion(commit string, api api, deps dependencies) *version {
+	v := &version{commit: commit, api: api}
 	v.workspace = sync.OnceValues(func() (releasetest.Workspace, error) {
 		root, err := releasetest.Root()
 		if err != nil {
@@ -56,13 +69,7 @@ func newVersion(commit string, deps dependencies) *version {
 		if err != nil {
 			return "", err
 		}
-		if v.hasStores() {
-			return w.Build("testdata/service", "stores")
-		}
-		return w.Build("testdata/service")
+		return w.Build("testdata/service", []string{"first", "second", "third"}[:api]...)
 	})
 	return v
 }
-
-// hasStores reports whether the version has jobs, state and topics.
-func (v *version) hasStores() bool { return v.commit != releasetest.First }

@@ -4,38 +4,55 @@ package released_test
 
 import (
 	"fmt"
+	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
 
 // directions runs f with the programs for an update from each release to the working tree, and for the rollback.
-// stores says whether both programs have jobs, state and topics.
-func directions(t *testing.T, f func(t *testing.T, from, to string, stores bool)) {
+// api is what both programs have.
+func directions(t *testing.T, f func(t *testing.T, from, to string, api api)) {
 	t.Helper()
 	natstest.Scenario(t)
 	t.Parallel()
 	for _, release := range releases {
 		t.Run("from "+release.commit, func(t *testing.T) {
 			t.Parallel()
-			f(t, must(t, release.program), must(t, current.program), release.hasStores())
+			f(t, must(t, release.program), must(t, current.program), release.api)
 		})
 		t.Run("back to "+release.commit, func(t *testing.T) {
 			t.Parallel()
-			f(t, must(t, current.program), must(t, release.program), release.hasStores())
+			f(t, must(t, current.program), must(t, release.program), release.api)
 		})
 	}
 }
 
+// startServer starts a NATS server and returns the URL for the nodes. They have only the permissions that a program
+// prints, because operators do not change those in step with the nodes. The first release prints none.
+func startServer(t *testing.T, program string, api api) (url string) {
+	t.Helper()
+	if api == firstAPI {
+		return natstest.Start(t).URL()
+	}
+	permissions, err := exec.CommandContext(bounded(t), program, "permissions").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := fmt.Sprintf("authorization { users: [{user: node, password: pw, %s}] }", permissions)
+	return strings.Replace(natstest.Start(t, natstest.ConfigText(config)).URL(), "://", "://node:pw@", 1)
+}
+
 // TestVersionsTalk lets a node of one version use all verbs with one of the other version.
 func TestVersionsTalk(t *testing.T) {
-	directions(t, func(t *testing.T, from, to string, stores bool) {
-		url := natstest.Start(t).URL()
-		a := start(t, from, spec{ID: "a", URL: url, Stores: stores})
-		b := start(t, to, spec{ID: "b", URL: url, Stores: stores})
+	directions(t, func(t *testing.T, from, to string, api api) {
+		url := startServer(t, from, api)
+		a := start(t, from, spec{ID: "a", URL: url, API: api})
+		b := start(t, to, spec{ID: "b", URL: url, API: api})
 		a.await(t, "joined")
 		b.await(t, "joined")
-		if stores {
+		if api >= secondAPI {
 			a.do(t, "share", "b")
 			b.do(t, "share", "a")
 			a.await(t, "did")
@@ -66,10 +83,10 @@ func TestVersionsTalk(t *testing.T) {
 // TestRollingUpdate kills nodes of one version in the middle of their work. Another one takes over, and they come back
 // with the other version.
 func TestRollingUpdate(t *testing.T) {
-	directions(t, func(t *testing.T, from, to string, stores bool) {
-		url := natstest.Start(t).URL()
+	directions(t, func(t *testing.T, from, to string, api api) {
+		url := startServer(t, from, api)
 		join := func(bin, id string, hold bool) *process {
-			p := start(t, bin, spec{ID: id, URL: url, Hold: hold, Stores: stores})
+			p := start(t, bin, spec{ID: id, URL: url, Hold: hold, API: api})
 			p.await(t, "joined")
 			return p
 		}
@@ -81,6 +98,6 @@ func TestRollingUpdate(t *testing.T) {
 		a.kill()
 		open(t, c, fence) // it takes the lock of a
 		a = join(to, "a", false)
-		handled(t, stored("a", "b"), a, b, c)
+		handled(t, stored(api, "a", "b"), a, b, c)
 	})
 }

@@ -27,7 +27,7 @@ type rows struct{ Steps int }
 func (rows) Kind() string { return "rows" }
 
 var stepsProgram = sync.OnceValues(func() (string, error) {
-	w, err := newVersion(releasetest.Second, currentDeps).workspace()
+	w, err := newVersion(releasetest.Second, secondAPI, currentDeps).workspace()
 	if err != nil {
 		return "", err
 	}

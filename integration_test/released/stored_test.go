@@ -16,9 +16,8 @@ import (
 // store makes the first node store everything that can wait, and returns the fence of a lock that the node keeps.
 func store(t *testing.T, nodes ...*process) (fence int) {
 	t.Helper()
-	if nodes[0].stores {
-		nodes[0].do(t, "fill")
-		nodes[0].await(t, "did")
+	if nodes[0].api >= secondAPI {
+		nodes[0].run(t, "fill")
 	}
 	others := []string{"store"}
 	for _, p := range nodes[1:] {
@@ -38,9 +37,8 @@ func open(t *testing.T, p *process, fence int) {
 		t.Errorf("fence %d follows %d", got, fence)
 	}
 	p.await(t, "did")
-	if p.stores {
-		p.do(t, "verify")
-		p.await(t, "did")
+	if p.api >= secondAPI {
+		p.run(t, "verify")
 	}
 }
 
@@ -58,9 +56,9 @@ func number(t *testing.T, text string) int {
 func TestStoredDataIsHandled(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
-	// Both releases embed the same nats-server, so one of them is enough to check that its files can be read.
-	withOldServer := newVersion(releasetest.Second, releasedDeps)
-	for _, release := range []*version{releases[0], withOldServer} {
+	// The first two releases embed the same nats-server, so one of them is enough to check that its files can be read.
+	withOldServer := newVersion(releasetest.Second, secondAPI, releasedDeps)
+	for _, release := range []*version{first, withOldServer, third} {
 		for _, servers := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%s on %d servers", release.commit, servers), func(t *testing.T) {
 				t.Parallel()
@@ -74,7 +72,7 @@ func restartOnStoredData(t *testing.T, release *version, servers int) {
 	dir, addrs := t.TempDir(), natstest.Addrs(t, 6)
 	startAll := func(bin string, hold bool) (nodes []*process) {
 		for i := range 3 {
-			s := spec{ID: fmt.Sprint("n", i+1), Hold: hold, Stores: release.hasStores()}
+			s := spec{ID: fmt.Sprint("n", i+1), Hold: hold, API: release.api}
 			if i < servers {
 				s.Dir, s.Addr = filepath.Join(dir, s.ID), addrs[i]
 			} else {
@@ -99,5 +97,5 @@ func restartOnStoredData(t *testing.T, release *version, servers int) {
 	}
 	nodes := startAll(today, false)
 	open(t, nodes[0], fence)
-	handled(t, stored("n1", "n2", "n3"), nodes...)
+	handled(t, stored(release.api, "n1", "n2", "n3"), nodes...)
 }

@@ -14,7 +14,7 @@ import (
 func TestTopicsBesideOldNodes(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
-	old := must(t, releases[0].program)
+	old := must(t, first.program)
 	srv := natstest.Start(t)
 	a := start(t, old, spec{ID: "a", URL: srv.URL()})
 	a.await(t, "joined")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
@@ -16,8 +17,17 @@ const messages, keys = 40, 5
 // task is what one node must do with a message, or any node if none is named.
 type task struct{ node, kind, text string }
 
+// The handlers of the third release that get their messages from a dispatcher.
+var (
+	subscriptions = []string{"billing.on.paid", "audit.on.ALL", "import.from.ORDERS"}
+	dispatched    = append([]string{"ordered", "render"}, subscriptions...)
+)
+
 // stored returns what must be done after the first of the nodes was told to store.
-func stored(nodes ...string) (want []task) {
+func stored(api api, nodes ...string) (want []task) {
+	if api >= thirdAPI {
+		want = storedForDispatchers()
+	}
 	for i := range messages {
 		want = append(want, task{"", "job", fmt.Sprint("any ", i)}, task{"", "line", fmt.Sprint(i)})
 		for _, id := range nodes[1:] {
@@ -31,6 +41,20 @@ func stored(nodes ...string) (want []task) {
 		}
 	}
 	return append(want, task{"", "tick", "tick"})
+}
+
+// storedForDispatchers returns what must be done with the keys, lanes and events of testdata/service/dispatch.go.
+func storedForDispatchers() []task {
+	want := []task{{"", "parked", "paused"}, {"", "ordered", "backoff"}, {"", "ordered", "behind backoff"}, {"", "render", "backoff"}}
+	for _, kind := range dispatched {
+		for _, text := range []string{"fails", "behind fails", "dead", "dead with a key"} {
+			want = append(want, task{"", kind, text})
+		}
+		for i := range messages {
+			want = append(want, task{"", kind, fmt.Sprint(i)})
+		}
+	}
+	return want
 }
 
 // handled waits until the nodes have done everything, and checks that they did it once and in the order of the keys.
@@ -51,8 +75,10 @@ func handled(t *testing.T, want []task, nodes ...*process) {
 		}
 		missing := slices.DeleteFunc(slices.Clone(want), func(r task) bool { return done[r] > 0 })
 		if len(missing) == 0 {
-			if done[task{"", "job", "early"}] > 0 {
-				t.Error("a message runs again that was handled before")
+			for _, kind := range append([]string{"job"}, dispatched...) {
+				if done[task{"", kind, "early"}] > 0 {
+					t.Errorf("a message of %s runs again that was handled before", kind)
+				}
 			}
 			repeats := 0
 			for _, r := range want {
@@ -72,32 +98,38 @@ func handled(t *testing.T, want []task, nodes ...*process) {
 			t.Fatalf("not within %v: %d of %d messages, such as %v", limit, len(missing), len(want), missing[:min(len(missing), 10)])
 		}
 	}
-	inOrder(t, nodes)
+	for _, kind := range append([]string{"line", "ordered"}, subscriptions...) {
+		inOrder(t, kind, nodes)
+	}
 }
 
-// inOrder checks that the messages of each key were handled in the order of their numbers.
-func inOrder(t *testing.T, nodes []*process) {
+// inOrder checks that the messages of each key were handled in the order of their numbers, and that a message
+// "behind X" was handled after X.
+func inOrder(t *testing.T, kind string, nodes []*process) {
 	t.Helper()
 	var lines []event
 	for _, p := range nodes {
 		for _, e := range p.log {
-			if e.What == "done" && e.Kind == "line" {
+			if e.What == "done" && e.Kind == kind {
 				lines = append(lines, e)
 			}
 		}
 	}
 	slices.SortFunc(lines, func(a, b event) int { return a.At.Compare(b.At) })
 	byKey := make([][]int, keys)
+	seen := map[string]bool{}
 	for _, e := range lines {
-		n, err := strconv.Atoi(e.Text)
-		if err != nil {
-			t.Fatal(err)
+		seen[e.Text] = true
+		if ahead, ok := strings.CutPrefix(e.Text, "behind "); ok && !seen[ahead] {
+			t.Errorf("%s: %q was handled before %q", kind, e.Text, ahead)
 		}
-		byKey[n%keys] = append(byKey[n%keys], n)
+		if n, err := strconv.Atoi(e.Text); err == nil {
+			byKey[n%keys] = append(byKey[n%keys], n)
+		}
 	}
 	for key, numbers := range byKey {
 		if !slices.IsSorted(numbers) {
-			t.Errorf("key %d: handled in the order %v", key, numbers)
+			t.Errorf("%s, key %d: handled in the order %v", kind, key, numbers)
 		}
 	}
 }

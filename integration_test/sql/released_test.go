@@ -16,8 +16,12 @@ import (
 // has more orders in its outbox. A node of the other version must send those, and recognize the first one in the inbox.
 func TestTablesOfTheReleaseAreUsed(t *testing.T) {
 	natstest.Scenario(t)
-	build := func(tree string, err error) string {
+	build := func(commit string, tags ...string) string {
 		t.Helper()
+		tree, err := releasetest.Root()
+		if commit != "" {
+			tree, err = releasetest.Checkout(commit)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -25,16 +29,18 @@ func TestTablesOfTheReleaseAreUsed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		bin, err := w.Build("testdata/released")
+		bin, err := w.Build("testdata/released", tags...)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return bin
 	}
-	released, current := build(releasetest.Checkout(releasetest.Second)), build(releasetest.Root())
-	for name, c := range map[string]struct{ before, after string }{
-		"update":   {released, current},
-		"rollback": {current, released},
+	second, third, current := build(releasetest.Second), build(releasetest.Third, "third"), build("", "third")
+	for name, c := range map[string]struct{ before, after, release string }{
+		"from " + releasetest.Second:    {second, current, "second"},
+		"back to " + releasetest.Second: {current, second, "second"},
+		"from " + releasetest.Third:     {third, current, "third"},
+		"back to " + releasetest.Third:  {current, third, "third"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -50,7 +56,7 @@ func TestTablesOfTheReleaseAreUsed(t *testing.T) {
 			}
 			runPhase := func(bin, phase, want string) {
 				t.Helper()
-				if out, err := exec.CommandContext(t.Context(), bin, phase, url, dsn).CombinedOutput(); err != nil {
+				if out, err := exec.CommandContext(t.Context(), bin, phase, url, dsn, c.release).CombinedOutput(); err != nil {
 					t.Fatalf("%s: %v: %s", phase, err, out)
 				}
 				var got string

@@ -14,6 +14,7 @@ import (
 const (
 	First  = "a1237d8" // has the packages cluster, embedded, embedded/admin, kvregistry and routing
 	Second = "bf67d1d" // adds all other public packages and the catga command
+	Third  = "0cb1e6f" // adds events, lanes, workflows, coalesced jobs and the package embedded/failover
 )
 
 // Module is the path of the root module.

@@ -2,6 +2,7 @@ package releasetest
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -16,7 +17,7 @@ type Facts map[string]bool
 func (f Facts) Add(format string, args ...any) { f[fmt.Sprintf(format, args...)] = true }
 
 // enumFields are the JSON fields whose values programs match on. Other strings are data or text for people.
-var enumFields = []string{"code", "level", "may", "state", "status", "what"}
+var enumFields = []string{"cause", "code", "held_by", "level", "may", "state", "status", "type", "what"}
 
 // AddJSON adds the path and type of every value in a JSON document, and the values of enumerations. Each fact begins
 // with label. A null adds nothing, because it does not show the type of its field.
@@ -53,30 +54,41 @@ func (f Facts) addValue(path, field string, value any) {
 	}
 }
 
-// Check returns an error that lists the lines of a golden file that are not in f. Additional facts are compatible
+// Check returns an error that lists the lines of the golden files that are not in f. Additional facts are compatible
 // changes and pass.
 //
-// A golden file describes a release, so it is never regenerated. If it does not exist, Check writes it and returns an
-// error: that is how the file for a new release is made.
-func (f Facts) Check(golden string) error {
-	data, err := os.ReadFile(golden)
-	if os.IsNotExist(err) {
-		lines := strings.Join(slices.Sorted(maps.Keys(f)), "\n") + "\n"
-		if err := os.WriteFile(golden, []byte(lines), 0o644); err != nil {
+// Each file lists what one release has added to those before it, so it is never regenerated. If a file does not exist,
+// Check writes it and returns an error: that is how the file for a new release is made.
+func (f Facts) Check(goldens ...string) error {
+	var errs []error
+	unlisted := maps.Clone(f)
+	for _, golden := range goldens {
+		data, err := os.ReadFile(golden)
+		if os.IsNotExist(err) {
+			return errors.Join(append(errs, unlisted.record(golden))...)
+		} else if err != nil {
 			return err
 		}
-		return fmt.Errorf("wrote %s: delete the lines that depend on timing, then commit it", golden)
-	} else if err != nil {
-		return err
-	}
-	var missing []string
-	for line := range strings.Lines(string(data)) {
-		if line = strings.TrimSpace(line); !f[line] {
-			missing = append(missing, line)
+		var missing []string
+		for line := range strings.Lines(string(data)) {
+			line = strings.TrimSpace(line)
+			delete(unlisted, line)
+			if !f[line] {
+				missing = append(missing, line)
+			}
+		}
+		if len(missing) > 0 {
+			errs = append(errs, fmt.Errorf("released behavior in %s was changed or removed:\n%s", golden, strings.Join(missing, "\n")))
 		}
 	}
-	if len(missing) > 0 {
-		return fmt.Errorf("released behavior in %s was changed or removed:\n%s", golden, strings.Join(missing, "\n"))
+	return errors.Join(errs...)
+}
+
+// record writes a golden file. It always returns an error, so that a test cannot pass without one.
+func (f Facts) record(golden string) error {
+	lines := strings.Join(slices.Sorted(maps.Keys(f)), "\n") + "\n"
+	if err := os.WriteFile(golden, []byte(lines), 0o644); err != nil {
+		return err
 	}
-	return nil
+	return fmt.Errorf("wrote %s: delete the lines that depend on timing, then commit it", golden)
 }

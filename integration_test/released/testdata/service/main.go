@@ -1,6 +1,9 @@
 // Service is a node that the tests build against each release and against the working tree. This file therefore uses
-// only the API of the first release. The program runs the commands on its standard input, one per line, and prints
-// events as JSON lines.
+// only the API of the first release, and the build tag of each other file names the release that it needs. The program
+// runs the commands on its standard input, one per line, and prints events as JSON lines.
+//
+//	service SPEC         runs a node
+//	service permissions  prints the NATS permissions of a node
 package main
 
 import (
@@ -27,7 +30,7 @@ type spec struct {
 	Addr, Route string // where it listens for clients and for other servers
 	Peers       []string
 	Hold        bool // handlers block or fail, so that their messages stay stored
-	Stores      bool // use jobs, state and topics
+	API         int  // the number of the latest release whose features the node uses
 }
 
 // event is a line of the output.
@@ -61,16 +64,30 @@ func (ask) Returns(answer)  {}
 type service struct {
 	spec spec
 	*cluster.Node
-	commands map[string]func(ctx context.Context, argument string) error
+	commands map[string][]command
 	mu       sync.Mutex
 	out      *json.Encoder
 }
 
-// registerStores adds the handlers and commands of stores.go. It is nil without the build tag "stores".
-var registerStores func(*service)
+type command func(ctx context.Context, argument string) error
+
+// on adds f to what a command does.
+func (s *service) on(name string, f command) { s.commands[name] = append(s.commands[name], f) }
+
+// The other files set these variables.
+var (
+	features         = map[int][]func(context.Context, *service) error{} // add handlers and commands, by release
+	printPermissions func() error
+)
 
 func main() {
 	log.SetFlags(0)
+	if os.Args[1] == "permissions" {
+		if err := printPermissions(); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	s := &service{out: json.NewEncoder(os.Stdout)}
 	if err := json.Unmarshal([]byte(os.Args[1]), &s.spec); err != nil {
 		log.Fatal(err)
@@ -115,11 +132,15 @@ func (s *service) run(ctx context.Context) error {
 		}
 		return answer{s.ID()}, nil
 	})
-	s.commands = map[string]func(context.Context, string) error{
-		"store": s.store, "open": s.open, "verbs": s.verbs, "repeat": s.repeat, "pause": s.pause, "alone": s.alone,
+	s.commands = map[string][]command{
+		"store": {s.store}, "open": {s.open}, "verbs": {s.verbs}, "repeat": {s.repeat}, "pause": {s.pause}, "alone": {s.alone},
 	}
-	if s.spec.Stores {
-		registerStores(s)
+	for release := range s.spec.API + 1 {
+		for _, add := range features[release] {
+			if err := add(ctx, s); err != nil {
+				return err
+			}
+		}
 	}
 	if err := s.Join(ctx); err != nil {
 		return err
@@ -127,13 +148,25 @@ func (s *service) run(ctx context.Context) error {
 	s.say("joined", "", "")
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		what, of, _ := strings.Cut(in.Text(), " ")
-		if err := s.commands[what](ctx, of); err != nil {
+		if err := s.execute(ctx, what, of); err != nil {
 			s.say("failed", what, err.Error())
 		} else {
 			s.say("did", what, of)
 		}
 	}
 	return s.Leave(ctx)
+}
+
+func (s *service) execute(ctx context.Context, name, argument string) error {
+	if len(s.commands[name]) == 0 {
+		return errors.New("no such command")
+	}
+	for _, f := range s.commands[name] {
+		if err := f(ctx, argument); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // handle registers a handler that says what it does.

@@ -1,4 +1,4 @@
-//go:build stores
+//go:build second
 
 package main
 
@@ -18,7 +18,20 @@ import (
 
 // This file uses jobs, state and topics, which the first release does not have.
 
-func init() { registerStores = newStores }
+func init() {
+	features[2] = append(features[2], addStores)
+	printPermissions = func() error {
+		grants, err := cluster.Permissions(cluster.Config{Cluster: "shop"}, "accounts")
+		if err == nil && extendGrants != nil {
+			grants, err = extendGrants(grants)
+		}
+		fmt.Println(grants)
+		return err
+	}
+}
+
+// extendGrants adds what the features of later releases need.
+var extendGrants func(cluster.Grants) (cluster.Grants, error)
 
 type (
 	order   struct{ Outcome string }
@@ -38,14 +51,17 @@ type stores struct {
 	phase string // "before" on a holding node, else "after"
 }
 
-func newStores(node *service) {
+func addStores(_ context.Context, node *service) error {
 	s := stores{node, "after"}
 	if s.spec.Hold {
 		s.phase = "before"
 	}
 	jobs.Handle(s.Node, s.runOrder)
 	cluster.Handle(s.Node, s.handleDeposit)
-	s.commands["fill"], s.commands["verify"], s.commands["share"] = s.fill, s.verify, s.share
+	s.on("fill", s.fill)
+	s.on("verify", s.verify)
+	s.on("share", s.share)
+	return nil
 }
 
 func (s stores) runOrder(ctx context.Context, m *cluster.Msg[order]) (r receipt, err error) {

@@ -1,6 +1,8 @@
 // Released is a node that the tests build against a release and against the working tree.
 //
-//	released before|after NATS_URL SQLITE_DSN
+//	released before|after NATS_URL SQLITE_DSN RELEASE
+//
+// RELEASE is "second" or "third", and says whose features the node uses.
 package main
 
 import (
@@ -23,6 +25,9 @@ const orders = 6
 type placed struct{ Order int }
 
 func (placed) Kind() string { return "order.placed" }
+
+// addThirdRelease is set by third.go.
+var addThirdRelease func(context.Context, *cluster.Node, *sqltx.DB) (enqueue func(*sql.Tx), verify func())
 
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -47,6 +52,10 @@ func main() {
 		}
 		return nil
 	})
+	enqueue, verify := func(*sql.Tx) {}, func() {}
+	if os.Args[4] == "third" {
+		enqueue, verify = addThirdRelease(ctx, node, txdb)
+	}
 	await := func(order int) {
 		for {
 			select {
@@ -63,6 +72,7 @@ func main() {
 		// This node does not call CreateTables, like a service whose migrations created the tables.
 		check(node.Join(ctx))
 		await(orders)
+		verify()
 		check(node.Leave(ctx))
 		return
 	}
@@ -78,6 +88,7 @@ func main() {
 	check(send(1, 1).Commit())
 	await(1)
 	tx := send(2, orders)
+	enqueue(tx)
 	nc.Close() // The remaining messages stay in the outbox.
 	check(tx.Commit())
 }
