@@ -30,6 +30,7 @@
 //     another node can be selected when the first one is lost.
 //   - internal/members: which nodes handle a kind, and load balancing among them.
 //   - internal/handler: runs handlers, limits their concurrency, and decides between retry and dead letter.
+//   - internal/delivery: what happens to one durable message, on every path.
 //   - internal/request: calls and at-most-once messages.
 //   - internal/store: writes and reads the streams, including delayed messages, retries and schedules.
 //   - internal/queue: pulls durable messages, runs them, and schedules their retries.

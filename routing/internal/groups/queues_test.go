@@ -11,8 +11,8 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 )
 
-// delivery is one event for one subscription.
-type delivery struct {
+// subscribedEvent is one event for one subscription.
+type subscribedEvent struct {
 	kind, key string
 	seq       uint64
 }
@@ -21,8 +21,8 @@ type delivery struct {
 type model struct {
 	*testing.T
 	random  *rand.Rand
-	all     []delivery // in the order in which a key must run them
-	done    map[delivery]bool
+	all     []subscribedEvent // in the order in which a key must run them
+	done    map[subscribedEvent]bool
 	q       *queues
 	running []*key
 	runs    []events.Run
@@ -62,11 +62,11 @@ func (m *model) step() {
 		l.RetryAt = 1
 		return
 	}
-	d := delivery{kind: l.sub.kind, seq: l.entries[0].seq}
+	d := subscribedEvent{kind: l.sub.kind, seq: l.entries[0].seq}
 	if k.owner == nil {
 		d.key = k.name
 	}
-	next := slices.IndexFunc(m.all, func(o delivery) bool { return o.key == d.key && !m.done[o] })
+	next := slices.IndexFunc(m.all, func(o subscribedEvent) bool { return o.key == d.key && !m.done[o] })
 	if m.done[d] || d.key != "" && m.all[next] != d {
 		m.Fatalf("%+v ran again or out of order", d)
 	}
@@ -75,7 +75,7 @@ func (m *model) step() {
 	m.q.removeEntries(k, l, 0, 1)
 }
 
-// compare checks that positions never count an unfinished delivery as done and, if exact is set, the reverse.
+// compare checks that positions never count an unfinished event as done and, if exact is set, the reverse.
 func (m *model) compare(positions map[string]*events.Position, exact bool) {
 	m.Helper()
 	for _, d := range m.all {
@@ -89,11 +89,11 @@ func (m *model) compare(positions map[string]*events.Position, exact bool) {
 func TestCheckpointsAndReportsDescribeTheProgress(t *testing.T) {
 	const last = 60
 	for seed := range uint64(100) {
-		m := &model{T: t, random: rand.New(rand.NewPCG(seed, 0)), done: map[delivery]bool{}}
+		m := &model{T: t, random: rand.New(rand.NewPCG(seed, 0)), done: map[subscribedEvent]bool{}}
 		for seq := uint64(1); seq <= last; seq++ {
 			key := []string{"", "x", "y", "z"}[m.random.IntN(4)]
 			for _, kind := range [][]string{{"a"}, {"b"}, {"a", "b"}, nil}[m.random.IntN(4)] {
-				m.all = append(m.all, delivery{kind, key, seq})
+				m.all = append(m.all, subscribedEvent{kind, key, seq})
 			}
 		}
 		m.takeOver(map[string]*events.Position{"a": {ID: "a"}, "b": {ID: "b"}})

@@ -12,6 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/events"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/delivery"
 )
 
 // These are the RPC kinds that a dispatcher sends to workers. User kinds never start with a dash.
@@ -69,6 +70,27 @@ type result struct {
 	Backoff time.Duration `json:"backoff,omitempty"`
 	Snoozed bool          `json:"snoozed,omitempty"` // the attempt does not count as a failure
 	Error   string        `json:"error,omitempty"`   // of a failed attempt, for the overview
+}
+
+// encodeResult returns the result of an attempt as a dispatcher expects it.
+func encodeResult(r delivery.Result) result {
+	out := result{Backoff: r.Backoff, Snoozed: r.Snoozed}
+	switch r.Status {
+	case delivery.Refused:
+		out.Is = statusRefused
+	case delivery.Done:
+		out.Is = statusDone
+	case delivery.Failed:
+		out.Is = statusFailed
+	case delivery.Stopped:
+		out.Is = statusStopped
+	case delivery.Missing:
+		out.Is = statusMissing
+	}
+	if r.Err != nil {
+		out.Error = truncateText(r.Err.Error())
+	}
+	return out
 }
 
 // batchResult holds the outcomes of a batch.

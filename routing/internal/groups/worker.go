@@ -11,16 +11,15 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
 const (
-	slotWait  = 100 * time.Millisecond // how long an event waits for a handler slot before the worker refuses it
-	batchWait = 20 * time.Millisecond  // how long a finished event may wait for the others of its batch
+	batchWait = 20 * time.Millisecond // how long a finished event may wait for the others of its batch
 	// maxRemembered is how many results a worker keeps per reader. A successor needs those since the last checkpoint.
-	maxRemembered        = 4000
-	maxReportedRunBytes  = 250              // an upper bound for the encoded size of a result, with a kind of usual length
-	deadLetterRetryDelay = 30 * time.Second // the backoff after a dead letter could not be stored
+	maxRemembered       = 4000
+	maxReportedRunBytes = 250 // an upper bound for the encoded size of a result, with a kind of usual length
 )
 
 // worker runs the events that the dispatcher of one reader assigns to this node.
@@ -74,11 +73,16 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 			continue
 		}
 		handler.Go(func() {
+			var out delivery.Result
 			defer func() { // The handler may call runtime.Goexit.
+				run.result = encodeResult(out)
 				w.finishRun(run)
 				finished <- struct{}{}
 			}()
-			g.invokeHandler(ctx, s, a, &run.result)
+			g.executor.Run(ctx, delivery.Attempt{
+				Runner: g.Kinds[a.Kind], Source: handler.Keyed, Failures: a.Failures, Crashes: a.Crashes,
+				Load: func(ctx context.Context) delivery.Loaded { return g.loadEvent(ctx, s, a) },
+			}, &out)
 		})
 	}
 	awaitBatch(finished)
@@ -184,80 +188,26 @@ func (g *Groups) handlerContext() context.Context {
 // CancelHandlers cancels the contexts of all running and future handlers, with the cause outcome.ErrClosed.
 func (g *Groups) CancelHandlers() { g.contexts.cancel(outcome.ErrClosed) }
 
-// invokeHandler acquires a handler slot, runs the handler and stores the outcome in out.
-func (g *Groups) invokeHandler(ctx context.Context, s Subscription, a assignment, out *result) {
-	r := g.Kinds[a.Kind]
-	if r.Paused() || ctx.Err() != nil {
-		return
-	}
-	if !r.TryAcquireSlot(handler.Keyed) {
-		waiting, stop := context.WithTimeout(ctx, slotWait)
-		defer stop()
-		if r.AcquireSlot(waiting, handler.Keyed) != nil {
-			return
-		}
-	}
-	in, deadLetter := g.loadEvent(ctx, s, a, out)
-	if in == nil || g.Trusted().Err() != nil {
-		r.ReleaseSlot(handler.Keyed)
-		return
-	}
-	if a.Crashes > 0 && a.Failures == 0 { // After a failure, this is a retry and not a failover.
-		g.OnFailover()
-	}
-	if in.Seq = a.Seq; in.Key != "" {
-		in.Fence = a.Fence
-	}
-	r.Run(ctx, handler.Keyed, in, 0, func(_ handler.Answer, err error) {
-		switch step, backoff := r.NextStep(err, a.Failures, ctx.Err() != nil); step {
-		case handler.Done:
-			out.Is = statusDone
-		case handler.Retry:
-			g.Store.Log.Info("a handler failed",
-				"kind", in.Kind, "id", in.ID, "key", in.Key, "attempt", in.Attempt, "pause", backoff, "err", err)
-			*out = result{Is: statusFailed, Backoff: backoff, Error: truncateText(err.Error())}
-		case handler.Snooze, handler.Park: // An event is not a job, so it has no timer to be parked in.
-			*out = result{Is: statusFailed, Backoff: backoff, Snoozed: true}
-		case handler.Release:
-			out.Is = statusStopped
-		case handler.Dead:
-			*out = deadLetter(in.Attempt, err)
-		}
-	})
-}
-
-// loadEvent returns an event as its handler sees it, and the function that dead-letters it. If the event cannot run, the
-// message is nil and out says why.
-func (g *Groups) loadEvent(
-	ctx context.Context, s Subscription, a assignment, out *result,
-) (*handler.Message, func(attempts int, reason error) result) {
-	if a.event == nil {
+// loadEvent returns the event of an assignment, which it reads from the stream if necessary.
+func (g *Groups) loadEvent(ctx context.Context, s Subscription, a assignment) delivery.Loaded {
+	event := a.event
+	if event == nil {
 		m, ok, err := g.findEvent(ctx, s, a.Seq)
-		if err == nil && !ok {
-			out.Is = statusMissing
-		} else if err != nil && ctx.Err() == nil && g.mayLog("read", a.Kind) {
+		if err != nil && ctx.Err() == nil && g.mayLog("read", a.Kind) {
 			g.Store.Log.Warn("cannot read an event from its stream; retrying",
 				"kind", a.Kind, "stream", g.stored.StreamOf(s.reader()), "seq", a.Seq, "err", err)
 		}
 		if !ok {
-			return nil, nil
+			return delivery.Loaded{Missing: err == nil}
 		}
-		a.event = &m
+		event = &m
 	}
-	key, keyErr := s.keyOf(*a.event)
-	m := g.Queue.Event(g.Store.EventEntry(*a.event, a.Kind, a.Position, s.Stream, key))
-	deadLetter := func(attempts int, reason error) result {
-		if m.DeadLetter(attempts, reason) {
-			return result{Is: statusDone}
-		}
-		return result{Is: statusFailed, Backoff: deadLetterRetryDelay, Error: truncateText(reason.Error())}
+	key, err := s.keyOf(*event)
+	m := delivery.Loaded{Entry: g.Store.EventEntry(*event, a.Kind, a.Position, s.Stream, key), Seq: a.Seq, Invalid: err}
+	if m.Entry.Header.Get(wire.HeaderKey) != "" {
+		m.Fence = a.Fence
 	}
-	in, err := m.Read(a.Failures, a.Crashes)
-	if err = errors.Join(err, keyErr); err != nil {
-		*out = deadLetter(a.Failures+a.Crashes, err)
-		return nil, nil
-	}
-	return in, deadLetter
+	return m
 }
 
 // findEvent reads an event from its stream. It returns false if the event has been removed.

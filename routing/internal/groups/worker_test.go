@@ -25,11 +25,10 @@ func TestAnAssignmentThatWasReportedAsRefusedDoesNotStart(t *testing.T) {
 func TestAnUnreadableEventIsLogged(t *testing.T) {
 	d, _, log := newOfflineDispatcher()
 	d.Store.NC = natstest.Memory(t).Dial(t) // The stream does not exist.
-	out := result{Is: statusRefused}
 	for range 2 {
-		m, _ := d.loadEvent(t.Context(), Subscription{Group: "billing", Stream: "ORDERS"}, assignment{Run: events.Run{Seq: 5}}, &out)
-		if m != nil || out.Is != statusRefused || strings.Count(log.String(), "cannot read an event") != 1 {
-			t.Fatalf("the result is %+v, and the log is %q", out, log)
+		m := d.loadEvent(t.Context(), Subscription{Group: "billing", Stream: "ORDERS"}, assignment{Run: events.Run{Seq: 5}})
+		if m.Entry != nil || m.Missing || strings.Count(log.String(), "cannot read an event") != 1 {
+			t.Fatalf("the result is %+v, and the log is %q", m, log)
 		}
 	}
 }

@@ -5,7 +5,7 @@
 //
 //   - Is a failed message retried, and with what backoff? [Runner.NextStep] in next.go decides, but schedules nothing.
 //     jitter.go spreads the backoffs.
-//     Package queue schedules the retry in its retry.go; package keys does so for keyed messages in its worker.go.
+//     Package queue schedules the retry in its retry.go; package delivery does so for dispatched messages.
 //   - How many handlers of a kind run concurrently, and what does Pause stop? slots.go.
 //   - Which messages do the cluster-wide limits not cover? limits.go.
 //   - In which order do waiting messages get a handler slot? turn.go.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/request"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -35,8 +36,8 @@ func (d *dispatcher) assignReady() {
 		if m.kind == store.NoKind {
 			deadReason = errNoKind
 		} else if missing := d.queues.forKind(m.kind).unhandledSince; !missing.IsZero() &&
-			now.Sub(missing) > unhandledGrace && now.Sub(m.stored) > unhandledMaxAge && !d.View().KnowsKind(m.kind) {
-			deadReason = errNoHandler
+			now.Sub(missing) > delivery.UnhandledGrace && now.Sub(m.stored) > delivery.MaxUnhandledAge && !d.View().KnowsKind(m.kind) {
+			deadReason = delivery.ErrExpired
 		}
 		d.runAsync(func() func() error {
 			var result runResult
@@ -108,7 +109,8 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 		d.local.remove(o)
 		if result = decodeJSON[runResult](a.Data); errors.Is(err, outcome.ErrNoHandler) {
 			m, ok, findErr := streams.Find(d.ctx, d.nc, d.stream, o.Seq)
-			if findErr == nil && (!ok || deadReason != nil && d.Queue.Keyed(m, d.stream).DeadLetter(o.Failures+o.Crashes, deadReason)) {
+			if findErr == nil && (!ok || deadReason != nil &&
+				d.Queue.StoreDeadLetter(d.Queue.Entry(m, d.stream), o.Failures+o.Crashes, deadReason)) {
 				result.Is = statusDone
 			}
 		}

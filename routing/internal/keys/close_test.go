@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/queue"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -18,7 +19,7 @@ func TestCloseWhileNATSHangs(t *testing.T) {
 	view := none.Next([]members.Member{{ID: "n", Kinds: []string{"k"}, Mail: "wait"}}, true)
 	dispatches := make(chan struct{}, store.Partitions)
 	k, err := New(natstest.Dial(t, proxy.URL()), Config{
-		Cluster: "test", Node: "n", Log: slog.New(slog.DiscardHandler),
+		Cluster: "test", Queue: &queue.Queue{Store: &store.Store{}}, Node: "n", Log: slog.New(slog.DiscardHandler),
 		View: func() *members.View { return view },
 		Lock: func(ctx context.Context, _ string, do func(context.Context, Term) error) error {
 			dispatches <- struct{}{}

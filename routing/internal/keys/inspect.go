@@ -256,7 +256,7 @@ func (w *worker) filterStarted(partition int, seqs []uint64) (started []uint64) 
 		}
 	}
 	for _, seq := range seqs {
-		if r := p.runs[seq]; r != nil && r.began.Load() != nil {
+		if r := p.runs[seq]; r != nil && r.stopwatch.HasStarted() {
 			started = append(started, seq)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -136,8 +137,8 @@ func (k *Keys) superviseUnserved(ctx context.Context) {
 				continue
 			}
 			var expiry time.Time // A throttled backlog is often old, and must survive a short outage of its workers.
-			if time.Since(since) > unhandledGrace {
-				expiry = time.Now().Add(-unhandledMaxAge)
+			if time.Since(since) > delivery.UnhandledGrace {
+				expiry = time.Now().Add(-delivery.MaxUnhandledAge)
 			}
 			if err := k.drainWhileUnserved(ctx, kind, expiry); err != nil && ctx.Err() == nil && isUnserved(k.View(), kind) {
 				k.Log.Warn("cannot move the messages of unserved lanes; retrying", "kind", kind, "err", err)
@@ -210,7 +211,7 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 			}
 		case !m.Time.Before(expiry):
 			return nil
-		case !k.Queue.Keyed(m, stream).DeadLetter(0, errNoHandler):
+		case !k.Queue.StoreDeadLetter(k.Queue.Entry(m, stream), 0, delivery.ErrExpired):
 			return fmt.Errorf("store message %d as a dead letter", m.Seq)
 		}
 		drained = m.Seq

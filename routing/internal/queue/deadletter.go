@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -12,14 +13,14 @@ func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int,
 	r := q.Kinds[m.Kind]
 	if r != nil {
 		if err := r.CallDeadLetterHook(ctx, m.ForHandler(), reason); err != nil {
-			return q.ackIfStored(m, err, deadLetterRetryDelay)
+			return q.ackIfStored(m, err, delivery.DeadLetterRetryDelay)
 		}
 	} else if err := q.Jobs.Fail(ctx, m.Kind, m.ID, reason.Error()); err != nil { // The hook of package jobs is not here.
 		q.Log.Debug("cannot mark the job of a dead letter as failed", "kind", m.Kind, "id", m.ID, "err", err)
 	}
 	err := q.PutDeadLetter(ctx, m.Entry, attempts, reason,
 		func() time.Duration { return q.blockedDelay(deadLetterTarget, m) })
-	verdict := q.ackIfStored(m, err, deadLetterRetryDelay)
+	verdict := q.ackIfStored(m, err, delivery.DeadLetterRetryDelay)
 	if verdict == ack {
 		q.Log.Warn("a message is a dead letter", "kind", m.Kind, "id", m.ID,
 			"key", m.Header.Get(store.HeaderKey), "attempts", attempts, "reason", reason)

@@ -2,13 +2,11 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/delivery"
 )
-
-var errNoHandler = errors.New("no node handles the kind")
 
 // Expire dead-letters the work-queue messages of a kind that no node handles, once they are 72 hours old. It returns
 // when it finds a younger message or ctx is canceled.
@@ -23,19 +21,19 @@ func (q *Queue) Expire(ctx context.Context, kind string) error {
 		}
 		return err
 	})
-	if err != nil || !ok || time.Since(oldest.Time) < unhandledRetention {
+	if err != nil || !ok || time.Since(oldest.Time) < delivery.MaxUnhandledAge {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	// Pull one message at a time, because each delivery of a younger message counts toward maxDeliveries.
+	// Pull one message at a time, because each delivery of a younger message counts as a crash.
 	return work.drainOrphaned(ctx, 1, func(ctx context.Context, m *message) ackVerdict {
-		if time.Since(m.Time) < unhandledRetention { // Not m.Sent: the message may have been retried for days.
+		if time.Since(m.Time) < delivery.MaxUnhandledAge { // Not m.Sent: the message may have been retried for days.
 			stop()
 			<-m.puller.leaveCtx.Done() // Wait until pulling has stopped, or the nak would loop.
 			return nakAfter(0)
 		}
-		return q.moveToDeadLetters(ctx, m, m.Failures, errNoHandler)
+		return q.moveToDeadLetters(ctx, m, m.Failures, delivery.ErrExpired)
 	})
 }
 
@@ -61,8 +59,8 @@ func (c *consumer) drainOrphaned(
 	defer cancelWork()
 	c.slots, c.process = slots, func(m *message) {
 		verdict := process(workCtx, m)
-		// Retry here instead of sending a nak, because each delivery counts toward maxDeliveries.
-		for verdict != ack && streams.Wait(ctx, jittered(min(max(verdict.delay(), moveRetryDelay), deadLetterRetryDelay))) {
+		// Retry here instead of sending a nak, because each delivery counts as a crash.
+		for verdict != ack && streams.Wait(ctx, jittered(min(max(verdict.delay(), moveRetryDelay), delivery.DeadLetterRetryDelay))) {
 			verdict = process(workCtx, m)
 		}
 		m.finish(verdict)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -34,7 +35,7 @@ func (q *Queue) forwardDue(m *message) {
 		delay := q.blockedDelay(m.Target, m)
 		m.finish(q.ackIfStored(m, q.PutBlocked(q.ctx, m.Entry, delay), delay))
 	case errors.Is(err, outcome.ErrTooLarge) && m.Target == deadLetterTarget:
-		m.finish(q.ackIfStored(m, q.PutBlocked(q.ctx, m.Entry, deadLetterRetryDelay), deadLetterRetryDelay))
+		m.finish(q.ackIfStored(m, q.PutBlocked(q.ctx, m.Entry, delivery.DeadLetterRetryDelay), delivery.DeadLetterRetryDelay))
 	case errors.Is(err, outcome.ErrTooLarge):
 		m.finish(q.moveToDeadLetters(q.ctx, m, m.Failures, err))
 	default:

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"errors"
-	"time"
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
@@ -29,11 +28,4 @@ func (q *Queue) moveToLane(m *message) ackVerdict {
 			return q.returnUnstarted(m, false)
 		}
 	}
-}
-
-// StoreRetry schedules the next attempt of a message from a lane, which has failed the given number of times. It returns
-// false if LATER cannot take the message.
-func (k Keyed) StoreRetry(delay time.Duration, failures int) bool {
-	err := k.q.storeRetry(k.q.ctx, k.m, delay, failures)
-	return err == nil || errors.Is(err, outcome.ErrDuplicate)
 }

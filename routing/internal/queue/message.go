@@ -8,8 +8,8 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// delivery is the puller's state for one in-flight message. Only the event loop accesses it.
-type delivery struct {
+// inFlightMessage is the puller's state for one in-flight message. Only the event loop accesses it.
+type inFlightMessage struct {
 	*message
 	reply            string // the ack subject of the latest delivery
 	verdict          ackVerdict
@@ -27,6 +27,9 @@ type message struct {
 	turn   *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
 	wait   *slotWait     // set together with turn
 }
+
+// crashes returns the number of earlier deliveries of m that ended without a result.
+func (m *message) crashes() int { return m.Deliveries - 1 }
 
 // finish reports the verdict for m to the puller. It must be called exactly once, when processing is over.
 func (m *message) finish(a ackVerdict) {

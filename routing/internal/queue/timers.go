@@ -13,15 +13,12 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-const (
-	// ParkRetryDelay is how long a job waits on its node after its timer could not be stored.
-	ParkRetryDelay = 5 * time.Second
-	// waitsPollInterval is how often a node checks whether WAITS exists, in case it has missed the announcement.
-	waitsPollInterval = time.Minute
-)
+// waitsPollInterval is how often a node checks whether WAITS exists, in case it has missed the announcement.
+const waitsPollInterval = time.Minute
 
 // timerState tracks whether a node forwards due timers. WAITS is created by the first job that waits, and from then on
 // every node with handlers pulls from it.
@@ -61,7 +58,7 @@ func (q *Queue) parkOrHold(m *message, s *outcome.Snoozed, copied bool) bool {
 		m.finish(ack)
 	default:
 		go func() {
-			if streams.Wait(m.puller.leaveCtx, ParkRetryDelay) {
+			if streams.Wait(m.puller.leaveCtx, delivery.ParkRetryDelay) {
 				q.handleMessage(m)
 			} else {
 				m.finish(nakAfter(0))
@@ -70,9 +67,6 @@ func (q *Queue) parkOrHold(m *message, s *outcome.Snoozed, copied bool) bool {
 	}
 	return false
 }
-
-// Park stores the message as the timer of its suspended job, and reports whether that worked.
-func (k Keyed) Park(s *outcome.Snoozed) bool { return k.q.park(k.m, s) == nil }
 
 // prepareTimers creates WAITS if necessary, and tells the other nodes about it.
 func (q *Queue) prepareTimers(ctx context.Context) error {

@@ -1,0 +1,213 @@
+package delivery
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// slotWait is how long a message waits for a handler slot before the worker refuses it.
+const slotWait = 100 * time.Millisecond
+
+// Status says what happened to a message at a worker.
+type Status int
+
+// The statuses of a [Result].
+const (
+	Refused Status = iota // The handler was not started.
+	Done                  // The message is handled, dead-lettered, or stored elsewhere for its next attempt.
+	Failed                // The dispatcher must assign the message again after a backoff.
+	Stopped               // The node shut down before the handler finished.
+	Missing               // The message has left its stream.
+)
+
+// Result is the outcome of an [Attempt].
+type Result struct {
+	Status  Status
+	Backoff time.Duration // for Failed
+	Snoozed bool          // for Failed: the attempt does not count as a failure
+	Skipped bool          // the user's handler did not run; see outcome.ReportSkip
+	// ID and Err describe a message whose failure counts.
+	ID  string
+	Err error
+}
+
+// Sink stores what remains of a message after an attempt. Each method reports whether it succeeded.
+type Sink interface {
+	StoreDeadLetter(e *store.Entry, attempts int, reason error) bool
+	StoreRetry(e *store.Entry, delay time.Duration, failures int) bool
+	StoreTimer(e *store.Entry, s *outcome.Snoozed) bool
+}
+
+// Loaded is a message as an engine has read it. Without an Entry or Missing, it cannot be read at the moment.
+type Loaded struct {
+	Entry      *store.Entry
+	Missing    bool
+	Seq, Fence uint64 // for handler.Message
+	Invalid    error  // if not nil, the message becomes a dead letter with this reason
+}
+
+// Attempt is one assignment of a message to this node.
+type Attempt struct {
+	Runner *handler.Runner
+	// Source selects the handler slots. A message from handler.Work has no position to keep, so its retry waits in LATER
+	// like one from a work queue, unless LATER is full. Any other retry waits in the dispatcher.
+	Source handler.Source
+	// Failures and Crashes are what the dispatcher has counted.
+	Failures, Crashes int
+	// Load reads the message. It is called only with a slot, or a saturated worker would fetch it on every refusal.
+	Load func(context.Context) Loaded
+	// Stopwatch, if not nil, times the handler.
+	Stopwatch *Stopwatch
+}
+
+// Executor runs the messages that dispatchers assign to a node.
+type Executor struct {
+	Sink Sink
+	// Trusted returns a context that is canceled before other nodes can declare this node dead.
+	Trusted func() context.Context
+	// OnFailover is called when a message runs on this node because the node that was running it crashed.
+	OnFailover func()
+	Log        *slog.Logger
+}
+
+// Run acquires a handler slot and runs the handler with ctx. It stores the outcome in out instead of returning it,
+// because the handler may call runtime.Goexit.
+func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
+	*out = Result{Status: Refused}
+	r := a.Runner
+	if r.Paused() || !acquireSlot(ctx, r, a.Source) {
+		return
+	}
+	e, in := x.load(ctx, a, out)
+	if in == nil || x.Trusted().Err() != nil { // An untrusted node may be declared dead, and its messages run elsewhere.
+		r.ReleaseSlot(a.Source)
+		return
+	}
+	if a.Crashes > 0 && a.Failures == 0 { // After a failure, this is a retry and not a failover.
+		x.OnFailover()
+	}
+	if in.Skippable != "" {
+		ctx = outcome.OnSkip(ctx, func() { out.Skipped = true })
+	}
+	a.Stopwatch.start()
+	r.Run(ctx, a.Source, in, 0, func(_ handler.Answer, err error) {
+		a.Stopwatch.stop()
+		skipped := out.Skipped
+		*out = x.conclude(a, e, in, err, ctx.Err() != nil)
+		out.Skipped = skipped
+	})
+}
+
+// acquireSlot waits up to slotWait for a handler slot. One is usually free, and then it needs no timer.
+func acquireSlot(ctx context.Context, r *handler.Runner, source handler.Source) bool {
+	if ctx.Err() == nil && r.TryAcquireSlot(source) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, slotWait)
+	defer cancel()
+	return r.AcquireSlot(ctx, source) == nil
+}
+
+// load returns a message and the input of its handler. If it cannot run, the input is nil and out says why.
+func (x *Executor) load(ctx context.Context, a Attempt, out *Result) (*store.Entry, *handler.Message) {
+	m := a.Load(ctx)
+	if m.Missing {
+		out.Status = Missing
+	}
+	if m.Entry == nil {
+		return nil, nil
+	}
+	reason := Admit(m.Entry.Version, a.Crashes)
+	if reason == nil {
+		reason = m.Invalid
+	}
+	if reason != nil {
+		*out = x.deadLetter(m.Entry, a.Failures+a.Crashes, reason)
+		return nil, nil
+	}
+	in := m.Entry.ForHandler()
+	in.Attempt += a.Failures
+	in.Seq, in.Fence = m.Seq, m.Fence
+	return m.Entry, in
+}
+
+// conclude applies the retry policy to a message whose handler has returned err.
+func (x *Executor) conclude(a Attempt, e *store.Entry, in *handler.Message, err error, canceled bool) Result {
+	step, delay := a.Runner.NextStep(err, in.Attempt-1, canceled)
+	if step == handler.Park && a.Runner.Subscription { // An event is not a job, so it has no timer to be parked in.
+		step = handler.Snooze
+	}
+	switch step {
+	case handler.Done:
+	case handler.Retry:
+		x.logFailure(a.Source, in, delay, err)
+		if a.Source != handler.Work || !x.Sink.StoreRetry(e, delay, in.Attempt) {
+			return Result{Status: Failed, Backoff: delay, ID: in.ID, Err: err}
+		}
+	case handler.Snooze:
+		if a.Source != handler.Work || !x.Sink.StoreRetry(e, delay, in.Attempt-1) {
+			return Result{Status: Failed, Backoff: delay, Snoozed: true}
+		}
+	case handler.Park:
+		if !x.Sink.StoreTimer(e, outcome.AsSnoozed(err)) {
+			return Result{Status: Failed, Backoff: ParkRetryDelay, Snoozed: true}
+		}
+	case handler.Release:
+		return Result{Status: Stopped}
+	case handler.Dead:
+		return x.deadLetter(e, in.Attempt, err)
+	}
+	return Result{Status: Done}
+}
+
+func (x *Executor) logFailure(source handler.Source, in *handler.Message, delay time.Duration, err error) {
+	attr := slog.String("key", in.Key)
+	if source == handler.Work {
+		attr = slog.String("lane", in.Lane)
+	}
+	x.Log.Info("a handler failed", "kind", in.Kind, "id", in.ID, attr, "attempt", in.Attempt, "pause", delay, "err", err)
+}
+
+// deadLetter stores e as a dead letter, or requests a retry if that fails.
+func (x *Executor) deadLetter(e *store.Entry, attempts int, reason error) Result {
+	if x.Sink.StoreDeadLetter(e, attempts, reason) {
+		return Result{Status: Done}
+	}
+	return Result{Status: Failed, Backoff: DeadLetterRetryDelay, ID: e.ID, Err: reason}
+}
+
+// Stopwatch times a handler. Other goroutines may read it while the handler runs.
+type Stopwatch struct{ began, ended atomic.Pointer[time.Time] }
+
+func (s *Stopwatch) start() {
+	if s != nil {
+		s.began.Store(new(time.Now()))
+	}
+}
+
+func (s *Stopwatch) stop() {
+	if s != nil {
+		s.ended.Store(new(time.Now()))
+	}
+}
+
+// HasStarted reports whether the handler has started.
+func (s *Stopwatch) HasStarted() bool { return s.began.Load() != nil }
+
+// Elapsed returns how long the handler has run so far. It excludes waiting for a slot and fetching the message.
+func (s *Stopwatch) Elapsed() time.Duration {
+	ended, began := s.ended.Load(), s.began.Load()
+	switch {
+	case began == nil:
+		return 0
+	case ended == nil:
+		return time.Since(*began)
+	}
+	return ended.Sub(*began)
+}
