@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/jobspace"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -76,27 +78,16 @@ func (i *Inspector) findBlockedStream(ctx context.Context) string {
 // completely full, and under load its size hovers just below the limit.
 func (s streamInfo) isOutOfSpace(stream wire.Stream, maxPayload int64) bool {
 	limit := s.usableBytes(stream)
+	if stream == wire.Jobs { // Its records are small, and finished ones are removed only when it is nearly full.
+		maxPayload = 0
+	}
 	return limit > 0 && limit-s.State.Bytes < max(limit/20, min(maxPayload, limit/4)) ||
-		!s.evicts(stream) && s.Config.MaxMsgs > 0 && s.State.Messages >= s.Config.MaxMsgs
-}
-
-// isHalfUsable reports whether senders refuse new messages once a stream is half full.
-func isHalfUsable(stream wire.Stream) bool { return stream == wire.Later || stream == wire.Waits }
-
-// evicts reports whether a stream makes space by removing its oldest messages, so that being full is normal.
-func (s streamInfo) evicts(stream wire.Stream) bool {
-	return s.Config.Discard != "new" && !isHalfUsable(stream)
+		(limit > 0 || s.Config.Discard == "new") && s.Config.MaxMsgs > 0 && s.State.Messages >= s.Config.MaxMsgs
 }
 
 // usableBytes returns the size at which a stream rejects messages. It is not positive if there is none.
 func (s streamInfo) usableBytes(stream wire.Stream) int64 {
-	switch {
-	case s.evicts(stream):
-		return 0
-	case isHalfUsable(stream):
-		return s.Config.MaxBytes / 2
-	}
-	return s.Config.MaxBytes
+	return capacity.Usable(stream, s.Config.Discard == "new", s.Config.MaxBytes, s.Config.Metadata)
 }
 
 // jobCapacityFindings warns before the streams of jobs are full. Their contents stay for days, so unlike a queue, they do
@@ -106,17 +97,19 @@ func jobCapacityFindings(s *State) (out []Finding) {
 		stream wire.Stream
 		effect string
 	}{
-		{wire.Jobs, "When it is full, new jobs are rejected. Raise the limit, or shorten jobs.Retention."},
+		{wire.Jobs, "From 90 %, the oldest finished jobs are removed early. If none can be removed, new jobs are rejected. " +
+			"Raise the limit, or shorten jobs.Retention."},
 		{wire.Waits, "At 50 %, jobs that sleep or wait keep their handler slots. Raise the limit."},
 	} {
 		info := s.evidence.stream(c.stream)
 		since := s.evidence.since("filling " + info.name)
-		if since.IsZero() || len(findFullStreams(s, c.stream)) > 0 {
+		if since.IsZero() || len(findFullStreams(s, c.stream)) > 0 || s.evidence.storage().isSelfLimiting(info.name) {
 			continue
 		}
+		limit := jobspace.Limit(info.Config.MaxBytes, info.Config.Metadata)
 		out = append(out, Finding{
 			Level: "warn", Code: "stream_filling", Title: info.name + " is nearly full", Since: since, Lasts: true,
-			Detail: fmt.Sprintf("It uses %d %% of its size limit. %s", 100*info.State.Bytes/info.Config.MaxBytes, c.effect),
+			Detail: fmt.Sprintf("It uses %d %% of its size limit. %s", 100*info.State.Bytes/limit, c.effect),
 			fix:    suggestDoubling(info.name, info.Config.MaxBytes),
 		})
 	}
@@ -141,6 +134,7 @@ func capacityFindings(s *State) (out []Finding) {
 		out = append(out, summarizeFullStreams(s.FullStreams))
 	}
 	out = append(out, jobCapacityFindings(s)...)
+	out = append(out, forecastFindings(s)...)
 	for _, id := range slices.Sorted(maps.Keys(s.Nodes)) {
 		if n := s.Nodes[id]; n.Mail >= mailboxLimit && !isDead(n) {
 			out = append(out, Finding{

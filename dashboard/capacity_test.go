@@ -72,3 +72,19 @@ func TestFullMailboxIsAFinding(t *testing.T) {
 		t.Errorf("the findings are %+v", s.Findings)
 	}
 }
+
+func TestGrowingStreamIsReportedWithAnEstimate(t *testing.T) {
+	runScene(t, func(s *scene) {
+		_, err := s.sender.Streams().Update(s.t.Context(), "work", cluster.StreamLimits{MaxBytes: 8 << 20})
+		s.must(err)
+		s.must(s.handle("worker-1").Leave(s.t.Context()))
+		for range 11 {
+			s.must(s.sender.Send(s.t.Context(), cluster.Any(), job{Text: strings.Repeat("x", 256<<10)}))
+			s.wait(time.Minute)
+		}
+		check, finding, _ := s.diagnose("stream_full_soon")
+		s.wantText(finding.Title, "catga_test_WORK will be full in about 21")
+		s.wantText(check.Fix, "catga streams set catga_test_WORK --max-bytes 16777216")
+		s.wantText(scrape(s.sender), `catga_stream_limit_bytes{stream="work"} 8.388608e+06`, `catga_stream_bytes{stream="work"} 2.88`)
+	})
+}

@@ -38,6 +38,9 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	check("Streams", func(c *Check) { c.checkStreams(streams, err) })
 	check("Copies", func(c *Check) { c.checkReplicas(streams) })
 	check("Room", func(c *Check) { c.checkCapacity(streams) })
+	if r := i.capacity().Read(ctx); r.JobRetention.Effective > 0 {
+		check("Job retention", func(c *Check) { c.checkJobRetention(r) })
+	}
 	if i.node.Self().State != "" {
 		check("Write and read", func(c *Check) {
 			c.Found = "this node can write to NATS, and its consumers exist"
@@ -164,6 +167,7 @@ type streamInfo struct {
 		MaxBytes int64 `json:"max_bytes"`
 		MaxMsgs  int64 `json:"max_msgs"`
 		Discard  string
+		Metadata map[string]string
 	}
 	State struct {
 		Bytes, Messages int64
@@ -219,17 +223,9 @@ func (i *Inspector) mayReadStream(ctx context.Context, stream wire.Stream) bool 
 	return !l.OnDemand || i.mayRequest(ctx, "$JS.API.STREAM.INFO."+name)
 }
 
-// mayRequest reports whether the NATS user may publish to a subject. Permissions can predate a feature, and a denied
-// request would time out and be logged as a violation.
+// mayRequest reports whether the NATS user may publish to a subject.
 func (i *Inspector) mayRequest(ctx context.Context, subject string) bool {
-	if allowed, known := i.permitted.Load(subject); known {
-		return allowed.(bool)
-	}
-	allowed := streams.CheckPermissions(ctx, i.node.Conn(), []string{subject}, nil) == nil
-	if ctx.Err() == nil {
-		i.permitted.Store(subject, allowed)
-	}
-	return allowed
+	return i.access.Allows(ctx, i.node.Conn(), subject)
 }
 
 func (c *Check) checkStreams(all []streamInfo, err error) {

@@ -14,6 +14,7 @@ type evidence struct {
 	kinds      map[string]kindEvidence
 	streams    map[wire.Stream]streamInfo
 	conditions map[string]time.Time // see Inspector.trackCondition
+	outlook    outlook
 }
 
 // kindEvidence holds the parts of an overview that concern one kind.
@@ -72,6 +73,13 @@ func (e *evidence) stream(s wire.Stream) streamInfo {
 		return streamInfo{}
 	}
 	return e.streams[s]
+}
+
+func (e *evidence) storage() outlook {
+	if e == nil {
+		return outlook{}
+	}
+	return e.outlook
 }
 
 // since returns when a condition began, or zero if it does not hold.

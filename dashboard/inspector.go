@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/deadletters"
+	"github.com/catga/catga-go/internal/streams"
 )
 
 const (
@@ -26,8 +28,9 @@ type Inspector struct {
 	node *cluster.Node
 	dead func() *deadletters.Letters // counts and indexes the dead letters
 	lock chan struct{}               // a mutex that a context can stop waiting for
-	// permitted caches mayRequest, by subject.
-	permitted sync.Map
+
+	access   streams.Access
+	capacity func() *capacity.Monitor
 
 	// The remaining fields are guarded by lock.
 	last               *State
@@ -37,6 +40,7 @@ type Inspector struct {
 	previousConditions map[string]time.Time // the same map as of the previous State
 	eventLog           eventLog
 	recentDead         recentDeadLetters
+	outlook            outlook
 }
 
 // Inspect returns an Inspector for the cluster of node, which must have called Join or Observe. The Inspector does no
@@ -44,7 +48,8 @@ type Inspector struct {
 func Inspect(node *cluster.Node) *Inspector {
 	return &Inspector{
 		node: node, lock: make(chan struct{}, 1),
-		dead: sync.OnceValue(func() *deadletters.Letters { return deadletters.Inspect(node.Conn(), node.Cluster()) }),
+		capacity: sync.OnceValue(func() *capacity.Monitor { return capacity.NewMonitor(node.Conn(), node.Cluster()) }),
+		dead:     sync.OnceValue(func() *deadletters.Letters { return deadletters.Inspect(node.Conn(), node.Cluster()) }),
 	}
 }
 
@@ -162,6 +167,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 	i.trackFlowsAndGroups(o, now)
 	s.FullStreams = i.readFullStreams(ctx, now, s.evidence)
 	s.Events = i.eventLog.collectEvents(ctx, i.node, now, v, o, s.Nodes)
+	i.refreshOutlook(ctx, now, s.evidence)
 	i.last = s
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/capacity"
 )
 
 const metricsTimeout = 5 * time.Second // Prometheus's default scrape timeout is 10 s
@@ -22,6 +23,7 @@ const metricsTimeout = 5 * time.Second // Prometheus's default scrape timeout is
 // member and by observers, so scrape all nodes and aggregate those metrics with max. They are omitted while NATS is
 // unreachable.
 func Metrics(node *cluster.Node) http.Handler {
+	storage := capacity.NewMonitor(node.Conn(), node.Cluster())
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), metricsTimeout)
 		defer cancel()
@@ -34,6 +36,7 @@ func Metrics(node *cluster.Node) http.Handler {
 				m.writeFlowMetrics(o)
 				m.writePauseMetrics(o, now)
 				m.writeGroupMetrics(o.Subscriptions, now)
+				m.writeStorageMetrics(storage.Read(ctx))
 			}
 		}
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
@@ -244,5 +247,20 @@ func (m *metrics) writeGroupMetrics(all []cluster.SubscriptionOverview, now time
 				m.writeSample(g.name, g.of(s), "group", s.Group, "kind", s.Kind)
 			}
 		}
+	}
+}
+
+func (m *metrics) writeStorageMetrics(r capacity.Report) {
+	m.writeFamily("catga_stream_bytes", "gauge", "Size of a stream that rejects writes when it is full.")
+	for _, s := range r.Streams {
+		m.writeSample("catga_stream_bytes", float64(s.Bytes), "stream", s.Name)
+	}
+	m.writeFamily("catga_stream_limit_bytes", "gauge", "Size at which a stream is full.")
+	for _, s := range r.Streams {
+		m.writeSample("catga_stream_limit_bytes", float64(s.Usable), "stream", s.Name)
+	}
+	m.writeFamily("catga_jobs_retention_seconds", "gauge", "Effective retention of finished jobs; absent without jobs.")
+	if d := r.JobRetention.Effective; d > 0 {
+		m.writeSample("catga_jobs_retention_seconds", d.Seconds())
 	}
 }

@@ -35,6 +35,9 @@
 //	catga.group.retention_used      share of the retention that it has used up, from 0 to 1
 //	catga.group.lost_events         events that retention removed before they were handled
 //	catga.group.readable            0 if the figures of a subscription cannot be read
+//	catga.stream.size               bytes in a stream that rejects writes when it is full
+//	catga.stream.limit              the size at which it is full
+//	catga.jobs.retention            effective retention of finished jobs, in seconds
 //
 // All of these except catga.handlers.active describe the whole cluster, so only its oldest member and observers report
 // them.

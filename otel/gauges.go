@@ -8,6 +8,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/capacity"
 )
 
 type (
@@ -92,6 +93,22 @@ func newGroupGauges(gauge gaugeFactory) overviewObserver {
 			o.ObserveFloat64(oldest, max(now.Sub(cmp.Or(s.Oldest, now)), 0).Seconds(), attrs)
 			o.ObserveFloat64(used, s.RetentionUsed, attrs)
 			o.ObserveFloat64(lost, float64(s.Lost), attrs)
+		}
+	}
+}
+
+func newStorageGauges(gauge gaugeFactory) func(metric.Observer, capacity.Report) {
+	size := gauge("catga.stream.size", "By", "Size of a stream that rejects writes when it is full.")
+	limit := gauge("catga.stream.limit", "By", "Size at which a stream is full.")
+	retention := gauge("catga.jobs.retention", "s", "Effective retention of finished jobs; absent without jobs.")
+	return func(o metric.Observer, r capacity.Report) {
+		for _, s := range r.Streams {
+			stream := metric.WithAttributes(attribute.String("stream", s.Name))
+			o.ObserveFloat64(size, float64(s.Bytes), stream)
+			o.ObserveFloat64(limit, float64(s.Usable), stream)
+		}
+		if d := r.JobRetention.Effective; d > 0 {
+			o.ObserveFloat64(retention, d.Seconds())
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/capacity"
 )
 
 const (
@@ -42,6 +43,7 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 	handlers := gauge("catga.queue.handlers", "{node}", "Nodes that handle the kind.")
 	dead := gauge("catga.dead_letters", "{message}", "Dead letters: messages that failed permanently.")
 	observeFlows, observePauses, observeGroups := newFlowGauges(gauge), newPauseGauges(gauge), newGroupGauges(gauge)
+	observeStorage, storage := newStorageGauges(gauge), capacity.NewMonitor(node.Conn(), node.Cluster())
 	if err != nil {
 		return nil, fmt.Errorf("measure: %w", err)
 	}
@@ -77,6 +79,7 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		observeFlows(o, work)
 		observePauses(o, work)
 		observeGroups(o, work)
+		observeStorage(o, storage.Read(ctx))
 		return nil
 	}, all...)
 	if err != nil {

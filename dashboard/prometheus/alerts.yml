@@ -67,3 +67,15 @@ groups:
         annotations:
           summary: "{{ $labels.kind }} has been paused in the whole cluster for {{ $value | humanizeDuration }}."
           description: "If the pause was forgotten, run catga resume {{ $labels.kind }} --persistent."
+      # The value is the time that is left. The jobs bucket stays at about 90 % once it removes finished jobs early.
+      - alert: CatgaStreamFullSoon
+        expr: max by (stream) (catga_stream_limit_bytes - catga_stream_bytes) / (max by (stream) (deriv(catga_stream_bytes[15m])) > 0) < 3600 unless on (stream) (catga_stream_bytes{stream="jobs"} and on () catga_jobs_retention_seconds < 86400) or 0 * (max by (stream) (catga_stream_bytes / catga_stream_limit_bytes) > 0.95)
+        for: 5m
+        annotations:
+          summary: "The stream {{ $labels.stream }} will be full in {{ $value | humanizeDuration }}."
+          description: "Run catga doctor to see why it grows, or raise its limit with catga streams set {{ $labels.stream }} --max-bytes."
+      - alert: CatgaShortJobRetention
+        expr: min(catga_jobs_retention_seconds) < 3600
+        annotations:
+          summary: "Finished jobs are removed after {{ $value | humanizeDuration }}, so their IDs can be started again."
+          description: "Enlarge the bucket with catga streams set jobs --max-bytes. Run catga doctor for a size."

@@ -27,36 +27,17 @@ const (
 
 // bucket reads and deletes the entries of the bucket of jobs.
 type bucket struct {
-	nc        *nats.Conn
-	cluster   wire.Cluster
-	permitted sync.Map // caches mayRequest, by subject
-}
-
-// ReadRetention returns how long the cluster's finished jobs are really kept.
-func ReadRetention(ctx context.Context, nc *nats.Conn, cluster wire.Cluster) (Retention, error) {
-	b := &bucket{nc: nc, cluster: cluster}
-	u, err := b.readUsage(ctx)
-	if err != nil || u.lastSeq == 0 {
-		return Retention{Effective: DefaultRetention}, err
-	}
-	c, _, err := b.readCursor(ctx)
-	return c.retention(u), err
+	nc      *nats.Conn
+	cluster wire.Cluster
+	access  streams.Access
 }
 
 func (b *bucket) name() string { return b.cluster.Stream(wire.Jobs) }
 
 func (b *bucket) subject(key string) string { return b.cluster.KeySubject(wire.Jobs, key) }
 
-// mayRequest asks the server once for each subject, because a denied request would be logged as a violation and time out.
 func (b *bucket) mayRequest(ctx context.Context, subject string) bool {
-	if allowed, known := b.permitted.Load(subject); known {
-		return allowed == true
-	}
-	allowed := streams.CheckPermissions(ctx, b.nc, []string{subject}, nil) == nil
-	if ctx.Err() == nil {
-		b.permitted.Store(subject, allowed)
-	}
-	return allowed
+	return b.access.Allows(ctx, b.nc, subject)
 }
 
 func (b *bucket) readUsage(ctx context.Context) (usage, error) {
@@ -70,8 +51,7 @@ func (b *bucket) readUsage(ctx context.Context) (usage, error) {
 	}
 	info, err := streams.Describe(ctx, js, b.name())
 	switch {
-	case errors.Is(err, streams.ErrDenied):
-		b.permitted.Store(request, false)
+	case b.access.NoteDenial(request, err):
 		return unknownUsage(), nil
 	case errors.Is(err, streams.ErrMissing): // The first write creates it.
 		return usage{limit: assumedLimit, capacity: assumedLimit}, nil

@@ -75,6 +75,20 @@ func (s *Space) IsRoomy() bool { return s.snapshot().usage.isRoomy() }
 // IsTight reports whether an outcome should omit optional data. It makes no request.
 func (s *Space) IsTight() bool { return s.snapshot().usage.isTight() }
 
+// ReadRetention returns how long finished jobs are really kept. It returns zero if the bucket does not exist, or if the
+// NATS user may not read it.
+func (s *Space) ReadRetention(ctx context.Context) (Retention, error) {
+	u, err := s.bucket.readUsage(ctx)
+	if err != nil || u.lastSeq == 0 || !s.bucket.mayRequest(ctx, "$JS.API.STREAM.MSG.GET."+s.bucket.name()) {
+		return Retention{}, err
+	}
+	c, _, err := s.bucket.readCursor(ctx)
+	if err != nil {
+		return Retention{}, err
+	}
+	return c.retention(u), nil
+}
+
 func (s *Space) snapshot() ledger {
 	s.mu.Lock()
 	defer s.mu.Unlock()

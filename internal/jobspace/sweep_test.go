@@ -65,7 +65,7 @@ func TestSweepCrossesGaps(t *testing.T) {
 		if want := len(waiting) + 5 + 1; missing || len(info.State.Subjects) != want { // The last one is the cursor.
 			t.Errorf("%d entries are left, want %d; a waiting job is missing: %v", len(info.State.Subjects), want, missing)
 		}
-		if r, err := ReadRetention(ctx, nc, "test"); err != nil || !r.Shortened || r.Effective.Truncate(time.Second) != minAge {
+		if r, err := s.ReadRetention(ctx); err != nil || !r.Shortened || r.Effective.Truncate(time.Second) != minAge {
 			t.Errorf("retention %+v, %v", r, err)
 		}
 	})
