@@ -30,6 +30,7 @@ import (
 	"github.com/catga/catga-go/benchmarks/membership"
 	"github.com/catga/catga-go/benchmarks/ownership"
 	"github.com/catga/catga-go/benchmarks/routing"
+	"github.com/catga/catga-go/benchmarks/sizing"
 	"github.com/catga/catga-go/benchmarks/topics"
 	"github.com/catga/catga-go/benchmarks/workflows"
 )
@@ -45,6 +46,7 @@ var suites = map[string]bench.Suite{
 	"membership": &membership.Suite{Progress: os.Stderr},
 	"ownership":  &ownership.Suite{},
 	"routing":    &routing.Suite{},
+	"sizing":     &sizing.Suite{Progress: os.Stderr},
 	"topics":     &topics.Suite{},
 	"workflows":  &workflows.Suite{Progress: os.Stderr},
 }
