@@ -18,7 +18,7 @@ import (
 // Provision never modifies an existing stream. If its settings are incompatible, the error wraps [ErrDiffers] and
 // includes the command that fixes them. The other errors are the same as those of Join.
 func (n *Node) Provision(ctx context.Context, want ...jetstream.StreamConfig) error {
-	return prefixError(streams.EnsureShared(ctx, n.nc, streams.Options{
+	return prefixError(n.ensurer.Ensure(ctx, n.nc, streams.Options{
 		Replicas: n.cfg.Replicas, MaxBytes: n.cfg.MaxBytes, NoProvision: n.cfg.NoProvision, Log: n.cfg.Log,
 		Configure: n.cfg.configureStream,
 	}, want...))

@@ -13,6 +13,7 @@ import (
 
 // This file explains why the messages of a kind wait. Each cause has its own remedy, and more nodes help only if the
 // handler slots are the limit.
+// It has no clock and does no I/O.
 
 // busyShare is the share of running handlers from which on the slots count as the limit. A snapshot misses the slots
 // that are between two messages.

@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 )
 
+// This file has no clock and does no I/O.
+
 // round3 rounds to three significant digits. Further digits are noise and would enlarge every patch.
 func round3(v float64) float64 {
 	if v == 0 || math.IsNaN(v) || math.IsInf(v, 0) {

@@ -12,6 +12,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// This file has no clock and does no I/O.
+
 // criticalRetention is the share of the retention from which on the risk of losing events is severe.
 const criticalRetention = 0.9
 

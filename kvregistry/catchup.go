@@ -2,6 +2,8 @@ package kvregistry
 
 import "time"
 
+// This file has no clock and does no I/O.
+
 const (
 	// A node reads the bucket when it has lagged behind a peer for maxLag, and every pollInterval in any case.
 	maxLag       = 100 * time.Millisecond
@@ -51,14 +53,16 @@ func (c *catchUp) beginRead(known, peer uint64, now time.Time) (from uint64) {
 	return max(known, 1)
 }
 
-// finishRead records the result of a read.
-func (c *catchUp) finishRead(from, peer uint64, err error, now time.Time) {
+// finishRead records the result of a read. backoff returns the delay after a failure, as retryDelay does.
+func (c *catchUp) finishRead(
+	from, peer uint64, err error, now time.Time, backoff func(failing, least, most time.Duration) time.Duration,
+) {
 	if c.err == nil {
 		c.failingSince = now
 	}
 	c.busy, c.err = false, err
 	if err != nil {
-		c.missed, c.nextRead = true, now.Add(retryDelay(now.Sub(c.failingSince), readRetryDelay, maxReadRetryDelay))
+		c.missed, c.nextRead = true, now.Add(backoff(now.Sub(c.failingSince), readRetryDelay, maxReadRetryDelay))
 		return
 	}
 	c.nextRead, c.nextPoll, c.checkedPeer = now.Add(minReadInterval), now.Add(pollInterval), peer

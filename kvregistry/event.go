@@ -1,5 +1,7 @@
 package kvregistry
 
+// This file has no clock and does no I/O.
+
 // EventKind is the type of a membership [Event].
 type EventKind int
 

@@ -177,7 +177,7 @@ func (l *loop) handleRead(r readResult) {
 	if r.err != nil && l.catchUp.err == nil {
 		l.log.Warn("cannot read cluster members", "err", r.err)
 	}
-	l.catchUp.finishRead(r.from, r.peerRevision, r.err, time.Now())
+	l.catchUp.finishRead(r.from, r.peerRevision, r.err, time.Now(), retryDelay)
 	l.changed = true
 	l.requestReconcile()
 	switch {

@@ -4,30 +4,30 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
-	"weak"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/risk"
 )
 
 // The name of a stream or channel is unique only within one Redis. This file tracks the sources that share a name.
 
-// nodeSources maps each node to the lock names of its sources. Import and Subscribe are independent calls, so this is
-// the only way for one to learn of another.
-var nodeSources = struct {
-	sync.Mutex
-	locks map[weak.Pointer[cluster.Node]][]string
-}{locks: map[weak.Pointer[cluster.Node]][]string{}}
+// nodeSources holds the lock names of a node's sources. Import and Subscribe are independent calls, so this is the only
+// way for one to learn of another.
+type nodeSources struct {
+	mu    sync.Mutex
+	locks []string
+}
 
 // source is a stream or channel that a node reads.
 type source struct {
 	node   *cluster.Node
+	all    *nodeSources
 	prefix string // the beginning of the lock name of every source with the same name
 }
 
@@ -37,7 +37,8 @@ type source struct {
 // Each origin is advertised as a lock. Its holder lists the locks after acquiring it, so of two origins, at least the
 // later one sees the other.
 func registerSource(n *cluster.Node, operation, name, origin, warning string) source {
-	s := source{node: n, prefix: lockName("source."+operation, name) + "."}
+	all := nodelocal.Get(n, func() *nodeSources { return &nodeSources{} })
+	s := source{node: n, all: all, prefix: lockName("source."+operation, name) + "."}
 	lock := fmt.Sprintf("%s%08x", s.prefix, crc32.ChecksumIEEE([]byte(origin)))
 	cluster.Lead(n, lock, func(ctx context.Context, _ cluster.Term) error {
 		holders, err := n.Holders(ctx)
@@ -55,27 +56,17 @@ func registerSource(n *cluster.Node, operation, name, origin, warning string) so
 		return nil
 	})
 
-	key := weak.Make(n)
-	nodeSources.Lock()
-	defer nodeSources.Unlock()
-	if nodeSources.locks[key] == nil {
-		runtime.AddCleanup(n, forgetSources, key)
-	}
-	nodeSources.locks[key] = append(nodeSources.locks[key], lock)
+	s.all.mu.Lock()
+	defer s.all.mu.Unlock()
+	s.all.locks = append(s.all.locks, lock)
 	return s
-}
-
-func forgetSources(key weak.Pointer[cluster.Node]) {
-	nodeSources.Lock()
-	defer nodeSources.Unlock()
-	delete(nodeSources.locks, key)
 }
 
 // namesakes returns the lock names of the node's sources that have the same name as s, including s itself.
 func (s source) namesakes() []string {
-	nodeSources.Lock()
-	defer nodeSources.Unlock()
-	locks := slices.Clone(nodeSources.locks[weak.Make(s.node)])
+	s.all.mu.Lock()
+	defer s.all.mu.Unlock()
+	locks := slices.Clone(s.all.locks)
 	return slices.DeleteFunc(locks, func(lock string) bool { return !strings.HasPrefix(lock, s.prefix) })
 }
 

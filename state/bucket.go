@@ -40,7 +40,8 @@ type bucket struct {
 	subject string // the prefix of the subjects of keys
 	feed    string // the prefix of the subjects on which the server republishes changes
 
-	queues sync.Map // by subject, a channel that is closed when the last queued caller returns
+	requests *sharedBucket
+	queues   sync.Map // by subject, a channel that is closed when the last queued caller returns
 }
 
 // streamConfig returns the configuration of the bucket's stream.
@@ -54,7 +55,7 @@ func (b *bucket) streamConfig() jetstream.StreamConfig {
 
 // readLatest reads the message under a subject from the stream leader. It returns the zero message if there is none.
 func (b *bucket) readLatest(ctx context.Context, subject string) (streams.Message, error) {
-	return latestReads.Do(ctx, subjectKey{b.key(), subject}, func() (m streams.Message, err error) {
+	return b.requests.latestReads.Do(ctx, subject, func() (m streams.Message, err error) {
 		err = b.requestWithRetry(ctx, func(ctx context.Context) (err error) {
 			m, _, err = streams.Get(ctx, b.nc, b.stream, streams.Query{LastBySubj: subject})
 			return err

@@ -8,14 +8,9 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/catga/catga-go/internal/flight"
 )
 
-// feeds has an entry for each bucket that is being watched.
-var feeds flight.Registry[bucketKey, *changeFeed]
-
-// changeFeed is what all watchers of a bucket on one connection share: a subscription, and the rhythm and the result
+// changeFeed is what all watchers of a bucket on one node share: a subscription, and the rhythm and the result
 // of polling.
 type changeFeed struct {
 	opened    time.Time
@@ -35,7 +30,7 @@ type polledInfo struct {
 
 // openFeed subscribes to the bucket's change notifications until stop is called, which is required even after an error.
 func (b *bucket) openFeed() (f *changeFeed, stop func(), err error) {
-	f, release := feeds.Acquire(b.key(), func() *changeFeed { return &changeFeed{opened: time.Now()} })
+	f, release := b.requests.feed.Acquire(struct{}{}, func() *changeFeed { return &changeFeed{opened: time.Now()} })
 	f.subscribe.Do(func() { f.sub, f.subErr = b.nc.Subscribe(b.feed+">", f.handleNotification) })
 	return f, func() {
 		if release() && f.subErr == nil {

@@ -18,12 +18,12 @@ const pageSize, pageBytes = 16384, 4 << 20
 //
 // With single, it asks the leader for one message instead of a page. That cost does not depend on the number of keys.
 func (b *bucket) readAfter(ctx context.Context, revision uint64, single bool) ([]streams.Message, bool, error) {
-	p, err := pageReads.Do(ctx, pageKey{b.key(), revision, single}, func() (p scanPage, err error) {
-		permits := &pagePermits
+	p, err := b.requests.pageReads.Do(ctx, pageKey{revision, single}, func() (p scanPage, err error) {
+		permits := &b.requests.pagePermits
 		if single {
-			permits = &keyPermits
+			permits = &b.requests.keyPermits
 		}
-		release, err := permits.Acquire(ctx, b.key())
+		release, err := permits.Acquire(ctx, struct{}{})
 		if err != nil {
 			return p, err
 		}
@@ -74,7 +74,7 @@ func (b *bucket) fetchPage(
 func (b *bucket) readInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	return infoReads.Do(ctx, b.key(), func() (info *jetstream.StreamInfo, err error) {
+	return b.requests.infoReads.Do(ctx, struct{}{}, func() (info *jetstream.StreamInfo, err error) {
 		err = streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
 			info, err = streams.CurrentInfo(ctx, b.js, b.stream)
 			return err

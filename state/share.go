@@ -2,48 +2,49 @@ package state
 
 import (
 	"context"
+	"sync"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/flight"
+	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/streams"
 )
 
-// bucketKey identifies a bucket on a connection. Requests are shared by this key rather than per Store, because a
-// program may open the same store many times.
-type bucketKey struct {
-	nc     *nats.Conn
-	stream string
-}
+// sharedBuckets is what a node keeps for this package: a *sharedBucket by the name of its stream.
+type sharedBuckets struct{ sync.Map }
 
-func (b *bucket) key() bucketKey { return bucketKey{b.nc, b.stream} }
+// sharedBucket coalesces and bounds the requests that a node makes to one bucket. It is not a part of the Store, because
+// a program may open the same store many times.
+type sharedBucket struct {
+	latestReads flight.Group[string, streams.Message] // by subject
+	pageReads   flight.Group[pageKey, scanPage]
+	infoReads   flight.Group[struct{}, *jetstream.StreamInfo]
+	feed        flight.Registry[struct{}, *changeFeed] // has an entry while the bucket is being watched
 
-type subjectKey struct {
-	bucketKey
-	subject string
+	keyPermits, pagePermits flight.Limiter[struct{}]
 }
 
 type pageKey struct {
-	bucketKey
 	after  uint64
 	single bool
 }
 
-var (
-	latestReads flight.Group[subjectKey, streams.Message]
-	pageReads   flight.Group[pageKey, scanPage]
-	infoReads   flight.Group[bucketKey, *jetstream.StreamInfo]
-
-	keyPermits = flight.Limiter[bucketKey]{Max: 128}
-	// The pages in flight must fit into the 64 MiB that a server buffers for a connection.
-	pagePermits = flight.Limiter[bucketKey]{Max: 4}
-)
+func sharedBucketOf(n *cluster.Node, stream string) *sharedBucket {
+	buckets := nodelocal.Get(n, func() *sharedBuckets { return &sharedBuckets{} })
+	shared, _ := buckets.LoadOrStore(stream, &sharedBucket{
+		keyPermits: flight.Limiter[struct{}]{Max: 128},
+		// The pages in flight must fit into the 64 MiB that a server buffers for a connection.
+		pagePermits: flight.Limiter[struct{}]{Max: 4},
+	})
+	return shared.(*sharedBucket)
+}
 
 // requestWithRetry retries a request for a single key while NATS is unavailable. The timeout of an attempt starts only
 // when the request has a permit.
 func (b *bucket) requestWithRetry(ctx context.Context, request func(context.Context) error) error {
-	release, err := keyPermits.Acquire(ctx, b.key())
+	release, err := b.requests.keyPermits.Acquire(ctx, struct{}{})
 	if err != nil {
 		return err
 	}

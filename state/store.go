@@ -51,7 +51,7 @@ func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], 
 	log := n.Config().Log.With("bucket", string(kv))
 	s := &Store[T]{warnSkipped: exactjson.WarnSkipped(log), warnDropped: exactjson.WarnDropped(log), bucket: bucket{
 		nc: n.Conn(), js: js, log: log, name: kv, stream: kv.Stream(), subject: kv.KeySubject(""),
-		feed: names.StateFeedSubject(name, ""),
+		feed: names.StateFeedSubject(name, ""), requests: sharedBucketOf(n, kv.Stream()),
 	}}
 	if err := n.Provision(ctx, s.bucket.streamConfig()); err != nil {
 		return nil, fmt.Errorf("state: open %s: %w", name, err)

@@ -61,7 +61,7 @@ type Change[T any] struct {
 // A key that Watch has yielded is also reported as deleted when it expires or is purged, about a second later. To
 // detect this, Watch keeps the names of all keys in memory.
 //
-// The watchers of a store on one connection share their requests, so thousands of idle ones cost NATS as much as one.
+// The watchers of a store on one node share their requests, so thousands of idle ones cost NATS as much as one.
 //
 // The loop may continue after an error, such as a value that cannot be decoded as a T. It stops when no more changes
 // can arrive: the connection is closed, the bucket is deleted or a permission is missing.

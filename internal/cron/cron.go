@@ -1,5 +1,6 @@
 // Package cron parses cron expressions in their common dialects and normalizes them to the syntax that nats-server
-// accepts. The server only reports that an expression is invalid; this package says why.
+// accepts. The server only reports that an expression is invalid; this package says why. It has no clock and does no
+// I/O.
 //
 // Where to look:
 //

@@ -9,6 +9,8 @@ import (
 	"unicode"
 )
 
+// This file has no clock and does no I/O.
+
 // An error text does not say which of its parts are variable, and the group of a dead letter must not depend on the
 // other dead letters, so the rules in this file are heuristics. When in doubt they keep a part: a cause that is split
 // into two groups does less harm than two causes that are dropped as one.

@@ -1,8 +1,7 @@
 // Package flight keeps the requests of many concurrent callers from overwhelming NATS. A [Group] coalesces equal
 // requests, a [Limiter] bounds how many are in flight, and a [Registry] shares a resource such as a subscription.
 //
-// The zero values hold nothing, and neither does a key that no caller is using. A package-level variable can therefore
-// serve every connection of a process, provided that the connection is part of the key.
+// The zero values are ready to use, and a key that no caller is using takes no memory.
 package flight
 
 import (

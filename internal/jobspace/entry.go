@@ -11,6 +11,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// This file has no clock and does no I/O.
+
 // minAge is how long every entry is spared. It is the deduplication window of messages: if an ID could be started again
 // sooner, the server would drop the new job's message as a duplicate.
 const minAge = 2 * time.Minute

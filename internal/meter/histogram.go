@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+// This file has no clock and does no I/O.
+
 // Histogram counts durations in logarithmic buckets: two per power of two, from 16 µs to one hour. Shorter and longer
 // durations fall into the first and the last bucket. Unlike means and quantiles, the histograms of several nodes can be
 // added.

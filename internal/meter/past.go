@@ -2,6 +2,8 @@ package meter
 
 import "time"
 
+// This file has no clock and does no I/O.
+
 // The time series has PastSteps points, PastStep apart.
 const (
 	PastStep  = 5 * time.Second

@@ -13,6 +13,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// This file has no clock and does no I/O.
+
 // Overview is a snapshot of the work in the whole cluster.
 type Overview struct {
 	// Kinds lists every kind that has a handler or a backlog, sorted by name.

@@ -1,5 +1,5 @@
 // Package selector parses and evaluates expressions such as "zone in (a,b), !canary", which select nodes by their
-// metadata. It does no I/O.
+// metadata. It has no clock and does no I/O.
 //
 // The syntax is that of Kubernetes label selectors, without the numeric comparisons < and >. Keys and values may
 // contain anything except white space and = ! ( ) , < >. An omitted value is the empty string, and an empty list "()"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -11,22 +12,21 @@ import (
 	"github.com/catga/catga-go/internal/flight"
 )
 
-type ensureKey struct {
-	nc          *nats.Conn
-	replicas    int
-	noProvision bool
-	maxBytes    int64
-	want        string // The configurations, as JSON.
+// maxConcurrentEnsures is how many different calls an Ensurer runs concurrently.
+const maxConcurrentEnsures = 16
+
+// Ensurer creates streams on first use, which thousands of goroutines may reach together. Its zero value is ready to
+// use, and serves one connection with one set of options.
+type Ensurer struct {
+	calls   flight.Group[string, struct{}] // by the configurations, as JSON
+	permits flight.Limiter[struct{}]
+	setup   sync.Once
 }
 
-var (
-	ensureCalls   flight.Group[ensureKey, struct{}]
-	ensurePermits = flight.Limiter[*nats.Conn]{Max: 16}
-)
-
-// EnsureShared is [Ensure] for streams that are created on first use, possibly by thousands of goroutines. Equal calls
-// on one connection share their requests, and only a few different ones run concurrently.
-func EnsureShared(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.StreamConfig) error {
+// Ensure is like the function [Ensure], but equal calls share their requests, and only a few different ones run
+// concurrently.
+func (e *Ensurer) Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.StreamConfig) error {
+	e.setup.Do(func() { e.permits.Max = maxConcurrentEnsures })
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultEnsureTimeout)
@@ -36,9 +36,8 @@ func EnsureShared(ctx context.Context, nc *nats.Conn, o Options, want ...jetstre
 	if err != nil {
 		return fmt.Errorf("encode the stream configuration: %w", err)
 	}
-	key := ensureKey{nc, o.Replicas, o.NoProvision, o.MaxBytes, string(configs)}
-	_, err = ensureCalls.Do(ctx, key, func() (none struct{}, err error) {
-		release, err := ensurePermits.Acquire(ctx, nc)
+	_, err = e.calls.Do(ctx, string(configs), func() (none struct{}, err error) {
+		release, err := e.permits.Acquire(ctx, struct{}{})
 		if err != nil {
 			return none, err
 		}

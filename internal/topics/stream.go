@@ -21,7 +21,7 @@ func (t *Topics) Open(ctx context.Context, name string) (part string, err error)
 		return "", outcome.Invalid(err)
 	}
 	if !t.opened.Load() {
-		err = streams.EnsureShared(ctx, t.nc, t.create, streamConfig(t.cluster))
+		err = t.ensurer.Ensure(ctx, t.nc, t.create, streamConfig(t.cluster))
 		t.opened.CompareAndSwap(false, err == nil)
 	}
 	return part, err

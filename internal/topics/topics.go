@@ -24,6 +24,7 @@ type Topics struct {
 	cluster string
 	stream  string
 	create  streams.Options
+	ensurer streams.Ensurer
 	opened  atomic.Bool     // whether the stream is known to exist
 	ctx     context.Context // canceled by Close
 	stop    context.CancelCauseFunc

@@ -127,10 +127,10 @@ func (l StreamLayout) WritableKeys(node string) string {
 	return strings.ReplaceAll(l.keys, ownID, node)
 }
 
-func (s Stream) layout() *StreamLayout {
+func (s Stream) layout() StreamLayout {
 	for i := range layout {
 		if layout[i].Stream == s {
-			return &layout[i]
+			return layout[i]
 		}
 	}
 	panic("wire: stream " + string(s) + " is missing from the layout table")

@@ -1,4 +1,4 @@
-// Package table maintains a node's copy of the member records. It does no I/O.
+// Package table maintains a node's copy of the member records. It has no clock and does no I/O.
 //
 // The server republishes each change once and in order (the feed), so revisions are consecutive. A gap means that a
 // message was lost. A known revision with different content means that the bucket was rolled back, or that another

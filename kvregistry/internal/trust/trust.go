@@ -1,5 +1,6 @@
 // Package trust computes the time until which a node is trusted: certain that no other node has declared it dead.
-// Exclusive work, such as holding a lock, must stop by then. The package has no clock; callers pass the time.
+// Exclusive work, such as holding a lock, must stop by then. The package has no clock and does no I/O; callers pass
+// the time.
 //
 // Its timeouts are shorter than the corresponding delays of the failure detector. They are measured from when a request
 // was sent, so a delayed reply cannot extend the trust too far.

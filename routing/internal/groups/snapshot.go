@@ -7,6 +7,8 @@ import (
 	"github.com/catga/catga-go/internal/events"
 )
 
+// This file has no clock and does no I/O.
+
 // snapshot returns the positions of the subscriptions, given that all events up to cursor have been added. If they need
 // more than limit marks, the positions with the most marks stop early. A successor then repeats finished events, but
 // never skips one.

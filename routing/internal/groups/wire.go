@@ -15,6 +15,8 @@ import (
 	"github.com/catga/catga-go/routing/internal/delivery"
 )
 
+// This file has no clock and does no I/O.
+
 // These are the RPC kinds that a dispatcher sends to workers. User kinds never start with a dash.
 const (
 	// runKind asks a worker to run events. The request is a batch, and the reply is a batchResult.

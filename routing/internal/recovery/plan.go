@@ -8,6 +8,8 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
+// This file has no clock and does no I/O.
+
 // kindsToRelease returns the kinds whose in-flight work-queue messages the node self must release after the view
 // changed from before to now. before is nil for the node's first view.
 func kindsToRelease(before, now *members.View, self string) (kinds []string) {

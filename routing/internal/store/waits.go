@@ -16,7 +16,7 @@ const Waits = string(wire.Waits)
 
 // ProvisionWaits creates WAITS if it is missing, and validates it otherwise.
 func (s *Store) ProvisionWaits(ctx context.Context) error {
-	return streams.EnsureShared(ctx, s.NC, s.Streams, streams.Config(s.names, wire.Waits, jetstream.StreamConfig{
+	return s.ensurer.Ensure(ctx, s.NC, s.Streams, streams.Config(s.names, wire.Waits, jetstream.StreamConfig{
 		AllowMsgSchedules: true, AllowRollup: true, AllowDirect: true,
 	}))
 }

@@ -1,0 +1,61 @@
+package rules
+
+import (
+	"go/ast"
+	"go/build"
+	"go/types"
+	"maps"
+	"path"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+// typed is source code together with its type information.
+type typed struct {
+	files []*file
+	info  *types.Info
+}
+
+func newTyped() *typed {
+	return &typed{info: &types.Info{
+		Defs:  map[*ast.Ident]types.Object{},
+		Uses:  map[*ast.Ident]types.Object{},
+		Types: map[ast.Expr]types.TypeAndValue{},
+	}}
+}
+
+// add type-checks one package and returns its first error. The information is usable all the same.
+func (code *typed) add(imp types.Importer, dir string, files []*file) error {
+	var syntax []*ast.File
+	for _, f := range files {
+		syntax = append(syntax, f.syntax)
+	}
+	conf := types.Config{Importer: imp, Error: func(error) {}}
+	_, err := conf.Check(module+"/"+dir, fset, syntax, code.info)
+	code.files = append(code.files, files...)
+	return err
+}
+
+// linkedCode type-checks the code for this platform that users link into their programs.
+func linkedCode(t *testing.T) *typed {
+	t.Helper()
+	linked := dirs(func(f *file) bool {
+		forPlatform, _ := build.Default.MatchFile(filepath.Join(root, f.dir()), path.Base(f.name))
+		return forPlatform && roomOf(f.name) != "integration_test" && (f.library() || !f.test() && (f.dir() == "otel" || f.dir() == "redis"))
+	})
+	var ours []string
+	for dir, files := range linked {
+		if !files[0].nested() {
+			ours = append(ours, module+"/"+dir)
+		}
+	}
+	imp, code := exportData(t, ours...), newTyped()
+	for _, dir := range slices.Sorted(maps.Keys(linked)) {
+		// The dependencies of the other modules are not compiled here, so their types stay unknown.
+		if err := code.add(imp, dir, linked[dir]); err != nil && !linked[dir][0].nested() {
+			t.Fatal(err)
+		}
+	}
+	return code
+}
