@@ -1,6 +1,6 @@
 # make, or make help, lists the targets.
 .DEFAULT_GOAL := help
-.PHONY: help test short race lint fmt fix fuzz examples hosts ci full pin tools cover release
+.PHONY: help test short race lint fmt fix fuzz simulate examples hosts ci full pin tools cover release
 
 FUZZTIME ?= 50000x
 GOFILES = $(shell git ls-files -co --exclude-standard -- '*.go' ':!:*/testdata/*')
@@ -29,6 +29,9 @@ fix: ## modernize the code with go fix
 
 fuzz: ## run each fuzz target FUZZTIME times (50000x)
 	FUZZTIME=$(FUZZTIME) bash .ci/run full '^fuzz'
+
+simulate: ## run new seeds of the simulator until you interrupt, or for SIMTIME (such as 1h)
+	go run ./integration_test/simulation/simulate seeds -for $(or $(SIMTIME),0)
 
 examples: ## run wordcount, also with a killed worker
 	go run ./examples/wordcount

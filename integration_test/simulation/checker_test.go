@@ -1,0 +1,264 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
+	"github.com/catga/catga-go/jobs"
+)
+
+// rule checks one guarantee. Every exception that it makes stands for a documented caveat.
+type rule struct {
+	name      string
+	source    string // the page in docs and the heading that state the guarantee
+	guarantee string
+	check     func(*checker)
+}
+
+func listRules() []rule {
+	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, limitRules, operatorRules, scheduleRules,
+		progressRules)
+}
+
+// checker applies the rules to a history.
+type checker struct {
+	program.Program
+	history
+	rule  rule // the one that is being applied
+	found []verdict.Violation
+}
+
+// check returns the first violation of each rule.
+func check(p program.Program, h history) []verdict.Violation {
+	k := &checker{Program: p, history: h}
+	for _, k.rule = range listRules() {
+		if h.rested || k.rule.name == neverRests { // The other rules need the final snapshot.
+			k.rule.check(k)
+		}
+	}
+	return k.found
+}
+
+// fail reports a violation of the current rule.
+func (k *checker) fail(format string, args ...any) { k.failAs("", format, args...) }
+
+// failAs adds a suffix to the name of the rule. A known failure then hides no violation that has another cause.
+func (k *checker) failAs(suffix, format string, args ...any) {
+	name := k.rule.name + suffix
+	if !slices.ContainsFunc(k.found, func(v verdict.Violation) bool { return v.Rule == name }) {
+		k.found = append(k.found, verdict.Violation{
+			Rule:      name,
+			Guarantee: fmt.Sprintf("%s (docs/%s)", k.rule.guarantee, k.rule.source),
+			Text:      fmt.Sprintf(format, args...),
+		})
+	}
+}
+
+// suffixIfFaulty returns a suffix for a violation that a fault between two times may have caused.
+func (k *checker) suffixIfFaulty(from, to duration) string {
+	if k.isOrderly(from, to) {
+		return ""
+	}
+	return "-after-fault"
+}
+
+const (
+	// aftermath is for how long a fault can cause redeliveries.
+	aftermath = 70 * second
+	// rounding allows for times that are stored in milliseconds.
+	rounding = 2 * millisecond
+)
+
+// grace is how long after a call has returned a handler may still start "at the same moment".
+func (k *checker) grace() duration { return 200*millisecond + 20*k.Latency }
+
+// isCalm reports whether no fault has affected a period, other than the given ones.
+func (k *checker) isCalm(from, to duration, except ...program.Verb) bool {
+	return !slices.ContainsFunc(k.faults, func(f fault) bool {
+		return f.from <= to+k.grace() && from <= f.to+aftermath && !slices.Contains(except, f.verb)
+	})
+}
+
+// isOrderly is like isCalm, but allows graceful shutdowns.
+func (k *checker) isOrderly(from, to duration) bool { return k.isCalm(from, to, program.Leave) }
+
+// mayHaveActed reports whether a call may have had its effect. After a lost reply, its own write can make it fail.
+func (k *checker) mayHaveActed(c *call) bool {
+	return c.result != refused || !errors.Is(c.err, jobs.ErrNotEnded) && !k.isCalm(c.begin.at, c.end.at)
+}
+
+// settledAt returns when a call can no longer take effect.
+func (k *checker) settledAt(c *call) duration {
+	if c.result == unknown {
+		return c.end.at + 30*second
+	}
+	return c.end.at
+}
+
+// filter selects calls.
+type filter func(*call) bool
+
+func is(verbs ...program.Verb) filter {
+	return func(c *call) bool { return slices.Contains(verbs, c.Do) }
+}
+
+func withID(id string) filter { return func(c *call) bool { return c.ID == id } }
+
+// withKind also selects the calls that apply to all kinds.
+func withKind(kind string) filter {
+	return func(c *call) bool { return c.Kind == kind || c.Kind == "" }
+}
+
+func creates(c *call) bool { return c.Do.Creates() }
+
+func matchesAll(c *call, filters []filter) bool {
+	for _, matches := range filters {
+		if !matches(c) {
+			return false
+		}
+	}
+	return true
+}
+
+// findCalls returns the calls that match all filters, whatever their result.
+func (k *checker) findCalls(filters ...filter) (found []*call) {
+	for _, c := range k.calls {
+		if matchesAll(c, filters) {
+			found = append(found, c)
+		}
+	}
+	return found
+}
+
+// findAccepted returns the calls that match all filters and have returned nil.
+func (k *checker) findAccepted(filters ...filter) []*call {
+	return k.findCalls(append(filters, (*call).isOK)...)
+}
+
+// mayHappen reports whether a call that matches all filters may have taken effect between two times.
+func (k *checker) mayHappen(from, to duration, filters ...filter) bool {
+	return slices.ContainsFunc(k.calls, func(c *call) bool {
+		return c.begin.at <= to && k.settledAt(c) >= from && matchesAll(c, filters) && k.mayHaveActed(c)
+	})
+}
+
+func (k *checker) anyRun(matches func(*run) bool) bool { return slices.ContainsFunc(k.runs, matches) }
+
+// findRun returns the first run that matches, or nil.
+func (k *checker) findRun(matches func(*run) bool) *run {
+	if i := slices.IndexFunc(k.runs, matches); i >= 0 {
+		return k.runs[i]
+	}
+	return nil
+}
+
+// listFinalJobs returns the jobs of the final snapshot, sorted by the ID that was passed to Get.
+func (k *checker) listFinalJobs() (all []jobs.Job) {
+	for _, id := range slices.Sorted(maps.Keys(k.final.jobs)) {
+		all = append(all, k.final.jobs[id])
+	}
+	return all
+}
+
+// trimRun removes the suffix that a run of Coalesce or Reusable has in its ID.
+func trimRun(id string) string {
+	if series, rest, ok := strings.Cut(id, "#"); ok && !strings.Contains(rest, "/") {
+		return series
+	}
+	return id
+}
+
+// findSpec returns how a job or message was first created.
+func (k *checker) findSpec(id string) program.Spec {
+	if calls := k.findCalls(creates, withID(trimRun(id))); len(calls) > 0 {
+		return calls[0].Spec
+	}
+	return program.Spec{}
+}
+
+// mayBeGone reports whether a job may have been deleted or have expired between two times.
+func (k *checker) mayBeGone(id string, from, to duration) bool {
+	retention := k.Retention
+	if isChild := strings.Contains(id, "/"); retention == 0 || isChild {
+		retention = 24 * hour
+	}
+	return k.mayHappen(from, to, is(program.Delete), withID(trimRun(id))) || k.anyRun(func(r *run) bool {
+		mayHaveFinished := (r.messageID == id || r.ID == id) && (r.finishes() || r.outcome == crashed)
+		expiry := r.end.at + retention
+		return mayHaveFinished && expiry-2*second <= to && from <= expiry+aftermath
+	})
+}
+
+// mayBeWithdrawn reports whether a message or job may have been dropped or canceled between two times.
+func (k *checker) mayBeWithdrawn(s program.Spec, from, to duration) bool {
+	selects := func(c *call) bool { return c.Selects(s) }
+	// The cancellation of a tree also reaches descendants that start later.
+	cancelsAncestor := func(c *call) bool {
+		return c.begin.at <= to && (strings.HasPrefix(s.ID, c.ID+"/") || strings.HasPrefix(s.ID, c.ID+"#"))
+	}
+	return k.mayHappen(from, to, is(program.Drop, program.DropAll), selects) ||
+		k.mayHappen(from, to, is(program.Cancel, program.CancelTree), withID(s.ID)) ||
+		len(k.findCalls(is(program.CancelTree), cancelsAncestor)) > 0
+}
+
+// mayBeSkipped reports whether a group may have skipped an event between two times.
+func (k *checker) mayBeSkipped(event *call, group string, from, to duration) bool {
+	return k.mayHappen(from, to, is(program.Skip), withKind(event.Kind), func(c *call) bool {
+		return c.Name == group && (c.For == 0 || event.begin.at <= c.position)
+	})
+}
+
+// mayBeRepeatedEvent reports whether a run is that of an event which a rewind or a replay may have sent again.
+func (k *checker) mayBeRepeatedEvent(r *run) bool {
+	return r.group != "" && k.mayHappen(0, r.begin.at, is(program.Rewind, program.Replay))
+}
+
+// isFirstCreation reports whether a call has stored the message of its job, as opposed to finding the job there.
+func (k *checker) isFirstCreation(c *call) bool {
+	var deleted duration
+	for _, d := range k.findAccepted(is(program.Delete), withID(c.ID)) {
+		if d.end.before(c.begin) {
+			deleted = d.begin.at
+		}
+	}
+	return !slices.ContainsFunc(k.findCalls(creates, withID(c.ID)), func(other *call) bool {
+		return other != c && other.begin.before(c.end) && k.settledAt(other) >= deleted
+	})
+}
+
+// wasSignaled reports whether Signal has returned nil for the current job with an ID.
+func (k *checker) wasSignaled(id, name string) bool {
+	return slices.ContainsFunc(k.findAccepted(is(program.Signal), withID(id)), func(c *call) bool {
+		return c.Name == name && !k.mayBeGone(id, c.begin.at, forever)
+	})
+}
+
+func (k *checker) countDeadLetters(handler, id string) (n int) {
+	for _, letter := range k.final.dead {
+		if letter.Kind == handler && letter.ID == id {
+			n++
+		}
+	}
+	return n
+}
+
+// receiver is a handler that must get a message.
+type receiver struct {
+	handler string
+	group   string
+}
+
+func listReceivers(c *call) (all []receiver) {
+	if c.Do != program.Publish {
+		return []receiver{{handler: c.Kind}}
+	}
+	for _, group := range program.ListGroups(c.Kind) {
+		all = append(all, receiver{program.Subscription(group, c.Kind), group})
+	}
+	return all
+}

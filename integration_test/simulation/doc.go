@@ -1,0 +1,27 @@
+// Package simulation runs random programs against real nodes and a real nats-server in fake time, injects faults, and
+// checks the history against docs/guarantees.md. go test replays the regression cases in testdata. The command in
+// ./simulate runs seeds, and replays and shrinks failures: see CONTRIBUTING.md.
+//
+// The rules do not model Catga. They check invariants, and allow for the documented caveats: a call with an unknown
+// outcome may or may not have taken effect, and a fault can cause redeliveries for a while. Liveness is checked twice.
+// Everything must have ended once the cluster is at rest, and without faults, work that is due must start promptly
+// unless something visibly holds it back.
+//
+// # Where things are
+//
+// Fake time needs a *testing.T, so the worker that runs a program is this package's test binary.
+//
+//	What can a program contain?          internal/program/vocabulary.go
+//	Which program does a seed produce?   internal/program/generate.go
+//	Which failures are known?            internal/verdict/known.go
+//	How does a program run?              worker_test.go, world_test.go, process_test.go
+//	What does an operation call?         operations_test.go
+//	What does a handler do?              handlers_test.go
+//	How is a fault injected?             faults_test.go, and package internal/testbed of the root
+//	When is the cluster at rest?         rest_test.go
+//	What is recorded?                    history_test.go
+//	What do the rules allow for?         checker_test.go
+//	Which guarantees are checked?        rules_*_test.go
+//	How is a run made repeatable?        simulate/overlay.go
+//	Which bugs must the rules catch?     simulate/bugs.go
+package simulation

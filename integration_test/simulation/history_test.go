@@ -1,0 +1,180 @@
+package simulation
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/jobs"
+)
+
+// duration is a length of fake time. As a point in time, it counts from when the bubble began.
+type duration = program.Duration
+
+const (
+	millisecond = program.Millisecond
+	second      = program.Second
+	minute      = program.Minute
+	hour        = program.Hour
+	forever     = program.Forever
+)
+
+// epoch is when fake time begins.
+var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func sinceEpoch(t time.Time) duration { return duration(t.Sub(epoch)) }
+
+// stamp is a moment of the history. order tells apart the many things that happen at one instant of fake time.
+type stamp struct {
+	order int
+	at    duration
+}
+
+// never is the end of what has not ended.
+var never = stamp{math.MaxInt, 10 * forever}
+
+func (s stamp) before(other stamp) bool { return s.order < other.order }
+func (s stamp) String() string          { return fmt.Sprintf("%.3fs", s.at.Std().Seconds()) }
+
+// history is what has happened. Each list is in the order in which its elements began.
+type history struct {
+	calls  []*call
+	runs   []*run
+	marks  []mark
+	faults []fault
+	final  snapshot
+	rested bool   // whether the cluster has come to rest
+	leaked string // the stack of a goroutine that has outlived its node
+}
+
+// result is what the caller of an operation knows about its effect.
+type result string
+
+const (
+	accepted result = "ok"
+	refused  result = "refused"
+	unknown  result = "unknown"
+)
+
+// call is one call of the API.
+type call struct {
+	program.Op
+	begin, end stamp
+	result     result
+	err        error
+	value      int      // the version of a coalesced body, or the value of a signal
+	position   duration // to which a group has moved
+	job        jobs.Job // what Get has returned
+}
+
+func (c *call) isOK() bool { return c.result == accepted }
+
+// outcome is how a run has ended.
+type outcome string
+
+const (
+	done        outcome = "done"
+	rejected    outcome = "rejected" // with a HandlerError, which ends a job
+	permanent   outcome = "permanent"
+	failed      outcome = "failed"
+	snoozed     outcome = "snoozed"
+	suspended   outcome = "suspended"
+	interrupted outcome = "interrupted" // by an error of Catga, or by its context
+	crashed     outcome = "crashed"
+)
+
+// run is one invocation of a handler.
+type run struct {
+	program.Spec
+	begin, end stamp
+	process    *process
+	messageID  string // It differs from ID for a tick, and for the runs of Coalesce and Reusable.
+	handler    string // the kind, or the subscription for an event
+	group      string
+	version    int // of a coalesced body
+	attempt    int
+	isLast     bool
+	fence      uint64
+	sent       duration
+
+	outcome  outcome
+	canceled stamp    // when its context was canceled, or never
+	delay    duration // of Snooze or RetryAfter
+	value    int      // the result of a job
+}
+
+// finishes reports whether the run completes its message.
+func (r *run) finishes() bool { return r.outcome == done || r.outcome == rejected }
+
+// dies reports whether the run turns its message into a dead letter.
+func (r *run) dies() bool {
+	return r.outcome == permanent || r.isLast && (r.outcome == failed || r.outcome == interrupted)
+}
+
+// releasesKey reports whether the next message of the run's key may start.
+func (r *run) releasesKey() bool { return r.finishes() || r.dies() || r.outcome == suspended }
+
+// sighting is what a job's handler has seen.
+type sighting string
+
+const (
+	stepExecutes  sighting = "executes step"
+	stepReturns   sighting = "gets step"
+	waitBegins    sighting = "waits for"
+	waitEnds      sighting = "has waited for"
+	awaitBegins   sighting = "awaits" // The name lists the children.
+	childEnded    sighting = "has awaited"
+	childNotFound sighting = "misses"
+)
+
+// mark is one sighting.
+type mark struct {
+	stamp
+	run     *run
+	what    sighting
+	name    string
+	value   int      // of a step or a signal; 0 for a timeout
+	timeout duration // of a wait
+}
+
+// fault is a period in which a fault was in force.
+type fault struct {
+	verb     program.Verb
+	from, to duration
+}
+
+// snapshot is what the cluster says about itself.
+type snapshot struct {
+	begin, end duration            // A job can expire while the snapshot is taken.
+	jobs       map[string]jobs.Job // from Get
+	listed     map[string]jobs.Job // from List
+	byState    map[jobs.State][]jobs.Job
+	queued     []cluster.QueuedMessage
+	dead       []cluster.DeadLetter
+	overview   cluster.Overview
+}
+
+// listUnfinished returns what Overview reports as waiting or running.
+func (s snapshot) listUnfinished() (all []string) {
+	for _, k := range s.overview.Kinds {
+		if k.Waiting+k.Running > 0 {
+			all = append(all, fmt.Sprintf("%s: %d waiting, %d running", k.Kind, k.Waiting, k.Running))
+		}
+	}
+	for _, f := range s.overview.Flows {
+		if f.Waiting+f.Running > 0 {
+			all = append(all, fmt.Sprintf("the lanes of %s: %d waiting, %d running", f.Kind, f.Waiting, f.Running))
+		}
+	}
+	for _, k := range s.overview.Keys {
+		all = append(all, fmt.Sprintf("key %s: %d waiting", k.Key, k.Waiting))
+	}
+	for _, sub := range s.overview.Subscriptions {
+		if sub.Lag+sub.Lost > 0 {
+			all = append(all, fmt.Sprintf("%s: lag %d, lost %d", sub.Kind, sub.Lag, sub.Lost))
+		}
+	}
+	return all
+}

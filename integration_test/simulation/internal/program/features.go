@@ -1,0 +1,110 @@
+package program
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+)
+
+// A seed enables only some features, so that those meet often. This is known as swarm testing. Each verb, action and
+// mode that the generator chooses is a feature of the same name, and so are the following.
+const (
+	useAny      = "any"
+	useKeys     = "key"
+	useLanes    = "lane"
+	useMailbox  = "to"
+	useDelays   = "after"
+	useRepeats  = "repeat"    // of Start or Schedule
+	useFaults   = "faults"    // Without it, no fault is injected.
+	useStorm    = "storm"     // twice as many faults
+	useFocus    = "focus"     // many operations on few jobs
+	useDeadline = "deadline"  // contexts that expire in the middle of a call
+	useHours    = "hours"     // delays and outages of up to 25 hours
+	useDisk     = "disk"      // Restart needs it.
+	useLatency  = "latency"   // up to 20 ms
+	useSlots    = "slots"     // one or two handler slots
+	useRate     = "rate"      // RateLimit
+	useExpiry   = "retention" // Finished jobs expire after two minutes.
+	useSeveral  = "nodes"     // more than one member
+	useMixed    = "mixed"     // members with different handlers
+)
+
+// listChances returns the percentage of seeds that enable each feature.
+func listChances() map[string]int {
+	chances := map[string]int{
+		string(Start):       85,
+		string(Schedule):    25,
+		string(Trap):        75,
+		string(Restart):     100,
+		string(FillStream):  35,
+		string(FillAccount): 25,
+		useMailbox:          17,
+		useStorm:            25,
+		useDeadline:         25,
+		useHours:            8,
+		useDisk:             12,
+		useLatency:          75,
+		useExpiry:           25,
+		useSeveral:          75,
+		useMixed:            30,
+	}
+	for _, name := range slices.Concat(
+		names(Send, Publish, Get, Signal, Cancel, CancelTree, Retry, Delete, Redo, Unschedule),
+		names(Pause, PauseNode, Drop, DropAll, Abort, RunNow, Replay, DropDead, Rewind, Skip),
+		names(Kill, Leave, Cut, Silence, Freeze),
+		names(Work, Fail, Panic, Snooze, RetryAfter, Permanent),
+		names(Reject, Step, Steps, Sleep, AwaitSignal, StartChildren, AwaitChildren),
+		names(Coalesce, Reusable),
+		names(useAny, useKeys, useLanes, useDelays, useRepeats, useFaults, useFocus, useSlots, useRate),
+	) {
+		chances[name] = 55
+	}
+	return chances
+}
+
+func names[T ~string](all ...T) (list []string) {
+	for _, name := range all {
+		list = append(list, string(name))
+	}
+	return list
+}
+
+// Features overrides which features a seed enables. The zero value overrides none.
+type Features struct {
+	forced map[string]bool
+	only   bool
+}
+
+// ParseFeatures parses a comma-separated list such as "lane,kill,no-disk". If it begins with "only", the features that
+// it does not name are off.
+func ParseFeatures(list string) (Features, error) {
+	f := Features{forced: map[string]bool{}}
+	chances := listChances()
+	for i, word := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' }) {
+		if i == 0 && word == "only" {
+			f.only = true
+			continue
+		}
+		name, off := strings.CutPrefix(word, "no-")
+		if _, known := chances[name]; !known {
+			return f, fmt.Errorf("unknown feature %q: use %s", name, strings.Join(slices.Sorted(maps.Keys(chances)), ", "))
+		}
+		f.forced[name] = !off
+	}
+	return f, nil
+}
+
+// choose returns the features that are on.
+func (f Features) choose(random *rand.Rand) map[string]bool {
+	on := map[string]bool{}
+	chances := listChances()
+	for _, name := range slices.Sorted(maps.Keys(chances)) {
+		on[name] = random.IntN(100) < chances[name] && !f.only
+	}
+	maps.Copy(on, f.forced)
+	on[string(Restart)] = on[string(Restart)] && on[useDisk]
+	on[string(Schedule)] = on[string(Schedule)] && !on[useHours] // A day has too many ticks.
+	return on
+}

@@ -1,0 +1,21 @@
+package verdict
+
+import "slices"
+
+// ListKnown returns the known failures: rules that Catga is known to break, and whose violations are counted without
+// failing a run. Each has a program of the same name in testdata, which states the cause. Remove a name together with
+// its fault.
+func ListKnown() []string {
+	return []string{
+		"dead-runs-again-after-repeated-start",
+		"done-with-dead-letter",
+		"order-of-reused-id",
+		"overview-not-idle",
+		"runs-while-paused",
+		"waiting-with-dead-letter",
+		"wrong-attempt",
+	}
+}
+
+// IsKnown reports whether a rule is among those of [ListKnown].
+func IsKnown(rule string) bool { return slices.Contains(ListKnown(), rule) }

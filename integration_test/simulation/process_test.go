@@ -1,0 +1,178 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/internal/testbed"
+)
+
+// observer is the index of the process that has no handlers.
+const observer = 0
+
+// process is one incarnation of a process. world.mu guards the fields after link.
+type process struct {
+	index int
+	id    string
+	link  *testbed.Link
+
+	node    *cluster.Node
+	isReady bool // It has joined, and is not leaving.
+	isDead  bool
+}
+
+// findLive returns the process with an index if it is ready, or nil.
+func (w *world) findLive(index int) *process {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p := w.processes[index]; p != nil && p.isReady && !p.isDead {
+		return p
+	}
+	return nil
+}
+
+func (w *world) joinAll() {
+	for index := range w.Nodes + 1 {
+		w.join(index)
+	}
+}
+
+// join starts a process unless it is running. Like a process manager, it restarts one that fails to join.
+func (w *world) join(index int) {
+	const maxFailedJoins = 100
+	p := w.addProcess(index)
+	if p == nil {
+		return
+	}
+	err := w.connect(p)
+	logf("%s: joins: %v", p.id, err)
+	w.mu.Lock()
+	p.isReady = err == nil
+	if err != nil {
+		w.failedJoins++
+	}
+	givesUp := w.failedJoins > maxFailedJoins
+	w.mu.Unlock()
+	if givesUp {
+		panic(fmt.Sprintf("%d joins have failed, the last one with: %v", maxFailedJoins, err))
+	}
+	if err != nil {
+		w.crash(p, 3*second)
+	}
+}
+
+// addProcess returns a new incarnation, or nil if the previous one is alive.
+func (w *world) addProcess(index int) *process {
+	id := fmt.Sprint("n", index)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if old := w.processes[index]; old != nil && !old.isDead {
+		return nil
+	}
+	p := &process{index: index, id: id, link: w.server.NewLink(id)}
+	w.processes[index] = p
+	w.byLink[p.link] = p
+	return p
+}
+
+func (w *world) connect(p *process) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	nc, err := cluster.Dial(ctx, "", nats.InProcessServer(p.link))
+	if err != nil {
+		return err
+	}
+	log := slog.New(slog.NewTextHandler(nodeLog{}, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: dropCommonAttrs}))
+	n, err := cluster.New(nc, cluster.Config{Cluster: string(clusterName), Node: p.id, Log: log})
+	if err != nil {
+		panic(err)
+	}
+	w.mu.Lock()
+	p.node = n
+	w.mu.Unlock()
+	if p.index == observer {
+		return n.Observe(ctx)
+	}
+	w.register(p)
+	return n.Join(ctx)
+}
+
+func dropCommonAttrs(_ []string, a slog.Attr) slog.Attr {
+	switch a.Key {
+	case slog.TimeKey, slog.LevelKey, "cluster", "stack":
+		return slog.Attr{}
+	default:
+		return a
+	}
+}
+
+// bury marks a process as gone. Go cannot stop its goroutines, so the history ignores them from now on.
+func (w *world) bury(p *process) (n *cluster.Node, wasAlive bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p.isDead {
+		return nil, false
+	}
+	p.isDead = true
+	for _, r := range w.runs {
+		if r.process == p && r.end == never {
+			r.end = w.stampLocked()
+			r.outcome = crashed
+		}
+	}
+	logf("%s: is gone", p.id)
+	return p.node, true
+}
+
+// crash kills a process, and restarts it after a delay.
+func (w *world) crash(p *process, downtime duration) {
+	n, wasAlive := w.bury(p)
+	if !wasAlive {
+		return
+	}
+	w.recordFault(program.Kill, downtime)
+	p.link.Kill()
+	if n != nil {
+		w.spawn(func() {
+			n.Conn().Close()
+			_ = n.Close()
+		})
+	}
+	w.spawnAfter(downtime, func() { w.join(p.index) })
+}
+
+// leave shuts a process down gracefully.
+func (w *world) leave(p *process) {
+	w.mu.Lock()
+	p.isReady = false
+	w.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+	defer cancel()
+	logf("%s: leaves", p.id)
+	w.recordFault(program.Leave, 0)
+	err := p.node.Leave(ctx)
+	w.recordFault(program.Leave, 0)
+	if err != nil { // It has abandoned its handlers.
+		logf("%s: cannot leave: %v", p.id, err)
+		w.recordFault(program.Cut, 0)
+	}
+	w.bury(p)
+	p.node.Conn().Close()
+}
+
+func (w *world) leaveAll() {
+	var leaving sync.WaitGroup
+	for index := range w.Nodes + 1 {
+		if p := w.findLive(index); p != nil {
+			leaving.Go(func() { w.leave(p) })
+		}
+	}
+	leaving.Wait()
+}

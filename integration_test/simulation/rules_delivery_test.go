@@ -1,0 +1,166 @@
+package simulation
+
+import (
+	"slices"
+
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+)
+
+var deliveryRules = []rule{
+	{
+		"lost-message", "guarantees.md#send-and-broadcast",
+		"If Send returns nil, the message is handled at least once, or becomes a dead letter.",
+		func(k *checker) { k.checkHandled(program.Send) },
+	},
+	{
+		"lost-event", "guarantees.md#publish-and-subscribe",
+		"If Publish returns nil, each consumer group handles the event at least once or gets its own dead letter.",
+		func(k *checker) { k.checkHandled(program.Publish) },
+	},
+	{
+		"refused-but-runs", "guarantees.md#errors",
+		"After ErrNotDelivered, nothing was stored, and no handler ran or will run.",
+		(*checker).checkRefusals,
+	},
+	{
+		"runs-early", "guarantees.md#delays",
+		"A message with At or After is delivered when it is due.",
+		(*checker).checkDelays,
+	},
+	{
+		"order", "guarantees.md#keys",
+		"Messages with the same key run in the order in which they were stored, regardless of their kinds.",
+		(*checker).checkOrder,
+	},
+	{
+		"key-overlaps", "guarantees.md#keys",
+		"Messages with the same key run sequentially.",
+		(*checker).checkKeyOverlaps,
+	},
+	{
+		"fence-decreases", "guarantees.md#keys",
+		"The newer run of a key has the higher fencing token.",
+		(*checker).checkFences,
+	},
+}
+
+func (k *checker) checkHandled(verb program.Verb) {
+	for _, c := range k.findAccepted(is(verb)) {
+		for _, to := range listReceivers(c) {
+			if !k.isAccountedFor(c, to) {
+				k.fail("%s was accepted at %v, but %s has neither handled it nor a dead letter", c.ID, c.end, to.handler)
+			}
+		}
+	}
+}
+
+// isAccountedFor reports whether a receiver has handled a message, or has a reason not to.
+func (k *checker) isAccountedFor(c *call, to receiver) bool {
+	deadLetterMayBeGone := func(r *run) bool {
+		return k.mayHappen(r.end.at, forever, is(program.DropDead), withKind(to.handler)) ||
+			k.mayBeSkipped(c, to.group, 0, forever)
+	}
+	hasEnded := k.anyRun(func(r *run) bool {
+		return r.ID == c.ID && r.handler == to.handler && (r.finishes() || r.dies() && deadLetterMayBeGone(r))
+	})
+	return hasEnded ||
+		k.countDeadLetters(to.handler, c.ID) > 0 ||
+		k.mayBeWithdrawn(c.Spec, c.begin.at, forever) ||
+		k.mayBeSkipped(c, to.group, c.begin.at, forever)
+}
+
+func (k *checker) checkRefusals() {
+	for _, r := range k.runs {
+		if !slices.ContainsFunc(k.findCalls(creates, withID(r.ID)), func(c *call) bool { return c.result != refused }) {
+			k.fail("%s runs at %v although every attempt to send it was refused", r.ID, r.begin)
+		}
+	}
+}
+
+func (k *checker) checkDelays() {
+	for _, r := range k.runs {
+		due := k.findCalls(creates, withID(r.ID))[0].begin.at + r.After
+		if r.begin.at < due-rounding && !k.mayBeExpedited(r, 0) {
+			k.fail("%s runs at %v, but is due at %v", r.ID, r.begin, due)
+		}
+	}
+}
+
+// mayBeExpedited reports whether an operator may have cut the wait for a run short since a time.
+func (k *checker) mayBeExpedited(r *run, since duration) bool {
+	return k.mayHappen(since, r.begin.at, is(program.Retry, program.RunNow), withID(r.ID)) || k.mayBeRepeatedEvent(r)
+}
+
+func (k *checker) checkOrder() {
+	keyed := k.findAccepted(is(program.Start, program.Send, program.Publish), func(c *call) bool {
+		return c.Key != "" && c.Mode == "" && k.isFirstCreation(c)
+	})
+	for _, earlier := range keyed {
+		for _, later := range keyed {
+			// A delayed message joins the order only when it is due.
+			if earlier.Key == later.Key && earlier.end.before(later.begin) && earlier.After == 0 && earlier.ID != later.ID {
+				for _, to := range listReceivers(earlier) {
+					k.checkPair(earlier, later, to)
+				}
+			}
+		}
+	}
+}
+
+// checkPair checks that the first run of a later message follows the end of an earlier one.
+func (k *checker) checkPair(earlier, later *call, to receiver) {
+	first := k.findRun(func(r *run) bool { return r.ID == later.ID && r.group == to.group && later.begin.before(r.begin) })
+	if first == nil {
+		return
+	}
+	from, until := earlier.begin.at, first.begin.at
+	hasReleased := k.anyRun(func(r *run) bool {
+		isEarlier := r.ID == earlier.ID && r.handler == to.handler && earlier.begin.before(r.begin)
+		return isEarlier && r.end.before(first.begin) && r.releasesKey()
+	})
+	if hasReleased || k.mayBeWithdrawn(earlier.Spec, from, until) || k.mayBeSkipped(earlier, to.group, from, until) {
+		return
+	}
+	// Crashes can make a message a dead letter, and a subscription without a live node does not hold up other kinds.
+	mayLackNode := to.group != "" && earlier.Kind != later.Kind && k.Omitted != nil
+	if !k.isCalm(from, until) && (mayLackNode || k.countDeadLetters(to.handler, earlier.ID) > 0) {
+		return
+	}
+	suffix := k.suffixIfFaulty(from, until)
+	if k.mayHappen(0, from, is(program.Delete), withID(earlier.ID)) {
+		suffix = "-of-reused-id"
+	}
+	k.failAs(suffix, "%s was stored before %s, which runs first at %v (key %s, %s)",
+		earlier.ID, later.ID, first.begin, earlier.Key, to.handler)
+}
+
+func (k *checker) checkKeyOverlaps() {
+	for i, r := range k.runs {
+		if r.Key == "" || !k.hasExactLimits(r) {
+			continue
+		}
+		holdsKey := func(other *run) bool {
+			mayBeSkipped := other.group != "" && k.mayHappen(other.begin.at-second, r.begin.at, is(program.Skip))
+			return other.Key == r.Key && other.group == r.group && k.isStillWanted(other, r.begin.at) && !mayBeSkipped
+		}
+		if k.countConcurrent(i, holdsKey) > 0 {
+			k.fail("%s starts at %v while another handler of key %s runs", r.messageID, r.begin, r.Key)
+		}
+	}
+}
+
+func (k *checker) checkFences() {
+	latest := map[[2]string]*run{}
+	for _, r := range k.runs {
+		if r.Key == "" || r.fence == 0 {
+			continue
+		}
+		key := [2]string{r.group, r.Key}
+		previous := latest[key]
+		latest[key] = r
+		// A node that has lost the key can still start a run, which then rightly has the lower token.
+		if previous != nil && r.fence <= previous.fence && k.hasExactLimits(r) && !k.mayBeRepeatedEvent(r) {
+			k.fail("%s has the token %d at %v, after %s had %d", r.messageID, r.fence, r.begin, previous.messageID, previous.fence)
+		}
+	}
+}

@@ -1,0 +1,316 @@
+package simulation
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/jobs"
+)
+
+const jobsSource = "guarantees.md#jobs"
+
+var jobRules = []rule{
+	{
+		"job-lost", jobsSource,
+		"If Start returns nil, Get finds the job for as long as it is retained.",
+		(*checker).checkJobsExist,
+	},
+	{
+		"job-stuck", jobsSource,
+		"If Start returns nil, the job runs until it is done, has failed or is canceled.",
+		(*checker).checkJobsEnd,
+	},
+	{
+		"wrong-result", jobsSource,
+		"A job has the outcome of one of its runs, or is canceled by a caller.",
+		(*checker).checkJobResults,
+	},
+	{
+		"final-state-changes", jobsSource,
+		"An ID is one job, however often it is started.",
+		(*checker).checkFinalStates,
+	},
+	{
+		"waiting-with-dead-letter", jobsSource,
+		"A job whose message is a dead letter has failed.",
+		(*checker).checkOpenJobsWithDeadLetters,
+	},
+	{
+		"done-with-dead-letter", jobsSource,
+		"A job whose message is a dead letter has failed.",
+		(*checker).checkDoneJobsWithDeadLetters,
+	},
+	{
+		"failed-without-dead-letter", jobsSource,
+		"A job that has run out of attempts has a dead letter.",
+		(*checker).checkFailedJobs,
+	},
+	{
+		"dead-letter-without-job", jobsSource,
+		"Deleting a job drops its dead letter.",
+		(*checker).checkOrphanedDeadLetters,
+	},
+	{
+		"retry-without-run", jobsSource,
+		"A failed job runs again after Retry.",
+		(*checker).checkRetriedJobs,
+	},
+	{
+		"deleted-job-returns", jobsSource,
+		"A deleted job is gone, and does not run, until its ID is started again.",
+		(*checker).checkDeletedJobs,
+	},
+	{
+		"cancel-undone", jobsSource,
+		"If Cancel returns nil, the job stays canceled and its result is discarded.",
+		(*checker).checkCanceledStates,
+	},
+	{
+		"canceled-job-runs", jobsSource,
+		"If Cancel returns nil, no handler starts, and the context of a running one is canceled.",
+		(*checker).checkCanceledRuns,
+	},
+	{
+		"series-overlaps", jobsSource,
+		"With Coalesce or Reusable, the runs of an ID execute one at a time.",
+		(*checker).checkSeriesOverlaps,
+	},
+	{
+		"series-start-lost", jobsSource,
+		"With Coalesce, a run begins after every successful Start. With Reusable, one is in progress or begins.",
+		(*checker).checkSeriesStarts,
+	},
+	{
+		"list-disagrees", jobsSource,
+		"List finds every matching job that does not change during the search.",
+		(*checker).checkJobList,
+	},
+}
+
+func (k *checker) checkJobsExist() {
+	for _, c := range k.findAccepted(is(program.Start)) {
+		if _, found := k.final.jobs[c.ID]; !found && !k.mayBeGone(c.ID, c.begin.at, k.final.end) {
+			k.fail("Start of %s returned nil at %v, but Get does not find it", c.ID, c.end)
+		}
+	}
+}
+
+// listStuckJobs returns the jobs that have not ended, except those that are only held up by a child.
+func (k *checker) listStuckJobs() []jobs.Job {
+	return slices.DeleteFunc(k.listFinalJobs(), func(j jobs.Job) bool { return j.State.Ended() || k.final.awaitsOpenChild(j) })
+}
+
+func (k *checker) checkJobsEnd() {
+	for _, j := range k.listStuckJobs() {
+		switch {
+		case k.countDeadLetters(j.Kind, j.ID) > 0: // This has a rule of its own.
+		case k.isOwed(j.ID):
+			k.fail("%s stays %s (waits for %q, error %q)", j.ID, j.State, j.WaitsFor, j.Error)
+		case k.isCalm(0, forever):
+			k.failAs("-after-failed-start", "%s stays %s without a fault", j.ID, j.State)
+		}
+	}
+}
+
+// isOwed reports whether the current job with an ID has run, or a Start has returned nil for it.
+func (k *checker) isOwed(id string) bool {
+	hasRun := k.anyRun(func(r *run) bool { return r.messageID == id && !k.mayBeGone(id, r.begin.at, forever) })
+	return hasRun || slices.ContainsFunc(k.findAccepted(is(program.Start), withID(trimRun(id))), func(c *call) bool {
+		return !k.mayBeGone(id, c.begin.at, forever)
+	})
+}
+
+func (k *checker) checkJobResults() {
+	for _, j := range k.listFinalJobs() {
+		var value int
+		_ = json.Unmarshal(j.Result, &value) // No run returns 0.
+		hasEnded := func(how outcome) bool {
+			return k.anyRun(func(r *run) bool { return r.messageID == j.ID && r.outcome == how && r.value == value })
+		}
+		switch {
+		case j.State == jobs.Done && !hasEnded(done):
+			k.fail("no run of %s has returned %s", j.ID, j.Result)
+		case j.State == jobs.Failed && j.Code == rejectionCode && !hasEnded(rejected):
+			k.fail("no run has rejected %s", j.ID)
+		case j.State == jobs.Canceled && j.Error != "merged into another run" && !k.mayBeWithdrawn(k.findSpec(j.ID), 0, forever):
+			k.fail("nobody has canceled %s (error %q)", j.ID, j.Error)
+		}
+	}
+}
+
+func (k *checker) checkFinalStates() {
+	for _, c := range k.findAccepted(is(program.Get)) {
+		then := c.job
+		if then.State != jobs.Done && then.State != jobs.Canceled || k.mayBeGone(then.ID, c.begin.at, k.final.end) {
+			continue
+		}
+		if j := k.final.jobs[then.ID]; j.State != then.State || !bytes.Equal(j.Result, then.Result) {
+			k.fail("%s was %s with the result %s at %v, and is %q with %s now", then.ID, then.State, then.Result, c.end, j.State, j.Result)
+		}
+	}
+}
+
+func (k *checker) checkOpenJobsWithDeadLetters() {
+	for _, j := range k.listStuckJobs() {
+		if k.countDeadLetters(j.Kind, j.ID) > 0 {
+			k.fail("%s is %s, and its message is a dead letter", j.ID, j.State)
+		}
+	}
+}
+
+func (k *checker) checkDoneJobsWithDeadLetters() {
+	for _, j := range k.listFinalJobs() {
+		if j.State == jobs.Done && k.countDeadLetters(j.Kind, j.ID) > 0 && k.isOrderly(0, forever) {
+			k.fail("%s is done, and has a dead letter", j.ID)
+		}
+	}
+}
+
+func (k *checker) checkFailedJobs() {
+	for _, j := range k.listFinalJobs() {
+		if j.State != jobs.Failed || j.Code < 500 || k.countDeadLetters(j.Kind, j.ID) > 0 {
+			continue
+		}
+		hasFailed := func(c *call) bool { return !c.isOK() }
+		mayBeDropped := k.mayHappen(0, forever, is(program.DropDead), withKind(j.Kind)) ||
+			k.mayHappen(0, forever, is(program.Delete), withID(trimRun(j.ID)), hasFailed)
+		if !mayBeDropped {
+			k.fail("%s has failed with %q, but has no dead letter", j.ID, j.Error)
+		}
+	}
+}
+
+func (k *checker) checkOrphanedDeadLetters() {
+	for _, letter := range k.final.dead {
+		if _, found := k.final.jobs[letter.ID]; !found && isJobKind(letter.Kind) && k.isOrderly(0, forever) {
+			k.fail("%s has a dead letter, but Get does not find it", letter.ID)
+		}
+	}
+}
+
+func (k *checker) checkRetriedJobs() {
+	for _, c := range k.findAccepted(is(program.Retry)) {
+		s, from := k.findSpec(c.ID), c.begin.at
+		isExcused := s.Mode != "" ||
+			k.mayBeWithdrawn(s, from, forever) ||
+			k.mayBeGone(c.ID, from, k.final.end) ||
+			!k.isCalm(from, forever, program.Leave, program.Outage)
+		if !isExcused && !k.anyRun(func(r *run) bool { return r.ID == c.ID && from <= r.end.at+k.grace() }) {
+			k.fail("Retry of %s returned nil at %v, but the job did not run", c.ID, c.end)
+		}
+	}
+}
+
+func (k *checker) checkDeletedJobs() {
+	for _, c := range k.findAccepted(is(program.Delete)) {
+		if k.findSpec(c.ID).Mode != "" {
+			continue
+		}
+		racesWithReplay := k.mayHappen(c.begin.at, c.end.at, is(program.Retry, program.Replay))
+		late := k.findRun(func(r *run) bool {
+			if r.ID != c.ID || r.begin.at <= c.end.at+k.grace() || !k.isOrderly(0, r.begin.at) {
+				return false
+			}
+			hasSameBody := func(start *call) bool { return start.Redone == r.Redone }
+			return !k.mayHappen(c.begin.at, r.begin.at, is(program.Start), withID(c.ID), hasSameBody)
+		})
+		if late != nil && !racesWithReplay {
+			k.fail("Delete of %s returned nil at %v, but its message runs at %v", c.ID, c.end, late.begin)
+		}
+		j, found := k.final.jobs[c.ID]
+		if !found || k.mayHappen(c.begin.at, forever, is(program.Start), withID(c.ID)) {
+			continue
+		}
+		suffix := k.suffixIfFaulty(c.begin.at, c.end.at)
+		if racesWithReplay {
+			suffix = "-by-replay"
+		}
+		k.failAs(suffix, "Delete of %s returned nil at %v, but the job is %s", c.ID, c.end, j.State)
+	}
+}
+
+// listCancellations returns the successful cancellations of jobs that have a single run.
+func (k *checker) listCancellations() []*call {
+	return k.findAccepted(is(program.Cancel, program.CancelTree), func(c *call) bool { return k.findSpec(c.ID).Mode == "" })
+}
+
+func (k *checker) checkCanceledStates() {
+	for _, c := range k.listCancellations() {
+		state := k.final.jobs[c.ID].State
+		if state != jobs.Canceled && !k.mayHappen(c.begin.at, forever, is(program.Delete), withID(c.ID)) {
+			k.fail("Cancel of %s returned nil at %v, but the job is %q", c.ID, c.end, state)
+		}
+	}
+}
+
+// cancellationDelay is how long it may take until a cancellation reaches a handler.
+const cancellationDelay = 2 * second
+
+func (k *checker) checkCanceledRuns() {
+	for _, c := range k.listCancellations() {
+		for _, r := range k.runs {
+			if r.ID != c.ID || k.mayHappen(c.begin.at, r.begin.at, is(program.Delete), withID(c.ID)) {
+				continue
+			}
+			isOrderly := k.isOrderly(c.begin.at, max(r.begin.at, c.end.at+cancellationDelay))
+			switch {
+			case r.begin.at > c.end.at+aftermath, isOrderly && r.begin.at > c.end.at+k.grace():
+				k.fail("Cancel of %s returned nil at %v, but it starts at %v", c.ID, c.end, r.begin)
+			case isOrderly && r.end.at > c.end.at+cancellationDelay:
+				k.failAs("-on", "Cancel of %s returned nil at %v, but it runs until %v", c.ID, c.end, r.end)
+			}
+		}
+	}
+}
+
+func (k *checker) checkSeriesOverlaps() {
+	for i, r := range k.runs {
+		isSibling := func(other *run) bool {
+			return other.ID == r.ID && other.messageID != r.messageID && k.isStillWanted(other, r.begin.at)
+		}
+		if r.Mode != "" && k.hasExactLimits(r) && k.countConcurrent(i, isSibling) > 0 {
+			k.fail("%s starts at %v while another run executes", r.messageID, r.begin)
+		}
+	}
+}
+
+func (k *checker) checkSeriesStarts() {
+	for _, c := range k.findAccepted(is(program.Start), func(c *call) bool { return c.Mode != "" }) {
+		isOurs := func(letter cluster.DeadLetter) bool { return trimRun(letter.ID) == c.ID }
+		mayHaveCrashed := !k.isCalm(0, forever) && slices.ContainsFunc(k.final.dead, isOurs)
+		if mayHaveCrashed || k.mayBeWithdrawn(c.Spec, c.begin.at-second, forever) {
+			continue
+		}
+		follows := func(r *run) bool { return r.ID == c.ID && c.begin.before(r.begin) }
+		isCurrent := func(r *run) bool {
+			return follows(r) && slices.ContainsFunc(k.findCalls(is(program.Start)), func(start *call) bool {
+				return start.value == r.version && c.begin.at <= k.settledAt(start)
+			})
+		}
+		overlapsOrFollows := func(r *run) bool { return r.ID == c.ID && c.begin.at <= r.end.at+k.grace() }
+		switch {
+		case c.Mode == program.Coalesce && !k.anyRun(follows):
+			k.fail("no run of %s began after the Start at %v", c.ID, c.begin)
+		case c.Mode == program.Coalesce && !k.anyRun(isCurrent):
+			k.failAs("-body", "no run of %s has the body of the Start at %v or of a later one", c.ID, c.begin)
+		case !k.anyRun(overlapsOrFollows) && k.isCalm(c.begin.at, c.end.at):
+			k.fail("no run of %s was in progress at or after the Start at %v", c.ID, c.begin)
+		}
+	}
+}
+
+func (k *checker) checkJobList() {
+	for _, j := range k.listFinalJobs() {
+		isListed := k.final.listed[j.ID].State == j.State &&
+			slices.ContainsFunc(k.final.byState[j.State], func(other jobs.Job) bool { return other.ID == j.ID })
+		if !isListed && sinceEpoch(j.Changed) < k.final.begin {
+			k.fail("Get says that %s is %s, and List %q", j.ID, j.State, k.final.listed[j.ID].State)
+		}
+	}
+	if len(k.final.listed) != len(k.final.byState[""]) {
+		k.fail("List returns a job twice")
+	}
+}

@@ -1,0 +1,197 @@
+package simulation
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+)
+
+const neverRests = "never-rests"
+
+var progressRules = []rule{
+	{
+		neverRests, "guarantees.md#send-and-broadcast",
+		"Once the faults are over, all work ends.",
+		func(k *checker) {
+			if !k.rested {
+				k.fail("handlers keep starting, or the cluster cannot be read")
+			}
+		},
+	},
+	{
+		"goroutine-leak", "guarantees.md#leave-and-close",
+		"No goroutine of a node outlives Leave or Close.",
+		func(k *checker) {
+			if k.leaked != "" {
+				k.fail("%s", k.leaked)
+			}
+		},
+	},
+	{
+		"stalls-after-send", "guarantees.md#keys",
+		"A message starts when it is due, unless a limit, a pause or an earlier message of its key holds it back.",
+		(*checker).checkFirstRunsStart,
+	},
+	{
+		"stalls-after-backoff", "guarantees.md#handle-pause-and-deadletters",
+		"A failed message is retried when its backoff is over, or when an operator says so.",
+		(*checker).checkRetriesStart,
+	},
+	{
+		"stalls-after-wait", jobsSource,
+		"A suspended job resumes when its timer fires, its signal arrives or its children have ended.",
+		(*checker).checkJobsResume,
+	},
+}
+
+// stall is how long a message may be due while nothing holds it back.
+const stall = 8 * second
+
+// hold is a period in which work may have to wait. The rules do not model slots and limits, so a handler that runs
+// anywhere in the cluster holds everything back, and so does any pause.
+type hold struct {
+	key      string // the key and the group that it applies to, or "" for all work
+	from, to duration
+}
+
+// listHolds returns the holds in the order in which they begin.
+func (k *checker) listHolds() (holds []hold) {
+	for _, r := range k.runs {
+		holds = append(holds, hold{"", r.begin.at, r.end.at})
+		if r.Key != "" && !r.releasesKey() {
+			holds = append(holds, hold{r.Key + r.group, r.end.at, k.findBackoffEnd(r)})
+		}
+	}
+	for _, c := range k.findCalls(is(program.PauseNode)) {
+		holds = append(holds, hold{"", c.begin.at, c.begin.at + c.For})
+	}
+	for _, c := range k.findCalls(is(program.Pause)) {
+		end := forever
+		for _, resume := range k.findAccepted(is(program.Resume), withKind(c.Kind)) {
+			if resume.begin.at >= c.end.at {
+				end = min(end, resume.end.at)
+			}
+		}
+		holds = append(holds, hold{"", c.begin.at, end})
+	}
+	slices.SortStableFunc(holds, func(a, b hold) int { return cmp.Compare(a.from, b.from) })
+	return holds
+}
+
+// findBackoffEnd returns until when a failed run blocks its key.
+func (k *checker) findBackoffEnd(r *run) duration {
+	end := r.end.at + max(r.delay, k.Backoff)
+	for _, c := range k.findAccepted(is(program.Cancel, program.CancelTree, program.Drop), withID(r.ID)) {
+		if r.Mode == "" && c.begin.at >= r.begin.at {
+			end = min(end, c.end.at)
+		}
+	}
+	return end
+}
+
+// checkStartsOnTime checks the first run of a message that begins after a cause.
+func (k *checker) checkStartsOnTime(holds []hold, messageID, handler string, cause stamp, due duration) {
+	r := k.findRun(func(r *run) bool { return r.messageID == messageID && r.handler == handler && cause.before(r.begin) })
+	if r == nil || !k.isCalm(cause.at, r.begin.at) || k.mayBeGone(messageID, cause.at, r.begin.at) {
+		return
+	}
+	if r.group != "" && k.mayHappen(0, r.begin.at, is(program.Skip, program.Rewind, program.Replay)) {
+		return
+	}
+	free := due
+	for _, h := range holds { // The run itself is the last hold that counts.
+		if h.key != "" && h.key != r.Key+r.group || h.from > r.begin.at {
+			continue
+		}
+		if h.from-free > stall {
+			k.fail("%s is due at %v, and nothing holds it back from %v on, but it runs at %v", messageID, due, free, r.begin)
+			return
+		}
+		free = max(free, h.to)
+	}
+}
+
+func (k *checker) checkFirstRunsStart() {
+	holds := k.listHolds()
+	for _, c := range k.findAccepted(is(program.Start, program.Send, program.Publish)) {
+		isOther := func(other *call) bool { return other != c }
+		mayBePostponed := k.mayHappen(c.end.at, c.end.at+c.After+2*second, is(program.Start), withID(c.ID), isOther)
+		if c.Mode != "" || !k.isFirstCreation(c) || mayBePostponed {
+			continue
+		}
+		for _, to := range listReceivers(c) {
+			k.checkStartsOnTime(holds, c.ID, to.handler, c.begin, c.end.at+c.After)
+		}
+	}
+}
+
+func (k *checker) checkRetriesStart() {
+	holds := k.listHolds()
+	for _, r := range k.runs {
+		if !r.dies() && (r.outcome == failed || r.outcome == snoozed) {
+			k.checkStartsOnTime(holds, r.messageID, r.handler, r.end, r.end.at+cmp.Or(r.delay, k.Backoff))
+		}
+	}
+	for _, c := range k.findAccepted(is(program.Retry, program.RunNow)) {
+		isRunning := k.anyRun(func(r *run) bool {
+			return r.ID == c.ID && r.begin.before(c.end) && c.begin.at <= r.end.at+k.grace()
+		})
+		if !isRunning && !k.mayHappen(c.begin.at-second, forever, is(program.Start), withID(c.ID)) {
+			k.checkStartsOnTime(holds, c.ID, k.findSpec(c.ID).Kind, c.begin, c.end.at)
+		}
+	}
+}
+
+func (k *checker) checkJobsResume() {
+	holds := k.listHolds()
+	lastWaits := map[*run]mark{}
+	for m := range k.listMarks(waitBegins, awaitBegins) {
+		lastWaits[m.run] = m
+	}
+	hasUnknownCalls := slices.ContainsFunc(k.calls, func(c *call) bool { return c.result == unknown })
+	for _, r := range k.runs {
+		switch m := lastWaits[r]; {
+		case r.outcome != suspended:
+		case m.what == waitBegins:
+			k.checkStartsOnTime(holds, r.messageID, r.handler, r.end, k.findWakeUp(m))
+		case !hasUnknownCalls: // One of those could have changed a child.
+			due := r.end.at
+			for child := range strings.FieldsSeq(m.name) {
+				due = max(due, k.findJobEnd(child))
+			}
+			k.checkStartsOnTime(holds, r.messageID, r.handler, r.end, due)
+		}
+	}
+}
+
+// findWakeUp returns by when the wait that has suspended a run is over.
+func (k *checker) findWakeUp(m mark) duration {
+	suspension := m.run.end.at
+	due := suspension + m.timeout
+	for _, c := range k.findAccepted(is(program.Signal), withID(m.run.messageID)) {
+		if c.Name == m.name && !k.mayBeGone(c.ID, c.begin.at, suspension) {
+			due = min(due, max(suspension, c.end.at))
+		}
+	}
+	return due
+}
+
+// findJobEnd returns when a job has ended for the last time, or forever.
+func (k *checker) findJobEnd(id string) duration {
+	end := forever
+	for _, r := range k.runs {
+		switch {
+		case r.ID != id:
+		case r.finishes(), r.dies():
+			end = r.end.at
+		default:
+			end = forever
+		}
+	}
+	for _, c := range k.findAccepted(is(program.Cancel, program.CancelTree, program.Drop), withID(id)) {
+		end = min(end, c.end.at)
+	}
+	return end
+}

@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
+)
+
+// overlay maps the path of a source file to the text that the compiler reads instead. No file is ever changed.
+type overlay map[string]string
+
+func (o overlay) read(path string) (string, error) {
+	if text, ok := o[path]; ok {
+		return text, nil
+	}
+	data, err := os.ReadFile(path)
+	return string(data), err
+}
+
+// save writes the overlay in the format of the go command's -overlay flag, and returns its path.
+func (o overlay) save(dir string) (string, error) {
+	replace := map[string]string{}
+	for path, text := range o {
+		replace[path] = filepath.Join(dir, fmt.Sprint(len(replace), "-", filepath.Base(path)))
+		if err := os.WriteFile(replace[path], []byte(text), 0o600); err != nil {
+			return "", err
+		}
+	}
+	data, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(dir, "overlay.json")
+	return path, os.WriteFile(path, data, 0o600)
+}
+
+// buildWorker compiles the test binary of the simulation, in which an environment variable can turn on each of the bugs.
+func (s *session) buildWorker(ctx context.Context, bugs ...bug) (verdict.Worker, error) {
+	files := overlay{}
+	if !s.stock {
+		goroot, err := runGo(ctx, s.root, "env", "GOROOT")
+		if err != nil {
+			return verdict.Worker{}, err
+		}
+		if err := patchRuntime(files, goroot); err != nil {
+			fmt.Println("Runs will not be repeatable, because the runtime overlay does not fit this version of Go:", err)
+			clear(files)
+		}
+	}
+	for _, b := range bugs {
+		if err := b.plant(files, s.root); err != nil {
+			return verdict.Worker{}, err
+		}
+	}
+	path, err := files.save(s.scratch)
+	if err != nil {
+		return verdict.Worker{}, err
+	}
+	binary := filepath.Join(s.scratch, "worker.exe")
+	_, err = runGo(ctx, s.root, "test", "-c", "-vet=off", "-overlay", path, "-o", binary, "./integration_test/simulation")
+	return verdict.Worker{Binary: binary}, err
+}
+
+// runGo runs the go command and returns its output.
+func runGo(ctx context.Context, dir string, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, &stderr)
+	}
+	return strings.TrimSpace(string(out)), nil
+}

@@ -1,0 +1,149 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
+)
+
+func runSeeds(ctx context.Context, s *session, args []string) error {
+	from := s.flags.Uint64("from", 0, "the first `seed`; by default, a random one")
+	count := s.flags.Uint64("n", 0, "how many seeds to run; by default, until the time is up or you interrupt")
+	limit := s.flags.Duration("for", 0, "start no more seeds after this `time`")
+	verbose := s.flags.Bool("v", false, "print every seed, and save those with known failures too")
+	if err := s.flags.Parse(args); err != nil {
+		return err
+	}
+	if s.flags.NArg() > 0 || s.parallel < 1 {
+		return fmt.Errorf("seeds takes only flags, and -parallel must be at least 1: %q", args)
+	}
+	if *from == 0 {
+		*from = 1 + rand.Uint64N(1e12)
+	}
+	worker, err := s.buildWorker(ctx)
+	if err != nil {
+		return err
+	}
+	fmt.Println("running the seeds from", *from)
+	t := &tally{session: s, verbose: *verbose, seedsByRule: map[string][]uint64{}}
+	seeds := make(chan uint64)
+	var workers sync.WaitGroup
+	for range s.parallel {
+		workers.Go(func() {
+			for seed := range seeds {
+				p := program.Generate(seed, s.features)
+				v, err := worker.Run(ctx, p)
+				if ctx.Err() == nil { // An interrupted seed neither passes nor fails.
+					t.add(p, v, err)
+				}
+			}
+		})
+	}
+	begin := time.Now()
+	for n := uint64(0); (*count == 0 || n < *count) && (*limit == 0 || time.Since(begin) < *limit) && ctx.Err() == nil; n++ {
+		seeds <- *from + n
+	}
+	close(seeds)
+	workers.Wait()
+	return t.summarize()
+}
+
+// tally counts the verdicts of seeds.
+type tally struct {
+	*session
+	verbose bool
+
+	mu          sync.Mutex
+	seeds       int
+	failed      int
+	total       verdict.Verdict
+	seedsByRule map[string][]uint64
+}
+
+func (t *tally) add(p program.Program, v verdict.Verdict, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.seeds++
+	if err != nil {
+		t.failed++
+		fmt.Printf("seed %d cannot run: %v\n", p.Seed, err)
+		return
+	}
+	t.total.CPU += v.CPU
+	t.total.Calls += v.Calls
+	t.total.Runs += v.Runs
+	t.total.Faults += v.Faults
+	for _, violation := range v.Violations {
+		t.seedsByRule[violation.Rule] = append(t.seedsByRule[violation.Rule], p.Seed)
+	}
+	reported := v.ListUnknown()
+	if len(reported) > 0 {
+		t.failed++
+	}
+	if t.verbose {
+		fmt.Printf("seed %d: %v simulated in %v of CPU\n", p.Seed, v.Simulated.Std().Round(time.Second), v.CPU.Std().Round(time.Millisecond))
+		reported = v.Violations
+	}
+	if len(reported) == 0 {
+		return
+	}
+	for _, violation := range reported {
+		fmt.Printf("seed %d: %s: %.300s\n", p.Seed, violation.Rule, strings.ReplaceAll(violation.Text, "\n", " "))
+	}
+	p.Breaks = reported[0].Rule
+	if path, err := t.save(fmt.Sprint(p.Seed), p, v); err != nil {
+		fmt.Println("    cannot save it:", err)
+	} else {
+		fmt.Println("    saved as", path)
+	}
+}
+
+func (t *tally) summarize() error {
+	fmt.Printf("%d seeds in %v of CPU: %d calls, %d handler runs, %d faults\n",
+		t.seeds, t.total.CPU.Std().Round(time.Second), t.total.Calls, t.total.Runs, t.total.Faults)
+	for _, rule := range slices.Sorted(maps.Keys(t.seedsByRule)) {
+		label := "FAILED"
+		if verdict.IsKnown(rule) {
+			label = "known"
+		}
+		seeds := t.seedsByRule[rule]
+		fmt.Printf("%-6s %s in %d seeds, such as %v\n", label, rule, len(seeds), seeds[:min(len(seeds), 8)])
+	}
+	if t.failed > 0 || t.seeds == 0 {
+		return fmt.Errorf("%d of %d seeds have failed: pass their files to simulate shrink or replay", t.failed, t.seeds)
+	}
+	return nil
+}
+
+// save writes a program and its history, and returns the path of the program.
+func (s *session) save(name string, p program.Program, v verdict.Verdict) (string, error) {
+	if err := os.MkdirAll(s.out, 0o755); err != nil {
+		return "", err
+	}
+	path := filepath.Join(s.out, name)
+	if err := os.WriteFile(path+".log", []byte(formatHistory(v)), 0o644); err != nil {
+		return "", err
+	}
+	return path + ".json", os.WriteFile(path+".json", []byte(p.String()), 0o644)
+}
+
+func formatHistory(v verdict.Verdict) string {
+	var text strings.Builder
+	for _, line := range v.History {
+		fmt.Fprintln(&text, line)
+	}
+	for _, violation := range v.Violations {
+		fmt.Fprintf(&text, "\n%s: %s\nThe guarantee: %s\n", violation.Rule, violation.Text, violation.Guarantee)
+	}
+	return text.String()
+}

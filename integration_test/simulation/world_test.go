@@ -1,0 +1,180 @@
+package simulation
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
+	"github.com/catga/catga-go/internal/testbed"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const clusterName = wire.Cluster("test")
+
+// world runs one program and records its history. It lives in a synctest bubble.
+type world struct {
+	program.Program
+	t       *testing.T
+	server  *testbed.Server
+	pending atomic.Int64 // the operations and faults in progress
+
+	mu sync.Mutex
+	history
+	order       int
+	random      *rand.Rand
+	processes   map[int]*process // the latest incarnations
+	byLink      map[*testbed.Link]*process
+	failedJoins int
+	exclusive   map[string]bool // the faults in progress that cannot overlap with themselves
+	actCounts   map[string]int
+}
+
+// play runs a program, heals the cluster, waits for it to come to rest, and stops it.
+func play(t *testing.T, p program.Program) history {
+	w := &world{
+		Program:   p,
+		t:         t,
+		random:    rand.New(rand.NewPCG(p.Interleaving, 2)),
+		processes: map[int]*process{},
+		byLink:    map[*testbed.Link]*process{},
+		exclusive: map[string]bool{},
+		actCounts: map[string]int{},
+	}
+	w.startServer()
+	w.joinAll()
+	for _, op := range p.Ops {
+		sleep(op.Wait)
+		if op.Do.IsFault() {
+			w.inject(op)
+		} else {
+			w.spawn(func() { w.perform(op) })
+		}
+	}
+	sleep(15 * second) // The last traps get their chance.
+	w.server.ClearTraps()
+	w.heal()
+	w.awaitRest()
+	w.leaveAll()
+	w.awaitPending()
+	w.server.Close()
+	return w.copyHistory()
+}
+
+func (w *world) startServer() {
+	var cfg testbed.Config
+	if w.Disk {
+		cfg.Dir = w.t.TempDir()
+	}
+	if os.Getenv(verdict.EnvFrames) != "" {
+		cfg.Trace = func(link *testbed.Link, frame []byte, lost bool) {
+			logf("%s:     lost=%v %.500q", link.Name(), lost, frame)
+		}
+	}
+	server, err := testbed.Start(w.t.Context(), cfg)
+	if err != nil {
+		panic(err)
+	}
+	w.server = server
+	if w.Latency > 0 {
+		server.SetLatency(w.drawLatency)
+	}
+}
+
+func (w *world) drawLatency() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Duration(w.random.Int64N(int64(w.Latency) + 1))
+}
+
+func sleep(d duration) {
+	time.Sleep(d.Std()) // The clock is fake.
+}
+
+// wait is like sleep, but returns false as soon as a channel is closed.
+func wait(interrupt <-chan struct{}, d duration) bool {
+	select {
+	case <-time.After(d.Std()):
+		return true
+	case <-interrupt:
+		return false
+	}
+}
+
+func now() duration { return sinceEpoch(time.Now()) }
+
+// spawn runs an operation or a fault in the background. A sync.WaitGroup would not do, because a trap can spawn while
+// awaitPending is running.
+func (w *world) spawn(f func()) {
+	w.pending.Add(1)
+	go func() {
+		defer w.pending.Add(-1)
+		f()
+	}()
+}
+
+func (w *world) spawnAfter(d duration, f func()) {
+	w.spawn(func() {
+		sleep(d)
+		f()
+	})
+}
+
+func (w *world) awaitPending() {
+	for w.pending.Load() > 0 {
+		sleep(100 * millisecond)
+	}
+}
+
+// logf prints a line of the history for people to read.
+func logf(format string, args ...any) {
+	fmt.Printf("%9.4f %s\n", now().Std().Seconds(), fmt.Sprintf(format, args...))
+}
+
+// nodeLog prints the warnings of a node.
+type nodeLog struct{}
+
+func (nodeLog) Write(line []byte) (int, error) {
+	logf("    log: %.300s", strings.TrimSpace(string(line)))
+	return len(line), nil
+}
+
+// stampLocked returns the present moment. It must be called with mu held.
+func (w *world) stampLocked() stamp {
+	w.order++
+	return stamp{w.order, now()}
+}
+
+// drawUnique returns a positive number that no other call returns.
+func (w *world) drawUnique() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.stampLocked().order
+}
+
+// copyHistory returns the history so far. Calls and runs that are in progress can still change.
+func (w *world) copyHistory() history {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.history
+}
+
+// inspect calls f with a checker for the history so far, which does not change meanwhile.
+func (w *world) inspect(f func(*checker)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f(&checker{Program: w.Program, history: w.history})
+}
+
+// recordFault records a fault that begins now.
+func (w *world) recordFault(verb program.Verb, lasts duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.faults = append(w.faults, fault{verb, now(), now() + lasts})
+}
