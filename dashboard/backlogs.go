@@ -3,7 +3,6 @@ package dashboard
 import (
 	"context"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -168,7 +167,7 @@ func (i *Inspector) countStalledBacklog(ctx context.Context, s *State, kind stri
 }
 
 // countArrivals returns how many messages in the work queue or the subscription of a kind were stored since a time, and
-// when the first of them was stored. The server counts them for the header of a batched read.
+// when the first of them was stored.
 func (i *Inspector) countArrivals(
 	ctx context.Context, kind string, sub *cluster.SubscriptionOverview, since time.Time,
 ) (n int, first time.Time, ok bool) {
@@ -180,11 +179,6 @@ func (i *Inspector) countArrivals(
 	if sub != nil && sub.Stream != "" || !i.mayRequest(ctx, "$JS.API.DIRECT.GET."+stream) {
 		return 0, first, false
 	}
-	page, err := streams.Page(ctx, i.node.Conn(), stream, streams.Query{StartTime: &since, NextBySubj: subject, Batch: 1})
-	if err != nil || len(page) == 0 {
-		return 0, first, err == nil
-	}
-	values := append([]string{""}, page[0].Header["Nats-Num-Pending"]...) // The server's value follows the sender's.
-	behind, err := strconv.Atoi(values[len(values)-1])
-	return behind + 1, page[0].Time, err == nil
+	n, m, err := streams.Count(ctx, i.node.Conn(), stream, streams.Query{StartTime: &since, NextBySubj: subject})
+	return n, m.Time, err == nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/embedded/internal/process"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -91,9 +92,12 @@ func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 		}
 		set.applyClusterOptions(o, routes)
 	}
+	process.MarkStarted()
+	if timeout := process.ElectionTimeout(); timeout > 0 { // Readers derive the lease of a stream's leader from it.
+		o.Metadata = map[string]string{wire.MetadataElectionTimeout: timeout.String()}
+	}
 	i.set, i.base, i.logins = set, o.Clone(), newLogins()
 	i.logins = set.applyUserOptions(o, i.logins)
-	process.MarkStarted()
 	i.srv, err = server.NewServer(o)
 	if err != nil {
 		err = &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}

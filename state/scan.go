@@ -51,16 +51,10 @@ func (b *bucket) fetchPage(
 	batch.Batch, batch.MaxBytes = pageSize, pageBytes
 	err = streams.RetryTransient(retrying, func(attempt context.Context) (err error) {
 		if !single {
-			if page, err = streams.Page(ctx, b.nc, b.stream, batch); err != nil {
-				return err
-			}
+			page, err = streams.Page(ctx, b.nc, b.stream, batch)
+			atEnd = len(page) > 0 && page[len(page)-1].Pending() == 0
+			return err
 		}
-		if len(page) > 0 {
-			pending := page[len(page)-1].Header["Nats-Num-Pending"] // The server's value follows any that a writer set.
-			atEnd = len(pending) > 0 && pending[len(pending)-1] == "0"
-			return nil
-		}
-		// The replica may lag, so only the leader can confirm that nothing follows.
 		m, ok, err := streams.Get(attempt, b.nc, b.stream, next)
 		if ok {
 			page = append(page, m)

@@ -72,6 +72,7 @@ func SetElectionTimeout(timeout time.Duration) error {
 				"set the election timeout before the first one", embedded.ErrConfig)
 		}
 		writeTimers(want)
+		process.RecordElectionTimeout(timeout)
 		expected = want
 		return nil
 	})

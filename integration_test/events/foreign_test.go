@@ -230,3 +230,20 @@ func TestStateByRefusesASecondStream(t *testing.T) {
 		t.Errorf("dead letters: %+v", dead)
 	}
 }
+
+// The server would drop a message that waits for a retry once its ack deadline has passed MaxDeliver times.
+func TestAnAdoptedConsumerLosesItsDeliveryLimit(t *testing.T) {
+	t.Parallel()
+	f := newForeignStream(t, jetstream.LimitsPolicy)
+	consumer, err := f.js.CreateConsumer(t.Context(), "ORDERS", jetstream.ConsumerConfig{
+		Durable: "billing", FilterSubject: "orders.17", MaxDeliver: 3, BackOff: []time.Duration{time.Second},
+	})
+	check(t, err)
+	f.join("billing-1")
+	f.publish(`{"N":1}`)
+	f.expect(1)
+	info, err := consumer.Info(t.Context())
+	if err != nil || info.Config.MaxDeliver != -1 || info.Config.FilterSubject != "orders.17" {
+		t.Errorf("the consumer is %+v: %v", info, err)
+	}
+}

@@ -222,16 +222,9 @@ func (d *Letters) readInfo(ctx context.Context, opts ...jetstream.StreamInfoOpt)
 	if err != nil {
 		return nil, err
 	}
-	err = streams.RetryLargeRead(ctx, func(ctx context.Context) error {
-		s, err := js.Stream(ctx, d.Stream)
-		switch {
-		case err != nil:
-		case len(opts) == 0:
-			info = s.CachedInfo()
-		default:
-			info, err = s.Info(ctx, opts...)
-		}
-		return streams.ExplainTimeout(d.NC, err, "$JS.API.STREAM.INFO."+d.Stream)
+	err = streams.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+		info, err = streams.CurrentInfo(ctx, js, d.Stream, opts...)
+		return err
 	})
 	return info, err
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -43,8 +42,7 @@ type Letters struct {
 	// Again resends the message of a dead letter. Repeated calls for one letter are deduplicated.
 	Again func(context.Context, Letter) error
 
-	directGetDenied atomic.Bool // The NATS user lacks the permission for batched reads.
-	index           index
+	index index
 }
 
 // Inspect returns a Letters that can only count, select and group the dead letters of a cluster.
@@ -204,27 +202,16 @@ func (d *Letters) sequenceRange(ctx context.Context, subject string) (first, las
 	return first, last, err
 }
 
-// readPage reads a batch of dead letters from any replica. If the replica has none, or the user may not read batches, it
-// asks the leader for the next one.
-func (d *Letters) readPage(ctx context.Context, q streams.Query) ([]streams.Message, error) {
-	if page := d.pageFromReplica(ctx, q); len(page) > 0 {
-		return page, nil
+// readPage reads a batch of dead letters. If there are none, it returns outcome.ErrNoDeadLetter.
+func (d *Letters) readPage(ctx context.Context, q streams.Query) (page []streams.Message, err error) {
+	err = streams.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+		page, err = streams.Page(ctx, d.NC, d.Stream, q)
+		return err
+	})
+	if err == nil && len(page) == 0 {
+		err = outcome.ErrNoDeadLetter
 	}
-	m, err := d.readFromLeader(ctx, streams.Query{Seq: q.Seq, NextBySubj: q.NextBySubj})
-	if err != nil {
-		return nil, err
-	}
-	return []streams.Message{m}, nil
-}
-
-// pageFromReplica reads a batch of dead letters from any replica. It returns none if that fails.
-func (d *Letters) pageFromReplica(ctx context.Context, q streams.Query) []streams.Message {
-	if d.directGetDenied.Load() {
-		return nil
-	}
-	page, err := streams.Page(ctx, d.NC, d.Stream, q)
-	d.directGetDenied.CompareAndSwap(false, errors.Is(err, streams.ErrDenied))
-	return page
+	return page, err
 }
 
 // readFromLeader gets one message from the stream leader.

@@ -22,7 +22,10 @@ func (d *Letters) CountRecent(ctx context.Context, kind string, since time.Time)
 	var last streams.Message
 	first, err := d.readFromLeader(ctx, streams.Query{StartTime: &since, NextBySubj: subject})
 	if err == nil {
-		last, err = d.readFromLeader(ctx, streams.Query{LastBySubj: subject})
+		err = streams.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+			last, _, err = streams.Last(ctx, d.NC, d.Stream, subject)
+			return err
+		})
 	}
 	if errors.Is(err, outcome.ErrNoDeadLetter) || err == nil && last.Seq < first.Seq {
 		return Recent{}, nil
@@ -32,7 +35,8 @@ func (d *Letters) CountRecent(ctx context.Context, kind string, since time.Time)
 	}
 	r := Recent{Count: int(last.Seq-first.Seq) + 1, First: first.Time, Last: last.Time}
 	if r.Count > 2 {
-		if page := d.pageFromReplica(ctx, streams.Query{Seq: first.Seq, NextBySubj: subject, Batch: 1}); len(page) > 0 {
+		q := streams.Query{Seq: first.Seq, NextBySubj: subject, Batch: 1}
+		if page, _ := streams.Page(ctx, d.NC, d.Stream, q); len(page) > 0 && page[0].IsCounted() {
 			r.Count = 1 + page[0].Pending()
 		}
 	}

@@ -28,12 +28,11 @@ func (s Store) Bounds(ctx context.Context, r wire.Reader) (Bounds, error) {
 	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	name := s.StreamOf(r)
-	stream, err := s.JS.Stream(ctx, name)
+	info, err := streams.CurrentInfo(ctx, s.JS, name)
 	if err != nil {
-		return Bounds{}, fmt.Errorf("look up stream %s: %w", name,
-			streams.ExplainTimeout(s.JS.Conn(), err, "$JS.API.STREAM.INFO."+name))
+		return Bounds{}, fmt.Errorf("look up stream %s: %w", name, err)
 	}
-	return boundsOf(stream.CachedInfo()), nil
+	return boundsOf(info), nil
 }
 
 func boundsOf(i *jetstream.StreamInfo) Bounds {

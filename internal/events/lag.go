@@ -3,9 +3,7 @@ package events
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -89,7 +87,7 @@ func (s Store) measureLag(ctx context.Context, r wire.Reader, p *Position, b Bou
 		}
 		l.Events, filter = int(consumer.NumPending)+consumer.NumAckPending, cmp.Or(consumer.Config.FilterSubject, ">")
 	} else if p.At < b.Last {
-		unread, err := s.countFrom(ctx, s.StreamOf(r), filter, p.At+1)
+		unread, _, err := streams.Count(ctx, s.JS.Conn(), s.StreamOf(r), streams.Query{Seq: p.At + 1, NextBySubj: filter})
 		if err != nil {
 			return err
 		}
@@ -103,19 +101,4 @@ func (s Store) measureLag(ctx context.Context, r wire.Reader, p *Position, b Bou
 		l.Oldest, l.Retention = oldest.Time, b.RetentionOf(oldest.Seq, oldest.Time)
 	}
 	return err
-}
-
-// countFrom returns the number of messages that match a filter, from a sequence on. The server counts them for the
-// header of a batched read, so the cost does not grow with the lag.
-func (s Store) countFrom(ctx context.Context, stream, filter string, seq uint64) (int, error) {
-	page, err := streams.Page(ctx, s.JS.Conn(), stream, streams.Query{Seq: seq, NextBySubj: filter, Batch: 1})
-	if err != nil || len(page) == 0 {
-		return 0, err
-	}
-	values := append([]string{""}, page[0].Header["Nats-Num-Pending"]...) // The server's value follows the sender's.
-	behind, err := strconv.Atoi(values[len(values)-1])
-	if err != nil {
-		return 0, fmt.Errorf("count the events in %s: %w", stream, err)
-	}
-	return behind + 1, nil
 }

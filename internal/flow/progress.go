@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -126,14 +125,10 @@ func CountUnfinished(ctx context.Context, nc *nats.Conn, c wire.Cluster, kind st
 	if n, oldest = p.Waiting+len(p.open), p.Oldest; n > 0 && oldest.IsZero() {
 		oldest = time.UnixMilli(p.At)
 	}
-	unseen, err := streams.Page(ctx, nc, c.Stream(wire.Lanes),
-		streams.Query{Seq: p.Seen + 1, NextBySubj: c.Subject(wire.LaneQueue, kind), Batch: 1})
-	if err != nil || len(unseen) == 0 {
-		return n, oldest, err
+	query := streams.Query{Seq: p.Seen + 1, NextBySubj: c.Subject(wire.LaneQueue, kind)}
+	unseen, first, err := streams.Count(ctx, nc, c.Stream(wire.Lanes), query)
+	if n == 0 && unseen > 0 {
+		oldest = first.Time
 	}
-	if n == 0 {
-		oldest = unseen[0].Time
-	}
-	further, _ := strconv.Atoi(unseen[0].Header.Get(wire.HeaderNumPending))
-	return n + 1 + further, oldest, nil
+	return n + unseen, oldest, err
 }

@@ -75,7 +75,7 @@ func probeLoad(ctx context.Context, js jetstream.JetStream, c wire.Cluster, last
 	var stored uint64
 	quiet := min(time.Since(last.changedAt), idleAfter)
 	for _, stream := range []wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Lanes} {
-		if info, err := streams.CurrentInfo(ctx, js, c.Stream(stream)); err == nil {
+		if info, err := streams.PeekInfo(ctx, js, c.Stream(stream)); err == nil {
 			stored, quiet = stored+info.State.Msgs, min(quiet, info.TimeStamp.Sub(info.State.LastTime))
 		} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
 			quiet = 0

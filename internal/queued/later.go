@@ -52,7 +52,7 @@ func (q *laterQueue) read(ctx context.Context, after uint64, size int) (b batch,
 	info := q.infos[wire.Later]
 	largest := max(len(first[0].Data), int(info.State.Bytes/max(info.State.Msgs, 1)), 1)
 	n := min(uint64(min(size-1, maxBatchBytes/largest)), q.end-first[0].Seq)
-	all, err := streams.GetRange(ctx, q.NC, q.stream, first[0].Seq+1, int(n), info.Config.Replicas > 1)
+	all, err := streams.GetRange(ctx, q.NC, q.stream, first[0].Seq+1, int(n))
 	b.last, b.more = first[0].Seq+n, true
 	for _, stored := range append(first, all...) {
 		family, name := q.Cluster.ParseSubject(stored.Subject)

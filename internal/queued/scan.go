@@ -266,8 +266,8 @@ type span struct {
 	end             uint64 // the last sequence that the scan covers
 }
 
-// readSpan returns up to size consecutive messages of a span after a sequence, and none only at its end. It finds the
-// first one at the leader, and takes the rest from any replica.
+// readSpan returns up to size consecutive messages of a span after a sequence, and none only at its end. The first one
+// comes from the leader, because a replica may still have messages that the caller has just removed.
 func (s *scan) readSpan(ctx context.Context, in span, after uint64, size int) ([]streams.Message, error) {
 	first, ok, err := streams.Get(ctx, s.NC, in.stream, streams.Query{Seq: after + 1, NextBySubj: in.subject})
 	if err != nil || !ok || first.Seq > in.end {

@@ -14,13 +14,15 @@ import (
 
 // globals are the package-level variables that may hold state, and why.
 var globals = map[string]string{
-	"embedded/failover.expected":           "it mirrors the timers of nats-server",
-	"embedded/failover.heartbeatInterval":  "it is a variable of nats-server",
-	"embedded/failover.maxElectionTimeout": "it is a variable of nats-server",
-	"embedded/failover.minElectionTimeout": "it is a variable of nats-server",
-	"embedded/internal/process.mu":         "it guards the variables of nats-server, which a process has only once",
-	"embedded/internal/process.started":    "it guards the variables of nats-server, which a process has only once",
-	"internal/exactjson.layouts":           "it memoizes a pure function of a type, as encoding/json does",
+	"embedded/failover.expected":                "it mirrors the timers of nats-server",
+	"embedded/failover.heartbeatInterval":       "it is a variable of nats-server",
+	"embedded/failover.maxElectionTimeout":      "it is a variable of nats-server",
+	"embedded/failover.minElectionTimeout":      "it is a variable of nats-server",
+	"embedded/internal/process.mu":              "it guards the variables of nats-server, which a process has only once",
+	"embedded/internal/process.started":         "it guards the variables of nats-server, which a process has only once",
+	"embedded/internal/process.electionTimeout": "it mirrors a timer of nats-server",
+	"internal/streams.connections":              "it caches what reads have learned about a connection, which the application owns",
+	"internal/exactjson.layouts":                "it memoizes a pure function of a type, as encoding/json does",
 
 	"internal/background.running":      "it has yet to move into the node",
 	"jobs.indexers":                    "it has yet to move into the node",

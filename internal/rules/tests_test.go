@@ -79,6 +79,7 @@ var behindTag = map[string]string{
 	"integration_test/loss":     "they take minutes; .ci/run runs a short version",
 	"integration_test/machines": "they take minutes; .ci/run full runs them",
 	"integration_test/released": "they build the releases from the git history; .ci/run runs them",
+	"integration_test/replicas": "they take minutes; .ci/run full runs them",
 	"integration_test/soak":     "they take minutes; .ci/run full runs them",
 	"integration_test/topics":   "they take minutes; .ci/run full runs them",
 

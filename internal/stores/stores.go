@@ -3,6 +3,7 @@
 package stores
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +72,10 @@ func List(ctx context.Context, nc *nats.Conn, cluster string) (all []Info, err e
 				})
 			}
 		}
-		return streams.ExplainTimeout(nc, list.Err(), "$JS.API.STREAM.LIST")
+		if err := list.Err(); err != nil {
+			return streams.ExplainTimeout(nc, err, "$JS.API.STREAM.LIST")
+		}
+		return streams.ConfirmCluster(ctx, nc, names)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list state stores: %w", err)
@@ -125,8 +129,7 @@ func Scan(ctx context.Context, nc *nats.Conn, cluster, store string, after uint6
 				return
 			}
 			// Under constant writes the leader always has more, so a page that reaches the end also completes the scan.
-			_, isFromPage := m.Header[jetstream.SequenceHeader]
-			if !IsAbsent(m) && !yield(newEntry(bucket, m), nil) || m.Seq >= last && isFromPage && m.Pending() == 0 {
+			if !IsAbsent(m) && !yield(newEntry(bucket, m), nil) || m.Seq >= last && m.Pending() == 0 {
 				return
 			}
 		}
@@ -144,11 +147,13 @@ func findBucket(ctx context.Context, nc *nats.Conn, cluster, store string) (buck
 	}
 	bucket = wire.Cluster(cluster).StateBucket(store)
 	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
-		s, err := js.Stream(ctx, bucket.Stream())
+		info, err := streams.CurrentInfo(ctx, js, bucket.Stream())
 		if err == nil {
-			last = s.CachedInfo().State.LastSeq
+			last = info.State.LastSeq
+		} else if errors.Is(err, jetstream.ErrStreamNotFound) {
+			err = cmp.Or(streams.ConfirmCluster(ctx, nc, wire.Cluster(cluster)), err)
 		}
-		return streams.ExplainTimeout(nc, err, "$JS.API.STREAM.INFO."+bucket.Stream())
+		return err
 	})
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = ErrNoStore

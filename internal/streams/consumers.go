@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -52,12 +53,22 @@ func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstr
 	}
 }
 
-// Consumer returns the state of a consumer.
-func Consumer(ctx context.Context, js jetstream.JetStream, stream, name string) (*jetstream.ConsumerInfo, error) {
-	is, err := js.Consumer(ctx, stream, name)
-	if err != nil {
-		err = ExplainTimeout(js.Conn(), err, "$JS.API.CONSUMER.INFO."+stream+"."+name)
+// Consumer returns the state of a consumer. The state is confirmed, and so is the error that there is no such consumer.
+func Consumer(ctx context.Context, js jetstream.JetStream, stream, name string) (info *jetstream.ConsumerInfo, err error) {
+	r := readerOf(js.Conn(), stream)
+	_, err = awaitLease(ctx, r.nc, func() (*jetstream.ClusterInfo, error) {
+		is, err := js.Consumer(ctx, stream, name)
+		if err != nil {
+			return nil, ExplainTimeout(r.nc, err, "$JS.API.CONSUMER.INFO."+stream+"."+name)
+		}
+		info = is.CachedInfo()
+		return info.Cluster, nil
+	})
+	if errors.Is(err, jetstream.ErrConsumerNotFound) {
+		err = cmp.Or(r.renewLease(ctx), err) // The lease of the stream stands in, as in ConfirmCluster.
+	}
+	if err = r.confirmMissingStream(ctx, err); err != nil {
 		return nil, fmt.Errorf("look up consumer %s of %s: %w", name, stream, err)
 	}
-	return is.CachedInfo(), nil
+	return info, nil
 }

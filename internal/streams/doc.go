@@ -13,10 +13,11 @@
 //   - permission.go finds the permissions that a user lacks.
 //   - subscriber.go asks a server whether one of its clients subscribes to a subject.
 //   - elsewhere.go detects a second JetStream that stores the same messages.
-//   - read.go reads messages, leaf.go reads large ones across a leaf node, and confirm.go confirms a read with the
-//     quorum.
-//   - next.go reads many single messages without stalling the writers of a large bucket.
-//   - each.go reads ranges of a stream that has many subjects.
+//   - read.go says what a read guarantees, and reads one message. page.go reads batches, each.go many single
+//     messages, search.go the last one or the first after a time, and info.go the state of a stream.
+//   - direct.go asks any replica, leader.go the leader, and leaf.go the leader across a leaf node. reader.go remembers
+//     what earlier reads have found out.
+//   - quorum.go confirms that a leader is still in office, and confirm.go that a key is still at a revision.
 //   - batch.go publishes atomic batches, purge.go removes messages, and consumers.go lists consumers.
 //   - grouper.go merges concurrent requests: writes in groupcommit.go, and reads in groupread.go.
 //   - retry.go retries requests during restarts and elections, and replies.go collects replies from several servers.

@@ -2,62 +2,87 @@ package streams
 
 import (
 	"context"
-	"fmt"
-	"strconv"
-	"time"
 
 	"github.com/nats-io/nats.go"
 )
 
-// GetRange returns the messages among n consecutive sequences, in order. The requests are pipelined, so the caller
-// bounds n by the size of the replies. If replicated is set, the leader confirms each gap, because a replica may lag.
-//
-// Prefer it to Page for a stream with many subjects. For each page, the server visits all subjects to count the
-// remaining messages, and accepts no writes in the meantime.
-func GetRange(ctx context.Context, nc *nats.Conn, stream string, first uint64, n int, replicated bool) ([]Message, error) {
-	replies, inbox := make(chan *nats.Msg, n), nc.NewInbox()+"."
-	sub, err := nc.ChanSubscribe(inbox+"*", replies)
+// For each page, the server visits every subject of the stream in order to count the remaining messages, and accepts no
+// writes in the meantime. Streams with many subjects are therefore read with pipelined requests for single messages.
+// The caller bounds their number by the size of the replies.
+
+// NextEach returns the first message at or after each of the sequences, or a zero Message if it is confirmed that there
+// is none.
+func NextEach(ctx context.Context, nc *nats.Conn, stream string, seqs []uint64) ([]Message, error) {
+	queries := make([]Query, len(seqs))
+	for i, seq := range seqs {
+		queries[i] = Query{Seq: seq, NextBySubj: ">"}
+	}
+	found, err := readerOf(nc, stream).askEach(ctx, queries)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
-	subject := "$JS.API.DIRECT.GET." + stream
-	for i := range n {
-		if err := nc.PublishRequest(subject, inbox+strconv.Itoa(i), fmt.Appendf(nil, `{"seq":%d}`, first+uint64(i))); err != nil {
-			return nil, ExplainTimeout(nc, err, subject)
+	for i, m := range found {
+		if m.Seq != 0 {
+			continue
+		}
+		if found[i], _, err = Get(ctx, nc, stream, queries[i]); err != nil {
+			return nil, err
 		}
 	}
-	quiet := time.NewTimer(RequestTimeout)
-	defer quiet.Stop()
-	slots, absent := make([]Message, n), make([]bool, n)
-	for range n {
-		select {
-		case m := <-replies:
-			quiet.Reset(RequestTimeout)
-			if i, err := strconv.Atoi(m.Subject[len(inbox):]); err == nil && i >= 0 && i < n {
-				slots[i], absent[i] = DecodeDirect(m), !replicated && m.Header.Get("Status") == "404"
+	return found, nil
+}
+
+// GetRange returns the messages among n consecutive sequences, in order.
+func GetRange(ctx context.Context, nc *nats.Conn, stream string, first uint64, n int) ([]Message, error) {
+	queries := make([]Query, n)
+	for i := range queries {
+		queries[i].Seq = first + uint64(i)
+	}
+	slots, err := readerOf(nc, stream).askEach(ctx, queries)
+	if err != nil {
+		return nil, err
+	}
+	// A gap is proven by the message that follows it. If that lies within the gap, the rest has to be proven again.
+	var gaps []uint64
+	for i, m := range slots {
+		if m.Seq == 0 && (i == 0 || slots[i-1].Seq != 0) {
+			gaps = append(gaps, first+uint64(i))
+		}
+	}
+	for len(gaps) > 0 {
+		next, err := NextEach(ctx, nc, stream, gaps)
+		if err != nil {
+			return nil, err
+		}
+		gaps = nil
+		for _, m := range next {
+			if i := m.Seq - first; m.Seq >= first && i < uint64(n) && slots[i].Seq == 0 {
+				if slots[i] = m; i+1 < uint64(n) && slots[i+1].Seq == 0 {
+					gaps = append(gaps, m.Seq+1)
+				}
 			}
-		case <-quiet.C:
-			return nil, ExplainTimeout(nc, context.DeadlineExceeded, subject)
-		case <-ctx.Done():
-			return nil, ctx.Err()
 		}
 	}
 	var all []Message
-	for i := 0; i < n; i++ {
-		m := slots[i]
-		if absent[i] {
-			continue
+	for _, m := range slots {
+		if m.Seq != 0 {
+			all = append(all, m)
 		}
-		if m.Seq == 0 {
-			var ok bool
-			m, ok, err = Get(ctx, nc, stream, Query{Seq: first + uint64(i), NextBySubj: ">"})
-			if err != nil || !ok || m.Seq >= first+uint64(n) {
-				return all, err
-			}
-			i = int(m.Seq - first)
-		}
-		all = append(all, m)
 	}
 	return all, nil
+}
+
+// askEach returns the message that a replica has supplied for each query, or a zero Message.
+func (r reader) askEach(ctx context.Context, queries []Query) ([]Message, error) {
+	answers, err := r.askUsableReplicas(ctx, queries...)
+	if err != nil && !isUnusable(err) {
+		return nil, err
+	}
+	found := make([]Message, len(queries))
+	for i, messages := range answers {
+		if len(messages) > 0 {
+			found[i] = messages[0]
+		}
+	}
+	return found, nil
 }

@@ -6,14 +6,11 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 )
 
 const (
 	busyReads, minGroupedReads = 4, 4
 	maxGroupReadBytes          = 1 << 20
-	// deniedPause is how often to ask again whether the NATS user may use direct gets.
-	deniedPause = 10 * time.Minute
 )
 
 // GroupRead lets concurrent reads of the last messages of subjects in one stream share a direct get, which costs a
@@ -32,7 +29,7 @@ type groupedRead = groupedRequest[string, Message]
 func (g *GroupRead) ReadLast(
 	ctx context.Context, nc *nats.Conn, stream, subject string, get func() (Message, error),
 ) (Message, error) {
-	if nc.ConnectedClusterName() != "" || MayCrossLeafNode(nc) {
+	if !isSingleServer(nc) {
 		return get()
 	}
 	return g.reads.send(ctx, groupPolicy{busy: busyReads, minSize: minGroupedReads}, subject, get,
@@ -60,12 +57,14 @@ func (g *GroupRead) readGroup(ctx context.Context, nc *nats.Conn, stream string,
 	for i, r := range group {
 		q.MultiLast[i], bySubject[r.in] = r.in, r
 	}
-	page, err := Page(ctx, nc, stream, q)
-	for _, m := range page {
-		// A mirror of the stream can answer too, and may lag.
-		if r := bySubject[m.Subject]; r != nil && m.Header.Get(jetstream.StreamHeader) == stream {
+	found, err := readerOf(nc, stream).askReplicas(ctx, q)
+	if err != nil {
+		return err
+	}
+	for _, m := range found[0] {
+		if r := bySubject[m.Subject]; r != nil {
 			r.out, r.answered = m, true
 		}
 	}
-	return err
+	return nil
 }

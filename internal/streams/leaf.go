@@ -2,8 +2,8 @@ package streams
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
+	"fmt"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -24,19 +24,23 @@ func MayCrossLeafNode(nc *nats.Conn) bool {
 	return !hasJetStream || nc.ConnectedDomain() != ""
 }
 
-// getAcrossLeafNode is getFromLeader, except that it takes a message from a replica if the leader's reply would be too
-// large. The leader still confirms that the last message of a subject has no successor.
-func getAcrossLeafNode(ctx context.Context, nc *nats.Conn, stream string, q Query) (Message, bool, error) {
-	m, err := getDirect(ctx, nc, stream, q)
-	if err != nil {
+// getAcrossLeafNode is requestMessage, except that it takes a message from a replica if the leader's reply would be too
+// large. The leader is still asked whether the last message of a subject has a successor.
+func (r reader) getAcrossLeafNode(ctx context.Context, q Query) (Message, bool, error) {
+	found, err := r.askUsableReplicas(ctx, q)
+	if err != nil && !isUnusable(err) {
 		return Message{}, false, err
 	}
-	size := (&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}).Size()
-	if m.Seq == 0 || int64(size/3*4+envelopeBytes) <= nc.MaxPayload() {
-		return getFromLeader(ctx, nc, stream, q)
+	if err != nil || len(found[0]) == 0 {
+		return r.requestMessage(ctx, q)
+	}
+	m := found[0][0]
+	removeServerHeaders(m.Header)
+	if FitsLeaderReply(r.nc, (&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}).Size()) {
+		return r.requestMessage(ctx, q)
 	}
 	for q.LastBySubj != "" {
-		next, found, err := getAcrossLeafNode(ctx, nc, stream, Query{Seq: m.Seq + 1, NextBySubj: q.LastBySubj})
+		next, found, err := r.getAcrossLeafNode(ctx, Query{Seq: m.Seq + 1, NextBySubj: q.LastBySubj})
 		if err != nil {
 			return Message{}, false, err
 		}
@@ -48,39 +52,23 @@ func getAcrossLeafNode(ctx context.Context, nc *nats.Conn, stream string, q Quer
 	return m, true, nil
 }
 
-// getDirect reads one message from any replica. The sequence is 0 if the replica has no such message, or if the stream
-// or the user's permissions do not allow direct gets.
-func getDirect(ctx context.Context, nc *nats.Conn, stream string, q Query) (Message, error) {
-	subject := "$JS.API.DIRECT.GET." + stream
-	denied := func() bool { return errors.Is(PublishDenied(nc, subject), ErrDenied) }
-	if denied() {
-		return Message{}, nil
+// CheckLargeRead fails if a message that does not fit the leader's reply could be read only by disconnecting a leaf node.
+func CheckLargeRead(ctx context.Context, nc *nats.Conn, stream string, seq uint64) error {
+	if !MayCrossLeafNode(nc) {
+		return nil
 	}
-	replies := make(chan *nats.Msg, 1)
-	sub, err := nc.ChanSubscribe(nc.NewInbox(), replies)
-	if err != nil {
-		return Message{}, err
+	r := readerOf(nc, stream)
+	_, err := r.askUsableReplicas(ctx, Query{Seq: seq})
+	if isUnusable(err) && time.Now().Before(r.recall().disabledUntil) {
+		return fmt.Errorf("%w: message %d of %s is too large to cross a leaf node without direct gets: "+
+			"run `nats stream edit %s --allow-direct`", ErrDiffers, seq, stream, stream)
 	}
-	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
+	return nil
+}
 
-	request, _ := json.Marshal(q) // A Query always encodes.
-	if err := nc.PublishRequest(subject, sub.Subject, request); err != nil {
-		return Message{}, ExplainTimeout(nc, err, subject)
-	}
-	// The server reports a permission violation before it answers the flush.
-	flushCtx, cancel := context.WithTimeout(ctx, RequestTimeout)
-	defer cancel()
-	if nc.FlushWithContext(flushCtx) == nil && denied() {
-		return Message{}, nil
-	}
-	select {
-	case <-ctx.Done():
-		return Message{}, ExplainTimeout(nc, ctx.Err(), subject)
-	case reply := <-replies:
-		m := DecodeDirect(reply)
-		removeServerHeaders(m.Header)
-		return m, nil
-	}
+// FitsLeaderReply reports whether the reply in which the leader returns a message of a size can cross a leaf node.
+func FitsLeaderReply(nc *nats.Conn, size int) bool {
+	return int64(size/3*4+envelopeBytes) <= nc.MaxPayload()
 }
 
 // removeServerHeaders removes the values that the server appends to the headers of a direct get.

@@ -51,6 +51,7 @@ const userInfoSubject = "$SYS.REQ.USER.INFO"
 type userPermissions struct {
 	Publish, Subscribe permission
 	told               bool // False if the server does not reveal them. Both lists are empty then.
+	serverMetadata     map[string]string
 }
 
 // readPermissions asks the connected server for the permissions of the user of nc.
@@ -58,8 +59,11 @@ func readPermissions(ctx context.Context, nc *nats.Conn) (userPermissions, error
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	type answer struct {
-		Server struct{ ID string }
-		Data   struct{ Permissions userPermissions }
+		Server struct {
+			ID       string
+			Metadata map[string]string
+		}
+		Data struct{ Permissions userPermissions }
 	}
 	var user answer
 	err := collectReplies(ctx, nc, &nats.Msg{Subject: userInfoSubject}, func(m *nats.Msg) bool {
@@ -69,6 +73,7 @@ func readPermissions(ctx context.Context, nc *nats.Conn) (userPermissions, error
 		return !silent && user.Server.ID != nc.ConnectedServerId()
 	})
 	user.Data.Permissions.told = user.Server.ID != ""
+	user.Data.Permissions.serverMetadata = user.Server.Metadata
 	return user.Data.Permissions, err
 }
 

@@ -2,7 +2,6 @@ package streams
 
 import (
 	"context"
-	"strconv"
 
 	"github.com/nats-io/nats.go"
 )
@@ -20,20 +19,15 @@ type ActivityProbe struct {
 
 // ShouldPoll reports whether the stream may have messages that the previous rounds have not seen.
 func (p *ActivityProbe) ShouldPoll(ctx context.Context, nc *nats.Conn, stream string) (bool, error) {
-	page, err := Page(ctx, nc, stream, Query{Seq: p.end + 1, NextBySubj: ">", Batch: 1})
+	page, err := PeekPage(ctx, nc, stream, Query{Seq: p.end + 1, NextBySubj: ">", Batch: 1})
 	if err != nil {
 		return false, err
 	}
 	if p.idleRounds++; len(page) > 0 {
-		p.end, p.idleRounds = page[0].Seq+uint64(page[0].Pending()), 0
+		p.end, p.idleRounds = page[0].Seq, 0
+		if !page[0].uncounted {
+			p.end += uint64(page[0].Pending())
+		}
 	}
 	return p.idleRounds <= settleRounds || p.idleRounds%recheckRounds == 0, nil
-}
-
-// Pending returns how many more messages match the [Page] request that has returned m.
-func (m Message) Pending() (n int) {
-	if values := m.Header["Nats-Num-Pending"]; len(values) > 0 {
-		n, _ = strconv.Atoi(values[len(values)-1]) // The server's value follows any that the sender set.
-	}
-	return n
 }

@@ -134,6 +134,7 @@ func TestSlowPage(t *testing.T) {
 							if i == changes {
 								answer.Header.Set("Status", "204")
 							} else {
+								answer.Header.Set("Nats-Stream", "KV_catga_test")
 								answer.Header.Set("Nats-Subject", fmt.Sprint("$KV.catga_test.node.", i))
 								answer.Header.Set("Nats-Sequence", fmt.Sprint(i+1))
 								answer.Header.Set("Nats-Last-Sequence", fmt.Sprint(i))

@@ -134,7 +134,7 @@ func (r *Resender) collectStalled() (stalled []pendingWrite, reconnected time.Ti
 func (r *Resender) abortIfNewLeader(stream string, writes []pendingWrite) {
 	ctx, cancel := context.WithTimeout(writes[0].ctx, RequestTimeout)
 	defer cancel()
-	info, err := CurrentInfo(ctx, r.js, stream)
+	info, err := PeekInfo(ctx, r.js, stream)
 	if err != nil || info.Cluster == nil || info.Cluster.LeaderSince == nil {
 		return
 	}

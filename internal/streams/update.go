@@ -17,7 +17,7 @@ import (
 // Describe returns the configuration and state of a stream. The error wraps ErrMissing if it does not exist.
 func Describe(ctx context.Context, js jetstream.JetStream, stream string) (info *jetstream.StreamInfo, err error) {
 	err = RetryTransient(ctx, func(ctx context.Context) error {
-		info, err = CurrentInfo(ctx, js, stream)
+		info, err = PeekInfo(ctx, js, stream)
 		return err
 	})
 	if errors.Is(err, jetstream.ErrStreamNotFound) {

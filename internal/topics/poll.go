@@ -92,7 +92,7 @@ func (t *Topics) pollTopics(ctx context.Context, some []*topic) (newest uint64, 
 		q.Seq = min(q.Seq, f.polled+1)
 		q.MultiLast = append(q.MultiLast, f.subject)
 	}
-	found, err := streams.Page(ctx, t.nc, t.stream, q)
+	found, err := streams.PeekPage(ctx, t.nc, t.stream, q)
 	if err != nil {
 		return 0, false, err
 	}

@@ -111,38 +111,20 @@ var (
 func (t *Topics) fetchPage(
 	ctx context.Context, subject string, seq, latest uint64,
 ) (some []streams.Message, stored bool, err error) {
-	page, err := streams.Page(ctx, t.nc, t.stream, streams.Query{
-		Seq: max(seq, 1), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes,
-	})
-	if err != nil {
-		return nil, false, err
-	}
-	if stored = len(page) > 0 && page[0].Seq == seq; stored {
-		some = page[1:]
-	} else {
-		some = page
-	}
-	if len(some) > 0 {
-		return some, stored, nil
-	}
-	// The replica may lag, so only the leader can confirm that nothing follows.
-	next, ok, err := streams.Get(ctx, t.nc, t.stream, streams.Query{Seq: seq + 1, NextBySubj: subject})
-	switch {
-	case err != nil:
-		return nil, false, err
-	case ok:
-		if !stored && seq > 0 {
-			_, stored, err = streams.Find(ctx, t.nc, t.stream, seq)
+	q := streams.Query{Seq: max(seq, 1), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
+	some, err = streams.Page(ctx, t.nc, t.stream, q)
+	if stored = len(some) > 0 && some[0].Seq == seq; stored {
+		if some = some[1:]; len(some) == 0 {
+			q.Seq = seq + 1
+			some, err = streams.Page(ctx, t.nc, t.stream, q)
 		}
-		return []streams.Message{next}, stored, err
 	}
-	switch _, ok, err = streams.Find(ctx, t.nc, t.stream, latest); {
-	case ok:
+	if err != nil || len(some) > 0 {
+		return some, stored, err
+	}
+	_, ok, err := streams.Find(ctx, t.nc, t.stream, latest)
+	if ok {
 		err = errReplicaBehind
-	case err != nil: // Find needs a later message as proof of a removal, and an empty stream has none.
-		if info, infoErr := t.readInfo(ctx); infoErr == nil && info.State.FirstSeq > latest {
-			err = nil
-		}
 	}
 	return nil, stored, err
 }

@@ -58,11 +58,10 @@ type seekKey struct {
 // evicted along with an unknown number of later ones, or the stream was restored to an earlier state. Gaps before the
 // last message are detected when the follower reads.
 //
-// The follower may also come from a server that is ahead of the leader that this node reaches. A stream that has not
-// reached seq therefore counts as restored only if it is unreplicated, or if its leader has a quorum in two successive
-// checks.
+// The follower may also come from a replica that has applied a message before the leader has. A replicated stream that
+// has not reached seq therefore counts as restored only in the second check.
 func (t *Topics) checkPosition(ctx context.Context, f *topic, seq uint64) error {
-	for hadQuorum := false; seq > f.endPosition().seq; {
+	for again := false; seq > f.endPosition().seq; again = true {
 		info, err := t.infos.Do(ctx, struct{}{}, func() (info *jetstream.StreamInfo, err error) {
 			err = t.requestWithRetry(ctx, func(ctx context.Context) (err error) {
 				info, err = t.readInfo(ctx)
@@ -76,29 +75,13 @@ func (t *Topics) checkPosition(ctx context.Context, f *topic, seq uint64) error 
 		switch {
 		case err != nil || seq <= f.endPosition().seq:
 			return err
-		case info.State.LastSeq >= seq, info.Config.Replicas <= 1, hadQuorum && hasQuorum(info):
+		case info.State.LastSeq >= seq, info.Config.Replicas <= 1, again:
 			return outcome.ErrRemoved
 		case !streams.Wait(ctx, leaderCheckInterval):
 			return context.Cause(ctx)
 		}
-		hadQuorum = hasQuorum(info)
 	}
 	return nil
-}
-
-// hasQuorum reports whether the leader has heard from a majority of the replicas so recently that they cannot have
-// elected another one. An election starts after 4 s of silence at the earliest.
-func hasQuorum(info *jetstream.StreamInfo) bool {
-	if info.Cluster == nil || info.Cluster.Leader == "" {
-		return false
-	}
-	inContact := 1
-	for _, peer := range info.Cluster.Replicas {
-		if peer.Active > 0 && peer.Active < 2*time.Second {
-			inContact++
-		}
-	}
-	return 2*inContact > info.Config.Replicas
 }
 
 // syncWithLeader asks the stream leader for the topic's last message. Unless force is set, it asks once per topic,
@@ -127,7 +110,7 @@ type syncKey struct {
 
 // fetchLatest asks the stream leader for the topic's last message and records it.
 func (t *Topics) fetchLatest(ctx context.Context, f *topic) error {
-	last, _, err := streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: f.subject})
+	last, _, err := streams.Last(ctx, t.nc, t.stream, f.subject)
 	if err == nil {
 		err = streams.SubscribeDenied(t.nc, f.feed) // A refusal arrives before the reply above.
 	}
@@ -150,7 +133,7 @@ func (t *Topics) checkDirectGets(ctx context.Context, f *topic) error {
 	}
 	_, err := t.directChecks.Do(ctx, struct{}{}, func() (none struct{}, err error) {
 		err = t.requestWithRetry(ctx, func(ctx context.Context) error {
-			_, _, err := t.countFrom(ctx, f.subject, math.MaxInt64)
+			_, err := streams.PeekPage(ctx, t.nc, t.stream, streams.Query{Seq: math.MaxInt64, NextBySubj: f.subject, Batch: 1})
 			return err
 		})
 		t.mayGetDirect.Store(err == nil)
@@ -211,7 +194,7 @@ func (t *Topics) seekBeforeLast(ctx context.Context, f *topic, n int) (uint64, e
 	}
 	var last streams.Message
 	err := t.requestWithRetry(ctx, func(ctx context.Context) (err error) {
-		last, _, err = streams.Get(ctx, t.nc, t.stream, streams.Query{LastBySubj: f.subject})
+		last, _, err = streams.Last(ctx, t.nc, t.stream, f.subject)
 		return err
 	})
 	if err != nil || n == 0 {
@@ -245,9 +228,6 @@ func (t *Topics) seekBeforeLast(ctx context.Context, f *topic, n int) (uint64, e
 
 // countFrom returns the first message of a topic at or after from, and the number of messages that follow it.
 func (t *Topics) countFrom(ctx context.Context, subject string, from uint64) (first uint64, successors int, err error) {
-	page, err := streams.Page(ctx, t.nc, t.stream, streams.Query{Seq: from, NextBySubj: subject, Batch: 1})
-	if err != nil || len(page) == 0 {
-		return 0, 0, err
-	}
-	return page[0].Seq, page[0].Pending(), nil
+	n, m, err := streams.Count(ctx, t.nc, t.stream, streams.Query{Seq: from, NextBySubj: subject})
+	return m.Seq, max(n-1, 0), err
 }

@@ -3,12 +3,24 @@
 // starts.
 package process
 
-import "sync"
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
 
 var (
 	mu      sync.Mutex
 	started bool
+
+	electionTimeout atomic.Int64
 )
+
+// RecordElectionTimeout records the election timeout that a call of Configure has set.
+func RecordElectionTimeout(timeout time.Duration) { electionTimeout.Store(int64(timeout)) }
+
+// ElectionTimeout returns the recorded election timeout, or 0 if the servers use the default.
+func ElectionTimeout() time.Duration { return time.Duration(electionTimeout.Load()) }
 
 // MarkStarted records that a server is about to be created. It waits for a running call of Configure.
 func MarkStarted() {

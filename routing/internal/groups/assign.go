@@ -165,6 +165,7 @@ func (d *dispatcher) assign(k *key, w *workerState, now time.Time) {
 	if a.event = l.entries[0].cached; a.size() > d.maxBatchBytes() {
 		a.event = nil
 	}
+	a.large = d.isLarge(l.entries[0])
 	if l.Crashes >= suspectCrashes {
 		d.suspect = a
 	}

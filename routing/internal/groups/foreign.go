@@ -45,7 +45,7 @@ func (g *Groups) ensureConsumer(
 ) (*jetstream.ConsumerInfo, error) {
 	info, err := streams.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		return g.createConsumer(ctx, s, *cmp.Or(former, &jetstream.ConsumerConfig{
+		info, err = g.createConsumer(ctx, s, *cmp.Or(former, &jetstream.ConsumerConfig{
 			Durable: s.Group, FilterSubject: s.Pattern, AckWait: foreignAckWait, MaxAckPending: -1,
 		}), from)
 	}
@@ -60,7 +60,28 @@ func (g *Groups) ensureConsumer(
 		return nil, fmt.Errorf("%w: consumer %s of %s has MaxDeliver 1, so it would drop unfinished messages while the group "+
 			"is down: set MaxDeliver to -1, and limit the attempts with the option Retry", streams.ErrDiffers, s.Group, s.Stream)
 	}
+	if info.Config.MaxDeliver > 1 {
+		return g.removeMaxDeliver(ctx, s, info.Config)
+	}
 	return info, nil
+}
+
+// removeMaxDeliver lets a consumer deliver a message any number of times. The server counts a delivery whenever the ack
+// deadline of a message passes, so it would give up on one that waits for a retry, or behind another of its key.
+func (g *Groups) removeMaxDeliver(
+	ctx context.Context, s Subscription, config jetstream.ConsumerConfig,
+) (*jetstream.ConsumerInfo, error) {
+	limit := config.MaxDeliver
+	config.MaxDeliver = -1
+	c, err := g.Store.JS.UpdateConsumer(ctx, s.Stream, config)
+	if err != nil {
+		err = streams.ExplainTimeout(g.Store.NC, err, "$JS.API.CONSUMER.CREATE."+s.Stream)
+		return nil, fmt.Errorf("set MaxDeliver of consumer %s of %s to -1, so that it drops no unfinished message: %w",
+			s.Group, s.Stream, err)
+	}
+	g.Store.Log.Warn("removed MaxDeliver from the consumer of a foreign stream; the option Retry limits the attempts",
+		"stream", s.Stream, "consumer", s.Group, "max_deliver", limit)
+	return c.CachedInfo(), nil
 }
 
 func (g *Groups) createConsumer(
@@ -119,8 +140,7 @@ type foreignSource struct {
 	deliveries chan *nats.Msg
 	request    pullRequest
 
-	limitsDeliveries bool // the consumer has MaxDeliver
-	maxAckPending    int  // of the consumer; negative if it has no limit
+	maxAckPending int // of the consumer; negative if it has no limit
 
 	// These fields belong to the read in flight.
 	requested int    // how many deliveries the current request may still bring
@@ -160,7 +180,7 @@ func (d *dispatcher) openForeign(s Subscription, p *events.Position) error {
 	p.Consumer = &c
 	f := &foreignSource{
 		Subscription: s, js: js, deliveries: make(chan *nats.Msg, 2*pageSize), acks: map[uint64]string{},
-		limitsDeliveries: c.MaxDeliver > 0, maxAckPending: c.MaxAckPending,
+		maxAckPending: c.MaxAckPending,
 		request: pullRequest{
 			Batch:    min(pageSize, cmp.Or(c.MaxRequestBatch, pageSize)),
 			MaxBytes: min(maxBytes, cmp.Or(c.MaxRequestMaxBytes, maxBytes)),
@@ -235,16 +255,15 @@ func (f *foreignSource) confirmEnd(ctx context.Context) (p page, err error) {
 	return p, nil
 }
 
-// maintainAcks drops the ack subjects of messages that the stream has removed. It extends the ack deadlines of the
-// others if the consumer limits deliveries, because it would otherwise give up on a message that is being retried.
-func (f *foreignSource) maintainAcks(gone uint64) {
+// forgetRemoved drops the ack subjects of messages that the stream has removed.
+func (f *foreignSource) forgetRemoved(gone uint64) {
 	maps.DeleteFunc(f.acks, func(seq uint64, _ string) bool { return seq <= gone })
-	if !f.limitsDeliveries {
-		return
-	}
-	for _, reply := range f.acks {
-		_ = f.js.Conn().Publish(reply, []byte("+WPI"))
-	}
+}
+
+// isLarge reports whether a worker behind a leaf node can read an event only with a direct get, which a foreign stream
+// need not allow.
+func (d *dispatcher) isLarge(e entry) bool {
+	return e.size > maxCachedEvent && !streams.FitsLeaderReply(d.Store.NC, e.size)
 }
 
 // isBlocked reports whether the consumer delivers nothing more until a message is acknowledged.

@@ -27,6 +27,7 @@ type entry struct {
 	seq    uint64
 	stored int64            // in Unix nanoseconds
 	cached *streams.Message // may be nil
+	size   int
 }
 
 // line holds the unfinished events of one key for one subscription, in stream order.
@@ -115,8 +116,9 @@ func (q *queues) add(s *subscription, m *streams.Message, keyHash string) (queue
 		attempts = mark.Attempts
 		q.extendHorizon(s, e.seq)
 	}
-	if size := sizeOf(m); size <= maxCachedEvent && q.cached+size <= maxCachedBytes && !q.isLong(keyHash) {
-		e.cached, q.cached = m, q.cached+size
+	e.size = sizeOf(m)
+	if e.size <= maxCachedEvent && q.cached+e.size <= maxCachedBytes && !q.isLong(keyHash) {
+		e.cached, q.cached = m, q.cached+e.size
 	}
 	if keyHash == "" && e.seq > s.horizon {
 		s.unkeyed = append(s.unkeyed, e)

@@ -180,20 +180,11 @@ func (d *dispatcher) readPage(ctx context.Context, from uint64) (p page, err err
 	}
 	nc, stream := d.Store.NC, d.stored.StreamOf(d.reader)
 	q := streams.Query{Seq: from, NextBySubj: d.stored.Names.Subject(wire.EventLog, d.filter), Batch: pageSize, MaxBytes: pageBytes}
-	if p.events, err = streams.Page(ctx, nc, stream, q); err != nil {
-		return p, err
+	if p.events, err = streams.Page(ctx, nc, stream, q); len(p.events) == 0 {
+		return page{end: err == nil}, err
 	}
-	if len(p.events) > 0 {
-		pending := p.events[len(p.events)-1].Header["Nats-Num-Pending"] // The server's value follows the sender's.
-		p.more = len(pending) > 0 && pending[len(pending)-1] != "0"
-		return p, nil
-	}
-	// A replica may lag, and a page ends before an event with malformed headers, so only the leader can say "none".
-	m, ok, err := streams.Get(ctx, nc, stream, streams.Query{Seq: from, NextBySubj: q.NextBySubj})
-	if ok {
-		return page{events: []streams.Message{m}, more: true}, nil
-	}
-	return page{end: err == nil}, err
+	p.more = p.events[len(p.events)-1].Pending() > 0
+	return p, nil
 }
 
 // handlePage adds the events of a page. b is zero, or the bounds of the stream just after the read.
@@ -272,7 +263,7 @@ func (d *dispatcher) handleBounds(b events.Bounds) error {
 		d.recordLoss(s, n)
 	}
 	if d.foreign != nil {
-		d.foreign.maintainAcks(b.Gone)
+		d.foreign.forgetRemoved(b.Gone)
 	}
 	for s, e := range d.oldest() {
 		r := b.RetentionOf(e.seq, time.Unix(0, e.stored))

@@ -139,7 +139,7 @@ func (d *dispatcher) resolveKey(ctx context.Context, k *notableKey) bool {
 	}
 	event := k.head.cached
 	if event == nil {
-		m, found, _ := d.findEvent(ctx, s, k.head.seq)
+		m, found, _ := d.findEvent(ctx, s, k.head.seq, d.isLarge(k.head))
 		if !found {
 			return false
 		}

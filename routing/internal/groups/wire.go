@@ -33,6 +33,7 @@ type batch struct {
 	Kind     string      `json:"kind"`
 	Position string      `json:"position"`
 	Behind   uint64      `json:"behind,omitempty"` // the estimated backlog behind the batch, for the history
+	Large    []uint64    `json:"large,omitempty"`  // the sequences of the large assignments; set by encode
 
 	assignments []assignment
 }
@@ -41,6 +42,7 @@ type batch struct {
 type assignment struct {
 	events.Run
 	event *streams.Message // nil if the worker has to read it from the stream
+	large bool             // see isLarge
 }
 
 // query asks a worker for its status.
@@ -146,6 +148,9 @@ func (b batch) encode() []byte {
 	size := 0
 	for _, a := range b.assignments {
 		size += a.size()
+		if a.large {
+			b.Large = append(b.Large, a.Seq)
+		}
 	}
 	out := append(slices.Grow(encodeJSON(b), size), '\n')
 	_, foreign := b.Reader.Split() // Its key function may read any header.
@@ -194,6 +199,7 @@ func decodeBatch(data []byte) batch {
 		a := assignment{Run: events.Run{Term: b.Term, Kind: b.Kind, Position: b.Position}}
 		a.Seq, a.Time, a.Fence = in.readNumber(), int64(in.readNumber()), in.readNumber()
 		a.Failures, a.Crashes, a.Key = int(in.readNumber()), int(in.readNumber()), string(in.readText())
+		a.large = slices.Contains(b.Large, a.Seq)
 		if texts := in.readNumber(); texts > 0 {
 			a.event = &streams.Message{Seq: a.Seq, Time: time.Unix(0, a.Time), Header: nats.Header{}}
 			a.event.Subject, a.event.Data = string(in.readText()), in.readText()

@@ -18,8 +18,8 @@ func FuzzBatch(f *testing.F) {
 		decodeBatch(data) // It must not panic.
 		run := events.Run{Seq: 7, Time: 8, Fence: 9, Key: value, Attempts: events.Attempts{Failures: 1, Crashes: 2}}
 		event := &streams.Message{Subject: "a.b", Header: nats.Header{"Name": {value, "second"}}, Data: data}
-		got := decodeBatch(batch{Reader: "billing", assignments: []assignment{{run, nil}, {run, event}}}.encode()).assignments
-		if len(got) != 2 || got[0] != (assignment{run, nil}) || got[1].Run != run ||
+		got := decodeBatch(batch{Reader: "billing", assignments: []assignment{{run, nil, true}, {run, event, true}}}.encode()).assignments
+		if len(got) != 2 || got[0] != (assignment{run, nil, true}) || got[1].Run != run ||
 			!bytes.Equal(got[1].event.Data, data) || !reflect.DeepEqual(got[1].event.Header, event.Header) {
 			t.Errorf("decoded %+v", got)
 		}

@@ -2,7 +2,6 @@ package groups
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -192,7 +191,7 @@ func (g *Groups) CancelHandlers() { g.contexts.cancel(outcome.ErrClosed) }
 func (g *Groups) loadEvent(ctx context.Context, s Subscription, a assignment) delivery.Loaded {
 	event := a.event
 	if event == nil {
-		m, ok, err := g.findEvent(ctx, s, a.Seq)
+		m, ok, err := g.findEvent(ctx, s, a.Seq, a.large)
 		if err != nil && ctx.Err() == nil && g.mayLog("read", a.Kind) {
 			g.Store.Log.Warn("cannot read an event from its stream; retrying",
 				"kind", a.Kind, "stream", g.stored.StreamOf(s.reader()), "seq", a.Seq, "err", err)
@@ -211,21 +210,17 @@ func (g *Groups) loadEvent(ctx context.Context, s Subscription, a assignment) de
 }
 
 // findEvent reads an event from its stream. It returns false if the event has been removed.
-func (g *Groups) findEvent(ctx context.Context, s Subscription, seq uint64) (streams.Message, bool, error) {
+func (g *Groups) findEvent(ctx context.Context, s Subscription, seq uint64, large bool) (streams.Message, bool, error) {
 	stream := g.stored.StreamOf(s.reader())
 	if s.Stream == "" {
 		return streams.Find(ctx, g.Store.NC, stream, seq)
 	}
-	// A foreign stream need not allow direct gets, and its last message may be removed too.
-	m, ok, err := streams.Get(ctx, g.Store.NC, stream, streams.Query{Seq: seq})
-	if err == nil && !ok {
-		var b events.Bounds
-		if b, err = g.stored.Bounds(ctx, s.reader()); err == nil && b.Last >= seq {
-			return streams.Get(ctx, g.Store.NC, stream, streams.Query{Seq: seq})
+	if large {
+		if err := streams.CheckLargeRead(ctx, g.Store.NC, stream, seq); err != nil {
+			return streams.Message{}, false, err
 		}
-		err = errors.Join(err, errors.New("the leader of the stream is behind"))
 	}
-	return m, ok, err
+	return streams.FindAtLeader(ctx, g.Store.NC, stream, seq)
 }
 
 // handleStatus handles statusKind.

@@ -55,7 +55,7 @@ var (
 // ListWaiting implements [backlog.Dispatchers]. Without a dispatcher that can answer, it relies on the checkpoint.
 func (k *Keys) ListWaiting(ctx context.Context, subject string, q backlog.Query) (backlog.Listing, error) {
 	k, partition := k.forSubject(subject)
-	last, ok, err := streams.Get(ctx, k.nc, k.stream, streams.Query{LastBySubj: subject})
+	last, ok, err := streams.Last(ctx, k.nc, k.stream, subject)
 	if err != nil || !ok || last.Seq <= q.After {
 		return backlog.Listing{}, err
 	}

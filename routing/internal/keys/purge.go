@@ -106,11 +106,10 @@ func (l *keyQueues) finishedBefore(t time.Time, from uint64) (seqs []uint64) {
 func (d *dispatcher) isHalfFull() bool {
 	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 	defer cancel()
-	s, err := d.js.Stream(ctx, d.stream)
+	info, err := streams.PeekInfo(ctx, d.js, d.stream)
 	if err != nil {
 		return false
 	}
-	info := s.CachedInfo()
 	return info.Config.MaxBytes > 0 && info.State.Bytes > uint64(info.Config.MaxBytes)/2
 }
 

@@ -73,15 +73,12 @@ func (d *dispatcher) startRead() {
 		q := streams.Query{Seq: from, NextBySubj: d.subject()}
 		var all []streams.Message
 		// There is usually nothing to read, and a single get is cheaper than the subscription that a page needs.
-		one, ok, err := streams.Get(d.ctx, d.nc, d.stream, q)
+		_, ok, err := streams.Get(d.ctx, d.nc, d.stream, q)
 		if ok {
 			q.Batch, q.MaxBytes = pageSize, pageBytes
 			all, err = streams.Page(d.ctx, d.nc, d.stream, q)
 		}
-		if ok && err == nil && len(all) == 0 { // the page came from a lagging replica
-			all = append(all, one)
-		}
-		if !ok && err == nil && confirm {
+		if len(all) == 0 && err == nil && confirm {
 			err = d.confirmRemoved(from, lastStarted)
 		}
 		return func() error { return d.handleRead(all, err) }

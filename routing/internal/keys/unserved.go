@@ -50,7 +50,7 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 		return nil, nil
 	}
 	if k.isReportedMissing(ctx, probe) {
-		return nil, nil
+		return nil, streams.ConfirmCluster(ctx, k.nc, k.names)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
