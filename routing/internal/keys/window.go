@@ -24,6 +24,13 @@ type window struct {
 	capacity        int            // the limit that those offers justify; 0 until a worker has made one
 }
 
+const (
+	// maxRunsPerKind limits the concurrent assignments of a kind in one partition to what a checkpoint can list.
+	maxRunsPerKind = maxListed
+	// maxUntriedLimit is how far a window grows before a worker has made an offer, unless it is in full use.
+	maxUntriedLimit = 1024
+)
+
 func newWindow() window { return window{limit: 1, batchLimit: 1, mixedBatchLimit: 1} }
 
 // widen raises the limits by one step. Offers go stale while all handlers are slow, so a saturated window with waiting
@@ -31,10 +38,12 @@ func newWindow() window { return window{limit: 1, batchLimit: 1, mixedBatchLimit
 func (w *window) widen(waiting bool) {
 	w.batchLimit = min(w.batchLimit+1+w.batchLimit/8, maxBatchSize)
 	switch step := 1 + w.limit/8; {
-	case w.capacity == 0:
-		w.limit += step
+	case w.capacity == 0 && w.limit < maxUntriedLimit:
+		w.limit = min(w.limit+step, maxUntriedLimit)
 	case w.limit < w.capacity:
 		w.limit = min(w.limit+step, w.capacity)
+	case waiting && w.running >= w.limit && w.capacity == 0:
+		w.limit += step
 	case waiting && w.running >= w.limit:
 		w.limit += 1 + w.limit/32
 	}
