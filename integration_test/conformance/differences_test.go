@@ -30,8 +30,6 @@ var differences = []difference{
 
 	{"poison message", "Any Lane Key To All JobAny JobLane JobKey JobTo", "m0", "fault: only groups run suspects alone"},
 
-	{"long handler and crash", "Any JobAny", "not handled", "fault: the message has moved to LATER, and is due in a minute"},
-
 	{"full account", "Lane Key JobLane JobKey", "[1 1 2]", "fault: a new dispatcher learns of failures from the checkpoint only"},
 
 	{"expiry", "Any JobAny", "within the hour", "fault: a work queue has no grace period"},

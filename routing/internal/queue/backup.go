@@ -2,82 +2,174 @@ package queue
 
 import (
 	"context"
-	"errors"
-	"strconv"
-	"sync"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// longAfter is how long a handler may run before its message is backed up.
+// A message normally stays unacknowledged for as long as its handler runs, so that it is redelivered ahead of the backlog
+// if its node dies. But a stream can be purged only up to its oldest unacknowledged message. When that starts to matter,
+// the puller stores a backup in LATER and acknowledges the original.
 //
-// A stream can only be purged up to its oldest unacknowledged message, so one slow handler would let it fill up. After
-// longAfter, or sooner if many messages were handled in the meantime, the node therefore stores a backup in LATER and
-// acknowledges the original. The backup is due after longAfter and is replaced three times per period. It is delivered
-// only if the node dies and stops replacing it.
-var longAfter = time.Minute
+// A backup is named after the incarnation that holds it, and ReleaseBackups delivers it as soon as that is gone. In case
+// nobody does, it is also due after LongAfter, and is replaced three times per period. Only the puller's event loop
+// decides about a backup: a worker finishes a message in the same way whether it has one or not.
 
-// backupState tracks the backup of a message.
-type backupState struct {
-	sync.Mutex      // held while a backup is being stored
-	enabled    bool // whether the handler is running or waiting for a slot
-	stored     bool
+const defaultLongAfter = time.Minute
+
+func (q *Queue) ticksPerRefresh() int { return int(q.LongAfter / tickInterval / 3) }
+
+// backup is the puller's state for the backup of one message.
+type backup struct {
+	ticksLeft     int    // until the backup is considered or replaced
+	weightAtStart int    // the puller's ackedWeight at the delivery or the last write
+	owner         string // the incarnation under whose name a backup may exist; empty if none does
+	stored        bool   // whether one is known to exist
+	writing       bool
+	// outcome is the verdict of the finished message if the backup has replaced the original, and an ack otherwise.
+	outcome ackVerdict
 }
 
-var errBackupDisabled = errors.New("the handler is not running")
+// footprint is what the unacknowledged messages of a consumer keep in its stream.
+type footprint struct {
+	delivered uint64 // the last stream sequence that was delivered
+	running   int    // the unacknowledged messages
+	weight    int    // that of the acknowledged messages behind the oldest of them: see countAcked
+	halfFull  bool
+}
 
-// storeBackup stores or replaces the backup of an in-flight message.
-func (q *Queue) storeBackup(ctx context.Context, m *message) error {
-	m.backup.Lock()
-	defer m.backup.Unlock()
-	if !m.backup.enabled {
-		return errBackupDisabled
+func footprintOf(c *jetstream.ConsumerInfo, s *jetstream.StreamInfo) footprint {
+	finished := int(c.Delivered.Consumer-min(c.AckFloor.Consumer, c.Delivered.Consumer)) - c.NumAckPending
+	return footprint{
+		delivered: c.Delivered.Stream, running: c.NumAckPending,
+		weight:   max(finished, 0) * weightOf(int(s.State.Bytes/max(s.State.Msgs, 1))),
+		halfFull: s.Config.MaxBytes > 0 && s.State.Bytes > uint64(s.Config.MaxBytes)/2,
 	}
-	err := q.PutLater(ctx, m.Entry, longAfter, "", store.HeaderDeliveries, strconv.Itoa(m.Deliveries))
-	switch {
-	case err != nil:
-		q.Log.Warn("cannot back up the message of a long-running handler; its stream cannot be purged meanwhile",
-			"kind", m.Kind, "id", m.ID, "err", err)
-	case !m.backup.stored:
-		q.Log.Info("handler is running for a long time", "kind", m.Kind, "id", m.ID)
-		m.backup.stored = true
-	}
-	return err
 }
 
-// enableBackup allows backups of m from now on.
-func (m *message) enableBackup() {
-	m.backup.Lock()
-	defer m.backup.Unlock()
-	m.backup.enabled = true
+// isBlockedBy reports whether the unacknowledged message with a sequence holds up a purge that is needed. One that is
+// followed only by running messages holds up nothing.
+func (f footprint) isBlockedBy(seq uint64) bool {
+	needed := f.weight > purgeThreshold/2 || f.halfFull && f.weight > 0
+	return needed && f.delivered >= seq+uint64(f.running)
 }
 
-// disableBackup prevents further backups of m and reports whether one is stored.
-func (m *message) disableBackup() bool {
-	m.backup.Lock()
-	defer m.backup.Unlock()
-	m.backup.enabled = false
-	return m.backup.stored
-}
-
-// backUpLongRunning backs up and then acknowledges the messages that have run for long or that block the purge of many
-// others. Under a ClusterLimit it does nothing, because the ack would let another message start.
+// backUpLongRunning backs up the messages that hold up a purge, and replaces the backups that exist. Under a ClusterLimit
+// it does nothing, because the early ack would let another message start.
 func (p *puller) backUpLongRunning() {
-	if p.clusterLimited {
+	if p.clusterLimited || p.q.ctx.Err() != nil {
 		return
 	}
+	var long []*inFlightMessage
 	for _, h := range p.inFlight {
-		blocksPurge := !h.settled && p.ackedWeight-h.weightAtStart > purgeThreshold/2
-		if h.ticksUntilBackup--; h.ticksUntilBackup > 0 && !blocksPurge || !h.running || p.q.ctx.Err() != nil {
+		b := &h.backup
+		if b.ticksLeft--; !h.running || b.writing || !h.admitted.Load() {
 			continue
 		}
-		h.ticksUntilBackup, h.weightAtStart = int(longAfter/tickInterval/3), p.ackedWeight
-		p.startJob(func(ctx context.Context) error { return p.q.storeBackup(ctx, h.message) }, func(err error) {
-			if err == nil && h.running && !h.settled {
-				h.verdict = ack
-				p.sendAck(h)
-			}
-		})
+		switch due := b.ticksLeft <= 0; {
+		case !h.settled && p.ackedWeight-b.weightAtStart > purgeThreshold/2:
+			p.storeBackup(h)
+		case due && (b.owner != "" || p.exclusive): // A mailbox is small, and no other node could take its message.
+			p.storeBackup(h)
+		case due:
+			long = append(long, h)
+		}
 	}
+	if len(long) > 0 && p.ticks >= p.nextFootprint {
+		p.nextFootprint = p.ticks + p.q.ticksPerRefresh()
+		p.backUpIfBlocking(long)
+	}
+}
+
+// backUpIfBlocking asks the server what the other nodes have finished behind long-running messages.
+func (p *puller) backUpIfBlocking(long []*inFlightMessage) {
+	var f footprint
+	p.startJob(func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+		defer cancel()
+		consumer, err := p.fetchInfo(ctx)
+		if err != nil {
+			return err
+		}
+		stream, err := streams.PeekInfo(ctx, p.q.JS, p.stream)
+		if err == nil {
+			f = footprintOf(consumer, stream)
+		}
+		return err
+	}, func(error) { // After an error, f is zero and the next round asks again.
+		for _, h := range long {
+			if h.running && !h.backup.writing && f.isBlockedBy(h.Seq) {
+				p.storeBackup(h)
+			}
+		}
+	})
+}
+
+// storeBackup stores or replaces the backup of a running message, and then acknowledges the original.
+func (p *puller) storeBackup(h *inFlightMessage) {
+	b := &h.backup
+	former := b.owner
+	copied := store.Backup{Entry: h.Entry, Owner: p.q.Incarnation(), Replaces: b.stored}
+	b.ticksLeft, b.weightAtStart, b.writing = p.q.ticksPerRefresh(), p.ackedWeight, true
+	p.startJob(func(ctx context.Context) error {
+		err := p.q.PutBackup(ctx, copied, p.q.LongAfter)
+		if err == nil && former != "" && former != copied.Owner { // The node was declared dead, and has rejoined.
+			_ = p.q.RemoveBackup(ctx, store.Backup{Entry: h.Entry, Owner: former}) // At worst, it is delivered.
+		}
+		return err
+	}, func(err error) {
+		b.writing = false
+		if err == nil || former == "" { // A write that has failed may still have been stored.
+			b.owner = copied.Owner
+		}
+		switch {
+		case !h.running:
+			p.disposeOfBackup(h)
+		case err != nil:
+			p.q.Log.Warn("cannot back up the message of a long-running handler; its stream cannot be purged meanwhile",
+				"kind", h.Kind, "id", h.ID, "err", err)
+		case !b.stored:
+			p.q.Log.Info("handler is running for a long time", "kind", h.Kind, "id", h.ID)
+			b.stored, h.verdict = true, ack
+			p.sendAck(h)
+		}
+	})
+}
+
+// finishBackup applies the verdict of a finished message to its backup, once no write of it is under way.
+func (p *puller) finishBackup(h *inFlightMessage, verdict ackVerdict) {
+	if h.backup.outcome = ack; h.backup.stored {
+		h.backup.outcome = verdict
+	}
+	if h.backup.owner != "" && !h.backup.writing {
+		p.disposeOfBackup(h)
+	}
+}
+
+// disposeOfBackup removes the backup of a finished message, or lets it stand in for a redelivery.
+func (p *puller) disposeOfBackup(h *inFlightMessage) {
+	copied, outcome := store.Backup{Entry: h.Entry, Owner: h.backup.owner, Replaces: true}, h.backup.outcome
+	p.startJob(func(ctx context.Context) error {
+		if outcome == ack {
+			return p.q.RemoveBackup(ctx, copied)
+		}
+		return p.q.PutBackup(ctx, copied, outcome.delay())
+	}, func(err error) {
+		if err != nil {
+			p.q.Log.Warn("cannot remove or release the backup of a message; it will be redelivered",
+				"kind", h.Kind, "id", h.ID, "err", err)
+		}
+	})
+}
+
+// ReleaseBackups delivers the backups whose incarnation is gone. It is safe to call on several nodes.
+func (q *Queue) ReleaseBackups(ctx context.Context, isGone func(incarnation string) bool) error {
+	orphans, err := q.FindBackups(ctx, isGone)
+	if err != nil {
+		return err
+	}
+	return forEachConcurrently(orphans, func(subject string) error { return q.DeliverBackup(ctx, subject) })
 }

@@ -212,12 +212,18 @@ func longHandlerWhileLaterIsFull(t *testing.T) {
 	var ran runs
 	finish := make(chan struct{})
 	defer close(finish)
-	k := handler.Kind{Handle: handle(func(_ context.Context, m *handler.Message) error { ran.add(m.ID); <-finish; return nil })}
-	c := config{Node: "a", Streams: streams.Options{MaxBytes: 4 << 20}}
+	k := handler.Kind{Handle: handle(func(_ context.Context, m *handler.Message) error {
+		if ran.add(m.ID); m.ID == "long" {
+			<-finish
+		}
+		return nil
+	})}
+	c := crampedConfig("a")
 	q := start(t, url, c, k)
 	c.Node = "b"
 	start(t, url, c, k)
 	send(t, q, store.Any, "long")
+	fillHalfOfWork(t, q)
 	holds(t, url, "LATER", 1)
 	for _, size := range []int{10_000, 1000, 0, 0, 0, 0, 0, 0, 0, 0} {
 		time.Sleep(15 * time.Millisecond) // The sender's cached size of LATER must expire.

@@ -49,17 +49,6 @@ func (m *message) waitForSlot(r *handler.Runner, source handler.Source) bool {
 	return true
 }
 
-// discard disposes of a dropped message. copied reports that it has a backup in LATER.
-func (q *Queue) discard(m *message, copied bool) ackVerdict {
-	if copied {
-		if err := q.RemoveLater(q.ctx, m.Entry); err != nil {
-			q.Log.Warn("cannot remove the backup of a dropped message; it will be redelivered",
-				"kind", m.Kind, "id", m.ID, "err", err)
-		}
-	}
-	return ack
-}
-
 // Held returns the messages of a work queue or of the mailbox that are on this node, by stream sequence, after it has
 // dropped those that the request names.
 func (q *Queue) Held(ctx context.Context, request queued.HeldRequest) (map[uint64]queued.Held, error) {

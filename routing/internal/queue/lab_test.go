@@ -56,6 +56,7 @@ type config struct {
 	Gone      func(id string) bool
 	Meant     func(h nats.Header) bool
 	Log       *slog.Logger
+	LongAfter time.Duration
 }
 
 func (c config) store() store.Config {
@@ -69,7 +70,9 @@ func open(t testing.TB, url string, c config) *queue.Queue {
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := queue.New(s, queue.Config{Kinds: c.Kinds, Mail: c.Mail, Anonymous: c.Anonymous, MatchesBroadcast: c.Meant})
+	q := queue.New(s, queue.Config{
+		Kinds: c.Kinds, Mail: c.Mail, Anonymous: c.Anonymous, MatchesBroadcast: c.Meant, LongAfter: c.LongAfter,
+	})
 	t.Cleanup(func() { _ = q.Close() })
 	return q
 }

@@ -25,7 +25,7 @@ func (q *Queue) moveToLane(m *message) ackVerdict {
 			q.Log.Warn("cannot move a message to its lane; retrying", "kind", m.Kind, "id", m.ID, "err", err)
 		}
 		if !streams.Wait(m.puller.leaveCtx, jittered(moveRetryDelay)) {
-			return q.returnUnstarted(m, false)
+			return q.returnUnstarted(m)
 		}
 	}
 }

@@ -347,9 +347,24 @@ func TestPoison(t *testing.T) {
 }
 
 func TestLongHandler(t *testing.T) {
-	t.Cleanup(queue.SetLongAfter(1500 * time.Millisecond))
+	t.Parallel()
 	t.Run("its message is copied", func(t *testing.T) { t.Parallel(); longHandler(t) })
 	t.Run("LATER is full", func(t *testing.T) { t.Parallel(); longHandlerWhileLaterIsFull(t) })
+}
+
+// crampedConfig returns the configuration of a node with small streams, for which a handler soon counts as long-running.
+func crampedConfig(node string) config {
+	return config{Node: node, Streams: streams.Options{MaxBytes: 4 << 20}, LongAfter: 1500 * time.Millisecond}
+}
+
+// fillHalfOfWork sends messages whose space is needed once they are handled.
+func fillHalfOfWork(t *testing.T, q *queue.Queue) {
+	t.Helper()
+	for range 3 {
+		if err := q.Send(t.Context(), store.Message{To: store.Any, Kind: "k", Data: make([]byte, 800<<10)}); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // A handler that runs for long does not hold up the log, and its message is not lost with
@@ -370,9 +385,9 @@ func longHandler(t *testing.T) {
 		}
 		return nil
 	})}
-	q := join(t, url, "a", slow)
-	send(t, q, store.Any, "long", "x", "y")
-	natstest.Eventually(t, "all run", func() bool { return ran.len() == 3 })
+	q := start(t, url, crampedConfig("a"), slow)
+	send(t, q, store.Any, "long")
+	fillHalfOfWork(t, q)
 	holds(t, url, "WORK", 0)
 	time.Sleep(2 * time.Second) // A backup that is not replaced would come due by then.
 	if ran.of("long") != 1 {
@@ -386,13 +401,15 @@ func longHandler(t *testing.T) {
 
 	finish = make(chan struct{})
 	send(t, q, store.Any, "long, its node is closed")
+	fillHalfOfWork(t, q)
 	holds(t, url, "LATER", 1)
 	if err := q.Close(); err != nil {
 		t.Error(err)
 	}
 	var again runs
-	join(t, url, "b", again.kind())
-	natstest.Eventually(t, "another node runs it", func() bool { return again.len() == 1 })
+	start(t, url, crampedConfig("b"), again.kind())
+	natstest.Eventually(t, "another node runs it", func() bool { return again.of("long, its node is closed") == 1 })
+	holds(t, url, "LATER", 0)
 }
 
 // A node that has lost its connection for a moment asks for messages again, while the server still has

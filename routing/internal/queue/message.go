@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -11,21 +12,21 @@ import (
 // inFlightMessage is the puller's state for one in-flight message. Only the event loop accesses it.
 type inFlightMessage struct {
 	*message
-	reply            string // the ack subject of the latest delivery
-	verdict          ackVerdict
-	running          bool
-	settled          bool // whether a final verdict has been published
-	ticksUntilBackup int
-	weightAtStart    int // the puller's ackedWeight at delivery or at the last backup
+	reply   string // the ack subject of the latest delivery
+	verdict ackVerdict
+	running bool
+	settled bool // whether a final verdict has been published
+	backup  backup
 }
 
 // message is a delivered message, as a worker sees it.
 type message struct {
 	*store.Entry
 	puller *puller
-	backup backupState
-	turn   *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
-	wait   *slotWait     // set together with turn
+	// admitted is set once the message waits for a slot or runs, from when on it may be backed up.
+	admitted atomic.Bool
+	turn     *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
+	wait     *slotWait     // set together with turn
 }
 
 // crashes returns the number of earlier deliveries of m that ended without a result.

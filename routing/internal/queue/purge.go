@@ -11,16 +11,19 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// countAcked counts an acknowledged message toward the next purge. Its weight is 1, plus 1 per 4 KiB of payload.
+// countAcked counts an acknowledged message toward the next purge.
 func (p *puller) countAcked(size int) {
 	if p.base == store.Fanout {
 		return
 	}
-	n := 1 + size>>12
+	n := weightOf(size)
 	p.ackedWeight += n
 	p.purgeTimer.addHandled(n, p.share, time.Now())
 	p.purgeIfDue()
 }
+
+// weightOf returns the weight of a message: 1, plus 1 per 4 KiB of payload.
+func weightOf(size int) int { return 1 + size>>12 }
 
 // purgeIfDue starts a background purge if the purgeTimer calls for one.
 func (p *puller) purgeIfDue() {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -34,6 +36,10 @@ type Config struct {
 	Share func(kind string) (nodes int, mine bool)
 	// MatchesBroadcast reports whether this node matches the selector of a broadcast. If Meant is nil, it always does.
 	MatchesBroadcast func(h nats.Header) bool
+	// LongAfter is how long a handler runs before its message may be backed up. The default is a minute.
+	LongAfter time.Duration
+	// Incarnation returns the token of the node's current incarnation. If it is nil, the node's ID is used.
+	Incarnation func() string
 	// OnFailover, if not nil, is called when a redelivered work-queue message starts on this node.
 	OnFailover func()
 }
@@ -70,9 +76,13 @@ func New(s *store.Store, c Config) *Queue {
 	if c.MatchesBroadcast == nil {
 		c.MatchesBroadcast = func(nats.Header) bool { return true }
 	}
+	if c.Incarnation == nil {
+		c.Incarnation = func() string { return s.Node }
+	}
 	if c.OnFailover == nil {
 		c.OnFailover = func() {}
 	}
+	c.LongAfter = cmp.Or(c.LongAfter, defaultLongAfter)
 	q := &Queue{Store: s, Config: c, hub: natsconn.NewHub(s.NC)}
 	q.ctx, q.cancel = context.WithCancel(context.Background())
 	q.handlerCtx, q.cancelHandlers = context.WithCancelCause(context.Background())

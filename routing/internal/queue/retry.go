@@ -12,16 +12,15 @@ import (
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
-// scheduleRetry schedules the next attempt of m with the given number of failures, and finishes m. copied reports
-// that m has a backup in LATER, which the retry replaces.
+// scheduleRetry schedules the next attempt of m with the given number of failures, and finishes m.
 //
-// A retry is a delayed copy in LATER rather than a delayed nak, because a nak would count toward the consumer's
-// maxAckPending for the whole backoff. When the copy is due, forwardDue returns it to its destination.
-func (q *Queue) scheduleRetry(m *message, failures int, delay time.Duration, copied bool) {
+// A retry is a delayed copy in LATER rather than a delayed nak, because a nak would hold up the purge and count toward a
+// ClusterLimit for the whole backoff. When the copy is due, forwardDue returns it to its destination.
+func (q *Queue) scheduleRetry(m *message, failures int, delay time.Duration) {
 	storeErr := q.storeRetry(q.ctx, m, delay, failures)
 	verdict := q.ackIfStored(m, storeErr, delay)
 	noSpace := errors.Is(storeErr, outcome.ErrFull) || errors.Is(storeErr, outcome.ErrTooLarge)
-	if noSpace && !copied {
+	if noSpace {
 		go q.retryInPlace(m, failures, delay)
 		return
 	}

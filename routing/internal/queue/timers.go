@@ -50,21 +50,17 @@ func (q *Queue) park(m *message, s *outcome.Snoozed) error {
 
 // parkOrHold parks m and reports whether that worked. Otherwise it finishes m, possibly later. A job that cannot be
 // parked keeps its puller slot instead of moving to LATER, where it would take the space of retries.
-func (q *Queue) parkOrHold(m *message, s *outcome.Snoozed, copied bool) bool {
-	switch {
-	case q.park(m, s) == nil:
+func (q *Queue) parkOrHold(m *message, s *outcome.Snoozed) bool {
+	if q.park(m, s) == nil {
 		return true
-	case copied: // The backup delivers the message again.
-		m.finish(ack)
-	default:
-		go func() {
-			if streams.Wait(m.puller.leaveCtx, delivery.ParkRetryDelay) {
-				q.handleMessage(m)
-			} else {
-				m.finish(nakAfter(0))
-			}
-		}()
 	}
+	go func() {
+		if streams.Wait(m.puller.leaveCtx, delivery.ParkRetryDelay) {
+			q.handleMessage(m)
+		} else {
+			m.finish(nakAfter(0))
+		}
+	}()
 	return false
 }
 

@@ -102,11 +102,12 @@ func (c *cluster) join(t testing.TB, id string, mail queue.Mail, kinds ...string
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := queue.New(s, queue.Config{Kinds: runners, Mail: mail})
+	token := rand.Text()
+	q := queue.New(s, queue.Config{Kinds: runners, Mail: mail, Incarnation: func() string { return token }})
 	if err := q.Prepare(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	n := &node{Queue: q, nc: nc, member: members.Member{ID: id, Token: rand.Text(), Kinds: kinds, Mail: string(mail)}}
+	n := &node{Queue: q, nc: nc, member: members.Member{ID: id, Token: token, Kinds: kinds, Mail: string(mail)}}
 	c.set(n.member)
 	if err := q.Start(t.Context()); err != nil {
 		t.Fatal(err)

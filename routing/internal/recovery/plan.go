@@ -43,6 +43,15 @@ func anyMemberEnded(before, now *members.View) bool {
 	})
 }
 
+// liveIncarnations returns the tokens of the members that may still run handlers.
+func liveIncarnations(v *members.View) map[string]bool {
+	live := map[string]bool{}
+	for _, m := range v.Members {
+		live[m.Token] = !m.State.Ended()
+	}
+	return live
+}
+
 // task is a cleanup job. The responsible node keeps it running for as long as planTasks returns it.
 type task struct {
 	node   string     // the node whose mailbox is drained

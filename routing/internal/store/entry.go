@@ -43,17 +43,16 @@ const (
 // Entry is a durable message as read from a stream, with its protocol headers parsed.
 type Entry struct {
 	streams.Message
-	Stream         string
-	Destination    string // work.<kind>, node.<id>.<kind>, all.<kind> or key.<partition>.<kind>
-	Target         Target // Destination without the kind
-	Kind           string
-	ID             string
-	Version        string
-	Sent           time.Time
-	Deliveries     int    // deliveries since the handler last returned, including this one
-	Failures       int    // failed attempts so far
-	Behind         uint64 // the consumer's backlog behind this message
-	hasDelayedCopy bool   // whether PutLater has stored a copy
+	Stream      string
+	Destination string // work.<kind>, node.<id>.<kind>, all.<kind> or key.<partition>.<kind>
+	Target      Target // Destination without the kind
+	Kind        string
+	ID          string
+	Version     string
+	Sent        time.Time
+	Deliveries  int    // deliveries since the handler last returned, including this one
+	Failures    int    // failed attempts so far
+	Behind      uint64 // the consumer's backlog behind this message
 }
 
 // ParseDelivery parses a message that a JetStream consumer delivered. It fails if m has no JetStream metadata.
