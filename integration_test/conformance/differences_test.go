@@ -32,9 +32,6 @@ var differences = []difference{
 
 	{"full account", "Lane Key JobLane JobKey", "[1 1 2]", "fault: a new dispatcher learns of failures from the checkpoint only"},
 
-	{"expiry", "Any JobAny", "within the hour", "fault: a work queue has no grace period"},
-	{"expiry and pause", "Any Lane JobAny JobLane", "the dead letters are", "fault: the expiry ignores the pause"},
-
 	{"cluster limit", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},
 	{"rate limit", "Key JobKey", "apart", "fault: keys ignore limits"},
 	{"conflicting limits", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},

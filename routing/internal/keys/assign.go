@@ -32,13 +32,7 @@ func (d *dispatcher) assignReady() {
 		for _, other := range m.others {
 			o.otherHeads = append(o.otherHeads, other.seq)
 		}
-		var deadReason error
-		if m.kind == store.NoKind {
-			deadReason = errNoKind
-		} else if missing := d.queues.forKind(m.kind).unhandledSince; !missing.IsZero() &&
-			now.Sub(missing) > delivery.UnhandledGrace && now.Sub(m.stored) > delivery.MaxUnhandledAge && !d.View().KnowsKind(m.kind) {
-			deadReason = delivery.ErrExpired
-		}
+		deadReason := d.deadReasonFor(m, now)
 		d.runAsync(func() func() error {
 			var result runResult
 			var err error
@@ -55,6 +49,20 @@ func (d *dispatcher) assignReady() {
 			return func() error { return d.recordResult(m, result, err) }
 		})
 	}
+}
+
+// deadReasonFor returns why a message becomes a dead letter if no node handles its kind, or nil if it keeps waiting.
+func (d *dispatcher) deadReasonFor(m *message, now time.Time) error {
+	k := d.queues.forKind(m.kind)
+	switch {
+	case m.kind == store.NoKind:
+		return errNoKind
+	case k.unhandledSince.IsZero():
+		k.expiry = delivery.Expiry{}
+	case m.stored.Before(k.expiry.Cutoff(now, d.View().KnowsKind(m.kind), d.Queue.PausedUntil(m.kind))):
+		return delivery.ErrExpired
+	}
+	return nil
 }
 
 // startAssignment returns the message that leads the next assignment, or nil, and the sequences of those that follow.

@@ -120,25 +120,22 @@ func (k *Keys) isSupervising(kind string) bool {
 // superviseUnserved scans for the unserved lanes that this node is responsible for, until ctx is canceled.
 func (k *Keys) superviseUnserved(ctx context.Context) {
 	ownKinds := slices.Collect(maps.Keys(k.Kinds))
-	var unservedSince map[string]time.Time
+	var unserved map[string]*delivery.Expiry
 	for streams.Wait(ctx, unservedScanInterval) {
 		var kinds []string
 		if slices.ContainsFunc(ownKinds, k.isSupervising) {
 			kinds, _ = k.listLaneKinds(ctx) // The next scan tries again.
 		}
-		before := unservedSince
-		unservedSince = map[string]time.Time{}
+		before := unserved
+		unserved = map[string]*delivery.Expiry{}
 		for _, kind := range kinds {
 			if !isUnserved(k.View(), kind) || !k.isSupervising(kind) {
 				continue
 			}
-			since, seen := before[kind]
-			if unservedSince[kind] = cmp.Or(since, time.Now()); !seen {
+			unserved[kind] = cmp.Or(before[kind], &delivery.Expiry{})
+			expiry := unserved[kind].Cutoff(time.Now(), k.View().KnowsKind(kind), k.Queue.PausedUntil(kind))
+			if before[kind] == nil {
 				continue
-			}
-			var expiry time.Time // A throttled backlog is often old, and must survive a short outage of its workers.
-			if time.Since(since) > delivery.UnhandledGrace {
-				expiry = time.Now().Add(-delivery.MaxUnhandledAge)
 			}
 			if err := k.drainWhileUnserved(ctx, kind, expiry); err != nil && ctx.Err() == nil && isUnserved(k.View(), kind) {
 				k.Log.Warn("cannot move the messages of unserved lanes; retrying", "kind", kind, "err", err)

@@ -8,9 +8,9 @@ import (
 	"github.com/catga/catga-go/routing/internal/delivery"
 )
 
-// Expire dead-letters the work-queue messages of a kind that no node handles, once they are 72 hours old. It returns
+// Expire dead-letters the work-queue messages of a kind that were stored before cutoff: see [delivery.Expiry]. It returns
 // when it finds a younger message or ctx is canceled.
-func (q *Queue) Expire(ctx context.Context, kind string) error {
+func (q *Queue) Expire(ctx context.Context, kind string, cutoff time.Time) error {
 	work := q.workConsumer(kind)
 	var oldest streams.Message
 	var ok bool // false if the work queue is empty
@@ -21,14 +21,14 @@ func (q *Queue) Expire(ctx context.Context, kind string) error {
 		}
 		return err
 	})
-	if err != nil || !ok || time.Since(oldest.Time) < delivery.MaxUnhandledAge {
+	if err != nil || !ok || !oldest.Time.Before(cutoff) {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	// Pull one message at a time, because each delivery of a younger message counts as a crash.
 	return work.drainOrphaned(ctx, 1, func(ctx context.Context, m *message) ackVerdict {
-		if time.Since(m.Time) < delivery.MaxUnhandledAge { // Not m.Sent: the message may have been retried for days.
+		if !m.Time.Before(cutoff) { // Not m.Sent: the message may have been retried for days.
 			stop()
 			<-m.puller.leaveCtx.Done() // Wait until pulling has stopped, or the nak would loop.
 			return nakAfter(0)

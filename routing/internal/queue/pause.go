@@ -21,6 +21,7 @@ type pauseFollower struct {
 	started uint64               // counts the reads
 	applied uint64               // the latest read whose result was applied
 	kinds   map[string]time.Time // all paused kinds, including those that other nodes handle
+	resumed map[string]time.Time // when this node saw the latest pause of each kind end
 	stop    func()               // nil until the goroutine runs
 }
 
@@ -37,6 +38,11 @@ func (q *Queue) LoadPauses(ctx context.Context) error {
 	defer f.mu.Unlock()
 	if err != nil || read < f.applied {
 		return err
+	}
+	for kind := range f.kinds {
+		if _, paused := since[kind]; !paused {
+			f.resumed[kind] = time.Now()
+		}
 	}
 	f.applied, f.kinds = read, since
 	for kind, r := range q.Kinds {
@@ -59,6 +65,16 @@ func (q *Queue) IsPaused(kind string) bool {
 	defer q.pauses.mu.Unlock()
 	_, paused := q.pauses.kinds[kind]
 	return paused
+}
+
+// PausedUntil returns the last moment at which this node knows a kind to have been paused in the whole cluster, or zero.
+func (q *Queue) PausedUntil(kind string) time.Time {
+	q.pauses.mu.Lock()
+	defer q.pauses.mu.Unlock()
+	if _, paused := q.pauses.kinds[kind]; paused {
+		return time.Now()
+	}
+	return q.pauses.resumed[kind]
 }
 
 // followPauses applies the current pauses, and keeps them up to date until stopFollowingPauses. It is idempotent.

@@ -84,6 +84,7 @@ func New(s *store.Store, c Config) *Queue {
 	}
 	c.LongAfter = cmp.Or(c.LongAfter, defaultLongAfter)
 	q := &Queue{Store: s, Config: c, hub: natsconn.NewHub(s.NC)}
+	q.pauses.resumed = map[string]time.Time{}
 	q.ctx, q.cancel = context.WithCancel(context.Background())
 	q.handlerCtx, q.cancelHandlers = context.WithCancelCause(context.Background())
 	return q

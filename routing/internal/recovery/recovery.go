@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/queue"
@@ -175,12 +176,13 @@ func (r *Recovery) runTask(ctx context.Context, t task) {
 		return
 	}
 	var lastWarning time.Time
+	var expiry delivery.Expiry
 	for backoff := minTaskBackoff; ; {
 		var err error
 		if t.node != "" {
 			err = r.q.Transfer(ctx, t.node, t.policy)
 		} else {
-			err = r.q.Expire(ctx, t.kind)
+			err = r.q.Expire(ctx, t.kind, expiry.Cutoff(time.Now(), r.view().KnowsKind(t.kind), r.q.PausedUntil(t.kind)))
 		}
 		if err != nil && time.Since(lastWarning) >= scanInterval {
 			r.warnOnError(ctx, err, "cannot move orphaned messages; retrying", "node", t.node, "kind", t.kind)
