@@ -49,21 +49,28 @@ func checkLongHandler(l *lab, p path) error {
 }
 
 // A message that crashes its process becomes a dead letter, and the messages that ran beside it are handled.
-func checkPoison(l *lab, p path) error {
+func checkPoison(l *lab, p path) error { return poisonAfter(l, p, time.Second) }
+
+// That also holds if the process crashes before it can store anything about the other messages.
+func checkInstantPoison(l *lab, p path) error { return poisonAfter(l, p, 0) }
+
+func poisonAfter(l *lab, p path, running time.Duration) error {
 	s := func(ctx context.Context, r *run) error {
 		if r.name != "poison" {
 			return busyFor(ctx, 3*time.Second)
 		}
-		if busyFor(ctx, time.Second) == nil {
+		if busyFor(ctx, running) == nil {
 			r.node.kill()
 		}
 		return errors.New("the process has crashed")
 	}
 	n := l.start(first, p, s)
 	neighbors := numbered(6)
+	l.must(l.client().PauseKind(l.ctx, p.kind))
 	l.send(p, neighbors[:3]...)
 	l.send(p, "poison")
 	l.send(p, neighbors[3:]...)
+	l.must(l.client().ResumeKind(l.ctx, p.kind))
 	waitFor(3*time.Minute, func() bool {
 		if n.isKilled() {
 			n = l.start(first, p, s)

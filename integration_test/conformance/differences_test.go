@@ -28,8 +28,6 @@ var differences = []difference{
 	{"rate limit", "To All JobTo", "apart", unlimited},
 	{"list and drop", "All", "the queued messages are []", "all nodes share one copy of a broadcast"},
 
-	{"poison message", "Any Lane Key To All JobAny JobLane JobKey JobTo", "m0", "fault: only groups run suspects alone"},
-
 	{"full account", "Lane Key JobLane JobKey", "[1 1 2]", "fault: a new dispatcher learns of failures from the checkpoint only"},
 
 	{"cluster limit", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},

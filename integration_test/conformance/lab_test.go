@@ -123,7 +123,9 @@ func (l *lab) startAll(id string, all []path, s script, opts ...cluster.HandleOp
 	for _, p := range all {
 		p.register(n.Node, l.record(n, s), slices.Clone(opts))
 	}
-	l.must(n.Join(l.ctx))
+	if err := n.Join(l.ctx); !n.isKilled() { // A handler may start, and crash the node, before Join returns.
+		l.must(err)
+	}
 	return n
 }
 

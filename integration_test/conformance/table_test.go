@@ -35,6 +35,7 @@ var behaviors = []behavior{
 	{name: "crash and restart", check: checkRestart},
 	{name: "crash and failover", check: checkFailover},
 	{name: "poison message", check: checkPoison},
+	{name: "instant poison", check: checkInstantPoison},
 	{name: "long handler", check: checkLongHandler},
 	{name: "long handler and crash", check: checkLongFailover},
 	{name: "full stream", check: checkFullStream},

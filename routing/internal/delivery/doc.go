@@ -4,6 +4,7 @@
 // Where to look:
 //
 //   - May a message run, or is it a poison message? admit.go.
+//   - How are the neighbors of a poison message protected? quarantine.go.
 //   - When does a message expire because no node handles it? expiry.go.
 //   - How does a worker run a message that a dispatcher has assigned, and what does it report? executor.go.
 package delivery

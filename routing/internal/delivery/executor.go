@@ -19,7 +19,7 @@ type Status int
 
 // The statuses of a [Result].
 const (
-	Refused Status = iota // The handler was not started.
+	Refused Status = iota // The handler was not started. A suspect must stay away for SuspectDelay.
 	Done                  // The message is handled, dead-lettered, or stored elsewhere for its next attempt.
 	Failed                // The dispatcher must assign the message again after a backoff.
 	Stopped               // The node shut down before the handler finished.
@@ -68,7 +68,8 @@ type Attempt struct {
 
 // Executor runs the messages that dispatchers assign to a node.
 type Executor struct {
-	Sink Sink
+	Sink       Sink
+	Quarantine *Quarantine
 	// Trusted returns a context that is canceled before other nodes can declare this node dead.
 	Trusted func() context.Context
 	// OnFailover is called when a message runs on this node because the node that was running it crashed.
@@ -81,7 +82,16 @@ type Executor struct {
 func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 	*out = Result{Status: Refused}
 	r := a.Runner
-	if r.Paused() || !acquireSlot(ctx, r, a.Source) {
+	if r.Paused() {
+		return
+	}
+	if IsSuspect(a.Crashes) {
+		if !x.Quarantine.Enter(ctx) {
+			return
+		}
+		defer x.Quarantine.Leave()
+	}
+	if !acquireSlot(ctx, r, a.Source) {
 		return
 	}
 	e, in := x.load(ctx, a, out)

@@ -11,18 +11,14 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/overview"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/request"
 )
 
-const (
-	// A worker that refuses an event gets no other for a while. The delay doubles for as long as it keeps refusing, as a
-	// paused one does.
-	minRefusedDelay, maxRefusedDelay = 50 * time.Millisecond, 800 * time.Millisecond
-	// suspectCrashes is the crash count from which on an event may be poison. Such events run one at a time, so that
-	// those that merely ran beside the culprit are not dead-lettered with it.
-	suspectCrashes = 3
-)
+// A worker that refuses an event gets no other for a while. The delay doubles for as long as it keeps refusing, as a paused
+// one does.
+const minRefusedDelay, maxRefusedDelay = 50 * time.Millisecond, 800 * time.Millisecond
 
 // flowControl limits the events that one subscription runs.
 type flowControl struct {
@@ -155,20 +151,12 @@ func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 // checkpoint, so after a crash, local events wait until one has recorded them.
 func (d *dispatcher) assign(k *key, w *workerState, now time.Time) {
 	l := k.head()
-	if l.Crashes >= suspectCrashes && d.suspect != nil {
-		l.RetryAt = now.Add(retryDelay).UnixMilli()
-		d.schedule(k)
-		return
-	}
 	d.fence++
 	a := d.beginAttempt(k, w, d.fence)
 	if a.event = l.entries[0].cached; a.size() > d.maxBatchBytes() {
 		a.event = nil
 	}
 	a.large = d.isLarge(l.entries[0])
-	if l.Crashes >= suspectCrashes {
-		d.suspect = a
-	}
 	l.sub.turn++
 	l.sub.bucket.Take(l.sub.rate, now)
 	if k.local && (l.Crashes > 0 || now.Before(d.cautiousUntil)) {
@@ -273,9 +261,6 @@ func (d *dispatcher) awaitResult(n request.Node, fence uint64, position string, 
 func (d *dispatcher) recordResult(a *attempt, r result) error {
 	l, w, s := a.line, a.worker, a.line.sub
 	s.running, w.running, d.dirty = s.running-1, w.running-1, true
-	if d.suspect == a {
-		d.suspect = nil
-	}
 	defer d.schedule(a.key)
 	switch r.Is {
 	case statusMissing:
@@ -294,7 +279,10 @@ func (d *dispatcher) recordResult(a *attempt, r result) error {
 		return errSuperseded
 	default:
 		s.bucket.Refund(s.rate)
-		if now := time.Now(); !now.Before(w.pausedUntil) {
+		if now := time.Now(); delivery.IsSuspect(l.Crashes) {
+			l.RetryAt = now.Add(delivery.SuspectDelay()).UnixMilli()
+			d.nextCheckpoint = now // The crash of another suspect must not count against it.
+		} else if !now.Before(w.pausedUntil) {
 			w.refusedDelay = min(max(2*w.refusedDelay, minRefusedDelay), maxRefusedDelay)
 			w.pausedUntil = now.Add(w.refusedDelay)
 		}

@@ -71,7 +71,6 @@ type dispatcher struct {
 	tookOver       time.Time
 	outgoing       []*attempt // assigned, and about to be sent
 	held           []*attempt // assigned, and waiting for a checkpoint that records them; see assign
-	suspect        *attempt   // the one that runs an event that may crash its node, if any
 }
 
 // dispatch takes over a reader and dispatches its events until ctx is canceled or the term has to end.

@@ -178,7 +178,8 @@ func (d *dispatcher) chooseWorker() (chosen request.Node, c capacity) {
 func (d *dispatcher) recordLaneResult(m *message, result runResult, err error) error {
 	s, heads, awaited, load := d.lanes, m.heads(), m.pending != nil, d.lanes.loadOf(m.worker.Token)
 	refused := result.Is == statusRefused || errors.Is(err, outcome.ErrNotDelivered)
-	if load.running--; refused {
+	load.running--
+	if refused && !isTurnedAway(m, result, err) {
 		load.refusedAt = time.Now()
 	} else if !awaited {
 		load.refusedAt = time.Time{}

@@ -19,12 +19,12 @@ import (
 
 // localRuns tracks the messages of the partition that run on the dispatcher's own node.
 type localRuns struct {
-	mu      sync.Mutex
-	runs    map[uint64]int // by sequence: the crash count that applies if this node crashes
-	started int            // number of messages started
+	mu        sync.Mutex
+	runs      map[uint64]int // by sequence: the crash count that applies if this node crashes
+	requested int            // number of writes requested
 
 	writing sync.Mutex
-	written int // value of started that the last write covered
+	written int // value of requested that the last write covered
 }
 
 // localRunsRecord is the stored form of localRuns.
@@ -45,8 +45,16 @@ func (d *dispatcher) persistLocalRun(o assignment, at request.Node) {
 	for _, seq := range o.otherHeads { // only heads, because a successor infers that earlier messages of the key are done
 		h.runs[seq] = 1
 	}
-	h.started++
-	mine := h.started
+	h.mu.Unlock()
+	d.writeLocalRuns(at)
+}
+
+// writeLocalRuns returns when a write has covered the present state of the local runs, or has failed.
+func (d *dispatcher) writeLocalRuns(at request.Node) {
+	h := &d.local
+	h.mu.Lock()
+	h.requested++
+	mine := h.requested
 	h.mu.Unlock()
 
 	h.writing.Lock()
@@ -55,7 +63,7 @@ func (d *dispatcher) persistLocalRun(o assignment, at request.Node) {
 		return
 	}
 	h.mu.Lock()
-	n, begun := localRunsRecord{at.Token, maps.Clone(h.runs)}, h.started
+	n, begun := localRunsRecord{at.Token, maps.Clone(h.runs)}, h.requested
 	h.mu.Unlock()
 	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 	defer cancel()

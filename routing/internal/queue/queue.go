@@ -16,6 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/natsconn"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -48,10 +49,11 @@ type Config struct {
 type Queue struct {
 	*store.Store
 	Config
-	blocked blockedPacer
-	pauses  pauseFollower
-	timers  timerState
-	hub     *natsconn.Hub // shares the subscriptions to touch requests and leader elections
+	blocked    blockedPacer
+	pauses     pauseFollower
+	quarantine delivery.Quarantine // shared with the other engines
+	timers     timerState
+	hub        *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
 	armedPurges atomic.Int32 // see purgeTimer.armed
 

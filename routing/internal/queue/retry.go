@@ -51,6 +51,7 @@ func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 		return
 	}
 	m.Failures = failures
+	m.Deliveries = 1 // Only consecutive crashes count.
 	q.handleMessage(m)
 }
 
