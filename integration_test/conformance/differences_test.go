@@ -28,8 +28,6 @@ var differences = []difference{
 	{"rate limit", "To All JobTo", "apart", unlimited},
 	{"list and drop", "All", "the queued messages are []", "all nodes share one copy of a broadcast"},
 
-	{"full account", "Lane Key JobLane JobKey", "[1 1 2]", "fault: a new dispatcher learns of failures from the checkpoint only"},
-
 	{"cluster limit", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},
 	{"rate limit", "Key JobKey", "apart", "fault: keys ignore limits"},
 	{"conflicting limits", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},

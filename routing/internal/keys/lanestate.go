@@ -113,9 +113,10 @@ func (d *dispatcher) addToLane(name []byte, w waitingMessage, now time.Time) (un
 	l := q.forName(name)
 	tries, open := d.open[w.seq]
 	delete(d.open, w.seq)
+	tries = d.latestTries(w.seq, tries)
 	waiting, pending := d.lanes.progress.IsWaiting(w.seq, l.hash), d.runs[w.seq]
 	done, crashes := pending == nil && d.done[w.seq], d.crashes[w.seq]
-	if waiting && (pending != nil || done || crashes > 0) { // It started after the checkpoint.
+	if waiting && (pending != nil || done || crashes+tries.failures() > 0) { // It started after the checkpoint.
 		l.owed++
 		q.bucket.Take(q.rate, now)
 		q.bucket.Convert(q.rate, q.rate, now)
@@ -127,7 +128,7 @@ func (d *dispatcher) addToLane(name []byte, w waitingMessage, now time.Time) (un
 	case pending != nil:
 		crashes = 0
 		fallthrough
-	case open:
+	case open || tries.failures() > 0:
 		q.open(&message{
 			seq: w.seq, stored: time.Unix(0, w.stored), lane: l, pending: pending,
 			failures: tries.failures(), crashes: max(tries.crashes(), crashes), retryAt: tries.retryAt(d.loadedAt),

@@ -40,6 +40,7 @@ func (d *dispatcher) addMessage(m streams.Message) {
 	}
 	key, kind := m.Header.Get(store.HeaderKey), store.KindOf(m.Header)
 	tries, checkpointed := d.recoverMessage(m.Seq, kind, key)
+	tries = d.latestTries(m.Seq, tries)
 	msg := &message{
 		seq: m.Seq, key: key, kind: kind, stored: m.Time,
 		failures: tries.failures(), crashes: tries.crashes(), retryAt: tries.retryAt(d.loadedAt), pending: d.runs[m.Seq],
@@ -116,6 +117,7 @@ func (d *dispatcher) handleRead(all []streams.Message, err error) error {
 		d.lastSeen, d.nextPoll = d.cursor, now.Add(pollInterval)
 		d.lastStarted = 0
 		clear(d.done) // sequences are reused if the server loses messages
+		clear(d.failed)
 		clear(d.runs)
 		clear(d.crashes)
 	}

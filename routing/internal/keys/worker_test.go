@@ -94,3 +94,17 @@ func testWorkerRunsMany(t *testing.T) {
 		t.Errorf("%s has run after one that failed", (<-ran).ID)
 	}
 }
+
+// A dispatcher that awaits a run must not get the failure of the attempt before it, which it would count again.
+func TestARefusalReplacesTheEarlierFailure(t *testing.T) {
+	w, o := worker{}, assignment{Term: 1, Seq: 7}
+	for _, status := range []runStatus{statusFailed, statusRefused, statusFailed, statusStopped} {
+		run, _ := w.registerRun(t.Context(), o)
+		run.Is = status
+		w.finishRun(o, run)
+		reply, err := w.handleStatus(t.Context(), &handler.Message{Data: encodeJSON(o)})
+		if got := decodeJSON[runResult](reply.Data).Is; got != status || err != nil {
+			t.Errorf("after %q, the worker reports %q: %v", status, got, err)
+		}
+	}
+}
