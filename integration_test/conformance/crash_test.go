@@ -70,7 +70,9 @@ func poisonAfter(l *lab, p path, running time.Duration) error {
 	l.send(p, neighbors[:3]...)
 	l.send(p, "poison")
 	l.send(p, neighbors[3:]...)
-	l.must(l.client().ResumeKind(l.ctx, p.kind))
+	if err := l.client().ResumeKind(l.ctx, p.kind); !n.isKilled() { // The node may crash before it confirms.
+		l.must(err)
+	}
 	waitFor(3*time.Minute, func() bool {
 		if n.isKilled() {
 			n = l.start(first, p, s)

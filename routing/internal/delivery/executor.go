@@ -19,7 +19,7 @@ type Status int
 
 // The statuses of a [Result].
 const (
-	Refused Status = iota // The handler was not started. A suspect must stay away for SuspectDelay.
+	Refused Status = iota // The handler was not started.
 	Done                  // The message is handled, dead-lettered, or stored elsewhere for its next attempt.
 	Failed                // The dispatcher must assign the message again after a backoff.
 	Stopped               // The node shut down before the handler finished.
@@ -28,10 +28,12 @@ const (
 
 // Result is the outcome of an [Attempt].
 type Result struct {
-	Status  Status
-	Backoff time.Duration // for Failed
-	Snoozed bool          // for Failed: the attempt does not count as a failure
-	Skipped bool          // the user's handler did not run; see outcome.ReportSkip
+	Status Status
+	// Backoff is set for Failed, and for Refused if the quarantine has turned the message away. Such a refusal says
+	// nothing about the node's capacity for other messages.
+	Backoff time.Duration
+	Snoozed bool // for Failed: the attempt does not count as a failure
+	Skipped bool // the user's handler did not run; see outcome.ReportSkip
 	// ID and Err describe a message whose failure counts.
 	ID  string
 	Err error
@@ -82,11 +84,14 @@ type Executor struct {
 func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 	*out = Result{Status: Refused}
 	r := a.Runner
-	if r.Paused() {
+	if r.Paused() || ctx.Err() != nil {
 		return
 	}
 	if IsSuspect(a.Crashes) {
 		if !x.Quarantine.Enter(ctx) {
+			if ctx.Err() == nil {
+				out.Backoff = SuspectDelay()
+			}
 			return
 		}
 		defer x.Quarantine.Leave()
@@ -116,7 +121,7 @@ func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 
 // acquireSlot waits up to slotWait for a handler slot. One is usually free, and then it needs no timer.
 func acquireSlot(ctx context.Context, r *handler.Runner, source handler.Source) bool {
-	if ctx.Err() == nil && r.TryAcquireSlot(source) {
+	if r.TryAcquireSlot(source) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, slotWait)

@@ -11,7 +11,6 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/overview"
 	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/request"
 )
@@ -279,8 +278,8 @@ func (d *dispatcher) recordResult(a *attempt, r result) error {
 		return errSuperseded
 	default:
 		s.bucket.Refund(s.rate)
-		if now := time.Now(); delivery.IsSuspect(l.Crashes) {
-			l.RetryAt = now.Add(delivery.SuspectDelay()).UnixMilli()
+		if now := time.Now(); r.Backoff > 0 { // The quarantine is occupied.
+			l.RetryAt = now.Add(r.Backoff).UnixMilli()
 			d.nextCheckpoint = now // The crash of another suspect must not count against it.
 		} else if !now.Before(w.pausedUntil) {
 			w.refusedDelay = min(max(2*w.refusedDelay, minRefusedDelay), maxRefusedDelay)

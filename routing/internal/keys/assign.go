@@ -134,15 +134,11 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 		if node.ID == d.Node && delivery.IsSuspect(o.Crashes) { // The crash of another suspect must not count against it.
 			d.writeLocalRuns(node)
 		}
+		if result.isTurnedAway() {
+			return result, nil
+		}
 		busy = append(busy, node)
 	}
-}
-
-// isTurnedAway reports whether m is a suspect that no worker has accepted. That says nothing about the workers' capacity
-// for other messages.
-func isTurnedAway(m *message, result runResult, err error) bool {
-	refused := result.Is == statusRefused || errors.Is(err, outcome.ErrNotDelivered)
-	return refused && delivery.IsSuspect(m.crashes) && !errors.Is(err, outcome.ErrNoHandler)
 }
 
 // recordResult applies the result of an assignment: it finishes the message, schedules its retry or requeues it.
@@ -174,8 +170,8 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 		d.queues.finish(m)
 	case crashed:
 		d.queues.retry(m, time.Time{})
-	case isTurnedAway(m, result, err):
-		d.queues.retry(m, now.Add(delivery.SuspectDelay()))
+	case result.isTurnedAway():
+		d.queues.retry(m, now.Add(result.backoff()))
 	case !k.unhandledSince.IsZero(), errors.Is(err, outcome.ErrNotDelivered), result.Is == statusRefused:
 		pause := retryDelay
 		if !k.unhandledSince.IsZero() {

@@ -179,7 +179,7 @@ func (d *dispatcher) recordLaneResult(m *message, result runResult, err error) e
 	s, heads, awaited, load := d.lanes, m.heads(), m.pending != nil, d.lanes.loadOf(m.worker.Token)
 	refused := result.Is == statusRefused || errors.Is(err, outcome.ErrNotDelivered)
 	load.running--
-	if refused && !isTurnedAway(m, result, err) {
+	if refused && !result.isTurnedAway() {
 		load.refusedAt = time.Now()
 	} else if !awaited {
 		load.refusedAt = time.Time{}

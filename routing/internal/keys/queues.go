@@ -76,7 +76,7 @@ type kindQueue struct {
 	horizon        uint64     // like keyQueues.horizon, for this kind alone
 	pausedUntil    time.Time  // no message starts before this time
 	unhandledSince time.Time  // since when no node has handled the kind; zero if one does
-	expiry delivery.Expiry
+	expiry         delivery.Expiry
 }
 
 // eligible returns the number of heads that wait for an assignment.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/queue"
 	"github.com/catga/catga-go/routing/internal/store"
