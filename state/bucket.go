@@ -40,8 +40,9 @@ type bucket struct {
 	subject string // the prefix of the subjects of keys
 	feed    string // the prefix of the subjects on which the server republishes changes
 
-	requests *sharedBucket
-	queues   sync.Map // by subject, a channel that is closed when the last queued caller returns
+	requests  *sharedBucket
+	admission *streams.Admission
+	queues    sync.Map // by subject, a channel that is closed when the last queued caller returns
 }
 
 // streamConfig returns the configuration of the bucket's stream.
@@ -124,7 +125,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 		default:
 			m := newEntry(subject, data, last)
 			var answered bool
-			if answered, err = b.compareAndSwap(ctx, m, old.Seq); !answered {
+			if answered, err = b.replaceEntry(ctx, old, m); !answered {
 				unackedID = m.Header.Get(jetstream.MsgIDHeader)
 			}
 		}
@@ -150,6 +151,44 @@ var (
 	errConflict = errors.New("too many concurrent changes of this key")
 	errPending  = errors.New("an earlier write of this key is still being replicated")
 )
+
+// replaceEntry is compareAndSwap in a store that may be full. Only a value that grows needs admission, which leaves space
+// for deletes and for the other updates.
+func (b *bucket) replaceEntry(ctx context.Context, old streams.Message, m *nats.Msg) (answered bool, err error) {
+	if len(m.Data) > len(old.Data) {
+		done, err := b.admission.Admit(ctx, m, streams.NewWork)
+		if err != nil {
+			return true, b.explainWriteError(err)
+		}
+		defer done()
+	}
+	answered, err = b.compareAndSwap(ctx, m, old.Seq)
+	if answered && streams.IsFull(err) && m.Data == nil && m.Header.Get(headerBy) == "" {
+		return b.eraseEntry(ctx, old.Seq, m, err)
+	}
+	return answered, err
+}
+
+// eraseEntry deletes a value whose tombstone was refused with the error full, which happens once the reserve is used up
+// or the account is full. Removing a message by its revision is conditional too, and needs no space. It must not be used
+// if the tombstone records the last writer for [By].
+func (b *bucket) eraseEntry(ctx context.Context, revision uint64, tombstone *nats.Msg, full error) (answered bool, err error) {
+	erased := false
+	err = b.requestWithRetry(ctx, func(ctx context.Context) (err error) {
+		erased, err = streams.Delete(ctx, b.nc, b.stream, revision)
+		return err
+	})
+	switch {
+	case errors.Is(err, streams.ErrDenied), streams.Code(err) != 0 && streams.IsPermanent(err):
+		return true, fmt.Errorf("%w, and the value cannot be removed without a tombstone: %w", full, err)
+	case err != nil:
+		return false, err
+	case !erased:
+		return true, errConflict
+	}
+	_, _ = b.compareAndSwap(ctx, tombstone, 0) // Without it, watchers notice the deletion a second later.
+	return true, nil
+}
 
 // compareAndSwap stores m if its subject is still at revision, and otherwise returns errConflict. If answered is false,
 // an attempt got no reply, so m may be stored despite an error.
@@ -185,8 +224,8 @@ func (b *bucket) explainWriteError(err error) error {
 	switch {
 	case streams.IsRevisionConflict(err):
 		return errConflict
-	case streams.IsFull(err):
-		return streams.ExplainFull(err, "enlarge it with `catga streams set "+b.stream+" --max-bytes`")
+	case errors.Is(err, cluster.ErrFull):
+		return fmt.Errorf("%w: enlarge it with `catga streams set %s --max-bytes`", err, b.stream)
 	}
-	return err
+	return streams.ExplainFull(err, "enlarge it with `catga streams set "+b.stream+" --max-bytes`")
 }

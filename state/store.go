@@ -52,6 +52,7 @@ func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], 
 	s := &Store[T]{warnSkipped: exactjson.WarnSkipped(log), warnDropped: exactjson.WarnDropped(log), bucket: bucket{
 		nc: n.Conn(), js: js, log: log, name: kv, stream: kv.Stream(), subject: kv.KeySubject(""),
 		feed: names.StateFeedSubject(name, ""), requests: sharedBucketOf(n, kv.Stream()),
+		admission: streams.NewAdmission(js, kv.Stream()),
 	}}
 	if err := n.Provision(ctx, s.bucket.streamConfig()); err != nil {
 		return nil, fmt.Errorf("state: open %s: %w", name, err)

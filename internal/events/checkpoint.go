@@ -103,7 +103,7 @@ func (s Store) Save(ctx context.Context, r wire.Reader, c *Checkpoint) (uint64, 
 		return 0, ErrChanged
 	case err != nil:
 		return 0, fmt.Errorf("store the checkpoint of group %s in %s: %w", r, s.Names.Stream(wire.Keys),
-			streams.ExplainTimeout(s.JS.Conn(), err, m.Subject))
+			streams.ExplainFull(streams.ExplainTimeout(s.JS.Conn(), err, m.Subject), "enlarge it with `catga streams set keys`"))
 	}
 	return ack.Sequence, nil
 }

@@ -22,5 +22,7 @@
 //   - grouper.go merges concurrent requests: writes in groupcommit.go, and reads in groupread.go.
 //   - retry.go retries requests during restarts and elections, and replies.go collects replies from several servers.
 //   - resend.go repeats a write early if a failover has lost it.
+//   - admission.go keeps the end of a stream free for accepted work.
+//   - payload.go derives the size of Catga's own records from max_payload.
 //   - errors.go classifies errors and adds advice, and full.go decides which of them mean "full".
 package streams

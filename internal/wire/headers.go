@@ -48,8 +48,9 @@ const (
 
 // Headers of calls.
 const (
-	HeaderCall   = "Catga-Call"   // A status query about a call, or a reply that is not the handler's answer.
-	HeaderMemory = "Catga-Memory" // How far back a node remembers calls, when it reports one as never seen.
+	HeaderEncoding = "Catga-Encoding" // The compression that a caller accepts, or that a reply uses.
+	HeaderCall     = "Catga-Call"     // A status query about a call, or a reply that is not the handler's answer.
+	HeaderMemory   = "Catga-Memory"   // How far back a node remembers calls, when it reports one as never seen.
 )
 
 // HeaderBy identifies the last keyed message that changed a value in a state store.

@@ -49,7 +49,7 @@ const (
 )
 
 // StateAccess is the access that nodes need to the bucket of a state store.
-const StateAccess = Get | DirectGet
+const StateAccess = Get | DirectGet | Delete
 
 // StreamLayout describes one stream of a cluster. Limits and retention belong to the package that creates the stream.
 type StreamLayout struct {

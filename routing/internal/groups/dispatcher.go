@@ -76,7 +76,7 @@ type dispatcher struct {
 // dispatch takes over a reader and dispatches its events until ctx is canceled or the term has to end.
 func (g *Groups) dispatch(ctx context.Context, t Term, reader wire.Reader) error {
 	d := &dispatcher{
-		Groups: g, reader: reader, term: t, view: g.View(), maxPayload: int(g.Store.NC.MaxPayload()),
+		Groups: g, reader: reader, term: t, view: g.View(), maxPayload: streams.MaxRecordBytes(g.Store.NC),
 		queues:  queues{keys: map[keyID]*key{}},
 		results: make(chan func() error, 256), notices: make(chan *nats.Msg, 64),
 	}

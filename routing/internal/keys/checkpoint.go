@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 )
 
@@ -100,14 +101,35 @@ func (p *checkpoint) markDone(done map[uint64]finishedRun) (changed, ok bool) {
 // checkpointSubject returns the subject of the partition's checkpoint.
 func (d *dispatcher) checkpointSubject() string { return d.Keys.checkpointSubject(d.partition) }
 
+// maxRecordBytes returns the size limit of a checkpoint and of the other records that a dispatcher stores.
+func (k *Keys) maxRecordBytes() int { return min(streams.MaxRecordBytes(k.nc), maxCheckpointBytes) }
+
+// warnAboutCheckpoint logs a warning, at most once per warnInterval.
+func (d *dispatcher) warnAboutCheckpoint(text string, attrs ...any) {
+	if now := time.Now(); !now.Before(d.nextWarning) {
+		d.nextWarning = now.Add(warnInterval)
+		d.Log.Warn(text, append(attrs, "partition", d.partitionName(d.partition), risk.Attr())...)
+	}
+}
+
+// isRefused reports whether the server did not store a checkpoint for a reason that only finishing messages can change.
+func isRefused(err error) bool { return streams.IsFull(err) || errors.Is(err, nats.ErrMaxPayload) }
+
 // buildCheckpoint returns the state that a successor needs to resume.
 func (d *dispatcher) buildCheckpoint(now time.Time) checkpoint {
-	var p checkpoint
-	if d.lanes == nil {
-		p = d.queues.snapshot(now, maxListed)
-	} else {
-		p = d.lanes.snapshot(d.laneTime(), maxListed)
+	maxBytes := d.maxRecordBytes()
+	p := fitSnapshot(maxBytes, func(limit int) checkpoint {
+		if d.lanes != nil {
+			return d.lanes.snapshot(d.laneTime(), limit)
+		}
+		return d.queues.snapshot(now, limit, maxBytes)
+	})
+	if d.lanes != nil {
 		p.Lanes.Seen = d.cursor
+	}
+	if maxBytes < maxCheckpointBytes && (p.horizon() < d.queues.horizon || p.Lanes.Truncated) {
+		d.warnAboutCheckpoint("a checkpoint does not fit into max_payload, so a takeover could repeat messages or delay lanes: "+
+			"raise max_payload to 1 MiB", "max_payload", d.nc.MaxPayload())
 	}
 	p.Version, p.Term, p.Fence = 1, d.term.Fence(), d.fence+reservedFences
 	if d.unlistedAfter = 0; p.Read < d.queues.horizon {
@@ -163,9 +185,12 @@ func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision 
 
 // handleCheckpointResult applies the result of startCheckpoint. It returns an error if the dispatcher must stop.
 func (d *dispatcher) handleCheckpointResult(revision uint64, err error) error {
-	d.writing, d.revision, d.storageFull = false, revision, streams.IsFull(err)
+	d.writing, d.revision, d.storageFull = false, revision, isRefused(err)
 	if errors.Is(err, errSuperseded) || errors.Is(err, errRolledBack) {
 		return err
+	}
+	if d.storageFull {
+		d.warnAboutCheckpoint("cannot store a checkpoint; deleting finished messages instead", "err", err)
 	}
 	d.dirty = d.dirty || err != nil
 	return nil

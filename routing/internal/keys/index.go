@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"slices"
 	"time"
+
+	"github.com/catga/catga-go/internal/flow"
 )
 
 // Reading a message from the stream takes tens of microseconds, so a successor that had to read a large backlog would
@@ -17,9 +19,10 @@ import (
 // clock and does no I/O.
 
 const (
-	segmentSize  = 2048    // messages that a segment lists at most, and that are read before the next one is written
-	segmentBytes = 8 << 20 // bytes that are read before the next one is written
-	indexVersion = 1
+	maxSegmentSize = 2048 // messages that a segment lists at most, and that are read before the next one is written
+	maxEntryBytes  = flow.MaxLane + 3*binary.MaxVarintLen64
+	segmentBytes   = 8 << 20 // bytes that are read before the next one is written
+	indexVersion   = 1
 )
 
 // segment describes the stored segment for the sequences from after, exclusive, to through.
@@ -51,12 +54,14 @@ func (x *laneIndex) recordFinished(seq uint64) {
 	}
 }
 
-// planSegment returns the next segment to store and its contents, or nil. It counts the segment as stored.
+// planSegment returns the next segment to store and its contents of at most maxBytes, or nil. It counts
+// the segment as stored.
 //
 // Neighbors that together list at most half a segment of unfinished messages are merged. That keeps the size of the
 // index proportional to the backlog, and takes at most one write for each segment that is appended.
-func (x *laneIndex) planSegment(q *laneQueues, cursor uint64) (*segment, []byte) {
-	from, to := x.findMergeable()
+func (x *laneIndex) planSegment(q *laneQueues, cursor uint64, maxBytes int) (*segment, []byte) {
+	segmentSize := max(min(maxBytes/maxEntryBytes, maxSegmentSize), 1)
+	from, to := x.findMergeable(segmentSize)
 	s := &segment{through: cursor}
 	switch {
 	case to > from:
@@ -66,7 +71,7 @@ func (x *laneIndex) planSegment(q *laneQueues, cursor uint64) (*segment, []byte)
 	case from > 0:
 		s.after = x.segments[from-1].through
 	}
-	entries := q.listUnfinished(s.after, s.through)
+	entries := q.listUnfinished(s.after, s.through, segmentSize)
 	if to > from && entries.bound < s.through { // The counts were too low, so this range cannot be merged.
 		x.segments[from].unfinished = segmentSize
 		return nil, nil
@@ -82,7 +87,7 @@ func (x *laneIndex) planSegment(q *laneQueues, cursor uint64) (*segment, []byte)
 }
 
 // findMergeable returns the first run of segments that should be merged, or the empty range at the end.
-func (x *laneIndex) findMergeable() (from, to int) {
+func (x *laneIndex) findMergeable(segmentSize int) (from, to int) {
 	for from = range x.segments {
 		sum := 0
 		for to = from; to < len(x.segments) && sum+x.segments[to].unfinished <= segmentSize/2; to++ {
@@ -96,7 +101,7 @@ func (x *laneIndex) findMergeable() (from, to int) {
 }
 
 // listUnfinished returns the first segmentSize unfinished messages in a range of sequences.
-func (q *laneQueues) listUnfinished(after, through uint64) lowest[indexEntry] {
+func (q *laneQueues) listUnfinished(after, through uint64, segmentSize int) lowest[indexEntry] {
 	entries := lowest[indexEntry]{limit: segmentSize, bound: through}
 	for _, m := range q.queues.keys {
 		if m.seq > after {

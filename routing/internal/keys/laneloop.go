@@ -231,7 +231,7 @@ func (d *dispatcher) startIndexWrite() {
 	if s.writingIndex {
 		return
 	}
-	next, data := s.index.planSegment(s.laneQueues, d.cursor)
+	next, data := s.index.planSegment(s.laneQueues, d.cursor, d.maxRecordBytes())
 	if next == nil {
 		return
 	}
@@ -239,8 +239,8 @@ func (d *dispatcher) startIndexWrite() {
 	s.writingIndex, s.index.obsolete = true, nil
 	d.runAsync(func() func() error {
 		m := &nats.Msg{Subject: d.names.LaneRecordSubject(d.kind, wire.LaneIndex), Data: data}
-		seq, err := d.publishRecord(m)
-		for ; err != nil && streams.Wait(d.ctx, purgeInterval); seq, err = d.publishRecord(m) {
+		seq, err := d.publishSegment(m)
+		for ; err != nil && streams.Wait(d.ctx, purgeInterval); seq, err = d.publishSegment(m) {
 			d.Log.Debug("cannot store the index of the lanes; retrying", "kind", d.kind, "err", err)
 		}
 		for some := range slices.Chunk(obsolete, urgentDeletes) {
@@ -252,6 +252,16 @@ func (d *dispatcher) startIndexWrite() {
 			return nil
 		}
 	})
+}
+
+// publishSegment is publishRecord for the index, which must leave the stream's reserve to the checkpoints.
+func (d *dispatcher) publishSegment(m *nats.Msg) (uint64, error) {
+	done, err := d.Queue.Admit(d.ctx, m)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
+	return d.publishRecord(m)
 }
 
 // publishRecord makes one attempt to store a record, and returns its sequence.
@@ -272,8 +282,9 @@ func (d *dispatcher) startFullWrite(now time.Time) {
 		return
 	}
 	var full flow.Table
+	maxBytes := d.maxRecordBytes() / 2
 	for l := range s.full {
-		if len(full) < maxCheckpointBytes/2 {
+		if len(full) < maxBytes {
 			full = full.Append(l.hash, uint64(l.limit.MaxBacklog))
 		}
 	}

@@ -71,7 +71,7 @@ func (w *laneModel) work(n int) {
 // writeIndex stores the due segments. A write may be lost with its node, and the deletes after it may not happen.
 func (w *laneModel) writeIndex() {
 	x := &w.d.lanes.index
-	for s, data := x.planSegment(w.d.lanes.laneQueues, w.d.cursor); s != nil; s, data = x.planSegment(w.d.lanes.laneQueues, w.d.cursor) {
+	for s, data := x.planSegment(w.d.lanes.laneQueues, w.d.cursor, maxCheckpointBytes); s != nil; s, data = x.planSegment(w.d.lanes.laneQueues, w.d.cursor, maxCheckpointBytes) {
 		w.last++
 		s.seq, w.segments[w.last] = w.last, data
 		for _, seq := range x.obsolete {
@@ -81,7 +81,7 @@ func (w *laneModel) writeIndex() {
 		}
 		x.obsolete = nil
 	}
-	if most := 2*len(w.d.listAll())/(segmentSize/2) + 2; len(x.segments) > most {
+	if most := 2*len(w.d.listAll())/(maxSegmentSize/2) + 2; len(x.segments) > most {
 		w.t.Fatalf("the index has %d segments, want at most %d", len(x.segments), most)
 	}
 }
@@ -158,7 +158,7 @@ func TestLanesSurviveRandomTakeovers(t *testing.T) {
 					return
 				}
 			}
-			if exact && (!maps.Equal(before, after) || read >= segmentSize) {
+			if exact && (!maps.Equal(before, after) || read >= maxSegmentSize) {
 				t.Fatalf("seed %d, step %d: the successor has %d messages instead of %d, and has read %d from the stream",
 					seed, step, len(after), len(before), read)
 			}
@@ -198,7 +198,7 @@ func TestHeavyLaneOvertakesManyLightOnes(t *testing.T) {
 
 func TestCheckpointOfManyLanesFitsIntoAMessage(t *testing.T) {
 	q, now := newLaneQueues("k", flow.Rate{}, &keyQueues{horizon: 1 << 50}), time.Now()
-	for i := range uint64(maxLaneRows) {
+	for i := range uint64(40_000) {
 		l := q.forName(fmt.Append(nil, i))
 		l.bucket.FullAt = now.Add(24 * time.Hour)
 		q.add(l, waitingMessage{seq: 1<<40 + i<<20}, now)
@@ -210,6 +210,12 @@ func TestCheckpointOfManyLanesFitsIntoAMessage(t *testing.T) {
 	p := q.snapshot(now, maxListed)
 	if size := len(encodeJSON(p)); size > maxCheckpointBytes || !p.Lanes.Truncated {
 		t.Errorf("the checkpoint has %d bytes, and Truncated is %v", size, p.Lanes.Truncated)
+	}
+	for _, maxBytes := range []int{8 << 10, 62 << 10, 256 << 10} {
+		small := fitSnapshot(maxBytes, func(limit int) checkpoint { return q.snapshot(now, limit) })
+		if size := len(encodeJSON(small)); size > maxBytes || size < maxBytes/4 || len(small.Lanes.Buckets) == 0 {
+			t.Errorf("with a limit of %d, the checkpoint has %d bytes, %d of them buckets", maxBytes, size, len(small.Lanes.Buckets))
+		}
 	}
 	successor := newLaneQueues("k", flow.Rate{}, &keyQueues{})
 	successor.resumeFrom(p.Lanes, now)

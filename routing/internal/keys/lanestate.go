@@ -13,14 +13,13 @@ import (
 // does no I/O.
 
 const (
-	maxLaneRows      = 40_000 // heads and buckets in a checkpoint, of up to 18 bytes each
-	typicalHeadBytes = 10     // a hash and a short distance
+	typicalHeadBytes = 10 // a hash and a short distance
 	// A successor takes longer to start than a bucket that is this close to being full takes to fill.
 	negligibleRefill = 5 * time.Millisecond
 )
 
-// snapshot returns a checkpoint that has the heads of at most limit lanes. If more lanes need one, it ends before the
-// first head that does not fit, and later messages count as unfinished.
+// snapshot returns a checkpoint that has the heads of at most limit lanes, and at least a third as many token buckets. If
+// more lanes need a head, it ends before the first one that does not fit, and later messages count as unfinished.
 func (q *laneQueues) snapshot(now time.Time, limit int) checkpoint {
 	s := flow.State{At: now.UnixMilli(), Waiting: q.waiting, Bucket: max(q.bucket.FullAt.Sub(now).Milliseconds(), 0)}
 	heads := lowest[flow.Hash]{limit: limit, bound: q.queues.horizon}
@@ -47,7 +46,7 @@ func (q *laneQueues) snapshot(now time.Time, limit int) checkpoint {
 	rows := len(heads.items)
 	addBucket := func(lane flow.Hash, fullAt time.Time) {
 		if left := fullAt.Sub(now); left > negligibleRefill {
-			if rows++; rows > maxLaneRows {
+			if rows++; rows > limit+limit/3+1 {
 				s.Truncated = true
 				return
 			}
@@ -60,7 +59,7 @@ func (q *laneQueues) snapshot(now time.Time, limit int) checkpoint {
 	for lane, fullAt := range q.inherited.fullAt {
 		addBucket(lane, fullAt)
 	}
-	p := q.queues.listOpen(q.queues.now, heads.bound, maxListed)
+	p := q.queues.listOpen(q.queues.now, heads.bound, limit)
 	p.Lanes = s
 	return p
 }

@@ -160,7 +160,7 @@ func (w *model) save() {
 	if w.lossy {
 		limit = 1 + w.IntN(8)
 	}
-	p := w.d.queues.snapshot(w.now, limit)
+	p := w.d.queues.snapshot(w.now, limit, maxCheckpointBytes)
 	if len(p.Open) > limit || len(p.Marks.Keys) > limit {
 		w.Fatalf("seed %d: the checkpoint exceeds %d entries: %+v", w.seed, limit, p)
 	}

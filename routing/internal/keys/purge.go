@@ -28,8 +28,8 @@ type cleanup struct {
 	nextPurge      time.Time
 	halfFull       bool // the stream was more than half full at the last check
 	nextUsageCheck time.Time
-	// unlistedAfter is the Read of the last checkpoint if later messages have started, and 0 otherwise. A dispatcher of an
-	// older release would repeat the finished messages after it.
+	// unlistedAfter is the Read of the last checkpoint if later messages have started, and 0 otherwise. A successor would
+	// repeat the finished messages after it that no mark covers, and one of an older release ignores marks.
 	unlistedAfter uint64
 }
 

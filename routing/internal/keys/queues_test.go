@@ -110,7 +110,7 @@ func TestProgress(t *testing.T) {
 	l.add(&message{seq: 1_797_539_555_257_953, key: "a"})
 	l.add(&message{seq: 1_797_539_555_257_954, key: "b", failures: 2, retryAt: now.Add(1500 * time.Millisecond)})
 	l.add(&message{seq: 1_797_539_555_257_999, key: "a", crashes: 1})
-	p := decodeJSON[checkpoint](encodeJSON(l.snapshot(now, maxListed)))
+	p := decodeJSON[checkpoint](encodeJSON(l.snapshot(now, maxListed, maxCheckpointBytes)))
 	want := map[int]uint64{0: 1_797_539_555_257_953, 1: 1_797_539_555_257_954, 2: 1_797_539_555_257_999}
 	for i, seq := range p.Open.all {
 		if want[i] != seq {
@@ -148,9 +148,23 @@ func TestProgressOfManyRetries(t *testing.T) {
 			seq := 1_797_539 + 100*uint64(i) // other partitions store messages in between
 			l.add(&message{seq: seq, key: fmt.Sprint(i), failures: 12, retryAt: now.Add(24 * time.Hour)})
 		}
-		p := l.snapshot(now, maxListed)
+		p := l.snapshot(now, maxListed, maxCheckpointBytes)
 		if size, covered := len(encodeJSON(p)), len(p.Open)+len(p.Marks.Keys); size > 1000<<10 || covered < maxListed {
 			t.Errorf("the checkpoint of %d keys has %d bytes and covers %d", keys, size, covered)
+		}
+	}
+}
+
+func TestCheckpointFollowsMaxPayload(t *testing.T) {
+	now := time.Unix(1_797_539_555, 0)
+	var l keyQueues
+	for i := range 10_000 {
+		l.add(&message{seq: 1_797_539 + 100*uint64(i), key: fmt.Sprint(i), failures: 12, retryAt: now.Add(24 * time.Hour)})
+	}
+	for _, maxBytes := range []int{8 << 10, 62 << 10} {
+		p := fitSnapshot(maxBytes, func(limit int) checkpoint { return l.snapshot(now, limit, maxBytes) })
+		if size := len(encodeJSON(p)); size > maxBytes || size < maxBytes/2 {
+			t.Errorf("with a limit of %d, the checkpoint has %d bytes", maxBytes, size)
 		}
 	}
 }

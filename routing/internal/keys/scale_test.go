@@ -122,7 +122,7 @@ func TestStalledKindNeedsNoMarks(t *testing.T) {
 		l.add(&message{seq: seq + 1, key: fmt.Sprint(seq), kind: "stalled"})
 	}
 	l.addFinished("other", 101)
-	p := l.snapshot(time.Time{}, 10)
+	p := l.snapshot(time.Time{}, 10, maxCheckpointBytes)
 	if _, done := p.Marks.lookup(101, "other", hashKey("x")); !done || len(p.Marks.Keys) > 0 || p.Read != 10 {
 		t.Errorf("the checkpoint is %+v", p)
 	}

@@ -53,14 +53,37 @@ func (p *checkpoint) horizon() uint64 {
 	return last
 }
 
+// Bounds for the encoded size of the parts of a checkpoint, in bytes.
+const (
+	fixedBytes    = 1 << 10 // everything except the lists
+	maxDeltaBytes = 21
+	maxTriesBytes = 72
+	minEntryBytes = 12 // of a lane's head; listing more entries than this allows would be wasted work
+)
+
+// fitSnapshot returns the first checkpoint of at most maxBytes that take returns for a falling limit of entries.
+func fitSnapshot(maxBytes int, take func(limit int) checkpoint) checkpoint {
+	for limit := min(maxListed, maxBytes/minEntryBytes); ; limit = limit * 3 / 4 {
+		if p := take(limit); limit <= 1 || p.fits(maxBytes) {
+			return p
+		}
+	}
+}
+
+// fits reports whether the encoded checkpoint has at most maxBytes. Only a large one is encoded to find out.
+func (p *checkpoint) fits(maxBytes int) bool {
+	bound := fixedBytes + maxDeltaBytes*len(p.Open) + maxTriesBytes*len(p.Tries) + (len(p.Lanes.Heads)+len(p.Lanes.Buckets))/3*4
+	return bound <= maxBytes && len(p.Marks.Kinds) == 0 || len(encodeJSON(p)) <= maxBytes
+}
+
 // snapshot returns a checkpoint of the queues that lists at most limit messages and marks at most limit keys and kinds.
-// It marks fewer if the checkpoint would exceed maxCheckpointBytes.
-func (l *keyQueues) snapshot(now time.Time, limit int) checkpoint {
+// It marks fewer if the checkpoint would exceed maxBytes.
+func (l *keyQueues) snapshot(now time.Time, limit, maxBytes int) checkpoint {
 	p := l.listOpen(now, l.horizon, limit)
 	if p.Read == l.horizon {
 		return p
 	}
-	for space := maxCheckpointBytes - len(encodeJSON(p)); limit > 0; limit /= 2 {
+	for space := maxBytes - len(encodeJSON(p)) - len(`,"marks":`); limit > 0; limit /= 2 {
 		s := l.markRemainder(now, p.Read, limit)
 		if len(encodeJSON(s)) <= space {
 			p.Marks = s

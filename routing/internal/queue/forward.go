@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/store"
@@ -31,7 +32,7 @@ func (q *Queue) forwardDue(m *message) {
 	err := q.Forward(q.ctx, m.Entry, destination)
 	q.RecordTick(q.ctx, m.Entry)
 	switch {
-	case errors.Is(err, outcome.ErrFull):
+	case streams.FullnessOf(err) == streams.StreamFull:
 		delay := q.blockedDelay(m.Target, m)
 		m.finish(q.ackIfStored(m, q.PutBlocked(q.ctx, m.Entry, delay), delay))
 	case errors.Is(err, outcome.ErrTooLarge) && m.Target == deadLetterTarget:

@@ -1,6 +1,7 @@
 package queue_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,7 @@ func TestTimersFireAfterNATSWasOutOfStorage(t *testing.T) {
 		k := handler.New(handler.Kind{Name: "k", Handle: handle(func(_ context.Context, m *handler.Message) error {
 			if m.Header.Get(wire.HeaderJobWait) == "" {
 				return &outcome.Snoozed{
-					Delay: delays[m.ID], Timer: fmt.Sprint("timer-", m.ID),
+					Delay: cmp.Or(delays[m.ID], 720*time.Hour), Timer: fmt.Sprint("timer-", m.ID),
 					AfterStore: func(_ context.Context, refusal error) error { return refusal },
 				}
 			}
@@ -31,6 +32,10 @@ func TestTimersFireAfterNATSWasOutOfStorage(t *testing.T) {
 		q := queue.New(l.sender, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 		defer q.Close()
 		l.check(errors.Join(q.Prepare(t.Context()), q.Start(t.Context())))
+		for i := range 3000 { // However many jobs sleep, they must not delay the one that is due.
+			l.delay(fmt.Sprint("sleeper-", i), 0)
+		}
+		time.Sleep(5 * time.Second) // Their timers are stored first.
 		for id := range delays {
 			l.delay(id, 0)
 		}

@@ -40,6 +40,7 @@ func (c *Caller) callLocal(
 	header, data := maps.Clone(headers.OfUser(r.Header)), bytes.Clone(r.Data)
 	handler.Go(func() {
 		s.invokeHandler(k, s.id, header, data, timeout, func(a handler.Answer, _ error) {
+			a = fitReply(a, int(s.nc.MaxPayload()), false)
 			done <- handler.Answer{Header: maps.Clone(a.Header), Data: bytes.Clone(a.Data)}
 		})
 	})

@@ -39,7 +39,7 @@ func (s *Store) PutDeadLetter(
 		return err
 	}
 	name, destination := wire.BlockedName(s.UniqueName(e)), s.names.Relative(letter.Subject)
-	if failed := s.setDueTime(ctx, name, destination, time.Time{}, blockedDelay(), shareForNew, letter); failed != nil {
+	if failed := s.setDueTime(ctx, name, destination, time.Time{}, blockedDelay(), shareForStarted, letter); failed != nil {
 		return errors.Join(err, failed)
 	}
 	return s.putMessage(ctx, letter)

@@ -10,10 +10,12 @@
 // Where to look:
 //
 //   - How is a message sent, and what does each error mean? send.go and batch.go.
+//   - What keeps space free for retries and checkpoints? admission.go.
 //   - How is a delayed message or a retry stored, and whose clock counts? later.go. Package queue decides when to
 //     retry, in its retry.go.
 //   - How are recurring schedules stored? schedule.go. What keeps their ticks from filling LATER? retention.go.
-//   - What restarts delayed messages and schedules after NATS was out of storage? watchdog.go and ticks.go.
+//   - What restarts delayed messages and schedules after NATS was out of storage? watchdog.go, with dueindex.go and
+//     ticks.go. timerwatchdog.go does the same for the timers of jobs.
 //   - Which streams exist, and with which settings? streams.go. Package internal/wire names their subjects and headers.
 //   - How is a stored message parsed and copied? entry.go, and key.go for keyed messages.
 //   - Which mailboxes and work queues hold messages? contents.go.

@@ -11,7 +11,7 @@ import (
 )
 
 // Waits is the stream of the timers of suspended jobs. It works like LATER, but is separate so that any number of
-// sleeping jobs leaves the space for retries and delays untouched, and stays out of the Watchdog's index.
+// sleeping jobs leaves the space for retries and delays untouched.
 const Waits = string(wire.Waits)
 
 // ProvisionWaits creates WAITS if it is missing, and validates it otherwise.

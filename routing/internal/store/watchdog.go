@@ -14,19 +14,14 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/cron"
 	"github.com/catga/catga-go/internal/headers"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const (
-	// firingTime is how long a healthy server may take to fire a message that is due.
-	firingTime = 2 * time.Second
-	// maxStaleEntries is how many canceled messages the index may hold, beyond the size of LATER, before it is rebuilt.
-	maxStaleEntries = 10_000
-)
+// firingTime is how long a healthy server may take to fire a message that is due.
+const firingTime = 2 * time.Second
 
 // Watchdog restarts the delayed messages, retries and schedules that the server has stopped firing.
 //
@@ -42,13 +37,14 @@ type Watchdog struct {
 	started   time.Time // of the first Check, by the server's clock like all times here
 	lastCheck time.Time
 
-	cursor    uint64                      // the sequence up to which LATER is indexed
-	delayed   map[uint64]time.Time        // due times of the messages that fire once, by sequence
+	delayed   dueIndex
 	schedules map[string]*watchedSchedule // recurring schedules, by name
 }
 
 // NewWatchdog returns a Watchdog. It does nothing between calls of Check.
-func (s *Store) NewWatchdog() *Watchdog { return &Watchdog{s: s} }
+func (s *Store) NewWatchdog() *Watchdog {
+	return &Watchdog{s: s, delayed: s.newDueIndex(&s.laterUsage)}
+}
 
 // Check restarts whatever was already overdue at the previous Check. The server answered then, so it has had the time
 // since to catch up, even after an outage.
@@ -63,80 +59,27 @@ func (w *Watchdog) Check(ctx context.Context) error {
 	}
 	horizon := w.lastCheck.Add(-firingTime)
 	w.started, w.lastCheck = cmp.Or(w.started, info.TimeStamp), info.TimeStamp
-	if err := w.updateIndex(ctx, info); err != nil {
+	if w.delayed.resetIfOutdated(info.State, len(w.schedules)) {
+		w.schedules = map[string]*watchedSchedule{}
+	}
+	if err := w.delayed.update(ctx, info.State, w.indexSchedule); err != nil {
 		return err
 	}
-	return errors.Join(w.restartDelayed(ctx, horizon), w.restartSchedules(ctx, info, horizon), w.adjustRetention(ctx, info))
+	restarted, err := w.delayed.restartOverdue(ctx, horizon)
+	if restarted > 0 {
+		w.s.Log.Warn("restarted overdue delayed messages; NATS may have been out of storage", "messages", restarted)
+	}
+	return errors.Join(err, w.restartSchedules(ctx, info, horizon), w.adjustRetention(ctx, info))
 }
 
-// updateIndex adds the messages that were stored in LATER since the last call.
-func (w *Watchdog) updateIndex(ctx context.Context, info *laterInfo) error {
-	last := info.State.LastSeq
-	restored := last < w.cursor
-	if w.delayed == nil || restored || uint64(len(w.delayed)+len(w.schedules)) > 2*info.State.Msgs+maxStaleEntries {
-		w.cursor, w.delayed, w.schedules = 0, map[uint64]time.Time{}, map[string]*watchedSchedule{}
+// indexSchedule records a message of LATER if it is a recurring schedule or says when the next tick of one is due.
+func (w *Watchdog) indexSchedule(m streams.Message) {
+	name, record, _ := strings.Cut(w.s.scheduleName(m.Subject), ".")
+	if m.Header.Get(wire.HeaderSchedule) != "" && m.Subject == w.s.names.ScheduleSubject(name) {
+		w.schedules[name] = watchSchedule(m)
+	} else if schedule := w.schedules[name]; schedule != nil && record == wire.NextTickRecord {
+		schedule.applyRecord(m)
 	}
-	for w.cursor < last && info.State.Msgs > 0 {
-		m, ok, err := w.s.nextDelayed(ctx, w.cursor+1)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			break
-		}
-		w.cursor = m.Seq
-		spec := m.Header.Get(wire.HeaderSchedule)
-		name, record, _ := strings.Cut(w.s.scheduleName(m.Subject), ".")
-		if at, ok := cron.At(spec); ok {
-			w.delayed[m.Seq] = laterOf(at, m.Time)
-		} else if spec != "" && m.Subject == w.s.names.ScheduleSubject(name) {
-			w.schedules[name] = watchSchedule(m)
-		} else if schedule := w.schedules[name]; schedule != nil && record == wire.NextTickRecord {
-			schedule.applyRecord(m)
-		}
-	}
-	w.cursor = max(w.cursor, last)
-	return nil
-}
-
-// restartDelayed stores the delayed messages again that were due before horizon and are still in LATER.
-func (w *Watchdog) restartDelayed(ctx context.Context, horizon time.Time) (err error) {
-	var overdue []uint64
-	for seq, due := range w.delayed {
-		if due.Before(horizon) {
-			overdue = append(overdue, seq)
-		}
-	}
-	slices.Sort(overdue)
-	restarted := 0
-	defer func() {
-		if restarted > 0 {
-			w.s.Log.Warn("restarted overdue delayed messages; NATS may have been out of storage", "messages", restarted)
-		}
-	}()
-	var next streams.Message // Normally all of them have fired, and one request skips the whole gap.
-	for _, seq := range overdue {
-		if next.Seq < seq {
-			var ok bool
-			if next, ok, err = w.s.nextDelayed(ctx, seq); err != nil {
-				return err
-			} else if !ok {
-				next.Seq = w.cursor + 1
-			}
-		}
-		if next.Seq == seq {
-			switch err := w.s.replace(ctx, replacementFor(next)); {
-			case err == nil:
-				restarted++
-			case streams.IsAccountOrServerFull(err) || !streams.IsPermanent(err):
-				return err
-			default: // One message that can never be stored again must not block the others.
-				w.s.Log.Error("cannot restart an overdue delayed message", "subject", next.Subject, "err", err)
-			}
-		}
-		delete(w.delayed, seq)
-	}
-	return nil
 }
 
 // adjustRetention changes the retention of the schedules whose share of LATER has changed.
@@ -171,18 +114,6 @@ func (w *Watchdog) loadSchedule(ctx context.Context, name string) (streams.Messa
 		return m, false, nil
 	}
 	return m, true, nil
-}
-
-// nextDelayed returns the first delayed message, schedule or schedule record with a sequence of at least seq.
-func (s *Store) nextDelayed(ctx context.Context, seq uint64) (streams.Message, bool, error) {
-	// The server visits every subject for a filtered read at the start of the stream, which is where a reader stays
-	// while messages are removed in order. So the filter is used only to skip due messages.
-	m, ok, err := streams.Get(ctx, s.NC, s.Stream(Later), streams.Query{Seq: seq, NextBySubj: ">"})
-	if !ok || strings.HasPrefix(m.Subject, s.names.Subject(wire.Delayed, "")) {
-		return m, ok, err
-	}
-	behind := streams.Query{Seq: m.Seq + 1, NextBySubj: s.names.Subject(wire.Delayed, ">")}
-	return streams.Get(ctx, s.NC, s.Stream(Later), behind)
 }
 
 // replacementFor returns a copy of a delayed message or schedule that the server accepts only while the original is
