@@ -56,8 +56,8 @@ type Config struct {
 	// Log receives the node's log messages. By default they are discarded, except for warnings about skipped, stranded
 	// or lost data. Those have the attribute data_at_risk=true and are written to standard error.
 	Log *slog.Logger
-	// Replicas is the replication factor of the streams and buckets that the node creates. Default: 3 on a NATS
-	// cluster, otherwise 1.
+	// Replicas is the replication factor of the streams and buckets that the node creates. Default: as many as
+	// the cluster's other streams have. The first ones get 3 on a NATS cluster, otherwise 1.
 	Replicas int
 	// MaxBytes is the size limit of each stream that the node creates, at least 1 MiB. docs/operations.md describes
 	// what happens when a stream is full. Default: 1 GiB, or less if NATS has less capacity.

@@ -6,6 +6,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // Provision creates your own JetStream streams if they are missing, in the same way that [Node.Join] creates those of
@@ -18,8 +19,22 @@ import (
 // Provision never modifies an existing stream. If its settings are incompatible, the error wraps [ErrDiffers] and
 // includes the command that fixes them. The other errors are the same as those of Join.
 func (n *Node) Provision(ctx context.Context, want ...jetstream.StreamConfig) error {
+	for _, c := range want {
+		if s, _ := wire.Cluster(n.cfg.Cluster).LookupStream(c.Name); s.Store != "" {
+			n.storeStreams.Store(c.Name, nil)
+		}
+	}
 	return prefixError(n.ensurer.Ensure(ctx, n.nc, streams.Options{
 		Replicas: n.cfg.Replicas, MaxBytes: n.cfg.MaxBytes, NoProvision: n.cfg.NoProvision, Log: n.cfg.Log,
-		Configure: n.cfg.configureStream,
+		Cluster: wire.Cluster(n.cfg.Cluster), Configure: n.cfg.configureStream,
 	}, want...))
+}
+
+// checkReplicas returns an error if a stream of the cluster has fewer replicas than the others.
+func (n *Node) checkReplicas(ctx context.Context) error {
+	var stores []string
+	for name := range n.storeStreams.Range {
+		stores = append(stores, name.(string))
+	}
+	return streams.ReadReplication(ctx, n.nc, wire.Cluster(n.cfg.Cluster), stores).Check()
 }

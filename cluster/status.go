@@ -71,8 +71,8 @@ func (n *Node) Status() Status {
 }
 
 // Check is a deep health check that makes round trips to NATS. It verifies that JetStream accepts writes, that this
-// node is registered, and that all of its consumers exist. Use it for monitoring and diagnosis, and use [Node.Status]
-// for orchestrator probes.
+// node is registered, that all of its consumers exist, and that no stream has fewer replicas than the cluster's others.
+// Use it for monitoring and diagnosis, and use [Node.Status] for orchestrator probes.
 //
 // The error wraps [ErrNotJoined], [ErrLeaving], [ErrClosed], or one or more errors from NATS.
 func (n *Node) Check(ctx context.Context) error {
@@ -114,12 +114,16 @@ func (n *Node) runChecks(ctx context.Context) []checkResult {
 	return append([]checkResult{{"connection", n.refusal.get()}}, n.checkJetStream(ctx, reg)...)
 }
 
-// checkJetStream checks the node's member record and its consumers concurrently.
+// checkJetStream checks the node's member record, its consumers and the replicas of the streams concurrently.
 func (n *Node) checkJetStream(ctx context.Context, reg *kvregistry.Registry) []checkResult {
 	parts := []checkResult{{"registry", nil}, {"consumers", nil}}
 	var both sync.WaitGroup
 	both.Go(func() { parts[0].err = reg.Check(ctx) })
 	both.Go(func() { parts[1].err = n.router.Check(ctx) })
+	replicas := n.checkReplicas(ctx)
 	both.Wait()
+	if replicas != nil {
+		parts = append(parts, checkResult{"replicas", replicas})
+	}
 	return parts
 }

@@ -36,7 +36,7 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	}
 	streams, err := i.readStreams(ctx)
 	check("Streams", func(c *Check) { c.checkStreams(streams, err) })
-	check("Copies", func(c *Check) { c.checkReplicas(streams) })
+	check("Copies", func(c *Check) { c.checkReplicas(streams, i.readReplication(ctx)) })
 	check("Room", func(c *Check) { c.checkCapacity(streams) })
 	if r := i.capacity().Read(ctx); r.JobRetention.Effective > 0 {
 		check("Job retention", func(c *Check) { c.checkJobRetention(r) })
@@ -44,7 +44,7 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	if i.node.Self().State != "" {
 		check("Write and read", func(c *Check) {
 			c.Found = "this node can write to NATS, and its consumers exist"
-			if err := i.node.Check(ctx); err != nil {
+			if err := i.node.Check(ctx); err != nil && !isOnlyAboutReplicas(err) { // They have a check of their own.
 				*c = Check{
 					Name: c.Name, Level: "bad", Found: err.Error(), Why: "This node cannot store or cannot receive messages.",
 				}
@@ -246,7 +246,11 @@ func (c *Check) checkStreams(all []streamInfo, err error) {
 	}
 }
 
-func (c *Check) checkReplicas(all []streamInfo) {
+func (i *Inspector) readReplication(ctx context.Context) streams.Replication {
+	return streams.ReadReplication(ctx, i.node.Conn(), wire.Cluster(i.node.Cluster()), nil)
+}
+
+func (c *Check) checkReplicas(all []streamInfo, replication streams.Replication) {
 	var single, behind []string
 	copies := 0
 	for _, s := range all {
@@ -267,7 +271,12 @@ func (c *Check) checkReplicas(all []streamInfo) {
 	if copies != 1 {
 		c.Found = fmt.Sprintf("%d replicas per stream, all up to date", copies)
 	}
-	switch {
+	switch fewer := replication.Fewer(); {
+	case len(fewer) > 0:
+		c.Level, c.Found = "warn", fmt.Sprintf("Most streams have %d replicas, but these have fewer: %s.",
+			replication.Usual(), joinWithAnd(truncateList(fewer, 3, "more")))
+		c.Why = "They become unavailable, or lose their data, in a failure that the other streams survive."
+		c.Fix = fmt.Sprint("catga replicate ", replication.Usual())
 	case len(behind) > 0:
 		c.Level, c.Found = "warn", "Replicas are offline or lagging: "+joinWithAnd(truncateList(behind, 3, "more"))+"."
 		c.Why, c.Fix = "If another NATS server fails, these streams may lose their quorum.", "nats stream report"
@@ -363,4 +372,10 @@ func (c *Check) checkVersions(members []cluster.Member) {
 		c.Why = "This is normal during a rolling update. If it persists, the update has stalled."
 		c.Fix = "# Finish the rolling update.\ncatga nodes"
 	}
+}
+
+// isOnlyAboutReplicas reports whether an error of Node.Check says nothing except that a stream has too few replicas.
+func isOnlyAboutReplicas(err error) bool {
+	all, ok := errors.Unwrap(err).(interface{ Unwrap() []error })
+	return ok && len(all.Unwrap()) == 1 && errors.Is(err, streams.ErrFewerReplicas)
 }

@@ -92,11 +92,10 @@ func (c Cluster) validate(problem, warn func(format string, args ...any)) (_ Clu
 		problem("Cluster.Servers is %d: use 0, or the number of servers behind the one name in Peers, three or more",
 			c.Servers)
 	}
-	if err := setting.CheckSecret(c.Secret); err != nil {
+	if unusable, err := setting.CheckUnspacedSecret(c.Secret, ""); unusable {
+		problem("Cluster.Secret %v", err)
+	} else if err != nil {
 		warn("Cluster.Secret %v", err)
-	}
-	if strings.ContainsAny(c.Secret, " \t\r\n") {
-		problem("Cluster.Secret contains a space")
 	}
 	if c.TLS != nil {
 		if len(c.TLS.Certificates) == 0 && c.TLS.GetCertificate == nil {

@@ -186,11 +186,10 @@ func (c Config) validate() (settings, error) {
 	if len(c.Users) > 0 && c.Token != "" {
 		problem("Users and Token are both set: choose one")
 	}
-	if err := setting.CheckSecret(c.Token); err != nil {
+	if unusable, err := setting.CheckUnspacedSecret(c.Token, "@/:"); unusable {
+		problem("Token %v", err)
+	} else if err != nil {
 		warn("Token %v", err)
-	}
-	if strings.ContainsAny(c.Token, " \t\r\n@/:") {
-		problem("Token contains a space or one of @ / : and cannot be used in a URL")
 	}
 	if c.EncryptionKey != "" && c.Dir == "" {
 		problem("EncryptionKey needs Dir: in memory, there is nothing to encrypt")

@@ -59,7 +59,7 @@ func TestSecretsOfFiles(t *testing.T) {
 			continue
 		}
 		nc.Close()
-		if log.count("white space or quotes around it") != 1 || log.count("hunter2") > 0 {
+		if log.count("on all machines") != 1 || log.count("hunter2") > 0 {
 			t.Errorf("%q: the log says %q", secret, *log.texts)
 		}
 	}
@@ -106,6 +106,11 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		`Users[0] "u" has "c..d", which is not a subject`:         {Addr: ":0", Users: []User{{Name: "u", Password: "p", Publish: []string{"c..d"}}}},
 		`Cluster.Peers contains "a:1" twice`:                      peers("a:1", "b:1", "a:1"),
 		`Cluster.Peers has "nats-route://a:1", which is not host`: peers("nats-route://a:1", "b:1", "c:1"),
+		`Token has a line break`:                                  {Addr: ":0", Token: "abc\r"},
+		`Token has white space or quotes`:                         {Addr: ":0", Token: "abc "},
+		`Token contains a space`:                                  {Addr: ":0", Token: "a b"},
+		`Token contains one of @ / :`:                             {Addr: ":0", Token: "a@b"},
+		`Cluster.Secret has a line break`:                         {Dir: "d", Cluster: Cluster{Name: "shop", Secret: "s\r"}},
 		`Cluster.Peers has 0 addresses`:                           peers(""),
 	} {
 		if _, err := c.validate(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {

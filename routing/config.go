@@ -36,8 +36,8 @@ type Config struct {
 	Anonymous bool
 	// Mail decides what happens to messages addressed to this node whose kind it does not handle. Default: MailKeep.
 	Mail MailPolicy
-	// Replicas is the replication factor of the streams that the Router creates. Default: 3 on a NATS cluster,
-	// otherwise 1.
+	// Replicas is the replication factor of the streams that the Router creates. Default: as many as the cluster's
+	// other streams have. The first ones get 3 on a NATS cluster, otherwise 1.
 	Replicas int
 	// MaxBytes is the size limit of each stream that the Router creates. Default: 1 GiB, or less if the account has
 	// less capacity.
@@ -97,6 +97,7 @@ func (c Config) withDefaults() (Config, error) {
 // streamOptions returns the options with which the Router creates its streams.
 func (c Config) streamOptions() streams.Options {
 	return streams.Options{
+		Cluster:  wire.Cluster(c.Cluster),
 		Replicas: c.Replicas, NoProvision: c.NoProvision, MaxBytes: c.MaxBytes, Configure: c.ConfigureStream, Log: c.Log,
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/disk"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -29,11 +30,13 @@ const (
 )
 
 const (
-	chunkSize    = 128 << 10        // bytes of a snapshot per message
 	chunkTimeout = 30 * time.Second // A transfer that is idle for this long has stalled.
 
 	codeExists = 10130 // JetStream error code: the stream to restore already exists
 )
+
+// chunkSize returns the bytes of a snapshot per message.
+func chunkSize(nc *nats.Conn) int { return min(128<<10, streams.MaxRecordBytes(nc)) }
 
 // isTransient reports whether Restore skips a stream, because the nodes must recreate it.
 func isTransient(stream string) bool {
@@ -169,7 +172,7 @@ func receiveSnapshot(ctx context.Context, nc *nats.Conn, name string, w io.Write
 	}
 	defer func() { _ = sub.Unsubscribe() }()
 	if err := requestJSON(ctx, nc, "$JS.API.STREAM.SNAPSHOT."+name,
-		map[string]any{"deliver_subject": sub.Subject, "chunk_size": chunkSize}, &info); err != nil {
+		map[string]any{"deliver_subject": sub.Subject, "chunk_size": chunkSize(nc)}, &info); err != nil {
 		return info, err
 	}
 	for {
@@ -252,7 +255,11 @@ func restoreStream(ctx context.Context, nc *nats.Conn, folder string) error {
 	if err != nil || name == "" {
 		return fmt.Errorf("%s has no stream name (%w)", infoFile, err)
 	}
-	if nc.ConnectedClusterName() == "" {
+	server, connected := streams.ConnectedServer(nc)
+	if !connected {
+		return nats.ErrDisconnected
+	}
+	if !server.Clustered {
 		config["num_replicas"] = json.RawMessage("1")
 		if info.Config, err = json.Marshal(config); err != nil {
 			return err
@@ -298,7 +305,7 @@ func discardPartialStream(ctx context.Context, nc *nats.Conn, name, subject stri
 // sendSnapshot sends the data of a stream in chunks. The response to the final, empty chunk says whether the stream was
 // restored.
 func sendSnapshot(ctx context.Context, nc *nats.Conn, subject string, data io.Reader) error {
-	buf := make([]byte, chunkSize)
+	buf := make([]byte, chunkSize(nc))
 	for {
 		n, err := io.ReadFull(data, buf)
 		if n > 0 {

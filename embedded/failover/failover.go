@@ -14,11 +14,15 @@
 // that it leads. Such a spurious election loses no acknowledged message, but it briefly stalls writes and can cause
 // redeliveries. Idle servers also use more CPU, because they send more heartbeats.
 //
+// nats-server counts a peer as live for three heartbeat intervals, which is three quarters of the timeout, as it is by
+// default. A longer pause makes /healthz fail until the next heartbeat, so a probe must tolerate a single failure.
+//
 // # Compatibility
 //
 // nats-server has no option for the timeout, so this package sets three of its unexported variables through
-// the directive go:linkname, which its maintainers do not support. It needs no build flags. A program that does not
-// import this package contains none of it.
+// the directive go:linkname, which its maintainers do not support. It needs no build flags. It refuses a minor
+// version of nats-server other than 2.15, which might use the variables for other purposes. A program that does not import
+// this package contains none of it.
 package failover
 
 import (
@@ -26,6 +30,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/pprof"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -50,12 +55,16 @@ const shortestTimeout = 500 * time.Millisecond
 // successful call with the same timeout does nothing. It is safe to call concurrently with [embedded.Start].
 //
 // The error wraps [embedded.ErrConfig] if timeout is out of range or the call comes too late. It wraps
-// [errors.ErrUnsupported] if the linked version of nats-server does not have the expected variables and defaults.
+// [errors.ErrUnsupported] if this package was not tested with the linked minor version of nats-server, or if that does
+// not have the expected variables and defaults.
 // After an error nothing has changed, so a program may log it and continue with the slower failover.
 func SetElectionTimeout(timeout time.Duration) error {
 	if timeout < shortestTimeout || timeout > defaultTimers().minElection {
 		return fmt.Errorf("failover: %w: the election timeout is %v: use %v to %v, such as %v", embedded.ErrConfig,
 			timeout, shortestTimeout, defaultTimers().minElection, RecommendedElectionTimeout)
+	}
+	if err := checkVersion(server.VERSION); err != nil {
+		return err
 	}
 	// An idle leader can skip every other heartbeat, so followers hear from it at least twice per timeout.
 	want := timers{minElection: timeout, maxElection: 2 * timeout, heartbeat: timeout / 4}
@@ -76,6 +85,18 @@ func SetElectionTimeout(timeout time.Duration) error {
 		expected = want
 		return nil
 	})
+}
+
+// testedServer is the minor version of nats-server whose uses of the timers have been reviewed.
+const testedServer = "2.15"
+
+// checkVersion refuses every other minor version, because the values of the timers cannot reveal a new use of them.
+func checkVersion(version string) error {
+	if strings.HasPrefix(version, testedServer+".") {
+		return nil
+	}
+	return fmt.Errorf("failover: %w: fast failover was tested with nats-server %s, and this program has %s: "+
+		"update Catga, or use the version of nats-server that it requires", errors.ErrUnsupported, testedServer, version)
 }
 
 // isServerRunning finds the servers that a program has started without package embedded. nats-server keeps no list of

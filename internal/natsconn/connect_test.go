@@ -311,7 +311,7 @@ func TestConnectDoesNotRepeatWhatWaitingCannotFix(t *testing.T) {
 		want string
 	}{
 		"login":                 {strings.Replace(locked.ClientURL(), "//", "//u:wrong@", 1), nil, "check the login"},
-		"login with a line end": {locked.ClientURL(), nats.UserInfo("u", "wrong\n"), "the login in the options has white space or quotes around it"},
+		"login with a line end": {locked.ClientURL(), nats.UserInfo("u", "wrong\n"), "the login in the options has a line break"},
 		"no credentials file":   {plain.ClientURL(), nats.UserCredentials("/no/such/user.creds"), "/no/such/user.creds"},
 		"no certificate file":   {plain.ClientURL(), nats.RootCAs("/no/such/ca.pem"), "/no/such/ca.pem"},
 		"untrusted certificate": {secure.ClientURL(), nil, "certificate"},

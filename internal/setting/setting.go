@@ -27,16 +27,39 @@ func List(lists ...string) []string {
 	return values
 }
 
-// errWrappedSecret describes the problem without revealing the secret.
-var errWrappedSecret = errors.New("has white space or quotes around it: remove them on all machines")
+// These errors describe the problem without revealing the secret.
+var (
+	errWrappedSecret = errors.New("has white space or quotes around it: remove them on all machines")
+	errLineBreak     = errors.New("has a line break (CR or LF) in it, as a file with Windows line endings or a final newline " +
+		"leaves it: remove it on all machines")
+)
 
-// CheckSecret returns an error if a secret is quoted, or begins or ends with white space. Secrets are not cleaned
-// silently, because another machine may use the value verbatim.
+// CheckSecret returns an error if a secret is quoted, has a line break, or begins or ends with white space.
+// Secrets are not cleaned silently, because another machine may use the value verbatim.
 func CheckSecret(secret string) error {
+	if strings.ContainsAny(secret, "\r\n") {
+		return errLineBreak
+	}
 	first, last := secret[:min(1, len(secret))], secret[max(0, len(secret)-1):]
 	quoted := len(secret) > 1 && first == last && strings.Contains(`"'`, first)
 	if quoted || strings.TrimFunc(secret, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' }) != secret {
 		return errWrappedSecret
 	}
 	return nil
+}
+
+// CheckUnspacedSecret is [CheckSecret] for a secret that cannot work if it has white space or one of the characters in
+// forbidden. unusable reports that it has.
+func CheckUnspacedSecret(secret, forbidden string) (unusable bool, err error) {
+	err = CheckSecret(secret)
+	i := strings.IndexAny(secret, " \t\r\n"+forbidden)
+	switch {
+	case i < 0:
+		return false, err
+	case strings.Contains(forbidden, secret[i:i+1]):
+		return true, errors.New("contains one of " + strings.Join(strings.Split(forbidden, ""), " ") + " and cannot be used in a URL")
+	case err == nil:
+		return true, errors.New("contains a space or a tab")
+	}
+	return true, err
 }

@@ -5,7 +5,7 @@
 // setting would break a guarantee, the error contains the command that fixes it. Any number of nodes may create the
 // same streams concurrently.
 //
-//   - ensure.go creates missing streams, and size.go chooses their size and storage type.
+//   - ensure.go creates missing streams, size.go chooses their size and storage type, and replicas.go their replicas.
 //   - limits.go validates the limits that users choose, and update.go changes them on an existing stream.
 //   - layout.go turns an entry of wire.Layout into a stream configuration.
 //   - compare.go checks the settings of existing streams, and version.go the server's version.

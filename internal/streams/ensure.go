@@ -11,6 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -27,7 +29,8 @@ const (
 
 // Options configure new streams.
 type Options struct {
-	Replicas    int          // Default: 3 on a NATS cluster, otherwise 1.
+	Cluster     wire.Cluster // The cluster whose other streams a new one resembles. It may be empty.
+	Replicas    int          // Default: as many as those have. The first gets 3 on a NATS cluster, otherwise 1.
 	NoProvision bool         // Makes a missing stream an error.
 	MaxBytes    int64        // For streams without a size of their own. Default: 1 GiB, or what the account allows.
 	Log         *slog.Logger // Nil disables logging.
@@ -72,12 +75,7 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 	if a.Configure == nil {
 		a.Configure = func(*jetstream.StreamConfig) {}
 	}
-	if a.defaultReplicas = a.Replicas == 0; a.defaultReplicas {
-		a.Replicas = 1
-		if nc.ConnectedClusterName() != "" {
-			a.Replicas = 3
-		}
-	}
+	a.defaultReplicas = a.Replicas == 0
 	var reason error
 	pause, said := firstBackoff, time.Now()
 	for a.timeout = firstTimeout; ; a.timeout, pause = min(2*a.timeout, maxTimeout), min(2*pause, maxBackoff) {
@@ -113,39 +111,59 @@ type provisioner struct {
 
 func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.StreamConfig) error {
 	var missing []jetstream.StreamConfig
+	known := Replication{}
 	for _, c := range want {
-		var s jetstream.Stream
-		err := a.sendRequest(ctx, "$JS.API.STREAM.INFO."+c.Name, func(ctx context.Context) (err error) {
-			s, err = a.js.Stream(ctx, c.Name)
-			return err
-		})
+		have, err := a.readConfig(ctx, c.Name)
+		known[c.Name] = have.Replicas
 		switch {
 		case errors.Is(err, jetstream.ErrStreamNotFound):
 			missing = append(missing, c)
 		case err != nil:
 			return explainStreamError(err, c)
 		default:
-			have := s.CachedInfo().Config
 			if err := cmp.Or(checkVersion(have.Metadata[versionKey]), checkConfig(have, c)); err != nil {
 				return err
 			}
 			a.warnIfLimitsDiffer(have)
 		}
 	}
-	if len(missing) > 0 && !a.NoProvision {
-		if err := checkStreamCase(ctx, a.js, missing); err != nil {
+	server, connected := ConnectedServer(a.nc)
+	if !connected {
+		return fmt.Errorf("%w: %w", errNoAnswer, nats.ErrDisconnected)
+	}
+	err := checkVersion(server.Version)
+	if err != nil || len(missing) == 0 {
+		return err
+	}
+	if a.NoProvision {
+		return fmt.Errorf("%w: %s: create it with `nats stream add`, or unset Config.NoProvision", ErrMissing, missing[0].Name)
+	}
+	if err := checkStreamCase(ctx, a.js, missing); err != nil {
+		return err
+	}
+	if a.Replicas == 0 {
+		if a.Replicas, err = a.chooseReplicas(ctx, server, known); err != nil {
 			return err
 		}
 	}
 	for i, c := range missing {
-		if a.NoProvision {
-			return fmt.Errorf("%w: %s: create it with `nats stream add`, or unset Config.NoProvision", ErrMissing, c.Name)
-		}
 		if err := a.createStream(ctx, c, len(missing)-i); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// readConfig returns the configuration of an existing stream.
+func (a *provisioner) readConfig(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
+	err = a.sendRequest(ctx, "$JS.API.STREAM.INFO."+name, func(ctx context.Context) error {
+		s, err := a.js.Stream(ctx, name)
+		if err == nil {
+			config = s.CachedInfo().Config
+		}
+		return err
+	})
+	return config, err
 }
 
 // warnIfLimitsDiffer warns if an existing stream does not have the limits that the user has chosen for it.
@@ -167,7 +185,7 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 	if err != nil && !errors.Is(err, ErrDenied) {
 		return explainStreamError(err, c)
 	}
-	wanted := cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
+	given, wanted := c, cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
 	c.Replicas = a.Replicas
 	planned, storage := planStorage(min(wanted, a.maxBytes), account, c.Replicas, missing)
 	c.MaxBytes, c.Storage = 0, storage
@@ -186,9 +204,9 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 			return err
 		})
 		switch {
-		case Code(err) == codeReplicasNotSupported && a.defaultReplicas: // A single server with a leaf node reports a cluster name.
-			a.Replicas, c.Replicas = 1, 1
-			continue
+		case Code(err) == codeReplicasNotSupported && a.defaultReplicas && a.Replicas > 1:
+			a.Replicas = 1 // A single server with a leaf node reports a cluster name.
+			return a.createStream(ctx, given, missing)
 		case err == nil && chosen:
 			return nil
 		case err == nil:

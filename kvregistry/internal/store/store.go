@@ -77,7 +77,9 @@ func (s *Store) Create(ctx context.Context) error {
 	locks := configure(protocol.Locks, "locks", 16<<20)
 	records.FirstSeq = uint64(time.Now().UnixMilli())
 	locks.FirstSeq = uint64(time.Now().UnixMicro()) // microseconds, as a cluster may take thousands of locks per second
-	options := streams.Options{Replicas: s.replicas, NoProvision: s.mustExist, Configure: s.ConfigureStream}
+	options := streams.Options{
+		Cluster: protocol.Cluster(s.cluster), Replicas: s.replicas, NoProvision: s.mustExist, Configure: s.ConfigureStream,
+	}
 	return streams.Ensure(ctx, s.nc, options, records, beats, locks)
 }
 

@@ -158,7 +158,9 @@ func TestLanesSurviveRandomTakeovers(t *testing.T) {
 					return
 				}
 			}
-			if exact && (!maps.Equal(before, after) || read >= maxSegmentSize) {
+			// It may have fewer: an old segment can reveal that a message which the predecessor would repeat is finished.
+			repeats := slices.ContainsFunc(slices.Collect(maps.Keys(after)), func(seq uint64) bool { return !before[seq] })
+			if exact && (repeats || read >= maxSegmentSize) {
 				t.Fatalf("seed %d, step %d: the successor has %d messages instead of %d, and has read %d from the stream",
 					seed, step, len(after), len(before), read)
 			}

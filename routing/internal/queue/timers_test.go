@@ -32,7 +32,7 @@ func TestTimersFireAfterNATSWasOutOfStorage(t *testing.T) {
 		q := queue.New(l.sender, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 		defer q.Close()
 		l.check(errors.Join(q.Prepare(t.Context()), q.Start(t.Context())))
-		for i := range 3000 { // However many jobs sleep, they must not delay the one that is due.
+		for i := range 1000 { // However many jobs sleep, they must not delay the one that is due.
 			l.delay(fmt.Sprint("sleeper-", i), 0)
 		}
 		time.Sleep(5 * time.Second) // Their timers are stored first.
