@@ -31,7 +31,7 @@ func TestPermissionsOfTheDocument(t *testing.T) {
 	node := grants(t, cluster.Config{Cluster: "shop", Node: "orders-1", NoProvision: true}, "accounts")
 	more := regexp.MustCompile("(?m)^- To (follow topics|use jobs|use a store).*$").FindAllString(string(doc), -1)
 	subjects := regexp.MustCompile("`([^`]+[.][^`]+)`").FindAllStringSubmatch(strings.Join(more, ""), -1)
-	if len(more) != 3 || len(subjects) != 11 {
+	if len(more) != 3 || len(subjects) != 12 {
 		t.Fatalf("%d lines with %d subjects: %q", len(more), len(subjects), subjects)
 	}
 	for _, s := range subjects {

@@ -134,7 +134,11 @@ func (l *loop) onTick(now time.Time) {
 		l.nextHeartbeat = now.Add(wire.HeartbeatInterval)
 		l.requestReconcile()
 		if !own.Ended() {
-			l.wg.Go(func() { _ = l.prober.writeHeartbeat(l.ctx, own.Token) })
+			l.wg.Go(func() {
+				if l.prober.writeHeartbeat(l.ctx, own.Token) == nil {
+					l.store.KeepBallast(l.ctx)
+				}
+			})
 		}
 	}
 }

@@ -462,7 +462,9 @@ func TestPermissionsOfAStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	need := slices.DeleteFunc(slices.Clone(all.Publish), func(s string) bool { return !strings.Contains(s, "catga-state_") })
+	need := slices.DeleteFunc(slices.Clone(all.Publish), func(s string) bool {
+		return !strings.Contains(s, "catga-state_") || strings.Contains(s, ".MSG.DELETE.") // Only a full store needs that.
+	})
 	if len(need) != 4 {
 		t.Fatalf("%q", need)
 	}

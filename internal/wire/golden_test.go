@@ -137,7 +137,8 @@ func describeStream(t *testing.T, js jetstream.JetStream, cfg jetstream.StreamCo
 	for m, err := range streams.All(t.Context(), js.Conn(), cfg.Name, streams.Query{Seq: 1, NextBySubj: ">"}) {
 		check(t, err)
 		// Locks, checkpoints, segments of the job index and handled messages come and go.
-		if strings.Contains(m.Subject, ".keys.") || strings.Contains(m.Subject, ".index-") || m.Subject == "catga.shop.work.order.fail" {
+		if strings.Contains(m.Subject, "catga-locks") || strings.Contains(m.Subject, ".keys.") || strings.Contains(m.Subject, ".index-") ||
+			m.Subject == "catga.shop.work.order.fail" {
 			continue
 		}
 		headers := slices.DeleteFunc(slices.Sorted(maps.Keys(m.Header)), func(name string) bool {

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/ballast"
 	"github.com/catga/catga-go/internal/natsconn"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
@@ -46,6 +47,7 @@ type Store struct {
 	replicas              int
 	mustExist             bool
 	lockRequests          chan struct{} // semaphore
+	ballast               ballastState
 }
 
 // New returns the Store of a cluster. It does no I/O. Missing buckets are later created with the given number of
@@ -55,6 +57,7 @@ func New(nc *nats.Conn, cluster wire.Cluster, replicas int, mustExist bool) *Sto
 	return &Store{
 		nc: nc, js: js, hub: natsconn.NewHub(nc), cluster: cluster, replicas: replicas, mustExist: mustExist,
 		records: cluster.Records(), beats: cluster.Heartbeats(), locks: cluster.Locks(),
+		ballast:       ballastState{Ballast: ballast.Ballast{NC: nc, Cluster: protocol.Cluster(cluster)}},
 		lockRequests:  make(chan struct{}, maxLockRequests),
 		ExtendTimeout: func(d time.Duration) time.Duration { return d },
 	}
@@ -125,11 +128,17 @@ func (s *Store) writeKey(
 	if ttl > 0 {
 		msg.Header.Set(jetstream.MsgTTLHeader, strconv.Itoa(int(ttl/time.Second)))
 	}
-	ack, err := s.js.PublishMsg(ctx, msg,
-		append(opts, jetstream.WithExpectStream(wire.Stream(bucket)), jetstream.WithRetryAttempts(0))...)
+	opts = append(opts, jetstream.WithExpectStream(wire.Stream(bucket)), jetstream.WithRetryAttempts(0))
+	var ack *jetstream.PubAck
+	err := s.writeWithBallast(ctx, func() (err error) {
+		ack, err = s.js.PublishMsg(ctx, msg, opts...)
+		return err
+	})
 	switch {
 	case errors.Is(err, nats.ErrMaxPayload):
 		return 0, fmt.Errorf("%w: the NATS server's max_payload is %d bytes", outcome.ErrTooLarge, s.nc.MaxPayload())
+	case streams.IsFull(err):
+		return 0, streams.ExplainFull(err, wire.Stream(bucket))
 	case err != nil:
 		return 0, streams.ExplainTimeout(s.nc, err, msg.Subject)
 	case ack.Duplicate:

@@ -1,0 +1,140 @@
+package storage_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/state"
+)
+
+const limitedAccount = `
+accounts { SHOP { jetstream { max_file: 96MB, max_mem: 0 }, users: [{ user: shop, password: shop }] } }
+no_auth_user: shop`
+
+// foreignStream is a stream of another application in the same account. It has no size limit.
+type foreignStream struct {
+	*lab
+	js     jetstream.JetStream
+	stream jetstream.Stream
+}
+
+func (l *lab) createForeignStream() foreignStream {
+	js := l.jetStream()
+	s, err := js.CreateStream(l.ctx(), jetstream.StreamConfig{Name: "LOGS", Subjects: []string{"logs"}})
+	l.must(err)
+	return foreignStream{l, js, s}
+}
+
+// takeAllSpace writes until the account refuses even one byte.
+func (f foreignStream) takeAllSpace(ctx context.Context) {
+	for size := 512 << 10; size > 0 && ctx.Err() == nil; {
+		if _, err := f.js.Publish(ctx, "logs", make([]byte, size)); err != nil {
+			size /= 4
+		}
+	}
+}
+
+// accepted sends one message on each path, which blocks or fails until release is closed.
+type accepted struct {
+	*lab
+	release chan struct{}
+}
+
+type report struct{ Name string }
+
+func (report) Kind() string { return "report" }
+
+func (a accepted) run(name string) error {
+	select {
+	case <-a.release:
+		a.count(name)
+		return nil
+	default:
+		return errors.New("not yet")
+	}
+}
+
+func (a accepted) register(n *cluster.Node) {
+	quick := cluster.Retry(cluster.RetryPolicy{Retries: 1000, Min: 200 * time.Millisecond, Max: time.Second})
+	cluster.Handle(n, func(_ context.Context, m *cluster.Msg[task]) error { return a.run(m.Body.Name) }, quick)
+	cluster.Handle(n, func(_ context.Context, m *cluster.Msg[report]) error { return a.run(m.Body.Name) },
+		quick, cluster.RateLimit(100, time.Second))
+	cluster.Subscribe(n, "billing", func(_ context.Context, m *cluster.Msg[paid]) error { return a.run(m.Body.Name) }, quick)
+}
+
+// Another application fills the account and then stops writing. A deployment still moves the dispatchers, and
+// everything that removes data still works.
+func TestDeploymentInAFullAccount(t *testing.T) {
+	natstest.Slow(t)
+	onOneAndThree(t, limitedAccount, func(l *lab) {
+		logs, work := l.createForeignStream(), accepted{l, make(chan struct{})}
+		a := l.join("a", work.register)
+		notes, err := state.Open[string](l.ctx(), a, "notes")
+		l.must(err)
+		_, err = notes.Update(l.ctx(), "ann", func(v *string) error { *v = "text"; return nil })
+		l.must(err)
+		l.must(a.PauseKind(l.ctx(), filler{}.Kind()))
+		l.must(errors.Join(
+			a.Send(l.ctx(), cluster.Key("k"), task{Name: "key"}), a.Send(l.ctx(), cluster.Lane("l"), report{"lane"}),
+			a.Publish(l.ctx(), paid{"event"}), a.Send(l.ctx(), cluster.Any(), filler{}), a.Send(l.ctx(), cluster.Key("f"), filler{}),
+			a.Send(l.ctx(), cluster.Any(), task{Name: "canceled"}, cluster.After(time.Hour), cluster.Unique("reminder")),
+		))
+		logs.takeAllSpace(l.ctx())
+
+		l.must(errors.Join(a.Cancel(l.ctx(), "reminder"), notes.Delete(l.ctx(), "ann")))
+		if dropped, err := a.Queued().DropAll(l.ctx(), cluster.QueuedFilter{Kind: filler{}.Kind()}); err != nil || dropped != 2 {
+			l.Errorf("dropped %+v: %v", dropped, err)
+		}
+		logs.takeAllSpace(l.ctx())
+		l.must(a.Leave(l.ctx()))
+		close(work.release)
+		l.join("b", work.register)
+		for _, name := range []string{"key", "event", "lane"} {
+			l.awaitRuns(name, 1)
+		}
+		l.wantNoRepeats()
+	})
+}
+
+// Another application takes every byte that becomes free, until an operator purges its stream.
+func TestAcceptedWorkFinishesAfterAFullAccount(t *testing.T) {
+	natstest.Slow(t)
+	onOneAndThree(t, limitedAccount, func(l *lab) {
+		logs, work := l.createForeignStream(), accepted{l, make(chan struct{})}
+		a := l.join("a", work.register)
+		l.join("b", work.register)
+		logs.takeAllSpace(l.ctx())
+		l.must(logs.stream.Purge(l.ctx(), jetstream.WithPurgeKeep(100)))
+		natstest.Eventually(l, "the account has space", func() bool { return a.Publish(l.ctx(), paid{"event"}) == nil })
+		l.must(errors.Join(
+			a.Send(l.ctx(), cluster.Any(), task{Name: "retry"}), a.Send(l.ctx(), cluster.To("b"), task{Name: "mail"}),
+			a.Send(l.ctx(), cluster.Key("k"), task{Name: "key"}), a.Send(l.ctx(), cluster.Lane("l"), report{"lane"}),
+			a.Send(l.ctx(), cluster.Any(), task{Name: "delayed"}, cluster.After(8*time.Second)),
+		))
+
+		outage, end := context.WithTimeout(l.Context(), 15*time.Second)
+		defer end()
+		var writer sync.WaitGroup
+		writer.Go(func() {
+			for ; outage.Err() == nil; time.Sleep(5 * time.Millisecond) { // The other application retries.
+				logs.takeAllSpace(outage)
+			}
+		})
+		natstest.Eventually(l, "senders get ErrFull", func() bool {
+			return errors.Is(a.Send(l.ctx(), cluster.Any(), filler{}), cluster.ErrFull)
+		})
+		writer.Wait()
+		close(work.release)
+		l.must(logs.stream.Purge(l.ctx()))
+		for _, name := range []string{"event", "retry", "mail", "key", "lane", "delayed"} {
+			l.awaitRuns(name, 1)
+		}
+	})
+}
