@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/streams"
 )
 
 func TestMain(m *testing.M) { natstest.Main(m) }
@@ -118,6 +119,23 @@ func TestConcurrentWithStart(t *testing.T) {
 		atStart := readTimers()
 		if wg.Wait(); readTimers() != atStart {
 			t.Errorf("a running server changed from %v to %v", atStart, readTimers())
+		}
+	})
+}
+
+// Readers take a leader's word for less than the election timeout, so they have to know it.
+func TestServersAnnounceTheTimeout(t *testing.T) {
+	inOwnProcess(t, func() {
+		if err := SetElectionTimeout(RecommendedElectionTimeout); err != nil {
+			t.Fatal(err)
+		}
+		srv, err := embedded.Start(t.Context(), embedded.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer srv.Close()
+		if got := streams.ElectionTimeout(t.Context(), srv.Conn()); got != RecommendedElectionTimeout {
+			t.Errorf("a reader assumes an election timeout of %v", got)
 		}
 	})
 }

@@ -124,14 +124,8 @@ func (r reader) askReplicas(ctx context.Context, queries ...Query) ([][]Message,
 		return nil, nil
 	}
 	x := newExchange(r, queries)
-	// Several servers may answer the same request. SubscribeSync would allocate a 4 MB channel.
-	replies := make(chan *nats.Msg, 4*len(queries)*(queries[0].Batch+1)+maxMirrorAnswers)
-	sub, err := r.nc.ChanSubscribe(x.inbox+"*", replies)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
-	if err := x.run(ctx, replies); err != nil {
+	defer x.unsubscribe()
+	if err := x.run(ctx); err != nil {
 		return nil, err
 	}
 	found := make([][]Message, len(queries))
@@ -145,6 +139,8 @@ func (r reader) askReplicas(ctx context.Context, queries ...Query) ([][]Message,
 type exchange struct {
 	reader
 	inbox       string
+	replies     chan *nats.Msg
+	subs        []*nats.Subscription
 	requests    []directRequest
 	attempts    []attempt // The index is the last token of the reply subject.
 	outstanding int
@@ -180,24 +176,30 @@ func newExchange(r reader, queries []Query) *exchange {
 		page: page, hedges: !isSingleServer(r.nc), lossy: now.Before(o.lossyUntil), mirrored: now.Before(o.mirroredUntil),
 		firstPatience: min(o.patience(now, page), RequestTimeout), errorBefore: r.nc.LastError(),
 	}
+	answers := 2 // Several servers may answer the same request.
+	if x.lossy || x.mirrored {
+		answers = 4
+	}
+	// SubscribeSync would allocate a 4 MB channel.
+	x.replies = make(chan *nats.Msg, answers*len(queries)*(queries[0].Batch+1)+maxMirrorAnswers)
 	for i, q := range queries {
 		x.requests[i].body, _ = json.Marshal(q) // A Query always encodes.
 	}
 	return x
 }
 
-func (x *exchange) run(ctx context.Context, replies <-chan *nats.Msg) error {
+func (x *exchange) run(ctx context.Context) error {
 	err := x.sendOutstanding()
 	patience, silence := x.firstPatience, time.Duration(0)
 	quiet := time.NewTimer(patience)
 	defer quiet.Stop()
 	for err == nil && x.outstanding > 0 {
 		select {
-		case reply := <-replies:
+		case reply := <-x.replies:
 			patience, silence = x.firstPatience, 0
 			err = x.handleReply(reply)
 		case <-quiet.C:
-			if len(replies) > 0 { // This process was slow, not the server.
+			if len(x.replies) > 0 { // This process was slow, not the server.
 				break
 			}
 			if silence += patience; silence >= RequestTimeout {
@@ -234,8 +236,33 @@ func (x *exchange) sendOutstanding() error {
 
 func (x *exchange) send(request int) error {
 	q, reply := &x.requests[request], x.inbox+strconv.Itoa(len(x.attempts))
+	if err := x.subscribe(reply); err != nil {
+		return err
+	}
 	x.attempts = append(x.attempts, attempt{request: request, round: x.round, sentAt: time.Now()})
 	return ExplainTimeout(x.nc, x.nc.PublishRequest(x.directSubject(), reply, q.body), x.directSubject())
+}
+
+// subscribe makes the replies to an attempt arrive. A wildcard makes the server scan its cache of subjects, so only
+// pipelined requests share one.
+func (x *exchange) subscribe(reply string) error {
+	if len(x.requests) > 1 {
+		if len(x.subs) > 0 {
+			return nil
+		}
+		reply = x.inbox + "*"
+	}
+	sub, err := x.nc.ChanSubscribe(reply, x.replies)
+	if err == nil {
+		x.subs = append(x.subs, sub)
+	}
+	return err
+}
+
+func (x *exchange) unsubscribe() {
+	for _, sub := range x.subs {
+		_ = sub.Unsubscribe() // It fails only if the connection is closed.
+	}
 }
 
 // handleSilence finds out whether anybody can answer, and hedges the outstanding requests if so.

@@ -77,7 +77,7 @@ func awaitLease(ctx context.Context, nc *nats.Conn, describe func() (*jetstream.
 		if age, ok := quorumAge(group); ok {
 			timeout := defaultElectionTimeout
 			if group != nil && len(group.Replicas) > 0 {
-				timeout = electionTimeoutOf(ctx, nc)
+				timeout = ElectionTimeout(ctx, nc)
 			}
 			// The rest of the timeout allows for the time that the replies of the followers have taken.
 			if left := timeout*3/4 - age; left > 0 {
@@ -93,9 +93,9 @@ func awaitLease(ctx context.Context, nc *nats.Conn, describe func() (*jetstream.
 	}
 }
 
-// electionTimeoutOf returns the election timeout of the servers of nc. An embedded server with fast failover announces
+// ElectionTimeout returns the election timeout of the servers of nc. An embedded server with fast failover announces
 // its own.
-func electionTimeoutOf(ctx context.Context, nc *nats.Conn) time.Duration {
+func ElectionTimeout(ctx context.Context, nc *nats.Conn) time.Duration {
 	known, server := &connectionOf(nc).electionTimeout, nc.ConnectedServerId()
 	if timeout, ok := known.Load(server); ok {
 		return timeout.(time.Duration)

@@ -67,7 +67,7 @@ func (s *Store) Holder(ctx context.Context, key string) (wire.Holder, error) {
 func (s *Store) Locks(ctx context.Context) iter.Seq2[streams.Message, error] {
 	return func(yield func(streams.Message, error) bool) {
 		stream := wire.Stream(s.locks)
-		last, ok, err := streams.Get(ctx, s.nc, stream, streams.Query{LastBySubj: wire.Key(s.locks, ">")})
+		last, ok, err := streams.Last(ctx, s.nc, stream, wire.Key(s.locks, ">"))
 		if err != nil {
 			yield(streams.Message{}, err)
 		}

@@ -31,30 +31,31 @@ import (
 // unservedScanInterval is the time between two scans. A kind must be unserved in both, so that a restart moves nothing.
 const unservedScanInterval = 30 * time.Second
 
-const probeTimeout = 500 * time.Millisecond
-
 // lanesAccess remembers whether this node may read LANES. Permissions that predate the stream do not allow it, and
 // must not cause a violation on every scan.
-type lanesAccess struct{ checked, denied, unanswered atomic.Bool }
+type lanesAccess struct{ checked, denied atomic.Bool }
 
 // listLaneKinds returns the kinds that have messages in LANES, including finished ones.
 func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 	stream := k.names.Stream(wire.Lanes)
-	probe := "$JS.API.DIRECT.GET." + stream
 	if !k.access.checked.Load() {
-		reads := []string{probe, "$JS.API.STREAM.INFO." + stream, "$JS.API.STREAM.MSG.GET." + stream}
+		reads := []string{"$JS.API.DIRECT.GET." + stream, "$JS.API.STREAM.INFO." + stream, "$JS.API.STREAM.MSG.GET." + stream}
 		k.access.denied.Store(streams.CheckPermissions(ctx, k.nc, reads, nil) != nil)
 		k.access.checked.Store(ctx.Err() == nil)
 	}
 	if k.access.denied.Load() {
 		return nil, nil
 	}
-	if k.isReportedMissing(ctx, probe) {
-		return nil, streams.ConfirmCluster(ctx, k.nc, k.names)
-	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	info, err := streams.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
+	var info *jetstream.StreamInfo
+	exists, err := streams.Exists(ctx, k.nc, stream)
+	if err == nil && !exists {
+		return nil, streams.ConfirmCluster(ctx, k.nc, k.names)
+	}
+	if err == nil {
+		info, err = streams.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
+	}
 	switch {
 	case errors.Is(err, streams.ErrDenied):
 		k.access.denied.Store(true)
@@ -70,22 +71,6 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 		}
 	}
 	return kinds, nil
-}
-
-// isReportedMissing sends a direct get to find out whether LANES is missing, because a request for the info of a missing
-// stream counts as an API error of the account. Behind a leaf node, nobody reports that a direct get has no responders,
-// so a probe that goes unanswered is not sent again.
-func (k *Keys) isReportedMissing(ctx context.Context, probe string) bool {
-	if k.access.unanswered.Load() {
-		return false
-	}
-	request, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	_, err := k.nc.RequestWithContext(request, probe, []byte(`{"seq":1}`))
-	if request.Err() != nil && ctx.Err() == nil && k.nc.IsConnected() {
-		k.access.unanswered.Store(true)
-	}
-	return errors.Is(err, nats.ErrNoResponders)
 }
 
 // UndispatchedLanes returns the backlog in LANES, by kind, of all kinds except those that a dispatcher has reported.

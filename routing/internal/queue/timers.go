@@ -115,15 +115,12 @@ func (q *Queue) startLookingForTimers() error {
 }
 
 func (q *Queue) lookForTimers(ctx context.Context, announced <-chan *nats.Msg) {
-	// Unlike a request for the stream's info, a direct get for a missing stream does not count as an API error.
-	probe := "$JS.API.DIRECT.GET." + q.Stream(store.Waits)
+	stream := q.Stream(store.Waits)
 	// Permissions that predate WAITS must not cause violations in a cluster that has no waiting jobs.
-	err := streams.CheckPermissions(ctx, q.NC, []string{probe}, nil)
+	err := streams.CheckPermissions(ctx, q.NC, []string{"$JS.API.DIRECT.GET." + stream}, nil)
 	for !errors.Is(err, streams.ErrDenied) && !q.timers.pulling.Load() {
-		request, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
-		_, err = q.NC.RequestWithContext(request, probe, []byte(`{"seq":1}`))
-		cancel()
-		if err = streams.ExplainTimeout(q.NC, err, probe); err == nil {
+		var exists bool
+		if exists, err = streams.Exists(ctx, q.NC, stream); exists {
 			if err = q.pullTimers(ctx); err == nil {
 				return
 			}
