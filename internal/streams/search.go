@@ -42,7 +42,7 @@ func findLast(filter string, get getFunc) (Message, bool, error) {
 }
 
 // findByTime returns the first message that matches q.NextBySubj and was stored at or after q.StartTime. It searches
-// backwards from the server's answer, in growing steps. A correct answer usually costs one more request.
+// backwards from the server's answer, in growing steps. A correct answer usually costs one or two more requests.
 func findByTime(q Query, get getFunc) (Message, bool, error) {
 	isOlder := func(m Message) bool { return m.Time.Before(*q.StartTime) }
 	m, ok, err := get(q)
@@ -53,7 +53,8 @@ func findByTime(q Query, get getFunc) (Message, bool, error) {
 		return Message{}, false, err
 	}
 	s := bisection{filter: q.NextBySubj, get: get, isBefore: isOlder, low: 1, high: m.Seq, after: m}
-	for step := uint64(1); s.err == nil && s.low == 1 && s.low < s.high; step *= 2 {
+	s.probe(1) // Sequences do not start at 1, so the steps could take long to find out that nothing is older.
+	for step, oldest := uint64(1), s.low; s.err == nil && s.low == oldest && s.low < s.high; step *= 2 {
 		s.probe(s.high - min(step, s.high-s.low))
 	}
 	if s.finish(); s.err != nil {
