@@ -26,6 +26,11 @@ func within(limit time.Duration, ok func() bool) bool {
 
 func TestEverySlotCanBeBusy(t *testing.T) { fillSlots(t, 1500) }
 
+func TestTwentyThousandHandlersRun(t *testing.T) {
+	natstest.Slow(t)
+	fillSlots(t, 20_000)
+}
+
 // fillSlots checks on every path that as many handlers run as the nodes have slots, or as the ClusterLimit allows.
 func fillSlots(t *testing.T, slots int) {
 	const nodes = 5

@@ -16,7 +16,7 @@ import (
 
 const (
 	// maxOpen is how many messages may have started without finishing, so that a checkpoint can list them all.
-	maxOpen = 8192
+	maxOpen = maxListed
 	// maxBackoffsPerLane keeps one failing lane from using up maxOpen while LATER has no space for its retries.
 	maxBackoffsPerLane = 256
 	// maxLag bounds, in rounds, the credit or debt that a lane can accumulate relative to the others.

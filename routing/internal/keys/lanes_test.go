@@ -209,7 +209,7 @@ func TestCheckpointOfManyLanesFitsIntoAMessage(t *testing.T) {
 		}
 	}
 	q.queues.now = now
-	p := q.snapshot(now, maxListed)
+	p := fitSnapshot(maxCheckpointBytes, func(limit int) checkpoint { return q.snapshot(now, limit) })
 	if size := len(encodeJSON(p)); size > maxCheckpointBytes || !p.Lanes.Truncated {
 		t.Errorf("the checkpoint has %d bytes, and Truncated is %v", size, p.Lanes.Truncated)
 	}
