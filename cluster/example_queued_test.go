@@ -25,6 +25,24 @@ func ExampleNode_Queued() {
 	// 2 <nil>
 }
 
+// A waiting message is set aside, so that it can be examined and replayed later.
+func ExampleQueuedMessages_DeadLetter() {
+	d := newDemo()
+	defer d.end()
+	node := d.join("a", handleGreetings)
+	_ = node.Send(d.ctx, cluster.Any(), greeting{}, cluster.ID("suspicious"), cluster.After(time.Hour))
+
+	for m, err := range node.Queued().Find(d.ctx, cluster.QueuedFilter{ID: "suspicious"}) {
+		fmt.Println(err, node.Queued().DeadLetter(d.ctx, m.Ref))
+	}
+	for letter := range node.DeadLetters().List(d.ctx, "greeting") {
+		fmt.Println(letter.ID, "-", letter.Reason)
+	}
+	// Output:
+	// <nil> <nil>
+	// suspicious - an operator moved the message to the dead letters
+}
+
 func ExampleNode_PauseKind() {
 	d := newDemo()
 	defer d.end()

@@ -66,6 +66,7 @@ func convertSubscriptions(subscriptions []overview.Subscription) (all []Subscrip
 // subscriptions selects some of the group's subscriptions by their Kind, Pattern or Stream; by default, all are rewound.
 // The group need not be running, and an observer can call RewindGroup. Running handlers finish first for their keys.
 //
+// Each event is delivered once and in its original order, also if it has been replayed from a dead letter.
 // Repeated events keep their ID and Seq, so sqltx.Once and state.By still recognize those that they have seen. A foreign
 // stream can be rewound only if it retains acknowledged messages. The error wraps [ErrNoSubscription] if the group or a
 // subscription does not exist.

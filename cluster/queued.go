@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/headers"
 	"github.com/catga/catga-go/internal/queued"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // QueuedState says why a [QueuedMessage] is waiting.
@@ -28,7 +29,8 @@ type QueuedMessage struct {
 	// message gets a new Ref when it moves to another queue, for example because it has become due.
 	Ref      string
 	State    QueuedState
-	Kind     string
+	Kind     string // for an event, the kind of its subscription, such as billing.on.order.paid
+	Group    string // consumer group for which an event is waiting, or empty
 	ID       string
 	Key      string      // ordering key, or empty
 	Lane     string      // lane, or empty
@@ -37,13 +39,16 @@ type QueuedMessage struct {
 	Failures int         // number of failed attempts
 	Sent     time.Time   // when it was first stored or, after a delay, when it became due
 	Due      time.Time   // when its delay or backoff ends; zero if it is ready
-	Message  Raw         // encoded body
+	Message  Raw         // encoded body; the Name of an event is its own kind, or its subject in a foreign stream
 	Header   nats.Header // headers that its sender has set
 }
 
 // QueuedFilter selects the queued messages that match all of its non-zero fields.
 type QueuedFilter struct {
+	// Kind and Group also decide whether events are searched. They are only if Kind is that of a subscription, such as
+	// billing.on.order.paid, or if Group names a consumer group.
 	Kind  string
+	Group string
 	Key   string
 	Lane  string
 	Node  string
@@ -58,7 +63,7 @@ type QueuedFilter struct {
 	Cursor string
 	// Limit is the maximum number of messages. Default: no limit.
 	Limit int
-	// All confirms that DropAll may run without a Kind, Key, Lane, Node, ID or Header.
+	// All confirms that DropAll may run without a Kind, Group, Key, Lane, Node, ID or Header.
 	All bool
 	// Progress is called on the caller's goroutine after each batch of up to 1,000 messages. Default: none.
 	Progress func(QueuedProgress)
@@ -72,8 +77,8 @@ type QueuedProgress struct {
 }
 
 // QueuedMessages gives access to the durable messages that are waiting in a cluster: in work queues, mailboxes, keys and
-// lanes, for their due time, or for a retry. It does not cover running messages, broadcasts that are due, or the
-// history of topics. docs/inspecting.md is the guide.
+// lanes, for a consumer group, for their due time, or for a retry. It does not cover running messages, broadcasts that
+// are due, or the history of topics. docs/inspecting.md is the guide.
 //
 // A search reads the queues in batches, so its memory is bounded, and it slows down while the cluster is busy. Cancel
 // its context to stop it.
@@ -132,15 +137,28 @@ func (q QueuedMessages) RunNow(ctx context.Context, ref string) error {
 }
 
 // Drop deletes a message without making it a dead letter. If it is the message of a job, the job is canceled. If it is
-// the first message of its key, the next one starts immediately. The error wraps [ErrNotQueued] like that of Get.
+// the first message of its key, the next one starts immediately. An event is dropped for one subscription only, and
+// [Node.RewindGroup] brings it back. The error wraps [ErrNotQueued] like that of Get.
 //
 // A message whose handler starts at the same moment can still run. Use [Node.PauseKind] first to rule that out.
 func (q QueuedMessages) Drop(ctx context.Context, ref string) error {
 	return q.withInspector("drop queued message", func(in *queued.Inspector) error { return in.Drop(ctx, ref) })
 }
 
+// DeadLetter makes a message a dead letter, as if it had used up its retries, so that it can be replayed later. If it is
+// the first message of its key, the next one starts. If it is the message of a job, the job fails. The [OnDeadLetter]
+// function of its kind is called, provided that a node with the handler is running.
+//
+// The error wraps [ErrNotQueued] like that of Get. A delayed event, broadcast or topic message is refused. As with Drop, a
+// message whose handler starts at the same moment can still run.
+func (q QueuedMessages) DeadLetter(ctx context.Context, ref string) error {
+	return q.withInspector("move queued message to the dead letters", func(in *queued.Inspector) error {
+		return in.DeadLetter(ctx, ref)
+	})
+}
+
 // DropAll drops the messages that match f and returns their number, also if it fails partway. It refuses a filter that
-// has none of Kind, Key, Lane, Node, ID and Header, unless All is set.
+// has none of Kind, Group, Key, Lane, Node, ID and Header, unless All is set.
 //
 // Running handlers continue, and are retried if they fail. Unless the kind is paused, a job that starts meanwhile can be
 // canceled while it runs. Suspended jobs are not queued, so they are neither dropped nor canceled.
@@ -165,7 +183,7 @@ func (q QueuedMessages) withInspector(op string, do func(*queued.Inspector) erro
 
 func (f QueuedFilter) convert() queued.Filter {
 	out := queued.Filter{
-		Kind: f.Kind, Key: f.Key, Lane: f.Lane, Node: f.Node, ID: f.ID, State: queued.State(f.State),
+		Kind: f.Kind, Group: f.Group, Key: f.Key, Lane: f.Lane, Node: f.Node, ID: f.ID, State: queued.State(f.State),
 		Header: f.Header, SentBefore: f.SentBefore, After: f.Cursor, Limit: f.Limit, All: f.All,
 	}
 	if f.Progress != nil {
@@ -177,9 +195,13 @@ func (f QueuedFilter) convert() queued.Filter {
 func convertQueued(m queued.Message) QueuedMessage {
 	user := headers.OfUser(m.Header)
 	delete(user, headers.ContentType)
+	name := m.Kind
+	if m.Group != "" {
+		name = m.Header.Get(wire.HeaderEvent)
+	}
 	return QueuedMessage{
-		Ref: m.Ref, State: QueuedState(m.State), Kind: m.Kind, ID: m.ID, Key: m.Key, Lane: m.Lane, Node: m.Node,
+		Ref: m.Ref, State: QueuedState(m.State), Kind: m.Kind, Group: m.Group, ID: m.ID, Key: m.Key, Lane: m.Lane, Node: m.Node,
 		From: m.From, Failures: m.Failures, Sent: m.Sent, Due: m.Due, Header: user,
-		Message: Raw{Name: m.Kind, ContentType: m.Header.Get(headers.ContentType), Data: m.Data},
+		Message: Raw{Name: name, ContentType: m.Header.Get(headers.ContentType), Data: m.Data},
 	}
 }

@@ -95,7 +95,7 @@ func (b backlog) explainDownGroup() cause {
 	return cause{
 		"group-down",
 		"Start a node of the consumer group " + group + ", which then catches up. " +
-			"If the subscription is obsolete, remove it with Node.Unsubscribe.",
+			"If the subscription is obsolete, remove it with Node.Unsubscribe; if another one replaces it, rewind that one first.",
 		"# Start a node that subscribes with the group " + group + ". To see how long its events are retained:\ncatga groups",
 	}
 }

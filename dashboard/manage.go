@@ -51,6 +51,7 @@ func (h *handler) addManagementRoutes(add func(pattern string, need Action, f ro
 	handle("GET queued/count", Read, h.countQueued)
 	handle("POST queued/run", Run, h.applyToQueued(cluster.QueuedMessages.RunNow))
 	handle("POST queued/drop", Discard, h.applyToQueued(cluster.QueuedMessages.Drop))
+	handle("POST queued/dead-letter", Discard, h.applyToQueued(cluster.QueuedMessages.DeadLetter))
 	handle("POST queued/purge", Discard, h.purgeQueued)
 	handle("GET dead/{seq}", Read, h.serveDeadLetter)
 	handle("GET paused", Read, h.servePausedKinds)

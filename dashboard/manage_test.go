@@ -92,7 +92,8 @@ func (paid) Kind() string { return "order.paid" }
 // optInRoutes maps each route that needs an entry in Config.Enable to its action.
 var optInRoutes = map[string]Action{
 	"job/retry": Run, "job/cancel": Discard, "job/delete": Discard, "job/signal": Signal, "queued/run": Run,
-	"queued/drop": Discard, "queued/purge": Discard, "groups/rewind": Seek, "groups/skip": Seek,
+	"queued/drop": Discard, "queued/purge": Discard, "queued/dead-letter": Discard,
+	"groups/rewind": Seek, "groups/skip": Seek,
 	"schedules/trigger": Run, "streams/dead": Configure,
 }
 
@@ -397,4 +398,21 @@ func TestStreamLimitsAreChanged(t *testing.T) {
 	const forced = `POST streams/work {"max_bytes":1048576,"force":true}`
 	client{t, Handler(n, Config{Authorize: allowAll, Enable: []Action{Configure}})}.want(403, forced, "discard")
 	c.want(200, forced, `"max_bytes":1048576`)
+}
+
+func TestAFailingEventIsRunAndMadeADeadLetter(t *testing.T) {
+	n := startNode(t, func(n *cluster.Node) {
+		cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[paid]) error {
+			return cluster.RetryAfter(time.Hour, errors.New("the database is down"))
+		})
+	})
+	c := operatorOf(t, n)
+	must(t, n.Publish(t.Context(), paid{17}))
+	c.await("GET queued?group=billing&state=retrying", `"group":"billing"`, `"event":"order.paid"`, `"failures":1`, `Order\":17`)
+	ref := fmt.Sprintf(`{"ref":%q}`, fetch[queuedResponse](c, "GET queued?kind=billing.on.order.paid").Messages[0].Ref)
+	c.want(200, "POST queued/run "+ref)
+	c.await("GET queued?group=billing&state=retrying", `"failures":2`)
+	c.want(200, "POST queued/dead-letter "+ref)
+	c.want(404, "POST queued/dead-letter "+ref)
+	c.await("GET dead", `"kind":"billing.on.order.paid"`, "an operator")
 }

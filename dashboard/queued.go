@@ -19,6 +19,8 @@ type queuedMessage struct {
 	Ref         string              `json:"ref"`
 	State       cluster.QueuedState `json:"state"`
 	Kind        string              `json:"kind"`
+	Group       string              `json:"group,omitempty"`
+	Event       string              `json:"event,omitempty"` // requires Bodies, because a foreign subject can name a customer
 	Node        string              `json:"node,omitempty"`
 	From        string              `json:"from,omitempty"`
 	Failures    int                 `json:"failures,omitempty"`
@@ -38,22 +40,27 @@ type queuedMessage struct {
 
 func queuedMessageOf(m cluster.QueuedMessage, bodies bool) queuedMessage {
 	out := queuedMessage{
-		Ref: m.Ref, State: m.State, Kind: m.Kind, Node: m.Node, From: m.From, Failures: m.Failures,
+		Ref: m.Ref, State: m.State, Kind: m.Kind, Group: m.Group, Node: m.Node, From: m.From, Failures: m.Failures,
 		Sent: m.Sent.UTC(), Due: m.Due.UTC(), ContentType: m.Message.ContentType, Size: len(m.Message.Data),
 	}
 	if bodies {
 		out.ID, out.Key, out.Lane, out.Header = m.ID, m.Key, m.Lane, flattenHeader(m.Header)
 		out.Body, out.Truncated = formatBody(string(m.Message.Data))
 	}
+	if bodies && m.Group != "" {
+		out.Event = m.Message.Name
+	}
 	return out
 }
 
 // parseQueuedFilter reads the filter that listing, counting and purging share. extra names further parameters.
 func (h *handler) parseQueuedFilter(r *http.Request, extra ...string) (cluster.QueuedFilter, *query) {
-	q := h.parseQuery(r, append(extra, "kind", "state", "node", "before", "cursor"), []string{"key", "lane", "id", "header"})
+	q := h.parseQuery(r, append(extra, "kind", "group", "state", "node", "before", "cursor"),
+		[]string{"key", "lane", "id", "header"})
 	return cluster.QueuedFilter{
 		Kind: q.text("kind"), State: cluster.QueuedState(q.text("state")), Node: q.text("node"), Key: q.text("key"),
 		Lane: q.text("lane"), ID: q.text("id"), Header: q.pairs("header"), SentBefore: q.time("before"), Cursor: q.text("cursor"),
+		Group: q.text("group"),
 	}, q
 }
 
@@ -159,8 +166,8 @@ func (h *handler) purgeQueued(r *http.Request) (any, error) {
 	if f.SentBefore.IsZero() {
 		q.fail("Pass the time that the count returned as the parameter before, so that newer messages are kept.")
 	}
-	if f.Kind+f.Key+f.Lane+f.Node+f.ID == "" && len(f.Header) == 0 {
-		q.fail("Select the messages by kind, key, lane, node, id or header.")
+	if f.Kind+f.Group+f.Key+f.Lane+f.Node+f.ID == "" && len(f.Header) == 0 {
+		q.fail("Select the messages by kind, group, key, lane, node, id or header.")
 	}
 	if q.err != nil {
 		return nil, q.err

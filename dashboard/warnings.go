@@ -155,14 +155,22 @@ func findFullLanes(f cluster.FlowOverview) []cluster.LaneOverview {
 // the setup is correct for broadcasts and calls, and services are only guessed from the IDs and kinds of their nodes.
 func hintAtSharedKinds(s *State, v cluster.View) (hints []Check) {
 	for _, name := range slices.Sorted(maps.Keys(s.Kinds)) {
-		if s.Kinds[name].Call || s.evidence.of(name).subscription != nil {
+		if s.Kinds[name].Call {
 			continue
 		}
 		var handlers []services.Member
 		for _, m := range v.Handlers(name) {
 			handlers = append(handlers, services.Member{ID: m.ID, Kinds: m.Kinds})
 		}
-		if a, b, ok := services.Split(handlers); ok {
+		a, b, ok := services.Split(handlers)
+		if sub := s.evidence.of(name).subscription; ok && sub != nil {
+			hints = append(hints, Check{
+				Name: "Different services share the group " + sub.Group, Level: "ok", Code: "group_shared", Kind: name,
+				Found: a + " and " + b + " split the events of " + name + ". If each service needs all of them, give it its own group.",
+				Why:   "Each event goes to only one node of a consumer group.",
+				Fix:   "# Name the group in Subscribe after the service.\ncatga work " + name,
+			})
+		} else if ok {
 			hints = append(hints, Check{
 				Name: "Different services handle " + name, Level: "ok", Code: "kind_shared", Kind: name,
 				Found: a + " and " + b + " compete for its messages. If each service needs all of them, use Publish and Subscribe.",

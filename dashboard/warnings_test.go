@@ -100,6 +100,18 @@ func TestSharedKindIsOnlyAHint(t *testing.T) {
 	})
 }
 
+func TestSharedGroupIsAHint(t *testing.T) {
+	runScene(t, func(s *scene) {
+		for _, id := range []string{"billing-1", "mail-1"} {
+			s.Node(id, func(n *cluster.Node) {
+				cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[audit]) error { return nil })
+			})
+		}
+		check, _, _ := s.diagnose("group_shared")
+		s.wantText(check.Found, "billing-1 and mail-1", "its own group")
+	})
+}
+
 func TestStreamsOfJobsAreReportedBeforeTheyAreFull(t *testing.T) {
 	for stream, size := range map[wire.Stream]int{wire.Jobs: 27, wire.Waits: 13} {
 		t.Run(string(stream), func(t *testing.T) {

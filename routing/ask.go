@@ -52,7 +52,7 @@ func (r *Router) Ask(
 func (r *Router) controlRunners() map[string]*handler.Runner {
 	all := map[string]*handler.Runner{}
 	answers := map[string]func(context.Context, []byte) ([]byte, error){
-		queued.HeldKind: r.answerHeld, pausesKind: r.answerPauses,
+		queued.HeldKind: r.answerHeld, queued.DeadLetterKind: r.answerDeadLetter, pausesKind: r.answerPauses,
 	}
 	maps.Copy(answers, r.cfg.Answers)
 	for kind, answer := range answers {

@@ -19,6 +19,8 @@ import (
 const (
 	hintSplit = "different services handle the same kind, so each gets only some of its messages: " +
 		"if each needs all of them, use Publish and Subscribe"
+	hintSharedGroup = "different services subscribe with the same group, so each gets only some of its events: " +
+		"if each needs all of them, give each service its own group"
 	hintTopic = "a message was sent to a topic, which only Follow and Read receive, but its kind has a handler: " +
 		"to run a handler in each service, use Publish and Subscribe"
 	hintUnsubscribed = "an event was published whose kind has a handler but no subscriber: " +
@@ -61,13 +63,14 @@ func (r *Router) hintAtWrongModel(to target, kind string) {
 }
 
 // hintAtSharedKinds logs the kinds that this node shares with a different service. That is correct for broadcasts and
-// calls, so the hint becomes a warning about data only when a message is sent to the kind's work queue.
+// calls, so the hint becomes a warning about data only when a message is sent to the kind's work queue. A shared
+// subscription always splits its events.
 func (r *Router) hintAtSharedKinds() {
 	for _, kind := range slices.Sorted(maps.Keys(r.kinds)) {
-		if _, _, isSubscription := wire.ParseSubscriptionKind(kind); isSubscription {
-			continue
-		}
-		if nodes, ok := splitServices(r.view.Load().Handlers(kind)); ok {
+		nodes, shared := splitServices(r.view.Load().Handlers(kind))
+		if shared && r.kinds[kind].Subscription {
+			r.cfg.Log.Warn(hintSharedGroup, "kind", kind, "handlers", nodes, risk.Attr())
+		} else if shared {
 			r.cfg.Log.Warn(hintSplit, "kind", kind, "handlers", nodes)
 		}
 	}

@@ -3,10 +3,14 @@ package routing
 import (
 	"context"
 	"encoding/json"
+	"errors"
 
 	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/queued"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/request"
+	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // Inspector returns the access to the cluster's waiting messages.
@@ -21,6 +25,7 @@ func (r internals) Inspector() (*queued.Inspector, error) {
 			NC: r.nc, JS: all.store.JS, Cluster: wire.Cluster(r.cfg.Cluster),
 			Decode: all.store.DecodeQueued, DelayedSubject: all.store.DelayedSubject, MakeDue: all.store.MakeDue,
 			Ask: r.Ask, Handlers: r.listHandlers, CancelJob: jobs.Cancel, Dispatchers: all.keys,
+			Subscriptions: all.groups, StoreDeadLetter: r.requestDeadLetter,
 		}
 	})
 	return all.inspector, nil
@@ -32,6 +37,47 @@ func (r *Router) listHandlers(kind string) (ids []string) {
 		ids = append(ids, m.ID)
 	}
 	return ids
+}
+
+// requestDeadLetter has the dead letter of a waiting message stored by a node that handles its kind, because only such a
+// node has the dead-letter hook. Without one, this node stores it.
+func (r *Router) requestDeadLetter(ctx context.Context, m queued.Message) error {
+	all, err := r.openComponents()
+	if err != nil {
+		return err
+	}
+	if r.kinds[m.Kind] != nil {
+		return all.storeDeadLetter(m)
+	}
+	for _, member := range r.view.Load().Handlers(m.Kind) {
+		nodes := []request.Node{{ID: member.ID, Token: member.Token}}
+		for _, err := range all.caller.Gather(ctx, nodes, request.Request{Kind: queued.DeadLetterKind, Data: []byte(m.Ref)}) {
+			if !errors.Is(err, outcome.ErrNotDelivered) { // Otherwise the node is gone, or runs an earlier release.
+				return err
+			}
+		}
+	}
+	return all.storeDeadLetter(m)
+}
+
+// answerDeadLetter answers [queued.DeadLetterKind].
+func (r *Router) answerDeadLetter(ctx context.Context, ref []byte) ([]byte, error) {
+	in, err := internals{r}.Inspector()
+	if err != nil {
+		return nil, err
+	}
+	m, err := in.Get(ctx, string(ref))
+	if err != nil {
+		return nil, err
+	}
+	return nil, r.components.Load().storeDeadLetter(m)
+}
+
+func (all *components) storeDeadLetter(m queued.Message) error {
+	if !all.queue.StoreDeadLetter(store.QueuedEntry(m), m.Failures, queued.ErrWithdrawn) {
+		return errors.New("the dead letter could not be stored, or its OnDeadLetter hook failed: see the log of the node")
+	}
+	return nil
 }
 
 // answerHeld answers [queued.HeldKind].

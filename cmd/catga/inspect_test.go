@@ -70,6 +70,29 @@ func TestQueueCommands(t *testing.T) {
 	s.eventually(t, "No queued messages", "queue")
 }
 
+func TestQueueCommandsOnEvents(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.joinWith(t, "billing", func(n *cluster.Node) {
+		n.SubscribeRaw("billing", "order.>", func(context.Context, *cluster.Msg[cluster.Raw]) error {
+			return cluster.RetryAfter(time.Hour, errors.New("the database is down"))
+		})
+	})
+	for _, id := range []string{"first", "second"} {
+		s.want(t, 0, "", "publish", "order.paid", `{"Order":17}`, "--key", "order-17", "--id", id)
+	}
+	s.eventually(t, `(?s)first +key order-17 +retrying +1.*second +key order-17 +ready`, "queue", "--group", "billing")
+	ref := document[queuedPage](t, s, 0, "queue", "--kind", "billing.on.order.ALL").Messages[0].Ref
+	s.want(t, 0, `(?s)event order.paid for the group billing.*17`, "queue", "show", ref)
+	s.want(t, 0, "1 message made due", "queue", "run", ref)
+	s.eventually(t, `first +key order-17 +retrying +2`, "queue", "--group", "billing")
+	s.want(t, 0, "1 message moved to the dead letters", "queue", "dead-letter", ref)
+	s.eventually(t, `second +key order-17 +retrying`, "queue", "--group", "billing")
+	s.want(t, 0, "an operator", "dead", "ls", "--kind", "billing.on.order.ALL")
+	s.want(t, 0, "1 message deleted", "queue", "purge", "--group", "billing", "--yes")
+	s.want(t, 0, "No queued messages", "queue", "--group", "billing")
+}
+
 func TestLimitsNameTheLaneAndTheFailingKey(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)

@@ -19,12 +19,14 @@ func newQueue(t *target) *cobra.Command {
 	c := newQueueLs(t)
 	c.Use, c.Short = "queue", "List, show, run, drop and purge queued messages"
 	c.Long = `Finds and manages the durable messages that are queued, delayed or waiting for a retry. "catga queue" is short for
-"catga queue ls". The other subcommands take the REF that the list prints.`
+"catga queue ls". The other subcommands take the REF that the list prints. Events are searched only with
+--group, or with the kind of a subscription.`
 	c.Example = `  catga queue --kind email.send --lane org-17
   catga queue --key order-17
+  catga queue --group billing --state retrying
   catga queue run REF
   catga queue purge --kind email.send --header Campaign=spring`
-	c.AddCommand(newQueueLs(t), newQueueShow(t), newQueueRun(t), newQueueDrop(t), newQueuePurge(t))
+	c.AddCommand(newQueueLs(t), newQueueShow(t), newQueueRun(t), newQueueDrop(t), newQueueDeadLetter(t), newQueuePurge(t))
 	return c
 }
 
@@ -37,6 +39,7 @@ type queueFilter struct {
 func (f *queueFilter) addFlags(t *target, c *cobra.Command) {
 	flags := c.Flags()
 	flags.StringVar(&f.Kind, "kind", "", "select only messages of this kind")
+	flags.StringVar(&f.Group, "group", "", "select only the events that wait for this consumer group")
 	flags.StringVar(&f.Key, "key", "", "select only messages with this ordering key")
 	flags.StringVar(&f.Lane, "lane", "", "select only messages in this lane")
 	flags.StringVar(&f.Node, "node", "", "select only messages in the mailbox of this node")
@@ -49,7 +52,7 @@ func (f *queueFilter) addFlags(t *target, c *cobra.Command) {
 
 func (f *queueFilter) parse(c *cobra.Command) (cluster.QueuedFilter, error) {
 	filter := f.QueuedFilter
-	if err := rejectEmptyFlags(c.Flags(), "kind", "key", "lane", "node", "id", "state", "header", "cursor"); err != nil {
+	if err := rejectEmptyFlags(c.Flags(), "kind", "group", "key", "lane", "node", "id", "state", "header", "cursor"); err != nil {
 		return filter, err
 	}
 	if err := rejectInvalidUTF8(c.Flags(), "key", "lane", "id", "header"); err != nil {
@@ -125,6 +128,8 @@ type queuedDocument struct {
 	Ref      string              `json:"ref"`
 	State    cluster.QueuedState `json:"state"`
 	Kind     string              `json:"kind"`
+	Group    string              `json:"group,omitempty"`
+	Event    string              `json:"event,omitempty"`
 	ID       string              `json:"id"`
 	Key      string              `json:"key,omitempty"`
 	Lane     string              `json:"lane,omitempty"`
@@ -138,10 +143,14 @@ type queuedDocument struct {
 }
 
 func toQueuedDocument(m cluster.QueuedMessage) queuedDocument {
-	return queuedDocument{
-		Ref: m.Ref, State: m.State, Kind: m.Kind, ID: m.ID, Key: m.Key, Lane: m.Lane, Node: m.Node, From: m.From,
+	d := queuedDocument{
+		Ref: m.Ref, State: m.State, Kind: m.Kind, Group: m.Group, ID: m.ID, Key: m.Key, Lane: m.Lane, Node: m.Node, From: m.From,
 		Failures: m.Failures, Sent: m.Sent.UTC(), Due: m.Due.UTC(), Header: m.Header,
 	}
+	if m.Group != "" {
+		d.Event = m.Message.Name
+	}
+	return d
 }
 
 // findQueued collects one page. After an error, it also returns what it has found.
@@ -208,6 +217,9 @@ func newQueueShow(t *target) *cobra.Command {
 					return p.printJSON(d)
 				}
 				p.printLine("%s  %s  %s  %s", sanitize(m.Kind), sanitize(m.ID), m.State, describeTarget(m.Key, m.Lane, m.Node))
+				if d.Event != "" {
+					p.printLine("  event %s for the group %s", sanitize(d.Event), sanitize(d.Group))
+				}
 				p.printLine("  sent %s by %s", formatRelative(m.Sent, now), cmp.Or(sanitize(m.From), "a NATS client"))
 				if !m.Due.IsZero() {
 					p.printLine("  due %s, after %s", formatRelative(m.Due, now), formatPlural(m.Failures, "failure"))

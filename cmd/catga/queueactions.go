@@ -46,8 +46,7 @@ func newQueueDrop(t *target) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				// The first message of a key goes last, or the next one would start. Refs end with a sequence.
-				slices.SortFunc(refs, func(a, b string) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(b, a)) })
+				sortNewestFirst(refs)
 				done, err := forEachRef(c.Context(), refs, n.Queued().Drop)
 				return t.printOutcome(c, done, "deleted", err)
 			})
@@ -55,6 +54,31 @@ func newQueueDrop(t *target) *cobra.Command {
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return c
+}
+
+func newQueueDeadLetter(t *target) *cobra.Command {
+	return &cobra.Command{
+		Use: "dead-letter REF...", Short: "Move queued messages to the dead letters",
+		Long: `Makes queued messages dead letters, as if they had used up their retries, and fails their jobs. That unblocks their
+keys, and "catga dead replay" brings them back. An event becomes a dead letter of one subscription only.`,
+		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noEmptyArgs),
+		RunE: func(c *cobra.Command, args []string) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				refs, err := resolveRefs(c.Context(), n, args)
+				if err != nil {
+					return err
+				}
+				sortNewestFirst(refs)
+				done, err := forEachRef(c.Context(), refs, n.Queued().DeadLetter)
+				return t.printOutcome(c, done, "moved to the dead letters", err)
+			})
+		},
+	}
+}
+
+// sortNewestFirst makes the first message of a key go last, or the next one would start. Refs end with a sequence.
+func sortNewestFirst(refs []string) {
+	slices.SortFunc(refs, func(a, b string) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(b, a)) })
 }
 
 func newQueuePurge(t *target) *cobra.Command {
@@ -72,8 +96,8 @@ Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 			if err != nil {
 				return err
 			}
-			if !f.All && !slices.ContainsFunc([]string{"kind", "key", "lane", "node", "id", "header"}, c.Flags().Changed) {
-				return errors.New("select messages with --kind, --key, --lane, --node, --id or --header, or pass --all")
+			if !f.All && !slices.ContainsFunc([]string{"kind", "group", "key", "lane", "node", "id", "header"}, c.Flags().Changed) {
+				return errors.New("select messages with --kind, --group, --key, --lane, --node, --id or --header, or pass --all")
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				filter.SentBefore = time.Now()
@@ -101,7 +125,7 @@ Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 		},
 	}
 	f.addFlags(t, c)
-	c.Flags().BoolVar(&f.All, "all", false, "allow a purge that selects no kind, key, lane, node, ID or header")
+	c.Flags().BoolVar(&f.All, "all", false, "allow a purge that selects no kind, group, key, lane, node, ID or header")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only count the messages")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return c

@@ -5,7 +5,7 @@ import { ago, announce, announcement, at, hidden, icon, link, messageBody, num, 
 import { changed, field, kindField, pager, params, pick, reload, search, searchForm, searchStatus, stateTabs } from "./search.js";
 
 const view = { url: "", open: "", pointed: false };
-const selectors = { kind: "Kind", key: "Key", lane: "Lane", id: "ID", header: "Header", node: "Mailbox" };
+const selectors = { kind: "Kind", group: "Group", key: "Key", lane: "Lane", id: "ID", header: "Header", node: "Mailbox" };
 const icons = { ready: "left", delayed: "paused", retrying: "warn" };
 
 export function Queued(doc) {
@@ -17,6 +17,7 @@ export function Queued(doc) {
     <header class="bar page"><h1>Queued</h1><span class="note" role="status">${announcement() || "Messages that wait for their turn, their due time or a retry"}</span></header>
     ${searchForm("queued", ["state"], kindField(doc, q),
       may("bodies") && [field(q, "key", "Key"), field(q, "lane", "Lane"), field(q, "id", "Message ID"), field(q, "header", "Header", { hint: "Name=value" })],
+      q.has("group") && field(q, "group", "Consumer group"),
       q.has("node") && field(q, "node", "Mailbox of node"))}
     <div class="tools">${stateTabs("queued", q, Object.keys(icons))}
       ${may("discard") && html`<div class="actions">${!selective && html`<span class="dim lesser">To purge, search first.</span>`}
@@ -42,9 +43,10 @@ function messageRows(m, may) {
     <td class="peek lesser">${may("bodies") ? m.body?.slice(0, 200) : hidden}</td>
     <td class="n tries lesser">${some(m.failures)}</td><td class="n time dim lesser">${ago(m.sent)}</td><td class="n time">${m.due && until(m.due)}</td></tr>`,
   open && html`<tr key=${m.ref + " open"} class="opened"><td colspan=${innerWidth > 760 ? 7 : 3}><div class="letter">${messageBody(m)}
-    ${pairs([["ID", m.id], ["Kind", link("work", m.kind)], ["Key", m.key], ["Lane", m.lane], ["Sent", [at(m.sent), m.from && [" by ", link("node", m.from)]]],
+    ${pairs([["ID", m.id], ["Kind", link("work", m.kind)], ["Event", m.event], ["Key", m.key], ["Lane", m.lane], ["Sent", [at(m.sent), m.from && [" by ", link("node", m.from)]]],
       ["Due", m.due && at(m.due)], ...Object.entries(m.header ?? {})])}
     <div class="actions">${may("run") && m.state !== "ready" && html`<button onclick=${() => askRun(m)}>Run now…</button>`}
+      ${may("discard") && html`<button onclick=${() => askDeadLetter(m)}>Dead-letter…</button>`}
       ${may("discard") && html`<button onclick=${() => askDrop(m)}>Drop…</button>`}</div></div></td></tr>`];
 }
 
@@ -58,6 +60,12 @@ const apply = (action, m, result) => async () => {
 const askRun = m => openDialog({
   title: "Run this message now?", action: "Run now", run: apply("run", m, "The message is due."),
   content: [html`<p><b>${m.kind}</b> ${m.id}</p>`, html`<p>Its delay or backoff ends. Limits and pauses still apply.</p>`],
+});
+
+const askDeadLetter = m => openDialog({
+  title: "Move this message to the dead letters?", action: "Move", run: apply("dead-letter", m, "The message is a dead letter."),
+  content: [html`<p><b>${m.kind}</b> ${m.id}</p>`,
+    html`<p>You can replay it later. If it belongs to a job, the job fails. If it blocks a key, the next message starts.</p>`],
 });
 
 const askDrop = m => openDialog({

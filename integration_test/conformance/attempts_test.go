@@ -131,3 +131,28 @@ func checkListAndDrop(l *lab, p path) error {
 	l.must(l.client().ResumeKind(l.ctx, p.kind))
 	return cmp.Or(l.expectHandled(p, 3*time.Second, "a", "c"), l.expectAttempts("b"), l.expectDeadLetters(p))
 }
+
+// checkOperatorDeadLetter makes a waiting message a dead letter, and replays it after the others have run.
+func checkOperatorDeadLetter(l *lab, p path) error {
+	l.start(first, p, succeed)
+	l.must(l.client().PauseKind(l.ctx, p.kind))
+	l.send(p, "a", "b", "c")
+	pass(time.Second)
+	var ref string
+	for m, err := range l.client().Queued().Find(l.ctx, cluster.QueuedFilter{Kind: p.kind, ID: "b"}) {
+		l.must(err)
+		ref = m.Ref
+	}
+	if ref == "" {
+		return errors.New("the message is not queued")
+	}
+	if err := l.client().Queued().DeadLetter(l.ctx, ref); err != nil {
+		return fmt.Errorf("dead-letter: %w", err)
+	}
+	l.must(l.client().ResumeKind(l.ctx, p.kind))
+	if err := cmp.Or(l.expectHandled(p, 3*time.Second, "a", "c"), l.expectAttempts("b"), l.expectDeadLetters(p, "b")); err != nil {
+		return err
+	}
+	l.must(l.client().DeadLetters().Replay(l.ctx, l.deadLetters(p)[0].Seq))
+	return l.expectHandled(p, 5*time.Second, "a", "b", "c")
+}

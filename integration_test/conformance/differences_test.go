@@ -28,6 +28,7 @@ var differences = []difference{
 	{"conflicting limits", "To All JobTo", "ran concurrently", unlimited},
 	{"rate limit", "To All JobTo", "apart", unlimited},
 	{"list and drop", "All", "the queued messages are []", "all nodes share one copy of a broadcast"},
+	{"dead letter by an operator", "All", "not queued", "all nodes share one copy of a broadcast"},
 
 	{"cluster limit", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},
 	{"rate limit", "Key JobKey", "apart", "fault: keys ignore limits"},
@@ -35,6 +36,4 @@ var differences = []difference{
 	{"conflicting limits", "Any JobAny", "ran concurrently", "fault: the last node to join wins"},
 	{"conflicting limits", "Lane JobLane", "ran concurrently", "fault: the dispatcher wins"},
 	{"conflicting limits", "Event", "ran concurrently", "fault: a node's limit counts only after its first event"},
-
-	{"list and drop", "Event", "the queued messages are []", "fault: Queued does not search consumer groups"},
 }

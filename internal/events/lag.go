@@ -91,7 +91,7 @@ func (s Store) measureLag(ctx context.Context, r wire.Reader, p *Position, b Bou
 		if err != nil {
 			return err
 		}
-		l.Events += unread
+		l.Events += max(unread-p.countDroppedAfter(p.At), 0)
 	}
 	if l.Events == 0 {
 		return nil

@@ -34,3 +34,24 @@ func Union(a, b string) string {
 	}
 	return token + "." + Union(aRest, bRest)
 }
+
+// Intersection returns the pattern that matches exactly the kinds that both a and b match, if there are any.
+func Intersection(a, b string) (pattern string, ok bool) {
+	token, aRest, moreA := strings.Cut(a, ".")
+	other, bRest, moreB := strings.Cut(b, ".")
+	switch {
+	case token == ">":
+		return b, true
+	case other == ">":
+		return a, true
+	case moreA != moreB, token != other && token != "*" && other != "*":
+		return "", false
+	case token == "*":
+		token = other
+	}
+	if !moreA {
+		return token, true
+	}
+	rest, ok := Intersection(aRest, bRest)
+	return token + "." + rest, ok
+}

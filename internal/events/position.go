@@ -23,6 +23,11 @@ type Position struct {
 	At     uint64 `json:"at"`
 	// Marks is indexed by MarkName.
 	Marks map[string]Mark `json:"marks,omitempty"`
+	// Gaps and Passes are exceptions to At and Marks; see exclude.go. The gaps are sorted and do not touch.
+	Gaps   []Gap  `json:"gaps,omitempty"`
+	Passes []Pass `json:"passes,omitempty"`
+	// Start is the first sequence that the subscription has covered, or 0 if that is unknown.
+	Start uint64 `json:"start,omitempty"`
 	// Newest is at least the timestamp of every finished event, in Unix nanoseconds. It tells them from later events
 	// that reuse their sequences after NATS has lost data or has been restored from a backup.
 	Newest int64 `json:"newest,omitempty"`
@@ -56,7 +61,11 @@ type Attempts struct {
 
 // NewPosition returns a position that has handled the events up to a sequence.
 func NewPosition(pattern string, at uint64, b Bounds) *Position {
-	return &Position{ID: newID(), Pattern: pattern, At: at, Newest: b.Newest}
+	p := &Position{ID: newID(), Pattern: pattern, At: at, Start: at + 1, Newest: b.Newest}
+	if at < b.Last {
+		p.Repeat(at+1, b) // The stream may hold replayed dead letters of an earlier subscription with the same kind.
+	}
+	return p
 }
 
 func newID() string { return rand.Text()[:10] }
@@ -91,6 +100,19 @@ func (p *Position) MarkOf(name string) Mark {
 	return Mark{From: p.At + 1}
 }
 
+// GuessMarkName returns the name of the mark of an event whose key is unknown. That succeeds for the first unfinished
+// event of a key, and for the events after all marks.
+func (p *Position) GuessMarkName(seq uint64) (name string, ok bool) {
+	ok = seq > p.At
+	for name, m := range p.Marks {
+		if m.From == seq {
+			return name, true
+		}
+		ok = ok && m.From < seq
+	}
+	return MarkName("", seq), ok
+}
+
 func (p *Position) setMark(name string, m Mark) {
 	if m.From > p.At {
 		m.Count = 0
@@ -120,6 +142,7 @@ func (p *Position) Span() (first, last uint64) {
 // Rewind makes all events from seq on unfinished.
 func (p *Position) Rewind(seq uint64) {
 	p.At = min(p.At, seq-1)
+	p.reopenGaps(seq)
 	for name, m := range p.Marks {
 		if m.From > seq {
 			m = Mark{From: seq}

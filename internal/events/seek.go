@@ -19,8 +19,8 @@ var ErrNoSubscription = outcome.WithStatus(http.StatusNotFound, "no such subscri
 // selects subscriptions as [Store.Remove] does; without names, all are rewound.
 func (s Store) Rewind(ctx context.Context, group string, to time.Time, names []string) error {
 	first := func(b Bounds) uint64 { return b.Gone + 1 }
-	return s.seek(ctx, group, to, names, first, func(p *Position, seq uint64, _ Bounds) {
-		p.Rewind(seq)
+	return s.seek(ctx, group, to, names, first, func(p *Position, seq uint64, b Bounds) {
+		p.Repeat(seq, b)
 		p.ID, p.Active, p.Rewound = newID(), false, true
 	})
 }

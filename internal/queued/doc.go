@@ -10,5 +10,6 @@
 //     the nodes about the messages that were delivered to them.
 //   - later.go reads delayed messages and retries.
 //   - dispatched.go reads the queues that have a dispatcher: key partitions and lanes.
-//   - remove.go deletes messages and cancels their jobs.
+//   - events.go reads the backlog of a subscription from its position.
+//   - remove.go deletes messages and cancels their jobs, and deadletter.go makes one a dead letter.
 package queued

@@ -33,14 +33,17 @@ type Inspector struct {
 	// Handlers returns the members that handle a kind.
 	Handlers func(kind string) []string
 	// CancelJob cancels the unfinished job with a kind and ID, if there is one.
-	CancelJob   func(ctx context.Context, kind, id string) error
-	Dispatchers Dispatchers
+	CancelJob func(ctx context.Context, kind, id string) error
+	// StoreDeadLetter stores a copy of a message as a dead letter, and fails its job.
+	StoreDeadLetter func(context.Context, Message) error
+	Dispatchers     Dispatchers
+	Subscriptions   Subscriptions
 
 	pacer pace.Pacer
 }
 
 var errUnselective = errors.New("the filter would drop the messages of every kind: " +
-	"set a kind, key, lane, node, ID or header, or confirm with All")
+	"set a kind, group, key, lane, node, ID or header, or confirm with All")
 
 // Find yields the messages that match f. An error ends the sequence.
 func (in *Inspector) Find(ctx context.Context, f Filter) iter.Seq2[Message, error] {

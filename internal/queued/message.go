@@ -33,11 +33,19 @@ type Message struct {
 	Kind, ID, Key, Lane, Node, From string
 	Failures                        int
 	Sent, Due                       time.Time
+	Group                           string // the consumer group of an event
+
+	// Destination is where a replay of the message's dead letter goes. Origin names an event's pass over its stream.
+	Destination, Origin string
+
+	mark    string // of an event; see events.MarkName
+	gapFrom uint64 // all events from this sequence up to this event are finished
 }
 
 // Filter selects the messages that match all of its non-zero fields. cluster.QueuedFilter documents them.
 type Filter struct {
 	Kind, Key, Lane, Node, ID string
+	Group                     string
 	State                     State
 	Header                    map[string]string
 	SentBefore                time.Time
@@ -59,6 +67,9 @@ func (f *Filter) check() error {
 	if f.Kind != "" && f.Kind != wire.NoKind {
 		problems = append(problems, wire.CheckKind(f.Kind))
 	}
+	if f.Group != "" {
+		problems = append(problems, wire.CheckGroup(f.Group))
+	}
 	if f.Node != "" {
 		problems = append(problems, wire.CheckNode(f.Node))
 	}
@@ -78,12 +89,12 @@ func (f *Filter) check() error {
 // isSelective reports whether the filter names what it is meant to match. A state or a time alone would match the
 // messages of every kind.
 func (f *Filter) isSelective() bool {
-	return f.Kind != "" || f.Key != "" || f.Lane != "" || f.Node != "" || f.ID != "" || len(f.Header) > 0
+	return f.Kind != "" || f.Group != "" || f.Key != "" || f.Lane != "" || f.Node != "" || f.ID != "" || len(f.Header) > 0
 }
 
 // needsContents reports whether the filter depends on something that only the stored message reveals.
 func (f *Filter) needsContents() bool {
-	return f.ID != "" || len(f.Header) > 0 || !f.SentBefore.IsZero()
+	return f.ID != "" || f.Group != "" || len(f.Header) > 0 || !f.SentBefore.IsZero()
 }
 
 func (f *Filter) matches(m *Message) bool {
@@ -93,7 +104,14 @@ func (f *Filter) matches(m *Message) bool {
 		}
 	}
 	return allows(f.Kind, m.Kind) && allows(f.Key, m.Key) && allows(f.Lane, m.Lane) && allows(f.Node, m.Node) &&
-		allows(f.ID, m.ID) && allows(f.State, m.State) && (f.SentBefore.IsZero() || m.wasSentBefore(f.SentBefore))
+		allows(f.Group, m.Group) && allows(f.ID, m.ID) && allows(f.State, m.State) &&
+		(f.SentBefore.IsZero() || m.wasSentBefore(f.SentBefore))
+}
+
+// allowsKind reports whether messages of a kind can match.
+func (f *Filter) allowsKind(kind string) bool {
+	group, _, isSubscription := wire.ParseSubscriptionKind(kind)
+	return allows(f.Kind, kind) && (f.Group == "" || isSubscription && group == f.Group)
 }
 
 // wasSentBefore also considers when a delayed message was accepted, because its Sent changes when it becomes due.

@@ -22,7 +22,9 @@ const DelayedCursor = string(delayedFamily) + ".0"
 // families returns the families of queues in the order in which they are listed. Messages move from later
 // families to earlier ones.
 func families() []wire.Family {
-	return []wire.Family{wire.LaneQueue, wire.WorkQueue, wire.Mailbox, wire.Keyed, wire.Due, retryFamily, delayedFamily}
+	return []wire.Family{
+		wire.EventLog, wire.LaneQueue, wire.WorkQueue, wire.Mailbox, wire.Keyed, wire.Due, retryFamily, delayedFamily,
+	}
 }
 
 // queueName identifies a queue. The part is a kind, a node or a partition, and is empty for the queues in LATER.
@@ -35,6 +37,9 @@ func (n queueName) isValid() bool {
 	switch n.family {
 	case wire.WorkQueue, wire.LaneQueue:
 		return wire.CheckKind(n.part) == nil
+	case wire.EventLog:
+		_, _, isSubscription := wire.ParseSubscriptionKind(n.part)
+		return isSubscription && wire.CheckKind(n.part) == nil
 	case wire.Mailbox:
 		return wire.CheckNode(n.part) == nil
 	case wire.Keyed:

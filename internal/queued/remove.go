@@ -32,9 +32,9 @@ func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
 }
 
 // dropBatch is drop for a batch of a purge. A message that blocks its key is dropped only after the last batch of its
-// partition, or the messages behind it would start before the purge has reached them.
+// queue, or the messages behind it would start before the purge has reached them.
 func (s *scan) dropBatch(ctx context.Context, q queue, b batch) (dropped int, err error) {
-	if d, ok := q.(*dispatchedQueue); !ok || d.name.family != wire.Keyed {
+	if !isOrdered(q) {
 		return s.drop(ctx, q, b.waiting)
 	}
 	var ready []Message
@@ -59,6 +59,13 @@ func (s *scan) dropBatch(ctx context.Context, q queue, b batch) (dropped int, er
 	return dropped, nil
 }
 
+// isOrdered reports whether the messages of a queue can have ordering keys.
+func isOrdered(q queue) bool {
+	_, hasEvents := q.(*eventQueue)
+	d, isDispatched := q.(*dispatchedQueue)
+	return hasEvents || isDispatched && d.name.family == wire.Keyed
+}
+
 // finishTimeout limits how long finishDrops continues after its caller has given up.
 const finishTimeout = 10 * time.Second
 
@@ -77,7 +84,7 @@ func (s *scan) finishDrops(caller context.Context) error {
 func (s *scan) cancelJobs(ctx context.Context, ms []Message) error {
 	var candidates []Message
 	for _, m := range ms {
-		if m.Header.Get(wire.HeaderID) != "" { // Only a sender that chose the ID can have started a job.
+		if m.Header.Get(wire.HeaderID) != "" && m.Group == "" { // Only a sender that chose the ID can have started a job.
 			candidates = append(candidates, m)
 		}
 	}

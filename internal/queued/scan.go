@@ -99,6 +99,10 @@ func (s *scan) listParts(ctx context.Context, family wire.Family) ([]string, err
 	f := &s.filter
 	ready := allows(f.State, Ready)
 	switch {
+	case family == wire.EventLog:
+		return s.listSubscriptions(ctx)
+	case f.Group != "" && family != wire.WorkQueue && family != wire.Due && family != retryFamily:
+		return nil, nil // A replayed dead letter of an event passes only through those queues.
 	case family == wire.WorkQueue && ready && f.Key == "" && f.Node == "":
 		return s.listStored(ctx, wire.Work, family, f.Kind)
 	case family == wire.LaneQueue && f.Key == "" && f.Node == "":
@@ -132,7 +136,7 @@ func (s *scan) listStored(ctx context.Context, stream wire.Stream, family wire.F
 		if family == wire.Mailbox {
 			part, _, _ = strings.Cut(part, ".")
 		}
-		if allows(only, part) && (queueName{family, part}).isValid() {
+		if allows(only, part) && (family != wire.WorkQueue || s.filter.allowsKind(part)) && (queueName{family, part}).isValid() {
 			parts = append(parts, part)
 		}
 	}
@@ -217,6 +221,8 @@ func (s *scan) openQueue(ctx context.Context, name queueName) (queue, error) {
 	switch name.family {
 	case retryFamily, delayedFamily:
 		return s.openLater(ctx, name)
+	case wire.EventLog:
+		return s.openEvents(ctx, name.part)
 	case wire.Keyed, wire.LaneQueue:
 		return s.openDispatched(ctx, name)
 	default:

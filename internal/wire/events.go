@@ -21,6 +21,9 @@ const (
 	HeaderEvent = "Catga-Event"
 	// HeaderSubscription restricts an event to the subscription with this kind. It marks a replayed dead letter.
 	HeaderSubscription = "Catga-Subscription"
+	// HeaderOriginal is set on the dead letter of an event with a key, and stays when that is replayed. It holds the
+	// sequence at which the event was first stored.
+	HeaderOriginal = "Catga-Original"
 )
 
 // SubscriptionKind returns the kind under which a group handles the events that match a pattern:

@@ -95,6 +95,7 @@ func (g *Groups) dispatch(ctx context.Context, t Term, reader wire.Reader) error
 		return err
 	}
 	d.tookOver = time.Now()
+	d.watchForMistakes()
 	g.dispatchers.Store(reader, d)
 	defer g.dispatchers.CompareAndDelete(reader, d)
 	defer d.withdrawHolds()
@@ -203,6 +204,7 @@ func (d *dispatcher) buildCheckpoint() (c *events.Checkpoint, marks int) {
 	}
 	limit := min(d.maxPayload/maxMarkBytes, maxMarks)
 	for _, p := range c.Positions {
+		limit -= min(len(p.Gaps)/2, limit/2)
 		if !p.Active { // It keeps its marks, but must leave space for those of the others.
 			limit -= min(len(p.Marks), limit/2)
 		}

@@ -113,16 +113,16 @@ func (d *dispatcher) wantsMore() bool {
 // addEvent advances the cursor to an event and queues it for the subscriptions that want it. It reports whether any did.
 func (d *dispatcher) addEvent(m streams.Message) (queued bool) {
 	d.cursor, d.newestSeen, d.dirty = max(d.cursor, m.Seq), max(d.newestSeen, m.Time.UnixNano()), true
-	var kind, key, only string
+	var kind, key string
 	if d.foreign != nil {
 		key, _ = d.foreign.keyOf(m) // The worker dead-letters a message for which the function panics.
 	} else {
 		_, kind = d.stored.Names.ParseSubject(m.Subject)
-		key, only = m.Header.Get(wire.HeaderKey), m.Header.Get(wire.HeaderSubscription)
+		key = m.Header.Get(wire.HeaderKey)
 	}
 	hash := events.HashKey(key)
 	for _, s := range d.subs {
-		if d.foreign == nil && (!events.Matches(s.start.Pattern, kind) || only != "" && only != s.kind) || !d.add(s, &m, hash) {
+		if !d.wants(s, kind, &m) || !d.add(s, &m, hash) {
 			continue
 		}
 		queued = true
@@ -131,6 +131,14 @@ func (d *dispatcher) addEvent(m streams.Message) (queued bool) {
 		}
 	}
 	return queued
+}
+
+// wants reports whether an event of a kind is meant for a subscription.
+func (d *dispatcher) wants(s *subscription, kind string, m *streams.Message) bool {
+	if d.foreign != nil { // The consumer has applied the pattern.
+		return !s.start.IsDropped(m)
+	}
+	return events.Matches(s.start.Pattern, kind) && !s.start.Ignores(s.kind, m)
 }
 
 // startRead reads the next page in the background if there is reason to. It returns when a failed read is retried.

@@ -49,6 +49,7 @@ func (q *queues) snapshot(cursor uint64, limit int) map[string]*events.Position 
 				Local: l.key.local && l.key.head() == l.line,
 			}
 		}
+		p.Inherit(s.start)
 		all[s.kind], limit = p, limit-len(lines)
 	}
 	return all

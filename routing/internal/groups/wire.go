@@ -23,6 +23,8 @@ const (
 	runKind = "-event"
 	// statusKind takes a query. The reply is a result if the query has a Fence, and otherwise a report.
 	statusKind = "-events"
+	// keysKind takes a keyQuery from any node. The reply is a list with the ordering key of each message, in base64.
+	keysKind = "-event-keys"
 )
 
 // batch holds assignments of one subscription, which the worker runs concurrently. An RPC costs more than a quick
@@ -52,6 +54,12 @@ type query struct {
 	// Fence identifies the assignment whose result is awaited. If its result counts for this term, Position is set.
 	Fence    uint64 `json:"fence,omitempty"`
 	Position string `json:"position,omitempty"`
+}
+
+// keyQuery asks for the ordering keys of messages of a foreign stream.
+type keyQuery struct {
+	Kind string   `json:"kind"`
+	Seqs []uint64 `json:"seqs"`
 }
 
 // status says what happened to an event at a worker.
@@ -134,6 +142,8 @@ type offer struct {
 type report struct {
 	Superseded bool              `json:"old,omitempty"`
 	Running    []events.Run      `json:"running,omitempty"`
+	Unstarted  []uint64          `json:"unstarted,omitempty"` // the fencing tokens in Running that have no handler slot yet
+	KnowsGaps  bool              `json:"gaps,omitempty"`      // as a dispatcher, the node honors events.Position.Gaps
 	Finished   []events.Run      `json:"finished,omitempty"`
 	Fence      uint64            `json:"fence,omitempty"` // the highest fencing token that the worker has seen
 	Offers     map[string]offer  `json:"offers,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/internal/events"
@@ -40,9 +41,10 @@ type runID struct {
 
 // workerRun is an assignment that the worker has accepted.
 type workerRun struct {
-	record events.Run // guarded by worker.mu
-	result result     // valid once done is closed
-	done   chan struct{}
+	record  events.Run // guarded by worker.mu
+	result  result     // valid once done is closed
+	done    chan struct{}
+	started atomic.Bool // it has got a handler slot
 }
 
 // acceptTerm records the term of a request, and returns false if it is superseded. The caller must hold w.mu.
@@ -80,7 +82,10 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 			}()
 			g.executor.Run(ctx, delivery.Attempt{
 				Runner: g.Kinds[a.Kind], Source: handler.Keyed, Failures: a.Failures, Crashes: a.Crashes,
-				Load: func(ctx context.Context) delivery.Loaded { return g.loadEvent(ctx, s, a) },
+				Load: func(ctx context.Context) delivery.Loaded {
+					run.started.Store(true)
+					return g.loadEvent(ctx, s, a)
+				},
 			}, &out)
 		})
 	}
@@ -252,9 +257,12 @@ func (g *Groups) handleStatus(_ context.Context, m *handler.Message) (handler.An
 
 func (w *worker) buildReport(term uint64) report {
 	w.mu.Lock()
-	r := report{Superseded: !w.acceptTerm(term), Fence: w.fence}
+	r := report{Superseded: !w.acceptTerm(term), Fence: w.fence, KnowsGaps: true}
 	for _, run := range w.running {
 		r.Running = append(r.Running, run.record)
+		if !run.started.Load() {
+			r.Unstarted = append(r.Unstarted, run.record.Fence)
+		}
 	}
 	w.mu.Unlock()
 	r.Finished = w.recentRuns() // A run that has just finished is in both lists, which is harmless.

@@ -64,7 +64,7 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 	}
 	for _, name := range [...]string{
 		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, HeaderDeliveries, wire.HeaderSent,
-		wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID, wire.HeaderDeadSubject,
+		wire.HeaderOriginal, wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID, wire.HeaderDeadSubject,
 	} {
 		if excess() > 0 {
 			delete(m.Header, name)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -19,6 +20,10 @@ func (s *Store) DecodeQueued(m streams.Message, subject string) queued.Message {
 	out := queued.Message{
 		Message: m, State: queued.Ready, Kind: e.Kind, ID: e.ID, Key: m.Header.Get(HeaderKey),
 		Lane: flow.LaneOf(m.Header), From: m.Header.Get(wire.HeaderFrom), Failures: e.Failures, Sent: e.Sent,
+		Destination: e.Destination,
+	}
+	if group, _, ok := wire.ParseSubscriptionKind(e.Kind); ok && m.Header.Get(wire.HeaderEvent) != "" {
+		out.Group = group // It is a replayed dead letter.
 	}
 	if node, ok := e.Target.ToNode(); ok {
 		out.Node = node
@@ -26,6 +31,15 @@ func (s *Store) DecodeQueued(m streams.Message, subject string) queued.Message {
 		out.Kind = KindOf(m.Header)
 	}
 	return out
+}
+
+// QueuedEntry returns a waiting message in the form from which its dead letter is made.
+func QueuedEntry(m queued.Message) *Entry {
+	to, _ := wire.ParseDestination(m.Destination)
+	return &Entry{
+		Message: m.Message, Stream: cmp.Or(m.Origin, m.Ref), Destination: m.Destination, Target: to, Kind: m.Kind,
+		ID: m.ID, Sent: m.Sent, Failures: m.Failures,
+	}
 }
 
 // DelayedSubject returns a wildcard for the delayed messages with an ID.
