@@ -255,7 +255,7 @@ func TestQueuedRoutes(t *testing.T) {
 	})
 	// With slices of no length, each request reads one batch.
 	c := client{t, newHandler(Inspect(n), Config{Authorize: allowAll, Enable: optInActions()}, 0)}
-	viewer, ctx := client{t, Handler(n, Config{})}, t.Context()
+	viewer, ctx := client{t, newHandler(Inspect(n), Config{}, time.Minute)}, t.Context() // Its searches take one request.
 	c.want(200, `POST kinds/job/pause {"persistent":true}`)
 	viewer.want(200, "GET paused", `"kind":"job","since":"`)
 	for i := range 300 {
