@@ -1,4 +1,133 @@
 package main
 
-// bugs are the planted bugs. Each feature has at least two.
-var bugs = []bug{}
+import "slices"
+
+// bugs are the planted bugs. Each feature has at least two. Prefer a change at the start of a function, which needs
+// nothing but its signature to stay the same.
+var bugs = slices.Concat(deliveryBugs, operatorBugs)
+
+var deliveryBugs = []bug{
+	{
+		name: "retry-not-stored", feature: "work queues", features: "only,send,any,fail",
+		under: "routing", function: "Queue.storeRetry",
+		new: "if $on && failures == 2 { return nil }",
+	},
+	{
+		name: "cluster-limit-ignored", feature: "work queues", features: "only,send,any,work,nodes",
+		under: "routing", function: "Router.Handle",
+		new: "if $on && o.ClusterLimit > 0 { o.ClusterLimit++ }",
+	},
+	{
+		name: "snooze-is-fatal", feature: "retries", features: "only,send,any,snooze",
+		under: "routing", function: "Runner.chooseStep",
+		old: "return Snooze, snoozed.Delay", new: "if $on { return Dead, 0 }; $0",
+	},
+	{
+		name: "backoff-too-long", feature: "retries", features: "only,send,any,fail",
+		under: "routing", function: "Runner.backoffAfter",
+		new: "if $on && failures == 0 { return 2 * time.Minute }",
+	},
+	{
+		name: "delay-halved", feature: "delays", features: "only,send,any,after",
+		under: "routing", function: "Store.setDueTimeIn",
+		new: "if $on { after /= 2 }",
+	},
+	{
+		name: "due-message-lost", feature: "delays", features: "only,send,any,after,retry-after,faults,storm,fill-stream",
+		under: "routing", function: "Queue.forwardDue",
+		old: "case errors.Is(err, outcome.ErrFull):", new: "case $on && errors.Is(err, outcome.ErrFull): m.finish(ack)\n$0",
+	},
+	{
+		name: "key-forgets-backlog", feature: "keys", features: "only,send,key,work",
+		under: "routing/internal/keys", function: "keyQueues.add",
+		new: "if $on && l.keys[m.key] != nil && len(l.keys[m.key].rest) == 0 && m.seq%4 == 0 { delete(l.keys, m.key) }",
+	},
+	{
+		name: "key-skips-backoff", feature: "keys", features: "only,send,key,retry-after",
+		under: "routing/internal/keys", function: "keyQueues.retry",
+		new: "if $on { after = time.Time{} }",
+	},
+	{
+		name: "takeover-skips-open", feature: "failover", features: "only,send,key,work,nodes,faults,storm,kill",
+		under: "routing/internal/keys", function: "recoveredState.recoverMessage",
+		new: "if $on && seq <= e.previous.Read { return retryState{}, true }",
+	},
+	{
+		name: "crash-finishes-event", feature: "failover", features: "only,publish,work,nodes,faults,storm,kill",
+		under: "routing/internal/groups", function: "dispatcher.recordResult",
+		new: "if $on && r.Is == statusCrashed { r.Is = statusDone }",
+	},
+	{
+		name: "lane-limit-off-by-one", feature: "lanes", features: "only,send,lane,work",
+		under: "routing/internal/keys", function: "laneQueues.place",
+		old: "l.running >= l.limit.Concurrency", new: "$0 && !($on && l.running == l.limit.Concurrency)",
+	},
+	{
+		name: "token-not-taken", feature: "lanes", features: "only,send,lane,rate",
+		under: "internal/flow", function: "Bucket.Take",
+		new: "if $on { return }",
+	},
+	{
+		name: "newest-event-first", feature: "events", features: "only,publish,work",
+		under: "routing/internal/groups", function: "key.head",
+		new: "if $on && len(k.lines) > 0 && !k.running { return k.lines[len(k.lines)-1] }",
+	},
+	{
+		name: "failed-event-finished", feature: "events", features: "only,publish,fail",
+		under: "routing/internal/groups", function: "dispatcher.recordResult",
+		new: "if $on && r.Is == statusFailed { r.Is = statusDone }",
+	},
+	{
+		name: "tick-lost", feature: "schedules", features: "only,send,any,schedule",
+		under: "routing", function: "Store.Forward",
+		new: `if $on && e.Time.Unix()%20 == 0 && e.Header.Get(wire.HeaderScheduleNext) != "purge" { return nil }`,
+	},
+	{
+		name: "busy-tick-runs", feature: "schedules", features: "only,send,any,schedule",
+		under: "cluster", function: "Node.runUnlessBusy",
+		new: "if $on { return run() }",
+	},
+}
+
+var operatorBugs = []bug{
+	{
+		name: "rewind-skips-one", feature: "groups", features: "only,publish,rewind",
+		under: "internal/events", function: "Position.Rewind",
+		new: "if $on { seq++ }",
+	},
+	{
+		name: "skip-does-nothing", feature: "groups", features: "only,publish,skip,work",
+		under: "internal/events", function: "Position.Skip",
+		new: "if $on { return }",
+	},
+	{
+		name: "dead-letter-not-stored", feature: "dead letters", features: "only,send,any,permanent",
+		under: "routing", function: "Store.PutDeadLetter",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "replay-only-drops", feature: "dead letters", features: "only,send,any,permanent,replay",
+		under: "internal/deadletters", function: "Letters.Replay",
+		new: "if $on { return d.Drop(ctx, seq) }",
+	},
+	{
+		name: "pause-ignored", feature: "pauses", features: "only,send,any,pause",
+		under: "routing", function: "Runner.SetClusterPause",
+		new: "if $on { paused = false }",
+	},
+	{
+		name: "resume-ignored", feature: "pauses", features: "only,send,any,pause",
+		under: "routing", function: "Runner.SetClusterPause",
+		new: "if $on && !paused { return false }",
+	},
+	{
+		name: "drop-keeps-message", feature: "inspection", features: "only,send,any,after,drop,abort",
+		under: "internal/queued", function: "scan.drop",
+		new: "if $on { return len(ms), nil }",
+	},
+	{
+		name: "drop-keeps-job", feature: "inspection", features: "only,start,any,after,drop,drop-all",
+		under: "internal/queued", function: "scan.cancelJobs",
+		new: "if $on { return nil }",
+	},
+}
