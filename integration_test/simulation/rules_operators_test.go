@@ -78,7 +78,7 @@ func (k *checker) checkDrops() {
 			continue
 		}
 		for _, c := range k.findAccepted(is(program.Start, program.Send)) {
-			if drop.Selects(c.Spec) && c.end.at < drop.begin.at && c.Mode == "" && !k.mayBeGone(c.ID, c.begin.at, forever) {
+			if drop.Selects(c.Spec) && c.end.at < drop.begin.at && c.Mode == "" {
 				k.checkDropped(drop, c)
 			}
 		}
@@ -94,7 +94,7 @@ func (k *checker) checkDropped(drop, c *call) {
 			after = r
 		}
 	}
-	if after == nil {
+	if after == nil || k.mayBeGone(c.ID, c.begin.at, after.begin.at) {
 		return
 	}
 	// A message that is running, suspended or dead is not queued.

@@ -24,8 +24,8 @@ var deliveryBugs = []bug{
 	},
 	{
 		name: "backoff-too-long", feature: "retries", features: "only,send,any,fail",
-		under: "routing", function: "Runner.backoffAfter",
-		new: "if $on && failures == 0 { return 2 * time.Minute }",
+		under: "routing", function: "Queue.storeRetry",
+		new: "if $on && failures == 1 { delay += 2 * time.Minute }",
 	},
 	{
 		name: "delay-halved", feature: "delays", features: "only,send,any,after",
@@ -68,9 +68,9 @@ var deliveryBugs = []bug{
 		new: "if $on { return }",
 	},
 	{
-		name: "newest-event-first", feature: "events", features: "only,publish,work",
-		under: "routing/internal/groups", function: "key.head",
-		new: "if $on && len(k.lines) > 0 && !k.running { return k.lines[len(k.lines)-1] }",
+		name: "event-loses-key", feature: "events", features: "only,publish,work",
+		under: "routing/internal/groups", function: "queues.add",
+		new: `if $on && m.Seq%4 == 0 { keyHash = "" }`,
 	},
 	{
 		name: "failed-event-finished", feature: "events", features: "only,publish,fail",

@@ -57,8 +57,8 @@ func selectBugs(names []string) (selected []bug, err error) {
 	return selected, nil
 }
 
-// hunt runs seeds until one breaks a rule with the bug that it does not break without it. A run without a verdict, or a
-// known failure, catches nothing.
+// hunt runs seeds until one breaks a rule with the bug that it does not break without it. A run without a verdict
+// catches nothing.
 func hunt(ctx context.Context, healthy verdict.Worker, b bug, maxSeeds uint64) error {
 	features, err := program.ParseFeatures(b.features)
 	if err != nil {
@@ -72,7 +72,7 @@ func hunt(ctx context.Context, healthy verdict.Worker, b bug, maxSeeds uint64) e
 		if err != nil {
 			return err
 		}
-		broken := slices.DeleteFunc(with.ListUnknown(), verdict.Violation.IsMissingVerdict)
+		broken := slices.DeleteFunc(with.Violations, verdict.Violation.IsMissingVerdict)
 		if len(broken) == 0 {
 			continue
 		}

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 
@@ -15,27 +14,35 @@ func replay(ctx context.Context, s *session, args []string) error {
 	repeat := s.flags.Int("repeat", 1, "run the program this often, and print only a hash of each history and the broken rules")
 	vary := s.flags.Bool("vary", false, "use another interleaving in each repetition")
 	frames := s.flags.Bool("frames", false, "add every NATS message to the history")
+	planted := s.flags.String("bug", "", "turn on the planted bug with this `name`")
 	p, err := s.loadProgram(args)
 	if err != nil {
 		return err
 	}
-	worker, err := s.buildWorker(ctx)
+	var available []bug
+	if *planted != "" {
+		if _, err := selectBugs([]string{*planted}); err != nil {
+			return err
+		}
+		available = bugs
+	}
+	worker, err := s.buildWorker(ctx, available...)
 	if err != nil {
 		return err
 	}
+	worker.Env = []string{envBug + "=" + *planted}
 	if *frames {
-		worker.Env = []string{verdict.EnvFrames + "=1"}
+		worker.Env = append(worker.Env, verdict.EnvFrames+"=1")
 	}
 	for range max(*repeat, 1) {
 		v, runErr := worker.Run(ctx, p)
 		if runErr != nil {
 			return runErr
 		}
-		history := formatHistory(v)
 		if *repeat <= 1 {
-			fmt.Printf("%v\n%s\n", p, history)
+			fmt.Printf("%v\n%s\n", p, formatHistory(v))
 		}
-		fmt.Printf("interleaving %d: history %.4x, broken rules %v\n", p.Interleaving, sha256.Sum256([]byte(history)), listRules(v.Violations))
+		fmt.Printf("interleaving %d: history %s, broken rules %v\n", p.Interleaving, hashHistory(v), listRules(v.Violations))
 		if len(v.Violations) > 0 {
 			err = errors.New("the program breaks a rule")
 		}

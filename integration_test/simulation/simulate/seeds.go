@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -91,7 +92,8 @@ func (t *tally) add(p program.Program, v verdict.Verdict, err error) {
 		t.failed++
 	}
 	if t.verbose {
-		fmt.Printf("seed %d: %v simulated in %v of CPU\n", p.Seed, v.Simulated.Std().Round(time.Second), v.CPU.Std().Round(time.Millisecond))
+		fmt.Printf("seed %d: history %s, %v simulated in %v of CPU\n",
+			p.Seed, hashHistory(v), v.Simulated.Std().Round(time.Second), v.CPU.Std().Round(time.Millisecond))
 		reported = v.Violations
 	}
 	if len(reported) == 0 {
@@ -135,6 +137,11 @@ func (s *session) save(name string, p program.Program, v verdict.Verdict) (strin
 		return "", err
 	}
 	return path + ".json", os.WriteFile(path+".json", []byte(p.String()), 0o644)
+}
+
+// hashHistory shows whether two runs were the same.
+func hashHistory(v verdict.Verdict) string {
+	return fmt.Sprintf("%.4x", sha256.Sum256([]byte(formatHistory(v))))
 }
 
 func formatHistory(v verdict.Verdict) string {
