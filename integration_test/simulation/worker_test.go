@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -35,10 +34,6 @@ func runWorker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The garbage collector would disturb the order of goroutines, so it runs only in an emergency.
-	debug.SetGCPercent(-1)
-	debug.SetMemoryLimit(1500 << 20)
-	runtime.MemProfileRate = 0
 	synctest.Test(t, func(t *testing.T) {
 		stopProgress := reportProgress()
 		h := play(t, p)

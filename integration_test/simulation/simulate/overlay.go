@@ -51,6 +51,11 @@ func simrand() uint64 {
 			j = uint32(simrand() % uint64(norder+1))
 		}`},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(simrand())"},
+	// No timer of the wall clock fires. nats-server has one that measures its CPU usage.
+	{"runtime/time.go", "func (ts *timers) check(now int64, bubble *synctestBubble) (rnow, pollUntil int64, ran bool) {", `$0
+	if simState != 0 && bubble == nil {
+		return now, 0, false
+	}`},
 	// The wall clock preempts no goroutine.
 	{"runtime/proc.go", "func retake(now int64) uint32 {", `$0
 	if simState != 0 {

@@ -5,12 +5,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -42,8 +44,9 @@ var errHung = errors.New("the worker hangs")
 
 // Run runs a program. It returns an error only if the worker cannot start or ctx is done.
 func (w Worker) Run(ctx context.Context, p program.Program) (Verdict, error) {
-	dir, err := os.MkdirTemp("", "simulation-")
-	if err != nil {
+	// A name of varying length would move the worker's objects, and so reorder maps with pointers as keys.
+	dir := filepath.Join(os.TempDir(), "simulation-"+rand.Text())
+	if err := os.Mkdir(dir, 0o700); err != nil {
 		return Verdict{}, err
 	}
 	defer os.RemoveAll(dir)
@@ -59,7 +62,9 @@ func (w Worker) Run(ctx context.Context, p program.Program) (Verdict, error) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(running, w.Binary)
 	cmd.Env = append(os.Environ(), w.Env...)
-	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "TMPDIR="+dir, "TMP="+dir, fmt.Sprint(EnvInterleaving, "=", p.Interleaving))
+	cmd.Env = append(cmd.Env, "TMPDIR="+dir, "TMP="+dir, fmt.Sprint(EnvInterleaving, "=", p.Interleaving))
+	// The garbage collector would disturb the order of goroutines, so it runs only in an emergency.
+	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=1500MiB", "GODEBUG=memprofilerate=0")
 	cmd.Stdin = strings.NewReader(p.String())
 	cmd.Stderr = &stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // It prints the stacks.
