@@ -168,6 +168,9 @@ func (w *world) act(ctx context.Context, r *run, name string, a program.Act) (ou
 	switch a.Do {
 	case program.Work:
 		return "", work(ctx, a.For)
+	case program.Poison:
+		w.crash(r.process, second)
+		return crashed, errCrashed
 	case program.Reject:
 		return rejected, &cluster.HandlerError{Code: rejectionCode, Message: "scripted rejection"}
 	case program.Step:

@@ -63,7 +63,9 @@ func (k *checker) isAccountedFor(c *call, to receiver) bool {
 	hasEnded := k.anyRun(func(r *run) bool {
 		return r.ID == c.ID && r.handler == to.handler && (r.finishes() || r.dies() && deadLetterMayBeGone(r))
 	})
-	return hasEnded ||
+	// Crashes make a poison message a dead letter, which can then be dropped like any other.
+	mayBeDropped := isPoison(c.Spec) && k.mayHappen(c.begin.at, forever, is(program.DropDead), withKind(to.handler))
+	return hasEnded || mayBeDropped ||
 		k.countDeadLetters(to.handler, c.ID) > 0 ||
 		k.mayBeWithdrawn(c.Spec, c.begin.at, forever) ||
 		k.mayBeSkipped(c, to.group, c.begin.at, forever)
@@ -123,7 +125,7 @@ func (k *checker) checkPair(earlier, later *call, to receiver) {
 	}
 	// Crashes can make a message a dead letter, and a subscription without a live node does not hold up other kinds.
 	mayLackNode := to.group != "" && earlier.Kind != later.Kind && k.Omitted != nil
-	if !k.isCalm(from, until) && (mayLackNode || k.countDeadLetters(to.handler, earlier.ID) > 0) {
+	if !k.isCalm(from, until) && (mayLackNode || isPoison(earlier.Spec) || k.countDeadLetters(to.handler, earlier.ID) > 0) {
 		return
 	}
 	suffix := k.suffixIfFaulty(from, until)

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 )
@@ -36,6 +37,11 @@ var retryRules = []rule{
 		"dead-without-cause", "guarantees.md#handle-pause-and-deadletters",
 		"A message becomes a dead letter after its last attempt, a permanent error or repeated crashes.",
 		(*checker).checkDeadLetterCauses,
+	},
+	{
+		"poison-takes-neighbor", "guarantees.md#handle-pause-and-deadletters",
+		"A poison message becomes a dead letter, and takes no other message with it.",
+		(*checker).checkNeighborsOfPoison,
 	},
 }
 
@@ -135,8 +141,24 @@ func (k *checker) checkDeadLetterCauses() {
 	if !k.isOrderly(0, forever) {
 		return
 	}
+	k.checkDeadLettersHaveFailed()
+}
+
+func (k *checker) checkNeighborsOfPoison() {
+	isPoisonous := func(r *run) bool { return isPoison(r.Spec) }
+	if k.anyRun(isPoisonous) && !slices.ContainsFunc(k.Ops, func(op program.Op) bool { return op.Do.IsFault() }) {
+		k.checkDeadLettersHaveFailed()
+	}
+}
+
+func isPoison(s program.Spec) bool {
+	return slices.ContainsFunc(s.Script, func(a program.Act) bool { return a.Do == program.Poison })
+}
+
+func (k *checker) checkDeadLettersHaveFailed() {
 	for _, letter := range k.final.dead {
-		if !k.anyRun(func(r *run) bool { return r.messageID == letter.ID && r.handler == letter.Kind && r.dies() }) {
+		hasFailed := k.anyRun(func(r *run) bool { return r.messageID == letter.ID && r.handler == letter.Kind && r.dies() })
+		if !hasFailed && !isPoison(k.findSpec(letter.ID)) {
 			k.fail("%s is a dead letter although no last attempt has failed: %s", letter.ID, letter.Reason)
 		}
 	}

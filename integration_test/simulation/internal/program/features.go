@@ -1,6 +1,7 @@
 package program
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -40,6 +41,7 @@ func listChances() map[string]int {
 		string(Restart):     100,
 		string(FillStream):  35,
 		string(FillAccount): 25,
+		string(Poison):      10,
 		useMailbox:          17,
 		useStorm:            25,
 		useDeadline:         25,
@@ -96,12 +98,13 @@ func ParseFeatures(list string) (Features, error) {
 	return f, nil
 }
 
-// choose returns the features that are on.
-func (f Features) choose(random *rand.Rand) map[string]bool {
+// choose returns the features that are on for a seed. Each is drawn on its own, so a new feature changes only the
+// programs that have it.
+func (f Features) choose(seed uint64) map[string]bool {
 	on := map[string]bool{}
-	chances := listChances()
-	for _, name := range slices.Sorted(maps.Keys(chances)) {
-		on[name] = random.IntN(100) < chances[name] && !f.only
+	for name, chance := range listChances() {
+		random := rand.New(rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, seed, name))))
+		on[name] = random.IntN(100) < chance && !f.only
 	}
 	maps.Copy(on, f.forced)
 	on[string(Restart)] = on[string(Restart)] && on[useDisk]

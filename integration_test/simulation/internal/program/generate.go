@@ -15,12 +15,13 @@ type generator struct {
 	jobs      []Spec // all so far, including children
 	created   []Spec // the jobs, messages, events and schedules that operations have created
 	schedules int
+	hasPoison bool
 }
 
 // Generate returns the program of a seed, which has 40 to 160 operations.
 func Generate(seed uint64, features Features) Program {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1))}
-	g.on = features.choose(g.Rand)
+	g.on = features.choose(seed)
 	g.program = g.chooseSettings(seed)
 	pace := pick[Duration](g, 2, 3, 5, 10)
 	for range 40 + g.IntN(120) {
@@ -248,6 +249,10 @@ func (g *generator) chooseCreation() Op {
 		op.Spec = g.chooseEvent(fmt.Sprint("e", number))
 	case Schedule:
 		op.Spec = g.chooseSchedule(fmt.Sprint("s", number))
+	}
+	if g.on[string(Poison)] && !g.hasPoison && (op.Do == Send || op.Do == Publish) && g.oneIn(8) {
+		op.Script = []Act{{Do: Work, For: pick(g, 0, 150*Millisecond)}, {Do: Poison}}
+		g.hasPoison = true
 	}
 	g.created = append(g.created, op.Spec)
 	return op

@@ -75,6 +75,7 @@ const (
 	Snooze     Action = "snooze"
 	RetryAfter Action = "retry-after"
 	Permanent  Action = "permanent"
+	Poison     Action = "poison" // It crashes the process in every run.
 )
 
 // The acts of a job.

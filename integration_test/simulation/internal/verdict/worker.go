@@ -64,7 +64,9 @@ func (w Worker) Run(ctx context.Context, p program.Program) (Verdict, error) {
 	cmd.Env = append(os.Environ(), w.Env...)
 	cmd.Env = append(cmd.Env, "TMPDIR="+dir, "TMP="+dir, fmt.Sprint(EnvInterleaving, "=", p.Interleaving))
 	// The garbage collector would disturb the order of goroutines, so it runs only in an emergency.
-	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=1500MiB", "GODEBUG=memprofilerate=0")
+	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=1500MiB")
+	// NATS seeds math/rand for its IDs, which current versions of Go ignore by default.
+	cmd.Env = append(cmd.Env, "GODEBUG=randseednop=0,memprofilerate=0")
 	cmd.Stdin = strings.NewReader(p.String())
 	cmd.Stderr = &stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // It prints the stacks.
