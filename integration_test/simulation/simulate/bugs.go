@@ -34,8 +34,8 @@ var deliveryBugs = []bug{
 	},
 	{
 		name: "due-message-lost", feature: "delays", features: "only,send,any,after,retry-after,faults,storm,fill-stream",
-		under: "routing", function: "Queue.forwardDue",
-		old: "case errors.Is(err, outcome.ErrFull):", new: "case $on && errors.Is(err, outcome.ErrFull): m.finish(ack)\n$0",
+		under: "routing", function: "Store.PutBlocked",
+		new: "if $on { return nil }",
 	},
 	{
 		name: "key-forgets-backlog", feature: "keys", features: "only,send,key,work",
