@@ -14,7 +14,8 @@ import (
 const leaderPageSize = 64
 
 // Page returns the next messages of a NextBySubj query, up to q.Batch. It returns none only if it is confirmed that there
-// are none. A page may end early, so its length says nothing about what follows.
+// are none. A page may end early, so its length says nothing about what follows. A MultiLast query has no confirmed
+// form, and is passed to PeekPage.
 func Page(ctx context.Context, nc *nats.Conn, stream string, q Query) ([]Message, error) {
 	if len(q.MultiLast) > 0 {
 		return PeekPage(ctx, nc, stream, q)
