@@ -68,7 +68,7 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 	if err != nil {
 		return err
 	}
-	a := provisioner{Options: o, nc: nc, js: js, maxBytes: math.MaxInt64}
+	a := provisioner{Options: o, nc: nc, js: js, maxBytes: math.MaxInt64, existing: map[string]jetstream.StreamConfig{}}
 	if a.Log == nil {
 		a.Log = slog.New(slog.DiscardHandler)
 	}
@@ -107,6 +107,7 @@ type provisioner struct {
 	defaultReplicas bool          // Replicas was not set explicitly.
 	maxBytes        int64         // The largest size that the servers may still accept.
 	created         []jetstream.StreamConfig
+	existing        map[string]jetstream.StreamConfig // The streams that have been looked up or created, by name.
 }
 
 func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.StreamConfig) error {
@@ -141,11 +142,11 @@ func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.Stream
 	if err := checkStreamCase(ctx, a.js, missing); err != nil {
 		return err
 	}
-	if a.Replicas == 0 {
-		if a.Replicas, err = a.chooseReplicas(ctx, server, known); err != nil {
-			return err
-		}
+	usual, err := a.chooseReplicas(ctx, server, known)
+	if err != nil {
+		return err
 	}
+	a.Replicas = cmp.Or(a.Replicas, usual)
 	for i, c := range missing {
 		if err := a.createStream(ctx, c, len(missing)-i); err != nil {
 			return err
@@ -160,6 +161,7 @@ func (a *provisioner) readConfig(ctx context.Context, name string) (config jetst
 		s, err := a.js.Stream(ctx, name)
 		if err == nil {
 			config = s.CachedInfo().Config
+			a.existing[name] = config
 		}
 		return err
 	})
@@ -185,6 +187,9 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 	if err != nil && !errors.Is(err, ErrDenied) {
 		return explainStreamError(err, c)
 	}
+	if account != nil {
+		countReplicas(&account.Tier, a.existing)
+	}
 	given, wanted := c, cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
 	c.Replicas = a.Replicas
 	planned, storage := planStorage(min(wanted, a.maxBytes), account, c.Replicas, missing)
@@ -199,6 +204,7 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 		err := a.sendRequest(ctx, "$JS.API.STREAM.CREATE."+c.Name, func(ctx context.Context) error {
 			s, err := a.js.CreateStream(ctx, c)
 			if err == nil {
+				a.existing[c.Name] = c
 				err = checkVersion(s.CachedInfo().Config.Metadata[versionKey])
 			}
 			return err
@@ -236,6 +242,7 @@ func (a *provisioner) shrinkCreated(ctx context.Context) error {
 			continue
 		}
 		c.MaxBytes = a.maxBytes
+		a.existing[c.Name] = *c
 		err := a.sendRequest(ctx, "$JS.API.STREAM.UPDATE."+c.Name, func(ctx context.Context) error {
 			_, err := a.js.UpdateStream(ctx, *c)
 			return err

@@ -39,3 +39,16 @@ func planStorage(want int64, a *jetstream.AccountInfo, replicas, missing int) (i
 	}
 	return max(want, minStreamBytes), storage
 }
+
+// countReplicas corrects the reservations of an account without tiers for the given streams. The server reports the size
+// of each stream once, but reserves it for each replica.
+func countReplicas(account *jetstream.Tier, streams map[string]jetstream.StreamConfig) {
+	for _, c := range streams {
+		more := uint64(max(c.MaxBytes, 0) * int64(max(c.Replicas-1, 0)))
+		if c.Storage == jetstream.MemoryStorage {
+			account.ReservedMemory += more
+		} else {
+			account.ReservedStore += more
+		}
+	}
+}
