@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,6 +37,10 @@ type Config struct {
 	// Metadata holds labels that other nodes can read and select with Where. Node.SetMetadata changes them later.
 	// Default: none.
 	Metadata map[string]string
+	// Sends declares the kinds that this node sends, with one value of each, such as SendEmail{} or Raw{Name: "email.send"}.
+	// Their durable messages and jobs are stored even if no node has ever handled the kind, and wait up to 72 hours for the
+	// first one. Default: none, so that such a send fails with ErrNoHandler, which reveals a misspelled kind.
+	Sends []Message
 	// Codec encodes message bodies. Nodes may use different codecs: a receiver decodes JSON, raw bytes and its own
 	// codec, according to the content type of each message. Default: JSON.
 	Codec Codec
@@ -108,6 +114,12 @@ func (cfg Config) withDefaults() (Config, error) {
 	cfg.Mail = cmp.Or(cfg.Mail, MailKeep)
 	problem(wire.CheckNode(cfg.Node))
 	problem(cfg.checkStreams())
+	cfg.Sends = slices.Clone(cfg.Sends)
+	for i, m := range cfg.Sends {
+		if v := reflect.ValueOf(m); m == nil || v.Kind() == reflect.Pointer && v.IsNil() {
+			problem(fmt.Errorf("element %d of Sends is nil: use a value such as SendEmail{}", i))
+		}
+	}
 	for i, mw := range cfg.Middleware {
 		if mw == nil {
 			problem(fmt.Errorf("middleware %d is nil", i))
@@ -117,6 +129,14 @@ func (cfg Config) withDefaults() (Config, error) {
 		cfg.Log = risk.DefaultLogger()
 	}
 	return cfg, errors.Join(problems...)
+}
+
+// sentKinds returns the kinds that Sends declares.
+func (cfg *Config) sentKinds() (kinds []string) {
+	for _, m := range cfg.Sends {
+		kinds = append(kinds, m.Kind())
+	}
+	return kinds
 }
 
 // anonymousID generates a node ID of the form <program>-<6 random characters>.

@@ -811,6 +811,41 @@ func ExampleConcurrency() {
 	// Output: one two three
 }
 
+func ExampleSharedLimit() {
+	d := newDemo()
+	defer d.end()
+	connections := make(chan struct{}, 1) // The database allows one connection.
+	query := func() bool {
+		select {
+		case connections <- struct{}{}:
+			<-connections
+			return true
+		default:
+			return false
+		}
+	}
+	queried := make(chan bool, 1)
+	n := d.join("n1", func(n *cluster.Node) {
+		db := cluster.SharedLimit("db", cap(connections))
+		cluster.Handle(n, func(context.Context, *cluster.Msg[greeting]) error {
+			queried <- query()
+			return nil
+		}, db)
+		cluster.HandleCall(n, func(context.Context, *cluster.Msg[getPrice]) (price, error) {
+			if !query() {
+				return price{}, errors.New("too many connections")
+			}
+			return price{}, nil
+		}, db)
+	})
+	if err := n.Send(d.ctx, cluster.Any(), greeting{"hello"}); err != nil {
+		panic(err)
+	}
+	_, err := cluster.Call(d.ctx, n, cluster.Any(), getPrice{"pen"})
+	fmt.Println(<-queried, err)
+	// Output: true <nil>
+}
+
 func ExampleTimeLimit() {
 	d := newDemo()
 	defer d.end()

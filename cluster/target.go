@@ -47,7 +47,7 @@ func Any(where ...Selector) One { return routing.Any(where...) }
 
 // All targets every node that handles the kind and matches all selectors, including the sender. A node with a fixed
 // Config.Node that is offline receives durable messages when it returns within 24 hours; an anonymous node does not.
-// Sending fails only if there is no recipient of either sort.
+// Sending fails only if there is no recipient of either sort, and Config.Sends does not list the kind.
 func All(where ...Selector) Many { return routing.All(where...) }
 
 // Others is like [All], but excludes the sender.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -36,6 +37,8 @@ type Config struct {
 	Anonymous bool
 	// Mail decides what happens to messages addressed to this node whose kind it does not handle. Default: MailKeep.
 	Mail MailPolicy
+	// Sends lists the kinds whose durable messages are stored although no node handles them yet. Default: none.
+	Sends []string
 	// Replicas is the replication factor of the streams that the Router creates. Default: as many as the cluster's
 	// other streams have. The first ones get 3 on a NATS cluster, otherwise 1.
 	Replicas int
@@ -81,6 +84,12 @@ type Term interface {
 // withDefaults validates c and fills in its defaults. The error lists every problem.
 func (c Config) withDefaults() (Config, error) {
 	problems := []error{wire.CheckCluster(c.Cluster), wire.CheckNode(c.Node), c.streamOptions().Check()}
+	c.Sends = slices.Clone(c.Sends)
+	for _, kind := range c.Sends {
+		if err := wire.CheckKind(kind); err != nil {
+			problems = append(problems, fmt.Errorf("a kind in Sends: %w", err))
+		}
+	}
 	c.Mail = cmp.Or(c.Mail, MailKeep)
 	switch c.Mail {
 	case MailKeep, MailReroute, MailDeadLetter:

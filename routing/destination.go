@@ -79,6 +79,7 @@ func (r *Router) destinations(
 	ctx context.Context, s *store.Store, to target, kind string,
 ) (dests []store.Target, err error) {
 	r.hintAtWrongModel(to, kind)
+	defer func() { err = r.suggestDeclaring(err, kind) }()
 	switch {
 	case to.event:
 		return []store.Target{store.Subscribers}, r.openEvents(ctx, s, to)
@@ -168,10 +169,11 @@ func (r *Router) openTopic(ctx context.Context, s *store.Store, to target) (stri
 	return name, err
 }
 
-// checkKindKnown returns an error if no node has ever handled the kind. NATS remembers the kinds of nodes that the
+// checkKindKnown returns an error if the kind is not declared and no node has ever handled it.
+// NATS remembers the kinds of nodes that the
 // membership has forgotten. A positive result is cached, so sending is equally fast with and without running workers.
 func (r *Router) checkKindKnown(ctx context.Context, s *store.Store, kind string) error {
-	if _, ok := r.known.Load(kind); ok {
+	if _, ok := r.known.Load(kind); ok || r.isDeclared(kind) {
 		return nil
 	}
 	known := r.view.Load().KnowsKind(kind)

@@ -8,6 +8,7 @@
 //     Package queue schedules the retry in its retry.go; package delivery does so for dispatched messages.
 //   - How many handlers of a kind run concurrently, and what does Pause stop? slots.go.
 //   - Which messages do the cluster-wide limits not cover? limits.go.
+//   - How do several kinds share one limit? pool.go.
 //   - In which order do waiting messages get a handler slot? turn.go.
 //   - How is a handler invoked? runner.go, with its deadline in timeout.go and its goroutine in stack.go.
 package handler

@@ -21,6 +21,25 @@ const (
 
 var defaultSlots = [numSources]int{Work: 16, Mail: 16, Call: 256, Keyed: 16}
 
+// defaultSlotsOf returns the number of slots of a source. A kind may use all of a pool that it shares.
+func defaultSlotsOf(s Source, p *Pool) int {
+	switch {
+	case p == nil:
+		return defaultSlots[s]
+	case s == Call:
+		return max(defaultSlots[s], p.size)
+	}
+	return p.size
+}
+
+// claimOf returns the claim on the Pool that a slot of a source includes, or nil. A call takes its own in Run.
+func (r *Runner) claimOf(s Source) *claim {
+	if s == Call {
+		return nil
+	}
+	return r.claims[s]
+}
+
 // semaphore is a pool of handler slots. It holds one element for each slot in use.
 type semaphore chan struct{}
 
@@ -31,6 +50,10 @@ func (r *Runner) AcquireSlot(ctx context.Context, s Source) error {
 		select {
 		case r.slots[s] <- struct{}{}:
 		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if !r.claimOf(s).acquire(ctx) {
+			<-r.slots[s]
 			return context.Cause(ctx)
 		}
 		resumed := r.pause.gateOf(s)
@@ -49,6 +72,39 @@ func (r *Runner) AcquireSlot(ctx context.Context, s Source) error {
 // TryAcquireSlot acquires a handler slot without blocking. It returns false if none is free or the kind is paused. After
 // true, the caller must call Run or Leave.
 func (r *Runner) TryAcquireSlot(s Source) bool {
+	if !r.tryOwnSlot(s) {
+		return false
+	}
+	if !r.claimOf(s).tryAcquire() {
+		<-r.slots[s]
+		return false
+	}
+	return true
+}
+
+// AcquirePulledSlot is TryAcquireSlot for a message from the work queue, except that it waits for the Pool until ctx is
+// canceled.
+func (r *Runner) AcquirePulledSlot(ctx context.Context) bool {
+	if !r.tryOwnSlot(Work) {
+		return false
+	}
+	if !r.claims[Work].acquire(ctx) {
+		<-r.slots[Work]
+		return false
+	}
+	if r.Pool != nil && r.Paused() {
+		r.ReleaseSlot(Work)
+		return false
+	}
+	return true
+}
+
+// PoolDemand returns how many messages from the work queue the node should hold for a kind with a Pool, including those
+// that run. Any more would wait here while other nodes could run them.
+func (r *Runner) PoolDemand() int { return r.claims[Work].demand() }
+
+// tryOwnSlot is TryAcquireSlot without regard to the Pool.
+func (r *Runner) tryOwnSlot(s Source) bool {
 	if r.pause.gateOf(s) != nil {
 		return false
 	}
@@ -61,7 +117,10 @@ func (r *Runner) TryAcquireSlot(s Source) bool {
 }
 
 // ReleaseSlot releases a slot that was acquired but not passed on to Run.
-func (r *Runner) ReleaseSlot(s Source) { <-r.slots[s] }
+func (r *Runner) ReleaseSlot(s Source) {
+	r.claimOf(s).release()
+	<-r.slots[s]
+}
 
 // Slots returns the number of handler slots of a source, which is its concurrency limit.
 func (r *Runner) Slots(s Source) int { return cap(r.slots[s]) }

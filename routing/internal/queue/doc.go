@@ -30,4 +30,5 @@
 //   - How are acknowledged messages purged? purge.go. When? purgetimer.go.
 //   - How do the messages of a dead node fail over? release.go for those in flight, transfer.go for its mailbox, and
 //     expire.go for kinds that no node handles. Package recovery decides when.
+//   - How does a message that was sent before its kind had a handler reach its node? early.go.
 package queue

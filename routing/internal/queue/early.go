@@ -1,0 +1,47 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/delivery"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// minRouteDelay is how long a message waits at least before its recipient is looked for again.
+const minRouteDelay = time.Second
+
+// isEarly reports whether m is meant for particular nodes, and waits in the work queue only because no node handled its kind
+// when it was sent.
+func (m *message) isEarly() bool {
+	return m.Target == store.Any && m.Header.Get(wire.HeaderRoute) != ""
+}
+
+// routeEarly moves such a message to its destination. Until a recipient has joined, the message waits in LATER.
+func (q *Queue) routeEarly(m *message) ackVerdict {
+	to, ok := q.resolveRoute(m)
+	age := time.Since(m.DueSince())
+	switch {
+	case ok:
+		return q.ackIfStored(m, q.Route(q.ctx, m.Entry, to), moveRetryDelay)
+	case m.DueSince().Before(delivery.AgeCutoff(time.Now(), q.PausedUntil(m.Kind))):
+		return q.moveToDeadLetters(q.ctx, m, m.Failures, errNoNode)
+	}
+	return q.requeueLater(q.ctx, m, min(max(age/10, minRouteDelay), selectorRetryDelay), m.Failures)
+}
+
+// resolveRoute returns the destination of an early message, and false if no recipient has joined yet.
+func (q *Queue) resolveRoute(m *message) (store.Target, bool) {
+	to := store.Target(m.Header.Get(wire.HeaderRoute))
+	if node, ok := to.ToNode(); ok && !to.IsChosen() {
+		return to, wire.CheckNode(node) == nil && (node == q.Node || !q.Gone(node))
+	}
+	if to == store.All && m.Header.Get(store.HeaderSelect) == "" {
+		return to, true
+	}
+	id, ok := q.Choose(m.Kind, m.Header)
+	if to == store.All {
+		return to, ok
+	}
+	return store.Chosen(id), ok
+}
