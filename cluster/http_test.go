@@ -50,7 +50,7 @@ func ExampleHTTPStatus() {
 	fmt.Println(cluster.HTTPStatus(err), err)
 	// Output:
 	// 400 cluster: call: handler of price.get at node n1: no SKU (code 400)
-	// 503 cluster: send: not delivered: no handler for greeting
+	// 503 cluster: send: not delivered: no handler for greeting: start a node that handles it, or list it in Config.Sends to store its messages until then
 }
 
 func TestHTTPStatus(t *testing.T) {

@@ -3,6 +3,7 @@ package storage_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,8 +16,16 @@ import (
 )
 
 const limitedAccount = `
-accounts { SHOP { jetstream { max_file: 96MB, max_mem: 0 }, users: [{ user: shop, password: shop }] } }
+accounts { SHOP { jetstream { max_file: 160MB, max_mem: 0 }, users: [{ user: shop, password: shop }] } }
 no_auth_user: shop`
+
+// withLimitedStorage runs a scenario under a limit of the account, and under one of the servers. Of three servers, the
+// foreign stream then fills only one.
+func withLimitedStorage(t *testing.T, scenario func(*lab)) {
+	t.Parallel()
+	t.Run("account", func(t *testing.T) { onOneAndThree(t, limitedAccount, scenario) })
+	t.Run("server", func(t *testing.T) { onOneAndThree(t, "jetstream { max_file_store: 128MB }", scenario) })
+}
 
 // foreignStream is a stream of another application in the same account. It has no size limit.
 type foreignStream struct {
@@ -73,7 +82,7 @@ func (a accepted) register(n *cluster.Node) {
 // everything that removes data still works.
 func TestDeploymentInAFullAccount(t *testing.T) {
 	natstest.Slow(t)
-	onOneAndThree(t, limitedAccount, func(l *lab) {
+	withLimitedStorage(t, func(l *lab) {
 		logs, work := l.createForeignStream(), accepted{l, make(chan struct{})}
 		a := l.join("a", work.register)
 		notes, err := state.Open[string](l.ctx(), a, "notes")
@@ -106,7 +115,7 @@ func TestDeploymentInAFullAccount(t *testing.T) {
 // Another application takes every byte that becomes free, until an operator purges its stream.
 func TestAcceptedWorkFinishesAfterAFullAccount(t *testing.T) {
 	natstest.Slow(t)
-	onOneAndThree(t, limitedAccount, func(l *lab) {
+	withLimitedStorage(t, func(l *lab) {
 		logs, work := l.createForeignStream(), accepted{l, make(chan struct{})}
 		a := l.join("a", work.register)
 		l.join("b", work.register)
@@ -127,9 +136,11 @@ func TestAcceptedWorkFinishesAfterAFullAccount(t *testing.T) {
 				logs.takeAllSpace(outage)
 			}
 		})
-		natstest.Eventually(l, "senders get ErrFull", func() bool {
-			return errors.Is(a.Send(l.ctx(), cluster.Any(), filler{}), cluster.ErrFull)
-		})
+		if !strings.Contains(l.Name(), "server/three") { // There, the other two servers may have taken over.
+			natstest.Eventually(l, "senders get ErrFull", func() bool {
+				return errors.Is(a.Send(l.ctx(), cluster.Any(), filler{}), cluster.ErrFull)
+			})
+		}
 		writer.Wait()
 		close(work.release)
 		l.must(logs.stream.Purge(l.ctx()))
