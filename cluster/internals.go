@@ -2,15 +2,20 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/overview"
 	"github.com/catga/catga-go/internal/queued"
+	"github.com/catga/catga-go/routing"
 )
 
 // routerInternals is what this package needs from package routing beyond its public API.
 type routerInternals interface {
 	Inspector() (*queued.Inspector, error)
+	PrepareSend(ctx context.Context, to Target, m Raw, o routing.SendOptions) (jobrecord.Message, error)
+	SendPrepared(ctx context.Context, m jobrecord.Message) error
 	SetClusterPause(ctx context.Context, kind string, paused bool) error
 	ClusterPauses(ctx context.Context) ([]overview.PausedKind, error)
 	RewindGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error
@@ -18,3 +23,28 @@ type routerInternals interface {
 }
 
 func (n *Node) routerInternals() routerInternals { return n.router.Internal().(routerInternals) }
+
+// nodeInternals gives package jobs the two halves of [Node.Send], between which it stores the record of a job.
+type nodeInternals struct{ n *Node }
+
+// PrepareSend validates and encodes a message for one node, and passes it to use instead of storing it.
+func (in nodeInternals) PrepareSend(
+	ctx context.Context, to Target, m Message, opts []SendOption, use func(context.Context, jobrecord.Message) error,
+) error {
+	raw, err := in.n.encodeMessage(m)
+	if err != nil {
+		return fmt.Errorf("cluster: send: %w", err)
+	}
+	ctx, endSend := in.n.cfg.beginSend(ctx, "send", raw.Name)
+	prepared, err := in.n.routerInternals().PrepareSend(ctx, to, raw, buildSendOptions(opts))
+	if err = prefixError(err); err == nil {
+		err = use(ctx, prepared)
+	}
+	endSend(err)
+	return err
+}
+
+// SendPrepared stores a message that PrepareSend has returned on any node.
+func (in nodeInternals) SendPrepared(ctx context.Context, m jobrecord.Message) error {
+	return prefixError(in.n.routerInternals().SendPrepared(ctx, m))
+}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/streams"
 )
 
@@ -24,20 +25,20 @@ func awaitSettling(ctx context.Context, j *record) bool {
 
 // mayHaveDeadLetter reports whether the job has failed with a dead letter, or is old enough for its message to have
 // expired. An expiry does not change a canceled job, and in the first releases it does not change any job.
-func (j *record) mayHaveDeadLetter() bool {
+func mayHaveDeadLetter(j *record) bool {
 	switch j.State {
-	case Waiting:
+	case jobrecord.Waiting:
 		return time.Since(j.Changed) > unhandledRetention && time.Since(j.Due) > unhandledRetention
-	case Canceled:
+	case jobrecord.Canceled:
 		return time.Since(j.Changed) > unhandledRetention || j.Created != 0 && time.Since(fromMillis(j.Created)) > unhandledRetention
 	default:
-		return !j.isFinal() && j.State == Failed
+		return j.IsRetryable() && !j.Lost
 	}
 }
 
 // findDeadLetter returns the sequence of a job's dead letter, or 0 if it has none.
-func (s store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
-	if !j.mayHaveDeadLetter() {
+func (s *store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
+	if !mayHaveDeadLetter(j) {
 		return 0, nil
 	}
 	// The dead letter is normally the first of its kind after the record.
@@ -46,14 +47,14 @@ func (s store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
 			return seq, err
 		}
 		// It is older if the record was rewritten, or if the two streams are led by servers whose clocks differ.
-		since := fromMillis(j.Created).Add(-maxClockSkew)
+		since := fromMillis(j.Created).Add(-jobrecord.MaxClockSkew)
 		if seq, err := s.searchDeadLetters(ctx, j, since, j.Changed); seq != 0 || err != nil || !awaitSettling(ctx, j) {
 			return seq, err
 		}
 	}
 }
 
-func (s store) searchDeadLetters(ctx context.Context, j *record, since, until time.Time) (uint64, error) {
+func (s *store) searchDeadLetters(ctx context.Context, j *record, since, until time.Time) (uint64, error) {
 	for l, err := range s.node.DeadLetters().Find(ctx, cluster.DeadFilter{Kind: j.Kind, Since: since}) {
 		if err != nil || l.ID == j.ID {
 			return l.Seq, err
@@ -63,4 +64,22 @@ func (s store) searchDeadLetters(ctx context.Context, j *record, since, until ti
 		}
 	}
 	return 0, nil
+}
+
+// applyToDeadLetter calls do with a sequence, if that still holds a dead letter of the job.
+func (s *store) applyToDeadLetter(ctx context.Context, j *record, seq uint64, do func(context.Context, uint64) error) error {
+	l, err := s.node.DeadLetters().Get(ctx, seq)
+	if err == nil && l.ID == j.ID && l.Kind == j.Kind {
+		err = do(ctx, seq)
+	}
+	return ignoreErrors(err, cluster.ErrNoDeadLetter)
+}
+
+// dropDeadLetter removes the dead letter of a job, if it has one.
+func (s *store) dropDeadLetter(ctx context.Context, j *record) error {
+	seq, err := s.findDeadLetter(ctx, j)
+	if seq == 0 || err != nil {
+		return err
+	}
+	return ignoreErrors(s.node.DeadLetters().Drop(ctx, seq), cluster.ErrNoDeadLetter)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -119,4 +120,85 @@ func ExampleDelete() {
 	// Output:
 	// <nil>
 	// true
+}
+
+func ExampleInput() {
+	ctx := context.Background()
+	n, end := demo(ctx, handleEncoding)
+	defer end()
+	if err := jobs.Start(ctx, n, "video-17", cluster.Any(), encode{"cats.mov"}); err != nil {
+		panic(err)
+	}
+
+	input, err := jobs.Input[encode](ctx, n, "video-17")
+	fmt.Println(input.URL, err)
+	// Output: cats.mov <nil>
+}
+
+func ExampleDiscardInput() {
+	ctx := context.Background()
+	n, end := demo(ctx, func(n *cluster.Node) {
+		jobs.Handle(n, func(context.Context, *cluster.Msg[encode]) (video, error) { return video{}, nil }, jobs.DiscardInput())
+	})
+	defer end()
+	if err := jobs.Start(ctx, n, "video-17", cluster.Any(), encode{"private.mov"}); err != nil {
+		panic(err)
+	}
+	_, _ = jobs.Result[video](ctx, n, "video-17")
+
+	_, err := jobs.Input[encode](ctx, n, "video-17")
+	fmt.Println(errors.Is(err, jobs.ErrNoInput))
+	// Output: true
+}
+
+func ExampleFailIfExists() {
+	ctx := context.Background()
+	n, end := demo(ctx, handleEncoding)
+	defer end()
+
+	for range 2 {
+		err := jobs.Start(ctx, n, "video-17", cluster.Any(), encode{"cats.mov"}, jobs.FailIfExists())
+		fmt.Println(cluster.HTTPStatus(err))
+	}
+	// Output:
+	// 200
+	// 409
+}
+
+func ExampleRetryWithChildren() {
+	ctx := context.Background()
+	var repaired atomic.Bool
+	n, end := demo(ctx, func(n *cluster.Node) {
+		jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[encode]) (video, error) {
+			if m.ID == "part" && !repaired.Load() {
+				return video{}, cluster.Permanent(errors.New("the storage is down"))
+			} else if m.ID == "part" {
+				return video{Seconds: 90}, nil
+			}
+			if err := jobs.Start(ctx, n, "part", cluster.Any(), m.Body); err != nil {
+				return video{}, err
+			}
+			if err := jobs.AwaitJobs(ctx, "part"); err != nil {
+				return video{}, err
+			}
+			part, err := jobs.Result[video](ctx, n, "part")
+			return part, cluster.Permanent(err)
+		})
+	})
+	defer end()
+	if err := jobs.Start(ctx, n, "movie", cluster.Any(), encode{"cats.mov"}); err != nil {
+		panic(err)
+	}
+	_, err := jobs.Result[video](ctx, n, "movie")
+	fmt.Println(err != nil)
+
+	repaired.Store(true)
+	if err := jobs.RetryWithChildren(ctx, n, "movie"); err != nil {
+		panic(err)
+	}
+	movie, err := jobs.Result[video](ctx, n, "movie")
+	fmt.Println(movie.Seconds, err)
+	// Output:
+	// true
+	// 90 <nil>
 }

@@ -64,8 +64,8 @@ func TestDelayedJobIsRetainedUntilDue(t *testing.T) {
 		})
 		start(t, n, "after", encode{}, cluster.After(year))
 		start(t, n, "never", encode{}, cluster.At(time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)))
-		start(t, n, "postponed", encode{}, cluster.After(time.Hour))
-		start(t, n, "postponed", encode{}, cluster.After(year))
+		start(t, n, "repeated", encode{}, cluster.After(year))
+		start(t, n, "repeated", encode{}, cluster.After(time.Hour))
 		start(t, n, "canceled", encode{}, cluster.At(time.Now().Add(year)))
 		start(t, n, "retried", encode{})
 		if err := jobs.Cancel(t.Context(), n, "canceled"); err != nil {
@@ -80,7 +80,7 @@ func TestDelayedJobIsRetainedUntilDue(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, id := range []string{"after", "never", "postponed", "canceled", "retried"} {
+		for _, id := range []string{"after", "never", "repeated", "canceled", "retried"} {
 			hash := sha256.Sum256([]byte(id))
 			m, err := bucket.GetLastMsgForSubject(t.Context(), fmt.Sprintf("$KV.catga-jobs_test.%x", hash[:16]))
 			if err != nil {

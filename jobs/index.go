@@ -3,18 +3,14 @@ package jobs
 import (
 	"encoding/binary"
 	"hash/crc32"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
-	"weak"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/pace"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -48,9 +44,10 @@ func stateTag(state State) tag { return tagOf("state:" + string(state)) }
 func labelTag(name, value string) tag { return tagOf("label:" + name + "=" + value) }
 
 // appendTags appends the tags by which the record can be found.
-func (j *record) appendTags(tags []tag) []tag {
-	tags = append(tags, kindTag(j.Kind), stateTag(j.State))
-	if j.State == Running { // The job is reported as waiting if its node dies.
+func appendTags(tags []tag, j *record) []tag {
+	tags = append(tags, kindTag(j.Kind), stateTag(State(j.State)))
+	// The reconciler searches for this tag. A running job is also reported as waiting if its node dies.
+	if j.IsUnsettled() && j.State != jobrecord.Waiting {
 		tags = append(tags, stateTag(Waiting))
 	}
 	for name, value := range j.Labels {
@@ -145,43 +142,25 @@ func (e *indexEntry) hasTags(wanted []tag) bool {
 	return !slices.ContainsFunc(wanted, func(t tag) bool { return !slices.Contains(e.tags, t) })
 }
 
-// indexer is the state that the writers and the searches of one node share.
+// indexer buffers the index entries of one node.
 type indexer struct {
-	pacer  pace.Pacer
-	writes streams.GroupCommit
-	reads  streams.GroupRead
-
 	mu         sync.Mutex
 	pending    segment
 	reconnects uint64 // of the connection, when the pending entries were written
 }
 
-// indexers maps a weak pointer to a node to its *indexer, until the node is garbage collected.
-var indexers sync.Map
-
-func (s store) indexer() *indexer {
-	key := weak.Make(s.node)
-	x, ok := indexers.Load(key)
-	if !ok {
-		if x, ok = indexers.LoadOrStore(key, &indexer{}); !ok {
-			runtime.AddCleanup(s.node, func(key weak.Pointer[cluster.Node]) { indexers.Delete(key) }, key)
-		}
-	}
-	return x.(*indexer) //nolint:forcetypeassert // The map holds nothing else.
-}
-
 // beginIndexedWrite is called before j is written. The result is called with the sequence of a successful write.
-func (s store) beginIndexedWrite(j *record) (written func(seq uint64)) {
-	x, replaced := s.indexer(), j.revision
+func (s *store) beginIndexedWrite(j *record) (written func(seq uint64)) {
+	x, replaced := &s.index, j.Revision
 	x.mu.Lock()
 	known := x.pending.last
 	x.mu.Unlock()
 	return func(seq uint64) {
 		var tags [3 + maxLabels]tag
-		e := indexEntry{seq: seq, replaced: replaced, tags: j.appendTags(tags[:0])}
-		lifetime := max(time.Until(j.Due), 0) + queuedLifetime
+		e := indexEntry{seq: seq, replaced: replaced, tags: appendTags(tags[:0], j)}
+		lifetime := max(j.Due.Sub(s.now()), 0) + queuedLifetime
 		if j.State.Ended() {
-			lifetime = j.retention()
+			lifetime = j.TTL(s.now())
 		}
 		full := x.add(e, lifetime, seq <= known, s.node.Conn().Stats().Reconnects)
 		if full.data == nil {
@@ -210,6 +189,6 @@ func (x *indexer) add(e indexEntry, lifetime time.Duration, rewound bool, reconn
 	return full
 }
 
-func (s store) indexSubject(n uint64) string {
+func (s *store) indexSubject(n uint64) string {
 	return s.names().KeySubject(wire.Jobs, wire.JobIndexKey(n))
 }

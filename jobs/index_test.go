@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/catga/catga-go/internal/jobrecord"
 )
 
 func TestSegmentRoundTrip(t *testing.T) {
@@ -24,10 +26,10 @@ func TestSegmentRoundTrip(t *testing.T) {
 }
 
 func TestSegmentOutlivesMostRecords(t *testing.T) {
-	for lasting, want := range map[int]time.Duration{1: time.Hour, 20: retentionDefault} {
+	for lasting, want := range map[int]time.Duration{1: time.Hour, 20: jobrecord.LongRetention} {
 		var s segment
 		for i := range 100 {
-			s.add(indexEntry{}, map[bool]time.Duration{false: time.Hour, true: retentionDefault}[i < lasting])
+			s.add(indexEntry{}, map[bool]time.Duration{false: time.Hour, true: jobrecord.LongRetention}[i < lasting])
 		}
 		if got := s.ttl(); got != want {
 			t.Errorf("with %d lasting records, the TTL is %v, want %v", lasting, got, want)

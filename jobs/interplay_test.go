@@ -11,6 +11,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
@@ -53,14 +54,15 @@ func TestSkipIfBusyDoesNotAbandonAJob(t *testing.T) {
 	}
 }
 
-func TestReplayedRunKeepsItsMergedBody(t *testing.T) {
+func TestReplayedRunKeepsItsMergedBodyUnlessALaterRunHasReplacedIt(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		seen := make(chan int, 10)
-		var fail sync.Once
-		x := &indexer{t: t, work: func(_ context.Context, m *cluster.Msg[reindex]) (err error) {
+		x := &indexer{t: t, work: func(_ context.Context, m *cluster.Msg[reindex]) error {
 			seen <- m.Body.Version
-			fail.Do(func() { err = cluster.Permanent(errors.New("the first run becomes a dead letter")) })
-			return err
+			if m.Body.Version < 3 {
+				return cluster.Permanent(errors.New("the first run becomes a dead letter"))
+			}
+			return nil
 		}}
 		n := clustertest.New(t).Node("n", x.register)
 		start(t, n, "x", reindex{1}, jobs.Coalesce(), cluster.After(time.Second))
@@ -68,12 +70,16 @@ func TestReplayedRunKeepsItsMergedBody(t *testing.T) {
 		time.Sleep(3 * time.Second) // The merged run fails.
 		failed, err := jobs.Get(t.Context(), n, "x")
 		wantError(t, err, nil)
+		wantError(t, jobs.Retry(t.Context(), n, failed.ID), nil)
+		time.Sleep(time.Second) // It fails again.
 		start(t, n, "x", reindex{3}, jobs.Coalesce())
 		time.Sleep(time.Second) // The next run finishes.
 		wantError(t, jobs.Retry(t.Context(), n, failed.ID), nil)
-		if got := []int{<-seen, <-seen, <-seen}; !slices.Equal(got, []int{2, 3, 2}) {
-			t.Errorf("the handler saw the versions %v, want [2 3 2]", got)
+		time.Sleep(time.Second)
+		if got := []int{<-seen, <-seen, <-seen}; !slices.Equal(got, []int{2, 2, 3}) || len(seen) > 0 {
+			t.Errorf("the handler saw the versions %v and %d more, want [2 2 3]", got, len(seen))
 		}
+		is(t, n, failed.ID, "canceled 1 merged into another run")
 	})
 }
 
@@ -125,8 +131,9 @@ func TestParentResumesAfterALostReply(t *testing.T) {
 				return true, jobs.AwaitJobs(ctx, "child")
 			}
 			time.Sleep(time.Second) // The parent suspends itself meanwhile.
-			s := &jobrecord.Store{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())}
-			return s.Update(ctx, "flow", id, func(r *jobrecord.Record) bool { r.State = string(jobs.Done); return true })
+			s := jobstore.New(jobstore.Config{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())})
+			_, err := s.UpdateFunc(ctx, id, func(r *jobrecord.Record) jobrecord.Event { return jobrecord.Finish{Run: r.Run} })
+			return true, err
 		}, cluster.Concurrency(2)))
 		startFlows(t, n, cluster.Any(), "child", "parent")
 		time.Sleep(3 * time.Second) // This is too short for the parent to poll.
@@ -169,8 +176,9 @@ func TestJobEndedFromOutsideWakesItsParent(t *testing.T) {
 			return err
 		},
 		jobs.Failed: func(ctx context.Context, n *cluster.Node) error {
-			s := &jobrecord.Store{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())}
-			return s.Fail(ctx, "export", "child", "expired")
+			s := jobstore.New(jobstore.Config{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())})
+			_, err := s.UpdateIfJob(ctx, "child", jobrecord.DeadLetter{Kind: "export", Error: "expired"})
+			return err
 		},
 	} {
 		t.Run(string(want), func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -49,42 +50,31 @@ func checkLabel(name, value string) error {
 	return nil
 }
 
-// addLabel adds a label to the record. Repeating a label has no effect.
-func (j *record) addLabel(name, value string) error {
+// addLabel returns a copy of labels that has one more. Repeating a label has no effect.
+func addLabel(labels map[string]string, name, value string) (map[string]string, error) {
 	if err := checkLabel(name, value); err != nil {
-		return err
+		return labels, err
 	}
-	switch previous, exists := j.Labels[name]; {
+	switch previous, exists := labels[name]; {
 	case exists && previous == value:
-		return nil
+		return labels, nil
 	case exists:
-		return outcome.Invalid(fmt.Errorf("label %s has two values: give each label its own name", name))
-	case len(j.Labels) == maxLabels:
-		return outcome.Invalid(fmt.Errorf("a job can have at most %d labels", maxLabels))
+		return labels, outcome.Invalid(fmt.Errorf("label %s has two values: give each label its own name", name))
+	case len(labels) == maxLabels:
+		return labels, outcome.Invalid(fmt.Errorf("a job can have at most %d labels", maxLabels))
 	}
-	j.Labels = withEntry(j.Labels, name, value)
-	return nil
+	return jobrecord.WithEntry(labels, name, value), nil
 }
 
-// addLabelOptions adds the labels among the options of Start.
-func (j *record) addLabelOptions(opts []cluster.SendOption) error {
-	for _, o := range opts {
-		if l, ok := o.(labelOption); ok {
-			if err := j.addLabel(l.name, l.value); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// addLabelHeaders gives a job the labels of its message. The record lacks them if Start did not create it, or if a
-// release without labels has rewritten it.
-func (s store) addLabelHeaders(j *record, headers []string) {
-	for _, header := range headers {
+// parseLabelHeaders returns the labels of a message. The record lacks them if Start did not create it, or if a release
+// without labels has rewritten it.
+func (s *store) parseLabelHeaders(d delivery) (labels map[string]string) {
+	for _, header := range d.labels {
 		name, value, _ := strings.Cut(header, "=")
-		if err := j.addLabel(name, value); err != nil {
-			s.node.Config().Log.Warn("job label is invalid and is dropped", "id", j.ID, "kind", j.Kind, "err", err)
+		var err error
+		if labels, err = addLabel(labels, name, value); err != nil {
+			s.node.Config().Log.Warn("job label is invalid and is dropped", "id", d.ID, "kind", d.Kind, "err", err)
 		}
 	}
+	return labels
 }

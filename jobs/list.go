@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
@@ -59,7 +59,7 @@ const defaultLimit, maxLimit, maxListedText = 50, 1000, 1 << 10
 //
 // If f is invalid, [cluster.HTTPStatus] of the error is 400.
 func List(ctx context.Context, n *cluster.Node, f Filter) (Page, error) {
-	page, err := store{n}.listJobs(ctx, f)
+	page, err := storeOf(n).listJobs(ctx, f)
 	if err != nil && ctx.Err() != nil {
 		err = outcome.Ended(ctx)
 	}
@@ -69,13 +69,13 @@ func List(ctx context.Context, n *cluster.Node, f Filter) (Page, error) {
 	return page, nil
 }
 
-func (s store) listJobs(ctx context.Context, f Filter) (Page, error) {
+func (s *store) listJobs(ctx context.Context, f Filter) (Page, error) {
 	at, err := parseCursor(f.Cursor)
 	if err := errors.Join(err, f.check()); err != nil {
 		return Page{}, outcome.Invalid(err)
 	}
 	begin, page := time.Now(), Page{Jobs: []Job{}, Searched: 1}
-	q, err := s.newSearch(ctx, &f, at)
+	q, err := s.searchForList(ctx, &f, at)
 	if err != nil {
 		return page, err
 	}
@@ -84,13 +84,13 @@ func (s store) listJobs(ctx context.Context, f Filter) (Page, error) {
 			return page, err
 		}
 		for len(page.Jobs) < limit {
-			j, ok := q.takeMatch()
-			if !ok {
+			j := q.takeMatch()
+			if j == nil {
 				break
 			}
 			// A replica that lags can return an earlier revision of a job that is already on the page.
 			if !slices.ContainsFunc(page.Jobs, func(listed Job) bool { return listed.ID == j.ID }) {
-				page.Jobs = append(page.Jobs, j)
+				page.Jobs = append(page.Jobs, s.describe(j))
 			}
 		}
 		// A cursor that has not moved would let a caller with a short MaxWait repeat the same work forever.
@@ -102,6 +102,11 @@ func (s store) listJobs(ctx context.Context, f Filter) (Page, error) {
 		at = cursor{top: cmp.Or(at.top, q.start), next: q.position()}
 		page.Next, page.Searched = at.String(), float64(at.top-at.next)/float64(at.top-q.floor+1)
 	}
+	listed := make([]*Job, len(page.Jobs))
+	for i := range listed {
+		listed[i] = &page.Jobs[i]
+	}
+	s.explainPause(ctx, listed...)
 	return page, nil
 }
 
@@ -131,35 +136,62 @@ func (f *Filter) check() error {
 
 func (s State) isKnown() bool { return s == Waiting || s == Running || s.Ended() }
 
-// matchMessage returns the job that a message of the bucket holds, as it is listed, or nil if it does not match f.
-func (s store) matchMessage(m streams.Message, f *Filter) *Job {
-	if !wire.IsJobKey(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]) {
-		return nil
+// searchForList returns the search for a page of the jobs that match f.
+func (s *store) searchForList(ctx context.Context, f *Filter, at cursor) (*search, error) {
+	q := s.newSearch(f.tags(), func(j *record) bool { return s.matchForList(j, f) })
+	info, err := streams.Describe(ctx, q.js, s.names().Stream(wire.Jobs))
+	if errors.Is(err, streams.ErrMissing) { // No job has been started yet.
+		return q, nil
 	}
-	j, err := decodeRecord(m)
-	if err != nil || !j.State.isKnown() || j.Deleted || f.Kind != "" && j.Kind != f.Kind {
-		return nil
+	if err != nil || info.State.Msgs == 0 {
+		return q, err
 	}
-	s.adjustToMembership(&j)
-	if f.State != "" && j.State != f.State || j.Changed.Before(f.Since) || !f.Until.IsZero() && !j.Changed.Before(f.Until) {
-		return nil
+	state := &info.State
+	floor, err := s.findSequence(ctx, state, f.Since)
+	if err != nil {
+		return nil, err
 	}
-	job := j.Job
-	for name, value := range f.Labels {
-		if job.Labels[name] != value {
-			return nil
+	start := state.LastSeq
+	if at.next != 0 {
+		start = min(start, at.next)
+	} else if !f.Until.IsZero() {
+		end, err := s.findSequence(ctx, state, f.Until)
+		if err != nil {
+			return nil, err
 		}
+		start = min(start, end-1)
 	}
-	job.Result, job.Error = nil, truncateText(job.Error, maxListedText)
-	if len(job.Progress) > maxListedText {
-		job.Progress = nil
-	}
-	return &job
+	q.setRange(floor, start, state.LastSeq)
+	return q, nil
 }
 
-// truncateText returns a copy of at most limit bytes of text, so that the rest can be garbage collected.
-func truncateText(text string, limit int) string {
-	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), limit)], ""))
+// matchForList reports whether a job matches f, and removes what a list omits from its record.
+func (s *store) matchForList(j *record, f *Filter) bool {
+	if f.Kind != "" && j.Kind != f.Kind || j.Changed.Before(f.Since) || !f.Until.IsZero() && !j.Changed.Before(f.Until) {
+		return false
+	}
+	if f.State != "" && s.describe(j).State != f.State {
+		return false
+	}
+	for name, value := range f.Labels {
+		if j.Labels[name] != value {
+			return false
+		}
+	}
+	j.Result = nil
+	j.Checkpoints = jobrecord.Checkpoints{}
+	j.Input = jobrecord.Input{}
+	if awaited, ok := j.Notes.Signals[j.Notes.Wait.Name]; ok {
+		awaited.Value = nil
+		j.Notes.Signals = map[string]jobrecord.SignalOutcome{j.Notes.Wait.Name: awaited}
+	} else {
+		j.Notes.Signals = nil
+	}
+	j.Error = jobrecord.Truncate(j.Error, maxListedText)
+	if len(j.Progress) > maxListedText {
+		j.Progress = nil
+	}
+	return true
 }
 
 // cursor is a position in a search, which runs from high sequences of the bucket to low ones.

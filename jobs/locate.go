@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/flight"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/packedjob"
 	"github.com/catga/catga-go/internal/streams"
@@ -24,37 +25,46 @@ const (
 	outboxGrace = time.Hour
 
 	minRelayPoll, maxRelayPoll = 10 * time.Millisecond, time.Second
+
+	// maxOutboxLookups keeps a crowd of callers from exhausting the handler slots of a node that serves lookups.
+	maxOutboxLookups = 64
 )
 
-// lookupPermits keeps a crowd of callers from exhausting the handler slots of a node that serves lookups.
-var lookupPermits = flight.Limiter[*cluster.Node]{Max: 64}
+// findJob returns the record of the job that a caller's ID refers to.
+func (s *store) findJob(ctx context.Context, id string) (record, error) {
+	j, err := s.locateJob(ctx, id)
+	if err == nil && !j.IsJob() {
+		err = ErrNotFound
+	}
+	return j, err
+}
 
 // locateRecord returns the record under a caller's ID, which reflects every start that was committed to an outbox
 // before the call. The record can be empty or a pointer.
-func (s store) locateRecord(ctx context.Context, id string) (record, error) {
-	j, err := s.readRecord(ctx, id)
-	if err != nil || j.State != "" && !j.isPointer() {
+func (s *store) locateRecord(ctx context.Context, id string) (record, error) {
+	j, err := s.records.Read(ctx, id)
+	if err != nil || j.State != "" && !j.IsPointer() {
 		return j, err
 	}
 	kinds := outboxKinds(s.node.View())
 	if len(kinds) == 0 {
 		return j, nil
 	}
-	ctx, cancel := withRequestTimeout(ctx)
+	ctx, cancel := jobstore.WithTimeout(ctx)
 	defer cancel()
 	for _, kind := range kinds {
 		if err := s.applyOutbox(ctx, kind, id); err != nil {
 			return record{}, err
 		}
 	}
-	return s.readRecord(ctx, id) // Even if no row was found, the relay may have moved one since the first read.
+	return s.records.Read(ctx, id) // Even if no row was found, the relay may have moved one since the first read.
 }
 
 // locateJob is like locateRecord, but follows a pointer to the latest run.
-func (s store) locateJob(ctx context.Context, id string) (record, error) {
+func (s *store) locateJob(ctx context.Context, id string) (record, error) {
 	j, err := s.locateRecord(ctx, id)
-	if err == nil && j.isPointer() {
-		return s.readRecord(ctx, j.Series.latestRun())
+	if err == nil && j.IsPointer() {
+		return s.records.Read(ctx, j.Series.LatestRun())
 	}
 	return j, err
 }
@@ -78,17 +88,16 @@ func outboxKinds(v cluster.View) (kinds []string) {
 
 // applyOutbox makes the bucket reflect the starts of an ID that are in one outbox. It creates the record of a plain job
 // itself, which is idempotent. Starts in a series are not, so it waits for the relay to apply them.
-func (s store) applyOutbox(ctx context.Context, kind, id string) error {
+func (s *store) applyOutbox(ctx context.Context, kind, id string) error {
 	var last int64 // Later rows were not committed when the caller asked, and could keep it waiting forever.
 	for pause := minRelayPoll; ; pause = min(2*pause, maxRelayPoll) {
 		reply, err := s.searchOutbox(ctx, kind, id)
 		if last = cmp.Or(last, reply.Last); err != nil || reply.First == 0 || reply.First > last {
 			return err
 		}
-		var job packedJob
-		if json.Unmarshal(reply.Job, &job) == nil && job.Mode == "" && job.Record.ID == id {
-			_, _, err := s.createRecord(ctx, &job.Record)
-			return err
+		if job, err := decodeHead(reply.Job); err == nil && job.mode == "" && job.event.ID == id {
+			_, err := s.createRecord(ctx, job.event)
+			return ignoreErrors(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved)
 		}
 		if !streams.Wait(ctx, pause) {
 			return fmt.Errorf("the start of the job is committed, but has not left the outbox of database %s: %w",
@@ -97,13 +106,13 @@ func (s store) applyOutbox(ctx context.Context, kind, id string) error {
 	}
 }
 
-func (s store) searchOutbox(ctx context.Context, kind, id string) (reply packedjob.Reply, err error) {
-	release, err := lookupPermits.Acquire(ctx, s.node)
+func (s *store) searchOutbox(ctx context.Context, kind, id string) (reply packedjob.Reply, err error) {
+	release, err := s.lookupPermits.Acquire(ctx, struct{}{})
 	if err != nil {
 		return reply, err
 	}
 	defer release()
-	request := cluster.Raw{Name: kind, Data: fmt.Appendf(nil, "%q", hashID(id))}
+	request := cluster.Raw{Name: kind, Data: fmt.Appendf(nil, "%q", wire.JobKey(id))}
 	raw, err := s.node.CallRaw(ctx, cluster.Any(), request, cluster.Idempotent())
 	if err == nil {
 		err = json.Unmarshal(raw.Data, &reply)
@@ -120,7 +129,7 @@ func (s store) searchOutbox(ctx context.Context, kind, id string) (reply packedj
 
 // applyToJob calls op with the ID of a job that may still be in an outbox. op must return ErrNotFound for a missing
 // record and for a pointer. If the ID names a series, applyToJob calls onSeries instead.
-func (s store) applyToJob(ctx context.Context, id string, op func(id string) error, onSeries func(series) error) error {
+func (s *store) applyToJob(ctx context.Context, id string, op func(id string) error, onSeries func(jobrecord.Series) error) error {
 	missing := op(id)
 	if !errors.Is(missing, ErrNotFound) {
 		return missing
@@ -130,7 +139,7 @@ func (s store) applyToJob(ctx context.Context, id string, op func(id string) err
 		return err
 	case j.State == "":
 		return missing
-	case j.isPointer():
+	case j.IsPointer():
 		return onSeries(j.Series)
 	}
 	return op(id)
@@ -138,10 +147,10 @@ func (s store) applyToJob(ctx context.Context, id string, op func(id string) err
 
 // applyToRuns is applyToJob for an op that cancels. It begins with the next run of a series, which the end of the current
 // one would start.
-func (s store) applyToRuns(ctx context.Context, id string, op func(id string) error) error {
-	return s.applyToJob(ctx, id, op, func(runs series) error {
+func (s *store) applyToRuns(ctx context.Context, id string, op func(id string) error) error {
+	return s.applyToJob(ctx, id, op, func(runs jobrecord.Series) error {
 		result := ErrNotFound
-		for _, run := range []seriesRun{runs.Next, runs.Current} {
+		for _, run := range []jobrecord.SeriesRun{runs.Next, runs.Current} {
 			if run.ID == "" {
 				continue
 			}
@@ -153,18 +162,5 @@ func (s store) applyToRuns(ctx context.Context, id string, op func(id string) er
 			}
 		}
 		return result
-	})
-}
-
-// applyToActiveRun is applyToJob for an op that addresses the current run of a series or, if that has ended, the latest.
-func (s store) applyToActiveRun(ctx context.Context, id string, op func(id string) error) error {
-	return s.applyToJob(ctx, id, op, func(runs series) error {
-		switch current, err := s.readRun(ctx, runs.Current); {
-		case err != nil:
-			return err
-		case current.isActive():
-			return op(current.ID)
-		}
-		return op(runs.latestRun())
 	})
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -29,89 +31,29 @@ const (
 	inlineCheckpoints = 32
 	// batchedBytes limits how many children or outcomes of other jobs are stored in one write.
 	batchedBytes = 32 << 10
-	// recordReserve is the part of a record that is kept free for an error text and the description of a wait.
-	recordReserve = 32 << 10
-	// placeholder stands in the record for the first step that is stored in a page. No ordinary Go type can hold this
-	// number, so on a release without pages the step fails instead of running again.
-	placeholder = "1e999"
 )
-
-// checkpoints is what the runs of a job have stored. Its slices and its map are replaced and never modified.
-type checkpoints struct {
-	Steps    map[string]json.RawMessage `json:"steps,omitempty"`    // the results by stepKey, until the job is final
-	Finished []checkpoint               `json:"finished,omitempty"` // in order of completion
-	Children []checkpoint               `json:"children,omitempty"` // the jobs that the handler has started
-}
-
-// checkpoint is an entry in the timeline of a job.
-type checkpoint struct {
-	Type    checkpointType `json:"type,omitempty"`
-	Name    string         `json:"name,omitempty"`
-	At      int64          `json:"at"`              // in Unix milliseconds
-	Since   int64          `json:"since,omitempty"` // when a wait began
-	Attempt int            `json:"attempt,omitempty"`
-}
-
-// checkpointType distinguishes steps and the types of waits. Its values are the first word of Job.WaitsFor.
-type checkpointType string
-
-const (
-	typeStep   checkpointType = "step"
-	typeSleep  checkpointType = "sleep"
-	typeSignal checkpointType = "signal"
-	typeJob    checkpointType = "job"
-)
-
-// mergeCheckpoints concatenates parts. If a step has several results, the first one counts.
-func mergeCheckpoints(parts ...checkpoints) checkpoints {
-	all := checkpoints{Steps: map[string]json.RawMessage{}}
-	for _, part := range parts {
-		for key, data := range part.Steps {
-			if first, ok := all.Steps[key]; !ok || isPlaceholder(key, first) {
-				all.Steps[key] = data
-			}
-		}
-		all.Finished, all.Children = append(all.Finished, part.Finished...), append(all.Children, part.Children...)
-	}
-	return all
-}
-
-func isPlaceholder(_ string, data json.RawMessage) bool { return string(data) == placeholder }
-
-// estimateSize returns roughly the length of the JSON encoding.
-func (c *checkpoints) estimateSize() (size int) {
-	for key, data := range c.Steps {
-		size += len(key) + len(data) + len(`"":,`)
-	}
-	for _, e := range slices.Concat(c.Finished, c.Children) {
-		size += e.estimateSize()
-	}
-	return size
-}
-
-func (c checkpoint) estimateSize() int { return len(c.Name) + 56 }
 
 // page is an entry of the bucket that holds checkpoints.
 type page struct {
-	checkpoints
+	jobrecord.Checkpoints
 	Full bool `json:"full,omitempty"` // whether later checkpoints go to the next page
 
 	revision uint64 // 0 if the page has not been stored
 	expires  time.Time
 }
 
-func (s store) pageSubject(j *record, n int) string {
-	return s.names().KeySubject(wire.Jobs, wire.JobPageKey(hashID(j.ID), j.notes.Generation, n))
+func (s *store) pageSubject(j *record, n int) string {
+	return s.names().KeySubject(wire.Jobs, wire.JobPageKey(wire.JobKey(j.ID), j.Notes.Incarnation, n))
 }
 
 // readPages returns the pages of a job, or nil if it has none. The last one is not full, and may not be stored yet.
-func (s store) readPages(ctx context.Context, j *record) ([]page, error) {
-	if !j.notes.Paged {
+func (s *store) readPages(ctx context.Context, j *record) ([]page, error) {
+	if !j.Notes.Paged {
 		return nil, nil
 	}
-	pages := make([]page, max(j.notes.Pages, 1))
+	pages := make([]page, max(j.Notes.Pages, 1))
 	err := forEachIndex(len(pages), func(n int) (err error) {
-		if pages[n], err = s.readPage(ctx, j, n); err == nil && pages[n].revision == 0 && n < j.notes.Pages && !j.isFinal() {
+		if pages[n], err = s.readPage(ctx, j, n); err == nil && pages[n].revision == 0 && n < j.Notes.Pages && !j.IsFinal() {
 			return cluster.Permanent(errors.New("some of its stored steps are missing from the bucket, so resuming would repeat them"))
 		}
 		return err
@@ -124,8 +66,8 @@ func (s store) readPages(ctx context.Context, j *record) ([]page, error) {
 	return pages, err
 }
 
-func (s store) readPage(ctx context.Context, j *record, n int) (p page, err error) {
-	m, err := s.readEntry(ctx, s.pageSubject(j, n))
+func (s *store) readPage(ctx context.Context, j *record, n int) (p page, err error) {
+	m, err := s.records.ReadEntry(ctx, s.pageSubject(j, n))
 	if err == nil && len(m.Data) > 0 {
 		err = json.Unmarshal(m.Data, &p)
 	}
@@ -135,40 +77,40 @@ func (s store) readPage(ctx context.Context, j *record, n int) (p page, err erro
 }
 
 // readCheckpoints returns all checkpoints of a job, from its record and its pages.
-func (s store) readCheckpoints(ctx context.Context, j *record) (checkpoints, error) {
+func (s *store) readCheckpoints(ctx context.Context, j *record) (jobrecord.Checkpoints, error) {
 	pages, err := s.readPages(ctx, j)
 	return collectCheckpoints(j, pages), err
 }
 
-func collectCheckpoints(j *record, pages []page) checkpoints {
-	parts := []checkpoints{j.checkpoints}
+func collectCheckpoints(j *record, pages []page) jobrecord.Checkpoints {
+	parts := []jobrecord.Checkpoints{j.Checkpoints}
 	for _, p := range pages {
-		parts = append(parts, p.checkpoints)
+		parts = append(parts, p.Checkpoints)
 	}
-	all := mergeCheckpoints(parts...)
-	if j.notes.Paged {
-		maps.DeleteFunc(all.Steps, isPlaceholder) // The node crashed before it stored the page.
+	all := jobrecord.Merge(parts...)
+	if j.Notes.Paged {
+		maps.DeleteFunc(all.Steps, jobrecord.IsPlaceholder) // The node crashed before it stored the page.
 	}
 	return all
 }
 
-// writePage stores page n of a job. It returns errConflict if the page has changed since it was read.
-func (s store) writePage(ctx context.Context, j *record, n int, p *page) error {
+// writePage stores page n of a job. It returns jobstore.ErrConflict if the page has changed since it was read.
+func (s *store) writePage(ctx context.Context, j *record, n int, p *page) error {
 	data, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
-	ttl := j.retention()
-	if !j.isFinal() {
-		ttl += retentionDefault // Heartbeats and signals renew the record, but not the pages.
+	ttl := j.TTL(s.now())
+	if !j.IsFinal() {
+		ttl += jobrecord.LongRetention // Heartbeats and signals renew the record, but not the pages.
 	}
 	p.expires = time.Now().Add(ttl)
-	return s.publishEntry(ctx, &nats.Msg{Subject: s.pageSubject(j, n), Header: nats.Header{}, Data: data}, &p.revision, ttl)
+	return s.records.WriteEntry(ctx, &nats.Msg{Subject: s.pageSubject(j, n), Header: nats.Header{}, Data: data}, &p.revision, ttl)
 }
 
 // closePages removes the results from the pages of a final job. The pages stay as long as the record does, because a
 // stalled run could otherwise store a page again and give a step a second result.
-func (s store) closePages(ctx context.Context, j *record) error {
+func (s *store) closePages(ctx context.Context, j *record) error {
 	for {
 		pages, err := s.readPages(ctx, j)
 		if err != nil {
@@ -178,87 +120,111 @@ func (s store) closePages(ctx context.Context, j *record) error {
 			pages[n].Steps = nil
 			return s.writePage(ctx, j, n, &pages[n])
 		})
-		if !errors.Is(err, errConflict) {
+		if !errors.Is(err, jobstore.ErrConflict) {
 			return err
 		}
 	}
 }
 
-// saveCheckpoints stores c, together with the children that the handler has started since the last write. It ignores
-// the cancellation of ctx, because the effects have already happened and would be repeated.
-func (r *run) saveCheckpoints(ctx context.Context, c checkpoints) (err error) {
+// loadCheckpoints reads what earlier runs have stored.
+func (r *run) loadCheckpoints(ctx context.Context) (err error) {
+	if r.loaded.IsEmpty() && !r.loaded.Notes.Paged {
+		return nil
+	}
+	if r.pages, err = r.readPages(ctx, &r.loaded); err != nil {
+		return err
+	}
+	all := collectCheckpoints(&r.loaded, r.pages)
+	r.steps.results = all.Steps
+	r.failures.load(all.Steps)
+	r.deferred.addEarlierChildren(all.Children)
+	for key, data := range r.loaded.Steps {
+		r.hasPlaceholder = r.hasPlaceholder || r.pages != nil && jobrecord.IsPlaceholder(key, data)
+	}
+	return nil
+}
+
+// saveCheckpoints stores c, together with the deferred checkpoints. It ignores the cancellation of ctx, because the
+// effects have already happened and would be repeated.
+func (r *run) saveCheckpoints(ctx context.Context, c jobrecord.Checkpoints) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	if err := r.lockRecord(ctx); err != nil {
 		return err
 	}
 	defer r.unlockRecord()
-	if c.Children, err = r.spillChildren(ctx); err != nil {
+	deferred, err := r.spillDeferred(ctx)
+	if err != nil {
 		return err
+	}
+	if !deferred.IsEmpty() {
+		c = jobrecord.Merge(deferred, c)
+	}
+	if c.IsEmpty() {
+		return r.lost
 	}
 	return r.appendCheckpoints(ctx, c)
 }
 
-// spillChildren stores new children until the rest fits in the caller's own write, and returns that rest. The caller
-// must hold the record's lock.
-func (r *run) spillChildren(ctx context.Context) ([]checkpoint, error) {
+// spillDeferred stores deferred checkpoints until the rest fits in the caller's own write, and returns that rest. The
+// caller must hold the record's lock.
+func (r *run) spillDeferred(ctx context.Context) (jobrecord.Checkpoints, error) {
 	for {
-		batch, more := r.children.nextBatch()
+		batch, more := r.deferred.nextBatch()
 		if !more {
 			return batch, nil
 		}
-		if err := r.appendCheckpoints(ctx, checkpoints{Children: batch}); err != nil {
-			return nil, err
+		if err := r.appendCheckpoints(ctx, batch); err != nil {
+			return jobrecord.Checkpoints{}, err
 		}
 	}
 }
 
 // appendCheckpoints adds c to the record or to the last page. The caller must hold the record's lock.
-func (r *run) appendCheckpoints(ctx context.Context, c checkpoints) (err error) {
+func (r *run) appendCheckpoints(ctx context.Context, c jobrecord.Checkpoints) (err error) {
 	inline := r.staysInRecord(c)
 	if inline {
-		err = r.writeChange(ctx, func(j *record) { j.checkpoints = mergeCheckpoints(j.checkpoints, c) })
+		err = r.writeEvents(ctx, jobrecord.Save{Run: r.token, Add: c})
 	}
-	if !inline || errors.Is(err, cluster.ErrTooLarge) && int64(c.estimateSize()) < r.node.Conn().MaxPayload() {
+	if !inline || errors.Is(err, cluster.ErrTooLarge) && int64(c.EstimateSize()) < r.node.Conn().MaxPayload() {
 		err = r.appendToPage(ctx, c)
 	}
 	if err == nil {
 		r.steps.addResults(c.Steps)
-		r.children.markStored(len(c.Children))
+		r.deferred.markStored(c)
 	}
 	return err
 }
 
 // staysInRecord reports whether c belongs in the record and not in a page.
-func (r *run) staysInRecord(c checkpoints) bool {
+func (r *run) staysInRecord(c jobrecord.Checkpoints) bool {
 	switch {
 	case r.pages != nil:
 		return false
 	case r.steps.reachedWait.Load(): // No earlier release runs this handler, and signals need the space.
-		return r.job.estimateSize()+c.estimateSize() < pageBytes
+		return r.job.EstimateSize()+c.EstimateSize() < pageBytes
 	}
-	return len(r.job.Steps)+len(r.job.Children) < inlineCheckpoints || r.job.estimateSize() < pageBytes
+	return len(r.job.Steps)+len(r.job.Children) < inlineCheckpoints || r.job.EstimateSize() < pageBytes
 }
 
-func (r *run) appendToPage(ctx context.Context, c checkpoints) error {
-	if needsPlaceholder := len(c.Steps) > 0 && !r.hasPlaceholder; r.pages == nil || needsPlaceholder {
-		err := r.writeChange(ctx, func(j *record) {
-			j.notes.Paged, j.notes.Generation = true, r.generation
-			if needsPlaceholder {
-				j.Steps = withEntry(j.Steps, slices.Min(slices.Collect(maps.Keys(c.Steps))), json.RawMessage(placeholder))
-			}
-		})
-		if err != nil {
+func (r *run) appendToPage(ctx context.Context, c jobrecord.Checkpoints) error {
+	paging := jobrecord.Save{Run: r.token, Paged: true}
+	if keys := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Steps)), isReservedKey); len(keys) > 0 && !r.hasPlaceholder {
+		paging.Add.Steps = map[string]json.RawMessage{keys[0]: json.RawMessage(jobrecord.Placeholder)}
+	}
+	if r.pages == nil || paging.Add.Steps != nil {
+		if err := r.writeEvents(ctx, paging); err != nil {
 			return err
 		}
-		if r.hasPlaceholder = r.hasPlaceholder || needsPlaceholder; r.pages == nil {
-			r.pages = []page{{}}
-		}
+		r.hasPlaceholder = r.hasPlaceholder || paging.Add.Steps != nil
+	}
+	if r.pages == nil {
+		r.pages = []page{{}}
 	}
 	last := len(r.pages) - 1
 	next := r.pages[last]
-	next.checkpoints = mergeCheckpoints(next.checkpoints, c)
-	next.Full = next.estimateSize() >= pageBytes
+	next.Checkpoints = jobrecord.Merge(next.Checkpoints, c)
+	next.Full = next.EstimateSize() >= pageBytes
 	if err := r.replacePage(ctx, &r.job, last, next); err != nil {
 		return err
 	}
@@ -279,8 +245,8 @@ func (r *run) replacePage(ctx context.Context, j *record, n int, p page) error {
 			continue // Space frees up as old records expire.
 		case errors.Is(err, cluster.ErrTooLarge):
 			return cluster.Permanent(err)
-		case errors.Is(err, errConflict):
-			if err := r.writeChange(ctx, func(*record) {}); err != nil { // This reveals a cancellation or a takeover.
+		case errors.Is(err, jobstore.ErrConflict):
+			if err := r.writeEvents(ctx); err != nil { // This reveals a cancellation or a takeover.
 				return err
 			}
 			// This run owns the job, but an earlier one has stored a step late. The next run reads it.
@@ -291,31 +257,41 @@ func (r *run) replacePage(ctx context.Context, j *record, n int, p page) error {
 	return r.lost
 }
 
-// preparePages readies the pages for a period without a run, and returns the matching change to the record. next is the
-// record that is about to be written. The caller must hold the record's lock.
-func (r *run) preparePages(ctx context.Context, next *record) (change func(*record), err error) {
-	if r.pages == nil || next.isFinal() {
-		return func(*record) {}, nil
-	}
+// preparePages readies the pages for a period without a run, and adds the matching change of the record to save. next is
+// the record that is about to be written. The caller must hold the record's lock.
+func (r *run) preparePages(ctx context.Context, next *record, save *jobrecord.Save) error {
 	// A release without pages can resume the job if all results return to the record. The last page is rewritten so
 	// that a stalled run cannot add a result that such a release would not see.
 	results := collectCheckpoints(next, r.pages)
-	fold := r.hasPlaceholder && next.notes.Wait.Timer == "" &&
-		int64(results.estimateSize()+len(next.Progress)+recordReserve) < r.node.Conn().MaxPayload()
-	stored := 0
+	fold := r.hasPlaceholder && next.Notes.Wait.Timer == "" &&
+		int64(results.EstimateSize()+len(next.Progress)+jobrecord.Reserve) < r.node.Conn().MaxPayload()
 	for n, p := range r.pages {
-		if p.revision != 0 && time.Until(p.expires) < next.retention() || fold && n == len(r.pages)-1 {
+		if p.revision != 0 && time.Until(p.expires) < next.TTL(r.now()) || fold && n == len(r.pages)-1 {
 			if err := r.replacePage(ctx, next, n, p); err != nil {
-				return nil, fmt.Errorf("extend the retention of the steps: %w", err)
+				return fmt.Errorf("extend the retention of the steps: %w", err)
 			}
 		}
 		if r.pages[n].revision != 0 {
-			stored++
+			save.Pages++
 		}
 	}
-	return func(j *record) {
-		if j.notes.Pages = stored; fold {
-			j.Steps = results.Steps
+	if fold {
+		save.Add.Steps = results.Steps
+	}
+	return nil
+}
+
+// removePages deletes the pages of a job.
+func (s *store) removePages(ctx context.Context, j *record) error {
+	pages, err := s.readPages(ctx, j)
+	if err != nil {
+		return err
+	}
+	return forEachIndex(len(pages), func(n int) error {
+		if pages[n].revision == 0 {
+			return nil
 		}
-	}, nil
+		m := &nats.Msg{Subject: s.pageSubject(j, n), Header: nats.Header{"KV-Operation": {"DEL"}}}
+		return s.records.WriteEntry(ctx, m, &pages[n].revision, time.Second)
+	})
 }

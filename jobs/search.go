@@ -2,12 +2,13 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -28,10 +29,10 @@ const (
 // The server reads only forwards. A read at the start of a span returns its first message, and the rest of the span is
 // bisected, upper half first. This takes at most two reads per message, however many sequences have been deleted.
 type search struct {
-	store
-	js     jetstream.JetStream
-	filter *Filter
-	tags   []tag
+	*store
+	js      jetstream.JetStream
+	tags    []tag              // that every match has
+	matches func(*record) bool // may modify the record
 
 	start, floor     uint64 // the highest and the lowest sequence to search
 	unopened         uint64 // the highest sequence below the windows so far
@@ -45,43 +46,39 @@ type search struct {
 // span is a range of sequences that has yet to be read, or a match that waits for the spans above it.
 type span struct {
 	low, high uint64
-	match     *Job
+	match     *record
 }
 
-func (s store) newSearch(ctx context.Context, f *Filter, at cursor) (*search, error) {
-	js, err := jetstream.New(s.node.Conn())
-	if err != nil {
-		return nil, err
+// newSearch returns a search that is done, until it gets a range.
+func (s *store) newSearch(tags []tag, matches func(*record) bool) *search {
+	js, _ := jetstream.New(s.node.Conn()) // This fails only for an invalid option.
+	return &search{store: s, js: js, tags: tags, matches: matches, floor: 1, windowSize: firstWindowSpan, skipped: map[uint64]uint64{}}
+}
+
+// setRange sets the lowest and the highest sequence to search, given the last one of the bucket.
+func (q *search) setRange(floor, start, last uint64) {
+	q.floor = max(floor, 1)
+	q.start = start
+	q.unopened = start
+	q.nextSegment = start / segmentSpan
+	q.above = q.nextSegment
+	q.lastAbove = min(start+windowSpan, last) / segmentSpan
+}
+
+// matchMessage returns the job that a message of the bucket holds, or nil if it is no match.
+func (q *search) matchMessage(m streams.Message) *record {
+	if !wire.IsJobKey(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]) {
+		return nil
 	}
-	q := &search{store: s, js: js, filter: f, tags: f.tags(), floor: 1, windowSize: firstWindowSpan, skipped: map[uint64]uint64{}}
-	info, err := streams.Describe(ctx, js, s.names().Stream(wire.Jobs))
-	if errors.Is(err, streams.ErrMissing) { // No job has been started yet.
-		return q, nil
+	j, err := jobstore.Decode(m)
+	if err != nil || !j.IsJob() || !State(j.State).isKnown() || !q.matches(&j) {
+		return nil
 	}
-	if err != nil || info.State.Msgs == 0 {
-		return q, err
-	}
-	state := &info.State
-	if q.floor, err = s.findSequence(ctx, state, f.Since); err != nil {
-		return nil, err
-	}
-	q.start = state.LastSeq
-	if at.next != 0 {
-		q.start = min(q.start, at.next)
-	} else if !f.Until.IsZero() {
-		end, err := s.findSequence(ctx, state, f.Until)
-		if err != nil {
-			return nil, err
-		}
-		q.start = min(q.start, end-1)
-	}
-	q.unopened, q.nextSegment = q.start, q.start/segmentSpan
-	q.above, q.lastAbove = q.nextSegment, min(q.start+windowSpan, state.LastSeq)/segmentSpan
-	return q, nil
+	return &j
 }
 
 // findSequence returns the sequence of the first message that was stored at or after t, or that follows the last one.
-func (s store) findSequence(ctx context.Context, state *jetstream.StreamState, t time.Time) (seq uint64, err error) {
+func (s *store) findSequence(ctx context.Context, state *jetstream.StreamState, t time.Time) (seq uint64, err error) {
 	switch {
 	case !t.After(state.FirstTime):
 		return state.FirstSeq, nil
@@ -108,15 +105,16 @@ func (q *search) position() uint64 {
 
 func (q *search) isDone() bool { return q.position() < q.floor }
 
-// takeMatch returns the next job of the list, if it is known.
-func (q *search) takeMatch() (Job, bool) {
+// takeMatch returns the next match, or nil if it is not known yet.
+func (q *search) takeMatch() *record {
 	top := len(q.spans) - 1
 	if top < 0 || q.spans[top].match == nil {
-		return Job{}, false
+		return nil
 	}
-	j := *q.spans[top].match
-	q.spans[top], q.spans = span{}, q.spans[:top]
-	return j, true
+	j := q.spans[top].match
+	q.spans[top] = span{}
+	q.spans = q.spans[:top]
+	return j
 }
 
 // advance makes one round of requests.
@@ -125,7 +123,7 @@ func (q *search) advance(ctx context.Context) error {
 	if len(q.spans) == 0 {
 		step = q.openWindow
 	}
-	pacer := &q.indexer().pacer
+	pacer := &q.pacer
 	if pacer.Wait(ctx, q.js, q.names()); ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -152,7 +150,7 @@ func (q *search) openWindow(ctx context.Context) error {
 	var segments []streams.Message
 	if len(subjects) > 0 {
 		var err error
-		segments, err = streams.Page(ctx, q.node.Conn(), q.names().Stream(wire.Jobs),
+		segments, err = streams.PeekPage(ctx, q.node.Conn(), q.names().Stream(wire.Jobs),
 			streams.Query{MultiLast: subjects, Batch: len(subjects), MaxBytes: maxReadBytes})
 		if err != nil {
 			return err
@@ -208,9 +206,14 @@ func (q *search) stackSpans(low, high uint64) {
 	}
 }
 
+// readsPerRound returns how many records can be read concurrently.
+func (s *store) readsPerRound() int {
+	return min(max(int(maxReadBytes/max(s.node.Conn().MaxPayload(), 1)), 1), maxReads)
+}
+
 // readSpans reads the first message of each of the highest spans.
 func (q *search) readSpans(ctx context.Context) error {
-	reads := min(max(int(maxReadBytes/max(q.node.Conn().MaxPayload(), 1)), 1), maxReads)
+	reads := q.readsPerRound()
 	var seqs []uint64
 	bottom := len(q.spans)
 	for bottom > 0 && len(seqs) < reads {
@@ -232,7 +235,7 @@ func (q *search) readSpans(ctx context.Context) error {
 		if found = found[:len(found)-1]; m.Seq < s.low || m.Seq > s.high {
 			continue
 		}
-		if j := q.matchMessage(m, q.filter); j != nil {
+		if j := q.matchMessage(m); j != nil {
 			rest = append(rest, span{low: m.Seq, high: m.Seq, match: j})
 		}
 		middle := m.Seq + (s.high-m.Seq)/2

@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/flight"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
@@ -64,18 +65,6 @@ func newSeriesOption(mode seriesMode) seriesOption {
 	return seriesOption{cluster.Header(wire.HeaderStartOnly, string(mode)), mode}
 }
 
-// cutSeriesOption returns the mode of the last series option, or "", and the other options.
-func cutSeriesOption(opts []cluster.SendOption) (mode seriesMode, rest []cluster.SendOption) {
-	for _, o := range opts {
-		if series, ok := o.(seriesOption); ok {
-			mode = series.mode
-		} else {
-			rest = append(rest, o)
-		}
-	}
-	return mode, rest
-}
-
 func newRunID(seriesID string) string { return seriesID + "#" + rand.Text()[:16] }
 
 var runIDPattern = regexp.MustCompile(`^(.+)#[A-Z2-7]{16}$`)
@@ -88,107 +77,92 @@ func seriesIDOf(runID string) string {
 	return ""
 }
 
-// The state and the kind of a pointer match those of no job, so nodes of every release refuse its ID for a plain one.
-const (
-	pointerState      = State("series")
-	pointerKindSuffix = " (started with Coalesce or Reusable)"
-)
-
-// series is the content of a pointer. A run that has ended may still be listed.
-type series struct {
-	Current seriesRun `json:"current,omitzero"`
-	Next    seriesRun `json:"next,omitzero"`
-}
-
-type seriesRun struct {
-	ID     string       `json:"id"`
-	Digest string       `json:"digest,omitempty"` // of the body with which the run executes, if it is known
-	Body   *encodedBody `json:"body,omitempty"`   // replaces the body of the run's message
-}
-
-type encodedBody struct {
-	ContentType string `json:"content_type,omitempty"`
-	Data        []byte `json:"data"`
-}
-
-func (s series) latestRun() string { return cmp.Or(s.Next.ID, s.Current.ID) }
-
-func (s series) lists(runID string) bool { return s.Current.ID == runID || s.Next.ID == runID }
-
-func (j *record) isPointer() bool { return j.State == pointerState }
-
-// isActive reports whether the job exists and has not ended.
-func (j *record) isActive() bool { return j.State != "" && !j.State.Ended() }
-
-// postponeExpiry retains the record beyond the given time.
-func (j *record) postponeExpiry(due time.Time) {
-	if due.After(j.Due) {
-		j.Due = due
-	}
-}
-
 // readPointer returns the pointer of the series to which a run belongs, or an empty one that can be written.
-func (s store) readPointer(ctx context.Context, run Job) (record, error) {
-	id, kind := seriesIDOf(run.ID), run.Kind+pointerKindSuffix
-	s.expireInTest(ctx, id)
-	p, err := s.readRecord(ctx, id)
+func (s *store) readPointer(ctx context.Context, runID, kind string) (record, error) {
+	empty := jobrecord.NewPointer(seriesIDOf(runID), kind)
+	s.expireInTest(ctx, empty.ID)
+	p, err := s.records.Read(ctx, empty.ID)
 	switch {
 	case err != nil:
 		return p, err
 	case p.State == "":
-		return record{Job: Job{ID: id, Kind: kind, State: pointerState}, revision: p.revision}, nil
-	case p.Kind != kind:
-		return p, outcome.Conflict(fmt.Errorf("ID %.200s %w by a job of kind %s, not %s", id, errIDInUse, p.Kind, kind))
+		empty.Revision = p.Revision
+		return empty, nil
+	case p.Kind != empty.Kind:
+		return p, outcome.Conflict(fmt.Errorf("ID %.200s %w by a job of kind %s, not %s", p.ID, jobrecord.ErrIDInUse, p.Kind, empty.Kind))
 	}
 	return p, nil
 }
 
+// retainForFailedRun keeps a pointer that is about to drop a run for as long as that run can be retried. Without the
+// pointer, the run would not know that a later one has replaced it.
+func (s *store) retainForFailedRun(p, run *record) {
+	if run.IsRetryable() {
+		p.Keep = s.now().Add(jobrecord.LongRetention).UTC()
+	}
+}
+
+// postponeExpiry retains a pointer beyond the given time.
+func postponeExpiry(p *record, due time.Time) {
+	if due.After(p.Due) {
+		p.Due = due
+	}
+}
+
 // readRun returns the record of a run that a pointer lists. It is empty if there is no such run.
-func (s store) readRun(ctx context.Context, run seriesRun) (record, error) {
+func (s *store) readRun(ctx context.Context, run jobrecord.SeriesRun) (record, error) {
 	if run.ID == "" {
 		return record{}, nil
 	}
-	return s.readRecord(ctx, run.ID)
+	return s.records.Read(ctx, run.ID)
 }
 
 // findCoveringRun returns the run that makes another one unnecessary. The result is not active if there is none.
-func (s store) findCoveringRun(ctx context.Context, runs series, mode seriesMode) (record, error) {
+func (s *store) findCoveringRun(ctx context.Context, runs jobrecord.Series, mode seriesMode) (record, error) {
 	next, err := s.readRun(ctx, runs.Next)
-	if mode == modeCoalesce && (len(next.Steps) > 0 || next.notes.Paged) {
+	if mode == modeCoalesce && (len(next.Steps) > 0 || next.Notes.Paged) {
 		return record{}, err // A replayed dead letter resumes after its stored steps, which have not seen the new start.
 	}
-	if err != nil || next.isActive() || mode == modeCoalesce {
+	if err != nil || next.IsActive() || mode == modeCoalesce {
 		return next, err
 	}
 	return s.readRun(ctx, runs.Current)
 }
 
 type seriesKey struct {
-	node     *cluster.Node
 	id, kind string
 	mode     seriesMode
 }
 
-// seriesStarts lets the concurrent starts of one series on a node share a request instead of contending for its pointer.
-var seriesStarts flight.Group[seriesKey, struct{}]
-
-// startRun implements Start for a series.
-func (s store) startRun(ctx context.Context, job *packedJob) error {
-	key := seriesKey{s.node, seriesIDOf(job.Record.ID), job.Record.Kind, job.Mode}
-	_, err := seriesStarts.Do(ctx, key, func() (none struct{}, err error) {
-		p, vacant, err := s.mergeStart(ctx, job)
-		if err != nil || !vacant {
-			return none, err
-		}
-		if err := s.node.SendPacked(ctx, []cluster.Packed{job.message}); err != nil {
-			if batch, ok := errors.AsType[*cluster.BatchError](err); ok {
-				err = batch.Errors[0]
-			}
-			return none, err
-		}
-		return none, withOutcome(outcome.Unknown, s.enterRun(ctx, job, p))
+// startInSeries implements Start for a series. It returns jobrecord.ErrExists if a run of a Reusable ID is unfinished.
+func (s *store) startInSeries(ctx context.Context, req *startRequest) error {
+	job, err := s.packJob(ctx, req)
+	if err != nil {
+		return err
+	}
+	if job.event.Expected { // Each caller needs its own answer.
+		return s.startRun(ctx, job)
+	}
+	// The concurrent starts of one series on a node share a request instead of contending for its pointer.
+	_, err = s.seriesStarts.Do(ctx, seriesKey{req.event.ID, req.event.Kind, req.mode}, func() (struct{}, error) {
+		return struct{}{}, ignoreErrors(s.startRun(ctx, job), jobrecord.ErrExists)
 	})
-	return withOutcome(outcome.NotDelivered, err) // An error that has no outcome yet occurred before any write.
+	return err
+}
+
+// startRun adds a run to a series. It returns jobrecord.ErrExists if another run covers the start.
+func (s *store) startRun(ctx context.Context, job *packedJob) error {
+	p, vacant, err := s.mergeStart(ctx, job)
+	if err != nil {
+		return err
+	}
+	if !vacant {
+		return jobrecord.ErrExists
+	}
+	if err := ignoreErrors(s.sender().SendPrepared(ctx, job.firstMessage()), cluster.ErrDuplicate); err != nil {
+		return err
+	}
+	return withOutcome(outcome.Unknown, s.enterRun(ctx, job, p))
 }
 
 // withOutcome applies outcome.Unknown or outcome.NotDelivered to an error that may be nil.
@@ -200,30 +174,30 @@ func withOutcome(wrap func(error) error, err error) error {
 }
 
 // mergeStart merges a start into a run that covers it, and returns the pointer. vacant reports that there is no such run.
-func (s store) mergeStart(ctx context.Context, job *packedJob) (_ record, vacant bool, _ error) {
+func (s *store) mergeStart(ctx context.Context, job *packedJob) (_ record, vacant bool, _ error) {
 	for {
-		p, err := s.readPointer(ctx, job.Record.Job)
-		if err != nil || p.Series.lists(job.Record.ID) {
+		p, err := s.readPointer(ctx, job.event.ID, job.event.Kind)
+		if err != nil || p.Series.Lists(job.event.ID) {
 			return p, false, err
 		}
-		covering, err := s.findCoveringRun(ctx, p.Series, job.Mode)
+		covering, err := s.findCoveringRun(ctx, p.Series, job.mode)
 		switch {
 		case err != nil:
 			return p, false, err
-		case !covering.isActive():
+		case !covering.IsActive():
+			s.retainForFailedRun(&p, &covering)
 			return p, true, nil
-		case job.Mode == modeCoalesce && p.Series.Next.Digest != job.bodyDigest():
-			p.Series.Next.Digest, p.Series.Next.Body = job.bodyDigest(), &job.body
-			if err = s.writeRecord(ctx, &p); !errors.Is(err, errConflict) && !errors.Is(err, cluster.ErrFull) {
-				err = withOutcome(outcome.Unknown, err)
-			}
+		case job.mode == modeCoalesce && p.Series.Next.Digest != job.bodyDigest():
+			p.Series.Next.Digest = job.bodyDigest()
+			p.Series.Next.Body = job.body()
+			err = s.records.Write(ctx, &p)
 		default:
-			if job.Mode == modeReusable {
-				s.warnIfReused(&covering, job.Digest)
+			if job.mode == modeReusable {
+				s.warnIfReused(&covering, job.event.Digest)
 			}
-			err = s.confirmRecord(ctx, &p)
+			err = s.records.Confirm(ctx, &p)
 		}
-		if !errors.Is(err, errConflict) {
+		if !errors.Is(err, jobstore.ErrConflict) {
 			return p, false, err
 		}
 	}
@@ -234,42 +208,40 @@ const handlerPollInterval = 10 * time.Millisecond
 
 // enterRun creates the record of a run whose message is stored, and makes it the next run. p is the pointer as it
 // was before the message was sent, so the write fails if anything has happened that the run's handler may have acted on.
-func (s store) enterRun(ctx context.Context, job *packedJob, p record) error {
-	ctx, cancel := withRequestTimeout(ctx)
+//
+// It returns jobrecord.ErrExists if another run has made this one unnecessary.
+func (s *store) enterRun(ctx context.Context, job *packedJob, p record) error {
+	ctx, cancel := jobstore.WithTimeout(ctx)
 	defer cancel()
-	own, _, err := s.createRecord(ctx, &job.Record)
-	for untouched := true; err == nil && own.isActive(); untouched = own.Attempt == 0 {
+	own, err := s.createRecord(ctx, job.event)
+	err = ignoreErrors(err, jobrecord.ErrExists)
+	for untouched := true; err == nil && own.IsActive(); untouched = own.IsUntouched() {
 		if untouched {
-			p.Series.Next = seriesRun{ID: own.ID, Digest: job.bodyDigest()}
-			p.postponeExpiry(own.Due)
-			if err := s.writeRecord(ctx, &p); !errors.Is(err, errConflict) {
+			p.Series.Next = jobrecord.SeriesRun{ID: own.ID, Digest: job.bodyDigest()}
+			postponeExpiry(&p, own.Due)
+			if err := s.records.Write(ctx, &p); !errors.Is(err, jobstore.ErrConflict) {
 				return err
 			}
 		} else if !streams.Wait(ctx, handlerPollInterval) {
 			return outcome.Ended(ctx)
 		}
 		var vacant bool
-		if p, vacant, err = s.mergeStart(ctx, job); err != nil || p.Series.lists(own.ID) {
+		if p, vacant, err = s.mergeStart(ctx, job); err != nil || p.Series.Lists(own.ID) {
 			return err
 		}
-		if !vacant {
-			return s.withdrawRun(ctx, own.ID)
+		if !vacant { // A run whose handler has begun makes this decision itself.
+			_, err = s.records.Update(ctx, own.ID, jobrecord.Cancel{Untouched: true, Reason: mergedReason})
+			if err = ignoreErrors(err, ErrNotFound); err != nil || !job.event.Expected {
+				return cmp.Or(err, jobrecord.ErrExists)
+			}
 		}
-		own, err = s.readRecord(ctx, own.ID)
+		own, err = s.records.Read(ctx, own.ID)
+	}
+	if err == nil && own.State == jobrecord.Canceled && own.Error == mergedReason {
+		return jobrecord.ErrExists
 	}
 	return err
 }
 
-// mergedReason is the Job.Error of a run that was canceled because it lost the race with a concurrent start.
+// mergedReason is the Job.Error of a run that was canceled because another run covers it.
 const mergedReason = "merged into another run"
-
-// withdrawRun cancels a run that another one covers, unless its handler has begun and so makes that decision itself.
-func (s store) withdrawRun(ctx context.Context, runID string) error {
-	return s.updateRecord(ctx, runID, func(j *record) error {
-		if j.State != Waiting || j.Attempt > 0 {
-			return errNoChange
-		}
-		j.State, j.Error = Canceled, mergedReason
-		return nil
-	})
-}

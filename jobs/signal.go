@@ -2,97 +2,127 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/exactjson"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
 // ErrTimeout means that a job has stopped waiting for a signal. If a handler returns it, the job fails with code 408 and
 // is not retried.
-var ErrTimeout error = &cluster.HandlerError{Code: http.StatusRequestTimeout, Message: "timed out waiting for the signal"}
+var ErrTimeout = jobrecord.ErrTimeout
 
 // AwaitSignal returns the value that [Signal] has sent to the job under the given name, even if it was sent before the
 // call. If there is none yet, the job is suspended, and the rules of [Sleep] apply.
 //
 // After the timeout, the error wraps [ErrTimeout]. A timeout that is not positive expires immediately; to wait without
 // a limit, pass math.MaxInt64. Every later run of the handler gets the same value or the same timeout.
+//
+// A value that cannot be decoded as a T does not end the wait. [Job.Error] then says so, and Signal accepts another one.
 func AwaitSignal[T any](ctx context.Context, name string, timeout time.Duration) (value T, err error) {
-	err = runWait(ctx, typeSignal, name, func(r *run, key string) error {
-		s, ok, err := r.findSignal(ctx, key, timeout <= 0)
-		switch {
-		case err != nil:
+	err = runWait(ctx, jobrecord.TypeSignal, name, func(r *run, key string) error {
+		return r.awaitSignal(ctx, key, timeout, func(data []byte) error {
+			var decoded T
+			err := exactjson.Unmarshal(data, &decoded)
+			if err == nil {
+				value = decoded
+			}
 			return err
-		case !ok:
-			return r.suspend(&suspension{wait: r.planWait(typeSignal, key, timeout), isOver: func(ctx context.Context) (bool, error) {
-				return r.isRecordIn(ctx, r.id, func(j *record) bool {
-					_, arrived := j.notes.Signals[key]
-					return arrived || j.isFinal()
-				})
-			}})
-		case s.TimedOut:
-			return ErrTimeout
-		}
-		if err := exactjson.Unmarshal(s.Value, &value); err != nil {
-			return cluster.Permanent(fmt.Errorf("the value does not match the type that the handler expects: %w", err))
-		}
-		return nil
+		})
 	})
-	return value, err
+	if err != nil {
+		return *new(T), err
+	}
+	return value, nil
 }
 
-// findSignal returns the outcome of a signal, if it has one. If giveUp is set, a missing signal times out. The
-// compare-and-swap on the record decides between that timeout and a signal that arrives at the same moment.
-func (r *run) findSignal(ctx context.Context, key string, giveUp bool) (s signal, ok bool, err error) {
+// awaitSignal returns nil once decode has accepted the value of a signal.
+func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration, decode func([]byte) error) error {
+	for {
+		s, arrived, err := r.findSignal(ctx, key)
+		if err != nil {
+			return r.stopUnlessCanceled(err)
+		}
+		if s.TimedOut {
+			return ErrTimeout
+		}
+		mismatch := ""
+		if arrived {
+			if err := decode(s.Value); err != nil {
+				mismatch = jobrecord.Truncate(err.Error(), 300)
+			}
+		}
+		var e jobrecord.Event
+		switch w := r.planSignalWait(key, timeout); {
+		case mismatch != s.Mismatch:
+			e = jobrecord.Judge{Run: r.token, Key: key, Digest: s.Digest, Mismatch: mismatch}
+			r.warnOfMismatch(key, mismatch)
+		case arrived && mismatch == "":
+			return nil
+		case w.Until.After(r.now()) && !r.hasRunOut(w):
+			return r.suspend(w)
+		default:
+			e = jobrecord.TimeOut{Run: r.token, Key: key}
+		}
+		if err := r.saveEvents(ctx, e); err != nil {
+			return r.stopUnlessCanceled(err)
+		}
+	}
+}
+
+// planSignalWait is planWait for a signal. A wait that a value of the wrong type has interrupted keeps its deadline.
+func (r *run) planSignalWait(key string, timeout time.Duration) jobrecord.Wait {
+	w := r.planWait(jobrecord.TypeSignal, key, timeout)
+	if begun := r.loaded.Notes.Wait; begun.Type == jobrecord.TypeSignal && begun.Name == key {
+		w.Since = begun.Since
+		w.Until = begun.Until
+	}
+	return w
+}
+
+// hasRunOut reports whether the timer of a wait has started this run because it was due, and not because it was fired.
+func (r *run) hasRunOut(w jobrecord.Wait) bool {
+	begun := r.loaded.Notes.Wait
+	return r.waitOver && r.loaded.IsSuspended() && begun.Type == w.Type && begun.Name == w.Name
+}
+
+func (r *run) findSignal(ctx context.Context, key string) (s jobrecord.SignalOutcome, arrived bool, err error) {
 	if err := r.lockRecord(ctx); err != nil {
 		return s, false, err
 	}
 	defer r.unlockRecord()
-	if _, ok := r.job.notes.Signals[key]; !ok && giveUp {
-		err = r.writeChange(ctx, func(j *record) {
-			if _, arrived := j.notes.Signals[key]; !arrived {
-				j.addSignal(key, signal{TimedOut: true, At: r.now().UnixMilli()})
-			}
-		})
-	}
-	s, ok = r.job.notes.Signals[key]
-	return s, ok, err
+	s, arrived = r.job.Notes.Signals[key]
+	return s, arrived, nil
 }
 
-func (j *record) addSignal(key string, s signal) {
-	if j.isAwaiting(key) {
-		s.Since = j.notes.Wait.Since.UnixMilli()
+func (r *run) warnOfMismatch(key, mismatch string) {
+	if mismatch != "" {
+		r.node.Config().Log.Warn("the value of a signal does not match the type that the handler expects; the job waits for another one",
+			"id", r.id, "kind", r.begin.Kind, "signal", key, "err", mismatch)
 	}
-	j.notes.Signals = withEntry(j.notes.Signals, key, s)
-}
-
-func (j *record) isAwaiting(signalKey string) bool {
-	return j.notes.Wait.Type == typeSignal && j.notes.Wait.Name == signalKey
 }
 
 // Signal sends a value to a job, from any node. If it returns nil, [AwaitSignal] with the same name returns that value,
 // whether the job is already waiting or gets there later. Signal is idempotent. After an error other than those below,
-// call it again, or the job may not notice the value before its timeout.
+// call it again.
 //
 // A job receives one signal per name, which can have up to 1 KiB. The value is stored as JSON (see [Handle]), in the
 // job's record, so all signals of a job together must fit in one NATS message (1 MiB by default).
 //
-// The error wraps [ErrTimeout] if the job has stopped waiting for the signal, [cluster.ErrDuplicate] if a different
+// The error wraps [ErrTimeout] if the deadline of the wait has passed, [cluster.ErrDuplicate] if a different
 // value came first, [ErrEnded] if the job cannot run again, [ErrNotFound] if no job has this ID, and
 // [cluster.ErrTooLarge] if the name or the value does not fit.
 func Signal(ctx context.Context, n *cluster.Node, id, name string, value any) error {
-	s := store{n}
-	if err := s.applyToActiveRun(ctx, id, func(id string) error { return s.sendSignal(ctx, id, name, value) }); err != nil {
-		return describeWait(typeSignal, name, err)
+	if err := storeOf(n).signalJob(ctx, id, name, value); err != nil {
+		return describeWait(jobrecord.TypeSignal, name, err)
 	}
 	return nil
 }
 
-func (s store) sendSignal(ctx context.Context, id, name string, value any) error {
+func (s *store) signalJob(ctx context.Context, id, name string, value any) error {
 	if len(name) > maxNameBytes {
 		return errLongName
 	}
@@ -100,37 +130,40 @@ func (s store) sendSignal(ctx context.Context, id, name string, value any) error
 	if err != nil {
 		return outcome.Invalid(fmt.Errorf("encode the value: %w", err))
 	}
-	key, digest, timer := stepKey(name), digestBytes(data), ""
-	err = s.updateRecord(ctx, id, func(j *record) error {
-		// A job that begins this wait later finds the signal itself.
-		if timer = ""; j.isAwaiting(key) && !j.isFinal() {
-			timer = j.notes.Wait.Timer
+	e := jobrecord.Signal{Key: stepKey(name), Value: data, Digest: digestBytes(data), MaxBytes: int(s.node.Conn().MaxPayload())}
+	send := func(id string) error {
+		c, err := s.records.Update(ctx, id, e)
+		if err != nil || !c.After.IsActive() {
+			return err
 		}
-		switch first, exists := j.notes.Signals[key]; {
-		case j.State == "", j.Deleted, j.isPointer():
-			return ErrNotFound
-		case first.TimedOut:
-			return ErrTimeout
-		case first.Digest == digest:
-			return errNoChange
-		case exists:
-			return fmt.Errorf("the job has already received a different value: %w", cluster.ErrDuplicate)
-		case j.isFinal():
-			return ErrEnded
-		}
-		j.addSignal(key, signal{Value: data, Digest: digest, At: s.now().UnixMilli()})
-		encoded, err := encodeRecord(*j)
-		if limit := s.node.Conn().MaxPayload(); err == nil && int64(len(encoded))+min(recordReserve, limit/4) > limit {
-			return fmt.Errorf("%w: the signals of a job share %d bytes with its first steps: send a reference to the data",
-				cluster.ErrTooLarge, limit)
-		}
-		return err
-	})
-	// The sender of the first value may have failed before it woke the job.
-	if timer != "" && (err == nil || errors.Is(err, cluster.ErrDuplicate)) {
-		if err := s.fireTimer(ctx, timer); err != nil {
+		if err := s.records.FireTimers(ctx, c.Effects.Timers...); err != nil {
 			return outcome.Unknown(fmt.Errorf("wake the job: %w", err))
 		}
+		return nil
 	}
-	return err
+	return s.applyToJob(ctx, id, send, func(runs jobrecord.Series) error {
+		id, err := s.chooseSignaledRun(ctx, runs, e.Key)
+		if err != nil {
+			return err
+		}
+		return send(id)
+	})
+}
+
+// chooseSignaledRun returns the current run of a series or, if that has ended, the latest one.
+func (s *store) chooseSignaledRun(ctx context.Context, runs jobrecord.Series, key string) (string, error) {
+	current, err := s.readRun(ctx, runs.Current)
+	if err != nil || !current.IsActive() {
+		return runs.LatestRun(), err
+	}
+	if received, ok := current.Notes.Signals[key]; !ok || received.Mismatch != "" {
+		return current.ID, nil
+	}
+	// The call may repeat the signal of the current run, or be meant for the next one. Either guess could be harmful.
+	next, err := s.readRun(ctx, runs.Next)
+	if err == nil && next.IsActive() {
+		err = fmt.Errorf("the current run already has this signal, and another run is waiting: to signal that one, "+
+			"use its ID %.200s: %w", next.ID, cluster.ErrDuplicate)
+	}
+	return current.ID, err
 }

@@ -8,222 +8,267 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/internal/testhook"
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// maxIDBytes is the size limit of a message's headers, in which the ID and the key of a job travel.
-const maxIDBytes = 64 << 10
-
-// reusedDelay delays the message of a job that has the ID of a deleted one. The server would drop the message as a
-// duplicate of the deleted job's, but does not deduplicate delayed ones.
-const reusedDelay = time.Millisecond
-
-// starterLength is the number of base32 characters in record.Starter.
-const starterLength = 10
+const (
+	// maxIDBytes is the size limit of a message's headers, in which the ID and the key of a job travel.
+	maxIDBytes = 64 << 10
+	// withdrawTimeout is how long a start whose message was refused tries to remove its record.
+	withdrawTimeout = time.Second
+)
 
 // Start enqueues m as a job with the given ID, which can be any single line of text without leading or trailing spaces.
-// It is idempotent: if a job with this ID exists, Start returns nil without creating a second one, so it is safe to
-// call again after an error. To rerun a failed job, use a new ID or call [Retry]. For an ID that can be started
-// again, pass [Coalesce] or [Reusable].
 //
-// Different work needs a different ID. If the existing job has another message or key, Start logs a warning to
-// [cluster.Config.Log]. If it has another kind, Start returns an error.
+// Start is idempotent: if a job with this ID exists, it changes nothing and returns nil, so it is safe to call again
+// after an error. It logs a warning to [cluster.Config.Log] if that job has ended or has another message or key, and
+// returns an error if it has another kind. To get an error for any existing job, pass [FailIfExists]. To rerun a failed
+// job, call [Retry]. For an ID that can be started again, pass [Coalesce] or [Reusable].
 //
 // The target and options are those of [cluster.Node.Send], except that a job runs on one node: the target must be
 // [cluster.Any], [cluster.Lane], [cluster.Key] or [cluster.To].
 //
-// If ctx belongs to a job handler, the new job is a child of that job: see [AwaitJobs] and [CancelWithChildren].
+// If ctx belongs to a job handler, the new job is a child of that job: see [AwaitJobs] and [CancelWithChildren]. It
+// replaces a finished child that an earlier job with the parent's ID has left behind.
 //
-// The error wraps [cluster.ErrNotDelivered] or [cluster.ErrUnknown], along with the reason, such as [cluster.ErrFull].
-// After ErrUnknown, the node keeps trying to enqueue the job until it is closed. While 1,024 starts on the node are in
-// progress or unresolved, further ones wait, unless they use Coalesce or Reusable.
+// The error wraps [cluster.ErrNotDelivered] if the call has created no job, or [cluster.ErrUnknown] if the job may exist
+// and then runs, along with the reason, such as [cluster.ErrFull].
 func Start(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) error {
-	var err error
-	s := store{n}
-	if mode, opts := cutSeriesOption(opts); mode == "" {
-		err = s.startJob(ctx, id, to, m, opts)
-	} else {
-		var job *packedJob
-		if job, err = s.packJob(ctx, id, to, m, mode, opts); err == nil {
-			err = s.startRun(ctx, job)
+	s := storeOf(n)
+	req, err := newStartRequest(id, to, m, opts)
+	switch {
+	case err != nil:
+	case req.mode == "":
+		err = s.startJob(ctx, req)
+	default:
+		err = s.startInSeries(ctx, req)
+	}
+	if errors.Is(err, jobrecord.ErrExists) {
+		if !req.event.Expected {
+			return nil
 		}
+		return fmt.Errorf("jobs: start: job %.200s exists: %w", id, cluster.ErrDuplicate)
 	}
 	if err != nil {
-		return fmt.Errorf("jobs: start: %w", err)
+		return fmt.Errorf("jobs: start: %w", outcome.NotDelivered(err))
 	}
 	return nil
 }
 
-// newRecord validates the arguments of a start, and returns the job's first record and the digest of its message.
-func (s store) newRecord(
-	id string, to cluster.Target, m cluster.Message, opts []cluster.SendOption,
-) (j record, digest string, err error) {
-	if id == "" {
-		return j, "", outcome.Invalid(errors.New("the ID is empty: use a unique ID such as rand.Text()"))
-	}
-	if v := reflect.ValueOf(m); !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() {
-		return j, "", outcome.Invalid(errors.New("the message is nil"))
-	}
-	// The record and the digest copy these, so what the send would refuse for its length is refused first.
-	if size := len(id) + len(orderingKey(to)); size > maxIDBytes {
-		return j, "", fmt.Errorf("%w: the ID and the key have %d bytes, and the limit is %d", cluster.ErrTooLarge, size, maxIDBytes)
-	}
-	if kind := m.Kind(); len(kind) > wire.MaxKind {
-		return j, "", outcome.Invalid(fmt.Errorf("%w: %w", cluster.ErrNoHandler, wire.CheckKind(kind)))
-	}
-	if _, many := to.(cluster.Many); many {
-		return j, "", errors.New("a job runs on one node: use the target Any, Lane, Key or To")
-	}
-	j = record{Job: Job{ID: id, Kind: m.Kind(), State: Waiting}, Due: dueTime(opts), Starter: rand.Text()[:starterLength]}
-	digest = digestMessage(m, orderingKey(to))
-	j.addDigest(digest)
-	j.Key, j.Created = orderingKey(to), s.now().UnixMilli()
-	err = j.addLabelOptions(opts)
-	return j, digest, err
+// FailIfExists is an option for [Start] that makes it return [cluster.ErrDuplicate], whose HTTP status is 409, instead
+// of nil if the job exists. With [Reusable], that is the case while a run is unfinished. Of several concurrent calls,
+// exactly one gets nil. A call that is repeated after [cluster.ErrUnknown] can find the job of the first one.
+//
+// The option cannot be combined with [Coalesce], and operations other than Start reject it.
+func FailIfExists() cluster.SendOption {
+	return failIfExistsOption{cluster.Header(wire.HeaderStartOnly, "fail if exists")}
 }
 
-// startJob implements Start for a plain job. The record is written before the message, so that a full bucket refuses
-// the job before anything can run.
-func (s store) startJob(ctx context.Context, id string, to cluster.Target, m cluster.Message, opts []cluster.SendOption) error {
-	j, digest, err := s.newRecord(id, to, m, opts)
-	if err != nil {
-		return outcome.NotDelivered(err)
+type failIfExistsOption struct{ cluster.SendOption }
+
+// startRequest holds the validated arguments of a start.
+type startRequest struct {
+	event   jobrecord.Start // without the input and the delay, which follow from the encoded message
+	to      cluster.Target
+	message cluster.Message
+	opts    []cluster.SendOption // those that a send accepts
+	mode    seriesMode
+}
+
+func newStartRequest(id string, to cluster.Target, m cluster.Message, opts []cluster.SendOption) (*startRequest, error) {
+	if id == "" {
+		return nil, outcome.Invalid(errors.New("the ID is empty: use a unique ID such as rand.Text()"))
 	}
-	parent := currentRun(ctx, s.node)
-	if _, awaited := parent.findOutcome(id); awaited {
-		return nil // The child may have expired, and must not run again whenever its parent resumes.
-	} else if parent != nil {
-		j.notes.Parent = parent.id
+	if isNilMessage(m) {
+		return nil, outcome.Invalid(errors.New("the message is nil"))
 	}
-	release, err := s.acquireStartPermit(ctx)
-	if err != nil {
-		return outcome.NotDelivered(err)
+	// The record and the digest copy these, so what the send would refuse for its length is refused first.
+	key := orderingKey(to)
+	if size := len(id) + len(key); size > maxIDBytes {
+		return nil, fmt.Errorf("%w: the ID and the key have %d bytes, and the limit is %d", cluster.ErrTooLarge, size, maxIDBytes)
 	}
-	var fix repair
-	defer func() { s.resolveStart(id, fix, release) }()
-	delayed := !j.Due.IsZero()
-	claim, err := s.claimID(ctx, &j, digest)
-	if err != nil {
-		if claim == claimUnconfirmed {
-			fix = s.undoStart(&j)
+	if kind := m.Kind(); len(kind) > wire.MaxKind {
+		return nil, outcome.Invalid(fmt.Errorf("%w: %w", cluster.ErrNoHandler, wire.CheckKind(kind)))
+	}
+	if _, many := to.(cluster.Many); many {
+		return nil, errors.New("a job runs on one node: use the target Any, Lane, Key or To")
+	}
+	req := &startRequest{
+		event:   jobrecord.Start{ID: id, Kind: m.Kind(), Incarnation: newIncarnation(), Key: key, Digest: digestMessage(m, key)},
+		to:      to,
+		message: m,
+	}
+	for _, o := range opts {
+		if err := req.addOption(o); err != nil {
+			return nil, err
 		}
-		return outcome.NotDelivered(err)
 	}
-	if parent != nil && j.notes.Parent == parent.id {
-		parent.children.add(id, s.now())
+	if req.event.Expected && req.mode == modeCoalesce {
+		return nil, outcome.Invalid(errors.New("FailIfExists cannot be combined with Coalesce, which accepts every start: use Reusable"))
 	}
-	if claim == claimBegun {
+	return req, nil
+}
+
+func (req *startRequest) addOption(option cluster.SendOption) (err error) {
+	switch o := option.(type) {
+	case seriesOption:
+		req.mode = o.mode
 		return nil
-	}
-	opts = slices.Concat(opts, []cluster.SendOption{cluster.ID(id)})
-	if j.Reused && !delayed {
-		opts = append(opts, cluster.After(reusedDelay))
-	}
-	again := append(slices.Clip(opts), cluster.Header(wire.HeaderJobAgain, j.resendMark(claim)))
-	if claim == claimRepeated {
-		opts = again
-	}
-	switch err = s.node.Send(ctx, to, m, opts...); {
-	case err == nil, errors.Is(err, cluster.ErrDuplicate):
+	case failIfExistsOption:
+		req.event.Expected = true
 		return nil
-	case !errors.Is(err, cluster.ErrNotDelivered):
-		fix = s.completeStart(ctx, &j, to, m, again)
-	case claim == claimFirst && s.removeRecord(ctx, &j) != nil:
-		fix = s.undoStart(&j)
+	case labelOption:
+		req.event.Labels, err = addLabel(req.event.Labels, o.name, o.value)
 	}
+	req.opts = append(req.opts, option)
 	return err
 }
 
-var (
-	errIDInUse    = errors.New("is already used")
-	errIDReserved = errors.New("reserved by a job that was canceled and deleted")
-)
+func newIncarnation() string { return rand.Text()[:jobrecord.IncarnationLength] }
 
-// idClaim says what a start has found under its ID.
-type idClaim int
+// withMessage completes the event of a start.
+func withMessage(e jobrecord.Start, m jobrecord.Message) jobrecord.Start {
+	e.Input = jobrecord.InputOf(m)
+	e.Delay = m.After
+	if !m.At.IsZero() {
+		e.Delay = max(time.Until(m.At), time.Nanosecond) // The message is a delayed one even if it is due.
+	}
+	return e
+}
 
-const (
-	claimRefused     idClaim = iota // The start has failed and written no record.
-	claimUnconfirmed                // The start has failed, but may have written its record.
-	claimFirst                      // The record belongs to this start.
-	claimRepeated                   // An earlier start has written the record, but perhaps not the message.
-	claimBegun                      // The job has run or was canceled, so it needs no message.
-)
+// startJob implements Start for a plain job. It returns jobrecord.ErrExists for a repeated start.
+func (s *store) startJob(ctx context.Context, req *startRequest) error {
+	e := req.event
+	parent := currentRun(ctx, s.node)
+	if _, awaited, _ := parent.findOutcome(e.ID); awaited {
+		return jobrecord.ErrExists // The child may have expired, and must not run again whenever its parent resumes.
+	}
+	if parent != nil {
+		if err := parent.prepareChild(ctx); err != nil {
+			return err
+		}
+		e.Parent = parent.id
+		e.ParentIncarnation = parent.incarnation
+	}
+	var j record
+	var prepared bool
+	var result error
+	opts := append(slices.Clip(req.opts), cluster.ID(e.ID))
+	err := s.sender().PrepareSend(ctx, req.to, req.message, opts, func(ctx context.Context, m jobrecord.Message) error {
+		prepared = true
+		if j, result = s.createAndSend(ctx, withMessage(e, m), m); errors.Is(result, jobrecord.ErrExists) {
+			return nil // For tracing, the send has not failed.
+		}
+		return result
+	})
+	if !prepared {
+		// An existing job does not depend on the target or the options of a repeat, or on space in a lane.
+		if j, result = s.findRepeated(ctx, e); result == nil {
+			return err
+		}
+	}
+	if parent != nil && (errors.Is(result, cluster.ErrUnknown) || j.IsChildOf(e.Parent, e.ParentIncarnation)) {
+		parent.addChild(e.ID)
+	}
+	return result
+}
 
-// claimID stores j, the first record of a job. If the job exists, it replaces j with the stored record.
-func (s store) claimID(ctx context.Context, j *record, digest string) (idClaim, error) {
-	s.expireInTest(ctx, j.ID)
-	for conflicted := false; ; conflicted = true {
-		existing, _, err := s.createRecord(ctx, j)
-		switch {
-		case streams.IsPermanent(err), errors.Is(err, cluster.ErrTooLarge):
-			return claimRefused, err
-		case err != nil:
-			return claimUnconfirmed, err
-		case existing.Deleted:
-			return claimRefused, outcome.Conflict(fmt.Errorf("ID %.200s is %w: use a new ID", j.ID, errIDReserved))
-		case existing.Kind != j.Kind:
-			return claimRefused, outcome.Conflict(fmt.Errorf("ID %.200s %w by a job of kind %s", j.ID, errIDInUse, existing.Kind))
-		}
-		claim := claimRepeated
-		if existing.State != Waiting || existing.Attempt > 0 {
-			claim = claimBegun
-		} else if existing.Starter == j.Starter {
-			claim = claimFirst
-		}
-		if claim == claimRepeated && existing.Starter == "" && conflicted {
-			*j = existing // A concurrent start has taken the record over.
-			return claim, nil
-		}
-		if claim == claimRepeated {
-			// Clearing Starter stops the first start from removing the record if its own send is refused.
-			taken := existing
-			taken.Starter = ""
-			taken.postponeExpiry(j.Due) // Sending a delayed message again postpones it.
-			switch err := s.writeRecord(ctx, &taken); {
-			case err == nil:
-				existing = taken
-			case errors.Is(err, errConflict):
-				continue // The record may have been removed.
-			case time.Until(j.Due) > retentionDefault:
-				return claimRefused, fmt.Errorf("%w: extend the retention of the job: %w", cluster.ErrUnknown, err)
+// findRepeated is for a start whose message was rejected. It returns the refusal of the ID, or nil if that is free.
+func (s *store) findRepeated(ctx context.Context, e jobrecord.Start) (record, error) {
+	if ctx.Err() != nil {
+		return record{}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	defer cancel()
+	j, err := s.records.Read(ctx, e.ID)
+	if err != nil {
+		return record{}, nil
+	}
+	if _, _, refusal := jobrecord.Apply(j, e, s.now()); !errors.Is(refusal, jobrecord.ErrExists) {
+		return record{}, refusal
+	}
+	if err := s.repeatStart(ctx, &j, e); err != nil {
+		return record{}, nil
+	}
+	return j, jobrecord.ErrExists
+}
+
+// createAndSend stores a job and then its message, so that a full bucket refuses the job before anything can run. If
+// the message is left unsent, the reconciler sends it.
+func (s *store) createAndSend(ctx context.Context, e jobrecord.Start, m jobrecord.Message) (record, error) {
+	for {
+		j, err := s.createRecord(ctx, e)
+		if errors.Is(err, jobrecord.ErrExists) {
+			switch err := s.repeatStart(ctx, &j, e); {
+			case errors.Is(err, ErrNotFound):
+				continue // The first start has withdrawn the job.
+			case err != nil:
+				return j, err
 			}
+			return j, jobrecord.ErrExists
 		}
-		s.warnIfReused(&existing, digest)
-		*j = existing
-		return claim, nil
+		if err != nil {
+			return record{}, err
+		}
+		j.Stamp(&m)
+		err = s.sender().SendPrepared(ctx, m)
+		switch {
+		case err == nil, errors.Is(err, cluster.ErrDuplicate): // A repeated start or the reconciler was faster.
+			return j, nil
+		case errors.Is(err, cluster.ErrNotDelivered):
+			return s.withdrawJob(ctx, j, err)
+		}
+		return j, err
 	}
 }
 
-// resendMark returns the value of wire.HeaderJobAgain for a message that may be the second one of the job. Unless another
-// start can still remove the record, the value is the job's key. The message is then obsolete once the record is gone.
-func (j *record) resendMark(claim idClaim) string {
-	if claim == claimFirst || j.Starter == "" {
-		return hashID(j.ID)
-	}
-	return "1"
-}
-
-// dueTime returns when a message with these options is due, or the zero time if it is not delayed.
-func dueTime(opts []cluster.SendOption) time.Time {
-	longest := time.Duration(0)
-	for _, o := range opts {
-		if delayed, ok := o.(interface{ SendDelay() time.Duration }); ok {
-			longest = max(longest, delayed.SendDelay())
+// createRecord stores the first record of a job. If the ID is taken, it returns the stored record and the refusal.
+func (s *store) createRecord(ctx context.Context, e jobrecord.Start) (record, error) {
+	s.expireInTest(ctx, e.ID)
+	stored := record{ID: e.ID} // Most IDs are new, so the first attempt saves the read.
+	for isGuess := true; ; isGuess = false {
+		c, err := s.records.TryUpdate(ctx, stored, e)
+		// A full account refuses a write before it compares revisions.
+		if !errors.Is(err, jobstore.ErrConflict) && (!isGuess || !errors.Is(err, cluster.ErrFull)) {
+			return c.After, err
+		}
+		if stored, err = s.records.Read(ctx, e.ID); err != nil {
+			return record{}, outcome.Unknown(err) // The conflict may be with this start's own write.
+		}
+		if stored.State != "" && stored.Notes.Incarnation == e.Incarnation && !e.Outbox {
+			return stored, nil // The reply to the write was lost.
+		}
+		if _, _, err := jobrecord.Apply(stored, e, s.now()); errors.Is(err, jobrecord.ErrExists) {
+			return stored, err
 		}
 	}
-	return dueAfter(longest)
+}
+
+// withdrawJob removes a job whose message was refused, and returns the outcome of its start.
+func (s *store) withdrawJob(ctx context.Context, j record, refusal error) (record, error) {
+	// The end of ctx may be the reason for the refusal.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
+	defer cancel()
+	switch _, err := s.records.Update(ctx, j.ID, jobrecord.Withdraw{Incarnation: j.Notes.Incarnation}); {
+	case err == nil:
+		return record{}, refusal
+	case errors.Is(err, jobrecord.ErrExists):
+		return j, nil
+	default:
+		//nolint:errorlint // the job stays, so the error must not match ErrNotDelivered
+		return j, fmt.Errorf("%w: the job is stored, but its message is not yet (%v): %w", cluster.ErrUnknown, refusal, err)
+	}
 }
 
 // orderingKey returns the key of a [cluster.Key], and "" for other targets.
@@ -249,23 +294,24 @@ func digestBytes(data []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func (j *record) addDigest(digest string) {
-	if digest != "" && !slices.Contains(j.Digests, digest) {
-		j.Digests = append(j.Digests, digest)
+// warnIfReused logs a warning if the job is known to have another message than the one with this digest, and reports
+// whether it has. This is not an error, because a legitimate repeat can differ in a timestamp.
+func (s *store) warnIfReused(j *record, digest string) bool {
+	if j.HasDigest(digest) {
+		return false
 	}
+	s.node.Config().Log.Warn(
+		"job ID is reused for a different message, which does not become a second job: use a new ID for new work",
+		"id", j.ID, "kind", j.Kind, risk.Attr())
+	return true
 }
 
-// warnIfReused logs a warning if the job is known to have another message than the one with this digest. This is not an
-// error, because a legitimate repeat can differ in a timestamp.
-func (s store) warnIfReused(j *record, digest string) {
-	if digest != "" && len(j.Digests) > 0 && !slices.Contains(j.Digests, digest) {
-		s.node.Config().Log.Warn(
-			"job ID is reused for a different message, which does not become a second job: use a new ID for new work",
-			"id", j.ID, "kind", j.Kind, risk.Attr())
+// warnOfEndedID logs that a start or a send runs nothing.
+func (s *store) warnOfEndedID(j *record) {
+	attrs := []any{"id", j.ID, "kind", j.Kind, "state", string(j.State)}
+	if j.State != jobrecord.Done {
+		attrs = append(attrs, risk.Attr())
 	}
-}
-
-// expireInTest lets clustertest delete a record whose retention it has skipped, before the job's ID is used again.
-func (s store) expireInTest(ctx context.Context, id string) {
-	testhook.Of(s.node.Conn()).ExpireMessage(ctx, s.names().Stream(wire.Jobs), s.recordSubject(id))
+	s.node.Config().Log.Warn("nothing runs, because the job with this ID has ended: "+
+		"use a new ID for new work, jobs.Retry for a failed job, or start the ID with jobs.Coalesce or jobs.Reusable", attrs...)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,103 +15,177 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/exactjson"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// The keys in Checkpoints.Steps that belong to this package. stepKey keeps the names of users away from them.
+const (
+	reservedPrefix = "catga:"
+	sleepPrefix    = reservedPrefix + "sleep "
+	signalPrefix   = reservedPrefix + "signal " // only claimed, never stored
+	outcomePrefix  = reservedPrefix + "job "
+	failurePrefix  = reservedPrefix + "failure "
 )
 
 var errStepReused = errors.New("this attempt has already used the name: give each step its own name, " +
 	"and in a loop, add the ID of the item")
 
-// Step runs f and stores its result as a checkpoint. When the job is retried, on any node, Step returns the stored
+// Step runs f and stores its result as a checkpoint. When the job runs again, on any node, Step returns the stored
 // result without calling f, so a payment is not repeated because a later email failed. ctx must be the handler's
 // context or derived from it. Steps may run concurrently.
 //
 // Each step of a job needs its own name, so in a loop the name must include the item. Using a name twice in one attempt
 // is an error, unless f failed the first time.
 //
-// If f fails, nothing is stored. If f succeeds, its result is stored even if ctx has been canceled in the meantime, and
-// Step waits up to 5 minutes for NATS to accept it. If the process crashes before then, f runs again, so pass the job
-// ID to external systems as an idempotency key.
+// If f succeeds, its result is stored even if ctx has been canceled in the meantime, and Step waits up to 5 minutes for
+// NATS to accept it. If the process crashes before then, f runs again, so pass the job ID to external systems as an
+// idempotency key.
 //
-// The result must survive a round trip through JSON (see [Handle]), and must fit in one NATS message (1 MiB by
-// default) with 10 KiB to spare. After an unstorable result or a reused name, any error that the handler returns
-// fails the job without a retry.
+// If f fails and the handler returns the error, the next attempt calls f again. If the handler instead continues with
+// another step, a wait or a child job, later runs get the same error without a call of f. That error has the same text,
+// and [errors.Is] and [errors.As] match it as far as JSON can represent the original.
+//
+// Step returns the result as it is stored, so it must survive a round trip through JSON (see [Handle]). It must fit in
+// one NATS message (1 MiB by default) with 10 KiB to spare. After an unstorable result or a reused name, any error that
+// the handler returns fails the job without a retry.
 func Step[R any](ctx context.Context, name string, f func(context.Context) (R, error)) (result R, err error) {
-	fail := func(err error) (R, error) { return result, fmt.Errorf("jobs: step %.200s: %w", name, err) }
 	r, ok := ctx.Value(runKey{}).(*run)
 	switch {
 	case !ok:
-		return fail(errors.New("the context does not belong to a job: pass on the handler's context"))
-	case ctx.Err() != nil:
-		return fail(context.Cause(ctx))
+		return result, describeStep(name, errors.New("the context does not belong to a job: pass on the handler's context"))
+	case r == nil && ctx.Err() != nil:
+		return result, describeStep(name, context.Cause(ctx))
 	case r == nil:
 		return f(ctx)
-	case r.stopReason() != nil:
-		return fail(r.stopReason())
-	case int64(len(name)) > r.node.Conn().MaxPayload(): // f would take effect, but could never be recorded.
-		return fail(r.steps.forbidRetry(fmt.Errorf("%w: the name has %d bytes", cluster.ErrTooLarge, len(name))))
 	}
-	key := stepKey(name)
-	if !r.steps.claim(key) {
-		return fail(r.steps.forbidRetry(errStepReused))
-	}
-	succeeded := false
-	defer func() {
-		if !succeeded {
-			r.steps.release(key)
+	var returned R // Callers get it together with an error.
+	data, err := r.runStep(ctx, name, func() (data []byte, err error) {
+		if returned, err = f(ctx); err != nil {
+			return nil, err
 		}
-	}()
-	if data, stored := r.steps.lookUp(key); stored {
-		if err := exactjson.Unmarshal(data, &result); err != nil {
-			return fail(fmt.Errorf("decode the stored result: %w (a step whose result type changes needs a new name)", err))
+		if data, err = exactjson.MarshalReadable(returned, r.warnSkipped); err != nil {
+			return nil, describeStep(name, r.steps.forbidRetry(fmt.Errorf("encode the result: %w", err)))
 		}
-		succeeded = true
-		return result, nil
-	}
-	if err := r.claimJob(ctx); err != nil {
-		return fail(err)
-	}
-	r.steps.running.Add(1)
-	defer r.steps.running.Add(-1)
-	if result, err = f(ctx); err != nil {
-		return result, err
-	}
-	succeeded = true
-	data, err := exactjson.MarshalReadable(result, r.warnSkipped)
+		return data, nil
+	})
 	if err != nil {
-		return fail(r.steps.forbidRetry(fmt.Errorf("encode the result: %w", err)))
+		return returned, err
 	}
-	if err := r.saveStep(ctx, key, data); err != nil {
-		return fail(err)
+	if err := exactjson.Unmarshal(data, &result); err != nil {
+		return result, describeStep(name,
+			fmt.Errorf("decode the stored result: %w (a step whose result type changes needs a new name)", err))
 	}
 	return result, nil
 }
 
-// stepKey returns the key of a step in record.Steps. A name is quoted if it is not valid UTF-8, which JSON would
+func describeStep(name string, err error) error {
+	return fmt.Errorf("jobs: step %.200s: %w", name, err)
+}
+
+// runStep returns the encoded result of a step, and calls execute unless an earlier run has decided the outcome.
+func (r *run) runStep(ctx context.Context, name string, execute func() ([]byte, error)) (data []byte, err error) {
+	if reason := r.stopReason(); reason != nil {
+		return nil, describeStep(name, reason)
+	}
+	if int64(len(name)) > r.node.Conn().MaxPayload() { // The step would take effect, but could never be recorded.
+		return nil, describeStep(name, r.steps.forbidRetry(fmt.Errorf("%w: the name has %d bytes", cluster.ErrTooLarge, len(name))))
+	}
+	key := stepKey(name)
+	if !r.steps.claim(key) {
+		return nil, describeStep(name, r.steps.forbidRetry(errStepReused))
+	}
+	defer func() {
+		if data == nil {
+			r.steps.release(key)
+		}
+	}()
+	if err := r.replayFailure(key); err != nil {
+		return nil, err
+	}
+	if data, stored := r.steps.lookUp(key); stored {
+		return data, nil
+	}
+	if data, err = r.executeStep(ctx, name, key, execute); err != nil {
+		r.failures.add(key, err)
+		return nil, err
+	}
+	r.failures.dropPending(key)
+	return data, nil
+}
+
+func (r *run) executeStep(ctx context.Context, name, key string, execute func() ([]byte, error)) ([]byte, error) {
+	if ctx.Err() != nil {
+		return nil, describeStep(name, context.Cause(ctx))
+	}
+	if err := r.prepareEffect(ctx, key); err != nil {
+		return nil, describeStep(name, err)
+	}
+	r.steps.running.Add(1)
+	defer r.steps.running.Add(-1)
+	data, err := execute()
+	if err != nil {
+		return nil, err
+	}
+	err = r.saveCheckpoints(ctx, jobrecord.Checkpoints{
+		Steps: map[string]json.RawMessage{key: data},
+		Finished: []jobrecord.Checkpoint{
+			{Type: jobrecord.TypeStep, Name: key, At: r.now().UnixMilli(), Attempt: r.begin.Attempt},
+		},
+	})
+	switch {
+	case errors.Is(err, cluster.ErrTooLarge):
+		return nil, describeStep(name, r.steps.forbidRetry(err))
+	case err != nil:
+		return nil, describeStep(name, r.stopUnlessCanceled(err))
+	}
+	r.steps.progressed.Store(true)
+	return data, nil
+}
+
+// prepareEffect stores what has to be known before the step with the given key has any effect.
+func (r *run) prepareEffect(ctx context.Context, key string) error {
+	var err error
+	if r.keepFailures(key) {
+		err = r.saveCheckpoints(ctx, jobrecord.Checkpoints{})
+	}
+	// The write of a step usually reveals another run in time. But a job that has waited can have two messages, and a
+	// write to a page does not check the record.
+	if err == nil && (r.loaded.Notes.Wait.Timer != "" || r.loaded.Notes.Paged) {
+		err = r.claimJob(context.WithoutCancel(ctx))
+	}
+	return r.stopUnlessCanceled(err)
+}
+
+// stopUnlessCanceled stops the run after a failure of NATS, which the handler must not mistake for a failure of its step.
+func (r *run) stopUnlessCanceled(err error) error {
+	if err == nil || errors.Is(err, ErrCanceled) {
+		return err
+	}
+	return r.stop(err)
+}
+
+// stepKey returns the key of a step in Checkpoints.Steps. A name is quoted if it is not valid UTF-8, which JSON would
 // alter, or if it could be mistaken for one of this package's keys.
 func stepKey(name string) string {
-	reserved := name == notesKey || strings.HasPrefix(name, sleepPrefix) || strings.HasPrefix(name, outcomePrefix) ||
-		strings.HasPrefix(name, signalPrefix)
-	if utf8.ValidString(name) && !reserved {
+	if utf8.ValidString(name) && !isReservedKey(name) {
 		return name
 	}
 	return strconv.Quote(name)
 }
 
-// saveStep stores the result of a step, even if ctx is canceled.
-func (r *run) saveStep(ctx context.Context, key string, data json.RawMessage) error {
-	err := r.saveCheckpoints(ctx, checkpoints{
-		Steps:    map[string]json.RawMessage{key: data},
-		Finished: []checkpoint{{Type: typeStep, Name: key, At: r.now().UnixMilli(), Attempt: r.attempt}},
-	})
-	if errors.Is(err, cluster.ErrTooLarge) {
-		return r.steps.forbidRetry(err)
-	}
-	return err
+func isReservedKey(key string) bool {
+	return strings.HasPrefix(key, reservedPrefix) && (key == wire.JobNotesKey ||
+		slices.ContainsFunc([]string{sleepPrefix, signalPrefix, outcomePrefix, failurePrefix}, func(prefix string) bool {
+			return strings.HasPrefix(key, prefix)
+		}))
 }
 
 // stepTracker tracks the steps of one attempt.
 type stepTracker struct {
 	running     atomic.Int32 // the number of step functions that are executing
 	reachedWait atomic.Bool  // whether the handler has called a function that can suspend the job
+	progressed  atomic.Bool  // whether this run has stored the result of a step
 
 	mu      sync.Mutex
 	results map[string]json.RawMessage // the stored results of this and earlier runs
@@ -130,6 +205,9 @@ func (t *stepTracker) lookUp(key string) (data json.RawMessage, ok bool) {
 func (t *stepTracker) addResults(more map[string]json.RawMessage) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.results == nil {
+		t.results = map[string]json.RawMessage{}
+	}
 	maps.Copy(t.results, more)
 }
 

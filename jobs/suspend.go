@@ -3,31 +3,18 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/testhook"
-	"github.com/catga/catga-go/internal/timers"
 )
-
-// A suspended job is only its record and its timer: its own message, delayed in a stream that holds nothing else. The
-// arrival of the timer that the record names means that the wait is over.
-//
-// To end a wait early, a node stores the reason and then looks for the timer. The job stores its timer and then looks
-// for a reason. At least one of the two finds both, and fires the timer.
-
-// maxClockSkew is how far past its deadline a wait must be, by this node's clock, to be over although its timer has not
-// arrived. This matters only if the timer could not be stored.
-const maxClockSkew = time.Minute
 
 var (
 	errSuspended = fmt.Errorf("the job is suspended until its wait is over, so return this error from the handler (%w)",
@@ -52,16 +39,20 @@ var (
 // ctx must be the handler's context or derived from it. The job fails without a retry if Sleep is called while a step
 // is running, in another goroutine than the handler's, or twice with the same name.
 func Sleep(ctx context.Context, name string, d time.Duration) error {
-	return runWait(ctx, typeSleep, name, func(r *run, key string) error {
-		if _, done := r.steps.lookUp(sleepPrefix + key); done || d <= 0 {
+	return runWait(ctx, jobrecord.TypeSleep, name, func(r *run, key string) error {
+		if _, done := r.steps.lookUp(sleepPrefix + key); done {
 			return nil
 		}
-		return r.suspend(&suspension{wait: r.planWait(typeSleep, key, d)})
+		if w := r.loaded.Notes.Wait; d <= 0 && (w.Type != jobrecord.TypeSleep || w.Name != key) {
+			r.deferred.addStep(sleepPrefix+key, sleptValue()) // A later run may compute another duration.
+			return nil
+		}
+		return r.suspend(r.planWait(jobrecord.TypeSleep, key, d))
 	})
 }
 
 // runWait checks the rules that all waits share, and then calls wait with the stepKey of name.
-func runWait(ctx context.Context, t checkpointType, name string, wait func(r *run, key string) error) (err error) {
+func runWait(ctx context.Context, t jobrecord.CheckpointType, name string, wait func(r *run, key string) error) (err error) {
 	switch r, _ := ctx.Value(runKey{}).(*run); {
 	case r == nil:
 		err = cluster.Permanent(errNotAJob)
@@ -71,14 +62,15 @@ func runWait(ctx context.Context, t checkpointType, name string, wait func(r *ru
 		err = r.stop(cluster.Permanent(describeWait(t, name, errOtherGoroutine)))
 	case r.stopReason() != nil:
 		err = r.stopReason()
-	case ctx.Err() != nil:
-		err = context.Cause(ctx)
+	case ctx.Err() != nil: // The handler must not take this for an outcome of the wait, which later runs would not see.
+		err = r.stopUnlessCanceled(context.Cause(ctx))
 	case len(name) > maxNameBytes:
 		err = r.stop(cluster.Permanent(describeWait(t, name, errLongName)))
-	case t != typeJob && !r.steps.claim(reservedPrefix+string(t)+" "+stepKey(name)):
+	case t != jobrecord.TypeJob && !r.steps.claim(reservedPrefix+string(t)+" "+stepKey(name)):
 		err = r.stop(cluster.Permanent(describeWait(t, name, errWaitReused)))
 	default:
 		r.steps.reachedWait.Store(true)
+		r.reachWait()
 		if err = wait(r, stepKey(name)); err != nil {
 			err = describeWait(t, name, err)
 		}
@@ -91,8 +83,8 @@ const maxNameBytes = 1 << 10
 
 var errLongName = fmt.Errorf("%w: the name is longer than %d bytes", cluster.ErrTooLarge, maxNameBytes)
 
-func describeWait(t checkpointType, name string, err error) error {
-	if t == typeJob {
+func describeWait(t jobrecord.CheckpointType, name string, err error) error {
+	if t == jobrecord.TypeJob {
 		return fmt.Errorf("jobs: await jobs: %w", err)
 	}
 	return fmt.Errorf("jobs: %s %.200s: %w", t, name, err)
@@ -121,141 +113,73 @@ func isHandlerGoroutine() bool {
 	}
 }
 
-// suspension is the reason why a run ends before its job does.
-type suspension struct {
-	wait
-	// isOver reports whether the wait has ended early. It is nil for a sleep.
-	isOver func(context.Context) (bool, error)
-}
-
-func (s store) now() time.Time { return testhook.Of(s.node.Conn()).Now() }
+// sleptValue returns the result of the step that stands for a finished sleep.
+func sleptValue() json.RawMessage { return json.RawMessage("true") }
 
 // planWait returns a wait that ends after d. If an earlier run has begun the same wait, it keeps its timer and deadline.
-func (r *run) planWait(t checkpointType, name string, d time.Duration) wait {
-	if w := r.loaded.notes.Wait; w.Type == t && w.Name == name && !r.waitOver {
+func (r *run) planWait(t jobrecord.CheckpointType, name string, d time.Duration) jobrecord.Wait {
+	if w := r.loaded.Notes.Wait; w.Type == t && w.Name == name && !r.waitOver {
 		return w
 	}
 	now := r.now().UTC()
-	return wait{Type: t, Name: name, Timer: r.generation + "-" + rand.Text()[:generationLength], Since: now, Until: now.Add(min(d, maxDelay))}
+	return jobrecord.Wait{Type: t, Name: name, Timer: r.newTimerName(), Since: now, Until: now.Add(min(d, jobrecord.MaxDelay))}
 }
 
-// isTimerOf reports whether a timer belongs to the job j, as opposed to an earlier job with the same ID.
-func isTimerOf(timer string, j *record) bool { return strings.HasPrefix(timer, j.notes.Generation+"-") }
+func (r *run) newTimerName() string { return r.incarnation + "-" + newIncarnation() }
 
 // suspend ends the run, and returns the error for the handler.
-func (r *run) suspend(s *suspension) error {
-	r.suspension.CompareAndSwap(nil, s)
+func (r *run) suspend(w jobrecord.Wait) error {
+	r.suspension.CompareAndSwap(nil, &w)
 	return r.stop(errSuspended)
-}
-
-// stop decides the outcome of the run, whatever its handler returns later. The first reason counts and is returned,
-// except that a misuse replaces a suspension.
-func (r *run) stop(reason error) error {
-	if !r.stopped.CompareAndSwap(nil, &reason) && errors.Is(r.stopReason(), errSuspended) && !errors.Is(reason, cluster.ErrSnoozed) {
-		r.stopped.Store(&reason)
-	}
-	r.cancel(r.stopReason())
-	return r.stopReason()
-}
-
-// stopReason returns the result of stop, or nil.
-func (r *run) stopReason() error {
-	if reason := r.stopped.Load(); reason != nil {
-		return *reason
-	}
-	return nil
 }
 
 // completeWait records that the job's wait has run out. It does so before the handler starts, because a new version of
 // the handler may suspend the job again before it gets to this wait.
 func (r *run) completeWait(ctx context.Context) error {
-	switch w := r.loaded.notes.Wait; {
+	switch w := r.loaded.Notes.Wait; {
 	case !r.waitOver:
-	case w.Type == typeSleep:
+	case w.Type == jobrecord.TypeSleep:
 		if _, done := r.steps.lookUp(sleepPrefix + w.Name); !done {
-			return r.saveCheckpoints(ctx, checkpoints{
-				Steps:    map[string]json.RawMessage{sleepPrefix + w.Name: json.RawMessage("true")},
-				Finished: []checkpoint{{Type: typeSleep, Name: w.Name, At: r.now().UnixMilli(), Since: w.Since.UnixMilli()}},
+			return r.saveCheckpoints(ctx, jobrecord.Checkpoints{
+				Steps:    map[string]json.RawMessage{sleepPrefix + w.Name: sleptValue()},
+				Finished: []jobrecord.Checkpoint{{Type: jobrecord.TypeSleep, Name: w.Name, At: r.now().UnixMilli(), Since: w.Since.UnixMilli()}},
 			})
 		}
-	case w.Type == typeSignal:
-		_, _, err := r.findSignal(ctx, w.Name, true)
-		return err
+	case w.Type == jobrecord.TypeSignal:
+		if _, hasOutcome := r.loaded.Notes.Signals[w.Name]; !hasOutcome {
+			return r.saveEvents(ctx, jobrecord.TimeOut{Run: r.token, Key: w.Name})
+		}
 	}
 	return nil
 }
 
-// applySuspension marks a record as suspended.
-func (r *run) applySuspension(j *record, s *suspension) {
-	j.State, j.WaitsFor, j.Due = Waiting, fmt.Sprintf("%s %s", s.Type, s.Name), dueAfter(s.Until.Sub(r.now()))
-	j.notes.Wait, j.notes.Generation = s.wait, r.generation
-}
-
-// requestTimer returns the error that makes package routing store the job's message as the timer of s.
-func (r *run) requestTimer(s *suspension) error {
+// requestTimer returns the error that makes package routing store the message of a job as the timer of its wait.
+func (s *store) requestTimer(w jobrecord.Wait, id, incarnation string) error {
 	afterStore := func(ctx context.Context, refusal error) error {
 		if refusal != nil {
-			return cmp.Or(r.explainRefusedTimer(ctx, refusal), refusal)
+			explanation := truncateError(fmt.Errorf("cannot store the timer of the job: %w", refusal))
+			_, err := s.records.Update(ctx, id, jobrecord.Explain{Incarnation: incarnation, Error: explanation})
+			return cmp.Or(err, refusal)
 		}
-		if s.isOver == nil {
-			return nil // If the job was canceled meanwhile, its timer is dropped when it is due.
-		}
-		over, err := s.isOver(ctx)
+		over, err := s.hasWaitEndedEarly(ctx, w, id)
 		if over && err == nil {
-			err = r.fireTimer(ctx, s.Timer)
+			err = s.records.FireTimers(ctx, w.Timer)
 		}
 		return err
 	}
-	return &outcome.Snoozed{Delay: max(s.Until.Sub(r.now()), 0), Timer: s.Timer, AfterStore: afterStore}
+	return &outcome.Snoozed{Delay: max(w.Until.Sub(s.now()), 0), Timer: w.Timer, AfterStore: afterStore}
 }
 
-// explainRefusedTimer shows in Job.Error why the job cannot be suspended.
-func (r *run) explainRefusedTimer(ctx context.Context, refusal error) error {
-	return r.updateRecord(ctx, r.id, func(j *record) error {
-		if j.State != Waiting {
-			return errNoChange
-		}
-		j.Error = truncateError(fmt.Errorf("cannot store the timer of the job: %w", refusal))
-		return nil
-	})
-}
-
-// isRecordIn reports whether the record of a job meets a condition. A negative answer is confirmed with the quorum,
-// because a deposed leader could otherwise hide the only reason to wake a job.
-func (s store) isRecordIn(ctx context.Context, id string, condition func(*record) bool) (met bool, err error) {
-	errNotMet := errors.New("the condition is not met")
-	err = s.updateRecord(ctx, id, func(j *record) error {
-		if met = condition(j); met {
-			return errNoChange
-		}
-		return errNotMet
-	})
-	if errors.Is(err, errNotMet) {
-		return false, nil
+// hasWaitEndedEarly looks for a reason to fire a timer that has just been stored. A negative answer is confirmed with the
+// quorum, because a deposed leader could otherwise hide the only reason to wake a job.
+func (s *store) hasWaitEndedEarly(ctx context.Context, w jobrecord.Wait, id string) (bool, error) {
+	isOver := func(j *record) bool { return slices.Contains(j.Effects().Timers, w.Timer) || !j.IsActive() }
+	switch w.Type {
+	case jobrecord.TypeSleep:
+		return false, nil // If the job was canceled meanwhile, its timer is dropped when it is due.
+	case jobrecord.TypeJob:
+		id = w.Name
 	}
-	return met, err
-}
-
-func (s store) fireTimer(ctx context.Context, timer string) error {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
-	return timers.Fire(ctx, s.node.Conn(), s.names(), timer)
-}
-
-// afterEnd finishes the work that follows the end of a job: it wakes the jobs that wait for it, and frees the space of
-// its timer and pages. It is idempotent. A failure is only logged, because waiting jobs also poll and space expires.
-func (s store) afterEnd(ctx context.Context, j *record) {
-	var errs []error
-	for _, timer := range j.notes.Waiters {
-		errs = append(errs, s.fireTimer(ctx, timer))
-	}
-	if j.State == Canceled && j.notes.Wait.Timer != "" {
-		errs = append(errs, s.fireTimer(ctx, j.notes.Wait.Timer)) // A worker acknowledges the message.
-	}
-	if j.isFinal() && j.notes.Paged {
-		errs = append(errs, s.closePages(ctx, j))
-	}
-	if err := errors.Join(errs...); err != nil {
-		s.node.Config().Log.Warn("cannot clean up after a job; jobs that wait for it may resume late", "id", j.ID, "err", err)
-	}
+	j, err := s.records.ReadConfirmed(ctx, id, isOver)
+	return isOver(&j), err
 }

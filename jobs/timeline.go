@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
 )
 
 // Detail is a job together with its history, as returned by [Inspect].
@@ -40,7 +41,8 @@ type Event struct {
 	Attempt int `json:"attempt,omitempty"`
 	// Node is the ID of the node that ran an attempt.
 	Node string `json:"node,omitempty"`
-	// Error is the beginning of the error of an attempt, or the reason why a job has failed.
+	// Error is the beginning of the error of an attempt, the reason why a job has failed, or why the value of a
+	// signal could not be decoded.
 	Error string `json:"error,omitempty"`
 	// Until is when a wait ended, or when the current wait ends at the latest.
 	Until time.Time `json:"until,omitzero"`
@@ -65,53 +67,19 @@ const (
 	EventCanceled EventType = "canceled" // the job was canceled
 )
 
-const maxEvents, maxAttempts, maxAttemptError = 1000, 10, 300
-
-// history is the part of a record that only the timeline needs. It travels with writes that happen anyway.
-type history struct {
-	Created  int64     `json:"created,omitempty"` // in Unix milliseconds, like the times of an attempt
-	Attempts []attempt `json:"attempts,omitempty"`
-}
-
-type attempt struct {
-	Number int    `json:"n"`
-	Node   string `json:"node"`
-	Began  int64  `json:"at"`
-	Failed int64  `json:"failed,omitempty"`
-	Error  string `json:"error,omitempty"`
-}
-
-// beginAttempt records the start of a run, unless it continues an attempt after a wait or a snooze.
-func (j *record) beginAttempt(previous State, now time.Time) {
-	if n := len(j.Attempts); n > 0 && previous == Waiting && j.Attempts[n-1].Failed == 0 {
-		return
-	}
-	all := append(slices.Clone(j.Attempts), attempt{Number: j.Attempt, Node: j.Node, Began: now.UnixMilli()})
-	if len(all) > maxAttempts {
-		all = slices.Delete(all, 1, 2)
-	}
-	j.Attempts = all
-}
-
-// failAttempt records the error of the current attempt.
-func (j *record) failAttempt(now time.Time) {
-	if n := len(j.Attempts); n > 0 {
-		j.Attempts = slices.Clone(j.Attempts) // Copies of the record share the slice.
-		j.Attempts[n-1].Failed, j.Attempts[n-1].Error = now.UnixMilli(), truncateText(j.Error, maxAttemptError)
-	}
-}
+const maxEvents = 1000
 
 // Inspect returns a job with its timeline and its dead letter. It costs more than [Get], so use that to poll a job. The
 // error wraps [ErrNotFound] if no job has this ID.
 func Inspect(ctx context.Context, n *cluster.Node, id string) (Detail, error) {
-	d, err := store{n}.inspectJob(ctx, id)
+	d, err := storeOf(n).inspectJob(ctx, id)
 	if err != nil {
 		return Detail{}, fmt.Errorf("jobs: inspect: %w", err)
 	}
 	return d, nil
 }
 
-func (s store) inspectJob(ctx context.Context, id string) (d Detail, err error) {
+func (s *store) inspectJob(ctx context.Context, id string) (d Detail, err error) {
 	j, err := s.findJob(ctx, id)
 	if err != nil {
 		return d, err
@@ -122,8 +90,8 @@ func (s store) inspectJob(ctx context.Context, id string) (d Detail, err error) 
 	}
 	events := buildTimeline(&j, all)
 	omitted := max(len(events)-maxEvents, 0)
-	d = Detail{Job: j.Job, Parent: j.notes.Parent, Timeline: append([]Event{}, events[omitted:]...), Omitted: omitted}
-	if j.State == Waiting && time.Until(j.Due) > 0 {
+	d = Detail{Job: s.describeFully(ctx, &j), Parent: j.Notes.Parent, Timeline: append([]Event{}, events[omitted:]...), Omitted: omitted}
+	if d.State == Waiting && j.Due.After(s.now()) && (j.WaitsFor == "" || d.WaitsFor != "") {
 		d.Due = j.Due
 	}
 	d.DeadLetter, err = s.findDeadLetter(ctx, &j)
@@ -131,7 +99,7 @@ func (s store) inspectJob(ctx context.Context, id string) (d Detail, err error) 
 }
 
 // buildTimeline returns the events of a job, oldest first. all holds its checkpoints.
-func buildTimeline(j *record, all checkpoints) (events []Event) {
+func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 	if j.Created != 0 {
 		events = append(events, Event{Time: fromMillis(j.Created), Type: EventCreated})
 	}
@@ -151,22 +119,22 @@ func buildTimeline(j *record, all checkpoints) (events []Event) {
 	slices.SortStableFunc(events, func(a, b Event) int { return a.Time.Compare(b.Time) })
 	if j.State.Ended() {
 		last := Event{Time: j.Changed, Type: EventType(j.State)}
-		if j.State == Failed {
-			last.Error = truncateText(j.Error, maxListedText)
+		if j.State == jobrecord.Failed {
+			last.Error = jobrecord.Truncate(j.Error, maxListedText)
 		}
 		events = append(events, last)
 	}
 	for i := range events {
-		events[i].Name = truncateText(events[i].Name, maxListedText)
+		events[i].Name = jobrecord.Truncate(events[i].Name, maxListedText)
 	}
 	return events
 }
 
 // listCheckpoints returns the events of the children, the steps, and the sleeps and waits for jobs that are over.
-func listCheckpoints(all checkpoints) (events []Event) {
+func listCheckpoints(all jobrecord.Checkpoints) (events []Event) {
 	untimed := maps.Clone(all.Steps)
 	for _, c := range all.Finished {
-		if c.Type == typeStep {
+		if c.Type == jobrecord.TypeStep {
 			delete(untimed, c.Name)
 		}
 	}
@@ -180,10 +148,10 @@ func listCheckpoints(all checkpoints) (events []Event) {
 	}
 	for _, c := range all.Finished {
 		switch {
-		case c.Type == typeStep:
+		case c.Type == jobrecord.TypeStep:
 			events = append(events, Event{Time: fromMillis(c.At), Type: EventStep, Name: c.Name, Attempt: c.Attempt})
 		case c.Since == 0: // The job did not have to wait.
-		case c.Type == typeSleep:
+		case c.Type == jobrecord.TypeSleep:
 			events = append(events, Event{Time: fromMillis(c.Since), Type: EventSleep, Name: c.Name, Until: fromMillis(c.At)})
 		default:
 			events = append(events, Event{Time: fromMillis(c.Since), Type: EventWait, Name: "jobs", Until: fromMillis(c.At)})
@@ -195,28 +163,25 @@ func listCheckpoints(all checkpoints) (events []Event) {
 
 // listWaits returns the events of the signals and of the current wait.
 func listWaits(j *record) (events []Event) {
-	for _, name := range slices.Sorted(maps.Keys(j.notes.Signals)) {
-		s, outcome := j.notes.Signals[name], EventSignal
+	for _, name := range slices.Sorted(maps.Keys(j.Notes.Signals)) {
+		s, outcome := j.Notes.Signals[name], EventSignal
 		if s.TimedOut {
 			outcome = EventTimeout
 		}
-		if s.Since != 0 {
+		if s.Since != 0 && s.Mismatch == "" {
 			events = append(events, Event{Time: fromMillis(s.Since), Type: EventWait, Name: "signal " + name, Until: fromMillis(s.At)})
 		}
-		events = append(events, Event{Time: fromMillis(s.At), Type: outcome, Name: name})
+		events = append(events, Event{Time: fromMillis(s.At), Type: outcome, Name: name, Error: s.Mismatch})
 	}
-	w := j.notes.Wait
-	_, signaled := j.notes.Signals[w.Name]
+	w := j.Notes.Wait
 	switch {
-	case j.WaitsFor == "" || w.Type == typeSignal && signaled:
-	case w.Type == typeSleep:
+	case !j.IsSuspended():
+	case w.Type == jobrecord.TypeSleep:
 		events = append(events, Event{Time: w.Since, Type: EventSleep, Name: w.Name, Until: w.Until})
-	case w.Type == typeSignal:
+	case w.Type == jobrecord.TypeSignal:
 		events = append(events, Event{Time: w.Since, Type: EventWait, Name: j.WaitsFor, Until: w.Until})
 	default: // The timer of this wait only polls the other jobs.
 		events = append(events, Event{Time: w.Since, Type: EventWait, Name: j.WaitsFor})
 	}
 	return events
 }
-
-func fromMillis(ms int64) time.Time { return time.UnixMilli(ms).UTC() }

@@ -10,7 +10,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/codec"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -27,19 +28,15 @@ func seriesModeOf(id string, header nats.Header) seriesMode {
 
 // handleRun is handleMessage for a run of a series. It calls h when it is the run's turn, with the latest body.
 func handleRun[T, R any](
-	ctx context.Context, w worker, d delivery, m *cluster.Msg[T], h func(context.Context, *cluster.Msg[T]) (R, error),
+	ctx context.Context, w *worker, d delivery, m *cluster.Msg[T], h func(context.Context, *cluster.Msg[T]) (R, error),
 ) error {
 	err := w.handleMessage(ctx, d, func(ctx context.Context) (any, error) {
-		body, err := currentRun(ctx, w.node).takeTurn(ctx, d.job, seriesModeOf(m.ID, m.Header))
+		body, err := currentRun(ctx, w.node).takeTurn(ctx, seriesModeOf(m.ID, m.Header))
 		if err != nil {
 			return nil, err
 		}
 		if body != nil {
-			var latest T
-			c, err := codec.Of(cmp.Or(w.node.Config().Codec, cluster.JSON), body.ContentType)
-			if err == nil {
-				err = c.Unmarshal(body.Data, &latest)
-			}
+			latest, err := decodeBody[T](w.store, cluster.Raw{Name: d.Kind, ContentType: body.ContentType, Data: body.Data})
 			if err != nil {
 				return nil, cluster.Permanent(fmt.Errorf("jobs: decode the body of the latest start: %w", err))
 			}
@@ -47,134 +44,106 @@ func handleRun[T, R any](
 		}
 		return h(ctx, m)
 	})
-	w.alignRetention(ctx, d.job)
+	w.alignRetention(ctx, d.ID, d.Kind)
 	return err
 }
 
 // takeTurn makes the run the current one of its series, and returns the body that replaces its own, if any. It suspends
 // the run while its predecessor is active, and cancels it if it is not in the pointer and another run covers it.
-func (r *run) takeTurn(ctx context.Context, job Job, mode seriesMode) (*encodedBody, error) {
-	if err := r.saveRecord(ctx, func(*record) {}); err != nil {
+func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.EncodedBody, error) {
+	if err := r.claimJob(ctx); err != nil {
 		return nil, err
 	}
 	for {
-		body, err := r.tryTurn(ctx, job, mode)
+		body, err := r.tryTurn(ctx, mode)
 		switch {
-		case errors.Is(err, errIDInUse):
+		case errors.Is(err, jobrecord.ErrIDInUse):
 			return nil, cluster.Permanent(fmt.Errorf("jobs: %w", err))
-		case !errors.Is(err, errConflict):
+		case err == nil && body != nil:
+			return body, r.saveEvents(ctx, jobrecord.Save{Run: r.token, Body: body})
+		case !errors.Is(err, jobstore.ErrConflict):
 			return body, err
 		}
 	}
 }
 
-// tryTurn is one attempt of takeTurn. It returns errConflict if the series has changed meanwhile.
-func (r *run) tryTurn(ctx context.Context, job Job, mode seriesMode) (*encodedBody, error) {
-	p, err := r.readPointer(ctx, job)
+// tryTurn is one attempt of takeTurn. It returns jobstore.ErrConflict if the series has changed meanwhile.
+func (r *run) tryTurn(ctx context.Context, mode seriesMode) (*jobrecord.EncodedBody, error) {
+	p, err := r.readPointer(ctx, r.id, r.begin.Kind)
 	if err != nil {
 		return nil, err
 	}
 	runs := &p.Series
-	if !runs.lists(r.id) {
+	if !runs.Lists(r.id) {
 		covering, err := r.findCoveringRun(ctx, *runs, mode)
 		if err != nil {
 			return nil, err
 		}
-		if covering.isActive() {
+		// A run that has failed leaves the pointer only for a later one, whose work it must not overwrite.
+		if covering.IsActive() || r.reopened != 0 && runs.LatestRun() != "" {
 			return nil, r.yieldTurn(ctx, &p)
 		}
-		runs.Next = seriesRun{ID: r.id}
+		r.retainForFailedRun(&p, &covering)
+		runs.Next = jobrecord.SeriesRun{ID: r.id}
 	}
 	if runs.Next.ID == r.id {
 		predecessor, err := r.readRun(ctx, runs.Current)
 		if err != nil {
 			return nil, err
 		}
-		if predecessor.isActive() {
-			if err := r.writeRecord(ctx, &p); err != nil {
+		if predecessor.IsActive() {
+			if err := r.records.Write(ctx, &p); err != nil {
 				return nil, err
 			}
 			if err := r.suspendForJob(ctx, []string{predecessor.ID}); !errors.Is(err, ErrEnded) {
 				return nil, err
 			}
-			return nil, errConflict
+			return nil, jobstore.ErrConflict
 		}
-		runs.Current, runs.Next, r.finishedJobWait = runs.Next, seriesRun{}, true
+		r.retainForFailedRun(&p, &predecessor)
+		runs.Current = runs.Next
+		runs.Next = jobrecord.SeriesRun{}
+		r.finishedJobWait = true
 	}
 	// The current run writes too. If it is a replayed dead letter, the next run may be about to replace it.
-	return cmp.Or(runs.Current.Body, r.loaded.notes.Body), r.writeRecord(ctx, &p)
-}
-
-// readMergedBody returns the body that a later start has given to a run, or nil.
-func (s store) readMergedBody(ctx context.Context, runID string, header nats.Header) (*encodedBody, error) {
-	if seriesModeOf(runID, header) != modeCoalesce {
-		return nil, nil
-	}
-	p, err := s.readRecord(ctx, seriesIDOf(runID))
-	for _, run := range []seriesRun{p.Series.Current, p.Series.Next} {
-		if run.ID == runID {
-			return run.Body, err
-		}
-	}
-	return nil, err
-}
-
-// keepMergedBody copies a result of readMergedBody into the record of a failed run, if it fits. The next run replaces the
-// body in the pointer, but a replay must resume with the body that its stored steps have seen.
-func (s store) keepMergedBody(j *record, body *encodedBody) {
-	if body == nil {
-		return
-	}
-	with := *j
-	with.notes.Body = body
-	if data, err := encodeRecord(with); err == nil && int64(len(data))+recordReserve <= s.node.Conn().MaxPayload() {
-		*j = with
-	}
+	return cmp.Or(runs.Current.Body, r.loaded.Notes.Body), r.records.Write(ctx, &p)
 }
 
 // yieldTurn cancels the run, provided that the pointer which lists the covering run is still current.
 func (r *run) yieldTurn(ctx context.Context, p *record) error {
-	if err := r.confirmRecord(ctx, p); err != nil {
+	if err := r.records.Confirm(ctx, p); err != nil {
 		return err
 	}
-	err := r.updateRecord(ctx, r.id, func(j *record) error {
-		if j.isFinal() {
-			return errNoChange
-		}
-		j.State, j.Run, j.Error = Canceled, "", mergedReason
-		return nil
-	})
+	c, err := r.records.Update(ctx, r.id, jobrecord.Cancel{Reason: mergedReason})
 	if err != nil {
 		return err
 	}
-	_, err = r.cancelJob(ctx, r.id, false, nil) // This wakes the jobs that wait for the run.
-	return cmp.Or(err, ErrCanceled)
+	r.performOrWarn(ctx, &c.After)
+	return ErrCanceled
 }
 
 // alignRetention makes a pointer expire with its current run: no earlier if the run sleeps for months, and no later if it
 // was the last one. After a failure, the pointer keeps the default retention.
-func (s store) alignRetention(ctx context.Context, job Job) {
+func (s *store) alignRetention(ctx context.Context, runID, kind string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	j, err := s.readRecord(ctx, job.ID)
-	if err != nil || !j.isFinal() && time.Until(j.Due) < retentionFinal {
+	j, err := s.records.Read(ctx, runID)
+	if err != nil || !j.IsFinal() && j.Due.Sub(s.now()) < jobrecord.FinalRetention {
 		return
 	}
-	for err = errConflict; errors.Is(err, errConflict); {
+	for err = jobstore.ErrConflict; errors.Is(err, jobstore.ErrConflict); {
 		var p record
-		if p, err = s.readPointer(ctx, job); err != nil || p.Series.Current.ID != job.ID {
+		if p, err = s.readPointer(ctx, runID, kind); err != nil || p.Series.Current.ID != runID {
 			return
 		}
 		switch {
-		case !j.isFinal():
-			p.postponeExpiry(j.Due)
-			err = s.writeRecord(ctx, &p)
+		case !j.IsFinal():
+			postponeExpiry(&p, j.Due)
+			err = s.records.Write(ctx, &p)
 		case p.Series.Next.ID == "":
-			p.Series.Current, p.Due, p.Changed = seriesRun{ID: job.ID}, time.Time{}, time.Time{}
-			var data []byte
-			if data, err = encodeRecord(p); err == nil {
-				err = s.publishRecord(ctx, &p, nats.Header{}, data, j.retention())
-			}
+			p.Series.Current = jobrecord.SeriesRun{ID: runID}
+			p.Due = time.Time{}
+			err = s.records.WriteWithTTL(ctx, &p, max(j.TTL(s.now()), p.Keep.Sub(s.now())))
 		}
 	}
 }

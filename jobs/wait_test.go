@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -20,9 +21,9 @@ func TestResultOfABatchSurvivesDeletion(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		ctx, s := t.Context(), store{clustertest.New(t).Node("n", nil)}
-		j := record{Job: Job{ID: "x", Kind: "k", State: Waiting}}
-		must(s.writeRecord(ctx, &j))
+		ctx, s := t.Context(), storeOf(clustertest.New(t).Node("n", nil))
+		j := record{ID: "x", Kind: "k", State: jobrecord.Waiting}
+		must(s.records.Write(ctx, &j))
 		var got int
 		waited := make(chan error, 1)
 		go func() {
@@ -36,8 +37,8 @@ func TestResultOfABatchSurvivesDeletion(t *testing.T) {
 		bucket, err := js.Stream(ctx, s.names().Stream(wire.Jobs))
 		must(err)
 		must(bucket.Purge(ctx))
-		j.State, j.Result = Done, []byte("7")
-		data, err := encodeRecord(j)
+		j.State, j.Result = jobrecord.Done, []byte("7")
+		data, err := jobrecord.Encode(j)
 		must(err)
 		must(s.node.Conn().PublishMsg(&nats.Msg{Subject: s.feedSubject("x"), Data: data, Header: nats.Header{
 			"Nats-Batch-Id": {"b"}, jetstream.SequenceHeader: {"9000000000000000000"},

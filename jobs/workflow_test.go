@@ -155,8 +155,9 @@ func TestSignals(t *testing.T) {
 	signal("canceled", "other", jobs.ErrEnded)
 	c.Settle()
 	wantFlow(t, n, "in time", jobs.Waiting, "sleep after")
-	if timers := countTimers(t, n); timers != 5 {
-		t.Errorf("%d timers for five waiting jobs", timers)
+	wantFlow(t, n, "mistyped", jobs.Waiting, "does not match the type")
+	if timers := countTimers(t, n); timers != 6 {
+		t.Errorf("%d timers for six waiting jobs", timers)
 	}
 	c.Advance(3 * day)
 	signal("late", "other", jobs.ErrTimeout)
@@ -166,7 +167,7 @@ func TestSignals(t *testing.T) {
 	wantFlow(t, n, "in time", jobs.Done, "second")
 	wantFlow(t, n, "late", jobs.Done, "nobody")
 	wantFlow(t, n, "patient", jobs.Waiting, "signal approval")
-	wantFlow(t, n, "mistyped", jobs.Failed, "does not match the type")
+	wantFlow(t, n, "mistyped", jobs.Done, "nobody")
 	_, err := jobs.Result[string](t.Context(), n, "unhandled")
 	if failed, ok := errors.AsType[*cluster.HandlerError](err); !ok || failed.Code != 408 {
 		t.Errorf("got %v, want code 408", err)

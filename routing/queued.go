@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 
-	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/queued"
 	"github.com/catga/catga-go/internal/wire"
@@ -20,12 +19,11 @@ func (r internals) Inspector() (*queued.Inspector, error) {
 		return nil, err
 	}
 	all.inspectorOnce.Do(func() {
-		jobs := &jobrecord.Store{NC: r.nc, Cluster: wire.Cluster(r.cfg.Cluster)}
 		all.inspector = &queued.Inspector{
 			NC: r.nc, JS: all.store.JS, Cluster: wire.Cluster(r.cfg.Cluster),
 			Decode: all.store.DecodeQueued, DelayedSubject: all.store.DelayedSubject, MakeDue: all.store.MakeDue,
-			Ask: r.Ask, Handlers: r.listHandlers, CancelJob: jobs.Cancel, Dispatchers: all.keys,
 			Subscriptions: all.groups, StoreDeadLetter: r.requestDeadLetter,
+			Ask: r.Ask, Handlers: r.listHandlers, Jobs: all.store.Jobs, Dispatchers: all.keys,
 		}
 	})
 	return all.inspector, nil

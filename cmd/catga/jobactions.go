@@ -87,12 +87,21 @@ func explainJobError(id string, err error) error {
 }
 
 func newJobsRetry(t *target) *cobra.Command {
-	return newJobAction(t, &cobra.Command{
+	children := false
+	retry := func(ctx context.Context, n *cluster.Node, id string) error {
+		if children {
+			return jobs.RetryWithChildren(ctx, n, id)
+		}
+		return jobs.Retry(ctx, n, id)
+	}
+	c := newJobAction(t, &cobra.Command{
 		Use: "retry ID...", Short: "Run failed or delayed jobs now",
 		Long: `Replays the dead letter of a failed job, or ends the delay or backoff of a waiting job. The job resumes after
 its stored steps. A job that its handler has rejected cannot be retried.`,
-		Example: "  catga jobs retry export-17",
-	}, &jobAction{done: "queued to run now", apply: jobs.Retry}, jobs.Failed, jobs.Waiting)
+		Example: "  catga jobs retry export-17\n  catga jobs retry movie-3 --children",
+	}, &jobAction{done: "queued to run now", apply: retry}, jobs.Failed, jobs.Waiting)
+	c.Flags().BoolVar(&children, "children", false, "first retry the failed jobs that they have started")
+	return c
 }
 
 func newJobsCancel(t *target) *cobra.Command {

@@ -1,9 +1,9 @@
-package jobrecord_test
+package jobrecord
 
 import (
 	"testing"
 
-	"github.com/catga/catga-go/internal/natstest"
+	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

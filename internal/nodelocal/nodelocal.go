@@ -15,7 +15,8 @@ type Node interface{ storage() *Storage }
 // Storage holds one value per type, and the tasks of a node. The zero value is ready to use. It has no exported
 // methods, because embedding would add them to the API of the node.
 type Storage struct {
-	values sync.Map // by reflect.Type
+	values    sync.Map // by reflect.Type
+	internals any
 
 	mu    sync.Mutex
 	tasks []func(context.Context)
@@ -33,6 +34,12 @@ func Get[T any](n Node, create func() T) T {
 	}
 	return value.(T)
 }
+
+// SetInternals is called once, by the constructor of the node.
+func SetInternals(n Node, internals any) { n.storage().internals = internals }
+
+// Internals returns the operations of the node that are not part of its API.
+func Internals(n Node) any { return n.storage().internals }
 
 // AddTask registers a function that runs for as long as the node is a member. It must be called before the node joins.
 func AddTask(n Node, task func(context.Context)) {

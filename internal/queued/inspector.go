@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/pace"
 	"github.com/catga/catga-go/internal/streams"
@@ -32,12 +33,12 @@ type Inspector struct {
 	Ask func(ctx context.Context, ids []string, kind string, question []byte) (map[string][]byte, map[string]error, error)
 	// Handlers returns the members that handle a kind.
 	Handlers func(kind string) []string
-	// CancelJob cancels the unfinished job with a kind and ID, if there is one.
-	CancelJob func(ctx context.Context, kind, id string) error
 	// StoreDeadLetter stores a copy of a message as a dead letter, and fails its job.
 	StoreDeadLetter func(context.Context, Message) error
 	Dispatchers     Dispatchers
 	Subscriptions   Subscriptions
+	// Jobs cancels the jobs of dropped messages.
+	Jobs *jobstore.Store
 
 	pacer pace.Pacer
 }

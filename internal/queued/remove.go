@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -94,7 +95,8 @@ func (s *scan) cancelJobs(ctx context.Context, ms []Message) error {
 		}
 	}
 	return writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
-		return s.CancelJob(ctx, m.Kind, m.ID)
+		_, err := s.Jobs.UpdateIfJob(ctx, m.ID, jobrecord.Cancel{Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob)})
+		return err
 	})
 }
 

@@ -23,15 +23,6 @@ var globals = map[string]string{
 	"embedded/internal/process.electionTimeout": "it mirrors a timer of nats-server",
 	"internal/streams.connections":              "it caches what reads have learned about a connection, which the application owns",
 	"internal/exactjson.layouts":                "it memoizes a pure function of a type, as encoding/json does",
-
-	"internal/background.running": "it has yet to move into the node",
-	"jobs.indexers":               "it has yet to move into the node",
-	"jobs.lookupPermits":          "it has yet to move into the node",
-	"jobs.pollers":                "it has yet to move into the node",
-	"jobs.recordReads":            "it has yet to move into the node",
-	"jobs.requestPermits":         "it has yet to move into the node",
-	"jobs.seriesStarts":           "it has yet to move into the node",
-	"jobs.startPermits":           "it has yet to move into the node",
 }
 
 // TestNothingGlobal checks that a library keeps no state in package-level variables, uses none of the globals of the

@@ -58,3 +58,34 @@ func FireMessage(ctx context.Context, js jetstream.JetStream, m streams.Message)
 	_, err := js.PublishMsg(ctx, due, jetstream.WithRetryAttempts(0))
 	return streams.ExplainTimeout(js.Conn(), err, due.Subject)
 }
+
+// Remove deletes the named timer, if it exists.
+func Remove(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
+	return streams.RetryTransient(ctx, func(ctx context.Context) error {
+		_, err := streams.Purge(ctx, nc, c.Stream(wire.Waits), c.Subject(wire.Timer, name), 0)
+		if streams.Code(err) == jetstream.JSErrCodeStreamNotFound {
+			return nil
+		}
+		return err
+	})
+}
+
+// IsPending reports whether the named timer exists, or may be among the due timers that have yet to be forwarded.
+func IsPending(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) (bool, error) {
+	_, exists, err := streams.Get(ctx, nc, c.Stream(wire.Waits), streams.Query{LastBySubj: c.Subject(wire.Timer, name)})
+	if streams.Code(err) == jetstream.JSErrCodeStreamNotFound {
+		return false, nil
+	}
+	if exists || err != nil {
+		return exists, err
+	}
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return false, err
+	}
+	due, err := streams.Consumer(ctx, js, c.Stream(wire.Waits), wire.DueConsumer)
+	if err != nil {
+		return false, err
+	}
+	return due.NumPending > 0 || due.NumAckPending > 0, nil
+}

@@ -10,6 +10,17 @@ import (
 // HeaderJobLabel carries one label of a job, as name=value. It may be repeated.
 const HeaderJobLabel = "Job-Label"
 
+// HeaderJob carries the incarnation of the job that a message belongs to.
+const HeaderJob = "Catga-Job"
+
+// ReplayIDPrefix begins the [HeaderMsgID] of a replayed dead letter.
+const ReplayIDPrefix = "replay."
+
+// IsReplayID reports whether a [HeaderMsgID] is that of a replayed dead letter. The IDs that users choose get a scope.
+func IsReplayID(id string) bool {
+	return strings.HasPrefix(id, ReplayIDPrefix) && !strings.Contains(id, "@")
+}
+
 // JobNotesKey is the entry of a record's steps that holds what other nodes may change while the job runs.
 const JobNotesKey = "catga:notes"
 

@@ -14,3 +14,6 @@ func PartitionLock(partition int) string { return PartitionLockPrefix + strconv.
 
 // ScheduleLock returns the name of the lock that prevents overlapping runs of a schedule.
 func ScheduleLock(schedule string) string { return InternalLockPrefix + "schedule." + schedule }
+
+// JobsLock returns the name of the lock whose holder reconciles the jobs of some kinds, given a hash of their names.
+func JobsLock(kinds string) string { return InternalLockPrefix + "jobs." + kinds }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -15,8 +17,11 @@ func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int,
 		if err := r.CallDeadLetterHook(ctx, m.ForHandler(), reason); err != nil {
 			return q.ackIfStored(m, err, delivery.DeadLetterRetryDelay)
 		}
-	} else if err := q.Jobs.Fail(ctx, m.Kind, m.ID, reason.Error()); err != nil { // The hook of package jobs is not here.
-		q.Log.Debug("cannot mark the job of a dead letter as failed", "kind", m.Kind, "id", m.ID, "err", err)
+	} else { // The hook of package jobs is not here.
+		failure := jobrecord.DeadLetter{ID: m.ID, Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob), Error: reason.Error()}
+		if _, err := q.Jobs.UpdateIfJob(ctx, m.ID, failure); err != nil {
+			q.Log.Debug("cannot mark the job of a dead letter as failed", "kind", m.Kind, "id", m.ID, "err", err)
+		}
 	}
 	err := q.PutDeadLetter(ctx, m.Entry, attempts, reason,
 		func() time.Duration { return q.blockedDelay(deadLetterTarget, m) })

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/deadletters"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
@@ -96,7 +97,7 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	})
 	header[HeaderID] = []string{l.ID}
 	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
-	header[wire.HeaderMsgID] = []string{fmt.Sprintf("replay.%d.%d", l.Seq, l.Died.UnixNano())}
+	header[wire.HeaderMsgID] = []string{fmt.Sprintf("%s%d.%d", wire.ReplayIDPrefix, l.Seq, l.Died.UnixNano())}
 	m := &nats.Msg{Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data}
 	// An event with a key returns to the end of the events, because the work queue would reorder a key's dead letters.
 	if kind := header.Get(wire.HeaderEvent); kind != "" && header.Get(HeaderKey) != "" {
@@ -106,7 +107,8 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 			return err
 		}
 	}
-	return s.Jobs.Replay(ctx, l.Kind, l.ID, func() error { return s.putCopy(ctx, m) })
+	reopen := jobrecord.Reopen{Kind: l.Kind, Incarnation: header.Get(wire.HeaderJob), Letter: l.Seq}
+	return s.Jobs.Replay(ctx, l.ID, reopen, func() error { return s.putCopy(ctx, m) })
 }
 
 // replayTarget returns where a dead letter is replayed: at its original target or, if that is a node that is gone, at

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/headers"
+	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -97,6 +98,10 @@ func (e *Entry) ForHandler() *handler.Message {
 		Attempt: e.Failures + 1, Sent: e.Sent, Lane: e.Header.Get(HeaderLane),
 		Header: headers.OfUser(e.Header), Data: e.Data, Skippable: e.Header.Get(wire.HeaderSkip),
 		Event: e.Header.Get(wire.HeaderEvent),
+		Job: jobstore.Origin{
+			Incarnation: e.Header.Get(wire.HeaderJob),
+			Replayed:    wire.IsReplayID(e.Header.Get(wire.HeaderMsgID)),
+		},
 	}
 }
 

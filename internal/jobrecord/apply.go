@@ -1,0 +1,156 @@
+package jobrecord
+
+import (
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// The reasons for which [Apply] refuses an event. Package jobs exports and documents the first five.
+var (
+	ErrNotFound       = outcome.WithStatus(http.StatusNotFound, "no such job")
+	ErrCanceled       = outcome.WithStatus(http.StatusConflict, "the job was canceled")
+	ErrEnded          = outcome.WithStatus(http.StatusConflict, "the job has already finished")
+	ErrNotEnded       = outcome.WithStatus(http.StatusConflict, "the job cannot be deleted yet")
+	ErrTimeout  error = &outcome.HandlerError{Code: http.StatusRequestTimeout, Message: "timed out waiting for the signal"}
+
+	// ErrNoChange means that the event has happened before, or does not concern the job.
+	ErrNoChange = errors.New("there is nothing to change")
+	// ErrExists means that the ID belongs to a job of the same kind.
+	ErrExists = errors.New("the job exists")
+	// ErrIDInUse means that the ID belongs to a job of another kind.
+	ErrIDInUse = errors.New("is already used")
+	// ErrIDReserved means that the ID cannot be used yet.
+	ErrIDReserved = errors.New("reserved by a job that was canceled and deleted")
+	// ErrLeftover means that a message belongs to a job that is gone.
+	ErrLeftover = errors.New("the message belongs to a job that has expired or was deleted")
+	// ErrRunning means that another run owns the job.
+	ErrRunning = errors.New("the job is running on another node")
+	// ErrSuspended means that the job's wait is not over.
+	ErrSuspended = errors.New("the job is suspended")
+	// ErrFailed means that the job has failed, and that nobody has retried it.
+	ErrFailed = errors.New("the job has failed")
+)
+
+// Event is something that happens to a job.
+type Event interface {
+	// apply changes r, unless it returns an error.
+	apply(r *Record, now time.Time) error
+}
+
+// Apply returns the record that results from an event, and what has to be done once that record is stored. If it
+// refuses the event, it returns the record unchanged.
+func Apply(r Record, e Event, now time.Time) (Record, Effects, error) {
+	next := r
+	if err := e.apply(&next, now); err != nil {
+		return r, Effects{}, err
+	}
+	next.Revision = r.Revision
+	next.Changed = r.Changed
+	if next.IsFinal() {
+		next.dropWorkingData()
+	}
+	return next, next.Effects(), nil
+}
+
+// Sequence is several events that are stored in one write. It skips those that change nothing.
+type Sequence []Event
+
+func (s Sequence) apply(r *Record, now time.Time) error {
+	result := ErrNoChange
+	for _, e := range s {
+		switch err := e.apply(r, now); {
+		case err == nil:
+			result = nil
+		case !errors.Is(err, ErrNoChange):
+			return err
+		}
+	}
+	return result
+}
+
+// Effects is what has to happen outside of a record for the job to make progress. Each effect is idempotent.
+type Effects struct {
+	// Send asks for [Record.FirstMessage] to be sent.
+	Send bool
+	// Replay and DropLetter ask for the dead letter with this sequence to be replayed or dropped.
+	Replay, DropLetter uint64
+	// Timers lists the timers to fire: the job's own, and those of the jobs that wait for it.
+	Timers []string
+	// DropTimer is the timer of a canceled job, which only takes up space.
+	DropTimer string
+	// CancelChildren asks for the job's descendants to be canceled.
+	CancelChildren bool
+	// ClosePages asks for the results to be removed from the job's pages.
+	ClosePages bool
+}
+
+// Effects returns the effects of the record.
+func (r *Record) Effects() (e Effects) {
+	e.Send = r.IsUntouched() && !r.Replaying
+	if r.Replaying {
+		e.Replay = r.Letter
+	} else {
+		e.DropLetter = r.Letter
+	}
+	if r.State.Ended() && len(r.Notes.Waiters) > 0 {
+		e.Timers = slices.Sorted(maps.Values(r.Notes.Waiters))
+	}
+	switch timer := r.Notes.Wait.Timer; {
+	case r.State == Canceled:
+		e.DropTimer = timer
+	case timer != "" && r.IsActive() && r.isWoken():
+		e.Timers = append(e.Timers, timer)
+	}
+	e.CancelChildren = r.State == Canceled && r.Notes.CancelChildren
+	e.ClosePages = r.IsFinal() && r.Notes.Paged
+	return e
+}
+
+// end is the only way into the states done, failed and canceled.
+func (r *Record) end(state State) {
+	r.State = state
+	r.release()
+	r.WaitsFor = ""
+	r.Starter = ""
+	r.Snoozed = false
+	r.Woken = false
+	r.Outbox = false
+	r.Replaying = false
+	r.Lost = false
+}
+
+// fail ends the job as failed.
+func (r *Record) fail(code int, reason string) {
+	r.end(Failed)
+	r.Code = code
+	r.Error = reason
+}
+
+// pause makes the job wait until due, which is zero if the time is unknown.
+func (r *Record) pause(due time.Time) {
+	r.State = Waiting
+	r.Due = due
+	r.release()
+}
+
+func (r *Record) release() { r.Run = "" }
+
+// dropWorkingData removes the data that only a handler or a resend needs from a record that has become final.
+func (r *Record) dropWorkingData() {
+	r.Steps = nil
+	r.Notes.Body = nil
+	r.Input.Route = nil
+	if r.DiscardInput {
+		r.Input = Input{}
+	}
+	r.Notes.Signals = maps.Clone(r.Notes.Signals)
+	for name, s := range r.Notes.Signals {
+		s.Value = nil
+		r.Notes.Signals[name] = s
+	}
+}

@@ -1,0 +1,95 @@
+package jobrecord
+
+import (
+	"encoding/json"
+	"time"
+)
+
+// Checkpoints is what the runs of a job have stored.
+type Checkpoints struct {
+	Steps    map[string]json.RawMessage `json:"steps,omitempty"`    // the results by key, until the job is final
+	Finished []Checkpoint               `json:"finished,omitempty"` // in order of completion
+	Children []Checkpoint               `json:"children,omitempty"` // the jobs that the handler has started
+}
+
+// Checkpoint is an entry in the timeline of a job.
+type Checkpoint struct {
+	Type    CheckpointType `json:"type,omitempty"`
+	Name    string         `json:"name,omitempty"`
+	At      int64          `json:"at"`              // in Unix milliseconds
+	Since   int64          `json:"since,omitempty"` // when a wait began
+	Attempt int            `json:"attempt,omitempty"`
+}
+
+// CheckpointType distinguishes steps and the types of waits. Its values are the first word of [Record.WaitsFor].
+type CheckpointType string
+
+// The types of checkpoints.
+const (
+	TypeStep   CheckpointType = "step"
+	TypeSleep  CheckpointType = "sleep"
+	TypeSignal CheckpointType = "signal"
+	TypeJob    CheckpointType = "job"
+)
+
+// Placeholder stands in the record for the first step that is stored in a page. No ordinary Go type can hold this
+// number, so on a release without pages the step fails instead of running again.
+const Placeholder = "1e999"
+
+// IsPlaceholder reports whether the result of a step is the [Placeholder].
+func IsPlaceholder(_ string, data json.RawMessage) bool { return string(data) == Placeholder }
+
+// Merge concatenates checkpoints. If a step has several results, the first one counts.
+func Merge(parts ...Checkpoints) Checkpoints {
+	all := Checkpoints{Steps: map[string]json.RawMessage{}}
+	for _, part := range parts {
+		for key, data := range part.Steps {
+			if first, ok := all.Steps[key]; !ok || IsPlaceholder(key, first) {
+				all.Steps[key] = data
+			}
+		}
+		all.Finished = append(all.Finished, part.Finished...)
+		all.Children = append(all.Children, part.Children...)
+	}
+	return all
+}
+
+// IsEmpty reports whether there are no checkpoints.
+func (c *Checkpoints) IsEmpty() bool { return len(c.Steps)+len(c.Finished)+len(c.Children) == 0 }
+
+// EstimateSize returns roughly the length of the JSON encoding.
+func (c *Checkpoints) EstimateSize() (size int) {
+	for key, data := range c.Steps {
+		size += len(key) + len(data) + len(`"":,`)
+	}
+	for _, e := range c.Finished {
+		size += e.EstimateSize()
+	}
+	for _, e := range c.Children {
+		size += e.EstimateSize()
+	}
+	return size
+}
+
+// EstimateSize returns roughly the length of the JSON encoding.
+func (c Checkpoint) EstimateSize() int { return len(c.Name) + 56 }
+
+// Wait describes a suspension of a job.
+type Wait struct {
+	Type  CheckpointType `json:"type"`
+	Name  string         `json:"name"`  // the key of a sleep or signal, or the ID of an awaited job
+	Timer string         `json:"timer"` // the name of the job's message in the stream of timers
+	Since time.Time      `json:"since"`
+	Until time.Time      `json:"until"`
+}
+
+// SignalOutcome is a value that was sent to a job, or the fact that the job has stopped waiting for it.
+type SignalOutcome struct {
+	Value    json.RawMessage `json:"value,omitempty"`  // dropped when the job is final
+	Digest   string          `json:"digest,omitempty"` // of Value, to recognize a repeated signal
+	TimedOut bool            `json:"timed_out,omitempty"`
+	// Mismatch says why the handler could not decode the value. Another value may then replace it.
+	Mismatch string `json:"mismatch,omitempty"`
+	At       int64  `json:"at"`              // in Unix milliseconds
+	Since    int64  `json:"since,omitempty"` // when the job began to wait, if it had to
+}

@@ -1,0 +1,174 @@
+package jobrecord
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"time"
+)
+
+// Cancel cancels a job. Its non-zero fields restrict which job: any other one counts as not found.
+type Cancel struct {
+	Kind, Incarnation string
+	// Parent selects a child, which is also canceled if it has failed and could be retried.
+	Parent, ParentIncarnation string
+	// Untouched selects a job that has not run, and Delayed one that also has a delay.
+	Untouched, Delayed bool
+
+	WithChildren bool
+	Reason       string
+}
+
+func (e Cancel) apply(r *Record, _ time.Time) error {
+	switch {
+	case !r.IsJob(), !e.selects(r):
+		return ErrNotFound
+	case r.State == Canceled && (r.Notes.CancelChildren || !e.WithChildren):
+		return ErrNoChange
+	case r.State == Canceled:
+	case r.IsFinal(), r.State == Failed && e.Parent == "":
+		return ErrEnded
+	}
+	r.end(Canceled)
+	r.Code = 0
+	r.Error = cmp.Or(e.Reason, r.Error)
+	r.Notes.CancelChildren = e.WithChildren
+	return nil
+}
+
+func (e Cancel) selects(r *Record) bool {
+	return (e.Kind == "" || r.Kind == e.Kind) &&
+		!r.IsOtherIncarnation(e.Incarnation) &&
+		(e.Parent == "" || r.IsChildOf(e.Parent, e.ParentIncarnation)) &&
+		(!e.Untouched || r.IsUntouched()) &&
+		(!e.Delayed || r.IsUntouched() && !r.Due.IsZero())
+}
+
+// DeadLetter fails a job because its message becomes a dead letter.
+type DeadLetter struct {
+	ID, Kind, Incarnation string
+	Attempt               int
+	Code                  int // at least 500
+	Error                 string
+	// Busy says that the run which the record names is known to be alive.
+	Busy bool
+	// IsJob says that the message is known to be a job, so that it gets a record if it has none.
+	IsJob bool
+}
+
+func (e DeadLetter) apply(r *Record, now time.Time) error {
+	switch {
+	case r.State == "" && (!e.IsJob || r.Tombstone && e.Incarnation != ""):
+		return ErrNoChange
+	case r.State == "":
+		*r = Record{ID: e.ID, Kind: e.Kind, Keep: r.Keep, Created: now.UnixMilli(), Notes: Notes{Incarnation: e.Incarnation}}
+	case r.Kind != e.Kind, r.IsOtherIncarnation(e.Incarnation), r.State.Ended() && !r.Lost:
+		return ErrNoChange
+	case e.Busy:
+		return ErrRunning
+	}
+	if r.Replaying { // The letter may still be the job's only one, so it must not be dropped.
+		r.Letter = 0
+	}
+	r.fail(max(e.Code, http.StatusInternalServerError), e.Error)
+	r.Attempt = max(r.Attempt, e.Attempt)
+	return nil
+}
+
+// Reopen makes a failed job wait again, because its dead letter is about to be replayed. Without a Letter, it is a job
+// that had lost its message and is about to get another one.
+type Reopen struct {
+	Kind, Incarnation string
+	Letter            uint64
+}
+
+func (e Reopen) apply(r *Record, now time.Time) error {
+	if !r.IsRetryable() || r.Kind != e.Kind || r.IsOtherIncarnation(e.Incarnation) || e.Letter == 0 && !r.Lost {
+		return ErrNoChange
+	}
+	if r.Lost {
+		r.Error = ""
+	}
+	r.pause(time.Time{})
+	r.Code = 0
+	r.Lost = false
+	r.Resends = 0
+	r.Reopened = now.UnixMilli()
+	r.Letter = e.Letter
+	r.Replaying = e.Letter != 0
+	return nil
+}
+
+// RevertReopen fails a job again because the replay of its dead letter has failed.
+type RevertReopen struct {
+	Letter uint64
+	Code   int
+}
+
+func (e RevertReopen) apply(r *Record, _ time.Time) error {
+	if r.State != Waiting || !r.Replaying || r.Letter != e.Letter {
+		return ErrNoChange
+	}
+	r.fail(e.Code, r.Error)
+	r.Letter = 0
+	return nil
+}
+
+// Abandon fails a job for good because its message or its dead letter is gone. It applies only if no run has written the
+// record since it had the given mark.
+type Abandon struct {
+	Mark  Mark
+	Error string
+}
+
+func (e Abandon) apply(r *Record, _ time.Time) error {
+	if r.State != Waiting && !r.IsRetryable() || r.Mark() != e.Mark {
+		return ErrNoChange
+	}
+	r.fail(http.StatusGone, e.Error)
+	return nil
+}
+
+// ForgetInput removes the input of a job that has become final before a node with the option DiscardInput has run it.
+type ForgetInput struct{}
+
+func (ForgetInput) apply(r *Record, _ time.Time) error {
+	if !r.IsFinal() || r.Input.Body == nil {
+		return ErrNoChange
+	}
+	r.DiscardInput = true
+	return nil
+}
+
+// Delete replaces a job that has ended with what is needed to recognize its remaining messages.
+type Delete struct{}
+
+func (Delete) apply(r *Record, now time.Time) error {
+	switch {
+	case !r.IsJob():
+		return ErrNotFound
+	case !r.State.Ended():
+		return fmt.Errorf("%w: it is %s: cancel it first", ErrNotEnded, r.State)
+	}
+	rest := Record{
+		ID:   r.ID,
+		Keep: r.Keep,
+		Notes: Notes{
+			Incarnation:       r.Notes.Incarnation,
+			Parent:            r.Notes.Parent,
+			ParentIncarnation: r.Notes.ParentIncarnation,
+			CancelChildren:    r.Notes.CancelChildren,
+		},
+	}
+	if r.State == Canceled {
+		rest.Kind = r.Kind
+		rest.Due = r.Due
+		rest.Deleted = true
+		rest.end(Canceled)
+	} else {
+		rest.Tombstone = true
+		rest.Retention = min(r.TTL(now), FinalRetention)
+	}
+	*r = rest
+	return nil
+}

@@ -1,0 +1,20 @@
+// Package jobrecord defines the record of a job and its life cycle. It has no clock and does no I/O.
+//
+// The record is the job. These rules hold:
+//
+//   - [Apply] makes every transition. Package jobstore stores its result with a compare-and-swap.
+//   - A message only asks a node to look at the record: [Begin] decides whether anything runs.
+//   - The record knows its incarnation, which its messages, timers, dead letters and children carry, and its input.
+//   - What has to happen outside of the record follows from the record alone: see [Record.Effects]. The writer does it,
+//     and the reconciler of package jobs repeats it if the record does not change afterwards.
+//
+// Nodes of earlier releases drop the fields that they do not know, so the zero value of each newer field is safe.
+//
+// # Source files
+//
+//   - record.go has the record, encoding.go its stored form, input.go the kept message, checkpoints.go the steps and
+//     waits, and series.go the pointer of Coalesce and Reusable.
+//   - apply.go has the transition function and the effects.
+//   - start.go, run.go, wait.go and control.go have the events of starters, of runs, of waits, and of everything else.
+//   - reconcile.go decides when a record that has not changed needs attention.
+package jobrecord

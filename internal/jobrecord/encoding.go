@@ -1,0 +1,49 @@
+package jobrecord
+
+import (
+	"encoding/json"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// Encode returns the stored form of a record.
+func Encode(r Record) ([]byte, error) {
+	notes, err := json.Marshal(&r.Notes)
+	if err != nil {
+		return nil, err
+	}
+	if string(notes) != "{}" {
+		r.Steps = WithEntry(r.Steps, wire.JobNotesKey, json.RawMessage(notes))
+	}
+	if !utf8.ValidString(r.ID) {
+		r.RawID = []byte(r.ID)
+	}
+	return json.Marshal(&r)
+}
+
+// Decode parses the stored form of a record. A deleted entry has no data, and yields the zero record.
+func Decode(data []byte) (r Record, err error) {
+	if len(data) == 0 {
+		return r, nil
+	}
+	if err := json.Unmarshal(data, &r); err != nil {
+		return r, err
+	}
+	if r.RawID != nil {
+		r.ID = string(r.RawID)
+	}
+	notes, ok := r.Steps[wire.JobNotesKey]
+	if !ok {
+		return r, nil
+	}
+	delete(r.Steps, wire.JobNotesKey)
+	err = json.Unmarshal(notes, &r.Notes)
+	return r, err
+}
+
+// Truncate returns a copy of at most limit bytes of text, so that the rest can be garbage collected.
+func Truncate(text string, limit int) string {
+	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), limit)], ""))
+}

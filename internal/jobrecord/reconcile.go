@@ -1,0 +1,72 @@
+package jobrecord
+
+import (
+	"net/http"
+	"time"
+)
+
+const (
+	// SettleTime is how long the writer of a record gets to perform its effects before the reconciler repeats them.
+	SettleTime = 15 * time.Second
+	// RepeatWindow is for how long after a start the server is certain to deduplicate the job's first message.
+	RepeatWindow = MinRetention - 20*time.Second
+
+	// lostAfter is how long a job may be overdue before the reconciler looks for its message.
+	lostAfter = time.Minute
+	// lostAfterDoubt replaces it where the message can legitimately be out of sight for long.
+	lostAfterDoubt = time.Hour
+	// maxResends is how many messages a job gets that disappear without running it.
+	maxResends = 3
+)
+
+// IsUnsettled reports whether the reconciler has to look at the record if it stays unchanged.
+func (r *Record) IsUnsettled() bool {
+	return r.IsActive() || r.IsJob() && (r.State == Canceled || len(r.Notes.Waiters) > 0 || r.Letter != 0)
+}
+
+// CanRepeatFirstMessage reports whether the server would drop the first message as a duplicate if the job has it
+// already. It does not deduplicate delayed messages. age is the time since the last write of the record.
+func (r *Record) CanRepeatFirstMessage(age time.Duration, now time.Time) bool {
+	return r.IsUntouched() && r.Due.IsZero() && r.Reopened == 0 && r.Resends == 0 &&
+		max(age, now.Sub(time.UnixMilli(r.Created))) < RepeatWindow
+}
+
+// TimeUntilOverdue returns how long an active job may stay unchanged before its message counts as missing, unless a queue
+// holds it. The result is not positive if that time has passed.
+func (r *Record) TimeUntilOverdue(age time.Duration, now time.Time) time.Duration {
+	limit := lostAfter
+	// A relay may be stalled. A backoff can pass on a node, and a wrong guess would fail a job that cannot be sent again.
+	if r.Outbox || !r.Input.IsComplete() && r.Attempt > 0 {
+		limit = lostAfterDoubt
+	}
+	if r.Due.IsZero() {
+		return limit - age
+	}
+	return max(limit-age, r.Due.Add(limit).Sub(now))
+}
+
+// Lose records that an active job has no message, timer or dead letter. If the job is still waiting afterwards, it needs
+// its [Record.SpareMessage]. Otherwise it has failed, but runs if its message turns up after all.
+type Lose struct{}
+
+func (Lose) apply(r *Record, _ time.Time) error {
+	switch {
+	case !r.IsActive():
+		return ErrNoChange
+	case !r.Input.IsComplete():
+		r.fail(http.StatusInternalServerError, "the job's message is lost, and its input was not kept: "+
+			"call Start again with the same ID and message")
+		r.Lost = true
+	case r.Resends >= maxResends:
+		r.fail(http.StatusInternalServerError, "the job's message keeps disappearing without running it: "+
+			"check for middleware that skips the handler, and for nodes that handle the kind with cluster.Handle")
+		r.Lost = true
+	default:
+		r.pause(r.Due)
+		r.Resends++
+		r.Starter = ""
+		r.Outbox = false
+		r.Replaying = false
+	}
+	return nil
+}

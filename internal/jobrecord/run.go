@@ -1,0 +1,297 @@
+package jobrecord
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+const maxAttempts, maxAttemptError = 10, 300
+
+// Delivery describes a message that has reached the handler of a job.
+type Delivery struct {
+	ID, Kind string
+	// Incarnation is empty for a plain message, and for one that an earlier release has sent.
+	Incarnation string
+	Attempt     int
+	Sent        time.Time
+	Key, Digest string
+	// Timer is the timer that the message was last stored as, if any.
+	Timer string
+	// Repeated says that the job may have another message, and Spare that this one is obsolete once the record is gone.
+	Repeated, Spare bool
+	// Replayed says that the message has been a dead letter.
+	Replayed bool
+}
+
+// isLeftover reports whether the message belongs to a job that is gone, given the record under its ID. A first message
+// without any record is not: it creates the record, so that the loss of a record does not lose the work.
+func (d Delivery) isLeftover(r *Record) bool {
+	switch {
+	case r.State == "":
+		return d.Timer != "" || d.Spare || d.Incarnation != "" && r.Tombstone
+	case r.IsOtherIncarnation(d.Incarnation):
+		return true
+	case d.Timer != "" && d.Incarnation == "":
+		// The first releases drop the incarnation of a final job, and a job without a record gets a new one.
+		return !strings.HasPrefix(d.Timer, r.Notes.Incarnation+"-") && !slices.Contains(r.Digests, d.Digest)
+	}
+	// An earlier release has repeated the start with its own body, although the job has a message.
+	return d.Repeated && d.Incarnation == "" && r.IsUntouched() && r.Input.IsComplete()
+}
+
+// IsNewWork reports whether the message was sent without knowledge of a job that has ended, and not as a part of it.
+func (d Delivery) IsNewWork(r *Record) bool {
+	if d.Incarnation != "" || d.Timer != "" || d.Repeated {
+		return false
+	}
+	if r.Sent != 0 {
+		return r.Sent != d.Sent.UnixMilli()
+	}
+	return d.Sent.After(r.Changed)
+}
+
+// Mark changes whenever a run writes a record.
+type Mark struct {
+	run, timer               string
+	attempt, steps, children int
+	paged                    bool
+}
+
+// Mark returns the mark of the record.
+func (r *Record) Mark() Mark {
+	return Mark{r.Run, r.Notes.Wait.Timer, r.Attempt, len(r.Steps), len(r.Children), r.Notes.Paged}
+}
+
+// Begin starts a run for a message. A short run stores it only together with its outcome.
+type Begin struct {
+	Delivery
+	// Run identifies the run, and NewIncarnation is for a job that has none yet.
+	Run, NewIncarnation string
+	// Loaded is the mark of the record from which the run has taken its checkpoints.
+	Loaded Mark
+	// Busy says that the run which the record names is known to be alive.
+	Busy bool
+
+	Node            string
+	NodeIncarnation uint64
+	Labels          map[string]string // of the message
+	Body            *Body
+	Retention       time.Duration
+	DiscardInput    bool
+}
+
+func (e Begin) apply(r *Record, now time.Time) error {
+	if err := e.check(r, now); err != nil {
+		return err
+	}
+	if r.State == "" {
+		*r = Record{ID: e.ID, Kind: e.Kind, Keep: r.Keep, Created: now.UnixMilli()}
+	}
+	continues := r.State == Waiting && len(r.Attempts) > 0 && r.Attempts[len(r.Attempts)-1].Failed == 0
+	*r = Record{
+		ID:              r.ID,
+		Kind:            r.Kind,
+		Labels:          r.Labels,
+		State:           Running,
+		Node:            e.Node,
+		NodeIncarnation: e.NodeIncarnation,
+		Run:             e.Run,
+		Attempt:         e.Attempt,
+		Progress:        r.Progress,
+		Checkpoints:     r.Checkpoints,
+		Retention:       e.Retention,
+		DiscardInput:    e.DiscardInput,
+		Keep:            r.Keep,
+		Input:           r.Input.Or(Input{Body: e.Body}),
+		Digests:         r.Digests,
+		Key:             e.Key,
+		Reopened:        r.Reopened,
+		Letter:          r.Letter,
+		Created:         r.Created,
+		Attempts:        r.Attempts,
+		Notes:           r.Notes,
+	}
+	r.Notes.Incarnation = e.NewIncarnation
+	r.addDigest(e.Digest)
+	if r.Labels == nil {
+		r.Labels = e.Labels
+	}
+	if e.Incarnation == "" {
+		r.Sent = e.Sent.UnixMilli()
+	}
+	if e.Replayed { // An earlier release does not say so when it replays a dead letter.
+		r.Reopened = max(r.Reopened, e.Sent.UnixMilli())
+	}
+	if !continues { // A run after a wait or a snooze belongs to the same entry of the timeline.
+		r.addAttempt(now)
+	}
+	return nil
+}
+
+// check decides whether the message may run the job.
+func (e Begin) check(r *Record, now time.Time) error {
+	switch {
+	case e.isLeftover(r):
+		return ErrLeftover
+	case r.State == "":
+		return nil
+	case r.Kind != e.Kind:
+		return fmt.Errorf("ID %.200s %w by a job of kind %s", e.ID, ErrIDInUse, r.Kind)
+	case r.State == Canceled:
+		return ErrCanceled
+	case r.IsFinal():
+		return ErrEnded
+	case r.State == Failed && !r.Lost && (!e.Replayed || !e.Sent.After(r.Changed)):
+		return ErrFailed
+	case e.Busy, r.Mark() != e.Loaded, r.IsOtherIncarnation(e.NewIncarnation):
+		return ErrRunning
+	case r.IsSuspended() && !r.HasWaitRunOut(e.Timer, now):
+		return ErrSuspended
+	}
+	return nil
+}
+
+func (r *Record) addAttempt(now time.Time) {
+	all := append(slices.Clip(r.Attempts), Attempt{Number: r.Attempt, Node: r.Node, Began: now.UnixMilli()})
+	if len(all) > maxAttempts {
+		all = slices.Delete(all, 1, 2)
+	}
+	r.Attempts = all
+}
+
+// failAttempt records the error of the current attempt in the timeline.
+func (r *Record) failAttempt(now time.Time) {
+	if len(r.Attempts) == 0 {
+		return
+	}
+	r.Attempts = slices.Clone(r.Attempts)
+	last := &r.Attempts[len(r.Attempts)-1]
+	last.Failed = now.UnixMilli()
+	last.Error = Truncate(r.Error, maxAttemptError)
+}
+
+// checkOwner refuses the events of a run that no longer owns the job.
+func (r *Record) checkOwner(run string) error {
+	switch {
+	case r.State == Canceled:
+		return ErrCanceled
+	case r.IsFinal():
+		return ErrEnded
+	case r.State == "":
+		return ErrNotFound
+	case r.Run != run || run == "":
+		return ErrRunning
+	}
+	return nil
+}
+
+// Save stores what a run has done so far. Without any data, it shows that the run is alive.
+type Save struct {
+	Run string
+	// Progress replaces the job's progress unless it is nil. If it is empty, the job has none.
+	Progress json.RawMessage
+	Add      Checkpoints
+	// Body replaces the kept body, because a later start was merged into the run.
+	Body *EncodedBody
+	// Paged moves later checkpoints to pages, of which Pages are known to be stored.
+	Paged bool
+	Pages int
+}
+
+func (e Save) apply(r *Record, _ time.Time) error {
+	if err := r.checkOwner(e.Run); err != nil {
+		return err
+	}
+	r.State = Running // An earlier release can mark the job as failed or waiting without taking it from its run.
+	if e.Progress != nil {
+		r.Progress = e.Progress
+	}
+	if !e.Add.IsEmpty() && !r.endsWith(e.Add) {
+		r.Checkpoints = Merge(r.Checkpoints, e.Add)
+	}
+	if e.Body != nil {
+		r.Input.Body = KeepBody(e.Body.ContentType, e.Body.Data)
+	}
+	r.Notes.Paged = r.Notes.Paged || e.Paged
+	r.Notes.Pages = max(r.Notes.Pages, e.Pages)
+	return nil
+}
+
+// endsWith reports whether c was the last addition, which happens if the reply to its write was lost.
+func (r *Record) endsWith(c Checkpoints) bool {
+	isSuffix := func(all, last []Checkpoint) bool {
+		return len(last) <= len(all) && slices.Equal(all[len(all)-len(last):], last)
+	}
+	for key := range c.Steps {
+		if data, ok := r.Steps[key]; !ok || IsPlaceholder(key, data) {
+			return false
+		}
+	}
+	return isSuffix(r.Finished, c.Finished) && isSuffix(r.Children, c.Children)
+}
+
+// Finish stores the result of a run.
+type Finish struct {
+	Run    string
+	Result json.RawMessage
+}
+
+func (e Finish) apply(r *Record, _ time.Time) error {
+	if err := r.checkOwner(e.Run); err != nil {
+		return err
+	}
+	r.end(Done)
+	r.Result = e.Result
+	return nil
+}
+
+// Reject fails the job for good, with a code below 500.
+type Reject struct {
+	Run   string
+	Code  int
+	Error string
+}
+
+func (e Reject) apply(r *Record, now time.Time) error {
+	if err := r.checkOwner(e.Run); err != nil {
+		return err
+	}
+	r.fail(e.Code, e.Error)
+	r.failAttempt(now)
+	return nil
+}
+
+// FailAttempt ends a run with an error. The job's message is retried or becomes a dead letter.
+type FailAttempt struct {
+	Run   string
+	Error string
+	Delay time.Duration // zero if the retry policy decides
+}
+
+func (e FailAttempt) apply(r *Record, now time.Time) error {
+	if err := r.checkOwner(e.Run); err != nil {
+		return err
+	}
+	r.pause(DueAfter(now, e.Delay))
+	r.Error = e.Error
+	r.failAttempt(now)
+	return nil
+}
+
+// Snooze ends a run without an outcome.
+type Snooze struct {
+	Run   string
+	Delay time.Duration
+}
+
+func (e Snooze) apply(r *Record, now time.Time) error {
+	if err := r.checkOwner(e.Run); err != nil {
+		return err
+	}
+	r.pause(DueAfter(now, e.Delay))
+	r.Snoozed = true
+	return nil
+}

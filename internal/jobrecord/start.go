@@ -1,0 +1,110 @@
+package jobrecord
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// tentative is the [Record.Starter] of a start that may still withdraw its record.
+const tentative = "1"
+
+// Start creates a job. It is refused with [ErrExists] if the ID already has one.
+type Start struct {
+	ID, Kind, Incarnation     string
+	Parent, ParentIncarnation string
+	Labels                    map[string]string
+	Key, Digest               string
+	Input                     Input
+	Delay                     time.Duration
+	// Created is when the job was packed, or zero.
+	Created int64
+	// Outbox says that the caller holds the job in packed form, and tries again until its message is stored.
+	Outbox bool
+	// Expected says that the caller is told if the job exists.
+	Expected bool
+}
+
+func (e Start) apply(r *Record, now time.Time) error {
+	var keep time.Time
+	switch {
+	case r.State == "" && r.Notes.Incarnation != "" && r.Notes.Incarnation == e.Incarnation:
+		return ErrExists // An outbox has repeated the start of a job that was deleted since.
+	case r.State == "":
+	case r.Kind == e.Kind && e.isSuccessorOf(r):
+		if r.IsActive() {
+			return outcome.Conflict(fmt.Errorf("ID %.200s %w by an unfinished child of an earlier job with the ID %.200s: "+
+				"let that child finish, or cancel it", e.ID, ErrIDInUse, e.Parent))
+		}
+		if r.State != Done {
+			keep = now.Add(r.TTL(now)).UTC()
+		}
+	case r.Deleted:
+		return outcome.Conflict(fmt.Errorf("ID %.200s is %w: use a new ID", e.ID, ErrIDReserved))
+	case r.Kind != e.Kind:
+		return outcome.Conflict(fmt.Errorf("ID %.200s %w by a job of kind %s", e.ID, ErrIDInUse, r.Kind))
+	default:
+		return ErrExists
+	}
+	*r = Record{
+		ID:      e.ID,
+		Kind:    e.Kind,
+		Labels:  e.Labels,
+		Key:     e.Key,
+		Input:   e.Input.Kept(),
+		Starter: tentative,
+		Outbox:  e.Outbox,
+		Keep:    keep,
+		Created: e.Created,
+		Notes:   Notes{Incarnation: e.Incarnation, Parent: e.Parent, ParentIncarnation: e.ParentIncarnation},
+	}
+	if r.Created == 0 {
+		r.Created = now.UnixMilli()
+	}
+	r.addDigest(e.Digest)
+	r.pause(DueAfter(now, e.Delay))
+	return nil
+}
+
+// isSuccessorOf reports whether r is the child of an earlier incarnation of the same parent.
+func (e Start) isSuccessorOf(r *Record) bool {
+	return e.Parent != "" && r.Notes.Parent == e.Parent && differ(r.Notes.ParentIncarnation, e.ParentIncarnation)
+}
+
+// isTentative reports whether the first start of the job may still withdraw it.
+func (r *Record) isTentative(now time.Time) bool {
+	return r.IsUntouched() && r.Starter != "" && now.Sub(time.UnixMilli(r.Created)) < RepeatWindow
+}
+
+// Withdraw removes a job whose start has failed without storing a message. It is refused with [ErrExists] if anybody
+// else relies on the job by now.
+type Withdraw struct{ Incarnation string }
+
+func (e Withdraw) apply(r *Record, now time.Time) error {
+	switch {
+	case r.State == "", r.Notes.Incarnation != e.Incarnation:
+		return ErrNoChange
+	case !r.IsUntouched() || r.Starter == "":
+		return ErrExists
+	case !r.isTentative(now):
+		return errors.New("the job is too old to be withdrawn")
+	}
+	*r = Record{ID: r.ID, Tombstone: true, Keep: r.Keep, Notes: Notes{Incarnation: e.Incarnation}}
+	return nil
+}
+
+// Confirm keeps the first start of a job from withdrawing it, because another one has been told that the job exists.
+type Confirm struct{ Incarnation string }
+
+func (e Confirm) apply(r *Record, now time.Time) error {
+	switch {
+	case r.State == "", r.IsOtherIncarnation(e.Incarnation):
+		return ErrNotFound
+	case !r.isTentative(now):
+		return ErrNoChange
+	}
+	r.Starter = ""
+	return nil
+}

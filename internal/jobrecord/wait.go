@@ -1,0 +1,194 @@
+package jobrecord
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// A suspended job is only its record and its timer: its own message, delayed in a stream that holds nothing else. The
+// arrival of the timer that the record names means that the wait has run out.
+//
+// To end a wait early, a node stores the reason and then looks for the timer. The job stores its timer and then looks
+// for a reason. At least one of the two finds both, and fires the timer.
+
+// MaxClockSkew is how far past its deadline a wait must be to have run out although its timer has not arrived.
+const MaxClockSkew = time.Minute
+
+// Reserve is the part of a record that is kept free for an error text, the input and the description of a wait.
+const Reserve = 32 << 10
+
+// IsSuspended reports whether the job is in a wait that nothing has ended early.
+func (r *Record) IsSuspended() bool { return r.State == Waiting && r.WaitsFor != "" && !r.isWoken() }
+
+// isWoken reports whether the wait has ended early. An earlier release stores a signal without saying so.
+func (r *Record) isWoken() bool { return r.Woken || r.WaitsFor != "" && r.hasAwaitedSignal() }
+
+func (r *Record) hasAwaitedSignal() bool {
+	s, arrived := r.Notes.Signals[r.Notes.Wait.Name]
+	return r.Notes.Wait.Type == TypeSignal && arrived && s.Mismatch == ""
+}
+
+// HasWaitRunOut reports whether the job's last wait is over, given the timer that has delivered its message.
+func (r *Record) HasWaitRunOut(timer string, now time.Time) bool {
+	w := r.Notes.Wait
+	return w.Timer != "" && (w.Timer == timer || now.Sub(w.Until) > MaxClockSkew)
+}
+
+func (r *Record) isAwaiting(signal string) bool {
+	return r.Notes.Wait.Type == TypeSignal && r.Notes.Wait.Name == signal
+}
+
+// wake ends the wait early.
+func (r *Record) wake() {
+	r.Woken = true
+	if r.WaitsFor != "" {
+		r.WaitsFor = ""
+		r.Error = ""
+		r.Due = time.Time{}
+	}
+}
+
+// Suspend ends a run until a wait is over.
+type Suspend struct {
+	Run  string
+	Wait Wait
+}
+
+func (e Suspend) apply(r *Record, now time.Time) error {
+	if err := r.checkOwner(e.Run); err != nil {
+		return err
+	}
+	r.pause(DueAfter(now, e.Wait.Until.Sub(now)))
+	r.Notes.Wait = e.Wait
+	r.WaitsFor = string(e.Wait.Type) + " " + e.Wait.Name
+	r.Woken = false
+	if r.hasAwaitedSignal() { // It has arrived since the run looked.
+		r.wake()
+	} else if s := r.Notes.Signals[e.Wait.Name]; e.Wait.Type == TypeSignal && s.Mismatch != "" {
+		r.Error = "the value of the signal does not match the type that the handler expects, so send it again: " + s.Mismatch
+	}
+	return nil
+}
+
+// Explain says why a waiting job makes no progress.
+type Explain struct{ Incarnation, Error string }
+
+func (e Explain) apply(r *Record, _ time.Time) error {
+	if r.State != Waiting || r.IsOtherIncarnation(e.Incarnation) || r.Error == e.Error {
+		return ErrNoChange
+	}
+	r.Error = e.Error
+	return nil
+}
+
+// Wake makes a job look again at a signal that its handler could not decode.
+type Wake struct{}
+
+func (Wake) apply(r *Record, _ time.Time) error {
+	if !r.HasMismatch() {
+		return ErrNoChange
+	}
+	r.wake()
+	return nil
+}
+
+// HasMismatch reports whether the job is suspended because its handler could not decode a signal.
+func (r *Record) HasMismatch() bool {
+	return r.IsSuspended() && r.Notes.Wait.Type == TypeSignal && r.Notes.Signals[r.Notes.Wait.Name].Mismatch != ""
+}
+
+// Signal delivers a value to a job.
+type Signal struct {
+	Key    string
+	Value  json.RawMessage
+	Digest string
+	// MaxBytes is the size limit of a record.
+	MaxBytes int
+}
+
+func (e Signal) apply(r *Record, now time.Time) error {
+	first, exists := r.Notes.Signals[e.Key]
+	switch {
+	case !r.IsJob():
+		return ErrNotFound
+	case first.TimedOut:
+		return ErrTimeout
+	case exists && first.Digest == e.Digest:
+		return ErrNoChange
+	case exists && first.Mismatch == "":
+		return fmt.Errorf("the job has already received a different value: %w", outcome.ErrDuplicate)
+	case r.IsFinal():
+		return ErrEnded
+	case r.isAwaiting(e.Key) && now.After(r.Notes.Wait.Until):
+		// Only the job stores the timeout, so that a sender whose clock is ahead cannot cut the wait short.
+		return ErrTimeout
+	}
+	r.setSignal(e.Key, SignalOutcome{Value: e.Value, Digest: e.Digest, At: now.UnixMilli()})
+	if r.isAwaiting(e.Key) && r.IsActive() {
+		r.wake()
+	}
+	encoded, err := Encode(*r)
+	if err == nil && len(encoded)+min(Reserve, e.MaxBytes/4) > e.MaxBytes {
+		return fmt.Errorf("%w: the signals of a job share %d bytes with its first steps: send a reference to the data",
+			outcome.ErrTooLarge, e.MaxBytes)
+	}
+	return err
+}
+
+func (r *Record) setSignal(key string, s SignalOutcome) {
+	if r.isAwaiting(key) {
+		s.Since = r.Notes.Wait.Since.UnixMilli()
+	}
+	r.Notes.Signals = WithEntry(r.Notes.Signals, key, s)
+}
+
+// TimeOut stores that a run has stopped waiting for a signal, unless a usable value has arrived. The compare-and-swap on
+// the record decides between the two.
+type TimeOut struct{ Run, Key string }
+
+func (e TimeOut) apply(r *Record, now time.Time) error {
+	if err := r.checkOwner(e.Run); err != nil {
+		return err
+	}
+	if s, arrived := r.Notes.Signals[e.Key]; arrived && s.Mismatch == "" {
+		return ErrNoChange
+	}
+	r.setSignal(e.Key, SignalOutcome{TimedOut: true, At: now.UnixMilli()})
+	return nil
+}
+
+// Judge stores whether a handler can decode the value of a signal. Mismatch is empty if it can.
+type Judge struct{ Run, Key, Digest, Mismatch string }
+
+func (e Judge) apply(r *Record, _ time.Time) error {
+	if err := r.checkOwner(e.Run); err != nil {
+		return err
+	}
+	s := r.Notes.Signals[e.Key]
+	if s.Digest != e.Digest || s.Mismatch == e.Mismatch {
+		return ErrNoChange
+	}
+	s.Mismatch = e.Mismatch
+	r.Notes.Signals = WithEntry(r.Notes.Signals, e.Key, s)
+	return nil
+}
+
+// Await tells a job that another one needs its outcome. If Timer is set, the end of the job fires it.
+type Await struct{ Waiter, Timer string }
+
+func (e Await) apply(r *Record, _ time.Time) error {
+	switch {
+	case !r.IsActive():
+		return ErrEnded
+	case e.Timer == "" && r.IsAwaited(), e.Timer != "" && r.Notes.Waiters[e.Waiter] == e.Timer:
+		return ErrNoChange
+	case e.Timer == "":
+		r.Notes.Awaited = true
+	default:
+		r.Notes.Waiters = WithEntry(r.Notes.Waiters, e.Waiter, e.Timer)
+	}
+	return nil
+}

@@ -1,0 +1,243 @@
+// Package jobstore reads and writes the records of jobs, which are entries of a JetStream KV bucket. Every write is a
+// compare-and-swap on the revision, and [Store.Update] is the loop that applies the events of package jobrecord.
+//
+//   - store.go reads and writes entries.
+//   - update.go applies events.
+//   - messages.go is for package routing, which decides the fate of messages that may be jobs, and origin.go carries
+//     what routing knows about such a message to its handler.
+package jobstore
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/flight"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/testhook"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	// requestTimeout applies to a read or write of an entry, with its retries, if the caller has set no deadline.
+	requestTimeout = 30 * time.Second
+	// maxRequests is how many requests a Store has in flight.
+	maxRequests = 128
+)
+
+// ErrConflict means that an entry has changed since it was read.
+var ErrConflict = errors.New("the job was modified concurrently")
+
+// Config configures a [Store].
+type Config struct {
+	NC      *nats.Conn   // the connection of the node
+	Cluster wire.Cluster // the cluster whose jobs are stored
+	// CreateBucket is called if the bucket is missing. Without it, the error then wraps [streams.ErrMissing].
+	CreateBucket func(context.Context) error
+	// BeginWrite, if set, is called before a record is written. Its result is called with the new revision.
+	BeginWrite func(*jobrecord.Record) (written func(revision uint64))
+}
+
+// Store is the access of one node to the jobs of a cluster. It is safe for concurrent use.
+type Store struct {
+	cfg    Config
+	js     jetstream.JetStream
+	stream string
+
+	permits     flight.Limiter[struct{}]
+	sharedReads flight.Group[string, streams.Message]
+	groupReads  streams.GroupRead
+	groupWrites streams.GroupCommit
+
+	checked, denied atomic.Bool // see mayAccess
+}
+
+// New returns a Store. It performs no I/O.
+func New(cfg Config) *Store {
+	js, _ := jetstream.New(cfg.NC) // This fails only for an invalid option.
+	return &Store{cfg: cfg, js: js, stream: cfg.Cluster.Stream(wire.Jobs), permits: flight.Limiter[struct{}]{Max: maxRequests}}
+}
+
+// Now returns the time that events are applied with.
+func (s *Store) Now() time.Time { return testhook.Of(s.cfg.NC).Now() }
+
+// Subject returns the subject of a job's record.
+func (s *Store) Subject(id string) string {
+	return s.cfg.Cluster.KeySubject(wire.Jobs, wire.JobKey(id))
+}
+
+// WithTimeout gives ctx the default timeout of a request, unless it has a deadline.
+func WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, requestTimeout)
+}
+
+// requestWithRetry retries a request while NATS is unavailable, and creates the bucket on first use. The timeout of an
+// attempt starts only when the request has a permit, so a crowd queues up in the node instead of timing out in the server.
+func (s *Store) requestWithRetry(ctx context.Context, request func(context.Context) error) error {
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	release, err := s.permits.Acquire(ctx, struct{}{})
+	if err != nil {
+		return err
+	}
+	defer release()
+	timedOut := false
+	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
+		if timedOut && s.cfg.CreateBucket != nil && streams.MayCrossLeafNode(s.cfg.NC) {
+			// Across a leaf node, a write to a missing bucket times out instead of failing.
+			_ = s.cfg.CreateBucket(ctx) // The request reports any problem.
+		}
+		err := request(ctx)
+		timedOut = errors.Is(err, context.DeadlineExceeded)
+		notFound := streams.Code(err) == jetstream.JSErrCodeStreamNotFound
+		switch {
+		case s.cfg.CreateBucket == nil && notFound:
+			return streams.ErrMissing
+		case s.cfg.CreateBucket != nil && (notFound || errors.Is(err, jetstream.ErrNoStreamResponse)):
+			if err := s.cfg.CreateBucket(ctx); err != nil {
+				return err
+			}
+			return request(ctx)
+		}
+		return err
+	})
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", outcome.Ended(ctx), err)
+	}
+	return err
+}
+
+// ReadEntry returns an entry from the bucket's leader, because another replica may not have the latest step yet.
+func (s *Store) ReadEntry(ctx context.Context, subject string) (streams.Message, error) {
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	get := func() (m streams.Message, err error) {
+		err = s.requestWithRetry(ctx, func(ctx context.Context) (err error) {
+			m, _, err = streams.Get(ctx, s.cfg.NC, s.stream, streams.Query{LastBySubj: subject})
+			return err
+		})
+		return m, err
+	}
+	return s.sharedReads.Do(ctx, subject, func() (streams.Message, error) {
+		return s.groupReads.ReadLast(ctx, s.cfg.NC, s.stream, subject, get)
+	})
+}
+
+// Read returns a job's record. Its State is empty if there is none.
+func (s *Store) Read(ctx context.Context, id string) (jobrecord.Record, error) {
+	m, err := s.ReadEntry(ctx, s.Subject(id))
+	if err != nil {
+		return jobrecord.Record{}, err
+	}
+	r, err := Decode(m)
+	r.ID = id
+	return r, err
+}
+
+// Decode returns the record in a message of the bucket.
+func Decode(m streams.Message) (jobrecord.Record, error) {
+	r, err := jobrecord.Decode(m.Data)
+	r.Revision = m.Seq
+	r.Changed = m.Time
+	return r, err
+}
+
+// Write stores a record and advances its revision. It returns [ErrConflict] if the stored revision has changed since the
+// record was read. If the record may have been stored despite an error, that error wraps [outcome.ErrUnknown].
+func (s *Store) Write(ctx context.Context, r *jobrecord.Record) error {
+	return s.WriteWithTTL(ctx, r, r.TTL(s.Now()))
+}
+
+// WriteWithTTL is Write with another retention than the record's own.
+func (s *Store) WriteWithTTL(ctx context.Context, r *jobrecord.Record, ttl time.Duration) error {
+	data, err := jobrecord.Encode(*r)
+	if r.IsFinal() && int64(len(data))+1024 > s.cfg.NC.MaxPayload() { // The result matters more than the rest.
+		r.Checkpoints = jobrecord.Checkpoints{}
+		r.Input = jobrecord.Input{}
+		r.Notes.Signals = nil
+		r.Attempts = nil
+		data, err = jobrecord.Encode(*r)
+	}
+	if err != nil {
+		return err
+	}
+	written := func(uint64) {}
+	if s.cfg.BeginWrite != nil {
+		written = s.cfg.BeginWrite(r)
+	}
+	m := &nats.Msg{Subject: s.Subject(r.ID), Header: nats.Header{}, Data: data}
+	if err := s.WriteEntry(ctx, m, &r.Revision, ttl); err != nil {
+		return err
+	}
+	written(r.Revision)
+	return nil
+}
+
+// WriteEntry replaces the given revision of an entry of the bucket with m, and advances revision. It returns the errors
+// of [Store.Write].
+func (s *Store) WriteEntry(ctx context.Context, m *nats.Msg, revision *uint64, ttl time.Duration) error {
+	m.Header.Set(jetstream.MsgIDHeader, rand.Text()) // This deduplicates a retry after a lost reply.
+	m.Header.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(*revision, 10))
+	m.Header.Set(jetstream.MsgTTLHeader, ttl.String())
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	unconfirmed := false
+	seq, err := s.groupWrites.Write(ctx, s.js, m, func() (seq uint64, err error) {
+		err = s.requestWithRetry(ctx, func(ctx context.Context) error {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			ack, err := s.js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
+			if err == nil {
+				seq = ack.Sequence
+			}
+			err = streams.ExplainTimeout(s.cfg.NC, err, m.Subject)
+			unconfirmed = unconfirmed || streams.MayBeStored(err) && !errors.Is(err, streams.ErrDenied)
+			return err
+		})
+		return seq, err
+	})
+	if err == nil {
+		*revision = seq
+		return nil
+	}
+	if unconfirmed && !streams.IsRevisionConflict(err) && streams.FullnessOf(err) != streams.StreamFull {
+		return outcome.Unknown(s.explainWriteError(err))
+	}
+	return s.explainWriteError(err)
+}
+
+// explainWriteError translates the error of a conditional write.
+func (s *Store) explainWriteError(err error) error {
+	switch {
+	case streams.IsRevisionConflict(err):
+		return ErrConflict
+	case streams.IsFull(err):
+		return streams.ExplainFull(err,
+			s.stream+": wait until old jobs expire, or enlarge it with `catga streams set jobs --max-bytes`")
+	case errors.Is(err, nats.ErrMaxPayload):
+		return fmt.Errorf("%w: the result of a step, and the record of a job with its result, must not exceed %d bytes",
+			outcome.ErrTooLarge, s.cfg.NC.MaxPayload())
+	}
+	return err
+}
+
+// Confirm returns [ErrConflict] if the quorum has replaced a record that a partitioned leader has returned.
+func (s *Store) Confirm(ctx context.Context, r *jobrecord.Record) error {
+	err := s.requestWithRetry(ctx, func(ctx context.Context) error {
+		return streams.ConfirmRevision(ctx, s.js, s.cfg.Cluster.Bucket(wire.Jobs), s.Subject(r.ID), r.Revision)
+	})
+	return s.explainWriteError(err)
+}

@@ -1,0 +1,138 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobstore"
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// busyDelay is how long a message waits while another run has its job. It cannot be dropped, because that run may be
+// working on an earlier delivery of the same message.
+const busyDelay = time.Second
+
+// handleMessage looks at the record of a message's job, and runs h if the record allows it.
+func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.Context) (any, error)) error {
+	p := passageOf(ctx)
+	p.verdict.Store(nil)
+	r, err := w.beginRun(ctx, d, p)
+	if r == nil {
+		outcome.ReportSkip(ctx)
+	} else {
+		err = r.runHandler(ctx, h)
+	}
+	if outcome.AsSnoozed(err) != nil {
+		p.verdict.Store(&verdict{err: err})
+	} else if err != nil && r != nil {
+		p.verdict.Store(&verdict{err: err, mark: r.end.mark})
+	}
+	return err
+}
+
+// beginRun returns the run for a message. If the message runs nothing, it returns the error that settles the message.
+func (w *worker) beginRun(ctx context.Context, d delivery, p *passage) (*run, error) {
+	w.expireInTest(ctx, d.ID)
+	for {
+		j, err := w.records.Read(ctx, d.ID)
+		if err != nil {
+			return nil, fmt.Errorf("jobs: read job %.200s: %w", d.ID, err)
+		}
+		r, refusal := w.newRun(j, d, p.body)
+		if refusal == nil {
+			return w.loadRun(ctx, r)
+		}
+		// A deposed leader of the bucket can return an old record, and the message must not be dropped because of that.
+		if !j.IsFinal() || errors.Is(refusal, jobrecord.ErrLeftover) {
+			err = w.records.Confirm(ctx, &j)
+		}
+		if errors.Is(err, jobstore.ErrConflict) {
+			continue
+		}
+		if err != nil {
+			w.node.Config().Log.Warn("cannot confirm the state of a job; its message is postponed", "id", d.ID, "err", err)
+			return nil, cluster.Snooze(busyDelay)
+		}
+		return nil, w.settleRefused(ctx, &j, d, refusal)
+	}
+}
+
+// loadRun completes a run that may begin, or settles its message if the job's parent forbids that.
+func (w *worker) loadRun(ctx context.Context, r *run) (*run, error) {
+	switch canceled, err := w.inheritCancellation(ctx, &r.loaded); {
+	case err != nil:
+		return nil, fmt.Errorf("jobs: read the parent of job %.200s: %w", r.id, err)
+	case canceled:
+		return nil, nil
+	}
+	if r.loaded.Attempt > 0 && r.begin.Attempt == 1 && r.begin.Timer == "" { // The job has run, but not as this message.
+		w.warnIfReused(&r.loaded, r.begin.Digest)
+	}
+	if err := r.loadCheckpoints(ctx); err != nil {
+		return nil, fmt.Errorf("jobs: read job %.200s: %w", r.id, err)
+	}
+	return r, nil
+}
+
+// settleRefused returns the error for a message that may not run the job j, or nil if the message is acknowledged.
+func (w *worker) settleRefused(ctx context.Context, j *record, d delivery, refusal error) error {
+	switch {
+	case errors.Is(refusal, jobrecord.ErrLeftover):
+		if j.State == "" {
+			w.node.Config().Log.Warn("dropping a leftover message of a job that has expired or was deleted", "id", d.ID, "kind", d.Kind)
+		}
+		return nil
+	case errors.Is(refusal, jobrecord.ErrRunning):
+		return cluster.Snooze(busyDelay)
+	case errors.Is(refusal, jobrecord.ErrSuspended):
+		// The node that suspended the job may have crashed before it stored the timer.
+		return w.requestTimer(j.Notes.Wait, j.ID, j.Notes.Incarnation)
+	case errors.Is(refusal, jobrecord.ErrFailed):
+		return w.settleFailed(ctx, j, d)
+	case errors.Is(refusal, ErrCanceled), errors.Is(refusal, ErrEnded):
+		if d.IsNewWork(j) && !w.warnIfReused(j, d.Digest) {
+			w.warnOfEndedID(j)
+		}
+		w.performOrWarn(ctx, j) // The node that ended the job may have crashed before this.
+		return nil
+	}
+	return cluster.Permanent(fmt.Errorf("jobs: %w", refusal))
+}
+
+// settleFailed drops a message of a failed job if the job has its dead letter. Otherwise the message becomes that dead
+// letter, because the node that failed the job has crashed before it stored one. So does a new message with the job's ID.
+func (w *worker) settleFailed(ctx context.Context, j *record, d delivery) error {
+	if d.IsNewWork(j) && !d.Replayed {
+		w.warnOfEndedID(j)
+	}
+	if !d.Sent.After(j.Changed) {
+		if seq, err := w.findDeadLetter(ctx, j); seq != 0 || err != nil {
+			return err
+		}
+	}
+	return cluster.Permanent(&cluster.HandlerError{Code: j.Code, Message: j.Error})
+}
+
+// recordDeadLetter marks a job as failed when its message becomes a dead letter.
+func (w *worker) recordDeadLetter(ctx context.Context, m *cluster.Msg[cluster.Raw], reason error) error {
+	c, err := w.records.UpdateFunc(ctx, m.ID, func(j *record) jobrecord.Event {
+		return jobrecord.DeadLetter{
+			ID:          m.ID,
+			Kind:        m.Body.Name,
+			Incarnation: jobstore.OriginOf(ctx).Incarnation,
+			Attempt:     m.Attempt,
+			Code:        errorCode(reason),
+			Error:       truncateError(reason),
+			Busy:        w.isRunning(j),
+			IsJob:       true,
+		}
+	})
+	if err == nil && c.After.State == jobrecord.Failed {
+		w.performOrWarn(ctx, &c.After)
+	}
+	return err
+}

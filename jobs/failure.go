@@ -1,0 +1,216 @@
+package jobs
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/cenkalti/backoff/v4"
+
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/risk"
+)
+
+// A handler that continues after a step has failed has taken a branch, and every later run must take the same one. Such
+// a failure is therefore kept: it is stored before the handler causes its next effect, and later runs get it instead of
+// executing the step.
+//
+// A handler may also continue only to return the error afterwards, as a loop over items does. It then expects a retry
+// to execute the step again, so the failure is forgotten.
+//
+// Checkpoints are never replaced, so each step has a log of entries that are numbered from 1. An entry is a storedError,
+// or null to forget the entries before it.
+
+// failureTracker tracks the failures of steps and waits in one run.
+type failureTracker struct {
+	mu      sync.Mutex
+	logs    map[string]*failureLog
+	seen    []seenFailure
+	pending int  // the number of failures at the end of seen that the handler has not gone past
+	waits   int  // the number of waits that the handler has reached
+	unsaved bool // whether a kept failure may not be stored yet
+}
+
+// failureLog is the state of the log of one step.
+type failureLog struct {
+	entries int
+	replays []*storedError // those that this run has yet to return
+}
+
+// seenFailure is an error that a step has returned in this run.
+type seenFailure struct {
+	key      string
+	err      error
+	times    int
+	waits    int // see failureTracker.waits
+	replayed bool
+}
+
+func failureKey(key string, n int) string { return failurePrefix + strconv.Itoa(n) + " " + key }
+
+// load reads the logs among the stored steps. It must be called before the handler starts.
+func (t *failureTracker) load(steps map[string]json.RawMessage) {
+	for first := range steps {
+		key, ok := strings.CutPrefix(first, failureKey("", 1))
+		if !ok {
+			continue
+		}
+		log := t.logOf(key)
+		for data := steps[first]; data != nil; data = steps[failureKey(key, log.entries+1)] {
+			log.entries++
+			var e *storedError
+			if json.Unmarshal(data, &e) != nil || e == nil || len(e.Causes) == 0 {
+				log.replays = nil
+			} else {
+				log.replays = append(log.replays, e)
+			}
+		}
+	}
+}
+
+func (t *failureTracker) logOf(key string) *failureLog {
+	if t.logs == nil {
+		t.logs = map[string]*failureLog{}
+	}
+	if t.logs[key] == nil {
+		t.logs[key] = &failureLog{}
+	}
+	return t.logs[key]
+}
+
+// add records a new failure.
+func (t *failureTracker) add(key string, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if last := len(t.seen) - 1; t.pending > 0 && t.seen[last].key == key && t.seen[last].err.Error() == err.Error() {
+		t.seen[last].times++
+		return
+	}
+	t.seen = append(t.seen, seenFailure{key: key, err: err, times: 1, waits: t.waits})
+	t.pending++
+}
+
+// dropPending forgets the failures of a step that the handler has repeated until it succeeded.
+func (t *failureTracker) dropPending(key string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	first := len(t.seen) - t.pending
+	rest := slices.DeleteFunc(t.seen[first:], func(f seenFailure) bool { return f.key == key })
+	t.seen = t.seen[:first+len(rest)]
+	t.pending = len(rest)
+}
+
+// replayFailure returns the error that an earlier run got from this call of a step, or nil.
+func (r *run) replayFailure(key string) error {
+	t := &r.failures
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	log := t.logs[key]
+	if log == nil || len(log.replays) == 0 {
+		return nil
+	}
+	e := log.replays[0]
+	if e.Times > 1 {
+		e.Times--
+	} else {
+		log.replays = log.replays[1:]
+	}
+	t.seen = slices.Insert(t.seen, len(t.seen)-t.pending, seenFailure{key: key, err: e, waits: t.waits, replayed: true})
+	return e
+}
+
+// keepFailures is called when the handler goes on to the step with the given key, or to anything else if that is empty.
+// It reports whether failures have to be stored before this has an effect.
+func (r *run) keepFailures(key string) bool {
+	t := &r.failures
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	pending := t.seen[len(t.seen)-t.pending:]
+	if key != "" && !slices.ContainsFunc(pending, func(f seenFailure) bool { return f.key != key }) {
+		return t.unsaved && r.deferred.hasSteps() // The handler only tries the same step again.
+	}
+	for _, f := range pending {
+		e := newStoredError(f.err)
+		if f.times > 1 {
+			e.Times = f.times
+		}
+		r.appendToLog(f.key, e)
+		t.unsaved = true
+	}
+	t.pending = 0
+	return t.unsaved && r.deferred.hasSteps()
+}
+
+// reachWait is keepFailures for a wait, which has no effect before the next write.
+func (r *run) reachWait() {
+	r.keepFailures("")
+	r.failures.mu.Lock()
+	defer r.failures.mu.Unlock()
+	r.failures.waits++
+}
+
+// appendToLog adds an entry to the next write of the run. The caller must hold the tracker's lock.
+func (r *run) appendToLog(key string, e *storedError) {
+	log := r.failures.logOf(key)
+	log.entries++
+	data, _ := json.Marshal(e) // It holds only strings and valid JSON.
+	r.deferred.addStep(failureKey(key, log.entries), data)
+}
+
+// reviewFailures forgets the kept failures that the handler turns out not to have dealt with, given the error that it
+// has returned.
+func (r *run) reviewFailures(err error, interrupted bool) {
+	t := &r.failures
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	kept := t.seen[:len(t.seen)-t.pending]
+	if _, wantsRetry := requestedRetry(err); len(kept) == 0 || !wantsRetry && jobrecord.IsRejection(errorCode(err)) {
+		return
+	}
+	_, isPermanent := errors.AsType[*backoff.PermanentError](err)
+	isStuck := (r.loaded.Error != "" || r.loaded.Snoozed) && !r.steps.progressed.Load()
+	forgotten, isCertain := selectForgotten(kept, t.seen[len(kept):], err, !interrupted && (isStuck || isPermanent || r.isLast))
+	var keys []string
+	for _, f := range forgotten {
+		keys = append(keys, f.key)
+	}
+	slices.Sort(keys)
+	for _, key := range slices.Compact(keys) {
+		r.appendToLog(key, nil)
+	}
+	if len(forgotten) > 0 && !isCertain {
+		r.node.Config().Log.Warn("a job handler went on after a step had failed, and the step will run again because the "+
+			"attempt has failed: return the step's error wrapped with %w, or make a failure that you handle the step's result",
+			"id", r.id, "kind", r.begin.Kind, "step", jobrecord.Truncate(forgotten[0].key, 200), risk.Attr())
+	}
+}
+
+// selectForgotten returns the kept failures that a retry should not see, given the failures that the handler has not gone
+// past and the error that it has returned. isCertain reports that the error is made of exactly these.
+//
+// An error that comes from no step may be a summary of failed steps, or unrelated. The failures are then kept, unless
+// noOtherCause says that keeping them has not helped or leaves no further attempt.
+func selectForgotten(kept, pending []seenFailure, err error, noOtherCause bool) (forgotten []seenFailure, isCertain bool) {
+	text := err.Error()
+	isReturned := func(f seenFailure) bool {
+		return errors.Is(err, f.err) || f.err.Error() != "" && strings.Contains(text, f.err.Error())
+	}
+	last := slices.DeleteFunc(slices.Clone(pending), func(f seenFailure) bool { return !isReturned(f) })
+	first := slices.IndexFunc(kept, func(f seenFailure) bool {
+		// Two steps can fail in the same way, and the later one explains the error just as well.
+		return isReturned(f) && !slices.ContainsFunc(last, func(l seenFailure) bool {
+			return errors.Is(l.err, f.err) || strings.Contains(l.err.Error(), f.err.Error())
+		})
+	})
+	switch {
+	case first >= 0: // A handler that returns one failure of a loop has not dealt with the others either.
+		forgotten = slices.DeleteFunc(slices.Clone(kept), func(f seenFailure) bool { return f.waits < kept[first].waits })
+		return forgotten, !slices.ContainsFunc(forgotten, func(f seenFailure) bool { return f.replayed || !isReturned(f) })
+	case len(last) == 0 && noOtherCause:
+		return kept, false
+	}
+	return nil, true
+}

@@ -1,0 +1,143 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/queued"
+	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// This file finds the queued message of a job.
+
+const (
+	// dropTimeout and maxScanned limit what Cancel spends on the search for a message.
+	dropTimeout = 5 * time.Second
+	maxScanned  = 2000
+	// cursorMargin is how much earlier than its record a message may appear to be stored, by the clock of another server.
+	cursorMargin = 50 * time.Millisecond
+)
+
+// queueOf returns a filter for the messages that wait in the same queue as the job's, as far as the record knows it.
+func queueOf(j *record) cluster.QueuedFilter {
+	f := cluster.QueuedFilter{Kind: j.Kind, Key: j.Key}
+	if route := j.Input.Route; route != nil {
+		f.Lane = route.Header.Get(wire.HeaderLane)
+		if id, ok := route.To.ToNode(); ok && !route.To.IsChosen() {
+			f.Node = id
+		}
+	}
+	return f
+}
+
+// findFirst returns the first queued message that matches f.
+func (s *store) findFirst(ctx context.Context, f cluster.QueuedFilter) (_ cluster.QueuedMessage, found bool, _ error) {
+	f.Limit = 1
+	for m, err := range s.node.Queued().Find(ctx, f) {
+		return m, err == nil, err
+	}
+	return cluster.QueuedMessage{}, false, nil
+}
+
+// findDelayed returns the message of a job that was started with a delay, while it is not due.
+func (s *store) findDelayed(ctx context.Context, j *record) (_ cluster.QueuedMessage, found bool, _ error) {
+	return s.findFirst(ctx, delayedFilter(j))
+}
+
+func delayedFilter(j *record) cluster.QueuedFilter {
+	return cluster.QueuedFilter{Kind: j.Kind, ID: j.ID, State: cluster.QueuedDelayed, Cursor: queued.DelayedCursor}
+}
+
+// applyToDelayed applies do to the message of a job if it waits for a delay or a backoff, and reports whether it does.
+func (s *store) applyToDelayed(ctx context.Context, j *record, do func(context.Context, string) error) (bool, error) {
+	if j.Attempt == 0 { // It has neither failed nor snoozed, so no key or lane has to be searched.
+		return s.applyToFirst(ctx, delayedFilter(j), do)
+	}
+	for _, state := range []cluster.QueuedState{cluster.QueuedRetrying, cluster.QueuedDelayed} {
+		f := cluster.QueuedFilter{Kind: j.Kind, ID: j.ID, Key: j.Key, State: state}
+		if found, err := s.applyToFirst(ctx, f, do); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
+}
+
+// applyToFirst applies do to the first queued message that matches f, and reports whether there is one.
+func (s *store) applyToFirst(
+	ctx context.Context, f cluster.QueuedFilter, do func(ctx context.Context, ref string) error,
+) (found bool, err error) {
+	m, found, err := s.findFirst(ctx, f)
+	if found {
+		err = do(ctx, m.Ref)
+	}
+	return found, ignoreErrors(err, cluster.ErrNotQueued, cluster.ErrNotDelayed) // It has moved on in the meantime.
+}
+
+// dropCanceledMessage removes the message or the dead letter of a job that has just been canceled, so that it neither
+// counts as backlog nor blocks its key. before is the record that the cancellation has replaced. A message that is
+// missed is acknowledged when its turn comes.
+func (s *store) dropCanceledMessage(ctx context.Context, before *record) {
+	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
+	defer cancel()
+	var err error
+	switch {
+	case before.IsRetryable():
+		err = s.dropDeadLetter(ctx, before)
+	case before.State != jobrecord.Waiting, before.IsSuspended():
+	case before.IsUntouched() && before.Due.After(s.now()):
+		_, err = s.applyToDelayed(ctx, before, s.node.Queued().Drop)
+	default:
+		err = s.dropQueued(ctx, before)
+	}
+	if err != nil && before.Key != "" {
+		s.node.Config().Log.Warn("cannot drop the message of a canceled job, so its key may stay blocked until its next attempt",
+			"id", before.ID, "key", before.Key, "err", err)
+	}
+}
+
+var errScanLimit = errors.New("the message is not where it was expected")
+
+// dropQueued drops the message of a job that is due or in a backoff.
+func (s *store) dropQueued(ctx context.Context, j *record) error {
+	f := queueOf(j)
+	f.ID = j.ID
+	cursor, err := s.guessCursor(ctx, j)
+	if err != nil {
+		return err
+	}
+	f.Cursor = cursor
+	for {
+		search, stop := context.WithCancelCause(ctx)
+		f.Progress = func(p cluster.QueuedProgress) {
+			if p.Scanned > maxScanned {
+				stop(errScanLimit)
+			}
+		}
+		found, err := s.applyToFirst(search, f, s.node.Queued().Drop)
+		stop(nil)
+		// A key is blocked by a backoff that its dispatcher may not know yet.
+		if found || err != nil || j.Key == "" || j.Attempt == 0 || !awaitSettling(ctx, j) {
+			return ignoreErrors(err, errScanLimit)
+		}
+	}
+}
+
+// guessCursor returns a position shortly before the message of a job, which was stored right after its record. It is
+// empty if the search has to begin at the head of the queues.
+func (s *store) guessCursor(ctx context.Context, j *record) (string, error) {
+	route := j.Input.Route
+	if route == nil || !j.IsUntouched() || !j.Due.IsZero() || route.To != wire.AnyNode && route.To != wire.AnyLane {
+		return "", nil
+	}
+	subject := s.names().DestinationSubject(route.To.Destination(j.Kind))
+	since := j.Changed.Add(-cursorMargin)
+	m, ok, err := streams.Get(ctx, s.node.Conn(), s.names().StreamOf(subject), streams.Query{StartTime: &since, NextBySubj: subject})
+	if !ok {
+		return "", err
+	}
+	return queued.CursorBefore(wire.Family(route.To), j.Kind, m.Seq), nil
+}

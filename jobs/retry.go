@@ -1,0 +1,136 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// ErrNotRetryable means that a job has no dead letter to replay and no delay to skip.
+var ErrNotRetryable = outcome.WithStatus(http.StatusConflict, "the job cannot be retried")
+
+// Retry runs a job now. It replays the dead letter of a failed job, which resets the attempt count, or ends the delay or
+// the backoff of a waiting job. The job resumes after its stored steps. A job with a key still waits for earlier
+// messages of that key.
+//
+// The error wraps [ErrNotFound] if no job has this ID. It wraps [ErrNotRetryable] if the job is running, suspended,
+// already due, done or canceled, if its handler has rejected it, or if its dead letter was dropped.
+func Retry(ctx context.Context, n *cluster.Node, id string) error {
+	s := storeOf(n)
+	j, err := s.findJob(ctx, id)
+	if err == nil {
+		err = s.retryJob(ctx, &j)
+	}
+	if err != nil {
+		return fmt.Errorf("jobs: retry: %w", err)
+	}
+	return nil
+}
+
+// RetryWithChildren is like [Retry], but first retries the job's failed descendants, deepest first. A parent that has
+// failed because of a child then waits for that child again. The job itself need not have failed: the error wraps
+// [ErrNotRetryable] only if nothing could be retried. After any other error, call it again.
+func RetryWithChildren(ctx context.Context, n *cluster.Node, id string) error {
+	if err := storeOf(n).retryTree(ctx, id); err != nil {
+		return fmt.Errorf("jobs: retry: %w", err)
+	}
+	return nil
+}
+
+func (s *store) retryTree(ctx context.Context, id string) error {
+	root, err := s.findJob(ctx, id)
+	if err != nil {
+		return err
+	}
+	failed, err := s.listFailedDescendants(ctx, &root)
+	if err != nil {
+		return err
+	}
+	retried := false
+	for _, c := range slices.Backward(failed) {
+		j, err := s.readChild(ctx, c)
+		if err == nil && j.IsRetryable() {
+			err = s.retryJob(ctx, &j)
+			retried = retried || err == nil
+		}
+		if err := ignoreErrors(err, ErrNotFound, ErrNotRetryable); err != nil {
+			return fmt.Errorf("child %.200s: %w", c.id, err)
+		}
+	}
+	if root, err = s.findJob(ctx, root.ID); err == nil {
+		err = s.retryJob(ctx, &root)
+	}
+	if retried {
+		return ignoreErrors(err, ErrNotRetryable)
+	}
+	return err
+}
+
+// listFailedDescendants returns the descendants of a job that can be retried, parents before their children.
+func (s *store) listFailedDescendants(ctx context.Context, root *record) (failed []childRef, err error) {
+	all, err := s.readCheckpoints(ctx, root)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	err = s.walkDescendants(ctx, root, all.Children, func(c childRef) (record, error) {
+		j, err := s.readChild(ctx, c)
+		if err == nil && j.IsRetryable() {
+			mu.Lock()
+			defer mu.Unlock()
+			failed = append(failed, c)
+		}
+		return j, err
+	})
+	return failed, err
+}
+
+func refuseRetry(reason string) error { return fmt.Errorf("%w: %s", ErrNotRetryable, reason) }
+
+func (s *store) retryJob(ctx context.Context, j *record) error {
+	switch job := s.describe(j); {
+	case j.Lost && j.Input.IsComplete():
+		return s.restartLostJob(ctx, j, j.Input)
+	case j.Lost:
+		return refuseRetry(j.Error)
+	case job.State == Failed && j.IsFinal():
+		return refuseRetry("its handler has rejected it, so its message is gone: start it with a new ID, or delete it first")
+	case job.State != Failed && job.State != Waiting:
+		return refuseRetry("it is " + string(job.State))
+	case j.HasMismatch(): // A corrected handler may be able to decode the signal.
+		c, err := s.records.Update(ctx, j.ID, jobrecord.Wake{})
+		if err != nil {
+			return err
+		}
+		return s.records.FireTimers(ctx, c.Effects.Timers...)
+	case job.WaitsFor != "":
+		return refuseRetry(fmt.Sprintf("it waits for %.200s", job.WaitsFor))
+	}
+	seq, err := s.findDeadLetter(ctx, j)
+	switch {
+	case err != nil:
+		return err
+	case seq != 0:
+		if err := s.node.DeadLetters().Replay(ctx, seq); !errors.Is(err, cluster.ErrNoDeadLetter) {
+			return err
+		}
+		return refuseRetry("its dead letter has just been replayed or dropped")
+	case j.State == jobrecord.Failed:
+		return refuseRetry("it has no dead letter, so its message is gone: start it with a new ID, or delete it first")
+	}
+	for {
+		if found, err := s.applyToDelayed(ctx, j, s.node.Queued().RunNow); found || err != nil {
+			return err
+		}
+		if j.Attempt == 0 || !awaitSettling(ctx, j) {
+			return refuseRetry("it is already due, and waits for a handler slot or for earlier messages")
+		}
+	}
+}

@@ -1,0 +1,204 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobstore"
+	"github.com/catga/catga-go/internal/streams"
+)
+
+// This file has the writes of a run to its record.
+
+const (
+	// progressInterval is the minimum interval between two writes of a job's progress.
+	progressInterval = 500 * time.Millisecond
+	// heartbeatInterval is how often a running job rewrites its record to show that it is still running.
+	heartbeatInterval = 30 * time.Second
+)
+
+// lockRecord acquires exclusive access to the run's record. The lock is a channel so that waiting can be canceled.
+func (r *run) lockRecord(ctx context.Context) error {
+	select {
+	case r.recordLock <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (r *run) unlockRecord() { <-r.recordLock }
+
+// saveEvents is writeEvents for a caller that does not hold the record's lock.
+func (r *run) saveEvents(ctx context.Context, events ...jobrecord.Event) error {
+	if err := r.lockRecord(ctx); err != nil {
+		return err
+	}
+	defer r.unlockRecord()
+	return r.writeEvents(ctx, events...)
+}
+
+// claimJob stores that this run owns the job, unless it has done so.
+func (r *run) claimJob(ctx context.Context) error {
+	if err := r.lockRecord(ctx); err != nil {
+		return err
+	}
+	defer r.unlockRecord()
+	if r.claimed {
+		return r.lost
+	}
+	return r.writeEvents(ctx)
+}
+
+// writeEvents stores the run's progress and the events. If the job was canceled or belongs to another run, it cancels
+// this run and returns the reason. The caller must hold the record's lock.
+func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error {
+	alive := jobrecord.Save{Run: r.token}
+	if p := r.progress.Swap(nil); p != nil {
+		alive.Progress = *p
+	}
+	for r.lost == nil {
+		next, _, refusal := jobrecord.Apply(r.job, append(jobrecord.Sequence{alive}, events...), r.now())
+		if refusal != nil {
+			r.lost = refusal
+			break
+		}
+		switch err := r.records.Write(ctx, &next); {
+		case err == nil:
+			r.job = next
+			r.claimed = true
+			return nil
+		case errors.Is(err, cluster.ErrFull) && streams.Wait(ctx, time.Second): // Space frees up as old records expire.
+		case errors.Is(err, cluster.ErrTooLarge) && len(next.Progress) > 0:
+			alive.Progress = json.RawMessage{} // Progress is expendable, unlike a step or the result.
+			r.warnProgressDropped(err)
+		case errors.Is(err, cluster.ErrTooLarge):
+			return cluster.Permanent(err)
+		case !errors.Is(err, jobstore.ErrConflict):
+			r.job.Progress = next.Progress // The next write tries again.
+			return err
+		default:
+			if err := r.reloadRecord(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	if !errors.Is(r.lost, ErrCanceled) {
+		_ = r.stop(r.lost) // Another run executes the remaining steps, even those that ignore the handler's context.
+	}
+	r.cancel(r.lost)
+	return r.lost
+}
+
+// reloadRecord catches up with a write of another node.
+func (r *run) reloadRecord(ctx context.Context) error {
+	current, err := r.records.Read(ctx, r.id)
+	switch {
+	case err != nil:
+		return err
+	case current.State == "" && !current.Tombstone: // The bucket has lost the record, so this run restores it.
+		r.job.Revision = current.Revision
+	case current.State == "", current.IsOtherIncarnation(r.incarnation) && r.claimed:
+		r.lost = jobrecord.ErrLeftover
+	case r.claimed || current.Run == r.token: // After a lost reply, a write can conflict with itself.
+		r.job = current
+	default:
+		r.job, _, r.lost = jobrecord.Apply(current, r.begin, r.now())
+	}
+	return nil
+}
+
+// saveLastEvent stores the event that ends the run. It also brings the pages and the children up to date.
+func (r *run) saveLastEvent(ctx context.Context, last jobrecord.Event) error {
+	if err := r.lockRecord(ctx); err != nil {
+		return err
+	}
+	defer r.unlockRecord()
+	save, err := r.prepareLastWrite(ctx, last)
+	if err == nil {
+		err = r.writeEvents(ctx, save, last)
+	} else if r.lost == nil {
+		// The outcome is lost, but the record must not claim that the job is still running.
+		err = cmp.Or(r.writeEvents(ctx, jobrecord.Snooze{Run: r.token}), err)
+	}
+	r.end = runEnd{mark: r.job.Mark(), wait: r.job.Notes.Wait, lost: r.lost != nil}
+	switch {
+	case err == nil && r.job.IsFinal(), errors.Is(err, ErrEnded):
+		r.performOrWarn(ctx, &r.job)
+	case errors.Is(err, ErrCanceled) && r.job.Notes.CancelChildren:
+		// The node that canceled the job may not know these children.
+		if err := r.cancelDescendants(ctx, &r.job, r.deferred.listChildren()); err != nil {
+			r.node.Config().Log.Warn("cannot cancel the children of a canceled job", "id", r.id, "err", err)
+		}
+	}
+	return err
+}
+
+// prepareLastWrite stores what does not fit in the write of the last event, and returns what does.
+func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save jobrecord.Save, err error) {
+	save.Run = r.token
+	if save.Add, err = r.spillDeferred(ctx); err != nil {
+		return save, err
+	}
+	if r.pages == nil && (len(save.Add.Steps) == 0 || r.staysInRecord(save.Add)) {
+		return save, nil
+	}
+	next, _, refusal := jobrecord.Apply(r.job, last, r.now())
+	if refusal != nil || next.IsFinal() {
+		return save, nil
+	}
+	if len(save.Add.Steps) > 0 {
+		if err := r.appendCheckpoints(ctx, save.Add); err != nil {
+			return save, err
+		}
+		save.Add = jobrecord.Checkpoints{}
+		next, _, _ = jobrecord.Apply(r.job, last, r.now())
+	}
+	err = r.preparePages(ctx, &next, &save)
+	return save, err
+}
+
+// monitorRecord stores heartbeats and progress while the handler runs. It cancels the handler's context if the job is
+// canceled or another run takes it over.
+func (r *run) monitorRecord(ctx context.Context) {
+	if ctx.Err() != nil {
+		return
+	}
+	changes := make(chan *nats.Msg, 16)
+	sub, err := r.node.Conn().ChanSubscribe(r.feedSubject(r.id), changes)
+	if err != nil {
+		return // The connection is closed, so the node is shutting down.
+	}
+	defer func() { _ = sub.Unsubscribe() }()
+	tick := time.NewTicker(progressInterval)
+	defer tick.Stop()
+	for save, saved := true, time.Now(); ; {
+		if save {
+			_ = r.saveEvents(ctx) // A conflict reveals a cancellation or a takeover.
+			saved = time.Now()
+		}
+		select {
+		case m := <-changes:
+			current, err := jobrecord.Decode(m.Data)
+			save = err == nil && (current.Run != r.token || current.State == jobrecord.Canceled)
+		case <-tick.C:
+			save = r.progress.Load() != nil || time.Since(saved) > heartbeatInterval
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// warnProgressDropped logs the first progress value of a run that cannot be stored.
+func (r *run) warnProgressDropped(err error) {
+	if !r.progressWarned.Swap(true) {
+		r.node.Config().Log.Warn("job progress cannot be stored and is dropped", "id", r.id, "err", err)
+	}
+}

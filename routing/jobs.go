@@ -1,0 +1,36 @@
+package routing
+
+import (
+	"context"
+	"errors"
+
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/routing/internal/store"
+)
+
+// PrepareSend returns the message that Send would store for a target that names one node.
+func (r internals) PrepareSend(ctx context.Context, to Target, m Raw, o SendOptions) (_ jobrecord.Message, err error) {
+	defer func() { err = opError("send", err) }()
+	parts, err := r.openComponents()
+	if err != nil {
+		return jobrecord.Message{}, err
+	}
+	if o.AtMostOnce {
+		return jobrecord.Message{}, invalidInput(errors.New("a job is always stored, so it cannot have AtMostOnce"))
+	}
+	out, err := r.buildEnvelopes(ctx, parts.store, unwrapTarget(to), m, o)
+	if err != nil {
+		return jobrecord.Message{}, err
+	}
+	out[0].From = r.cfg.Node
+	return jobrecord.Message(out[0]), nil
+}
+
+// SendPrepared stores a result of PrepareSend. It returns the errors of Send.
+func (r internals) SendPrepared(ctx context.Context, m jobrecord.Message) error {
+	parts, err := r.openComponents()
+	if err == nil {
+		err = parts.store.Send(ctx, store.Message(m))
+	}
+	return opError("send", err)
+}
