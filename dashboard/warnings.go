@@ -120,7 +120,7 @@ func flowFindings(s *State) (out []Finding) {
 				Level: "warn", Code: "limits_bypassed", Title: "The limits of " + f.Kind + " are bypassed", Kind: f.Kind,
 				Since: s.evidence.since("unlimited " + f.Kind), Lasts: true,
 				Detail: "RateLimit and PerLane are missing on " + joinWithAnd(truncateList(f.Unlimited, maxNamedNodes, "more")) +
-					", so the messages that run there exceed the limits. Give all nodes the same options.",
+					", so the messages that run there bypass the lanes and their limits. Give all nodes the same options.",
 				fix: "# Finish the rolling update, or add the options to these nodes:\ncatga limits " + f.Kind,
 			})
 		}

@@ -37,5 +37,7 @@
 //   - internal/queue: pulls durable messages, runs them, and schedules their retries.
 //   - internal/keys: per-key ordering, rate limits and lanes. keys.go and lanes.go connect it to the Router.
 //   - internal/groups: consumer groups. event.go connects it to the Router, and hints.go points out the wrong model.
+//   - internal/limiter: limits that span keyed and other messages. limits.go connects it to the Router.
+//   - internal/dispatch: the plumbing that keys, groups and limiter share.
 //   - internal/recovery: failover of the messages of a lost node.
 package routing

@@ -29,6 +29,7 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 		a.Keyed, a.KeyedPast = all.keys.Backlog(ctx), all.keys.PastBacklog(time.Now())
 		a.Keys = append(all.keys.NotableKeys(ctx), all.groups.NotableKeys(ctx)...)
 		a.Flows = append(all.keys.Flows(ctx), all.groups.Flows(r.cfg.Node)...)
+		a.Holds = all.limiter.Holds()
 		a.Undispatched, a.UndispatchedLanes = all.keys.UndispatchedBacklog, all.keys.UndispatchedLanes
 	}
 	return a

@@ -14,7 +14,7 @@ const (
 	keptByTime = "a broadcast or an event has no owner that could be missing, and is retained for a fixed time"
 )
 
-// differences lists the cells that differ by design, and then those that are faults.
+// differences lists the cells that differ by design. A fault may be listed until it is fixed.
 var differences = []difference{
 	{"crash and failover", "To All JobTo", "not handled", pinned},
 	{"long handler and crash", "To All JobTo", "not handled", pinned},
@@ -26,14 +26,8 @@ var differences = []difference{
 	{"expiry and pause", "All", "not handled", "a broadcast waits 24 hours for a node that is away"},
 	{"cluster limit", "To All JobTo", "ran concurrently", unlimited},
 	{"conflicting limits", "To All JobTo", "ran concurrently", unlimited},
+	{"limits and crash", "To All JobTo", "ran concurrently", unlimited},
 	{"rate limit", "To All JobTo", "apart", unlimited},
 	{"list and drop", "All", "the queued messages are []", "all nodes share one copy of a broadcast"},
 	{"dead letter by an operator", "All", "not queued", "all nodes share one copy of a broadcast"},
-
-	{"cluster limit", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},
-	{"rate limit", "Key JobKey", "apart", "fault: keys ignore limits"},
-	{"conflicting limits", "Key JobKey", "ran concurrently", "fault: keys ignore limits"},
-	{"conflicting limits", "Any JobAny", "ran concurrently", "fault: the last node to join wins"},
-	{"conflicting limits", "Lane JobLane", "ran concurrently", "fault: the dispatcher wins"},
-	{"conflicting limits", "Event", "ran concurrently", "fault: a node's limit counts only after its first event"},
 }

@@ -58,6 +58,26 @@ func checkConflictingLimits(l *lab, p path) error {
 	return cmp.Or(l.expectHandled(p, 6*time.Second, names[8:]...), l.expectPeak(4))
 }
 
+// ClusterLimit keeps counting the handlers of the other nodes when the node that enforces it crashes or leaves.
+func checkLimitsAfterCrash(l *lab, p path) error {
+	slow := func(ctx context.Context, _ *run) error { return busyFor(ctx, 4*time.Second) }
+	var nodes []*node
+	for _, id := range []string{first, second, "third"} {
+		nodes = append(nodes, l.start(id, p, slow, cluster.ClusterLimit(3)))
+	}
+	pass(time.Second)
+	names := numbered(15)
+	l.send(p, names...)
+	pass(time.Second)
+	if err := l.expectPeak(3); err != nil {
+		return err
+	}
+	nodes[0].stop()
+	pass(5 * time.Second)
+	l.must(nodes[1].Leave(l.ctx))
+	return cmp.Or(l.expectHandled(p, 30*time.Second, names...), l.expectPeak(3))
+}
+
 // RateLimit spaces the starts of all nodes evenly, and all of the rate is used.
 func checkRateLimit(l *lab, p path) error {
 	const interval = 200 * time.Millisecond
@@ -66,9 +86,11 @@ func checkRateLimit(l *lab, p path) error {
 	pass(time.Second)
 	names := numbered(12)
 	l.send(p, names...)
-	if err := l.expectHandled(p, 12*interval+time.Second, names...); err != nil {
-		return err
-	}
+	return cmp.Or(l.expectHandled(p, 12*interval+time.Second, names...), l.expectInterval(interval))
+}
+
+// expectInterval returns an error if two handlers have started clearly less than interval apart.
+func (l *lab) expectInterval(interval time.Duration) error {
 	runs := l.runsOf()
 	for i := 1; i < len(runs); i++ {
 		if gap := runs[i].start.Sub(runs[i-1].start); gap < interval*3/4 {

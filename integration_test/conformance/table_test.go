@@ -45,6 +45,7 @@ var behaviors = []behavior{
 	{name: "cluster limit", check: checkClusterLimit},
 	{name: "conflicting limits", check: checkConflictingLimits},
 	{name: "rate limit", check: checkRateLimit},
+	{name: "limits and crash", check: checkLimitsAfterCrash},
 	{name: "list and drop", check: checkListAndDrop},
 	{name: "dead letter by an operator", check: checkOperatorDeadLetter},
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // Listed is how many lanes, long keys and failing keys an overview lists for each kind.
@@ -97,8 +98,9 @@ func combineFlows(work map[string]Waiting, answers map[string]Answer) (all []Flo
 	for _, a := range answers {
 		for kind, limit := range a.ClusterLimits {
 			f := flows[kind]
+			strictest := flow.KindLimit{Concurrency: f.ClusterLimit}.Stricter(flow.KindLimit{Concurrency: limit})
 			flows[kind] = Flow{
-				Kind: kind, ClusterLimit: max(f.ClusterLimit, limit), Waiting: work[kind], Running: f.Running + a.WorkRuns[kind],
+				Kind: kind, ClusterLimit: strictest.Concurrency, Waiting: work[kind], Running: f.Running + a.WorkRuns[kind],
 			}
 		}
 	}
@@ -117,6 +119,12 @@ func combineFlows(work map[string]Waiting, answers map[string]Answer) (all []Flo
 		}
 	}
 	for _, f := range flows {
+		for _, a := range answers { // Keyed messages count toward the same limits.
+			if _, _, isSubscription := wire.ParseSubscriptionKind(f.Kind); !isSubscription {
+				f.Running += a.KeyedRuns[f.Kind]
+			}
+			f.Held = cmp.Or(a.Holds[f.Kind], f.Held)
+		}
 		all = append(all, f)
 	}
 	slices.SortFunc(all, func(a, b Flow) int { return cmp.Compare(a.Kind, b.Kind) })

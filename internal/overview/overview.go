@@ -68,6 +68,8 @@ type Answer struct {
 	// ClusterLimits and WorkRuns hold the limit and the running work-queue messages of each kind that has a ClusterLimit.
 	ClusterLimits map[string]int `json:",omitempty"`
 	WorkRuns      map[string]int `json:",omitempty"`
+	// Holds has the limit that holds back each kind with keyed messages for which this node is the arbiter.
+	Holds map[string]Hold `json:",omitempty"`
 	// UndispatchedLanes counts the messages in the lanes of all kinds but the given ones. It is for the local node only.
 	UndispatchedLanes LaneCounter `json:"-"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.

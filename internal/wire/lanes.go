@@ -33,6 +33,9 @@ func (c Cluster) LaneRecordSubject(kind string, r LaneRecord) string {
 	return c.Subject(LaneState, kind+"."+string(r))
 }
 
+// LimitLock returns the name of the lock whose holder is the arbiter of a kind's limits.
+func LimitLock(kind string) string { return InternalLockPrefix + "limit." + kind }
+
 // LanesLockPrefix starts the names that [LanesLock] returns.
 const LanesLockPrefix = InternalLockPrefix + "lanes."
 

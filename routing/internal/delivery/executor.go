@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -72,6 +73,7 @@ type Attempt struct {
 type Executor struct {
 	Sink       Sink
 	Quarantine *Quarantine
+	Limiter    *limiter.Limiter // may be nil
 	// Trusted returns a context that is canceled before other nodes can declare this node dead.
 	Trusted func() context.Context
 	// OnFailover is called when a message runs on this node because the node that was running it crashed.
@@ -79,8 +81,8 @@ type Executor struct {
 	Log        *slog.Logger
 }
 
-// Run acquires a handler slot and runs the handler with ctx. It stores the outcome in out instead of returning it,
-// because the handler may call runtime.Goexit.
+// Run waits for the limits of the kind and for a handler slot, and runs the handler with ctx. It stores the outcome in
+// out instead of returning it, because the handler may call runtime.Goexit.
 func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 	*out = Result{Status: Refused}
 	r := a.Runner
@@ -96,24 +98,28 @@ func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 		}
 		defer x.Quarantine.Leave()
 	}
-	if !acquireSlot(ctx, r, a.Source) {
+	permit, ok := x.Limiter.Acquire(ctx, r, a.Source)
+	if !ok || !acquireSlot(ctx, r, a.Source) {
+		permit.Release(false)
 		return
 	}
 	e, in := x.load(ctx, a, out)
 	if in == nil || x.Trusted().Err() != nil { // An untrusted node may be declared dead, and its messages run elsewhere.
 		r.ReleaseSlot(a.Source)
+		permit.Release(false)
 		return
 	}
 	if a.Crashes > 0 && a.Failures == 0 { // After a failure, this is a retry and not a failover.
 		x.OnFailover()
 	}
-	if in.Skippable != "" {
+	if in.Skippable != "" || r.Lanes != nil || permit.IsLimited() { // A skipped message gets its rate token back.
 		ctx = outcome.OnSkip(ctx, func() { out.Skipped = true })
 	}
 	a.Stopwatch.start()
 	r.Run(ctx, a.Source, in, 0, func(_ handler.Answer, err error) {
 		a.Stopwatch.stop()
 		skipped := out.Skipped
+		permit.Release(!skipped)
 		*out = x.conclude(a, e, in, err, ctx.Err() != nil)
 		out.Skipped = skipped
 	})

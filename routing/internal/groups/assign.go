@@ -21,12 +21,13 @@ const minRefusedDelay, maxRefusedDelay = 50 * time.Millisecond, 800 * time.Milli
 
 // flowControl limits the events that one subscription runs.
 type flowControl struct {
-	offer   // the strictest limits among the workers, and the slots of a worker that has made no offer
-	workers []*workerState
-	turn    int // round-robin position in workers
-	running int
-	rate    flow.Rate
-	bucket  flow.Bucket
+	offer                   // the strictest limits among the workers, and the slots of a worker that has made no offer
+	declared flow.KindLimit // the strictest in the membership records; older nodes only make offers
+	workers  []*workerState
+	turn     int // round-robin position in workers
+	running  int
+	rate     flow.Rate
+	bucket   flow.Bucket
 
 	published *overview.Flow // see holds.go; immutable
 }
@@ -40,15 +41,15 @@ type workerState struct {
 	refusedDelay   time.Duration
 }
 
-// setWorkers makes the live nodes among handlers the workers.
-func (f *flowControl) setWorkers(handlers []*members.Member) {
+// setWorkers makes the live nodes that have a subscription the workers.
+func (f *flowControl) setWorkers(v *members.View, kind string) {
 	var all []*workerState
-	for _, m := range handlers {
+	for _, m := range v.Handlers(kind) {
 		if m.State == members.Alive {
 			all = append(all, f.worker(request.Node{ID: m.ID, Token: m.Token}))
 		}
 	}
-	f.workers = all
+	f.workers, f.declared = all, v.Limit(kind)
 	f.applyStrictest(offer{})
 }
 
@@ -67,22 +68,18 @@ func (f *flowControl) recordOffer(w *workerState, o offer) {
 	}
 }
 
-// applyStrictest adopts the strictest limits among o and the offers of the workers, which differ during a rolling update.
-// Without any offer, the limits stay as they are.
+// applyStrictest adopts the strictest limits among o and those of the workers, which differ during a rolling update. If no
+// worker's limits are known, they stay as they are.
 func (f *flowControl) applyStrictest(o offer) {
+	limit := f.declared.Stricter(o.limit())
 	for _, w := range f.workers {
-		other := w.offer
-		o.Slots = cmp.Or(o.Slots, other.Slots)
-		if other.ClusterLimit > 0 && (o.ClusterLimit == 0 || other.ClusterLimit < o.ClusterLimit) {
-			o.ClusterLimit = other.ClusterLimit
-		}
-		if other.Rate > 0 && (o.Rate == 0 || other.Per/time.Duration(other.Rate) > o.Per/time.Duration(o.Rate)) {
-			o.Rate, o.Per = other.Rate, other.Per
-		}
+		o.Slots = cmp.Or(o.Slots, w.offer.Slots)
+		limit = limit.Stricter(w.offer.limit())
 	}
-	if o.Slots == 0 || o == f.offer {
+	if o.Slots == 0 && limit.IsZero() {
 		return
 	}
+	o = offer{Slots: cmp.Or(o.Slots, f.Slots), ClusterLimit: limit.Concurrency, Rate: limit.Rate, Per: limit.Per}
 	if rate := flow.NewRate(o.Rate, o.Per, 1); rate != f.rate {
 		f.bucket.Convert(f.rate, rate, time.Now())
 		f.rate = rate

@@ -188,7 +188,7 @@ func (d *dispatcher) handleViewChange() error {
 		}
 	}
 	for _, s := range d.subs {
-		s.setWorkers(d.view.Handlers(s.kind))
+		s.setWorkers(d.view, s.kind)
 	}
 	return nil
 }

@@ -178,7 +178,7 @@ func (d *dispatcher) activate(kind string, p *events.Position) error {
 		}
 	}
 	s.bucket.FullAt = time.UnixMilli(p.FullAt)
-	s.setWorkers(d.view.Handlers(kind))
+	s.setWorkers(d.view, kind)
 	for n, r := range d.reports {
 		s.recordOffer(s.worker(n), r.Offers[kind])
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/flow"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
@@ -136,6 +137,10 @@ type offer struct {
 	ClusterLimit int           `json:"limit,omitempty"`
 	Rate         int           `json:"rate,omitempty"`
 	Per          time.Duration `json:"per,omitempty"`
+}
+
+func (o offer) limit() flow.KindLimit {
+	return flow.KindLimit{Concurrency: o.ClusterLimit, Rate: o.Rate, Per: o.Per}
 }
 
 // report tells a new dispatcher what a worker knows.

@@ -63,6 +63,11 @@ type workerLoad struct {
 // laneTime returns the time by which rates are measured. Under clustertest, it includes the periods that a test skips.
 func (d *dispatcher) laneTime() time.Time { return testhook.Of(d.nc).Now() }
 
+// laneLimit returns the limits that apply to the kind as a whole.
+func (d *dispatcher) laneLimit() flow.KindLimit {
+	return d.Kinds[d.kind].Limit().Stricter(d.View().Limit(d.kind))
+}
+
 // resumeLanes restores the lanes from the previous checkpoint and the index.
 func (d *dispatcher) resumeLanes() error {
 	var stored []storedSegment
@@ -79,7 +84,7 @@ func (d *dispatcher) resumeLanes() error {
 			malformed = append(malformed, m.Seq)
 		}
 	}
-	limits, now := d.Kinds[d.kind].Lanes, d.laneTime()
+	limits, now := d.laneLimit(), d.laneTime()
 	s := &laneDispatch{
 		laneQueues: newLaneQueues(d.kind, flow.NewRate(limits.Rate, limits.Per, 1), &d.queues),
 		progress:   d.previous.progress(), wake: time.NewTimer(0), loads: map[string]*workerLoad{}, warned: map[string]bool{},
@@ -166,7 +171,7 @@ func (d *dispatcher) chooseWorker() (chosen request.Node, c capacity) {
 		c.free += min(slots-load.running, maxOpen)
 	}
 	c.limit, c.stalled = overview.Slots, d.writing && time.Since(d.writeStarted) > stallThreshold
-	if limit := d.Kinds[d.kind].ClusterLimit; limit > 0 {
+	if limit := d.laneLimit().Concurrency; limit > 0 {
 		if left := max(limit-d.queues.forKind(d.kind).running, 0); left <= c.free {
 			c.free, c.limit = left, overview.ClusterLimit
 		}
@@ -203,17 +208,19 @@ func (d *dispatcher) tickLanes(now time.Time) {
 	d.startSweep(now)
 }
 
-// checkMembers warns of each node that handles the kind without its limits, and forgets the workers that are gone.
+// checkMembers adopts the strictest rate, warns of each node that handles the kind without lanes, and forgets the workers
+// that are gone.
 func (d *dispatcher) checkMembers() {
 	s, v := d.lanes, d.View()
 	if s.view == v {
 		return
 	}
+	s.setRate(d.laneLimit(), d.laneTime())
 	live, warned := map[string]bool{}, map[string]bool{}
 	for _, m := range v.Handlers(d.kind) {
 		live[m.Token], warned[m.Token] = true, m.Lanes[d.kind] == 0
 		if warned[m.Token] && !s.warned[m.Token] {
-			d.Log.Warn("a node handles the kind without RateLimit and PerLane, so its share of the work queue bypasses them: "+
+			d.Log.Warn("a node handles the kind without RateLimit and PerLane, so its share of the work queue bypasses the lanes: "+
 				"update it, and give every node the same options", "kind", d.kind, "other", m.ID, risk.Attr())
 		}
 	}

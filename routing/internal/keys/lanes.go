@@ -300,6 +300,13 @@ func (q *laneQueues) release(m *message, refund bool, now time.Time) {
 	q.place(l, now)
 }
 
+// setRate changes the rate of the kind.
+func (q *laneQueues) setRate(limit flow.KindLimit, now time.Time) {
+	rate := flow.NewRate(limit.Rate, limit.Per, 1)
+	q.bucket.Convert(q.rate, rate, now)
+	q.rate = rate
+}
+
 // setLimit applies a result of PerLane.
 func (q *laneQueues) setLimit(l *lane, limit flow.LaneLimit, now time.Time) {
 	rate := flow.NewRate(limit.Rate, limit.Per, limit.Burst)

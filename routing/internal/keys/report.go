@@ -70,9 +70,9 @@ func (k *Keys) NotableKeys(ctx context.Context) (all []overview.Key) {
 func (k *Keys) Flows(ctx context.Context) (all []overview.Flow) {
 	for _, lanes := range k.laneSets {
 		lanes.visitDispatchers(ctx, func(d *dispatcher) {
-			r := d.Kinds[d.kind]
+			limit := d.laneLimit()
 			f := d.lanes.describe()
-			f.Dispatcher, f.Rate, f.Per, f.ClusterLimit = d.Node, r.Lanes.Rate, r.Lanes.Per, r.ClusterLimit
+			f.Dispatcher, f.Rate, f.Per, f.ClusterLimit = d.Node, limit.Rate, limit.Per, limit.Concurrency
 			for _, m := range d.View().Handlers(d.kind) {
 				if m.Lanes[d.kind] == 0 {
 					f.Unlimited = append(f.Unlimited, m.ID)

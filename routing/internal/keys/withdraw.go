@@ -29,9 +29,8 @@ func (l *keyQueues) listWaiting(q backlog.Query) (entries []waitingEntry, last u
 		}
 	}
 	for _, head := range heads {
-		if e := (backlog.Entry{Seq: head.seq, Failures: head.failures, RetryAt: head.retryAt}); head.pending == nil &&
-			q.Matches(head.kind, e) {
-			found.add(e.Seq, waitingEntry{e, head.running})
+		if e := (backlog.Entry{Seq: head.seq, Failures: head.failures, RetryAt: head.retryAt}); q.Matches(head.kind, e) {
+			found.add(e.Seq, waitingEntry{e, head.isAssigned()})
 		}
 		for i := head.firstAfter(q.After); i < len(head.rest) && (q.State == "" || q.State == backlog.Ready); i++ {
 			e := backlog.Entry{Seq: head.rest[i].seq}
@@ -53,6 +52,9 @@ func collectEntries(found lowest[waitingEntry]) (entries []waitingEntry, last ui
 	}
 	return entries, last
 }
+
+// isAssigned reports whether a worker has the message. It may still be waiting there for a limit or a handler slot.
+func (m *message) isAssigned() bool { return m.running || m.pending != nil }
 
 // firstAfter returns the index of the first message behind the head m that comes after a sequence.
 func (m *message) firstAfter(seq uint64) int {
@@ -94,8 +96,8 @@ func (l *keyQueues) withdraw(seqs []uint64) (w backlog.Withdrawal) {
 			head.rest = cutRange(head.rest, kept, to)
 		}
 		switch {
-		case !wanted(head.seq) || head.pending != nil:
-		case head.running:
+		case !wanted(head.seq):
+		case head.isAssigned():
 			w.Remaining = append(w.Remaining, head.seq)
 		default:
 			w.Withdrawn = append(w.Withdrawn, head.seq)
@@ -124,8 +126,8 @@ func (q *laneQueues) listWaiting(query backlog.Query) (entries []waitingEntry, l
 	found, name := lowest[waitingEntry]{limit: query.Limit, bound: math.MaxUint64}, string(query.Key)
 	for _, m := range q.queues.keys {
 		e := backlog.Entry{Seq: m.seq, Failures: m.failures, RetryAt: m.retryAt}
-		if m.pending == nil && (name == "" || name == m.lane.name) && query.Matches(q.kind, e) {
-			found.add(e.Seq, waitingEntry{e, m.running})
+		if (name == "" || name == m.lane.name) && query.Matches(q.kind, e) {
+			found.add(e.Seq, waitingEntry{e, m.isAssigned()})
 		}
 	}
 	for _, l := range q.lanes {

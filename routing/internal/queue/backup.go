@@ -60,7 +60,7 @@ func (f footprint) isBlockedBy(seq uint64) bool {
 // backUpLongRunning backs up the messages that hold up a purge, and replaces the backups that exist. Under a ClusterLimit
 // it does nothing, because the early ack would let another message start.
 func (p *puller) backUpLongRunning() {
-	if p.clusterLimited || p.q.ctx.Err() != nil {
+	if p.clusterLimit() > 0 || p.q.ctx.Err() != nil {
 		return
 	}
 	var long []*inFlightMessage

@@ -22,6 +22,7 @@
 //     fire it? watchdog.go. What if the destination is full? blocked.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go. How many messages does it request? window.go.
 //   - How is a handler started, and what happens when it returns? handle.go. For other engines: sink.go.
+//   - Which ClusterLimit applies to a work queue? limit.go.
 //   - What happens to a message that may crash its node? suspect.go.
 //   - What if a handler runs for more than a minute? backup.go.
 //   - How does a node learn of a cluster-wide pause? pause.go. How does an operator reach its messages? held.go.

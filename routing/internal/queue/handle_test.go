@@ -2,9 +2,7 @@ package queue_test
 
 import (
 	"context"
-	"log/slog"
 	"maps"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -125,27 +123,4 @@ func TestPlaces(t *testing.T) {
 	natstest.Eventually(t, "as many messages to the node run", func() bool { return busy.Load() == 4 })
 	close(finish)
 	natstest.Eventually(t, "all run", func() bool { return busy.Load() == 5 })
-}
-
-// The node that joins last decides about the limit of a kind, and says so if it was another one.
-func TestNodesDisagreeAboutTheLimitOfAKind(t *testing.T) {
-	t.Parallel()
-	url := natstest.Start(t).URL()
-	said := func(id string, limit int) string {
-		var log strings.Builder
-		var ran runs
-		k := ran.kind()
-		k.ClusterLimit = limit
-		if err := start(t, url, config{Node: id, Log: slog.New(slog.NewTextHandler(&log, nil))}, k).Close(); err != nil {
-			t.Error(err)
-		}
-		return log.String()
-	}
-	const changed = "the ClusterLimit of a kind has changed"
-	if log := said("a", 3) + said("b", 3); strings.Contains(log, changed) {
-		t.Errorf("they agree: %s", log)
-	}
-	if log := said("c", 10); !strings.Contains(log, changed) || !strings.Contains(log, "was=3 is=10") {
-		t.Errorf("the log says: %s", log)
-	}
 }

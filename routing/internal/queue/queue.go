@@ -13,11 +13,13 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/flow"
 	"github.com/catga/catga-go/internal/natsconn"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -43,6 +45,10 @@ type Config struct {
 	Incarnation func() string
 	// OnFailover, if not nil, is called when a redelivered work-queue message starts on this node.
 	OnFailover func()
+	// Limit, if not nil, returns the strictest limits that the live nodes have for a kind.
+	Limit func(kind string) flow.KindLimit
+	// Limiter, if not nil, applies the limits that a kind's work queue shares with its keyed messages.
+	Limiter *limiter.Limiter
 }
 
 // Queue delivers durable messages to the handlers of one node.
@@ -55,7 +61,8 @@ type Queue struct {
 	timers     timerState
 	hub        *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
-	armedPurges atomic.Int32 // see purgeTimer.armed
+	armedPurges  atomic.Int32 // see purgeTimer.armed
+	limitsAtJoin sync.Map     // by consumer name, the MaxAckPending that createAtJoin has left
 
 	ctx            context.Context // the lifetime of all background work
 	cancel         context.CancelFunc
@@ -80,6 +87,9 @@ func New(s *store.Store, c Config) *Queue {
 	}
 	if c.Incarnation == nil {
 		c.Incarnation = func() string { return s.Node }
+	}
+	if c.Limit == nil {
+		c.Limit = func(string) flow.KindLimit { return flow.KindLimit{} }
 	}
 	if c.OnFailover == nil {
 		c.OnFailover = func() {}

@@ -15,7 +15,9 @@ import (
 
 // NewExecutor returns an executor for which q is the sink. See [delivery.Executor] for the arguments.
 func (q *Queue) NewExecutor(trusted func() context.Context, onFailover func()) *delivery.Executor {
-	return &delivery.Executor{Sink: q, Quarantine: &q.quarantine, Trusted: trusted, OnFailover: onFailover, Log: q.Log}
+	return &delivery.Executor{
+		Sink: q, Quarantine: &q.quarantine, Limiter: q.Limiter, Trusted: trusted, OnFailover: onFailover, Log: q.Log,
+	}
 }
 
 // StoreDeadLetter dead-letters a message after the given number of attempts. It returns false if that failed.

@@ -66,10 +66,12 @@ func (s *Server) drainSubscriptions(match func(subject string) bool) error {
 func (s *Server) isIdle() bool { return len(s.busyKinds()) == 0 }
 
 // busyKinds returns the kinds with a running handler. Keyed messages, events and messages from lanes count, because
-// they may outlive their RPC and a dispatcher may still ask for their results.
+// they may outlive their RPC and a dispatcher may still ask for their results. So do those under a ClusterLimit, for
+// which an arbiter may ask.
 func (s *Server) busyKinds() (kinds []string) {
 	for name, k := range s.kinds {
-		if k.running.Load() > 0 || k.SlotsInUse(handler.Keyed) > 0 || k.Lanes != nil && k.SlotsInUse(handler.Work) > 0 {
+		limited := k.Lanes != nil || k.ClusterLimit > 0
+		if k.running.Load() > 0 || k.SlotsInUse(handler.Keyed) > 0 || limited && k.SlotsInUse(handler.Work) > 0 {
 			kinds = append(kinds, name)
 		}
 	}

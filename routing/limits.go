@@ -1,0 +1,76 @@
+package routing
+
+import (
+	"context"
+
+	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/testhook"
+	"github.com/catga/catga-go/routing/internal/dispatch"
+	"github.com/catga/catga-go/routing/internal/limiter"
+	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/request"
+)
+
+// Limits returns an opaque description of HandleOptions.ClusterLimit and HandleOptions.Rate for each kind that has either
+// on this node, or nil if none has. Every node must receive it as Member.Limits in [Router.Update], so that the strictest
+// limits apply while nodes disagree.
+func (r *Router) Limits() (encoded map[string]string) {
+	for kind, limit := range r.ownLimits() {
+		if limit.IsZero() {
+			continue
+		}
+		if encoded == nil {
+			encoded = map[string]string{}
+		}
+		encoded[kind] = limit.Encode()
+	}
+	return encoded
+}
+
+// ownLimits returns the limits of all kinds of this node.
+func (r *Router) ownLimits() map[string]flow.KindLimit {
+	r.kindsMu.Lock()
+	defer r.kindsMu.Unlock()
+	all := map[string]flow.KindLimit{}
+	for kind, k := range r.kinds {
+		all[kind] = k.Limit()
+	}
+	for _, s := range r.subscriptions {
+		all[s.Kind()] = all[s.Kind()].Stricter(flow.KindLimit{Rate: s.Rate, Per: s.Per})
+	}
+	return all
+}
+
+// warnOfStricterLimits logs each kind for which a change of the view has put other limits than its own on this node.
+func (r *Router) warnOfStricterLimits(before, now *members.View) {
+	var own map[string]flow.KindLimit
+	for kind := range r.currentRunners() {
+		strictest := now.Limit(kind)
+		if strictest == before.Limit(kind) {
+			continue
+		}
+		if own == nil {
+			own = r.ownLimits()
+		}
+		if applied := own[kind].Stricter(strictest); applied != own[kind] {
+			r.cfg.Log.Warn("another node has stricter limits for a kind, and they apply while it runs: give every node the same options",
+				"kind", kind, "here", own[kind], "applied", applied)
+		}
+	}
+}
+
+// openLimiter creates the component that applies limits across delivery paths. It returns nil without Config.Lock.
+func (r *Router) openLimiter(ctx context.Context, caller *request.Caller) *limiter.Limiter {
+	if r.cfg.Lock == nil {
+		return nil
+	}
+	return limiter.New(ctx, limiter.Config{
+		Node: r.cfg.Node, Kinds: r.kinds, Caller: caller, Lock: r.lock, View: r.view.Load,
+		Now: testhook.Of(r.nc).Now, Log: r.cfg.Log,
+	})
+}
+
+// lock is Config.Lock for the internal packages.
+func (r *Router) lock(ctx context.Context, name string, do func(context.Context, dispatch.Term) error) error {
+	return r.cfg.Lock(ctx, name, func(ctx context.Context, t Term) error { return do(ctx, t) })
+}
