@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/jobspace"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -90,7 +91,7 @@ func (c *Check) checkJobRetention(r capacity.Report) {
 		return
 	}
 	bucket := r.Streams[at]
-	needed := float64(bucket.Usable) * float64(jobspace.DefaultRetention) / float64(retention.Effective)
+	needed := float64(bucket.Usable) * float64(jobrecord.FinalRetention) / float64(retention.Effective)
 	c.Level = "warn"
 	c.Found = fmt.Sprintf("The effective retention of finished jobs is %s instead of 24 hours, because %s is nearly full.",
 		formatDuration(retention.Effective), bucket.NATSName)

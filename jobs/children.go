@@ -201,7 +201,7 @@ func (r *run) readOutcome(ctx context.Context, id string, retain bool) (jobOutco
 	if earlier, ok, _ := r.findOutcome(id); ok && errors.Is(err, ErrNotFound) {
 		return earlier, nil // The job was deleted or has expired instead of being repaired.
 	}
-	if err == nil && retain && j.IsActive() && !j.IsAwaited() {
+	if err == nil && retain && j.IsActive() && !j.Notes.Awaited && j.Notes.Parent != r.id {
 		var c jobstore.Change
 		if c, err = r.records.Update(ctx, id, jobrecord.Await{}); errors.Is(err, ErrEnded) {
 			return outcomeOf(&c.After), nil

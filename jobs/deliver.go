@@ -98,6 +98,9 @@ func (w *worker) settleRefused(ctx context.Context, j *record, d delivery, refus
 			w.warnOfEndedID(j)
 		}
 		w.performOrWarn(ctx, j) // The node that ended the job may have crashed before this.
+		if j.State == jobrecord.Canceled && d.IsOnlyMessage() {
+			w.acknowledgeCanceled(ctx, d.ID, d.Incarnation)
+		}
 		return nil
 	}
 	return cluster.Permanent(fmt.Errorf("jobs: %w", refusal))

@@ -31,6 +31,9 @@ const (
 	// queuedLifetime is a generous guess of how long a job that is due stays queued. A longer one would let the index
 	// outgrow the records of a busy kind with a short retention.
 	queuedLifetime = 3 * time.Hour
+	// maxWaitLifetime caps the guess for a job that is not due. A wait usually ends long before its timeout, which can be
+	// centuries away.
+	maxWaitLifetime = jobrecord.LongRetention
 )
 
 // tag is a hash of one property of a job. A collision only makes a search read a record in vain.
@@ -158,11 +161,7 @@ func (s *store) beginIndexedWrite(j *record) (written func(seq uint64)) {
 	return func(seq uint64) {
 		var tags [3 + maxLabels]tag
 		e := indexEntry{seq: seq, replaced: replaced, tags: appendTags(tags[:0], j)}
-		lifetime := max(j.Due.Sub(s.now()), 0) + queuedLifetime
-		if j.State.Ended() {
-			lifetime = j.TTL(s.now())
-		}
-		full := x.add(e, lifetime, seq <= known, s.node.Conn().Stats().Reconnects)
+		full := x.add(e, guessLifetime(j, s.now()), seq <= known, s.node.Conn().Stats().Reconnects)
 		if full.data == nil {
 			return
 		}
@@ -171,6 +170,14 @@ func (s *store) beginIndexedWrite(j *record) (written func(seq uint64)) {
 			Header: nats.Header{jetstream.MsgTTLHeader: {full.ttl().String()}},
 		})
 	}
+}
+
+// guessLifetime returns how long a revision of a record will probably exist.
+func guessLifetime(j *record, now time.Time) time.Duration {
+	if j.State.Ended() {
+		return j.TTL(now)
+	}
+	return min(max(j.Due.Sub(now), 0), maxWaitLifetime) + queuedLifetime
 }
 
 // add buffers an entry, and returns the buffer if it is this node's turn to publish it.

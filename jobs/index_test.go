@@ -37,6 +37,14 @@ func TestSegmentOutlivesMostRecords(t *testing.T) {
 	}
 }
 
+func TestSegmentDoesNotOutliveAWaitWithoutALimit(t *testing.T) {
+	now := time.Now()
+	waiting := record{State: jobrecord.Waiting, Due: now.Add(jobrecord.MaxDelay)}
+	if got := guessLifetime(&waiting, now); got > 2*jobrecord.LongRetention {
+		t.Errorf("the lifetime is %v", got)
+	}
+}
+
 func TestIndexerForgetsSequencesThatMayBeReused(t *testing.T) {
 	for _, c := range []struct {
 		rewound    bool

@@ -84,14 +84,26 @@ func (s *store) dropCanceledMessage(ctx context.Context, before *record) {
 	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
 	defer cancel()
 	var err error
+	gone := false
+	drop := func(ctx context.Context, ref string) error {
+		err := s.node.Queued().Drop(ctx, ref)
+		gone = err == nil && before.Resends == 0
+		return err
+	}
 	switch {
 	case before.IsRetryable():
 		err = s.dropDeadLetter(ctx, before)
-	case before.State != jobrecord.Waiting, before.IsSuspended():
+		gone = err == nil && !before.Lost
+	case before.IsSuspended():
+		gone = true // A timer cannot run a job that has no record.
+	case before.State != jobrecord.Waiting:
 	case before.IsUntouched() && before.Due.After(s.now()):
-		_, err = s.applyToDelayed(ctx, before, s.node.Queued().Drop)
+		_, err = s.applyToDelayed(ctx, before, drop)
 	default:
-		err = s.dropQueued(ctx, before)
+		err = s.dropQueued(ctx, before, drop)
+	}
+	if gone {
+		s.acknowledgeCanceled(ctx, before.ID, before.Notes.Incarnation)
 	}
 	if err != nil && before.Key != "" {
 		s.node.Config().Log.Warn("cannot drop the message of a canceled job, so its key may stay blocked until its next attempt",
@@ -99,10 +111,18 @@ func (s *store) dropCanceledMessage(ctx context.Context, before *record) {
 	}
 }
 
+// acknowledgeCanceled allows the early removal of a canceled job whose message is gone. That is worth a write only if
+// space may run out.
+func (s *store) acknowledgeCanceled(ctx context.Context, id, incarnation string) {
+	if incarnation != "" && !s.records.Space.IsRoomy(ctx) {
+		_, _ = s.records.Update(ctx, id, jobrecord.Acknowledge{Incarnation: incarnation}) // Otherwise the record expires.
+	}
+}
+
 var errScanLimit = errors.New("the message is not where it was expected")
 
 // dropQueued drops the message of a job that is due or in a backoff.
-func (s *store) dropQueued(ctx context.Context, j *record) error {
+func (s *store) dropQueued(ctx context.Context, j *record, drop func(ctx context.Context, ref string) error) error {
 	f := queueOf(j)
 	f.ID = j.ID
 	cursor, err := s.guessCursor(ctx, j)
@@ -117,7 +137,7 @@ func (s *store) dropQueued(ctx context.Context, j *record) error {
 				stop(errScanLimit)
 			}
 		}
-		found, err := s.applyToFirst(search, f, s.node.Queued().Drop)
+		found, err := s.applyToFirst(search, f, drop)
 		stop(nil)
 		// A key is blocked by a backoff that its dispatcher may not know yet.
 		if found || err != nil || j.Key == "" || j.Attempt == 0 || !awaitSettling(ctx, j) {

@@ -46,12 +46,13 @@ type kindTable struct {
 	options map[string]kindOptions
 }
 
-// addKind registers a kind. The first one also arranges for the reconciler to run once the node has joined.
+// addKind registers a kind. The first one also arranges for the reconciler and the sweep to run once the node has joined.
 func (s *store) addKind(kind string, o kindOptions) {
 	s.kinds.mu.Lock()
 	defer s.kinds.mu.Unlock()
 	if s.kinds.options == nil {
 		nodelocal.AddTask(s.node, s.runReconciler)
+		nodelocal.AddTask(s.node, s.records.Space.Maintain)
 	}
 	s.kinds.options = jobrecord.WithEntry(s.kinds.options, kind, o)
 }

@@ -64,6 +64,7 @@ func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error 
 	if p := r.progress.Swap(nil); p != nil {
 		alive.Progress = *p
 	}
+	var lastHeartbeat time.Time
 	for r.lost == nil {
 		next, _, refusal := jobrecord.Apply(r.job, append(jobrecord.Sequence{alive}, events...), r.now())
 		if refusal != nil {
@@ -75,7 +76,12 @@ func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error 
 			r.job = next
 			r.claimed = true
 			return nil
-		case errors.Is(err, cluster.ErrFull) && streams.Wait(ctx, time.Second): // Space frees up as old records expire.
+		case errors.Is(err, cluster.ErrFull) && streams.Wait(ctx, time.Second): // Finished jobs become removable.
+			// A heartbeat may fit where the events do not. Without it, the job would look abandoned and run again.
+			if len(events) > 0 && time.Since(lastHeartbeat) > heartbeatInterval {
+				_ = r.writeEvents(ctx) // The next attempt meets the same problem.
+				lastHeartbeat = time.Now()
+			}
 		case errors.Is(err, cluster.ErrTooLarge) && len(next.Progress) > 0:
 			alive.Progress = json.RawMessage{} // Progress is expendable, unlike a step or the result.
 			r.warnProgressDropped(err)
@@ -137,6 +143,8 @@ func (r *run) saveLastEvent(ctx context.Context, last jobrecord.Event) error {
 		if err := r.cancelDescendants(ctx, &r.job, r.deferred.listChildren()); err != nil {
 			r.node.Config().Log.Warn("cannot cancel the children of a canceled job", "id", r.id, "err", err)
 		}
+	case errors.Is(err, ErrCanceled) && r.begin.IsOnlyMessage():
+		r.acknowledgeCanceled(ctx, r.id, r.begin.Incarnation)
 	}
 	return err
 }

@@ -197,9 +197,12 @@ func (s *store) prepareRun(ctx context.Context, e *batchEntry) error {
 	}
 	e.job.event.Outbox = false // The message of a run precedes its record.
 	p, vacant, err := s.mergeStart(ctx, e.job)
-	if vacant {
+	if !vacant {
+		return err
+	}
+	return s.admitRun(ctx, e.job, func() error {
 		e.send = true
 		e.pointer = p
-	}
-	return err
+		return nil
+	})
 }

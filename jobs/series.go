@@ -159,11 +159,25 @@ func (s *store) startRun(ctx context.Context, job *packedJob) error {
 	if !vacant {
 		return jobrecord.ErrExists
 	}
-	if err := ignoreErrors(s.sender().SendPrepared(ctx, job.firstMessage()), cluster.ErrDuplicate); err != nil {
-		return err
-	}
-	return withOutcome(outcome.Unknown, s.enterRun(ctx, job, p))
+	return s.admitRun(ctx, job, func() error {
+		if err := ignoreErrors(s.sender().SendPrepared(ctx, job.firstMessage()), cluster.ErrDuplicate); err != nil {
+			return err
+		}
+		return withOutcome(outcome.Unknown, s.enterRun(ctx, job, p))
+	})
 }
+
+// admitRun calls add unless the bucket has no space for another run. The message of a run precedes its record, so the
+// record comes too late to be refused.
+func (s *store) admitRun(ctx context.Context, job *packedJob, add func() error) error {
+	ctx, cancel := jobstore.WithTimeout(ctx)
+	defer cancel()
+	size := runBytes + 3*len(job.event.ID) // The pointer has the ID twice.
+	return s.records.Space.Admit(ctx, size, false, func(context.Context) error { return add() })
+}
+
+// runBytes is about the size of a new run and its pointer.
+const runBytes = 800
 
 // withOutcome applies outcome.Unknown or outcome.NotDelivered to an error that may be nil.
 func withOutcome(wrap func(error) error, err error) error {
@@ -213,7 +227,9 @@ const handlerPollInterval = 10 * time.Millisecond
 func (s *store) enterRun(ctx context.Context, job *packedJob, p record) error {
 	ctx, cancel := jobstore.WithTimeout(ctx)
 	defer cancel()
-	own, err := s.createRecord(ctx, job.event)
+	e := job.event
+	e.Admitted = true
+	own, err := s.createRecord(ctx, e)
 	err = ignoreErrors(err, jobrecord.ErrExists)
 	for untouched := true; err == nil && own.IsActive(); untouched = own.IsUntouched() {
 		if untouched {

@@ -24,7 +24,7 @@ const (
 	reservedPrefix = "catga:"
 	sleepPrefix    = reservedPrefix + "sleep "
 	signalPrefix   = reservedPrefix + "signal " // only claimed, never stored
-	outcomePrefix  = reservedPrefix + "job "
+	outcomePrefix  = wire.JobOutcomePrefix
 	failurePrefix  = reservedPrefix + "failure "
 )
 

@@ -143,6 +143,7 @@ func (r *Record) release() { r.Run = "" }
 // dropWorkingData removes the data that only a handler or a resend needs from a record that has become final.
 func (r *Record) dropWorkingData() {
 	r.Steps = nil
+	r.NodeIncarnation = 0
 	r.Notes.Body = nil
 	r.Input.Route = nil
 	if r.DiscardInput {

@@ -100,6 +100,8 @@ func listVariants() []variant {
 		constant("revert", RevertReopen{7, 500}),
 		{"abandon", func(r *Record) Event { return Abandon{r.Mark(), "gone"} }},
 		constant("forget input", ForgetInput{}),
+		constant("acknowledge", Acknowledge{own}),
+		constant("foreign acknowledge", Acknowledge{"THIRD"}),
 		constant("lose", Lose{}),
 		constant("delete", Delete{}),
 	}

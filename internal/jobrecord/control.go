@@ -140,6 +140,17 @@ func (ForgetInput) apply(r *Record, _ time.Time) error {
 	return nil
 }
 
+// Acknowledge notes that the message of a canceled job is gone, or is about to be dropped.
+type Acknowledge struct{ Incarnation string }
+
+func (e Acknowledge) apply(r *Record, _ time.Time) error {
+	if r.State != Canceled || r.Acknowledged || r.Notes.Incarnation != e.Incarnation {
+		return ErrNoChange
+	}
+	r.Acknowledged = true
+	return nil
+}
+
 // Delete replaces a job that has ended with what is needed to recognize its remaining messages.
 type Delete struct{}
 
@@ -164,6 +175,7 @@ func (Delete) apply(r *Record, now time.Time) error {
 		rest.Kind = r.Kind
 		rest.Due = r.Due
 		rest.Deleted = true
+		rest.Acknowledged = r.Acknowledged
 		rest.end(Canceled)
 	} else {
 		rest.Tombstone = true

@@ -80,6 +80,8 @@ type Record struct {
 	Letter    uint64 `json:"letter,omitempty"`
 	Replaying bool   `json:"replaying,omitempty"`
 
+	// Acknowledged reports that the message of a canceled job is gone, so that the record may be removed early.
+	Acknowledged bool `json:"acked,omitempty"`
 	// Deleted hides a canceled job. Its record has to stay, because its message may still be queued and must not run.
 	Deleted bool `json:"deleted,omitempty"`
 	// Tombstone marks what remains of any other deleted job.

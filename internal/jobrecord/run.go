@@ -42,6 +42,9 @@ func (d Delivery) isLeftover(r *Record) bool {
 	return d.Repeated && d.Incarnation == "" && r.IsUntouched() && r.Input.IsComplete()
 }
 
+// IsOnlyMessage reports whether the job is known to have no other message.
+func (d Delivery) IsOnlyMessage() bool { return d.Incarnation != "" && !d.Repeated && !d.Spare }
+
 // IsNewWork reports whether the message was sent without knowledge of a job that has ended, and not as a part of it.
 func (d Delivery) IsNewWork(r *Record) bool {
 	if d.Incarnation != "" || d.Timer != "" || d.Repeated {

@@ -25,6 +25,8 @@ type Start struct {
 	Outbox bool
 	// Expected says that the caller is told if the job exists.
 	Expected bool
+	// Admitted says that the job's message is stored already, so that a full bucket must not refuse the record.
+	Admitted bool
 }
 
 func (e Start) apply(r *Record, now time.Time) error {

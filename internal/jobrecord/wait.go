@@ -183,7 +183,7 @@ func (e Await) apply(r *Record, _ time.Time) error {
 	switch {
 	case !r.IsActive():
 		return ErrEnded
-	case e.Timer == "" && r.IsAwaited(), e.Timer != "" && r.Notes.Waiters[e.Waiter] == e.Timer:
+	case e.Timer == "" && r.Notes.Awaited, e.Timer != "" && r.Notes.Waiters[e.Waiter] == e.Timer:
 		return ErrNoChange
 	case e.Timer == "":
 		r.Notes.Awaited = true

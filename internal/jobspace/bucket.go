@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -85,7 +86,7 @@ func (b *bucket) writeCursor(ctx context.Context, c cursor, revision *uint64) er
 		return err
 	}
 	// A claim that is left behind would hold up the other nodes.
-	return b.replace(context.WithoutCancel(ctx), &nats.Msg{Subject: b.subject(wire.JobSweepKey), Data: data}, revision, DefaultRetention)
+	return b.replace(context.WithoutCancel(ctx), &nats.Msg{Subject: b.subject(wire.JobSweepKey), Data: data}, revision, jobrecord.FinalRetention)
 }
 
 func (b *bucket) replace(ctx context.Context, m *nats.Msg, revision *uint64, ttl time.Duration) error {
@@ -122,7 +123,7 @@ func (b *bucket) remove(ctx context.Context, e entry) error {
 // A batched read would make the server visit every key, and most sequences are gaps. So scan splits the next sequences
 // into ranges of stride each, and walks all of them concurrently, from one message to the next. It adapts stride to how
 // sparse the bucket is.
-func (b *bucket) scan(ctx context.Context, from uint64, stride *uint64) (entries []entry, err error) {
+func (b *bucket) scan(ctx context.Context, from uint64, stride *uint64, now time.Time) (entries []entry, err error) {
 	first, found, err := b.readFirst(ctx, from)
 	if err != nil || !found {
 		return nil, err
@@ -141,7 +142,7 @@ func (b *bucket) scan(ctx context.Context, from uint64, stride *uint64) (entries
 		open := 0
 		for i, m := range messages {
 			if m.Seq >= next[i] && m.Seq < ends[i] {
-				entries = append(entries, classify(m))
+				entries = append(entries, classify(m, now))
 				next[open], ends[open] = m.Seq+1, ends[i]
 				open++
 			}
@@ -184,20 +185,22 @@ func (b *bucket) readRelative(ctx context.Context, key string) (relative, error)
 	if err != nil {
 		return relative{}, err
 	}
-	j, malformed := decodeRecord(m.Data)
-	r := relative{exists: malformed != nil || j.State != "", mayRun: malformed != nil || j.mayRun(), steps: map[string]bool{}}
-	part := j
-	for n := 0; r.mayRun; n++ {
-		for name := range part.Steps {
-			r.steps[name] = true
-		}
-		if !j.notes.Paged || n > 0 && !part.Full {
-			break
-		}
-		if m, _, err = b.read(ctx, wire.JobPageKey(key, j.notes.Generation, n)); err != nil {
+	j, malformed := jobrecord.Decode(m.Data)
+	if malformed != nil {
+		return relative{exists: true, mayRun: true}, nil //nolint:nilerr // It spares whatever depends on it.
+	}
+	r := relative{exists: j.State != "", mayRun: j.IsActive() || j.IsRetryable(), collected: map[string]bool{}}
+	r.addSteps(j.Steps)
+	for n, more := 0, r.mayRun && j.Notes.Paged; more; n++ {
+		if m, _, err = b.read(ctx, wire.JobPageKey(key, j.Notes.Incarnation, n)); err != nil {
 			return r, err
 		}
-		part, _ = decodeRecord(m.Data) // A step that is not seen only spares a job.
+		var page struct {
+			jobrecord.Checkpoints
+			Full bool `json:"full"`
+		}
+		more = json.Unmarshal(m.Data, &page) == nil && page.Full // A step that is not seen only spares a job.
+		r.addSteps(page.Steps)
 	}
 	return r, nil
 }

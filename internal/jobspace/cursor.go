@@ -1,11 +1,12 @@
 package jobspace
 
-import "time"
+import (
+	"time"
+
+	"github.com/catga/catga-go/internal/jobrecord"
+)
 
 const (
-	// DefaultRetention is how long a finished job is kept if the bucket has the space.
-	DefaultRetention = 24 * time.Hour
-
 	// claimLifetime is how long other nodes wait for a node that has begun a round of a sweep.
 	claimLifetime = 5 * time.Second
 	// revisitCost is the time between two visits of postponed entries, for each entry that a visit has to read again.
@@ -55,7 +56,7 @@ func (c *cursor) advance(e entry, v verdict, u usage) {
 
 // Retention describes how long finished jobs are really kept.
 type Retention struct {
-	// Effective is the age up to which no finished job is missing. It is at most DefaultRetention.
+	// Effective is the age up to which no finished job is missing. It is at most jobrecord.FinalRetention.
 	Effective time.Duration
 	// Shortened reports that jobs were removed early, and that the bucket has not been enlarged since.
 	Shortened bool
@@ -63,8 +64,8 @@ type Retention struct {
 
 func (c *cursor) retention(u usage) Retention {
 	age := u.now.Sub(c.Horizon)
-	if age >= DefaultRetention {
-		return Retention{Effective: DefaultRetention}
+	if age >= jobrecord.FinalRetention {
+		return Retention{Effective: jobrecord.FinalRetention}
 	}
 	// A limit on messages makes the limit in bytes vary a little.
 	return Retention{Effective: age, Shortened: u.limit-u.limit/16 <= c.Limit}

@@ -1,6 +1,7 @@
 package jobspace
 
 import (
+	"encoding/json"
 	"fmt"
 	"testing"
 	"time"
@@ -15,35 +16,43 @@ func TestVerdicts(t *testing.T) {
 	own, other := wire.JobKey("own"), wire.JobKey("other")
 	notes := func(notes string) string { return `{"state":"done","steps":{"catga:notes":` + notes + `}}` }
 	running, ended := relative{exists: true, mayRun: true}, relative{exists: true}
-	collected := relative{exists: true, mayRun: true, steps: map[string]bool{outcomeStep(own): true}}
+	collect := func(step, outcome string) relative {
+		r := relative{exists: true, mayRun: true, collected: map[string]bool{}}
+		r.addSteps(map[string]json.RawMessage{wire.JobOutcomePrefix + step: []byte(outcome)})
+		return r
+	}
+	collected, collectedFailure := collect(own+" 2", `{"state":"done"}`), collect(own, `{"state":"failed","code":500}`)
 	for name, c := range map[string]struct {
 		key, data string
 		other     relative
 		want      verdict
 	}{
-		"done":                   {own, `{"state":"done"}`, relative{}, remove},
-		"rejected":               {own, `{"state":"failed","code":404}`, relative{}, remove},
-		"dead letter":            {own, `{"state":"failed","code":500}`, relative{}, keep},
-		"canceled":               {own, `{"state":"canceled"}`, relative{}, keep},
-		"waiting":                {own, `{"state":"waiting"}   `, relative{}, keep},
-		"running":                {own, `{"state":"running"}`, relative{}, keep},
-		"tombstone":              {own, `{"reused":true}`, relative{}, keep},
-		"malformed":              {own, `{"state":"done"`, relative{}, keep},
-		"unknown key":            {"other", `{"state":"done"}`, relative{}, keep},
-		"explicit retention":     {own, `{"state":"done","retention":120000000000}`, relative{}, keep},
-		"awaited":                {own, notes(`{"awaited":true}`), relative{}, keep},
-		"parent is running":      {own, notes(`{"parent":"other"}`), running, postpone},
-		"parent has the outcome": {own, notes(`{"parent":"other"}`), collected, remove},
-		"parent has ended":       {own, notes(`{"parent":"other"}`), ended, remove},
-		"parent is gone":         {own, notes(`{"parent":"other"}`), relative{}, remove},
-		"waiter is running":      {own, notes(`{"waiters":{"` + other + `":"timer"}}`), running, postpone},
-		"page of a record":       {wire.JobPageKey(other, "G", 0), `{}`, ended, postpone},
-		"page without a record":  {wire.JobPageKey(other, "G", 0), `{}`, relative{}, remove},
-		"pointer to a run":       {own, `{"state":"series","series":{"next":{"id":"other"}}}`, ended, postpone},
-		"pointer to nothing":     {own, `{"state":"series","series":{"current":{"id":"other"}}}`, relative{}, remove},
+		"done":                      {own, `{"state":"done"}`, relative{}, remove},
+		"rejected":                  {own, `{"state":"failed","code":404}`, relative{}, remove},
+		"dead letter":               {own, `{"state":"failed","code":500}`, relative{}, keep},
+		"canceled":                  {own, `{"state":"canceled"}`, relative{}, keep},
+		"waiting":                   {own, `{"state":"waiting"}   `, relative{}, keep},
+		"running":                   {own, `{"state":"running"}`, relative{}, keep},
+		"tombstone":                 {own, `{"reused":true,"retention":1}`, relative{}, remove},
+		"canceled and dropped":      {own, `{"state":"canceled","acked":true}`, relative{}, remove},
+		"kept for a predecessor":    {own, `{"state":"done","keep":"2200-01-01T00:00:00Z"}`, relative{}, keep},
+		"parent has an old failure": {own, notes(`{"parent":"other"}`), collectedFailure, postpone},
+		"malformed":                 {own, `{"state":"done"`, relative{}, keep},
+		"unknown key":               {"other", `{"state":"done"}`, relative{}, keep},
+		"explicit retention":        {own, `{"state":"done","retention":120000000000}`, relative{}, keep},
+		"awaited":                   {own, notes(`{"awaited":true}`), relative{}, keep},
+		"parent is running":         {own, notes(`{"parent":"other"}`), running, postpone},
+		"parent has the outcome":    {own, notes(`{"parent":"other"}`), collected, remove},
+		"parent has ended":          {own, notes(`{"parent":"other"}`), ended, remove},
+		"parent is gone":            {own, notes(`{"parent":"other"}`), relative{}, remove},
+		"waiter is running":         {own, notes(`{"waiters":{"` + other + `":"timer"}}`), running, postpone},
+		"page of a record":          {wire.JobPageKey(other, "G", 0), `{}`, ended, postpone},
+		"page without a record":     {wire.JobPageKey(other, "G", 0), `{}`, relative{}, remove},
+		"pointer to a run":          {own, `{"state":"series","series":{"next":{"id":"other"}}}`, ended, postpone},
+		"pointer to nothing":        {own, `{"state":"series","series":{"current":{"id":"other"}}}`, relative{}, remove},
 	} {
 		p := planner{relatives: map[string]relative{other: c.other}, removed: map[string]bool{}}
-		if got := p.decide(classify(streams.Message{Subject: "$KV.b." + c.key, Data: []byte(c.data)})); got != c.want {
+		if got := p.decide(classify(streams.Message{Subject: "$KV.b." + c.key, Data: []byte(c.data)}, time.Now())); got != c.want {
 			t.Errorf("%s: verdict %d, want %d", name, got, c.want)
 		}
 	}
@@ -82,7 +91,7 @@ func TestAdmission(t *testing.T) {
 		"full, but maybe no longer": {bytes: 31 << 20, size: 1, want: needsMeasure},
 	} {
 		l := ledger{usage: usage{bytes: c.bytes, limit: limit}, measured: now.Add(-c.age), admitted: c.pending}
-		if got := l.admit(c.size, c.fresh, now); got != c.want {
+		if got := l.admit(c.size, false, c.fresh, now); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}

@@ -1,11 +1,11 @@
 // Package jobspace manages the capacity of the bucket of jobs, so that accepted jobs always finish and finished jobs
 // never block new ones.
 //
-// The record of a new job is padded with the space that a small outcome needs, so the size of the bucket already includes
-// what its backlog will need. Everything else follows from that size, as a share of the limit:
+// The record of a new job holds its input, or else padding, which a small outcome can replace. So the size of the bucket
+// already includes what its backlog will need. Everything else follows from that size, as a share of the limit:
 //
-//	below 25 %   waiting jobs may store optional data
-//	from 90.6 %  the oldest finished jobs are removed, down to 87.5 %, and outcomes omit optional data
+//	from 12.5 %  the inputs of successful jobs and of a long backlog are not kept
+//	from 90.6 %  the oldest finished jobs are removed, down to 87.5 %
 //	from 96.9 %  new jobs are refused; the rest is for steps and larger outcomes
 //
 // If NATS refuses a write of an accepted job all the same, the node tries these remedies in order:

@@ -7,15 +7,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 // This file has no clock and does no I/O.
 
-// minAge is how long every entry is spared. It is the deduplication window of messages: if an ID could be started again
-// sooner, the server would drop the new job's message as a duplicate.
-const minAge = 2 * time.Minute
+// minAge is how long every entry is spared. It is the deduplication window of messages, within which a
+// repeated start or a redelivery must find the job.
+const minAge = jobrecord.MinRetention
 
 // class says under which condition an entry of the bucket may be removed, once it is older than minAge.
 type class int
@@ -25,7 +26,7 @@ const (
 	needed class = iota
 	// finishedJob is a record that may go unless one of the related jobs still needs its outcome.
 	finishedJob
-	// attachment is a page or the pointer of a series. It may go once all related records are gone.
+	// attachment is a page, the pointer of a series, or what remains of a deleted job. It may go once all related records are gone.
 	attachment
 	// indexSegment only speeds up searches.
 	indexSegment
@@ -41,72 +42,36 @@ type entry struct {
 	related []string // keys of records
 }
 
-// record has the fields of a job's record, or of one of its pages, that decide about removal.
-type record struct {
-	State     string
-	Code      int
-	Retention time.Duration
-	Steps     map[string]json.RawMessage
-	Series    struct{ Current, Next struct{ ID string } }
-	Full      bool // of a page
-
-	notes struct {
-		Parent, Generation string
-		Paged, Awaited     bool
-		Waiters            map[string]string
-	}
-}
-
-func decodeRecord(data []byte) (r record, err error) {
-	if len(data) == 0 {
-		return r, nil
-	}
-	if err := json.Unmarshal(data, &r); err != nil {
-		return r, err
-	}
-	if notes, ok := r.Steps[wire.JobNotesKey]; ok {
-		err = json.Unmarshal(notes, &r.notes)
-	}
-	return r, err
-}
-
-// isSettled reports whether the job is done or rejected, so that no message of it is left.
-func (r *record) isSettled() bool {
-	return r.State == "done" || r.State == "failed" && r.Code > 0 && r.Code < 500
-}
-
-// mayRun reports whether the job exists and its handler can still be called.
-func (r *record) mayRun() bool { return r.State != "" && r.State != "canceled" && !r.isSettled() }
-
-// outcomeStep returns the step under which a job stores the outcome of the job with the given key.
-func outcomeStep(key string) string { return "catga:job " + key }
-
 // classify describes a message of the bucket. Whatever it does not understand is needed.
-func classify(m streams.Message) entry {
+func classify(m streams.Message, now time.Time) entry {
 	key := m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]
 	e := entry{key: key, seq: m.Seq, size: int64(len(m.Data)) + entryOverhead, stored: m.Time}
 	if owner, ok := wire.ParseJobPageKey(key); ok {
 		e.class, e.related = attachment, []string{owner}
 	} else if wire.IsJobIndexKey(key) {
 		e.class = indexSegment
-	} else if r, err := decodeRecord(m.Data); err == nil && wire.IsJobKey(key) {
+	} else if r, err := jobrecord.Decode(m.Data); err == nil && wire.IsJobKey(key) && !r.Keep.After(now) {
 		e.class, e.related = classifyRecord(&r)
 	}
 	return e
 }
 
-func classifyRecord(r *record) (class, []string) {
+func classifyRecord(r *jobrecord.Record) (class, []string) {
 	switch {
+	case r.Notes.CancelChildren: // A child that the cancellation has missed looks at it before it runs.
+		return needed, nil
+	case r.Tombstone, r.Deleted && r.Acknowledged:
+		return attachment, nil
 	case r.Retention != 0:
 		return needed, nil
-	case r.State == "series":
+	case r.IsPointer():
 		return attachment, keysOf(r.Series.Current.ID, r.Series.Next.ID)
-	case !r.isSettled(): // Without its record, a canceled job would run if its message is still queued.
+	case !r.IsFinal(), r.State == jobrecord.Canceled && !r.Acknowledged: // Without the record, its message would run.
 		return needed, nil
-	case r.notes.Awaited: // The record does not say which job needs it.
+	case r.Notes.Awaited: // The record does not say which job needs it.
 		return needed, nil
 	}
-	return finishedJob, slices.AppendSeq(keysOf(r.notes.Parent), maps.Keys(r.notes.Waiters))
+	return finishedJob, slices.AppendSeq(keysOf(r.Notes.Parent), maps.Keys(r.Notes.Waiters))
 }
 
 // keysOf returns the keys of the IDs that are not empty.
@@ -122,7 +87,19 @@ func keysOf(ids ...string) (keys []string) {
 // relative is the state of a job on which the removal of other entries depends.
 type relative struct {
 	exists, mayRun bool
-	steps          map[string]bool // the names of its stored steps, if it may run
+	collected      map[string]bool // the keys of the jobs whose final outcome it has stored
+}
+
+// addSteps notes the outcomes among the stored steps of the job. A failure that can be retried does not count, because
+// the job may have to collect the outcome again.
+func (r *relative) addSteps(steps map[string]json.RawMessage) {
+	for name, data := range steps {
+		var outcome jobrecord.Record
+		if rest, ok := strings.CutPrefix(name, wire.JobOutcomePrefix); ok && json.Unmarshal(data, &outcome) == nil && outcome.IsFinal() {
+			key, _, _ := strings.Cut(rest, " ")
+			r.collected[key] = true
+		}
+	}
 }
 
 // planner selects the entries that a sweep removes. It is given the entries in the order of their sequences.
@@ -163,7 +140,7 @@ func (p *planner) judge(e entry) verdict {
 		r := p.relatives[key]
 		switch {
 		case p.removed[key]:
-		case e.class == attachment && r.exists, r.mayRun && !r.steps[outcomeStep(e.key)]:
+		case e.class == attachment && r.exists, r.mayRun && !r.collected[e.key]:
 			return postpone
 		}
 	}

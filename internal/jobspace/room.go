@@ -15,8 +15,11 @@ import (
 const (
 	// minFreed keeps a series of refused writes from making room one record at a time.
 	minFreed = 4 << 10
-	// raiseDelay is the time after a failed attempt to raise the limit until the next one.
-	raiseDelay = 10 * time.Second
+	// usageDelay is the wait after releasing a part of the ballast in a NATS cluster, whose servers tell each other about
+	// the usage of an account up to 1.5 s late. All parts together last longer than that.
+	usageDelay = 400 * time.Millisecond
+	// remedyDelay is the time until a remedy that has failed is tried again.
+	remedyDelay = 10 * time.Second
 )
 
 // Write calls publish, which stores an entry whose body has size bytes. While NATS refuses it as full, Write makes room
@@ -45,7 +48,7 @@ func (s *Space) Write(ctx context.Context, size int, publish func() error) error
 func (s *Space) makeRoom(ctx context.Context, refusal error, size int64, mayWait bool) bool {
 	isBucketFull := !streams.IsAccountOrServerFull(refusal)
 	if !isBucketFull && s.releaseBallast(ctx) {
-		return true
+		return s.cfg.NC.ConnectedClusterName() == "" || streams.Wait(ctx, usageDelay)
 	}
 	u, err := s.measure(ctx)
 	if err != nil || u.lastSeq == 0 {
@@ -82,7 +85,7 @@ func (s *Space) raiseLimit(ctx context.Context, u usage) bool {
 	}
 	raised, _ := s.raises.Do(ctx, struct{}{}, func() (raised bool, _ error) {
 		var failed time.Time
-		if s.update(func() { failed = s.raiseFailed }); time.Since(failed) < raiseDelay {
+		if s.update(func() { failed = s.raiseFailed }); time.Since(failed) < remedyDelay {
 			return false, nil
 		}
 		if raised = s.updateLimit(ctx, u); !raised && ctx.Err() == nil {

@@ -5,14 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/ballast"
 	"github.com/catga/catga-go/internal/flight"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
@@ -31,16 +32,15 @@ type Config struct {
 	NC *nats.Conn
 	// Cluster names the bucket.
 	Cluster wire.Cluster
-	// Log receives the warnings about early removal and a raised limit.
+	// Node is the ID of the node.
+	Node string
+	// Log receives the warnings about early removal and a raised limit. It may be nil.
 	Log *slog.Logger
 	// NoProvision forbids raising the limit of the bucket.
 	NoProvision bool
-	// Go calls f in a goroutine, with a context that is canceled when the node stops.
-	Go func(f func(context.Context))
 }
 
-// Space is one node's view of the capacity of the bucket. It is safe for concurrent use. It works in the background only
-// after a write, and does not need to be closed.
+// Space is one node's view of the capacity of the bucket. It is safe for concurrent use. It does not need to be closed.
 type Space struct {
 	cfg     Config
 	bucket  *bucket
@@ -52,7 +52,7 @@ type Space struct {
 	restores         flight.Group[struct{}, struct{}]
 	releases, raises flight.Group[struct{}, bool]
 
-	maintaining atomic.Bool
+	wake chan struct{} // tells Maintain about a write
 
 	mu          sync.Mutex
 	ledger      ledger
@@ -62,18 +62,35 @@ type Space struct {
 
 // New returns a Space. It makes no request.
 func New(cfg Config) *Space {
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
 	b := &bucket{nc: cfg.NC, cluster: cfg.Cluster}
 	return &Space{
-		cfg: cfg, bucket: b, ballast: ballast.Ballast{NC: cfg.NC, Cluster: cfg.Cluster},
+		cfg: cfg, bucket: b, wake: make(chan struct{}, 1), ballast: ballast.Ballast{NC: cfg.NC, Cluster: cfg.Cluster},
 		sweeper: sweeper{bucket: b, log: cfg.Log}, ledger: ledger{usage: usage{limit: assumedLimit}},
 	}
 }
 
-// IsRoomy reports whether a waiting job may store optional data. It makes no request.
-func (s *Space) IsRoomy() bool { return s.snapshot().usage.isRoomy() }
+// IsRoomy reports whether most of the bucket is free. It measures the bucket unless that was done recently.
+func (s *Space) IsRoomy(ctx context.Context) bool {
+	if l := s.snapshot(); l.isExpired(time.Now()) {
+		_, _ = s.measure(ctx) // The last measurement is the best guess then.
+	}
+	return s.snapshot().usage.isRoomy()
+}
 
-// IsTight reports whether an outcome should omit optional data. It makes no request.
-func (s *Space) IsTight() bool { return s.snapshot().usage.isTight() }
+// Pad appends the space for an outcome to the encoding of r, as trailing white space.
+func (s *Space) Pad(r *jobrecord.Record, encoded []byte) []byte {
+	return append(encoded, strings.Repeat(" ", padding(r, s.cfg.Node))...)
+}
+
+// KeepsInput reports whether a record may be stored with its input. It makes no request.
+func (s *Space) KeepsInput(r *jobrecord.Record) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ledger.keepsInput(r)
+}
 
 // ReadRetention returns how long finished jobs are really kept. It returns zero if the bucket does not exist, or if the
 // NATS user may not read it.
@@ -106,10 +123,10 @@ type newJobKey struct{}
 
 // Admit calls create, which stores a new job's record of size bytes with the context that it is given, unless accepted
 // jobs need the space. In that case the error wraps [outcome.ErrFull]. ctx should have a deadline, because Admit waits
-// for NATS.
-func (s *Space) Admit(ctx context.Context, size int, create func(context.Context) error) error {
+// for NATS. isChild says that a running job has started the new one.
+func (s *Space) Admit(ctx context.Context, size int, isChild bool, create func(context.Context) error) error {
 	stored := int64(size) + entryOverhead
-	if err := s.awaitAdmission(ctx, stored); err != nil {
+	if err := s.awaitAdmission(ctx, stored, isChild); err != nil {
 		return err
 	}
 	defer s.update(func() { s.ledger.settled += stored })
@@ -119,18 +136,19 @@ func (s *Space) Admit(ctx context.Context, size int, create func(context.Context
 	return create(context.WithValue(ctx, newJobKey{}, true))
 }
 
-func (s *Space) awaitAdmission(ctx context.Context, size int64) error {
+func (s *Space) awaitAdmission(ctx context.Context, size int64, isChild bool) error {
 	begin := time.Now()
 	for fresh := false; ; fresh = true {
 		var answer admission
-		s.update(func() { answer = s.ledger.admit(size, fresh, time.Now()) })
+		s.update(func() { answer = s.ledger.admit(size, isChild, fresh, time.Now()) })
 		switch u := s.snapshot().usage; {
 		case answer == granted:
 			return nil
 		case answer == needsSpace:
 			// Nothing is removed for a record that would not fit in the empty bucket.
-			need := max(u.excess(), size-u.headroom())
-			if need > u.bytes || time.Since(begin) > maxWait || !s.sweeper.runRound(ctx, u, need) {
+			need := max(u.excess(), size-u.headroom(isChild))
+			swept := need <= u.bytes && time.Since(begin) < maxWait && s.sweeper.runRound(ctx, u, need)
+			if !swept && (!isChild || !s.raiseLimit(ctx, u)) {
 				return s.explainRefusal(outcome.ErrFull)
 			}
 		case fresh && !streams.Wait(ctx, settleDelay):
@@ -180,6 +198,9 @@ func (s *Space) measure(ctx context.Context) (usage, error) {
 		u, err := s.bucket.readUsage(ctx)
 		if err == nil {
 			s.update(func() { s.ledger.record(u, before, time.Now()) })
+			if !u.isRoomy() && time.Since(before.probed) > measurementLifetime {
+				s.probeBacklog(ctx, u)
+			}
 		}
 		return u, err
 	})
@@ -189,24 +210,48 @@ func (s *Space) measure(ctx context.Context) (usage, error) {
 	return u, err
 }
 
-// countWrite starts the background work that a successful write calls for. Every node that writes takes part, because
-// jobs that are sent as plain messages, or started by an earlier release, do not pass through Admit.
+// probeBacklog finds out whether the backlog is long. If it meets no job, the last answer stands.
+func (s *Space) probeBacklog(ctx context.Context, u usage) {
+	m, _, _ := s.bucket.readFirst(ctx, u.backlogProbe())
+	r, _ := jobrecord.Decode(m.Data)
+	s.update(func() {
+		s.ledger.probed = time.Now()
+		if r.IsJob() {
+			s.ledger.backlogged = r.IsActive()
+		}
+	})
+}
+
+// countWrite wakes Maintain if a successful write calls for it.
 func (s *Space) countWrite(size int64) {
 	var due bool
 	s.update(func() {
 		s.ledger.written += size
 		due = s.ledger.isOutdated(time.Now()) || s.ledger.usage.isTight()
 	})
-	if due && s.maintaining.CompareAndSwap(false, true) {
-		s.cfg.Go(func(ctx context.Context) {
-			defer s.maintaining.Store(false)
-			s.maintain(ctx)
-		})
+	if due {
+		select {
+		case s.wake <- struct{}{}:
+		default:
+		}
 	}
 }
 
-// maintain measures the bucket, and sweeps it if it is nearly full. After an error, the next write starts it again.
-func (s *Space) maintain(ctx context.Context) {
+// Maintain removes finished jobs before [Space.Admit] has to wait for that, until ctx is done. Every node that runs jobs
+// calls it, because jobs that are sent as plain messages, or started by an earlier release, do not pass through Admit.
+// It makes requests only after this node has written.
+func (s *Space) Maintain(ctx context.Context) {
+	for {
+		select {
+		case <-s.wake:
+			s.sweepIfTight(ctx)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Space) sweepIfTight(ctx context.Context) {
 	u, err := s.measure(ctx)
 	if err != nil || !u.isTight() {
 		return

@@ -1,10 +1,10 @@
 package jobspace
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/internal/flight"
@@ -35,7 +35,11 @@ type sweeper struct {
 	unsaved *cursor // the progress that a full bucket has refused to store
 	stride  uint64  // see bucket.scan
 
-	nextSegment atomic.Uint64 // where removeSegments continues, or 0
+	trims flight.Group[struct{}, bool]
+
+	// These fields belong to the call of removeSegments that is running.
+	nextSegment uint64    // where it continues, or 0
+	noSegments  time.Time // when it last reached the beginning of the bucket
 }
 
 // runRound works towards removing need bytes of finished jobs for a short time. It reports whether it is worth measuring
@@ -95,7 +99,7 @@ func (s *sweeper) claimAndSweep(ctx context.Context, u usage, need int64) (progr
 func (s *sweeper) removeEntries(ctx context.Context, c *cursor, u usage, need int64) error {
 	p := planner{relatives: map[string]relative{}, removed: map[string]bool{}}
 	for begin, more := time.Now(), true; more && time.Since(begin) < roundDuration; {
-		batch, err := s.bucket.scan(ctx, c.Next, &s.stride)
+		batch, err := s.bucket.scan(ctx, c.Next, &s.stride, u.now)
 		if err == nil {
 			err = s.bucket.readRelatives(ctx, batch, p.relatives)
 		}
@@ -124,30 +128,29 @@ func (s *sweeper) removeEntries(ctx context.Context, c *cursor, u usage, need in
 
 // removeSegments removes about need bytes of the index, newest first, and reports whether it has removed any. It is the
 // last resort for a bucket that holds nothing but unfinished jobs and cannot grow.
-func (s *sweeper) removeSegments(ctx context.Context, u usage, need int64) (removed bool) {
-	n := s.nextSegment.Swap(0)
-	if n == 0 {
-		n = u.lastSeq / wire.JobIndexSpan
-	}
-	for range segmentsPerCall {
-		m, found, err := s.bucket.read(ctx, wire.JobIndexKey(n))
-		if found {
-			err = s.bucket.remove(ctx, classify(m))
+func (s *sweeper) removeSegments(ctx context.Context, u usage, need int64) bool {
+	removed, _ := s.trims.Do(ctx, struct{}{}, func() (bool, error) {
+		if time.Since(s.noSegments) < remedyDelay {
+			return false, nil
 		}
-		if err != nil || n == 0 {
-			return removed
+		s.nextSegment = cmp.Or(s.nextSegment, u.lastSeq/wire.JobIndexSpan)
+		freed := int64(0)
+		for tries := 0; tries < segmentsPerCall && freed < need; tries++ {
+			if s.nextSegment <= u.firstSeq/wire.JobIndexSpan {
+				s.nextSegment, s.noSegments = 0, time.Now()
+				break
+			}
+			m, found, err := s.bucket.read(ctx, wire.JobIndexKey(s.nextSegment))
+			if found {
+				err = s.bucket.remove(ctx, classify(m, u.now))
+			}
+			if err != nil {
+				break
+			}
+			s.nextSegment--
+			freed += int64(len(m.Data))
 		}
-		n--
-		if found {
-			removed = true
-			need -= int64(len(m.Data))
-		}
-		if need <= 0 {
-			break
-		}
-	}
-	if removed {
-		s.nextSegment.Store(n)
-	}
+		return freed > 0, ctx.Err()
+	})
 	return removed
 }

@@ -1,9 +1,7 @@
 package jobspace
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"testing"
 	"time"
@@ -20,7 +18,7 @@ func TestSweepCrossesGaps(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, nc := t.Context(), natstest.Memory(t).Dial(t)
 		js, _ := jetstream.New(nc)
-		s := New(Config{NC: nc, Cluster: "test", Log: slog.New(slog.DiscardHandler), Go: func(func(context.Context)) {}})
+		s := New(Config{NC: nc, Cluster: "test"})
 		err := streams.Ensure(ctx, nc, streams.Options{}, streams.Config("test", wire.Jobs, jetstream.StreamConfig{
 			Discard: jetstream.DiscardNew, MaxMsgsPerSubject: 1, AllowDirect: true, AllowMsgTTL: true,
 		}))

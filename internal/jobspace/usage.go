@@ -1,18 +1,19 @@
 package jobspace
 
 import (
-	"bytes"
 	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
-	// outcomeBytes is how much a record grows when its job finishes with a result of a few bytes.
-	outcomeBytes = 160
+	// outcomeBytes is how much a record grows when its job finishes with a result of a few bytes, apart from the ID of the
+	// node, which it then has twice.
+	outcomeBytes = 84
 	// entryOverhead is about what the server stores for an entry besides its body: subject, headers and framing.
 	entryOverhead = 220
 	// assumedLimit stands for the limit of a bucket that does not exist yet. No bucket is smaller.
@@ -26,10 +27,13 @@ const (
 	nodeShare = 32
 )
 
-// Pad appends the space for an outcome to the JSON of a record whose job has not run yet. optional is the size of the
-// data in the record that the outcome may displace.
-func Pad(record []byte, optional int) []byte {
-	return append(record, bytes.Repeat([]byte{' '}, max(outcomeBytes-optional, 0))...)
+// padding returns the space that a record needs for its outcome, unless the job has run or its input provides that space.
+// node is an ID that is about as long as that of the node which will run the job.
+func padding(r *jobrecord.Record, node string) int {
+	if !r.IsUntouched() || r.Input.IsComplete() {
+		return 0
+	}
+	return outcomeBytes + 2*len(node)
 }
 
 // usage is a measurement of the bucket.
@@ -37,17 +41,22 @@ type usage struct {
 	bytes    int64
 	limit    int64 // the size that the thresholds refer to
 	capacity int64 // the size at which NATS refuses writes; above limit if a node has raised it
+	entries  int64
+	firstSeq uint64
 	lastSeq  uint64
 	now      time.Time // by the clock of the server
 }
 
 // unknownUsage stands for the measurement of a NATS user who may start jobs, but not read the size of the bucket. Only
 // NATS refuses its jobs.
-func unknownUsage() usage { return usage{bytes: unlimited / 2, limit: unlimited, capacity: unlimited} }
+func unknownUsage() usage { return usage{limit: unlimited, capacity: unlimited} }
 
 func usageOf(info *jetstream.StreamInfo) usage {
 	c, state := info.Config, info.State
-	u := usage{bytes: int64(state.Bytes), limit: Limit(c.MaxBytes, c.Metadata), capacity: c.MaxBytes, lastSeq: state.LastSeq, now: info.TimeStamp}
+	u := usage{
+		bytes: int64(state.Bytes), limit: Limit(c.MaxBytes, c.Metadata), capacity: c.MaxBytes,
+		entries: int64(state.Msgs), firstSeq: state.FirstSeq, lastSeq: state.LastSeq, now: info.TimeStamp,
+	}
 	if c.MaxBytes <= 0 { // An operator has removed the limit while nodes were running.
 		u.limit, u.capacity = unlimited, unlimited
 	}
@@ -69,7 +78,17 @@ func Limit(maxBytes int64, metadata map[string]string) int64 {
 	return limit
 }
 
-func (u usage) isRoomy() bool { return u.bytes < u.limit/4 }
+// roomyBytes is the space that data may take which jobs can do without.
+func (u usage) roomyBytes() int64 { return u.limit / 8 }
+
+func (u usage) isRoomy() bool { return u.bytes < u.roomyBytes() }
+
+// backlogProbe returns a sequence after which about roomyBytes were written. Jobs tend to finish in order, so if the job
+// there is unfinished, the backlog is long.
+func (u usage) backlogProbe() uint64 {
+	entries := uint64(float64(u.entries) * float64(u.roomyBytes()) / float64(u.bytes))
+	return u.lastSeq - min(entries, u.lastSeq)
+}
 
 // isTight reports whether it is time to remove finished jobs.
 func (u usage) isTight() bool { return u.bytes > u.limit/32*29 }
@@ -77,8 +96,15 @@ func (u usage) isTight() bool { return u.bytes > u.limit/32*29 }
 // excess returns how many bytes a sweep has to remove.
 func (u usage) excess() int64 { return u.bytes - u.limit/32*28 }
 
-// headroom returns how many bytes new jobs may still take. It may be negative.
-func (u usage) headroom() int64 { return u.limit/32*31 - u.bytes }
+// headroom returns how many bytes new jobs may still take. It may be negative. Children may also take half of the
+// reserve, because their parents were accepted and cannot finish without them.
+func (u usage) headroom(isChild bool) int64 {
+	threshold := u.limit / 32 * 31
+	if isChild {
+		threshold += (u.capacity - threshold) / 2
+	}
+	return threshold - u.bytes
+}
 
 // raisedLimits returns the limits that a node tries for a full bucket, largest first. They depend only on the old limit,
 // because NATS would discard records if one node lowered what another has set. They are odd, so that they differ from any
@@ -94,6 +120,9 @@ func raisedLimits(limit int64) (limits []int64) {
 type ledger struct {
 	usage    usage
 	measured time.Time // zero before the first measurement, and after a refused write
+
+	backlogged bool // see usage.backlogProbe
+	probed     time.Time
 
 	// These are running totals of bytes.
 	admitted int64 // of new jobs
@@ -114,8 +143,8 @@ const (
 
 // admit decides on a new record, and counts it if it is granted. Only a measurement that is fresh, which means that it
 // began after the request, can refuse it.
-func (l *ledger) admit(size int64, fresh bool, now time.Time) admission {
-	headroom, pending := l.usage.headroom(), l.admitted-l.included
+func (l *ledger) admit(size int64, isChild, fresh bool, now time.Time) admission {
+	headroom, pending := l.usage.headroom(isChild), l.admitted-l.included
 	switch {
 	case fresh && size > headroom:
 		return needsSpace
@@ -127,11 +156,23 @@ func (l *ledger) admit(size int64, fresh bool, now time.Time) admission {
 	return granted
 }
 
+// keepsInput reports whether there is space for the input of a job. An input helps to repair a waiting job and to
+// understand one that has failed, but must not reduce by much how many jobs the bucket holds.
+func (l *ledger) keepsInput(r *jobrecord.Record) bool {
+	switch {
+	case l.usage.isRoomy():
+		return true
+	case r.IsActive():
+		return !l.backlogged
+	}
+	return r.State != jobrecord.Done && !l.usage.isTight()
+}
+
 func (l *ledger) isExpired(now time.Time) bool { return now.Sub(l.measured) > measurementLifetime }
 
 // isOutdated reports whether the writes of this node call for a new measurement.
 func (l *ledger) isOutdated(now time.Time) bool {
-	return l.isExpired(now) || l.written-l.seen > max(l.usage.headroom(), l.usage.limit/8)/nodeShare
+	return l.isExpired(now) || l.written-l.seen > max(l.usage.headroom(false), l.usage.limit/8)/nodeShare
 }
 
 // record stores a measurement. before is the ledger as it was when the measurement began.

@@ -12,6 +12,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/catga/catga-go/internal/flight"
 	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/jobspace"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/testhook"
@@ -32,6 +34,11 @@ const (
 	requestTimeout = 30 * time.Second
 	// maxRequests is how many requests a Store has in flight.
 	maxRequests = 128
+	// msgIDLength gives the deduplication ID of a write 80 random bits. It is stored with every entry.
+	msgIDLength = 16
+	// addedHeaderBytes bounds the headers that the server adds when it republishes an entry or answers a direct get,
+	// without the names of the stream and the subject.
+	addedHeaderBytes = 200
 )
 
 // ErrConflict means that an entry has changed since it was read.
@@ -43,12 +50,21 @@ type Config struct {
 	Cluster wire.Cluster // the cluster whose jobs are stored
 	// CreateBucket is called if the bucket is missing. Without it, the error then wraps [streams.ErrMissing].
 	CreateBucket func(context.Context) error
+	// Node is the ID of the node.
+	Node string
+	// Log receives the warnings about the capacity of the bucket. It may be nil.
+	Log *slog.Logger
+	// NoProvision forbids raising the limit of the bucket.
+	NoProvision bool
 	// BeginWrite, if set, is called before a record is written. Its result is called with the new revision.
 	BeginWrite func(*jobrecord.Record) (written func(revision uint64))
 }
 
 // Store is the access of one node to the jobs of a cluster. It is safe for concurrent use.
 type Store struct {
+	// Space admits new jobs, and makes room for the writes of accepted ones.
+	Space *jobspace.Space
+
 	cfg    Config
 	js     jetstream.JetStream
 	stream string
@@ -64,7 +80,12 @@ type Store struct {
 // New returns a Store. It performs no I/O.
 func New(cfg Config) *Store {
 	js, _ := jetstream.New(cfg.NC) // This fails only for an invalid option.
-	return &Store{cfg: cfg, js: js, stream: cfg.Cluster.Stream(wire.Jobs), permits: flight.Limiter[struct{}]{Max: maxRequests}}
+	return &Store{
+		Space: jobspace.New(jobspace.Config{
+			NC: cfg.NC, Cluster: cfg.Cluster, Node: cfg.Node, Log: cfg.Log, NoProvision: cfg.NoProvision,
+		}),
+		cfg: cfg, js: js, stream: cfg.Cluster.Stream(wire.Jobs), permits: flight.Limiter[struct{}]{Max: maxRequests},
+	}
 }
 
 // Now returns the time that events are applied with.
@@ -162,6 +183,36 @@ func (s *Store) Write(ctx context.Context, r *jobrecord.Record) error {
 
 // WriteWithTTL is Write with another retention than the record's own.
 func (s *Store) WriteWithTTL(ctx context.Context, r *jobrecord.Record, ttl time.Duration) error {
+	data, err := s.encode(r)
+	if err != nil {
+		return err
+	}
+	return s.writeEncoded(ctx, r, data, ttl)
+}
+
+// create is Write for the first record of a job. It refuses the job if accepted ones need the space.
+func (s *Store) create(ctx context.Context, r *jobrecord.Record) error {
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	data, err := s.encode(r)
+	if err != nil {
+		return err
+	}
+	return s.Space.Admit(ctx, len(data), r.Notes.Parent != "", func(ctx context.Context) (err error) {
+		if r.Input.Body != nil && !s.Space.KeepsInput(r) { // Admit has measured the bucket.
+			if data, err = s.encode(r); err != nil {
+				return err
+			}
+		}
+		return s.writeEncoded(ctx, r, data, r.TTL(s.Now()))
+	})
+}
+
+// encode returns the stored form of a record, after removing from r what there is no space for.
+func (s *Store) encode(r *jobrecord.Record) ([]byte, error) {
+	if !s.Space.KeepsInput(r) {
+		r.Input = jobrecord.Input{}
+	}
 	data, err := jobrecord.Encode(*r)
 	if r.IsFinal() && int64(len(data))+1024 > s.cfg.NC.MaxPayload() { // The result matters more than the rest.
 		r.Checkpoints = jobrecord.Checkpoints{}
@@ -170,9 +221,10 @@ func (s *Store) WriteWithTTL(ctx context.Context, r *jobrecord.Record, ttl time.
 		r.Attempts = nil
 		data, err = jobrecord.Encode(*r)
 	}
-	if err != nil {
-		return err
-	}
+	return s.Space.Pad(r, data), err
+}
+
+func (s *Store) writeEncoded(ctx context.Context, r *jobrecord.Record, data []byte, ttl time.Duration) error {
 	written := func(uint64) {}
 	if s.cfg.BeginWrite != nil {
 		written = s.cfg.BeginWrite(r)
@@ -188,13 +240,17 @@ func (s *Store) WriteWithTTL(ctx context.Context, r *jobrecord.Record, ttl time.
 // WriteEntry replaces the given revision of an entry of the bucket with m, and advances revision. It returns the errors
 // of [Store.Write].
 func (s *Store) WriteEntry(ctx context.Context, m *nats.Msg, revision *uint64, ttl time.Duration) error {
-	m.Header.Set(jetstream.MsgIDHeader, rand.Text()) // This deduplicates a retry after a lost reply.
+	m.Header.Set(jetstream.MsgIDHeader, rand.Text()[:msgIDLength]) // This deduplicates a retry after a lost reply.
 	m.Header.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(*revision, 10))
 	m.Header.Set(jetstream.MsgTTLHeader, ttl.String())
+	// The server would accept such an entry, but a leaf node closes its connection over the copy.
+	if limit := s.cfg.NC.MaxPayload(); limit > 0 && int64(m.Size()+len(s.stream)+addedHeaderBytes) > limit {
+		return s.explainWriteError(nats.ErrMaxPayload)
+	}
 	ctx, cancel := WithTimeout(ctx)
 	defer cancel()
 	unconfirmed := false
-	seq, err := s.groupWrites.Write(ctx, s.js, m, func() (seq uint64, err error) {
+	publish := func() (seq uint64, err error) {
 		err = s.requestWithRetry(ctx, func(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return ctx.Err()
@@ -208,9 +264,15 @@ func (s *Store) WriteEntry(ctx context.Context, m *nats.Msg, revision *uint64, t
 			return err
 		})
 		return seq, err
+	}
+	err := s.Space.Write(ctx, len(m.Data), func() error {
+		seq, err := s.groupWrites.Write(ctx, s.js, m, publish)
+		if err == nil {
+			*revision = seq
+		}
+		return err
 	})
 	if err == nil {
-		*revision = seq
 		return nil
 	}
 	if unconfirmed && !streams.IsRevisionConflict(err) && streams.FullnessOf(err) != streams.StreamFull {
@@ -225,8 +287,7 @@ func (s *Store) explainWriteError(err error) error {
 	case streams.IsRevisionConflict(err):
 		return ErrConflict
 	case streams.IsFull(err):
-		return streams.ExplainFull(err,
-			s.stream+": wait until old jobs expire, or enlarge it with `catga streams set jobs --max-bytes`")
+		return streams.ExplainFull(err, s.stream)
 	case errors.Is(err, nats.ErrMaxPayload):
 		return fmt.Errorf("%w: the result of a step, and the record of a job with its result, must not exceed %d bytes",
 			outcome.ErrTooLarge, s.cfg.NC.MaxPayload())

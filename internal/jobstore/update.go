@@ -52,7 +52,11 @@ func (s *Store) TryUpdate(ctx context.Context, r jobrecord.Record, e jobrecord.E
 	case refusal != nil:
 		return unchanged, cmp.Or(s.Confirm(ctx, &r), refusal)
 	}
-	if err := s.Write(ctx, &next); err != nil {
+	write := s.Write
+	if start, ok := e.(jobrecord.Start); ok && !start.Admitted {
+		write = s.create
+	}
+	if err := write(ctx, &next); err != nil {
 		return unchanged, err
 	}
 	return Change{Before: r, After: next, Effects: effects}, nil

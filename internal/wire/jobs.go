@@ -24,6 +24,9 @@ func IsReplayID(id string) bool {
 // JobNotesKey is the entry of a record's steps that holds what other nodes may change while the job runs.
 const JobNotesKey = "catga:notes"
 
+// JobOutcomePrefix precedes the key of an awaited job in the name of the step that holds its outcome.
+const JobOutcomePrefix = "catga:job "
+
 const (
 	// maxJobIDBytes is more than the ID of any job that can be stored.
 	maxJobIDBytes = 64<<10 + 1
