@@ -5,5 +5,6 @@
 // Where to look:
 //
 //   - How long does a dispatcher last? term.go.
+//   - How does it fence off its predecessor, and learn what the workers are running? reports.go.
 //   - How does its event loop do I/O, and how do other goroutines reach it? loop.go.
 package dispatch

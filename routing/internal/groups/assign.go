@@ -11,6 +11,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/overview"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/request"
 )
@@ -272,7 +273,7 @@ func (d *dispatcher) recordResult(a *attempt, r result) error {
 	case statusCrashed:
 		l.Crashes++
 	case statusSuperseded:
-		return errSuperseded
+		return dispatch.ErrSuperseded
 	default:
 		s.bucket.Refund(s.rate)
 		if now := time.Now(); r.Backoff > 0 { // The quarantine is occupied.

@@ -14,6 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/testhook"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
 )
 
@@ -27,11 +28,8 @@ const (
 	maxMarks           = 10_000
 )
 
-var (
-	errSuperseded = errors.New("a newer dispatcher has taken over the group")
-	// errRestart ends a term in the normal course of events, so that the next takeover picks up a change.
-	errRestart = errors.New("the subscriptions, the positions or the connection have changed")
-)
+// errRestart ends a term in the normal course of events, so that the next takeover picks up a change.
+var errRestart = errors.New("the subscriptions, the positions or the connection have changed")
 
 // dispatcher assigns the events of one reader to workers for the duration of one lock term.
 //
@@ -49,7 +47,7 @@ var (
 type dispatcher struct {
 	*Groups
 	reader     wire.Reader
-	term       Term
+	term       dispatch.Term
 	ctx        context.Context // bounds all I/O of this dispatcher
 	view       *members.View
 	token      string // of this node's incarnation
@@ -58,8 +56,8 @@ type dispatcher struct {
 	reading
 	recovering
 
-	wg      sync.WaitGroup
-	results chan func() error // callbacks from background work, executed by run
+	loop    *dispatch.Loop
+	wg      sync.WaitGroup // the goroutines that do not report through loop
 	notices chan *nats.Msg
 
 	saved          *events.Checkpoint // the last one that was stored or loaded
@@ -74,17 +72,15 @@ type dispatcher struct {
 }
 
 // dispatch takes over a reader and dispatches its events until ctx is canceled or the term has to end.
-func (g *Groups) dispatch(ctx context.Context, t Term, reader wire.Reader) error {
+func (g *Groups) dispatch(ctx context.Context, t dispatch.Term, reader wire.Reader) error {
 	d := &dispatcher{
 		Groups: g, reader: reader, term: t, view: g.View(), maxPayload: streams.MaxRecordBytes(g.Store.NC),
-		queues:  queues{keys: map[keyID]*key{}},
-		results: make(chan func() error, 256), notices: make(chan *nats.Msg, 64),
+		queues: queues{keys: map[keyID]*key{}},
+		loop:   dispatch.NewLoop(ctx, 256), notices: make(chan *nats.Msg, 64),
 	}
 	defer d.wg.Wait()
-	// An RPC without a deadline times out after 30 s, but an assignment must last as long as its handler.
-	ctx, cancel := context.WithDeadline(ctx, time.Now().AddDate(10, 0, 0))
-	defer cancel()
-	d.ctx, d.reconnects = ctx, g.Store.NC.Stats().Reconnects
+	defer d.loop.Wait()
+	d.ctx, d.reconnects = d.loop.Context(), g.Store.NC.Stats().Reconnects
 	notices, err := g.Store.NC.ChanSubscribe(g.stored.Names.GroupNoticeSubject(reader), d.notices)
 	if err != nil {
 		return err
@@ -127,10 +123,10 @@ func (d *dispatcher) run() error {
 			for n := len(feed); n > 0 && err == nil; n-- {
 				err = d.handleFeedMessage(<-feed)
 			}
-		case apply := <-d.results:
+		case apply := <-d.loop.Results():
 			err = apply()
-			for n := len(d.results); n > 0 && err == nil; n-- {
-				err = (<-d.results)()
+			for n := len(d.loop.Results()); n > 0 && err == nil; n-- {
+				err = (<-d.loop.Results())()
 			}
 		case apply := <-d.writing:
 			err = apply()
@@ -267,8 +263,8 @@ func (d *dispatcher) stop() {
 	if d.writing != nil && (<-d.writing)() != nil {
 		return
 	}
-	for len(d.results) > 0 {
-		_ = (<-d.results)()
+	for len(d.loop.Results()) > 0 {
+		_ = (<-d.loop.Results())()
 	}
 	// The death of a subscription's last node ends the term before its RPCs fail, but a poison event must be counted.
 	for _, k := range d.keys {
@@ -283,19 +279,9 @@ func (d *dispatcher) stop() {
 	_, _ = d.stored.Save(ctx, d.reader, c) // If this fails, the successor has the reports of the workers.
 }
 
-// runAsync calls do in a new goroutine and has the event loop execute the callback that do returns.
+// runAsync is loop.Go, except that nothing new starts once the term is over.
 func (d *dispatcher) runAsync(do func() (apply func() error)) {
-	if d.stopped {
-		return
+	if !d.stopped {
+		d.loop.Go(do)
 	}
-	d.wg.Go(func() {
-		apply := do()
-		if d.ctx.Err() != nil {
-			return // The result only says that the term is over.
-		}
-		select {
-		case d.results <- apply:
-		case <-d.ctx.Done():
-		}
-	})
 }

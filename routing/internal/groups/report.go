@@ -66,33 +66,15 @@ func (g *Groups) NotableKeys(ctx context.Context) (all []overview.Key) {
 	defer cancel()
 	for _, running := range g.dispatchers.Range {
 		d := running.(*dispatcher)
-		for _, k := range d.requestNotableKeys(ctx) {
+		var selected []notableKey
+		d.loop.Visit(ctx, func() { selected = d.selectNotableKeys() })
+		for _, k := range selected {
 			if len(all) < maxReportedKeys && d.resolveKey(ctx, &k) {
 				all = append(all, k.Key)
 			}
 		}
 	}
 	return all
-}
-
-// requestNotableKeys calls selectNotableKeys in the event loop. It returns nil if the term or ctx ends first.
-func (d *dispatcher) requestNotableKeys(ctx context.Context) []notableKey {
-	if ctx.Err() != nil {
-		return nil
-	}
-	reply := make(chan []notableKey, 1)
-	for results := d.results; ; {
-		select {
-		case results <- func() error { reply <- d.selectNotableKeys(); return nil }:
-			results = nil
-		case keys := <-reply:
-			return keys
-		case <-d.ctx.Done():
-			return nil
-		case <-ctx.Done():
-			return nil
-		}
-	}
 }
 
 func (d *dispatcher) selectNotableKeys() (selected []notableKey) {

@@ -2,7 +2,6 @@ package groups
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -12,10 +11,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/request"
 )
 
@@ -80,40 +79,29 @@ func (d *dispatcher) takeOver() error {
 	return nil
 }
 
-// collectReports asks every node of the group for its report until each has replied or is gone. Workers reject earlier
-// terms from then on.
+// collectReports asks every node of the group for its report.
 func (d *dispatcher) collectReports() error {
 	d.reports = map[request.Node]report{}
 	q := request.Request{Kind: statusKind, Data: encodeJSON(query{Reader: d.reader, Term: d.term.Fence()})}
-	for round := 0; ; round++ {
-		d.view = d.View()
-		var nodes []request.Node
-		for _, m := range d.view.Members {
-			n := request.Node{ID: m.ID, Token: m.Token}
-			if _, replied := d.reports[n]; !replied && !m.State.Ended() && slices.ContainsFunc(m.Kinds, d.ownsKind) {
-				nodes = append(nodes, n)
-			}
+	return dispatch.CollectReports(d.ctx, d.Caller, q, d.refreshWorkerNodes, func(from request.Node, reply []byte) error {
+		d.reports[from] = decodeJSON[report](reply)
+		if d.reports[from].Superseded {
+			return dispatch.ErrSuperseded
 		}
-		if len(nodes) == 0 {
-			return nil
-		}
-		if round > 0 && !streams.Wait(d.ctx, retryDelay/5) {
-			return context.Cause(d.ctx)
-		}
-		ctx, cancel := context.WithTimeout(d.ctx, streams.RequestTimeout)
-		for a, err := range d.Caller.Gather(ctx, nodes, q) {
-			// A node without subscriptions may have an ordinary kind that looks like one.
-			if err == nil || errors.Is(err, outcome.ErrNoHandler) {
-				d.reports[a.Node] = decodeJSON[report](a.Data)
-			}
-		}
-		cancel()
-		for _, r := range d.reports {
-			if r.Superseded {
-				return errSuperseded
-			}
+		return nil
+	})
+}
+
+// refreshWorkerNodes adopts the latest view, and returns its members that have a subscription of this reader. That
+// includes a node without subscriptions whose ordinary kind looks like one.
+func (d *dispatcher) refreshWorkerNodes() (nodes []request.Node) {
+	d.view = d.View()
+	for _, m := range d.view.Members {
+		if !m.State.Ended() && slices.ContainsFunc(m.Kinds, d.ownsKind) {
+			nodes = append(nodes, request.Node{ID: m.ID, Token: m.Token})
 		}
 	}
+	return nodes
 }
 
 // ownsKind reports whether kind is that of a subscription of this reader.

@@ -8,6 +8,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/delivery"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/request"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -33,7 +34,7 @@ func (d *dispatcher) assignReady() {
 			o.otherHeads = append(o.otherHeads, other.seq)
 		}
 		deadReason := d.deadReasonFor(m, now)
-		d.runAsync(func() func() error {
+		d.loop.Go(func() func() error {
 			var result runResult
 			var err error
 			if m.pending != nil {
@@ -188,7 +189,7 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 		}
 		d.queues.retry(m, now.Add(result.backoff()))
 	case result.Is == statusSuperseded:
-		return errSuperseded
+		return dispatch.ErrSuperseded
 	default:
 		d.queues.retry(m, time.Time{})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/catga/catga-go/internal/flow"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 )
 
 // checkpoint is the stored state of a partition, from which the next dispatcher resumes.
@@ -152,7 +153,7 @@ func (d *dispatcher) startCheckpoint(now time.Time) {
 		cost += time.Duration(len(p.Lanes.Heads)+len(p.Lanes.Buckets)+len(d.lanes.lanes)) * time.Microsecond
 	}
 	d.dirty, d.writing, d.writeStarted, d.nextCheckpoint = false, true, now, now.Add(checkpointInterval+cost)
-	d.runAsync(func() func() error {
+	d.loop.Go(func() func() error {
 		revision, err := d.saveCheckpoint(d.ctx, p, revision)
 		return func() error { return d.handleCheckpointResult(revision, err) }
 	})
@@ -173,7 +174,7 @@ func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision 
 	stored, ok, err2 := streams.Get(ctx, d.nc, d.stream, streams.Query{LastBySubj: d.checkpointSubject()})
 	if err2 == nil && stored.Seq != revision {
 		if ok && decodeJSON[checkpoint](stored.Data).Term != p.Term {
-			return revision, errSuperseded
+			return revision, dispatch.ErrSuperseded
 		}
 		if ok && stored.Seq < revision {
 			return revision, errRolledBack
@@ -186,7 +187,7 @@ func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision 
 // handleCheckpointResult applies the result of startCheckpoint. It returns an error if the dispatcher must stop.
 func (d *dispatcher) handleCheckpointResult(revision uint64, err error) error {
 	d.writing, d.revision, d.storageFull = false, revision, isRefused(err)
-	if errors.Is(err, errSuperseded) || errors.Is(err, errRolledBack) {
+	if errors.Is(err, dispatch.ErrSuperseded) || errors.Is(err, errRolledBack) {
 		return err
 	}
 	if d.storageFull {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/queue"
 	"github.com/catga/catga-go/routing/internal/store"
@@ -21,7 +22,7 @@ func TestCloseWhileNATSHangs(t *testing.T) {
 	k, err := New(natstest.Dial(t, proxy.URL()), Config{
 		Cluster: "test", Queue: &queue.Queue{Store: &store.Store{}}, Node: "n", Log: slog.New(slog.DiscardHandler),
 		View: func() *members.View { return view },
-		Lock: func(ctx context.Context, _ string, do func(context.Context, Term) error) error {
+		Lock: func(ctx context.Context, _ string, do func(context.Context, dispatch.Term) error) error {
 			dispatches <- struct{}{}
 			return do(ctx, term{ctx, 1})
 		},

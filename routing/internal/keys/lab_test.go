@@ -16,6 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/queue"
@@ -70,7 +71,7 @@ type term struct {
 func (t term) Fence() uint64 { return t.fence }
 func (t term) Held() bool    { return t.Err() == nil }
 
-func (l *lab) lock(ctx context.Context, name string, do func(context.Context, Term) error) error {
+func (l *lab) lock(ctx context.Context, name string, do func(context.Context, dispatch.Term) error) error {
 	l.mu.Lock()
 	lock := l.locks[name]
 	if lock == nil {
@@ -124,7 +125,7 @@ func (l *lab) join(t testing.TB, id string, handle func(context.Context, *handle
 	q := queue.New(stored, queue.Config{Kinds: kinds})
 	n.Keys, err = New(n.nc, Config{
 		Cluster: "test", Node: id, Kinds: kinds, Queue: q, Caller: caller, Log: log, View: l.view, Pick: l.pick, OnFailover: func() {},
-		Lock: func(ctx context.Context, name string, do func(context.Context, Term) error) error {
+		Lock: func(ctx context.Context, name string, do func(context.Context, dispatch.Term) error) error {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			defer context.AfterFunc(n.alive, cancel)()

@@ -244,7 +244,7 @@ func (d *dispatcher) startIndexWrite() {
 	}
 	obsolete := s.index.obsolete
 	s.writingIndex, s.index.obsolete = true, nil
-	d.runAsync(func() func() error {
+	d.loop.Go(func() func() error {
 		m := &nats.Msg{Subject: d.names.LaneRecordSubject(d.kind, wire.LaneIndex), Data: data}
 		seq, err := d.publishSegment(m)
 		for ; err != nil && streams.Wait(d.ctx, purgeInterval); seq, err = d.publishSegment(m) {
@@ -296,7 +296,7 @@ func (d *dispatcher) startFullWrite(now time.Time) {
 		}
 	}
 	s.fullChanged, s.writingFull, s.nextFull = false, true, now.Add(checkpointInterval)
-	d.runAsync(func() func() error {
+	d.loop.Go(func() func() error {
 		_, err := d.publishRecord(&nats.Msg{
 			Subject: d.names.LaneRecordSubject(d.kind, wire.LaneFull), Data: full,
 			Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
@@ -317,7 +317,7 @@ func (d *dispatcher) startSweep(now time.Time) {
 	}
 	s.sweeping = true
 	query := streams.Query{Seq: max(s.swept+1, d.purgedBelow), NextBySubj: d.subject(), Batch: pageSize, MaxBytes: pageBytes}
-	d.runAsync(func() func() error {
+	d.loop.Go(func() func() error {
 		page, err := streams.Page(d.ctx, d.nc, d.stream, query)
 		return func() error {
 			if s.sweeping, s.nextSweep = false, time.Now().Add(sweepInterval); err == nil && len(page) == 0 {

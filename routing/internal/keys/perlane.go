@@ -68,7 +68,7 @@ func (d *dispatcher) startCaller(c *limitCaller, list *[]*lane) {
 	}
 	begin, perLane := time.Now(), d.Kinds[d.kind].Lanes.PerLane
 	c.since = begin
-	d.runAsync(func() func() error {
+	d.loop.Go(func() func() error {
 		var results []limitResult
 		done := make(chan struct{})
 		go func() { // The function may call runtime.Goexit.

@@ -53,7 +53,7 @@ func (d *dispatcher) startPurge(now time.Time) {
 		d.nextUsageCheck = now.Add(usageInterval)
 	}
 	d.purging = true
-	d.runAsync(func() func() error { // the next round repeats whatever fails
+	d.loop.Go(func() func() error { // the next round repeats whatever fails
 		if keep > purged {
 			if _, err := streams.Purge(d.ctx, d.nc, d.stream, d.subject(), keep); err == nil {
 				purged = keep

@@ -70,7 +70,7 @@ func (d *dispatcher) startRead() {
 	from, lastStarted := d.cursor+1, d.lastStarted
 	// A checkpoint after lastStarted exists unless the stream was too full for claimPartition.
 	confirm := from <= lastStarted && lastStarted < d.revision
-	d.runAsync(func() func() error {
+	d.loop.Go(func() func() error {
 		q := streams.Query{Seq: from, NextBySubj: d.subject()}
 		var all []streams.Message
 		// There is usually nothing to read, and a single get is cheaper than the subscription that a page needs.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
@@ -27,11 +28,11 @@ func TestMissingOpenMessage(t *testing.T) {
 		"the message was purged":     {open: stored - 1, claim: stored},
 		"the server has neither yet": {open: stored + 100, claim: stored + 101, want: errStaleRead},
 	} {
-		d := &dispatcher{Keys: n.Keys, partition: 3, ctx: t.Context(), results: make(chan func() error), revision: c.claim}
+		d := &dispatcher{Keys: n.Keys, partition: 3, ctx: t.Context(), loop: dispatch.NewLoop(t.Context(), 0), revision: c.claim}
 		d.previous = checkpoint{Read: c.open, Open: encodeDeltas([]uint64{c.open})}
 		d.cursor = d.initPositions()
 		d.startRead()
-		if err := (<-d.results)(); !errors.Is(err, c.want) {
+		if err := (<-d.loop.Results())(); !errors.Is(err, c.want) {
 			t.Errorf("%s: got error %v, want %v", name, err, c.want)
 		}
 		if skipped := d.cursor >= c.open; skipped != (c.want == nil) {

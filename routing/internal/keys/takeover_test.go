@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/store"
@@ -91,7 +92,7 @@ func TestEnd(t *testing.T) {
 		"its node is gone":        {err: outcome.ErrUnknown, want: message{crashes: 1}},
 		"it did not arrive":       {err: outcome.NotDelivered(outcome.ErrNoMember), pauses: true},
 		"no node handles it":      {err: outcome.NotDelivered(outcome.ErrNoHandler), pauses: true, missing: true},
-		"another node dispatches": {answer: runResult{Is: statusSuperseded}, fails: errSuperseded},
+		"another node dispatches": {answer: runResult{Is: statusSuperseded}, fails: dispatch.ErrSuperseded},
 	} {
 		d := dispatcher{}
 		d.queues.add(&message{seq: 1, key: "a", kind: "k"})
@@ -334,11 +335,11 @@ func TestOldMessageWaitsForItsNode(t *testing.T) {
 		t.Fatal(ok, err)
 	}
 	l.set(members.Member{ID: "gone", Token: "gone", State: members.Left, Kinds: []string{"gone"}, Mail: "wait"})
-	d := &dispatcher{Keys: n.Keys, partition: 3, term: term{t.Context(), 1}, ctx: t.Context(), results: make(chan func() error)}
+	d := &dispatcher{Keys: n.Keys, partition: 3, term: term{t.Context(), 1}, ctx: t.Context(), loop: dispatch.NewLoop(t.Context(), 0)}
 	d.queues.add(&message{seq: stored.Seq, key: key, kind: "gone", stored: time.Now().Add(-73 * time.Hour)})
 	d.queues.forKind("gone").unhandledSince = time.Now().Add(-5 * time.Hour)
 	d.assignReady()
-	if err := (<-d.results)(); err != nil {
+	if err := (<-d.loop.Results())(); err != nil {
 		t.Fatal(err)
 	}
 	if len(d.queues.unfinished()) != 1 {

@@ -20,6 +20,7 @@ import (
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
+	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/store"
 )
@@ -143,7 +144,7 @@ func (k *Keys) drainWhileUnserved(ctx context.Context, kind string, expiry time.
 			}
 		}
 	})
-	return k.Lock(ctx, wire.LanesLock(kind), func(ctx context.Context, _ Term) error {
+	return k.Lock(ctx, wire.LanesLock(kind), func(ctx context.Context, _ dispatch.Term) error {
 		return k.drainLanes(ctx, kind, expiry)
 	})
 }
