@@ -19,7 +19,7 @@ func (d *dispatcher) assignReady() {
 		return // a later message of the same key may be running
 	}
 	for now := time.Now(); d.term.Held(); {
-		m, next := d.startAssignment(now)
+		m, next := d.scheduler.next(now)
 		if m == nil {
 			return
 		}
@@ -44,10 +44,7 @@ func (d *dispatcher) assignReady() {
 			} else {
 				result, err = d.callWorker(m.kind, o, deadReason)
 			}
-			if m.lane != nil {
-				return func() error { return d.recordLaneResult(m, result, err) }
-			}
-			return func() error { return d.recordResult(m, result, err) }
+			return func() error { return d.scheduler.record(m, result, err) }
 		})
 	}
 }
@@ -64,17 +61,6 @@ func (d *dispatcher) deadReasonFor(m *message, now time.Time) error {
 		return delivery.ErrExpired
 	}
 	return nil
-}
-
-// startAssignment returns the message that leads the next assignment, or nil, and the sequences of those that follow.
-func (d *dispatcher) startAssignment(now time.Time) (m *message, next []uint64) {
-	if d.lanes != nil {
-		return d.startNextInLane()
-	}
-	if m = d.queues.startNext(now); m != nil {
-		next = d.queues.extendBatch(m)
-	}
-	return m, next
 }
 
 // pickWorkers returns the function that selects the workers to which an assignment is offered.

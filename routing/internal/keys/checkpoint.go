@@ -100,7 +100,7 @@ func (p *checkpoint) markDone(done map[uint64]finishedRun) (changed, ok bool) {
 }
 
 // checkpointSubject returns the subject of the partition's checkpoint.
-func (d *dispatcher) checkpointSubject() string { return d.Keys.checkpointSubject(d.partition) }
+func (d *dispatcher) checkpointSubject() string { return d.layout.checkpointSubject(d.partition) }
 
 // maxRecordBytes returns the size limit of a checkpoint and of the other records that a dispatcher stores.
 func (k *Keys) maxRecordBytes() int { return min(streams.MaxRecordBytes(k.nc), maxCheckpointBytes) }
@@ -119,15 +119,7 @@ func isRefused(err error) bool { return streams.IsFull(err) || errors.Is(err, na
 // buildCheckpoint returns the state that a successor needs to resume.
 func (d *dispatcher) buildCheckpoint(now time.Time) checkpoint {
 	maxBytes := d.maxRecordBytes()
-	p := fitSnapshot(maxBytes, func(limit int) checkpoint {
-		if d.lanes != nil {
-			return d.lanes.snapshot(d.laneTime(), limit)
-		}
-		return d.queues.snapshot(now, limit, maxBytes)
-	})
-	if d.lanes != nil {
-		p.Lanes.Seen = d.cursor
-	}
+	p := fitSnapshot(maxBytes, func(limit int) checkpoint { return d.scheduler.snapshot(now, limit, maxBytes) })
 	if maxBytes < maxCheckpointBytes && (p.horizon() < d.queues.horizon || p.Lanes.Truncated) {
 		d.warnAboutCheckpoint("a checkpoint does not fit into max_payload, so a takeover could repeat messages or delay lanes: "+
 			"raise max_payload to 1 MiB", "max_payload", d.nc.MaxPayload())
@@ -149,9 +141,7 @@ func (d *dispatcher) startCheckpoint(now time.Time) {
 	}
 	p, revision := d.buildCheckpoint(now), d.revision
 	cost := time.Duration(10*(len(p.Open)+len(p.Marks.Keys))+2*len(d.queues.keys)) * time.Microsecond
-	if d.lanes != nil {
-		cost += time.Duration(len(p.Lanes.Heads)+len(p.Lanes.Buckets)+len(d.lanes.lanes)) * time.Microsecond
-	}
+	cost += d.scheduler.snapshotCost(p)
 	d.dirty, d.writing, d.writeStarted, d.nextCheckpoint = false, true, now, now.Add(checkpointInterval+cost)
 	d.loop.Go(func() func() error {
 		revision, err := d.saveCheckpoint(d.ctx, p, revision)

@@ -98,7 +98,7 @@ func (k *Keys) EndBackoff(ctx context.Context, subject string, seq uint64) (bool
 func (k *Keys) forSubject(subject string) (*Keys, int) {
 	family, rest := k.names.ParseSubject(subject)
 	if family == wire.LaneQueue {
-		return &Keys{Config: k.Config, nc: k.nc, names: k.names, stream: k.names.Stream(wire.Lanes), kind: rest}, 0
+		return k.lanesOf(rest), 0
 	}
 	partition, _ := strconv.Atoi(rest)
 	return k, partition
@@ -111,11 +111,7 @@ func (k *Keys) newRequest(in inspection) request.Request {
 // askDispatcher makes one attempt to reach the owner of a partition.
 func (k *Keys) askDispatcher(ctx context.Context, in inspection) (r inspectionResult, err error) {
 	view := k.View()
-	lock, candidates := lockName(in.Partition), view.Workers("")
-	if k.kind != "" {
-		lock, candidates = wire.LanesLock(k.kind), view.LaneWorkers(k.kind)
-	}
-	owner, ok := view.Member(members.Owner(lock, candidates))
+	owner, ok := view.Member(members.Owner(k.lockName(in.Partition), k.candidates(view)))
 	if !ok {
 		return r, errNoDispatcher
 	}
@@ -225,21 +221,13 @@ func (d *dispatcher) inspect(in inspection) (r inspectionResult) {
 		return inspectionResult{} // A takeover has happened since the messages were listed.
 	}
 	switch {
-	case in.List != nil && d.lanes != nil:
-		r.Entries, r.Last = d.lanes.listWaiting(*in.List)
 	case in.List != nil:
-		r.Entries, r.Last = d.queues.listWaiting(*in.List)
+		r.Entries, r.Last = d.scheduler.list(*in.List)
 	case in.EndBackoff > 0:
 		r.Ended = d.queues.endBackoff(in.EndBackoff)
-	case d.lanes != nil:
-		r.Withdrawal = d.lanes.withdraw(in.Withdraw, d.laneTime())
-		r.Keep = d.lanes.firstWaiting(d.queues.firstUnfinished(d.cursor + 1))
-		for _, seq := range r.Withdrawn {
-			d.lanes.index.recordFinished(seq)
-		}
 	default:
-		r.Withdrawal = d.queues.withdraw(in.Withdraw)
-		r.Keep = d.queues.firstUnfinished(d.cursor + 1)
+		r.Withdrawal = d.scheduler.withdraw(in.Withdraw)
+		r.Keep = d.scheduler.floor()
 	}
 	d.dirty = d.dirty || r.Ended || len(r.Withdrawn) > 0
 	return r

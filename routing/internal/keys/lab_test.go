@@ -185,7 +185,7 @@ func (l *lab) next(partition int) string {
 			continue
 		}
 		then := now.Next(append(all, members.Member{ID: id, Kinds: []string{"k"}, Mail: "wait"}), true)
-		if members.Owner(lockName(partition), then.Workers("")) == id {
+		if members.Owner(keyLayout{}.lockName(partition), then.Workers("")) == id {
 			return id
 		}
 	}
@@ -210,6 +210,12 @@ func (n *node) send(t testing.TB, key, id string) {
 	if err := n.Queue.Send(t.Context(), store.Message{To: store.Key(key), Kind: "k", ID: id, Header: header}); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// ofKeys completes a dispatcher of keys that a test has built by hand.
+func ofKeys(d *dispatcher) *dispatcher {
+	d.scheduler = keyScheduler{d}
+	return d
 }
 
 // keysOf returns n keys of a partition.

@@ -67,7 +67,7 @@ func (d *dispatcher) writeLocalRuns(at request.Node) {
 	h.mu.Unlock()
 	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 	defer cancel()
-	m := &nats.Msg{Subject: d.localRunsSubject(), Header: nats.Header{"Nats-Rollup": {"sub"}}, Data: encodeJSON(n)}
+	m := &nats.Msg{Subject: d.localRunsSubject(d.partition), Header: nats.Header{"Nats-Rollup": {"sub"}}, Data: encodeJSON(n)}
 	_, _ = d.js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
 	h.written = begun
 }
@@ -84,7 +84,7 @@ func (h *localRuns) remove(o assignment) {
 // loadCrashCounts returns the crash counts of the messages that the previous dispatcher's node was running. It returns
 // nil if that node is still alive.
 func (d *dispatcher) loadCrashCounts(answered map[string]bool) (map[uint64]int, error) {
-	stored, ok, err := streams.Get(d.ctx, d.nc, d.stream, streams.Query{LastBySubj: d.localRunsSubject()})
+	stored, ok, err := streams.Get(d.ctx, d.nc, d.stream, streams.Query{LastBySubj: d.localRunsSubject(d.partition)})
 	if err != nil {
 		return nil, fmt.Errorf("read local runs of partition %d: %w", d.partition, err)
 	}

@@ -39,10 +39,7 @@ func (d *dispatcher) startPurge(now time.Time) {
 		return
 	}
 	d.nextPurge = now.Add(purgeInterval)
-	keep := d.queues.firstUnfinished(d.cursor + 1)
-	if d.lanes != nil {
-		keep = d.lanes.firstWaiting(keep)
-	}
+	keep := d.scheduler.floor()
 	if keep <= d.purgedBelow && len(d.queues.finished) == 0 {
 		return
 	}

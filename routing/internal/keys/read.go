@@ -2,13 +2,11 @@ package keys
 
 import (
 	"errors"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -33,11 +31,11 @@ func (d *dispatcher) addMessage(m streams.Message) {
 		return
 	}
 	d.cursor = m.Seq
-	if d.lanes != nil {
-		omitted, _ := strconv.Atoi(m.Header.Get(wire.HeaderMsgSize))
-		d.readLaneMessage(m, len(m.Data)+omitted)
-		return
-	}
+	d.scheduler.add(m)
+}
+
+// addToKey is scheduler.add for a keyed message.
+func (d *dispatcher) addToKey(m streams.Message) {
 	key, kind := m.Header.Get(store.HeaderKey), store.KindOf(m.Header)
 	tries, checkpointed := d.recoverMessage(m.Seq, kind, key)
 	tries = d.latestTries(m.Seq, tries)

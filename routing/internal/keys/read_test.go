@@ -28,7 +28,7 @@ func TestMissingOpenMessage(t *testing.T) {
 		"the message was purged":     {open: stored - 1, claim: stored},
 		"the server has neither yet": {open: stored + 100, claim: stored + 101, want: errStaleRead},
 	} {
-		d := &dispatcher{Keys: n.Keys, partition: 3, ctx: t.Context(), loop: dispatch.NewLoop(t.Context(), 0), revision: c.claim}
+		d := ofKeys(&dispatcher{Keys: n.Keys, partition: 3, ctx: t.Context(), loop: dispatch.NewLoop(t.Context(), 0), revision: c.claim})
 		d.previous = checkpoint{Read: c.open, Open: encodeDeltas([]uint64{c.open})}
 		d.cursor = d.initPositions()
 		d.startRead()

@@ -104,7 +104,7 @@ func TestQueuedMessagesAreSmall(t *testing.T) {
 		runtime.ReadMemStats(&stats)
 		return int(stats.HeapAlloc)
 	}
-	var d dispatcher
+	d := ofKeys(&dispatcher{})
 	before := heapSize()
 	for seq := range uint64(messages) {
 		d.addMessage(streams.Message{Seq: seq + 1, Header: nats.Header{store.HeaderKey: {"hot"}, store.HeaderKind: {"k"}}})

@@ -56,7 +56,7 @@ func TestEstate(t *testing.T) {
 		for _, seq := range c.runs {
 			e.runs[seq] = &pendingRun{}
 		}
-		d := dispatcher{recoveredState: e}
+		d := ofKeys(&dispatcher{recoveredState: e})
 		d.cursor = d.initPositions()
 		if d.cursor != c.cursor || d.lastStarted != c.began {
 			t.Errorf("%s: begins to read after %d, and messages begin from %d on", name, d.cursor, d.lastStarted)
@@ -335,7 +335,7 @@ func TestOldMessageWaitsForItsNode(t *testing.T) {
 		t.Fatal(ok, err)
 	}
 	l.set(members.Member{ID: "gone", Token: "gone", State: members.Left, Kinds: []string{"gone"}, Mail: "wait"})
-	d := &dispatcher{Keys: n.Keys, partition: 3, term: term{t.Context(), 1}, ctx: t.Context(), loop: dispatch.NewLoop(t.Context(), 0)}
+	d := ofKeys(&dispatcher{Keys: n.Keys, partition: 3, term: term{t.Context(), 1}, ctx: t.Context(), loop: dispatch.NewLoop(t.Context(), 0)})
 	d.queues.add(&message{seq: stored.Seq, key: key, kind: "gone", stored: time.Now().Add(-73 * time.Hour)})
 	d.queues.forKind("gone").unhandledSince = time.Now().Add(-5 * time.Hour)
 	d.assignReady()
@@ -358,10 +358,10 @@ func TestPauseWhileDispatchersChange(t *testing.T) {
 	}
 	old.Read, old.Open, old.Tries = 1, encodeDeltas([]uint64{1}), map[int]retryState{0: {1, 0, 10_000}}
 	next := func(fence uint64) *dispatcher {
-		return &dispatcher{
+		return ofKeys(&dispatcher{
 			Keys: n.Keys, partition: 3, term: term{t.Context(), fence}, ctx: t.Context(),
 			recoveredState: recoveredState{done: map[uint64]bool{}, runs: map[uint64]*pendingRun{}},
-		}
+		})
 	}
 	if _, err := next(old.Term).saveCheckpoint(t.Context(), old, revision); err != nil {
 		t.Fatal(err)
