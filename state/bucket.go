@@ -156,6 +156,9 @@ var (
 // for deletes and for the other updates.
 func (b *bucket) replaceEntry(ctx context.Context, old streams.Message, m *nats.Msg) (answered bool, err error) {
 	if len(m.Data) > len(old.Data) {
+		if streams.MayCrossLeafNode(b.nc) && !streams.FitsWhenRead(b.nc, m) { // Reading it would disconnect the leaf node.
+			return true, b.explainTooLarge(m)
+		}
 		done, err := b.admission.Admit(ctx, m, streams.NewWork)
 		if err != nil {
 			return true, b.explainWriteError(err)
@@ -206,10 +209,14 @@ func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint6
 		return streams.ExplainTimeout(b.nc, err, m.Subject)
 	})
 	if errors.Is(err, nats.ErrMaxPayload) {
-		return answered, fmt.Errorf("%w: the value has %d bytes, and the NATS server accepts %d including headers",
-			cluster.ErrTooLarge, len(m.Data), b.nc.MaxPayload())
+		return answered, b.explainTooLarge(m)
 	}
 	return answered || streams.FullnessOf(err) == streams.StreamFull, b.explainWriteError(err)
+}
+
+func (b *bucket) explainTooLarge(m *nats.Msg) error {
+	return fmt.Errorf("%w: the value has %d bytes, and the NATS server accepts %d including headers",
+		cluster.ErrTooLarge, len(m.Data), b.nc.MaxPayload())
 }
 
 // confirmRevision returns errConflict if the quorum has replaced a revision that a partitioned leader has returned.

@@ -97,7 +97,7 @@ func TestDeploymentInAFullAccount(t *testing.T) {
 		))
 		logs.takeAllSpace(l.ctx())
 
-		l.must(errors.Join(a.Cancel(l.ctx(), "reminder"), notes.Delete(l.ctx(), "ann")))
+		l.must(errors.Join(a.Cancel(l.ctx(), "reminder"), notes.Delete(l.ctx(), "nobody"), notes.Delete(l.ctx(), "ann")))
 		if dropped, err := a.Queued().DropAll(l.ctx(), cluster.QueuedFilter{Kind: filler{}.Kind()}); err != nil || dropped != 2 {
 			l.Errorf("dropped %+v: %v", dropped, err)
 		}

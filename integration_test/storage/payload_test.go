@@ -2,11 +2,14 @@ package storage_test
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/state"
 )
 
 const smallPayload = "max_payload: 16KB"
@@ -62,4 +65,20 @@ func TestGroupTakesOverManyRunningEvents(t *testing.T) {
 		natstest.Eventually(l, "the successor dispatches", func() bool { return l.counts()["last"] == 1 })
 		l.wantNoRepeats()
 	})
+}
+
+// A direct get adds headers, and a leaf node closes its connection over a message that exceeds max_payload.
+func TestValueThatCannotBeReadBehindALeafNodeIsRefused(t *testing.T) {
+	t.Parallel()
+	_, leaf := natstest.StartLeaf(t)
+	l := &lab{T: t, url: leaf.URL()}
+	n := l.join("a", func(*cluster.Node) {})
+	s, err := state.Open[string](l.ctx(), n, "notes")
+	l.must(err)
+	for margin, want := range map[int]error{150: cluster.ErrTooLarge, 2048: nil} {
+		text := strings.Repeat("x", int(n.Conn().MaxPayload())-margin)
+		if _, err := s.Update(l.ctx(), "k", func(v *string) error { *v = text; return nil }); !errors.Is(err, want) {
+			t.Errorf("%d bytes below max_payload: got %v, want %v", margin, err, want)
+		}
+	}
 }

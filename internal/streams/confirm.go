@@ -35,6 +35,16 @@ func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket,
 	if FullnessOf(err) == StreamFull && info.Cluster != nil { // The leader compares the revision before it checks the space.
 		return awaitQuorum(ctx, js, b.Stream(), info.Cluster.Leader)
 	}
+	if IsAccountOrServerFull(err) && info.Cluster != nil { // These limits are checked first, so the revision must be read.
+		if err := awaitQuorum(ctx, js, b.Stream(), info.Cluster.Leader); err != nil {
+			return err
+		}
+		m, _, err := Get(ctx, js.Conn(), b.Stream(), Query{LastBySubj: subject})
+		if err == nil && m.Seq != revision {
+			return &jetstream.APIError{Code: 400, ErrorCode: jetstream.JSErrCodeStreamWrongLastSequence, Description: "wrong last sequence"}
+		}
+		return err
+	}
 	return ExplainTimeout(js.Conn(), err, barrier.Subject)
 }
 

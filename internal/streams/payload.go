@@ -13,3 +13,9 @@ func MaxRecordBytes(nc *nats.Conn) int {
 	limit := int(nc.MaxPayload())
 	return max(limit-serverHeaderBytes, limit/2)
 }
+
+// FitsWhenRead reports whether m stays within max_payload when the server republishes it or answers a direct get for it.
+func FitsWhenRead(nc *nats.Conn, m *nats.Msg) bool {
+	const addedBytes = 512 // The subject becomes a header too, and Size includes it.
+	return int64(m.Size()+addedBytes) <= nc.MaxPayload()
+}

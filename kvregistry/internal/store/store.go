@@ -131,6 +131,9 @@ func (s *Store) writeKey(
 	opts = append(opts, jetstream.WithExpectStream(wire.Stream(bucket)), jetstream.WithRetryAttempts(0))
 	var ack *jetstream.PubAck
 	err := s.writeWithBallast(ctx, func() (err error) {
+		if !streams.FitsWhenRead(s.nc, msg) && s.nc.IsConnected() {
+			return nats.ErrMaxPayload
+		}
 		ack, err = s.js.PublishMsg(ctx, msg, opts...)
 		return err
 	})

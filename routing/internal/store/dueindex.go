@@ -21,7 +21,7 @@ import (
 const (
 	// maxStaleEntries is how many canceled messages an index may hold, beyond the size of its stream, before it is rebuilt.
 	maxStaleEntries               = 10_000
-	indexPageSize, indexPageBytes = 2048, 4 << 20
+	indexPageSize, indexPageBytes = 4096, 4 << 20
 	// Restarting a message takes two round trips, so a long list is shared between several goroutines.
 	maxRestarters, minRestarterShare = 16, 256
 )
@@ -84,8 +84,19 @@ func (x *dueIndex) update(ctx context.Context, state jetstream.StreamState, visi
 			x.pageSize = indexPageSize
 		}
 	}
+	for {
+		before := x.cursor // A long read must not end because one request has failed.
+		if err := x.readUpTo(ctx, state.LastSeq, visitOther); err == nil || x.cursor == before {
+			return err
+		}
+	}
+}
+
+// readUpTo is one attempt of update.
+func (x *dueIndex) readUpTo(ctx context.Context, last uint64, visitOther func(streams.Message)) error {
 	// There is no filter, because the server visits every subject for a filtered read at the start of the stream.
-	q := streams.Query{Seq: x.cursor + 1, NextBySubj: ">", Batch: x.pageSize, MaxBytes: indexPageBytes}
+	batch := int(min(uint64(x.pageSize), last-x.cursor))
+	q := streams.Query{Seq: x.cursor + 1, NextBySubj: ">", Batch: batch, MaxBytes: indexPageBytes}
 	for m, err := range streams.All(ctx, x.s.NC, x.stream, q) {
 		if errors.Is(err, streams.ErrDenied) {
 			x.pageSize = 0
@@ -100,11 +111,11 @@ func (x *dueIndex) update(ctx context.Context, state jetstream.StreamState, visi
 		default:
 			visitOther(m)
 		}
-		if x.cursor = m.Seq; m.Seq >= state.LastSeq {
+		if x.cursor = m.Seq; m.Seq >= last {
 			break
 		}
 	}
-	x.cursor = max(x.cursor, state.LastSeq)
+	x.cursor = max(x.cursor, last)
 	return nil
 }
 
