@@ -20,7 +20,7 @@ var jobRules = []rule{
 	},
 	{
 		"job-stuck", jobsSource,
-		"If Start returns nil, the job runs until it is done, has failed or is canceled.",
+		"A job runs until it is done, has failed or is canceled, also after a crash between any two writes.",
 		(*checker).checkJobsEnd,
 	},
 	{
@@ -105,22 +105,10 @@ func (k *checker) listStuckJobs() []jobs.Job {
 
 func (k *checker) checkJobsEnd() {
 	for _, j := range k.listStuckJobs() {
-		switch {
-		case k.countDeadLetters(j.Kind, j.ID) > 0: // This has a rule of its own.
-		case k.isOwed(j.ID):
+		if k.countDeadLetters(j.Kind, j.ID) == 0 { // A dead letter has a rule of its own.
 			k.fail("%s stays %s (waits for %q, error %q)", j.ID, j.State, j.WaitsFor, j.Error)
-		case k.isCalm(0, forever):
-			k.failAs("-after-failed-start", "%s stays %s without a fault", j.ID, j.State)
 		}
 	}
-}
-
-// isOwed reports whether the current job with an ID has run, or a Start has returned nil for it.
-func (k *checker) isOwed(id string) bool {
-	hasRun := k.anyRun(func(r *run) bool { return r.messageID == id && !k.mayBeGone(id, r.begin.at, forever) })
-	return hasRun || slices.ContainsFunc(k.findAccepted(is(program.Start), withID(trimRun(id))), func(c *call) bool {
-		return !k.mayBeGone(id, c.begin.at, forever)
-	})
 }
 
 func (k *checker) checkJobResults() {

@@ -4,7 +4,7 @@ import "slices"
 
 // bugs are the planted bugs. Each feature has at least two. Prefer a change at the start of a function, which needs
 // nothing but its signature to stay the same.
-var bugs = slices.Concat(deliveryBugs, operatorBugs)
+var bugs = slices.Concat(deliveryBugs, operatorBugs, jobBugs)
 
 var deliveryBugs = []bug{
 	{
@@ -129,5 +129,53 @@ var operatorBugs = []bug{
 		name: "drop-keeps-job", feature: "inspection", features: "only,start,any,after,drop,drop-all",
 		under: "internal/queued", function: "scan.cancelJobs",
 		new: "if $on { return nil }",
+	},
+}
+
+var jobBugs = []bug{
+	{
+		name: "canceled-job-begins", feature: "jobs", features: "only,start,any,work,slots,cancel",
+		under: "internal/jobrecord", function: "Begin.check",
+		new: "if $on && r.State == Canceled { return nil }",
+	},
+	{
+		name: "delete-keeps-letter", feature: "jobs", features: "only,start,any,permanent,delete",
+		under: "jobs", function: "store.dropDeadLetter",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "reconciler-idles", feature: "jobs", features: "only,start,any,nodes,faults,storm,trap",
+		under: "jobs", function: "reconciler.runRound",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "step-forgotten", feature: "workflows", features: "only,start,any,step,sleep",
+		under: "jobs", function: "stepTracker.lookUp",
+		new: `if $on && key == "0" && len(t.results) > 1 { return nil, false }`,
+	},
+	{
+		name: "timer-not-fired", feature: "workflows", features: "only,start,any,await-signal,signal",
+		under: "internal/jobstore", function: "Store.FireTimers",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "wake-up-races-suspend", feature: "workflows", features: "only,start,any,await-children,latency,nodes",
+		under: "jobs", function: "store.hasWaitEndedEarly",
+		new: "if $on { return false, nil }",
+	},
+	{
+		name: "cancel-spares-children", feature: "workflows", features: "only,start,any,await-children,sleep,cancel-tree",
+		under: "internal/jobrecord", function: "Cancel.apply",
+		new: `if $on && e.Parent != "" { return ErrEnded }`,
+	},
+	{
+		name: "series-skips-turn", feature: "series", features: "only,start,any,step,coalesce,repeat,focus",
+		under: "jobs", function: "run.tryTurn",
+		old: "predecessor.IsActive()", new: "$0 && !$on",
+	},
+	{
+		name: "running-run-covers-start", feature: "series", features: "only,start,any,step,coalesce,repeat,focus",
+		under: "jobs", function: "store.findCoveringRun",
+		new: "if $on { mode = modeReusable }",
 	},
 }

@@ -7,13 +7,7 @@ import "slices"
 // its fault.
 func ListKnown() []string {
 	return []string{
-		"dead-runs-again-after-repeated-start",
-		"done-with-dead-letter",
-		"order-of-reused-id",
 		"overview-not-idle",
-		"runs-while-paused",
-		"waiting-with-dead-letter",
-		"wrong-attempt",
 	}
 }
 
