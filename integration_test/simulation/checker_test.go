@@ -181,13 +181,23 @@ func (k *checker) findSpec(id string) program.Spec {
 	return program.Spec{}
 }
 
-// mayBeGone reports whether a job may have been deleted or have expired between two times.
+// mayBeRemoved reports whether a job may have been deleted or replaced between two times. A parent that is started anew
+// replaces its children.
+func (k *checker) mayBeRemoved(id string, from, to duration) bool {
+	if k.mayHappen(from, to, is(program.Delete), withID(trimRun(id))) {
+		return true
+	}
+	slash := strings.LastIndex(id, "/")
+	return slash >= 0 && k.mayHappen(from, to, is(program.Start), withID(id)) && k.mayBeGone(id[:slash], 0, to)
+}
+
+// mayBeGone is like mayBeRemoved, but the job may also have expired.
 func (k *checker) mayBeGone(id string, from, to duration) bool {
 	retention := k.Retention
 	if isChild := strings.Contains(id, "/"); retention == 0 || isChild {
 		retention = 24 * hour
 	}
-	return k.mayHappen(from, to, is(program.Delete), withID(trimRun(id))) || k.anyRun(func(r *run) bool {
+	return k.mayBeRemoved(id, from, to) || k.anyRun(func(r *run) bool {
 		mayHaveFinished := (r.messageID == id || r.ID == id) && (r.finishes() || r.outcome == crashed)
 		expiry := r.end.at + retention
 		return mayHaveFinished && expiry-2*second <= to && from <= expiry+aftermath

@@ -227,8 +227,7 @@ func (k *checker) listCancellations() []*call {
 
 func (k *checker) checkCanceledStates() {
 	for _, c := range k.listCancellations() {
-		state := k.final.jobs[c.ID].State
-		if state != jobs.Canceled && !k.mayHappen(c.begin.at, forever, is(program.Delete), withID(c.ID)) {
+		if state := k.final.jobs[c.ID].State; state != jobs.Canceled && !k.mayBeRemoved(c.ID, c.begin.at, forever) {
 			k.fail("Cancel of %s returned nil at %v, but the job is %q", c.ID, c.end, state)
 		}
 	}
@@ -240,7 +239,7 @@ const cancellationDelay = 2 * second
 func (k *checker) checkCanceledRuns() {
 	for _, c := range k.listCancellations() {
 		for _, r := range k.runs {
-			if r.ID != c.ID || k.mayHappen(c.begin.at, r.begin.at, is(program.Delete), withID(c.ID)) {
+			if r.ID != c.ID || k.mayBeRemoved(c.ID, c.begin.at, r.begin.at) {
 				continue
 			}
 			isOrderly := k.isOrderly(c.begin.at, max(r.begin.at, c.end.at+cancellationDelay))

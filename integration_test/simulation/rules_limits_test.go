@@ -67,13 +67,14 @@ func (k *checker) checkClusterLimits() {
 
 func (k *checker) checkLaneLimits() {
 	for i, r := range k.runs {
-		if !hasLanes(r) {
+		if !hasLanes(r) || r.Key != "" {
 			continue
 		}
 		isExact := k.hasExactLimits(r)
 		// On a node that is cut off or frozen, a handler can continue long after its context was canceled.
 		sharesLane := func(other *run) bool {
-			return other.handler == r.handler && other.Lane == r.Lane && (isExact || r.begin.before(other.canceled))
+			isInLane := other.handler == r.handler && other.Lane == r.Lane && other.Key == ""
+			return isInLane && (isExact || r.begin.before(other.canceled))
 		}
 		if k.countConcurrent(i, sharesLane) < k.Limit {
 			continue

@@ -144,6 +144,11 @@ var jobBugs = []bug{
 		new: "if $on { return nil }",
 	},
 	{
+		name: "key-stays-blocked", feature: "jobs", features: "only,start,key,retry-after,cancel,focus",
+		under: "jobs", function: "store.dropCanceledMessage",
+		new: `if $on && before.Key != "" { return }`,
+	},
+	{
 		name: "reconciler-idles", feature: "jobs", features: "only,start,any,nodes,faults,storm,trap",
 		under: "jobs", function: "reconciler.runRound",
 		new: "if $on { return nil }",

@@ -12,24 +12,25 @@ import (
 // A seed enables only some features, so that those meet often. This is known as swarm testing. Each verb, action and
 // mode that the generator chooses is a feature of the same name, and so are the following.
 const (
-	useAny      = "any"
-	useKeys     = "key"
-	useLanes    = "lane"
-	useMailbox  = "to"
-	useDelays   = "after"
-	useRepeats  = "repeat"    // of Start or Schedule
-	useFaults   = "faults"    // Without it, no fault is injected.
-	useStorm    = "storm"     // twice as many faults
-	useFocus    = "focus"     // many operations on few jobs
-	useDeadline = "deadline"  // contexts that expire in the middle of a call
-	useHours    = "hours"     // delays and outages of up to 25 hours
-	useDisk     = "disk"      // Restart needs it.
-	useLatency  = "latency"   // up to 20 ms
-	useSlots    = "slots"     // one or two handler slots
-	useRate     = "rate"      // RateLimit
-	useExpiry   = "retention" // Finished jobs expire after two minutes.
-	useSeveral  = "nodes"     // more than one member
-	useMixed    = "mixed"     // members with different handlers
+	useAny         = "any"
+	useKeys        = "key"
+	useLimitedKeys = "limited-key" // keys on the kinds that have limits
+	useLanes       = "lane"
+	useMailbox     = "to"
+	useDelays      = "after"
+	useRepeats     = "repeat"    // of Start or Schedule
+	useFaults      = "faults"    // Without it, no fault is injected.
+	useStorm       = "storm"     // twice as many faults
+	useFocus       = "focus"     // many operations on few jobs
+	useDeadline    = "deadline"  // contexts that expire in the middle of a call
+	useHours       = "hours"     // delays and outages of up to 25 hours
+	useDisk        = "disk"      // Restart needs it.
+	useLatency     = "latency"   // up to 20 ms
+	useSlots       = "slots"     // one or two handler slots
+	useRate        = "rate"      // RateLimit
+	useExpiry      = "retention" // Finished jobs expire after two minutes.
+	useSeveral     = "nodes"     // more than one member
+	useMixed       = "mixed"     // members with different handlers
 )
 
 // listChances returns the percentage of seeds that enable each feature.
@@ -59,7 +60,7 @@ func listChances() map[string]int {
 		names(Work, Fail, Panic, Snooze, RetryAfter, Permanent),
 		names(Reject, Step, Steps, Sleep, AwaitSignal, StartChildren, AwaitChildren),
 		names(Coalesce, Reusable),
-		names(useAny, useKeys, useLanes, useDelays, useRepeats, useFaults, useFocus, useSlots, useRate),
+		names(useAny, useKeys, useLimitedKeys, useLanes, useDelays, useRepeats, useFaults, useFocus, useSlots, useRate),
 	) {
 		chances[name] = 55
 	}

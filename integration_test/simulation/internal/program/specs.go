@@ -10,6 +10,9 @@ func (g *generator) chooseTarget(id, plain, limit, lanes string) Spec {
 		s.Kind = pick(g, plain, plain, limit, lanes)
 	case useKeys:
 		s.Key = pick(g, "k1", "k1", "k2")
+		if g.on[useLimitedKeys] {
+			s.Kind = pick(g, plain, limit, lanes)
+		}
 	case useLanes:
 		s.Kind = pick(g, lanes, lanes, lanes, limit)
 		s.Lane = pick(g, "a", "a", "b")
