@@ -164,9 +164,9 @@ var jobBugs = []bug{
 		new: "if $on { return nil }",
 	},
 	{
-		name: "wake-up-races-suspend", feature: "workflows", features: "only,start,any,await-children,latency,nodes",
-		under: "jobs", function: "store.hasWaitEndedEarly",
-		new: "if $on { return false, nil }",
+		name: "early-signal-lost", feature: "workflows", features: "only,start,any,await-signal,signal,after",
+		under: "internal/jobrecord", function: "Signal.apply",
+		new: "if $on && r.IsUntouched() { return ErrNoChange }",
 	},
 	{
 		name: "cancel-spares-children", feature: "workflows", features: "only,start,any,await-children,sleep,cancel-tree",

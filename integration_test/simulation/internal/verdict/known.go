@@ -7,6 +7,7 @@ import "slices"
 // its fault.
 func ListKnown() []string {
 	return []string{
+		"dead-letter-without-job",
 		"overview-not-idle",
 	}
 }
