@@ -181,13 +181,49 @@ func TestReadsAcrossLeafNodeWithoutDirectGets(t *testing.T) {
 	}
 }
 
+// A job's record is small until it gets its result. A read that asked the leader for it just then closed the leaf node's
+// connection.
+func TestReadsAcrossLeafNodeWhileAMessageGrows(t *testing.T) {
+	addr := natstest.Addrs(t, 1)[0]
+	hub := natstest.Start(t, natstest.ConfigText(
+		fmt.Sprintf("max_payload: 64KB\njetstream { domain: hub }\nleafnodes { listen: %q }", addr)))
+	js, err := jetstream.New(natstest.Dial(t, hub.URL()))
+	must(t, err)
+	_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{
+		Name: "S", Subjects: []string{"s.*"}, AllowDirect: true, MaxMsgsPerSubject: 1, Storage: jetstream.MemoryStorage,
+	})
+	must(t, err)
+	nc := dialLeafOf(t, addr)
+	natstest.Eventually(t, "the hub answers", func() bool {
+		_, err := nc.Request("$JS.API.STREAM.INFO.S", nil, 100*time.Millisecond)
+		return err == nil
+	})
+	const large = 60 << 10
+	for i := range 200 {
+		subject := fmt.Sprint("s.", i)
+		if i%2 == 0 { // The other subjects are empty until they get the large message.
+			_, err = js.Publish(t.Context(), subject, nil)
+			must(t, err)
+		}
+		written := make(chan error, 1)
+		go func() {
+			_, err := js.Publish(t.Context(), subject, make([]byte, large))
+			written <- err
+		}()
+		for m := (Message{}); len(m.Data) != large && err == nil; {
+			m, _, err = Get(t.Context(), nc, "S", Query{LastBySubj: subject})
+		}
+		must(t, errors.Join(err, <-written))
+	}
+}
+
 // dialLeafOf connects to a new leaf node that uses the JetStream of its hub.
 func dialLeafOf(t *testing.T, hub string) *nats.Conn {
 	t.Helper()
 	remote, err := url.Parse("nats-leaf://" + hub)
 	must(t, err)
 	leaf, err := server.NewServer(&server.Options{
-		DontListen: true, NoSigs: true, JsAccDefaultDomain: map[string]string{"$G": "hub"},
+		DontListen: true, NoSigs: true, MaxPayload: 64 << 10, JsAccDefaultDomain: map[string]string{"$G": "hub"},
 		LeafNode: server.LeafNodeOpts{Remotes: []*server.RemoteLeafOpts{{URLs: []*url.URL{remote}}}},
 	})
 	must(t, err)

@@ -24,21 +24,87 @@ func MayCrossLeafNode(nc *nats.Conn) bool {
 	return !hasJetStream || nc.ConnectedDomain() != ""
 }
 
+// shapePeriod is how long a reader relies on what it knows of the replicas and the history of a stream.
+const shapePeriod = 5 * time.Second
+
+// maxPinnedReads is how often the replicas are asked before the leader gets the query itself.
+const maxPinnedReads = 2
+
 // getAcrossLeafNode is requestMessage, except that it takes a message from a replica if the leader's reply would be too
-// large. The leader is still asked whether the last message of a subject has a successor.
+// large. Repeating the query to the leader could return a larger message that was stored in between, so wherever that
+// settles the query, the leader is asked only for the sequence that the replica has returned, or for the stream's state.
 func (r reader) getAcrossLeafNode(ctx context.Context, q Query) (Message, bool, error) {
-	found, err := r.askUsableReplicas(ctx, q)
-	if err != nil && !isUnusable(err) {
-		return Message{}, false, err
+	for range maxPinnedReads {
+		found, err := r.askUsableReplicas(ctx, q)
+		if err != nil && !isUnusable(err) {
+			return Message{}, false, err
+		}
+		if err != nil {
+			break
+		}
+		if len(found[0]) == 0 {
+			if absent, err := r.isProvablyAbsent(ctx, q); absent || err != nil {
+				return Message{}, false, err
+			}
+			continue // The message may just have been stored.
+		}
+		m := found[0][0]
+		removeServerHeaders(m.Header)
+		shape, err := r.learnShape(ctx)
+		switch {
+		case err != nil:
+			return Message{}, false, err
+		case shape.oneReplica: // The replica is the leader.
+			return m, true, nil
+		case !FitsLeaderReply(r.nc, (&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}).Size()):
+			return r.followSuccessors(ctx, q, m)
+		case q.LastBySubj != "" && !shape.onePerSubject:
+			return r.requestMessage(ctx, q)
+		}
+		if m, ok, err := r.requestMessage(ctx, Query{Seq: m.Seq}); ok || err != nil {
+			return m, ok, err
+		}
 	}
-	if err != nil || len(found[0]) == 0 {
-		return r.requestMessage(ctx, q)
+	return r.requestMessage(ctx, q)
+}
+
+// isProvablyAbsent reports whether the state of the stream shows that no message matches q.
+func (r reader) isProvablyAbsent(ctx context.Context, q Query) (bool, error) {
+	js, err := jetstream.New(r.nc)
+	if err != nil {
+		return false, err
 	}
-	m := found[0][0]
-	removeServerHeaders(m.Header)
-	if FitsLeaderReply(r.nc, (&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}).Size()) {
-		return r.requestMessage(ctx, q)
+	var opts []jetstream.StreamInfoOpt
+	if q.LastBySubj != "" {
+		opts = append(opts, jetstream.WithSubjectFilter(q.LastBySubj))
 	}
+	info, err := requestInfo(ctx, js, r.stream, opts)
+	if err != nil {
+		return false, err
+	}
+	return info.State.Msgs == 0 || info.State.LastSeq < q.Seq || q.LastBySubj != "" && len(info.State.Subjects) == 0, nil
+}
+
+// learnShape returns an outlook in which oneReplica and onePerSubject are current.
+func (r reader) learnShape(ctx context.Context) (outlook, error) {
+	if o := r.recall(); time.Now().Before(o.shapeUntil) {
+		return o, nil
+	}
+	info, err := r.peekInfo(ctx)
+	if err != nil {
+		return outlook{}, err
+	}
+	r.learn(func(o *outlook) {
+		o.shapeUntil = time.Now().Add(shapePeriod)
+		o.oneReplica = info.Config.Replicas <= 1
+		o.onePerSubject = info.Config.MaxMsgsPerSubject == 1
+	})
+	return r.recall(), nil
+}
+
+// followSuccessors returns the answer to q, given a replica's answer m that is too large to ask the leader for. The leader
+// is still asked whether the last message of a subject has a successor.
+func (r reader) followSuccessors(ctx context.Context, q Query, m Message) (Message, bool, error) {
 	for q.LastBySubj != "" {
 		next, found, err := r.getAcrossLeafNode(ctx, Query{Seq: m.Seq + 1, NextBySubj: q.LastBySubj})
 		if err != nil {

@@ -37,6 +37,9 @@ type outlook struct {
 	unusableUntil time.Time // No direct get reaches a replica.
 	disabledUntil time.Time // The stream is beyond a leaf node, and does not allow direct gets.
 
+	shapeUntil                time.Time // The next two fields are known.
+	oneReplica, onePerSubject bool
+
 	messageLatency, pageLatency time.Duration // Moving averages of the time until a replica begins to answer.
 }
 
