@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,65 +13,99 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 )
 
-// queues is how many kinds there are, and how many consumers. Each has its own leader.
-const queues = 12
+const (
+	// queues is how many kinds there are. The consumer of each has its own leader.
+	queues = 12
+	// resumeLimit is twice the time in which a node notices a lost pull request, and less than the ack deadline after
+	// which NATS would deliver a lost message by itself.
+	resumeLimit = 10 * time.Second
+)
 
-// One of three NATS servers stands still for seven seconds, and the others take over
-// its streams and consumers. When it goes on, messages are sent to twelve kinds that
-// one node handles. A program that uses only nats.go does the same with twelve
-// consumers. Pull requests were lost, but the node finds that out as soon as the
-// program does.
+// One of three NATS servers stalls for seven seconds, and the others take over its streams and consumers. When it
+// continues, messages are sent to twelve kinds that one node handles. Pull requests were lost, but the node finds that out
+// soon. The return of the server can cause further elections, whose random duration does not count.
 func TestPullRequestsAreLostWithTheirServer(t *testing.T) {
 	t.Parallel()
 	servers := natstest.StartCluster(t, 3).Servers
-	var ran, plainRan runs
-	send := sendToKinds(t, servers[0].URL(), &ran)
-	sendPlain := sendToConsumers(t, servers[0].URL(), &plainRan)
-	ours, plain := 0, 0
+	var ran runs
+	sender := startKinds(t, servers[0].URL(), &ran)
+	js, err := jetstream.New(sender.Conn())
+	must(t, err)
 	for round := range *rounds {
 		s := servers[2-round%2]
 		s.Pause()
 		pass(7 * time.Second)
 		s.Resume()
-		var both sync.WaitGroup
-		both.Go(func() { ours += slowQueues(round, send, &ran) })
-		both.Go(func() { plain += slowQueues(round, sendPlain, &plainRan) })
-		both.Wait()
-	}
-	t.Logf("stored messages waited for long in %d of %d queues, in %d with nats.go alone", ours, *rounds*queues, plain)
-	if ours > 2*plain+2 {
-		t.Error("they did so more often than with nats.go alone")
-	}
-}
-
-// sender sends a message with that id and returns when it is stored.
-type sender func(queue int, id string) error
-
-// slowQueues uses all queues for three seconds. It returns in how many of them a
-// message was not stored in time or not handled within six seconds.
-func slowQueues(round int, send sender, ran *runs) int {
-	var count atomic.Int32
-	var all sync.WaitGroup
-	for q := range queues {
-		all.Go(func() {
-			for i := range 15 {
-				id := fmt.Sprintf("%d-%d-%d", round, q, i)
-				if send(q, id) != nil || !within(6*time.Second, func() bool { return ran.of(id) > 0 }) {
-					count.Add(1)
-					return
+		var all sync.WaitGroup
+		for q := range queues {
+			all.Go(func() {
+				for i := range 15 {
+					id := fmt.Sprintf("%d-%d-%d", round, q, i)
+					if err := deliverSoon(t.Context(), sender, js, fmt.Sprint("kind-", q), id, &ran); err != nil {
+						t.Errorf("message %s: %v", id, err)
+						return
+					}
+					pass(200 * time.Millisecond)
 				}
-				pass(200 * time.Millisecond)
-			}
-		})
+			})
+		}
+		all.Wait()
 	}
-	all.Wait()
-	return int(count.Load())
+	// Without this, a measurement that always returns 0 would excuse every delay for two minutes.
+	if !within(time.Minute, func() bool { return timeSinceElection(t.Context(), js, "kind-0") > 0 }) {
+		t.Error("NATS does not report since when the queue has had its leaders")
+	}
 }
 
-// sendToKinds makes a node that handles one kind of message for each queue.
-func sendToKinds(t *testing.T, url string, ran *runs) sender {
+// deliverSoon sends a message, and fails if it is not handled although it has been stored, and its queue has had the same
+// leaders, for resumeLimit.
+func deliverSoon(ctx context.Context, sender *cluster.Node, js jetstream.JetStream, kind, id string, ran *runs) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	for sender.Send(ctx, cluster.Any(), cluster.Raw{Name: kind, Data: []byte(id)}, cluster.Unique(id)) != nil {
+		if pass(100 * time.Millisecond); ctx.Err() != nil {
+			return fmt.Errorf("it was not stored: %w", ctx.Err())
+		}
+	}
+	for wait := resumeLimit; !within(wait, func() bool { return ran.of(id) > 0 }); wait = time.Second {
+		if age := timeSinceElection(ctx, js, kind); ran.of(id) == 0 && (age > resumeLimit || ctx.Err() != nil) {
+			return fmt.Errorf("it is still waiting %v after the last election", age)
+		}
+	}
+	return nil
+}
+
+// timeSinceElection returns for how long both WORK and the consumer of a kind have had their leaders, or 0 if one has none.
+func timeSinceElection(ctx context.Context, js jetstream.JetStream, kind string) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	age := func(c *jetstream.ClusterInfo) time.Duration {
+		if c == nil || c.LeaderSince == nil {
+			return 0
+		}
+		return time.Since(*c.LeaderSince)
+	}
+	names := wire.Cluster(clusterName)
+	stream, err := js.Stream(ctx, names.Stream(wire.Work))
+	if err != nil {
+		return 0
+	}
+	naming, err := wire.ParseNaming(stream.CachedInfo().Config.Metadata)
+	if err != nil {
+		return 0
+	}
+	consumer, err := stream.Consumer(ctx, naming.WorkConsumer(kind))
+	if err != nil {
+		return 0
+	}
+	return min(age(stream.CachedInfo().Cluster), age(consumer.CachedInfo().Cluster))
+}
+
+// startKinds starts a node that handles one kind for each queue, and returns another one that sends.
+func startKinds(t *testing.T, url string, ran *runs) (sender *cluster.Node) {
 	t.Helper()
 	worker := newNode(t, dial(t, url), "worker", nil)
 	for q := range queues {
@@ -82,45 +115,7 @@ func sendToKinds(t *testing.T, url string, ran *runs) sender {
 		})
 	}
 	must(t, worker.Join(t.Context()))
-	node := join(t, url, "sender", nil)
-	awaitAll(t, node, worker)
-	return func(q int, id string) error {
-		return node.Send(t.Context(), cluster.Any(), cluster.Raw{Name: fmt.Sprint("kind-", q), Data: []byte(id)})
-	}
-}
-
-// sendToConsumers makes a stream with one consumer for each queue.
-func sendToConsumers(t *testing.T, url string, ran *runs) sender {
-	t.Helper()
-	js, err := jetstream.New(dial(t, url))
-	must(t, err)
-	stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
-		Name: "PLAIN", Subjects: []string{"plain.*"}, Retention: jetstream.WorkQueuePolicy, Replicas: 3,
-	})
-	must(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	t.Cleanup(func() { stop(); wg.Wait() })
-	for q := range queues {
-		consumer, err := stream.CreateConsumer(t.Context(), jetstream.ConsumerConfig{
-			Durable: fmt.Sprint("queue-", q), FilterSubject: fmt.Sprint("plain.", q), AckPolicy: jetstream.AckExplicitPolicy,
-		})
-		must(t, err)
-		wg.Go(func() {
-			for ; ctx.Err() == nil; pass(10 * time.Millisecond) {
-				batch, err := consumer.Fetch(16, jetstream.FetchMaxWait(500*time.Millisecond))
-				if err != nil {
-					continue
-				}
-				for m := range batch.Messages() {
-					ran.add(string(m.Data()))
-					_ = m.Ack()
-				}
-			}
-		})
-	}
-	return func(q int, id string) error {
-		_, err := js.Publish(t.Context(), fmt.Sprint("plain.", q), []byte(id), jetstream.WithRetryAttempts(100))
-		return err
-	}
+	sender = join(t, url, "sender", nil)
+	awaitAll(t, sender, worker)
+	return sender
 }
