@@ -64,7 +64,7 @@ func (s *shop) join(cfg cluster.Config, register func(*cluster.Node)) *cluster.N
 	cfg.Streams = map[string]cluster.StreamLimits{"members": small, "heartbeats": small, "locks": small, "later": small}
 	n, err := cluster.New(natstest.Dial(s.t, s.url), cfg)
 	s.must(err)
-	s.t.Cleanup(func() { n.Close() })
+	s.t.Cleanup(func() { _ = n.Close() })
 	register(n)
 	s.must(n.Join(s.ctx))
 	return n

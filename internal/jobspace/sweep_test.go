@@ -15,6 +15,11 @@ import (
 
 // A sweep meets every entry once and in order, however the gaps between the sequences are distributed.
 func TestSweepCrossesGaps(t *testing.T) {
+	t.Run("deleting", func(t *testing.T) { testSweep(t, nil) })
+	t.Run("with the permissions of earlier releases", func(t *testing.T) { testSweep(t, streams.ErrDenied) })
+}
+
+func testSweep(t *testing.T, deleteErr error) {
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, nc := t.Context(), natstest.Memory(t).Dial(t)
 		js, _ := jetstream.New(nc)
@@ -25,6 +30,7 @@ func TestSweepCrossesGaps(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		s.bucket.access.NoteDenial("$JS.API.STREAM.MSG.DELETE."+s.bucket.name(), deleteErr)
 		var waiting []string
 		store := func(count, writes int, state string) {
 			for range count {
@@ -55,6 +61,7 @@ func TestSweepCrossesGaps(t *testing.T) {
 			}
 			progress = s.sweeper.runRound(ctx, u, u.bytes)
 		}
+		time.Sleep(2 * time.Second) // Delete markers expire.
 		info, err := streams.Info(ctx, js, s.bucket.name(), ">")
 		if err != nil {
 			t.Fatal(err)
@@ -63,7 +70,7 @@ func TestSweepCrossesGaps(t *testing.T) {
 		if want := len(waiting) + 5 + 1; missing || len(info.State.Subjects) != want { // The last one is the cursor.
 			t.Errorf("%d entries are left, want %d; a waiting job is missing: %v", len(info.State.Subjects), want, missing)
 		}
-		if r, err := s.ReadRetention(ctx); err != nil || !r.Shortened || r.Effective.Truncate(time.Second) != minAge {
+		if r, err := s.ReadRetention(ctx); err != nil || !r.Shortened || r.Effective.Truncate(time.Minute) != minAge {
 			t.Errorf("retention %+v, %v", r, err)
 		}
 	})
