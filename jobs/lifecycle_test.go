@@ -368,3 +368,24 @@ func TestHandlerThatBlocksInResultIsReported(t *testing.T) {
 		}
 	})
 }
+
+func TestJobThatIsCanceledDuringItsLastAttemptLeavesNoDeadLetter(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		var node atomic.Pointer[cluster.Node]
+		cancelAfterwards := func(next cluster.Handler) cluster.Handler {
+			return func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+				defer func() { wantError(t, jobs.Cancel(ctx, node.Load(), m.ID), nil) }()
+				return next(ctx, m)
+			}
+		}
+		cfg := cluster.Config{Node: "n", Middleware: []func(cluster.Handler) cluster.Handler{cancelAfterwards}}
+		n := clustertest.New(t).Join(cfg, echoFlows(&journal{}))
+		node.Store(n)
+		start(t, n, "x", flow{"fail"})
+		time.Sleep(5 * time.Second)
+		wantFlow(t, n, "x", jobs.Canceled, "")
+		if letters := deadLetters(t, n); len(letters) > 0 {
+			t.Errorf("the canceled job has the dead letter %v", letters[0])
+		}
+	})
+}

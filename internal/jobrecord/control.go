@@ -44,7 +44,8 @@ func (e Cancel) selects(r *Record) bool {
 		(!e.Delayed || r.IsUntouched() && !r.Due.IsZero())
 }
 
-// DeadLetter fails a job because its message becomes a dead letter.
+// DeadLetter fails a job because its message becomes a dead letter. If it is refused with [ErrLeftover], nobody could
+// replay that letter, so the message is dropped instead.
 type DeadLetter struct {
 	ID, Kind, Incarnation string
 	Attempt               int
@@ -58,11 +59,17 @@ type DeadLetter struct {
 
 func (e DeadLetter) apply(r *Record, now time.Time) error {
 	switch {
-	case r.State == "" && (!e.IsJob || r.Tombstone && e.Incarnation != ""):
+	case r.State == "" && !e.IsJob:
 		return ErrNoChange
+	case r.State == "" && r.Tombstone && e.Incarnation != "":
+		return ErrLeftover
 	case r.State == "":
 		*r = Record{ID: e.ID, Kind: e.Kind, Keep: r.Keep, Created: now.UnixMilli(), Notes: Notes{Incarnation: e.Incarnation}}
-	case r.Kind != e.Kind, r.IsOtherIncarnation(e.Incarnation), r.State.Ended() && !r.Lost:
+	case r.Kind != e.Kind:
+		return ErrNoChange
+	case r.IsOtherIncarnation(e.Incarnation), r.State == Canceled:
+		return ErrLeftover
+	case r.State.Ended() && !r.Lost:
 		return ErrNoChange
 	case e.Busy:
 		return ErrRunning

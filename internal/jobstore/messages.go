@@ -31,7 +31,8 @@ func (s *Store) UpdateIfJob(ctx context.Context, id string, e jobrecord.Event) (
 	case errors.Is(err, streams.ErrDenied):
 		s.denied.Store(true)
 		return c, nil
-	case errors.Is(err, streams.ErrMissing), errors.Is(err, jobrecord.ErrNotFound), errors.Is(err, jobrecord.ErrEnded):
+	case errors.Is(err, streams.ErrMissing), errors.Is(err, jobrecord.ErrNotFound), errors.Is(err, jobrecord.ErrEnded),
+		errors.Is(err, jobrecord.ErrLeftover):
 		return c, nil
 	case err == nil && c.Stored():
 		_ = s.UpdateTimers(ctx, c.Effects) // The reconciler repeats this.

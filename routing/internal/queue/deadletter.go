@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/catga/catga-go/internal/jobrecord"
@@ -14,7 +15,10 @@ import (
 func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int, reason error) ackVerdict {
 	r := q.Kinds[m.Kind]
 	if r != nil {
-		if err := r.CallDeadLetterHook(ctx, m.ForHandler(), reason); err != nil {
+		switch err := r.CallDeadLetterHook(ctx, m.ForHandler(), reason); {
+		case errors.Is(err, jobrecord.ErrLeftover): // The message belongs to a job that was canceled or is gone.
+			return ack
+		case err != nil:
 			return q.ackIfStored(m, err, delivery.DeadLetterRetryDelay)
 		}
 	} else { // The hook of package jobs is not here.
