@@ -58,7 +58,7 @@ func TestGroupTakesOverManyRunningEvents(t *testing.T) {
 		b := l.join("b", subscribe)
 		left := make(chan error, 1)
 		go func() { left <- a.Leave(l.ctx()) }()
-		l.Cleanup(func() { <-left })
+		l.Cleanup(func() { l.must(<-left) })
 		natstest.Eventually(l, "a is leaving", func() bool { m, _ := b.View().Member("a"); return m.State != cluster.Online })
 		time.Sleep(500 * time.Millisecond) // The dispatcher of a stops.
 		l.must(b.Publish(l.ctx(), paid{"last"}))

@@ -33,7 +33,7 @@ type Priority int64
 const (
 	// NewWork may not use the reserve.
 	NewWork Priority = 0
-	// StartedWork, such as a retry or a job that resumes, may use half of it.
+	// StartedWork may use half of it. It is a retry, or a job that resumes.
 	StartedWork Priority = 1
 )
 
