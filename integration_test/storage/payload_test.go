@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -41,7 +42,8 @@ func TestGroupTakesOverManyRunningEvents(t *testing.T) {
 	onOneAndThree(t, smallPayload, func(l *lab) {
 		const running = 200
 		end := make(chan struct{})
-		defer close(end)
+		release := sync.OnceFunc(func() { close(end) })
+		defer release()
 		subscribe := func(n *cluster.Node) {
 			cluster.Subscribe(n, "billing", func(_ context.Context, m *cluster.Msg[paid]) error {
 				if l.count(m.Body.Name); m.Body.Name != "last" {
@@ -58,11 +60,12 @@ func TestGroupTakesOverManyRunningEvents(t *testing.T) {
 		b := l.join("b", subscribe)
 		left := make(chan error, 1)
 		go func() { left <- a.Leave(l.ctx()) }()
-		l.Cleanup(func() { l.must(<-left) })
 		natstest.Eventually(l, "a is leaving", func() bool { m, _ := b.View().Member("a"); return m.State != cluster.Online })
 		time.Sleep(500 * time.Millisecond) // The dispatcher of a stops.
 		l.must(b.Publish(l.ctx(), paid{"last"}))
 		natstest.Eventually(l, "the successor dispatches", func() bool { return l.counts()["last"] == 1 })
+		release()
+		l.must(<-left)
 		l.wantNoRepeats()
 	})
 }
