@@ -463,9 +463,10 @@ func TestPermissionsOfAStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	need := slices.DeleteFunc(slices.Clone(all.Publish), func(s string) bool {
-		return !strings.Contains(s, "catga-state_") || strings.Contains(s, ".MSG.DELETE.") // Only a full store needs that.
+		// Only a full store needs to delete messages, and without direct gets the leader answers every read.
+		return !strings.Contains(s, "catga-state_") || strings.Contains(s, ".MSG.DELETE.") || strings.Contains(s, ".DIRECT.GET.")
 	})
-	if len(need) != 4 {
+	if len(need) != 3 {
 		t.Fatalf("%q", need)
 	}
 	user := func(name string, without string) string {
