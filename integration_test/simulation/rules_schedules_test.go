@@ -56,9 +56,14 @@ func (k *checker) checkMissedTicks() {
 			isExcused := !k.isOrderly(due, due+c.Every) ||
 				k.mayBeWithdrawn(c.Spec, due, forever) ||
 				c.SkipIfBusy && k.mayBeBusy(c, due)
-			if !isExcused && !slices.ContainsFunc(ticks, func(r *run) bool { return findTick(r) == due }) {
-				k.fail("the tick of %s at %v does not run", c.ID, due)
+			if isExcused || slices.ContainsFunc(ticks, func(r *run) bool { return findTick(r) == due }) {
+				continue
 			}
+			suffix := ""
+			if k.mayHappen(due-second, due+second, is(program.Schedule, program.Unschedule)) {
+				suffix = "-by-rewrite"
+			}
+			k.failAs(suffix, "the tick of %s at %v does not run", c.ID, due)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import "slices"
 // its fault.
 func ListKnown() []string {
 	return []string{
-		"dead-letter-without-job",
 		"overview-not-idle",
+		"tick-missed-by-rewrite",
 	}
 }
 
