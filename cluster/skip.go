@@ -37,7 +37,7 @@ type jobOption interface {
 	// IsUnfinishedJob reports whether the message with this ID is a job that has a record and can still run.
 	IsUnfinishedJob(ctx context.Context, id string) (bool, error)
 	// WrapJobHandler returns the handler of a kind as package jobs needs it, given that handler inside all middleware.
-	WrapJobHandler(kind string, h Handler) Handler
+	WrapJobHandler(kind string, policy RetryPolicy, h Handler) Handler
 }
 
 // isUnfinishedJob reports whether skipping a tick would leave a job waiting forever. The attempt number cannot tell,

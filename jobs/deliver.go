@@ -20,6 +20,8 @@ const busyDelay = time.Second
 func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.Context) (any, error)) error {
 	p := passageOf(ctx)
 	p.verdict.Store(nil)
+	p.inside.Store(true)
+	defer p.inside.Store(false)
 	r, err := w.beginRun(ctx, d, p)
 	if r == nil {
 		outcome.ReportSkip(ctx)

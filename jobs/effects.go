@@ -3,9 +3,6 @@ package jobs
 import (
 	"context"
 	"errors"
-
-	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
 )
 
 // performEffects does what follows from a record that a run or a caller has written: it fires timers and closes pages.
@@ -33,7 +30,7 @@ func (s *store) repeatEffects(ctx context.Context, j *record, canSend bool) erro
 	effects := j.Effects()
 	errs := []error{s.records.UpdateTimers(ctx, effects)}
 	if effects.Send && canSend && j.Input.IsComplete() && !j.Outbox {
-		errs = append(errs, s.repeatFirstMessage(ctx, j))
+		errs = append(errs, ignoreErrors(s.repeatFirstMessage(ctx, j, j.Input), ErrNotFound))
 	}
 	if effects.Replay != 0 {
 		errs = append(errs, s.applyToDeadLetter(ctx, j, effects.Replay, s.node.DeadLetters().Replay))
@@ -45,17 +42,6 @@ func (s *store) repeatEffects(ctx context.Context, j *record, canSend bool) erro
 		errs = append(errs, s.cancelChildren(ctx, j))
 	}
 	return errors.Join(errs...)
-}
-
-func (s *store) repeatFirstMessage(ctx context.Context, j *record) error {
-	err := s.sender().SendPrepared(ctx, j.FirstMessage(j.Input, s.now()))
-	if errors.Is(err, cluster.ErrDuplicate) {
-		return nil
-	}
-	if err == nil {
-		_, err = s.records.Update(ctx, j.ID, jobrecord.Confirm{Incarnation: j.Notes.Incarnation})
-	}
-	return ignoreErrors(err, ErrNotFound)
 }
 
 // ignoreErrors returns err unless it wraps one of the others.

@@ -15,6 +15,8 @@ import (
 const (
 	// A job that is overdue but has a message is examined again after an eighth of its age, within these limits.
 	minRecheck, maxRecheck = 20 * time.Second, 10 * time.Minute
+	// secondLookDelay is how long a job must seem to have no message. It exceeds touchDelay.
+	secondLookDelay = 15 * time.Second
 	// examineTimeout limits the requests for one job.
 	examineTimeout = 30 * time.Second
 	// maxRepeats is how many first messages a round repeats. In a backlog, nearly all of them are duplicates.
@@ -82,14 +84,24 @@ func (x *examiner) repair(ctx context.Context, j *record, age time.Duration) (wa
 	if wait := j.TimeUntilOverdue(age, x.now()); wait > 0 {
 		return wait, nil
 	}
-	if has, err := x.mayHaveMessage(ctx, j); has || err != nil {
+	has, err := x.mayHaveMessage(ctx, j)
+	if has || err != nil {
+		delete(x.suspects, j.Revision)
 		return recheckDelay(age), err
 	}
+	// No search finds a message that has just been delivered. By the second look, its node has written the record.
+	if _, ok := x.suspects[j.Revision]; !ok {
+		x.suspects[j.Revision] = time.Now()
+	}
+	if wait := secondLookDelay - time.Since(x.suspects[j.Revision]); wait > 0 {
+		return wait, nil
+	}
+	delete(x.suspects, j.Revision)
 	return 0, x.replaceMessage(ctx, j)
 }
 
-// mayHaveMessage reports whether an overdue job has a timer, or may have a message in a queue. Queues are FIFO, so the
-// head of its queue is enough to tell: if that is newer than the job, the job's message is not behind it.
+// mayHaveMessage reports whether an overdue job has a timer, or may have a message in a queue. Queues are FIFO, so an
+// older message at the head of its queue explains the delay without a search.
 func (x *examiner) mayHaveMessage(ctx context.Context, j *record) (bool, error) {
 	if timer := j.Notes.Wait.Timer; timer != "" && (j.WaitsFor != "" || j.Woken) {
 		if pending, err := timers.IsPending(ctx, x.node.Conn(), x.names(), timer); pending || err != nil {
@@ -111,16 +123,7 @@ func (x *examiner) mayHaveMessage(ctx context.Context, j *record) (bool, error) 
 			return head.exists, err
 		}
 	}
-	f := queueOf(j)
-	f.ID = j.ID
-	switch {
-	case !j.Input.IsComplete(): // The job would fail, so this is worth a search of every queue.
-	case !j.Due.IsZero():
-		f = delayedFilter(j)
-	default:
-		return false, nil
-	}
-	_, found, err := x.findFirst(ctx, f)
+	_, found, err := x.findFirst(ctx, cluster.QueuedFilter{Kind: j.Kind, ID: j.ID, Key: j.Key})
 	return found, err
 }
 

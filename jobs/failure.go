@@ -8,9 +8,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/cenkalti/backoff/v4"
-
 	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
 )
 
@@ -23,6 +22,10 @@ import (
 //
 // Checkpoints are never replaced, so each step has a log of entries that are numbered from 1. An entry is a storedError,
 // or null to forget the entries before it.
+
+// maxStuckAttempts is how many attempts fail with an error that comes from no step before the kept failures are suspected.
+// It is the default number of retries, so with that or a lower one, only the last attempt executes those steps again.
+const maxStuckAttempts = 10
 
 // failureTracker tracks the failures of steps and waits in one run.
 type failureTracker struct {
@@ -170,9 +173,9 @@ func (r *run) reviewFailures(err error, interrupted bool) {
 	if _, wantsRetry := requestedRetry(err); len(kept) == 0 || !wantsRetry && jobrecord.IsRejection(errorCode(err)) {
 		return
 	}
-	_, isPermanent := errors.AsType[*backoff.PermanentError](err)
-	isStuck := (r.loaded.Error != "" || r.loaded.Snoozed) && !r.steps.progressed.Load()
-	forgotten, isCertain := selectForgotten(kept, t.seen[len(kept):], err, !interrupted && (isStuck || isPermanent || r.isLast))
+	isStuck := r.begin.Attempt > 1 && !r.steps.progressed.Load() && !interrupted && outcome.AsSnoozed(err) == nil
+	isLastChance := r.begin.Attempt == r.retries || r.begin.Attempt%maxStuckAttempts == 0
+	forgotten, isCertain := selectForgotten(kept, t.seen[len(kept):], err, isStuck && isLastChance)
 	var keys []string
 	for _, f := range forgotten {
 		keys = append(keys, f.key)
@@ -192,7 +195,7 @@ func (r *run) reviewFailures(err error, interrupted bool) {
 // past and the error that it has returned. isCertain reports that the error is made of exactly these.
 //
 // An error that comes from no step may be a summary of failed steps, or unrelated. The failures are then kept, unless
-// noOtherCause says that keeping them has not helped or leaves no further attempt.
+// noOtherCause says that keeping them has not helped.
 func selectForgotten(kept, pending []seenFailure, err error, noOtherCause bool) (forgotten []seenFailure, isCertain bool) {
 	text := err.Error()
 	isReturned := func(f seenFailure) bool {

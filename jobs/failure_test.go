@@ -60,10 +60,16 @@ func TestLaterRunsSeeTheFailuresThatTheHandlerHasDealtWith(t *testing.T) {
 			return errors.Join(s.pay(ctx), s.run(ctx, "mail"))
 		}, []string{"card", "wallet", "mail", "mail", "mail", "mail"}},
 		"fallback, then another error": {map[string]int{"card": 1}, func(ctx context.Context, s *flakySteps, run int32) error {
-			if err := s.pay(ctx); err != nil || run > 1 {
+			if err := s.pay(ctx); err != nil || run > 2 {
 				return err
 			}
 			return errors.New("oops")
+		}, []string{"card", "wallet"}},
+		"fallback, then polling": {map[string]int{"card": 1}, func(ctx context.Context, s *flakySteps, run int32) error {
+			if err := s.pay(ctx); err != nil || run > 4 {
+				return err
+			}
+			return cluster.Snooze(time.Second)
 		}, []string{"card", "wallet"}},
 		"fallback after three tries": {map[string]int{"card": 3}, func(ctx context.Context, s *flakySteps, _ int32) error {
 			_, _ = s.run(ctx, "card"), s.run(ctx, "card")

@@ -2,12 +2,15 @@ package jobs
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
 )
 
 // passage connects the two sides of the middleware around one call of a job handler. Middleware sees the handler's error
@@ -15,6 +18,7 @@ import (
 type passage struct {
 	body    cluster.Raw // as it is stored
 	verdict atomic.Pointer[verdict]
+	inside  atomic.Bool // whether the message has reached the job's handler, and not left it yet
 }
 
 // verdict is an error that the record of a job depends on.
@@ -50,11 +54,39 @@ func (w *worker) passMiddleware(ctx context.Context, m *cluster.Msg[cluster.Raw]
 		}
 		err = v.err
 	}()
+	if w.hasMiddleware {
+		defer w.touchWhileHeld(ctx, id, p)()
+	}
 	reply, err = next(context.WithValue(ctx, passageKey{}, p), m)
 	if v := p.verdict.Load(); err == nil && v != nil && outcome.AsSnoozed(v.err) == nil {
 		err = w.abandonJob(ctx, id, v)
 	}
 	return reply, err
+}
+
+// touchDelay is how long a middleware can hold a message before the job's record shows that.
+const touchDelay = 10 * time.Second
+
+// touchWhileHeld keeps the reconciler from taking a message for lost while a middleware blocks, until stop is called.
+func (w *worker) touchWhileHeld(ctx context.Context, id string, p *passage) (stop func()) {
+	touch := jobrecord.Touch{Incarnation: jobstore.OriginOf(ctx).Incarnation}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var touching sync.WaitGroup
+	touching.Add(1)
+	pending := time.AfterFunc(touchDelay, func() {
+		defer touching.Done()
+		for again := true; again; again = streams.Wait(ctx, heartbeatInterval) {
+			if !p.inside.Load() {
+				_, _ = w.records.Update(ctx, id, touch) // Without it, the job gets a second message, which is harmless.
+			}
+		}
+	})
+	return func() {
+		cancel()
+		if !pending.Stop() {
+			touching.Wait()
+		}
+	}
 }
 
 // abandonJob fails a job whose message is about to be acknowledged, because a middleware has discarded its error.

@@ -83,7 +83,8 @@ type reconciler struct {
 	unsearched []seqRange // the newest is last
 	searched   uint64     // the highest sequence that unsearched has covered
 	agenda     []check
-	horizon    time.Time // from when checks are missing from the agenda, or zero
+	suspects   map[uint64]time.Time // since when the jobs with these revisions seem to have no message
+	horizon    time.Time            // from when checks are missing from the agenda, or zero
 }
 
 type seqRange struct{ floor, start uint64 }
@@ -128,8 +129,10 @@ func (r *reconciler) runRound(ctx context.Context) error {
 func (r *reconciler) follow(info *jetstream.StreamInfo) {
 	last := info.State.LastSeq
 	if !info.Created.Equal(r.created) || last < r.searched { // The term is new, or the bucket was replaced.
-		*r = reconciler{store: r.store, kinds: r.kinds, created: info.Created, ends: slices.Repeat([]uint64{last}, reconcileLag)}
+		*r = reconciler{store: r.store, kinds: r.kinds, created: info.Created, suspects: map[uint64]time.Time{}}
+		r.ends = slices.Repeat([]uint64{last}, reconcileLag)
 	}
+	maps.DeleteFunc(r.suspects, func(_ uint64, since time.Time) bool { return time.Since(since) > maxRecheck })
 	if !r.horizon.IsZero() && time.Now().After(r.horizon) && len(r.unsearched) == 0 {
 		r.searched = 0
 		r.agenda = nil

@@ -75,7 +75,7 @@ func TestJobsContinueAfterACrashOfTheirCaller(t *testing.T) {
 						}
 						return
 					}
-					time.Sleep(map[bool]time.Duration{false: 30 * time.Second, true: 90 * time.Second}[name == "delayed start"])
+					time.Sleep(map[bool]time.Duration{false: 30 * time.Second, true: 2 * time.Minute}[name == "delayed start"])
 					wantFlow(t, worker, c.id, jobs.Done, "true")
 					if letters := deadLetters(t, worker); name == "retry" && len(letters) > 0 {
 						t.Errorf("the job is done, and has %d dead letters", len(letters))
@@ -151,5 +151,71 @@ func TestStartWithAnUnknownOutcomeRuns(t *testing.T) {
 		wantError(t, jobs.Start(ctx, web, "x", cluster.Any(), flow{}), cluster.ErrUnknown)
 		time.Sleep(25 * time.Second)
 		wantFlow(t, worker, "x", jobs.Done, "true")
+	})
+}
+
+// Each job is out of sight for minutes, without having lost its message.
+func TestReconcilerLeavesJobsAloneThatMiddlewareHolds(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		var ran journal
+		begin := time.Now()
+		hold := func(next cluster.Handler) cluster.Handler {
+			return func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+				switch left := 3*time.Minute - time.Since(begin); {
+				case left <= 0:
+				case m.ID == "snoozed":
+					ran.add("snoozed")
+					return cluster.Raw{}, cluster.Snooze(left + time.Second)
+				case m.ID == "blocked":
+					time.Sleep(left + 2*time.Second)
+				case m.ID == "outlasts":
+					expired, cancel := context.WithTimeout(ctx, time.Second)
+					defer cancel()
+					ctx = expired
+				}
+				return next(ctx, m)
+			}
+		}
+		cfg := cluster.Config{Node: "n", Middleware: []func(cluster.Handler) cluster.Handler{hold}}
+		n := clustertest.New(t).Join(cfg, handleFlows(func(_ context.Context, _ *cluster.Node, id string) (bool, error) {
+			if id == "outlasts" {
+				time.Sleep(3*time.Minute + 5*time.Second)
+			}
+			ran.add(id)
+			return true, nil
+		}, cluster.Concurrency(8)))
+		startFlows(t, n, cluster.Any(), "snoozed", "outlasts")
+		start(t, n, "blocked", flow{strings.Repeat("x", 5000)})
+		_, err := jobs.Result[bool](t.Context(), n, "blocked")
+		wantError(t, err, nil)
+		time.Sleep(2 * time.Minute)
+		ran.want(t, "snoozed", "snoozed", "blocked", "outlasts")
+	})
+}
+
+// The record has not kept the input, so the repeated start has to send a second message.
+func TestTwoMessagesRunAJobOnce(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		var ran journal
+		ctx, n := t.Context(), clustertest.New(t).Node("n", handleFlows(func(_ context.Context, _ *cluster.Node, id string) (bool, error) {
+			ran.add(id)
+			time.Sleep(50 * time.Millisecond)
+			return true, nil
+		}, cluster.Concurrency(8)))
+		wantError(t, n.PauseKind(ctx, "flow"), nil)
+		start(t, n, "run now", flow{}, cluster.After(3*time.Minute))
+		wantError(t, jobs.Retry(ctx, n, "run now"), nil)
+		for range 2 {
+			start(t, n, "large", flow{strings.Repeat("x", 5000)})
+			time.Sleep(time.Second)
+			start(t, n, "run now", flow{}, cluster.After(3*time.Minute))
+			time.Sleep(2 * time.Minute)
+		}
+		if count, err := n.Queued().Count(ctx, cluster.QueuedFilter{ID: "run now"}); count != 1 {
+			t.Errorf("the job that was run now has %d messages, %v", count, err)
+		}
+		wantError(t, errors.Join(jobs.Cancel(ctx, n, "run now"), n.ResumeKind(ctx, "flow")), nil)
+		time.Sleep(5 * time.Second)
+		ran.want(t, "large")
 	})
 }

@@ -25,19 +25,12 @@ func (s *store) repeatStart(ctx context.Context, j *record, e jobrecord.Start) e
 	if !j.IsUntouched() || j.Replaying || j.Outbox && !j.Input.IsComplete() {
 		return nil
 	}
-	hadMessage, err := s.ensureMessage(ctx, j, input)
-	if hadMessage {
-		return nil
-	}
+	err := s.ensureMessage(ctx, j, input)
 	// The reconciler sends a message that the record has kept, and any message may be stored although the queue is full.
-	if err != nil && !j.Input.IsComplete() && !errors.Is(err, cluster.ErrFull) {
-		return err
+	if err != nil && !errors.Is(err, ErrNotFound) && (j.Input.IsComplete() || errors.Is(err, cluster.ErrFull)) {
+		_, err = s.records.Update(ctx, j.ID, jobrecord.Confirm{Incarnation: j.Notes.Incarnation})
 	}
-	_, err = s.records.Update(ctx, j.ID, jobrecord.Confirm{Incarnation: j.Notes.Incarnation})
-	if errors.Is(err, cluster.ErrFull) {
-		return nil
-	}
-	return err
+	return ignoreErrors(err, cluster.ErrFull)
 }
 
 // reportRepeat logs a repeated start that is likely to be a mistake.
@@ -49,38 +42,48 @@ func (s *store) reportRepeat(j *record, e jobrecord.Start) {
 }
 
 // ensureMessage sends the message of a job that has not run, unless that is known to exist or the reconciler can do it
-// with less risk of a duplicate. hadMessage reports that the message is known to have existed before.
-func (s *store) ensureMessage(ctx context.Context, j *record, input jobrecord.Input) (hadMessage bool, err error) {
+// with less risk of a duplicate.
+func (s *store) ensureMessage(ctx context.Context, j *record, input jobrecord.Input) error {
 	now := s.now()
-	var m jobrecord.Message
-	switch {
-	case j.Due.After(now):
-		if _, found, err := s.findDelayed(ctx, j); found || err != nil || !input.IsComplete() {
-			return found, err
+	if j.Due.After(now) {
+		if _, found, err := s.findDelayed(ctx, j); found || err != nil {
+			return err
 		}
-		m = j.FirstMessage(input, now)
+	}
+	switch {
 	case !input.IsComplete():
-		return false, nil
 	case j.CanRepeatFirstMessage(time.Since(j.Changed), now):
-		m = j.FirstMessage(input, now)
-	case j.Input.IsComplete():
-		return false, nil
-	default:
-		m = j.SpareMessage(input, now)
+		return s.repeatFirstMessage(ctx, j, input)
+	case j.Due.After(now):
+		return s.sendAnotherMessage(ctx, j, func(j *record) jobrecord.Message { return j.FirstMessage(input, now) })
+	case !j.Input.IsComplete():
+		return s.sendAnotherMessage(ctx, j, func(j *record) jobrecord.Message { return j.SpareMessage(input, now) })
 	}
-	err = s.sender().SendPrepared(ctx, m)
-	if errors.Is(err, cluster.ErrDuplicate) {
-		return true, nil
+	_, err := s.records.Update(ctx, j.ID, jobrecord.Confirm{Incarnation: j.Notes.Incarnation})
+	return err
+}
+
+// repeatFirstMessage sends a message that the server drops if the job has it already.
+func (s *store) repeatFirstMessage(ctx context.Context, j *record, input jobrecord.Input) error {
+	err := s.sender().SendPrepared(ctx, j.FirstMessage(input, s.now()))
+	if err == nil {
+		_, err = s.records.Update(ctx, j.ID, jobrecord.Confirm{Incarnation: j.Notes.Incarnation})
 	}
-	return false, err
+	return ignoreErrors(err, cluster.ErrDuplicate)
+}
+
+// sendAnotherMessage sends a message to a job that may have one, after warning its runs of that.
+func (s *store) sendAnotherMessage(ctx context.Context, j *record, message func(*record) jobrecord.Message) error {
+	c, err := s.records.Update(ctx, j.ID, jobrecord.Confirm{Incarnation: j.Notes.Incarnation, Doubled: true})
+	if err != nil || !c.After.IsUntouched() && !c.After.Lost {
+		return err
+	}
+	return ignoreErrors(s.sender().SendPrepared(ctx, message(&c.After)), cluster.ErrDuplicate)
 }
 
 // restartLostJob gives a message to a job that has failed for the lack of one.
 func (s *store) restartLostJob(ctx context.Context, j *record, input jobrecord.Input) error {
-	err := s.sender().SendPrepared(ctx, j.SpareMessage(input, s.now()))
-	if errors.Is(err, cluster.ErrDuplicate) {
-		err = nil
-	}
+	err := s.sendAnotherMessage(ctx, j, func(j *record) jobrecord.Message { return j.SpareMessage(input, s.now()) })
 	if err != nil {
 		return err
 	}

@@ -189,8 +189,14 @@ func (r *run) monitorRecord(ctx context.Context) {
 	defer tick.Stop()
 	for save, saved := true, time.Now(); ; {
 		if save {
-			_ = r.saveEvents(ctx) // A conflict reveals a cancellation or a takeover.
-			saved = time.Now()
+			switch err := r.saveEvents(ctx); { // A conflict reveals a cancellation or a takeover.
+			case err == nil:
+				saved = time.Now()
+			case isLoss(err), streams.IsPermanent(err) && !errors.Is(err, cluster.ErrFull):
+				return
+			default:
+				saved = time.Time{} // The next tick tries again.
+			}
 		}
 		select {
 		case m := <-changes:
@@ -202,6 +208,12 @@ func (r *run) monitorRecord(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// isLoss reports whether the error of a write means that the run no longer owns its job.
+func isLoss(err error) bool {
+	return ignoreErrors(err, ErrCanceled, ErrEnded, ErrNotFound, jobrecord.ErrRunning, jobrecord.ErrLeftover,
+		jobrecord.ErrSuspended, jobrecord.ErrFailed, jobrecord.ErrIDInUse) == nil
 }
 
 // warnProgressDropped logs the first progress value of a run that cannot be stored.

@@ -193,7 +193,7 @@ func (s *store) prepareJob(ctx context.Context, job *packedJob) (send bool, err 
 func (s *store) prepareRun(ctx context.Context, e *batchEntry) error {
 	if job := e.job; job.mode == modeCoalesce && len(e.indexes) > 1 {
 		// An interrupted call may have started this very run before the other starts were committed.
-		job.event.ID = newRunID(seriesIDOf(job.event.ID))
+		job.event.ID = newRunID(jobrecord.SeriesIDOf(job.event.ID))
 	}
 	e.job.event.Outbox = false // The message of a run precedes its record.
 	p, vacant, err := s.mergeStart(ctx, e.job)

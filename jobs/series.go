@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"regexp"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -67,19 +66,9 @@ func newSeriesOption(mode seriesMode) seriesOption {
 
 func newRunID(seriesID string) string { return seriesID + "#" + rand.Text()[:16] }
 
-var runIDPattern = regexp.MustCompile(`^(.+)#[A-Z2-7]{16}$`)
-
-// seriesIDOf returns the ID of the series to which a run belongs, or "" if newRunID did not make runID.
-func seriesIDOf(runID string) string {
-	if match := runIDPattern.FindStringSubmatch(runID); match != nil {
-		return match[1]
-	}
-	return ""
-}
-
 // readPointer returns the pointer of the series to which a run belongs, or an empty one that can be written.
 func (s *store) readPointer(ctx context.Context, runID, kind string) (record, error) {
-	empty := jobrecord.NewPointer(seriesIDOf(runID), kind)
+	empty := jobrecord.NewPointer(jobrecord.SeriesIDOf(runID), kind)
 	s.expireInTest(ctx, empty.ID)
 	p, err := s.records.Read(ctx, empty.ID)
 	switch {

@@ -251,6 +251,10 @@ func (s *store) createRecord(ctx context.Context, e jobrecord.Start) (record, er
 		}
 		if _, _, err := jobrecord.Apply(stored, e, s.now()); errors.Is(err, jobrecord.ErrExists) {
 			return stored, err
+		} else if err == nil && stored.IsRetryable() { // The job replaces a child, whose letter must not pass for its own.
+			if err := s.dropDeadLetter(ctx, &stored); err != nil {
+				return record{}, err
+			}
 		}
 	}
 }

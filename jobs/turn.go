@@ -20,7 +20,7 @@ import (
 // seriesModeOf returns the mode of a message that is a run of a series, and otherwise "". The header alone proves
 // nothing, because a handler may copy its headers to other messages.
 func seriesModeOf(id string, header nats.Header) seriesMode {
-	if mode := header.Get(wire.HeaderJobSeries); mode != "" && seriesIDOf(id) != "" {
+	if mode := header.Get(wire.HeaderJobSeries); mode != "" && jobrecord.SeriesIDOf(id) != "" {
 		return seriesMode(mode)
 	}
 	return ""

@@ -3,8 +3,10 @@ package routing
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -33,4 +35,21 @@ func (r internals) SendPrepared(ctx context.Context, m jobrecord.Message) error 
 		err = parts.store.Send(ctx, store.Message(m))
 	}
 	return opError("send", err)
+}
+
+// cancelDelayed removes the delayed messages with an ID. It cancels their job first, because the reconciler would give a
+// new message to one that is still waiting.
+func cancelDelayed(ctx context.Context, s *store.Store, id string) error {
+	if ctx.Err() != nil {
+		return outcome.NotDelivered(outcome.Ended(ctx))
+	}
+	job, err := s.Jobs.UpdateIfJob(ctx, id, jobrecord.Cancel{Delayed: true})
+	if err != nil {
+		return outcome.Unknown(fmt.Errorf("cancel the job of the message: %w", err))
+	}
+	err = s.Cancel(ctx, id)
+	if job.Stored() && errors.Is(err, outcome.ErrNotDelayed) {
+		return nil
+	}
+	return err
 }

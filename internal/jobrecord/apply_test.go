@@ -64,8 +64,10 @@ func listVariants() []variant {
 		constant("start by a later parent", successor),
 		constant("withdraw", Withdraw{own}),
 		constant("foreign withdraw", Withdraw{"THIRD"}),
-		constant("confirm", Confirm{own}),
-		constant("foreign confirm", Confirm{"THIRD"}),
+		constant("confirm", Confirm{Incarnation: own}),
+		constant("touch", Touch{own}),
+		constant("end delay", EndDelay{"k", own}),
+		constant("foreign confirm", Confirm{"THIRD", true}),
 		begin("message", func(*Begin) {}),
 		begin("plain message", func(e *Begin) { e.Incarnation, e.Sent = "", now.Add(time.Hour) }),
 		begin("message beside a run", func(e *Begin) { e.Busy = true }),
@@ -143,7 +145,8 @@ func exploreTransitions(t *testing.T, visit func(transition)) {
 			to.Changed = now
 			key := to
 			key.Error = fmt.Sprint(key.Error != "")
-			key.Sent, key.Reopened, key.Due = 0, 0, time.Time{}
+			key.Sent, key.Reopened, key.Doubled = 0, 0, false
+			key.Due = DueAfter(now, key.Due.Sub(now))
 			if encoded := string(encode(t, key)); !seen[encoded] {
 				seen[encoded] = true
 				queue = append(queue, to)

@@ -12,16 +12,16 @@ type Cancel struct {
 	Kind, Incarnation string
 	// Parent selects a child, which is also canceled if it has failed and could be retried.
 	Parent, ParentIncarnation string
-	// Untouched selects a job that has not run, and Delayed one that also has a delay.
+	// Untouched selects a job that has not run, and Delayed one that is also not due yet.
 	Untouched, Delayed bool
 
 	WithChildren bool
 	Reason       string
 }
 
-func (e Cancel) apply(r *Record, _ time.Time) error {
+func (e Cancel) apply(r *Record, now time.Time) error {
 	switch {
-	case !r.IsJob(), !e.selects(r):
+	case !r.IsJob(), !e.selects(r, now):
 		return ErrNotFound
 	case r.State == Canceled && (r.Notes.CancelChildren || !e.WithChildren):
 		return ErrNoChange
@@ -36,12 +36,12 @@ func (e Cancel) apply(r *Record, _ time.Time) error {
 	return nil
 }
 
-func (e Cancel) selects(r *Record) bool {
+func (e Cancel) selects(r *Record, now time.Time) bool {
 	return (e.Kind == "" || r.Kind == e.Kind) &&
 		!r.IsOtherIncarnation(e.Incarnation) &&
 		(e.Parent == "" || r.IsChildOf(e.Parent, e.ParentIncarnation)) &&
 		(!e.Untouched || r.IsUntouched()) &&
-		(!e.Delayed || r.IsUntouched() && !r.Due.IsZero())
+		(!e.Delayed || r.IsUntouched() && r.Due.After(now))
 }
 
 // DeadLetter fails a job because its message becomes a dead letter. If it is refused with [ErrLeftover], nobody could
@@ -98,6 +98,7 @@ func (e Reopen) apply(r *Record, now time.Time) error {
 	}
 	r.pause(time.Time{})
 	r.Code = 0
+	r.Doubled = r.Doubled || r.Lost
 	r.Lost = false
 	r.Resends = 0
 	r.Reopened = now.UnixMilli()
@@ -133,6 +134,17 @@ func (e Abandon) apply(r *Record, _ time.Time) error {
 		return ErrNoChange
 	}
 	r.fail(http.StatusGone, e.Error)
+	return nil
+}
+
+// EndDelay records that the delay or the backoff of a job's message is about to be skipped.
+type EndDelay struct{ Kind, Incarnation string }
+
+func (e EndDelay) apply(r *Record, now time.Time) error {
+	if r.State != Waiting || r.WaitsFor != "" || !r.Due.After(now) || r.Kind != e.Kind || r.IsOtherIncarnation(e.Incarnation) {
+		return ErrNoChange
+	}
+	r.Due = now.UTC()
 	return nil
 }
 

@@ -27,7 +27,8 @@ func (r *Record) IsUnsettled() bool {
 // CanRepeatFirstMessage reports whether the server would drop the first message as a duplicate if the job has it
 // already. It does not deduplicate delayed messages. age is the time since the last write of the record.
 func (r *Record) CanRepeatFirstMessage(age time.Duration, now time.Time) bool {
-	return r.IsUntouched() && r.Due.IsZero() && r.Reopened == 0 && r.Resends == 0 &&
+	return r.IsUntouched() && r.Due.IsZero() && r.Reopened == 0 && !r.Doubled &&
+		(r.Input.Route != nil || r.Starter == tentative) && // The message of an earlier release has another ID.
 		max(age, now.Sub(time.UnixMilli(r.Created))) < RepeatWindow
 }
 
@@ -43,6 +44,16 @@ func (r *Record) TimeUntilOverdue(age time.Duration, now time.Time) time.Duratio
 		return limit - age
 	}
 	return max(limit-age, r.Due.Add(limit).Sub(now))
+}
+
+// Touch rewrites the record of a job whose message is on a node, but has not reached the handler.
+type Touch struct{ Incarnation string }
+
+func (e Touch) apply(r *Record, _ time.Time) error {
+	if r.State != Waiting || r.IsOtherIncarnation(e.Incarnation) {
+		return ErrNoChange
+	}
+	return nil
 }
 
 // Lose records that an active job has no message, timer or dead letter. If the job is still waiting afterwards, it needs
@@ -64,6 +75,7 @@ func (Lose) apply(r *Record, _ time.Time) error {
 	default:
 		r.pause(r.Due)
 		r.Resends++
+		r.Doubled = true
 		r.Starter = ""
 		r.Outbox = false
 		r.Replaying = false

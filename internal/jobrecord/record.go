@@ -72,6 +72,8 @@ type Record struct {
 	Outbox bool `json:"outbox,omitempty"`
 	// Resends counts the messages that the reconciler has sent since the last run.
 	Resends int `json:"resends,omitempty"`
+	// Doubled reports that the job may have two messages: see MayHaveTwoMessages.
+	Doubled bool `json:"doubled,omitempty"`
 	// Lost reports that the job has failed only because its message could not be found.
 	Lost bool `json:"lost,omitempty"`
 	// Reopened is when the job was last retried after it had failed, in Unix milliseconds.
@@ -158,6 +160,10 @@ func (r *Record) IsRetryable() bool { return r.State == Failed && !IsRejection(r
 // IsUntouched reports whether the job is waiting for its first run.
 func (r *Record) IsUntouched() bool { return r.State == Waiting && r.Attempt == 0 }
 
+// MayHaveTwoMessages reports whether a run has to store that it has begun before it calls the handler. An earlier release
+// that repeats a start says so only by clearing Starter.
+func (r *Record) MayHaveTwoMessages() bool { return r.Doubled || r.IsUntouched() && r.Starter == "" }
+
 // IsAwaited reports whether another job may need the outcome of this one.
 func (r *Record) IsAwaited() bool {
 	return r.Notes.Parent != "" || r.Notes.Awaited || len(r.Notes.Waiters) > 0
@@ -165,7 +171,8 @@ func (r *Record) IsAwaited() bool {
 
 // IsOtherIncarnation reports whether the record is known to belong to another job than the given incarnation of its ID.
 func (r *Record) IsOtherIncarnation(incarnation string) bool {
-	return differ(r.Notes.Incarnation, incarnation)
+	// The ID of a run is never reused. A node of format 2 can give a run another incarnation than its message has.
+	return differ(r.Notes.Incarnation, incarnation) && SeriesIDOf(r.ID) == ""
 }
 
 // IsChildOf reports whether the job was started by the given incarnation of a parent.

@@ -38,8 +38,8 @@ func (d Delivery) isLeftover(r *Record) bool {
 		// The first releases drop the incarnation of a final job, and a job without a record gets a new one.
 		return !strings.HasPrefix(d.Timer, r.Notes.Incarnation+"-") && !slices.Contains(r.Digests, d.Digest)
 	}
-	// An earlier release has repeated the start with its own body, although the job has a message.
-	return d.Repeated && d.Incarnation == "" && r.IsUntouched() && r.Input.IsComplete()
+	// An earlier release has repeated the start with another body, although the job has a message.
+	return d.Repeated && d.Incarnation == "" && r.IsUntouched() && r.Notes.Incarnation != "" && !r.HasDigest(d.Digest)
 }
 
 // IsOnlyMessage reports whether the job is known to have no other message.
@@ -111,6 +111,7 @@ func (e Begin) apply(r *Record, now time.Time) error {
 		Input:           r.Input.Or(Input{Body: e.Body}),
 		Digests:         r.Digests,
 		Key:             e.Key,
+		Doubled:         r.MayHaveTwoMessages() || e.Repeated,
 		Reopened:        r.Reopened,
 		Letter:          r.Letter,
 		Created:         r.Created,

@@ -1,6 +1,9 @@
 package jobrecord
 
-import "cmp"
+import (
+	"cmp"
+	"regexp"
+)
 
 // The state and the kind of a pointer match those of no job, so nodes of every release refuse its ID for a plain one.
 const (
@@ -26,6 +29,16 @@ type SeriesRun struct {
 type EncodedBody struct {
 	ContentType string `json:"content_type,omitempty"`
 	Data        []byte `json:"data"`
+}
+
+var runIDPattern = regexp.MustCompile(`^(.+)#[A-Z2-7]{16}$`)
+
+// SeriesIDOf returns the ID of the series to which a run belongs, or "" if the ID is not that of a run.
+func SeriesIDOf(runID string) string {
+	if match := runIDPattern.FindStringSubmatch(runID); match != nil {
+		return match[1]
+	}
+	return ""
 }
 
 // NewPointer returns an empty pointer for the runs of a kind.

@@ -98,15 +98,20 @@ func (e Withdraw) apply(r *Record, now time.Time) error {
 }
 
 // Confirm keeps the first start of a job from withdrawing it, because another one has been told that the job exists.
-type Confirm struct{ Incarnation string }
+type Confirm struct {
+	Incarnation string
+	// Doubled says that the job is about to get a message, and may have one already.
+	Doubled bool
+}
 
 func (e Confirm) apply(r *Record, now time.Time) error {
 	switch {
 	case r.State == "", r.IsOtherIncarnation(e.Incarnation):
 		return ErrNotFound
-	case !r.isTentative(now):
+	case !r.isTentative(now) && (!e.Doubled || r.Doubled || r.IsFinal()):
 		return ErrNoChange
 	}
 	r.Starter = ""
+	r.Doubled = r.Doubled || e.Doubled
 	return nil
 }

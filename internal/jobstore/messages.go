@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -51,14 +52,14 @@ func (s *Store) mayAccess(ctx context.Context) bool {
 	return !s.denied.Load()
 }
 
-// Replay reopens the job of a dead letter and calls resend. If that fails, the job has failed again.
+// Replay reopens the job of a dead letter and calls resend. If that is refused, the job has failed again.
 //
 // A record that cannot be updated does not prevent the replay, because a replayed message also reopens its job.
 func (s *Store) Replay(ctx context.Context, id string, e jobrecord.Reopen, resend func() error) error {
 	reopened, _ := s.UpdateIfJob(ctx, id, e)
 	err := resend()
-	if err != nil && reopened.Stored() {
-		// If this fails too, the reconciler completes the replay.
+	if errors.Is(err, outcome.ErrNotDelivered) && reopened.Stored() {
+		// If this fails too, or the outcome is unknown, the reconciler completes the replay.
 		_, _ = s.UpdateIfJob(context.WithoutCancel(ctx), id, jobrecord.RevertReopen{Letter: e.Letter, Code: reopened.Before.Code})
 	}
 	return err

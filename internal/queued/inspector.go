@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/internal/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/pace"
@@ -110,6 +111,8 @@ func (in *Inspector) RunNow(ctx context.Context, ref string) error {
 	if !ok || m.State == Ready {
 		return outcome.Conflict(fmt.Errorf("%w: %s is due and only waits for its turn", outcome.ErrNotDelayed, ref))
 	}
+	// A record that keeps its due time only delays a repair, so an error does not stop the message.
+	_, _ = in.Jobs.UpdateIfJob(ctx, m.ID, jobrecord.EndDelay{Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob)})
 	if ok, err = timed.makeDue(ctx, m); err == nil && !ok {
 		return notQueued(ref)
 	}
