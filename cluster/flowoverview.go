@@ -46,7 +46,7 @@ type FlowOverview struct {
 	// Lanes is the number of lanes that have waiting or running messages.
 	Lanes int
 	// HeldBy is the limit of the kind that holds messages back or, if there is none, that of the largest lane that is held
-	// back. HeldSince is since when it has done so without interruption, at most since the dispatcher started. Without a
+	// back. HeldSince is since when any limit has done so without interruption, at most since the dispatcher started. Without a
 	// dispatcher, it is when the oldest waiting message was stored.
 	HeldBy    Bottleneck
 	HeldSince time.Time
@@ -69,7 +69,7 @@ type LaneOverview struct {
 	Limit LaneLimit
 	// Full reports that the lane has reached Limit.MaxBacklog, so that sends to it fail.
 	Full bool
-	// HeldBy is the limit that holds the lane's next message back, and HeldSince is since when it has done so.
+	// HeldBy is the limit that holds the lane's next message back, and HeldSince is since when any limit has done so.
 	HeldBy    Bottleneck
 	HeldSince time.Time
 }

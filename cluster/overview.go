@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/catga/catga-go/internal/meter"
 	"github.com/catga/catga-go/internal/overview"
@@ -19,6 +20,8 @@ type Overview struct {
 	// Keys lists, for each kind, up to 10 keys with the longest queues and up to 10 more whose first message is failing.
 	// It is sorted by kind, and then by the length of the queue, longest first.
 	Keys []KeyOverview
+	// Failures has an entry for every kind that keeps failing, or that has a message which does, sorted by kind.
+	Failures []FailureOverview `json:",omitempty"`
 	// Mail is the number of unstarted messages in each node's mailbox, by node ID.
 	Mail map[string]int
 	// Reports holds the reports of the members that responded, sorted by node ID.
@@ -30,6 +33,30 @@ type Overview struct {
 	PausedKinds []PausedKind
 	// Subscriptions has an entry for every subscription of every consumer group, sorted by kind.
 	Subscriptions []SubscriptionOverview `json:",omitempty"`
+}
+
+// FailureOverview describes failures of durable messages that are more than ordinary retries. It has one of two forms.
+//
+// If Widespread is true, over 75 % of the attempts on one or more nodes have failed for at least 30 s, with at least 10
+// failures of several messages. Otherwise it describes the message, event or job that has been failing for the longest
+// time, once that has failed 3 times and 45 s have passed since the first.
+type FailureOverview struct {
+	// Kind is the name of the kind, which may be that of a subscription.
+	Kind string
+	// Widespread reports that the kind as a whole is failing.
+	Widespread bool
+	// Since is when the first of these attempts failed. A restart of a node resets it for a widespread failure, and a
+	// change of the dispatcher does so for a keyed message or an event.
+	Since time.Time
+	// Failed and Succeeded count the attempts since then: those on Nodes, or those of the message.
+	Failed, Succeeded int
+	// Nodes lists the nodes on which the failure is widespread, sorted by ID.
+	Nodes []string
+	// MessageID is the ID of the message unless Widespread is true. It is truncated to 512 bytes.
+	MessageID string
+	// LastError is the text of the latest error, truncated to 512 bytes. It is empty if no running node remembers it. It
+	// may quote message contents, so it is omitted from JSON.
+	LastError string `json:"-"`
 }
 
 // Report holds the statistics that one node reports about itself.
@@ -49,7 +76,7 @@ type (
 	//
 	//	type KindOverview struct {
 	//		Kind     string
-	//		Waiting  int       // backlog: work queue, lanes and keyed messages that have not started
+	//		Waiting  int       // backlog: work queue, lanes and keyed messages that are due and have not started
 	//		Oldest   time.Time // when the oldest waiting message was stored; zero if there is none
 	//		Running  int       // handlers in flight, including those of calls
 	//		Places   int       // handler slots for the work queue
@@ -101,7 +128,7 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 		paused, err = n.PausedKinds(ctx)
 		pausedErr <- err
 	}()
-	sum, err := overview.Of(ctx, n.nc, n.cfg.Cluster, n.router)
+	sum, err := overview.Of(ctx, n.nc, n.cfg.Cluster, n.router, &n.access)
 	if err != nil {
 		cancel()
 		err = fmt.Errorf("cluster: overview: %w", err)
@@ -112,6 +139,9 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	o := Overview{Kinds: sum.Kinds, Mail: sum.Mail, Silent: sum.Silent, PausedKinds: paused}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	o.Subscriptions = convertSubscriptions(sum.Subscriptions)
+	for _, f := range sum.Failures {
+		o.Failures = append(o.Failures, FailureOverview(f))
+	}
 	for _, r := range sum.Reports {
 		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads}
 		for _, s := range r.Kinds {

@@ -14,7 +14,7 @@ import "github.com/catga/catga-go/routing"
 //		Dead      uint64        // messages that became dead letters on this node
 //		InFlight  int           // handlers that are running now
 //		Places    int           // handler slots for the work queue
-//		Retrying  int           // messages that failed here and are waiting for a retry
+//		Retrying  int           // retries that were scheduled here and are not due yet, even if they were dropped
 //		Total     time.Duration // total duration of all finished runs
 //		Mean      time.Duration // mean duration of a run
 //		Times     Histogram     // distribution of run durations

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/flow"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -44,10 +45,10 @@ func diagnoseKind(s *State, name string) (Finding, bool) {
 	var c cause
 	switch {
 	case b.Status == "stuck" && b.subscription != nil:
-		f.Level, f.Code, f.Title, f.Since = "bad", "group_down", "No node subscribes to "+name, b.WaitingSince
+		f.Level, f.Code, f.Title, f.Since = "bad", "group_down", "No node subscribes to "+name, b.unhandledSince()
 		c = b.explainDownGroup()
 	case b.Status == "stuck":
-		f.Level, f.Code, f.Title, f.Since = "bad", "kind_stuck", "No node handles "+name, b.WaitingSince
+		f.Level, f.Code, f.Title, f.Since = "bad", "kind_stuck", "No node handles "+name, b.unhandledSince()
 		c = cause{
 			"no-handler", "Start a node that handles this kind.",
 			"# Start a node that handles " + name + ". To list the nodes that were declared dead:\ncatga nodes",
@@ -72,7 +73,7 @@ func diagnoseKind(s *State, name string) (Finding, bool) {
 	f.Cause, f.Detail, f.fix = c.code, c.text, c.fix
 	oldest := time.Duration(b.OldestMS) * time.Millisecond
 	switch {
-	case b.Waiting == 0 || b.Status == "ok":
+	case b.Waiting == 0 || b.Status == "ok" || b.Status == "failing":
 	case b.Waiting == 1:
 		f.Detail = fmt.Sprintf("1 message has waited for %s. %s", formatDuration(oldest), c.text)
 	default:
@@ -81,6 +82,15 @@ func diagnoseKind(s *State, name string) (Finding, bool) {
 	}
 	f.Since = cmp.Or(f.Since, s.Time.Add(-oldest))
 	return f, true
+}
+
+// unhandledSince returns since when the kind has had both a backlog and no handler.
+func (b backlog) unhandledSince() time.Time {
+	left := b.state.evidence.lastDeparture(func(m cluster.Member) bool { return slices.Contains(m.Kinds, b.name) })
+	if left.After(b.WaitingSince) {
+		return left
+	}
+	return b.WaitingSince
 }
 
 func explainPersistentPause(kind string) cause {
@@ -241,8 +251,10 @@ func (b backlog) explainLimit() (cause, bool) {
 	f := b.flow
 	lane := "a lane"
 	var limit cluster.LaneLimit
+	var drain time.Duration
 	if at := slices.IndexFunc(f.Largest, func(l cluster.LaneOverview) bool { return l.HeldBy == f.HeldBy }); at >= 0 {
 		lane, limit = describeLane(b.state, f.Largest[at]), f.Largest[at].Limit
+		drain = flow.TimeToDrain(f.Largest[at].Waiting, limit.Rate, limit.Per)
 	}
 	// The lane that is held back need not be among the largest, and then its limit is unknown.
 	value := func(n int, text string) string {
@@ -262,6 +274,9 @@ func (b backlog) explainLimit() (cause, bool) {
 		remedy = "Raise the ClusterLimit, or make the handler faster"
 	case cluster.BottleneckLaneRate:
 		text = "The rate limit" + value(limit.Rate, formatLimit(limit.Rate, limit.Per)) + " holds back " + lane + "."
+		if drain > 0 {
+			text += " At that rate, its present backlog drains in " + formatDuration(drain) + "."
+		}
 		remedy = "Raise LaneLimit.Rate for that lane, or send less to it"
 	case cluster.BottleneckLaneConcurrency:
 		text = "The concurrency limit" + value(limit.Concurrency, formatThousands(limit.Concurrency)) + " holds back " + lane + "."
@@ -333,9 +348,7 @@ func (b backlog) explainFailingKeys(keys []cluster.KeyOverview) cause {
 	if k.Kind != b.name {
 		text += " Its kind is " + k.Kind + "."
 	}
-	if b.state.revealed && k.LastError != "" {
-		text += fmt.Sprintf(" The last error is %q.", k.LastError)
-	}
+	text += describeLastError(b.state, k.LastError)
 	if len(keys) > 1 {
 		text += " The same applies to at least " + formatCount(len(keys)-1, "more key") + "."
 	}

@@ -15,6 +15,7 @@ type evidence struct {
 	streams    map[wire.Stream]streamInfo
 	conditions map[string]time.Time // see Inspector.trackCondition
 	outlook    outlook
+	offline    []cluster.Member
 }
 
 // kindEvidence holds the parts of an overview that concern one kind.
@@ -23,6 +24,7 @@ type kindEvidence struct {
 	keys         []cluster.KeyOverview // longest first
 	pause        *cluster.PausedKind   // the persistent pause that applies to it, which may be that of its event kind
 	subscription *cluster.SubscriptionOverview
+	isFailing    bool // most of its attempts fail
 }
 
 func newEvidence(o cluster.Overview, conditions map[string]time.Time) *evidence {
@@ -37,6 +39,9 @@ func newEvidence(o cluster.Overview, conditions map[string]time.Time) *evidence 
 	}
 	for _, key := range o.Keys {
 		update(key.Kind, func(k *kindEvidence) { k.keys = append(k.keys, key) })
+	}
+	for _, f := range o.Failures {
+		update(f.Kind, func(k *kindEvidence) { k.isFailing = f.Widespread })
 	}
 	for _, p := range o.PausedKinds {
 		update(p.Kind, func(k *kindEvidence) { k.pause = &p })
@@ -80,6 +85,23 @@ func (e *evidence) storage() outlook {
 		return outlook{}
 	}
 	return e.outlook
+}
+
+func (e *evidence) offlineMembers() []cluster.Member {
+	if e == nil {
+		return nil
+	}
+	return e.offline
+}
+
+// lastDeparture returns when the last of the matching offline members was seen, or zero if there is none.
+func (e *evidence) lastDeparture(matches func(cluster.Member) bool) (last time.Time) {
+	for _, m := range e.offlineMembers() {
+		if matches(m) && m.LastSeen.After(last) {
+			last = m.LastSeen.UTC()
+		}
+	}
+	return last
 }
 
 // since returns when a condition began, or zero if it does not hold.

@@ -161,6 +161,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 		}
 	}
 	s.evidence = newEvidence(o, i.conditions)
+	s.evidence.offline = v.Offline
 	for _, k := range o.Kinds {
 		s.Kinds[k.Kind] = i.kindOf(k, now, handlers[k.Kind], s.evidence, news[k.Kind])
 	}

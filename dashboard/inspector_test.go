@@ -106,7 +106,7 @@ func TestStateWithoutAHandler(t *testing.T) {
 	s.state(t, i, "all run", func(d *State) bool { return d.Kinds["job"].Running == 3 })
 	s.Kill("orders-1")
 	d := s.state(t, i, "two messages wait for any node, and one for this one", func(d *State) bool {
-		return codes(d) == "kind_stuck node_lost" && d.Kinds["job"].Waiting == 2 && d.Nodes["orders-1"].Mail == 1
+		return codes(d) == "node_lost kind_stuck" && d.Kinds["job"].Waiting == 2 && d.Nodes["orders-1"].Mail == 1
 	})
 	if k := d.Kinds["job"]; k.OldestMS <= 0 || k.OldestMS > 60_000 {
 		t.Errorf("the kind is %+v", k)

@@ -33,6 +33,7 @@ func Metrics(node *cluster.Node) http.Handler {
 			if o, err := node.Overview(ctx); err == nil { // catga_nats_connected reports an outage
 				now := time.Now()
 				m.writeClusterMetrics(node.View(), o, now)
+				m.writeFailureMetrics(o.Failures, now)
 				m.writeFlowMetrics(o)
 				m.writePauseMetrics(o, now)
 				m.writeGroupMetrics(o.Subscriptions, now)
@@ -157,6 +158,17 @@ func (m *metrics) writeClusterMetrics(v cluster.View, o cluster.Overview, now ti
 		for _, k := range o.Kinds {
 			m.writeSample(g.name, g.of(k), "kind", k.Kind)
 		}
+	}
+}
+
+func (m *metrics) writeFailureMetrics(all []cluster.FailureOverview, now time.Time) {
+	m.writeFamily("catga_queue_failing_seconds", "gauge", "How long a kind or one of its messages has kept failing; absent otherwise.")
+	for _, f := range all {
+		scope := "message"
+		if f.Widespread {
+			scope = "kind"
+		}
+		m.writeSample("catga_queue_failing_seconds", max(now.Sub(f.Since), 0).Seconds(), "kind", f.Kind, "scope", scope)
 	}
 }
 

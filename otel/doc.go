@@ -20,6 +20,7 @@
 //	catga.queue.waiting             durable messages waiting for a handler
 //	catga.queue.oldest              age of the oldest waiting message, in seconds
 //	catga.queue.retrying            failed messages waiting for a retry
+//	catga.queue.failing             how long a kind or one of its messages has kept failing, by scope
 //	catga.queue.handlers            nodes that handle the kind
 //	catga.dead_letters              dead letters
 //	catga.queue.held                1 for the limit that holds the kind back, by the attribute limit

@@ -40,6 +40,7 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 	waiting := gauge("catga.queue.waiting", "{message}", "Durable messages waiting for a handler.")
 	oldest := gauge("catga.queue.oldest", "s", "Age of the oldest waiting message.")
 	retrying := gauge("catga.queue.retrying", "{message}", "Failed messages waiting for a retry.")
+	failing := gauge("catga.queue.failing", "s", "How long a kind or one of its messages has kept failing.")
 	handlers := gauge("catga.queue.handlers", "{node}", "Nodes that handle the kind.")
 	dead := gauge("catga.dead_letters", "{message}", "Dead letters: messages that failed permanently.")
 	observeFlows, observePauses, observeGroups := newFlowGauges(gauge), newPauseGauges(gauge), newGroupGauges(gauge)
@@ -75,6 +76,13 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 			o.ObserveFloat64(retrying, float64(k.Retrying), withKind(k.Kind))
 			o.ObserveFloat64(handlers, float64(len(view.Handlers(k.Kind))), withKind(k.Kind))
 			o.ObserveFloat64(dead, float64(k.Dead), withKind(k.Kind))
+		}
+		for _, f := range work.Failures {
+			scope := attribute.String("scope", "message")
+			if f.Widespread {
+				scope = attribute.String("scope", "kind")
+			}
+			o.ObserveFloat64(failing, max(time.Since(f.Since), 0).Seconds(), withKind(f.Kind), metric.WithAttributes(scope))
 		}
 		observeFlows(o, work)
 		observePauses(o, work)

@@ -9,12 +9,13 @@ import (
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
-// Report returns this node's contribution to a cluster overview. LastError is cleared, because it may quote message
-// contents. Report exists for package cluster; applications use Node.Overview there.
+// Report returns this node's contribution to a cluster overview. KindStats.LastError is cleared, because it may quote
+// message contents. Report exists for package cluster; applications use Node.Overview there.
 func (r *Router) Report(ctx context.Context) overview.Answer {
 	a := overview.Answer{
 		Report:    overview.Report{Node: r.cfg.Node, TookOver: r.tookOver.Counts()},
 		KeyedRuns: map[string]int{}, ClusterLimits: map[string]int{}, WorkRuns: map[string]int{},
+		Retries: map[string]overview.Retries{}, Failures: map[string]meter.Failures{},
 	}
 	for _, s := range r.Stats() {
 		s.LastError = ""
@@ -25,14 +26,28 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 			a.ClusterLimits[s.Kind], a.WorkRuns[s.Kind] = k.ClusterLimit, k.SlotsInUse(handler.Work)
 		}
 	}
+	for kind, k := range r.currentRunners() {
+		a.Failures[kind] = k.Failures(time.Now())
+		addRetries(a.Retries, map[string]overview.Retries{kind: k.LocalRetries()})
+	}
 	if all := r.components.Load(); all != nil {
 		a.Keyed, a.KeyedPast = all.keys.Backlog(ctx), all.keys.PastBacklog(time.Now())
 		a.Keys = append(all.keys.NotableKeys(ctx), all.groups.NotableKeys(ctx)...)
 		a.Flows = append(all.keys.Flows(ctx), all.groups.Flows(r.cfg.Node)...)
+		addRetries(a.Retries, all.keys.Retries(ctx))
+		addRetries(a.Retries, all.groups.Retries(ctx))
 		a.Holds = all.limiter.Holds()
 		a.Undispatched, a.UndispatchedLanes = all.keys.UndispatchedBacklog, all.keys.UndispatchedLanes
 	}
 	return a
+}
+
+func addRetries(sum, more map[string]overview.Retries) {
+	for kind, r := range more {
+		if r != (overview.Retries{}) {
+			sum[kind] = sum[kind].Plus(r)
+		}
+	}
 }
 
 // Past returns this node's activity in the 15 minutes before now, by kind. It exists for package cluster; applications

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/flow"
 )
 
 func newLimits(t *target) *cobra.Command {
@@ -175,6 +176,10 @@ func (p printer) limitRow(name string, w limitedWork, concurrency int, note stri
 	held := ""
 	if w.HeldBy != "" {
 		held = p.warn(describeBottleneck(w.HeldBy) + " for " + formatAge(w.HeldSince, now))
+	}
+	drain := flow.TimeToDrain(w.Waiting, w.Rate, time.Duration(w.PerMS)*time.Millisecond)
+	if drain > 0 && (w.HeldBy == cluster.BottleneckKindRate || w.HeldBy == cluster.BottleneckLaneRate) {
+		held += ", drains in " + formatMillis(float64(drain.Milliseconds()))
 	}
 	return []string{name, formatCount(w.Waiting), formatCount(w.Running), strings.Join(limits, ", "), held, note}
 }

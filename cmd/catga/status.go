@@ -228,7 +228,7 @@ func newWork(t *target) *cobra.Command {
 
 // sortBySeverity returns the names of the kinds, those with problems first.
 func sortBySeverity(kinds map[string]dashboard.Kind) []string {
-	rank := map[string]int{"stuck": -3, "behind": -2, "paused": -1}
+	rank := map[string]int{"stuck": -4, "failing": -3, "behind": -2, "paused": -1}
 	return slices.SortedFunc(maps.Keys(kinds), func(a, b string) int {
 		return cmp.Or(rank[kinds[a].Status]-rank[kinds[b].Status], strings.Compare(a, b))
 	})
@@ -255,6 +255,7 @@ func (p printer) printWork(s *dashboard.State, idle bool) {
 		}
 		note := map[string]string{
 			"behind": p.warn("behind"), "stuck": p.bad("no handler"), "paused": p.warn("paused"), "idle": p.dim("idle"),
+			"failing": p.bad("failing"),
 		}[k.Status]
 		if k.Status == "behind" && causes[name] != "" {
 			note = p.warn("behind: " + causes[name])

@@ -21,6 +21,17 @@ groups:
         annotations:
           summary: "{{ $labels.kind }} has a backlog, but no node handles it."
           description: "Start a node that handles this kind."
+      - alert: CatgaKindFailing
+        expr: max by (kind) (catga_queue_failing_seconds{scope="kind"}) > 120
+        annotations:
+          summary: "Most attempts of {{ $labels.kind }} have been failing for {{ $value | humanizeDuration }}."
+          description: "Run catga status to see the latest error."
+      # The default retry policy has produced a dead letter by then.
+      - alert: CatgaMessageFailing
+        expr: max by (kind) (catga_queue_failing_seconds{scope="message"}) > 600
+        annotations:
+          summary: "A message of {{ $labels.kind }} has been failing for {{ $value | humanizeDuration }}."
+          description: "Run catga doctor to see the message, its latest error, and how to run or drop it."
       - alert: CatgaDeadLetters
         expr: max by (kind) (catga_dead_letters) > (max by (kind) (catga_dead_letters offset 15m) or 0 * max by (kind) (catga_dead_letters))
         annotations:

@@ -53,7 +53,7 @@ func TestPast(t *testing.T) {
 			for range times {
 				m.RecordBacklog(7, time.Second)
 				m.BeginRun(time.Now(), false)
-				m.EndRun(time.Now(), time.Millisecond, err)
+				m.EndRun(time.Now(), time.Millisecond, Attempt{}, err)
 			}
 		}
 		time.Sleep(time.Until(time.Now().Truncate(PastStep).Add(PastStep)))

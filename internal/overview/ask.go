@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/events"
 	"github.com/catga/catga-go/internal/meter"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -79,7 +81,11 @@ func Answers(node func() Node, leads func() []string) map[string]func(ctx contex
 }
 
 // Of builds the overview of a cluster from its streams and the reports of all members.
-func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, error) {
+func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node, access *streams.Access) (Overview, error) {
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return Overview{}, err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var both sync.WaitGroup
@@ -89,21 +95,29 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	var lags []events.Lag
 	var lagErr error
 	both.Go(func() { lags, lagErr = readLags(ctx, nc, cluster) })
+	later := laterReader{js, wire.Cluster(cluster), access}
+	var due map[string]Waiting
+	var dueErr error
+	both.Go(func() { due, dueErr = later.readDue(ctx) })
+	var retries map[string]Retries
+	var hasMoreRetries bool
+	both.Go(func() { retries, hasMoreRetries = later.readRetries(ctx) })
 	answers, silent, err := queryNodes[Answer](ctx, n, nil, reportKind, nil)
 	if err != nil { // The node has not joined, or is closed.
 		cancel()
 	}
 	both.Wait()
-	if err := cmp.Or(err, unread, lagErr); err != nil {
+	if err := cmp.Or(err, unread, lagErr, dueErr); err != nil {
 		return Overview{}, err
 	}
+	waits.Due, waits.Retries, waits.HasMoreRetries = due, retries, hasMoreRetries
 	if waits.Keyed, err = countUndispatched(ctx, n, answers); err != nil {
 		return Overview{}, fmt.Errorf("count keyed messages: %w", err)
 	}
 	if waits.Lanes, err = countUndispatchedLanes(ctx, n, answers); err != nil {
 		return Overview{}, fmt.Errorf("count the messages in lanes: %w", err)
 	}
-	return New(waits, answers, silent).withSubscriptions(lags), nil
+	return New(waits, answers, silent, time.Now()).withSubscriptions(lags), nil
 }
 
 // countUndispatched returns the keyed backlog if no node is there to report it.

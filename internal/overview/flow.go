@@ -33,6 +33,18 @@ type Hold struct {
 	Since time.Time
 }
 
+// Next returns the hold after the bottleneck has become by, which is empty if messages are no longer held back. Limits
+// often take turns, such as a rate and a concurrency, so only the end of the hold resets its start.
+func (h Hold) Next(by Bottleneck, now time.Time) Hold {
+	switch {
+	case by == "":
+		return Hold{}
+	case h.By == "":
+		return Hold{by, now}
+	}
+	return Hold{by, h.Since}
+}
+
 // Flow is the state of a kind's flow control. cluster.FlowOverview documents the fields.
 type Flow struct {
 	Kind, Dispatcher   string

@@ -23,6 +23,8 @@ type Overview struct {
 	Flows []Flow
 	// Keys lists the longest and the failing keys; see SelectKeys.
 	Keys []Key
+	// Failures lists the kinds and messages that keep failing, sorted by kind.
+	Failures []Failure
 	// Mail counts the queued messages that are addressed to a single node, by node ID.
 	Mail map[string]int
 	// Reports holds the report of each member that replied, sorted by node ID.
@@ -31,6 +33,8 @@ type Overview struct {
 	Silent map[string]error
 	// Subscriptions lists the subscriptions of all consumer groups, sorted by kind.
 	Subscriptions []Subscription
+
+	retries map[string]Retries // for withSubscriptions
 }
 
 // Kind holds the statistics of one kind across all nodes.
@@ -70,6 +74,10 @@ type Answer struct {
 	WorkRuns      map[string]int `json:",omitempty"`
 	// Holds has the limit that holds back each kind with keyed messages for which this node is the arbiter.
 	Holds map[string]Hold `json:",omitempty"`
+	// Retries has the failed messages that this node dispatches or holds, by kind. It is nil only for an older release.
+	Retries map[string]Retries
+	// Failures has the recent failures of this node's handlers, by kind.
+	Failures map[string]meter.Failures `json:",omitempty"`
 	// UndispatchedLanes counts the messages in the lanes of all kinds but the given ones. It is for the local node only.
 	UndispatchedLanes LaneCounter `json:"-"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
@@ -86,6 +94,10 @@ type Stored struct {
 	Dead  map[string]int     // Dead letters, by kind.
 	Keyed map[string]Waiting // Keyed backlogs that have no dispatcher, by kind.
 	Lanes map[string]Waiting // Backlogs in lanes that have no dispatcher, by kind.
+	Due   map[string]Waiting // Messages that have fallen due and have not been forwarded, by destination.
+
+	Retries        map[string]Retries // The retries in LATER, by kind.
+	HasMoreRetries bool               // Not all of them were read.
 
 	// UnackedWork and UnackedMail are the delivered messages of consumers from which no node is pulling. They belong to
 	// the backlog if no node has them: a paused node has returned them, or their node is gone.
@@ -110,7 +122,7 @@ func (w Waiting) Plus(o Waiting) Waiting {
 
 // New combines the state of the streams with the members' answers. silent holds the errors of the members that did not
 // reply.
-func New(stored Stored, answers map[string]Answer, silent map[string]error) Overview {
+func New(stored Stored, answers map[string]Answer, silent map[string]error, now time.Time) Overview {
 	o := Overview{Mail: stored.Mail, Silent: silent}
 	all := map[string]*Kind{}
 	kind := func(name string) *Kind {
@@ -130,7 +142,7 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 			if s.Paused {
 				k.Paused++
 			}
-			k.Running, k.Places, k.Retrying = k.Running+s.InFlight, k.Places+s.Places, k.Retrying+s.Retrying
+			k.Running, k.Places = k.Running+s.InFlight, k.Places+s.Places
 		}
 		o.Keys = append(o.Keys, a.Keys...)
 		for name, w := range a.Keyed {
@@ -143,9 +155,15 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 	for name, n := range stored.Dead {
 		kind(name).Dead = n
 	}
+	retries := combineRetries(stored, answers)
+	for name, r := range retries {
+		if r.Messages > 0 {
+			kind(name).Retrying = r.Messages
+		}
+	}
 	waiting := map[string]Waiting{}
 	for name, w := range stored.Work {
-		if k := kind(name); k.Running+k.Retrying == 0 {
+		if k := kind(name); k.Running+k.Retrying == stored.Retries[name].Messages { // No node holds any.
 			w = w.Plus(stored.UnackedWork[name])
 		}
 		if w.Messages > 0 {
@@ -157,6 +175,7 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 			o.Mail[node] += n
 		}
 	}
+	dueByKind := splitDue(stored.Due, o.Mail, hasWorker(answers))
 	maps.DeleteFunc(o.Mail, func(_ string, n int) bool { return n == 0 })
 	o.Flows, o.Keys = combineFlows(waiting, answers), SelectKeys(o.Keys)
 	for _, f := range o.Flows {
@@ -165,6 +184,9 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 		}
 	}
 	for name, w := range stored.Lanes {
+		waiting[name] = waiting[name].Plus(w)
+	}
+	for name, w := range dueByKind {
 		waiting[name] = waiting[name].Plus(w)
 	}
 	for name, w := range keyed {
@@ -183,5 +205,39 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error) Over
 		}
 	}
 	slices.SortFunc(o.Kinds, func(a, b Kind) int { return cmp.Compare(a.Kind, b.Kind) })
+	o.retries = retries
+	o.Failures = findFailures(o.Kinds, retries, answers, now)
 	return o
+}
+
+// hasWorker reports whether a node has a handler, and therefore forwards due messages.
+func hasWorker(answers map[string]Answer) bool {
+	for _, a := range answers {
+		if len(a.Kinds) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// splitDue returns the due messages by kind, except for those that it adds to the mailboxes in mail.
+func splitDue(due map[string]Waiting, mail map[string]int, forwarding bool) map[string]Waiting {
+	byKind := map[string]Waiting{}
+	for destination, w := range due {
+		to, kind := wire.ParseDestination(destination)
+		family, _, _ := strings.Cut(destination, ".")
+		switch wire.Family(family) {
+		case wire.DeadLetter:
+		case wire.Mailbox:
+			node, _ := to.ToNode()
+			mail[node] += w.Messages
+		case wire.WorkQueue, wire.LaneQueue, wire.Keyed:
+			byKind[kind] = byKind[kind].Plus(w)
+		default: // An event or a broadcast needs no handler of its own kind, so it waits only for a node that forwards it.
+			if !forwarding {
+				byKind[kind] = byKind[kind].Plus(w)
+			}
+		}
+	}
+	return byKind
 }

@@ -24,7 +24,7 @@ func TestOverviewAddsUp(t *testing.T) {
 			Report: Report{Node: "a", Kinds: []meter.Stats{{Kind: "both", InFlight: 3, Places: 2, Retrying: 1}}},
 			Keyed:  map[string]Waiting{"both": {1, later}, "runs": {2, first}}, KeyedRuns: map[string]int{"both": 2, "runs": 2},
 		},
-	}, map[string]error{"c": errors.New("no answer")})
+	}, map[string]error{"c": errors.New("no answer")}, later)
 	want := []Kind{
 		{Kind: "both", Waiting: 7, Oldest: first, Running: 4, Places: 4, Retrying: 1, Nodes: 2, Paused: 1},
 		{Kind: "dead", Dead: 4},
@@ -91,7 +91,7 @@ func TestUnackedMessagesThatNoNodeHoldsAreBacklog(t *testing.T) {
 		UnackedMail: map[string]int{"a": 2, "gone": 2},
 	}, map[string]Answer{
 		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "paused"}, {Kind: "busy", InFlight: 2}, {Kind: "started", InFlight: 1}}}},
-	}, nil)
+	}, nil, later)
 	want := []Kind{
 		{Kind: "abandoned", Waiting: 3, Oldest: first},
 		{Kind: "busy", Waiting: 1, Oldest: later, Running: 2, Nodes: 1},

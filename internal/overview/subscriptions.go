@@ -38,6 +38,9 @@ func (o Overview) withSubscriptions(lags []events.Lag) Overview {
 		if found {
 			k := &o.Kinds[i]
 			unstarted := Waiting{Messages: max(l.Events-k.Running-k.Retrying, 0), Oldest: l.Oldest}
+			if at := o.retries[l.Kind].OldestOther; !at.IsZero() {
+				unstarted.Oldest = at
+			}
 			if w := (Waiting{Messages: k.Waiting, Oldest: k.Oldest}).Plus(unstarted); w.Messages > 0 {
 				k.Waiting, k.Oldest = w.Messages, w.Oldest
 			}

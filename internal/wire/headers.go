@@ -33,6 +33,7 @@ const (
 	HeaderDelay      = "Catga-Delay"      // Distinguishes delayed messages that have the same ID.
 	HeaderSkip       = "Catga-Skip"       // The name of a schedule that prevents overlapping runs.
 	HeaderFailures   = "Catga-Failures"   // The number of failed attempts.
+	HeaderFailing    = "Catga-Failing"    // When the first of them failed, in Unix milliseconds; see FailingSince.
 	HeaderDeliveries = "Catga-Deliveries" // The number of earlier deliveries that had no outcome.
 	HeaderJobAgain   = "Job-Again"        // Marks the message of a job that may already have one.
 )

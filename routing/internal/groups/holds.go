@@ -19,10 +19,11 @@ func (d *dispatcher) publishHold(s *subscription, by overview.Bottleneck, now ti
 	if p := s.published; p != nil && p.Held.By == by && p.Rate == s.Rate && p.Per == s.Per && p.ClusterLimit == s.ClusterLimit {
 		return
 	}
-	s.published = &overview.Flow{Kind: s.kind, Rate: s.Rate, Per: s.Per, ClusterLimit: s.ClusterLimit}
-	if by != "" {
-		s.published.Held = overview.Hold{By: by, Since: now}
+	var held overview.Hold
+	if s.published != nil {
+		held = s.published.Held
 	}
+	s.published = &overview.Flow{Kind: s.kind, Rate: s.Rate, Per: s.Per, ClusterLimit: s.ClusterLimit, Held: held.Next(by, now)}
 	d.holds.Store(s.kind, s.published)
 }
 

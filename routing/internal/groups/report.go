@@ -92,10 +92,8 @@ func (d *dispatcher) selectNotableKeys() (selected []notableKey) {
 			Waiting: overview.Waiting{Messages: length, Oldest: time.Unix(0, l.entries[0].stored).UTC()},
 		}
 		if l.Failures > 0 {
-			is.FailingSince = d.tookOver.UTC() // A checkpoint has only the number of failures.
-			if f := l.failure; f != nil && f.seq == l.entries[0].seq {
-				is.FailingSince, is.LastError = f.since.UTC(), f.err
-			}
+			f := d.describeFailure(l)
+			is.FailingSince, is.LastError = f.Since, f.LastError
 			if l.RetryAt > 0 {
 				is.RetryAt = time.UnixMilli(l.RetryAt).UTC()
 			}

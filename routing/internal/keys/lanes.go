@@ -161,16 +161,7 @@ func (q *laneQueues) place(l *lane, now time.Time) {
 		heap.Push(&q.ready, l)
 		return // The hold ends only if the lane is still ready after its next start.
 	}
-	setHold(&l.held, by, now)
-}
-
-// setHold records the current bottleneck, and keeps the time if that has not changed.
-func setHold(h *overview.Hold, by overview.Bottleneck, now time.Time) {
-	if by == "" {
-		*h = overview.Hold{}
-	} else if h.By != by {
-		*h = overview.Hold{By: by, Since: now}
-	}
+	l.held = l.held.Next(by, now)
 }
 
 // peek returns the lane that goes next if the limits of the kind allow it, or nil.
@@ -221,7 +212,7 @@ func (q *laneQueues) startNext(now time.Time, c capacity) (m *message, wake time
 	default:
 		return q.queues.markRunning(q.take(q.ready.lanes[0], now)), wake
 	}
-	setHold(&q.held, by, now)
+	q.held = q.held.Next(by, now)
 	return nil, wake
 }
 

@@ -46,9 +46,9 @@ func (k *Keys) NotableKeys(ctx context.Context) (all []overview.Key) {
 				Kind: m.kind, Key: m.key, Waiting: overview.Waiting{Messages: len(m.rest) + 1, Oldest: m.stored.UTC()},
 			}
 			if m.failures > 0 {
-				f := cmp.Or(m.failure, &failure{since: d.loadedAt}) // A checkpoint has only the number of failures.
-				key.Attempts, key.MessageID, key.LastError = m.failures, f.id, f.err
-				key.FailingSince, key.RetryAt = f.since.UTC(), m.retryAt.UTC()
+				f := d.describeFailure(m)
+				key.Attempts, key.MessageID, key.LastError = f.Attempts, f.ID, f.LastError
+				key.FailingSince, key.RetryAt = f.Since, m.retryAt.UTC()
 			}
 			if all = append(all, key); len(all)%1024 == 0 { // Selecting early bounds the memory and the cost of sorting.
 				all = overview.SelectKeys(all)
@@ -103,7 +103,7 @@ func (q *laneQueues) describe() overview.Flow {
 			is.Waiting = is.Waiting.Plus(overview.Waiting{Messages: 1, Oldest: m.stored.UTC()})
 		}
 		if l.heap == &q.ready {
-			is.Held = q.held
+			is.Held = l.held.Next(q.held.By, q.held.Since)
 		}
 		if is.Held.By != "" && (largestHeld.Held.By == "" || largestFirst(is, largestHeld) < 0) {
 			largestHeld = is
@@ -115,6 +115,8 @@ func (q *laneQueues) describe() overview.Flow {
 	}
 	if f.Held.By == "" {
 		f.Held = largestHeld.Held
+	} else if largestHeld.Held.By != "" && largestHeld.Held.Since.Before(f.Held.Since) {
+		f.Held.Since = largestHeld.Held.Since
 	}
 	return f
 }

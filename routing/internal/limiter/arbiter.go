@@ -47,8 +47,8 @@ func (a *arbiter) run() error {
 		if !due.IsZero() {
 			timer.Reset(due.Sub(now))
 		}
-		if a.held.Load().By != heldBy {
-			a.held.Store(&overview.Hold{By: heldBy, Since: now})
+		if held := a.held.Load(); held.By != heldBy {
+			a.held.Store(new(held.Next(heldBy, now)))
 		}
 		for _, to := range a.ledger.accounts {
 			if to.needsGrant() {

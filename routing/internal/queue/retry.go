@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/store"
 )
 
@@ -32,6 +33,19 @@ func (q *Queue) scheduleRetry(m *message, failures int, delay time.Duration) {
 // more messages until LATER has space. Meanwhile it keeps trying to store the retry, or a long backoff would stall the
 // kind long after that.
 func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
+	release := q.Kinds[m.Kind].HoldRetry()
+	due := q.awaitRetry(m, failures, delay)
+	release()
+	if due {
+		m.Failures = failures
+		m.Deliveries = 1 // Only consecutive crashes count.
+		q.handleMessage(m)
+	}
+}
+
+// awaitRetry returns true when the backoff of m is over. It finishes m and returns false if LATER takes the retry or the
+// node leaves first.
+func (q *Queue) awaitRetry(m *message, failures int, delay time.Duration) bool {
 	due := time.Now().Add(delay)
 	for time.Until(due) > minBlockedDelay+streams.RequestTimeout &&
 		streams.Wait(m.puller.leaveCtx, jittered(minBlockedDelay)) {
@@ -40,7 +54,7 @@ func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 		cancel()
 		if err == nil || errors.Is(err, outcome.ErrDuplicate) {
 			m.finish(ack)
-			return
+			return false
 		}
 		if errors.Is(err, outcome.ErrTooLarge) {
 			break
@@ -48,11 +62,9 @@ func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 	}
 	if !streams.Wait(m.puller.leaveCtx, time.Until(due)) {
 		m.finish(nakAfter(0))
-		return
+		return false
 	}
-	m.Failures = failures
-	m.Deliveries = 1 // Only consecutive crashes count.
-	q.handleMessage(m)
+	return true
 }
 
 // requeueLater postpones m for a reason other than a retry: it stores a copy in LATER that is due after delay and
@@ -65,8 +77,11 @@ func (q *Queue) requeueLater(ctx context.Context, m *message, delay time.Duratio
 // redelivered message fails again, the server drops the second copy as a duplicate.
 func (q *Queue) storeRetry(ctx context.Context, m *message, delay time.Duration, failures int) error {
 	id := fmt.Sprintf("%s.%d", q.UniqueName(m.Entry), failures)
-	return q.PutLater(ctx, m.Entry, delay, id,
-		store.HeaderFailures, strconv.Itoa(failures), store.HeaderDeliveries, "0")
+	headers := []string{store.HeaderFailures, strconv.Itoa(failures), store.HeaderDeliveries, "0"}
+	if failures > 0 && (m.Failures == 0 || wire.FailingSince(m.Header).IsZero()) {
+		headers = append(headers, wire.HeaderFailing, strconv.FormatInt(time.Now().UnixMilli(), 10))
+	}
+	return q.PutLater(ctx, m.Entry, delay, id, headers...)
 }
 
 // ackIfStored returns the verdict for m, given the result err of storing its copy elsewhere: an ack if the copy exists,

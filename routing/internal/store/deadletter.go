@@ -64,7 +64,7 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 		m.Header[wire.HeaderDeadReason] = []string{strings.ToValidUTF8(reason[:keep], "")}
 	}
 	for _, name := range [...]string{
-		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, HeaderDeliveries, wire.HeaderSent,
+		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent,
 		wire.HeaderOriginal, wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID, wire.HeaderDeadSubject,
 	} {
 		if excess() > 0 {
@@ -93,7 +93,7 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	maps.Copy(header, l.Header)
 	maps.DeleteFunc(header, func(name string, _ []string) bool {
 		return wire.IsNATSHeader(name) || strings.HasPrefix(name, wire.DeadHeaderPrefix) ||
-			slices.Contains([]string{HeaderFailures, HeaderDeliveries, wire.HeaderSent, wire.HeaderAccepted, wire.HeaderJobAgain}, name)
+			slices.Contains([]string{HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent, wire.HeaderAccepted, wire.HeaderJobAgain}, name)
 	})
 	header[HeaderID] = []string{l.ID}
 	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.

@@ -97,7 +97,7 @@ func (e *Entry) ForHandler() *handler.Message {
 		Kind: e.Kind, ID: e.ID, From: e.Header.Get(wire.HeaderFrom), Key: e.Header.Get(HeaderKey),
 		Attempt: e.Failures + 1, Sent: e.Sent, Lane: e.Header.Get(HeaderLane),
 		Header: headers.OfUser(e.Header), Data: e.Data, Skippable: e.Header.Get(wire.HeaderSkip),
-		Event: e.Header.Get(wire.HeaderEvent),
+		Event: e.Header.Get(wire.HeaderEvent), FailingSince: wire.FailingSince(e.Header),
 		Job: jobstore.Origin{
 			Incarnation: e.Header.Get(wire.HeaderJob),
 			Replayed:    wire.IsReplayID(e.Header.Get(wire.HeaderMsgID)),

@@ -26,7 +26,9 @@ func (s *Store) ProvisionWaits(ctx context.Context) error {
 func (s *Store) PutTimer(ctx context.Context, e *Entry, name string, delay time.Duration) error {
 	m := e.newCopy("", "", wire.HeaderJobWait, name, jetstream.ExpectedLastSubjSeqHeader, "0")
 	// A scheduled job that has begun must not be skipped when it resumes.
-	for _, header := range []string{HeaderFailures, HeaderDeliveries, wire.HeaderJobAgain, wire.HeaderSkip, wire.HeaderWoken} {
+	for _, header := range []string{
+		HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderJobAgain, wire.HeaderSkip, wire.HeaderWoken,
+	} {
 		delete(m.Header, header)
 	}
 	if err := s.setDueTimeIn(ctx, &s.waitsUsage, name, s.returnDestination(e), time.Time{}, delay, shareForNew, m); err != nil {

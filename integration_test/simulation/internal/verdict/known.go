@@ -7,7 +7,6 @@ import "slices"
 // its fault.
 func ListKnown() []string {
 	return []string{
-		"overview-not-idle",
 		"tick-missed-by-rewrite",
 	}
 }
