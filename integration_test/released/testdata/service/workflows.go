@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -251,10 +252,22 @@ func (s workflows) result(ctx context.Context, id string) (trail, error) {
 	defer cancel()
 	got, err := jobs.Result[trail](ctx, s.Node, id)
 	if err != nil {
-		job, _ := jobs.Get(context.WithoutCancel(ctx), s.Node, id)
-		return got, fmt.Errorf("job %s: %w: %+v", id, err, job)
+		return got, fmt.Errorf("job %s: %w: %s", id, err, s.describe(context.WithoutCancel(ctx), id))
 	}
 	return got, nil
+}
+
+// describe returns the history of a job, and that of the job that it waits for.
+func (s workflows) describe(ctx context.Context, id string) string {
+	job, err := jobs.Inspect(ctx, s.Node, id)
+	if err != nil {
+		return err.Error()
+	}
+	data, _ := json.Marshal(job)
+	if awaited, ok := strings.CutPrefix(job.WaitsFor, "job "); ok {
+		return string(data) + ", which waits for " + s.describe(ctx, awaited)
+	}
+	return string(data)
 }
 
 func (s workflows) expectValue(ctx context.Context, id, value string) error {
