@@ -315,3 +315,33 @@ func TestCrashComesBeforeItsEffects(t *testing.T) {
 		}
 	})
 }
+
+func TestStatusSeesWokenJobsWithoutAWorker(t *testing.T) {
+	runScene(t, func(s *scene) {
+		worker := s.Node("worker-1", func(n *cluster.Node) {
+			jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[job]) (bool, error) {
+				return true, jobs.Sleep(ctx, "nap", 2*time.Minute)
+			})
+		})
+		s.must(jobs.Start(s.t.Context(), s.sender, secret, cluster.Any(), job{}))
+		due := time.Now().Add(2 * time.Minute)
+		s.wait(10 * time.Second)
+		s.must(worker.Leave(s.t.Context()))
+		s.wantCodes()
+		s.wait(2 * time.Minute)
+		check, f, _ := s.diagnose("kind_stuck")
+		s.wantText(check.Found, "1 message has waited")
+		s.wantSince(f, due)
+	})
+}
+
+func TestDueMailCountsWithoutAWorker(t *testing.T) {
+	runScene(t, func(s *scene) {
+		s.handle("mail-1")
+		s.send(2, cluster.To("mail-1"), cluster.After(20*time.Second))
+		s.Kill("mail-1")
+		s.wait(30 * time.Second)
+		check, _, _ := s.diagnose("node_lost")
+		s.wantText(check.Found, "Its mailbox holds 2 messages")
+	})
+}
