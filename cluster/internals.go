@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/catga/catga-go/internal/jobrecord"
@@ -47,4 +49,13 @@ func (in nodeInternals) PrepareSend(
 // SendPrepared stores a message that PrepareSend has returned on any node.
 func (in nodeInternals) SendPrepared(ctx context.Context, m jobrecord.Message) error {
 	return prefixError(in.n.routerInternals().SendPrepared(ctx, m))
+}
+
+// ParseID returns the ID among options that may set nothing else, and whether a duplicate counts as success.
+func (nodeInternals) ParseID(opts []SendOption) (id string, unique bool, err error) {
+	o := buildSendOptions(opts)
+	if !reflect.DeepEqual(o, routing.SendOptions{ID: o.ID, Unique: o.Unique}) {
+		err = errors.New("the only options are ID and Unique")
+	}
+	return o.ID, o.Unique, err
 }

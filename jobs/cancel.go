@@ -13,6 +13,8 @@ import (
 // context is canceled shortly afterwards with the cause [ErrCanceled], and its result is discarded. Canceling a canceled
 // job returns nil. The job's children keep running: see [CancelWithChildren].
 //
+// A job whose handler has reached an [Undo] stays waiting or running until its undos have run, and is canceled then.
+//
 // The error wraps [ErrEnded] if the job is done or has failed, and [ErrNotFound] if no job has this ID.
 func Cancel(ctx context.Context, n *cluster.Node, id string) error {
 	s := storeOf(n)
@@ -45,8 +47,13 @@ func (s *store) cancelJob(ctx context.Context, id string, e jobrecord.Cancel) (r
 		return c.After, err
 	}
 	s.performOrWarn(ctx, &c.After)
-	if c.Stored() {
+	switch {
+	case !c.Stored():
+	case c.After.State == jobrecord.Canceled:
+		s.warnOfUnreceived(&c.After)
 		s.dropCanceledMessage(ctx, &c.Before)
+	case c.Effects.Expedite && (c.After.Error != "" || c.After.Snoozed):
+		_ = s.expediteUndos(ctx, &c.After) // The reconciler repeats this.
 	}
 	return c.After, nil
 }
@@ -83,7 +90,7 @@ func (s *store) cancelDescendants(ctx context.Context, root *record, children []
 // inheritCancellation cancels a child that is about to run although its parent was canceled with its children, and
 // reports whether it has. The parent does not list a child if its node has crashed right after starting it.
 func (s *store) inheritCancellation(ctx context.Context, j *record) (canceled bool, err error) {
-	if j.Notes.Parent == "" {
+	if j.Notes.Parent == "" || j.IsUndoing() {
 		return false, nil
 	}
 	parent, err := s.records.Read(ctx, j.Notes.Parent)
@@ -95,5 +102,6 @@ func (s *store) inheritCancellation(ctx context.Context, j *record) (canceled bo
 		return true, ignoreErrors(err, ErrEnded, ErrNotFound)
 	}
 	s.performOrWarn(ctx, &c.After)
+	*j = c.After
 	return true, s.cancelChildren(ctx, &c.After)
 }

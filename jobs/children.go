@@ -86,9 +86,13 @@ func (r *run) planJobWait(pending []string) jobrecord.Wait {
 			id = pending[rand.IntN(len(pending))]
 		}
 	}
-	w := r.planWait(jobrecord.TypeJob, id, min(max(r.now().Sub(since), minPollInterval), maxPollInterval))
+	w := r.planWait(jobrecord.TypeJob, id, pollInterval(r.now().Sub(since)))
 	w.Since = since
 	return w
+}
+
+func pollInterval(waited time.Duration) time.Duration {
+	return min(max(waited, minPollInterval), maxPollInterval)
 }
 
 // jobOutcome is what a job stores about another one that it has awaited.
@@ -139,7 +143,7 @@ func (r *run) findOutcome(id string) (o jobOutcome, ok bool, err error) {
 
 // isOutcomeSettled reports whether the run has an outcome of a job that it need not collect again.
 func (r *run) isOutcomeSettled(id string) bool {
-	if r.reopened == 0 {
+	if r.reopened == 0 || r.loaded.IsUndoing() { // A replay for undos must see what the handler saw.
 		data, _ := r.lookUpOutcome(id)
 		return data != nil
 	}
@@ -152,6 +156,11 @@ func (r *run) collectOutcomes(ctx context.Context, ids []string) (pending []stri
 	last := r.loaded.Notes.Wait
 	wasWaiting := last.Type == jobrecord.TypeJob && slices.Contains(ids, last.Name)
 	ids = slices.DeleteFunc(slices.Clone(ids), r.isOutcomeSettled)
+	if len(ids) > 0 {
+		if err := r.undo.refuseForward(); err != nil {
+			return nil, err
+		}
+	}
 	batch, size := jobrecord.Checkpoints{Steps: map[string]json.RawMessage{}}, 0
 	for some := range slices.Chunk(ids, 4*maxConcurrentReads) {
 		outcomes := make([]jobOutcome, len(some))
@@ -231,6 +240,9 @@ func (s *store) readAwaited(ctx context.Context, id string) (found record, err e
 
 // prepareChild stores what has to be known before the handler starts a child.
 func (r *run) prepareChild(ctx context.Context) error {
+	if err := r.undo.refuseForward(); err != nil {
+		return err
+	}
 	if r.keepFailures("") {
 		if err := r.saveCheckpoints(ctx, jobrecord.Checkpoints{}); err != nil {
 			return err

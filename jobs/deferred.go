@@ -45,6 +45,12 @@ func (d *deferredWrites) addEarlierChildren(children []jobrecord.Checkpoint) {
 	}
 }
 
+func (d *deferredWrites) hasChild(id string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.known[id]
+}
+
 func (d *deferredWrites) listChildren() []jobrecord.Checkpoint {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -46,7 +46,7 @@ func (s *store) deleteJob(ctx context.Context, id string) error {
 	if err := s.dropMessages(ctx, &j); err != nil {
 		return err
 	}
-	if !j.IsFinal() && j.Notes.Paged {
+	if !j.IsFinal() && (j.Notes.Paged || j.Flow.Queues != nil) {
 		// A replay that is under way needs the steps. This write conflicts with it, or else makes the job final.
 		c, err := s.records.TryUpdate(ctx, j, jobrecord.Abandon{Mark: j.Mark(), Error: j.Error})
 		if err != nil {
@@ -54,7 +54,7 @@ func (s *store) deleteJob(ctx context.Context, id string) error {
 		}
 		j = c.After
 	}
-	if err := s.removePages(ctx, &j); err != nil {
+	if err := errors.Join(s.removePages(ctx, &j), s.removeSlots(ctx, &j)); err != nil {
 		return err
 	}
 	_, err = s.records.TryUpdate(ctx, j, jobrecord.Delete{})

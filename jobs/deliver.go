@@ -31,7 +31,7 @@ func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.C
 	if outcome.AsSnoozed(err) != nil {
 		p.verdict.Store(&verdict{err: err})
 	} else if err != nil && r != nil {
-		p.verdict.Store(&verdict{err: err, mark: r.end.mark})
+		p.verdict.Store(&verdict{err: err, mark: r.ended.Mark()})
 	}
 	return err
 }
@@ -68,6 +68,8 @@ func (w *worker) loadRun(ctx context.Context, r *run) (*run, error) {
 	switch canceled, err := w.inheritCancellation(ctx, &r.loaded); {
 	case err != nil:
 		return nil, fmt.Errorf("jobs: read the parent of job %.200s: %w", r.id, err)
+	case canceled && r.loaded.IsUndoing():
+		return nil, cluster.Snooze(0) // The next delivery runs the undos.
 	case canceled:
 		return nil, nil
 	}
@@ -92,7 +94,7 @@ func (w *worker) settleRefused(ctx context.Context, j *record, d delivery, refus
 		return cluster.Snooze(busyDelay)
 	case errors.Is(refusal, jobrecord.ErrSuspended):
 		// The node that suspended the job may have crashed before it stored the timer.
-		return w.requestTimer(j.Notes.Wait, j.ID, j.Notes.Incarnation)
+		return w.requestTimer(j)
 	case errors.Is(refusal, jobrecord.ErrFailed):
 		return w.settleFailed(ctx, j, d)
 	case errors.Is(refusal, ErrCanceled), errors.Is(refusal, ErrEnded):

@@ -31,6 +31,7 @@ func (s *store) describe(j *record) Job {
 		Kind:     j.Kind,
 		Labels:   j.Labels,
 		State:    State(j.State),
+		Undoing:  j.IsUndoing(),
 		Node:     j.Node,
 		Attempt:  j.Attempt,
 		Progress: j.Progress,
@@ -52,7 +53,8 @@ func (s *store) describe(j *record) Job {
 	}
 	isDelayed := j.Due.After(s.now())
 	switch wait := j.Notes.Wait.Type; {
-	case j.IsSuspended() && (isDelayed || wait == jobrecord.TypeJob): // The timer of a wait for jobs only polls them.
+	case j.IsSuspended() && (isDelayed || wait == jobrecord.TypeJob || wait == jobrecord.TypeAny && j.Flow.Any.Deadline.After(s.now())):
+		// The timer of a wait for jobs only polls them.
 		job.Reason = string(wait)
 		job.WaitsFor = j.WaitsFor
 	case isDelayed && j.Error == "":
@@ -61,7 +63,7 @@ func (s *store) describe(j *record) Job {
 		job.Reason = reasonNoWorker
 	case j.State == jobrecord.Running:
 		job.Reason = reasonFailover
-	case j.Error != "" && j.WaitsFor == "" && !j.Replaying:
+	case j.Error != "" && j.WaitsFor == "" && !j.Replaying && !j.Woken:
 		job.Reason = reasonRetry
 	default:
 		job.Reason = reasonQueue

@@ -3,9 +3,13 @@ package jobs
 import (
 	"context"
 	"errors"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
 )
 
-// performEffects does what follows from a record that a run or a caller has written: it fires timers and closes pages.
+// performEffects does what follows from a record that a run or a caller has written: it fires timers and frees space.
 // Sending the first message, replaying a dead letter and canceling children are the main work of the calls that cause
 // them, so only the reconciler adds them: see repeatEffects.
 func (s *store) performEffects(ctx context.Context, j *record) error {
@@ -13,6 +17,9 @@ func (s *store) performEffects(ctx context.Context, j *record) error {
 	err := s.records.UpdateTimers(ctx, effects)
 	if effects.ClosePages {
 		err = errors.Join(err, s.closePages(ctx, j))
+	}
+	if effects.RemoveSlots {
+		err = errors.Join(err, s.removeSlots(ctx, j))
 	}
 	return err
 }
@@ -38,10 +45,29 @@ func (s *store) repeatEffects(ctx context.Context, j *record, canSend bool) erro
 	if effects.DropLetter != 0 {
 		errs = append(errs, s.applyToDeadLetter(ctx, j, effects.DropLetter, s.node.DeadLetters().Drop))
 	}
+	if effects.Expedite {
+		errs = append(errs, s.expediteUndos(ctx, j))
+	}
+	if effects.RemoveSlots {
+		errs = append(errs, s.removeSlots(ctx, j))
+	}
 	if effects.CancelChildren {
 		errs = append(errs, s.cancelChildren(ctx, j))
 	}
 	return errors.Join(errs...)
+}
+
+// expediteUndos gets a message to a job that has turned to its undos while it had none on the way.
+func (s *store) expediteUndos(ctx context.Context, j *record) error {
+	if !j.Flow.Undo.InLetter {
+		_, err := s.applyToDelayed(ctx, j, s.node.Queued().RunNow)
+		return err
+	}
+	seq, err := s.searchDeadLetters(ctx, j, fromMillis(j.Created).Add(-jobrecord.MaxClockSkew), time.Time{})
+	if seq == 0 || err != nil {
+		return err
+	}
+	return ignoreErrors(s.node.DeadLetters().Replay(ctx, seq), cluster.ErrNoDeadLetter)
 }
 
 // ignoreErrors returns err unless it wraps one of the others.

@@ -173,6 +173,9 @@ func (r *run) reviewFailures(err error, interrupted bool) {
 	if _, wantsRetry := requestedRetry(err); len(kept) == 0 || !wantsRetry && jobrecord.IsRejection(errorCode(err)) {
 		return
 	}
+	if r.undo.armed.Load() && r.failsForGood(err) {
+		return // The replay for the undos has to take the same branches.
+	}
 	isStuck := r.begin.Attempt > 1 && !r.steps.progressed.Load() && !interrupted && outcome.AsSnoozed(err) == nil
 	isLastChance := r.begin.Attempt == r.retries || r.begin.Attempt%maxStuckAttempts == 0
 	forgotten, isCertain := selectForgotten(kept, t.seen[len(kept):], err, isStuck && isLastChance)

@@ -137,6 +137,9 @@ func (r *run) loadCheckpoints(ctx context.Context) (err error) {
 	all := collectCheckpoints(&r.loaded, r.pages)
 	r.steps.results = all.Steps
 	r.failures.load(all.Steps)
+	if r.loaded.Flow.Queues != nil {
+		r.received = countReceived(all.Steps)
+	}
 	r.deferred.addEarlierChildren(all.Children)
 	for key, data := range r.loaded.Steps {
 		r.hasPlaceholder = r.hasPlaceholder || r.pages != nil && jobrecord.IsPlaceholder(key, data)

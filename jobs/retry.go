@@ -17,7 +17,7 @@ import (
 var ErrNotRetryable = outcome.WithStatus(http.StatusConflict, "the job cannot be retried")
 
 // Retry runs a job now. It replays the dead letter of a failed job, which resets the attempt count, or ends the delay or
-// the backoff of a waiting job. The job resumes after its stored steps. A job with a key still waits for earlier
+// the backoff of a waiting job or of its [TryStep]. The job resumes after its stored steps. A job with a key still waits for earlier
 // messages of that key.
 //
 // The error wraps [ErrNotFound] if no job has this ID. It wraps [ErrNotRetryable] if the job is running, suspended,
@@ -100,11 +100,13 @@ func (s *store) retryJob(ctx context.Context, j *record) error {
 		return s.restartLostJob(ctx, j, j.Input)
 	case j.Lost:
 		return refuseRetry(j.Error)
+	case job.State == Failed && j.Flow.Undo.Done:
+		return refuseRetry("its undos have run: start it with a new ID, or delete it first")
 	case job.State == Failed && j.IsFinal():
 		return refuseRetry("its handler has rejected it, so its message is gone: start it with a new ID, or delete it first")
 	case job.State != Failed && job.State != Waiting:
 		return refuseRetry("it is " + string(job.State))
-	case j.HasMismatch(): // A corrected handler may be able to decode the signal.
+	case j.CanBeWoken():
 		c, err := s.records.Update(ctx, j.ID, jobrecord.Wake{})
 		if err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -60,7 +61,7 @@ func (r *run) claimJob(ctx context.Context) error {
 // writeEvents stores the run's progress and the events. If the job was canceled or belongs to another run, it cancels
 // this run and returns the reason. The caller must hold the record's lock.
 func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error {
-	alive := jobrecord.Save{Run: r.token}
+	alive := jobrecord.Save{Run: r.token, Received: r.received}
 	if p := r.progress.Swap(nil); p != nil {
 		alive.Progress = *p
 	}
@@ -75,6 +76,7 @@ func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error 
 		case err == nil:
 			r.job = next
 			r.claimed = true
+			r.noticeCancellation(&next)
 			return nil
 		case errors.Is(err, cluster.ErrFull) && streams.Wait(ctx, time.Second): // Finished jobs become removable.
 			// A heartbeat may fit where the events do not. Without it, the job would look abandoned and run again.
@@ -134,11 +136,15 @@ func (r *run) saveLastEvent(ctx context.Context, last jobrecord.Event) error {
 		// The outcome is lost, but the record must not claim that the job is still running.
 		err = cmp.Or(r.writeEvents(ctx, jobrecord.Snooze{Run: r.token}), err)
 	}
-	r.end = runEnd{mark: r.job.Mark(), wait: r.job.Notes.Wait, lost: r.lost != nil}
+	r.ended = r.job
+	r.wasLost = r.lost != nil
+	if err == nil {
+		r.warnOfUnreceived(&r.job)
+	}
 	switch {
 	case err == nil && r.job.IsFinal(), errors.Is(err, ErrEnded):
 		r.performOrWarn(ctx, &r.job)
-	case errors.Is(err, ErrCanceled) && r.job.Notes.CancelChildren:
+	case (err == nil || errors.Is(err, ErrCanceled)) && r.job.Notes.CancelChildren:
 		// The node that canceled the job may not know these children.
 		if err := r.cancelDescendants(ctx, &r.job, r.deferred.listChildren()); err != nil {
 			r.node.Config().Log.Warn("cannot cancel the children of a canceled job", "id", r.id, "err", err)
@@ -155,14 +161,18 @@ func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save 
 	if save.Add, err = r.spillDeferred(ctx); err != nil {
 		return save, err
 	}
-	if r.pages == nil && (len(save.Add.Steps) == 0 || r.staysInRecord(save.Add)) {
+	fitsInRecord := len(save.Add.Steps) == 0 || r.staysInRecord(save.Add)
+	if r.pages == nil && fitsInRecord && r.job.Flow.Queues == nil {
 		return save, nil
 	}
 	next, _, refusal := jobrecord.Apply(r.job, last, r.now())
 	if refusal != nil || next.IsFinal() {
 		return save, nil
 	}
-	if len(save.Add.Steps) > 0 {
+	if err := r.renewSlots(ctx, &next, &save); err != nil {
+		return save, fmt.Errorf("extend the retention of the pushed values: %w", err)
+	}
+	if !fitsInRecord {
 		if err := r.appendCheckpoints(ctx, save.Add); err != nil {
 			return save, err
 		}
@@ -201,7 +211,8 @@ func (r *run) monitorRecord(ctx context.Context) {
 		select {
 		case m := <-changes:
 			current, err := jobrecord.Decode(m.Data)
-			save = err == nil && (current.Run != r.token || current.State == jobrecord.Canceled)
+			save = err == nil && (current.Run != r.token || current.State == jobrecord.Canceled ||
+				current.IsUndoing() && r.undo.currentPhase() == phaseForward)
 		case <-tick.C:
 			save = r.progress.Load() != nil || time.Since(saved) > heartbeatInterval
 		case <-ctx.Done():

@@ -11,7 +11,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-// ErrTimeout means that a job has stopped waiting for a signal. If a handler returns it, the job fails with code 408 and
+// ErrTimeout means that a job has stopped waiting for a signal, or in [AwaitAny]. If a handler returns it, the job fails with code 408 and
 // is not retried.
 var ErrTimeout = jobrecord.ErrTimeout
 
@@ -51,9 +51,7 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 		}
 		mismatch := ""
 		if arrived {
-			if err := decode(s.Value); err != nil {
-				mismatch = jobrecord.Truncate(err.Error(), 300)
-			}
+			mismatch = describeMismatch(decode(s.Value))
 		}
 		var e jobrecord.Event
 		switch w := r.planSignalWait(key, timeout); {
@@ -62,8 +60,14 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 			r.warnOfMismatch(key, mismatch)
 		case arrived && mismatch == "":
 			return nil
+		case r.undo.refuseForward() != nil:
+			return r.undo.refuseForward()
 		case w.Until.After(r.now()) && !r.hasRunOut(w):
-			return r.suspend(w)
+			suspension := jobrecord.Suspend{Wait: w}
+			if arrived {
+				suspension.Error = jobrecord.ExplainMismatch(key, mismatch)
+			}
+			return r.suspendWith(suspension)
 		default:
 			e = jobrecord.TimeOut{Run: r.token, Key: key}
 		}
@@ -71,6 +75,13 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 			return r.stopUnlessCanceled(err)
 		}
 	}
+}
+
+func describeMismatch(err error) string {
+	if err == nil {
+		return ""
+	}
+	return jobrecord.Truncate(err.Error(), maxNoteBytes)
 }
 
 // planSignalWait is planWait for a signal. A wait that a value of the wrong type has interrupted keeps its deadline.
@@ -90,7 +101,7 @@ func (r *run) hasRunOut(w jobrecord.Wait) bool {
 }
 
 func (r *run) findSignal(ctx context.Context, key string) (s jobrecord.SignalOutcome, arrived bool, err error) {
-	if err := r.lockRecord(ctx); err != nil {
+	if err := r.lockRecord(context.WithoutCancel(ctx)); err != nil { // A replay for undos continues with a canceled ctx.
 		return s, false, err
 	}
 	defer r.unlockRecord()

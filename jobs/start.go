@@ -154,7 +154,13 @@ func (s *store) startJob(ctx context.Context, req *startRequest) error {
 	if _, awaited, _ := parent.findOutcome(e.ID); awaited {
 		return jobrecord.ErrExists // The child may have expired, and must not run again whenever its parent resumes.
 	}
-	if parent != nil {
+	switch {
+	case parent == nil:
+	case parent.undo.currentPhase() == phaseReplay && parent.deferred.hasChild(e.ID):
+		return jobrecord.ErrExists
+	case parent.undo.currentPhase() == phaseExecute:
+		parent = nil // A job that an undo starts must not be canceled with the children.
+	default:
 		if err := parent.prepareChild(ctx); err != nil {
 			return err
 		}

@@ -26,6 +26,11 @@ const (
 	signalPrefix   = reservedPrefix + "signal " // only claimed, never stored
 	outcomePrefix  = wire.JobOutcomePrefix
 	failurePrefix  = reservedPrefix + "failure "
+	decisionPrefix = reservedPrefix + "any "
+	skippedPrefix  = reservedPrefix + "skipped "
+	gaveUpPrefix   = reservedPrefix + "gave up "
+	reachedPrefix  = reservedPrefix + "undo "
+	undonePrefix   = reservedPrefix + "undone "
 )
 
 var errStepReused = errors.New("this attempt has already used the name: give each step its own name, " +
@@ -60,31 +65,50 @@ func Step[R any](ctx context.Context, name string, f func(context.Context) (R, e
 		return f(ctx)
 	}
 	var returned R // Callers get it together with an error.
-	data, err := r.runStep(ctx, name, func() (data []byte, err error) {
+	data, err := r.runStep(ctx, name, func(ctx context.Context) (_ []byte, err error) {
 		if returned, err = f(ctx); err != nil {
 			return nil, err
 		}
-		if data, err = exactjson.MarshalReadable(returned, r.warnSkipped); err != nil {
-			return nil, describeStep(name, r.steps.forbidRetry(fmt.Errorf("encode the result: %w", err)))
-		}
-		return data, nil
+		return r.checkEncoded(name)(exactjson.MarshalReadable(returned, r.warnSkipped))
 	})
 	if err != nil {
 		return returned, err
 	}
-	if err := exactjson.Unmarshal(data, &result); err != nil {
-		return result, describeStep(name,
-			fmt.Errorf("decode the stored result: %w (a step whose result type changes needs a new name)", err))
+	if err := decodeStepResult(data, &result); err != nil {
+		return result, describeStep(name, err)
 	}
 	return result, nil
 }
+
+// checkEncoded returns a function that passes on the encoded result of a step, and makes a failure to encode it permanent.
+func (r *run) checkEncoded(name string) func([]byte, error) ([]byte, error) {
+	return func(data []byte, err error) ([]byte, error) {
+		if err != nil {
+			return nil, describeStep(name, r.steps.forbidRetry(fmt.Errorf("encode the result: %w", err)))
+		}
+		return data, nil
+	}
+}
+
+func decodeStepResult(data []byte, result any) error {
+	if err := exactjson.Unmarshal(data, result); err != nil {
+		return fmt.Errorf("decode the stored result: %w (a step whose result type changes needs a new name)", err)
+	}
+	return nil
+}
+
+// stepFunc executes a step, and returns its encoded result.
+type stepFunc func(context.Context) ([]byte, error)
+
+// stepContextKey marks the context of a stepFunc.
+type stepContextKey struct{}
 
 func describeStep(name string, err error) error {
 	return fmt.Errorf("jobs: step %.200s: %w", name, err)
 }
 
 // runStep returns the encoded result of a step, and calls execute unless an earlier run has decided the outcome.
-func (r *run) runStep(ctx context.Context, name string, execute func() ([]byte, error)) (data []byte, err error) {
+func (r *run) runStep(ctx context.Context, name string, execute stepFunc) (data []byte, err error) {
 	if reason := r.stopReason(); reason != nil {
 		return nil, describeStep(name, reason)
 	}
@@ -104,9 +128,13 @@ func (r *run) runStep(ctx context.Context, name string, execute func() ([]byte, 
 		return nil, err
 	}
 	if data, stored := r.steps.lookUp(key); stored {
+		r.undo.passStep()
 		return data, nil
 	}
-	if data, err = r.executeStep(ctx, name, key, execute); err != nil {
+	if err := r.undo.refuseForward(); err != nil {
+		return nil, describeStep(name, err)
+	}
+	if data, err = r.executeStep(ctx, name, key, r.begin.Attempt, execute); err != nil {
 		r.failures.add(key, err)
 		return nil, err
 	}
@@ -114,24 +142,30 @@ func (r *run) runStep(ctx context.Context, name string, execute func() ([]byte, 
 	return data, nil
 }
 
-func (r *run) executeStep(ctx context.Context, name, key string, execute func() ([]byte, error)) ([]byte, error) {
+func (r *run) executeStep(ctx context.Context, name, key string, attempt int, execute stepFunc) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, describeStep(name, context.Cause(ctx))
 	}
 	if err := r.prepareEffect(ctx, key); err != nil {
 		return nil, describeStep(name, err)
 	}
+	if err := r.undo.refuseForward(); err != nil { // The preparation may have revealed a cancellation.
+		return nil, describeStep(name, err)
+	}
 	r.steps.running.Add(1)
 	defer r.steps.running.Add(-1)
-	data, err := execute()
+	data, err := execute(context.WithValue(ctx, stepContextKey{}, true))
 	if err != nil {
 		return nil, err
 	}
+	finished := jobrecord.Checkpoint{Type: jobrecord.TypeStep, Name: key, At: r.now().UnixMilli(), Attempt: attempt}
+	if undone, ok := strings.CutPrefix(key, undonePrefix); ok {
+		finished.Type = jobrecord.TypeUndo
+		finished.Name = undone
+	}
 	err = r.saveCheckpoints(ctx, jobrecord.Checkpoints{
-		Steps: map[string]json.RawMessage{key: data},
-		Finished: []jobrecord.Checkpoint{
-			{Type: jobrecord.TypeStep, Name: key, At: r.now().UnixMilli(), Attempt: r.begin.Attempt},
-		},
+		Steps:    map[string]json.RawMessage{key: data},
+		Finished: []jobrecord.Checkpoint{finished},
 	})
 	switch {
 	case errors.Is(err, cluster.ErrTooLarge):
@@ -150,8 +184,8 @@ func (r *run) prepareEffect(ctx context.Context, key string) error {
 		err = r.saveCheckpoints(ctx, jobrecord.Checkpoints{})
 	}
 	// The write of a step usually reveals another run in time. But a job that has waited can have two messages, and a
-	// write to a page does not check the record.
-	if err == nil && (r.loaded.Notes.Wait.Timer != "" || r.loaded.Notes.Paged) {
+	// write to a page does not check the record. A job with undos must not take a step after it was canceled.
+	if err == nil && (r.loaded.Notes.Wait.Timer != "" || r.loaded.Notes.Paged || r.loaded.Flow.Undo.Armed) {
 		err = r.claimJob(context.WithoutCancel(ctx))
 	}
 	return r.stopUnlessCanceled(err)
@@ -175,10 +209,14 @@ func stepKey(name string) string {
 }
 
 func isReservedKey(key string) bool {
-	return strings.HasPrefix(key, reservedPrefix) && (key == wire.JobNotesKey ||
-		slices.ContainsFunc([]string{sleepPrefix, signalPrefix, outcomePrefix, failurePrefix}, func(prefix string) bool {
-			return strings.HasPrefix(key, prefix)
-		}))
+	if !strings.HasPrefix(key, reservedPrefix) {
+		return false
+	}
+	prefixes := []string{
+		sleepPrefix, signalPrefix, outcomePrefix, failurePrefix, decisionPrefix, skippedPrefix, gaveUpPrefix, reachedPrefix, undonePrefix,
+	}
+	return key == wire.JobNotesKey || key == wire.JobFlowKey ||
+		slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
 
 // stepTracker tracks the steps of one attempt.

@@ -20,7 +20,7 @@ var (
 	errSuspended = fmt.Errorf("the job is suspended until its wait is over, so return this error from the handler (%w)",
 		cluster.ErrSnoozed)
 	errNotAJob = errors.New("only a job can wait: start one with jobs.Start, and pass on the context of its handler")
-	errInStep  = errors.New("a job cannot wait while a step is running, because suspending would interrupt and repeat the step: " +
+	errInStep  = errors.New("a job cannot wait while a step is running or in an undo, because suspending would interrupt and repeat the step: " +
 		"wait before or after it")
 	errOtherGoroutine = errors.New("a job can wait only in the goroutine of its handler, and for one thing at a time: " +
 		"use child jobs for concurrent waits")
@@ -62,11 +62,11 @@ func runWait(ctx context.Context, t jobrecord.CheckpointType, name string, wait 
 		err = r.stop(cluster.Permanent(describeWait(t, name, errOtherGoroutine)))
 	case r.stopReason() != nil:
 		err = r.stopReason()
-	case ctx.Err() != nil: // The handler must not take this for an outcome of the wait, which later runs would not see.
+	case ctx.Err() != nil && r.undo.currentPhase() != phaseReplay: // The handler must not take this for an outcome of the wait, which later runs would not see.
 		err = r.stopUnlessCanceled(context.Cause(ctx))
 	case len(name) > maxNameBytes:
 		err = r.stop(cluster.Permanent(describeWait(t, name, errLongName)))
-	case t != jobrecord.TypeJob && !r.steps.claim(reservedPrefix+string(t)+" "+stepKey(name)):
+	case t != jobrecord.TypeJob && !r.steps.claim(claimKey(t, name)):
 		err = r.stop(cluster.Permanent(describeWait(t, name, errWaitReused)))
 	default:
 		r.steps.reachedWait.Store(true)
@@ -78,14 +78,28 @@ func runWait(ctx context.Context, t jobrecord.CheckpointType, name string, wait 
 	return err
 }
 
+// claimKey returns the key under which a wait reserves its name. A step of TryStep shares its name with other steps.
+func claimKey(t jobrecord.CheckpointType, name string) string {
+	if t == jobrecord.TypeStep {
+		return stepKey(name)
+	}
+	return reservedPrefix + string(t) + " " + stepKey(name)
+}
+
+// maxNoteBytes limits an error or a name in the timeline.
+const maxNoteBytes = 300
+
 // maxNameBytes limits the name of a sleep or a signal, which the record holds in several places.
 const maxNameBytes = 1 << 10
 
 var errLongName = fmt.Errorf("%w: the name is longer than %d bytes", cluster.ErrTooLarge, maxNameBytes)
 
 func describeWait(t jobrecord.CheckpointType, name string, err error) error {
-	if t == jobrecord.TypeJob {
+	switch t {
+	case jobrecord.TypeJob:
 		return fmt.Errorf("jobs: await jobs: %w", err)
+	case jobrecord.TypeAny:
+		return fmt.Errorf("jobs: wait %.200s: %w", name, err)
 	}
 	return fmt.Errorf("jobs: %s %.200s: %w", t, name, err)
 }
@@ -128,8 +142,14 @@ func (r *run) planWait(t jobrecord.CheckpointType, name string, d time.Duration)
 func (r *run) newTimerName() string { return r.incarnation + "-" + newIncarnation() }
 
 // suspend ends the run, and returns the error for the handler.
-func (r *run) suspend(w jobrecord.Wait) error {
-	r.suspension.CompareAndSwap(nil, &w)
+func (r *run) suspend(w jobrecord.Wait) error { return r.suspendWith(jobrecord.Suspend{Wait: w}) }
+
+func (r *run) suspendWith(e jobrecord.Suspend) error {
+	if err := r.undo.refuseForward(); err != nil {
+		return err
+	}
+	e.Run = r.token
+	r.suspension.CompareAndSwap(nil, &e)
 	return r.stop(errSuspended)
 }
 
@@ -154,14 +174,26 @@ func (r *run) completeWait(ctx context.Context) error {
 }
 
 // requestTimer returns the error that makes package routing store the message of a job as the timer of its wait.
-func (s *store) requestTimer(w jobrecord.Wait, id, incarnation string) error {
+func (s *store) requestTimer(j *record) error {
+	id, incarnation, w := j.ID, j.Notes.Incarnation, j.Notes.Wait
+	var awaited []string
+	switch w.Type {
+	case jobrecord.TypeJob:
+		awaited = []string{w.Name}
+	case jobrecord.TypeAny:
+		awaited = j.Flow.Any.Jobs
+	}
+	// A job that sleeps without undos is woken by nothing. If it was canceled meanwhile, its timer is dropped when due.
+	if w.Type != jobrecord.TypeSleep && w.Type != jobrecord.TypeJob || j.Flow.Undo.Armed {
+		awaited = append(slices.Clip(awaited), id)
+	}
 	afterStore := func(ctx context.Context, refusal error) error {
 		if refusal != nil {
 			explanation := truncateError(fmt.Errorf("cannot store the timer of the job: %w", refusal))
 			_, err := s.records.Update(ctx, id, jobrecord.Explain{Incarnation: incarnation, Error: explanation})
 			return cmp.Or(err, refusal)
 		}
-		over, err := s.hasWaitEndedEarly(ctx, w, id)
+		over, err := s.hasWaitEndedEarly(ctx, w.Timer, awaited)
 		if over && err == nil {
 			err = s.records.FireTimers(ctx, w.Timer)
 		}
@@ -170,16 +202,16 @@ func (s *store) requestTimer(w jobrecord.Wait, id, incarnation string) error {
 	return &outcome.Snoozed{Delay: max(w.Until.Sub(s.now()), 0), Timer: w.Timer, AfterStore: afterStore}
 }
 
-// hasWaitEndedEarly looks for a reason to fire a timer that has just been stored. A negative answer is confirmed with the
-// quorum, because a deposed leader could otherwise hide the only reason to wake a job.
-func (s *store) hasWaitEndedEarly(ctx context.Context, w jobrecord.Wait, id string) (bool, error) {
-	isOver := func(j *record) bool { return slices.Contains(j.Effects().Timers, w.Timer) || !j.IsActive() }
-	switch w.Type {
-	case jobrecord.TypeSleep:
-		return false, nil // If the job was canceled meanwhile, its timer is dropped when it is due.
-	case jobrecord.TypeJob:
-		id = w.Name
-	}
-	j, err := s.records.ReadConfirmed(ctx, id, isOver)
-	return isOver(&j), err
+// hasWaitEndedEarly looks in the records of some jobs for a reason to fire a timer that has just been stored. A negative
+// answer is confirmed with the quorum, because a deposed leader could otherwise hide the only reason to wake a job.
+func (s *store) hasWaitEndedEarly(ctx context.Context, timer string, ids []string) (bool, error) {
+	isOver := func(j *record) bool { return slices.Contains(j.Effects().Timers, timer) || !j.IsActive() }
+	err := forEachIndex(len(ids), func(i int) error {
+		j, err := s.records.ReadConfirmed(ctx, ids[i], isOver)
+		if err == nil && isOver(&j) {
+			return ErrEnded
+		}
+		return err
+	})
+	return errors.Is(err, ErrEnded), ignoreErrors(err, ErrEnded)
 }

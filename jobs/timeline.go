@@ -18,6 +18,8 @@ type Detail struct {
 	// Due is when a waiting job runs because its delay, a RetryAfter or its wait is over. It is zero for other jobs,
 	// and during the backoff of a retry policy.
 	Due time.Time `json:"due,omitzero"`
+	// Cases lists what a job that is suspended in AwaitAny waits for, such as "signal paid", "push item" or "job 17".
+	Cases []string `json:"cases,omitempty"`
 	// DeadLetter is the Seq of the job's dead letter, or 0 if it has none. The ID of a dead letter is that of its job.
 	DeadLetter uint64 `json:"dead_letter,omitempty"`
 	// Parent is the ID of the job whose handler started this one.
@@ -35,7 +37,8 @@ type Event struct {
 	Time time.Time `json:"time,omitzero"`
 	// Type says what happened.
 	Type EventType `json:"type"`
-	// Name is the name of a step, a sleep or a signal, the ID of a child, or what a job waits for, as in Job.WaitsFor.
+	// Name is the name of a step, an undo, a wait, a signal or a queue, the ID of a child, what a job waits for, as in
+	// Job.WaitsFor, the case that it has received, as in Detail.Cases, or the state that it gets after its undos.
 	Name string `json:"name,omitempty"`
 	// Attempt is the number of the attempt, for an attempt, an error or a step.
 	Attempt int `json:"attempt,omitempty"`
@@ -55,12 +58,16 @@ type EventType string
 const (
 	EventCreated  EventType = "created"  // Start created the job
 	EventAttempt  EventType = "attempt"  // an attempt began
-	EventError    EventType = "error"    // an attempt failed
+	EventError    EventType = "error"    // an attempt of the job failed, or one of the step in Name
 	EventStep     EventType = "step"     // a step stored its result
 	EventSleep    EventType = "sleep"    // a sleep began
-	EventWait     EventType = "wait"     // a wait for a signal or for other jobs began
+	EventWait     EventType = "wait"     // any other wait began
 	EventSignal   EventType = "signal"   // a signal arrived
-	EventTimeout  EventType = "timeout"  // the wait for a signal timed out
+	EventTimeout  EventType = "timeout"  // a wait timed out
+	EventReceived EventType = "received" // a case of AwaitAny has won
+	EventDropped  EventType = "dropped"  // the job has not received values that were pushed to it
+	EventUndoing  EventType = "undoing"  // the job has stopped running forward
+	EventUndo     EventType = "undo"     // an undo has succeeded
 	EventChild    EventType = "child"    // the handler started another job
 	EventDone     EventType = "done"     // the job is done
 	EventFailed   EventType = "failed"   // the job has failed
@@ -94,8 +101,24 @@ func (s *store) inspectJob(ctx context.Context, id string) (d Detail, err error)
 	if d.State == Waiting && j.Due.After(s.now()) && (j.WaitsFor == "" || d.WaitsFor != "") {
 		d.Due = j.Due
 	}
+	if d.Reason == string(jobrecord.TypeAny) {
+		d.Due = j.Flow.Any.Deadline
+		d.Cases = listCases(j.Flow.Any)
+	}
 	d.DeadLetter, err = s.findDeadLetter(ctx, &j)
 	return d, err
+}
+
+func listCases(w jobrecord.AnyWait) (cases []string) {
+	for _, list := range []struct {
+		source source
+		names  []string
+	}{{sourceSignal, w.Signals}, {sourcePush, w.Queues}, {sourceJob, w.Jobs}} {
+		for _, name := range list.names {
+			cases = append(cases, string(list.source)+" "+jobrecord.Truncate(name, maxListedText))
+		}
+	}
+	return cases
 }
 
 // buildTimeline returns the events of a job, oldest first. all holds its checkpoints.
@@ -116,8 +139,12 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 		events = append(events, Event{Time: fromMillis(a.Failed), Type: EventError, Attempt: a.Number, Error: a.Error})
 	}
 	events = slices.Concat(events, listWaits(j), steps)
+	if u := j.Flow.Undo; u.Outcome != "" {
+		events = append(events, Event{Time: fromMillis(u.Since), Type: EventUndoing, Name: string(u.Outcome), Error: jobrecord.Truncate(u.Error, maxListedText)})
+	}
 	slices.SortStableFunc(events, func(a, b Event) int { return a.Time.Compare(b.Time) })
 	if j.State.Ended() {
+		events = append(events, listUnreceived(j)...)
 		last := Event{Time: j.Changed, Type: EventType(j.State)}
 		if j.State == jobrecord.Failed {
 			last.Error = jobrecord.Truncate(j.Error, maxListedText)
@@ -150,6 +177,14 @@ func listCheckpoints(all jobrecord.Checkpoints) (events []Event) {
 		switch {
 		case c.Type == jobrecord.TypeStep:
 			events = append(events, Event{Time: fromMillis(c.At), Type: EventStep, Name: c.Name, Attempt: c.Attempt})
+		case c.Type == jobrecord.TypeUndo:
+			events = append(events, Event{Time: fromMillis(c.At), Type: EventUndo, Name: c.Name, Attempt: c.Attempt})
+		case c.Type == jobrecord.TypeRetry:
+			events = append(events, Event{Time: fromMillis(c.At), Type: EventError, Name: c.Name, Attempt: c.Attempt, Error: c.Note})
+		case c.Type == jobrecord.TypeSkip:
+			events = append(events, Event{Time: fromMillis(c.At), Type: EventDropped, Name: c.Name, Error: "a value was skipped: " + c.Note})
+		case c.Type == jobrecord.TypeAny:
+			events = append(events, listDecision(c)...)
 		case c.Since == 0: // The job did not have to wait.
 		case c.Type == jobrecord.TypeSleep:
 			events = append(events, Event{Time: fromMillis(c.Since), Type: EventSleep, Name: c.Name, Until: fromMillis(c.At)})
@@ -158,6 +193,29 @@ func listCheckpoints(all jobrecord.Checkpoints) (events []Event) {
 		}
 	}
 	slices.SortStableFunc(events, func(a, b Event) int { return a.Time.Compare(b.Time) })
+	return events
+}
+
+// listDecision returns the events of a wait of AwaitAny that is over.
+func listDecision(c jobrecord.Checkpoint) (events []Event) {
+	at := fromMillis(c.At)
+	if c.Since != 0 {
+		events = append(events, Event{Time: fromMillis(c.Since), Type: EventWait, Name: "any " + c.Name, Until: at})
+	}
+	if c.Note == "" {
+		return append(events, Event{Time: at, Type: EventTimeout, Name: c.Name})
+	}
+	return append(events, Event{Time: at, Type: EventReceived, Name: c.Note})
+}
+
+// listUnreceived returns an event for each queue in which a job that has ended has left values.
+func listUnreceived(j *record) (events []Event) {
+	for _, name := range slices.Sorted(maps.Keys(j.Flow.Queues)) {
+		if q := j.Flow.Queues[name]; q.Pending() > 0 {
+			reason := fmt.Sprintf("the job has not received the last %d of %d values", q.Pending(), q.Pushed)
+			events = append(events, Event{Time: j.Changed, Type: EventDropped, Name: name, Error: reason})
+		}
+	}
 	return events
 }
 
@@ -178,8 +236,10 @@ func listWaits(j *record) (events []Event) {
 	case !j.IsSuspended():
 	case w.Type == jobrecord.TypeSleep:
 		events = append(events, Event{Time: w.Since, Type: EventSleep, Name: w.Name, Until: w.Until})
-	case w.Type == jobrecord.TypeSignal:
+	case w.Type == jobrecord.TypeSignal, w.Type == jobrecord.TypeRetry:
 		events = append(events, Event{Time: w.Since, Type: EventWait, Name: j.WaitsFor, Until: w.Until})
+	case w.Type == jobrecord.TypeAny:
+		events = append(events, Event{Time: w.Since, Type: EventWait, Name: j.WaitsFor, Until: j.Flow.Any.Deadline})
 	default: // The timer of this wait only polls the other jobs.
 		events = append(events, Event{Time: w.Since, Type: EventWait, Name: j.WaitsFor})
 	}

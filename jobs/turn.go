@@ -54,6 +54,9 @@ func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.Encoded
 	if err := r.claimJob(ctx); err != nil {
 		return nil, err
 	}
+	if r.loaded.IsUndoing() { // It has had its turn, and must not yield before its undos have run.
+		return r.findOwnBody(ctx)
+	}
 	for {
 		body, err := r.tryTurn(ctx, mode)
 		switch {
@@ -65,6 +68,18 @@ func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.Encoded
 			return body, err
 		}
 	}
+}
+
+// findOwnBody returns the body with which the run has executed, if that was not the body of its message.
+func (r *run) findOwnBody(ctx context.Context) (*jobrecord.EncodedBody, error) {
+	if kept := r.loaded.Input.Body; kept != nil {
+		return &jobrecord.EncodedBody{ContentType: kept.ContentType, Data: kept.Bytes()}, nil
+	}
+	p, err := r.readPointer(ctx, r.id, r.begin.Kind)
+	if p.Series.Current.ID != r.id {
+		return nil, err
+	}
+	return p.Series.Current.Body, err
 }
 
 // tryTurn is one attempt of takeTurn. It returns jobstore.ErrConflict if the series has changed meanwhile.

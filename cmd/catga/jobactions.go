@@ -129,6 +129,32 @@ func newJobsDelete(t *target) *cobra.Command {
 	}, &jobAction{done: "deleted", question: "Delete jobs permanently", apply: jobs.Delete}, jobs.Failed, jobs.Canceled, jobs.Done)
 }
 
+func newJobsPush(t *target) *cobra.Command {
+	unique := ""
+	c := &cobra.Command{
+		Use: "push ID NAME JSON|-", Short: "Append a value to a queue of a job",
+		Args:              cobra.MatchAll(cobra.ExactArgs(3), noEmptyArgs),
+		Long:              "The job receives the values of a queue in order. The value is the JSON argument, or standard input if that is -.",
+		Example:           `  catga jobs push cart-17 item '{"SKU":"book"}' --unique request-5`,
+		ValidArgsFunction: t.completeArgs(false, jobCompletions(jobs.Waiting, jobs.Running)),
+		RunE: func(c *cobra.Command, args []string) error {
+			id, name := args[0], args[1]
+			m, err := readMessage(c, "", args[2:])
+			if err != nil {
+				return err
+			}
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				if err := jobs.Push(c.Context(), n, id, name, json.RawMessage(m.Data), cluster.Unique(unique)); err != nil {
+					return explainJobError(id, err)
+				}
+				return t.printSuccess(c, "Pushed a value to the queue %s of job %s.", sanitize(name), sanitize(id))
+			})
+		},
+	}
+	c.Flags().StringVar(&unique, "unique", "", "an `ID` that makes it safe to repeat the command")
+	return c
+}
+
 func newJobsSignal(t *target) *cobra.Command {
 	return &cobra.Command{
 		Use: "signal ID NAME [JSON|-]", Short: "Send a signal to a job, such as an approval",

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +29,7 @@ func newJobs(t *target) *cobra.Command {
   catga jobs show export-17
   catga jobs retry export-17
   catga jobs signal order-17 approval '{"By":"support"}'`
-	c.AddCommand(newJobsLs(t), newJobsShow(t), newJobsRetry(t), newJobsCancel(t), newJobsDelete(t), newJobsSignal(t))
+	c.AddCommand(newJobsLs(t), newJobsShow(t), newJobsRetry(t), newJobsCancel(t), newJobsDelete(t), newJobsSignal(t), newJobsPush(t))
 	return c
 }
 
@@ -146,6 +145,9 @@ func (p printer) printJobs(page jobs.Page, now time.Time) {
 		if j.WaitsFor != "" {
 			note = "waits for " + j.WaitsFor
 		}
+		if j.Undoing {
+			note = strings.TrimSuffix("undoing: "+note, ": ")
+		}
 		rows = append(rows, []string{
 			sanitize(j.ID), sanitize(j.Kind), p.paintJobState(j.State), formatCount(j.Attempt),
 			formatAge(j.Changed, now) + " ago", shortenCell(formatLabels(j.Labels)), shortenCell(sanitize(note)),
@@ -221,7 +223,12 @@ func (p printer) printJob(d jobs.Detail, now time.Time) {
 	field("labels", formatLabels(d.Labels))
 	field("parent", d.Parent)
 	field("node", d.Node)
+	if d.Undoing {
+		field("undoing", "yes")
+	}
+	field("reason", d.Reason)
 	field("waits for", d.WaitsFor)
+	field("cases", strings.Join(d.Cases, ", "))
 	if !d.Due.IsZero() {
 		field("due", "in "+formatAge(now, d.Due))
 	}
@@ -261,8 +268,10 @@ func describeEvent(e jobs.Event) string {
 	if e.Type == jobs.EventAttempt {
 		parts = append(parts, fmt.Sprintf("%d on %s", e.Attempt, e.Node))
 	}
-	if text := cmp.Or(e.Name, e.Error); text != "" {
-		parts = append(parts, text)
+	for _, text := range []string{e.Name, e.Error} {
+		if text != "" {
+			parts = append(parts, text)
+		}
 	}
 	if !e.Until.IsZero() {
 		parts = append(parts, "until "+formatEventTime(e.Until))

@@ -31,7 +31,9 @@ export function Job(doc, id) {
 const facts = j => pairs([
   ["State", jobState(j)],
   ["Waits for", j.waits_for?.startsWith("job ") ? ["job ", link("jobs", j.waits_for.slice(4))] : j.waits_for],
-  [j.waits_for?.startsWith("signal ") ? "Times out" : "Due", j.due && !j.waits_for?.startsWith("job ") && until(j.due)],
+  ["First of", j.cases && j.cases.map(c => html`<div key=${c}>${c.startsWith("job ") ? ["job ", link("jobs", c.slice(4))] : html`<bdi>${c}</bdi>`}</div>`)],
+  ["Undos", j.undoing && "The job runs its undos before it ends."],
+  [j.cases || j.waits_for?.startsWith("signal ") ? "Times out" : "Due", j.due && !j.waits_for?.startsWith("job ") && until(j.due)],
   ["Kind", link("work", j.kind)],
   ["Labels", j.labels && labels(j)],
   ["Attempt", j.attempt > 0 && [String(j.attempt), j.node && [" on ", link("node", j.node)]]],
@@ -68,12 +70,16 @@ function describeEvent(e, j) {
   switch (e.type) {
     case "created": return ["left", "Created"];
     case "attempt": return ["online", `Attempt ${e.attempt} started`, e.node && [" on ", link("node", e.node)]];
-    case "error": return ["warn", `Attempt ${e.attempt} failed`];
+    case "error": return e.name ? ["warn", "Step ", name, " failed"] : ["warn", `Attempt ${e.attempt} failed`];
     case "step": return ["ok", "Step ", name, " finished"];
     case "sleep": return waiting ? ["paused", "Sleeping in ", name, deadline && [", wakes ", deadline]] : ["left", `Slept ${lasted}in `, name];
     case "wait": return waiting ? ["paused", "Waiting for ", name, deadline && [", times out ", deadline]] : ["left", `Waited ${lasted}for `, name];
     case "signal": return ["leader", "Signal ", name, " arrived"];
-    case "timeout": return ["warn", "Signal ", name, " timed out"];
+    case "timeout": return ["warn", "The wait for ", name, " timed out"];
+    case "received": return ["leader", "Received ", name];
+    case "dropped": return ["warn", "Did not receive ", name];
+    case "undoing": return ["warn", `Stopped to run its undos, and then ends ${e.name}`];
+    case "undo": return ["ok", "Undo ", name, " finished"];
     case "child": return ["next", "Started child ", link("jobs", e.name), child && [html`<span class="dim"> ${child.kind} </span>`, jobState(child)]];
     case "done": return ["ok", "Done"];
     case "failed": return ["bad", "Failed"];

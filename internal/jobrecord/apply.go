@@ -51,6 +51,9 @@ func Apply(r Record, e Event, now time.Time) (Record, Effects, error) {
 	}
 	next.Revision = r.Revision
 	next.Changed = r.Changed
+	if next.State.Ended() && !r.State.Ended() && next.IsAwaited() {
+		next.Ended = now.UnixMicro()
+	}
 	if next.IsFinal() {
 		next.dropWorkingData()
 	}
@@ -85,6 +88,10 @@ type Effects struct {
 	DropTimer string
 	// CancelChildren asks for the job's descendants to be canceled.
 	CancelChildren bool
+	// Expedite asks for the job's message to be delivered now, although it is in a backoff or is a dead letter.
+	Expedite bool
+	// RemoveSlots asks for the values that were pushed to the job to be removed.
+	RemoveSlots bool
 	// ClosePages asks for the results to be removed from the job's pages.
 	ClosePages bool
 }
@@ -106,7 +113,9 @@ func (r *Record) Effects() (e Effects) {
 	case timer != "" && r.IsActive() && r.isWoken():
 		e.Timers = append(e.Timers, timer)
 	}
-	e.CancelChildren = r.State == Canceled && r.Notes.CancelChildren
+	e.CancelChildren = r.Notes.CancelChildren
+	e.Expedite = r.State == Waiting && r.IsUndoing() && !r.Flow.Undo.Begun && !r.Woken
+	e.RemoveSlots = r.IsFinal() && r.Flow.Queues != nil
 	e.ClosePages = r.IsFinal() && r.Notes.Paged
 	return e
 }
@@ -145,6 +154,7 @@ func (r *Record) dropWorkingData() {
 	r.Steps = nil
 	r.NodeIncarnation = 0
 	r.Notes.Body = nil
+	r.Flow = Flow{Queues: r.Flow.Queues, Undo: r.Flow.Undo}
 	r.Input.Route = nil
 	if r.DiscardInput {
 		r.Input = Input{}

@@ -46,7 +46,42 @@ func begin(name string, change func(*Begin)) variant {
 	}}
 }
 
-// listVariants returns every event. The names of those that come from another incarnation of the ID contain "foreign".
+// listFlowVariants returns the events of queues and undos. They are explored with only some of the others, because the
+// number of records grows exponentially.
+func listFlowVariants() []variant {
+	conclude := func(name string, e Event, forGood bool) variant {
+		return constant(name, Conclude{Run: "run", Outcome: e, ForGood: forGood, Timer: own + "-t"})
+	}
+	// A run wraps its outcome once it knows of an undo, and a run of the undos ends only in these ways.
+	onlyIf := func(v variant, holds func(*Record) bool) variant {
+		return variant{v.name, func(r *Record) Event {
+			if !holds(r) {
+				return Sequence{}
+			}
+			return v.event(r)
+		}}
+	}
+	wait := Wait{Type: TypeAny, Name: "w", Timer: own + "-t", Until: now.Add(time.Hour)}
+	suspend := Suspend{Run: "run", Wait: wait, Any: &AnyWait{Name: "w", Deadline: wait.Until, Signals: []string{"s"}, Queues: []string{"q"}}}
+	flow := []variant{
+		constant("arm", Arm{"run"}),
+		conclude("finish", Finish{"run", []byte("1")}, false),
+		conclude("reject", Reject{"run", 409, "no"}, false),
+		conclude("error", FailAttempt{Run: "run", Error: "oops"}, false),
+		conclude("last error", FailAttempt{Run: "run", Error: "oops"}, true),
+		conclude("suspend", suspend, false),
+		onlyIf(constant("undo error", FailAttempt{Run: "run", Error: "oops"}), (*Record).IsUndoing),
+		constant("finish undos", FinishUndos{"run"}),
+		constant("push", Push{Incarnation: own, Key: "q"}),
+		constant("foreign push", Push{Incarnation: "THIRD", Key: "q"}),
+		constant("receive", Save{Run: "run", Received: map[string]int{"q": 1}}),
+		{"identify", func(r *Record) Event { return Identify{"THIRD"} }},
+	}
+	shared := []string{"start", "message", "timer", "replayed message", "signal", "cancel", "dead letter", "reopen", "abandon", "delete"}
+	return append(flow, slices.DeleteFunc(listVariants(), func(v variant) bool { return !slices.Contains(shared, v.name) })...)
+}
+
+// listVariants returns every other event. The names of those that come from another incarnation of the ID contain "foreign".
 func listVariants() []variant {
 	start := Start{ID: "x", Kind: "k", Incarnation: own, Parent: "p", ParentIncarnation: own}
 	start.Input = InputOf(Message{To: wire.AnyNode, Data: []byte("{}")})
@@ -82,7 +117,7 @@ func listVariants() []variant {
 		constant("reject", Reject{"run", 409, "no"}),
 		constant("error", FailAttempt{Run: "run", Error: "oops"}),
 		constant("snooze", Snooze{"run", time.Hour}),
-		constant("suspend", Suspend{"run", wait}),
+		constant("suspend", Suspend{Run: "run", Wait: wait}),
 		constant("explain", Explain{own, "full"}),
 		constant("foreign explain", Explain{"THIRD", "full"}),
 		constant("signal", Signal{Key: "s", Value: []byte("1"), Digest: "1", MaxBytes: 1 << 20}),
@@ -128,17 +163,16 @@ type transition struct {
 
 // exploreTransitions applies every event to every record that the events can reach. Records that differ only in their
 // history count as one.
-func exploreTransitions(t *testing.T, visit func(transition)) {
+func exploreTransitions(t *testing.T, first Record, variants []variant, visit func(transition)) {
 	seen := map[string]bool{}
-	variants := listVariants()
-	for queue := []Record{{ID: "x"}}; len(queue) > 0; queue = queue[1:] {
+	for queue := []Record{first}; len(queue) > 0; queue = queue[1:] {
 		from := queue[0]
 		before := encode(t, from)
 		for _, v := range variants {
 			e := v.event(&from)
 			to, _, err := Apply(from, e, now)
 			visit(transition{v.name, reflect.TypeOf(e).Name(), from, to, err})
-			if err != nil || strings.Contains(v.name, "foreign") || to.Notes.Incarnation == other {
+			if err != nil || strings.Contains(v.name, "foreign") || to.Notes.Incarnation != own {
 				continue
 			}
 			to.Attempts = nil
@@ -196,7 +230,15 @@ func checkTransition(tr *transition) string {
 		return "exactly the running jobs have a run"
 	case to.State != Waiting && to.WaitsFor != "":
 		return "only a waiting job waits for something"
-	case from.State != "" && to.Notes.Incarnation != from.Notes.Incarnation:
+	case from.owesUndos() && to.State.Ended() && to.State != Done:
+		return "a job with undos ends without them only if it succeeds"
+	case from.IsUndoing() && (to.State == Done || !to.IsUndoing() && tr.event != "FinishUndos"):
+		return "a job that is undoing never runs forward again"
+	case to.IsSuspended() && (to.IsUndoing() || to.Flow.CountPending() > 0):
+		return "a cancellation or a value wakes the job"
+	case tr.event == "Push" && (from.IsFinal() || from.IsUndoing()), to.Flow.Queues["q"].Pushed < from.Flow.Queues["q"].Pushed:
+		return "a value is accepted only while it can be received, and stays counted"
+	case from.Notes.Incarnation != "" && from.State != "" && to.Notes.Incarnation != from.Notes.Incarnation:
 		return "a job keeps its incarnation"
 	case hadSignal && firstSignal.Mismatch == "" && (to.Notes.Signals["s"].Digest != firstSignal.Digest ||
 		to.Notes.Signals["s"].TimedOut != firstSignal.TimedOut):
@@ -219,7 +261,7 @@ func TestEveryEventInEveryState(t *testing.T) {
 	count := 0
 	edges := map[string]map[string]bool{}
 	applied := map[string]bool{}
-	exploreTransitions(t, func(tr transition) {
+	visit := func(tr transition) {
 		count++
 		if violated := checkTransition(&tr); violated != "" {
 			t.Fatalf("%s, but %q turns\n%s into\n%s (%v)", violated, tr.variant, encode(t, tr.from), encode(t, tr.to), tr.err)
@@ -232,11 +274,14 @@ func TestEveryEventInEveryState(t *testing.T) {
 			edge := from + " --> " + to
 			edges[edge] = WithEntry(edges[edge], tr.event, true)
 		}
-	})
+	}
+	exploreTransitions(t, Record{ID: "x"}, listVariants(), visit)
+	exploreTransitions(t, Record{ID: "x"}, listFlowVariants(), visit)
+	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Waiting}, []variant{constant("identify", Identify{own})}, visit)
 	t.Logf("%d transitions", count)
 	for _, name := range listEventTypes(t) {
 		if !applied[name] && name != "Sequence" {
-			t.Errorf("the event %s was never applied: add it to listVariants", name)
+			t.Errorf("the event %s was never applied: add it to the variants", name)
 		}
 	}
 	var want []string
@@ -314,7 +359,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, v := range listVariants() {
+		for _, v := range append(listVariants(), listFlowVariants()...) {
 			next, _, _ := Apply(r, v.event(&r), now)
 			encoded, err := Encode(next)
 			if err != nil {

@@ -19,6 +19,7 @@ type Checkpoint struct {
 	At      int64          `json:"at"`              // in Unix milliseconds
 	Since   int64          `json:"since,omitempty"` // when a wait began
 	Attempt int            `json:"attempt,omitempty"`
+	Note    string         `json:"note,omitempty"` // the case that has won a wait, or an error
 }
 
 // CheckpointType distinguishes steps and the types of waits. Its values are the first word of [Record.WaitsFor].
@@ -30,6 +31,10 @@ const (
 	TypeSleep  CheckpointType = "sleep"
 	TypeSignal CheckpointType = "signal"
 	TypeJob    CheckpointType = "job"
+	TypeAny    CheckpointType = "any"   // a wait for the first of several cases
+	TypeRetry  CheckpointType = "retry" // a failed attempt of a step, and the wait for its next one
+	TypeUndo   CheckpointType = "undo"  // an undo, and the suspension that precedes the first one
+	TypeSkip   CheckpointType = "skip"  // a pushed value that could not be decoded
 )
 
 // Placeholder stands in the record for the first step that is stored in a page. No ordinary Go type can hold this
@@ -72,7 +77,7 @@ func (c *Checkpoints) EstimateSize() (size int) {
 }
 
 // EstimateSize returns roughly the length of the JSON encoding.
-func (c Checkpoint) EstimateSize() int { return len(c.Name) + 56 }
+func (c Checkpoint) EstimateSize() int { return len(c.Name) + len(c.Note) + 56 }
 
 // Wait describes a suspension of a job.
 type Wait struct {
@@ -92,4 +97,10 @@ type SignalOutcome struct {
 	Mismatch string `json:"mismatch,omitempty"`
 	At       int64  `json:"at"`              // in Unix milliseconds
 	Since    int64  `json:"since,omitempty"` // when the job began to wait, if it had to
+	// Micros completes At, and Order is the revision of the record to which the signal was added.
+	Micros int64  `json:"micros,omitempty"`
+	Order  uint64 `json:"order,omitempty"`
 }
+
+// ArrivedAt returns when the signal was sent, by the clock of its sender.
+func (s SignalOutcome) ArrivedAt() time.Time { return time.UnixMicro(1000*s.At + s.Micros) }

@@ -23,15 +23,19 @@ func (e Cancel) apply(r *Record, now time.Time) error {
 	switch {
 	case !r.IsJob(), !e.selects(r, now):
 		return ErrNotFound
-	case r.State == Canceled && (r.Notes.CancelChildren || !e.WithChildren):
-		return ErrNoChange
-	case r.State == Canceled:
-	case r.IsFinal(), r.State == Failed && e.Parent == "":
+	case r.State == Canceled, r.IsUndoing() && r.Flow.Undo.Outcome == Canceled:
+		if r.Notes.CancelChildren || !e.WithChildren {
+			return ErrNoChange
+		}
+	case r.IsFinal(), r.IsUndoing(), r.State == Failed && e.Parent == "":
 		return ErrEnded
+	case r.owesUndos() && r.IsActive():
+		r.turnBack(Canceled, 0, e.Reason, now)
+	default:
+		r.end(Canceled)
+		r.Code = 0
+		r.Error = cmp.Or(e.Reason, r.Error)
 	}
-	r.end(Canceled)
-	r.Code = 0
-	r.Error = cmp.Or(e.Reason, r.Error)
 	r.Notes.CancelChildren = e.WithChildren
 	return nil
 }
@@ -77,8 +81,17 @@ func (e DeadLetter) apply(r *Record, now time.Time) error {
 	if r.Replaying { // The letter may still be the job's only one, so it must not be dropped.
 		r.Letter = 0
 	}
-	r.fail(max(e.Code, http.StatusInternalServerError), e.Error)
+	code := max(e.Code, http.StatusInternalServerError)
 	r.Attempt = max(r.Attempt, e.Attempt)
+	if r.owesUndos() {
+		r.turnBack(Failed, code, e.Error, now)
+	}
+	r.fail(code, e.Error)
+	if r.IsUndoing() && !r.Flow.Undo.Begun { // The undos have not had any attempt yet.
+		r.pause(time.Time{})
+		r.Code = 0
+		r.Flow.Undo.InLetter = true
+	}
 	return nil
 }
 
@@ -129,9 +142,13 @@ type Abandon struct {
 	Error string
 }
 
-func (e Abandon) apply(r *Record, _ time.Time) error {
+func (e Abandon) apply(r *Record, now time.Time) error {
 	if r.State != Waiting && !r.IsRetryable() || r.Mark() != e.Mark {
 		return ErrNoChange
+	}
+	if r.owesUndos() && r.State == Waiting { // The reconciler sends a message for them.
+		r.turnBack(Failed, http.StatusGone, e.Error, now)
+		return nil
 	}
 	r.fail(http.StatusGone, e.Error)
 	return nil

@@ -16,5 +16,6 @@
 //     waits, and series.go the pointer of Coalesce and Reusable.
 //   - apply.go has the transition function and the effects.
 //   - start.go, run.go, wait.go and control.go have the events of starters, of runs, of waits, and of everything else.
+//   - flow.go has the waits with several cases and the queues of values, and undo.go the undos, each with its events.
 //   - reconcile.go decides when a record that has not changed needs attention.
 package jobrecord

@@ -2,6 +2,7 @@ package jobrecord
 
 import (
 	"encoding/json"
+	"errors"
 	"strings"
 	"unicode/utf8"
 
@@ -16,6 +17,13 @@ func Encode(r Record) ([]byte, error) {
 	}
 	if string(notes) != "{}" {
 		r.Steps = WithEntry(r.Steps, wire.JobNotesKey, json.RawMessage(notes))
+	}
+	if !r.Flow.isEmpty() {
+		flow, err := json.Marshal(&r.Flow)
+		if err != nil {
+			return nil, err
+		}
+		r.Steps = WithEntry(r.Steps, wire.JobFlowKey, json.RawMessage(flow))
 	}
 	if !utf8.ValidString(r.ID) {
 		r.RawID = []byte(r.ID)
@@ -34,13 +42,18 @@ func Decode(data []byte) (r Record, err error) {
 	if r.RawID != nil {
 		r.ID = string(r.RawID)
 	}
-	notes, ok := r.Steps[wire.JobNotesKey]
-	if !ok {
-		return r, nil
-	}
-	delete(r.Steps, wire.JobNotesKey)
-	err = json.Unmarshal(notes, &r.Notes)
+	err = errors.Join(r.extractStep(wire.JobNotesKey, &r.Notes), r.extractStep(wire.JobFlowKey, &r.Flow))
 	return r, err
+}
+
+// extractStep moves an entry that is not a step out of the steps.
+func (r *Record) extractStep(key string, v any) error {
+	data, ok := r.Steps[key]
+	if !ok {
+		return nil
+	}
+	delete(r.Steps, key)
+	return json.Unmarshal(data, v)
 }
 
 // Truncate returns a copy of at most limit bytes of text, so that the rest can be garbage collected.

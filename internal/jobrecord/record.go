@@ -91,11 +91,14 @@ type Record struct {
 
 	Created  int64     `json:"created,omitempty"` // in Unix milliseconds
 	Attempts []Attempt `json:"attempts,omitempty"`
+	// Ended is when an awaited job has ended, in Unix microseconds.
+	Ended int64 `json:"ended,omitempty"`
 
 	// Series is set if the record is not a job, but the pointer of a series.
 	Series Series `json:"series,omitzero"`
 
 	Notes Notes `json:"-"`
+	Flow  Flow  `json:"-"`
 	// Revision and Changed are the sequence and the server's timestamp of the stored record. They are zero if there is
 	// none.
 	Revision uint64    `json:"-"`
@@ -151,11 +154,11 @@ func (r *Record) IsActive() bool { return r.State == Waiting || r.State == Runni
 
 // IsFinal reports whether the job can never run again. A job whose message is a dead letter can still be retried.
 func (r *Record) IsFinal() bool {
-	return r.State.Ended() && (r.State != Failed || IsRejection(r.Code))
+	return r.State.Ended() && (r.State != Failed || IsRejection(r.Code) || r.Flow.Undo.Done)
 }
 
 // IsRetryable reports whether the job has failed, but not for good.
-func (r *Record) IsRetryable() bool { return r.State == Failed && !IsRejection(r.Code) }
+func (r *Record) IsRetryable() bool { return r.State == Failed && !r.IsFinal() }
 
 // IsUntouched reports whether the job is waiting for its first run.
 func (r *Record) IsUntouched() bool { return r.State == Waiting && r.Attempt == 0 }
@@ -167,6 +170,14 @@ func (r *Record) MayHaveTwoMessages() bool { return r.Doubled || r.IsUntouched()
 // IsAwaited reports whether another job may need the outcome of this one.
 func (r *Record) IsAwaited() bool {
 	return r.Notes.Parent != "" || r.Notes.Awaited || len(r.Notes.Waiters) > 0
+}
+
+// EndedAt returns when a job has ended.
+func (r *Record) EndedAt() time.Time {
+	if r.Ended != 0 {
+		return time.UnixMicro(r.Ended)
+	}
+	return r.Changed
 }
 
 // IsOtherIncarnation reports whether the record is known to belong to another job than the given incarnation of its ID.

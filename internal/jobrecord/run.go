@@ -117,6 +117,11 @@ func (e Begin) apply(r *Record, now time.Time) error {
 		Created:         r.Created,
 		Attempts:        r.Attempts,
 		Notes:           r.Notes,
+		Flow:            r.Flow,
+	}
+	r.Flow.Undo.InLetter = false
+	if r.IsUndoing() && e.Attempt == 1 {
+		r.Flow.Undo.Begun = true
 	}
 	r.Notes.Incarnation = e.NewIncarnation
 	r.addDigest(e.Digest)
@@ -203,6 +208,9 @@ type Save struct {
 	// Paged moves later checkpoints to pages, of which Pages are known to be stored.
 	Paged bool
 	Pages int
+	// Received is how many values the job has taken from each queue, and PushesExpire is set if the rest was renewed.
+	Received     map[string]int
+	PushesExpire time.Time
 }
 
 func (e Save) apply(r *Record, _ time.Time) error {
@@ -218,6 +226,10 @@ func (e Save) apply(r *Record, _ time.Time) error {
 	}
 	if e.Body != nil {
 		r.Input.Body = KeepBody(e.Body.ContentType, e.Body.Data)
+	}
+	r.Flow.setReceived(e.Received)
+	if !e.PushesExpire.IsZero() {
+		r.Flow.PushesExpire = e.PushesExpire
 	}
 	r.Notes.Paged = r.Notes.Paged || e.Paged
 	r.Notes.Pages = max(r.Notes.Pages, e.Pages)

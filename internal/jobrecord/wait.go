@@ -3,6 +3,7 @@ package jobrecord
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/outcome"
@@ -24,7 +25,9 @@ const Reserve = 32 << 10
 func (r *Record) IsSuspended() bool { return r.State == Waiting && r.WaitsFor != "" && !r.isWoken() }
 
 // isWoken reports whether the wait has ended early. An earlier release stores a signal without saying so.
-func (r *Record) isWoken() bool { return r.Woken || r.WaitsFor != "" && r.hasAwaitedSignal() }
+func (r *Record) isWoken() bool {
+	return r.Woken || r.WaitsFor != "" && (r.hasAwaitedSignal() || r.hasReadyCase())
+}
 
 func (r *Record) hasAwaitedSignal() bool {
 	s, arrived := r.Notes.Signals[r.Notes.Wait.Name]
@@ -55,6 +58,11 @@ func (r *Record) wake() {
 type Suspend struct {
 	Run  string
 	Wait Wait
+	// Any and Try are set for the waits of their type.
+	Any *AnyWait
+	Try *Try
+	// Error says what is wrong meanwhile, if anything.
+	Error string
 }
 
 func (e Suspend) apply(r *Record, now time.Time) error {
@@ -65,12 +73,22 @@ func (e Suspend) apply(r *Record, now time.Time) error {
 	r.Notes.Wait = e.Wait
 	r.WaitsFor = string(e.Wait.Type) + " " + e.Wait.Name
 	r.Woken = false
-	if r.hasAwaitedSignal() { // It has arrived since the run looked.
+	r.Error = e.Error
+	if e.Any != nil {
+		r.Flow.Any = *e.Any
+	}
+	if e.Try != nil {
+		r.Flow.Try = *e.Try
+	}
+	if r.isWoken() { // Something has arrived since the run looked.
 		r.wake()
-	} else if s := r.Notes.Signals[e.Wait.Name]; e.Wait.Type == TypeSignal && s.Mismatch != "" {
-		r.Error = "the value of the signal does not match the type that the handler expects, so send it again: " + s.Mismatch
 	}
 	return nil
+}
+
+// ExplainMismatch returns the error of a job that is suspended although a signal has arrived.
+func ExplainMismatch(key, mismatch string) string {
+	return fmt.Sprintf("the value of the signal %.200s does not match the type that the handler expects, so send it again: %s", key, mismatch)
 }
 
 // Explain says why a waiting job makes no progress.
@@ -84,20 +102,23 @@ func (e Explain) apply(r *Record, _ time.Time) error {
 	return nil
 }
 
-// Wake makes a job look again at a signal that its handler could not decode.
+// Wake makes a job try a step again now, or look again at a signal that its handler could not decode.
 type Wake struct{}
 
 func (Wake) apply(r *Record, _ time.Time) error {
-	if !r.HasMismatch() {
+	if !r.CanBeWoken() {
 		return ErrNoChange
 	}
 	r.wake()
 	return nil
 }
 
-// HasMismatch reports whether the job is suspended because its handler could not decode a signal.
-func (r *Record) HasMismatch() bool {
-	return r.IsSuspended() && r.Notes.Wait.Type == TypeSignal && r.Notes.Signals[r.Notes.Wait.Name].Mismatch != ""
+// CanBeWoken reports whether [Wake] applies.
+func (r *Record) CanBeWoken() bool {
+	hasMismatch := func(key string) bool { return r.Notes.Signals[key].Mismatch != "" }
+	w := r.Notes.Wait
+	return r.IsSuspended() && (w.Type == TypeRetry || w.Type == TypeSignal && hasMismatch(w.Name) ||
+		r.isAwaitingAny() && slices.ContainsFunc(r.Flow.Any.Signals, hasMismatch))
 }
 
 // Signal delivers a value to a job.
@@ -120,14 +141,14 @@ func (e Signal) apply(r *Record, now time.Time) error {
 		return ErrNoChange
 	case exists && first.Mismatch == "":
 		return fmt.Errorf("the job has already received a different value: %w", outcome.ErrDuplicate)
-	case r.IsFinal():
+	case r.IsFinal(), r.IsUndoing():
 		return ErrEnded
 	case r.isAwaiting(e.Key) && now.After(r.Notes.Wait.Until):
 		// Only the job stores the timeout, so that a sender whose clock is ahead cannot cut the wait short.
 		return ErrTimeout
 	}
-	r.setSignal(e.Key, SignalOutcome{Value: e.Value, Digest: e.Digest, At: now.UnixMilli()})
-	if r.isAwaiting(e.Key) && r.IsActive() {
+	r.setSignal(e.Key, SignalOutcome{Value: e.Value, Digest: e.Digest, At: now.UnixMilli(), Micros: now.UnixMicro() % 1000, Order: r.Revision})
+	if r.IsActive() && (r.isAwaiting(e.Key) || r.isAwaitingAny() && slices.Contains(r.Flow.Any.Signals, e.Key)) {
 		r.wake()
 	}
 	encoded, err := Encode(*r)

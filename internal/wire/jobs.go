@@ -27,6 +27,9 @@ const JobNotesKey = "catga:notes"
 // JobOutcomePrefix precedes the key of an awaited job in the name of the step that holds its outcome.
 const JobOutcomePrefix = "catga:job "
 
+// JobFlowKey is the entry of a record's steps that holds the state of queues, retried steps and undos.
+const JobFlowKey = "catga:flow"
+
 const (
 	// maxJobIDBytes is more than the ID of any job that can be stored.
 	maxJobIDBytes = 64<<10 + 1

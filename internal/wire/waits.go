@@ -30,3 +30,13 @@ func ParseJobPageKey(key string) (record string, ok bool) {
 	record, _, ok = strings.Cut(key, "-")
 	return record, ok && IsJobKey(record)
 }
+
+// JobSlotKey returns the key in [Jobs] of value n of a job's queue. It has the form of a page's key.
+func JobSlotKey(record, incarnation, queue string, n int) string {
+	return JobPageKey(record, incarnation+"q"+JobKey(queue), n)
+}
+
+// JobPushMarkerKey returns the key in [Jobs] that remembers the ID of a push. It has the form of a page's key.
+func JobPushMarkerKey(record, incarnation, queue, idHash string) string {
+	return JobPageKey(record, incarnation+"u"+JobKey(idHash+queue), 0)
+}

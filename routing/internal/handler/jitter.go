@@ -3,7 +3,6 @@ package handler
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"math/bits"
 	"time"
 )
 
@@ -22,8 +21,5 @@ func (r *Runner) addJitter(delay time.Duration) time.Duration {
 	if r.JitterSeed == "" {
 		return delay
 	}
-	earliest := max(delay-delay/4, r.MinBackoff)
-	latest := delay + min(delay/4, r.MaxBackoff-delay) // Adding first could overflow.
-	offset, _ := bits.Mul64(r.jitter.Add(goldenStep), uint64(latest-earliest))
-	return earliest + time.Duration(offset)
+	return r.retryPolicy().AddJitter(delay, r.jitter.Add(goldenStep))
 }

@@ -1,0 +1,152 @@
+package jobrecord
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// Flow is the part of a record for waits with several cases, queues of values, retried steps and undos. Like [Notes], it
+// is stored as an entry of the steps, which nodes of every release keep.
+type Flow struct {
+	// Any is the current or most recent wait for the first of several cases.
+	Any AnyWait `json:"any,omitzero"`
+	// Queues holds the counters of each queue of pushed values, by the key of its name.
+	Queues map[string]Queue `json:"queues,omitempty"`
+	// PushesExpire is when the first of the values that have not been received may expire.
+	PushesExpire time.Time `json:"pushes_expire,omitzero"`
+	// Try is the step that is being retried.
+	Try  Try  `json:"try,omitzero"`
+	Undo Undo `json:"undo,omitzero"`
+}
+
+func (f *Flow) isEmpty() bool {
+	return f.Any.Deadline.IsZero() && f.Queues == nil && f.Try == Try{} && f.Undo == Undo{}
+}
+
+// AnyWait lists the cases of a wait.
+type AnyWait struct {
+	Name     string    `json:"name"`
+	Since    time.Time `json:"since"`
+	Deadline time.Time `json:"deadline"`
+	Signals  []string  `json:"signals,omitempty"` // by key
+	Queues   []string  `json:"queues,omitempty"`  // by key
+	Jobs     []string  `json:"jobs,omitempty"`    // by ID
+}
+
+// Try is the state of a step between two of its attempts.
+type Try struct {
+	Key      string    `json:"key"`
+	Failures int       `json:"failures"`
+	Due      time.Time `json:"due"`
+}
+
+// Queue counts the values of one name. Value n is an entry of the bucket, which is stored before it is counted.
+type Queue struct {
+	Pushed int `json:"pushed"`
+	// Received can lag behind the checkpoints of the job's waits until the next write of its run.
+	Received int `json:"received,omitempty"`
+}
+
+// Pending returns the number of values that the job has not received.
+func (q Queue) Pending() int { return q.Pushed - q.Received }
+
+const (
+	// MaxPending is how many values can wait for one job.
+	MaxPending = 10_000
+	// MaxQueues is how many names they can have in the life of a job.
+	MaxQueues = 64
+)
+
+// CountPending returns the number of values in all queues that the job has not received.
+func (f *Flow) CountPending() (n int) {
+	for _, q := range f.Queues {
+		n += q.Pending()
+	}
+	return n
+}
+
+// isAwaitingAny reports whether the job's current or most recent wait is that of [Flow.Any].
+func (r *Record) isAwaitingAny() bool {
+	return r.Notes.Wait.Type == TypeAny && r.Notes.Wait.Name == r.Flow.Any.Name
+}
+
+// hasReadyCase reports whether a signal or a value has arrived that ends such a wait.
+func (r *Record) hasReadyCase() bool {
+	hasSignal := func(key string) bool {
+		s, arrived := r.Notes.Signals[key]
+		return arrived && s.Mismatch == "" && !s.TimedOut
+	}
+	hasValue := func(key string) bool { return r.Flow.Queues[key].Pending() > 0 }
+	return r.isAwaitingAny() && (slices.ContainsFunc(r.Flow.Any.Signals, hasSignal) || slices.ContainsFunc(r.Flow.Any.Queues, hasValue))
+}
+
+// Push counts the value with the number N of a queue, which its sender has stored.
+type Push struct {
+	Incarnation, Key string
+	N                int
+	// Expires is when the stored value expires.
+	Expires time.Time
+}
+
+func (e Push) apply(r *Record, _ time.Time) error {
+	q, exists := r.Flow.Queues[e.Key]
+	pending := r.Flow.CountPending()
+	switch {
+	case !r.IsJob(), r.IsOtherIncarnation(e.Incarnation):
+		return ErrNotFound
+	case e.N < q.Pushed:
+		return ErrNoChange
+	case r.IsFinal(), r.IsUndoing():
+		return ErrEnded
+	case pending >= MaxPending:
+		return fmt.Errorf("%w: the job has not received its last %d values", outcome.ErrFull, pending)
+	case !exists && len(r.Flow.Queues) >= MaxQueues:
+		return fmt.Errorf("%w: the values of a job can have at most %d names", outcome.ErrTooLarge, MaxQueues)
+	}
+	q.Pushed++
+	r.Flow.Queues = WithEntry(r.Flow.Queues, e.Key, q)
+	if pending == 0 || e.Expires.Before(r.Flow.PushesExpire) {
+		r.Flow.PushesExpire = e.Expires
+	}
+	if r.IsActive() && r.isAwaitingAny() && slices.Contains(r.Flow.Any.Queues, e.Key) {
+		r.wake()
+	}
+	return nil
+}
+
+// Identify gives an incarnation to a job that an earlier release has started.
+type Identify struct{ Incarnation string }
+
+func (e Identify) apply(r *Record, _ time.Time) error {
+	switch {
+	case !r.IsJob():
+		return ErrNotFound
+	case r.Notes.Incarnation != "":
+		return ErrNoChange
+	case r.IsFinal():
+		return ErrEnded
+	}
+	r.Notes.Incarnation = e.Incarnation
+	return nil
+}
+
+// setReceived brings the counters of the queues up to date.
+func (f *Flow) setReceived(received map[string]int) {
+	cloned := false
+	for key, n := range received {
+		q, exists := f.Queues[key]
+		if !exists || q.Received >= n {
+			continue
+		}
+		if !cloned {
+			f.Queues = maps.Clone(f.Queues)
+			cloned = true
+		}
+		q.Received = n
+		f.Queues[key] = q
+	}
+}

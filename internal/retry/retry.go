@@ -1,0 +1,43 @@
+// Package retry defines the retry policy that messages and steps share. It has no clock and does no I/O.
+package retry
+
+import (
+	"cmp"
+	"math/bits"
+	"time"
+)
+
+// Policy has the fields of cluster.RetryPolicy, which documents them.
+type Policy struct {
+	Retries  int
+	Min, Max time.Duration
+}
+
+// WithDefaults returns p with defaults in place of zero values. Its Retries is not negative.
+func (p Policy) WithDefaults() Policy {
+	p.Retries = max(cmp.Or(p.Retries, 10), 0) // The default spans about 5 minutes, to outlast a database outage.
+	p.Min = cmp.Or(p.Min, time.Second)
+	p.Max = max(cmp.Or(p.Max, time.Minute), p.Min)
+	return p
+}
+
+// Backoff returns the exponential backoff Min * 2^failures, capped at Max.
+func (p Policy) Backoff(failures int) time.Duration {
+	delay := p.Min
+	for range failures {
+		if delay > p.Max/2 { // Compare before doubling, which could overflow.
+			return p.Max
+		}
+		delay *= 2
+	}
+	return delay
+}
+
+// AddJitter moves a backoff by up to a quarter in either direction, without leaving the bounds of the policy. position
+// selects the result from that range, which corresponds to the range of a uint64.
+func (p Policy) AddJitter(delay time.Duration, position uint64) time.Duration {
+	earliest := max(delay-delay/4, p.Min)
+	latest := delay + min(delay/4, p.Max-delay) // Adding first could overflow.
+	offset, _ := bits.Mul64(position, uint64(latest-earliest))
+	return earliest + time.Duration(offset)
+}

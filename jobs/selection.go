@@ -1,0 +1,312 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// A job keeps one timer name for consecutive waits of AwaitAny, so that each of the jobs that it awaits is written to
+// once, and not once per wait. Any of those jobs can therefore fire the timer, and its arrival does not mean that the wait
+// has run out: only the clock does.
+
+// timerTolerance is how early the timer of a wait may arrive, by this node's clock, and still end it.
+const timerTolerance = 100 * time.Millisecond
+
+// selection decides one wait of AwaitAny.
+type selection struct {
+	*run
+	wait     jobrecord.AnyWait
+	cases    []Case
+	hasBegun bool   // whether an earlier run was suspended in this wait
+	mismatch string // describes a signal that has the wrong type
+}
+
+// candidate is a case that is ready.
+type candidate struct {
+	Case
+	at time.Time
+	// order is a revision of the bucket. It orders signals and values among each other, and jobs among each other.
+	order    uint64
+	decision decision
+	outcome  jobOutcome
+}
+
+// awaitedJob is what a run knows about a job that it has listed in a wait.
+type awaitedJob struct {
+	outcome jobOutcome
+	ended   time.Time
+	order   uint64
+	timer   string // that its end fires for this job
+}
+
+func (r *run) newSelection(key string, timeout time.Duration, cases []Case) *selection {
+	now := r.now().UTC()
+	s := &selection{run: r, cases: cases}
+	s.wait = jobrecord.AnyWait{Name: key, Since: now, Deadline: now.Add(min(max(timeout, 0), jobrecord.MaxDelay))}
+	if begun := r.loaded.Flow.Any; begun.Name == key && !begun.Deadline.IsZero() {
+		s.hasBegun = true
+		s.wait.Since = begun.Since
+		s.wait.Deadline = begun.Deadline
+	}
+	for _, c := range cases {
+		switch c.source {
+		case sourceSignal:
+			s.wait.Signals = append(s.wait.Signals, c.key())
+		case sourcePush:
+			s.wait.Queues = append(s.wait.Queues, c.key())
+		default:
+			s.wait.Jobs = append(s.wait.Jobs, c.name)
+		}
+	}
+	return s
+}
+
+// decide stores the outcome of the wait, or suspends the job.
+func (s *selection) decide(ctx context.Context) (decision, error) {
+	for isFresh := false; ; isFresh = true {
+		isOver := s.isOver()
+		if isOver || isFresh {
+			// What has arrived since this run began must not be overtaken by the timeout, or by a job that has ended later.
+			if err := s.refreshJobs(ctx, true); err != nil {
+				return decision{}, err
+			}
+		}
+		first, err := s.findFirstCase(ctx, isOver)
+		switch {
+		case err != nil:
+			return decision{}, err
+		case first != nil && (!isOver || !s.hasBegun || !first.at.After(s.wait.Deadline)):
+			return first.decision, s.saveOutcome(ctx, first)
+		case isOver:
+			return decision{}, s.saveOutcome(ctx, &candidate{})
+		}
+		if err := s.suspendForCases(ctx); !errors.Is(err, ErrEnded) {
+			return decision{}, err
+		}
+	}
+}
+
+func (s *selection) isOver() bool {
+	tolerance := time.Duration(0)
+	if s.hasBegun && s.waitOver {
+		tolerance = min(timerTolerance, s.wait.Deadline.Sub(s.wait.Since)/100)
+	}
+	return !s.now().Add(tolerance).Before(s.wait.Deadline)
+}
+
+// findFirstCase returns the case that became ready first, or nil.
+func (s *selection) findFirstCase(ctx context.Context, isOver bool) (*candidate, error) {
+	if err := s.refreshJobs(ctx, false); err != nil {
+		return nil, err
+	}
+	job := s.findFirstJob()
+	if len(s.wait.Signals)+len(s.wait.Queues) == 0 {
+		return job, nil
+	}
+	if job != nil || isOver {
+		if err := s.saveEvents(ctx); err != nil { // This catches up with the record.
+			return nil, err
+		}
+	}
+	arrival, err := s.findFirstArrival(ctx)
+	if err != nil || arrival == nil {
+		return job, err
+	}
+	if job != nil && (job.order <= arrival.order && arrival.source == sourcePush || job.at.Before(arrival.at)) {
+		return job, nil
+	}
+	return arrival, nil
+}
+
+// refreshJobs reads the jobs of the wait that this run has not read yet or, if all is set, has not seen end. A job that
+// has ended since it was read did so after those that had ended by then.
+func (s *selection) refreshJobs(ctx context.Context, all bool) error {
+	ids := slices.DeleteFunc(slices.Clone(s.wait.Jobs), func(id string) bool {
+		known, ok := s.awaited[id]
+		return ok && (!all || known.outcome.State.Ended())
+	})
+	found := make([]awaitedJob, len(ids))
+	err := forEachIndex(len(ids), func(i int) error {
+		if o, ok, _ := s.findOutcome(ids[i]); ok && s.isOutcomeSettled(ids[i]) {
+			found[i].outcome = o
+			return nil
+		}
+		j, err := s.readAwaited(ctx, ids[i])
+		found[i] = awaitedJob{outcomeOf(&j), j.EndedAt(), j.Revision, j.Notes.Waiters[wire.JobKey(s.id)]}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if s.awaited == nil {
+		s.awaited = map[string]awaitedJob{}
+	}
+	for i, id := range ids {
+		s.awaited[id] = found[i]
+	}
+	return nil
+}
+
+func (s *selection) findFirstJob() (first *candidate) {
+	for _, c := range s.cases {
+		if j := s.awaited[c.name]; c.source == sourceJob && j.outcome.State.Ended() && (first == nil || j.order < first.order) {
+			first = &candidate{Case: c, at: j.ended, order: j.order, decision: decision{Case: c.id()}, outcome: j.outcome}
+		}
+	}
+	return first
+}
+
+// findFirstArrival returns the oldest signal or value among the cases, or nil.
+func (s *selection) findFirstArrival(ctx context.Context) (first *candidate, err error) {
+	if err := s.lockRecord(ctx); err != nil {
+		return nil, err
+	}
+	j := s.job // All cases are judged by one version of the record, or a later signal could overtake a value.
+	s.unlockRecord()
+	for _, c := range s.cases {
+		var ready *candidate
+		switch c.source {
+		case sourceSignal:
+			ready, err = s.checkSignal(ctx, &j, c)
+		case sourcePush:
+			ready, err = s.checkQueue(ctx, &j, c)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if ready != nil && (first == nil || ready.arrivedBefore(first)) {
+			first = ready
+		}
+	}
+	return first, nil
+}
+
+func (c *candidate) arrivedBefore(other *candidate) bool {
+	if c.order == 0 || other.order == 0 { // A node of format 2 has stored or rewritten the signal.
+		return c.at.Before(other.at)
+	}
+	return c.order < other.order
+}
+
+func (s *selection) checkSignal(ctx context.Context, j *record, c Case) (*candidate, error) {
+	signal, arrived := j.Notes.Signals[c.key()]
+	if !arrived || signal.TimedOut {
+		return nil, nil
+	}
+	mismatch := describeMismatch(c.decode(signal.Value, false))
+	if mismatch != signal.Mismatch {
+		s.warnOfMismatch(c.key(), mismatch)
+		if err := s.saveEvents(ctx, jobrecord.Judge{Run: s.token, Key: c.key(), Digest: signal.Digest, Mismatch: mismatch}); err != nil {
+			return nil, err
+		}
+		if current, _, err := s.findSignal(ctx, c.key()); err != nil || current.Digest != signal.Digest {
+			return nil, err // The value was replaced, which wakes the job again.
+		}
+	}
+	if mismatch != "" {
+		s.mismatch = jobrecord.ExplainMismatch(c.key(), mismatch)
+		return nil, nil
+	}
+	return &candidate{Case: c, at: signal.ArrivedAt(), order: signal.Order, decision: decision{Case: c.id()}}, nil
+}
+
+func (s *selection) checkQueue(ctx context.Context, j *record, c Case) (*candidate, error) {
+	for n := s.received[c.key()]; n < j.Flow.Queues[c.key()].Pushed; n++ {
+		head, err := s.readSlot(ctx, j, c.key(), n)
+		if err != nil {
+			return nil, err
+		}
+		taken := decision{Case: c.id(), Received: n + 1, Value: head.Value}
+		problem := "it has expired"
+		if head.revision != 0 {
+			problem = describeMismatch(c.decode(head.Value, false))
+		}
+		if problem == "" {
+			return &candidate{Case: c, at: head.At, order: cmp.Or(head.Order, head.revision), decision: taken}, nil
+		}
+		s.node.Config().Log.Warn("a job skips a pushed value that its handler cannot decode",
+			"id", s.id, "kind", s.begin.Kind, "queue", c.key(), "err", problem, risk.Attr())
+		taken.Value = nil
+		skipped := jobrecord.Checkpoint{Type: jobrecord.TypeSkip, Name: c.key(), At: s.now().UnixMilli(), Note: problem}
+		if err := s.saveDecision(ctx, fmt.Sprint(skippedPrefix, n, " ", c.key()), &candidate{Case: c, decision: taken}, skipped); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+// saveOutcome stores the outcome of the wait. The zero candidate stands for its timeout.
+func (s *selection) saveOutcome(ctx context.Context, winner *candidate) error {
+	event := jobrecord.Checkpoint{
+		Type: jobrecord.TypeAny, Name: s.wait.Name, At: s.now().UnixMilli(), Note: jobrecord.Truncate(winner.decision.Case, maxNoteBytes),
+	}
+	if s.hasBegun {
+		event.Since = s.wait.Since.UnixMilli()
+	}
+	return s.saveDecision(ctx, decisionPrefix+s.wait.Name, winner, event)
+}
+
+func (s *selection) saveDecision(ctx context.Context, key string, c *candidate, event jobrecord.Checkpoint) error {
+	data, err := json.Marshal(c.decision)
+	if err != nil {
+		return err
+	}
+	add := jobrecord.Checkpoints{Steps: map[string]json.RawMessage{key: data}, Finished: []jobrecord.Checkpoint{event}}
+	if c.source == sourceJob && !s.isOutcomeSettled(c.name) {
+		c.outcome.Reopened = s.reopened
+		_, outcomeKey := s.lookUpOutcome(c.name)
+		if add.Steps[outcomeKey], err = json.Marshal(c.outcome); err != nil {
+			return err
+		}
+	}
+	// A write to a page does not check the record, so two runs could take different values.
+	if err := s.claimJob(ctx); err != nil {
+		return err
+	}
+	if err := s.saveCheckpoints(ctx, add); err != nil || c.source != sourcePush {
+		return err
+	}
+	if err := s.lockRecord(context.WithoutCancel(ctx)); err != nil {
+		return err
+	}
+	defer s.unlockRecord()
+	s.received = jobrecord.WithEntry(s.received, c.key(), c.decision.Received)
+	return nil
+}
+
+// suspendForCases suspends the run. It returns ErrEnded if one of the jobs has just ended.
+func (s *selection) suspendForCases(ctx context.Context) error {
+	now := s.now().UTC()
+	w := jobrecord.Wait{Type: jobrecord.TypeAny, Name: s.wait.Name, Timer: s.newTimerName(), Since: s.wait.Since, Until: s.wait.Deadline}
+	if last := s.loaded.Notes.Wait; last.Type == jobrecord.TypeAny && last.Timer == s.begin.Timer {
+		w.Timer = last.Timer // It is this run's message, so it is not stored any more.
+	}
+	if poll := now.Add(pollInterval(now.Sub(w.Since))); len(s.wait.Jobs) > 0 && poll.Before(w.Until) {
+		w.Until = poll
+	}
+	err := forEachIndex(len(s.wait.Jobs), func(i int) error {
+		id := s.wait.Jobs[i]
+		if s.awaited[id].timer == w.Timer {
+			return nil
+		}
+		_, err := s.records.Update(ctx, id, jobrecord.Await{Waiter: wire.JobKey(s.id), Timer: w.Timer})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if size := len(fmt.Sprint(s.wait)); int64(size) > s.node.Conn().MaxPayload()/2 {
+		return cluster.Permanent(fmt.Errorf("%w: the names of the cases have %d bytes", cluster.ErrTooLarge, size))
+	}
+	return s.suspendWith(jobrecord.Suspend{Wait: w, Any: &s.wait, Error: s.mismatch})
+}
