@@ -35,8 +35,10 @@ func ExampleQueuedMessages_DeadLetter() {
 	for m, err := range node.Queued().Find(d.ctx, cluster.QueuedFilter{ID: "suspicious"}) {
 		fmt.Println(err, node.Queued().DeadLetter(d.ctx, m.Ref))
 	}
-	for letter := range node.DeadLetters().List(d.ctx, "greeting") {
-		fmt.Println(letter.ID, "-", letter.Reason)
+	for letter, err := range node.DeadLetters().List(d.ctx, "greeting") {
+		if err == nil {
+			fmt.Println(letter.ID, "-", letter.Reason)
+		}
 	}
 	// Output:
 	// <nil> <nil>

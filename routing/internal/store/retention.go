@@ -29,6 +29,9 @@ const (
 	// maxIntervalShift is how far changing the retention may shift an @every schedule, whose interval restarts whenever
 	// it is stored.
 	maxIntervalShift = time.Minute
+	// tickLateness is how long after its time the server may fire a tick, and tickLead is how long a write may take.
+	tickLateness = 350 * time.Millisecond
+	tickLead     = 100 * time.Millisecond
 	// minRetainedTicks is how many ticks a share must hold for reportExpiredTicks to notice every expiry.
 	minRetainedTicks = 3
 	// maxCountAge is how long removed schedules may still count, which keeps the share of the others smaller.
@@ -48,6 +51,7 @@ type laterInfo struct {
 	jetstream.StreamInfo
 	Schedules int                 `json:"total"`
 	Error     *jetstream.APIError `json:"error"`
+	readAt    time.Time           // TimeStamp, by this node's clock
 }
 
 // scheduleCount is the number of schedules that LATER held when its last sequence was lastSeq.
@@ -74,7 +78,7 @@ func (s *Store) estimateLater(ctx context.Context) (*laterInfo, error) {
 	if info.TimeStamp.Sub(count.at).Abs() < maxCountAge && info.State.LastSeq >= count.lastSeq {
 		atMost := count.schedules + int(min(info.State.LastSeq-count.lastSeq, math.MaxInt32/2))
 		if shareShift(atMost+1) == shareShift(count.schedules) {
-			return &laterInfo{StreamInfo: *info, Schedules: atMost}, nil
+			return &laterInfo{StreamInfo: *info, Schedules: atMost, readAt: time.Now()}, nil
 		}
 	}
 	return s.inspectLater(ctx)
@@ -91,7 +95,7 @@ func (s *Store) inspectLater(ctx context.Context) (*laterInfo, error) {
 	if err != nil {
 		return nil, streams.ExplainTimeout(s.NC, err, subject)
 	}
-	var info laterInfo
+	info := laterInfo{readAt: time.Now()}
 	if err := json.Unmarshal(reply.Data, &info); err != nil {
 		return nil, err
 	}
@@ -253,11 +257,31 @@ func (s *Store) changeRetention(ctx context.Context, info *laterInfo, schedule s
 	if !s.setRetention(ctx, info, m) {
 		return errCannotExpire
 	}
+	select {
+	case <-time.After(timeUntilFired(schedule, info.TimeStamp.Add(time.Since(info.readAt)))):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	if err := s.replace(ctx, m); err != nil {
 		return err
 	}
 	_, err := s.recheckRetention(ctx, m.Subject, info.tickShare())
 	return err
+}
+
+// timeUntilFired returns how long a tick that is due about now may still take to fire, or 0 if there is none. Storing
+// the schedule again in that time would lose the tick.
+func timeUntilFired(schedule streams.Message, now time.Time) time.Duration {
+	watched := watchedSchedule{header: schedule.Header, next: schedule.Time}
+	after := now.Add(-tickLateness)
+	if after.Before(schedule.Time) {
+		after = schedule.Time
+	}
+	tick := watched.tickAfter(after)
+	if tick.After(now.Add(tickLead)) {
+		return 0
+	}
+	return tick.Add(tickLateness).Sub(now)
 }
 
 // reportExpiredTicks warns if a tick has waited for so long that earlier ticks of its schedule may have expired. The
