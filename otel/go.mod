@@ -3,7 +3,7 @@ module github.com/catga/catga-go/otel
 go 1.26.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20261226123950-8fd79229edac
+	github.com/catga/catga-go v0.0.0-20261226175250-12a93f3dd058
 	github.com/nats-io/nats.go v1.56.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
@@ -19,7 +19,6 @@ require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
-	github.com/gofrs/flock v0.13.1 // indirect
 	github.com/google/go-tpm v0.9.8 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/klauspost/compress v1.20.4 // indirect
