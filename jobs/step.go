@@ -180,7 +180,7 @@ func (r *run) executeStep(ctx context.Context, name, key string, attempt int, ex
 // prepareEffect stores what has to be known before the step with the given key has any effect.
 func (r *run) prepareEffect(ctx context.Context, key string) error {
 	var err error
-	if r.keepFailures(key) {
+	if r.keepFailures(key) || r.undo.armed.Load() && r.deferred.hasSteps() { // A replay may end at the last undo that is stored.
 		err = r.saveCheckpoints(ctx, jobrecord.Checkpoints{})
 	}
 	// The write of a step usually reveals another run in time. But a job that has waited can have two messages, and a

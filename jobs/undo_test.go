@@ -1,6 +1,7 @@
 package jobs_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -151,6 +152,35 @@ func TestUndoThatFailsForGoodCanBeRetried(t *testing.T) {
 		_, err := jobs.Result[bool](ctx, n, "x")
 		wantError(t, err, jobs.ErrCanceled)
 		ran.want(t, "a", "undo a", "refund", "refund", "refund")
+	})
+}
+
+// The replay cancels the handler's context after the last thing that is stored, so that has to include the undo of a step
+// which was interrupted.
+func TestUndoIsStoredBeforeTheNextStep(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		var ran journal
+		register := handleFlows(func(ctx context.Context, _ *cluster.Node, _ string) (bool, error) {
+			if err := cmp.Or(book(ctx, &ran, "a"), ctx.Err()); err != nil { // ctx.Err stands for a query outside of steps.
+				return false, err
+			}
+			jobs.Undo(ctx, "b", func(context.Context) error { ran.add("undo b"); return nil })
+			return jobs.Step(ctx, "b", func(ctx context.Context) (bool, error) {
+				ran.add("b")
+				<-ctx.Done()
+				return false, ctx.Err()
+			})
+		})
+		c := clustertest.New(t)
+		web := c.Node("web", nil)
+		c.Node("first", register)
+		startFlows(t, web, cluster.Any(), "x")
+		time.Sleep(time.Second)
+		c.Kill("first")
+		wantError(t, jobs.Cancel(t.Context(), web, "x"), nil)
+		c.Node("second", register)
+		time.Sleep(2 * time.Minute)
+		ran.want(t, "a", "b", "undo b", "undo a")
 	})
 }
 
