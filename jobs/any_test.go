@@ -181,6 +181,39 @@ func TestUnreceivedValuesAreReported(t *testing.T) {
 	})
 }
 
+// A sender hangs at each point of its push in turn, while another value takes its slot and ends the job.
+func TestPushThatLosesItsSlotIsNotAccepted(t *testing.T) {
+	for name, opts := range map[string][]cluster.SendOption{"with an ID": {cluster.Unique("slow")}, "without": nil} {
+		t.Run(name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				ctx, c := t.Context(), clustertest.New(t)
+				n := c.Node("n", handleFlows(func(ctx context.Context, _ *cluster.Node, _ string) (item string, err error) {
+					_, err = jobs.AwaitAny(ctx, "first", day, jobs.OnPush("item", &item))
+					return item, err
+				}))
+				slow := c.Node("slow", nil)
+				c.SetLatency(time.Millisecond)
+				for delay := range 10 {
+					id := fmt.Sprint("x", delay)
+					startFlows(t, n, cluster.Any(), id)
+					time.Sleep(time.Second)
+					pushed := make(chan error)
+					go func() { pushed <- jobs.Push(ctx, slow, id, "item", "slow", opts...) }()
+					time.Sleep(time.Duration(delay)*time.Millisecond + time.Millisecond/2)
+					c.Hang("slow")
+					fastErr := jobs.Push(ctx, n, id, "item", "fast")
+					time.Sleep(2500 * time.Millisecond)
+					c.Heal("slow")
+					slowErr := <-pushed
+					if timeline := describeTimeline(t, n, id); fastErr == nil && slowErr == nil && !strings.Contains(timeline, "dropped") {
+						natstest.Violationf(t, "two pushes to %s are accepted, but its timeline is: %s", id, timeline)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestUpdatableTimer(t *testing.T) {
 	c, n := newFlowCluster(t, func(ctx context.Context, _ *cluster.Node, _ string) (int, error) {
 		for updates, wait := 0, day; ; updates++ {

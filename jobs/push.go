@@ -25,7 +25,7 @@ import (
 // the next one. A value exists once it is counted, so the compare-and-swap on the record orders it with the job's end.
 //
 // A push with an ID first writes the number of the slot that it is about to try to a marker, which is another entry. A
-// repeated push finds the marker, and is a duplicate if that slot has its ID.
+// repeated push finds the marker, and is a duplicate if that slot has its ID. Such a slot therefore outlives its value.
 
 // pushIDRetention is how long the ID of a push is remembered.
 const pushIDRetention = 24 * time.Hour
@@ -33,8 +33,10 @@ const pushIDRetention = 24 * time.Hour
 // slot is a pushed value.
 type slot struct {
 	ID    string          `json:"id"` // a hash
-	Value json.RawMessage `json:"value"`
+	Value json.RawMessage `json:"value,omitempty"`
 	At    time.Time       `json:"at"`
+	// HasMarker reports that the sender has chosen the ID.
+	HasMarker bool `json:"marked,omitempty"`
 	// Order is the first revision of a slot that has been renewed since.
 	Order uint64 `json:"order,omitempty"`
 
@@ -62,9 +64,8 @@ func Push(ctx context.Context, n *cluster.Node, id, name string, value any, opts
 // push is one call of Push.
 type push struct {
 	*store
-	key   string // of the queue
-	slot  slot
-	hasID bool
+	key  string // of the queue
+	slot slot
 }
 
 func (s *store) pushValue(ctx context.Context, id, name string, value any, opts []cluster.SendOption) error {
@@ -85,8 +86,8 @@ func (s *store) pushValue(ctx context.Context, id, name string, value any, opts 
 	}
 	ctx, cancel := jobstore.WithTimeout(ctx)
 	defer cancel()
-	p := push{store: s, key: stepKey(name), hasID: pushID != ""}
-	p.slot = slot{ID: wire.JobKey(cmp.Or(pushID, rand.Text())), Value: data}
+	p := push{store: s, key: stepKey(name)}
+	p.slot = slot{ID: wire.JobKey(cmp.Or(pushID, rand.Text())), Value: data, HasMarker: pushID != ""}
 	send := func(id string) error { return p.appendTo(ctx, id) }
 	err = s.applyToJob(ctx, id, send, func(runs jobrecord.Series) error {
 		current, err := s.readRun(ctx, runs.Current)
@@ -134,16 +135,16 @@ func (p push) tryAppend(ctx context.Context, j *record) error {
 		switch stored, err := p.readSlot(ctx, j, p.key, marked.N); {
 		case err != nil:
 			return err
-		case stored.ID == p.slot.ID, stored.revision == 0 && marked.N < n: // The slots of a final job are gone.
-			return cmp.Or(p.countSlot(ctx, j, marked.N), cluster.ErrDuplicate)
+		case stored.ID == p.slot.ID:
+			return cmp.Or(p.countSlot(ctx, j, marked.N, stored), cluster.ErrDuplicate)
 		case marked.N > n, marked.N == n && stored.revision != 0:
-			return cmp.Or(p.countSlot(ctx, j, n), jobstore.ErrConflict)
+			return cmp.Or(p.countSlot(ctx, j, n, slot{}), jobstore.ErrConflict)
 		}
 	}
 	if _, _, refusal := jobrecord.Apply(*j, p.countEvent(j, n), p.now()); refusal != nil {
 		return cmp.Or(p.records.Confirm(ctx, j), refusal)
 	}
-	if p.hasID && (markerRevision == 0 || marked.N != n) {
+	if p.slot.HasMarker && (markerRevision == 0 || marked.N != n) {
 		if err := p.writeJSON(ctx, p.markerSubject(j), pushMarker{n}, &markerRevision, pushIDRetention); err != nil {
 			return err
 		}
@@ -157,18 +158,18 @@ func (p push) tryAppend(ctx context.Context, j *record) error {
 		if err != nil {
 			return err
 		}
-		return p.countSlot(ctx, j, n)
+		return p.countSlot(ctx, j, n, own)
 	}
 	stored, err := p.readSlot(ctx, j, p.key, n)
 	if err == nil {
-		err = p.countSlot(ctx, j, n)
+		err = p.countSlot(ctx, j, n, stored)
 	}
 	switch {
 	case err != nil:
 		return err
 	case stored.ID != own.ID:
 		return jobstore.ErrConflict
-	case p.hasID && !stored.At.Equal(own.At):
+	case own.HasMarker && !stored.At.Equal(own.At):
 		return cluster.ErrDuplicate
 	}
 	return nil // The reply to the write was lost.
@@ -179,7 +180,7 @@ func (p push) countEvent(j *record, n int) jobrecord.Push {
 }
 
 // countSlot makes a filled slot a part of its queue, and wakes the job if it waits for that.
-func (p push) countSlot(ctx context.Context, j *record, n int) error {
+func (p push) countSlot(ctx context.Context, j *record, n int, filled slot) error {
 	e := p.countEvent(j, n)
 	c, err := p.records.TryUpdate(ctx, *j, e)
 	if errors.Is(err, jobstore.ErrConflict) {
@@ -190,6 +191,8 @@ func (p push) countSlot(ctx context.Context, j *record, n int) error {
 		return err
 	case err != nil: // The next sender counts the slot.
 		return outcome.Unknown(err)
+	case c.After.IsFinal() && filled.Value != nil && filled.revision > c.After.Revision:
+		return ErrEnded // The job has counted and removed another value, and a slow sender has filled the slot again.
 	case c.After.IsActive() && (!c.Stored() || !c.Before.Woken):
 		_ = p.records.FireTimers(ctx, c.Effects.Timers...) // The value is stored, and the reconciler repeats this.
 	}
@@ -206,7 +209,7 @@ func (p push) markerSubject(j *record) string {
 }
 
 func (p push) readMarker(ctx context.Context, j *record) (marker pushMarker, revision uint64, err error) {
-	if p.hasID {
+	if p.slot.HasMarker {
 		revision, err = p.readJSON(ctx, p.markerSubject(j), &marker)
 	}
 	return marker, revision, err
@@ -265,9 +268,16 @@ func (s *store) forEachSlot(ctx context.Context, j *record, onlyPending bool, f 
 	return nil
 }
 
-// removeSlots deletes the values of a job that is final or is being deleted.
+// removeSlots deletes the values of a job that is final or is being deleted. A slot that a marker may name keeps its ID.
 func (s *store) removeSlots(ctx context.Context, j *record) error {
 	return s.forEachSlot(ctx, j, false, func(subject string, stored slot) error {
+		if stored.Value == nil {
+			return nil
+		}
+		if stored.HasMarker {
+			stored.Value = nil
+			return s.writeJSON(ctx, subject, stored, &stored.revision, pushIDRetention)
+		}
 		m := &nats.Msg{Subject: subject, Header: nats.Header{"KV-Operation": {"DEL"}}}
 		return s.records.WriteEntry(ctx, m, &stored.revision, time.Second)
 	})
