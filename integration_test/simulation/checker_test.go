@@ -21,21 +21,36 @@ type rule struct {
 }
 
 func listRules() []rule {
-	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, limitRules, operatorRules, scheduleRules,
-		progressRules)
+	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules,
+		operatorRules, scheduleRules, progressRules)
 }
 
 // checker applies the rules to a history.
 type checker struct {
 	program.Program
 	history
-	rule  rule // the one that is being applied
-	found []verdict.Violation
+	// replays are the runs that only reach the undos of a job. They are not among the runs of the history.
+	replays []*run
+	rule    rule // the one that is being applied
+	found   []verdict.Violation
+}
+
+func newChecker(p program.Program, h history) *checker {
+	k := &checker{Program: p, history: h}
+	k.runs = nil
+	for _, r := range h.runs {
+		if r.isReplay {
+			k.replays = append(k.replays, r)
+		} else {
+			k.runs = append(k.runs, r)
+		}
+	}
+	return k
 }
 
 // check returns the first violation of each rule.
 func check(p program.Program, h history) []verdict.Violation {
-	k := &checker{Program: p, history: h}
+	k := newChecker(p, h)
 	for _, k.rule = range listRules() {
 		if h.rested || k.rule.name == neverRests { // The other rules need the final snapshot.
 			k.rule.check(k)
@@ -149,6 +164,10 @@ func (k *checker) mayHappen(from, to duration, filters ...filter) bool {
 
 func (k *checker) anyRun(matches func(*run) bool) bool { return slices.ContainsFunc(k.runs, matches) }
 
+func (k *checker) anyRunOrReplay(matches func(*run) bool) bool {
+	return k.anyRun(matches) || slices.ContainsFunc(k.replays, matches)
+}
+
 // findRun returns the first run that matches, or nil.
 func (k *checker) findRun(matches func(*run) bool) *run {
 	if i := slices.IndexFunc(k.runs, matches); i >= 0 {
@@ -197,11 +216,12 @@ func (k *checker) mayBeGone(id string, from, to duration) bool {
 	if isChild := strings.Contains(id, "/"); retention == 0 || isChild {
 		retention = 24 * hour
 	}
-	return k.mayBeRemoved(id, from, to) || k.anyRun(func(r *run) bool {
-		mayHaveFinished := (r.messageID == id || r.ID == id) && (r.finishes() || r.outcome == crashed)
+	mayHaveExpired := func(r *run) bool {
+		mayHaveFinished := (r.messageID == id || r.ID == id) && (r.finishes() || r.outcome == crashed || r.isReplay)
 		expiry := r.end.at + retention
 		return mayHaveFinished && expiry-2*second <= to && from <= expiry+aftermath
-	})
+	}
+	return k.mayBeRemoved(id, from, to) || k.anyRunOrReplay(mayHaveExpired)
 }
 
 // mayBeWithdrawn reports whether a message or job may have been dropped or canceled between two times.

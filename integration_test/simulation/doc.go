@@ -16,7 +16,7 @@
 //	Which failures are known?            internal/verdict/known.go
 //	How does a program run?              worker_test.go, world_test.go, process_test.go
 //	What does an operation call?         operations_test.go
-//	What does a handler do?              handlers_test.go
+//	What does a handler do?              handlers_test.go, flows_test.go
 //	How is a fault injected?             faults_test.go, and package internal/testbed of the root
 //	When is the cluster at rest?         rest_test.go
 //	What is recorded?                    history_test.go

@@ -135,6 +135,7 @@ func runScript[T scripted](ctx context.Context, w *world, p *process, m *cluster
 		isLast:    m.Last,
 		fence:     m.Fence,
 		sent:      sinceEpoch(m.Sent),
+		isReplay:  b.Spec.Performs(program.Undo),
 	}
 	if !w.beginRun(r) {
 		return 0, errCrashed
@@ -142,6 +143,12 @@ func runScript[T scripted](ctx context.Context, w *world, p *process, m *cluster
 	defer context.AfterFunc(ctx, func() { w.recordCancellation(r) })()
 	ending := failed // after a panic
 	defer func() { w.endRun(r, ending) }()
+	if r.Performs(program.Undo) {
+		if err := w.classifyRun(ctx, r); err != nil {
+			ending = interrupted
+			return 0, err
+		}
+	}
 	for i, act := range r.Script {
 		scriptedEnding, err := w.act(ctx, r, fmt.Sprint(i), act)
 		<-p.link.Thawed() // A frozen handler ignores its context.
@@ -186,7 +193,17 @@ func (w *world) act(ctx context.Context, r *run, name string, a program.Act) (ou
 		return "", err
 	case program.AwaitChildren:
 		return w.awaitChildren(ctx, r, name, a.Children)
+	case program.AwaitAny:
+		return w.awaitAny(ctx, r, name, a)
+	case program.TryStep:
+		return "", w.tryStep(ctx, r, name, a)
+	case program.Undo:
+		w.reachUndo(ctx, r, name, a)
+		return "", nil
 	default:
+		if r.isReplay && ctx.Err() != nil { // Otherwise, one replay could fail here and the next one get further.
+			return "", context.Cause(ctx)
+		}
 		return w.failAsScripted(r, name, a)
 	}
 }
@@ -195,18 +212,22 @@ const rejectionCode = 409
 
 var errScripted = errors.New("scripted failure")
 
-func (w *world) failAsScripted(r *run, name string, a program.Act) (outcome, error) {
+// countAct counts an attempt of an act, and reports whether it is one of those that fail.
+func (w *world) countAct(r *run, name string, a program.Act) bool {
 	key := r.messageID + " " + r.handler + " " + name
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.actCounts[key]++
-	fails := w.actCounts[key] <= a.Times
-	if fails {
-		r.delay = a.For
-	}
-	w.mu.Unlock()
-	if !fails {
+	return w.actCounts[key] <= a.Times
+}
+
+func (w *world) failAsScripted(r *run, name string, a program.Act) (outcome, error) {
+	if !w.countAct(r, name, a) {
 		return "", nil
 	}
+	w.mu.Lock()
+	r.delay = a.For
+	w.mu.Unlock()
 	switch a.Do {
 	case program.Fail:
 		return failed, errScripted
@@ -353,6 +374,6 @@ func (w *world) recordMark(m mark) {
 	m.stamp = w.stampLocked()
 	w.marks = append(w.marks, m)
 	if isOneOfMany := strings.Contains(m.name, "-"); !isOneOfMany {
-		logf("%s:   %s %s %s (%d)", m.run.process.id, m.run.messageID, m.what, m.name, m.value)
+		logf("%s:   %s %s %s (%d)", m.run.process.id, m.run.messageID, m.what, strings.TrimSpace(m.name+" "+m.winner), m.value)
 	}
 }

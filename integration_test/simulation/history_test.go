@@ -64,7 +64,7 @@ type call struct {
 	begin, end stamp
 	result     result
 	err        error
-	value      int      // the version of a coalesced body, or the value of a signal
+	value      int      // the version of a coalesced body, or the value of a signal or a push
 	position   duration // to which a group has moved
 	job        jobs.Job // what Get has returned
 }
@@ -99,6 +99,9 @@ type run struct {
 	fence      uint64
 	sent       duration
 
+	// isReplay is set unless the run of a job with undos is known to run forward.
+	isReplay bool
+
 	outcome  outcome
 	canceled stamp    // when its context was canceled, or never
 	delay    duration // of Snooze or RetryAfter
@@ -127,6 +130,13 @@ const (
 	awaitBegins   sighting = "awaits" // The name lists the children.
 	childEnded    sighting = "has awaited"
 	childNotFound sighting = "misses"
+	anyBegins     sighting = "waits for any in"
+	anyEnds       sighting = "has decided"
+	tryFails      sighting = "fails in step"
+	undoReached   sighting = "reaches undo"
+	undoBegins    sighting = "begins undo"
+	undoFails     sighting = "fails in undo"
+	undoSucceeds  sighting = "has undone"
 )
 
 // mark is one sighting.
@@ -135,8 +145,11 @@ type mark struct {
 	run     *run
 	what    sighting
 	name    string
-	value   int      // of a step or a signal; 0 for a timeout
-	timeout duration // of a wait
+	value   int      // of a step, a signal or a push, or the position of an undo; 0 for a timeout
+	timeout duration // of a wait, or how long a backoff or an undo takes
+
+	winner   string   // of AwaitAny, such as "push p"
+	children []string // that AwaitAny waits for
 }
 
 // fault is a period in which a fault was in force.
@@ -151,6 +164,7 @@ type snapshot struct {
 	jobs       map[string]jobs.Job // from Get
 	listed     map[string]jobs.Job // from List
 	byState    map[jobs.State][]jobs.Job
+	timelines  map[string][]jobs.Event // of the jobs that were sent a push
 	queued     []cluster.QueuedMessage
 	dead       []cluster.DeadLetter
 	overview   cluster.Overview

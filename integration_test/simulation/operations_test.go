@@ -94,6 +94,8 @@ func invoke(ctx context.Context, n *cluster.Node, c *call) (err error) {
 	case program.Signal:
 		c.value = c.begin.order
 		return jobs.Signal(ctx, n, c.ID, c.Name, c.value)
+	case program.Push:
+		return pushValue(ctx, n, c)
 	case program.Cancel:
 		return jobs.Cancel(ctx, n, c.ID)
 	case program.CancelTree:
@@ -153,6 +155,14 @@ func startJob(ctx context.Context, n *cluster.Node, c *call) error {
 		c.value = c.begin.order
 	}
 	return jobs.Start(ctx, n, c.ID, chooseTarget(c.Spec), newMessage(c.Spec, c.value), listOptions(c.Spec)...)
+}
+
+func pushValue(ctx context.Context, n *cluster.Node, c *call) error {
+	c.value = c.Value
+	if c.Unique {
+		return jobs.Push(ctx, n, c.ID, c.Name, c.value, cluster.Unique(fmt.Sprint(c.value)))
+	}
+	return jobs.Push(ctx, n, c.ID, c.Name, c.value)
 }
 
 func publishEvent(ctx context.Context, n *cluster.Node, s program.Spec) error {

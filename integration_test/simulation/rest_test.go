@@ -77,9 +77,9 @@ func (w *world) awaitRest() {
 		pause = min(2*pause, 30*second)
 		var isActive, isCalm bool
 		w.inspect(func(k *checker) {
-			isActive = len(k.runs) != runs || k.anyRun(func(r *run) bool { return r.end == never })
+			isActive = len(k.runs)+len(k.replays) != runs || k.anyRunOrReplay(func(r *run) bool { return r.end == never })
 			isCalm = k.isCalm(s.begin, s.begin)
-			runs = len(k.runs)
+			runs = len(k.runs) + len(k.replays)
 		})
 		if w.signalWaitingJobs(s, signaled) || isActive {
 			quietSince = s.begin
@@ -202,6 +202,9 @@ func (w *world) takeSnapshot() (s snapshot, err error) {
 	if err := w.readJobs(ctx, p.node, &s); err != nil {
 		return s, err
 	}
+	if err := w.readTimelines(ctx, p.node, &s); err != nil {
+		return s, err
+	}
 	for m, err := range p.node.Queued().Find(ctx, cluster.QueuedFilter{}) {
 		if err != nil {
 			return s, err
@@ -217,6 +220,22 @@ func (w *world) takeSnapshot() (s snapshot, err error) {
 	s.end = now()
 	s.overview, err = p.node.Overview(ctx)
 	return s, err
+}
+
+// readTimelines inspects the jobs that were sent a push and have ended.
+func (w *world) readTimelines(ctx context.Context, n *cluster.Node, s *snapshot) error {
+	s.timelines = map[string][]jobs.Event{}
+	for _, op := range w.Ops {
+		if op.Do != program.Push || !s.jobs[op.ID].State.Ended() || s.timelines[op.ID] != nil {
+			continue
+		}
+		details, err := jobs.Inspect(ctx, n, op.ID)
+		if err != nil && !errors.Is(err, jobs.ErrNotFound) {
+			return err
+		}
+		s.timelines[op.ID] = details.Timeline
+	}
+	return nil
 }
 
 // readJobs lists all jobs, and gets those that are listed or were started.

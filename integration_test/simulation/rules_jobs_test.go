@@ -162,6 +162,9 @@ func (k *checker) checkFailedJobs() {
 		if j.State != jobs.Failed || j.Code < 500 || k.countDeadLetters(j.Kind, j.ID) > 0 {
 			continue
 		}
+		if !j.Undoing && k.hasSeen(j.ID, undoReached) { // A job that has been undone is final.
+			continue
+		}
 		hasFailed := func(c *call) bool { return !c.isOK() }
 		mayBeDropped := k.mayHappen(0, forever, is(program.DropDead), withKind(j.Kind)) ||
 			k.mayHappen(0, forever, is(program.Delete), withID(trimRun(j.ID)), hasFailed)
@@ -186,7 +189,7 @@ func (k *checker) checkRetriedJobs() {
 			k.mayBeWithdrawn(s, from, forever) ||
 			k.mayBeGone(c.ID, from, k.final.end) ||
 			!k.isCalm(from, forever, program.Leave, program.Outage)
-		if !isExcused && !k.anyRun(func(r *run) bool { return r.ID == c.ID && from <= r.end.at+k.grace() }) {
+		if !isExcused && !k.anyRunOrReplay(func(r *run) bool { return r.ID == c.ID && from <= r.end.at+k.grace() }) {
 			k.fail("Retry of %s returned nil at %v, but the job did not run", c.ID, c.end)
 		}
 	}
@@ -227,8 +230,10 @@ func (k *checker) listCancellations() []*call {
 
 func (k *checker) checkCanceledStates() {
 	for _, c := range k.listCancellations() {
-		if state := k.final.jobs[c.ID].State; state != jobs.Canceled && !k.mayBeRemoved(c.ID, c.begin.at, forever) {
-			k.fail("Cancel of %s returned nil at %v, but the job is %q", c.ID, c.end, state)
+		j := k.final.jobs[c.ID]
+		hasFailedUndo := j.State == jobs.Failed && j.Undoing
+		if j.State != jobs.Canceled && !hasFailedUndo && !k.mayBeRemoved(c.ID, c.begin.at, forever) {
+			k.fail("Cancel of %s returned nil at %v, but the job is %q", c.ID, c.end, j.State)
 		}
 	}
 }

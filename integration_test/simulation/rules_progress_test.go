@@ -64,6 +64,13 @@ func (k *checker) listHolds() (holds []hold) {
 			holds = append(holds, hold{r.Key + r.group, r.end.at, k.findBackoffEnd(r)})
 		}
 	}
+	// A replay or an undo that fails blocks the job's key for a backoff.
+	for _, r := range k.replays {
+		holds = append(holds, hold{"", r.begin.at, r.end.at + k.Backoff})
+	}
+	for m := range k.listMarks(undoBegins) {
+		holds = append(holds, hold{"", m.at, m.at + m.timeout + k.Backoff})
+	}
 	for _, c := range k.findCalls(is(program.PauseNode)) {
 		holds = append(holds, hold{"", c.begin.at, c.begin.at + c.For})
 	}
@@ -147,7 +154,7 @@ func (k *checker) checkRetriesStart() {
 func (k *checker) checkJobsResume() {
 	holds := k.listHolds()
 	lastWaits := map[*run]mark{}
-	for m := range k.listMarks(waitBegins, awaitBegins) {
+	for m := range k.listMarks(waitBegins, awaitBegins, anyBegins) {
 		lastWaits[m.run] = m
 	}
 	hasUnknownCalls := slices.ContainsFunc(k.calls, func(c *call) bool { return c.result == unknown })
@@ -156,6 +163,8 @@ func (k *checker) checkJobsResume() {
 		case r.outcome != suspended:
 		case m.what == waitBegins:
 			k.checkStartsOnTime(holds, r.messageID, r.handler, r.end, k.findWakeUp(m))
+		case m.what == anyBegins:
+			k.checkStartsOnTime(holds, r.messageID, r.handler, r.end, k.findFirstCase(m, hasUnknownCalls))
 		case !hasUnknownCalls: // One of those could have changed a child.
 			due := r.end.at
 			for child := range strings.FieldsSeq(m.name) {
@@ -178,8 +187,11 @@ func (k *checker) findWakeUp(m mark) duration {
 	return due
 }
 
-// findJobEnd returns when a job has ended for the last time, or forever.
+// findJobEnd returns when a job has ended for the last time, or forever if that is not known.
 func (k *checker) findJobEnd(id string) duration {
+	if k.hasSeen(id, undoBegins) {
+		return forever
+	}
 	end := forever
 	for _, r := range k.runs {
 		switch {

@@ -151,14 +151,12 @@ func (k *checker) checkNeighborsOfPoison() {
 	}
 }
 
-func isPoison(s program.Spec) bool {
-	return slices.ContainsFunc(s.Script, func(a program.Act) bool { return a.Do == program.Poison })
-}
+func isPoison(s program.Spec) bool { return s.Performs(program.Poison) }
 
 func (k *checker) checkDeadLettersHaveFailed() {
 	for _, letter := range k.final.dead {
 		hasFailed := k.anyRun(func(r *run) bool { return r.messageID == letter.ID && r.handler == letter.Kind && r.dies() })
-		if !hasFailed && !isPoison(k.findSpec(letter.ID)) {
+		if !hasFailed && !k.hasSeen(letter.ID, undoFails) && !isPoison(k.findSpec(letter.ID)) {
 			k.fail("%s is a dead letter although no last attempt has failed: %s", letter.ID, letter.Reason)
 		}
 	}

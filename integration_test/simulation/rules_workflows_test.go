@@ -120,10 +120,15 @@ func (k *checker) checkSignals() {
 	}
 }
 
+// mayHaveEnded reports whether a child may have ended before a moment.
+func (k *checker) mayHaveEnded(id string, by stamp) bool {
+	hasEnded := k.anyRun(func(r *run) bool { return r.ID == id && r.end.before(by) && (r.finishes() || r.dies()) })
+	return hasEnded || k.mayBeWithdrawn(k.findSpec(id), 0, by.at) || !k.isOrderly(0, by.at)
+}
+
 func (k *checker) checkAwaitedChildren() {
 	for m := range k.listMarks(childEnded) {
-		hasEnded := k.anyRun(func(r *run) bool { return r.ID == m.name && r.end.before(m.stamp) && (r.finishes() || r.dies()) })
-		if !hasEnded && !k.mayBeWithdrawn(k.findSpec(m.name), 0, m.at) && k.isOrderly(0, m.at) {
+		if !k.mayHaveEnded(m.name, m.stamp) {
 			k.fail("%s has awaited %s at %v, which has not ended", m.run.messageID, m.name, m.stamp)
 		}
 	}

@@ -169,7 +169,7 @@ func (w *world) copyHistory() history {
 func (w *world) inspect(f func(*checker)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	f(&checker{Program: w.Program, history: w.history})
+	f(newChecker(w.Program, w.history))
 }
 
 // recordFault records a fault that begins now.

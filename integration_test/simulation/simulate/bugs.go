@@ -4,7 +4,7 @@ import "slices"
 
 // bugs are the planted bugs. Each feature has at least two. Prefer a change at the start of a function, which needs
 // nothing but its signature to stay the same.
-var bugs = slices.Concat(deliveryBugs, operatorBugs, jobBugs)
+var bugs = slices.Concat(deliveryBugs, operatorBugs, jobBugs, flowBugs)
 
 var deliveryBugs = []bug{
 	{
@@ -182,5 +182,48 @@ var jobBugs = []bug{
 		name: "running-run-covers-start", feature: "series", features: "only,start,any,step,coalesce,repeat,focus",
 		under: "jobs", function: "store.findCoveringRun",
 		new: "if $on { mode = modeReusable }",
+	},
+}
+
+var flowBugs = []bug{
+	{
+		name: "decision-forgotten", feature: "selection", features: "only,start,any,await-any,push",
+		under: "jobs", function: "run.loadDecision",
+		old: "r.steps.lookUp(decisionPrefix + key); decided {", new: "r.steps.lookUp(decisionPrefix + key); decided && !($on && len(data) == 2 && len(r.loaded.Flow.Queues) > 0) {",
+	},
+	{
+		name: "latest-case-wins", feature: "selection", features: "only,start,any,await-any,push,signal,after",
+		under: "jobs", function: "candidate.arrivedBefore",
+		new: "if $on { return c.order > other.order }",
+	},
+	{
+		name: "value-received-twice", feature: "pushes", features: "only,start,any,await-any,push",
+		under: "jobs", function: "countReceived",
+		new: "if $on { return map[string]int{} }",
+	},
+	{
+		name: "unreceived-not-reported", feature: "pushes", features: "only,start,any,await-any,push,sleep",
+		under: "jobs", function: "listUnreceived",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "oldest-undo-first", feature: "undos", features: "only,start,any,undo,step,reject",
+		under: "jobs", function: "run.runUndos",
+		old: "r.undo.phase.Store(int32(phaseExecute))", new: "if $on { slices.Reverse(undos) }; $0",
+	},
+	{
+		name: "cancel-skips-undos", feature: "undos", features: "only,start,any,undo,sleep,cancel",
+		under: "internal/jobrecord", function: "Cancel.apply",
+		old: "r.owesUndos()", new: "$0 && !$on",
+	},
+	{
+		name: "last-failure-forgotten", feature: "step retries", features: "only,start,any,try-step,sleep",
+		under: "jobs", function: "run.tryStep",
+		old: "gaveUpPrefix + key); failed", new: "gaveUpPrefix + key); failed && !$on",
+	},
+	{
+		name: "try-fails-the-run", feature: "step retries", features: "only,start,any,try-step",
+		under: "jobs", function: "run.failTry",
+		new: "if $on { return failure }",
 	},
 }

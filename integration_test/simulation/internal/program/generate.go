@@ -9,8 +9,9 @@ import (
 // generator builds one program.
 type generator struct {
 	*rand.Rand
-	on      map[string]bool
-	program Program
+	flowSource *rand.Rand // see flows.go
+	on         map[string]bool
+	program    Program
 
 	jobs      []Spec // all so far, including children
 	created   []Spec // the jobs, messages, events and schedules that operations have created
@@ -18,9 +19,9 @@ type generator struct {
 	hasPoison bool
 }
 
-// Generate returns the program of a seed, which has 40 to 160 operations.
+// Generate returns the program of a seed, which has 40 to 160 operations and any pushes.
 func Generate(seed uint64, features Features) Program {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1))}
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1)), flowSource: rand.New(rand.NewPCG(seed, 3))}
 	g.on = features.choose(seed)
 	g.program = g.chooseSettings(seed)
 	pace := pick[Duration](g, 2, 3, 5, 10)
@@ -28,6 +29,7 @@ func Generate(seed uint64, features Features) Program {
 		op := g.chooseOp()
 		op.Wait = g.chooseWait() / pace / Millisecond * Millisecond
 		g.program.Ops = append(g.program.Ops, op)
+		g.addPushes()
 	}
 	return g.program
 }

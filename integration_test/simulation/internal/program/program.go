@@ -44,7 +44,9 @@ type Op struct {
 	Node     int      `json:",omitempty"` // who performs the operation, or suffers the fault
 	Deadline Duration `json:",omitempty"` // of the operation's context
 	Spec
-	Name   string   `json:",omitempty"` // of a signal, a consumer group or a stream
+	Name   string   `json:",omitempty"` // of a signal, a queue, a consumer group or a stream
+	Value  int      `json:",omitempty"` // of a push
+	Unique bool     `json:",omitempty"` // A push has its value as its ID.
 	For    Duration `json:",omitempty"` // how long a pause or a fault lasts, or how far back a group moves
 	Effect Effect   `json:",omitempty"` // of a trap
 	On     Subjects `json:",omitempty"` // what a trap watches
@@ -82,6 +84,11 @@ func (s Spec) Selects(message Spec) bool {
 		matches(s.Kind, message.Kind) &&
 		matches(s.Key, message.Key) &&
 		matches(s.Lane, message.Lane)
+}
+
+// Performs reports whether the script has an act of a type.
+func (s Spec) Performs(action Action) bool {
+	return slices.ContainsFunc(s.Script, func(a Act) bool { return a.Do == action })
 }
 
 // Uses reports whether a program mentions a kind. Handlers for the other kinds would only cost time.

@@ -91,6 +91,7 @@ func (g *generator) chooseJob(id string, depth int) Spec {
 		}
 		s.Script = append(s.Script, act)
 	}
+	g.addFlowActs(&s, depth)
 	g.jobs = append(g.jobs, s)
 	return s
 }

@@ -17,6 +17,7 @@ const (
 const (
 	Get        Verb = "get"
 	Signal     Verb = "signal"
+	Push       Verb = "push"
 	Cancel     Verb = "cancel"
 	CancelTree Verb = "cancel-tree" // jobs.CancelWithChildren
 	Retry      Verb = "retry"
@@ -87,7 +88,13 @@ const (
 	AwaitSignal   Action = "await-signal"
 	StartChildren Action = "start-children"
 	AwaitChildren Action = "await-children" // It starts them first.
+	AwaitAny      Action = "await-any"      // Act.Times waits in a row for the signals, the queues and the act's children
+	TryStep       Action = "try-step"       // Its first Act.Times attempts fail, and Act.For is its backoff.
+	Undo          Action = "undo"           // Its first Act.Times attempts fail, and each takes Act.For.
 )
+
+// TryRetries is how often the step of [TryStep] is retried.
+const TryRetries = 2
 
 // Mode is the option of a job whose ID can have several runs.
 type Mode string

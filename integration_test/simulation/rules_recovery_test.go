@@ -1,0 +1,182 @@
+package simulation
+
+import (
+	"slices"
+
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/jobs"
+)
+
+// recoveryRules cover Undo and TryStep. The rules for steps check that a stored failure stays the same.
+var recoveryRules = []rule{
+	{
+		"undo-order", jobsSource,
+		"Undos run newest first, and each until it has succeeded.",
+		(*checker).checkUndoOrder,
+	},
+	{
+		"undo-missed", jobsSource,
+		"A job that is canceled or fails for good runs the undos that it has reached.",
+		(*checker).checkUndosAreComplete,
+	},
+	{
+		"undo-without-cause", jobsSource,
+		"Undos never run for a suspension, a retry, a shutdown or a success.",
+		(*checker).checkUndoCauses,
+	},
+	{
+		"forward-after-undo", jobsSource,
+		"Once an undo has begun, the job never runs forward again.",
+		(*checker).checkNothingFollowsUndos,
+	},
+	{
+		"try-miscounts", "workflows.md#retries-per-step",
+		"TryStep makes the attempts of its own policy, and stores the last failure.",
+		(*checker).checkTryCounts,
+	},
+	{
+		"try-uses-attempt", "workflows.md#retries-per-step",
+		"Between the attempts of TryStep, the job is suspended for the backoff, and its own attempts are not used.",
+		(*checker).checkTrySuspensions,
+	},
+}
+
+// listEarlierMarks returns what the job of m has seen before m, in any run.
+func (k *checker) listEarlierMarks(m mark, sightings ...sighting) (all []mark) {
+	id := m.run.messageID
+	for earlier := range k.listMarks(sightings...) {
+		if earlier.run.messageID == id && earlier.before(m.stamp) && !k.mayBeGone(id, min(earlier.run.begin.at, m.run.begin.at), m.at) {
+			all = append(all, earlier)
+		}
+	}
+	return all
+}
+
+// mustKnow reports whether the run of m cannot be one that a fault has left behind, unaware of an earlier mark.
+func (k *checker) mustKnow(m, earlier mark) bool {
+	return m.run == earlier.run || earlier.at+k.grace() < m.run.begin.at && k.isCalm(m.run.begin.at, m.at, program.Kill, program.Leave) ||
+		k.isOrderly(min(earlier.at, m.run.begin.at), m.at)
+}
+
+// hasSeen reports whether a job has ever seen one of some sightings.
+func (k *checker) hasSeen(id string, sightings ...sighting) bool {
+	return slices.ContainsFunc(k.marks, func(m mark) bool { return m.run.messageID == id && slices.Contains(sightings, m.what) })
+}
+
+// hasUndone reports whether an undo of the job of m has succeeded before a moment.
+func (k *checker) hasUndone(m mark, until stamp) bool {
+	return slices.ContainsFunc(k.marks, func(other mark) bool {
+		return other.what == undoSucceeds && other.run.messageID == m.run.messageID && other.name == m.name && other.before(until)
+	})
+}
+
+func (k *checker) checkUndoOrder() {
+	for m := range k.listMarks(undoBegins) {
+		id := m.run.messageID
+		for _, earlier := range k.listEarlierMarks(m, undoReached, undoBegins, undoSucceeds) {
+			switch {
+			case earlier.what == undoReached && earlier.value > m.value && k.isOwed(earlier) && !k.hasUndone(earlier, m.stamp):
+				k.fail("undo %s of %s begins at %v, before the newer undo %s has succeeded", m.name, id, m.stamp, earlier.name)
+			case earlier.what == undoBegins && earlier.value < m.value && k.mustKnow(m, earlier):
+				k.fail("undo %s of %s begins at %v, after the older undo %s", m.name, id, m.stamp, earlier.name)
+			case earlier.what == undoSucceeds && earlier.value == m.value && k.isOrderly(earlier.at, m.at):
+				k.failAs("-repeats", "undo %s of %s succeeded at %v, and begins again at %v", m.name, id, earlier.stamp, m.stamp)
+			}
+		}
+	}
+}
+
+// isOwed reports whether an undo that a handler has reached must run. A crash or a cancellation at that moment can
+// prevent it, but only until the next step has had its effect.
+func (k *checker) isOwed(reached mark) bool {
+	r := reached.run
+	guardsEffect := slices.ContainsFunc(k.marks, func(m mark) bool { return m.what == stepExecutes && m.run == r && reached.before(m.stamp) })
+	isUndisturbed := k.isCalm(r.begin.at, r.end.at) && !k.mayBeWithdrawn(r.Spec, 0, reached.at+k.grace())
+	return guardsEffect || !r.isReplay && isUndisturbed
+}
+
+func (k *checker) checkUndosAreComplete() {
+	for m := range k.listMarks(undoReached) {
+		id := m.run.messageID
+		j := k.final.jobs[id]
+		isClosed := (j.State == jobs.Failed || j.State == jobs.Canceled) && !j.Undoing
+		if isClosed && !k.hasUndone(m, never) && k.isOwed(m) && !k.mayBeGone(id, m.run.begin.at, k.final.end) {
+			k.fail("%s reached undo %s at %v, and is %s without it", id, m.name, m.stamp, j.State)
+		}
+	}
+}
+
+func (k *checker) checkUndoCauses() {
+	for m := range k.listMarks(undoBegins) {
+		id := m.run.messageID
+		hasFailed := k.anyRun(func(r *run) bool {
+			return r.messageID == id && r.end.before(m.stamp) && (r.outcome == rejected || r.dies())
+		})
+		// Repeated crashes fail a job too.
+		if !hasFailed && !k.mayBeWithdrawn(m.run.Spec, 0, m.at) && k.isOrderly(0, m.at) {
+			k.fail("undo %s of %s begins at %v, although the job has neither failed nor been canceled", m.name, id, m.stamp)
+		}
+		if k.final.jobs[id].State == jobs.Done && !k.mayBeGone(id, m.run.begin.at, k.final.end) {
+			k.fail("undo %s of %s began at %v, but the job is done", m.name, id, m.stamp)
+		}
+	}
+}
+
+func (k *checker) checkNothingFollowsUndos() {
+	for m := range k.listMarks(stepExecutes) {
+		for _, undo := range k.listEarlierMarks(m, undoBegins) {
+			if k.mustKnow(m, undo) {
+				k.fail("undo %s of %s began at %v, and step %s executes at %v", undo.name, m.run.messageID, undo.stamp, m.name, m.stamp)
+			}
+		}
+	}
+}
+
+func (k *checker) checkTryCounts() {
+	for m := range k.listMarks(stepReturns) {
+		id := m.run.messageID
+		if k.mayBeGone(id, 0, m.at) {
+			continue
+		}
+		failures := slices.DeleteFunc(k.listEarlierMarks(m, tryFails), func(f mark) bool { return f.name != m.name })
+		attempts := len(failures)
+		hasGivenUp := m.value < 0
+		if !hasGivenUp {
+			attempts++
+		}
+		isCalm := k.isCalm(0, m.at) // A fault can repeat an attempt.
+		switch {
+		case hasGivenUp && attempts <= program.TryRetries, isCalm && attempts > program.TryRetries+1:
+			k.fail("step %s of %s returns %d at %v, after %d attempts", m.name, id, m.value, m.stamp, attempts)
+		case hasGivenUp && isCalm && failures[attempts-1].value != -m.value:
+			k.fail("step %s of %s returns the failure %d at %v, which is not the last one", m.name, id, -m.value, m.stamp)
+		}
+	}
+}
+
+func (k *checker) checkTrySuspensions() {
+	for m := range k.listMarks(tryFails) {
+		r := m.run
+		hasGivenUp := slices.ContainsFunc(k.marks, func(other mark) bool {
+			return other.what == stepReturns && other.run == r && other.name == m.name
+		})
+		if hasGivenUp || !k.isCalm(r.begin.at, r.end.at) || k.mayBeWithdrawn(r.Spec, 0, r.end.at) {
+			continue
+		}
+		if r.outcome != suspended {
+			k.fail("step %s of %s failed at %v, and the run is %s instead of suspended", m.name, r.messageID, m.stamp, r.outcome)
+		}
+		next := k.findRun(func(other *run) bool { return other.messageID == r.messageID && m.before(other.begin) })
+		switch {
+		case next == nil, !k.isCalm(m.at, next.begin.at), k.mayBeGone(r.messageID, m.at, next.begin.at):
+		case next.attempt > r.attempt:
+			k.fail("step %s of %s failed in attempt %d, and attempt %d follows at %v", m.name, r.messageID, r.attempt, next.attempt, next.begin)
+		}
+		for _, earlier := range k.listEarlierMarks(m, tryFails) {
+			isEarly := earlier.name == m.name && m.at < earlier.at+m.timeout/2 // The backoff has jitter.
+			if isEarly && k.isCalm(earlier.at, m.at) && !k.mayBeExpedited(r, earlier.at) {
+				k.failAs("-backoff", "step %s of %s failed at %v, and again at %v", m.name, r.messageID, earlier.stamp, m.stamp)
+			}
+		}
+	}
+}
