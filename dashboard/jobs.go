@@ -18,9 +18,9 @@ var errNoJobID = badRequest(`Specify the job's "id".`)
 
 // serveJobs returns one page of jobs, or as much of it as one slice of the search has found.
 func (h *handler) serveJobs(r *http.Request) (any, error) {
-	q := h.parseQuery(r, []string{"kind", "state", "since", "until", "limit", "cursor"}, []string{"label"})
+	q := h.parseQuery(r, []string{"kind", "state", "since", "until", "limit", "cursor"}, []string{"label", "waits_for"})
 	f := jobs.Filter{
-		Kind: q.text("kind"), State: jobs.State(q.text("state")), Labels: q.pairs("label"),
+		Kind: q.text("kind"), State: jobs.State(q.text("state")), Labels: q.pairs("label"), WaitsFor: q.text("waits_for"),
 		Since: q.time("since"), Until: q.time("until"), Limit: q.pageSize(), Cursor: q.text("cursor"), MaxWait: h.searchSlice,
 	}
 	if q.err != nil {
@@ -76,7 +76,7 @@ func (h *handler) serveJob(r *http.Request) (any, error) {
 	d.Result, d.Progress, d.Truncated = result, progress, resultCut || progressCut
 	asked := 0
 	for i, e := range slices.Backward(d.Timeline) {
-		d.Timeline[i].Time, d.Timeline[i].Until = e.Time.UTC(), e.Until.UTC()
+		d.Timeline[i].Time, d.Timeline[i].Until, d.Timeline[i].Began = e.Time.UTC(), e.Until.UTC(), e.Began.UTC()
 		if e.Type != jobs.EventChild || asked == maxChildStates {
 			continue
 		}
@@ -91,7 +91,10 @@ func (h *handler) serveJob(r *http.Request) (any, error) {
 	return d, nil
 }
 
-func (h *handler) applyToJob(do func(context.Context, *cluster.Node, string) error) route {
+// jobAction is a function such as [jobs.Cancel].
+type jobAction func(context.Context, *cluster.Node, string) error
+
+func (h *handler) applyToJob(do jobAction) route {
 	return func(r *http.Request) (any, error) {
 		var q struct {
 			ID string `json:"id"`
@@ -105,20 +108,23 @@ func (h *handler) applyToJob(do func(context.Context, *cluster.Node, string) err
 	}
 }
 
-func (h *handler) cancelJob(r *http.Request) (any, error) {
-	var q struct {
-		ID       string `json:"id"`
-		Children bool   `json:"children"`
+// applyToTree applies one of two actions, depending on whether the request includes the children of the job.
+func (h *handler) applyToTree(alone, withChildren jobAction) route {
+	return func(r *http.Request) (any, error) {
+		var q struct {
+			ID       string `json:"id"`
+			Children bool   `json:"children"`
+		}
+		switch err := decodeRequest(r, &q); {
+		case err != nil:
+			return nil, err
+		case q.ID == "":
+			return nil, errNoJobID
+		case q.Children:
+			return struct{}{}, withChildren(r.Context(), h.inspector.node, q.ID)
+		}
+		return struct{}{}, alone(r.Context(), h.inspector.node, q.ID)
 	}
-	switch err := decodeRequest(r, &q); {
-	case err != nil:
-		return nil, err
-	case q.ID == "":
-		return nil, errNoJobID
-	case q.Children:
-		return struct{}{}, jobs.CancelWithChildren(r.Context(), h.inspector.node, q.ID)
-	}
-	return struct{}{}, jobs.Cancel(r.Context(), h.inspector.node, q.ID)
 }
 
 func (h *handler) signalJob(r *http.Request) (any, error) {

@@ -21,6 +21,8 @@ type Filter struct {
 	Kind string
 	// State is the state that Get would report.
 	State State
+	// WaitsFor selects suspended jobs by their Job.WaitsFor, such as "signal approval", or by its first word.
+	WaitsFor string
 	// Labels are labels that the job has, with these exact values. See Label.
 	Labels map[string]string
 	// Since and Until select the jobs whose last update, Job.Changed, is at or after Since and before Until.
@@ -73,6 +75,9 @@ func (s *store) listJobs(ctx context.Context, f Filter) (Page, error) {
 	at, err := parseCursor(f.Cursor)
 	if err := errors.Join(err, f.check()); err != nil {
 		return Page{}, outcome.Invalid(err)
+	}
+	if f.WaitsFor != "" { // The index knows states.
+		f.State = cmp.Or(f.State, Waiting)
 	}
 	begin, page := time.Now(), Page{Jobs: []Job{}, Searched: 1}
 	q, err := s.searchForList(ctx, &f, at)
@@ -172,6 +177,11 @@ func (s *store) matchForList(j *record, f *Filter) bool {
 	}
 	if f.State != "" && s.describe(j).State != f.State {
 		return false
+	}
+	if f.WaitsFor != "" {
+		if job := s.describe(j); job.WaitsFor == "" || f.WaitsFor != job.WaitsFor && f.WaitsFor != job.Reason {
+			return false
+		}
 	}
 	for name, value := range f.Labels {
 		if j.Labels[name] != value {

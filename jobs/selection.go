@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -62,6 +63,9 @@ func (r *run) newSelection(key string, timeout time.Duration, cases []Case) *sel
 		switch c.source {
 		case sourceSignal:
 			s.wait.Signals = append(s.wait.Signals, c.key())
+			if c.target != nil && len(s.wait.Shapes) < maxShapes {
+				s.wait.Shapes = jobrecord.WithEntry(s.wait.Shapes, c.key(), describeShape(reflect.TypeOf(c.target).Elem()))
+			}
 		case sourcePush:
 			s.wait.Queues = append(s.wait.Queues, c.key())
 		default:

@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -24,7 +25,7 @@ var ErrTimeout = jobrecord.ErrTimeout
 // A value that cannot be decoded as a T does not end the wait. [Job.Error] then says so, and Signal accepts another one.
 func AwaitSignal[T any](ctx context.Context, name string, timeout time.Duration) (value T, err error) {
 	err = runWait(ctx, jobrecord.TypeSignal, name, func(r *run, key string) error {
-		return r.awaitSignal(ctx, key, timeout, func(data []byte) error {
+		return r.awaitSignal(ctx, key, timeout, reflect.TypeFor[T](), func(data []byte) error {
 			var decoded T
 			err := exactjson.Unmarshal(data, &decoded)
 			if err == nil {
@@ -40,7 +41,7 @@ func AwaitSignal[T any](ctx context.Context, name string, timeout time.Duration)
 }
 
 // awaitSignal returns nil once decode has accepted the value of a signal.
-func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration, decode func([]byte) error) error {
+func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration, t reflect.Type, decode func([]byte) error) error {
 	for {
 		s, arrived, err := r.findSignal(ctx, key)
 		if err != nil {
@@ -63,6 +64,7 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 		case r.undo.refuseForward() != nil:
 			return r.undo.refuseForward()
 		case w.Until.After(r.now()) && !r.hasRunOut(w):
+			w.Shape = describeShape(t)
 			suspension := jobrecord.Suspend{Wait: w}
 			if arrived {
 				suspension.Error = jobrecord.ExplainMismatch(key, mismatch)

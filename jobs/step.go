@@ -154,11 +154,15 @@ func (r *run) executeStep(ctx context.Context, name, key string, attempt int, ex
 	}
 	r.steps.running.Add(1)
 	defer r.steps.running.Add(-1)
+	began := r.now().UnixMilli()
 	data, err := execute(context.WithValue(ctx, stepContextKey{}, true))
 	if err != nil {
 		return nil, err
 	}
 	finished := jobrecord.Checkpoint{Type: jobrecord.TypeStep, Name: key, At: r.now().UnixMilli(), Attempt: attempt}
+	if began < finished.At {
+		finished.Since = began
+	}
 	if undone, ok := strings.CutPrefix(key, undonePrefix); ok {
 		finished.Type = jobrecord.TypeUndo
 		finished.Name = undone

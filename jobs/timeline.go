@@ -20,6 +20,13 @@ type Detail struct {
 	Due time.Time `json:"due,omitzero"`
 	// Cases lists what a job that is suspended in AwaitAny waits for, such as "signal paid", "push item" or "job 17".
 	Cases []string `json:"cases,omitempty"`
+	// Shapes has an example of the JSON that each awaited signal needs, by name. In it, null stands for any value, and
+	// an empty object for one with any fields. An example that exceeds 1 KiB is missing or empty.
+	Shapes map[string]string `json:"shapes,omitempty"`
+	// Undos holds the names of the undos that have yet to run unless the job succeeds, in alphabetical order.
+	Undos []string `json:"undos,omitempty"`
+	// Input is the encoded message of the job, if the function Input would return it and it is text.
+	Input string `json:"input,omitempty"`
 	// DeadLetter is the Seq of the job's dead letter, or 0 if it has none. The ID of a dead letter is that of its job.
 	DeadLetter uint64 `json:"dead_letter,omitempty"`
 	// Parent is the ID of the job whose handler started this one.
@@ -49,6 +56,11 @@ type Event struct {
 	Error string `json:"error,omitempty"`
 	// Until is when a wait ended, or when the current wait ends at the latest.
 	Until time.Time `json:"until,omitzero"`
+	// Began is when a step or an undo began, if it took at least a millisecond.
+	Began time.Time `json:"began,omitzero"`
+	// Value is the JSON of a step's result, of a signal or of a pushed value. After 4 KiB, it is cut off with "…". Only
+	// the latest 256 KiB of a timeline are included, and a job that has ended for good keeps up to 1 KiB.
+	Value string `json:"value,omitempty"`
 }
 
 // EventType is the type of an [Event]. Later releases may add types.
@@ -105,6 +117,13 @@ func (s *store) inspectJob(ctx context.Context, id string) (d Detail, err error)
 		d.Due = j.Flow.Any.Deadline
 		d.Cases = listCases(j.Flow.Any)
 	}
+	if d.WaitsFor != "" {
+		d.Shapes = listShapes(&j)
+	}
+	if j.Input.Body != nil {
+		d.Input = j.Input.Body.Text
+	}
+	d.Undos = listPendingUndos(all.Steps)
 	d.DeadLetter, err = s.findDeadLetter(ctx, &j)
 	return d, err
 }
@@ -151,6 +170,7 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 		}
 		events = append(events, last)
 	}
+	addValues(events, j, all.Steps)
 	for i := range events {
 		events[i].Name = jobrecord.Truncate(events[i].Name, maxListedText)
 	}
@@ -176,15 +196,15 @@ func listCheckpoints(all jobrecord.Checkpoints) (events []Event) {
 	for _, c := range all.Finished {
 		switch {
 		case c.Type == jobrecord.TypeStep:
-			events = append(events, Event{Time: fromMillis(c.At), Type: EventStep, Name: c.Name, Attempt: c.Attempt})
+			events = append(events, Event{Time: fromMillis(c.At), Type: EventStep, Name: c.Name, Attempt: c.Attempt, Began: beginOf(c)})
 		case c.Type == jobrecord.TypeUndo:
-			events = append(events, Event{Time: fromMillis(c.At), Type: EventUndo, Name: c.Name, Attempt: c.Attempt})
+			events = append(events, Event{Time: fromMillis(c.At), Type: EventUndo, Name: c.Name, Attempt: c.Attempt, Began: beginOf(c)})
 		case c.Type == jobrecord.TypeRetry:
 			events = append(events, Event{Time: fromMillis(c.At), Type: EventError, Name: c.Name, Attempt: c.Attempt, Error: c.Note})
 		case c.Type == jobrecord.TypeSkip:
 			events = append(events, Event{Time: fromMillis(c.At), Type: EventDropped, Name: c.Name, Error: "a value was skipped: " + c.Note})
 		case c.Type == jobrecord.TypeAny:
-			events = append(events, listDecision(c)...)
+			events = append(events, listDecision(c, findPushedValue(c.Name, all.Steps))...)
 		case c.Since == 0: // The job did not have to wait.
 		case c.Type == jobrecord.TypeSleep:
 			events = append(events, Event{Time: fromMillis(c.Since), Type: EventSleep, Name: c.Name, Until: fromMillis(c.At)})
@@ -196,8 +216,15 @@ func listCheckpoints(all jobrecord.Checkpoints) (events []Event) {
 	return events
 }
 
+func beginOf(c jobrecord.Checkpoint) time.Time {
+	if c.Since == 0 {
+		return time.Time{}
+	}
+	return fromMillis(c.Since)
+}
+
 // listDecision returns the events of a wait of AwaitAny that is over.
-func listDecision(c jobrecord.Checkpoint) (events []Event) {
+func listDecision(c jobrecord.Checkpoint, value string) (events []Event) {
 	at := fromMillis(c.At)
 	if c.Since != 0 {
 		events = append(events, Event{Time: fromMillis(c.Since), Type: EventWait, Name: "any " + c.Name, Until: at})
@@ -205,7 +232,7 @@ func listDecision(c jobrecord.Checkpoint) (events []Event) {
 	if c.Note == "" {
 		return append(events, Event{Time: at, Type: EventTimeout, Name: c.Name})
 	}
-	return append(events, Event{Time: at, Type: EventReceived, Name: c.Note})
+	return append(events, Event{Time: at, Type: EventReceived, Name: c.Note, Value: value})
 }
 
 // listUnreceived returns an event for each queue in which a job that has ended has left values.

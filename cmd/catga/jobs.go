@@ -36,6 +36,7 @@ func newJobs(t *target) *cobra.Command {
 // jobFilter holds the flags that select jobs.
 type jobFilter struct {
 	kind, state, cursor string
+	waitsFor            string
 	labels              []string
 	since, until        time.Duration
 	limit               int
@@ -46,6 +47,7 @@ func (f *jobFilter) addFlags(t *target, c *cobra.Command) {
 	flags.StringVar(&f.kind, "kind", "", "list only jobs of this kind")
 	flags.StringVar(&f.state, "state", "", "list only jobs that are waiting, running, done, failed or canceled")
 	flags.StringArrayVarP(&f.labels, "label", "l", nil, "list only jobs with the label `NAME=VALUE`; may be repeated")
+	flags.StringVar(&f.waitsFor, "waits-for", "", `list only jobs that wait for this, such as "signal approval" or "sleep"`)
 	flags.Var((*durationValue)(&f.since), "since", "list only jobs updated within this time, such as 1h or 7d")
 	flags.Var((*durationValue)(&f.until), "until", "list only jobs last updated longer ago than this")
 	flags.IntVar(&f.limit, "limit", 50, "list at most this many jobs")
@@ -59,8 +61,8 @@ func (f *jobFilter) addFlags(t *target, c *cobra.Command) {
 
 // parse rejects empty flags, because scripts pass the list on to commands that change the jobs.
 func (f *jobFilter) parse(c *cobra.Command, now time.Time) (jobs.Filter, error) {
-	filter := jobs.Filter{Kind: f.kind, State: jobs.State(f.state), Cursor: f.cursor, Labels: map[string]string{}}
-	switch err := rejectEmptyFlags(c.Flags(), "kind", "state", "label", "cursor"); {
+	filter := jobs.Filter{Kind: f.kind, State: jobs.State(f.state), WaitsFor: f.waitsFor, Cursor: f.cursor, Labels: map[string]string{}}
+	switch err := rejectEmptyFlags(c.Flags(), "kind", "state", "waits-for", "label", "cursor"); {
 	case err != nil:
 		return filter, err
 	case c.Flags().Changed("since") && f.since <= 0:
@@ -236,6 +238,13 @@ func (p printer) printJob(d jobs.Detail, now time.Time) {
 		field("code", fmt.Sprint(d.Code))
 	}
 	field("error", d.Error)
+	for _, name := range slices.Sorted(maps.Keys(d.Shapes)) {
+		if shape := d.Shapes[name]; shape != "" {
+			field("expects", name+": "+shape)
+		}
+	}
+	field("undos", strings.Join(d.Undos, ", "))
+	field("input", d.Input)
 	field("progress", string(d.Progress))
 	field("result", string(d.Result))
 
@@ -272,6 +281,12 @@ func describeEvent(e jobs.Event) string {
 		if text != "" {
 			parts = append(parts, text)
 		}
+	}
+	if !e.Began.IsZero() {
+		parts = append(parts, "took "+e.Time.Sub(e.Began).String())
+	}
+	if e.Value != "" {
+		parts = append(parts, "value "+shortenCell(e.Value))
 	}
 	if !e.Until.IsZero() {
 		parts = append(parts, "until "+formatEventTime(e.Until))

@@ -64,6 +64,8 @@ test("an operator's tasks", async t => {
   });
 
   await t.test("a workflow is approved", async () => {
+    await visit("#/jobs?waits_for=signal+approval");
+    await rows(1);
     await visit("#/jobs?id=refund-1042");
     await shows("Waiting for signal approval");
     await picture("job");
@@ -73,6 +75,9 @@ test("an operator's tasks", async t => {
     await fill("value", "yes");
     await click("Send", "dialog[open]");
     await shows("not valid JSON", "dialog");
+    await fill("value", `"yes"`);
+    await click("Send", "dialog[open]");
+    await shows("must be a number", "dialog");
     await picture("signal");
     await fill("value", "9007199254740993");
     await confirm("Send");

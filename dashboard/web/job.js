@@ -4,6 +4,7 @@ import { detail, now, post } from "./store.js";
 import { ago, announce, announcement, at, dur, icon, link, num, openDialog, pairs, pending, plural, pretty, to, until } from "./parts.js";
 import { find } from "./search.js";
 import { actions, hasEnded, jobState, labels } from "./jobs.js";
+import { findMismatch } from "./shape.js";
 
 const view = { again: 0, all: "" };
 const shownEvents = 100;
@@ -20,7 +21,7 @@ export function Job(doc, id) {
       <div>
         ${j.error && html`<section><h2>${j.state === "failed" ? "Error" : "Last error"}</h2><pre class="body error" tabindex="0">${j.error}</pre></section>`}
         ${timeline(j)}
-        ${[["Progress", j.progress], ["Result", j.result]].map(([name, text]) => text && html`<section><h2>${name}</h2>
+        ${[["Input", j.input], ["Progress", j.progress], ["Result", j.result]].map(([name, text]) => text && html`<section><h2>${name}</h2>
           <pre class="body" tabindex="0">${pretty(text)}</pre></section>`)}
         ${j.truncated && html`<p class="note">Only the first 64 KB are shown.</p>`}
       </div>
@@ -32,7 +33,8 @@ const facts = j => pairs([
   ["State", jobState(j)],
   ["Waits for", j.waits_for?.startsWith("job ") ? ["job ", link("jobs", j.waits_for.slice(4))] : j.waits_for],
   ["First of", j.cases && j.cases.map(c => html`<div key=${c}>${c.startsWith("job ") ? ["job ", link("jobs", c.slice(4))] : html`<bdi>${c}</bdi>`}</div>`)],
-  ["Undos", j.undoing && "The job runs its undos before it ends."],
+  ["Expects", j.shapes && Object.entries(j.shapes).map(([name, shape]) => shape && html`<div key=${name}><bdi>${name}</bdi>: <code>${shape}</code></div>`)],
+  [j.undoing ? "Undoing" : "Undos", j.undos?.join(", ")],
   [j.cases || j.waits_for?.startsWith("signal ") ? "Times out" : "Due", j.due && !j.waits_for?.startsWith("job ") && until(j.due)],
   ["Kind", link("work", j.kind)],
   ["Labels", j.labels && labels(j)],
@@ -49,7 +51,7 @@ const facts = j => pairs([
 
 function timeline(j) {
   const events = view.all === j.id ? j.timeline : j.timeline.slice(-shownEvents), skipped = j.timeline.length - events.length;
-  const start = Date.parse(j.timeline.find(e => e.time)?.time);
+  const start = Date.parse(j.timeline.find(e => e.time)?.time), end = hasEnded(j) ? Date.parse(j.changed) : now();
   return html`<section><h2>Timeline</h2>
     ${skipped > 0 ? html`<button class="more" onclick=${() => { view.all = j.id; }}>Show ${plural(skipped, "earlier event")}</button>`
       : j.omitted > 0 && html`<p class="note">${num(j.omitted)} earlier events are omitted.</p>`}
@@ -57,8 +59,16 @@ function timeline(j) {
     <ol class="timeline">${events.map(e => {
       const [sign, ...text] = describeEvent(e, j), offset = Date.parse(e.time) - start;
       return html`<li class=${e.type}><time title=${e.time}>${e.time && at(e.time)}</time>${icon(sign)}
-        <div>${text}${e.error && e.type !== "failed" && html`<p>${e.error}</p>`}</div><span class="dim">${offset > 0 && "+" + dur(offset)}</span></li>`;
+        <div>${text}${e.error && e.type !== "failed" && html`<p>${e.error}</p>`}${e.value && html`<p>${pretty(e.value)}</p>`}</div>
+        <span class="track" aria-hidden="true">${e.time && end > start && bar(e, start, end)}</span><span class="dim">${offset > 0 && "+" + dur(offset)}</span></li>`;
     })}</ol></section>`;
+}
+
+// bar shows which part of the job's life an event has taken.
+function bar(e, start, end) {
+  const share = time => Math.min(1, Math.max(0, (time - start) / (end - start))).toFixed(3);
+  const to = e.type !== "wait" && e.type !== "sleep" ? Date.parse(e.time) : e.until ? Date.parse(e.until) : end;
+  return html`<i --from=${share(Date.parse(e.began ?? e.time))} --to=${share(to)}></i>`;
 }
 
 // describeEvent returns the icon of an event, followed by its text.
@@ -66,12 +76,13 @@ function describeEvent(e, j) {
   const name = html`<b><bdi>${e.name}</bdi></b>`, waiting = j.waits_for && e === j.timeline.findLast(x => x.type === "wait" || x.type === "sleep");
   const ahead = Date.parse(e.until) - now(), lasted = e.until ? dur(Math.max(0, Date.parse(e.until) - Date.parse(e.time))) + " " : "";
   const deadline = ahead > 0 && ahead < 50 * 365 * 86400e3 && until(e.until); // a wait without a timeout ends centuries from now
+  const took = e.began && " in " + dur(Date.parse(e.time) - Date.parse(e.began));
   const child = Object.hasOwn(j.children, e.name) && j.children[e.name];
   switch (e.type) {
     case "created": return ["left", "Created"];
     case "attempt": return ["online", `Attempt ${e.attempt} started`, e.node && [" on ", link("node", e.node)]];
     case "error": return e.name ? ["warn", "Step ", name, " failed"] : ["warn", `Attempt ${e.attempt} failed`];
-    case "step": return ["ok", "Step ", name, " finished"];
+    case "step": return ["ok", "Step ", name, " finished", took];
     case "sleep": return waiting ? ["paused", "Sleeping in ", name, deadline && [", wakes ", deadline]] : ["left", `Slept ${lasted}in `, name];
     case "wait": return waiting ? ["paused", "Waiting for ", name, deadline && [", times out ", deadline]] : ["left", `Waited ${lasted}for `, name];
     case "signal": return ["leader", "Signal ", name, " arrived"];
@@ -79,7 +90,7 @@ function describeEvent(e, j) {
     case "received": return ["leader", "Received ", name];
     case "dropped": return ["warn", "Did not receive ", name];
     case "undoing": return ["warn", `Stopped to run its undos, and then ends ${e.name}`];
-    case "undo": return ["ok", "Undo ", name, " finished"];
+    case "undo": return ["ok", "Undo ", name, " finished", took];
     case "child": return ["next", "Started child ", link("jobs", e.name), child && [html`<span class="dim"> ${child.kind} </span>`, jobState(child)]];
     case "done": return ["ok", "Done"];
     case "failed": return ["bad", "Failed"];
@@ -91,7 +102,7 @@ function describeEvent(e, j) {
 // ---- Actions ---------------------------------------------------------------------------
 
 function buttons(doc, j) {
-  const awaited = j.waits_for?.startsWith("signal ") ? j.waits_for.slice(7) : "";
+  const awaited = [j.waits_for, ...j.cases ?? []].find(w => w?.startsWith("signal "))?.slice(7) ?? "";
   return html`<div class="actions">
     ${doc.may.includes("signal") && !hasEnded(j) && html`<button class=${awaited && "primary"} onclick=${() => askSignal(j, awaited)}>Send signal…</button>`}
     ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && a.fits(j) && html`<button key=${name}
@@ -101,8 +112,11 @@ function buttons(doc, j) {
 
 const ask = (name, a, j) => openDialog({
   title: `${a.label} this job?`, action: `${a.label} job`, dismiss: "Back", danger: a.danger,
-  content: [html`<p><b>${j.kind}</b> ${j.id}</p>`, html`<p>${a.effect}</p>`, name === "cancel" && j.timeline.some(e => e.type === "child") &&
-    html`<label class="option"><input type="checkbox" name="children"/>Also cancel its children and their descendants</label>`],
+  content: [html`<p><b>${j.kind}</b> ${j.id}</p>`, html`<p>${a.effect}</p>`,
+    name === "cancel" && j.undos && html`<p>These undos will run: <b>${j.undos.join(", ")}</b>.</p>`,
+    (name === "cancel" || name === "retry" && j.state === "failed") && j.timeline.some(e => e.type === "child") &&
+      html`<label class="option"><input type="checkbox" name="children" checked=${name === "retry"}/>
+        Also ${name} its ${name === "retry" && "failed "}children and their descendants</label>`],
   run: async (_, form) => {
     await post("job/" + name, form.has("children") ? { id: j.id, children: true } : { id: j.id });
     view.again++;
@@ -111,14 +125,19 @@ const ask = (name, a, j) => openDialog({
   },
 });
 
+const shapeOf = (j, signal) => j.shapes && Object.hasOwn(j.shapes, signal) && j.shapes[signal];
+
 const askSignal = (j, awaited) => openDialog({
   title: "Send a signal", action: "Send",
-  content: [html`<p>A job accepts one value per signal, so this cannot be changed later. The value must have the type that the handler expects, or the job fails.</p>`,
+  content: [html`<p>A job accepts one value per signal, so this cannot be changed later.</p>`,
     html`<label class="field"><span>Name</span><input name="name" value=${awaited} required autocomplete="off" spellcheck="false"/></label>`,
-    html`<label class="field"><span>Value (JSON)</span><textarea name="value" rows="4" required spellcheck="false"></textarea></label>`],
+    html`<label class="field"><span>Value (JSON)</span><textarea name="value" rows="4" required spellcheck="false"
+      placeholder=${shapeOf(j, awaited) && pretty(shapeOf(j, awaited))}></textarea></label>`],
   run: async (_, form) => {
     const value = form.get("value");
     try { JSON.parse(value); } catch { throw new Error("The value is not valid JSON. Put a text in double quotes."); }
+    const mismatch = findMismatch(JSON.parse(value), JSON.parse(shapeOf(j, form.get("name")) || "null"));
+    if (mismatch) throw new Error(mismatch);
     // The value is sent as typed, because JavaScript would round 64-bit numbers.
     await post("job/signal", `{"id":${JSON.stringify(j.id)},"name":${JSON.stringify(form.get("name"))},"value":${value}}`);
     view.again++;

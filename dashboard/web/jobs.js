@@ -26,7 +26,7 @@ export const actions = {
   },
   cancel: {
     label: "Cancel", done: "canceled", needs: "discard", fits: j => !hasEnded(j), danger: true,
-    effect: "A waiting job never runs. A running handler has its context canceled, and its result is discarded.",
+    effect: "The job does not continue. A running handler has its context canceled, and its result is discarded.",
   },
   delete: {
     label: "Delete", done: "deleted", needs: "discard", fits: hasEnded, danger: true,
@@ -36,7 +36,7 @@ export const actions = {
 
 export function Jobs(doc) {
   const q = params(), bodies = doc.may.includes("bodies");
-  const filter = pick(q, "kind", "state", "label", "since", "until", "cursor");
+  const filter = pick(q, "kind", "state", "label", "waits_for", "since", "until", "cursor");
   const s = search("jobs", "jobs", filter, view.pointed || view.selected.size > 0);
   if (view.url !== s.url) Object.assign(view, { url: s.url, selected: new Set(), pointed: false });
   const selectable = bodies && Object.values(actions).some(a => doc.may.includes(a.needs));
@@ -45,6 +45,7 @@ export function Jobs(doc) {
   return html`<div>
     <header class="bar page"><h1>Jobs</h1><span class="note" role="status">${announcement() || "Most recently updated first"}</span></header>
     ${searchForm("jobs", ["state"], kindField(doc, q), bodies && field(q, "label", "Label", { hint: "name=value" }),
+      bodies && field(q, "waits_for", "Waits for", { hint: "signal approval" }),
       field(q, "since", "Updated since", { type: "datetime-local" }), field(q, "until", "Until", { type: "datetime-local" }), bodies && field(q, "id", "Job ID"))}
     <div class="tools">${stateTabs("jobs", q, Object.keys(icons))}
       ${selected.length > 0 && html`<div class="actions"><span class="dim">${num(selected.length)} selected</span>

@@ -151,6 +151,7 @@ func (r *Record) release() { r.Run = "" }
 
 // dropWorkingData removes the data that only a handler or a resend needs from a record that has become final.
 func (r *Record) dropWorkingData() {
+	r.keepValues()
 	r.Steps = nil
 	r.NodeIncarnation = 0
 	r.Notes.Body = nil

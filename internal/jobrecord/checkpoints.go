@@ -17,7 +17,7 @@ type Checkpoint struct {
 	Type    CheckpointType `json:"type,omitempty"`
 	Name    string         `json:"name,omitempty"`
 	At      int64          `json:"at"`              // in Unix milliseconds
-	Since   int64          `json:"since,omitempty"` // when a wait began
+	Since   int64          `json:"since,omitempty"` // when a wait or a step began
 	Attempt int            `json:"attempt,omitempty"`
 	Note    string         `json:"note,omitempty"` // the case that has won a wait, or an error
 }
@@ -77,7 +77,7 @@ func (c *Checkpoints) EstimateSize() (size int) {
 }
 
 // EstimateSize returns roughly the length of the JSON encoding.
-func (c Checkpoint) EstimateSize() int { return len(c.Name) + len(c.Note) + 56 }
+func (c Checkpoint) EstimateSize() int { return len(c.Name) + len(c.Note) + 80 }
 
 // Wait describes a suspension of a job.
 type Wait struct {
@@ -86,6 +86,7 @@ type Wait struct {
 	Timer string         `json:"timer"` // the name of the job's message in the stream of timers
 	Since time.Time      `json:"since"`
 	Until time.Time      `json:"until"`
+	Shape string         `json:"shape,omitempty"` // an example of the value of a signal
 }
 
 // SignalOutcome is a value that was sent to a job, or the fact that the job has stopped waiting for it.

@@ -35,6 +35,8 @@ type AnyWait struct {
 	Signals  []string  `json:"signals,omitempty"` // by key
 	Queues   []string  `json:"queues,omitempty"`  // by key
 	Jobs     []string  `json:"jobs,omitempty"`    // by ID
+	// Shapes holds an example of the value of each signal, by key.
+	Shapes map[string]string `json:"shapes,omitempty"`
 }
 
 // Try is the state of a step between two of its attempts.

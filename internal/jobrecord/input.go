@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"strconv"
@@ -29,10 +30,12 @@ type Message struct {
 	From   string        `json:"from,omitempty"`
 }
 
-// Input is what a record keeps of the job's message. Either part may be missing.
+// Input is what a record keeps of the data that the handler has got. Any part may be missing.
 type Input struct {
 	Body  *Body  `json:"body,omitempty"`
 	Route *Route `json:"route,omitempty"` // dropped when the job is final
+	// Values holds some results of steps and values of signals once the job is final, by [ValueKey].
+	Values map[string]json.RawMessage `json:"values,omitempty"`
 }
 
 // Body is the encoded body of a message. It is in Text if it is valid UTF-8, and otherwise in Data.
