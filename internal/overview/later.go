@@ -31,11 +31,17 @@ type laterReader struct {
 	access *streams.Access
 }
 
+// mayRead reports whether the NATS user may read pages of a stream, which come from a replica and end at the leader.
+func (r laterReader) mayRead(ctx context.Context, stream string) bool {
+	return r.access.Allows(ctx, r.js.Conn(), "$JS.API.DIRECT.GET."+stream) &&
+		r.access.Allows(ctx, r.js.Conn(), "$JS.API.STREAM.MSG.GET."+stream)
+}
+
 // readRetries returns the retries in LATER by kind, and whether there may be more.
 func (r laterReader) readRetries(ctx context.Context) (all map[string]Retries, hasMore bool) {
 	ctx, cancel := context.WithTimeout(ctx, retryScanTimeout)
 	defer cancel()
-	if !r.access.Allows(ctx, r.js.Conn(), "$JS.API.STREAM.MSG.GET."+r.names.Stream(wire.Later)) {
+	if !r.mayRead(ctx, r.names.Stream(wire.Later)) {
 		return nil, true
 	}
 	all = map[string]Retries{}
@@ -99,7 +105,7 @@ func (r laterReader) readDue(ctx context.Context) (map[string]Waiting, error) {
 	for stream, family := range map[wire.Stream]wire.Family{wire.Later: wire.Due, wire.Waits: wire.Woken} {
 		name := r.names.Stream(stream)
 		request := "$JS.API.CONSUMER.INFO." + name + "." + wire.DueConsumer
-		if !r.access.Allows(ctx, r.js.Conn(), request) {
+		if !r.access.Allows(ctx, r.js.Conn(), request) || !r.mayRead(ctx, name) {
 			continue
 		}
 		if stream == wire.Waits {
