@@ -23,7 +23,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/examples/shop/messages"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/state"
 )
 
 func TestMain(m *testing.M) { natstest.Main(m) }
@@ -32,6 +31,13 @@ func TestMain(m *testing.M) { natstest.Main(m) }
 const backlogOrders = 10_000
 
 var replicas = []string{"orders-1", "orders-2", "billing-1", "billing-2", "webhooks-1", "webhooks-2"}
+
+var errGone = errors.New("410 Gone")
+
+type invoice struct {
+	Customer, Status string
+	Cents            int
+}
 
 // shop runs the replicas as processes, and is the endpoint of all webhooks.
 type shop struct {
@@ -46,20 +52,36 @@ type shop struct {
 	received map[string]int // webhooks by "<customer> <event> <order>"
 }
 
-func openShop(t *testing.T) *shop {
+// newShop builds the programs, but starts none of them.
+func newShop(t *testing.T, url string) *shop {
 	t.Helper()
 	s := &shop{t: t, bin: t.TempDir(), addrs: map[string]string{}, processes: map[string]*exec.Cmd{}, received: map[string]int{}}
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", s.bin, "./orders", "./billing", "./webhooks").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	url := natstest.Start(t).URL()
 	endpoint := httptest.NewServer(http.HandlerFunc(s.receiveWebhook))
 	t.Cleanup(endpoint.Close)
 	s.env = append(os.Environ(), "NATS_URL="+url, "WEBHOOK_URL="+endpoint.URL)
 	for i, addr := range natstest.Addrs(t, len(replicas)) {
 		s.addrs[replicas[i]] = addr
-		s.start(replicas[i])
 	}
+	return s
+}
+
+func openShop(t *testing.T) *shop {
+	t.Helper()
+	url := natstest.Start(t).URL()
+	s := newShop(t, url)
+	for _, replica := range replicas {
+		s.start(replica)
+	}
+	s.observe(url)
+	return s
+}
+
+func (s *shop) observe(url string) {
+	t := s.t
+	t.Helper()
 	var err error
 	if s.observer, err = cluster.New(natstest.Dial(t, url), cluster.Config{Cluster: "shop"}); err == nil {
 		t.Cleanup(func() { _ = s.observer.Close() })
@@ -68,7 +90,6 @@ func openShop(t *testing.T) *shop {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return s
 }
 
 func (s *shop) receiveWebhook(w http.ResponseWriter, r *http.Request) {
@@ -85,13 +106,18 @@ func (s *shop) receiveWebhook(w http.ResponseWriter, r *http.Request) {
 	s.received[r.URL.Path[1:]+" "+hook.Event+" "+hook.Order.ID]++
 }
 
+func (s *shop) command(ctx context.Context, replica string) *exec.Cmd {
+	program, _, _ := strings.Cut(replica, "-")
+	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, program))
+	cmd.Env, cmd.Stderr = append(slices.Clone(s.env), "NODE="+replica, "HTTP_ADDR="+s.addrs[replica]), s.t.Output()
+	natstest.EndWithTest(cmd)
+	return cmd
+}
+
 // start runs a replica and waits until it is ready.
 func (s *shop) start(replica string) {
 	s.t.Helper()
-	program, _, _ := strings.Cut(replica, "-")
-	cmd := exec.CommandContext(s.t.Context(), filepath.Join(s.bin, program))
-	cmd.Env, cmd.Stderr = append(slices.Clone(s.env), "NODE="+replica, "HTTP_ADDR="+s.addrs[replica]), s.t.Output()
-	natstest.EndWithTest(cmd)
+	cmd := s.command(s.t.Context(), replica)
 	if err := cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}
@@ -117,6 +143,9 @@ func (s *shop) request(ctx context.Context, replica, method, path, body string) 
 		return err
 	}
 	defer response.Body.Close()
+	if response.StatusCode == http.StatusGone {
+		return errGone
+	}
 	if response.StatusCode >= 300 {
 		return errors.New(response.Status)
 	}
@@ -126,8 +155,8 @@ func (s *shop) request(ctx context.Context, replica, method, path, body string) 
 // callOrders repeats a request like a real client, trying both replicas.
 func (s *shop) callOrders(ctx context.Context, method, path, body string) (err error) {
 	for i := 0; ctx.Err() == nil; i++ {
-		if err = s.request(ctx, replicas[i%2], method, path, body); err == nil {
-			return nil
+		if err = s.request(ctx, replicas[i%2], method, path, body); err == nil || errors.Is(err, errGone) {
+			return err
 		}
 		time.Sleep(20 * time.Millisecond) // A client backs off.
 	}
@@ -238,18 +267,7 @@ func (s *shop) awaitWebhooks(ctx context.Context, orders []messages.Order) {
 func (s *shop) checkInvoices(ctx context.Context, orders []messages.Order) {
 	s.t.Helper()
 	s.await(ctx, "billing has caught up", func() bool { return s.lagOf(ctx, "billing") == 0 })
-	type invoice struct {
-		Customer, Status string
-		Cents            int
-	}
-	store, err := state.Open[invoice](ctx, s.observer, "invoices")
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	invoices, err := store.All(ctx)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	invoices := readStore[invoice](ctx, s, "invoices")
 	for _, o := range orders {
 		if want := (invoice{o.Customer, "paid", o.Cents}); invoices[o.ID] != want || len(invoices) != len(orders) {
 			natstest.Violationf(s.t, "%d invoices for %d orders, and that of %s is %+v", len(invoices), len(orders), o.ID, invoices[o.ID])

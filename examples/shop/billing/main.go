@@ -15,8 +15,10 @@ import (
 type invoice struct {
 	Customer string `json:"customer"`
 	Cents    int    `json:"cents"`
-	Status   string `json:"status"` // open, paid or void
+	Status   string `json:"status"` // open, paid, refunded or void
 }
+
+var errUnchanged = errors.New("the invoice stays as it is")
 
 type billing struct{ invoices *state.Store[invoice] }
 
@@ -30,11 +32,12 @@ func setup(ctx context.Context, node *cluster.Node, _ *http.ServeMux) error {
 	b := billing{invoices}
 	// With FromBeginning, the first start of billing also covers the orders that were placed before it.
 	cluster.Subscribe(node, "billing", b.open, cluster.FromBeginning())
-	cluster.Subscribe(node, "billing", func(ctx context.Context, m *cluster.Msg[messages.OrderPaid]) error {
-		return b.settle(ctx, m.Body.ID, "paid")
+	cluster.Subscribe(node, "billing", b.settle, cluster.FromBeginning())
+	cluster.Subscribe(node, "billing", func(ctx context.Context, m *cluster.Msg[messages.OrderRefunded]) error {
+		return b.reverse(ctx, m.Body.ID, "paid", "refunded")
 	}, cluster.FromBeginning())
 	cluster.Subscribe(node, "billing", func(ctx context.Context, m *cluster.Msg[messages.OrderCanceled]) error {
-		return b.settle(ctx, m.Body.ID, "void")
+		return b.reverse(ctx, m.Body.ID, "open", "void")
 	}, cluster.FromBeginning())
 	return nil
 }
@@ -51,15 +54,32 @@ func (b billing) open(ctx context.Context, m *cluster.Msg[messages.OrderPlaced])
 }
 
 // settle can rely on the invoice, because the ordering key makes the group handle an order's events sequentially.
-func (b billing) settle(ctx context.Context, order, status string) error {
-	_, err := b.invoices.Update(ctx, order, func(i *invoice) error {
+func (b billing) settle(ctx context.Context, m *cluster.Msg[messages.OrderPaid]) error {
+	_, err := b.invoices.Update(ctx, m.Body.ID, func(i *invoice) error {
 		if i.Status == "" {
-			return cluster.Permanent(errors.New("order " + order + " has no invoice"))
+			return cluster.Permanent(errors.New("order " + m.Body.ID + " has no invoice"))
 		}
-		if i.Status == "open" { // An order ID that is used again after its job has expired must not void a paid invoice.
-			i.Status = status
+		if i.Status == "open" {
+			i.Status = "paid"
+			i.Cents += messages.Order(m.Body).ItemCents()
 		}
 		return nil
 	})
+	return err
+}
+
+// reverse changes only an invoice with the status from, because an order ID that is used again after its job has
+// expired must not void a paid invoice. An order that was canceled before it was announced has no invoice.
+func (b billing) reverse(ctx context.Context, order, from, to string) error {
+	_, err := b.invoices.Update(ctx, order, func(i *invoice) error {
+		if i.Status != from {
+			return errUnchanged
+		}
+		i.Status = to
+		return nil
+	})
+	if errors.Is(err, errUnchanged) {
+		return nil
+	}
 	return err
 }

@@ -50,3 +50,38 @@ func TestASettledInvoiceStaysAsItIs(t *testing.T) {
 		}
 	})
 }
+
+func TestInvoiceFollowsTheOrder(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		node := c.Node("billing-1", func(n *cluster.Node) {
+			if err := setup(t.Context(), n, nil); err != nil {
+				t.Fatal(err)
+			}
+		})
+		invoices, err := state.Open[invoice](t.Context(), node, "invoices")
+		if err != nil {
+			t.Fatal(err)
+		}
+		order := messages.Order{ID: "1", Customer: "acme", Cents: 350, Items: []messages.Item{{SKU: "pen", Cents: 120}}}
+		for _, step := range []struct {
+			event cluster.Message
+			want  invoice
+		}{
+			{messages.OrderCanceled(order), invoice{}},
+			{messages.OrderPlaced(order), invoice{"acme", 350, "open"}},
+			{messages.OrderPaid(order), invoice{"acme", 470, "paid"}},
+			{messages.OrderPaid(order), invoice{"acme", 470, "paid"}},
+			{messages.OrderRefunded(order), invoice{"acme", 470, "refunded"}},
+			{messages.OrderCanceled(order), invoice{"acme", 470, "refunded"}},
+		} {
+			if err := node.Publish(t.Context(), step.event, cluster.OrderingKey("1")); err != nil {
+				t.Fatal(err)
+			}
+			c.Settle()
+			if got, err := invoices.Get(t.Context(), "1"); got != step.want {
+				t.Errorf("after %s, the invoice is %+v (%v), want %+v", step.event.Kind(), got, err, step.want)
+			}
+		}
+	})
+}
