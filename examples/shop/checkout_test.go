@@ -45,6 +45,7 @@ var stories = []story{
 	{customer: "pays-and-cancels", pays: true, cancels: true},
 	{customer: "is-canceled", isCanceled: true, want: "compensated"},
 	{customer: "pays-and-is-canceled", pays: true, isCanceled: true},
+	{customer: "slow-carrier-and-is-canceled", pays: true, isCanceled: true},
 }
 
 type purchase struct {
@@ -79,7 +80,7 @@ func TestEveryOrderIsShippedOrCompensated(t *testing.T) {
 	defer cancel()
 	customers.Go(func() {
 		for i := 0; i < len(purchases) && ctx.Err() == nil; i++ {
-			purchases[i] = purchase{stories[i%len(stories)], fmt.Sprint(i), []string{"pen", "book", "ink"}[:i%4]}
+			purchases[i] = purchase{stories[i%len(stories)], fmt.Sprint(i), []string{"pen", "book", "ink"}[:i/len(stories)%4]}
 			customers.Go(func() {
 				if err := s.buy(ctx, &purchases[i]); err != nil {
 					t.Errorf("order %d: %v", i, err)

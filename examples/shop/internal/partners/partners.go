@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/state"
@@ -75,13 +76,22 @@ func (c Client) Refund(ctx context.Context, ref string) (charged bool, err error
 	return b.Cents > 0, err
 }
 
-// Ship hands the parcel to the carrier, which refuses it if the name of the customer starts with "remote-".
+// Ship hands the parcel to the carrier, which refuses it if the name of the customer starts with "remote-". With
+// "slow-", it accepts the parcel immediately, but takes two seconds to respond.
 func (c Client) Ship(ctx context.Context, ref, customer string) error {
 	if strings.HasPrefix(customer, "remote-") {
 		return &cluster.HandlerError{Code: http.StatusUnprocessableEntity, Message: "the carrier does not serve the address"}
 	}
 	_, err := c.book(ctx, "shipment/"+ref, func(b *Booking) { b.Shipped = true })
-	return err
+	if err != nil || !strings.HasPrefix(customer, "slow-") {
+		return err
+	}
+	select {
+	case <-time.After(2 * time.Second):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // Recall stops the parcel.
