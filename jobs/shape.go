@@ -10,6 +10,8 @@ import (
 	"time"
 )
 
+// This file describes the JSON of a Go type. It has no clock and does no I/O.
+
 const (
 	maxShapeBytes = 1 << 10
 	maxShapeDepth = 6

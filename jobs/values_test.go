@@ -20,7 +20,10 @@ func TestInspectShowsWhatWentInAndCameOut(t *testing.T) {
 	}
 	handle := func(ctx context.Context, _ *cluster.Node, _ string) (bool, error) {
 		jobs.Undo(ctx, "refund", func(context.Context) error { return nil })
-		_, err := jobs.Step(ctx, "charge", func(context.Context) (int, error) { time.Sleep(time.Second); return 17, nil })
+		_, err := jobs.Step(ctx, "charge", func(context.Context) (int, error) {
+			time.Sleep(time.Second) // The time is fake.
+			return 17, nil
+		})
 		_, err2 := jobs.Step(ctx, "large", func(context.Context) (string, error) { return strings.Repeat("é", 5000), nil })
 		if err := errors.Join(err, err2); err != nil {
 			return false, err
