@@ -105,7 +105,7 @@ func (k *checker) listStuckJobs() []jobs.Job {
 
 func (k *checker) checkJobsEnd() {
 	for _, j := range k.listStuckJobs() {
-		if k.countDeadLetters(j.Kind, j.ID) == 0 { // A dead letter has a rule of its own.
+		if k.countDeadLetters(j.Kind, j.ID) == 0 && !k.hasLostUndoMessage(j) { // Those have rules of their own.
 			k.fail("%s stays %s (waits for %q, error %q)", j.ID, j.State, j.WaitsFor, j.Error)
 		}
 	}
@@ -159,7 +159,7 @@ func (k *checker) checkDoneJobsWithDeadLetters() {
 
 func (k *checker) checkFailedJobs() {
 	for _, j := range k.listFinalJobs() {
-		if j.State != jobs.Failed || j.Code < 500 || k.countDeadLetters(j.Kind, j.ID) > 0 {
+		if j.State != jobs.Failed || j.Code < 500 || k.countDeadLetters(j.Kind, j.ID) > 0 || k.hasLostUndoMessage(j) {
 			continue
 		}
 		if !j.Undoing && k.hasSeen(j.ID, undoReached) { // A job that has been undone is final.

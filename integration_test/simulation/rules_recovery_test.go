@@ -1,9 +1,11 @@
 package simulation
 
 import (
+	"encoding/json"
 	"slices"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/internal/jobrecord"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -18,6 +20,11 @@ var recoveryRules = []rule{
 		"undo-missed", jobsSource,
 		"A job that is canceled or fails for good runs the undos that it has reached.",
 		(*checker).checkUndosAreComplete,
+	},
+	{
+		"undo-loses-message", jobsSource,
+		"A job whose message is dropped runs the undos that it has reached.",
+		(*checker).checkDroppedUndos,
 	},
 	{
 		"undo-without-cause", jobsSource,
@@ -102,6 +109,25 @@ func (k *checker) checkUndosAreComplete() {
 		isClosed := (j.State == jobs.Failed || j.State == jobs.Canceled) && !j.Undoing
 		if isClosed && !k.hasUndone(m, never) && k.isOwed(m) && !k.mayBeGone(id, m.run.begin.at, k.final.end) {
 			k.fail("%s reached undo %s at %v, and is %s without it", id, m.name, m.stamp, j.State)
+		}
+	}
+}
+
+// hasLostUndoMessage reports whether an operator has dropped the message that the undos of a job need, and the record may
+// lack the input for another one: the body is too large, or Start was interrupted.
+func (k *checker) hasLostUndoMessage(j jobs.Job) bool {
+	s := k.findSpec(j.ID)
+	encoded, _ := json.Marshal(body{Spec: s}) // These types cannot fail to encode.
+	isUnknown := func(c *call) bool { return c.result == unknown }
+	mayLackInput := len(encoded) > jobrecord.MaxInputBytes || len(k.findCalls(creates, withID(s.ID), isUnknown)) > 0
+	return j.Undoing && mayLackInput && k.countDeadLetters(j.Kind, j.ID) == 0 &&
+		k.mayHappen(0, forever, is(program.Drop, program.DropAll), func(c *call) bool { return c.Selects(s) })
+}
+
+func (k *checker) checkDroppedUndos() {
+	for _, j := range k.listFinalJobs() {
+		if k.hasLostUndoMessage(j) {
+			k.fail("the message of %s was dropped, and it stays %s without its undos", j.ID, j.State)
 		}
 	}
 }

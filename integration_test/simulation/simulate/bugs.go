@@ -189,7 +189,7 @@ var flowBugs = []bug{
 	{
 		name: "decision-forgotten", feature: "selection", features: "only,start,any,await-any,push",
 		under: "jobs", function: "run.loadDecision",
-		old: "r.steps.lookUp(decisionPrefix + key); decided {", new: "r.steps.lookUp(decisionPrefix + key); decided && !($on && len(data) == 2 && len(r.loaded.Flow.Queues) > 0) {",
+		old: "err = json.Unmarshal(data, &d)", new: "$0; if $on && d.Received > 0 { d = decision{} }",
 	},
 	{
 		name: "latest-case-wins", feature: "selection", features: "only,start,any,await-any,push,signal,after",
