@@ -26,10 +26,16 @@ func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
 	if len(ms) == 0 {
 		return 0, nil
 	}
-	if err := s.cancelJobs(ctx, ms); err != nil {
+	needed, err := s.cancelJobs(ctx, ms)
+	if err != nil {
 		return 0, fmt.Errorf("cancel the jobs of the messages: %w", err)
 	}
-	return q.remove(ctx, ms)
+	unneeded := slices.DeleteFunc(slices.Clone(ms), func(m Message) bool { return needed[m.Seq] })
+	if len(unneeded) == 0 {
+		return len(needed), nil
+	}
+	removed, err := q.remove(ctx, unneeded)
+	return len(needed) + removed, err
 }
 
 // dropBatch is drop for a batch of a purge. A message that blocks its key is dropped only after the last batch of its
@@ -82,7 +88,8 @@ func (s *scan) finishDrops(caller context.Context) error {
 	return errors.Join(s.releaseHeld(ctx), s.removeWithdrawn(ctx))
 }
 
-func (s *scan) cancelJobs(ctx context.Context, ms []Message) error {
+// cancelJobs returns the sequences of the messages that have to stay, because no other one could run the undos of their jobs.
+func (s *scan) cancelJobs(ctx context.Context, ms []Message) (needed map[uint64]bool, err error) {
 	var candidates []Message
 	for _, m := range ms {
 		if m.Header.Get(wire.HeaderID) != "" && m.Group == "" { // Only a sender that chose the ID can have started a job.
@@ -91,11 +98,18 @@ func (s *scan) cancelJobs(ctx context.Context, ms []Message) error {
 	}
 	if len(candidates) > maxConcurrentWrites {
 		if _, err := s.streamInfo(ctx, wire.Jobs); errors.Is(err, streams.ErrMissing) {
-			return nil
+			return needed, nil
 		}
 	}
-	return writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
-		_, err := s.Jobs.UpdateIfJob(ctx, m.ID, jobrecord.Cancel{Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob)})
+	needed = map[uint64]bool{}
+	var mu sync.Mutex
+	return needed, writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
+		c, err := s.Jobs.UpdateIfJob(ctx, m.ID, jobrecord.Cancel{Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob)})
+		if c.After.IsActive() && c.After.IsUndoing() && !c.After.Input.IsComplete() {
+			mu.Lock()
+			defer mu.Unlock()
+			needed[m.Seq] = true
+		}
 		return err
 	})
 }
