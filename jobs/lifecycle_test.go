@@ -90,7 +90,9 @@ func TestRepeatedStartChangesNothing(t *testing.T) {
 		}
 		wantError(t, n.ResumeKind(ctx, "flow"), nil)
 		time.Sleep(2 * time.Minute)
+		ran.mu.Lock()
 		slices.Sort(ran.lines)
+		ran.mu.Unlock()
 		ran.want(t, "delayed first", "due fail")
 	})
 }

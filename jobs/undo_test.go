@@ -213,6 +213,8 @@ func TestSagaSurvivesACrashAtEveryWrite(t *testing.T) {
 				defer cancel()
 				_, err := jobs.Result[bool](ctx, web, "x")
 				wantFlow(t, web, "x", jobs.Failed, "the account is closed")
+				ran.mu.Lock()
+				defer ran.mu.Unlock()
 				if got := slices.Compact(ran.lines); !slices.Equal(got, []string{"withdraw", "deposit", "undo withdraw"}) {
 					natstest.Violationf(t, "the saga did %q, and ended with %v", got, err)
 				}

@@ -46,6 +46,8 @@ func TestPoolIsSharedFairly(t *testing.T) {
 			t.Helper()
 			time.Sleep(time.Minute) // Every handler that runs is replaced.
 			synctest.Wait()
+			mu.Lock()
+			defer mu.Unlock()
 			if !maps.Equal(running, want) {
 				t.Errorf("running: %v, want %v", running, want)
 			}

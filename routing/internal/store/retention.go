@@ -257,9 +257,7 @@ func (s *Store) changeRetention(ctx context.Context, info *laterInfo, schedule s
 	if !s.setRetention(ctx, info, m) {
 		return errCannotExpire
 	}
-	select {
-	case <-time.After(timeUntilFired(schedule, info.TimeStamp.Add(time.Since(info.readAt)))):
-	case <-ctx.Done():
+	if wait := timeUntilFired(schedule, info.TimeStamp.Add(time.Since(info.readAt))); wait > 0 && !streams.Wait(ctx, wait) {
 		return ctx.Err()
 	}
 	if err := s.replace(ctx, m); err != nil {
