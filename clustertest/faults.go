@@ -87,7 +87,7 @@ func (n *node) matchWrites() func(testbed.Publish) bool {
 // SetLatency delays all traffic between the nodes and NATS by d in each direction, so a round trip takes twice as long.
 // Zero removes the delay.
 //
-// Under [FakeTime], the code under test must not hold a mutex during a request to NATS: the fake clock stands still
+// Under [FakeTime], the code under test must not hold a mutex during a request to NATS: the fake clock stalls
 // while another goroutine waits for that mutex, so the test hangs.
 func (c *Cluster) SetLatency(d time.Duration) {
 	c.t.Helper()

@@ -125,7 +125,7 @@ func (r *run) replayFailure(key string) error {
 	return e
 }
 
-// keepFailures is called when the handler goes on to the step with the given key, or to anything else if that is empty.
+// keepFailures is called when the handler continues with the step with the given key, or with anything else if that is empty.
 // It reports whether failures have to be stored before this has an effect.
 func (r *run) keepFailures(key string) bool {
 	t := &r.failures

@@ -88,7 +88,8 @@ func (s *scan) finishDrops(caller context.Context) error {
 	return errors.Join(s.releaseHeld(ctx), s.removeWithdrawn(ctx))
 }
 
-// cancelJobs returns the sequences of the messages that have to stay, because no other one could run the undos of their jobs.
+// cancelJobs cancels the jobs of messages. It returns the sequences of the messages that have to stay, because no other
+// message could run the undos of their jobs.
 func (s *scan) cancelJobs(ctx context.Context, ms []Message) (needed map[uint64]bool, err error) {
 	var candidates []Message
 	for _, m := range ms {

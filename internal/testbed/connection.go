@@ -11,7 +11,7 @@ import (
 // connection forwards the frames of one NATS connection. Each direction has a reader, which decides the fate of a frame,
 // and a writer, which delivers it when it is due.
 //
-// The readers never wait for time to pass. nats.go and nats-server write with a mutex held, and fake time stands still
+// The readers never wait for time to pass. nats.go and nats-server write with a mutex held, and fake time stalls
 // while a goroutine waits for a mutex. For the same reason, the handshake has no latency.
 type connection struct {
 	link      *Link

@@ -1,4 +1,4 @@
-// Package dispatch holds the plumbing of the goroutines that hand out work while they hold a cluster-wide lock: the
+// Package dispatch holds the plumbing of the goroutines that dispatch work while they hold a cluster-wide lock: the
 // dispatchers of packages keys and groups, and the arbiter of package limiter. They call these helpers, and keep their own
 // queues, checkpoints and encodings.
 //

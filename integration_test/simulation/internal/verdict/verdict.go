@@ -18,7 +18,7 @@ type Violation struct {
 // The violations of a run that does not end with a verdict. It never counts as a pass.
 const (
 	Crash = "no-verdict-crash" // The worker has panicked, or has found a data race.
-	Hang  = "no-verdict-hang"  // Fake time stands still, or the program does not end.
+	Hang  = "no-verdict-hang"  // Fake time stalls, or the program does not end.
 )
 
 // IsMissingVerdict reports whether v is [Crash] or [Hang].
