@@ -48,7 +48,7 @@ func (n *Node) monitorNATS(ctx context.Context) {
 		last        = n.nc.LastError()
 		connection  = n.nc.Stats().Reconnects
 		next        = time.Now().Add(recheckInterval + n.checkSpread())
-		reconnected bool // since the last check
+		reconnected bool // No check has found yet that the last reconnect has restored all subscriptions.
 	)
 	for {
 		select {
@@ -72,8 +72,10 @@ func (n *Node) monitorNATS(ctx context.Context) {
 			continue
 		}
 		begin := time.Now()
-		n.recordCheckResult(ctx, n.findRefusal(ctx, reconnected))
-		reconnected, last = false, n.nc.LastError()
+		err := n.findRefusal(ctx, reconnected)
+		n.recordCheckResult(ctx, err)
+		reconnected = reconnected && errors.Is(err, nats.ErrMaxSubscriptionsExceeded)
+		last = n.nc.LastError()
 		next = time.Now().Add(max(checkInterval, slowCheckFactor*time.Since(begin)) + n.checkSpread())
 		if !n.refusal.since.IsZero() {
 			next = time.Now().Add(recheckInterval)
@@ -100,10 +102,8 @@ func isConnectionRefusal(err error) bool {
 func (n *Node) findRefusal(ctx context.Context, reconnected bool) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	if reconnected || errors.Is(n.nc.LastError(), nats.ErrMaxSubscriptionsExceeded) {
-		if err := natsconn.CheckSubscriptionCapacity(ctx, n.nc, 1); err != nil {
-			return err
-		}
+	if err := n.checkSubscriptions(ctx, reconnected); err != nil {
+		return err
 	}
 	if n.Status().State != "" {
 		if err := n.checkSingleJetStream(ctx, leafReplyWait); err != nil {
@@ -120,6 +120,20 @@ func (n *Node) findRefusal(ctx context.Context, reconnected bool) error {
 		}
 	}
 	return nil
+}
+
+// checkSubscriptions returns an error if the connection is out of subscriptions, or has lost some in a reconnect.
+func (n *Node) checkSubscriptions(ctx context.Context, reconnected bool) error {
+	wasRefused := func() bool { return errors.Is(n.nc.LastError(), nats.ErrMaxSubscriptionsExceeded) }
+	if !reconnected && !wasRefused() {
+		return nil
+	}
+	if err := natsconn.CheckSubscriptionCapacity(ctx, n.nc, 1); err != nil || !reconnected || !wasRefused() {
+		return err
+	}
+	// There is capacity now, but only a reconnect repeats the subscriptions that the server has refused.
+	_ = n.nc.ForceReconnect()
+	return fmt.Errorf("%w after a reconnect: raise max_subscriptions of the server, the account or the user", nats.ErrMaxSubscriptionsExceeded)
 }
 
 // recordCheckResult updates the node's readiness. A failure counts only after it has lasted for recheckInterval,
