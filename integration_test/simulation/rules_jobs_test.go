@@ -312,12 +312,15 @@ func (k *checker) checkSeriesStarts() {
 			})
 		}
 		overlapsOrFollows := func(r *run) bool { return r.ID == c.ID && c.begin.at <= r.end.at+k.grace() }
+		isUndoing := slices.ContainsFunc(k.marks, func(m mark) bool {
+			return m.what == undoBegins && m.run.ID == c.ID && c.begin.at <= m.at+m.timeout+k.grace()
+		})
 		switch {
 		case c.Mode == program.Coalesce && !k.anyRun(follows):
 			k.fail("no run of %s began after the Start at %v", c.ID, c.begin)
 		case c.Mode == program.Coalesce && !k.anyRun(isCurrent):
 			k.failAs("-body", "no run of %s has the body of the Start at %v or of a later one", c.ID, c.begin)
-		case !k.anyRun(overlapsOrFollows) && k.isCalm(c.begin.at, c.end.at):
+		case !k.anyRun(overlapsOrFollows) && !isUndoing && k.isCalm(c.begin.at, c.end.at):
 			k.fail("no run of %s was in progress at or after the Start at %v", c.ID, c.begin)
 		}
 	}

@@ -182,10 +182,21 @@ func (k *checker) checkListedJobs(p probe) {
 				isRetryDue = isRetryDue || j.Reason == "retry" && m.State == cluster.QueuedReady && m.Failures > 0
 			}
 		}
+		if len(got) == 0 && k.mayAwaitReconciler(j.ID, p.begin) {
+			continue
+		}
 		if !slices.Contains(got, want) && !isRetryDue {
 			k.failAs("-for-jobs", "at %v, jobs.List says that %s waits for %q, but its messages in Queued are %q", p.begin, j.ID, j.Reason, got)
 		}
 	}
+}
+
+// mayAwaitReconciler reports whether a start may have stored only the record of a job, and the reconciler still has time
+// to send the message.
+func (k *checker) mayAwaitReconciler(id string, at duration) bool {
+	return slices.ContainsFunc(k.findCalls(creates, withID(id)), func(c *call) bool {
+		return c.result == unknown && c.begin.at <= at && at <= c.end.at+patience
+	})
 }
 
 func (k *checker) checkFindingsAreTrue() {
