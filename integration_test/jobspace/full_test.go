@@ -94,7 +94,12 @@ func (s *shop) startAll(count int) {
 
 func (s *shop) wantRefusal(n int) {
 	s.t.Helper()
-	if err := s.start(n); !errors.Is(err, cluster.ErrFull) || !errors.Is(err, cluster.ErrNotDelivered) {
+	s.wantFull(s.start(n))
+}
+
+func (s *shop) wantFull(err error) {
+	s.t.Helper()
+	if !errors.Is(err, cluster.ErrFull) || !errors.Is(err, cluster.ErrNotDelivered) {
 		s.t.Errorf("a new job: %v", err)
 	}
 }
@@ -217,12 +222,19 @@ accounts { SHOP { jetstream { max_file: %dMB, max_mem: 0 }, users: [{ user: shop
 		logs, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: "LOGS", Subjects: []string{"logs"}, Replicas: servers})
 		s.must(err)
 		s.fillAccount(servers)
-		s.wantRefusal(50)
+		count := 50
+		refusal := s.start(count)
+		// A server learns with a delay how much the others store, so a cluster can accept a few more jobs.
+		for servers > 1 && refusal == nil && count < 100 {
+			count++
+			refusal = s.start(count)
+		}
+		s.wantFull(refusal)
 		s.cancelFirst(s.web)
 		s.startWorker(cluster.Config{}, 100)
-		s.awaitOthers(50)
+		s.awaitOthers(count)
 		s.must(logs.Purge(s.ctx))
-		natstest.Eventually(t, "new jobs are accepted again", func() bool { return s.start(50) == nil })
+		natstest.Eventually(t, "new jobs are accepted again", func() bool { return s.start(count) == nil })
 	})
 }
 
