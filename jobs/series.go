@@ -222,6 +222,11 @@ func (s *store) enterRun(ctx context.Context, job *packedJob, p record) error {
 	e := job.event
 	e.Admitted = true
 	own, err := s.createRecord(ctx, e)
+	if err == nil && own.State == jobrecord.Canceled && own.Error != mergedReason {
+		// The message has been dropped, so no handler enters the run, and Get would not find it.
+		p.Series.Next = jobrecord.SeriesRun{ID: own.ID}
+		return ignoreErrors(s.records.Write(ctx, &p), jobstore.ErrConflict)
+	}
 	err = ignoreErrors(err, jobrecord.ErrExists)
 	for untouched := true; err == nil && own.IsActive(); untouched = own.IsUntouched() {
 		if untouched {
