@@ -180,12 +180,20 @@ func (s *Server) shutDown() {
 	if running == nil {
 		return
 	}
+	disconnect := func() {
+		for _, l := range links {
+			l.closeServerEnds()
+		}
+	}
+	if s.cfg.Dir != "" {
+		// A shutdown keeps the subscriptions of the clients that it closes, and a consumer can spin on a delivery to one
+		// of them. Fake time would then stand still while another consumer waits for its files.
+		disconnect()
+		time.Sleep(time.Millisecond) // In fake time, this returns once the server has removed the subscriptions.
+	}
 	running.Shutdown()
 	running.WaitForShutdown()
-	// nats-server leaves connections open that arrive during its shutdown.
-	for _, l := range links {
-		l.closeServerEnds()
-	}
+	disconnect() // nats-server leaves connections open that arrive during its shutdown.
 }
 
 func (s *Server) setReachable(reachable bool) {
