@@ -40,10 +40,15 @@ type foreignStream struct {
 }
 
 func (l *lab) createForeignStream() foreignStream {
-	js := l.jetStream()
-	s, err := js.CreateStream(l.ctx(), jetstream.StreamConfig{Name: "LOGS", Subjects: []string{"logs"}})
-	l.must(err)
-	return foreignStream{l, js, s}
+	f := foreignStream{lab: l, js: l.jetStream()}
+	natstest.Eventually(l, "the foreign stream is created", func() bool {
+		ctx, cancel := context.WithTimeout(l.Context(), 3*time.Second) // A cluster that has just formed can drop the request.
+		defer cancel()
+		var err error
+		f.stream, err = f.js.CreateStream(ctx, jetstream.StreamConfig{Name: "LOGS", Subjects: []string{"logs"}})
+		return err == nil
+	})
+	return f
 }
 
 // takeAllSpace writes until the account refuses even one byte.
