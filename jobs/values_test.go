@@ -44,20 +44,21 @@ func TestInspectShowsWhatWentInAndCameOut(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			d, err := jobs.Inspect(ctx, n, "x")
 			wantError(t, err, nil)
-			got := fmt.Sprint(d.Input != "", d.Undos, d.Shapes)
+			var got strings.Builder
+			fmt.Fprint(&got, d.Input != "", d.Undos, d.Shapes)
 			for _, e := range d.Timeline {
 				if len(e.Value) > 4096 {
 					e.Value = e.Value[len(e.Value)-5:]
 				}
 				if e.Value != "" {
-					got += " " + e.Name + "=" + e.Value
+					fmt.Fprintf(&got, " %s=%s", e.Name, e.Value)
 				}
 				if !e.Began.IsZero() {
-					got += " in " + e.Time.Sub(e.Began).String()
+					fmt.Fprintf(&got, " in %v", e.Time.Sub(e.Began))
 				}
 			}
-			if got != text {
-				t.Errorf("got  %s\nwant %s", got, text)
+			if got.String() != text {
+				t.Errorf("got  %s\nwant %s", &got, text)
 			}
 		}
 		startFlows(t, n, cluster.Any(), "x")

@@ -2,6 +2,7 @@ package overview
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -89,9 +90,7 @@ func (r Retries) Plus(o Retries) Retries {
 // It serves as a lower bound only if the retries could not all be counted.
 func combineRetries(stored Stored, answers map[string]Answer) map[string]Retries {
 	all, estimates := map[string]Retries{}, map[string]int{}
-	for kind, r := range stored.Retries {
-		all[kind] = r
-	}
+	maps.Copy(all, stored.Retries)
 	for _, a := range answers {
 		for kind, r := range a.Retries {
 			all[kind] = all[kind].Plus(r)

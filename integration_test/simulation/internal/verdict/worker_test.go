@@ -3,6 +3,7 @@ package verdict
 import (
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,11 +53,11 @@ func TestOnlyAVerdictIsAPass(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := ""
+			var got strings.Builder
 			for _, violation := range v.Violations {
-				got += violation.Rule
+				got.WriteString(violation.Rule)
 			}
-			if got != want {
+			if got.String() != want {
 				t.Errorf("the violations are %v, want %q", v.Violations, want)
 			}
 			if want != Hang && v.History[0] != "first line" {
