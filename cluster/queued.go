@@ -20,7 +20,7 @@ type QueuedState string
 const (
 	QueuedReady    QueuedState = "ready"    // It is due, and waits for its turn or for the end of a pause.
 	QueuedDelayed  QueuedState = "delayed"  // It waits for the time that After, At or Snooze has set.
-	QueuedRetrying QueuedState = "retrying" // It has failed, and waits for the end of its backoff.
+	QueuedRetrying QueuedState = "retrying" // It has failed, and waits for the end of its backoff or of a later Snooze.
 )
 
 // QueuedMessage is a durable message whose handler is not running.

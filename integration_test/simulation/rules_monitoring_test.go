@@ -176,19 +176,25 @@ func (k *checker) checkListedJobs(p probe) {
 		}
 		var got []cluster.QueuedState
 		isRetryDue := false // The reason stays "retry" until the next attempt starts.
+		isSnoozedRetry := false
 		for _, m := range p.counts.queued {
 			if m.ID == j.ID {
 				got = append(got, m.State)
 				isRetryDue = isRetryDue || j.Reason == "retry" && m.State == cluster.QueuedReady && m.Failures > 0
+				isSnoozedRetry = isSnoozedRetry || j.Reason == "delay" && m.State == cluster.QueuedRetrying && k.hasSnoozed(j.ID, p.begin)
 			}
 		}
 		if len(got) == 0 && k.mayAwaitReconciler(j.ID, p.begin) {
 			continue
 		}
-		if !slices.Contains(got, want) && !isRetryDue {
+		if !slices.Contains(got, want) && !isRetryDue && !isSnoozedRetry {
 			k.failAs("-for-jobs", "at %v, jobs.List says that %s waits for %q, but its messages in Queued are %q", p.begin, j.ID, j.Reason, got)
 		}
 	}
+}
+
+func (k *checker) hasSnoozed(id string, before duration) bool {
+	return k.anyRun(func(r *run) bool { return r.messageID == id && r.outcome == snoozed && r.end.at <= before })
 }
 
 // mayAwaitReconciler reports whether a start may have stored only the record of a job, and the reconciler still has time
