@@ -36,7 +36,7 @@ type Worker struct {
 	Binary string   // the test binary of the simulation
 	Env    []string // additional environment variables
 	// Patience is how long a worker may print nothing before it counts as hung. A whole run may take ten times as long.
-	// The default is a minute, although a typical run takes a second.
+	// The default is a minute, although a typical run takes a few seconds.
 	Patience time.Duration
 }
 
