@@ -50,10 +50,15 @@ func (k *checker) findEventsBefore(move *call) []*call {
 func (k *checker) checkRewinds() {
 	for _, rewind := range k.findAccepted(is(program.Rewind)) {
 		for _, event := range k.listRewound(rewind) {
-			if k.mayBeSkipped(event, rewind.Name, rewind.begin.at, forever) {
+			isOurs := func(r *run) bool { return r.ID == event.ID && r.group == rewind.Name }
+			// The crashes of an unfinished event still count after a rewind, so it can become a dead letter without another run.
+			isPoison := k.anyRun(func(r *run) bool { return isOurs(r) && r.outcome == crashed }) &&
+				!k.anyRun(func(r *run) bool { return isOurs(r) && r.releasesKey() }) &&
+				k.countDeadLetters(program.Subscription(rewind.Name, event.Kind), event.ID) > 0
+			if isPoison || k.mayBeSkipped(event, rewind.Name, rewind.begin.at, forever) {
 				continue
 			}
-			if !k.anyRun(func(r *run) bool { return r.ID == event.ID && r.group == rewind.Name && rewind.begin.before(r.end) }) {
+			if !k.anyRun(func(r *run) bool { return isOurs(r) && rewind.begin.before(r.end) }) {
 				k.fail("RewindGroup returned nil at %v, but %s did not handle %s again", rewind.end, rewind.Name, event.ID)
 			}
 		}
