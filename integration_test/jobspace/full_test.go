@@ -94,14 +94,29 @@ func (s *shop) startAll(count int) {
 
 func (s *shop) wantRefusal(n int) {
 	s.t.Helper()
-	s.wantFull(s.start(n))
-}
-
-func (s *shop) wantFull(err error) {
-	s.t.Helper()
-	if !errors.Is(err, cluster.ErrFull) || !errors.Is(err, cluster.ErrNotDelivered) {
+	if err := s.start(n); !errors.Is(err, cluster.ErrFull) || !errors.Is(err, cluster.ErrNotDelivered) {
 		s.t.Errorf("a new job: %v", err)
 	}
+}
+
+// startUntilFull starts the jobs from n on, and returns the first one that is refused. A server learns with a delay how
+// much the others store, so a NATS cluster can accept a few jobs more, or only the record of one.
+func (s *shop) startUntilFull(n int) int {
+	s.t.Helper()
+	var refusal error
+	natstest.Eventually(s.t, "a new job is refused", func() bool {
+		if refusal = s.start(n); refusal == nil {
+			n++
+		}
+		return refusal != nil
+	})
+	if !errors.Is(refusal, cluster.ErrFull) {
+		s.t.Fatalf("a new job: %v", refusal)
+	}
+	if errors.Is(refusal, cluster.ErrUnknown) {
+		s.must(jobs.Cancel(s.ctx, s.web, fmt.Sprint(n)))
+	}
+	return n
 }
 
 // cancelFirst cancels and deletes job 0.
@@ -223,18 +238,16 @@ accounts { SHOP { jetstream { max_file: %dMB, max_mem: 0 }, users: [{ user: shop
 		s.must(err)
 		s.fillAccount(servers)
 		count := 50
-		refusal := s.start(count)
-		// A server learns with a delay how much the others store, so a cluster can accept a few more jobs.
-		for servers > 1 && refusal == nil && count < 100 {
-			count++
-			refusal = s.start(count)
+		if servers == 1 {
+			s.wantRefusal(count)
+		} else {
+			count = s.startUntilFull(count)
 		}
-		s.wantFull(refusal)
 		s.cancelFirst(s.web)
 		s.startWorker(cluster.Config{}, 100)
 		s.awaitOthers(count)
 		s.must(logs.Purge(s.ctx))
-		natstest.Eventually(t, "new jobs are accepted again", func() bool { return s.start(count) == nil })
+		natstest.Eventually(t, "new jobs are accepted again", func() bool { return s.start(count+1) == nil })
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -27,6 +28,9 @@ const (
 	diskPartBytes, memoryPartBytes = 256 << 10, 32 << 10
 	// bucketShare is the inverse of the share of the bucket that the ballast may take from locks.
 	bucketShare = 4
+	// usageDelay is the wait after releasing a part in a NATS cluster, whose servers tell each other about the usage of
+	// an account up to 1.5 s late. All parts together last longer than that.
+	usageDelay = 400 * time.Millisecond
 )
 
 // Ballast is one node's access to the ballast of its cluster. It is safe for concurrent use.
@@ -63,8 +67,13 @@ func (b *Ballast) Restore(ctx context.Context) error {
 	return nil
 }
 
-// Release deletes one part, and reports whether there was one.
+// Release deletes one part, and reports whether a refused write is worth another attempt.
 func (b *Ballast) Release(ctx context.Context) bool {
+	return b.deletePart(ctx) && (b.NC.ConnectedClusterName() == "" || streams.Wait(ctx, usageDelay))
+}
+
+// deletePart reports whether there was a part to delete.
+func (b *Ballast) deletePart(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
 	defer cancel()
 	_, info := b.readBucket(ctx)

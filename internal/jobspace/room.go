@@ -15,9 +15,6 @@ import (
 const (
 	// minFreed keeps a series of refused writes from making room one record at a time.
 	minFreed = 4 << 10
-	// usageDelay is the wait after releasing a part of the ballast in a NATS cluster, whose servers tell each other about
-	// the usage of an account up to 1.5 s late. All parts together last longer than that.
-	usageDelay = 400 * time.Millisecond
 	// remedyDelay is the time until a remedy that has failed is tried again.
 	remedyDelay = 10 * time.Second
 )
@@ -48,7 +45,7 @@ func (s *Space) Write(ctx context.Context, size int, publish func() error) error
 func (s *Space) makeRoom(ctx context.Context, refusal error, size int64, mayWait bool) bool {
 	isBucketFull := !streams.IsAccountOrServerFull(refusal)
 	if !isBucketFull && s.releaseBallast(ctx) {
-		return s.cfg.NC.ConnectedClusterName() == "" || streams.Wait(ctx, usageDelay)
+		return true
 	}
 	u, err := s.measure(ctx)
 	if err != nil || u.lastSeq == 0 {
