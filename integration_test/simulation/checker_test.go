@@ -230,9 +230,18 @@ func (k *checker) mayBeGone(id string, from, to duration) bool {
 	mayHaveExpired := func(r *run) bool {
 		mayHaveFinished := (r.messageID == id || r.ID == id) && (r.finishes() || r.outcome == crashed || r.isReplay)
 		expiry := r.end.at + retention
-		return mayHaveFinished && expiry-2*second <= to && from <= expiry+aftermath
+		return mayHaveFinished && (expiry-2*second <= to && from <= expiry+aftermath || k.mayBeRemovedEarly(r.end.at, from, to))
 	}
 	return k.mayBeRemoved(id, from, to) || k.anyRunOrReplay(mayHaveExpired)
+}
+
+// mayBeRemovedEarly reports whether a job that has finished at a time may have been removed between two times to make room.
+func (k *checker) mayBeRemovedEarly(finished, from, to duration) bool {
+	fillsBucket := slices.ContainsFunc(k.Ops, func(op program.Op) bool { return op.Do == program.FillStream && op.Name == "jobs" })
+	from = max(from, finished+2*minute)
+	return k.Retention == 0 && from <= to && slices.ContainsFunc(k.listFaults(from, to), func(f fault) bool {
+		return f.verb == program.FillAccount || f.verb == program.FillStream && fillsBucket
+	})
 }
 
 // mayBeWithdrawn reports whether a message or job may have been dropped, dead-lettered or canceled between two times.
