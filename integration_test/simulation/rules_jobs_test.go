@@ -197,7 +197,11 @@ func (k *checker) checkFailedJobs() {
 		hasFailed := func(c *call) bool { return !c.isOK() }
 		mayBeDropped := k.mayHappen(0, forever, is(program.DropDead), withKind(j.Kind)) ||
 			k.mayHappen(0, forever, is(program.Delete), withID(trimRun(j.ID)), hasFailed)
-		if !mayBeDropped {
+		// After a fault, the message of a failed job can be queued once more before it becomes a dead letter.
+		failedAt := sinceEpoch(j.Changed)
+		mayBeDroppedFromQueue := !k.isCalm(failedAt, failedAt) &&
+			k.mayHappen(failedAt, failedAt+aftermath, is(program.Drop, program.DropAll), withKind(j.Kind))
+		if !mayBeDropped && !mayBeDroppedFromQueue {
 			k.fail("%s has failed with %q, but has no dead letter", j.ID, j.Error)
 		}
 	}
