@@ -20,6 +20,8 @@ type Dispatchers interface {
 	ListWaiting(ctx context.Context, subject string, q Query) (Listing, error)
 	// Withdraw takes messages out of their queue. The caller removes them from the stream.
 	Withdraw(ctx context.Context, subject string, seqs []uint64) (Withdrawal, error)
+	// Abandon ends the waits of messages that have left the stream while a worker holds them for a limit.
+	Abandon(ctx context.Context, subject string, seqs []uint64)
 	// EndBackoff makes a message eligible, and returns false if it is not in a backoff.
 	EndBackoff(ctx context.Context, subject string, seq uint64) (bool, error)
 }
@@ -143,6 +145,9 @@ func (q *dispatchedQueue) remove(ctx context.Context, ms []Message) (int, error)
 	}
 	n, err := deleteAll(ctx, q.NC, q.stream, w.Remaining)
 	n += len(w.Withdrawn)
+	if err == nil && len(w.Remaining) > 0 {
+		q.Dispatchers.Abandon(ctx, q.subject, w.Remaining)
+	}
 	// A worker that has paused the kind refuses a message without noticing that it is gone, so it would block its key.
 	for i := 0; i < 3 && err == nil && w.Keep > 0 && len(w.Remaining) > 0 && streams.Wait(ctx, refusalWait); i++ {
 		w, err = q.withdraw(ctx, w.Remaining)

@@ -26,7 +26,7 @@ const InspectKind = "-inspect"
 // askWorkersTimeout is short because a hung node remains a member for several seconds.
 const askWorkersTimeout = time.Second
 
-// inspection is a request to the dispatcher of a partition or, if Started is set, to any worker.
+// inspection is a request to the dispatcher of a partition or, if Started or Abandon is set, to any worker.
 type inspection struct {
 	Partition int `json:"p"`
 	// Through is a message that the dispatcher must have read, so that a sender finds what it has just sent.
@@ -36,6 +36,8 @@ type inspection struct {
 	EndBackoff uint64         `json:"end_backoff,omitempty"`
 	// Started asks which of these messages have started on the worker.
 	Started []uint64 `json:"started,omitempty"`
+	// Abandon lists dropped messages, which the worker must stop holding unless they have started.
+	Abandon []uint64 `json:"abandon,omitempty"`
 }
 
 type inspectionResult struct {
@@ -50,6 +52,7 @@ type inspectionResult struct {
 var (
 	errNotReady     = errors.New("the dispatcher of the partition is still taking over")
 	errNoDispatcher = errors.New("no node with handlers is running, or the dispatcher of the partition runs an older release")
+	errDropped      = errors.New("the message was dropped")
 )
 
 // ListWaiting implements [backlog.Dispatchers]. Without a dispatcher that can answer, it relies on the checkpoint.
@@ -82,6 +85,19 @@ func (k *Keys) Withdraw(ctx context.Context, subject string, seqs []uint64) (bac
 		return backlog.Withdrawal{Remaining: seqs}, nil
 	}
 	return r.Withdrawal, err
+}
+
+// Abandon implements [backlog.Dispatchers]. A worker that misses the request notices at the end of its wait that the
+// message has left the stream.
+func (k *Keys) Abandon(ctx context.Context, subject string, seqs []uint64) {
+	k, partition := k.forSubject(subject)
+	ctx, cancel := context.WithTimeout(ctx, askWorkersTimeout)
+	defer cancel()
+	for _, err := range k.Caller.Gather(ctx, k.workerNodes(), k.newRequest(inspection{Partition: partition, Abandon: seqs})) {
+		if err != nil {
+			k.Log.Debug("cannot tell a worker about dropped messages", "partition", partition, "err", err)
+		}
+	}
 }
 
 // EndBackoff implements [backlog.Dispatchers].
@@ -199,9 +215,12 @@ func (k *Keys) handleInspection(ctx context.Context, m *handler.Message) (handle
 	}
 	slices.Sort(in.Withdraw)
 	var r inspectionResult
-	if len(in.Started) > 0 {
+	switch {
+	case len(in.Started) > 0:
 		r.Started = k.worker.filterStarted(in.Partition, in.Started)
-	} else {
+	case len(in.Abandon) > 0:
+		k.worker.abandonUnstarted(in.Partition, in.Abandon)
+	default:
 		k.visitDispatchers(ctx, func(d *dispatcher) {
 			if d.partition == in.Partition {
 				r = d.inspect(in)
@@ -249,4 +268,15 @@ func (w *worker) filterStarted(partition int, seqs []uint64) (started []uint64) 
 		}
 	}
 	return started
+}
+
+// abandonUnstarted cancels the runs of the given messages whose handler has not started.
+func (w *worker) abandonUnstarted(partition int, seqs []uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, seq := range seqs {
+		if r := w.partitions[partition].runs[seq]; r != nil && !r.stopwatch.HasStarted() {
+			r.cancel(errDropped)
+		}
+	}
 }
