@@ -189,11 +189,27 @@ func (s *Server) shutDown() {
 		// A shutdown keeps the subscriptions of the clients that it closes, and a consumer can spin on a delivery to one
 		// of them. Fake time would then stand still while another consumer waits for its files.
 		disconnect()
-		time.Sleep(time.Millisecond) // In fake time, this returns once the server has removed the subscriptions.
+		awaitDisconnects(running)
 	}
 	running.Shutdown()
 	running.WaitForShutdown()
 	disconnect() // nats-server leaves connections open that arrive during its shutdown.
+}
+
+// awaitDisconnects waits up to a second until the server has no client but the control connection.
+func awaitDisconnects(running *server.Server) {
+	poll := time.NewTicker(time.Millisecond)
+	defer poll.Stop()
+	for timeout := time.After(time.Second); ; {
+		select {
+		case <-poll.C:
+			if running.NumClients() <= 1 {
+				return
+			}
+		case <-timeout:
+			return
+		}
+	}
 }
 
 func (s *Server) setReachable(reachable bool) {
