@@ -126,7 +126,8 @@ func (k *checker) hasLostUndoMessage(j jobs.Job) bool {
 
 func (k *checker) checkDroppedUndos() {
 	for _, j := range k.listFinalJobs() {
-		if k.hasLostUndoMessage(j) {
+		mayHaveLostLetter := k.hasSeen(j.ID, undoFails) && k.mayHappen(sinceEpoch(j.Changed), forever, is(program.DropDead), withKind(j.Kind))
+		if k.hasLostUndoMessage(j) && !mayHaveLostLetter {
 			k.fail("the message of %s was dropped, and it stays %s without its undos", j.ID, j.State)
 		}
 	}
