@@ -67,8 +67,12 @@ func (k *checker) checkPauses() {
 // resumesAfter reports whether a run begins at the very end of a fault that had isolated its node during a call. The node
 // has then taken the message before the call, or was declared dead and takes it before it learns of either.
 func (k *checker) resumesAfter(c *call, r *run) bool {
+	delay := k.grace()
+	if isJobKind(r.handler) {
+		delay += 2 * second // The node must first repeat the write that begins the run.
+	}
 	return slices.ContainsFunc(k.faults, func(f fault) bool {
-		return f.isolated == r.process.id && f.from <= c.end.at && f.to <= r.begin.at && r.begin.at <= f.to+k.grace()
+		return f.isolated == r.process.id && f.from <= c.end.at && f.to <= r.begin.at && r.begin.at <= f.to+delay
 	})
 }
 
