@@ -99,9 +99,10 @@ func (s *shop) wantRefusal(n int) {
 	}
 }
 
-// startUntilFull starts the jobs from n on, and returns the first one that is refused. A server learns with a delay how
-// much the others store, so a NATS cluster can accept a few jobs more, or only the record of one.
-func (s *shop) startUntilFull(n int) int {
+// startUntilFull starts jobs from n on until one is refused. It returns the number of that job, and the first number
+// that is still unused. The servers of a NATS cluster exchange their usage with a delay, so they can accept a few more
+// jobs, or only the record of one.
+func (s *shop) startUntilFull(n int) (refused, unused int) {
 	s.t.Helper()
 	var refusal error
 	natstest.Eventually(s.t, "a new job is refused", func() bool {
@@ -115,8 +116,9 @@ func (s *shop) startUntilFull(n int) int {
 	}
 	if errors.Is(refusal, cluster.ErrUnknown) {
 		s.must(jobs.Cancel(s.ctx, s.web, fmt.Sprint(n)))
+		return n, n + 1
 	}
-	return n
+	return n, n
 }
 
 // cancelFirst cancels and deletes job 0.
@@ -237,17 +239,17 @@ accounts { SHOP { jetstream { max_file: %dMB, max_mem: 0 }, users: [{ user: shop
 		logs, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: "LOGS", Subjects: []string{"logs"}, Replicas: servers})
 		s.must(err)
 		s.fillAccount(servers)
-		count := 50
+		count, unused := 50, 50
 		if servers == 1 {
 			s.wantRefusal(count)
 		} else {
-			count = s.startUntilFull(count)
+			count, unused = s.startUntilFull(count)
 		}
 		s.cancelFirst(s.web)
 		s.startWorker(cluster.Config{}, 100)
 		s.awaitOthers(count)
 		s.must(logs.Purge(s.ctx))
-		natstest.Eventually(t, "new jobs are accepted again", func() bool { return s.start(count+1) == nil })
+		natstest.Eventually(t, "new jobs are accepted again", func() bool { return s.start(unused) == nil })
 	})
 }
 
