@@ -199,8 +199,9 @@ func (k *checker) checkFailedJobs() {
 			k.mayHappen(0, forever, is(program.Delete), withID(trimRun(j.ID)), hasFailed)
 		// After a fault, the message of a failed job can be queued once more before it becomes a dead letter.
 		failedAt := sinceEpoch(j.Changed)
+		selects := func(c *call) bool { return c.Selects(k.findSpec(j.ID)) }
 		mayBeDroppedFromQueue := !k.isCalm(failedAt, failedAt) &&
-			k.mayHappen(failedAt, failedAt+aftermath, is(program.Drop, program.DropAll), withKind(j.Kind))
+			k.mayHappen(failedAt, failedAt+aftermath, is(program.Drop, program.DropAll), selects)
 		if !mayBeDropped && !mayBeDroppedFromQueue {
 			k.fail("%s has failed with %q, but has no dead letter", j.ID, j.Error)
 		}
