@@ -48,7 +48,7 @@ func (n *Node) monitorNATS(ctx context.Context) {
 		last        = n.nc.LastError()
 		connection  = n.nc.Stats().Reconnects
 		next        = time.Now().Add(recheckInterval + n.checkSpread())
-		reconnected bool // No check has found yet that the last reconnect has restored all subscriptions.
+		reconnected bool // It stays set until a check confirms that the reconnect has restored all subscriptions.
 	)
 	for {
 		select {

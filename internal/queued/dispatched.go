@@ -20,7 +20,7 @@ type Dispatchers interface {
 	ListWaiting(ctx context.Context, subject string, q Query) (Listing, error)
 	// Withdraw takes messages out of their queue. The caller removes them from the stream.
 	Withdraw(ctx context.Context, subject string, seqs []uint64) (Withdrawal, error)
-	// Abandon ends the waits of messages that have left the stream while a worker holds them for a limit.
+	// Abandon tells the workers that messages have left the stream, so that they stop waiting for a permit to run them.
 	Abandon(ctx context.Context, subject string, seqs []uint64)
 	// EndBackoff makes a message eligible, and returns false if it is not in a backoff.
 	EndBackoff(ctx context.Context, subject string, seq uint64) (bool, error)

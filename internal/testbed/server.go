@@ -187,7 +187,7 @@ func (s *Server) shutDown() {
 	}
 	if s.cfg.Dir != "" {
 		// A shutdown keeps the subscriptions of the clients that it closes, and a consumer can spin on a delivery to one
-		// of them. Fake time would then stand still while another consumer waits for its files.
+		// of them. Fake time would then stall while another consumer waits for its files.
 		disconnect()
 		awaitDisconnects(running)
 	}
