@@ -191,6 +191,9 @@ func (k *checker) checkFailedJobs() {
 		if j.State != jobs.Failed || j.Code < 500 || k.countDeadLetters(j.Kind, j.ID) > 0 || k.hasLostUndoMessage(j) {
 			continue
 		}
+		if k.hasNeverHadMessage(j.ID) { // There is nothing to make a dead letter of.
+			continue
+		}
 		if !j.Undoing && k.hasSeen(j.ID, undoReached) { // A job that has been undone is final.
 			continue
 		}

@@ -118,8 +118,7 @@ func (k *checker) checkUndosAreComplete() {
 func (k *checker) hasLostUndoMessage(j jobs.Job) bool {
 	s := k.findSpec(j.ID)
 	encoded, _ := json.Marshal(body{Spec: s}) // These types cannot fail to encode.
-	isUnknown := func(c *call) bool { return c.result == unknown }
-	mayLackInput := len(encoded) > jobrecord.MaxInputBytes || len(k.findCalls(creates, withID(s.ID), isUnknown)) > 0
+	mayLackInput := len(encoded) > jobrecord.MaxInputBytes || k.hasInterruptedStart(s.ID, forever)
 	return j.Undoing && mayLackInput && k.countDeadLetters(j.Kind, j.ID) == 0 &&
 		k.mayHappen(0, forever, is(program.Drop, program.DropAll), func(c *call) bool { return c.Selects(s) })
 }
@@ -206,4 +205,17 @@ func (k *checker) checkTrySuspensions() {
 			}
 		}
 	}
+}
+
+// hasInterruptedStart reports whether a start that began before a time may have stored the job's record without its message.
+func (k *checker) hasInterruptedStart(id string, before duration) bool {
+	isInterrupted := func(c *call) bool { return c.result == unknown && c.begin.at < before }
+	return len(k.findCalls(creates, withID(id), isInterrupted)) > 0
+}
+
+// hasNeverHadMessage reports whether a job has never run, and owes its record to an interrupted start that nobody has
+// repeated with success.
+func (k *checker) hasNeverHadMessage(id string) bool {
+	hasRun := k.anyRun(func(r *run) bool { return r.messageID == id })
+	return !hasRun && k.hasInterruptedStart(id, forever) && len(k.findAccepted(creates, withID(id))) == 0
 }
