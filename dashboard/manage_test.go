@@ -302,8 +302,14 @@ func TestQueuedRoutes(t *testing.T) {
 	natstest.Eventually(t, "the remaining messages are handled", func() bool { return handled.Load() == 201 })
 }
 
+// In real time, a stall of the machine would restart the dispatcher, which then does not know the key's last error.
 func TestKindShowsLanesAndFailingKeys(t *testing.T) {
-	n := startNode(t, func(n *cluster.Node) {
+	clustertest.FakeTime(t, testKindShowsLanesAndFailingKeys)
+}
+
+func testKindShowsLanesAndFailingKeys(t *testing.T) {
+	t.Helper()
+	n := clustertest.New(t).Node("a", func(n *cluster.Node) {
 		cluster.Handle(n, func(context.Context, *cluster.Msg[export]) error { return nil },
 			cluster.PerLane(func(string) cluster.LaneLimit { return cluster.LaneLimit{Rate: 1, Per: time.Hour} }))
 		cluster.Handle(n, func(context.Context, *cluster.Msg[job]) error {
