@@ -191,7 +191,7 @@ func (k *checker) checkFailedJobs() {
 		if j.State != jobs.Failed || j.Code < 500 || k.countDeadLetters(j.Kind, j.ID) > 0 || k.hasLostUndoMessage(j) {
 			continue
 		}
-		if k.hasNeverHadMessage(j.ID) { // There is nothing to make a dead letter of.
+		if k.hasLostFirstMessage(j) { // No message exists that could become a dead letter.
 			continue
 		}
 		if !j.Undoing && k.hasSeen(j.ID, undoReached) { // A job that has been undone is final.

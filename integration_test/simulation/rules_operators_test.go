@@ -79,7 +79,7 @@ func (k *checker) resumesAfter(c *call, r *run) bool {
 func (k *checker) checkDrops() {
 	for _, drop := range k.listCertainDrops() {
 		for _, c := range k.findAccepted(is(program.Start, program.Send)) {
-			// Repeating the interrupted start of a delayed job can leave it to the reconciler to queue the message.
+			// After an interrupted start, a delayed job can lack its message until the reconciler sends one.
 			mayBeQueuedLater := c.Do == program.Start && c.After > 0 && k.hasInterruptedStart(c.ID, c.begin.at)
 			if drop.Selects(c.Spec) && c.end.at < drop.begin.at && c.Mode == "" && !isBroadcast(c) && !mayBeQueuedLater {
 				k.checkDropped(drop, c, c.Kind)

@@ -3,6 +3,7 @@ package simulation
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/internal/jobrecord"
@@ -207,15 +208,17 @@ func (k *checker) checkTrySuspensions() {
 	}
 }
 
-// hasInterruptedStart reports whether a start that began before a time may have stored the job's record without its message.
+// hasInterruptedStart reports whether a start with an unknown outcome began before the given time. Such a start may have
+// stored the job's record without its message.
 func (k *checker) hasInterruptedStart(id string, before duration) bool {
 	isInterrupted := func(c *call) bool { return c.result == unknown && c.begin.at < before }
 	return len(k.findCalls(creates, withID(id), isInterrupted)) > 0
 }
 
-// hasNeverHadMessage reports whether a job has never run, and owes its record to an interrupted start that nobody has
-// repeated with success.
-func (k *checker) hasNeverHadMessage(id string) bool {
-	hasRun := k.anyRun(func(r *run) bool { return r.messageID == id })
-	return !hasRun && k.hasInterruptedStart(id, forever) && len(k.findAccepted(creates, withID(id))) == 0
+// hasLostFirstMessage reports whether a job has failed because its start was interrupted before it sent the message, and
+// no later start has succeeded.
+func (k *checker) hasLostFirstMessage(j jobs.Job) bool {
+	hasRun := k.anyRun(func(r *run) bool { return r.messageID == j.ID })
+	isStarted := len(k.findAccepted(creates, withID(j.ID))) > 0
+	return strings.Contains(j.Error, "message is lost") && !hasRun && !isStarted && k.hasInterruptedStart(j.ID, forever)
 }
