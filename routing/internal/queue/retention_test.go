@@ -41,7 +41,7 @@ func TestDeclaringSchedulesNeedsFewRequests(t *testing.T) {
 		time.Sleep(time.Millisecond) // The spy receives the last requests.
 		// Each doubling of the schedules is worth a few counts per caller, and one read of every schedule. A caller whose
 		// count was overtaken can repeat those reads. Reading all schedules for each declaration would take 46,000.
-		if counts.Load() > schedules/2 || reads.Load() > 2*callers*schedules {
+		if counts.Load() > schedules/2 || reads.Load() > callers*schedules {
 			t.Errorf("%d schedules were counted %d times and caused %d reads", schedules, counts.Load(), reads.Load())
 		}
 	})
