@@ -304,29 +304,26 @@ func TestQueuedRoutes(t *testing.T) {
 
 // In real time, a stall of the machine would restart the dispatcher, which then does not know the key's last error.
 func TestKindShowsLanesAndFailingKeys(t *testing.T) {
-	clustertest.FakeTime(t, testKindShowsLanesAndFailingKeys)
-}
-
-func testKindShowsLanesAndFailingKeys(t *testing.T) {
-	t.Helper()
-	n := clustertest.New(t).Node("a", func(n *cluster.Node) {
-		cluster.Handle(n, func(context.Context, *cluster.Msg[export]) error { return nil },
-			cluster.PerLane(func(string) cluster.LaneLimit { return cluster.LaneLimit{Rate: 1, Per: time.Hour} }))
-		cluster.Handle(n, func(context.Context, *cluster.Msg[job]) error {
-			return cluster.RetryAfter(time.Hour, errors.New("secret error"))
+	clustertest.FakeTime(t, func(t *testing.T) {
+		n := clustertest.New(t).Node("a", func(n *cluster.Node) {
+			cluster.Handle(n, func(context.Context, *cluster.Msg[export]) error { return nil },
+				cluster.PerLane(func(string) cluster.LaneLimit { return cluster.LaneLimit{Rate: 1, Per: time.Hour} }))
+			cluster.Handle(n, func(context.Context, *cluster.Msg[job]) error {
+				return cluster.RetryAfter(time.Hour, errors.New("secret error"))
+			})
 		})
+		for range 3 {
+			must(t, n.Send(t.Context(), cluster.Lane("secret-lane"), export{}), n.Send(t.Context(), cluster.Key("secret-key"), job{}))
+		}
+		c, viewer := operatorOf(t, n), client{t, Handler(n, Config{})}
+		c.await("GET kinds/export", `"lane":"secret-lane","waiting":2`, `"held_by":"lane-rate"`, `"per_ms":3600000`, `"drain_ms":7200000`)
+		c.await("GET kinds/job", `"key":"secret-key"`, `"attempts":1`, "secret error")
+		seen := viewer.want(200, "GET kinds/export", "lane-rate") + viewer.want(200, "GET kinds/job", `"attempts":1`) +
+			viewer.want(200, "GET state") + viewer.want(200, "GET doctor")
+		if strings.Contains(seen, "secret") {
+			t.Errorf("a viewer without Bodies sees %s", seen)
+		}
 	})
-	for range 3 {
-		must(t, n.Send(t.Context(), cluster.Lane("secret-lane"), export{}), n.Send(t.Context(), cluster.Key("secret-key"), job{}))
-	}
-	c, viewer := operatorOf(t, n), client{t, Handler(n, Config{})}
-	c.await("GET kinds/export", `"lane":"secret-lane","waiting":2`, `"held_by":"lane-rate"`, `"per_ms":3600000`, `"drain_ms":7200000`)
-	c.await("GET kinds/job", `"key":"secret-key"`, `"attempts":1`, "secret error")
-	seen := viewer.want(200, "GET kinds/export", "lane-rate") + viewer.want(200, "GET kinds/job", `"attempts":1`) +
-		viewer.want(200, "GET state") + viewer.want(200, "GET doctor")
-	if strings.Contains(seen, "secret") {
-		t.Errorf("a viewer without Bodies sees %s", seen)
-	}
 }
 
 func TestDeadLettersAreSearched(t *testing.T) {
