@@ -8,7 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/natsconn"
+	"github.com/catga/catga-go/internal/natsio/natsconn"
 )
 
 // Dial connects to NATS with the settings that a node needs. urls is a comma-separated list of servers and defaults to

@@ -3,7 +3,7 @@ package cluster
 import (
 	"time"
 
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/overview"
 )
 
 // Bottleneck names the limit that holds messages back. It is empty if none does.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
 // ErrNoSubscription means that a consumer group, or the named subscription of it, does not exist.
-var ErrNoSubscription = events.ErrNoSubscription
+var ErrNoSubscription = groupstate.ErrNoSubscription
 
 // SubscriptionOverview is the state of one subscription of a consumer group. It is read from NATS, so it also covers a
 // group that is down. For a running group, it is about 100 ms old.
@@ -47,7 +47,7 @@ type SubscriptionOverview struct {
 }
 
 // AtRisk reports whether the oldest unhandled event has used up half of its retention, by age or by size.
-func (s SubscriptionOverview) AtRisk() bool { return s.RetentionUsed >= events.RiskThreshold }
+func (s SubscriptionOverview) AtRisk() bool { return s.RetentionUsed >= groupstate.RiskThreshold }
 
 func convertSubscriptions(subscriptions []overview.Subscription) (all []SubscriptionOverview) {
 	for _, s := range subscriptions {

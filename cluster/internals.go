@@ -7,9 +7,9 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/queued"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/routing"
 )
 

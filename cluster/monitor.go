@@ -12,8 +12,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/natsconn"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/natsconn"
 )
 
 const (
@@ -63,7 +64,7 @@ func (n *Node) monitorNATS(ctx context.Context) {
 			continue
 		}
 		now, seen := n.nc.Stats().Reconnects, n.nc.LastError()
-		newRefusal := seen != last && streams.SubscriptionRefused(seen) //nolint:errorlint // identity tells a new error
+		newRefusal := seen != last && access.SubscriptionRefused(seen) //nolint:errorlint // identity tells a new error
 		if now != connection {
 			// All nodes may have reconnected together, and the server has enough to do without their checks.
 			connection, reconnected, next = now, true, time.Now().Add(n.checkSpread())
@@ -148,7 +149,7 @@ func (n *Node) recordCheckResult(ctx context.Context, err error) {
 		if before != nil {
 			log.Info("this node works again")
 		}
-		if errors.Is(before, nats.ErrMaxSubscriptionsExceeded) || errors.Is(before, streams.ErrDenied) {
+		if errors.Is(before, nats.ErrMaxSubscriptionsExceeded) || errors.Is(before, natsio.ErrDenied) {
 			_ = n.nc.ForceReconnect() // The server dropped subscriptions, and a reconnect restores them.
 		}
 	case n.refusal.since.IsZero():

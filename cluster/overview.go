@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/catga/catga-go/internal/meter"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/catga/catga-go/internal/permissions"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/setting"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -44,7 +44,7 @@ func Permissions(cfg Config, stores ...string) (Grants, error) {
 		return Grants{}, prefixError(fmt.Errorf("permissions: %w", err))
 	}
 	g := Grants{Responses: 10}
-	g.Publish, g.Subscribe = permissions.Grant(cluster, node, inbox, !cfg.NoProvision, stores)
+	g.Publish, g.Subscribe = access.Grant(cluster, node, inbox, !cfg.NoProvision, stores)
 	return g, nil
 }
 
@@ -55,7 +55,7 @@ func (g Grants) WithSource(group string, from Source) (Grants, error) {
 	if err := errors.Join(wire.CheckGroup(group), wire.CheckForeignStream(from.Stream)); err != nil {
 		return Grants{}, prefixError(fmt.Errorf("permissions: %w", err))
 	}
-	g.Publish, g.Subscribe = slices.Concat(g.Publish, permissions.ForeignStream(from.Stream, group)), slices.Clone(g.Subscribe)
+	g.Publish, g.Subscribe = slices.Concat(g.Publish, access.ForeignStream(from.Stream, group)), slices.Clone(g.Subscribe)
 	return g, nil
 }
 

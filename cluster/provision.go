@@ -5,7 +5,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -24,7 +24,7 @@ func (n *Node) Provision(ctx context.Context, want ...jetstream.StreamConfig) er
 			n.storeStreams.Store(c.Name, nil)
 		}
 	}
-	return prefixError(n.ensurer.Ensure(ctx, n.nc, streams.Options{
+	return prefixError(n.ensurer.Ensure(ctx, n.nc, provision.Options{
 		Replicas: n.cfg.Replicas, MaxBytes: n.cfg.MaxBytes, NoProvision: n.cfg.NoProvision, Log: n.cfg.Log,
 		Cluster: wire.Cluster(n.cfg.Cluster), Configure: n.cfg.configureStream,
 	}, want...))
@@ -36,5 +36,5 @@ func (n *Node) checkReplicas(ctx context.Context) error {
 	for name := range n.storeStreams.Range {
 		stores = append(stores, name.(string))
 	}
-	return streams.ReadReplication(ctx, n.nc, wire.Cluster(n.cfg.Cluster), stores).Check()
+	return provision.ReadReplication(ctx, n.nc, wire.Cluster(n.cfg.Cluster), stores).Check()
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/headers"
-	"github.com/catga/catga-go/internal/queued"
+	"github.com/catga/catga-go/internal/encoding/headers"
+	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/catga/catga-go/internal/cron"
+	"github.com/catga/catga-go/internal/policy/cron"
 	"github.com/catga/catga-go/routing"
 )
 

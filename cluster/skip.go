@@ -9,8 +9,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing"
 )
@@ -68,7 +69,7 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 	for {
 		err := n.Lock(ctx, wire.ScheduleLock(m.Skippable), locked, WaitAtMost(skipLockWait))
 		switch {
-		case !skipped || err != nil && (ctx.Err() != nil || streams.IsPermanent(err)):
+		case !skipped || err != nil && (ctx.Err() != nil || natsio.IsPermanent(err)):
 			return err
 		case err == nil || errors.Is(err, ErrLocked) && !mustRun:
 			if mustRun, err = isUnfinishedJob(ctx, m.ID, opts); err != nil {
@@ -96,8 +97,8 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 // isOvertaken reports whether another tick has finished since m was due.
 func (n *Node) isOvertaken(ctx context.Context, m *routing.Msg) (late bool, err error) {
 	stream, subject := n.endMarkerLocation(m.Skippable)
-	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
-		marker, ok, err := streams.Get(ctx, n.nc, stream, streams.Query{LastBySubj: subject})
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		marker, ok, err := read.Get(ctx, n.nc, stream, read.Query{LastBySubj: subject})
 		late = ok && string(marker.Data) != m.ID && marker.Time.After(m.Sent)
 		return err
 	})
@@ -109,7 +110,7 @@ func (n *Node) isOvertaken(ctx context.Context, m *routing.Msg) (late bool, err 
 
 // storeEndMarker records that a run has finished, even if ctx is already canceled.
 func (n *Node) storeEndMarker(ctx context.Context, m *routing.Msg) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), natsio.RequestTimeout)
 	defer cancel()
 	_, subject := n.endMarkerLocation(m.Skippable)
 	js, err := jetstream.New(n.nc)

@@ -10,8 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -56,7 +56,7 @@ func (s Streams) List(ctx context.Context) ([]Stream, error) {
 		names = append(names, l.Stream.ShortName())
 	}
 	var all []Stream
-	for _, name := range append(names, streams.StateStreams(ctx, s.n.nc, cluster)...) {
+	for _, name := range append(names, provision.StateStreams(ctx, s.n.nc, cluster)...) {
 		named, info, err := s.describe(ctx, name)
 		switch {
 		case err == nil:
@@ -94,10 +94,10 @@ func (s Streams) ForceUpdate(ctx context.Context, name string, l StreamLimits) (
 func (s Streams) update(ctx context.Context, name string, l StreamLimits, force bool) (Stream, error) {
 	named, info, err := s.describe(ctx, name)
 	if err == nil {
-		if err = streams.Limits(l).Check(named); err != nil {
+		if err = provision.Limits(l).Check(named); err != nil {
 			err = outcome.Invalid(err)
 		} else {
-			info, err = streams.Update(ctx, s.jetStream(), info, streams.Limits(l), force)
+			info, err = provision.Update(ctx, s.jetStream(), info, provision.Limits(l), force)
 		}
 	}
 	if err != nil {
@@ -114,7 +114,7 @@ func (s Streams) Upgrade(ctx context.Context) (changed []string, err error) {
 		named, info, err := s.describe(ctx, l.Stream.ShortName())
 		upgraded := false
 		if err == nil {
-			upgraded, err = streams.Upgrade(ctx, s.jetStream(), l.Stream, info.Config)
+			upgraded, err = provision.Upgrade(ctx, s.jetStream(), l.Stream, info.Config)
 		}
 		if upgraded {
 			changed = append(changed, named.Short)
@@ -127,11 +127,11 @@ func (s Streams) Upgrade(ctx context.Context) (changed []string, err error) {
 
 func (s Streams) describe(ctx context.Context, name string) (wire.NamedStream, *jetstream.StreamInfo, error) {
 	cluster := wire.Cluster(s.n.cfg.Cluster)
-	named, err := streams.Lookup(cluster, name)
+	named, err := provision.Lookup(cluster, name)
 	if err != nil {
 		return named, nil, outcome.Invalid(err)
 	}
-	info, err := streams.Describe(ctx, s.jetStream(), named.Name)
+	info, err := provision.Describe(ctx, s.jetStream(), named.Name)
 	if err != nil || named.Store == "" {
 		return named, info, err
 	}
@@ -149,7 +149,7 @@ func (s Streams) jetStream() jetstream.JetStream {
 
 func convertStream(named wire.NamedStream, info *jetstream.StreamInfo) Stream {
 	s := Stream{
-		Name: named.Short, NATSName: named.Name, Limits: StreamLimits(streams.LimitsOf(info.Config)),
+		Name: named.Short, NATSName: named.Name, Limits: StreamLimits(provision.LimitsOf(info.Config)),
 		Messages: int64(info.State.Msgs), Bytes: int64(info.State.Bytes), Replicas: info.Config.Replicas,
 	}
 	if s.Messages > 0 {
@@ -162,13 +162,13 @@ func convertStream(named wire.NamedStream, info *jetstream.StreamInfo) Stream {
 func (cfg *Config) checkStreams() error {
 	var problems []error
 	for _, name := range slices.Sorted(maps.Keys(cfg.Streams)) {
-		named, err := streams.Lookup(wire.Cluster(cfg.Cluster), name)
+		named, err := provision.Lookup(wire.Cluster(cfg.Cluster), name)
 		switch {
 		case err != nil:
 		case named.Short != name:
 			err = fmt.Errorf("stream %s: use its short name %q", name, named.Short)
 		default:
-			err = streams.Limits(cfg.Streams[name]).Check(named)
+			err = provision.Limits(cfg.Streams[name]).Check(named)
 		}
 		problems = append(problems, err)
 	}
@@ -178,6 +178,6 @@ func (cfg *Config) checkStreams() error {
 // configureStream applies cfg.Streams to the configuration of a new stream.
 func (cfg *Config) configureStream(c *jetstream.StreamConfig) {
 	if named, ok := wire.Cluster(cfg.Cluster).LookupStream(c.Name); ok && named.Name == c.Name {
-		streams.Limits(cfg.Streams[named.Short]).Apply(c)
+		provision.Limits(cfg.Streams[named.Short]).Apply(c)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"iter"
 
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/topics"
+	"github.com/catga/catga-go/internal/pubsub/topics"
 	"github.com/catga/catga-go/routing"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/catga/catga-go/internal/topics"
+	"github.com/catga/catga-go/internal/pubsub/topics"
 )
 
 // TopicInfo describes a topic, as returned by [Node.Topics].

@@ -10,8 +10,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/cron"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/cron"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -66,7 +67,7 @@ func (c *Cluster) skipTo(now time.Time) {
 
 // dueMessage is a delayed message or schedule, with the simulated time at which the server would deliver it.
 type dueMessage struct {
-	streams.Message
+	read.Message
 	at       time.Time
 	nextTick string      // time of the following tick; empty unless it is a schedule
 	retry    *eventRetry // set instead of Message for the retry of an event
@@ -79,12 +80,12 @@ type storedAt struct {
 }
 
 // listDelayed yields the messages that wait in LATER, and the timers of suspended jobs.
-func (c *Cluster) listDelayed(ctx context.Context) iter.Seq2[streams.Message, error] {
-	return func(yield func(streams.Message, error) bool) {
+func (c *Cluster) listDelayed(ctx context.Context) iter.Seq2[read.Message, error] {
+	return func(yield func(read.Message, error) bool) {
 		for _, family := range []wire.Family{wire.Delayed, wire.Timer} {
 			subject := names.Subject(family, ">")
-			for m, err := range streams.All(ctx, c.nc, names.StreamOf(subject), streams.Query{Seq: 1, NextBySubj: subject}) {
-				if family == wire.Timer && streams.Code(err) == jetstream.JSErrCodeStreamNotFound || !yield(m, err) {
+			for m, err := range read.All(ctx, c.nc, names.StreamOf(subject), read.Query{Seq: 1, NextBySubj: subject}) {
+				if family == wire.Timer && natsio.Code(err) == jetstream.JSErrCodeStreamNotFound || !yield(m, err) {
 					return
 				}
 			}

@@ -12,9 +12,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/internal/testbed"
-	"github.com/catga/catga-go/internal/testhook"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/testing/testbed"
+	"github.com/catga/catga-go/internal/testing/testhook"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -77,7 +77,7 @@ func (h *harness) TrackDatabase(db testhook.Database) {
 // ExpireMessage implements testhook.Harness. It ignores errors, because the caller's next request to the same stream
 // reports them.
 func (h *harness) ExpireMessage(ctx context.Context, stream, subject string) {
-	m, ok, _ := streams.Get(ctx, h.js.Conn(), stream, streams.Query{LastBySubj: subject})
+	m, ok, _ := read.Get(ctx, h.js.Conn(), stream, read.Query{LastBySubj: subject})
 	if !ok {
 		return
 	}

@@ -7,15 +7,15 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/flow"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 // pendingInLanes describes one of the handled kinds that has unfinished messages in its lanes, or returns "". A worker
 // stores a retry before it reports the message as finished, so the retry is in LATER by then.
 func (c *Cluster) pendingInLanes(ctx context.Context, handled map[string]bool) (found string, err error) {
-	info, err := streams.Info(ctx, c.js, names.Stream(wire.Lanes), names.Subject(wire.LaneQueue, ">"))
+	info, err := read.Info(ctx, c.js, names.Stream(wire.Lanes), names.Subject(wire.LaneQueue, ">"))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return "", nil
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -179,6 +179,6 @@ func (i *Inspector) countArrivals(
 	if sub != nil && sub.Stream != "" || !i.mayRequest(ctx, "$JS.API.DIRECT.GET."+stream) {
 		return 0, first, false
 	}
-	n, m, err := streams.Count(ctx, i.node.Conn(), stream, streams.Query{StartTime: &since, NextBySubj: subject})
+	n, m, err := read.Count(ctx, i.node.Conn(), stream, read.Query{StartTime: &since, NextBySubj: subject})
 	return n, m.Time, err == nil
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/capacity"
-	"github.com/catga/catga-go/internal/jobspace"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -63,8 +63,8 @@ func (i *Inspector) readFullStreams(ctx context.Context, now time.Time, e *evide
 // findBlockedStream returns the destination stream of the oldest message that was refused when it came due, or "".
 func (i *Inspector) findBlockedStream(ctx context.Context) string {
 	names := wire.Cluster(i.node.Cluster())
-	m, ok, err := streams.Get(ctx, i.node.Conn(), names.Stream(wire.Later),
-		streams.Query{Seq: 1, NextBySubj: names.Subject(wire.Delayed, wire.BlockedName(">"))})
+	m, ok, err := read.Get(ctx, i.node.Conn(), names.Stream(wire.Later),
+		read.Query{Seq: 1, NextBySubj: names.Subject(wire.Delayed, wire.BlockedName(">"))})
 	if err != nil || !ok {
 		return ""
 	}

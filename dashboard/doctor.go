@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -202,7 +203,7 @@ func (i *Inspector) readStream(ctx context.Context, stream wire.Stream) (streamI
 	defer cancel()
 	s := streamInfo{name: wire.Cluster(i.node.Cluster()).Stream(stream)}
 	if !i.mayReadStream(ctx, stream) {
-		return s, streams.ErrDenied
+		return s, natsio.ErrDenied
 	}
 	reply, err := i.node.Conn().RequestWithContext(ctx, "$JS.API.STREAM.INFO."+s.name, nil)
 	if err == nil {
@@ -244,11 +245,11 @@ func (c *Check) checkStreams(all []streamInfo, err error) {
 	}
 }
 
-func (i *Inspector) readReplication(ctx context.Context) streams.Replication {
-	return streams.ReadReplication(ctx, i.node.Conn(), wire.Cluster(i.node.Cluster()), nil)
+func (i *Inspector) readReplication(ctx context.Context) provision.Replication {
+	return provision.ReadReplication(ctx, i.node.Conn(), wire.Cluster(i.node.Cluster()), nil)
 }
 
-func (c *Check) checkReplicas(all []streamInfo, replication streams.Replication) {
+func (c *Check) checkReplicas(all []streamInfo, replication provision.Replication) {
 	var single, behind []string
 	copies := 0
 	for _, s := range all {
@@ -377,5 +378,5 @@ func (c *Check) checkVersions(members []cluster.Member) {
 // isOnlyAboutReplicas reports whether an error of Node.Check says nothing except that a stream has too few replicas.
 func isOnlyAboutReplicas(err error) bool {
 	all, ok := errors.Unwrap(err).(interface{ Unwrap() []error })
-	return ok && len(all.Unwrap()) == 1 && errors.Is(err, streams.ErrFewerReplicas)
+	return ok && len(all.Unwrap()) == 1 && errors.Is(err, provision.ErrFewerReplicas)
 }

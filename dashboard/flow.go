@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/policy/flow"
 )
 
 // kindFlow is the flow control of a kind, in the response of GET kinds/{kind}.

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jsonshape"
+	"github.com/catga/catga-go/internal/encoding/jsonshape"
 	"github.com/catga/catga-go/jobs"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/capacity"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/jobspace"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
 )
 

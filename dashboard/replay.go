@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/deadletters"
+	"github.com/catga/catga-go/internal/inspect/deadletters"
 )
 
 var (

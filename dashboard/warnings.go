@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/services"
+	"github.com/catga/catga-go/internal/inspect/services"
 	"github.com/catga/catga-go/internal/wire"
 )
 

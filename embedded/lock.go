@@ -10,7 +10,7 @@ import (
 
 	"github.com/gofrs/flock"
 
-	"github.com/catga/catga-go/internal/disk"
+	"github.com/catga/catga-go/internal/storage/disk"
 )
 
 const (

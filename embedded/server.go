@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/natsconn"
+	"github.com/catga/catga-go/internal/natsio/natsconn"
 )
 
 // Server is a nats-server embedded in this process or, if [DialOrStart] was given a URL, a connection to an external

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/inspect/statestores"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/stores"
-	"github.com/catga/catga-go/internal/topics"
+	"github.com/catga/catga-go/internal/pubsub/topics"
 	"github.com/catga/catga-go/state"
 )
 
@@ -118,7 +118,7 @@ func TestObserverReadsTopicsAndStores(t *testing.T) {
 		}
 	}
 
-	if _, err := stores.Get(ctx, nc, name, "typo", "ann"); !errors.Is(err, stores.ErrNoStore) {
+	if _, err := statestores.Get(ctx, nc, name, "typo", "ann"); !errors.Is(err, statestores.ErrNoStore) {
 		t.Errorf("a missing store: %v", err)
 	}
 	carts, err := state.Open[int](ctx, n, "carts")
@@ -136,13 +136,13 @@ func TestObserverReadsTopicsAndStores(t *testing.T) {
 	if names, err := state.List(ctx, observer); !slices.Equal(names, []string{"carts"}) || err != nil {
 		t.Errorf("the stores are %q (%v)", names, err)
 	}
-	eve, err := stores.Get(ctx, nc, name, "carts", "eve")
+	eve, err := statestores.Get(ctx, nc, name, "carts", "eve")
 	check(err)
 	for after, want := range map[uint64]string{
 		0: "eve=1 ann@example.com=2 ", eve.Revision: "ann@example.com=2 ", eve.Revision + 1: "", math.MaxUint64: "",
 	} {
 		var got strings.Builder
-		for e, err := range stores.Scan(ctx, nc, name, "carts", after) {
+		for e, err := range statestores.Scan(ctx, nc, name, "carts", after) {
 			check(err)
 			fmt.Fprintf(&got, "%s=%s ", e.Key, e.Value)
 		}
@@ -150,10 +150,10 @@ func TestObserverReadsTopicsAndStores(t *testing.T) {
 			t.Errorf("after revision %d: got %q, want %q", after, &got, want)
 		}
 	}
-	if e, err := stores.Get(ctx, nc, name, "carts", "ann@example.com"); string(e.Value) != "2" || err != nil {
+	if e, err := statestores.Get(ctx, nc, name, "carts", "ann@example.com"); string(e.Value) != "2" || err != nil {
 		t.Errorf("got %+v (%v)", e, err)
 	}
-	if _, err := stores.Get(ctx, nc, name, "carts", "bob"); !errors.Is(err, state.ErrNotFound) {
+	if _, err := statestores.Get(ctx, nc, name, "carts", "bob"); !errors.Is(err, state.ErrNotFound) {
 		t.Errorf("a deleted key: %v", err)
 	}
 }

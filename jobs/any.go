@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/exactjson"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/encoding/exactjson"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // maxCases limits the cases of one wait, which its record lists.

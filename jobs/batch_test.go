@@ -16,8 +16,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -84,7 +84,7 @@ func TestBatchSharesWritesAndCanBeRepeated(t *testing.T) {
 			wantError(t, err, nil)
 			batched := 0
 			for i := range uint64(count) {
-				if m, err := stream.GetMsg(t.Context(), stream.CachedInfo().State.FirstSeq+i); err == nil && streams.IsFromBatch(m.Header) {
+				if m, err := stream.GetMsg(t.Context(), stream.CachedInfo().State.FirstSeq+i); err == nil && write.IsFromBatch(m.Header) {
 					batched++
 				}
 			}

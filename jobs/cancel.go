@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // Cancel cancels a job. A waiting job never runs, and its message leaves its queue. If the job is running, the handler's

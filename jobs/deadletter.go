@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // awaitSettling pauses and returns true if the message of a job may still be on its way to where the record says it is.
 func awaitSettling(ctx context.Context, j *record) bool {
-	return time.Since(j.Changed).Abs() < settleTime && streams.Wait(ctx, settleInterval)
+	return time.Since(j.Changed).Abs() < settleTime && natsio.Sleep(ctx, settleInterval)
 }
 
 // mayHaveDeadLetter reports whether the job has failed with a dead letter, or is old enough for its message to have

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // deferredWrites holds the checkpoints that need no write of their own, until they are stored with the run's next one.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/jobstore"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
 )
 
 // ErrNotEnded means that a job cannot be deleted because it, or the parent that needs its outcome, is unfinished.

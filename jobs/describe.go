@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -78,7 +78,7 @@ func (s *store) describeFully(ctx context.Context, j *record) Job {
 	if job.Reason == "" {
 		return job
 	}
-	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	if job.Reason == string(jobrecord.TypeJob) {
 		if awaited, err := s.records.Read(ctx, j.Notes.Wait.Name); err == nil && !awaited.IsActive() {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // performEffects does what follows from a record that a run or a caller has written: it fires timers and frees space.

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/jobstore"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/job/timers"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/timers"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // Relative is a job in the tree that [Family] returns. Its Job is shortened like those of a [Page].

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 func TestSegmentRoundTrip(t *testing.T) {

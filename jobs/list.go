@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/inspect/pace"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/pace"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -162,8 +163,8 @@ func (s State) isKnown() bool { return s == Waiting || s == Running || s.Ended()
 // searchForList returns the search for a page of the jobs that match f.
 func (s *store) searchForList(ctx context.Context, f *Filter, at cursor) (*search, error) {
 	q := s.newSearch(f.tags(), func(j *record) bool { return s.matchForList(j, f) })
-	info, err := streams.Describe(ctx, q.js, s.names().Stream(wire.Jobs))
-	if errors.Is(err, streams.ErrMissing) { // No job has been started yet.
+	info, err := provision.Describe(ctx, q.js, s.names().Stream(wire.Jobs))
+	if errors.Is(err, natsio.ErrMissing) { // No job has been started yet.
 		return q, nil
 	}
 	if err != nil || info.State.Msgs == 0 {

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/jobstore"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/job/packedjob"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/packedjob"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -99,7 +99,7 @@ func (s *store) applyOutbox(ctx context.Context, kind, id string) error {
 			_, err := s.createRecord(ctx, job.event)
 			return ignoreErrors(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved)
 		}
-		if !streams.Wait(ctx, pause) {
+		if !natsio.Sleep(ctx, pause) {
 			return fmt.Errorf("the start of the job is committed, but has not left the outbox of database %s: %w",
 				strings.TrimPrefix(kind, wire.OutboxKindPrefix), outcome.Ended(ctx))
 		}

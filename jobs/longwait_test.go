@@ -11,9 +11,9 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/job/timers"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/internal/timers"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
@@ -52,7 +52,7 @@ func TestOldWorkflowWaitsForAMatchingNode(t *testing.T) {
 
 		names := wire.Cluster(n.Cluster())
 		js, _ := jetstream.New(n.Conn())
-		timer, _, err := streams.Get(t.Context(), n.Conn(), names.Stream(wire.Waits), streams.Query{LastBySubj: names.Subject(wire.Timer, "*")})
+		timer, _, err := read.Get(t.Context(), n.Conn(), names.Stream(wire.Waits), read.Query{LastBySubj: names.Subject(wire.Timer, "*")})
 		if err := errors.Join(err, matching.Leave(t.Context())); err != nil {
 			t.Fatal(err)
 		}

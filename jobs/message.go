@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/queued"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -159,7 +159,7 @@ func (s *store) guessCursor(ctx context.Context, j *record) (string, error) {
 		stored = fromMillis(j.Created)
 	}
 	since := stored.Add(-cursorMargin)
-	m, ok, err := streams.Get(ctx, s.node.Conn(), s.names().StreamOf(subject), streams.Query{StartTime: &since, NextBySubj: subject})
+	m, ok, err := read.Get(ctx, s.node.Conn(), s.names().StreamOf(subject), read.Query{StartTime: &since, NextBySubj: subject})
 	if !ok {
 		return "", err
 	}

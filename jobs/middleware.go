@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/jobstore"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 )
 
 // passage connects the two sides of the middleware around one call of a job handler. Middleware sees the handler's error
@@ -76,7 +76,7 @@ func (w *worker) touchWhileHeld(ctx context.Context, id string, p *passage) (sto
 	touching.Add(1)
 	pending := time.AfterFunc(touchDelay, func() {
 		defer touching.Done()
-		for again := true; again; again = streams.Wait(ctx, heartbeatInterval) {
+		for again := true; again; again = natsio.Sleep(ctx, heartbeatInterval) {
 			if !p.inside.Load() {
 				_, _ = w.records.Update(ctx, id, touch) // Without it, the job gets a second message, which is harmless.
 			}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // Retention is an option for [Handle] that sets how long the jobs of the kind are kept after they are done or rejected.

@@ -13,9 +13,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/jobstore"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -244,7 +244,7 @@ func (r *run) replacePage(ctx context.Context, j *record, n int, p page) error {
 		switch {
 		case err == nil:
 			r.pages[n] = p
-		case errors.Is(err, cluster.ErrFull) && streams.Wait(ctx, time.Second):
+		case errors.Is(err, cluster.ErrFull) && natsio.Sleep(ctx, time.Second):
 			continue // Space frees up as old records expire.
 		case errors.Is(err, cluster.ErrTooLarge):
 			return cluster.Permanent(err)

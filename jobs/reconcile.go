@@ -13,9 +13,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/nodelocal"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -62,11 +64,11 @@ func (s *store) runReconciler(ctx context.Context) {
 	kinds := s.kinds.options
 	s.kinds.mu.Unlock()
 	lock := wire.JobsLock(digestBytes([]byte(strings.Join(slices.Sorted(maps.Keys(kinds)), " "))))
-	for streams.Wait(ctx, reconcileInterval) {
+	for natsio.Sleep(ctx, reconcileInterval) {
 		err := s.node.Lock(ctx, lock, func(ctx context.Context, _ cluster.Term) error {
 			return (&reconciler{store: s, kinds: kinds}).run(ctx)
 		})
-		if errors.Is(err, streams.ErrDenied) {
+		if errors.Is(err, natsio.ErrDenied) {
 			s.node.Config().Log.Warn("cannot look for jobs that a crash has left without a message", "err", err)
 			return
 		}
@@ -99,13 +101,13 @@ type check struct {
 func (r *reconciler) run(ctx context.Context) error {
 	for {
 		err := r.runRound(ctx)
-		if errors.Is(err, streams.ErrDenied) {
+		if errors.Is(err, natsio.ErrDenied) {
 			return err
 		}
-		if err != nil && ctx.Err() == nil && !errors.Is(err, streams.ErrMissing) {
+		if err != nil && ctx.Err() == nil && !errors.Is(err, natsio.ErrMissing) {
 			r.node.Config().Log.Debug("cannot reconcile jobs; the next round tries again", "err", err)
 		}
-		if !streams.Wait(ctx, reconcileInterval) {
+		if !natsio.Sleep(ctx, reconcileInterval) {
 			return nil
 		}
 	}
@@ -116,7 +118,7 @@ func (r *reconciler) runRound(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	info, err := streams.Describe(ctx, js, r.names().Stream(wire.Jobs))
+	info, err := provision.Describe(ctx, js, r.names().Stream(wire.Jobs))
 	if err != nil {
 		return err
 	}
@@ -190,7 +192,7 @@ func (r *reconciler) runDueChecks(ctx context.Context, x *examiner) error {
 		for i := range seqs {
 			seqs[i] = r.agenda[i].seq
 		}
-		found, err := streams.NextEach(ctx, r.node.Conn(), r.names().Stream(wire.Jobs), seqs)
+		found, err := read.NextEach(ctx, r.node.Conn(), r.names().Stream(wire.Jobs), seqs)
 		if err != nil {
 			return err
 		}

@@ -11,9 +11,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/jobstore"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 // This file has the writes of a run to its record.
@@ -78,7 +78,7 @@ func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error 
 			r.claimed = true
 			r.noticeCancellation(next)
 			return nil
-		case errors.Is(err, cluster.ErrFull) && streams.Wait(ctx, time.Second): // Finished jobs become removable.
+		case errors.Is(err, cluster.ErrFull) && natsio.Sleep(ctx, time.Second): // Finished jobs become removable.
 			// A heartbeat may fit where the events do not. Without it, the job would look abandoned and run again.
 			if len(events) > 0 && time.Since(lastHeartbeat) > heartbeatInterval {
 				_ = r.writeEvents(ctx) // The next attempt meets the same problem.
@@ -202,7 +202,7 @@ func (r *run) monitorRecord(ctx context.Context) {
 			switch err := r.saveEvents(ctx); { // A conflict reveals a cancellation or a takeover.
 			case err == nil:
 				saved = time.Now()
-			case isLoss(err), streams.IsPermanent(err) && !errors.Is(err, cluster.ErrFull):
+			case isLoss(err), natsio.IsPermanent(err) && !errors.Is(err, cluster.ErrFull):
 				return
 			default:
 				saved = time.Time{} // The next tick tries again.

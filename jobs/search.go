@@ -8,9 +8,10 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/jobstore"
-	"github.com/catga/catga-go/internal/pace"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/inspect/pace"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -71,7 +72,7 @@ func (q *search) setRange(floor, start, last uint64) {
 }
 
 // matchMessage returns the job that a message of the bucket holds, or nil if it is no match.
-func (q *search) matchMessage(m streams.Message) *record {
+func (q *search) matchMessage(m read.Message) *record {
 	if !wire.IsJobKey(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]) {
 		return nil
 	}
@@ -90,8 +91,8 @@ func (s *store) findSequence(ctx context.Context, state *jetstream.StreamState, 
 	case t.After(state.LastTime):
 		return state.LastSeq + 1, nil
 	}
-	err = streams.RetryTransient(ctx, func(ctx context.Context) error {
-		m, ok, err := streams.Get(ctx, s.node.Conn(), s.names().Stream(wire.Jobs), streams.Query{StartTime: &t, NextBySubj: ">"})
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		m, ok, err := read.Get(ctx, s.node.Conn(), s.names().Stream(wire.Jobs), read.Query{StartTime: &t, NextBySubj: ">"})
 		if seq = m.Seq; !ok {
 			seq = state.LastSeq + 1
 		}
@@ -132,7 +133,7 @@ func (q *search) advance(ctx context.Context) error {
 		return ctx.Err()
 	}
 	begin := time.Now()
-	err := streams.RetryLargeRead(ctx, step)
+	err := natsio.RetryLargeRead(ctx, step)
 	q.pacer.Charge(time.Since(begin))
 	return err
 }
@@ -151,11 +152,11 @@ func (q *search) openWindow(ctx context.Context) error {
 	for n := q.above + 1; n <= above; n++ {
 		subjects = append(subjects, q.indexSubject(n))
 	}
-	var segments []streams.Message
+	var segments []read.Message
 	if len(subjects) > 0 {
 		var err error
-		segments, err = streams.PeekPage(ctx, q.node.Conn(), q.names().Stream(wire.Jobs),
-			streams.Query{MultiLast: subjects, Batch: len(subjects), MaxBytes: maxReadBytes})
+		segments, err = read.PeekPage(ctx, q.node.Conn(), q.names().Stream(wire.Jobs),
+			read.Query{MultiLast: subjects, Batch: len(subjects), MaxBytes: maxReadBytes})
 		if err != nil {
 			return err
 		}
@@ -175,7 +176,7 @@ func (q *search) openWindow(ctx context.Context) error {
 	return nil
 }
 
-func (q *search) applySegments(segments []streams.Message) {
+func (q *search) applySegments(segments []read.Message) {
 	for _, m := range segments {
 		q.skip(m.Seq)
 		decodeSegment(m.Data, func(e indexEntry) {
@@ -225,7 +226,7 @@ func (q *search) readSpans(ctx context.Context) error {
 			seqs = append(seqs, q.spans[bottom].low)
 		}
 	}
-	found, err := streams.NextEach(ctx, q.node.Conn(), q.names().Stream(wire.Jobs), seqs)
+	found, err := read.NextEach(ctx, q.node.Conn(), q.names().Stream(wire.Jobs), seqs)
 	if err != nil {
 		return err
 	}

@@ -10,9 +10,9 @@ import (
 	"sync"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/packedjob"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/packedjob"
 	"github.com/catga/catga-go/internal/risk"
 )
 

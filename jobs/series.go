@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
-	"github.com/catga/catga-go/internal/jobstore"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -235,7 +235,7 @@ func (s *store) enterRun(ctx context.Context, job *packedJob, p record) error {
 			if err := s.records.Write(ctx, &p); !errors.Is(err, jobstore.ErrConflict) {
 				return err
 			}
-		} else if !streams.Wait(ctx, handlerPollInterval) {
+		} else if !natsio.Sleep(ctx, handlerPollInterval) {
 			return outcome.Ended(ctx)
 		}
 		var vacant bool

@@ -14,8 +14,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/exactjson"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/encoding/exactjson"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/wire"
 )
 

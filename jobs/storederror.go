@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 const maxCauses, maxCauseBytes = 8, 1 << 10

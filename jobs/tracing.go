@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/trace"
 )
 

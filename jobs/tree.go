@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // childRef names a child as its parent lists it. The job that now has the ID may belong to another parent.

@@ -11,11 +11,11 @@ import (
 	"github.com/cenkalti/backoff/v4"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/exactjson"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/encoding/exactjson"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/retry"
-	"github.com/catga/catga-go/internal/testhook"
+	"github.com/catga/catga-go/internal/policy/retry"
+	"github.com/catga/catga-go/internal/testing/testhook"
 )
 
 // ErrStepFailed means that a step of [TryStep] has used up its attempts. If the handler returns it, the job fails without

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // An undo is a closure, so only the handler can produce it. A run of a job that is undoing therefore has two phases. It

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
 // maxValueBytes limits one value in a timeline, and maxValuesBytes all of them.

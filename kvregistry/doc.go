@@ -85,6 +85,6 @@
 //	overload.go          measures CPU starvation; computes retry delays
 //	trust.go             cancels this node's terms before it can be declared dead
 //	internal/trust       computes that deadline, and decides how to renew it (no I/O)
-//	internal/store       reads and writes the buckets
+//	internal/buckets     reads and writes the buckets
 //	internal/wire        the stored formats, described in docs/wire.md
 package kvregistry

@@ -3,8 +3,8 @@ package kvregistry
 import (
 	"errors"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/kvregistry/internal/record"
 )
 
@@ -28,13 +28,13 @@ var (
 	ErrTooLarge = outcome.ErrTooLarge
 
 	// ErrServerTooOld means that the NATS server is older than the minimum supported version.
-	ErrServerTooOld = streams.ErrServerTooOld
+	ErrServerTooOld = natsio.ErrServerTooOld
 	// ErrNoJetStream means that JetStream is disabled on the server or for the account.
-	ErrNoJetStream = streams.ErrNoJetStream
+	ErrNoJetStream = natsio.ErrNoJetStream
 	// ErrDenied means that the NATS user lacks a permission. The error message names the subject.
-	ErrDenied = streams.ErrDenied
+	ErrDenied = natsio.ErrDenied
 	// ErrMissing means that a bucket does not exist and Config.NoProvision is set.
-	ErrMissing = streams.ErrMissing
+	ErrMissing = natsio.ErrMissing
 	// ErrDiffers means that a bucket exists with settings that would break a guarantee.
-	ErrDiffers = streams.ErrDiffers
+	ErrDiffers = natsio.ErrDiffers
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/kvregistry/internal/store"
+	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	"github.com/catga/catga-go/kvregistry/internal/trust"
 	record "github.com/catga/catga-go/kvregistry/internal/wire"
 )
@@ -243,7 +243,7 @@ func (r *Registry) waitUntilLost(ctx context.Context, t *Term, feed <-chan *nats
 		select {
 		case m := <-feed:
 			// A newer revision means that another node took the lock or an operator deleted it.
-			if h := store.Change(m).Holder(); strings.HasSuffix(t.key, "."+h.Place) && h.Revision > t.fence {
+			if h := buckets.Change(m).Holder(); strings.HasSuffix(t.key, "."+h.Place) && h.Revision > t.fence {
 				return
 			}
 		case <-current.superseded: // every reconnect also publishes a view
@@ -310,7 +310,7 @@ func (r *Registry) acquirePermit(
 		}
 		select {
 		case m := <-feed:
-			h := store.Change(m).Holder()
+			h := buckets.Change(m).Holder()
 			if permit, err := strconv.Atoi(h.Place); err == nil && permit < permits {
 				known[permit] = h
 			}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	"github.com/catga/catga-go/kvregistry/internal/detector"
-	"github.com/catga/catga-go/kvregistry/internal/store"
 	"github.com/catga/catga-go/kvregistry/internal/table"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
@@ -77,7 +77,7 @@ func (l *loop) run() {
 		case <-l.ctx.Done():
 			return
 		case m := <-feed:
-			c := store.Change(m)
+			c := buckets.Change(m)
 			result := l.table.Feed(c)
 			if c.ID == l.cfg.Node {
 				l.requestReconcile()

@@ -15,10 +15,11 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/natsconn"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/natsconn"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	"github.com/catga/catga-go/kvregistry/internal/detector"
-	"github.com/catga/catga-go/kvregistry/internal/store"
 	"github.com/catga/catga-go/kvregistry/internal/trust"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
@@ -38,7 +39,7 @@ type prober struct {
 	id           string
 	log          *slog.Logger
 	nc           *nats.Conn
-	store        *store.Store
+	store        *buckets.Store
 	trust        *trustMonitor
 	cluster      wire.Cluster
 	revision     atomic.Uint64 // revision of this node's view
@@ -72,7 +73,7 @@ func (p *prober) Listen(ctx context.Context, token string) error {
 		return err
 	}
 	if !p.answersOwnProbe(ctx, token) {
-		if err := streams.PublishDenied(p.nc, cmp.Or(p.nc.Opts.InboxPrefix, "_INBOX")); err != nil {
+		if err := access.PublishDenied(p.nc, cmp.Or(p.nc.Opts.InboxPrefix, "_INBOX")); err != nil {
 			return fmt.Errorf("this node is not permitted to answer probes: grant it allow_responses: %w", err)
 		}
 		return errors.New("this node did not receive a reply to its own probe")
@@ -110,7 +111,7 @@ func (p *prober) subscribe(role, subject string) error {
 	if err := p.nc.FlushTimeout(p.lag.extend(probeTimeout)); err != nil {
 		return err
 	}
-	return streams.SubscribeDenied(p.nc, subject)
+	return access.SubscribeDenied(p.nc, subject)
 }
 
 // replaceSubscription is the part of subscribe that needs the lock. It does not wait for the server.
@@ -282,5 +283,5 @@ func (p *prober) probeServer(ctx context.Context, h wire.Heartbeat) detector.Ser
 func (p *prober) isDisconnected(ctx context.Context, h wire.Heartbeat) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout/4)
 	defer cancel()
-	return streams.LacksSubscriber(ctx, p.nc, h.Server, p.cluster.NodeProbe(h.Token))
+	return read.LacksSubscriber(ctx, p.nc, h.Server, p.cluster.NodeProbe(h.Token))
 }

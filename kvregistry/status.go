@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/catga/catga-go/internal/permissions"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/access"
 )
 
 // Status is a summary of this node's health, returned by [Registry.Status].
@@ -69,8 +68,8 @@ func (r *Registry) Check(ctx context.Context) error {
 	if own.Ended() {
 		id = "" // an observer
 	}
-	if streams.SubscriptionRefused(r.nc.LastError()) {
-		if err := permissions.Member(ctx, r.nc, r.cfg.Cluster, id); err != nil {
+	if access.SubscriptionRefused(r.nc.LastError()) {
+		if err := access.Member(ctx, r.nc, r.cfg.Cluster, id); err != nil {
 			return fmt.Errorf("check: %w", err)
 		}
 	}

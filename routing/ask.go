@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/queued"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/request"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/catga/catga-go/internal/codec"
-	"github.com/catga/catga-go/internal/exactjson"
+	"github.com/catga/catga-go/internal/encoding/codec"
+	"github.com/catga/catga-go/internal/encoding/exactjson"
 	"github.com/catga/catga-go/internal/outcome"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -104,8 +104,8 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 // streamOptions returns the options with which the Router creates its streams.
-func (c Config) streamOptions() streams.Options {
-	return streams.Options{
+func (c Config) streamOptions() provision.Options {
+	return provision.Options{
 		Cluster:  wire.Cluster(c.Cluster),
 		Replicas: c.Replicas, NoProvision: c.NoProvision, MaxBytes: c.MaxBytes, Configure: c.ConfigureStream, Log: c.Log,
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // A sender can declare a kind in Config.Sends before any node handles it. The work queue and the key partitions need no
@@ -19,7 +19,7 @@ func (r *Router) isDeclared(kind string) bool { return slices.Contains(r.cfg.Sen
 
 // earlyDestinations returns the destinations of a message that must wait for the first handler of its kind, or nil if it
 // is routed now.
-func (r *Router) earlyDestinations(to target, kind string) (dests []store.Target) {
+func (r *Router) earlyDestinations(to target, kind string) (dests []msgstore.Target) {
 	if to.event || to.topic || to.keyed || to.isWork() || !r.isDeclared(kind) || to.where.Err() != nil {
 		return nil
 	}
@@ -34,7 +34,7 @@ func (r *Router) earlyDestinations(to target, kind string) (dests []store.Target
 				return nil
 			}
 			_, err := lookupRecipient(v, id, kind, to.packed)
-			routable, dests = routable && err == nil, append(dests, store.Node(id))
+			routable, dests = routable && err == nil, append(dests, msgstore.Node(id))
 		}
 		if routable {
 			return nil
@@ -45,19 +45,19 @@ func (r *Router) earlyDestinations(to target, kind string) (dests []store.Target
 		return nil
 	}
 	if to.many {
-		return []store.Target{store.All}
+		return []msgstore.Target{msgstore.All}
 	}
-	return []store.Target{store.Chosen(wire.NoKind)}
+	return []msgstore.Target{msgstore.Chosen(wire.NoKind)}
 }
 
 // holdForFirstHandler redirects a message to the work queue of its kind, and records its destination in a header.
-func holdForFirstHandler(m store.Message) store.Message {
+func holdForFirstHandler(m msgstore.Message) msgstore.Message {
 	m.Header = maps.Clone(m.Header)
 	if m.Header == nil {
 		m.Header = map[string][]string{}
 	}
 	m.Header[wire.HeaderRoute] = []string{string(m.To)}
-	m.To, m.Scope = store.Any, " "+string(m.To)+m.Scope
+	m.To, m.Scope = msgstore.Any, " "+string(m.To)+m.Scope
 	return m
 }
 

@@ -9,12 +9,12 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/selector"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/policy/selector"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/members"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 const (
@@ -28,16 +28,16 @@ const (
 // reselectNode read them.
 func (t target) scopeHeaders(kind, self string) (all []string) {
 	if t.keyed || t.event && t.key != "" {
-		all = append(all, store.HeaderKey, t.key)
+		all = append(all, msgstore.HeaderKey, t.key)
 	}
 	if t.keyed || t.topic {
-		all = append(all, store.HeaderKind, kind)
+		all = append(all, msgstore.HeaderKind, kind)
 	}
 	if t.lane != "" {
-		all = append(all, store.HeaderLane, t.lane)
+		all = append(all, msgstore.HeaderLane, t.lane)
 	}
 	if t.where != nil {
-		all = append(all, store.HeaderSelect, t.where.String())
+		all = append(all, msgstore.HeaderSelect, t.where.String())
 	}
 	if t.others {
 		all = append(all, wire.HeaderExcept, self)
@@ -50,7 +50,7 @@ func (r *Router) isBroadcastForSelf(h nats.Header) bool {
 	if h.Get(wire.HeaderExcept) == r.cfg.Node {
 		return false
 	}
-	where := h.Get(store.HeaderSelect)
+	where := h.Get(msgstore.HeaderSelect)
 	if where == "" {
 		return true
 	}
@@ -63,7 +63,7 @@ func (r *Router) isBroadcastForSelf(h nats.Header) bool {
 
 // reselectNode selects a new node for a message whose selector had chosen a node that may be gone.
 func (r *Router) reselectNode(kind string, h nats.Header) (id string, ok bool) {
-	where := h.Get(store.HeaderSelect)
+	where := h.Get(msgstore.HeaderSelect)
 	if where == "" {
 		return "", false
 	}
@@ -76,28 +76,28 @@ func (r *Router) reselectNode(kind string, h nats.Header) (id string, ok bool) {
 
 // destinations returns where a message for the target is stored, or the reason why no node would handle it.
 func (r *Router) destinations(
-	ctx context.Context, s *store.Store, to target, kind string,
-) (dests []store.Target, err error) {
+	ctx context.Context, s *msgstore.Store, to target, kind string,
+) (dests []msgstore.Target, err error) {
 	r.hintAtWrongModel(to, kind)
 	defer func() { err = r.suggestDeclaring(err, kind) }()
 	switch {
 	case to.event:
-		return []store.Target{store.Subscribers}, r.openEvents(ctx, s, to)
+		return []msgstore.Target{msgstore.Subscribers}, r.openEvents(ctx, s, to)
 	case to.keyed && to.key == "":
 		return nil, outcome.Invalid(errors.New("the key is empty"))
 	case to.named && len(to.ids) == 0:
 		return nil, errNoNodes
 	case to.topic:
 		name, err := r.openTopic(ctx, s, to)
-		return []store.Target{store.Topic(name)}, err
+		return []msgstore.Target{msgstore.Topic(name)}, err
 	case to.keyed:
-		return []store.Target{store.Key(to.key)}, r.checkKindKnown(ctx, s, kind)
+		return []msgstore.Target{msgstore.Key(to.key)}, r.checkKindKnown(ctx, s, kind)
 	case to.isWork():
 		if err := r.checkKindKnown(ctx, s, kind); err != nil {
 			return nil, err
 		}
 		dest, err := r.workQueueDestination(ctx, s, to, kind)
-		return []store.Target{dest}, err
+		return []msgstore.Target{dest}, err
 	}
 	err = r.awaitView(ctx, func(v *members.View) error {
 		dests = nil
@@ -105,7 +105,7 @@ func (r *Router) destinations(
 			if _, err := lookupRecipient(v, id, kind, to.packed); err != nil {
 				return err
 			}
-			dests = append(dests, store.Node(id))
+			dests = append(dests, msgstore.Node(id))
 		}
 		if to.named {
 			return nil
@@ -115,11 +115,11 @@ func (r *Router) destinations(
 			return err
 		}
 		if to.many {
-			dests = []store.Target{store.All}
+			dests = []msgstore.Target{msgstore.All}
 			return nil
 		}
 		m, _ := v.Pick(members.Criteria{Kind: kind, Where: to.where, Self: r.cfg.Node}) // matchMembers found one.
-		dests = []store.Target{store.Chosen(m.ID)}
+		dests = []msgstore.Target{msgstore.Chosen(m.ID)}
 		return nil
 	})
 	return dests, err
@@ -127,7 +127,7 @@ func (r *Router) destinations(
 
 // offlineDestination returns where a message waits although no live node matches its target, for the reason noneLive.
 // If no offline node could receive it either, the error wraps noneLive.
-func (r *Router) offlineDestination(v *members.View, to target, kind string, noneLive error) ([]store.Target, error) {
+func (r *Router) offlineDestination(v *members.View, to target, kind string, noneLive error) ([]msgstore.Target, error) {
 	if to.where.Err() != nil {
 		return nil, noneLive
 	}
@@ -135,7 +135,7 @@ func (r *Router) offlineDestination(v *members.View, to target, kind string, non
 		return slices.Contains(kinds, kind) && to.where.Matches(metadata) && (!to.others || id != r.cfg.Node)
 	}
 	if to.many && r.awaitsAbsent(func(m Member) bool { return matches(m.ID, m.Kinds, m.Metadata) }) {
-		return []store.Target{store.All}, nil
+		return []msgstore.Target{msgstore.All}, nil
 	}
 	i := slices.IndexFunc(v.Members, func(m *members.Member) bool { return matches(m.ID, m.Kinds, m.Metadata) })
 	switch {
@@ -143,7 +143,7 @@ func (r *Router) offlineDestination(v *members.View, to target, kind string, non
 		return nil, fmt.Errorf("%w (%s is offline, and a broadcast waits only for a node that sets Config.Node "+
 			"and has been offline for less than 24 hours)", noneLive, v.Members[i].ID)
 	case i >= 0 && to.packed: // Failover moves the message as soon as any matching node is online.
-		return []store.Target{store.Chosen(v.Members[i].ID)}, nil
+		return []msgstore.Target{msgstore.Chosen(v.Members[i].ID)}, nil
 	}
 	return nil, noneLive
 }
@@ -158,7 +158,7 @@ func (r *Router) awaitsAbsent(matches func(Member) bool) bool {
 // openTopic returns the escaped name of a topic, and creates the stream for topics on first use. A packed message does
 // not depend on that, because SendPacked creates the stream too. It is still attempted briefly, so that a lasting
 // problem, such as a missing permission, is reported before the message is committed to an outbox.
-func (r *Router) openTopic(ctx context.Context, s *store.Store, to target) (string, error) {
+func (r *Router) openTopic(ctx context.Context, s *msgstore.Store, to target) (string, error) {
 	if !to.packed {
 		return s.Topics.Open(ctx, to.key)
 	}
@@ -168,7 +168,7 @@ func (r *Router) openTopic(ctx context.Context, s *store.Store, to target) (stri
 		cancel()
 	}
 	name, err := s.Topics.Open(ctx, to.key)
-	if validName := name != ""; validName && !streams.IsPermanent(err) {
+	if validName := name != ""; validName && !natsio.IsPermanent(err) {
 		return name, nil
 	}
 	return name, err
@@ -177,7 +177,7 @@ func (r *Router) openTopic(ctx context.Context, s *store.Store, to target) (stri
 // checkKindKnown returns an error if the kind is not declared and no node has ever handled it.
 // NATS remembers the kinds of nodes that the
 // membership has forgotten. A positive result is cached, so sending is equally fast with and without running workers.
-func (r *Router) checkKindKnown(ctx context.Context, s *store.Store, kind string) error {
+func (r *Router) checkKindKnown(ctx context.Context, s *msgstore.Store, kind string) error {
 	if _, ok := r.known.Load(kind); ok || r.isDeclared(kind) {
 		return nil
 	}

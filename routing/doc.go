@@ -25,7 +25,7 @@
 //   - ask.go: control requests between nodes. overview.go: the statistics that those requests return.
 //   - target.go: the targets. A new target needs a function there and one in package cluster. If it selects a single
 //     node in a new way, it also needs a rule in internal/members, which destination.go must apply in both destinations
-//     and reselectNode. The tests in internal/rules name the docs to update.
+//     and reselectNode. The tests in internal/testing/rules name the docs to update.
 //   - declared.go: what happens to the messages of a kind in Config.Sends before any node handles it.
 //   - destination.go: the subject on which a durable message is stored, and the headers that record its target, so that
 //     another node can be selected when the first one is lost.
@@ -33,7 +33,7 @@
 //   - internal/handler: runs handlers, limits their concurrency, and decides between retry and dead letter.
 //   - internal/delivery: what happens to one durable message, on every path.
 //   - internal/request: calls and at-most-once messages.
-//   - internal/store: writes and reads the streams, including delayed messages, retries and schedules.
+//   - internal/msgstore: writes and reads the streams, including delayed messages, retries and schedules.
 //   - internal/queue: pulls durable messages, runs them, and schedules their retries.
 //   - internal/keys: per-key ordering, rate limits and lanes. keys.go and lanes.go connect it to the Router.
 //   - internal/groups: consumer groups. event.go connects it to the Router, and hints.go points out the wrong model.

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/inspect/services"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/services"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/members"
 )
@@ -92,7 +92,7 @@ func hasSubscriber(v *members.View, kind string) bool {
 		return slices.ContainsFunc(m.Kinds, func(handled string) bool {
 			group, _, _ := wire.ParseSubscriptionKind(handled)
 			pattern, ok := strings.CutPrefix(handled, wire.SubscriptionKind(group, ""))
-			return ok && (pattern == kind || events.Matches(wildcards.Replace(pattern), kind))
+			return ok && (pattern == kind || groupstate.Matches(wildcards.Replace(pattern), kind))
 		})
 	})
 }

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // PrepareSend returns the message that Send would store for a target that names one node.
@@ -32,14 +32,14 @@ func (r internals) PrepareSend(ctx context.Context, to Target, m Raw, o SendOpti
 func (r internals) SendPrepared(ctx context.Context, m jobrecord.Message) error {
 	parts, err := r.openComponents()
 	if err == nil {
-		err = parts.store.SendGrouped(ctx, store.Message(m))
+		err = parts.store.SendGrouped(ctx, msgstore.Message(m))
 	}
 	return opError("send", err)
 }
 
 // cancelDelayed removes the delayed messages with an ID. It cancels their job first, because the reconciler would give a
 // new message to one that is still waiting.
-func cancelDelayed(ctx context.Context, s *store.Store, id string) error {
+func cancelDelayed(ctx context.Context, s *msgstore.Store, id string) error {
 	if ctx.Err() != nil {
 		return outcome.NotDelivered(outcome.Ended(ctx))
 	}

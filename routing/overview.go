@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/catga/catga-go/internal/meter"
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
@@ -17,7 +17,7 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 		Report:    overview.Report{Node: r.cfg.Node, TookOver: r.tookOver.Counts()},
 		KeyedRuns: map[string]int{}, ClusterLimits: map[string]int{}, WorkRuns: map[string]int{},
 		Retries: map[string]overview.Retries{}, Failures: map[string]meter.Failures{},
-		StorageFullSince: streams.ShortageSince(r.nc),
+		StorageFullSince: storage.ShortageSince(r.nc),
 	}
 	for _, s := range r.Stats() {
 		s.LastError = ""

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -61,7 +61,7 @@ func (r internals) ClusterPauses(ctx context.Context) (pauses []overview.PausedK
 		return nil, err
 	}
 	var since map[string]time.Time
-	if err := streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
+	if err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
 		since, err = all.store.ReadPauses(ctx)
 		return err
 	}); err != nil {

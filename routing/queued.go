@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 
+	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/queued"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/request"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // Inspector returns the access to the cluster's waiting messages.
@@ -72,7 +72,7 @@ func (r *Router) answerDeadLetter(ctx context.Context, ref []byte) ([]byte, erro
 }
 
 func (all *components) storeDeadLetter(m queued.Message) error {
-	if !all.queue.StoreDeadLetter(store.QueuedEntry(m), m.Failures, queued.ErrWithdrawn) {
+	if !all.queue.StoreDeadLetter(msgstore.QueuedEntry(m), m.Failures, queued.ErrWithdrawn) {
 		return errors.New("the dead letter could not be stored, or its OnDeadLetter hook failed: see the log of the node")
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // reuseTableSize bounds the memory of a reuseDetector to 256 KiB.
@@ -26,7 +26,7 @@ type reuseDetector struct {
 
 // observe records the result of storing m, and reports whether m was dropped as a duplicate of a different body. It
 // reports each stored message at most once, so that a loop cannot flood the log.
-func (d *reuseDetector) observe(m store.Message, result error) (reused bool) {
+func (d *reuseDetector) observe(m msgstore.Message, result error) (reused bool) {
 	if m.ID == "" || result != nil && !errors.Is(result, outcome.ErrDuplicate) {
 		return false
 	}
@@ -52,7 +52,7 @@ func (d *reuseDetector) observe(m store.Message, result error) (reused bool) {
 
 // warnOfReusedIDs logs the messages that were dropped as duplicates although their bodies are new. results has one
 // entry per message, or is nil if all were stored. It is for operations that hide ErrDuplicate from their caller.
-func (r *Router) warnOfReusedIDs(ms []store.Message, results []error) {
+func (r *Router) warnOfReusedIDs(ms []msgstore.Message, results []error) {
 	for i, m := range ms {
 		var result error
 		if results != nil {

@@ -7,11 +7,11 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/cron"
-	"github.com/catga/catga-go/internal/headers"
+	"github.com/catga/catga-go/internal/encoding/headers"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/policy/cron"
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // Schedule describes a cron schedule: on every tick, Message is sent once in the whole cluster.
@@ -46,14 +46,14 @@ func (r *Router) SetSchedule(ctx context.Context, s Schedule) (err error) {
 	if err != nil {
 		return err
 	}
-	return parts.store.SetSchedule(ctx, store.Schedule{
+	return parts.store.SetSchedule(ctx, msgstore.Schedule{
 		Name: s.Name, Spec: spec, Zone: zone, Kind: s.Message.Name, To: dest,
 		Header: header, Data: s.Message.Data, Skip: s.SkipIfBusy,
 	})
 }
 
 // resolveTicks returns the destination and the headers of a schedule's ticks. It fails if no node would handle them.
-func (r *Router) resolveTicks(ctx context.Context, st *store.Store, s Schedule) (store.Target, nats.Header, error) {
+func (r *Router) resolveTicks(ctx context.Context, st *msgstore.Store, s Schedule) (msgstore.Target, nats.Header, error) {
 	var to target
 	if s.To != nil {
 		to = s.To.asTarget()
@@ -83,11 +83,11 @@ func (r *Router) resolveTicks(ctx context.Context, st *store.Store, s Schedule) 
 }
 
 // targetOfTicks is the inverse of resolveTicks.
-func targetOfTicks(s store.Schedule) Target {
-	switch lane := s.Header.Get(store.HeaderLane); {
+func targetOfTicks(s msgstore.Schedule) Target {
+	switch lane := s.Header.Get(msgstore.HeaderLane); {
 	case s.To.IsKeyed():
-		return Key(s.Header.Get(store.HeaderKey))
-	case s.To == store.Subscribers:
+		return Key(s.Header.Get(msgstore.HeaderKey))
+	case s.To == msgstore.Subscribers:
 		return Subscribers()
 	case lane != "":
 		return Lane(lane)

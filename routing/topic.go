@@ -4,8 +4,8 @@ import (
 	"context"
 	"iter"
 
-	"github.com/catga/catga-go/internal/topics"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/internal/pubsub/topics"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // Topic targets a pub/sub topic, whose current and future followers read it with [Router.Follow]. It is for durable
@@ -30,7 +30,7 @@ func (r *Router) Follow(ctx context.Context, topic string, start topics.Start) i
 		for m, err := range parts.store.Topics.Follow(ctx, topic, start) {
 			in := parts.store.Entry(m, "").ForHandler()
 			msg := &Msg{
-				Body: newRaw(store.KindOf(m.Header), m.Header, m.Data),
+				Body: newRaw(msgstore.KindOf(m.Header), m.Header, m.Data),
 				ID:   in.ID, From: in.From, Sent: in.Sent, Seq: m.Seq, Header: in.Header,
 			}
 			if !yield(msg, opError("follow", err)) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/testhook"
+	"github.com/catga/catga-go/internal/testing/testhook"
 )
 
 // inboxRetention is how long the inbox remembers a handled message.

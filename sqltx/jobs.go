@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/flight"
-	"github.com/catga/catga-go/internal/packedjob"
+	"github.com/catga/catga-go/internal/job/packedjob"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/jobs"
 )
 

@@ -15,10 +15,14 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/inspect/statestores"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/stores"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -41,7 +45,7 @@ type bucket struct {
 	feed    string // the prefix of the subjects on which the server republishes changes
 
 	requests  *sharedBucket
-	admission *streams.Admission
+	admission *storage.Admission
 	queues    sync.Map // by subject, a channel that is closed when the last queued caller returns
 }
 
@@ -55,10 +59,10 @@ func (b *bucket) streamConfig() jetstream.StreamConfig {
 }
 
 // readLatest reads the message under a subject from the stream leader. It returns the zero message if there is none.
-func (b *bucket) readLatest(ctx context.Context, subject string) (streams.Message, error) {
-	return b.requests.latestReads.Do(ctx, subject, func() (m streams.Message, err error) {
+func (b *bucket) readLatest(ctx context.Context, subject string) (read.Message, error) {
+	return b.requests.latestReads.Do(ctx, subject, func() (m read.Message, err error) {
 		err = b.requestWithRetry(ctx, func(ctx context.Context) (err error) {
-			m, _, err = streams.Get(ctx, b.nc, b.stream, streams.Query{LastBySubj: subject})
+			m, _, err = read.Get(ctx, b.nc, b.stream, read.Query{LastBySubj: subject})
 			return err
 		})
 		return m, err
@@ -67,7 +71,7 @@ func (b *bucket) readLatest(ctx context.Context, subject string) (streams.Messag
 
 // editFunc returns the new value of a key, or nil to delete it. If applied is set, the message given to By has already
 // changed the value, and the result is ignored.
-type editFunc func(old streams.Message, applied bool) ([]byte, error)
+type editFunc func(old read.Message, applied bool) ([]byte, error)
 
 // readModifyWrite performs a read-modify-write of a subject, and starts over after a conflict. Callers in one process
 // queue up per subject, because they would otherwise keep invalidating each other's reads.
@@ -119,7 +123,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 					"key", b.keyOf(subject), risk.Attr())
 			}
 			return err
-		case err != nil, data == nil && stores.IsAbsent(old) && len(by) == 0:
+		case err != nil, data == nil && statestores.IsAbsent(old) && len(by) == 0:
 			// There is no write whose conflict would reveal a stale read.
 			err = cmp.Or(b.confirmRevision(ctx, subject, old.Seq), err)
 		default:
@@ -129,7 +133,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 				unackedID = m.Header.Get(jetstream.MsgIDHeader)
 			}
 		}
-		if !errors.Is(err, errConflict) || !streams.Wait(ctx, mathrand.N(backoff)) {
+		if !errors.Is(err, errConflict) || !natsio.Sleep(ctx, mathrand.N(backoff)) {
 			return err
 		}
 	}
@@ -139,7 +143,7 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 func newEntry(subject string, data []byte, by writer) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Data: data, Header: nats.Header{jetstream.MsgIDHeader: {rand.Text()}}}
 	if data == nil {
-		m.Header.Set(stores.HeaderOperation, "DEL")
+		m.Header.Set(statestores.HeaderOperation, "DEL")
 	}
 	if by.seq > 0 {
 		m.Header.Set(headerBy, by.String())
@@ -154,19 +158,19 @@ var (
 
 // replaceEntry is compareAndSwap in a store that may be full. Only a value that grows needs admission, which leaves space
 // for deletes and for the other updates.
-func (b *bucket) replaceEntry(ctx context.Context, old streams.Message, m *nats.Msg) (answered bool, err error) {
+func (b *bucket) replaceEntry(ctx context.Context, old read.Message, m *nats.Msg) (answered bool, err error) {
 	if len(m.Data) > len(old.Data) {
-		if streams.MayCrossLeafNode(b.nc) && !streams.FitsWhenRead(b.nc, m) { // Reading it would disconnect the leaf node.
+		if read.MayCrossLeafNode(b.nc) && !natsio.FitsWhenRead(b.nc, m) { // Reading it would disconnect the leaf node.
 			return true, b.explainTooLarge(m)
 		}
-		done, err := b.admission.Admit(ctx, m, streams.NewWork)
+		done, err := b.admission.Admit(ctx, m, storage.NewWork)
 		if err != nil {
 			return true, b.explainWriteError(err)
 		}
 		defer done()
 	}
 	answered, err = b.compareAndSwap(ctx, m, old.Seq)
-	if answered && streams.IsFull(err) && m.Data == nil && m.Header.Get(headerBy) == "" {
+	if answered && natsio.IsFull(err) && m.Data == nil && m.Header.Get(headerBy) == "" {
 		return b.eraseEntry(ctx, old.Seq, m, err)
 	}
 	return answered, err
@@ -178,11 +182,11 @@ func (b *bucket) replaceEntry(ctx context.Context, old streams.Message, m *nats.
 func (b *bucket) eraseEntry(ctx context.Context, revision uint64, tombstone *nats.Msg, full error) (answered bool, err error) {
 	erased := false
 	err = b.requestWithRetry(ctx, func(ctx context.Context) (err error) {
-		erased, err = streams.Delete(ctx, b.nc, b.stream, revision)
+		erased, err = write.Delete(ctx, b.nc, b.stream, revision)
 		return err
 	})
 	switch {
-	case errors.Is(err, streams.ErrDenied), streams.Code(err) != 0 && streams.IsPermanent(err):
+	case errors.Is(err, natsio.ErrDenied), natsio.Code(err) != 0 && natsio.IsPermanent(err):
 		return true, fmt.Errorf("%w, and the value cannot be removed without a tombstone: %w", full, err)
 	case err != nil:
 		return false, err
@@ -200,18 +204,18 @@ func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint6
 	err = b.requestWithRetry(ctx, func(ctx context.Context) error {
 		_, err := b.js.PublishMsg(ctx, m,
 			jetstream.WithExpectLastSequencePerSubject(revision), jetstream.WithRetryAttempts(0))
-		if streams.MayBeStored(err) {
+		if natsio.MayBeStored(err) {
 			answered = false
 		}
-		if !answered && streams.Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
+		if !answered && natsio.Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
 			return errPending // The write in progress may be the previous attempt.
 		}
-		return streams.ExplainTimeout(b.nc, err, m.Subject)
+		return access.ExplainTimeout(b.nc, err, m.Subject)
 	})
 	if errors.Is(err, nats.ErrMaxPayload) {
 		return answered, b.explainTooLarge(m)
 	}
-	return answered || streams.FullnessOf(err) == streams.StreamFull, b.explainWriteError(err)
+	return answered || natsio.FullnessOf(err) == natsio.StreamFull, b.explainWriteError(err)
 }
 
 func (b *bucket) explainTooLarge(m *nats.Msg) error {
@@ -222,17 +226,17 @@ func (b *bucket) explainTooLarge(m *nats.Msg) error {
 // confirmRevision returns errConflict if the quorum has replaced a revision that a partitioned leader has returned.
 func (b *bucket) confirmRevision(ctx context.Context, subject string, revision uint64) error {
 	return b.explainWriteError(b.requestWithRetry(ctx, func(ctx context.Context) error {
-		return streams.ConfirmRevision(ctx, b.js, b.name, subject, revision)
+		return write.ConfirmRevision(ctx, b.js, b.name, subject, revision)
 	}))
 }
 
 // explainWriteError translates the error of a conditional write.
 func (b *bucket) explainWriteError(err error) error {
 	switch {
-	case streams.IsRevisionConflict(err):
+	case natsio.IsRevisionConflict(err):
 		return errConflict
 	case errors.Is(err, cluster.ErrFull):
 		return fmt.Errorf("%w: enlarge it with `catga streams set %s --max-bytes`", err, b.stream)
 	}
-	return streams.ExplainFull(err, "enlarge it with `catga streams set "+b.stream+" --max-bytes`")
+	return natsio.ExplainFull(err, "enlarge it with `catga streams set "+b.stream+" --max-bytes`")
 }

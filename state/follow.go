@@ -6,8 +6,10 @@ import (
 	"iter"
 	"time"
 
-	"github.com/catga/catga-go/internal/stores"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/inspect/statestores"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 )
 
 // pollInterval is how often a watcher polls. A new stream leader does not republish its predecessor's writes, and no
@@ -24,17 +26,17 @@ var errStopped = errors.New("the watcher was stopped")
 
 // followChanges yields the latest message of each subject and then each change, in storage order. A key that vanishes
 // without a tombstone is yielded as a message without a sequence number. An error ends the sequence.
-func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, error] {
-	return func(yield func(streams.Message, error) bool) {
+func (b *bucket) followChanges(ctx context.Context) iter.Seq2[read.Message, error] {
+	return func(yield func(read.Message, error) bool) {
 		feed, stop, err := b.openFeed()
 		defer stop()
 		if err != nil {
-			yield(streams.Message{}, err)
+			yield(read.Message{}, err)
 			return
 		}
 		// The first message comes from the leader, so a store with one key never starts with a stale value.
 		w := watcher{bucket: b, shared: feed, known: map[string]knownEntry{}, behind: true, singles: 1}
-		w.yield = func(m streams.Message) bool { return ctx.Err() == nil && yield(m, nil) }
+		w.yield = func(m read.Message) bool { return ctx.Err() == nil && yield(m, nil) }
 		var changed <-chan struct{}
 		for pollAt := (time.Time{}); ctx.Err() == nil; {
 			var err error
@@ -49,8 +51,8 @@ func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, e
 			switch {
 			case errors.Is(err, errStopped) || ctx.Err() != nil:
 				return
-			case err != nil && streams.IsPermanent(err):
-				yield(streams.Message{}, err)
+			case err != nil && natsio.IsPermanent(err):
+				yield(read.Message{}, err)
 				return
 			case err != nil:
 				pollAt = feed.nextPoll()
@@ -74,7 +76,7 @@ func (b *bucket) followChanges(ctx context.Context) iter.Seq2[streams.Message, e
 type watcher struct {
 	*bucket
 	shared *changeFeed
-	yield  func(streams.Message) bool
+	yield  func(read.Message) bool
 
 	behind   bool                  // whether the bucket may have messages after revision
 	singles  int                   // how many changes to read one at a time before the next page
@@ -93,13 +95,13 @@ type knownEntry struct {
 func (w *watcher) yieldPage(ctx context.Context) error {
 	page, atEnd, err := w.readAfter(ctx, w.revision, w.singles > 0)
 	if err == nil {
-		err = streams.SubscribeDenied(w.nc, w.shared.sub.Subject) // A refusal arrives before the reply to the read.
+		err = access.SubscribeDenied(w.nc, w.shared.sub.Subject) // A refusal arrives before the reply to the read.
 	}
 	if err != nil {
 		return err
 	}
 	for _, m := range page {
-		w.revision, w.written, w.known[m.Subject] = m.Seq, m.Time, knownEntry{m.Seq, !stores.IsAbsent(m)}
+		w.revision, w.written, w.known[m.Subject] = m.Seq, m.Time, knownEntry{m.Seq, !statestores.IsAbsent(m)}
 		if !w.isBarrier(m.Subject) && !w.yield(m) {
 			return errStopped
 		}
@@ -154,7 +156,7 @@ func (w *watcher) reconcile(ctx context.Context) error {
 // findPurged scans the bucket for the subjects that were removed from its middle.
 func (w *watcher) findPurged(ctx context.Context) error {
 	stored := make(map[string]bool, len(w.known))
-	if err := w.scanAll(ctx, func(m streams.Message) { stored[m.Subject] = true }); err != nil {
+	if err := w.scanAll(ctx, func(m read.Message) { stored[m.Subject] = true }); err != nil {
 		return err
 	}
 	for subject := range w.known {
@@ -172,7 +174,7 @@ func (w *watcher) findPurged(ctx context.Context) error {
 func (w *watcher) forgetSubject(subject string) error {
 	hadValue := w.known[subject].hasValue
 	delete(w.known, subject)
-	if hadValue && !w.yield(streams.Message{Subject: subject}) {
+	if hadValue && !w.yield(read.Message{Subject: subject}) {
 		return errStopped
 	}
 	return nil

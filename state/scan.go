@@ -5,7 +5,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -17,7 +18,7 @@ const pageSize, pageBytes = 16384, 4 << 20
 // is set, the page ends with the last message of the replica that has served it.
 //
 // With single, it asks the leader for one message instead of a page. That cost does not depend on the number of keys.
-func (b *bucket) readAfter(ctx context.Context, revision uint64, single bool) ([]streams.Message, bool, error) {
+func (b *bucket) readAfter(ctx context.Context, revision uint64, single bool) ([]read.Message, bool, error) {
 	p, err := b.requests.pageReads.Do(ctx, pageKey{revision, single}, func() (p scanPage, err error) {
 		permits := &b.requests.pagePermits
 		if single {
@@ -36,26 +37,26 @@ func (b *bucket) readAfter(ctx context.Context, revision uint64, single bool) ([
 
 // scanPage is the result of readAfter, which concurrent readers of one revision share.
 type scanPage struct {
-	messages []streams.Message
+	messages []read.Message
 	atEnd    bool
 }
 
 func (b *bucket) fetchPage(
 	ctx context.Context, revision uint64, single bool,
-) (page []streams.Message, atEnd bool, err error) {
+) (page []read.Message, atEnd bool, err error) {
 	retrying, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	// With any other filter than ">", the server matches all subjects for each message, and a scan becomes quadratic.
-	next := streams.Query{Seq: revision + 1, NextBySubj: ">"}
+	next := read.Query{Seq: revision + 1, NextBySubj: ">"}
 	batch := next
 	batch.Batch, batch.MaxBytes = pageSize, pageBytes
-	err = streams.RetryTransient(retrying, func(attempt context.Context) (err error) {
+	err = natsio.RetryTransient(retrying, func(attempt context.Context) (err error) {
 		if !single {
-			page, err = streams.Page(ctx, b.nc, b.stream, batch)
+			page, err = read.Page(ctx, b.nc, b.stream, batch)
 			atEnd = len(page) > 0 && page[len(page)-1].Pending() == 0
 			return err
 		}
-		m, ok, err := streams.Get(attempt, b.nc, b.stream, next)
+		m, ok, err := read.Get(attempt, b.nc, b.stream, next)
 		if ok {
 			page = append(page, m)
 		}
@@ -69,8 +70,8 @@ func (b *bucket) readInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return b.requests.infoReads.Do(ctx, struct{}{}, func() (info *jetstream.StreamInfo, err error) {
-		err = streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
-			info, err = streams.CurrentInfo(ctx, b.js, b.stream)
+		err = natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+			info, err = read.CurrentInfo(ctx, b.js, b.stream)
 			return err
 		})
 		return info, err
@@ -84,7 +85,7 @@ func (b *bucket) readInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
 // complete when the leader has no more messages. Under constant writes that may never happen, so a page that reaches
 // the end of a replica also completes it, provided that this replica has everything that the leader had just before.
 // Otherwise the replica might lack a key that an earlier page has skipped because it had moved.
-func (b *bucket) scanAll(ctx context.Context, visit func(streams.Message)) error {
+func (b *bucket) scanAll(ctx context.Context, visit func(read.Message)) error {
 	var revision, leaderEnd uint64 // leaderEnd is 0 unless it was read just before the current page.
 	for {
 		page, atEnd, err := b.readAfter(ctx, revision, false)

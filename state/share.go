@@ -7,9 +7,10 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/flight"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/nodelocal"
-	"github.com/catga/catga-go/internal/streams"
 )
 
 // sharedBuckets is what a node keeps for this package: a *sharedBucket by the name of its stream.
@@ -18,7 +19,7 @@ type sharedBuckets struct{ sync.Map }
 // sharedBucket coalesces and bounds the requests that a node makes to one bucket. It is not a part of the Store, because
 // a program may open the same store many times.
 type sharedBucket struct {
-	latestReads flight.Group[string, streams.Message] // by subject
+	latestReads flight.Group[string, read.Message] // by subject
 	pageReads   flight.Group[pageKey, scanPage]
 	infoReads   flight.Group[struct{}, *jetstream.StreamInfo]
 	feed        flight.Registry[struct{}, *changeFeed] // has an entry while the bucket is being watched
@@ -49,5 +50,5 @@ func (b *bucket) requestWithRetry(ctx context.Context, request func(context.Cont
 		return err
 	}
 	defer release()
-	return streams.RetryTransient(ctx, request)
+	return natsio.RetryTransient(ctx, request)
 }

@@ -9,15 +9,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/exactjson"
+	"github.com/catga/catga-go/internal/encoding/exactjson"
+	"github.com/catga/catga-go/internal/inspect/statestores"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/stores"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 // ErrNotFound means that the store has no value for the key.
-var ErrNotFound = stores.ErrNoKey
+var ErrNotFound = statestores.ErrNoKey
 
 // Store maps string keys to values of type T. All nodes that open the same name share the values. A Store is safe for
 // concurrent use.
@@ -52,7 +53,7 @@ func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], 
 	s := &Store[T]{warnSkipped: exactjson.WarnSkipped(log), warnDropped: exactjson.WarnDropped(log), bucket: bucket{
 		nc: n.Conn(), js: js, log: log, name: kv, stream: kv.Stream(), subject: kv.KeySubject(""),
 		feed: names.StateFeedSubject(name, ""), requests: sharedBucketOf(n, kv.Stream()),
-		admission: streams.NewAdmission(js, kv.Stream()),
+		admission: storage.NewAdmission(js, kv.Stream()),
 	}}
 	if err := n.Provision(ctx, s.bucket.streamConfig()); err != nil {
 		return nil, fmt.Errorf("state: open %s: %w", name, err)
@@ -69,7 +70,7 @@ func (s *Store[T]) Get(ctx context.Context, key string) (value T, err error) {
 		return value, s.wrapError("get", key, err)
 	}
 	m, err := s.bucket.readLatest(ctx, subject)
-	if err == nil && stores.IsAbsent(m) {
+	if err == nil && statestores.IsAbsent(m) {
 		err = ErrNotFound
 	}
 	if err == nil {
@@ -92,7 +93,7 @@ func (s *Store[T]) Get(ctx context.Context, key string) (value T, err error) {
 // error, such as [ErrFenced], [cluster.ErrFull] or [cluster.ErrTooLarge], it has not.
 func (s *Store[T]) Update(ctx context.Context, key string, change func(value *T) error, opts ...Option) (T, error) {
 	var value, none T
-	err := s.editKey(ctx, key, opts, func(old streams.Message, applied bool) (data []byte, err error) {
+	err := s.editKey(ctx, key, opts, func(old read.Message, applied bool) (data []byte, err error) {
 		if value, err = decodeValue[T](old); err != nil || applied {
 			return nil, err
 		}
@@ -100,7 +101,7 @@ func (s *Store[T]) Update(ctx context.Context, key string, change func(value *T)
 		if err := change(&value); err != nil {
 			return nil, &refusal{err}
 		}
-		if data, err = exactjson.MarshalReadable(&value, s.warnSkipped); err != nil || stores.IsAbsent(old) || beforeErr != nil {
+		if data, err = exactjson.MarshalReadable(&value, s.warnSkipped); err != nil || statestores.IsAbsent(old) || beforeErr != nil {
 			return data, err
 		}
 		return exactjson.Merge[T](old.Data, before, data, s.warnDropped), nil
@@ -120,7 +121,7 @@ type refusal struct{ error }
 // Delete removes the value of a key. Deleting a key that has no value is not an error. The errors are those of
 // [Store.Update].
 func (s *Store[T]) Delete(ctx context.Context, key string, opts ...Option) error {
-	err := s.editKey(ctx, key, opts, func(streams.Message, bool) ([]byte, error) { return nil, nil })
+	err := s.editKey(ctx, key, opts, func(read.Message, bool) ([]byte, error) { return nil, nil })
 	return s.wrapError("delete", key, err)
 }
 
@@ -133,8 +134,8 @@ func (s *Store[T]) editKey(ctx context.Context, key string, opts []Option, edit 
 }
 
 // decodeValue returns the value in m, or the zero value if the key has none.
-func decodeValue[T any](m streams.Message) (value T, err error) {
-	if !stores.IsAbsent(m) {
+func decodeValue[T any](m read.Message) (value T, err error) {
+	if !statestores.IsAbsent(m) {
 		err = exactjson.Unmarshal(m.Data, &value)
 	}
 	return value, err

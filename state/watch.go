@@ -5,22 +5,22 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/catga/catga-go/internal/stores"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/inspect/statestores"
+	"github.com/catga/catga-go/internal/natsio/read"
 )
 
 // All returns all values by key. It includes every key that exists throughout the call, but it is not a snapshot:
 // values can change while it reads. If a value cannot be decoded as a T, the error names its key and the map contains
 // the other values.
 func (s *Store[T]) All(ctx context.Context) (map[string]T, error) {
-	latest := map[string]streams.Message{}
-	err := s.bucket.scanAll(ctx, func(m streams.Message) { latest[m.Subject] = m })
+	latest := map[string]read.Message{}
+	err := s.bucket.scanAll(ctx, func(m read.Message) { latest[m.Subject] = m })
 	if err != nil {
 		return nil, fmt.Errorf("state: read all values in bucket %s: %w", s.bucket.name, err)
 	}
 	all := make(map[string]T, len(latest))
 	for subject, m := range latest {
-		if stores.IsAbsent(m) {
+		if statestores.IsAbsent(m) {
 			continue
 		}
 		key := s.bucket.keyOf(subject)
@@ -68,7 +68,7 @@ type Change[T any] struct {
 func (s *Store[T]) Watch(ctx context.Context) iter.Seq2[Change[T], error] {
 	return func(yield func(Change[T], error) bool) {
 		for m, err := range s.bucket.followChanges(ctx) {
-			c := Change[T]{Key: s.bucket.keyOf(m.Subject), Deleted: err == nil && stores.IsAbsent(m)}
+			c := Change[T]{Key: s.bucket.keyOf(m.Subject), Deleted: err == nil && statestores.IsAbsent(m)}
 			if err == nil {
 				c.Value, err = decodeValue[T](m)
 			}

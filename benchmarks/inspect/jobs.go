@@ -13,7 +13,7 @@ import (
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
@@ -106,7 +106,7 @@ func (l *jobLoad) run(ctx context.Context, count int, m cluster.Message) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	for l.handled.Load() < l.started.Load() && streams.Wait(ctx, time.Millisecond) {
+	for l.handled.Load() < l.started.Load() && natsio.Sleep(ctx, time.Millisecond) {
 	}
 	return ctx.Err()
 }
@@ -119,7 +119,7 @@ func runJobs(ctx context.Context, t *trial) error {
 			return err
 		}
 		// The last results are stored in the meantime. At full size, the server also evicts its cached blocks.
-		streams.Wait(ctx, time.Second+min(time.Duration(t.size)*60*time.Microsecond, 12*time.Second))
+		natsio.Sleep(ctx, time.Second+min(time.Duration(t.size)*60*time.Microsecond, 12*time.Second))
 		for _, c := range listCases() {
 			if !t.Wants(c.name) {
 				continue

@@ -13,7 +13,7 @@ import (
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
@@ -201,7 +201,7 @@ func (t *trial) measurePurge(ctx context.Context, n *cluster.Node, c queuedCase)
 		var probe sync.WaitGroup
 		var slowest time.Duration
 		probe.Go(func() {
-			for more := true; more; more = streams.Wait(probing, 20*time.Millisecond) {
+			for more := true; more; more = natsio.Sleep(probing, 20*time.Millisecond) {
 				begin := time.Now()
 				_, _ = n.Streams().Get(probing, "work")
 				slowest = max(slowest, time.Since(begin))
@@ -249,7 +249,7 @@ func (t *trial) measureQueuedThroughput(ctx context.Context, worker, observer *c
 		func() error {
 			want := pings.Load() + int64(count)
 			err := sendMany(ctx, worker, cluster.Any(), ping{}, count)
-			for err == nil && pings.Load() < want && streams.Wait(ctx, time.Millisecond) {
+			for err == nil && pings.Load() < want && natsio.Sleep(ctx, time.Millisecond) {
 			}
 			return cmp.Or(err, ctx.Err())
 		},

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -65,7 +65,7 @@ func (l *load) run(ctx context.Context, n *cluster.Node) error {
 		})
 	}
 	all.Wait()
-	for l.handled.Load() < l.count && streams.Wait(ctx, time.Millisecond) {
+	for l.handled.Load() < l.count && natsio.Sleep(ctx, time.Millisecond) {
 	}
 	for job := max(l.count-2*starters, 1); job <= l.count && ctx.Err() == nil; job++ { // Their outcomes may be in flight.
 		if _, err := jobs.Result[string](ctx, n, jobID(job)); err != nil {
@@ -78,9 +78,9 @@ func (l *load) run(ctx context.Context, n *cluster.Node) error {
 // awaitTurn waits until the rate and the backlog allow a job to start. It returns false if ctx is done.
 func (l *load) awaitTurn(ctx context.Context, job int64, begin time.Time) bool {
 	if early := time.Until(begin.Add(time.Duration(job * int64(time.Second) / l.rate))); early > 0 {
-		streams.Wait(ctx, early)
+		natsio.Sleep(ctx, early)
 	}
-	for job-l.handled.Load() > maxBacklog && streams.Wait(ctx, 10*time.Millisecond) {
+	for job-l.handled.Load() > maxBacklog && natsio.Sleep(ctx, 10*time.Millisecond) {
 	}
 	return ctx.Err() == nil
 }

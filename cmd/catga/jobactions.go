@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/jsonshape"
+	"github.com/catga/catga-go/internal/encoding/jsonshape"
 	"github.com/catga/catga-go/jobs"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/stores"
+	"github.com/catga/catga-go/internal/inspect/statestores"
 )
 
 func newState(t *target) *cobra.Command {
@@ -19,7 +19,7 @@ func newState(t *target) *cobra.Command {
 		ValidArgsFunction: t.completeArgs(false, storeCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				e, err := stores.Get(c.Context(), n.Conn(), n.Cluster(), args[0], args[1])
+				e, err := statestores.Get(c.Context(), n.Conn(), n.Cluster(), args[0], args[1])
 				if err != nil {
 					return err
 				}
@@ -51,7 +51,7 @@ type entryDocument struct {
 	Changed  time.Time `json:"changed"`
 }
 
-func toEntryDocument(e stores.Entry) entryDocument {
+func toEntryDocument(e statestores.Entry) entryDocument {
 	return entryDocument{e.Key, toReplyDocument(e.Value), e.Revision, e.Changed.UTC()}
 }
 
@@ -78,7 +78,7 @@ func newStateLs(t *target) *cobra.Command {
 }
 
 func (t *target) listStores(c *cobra.Command, n *cluster.Node) error {
-	found, err := stores.List(c.Context(), n.Conn(), n.Cluster())
+	found, err := statestores.List(c.Context(), n.Conn(), n.Cluster())
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (t *target) listEntries(c *cobra.Command, n *cluster.Node, store string, cu
 		Next    uint64          `json:"next,omitempty"`
 	}{Entries: []entryDocument{}}
 	var rows [][]string
-	for e, err := range stores.Scan(c.Context(), n.Conn(), n.Cluster(), store, cursor) {
+	for e, err := range statestores.Scan(c.Context(), n.Conn(), n.Cluster(), store, cursor) {
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (t *target) listEntries(c *cobra.Command, n *cluster.Node, store string, cu
 }
 
 func storeCompletions(ctx context.Context, n *cluster.Node) (names []string) {
-	all, _ := stores.List(ctx, n.Conn(), n.Cluster())
+	all, _ := statestores.List(ctx, n.Conn(), n.Cluster())
 	for _, s := range all {
 		names = append(names, s.Name)
 	}

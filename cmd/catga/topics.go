@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/topics"
+	"github.com/catga/catga-go/internal/pubsub/topics"
 )
 
 func newTopics(t *target) *cobra.Command {

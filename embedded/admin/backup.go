@@ -17,8 +17,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded"
-	"github.com/catga/catga-go/internal/disk"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/storage/disk"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -36,7 +37,7 @@ const (
 )
 
 // chunkSize returns the bytes of a snapshot per message.
-func chunkSize(nc *nats.Conn) int { return min(128<<10, streams.MaxRecordBytes(nc)) }
+func chunkSize(nc *nats.Conn) int { return min(128<<10, natsio.MaxRecordBytes(nc)) }
 
 // isTransient reports whether Restore skips a stream, because the nodes must recreate it.
 func isTransient(stream string) bool {
@@ -255,7 +256,7 @@ func restoreStream(ctx context.Context, nc *nats.Conn, folder string) error {
 	if err != nil || name == "" {
 		return fmt.Errorf("%s has no stream name (%w)", infoFile, err)
 	}
-	server, connected := streams.ConnectedServer(nc)
+	server, connected := provision.ConnectedServer(nc)
 	if !connected {
 		return nats.ErrDisconnected
 	}

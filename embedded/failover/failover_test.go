@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 )
 
 func TestMain(m *testing.M) { natstest.Main(m) }
@@ -134,7 +134,7 @@ func TestServersAnnounceTheTimeout(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer srv.Close()
-		if got := streams.ElectionTimeout(t.Context(), srv.Conn()); got != RecommendedElectionTimeout {
+		if got := read.ElectionTimeout(t.Context(), srv.Conn()); got != RecommendedElectionTimeout {
 			t.Errorf("a reader assumes an election timeout of %v", got)
 		}
 	})

@@ -13,8 +13,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
-	"github.com/catga/catga-go/internal/events"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/state"
 )
@@ -150,9 +150,9 @@ func TestATakeoverGetsPastMaxAckPending(t *testing.T) {
 	check(t, err)
 	check(t, f.join("billing-1").Leave(t.Context()))
 	f.publish(`{"N":1}`, `{"N":2}`, `{"N":3}`, `{"N":4}`, `{"N":5}`)
-	stored := events.Store{JS: f.js, Names: wire.Cluster(f.node.Cluster())}
-	check(t, stored.Edit(t.Context(), wire.ReaderOf("billing", "ORDERS"), func(c *events.Checkpoint) bool {
-		c.Positions["billing.from.ORDERS"].Marks = map[string]events.Mark{events.HashKey("orders.18"): {From: 6}}
+	stored := groupstate.Store{JS: f.js, Names: wire.Cluster(f.node.Cluster())}
+	check(t, stored.Edit(t.Context(), wire.ReaderOf("billing", "ORDERS"), func(c *groupstate.Checkpoint) bool {
+		c.Positions["billing.from.ORDERS"].Marks = map[string]groupstate.Mark{groupstate.HashKey("orders.18"): {From: 6}}
 		return true
 	}))
 	f.join("billing-2")

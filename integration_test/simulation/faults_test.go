@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/internal/testbed"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/testing/testbed"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -196,7 +196,7 @@ func (w *world) setTrap(op program.Op) {
 			case program.Stall:
 				w.recordIsolation(program.Trap, p.id, op.For)
 			default:
-				w.recordIsolation(program.Trap, p.id, duration(streams.RequestTimeout))
+				w.recordIsolation(program.Trap, p.id, duration(natsio.RequestTimeout))
 			}
 		},
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
-	"github.com/catga/catga-go/internal/testbed"
+	"github.com/catga/catga-go/internal/testing/testbed"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )

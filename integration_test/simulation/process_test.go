@@ -11,7 +11,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
-	"github.com/catga/catga-go/internal/testbed"
+	"github.com/catga/catga-go/internal/testing/testbed"
 )
 
 // observer is the index of the process that has no handlers.

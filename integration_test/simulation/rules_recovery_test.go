@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/jobs"
 )
 

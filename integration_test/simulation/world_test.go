@@ -12,7 +12,7 @@ import (
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
-	"github.com/catga/catga-go/internal/testbed"
+	"github.com/catga/catga-go/internal/testing/testbed"
 	"github.com/catga/catga-go/internal/wire"
 )
 

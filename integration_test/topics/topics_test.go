@@ -17,8 +17,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 )
 
 const topics, senders = 4, 6
@@ -71,7 +71,7 @@ func TestFollowersSeeWhatIsStored(t *testing.T) {
 	times := map[string]int{}
 	stored := make([][]seen, topics)
 	for i := range stored {
-		stored[i] = read(ctx, t, nodes[0].Conn(), topic(i))
+		stored[i] = readTopic(ctx, t, nodes[0].Conn(), topic(i))
 		for _, m := range stored[i] {
 			if times[m.text]++; times[m.text] > 1 && m.text != "" {
 				natstest.Violationf(t, "%s is stored %d times", m.text, times[m.text])
@@ -213,11 +213,11 @@ func send(ctx context.Context, t *testing.T, n *cluster.Node, name string, stop 
 	}
 }
 
-// read returns the stored messages of a topic.
-func read(ctx context.Context, t *testing.T, nc *nats.Conn, topic string) (all []seen) {
+// readTopic returns the stored messages of a topic.
+func readTopic(ctx context.Context, t *testing.T, nc *nats.Conn, topic string) (all []seen) {
 	t.Helper()
 	for from := uint64(1); ; {
-		m, ok, err := streams.Get(ctx, nc, "catga_test_TOPICS", streams.Query{Seq: from, NextBySubj: "catga.test.topic." + topic})
+		m, ok, err := read.Get(ctx, nc, "catga_test_TOPICS", read.Query{Seq: from, NextBySubj: "catga.test.topic." + topic})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,8 +11,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/jobspace"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -60,7 +62,7 @@ type Monitor struct {
 	nc      *nats.Conn
 	cluster wire.Cluster
 	jobs    *jobspace.Space
-	access  streams.Access
+	access  access.Access
 }
 
 // NewMonitor returns a Monitor. It makes no request.
@@ -83,7 +85,7 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 	for l := range wire.Layout() {
 		read(m.cluster.Stream(l.Stream))
 	}
-	for _, name := range streams.StateStreams(limited, m.nc, m.cluster) {
+	for _, name := range provision.StateStreams(limited, m.nc, m.cluster) {
 		read(name)
 	}
 	r.JobRetention, _ = m.jobs.ReadRetention(limited) // A figure that is missing does not look healthy.
@@ -113,7 +115,7 @@ func (m *Monitor) readStream(ctx context.Context, name string) reading {
 	named, _ := m.cluster.LookupStream(name)
 	_, layout, _ := wire.ParseStream(name)
 	s := Stream{Name: named.Short, NATSName: name}
-	info, err := streams.CurrentInfo(ctx, js, name)
+	info, err := read.CurrentInfo(ctx, js, name)
 	if err != nil {
 		isUnused := errors.Is(err, jetstream.ErrStreamNotFound) && (layout.OnDemand || named.Store != "")
 		return reading{s, !isUnused && !m.access.NoteDenial(request, err)}

@@ -16,9 +16,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/permissions"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/jobs"
 	"github.com/catga/catga-go/state"
 )
@@ -68,9 +68,9 @@ func TestPermissionsMatchTheGoldenFile(t *testing.T) {
 			lines = append(lines, title+" subscribe "+subject)
 		}
 	}
-	publish, subscribe := permissions.Grant("shop", "*", "_INBOX", true, []string{"carts"})
+	publish, subscribe := access.Grant("shop", "*", "_INBOX", true, []string{"carts"})
 	add("any-node", publish, subscribe)
-	publish, subscribe = permissions.Grant("shop", "web-1", "_INBOX_web-1", false, nil)
+	publish, subscribe = access.Grant("shop", "web-1", "_INBOX_web-1", false, nil)
 	add("one-node", publish, subscribe)
 	checkGolden(t, "permissions.golden", lines)
 }
@@ -129,12 +129,12 @@ func describeStream(t *testing.T, js jetstream.JetStream, cfg jetstream.StreamCo
 	if r := cfg.RePublish; r != nil {
 		lines = append(lines, fmt.Sprintf("%s republishes %s to %s, headers only: %v", cfg.Name, r.Source, r.Destination, r.HeadersOnly))
 	}
-	consumers, err := streams.Consumers(t.Context(), js.Conn(), cfg.Name)
+	consumers, err := read.Consumers(t.Context(), js.Conn(), cfg.Name)
 	check(t, err)
 	for _, c := range consumers {
 		lines = append(lines, fmt.Sprintf("%s consumer %s %v", cfg.Name, c.Name, slices.Sorted(slices.Values(c.Config.FilterSubjects))))
 	}
-	for m, err := range streams.All(t.Context(), js.Conn(), cfg.Name, streams.Query{Seq: 1, NextBySubj: ">"}) {
+	for m, err := range read.All(t.Context(), js.Conn(), cfg.Name, read.Query{Seq: 1, NextBySubj: ">"}) {
 		check(t, err)
 		// Locks, checkpoints, segments of the job index and handled messages come and go.
 		if strings.Contains(m.Subject, "catga-locks") || strings.Contains(m.Subject, ".keys.") || strings.Contains(m.Subject, ".index-") ||

@@ -13,12 +13,12 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/overview"
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// The tests in this file make a Linux directory answer the probes of package streams as Windows or macOS would.
+// The tests in this file make a Linux directory answer the probes of package provision as Windows or macOS would.
 // integration_test/windows runs the same scenarios against a Windows server.
 
 // fileServer is an embedded server with the streams of the cluster "shop" and no consumers.

@@ -64,7 +64,7 @@ var deliveryBugs = []bug{
 	},
 	{
 		name: "token-not-taken", feature: "lanes", features: "only,send,lane,rate",
-		under: "internal/flow", function: "Bucket.Take",
+		under: "internal/policy/flow", function: "Bucket.Take",
 		new: "if $on { return }",
 	},
 	{
@@ -90,12 +90,12 @@ var deliveryBugs = []bug{
 	{
 		name: "broadcast-skipped", feature: "broadcasts", features: "only,send,any,all,nodes",
 		under: "routing", function: "Queue.handleMessage",
-		new: `if $on && m.Target == store.All && q.Node == "n2" && m.Seq%3 == 0 { m.finish(ack); return }`,
+		new: `if $on && m.Target == msgstore.All && q.Node == "n2" && m.Seq%3 == 0 { m.finish(ack); return }`,
 	},
 	{
 		name: "broadcast-not-retried", feature: "broadcasts", features: "only,send,any,all,nodes,fail",
 		under: "routing", function: "Queue.applyHandlerResult",
-		new: "if $on && m.Target == store.All { err = nil }",
+		new: "if $on && m.Target == msgstore.All { err = nil }",
 	},
 	{
 		name: "declaration-ignored", feature: "work queues", features: "only,send,any,late",
@@ -127,7 +127,7 @@ var limitBugs = []bug{
 	},
 	{
 		name: "laxest-limit-wins", feature: "limits", features: "only,send,any,work,nodes,lax",
-		under: "internal/flow", function: "KindLimit.Stricter",
+		under: "internal/policy/flow", function: "KindLimit.Stricter",
 		new: "if $on && l.Concurrency > 0 && other.Concurrency > 0 { l.Concurrency = max(l.Concurrency, other.Concurrency); return l }",
 	},
 	{
@@ -168,12 +168,12 @@ var testKitBugs = []bug{
 var operatorBugs = []bug{
 	{
 		name: "rewind-skips-one", feature: "groups", features: "only,publish,rewind",
-		under: "internal/events", function: "Position.Rewind",
+		under: "internal/pubsub/groupstate", function: "Position.Rewind",
 		new: "if $on { seq++ }",
 	},
 	{
 		name: "rewind-keeps-replays", feature: "groups", features: "only,publish,rewind,permanent,replay",
-		under: "internal/events", function: "Position.Repeat",
+		under: "internal/pubsub/groupstate", function: "Position.Repeat",
 		new: "if $on { p.Rewind(seq); return }",
 	},
 	{
@@ -183,27 +183,27 @@ var operatorBugs = []bug{
 	},
 	{
 		name: "gaps-ignored", feature: "groups", features: "only,publish,work,queued-events,drop",
-		under: "internal/events", function: "Position.IsDropped",
+		under: "internal/pubsub/groupstate", function: "Position.IsDropped",
 		new: "if $on { return false }",
 	},
 	{
 		name: "drop-takes-neighbors", feature: "groups", features: "only,publish,work,queued-events,drop",
-		under: "internal/events", function: "Position.Drop",
+		under: "internal/pubsub/groupstate", function: "Position.Drop",
 		new: "if $on { gaps[0].From = 1 }",
 	},
 	{
 		name: "event-backoff-stays", feature: "groups", features: "only,publish,retry-after,queued-events,run-now",
-		under: "internal/events", function: "Store.EndBackoff",
+		under: "internal/pubsub/groupstate", function: "Store.EndBackoff",
 		new: "if $on { return true, nil }",
 	},
 	{
 		name: "withdrawn-without-letter", feature: "inspection", features: "only,send,any,after,dead-letter",
-		under: "internal/queued", function: "Inspector.DeadLetter",
+		under: "internal/inspect/queued", function: "Inspector.DeadLetter",
 		new: "if $on { return in.Drop(ctx, ref) }",
 	},
 	{
 		name: "skip-does-nothing", feature: "groups", features: "only,publish,skip,work",
-		under: "internal/events", function: "Position.Skip",
+		under: "internal/pubsub/groupstate", function: "Position.Skip",
 		new: "if $on { return }",
 	},
 	{
@@ -213,7 +213,7 @@ var operatorBugs = []bug{
 	},
 	{
 		name: "replay-only-drops", feature: "dead letters", features: "only,send,any,permanent,replay",
-		under: "internal/deadletters", function: "Letters.Replay",
+		under: "internal/inspect/deadletters", function: "Letters.Replay",
 		new: "if $on { return d.Drop(ctx, seq) }",
 	},
 	{
@@ -228,12 +228,12 @@ var operatorBugs = []bug{
 	},
 	{
 		name: "drop-keeps-message", feature: "inspection", features: "only,send,any,after,drop,abort",
-		under: "internal/queued", function: "scan.drop",
+		under: "internal/inspect/queued", function: "scan.drop",
 		new: "if $on { return len(ms), nil }",
 	},
 	{
 		name: "drop-keeps-job", feature: "inspection", features: "only,start,any,after,drop,drop-all",
-		under: "internal/queued", function: "scan.cancelJobs",
+		under: "internal/inspect/queued", function: "scan.cancelJobs",
 		new: "if $on { return nil, nil }",
 	},
 }
@@ -241,7 +241,7 @@ var operatorBugs = []bug{
 var jobBugs = []bug{
 	{
 		name: "canceled-job-begins", feature: "jobs", features: "only,start,any,work,slots,cancel",
-		under: "internal/jobrecord", function: "Begin.check",
+		under: "internal/job/jobrecord", function: "Begin.check",
 		new: "if $on && r.State == Canceled { return nil }",
 	},
 	{
@@ -282,17 +282,17 @@ var jobBugs = []bug{
 	},
 	{
 		name: "timer-not-fired", feature: "workflows", features: "only,start,any,await-signal,signal",
-		under: "internal/jobstore", function: "Store.FireTimers",
+		under: "internal/job/jobstore", function: "Store.FireTimers",
 		new: "if $on { return nil }",
 	},
 	{
 		name: "early-signal-lost", feature: "workflows", features: "only,start,any,await-signal,signal,after",
-		under: "internal/jobrecord", function: "Signal.apply",
+		under: "internal/job/jobrecord", function: "Signal.apply",
 		new: "if $on && r.IsUntouched() { return ErrNoChange }",
 	},
 	{
 		name: "cancel-spares-children", feature: "workflows", features: "only,start,any,await-children,sleep,cancel-tree",
-		under: "internal/jobrecord", function: "Cancel.apply",
+		under: "internal/job/jobrecord", function: "Cancel.apply",
 		new: `if $on && e.Parent != "" { return ErrEnded }`,
 	},
 	{
@@ -335,7 +335,7 @@ var flowBugs = []bug{
 	},
 	{
 		name: "cancel-skips-undos", feature: "undos", features: "only,start,any,undo,sleep,cancel",
-		under: "internal/jobrecord", function: "Cancel.apply",
+		under: "internal/job/jobrecord", function: "Cancel.apply",
 		old: "r.owesUndos()", new: "$0 && !$on",
 	},
 	{

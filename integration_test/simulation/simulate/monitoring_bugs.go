@@ -3,7 +3,7 @@ package main
 var monitoringBugs = []bug{
 	{
 		name: "retries-counted-twice", feature: "monitoring", features: "only,send,any,retry-after",
-		under: "internal/overview", function: "Retries.Plus",
+		under: "internal/inspect/overview", function: "Retries.Plus",
 		new: "if $on { o.Messages *= 2 }",
 	},
 	{

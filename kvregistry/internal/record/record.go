@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/kvregistry/internal/store"
+	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
@@ -70,7 +70,7 @@ type Prober interface {
 
 // Keeper maintains the record of one node. It is safe for concurrent use.
 type Keeper struct {
-	store   *store.Store
+	store   *buckets.Store
 	prober  Prober
 	prepare func(ctx context.Context, token string) error
 	lock    chan struct{} // semaphore that serializes Reconcile
@@ -80,7 +80,7 @@ type Keeper struct {
 
 // New returns a Keeper for a node that is not registered yet. The Keeper calls prepare, possibly more than once, before
 // it writes the record of a new incarnation. An error from prepare aborts Reconcile.
-func New(s *store.Store, p Prober, prepare func(ctx context.Context, token string) error, own wire.Record) *Keeper {
+func New(s *buckets.Store, p Prober, prepare func(ctx context.Context, token string) error, own wire.Record) *Keeper {
 	k := &Keeper{store: s, prober: p, prepare: prepare, lock: make(chan struct{}, 1)}
 	k.own.Store(&own)
 	return k
@@ -185,7 +185,7 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 // isPermanent reports whether retrying cannot fix err.
 func isPermanent(err error) bool {
 	for _, permanent := range []error{
-		outcome.ErrTooLarge, streams.ErrDenied, streams.ErrMissing, streams.ErrDiffers, streams.ErrNoJetStream,
+		outcome.ErrTooLarge, natsio.ErrDenied, natsio.ErrMissing, natsio.ErrDiffers, natsio.ErrNoJetStream,
 	} {
 		if errors.Is(err, permanent) {
 			return true

@@ -9,7 +9,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/limiter"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // slotWait is how long a message waits for a handler slot before the worker refuses it.
@@ -42,14 +42,14 @@ type Result struct {
 
 // Sink stores what remains of a message after an attempt. Each method reports whether it succeeded.
 type Sink interface {
-	StoreDeadLetter(e *store.Entry, attempts int, reason error) bool
-	StoreRetry(e *store.Entry, delay time.Duration, failures int) bool
-	StoreTimer(e *store.Entry, s *outcome.Snoozed) bool
+	StoreDeadLetter(e *msgstore.Entry, attempts int, reason error) bool
+	StoreRetry(e *msgstore.Entry, delay time.Duration, failures int) bool
+	StoreTimer(e *msgstore.Entry, s *outcome.Snoozed) bool
 }
 
 // Loaded is a message as an engine has read it. Without an Entry or Missing, it cannot be read at the moment.
 type Loaded struct {
-	Entry      *store.Entry
+	Entry      *msgstore.Entry
 	Missing    bool
 	Seq, Fence uint64 // for handler.Message
 	Invalid    error  // if not nil, the message becomes a dead letter with this reason
@@ -136,7 +136,7 @@ func acquireSlot(ctx context.Context, r *handler.Runner, source handler.Source) 
 }
 
 // load returns a message and the input of its handler. If it cannot run, the input is nil and out says why.
-func (x *Executor) load(ctx context.Context, a Attempt, out *Result) (*store.Entry, *handler.Message) {
+func (x *Executor) load(ctx context.Context, a Attempt, out *Result) (*msgstore.Entry, *handler.Message) {
 	m := a.Load(ctx)
 	if m.Missing {
 		out.Status = Missing
@@ -159,7 +159,7 @@ func (x *Executor) load(ctx context.Context, a Attempt, out *Result) (*store.Ent
 }
 
 // conclude applies the retry policy to a message whose handler has returned err.
-func (x *Executor) conclude(a Attempt, e *store.Entry, in *handler.Message, err error, canceled bool) Result {
+func (x *Executor) conclude(a Attempt, e *msgstore.Entry, in *handler.Message, err error, canceled bool) Result {
 	step, delay := a.Runner.NextStep(err, in.Attempt-1, canceled)
 	if step == handler.Park && a.Runner.Subscription { // An event is not a job, so it has no timer to be parked in.
 		step = handler.Snooze
@@ -196,7 +196,7 @@ func (x *Executor) logFailure(source handler.Source, in *handler.Message, delay 
 }
 
 // deadLetter stores e as a dead letter, or requests a retry if that fails.
-func (x *Executor) deadLetter(e *store.Entry, attempts int, reason error) Result {
+func (x *Executor) deadLetter(e *msgstore.Entry, attempts int, reason error) Result {
 	if x.Sink.StoreDeadLetter(e, attempts, reason) {
 		return Result{Status: Done}
 	}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 // A crash counts against every message that the node held, so a poison message would take its neighbors with it. A
@@ -37,7 +37,7 @@ func (q *Quarantine) Enter(ctx context.Context) bool {
 	if !q.occupied.CompareAndSwap(false, true) {
 		return false
 	}
-	if !streams.Wait(ctx, evacuationTime) {
+	if !natsio.Sleep(ctx, evacuationTime) {
 		q.Leave()
 		return false
 	}

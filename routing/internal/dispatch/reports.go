@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/request"
 )
 
@@ -27,7 +27,7 @@ func CollectReports(
 		if len(silent) == 0 {
 			return nil
 		}
-		if round > 0 && !streams.Wait(ctx, reportRetryDelay) {
+		if round > 0 && !natsio.Sleep(ctx, reportRetryDelay) {
 			return context.Cause(ctx)
 		}
 		for _, a := range gatherReplies(ctx, caller, silent, q) {
@@ -41,7 +41,7 @@ func CollectReports(
 
 // gatherReplies asks each node once.
 func gatherReplies(ctx context.Context, caller *request.Caller, nodes []request.Node, q request.Request) (all []request.Answer) {
-	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	for a, err := range caller.Gather(ctx, nodes, q) {
 		switch {

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/policy/flow"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/request"
@@ -167,7 +167,7 @@ func (d *dispatcher) assign(k *key, w *workerState, now time.Time) {
 func (d *dispatcher) beginAttempt(k *key, w *workerState, fence uint64) *attempt {
 	l := k.head()
 	a := &attempt{key: k, line: l, worker: w}
-	a.Run = events.Run{Seq: l.entries[0].seq, Time: l.entries[0].stored, Fence: fence, Attempts: l.Attempts}
+	a.Run = groupstate.Run{Seq: l.entries[0].seq, Time: l.entries[0].stored, Fence: fence, Attempts: l.Attempts}
 	if k.owner == nil {
 		a.Key = k.name
 	}
@@ -246,7 +246,7 @@ func (d *dispatcher) awaitResult(n request.Node, fence uint64, position string, 
 				r = decodeJSON[result](reply)
 				break
 			}
-			if !streams.Wait(d.ctx, retryDelay) {
+			if !natsio.Sleep(d.ctx, retryDelay) {
 				break
 			}
 		}

@@ -9,10 +9,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/internal/testhook"
+	"github.com/catga/catga-go/internal/testing/testhook"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
@@ -60,11 +60,11 @@ type dispatcher struct {
 	wg      sync.WaitGroup // the goroutines that do not report through loop
 	notices chan *nats.Msg
 
-	saved          *events.Checkpoint // the last one that was stored or loaded
-	claimed        uint64             // the revision at the takeover
-	fence          uint64             // the last fencing token that was issued
-	dirty          bool               // the stored checkpoint is out of date
-	writing        chan func() error  // receives the result of the write in flight; nil without one
+	saved          *groupstate.Checkpoint // the last one that was stored or loaded
+	claimed        uint64                 // the revision at the takeover
+	fence          uint64                 // the last fencing token that was issued
+	dirty          bool                   // the stored checkpoint is out of date
+	writing        chan func() error      // receives the result of the write in flight; nil without one
 	nextCheckpoint time.Time
 	tookOver       time.Time
 	outgoing       []*attempt // assigned, and about to be sent
@@ -74,7 +74,7 @@ type dispatcher struct {
 // dispatch takes over a reader and dispatches its events until ctx is canceled or the term has to end.
 func (g *Groups) dispatch(ctx context.Context, t dispatch.Term, reader wire.Reader) error {
 	d := &dispatcher{
-		Groups: g, reader: reader, term: t, view: g.View(), maxPayload: streams.MaxRecordBytes(g.Store.NC),
+		Groups: g, reader: reader, term: t, view: g.View(), maxPayload: natsio.MaxRecordBytes(g.Store.NC),
 		queues: queues{keys: map[keyID]*key{}},
 		loop:   dispatch.NewLoop(ctx, 256), notices: make(chan *nats.Msg, 64),
 	}
@@ -161,12 +161,12 @@ func earliest(times ...time.Time) (first time.Time) {
 
 // handleNotice ends the term if the checkpoint was edited, or ends the backoff of an event.
 func (d *dispatcher) handleNotice(m *nats.Msg) error {
-	n := decodeJSON[events.Notice](m.Data)
+	n := decodeJSON[groupstate.Notice](m.Data)
 	if n.Revision > d.claimed {
 		return errRestart
 	}
 	for _, s := range d.subs {
-		k := d.keys[keyID{events.MarkName("", n.Seq), s}]
+		k := d.keys[keyID{groupstate.MarkName("", n.Seq), s}]
 		if s.kind == n.Kind && k != nil && !k.running && k.head().RetryAt == n.RetryAt {
 			k.head().RetryAt, d.dirty = 0, true
 			d.rescheduleAll()
@@ -190,8 +190,8 @@ func (d *dispatcher) handleViewChange() error {
 }
 
 // buildCheckpoint returns the state that a successor needs to resume.
-func (d *dispatcher) buildCheckpoint() (c *events.Checkpoint, marks int) {
-	c = &events.Checkpoint{
+func (d *dispatcher) buildCheckpoint() (c *groupstate.Checkpoint, marks int) {
+	c = &groupstate.Checkpoint{
 		Term: d.term.Fence(), Node: d.token, Fence: d.fence + reservedFences,
 		Positions: maps.Clone(d.saved.Positions), Revision: d.saved.Revision,
 	}
@@ -238,16 +238,16 @@ func (d *dispatcher) startCheckpoint(now time.Time) (due time.Time) {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(d.ctx))
 		defer cancel()
 		defer context.AfterFunc(d.ctx, func() {
-			streams.Wait(ctx, stopTimeout)
+			natsio.Sleep(ctx, stopTimeout)
 			cancel()
 		})()
 		revision, err := d.stored.Save(ctx, d.reader, c)
 		writing <- func() error {
-			if d.writing, d.dirty = nil, d.dirty || err != nil; errors.Is(err, events.ErrChanged) {
+			if d.writing, d.dirty = nil, d.dirty || err != nil; errors.Is(err, groupstate.ErrChanged) {
 				return errRestart
 			} else if err == nil {
 				c.Revision, d.saved = revision, c
-			} else if streams.IsPermanent(err) {
+			} else if natsio.IsPermanent(err) {
 				d.warnOfUnsavedProgress(err)
 			}
 			d.outgoing = append(d.outgoing, held...) // They start even after a failure, such as a full stream.

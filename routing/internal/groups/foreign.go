@@ -11,8 +11,11 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
@@ -26,7 +29,7 @@ const foreignAckWait = 24 * time.Hour
 var errDeliveryGap = errors.New("deliveries of the consumer are missing: they were lost, or another program pulls from it")
 
 // keyOf returns the ordering key of a message of a foreign stream. A panic of the user's function becomes an error.
-func (s Subscription) keyOf(m streams.Message) (key string, err error) {
+func (s Subscription) keyOf(m read.Message) (key string, err error) {
 	if s.OrderingKey == nil {
 		return "", nil
 	}
@@ -43,7 +46,7 @@ func (s Subscription) keyOf(m streams.Message) (key string, err error) {
 func (g *Groups) ensureConsumer(
 	ctx context.Context, s Subscription, former *jetstream.ConsumerConfig, from uint64,
 ) (*jetstream.ConsumerInfo, error) {
-	info, err := streams.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
+	info, err := read.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		info, err = g.createConsumer(ctx, s, *cmp.Or(former, &jetstream.ConsumerConfig{
 			Durable: s.Group, FilterSubject: s.Pattern, AckWait: foreignAckWait, MaxAckPending: -1,
@@ -54,11 +57,11 @@ func (g *Groups) ensureConsumer(
 	}
 	if c := info.Config; c.AckPolicy != jetstream.AckExplicitPolicy || c.DeliverSubject != "" || c.HeadersOnly {
 		return nil, fmt.Errorf("%w: consumer %s of %s must be a pull consumer with explicit acks that delivers bodies: "+
-			"delete it, or use another group name", streams.ErrDiffers, s.Group, s.Stream)
+			"delete it, or use another group name", natsio.ErrDiffers, s.Group, s.Stream)
 	}
 	if info.Config.MaxDeliver == 1 {
 		return nil, fmt.Errorf("%w: consumer %s of %s has MaxDeliver 1, so it would drop unfinished messages while the group "+
-			"is down: set MaxDeliver to -1, and limit the attempts with the option Retry", streams.ErrDiffers, s.Group, s.Stream)
+			"is down: set MaxDeliver to -1, and limit the attempts with the option Retry", natsio.ErrDiffers, s.Group, s.Stream)
 	}
 	if info.Config.MaxDeliver > 1 {
 		return g.removeMaxDeliver(ctx, s, info.Config)
@@ -75,7 +78,7 @@ func (g *Groups) removeMaxDeliver(
 	config.MaxDeliver = -1
 	c, err := g.Store.JS.UpdateConsumer(ctx, s.Stream, config)
 	if err != nil {
-		err = streams.ExplainTimeout(g.Store.NC, err, "$JS.API.CONSUMER.CREATE."+s.Stream)
+		err = access.ExplainTimeout(g.Store.NC, err, "$JS.API.CONSUMER.CREATE."+s.Stream)
 		return nil, fmt.Errorf("set MaxDeliver of consumer %s of %s to -1, so that it drops no unfinished message: %w",
 			s.Group, s.Stream, err)
 	}
@@ -92,14 +95,14 @@ func (g *Groups) createConsumer(
 		config.DeliverPolicy = jetstream.DeliverByStartSequencePolicy
 	}
 	c, err := g.Store.JS.CreateConsumer(ctx, s.Stream, config)
-	if streams.Code(err) == streams.CodeAckPending { // The account has a limit, which then is the default.
+	if natsio.Code(err) == natsio.CodeAckPending { // The account has a limit, which then is the default.
 		config.MaxAckPending = 0
 		c, err = g.Store.JS.CreateConsumer(ctx, s.Stream, config)
 	}
 	if errors.Is(err, jetstream.ErrConsumerExists) { // Another node was faster.
-		return streams.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
+		return read.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
 	} else if err != nil {
-		err = streams.ExplainTimeout(g.Store.NC, streams.ExplainConsumer(err), "$JS.API.CONSUMER.CREATE."+s.Stream)
+		err = access.ExplainTimeout(g.Store.NC, provision.ExplainConsumer(err), "$JS.API.CONSUMER.CREATE."+s.Stream)
 		return nil, fmt.Errorf("create consumer %s of %s: %w", s.Group, s.Stream, err)
 	}
 	return c.CachedInfo(), nil
@@ -107,7 +110,7 @@ func (g *Groups) createConsumer(
 
 // findForeignPosition returns the position of a subscription. For a new one, it creates a consumer or adopts an existing
 // one. Otherwise a missing consumer is left to the dispatcher, which recreates it without skipping the backlog.
-func (g *Groups) findForeignPosition(ctx context.Context, s Subscription, b events.Bounds) (*events.Position, error) {
+func (g *Groups) findForeignPosition(ctx context.Context, s Subscription, b groupstate.Bounds) (*groupstate.Position, error) {
 	c, err := g.stored.Load(ctx, s.reader())
 	if err != nil {
 		return nil, err
@@ -127,7 +130,7 @@ func (g *Groups) findForeignPosition(ctx context.Context, s Subscription, b even
 	if info.NumAckPending == 0 {
 		at = info.Delivered.Stream
 	}
-	p := events.NewPosition(s.Pattern, max(at, b.Gone), b)
+	p := groupstate.NewPosition(s.Pattern, max(at, b.Gone), b)
 	p.Consumer = &info.Config
 	return p, nil
 }
@@ -158,8 +161,8 @@ type pullRequest struct {
 }
 
 // openForeign makes the consumer deliver again from the oldest unfinished message, counting its deliveries from 1.
-func (d *dispatcher) openForeign(s Subscription, p *events.Position) error {
-	ctx, cancel := context.WithTimeout(d.ctx, 2*streams.RequestTimeout)
+func (d *dispatcher) openForeign(s Subscription, p *groupstate.Position) error {
+	ctx, cancel := context.WithTimeout(d.ctx, 2*natsio.RequestTimeout)
 	defer cancel()
 	js, nc := d.Store.JS, d.Store.NC
 	info, err := d.ensureConsumer(ctx, s, p.Consumer, 0)
@@ -174,7 +177,7 @@ func (d *dispatcher) openForeign(s Subscription, p *events.Position) error {
 	}
 	if _, err := js.ResetConsumer(ctx, s.Stream, s.Group); err != nil {
 		return fmt.Errorf("reset consumer %s of %s: %w", s.Group, s.Stream,
-			streams.ExplainTimeout(nc, err, "$JS.API.CONSUMER.RESET."+s.Stream))
+			access.ExplainTimeout(nc, err, "$JS.API.CONSUMER.RESET."+s.Stream))
 	}
 	c, maxBytes := info.Config, max(pageBytes, 2*int(nc.MaxPayload()))
 	p.Consumer = &c
@@ -221,7 +224,7 @@ func (f *foreignSource) readPage(ctx context.Context) (p page, err error) {
 			if f.requested = 0; len(p.events) > 0 {
 				break
 			}
-			if m != nil && m.Header.Get("Status") != "408" && !streams.Wait(ctx, retryDelay/10) { // It was cut short.
+			if m != nil && m.Header.Get("Status") != "408" && !natsio.Sleep(ctx, retryDelay/10) { // It was cut short.
 				return p, ctx.Err()
 			}
 			return f.confirmEnd(ctx)
@@ -232,7 +235,7 @@ func (f *foreignSource) readPage(ctx context.Context) (p page, err error) {
 		}
 		f.delivered, f.pending, f.requested = f.delivered+1, meta.NumPending, max(f.requested-1, 0)
 		p.replies, p.more = append(p.replies, m.Reply), meta.NumPending > 0
-		p.events = append(p.events, streams.Message{
+		p.events = append(p.events, read.Message{
 			Subject: m.Subject, Seq: meta.Sequence.Stream, Time: meta.Timestamp, Header: m.Header, Data: m.Data,
 		})
 	}
@@ -241,9 +244,9 @@ func (f *foreignSource) readPage(ctx context.Context) (p page, err error) {
 
 // confirmEnd asks the consumer whether it has delivered everything, and whether all of that has arrived.
 func (f *foreignSource) confirmEnd(ctx context.Context) (p page, err error) {
-	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
-	info, err := streams.Consumer(ctx, f.js, f.Stream, f.Group)
+	info, err := read.Consumer(ctx, f.js, f.Stream, f.Group)
 	if err != nil {
 		return p, err
 	}
@@ -263,7 +266,7 @@ func (f *foreignSource) forgetRemoved(gone uint64) {
 // isLarge reports whether a worker behind a leaf node can read an event only with a direct get, which a foreign stream
 // need not allow.
 func (d *dispatcher) isLarge(e entry) bool {
-	return e.size > maxCachedEvent && !streams.FitsLeaderReply(d.Store.NC, e.size)
+	return e.size > maxCachedEvent && !read.FitsLeaderReply(d.Store.NC, e.size)
 }
 
 // isBlocked reports whether the consumer delivers nothing more until a message is acknowledged.
@@ -272,7 +275,7 @@ func (f *foreignSource) isBlocked() bool {
 }
 
 // addDelivery queues a message of a foreign stream, or acknowledges it if it is done.
-func (d *dispatcher) addDelivery(m streams.Message, reply string) {
+func (d *dispatcher) addDelivery(m read.Message, reply string) {
 	_, unfinished := d.foreign.acks[m.Seq]
 	d.foreign.acks[m.Seq] = reply
 	// The cursor passes messages that the consumer has not seen yet if the consumer's server lags behind the stream.

@@ -3,7 +3,7 @@ package groups
 import (
 	"time"
 
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/overview"
 )
 
 // publishHold records which limit holds the events of a subscription back, for Flows. It ignores a subscription without

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/queued"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/request"
@@ -26,7 +26,7 @@ const surveyTimeout = time.Second
 func (g *Groups) Survey(ctx context.Context, kind string) (queued.Survey, error) {
 	_, reader, _ := wire.ParseSubscriptionKind(kind)
 	s := queued.Survey{Running: map[uint64]bool{}}
-	var runs []events.Run
+	var runs []groupstate.Run
 	for n, r := range g.peekReports(ctx, reader) {
 		runs = slices.Concat(runs, r.Finished, r.Running)
 		for _, run := range r.Running {
@@ -77,7 +77,7 @@ func (g *Groups) listNodes(matches func(kind string) bool) (nodes []request.Node
 
 // KeysOf returns the ordering keys of messages of a foreign stream. Only the nodes with the subscription have the function
 // that computes them, so the result is nil if none of those is running.
-func (g *Groups) KeysOf(ctx context.Context, kind string, ms []streams.Message) ([]string, error) {
+func (g *Groups) KeysOf(ctx context.Context, kind string, ms []read.Message) ([]string, error) {
 	if s, ok := g.subscriptions[kind]; ok {
 		return s.keysOf(ms), nil
 	}
@@ -102,7 +102,7 @@ func (g *Groups) KeysOf(ctx context.Context, kind string, ms []streams.Message) 
 	return nil, failure
 }
 
-func (s Subscription) keysOf(ms []streams.Message) []string {
+func (s Subscription) keysOf(ms []read.Message) []string {
 	keys := make([]string, len(ms))
 	for i, m := range ms {
 		keys[i], _ = s.keyOf(m) // A message whose key cannot be computed has none.
@@ -119,7 +119,7 @@ func (g *Groups) handleKeyQuery(ctx context.Context, in *handler.Message) (handl
 	}
 	keys := make([][]byte, len(q.Seqs))
 	for i := 0; i < len(keys) && s.OrderingKey != nil; i++ {
-		m, found, err := streams.Get(ctx, g.Store.NC, s.Stream, streams.Query{Seq: q.Seqs[i]})
+		m, found, err := read.Get(ctx, g.Store.NC, s.Stream, read.Query{Seq: q.Seqs[i]})
 		if err != nil {
 			return handler.Answer{}, err
 		}
@@ -132,7 +132,7 @@ func (g *Groups) handleKeyQuery(ctx context.Context, in *handler.Message) (handl
 }
 
 // Decode returns an event as a waiting message of a subscription.
-func (g *Groups) Decode(m streams.Message, kind, position, key string) queued.Message {
+func (g *Groups) Decode(m read.Message, kind, position, key string) queued.Message {
 	group, reader, _ := wire.ParseSubscriptionKind(kind)
 	_, foreign := reader.Split()
 	e := g.Store.EventEntry(m, kind, position, foreign, key)

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/streams"
 )
 
 // watchForMistakes warns once a minute of the subscriptions that miss events although their group is running. Whatever
@@ -28,7 +28,7 @@ func (d *dispatcher) watchForMistakes() {
 		for {
 			d.warnOfOrphans(slices.Sorted(maps.Keys(orphans)))
 			d.warnOfStranded(c)
-			if !streams.Wait(d.ctx, logInterval+time.Second) {
+			if !natsio.Sleep(d.ctx, logInterval+time.Second) {
 				return
 			}
 		}
@@ -51,7 +51,7 @@ func (d *dispatcher) warnOfOrphans(kinds []string) {
 }
 
 // warnOfStranded logs the backlogs that a change of pattern has left behind.
-func (d *dispatcher) warnOfStranded(c *events.Checkpoint) {
+func (d *dispatcher) warnOfStranded(c *groupstate.Checkpoint) {
 	stranded, _ := d.stored.FindStranded(d.ctx, d.reader, c) // After a failure, the next round tries again.
 	for _, s := range stranded {
 		if d.mayLog("stranded", s.Kind+" "+s.Successor) {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
 const (
@@ -25,22 +25,22 @@ const (
 // entry is an unfinished event. It takes 24 bytes, because one key may have millions of them.
 type entry struct {
 	seq    uint64
-	stored int64            // in Unix nanoseconds
-	cached *streams.Message // may be nil
+	stored int64         // in Unix nanoseconds
+	cached *read.Message // may be nil
 	size   int
 }
 
 // line holds the unfinished events of one key for one subscription, in stream order.
 type line struct {
-	sub             *subscription
-	entries         []entry
-	events.Attempts          // of the first entry
-	failure         *failure // the latest one in this term, possibly of an earlier entry
+	sub                 *subscription
+	entries             []entry
+	groupstate.Attempts          // of the first entry
+	failure             *failure // the latest one in this term, possibly of an earlier entry
 }
 
 // keyID identifies a key within a group. An event without a key is the only event of a key of its subscription.
 type keyID struct {
-	name  string        // from events.MarkName
+	name  string        // from groupstate.MarkName
 	owner *subscription // nil for an ordering key
 }
 
@@ -68,14 +68,14 @@ func (k *key) head() (first *line) {
 // subscription is the dispatcher's state for one subscription.
 type subscription struct {
 	kind  string
-	start *events.Position // the position at the takeover
+	start *groupstate.Position // the position at the takeover
 	flowControl
 
 	ready keyHeap
 	// unkeyed holds the events without a key after horizon. They get a key when they are about to start.
 	unkeyed  []entry
 	horizon  uint64 // at least the sequence of every event that has started
-	newest   int64  // see events.Position
+	newest   int64  // see groupstate.Position
 	size     int    // unfinished events
 	retrying int    // keys in queues.delayed
 	skipped  int    // events that were skipped while they were running, and still are
@@ -98,10 +98,10 @@ type queues struct {
 
 // add queues an event, unless the position at the takeover shows that it is done. Events must be added in stream order,
 // and for one event in the order of subs.
-func (q *queues) add(s *subscription, m *streams.Message, keyHash string) (queued bool) {
-	e, mark := entry{seq: m.Seq, stored: m.Time.UnixNano()}, events.Mark{From: s.start.At + 1}
+func (q *queues) add(s *subscription, m *read.Message, keyHash string) (queued bool) {
+	e, mark := entry{seq: m.Seq, stored: m.Time.UnixNano()}, groupstate.Mark{From: s.start.At + 1}
 	if len(s.start.Marks) > 0 {
-		mark = s.start.MarkOf(events.MarkName(keyHash, e.seq))
+		mark = s.start.MarkOf(groupstate.MarkName(keyHash, e.seq))
 	}
 	s.newest = max(s.newest, e.stored)
 	if e.seq < mark.From && e.stored <= s.start.Newest {
@@ -112,7 +112,7 @@ func (q *queues) add(s *subscription, m *streams.Message, keyHash string) (queue
 		q.extendHorizon(s, e.seq-1)
 	}
 	s.size++
-	var attempts events.Attempts
+	var attempts groupstate.Attempts
 	if e.seq == mark.From && mark.Attempts != attempts {
 		attempts = mark.Attempts
 		q.extendHorizon(s, e.seq)
@@ -130,7 +130,7 @@ func (q *queues) add(s *subscription, m *streams.Message, keyHash string) (queue
 }
 
 // sizeOf estimates the memory that a cached event takes.
-func sizeOf(m *streams.Message) int {
+func sizeOf(m *read.Message) int {
 	size := len(m.Data) + 512
 	for name, values := range m.Header {
 		for _, value := range values {
@@ -148,7 +148,7 @@ func (q *queues) isLong(keyHash string) bool {
 
 // keyFor returns the key of an event, creating it if necessary.
 func (q *queues) keyFor(s *subscription, keyHash string, seq uint64) *key {
-	id := keyID{name: events.MarkName(keyHash, seq)}
+	id := keyID{name: groupstate.MarkName(keyHash, seq)}
 	if keyHash == "" {
 		id.owner = s
 	}
@@ -160,7 +160,7 @@ func (q *queues) keyFor(s *subscription, keyHash string, seq uint64) *key {
 	return k
 }
 
-func (q *queues) enqueue(s *subscription, keyHash string, e entry, attempts events.Attempts) {
+func (q *queues) enqueue(s *subscription, keyHash string, e entry, attempts groupstate.Attempts) {
 	k := q.keyFor(s, keyHash, e.seq)
 	for _, l := range k.lines {
 		if l.sub == s {
@@ -178,7 +178,7 @@ func (q *queues) enqueue(s *subscription, keyHash string, e entry, attempts even
 func (q *queues) extendHorizon(s *subscription, seq uint64) {
 	s.horizon = max(s.horizon, seq)
 	for len(s.unkeyed) > 0 && s.unkeyed[0].seq <= seq {
-		q.enqueue(s, "", s.unkeyed[0], events.Attempts{})
+		q.enqueue(s, "", s.unkeyed[0], groupstate.Attempts{})
 		s.unkeyed[0], s.unkeyed = entry{}, s.unkeyed[1:]
 	}
 }
@@ -258,7 +258,7 @@ func (q *queues) removeEntries(k *key, l *line, from, n int) {
 	q.release(l.sub, l.entries[from:from+n])
 	if from > 0 {
 		l.entries = slices.Delete(l.entries, from, from+n)
-	} else if l.entries, l.Attempts = l.entries[n:], (events.Attempts{}); len(l.entries) == 0 {
+	} else if l.entries, l.Attempts = l.entries[n:], (groupstate.Attempts{}); len(l.entries) == 0 {
 		k.lines = slices.DeleteFunc(k.lines, func(other *line) bool { return other == l })
 	}
 }

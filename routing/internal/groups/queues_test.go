@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
 // subscribedEvent is one event for one subscription.
@@ -25,11 +25,11 @@ type model struct {
 	done    map[subscribedEvent]bool
 	q       *queues
 	running []*key
-	runs    []events.Run
+	runs    []groupstate.Run
 }
 
 // takeOver starts over from positions, as a new dispatcher does.
-func (m *model) takeOver(positions map[string]*events.Position) {
+func (m *model) takeOver(positions map[string]*groupstate.Position) {
 	m.q, m.running = &queues{keys: map[keyID]*key{}}, nil
 	subs := map[string]*subscription{}
 	for _, kind := range slices.Sorted(maps.Keys(positions)) {
@@ -38,7 +38,7 @@ func (m *model) takeOver(positions map[string]*events.Position) {
 		m.q.subs = append(m.q.subs, subs[kind])
 	}
 	for _, d := range m.all {
-		m.q.add(subs[d.kind], &streams.Message{Seq: d.seq, Time: time.Unix(0, int64(d.seq))}, d.key)
+		m.q.add(subs[d.kind], &read.Message{Seq: d.seq, Time: time.Unix(0, int64(d.seq))}, d.key)
 	}
 }
 
@@ -71,15 +71,15 @@ func (m *model) step() {
 		m.Fatalf("%+v ran again or out of order", d)
 	}
 	m.done[d] = true
-	m.runs = append(m.runs, events.Run{Kind: d.kind, Position: l.sub.start.ID, Seq: d.seq, Time: int64(d.seq), Key: d.key, Done: true})
+	m.runs = append(m.runs, groupstate.Run{Kind: d.kind, Position: l.sub.start.ID, Seq: d.seq, Time: int64(d.seq), Key: d.key, Done: true})
 	m.q.removeEntries(k, l, 0, 1)
 }
 
 // compare checks that positions never count an unfinished event as done and, if exact is set, the reverse.
-func (m *model) compare(positions map[string]*events.Position, exact bool) {
+func (m *model) compare(positions map[string]*groupstate.Position, exact bool) {
 	m.Helper()
 	for _, d := range m.all {
-		done := d.seq < positions[d.kind].MarkOf(events.MarkName(d.key, d.seq)).From
+		done := d.seq < positions[d.kind].MarkOf(groupstate.MarkName(d.key, d.seq)).From
 		if done && !m.done[d] || exact && done != m.done[d] {
 			m.Fatalf("%+v counts as done: %v; position: %+v", d, done, positions[d.kind])
 		}
@@ -96,7 +96,7 @@ func TestCheckpointsAndReportsDescribeTheProgress(t *testing.T) {
 				m.all = append(m.all, subscribedEvent{kind, key, seq})
 			}
 		}
-		m.takeOver(map[string]*events.Position{"a": {ID: "a"}, "b": {ID: "b"}})
+		m.takeOver(map[string]*groupstate.Position{"a": {ID: "a"}, "b": {ID: "b"}})
 		for round := 0; len(m.done) < len(m.all); round++ {
 			if round > 1000 {
 				t.Fatalf("seed %d: the group is stuck", seed)
@@ -105,7 +105,7 @@ func TestCheckpointsAndReportsDescribeTheProgress(t *testing.T) {
 				m.step()
 			}
 			m.compare(m.q.snapshot(last, 3), false)
-			c := &events.Checkpoint{Positions: m.q.snapshot(last, maxMarks)}
+			c := &groupstate.Checkpoint{Positions: m.q.snapshot(last, maxMarks)}
 			m.compare(c.Positions, true)
 			for range m.random.IntN(20) {
 				m.step()

@@ -11,9 +11,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -42,7 +43,7 @@ type reading struct {
 	// behind means that the dispatcher may have been away from the end of the stream for long enough to lose events.
 	behind bool
 
-	bounds       events.Bounds
+	bounds       groupstate.Bounds
 	settledLast  uint64 // bounds.Last of the poll before the latest, which every stream leader has applied by now
 	pollInFlight bool
 	nextPoll     time.Time
@@ -51,7 +52,7 @@ type reading struct {
 
 // page is the result of one read.
 type page struct {
-	events  []streams.Message
+	events  []read.Message
 	replies []string // the ack subjects, for a foreign stream
 	more    bool     // further events are waiting
 	end     bool     // the server has confirmed that there are none
@@ -61,7 +62,7 @@ type page struct {
 func (d *dispatcher) openFeed() (err error) {
 	d.filter = d.subs[0].start.Pattern
 	for _, s := range d.subs {
-		d.filter = events.Union(d.filter, s.start.Pattern)
+		d.filter = groupstate.Union(d.filter, s.start.Pattern)
 	}
 	feed := make(chan *nats.Msg, feedSize)
 	d.feed = feed
@@ -89,7 +90,7 @@ func (d *dispatcher) closeSource() {
 
 // handleFeedMessage adds a republished event unless there may be a gap before it.
 func (d *dispatcher) handleFeedMessage(republished *nats.Msg) error {
-	m := streams.DecodeDirect(republished)
+	m := read.DecodeDirect(republished)
 	if m.Seq > 0 && m.Seq <= d.cursor && m.Time.UnixNano() > d.newestSeen {
 		return errRestart // NATS has lost events and is reusing their sequences.
 	}
@@ -111,7 +112,7 @@ func (d *dispatcher) wantsMore() bool {
 }
 
 // addEvent advances the cursor to an event and queues it for the subscriptions that want it. It reports whether any did.
-func (d *dispatcher) addEvent(m streams.Message) (queued bool) {
+func (d *dispatcher) addEvent(m read.Message) (queued bool) {
 	d.cursor, d.newestSeen, d.dirty = max(d.cursor, m.Seq), max(d.newestSeen, m.Time.UnixNano()), true
 	var kind, key string
 	if d.foreign != nil {
@@ -120,13 +121,13 @@ func (d *dispatcher) addEvent(m streams.Message) (queued bool) {
 		_, kind = d.stored.Names.ParseSubject(m.Subject)
 		key = m.Header.Get(wire.HeaderKey)
 	}
-	hash := events.HashKey(key)
+	hash := groupstate.HashKey(key)
 	for _, s := range d.subs {
 		if !d.wants(s, kind, &m) || !d.add(s, &m, hash) {
 			continue
 		}
 		queued = true
-		if s.missing > 0 && m.Seq <= s.start.At && s.start.MarkOf(events.MarkName(hash, m.Seq)).From <= d.goneAtStart {
+		if s.missing > 0 && m.Seq <= s.start.At && s.start.MarkOf(groupstate.MarkName(hash, m.Seq)).From <= d.goneAtStart {
 			s.missing--
 		}
 	}
@@ -134,11 +135,11 @@ func (d *dispatcher) addEvent(m streams.Message) (queued bool) {
 }
 
 // wants reports whether an event of a kind is meant for a subscription.
-func (d *dispatcher) wants(s *subscription, kind string, m *streams.Message) bool {
+func (d *dispatcher) wants(s *subscription, kind string, m *read.Message) bool {
 	if d.foreign != nil { // The consumer has applied the pattern.
 		return !s.start.IsDropped(m)
 	}
-	return events.Matches(s.start.Pattern, kind) && !s.start.Ignores(s.kind, m)
+	return groupstate.Matches(s.start.Pattern, kind) && !s.start.Ignores(s.kind, m)
 }
 
 // startRead reads the next page in the background if there is reason to. It returns when a failed read is retried.
@@ -156,13 +157,13 @@ func (d *dispatcher) startRead(now time.Time) (retry time.Time) {
 	from, behind, settled, seen := d.cursor+1, d.behind, d.settledLast, d.lastSeen
 	d.runAsync(func() func() error {
 		p, err := d.readPage(d.ctx, from)
-		var b events.Bounds
+		var b groupstate.Bounds
 		if err == nil && (behind || p.more) && (len(p.events) == 0 || p.events[0].Seq > from) {
 			b, err = d.stored.Bounds(d.ctx, d.reader) // The gap before the page may be a loss.
 		}
 		return func() error {
 			d.readInFlight = false
-			if err != nil && (d.foreign != nil || streams.IsPermanent(err)) {
+			if err != nil && (d.foreign != nil || natsio.IsPermanent(err)) {
 				return err // A consumer does not deliver the page again until it is reset.
 			} else if err != nil {
 				d.retryReadAt, d.behind = time.Now().Add(retryDelay), true
@@ -187,8 +188,8 @@ func (d *dispatcher) readPage(ctx context.Context, from uint64) (p page, err err
 		return d.foreign.readPage(ctx)
 	}
 	nc, stream := d.Store.NC, d.stored.StreamOf(d.reader)
-	q := streams.Query{Seq: from, NextBySubj: d.stored.Names.Subject(wire.EventLog, d.filter), Batch: pageSize, MaxBytes: pageBytes}
-	if p.events, err = streams.Page(ctx, nc, stream, q); len(p.events) == 0 {
+	q := read.Query{Seq: from, NextBySubj: d.stored.Names.Subject(wire.EventLog, d.filter), Batch: pageSize, MaxBytes: pageBytes}
+	if p.events, err = read.Page(ctx, nc, stream, q); len(p.events) == 0 {
 		return page{end: err == nil}, err
 	}
 	p.more = p.events[len(p.events)-1].Pending() > 0
@@ -196,7 +197,7 @@ func (d *dispatcher) readPage(ctx context.Context, from uint64) (p page, err err
 }
 
 // handlePage adds the events of a page. b is zero, or the bounds of the stream just after the read.
-func (d *dispatcher) handlePage(p page, b events.Bounds) {
+func (d *dispatcher) handlePage(p page, b groupstate.Bounds) {
 	if len(p.events) > 0 {
 		b.Gone = min(b.Gone, p.events[0].Seq-1)
 	}
@@ -239,7 +240,7 @@ func (d *dispatcher) startPoll(now time.Time) (due time.Time) {
 	idle := len(d.subs) == 0
 	d.runAsync(func() func() error {
 		c, err := d.stored.Load(d.ctx, d.reader)
-		var b events.Bounds
+		var b groupstate.Bounds
 		if err == nil && !idle {
 			b, err = d.stored.Bounds(d.ctx, d.reader)
 		}
@@ -262,7 +263,7 @@ func (d *dispatcher) startPoll(now time.Time) (due time.Time) {
 }
 
 // handleBounds drops the events that retention has removed, and warns of subscriptions that are falling behind.
-func (d *dispatcher) handleBounds(b events.Bounds) error {
+func (d *dispatcher) handleBounds(b groupstate.Bounds) error {
 	if b.Last < d.bounds.Last || b.Origin != d.bounds.Origin {
 		return errRestart
 	}
@@ -275,7 +276,7 @@ func (d *dispatcher) handleBounds(b events.Bounds) error {
 	}
 	for s, e := range d.oldest() {
 		r := b.RetentionOf(e.seq, time.Unix(0, e.stored))
-		if r.Used >= events.RiskThreshold && d.mayLog("risk", s.kind) {
+		if r.Used >= groupstate.RiskThreshold && d.mayLog("risk", s.kind) {
 			d.Store.Log.Warn("a consumer group is far behind and will lose events to retention: "+
 				"fix or scale its handlers, or raise the limits of the stream",
 				"kind", s.kind, "stream", d.stored.StreamOf(d.reader), "age", time.Since(time.Unix(0, e.stored)),

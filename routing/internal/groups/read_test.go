@@ -6,17 +6,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // newOfflineDispatcher returns a dispatcher with one subscription and no connection, and its log.
 func newOfflineDispatcher() (*dispatcher, *subscription, *strings.Builder) {
-	log, stored := &strings.Builder{}, &store.Store{}
+	log, stored := &strings.Builder{}, &msgstore.Store{}
 	stored.Log = slog.New(slog.NewTextHandler(log, nil))
-	s := &subscription{kind: "billing.from.ORDERS", start: &events.Position{}}
+	s := &subscription{kind: "billing.from.ORDERS", start: &groupstate.Position{}}
 	return &dispatcher{
 		Groups: &Groups{Config: Config{Store: stored}},
 		queues: queues{subs: []*subscription{s}, keys: map[keyID]*key{}},
@@ -26,7 +26,7 @@ func newOfflineDispatcher() (*dispatcher, *subscription, *strings.Builder) {
 func TestALateDeliveryOfAForeignStreamIsQueuedOnce(t *testing.T) {
 	d, s, _ := newOfflineDispatcher()
 	d.foreign, d.cursor = &foreignSource{acks: map[uint64]string{}}, 9
-	m := streams.Message{Seq: 7, Time: time.Unix(7, 0)}
+	m := read.Message{Seq: 7, Time: time.Unix(7, 0)}
 	d.addDelivery(m, "first")
 	d.addDelivery(m, "second")
 	if s.size != 1 || d.cursor != 9 || d.foreign.acks[7] != "second" {
@@ -53,14 +53,14 @@ func TestTheBacklogOfAFailingKeyStallsNothing(t *testing.T) {
 	d, s, _ := newOfflineDispatcher()
 	d.caughtUp = true
 	for seq := range uint64(backlog) {
-		d.add(s, &streams.Message{Seq: seq + 1}, "stuck")
+		d.add(s, &read.Message{Seq: seq + 1}, "stuck")
 	}
 	if failNext(d, s, time.Now()); !d.wantsMore() {
 		t.Error("the dispatcher stops reading")
 	}
 	for i, key := range []string{"other", ""} {
 		want := uint64(backlog + 1 + i)
-		d.add(s, &streams.Message{Seq: want}, key)
+		d.add(s, &read.Message{Seq: want}, key)
 		if seq, ok := s.nextSeq(); !ok || seq != want {
 			t.Fatalf("the next event is %d (%v), want %d", seq, ok, want)
 		}
@@ -77,7 +77,7 @@ func TestAStallByBackoffsIsReported(t *testing.T) {
 	d, s, log := newOfflineDispatcher()
 	d.caughtUp = true
 	for seq := range uint64(maxRetrying + 1) {
-		d.add(s, &streams.Message{Seq: seq + 1}, "")
+		d.add(s, &read.Message{Seq: seq + 1}, "")
 	}
 	now := time.Now()
 	expect := func(stalled bool, warnings int) {

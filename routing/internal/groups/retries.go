@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
 // Retries returns the failed events of the subscriptions that this node dispatches, by kind.
@@ -56,7 +56,7 @@ func (d *dispatcher) countRetries(all map[string]overview.Retries, now time.Time
 			r.Assigned, r.NewestAssigned = s.running, d.findNewestAssigned(s)
 		}
 		if d.caughtUp && !d.dirty && d.writing == nil {
-			r.Unfinished = events.Count{Revision: d.saved.Revision, Through: d.cursor, Events: s.size}
+			r.Unfinished = groupstate.Count{Revision: d.saved.Revision, Through: d.cursor, Events: s.size}
 		}
 		r.Skipped = s.skipped
 		all[s.kind] = r

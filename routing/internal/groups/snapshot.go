@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
 // This file has no clock and does no I/O.
@@ -12,7 +12,7 @@ import (
 // snapshot returns the positions of the subscriptions, given that all events up to cursor have been added. If they need
 // more than limit marks, the positions with the most marks stop early. A successor then repeats finished events, but
 // never skips one.
-func (q *queues) snapshot(cursor uint64, limit int) map[string]*events.Position {
+func (q *queues) snapshot(cursor uint64, limit int) map[string]*groupstate.Position {
 	type openLine struct {
 		*line
 		key *key
@@ -26,11 +26,11 @@ func (q *queues) snapshot(cursor uint64, limit int) map[string]*events.Position 
 		}
 	}
 	subs := slices.SortedFunc(slices.Values(q.subs), func(a, b *subscription) int { return len(open[a]) - len(open[b]) })
-	all := make(map[string]*events.Position, len(subs))
+	all := make(map[string]*groupstate.Position, len(subs))
 	for i, s := range subs {
-		p := &events.Position{
+		p := &groupstate.Position{
 			ID: s.start.ID, Pattern: s.start.Pattern, Active: true, At: s.horizon, Newest: s.newest,
-			Consumer: s.start.Consumer, Lost: s.lost, LostAt: s.lostAt, Marks: map[string]events.Mark{},
+			Consumer: s.start.Consumer, Lost: s.lost, LostAt: s.lostAt, Marks: map[string]groupstate.Mark{},
 		}
 		if s.rate.IsLimited() && !s.bucket.FullAt.IsZero() {
 			p.FullAt = s.bucket.FullAt.UnixMilli()
@@ -44,7 +44,7 @@ func (q *queues) snapshot(cursor uint64, limit int) map[string]*events.Position 
 			p.At, lines = lines[share].entries[0].seq-1, lines[:share]
 		}
 		for _, l := range lines {
-			p.Marks[l.key.name] = events.Mark{
+			p.Marks[l.key.name] = groupstate.Mark{
 				From: l.entries[0].seq, Count: countUpTo(l.entries, p.At), Attempts: l.Attempts,
 				Local: l.key.local && l.key.head() == l.line,
 			}

@@ -10,9 +10,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/request"
@@ -70,7 +71,7 @@ func (d *dispatcher) takeOver() error {
 	switch revision, err := d.stored.Save(d.ctx, d.reader, c); {
 	case err == nil:
 		c.Revision = revision
-	case streams.IsFull(err), errors.Is(err, nats.ErrMaxPayload):
+	case natsio.IsFull(err), errors.Is(err, nats.ErrMaxPayload):
 		d.warnOfUnsavedProgress(err)
 	default:
 		return err
@@ -111,10 +112,10 @@ func (d *dispatcher) ownsKind(kind string) bool {
 }
 
 // recreatePositions starts the subscriptions of all workers at the beginning, because NATS has lost the checkpoint.
-func (d *dispatcher) recreatePositions(c *events.Checkpoint) {
+func (d *dispatcher) recreatePositions(c *groupstate.Checkpoint) {
 	for _, r := range d.reports {
 		for kind, pattern := range r.Patterns {
-			c.Positions[kind] = events.NewPosition(pattern, d.bounds.Gone, d.bounds)
+			c.Positions[kind] = groupstate.NewPosition(pattern, d.bounds.Gone, d.bounds)
 		}
 	}
 	d.Store.Log.Warn("the position of a consumer group is lost; it resumes at the oldest retained event",
@@ -122,8 +123,8 @@ func (d *dispatcher) recreatePositions(c *events.Checkpoint) {
 }
 
 // applyReports adds to the checkpoint what has happened since it was stored.
-func (d *dispatcher) applyReports(c *events.Checkpoint) {
-	var runs []events.Run
+func (d *dispatcher) applyReports(c *groupstate.Checkpoint) {
+	var runs []groupstate.Run
 	d.afterCrash = c.Node != ""
 	for n, r := range d.reports {
 		runs, d.fence = slices.Concat(runs, r.Finished, r.Running), max(d.fence, r.Fence)
@@ -142,8 +143,8 @@ func (d *dispatcher) applyReports(c *events.Checkpoint) {
 }
 
 // applyRuns adds runs to a checkpoint and reports whether that changed it. It sorts runs.
-func applyRuns(c *events.Checkpoint, runs []events.Run) (changed bool) {
-	slices.SortStableFunc(runs, func(a, b events.Run) int {
+func applyRuns(c *groupstate.Checkpoint, runs []groupstate.Run) (changed bool) {
+	slices.SortStableFunc(runs, func(a, b groupstate.Run) int {
 		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Kind, b.Kind), a.Compare(b.Attempts))
 	})
 	for _, r := range runs {
@@ -153,7 +154,7 @@ func applyRuns(c *events.Checkpoint, runs []events.Run) (changed bool) {
 }
 
 // activate adds a subscription to the dispatcher.
-func (d *dispatcher) activate(kind string, p *events.Position) error {
+func (d *dispatcher) activate(kind string, p *groupstate.Position) error {
 	if err := d.undoRollback(p); err != nil {
 		return err
 	}
@@ -176,7 +177,7 @@ func (d *dispatcher) activate(kind string, p *events.Position) error {
 
 // undoRollback moves a position back if it is ahead of the stream, because NATS has lost events or was restored from a
 // backup. New events would otherwise count as done.
-func (d *dispatcher) undoRollback(p *events.Position) error {
+func (d *dispatcher) undoRollback(p *groupstate.Position) error {
 	if p.At < d.bounds.Origin {
 		d.Store.Log.Warn("the stream of events was created anew; a consumer group misses those that it had not read",
 			"group", d.reader, "pattern", p.Pattern, risk.Attr())
@@ -185,7 +186,7 @@ func (d *dispatcher) undoRollback(p *events.Position) error {
 	if _, foreign := d.reader.Split(); foreign != "" || d.bounds.Newest <= p.Newest {
 		return nil // A consumer delivers new messages regardless of the position.
 	}
-	m, ok, err := streams.Get(d.ctx, d.Store.NC, d.stored.StreamOf(d.reader), streams.Query{
+	m, ok, err := read.Get(d.ctx, d.Store.NC, d.stored.StreamOf(d.reader), read.Query{
 		StartTime: new(time.Unix(0, p.Newest+1).UTC()), NextBySubj: d.stored.Names.Subject(wire.EventLog, p.Pattern),
 	})
 	if ok && m.Time.UnixNano() > p.Newest {
@@ -232,7 +233,7 @@ func (d *dispatcher) finishTakeover() {
 
 // awaitRun blocks the key of an event that a predecessor has started until its handler returns. The result does not
 // count after a rewind or a skip.
-func (d *dispatcher) awaitRun(n request.Node, run events.Run) {
+func (d *dispatcher) awaitRun(n request.Node, run groupstate.Run) {
 	var s *subscription
 	if i := slices.IndexFunc(d.subs, func(s *subscription) bool { return s.kind == run.Kind }); i >= 0 {
 		s = d.subs[i]
@@ -255,7 +256,7 @@ func (d *dispatcher) awaitRun(n request.Node, run events.Run) {
 
 // awaitOvertakenRun is awaitRun for an event that is not the head of its key. Apart from a rewind or a skip, that happens
 // when a subscription that has just become active has an older event of the key. s is nil if its own is inactive.
-func (d *dispatcher) awaitOvertakenRun(n request.Node, run events.Run, s *subscription, k *key) {
+func (d *dispatcher) awaitOvertakenRun(n request.Node, run groupstate.Run, s *subscription, k *key) {
 	// The prefix keeps a successor from applying the result, from which it would infer that the older events of the key
 	// are done. It can still tell whether the position has been rewound.
 	const prefix = "~"

@@ -9,9 +9,9 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/events"
-	"github.com/catga/catga-go/internal/flow"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/flow"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 )
@@ -43,9 +43,9 @@ type batch struct {
 
 // assignment asks for one attempt at an event.
 type assignment struct {
-	events.Run
-	event *streams.Message // nil if the worker has to read it from the stream
-	large bool             // see isLarge
+	groupstate.Run
+	event *read.Message // nil if the worker has to read it from the stream
+	large bool          // see isLarge
 }
 
 // query asks a worker for its status.
@@ -123,8 +123,8 @@ func (b batchResult) at(i int) result {
 
 // attemptsAfter returns the retry state after a run whose result has statusFailed. Only consecutive crashes count, as in
 // a work queue.
-func (r result) attemptsAfter(run events.Run, now time.Time) events.Attempts {
-	after := events.Attempts{Failures: run.Failures, RetryAt: now.Add(r.Backoff).UnixMilli()}
+func (r result) attemptsAfter(run groupstate.Run, now time.Time) groupstate.Attempts {
+	after := groupstate.Attempts{Failures: run.Failures, RetryAt: now.Add(r.Backoff).UnixMilli()}
 	if r.Snoozed {
 		after.Snoozed = run.Fence
 	} else {
@@ -148,10 +148,10 @@ func (o offer) limit() flow.KindLimit {
 // report tells a new dispatcher what a worker knows.
 type report struct {
 	Superseded bool              `json:"old,omitempty"`
-	Running    []events.Run      `json:"running,omitempty"`
+	Running    []groupstate.Run  `json:"running,omitempty"`
 	Unstarted  []uint64          `json:"unstarted,omitempty"` // the fencing tokens in Running that have no handler slot yet
-	KnowsGaps  bool              `json:"gaps,omitempty"`      // as a dispatcher, the node honors events.Position.Gaps
-	Finished   []events.Run      `json:"finished,omitempty"`
+	KnowsGaps  bool              `json:"gaps,omitempty"`      // as a dispatcher, the node honors groupstate.Position.Gaps
+	Finished   []groupstate.Run  `json:"finished,omitempty"`
 	Fence      uint64            `json:"fence,omitempty"` // the highest fencing token that the worker has seen
 	Offers     map[string]offer  `json:"offers,omitempty"`
 	Patterns   map[string]string `json:"patterns,omitempty"` // by kind, in case NATS has lost the checkpoint
@@ -213,12 +213,12 @@ func decodeBatch(data []byte) batch {
 	line, rest, _ := bytes.Cut(data, []byte{'\n'})
 	b, in := decodeJSON[batch](line), decoder{rest: rest}
 	for len(in.rest) > 0 {
-		a := assignment{Run: events.Run{Term: b.Term, Kind: b.Kind, Position: b.Position}}
+		a := assignment{Run: groupstate.Run{Term: b.Term, Kind: b.Kind, Position: b.Position}}
 		a.Seq, a.Time, a.Fence = in.readNumber(), int64(in.readNumber()), in.readNumber()
 		a.Failures, a.Crashes, a.Key = int(in.readNumber()), int(in.readNumber()), string(in.readText())
 		a.large = slices.Contains(b.Large, a.Seq)
 		if texts := in.readNumber(); texts > 0 {
-			a.event = &streams.Message{Seq: a.Seq, Time: time.Unix(0, a.Time), Header: nats.Header{}}
+			a.event = &read.Message{Seq: a.Seq, Time: time.Unix(0, a.Time), Header: nats.Header{}}
 			a.event.Subject, a.event.Data = string(in.readText()), in.readText()
 			for i := uint64(2); i < texts && !in.failed; i += 2 {
 				a.event.Header.Add(string(in.readText()), string(in.readText()))

@@ -7,9 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/catga/catga-go/internal/events"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -41,8 +42,8 @@ type runID struct {
 
 // workerRun is an assignment that the worker has accepted.
 type workerRun struct {
-	record  events.Run // guarded by worker.mu
-	result  result     // valid once done is closed
+	record  groupstate.Run // guarded by worker.mu
+	result  result         // valid once done is closed
 	done    chan struct{}
 	started atomic.Bool // it has got a handler slot
 }
@@ -156,7 +157,7 @@ func (w *worker) finishRun(run *workerRun) {
 }
 
 // recentRuns returns the remembered runs whose handlers have succeeded or failed.
-func (w *worker) recentRuns() (all []events.Run) {
+func (w *worker) recentRuns() (all []groupstate.Run) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, run := range w.finished {
@@ -215,17 +216,17 @@ func (g *Groups) loadEvent(ctx context.Context, s Subscription, a assignment) de
 }
 
 // findEvent reads an event from its stream. It returns false if the event has been removed.
-func (g *Groups) findEvent(ctx context.Context, s Subscription, seq uint64, large bool) (streams.Message, bool, error) {
+func (g *Groups) findEvent(ctx context.Context, s Subscription, seq uint64, large bool) (read.Message, bool, error) {
 	stream := g.stored.StreamOf(s.reader())
 	if s.Stream == "" {
-		return streams.Find(ctx, g.Store.NC, stream, seq)
+		return read.Find(ctx, g.Store.NC, stream, seq)
 	}
 	if large {
-		if err := streams.CheckLargeRead(ctx, g.Store.NC, stream, seq); err != nil {
-			return streams.Message{}, false, err
+		if err := read.CheckLargeRead(ctx, g.Store.NC, stream, seq); err != nil {
+			return read.Message{}, false, err
 		}
 	}
-	return streams.FindAtLeader(ctx, g.Store.NC, stream, seq)
+	return read.FindAtLeader(ctx, g.Store.NC, stream, seq)
 }
 
 // handleStatus handles statusKind.
@@ -308,13 +309,13 @@ func (w *worker) findRun(fence uint64) *workerRun {
 // FlushCheckpoints waits up to 2 s until the checkpoints record every event that this node has finished. A node calls it
 // before it leaves, because no dispatcher can ask it afterwards.
 func (g *Groups) FlushCheckpoints(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for reader, w := range g.workers {
 		runs := w.recentRuns()
 		wg.Go(func() {
-			for len(runs) > 0 && !g.ensureCheckpointed(ctx, reader, runs) && streams.Wait(ctx, retryDelay/2) {
+			for len(runs) > 0 && !g.ensureCheckpointed(ctx, reader, runs) && natsio.Sleep(ctx, retryDelay/2) {
 			}
 		})
 	}
@@ -322,7 +323,7 @@ func (g *Groups) FlushCheckpoints(ctx context.Context) {
 }
 
 // ensureCheckpointed reports whether the checkpoint records the runs. It adds them if the reader has no dispatcher.
-func (g *Groups) ensureCheckpointed(ctx context.Context, reader wire.Reader, runs []events.Run) bool {
+func (g *Groups) ensureCheckpointed(ctx context.Context, reader wire.Reader, runs []groupstate.Run) bool {
 	c, err := g.stored.Load(ctx, reader)
 	if err != nil || !applyRuns(c, runs) {
 		return err == nil

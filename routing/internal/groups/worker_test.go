@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/catga/catga-go/internal/events"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
 // After a reconnect, the query for a result can overtake its assignment.
@@ -14,10 +14,10 @@ func TestAnAssignmentThatWasReportedAsRefusedDoesNotStart(t *testing.T) {
 	if r := w.awaitResult(query{Term: 1, Fence: 10}); r.Is != statusRefused {
 		t.Fatalf("the result of an unknown assignment is %+v", r)
 	}
-	if run, accepted := w.registerRun(assignment{Run: events.Run{Term: 1, Seq: 5, Fence: 10}}); accepted || run.result.Is != statusRefused {
+	if run, accepted := w.registerRun(assignment{Run: groupstate.Run{Term: 1, Seq: 5, Fence: 10}}); accepted || run.result.Is != statusRefused {
 		t.Errorf("the late assignment: accepted is %v, and the result is %+v", accepted, run.result)
 	}
-	if _, accepted := w.registerRun(assignment{Run: events.Run{Term: 1, Seq: 5, Fence: 11}}); !accepted {
+	if _, accepted := w.registerRun(assignment{Run: groupstate.Run{Term: 1, Seq: 5, Fence: 11}}); !accepted {
 		t.Error("the next assignment of the event was refused")
 	}
 }
@@ -26,7 +26,7 @@ func TestAnUnreadableEventIsLogged(t *testing.T) {
 	d, _, log := newOfflineDispatcher()
 	d.Store.NC = natstest.Memory(t).Dial(t) // The stream does not exist.
 	for range 2 {
-		m := d.loadEvent(t.Context(), Subscription{Group: "billing", Stream: "ORDERS"}, assignment{Run: events.Run{Seq: 5}})
+		m := d.loadEvent(t.Context(), Subscription{Group: "billing", Stream: "ORDERS"}, assignment{Run: groupstate.Run{Seq: 5}})
 		if m.Entry != nil || m.Missing || strings.Count(log.String(), "cannot read an event") != 1 {
 			t.Fatalf("the result is %+v, and the log is %q", m, log)
 		}

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/catga/catga-go/internal/meter"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/overview"
 )
 
 // localRetries tracks the failed messages that are on this node, where neither LATER nor a dispatcher shows them.

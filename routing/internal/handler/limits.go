@@ -3,7 +3,7 @@ package handler
 import (
 	"fmt"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
 )
 

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/dispatch"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/request"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // assignReady assigns every eligible message to a worker.
@@ -53,7 +53,7 @@ func (d *dispatcher) assignReady() {
 func (d *dispatcher) deadReasonFor(m *message, now time.Time) error {
 	k := d.queues.forKind(m.kind)
 	switch {
-	case m.kind == store.NoKind:
+	case m.kind == msgstore.NoKind:
 		return errNoKind
 	case k.unhandledSince.IsZero():
 		k.expiry = delivery.Expiry{}
@@ -103,7 +103,7 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 		}, request.Request{Kind: d.callKind(RunKind), Data: encodeJSON(o)})
 		d.local.remove(o)
 		if result = decodeJSON[runResult](a.Data); errors.Is(err, outcome.ErrNoHandler) {
-			m, ok, findErr := streams.Find(d.ctx, d.nc, d.stream, o.Seq)
+			m, ok, findErr := read.Find(d.ctx, d.nc, d.stream, o.Seq)
 			if findErr == nil && (!ok || deadReason != nil &&
 				d.Queue.StoreDeadLetter(d.Queue.Entry(m, d.stream), o.Failures+o.Crashes, deadReason)) {
 				result.Is = statusDone

@@ -8,9 +8,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 )
 
@@ -103,7 +104,7 @@ func (p *checkpoint) markDone(done map[uint64]finishedRun) (changed, ok bool) {
 func (d *dispatcher) checkpointSubject() string { return d.layout.checkpointSubject(d.partition) }
 
 // maxRecordBytes returns the size limit of a checkpoint and of the other records that a dispatcher stores.
-func (k *Keys) maxRecordBytes() int { return min(streams.MaxRecordBytes(k.nc), maxCheckpointBytes) }
+func (k *Keys) maxRecordBytes() int { return min(natsio.MaxRecordBytes(k.nc), maxCheckpointBytes) }
 
 // warnAboutCheckpoint logs a warning, at most once per warnInterval.
 func (d *dispatcher) warnAboutCheckpoint(text string, attrs ...any) {
@@ -114,7 +115,7 @@ func (d *dispatcher) warnAboutCheckpoint(text string, attrs ...any) {
 }
 
 // isRefused reports whether the server did not store a checkpoint for a reason that only finishing messages can change.
-func isRefused(err error) bool { return streams.IsFull(err) || errors.Is(err, nats.ErrMaxPayload) }
+func isRefused(err error) bool { return natsio.IsFull(err) || errors.Is(err, nats.ErrMaxPayload) }
 
 // buildCheckpoint returns the state that a successor needs to resume.
 func (d *dispatcher) buildCheckpoint(now time.Time) checkpoint {
@@ -161,7 +162,7 @@ func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision 
 		return ack.Sequence, nil
 	}
 	// The revision may have changed because an earlier write of this dispatcher succeeded without a reply.
-	stored, ok, err2 := streams.Get(ctx, d.nc, d.stream, streams.Query{LastBySubj: d.checkpointSubject()})
+	stored, ok, err2 := read.Get(ctx, d.nc, d.stream, read.Query{LastBySubj: d.checkpointSubject()})
 	if err2 == nil && stored.Seq != revision {
 		if ok && decodeJSON[checkpoint](stored.Data).Term != p.Term {
 			return revision, dispatch.ErrSuperseded

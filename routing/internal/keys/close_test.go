@@ -9,8 +9,8 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // Close does not wait for a server that hangs.
@@ -18,9 +18,9 @@ func TestCloseWhileNATSHangs(t *testing.T) {
 	proxy := natstest.NewProxy(t, natstest.Start(t).URL())
 	var none *members.View
 	view := none.Next([]members.Member{{ID: "n", Kinds: []string{"k"}, Mail: "wait"}}, true)
-	dispatches := make(chan struct{}, store.Partitions)
+	dispatches := make(chan struct{}, msgstore.Partitions)
 	k, err := New(natstest.Dial(t, proxy.URL()), Config{
-		Cluster: "test", Queue: &queue.Queue{Store: &store.Store{}}, Node: "n", Log: slog.New(slog.DiscardHandler),
+		Cluster: "test", Queue: &queue.Queue{Store: &msgstore.Store{}}, Node: "n", Log: slog.New(slog.DiscardHandler),
 		View: func() *members.View { return view },
 		Lock: func(ctx context.Context, _ string, do func(context.Context, dispatch.Term) error) error {
 			dispatches <- struct{}{}
@@ -32,7 +32,7 @@ func TestCloseWhileNATSHangs(t *testing.T) {
 	}
 	proxy.Hold()
 	k.Start(t.Context())
-	for range store.Partitions {
+	for range msgstore.Partitions {
 		<-dispatches
 	}
 	begin := time.Now()

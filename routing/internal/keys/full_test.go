@@ -14,7 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // fill stores messages until not even an empty one has room. It returns how many.
@@ -23,9 +23,9 @@ func (n *node) fill(t testing.TB, keys []string) int {
 	stored := 0
 	for size := 50_000; size > 0; {
 		key := keys[stored%len(keys)]
-		err := n.Queue.Send(t.Context(), store.Message{
-			To: store.Key(key), Kind: "k", ID: fmt.Sprint("fill-", stored), Data: []byte(strings.Repeat("x", size)),
-			Header: nats.Header{store.HeaderKey: {key}, store.HeaderKind: {"k"}},
+		err := n.Queue.Send(t.Context(), msgstore.Message{
+			To: msgstore.Key(key), Kind: "k", ID: fmt.Sprint("fill-", stored), Data: []byte(strings.Repeat("x", size)),
+			Header: nats.Header{msgstore.HeaderKey: {key}, msgstore.HeaderKind: {"k"}},
 		})
 		switch {
 		case errors.Is(err, outcome.ErrFull):

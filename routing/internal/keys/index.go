@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/policy/flow"
 )
 
 // Reading a message from the stream takes tens of microseconds, so a successor that had to read a large backlog would

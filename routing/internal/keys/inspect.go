@@ -8,15 +8,15 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
+	backlog "github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	backlog "github.com/catga/catga-go/internal/queued"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/request"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // InspectKind is the RPC kind with which any node lists and changes the waiting messages of a partition. The request is
@@ -58,7 +58,7 @@ var (
 // ListWaiting implements [backlog.Dispatchers]. Without a dispatcher that can answer, it relies on the checkpoint.
 func (k *Keys) ListWaiting(ctx context.Context, subject string, q backlog.Query) (backlog.Listing, error) {
 	k, partition := k.forSubject(subject)
-	last, ok, err := streams.Last(ctx, k.nc, k.stream, subject)
+	last, ok, err := read.Last(ctx, k.nc, k.stream, subject)
 	if err != nil || !ok || last.Seq <= q.After {
 		return backlog.Listing{}, err
 	}
@@ -175,21 +175,21 @@ func (k *Keys) findStarted(ctx context.Context, partition int, entries []waiting
 // listCheckpointed reads a page of the partition and returns the matches that its checkpoint has as unfinished.
 func (k *Keys) listCheckpointed(ctx context.Context, partition int, subject string, q backlog.Query) (backlog.Listing, error) {
 	var listing backlog.Listing
-	saved, _, err := streams.Get(ctx, k.nc, k.stream, streams.Query{LastBySubj: k.checkpointSubject(partition)})
+	saved, _, err := read.Get(ctx, k.nc, k.stream, read.Query{LastBySubj: k.checkpointSubject(partition)})
 	if err != nil {
 		return listing, err
 	}
-	state, read := recoveredState{previous: decodeJSON[checkpoint](saved.Data)}, 0
+	state, count := recoveredState{previous: decodeJSON[checkpoint](saved.Data)}, 0
 	from, progress := max(state.initPositions(), q.After)+1, state.previous.progress()
 	if k.kind != "" {
 		from = max(progress.Floor(), q.After+1)
 	}
-	page := streams.Query{Seq: from, NextBySubj: subject, Batch: q.Limit, MaxBytes: pageBytes}
-	for m, err := range streams.All(ctx, k.nc, k.stream, page) {
+	page := read.Query{Seq: from, NextBySubj: subject, Batch: q.Limit, MaxBytes: pageBytes}
+	for m, err := range read.All(ctx, k.nc, k.stream, page) {
 		if err != nil {
 			return listing, err
 		}
-		kind, key := store.KindOf(m.Header), m.Header.Get(store.HeaderKey)
+		kind, key := msgstore.KindOf(m.Header), m.Header.Get(msgstore.HeaderKey)
 		tries, done := state.recoverMessage(m.Seq, kind, key)
 		if k.kind != "" {
 			kind, key = k.kind, flow.LaneOf(m.Header)
@@ -199,7 +199,7 @@ func (k *Keys) listCheckpointed(ctx context.Context, partition int, subject stri
 		if !done && q.Matches(kind, e) && (len(q.Key) == 0 || string(q.Key) == key) {
 			listing.Entries = append(listing.Entries, e)
 		}
-		if read++; read == q.Limit {
+		if count++; count == q.Limit {
 			listing.Last = m.Seq
 			break
 		}
@@ -210,7 +210,7 @@ func (k *Keys) listCheckpointed(ctx context.Context, partition int, subject stri
 // handleInspection handles InspectKind.
 func (k *Keys) handleInspection(ctx context.Context, m *handler.Message) (handler.Answer, error) {
 	in := decodeJSON[inspection](m.Data)
-	if in.Partition < 0 || in.Partition >= store.Partitions || in.List != nil && in.List.Limit < 1 {
+	if in.Partition < 0 || in.Partition >= msgstore.Partitions || in.List != nil && in.List.Limit < 1 {
 		return handler.Answer{}, errors.New("the partition or the limit is invalid")
 	}
 	slices.Sort(in.Withdraw)

@@ -13,15 +13,16 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
 	"github.com/catga/catga-go/routing/internal/request"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 func TestMain(m *testing.M) { natstest.Main(m) }
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) { natstest.Main(m) }
 // lab is a NATS server in this process, the view of the members, and their locks.
 type lab struct {
 	*natstest.Mem
-	options streams.Options
+	options provision.Options
 	onPick  func() // if set, it is called whenever a worker is chosen
 
 	mu    sync.Mutex
@@ -42,7 +43,7 @@ type lab struct {
 func newLab(t testing.TB) *lab {
 	var none *members.View
 	return &lab{
-		Mem: natstest.Memory(t), options: streams.Options{MaxBytes: 64 << 20}, // the server has 1 GiB of memory
+		Mem: natstest.Memory(t), options: provision.Options{MaxBytes: 64 << 20}, // the server has 1 GiB of memory
 		all: map[string]members.Member{}, now: none.Next(nil, true), locks: map[string]chan struct{}{},
 	}
 }
@@ -114,7 +115,7 @@ func (l *lab) join(t testing.TB, id string, handle func(context.Context, *handle
 	}})
 	kinds := map[string]*handler.Runner{"k": n.runner}
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
-	stored, err := store.Open(t.Context(), n.nc, store.Config{Cluster: "test", Node: id, Streams: l.options, Log: log})
+	stored, err := msgstore.Open(t.Context(), n.nc, msgstore.Config{Cluster: "test", Node: id, Streams: l.options, Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,8 +207,8 @@ func (n *node) end(state members.State) {
 
 func (n *node) send(t testing.TB, key, id string) {
 	t.Helper()
-	header := nats.Header{store.HeaderKey: {key}, store.HeaderKind: {"k"}}
-	if err := n.Queue.Send(t.Context(), store.Message{To: store.Key(key), Kind: "k", ID: id, Header: header}); err != nil {
+	header := nats.Header{msgstore.HeaderKey: {key}, msgstore.HeaderKind: {"k"}}
+	if err := n.Queue.Send(t.Context(), msgstore.Message{To: msgstore.Key(key), Kind: "k", ID: id, Header: header}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -221,7 +222,7 @@ func ofKeys(d *dispatcher) *dispatcher {
 // keysOf returns n keys of a partition.
 func keysOf(partition, n int) (all []string) {
 	for i := 0; len(all) < n; i++ {
-		if key := fmt.Sprint("key-", i); store.Key(key) == store.Target(fmt.Sprint("key.", partition)) {
+		if key := fmt.Sprint("key-", i); msgstore.Key(key) == msgstore.Target(fmt.Sprint("key.", partition)) {
 			all = append(all, key)
 		}
 	}
@@ -230,7 +231,7 @@ func keysOf(partition, n int) (all []string) {
 
 // progressOf reads what the dispatcher of a partition has written down.
 func (n *node) progressOf(t testing.TB, partition int) (checkpoint, uint64, error) {
-	m, _, err := streams.Get(t.Context(), n.nc, n.stream, streams.Query{LastBySubj: n.checkpointSubject(partition)})
+	m, _, err := read.Get(t.Context(), n.nc, n.stream, read.Query{LastBySubj: n.checkpointSubject(partition)})
 	return decodeJSON[checkpoint](m.Data), m.Seq, err
 }
 

@@ -10,12 +10,13 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/internal/testhook"
+	"github.com/catga/catga-go/internal/testing/testhook"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/request"
@@ -73,8 +74,8 @@ func (d *dispatcher) resumeLanes() error {
 	var stored []storedSegment
 	var malformed []uint64
 	subject := d.names.LaneRecordSubject(d.kind, wire.LaneIndex)
-	query := streams.Query{Seq: 1, NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
-	for m, err := range streams.All(d.ctx, d.nc, d.stream, query) {
+	query := read.Query{Seq: 1, NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
+	for m, err := range read.All(d.ctx, d.nc, d.stream, query) {
 		if err != nil {
 			return fmt.Errorf("read the index of the lanes of %s: %w", d.kind, err)
 		}
@@ -102,7 +103,7 @@ func (d *dispatcher) resumeLanes() error {
 }
 
 // readLaneMessage adds a message that was read from the stream or the feed.
-func (d *dispatcher) readLaneMessage(m streams.Message, size int) {
+func (d *dispatcher) readLaneMessage(m read.Message, size int) {
 	x := &d.lanes.index
 	x.unindexed, x.unindexedBytes, d.dirty = x.unindexed+1, x.unindexedBytes+size, true
 	if !d.addToLane([]byte(flow.LaneOf(m.Header)), waitingMessage{m.Seq, m.Time.UnixNano()}, d.laneTime()) {
@@ -247,7 +248,7 @@ func (d *dispatcher) startIndexWrite() {
 	d.loop.Go(func() func() error {
 		m := &nats.Msg{Subject: d.names.LaneRecordSubject(d.kind, wire.LaneIndex), Data: data}
 		seq, err := d.publishSegment(m)
-		for ; err != nil && streams.Wait(d.ctx, purgeInterval); seq, err = d.publishSegment(m) {
+		for ; err != nil && natsio.Sleep(d.ctx, purgeInterval); seq, err = d.publishSegment(m) {
 			d.Log.Debug("cannot store the index of the lanes; retrying", "kind", d.kind, "err", err)
 		}
 		for some := range slices.Chunk(obsolete, urgentDeletes) {
@@ -316,9 +317,9 @@ func (d *dispatcher) startSweep(now time.Time) {
 		return
 	}
 	s.sweeping = true
-	query := streams.Query{Seq: max(s.swept+1, d.purgedBelow), NextBySubj: d.subject(), Batch: pageSize, MaxBytes: pageBytes}
+	query := read.Query{Seq: max(s.swept+1, d.purgedBelow), NextBySubj: d.subject(), Batch: pageSize, MaxBytes: pageBytes}
 	d.loop.Go(func() func() error {
-		page, err := streams.Page(d.ctx, d.nc, d.stream, query)
+		page, err := read.Page(d.ctx, d.nc, d.stream, query)
 		return func() error {
 			if s.sweeping, s.nextSweep = false, time.Now().Add(sweepInterval); err == nil && len(page) == 0 {
 				s.swept = s.sweepTo

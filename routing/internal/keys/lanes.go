@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/policy/flow"
 )
 
 // The lanes of a kind are one more partition, with an admission stage in front of the key queues. A message waits in its

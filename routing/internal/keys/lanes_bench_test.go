@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/policy/flow"
 )
 
 const benchLanes = 10_000

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/policy/flow"
 )
 
 // laneModel plays a random history of one kind's lanes against the parts of the dispatcher that do no I/O.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/policy/flow"
 )
 
 // The messages of a lane start in stream order, so a checkpoint needs one sequence per lane, however long the lane is:

@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/routing/internal/request"
 )
 
@@ -84,7 +84,7 @@ func (h *localRuns) remove(o assignment) {
 // loadCrashCounts returns the crash counts of the messages that the previous dispatcher's node was running. It returns
 // nil if that node is still alive.
 func (d *dispatcher) loadCrashCounts(answered map[string]bool) (map[uint64]int, error) {
-	stored, ok, err := streams.Get(d.ctx, d.nc, d.stream, streams.Query{LastBySubj: d.localRunsSubject(d.partition)})
+	stored, ok, err := read.Get(d.ctx, d.nc, d.stream, read.Query{LastBySubj: d.localRunsSubject(d.partition)})
 	if err != nil {
 		return nil, fmt.Errorf("read local runs of partition %d: %w", d.partition, err)
 	}

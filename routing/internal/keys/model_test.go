@@ -10,10 +10,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 const modelKeys = 6
@@ -64,10 +64,10 @@ func (w *model) send() {
 }
 
 func (w *model) read() {
-	var page []streams.Message
+	var page []read.Message
 	for _, m := range w.stream {
 		if m.seq > w.d.cursor && !m.removed && len(page) < 5 {
-			page = append(page, streams.Message{Seq: m.seq, Header: nats.Header{store.HeaderKey: {m.key}, store.HeaderKind: {m.kind}}})
+			page = append(page, read.Message{Seq: m.seq, Header: nats.Header{msgstore.HeaderKey: {m.key}, msgstore.HeaderKind: {m.kind}}})
 		}
 	}
 	if err := w.d.handleRead(page, nil); err != nil {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
 )
 

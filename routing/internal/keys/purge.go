@@ -6,7 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 )
 
 // One purge removes all messages before the oldest unfinished one. Finished messages after it can only be deleted one by
@@ -52,7 +54,7 @@ func (d *dispatcher) startPurge(now time.Time) {
 	d.purging = true
 	d.loop.Go(func() func() error { // the next round repeats whatever fails
 		if keep > purged {
-			if _, err := streams.Purge(d.ctx, d.nc, d.stream, d.subject(), keep); err == nil {
+			if _, err := write.Purge(d.ctx, d.nc, d.stream, d.subject(), keep); err == nil {
 				purged = keep
 			}
 		}
@@ -103,7 +105,7 @@ func (l *keyQueues) finishedBefore(t time.Time, from uint64) (seqs []uint64) {
 func (d *dispatcher) isHalfFull() bool {
 	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 	defer cancel()
-	info, err := streams.PeekInfo(ctx, d.js, d.stream)
+	info, err := read.PeekInfo(ctx, d.js, d.stream)
 	if err != nil {
 		return false
 	}
@@ -123,7 +125,7 @@ func (d *dispatcher) deleteMessages(ctx context.Context, seqs []uint64, urgent b
 		var all sync.WaitGroup
 		for _, seq := range some {
 			all.Go(func() {
-				if _, err := streams.Delete(ctx, d.nc, d.stream, seq); err != nil {
+				if _, err := write.Delete(ctx, d.nc, d.stream, seq); err != nil {
 					failed.Store(true)
 				}
 			})
@@ -134,7 +136,7 @@ func (d *dispatcher) deleteMessages(ctx context.Context, seqs []uint64, urgent b
 		}
 		n += len(some)
 		pause := min(max(deletePauseFactor*time.Since(begin), 2*time.Millisecond), purgeInterval)
-		if !urgent && !streams.Wait(ctx, pause) {
+		if !urgent && !natsio.Sleep(ctx, pause) {
 			break
 		}
 	}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // The server republishes the headers of every stored message as a core NATS message; this is the feed. Each feed
@@ -15,7 +15,7 @@ import (
 
 // handleFeedMessage adds a republished message unless there is a gap before it.
 func (d *dispatcher) handleFeedMessage(m *nats.Msg) {
-	stored := streams.DecodeDirect(m)
+	stored := read.DecodeDirect(m)
 	d.lastSeen = max(d.lastSeen, stored.Seq)
 	// An old sequence means that the message was already read or that the stream was rolled back. The next checkpoint
 	// write detects a rollback.
@@ -26,7 +26,7 @@ func (d *dispatcher) handleFeedMessage(m *nats.Msg) {
 }
 
 // addMessage queues the next message of the partition, unless the recovered state shows that it is done.
-func (d *dispatcher) addMessage(m streams.Message) {
+func (d *dispatcher) addMessage(m read.Message) {
 	if m.Seq <= d.cursor {
 		return
 	}
@@ -35,8 +35,8 @@ func (d *dispatcher) addMessage(m streams.Message) {
 }
 
 // addToKey is scheduler.add for a keyed message.
-func (d *dispatcher) addToKey(m streams.Message) {
-	key, kind := m.Header.Get(store.HeaderKey), store.KindOf(m.Header)
+func (d *dispatcher) addToKey(m read.Message) {
+	key, kind := m.Header.Get(msgstore.HeaderKey), msgstore.KindOf(m.Header)
 	tries, checkpointed := d.recoverMessage(m.Seq, kind, key)
 	tries = d.latestTries(m.Seq, tries)
 	msg := &message{
@@ -69,13 +69,13 @@ func (d *dispatcher) startRead() {
 	// A checkpoint after lastStarted exists unless the stream was too full for claimPartition.
 	confirm := from <= lastStarted && lastStarted < d.revision
 	d.loop.Go(func() func() error {
-		q := streams.Query{Seq: from, NextBySubj: d.subject()}
-		var all []streams.Message
+		q := read.Query{Seq: from, NextBySubj: d.subject()}
+		var all []read.Message
 		// There is usually nothing to read, and a single get is cheaper than the subscription that a page needs.
-		_, ok, err := streams.Get(d.ctx, d.nc, d.stream, q)
+		_, ok, err := read.Get(d.ctx, d.nc, d.stream, q)
 		if ok {
 			q.Batch, q.MaxBytes = pageSize, pageBytes
-			all, err = streams.Page(d.ctx, d.nc, d.stream, q)
+			all, err = read.Page(d.ctx, d.nc, d.stream, q)
 		}
 		if len(all) == 0 && err == nil && confirm {
 			err = d.confirmRemoved(from, lastStarted)
@@ -88,8 +88,8 @@ func (d *dispatcher) startRead() {
 // treats missing messages as done, so it must not rely on a deposed stream leader that has never received them. A single
 // query for both messages and checkpoints settles it: a server that returns something later has everything before it.
 func (d *dispatcher) confirmRemoved(from, to uint64) error {
-	q := streams.Query{Seq: from, NextBySubj: d.names.Subject("*", d.partitionName(d.partition))}
-	next, ok, err := streams.Get(d.ctx, d.nc, d.stream, q)
+	q := read.Query{Seq: from, NextBySubj: d.names.Subject("*", d.partitionName(d.partition))}
+	next, ok, err := read.Get(d.ctx, d.nc, d.stream, q)
 	if err == nil && (!ok || next.Seq <= to) {
 		return errStaleRead
 	}
@@ -97,7 +97,7 @@ func (d *dispatcher) confirmRemoved(from, to uint64) error {
 }
 
 // handleRead applies the result of startRead. It returns an error if the takeover must start over.
-func (d *dispatcher) handleRead(all []streams.Message, err error) error {
+func (d *dispatcher) handleRead(all []read.Message, err error) error {
 	d.reading = false
 	now := time.Now()
 	if errors.Is(err, errStaleRead) {

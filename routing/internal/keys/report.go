@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/overview"
 )
 
 // These limits keep a node's report well below the maximum size of a NATS message.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/overview"
 )
 
 // Retries returns the failed messages of the partitions and lanes that this node dispatches, by kind.

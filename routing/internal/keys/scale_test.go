@@ -10,11 +10,11 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // storeMany stores messages of the kind "k" in a partition. key returns the key of each.
@@ -23,7 +23,7 @@ func (n *node) storeMany(t testing.TB, partition, count, size int, key func(i in
 	for i := range count {
 		m := &nats.Msg{
 			Subject: n.names.Absolute(fmt.Sprint("key.", partition)), Data: make([]byte, size),
-			Header: nats.Header{store.HeaderKey: {key(i)}, store.HeaderKind: {"k"}},
+			Header: nats.Header{msgstore.HeaderKey: {key(i)}, msgstore.HeaderKind: {"k"}},
 		}
 		err := error(nil)
 		if i%500 == 499 || i == count-1 {
@@ -86,7 +86,7 @@ func TestHotKeyDelaysOnlyItself(t *testing.T) {
 		}
 		// An older release would repeat finished messages beyond the list, so they do not stay in the stream for a minute.
 		natstest.Eventually(t, "the finished messages are deleted", func() bool {
-			return b.countStored(t) <= backlog+store.Partitions+1
+			return b.countStored(t) <= backlog+msgstore.Partitions+1
 		})
 		time.Sleep(10 * time.Second) // two steps of the history
 		past := b.PastBacklog(time.Now())["k"]
@@ -107,7 +107,7 @@ func TestQueuedMessagesAreSmall(t *testing.T) {
 	d := ofKeys(&dispatcher{})
 	before := heapSize()
 	for seq := range uint64(messages) {
-		d.addMessage(streams.Message{Seq: seq + 1, Header: nats.Header{store.HeaderKey: {"hot"}, store.HeaderKind: {"k"}}})
+		d.addMessage(read.Message{Seq: seq + 1, Header: nats.Header{msgstore.HeaderKey: {"hot"}, msgstore.HeaderKind: {"k"}}})
 	}
 	if each := (heapSize() - before) / d.queues.size; each > 48 {
 		t.Errorf("a queued message takes %d bytes", each)
@@ -150,8 +150,8 @@ func TestManyKeysCostFewCalls(t *testing.T) {
 					return nil
 				})
 				n.runner.Pause()
-				for partition := range store.Partitions {
-					n.storeMany(t, partition, c.messages/store.Partitions, 0, func(i int) string { return fmt.Sprint(i) })
+				for partition := range msgstore.Partitions {
+					n.storeMany(t, partition, c.messages/msgstore.Partitions, 0, func(i int) string { return fmt.Sprint(i) })
 				}
 				time.Sleep(time.Second) // the dispatchers read the backlog
 				calls.Store(0)

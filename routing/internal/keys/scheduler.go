@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"time"
 
-	backlog "github.com/catga/catga-go/internal/queued"
-	"github.com/catga/catga-go/internal/streams"
+	backlog "github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -15,7 +15,7 @@ type scheduler interface {
 	// resume continues from the recovered state.
 	resume() error
 	// add queues the next message of the partition, unless the recovered state shows that it is done.
-	add(streams.Message)
+	add(read.Message)
 	// next returns the message that leads the next assignment, or nil, and the sequences of those that follow.
 	next(now time.Time) (m *message, followers []uint64)
 	// record applies the result of an assignment. An error ends the term.
@@ -38,7 +38,7 @@ type scheduler interface {
 type keyScheduler struct{ d *dispatcher }
 
 func (s keyScheduler) resume() error                         { return nil }
-func (s keyScheduler) add(m streams.Message)                 { s.d.addToKey(m) }
+func (s keyScheduler) add(m read.Message)                    { s.d.addToKey(m) }
 func (s keyScheduler) tick(time.Time)                        {}
 func (s keyScheduler) wake() <-chan time.Time                { return nil }
 func (s keyScheduler) snapshotCost(checkpoint) time.Duration { return 0 }
@@ -73,7 +73,7 @@ func (s laneScheduler) next(time.Time) (*message, []uint64) { return s.d.startNe
 func (s laneScheduler) tick(now time.Time)                  { s.d.tickLanes(now) }
 func (s laneScheduler) wake() <-chan time.Time              { return s.d.lanes.wake.C }
 
-func (s laneScheduler) add(m streams.Message) {
+func (s laneScheduler) add(m read.Message) {
 	omitted, _ := strconv.Atoi(m.Header.Get(wire.HeaderMsgSize))
 	s.d.readLaneMessage(m, len(m.Data)+omitted)
 }

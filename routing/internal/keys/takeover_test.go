@@ -12,13 +12,13 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // A dispatcher reads messages 1 to 9, whose keys are a, b, c, a, b, c and so on. The one before it has left something.
@@ -62,7 +62,7 @@ func TestEstate(t *testing.T) {
 			t.Errorf("%s: begins to read after %d, and messages begin from %d on", name, d.cursor, d.lastStarted)
 		}
 		for seq := uint64(1); seq <= 9; seq++ {
-			d.addMessage(streams.Message{Seq: seq, Header: map[string][]string{store.HeaderKey: {string("cab"[seq%3])}, store.HeaderKind: {"k"}}})
+			d.addMessage(read.Message{Seq: seq, Header: map[string][]string{msgstore.HeaderKey: {string("cab"[seq%3])}, msgstore.HeaderKind: {"k"}}})
 		}
 		var wait []uint64
 		for _, m := range d.queues.unfinished() {
@@ -251,7 +251,7 @@ func TestHeadersGoToOneNode(t *testing.T) {
 	l := newLab(t)
 	handle := func(context.Context, *handler.Message) error { return nil }
 	nodes := []*node{l.join(t, "a", handle), l.join(t, l.next(5), handle)}
-	for partition := range store.Partitions {
+	for partition := range msgstore.Partitions {
 		natstest.Eventually(t, "one node gets them", func() bool {
 			subs, err := l.Server.Subsz(&server.SubszOptions{Subscriptions: true, Test: fmt.Sprint("catga.test.keyed.", partition)})
 			if err != nil {
@@ -326,11 +326,11 @@ func TestOldMessageWaitsForItsNode(t *testing.T) {
 	l := newLab(t)
 	n := l.join(t, "n", func(context.Context, *handler.Message) error { return nil })
 	key := keysOf(3, 1)[0]
-	header := nats.Header{store.HeaderKey: {key}, store.HeaderKind: {"gone"}}
-	if err := n.Queue.Send(t.Context(), store.Message{To: store.Key(key), Kind: "gone", Header: header}); err != nil {
+	header := nats.Header{msgstore.HeaderKey: {key}, msgstore.HeaderKind: {"gone"}}
+	if err := n.Queue.Send(t.Context(), msgstore.Message{To: msgstore.Key(key), Kind: "gone", Header: header}); err != nil {
 		t.Fatal(err)
 	}
-	stored, ok, err := streams.Get(t.Context(), n.nc, n.stream, streams.Query{LastBySubj: n.names.Absolute("key.3")})
+	stored, ok, err := read.Get(t.Context(), n.nc, n.stream, read.Query{LastBySubj: n.names.Absolute("key.3")})
 	if err != nil || !ok {
 		t.Fatal(ok, err)
 	}

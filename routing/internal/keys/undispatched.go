@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // Only dispatchers know the backlog, and they run on workers. While the cluster has no worker, a node that is asked for
@@ -20,7 +20,7 @@ const scanTimeLimit = time.Second
 // streamScans holds the progress of counting each partition.
 type streamScans struct {
 	busy       chan struct{} // holds a token during a scan
-	partitions [store.Partitions]partitionScan
+	partitions [msgstore.Partitions]partitionScan
 }
 
 // partitionScan counts the unfinished messages of a partition. It is valid as long as the checkpoint stays the same.
@@ -45,21 +45,21 @@ func (k *Keys) UndispatchedBacklog(ctx context.Context) (map[string]overview.Wai
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	info, err := streams.Info(ctx, k.js, k.stream, ">")
+	info, err := read.Info(ctx, k.js, k.stream, ">")
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, scanTimeLimit+requestTimeout)
 	defer cancel()
-	var stored [store.Partitions]int
+	var stored [msgstore.Partitions]int
 	var wg sync.WaitGroup
-	for partition := range store.Partitions {
+	for partition := range msgstore.Partitions {
 		stored[partition] = int(info.State.Subjects[k.names.PartitionSubject(wire.Keyed, partition)])
 		wg.Go(func() { k.scanPartition(ctx, partition, stored[partition]) })
 	}
 	wg.Wait()
 	all := map[string]overview.Waiting{}
-	for partition := range store.Partitions {
+	for partition := range msgstore.Partitions {
 		s := &k.scans.partitions[partition]
 		for kind, w := range s.kinds {
 			if kind == s.lastKind {
@@ -79,7 +79,7 @@ func (k *Keys) scanPartition(ctx context.Context, partition, stored int) {
 		*s = partitionScan{}
 		return
 	}
-	saved, _, err := streams.Get(ctx, k.nc, k.stream, streams.Query{LastBySubj: k.checkpointSubject(partition)})
+	saved, _, err := read.Get(ctx, k.nc, k.stream, read.Query{LastBySubj: k.checkpointSubject(partition)})
 	if err != nil {
 		return
 	}
@@ -91,16 +91,16 @@ func (k *Keys) scanPartition(ctx context.Context, partition, stored int) {
 	if s.read == stored {
 		return
 	}
-	q := streams.Query{
+	q := read.Query{
 		Seq: s.cursor + 1, NextBySubj: k.names.PartitionSubject(wire.Keyed, partition), Batch: pageSize, MaxBytes: pageBytes,
 	}
-	for m, err := range streams.All(ctx, k.nc, k.stream, q) {
+	for m, err := range read.All(ctx, k.nc, k.stream, q) {
 		if err != nil {
 			return
 		}
 		s.cursor, s.read = m.Seq, s.read+1
-		kind := store.KindOf(m.Header)
-		if _, done := s.recoverMessage(m.Seq, kind, m.Header.Get(store.HeaderKey)); !done {
+		kind := msgstore.KindOf(m.Header)
+		if _, done := s.recoverMessage(m.Seq, kind, m.Header.Get(msgstore.HeaderKey)); !done {
 			s.kinds[kind], s.lastKind = s.kinds[kind].Plus(overview.Waiting{Messages: 1, Oldest: m.Time}), kind
 		}
 		if s.read >= stored || time.Now().After(end) {

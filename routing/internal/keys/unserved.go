@@ -13,16 +13,19 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // Only nodes with RateLimit or PerLane dispatch the lanes of a kind. If there is none, another worker looks after the
@@ -41,7 +44,7 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 	stream := k.names.Stream(wire.Lanes)
 	if !k.access.checked.Load() {
 		reads := []string{"$JS.API.DIRECT.GET." + stream, "$JS.API.STREAM.INFO." + stream, "$JS.API.STREAM.MSG.GET." + stream}
-		k.access.denied.Store(streams.CheckPermissions(ctx, k.nc, reads, nil) != nil)
+		k.access.denied.Store(access.CheckPermissions(ctx, k.nc, reads, nil) != nil)
 		k.access.checked.Store(ctx.Err() == nil)
 	}
 	if k.access.denied.Load() {
@@ -50,15 +53,15 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var info *jetstream.StreamInfo
-	exists, err := streams.Exists(ctx, k.nc, stream)
+	exists, err := read.Exists(ctx, k.nc, stream)
 	if err == nil && !exists {
-		return nil, streams.ConfirmCluster(ctx, k.nc, k.names)
+		return nil, read.ConfirmCluster(ctx, k.nc, k.names)
 	}
 	if err == nil {
-		info, err = streams.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
+		info, err = read.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
 	}
 	switch {
-	case errors.Is(err, streams.ErrDenied):
+	case errors.Is(err, natsio.ErrDenied):
 		k.access.denied.Store(true)
 		return nil, nil
 	case errors.Is(err, nats.ErrNoResponders), errors.Is(err, jetstream.ErrStreamNotFound):
@@ -107,7 +110,7 @@ func (k *Keys) isSupervising(kind string) bool {
 func (k *Keys) superviseUnserved(ctx context.Context) {
 	ownKinds := slices.Collect(maps.Keys(k.Kinds))
 	var unserved map[string]*delivery.Expiry
-	for streams.Wait(ctx, unservedScanInterval) {
+	for natsio.Sleep(ctx, unservedScanInterval) {
 		var kinds []string
 		if slices.ContainsFunc(ownKinds, k.isSupervising) {
 			kinds, _ = k.listLaneKinds(ctx) // The next scan tries again.
@@ -163,9 +166,9 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 			return nil
 		}
 		// The index goes first, or a dispatcher would count the messages that it lists as waiting.
-		_, err := streams.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneIndex), 0)
+		_, err := write.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneIndex), 0)
 		if err == nil {
-			_, err = streams.Purge(ctx, k.nc, stream, subject, drained+1)
+			_, err = write.Purge(ctx, k.nc, stream, subject, drained+1)
 		}
 		return err
 	}
@@ -175,15 +178,15 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 				"kind", kind, "messages", moved, risk.Attr())
 		}
 	}()
-	query := streams.Query{Seq: progress.Floor(), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
+	query := read.Query{Seq: progress.Floor(), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
 	drained = query.Seq - 1
-	for m, err := range streams.All(ctx, k.nc, stream, query) {
+	for m, err := range read.All(ctx, k.nc, stream, query) {
 		switch {
 		case err != nil:
 			return err
 		case !progress.IsUnfinished(m.Seq, flow.HashOf(flow.LaneOf(m.Header))):
 		case k.View().KnowsKind(kind):
-			err := k.Queue.Move(ctx, k.Queue.Entry(m, stream), store.Any)
+			err := k.Queue.Move(ctx, k.Queue.Entry(m, stream), msgstore.Any)
 			if err != nil && !errors.Is(err, outcome.ErrDuplicate) {
 				return err
 			}
@@ -204,9 +207,9 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 		return err
 	}
 	drained = 0
-	_, err = streams.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneFull), 0)
+	_, err = write.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneFull), 0)
 	if err == nil {
-		_, err = streams.Purge(ctx, k.nc, stream, k.names.Subject(wire.LaneState, kind), 0)
+		_, err = write.Purge(ctx, k.nc, stream, k.names.Subject(wire.LaneState, kind), 0)
 	}
 	return err
 }

@@ -7,22 +7,22 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/deadletters"
+	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 func TestLanesOfAnUnknownKindExpire(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		l := newLab(t)
 		n := l.join(t, "a", nil)
-		sender, err := store.Open(t.Context(), n.nc, store.Config{Cluster: "test", Node: "a", Streams: l.options, Lanes: true})
+		sender, err := msgstore.Open(t.Context(), n.nc, msgstore.Config{Cluster: "test", Node: "a", Streams: l.options, Lanes: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, id := range []string{"old", "young"} {
 			time.Sleep(time.Second) // The messages differ in age.
-			m := store.Message{To: store.Lane, Kind: "gone", ID: id, Header: nats.Header{store.HeaderLane: {"x"}}}
+			m := msgstore.Message{To: msgstore.Lane, Kind: "gone", ID: id, Header: nats.Header{msgstore.HeaderLane: {"x"}}}
 			if err := sender.Send(t.Context(), m); err != nil {
 				t.Fatal(err)
 			}
@@ -35,7 +35,7 @@ func TestLanesOfAnUnknownKindExpire(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			dead = append(dead, letter.ID, letter.Header.Get(store.HeaderLane))
+			dead = append(dead, letter.ID, letter.Header.Get(msgstore.HeaderLane))
 		}
 		left, err := n.UndispatchedLanes(t.Context(), nil)
 		if !slices.Equal(dead, []string{"old", "x"}) || left["gone"].Messages != 1 || err != nil {

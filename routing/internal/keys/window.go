@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/routing/internal/members"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // window is the flow control of one kind in one partition. Every reply of a worker says how many handler slots it has
@@ -101,7 +101,7 @@ func (w *window) recordBatch(finished, assigned int, quick bool) {
 }
 
 // slotUsage counts the messages of one kind that hold or await a handler slot on a worker, by partition.
-type slotUsage [store.Partitions]int
+type slotUsage [msgstore.Partitions]int
 
 // offer returns how many of a worker's slots a partition may use: all that the other partitions leave free, and at least
 // an equal share.

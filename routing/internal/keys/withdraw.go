@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	backlog "github.com/catga/catga-go/internal/queued"
+	backlog "github.com/catga/catga-go/internal/inspect/queued"
 )
 
 // This file has the operations with which an operator inspects and changes the queues of a partition. Like queues.go,

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // A worker takes messages from the latest dispatcher only, and each of them once at a time.
@@ -25,7 +25,7 @@ func TestWorkerBegins(t *testing.T) {
 		{assignment{Term: 6, Seq: 1}, statusRefused},
 		{assignment{Term: 5, Seq: 4}, statusSuperseded},
 		{assignment{Term: 4, Seq: 3, Partition: 1}, ""},
-		{assignment{Term: 9, Seq: 3, Partition: store.Partitions}, statusSuperseded},
+		{assignment{Term: 9, Seq: 3, Partition: msgstore.Partitions}, statusSuperseded},
 		{assignment{Term: 9, Seq: 3, Partition: -1}, statusSuperseded},
 	} {
 		if r, v := w.registerRun(t.Context(), c.assignment); v.Is != c.want || (r != nil) != (c.want == "") {
@@ -55,7 +55,7 @@ func testWorkerRunsMany(t *testing.T) {
 	var seqs []uint64
 	for _, id := range []string{"1", "2", "slow", "3", "fails", "4"} {
 		n.send(t, key, id)
-		m, _, err := streams.Get(t.Context(), n.nc, n.stream, streams.Query{LastBySubj: "catga.test.key.3"})
+		m, _, err := read.Get(t.Context(), n.nc, n.stream, read.Query{LastBySubj: "catga.test.key.3"})
 		if err != nil {
 			t.Fatal(err)
 		}

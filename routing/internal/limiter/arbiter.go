@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/request"
@@ -96,7 +96,7 @@ func (a *arbiter) startGrant(view *members.View, to *account, now time.Time) {
 		reply, err := a.call(a.loop.Context(), node, grantKind, out)
 		exempt := a.isExempt(node, err)
 		if err != nil && !exempt {
-			streams.Wait(a.loop.Context(), retryDelay)
+			natsio.Sleep(a.loop.Context(), retryDelay)
 		}
 		return func() error {
 			to.sentAt = time.Time{}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/policy/flow"
 )
 
 // This file has no clock and does no I/O.

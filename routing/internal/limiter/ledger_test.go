@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/overview"
+	"github.com/catga/catga-go/internal/policy/flow"
 )
 
 func TestMain(m *testing.M) { natstest.Main(m) }

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -189,7 +189,7 @@ func (l *Limiter) lead(g *gate) {
 		err := l.Lock(l.active, wire.LimitLock(g.kind), func(ctx context.Context, t dispatch.Term) error {
 			return l.arbitrate(ctx, t, g)
 		})
-		if streams.Wait(l.active, retryDelay) {
+		if natsio.Sleep(l.active, retryDelay) {
 			l.Log.Debug("the arbiter of a kind's limits stopped; retrying unless another node takes over", "kind", g.kind, "err", err)
 		}
 	}
@@ -207,7 +207,7 @@ func (l *Limiter) sendReports(g *gate) {
 		if r.Term == 0 {
 			continue // The first grant fetches the report.
 		}
-		if _, err := l.call(l.open, arbiter, reportKind, r); err != nil && streams.Wait(l.open, retryDelay) {
+		if _, err := l.call(l.open, arbiter, reportKind, r); err != nil && natsio.Sleep(l.open, retryDelay) {
 			g.signalChange()
 		}
 	}
@@ -215,7 +215,7 @@ func (l *Limiter) sendReports(g *gate) {
 
 // call makes one attempt to send a request to a node.
 func (l *Limiter) call(ctx context.Context, to request.Node, kind string, body any) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	for a, err := range l.Caller.Gather(ctx, []request.Node{to}, request.Request{Kind: kind, Data: encodeJSON(body)}) {
 		return a.Data, err

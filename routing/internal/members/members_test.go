@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/catga/catga-go/internal/selector"
+	"github.com/catga/catga-go/internal/policy/selector"
 )
 
 // view makes a view from "id state kind,kind zone", one member for each word list.

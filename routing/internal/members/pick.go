@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/catga/catga-go/internal/selector"
+	"github.com/catga/catga-go/internal/policy/selector"
 )
 
 // Policy is a load-balancing policy.

@@ -6,8 +6,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // A message normally stays unacknowledged for as long as its handler runs, so that it is redelivered ahead of the backlog
@@ -88,13 +89,13 @@ func (p *puller) backUpLongRunning() {
 func (p *puller) backUpIfBlocking(long []*inFlightMessage) {
 	var f footprint
 	p.startJob(func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 		defer cancel()
 		consumer, err := p.fetchInfo(ctx)
 		if err != nil {
 			return err
 		}
-		stream, err := streams.PeekInfo(ctx, p.q.JS, p.stream)
+		stream, err := read.PeekInfo(ctx, p.q.JS, p.stream)
 		if err == nil {
 			f = footprintOf(consumer, stream)
 		}
@@ -112,12 +113,12 @@ func (p *puller) backUpIfBlocking(long []*inFlightMessage) {
 func (p *puller) storeBackup(h *inFlightMessage) {
 	b := &h.backup
 	former := b.owner
-	copied := store.Backup{Entry: h.Entry, Owner: p.q.Incarnation(), Replaces: b.stored}
+	copied := msgstore.Backup{Entry: h.Entry, Owner: p.q.Incarnation(), Replaces: b.stored}
 	b.ticksLeft, b.weightAtStart, b.writing = p.q.ticksPerRefresh(), p.ackedWeight, true
 	p.startJob(func(ctx context.Context) error {
 		err := p.q.PutBackup(ctx, copied, p.q.LongAfter)
 		if err == nil && former != "" && former != copied.Owner { // The node was declared dead, and has rejoined.
-			_ = p.q.RemoveBackup(ctx, store.Backup{Entry: h.Entry, Owner: former}) // At worst, it is delivered.
+			_ = p.q.RemoveBackup(ctx, msgstore.Backup{Entry: h.Entry, Owner: former}) // At worst, it is delivered.
 		}
 		return err
 	}, func(err error) {
@@ -151,7 +152,7 @@ func (p *puller) finishBackup(h *inFlightMessage, verdict ackVerdict) {
 
 // disposeOfBackup removes the backup of a finished message, or lets it stand in for a redelivery.
 func (p *puller) disposeOfBackup(h *inFlightMessage) {
-	copied, outcome := store.Backup{Entry: h.Entry, Owner: h.backup.owner, Replaces: true}, h.backup.outcome
+	copied, outcome := msgstore.Backup{Entry: h.Entry, Owner: h.backup.owner, Replaces: true}, h.backup.outcome
 	p.startJob(func(ctx context.Context) error {
 		if outcome == ack {
 			return p.q.RemoveBackup(ctx, copied)

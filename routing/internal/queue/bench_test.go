@@ -14,7 +14,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // These compare with a program that uses only nats.go, in turns on the same server. "of-plain" is
@@ -76,7 +76,7 @@ func BenchmarkSend(b *testing.B) {
 				}
 			}
 			compare(b, 2000, flood(func() error {
-				return q.Send(b.Context(), store.Message{To: store.Any, Kind: "k", Data: body})
+				return q.Send(b.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", Data: body})
 			}), flood(func() error {
 				_, err := js.PublishMsg(b.Context(), plainMsg())
 				return err
@@ -113,9 +113,9 @@ func BenchmarkHandle(b *testing.B) {
 				b.Fatal(err)
 			}
 			var ours, theirs time.Duration
-			batch := make([]store.Message, 1000)
+			batch := make([]msgstore.Message, 1000)
 			for i := range batch {
-				batch[i] = store.Message{To: store.Any, Kind: "k", Data: body}
+				batch[i] = msgstore.Message{To: msgstore.Any, Kind: "k", Data: body}
 			}
 			const part = 20_000
 			for left := b.N; left > 0; left -= part {
@@ -171,9 +171,9 @@ func BenchmarkSendBatch(b *testing.B) {
 				js, _ := plain(b, url)
 				q := open(b, url, config{Node: "a"})
 				compare(b, size, func(n int) {
-					batch := make([]store.Message, n)
+					batch := make([]msgstore.Message, n)
 					for i := range batch {
-						batch[i] = store.Message{To: store.Any, Kind: "k", Data: body}
+						batch[i] = msgstore.Message{To: msgstore.Any, Kind: "k", Data: body}
 					}
 					if errs := q.SendBatch(b.Context(), batch); errs != nil {
 						b.Fatal(errs)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 const (
@@ -16,7 +16,7 @@ const (
 	blockedSpacing  = 2 * time.Millisecond // 500 attempts per second for each full destination, in the whole cluster
 	blockedUnit     = 16 << 10             // a message counts once more for each multiple of this many bytes
 
-	deadLetterTarget = store.Target(wire.DeadLetter) // the Target of a due message that is a dead letter
+	deadLetterTarget = msgstore.Target(wire.DeadLetter) // the Target of a due message that is a dead letter
 )
 
 // blockedPacer chooses when a message whose destination is full is tried again. The delay depends on how many messages
@@ -24,18 +24,18 @@ const (
 // do not keep NATS busy while the destination stays full. It has no clock of its own: callers pass the time.
 type blockedPacer struct {
 	mu     sync.Mutex
-	booked map[store.Target]time.Time // per destination, the latest attempt that this node has planned
+	booked map[msgstore.Target]time.Time // per destination, the latest attempt that this node has planned
 }
 
 // nextDelay books an attempt for a message of size bytes, on one of the given number of nodes.
-func (b *blockedPacer) nextDelay(to store.Target, size, nodes int, now time.Time) time.Duration {
+func (b *blockedPacer) nextDelay(to msgstore.Target, size, nodes int, now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.booked == nil {
-		b.booked = map[store.Target]time.Time{}
+		b.booked = map[msgstore.Target]time.Time{}
 	}
 	if _, ok := b.booked[to]; !ok {
-		maps.DeleteFunc(b.booked, func(_ store.Target, at time.Time) bool { return now.Sub(at) > maxBlockedDelay })
+		maps.DeleteFunc(b.booked, func(_ msgstore.Target, at time.Time) bool { return now.Sub(at) > maxBlockedDelay })
 	}
 	spacing := blockedSpacing * time.Duration(max(nodes, 1)*(1+size/blockedUnit))
 	delay := min(max(b.booked[to].Sub(now), 0)+spacing, maxBlockedDelay)
@@ -44,14 +44,14 @@ func (b *blockedPacer) nextDelay(to store.Target, size, nodes int, now time.Time
 }
 
 // isBlocked reports whether this node has recently found a destination full.
-func (b *blockedPacer) isBlocked(to store.Target, now time.Time) bool {
+func (b *blockedPacer) isBlocked(to msgstore.Target, now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return now.Sub(b.booked[to]) < 2*minBlockedDelay
 }
 
 // blockedDelay returns how long m waits because the destination to is full.
-func (q *Queue) blockedDelay(to store.Target, m *message) time.Duration {
+func (q *Queue) blockedDelay(to msgstore.Target, m *message) time.Duration {
 	nodes, _ := q.Share("")
 	return q.blocked.nextDelay(to, len(m.Data), nodes, time.Now())
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // startWith starts a node that handles the kind "k" with f, in one slot.
@@ -39,7 +39,7 @@ func (l *scheduleLab) refuseWrites(name string) (accept func()) {
 }
 
 func TestDueMessagesResumeSoonAfterAFullStream(t *testing.T) {
-	for name, to := range map[string]store.Target{store.Work: store.Any, store.Mail: store.Node("a"), store.Fanout: store.All} {
+	for name, to := range map[string]msgstore.Target{msgstore.Work: msgstore.Any, msgstore.Mail: msgstore.Node("a"), msgstore.Fanout: msgstore.All} {
 		t.Run(name, func(t *testing.T) {
 			inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 				var ran runs
@@ -47,13 +47,13 @@ func TestDueMessagesResumeSoonAfterAFullStream(t *testing.T) {
 					l.startWith(id, func(m *handler.Message) error { ran.add(m.ID); return nil })
 				}
 				accept := l.refuseWrites(name)
-				l.check(l.sender.Send(t.Context(), store.Message{To: to, Kind: "k", ID: "x", After: time.Second}))
+				l.check(l.sender.Send(t.Context(), msgstore.Message{To: to, Kind: "k", ID: "x", After: time.Second}))
 				time.Sleep(70 * time.Second) // The message comes due and is refused many times.
 				early := ran.of("x")
 				accept()
 				time.Sleep(3 * time.Second) // The next attempt must be within this time.
 				want := 1
-				if to == store.All {
+				if to == msgstore.All {
 					want = 2
 				}
 				if early != 0 || ran.of("x") != want {
@@ -68,8 +68,8 @@ func TestDeadLetterWaitsForSpaceWithoutAnotherAttempt(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		var ran runs
 		q := l.startWith("a", func(m *handler.Message) error { ran.add(m.ID); return backoff.Permanent(errNo) })
-		accept := l.refuseWrites(store.Dead)
-		send(t, q, store.Any, "x")
+		accept := l.refuseWrites(msgstore.Dead)
+		send(t, q, msgstore.Any, "x")
 		time.Sleep(40 * time.Second) // The dead letter is refused many times.
 		accept()
 		time.Sleep(3 * time.Second) // The next attempt must be within this time.
@@ -90,8 +90,8 @@ func TestMailboxTransferResumesSoonAfterAFullStream(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		var ran runs
 		q := l.startWith("a", func(m *handler.Message) error { ran.add(m.ID); return nil })
-		accept := l.refuseWrites(store.Work)
-		send(t, q, store.Node("gone"), "x")
+		accept := l.refuseWrites(msgstore.Work)
+		send(t, q, msgstore.Node("gone"), "x")
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- q.Transfer(ctx, "gone", queue.Move) }()
@@ -115,8 +115,8 @@ func TestLongBackoffFreesItsSlotOnceLaterHasSpace(t *testing.T) {
 			}
 			return nil
 		})
-		accept := l.refuseWrites(store.Later)
-		send(t, q, store.Any, "slow", "next")
+		accept := l.refuseWrites(msgstore.Later)
+		send(t, q, msgstore.Any, "slow", "next")
 		time.Sleep(5 * time.Second) // The retry waits in the only slot.
 		accept()
 		time.Sleep(3 * time.Second) // The retry must move to LATER within this time.
@@ -135,7 +135,7 @@ func TestLongBackoffFreesItsSlotOnceLaterHasSpace(t *testing.T) {
 func TestJoinDoesNotUpdateAnUnchangedConsumer(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		nc := l.server.Dial(t)
-		creates := must(nc.SubscribeSync("$JS.API.CONSUMER.CREATE." + l.sender.Stream(store.Work) + ".>"))
+		creates := must(nc.SubscribeSync("$JS.API.CONSUMER.CREATE." + l.sender.Stream(msgstore.Work) + ".>"))
 		l.check(nc.Flush())
 		for _, id := range []string{"a", "b", "c"} {
 			l.startWith(id, func(*handler.Message) error { return nil })
@@ -153,10 +153,10 @@ func TestReleaseSkipsTheMessagesOfOtherKinds(t *testing.T) {
 		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 		defer func() { _ = q.Close() }()
 		l.check(q.Prepare(t.Context()))
-		send(t, q, store.Any, "first")
-		l.check(errors.Join(q.SendBatch(t.Context(), slices.Repeat([]store.Message{{To: store.Any, Kind: "other"}}, 1500))...))
-		send(t, q, store.Any, "last")
-		work := must(l.js.Consumer(t.Context(), q.Stream(store.Work), q.Naming.WorkConsumer("k")))
+		send(t, q, msgstore.Any, "first")
+		l.check(errors.Join(q.SendBatch(t.Context(), slices.Repeat([]msgstore.Message{{To: msgstore.Any, Kind: "other"}}, 1500))...))
+		send(t, q, msgstore.Any, "last")
+		work := must(l.js.Consumer(t.Context(), q.Stream(msgstore.Work), q.Naming.WorkConsumer("k")))
 		fetch := func() (n int) {
 			for range must(work.Fetch(2, jetstream.FetchMaxWait(time.Second))).Messages() {
 				n++
@@ -177,14 +177,14 @@ func TestReleaseSkipsTheMessagesOfOtherKinds(t *testing.T) {
 
 func TestSendersShareTheCleanupOfFanout(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
-		l.refuseWrites(store.Fanout)
+		l.refuseWrites(msgstore.Fanout)
 		nc := l.server.Dial(t)
 		lists := must(nc.SubscribeSync("$JS.API.CONSUMER.LIST.>"))
 		l.check(nc.Flush())
 		var senders sync.WaitGroup
 		for range 200 {
 			senders.Go(func() {
-				if err := l.sender.Send(t.Context(), store.Message{To: store.All, Kind: "k"}); !errors.Is(err, outcome.ErrFull) {
+				if err := l.sender.Send(t.Context(), msgstore.Message{To: msgstore.All, Kind: "k"}); !errors.Is(err, outcome.ErrFull) {
 					t.Errorf("Send: %v", err)
 				}
 			})

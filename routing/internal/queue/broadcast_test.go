@@ -6,9 +6,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // A broadcast is removed when every node that handles its kind has handled it. A node that handles only
@@ -25,12 +25,12 @@ func TestSweepBroadcasts(t *testing.T) {
 			Durable: fmt.Sprint("n:other", i), DeliverPolicy: jetstream.DeliverNewPolicy, FilterSubjects: []string{"catga.test.all.other"},
 		}))
 	}
-	send(t, q, store.All, "1")
+	send(t, q, msgstore.All, "1")
 	natstest.Eventually(t, "both handle the first one", func() bool { return a.len()+b.len() == 2 })
 	if err := away.Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	send(t, q, store.All, "2")
+	send(t, q, msgstore.All, "2")
 	natstest.Eventually(t, "one handles the second one", func() bool { return a.len() == 2 })
 	natstest.Eventually(t, "only the second one is left", func() bool {
 		must(q.PurgeBroadcasts(t.Context()))
@@ -46,11 +46,11 @@ func TestBroadcastsOfManyTimesTheSizeOfTheirStream(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
 	var a, b runs
-	q := start(t, url, config{Node: "a", Streams: streams.Options{MaxBytes: 1 << 20}}, a.kind())
+	q := start(t, url, config{Node: "a", Streams: provision.Options{MaxBytes: 1 << 20}}, a.kind())
 	join(t, url, "b", b.kind())
 	for i := range 50 {
 		id := fmt.Sprint(i)
-		if err := q.Send(t.Context(), store.Message{To: store.All, Kind: "k", ID: id, Data: make([]byte, 100_000)}); err != nil {
+		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.All, Kind: "k", ID: id, Data: make([]byte, 100_000)}); err != nil {
 			t.Fatal(err)
 		}
 		natstest.Eventually(t, "both handle it", func() bool { return a.of(id) == 1 && b.of(id) == 1 })

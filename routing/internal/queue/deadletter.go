@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/catga/catga-go/internal/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // moveToDeadLetters calls the kind's dead-letter hook, stores m as a dead letter, and returns the verdict for m.
@@ -32,7 +32,7 @@ func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int,
 	verdict := q.ackIfStored(m, err, delivery.DeadLetterRetryDelay)
 	if verdict == ack {
 		q.Log.Warn("a message is a dead letter", "kind", m.Kind, "id", m.ID,
-			"key", m.Header.Get(store.HeaderKey), "attempts", attempts, "reason", reason)
+			"key", m.Header.Get(msgstore.HeaderKey), "attempts", attempts, "reason", reason)
 		if r != nil {
 			r.CountDeadLetter()
 		}

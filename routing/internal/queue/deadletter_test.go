@@ -14,12 +14,12 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/deadletters"
+	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // letters waits until there are n dead letters.
@@ -47,7 +47,7 @@ func TestDeadLetter(t *testing.T) {
 	})})
 	sender := open(t, url, config{Node: "sender"})
 	sent := time.Now()
-	if err := sender.Send(t.Context(), store.Message{To: store.Any, Kind: "k", ID: "x", Header: nats.Header{"Color": {"red"}}, Data: []byte("body")}); err != nil {
+	if err := sender.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", ID: "x", Header: nats.Header{"Color": {"red"}}, Data: []byte("body")}); err != nil {
 		t.Fatal(err)
 	}
 	l := letters(t, sender, 1)[0]
@@ -110,7 +110,7 @@ func TestDeadLettersOfAStreamThatWasDeleted(t *testing.T) {
 		config.FirstSeq = 0
 		must(js.CreateStream(t.Context(), config))
 		node := join(t, url, "n", handler.Kind{Handle: handle(func(context.Context, *handler.Message) error { return backoff.Permanent(errNo) })})
-		send(t, q, store.Any, "x")
+		send(t, q, msgstore.Any, "x")
 		letters(t, q, n)
 		if err := node.Close(); err != nil {
 			t.Error(err)
@@ -132,7 +132,7 @@ func TestDeadLetterOfTheLargestMessage(t *testing.T) {
 	})})
 	nc := natstest.Dial(t, url)
 	large := &nats.Msg{Header: nats.Header{"X": {""}}}
-	large.Header["X"][0] = strings.Repeat("x", store.HeaderLimit-large.Size())
+	large.Header["X"][0] = strings.Repeat("x", msgstore.HeaderLimit-large.Size())
 	for _, m := range []*nats.Msg{{Data: make([]byte, nc.MaxPayload())}, large} {
 		m.Subject = "catga.test.work.k"
 		if _, err := must(jetstream.New(nc)).PublishMsg(t.Context(), m); err != nil {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // minRouteDelay is how long a message waits at least before its recipient is looked for again.
@@ -14,7 +14,7 @@ const minRouteDelay = time.Second
 // isEarly reports whether m is meant for particular nodes, and waits in the work queue only because no node handled its kind
 // when it was sent.
 func (m *message) isEarly() bool {
-	return m.Target == store.Any && m.Header.Get(wire.HeaderRoute) != ""
+	return m.Target == msgstore.Any && m.Header.Get(wire.HeaderRoute) != ""
 }
 
 // routeEarly moves such a message to its destination. Until a recipient has joined, the message waits in LATER.
@@ -31,17 +31,17 @@ func (q *Queue) routeEarly(m *message) ackVerdict {
 }
 
 // resolveRoute returns the destination of an early message, and false if no recipient has joined yet.
-func (q *Queue) resolveRoute(m *message) (store.Target, bool) {
-	to := store.Target(m.Header.Get(wire.HeaderRoute))
+func (q *Queue) resolveRoute(m *message) (msgstore.Target, bool) {
+	to := msgstore.Target(m.Header.Get(wire.HeaderRoute))
 	if node, ok := to.ToNode(); ok && !to.IsChosen() {
 		return to, wire.CheckNode(node) == nil && (node == q.Node || !q.Gone(node))
 	}
-	if to == store.All && m.Header.Get(store.HeaderSelect) == "" {
+	if to == msgstore.All && m.Header.Get(msgstore.HeaderSelect) == "" {
 		return to, true
 	}
 	id, ok := q.Choose(m.Kind, m.Header)
-	if to == store.All {
+	if to == msgstore.All {
 		return to, ok
 	}
-	return store.Chosen(id), ok
+	return msgstore.Chosen(id), ok
 }

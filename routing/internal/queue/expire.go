@@ -4,7 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/routing/internal/delivery"
 )
 
@@ -12,12 +13,12 @@ import (
 // when it finds a younger message or ctx is canceled.
 func (q *Queue) Expire(ctx context.Context, kind string, cutoff time.Time) error {
 	work := q.workConsumer(kind)
-	var oldest streams.Message
+	var oldest read.Message
 	var ok bool // false if the work queue is empty
-	err := streams.RetryTransient(ctx, func(ctx context.Context) (err error) {
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
 		if err = work.purgeAcked(ctx, true); err == nil {
-			oldest, ok, err = streams.Get(ctx, q.NC, work.stream,
-				streams.Query{Seq: 1, NextBySubj: work.config.FilterSubjects[0]})
+			oldest, ok, err = read.Get(ctx, q.NC, work.stream,
+				read.Query{Seq: 1, NextBySubj: work.config.FilterSubjects[0]})
 		}
 		return err
 	})
@@ -43,7 +44,7 @@ func (c *consumer) drainOrphaned(
 	ctx context.Context, slots int, process func(context.Context, *message) ackVerdict,
 ) error {
 	c.config.InactiveThreshold = anonymousConsumerTTL // A consumer that is created here must not linger.
-	err := streams.RetryTransient(ctx, func(ctx context.Context) error {
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
 		if err := c.createIfMissing(ctx); err != nil {
 			return err
 		}
@@ -60,7 +61,7 @@ func (c *consumer) drainOrphaned(
 	c.slots, c.process = slots, func(m *message) {
 		verdict := process(workCtx, m)
 		// Retry here instead of sending a nak, because each delivery counts as a crash.
-		for verdict != ack && streams.Wait(ctx, jittered(min(max(verdict.delay(), moveRetryDelay), delivery.DeadLetterRetryDelay))) {
+		for verdict != ack && natsio.Sleep(ctx, jittered(min(max(verdict.delay(), moveRetryDelay), delivery.DeadLetterRetryDelay))) {
 			verdict = process(workCtx, m)
 		}
 		m.finish(verdict)
@@ -73,7 +74,7 @@ func (c *consumer) drainOrphaned(
 	p.stop()
 	defer time.AfterFunc(handlerExitTimeout, cancelWork).Stop()
 	<-p.done
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), natsio.RequestTimeout)
 	defer cancel()
 	_ = c.confirmAck(ctx, p.unconfirmedAck)
 	return c.purgeAcked(ctx, true)

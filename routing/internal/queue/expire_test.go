@@ -9,8 +9,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // What a living node does not handle goes by its policy, too. It is not kept forever.
@@ -19,17 +19,17 @@ func TestMailOfAnotherKind(t *testing.T) {
 	old := strconv.FormatInt(time.Now().Add(-73*time.Hour).UnixMilli(), 10)
 	for name, c := range map[string]struct {
 		mail   queue.Mail
-		to     store.Target
+		to     msgstore.Target
 		header nats.Header
 		want   string // the subject where the message is stored next begins with this
 	}{
-		"keep":                              {queue.Keep, store.Node("n"), nil, "later.MAIL."},
-		"keep, and it is old":               {queue.Keep, store.Node("n"), nats.Header{"Catga-Sent": {old}}, "dead.other"},
-		"move":                              {queue.Move, store.Node("n"), nil, "work.other"},
-		"dead letter":                       {queue.Dead, store.Node("n"), nil, "dead.other"},
-		"a selector chose it":               {queue.Dead, store.Chosen("n"), nats.Header{"Select": {"b"}}, "node.b.-.other"},
-		"a selector chooses no other":       {queue.Move, store.Chosen("n"), nil, "later.MAIL."},
-		"the retry of a selected broadcast": {queue.Dead, store.Node("n"), nats.Header{"Select": {"b"}}, "dead.other"},
+		"keep":                              {queue.Keep, msgstore.Node("n"), nil, "later.MAIL."},
+		"keep, and it is old":               {queue.Keep, msgstore.Node("n"), nats.Header{"Catga-Sent": {old}}, "dead.other"},
+		"move":                              {queue.Move, msgstore.Node("n"), nil, "work.other"},
+		"dead letter":                       {queue.Dead, msgstore.Node("n"), nil, "dead.other"},
+		"a selector chose it":               {queue.Dead, msgstore.Chosen("n"), nats.Header{"Select": {"b"}}, "node.b.-.other"},
+		"a selector chooses no other":       {queue.Move, msgstore.Chosen("n"), nil, "later.MAIL."},
+		"the retry of a selected broadcast": {queue.Dead, msgstore.Node("n"), nats.Header{"Select": {"b"}}, "dead.other"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var none runs
@@ -42,7 +42,7 @@ func TestMailOfAnotherKind(t *testing.T) {
 			if err := nc.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			if err := q.Send(t.Context(), store.Message{To: c.to, Kind: "other", ID: name, Header: c.header}); err != nil {
+			if err := q.Send(t.Context(), msgstore.Message{To: c.to, Kind: "other", ID: name, Header: c.header}); err != nil {
 				t.Fatal(err)
 			}
 			for {

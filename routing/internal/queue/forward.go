@@ -4,11 +4,11 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // forwardDue moves a due message from LATER to its destination. If a selector chose the node, it chooses again, because
@@ -17,7 +17,7 @@ import (
 // A destination can stay full for days, such as the mailbox of a dead node. Its messages go back to LATER, because
 // maxAckPending of them left in flight would block all other due messages.
 func (q *Queue) forwardDue(m *message) {
-	if m.Stream == q.Stream(store.Waits) && m.Header != nil {
+	if m.Stream == q.Stream(msgstore.Waits) && m.Header != nil {
 		m.Header.Set(wire.HeaderWoken, strconv.FormatInt(m.Time.UnixMilli(), 10))
 	}
 	destination := m.Destination
@@ -27,12 +27,12 @@ func (q *Queue) forwardDue(m *message) {
 			m.finish(q.applyMailPolicy(q.ctx, m, Keep))
 			return
 		}
-		destination = string(store.Chosen(to)) + "." + m.Kind
+		destination = string(msgstore.Chosen(to)) + "." + m.Kind
 	}
 	err := q.Forward(q.ctx, m.Entry, destination)
 	q.RecordTick(q.ctx, m.Entry)
 	switch {
-	case streams.FullnessOf(err) == streams.StreamFull:
+	case natsio.FullnessOf(err) == natsio.StreamFull:
 		delay := q.blockedDelay(m.Target, m)
 		m.finish(q.ackIfStored(m, q.PutBlocked(q.ctx, m.Entry, delay), delay))
 	case errors.Is(err, outcome.ErrTooLarge) && m.Target == deadLetterTarget:

@@ -13,11 +13,11 @@ import (
 	"github.com/cenkalti/backoff/v4"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // LATER drops old schedules when it is full. So it refuses new ones before that, and loses none.
@@ -34,11 +34,11 @@ func TestFullLater(t *testing.T) {
 		}
 		return count(ctx, m)
 	}
-	q := start(t, url, config{Node: "a", Streams: streams.Options{MaxBytes: 2 << 20}}, k)
+	q := start(t, url, config{Node: "a", Streams: provision.Options{MaxBytes: 2 << 20}}, k)
 	var stored []string
 	var err error
 	for i := 0; err == nil && i < 1000; i++ {
-		m := store.Message{To: store.Any, Kind: "k", ID: fmt.Sprint(i), After: time.Hour, Data: make([]byte, 5_000)}
+		m := msgstore.Message{To: msgstore.Any, Kind: "k", ID: fmt.Sprint(i), After: time.Hour, Data: make([]byte, 5_000)}
 		if err = q.Send(t.Context(), m); err == nil {
 			stored = append(stored, m.ID)
 		}
@@ -46,11 +46,11 @@ func TestFullLater(t *testing.T) {
 	if !errors.Is(err, outcome.ErrFull) || !errors.Is(err, outcome.ErrNotDelivered) || len(stored) < 100 {
 		t.Fatalf("after %d messages: %v", len(stored), err)
 	}
-	broadcast := store.Message{To: store.All, Kind: "k", ID: "broadcast", After: time.Hour, Data: make([]byte, 10_000)}
-	if errs := q.SendBatch(t.Context(), []store.Message{broadcast}); !errors.Is(errors.Join(errs...), outcome.ErrFull) {
+	broadcast := msgstore.Message{To: msgstore.All, Kind: "k", ID: "broadcast", After: time.Hour, Data: make([]byte, 10_000)}
+	if errs := q.SendBatch(t.Context(), []msgstore.Message{broadcast}); !errors.Is(errors.Join(errs...), outcome.ErrFull) {
 		t.Errorf("a delayed broadcast: %v", errs)
 	}
-	send(t, q, store.Any, "retried", "bad")
+	send(t, q, msgstore.Any, "retried", "bad")
 	natstest.Eventually(t, "a message that fails is tried as often as elsewhere", func() bool { return ran.of("retried") == 1 })
 	if l := letters(t, q, 1)[0]; l.ID != "bad" || l.Attempts != 12 || l.Reason != "no" {
 		t.Errorf("%+v", l)
@@ -61,7 +61,7 @@ func TestFullLater(t *testing.T) {
 		}
 	}
 	natstest.Eventually(t, "there is room again", func() bool {
-		return q.Send(t.Context(), store.Message{To: store.Any, Kind: "k", After: time.Millisecond}) == nil
+		return q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", After: time.Millisecond}) == nil
 	})
 }
 
@@ -72,7 +72,7 @@ func TestFullFanout(t *testing.T) {
 	url := natstest.Start(t).URL()
 	var a, b runs
 	begin := time.Now()
-	absent := start(t, url, config{Node: "absent", Streams: streams.Options{MaxBytes: 1 << 20}}, b.kind())
+	absent := start(t, url, config{Node: "absent", Streams: provision.Options{MaxBytes: 1 << 20}}, b.kind())
 	if err := absent.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -82,13 +82,13 @@ func TestFullFanout(t *testing.T) {
 	var err error
 	n := 0
 	for ; err == nil && n < 100; n++ {
-		err = q.Send(t.Context(), store.Message{To: store.All, Kind: "k", Data: make([]byte, 100_000)})
+		err = q.Send(t.Context(), msgstore.Message{To: msgstore.All, Kind: "k", Data: make([]byte, 100_000)})
 	}
 	if !errors.Is(err, outcome.ErrFull) {
 		t.Fatalf("after %d messages: %v", n, err)
 	}
 	dead = "absent"
-	ms := []store.Message{{To: store.All, Kind: "k", ID: "x", Data: make([]byte, 100_000)}}
+	ms := []msgstore.Message{{To: msgstore.All, Kind: "k", ID: "x", Data: make([]byte, 100_000)}}
 	natstest.Eventually(t, "there is room", func() bool { return q.SendBatch(t.Context(), ms) == nil })
 	if took := time.Since(begin); took < 3*time.Second {
 		t.Errorf("a node lost its broadcasts after %v, while it could still have been joining", took)
@@ -114,10 +114,10 @@ func TestLimitedAccounts(t *testing.T) {
 		t.Run(strings.Fields(limit)[0], func(t *testing.T) {
 			var ran runs
 			q := join(t, strings.Replace(url, "//", fmt.Sprintf("//u%d:p@", i), 1), "a", ran.kind())
-			send(t, q, store.Any, "any")
-			send(t, q, store.All, "all")
-			send(t, q, store.Node("a"), "one")
-			if err := q.Send(t.Context(), store.Message{To: store.Any, Kind: "k", ID: "later", After: time.Millisecond}); err != nil {
+			send(t, q, msgstore.Any, "any")
+			send(t, q, msgstore.All, "all")
+			send(t, q, msgstore.Node("a"), "one")
+			if err := q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", ID: "later", After: time.Millisecond}); err != nil {
 				t.Error(err)
 			}
 			natstest.Eventually(t, "all are handled", func() bool { return ran.len() == 4 })
@@ -128,7 +128,7 @@ func TestLimitedAccounts(t *testing.T) {
 // Delayed messages for a full stream do not hold up the others.
 func TestDelayedMessagesForAFullStream(t *testing.T) {
 	t.Parallel()
-	for name, to := range map[string]store.Target{store.Mail: store.Node("lost"), store.Work: store.Any} {
+	for name, to := range map[string]msgstore.Target{msgstore.Mail: msgstore.Node("lost"), msgstore.Work: msgstore.Any} {
 		t.Run(name, func(t *testing.T) {
 			url := natstest.Start(t).URL()
 			var ran runs
@@ -136,15 +136,15 @@ func TestDelayedMessagesForAFullStream(t *testing.T) {
 			full := must(stream(t, url, name).Info(t.Context())).Config
 			full.MaxMsgs = 1
 			must(must(jetstream.New(natstest.Dial(t, url))).UpdateStream(t.Context(), full))
-			delayed := make([]store.Message, 1100) // more than may be in progress
+			delayed := make([]msgstore.Message, 1100) // more than may be in progress
 			for i := range delayed {
-				delayed[i] = store.Message{To: to, Kind: "nobody", After: time.Millisecond}
+				delayed[i] = msgstore.Message{To: to, Kind: "nobody", After: time.Millisecond}
 			}
 			if errs := q.SendBatch(t.Context(), delayed); errs != nil {
 				t.Fatal(errs)
 			}
 			time.Sleep(time.Second) // The messages must come due.
-			if err := q.Send(t.Context(), store.Message{To: store.All, Kind: "k", ID: "x", After: time.Millisecond}); err != nil {
+			if err := q.Send(t.Context(), msgstore.Message{To: msgstore.All, Kind: "k", ID: "x", After: time.Millisecond}); err != nil {
 				t.Fatal(err)
 			}
 			natstest.Eventually(t, "another delayed message is handled", func() bool { return ran.of("x") == 1 })
@@ -162,7 +162,7 @@ func TestDelayedMessageThatIsTooLarge(t *testing.T) {
 	mail := must(stream(t, url, "MAIL").Info(t.Context())).Config
 	mail.MaxMsgSize = 1000
 	must(must(jetstream.New(natstest.Dial(t, url))).UpdateStream(t.Context(), mail))
-	m := store.Message{To: store.Node("a"), Kind: "k", ID: "x", After: time.Millisecond, Data: make([]byte, 2000)}
+	m := msgstore.Message{To: msgstore.Node("a"), Kind: "k", ID: "x", After: time.Millisecond, Data: make([]byte, 2000)}
 	if err := q.Send(t.Context(), m); err != nil {
 		t.Fatal(err)
 	}
@@ -190,9 +190,9 @@ func TestOthersRunWhileDeadIsFull(t *testing.T) {
 	c := stream(t, url, "DEAD").CachedInfo().Config
 	c.MaxBytes = 10_000
 	must(must(jetstream.New(natstest.Dial(t, url))).UpdateStream(t.Context(), c))
-	bad := make([]store.Message, 1100) // the consumer has 1,000 places
+	bad := make([]msgstore.Message, 1100) // the consumer has 1,000 places
 	for i := range bad {
-		bad[i] = store.Message{To: store.Any, Kind: "k", ID: fmt.Sprint("bad", i)}
+		bad[i] = msgstore.Message{To: msgstore.Any, Kind: "k", ID: fmt.Sprint("bad", i)}
 	}
 	if errs := q.SendBatch(t.Context(), bad); errs != nil {
 		t.Fatal(errs)
@@ -200,7 +200,7 @@ func TestOthersRunWhileDeadIsFull(t *testing.T) {
 	for failed := 100; failed <= 1000; failed += 100 { // A slow machine only has to make progress.
 		natstest.Eventually(t, "they fail", func() bool { return ran.len() >= failed })
 	}
-	send(t, q, store.Any, "good")
+	send(t, q, msgstore.Any, "good")
 	natstest.Eventually(t, "another one runs", func() bool { return ran.of("good") == 1 })
 }
 
@@ -222,13 +222,13 @@ func longHandlerWhileLaterIsFull(t *testing.T) {
 	q := start(t, url, c, k)
 	c.Node = "b"
 	start(t, url, c, k)
-	send(t, q, store.Any, "long")
+	send(t, q, msgstore.Any, "long")
 	fillHalfOfWork(t, q)
 	holds(t, url, "LATER", 1)
 	for _, size := range []int{10_000, 1000, 0, 0, 0, 0, 0, 0, 0, 0} {
 		time.Sleep(15 * time.Millisecond) // The sender's cached size of LATER must expire.
 		for err := error(nil); err == nil; {
-			err = q.Send(t.Context(), store.Message{To: store.Any, Kind: "k", After: time.Hour, Data: make([]byte, size)})
+			err = q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", After: time.Hour, Data: make([]byte, size)})
 		}
 	}
 	time.Sleep(4 * time.Second) // The first backup would have come due by then.

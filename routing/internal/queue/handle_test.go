@@ -9,10 +9,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // A handler sees the headers of the sender and none of the protocol, also in a second attempt.
@@ -29,7 +29,7 @@ func TestWhatAHandlerSees(t *testing.T) {
 	sender := open(t, url, config{Node: "sender"})
 	for _, id := range []string{"x", ""} {
 		before := time.Now()
-		if err := sender.Send(t.Context(), store.Message{To: store.Any, Kind: "k", ID: id, Header: nats.Header{"Color": {"red"}}, Data: []byte("body")}); err != nil {
+		if err := sender.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", ID: id, Header: nats.Header{"Color": {"red"}}, Data: []byte("body")}); err != nil {
 			t.Fatal(err)
 		}
 		first, second := <-seen, <-seen
@@ -55,7 +55,7 @@ func TestBroadcastForOtherNodes(t *testing.T) {
 	}
 	q := start(t, url, meant("a"), a.kind())
 	start(t, url, meant("b"), b.kind())
-	if err := q.Send(t.Context(), store.Message{To: store.All, Kind: "k", ID: "x", Header: nats.Header{"Catga-Except": {"a"}}}); err != nil {
+	if err := q.Send(t.Context(), msgstore.Message{To: msgstore.All, Kind: "k", ID: "x", Header: nats.Header{"Catga-Except": {"a"}}}); err != nil {
 		t.Fatal(err)
 	}
 	natstest.Eventually(t, "it runs at the other node", func() bool { return b.len() == 1 })
@@ -65,8 +65,8 @@ func TestBroadcastForOtherNodes(t *testing.T) {
 
 	// Its second delivery comes while the node leaves.
 	for seq, except := range []string{"a", "nobody"} {
-		header := nats.Header{"Catga-Except": {except}, store.HeaderID: {"not for " + except}, store.HeaderDeliveries: {"2"}}
-		q.GiveBack(q.Entry(streams.Message{Subject: "catga.test.all.k", Seq: uint64(seq + 1), Header: header}, "catga_test_FANOUT"))
+		header := nats.Header{"Catga-Except": {except}, msgstore.HeaderID: {"not for " + except}, msgstore.HeaderDeliveries: {"2"}}
+		q.GiveBack(q.Entry(read.Message{Subject: "catga.test.all.k", Seq: uint64(seq + 1), Header: header}, "catga_test_FANOUT"))
 	}
 	natstest.Eventually(t, "what was for this node comes back", func() bool { return a.of("not for nobody") == 1 })
 	if a.len() != 1 {
@@ -87,11 +87,11 @@ func TestPause(t *testing.T) {
 	if err := q.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	send(t, q, store.Any, "before")
+	send(t, q, msgstore.Any, "before")
 	natstest.Eventually(t, "it runs", func() bool { return a.len() == 1 })
 	paused.Pause() // the server has a pull request of this node
-	send(t, q, store.Any, "1", "2", "3")
-	send(t, q, store.Node("a"), "own")
+	send(t, q, msgstore.Any, "1", "2", "3")
+	send(t, q, msgstore.Node("a"), "own")
 	join(t, url, "b", b.kind())
 	natstest.Eventually(t, "the other node runs them", func() bool { return b.len() == 3 })
 	if a.len() != 1 {
@@ -113,13 +113,13 @@ func TestPlaces(t *testing.T) {
 		<-finish
 		return nil
 	})})
-	send(t, q, store.Any, "1", "2")
+	send(t, q, msgstore.Any, "1", "2")
 	natstest.Eventually(t, "the node is busy", func() bool { return busy.Load() == 2 })
 	var b runs
 	join(t, url, "b", b.kind())
-	send(t, q, store.Any, "3", "4", "5", "6")
+	send(t, q, msgstore.Any, "3", "4", "5", "6")
 	natstest.Eventually(t, "the idle node does the rest", func() bool { return b.len() == 4 })
-	send(t, q, store.Node("a"), "own 1", "own 2", "own 3")
+	send(t, q, msgstore.Node("a"), "own 1", "own 2", "own 3")
 	natstest.Eventually(t, "as many messages to the node run", func() bool { return busy.Load() == 4 })
 	close(finish)
 	natstest.Eventually(t, "all run", func() bool { return busy.Load() == 5 })

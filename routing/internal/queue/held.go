@@ -5,10 +5,10 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/catga/catga-go/internal/overview"
-	"github.com/catga/catga-go/internal/queued"
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // slotWait is the wait of a delivered message for a handler slot or a permit. It can last as long as a pause or another
@@ -39,8 +39,8 @@ func (w *slotWait) claim() bool {
 
 // mayWaitOnNode reports whether e is a work-queue message that can have to wait, although it was pulled for a free slot of
 // its kind.
-func mayWaitOnNode(e *store.Entry, r *handler.Runner) bool {
-	return e.Target == store.Any && r.Lanes == nil && (r.Pool != nil || r.ClusterLimit > 0)
+func mayWaitOnNode(e *msgstore.Entry, r *handler.Runner) bool {
+	return e.Target == msgstore.Any && r.Lanes == nil && (r.Pool != nil || r.ClusterLimit > 0)
 }
 
 // waitContext returns a context that is canceled when m is dropped or the node starts to leave.
@@ -70,9 +70,9 @@ func (m *message) acquireSlot(r *handler.Runner, source handler.Source) (ok bool
 // Held returns the messages of a work queue or of the mailbox that are on this node, by stream sequence, after it has
 // dropped those that the request names.
 func (q *Queue) Held(ctx context.Context, request queued.HeldRequest) (map[uint64]queued.Held, error) {
-	base, name := store.Mail, q.Naming.NodeConsumer(q.Node)
+	base, name := msgstore.Mail, q.Naming.NodeConsumer(q.Node)
 	if request.Kind != "" {
-		base, name = store.Work, q.Naming.WorkConsumer(request.Kind)
+		base, name = msgstore.Work, q.Naming.WorkConsumer(request.Kind)
 	}
 	q.mu.Lock()
 	pullers := q.pullers
@@ -107,16 +107,16 @@ func (q *Queue) Unstarted(ctx context.Context) (mail overview.Waiting, broadcast
 	q.mu.Unlock()
 	broadcasts, work = map[string]overview.Waiting{}, map[string]overview.Waiting{}
 	for _, p := range pullers {
-		if p.base != store.Mail && p.base != store.Fanout && p.base != store.Work {
+		if p.base != msgstore.Mail && p.base != msgstore.Fanout && p.base != msgstore.Work {
 			continue
 		}
 		_ = p.callOnLoop(ctx, func() { // After an error, nobody waits for the result.
 			for _, h := range p.inFlight {
 				switch one := (overview.Waiting{Messages: 1, Oldest: h.Time}); {
 				case !h.awaitsSlot():
-				case p.base == store.Mail:
+				case p.base == msgstore.Mail:
 					mail = mail.Plus(one)
-				case p.base == store.Work:
+				case p.base == msgstore.Work:
 					work[h.Kind] = work[h.Kind].Plus(one)
 				default:
 					broadcasts[h.Kind] = broadcasts[h.Kind].Plus(one)

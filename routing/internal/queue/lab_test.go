@@ -17,11 +17,11 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // This file has what the tests share: nodes in this process, and nodes as processes that can be
@@ -51,7 +51,7 @@ type config struct {
 	Kinds     map[string]*handler.Runner
 	Mail      queue.Mail
 	Anonymous bool
-	Streams   streams.Options
+	Streams   provision.Options
 	Choose    func(kind string, h nats.Header) (id string, ok bool)
 	Gone      func(id string) bool
 	Meant     func(h nats.Header) bool
@@ -59,14 +59,14 @@ type config struct {
 	LongAfter time.Duration
 }
 
-func (c config) store() store.Config {
-	return store.Config{Cluster: cluster, Node: c.Node, Streams: c.Streams, Choose: c.Choose, Gone: c.Gone, Log: c.Log}
+func (c config) store() msgstore.Config {
+	return msgstore.Config{Cluster: cluster, Node: c.Node, Streams: c.Streams, Choose: c.Choose, Gone: c.Gone, Log: c.Log}
 }
 
 // open returns a Queue with a connection of its own. It is closed with the test.
 func open(t testing.TB, url string, c config) *queue.Queue {
 	t.Helper()
-	s, err := store.Open(t.Context(), natstest.Dial(t, url), c.store())
+	s, err := msgstore.Open(t.Context(), natstest.Dial(t, url), c.store())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func playNode(url, id, work string) {
 	})})
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // a NATS server may be down
 	defer cancel()
-	s := must(store.Open(ctx, nc, config{Node: id}.store()))
+	s := must(msgstore.Open(ctx, nc, config{Node: id}.store()))
 	q := queue.New(s, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 	fmt.Println("ready")
 	if err := errors.Join(q.Prepare(ctx), q.Start(ctx)); err != nil {
@@ -217,10 +217,10 @@ func (r *runs) kind() handler.Kind {
 	return handler.Kind{Handle: handle(func(_ context.Context, m *handler.Message) error { r.add(m.ID); return nil })}
 }
 
-func send(t testing.TB, q *queue.Queue, to store.Target, ids ...string) {
+func send(t testing.TB, q *queue.Queue, to msgstore.Target, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
-		if err := q.Send(t.Context(), store.Message{To: to, Kind: "k", ID: id}); err != nil {
+		if err := q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", ID: id}); err != nil {
 			t.Fatal(err)
 		}
 	}

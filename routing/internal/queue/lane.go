@@ -3,9 +3,9 @@ package queue
 import (
 	"errors"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // laneMoveSlots is how many messages a node moves to lanes concurrently. It is independent of the handler's concurrency.
@@ -15,7 +15,7 @@ const laneMoveSlots = 64
 // puller slot, so that the others wait in WORK.
 func (q *Queue) moveToLane(m *message) ackVerdict {
 	for {
-		err := q.Move(q.ctx, m.Entry, store.Lane)
+		err := q.Move(q.ctx, m.Entry, msgstore.Lane)
 		switch {
 		case err == nil, errors.Is(err, outcome.ErrDuplicate):
 			return ack
@@ -24,7 +24,7 @@ func (q *Queue) moveToLane(m *message) ackVerdict {
 		case !errors.Is(err, outcome.ErrFull) && q.ctx.Err() == nil:
 			q.Log.Warn("cannot move a message to its lane; retrying", "kind", m.Kind, "id", m.ID, "err", err)
 		}
-		if !streams.Wait(m.puller.leaveCtx, jittered(moveRetryDelay)) {
+		if !natsio.Sleep(m.puller.leaveCtx, jittered(moveRetryDelay)) {
 			return q.returnUnstarted(m)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 const (
@@ -89,7 +89,7 @@ func (p *puller) cleanUp(ctx context.Context) error {
 	if empty {
 		err = p.purgeToAckFloor(ctx, i)
 	}
-	if p.exclusive && p.q.Anonymous && (empty || p.base == store.Fanout) {
+	if p.exclusive && p.q.Anonymous && (empty || p.base == msgstore.Fanout) {
 		err = errors.Join(err, p.delete(ctx))
 	}
 	return err

@@ -16,8 +16,8 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // What runs finishes, what has not begun runs elsewhere at once.
@@ -34,7 +34,7 @@ func TestLeave(t *testing.T) {
 	}
 	q := join(t, url, "a", slow(&a))
 	for i := range 100 {
-		send(t, q, store.Any, fmt.Sprint(i))
+		send(t, q, msgstore.Any, fmt.Sprint(i))
 	}
 	natstest.Eventually(t, "it works", func() bool { return a.len() > 10 })
 	if err := q.Leave(t.Context()); err != nil {
@@ -65,7 +65,7 @@ func TestClose(t *testing.T) {
 		}
 		return ctx.Err()
 	})})
-	send(t, q, store.Any, "obeys", "ignores")
+	send(t, q, msgstore.Any, "obeys", "ignores")
 	for range 2 {
 		<-began
 	}
@@ -97,7 +97,7 @@ func TestCloseIsNoCrash(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
 	sender := open(t, url, config{Node: "sender"})
-	send(t, sender, store.Any, "x")
+	send(t, sender, msgstore.Any, "x")
 	for i := range 10 {
 		begun := make(chan struct{}, 1)
 		q := join(t, url, fmt.Sprint("n", i), handler.Kind{Handle: handle(func(ctx context.Context, _ *handler.Message) error {
@@ -157,7 +157,7 @@ func TestWhatANodeLeavesBehind(t *testing.T) {
 			return ctx.Err()
 		})})
 		if c.waits {
-			send(t, q, store.Node(c.name), "x")
+			send(t, q, msgstore.Node(c.name), "x")
 			<-runs
 		}
 		if err := c.end(q); err != nil {
@@ -189,13 +189,13 @@ func TestPrepare(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	send(t, next, store.Node("a"), "1", "2")
+	send(t, next, msgstore.Node("a"), "1", "2")
 	natstest.Eventually(t, "the first process handles them", func() bool { return old.len() == 2 })
 	if err := q.Close(); err != nil {
 		t.Error(err)
 	}
-	send(t, next, store.Node("a"), "3")
-	send(t, next, store.All, "4")
+	send(t, next, msgstore.Node("a"), "3")
+	send(t, next, msgstore.All, "4")
 	if successor.len() != 0 {
 		t.Error("it ran a message before Start")
 	}
@@ -221,7 +221,7 @@ func TestAckThatIsStoredLate(t *testing.T) {
 	for id, late := range map[string]time.Duration{"leaves": 500 * time.Millisecond, "stays": 1800 * time.Millisecond} {
 		t.Run(id, func(t *testing.T) {
 			must(0, join(t, servers[0].URL(), id, (&runs{}).kind()).Leave(t.Context()))
-			leader := must(stream(t, servers[0].URL(), store.Mail).Consumer(t.Context(), wire.ClassicNaming.NodeConsumer(id))).CachedInfo().Cluster.Leader
+			leader := must(stream(t, servers[0].URL(), msgstore.Mail).Consumer(t.Context(), wire.ClassicNaming.NodeConsumer(id))).CachedInfo().Cluster.Leader
 			var others []*natstest.Server
 			at := servers[0]
 			for _, s := range servers {
@@ -240,12 +240,12 @@ func TestAckThatIsStoredLate(t *testing.T) {
 				close(ran)
 				return nil
 			})})
-			send(t, q, store.Node(id), "x")
+			send(t, q, msgstore.Node(id), "x")
 			<-ran
 			if id == "leaves" {
 				must(0, q.Leave(t.Context()))
 			}
-			holds(t, at.URL(), store.Mail, 0)
+			holds(t, at.URL(), msgstore.Mail, 0)
 		})
 	}
 }

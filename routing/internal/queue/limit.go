@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 // The server enforces the ClusterLimit of a work queue as the MaxAckPending of its consumer. The strictest limit among
@@ -61,7 +61,7 @@ func (p *puller) followClusterLimit() {
 	}
 	p.limit.updating = true
 	p.startJob(func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 		defer cancel()
 		info, err := p.fetchInfo(ctx)
 		if err != nil || info.Config.MaxAckPending == want {

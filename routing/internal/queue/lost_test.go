@@ -10,12 +10,12 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // A node is killed and its messages are released: they run elsewhere. Those of the living nodes do
@@ -26,7 +26,7 @@ func TestReleaseOfAKilledNode(t *testing.T) {
 	lost := startNode(t, url, "lost", 0)
 	q := open(t, url, config{Node: "sender"})
 	for i := range 10 {
-		send(t, q, store.Any, fmt.Sprint("slow", i))
+		send(t, q, msgstore.Any, fmt.Sprint("slow", i))
 	}
 	lost.await(t, "run", 10)
 	lost.kill()
@@ -36,7 +36,7 @@ func TestReleaseOfAKilledNode(t *testing.T) {
 		join(t, url, id, handler.Kind{Handle: handle(func(_ context.Context, m *handler.Message) error { ran.add(m.ID); <-finish; return nil })})
 	}
 	for i := range 10 {
-		send(t, q, store.Any, fmt.Sprint("other", i))
+		send(t, q, msgstore.Any, fmt.Sprint("other", i))
 	}
 	natstest.Eventually(t, "the others run", func() bool { return ran.len() == 10 })
 	start := time.Now()
@@ -64,10 +64,10 @@ func TestReleaseOfAKilledNode(t *testing.T) {
 func TestReleaseWithANewConsumer(t *testing.T) {
 	t.Parallel()
 	url := natstest.StartCluster(t, 3).URL()
-	c := config{Node: "a", Streams: streams.Options{Replicas: 3}}
+	c := config{Node: "a", Streams: provision.Options{Replicas: 3}}
 	var ran runs
 	q := start(t, url, c, handler.Kind{Handle: handle(func(ctx context.Context, m *handler.Message) error { ran.add(m.ID); <-ctx.Done(); return ctx.Err() })})
-	send(t, q, store.Any, "1", "2")
+	send(t, q, msgstore.Any, "1", "2")
 	natstest.Eventually(t, "both run", func() bool { return ran.len() == 2 })
 	before := q.NC.Stats().OutMsgs
 	if err := q.Release(t.Context(), "k"); err != nil {
@@ -83,8 +83,8 @@ func TestTransferEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
 	q := open(t, url, config{Node: "a"})
-	send(t, q, store.Node("lost"), "x")
-	if err := q.JS.DeleteStream(t.Context(), q.Stream(store.Dead)); err != nil {
+	send(t, q, msgstore.Node("lost"), "x")
+	if err := q.JS.DeleteStream(t.Context(), q.Stream(msgstore.Dead)); err != nil {
 		t.Fatal(err)
 	}
 	tries, err := q.NC.SubscribeSync(q.Subject("dead.>")) // a stream that does not answer
@@ -117,10 +117,10 @@ func TestMailboxOfALostNode(t *testing.T) {
 			lost := startNode(t, url, "lost", 0)
 			var ran runs
 			q := join(t, url, "a", ran.kind())
-			send(t, q, store.Node("lost"), "slow")
+			send(t, q, msgstore.Node("lost"), "slow")
 			lost.await(t, "run", 1)
 			lost.kill()
-			send(t, q, store.Node("lost"), "x")
+			send(t, q, msgstore.Node("lost"), "x")
 			if mail == queue.Keep {
 				start := time.Now()
 				var again runs
@@ -133,7 +133,7 @@ func TestMailboxOfALostNode(t *testing.T) {
 				go func() { moved <- q.Transfer(ctx, "lost", mail) }()
 				if mail == queue.Move {
 					natstest.Eventually(t, "another node runs both", func() bool { return ran.len() == 2 })
-					send(t, q, store.Node("lost"), "late")
+					send(t, q, msgstore.Node("lost"), "late")
 					natstest.Eventually(t, "also what comes later", func() bool { return ran.len() == 3 })
 				} else {
 					holds(t, url, "DEAD", 2)
@@ -154,14 +154,14 @@ func TestReleaseWhileAllPlacesAreBusy(t *testing.T) {
 	url := natstest.Start(t).URL()
 	lost := startNode(t, url, "lost", 0)
 	q := open(t, url, config{Node: "sender"})
-	send(t, q, store.Any, "slow")
+	send(t, q, msgstore.Any, "slow")
 	lost.await(t, "run slow", 1)
 	var ran runs
 	finish := make(chan struct{})
 	join(t, url, "a", handler.Kind{Handle: handle(func(_ context.Context, m *handler.Message) error { ran.add(m.ID); <-finish; return nil })})
 	lost.kill()
 	for i := range 40 {
-		send(t, q, store.Any, fmt.Sprint(i))
+		send(t, q, msgstore.Any, fmt.Sprint(i))
 	}
 	natstest.Eventually(t, "all places are busy", func() bool { return ran.len() == 16 })
 	finish <- struct{}{} // from now on there is something to sweep
@@ -184,11 +184,11 @@ func TestElectionsWhileMessagesAreDelivered(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
 	url := natstest.StartCluster(t, 3).URL()
-	c := config{Node: "a", Streams: streams.Options{Replicas: 3}}
+	c := config{Node: "a", Streams: provision.Options{Replicas: 3}}
 	var ran runs
 	start(t, url, c, ran.kind())
 	c.Node = "sender"
-	end := load(t, open(t, url, c), store.Any, 0, &ran)
+	end := load(t, open(t, url, c), msgstore.Any, 0, &ran)
 	nc := natstest.Dial(t, url)
 	for range 8 {
 		time.Sleep(700 * time.Millisecond) // Let messages flow between elections.
@@ -206,7 +206,7 @@ func TestConnectionBreaksWhileMessagesAreDelivered(t *testing.T) {
 	var ran runs
 	join(t, proxy.URL(), "a", ran.kind())
 	q := open(t, server.URL(), config{Node: "sender"})
-	for to, pause := range map[store.Target]time.Duration{store.Any: 0, store.Node("a"): 8 * time.Millisecond, store.All: 0} {
+	for to, pause := range map[msgstore.Target]time.Duration{msgstore.Any: 0, msgstore.Node("a"): 8 * time.Millisecond, msgstore.All: 0} {
 		end := load(t, q, to, pause, &ran) // a mailbox must not get full
 		for range 8 {
 			time.Sleep(300 * time.Millisecond) // Let messages flow between disconnects.
@@ -221,11 +221,11 @@ func TestLeaveWhileMessagesAreDelivered(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
 	servers := natstest.StartCluster(t, 3).Servers
-	c := config{Node: "b", Streams: streams.Options{Replicas: 3}}
+	c := config{Node: "b", Streams: provision.Options{Replicas: 3}}
 	var ran runs
 	start(t, servers[0].URL(), c, ran.kind())
 	c.Node = "sender"
-	end := load(t, open(t, servers[0].URL(), c), store.Any, 0, &ran)
+	end := load(t, open(t, servers[0].URL(), c), msgstore.Any, 0, &ran)
 	c.Node = "a"
 	for i := range 12 {
 		q := start(t, servers[i%3].URL(), c, ran.kind())
@@ -238,7 +238,7 @@ func TestLeaveWhileMessagesAreDelivered(t *testing.T) {
 }
 
 // load sends messages from 16 goroutines until end is called. After that, all must have run within 10 s.
-func load(t *testing.T, q *queue.Queue, to store.Target, pause time.Duration, ran *runs) (end func()) {
+func load(t *testing.T, q *queue.Queue, to msgstore.Target, pause time.Duration, ran *runs) (end func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	var sent runs
@@ -248,7 +248,7 @@ func load(t *testing.T, q *queue.Queue, to store.Target, pause time.Duration, ra
 			for i := 0; ctx.Err() == nil; i++ {
 				time.Sleep(pause) // Pace the sender.
 				id := fmt.Sprint(to, sender, "-", i)
-				if q.Send(t.Context(), store.Message{To: to, Kind: "k", ID: id}) == nil {
+				if q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", ID: id}) == nil {
 					sent.add(id)
 				}
 			}
@@ -279,10 +279,10 @@ func TestElectionWhileOldMessagesRun(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
 	url := natstest.StartCluster(t, 3).URL()
-	c := config{Node: "sender", Streams: streams.Options{Replicas: 3}}
+	c := config{Node: "sender", Streams: provision.Options{Replicas: 3}}
 	q := open(t, url, c)
 	for i := range 16 {
-		send(t, q, store.Any, fmt.Sprint(i))
+		send(t, q, msgstore.Any, fmt.Sprint(i))
 	}
 	time.Sleep(16 * time.Second) // The messages must be older than the ack deadline.
 	var ran, again runs
@@ -307,7 +307,7 @@ func TestReleaseWhileANodeLosesItsConnection(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
 	lost := startNode(t, url, "lost", 0)
-	send(t, open(t, url, config{Node: "sender"}), store.Any, "slow")
+	send(t, open(t, url, config{Node: "sender"}), msgstore.Any, "slow")
 	lost.await(t, "run slow", 1)
 	var ran runs
 	join(t, url, "a", ran.kind())
@@ -329,7 +329,7 @@ func TestPoison(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
 	q := open(t, url, config{Node: "sender"})
-	send(t, q, store.Any, "poison")
+	send(t, q, msgstore.Any, "poison")
 	for range 8 {
 		p := startNode(t, url, "n", 0)
 		p.await(t, "run poison", 1)
@@ -354,14 +354,14 @@ func TestLongHandler(t *testing.T) {
 
 // crampedConfig returns the configuration of a node with small streams, for which a handler soon counts as long-running.
 func crampedConfig(node string) config {
-	return config{Node: node, Streams: streams.Options{MaxBytes: 4 << 20}, LongAfter: 1500 * time.Millisecond}
+	return config{Node: node, Streams: provision.Options{MaxBytes: 4 << 20}, LongAfter: 1500 * time.Millisecond}
 }
 
 // fillHalfOfWork sends messages whose space is needed once they are handled.
 func fillHalfOfWork(t *testing.T, q *queue.Queue) {
 	t.Helper()
 	for range 3 {
-		if err := q.Send(t.Context(), store.Message{To: store.Any, Kind: "k", Data: make([]byte, 800<<10)}); err != nil {
+		if err := q.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", Data: make([]byte, 800<<10)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -386,7 +386,7 @@ func longHandler(t *testing.T) {
 		return nil
 	})}
 	q := start(t, url, crampedConfig("a"), slow)
-	send(t, q, store.Any, "long")
+	send(t, q, msgstore.Any, "long")
 	fillHalfOfWork(t, q)
 	holds(t, url, "WORK", 0)
 	time.Sleep(2 * time.Second) // A backup that is not replaced would come due by then.
@@ -400,7 +400,7 @@ func longHandler(t *testing.T) {
 	}
 
 	finish = make(chan struct{})
-	send(t, q, store.Any, "long, its node is closed")
+	send(t, q, msgstore.Any, "long, its node is closed")
 	fillHalfOfWork(t, q)
 	holds(t, url, "LATER", 1)
 	if err := q.Close(); err != nil {
@@ -426,7 +426,7 @@ func TestBusyAfterAReconnect(t *testing.T) {
 	proxy.Drop()
 	time.Sleep(1200 * time.Millisecond) // Let it reconnect and send another one.
 	for i := range 17 {
-		send(t, q, store.Any, fmt.Sprint(i))
+		send(t, q, msgstore.Any, fmt.Sprint(i))
 	}
 	natstest.Eventually(t, "it runs as many as it can", func() bool { return ran.len() == 16 })
 	time.Sleep(500 * time.Millisecond) // Let the surplus message arrive and be returned.

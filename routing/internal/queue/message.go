@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // inFlightMessage is the puller's state for one in-flight message. Only the event loop accesses it.
@@ -21,7 +21,7 @@ type inFlightMessage struct {
 
 // message is a delivered message, as a worker sees it.
 type message struct {
-	*store.Entry
+	*msgstore.Entry
 	puller *puller
 	// admitted is set once the message waits for a slot or runs, from when on it may be backed up.
 	admitted atomic.Bool

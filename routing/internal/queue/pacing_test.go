@@ -5,22 +5,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 func TestBlockedMessagesArePacedPerDestination(t *testing.T) {
 	var b blockedPacer
 	now := time.Now()
 	for i := 1; i <= 40_000; i++ {
-		delay := b.nextDelay(store.Node("gone"), 0, 1, now)
+		delay := b.nextDelay(msgstore.Node("gone"), 0, 1, now)
 		if i == 1 && delay > 2*time.Second || i == 5000 && delay != 10*time.Second || delay > time.Minute {
 			t.Fatalf("message %d waits for %v", i, delay)
 		}
 	}
-	if delay := b.nextDelay(store.Any, 0, 1, now); delay > 2*time.Second {
+	if delay := b.nextDelay(msgstore.Any, 0, 1, now); delay > 2*time.Second {
 		t.Errorf("a message for another destination waits for %v", delay)
 	}
-	if !b.isBlocked(store.Any, now) || b.isBlocked(store.All, now) || b.isBlocked(store.Any, now.Add(time.Minute)) {
+	if !b.isBlocked(msgstore.Any, now) || b.isBlocked(msgstore.All, now) || b.isBlocked(msgstore.Any, now.Add(time.Minute)) {
 		t.Error("isBlocked does not report the recently blocked destinations")
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -110,7 +110,7 @@ func (q *Queue) followPauses(ctx context.Context) error {
 	if err := q.startPauseFollower(); err != nil {
 		return err
 	}
-	return streams.RetryTransient(ctx, q.LoadPauses)
+	return natsio.RetryTransient(ctx, q.LoadPauses)
 }
 
 func (q *Queue) startPauseFollower() error {

@@ -7,13 +7,13 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/streams"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // countAcked counts an acknowledged message toward the next purge.
 func (p *puller) countAcked(size int) {
-	if p.base == store.Fanout {
+	if p.base == msgstore.Fanout {
 		return
 	}
 	n := weightOf(size)
@@ -47,9 +47,9 @@ func (p *puller) purgeIfDue() {
 
 // isDestinationFull reports whether due messages are waiting for the space that this puller's purge would free.
 func (p *puller) isDestinationFull() bool {
-	isBlocked := func(to store.Target) bool { return p.q.blocked.isBlocked(to, time.Now()) }
-	return p.base == store.Work && isBlocked(store.Any) ||
-		p.base == store.Mail && (isBlocked(store.Node(p.q.Node)) || isBlocked(store.Chosen(p.q.Node)))
+	isBlocked := func(to msgstore.Target) bool { return p.q.blocked.isBlocked(to, time.Now()) }
+	return p.base == msgstore.Work && isBlocked(msgstore.Any) ||
+		p.base == msgstore.Mail && (isBlocked(msgstore.Node(p.q.Node)) || isBlocked(msgstore.Chosen(p.q.Node)))
 }
 
 // confirmAck repeats an ack and waits until the servers have stored it, and with it all earlier acks of this node.
@@ -57,7 +57,7 @@ func (c *consumer) confirmAck(ctx context.Context, acked string) error {
 	if acked == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	_, err := c.q.NC.RequestWithContext(ctx, acked, []byte(ack))
 	return err
@@ -72,7 +72,7 @@ var errNoFreeSlot = errors.New("no handler slot is free")
 // deadline. That queue is empty while a pull request is pending. Without one, purgeAcked returns errNoFreeSlot or, if
 // force is set, purges anyway and requests a release.
 func (c *consumer) purgeAcked(ctx context.Context, force bool) error {
-	ctx, cancel := context.WithTimeout(ctx, streams.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	i, err := c.fetchInfo(ctx)
 	switch {
@@ -92,8 +92,8 @@ func (c *consumer) purgeAcked(ctx context.Context, force bool) error {
 
 // purgeToAckFloor purges the consumer's subject up to its ack floor.
 func (c *consumer) purgeToAckFloor(ctx context.Context, i *jetstream.ConsumerInfo) error {
-	if c.base == store.Fanout {
-		return nil // Other nodes may still need these messages: see store.Store.PurgeBroadcasts.
+	if c.base == msgstore.Fanout {
+		return nil // Other nodes may still need these messages: see msgstore.Store.PurgeBroadcasts.
 	}
 	_, err := c.q.Purge(ctx, c.base, c.config.FilterSubjects[0], i.AckFloor.Stream+1)
 	return err

@@ -13,14 +13,14 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/flow"
-	"github.com/catga/catga-go/internal/natsconn"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/limiter"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // Config lists what a node handles and gives the Queue access to the node's view of the cluster.
@@ -53,7 +53,7 @@ type Config struct {
 
 // Queue delivers durable messages to the handlers of one node.
 type Queue struct {
-	*store.Store
+	*msgstore.Store
 	Config
 	blocked    blockedPacer
 	pauses     pauseFollower
@@ -78,7 +78,7 @@ type Queue struct {
 }
 
 // New returns the Queue of a node. It does no I/O before Prepare.
-func New(s *store.Store, c Config) *Queue {
+func New(s *msgstore.Store, c Config) *Queue {
 	if c.Share == nil {
 		c.Share = func(string) (int, bool) { return 1, true }
 	}
@@ -123,7 +123,7 @@ func (q *Queue) Prepare(ctx context.Context) error {
 		return err
 	}
 	return forEachConcurrently(q.allConsumers(), func(c *consumer) error {
-		return streams.RetryTransient(ctx, c.createAtJoin)
+		return natsio.RetryTransient(ctx, c.createAtJoin)
 	})
 }
 

@@ -11,11 +11,11 @@ import (
 	"github.com/cenkalti/backoff/v4"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 func TestSendToAnyToOneAndToAll(t *testing.T) {
@@ -25,9 +25,9 @@ func TestSendToAnyToOneAndToAll(t *testing.T) {
 	qa := join(t, url, "a", a.kind())
 	join(t, url, "b", b.kind())
 	for i := range 100 {
-		send(t, qa, store.Any, fmt.Sprint("any", i))
-		send(t, qa, store.All, fmt.Sprint("all", i))
-		send(t, qa, store.Node("b"), fmt.Sprint("b", i))
+		send(t, qa, msgstore.Any, fmt.Sprint("any", i))
+		send(t, qa, msgstore.All, fmt.Sprint("all", i))
+		send(t, qa, msgstore.Node("b"), fmt.Sprint("b", i))
 	}
 	natstest.Eventually(t, "all are handled", func() bool { return a.len()+b.len() == 400 })
 	for i := range 100 {
@@ -49,7 +49,7 @@ func TestSendToAnyToOneAndToAll(t *testing.T) {
 func TestRepeatOfAnIDIsADuplicate(t *testing.T) {
 	t.Parallel()
 	q := open(t, natstest.Start(t).URL(), config{Node: "a"})
-	m := store.Message{To: store.Any, Kind: "k", ID: "x"}
+	m := msgstore.Message{To: msgstore.Any, Kind: "k", ID: "x"}
 	other := m
 	other.Kind = "other"
 	if err := errors.Join(q.Send(t.Context(), m), q.Send(t.Context(), other)); err != nil {
@@ -58,7 +58,7 @@ func TestRepeatOfAnIDIsADuplicate(t *testing.T) {
 	if err := q.Send(t.Context(), m); !errors.Is(err, outcome.ErrDuplicate) {
 		t.Errorf("%v", err)
 	}
-	errs := q.SendBatch(t.Context(), []store.Message{m, {To: store.Any, Kind: "k"}})
+	errs := q.SendBatch(t.Context(), []msgstore.Message{m, {To: msgstore.Any, Kind: "k"}})
 	if len(errs) != 2 || !errors.Is(errs[0], outcome.ErrDuplicate) || errs[1] != nil {
 		t.Errorf("%v", errs)
 	}
@@ -68,10 +68,10 @@ func TestRepeatOfAnIDIsADuplicate(t *testing.T) {
 func TestFullStream(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
-	q := open(t, url, config{Node: "a", Streams: streams.Options{MaxBytes: 1 << 20}})
-	batch := make([]store.Message, 20)
+	q := open(t, url, config{Node: "a", Streams: provision.Options{MaxBytes: 1 << 20}})
+	batch := make([]msgstore.Message, 20)
 	for i := range batch {
-		batch[i] = store.Message{To: store.Any, Kind: "k", Data: make([]byte, 100_000)}
+		batch[i] = msgstore.Message{To: msgstore.Any, Kind: "k", Data: make([]byte, 100_000)}
 	}
 	stored := 0
 	for _, err := range q.SendBatch(t.Context(), batch) {
@@ -104,11 +104,11 @@ func TestSlowHandlerDoesNotFillTheMailbox(t *testing.T) {
 		}
 		return nil
 	})})
-	send(t, q, store.Node("a"), "slow")
+	send(t, q, msgstore.Node("a"), "slow")
 	natstest.Eventually(t, "it runs", func() bool { return ran.len() == 1 })
-	batch := make([]store.Message, 1000)
+	batch := make([]msgstore.Message, 1000)
 	for i := range batch {
-		batch[i] = store.Message{To: store.Node("a"), Kind: "k"}
+		batch[i] = msgstore.Message{To: msgstore.Node("a"), Kind: "k"}
 	}
 	for sent := 1; sent <= 15_000; {
 		if errs := q.SendBatch(t.Context(), batch); errs != nil {
@@ -144,11 +144,11 @@ func TestRetries(t *testing.T) {
 		attempts.Add(int64(m.Attempt))
 		return nil
 	})})
-	for _, to := range []store.Target{store.Any, store.All, store.Node("a")} {
+	for _, to := range []msgstore.Target{msgstore.Any, msgstore.All, msgstore.Node("a")} {
 		send(t, q, to, string(to))
 	}
 	natstest.Eventually(t, "three are handled in the third attempt", func() bool { return attempts.Load() == 9 })
-	send(t, q, store.Any, "panic", "permanent")
+	send(t, q, msgstore.Any, "panic", "permanent")
 	holds(t, url, "DEAD", 2)
 	if ran.of("panic") != 3 || ran.of("permanent") != 1 || ran.of("all") != 3 {
 		t.Errorf("%v", ran.n)
@@ -171,7 +171,7 @@ func TestDeletedByHand(t *testing.T) {
 		if err := remove(); err != nil {
 			t.Fatal(err)
 		}
-		send(t, q, store.Any, fmt.Sprint(i))
+		send(t, q, msgstore.Any, fmt.Sprint(i))
 		natstest.Eventually(t, "it is handled", func() bool { return ran.of(fmt.Sprint(i)) > 0 })
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 func TestDeclaringSchedulesNeedsFewRequests(t *testing.T) {
@@ -30,7 +30,7 @@ func TestDeclaringSchedulesNeedsFewRequests(t *testing.T) {
 		for caller := range callers {
 			declaring.Go(func() {
 				for i := caller; i < schedules; i += callers {
-					c := store.Schedule{Name: fmt.Sprint("s", i), Spec: "@every 1h", Kind: "k", Data: make([]byte, size)}
+					c := msgstore.Schedule{Name: fmt.Sprint("s", i), Spec: "@every 1h", Kind: "k", Data: make([]byte, size)}
 					if err := l.sender.SetSchedule(t.Context(), c); err != nil {
 						t.Error(err)
 					}
@@ -53,7 +53,7 @@ func TestConcurrentDeclarationsShareTheSpaceForTicks(t *testing.T) {
 		var declaring sync.WaitGroup
 		for i := range schedules {
 			declaring.Go(func() {
-				c := store.Schedule{Name: fmt.Sprint("s", i), Spec: "@every 1s", Kind: "k", Data: make([]byte, size)}
+				c := msgstore.Schedule{Name: fmt.Sprint("s", i), Spec: "@every 1s", Kind: "k", Data: make([]byte, size)}
 				if err := l.sender.SetSchedule(t.Context(), c); err != nil {
 					t.Error(err)
 				}
@@ -73,7 +73,7 @@ func TestConcurrentDeclarationsShareTheSpaceForTicks(t *testing.T) {
 func TestTicksForAFullDestinationDoNotFillLater(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		l.startNode()
-		accept := l.refuseWrites(store.Work)
+		accept := l.refuseWrites(msgstore.Work)
 		l.delay("reminder", 60*time.Second)
 		l.schedule("tick", "@every 1s", 32<<10)
 		time.Sleep(55 * time.Second) // The ticks would overflow LATER.
@@ -89,13 +89,13 @@ func TestTicksForAFullDestinationDoNotFillLater(t *testing.T) {
 func TestBlockedMessagesDoNotPinLater(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		l.startNode()
-		l.refuseWrites(store.Mail)
+		l.refuseWrites(msgstore.Mail)
 		for range 13 {
-			blocked := store.Message{To: store.Node("a"), Kind: "k", After: time.Second, Data: make([]byte, 36<<10)}
+			blocked := msgstore.Message{To: msgstore.Node("a"), Kind: "k", After: time.Second, Data: make([]byte, 36<<10)}
 			l.check(l.sender.Send(t.Context(), blocked))
 		}
 		oldest := func() uint64 {
-			return must(l.js.Stream(t.Context(), l.sender.Stream(store.Later))).CachedInfo().State.FirstSeq
+			return must(l.js.Stream(t.Context(), l.sender.Stream(msgstore.Later))).CachedInfo().State.FirstSeq
 		}
 		time.Sleep(20 * time.Second) // Their copies reach the limit for blocked messages.
 		before := oldest()

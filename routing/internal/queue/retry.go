@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // scheduleRetry schedules the next attempt of m with the given number of failures, and finishes m.
@@ -47,9 +47,9 @@ func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 // node leaves first.
 func (q *Queue) awaitRetry(m *message, failures int, delay time.Duration) bool {
 	due := time.Now().Add(delay)
-	for time.Until(due) > minBlockedDelay+streams.RequestTimeout &&
-		streams.Wait(m.puller.leaveCtx, jittered(minBlockedDelay)) {
-		ctx, cancel := context.WithTimeout(q.ctx, streams.RequestTimeout)
+	for time.Until(due) > minBlockedDelay+natsio.RequestTimeout &&
+		natsio.Sleep(m.puller.leaveCtx, jittered(minBlockedDelay)) {
+		ctx, cancel := context.WithTimeout(q.ctx, natsio.RequestTimeout)
 		err := q.storeRetry(ctx, m, time.Until(due), failures)
 		cancel()
 		if err == nil || errors.Is(err, outcome.ErrDuplicate) {
@@ -60,7 +60,7 @@ func (q *Queue) awaitRetry(m *message, failures int, delay time.Duration) bool {
 			break
 		}
 	}
-	if !streams.Wait(m.puller.leaveCtx, time.Until(due)) {
+	if !natsio.Sleep(m.puller.leaveCtx, time.Until(due)) {
 		m.finish(nakAfter(0))
 		return false
 	}
@@ -77,7 +77,7 @@ func (q *Queue) requeueLater(ctx context.Context, m *message, delay time.Duratio
 // redelivered message fails again, the server drops the second copy as a duplicate.
 func (q *Queue) storeRetry(ctx context.Context, m *message, delay time.Duration, failures int) error {
 	id := fmt.Sprintf("%s.%d", q.UniqueName(m.Entry), failures)
-	headers := []string{store.HeaderFailures, strconv.Itoa(failures), store.HeaderDeliveries, "0"}
+	headers := []string{msgstore.HeaderFailures, strconv.Itoa(failures), msgstore.HeaderDeliveries, "0"}
 	if failures > 0 && (m.Failures == 0 || wire.FailingSince(m.Header).IsZero()) {
 		headers = append(headers, wire.HeaderFailing, strconv.FormatInt(time.Now().UnixMilli(), 10))
 	}

@@ -14,13 +14,13 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // scheduleLab is a cluster with small streams in fake time, which starts at midnight UTC.
@@ -28,8 +28,8 @@ type scheduleLab struct {
 	t      *testing.T
 	server *natstest.Mem
 	js     jetstream.JetStream
-	config store.Config
-	sender *store.Store
+	config msgstore.Config
+	sender *msgstore.Store
 
 	mu      sync.Mutex
 	handled []*handler.Message
@@ -40,8 +40,8 @@ func inScheduleLab(t *testing.T, test func(*testing.T, *scheduleLab)) {
 	natstest.Bubble(t, func(t *testing.T) {
 		l := &scheduleLab{t: t, server: natstest.Memory(t)}
 		l.js = must(jetstream.New(l.server.Dial(t)))
-		l.config = store.Config{
-			Cluster: cluster, Node: "a", Streams: streams.Options{MaxBytes: 1 << 20}, Log: slog.New(slog.NewTextHandler(l, nil)),
+		l.config = msgstore.Config{
+			Cluster: cluster, Node: "a", Streams: provision.Options{MaxBytes: 1 << 20}, Log: slog.New(slog.NewTextHandler(l, nil)),
 		}
 		l.sender = l.openStore()
 		test(t, l)
@@ -67,8 +67,8 @@ func (l *scheduleLab) check(err error) {
 	}
 }
 
-func (l *scheduleLab) openStore() *store.Store {
-	return must(store.Open(l.t.Context(), l.server.Dial(l.t), l.config))
+func (l *scheduleLab) openStore() *msgstore.Store {
+	return must(msgstore.Open(l.t.Context(), l.server.Dial(l.t), l.config))
 }
 
 // startNode starts a node whose handler fails the first attempt of the message "retry".
@@ -109,12 +109,12 @@ func (l *scheduleLab) wantRuns(prefix string, n int) {
 
 func (l *scheduleLab) schedule(name, spec string, size int) {
 	l.t.Helper()
-	l.check(l.sender.SetSchedule(l.t.Context(), store.Schedule{Name: name, Spec: spec, Kind: "k", Data: make([]byte, size)}))
+	l.check(l.sender.SetSchedule(l.t.Context(), msgstore.Schedule{Name: name, Spec: spec, Kind: "k", Data: make([]byte, size)}))
 }
 
 func (l *scheduleLab) delay(id string, d time.Duration) {
 	l.t.Helper()
-	l.check(l.sender.Send(l.t.Context(), store.Message{To: store.Any, Kind: "k", ID: id, After: d}))
+	l.check(l.sender.Send(l.t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", ID: id, After: d}))
 }
 
 // runOutOfStorage makes the account refuse all writes for d.
@@ -130,7 +130,7 @@ func (l *scheduleLab) runOutOfStorage(d time.Duration) {
 
 // useReleasedStream recreates LATER without per-message TTLs, as the first releases create it.
 func (l *scheduleLab) useReleasedStream() {
-	config := must(l.js.Stream(l.t.Context(), l.sender.Stream(store.Later))).CachedInfo().Config
+	config := must(l.js.Stream(l.t.Context(), l.sender.Stream(msgstore.Later))).CachedInfo().Config
 	config.AllowMsgTTL = false
 	l.check(l.js.DeleteStream(l.t.Context(), config.Name))
 	must(l.js.CreateStream(l.t.Context(), config))
@@ -142,7 +142,7 @@ func (l *scheduleLab) scheduleAsReleased(name, spec string, size int) {
 	names := wire.Cluster(cluster)
 	must(l.js.PublishMsg(l.t.Context(), &nats.Msg{Subject: names.ScheduleSubject(name), Data: make([]byte, size), Header: nats.Header{
 		wire.HeaderFrom: {"old"}, wire.HeaderSchedule: {spec}, wire.HeaderDelay: {spec},
-		wire.HeaderScheduleTarget: {names.Subject(wire.Due, store.Any.Destination("k"))},
+		wire.HeaderScheduleTarget: {names.Subject(wire.Due, msgstore.Any.Destination("k"))},
 	}}))
 }
 
@@ -237,7 +237,7 @@ func TestUnrecordedTicksAreNotRepeated(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		l.scheduleAsReleased("interval", "@every 45s", 0)
 		l.scheduleAsReleased("cron", "0 * * * * *", 0)
-		due := must(l.js.CreateConsumer(t.Context(), l.sender.Stream(store.Later), jetstream.ConsumerConfig{
+		due := must(l.js.CreateConsumer(t.Context(), l.sender.Stream(msgstore.Later), jetstream.ConsumerConfig{
 			Durable: wire.DueConsumer, FilterSubject: wire.Cluster(cluster).Subject(wire.Due, ">"),
 		}))
 		defer must(due.Consume(func(m jetstream.Msg) {
@@ -254,7 +254,7 @@ func TestUnrecordedTicksAreNotRepeated(t *testing.T) {
 			l.check(watchdog.Check(t.Context()))
 			time.Sleep(10 * time.Second) // The interval between checks.
 		}
-		work := must(l.js.Stream(t.Context(), l.sender.Stream(store.Work))).CachedInfo().State.Msgs
+		work := must(l.js.Stream(t.Context(), l.sender.Stream(msgstore.Work))).CachedInfo().State.Msgs
 		if want := uint64(490/45 + 490/60); work != want || l.logged("stalled") {
 			t.Errorf("%d ticks, want %d; log: %s", work, want, &l.log)
 		}
@@ -349,7 +349,7 @@ func TestScheduleWarnsIfTicksCannotExpire(t *testing.T) {
 
 func TestWatchdogWarnsAboutLimitsThatDropMessages(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
-		config := must(l.js.Stream(t.Context(), l.sender.Stream(store.Later))).CachedInfo().Config
+		config := must(l.js.Stream(t.Context(), l.sender.Stream(msgstore.Later))).CachedInfo().Config
 		config.MaxAge = time.Hour
 		must(l.js.UpdateStream(t.Context(), config))
 		l.check(l.sender.NewWatchdog().Check(t.Context()))
@@ -370,7 +370,7 @@ func (c slowContext) Deadline() (time.Time, bool) {
 func TestLargeDelayedBatchEvictsNothing(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		l.delay("reminder", time.Hour)
-		batch := slices.Repeat([]store.Message{{To: store.Any, Kind: "k", After: time.Hour, Data: make([]byte, 8<<10)}}, 200)
+		batch := slices.Repeat([]msgstore.Message{{To: msgstore.Any, Kind: "k", After: time.Hour, Data: make([]byte, 8<<10)}}, 200)
 		if errs := l.sender.SendBatch(slowContext{t.Context()}, batch); !errors.Is(errors.Join(errs...), outcome.ErrFull) {
 			t.Errorf("a batch that is larger than LATER: %v", errs)
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/delivery"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // Packages keys and groups dispatch their messages themselves, and store their dead letters, retries and timers through
@@ -21,18 +21,18 @@ func (q *Queue) NewExecutor(trusted func() context.Context, onFailover func()) *
 }
 
 // StoreDeadLetter dead-letters a message after the given number of attempts. It returns false if that failed.
-func (q *Queue) StoreDeadLetter(e *store.Entry, attempts int, reason error) bool {
+func (q *Queue) StoreDeadLetter(e *msgstore.Entry, attempts int, reason error) bool {
 	return q.moveToDeadLetters(q.ctx, &message{Entry: e}, attempts, reason) == ack
 }
 
 // StoreRetry schedules the next attempt of a message that has failed the given number of times. It returns false if
 // LATER cannot take the message.
-func (q *Queue) StoreRetry(e *store.Entry, delay time.Duration, failures int) bool {
+func (q *Queue) StoreRetry(e *msgstore.Entry, delay time.Duration, failures int) bool {
 	err := q.storeRetry(q.ctx, &message{Entry: e}, delay, failures)
 	return err == nil || errors.Is(err, outcome.ErrDuplicate)
 }
 
 // StoreTimer stores a message as the timer of its suspended job, and reports whether that worked.
-func (q *Queue) StoreTimer(e *store.Entry, s *outcome.Snoozed) bool {
+func (q *Queue) StoreTimer(e *msgstore.Entry, s *outcome.Snoozed) bool {
 	return q.park(&message{Entry: e}, s) == nil
 }

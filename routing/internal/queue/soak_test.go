@@ -15,8 +15,8 @@ import (
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 var (
@@ -86,11 +86,11 @@ func TestSoak(t *testing.T) {
 				if k%50 == 0 {
 					id += "-bad"
 				}
-				to := store.Any
+				to := msgstore.Any
 				if name := names[i%4].Load().(string); k%10 == 0 && name != "" {
-					to = store.Node(name)
+					to = msgstore.Node(name)
 				}
-				l.sent(t, id, q.Send(t.Context(), store.Message{To: to, Kind: "k", ID: id}))
+				l.sent(t, id, q.Send(t.Context(), msgstore.Message{To: to, Kind: "k", ID: id}))
 				time.Sleep(time.Duration(rand.IntN(20)) * time.Millisecond) // Pace the sender.
 			}
 		})

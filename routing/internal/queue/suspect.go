@@ -4,10 +4,10 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // maxSuspectWait bounds how long a mailbox message occupies the quarantine without a handler slot, as during a pause.
@@ -21,11 +21,11 @@ func (q *Queue) runSuspect(m *message, r *handler.Runner) {
 			m.turn.Pass()
 		}
 		delay := delivery.SuspectDelay()
-		if !m.wait.claim() || q.PutLater(q.ctx, m.Entry, delay, "", store.HeaderDeliveries, strconv.Itoa(m.crashes())) == nil {
+		if !m.wait.claim() || q.PutLater(q.ctx, m.Entry, delay, "", msgstore.HeaderDeliveries, strconv.Itoa(m.crashes())) == nil {
 			m.finish(ack)
 			return
 		}
-		if !streams.Wait(m.puller.leaveCtx, delay) {
+		if !natsio.Sleep(m.puller.leaveCtx, delay) {
 			m.finish(q.returnUnstarted(m))
 			return
 		}

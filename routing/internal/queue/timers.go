@@ -10,11 +10,13 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // waitsPollInterval is how often a node checks whether WAITS exists, in case it has missed the announcement.
@@ -30,7 +32,7 @@ type timerState struct {
 
 // timerConsumer returns the consumer that all nodes share to forward due timers out of WAITS.
 func (q *Queue) timerConsumer() *consumer {
-	c := q.newConsumer(store.Waits, wire.DueConsumer, dueAckWait, wire.Woken.Relative(">"))
+	c := q.newConsumer(msgstore.Waits, wire.DueConsumer, dueAckWait, wire.Woken.Relative(">"))
 	c.share = func() (int, bool) { return q.Share("") }
 	c.slots, c.process = dueSlots, q.forwardDue
 	return c
@@ -55,7 +57,7 @@ func (q *Queue) parkOrHold(m *message, s *outcome.Snoozed) bool {
 		return true
 	}
 	go func() {
-		if streams.Wait(m.puller.leaveCtx, delivery.ParkRetryDelay) {
+		if natsio.Sleep(m.puller.leaveCtx, delivery.ParkRetryDelay) {
 			q.handleMessage(m)
 		} else {
 			m.finish(nakAfter(0))
@@ -81,7 +83,7 @@ func (q *Queue) prepareTimers(ctx context.Context) error {
 // pullTimers starts the puller of due timers, unless it is running or the node is leaving.
 func (q *Queue) pullTimers(ctx context.Context) error {
 	c := q.timerConsumer()
-	if err := streams.RetryTransient(ctx, c.createIfMissing); err != nil {
+	if err := natsio.RetryTransient(ctx, c.createIfMissing); err != nil {
 		return err
 	}
 	q.mu.Lock()
@@ -103,7 +105,7 @@ func (q *Queue) startLookingForTimers() error {
 	announced := make(chan *nats.Msg, 1)
 	unsubscribe, err := q.hub.Subscribe(q.Subject(wire.Touch.Relative(">")), wire.Cluster(q.Cluster).WaitsCreatedSubject(), announced)
 	if err != nil {
-		return fmt.Errorf("subscribe to the announcement of %s: %w", q.Stream(store.Waits), err)
+		return fmt.Errorf("subscribe to the announcement of %s: %w", q.Stream(msgstore.Waits), err)
 	}
 	var ctx context.Context
 	ctx, q.timers.stopLooking = context.WithCancel(q.ctx)
@@ -115,12 +117,12 @@ func (q *Queue) startLookingForTimers() error {
 }
 
 func (q *Queue) lookForTimers(ctx context.Context, announced <-chan *nats.Msg) {
-	stream := q.Stream(store.Waits)
+	stream := q.Stream(msgstore.Waits)
 	// Permissions that predate WAITS must not cause violations in a cluster that has no waiting jobs.
-	err := streams.CheckPermissions(ctx, q.NC, []string{"$JS.API.DIRECT.GET." + stream}, nil)
-	for !errors.Is(err, streams.ErrDenied) && !q.timers.pulling.Load() {
+	err := access.CheckPermissions(ctx, q.NC, []string{"$JS.API.DIRECT.GET." + stream}, nil)
+	for !errors.Is(err, natsio.ErrDenied) && !q.timers.pulling.Load() {
 		var exists bool
-		if exists, err = streams.Exists(ctx, q.NC, stream); exists {
+		if exists, err = read.Exists(ctx, q.NC, stream); exists {
 			if err = q.pullTimers(ctx); err == nil {
 				return
 			}

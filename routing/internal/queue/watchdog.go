@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/catga/catga-go/routing/internal/store"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 // watchdogInterval is the time between two checks for overdue messages in LATER.
@@ -20,14 +20,14 @@ type watchdogState struct {
 // runWatchdogIfDue starts a background check if this node is responsible for the cluster's due messages.
 func (p *puller) runWatchdogIfDue() {
 	w := &p.watchdog
-	if p.base != store.Later && p.base != store.Waits || p.leaving || w.running || time.Now().Before(w.nextCheck) {
+	if p.base != msgstore.Later && p.base != msgstore.Waits || p.leaving || w.running || time.Now().Before(w.nextCheck) {
 		return
 	}
 	if _, mine := p.share(); !mine {
 		w.check, w.nextCheck = nil, time.Now().Add(watchdogInterval)
 		return
 	}
-	if w.check == nil && p.base == store.Waits {
+	if w.check == nil && p.base == msgstore.Waits {
 		w.check = p.q.NewTimerWatchdog().Check
 	} else if w.check == nil {
 		w.check = p.q.NewWatchdog().Check

@@ -13,13 +13,13 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
 	"github.com/catga/catga-go/routing/internal/recovery"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // view is the members as a test says they are.
@@ -95,9 +95,9 @@ func (c *cluster) join(t testing.TB, id string, mail queue.Mail, kinds ...string
 		}})
 	}
 	nc := c.dial()
-	s, err := store.Open(t.Context(), nc, store.Config{
+	s, err := msgstore.Open(t.Context(), nc, msgstore.Config{
 		Cluster: "test", Node: id, Choose: c.choose,
-		Streams: streams.Options{MaxBytes: 64 << 20}, // the server has 1 GiB of memory
+		Streams: provision.Options{MaxBytes: 64 << 20}, // the server has 1 GiB of memory
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -174,10 +174,10 @@ func (c *cluster) dead(t testing.TB, at *node) (ids []string) {
 	return ids
 }
 
-func send(t testing.TB, n *node, to store.Target, ids ...string) {
+func send(t testing.TB, n *node, to msgstore.Target, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
-		if err := n.Send(t.Context(), store.Message{To: to, Kind: "k", ID: id}); err != nil {
+		if err := n.Send(t.Context(), msgstore.Message{To: to, Kind: "k", ID: id}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // This file has no clock and does no I/O.
@@ -62,7 +62,7 @@ type task struct {
 }
 
 // planTasks returns the tasks that the stored messages call for under the view v.
-func planTasks(v *members.View, stored store.Contents) map[task]bool {
+func planTasks(v *members.View, stored msgstore.Contents) map[task]bool {
 	out := map[task]bool{}
 	for node, chosen := range stored.Mailboxes {
 		switch m, ok := v.Member(node); {

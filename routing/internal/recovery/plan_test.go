@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 func member(id string, incarnation int, state members.State, kinds ...string) members.Member {
@@ -67,12 +67,12 @@ func TestTasks(t *testing.T) {
 	node := func(state members.State, mail queue.Mail) members.Member {
 		return members.Member{ID: "n", State: state, Mail: string(mail), Kinds: []string{"k"}}
 	}
-	mailbox := store.Contents{Mailboxes: map[string]bool{"n": false}}
-	chosen := store.Contents{Mailboxes: map[string]bool{"n": true}}
-	work := store.Contents{Work: map[string]bool{"k": true}}
+	mailbox := msgstore.Contents{Mailboxes: map[string]bool{"n": false}}
+	chosen := msgstore.Contents{Mailboxes: map[string]bool{"n": true}}
+	work := msgstore.Contents{Work: map[string]bool{"k": true}}
 	for name, test := range map[string]struct {
 		all    []members.Member
-		stored store.Contents
+		stored msgstore.Contents
 		want   task // the zero task: nothing
 	}{
 		"a living node":                         {[]members.Member{node(members.Alive, queue.Move)}, chosen, task{}},

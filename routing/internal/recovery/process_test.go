@@ -17,8 +17,8 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 const childURL = "RECOVERY_TEST_URL"
@@ -47,7 +47,7 @@ func playNode(url string) {
 		<-ctx.Done()
 		return handler.Answer{}, nil
 	}})
-	s, err := store.Open(context.Background(), nc, store.Config{Cluster: "test", Node: "lost"})
+	s, err := msgstore.Open(context.Background(), nc, msgstore.Config{Cluster: "test", Node: "lost"})
 	must(err)
 	q := queue.New(s, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 	must(q.Prepare(context.Background()))
@@ -67,8 +67,8 @@ func TestKilledProcess(t *testing.T) {
 			var ids []string
 			for i := range 50 {
 				work, mail := fmt.Sprint("work ", i), fmt.Sprint("mail ", i)
-				send(t, a, store.Any, work)
-				send(t, a, store.Node("lost"), mail)
+				send(t, a, msgstore.Any, work)
+				send(t, a, msgstore.Node("lost"), mail)
 				ids = append(ids, work, mail)
 			}
 			for range ids { // all of them run

@@ -12,11 +12,11 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 const (
@@ -77,7 +77,7 @@ func (r *Recovery) releaseLostWork(ctx context.Context) {
 // minute, and whenever a member leaves or is declared dead.
 func (r *Recovery) superviseTasks(ctx context.Context) {
 	var before *members.View
-	var stored store.Contents
+	var stored msgstore.Contents
 	running := map[task]context.CancelFunc{}
 	scanTicker := time.NewTicker(scanInterval)
 	defer scanTicker.Stop()
@@ -132,7 +132,7 @@ func (r *Recovery) releaseBackups(ctx context.Context) {
 		// The view is read after the listing, so that it includes the owner of every backup.
 		live := sync.OnceValue(func() map[string]bool { return liveIncarnations(r.view()) })
 		err := r.q.ReleaseBackups(limited, func(token string) bool { return !live()[token] })
-		if err == nil || streams.IsPermanent(err) || !streams.Wait(limited, backoff) {
+		if err == nil || natsio.IsPermanent(err) || !natsio.Sleep(limited, backoff) {
 			r.warnOnError(ctx, err, "cannot release the long-running messages of a dead node; they will be redelivered within a minute")
 			return
 		}
@@ -141,7 +141,7 @@ func (r *Recovery) releaseBackups(ctx context.Context) {
 
 // scanStreams lists the mailboxes and work queues that hold messages, and purges handled broadcasts. It returns false
 // if the listing failed.
-func (r *Recovery) scanStreams(ctx context.Context, timeout time.Duration) (stored store.Contents, ok bool) {
+func (r *Recovery) scanStreams(ctx context.Context, timeout time.Duration) (stored msgstore.Contents, ok bool) {
 	scanCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stored, err := r.q.Contents(scanCtx)
@@ -172,7 +172,7 @@ func (r *Recovery) warnOnError(ctx context.Context, err error, msg string, attrs
 // runTask runs t, and repeats it every scanInterval until ctx is canceled. After a failure it repeats t within seconds.
 func (r *Recovery) runTask(ctx context.Context, t task) {
 	// An expiry waits one interval first, because a node that has just registered may not be in the view yet.
-	if t.expired && !streams.Wait(ctx, scanInterval) {
+	if t.expired && !natsio.Sleep(ctx, scanInterval) {
 		return
 	}
 	var lastWarning time.Time
@@ -194,7 +194,7 @@ func (r *Recovery) runTask(ctx context.Context, t task) {
 		} else {
 			delay, backoff = backoff-rand.N(backoff/2), min(2*backoff, maxTaskBackoff)
 		}
-		if !streams.Wait(ctx, delay) {
+		if !natsio.Sleep(ctx, delay) {
 			return
 		}
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
-	"github.com/catga/catga-go/routing/internal/store"
 )
 
 // What a lost node had in progress runs elsewhere at once. What living nodes have does not.
@@ -26,11 +26,11 @@ func TestWorkOfALostNode(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				c := inMemory(t)
 				a := c.join(t, "a", queue.Keep, "k")
-				send(t, a, store.Any, "slow, at a")
+				send(t, a, msgstore.Any, "slow, at a")
 				c.await(t, "slow, at a", "a")
 				a.Kinds["k"].Pause()
 				lost := c.join(t, "lost", queue.Keep, "k")
-				send(t, a, store.Any, "slow")
+				send(t, a, msgstore.Any, "slow")
 				c.await(t, "slow", "lost")
 				a.Kinds["k"].Resume()
 				c.crash(lost)
@@ -53,7 +53,7 @@ func TestWorkOfTheOnlyNode(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
 		n := c.join(t, "n", queue.Keep, "k")
-		send(t, n, store.Any, "slow")
+		send(t, n, msgstore.Any, "slow")
 		c.await(t, "slow", "n")
 		c.crash(n)
 		start := time.Now()
@@ -71,13 +71,13 @@ func TestWorkAfterTheHolidays(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		c := inMemory(t)
 		n := c.join(t, "n", queue.Keep, "k")
-		send(t, n, store.Any, "slow")
-		send(t, n, store.Any, "done")
+		send(t, n, msgstore.Any, "slow")
+		send(t, n, msgstore.Any, "done")
 		c.await(t, "slow", "n")
 		c.await(t, "done", "n")
 		time.Sleep(10 * time.Second)
 		n.Kinds["k"].Pause()
-		send(t, n, store.Any, "waits")
+		send(t, n, msgstore.Any, "waits")
 		n.recovery.Close()
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
@@ -101,16 +101,16 @@ func TestMailbox(t *testing.T) {
 				natstest.Bubble(t, func(t *testing.T) {
 					c := inMemory(t)
 					a, gone := c.join(t, "a", queue.Keep, "k"), c.join(t, "gone", mail, "k")
-					send(t, a, store.Node("gone"), "slow")
+					send(t, a, msgstore.Node("gone"), "slow")
 					c.await(t, "slow", "gone")
 					c.crash(gone)
-					send(t, a, store.Node("gone"), "x")
+					send(t, a, msgstore.Node("gone"), "x")
 					c.end(gone, state)
 					time.Sleep(time.Second)
-					send(t, a, store.Node("gone"), "late")
+					send(t, a, msgstore.Node("gone"), "late")
 					time.Sleep(2 * time.Minute)
 					c.join(t, "gone", mail, "k")
-					send(t, a, store.Node("gone"), "new")
+					send(t, a, msgstore.Node("gone"), "new")
 					c.await(t, "new", "gone")
 					switch mail {
 					case queue.Keep:
@@ -144,7 +144,7 @@ func TestChosenNode(t *testing.T) {
 		c.join(t, "b", queue.Keep, "k")
 		choose := func(id, nodes string) {
 			t.Helper()
-			m := store.Message{To: store.Chosen("gone"), Kind: "k", ID: id, Header: nats.Header{"Catga-Select": {nodes}}}
+			m := msgstore.Message{To: msgstore.Chosen("gone"), Kind: "k", ID: id, Header: nats.Header{"Catga-Select": {nodes}}}
 			if err := a.Send(t.Context(), m); err != nil {
 				t.Fatal(err)
 			}
@@ -152,10 +152,10 @@ func TestChosenNode(t *testing.T) {
 		choose("slow", "gone b")
 		c.await(t, "slow", "gone")
 		c.crash(gone)
-		send(t, a, store.Node("gone"), "first")
+		send(t, a, msgstore.Node("gone"), "first")
 		choose("chosen", "gone b")
 		choose("nobody yet", "gone c")
-		send(t, a, store.Node("gone"), "second")
+		send(t, a, msgstore.Node("gone"), "second")
 		c.end(gone, members.Lost)
 		c.await(t, "slow", "gone", "b")
 		c.await(t, "chosen", "b")
@@ -180,7 +180,7 @@ func TestExpiredNode(t *testing.T) {
 		for _, n := range []*node{gone, back} {
 			c.crash(n)
 			c.end(n, members.Lost)
-			send(t, a, store.Node(n.member.ID), "to "+n.member.ID)
+			send(t, a, msgstore.Node(n.member.ID), "to "+n.member.ID)
 		}
 		c.setStale(true)
 		c.forget("gone")
@@ -210,20 +210,20 @@ func TestWorkThatNobodyHandles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		send(t, gone, store.Any, "handled")
-		send(t, gone, store.Any, "slow")
+		send(t, gone, msgstore.Any, "handled")
+		send(t, gone, msgstore.Any, "slow")
 		c.await(t, "slow", "gone")
 		natstest.Eventually(t, "the server has the ack of the other one", func() bool {
 			work, err := js.Consumer(t.Context(), "catga_test_WORK", "w:k")
 			return err == nil && work.CachedInfo().NumPending == 0 && work.CachedInfo().NumAckPending == 1
 		})
 		gone.Kinds["k"].Pause()
-		send(t, gone, store.Any, "old")
+		send(t, gone, msgstore.Any, "old")
 		c.crash(gone)
 		c.forget("gone")
 		time.Sleep(70 * time.Hour)
 		a := c.join(t, "a", queue.Keep, "other") // It has to see the kind without a node for an hour.
-		send(t, a, store.Any, "young")
+		send(t, a, msgstore.Any, "young")
 		time.Sleep(2*time.Hour - 5*time.Minute)
 		if dead := c.dead(t, a); dead != nil {
 			t.Errorf("the dead letters are %q after less than 72 h", dead)
@@ -245,7 +245,7 @@ func TestOldWorkWaitsForItsNode(t *testing.T) {
 		c.crash(gone)
 		c.forget("gone")
 		header := nats.Header{"Catga-Sent": {strconv.FormatInt(time.Now().Add(-73*time.Hour).UnixMilli(), 10)}, "Catga-Failures": {"80"}}
-		if err := a.Send(t.Context(), store.Message{To: store.Any, Kind: "k", ID: "patient", Header: header}); err != nil {
+		if err := a.Send(t.Context(), msgstore.Message{To: msgstore.Any, Kind: "k", ID: "patient", Header: header}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Minute)
@@ -262,12 +262,12 @@ func TestChosenMessageMovesSoonAfterAFullStream(t *testing.T) {
 		c := inMemory(t)
 		a, gone := c.join(t, "a", queue.Keep, "k"), c.join(t, "gone", queue.Keep, "k")
 		c.crash(gone)
-		m := store.Message{To: store.Chosen("gone"), Kind: "k", ID: "x", Header: nats.Header{"Catga-Select": {"gone a"}}}
+		m := msgstore.Message{To: msgstore.Chosen("gone"), Kind: "k", ID: "x", Header: nats.Header{"Catga-Select": {"gone a"}}}
 		if err := a.Send(t.Context(), m); err != nil {
 			t.Fatal(err)
 		}
 		limitMail := func(messages int64) {
-			mail, err := a.JS.Stream(t.Context(), a.Stream(store.Mail))
+			mail, err := a.JS.Stream(t.Context(), a.Stream(msgstore.Mail))
 			if err == nil {
 				config := mail.CachedInfo().Config
 				config.MaxMsgs = messages

@@ -9,8 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/streams"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
@@ -31,7 +31,7 @@ func (s *Server) Drain(ctx context.Context) error {
 	err := s.drainSubscriptions(func(subject string) bool { return !strings.HasPrefix(subject, s.prefix+s.self) })
 	for n, quiet := 0, false; !quiet && n < maxQuietPeriods; {
 		idle, arrived := s.isIdle(), s.arrived.Load()
-		if !streams.Wait(ctx, quietPeriod) {
+		if !natsio.Sleep(ctx, quietPeriod) {
 			return fmt.Errorf("calls are still running: %w", outcome.Ended(ctx))
 		}
 		if idle = idle && s.isIdle(); idle {
@@ -50,7 +50,7 @@ func (s *Server) flushReplies(ctx context.Context) error {
 		err := s.nc.FlushWithContext(ctx)
 		// A flush that is interrupted by a reconnect also fails with ErrConnectionClosed, so retry unless nc is really
 		// closed.
-		if !errors.Is(err, nats.ErrConnectionClosed) || s.nc.IsClosed() || !streams.Wait(ctx, closeTimeout/20) {
+		if !errors.Is(err, nats.ErrConnectionClosed) || s.nc.IsClosed() || !natsio.Sleep(ctx, closeTimeout/20) {
 			return err
 		}
 	}

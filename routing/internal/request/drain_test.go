@@ -3,7 +3,7 @@ package request
 import (
 	"testing"
 
-	"github.com/catga/catga-go/internal/flow"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 

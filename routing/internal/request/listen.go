@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/streams"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -60,7 +60,7 @@ func (s *Server) subscribe(ctx context.Context, token string) error {
 		return fmt.Errorf("subscribe to requests: %w", err)
 	}
 	for subject := range queues {
-		if err := streams.Denied(s.nc, subject, before); err != nil {
+		if err := access.Denied(s.nc, subject, before); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,313 @@
+package deadletters
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// Letter is a dead letter: a message that could not be handled.
+type Letter struct {
+	Seq      uint64 // Identifies the dead letter.
+	Kind     string
+	ID       string
+	From     string    // The node that sent the message.
+	Node     string    // The node on which it became a dead letter.
+	Reason   string    // The last error.
+	Stack    string    // The stack trace, if the handler panicked.
+	Attempts int       // How many times a handler started to run it.
+	Subject  string    // The subject under which it was queued.
+	Sent     time.Time // When it was first stored.
+	Died     time.Time
+	Header   nats.Header
+	Data     []byte
+}
+
+// Letters gives access to the dead letters of a cluster.
+type Letters struct {
+	NC     *nats.Conn
+	Stream string // The name of the dead letter stream.
+	Prefix string // The prefix of its subjects, which is followed by the kind.
+	// Read decodes a stored dead letter. Another program may have stored it without any of Catga's headers.
+	Read func(read.Message) Letter
+	// Again resends the message of a dead letter. Repeated calls for one letter are deduplicated.
+	Again func(context.Context, Letter) error
+
+	index index
+}
+
+// Inspect returns a Letters that can only count, select and group the dead letters of a cluster.
+func Inspect(nc *nats.Conn, cluster string) *Letters {
+	names := wire.Cluster(cluster)
+	return &Letters{NC: nc, Stream: names.Stream(wire.Dead), Prefix: names.Subject(wire.DeadLetter, "")}
+}
+
+const pageSize, pageBytes = 256, 4 << 20 // Limits of one batched read.
+
+// maxKindBytes is more than a subject can hold, so a filter with a longer kind matches nothing and is not sent.
+const maxKindBytes = 64 << 10
+
+// List yields the dead letters of a kind, or of all kinds if kind is empty. See Find.
+func (d *Letters) List(ctx context.Context, kind string) iter.Seq2[Letter, error] {
+	return d.Find(ctx, Filter{Kind: kind})
+}
+
+// Find yields the dead letters that match f, oldest first. It stops at the last letter that existed when it started, so
+// that a loop that replays letters that fail again terminates. An error ends the sequence.
+func (d *Letters) Find(ctx context.Context, f Filter) iter.Seq2[Letter, error] {
+	return func(yield func(Letter, error) bool) {
+		for m, err := range d.findMessages(ctx, f) {
+			if err != nil {
+				yield(Letter{}, err)
+				return
+			}
+			if !yield(d.Read(m), nil) {
+				return
+			}
+		}
+	}
+}
+
+// findMessages is Find without decoding.
+func (d *Letters) findMessages(ctx context.Context, f Filter) iter.Seq2[read.Message, error] {
+	find := d.findStored
+	if f.needsIndex() {
+		find = d.findIndexed
+	}
+	if f.Header == "" && f.HeaderValue == "" {
+		return find(ctx, f)
+	}
+	return func(yield func(read.Message, error) bool) {
+		if f.Header == "" {
+			yield(read.Message{}, outcome.Invalid(errValueWithoutHeader))
+			return
+		}
+		candidates, found := f, 0
+		candidates.Limit = 0
+		for m, err := range find(ctx, candidates) {
+			if err == nil && !f.matchesHeader(m.Header) {
+				continue
+			}
+			if found++; !yield(m, err) || found == f.Limit {
+				return
+			}
+		}
+	}
+}
+
+// findStored yields the messages that match the fields of f by which the server can filter.
+func (d *Letters) findStored(ctx context.Context, f Filter) iter.Seq2[read.Message, error] {
+	return func(yield func(read.Message, error) bool) {
+		if len(f.Kind) > maxKindBytes {
+			return
+		}
+		q := read.Query{Seq: f.After + 1, NextBySubj: ">", Batch: pageSize} // Only ">" takes the server's fast path.
+		if f.Kind != "" {
+			q.NextBySubj = d.Prefix + f.Kind
+		}
+		if f.Limit > 0 {
+			q.Batch = min(q.Batch, f.Limit)
+		}
+		first, last, err := d.sequenceRange(ctx, q.NextBySubj)
+		q.Seq = max(q.Seq, first)
+		if err == nil && !f.Since.IsZero() {
+			var since read.Message
+			since, err = d.readFromLeader(ctx, read.Query{StartTime: &f.Since, NextBySubj: q.NextBySubj})
+			q.Seq = max(q.Seq, since.Seq)
+		}
+		if err != nil {
+			if !errors.Is(err, outcome.ErrNoDeadLetter) {
+				yield(read.Message{}, err)
+			}
+			return
+		}
+		found := 0
+		for m, err := range d.scan(ctx, q, last) {
+			if found++; !yield(m, err) || found == f.Limit {
+				return
+			}
+		}
+	}
+}
+
+// findIndexed yields the messages whose entries in the index match f.
+func (d *Letters) findIndexed(ctx context.Context, f Filter) iter.Seq2[read.Message, error] {
+	return func(yield func(read.Message, error) bool) {
+		wanted, err := d.selectIndexed(ctx, f)
+		for err == nil && len(wanted) > 0 {
+			// A batch has only as many messages as there are wanted ones nearby, so a sparse group costs few others.
+			first := wanted[0]
+			var page []read.Message
+			page, err = d.readPage(ctx, read.Query{
+				Seq: first.Seq, NextBySubj: d.Prefix + first.kind.Value(),
+				Batch: firstAfter(wanted, first.Seq+pageSize-1), MaxBytes: pageBytes,
+			})
+			for _, m := range page {
+				passed := firstAfter(wanted, m.Seq)
+				if passed > 0 && wanted[passed-1].Seq == m.Seq && !yield(m, nil) {
+					return
+				}
+				wanted = wanted[passed:]
+			}
+		}
+		if err != nil && !errors.Is(err, outcome.ErrNoDeadLetter) {
+			yield(read.Message{}, err)
+		}
+	}
+}
+
+// scan yields the messages of a batched query up to the sequence last. An error ends the sequence.
+func (d *Letters) scan(ctx context.Context, q read.Query, last uint64) iter.Seq2[read.Message, error] {
+	return func(yield func(read.Message, error) bool) {
+		for q.MaxBytes = pageBytes; q.Seq <= last; {
+			page, err := d.readPage(ctx, q)
+			if err != nil {
+				if !errors.Is(err, outcome.ErrNoDeadLetter) {
+					yield(read.Message{}, err)
+				}
+				return
+			}
+			for _, m := range page {
+				if q.Seq = m.Seq + 1; m.Seq > last || !yield(m, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// sequenceRange asks the stream leader for the sequence range that contains the dead letters of a subject. Both are 0 if there
+// are none, although a lagging replica may still have dropped ones.
+func (d *Letters) sequenceRange(ctx context.Context, subject string) (first, last uint64, err error) {
+	js, err := jetstream.New(d.NC)
+	if err != nil {
+		return 0, 0, err
+	}
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		i, err := read.Info(ctx, js, d.Stream, subject)
+		if err == nil && len(i.State.Subjects) > 0 {
+			first, last = i.State.FirstSeq, i.State.LastSeq
+		}
+		return err
+	})
+	return first, last, err
+}
+
+// readPage reads a batch of dead letters. If there are none, it returns outcome.ErrNoDeadLetter.
+func (d *Letters) readPage(ctx context.Context, q read.Query) (page []read.Message, err error) {
+	err = natsio.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+		page, err = read.Page(ctx, d.NC, d.Stream, q)
+		return err
+	})
+	if err == nil && len(page) == 0 {
+		err = outcome.ErrNoDeadLetter
+	}
+	return page, err
+}
+
+// readFromLeader gets one message from the stream leader.
+func (d *Letters) readFromLeader(ctx context.Context, q read.Query) (m read.Message, err error) {
+	ok := false
+	err = natsio.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+		m, ok, err = read.GetLarge(ctx, d.NC, d.Stream, q)
+		return err
+	})
+	if err == nil && !ok {
+		err = outcome.ErrNoDeadLetter
+	}
+	return m, err
+}
+
+// Get returns one dead letter. If it does not exist, the error wraps outcome.ErrNoDeadLetter.
+func (d *Letters) Get(ctx context.Context, seq uint64) (Letter, error) {
+	m, err := d.readFromLeader(ctx, read.Query{Seq: seq})
+	if err != nil {
+		return Letter{}, fmt.Errorf("get dead letter %d: %w", seq, err)
+	}
+	return d.Read(m), nil
+}
+
+// Replay resends the message of a dead letter and then removes the letter. If it does not exist, the error wraps
+// outcome.ErrNoDeadLetter.
+func (d *Letters) Replay(ctx context.Context, seq uint64) error {
+	l, err := d.Get(ctx, seq)
+	if err != nil {
+		return outcome.NotDelivered(err)
+	}
+	if err := d.Again(ctx, l); err != nil && !errors.Is(err, outcome.ErrDuplicate) {
+		return err
+	}
+	if err := d.Drop(ctx, seq); !errors.Is(err, outcome.ErrNoDeadLetter) {
+		return err
+	}
+	return nil
+}
+
+// Drop removes a dead letter. If it does not exist, the error wraps outcome.ErrNoDeadLetter.
+func (d *Letters) Drop(ctx context.Context, seq uint64) error {
+	removed := false
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		removed, err = write.Delete(ctx, d.NC, d.Stream, seq)
+		return err
+	})
+	if err == nil && removed {
+		d.Forget(seq)
+	}
+	if err == nil && !removed {
+		err = outcome.ErrNoDeadLetter
+	}
+	if err != nil {
+		return fmt.Errorf("drop dead letter %d: %w", seq, err)
+	}
+	return nil
+}
+
+// ReplayAll replays the dead letters that match f and returns their number. Letters that fail again in the meantime are
+// not replayed a second time.
+func (d *Letters) ReplayAll(ctx context.Context, f Filter) (int, error) {
+	pause := time.Duration(0)
+	if f.PerSecond > 0 {
+		pause = time.Duration(float64(time.Second) / f.PerSecond)
+	}
+	return d.forEachMatch(ctx, f, pause, d.Replay)
+}
+
+// DropAll drops the dead letters that match f and returns their number.
+func (d *Letters) DropAll(ctx context.Context, f Filter) (int, error) {
+	return d.forEachMatch(ctx, f, 0, d.Drop)
+}
+
+func (d *Letters) forEachMatch(ctx context.Context, f Filter, pause time.Duration, do func(context.Context, uint64) error) (done int, err error) {
+	if f.Limit < 0 { // Find would take it for no limit
+		return 0, outcome.Invalid(fmt.Errorf("DeadFilter.Limit is %d: it must be positive, or 0 for no limit", f.Limit))
+	}
+	begin := time.Now()
+	for l, err := range d.Find(ctx, f) {
+		if err != nil {
+			return done, err
+		}
+		if !natsio.Sleep(ctx, time.Until(begin.Add(time.Duration(done)*pause))) {
+			return done, outcome.Ended(ctx)
+		}
+		err := do(ctx, l.Seq)
+		if errors.Is(err, outcome.ErrNoDeadLetter) { // Another caller was faster.
+			continue
+		}
+		if err != nil {
+			return done, err
+		}
+		done++
+	}
+	return done, nil
+}

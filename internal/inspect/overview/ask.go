@@ -1,0 +1,229 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// These are the kinds of the internal calls between nodes. Requests and replies are JSON.
+const (
+	reportKind  = "-report"
+	historyKind = "-history"
+	pauseKind   = "-pause"
+)
+
+type reportQuestion struct {
+	KeyedPast bool `json:"keyed_past,omitempty"` // Older nodes ignore it.
+}
+
+type pauseRequest struct {
+	Kind   string `json:"kind"`
+	Resume bool   `json:"resume,omitempty"`
+}
+
+// BacklogCounter reads backlogs from NATS and returns them by kind.
+type BacklogCounter func(context.Context) (map[string]Waiting, error)
+
+// Node is the local node, which queries the other members and answers their queries. Package routing implements it.
+type Node interface {
+	// Ask calls the given nodes, or all members if ids is empty. silent holds the error of each node that did not
+	// reply.
+	Ask(ctx context.Context, ids []string, kind string, question []byte) (answers map[string][]byte, silent map[string]error, err error)
+	// Report returns the node's own statistics, without the elections that it takes part in.
+	Report(ctx context.Context) Answer
+	// Past returns the node's recent activity by kind. See meter.Meter.Past.
+	Past(now time.Time) map[string][]meter.Point
+	Pause(kind string) error
+	Resume(kind string) error
+}
+
+// Answers returns the handlers of the internal calls, by kind. leads returns the elections in which the node is a
+// candidate.
+func Answers(node func() Node, leads func() []string) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
+	return map[string]func(context.Context, []byte) ([]byte, error){
+		reportKind: func(ctx context.Context, question []byte) ([]byte, error) {
+			a := node().Report(ctx)
+			var q reportQuestion
+			if err := json.Unmarshal(question, &q); err != nil || !q.KeyedPast {
+				a.KeyedPast = nil
+			}
+			a.Leads = leads()
+			return json.Marshal(a)
+		},
+		historyKind: func(context.Context, []byte) ([]byte, error) { return json.Marshal(node().Past(time.Now())) },
+		pauseKind: func(_ context.Context, question []byte) ([]byte, error) {
+			var q pauseRequest
+			if err := json.Unmarshal(question, &q); err != nil {
+				return nil, err
+			}
+			if q.Resume {
+				return []byte("null"), node().Resume(q.Kind)
+			}
+			return []byte("null"), node().Pause(q.Kind)
+		},
+	}
+}
+
+// Of builds the overview of a cluster from its streams and the reports of all members.
+func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node, access *access.Access) (Overview, error) {
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return Overview{}, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var both sync.WaitGroup
+	var waits Stored
+	var unread error
+	both.Go(func() { waits, unread = readBacklogs(ctx, nc, cluster) })
+	later := laterReader{js, wire.Cluster(cluster), access}
+	var due map[string]Waiting
+	var dueErr error
+	both.Go(func() { due, dueErr = later.readDue(ctx) })
+	var retries map[string]Retries
+	var hasMoreRetries bool
+	both.Go(func() { retries, hasMoreRetries = later.readRetries(ctx) })
+	answers, silent, err := queryNodes[Answer](ctx, n, nil, reportKind, nil)
+	if err != nil { // The node has not joined, or is closed.
+		cancel()
+	}
+	lags, lagErr := readLags(ctx, nc, cluster, answers)
+	both.Wait()
+	if err := cmp.Or(err, unread, lagErr, dueErr); err != nil {
+		return Overview{}, err
+	}
+	waits.Due, waits.Retries, waits.HasMoreRetries = due, retries, hasMoreRetries
+	if waits.Keyed, err = countUndispatched(ctx, n, answers); err != nil {
+		return Overview{}, fmt.Errorf("count keyed messages: %w", err)
+	}
+	if waits.Lanes, err = countUndispatchedLanes(ctx, n, answers); err != nil {
+		return Overview{}, fmt.Errorf("count the messages in lanes: %w", err)
+	}
+	return New(waits, answers, silent, time.Now()).withSubscriptions(lags), nil
+}
+
+// countUndispatched returns the keyed backlog if no node is there to report it.
+func countUndispatched(ctx context.Context, n Node, answers map[string]Answer) (map[string]Waiting, error) {
+	for _, a := range answers {
+		if len(a.Keyed) > 0 {
+			return nil, nil
+		}
+	}
+	if count := n.Report(ctx).Undispatched; count != nil {
+		return count(ctx)
+	}
+	return nil, nil
+}
+
+// History returns the recent activity of the given nodes, or of all members if ids is empty, by node and kind. Nodes
+// that do not reply are omitted. The backlog in each point includes the keyed messages of the whole cluster.
+func History(ctx context.Context, n Node, ids []string) (map[string]map[string][]meter.Point, error) {
+	var both sync.WaitGroup
+	var reports map[string]Answer
+	var reportErr error
+	both.Go(func() {
+		reports, _, reportErr = queryNodes[Answer](ctx, n, nil, reportKind, reportQuestion{KeyedPast: true})
+	})
+	all, _, err := queryNodes[map[string][]meter.Point](ctx, n, ids, historyKind, nil)
+	both.Wait()
+	addKeyedBacklog(all, reports)
+	return all, cmp.Or(err, reportErr)
+}
+
+// addKeyedBacklog adds the backlogs of all dispatchers to the history of each node that handles the kind. A kind that no
+// member handles appears in the history of its dispatchers.
+func addKeyedBacklog(history map[string]map[string][]meter.Point, reports map[string]Answer) {
+	keyed, handled := map[string][]meter.Point{}, map[string]bool{}
+	for _, a := range reports {
+		for _, s := range a.Kinds {
+			handled[s.Kind] = true
+		}
+		for kind, points := range a.KeyedPast {
+			keyed[kind] = addBacklog(keyed[kind], points)
+		}
+	}
+	for node, kinds := range history {
+		for kind, points := range keyed {
+			if kinds[kind] != nil || kinds != nil && !handled[kind] && reports[node].KeyedPast[kind] != nil {
+				kinds[kind] = addBacklog(kinds[kind], points)
+			}
+		}
+	}
+}
+
+// addBacklog adds the backlog of one series to another, which may be nil, and returns the result.
+func addBacklog(sum, points []meter.Point) []meter.Point {
+	if sum == nil {
+		sum = make([]meter.Point, meter.PastSteps)
+	}
+	for i, p := range points[:min(len(points), len(sum))] {
+		sum[i].Waiting, sum[i].Waited = sum[i].Waiting+p.Waiting, max(sum[i].Waited, p.Waited)
+	}
+	return sum
+}
+
+// Pause pauses or resumes a kind on the given nodes.
+func Pause(ctx context.Context, n Node, kind string, resume bool, ids []string) error {
+	if len(kind) > wire.MaxKind {
+		return outcome.Invalid(fmt.Errorf("%w: %w", outcome.ErrNoHandler, wire.CheckKind(kind)))
+	}
+	question, err := json.Marshal(pauseRequest{kind, resume})
+	if err != nil {
+		return err
+	}
+	_, silent, err := n.Ask(ctx, ids, pauseKind, question)
+	if err != nil || len(silent) == 0 {
+		return err
+	}
+	failed := make(nodeErrors, 0, len(silent))
+	for _, id := range slices.Sorted(maps.Keys(silent)) {
+		failed = append(failed, silent[id])
+	}
+	return failed
+}
+
+// nodeErrors is like the result of errors.Join, except that its text is limited to the first few errors.
+type nodeErrors []error
+
+func (e nodeErrors) Unwrap() []error { return e }
+
+func (e nodeErrors) Error() string {
+	const listed = 10
+	if len(e) <= listed {
+		return errors.Join(e...).Error()
+	}
+	return fmt.Sprintf("%v\nand %d more nodes", errors.Join(e[:listed]...), len(e)-listed)
+}
+
+func queryNodes[A any](ctx context.Context, n Node, ids []string, kind string, question any) (map[string]A, map[string]error, error) {
+	encoded, err := json.Marshal(question)
+	if err != nil {
+		return nil, nil, err
+	}
+	told, silent, err := n.Ask(ctx, ids, kind, encoded)
+	answers := map[string]A{}
+	for id, data := range told {
+		var answer A
+		if err := json.Unmarshal(data, &answer); err != nil {
+			silent[id] = err
+			continue
+		}
+		answers[id] = answer
+	}
+	return answers, silent, err
+}

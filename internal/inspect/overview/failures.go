@@ -1,0 +1,171 @@
+package overview
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
+)
+
+// This file decides which failures are more than ordinary retries. It has no clock and does no I/O.
+
+const (
+	// A kind is failing once a streak has had minStreakFailures and has lasted minStreakAge.
+	minStreakFailures = 10
+	minStreakAge      = 30 * time.Second
+	// A message is failing once it has had meter.RepeatedAttempts and has done so for minMessageAge.
+	minMessageAge = 45 * time.Second
+)
+
+// Failure is a kind or a message that keeps failing. cluster.FailureOverview documents the fields.
+type Failure struct {
+	Kind              string
+	Widespread        bool
+	Since             time.Time
+	Failed, Succeeded int
+	Nodes             []string
+	MessageID         string
+	LastError         string
+}
+
+// FailingMessage is an unfinished message whose attempts have failed.
+type FailingMessage struct {
+	ID        string
+	Attempts  int
+	Since     time.Time // When the first attempt failed.
+	LastError string    // Empty if only the node that ran the attempt knows it.
+}
+
+// Retries describes the unfinished messages of a kind that have failed.
+type Retries struct {
+	Messages int            // Those that are in backoff.
+	Longest  FailingMessage `json:",omitzero"` // The one that has been failing repeatedly for the longest time.
+	// Snoozed counts the events that are snoozed and have not failed. They are part of the lag, but not of the backlog.
+	Snoozed int `json:",omitempty"`
+	// OldestOther is set for a subscription that has assigned, failed or snoozed events, because those are the oldest of
+	// its lag. It is when the oldest other event was stored, or the present if the dispatcher has none.
+	OldestOther time.Time `json:",omitzero"`
+	// Assigned counts the events that are on a worker, where they may still wait for a slot. NewestAssigned is when the
+	// newest of them was stored.
+	Assigned       int       `json:",omitempty"`
+	NewestAssigned time.Time `json:",omitzero"`
+	// Skipped counts the running events that a skip has taken out of the lag.
+	Skipped int `json:",omitempty"`
+	// Unfinished is set for a subscription whose checkpoint is up to date.
+	Unfinished groupstate.Count `json:",omitzero"`
+}
+
+// RetriesOf describes a single message.
+func RetriesOf(m FailingMessage, inBackoff bool) (r Retries) {
+	if inBackoff {
+		r.Messages = 1
+	}
+	if m.Attempts >= meter.RepeatedAttempts {
+		r.Longest = m
+	}
+	return r
+}
+
+// Plus returns the retries of both.
+func (r Retries) Plus(o Retries) Retries {
+	r.Messages += o.Messages
+	r.Snoozed += o.Snoozed
+	r.Skipped += o.Skipped
+	r.Assigned += o.Assigned
+	r.OldestOther = cmp.Or(r.OldestOther, o.OldestOther) // A subscription has one dispatcher.
+	r.NewestAssigned = cmp.Or(r.NewestAssigned, o.NewestAssigned)
+	r.Unfinished = cmp.Or(r.Unfinished, o.Unfinished)
+	if o.Longest.Attempts > 0 && (r.Longest.Attempts == 0 || o.Longest.Since.Before(r.Longest.Since)) {
+		r.Longest = o.Longest
+	}
+	return r
+}
+
+// combineRetries returns the retries of each kind, counted where the messages wait: in LATER, or on a node.
+//
+// A node's own Stats.Retrying is an estimate, because the node does not learn that a retry was dropped or has run early.
+// It serves as a lower bound only if the retries could not all be counted.
+func combineRetries(stored Stored, answers map[string]Answer) map[string]Retries {
+	all, estimates := map[string]Retries{}, map[string]int{}
+	maps.Copy(all, stored.Retries)
+	for _, a := range answers {
+		for kind, r := range a.Retries {
+			all[kind] = all[kind].Plus(r)
+		}
+		if isOlderRelease := a.Retries == nil; isOlderRelease || stored.HasMoreRetries {
+			for _, s := range a.Kinds {
+				estimates[s.Kind] += s.Retrying
+			}
+		}
+	}
+	for kind, n := range estimates {
+		r := all[kind]
+		r.Messages = max(r.Messages, n)
+		all[kind] = r
+	}
+	return all
+}
+
+// findFailures returns at most one failure for each kind, in the order of kinds.
+func findFailures(kinds []Kind, retries map[string]Retries, answers map[string]Answer, now time.Time) (all []Failure) {
+	for _, k := range kinds {
+		if f, ok := findStreak(k, answers, now); ok {
+			all = append(all, f)
+		} else if m := retries[k.Kind].Longest; m.Attempts > 0 && now.Sub(m.Since) >= minMessageAge {
+			all = append(all, Failure{
+				Kind: k.Kind, Since: m.Since, Failed: m.Attempts, MessageID: m.ID,
+				LastError: cmp.Or(m.LastError, findLastError(k.Kind, m.ID, answers)),
+			})
+		}
+	}
+	return all
+}
+
+// findStreak combines the streaks of the nodes, and reports whether they make the kind a failing one.
+func findStreak(k Kind, answers map[string]Answer, now time.Time) (Failure, bool) {
+	var lastSuccess, lastFailure time.Time
+	for _, a := range answers {
+		if at := a.Failures[k.Kind].LastSuccess; at.After(lastSuccess) {
+			lastSuccess = at
+		}
+	}
+	f, several := Failure{Kind: k.Kind, Widespread: true, Since: now}, false
+	for node, a := range answers {
+		own := a.Failures[k.Kind]
+		s := own.Streak
+		// A node ends its streak only by succeeding, which it cannot do once the messages are gone or run elsewhere.
+		isUnresolved := k.Retrying+k.Running > 0 && !lastSuccess.After(s.Last)
+		isRecent := now.Sub(s.Last) < minStreakAge
+		if s.Failed == 0 || !isUnresolved && !isRecent {
+			continue
+		}
+		if s.Since.Before(f.Since) {
+			f.Since = s.Since
+		}
+		if s.Last.After(lastFailure) {
+			lastFailure, f.LastError = s.Last, s.LastError
+		}
+		f.Failed += s.Failed
+		f.Succeeded += s.Succeeded
+		f.Nodes = append(f.Nodes, node)
+		several = several || s.Several
+	}
+	slices.Sort(f.Nodes)
+	return f, several && f.Failed >= minStreakFailures && now.Sub(f.Since) >= minStreakAge
+}
+
+// findLastError returns the latest error that any node remembers for a message.
+func findLastError(kind, id string, answers map[string]Answer) string {
+	var latest meter.MessageError
+	for _, a := range answers {
+		for _, e := range a.Failures[kind].Errors {
+			if e.ID == id && e.At.After(latest.At) {
+				latest = e
+			}
+		}
+	}
+	return latest.Text
+}

@@ -1,0 +1,148 @@
+package overview
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// The subject of a retry does not name its kind, so retries are counted by reading them. These limits bound that cost for
+// each stream that retries come from.
+const (
+	maxScannedRetries = 2000
+	maxScannedBytes   = 2 << 20
+	retryScanTimeout  = time.Second
+)
+
+// laterReader reads the messages that wait for a time, or whose time has come. The permissions of an observer may
+// predate these reads, so it skips those that the NATS user may not make.
+type laterReader struct {
+	js     jetstream.JetStream
+	names  wire.Cluster
+	access *access.Access
+}
+
+// mayRead reports whether the NATS user may read pages of a stream, which come from a replica and end at the leader.
+func (r laterReader) mayRead(ctx context.Context, stream string) bool {
+	return r.access.Allows(ctx, r.js.Conn(), "$JS.API.DIRECT.GET."+stream) &&
+		r.access.Allows(ctx, r.js.Conn(), "$JS.API.STREAM.MSG.GET."+stream)
+}
+
+// readRetries returns the retries in LATER by kind, and whether there may be more.
+func (r laterReader) readRetries(ctx context.Context) (all map[string]Retries, hasMore bool) {
+	ctx, cancel := context.WithTimeout(ctx, retryScanTimeout)
+	defer cancel()
+	if !r.mayRead(ctx, r.names.Stream(wire.Later)) {
+		return nil, true
+	}
+	all = map[string]Retries{}
+	var mu sync.Mutex
+	var scans sync.WaitGroup
+	// A filter with a literal prefix spares the server a walk over the subjects of all delayed messages.
+	for _, origin := range []wire.Stream{wire.Work, wire.Lanes, wire.Mail, wire.Fanout} {
+		scans.Go(func() {
+			copies, complete := r.readCopies(ctx, origin)
+			mu.Lock()
+			defer mu.Unlock()
+			hasMore = hasMore || !complete
+			for _, m := range copies {
+				if kind, retry, ok := r.parseRetry(m); ok {
+					all[kind] = all[kind].Plus(RetriesOf(retry, true))
+				}
+			}
+		})
+	}
+	scans.Wait()
+	return all, hasMore
+}
+
+// readCopies returns the oldest messages in LATER that are copies of messages from a stream, and whether that is all.
+func (r laterReader) readCopies(ctx context.Context, origin wire.Stream) (all []read.Message, complete bool) {
+	q := read.Query{Seq: 1, NextBySubj: r.names.Subject(wire.Delayed, r.names.Stream(origin)+".>")}
+	for size := 0; len(all) < maxScannedRetries && size < maxScannedBytes; {
+		q.Batch, q.MaxBytes = maxScannedRetries-len(all), maxScannedBytes-size
+		page, err := read.Page(ctx, r.js.Conn(), r.names.Stream(wire.Later), q)
+		if len(page) == 0 {
+			return all, err == nil
+		}
+		for _, m := range page {
+			size += len(m.Data)
+		}
+		all, q.Seq = append(all, page...), page[len(page)-1].Seq+1
+	}
+	return all, false
+}
+
+// parseRetry returns false for a copy that is no retry: the backup of a running message, one that has never failed, or a
+// dead letter on its way to DEAD.
+func (r laterReader) parseRetry(m read.Message) (kind string, retry FailingMessage, ok bool) {
+	failures, _ := strconv.Atoi(m.Header.Get(wire.HeaderFailures))
+	deliveries, _ := strconv.Atoi(m.Header.Get(wire.HeaderDeliveries))
+	destination := r.names.Destination(m.Header.Get(wire.HeaderScheduleTarget))
+	if family, _ := r.names.ParseSubject(destination); failures == 0 || deliveries > 0 || family == wire.DeadLetter {
+		return "", retry, false
+	}
+	retry = FailingMessage{ID: meter.TruncateText(m.Header.Get(wire.HeaderID)), Attempts: failures}
+	if retry.Since = wire.FailingSince(m.Header); retry.Since.IsZero() { // An older release has stored it.
+		retry.Since = m.Time
+	}
+	_, kind = wire.ParseDestination(destination)
+	return kind, retry, true
+}
+
+// readDue returns the messages that have fallen due and that no node has forwarded yet, by destination.
+func (r laterReader) readDue(ctx context.Context) (map[string]Waiting, error) {
+	due := map[string]Waiting{}
+	for stream, family := range map[wire.Stream]wire.Family{wire.Later: wire.Due, wire.Waits: wire.Woken} {
+		name := r.names.Stream(stream)
+		request := "$JS.API.CONSUMER.INFO." + name + "." + wire.DueConsumer
+		if !r.access.Allows(ctx, r.js.Conn(), request) || !r.mayRead(ctx, name) {
+			continue
+		}
+		if stream == wire.Waits {
+			if exists, _ := read.Exists(ctx, r.js.Conn(), name); !exists {
+				continue
+			}
+		}
+		err := r.addDue(ctx, due, name, r.names.Subject(family, ">"))
+		if err != nil && !r.access.NoteDenial(request, err) && !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return nil, fmt.Errorf("count the due messages in %s: %w", name, err)
+		}
+	}
+	return due, nil
+}
+
+func (r laterReader) addDue(ctx context.Context, due map[string]Waiting, stream, filter string) error {
+	next := uint64(1)
+	switch c, err := read.Consumer(ctx, r.js, stream, wire.DueConsumer); {
+	case errors.Is(err, jetstream.ErrConsumerNotFound): // No node has ever had a handler.
+	case err != nil || c.NumPending == 0:
+		return err
+	default:
+		next = c.Delivered.Stream + 1
+	}
+	info, err := read.Info(ctx, r.js, stream, filter)
+	if err != nil {
+		return err
+	}
+	for subject := range info.State.Subjects {
+		n, first, err := read.Count(ctx, r.js.Conn(), stream, read.Query{Seq: next, NextBySubj: subject})
+		if err != nil {
+			return err
+		}
+		if destination := r.names.Destination(subject); n > 0 {
+			due[destination] = due[destination].Plus(Waiting{n, first.Time})
+		}
+	}
+	return nil
+}

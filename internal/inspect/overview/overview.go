@@ -1,0 +1,292 @@
+package overview
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// This file has no clock and does no I/O.
+
+// Overview is a snapshot of the work in the whole cluster.
+type Overview struct {
+	// Kinds lists every kind that has a handler or a backlog, sorted by name.
+	Kinds []Kind
+	// Flows lists the kinds that have flow control, sorted by name.
+	Flows []Flow
+	// Keys lists the longest and the failing keys; see SelectKeys.
+	Keys []Key
+	// Failures lists the kinds and messages that keep failing, sorted by kind.
+	Failures []Failure
+	// Mail counts the queued messages that are addressed to a single node, by node ID.
+	Mail map[string]int
+	// OldestMail holds when the oldest of those messages was stored.
+	OldestMail map[string]time.Time
+	// StorageFullSince is since when NATS has refused a member's writes because the account or the server is full.
+	StorageFullSince time.Time
+	// Reports holds the report of each member that replied, sorted by node ID.
+	Reports []Report
+	// Silent holds the error of each member that did not reply, because it is stalled or runs an older version.
+	Silent map[string]error
+	// Subscriptions lists the subscriptions of all consumer groups, sorted by kind.
+	Subscriptions []Subscription
+
+	retries map[string]Retries // for withSubscriptions
+}
+
+// Kind holds the statistics of one kind across all nodes.
+type Kind struct {
+	Kind     string
+	Waiting  int       // The backlog: work-queue and keyed messages that have not started.
+	Oldest   time.Time // When the oldest of them was stored; zero without a backlog.
+	Running  int       // Running handlers, including those of calls.
+	Places   int       // Handler slots for the work queue.
+	Retrying int       // Failed messages that are waiting for their retry.
+	Dead     int       // Dead letters.
+	Nodes    int       // Members that handle the kind and replied.
+	Paused   int       // How many of those members have paused it.
+}
+
+// Report holds the statistics of one node.
+type Report struct {
+	Node string
+	// Kinds holds the node's counters for each kind. LastError is empty, because it may quote customer data.
+	Kinds []meter.Stats
+	// TookOver counts the messages that were redelivered to this node after another node died, by the dead node's ID.
+	TookOver map[string]int
+	// Leads lists the elections in which the node is the leader or a candidate.
+	Leads []string
+}
+
+// Answer is a node's JSON reply to a request for an Overview. Only a dispatcher knows how many keyed messages are
+// unfinished, and only the workers know how many of those are running.
+type Answer struct {
+	Report
+	Keyed     map[string]Waiting // Unfinished keyed messages in this node's partitions, by kind.
+	KeyedRuns map[string]int     // Keyed messages that are running on this node, by kind.
+	Keys      []Key              `json:",omitempty"` // The longest and the failing keys of this node's partitions.
+	Flows     []Flow             `json:",omitempty"` // The lanes that this node dispatches.
+	// ClusterLimits holds the ClusterLimit of each kind that has one. WorkRuns counts the running work-queue messages of
+	// each kind with a ClusterLimit or a SharedLimit.
+	ClusterLimits map[string]int `json:",omitempty"`
+	WorkRuns      map[string]int `json:",omitempty"`
+	// Holds has the limit that holds back each kind with keyed messages for which this node is the arbiter.
+	Holds map[string]Hold `json:",omitempty"`
+	// Retries has the failed messages that this node dispatches or holds, by kind. It is nil only for an older release.
+	Retries map[string]Retries
+	// Failures has the recent failures of this node's handlers, by kind.
+	Failures map[string]meter.Failures `json:",omitempty"`
+	// These messages have been delivered to this node and are waiting for a handler slot. The maps are indexed by kind.
+	Mail       Waiting            `json:",omitzero"`
+	Broadcasts map[string]Waiting `json:",omitempty"`
+	Work       map[string]Waiting `json:",omitempty"`
+	// StorageFullSince is the result of storage.ShortageSince.
+	StorageFullSince time.Time `json:",omitzero"`
+	// UndispatchedLanes counts the messages in the lanes of all kinds but the given ones. It is for the local node only.
+	UndispatchedLanes LaneCounter `json:"-"`
+	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
+	KeyedPast map[string][]meter.Point `json:",omitempty"`
+	// Undispatched counts the keyed messages of the whole cluster while it has no worker. It is for the local node only,
+	// and is nil if that is not connected.
+	Undispatched BacklogCounter `json:"-"`
+}
+
+// Stored holds the backlogs that the streams report.
+type Stored struct {
+	Work  map[string]Waiting // Work-queue backlogs, by kind.
+	Mail  map[string]Waiting // Mailbox backlogs, by node.
+	Dead  map[string]int     // Dead letters, by kind.
+	Keyed map[string]Waiting // Keyed backlogs that have no dispatcher, by kind.
+	Lanes map[string]Waiting // Backlogs in lanes that have no dispatcher, by kind.
+	Due   map[string]Waiting // Messages that have fallen due and have not been forwarded, by destination.
+
+	Retries        map[string]Retries // The retries in LATER, by kind.
+	HasMoreRetries bool               // Not all of them were read.
+
+	// UnackedWork and UnackedMail are the delivered messages of consumers from which no node is pulling. They belong to
+	// the backlog if no node has them: a paused node has returned them, or their node is gone.
+	UnackedWork map[string]Waiting
+	UnackedMail map[string]Waiting
+}
+
+// Waiting describes a backlog: messages that are stored and have not started.
+type Waiting struct {
+	Messages int
+	Oldest   time.Time // When the oldest of them was stored.
+}
+
+// Plus returns the combined backlog.
+func (w Waiting) Plus(o Waiting) Waiting {
+	if w.Messages == 0 || o.Messages > 0 && o.Oldest.Before(w.Oldest) {
+		w.Oldest = o.Oldest
+	}
+	w.Messages += o.Messages
+	return w
+}
+
+// New combines the state of the streams with the members' answers. silent holds the errors of the members that did not
+// reply.
+func New(stored Stored, answers map[string]Answer, silent map[string]error, now time.Time) Overview {
+	o := Overview{Mail: map[string]int{}, OldestMail: map[string]time.Time{}, Silent: silent}
+	all := map[string]*Kind{}
+	kind := func(name string) *Kind {
+		if all[name] == nil {
+			all[name] = &Kind{Kind: name}
+		}
+		return all[name]
+	}
+	keyed, keyedRuns := map[string]Waiting{}, map[string]int{}
+	waiting := map[string]Waiting{}
+	maps.Copy(keyed, stored.Keyed)
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		a := answers[node]
+		o.Reports = append(o.Reports, a.Report)
+		if since := a.StorageFullSince; !since.IsZero() && (o.StorageFullSince.IsZero() || since.Before(o.StorageFullSince)) {
+			o.StorageFullSince = since
+		}
+		for _, s := range a.Kinds {
+			k := kind(s.Kind)
+			k.Nodes++
+			if s.Paused {
+				k.Paused++
+			}
+			k.Running, k.Places = k.Running+s.InFlight, k.Places+s.Places
+		}
+		o.Keys = append(o.Keys, a.Keys...)
+		for name, w := range a.Keyed {
+			keyed[name] = keyed[name].Plus(w)
+		}
+		for name, n := range a.KeyedRuns {
+			keyedRuns[name] += n
+		}
+		for name, w := range a.Work {
+			waiting[name] = waiting[name].Plus(w)
+		}
+	}
+	for name, n := range stored.Dead {
+		kind(name).Dead = n
+	}
+	retries := combineRetries(stored, answers)
+	for name, r := range retries {
+		if r.Messages > 0 {
+			kind(name).Retrying = r.Messages
+		}
+	}
+	for name, w := range stored.Work {
+		k, delivered := kind(name), waiting[name]
+		isNoneStarted := k.Running+k.Retrying == stored.Retries[name].Messages
+		if unacked := stored.UnackedWork[name]; isNoneStarted && unacked.Messages > delivered.Messages {
+			delivered = unacked
+		}
+		if w = w.Plus(delivered); w.Messages > 0 {
+			waiting[name] = w
+		}
+	}
+	mail := combineMail(stored, answers)
+	dueByKind := splitDue(stored.Due, mail, hasWorker(answers))
+	for node, w := range mail {
+		if w.Messages > 0 {
+			o.Mail[node] = w.Messages
+			o.OldestMail[node] = w.Oldest
+		}
+	}
+	o.Flows, o.Keys = combineFlows(waiting, answers), SelectKeys(o.Keys)
+	for _, f := range o.Flows {
+		if f.Dispatcher != "" && f.Waiting.Messages > 0 {
+			waiting[f.Kind] = waiting[f.Kind].Plus(f.Waiting)
+		}
+	}
+	for name, w := range stored.Lanes {
+		waiting[name] = waiting[name].Plus(w)
+	}
+	for name, w := range combineBroadcasts(answers) {
+		waiting[name] = waiting[name].Plus(w)
+	}
+	for name, w := range dueByKind {
+		waiting[name] = waiting[name].Plus(w)
+	}
+	for name, w := range keyed {
+		if w.Messages -= keyedRuns[name]; w.Messages > 0 {
+			waiting[name] = waiting[name].Plus(w)
+		}
+	}
+	for name, w := range waiting {
+		k := kind(name)
+		k.Waiting, k.Oldest = w.Messages, w.Oldest
+	}
+	for name, k := range all {
+		// The lookups of package sqltx are not part of the application, so they appear only if they need attention.
+		if !strings.HasPrefix(name, wire.OutboxKindPrefix) || k.Paused+k.Waiting+k.Dead > 0 {
+			o.Kinds = append(o.Kinds, *k)
+		}
+	}
+	slices.SortFunc(o.Kinds, func(a, b Kind) int { return cmp.Compare(a.Kind, b.Kind) })
+	o.retries = retries
+	o.Failures = findFailures(o.Kinds, retries, answers, now)
+	return o
+}
+
+// combineMail returns the backlog of each mailbox. Of its delivered messages, a node knows which have not started.
+func combineMail(stored Stored, answers map[string]Answer) map[string]Waiting {
+	mail := map[string]Waiting{}
+	maps.Copy(mail, stored.Mail)
+	for node, w := range stored.UnackedMail {
+		if _, hasAnswered := answers[node]; !hasAnswered {
+			mail[node] = mail[node].Plus(w)
+		}
+	}
+	for node, a := range answers {
+		mail[node] = mail[node].Plus(a.Mail)
+	}
+	return mail
+}
+
+// combineBroadcasts returns, for each kind, the unstarted broadcasts of the node that is furthest behind.
+func combineBroadcasts(answers map[string]Answer) map[string]Waiting {
+	all := map[string]Waiting{}
+	for _, a := range answers {
+		for kind, w := range a.Broadcasts {
+			if all[kind].Messages == 0 || w.Oldest.Before(all[kind].Oldest) {
+				all[kind] = w
+			}
+		}
+	}
+	return all
+}
+
+// hasWorker reports whether a node has a handler, and therefore forwards due messages.
+func hasWorker(answers map[string]Answer) bool {
+	for _, a := range answers {
+		if len(a.Kinds) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// splitDue returns the due messages by kind, except for those that it adds to the mailboxes in mail.
+func splitDue(due, mail map[string]Waiting, forwarding bool) map[string]Waiting {
+	byKind := map[string]Waiting{}
+	for destination, w := range due {
+		to, kind := wire.ParseDestination(destination)
+		family, _, _ := strings.Cut(destination, ".")
+		switch wire.Family(family) {
+		case wire.DeadLetter:
+		case wire.Mailbox:
+			node, _ := to.ToNode()
+			mail[node] = mail[node].Plus(w)
+		case wire.WorkQueue, wire.LaneQueue, wire.Keyed:
+			byKind[kind] = byKind[kind].Plus(w)
+		default: // An event or a broadcast needs no handler of its own kind, so it waits only for a node that forwards it.
+			if !forwarding {
+				byKind[kind] = byKind[kind].Plus(w)
+			}
+		}
+	}
+	return byKind
+}

@@ -1,0 +1,125 @@
+package overview
+
+import (
+	"errors"
+	"reflect"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/catga/catga-go/internal/inspect/meter"
+)
+
+// What waits is what the streams have of shared work, and what the nodes hand out of messages with keys and do not run.
+func TestOverviewAddsUp(t *testing.T) {
+	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	later := first.Add(time.Hour)
+	o := New(Stored{
+		Work: map[string]Waiting{"both": {3, later}, "unhandled": {1, first}},
+		Mail: map[string]Waiting{"a": {Messages: 2}},
+		Dead: map[string]int{"dead": 4},
+	}, map[string]Answer{
+		"b": {Report: Report{Node: "b", Kinds: []meter.Stats{{Kind: "both", InFlight: 1, Places: 2, Paused: true}}}, Keyed: map[string]Waiting{"both": {5, first}}},
+		"a": {
+			Report: Report{Node: "a", Kinds: []meter.Stats{{Kind: "both", InFlight: 3, Places: 2, Retrying: 1}}},
+			Keyed:  map[string]Waiting{"both": {1, later}, "runs": {2, first}}, KeyedRuns: map[string]int{"both": 2, "runs": 2},
+		},
+	}, map[string]error{"c": errors.New("no answer")}, later)
+	want := []Kind{
+		{Kind: "both", Waiting: 7, Oldest: first, Running: 4, Places: 4, Retrying: 1, Nodes: 2, Paused: 1},
+		{Kind: "dead", Dead: 4},
+		{Kind: "unhandled", Waiting: 1, Oldest: first},
+	}
+	if !reflect.DeepEqual(o.Kinds, want) {
+		t.Errorf("the kinds are\n%+v, want\n%+v", o.Kinds, want)
+	}
+	if len(o.Reports) != 2 || o.Reports[0].Node != "a" || o.Mail["a"] != 2 || o.Silent["c"] == nil {
+		t.Errorf("reports %+v, mail %v, silent %v", o.Reports, o.Mail, o.Silent)
+	}
+}
+
+// The history of a kind includes the keyed backlogs of all dispatchers, also of those that do not handle it.
+func TestHistoryIncludesKeyedBacklog(t *testing.T) {
+	series := func(waiting uint64, waited time.Duration) []meter.Point {
+		points := make([]meter.Point, meter.PastSteps)
+		points[7] = meter.Point{Waiting: waiting, Waited: waited}
+		return points
+	}
+	history := map[string]map[string][]meter.Point{"a": {"k": series(5, time.Second)}, "b": {}}
+	addKeyedBacklog(history, map[string]Answer{
+		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "k"}}}, KeyedPast: map[string][]meter.Point{"k": series(100, 0)}},
+		"b": {KeyedPast: map[string][]meter.Point{"k": series(20, time.Hour), "unhandled": series(3, time.Minute)}},
+		"c": {}, // an older release
+	})
+	want := map[string]map[string][]meter.Point{
+		"a": {"k": series(125, time.Hour)}, "b": {"unhandled": series(3, time.Minute)},
+	}
+	if !reflect.DeepEqual(history, want) {
+		t.Errorf("the history is %v", history)
+	}
+}
+
+func TestTookOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c TookOver
+		c.Count() // nobody is lost
+		c.Lost("a")
+		c.Count()
+		c.Lost("b")
+		c.Count()
+		c.Count()
+		time.Sleep(attributionWindow + time.Second)
+		c.Count()
+		if got, want := c.Counts(), map[string]int{"a": 1, "b": 2}; !reflect.DeepEqual(got, want) {
+			t.Errorf("taken over: %v, want %v", got, want)
+		}
+		c.Lost("a")
+		if got := c.Counts()["a"]; got != 0 {
+			t.Errorf("a new incarnation has %d messages of the one before", got)
+		}
+	})
+}
+
+// A paused node returns the messages that its last pull request still receives. The server counts them as delivered.
+func TestUnackedMessagesThatNoNodeHoldsAreBacklog(t *testing.T) {
+	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	later := first.Add(time.Hour)
+	o := New(Stored{
+		Work:        map[string]Waiting{"paused": {1, later}, "busy": {1, later}, "started": {}, "abandoned": {}},
+		UnackedWork: map[string]Waiting{"paused": {4, first}, "busy": {2, first}, "started": {1, first}, "abandoned": {3, first}},
+		Mail:        map[string]Waiting{"a": {}, "gone": {Messages: 1}},
+		UnackedMail: map[string]Waiting{"a": {Messages: 2}, "gone": {Messages: 2}},
+	}, map[string]Answer{
+		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "paused"}, {Kind: "busy", InFlight: 2}, {Kind: "started", InFlight: 1}}}},
+	}, nil, later)
+	want := []Kind{
+		{Kind: "abandoned", Waiting: 3, Oldest: first},
+		{Kind: "busy", Waiting: 1, Oldest: later, Running: 2, Nodes: 1},
+		{Kind: "paused", Waiting: 5, Oldest: first, Nodes: 1},
+		{Kind: "started", Running: 1, Nodes: 1},
+	}
+	if !reflect.DeepEqual(o.Kinds, want) || !reflect.DeepEqual(o.Mail, map[string]int{"gone": 3}) {
+		t.Errorf("the kinds are\n%+v, want\n%+v\nand the mailboxes are %v", o.Kinds, want, o.Mail)
+	}
+}
+
+// A message that was pulled for a free slot of its kind can still wait on its node, for a limit that it shares.
+func TestWorkThatWaitsOnANodeIsBacklog(t *testing.T) {
+	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	later := first.Add(time.Hour)
+	o := New(Stored{
+		Work:        map[string]Waiting{"busy": {1, later}, "starved": {}},
+		UnackedWork: map[string]Waiting{"busy": {3, first}, "starved": {2, first}},
+	}, map[string]Answer{"a": {
+		Report: Report{Kinds: []meter.Stats{{Kind: "busy", InFlight: 1}, {Kind: "pulling"}, {Kind: "starved"}}},
+		Work:   map[string]Waiting{"busy": {2, first}, "pulling": {1, first}, "starved": {2, first}},
+	}}, nil, later)
+	want := []Kind{
+		{Kind: "busy", Waiting: 3, Oldest: first, Running: 1, Nodes: 1},
+		{Kind: "pulling", Waiting: 1, Oldest: first, Nodes: 1},
+		{Kind: "starved", Waiting: 2, Oldest: first, Nodes: 1},
+	}
+	if !reflect.DeepEqual(o.Kinds, want) {
+		t.Errorf("the kinds are\n%+v, want\n%+v", o.Kinds, want)
+	}
+}

@@ -1,0 +1,124 @@
+package queued
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/inspect/pace"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// Inspector gives access to the waiting messages of a cluster. All exported fields are required. It is safe for
+// concurrent use.
+type Inspector struct {
+	NC      *nats.Conn
+	JS      jetstream.JetStream
+	Cluster wire.Cluster
+	// Decode parses a stored message that is addressed to the given subject.
+	Decode func(m read.Message, subject string) Message
+	// DelayedSubject returns a wildcard for the delayed messages with an ID.
+	DelayedSubject func(id string) string
+	// MakeDue makes a message in LATER due immediately. It returns false if the message is gone.
+	MakeDue func(context.Context, read.Message) (bool, error)
+	// Ask calls the given nodes, and returns their answers and errors.
+	Ask func(ctx context.Context, ids []string, kind string, question []byte) (map[string][]byte, map[string]error, error)
+	// Handlers returns the members that handle a kind.
+	Handlers func(kind string) []string
+	// StoreDeadLetter stores a copy of a message as a dead letter, and fails its job.
+	StoreDeadLetter func(context.Context, Message) error
+	Dispatchers     Dispatchers
+	Subscriptions   Subscriptions
+	// Jobs cancels the jobs of dropped messages.
+	Jobs *jobstore.Store
+
+	pacer pace.Pacer
+}
+
+var errUnselective = errors.New("the filter would drop the messages of every kind: " +
+	"set a kind, group, key, lane, node, ID or header, or confirm with All")
+
+// Find yields the messages that match f. An error ends the sequence.
+func (in *Inspector) Find(ctx context.Context, f Filter) iter.Seq2[Message, error] {
+	return func(yield func(Message, error) bool) {
+		s := &scan{Inspector: in, filter: f}
+		err := s.run(ctx, func(_ queue, b batch) (bool, error) {
+			return !slices.ContainsFunc(b.waiting, func(m Message) bool { return !yield(m, nil) }), nil
+		})
+		if err != nil {
+			yield(Message{}, err)
+		}
+	}
+}
+
+// Count returns the number of messages that match f.
+func (in *Inspector) Count(ctx context.Context, f Filter) (int, error) {
+	s := &scan{Inspector: in, filter: f, counting: true}
+	err := s.run(ctx, func(queue, batch) (bool, error) { return true, nil })
+	return s.progress.Matched, err
+}
+
+// DropAll removes the messages that match f and returns their number, also after an error.
+func (in *Inspector) DropAll(ctx context.Context, f Filter) (dropped int, err error) {
+	if !f.isSelective() && !f.All {
+		return 0, outcome.Invalid(errUnselective)
+	}
+	s := &scan{Inspector: in, filter: f, dropping: true}
+	err = s.run(ctx, func(q queue, b batch) (bool, error) {
+		n, err := s.dropBatch(ctx, q, b)
+		dropped += n
+		return true, err
+	})
+	return dropped, errors.Join(err, s.finishDrops(ctx))
+}
+
+// Get returns the message with a reference.
+func (in *Inspector) Get(ctx context.Context, ref string) (Message, error) {
+	_, m, err := (&scan{Inspector: in}).lookUp(ctx, ref)
+	return m, err
+}
+
+// Drop removes the message with a reference.
+func (in *Inspector) Drop(ctx context.Context, ref string) error {
+	s := &scan{Inspector: in}
+	q, m, err := s.lookUp(ctx, ref)
+	if err != nil {
+		return err
+	}
+	n, err := s.drop(ctx, q, []Message{m})
+	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n == 0 {
+		return notQueued(ref)
+	}
+	return err
+}
+
+// RunNow ends the delay or backoff of the message with a reference.
+func (in *Inspector) RunNow(ctx context.Context, ref string) error {
+	q, m, err := (&scan{Inspector: in}).lookUp(ctx, ref)
+	if err != nil {
+		return err
+	}
+	timed, ok := q.(timedQueue)
+	if !ok || m.State == Ready {
+		return outcome.Conflict(fmt.Errorf("%w: %s is due and only waits for its turn", outcome.ErrNotDelayed, ref))
+	}
+	// A record that keeps its due time only delays a repair, so an error does not stop the message.
+	_, _ = in.Jobs.UpdateIfJob(ctx, m.ID, jobrecord.EndDelay{Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob)})
+	if ok, err = timed.makeDue(ctx, m); err == nil && !ok {
+		return notQueued(ref)
+	}
+	return err
+}
+
+func notQueued(ref string) error {
+	return fmt.Errorf("%w: %s has started, was dropped, or has moved to another queue", outcome.ErrNotQueued, ref)
+}

@@ -1,0 +1,146 @@
+package queued
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/cron"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// sparseBatchSize limits the reads in LATER while most of its messages belong to another queue.
+const sparseBatchSize = 8
+
+// laterQueue holds the messages that wait in LATER for their due time. The name of a delayed message has two tokens.
+// Longer names belong to copies of messages that were delivered before: retries, blocked messages and backups.
+type laterQueue struct {
+	*scan
+	span
+	copies bool
+	sparse bool
+	held   map[string]map[uint64]Held // by node
+}
+
+func (s *scan) openLater(ctx context.Context, name queueName) (queue, error) {
+	info, err := s.streamInfo(ctx, wire.Later)
+	if err != nil {
+		return nil, err
+	}
+	q := &laterQueue{scan: s, copies: name.family == retryFamily, held: map[string]map[uint64]Held{}}
+	q.span = span{info.Config.Name, s.Cluster.Subject(wire.Delayed, "*.*"), info.State.LastSeq}
+	if q.copies {
+		q.subject += ".>"
+	} else if s.filter.ID != "" {
+		q.subject = s.DelayedSubject(s.filter.ID)
+	}
+	return q, nil
+}
+
+func (q *laterQueue) read(ctx context.Context, after uint64, size int) (b batch, err error) {
+	first, err := q.readSpan(ctx, q.span, after, 1)
+	if len(first) == 0 {
+		return b, err
+	}
+	if q.sparse {
+		size = min(size, sparseBatchSize)
+	}
+	if !q.copies && q.filter.ID != "" {
+		size = 1
+	}
+	info := q.infos[wire.Later]
+	largest := max(len(first[0].Data), int(info.State.Bytes/max(info.State.Msgs, 1)), 1)
+	n := min(uint64(min(size-1, maxBatchBytes/largest)), q.end-first[0].Seq)
+	all, err := read.GetRange(ctx, q.NC, q.stream, first[0].Seq+1, int(n))
+	b.last, b.more = first[0].Seq+n, true
+	for _, stored := range append(first, all...) {
+		family, name := q.Cluster.ParseSubject(stored.Subject)
+		if family != wire.Delayed || strings.Count(name, ".") > 1 != q.copies {
+			continue
+		}
+		b.scanned++
+		m, ok, err := q.classify(ctx, stored)
+		if err != nil {
+			return b, err
+		}
+		if ok {
+			b.waiting = append(b.waiting, m)
+		}
+	}
+	q.sparse = 4*b.scanned < int(n)
+	return b, err
+}
+
+// classify decodes a message of LATER, and returns false unless it is one that waits for a handler.
+func (q *laterQueue) classify(ctx context.Context, stored read.Message) (Message, bool, error) {
+	target := stored.Header.Get(wire.HeaderScheduleTarget)
+	due, once := cron.At(stored.Header.Get(wire.HeaderSchedule))
+	if !once || strings.HasPrefix(stored.Subject, q.Cluster.ScheduleSubject("")) || q.isDeadLetter(target) {
+		return Message{}, false, nil
+	}
+	m := q.Decode(stored, target)
+	switch {
+	case strings.HasPrefix(stored.Subject, q.Cluster.Subject(wire.Delayed, wire.BlockedName(""))):
+	case q.isBackup(stored):
+		held, err := q.isHeld(ctx, m)
+		return m, held, err
+	case m.Failures > 0:
+		m.State, m.Due = Retrying, due
+	default:
+		m.State, m.Due = Delayed, due
+	}
+	return m, true, nil
+}
+
+// isDeadLetter reports whether a subject is that of a dead letter on its way to DEAD.
+func (s *scan) isDeadLetter(subject string) bool {
+	return strings.HasPrefix(s.Cluster.Destination(subject), wire.DeadLetter.Relative(""))
+}
+
+// isBackup reports whether m stands in for a message that is on a node. A retry resets the count of deliveries.
+func (q *laterQueue) isBackup(m read.Message) bool {
+	deliveries, _ := strconv.Atoi(m.Header.Get(wire.HeaderDeliveries))
+	return q.copies && deliveries > 0
+}
+
+// originalOf returns the sequence in MAIL of which m is a copy, or 0.
+func (q *laterQueue) originalOf(m Message) uint64 {
+	rest, _ := strings.CutPrefix(m.Subject, q.Cluster.Subject(wire.Delayed, q.Cluster.Stream(wire.Mail)+"."))
+	rest, _, _ = strings.Cut(rest, ".")
+	seq, _ := strconv.ParseUint(rest, 10, 64)
+	return seq
+}
+
+// isHeld reports whether m is the backup of a mailbox message whose handler has not started.
+func (q *laterQueue) isHeld(ctx context.Context, m Message) (bool, error) {
+	seq := q.originalOf(m)
+	if seq == 0 || m.Node == "" {
+		return false, nil
+	}
+	if q.held[m.Node] == nil {
+		held, _, err := q.askHeld(ctx, queueName{wire.Mailbox, m.Node})
+		if err != nil {
+			return false, err
+		}
+		q.held[m.Node] = held
+	}
+	return q.held[m.Node][seq] == Held{Waiting: true, BackedUp: true}, nil
+}
+
+func (q *laterQueue) remove(ctx context.Context, ms []Message) (int, error) {
+	var seqs []uint64
+	for _, m := range ms {
+		if seq := q.originalOf(m); m.State == Ready && seq > 0 {
+			q.releaseLater(queueName{wire.Mailbox, m.Node}, seq) // The node removes the backup, which it would otherwise store again.
+		} else {
+			seqs = append(seqs, m.Seq)
+		}
+	}
+	n, err := deleteAll(ctx, q.NC, q.stream, seqs)
+	return n + len(ms) - len(seqs), err
+}
+
+func (q *laterQueue) makeDue(ctx context.Context, m Message) (bool, error) {
+	return q.MakeDue(ctx, m.Message)
+}

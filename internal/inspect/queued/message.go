@@ -1,0 +1,137 @@
+package queued
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// State says why a message is waiting.
+type State string
+
+// The states.
+const (
+	Ready    State = "ready"    // It waits for its turn.
+	Delayed  State = "delayed"  // It waits for its due time.
+	Retrying State = "retrying" // It waits for the end of a backoff.
+)
+
+// Message is a message that is waiting.
+type Message struct {
+	read.Message
+	Ref                             string
+	State                           State
+	Kind, ID, Key, Lane, Node, From string
+	Failures                        int
+	Sent, Due                       time.Time
+	Group                           string // the consumer group of an event
+
+	// Destination is where a replay of the message's dead letter goes. Origin names an event's pass over its stream.
+	Destination, Origin string
+
+	mark    string // of an event; see events.MarkName
+	gapFrom uint64 // all events from this sequence up to this event are finished
+}
+
+// Filter selects the messages that match all of its non-zero fields. cluster.QueuedFilter documents them.
+type Filter struct {
+	Kind, Key, Lane, Node, ID string
+	Group                     string
+	State                     State
+	Header                    map[string]string
+	SentBefore                time.Time
+	After                     string
+	Limit                     int
+	All                       bool
+	Progress                  func(Progress)
+}
+
+// Progress reports how far a search has come.
+type Progress struct {
+	Scanned, Matched int
+	Cursor           string
+}
+
+// check reports all problems of the filter.
+func (f *Filter) check() error {
+	var problems []error
+	if f.Kind != "" && f.Kind != wire.NoKind {
+		problems = append(problems, wire.CheckKind(f.Kind))
+	}
+	if f.Group != "" {
+		problems = append(problems, wire.CheckGroup(f.Group))
+	}
+	if f.Node != "" {
+		problems = append(problems, wire.CheckNode(f.Node))
+	}
+	if !slices.Contains([]State{"", Ready, Delayed, Retrying}, f.State) {
+		problems = append(problems, fmt.Errorf("unknown state %.40q: use %s, %s or %s", f.State, Ready, Delayed, Retrying))
+	}
+	if f.Limit < 0 {
+		problems = append(problems, fmt.Errorf("the limit is %d: use 1 or more, or 0 for none", f.Limit))
+	}
+	if f.After != "" {
+		_, err := parseCursor(f.After)
+		problems = append(problems, err)
+	}
+	return outcome.Invalid(errors.Join(problems...))
+}
+
+// isSelective reports whether the filter names what it is meant to match. A state or a time alone would match the
+// messages of every kind.
+func (f *Filter) isSelective() bool {
+	return f.Kind != "" || f.Group != "" || f.Key != "" || f.Lane != "" || f.Node != "" || f.ID != "" || len(f.Header) > 0
+}
+
+// needsContents reports whether the filter depends on something that only the stored message reveals.
+func (f *Filter) needsContents() bool {
+	return f.ID != "" || f.Group != "" || len(f.Header) > 0 || !f.SentBefore.IsZero()
+}
+
+func (f *Filter) matches(m *Message) bool {
+	for name, value := range f.Header {
+		if !hasHeader(m.Header, name, value) {
+			return false
+		}
+	}
+	return allows(f.Kind, m.Kind) && allows(f.Key, m.Key) && allows(f.Lane, m.Lane) && allows(f.Node, m.Node) &&
+		allows(f.Group, m.Group) && allows(f.ID, m.ID) && allows(f.State, m.State) &&
+		(f.SentBefore.IsZero() || m.wasSentBefore(f.SentBefore))
+}
+
+// allowsKind reports whether messages of a kind can match.
+func (f *Filter) allowsKind(kind string) bool {
+	group, _, isSubscription := wire.ParseSubscriptionKind(kind)
+	return allows(f.Kind, kind) && (f.Group == "" || isSubscription && group == f.Group)
+}
+
+// wasSentBefore also considers when a delayed message was accepted, because its Sent changes when it becomes due.
+func (m *Message) wasSentBefore(t time.Time) bool {
+	if m.Sent.Before(t) {
+		return true
+	}
+	accepted, err := strconv.ParseInt(m.Header.Get(wire.HeaderAccepted), 10, 64)
+	return err == nil && time.Unix(0, accepted).Before(t)
+}
+
+// allows reports whether a field of a filter is unset or has the given value.
+func allows[T ~string](field, value T) bool { return field == "" || field == value }
+
+// hasHeader ignores the case of the name, like the filter for dead letters.
+func hasHeader(h nats.Header, name, value string) bool {
+	for have, values := range h {
+		if strings.EqualFold(have, name) && slices.Contains(values, value) {
+			return true
+		}
+	}
+	return false
+}

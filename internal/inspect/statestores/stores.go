@@ -1,0 +1,172 @@
+// Package statestores lists and reads the stores of package state without knowing their Go types, for the dashboard and the
+// catga command. Unlike state.Open, it never creates a bucket.
+package statestores
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+var (
+	// ErrNoStore means that the cluster has no store with the given name.
+	ErrNoStore = outcome.WithStatus(http.StatusNotFound, "no such state store")
+	// ErrNoKey means that the store has no value for the key.
+	ErrNoKey = outcome.WithStatus(http.StatusNotFound, "not found")
+)
+
+// HeaderOperation marks the tombstone of a deleted key.
+const HeaderOperation = "KV-Operation"
+
+// IsAbsent reports whether m means that the key has no value: m is missing, a tombstone, or the server's expiry marker.
+func IsAbsent(m read.Message) bool {
+	return m.Seq == 0 || m.Header.Get(HeaderOperation) != "" || m.Header.Get(jetstream.MarkerReasonHeader) != ""
+}
+
+// Info describes a store.
+type Info struct {
+	Name            string
+	Entries         int // The number of keys, including deleted ones.
+	Bytes, MaxBytes int64
+	Changed         time.Time // The time of the last write, or zero.
+}
+
+// Entry is a key with its value.
+type Entry struct {
+	Key      string
+	Value    []byte // JSON, unless another program has written it.
+	Revision uint64
+	Changed  time.Time
+}
+
+// List returns the stores of a cluster, sorted by name. The NATS user must be allowed to list the account's streams.
+func List(ctx context.Context, nc *nats.Conn, cluster string) (all []Info, err error) {
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return nil, err
+	}
+	names := wire.Cluster(cluster)
+	err = natsio.RetryLargeRead(ctx, func(ctx context.Context) error {
+		all = nil
+		list := js.ListStreams(ctx)
+		for info := range list.Info() {
+			// Names may contain "_", so the prefix alone would also match the stores of the cluster "shop_eu" for "shop".
+			name, ok := strings.CutPrefix(info.Config.Name, names.StateBucket("").Stream())
+			if feed := info.Config.RePublish; ok && feed != nil && feed.Destination == names.StateFeedSubject(name, ">") {
+				all = append(all, Info{
+					Name: name, Entries: int(info.State.Msgs), Bytes: int64(info.State.Bytes), MaxBytes: info.Config.MaxBytes,
+					Changed: info.State.LastTime,
+				})
+			}
+		}
+		if err := list.Err(); err != nil {
+			return access.ExplainTimeout(nc, err, "$JS.API.STREAM.LIST")
+		}
+		return read.ConfirmCluster(ctx, nc, names)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list state stores: %w", err)
+	}
+	slices.SortFunc(all, func(a, b Info) int { return strings.Compare(a.Name, b.Name) })
+	return all, nil
+}
+
+// Get returns the value of a key. The error may wrap ErrNoStore or ErrNoKey.
+func Get(ctx context.Context, nc *nats.Conn, cluster, store, key string) (Entry, error) {
+	part, err := wire.Escape("the key", key)
+	if err != nil {
+		return Entry{}, outcome.Invalid(err)
+	}
+	bucket, _, err := findBucket(ctx, nc, cluster, store)
+	if err != nil {
+		return Entry{}, err
+	}
+	var m read.Message
+	err = natsio.RetryLargeRead(ctx, func(ctx context.Context) (err error) {
+		m, _, err = read.GetLarge(ctx, nc, bucket.Stream(), read.Query{LastBySubj: bucket.KeySubject(part)})
+		return err
+	})
+	if err == nil && IsAbsent(m) {
+		err = ErrNoKey
+	}
+	if err != nil {
+		return Entry{}, fmt.Errorf("get %.200q in state store %s: %w", key, store, err)
+	}
+	return newEntry(bucket, m), nil
+}
+
+const pageSize, pageBytes = 16384, 4 << 20 // The limits of one read, for which the server may visit every key.
+
+// Scan yields the values whose revision is greater than after, least recently changed first. A key that changes during
+// the scan can be yielded again. An error, which may wrap ErrNoStore, ends the sequence.
+func Scan(ctx context.Context, nc *nats.Conn, cluster, store string, after uint64) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		bucket, last, err := findBucket(ctx, nc, cluster, store)
+		if err != nil {
+			yield(Entry{}, err)
+			return
+		}
+		if after >= last {
+			return
+		}
+		q := read.Query{Seq: after + 1, NextBySubj: ">", Batch: pageSize, MaxBytes: pageBytes}
+		for m, err := range read.All(ctx, nc, bucket.Stream(), q) {
+			if err != nil {
+				yield(Entry{}, fmt.Errorf("read state store %s: %w", store, err))
+				return
+			}
+			// Under constant writes the leader always has more, so a page that reaches the end also completes the scan.
+			if !IsAbsent(m) && !yield(newEntry(bucket, m), nil) || m.Seq >= last && m.Pending() == 0 {
+				return
+			}
+		}
+	}
+}
+
+// findBucket returns the bucket of an existing store and its latest revision.
+func findBucket(ctx context.Context, nc *nats.Conn, cluster, store string) (bucket wire.Bucket, last uint64, err error) {
+	if err := wire.CheckStore(store); err != nil {
+		return "", 0, outcome.Invalid(err)
+	}
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return "", 0, err
+	}
+	bucket = wire.Cluster(cluster).StateBucket(store)
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		info, err := read.CurrentInfo(ctx, js, bucket.Stream())
+		if err == nil {
+			last = info.State.LastSeq
+		} else if errors.Is(err, jetstream.ErrStreamNotFound) {
+			err = cmp.Or(read.ConfirmCluster(ctx, nc, wire.Cluster(cluster)), err)
+		}
+		return err
+	})
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		err = ErrNoStore
+	}
+	if err != nil {
+		return "", 0, fmt.Errorf("read state store %s: %w", store, err)
+	}
+	return bucket, last, nil
+}
+
+func newEntry(bucket wire.Bucket, m read.Message) Entry {
+	key := wire.Unescape(strings.TrimPrefix(m.Subject, bucket.KeySubject("")))
+	return Entry{Key: key, Value: m.Data, Revision: m.Seq, Changed: m.Time}
+}

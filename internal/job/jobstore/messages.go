@@ -1,0 +1,67 @@
+package jobstore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// messageTimeout limits how long an operation on a message waits for the bucket.
+const messageTimeout = 5 * time.Second
+
+// UpdateIfJob applies an event to the job of a message, and fires the timers that this makes due. It does nothing if the
+// message is not a job, if the event does not concern the job, or if the NATS user has no access to jobs.
+func (s *Store) UpdateIfJob(ctx context.Context, id string, e jobrecord.Event) (Change, error) {
+	if id == "" || !s.mayAccess(ctx) {
+		return Change{}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, messageTimeout)
+	defer cancel()
+	c, err := s.UpdateFunc(ctx, id, func(r *jobrecord.Record) jobrecord.Event {
+		if !r.IsJob() || r.IsFinal() {
+			return jobrecord.Sequence{}
+		}
+		return e
+	})
+	switch {
+	case errors.Is(err, natsio.ErrDenied):
+		s.denied.Store(true)
+		return c, nil
+	case errors.Is(err, natsio.ErrMissing), errors.Is(err, jobrecord.ErrNotFound), errors.Is(err, jobrecord.ErrEnded),
+		errors.Is(err, jobrecord.ErrLeftover):
+		return c, nil
+	case err == nil && c.Stored():
+		_ = s.UpdateTimers(ctx, c.Effects) // The reconciler repeats this.
+	}
+	return c, err
+}
+
+// mayAccess asks the server once, because the NATS user of a program without jobs may have no access to their bucket. A
+// denied request would be logged as a violation and time out.
+func (s *Store) mayAccess(ctx context.Context) bool {
+	if !s.checked.Load() {
+		need := []string{"$JS.API.STREAM.MSG.GET." + s.stream, s.cfg.Cluster.KeySubject(wire.Jobs, "*")}
+		s.denied.Store(access.CheckPermissions(ctx, s.cfg.NC, need, nil) != nil)
+		s.checked.Store(true)
+	}
+	return !s.denied.Load()
+}
+
+// Replay reopens the job of a dead letter and calls resend. If that is refused, the job has failed again.
+//
+// A record that cannot be updated does not prevent the replay, because a replayed message also reopens its job.
+func (s *Store) Replay(ctx context.Context, id string, e jobrecord.Reopen, resend func() error) error {
+	reopened, _ := s.UpdateIfJob(ctx, id, e)
+	err := resend()
+	if errors.Is(err, outcome.ErrNotDelivered) && reopened.Stored() {
+		// If this fails too, or the outcome is unknown, the reconciler completes the replay.
+		_, _ = s.UpdateIfJob(context.WithoutCancel(ctx), id, jobrecord.RevertReopen{Letter: e.Letter, Code: reopened.Before.Code})
+	}
+	return err
+}

@@ -1,0 +1,308 @@
+// Package jobstore reads and writes the records of jobs, which are entries of a JetStream KV bucket. Every write is a
+// compare-and-swap on the revision, and [Store.Update] is the loop that applies the events of package jobrecord.
+//
+//   - store.go reads and writes entries.
+//   - update.go applies events.
+//   - messages.go is for package routing, which decides the fate of messages that may be jobs, and origin.go carries
+//     what routing knows about such a message to its handler.
+package jobstore
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/storage/jobspace"
+	"github.com/catga/catga-go/internal/testing/testhook"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	// requestTimeout applies to a read or write of an entry, with its retries, if the caller has set no deadline.
+	requestTimeout = 30 * time.Second
+	// maxRequests is how many requests a Store has in flight.
+	maxRequests = 128
+	// msgIDLength gives the deduplication ID of a write 80 random bits. It is stored with every entry.
+	msgIDLength = 16
+	// addedHeaderBytes bounds the headers that the server adds when it republishes an entry or answers a direct get,
+	// without the names of the stream and the subject.
+	addedHeaderBytes = 200
+)
+
+// ErrConflict means that an entry has changed since it was read.
+var ErrConflict = errors.New("the job was modified concurrently")
+
+// Config configures a [Store].
+type Config struct {
+	NC      *nats.Conn   // the connection of the node
+	Cluster wire.Cluster // the cluster whose jobs are stored
+	// CreateBucket is called if the bucket is missing. Without it, the error then wraps [natsio.ErrMissing].
+	CreateBucket func(context.Context) error
+	// Node is the ID of the node.
+	Node string
+	// Log receives the warnings about the capacity of the bucket. It may be nil.
+	Log *slog.Logger
+	// NoProvision forbids raising the limit of the bucket.
+	NoProvision bool
+	// BeginWrite, if set, is called before a record is written. Its result is called with the new revision.
+	BeginWrite func(*jobrecord.Record) (written func(revision uint64))
+}
+
+// Store is the access of one node to the jobs of a cluster. It is safe for concurrent use.
+type Store struct {
+	// Space admits new jobs, and makes room for the writes of accepted ones.
+	Space *jobspace.Space
+
+	cfg    Config
+	js     jetstream.JetStream
+	stream string
+
+	permits     flight.Limiter[struct{}]
+	sharedReads flight.Group[string, read.Message]
+	groupReads  read.GroupRead
+	groupWrites write.GroupCommit
+
+	checked, denied atomic.Bool // see mayAccess
+}
+
+// New returns a Store. It performs no I/O.
+func New(cfg Config) *Store {
+	js, _ := jetstream.New(cfg.NC) // This fails only for an invalid option.
+	return &Store{
+		Space: jobspace.New(jobspace.Config{
+			NC: cfg.NC, Cluster: cfg.Cluster, Node: cfg.Node, Log: cfg.Log, NoProvision: cfg.NoProvision,
+		}),
+		cfg: cfg, js: js, stream: cfg.Cluster.Stream(wire.Jobs), permits: flight.Limiter[struct{}]{Max: maxRequests},
+	}
+}
+
+// Now returns the time that events are applied with.
+func (s *Store) Now() time.Time { return testhook.Of(s.cfg.NC).Now() }
+
+// Subject returns the subject of a job's record.
+func (s *Store) Subject(id string) string {
+	return s.cfg.Cluster.KeySubject(wire.Jobs, wire.JobKey(id))
+}
+
+// WithTimeout gives ctx the default timeout of a request, unless it has a deadline.
+func WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, requestTimeout)
+}
+
+// requestWithRetry retries a request while NATS is unavailable, and creates the bucket on first use. The timeout of an
+// attempt starts only when the request has a permit, so a crowd queues up in the node instead of timing out in the server.
+func (s *Store) requestWithRetry(ctx context.Context, request func(context.Context) error) error {
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	release, err := s.permits.Acquire(ctx, struct{}{})
+	if err != nil {
+		return err
+	}
+	defer release()
+	timedOut := false
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		if timedOut && s.cfg.CreateBucket != nil && read.MayCrossLeafNode(s.cfg.NC) {
+			// Across a leaf node, a write to a missing bucket times out instead of failing.
+			_ = s.cfg.CreateBucket(ctx) // The request reports any problem.
+		}
+		err := request(ctx)
+		timedOut = errors.Is(err, context.DeadlineExceeded)
+		notFound := natsio.Code(err) == jetstream.JSErrCodeStreamNotFound
+		switch {
+		case s.cfg.CreateBucket == nil && notFound:
+			return natsio.ErrMissing
+		case s.cfg.CreateBucket != nil && (notFound || errors.Is(err, jetstream.ErrNoStreamResponse)):
+			if err := s.cfg.CreateBucket(ctx); err != nil {
+				return err
+			}
+			return request(ctx)
+		}
+		return err
+	})
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", outcome.Ended(ctx), err)
+	}
+	return err
+}
+
+// ReadEntry returns an entry from the bucket's leader, because another replica may not have the latest step yet.
+func (s *Store) ReadEntry(ctx context.Context, subject string) (read.Message, error) {
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	get := func() (m read.Message, err error) {
+		err = s.requestWithRetry(ctx, func(ctx context.Context) (err error) {
+			m, _, err = read.Get(ctx, s.cfg.NC, s.stream, read.Query{LastBySubj: subject})
+			return err
+		})
+		return m, err
+	}
+	return s.sharedReads.Do(ctx, subject, func() (read.Message, error) {
+		return s.groupReads.ReadLast(ctx, s.cfg.NC, s.stream, subject, get)
+	})
+}
+
+// Read returns a job's record. Its State is empty if there is none.
+func (s *Store) Read(ctx context.Context, id string) (jobrecord.Record, error) {
+	m, err := s.ReadEntry(ctx, s.Subject(id))
+	if err != nil {
+		return jobrecord.Record{}, err
+	}
+	r, err := Decode(m)
+	r.ID = id
+	return r, err
+}
+
+// Decode returns the record in a message of the bucket.
+func Decode(m read.Message) (jobrecord.Record, error) {
+	r, err := jobrecord.Decode(m.Data)
+	r.Revision = m.Seq
+	r.Changed = m.Time
+	return r, err
+}
+
+// Write stores a record and advances its revision. It returns [ErrConflict] if the stored revision has changed since the
+// record was read. If the record may have been stored despite an error, that error wraps [outcome.ErrUnknown].
+func (s *Store) Write(ctx context.Context, r *jobrecord.Record) error {
+	return s.WriteWithTTL(ctx, r, r.TTL(s.Now()))
+}
+
+// WriteWithTTL is Write with another retention than the record's own.
+func (s *Store) WriteWithTTL(ctx context.Context, r *jobrecord.Record, ttl time.Duration) error {
+	data, err := s.encode(r)
+	if err != nil {
+		return err
+	}
+	return s.writeEncoded(ctx, r, data, ttl)
+}
+
+// create is Write for the first record of a job. It refuses the job if accepted ones need the space.
+func (s *Store) create(ctx context.Context, r *jobrecord.Record) error {
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	data, err := s.encode(r)
+	if err != nil {
+		return err
+	}
+	return s.Space.Admit(ctx, len(data), r.Notes.Parent != "", func(ctx context.Context) (err error) {
+		if r.Input.Body != nil && !s.Space.KeepsInput(r) { // Admit has measured the bucket.
+			if data, err = s.encode(r); err != nil {
+				return err
+			}
+		}
+		return s.writeEncoded(ctx, r, data, r.TTL(s.Now()))
+	})
+}
+
+// encode returns the stored form of a record, after removing from r what there is no space for.
+func (s *Store) encode(r *jobrecord.Record) ([]byte, error) {
+	if !s.Space.KeepsInput(r) {
+		r.Input = jobrecord.Input{}
+	}
+	data, err := jobrecord.Encode(r)
+	if r.IsFinal() && int64(len(data))+1024 > s.cfg.NC.MaxPayload() { // The result matters more than the rest.
+		r.Checkpoints = jobrecord.Checkpoints{}
+		r.Input = jobrecord.Input{}
+		r.Notes.Signals = nil
+		r.Attempts = nil
+		data, err = jobrecord.Encode(r)
+	}
+	return s.Space.Pad(r, data), err
+}
+
+func (s *Store) writeEncoded(ctx context.Context, r *jobrecord.Record, data []byte, ttl time.Duration) error {
+	written := func(uint64) {}
+	if s.cfg.BeginWrite != nil {
+		written = s.cfg.BeginWrite(r)
+	}
+	m := &nats.Msg{Subject: s.Subject(r.ID), Header: nats.Header{}, Data: data}
+	if err := s.WriteEntry(ctx, m, &r.Revision, ttl); err != nil {
+		return err
+	}
+	written(r.Revision)
+	return nil
+}
+
+// WriteEntry replaces the given revision of an entry of the bucket with m, and advances revision. It returns the errors
+// of [Store.Write].
+func (s *Store) WriteEntry(ctx context.Context, m *nats.Msg, revision *uint64, ttl time.Duration) error {
+	m.Header.Set(jetstream.MsgIDHeader, rand.Text()[:msgIDLength]) // This deduplicates a retry after a lost reply.
+	m.Header.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(*revision, 10))
+	m.Header.Set(jetstream.MsgTTLHeader, ttl.String())
+	// The server would accept such an entry, but a leaf node closes its connection over the copy.
+	if limit := s.cfg.NC.MaxPayload(); limit > 0 && int64(m.Size()+len(s.stream)+addedHeaderBytes) > limit {
+		return s.explainWriteError(nats.ErrMaxPayload)
+	}
+	ctx, cancel := WithTimeout(ctx)
+	defer cancel()
+	unconfirmed := false
+	publish := func(lost error) (seq uint64, err error) {
+		unconfirmed = unconfirmed || lost != nil
+		err = s.requestWithRetry(ctx, func(ctx context.Context) error {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			ack, err := s.js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
+			if err == nil {
+				seq = ack.Sequence
+			}
+			err = access.ExplainTimeout(s.cfg.NC, err, m.Subject)
+			unconfirmed = unconfirmed || natsio.MayBeStored(err) && !errors.Is(err, natsio.ErrDenied)
+			return err
+		})
+		return seq, err
+	}
+	err := s.Space.Write(ctx, len(m.Data), func() error {
+		seq, err := s.groupWrites.Write(ctx, s.js, m, publish)
+		if err == nil {
+			*revision = seq
+		}
+		return err
+	})
+	if err == nil {
+		return nil
+	}
+	if unconfirmed && !natsio.IsRevisionConflict(err) && natsio.FullnessOf(err) != natsio.StreamFull {
+		return outcome.Unknown(s.explainWriteError(err))
+	}
+	return s.explainWriteError(err)
+}
+
+// explainWriteError translates the error of a conditional write.
+func (s *Store) explainWriteError(err error) error {
+	switch {
+	case natsio.IsRevisionConflict(err):
+		return ErrConflict
+	case natsio.IsFull(err):
+		return natsio.ExplainFull(err, s.stream)
+	case errors.Is(err, nats.ErrMaxPayload):
+		return fmt.Errorf("%w: the result of a step, and the record of a job with its result, must not exceed %d bytes",
+			outcome.ErrTooLarge, s.cfg.NC.MaxPayload())
+	}
+	return err
+}
+
+// Confirm returns [ErrConflict] if the quorum has replaced a record that a partitioned leader has returned.
+func (s *Store) Confirm(ctx context.Context, r *jobrecord.Record) error {
+	err := s.requestWithRetry(ctx, func(ctx context.Context) error {
+		return write.ConfirmRevision(ctx, s.js, s.cfg.Cluster.Bucket(wire.Jobs), s.Subject(r.ID), r.Revision)
+	})
+	return s.explainWriteError(err)
+}

@@ -1,0 +1,94 @@
+// Package timers ends the wait of a suspended job early. The timer of such a job is its own message, scheduled in the
+// stream [wire.Waits]. Package routing stores timers and forwards them when they are due.
+package timers
+
+import (
+	"context"
+	"errors"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+var errUnconfirmed = errors.New("the replicas have not confirmed that the timer is missing")
+
+// Fire makes the named timer due now, if it exists. It retries while NATS is unavailable.
+func Fire(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return err
+	}
+	subject := c.Subject(wire.Timer, name)
+	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		m, ok, err := read.Get(ctx, nc, c.Stream(wire.Waits), read.Query{LastBySubj: subject})
+		switch {
+		case natsio.Code(err) == jetstream.JSErrCodeStreamNotFound:
+			return nil // No job has stored a timer yet.
+		case err != nil:
+			return err
+		case ok:
+			return FireMessage(ctx, js, m)
+		}
+		// A deposed leader answers reads for a few seconds, so only a write proves that there is no timer.
+		barrier := &nats.Msg{
+			Subject: c.Subject(wire.Timer, wire.BarrierKey), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
+		}
+		_, err = js.PublishMsg(ctx, barrier, jetstream.WithExpectLastSequenceForSubject(0, subject), jetstream.WithRetryAttempts(0))
+		if natsio.IsRevisionConflict(err) {
+			return errUnconfirmed
+		}
+		return access.ExplainTimeout(nc, err, barrier.Subject)
+	})
+}
+
+// FireMessage does in one write what the server does when the timer m is due: it stores the message at the timer's
+// target and removes the timer. If the server does the same, the two copies are deduplicated when they are forwarded.
+func FireMessage(ctx context.Context, js jetstream.JetStream, m read.Message) error {
+	due := &nats.Msg{Subject: m.Header.Get(wire.HeaderScheduleTarget), Data: m.Data, Header: nats.Header{
+		wire.HeaderScheduler: {m.Subject}, wire.HeaderScheduleNext: {wire.SchedulePurge},
+	}}
+	for name, values := range m.Header {
+		if !wire.IsNATSHeader(name) {
+			due.Header[name] = values
+		}
+	}
+	_, err := js.PublishMsg(ctx, due, jetstream.WithRetryAttempts(0))
+	return access.ExplainTimeout(js.Conn(), err, due.Subject)
+}
+
+// Remove deletes the named timer, if it exists.
+func Remove(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
+	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		_, err := write.Purge(ctx, nc, c.Stream(wire.Waits), c.Subject(wire.Timer, name), 0)
+		if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {
+			return nil
+		}
+		return err
+	})
+}
+
+// IsPending reports whether the named timer exists, or may be among the due timers that have yet to be forwarded.
+func IsPending(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) (bool, error) {
+	_, exists, err := read.Get(ctx, nc, c.Stream(wire.Waits), read.Query{LastBySubj: c.Subject(wire.Timer, name)})
+	if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {
+		return false, nil
+	}
+	if exists || err != nil {
+		return exists, err
+	}
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return false, err
+	}
+	due, err := read.Consumer(ctx, js, c.Stream(wire.Waits), wire.DueConsumer)
+	if err != nil {
+		return false, err
+	}
+	return due.NumPending > 0 || due.NumAckPending > 0, nil
+}

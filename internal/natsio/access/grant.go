@@ -1,0 +1,65 @@
+// Package access lists the subjects that a node's NATS user needs, and finds out which of them it lacks.
+//
+// [Grant] covers everything that a node may ever do. [Member] and [Messages] check the subset without which a node
+// cannot start. Add a new subject to Grant, but to the checks only if released nodes need it too: operators do not
+// change their NATS users before a rolling update.
+package access
+
+import "github.com/catga/catga-go/internal/wire"
+
+// Grant returns the subjects to which a node may publish and subscribe. If node is "*", they are valid for any node.
+// inbox is the connection's inbox prefix, provisions allows the node to create streams, and stores names the state stores
+// that it opens.
+func Grant(cluster, node, inbox string, provisions bool, stores []string) (publish, subscribe []string) {
+	c := wire.Cluster(cluster)
+	publish = []string{c.Absolute(">"), "$SYS.REQ.USER.INFO"}
+	subscribe = []string{
+		inbox + ".>", c.Subject(wire.Reply, node+".>"),
+		c.Subject(wire.Call, wire.CallToNode+node+".>"), c.CallSubject(">"), c.Subject(wire.Call, wire.CallToAll+">"),
+		c.Subject(wire.MemberFeed, wire.MemberKey("*")), c.Subject(wire.LockFeed, ">"), c.Subject(wire.KeyedFeed, ">"),
+		c.Subject(wire.NodeProbe, "*"), c.Subject(wire.ServerProbe, "*"), c.Subject(wire.Touch, ">"),
+		c.Subject(wire.TopicFeed, ">"), c.Subject(wire.JobFeed, "*"), c.Subject(wire.LaneFeed, ">"), c.Subject(wire.EventFeed, ">"),
+		"$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED.>", "$SRV.*", "$SRV.*." + cluster, "$SRV.*." + cluster + "." + node,
+	}
+	var streams, requests []string
+	for l := range wire.Layout() {
+		if l.IsBucket() {
+			publish = append(publish, c.KeySubject(l.Stream, l.WritableKeys(node)))
+		}
+		streams = append(streams, c.Stream(l.Stream))
+		requests = append(requests, apiSubjects(c.Stream(l.Stream), l.Access)...)
+	}
+	for _, store := range stores {
+		bucket := c.StateBucket(store)
+		publish = append(publish, bucket.KeySubject(">"))
+		subscribe = append(subscribe, c.StateFeedSubject(store, ">"))
+		streams = append(streams, bucket.Stream())
+		requests = append(requests, apiSubjects(bucket.Stream(), wire.StateAccess)...)
+	}
+	publish = append(publish, requests...)
+	if provisions {
+		publish = append(publish, "$JS.API.INFO")
+		for _, stream := range streams {
+			// A node shrinks existing streams if the account has too little storage for all of them.
+			publish = append(publish, "$JS.API.STREAM.CREATE."+stream, "$JS.API.STREAM.UPDATE."+stream)
+		}
+	}
+	return publish, subscribe
+}
+
+// apiSubjects returns the JetStream API subjects for reading a stream's info and for the operations in access.
+func apiSubjects(stream string, access wire.Access) []string {
+	subjects := []string{"$JS.API.STREAM.INFO." + stream}
+	allow := func(operation wire.Access, more ...string) {
+		if access&operation != 0 {
+			subjects = append(subjects, more...)
+		}
+	}
+	allow(wire.Get, "$JS.API.STREAM.MSG.GET."+stream)
+	allow(wire.DirectGet, "$JS.API.DIRECT.GET."+stream)
+	allow(wire.Delete, "$JS.API.STREAM.MSG.DELETE."+stream)
+	allow(wire.Purge, "$JS.API.STREAM.PURGE."+stream)
+	allow(wire.Consume, "$JS.API.CONSUMER.*."+stream+".>", "$JS.API.CONSUMER.MSG.NEXT."+stream+".*", "$JS.ACK."+stream+".>")
+	allow(wire.ListConsumers, "$JS.API.CONSUMER.LIST."+stream)
+	return subjects
+}

@@ -1,0 +1,162 @@
+package flight
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+const (
+	// maxGroupSize keeps a group well within RequestTimeout and the server's limits.
+	maxGroupSize = 500
+	// VerdictLifetime is how long a finding counts that groups are faster than individual requests, slower, or refused.
+	VerdictLifetime = 5 * time.Second
+)
+
+// Grouper merges concurrent requests into groups. A request waits only while others are in flight, unless the queue
+// lingers. At most one group is in flight, and one of its callers sends it. The zero value is ready to use.
+type Grouper[In, Out any] struct {
+	mu         sync.Mutex
+	queue      []*GroupedRequest[In, Out]
+	individual int       // the number of individual requests in flight
+	sending    bool      // whether a group is in flight
+	offUntil   time.Time // until when no request is queued
+	linger     linger
+	wakeUp     *time.Timer // fires when the queue has stopped lingering
+}
+
+// GroupPolicy says when a Grouper merges requests.
+type GroupPolicy struct {
+	Busy      int  // the number of individual requests in flight from which further ones queue up
+	MinSize   int  // the size from which a group is worth its cost
+	MayLinger bool // whether this request may be delayed until more have arrived
+}
+
+// GroupedRequest is one request of a group.
+type GroupedRequest[In, Out any] struct {
+	In    In
+	ready chan struct{} // closed once the caller may read the fields below
+
+	group    []*GroupedRequest[In, Out] // the requests that this caller has to send, beginning with its own
+	Out      Out
+	Answered bool
+	Lost     error // why it is unknown whether a group has carried out the request
+}
+
+// Send returns the answer that sendGroup has set for in, and otherwise the result of sendAlone, which gets the error that
+// sendGroup has set. sendGroup returns how long to send no further group. Other callers depend on it, so it is not
+// canceled with ctx, and needs a timeout.
+func (g *Grouper[In, Out]) Send(
+	ctx context.Context, p GroupPolicy, in In, sendAlone func(lost error) (Out, error),
+	sendGroup func(context.Context, []*GroupedRequest[In, Out]) (pause time.Duration),
+) (out Out, err error) {
+	patience := time.Duration(math.MaxInt64)
+	if deadline, ok := ctx.Deadline(); ok { // A group may take RequestTimeout, and must not overrun the deadline.
+		patience = time.Until(deadline) - natsio.RequestTimeout
+	}
+	if patience <= 0 || ctx.Err() != nil {
+		return sendAlone(nil)
+	}
+	r := &GroupedRequest[In, Out]{In: in, ready: make(chan struct{})}
+	g.update(p, func() { g.enqueue(p, r) })
+	if !awaitClose(ctx, r.ready, patience) {
+		switch {
+		case !g.withdraw(r):
+			<-r.ready // A write must not be sent after its caller has given up.
+		case ctx.Err() != nil:
+			return out, outcome.Ended(ctx)
+		default:
+			return sendAlone(nil)
+		}
+	}
+	if r.group != nil {
+		g.finishGroup(p, r.group, sendGroup(context.WithoutCancel(ctx), r.group))
+	}
+	if r.Answered {
+		return r.Out, nil
+	}
+	defer g.update(p, func() { g.individual-- })
+	return sendAlone(r.Lost)
+}
+
+// enqueue adds a request to the queue. The caller must hold the lock.
+func (g *Grouper[In, Out]) enqueue(p GroupPolicy, r *GroupedRequest[In, Out]) {
+	now := time.Now()
+	g.queue = append(g.queue, r)
+	if !g.linger.add(len(g.queue), p.MayLinger && !now.Before(g.offUntil), now) {
+		return
+	}
+	if g.wakeUp == nil {
+		g.wakeUp = time.AfterFunc(lingerGap, func() { g.update(p, func() {}) })
+	} else {
+		g.wakeUp.Reset(lingerGap)
+	}
+}
+
+// awaitClose reports whether c is closed before ctx is done and the timeout has passed.
+func awaitClose(ctx context.Context, c <-chan struct{}, timeout time.Duration) bool {
+	select {
+	case <-c:
+		return true
+	default:
+	}
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case <-c:
+		return true
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// update applies change under the lock, and then dispatches the queued requests that can proceed.
+func (g *Grouper[In, Out]) update(p GroupPolicy, change func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if change(); g.sending || len(g.queue) == 0 || g.linger.holds(time.Now()) {
+		return
+	}
+	switch off := time.Until(g.offUntil) > 0; {
+	case len(g.queue) >= p.MinSize && !off:
+		sender, size := g.queue[0], min(len(g.queue), maxGroupSize)
+		sender.group, g.queue, g.sending = g.queue[:size], slices.Clone(g.queue[size:]), true
+		close(sender.ready)
+	case g.individual < p.Busy, off:
+		for _, r := range g.queue {
+			close(r.ready)
+		}
+		g.individual, g.queue = g.individual+len(g.queue), nil
+	}
+}
+
+// withdraw removes a request from the queue. It returns false if the request has already been dispatched.
+func (g *Grouper[In, Out]) withdraw(r *GroupedRequest[In, Out]) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	i := slices.Index(g.queue, r)
+	if i >= 0 {
+		g.queue = slices.Delete(g.queue, i, i+1)
+	}
+	return i >= 0
+}
+
+func (g *Grouper[In, Out]) finishGroup(p GroupPolicy, group []*GroupedRequest[In, Out], pause time.Duration) {
+	g.update(p, func() {
+		g.sending, g.offUntil = false, time.Now().Add(pause)
+		for _, r := range group {
+			if !r.Answered {
+				g.individual++
+			}
+		}
+	})
+	for _, r := range group[1:] {
+		close(r.ready)
+	}
+}

@@ -1,0 +1,12 @@
+// Package provision creates, checks and updates the JetStream streams of a cluster.
+//
+// Ensure never changes the settings of an existing stream: size and age limits are up to the operator. If another
+// setting would break a guarantee, the error contains the command that fixes it. Any number of nodes may create the
+// same streams concurrently.
+//
+//   - ensure.go creates missing streams, size.go chooses their size and storage type, and replicas.go their replicas.
+//   - limits.go validates the limits that users choose, and update.go changes them on an existing stream.
+//   - layout.go turns an entry of wire.Layout into a stream configuration, and compare.go checks an existing one.
+//   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
+//   - elsewhere.go detects a second JetStream that stores the same messages.
+package provision

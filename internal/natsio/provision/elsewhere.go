@@ -1,0 +1,72 @@
+package provision
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+)
+
+// ErrSecondJetStream means that a second JetStream also stores the cluster's messages.
+var ErrSecondJetStream = errors.New("another JetStream behind a leaf node also stores the messages of this cluster, so they would run twice")
+
+// CheckSingleJetStream returns ErrSecondJetStream if a second JetStream has a stream with the same name and subject.
+// That happens when nodes connect to both sides of a leaf node link and each side runs JetStream: messages reach both
+// sides, but the nodes on each side see only each other.
+//
+// If this node's JetStream has the stream, CheckSingleJetStream waits up to wait for a second reply. Otherwise it
+// returns sooner.
+func CheckSingleJetStream(ctx context.Context, nc *nats.Conn, stream, subject string, wait time.Duration) error {
+	own, err := streamExists(ctx, nc, stream)
+	if err != nil {
+		return nil //nolint:nilerr // Ensure reports the problem.
+	}
+	limit := wait
+	if !own {
+		limit = time.Second // This applies only if a subscriber does not reply.
+	}
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	stored := 0
+	// Every stream that listens on the subject rejects this message, and includes its name in the rejection.
+	question := &nats.Msg{Subject: subject, Header: nats.Header{jetstream.ExpectedStreamHeader: {"?"}}}
+	err = natsio.CollectReplies(limited, nc, question, func(m *nats.Msg) bool {
+		var is struct{ Stream string }
+		if json.Unmarshal(m.Data, &is) == nil && is.Stream == stream {
+			stored++
+		}
+		return own && stored < 2 && m.Header.Get("Status") == ""
+	})
+	// Another node may be creating the stream, which accepts messages shortly before its server reports that it exists.
+	for end := time.Now().Add(natsio.RequestTimeout); err == nil && stored == 1 && !own && time.Now().Before(end); {
+		natsio.Sleep(ctx, natsio.RetryDelay)
+		own, err = streamExists(ctx, nc, stream)
+	}
+	if err == nil && stored > 0 && (stored > 1 || !own) {
+		return fmt.Errorf("%w: let all nodes use one of them, as docs/operations.md says, or give this cluster another name", ErrSecondJetStream)
+	}
+	return nil
+}
+
+func streamExists(ctx context.Context, nc *nats.Conn, stream string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	reply, err := nc.RequestWithContext(ctx, "$JS.API.STREAM.INFO."+stream, nil)
+	if err != nil {
+		return false, err
+	}
+	var answer struct{ Error *jetstream.APIError }
+	if err := json.Unmarshal(reply.Data, &answer); err != nil {
+		return false, err
+	}
+	if answer.Error != nil && answer.Error.ErrorCode != jetstream.JSErrCodeStreamNotFound {
+		return false, answer.Error
+	}
+	return answer.Error == nil, nil
+}

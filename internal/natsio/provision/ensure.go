@@ -1,0 +1,273 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	// defaultEnsureTimeout bounds Ensure if its context has no deadline.
+	defaultEnsureTimeout = 15 * time.Second
+
+	// A new replicated stream has no leader for a moment, and requests for it get no reply. The first request therefore
+	// times out quickly. Both the timeout and the backoff double with each attempt.
+	firstTimeout, maxTimeout = 300 * time.Millisecond, 5 * time.Second
+	firstBackoff, maxBackoff = 20 * time.Millisecond, 250 * time.Millisecond
+
+	warnInterval = 5 * time.Second // How often to log why NATS is not ready.
+)
+
+// versionKey is the stream metadata that holds the version of the stream's leader.
+const versionKey = "_nats.ver"
+
+// Options configure new streams.
+type Options struct {
+	Cluster     wire.Cluster // The cluster whose other streams a new one resembles. It may be empty.
+	Replicas    int          // Default: as many as those have. The first gets 3 on a NATS cluster, otherwise 1.
+	NoProvision bool         // Makes a missing stream an error.
+	MaxBytes    int64        // For streams without a size of their own. Default: 1 GiB, or what the account allows.
+	Log         *slog.Logger // Nil disables logging.
+	// Configure, if not nil, sets the limits that the user has chosen for a stream. Such a size is never reduced to fit
+	// the account.
+	Configure func(*jetstream.StreamConfig)
+}
+
+// Check validates the options and reports all problems.
+func (o Options) Check() error {
+	var problems []error
+	if o.Replicas < 0 || o.Replicas > 5 {
+		problems = append(problems, fmt.Errorf("%d replicas: use 1 to 5, or 0 for the default", o.Replicas))
+	}
+	if o.MaxBytes != 0 && o.MaxBytes < minStreamBytes {
+		problems = append(problems, fmt.Errorf("a stream of %d bytes is too small: use 1 MiB or more, or 0 for the default", o.MaxBytes))
+	}
+	return errors.Join(problems...)
+}
+
+// Ensure creates the missing streams and checks the existing ones. Pass all streams in one call, so that a limited
+// account's storage is shared between them.
+//
+// The error may wrap ErrServerTooOld, ErrNoJetStream, ErrDenied, ErrMissing, ErrDiffers or the context's error.
+func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.StreamConfig) error {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, defaultEnsureTimeout)
+		defer cancel()
+	}
+	if err := natsio.CheckVersion(nc.ConnectedServerVersion()); err != nil {
+		return err
+	}
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return err
+	}
+	a := provisioner{Options: o, nc: nc, js: js, maxBytes: math.MaxInt64, existing: map[string]jetstream.StreamConfig{}}
+	if a.Log == nil {
+		a.Log = slog.New(slog.DiscardHandler)
+	}
+	if a.Configure == nil {
+		a.Configure = func(*jetstream.StreamConfig) {}
+	}
+	a.defaultReplicas = a.Replicas == 0
+	var reason error
+	pause, said := firstBackoff, time.Now()
+	for a.timeout = firstTimeout; ; a.timeout, pause = min(2*a.timeout, maxTimeout), min(2*pause, maxBackoff) {
+		err := a.provisionOnce(ctx, want)
+		if !isTransient(err) {
+			return err
+		}
+		if reason == nil || !errors.Is(err, natsio.ErrNoAnswer) { // A server's error explains more than a timeout.
+			reason = err
+		}
+		if time.Since(said) > warnInterval {
+			a.Log.Warn("NATS is not ready; retrying", "err", reason)
+			said = time.Now()
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%w (%w)", reason, context.Cause(ctx))
+		case <-time.After(pause):
+		}
+	}
+}
+
+// provisioner holds the state that Ensure keeps between its attempts.
+type provisioner struct {
+	Options
+	nc              *nats.Conn
+	js              jetstream.JetStream
+	timeout         time.Duration // The timeout of each request.
+	defaultReplicas bool          // Replicas was not set explicitly.
+	maxBytes        int64         // The largest size that the servers may still accept.
+	created         []jetstream.StreamConfig
+	existing        map[string]jetstream.StreamConfig // The streams that have been looked up or created, by name.
+}
+
+func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.StreamConfig) error {
+	var missing []jetstream.StreamConfig
+	known := Replication{}
+	for _, c := range want {
+		have, err := a.readConfig(ctx, c.Name)
+		known[c.Name] = have.Replicas
+		switch {
+		case errors.Is(err, jetstream.ErrStreamNotFound):
+			missing = append(missing, c)
+		case err != nil:
+			return explainStreamError(err, c)
+		default:
+			if err := cmp.Or(natsio.CheckVersion(have.Metadata[versionKey]), checkConfig(have, c)); err != nil {
+				return err
+			}
+			a.warnIfLimitsDiffer(have)
+		}
+	}
+	server, connected := ConnectedServer(a.nc)
+	if !connected {
+		return fmt.Errorf("%w: %w", natsio.ErrNoAnswer, nats.ErrDisconnected)
+	}
+	err := natsio.CheckVersion(server.Version)
+	if err != nil || len(missing) == 0 {
+		return err
+	}
+	if a.NoProvision {
+		return fmt.Errorf("%w: %s: create it with `nats stream add`, or unset Config.NoProvision", natsio.ErrMissing, missing[0].Name)
+	}
+	if err := checkStreamCase(ctx, a.js, missing); err != nil {
+		return err
+	}
+	usual, err := a.chooseReplicas(ctx, server, known)
+	if err != nil {
+		return err
+	}
+	a.Replicas = cmp.Or(a.Replicas, usual)
+	for i, c := range missing {
+		if err := a.createStream(ctx, c, len(missing)-i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readConfig returns the configuration of an existing stream.
+func (a *provisioner) readConfig(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
+	err = a.sendRequest(ctx, "$JS.API.STREAM.INFO."+name, func(ctx context.Context) error {
+		s, err := a.js.Stream(ctx, name)
+		if err == nil {
+			config = s.CachedInfo().Config
+			a.existing[name] = config
+		}
+		return err
+	})
+	return config, err
+}
+
+// warnIfLimitsDiffer warns if an existing stream does not have the limits that the user has chosen for it.
+func (a *provisioner) warnIfLimitsDiffer(have jetstream.StreamConfig) {
+	want := have
+	if a.Configure(&want); LimitsOf(want) != LimitsOf(have) {
+		a.Log.Warn("Config.Streams applies only to new streams; change this one with `catga streams set`",
+			"stream", have.Name, "limits", LimitsOf(have), "configured", LimitsOf(want))
+	}
+}
+
+// createStream creates one of the missing streams.
+func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig, missing int) error {
+	var account *jetstream.AccountInfo // Nil if the user may not read it.
+	err := a.sendRequest(ctx, "$JS.API.INFO", func(ctx context.Context) (err error) {
+		account, err = a.js.AccountInfo(ctx)
+		return err
+	})
+	if err != nil && !errors.Is(err, natsio.ErrDenied) {
+		return explainStreamError(err, c)
+	}
+	if account != nil {
+		countReplicas(&account.Tier, a.existing)
+	}
+	given, wanted := c, cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
+	c.Replicas = a.Replicas
+	planned, storage := planStorage(min(wanted, a.maxBytes), account, c.Replicas, missing)
+	c.MaxBytes, c.Storage = 0, storage
+	a.Configure(&c)
+	chosen := c.MaxBytes > 0
+	c.MaxBytes = cmp.Or(c.MaxBytes, planned)
+	// A stream that is deleted and recreated must never reuse a sequence, or late acks for old messages would count for
+	// new ones.
+	c.FirstSeq = cmp.Or(c.FirstSeq, uint64(time.Now().UnixMicro()))
+	for {
+		err := a.sendRequest(ctx, "$JS.API.STREAM.CREATE."+c.Name, func(ctx context.Context) error {
+			s, err := a.js.CreateStream(ctx, c)
+			if err == nil {
+				a.existing[c.Name] = c
+				err = natsio.CheckVersion(s.CachedInfo().Config.Metadata[versionKey])
+			}
+			return err
+		})
+		switch {
+		case natsio.Code(err) == codeReplicasNotSupported && a.defaultReplicas && a.Replicas > 1:
+			a.Replicas = 1 // A single server with a leaf node reports a cluster name.
+			return a.createStream(ctx, given, missing)
+		case err == nil && chosen:
+			return nil
+		case err == nil:
+			a.created = append(a.created, c)
+			if c.MaxBytes < min(wanted, smallBytes) {
+				a.Log.Warn("NATS has little free storage, so a new stream is small and will fill up soon: raise the limits of the server or account, then resize it with `catga streams set`", "stream", c.Name, "bytes", c.MaxBytes)
+			}
+			return nil
+		case !cannotReserve(err), chosen, c.MaxBytes <= minStreamBytes:
+			return explainStreamError(err, c)
+		}
+		// The servers have less free storage than that, and do not say how much. The other missing streams need a share
+		// of it.
+		a.maxBytes = max(c.MaxBytes/int64(2*missing), minStreamBytes)
+		c.MaxBytes = a.maxBytes
+		if err := a.shrinkCreated(ctx); err != nil {
+			return explainStreamError(err, c)
+		}
+	}
+}
+
+// shrinkCreated reduces the streams that this call has created to the size of the next one.
+func (a *provisioner) shrinkCreated(ctx context.Context) error {
+	for i := range a.created {
+		c := &a.created[i]
+		if c.MaxBytes <= a.maxBytes {
+			continue
+		}
+		c.MaxBytes = a.maxBytes
+		a.existing[c.Name] = *c
+		err := a.sendRequest(ctx, "$JS.API.STREAM.UPDATE."+c.Name, func(ctx context.Context) error {
+			_, err := a.js.UpdateStream(ctx, *c)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendRequest runs send, which makes one request on subject, and explains a missing reply.
+func (a *provisioner) sendRequest(ctx context.Context, subject string, send func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	err := send(ctx)
+	for _, lost := range []error{context.DeadlineExceeded, context.Canceled, nats.ErrTimeout, nats.ErrDisconnected, nats.ErrReconnectBufExceeded} {
+		if errors.Is(err, lost) {
+			return cmp.Or(access.PublishDenied(a.nc, subject), fmt.Errorf("%w on %s", natsio.ErrNoAnswer, subject))
+		}
+	}
+	return err
+}

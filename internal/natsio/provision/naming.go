@@ -1,0 +1,63 @@
+package provision
+
+import (
+	"context"
+	"fmt"
+	"maps"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// ChooseNaming returns the scheme for the names of a cluster's consumers. A node calls it before it creates the consumers
+// for the given kinds. work is the current info of the stream [wire.Work].
+//
+// A recorded scheme wins, and a cluster that already has consumers keeps the classic names. Otherwise the server's file
+// system decides, so nodes that start concurrently agree whatever their own operating system is. Only
+// [wire.PortableNaming] is recorded, which needs permission to provision streams; the error wraps [natsio.ErrDiffers] without it.
+//
+// Classic names cannot tell letter case apart on a file system that ignores it, as that of macOS does by default.
+// ChooseNaming returns an error if the node or one of its kinds would collide with another one there.
+func ChooseNaming(
+	ctx context.Context, js jetstream.JetStream, o Options, c wire.Cluster, work *jetstream.StreamInfo, node string, kinds []string,
+) (wire.Naming, error) {
+	naming, err := wire.ParseNaming(work.Config.Metadata)
+	if err != nil || naming != wire.ClassicNaming || work.Config.Storage == jetstream.MemoryStorage {
+		return naming, err
+	}
+	// The probe uses another stream, so that no other node mistakes its consumers for those of an existing cluster.
+	if work.State.Consumers == 0 && rejectsWindowsNames(ctx, js, c.Stream(wire.Mail), node) {
+		return wire.PortableNaming, recordNaming(ctx, js, o, work.Config, wire.PortableNaming)
+	}
+	var consumers []string
+	for _, kind := range kinds {
+		consumers = append(consumers, naming.WorkConsumer(kind))
+	}
+	if err := checkConsumerCase(ctx, js, c.Stream(wire.Work), node, consumers...); err != nil {
+		return naming, err
+	}
+	return naming, checkConsumerCase(ctx, js, c.Stream(wire.Mail), node, naming.NodeConsumer(node))
+}
+
+// recordNaming adds a scheme to the metadata of a stream.
+func recordNaming(ctx context.Context, js jetstream.JetStream, o Options, cfg jetstream.StreamConfig, naming wire.Naming) error {
+	if o.NoProvision {
+		return fmt.Errorf("%w: %s: the NATS server's file system needs other consumer names: unset Config.NoProvision, or "+
+			"fix it with: nats stream edit %s --metadata=%s=%s --force", natsio.ErrDiffers, cfg.Name, cfg.Name, wire.NamingKey, naming)
+	}
+	metadata := map[string]string{}
+	maps.Copy(metadata, cfg.Metadata)
+	maps.Copy(metadata, naming.Metadata())
+	cfg.Metadata = metadata
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		_, err := js.UpdateStream(ctx, cfg)
+		return access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.UPDATE."+cfg.Name)
+	})
+	if err != nil {
+		return fmt.Errorf("record the scheme for consumer names in stream %s: %w", cfg.Name, err)
+	}
+	return nil
+}

@@ -1,0 +1,123 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// Describe returns the configuration and state of a stream. The error wraps ErrMissing if it does not exist.
+func Describe(ctx context.Context, js jetstream.JetStream, stream string) (info *jetstream.StreamInfo, err error) {
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		info, err = read.PeekInfo(ctx, js, stream)
+		return err
+	})
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, fmt.Errorf("%w: %s: it is created on first use, with the limits in Config.Streams", natsio.ErrMissing, stream)
+	}
+	return info, err
+}
+
+// StateStreams returns the names of the streams that may back the state stores of a cluster, sorted. It returns none if
+// the connection's user may not list streams. A name can also belong to a cluster whose name starts with that of c.
+func StateStreams(ctx context.Context, nc *nats.Conn, c wire.Cluster) []string {
+	names := slices.DeleteFunc(listNames(ctx, nc, "$JS.API.STREAM.NAMES"), func(name string) bool {
+		s, _ := c.LookupStream(name)
+		return s.Store == "" || s.Name != name
+	})
+	slices.Sort(names)
+	return names
+}
+
+// Update changes the limits of an existing stream. Unless force is set, it returns [outcome.ErrWouldDiscard] instead of
+// making NATS remove messages.
+func Update(
+	ctx context.Context, js jetstream.JetStream, have *jetstream.StreamInfo, l Limits, force bool,
+) (*jetstream.StreamInfo, error) {
+	if !force {
+		if l.MaxPerSubject > 0 {
+			var err error
+			if have, err = read.Info(ctx, js, have.Config.Name, ">"); err != nil {
+				return nil, err
+			}
+		}
+		if err := checkDiscards(have, l); err != nil {
+			return nil, fmt.Errorf("%w: %w: choose a higher limit, or force the change", outcome.ErrWouldDiscard, err)
+		}
+	}
+	c := have.Config
+	l.Apply(&c)
+	if c.MaxAge > 0 {
+		c.Duplicates = min(c.Duplicates, c.MaxAge)
+	}
+	return updateConfig(ctx, js, c)
+}
+
+// checkDiscards describes the messages that a stream would lose under the limits l.
+func checkDiscards(have *jetstream.StreamInfo, l Limits) error {
+	old, state := LimitsOf(have.Config), have.State
+	// Messages arrive until the change takes effect, so a smaller stream needs some space to spare. A stream with
+	// schedules evicts them when it is full, and needs half of its size for the messages that become due.
+	need := int64(state.Bytes + state.Bytes/10)
+	if have.Config.AllowMsgSchedules {
+		need = int64(2 * state.Bytes)
+	}
+	if isLower(l.MaxBytes, old.MaxBytes) && l.MaxBytes < need {
+		return fmt.Errorf("%s holds %d bytes and needs a limit of at least %d", have.Config.Name, state.Bytes, need)
+	}
+	if age := have.TimeStamp.Sub(state.FirstTime); isLower(l.MaxAge, old.MaxAge) && state.Msgs > 0 && age > l.MaxAge {
+		return fmt.Errorf("the oldest message in %s is %v old", have.Config.Name, age.Round(time.Second))
+	}
+	for subject, n := range state.Subjects {
+		if isLower(l.MaxPerSubject, old.MaxPerSubject) && int64(n) > l.MaxPerSubject {
+			return fmt.Errorf("subject %s holds %d messages", subject, n)
+		}
+	}
+	return nil
+}
+
+// isLower reports whether a new limit is stricter than the old one.
+func isLower[T ~int64](limit, old T) bool { return limit > 0 && (old < 0 || limit < old) }
+
+// Upgrade enables the optional features that a stream of an earlier release, or one that an operator created, may lack.
+// It reports whether it changed the stream.
+func Upgrade(ctx context.Context, js jetstream.JetStream, s wire.Stream, c jetstream.StreamConfig) (bool, error) {
+	switch {
+	case s == wire.Later && !c.AllowMsgTTL:
+		c.AllowMsgTTL = true
+	case slices.Contains([]wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Topics, wire.Jobs}, s) && !c.AllowAtomicPublish:
+		c.AllowAtomicPublish = true
+	default:
+		return false, nil
+	}
+	_, err := updateConfig(ctx, js, c)
+	return err == nil, err
+}
+
+func updateConfig(ctx context.Context, js jetstream.JetStream, c jetstream.StreamConfig) (info *jetstream.StreamInfo, err error) {
+	var noSpace error // Retrying cannot help, although the server reports it like an outage.
+	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
+		s, err := js.UpdateStream(ctx, c)
+		switch {
+		case err == nil:
+			info = s.CachedInfo()
+		case cannotReserve(err):
+			noSpace = fmt.Errorf("NATS does not have %d bytes for %s: shrink other streams, or raise the storage limit of "+
+				"the server or account (%w)", c.MaxBytes, c.Name, err)
+			return nil
+		}
+		return access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.UPDATE."+c.Name)
+	})
+	return info, errors.Join(err, noSpace)
+}

@@ -1,0 +1,452 @@
+package read
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+)
+
+// A direct get is cheap, but the client cannot choose who answers it. A machine that has fallen silent keeps receiving
+// its share for over a minute, so a request that is not answered promptly is sent again (hedged). NATS also makes every
+// mirror answer for its origin, so an answer that names another stream is discarded. A "not found" names no stream, and
+// is therefore only a hint.
+
+const (
+	// minPatience is the least time that a direct get may take before it is hedged, and minLossyPatience the same while
+	// requests are known to get lost. The patience grows by patienceGrowth while nothing arrives.
+	minPatience, minLossyPatience, patienceGrowth = 20 * time.Millisecond, 500 * time.Microsecond, 4
+
+	// maxMirrorAnswers limits how often a request is repeated because a mirror has answered. Three replicas of a mirror
+	// beside an unreplicated stream exhaust it in one read out of a hundred.
+	maxMirrorAnswers = 16
+	// maxDoubtedMisses limits how often a request is repeated because a "not found" may have come from a mirror.
+	maxDoubtedMisses = 3
+
+	// How long a finding is remembered.
+	lossyPeriod       = 10 * time.Second
+	mirroredPeriod    = time.Minute
+	unreachablePeriod = time.Second
+	disabledPeriod    = 10 * time.Second
+	// deniedPause is how often to ask again whether the NATS user may use direct gets.
+	deniedPause = 10 * time.Minute
+)
+
+// errNoReplica means that direct gets do not reach the stream. The leader can still be asked.
+var errNoReplica = errors.New("no replica of the stream answers direct gets")
+
+// isUnusable reports whether an error of askReplicas means that only the leader can be asked.
+func isUnusable(err error) bool {
+	return errors.Is(err, errNoReplica) || errors.Is(err, natsio.ErrDenied)
+}
+
+func (r reader) directSubject() string { return "$JS.API.DIRECT.GET." + r.stream }
+
+// hedgeDelay returns how long to wait for the first reply to a direct get before it is hedged.
+func (o *streamFacts) hedgeDelay(now time.Time, page bool) time.Duration {
+	latency := *o.latency(page)
+	if now.Before(o.lossyUntil) {
+		return minLossyPatience + 2*latency
+	}
+	return minPatience + 4*latency
+}
+
+func (o *streamFacts) latency(page bool) *time.Duration {
+	if page {
+		return &o.pageLatency
+	}
+	return &o.messageLatency
+}
+
+// copiesFor returns how often each of the outstanding requests is sent at a time while requests get lost. The fewer
+// there are, the more a further round costs in comparison to a needless reply.
+func copiesFor(outstanding int, page bool) int {
+	switch {
+	case outstanding > 128:
+		return 1
+	case outstanding > 8, page:
+		return 2
+	}
+	return 3
+}
+
+// findAtReplica returns the message with a sequence if a replica supplies it without delay.
+func (r reader) findAtReplica(ctx context.Context, seq uint64) (Message, bool) {
+	o, now := r.facts(), time.Now()
+	if now.Before(o.lossyUntil) || now.Before(o.unusableUntil) {
+		return Message{}, false
+	}
+	// This is the hot path of keys and events. A plain request spares it the subscription that askReplicas needs.
+	patience := natsio.RequestTimeout
+	if !isSingleServer(r.nc) {
+		patience = o.hedgeDelay(now, false)
+	}
+	limited, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	reply, err := r.nc.RequestWithContext(limited, r.directSubject(), fmt.Appendf(nil, `{"seq":%d}`, seq))
+	if err == nil {
+		m := DecodeDirect(reply)
+		return m, m.Seq == seq && r.isOwn(m)
+	}
+	if limited.Err() == nil || ctx.Err() != nil {
+		return Message{}, false
+	}
+	found, err := r.askReplicas(ctx, Query{Seq: seq})
+	if err != nil || len(found[0]) == 0 {
+		return Message{}, false
+	}
+	return found[0][0], true
+}
+
+func (r reader) isOwn(m Message) bool {
+	return serverHeader(m.Header, jetstream.StreamHeader) == r.stream
+}
+
+// askUsableReplicas is askReplicas, except that it fails immediately if direct gets were recently found to be of no use.
+func (r reader) askUsableReplicas(ctx context.Context, queries ...Query) ([][]Message, error) {
+	if time.Now().Before(r.facts().unusableUntil) {
+		return nil, errNoReplica
+	}
+	return r.askReplicas(ctx, queries...)
+}
+
+// askReplicas sends pipelined direct gets, and returns for each the messages with which one replica has answered. None
+// may mean that there are none, that the replica lags, that a mirror has answered, or that the next message has
+// malformed headers.
+//
+// RequestTimeout applies to each reply rather than to all: when many nodes read concurrently, they would otherwise all
+// restart and never finish.
+func (r reader) askReplicas(ctx context.Context, queries ...Query) ([][]Message, error) {
+	if len(queries) == 0 {
+		return nil, nil
+	}
+	x := newExchange(r, queries)
+	defer x.unsubscribe()
+	if err := x.run(ctx); err != nil {
+		return nil, err
+	}
+	found := make([][]Message, len(queries))
+	for i := range x.requests {
+		found[i] = x.requests[i].messages
+	}
+	return found, nil
+}
+
+// exchange is the state of one call of askReplicas.
+type exchange struct {
+	reader
+	inbox       string
+	replies     chan *nats.Msg // to the first attempts, with capacity for all of them
+	lateReplies chan *nats.Msg // to any further attempts; nil until there is one
+	over        chan struct{}  // closed when no more of those are wanted
+	hasBegun    bool           // whether the first attempts have been sent
+	subs        []*nats.Subscription
+	requests    []directRequest
+	attempts    []attempt // The index is the last token of the reply subject.
+	outstanding int
+	round       int // how often requests have been hedged
+
+	page, hedges, lossy, mirrored bool
+
+	firstPatience time.Duration
+	measured      bool  // whether the latency has been recorded
+	configChecked bool  // whether the stream is known to allow direct gets
+	errorBefore   error // the last error of the connection before the first request
+}
+
+type directRequest struct {
+	body     []byte
+	messages []Message
+	source   int // the attempt that supplies the messages, once there are any
+	done     bool
+
+	mirrorAnswers, misses int // numbers of attempts
+}
+
+type attempt struct {
+	request, round int
+	sentAt         time.Time
+	answered       bool
+}
+
+func newExchange(r reader, queries []Query) *exchange {
+	o, now, page := r.facts(), time.Now(), queries[0].Batch > 0
+	x := &exchange{
+		reader: r, inbox: r.nc.NewInbox() + ".", requests: make([]directRequest, len(queries)), outstanding: len(queries),
+		page: page, hedges: !isSingleServer(r.nc), lossy: now.Before(o.lossyUntil), mirrored: now.Before(o.mirroredUntil),
+		firstPatience: min(o.hedgeDelay(now, page), natsio.RequestTimeout), errorBefore: r.nc.LastError(),
+	}
+	x.replies = make(chan *nats.Msg, x.copies()*len(queries)*(queries[0].Batch+1))
+	for i, q := range queries {
+		x.requests[i].body, _ = json.Marshal(q) // A Query always encodes.
+	}
+	return x
+}
+
+func (x *exchange) run(ctx context.Context) error {
+	err := x.sendOutstanding()
+	patience, silence := x.firstPatience, time.Duration(0)
+	quiet := time.NewTimer(patience)
+	defer quiet.Stop()
+	for err == nil && x.outstanding > 0 {
+		select {
+		case reply := <-x.replies:
+			patience, silence = x.firstPatience, 0
+			err = x.handleReply(reply)
+		case reply := <-x.lateReplies:
+			patience, silence = x.firstPatience, 0
+			err = x.handleLateReply(reply)
+		case <-quiet.C:
+			if len(x.replies) > 0 { // This process was slow, not the server.
+				break
+			}
+			if silence += patience; silence >= natsio.RequestTimeout {
+				return access.ExplainTimeout(x.nc, context.DeadlineExceeded, x.directSubject())
+			}
+			patience = min(patienceGrowth*patience, natsio.RequestTimeout-silence)
+			err = x.handleSilence(ctx)
+		case <-ctx.Done():
+			return access.ExplainTimeout(x.nc, ctx.Err(), x.directSubject())
+		}
+		quiet.Reset(patience)
+	}
+	return err
+}
+
+// copies returns how often each outstanding request is sent in one round.
+func (x *exchange) copies() int {
+	if x.lossy {
+		return copiesFor(x.outstanding, x.page)
+	}
+	return 1
+}
+
+// sendOutstanding sends the requests that no replica has begun to answer.
+func (x *exchange) sendOutstanding() error {
+	copies := x.copies()
+	for i := range x.requests {
+		if q := &x.requests[i]; q.done || len(q.messages) > 0 {
+			continue
+		}
+		for range copies {
+			if err := x.send(i); err != nil {
+				return err
+			}
+		}
+	}
+	x.hasBegun = true
+	return nil
+}
+
+func (x *exchange) send(request int) error {
+	inbox, subscribe := x.inbox, x.subscribeFirst
+	if x.hasBegun {
+		inbox, subscribe = x.inbox+lateToken, x.subscribeLate
+	}
+	q, reply := &x.requests[request], inbox+strconv.Itoa(len(x.attempts))
+	if err := subscribe(reply); err != nil {
+		return err
+	}
+	x.attempts = append(x.attempts, attempt{request: request, round: x.round, sentAt: time.Now()})
+	return access.ExplainTimeout(x.nc, x.nc.PublishRequest(x.directSubject(), reply, q.body), x.directSubject())
+}
+
+// subscribeFirst makes the replies to a first attempt arrive. A wildcard makes the server scan its cache of subjects, so
+// only pipelined requests share one.
+func (x *exchange) subscribeFirst(reply string) error {
+	if len(x.requests) > 1 {
+		if len(x.subs) > 0 {
+			return nil
+		}
+		reply = x.inbox + "*"
+	}
+	sub, err := x.nc.ChanSubscribe(reply, x.replies)
+	if err == nil {
+		x.subs = append(x.subs, sub)
+	}
+	return err
+}
+
+// lateToken distinguishes the reply subjects of further attempts.
+const lateToken = "late."
+
+// subscribeLate makes the replies to all further attempts arrive. Any number of them can be answered together. A
+// subscription with a channel would drop what does not fit and report a slow consumer, whereas one with a callback queues
+// it.
+func (x *exchange) subscribeLate(string) error {
+	if x.lateReplies != nil {
+		return nil
+	}
+	x.lateReplies, x.over = make(chan *nats.Msg), make(chan struct{})
+	sub, err := x.nc.Subscribe(x.inbox+lateToken+"*", func(m *nats.Msg) {
+		select {
+		case x.lateReplies <- m:
+		case <-x.over:
+		}
+	})
+	if err != nil {
+		return err
+	}
+	x.subs = append(x.subs, sub)
+	return sub.SetPendingLimits(-1, -1)
+}
+
+func (x *exchange) unsubscribe() {
+	if x.over != nil {
+		close(x.over)
+	}
+	for _, sub := range x.subs {
+		_ = sub.Unsubscribe() // It fails only if the connection is closed.
+	}
+}
+
+// handleSilence finds out whether anybody can answer, and hedges the outstanding requests if so.
+func (x *exchange) handleSilence(ctx context.Context) error {
+	if access.Denied(x.nc, x.directSubject(), x.errorBefore) != nil {
+		x.avoidReplicas(deniedPause)
+		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, x.directSubject())
+	}
+	// Behind a leaf node, nobody reports that a request has no responders.
+	if !x.configChecked && !x.lossy && MayCrossLeafNode(x.nc) {
+		x.configChecked = true
+		limited, cancel := context.WithTimeout(ctx, natsio.RequestTimeout/4)
+		defer cancel()
+		switch info, err := x.peekInfo(limited); {
+		case errors.Is(err, jetstream.ErrStreamNotFound):
+			return errNoReplica
+		case err == nil && !info.Config.AllowDirect:
+			x.updateFacts(func(o *streamFacts) {
+				o.disabledUntil = time.Now().Add(disabledPeriod)
+				o.unusableUntil = o.disabledUntil
+			})
+			return errNoReplica
+		}
+	}
+	if !x.hedges {
+		return nil
+	}
+	x.round++
+	return x.sendOutstanding()
+}
+
+func (r reader) avoidReplicas(period time.Duration) {
+	r.updateFacts(func(o *streamFacts) { o.unusableUntil = time.Now().Add(period) })
+}
+
+// handleLateReply handles the replies in the order in which they arrived, on which recordTiming relies.
+func (x *exchange) handleLateReply(reply *nats.Msg) error {
+	for len(x.replies) > 0 {
+		if err := x.handleReply(<-x.replies); err != nil {
+			return err
+		}
+	}
+	return x.handleReply(reply)
+}
+
+func (x *exchange) handleReply(reply *nats.Msg) error {
+	id, err := strconv.Atoi(reply.Subject[strings.LastIndexByte(reply.Subject, '.')+1:])
+	if err != nil || id < 0 || id >= len(x.attempts) {
+		return nil //nolint:nilerr // It is not a reply to this exchange.
+	}
+	a := &x.attempts[id]
+	q := &x.requests[a.request]
+	switch {
+	case q.done:
+	case len(q.messages) > 0 && q.source == id:
+		return x.continuePage(q, DecodeDirect(reply))
+	case len(q.messages) == 0 && !a.answered:
+		a.answered = true
+		return x.handleFirstReply(id, reply)
+	}
+	return nil
+}
+
+func (x *exchange) handleFirstReply(id int, reply *nats.Msg) error {
+	a, m := x.attempts[id], DecodeDirect(reply)
+	q, status := &x.requests[a.request], reply.Header.Get("Status")
+	x.recordTiming(a)
+	switch {
+	case m.Seq == 0 && status == "503":
+		return errNoReplica
+	case m.Seq == 0:
+		// Asking the leader instead is expensive for a page, and may be impossible across a leaf node.
+		if q.misses++; x.mirrored && q.misses <= maxDoubtedMisses && (x.page || MayCrossLeafNode(x.nc)) {
+			return x.send(a.request)
+		}
+		x.finish(q)
+	case !x.isOwn(m):
+		x.mirrored = true
+		x.updateFacts(func(o *streamFacts) { o.mirroredUntil = time.Now().Add(mirroredPeriod) })
+		if q.mirrorAnswers++; q.mirrorAnswers < maxMirrorAnswers {
+			return x.send(a.request)
+		}
+		x.avoidReplicas(unreachablePeriod) // NATS prefers a mirror in the client's own cluster to a remote stream.
+		return errNoReplica
+	case x.page:
+		q.source = id
+		return x.continuePage(q, m)
+	default:
+		q.messages = []Message{m}
+		x.finish(q)
+	}
+	return nil
+}
+
+// recordTiming learns from the first reply to an attempt. One that overtakes an earlier attempt shows that requests get
+// lost, because a server that is merely slow answers in order.
+func (x *exchange) recordTiming(a attempt) {
+	overtook := !x.lossy && a.round > 0 && !x.isAnswered(a.request, a.round-1)
+	if !x.hedges || x.measured && !overtook {
+		return
+	}
+	x.updateFacts(func(o *streamFacts) {
+		if latency := o.latency(x.page); !x.measured {
+			*latency += (time.Since(a.sentAt) - *latency) / 8
+		}
+		if overtook {
+			o.lossyUntil = time.Now().Add(lossyPeriod)
+			x.lossy, x.firstPatience = true, o.hedgeDelay(time.Now(), x.page)
+		}
+	})
+	x.measured = true
+}
+
+// isAnswered reports whether all attempts of a request up to a round have been answered.
+func (x *exchange) isAnswered(request, round int) bool {
+	for _, a := range x.attempts {
+		if a.request == request && a.round <= round && !a.answered {
+			return false
+		}
+	}
+	return true
+}
+
+func (x *exchange) continuePage(q *directRequest, m Message) error {
+	var last uint64
+	if len(q.messages) > 0 {
+		last = q.messages[len(q.messages)-1].Seq
+	}
+	switch {
+	case m.Seq == 0: // The end of the batch, or malformed headers.
+		x.finish(q)
+	case m.Before != last: // The connection moved to another server and part of the page was lost.
+		return fmt.Errorf("read stream %s: message %d follows %d", x.stream, m.Before, last)
+	default:
+		q.messages = append(q.messages, m)
+	}
+	return nil
+}
+
+func (x *exchange) finish(q *directRequest) {
+	q.done = true
+	x.outstanding--
+}

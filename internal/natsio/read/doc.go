@@ -1,0 +1,8 @@
+// Package read reads messages, and the state of streams and consumers, and confirms the answers with a quorum.
+//
+//   - read.go says what a read guarantees, and reads one message. page.go reads batches, each.go many single
+//     messages, search.go the last one or the first after a time, and info.go the state of a stream.
+//   - direct.go asks any replica, leader.go the leader, and leaf.go the leader across a leaf node. reader.go caches
+//     what earlier reads have found out, and groupread.go merges concurrent reads.
+//   - quorum.go confirms that a leader is still in office.
+package read

@@ -1,0 +1,88 @@
+package read
+
+import (
+	"context"
+
+	"github.com/nats-io/nats.go"
+)
+
+// For each page, the server visits every subject of the stream in order to count the remaining messages, and accepts no
+// writes in the meantime. Streams with many subjects are therefore read with pipelined requests for single messages.
+// The caller bounds their number by the size of the replies.
+
+// NextEach returns the first message at or after each of the sequences, or a zero Message if it is confirmed that there
+// is none.
+func NextEach(ctx context.Context, nc *nats.Conn, stream string, seqs []uint64) ([]Message, error) {
+	queries := make([]Query, len(seqs))
+	for i, seq := range seqs {
+		queries[i] = Query{Seq: seq, NextBySubj: ">"}
+	}
+	found, err := readerOf(nc, stream).askEach(ctx, queries)
+	if err != nil {
+		return nil, err
+	}
+	for i, m := range found {
+		if m.Seq != 0 {
+			continue
+		}
+		if found[i], _, err = Get(ctx, nc, stream, queries[i]); err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+// GetRange returns the messages among n consecutive sequences, in order.
+func GetRange(ctx context.Context, nc *nats.Conn, stream string, first uint64, n int) ([]Message, error) {
+	queries := make([]Query, n)
+	for i := range queries {
+		queries[i].Seq = first + uint64(i)
+	}
+	slots, err := readerOf(nc, stream).askEach(ctx, queries)
+	if err != nil {
+		return nil, err
+	}
+	// A gap is proven by the message that follows it. If that lies within the gap, the rest has to be proven again.
+	var gaps []uint64
+	for i, m := range slots {
+		if m.Seq == 0 && (i == 0 || slots[i-1].Seq != 0) {
+			gaps = append(gaps, first+uint64(i))
+		}
+	}
+	for len(gaps) > 0 {
+		next, err := NextEach(ctx, nc, stream, gaps)
+		if err != nil {
+			return nil, err
+		}
+		gaps = nil
+		for _, m := range next {
+			if i := m.Seq - first; m.Seq >= first && i < uint64(n) && slots[i].Seq == 0 {
+				if slots[i] = m; i+1 < uint64(n) && slots[i+1].Seq == 0 {
+					gaps = append(gaps, m.Seq+1)
+				}
+			}
+		}
+	}
+	var all []Message
+	for _, m := range slots {
+		if m.Seq != 0 {
+			all = append(all, m)
+		}
+	}
+	return all, nil
+}
+
+// askEach returns the message that a replica has supplied for each query, or a zero Message.
+func (r reader) askEach(ctx context.Context, queries []Query) ([]Message, error) {
+	answers, err := r.askUsableReplicas(ctx, queries...)
+	if err != nil && !isUnusable(err) {
+		return nil, err
+	}
+	found := make([]Message, len(queries))
+	for i, messages := range answers {
+		if len(messages) > 0 {
+			found[i] = messages[0]
+		}
+	}
+	return found, nil
+}

@@ -1,0 +1,75 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/flight"
+)
+
+const (
+	busyReads, minGroupedReads = 2, 2
+	maxGroupReadBytes          = 1 << 20
+)
+
+// GroupRead lets concurrent reads of the last messages of subjects in one stream share a direct get, which costs a
+// fraction of the CPU time of a request to the leader for each. It does so only on a single server, where no lagging
+// replica can answer. A result is never older than the call.
+//
+// The zero value is ready to use.
+type GroupRead struct {
+	reads     flight.Grouper[string, Message]
+	permitted bool // whether the NATS user is known to have the permission; used by the sender of a group only
+}
+
+type groupedRead = flight.GroupedRequest[string, Message]
+
+// ReadLast returns the last message on a subject. It calls get to read it individually, unless a group has found it.
+func (g *GroupRead) ReadLast(
+	ctx context.Context, nc *nats.Conn, stream, subject string, get func() (Message, error),
+) (Message, error) {
+	if !isSingleServer(nc) {
+		return get()
+	}
+	return g.reads.Send(ctx, flight.GroupPolicy{Busy: busyReads, MinSize: minGroupedReads}, subject,
+		func(error) (Message, error) { return get() },
+		func(ctx context.Context, group []*groupedRead) time.Duration {
+			switch err := g.readGroup(ctx, nc, stream, group); {
+			case errors.Is(err, natsio.ErrDenied):
+				return deniedPause
+			case err != nil:
+				return flight.VerdictLifetime
+			}
+			return 0
+		})
+}
+
+func (g *GroupRead) readGroup(ctx context.Context, nc *nats.Conn, stream string, group []*groupedRead) error {
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	if !g.permitted { // A denied request would be logged as a violation and time out.
+		if g.permitted = access.MayPublish(ctx, nc, "$JS.API.DIRECT.GET."+stream); !g.permitted {
+			return natsio.ErrDenied
+		}
+	}
+	q := Query{MultiLast: make([]string, len(group)), Batch: len(group), MaxBytes: maxGroupReadBytes}
+	bySubject := make(map[string]*groupedRead, len(group))
+	for i, r := range group {
+		q.MultiLast[i], bySubject[r.In] = r.In, r
+	}
+	found, err := readerOf(nc, stream).askReplicas(ctx, q)
+	if err != nil {
+		return err
+	}
+	for _, m := range found[0] {
+		if r := bySubject[m.Subject]; r != nil {
+			r.Out, r.Answered = m, true
+		}
+	}
+	return nil
+}

@@ -1,0 +1,50 @@
+package read
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio/access"
+)
+
+// askLeader reads one message from the server that believes that it leads the stream.
+func (r reader) askLeader(ctx context.Context, q Query) (m Message, ok bool, err error) {
+	if MayCrossLeafNode(r.nc) {
+		return r.getAcrossLeafNode(ctx, q)
+	}
+	return r.requestMessage(ctx, q)
+}
+
+func (r reader) requestMessage(ctx context.Context, q Query) (m Message, ok bool, err error) {
+	request, _ := json.Marshal(q) // A Query always encodes.
+	subject := "$JS.API.STREAM.MSG.GET." + r.stream
+	reply, err := r.nc.RequestWithContext(ctx, subject, request)
+	if err != nil {
+		return m, false, access.ExplainTimeout(r.nc, err, subject)
+	}
+	var body struct {
+		Error   *jetstream.APIError
+		Message struct {
+			Subject    string
+			Seq        uint64
+			Time       time.Time
+			Hdrs, Data []byte
+		}
+	}
+	err = json.Unmarshal(reply.Data, &body)
+	switch is := body.Message; {
+	case err != nil:
+		return m, false, err
+	case body.Error != nil && body.Error.ErrorCode == jetstream.JSErrCodeMessageNotFound:
+		return m, false, nil
+	case body.Error != nil:
+		return m, false, body.Error
+	default:
+		header, _ := nats.DecodeHeadersMsg(is.Hdrs) // An error means that there are no headers.
+		return Message{Subject: is.Subject, Seq: is.Seq, Time: is.Time, Header: header, Data: is.Data}, true, nil
+	}
+}

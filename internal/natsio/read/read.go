@@ -1,0 +1,157 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// All reads of stored messages go through this package, because an answer of NATS proves less than it seems to:
+//
+//   - A direct get goes to one random member of a queue group. That may be a replica that lags or has lost its leader,
+//     a mirror that holds only some subjects, or a machine that is dead. See direct.go.
+//   - A request to the leader may be answered by one that its peers have already replaced. See quorum.go.
+//   - A search by time may pass over messages. See search.go.
+//
+// A message that a read returns was therefore stored in the stream that was asked, and nothing that matches the query
+// precedes it. It may have been replaced or removed since. That there is no message is confirmed, or the read fails.
+// Only the functions whose names begin with Peek return an unconfirmed absence, for callers that conclude nothing
+// from it.
+
+// Message is a message read from a stream.
+type Message struct {
+	Subject string
+	Seq     uint64
+	Before  uint64 // The preceding sequence: within a Page, or on the same subject if republished.
+	Time    time.Time
+	Header  nats.Header // Nil if the headers cannot be parsed.
+	Data    []byte
+
+	uncounted bool // The leader has supplied the message in place of a page, and does not count what follows.
+}
+
+// Pending returns how many more messages matched the [Page] request that has returned m, at the replica that served it.
+// It returns 1 if that is unknown. Use [Count] for a number that is reported.
+func (m Message) Pending() int {
+	if m.uncounted {
+		return 1
+	}
+	n, _ := strconv.Atoi(serverHeader(m.Header, wire.HeaderNumPending))
+	return n
+}
+
+// IsCounted reports whether Pending is known.
+func (m Message) IsCounted() bool { return !m.uncounted }
+
+// Query selects the messages to read. Its fields are those of the JetStream API.
+type Query struct {
+	Seq        uint64     `json:"seq,omitempty"`          // The first sequence to read.
+	StartTime  *time.Time `json:"start_time,omitempty"`   // Alternative to Seq; requires NextBySubj.
+	NextBySubj string     `json:"next_by_subj,omitempty"` // Only messages with this subject.
+	LastBySubj string     `json:"last_by_subj,omitempty"` // The last message with this subject.
+	MultiLast  []string   `json:"multi_last,omitempty"`   // The last message of each of these subjects; see PeekPage.
+	Batch      int        `json:"batch,omitempty"`        // The maximum number of messages.
+	MaxBytes   int        `json:"max_bytes,omitempty"`    // The maximum total size.
+}
+
+// Get reads one message from the stream leader, waiting at most RequestTimeout. It returns false if there is no such
+// message. That answer is confirmed, as is the tombstone of a key: without a quorum, Get fails.
+func Get(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	return GetLarge(ctx, nc, stream, q)
+}
+
+// GetLarge is like Get, but only ctx limits how long the transfer takes.
+func GetLarge(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
+	r := readerOf(nc, stream)
+	if q.StartTime != nil {
+		return findByTime(q, func(q Query) (Message, bool, error) { return r.getConfirmed(ctx, q) })
+	}
+	return r.getConfirmed(ctx, q)
+}
+
+// Peek is like Get, but takes the word of whichever server believes that it leads the stream.
+func Peek(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	return readerOf(nc, stream).askLeader(ctx, q)
+}
+
+func (r reader) getConfirmed(ctx context.Context, q Query) (m Message, ok bool, err error) {
+	confirmed := r.holdsLease()
+	m, ok, err = r.askLeader(ctx, q)
+	if err == nil && !confirmed && (!ok || q.LastBySubj != "" && isTombstone(m)) {
+		// The question is repeated, because the leader that holds the lease may not be the one that has answered.
+		if err = r.renewLease(ctx); err != nil {
+			return Message{}, false, err
+		}
+		m, ok, err = r.askLeader(ctx, q)
+	}
+	return m, ok, r.confirmMissingStream(ctx, err)
+}
+
+// HeaderOperation marks the tombstone of a key in a KV bucket.
+const HeaderOperation = "KV-Operation"
+
+// isTombstone reports whether a message of a KV bucket says that its key does not exist.
+func isTombstone(m Message) bool {
+	return m.Header.Get(HeaderOperation) != "" || m.Header.Get(jetstream.MarkerReasonHeader) != ""
+}
+
+// errBehind means that the leader has not yet applied a message that another replica has.
+var errBehind = errors.New("the leader of the stream is behind")
+
+// Find returns the message with a sequence that is known to have been stored. It returns false if the message has been
+// removed.
+func Find(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (m Message, ok bool, err error) {
+	if m, ok = readerOf(nc, stream).findAtReplica(ctx, seq); ok {
+		return m, true, nil
+	}
+	return FindAtLeader(ctx, nc, stream, seq)
+}
+
+// FindAtLeader is like Find, for a stream that need not allow direct gets.
+func FindAtLeader(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (m Message, ok bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	r := readerOf(nc, stream)
+	if m, ok, err = r.askLeader(ctx, Query{Seq: seq}); ok || err != nil {
+		return m, ok, err
+	}
+	// The leader may apply a message later than a follower, so its answer counts only once it has got that far.
+	info, err := r.readInfo(ctx)
+	if err != nil {
+		return Message{}, false, err
+	}
+	if info.State.LastSeq < seq {
+		return Message{}, false, fmt.Errorf("read message %d of %s: %w", seq, stream, errBehind)
+	}
+	return r.askLeader(ctx, Query{Seq: seq})
+}
+
+// DecodeDirect decodes a direct get reply or a republished message. The sequence is 0 for a status message or malformed
+// headers.
+func DecodeDirect(m *nats.Msg) Message {
+	is := Message{Subject: serverHeader(m.Header, jetstream.SubjectHeader), Header: m.Header, Data: m.Data}
+	is.Seq, _ = strconv.ParseUint(serverHeader(m.Header, jetstream.SequenceHeader), 10, 64)
+	is.Before, _ = strconv.ParseUint(serverHeader(m.Header, jetstream.LastSequenceHeader), 10, 64)
+	is.Time, _ = time.Parse(time.RFC3339Nano, serverHeader(m.Header, jetstream.TimeStampHeaer))
+	return is
+}
+
+// serverHeader returns the value that the server has set. It follows those of the sender, who may use the same names.
+func serverHeader(h nats.Header, name string) string {
+	if all := h[name]; len(all) > 0 {
+		return all[len(all)-1]
+	}
+	return ""
+}

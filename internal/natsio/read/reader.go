@@ -1,0 +1,76 @@
+package read
+
+import (
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
+)
+
+// reader reads one stream through one connection.
+type reader struct {
+	nc     *nats.Conn
+	stream string
+	*streamCache
+}
+
+// streamCache holds what the earlier reads of a stream through a connection have found out. All of it expires, and losing
+// it costs only time.
+type streamCache struct {
+	renewals flight.Group[struct{}, struct{}] // of the lease
+
+	mu sync.Mutex
+	streamFacts
+}
+
+// streamFacts is a snapshot of a streamCache.
+type streamFacts struct {
+	leaseUntil  time.Time // No other leader can be elected before then.
+	leaseServer string    // The lease says nothing about the leader that another server reaches.
+
+	lossyUntil    time.Time // Some direct gets go unanswered.
+	mirroredUntil time.Time // A mirror answers some direct gets.
+	unusableUntil time.Time // No direct get reaches a replica.
+	disabledUntil time.Time // The stream is beyond a leaf node, and does not allow direct gets.
+
+	shapeUntil                time.Time // The next two fields are known.
+	oneReplica, onePerSubject bool
+
+	messageLatency, pageLatency time.Duration // Moving averages of the time until a replica begins to answer.
+}
+
+func (c *streamCache) facts() streamFacts {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.streamFacts
+}
+
+func (c *streamCache) updateFacts(change func(*streamFacts)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(&c.streamFacts)
+}
+
+// connection holds the caches of one connection.
+type connection struct {
+	streams         sync.Map // from the name of a stream to its *streamCache
+	electionTimeout sync.Map // from the ID of a server to a time.Duration
+}
+
+func readerOf(nc *nats.Conn, stream string) reader {
+	all := &natsio.StateOf[connection](nc).streams
+	c, ok := all.Load(stream)
+	if !ok {
+		c, _ = all.LoadOrStore(stream, &streamCache{})
+	}
+	return reader{nc: nc, stream: stream, streamCache: c.(*streamCache)}
+}
+
+// isSingleServer reports whether the server of nc holds the only copy of every stream, so that no replica can lag, fall
+// silent or be deposed.
+func isSingleServer(nc *nats.Conn) bool {
+	return nc.ConnectedClusterName() == "" && !MayCrossLeafNode(nc)
+}

@@ -1,0 +1,69 @@
+package write
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+var errUnconfirmed = errors.New("the replicas of the bucket have not confirmed the value that was read")
+
+// ConfirmRevision verifies that a subject of a KV bucket is still at revision, where 0 means that it has no message. If
+// it is not, [natsio.IsRevisionConflict] reports true for the error. ConfirmRevision makes a single attempt.
+//
+// It stands in for the conditional write of a read-modify-write that has nothing to write, so unlike a read it does not
+// rely on the leader's lease. The write goes to a separate key, so that it neither wakes the watchers of the subject nor
+// renews its age. An unreplicated bucket needs no write, and a full one relies on the heartbeats of its replicas.
+func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket, subject string, revision uint64) error {
+	info, err := read.PeekInfo(ctx, js, b.Stream())
+	if err != nil || info.Config.Replicas <= 1 {
+		return err
+	}
+	barrier := &nats.Msg{Subject: b.KeySubject(wire.BarrierKey), Header: nats.Header{read.HeaderOperation: {"DEL"}}}
+	_, err = js.PublishMsg(ctx, barrier,
+		jetstream.WithExpectLastSequenceForSubject(revision, subject), jetstream.WithRetryAttempts(0))
+	if natsio.Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
+		return errUnconfirmed // Another write, possibly the previous attempt, is still being replicated.
+	}
+	if natsio.FullnessOf(err) == natsio.StreamFull && info.Cluster != nil { // The leader compares the revision before it checks the space.
+		return awaitQuorum(ctx, js, b.Stream(), info.Cluster.Leader)
+	}
+	if natsio.IsAccountOrServerFull(err) && info.Cluster != nil { // These limits are checked first, so the revision must be read.
+		if err := awaitQuorum(ctx, js, b.Stream(), info.Cluster.Leader); err != nil {
+			return err
+		}
+		m, _, err := read.Get(ctx, js.Conn(), b.Stream(), read.Query{LastBySubj: subject})
+		if err == nil && m.Seq != revision {
+			return &jetstream.APIError{Code: 400, ErrorCode: jetstream.JSErrCodeStreamWrongLastSequence, Description: "wrong last sequence"}
+		}
+		return err
+	}
+	return access.ExplainTimeout(js.Conn(), err, barrier.Subject)
+}
+
+// awaitQuorum waits until a majority of a stream's replicas has answered its leader after the call began, as in Raft's
+// ReadIndex. That needs no space in the stream, but takes up to a heartbeat interval of one second.
+func awaitQuorum(ctx context.Context, js jetstream.JetStream, stream, leader string) error {
+	for start := time.Now(); natsio.Sleep(ctx, 100*time.Millisecond); {
+		waited := time.Since(start)
+		info, err := read.PeekInfo(ctx, js, stream)
+		if err != nil {
+			return err
+		}
+		if info.Cluster == nil || info.Cluster.Leader != leader {
+			break
+		}
+		if age, ok := read.QuorumAge(info.Cluster); ok && age < waited {
+			return nil
+		}
+	}
+	return errUnconfirmed
+}

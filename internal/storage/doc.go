@@ -1,0 +1,3 @@
+// Package storage and the packages below it keep accepted work running when space runs out. [Admission] reserves the
+// end of a stream, package ballast reserves space in the account, and package jobspace removes finished jobs.
+package storage

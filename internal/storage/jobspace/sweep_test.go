@@ -1,0 +1,79 @@
+package jobspace
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// A sweep meets every entry once and in order, however the gaps between the sequences are distributed.
+func TestSweepCrossesGaps(t *testing.T) {
+	t.Run("deleting", func(t *testing.T) { testSweep(t, nil) })
+	t.Run("with the permissions of earlier releases", func(t *testing.T) { testSweep(t, natsio.ErrDenied) })
+}
+
+func testSweep(t *testing.T, deleteErr error) {
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx, nc := t.Context(), natstest.Memory(t).Dial(t)
+		js, _ := jetstream.New(nc)
+		s := New(Config{NC: nc, Cluster: "test"})
+		err := provision.Ensure(ctx, nc, provision.Options{}, provision.Config("test", wire.Jobs, jetstream.StreamConfig{
+			Discard: jetstream.DiscardNew, MaxMsgsPerSubject: 1, AllowDirect: true, AllowMsgTTL: true,
+		}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.bucket.access.NoteDenial("$JS.API.STREAM.MSG.DELETE."+s.bucket.name(), deleteErr)
+		var waiting []string
+		store := func(count, writes int, state string) {
+			for range count {
+				key := wire.JobKey(fmt.Sprint(len(waiting), state, time.Now().UnixNano()))
+				for range writes {
+					if err := nc.Publish(s.bucket.subject(key), fmt.Appendf(nil, `{"state":%q}`, state)); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if state == "waiting" {
+					waiting = append(waiting, key)
+				}
+				time.Sleep(time.Millisecond)
+			}
+		}
+		store(1, 1, "waiting")
+		store(40, 300, "done")
+		store(1, 1, "waiting")
+		store(3000, 1, "done")
+		store(600, 2, "waiting")
+		store(10, 1, "done")
+		time.Sleep(minAge)
+		store(5, 1, "done")
+		for progress := true; progress; {
+			u, err := s.measure(ctx)
+			if err != nil {
+				t.Fatal(err)
+			}
+			progress = s.sweeper.runRound(ctx, u, u.bytes)
+		}
+		time.Sleep(2 * time.Second) // Delete markers expire.
+		info, err := read.Info(ctx, js, s.bucket.name(), ">")
+		if err != nil {
+			t.Fatal(err)
+		}
+		missing := slices.ContainsFunc(waiting, func(key string) bool { return info.State.Subjects[s.bucket.subject(key)] == 0 })
+		if want := len(waiting) + 5 + 1; missing || len(info.State.Subjects) != want { // The last one is the cursor.
+			t.Errorf("%d entries are left, want %d; a waiting job is missing: %v", len(info.State.Subjects), want, missing)
+		}
+		if r, err := s.ReadRetention(ctx); err != nil || !r.Shortened || r.Effective.Truncate(time.Minute) != minAge {
+			t.Errorf("retention %+v, %v", r, err)
+		}
+	})
+}

@@ -1,0 +1,172 @@
+package rules
+
+// The prefixes of the packages that limitSources names most often.
+const (
+	inServer   = "github.com/nats-io/nats-server/v2/server:"
+	inStore    = "routing/internal/msgstore:"
+	inQueue    = "routing/internal/queue:"
+	inHandler  = "routing/internal/handler:"
+	inDelivery = "routing/internal/delivery:"
+	inKeys     = "routing/internal/keys:"
+	inGroups   = "routing/internal/groups:"
+	inRequest  = "routing/internal/request:"
+	inStreams  = "internal/natsio/provision:"
+	inRecord   = "internal/job/jobrecord:"
+	inSpace    = "internal/storage/jobspace:"
+)
+
+// limitSources has, for the first cell of each row in docs/limits.md, the source of each number in that row. A source is
+// a package, a colon, and a constant expression in the scope of that package.
+var limitSources = map[string][]string{
+	// Messages
+	"Message":                         {inServer + "MAX_PAYLOAD_SIZE", "routing:headroom"},
+	"Headers, ID and key together":    {inStore + "HeaderLimit + 1"},
+	"Kind":                            {"internal/wire:MaxKind", "internal/wire:MaxName"},
+	"Selectors of a target":           {"internal/policy/selector:maxBytes"},
+	"Deduplication window":            {inServer + "StreamDefaultDuplicatesWindow"},
+	"Send without a deadline":         {"internal/natsio:defaultRetryTimeout"},
+	"Handler slots per kind and node": {inHandler + "durableSlots"},
+	"Running messages per work queue": {inQueue + "maxWorkInFlight"},
+	"Mailbox messages or broadcasts in progress per node": {inQueue + "mailSlots"},
+	"Buffered at-most-once messages per kind and node":    {inRequest + "maxQueuedCasts"},
+	"Broadcasts wait for a disconnected node": {
+		inQueue + "broadcastConsumerTTL", inQueue + "anonymousConsumerTTL",
+	},
+
+	// Retries
+	"Retries": {"internal/policy/retry:defaultRetries"},
+	"Backoff": {
+		"internal/policy/retry:defaultMin", "internal/policy/retry:defaultMax", "internal/policy/retry:100.0 / jitterDivisor",
+	},
+	"Handler timeout":                  {inHandler + "defaultTimeout"},
+	"Ack deadline":                     {inQueue + "ackWait"},
+	"Crashes per message":              {inDelivery + "maxCrashes", inDelivery + "suspectCrashes"},
+	"Wait for a handler":               {inDelivery + "maxUnhandledAge", inDelivery + "unhandledGrace"},
+	"Retry of a failed `OnDeadLetter`": {inDelivery + "DeadLetterRetryDelay"},
+
+	// Keys and lanes
+	"Key partitions": {"internal/wire:Partitions"},
+	"Running messages per partition, or in the lanes of a kind":   {inKeys + "min(maxRunsPerKind, maxOpen)"},
+	"Unfinished keys per partition, or backlogged lanes per kind": {inKeys + "maxListed"},
+	"Backlog of a key that logs a warning":                        {inKeys + "hotKeyBacklog"},
+	"Lane name":                                                   {"internal/policy/flow:MaxLane"},
+	"`PerLane` is called again":                                   {inKeys + "limitRefreshInterval"},
+
+	// Scheduling
+	"Latest due time": {inStore + "latestDueYear"},
+	"Space for ticks that no node has forwarded": {inStore + "tickSpaceDivisor"},
+	"Age of an `@at` time":                       {inStore + "oneShotMemory"},
+	"Check for overdue messages and schedules":   {inQueue + "watchdogInterval"},
+
+	// Jobs
+	"Retention of a done or rejected job":              {inRecord + "FinalRetention", inRecord + "MinRetention"},
+	"Retention of any other job":                       {inRecord + "LongRetention"},
+	"Result of a job or step":                          {"jobs:pageBytes"},
+	"Body with `Coalesce`":                             {"jobs:pointerShare"},
+	"Input that a job keeps":                           {inRecord + "MaxInputBytes"},
+	"Step results and signals that an ended job keeps": {inRecord + "MaxKeptBytes"},
+	"Labels": {"jobs:maxLabels", "jobs:maxLabelName", "jobs:maxLabelValue"},
+	"Jobs that have freed their slots and await their outcomes": {
+		"routing/internal/handler:yieldsPerSlot", "routing/internal/handler:maxYields", "routing/internal/handler:maxYieldedBytes",
+	},
+	"Delay before an outcome is stored": {"internal/natsio/flight:maxLinger", inHandler + "minBacklog"},
+	"Progress is stored":                {"jobs:progressInterval"},
+	"Request without a deadline":        {"internal/job/jobstore:requestTimeout"},
+
+	// Workflows
+	"Name of a wait, signal, queue or undo": {"jobs:maxNameBytes"},
+	"All signals of a job":                  {inRecord + "Reserve"},
+	"Cases of `AwaitAny`":                   {"jobs:maxCases"},
+	"Pushed values that wait for a job":     {inRecord + "MaxPending"},
+	"Queues of a job":                       {inRecord + "MaxQueues"},
+	"Deduplication of pushes":               {"jobs:pushIDRetention"},
+	"A job that awaits others also runs":    {"jobs:minPollInterval", "jobs:maxPollInterval"},
+
+	// Events
+	"Events in backoff or snoozed per subscription":    {inGroups + "maxRetrying"},
+	"Blocked keys per group":                           {inGroups + "maxMarks"},
+	"A group is at risk":                               {"internal/pubsub/groupstate:100 * RiskThreshold"},
+	"Separate runs of dropped events per subscription": {"internal/pubsub/groupstate:MaxGaps"},
+
+	// Calls
+	"Call without a deadline":                                     {inRequest + "defaultCallTimeout"},
+	"Slots for calls and at-most-once messages per kind and node": {inHandler + "callSlots"},
+
+	// Topics
+	"Topic name":         {"internal/wire:maxEscapedLength"},
+	"Messages per topic": {"internal/pubsub/topics:topicSize"},
+
+	// State
+	"State key":   {"internal/wire:maxEscapedLength"},
+	"State value": {"internal/encoding/exactjson:maxDepth"},
+	"Timeout of `Get`, `Update` and `Delete`": {"state:callTimeout"},
+
+	// SQL
+	"The inbox remembers a message":    {"sqltx:inboxRetention"},
+	"The relay polls the outbox":       {"sqltx:busyPollInterval", "sqltx:busyPeriod", "sqltx:idlePollInterval"},
+	"Job lookups depend on a database": {"jobs:outboxGrace"},
+
+	// Membership and locks
+	"Cluster name, node ID, store name, schedule name": {"internal/wire:MaxName"},
+	"Metadata of a node":                       {"kvregistry:MaxMetadata"},
+	"An offline node and its mailbox are kept": {"kvregistry:defaultForget", "kvregistry:anonymousForget"},
+	"`Dial` without a deadline":                {"internal/natsio/natsconn:defaultConnectTimeout"},
+	"Creating streams without a deadline":      {inStreams + "defaultEnsureTimeout"},
+	"Delay between reconnects":                 {"internal/natsio/natsconn:reconnectWait", "internal/natsio/natsconn:maxOverloadBackoff"},
+	"Silence that breaks a connection":         {"internal/natsio/natsconn:silenceLimit", "internal/natsio/natsconn:maxSilenceLimit"},
+	"Shutdown of HTTP requests":                {"cluster:defaultRequestGrace", "cluster:canceledRequestGrace"},
+	"Shutdown of handlers":                     {"cluster:defaultShutdownTimeout"},
+	"Lock name":                                {"internal/wire:maxDottedName"},
+	"A holder ends its term":                   {"kvregistry/internal/trust:Disconnected", "kvregistry/internal/trust:Unanswered"},
+	"A leader campaigns again":                 {"cluster:minCampaignDelay", "cluster:maxCampaignDelay"},
+	"NATS subscriptions": {
+		"cluster:observerSubscriptions + spareSubscriptions + memberSubscriptions + workerSubscriptions",
+		"cluster:kindSubscriptions",
+		"cluster:observerSubscriptions + spareSubscriptions",
+	},
+
+	// Storage
+	"`work`, `keys`, `lanes`": {inStreams + "defaultBytes"},
+	"`mail`":                  {inStreams + "defaultBytes", inStore + "mailboxSize"},
+	"`fanout` (broadcasts)":   {inStreams + "defaultBytes", inStore + "fanoutMaxAge"},
+	"`later` (delays, retries, schedules)": {
+		inStore + "laterMaxBytes", inStore + "shareForNew", inStore + "shareForStarted",
+	},
+	"`waits` (suspended jobs)": {
+		inStreams + "defaultBytes", inStore + "shareForNew", inDelivery + "ParkRetryDelay",
+	},
+	"`dead`":                           {inStreams + "defaultBytes", inStore + "deadMaxAge"},
+	"`events`":                         {inStreams + "defaultBytes", inStore + "eventsMaxAge"},
+	"`topics`":                         {inStreams + "defaultBytes", "internal/pubsub/topics:topicMaxAge"},
+	"`jobs`":                           {inStreams + "defaultBytes"},
+	"`state.<store>`":                  {inStreams + "defaultBytes"},
+	"`members`":                        {"kvregistry/internal/buckets:recordsMaxBytes"},
+	"`heartbeats`":                     {"kvregistry/internal/buckets:beatsMaxBytes", "kvregistry/internal/wire:HeartbeatTTL"},
+	"`locks`":                          {"kvregistry/internal/buckets:locksMaxBytes"},
+	"Replicas on a NATS cluster":       {inStreams + "clusteredReplicas"},
+	"Size of a stream in memory":       {inStreams + "memoryBytes"},
+	"Smallest `MaxBytes` and `MaxAge`": {inStreams + "minStreamBytes", inStreams + "minAge"},
+	"Reserve of queues and state stores": {
+		"internal/storage:reserveDivisor", "internal/storage:minReserve", "internal/storage:maxReserve",
+	},
+	"Successful and backlogged jobs lose their inputs": {inSpace + "100.0 * roomyParts / allParts"},
+	"Finished jobs are removed early": {
+		inSpace + "100.0 * tightParts / allParts", inSpace + "100.0 * sweptParts / allParts", inSpace + "minAge",
+	},
+	"`jobs.Start` fails":                           {inSpace + "100.0 * fullParts / allParts"},
+	"Memory for the streams of an embedded server": {"embedded:defaultMaxMemory"},
+	"Largest `max_payload` of an embedded server":  {"embedded:maxMaxPayload"},
+
+	// Inspection
+	"Page of `jobs.List`":             {"jobs:defaultLimit", "jobs:maxLimit"},
+	"Timeline of a job":               {"jobs:maxEvents", inRecord + "maxAttempts", "jobs:maxValueBytes"},
+	"`jobs.Family`":                   {"jobs:maxAncestors", "jobs:maxDescendants"},
+	"Page of the dashboard API":       {"dashboard:defaultPageSize", "dashboard:maxPageSize"},
+	"Body in the dashboard":           {"dashboard:maxBodyBytes"},
+	"Stack trace of a dead letter":    {inStore + "stackLimit"},
+	"History of a node":               {"cluster:HistorySteps * HistoryStep", "cluster:HistoryStep"},
+	"Largest lanes reported per kind": {"internal/inspect/overview:Listed"},
+	"Retries are counted exactly":     {"internal/inspect/overview:maxScannedRetries", "internal/inspect/overview:maxScannedBytes"},
+	"A kind is reported as behind":    {"dashboard:defaultBehind"},
+	"Searches in a busy cluster":      {"internal/inspect/pace:factor", "internal/inspect/pace:burst"},
+}

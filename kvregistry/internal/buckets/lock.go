@@ -1,0 +1,108 @@
+package buckets
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
+	protocol "github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/kvregistry/internal/wire"
+)
+
+// A free lock has no message in the bucket, not even a delete marker. Single-use lock names therefore leave nothing
+// behind, and acquiring a free lock takes one request.
+
+// maxLockRequests bounds the reads and acquisitions of locks that are in flight. Without it, thousands of callers that
+// start together would all time out in the server's queue and retry. Releases are exempt, because others wait for them.
+const maxLockRequests = 64
+
+// admitLockRequest waits until another lock request may be sent. The request's timeout starts only afterwards.
+func (s *Store) admitLockRequest(ctx context.Context) (done func(), err error) {
+	select {
+	case s.lockRequests <- struct{}{}:
+		return func() { <-s.lockRequests }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// Lock stores h as the holder if the key has the expected revision, and returns the new revision. It returns 0 if the
+// revision differs or the write is a duplicate of the same attempt.
+func (s *Store) Lock(
+	ctx context.Context, key string, h wire.Holder, expected, attempt uint64,
+) (revision uint64, err error) {
+	done, err := s.admitLockRequest(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
+	id := fmt.Sprintf("%s.%d.%d.%d", h.Node, h.Incarnation, attempt, expected)
+	revision, err = s.writeKey(ctx, s.locks, key, h.Encode(), 0,
+		jetstream.WithExpectLastSequencePerSubject(expected), jetstream.WithMsgID(id))
+	if natsio.IsRevisionConflict(err) {
+		return 0, nil
+	}
+	return revision, err
+}
+
+// Holder reads the holder of a lock from the bucket's leader.
+func (s *Store) Holder(ctx context.Context, key string) (wire.Holder, error) {
+	done, err := s.admitLockRequest(ctx)
+	if err != nil {
+		return wire.Holder{}, err
+	}
+	defer done()
+	c, _, err := s.getFromLeader(ctx, s.locks, read.Query{LastBySubj: wire.Key(s.locks, key)})
+	return c.Holder(), err
+}
+
+// Locks yields the records of all locks, with Subject set to the key. It skips records written after the iteration
+// started. Otherwise a lock that changes hands would appear twice, and busy locks would keep the iteration from ending.
+// Keys with a single token belong to package ballast.
+func (s *Store) Locks(ctx context.Context) iter.Seq2[read.Message, error] {
+	return func(yield func(read.Message, error) bool) {
+		stream := wire.Stream(s.locks)
+		last, ok, err := read.Last(ctx, s.nc, stream, wire.Key(s.locks, ">"))
+		if err != nil {
+			yield(read.Message{}, err)
+		}
+		if !ok {
+			return
+		}
+		for m, err := range read.All(ctx, s.nc, stream, read.Query{Seq: 1, NextBySubj: wire.Key(s.locks, "*.>")}) {
+			m.Subject = strings.TrimPrefix(m.Subject, wire.Key(s.locks, ""))
+			if m.Seq > last.Seq || !yield(m, err) {
+				return
+			}
+		}
+	}
+}
+
+// Unlock deletes the lock record with the given revision, if it still exists, and notifies waiters.
+func (s *Store) Unlock(ctx context.Context, key string, revision uint64) error {
+	ctx, cancel := s.requestContext(ctx, requestTimeout)
+	defer cancel()
+	// Deleting by sequence cannot remove the record of a later holder.
+	if _, err := write.Delete(ctx, s.nc, wire.Stream(s.locks), revision); err != nil {
+		return err
+	}
+	return s.nc.Publish(s.cluster.LockFeed(key), nil)
+}
+
+// FollowLocks sends changes of the keys that match a subject pattern to feed until stop is called. Delivery is at most
+// once. No flush is needed, because the server processes the subscription before later requests on the connection.
+func (s *Store) FollowLocks(keys string, feed chan *nats.Msg) (stop func(), err error) {
+	// The library's own locks are few, so they share one subscription.
+	if strings.HasPrefix(keys, protocol.InternalLockPrefix) {
+		return s.hub.Subscribe(s.cluster.LockFeed(protocol.InternalLockPrefix+">"), s.cluster.LockFeed(keys), feed)
+	}
+	sub, err := s.nc.ChanSubscribe(s.cluster.LockFeed(keys), feed)
+	return func() { _ = sub.Unsubscribe() }, err
+}

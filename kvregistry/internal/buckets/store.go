@@ -1,0 +1,234 @@
+// Package buckets reads and writes the buckets that hold a cluster's member records, heartbeats and locks. It makes no
+// membership decisions.
+//
+// It bypasses the KV API of nats.go for two reasons: Put and Update remove a key's TTL, and a KV watcher is a consumer,
+// which receives nothing for 11 s or more after its server dies.
+package buckets
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/natsconn"
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/storage/ballast"
+	protocol "github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/kvregistry/internal/wire"
+)
+
+const (
+	requestTimeout = 2 * time.Second
+	readTimeout    = 10 * time.Minute // for a whole read; each reply has a shorter timeout
+	flushTimeout   = 15 * time.Second // a server is slow when a thousand members connect at once
+	pageSize       = 1000             // changes per read request
+	markerTTL      = 10 * time.Minute // lifetime of the marker of a deleted or expired key
+)
+
+const recordsMaxBytes, beatsMaxBytes, locksMaxBytes = 64 << 20, 16 << 20, 16 << 20
+
+// Store gives access to the three buckets of a cluster: member records, heartbeats and locks. Heartbeats are separate
+// because they would slow down a node that catches up on the changes of records.
+type Store struct {
+	// ExtendTimeout adjusts the timeout of each request. It must be set before the Store is used, if at all.
+	ExtendTimeout func(time.Duration) time.Duration
+	// ConfigureStream is provision.Options.Configure for the buckets. The same rule applies.
+	ConfigureStream func(*jetstream.StreamConfig)
+
+	nc                    *nats.Conn
+	js                    jetstream.JetStream
+	hub                   *natsconn.Hub
+	cluster               wire.Cluster
+	records, beats, locks string // bucket names
+	replicas              int
+	mustExist             bool
+	lockRequests          chan struct{} // semaphore
+	ballast               ballastState
+}
+
+// New returns the Store of a cluster. It does no I/O. Missing buckets are later created with the given number of
+// replicas, unless mustExist is set.
+func New(nc *nats.Conn, cluster wire.Cluster, replicas int, mustExist bool) *Store {
+	js, _ := jetstream.New(nc) // only options can make it fail
+	return &Store{
+		nc: nc, js: js, hub: natsconn.NewHub(nc), cluster: cluster, replicas: replicas, mustExist: mustExist,
+		records: cluster.Records(), beats: cluster.Heartbeats(), locks: cluster.Locks(),
+		ballast:       ballastState{Ballast: ballast.Ballast{NC: nc, Cluster: protocol.Cluster(cluster)}},
+		lockRequests:  make(chan struct{}, maxLockRequests),
+		ExtendTimeout: func(d time.Duration) time.Duration { return d },
+	}
+}
+
+// Create creates missing buckets and verifies existing ones. Revisions start at the current Unix time, so they keep
+// increasing even if a bucket is lost and recreated.
+func (s *Store) Create(ctx context.Context) error {
+	configure := func(bucket protocol.Stream, contents string, maxBytes int64) jetstream.StreamConfig {
+		return provision.Config(protocol.Cluster(s.cluster), bucket, jetstream.StreamConfig{
+			Description: contents + " of the Catga cluster " + string(s.cluster),
+			Discard:     jetstream.DiscardNew, MaxMsgsPerSubject: 1, MaxMsgs: -1, MaxBytes: maxBytes,
+			AllowRollup: true, AllowDirect: true,
+		})
+	}
+	records := configure(protocol.Members, "members", recordsMaxBytes)
+	records.AllowMsgTTL, records.SubjectDeleteMarkerTTL = true, markerTTL
+	beats := configure(protocol.Heartbeats, "heartbeats", beatsMaxBytes)
+	beats.AllowMsgTTL, beats.SubjectDeleteMarkerTTL = true, markerTTL
+	locks := configure(protocol.Locks, "locks", locksMaxBytes)
+	records.FirstSeq = uint64(time.Now().UnixMilli())
+	locks.FirstSeq = uint64(time.Now().UnixMicro()) // microseconds, as a cluster may take thousands of locks per second
+	options := provision.Options{
+		Cluster: protocol.Cluster(s.cluster), Replicas: s.replicas, NoProvision: s.mustExist, Configure: s.ConfigureStream,
+	}
+	return provision.Ensure(ctx, s.nc, options, records, beats, locks)
+}
+
+// requestContext returns a context that is canceled after d or when the connection is lost, since the reply is lost
+// with it.
+func (s *Store) requestContext(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, s.ExtendTimeout(d))
+	lost, ended := s.nc.StatusChanged(nats.RECONNECTING), make(chan struct{})
+	go func() {
+		defer close(ended)
+		select {
+		case <-lost:
+			cancel()
+		case <-ctx.Done():
+		}
+		s.nc.RemoveStatusListener(lost)
+	}()
+	return ctx, func() { cancel(); <-ended }
+}
+
+// Put writes a node's record if it has the expected revision, where 0 means that no record exists. A positive ttl makes
+// the record expire.
+func (s *Store) Put(ctx context.Context, id string, data []byte, ttl time.Duration, expected uint64) error {
+	_, err := s.writeKey(ctx, s.records, wire.RecordKey(id), data, ttl,
+		jetstream.WithExpectLastSequencePerSubject(expected))
+	return err
+}
+
+// Beat writes a heartbeat.
+func (s *Store) Beat(ctx context.Context, id string, h wire.Heartbeat) error {
+	data, _ := json.Marshal(h) // strings cannot fail to encode
+	_, err := s.writeKey(ctx, s.beats, wire.HeartbeatKey(id), data, wire.HeartbeatTTL)
+	return err
+}
+
+// writeKey writes a key and returns its revision, or 0 if the write was a duplicate.
+func (s *Store) writeKey(
+	ctx context.Context, bucket, key string, data []byte, ttl time.Duration, opts ...jetstream.PublishOpt,
+) (uint64, error) {
+	ctx, cancel := s.requestContext(ctx, requestTimeout)
+	defer cancel()
+	msg := &nats.Msg{Subject: wire.Key(bucket, key), Data: data, Header: nats.Header{}}
+	if ttl > 0 {
+		msg.Header.Set(jetstream.MsgTTLHeader, strconv.Itoa(int(ttl/time.Second)))
+	}
+	opts = append(opts, jetstream.WithExpectStream(wire.Stream(bucket)), jetstream.WithRetryAttempts(0))
+	var ack *jetstream.PubAck
+	err := s.writeWithBallast(ctx, func() (err error) {
+		if !natsio.FitsWhenRead(s.nc, msg) && s.nc.IsConnected() {
+			return nats.ErrMaxPayload
+		}
+		ack, err = s.js.PublishMsg(ctx, msg, opts...)
+		return err
+	})
+	switch {
+	case errors.Is(err, nats.ErrMaxPayload):
+		return 0, fmt.Errorf("%w: the NATS server's max_payload is %d bytes", outcome.ErrTooLarge, s.nc.MaxPayload())
+	case natsio.IsFull(err):
+		return 0, natsio.ExplainFull(err, wire.Stream(bucket))
+	case err != nil:
+		return 0, access.ExplainTimeout(s.nc, err, msg.Subject)
+	case ack.Duplicate:
+		return 0, nil
+	}
+	return ack.Sequence, nil
+}
+
+// Get reads a node's record from the bucket's leader. If the bucket is missing, Get recreates it.
+func (s *Store) Get(ctx context.Context, id string) (wire.Change, error) {
+	c, _, err := s.getFromLeader(ctx, s.records, read.Query{LastBySubj: wire.Key(s.records, wire.RecordKey(id))})
+	c.ID = id
+	return c, err
+}
+
+// LastBeat returns a member's heartbeat, or the zero Heartbeat if there is none.
+func (s *Store) LastBeat(ctx context.Context, id string) (h wire.Heartbeat, err error) {
+	c, _, err := s.getFromLeader(ctx, s.beats, read.Query{LastBySubj: wire.Key(s.beats, wire.HeartbeatKey(id))})
+	_ = json.Unmarshal(c.Data, &h)
+	return h, err
+}
+
+// Read returns the latest change of every record whose revision is at least from, in revision order.
+func (s *Store) Read(ctx context.Context, from uint64) (changes []wire.Change, err error) {
+	ctx, cancel := s.requestContext(ctx, readTimeout)
+	defer cancel()
+	q := read.Query{Seq: from, NextBySubj: ">", Batch: pageSize}
+	for m, err := range read.All(ctx, s.nc, wire.Stream(s.records), q) {
+		if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {
+			return nil, s.Create(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+		changes = append(changes, toChange(m))
+	}
+	return changes, nil
+}
+
+// getFromLeader reads one message from a bucket's leader. It returns false if there is none.
+func (s *Store) getFromLeader(ctx context.Context, bucket string, q read.Query) (c wire.Change, ok bool, err error) {
+	limited, cancel := s.requestContext(ctx, requestTimeout)
+	defer cancel()
+	m, ok, err := read.Get(limited, s.nc, wire.Stream(bucket), q)
+	if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {
+		return c, false, s.Create(ctx)
+	}
+	if err != nil || !ok {
+		return c, false, err
+	}
+	return toChange(m), true, nil
+}
+
+// Follow sends record changes to feed as the server republishes them. Delivery is at most once.
+func (s *Store) Follow(ctx context.Context, feed chan *nats.Msg) (*nats.Subscription, error) {
+	sub, err := s.nc.ChanSubscribe(s.cluster.MemberFeed(wire.RecordKey("*")), feed)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	if err = s.nc.FlushWithContext(ctx); err == nil {
+		err = access.SubscribeDenied(s.nc, sub.Subject)
+	}
+	if err != nil {
+		_ = sub.Unsubscribe()
+	}
+	return sub, err
+}
+
+// Change decodes a message from Follow or FollowLocks.
+func Change(msg *nats.Msg) wire.Change {
+	m := read.DecodeDirect(msg)
+	m.Subject = msg.Subject // a release is published by the node and has no subject header
+	return toChange(m)
+}
+
+func toChange(m read.Message) wire.Change {
+	c := wire.Change{ID: wire.LastToken(m.Subject), Revision: m.Seq, Data: m.Data}
+	if m.Header.Get("KV-Operation") != "" || m.Header.Get(jetstream.MarkerReasonHeader) != "" {
+		c.Data = nil // deleted or expired
+	}
+	return c
+}

@@ -1,0 +1,142 @@
+package msgstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/inspect/deadletters"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/handler"
+)
+
+const stackLimit = 4 << 10 // bytes
+
+// PutDeadLetter stores e as a dead letter, with the number of attempts and the reason for giving up.
+//
+// If DEAD is full, the finished dead letter waits in LATER for the time that blockedDelay returns, and is then forwarded
+// like any due message. Neither the handler nor the dead-letter hook has to run again.
+func (s *Store) PutDeadLetter(
+	ctx context.Context, e *Entry, attempts int, reason error, blockedDelay func() time.Duration,
+) error {
+	letter := e.newCopy(s.names.Subject(wire.DeadLetter, e.Kind), s.UniqueName(e)+".dead",
+		wire.HeaderDeadReason, outcome.OneLine(reason), wire.HeaderDeadNode, s.Node,
+		wire.HeaderDeadAttempts, strconv.Itoa(attempts), wire.HeaderDeadSubject, s.names.Absolute(e.Destination))
+	if p, ok := errors.AsType[*handler.PanicError](reason); ok {
+		letter.Header[wire.HeaderDeadStack] = []string{strconv.Quote(p.Stack[:min(len(p.Stack), stackLimit)])}
+	}
+	err := s.putCopy(ctx, letter)
+	if !errors.Is(err, outcome.ErrFull) {
+		return err
+	}
+	name, destination := wire.BlockedName(s.UniqueName(e)), s.names.Relative(letter.Subject)
+	if failed := s.setDueTime(ctx, name, destination, time.Time{}, blockedDelay(), shareForStarted, letter); failed != nil {
+		return errors.Join(err, failed)
+	}
+	return s.putMessage(ctx, letter)
+}
+
+// putCopy stores a copy of a message that was stored before. The copy has additional headers, so if it exceeds the size
+// limits, informational headers are dropped, least important first. Otherwise a message of the maximum size could be
+// neither moved nor dead-lettered.
+func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
+	excess := func() int {
+		size := m.Size() - len(m.Subject)
+		return max(size-int(s.NC.MaxPayload()), size-len(m.Data)-HeaderLimit)
+	}
+	// A direct get adds headers of its own, and a leaf node disconnects if they take the reply past max_payload.
+	const directGetBytes = 512
+	if excess()+directGetBytes > 0 {
+		delete(m.Header, wire.HeaderDeadStack)
+	}
+	if reason := m.Header.Get(wire.HeaderDeadReason); reason != "" && excess()+directGetBytes > 0 {
+		keep := max(len(reason)-excess()-directGetBytes, 0)
+		m.Header[wire.HeaderDeadReason] = []string{strings.ToValidUTF8(reason[:keep], "")}
+	}
+	for _, name := range [...]string{
+		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent,
+		wire.HeaderOriginal, wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID, wire.HeaderDeadSubject,
+	} {
+		if excess() > 0 {
+			delete(m.Header, name)
+		}
+	}
+	return s.putMessage(ctx, m)
+}
+
+// parseDeadLetter parses a message of DEAD.
+func (s *Store) parseDeadLetter(m read.Message) deadletters.Letter {
+	h := m.Header
+	l := deadletters.Letter{
+		Seq: m.Seq, Kind: strings.TrimPrefix(m.Subject, s.dead.Prefix), ID: idOf(h), From: h.Get(wire.HeaderFrom),
+		Node: h.Get(wire.HeaderDeadNode), Reason: h.Get(wire.HeaderDeadReason), Subject: h.Get(wire.HeaderDeadSubject),
+		Sent: sentAt(h, m.Time), Died: m.Time, Header: h, Data: m.Data,
+	}
+	l.Stack, _ = strconv.Unquote(h.Get(wire.HeaderDeadStack))
+	l.Attempts, _ = strconv.Atoi(h.Get(wire.HeaderDeadAttempts))
+	return l
+}
+
+// replayDeadLetter sends a dead letter's message again, with its attempt count reset.
+func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) error {
+	header := nats.Header{}
+	maps.Copy(header, l.Header)
+	maps.DeleteFunc(header, func(name string, _ []string) bool {
+		return wire.IsNATSHeader(name) || strings.HasPrefix(name, wire.DeadHeaderPrefix) ||
+			slices.Contains([]string{HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent, wire.HeaderAccepted, wire.HeaderJobAgain}, name)
+	})
+	header[HeaderID] = []string{l.ID}
+	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
+	header[wire.HeaderMsgID] = []string{fmt.Sprintf("%s%d.%d", wire.ReplayIDPrefix, l.Seq, l.Died.UnixNano())}
+	m := &nats.Msg{Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data}
+	// An event returns to the end of the events, where the order of its key, the limits and rewinds apply to it.
+	if kind := header.Get(wire.HeaderEvent); kind != "" {
+		if subscribed, err := s.hasSubscription(ctx, l.Kind); subscribed {
+			m.Subject, header[wire.HeaderSubscription] = s.Subject(Subscribers.Destination(kind)), []string{l.Kind}
+		} else if err != nil && !errors.Is(err, natsio.ErrDenied) {
+			return err
+		}
+	}
+	reopen := jobrecord.Reopen{Kind: l.Kind, Incarnation: header.Get(wire.HeaderJob), Letter: l.Seq}
+	return s.Jobs.Replay(ctx, l.ID, reopen, func() error { return s.putCopy(ctx, m) })
+}
+
+// replayTarget returns where a dead letter is replayed: at its original target or, if that is a node that is gone, at
+// another node that handles the kind.
+func (s *Store) replayTarget(l deadletters.Letter) Target {
+	to, _ := wire.ParseDestination(s.names.Relative(l.Subject))
+	if to.IsKeyed() {
+		return to
+	}
+	switch {
+	case to != All:
+	case l.Header.Get(HeaderSelect) != "":
+		to = Chosen(l.Node)
+	case s.MayReturn(l.Node): // No other node can handle a broadcast in its place.
+		return Node(l.Node)
+	default: // Only the node on which the broadcast failed needs it again.
+		to = Node(l.Node)
+	}
+	node, ok := to.ToNode()
+	switch {
+	case ok && !s.Gone(node):
+		return to
+	case to.IsChosen():
+		if id, ok := s.Choose(l.Kind, l.Header); ok {
+			return Chosen(id)
+		}
+		return to // The message waits there until a node matches the selector.
+	}
+	return Any
+}

@@ -1,0 +1,244 @@
+package msgstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// laterUsage caches how full LATER is. NATS requires a stream with schedules to discard its oldest messages when full,
+// which would lose delayed messages. Senders therefore refuse new messages once LATER is half full. The other half
+// absorbs what concurrent senders store before they notice.
+//
+// WAITS has the same constraint, and a laterUsage of its own.
+type laterUsage struct {
+	stream       string
+	delayed, due wire.Family // the subjects of the stream's messages before and after they are due
+
+	lock        chan struct{} // a mutex that can be acquired with a context
+	refreshedAt time.Time     // when the stream's state was last read
+	used, limit int           // bytes; limit is negative if there is none
+	clockOffset time.Duration // the server's clock minus the local one
+
+	schedules atomic.Pointer[scheduleCount] // the latest count, or nil; not guarded by lock
+}
+
+func newLaterUsage(stream string, delayed, due wire.Family) laterUsage {
+	return laterUsage{stream: stream, delayed: delayed, due: due, lock: make(chan struct{}, 1)}
+}
+
+const (
+	usageMaxAge     = 10 * time.Millisecond
+	headerAllowance = 512 // estimated bytes of subject and headers per message
+)
+
+// laterShare is the percentage of LATER up to which a message is accepted.
+type laterShare int
+
+const (
+	shareForNew laterShare = 50
+	// shareForStarted is for retries and dead letters, so that new delayed messages cannot take all of their space.
+	shareForStarted laterShare = 60
+	// shareForBlocked is for a due message that returns to LATER. If it were refused, it would stay unacknowledged and
+	// block the very purge that frees space.
+	shareForBlocked laterShare = 75
+	// shareForOldest is for the oldest unacknowledged due message. Acknowledged ones behind it take up space until it
+	// has returned, so shareForBlocked could refuse it forever.
+	shareForOldest laterShare = 90
+	// shareForReplacement never refuses, because a replacement needs no additional space.
+	shareForReplacement laterShare = 100
+)
+
+// latestDueTime caps due times. nats-server counts nanoseconds since 1970 in an int64, so a time after 2262 would
+// overflow and be due immediately.
+var latestDueTime = time.Date(latestDueYear, 1, 1, 0, 0, 0, 0, time.UTC)
+
+const latestDueYear = 2242
+
+// reserveLaterSpace accounts for a message of size bytes and returns the server's current time. If LATER is too full
+// for the message, the error wraps outcome.ErrFull and the time is still valid.
+func (s *Store) reserveLaterSpace(ctx context.Context, size int) (time.Time, error) {
+	return s.reserveLaterShare(ctx, &s.laterUsage, size, shareForNew)
+}
+
+// reserveLaterShare is reserveLaterSpace for any stream and share.
+func (s *Store) reserveLaterShare(ctx context.Context, l *laterUsage, size int, share laterShare) (time.Time, error) {
+	select {
+	case l.lock <- struct{}{}:
+		defer func() { <-l.lock }()
+	case <-ctx.Done():
+		return time.Time{}, ctx.Err()
+	}
+	if start := time.Now(); start.Sub(l.refreshedAt) > usageMaxAge {
+		stream, err := s.JS.Stream(ctx, s.Stream(l.stream))
+		if err != nil {
+			return start, fmt.Errorf("read the size of %s: %w", s.Stream(l.stream),
+				access.ExplainTimeout(s.NC, err, "$JS.API.STREAM.INFO."+s.Stream(l.stream)))
+		}
+		i, now := stream.CachedInfo(), time.Now()
+		l.refreshedAt, l.used, l.limit = now, int(i.State.Bytes), int(i.Config.MaxBytes)
+		l.clockOffset = i.TimeStamp.Sub(start.Add(now.Sub(start) / 2))
+	}
+	l.used += size + headerAllowance
+	if share != shareForReplacement && l.limit > 0 && int64(l.used)*100 > int64(l.limit)*int64(share) {
+		return time.Now().Add(l.clockOffset), fmt.Errorf("%w: %s", outcome.ErrFull, s.Stream(l.stream))
+	}
+	return time.Now().Add(l.clockOffset), nil
+}
+
+// setDueTime turns m into a delayed message, without publishing it. m replaces any message that waits in LATER under
+// the same name. It is due at the time at or, if that is zero, after the given delay by the server's clock. The server
+// then moves it to due.<destination>, from where a node forwards it to the destination.
+func (s *Store) setDueTime(
+	ctx context.Context, name, destination string, at time.Time, after time.Duration, share laterShare, m *nats.Msg,
+) error {
+	return s.setDueTimeIn(ctx, &s.laterUsage, name, destination, at, after, share, m)
+}
+
+// setDueTimeIn is setDueTime for the stream that l describes.
+func (s *Store) setDueTimeIn(
+	ctx context.Context, l *laterUsage, name, destination string, at time.Time, after time.Duration, share laterShare, m *nats.Msg,
+) error {
+	var now time.Time
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		now, err = s.reserveLaterShare(ctx, l, len(m.Data), share)
+		return err
+	})
+	if err != nil {
+		return outcome.NotDelivered(err)
+	}
+	if at.IsZero() {
+		at = now.Add(max(after, 0))
+	}
+	if at.Before(now) {
+		at = now
+	}
+	if at.After(latestDueTime) {
+		at = latestDueTime
+	}
+	if m.Header.Get(wire.HeaderSent) == "" { // It is a new message, and not a copy.
+		m.Header[wire.HeaderAccepted] = []string{strconv.FormatInt(now.UnixNano(), 10)}
+	}
+	m.Subject = s.names.Subject(l.delayed, name)
+	m.Header[wire.HeaderDelay] = []string{newID()}
+	m.Header[wire.HeaderSchedule] = []string{wire.ScheduleAtPrefix + at.UTC().Format(time.RFC3339Nano)}
+	m.Header[wire.HeaderScheduleTarget] = []string{s.names.Subject(l.due, destination)}
+	return nil
+}
+
+// PutLater stores a copy of the in-flight message e that is delivered after delay, replacing any earlier copy of e. A
+// non-empty id deduplicates the copy, and extraHeaders are alternating names and values.
+func (s *Store) PutLater(ctx context.Context, e *Entry, delay time.Duration, id string, extraHeaders ...string) error {
+	m := e.newCopy("", id, extraHeaders...)
+	if err := s.setDueTime(ctx, s.UniqueName(e), s.returnDestination(e), time.Time{}, delay, shareForStarted, m); err != nil {
+		return err
+	}
+	return s.putMessage(ctx, m)
+}
+
+// returnDestination returns where a delayed copy of e goes when it is due.
+func (s *Store) returnDestination(e *Entry) string {
+	if e.Target == All { // Only this node repeats a broadcast, so the copy goes to its mailbox.
+		return Node(s.Node).Destination(e.Kind)
+	}
+	return e.Destination
+}
+
+// PutBlocked returns the due message e to its stream because its destination is full. It is due again after delay, for
+// the same destination. A tick that would outlive its retention is dropped instead.
+func (s *Store) PutBlocked(ctx context.Context, e *Entry, delay time.Duration) error {
+	name := wire.BlockedName(s.UniqueName(e))
+	m := e.newCopy("", name)
+	l := &s.laterUsage
+	if e.Stream == s.Stream(Waits) {
+		l = &s.waitsUsage
+	}
+	err := s.setDueTimeIn(ctx, l, name, e.Destination, time.Time{}, delay, shareForBlocked, m)
+	if errors.Is(err, outcome.ErrFull) {
+		if isOldest, _ := s.allForwarded(ctx, l, e.Seq-1); isOldest {
+			err = s.setDueTimeIn(ctx, l, name, e.Destination, time.Time{}, delay, shareForOldest, m)
+		}
+	}
+	if err != nil || !s.inheritExpiry(e, m) {
+		return err
+	}
+	return s.putMessage(ctx, m)
+}
+
+// Forward stores a due message at its destination. A server that was killed can fire a schedule twice, so the
+// deduplication ID is derived from the schedule and not from the due message's sequence.
+func (s *Store) Forward(ctx context.Context, e *Entry, destination string) error {
+	id := e.Header.Get(wire.HeaderScheduler) + "-" + e.Header.Get(wire.HeaderDelay) + e.Header.Get(wire.HeaderScheduleNext)
+	return s.putGrouped(ctx, e.newCopy(s.Subject(destination), id))
+}
+
+// Move stores a copy of e for another target. Moving the same message twice returns outcome.ErrDuplicate.
+func (s *Store) Move(ctx context.Context, e *Entry, to Target) error {
+	return s.putCopy(ctx, e.newCopy(s.names.Absolute(to.Destination(e.Kind)), s.UniqueName(e)))
+}
+
+// Route is Move for a message that has waited in the work queue for the first handler of its kind.
+func (s *Store) Route(ctx context.Context, e *Entry, to Target) error {
+	m := e.newCopy(s.names.Absolute(to.Destination(e.Kind)), s.UniqueName(e))
+	delete(m.Header, wire.HeaderRoute)
+	return s.putCopy(ctx, m)
+}
+
+// encodeDelayed turns out, the encoded form of m, into a delayed message.
+func (s *Store) encodeDelayed(ctx context.Context, m Message, out *nats.Msg) error {
+	id := cmp.Or(m.ID, newID())
+	out.Header[HeaderID] = []string{id}
+	// Only the retransmissions of this Send are deduplicated, because a later Send with the same ID must replace the
+	// message.
+	out.Header[wire.HeaderMsgID] = []string{newID()}
+	return s.setDueTime(ctx, hashToken(id)+"."+hashToken(m.deduplicationScope()),
+		m.destination(), m.At, m.After, shareForNew, out)
+}
+
+// Cancel removes the delayed messages with the given ID, regardless of target and kind. It returns
+// outcome.ErrNotDelayed if there are none.
+func (s *Store) Cancel(ctx context.Context, id string) error {
+	if ctx.Err() != nil {
+		return outcome.NotDelivered(outcome.Ended(ctx))
+	}
+	err := s.purgeScheduled(ctx, s.names.Subject(wire.Delayed, hashToken(id)+".*"), outcome.ErrNotDelayed)
+	if err != nil && !errors.Is(err, outcome.ErrNotDelayed) {
+		return outcome.Unknown(err)
+	}
+	return err
+}
+
+// purgeScheduled removes the delayed messages or the schedule on a subject of LATER. It returns errIfNone if there was
+// nothing to remove.
+func (s *Store) purgeScheduled(ctx context.Context, subject string, errIfNone error) error {
+	removed, attempts := 0, 0
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		attempts++
+		removed, err = s.Purge(ctx, Later, subject, 0)
+		return err
+	})
+	// After a retry, a count of 0 proves nothing: the unanswered request may have removed the message.
+	if err == nil && removed == 0 && attempts == 1 {
+		return errIfNone
+	}
+	return err
+}
+
+// hashToken returns the 128-bit FNV-1a hash of s in hexadecimal, for use as a subject token.
+func hashToken(s string) string {
+	h := fnv.New128a()
+	h.Write([]byte(s))
+	return fmt.Sprintf("%x", h.Sum(nil))
+}

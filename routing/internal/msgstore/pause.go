@@ -1,0 +1,52 @@
+package msgstore
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+)
+
+// A cluster-wide pause is an empty message in LATER. That stream accepts it even when the queues are full, backups
+// include it, and the nodes of every release may read it.
+
+// SetPaused stores or removes the pause of a kind, and tells the nodes. A repeated pause keeps the time of the first.
+func (s *Store) SetPaused(ctx context.Context, kind string, paused bool) error {
+	subject := s.names.PauseSubject(kind)
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		if !paused {
+			_, err = s.Purge(ctx, Later, subject, 0)
+			return err
+		}
+		_, err = s.publishOnce(ctx, &nats.Msg{Subject: subject, Header: nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}}})
+		if natsio.Code(err) == jetstream.JSErrCodeStreamWrongLastSequence {
+			return nil
+		}
+		if natsio.IsRevisionConflict(err) { // Another write is still being replicated, so try again.
+			return jetstream.ErrNoStreamResponse
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return s.NC.Publish(s.names.PausesChangedSubject(), nil)
+}
+
+// ReadPauses returns since when each paused kind has been paused.
+func (s *Store) ReadPauses(ctx context.Context) (map[string]time.Time, error) {
+	since := map[string]time.Time{}
+	for m, err := range read.All(ctx, s.NC, s.Stream(Later), read.Query{Seq: 1, NextBySubj: s.names.PauseSubject(">")}) {
+		if err != nil {
+			return nil, fmt.Errorf("read the paused kinds: %w", err)
+		}
+		since[strings.TrimPrefix(m.Subject, s.names.PauseSubject(""))] = m.Time
+	}
+	return since, nil
+}

@@ -1,0 +1,123 @@
+package msgstore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/inspect/deadletters"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/pubsub/topics"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// Config describes the local node and gives the Store access to its view of the other nodes.
+type Config struct {
+	Cluster, Node string            // the cluster's name and this node's ID
+	Kinds         []string          // the kinds that this node handles
+	Lanes         bool              // whether any of those kinds has lanes
+	Streams       provision.Options // how to create missing streams
+	Topics        *topics.Topics    // nil if topics are not used
+	// Choose selects a replacement node for a message that was sent to a [Chosen] target. It returns false if no node
+	// matches the message's selector. If Choose is nil, no node ever matches.
+	Choose func(kind string, h nats.Header) (id string, ok bool)
+	// Gone reports whether a node has left, was declared dead or is unknown. When FANOUT is full, the broadcasts that
+	// are retained for such a node are dropped. If Gone is nil, no node counts as gone.
+	Gone func(id string) bool
+	// MayReturn reports whether broadcasts still wait for a node that is gone. If it is nil, they wait for none.
+	MayReturn func(id string) bool
+	Log       *slog.Logger // nil discards the log
+}
+
+// Store gives access to the durable messages of a cluster. It is safe for concurrent use.
+type Store struct {
+	Config
+	NC     *nats.Conn
+	JS     jetstream.JetStream
+	Naming wire.Naming     // the scheme for consumer names
+	Jobs   *jobstore.Store // for the messages that are jobs
+	names  wire.Cluster
+	// atomicBatches is set if WORK allows atomic batches and has a single replica. With more replicas, atomic batches
+	// are slower than pipelined publishes.
+	atomicBatches    bool
+	unorderedBatches write.Batches // for messages that could otherwise be pipelined
+	orderedBatches   write.Batches // for messages that would otherwise cost one round trip each
+	admissions       []admission
+	laterUsage       laterUsage
+	waitsUsage       laterUsage
+	dead             *deadletters.Letters
+	resender         *write.Resender // nil if the streams are not replicated
+
+	usesEvents    atomic.Bool  // whether OpenEvents has succeeded
+	balancedShare atomic.Int64 // the tickShare for which balanceRetention last ran, or 0
+	lastWarnings  sync.Map     // per message of warnAboutRetention, the time.Time when it was last logged
+
+	broadcastCleanup broadcastCleanup
+	fullLanes        sync.Map    // per kind with lanes, a *fullLanes
+	sentToLane       atomic.Bool // whether this node must recreate LANES if it is deleted
+
+	ensurer      provision.Ensurer // for the streams that are created on first use
+	provisioning sync.Mutex        // held while a sender recreates missing streams
+}
+
+// Open creates the cluster's missing streams, validates the existing ones and returns a Store. The caller keeps
+// ownership of nc.
+func Open(ctx context.Context, nc *nats.Conn, c Config) (*Store, error) {
+	js, err := jetstream.New(nc, jetstream.WithPublishAsyncTimeout(natsio.RequestTimeout))
+	if err != nil {
+		return nil, err
+	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	if c.Choose == nil {
+		c.Choose = func(string, nats.Header) (string, bool) { return "", false }
+	}
+	if c.MayReturn == nil {
+		c.MayReturn = func(string) bool { return false }
+	}
+	if c.Gone == nil {
+		c.Gone = func(string) bool { return false }
+	}
+	s := &Store{
+		Config: c, NC: nc, JS: js, names: wire.Cluster(c.Cluster),
+		laterUsage: newLaterUsage(Later, wire.Delayed, wire.Due), waitsUsage: newLaterUsage(Waits, wire.Timer, wire.Woken),
+	}
+	s.admissions = s.newAdmissions()
+	s.Jobs = jobstore.New(jobstore.Config{NC: nc, Cluster: s.names, Node: c.Node, Log: c.Log, NoProvision: c.Streams.NoProvision})
+	s.dead = &deadletters.Letters{
+		NC: nc, Stream: s.Stream(Dead), Prefix: s.names.Subject(wire.DeadLetter, ""),
+		Read: s.parseDeadLetter, Again: s.replayDeadLetter,
+	}
+	if err := s.Provision(ctx); err != nil {
+		return nil, err
+	}
+	work, err := js.Stream(ctx, s.Stream(Work))
+	if err != nil {
+		return nil, fmt.Errorf("look up stream %s: %w", s.Stream(Work), err)
+	}
+	workConfig := work.CachedInfo().Config
+	s.atomicBatches = workConfig.AllowAtomicPublish && workConfig.Replicas == 1
+	if workConfig.Replicas > 1 {
+		s.resender = write.NewResender(js, s.names.StreamOf)
+	}
+	if len(c.Kinds) > 0 {
+		s.Naming, err = provision.ChooseNaming(ctx, js, c.Streams, s.names, work.CachedInfo(), c.Node, c.Kinds)
+	} else {
+		s.Naming, err = wire.ParseNaming(workConfig.Metadata) // A pure sender may lack the permissions for a probe.
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// DeadLetters returns the cluster's dead letters.
+func (s *Store) DeadLetters() *deadletters.Letters { return s.dead }
