@@ -15,7 +15,7 @@
 //     retry, in its retry.go.
 //   - How are recurring schedules stored? schedule.go. What keeps their ticks from filling LATER? retention.go.
 //   - What restarts delayed messages and schedules after NATS was out of storage? watchdog.go, with dueindex.go and
-//     ticks.go. timerwatchdog.go does the same for the timers of jobs.
+//     ticks.go. It does the same for the timers of jobs.
 //   - Which streams exist, and with which settings? streams.go. Package internal/wire names their subjects and headers.
 //   - How is a stored message parsed and copied? entry.go, and key.go for keyed messages.
 //   - Which mailboxes and work queues hold messages? contents.go.

@@ -39,9 +39,9 @@ func BenchmarkTimerWatchdog(b *testing.B) {
 		b.Fatal(err)
 	}
 	for b.Loop() {
-		w := s.NewTimerWatchdog()
-		if err := w.Check(b.Context()); err != nil || len(w.index.entries) != timers {
-			b.Fatalf("%d timers are indexed: %v", len(w.index.entries), err)
+		w := s.NewWatchdog(Waits)
+		if err := w.Check(b.Context()); err != nil || len(w.delayed.entries) != timers {
+			b.Fatalf("%d timers are indexed: %v", len(w.delayed.entries), err)
 		}
 	}
 }

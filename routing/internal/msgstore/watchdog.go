@@ -24,17 +24,19 @@ import (
 // firingTime is how long a healthy server may take to fire a message that is due.
 const firingTime = 2 * time.Second
 
-// Watchdog restarts the delayed messages, retries and schedules that the server has stopped firing.
+// Watchdog restarts the delayed messages, retries and schedules in LATER, or the timers of jobs in WAITS, that the
+// server has stopped firing.
 //
 // nats-server tries only once to store a message that is due. If that fails, because the server or the account is out
 // of storage, it treats the message as in flight until it restarts or the message is stored again. Nothing reports
-// this to a client, so the Watchdog keeps an index of the due times in LATER, reading each message once, and stores
+// this to a client, so the Watchdog keeps an index of the due times, reading each message once, and stores
 // overdue messages again. It also keeps the retention of ticks up to date.
 //
 // One node per cluster should run a Watchdog. A second one is harmless, because each write is conditional or
 // deduplicated. A Watchdog is not safe for concurrent use.
 type Watchdog struct {
 	s         *Store
+	base      string    // Later or Waits
 	started   time.Time // of the first Check, by the server's clock like all times here
 	lastCheck time.Time
 
@@ -42,15 +44,33 @@ type Watchdog struct {
 	schedules map[string]*watchedSchedule // recurring schedules, by name
 }
 
-// NewWatchdog returns a Watchdog. It does nothing between calls of Check.
-func (s *Store) NewWatchdog() *Watchdog {
-	return &Watchdog{s: s, delayed: s.newDueIndex(&s.laterUsage)}
+// NewWatchdog returns a Watchdog for the stream Later or Waits. It does nothing between calls of Check.
+func (s *Store) NewWatchdog(base string) *Watchdog {
+	usage := &s.laterUsage
+	if base == Waits {
+		usage = &s.waitsUsage
+	}
+	return &Watchdog{s: s, base: base, delayed: s.newDueIndex(usage)}
+}
+
+// readInfo returns the state of the stream. WAITS has no schedules to count.
+func (w *Watchdog) readInfo(ctx context.Context) (*laterInfo, error) {
+	if w.base == Later {
+		return w.s.inspectLater(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	info, err := read.CurrentInfo(ctx, w.s.JS, w.delayed.stream)
+	if err != nil {
+		return nil, err
+	}
+	return &laterInfo{StreamInfo: *info}, nil
 }
 
 // Check restarts whatever was already overdue at the previous Check. The server answered then, so it has had the time
 // since to catch up, even after an outage.
 func (w *Watchdog) Check(ctx context.Context) error {
-	info, err := w.s.inspectLater(ctx)
+	info, err := w.readInfo(ctx)
 	if err != nil {
 		return err
 	}
@@ -68,7 +88,8 @@ func (w *Watchdog) Check(ctx context.Context) error {
 	}
 	restarted, err := w.delayed.restartOverdue(ctx, horizon)
 	if restarted > 0 {
-		w.s.Log.Warn("restarted overdue delayed messages; NATS may have been out of storage", "messages", restarted)
+		w.s.Log.Warn("restarted overdue delayed messages; NATS may have been out of storage",
+			"stream", w.delayed.stream, "messages", restarted)
 	}
 	return errors.Join(err, w.restartSchedules(ctx, info, horizon), w.adjustRetention(ctx, info))
 }

@@ -249,7 +249,7 @@ func TestUnrecordedTicksAreNotRepeated(t *testing.T) {
 			}
 		})).Stop()
 		time.Sleep(4 * time.Minute) // The first ticks leave the deduplication window.
-		watchdog := l.sender.NewWatchdog()
+		watchdog := l.sender.NewWatchdog(msgstore.Later)
 		for range 25 {
 			l.check(watchdog.Check(t.Context()))
 			time.Sleep(10 * time.Second) // The interval between checks.
@@ -352,7 +352,7 @@ func TestWatchdogWarnsAboutLimitsThatDropMessages(t *testing.T) {
 		config := must(l.js.Stream(t.Context(), l.sender.Stream(msgstore.Later))).CachedInfo().Config
 		config.MaxAge = time.Hour
 		must(l.js.UpdateStream(t.Context(), config))
-		l.check(l.sender.NewWatchdog().Check(t.Context()))
+		l.check(l.sender.NewWatchdog(msgstore.Later).Check(t.Context()))
 		if !l.logged("--max-age=0") {
 			t.Error("the log does not name the fix")
 		}

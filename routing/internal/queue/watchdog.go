@@ -7,7 +7,7 @@ import (
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
-// watchdogInterval is the time between two checks for overdue messages in LATER.
+// watchdogInterval is the time between two checks for overdue messages in LATER or WAITS.
 const watchdogInterval = 10 * time.Second
 
 // watchdogState is the watchdog of a puller for due messages or due timers.
@@ -27,10 +27,8 @@ func (p *puller) runWatchdogIfDue() {
 		w.check, w.nextCheck = nil, time.Now().Add(watchdogInterval)
 		return
 	}
-	if w.check == nil && p.base == msgstore.Waits {
-		w.check = p.q.NewTimerWatchdog().Check
-	} else if w.check == nil {
-		w.check = p.q.NewWatchdog().Check
+	if w.check == nil {
+		w.check = p.q.NewWatchdog(p.base).Check
 	}
 	w.running = true
 	check := w.check
