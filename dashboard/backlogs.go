@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -176,7 +177,7 @@ func (i *Inspector) countArrivals(
 	if sub != nil {
 		stream, subject = names.Stream(wire.Events), names.Subject(wire.EventLog, sub.Pattern)
 	}
-	if sub != nil && sub.Stream != "" || !i.mayRequest(ctx, "$JS.API.DIRECT.GET."+stream) {
+	if sub != nil && sub.Stream != "" || !access.Allows(ctx, i.node.Conn(), "$JS.API.DIRECT.GET."+stream) {
 		return 0, first, false
 	}
 	n, m, err := read.Count(ctx, i.node.Conn(), stream, read.Query{StartTime: &since, NextBySubj: subject})

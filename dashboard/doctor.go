@@ -12,6 +12,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -219,12 +220,7 @@ func (i *Inspector) readStream(ctx context.Context, stream wire.Stream) (streamI
 func (i *Inspector) mayReadStream(ctx context.Context, stream wire.Stream) bool {
 	name := wire.Cluster(i.node.Cluster()).Stream(stream)
 	_, l, _ := wire.ParseStream(name)
-	return !l.OnDemand || i.mayRequest(ctx, "$JS.API.STREAM.INFO."+name)
-}
-
-// mayRequest reports whether the NATS user may publish to a subject.
-func (i *Inspector) mayRequest(ctx context.Context, subject string) bool {
-	return i.access.Allows(ctx, i.node.Conn(), subject)
+	return !l.OnDemand || access.Allows(ctx, i.node.Conn(), "$JS.API.STREAM.INFO."+name)
 }
 
 func (c *Check) checkStreams(all []streamInfo, err error) {

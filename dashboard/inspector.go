@@ -14,7 +14,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/inspect/deadletters"
-	"github.com/catga/catga-go/internal/natsio/access"
 )
 
 const (
@@ -29,7 +28,6 @@ type Inspector struct {
 	dead func() *deadletters.Letters // counts and indexes the dead letters
 	lock chan struct{}               // a mutex that a context can stop waiting for
 
-	access   access.Access
 	capacity func() *capacity.Monitor
 
 	// The remaining fields are guarded by lock.

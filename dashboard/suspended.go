@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
@@ -59,15 +60,13 @@ func (i *Inspector) countSuspended(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, countSliceTimeout)
 	defer cancel()
 	bucket := wire.Cluster(i.node.Cluster()).Stream(wire.Jobs)
-	directGet := "$JS.API.DIRECT.GET." + bucket
-	if !i.mayRequest(ctx, directGet) || !i.mayRequest(ctx, "$JS.API.STREAM.MSG.GET."+bucket) {
+	if !access.Allows(ctx, i.node.Conn(), "$JS.API.DIRECT.GET."+bucket, "$JS.API.STREAM.MSG.GET."+bucket) {
 		return
 	}
 	begin := time.Now()
 	slice, err := jobs.Count(ctx, i.node, jobs.Filter{State: jobs.Waiting, Cursor: i.suspended.cursor, MaxWait: countSlice})
 	i.suspended.nextAt = time.Now().Add(max(restFactor*time.Since(begin), minRest))
 	if err != nil { // The next slice tries again.
-		i.access.NoteDenial(directGet, err)
 		return
 	}
 	i.suspended.add(slice)

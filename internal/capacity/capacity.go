@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -62,7 +63,6 @@ type Monitor struct {
 	nc      *nats.Conn
 	cluster wire.Cluster
 	jobs    *jobspace.Space
-	access  access.Access
 }
 
 // NewMonitor returns a Monitor. It makes no request.
@@ -109,7 +109,7 @@ type reading struct {
 func (m *Monitor) readStream(ctx context.Context, name string) reading {
 	request := "$JS.API.STREAM.INFO." + name
 	js, err := jetstream.New(m.nc)
-	if err != nil || !m.access.Allows(ctx, m.nc, request) {
+	if err != nil || !access.Allows(ctx, m.nc, request) {
 		return reading{}
 	}
 	named, _ := m.cluster.LookupStream(name)
@@ -118,7 +118,7 @@ func (m *Monitor) readStream(ctx context.Context, name string) reading {
 	info, err := read.CurrentInfo(ctx, js, name)
 	if err != nil {
 		isUnused := errors.Is(err, jetstream.ErrStreamNotFound) && (layout.OnDemand || named.Store != "")
-		return reading{s, !isUnused && !m.access.NoteDenial(request, err)}
+		return reading{s, !isUnused && !errors.Is(err, natsio.ErrDenied)}
 	}
 	c := info.Config
 	s.Bytes = int64(info.State.Bytes)

@@ -2,7 +2,6 @@ package storage
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
@@ -21,7 +21,6 @@ const (
 	fastestFill       = 256 << 20
 	maxMeasurementAge = 5 * time.Second
 	measureTimeout    = 250 * time.Millisecond // A send must not wait long for a check that the server repeats.
-	deniedMeasureAge  = 10 * time.Minute
 	// sendersPerMeasurement is how many nodes can use their whole allowance without reaching the reserve.
 	sendersPerMeasurement = 8
 	staleSenders          = 256 // The same for the allowance of a measurement that has expired.
@@ -90,21 +89,18 @@ func (a *Admission) Admit(ctx context.Context, m *nats.Msg, p Priority) (done fu
 
 // measure renews the allowance, and reports whether size more bytes fit.
 func (a *Admission) measure(ctx context.Context, size int64, p Priority) bool {
-	if !a.js.Conn().IsConnected() {
+	if !a.js.Conn().IsConnected() || access.WasDenied(a.js.Conn(), "$JS.API.STREAM.INFO."+a.stream) {
 		return true
 	}
 	request, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	inFlight := a.inFlight.Load()
-	s, err := a.js.Stream(request, a.stream)
+	info, err := read.PeekInfo(request, a.js, a.stream)
 	a.unchecked, a.expires = true, time.Now().Add(natsio.RequestTimeout)
-	if errors.Is(access.ExplainTimeout(a.js.Conn(), err, "$JS.API.STREAM.INFO."+a.stream), natsio.ErrDenied) {
-		a.expires = time.Now().Add(deniedMeasureAge)
-	}
-	if err != nil || s.CachedInfo().Config.MaxBytes <= 0 {
+	if err != nil || info.Config.MaxBytes <= 0 {
 		return true
 	}
-	limit, used := s.CachedInfo().Config.MaxBytes, int64(s.CachedInfo().State.Bytes)+inFlight
+	limit, used := info.Config.MaxBytes, int64(info.State.Bytes)+inFlight
 	reserve := reserveOf(limit)
 	free := limit - reserve - used
 	a.unchecked, a.allowance, a.stale = false, free/sendersPerMeasurement, reserve/staleSenders

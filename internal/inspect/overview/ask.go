@@ -15,7 +15,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -80,7 +79,7 @@ func Answers(node func() Node, leads func() []string) map[string]func(ctx contex
 }
 
 // Of builds the overview of a cluster from its streams and the reports of all members.
-func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node, access *access.Access) (Overview, error) {
+func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, error) {
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return Overview{}, err
@@ -91,7 +90,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node, access *acce
 	var waits Stored
 	var unread error
 	both.Go(func() { waits, unread = readBacklogs(ctx, nc, cluster) })
-	later := laterReader{js, wire.Cluster(cluster), access}
+	later := laterReader{js, wire.Cluster(cluster)}
 	var due map[string]Waiting
 	var dueErr error
 	both.Go(func() { due, dueErr = later.readDue(ctx) })

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
@@ -27,15 +28,13 @@ const (
 // laterReader reads the messages that wait for a time, or whose time has come. The permissions of an observer may
 // predate these reads, so it skips those that the NATS user may not make.
 type laterReader struct {
-	js     jetstream.JetStream
-	names  wire.Cluster
-	access *access.Access
+	js    jetstream.JetStream
+	names wire.Cluster
 }
 
 // mayRead reports whether the NATS user may read pages of a stream, which come from a replica and end at the leader.
 func (r laterReader) mayRead(ctx context.Context, stream string) bool {
-	return r.access.Allows(ctx, r.js.Conn(), "$JS.API.DIRECT.GET."+stream) &&
-		r.access.Allows(ctx, r.js.Conn(), "$JS.API.STREAM.MSG.GET."+stream)
+	return access.Allows(ctx, r.js.Conn(), "$JS.API.DIRECT.GET."+stream, "$JS.API.STREAM.MSG.GET."+stream)
 }
 
 // readRetries returns the retries in LATER by kind, and whether there may be more.
@@ -106,7 +105,7 @@ func (r laterReader) readDue(ctx context.Context) (map[string]Waiting, error) {
 	for stream, family := range map[wire.Stream]wire.Family{wire.Later: wire.Due, wire.Waits: wire.Woken} {
 		name := r.names.Stream(stream)
 		request := "$JS.API.CONSUMER.INFO." + name + "." + wire.DueConsumer
-		if !r.access.Allows(ctx, r.js.Conn(), request) || !r.mayRead(ctx, name) {
+		if !access.Allows(ctx, r.js.Conn(), request) || !r.mayRead(ctx, name) {
 			continue
 		}
 		if stream == wire.Waits {
@@ -115,7 +114,7 @@ func (r laterReader) readDue(ctx context.Context) (map[string]Waiting, error) {
 			}
 		}
 		err := r.addDue(ctx, due, name, r.names.Subject(family, ">"))
-		if err != nil && !r.access.NoteDenial(request, err) && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		if err != nil && !errors.Is(err, natsio.ErrDenied) && !errors.Is(err, jetstream.ErrStreamNotFound) {
 			return nil, fmt.Errorf("count the due messages in %s: %w", name, err)
 		}
 	}

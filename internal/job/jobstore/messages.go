@@ -18,7 +18,7 @@ const messageTimeout = 5 * time.Second
 // UpdateIfJob applies an event to the job of a message, and fires the timers that this makes due. It does nothing if the
 // message is not a job, if the event does not concern the job, or if the NATS user has no access to jobs.
 func (s *Store) UpdateIfJob(ctx context.Context, id string, e jobrecord.Event) (Change, error) {
-	if id == "" || !s.mayAccess(ctx) {
+	if id == "" || !access.Allows(ctx, s.cfg.NC, "$JS.API.STREAM.MSG.GET."+s.stream, s.cfg.Cluster.KeySubject(wire.Jobs, "*")) {
 		return Change{}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, messageTimeout)
@@ -30,27 +30,13 @@ func (s *Store) UpdateIfJob(ctx context.Context, id string, e jobrecord.Event) (
 		return e
 	})
 	switch {
-	case errors.Is(err, natsio.ErrDenied):
-		s.denied.Store(true)
-		return c, nil
 	case errors.Is(err, natsio.ErrMissing), errors.Is(err, jobrecord.ErrNotFound), errors.Is(err, jobrecord.ErrEnded),
-		errors.Is(err, jobrecord.ErrLeftover):
+		errors.Is(err, jobrecord.ErrLeftover), errors.Is(err, natsio.ErrDenied):
 		return c, nil
 	case err == nil && c.Stored():
 		_ = s.UpdateTimers(ctx, c.Effects) // The reconciler repeats this.
 	}
 	return c, err
-}
-
-// mayAccess asks the server once, because the NATS user of a program without jobs may have no access to their bucket. A
-// denied request would be logged as a violation and time out.
-func (s *Store) mayAccess(ctx context.Context) bool {
-	if !s.checked.Load() {
-		need := []string{"$JS.API.STREAM.MSG.GET." + s.stream, s.cfg.Cluster.KeySubject(wire.Jobs, "*")}
-		s.denied.Store(access.CheckPermissions(ctx, s.cfg.NC, need, nil) != nil)
-		s.checked.Store(true)
-	}
-	return !s.denied.Load()
 }
 
 // Replay reopens the job of a dead letter and calls resend. If that is refused, the job has failed again.

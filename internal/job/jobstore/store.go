@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -76,8 +75,6 @@ type Store struct {
 	sharedReads flight.Group[string, read.Message]
 	groupReads  read.GroupRead
 	groupWrites write.GroupCommit
-
-	checked, denied atomic.Bool // see mayAccess
 }
 
 // New returns a Store. It performs no I/O.

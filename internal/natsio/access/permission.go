@@ -26,10 +26,10 @@ func CheckPermissions(ctx context.Context, nc *nats.Conn, publish, subscribe []s
 		return inboxDenied(nc)
 	}
 	var lacks []string
-	if missing := granted.Publish.MissingSubjects(publish); len(missing) > 0 {
+	if missing := granted.Publish.missingSubjects(publish); len(missing) > 0 {
 		lacks = append(lacks, "publish to "+strings.Join(missing, ", "))
 	}
-	if missing := granted.Subscribe.MissingSubjects(subscribe); len(missing) > 0 {
+	if missing := granted.Subscribe.missingSubjects(subscribe); len(missing) > 0 {
 		lacks = append(lacks, "subscribe to "+strings.Join(missing, ", "))
 	}
 	if len(lacks) == 0 {
@@ -38,17 +38,7 @@ func CheckPermissions(ctx context.Context, nc *nats.Conn, publish, subscribe []s
 	return fmt.Errorf("%w: allow this NATS user to %s", natsio.ErrDenied, strings.Join(lacks, ", and to "))
 }
 
-// MayPublish reports whether the server confirms that the user of nc may publish to subject.
-func MayPublish(ctx context.Context, nc *nats.Conn, subject string) bool {
-	if IsViolation(nc.LastError(), "publish", UserInfoSubject) {
-		return false // Asking again would only wait for the timeout.
-	}
-	granted, err := ReadPermissions(ctx, nc)
-	return err == nil && granted.told && len(granted.Publish.MissingSubjects([]string{subject})) == 0
-}
-
-// UserInfoSubject asks a server about the connected user.
-const UserInfoSubject = "$SYS.REQ.USER.INFO"
+const userInfoSubject = "$SYS.REQ.USER.INFO"
 
 // UserPermissions are the permissions of a NATS user.
 type UserPermissions struct {
@@ -69,7 +59,7 @@ func ReadPermissions(ctx context.Context, nc *nats.Conn) (UserPermissions, error
 		Data struct{ Permissions UserPermissions }
 	}
 	var user answer
-	err := natsio.CollectReplies(ctx, nc, &nats.Msg{Subject: UserInfoSubject}, func(m *nats.Msg) bool {
+	err := natsio.CollectReplies(ctx, nc, &nats.Msg{Subject: userInfoSubject}, func(m *nats.Msg) bool {
 		user = answer{}
 		silent := m.Header.Get("Status") != "" || json.Unmarshal(m.Data, &user) != nil
 		// Servers behind a leaf node reply too, with the permissions of the leaf node.
@@ -77,13 +67,13 @@ func ReadPermissions(ctx context.Context, nc *nats.Conn) (UserPermissions, error
 	})
 	user.Data.Permissions.told = user.Server.ID != ""
 	user.Data.Permissions.ServerMetadata = user.Server.Metadata
-	return user.Data.Permissions, err
+	return user.Data.Permissions, ExplainTimeout(nc, err, userInfoSubject)
 }
 
 // permission lists the subjects that a user may publish or subscribe to. An empty Allow allows everything.
 type permission struct{ Allow, Deny []string }
 
-func (p permission) MissingSubjects(need []string) (missing []string) {
+func (p permission) missingSubjects(need []string) (missing []string) {
 	for _, subject := range need {
 		covered := func(pattern string) bool { return patternCovers(pattern, subject) }
 		if slices.ContainsFunc(p.Deny, covered) || len(p.Allow) > 0 && !slices.ContainsFunc(p.Allow, covered) {
@@ -115,7 +105,8 @@ func patternCovers(pattern, subject string) bool {
 // PublishDenied returns ErrDenied if a request on subject got no reply because the user of nc may not publish to it or
 // receive replies. The server reports that only as an asynchronous error, so PublishDenied inspects the latest one.
 func PublishDenied(nc *nats.Conn, subject string) error {
-	if IsViolation(nc.LastError(), "publish", subject) {
+	if isViolation(nc.LastError(), "publish", subject) {
+		RememberDenial(nc, subject)
 		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, subject)
 	}
 	return inboxDenied(nc)
@@ -136,7 +127,7 @@ func ExplainTimeout(nc *nats.Conn, err error, subject string) error {
 // SubscribeDenied returns ErrDenied if the user of nc may not subscribe to subject. It inspects the latest asynchronous
 // error, so flush the connection after subscribing.
 func SubscribeDenied(nc *nats.Conn, subject string) error {
-	if last := nc.LastError(); IsViolation(last, "subscription", subject) && strings.Contains(strings.ToLower(last.Error()), strings.ToLower(subject)+`"`) {
+	if last := nc.LastError(); isViolation(last, "subscription", subject) && strings.Contains(strings.ToLower(last.Error()), strings.ToLower(subject)+`"`) {
 		return fmt.Errorf("%w: allow this NATS user to subscribe to %s", natsio.ErrDenied, subject)
 	}
 	return nil
@@ -147,6 +138,7 @@ func Denied(nc *nats.Conn, subject string, before error) error {
 	last := nc.LastError()
 	if last != before && //nolint:errorlint // Identity tells a new error from an equal old one.
 		errors.Is(last, nats.ErrPermissionViolation) && strings.Contains(last.Error(), `"`+subject+`"`) {
+		RememberDenial(nc, subject)
 		return fmt.Errorf("%w: %w", natsio.ErrDenied, last)
 	}
 	return nil
@@ -159,15 +151,15 @@ func SubscriptionRefused(err error) bool {
 
 func inboxDenied(nc *nats.Conn) error {
 	inbox := cmp.Or(nc.Opts.InboxPrefix, strings.TrimSuffix(nats.InboxPrefix, "."))
-	if IsViolation(nc.LastError(), "subscription", inbox) {
+	if isViolation(nc.LastError(), "subscription", inbox) {
 		return fmt.Errorf("%w: allow this NATS user to subscribe to %s.>, where answers arrive, or set nats.CustomInboxPrefix", natsio.ErrDenied, inbox)
 	}
 	return nil
 }
 
-// IsViolation reports whether err is a permission violation for subject or a subject below it. The subject that creates a
+// isViolation reports whether err is a permission violation for subject or a subject below it. The subject that creates a
 // consumer, for example, ends with the consumer's filter.
-func IsViolation(err error, operation, subject string) bool {
+func isViolation(err error, operation, subject string) bool {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return false
 	}

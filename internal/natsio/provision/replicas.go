@@ -110,12 +110,8 @@ func belongsTo(c wire.Cluster, config jetstream.StreamConfig) bool {
 // readableStreams removes the streams whose info the NATS user is known to have no permission for. Such a request would
 // time out, and be logged as a violation.
 func readableStreams(ctx context.Context, nc *nats.Conn, names []string) []string {
-	var granted access.UserPermissions
-	if !access.IsViolation(nc.LastError(), "publish", access.UserInfoSubject) {
-		granted, _ = access.ReadPermissions(ctx, nc) // Without an answer, everything counts as allowed.
-	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		return len(granted.Publish.MissingSubjects([]string{"$JS.API.STREAM.INFO." + name})) > 0
+		return !access.Allows(ctx, nc, "$JS.API.STREAM.INFO."+name)
 	})
 }
 

@@ -37,8 +37,6 @@ const (
 	mirroredPeriod    = time.Minute
 	unreachablePeriod = time.Second
 	disabledPeriod    = 10 * time.Second
-	// deniedPause is how often to ask again whether the NATS user may use direct gets.
-	deniedPause = 10 * time.Minute
 )
 
 // errNoReplica means that direct gets do not reach the stream. The leader can still be asked.
@@ -82,7 +80,7 @@ func copiesFor(outstanding int, page bool) int {
 // findAtReplica returns the message with a sequence if a replica supplies it without delay.
 func (r reader) findAtReplica(ctx context.Context, seq uint64) (Message, bool) {
 	o, now := r.facts(), time.Now()
-	if now.Before(o.lossyUntil) || now.Before(o.unusableUntil) {
+	if now.Before(o.lossyUntil) || now.Before(o.unusableUntil) || access.WasDenied(r.nc, r.directSubject()) {
 		return Message{}, false
 	}
 	// This is the hot path of keys and events. A plain request spares it the subscription that askReplicas needs.
@@ -113,7 +111,7 @@ func (r reader) isOwn(m Message) bool {
 
 // askUsableReplicas is askReplicas, except that it fails immediately if direct gets were recently found to be of no use.
 func (r reader) askUsableReplicas(ctx context.Context, queries ...Query) ([][]Message, error) {
-	if time.Now().Before(r.facts().unusableUntil) {
+	if time.Now().Before(r.facts().unusableUntil) || access.WasDenied(r.nc, r.directSubject()) {
 		return nil, errNoReplica
 	}
 	return r.askReplicas(ctx, queries...)
@@ -312,7 +310,6 @@ func (x *exchange) unsubscribe() {
 // handleSilence finds out whether anybody can answer, and hedges the outstanding requests if so.
 func (x *exchange) handleSilence(ctx context.Context) error {
 	if access.Denied(x.nc, x.directSubject(), x.errorBefore) != nil {
-		x.avoidReplicas(deniedPause)
 		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, x.directSubject())
 	}
 	// Behind a leaf node, nobody reports that a request has no responders.

@@ -2,7 +2,6 @@ package read
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -23,8 +22,7 @@ const (
 //
 // The zero value is ready to use.
 type GroupRead struct {
-	reads     flight.Grouper[string, Message]
-	permitted bool // whether the NATS user is known to have the permission; used by the sender of a group only
+	reads flight.Grouper[string, Message]
 }
 
 type groupedRead = flight.GroupedRequest[string, Message]
@@ -39,10 +37,7 @@ func (g *GroupRead) ReadLast(
 	return g.reads.Send(ctx, flight.GroupPolicy{Busy: busyReads, MinSize: minGroupedReads}, subject,
 		func(error) (Message, error) { return get() },
 		func(ctx context.Context, group []*groupedRead) time.Duration {
-			switch err := g.readGroup(ctx, nc, stream, group); {
-			case errors.Is(err, natsio.ErrDenied):
-				return deniedPause
-			case err != nil:
+			if g.readGroup(ctx, nc, stream, group) != nil {
 				return flight.VerdictLifetime
 			}
 			return 0
@@ -52,10 +47,8 @@ func (g *GroupRead) ReadLast(
 func (g *GroupRead) readGroup(ctx context.Context, nc *nats.Conn, stream string, group []*groupedRead) error {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
-	if !g.permitted { // A denied request would be logged as a violation and time out.
-		if g.permitted = access.MayPublish(ctx, nc, "$JS.API.DIRECT.GET."+stream); !g.permitted {
-			return natsio.ErrDenied
-		}
+	if !access.MayPublish(ctx, nc, "$JS.API.DIRECT.GET."+stream) {
+		return natsio.ErrDenied
 	}
 	q := Query{MultiLast: make([]string, len(group)), Batch: len(group), MaxBytes: maxGroupReadBytes}
 	bySubject := make(map[string]*groupedRead, len(group))

@@ -11,7 +11,6 @@ package ballast
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -41,8 +40,6 @@ const (
 type Ballast struct {
 	NC      *nats.Conn
 	Cluster wire.Cluster
-
-	checked, denied atomic.Bool
 }
 
 // Restore stores the parts that are missing. It returns an error only if the account or the server has no space for
@@ -64,7 +61,6 @@ func (b *Ballast) Restore(ctx context.Context) error {
 			return err
 		}
 		if errors.Is(access.ExplainTimeout(b.NC, err, m.Subject), natsio.ErrDenied) {
-			b.denied.Store(true)
 			break
 		}
 	}
@@ -102,30 +98,16 @@ func (b *Ballast) subject(n int) string { return b.Cluster.KeySubject(wire.Locks
 // readBucket returns the state of the bucket with the subjects of the ballast, or nil if it cannot be read.
 func (b *Ballast) readBucket(ctx context.Context) (jetstream.JetStream, *jetstream.StreamInfo) {
 	js, err := jetstream.New(b.NC)
-	if err != nil || !b.mayAccess(ctx) {
+	stream := b.Cluster.Stream(wire.Locks)
+	if err != nil || !access.Allows(ctx, b.NC, b.subject(0),
+		"$JS.API.STREAM.INFO."+stream, "$JS.API.STREAM.MSG.GET."+stream, "$JS.API.STREAM.MSG.DELETE."+stream) {
 		return nil, nil
 	}
-	info, err := read.Info(ctx, js, b.Cluster.Stream(wire.Locks), b.Cluster.KeySubject(wire.Locks, wire.BallastKeys))
-	if errors.Is(err, natsio.ErrDenied) {
-		b.denied.Store(true)
-	}
+	info, err := read.Info(ctx, js, stream, b.Cluster.KeySubject(wire.Locks, wire.BallastKeys))
 	if err != nil {
 		return nil, nil
 	}
 	return js, info
-}
-
-// mayAccess asks the server once, because a denied request would be logged as a violation and time out.
-func (b *Ballast) mayAccess(ctx context.Context) bool {
-	if !b.checked.Load() {
-		stream := b.Cluster.Stream(wire.Locks)
-		need := []string{
-			b.subject(0), "$JS.API.STREAM.INFO." + stream, "$JS.API.STREAM.MSG.GET." + stream, "$JS.API.STREAM.MSG.DELETE." + stream,
-		}
-		b.denied.Store(access.CheckPermissions(ctx, b.NC, need, nil) != nil)
-		b.checked.Store(ctx.Err() == nil)
-	}
-	return !b.denied.Load()
 }
 
 // partBytes returns the size of one part in a bucket with the given configuration.

@@ -34,7 +34,6 @@ const (
 type bucket struct {
 	nc      *nats.Conn
 	cluster wire.Cluster
-	access  access.Access
 }
 
 func (b *bucket) name() string { return b.cluster.Stream(wire.Jobs) }
@@ -42,7 +41,7 @@ func (b *bucket) name() string { return b.cluster.Stream(wire.Jobs) }
 func (b *bucket) subject(key string) string { return b.cluster.KeySubject(wire.Jobs, key) }
 
 func (b *bucket) mayRequest(ctx context.Context, subject string) bool {
-	return b.access.Allows(ctx, b.nc, subject)
+	return access.Allows(ctx, b.nc, subject)
 }
 
 func (b *bucket) readUsage(ctx context.Context) (usage, error) {
@@ -56,7 +55,7 @@ func (b *bucket) readUsage(ctx context.Context) (usage, error) {
 	}
 	info, err := provision.Describe(ctx, js, b.name())
 	switch {
-	case b.access.NoteDenial(request, err):
+	case errors.Is(err, natsio.ErrDenied):
 		return unknownUsage(), nil
 	case errors.Is(err, natsio.ErrMissing): // The first write creates it.
 		return usage{limit: assumedLimit, capacity: assumedLimit}, nil

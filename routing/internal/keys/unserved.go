@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -35,19 +34,10 @@ import (
 // unservedScanInterval is the time between two scans. A kind must be unserved in both, so that a restart moves nothing.
 const unservedScanInterval = 30 * time.Second
 
-// lanesAccess remembers whether this node may read LANES. Permissions that predate the stream do not allow it, and
-// must not cause a violation on every scan.
-type lanesAccess struct{ checked, denied atomic.Bool }
-
 // listLaneKinds returns the kinds that have messages in LANES, including finished ones.
 func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 	stream := k.names.Stream(wire.Lanes)
-	if !k.access.checked.Load() {
-		reads := []string{"$JS.API.DIRECT.GET." + stream, "$JS.API.STREAM.INFO." + stream, "$JS.API.STREAM.MSG.GET." + stream}
-		k.access.denied.Store(access.CheckPermissions(ctx, k.nc, reads, nil) != nil)
-		k.access.checked.Store(ctx.Err() == nil)
-	}
-	if k.access.denied.Load() {
+	if !access.Allows(ctx, k.nc, "$JS.API.DIRECT.GET."+stream, "$JS.API.STREAM.INFO."+stream, "$JS.API.STREAM.MSG.GET."+stream) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -61,10 +51,7 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 		info, err = read.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
 	}
 	switch {
-	case errors.Is(err, natsio.ErrDenied):
-		k.access.denied.Store(true)
-		return nil, nil
-	case errors.Is(err, nats.ErrNoResponders), errors.Is(err, jetstream.ErrStreamNotFound):
+	case errors.Is(err, natsio.ErrDenied), errors.Is(err, nats.ErrNoResponders), errors.Is(err, jetstream.ErrStreamNotFound):
 		return nil, nil
 	case err != nil:
 		return nil, err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"container/heap"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -35,10 +34,8 @@ type dueIndex struct {
 	stream string
 	prefix string // of the subjects of the messages that wait
 
-	pageSize int    // 0 if the NATS user may not read batches
-	probed   bool   // whether pageSize is known
-	cursor   uint64 // the sequence up to which the stream is indexed
-	entries  dueHeap
+	cursor  uint64 // the sequence up to which the stream is indexed
+	entries dueHeap
 }
 
 type dueEntry struct {
@@ -80,12 +77,6 @@ func (x *dueIndex) update(ctx context.Context, state jetstream.StreamState, visi
 		x.cursor = max(x.cursor, state.LastSeq)
 		return nil
 	}
-	if !x.probed { // The permissions that the first releases printed do not allow direct gets on LATER.
-		err := access.CheckPermissions(ctx, x.s.NC, []string{"$JS.API.DIRECT.GET." + x.stream}, nil)
-		if x.probed = true; !errors.Is(err, natsio.ErrDenied) {
-			x.pageSize = indexPageSize
-		}
-	}
 	for {
 		before := x.cursor // A long read must not end because one request has failed.
 		if err := x.readUpTo(ctx, state.LastSeq, visitOther); err == nil || x.cursor == before {
@@ -97,12 +88,11 @@ func (x *dueIndex) update(ctx context.Context, state jetstream.StreamState, visi
 // readUpTo is one attempt of update.
 func (x *dueIndex) readUpTo(ctx context.Context, last uint64, visitOther func(read.Message)) error {
 	// There is no filter, because the server visits every subject for a filtered read at the start of the stream.
-	batch := int(min(uint64(x.pageSize), last-x.cursor))
-	q := read.Query{Seq: x.cursor + 1, NextBySubj: ">", Batch: batch, MaxBytes: indexPageBytes}
+	q := read.Query{Seq: x.cursor + 1, NextBySubj: ">", MaxBytes: indexPageBytes}
+	if access.Allows(ctx, x.s.NC, "$JS.API.DIRECT.GET."+x.stream) { // The permissions of the first releases do not.
+		q.Batch = int(min(indexPageSize, last-x.cursor))
+	}
 	for m, err := range read.All(ctx, x.s.NC, x.stream, q) {
-		if errors.Is(err, natsio.ErrDenied) {
-			x.pageSize = 0
-		}
 		if err != nil {
 			return err
 		}

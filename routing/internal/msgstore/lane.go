@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -28,7 +29,6 @@ const Lane = wire.AnyLane
 const (
 	fullLanesMaxAge  = 250 * time.Millisecond
 	fullLanesTimeout = 250 * time.Millisecond // A send must not wait long for a check that is only advisory.
-	deniedRetryDelay = 10 * time.Minute
 )
 
 // laneStreams returns the configuration of LANES if this node handles a kind with lanes or has sent to one.
@@ -45,6 +45,7 @@ func (s *Store) laneStreams() []jetstream.StreamConfig {
 type fullLanes struct {
 	refreshing atomic.Bool
 	expires    time.Time                            // belongs to the goroutine that has set refreshing
+	warned     bool                                 // about a missing permission; belongs to that goroutine too
 	limits     atomic.Pointer[map[flow.Hash]uint64] // nil unless a dispatcher has stored a list
 }
 
@@ -85,13 +86,16 @@ func (s *Store) loadFullLanes(ctx context.Context, kind string) *map[flow.Hash]u
 
 // refreshFullLanes reads the list of full lanes. After an error, the previous list stays in effect.
 func (s *Store) refreshFullLanes(ctx context.Context, kind string, f *fullLanes) {
+	stream := s.names.Stream(wire.Lanes)
+	if f.warned && access.WasDenied(s.NC, "$JS.API.STREAM.MSG.GET."+stream) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, fullLanesTimeout)
 	defer cancel()
-	m, ok, err := read.Get(ctx, s.NC, s.names.Stream(wire.Lanes),
-		read.Query{LastBySubj: s.names.LaneRecordSubject(kind, wire.LaneFull)})
+	m, ok, err := read.Get(ctx, s.NC, stream, read.Query{LastBySubj: s.names.LaneRecordSubject(kind, wire.LaneFull)})
 	switch {
 	case errors.Is(err, natsio.ErrDenied):
-		f.expires = time.Now().Add(deniedRetryDelay)
+		f.warned = true
 		s.Log.Warn("cannot read which lanes are full, so this node's sends bypass MaxBacklog: generate its permissions again",
 			"kind", kind, "err", err, risk.Attr())
 	case err != nil:

@@ -119,11 +119,9 @@ func (q *Queue) startLookingForTimers() error {
 func (q *Queue) lookForTimers(ctx context.Context, announced <-chan *nats.Msg) {
 	stream := q.Stream(msgstore.Waits)
 	// Permissions that predate WAITS must not cause violations in a cluster that has no waiting jobs.
-	err := access.CheckPermissions(ctx, q.NC, []string{"$JS.API.DIRECT.GET." + stream}, nil)
-	for !errors.Is(err, natsio.ErrDenied) && !q.timers.pulling.Load() {
-		var exists bool
-		if exists, err = read.Exists(ctx, q.NC, stream); exists {
-			if err = q.pullTimers(ctx); err == nil {
+	for access.Allows(ctx, q.NC, "$JS.API.DIRECT.GET."+stream) && !q.timers.pulling.Load() {
+		if exists, _ := read.Exists(ctx, q.NC, stream); exists {
+			if err := q.pullTimers(ctx); err == nil || errors.Is(err, natsio.ErrDenied) {
 				return
 			}
 		}
