@@ -15,7 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// This file is the handler's side of a series. See series.go for the invariants.
+// This file is the handler's side of a series. See start_series.go for the invariants.
 
 // seriesModeOf returns the mode of a message that is a run of a series, and otherwise "". The header alone proves
 // nothing, because a handler may copy its headers to other messages.

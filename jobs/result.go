@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/encoding/exactjson"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
@@ -34,6 +36,36 @@ const (
 
 	jobsPerBatch, batchBytes = 500, 1 << 20 // The server refuses more than 1,024 subjects per request.
 )
+
+// Result blocks until a job finishes and returns its handler's result. If the job failed, the error is a
+// [*cluster.HandlerError]. The error wraps [ErrCanceled] if the job was canceled, and [ErrNotFound] if no job has this
+// ID.
+//
+// Thousands of calls can wait on one node, because they share their requests. Once Result has found the job, it
+// keeps waiting through a NATS outage. Inside a handler, call [AwaitJobs] first, which holds no handler slot.
+func Result[R any](ctx context.Context, n *cluster.Node, id string) (result R, err error) {
+	r := currentRun(ctx, n)
+	o, ok, err := r.findOutcome(id)
+	if !ok && err == nil {
+		defer r.warnIfBlocked(id)()
+		var j record
+		j, err = storeOf(n).awaitEnd(ctx, id)
+		o = outcomeOf(&j)
+	}
+	switch {
+	case err != nil:
+	case o.State == jobrecord.Failed:
+		return result, &cluster.HandlerError{Node: o.Node, Kind: o.Kind, Code: o.Code, Message: o.Error}
+	case o.State == jobrecord.Canceled:
+		err = ErrCanceled
+	default:
+		err = exactjson.Unmarshal(o.Result, &result)
+	}
+	if err != nil {
+		return result, fmt.Errorf("jobs: result: %w", err)
+	}
+	return result, nil
+}
 
 // awaitEnd blocks until the job is done, failed or canceled, and returns its record.
 func (s *store) awaitEnd(ctx context.Context, id string) (j record, err error) {
