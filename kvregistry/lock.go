@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	"github.com/catga/catga-go/kvregistry/internal/trust"
@@ -393,7 +394,7 @@ func (r *Registry) runAttempt(ctx context.Context, key string, h, me record.Hold
 		if err == nil {
 			h, err = r.store.Holder(ctx, key)
 		}
-		if err == nil && h.Revision == expected {
+		if natsio.IsReplicating(err) || err == nil && h.Revision == expected {
 			err = errPending
 		}
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/inspect/statestores"
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
@@ -151,10 +150,7 @@ func newEntry(subject string, data []byte, by writer) *nats.Msg {
 	return m
 }
 
-var (
-	errConflict = errors.New("too many concurrent changes of this key")
-	errPending  = errors.New("an earlier write of this key is still being replicated")
-)
+var errConflict = errors.New("too many concurrent changes of this key")
 
 // replaceEntry is compareAndSwap in a store that may be full. Only a value that grows needs admission, which leaves space
 // for deletes and for the other updates.
@@ -202,15 +198,11 @@ func (b *bucket) eraseEntry(ctx context.Context, revision uint64, tombstone *nat
 func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint64) (answered bool, err error) {
 	answered = true
 	err = b.requestWithRetry(ctx, func(ctx context.Context) error {
-		_, err := b.js.PublishMsg(ctx, m,
-			jetstream.WithExpectLastSequencePerSubject(revision), jetstream.WithRetryAttempts(0))
+		_, err := write.Publish(ctx, b.js, m, jetstream.WithExpectLastSequencePerSubject(revision))
 		if natsio.MayBeStored(err) {
 			answered = false
 		}
-		if !answered && natsio.Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
-			return errPending // The write in progress may be the previous attempt.
-		}
-		return access.ExplainTimeout(b.nc, err, m.Subject)
+		return err
 	})
 	if errors.Is(err, nats.ErrMaxPayload) {
 		return answered, b.explainTooLarge(m)

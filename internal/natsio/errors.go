@@ -48,7 +48,14 @@ func Code(err error) jetstream.ErrorCode {
 }
 
 // IsRevisionConflict reports whether a conditional write failed because the subject's revision had changed.
+//
+// The ErrKeyExists and ErrKeyRevisionMismatch of nats.go are no substitute, because they include [IsReplicating].
 func IsRevisionConflict(err error) bool {
-	code := Code(err)
-	return code == jetstream.JSErrCodeStreamWrongLastSequence || code == jetstream.JSErrCodeStreamWrongLastSequenceConstant
+	return Code(err) == jetstream.JSErrCodeStreamWrongLastSequence
+}
+
+// IsReplicating reports whether a conditional write was refused because another write to its subject is not committed
+// yet. That says nothing about the revision, since an election can discard the other write.
+func IsReplicating(err error) bool {
+	return Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant
 }

@@ -101,7 +101,7 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 // status as a server that is not ready.
 func IsPermanent(err error) bool {
 	if api, ok := errors.AsType[*jetstream.APIError](err); ok && !errors.Is(err, context.DeadlineExceeded) { // Otherwise the stream was not created in time.
-		return IsFull(err) || api.Code != 503 && api.ErrorCode != codeInProcess && api.ErrorCode != CodeBusy
+		return IsFull(err) || api.Code != 503 && api.ErrorCode != codeInProcess && api.ErrorCode != CodeBusy && !IsReplicating(err)
 	}
 	return slices.ContainsFunc([]error{
 		ErrDenied, ErrMissing, ErrDiffers, outcome.ErrDuplicate, outcome.ErrFull, nats.ErrMaxPayload, nats.ErrBadHeaderMsg, nats.ErrConnectionClosed,

@@ -21,7 +21,6 @@ import (
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -256,11 +255,10 @@ func (s *Store) WriteEntry(ctx context.Context, m *nats.Msg, revision *uint64, t
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			ack, err := s.js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
+			ack, err := write.Publish(ctx, s.js, m)
 			if err == nil {
 				seq = ack.Sequence
 			}
-			err = access.ExplainTimeout(s.cfg.NC, err, m.Subject)
 			unconfirmed = unconfirmed || natsio.MayBeStored(err) && !errors.Is(err, natsio.ErrDenied)
 			return err
 		})

@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
@@ -39,11 +38,11 @@ func Fire(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error
 		barrier := &nats.Msg{
 			Subject: c.Subject(wire.Timer, wire.BarrierKey), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
 		}
-		_, err = js.PublishMsg(ctx, barrier, jetstream.WithExpectLastSequenceForSubject(0, subject), jetstream.WithRetryAttempts(0))
+		_, err = write.Publish(ctx, js, barrier, jetstream.WithExpectLastSequenceForSubject(0, subject))
 		if natsio.IsRevisionConflict(err) {
 			return errUnconfirmed
 		}
-		return access.ExplainTimeout(nc, err, barrier.Subject)
+		return err
 	})
 }
 
@@ -58,8 +57,8 @@ func FireMessage(ctx context.Context, js jetstream.JetStream, m read.Message) er
 			due.Header[name] = values
 		}
 	}
-	_, err := js.PublishMsg(ctx, due, jetstream.WithRetryAttempts(0))
-	return access.ExplainTimeout(js.Conn(), err, due.Subject)
+	_, err := write.Publish(ctx, js, due)
+	return err
 }
 
 // Remove deletes the named timer, if it exists.

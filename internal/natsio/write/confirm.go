@@ -9,7 +9,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -28,11 +27,7 @@ func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket,
 		return err
 	}
 	barrier := &nats.Msg{Subject: b.KeySubject(wire.BarrierKey), Header: nats.Header{read.HeaderOperation: {"DEL"}}}
-	_, err = js.PublishMsg(ctx, barrier,
-		jetstream.WithExpectLastSequenceForSubject(revision, subject), jetstream.WithRetryAttempts(0))
-	if natsio.Code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
-		return errUnconfirmed // Another write, possibly the previous attempt, is still being replicated.
-	}
+	_, err = Publish(ctx, js, barrier, jetstream.WithExpectLastSequenceForSubject(revision, subject))
 	if natsio.FullnessOf(err) == natsio.StreamFull && info.Cluster != nil { // The leader compares the revision before it checks the space.
 		return awaitQuorum(ctx, js, b.Stream(), info.Cluster.Leader)
 	}
@@ -46,7 +41,7 @@ func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket,
 		}
 		return err
 	}
-	return access.ExplainTimeout(js.Conn(), err, barrier.Subject)
+	return err
 }
 
 // awaitQuorum waits until a majority of a stream's replicas has answered its leader after the call began, as in Raft's

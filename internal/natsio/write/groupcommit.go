@@ -89,7 +89,7 @@ func pauseAfter(err error) time.Duration {
 	switch {
 	case err == nil:
 		return 0
-	case natsio.IsRevisionConflict(err), natsio.Code(err) == codeDuplicateInBatch:
+	case natsio.IsRevisionConflict(err), natsio.IsReplicating(err), natsio.Code(err) == codeDuplicateInBatch:
 		return conflictPause
 	case errors.Is(err, jetstream.ErrNoStreamResponse): // The stream is created on first use.
 		return conflictPause

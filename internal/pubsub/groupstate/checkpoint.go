@@ -13,8 +13,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -99,13 +99,13 @@ func (s Store) Save(ctx context.Context, r wire.Reader, c *Checkpoint) (uint64, 
 		Subject: s.Names.GroupCheckpointSubject(r), Data: data,
 		Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
 	}
-	ack, err := s.JS.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(c.Revision), jetstream.WithRetryAttempts(0))
+	ack, err := write.Publish(ctx, s.JS, m, jetstream.WithExpectLastSequencePerSubject(c.Revision))
 	switch {
 	case natsio.IsRevisionConflict(err):
 		return 0, ErrChanged
 	case err != nil:
 		return 0, fmt.Errorf("store the checkpoint of group %s in %s: %w", r, s.Names.Stream(wire.Keys),
-			natsio.ExplainFull(access.ExplainTimeout(s.JS.Conn(), err, m.Subject), "enlarge it with `catga streams set keys`"))
+			natsio.ExplainFull(err, "enlarge it with `catga streams set keys`"))
 	}
 	return ack.Sequence, nil
 }

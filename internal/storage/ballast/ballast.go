@@ -56,11 +56,11 @@ func (b *Ballast) Restore(ctx context.Context) error {
 			continue
 		}
 		m := &nats.Msg{Subject: b.subject(n), Data: make([]byte, partBytes(info.Config, b.NC.MaxPayload()))}
-		_, err := js.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(0), jetstream.WithRetryAttempts(0))
+		_, err := write.Publish(ctx, js, m, jetstream.WithExpectLastSequencePerSubject(0))
 		if storage.NoteShortage(b.NC, err) {
 			return err
 		}
-		if errors.Is(access.ExplainTimeout(b.NC, err, m.Subject), natsio.ErrDenied) {
+		if errors.Is(err, natsio.ErrDenied) {
 			break
 		}
 	}

@@ -99,8 +99,7 @@ func (b *bucket) replace(ctx context.Context, m *nats.Msg, revision *uint64, ttl
 	}
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
-	ack, err := js.PublishMsg(ctx, m,
-		jetstream.WithExpectLastSequencePerSubject(*revision), jetstream.WithMsgTTL(ttl), jetstream.WithRetryAttempts(0))
+	ack, err := write.Publish(ctx, js, m, jetstream.WithExpectLastSequencePerSubject(*revision), jetstream.WithMsgTTL(ttl))
 	if err == nil {
 		*revision = ack.Sequence
 	}

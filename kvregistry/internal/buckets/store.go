@@ -21,6 +21,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/storage/ballast"
 	protocol "github.com/catga/catga-go/internal/wire"
@@ -134,13 +135,13 @@ func (s *Store) writeKey(
 	if ttl > 0 {
 		msg.Header.Set(jetstream.MsgTTLHeader, strconv.Itoa(int(ttl/time.Second)))
 	}
-	opts = append(opts, jetstream.WithExpectStream(wire.Stream(bucket)), jetstream.WithRetryAttempts(0))
+	opts = append(opts, jetstream.WithExpectStream(wire.Stream(bucket)))
 	var ack *jetstream.PubAck
 	err := s.writeWithBallast(ctx, func() (err error) {
 		if !natsio.FitsWhenRead(s.nc, msg) && s.nc.IsConnected() {
 			return nats.ErrMaxPayload
 		}
-		ack, err = s.js.PublishMsg(ctx, msg, opts...)
+		ack, err = write.Publish(ctx, s.js, msg, opts...)
 		return err
 	})
 	switch {
@@ -149,7 +150,7 @@ func (s *Store) writeKey(
 	case natsio.IsFull(err):
 		return 0, natsio.ExplainFull(err, wire.Stream(bucket))
 	case err != nil:
-		return 0, access.ExplainTimeout(s.nc, err, msg.Subject)
+		return 0, err
 	case ack.Duplicate:
 		return 0, nil
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/routing/internal/dispatch"
@@ -156,8 +157,7 @@ func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision 
 	m := &nats.Msg{Subject: d.checkpointSubject(), Header: nats.Header{"Nats-Rollup": {"sub"}}, Data: encodeJSON(p)}
 	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	ack, err := d.js.PublishMsg(limited, m,
-		jetstream.WithExpectLastSequencePerSubject(revision), jetstream.WithRetryAttempts(0))
+	ack, err := write.Publish(limited, d.js, m, jetstream.WithExpectLastSequencePerSubject(revision))
 	if err == nil {
 		return ack.Sequence, nil
 	}

@@ -25,11 +25,8 @@ func (s *Store) SetPaused(ctx context.Context, kind string, paused bool) error {
 			return err
 		}
 		_, err = s.publishOnce(ctx, &nats.Msg{Subject: subject, Header: nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}}})
-		if natsio.Code(err) == jetstream.JSErrCodeStreamWrongLastSequence {
+		if natsio.IsRevisionConflict(err) {
 			return nil
-		}
-		if natsio.IsRevisionConflict(err) { // Another write is still being replicated, so try again.
-			return jetstream.ErrNoStreamResponse
 		}
 		return err
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/internal/testing/testhook"
@@ -212,9 +212,9 @@ func (s *Store) explainPutError(subject string, err error) error {
 
 // publishOnce publishes m without retries and reports whether the server dropped it as a duplicate.
 func (s *Store) publishOnce(ctx context.Context, m *nats.Msg) (duplicate bool, err error) {
-	ack, err := s.JS.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
+	ack, err := write.Publish(ctx, s.JS, m)
 	if err != nil {
-		return false, access.ExplainTimeout(s.NC, err, m.Subject)
+		return false, err
 	}
 	return ack.Duplicate, nil
 }

@@ -37,11 +37,8 @@ func (s *Store) PutTimer(ctx context.Context, e *Entry, name string, delay time.
 	}
 	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
 		_, err := s.publishOnce(ctx, m)
-		switch natsio.Code(err) {
-		case jetstream.JSErrCodeStreamWrongLastSequence:
+		if natsio.IsRevisionConflict(err) {
 			return nil
-		case jetstream.JSErrCodeStreamWrongLastSequenceConstant:
-			return context.DeadlineExceeded // Another write of the timer is still being replicated, and may fail.
 		}
 		return err
 	})
