@@ -193,12 +193,12 @@ func receiver(fn *ast.FuncDecl) string {
 	}
 }
 
-// goCommand runs the go command in the root and returns what it printed.
+// goCommand runs the go command in the root and returns what it printed. It uses the workspace, as go test does, so
+// it needs no other downloads.
 func goCommand(t *testing.T, args ...string) string {
 	t.Helper()
 	cmd := exec.Command("go", args...)
 	cmd.Dir = root
-	cmd.Env = append(os.Environ(), "GOWORK=off")
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
