@@ -1,6 +1,6 @@
 # make, or make help, lists the targets.
 .DEFAULT_GOAL := help
-.PHONY: help test short race lint fmt fix fuzz simulate examples hosts ci full pin tools cover release
+.PHONY: help test scenarios race lint fmt fix fuzz simulate examples hosts ci full pin tools cover release
 
 FUZZTIME ?= 50000x
 GOFILES = $(shell git ls-files -co --exclude-standard -- '*.go' ':!:*/testdata/*')
@@ -9,14 +9,14 @@ MODULES = $(shell go list -m -f '{{.Dir}}') # of the workspace
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-test: ## run the tests of the root module
+test: ## run the quick tier of the root module
 	go test ./...
 
-short: ## run the tests that do not depend on real time or chance
-	go test -short ./...
+scenarios: ## run the quick tier, and then the heavy tests, scenarios and examples
+	bash .ci/run 'README: tests'
 
 race: ## run all tests of all modules with the race detector
-	for m in $(MODULES); do (cd $$m && go test -race ./...) || exit 1; done
+	for m in $(MODULES); do (cd $$m && go test -race -run . -timeout 30m ./...) || exit 1; done
 
 lint: ## check formatting, go.mod files, vet, lint and go fix
 	bash .ci/run full 'format|tidy|^vet$$|lint|go fix'
@@ -52,8 +52,8 @@ pin: ## make cmd/catga, otel and redis require the root module at HEAD, or at RE
 tools: ## build golangci-lint, gofumpt and govulncheck into bin/
 	GOWORK=off go -C tools build -o ../bin/ tool
 
-cover: ## measure the coverage of all tests
-	go test -coverpkg=./... -coverprofile=cover.out ./...
+cover: ## measure the coverage of the root module by the tests of the gate
+	go test -run . -coverpkg=./... -coverprofile=cover.out ./...
 	go tool cover -html=cover.out -o cover.html
 	@echo cover.html
 

@@ -150,6 +150,7 @@ func numbered(prefix string, n int) (names string) {
 }
 
 func TestQueuedListsOnlyWaitingMessages(t *testing.T) {
+	natstest.Heavy(t)
 	withQueueLab(t, func(l *queueLab) {
 		l.startWorker("w", cluster.Concurrency(2))
 		l.send(cluster.Any(), "slow1 done1 fail1 slow2 work1 work2")

@@ -80,6 +80,7 @@ func (wrongMessage) Add(context.Context, *cluster.Msg[int]) error              {
 func (noHandler) Size() int                                                    { return 0 }
 
 func TestRegisterNamesWhatDoesNotFit(t *testing.T) {
+	natstest.Scenario(t)
 	d := newDemo()
 	defer d.end()
 	for want, service := range map[string]any{
@@ -147,6 +148,7 @@ func TestRunWaitsForTheShutdownTimeout(t *testing.T) {
 }
 
 func TestRunEndsAndSaysWhy(t *testing.T) {
+	natstest.Scenario(t)
 	d := newDemo()
 	defer d.end()
 	ended, end := context.WithCancel(t.Context())

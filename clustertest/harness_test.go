@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -61,6 +62,7 @@ func TestSettleDoesNotWaitForABlockedFollower(t *testing.T) {
 }
 
 func TestAdvanceAgesTheDeduplicationWindow(t *testing.T) {
+	natstest.Heavy(t)
 	for name, to := range map[string]cluster.Target{
 		"Any": cluster.Any(), "To": cluster.To("shop-1"), "All": cluster.All(), "Key": cluster.Key("ann"),
 		"Topic": cluster.Topic("room"),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // ledger is a bank that counts its charges. If it is idempotent, it remembers the IDs of the messages.
@@ -63,6 +64,7 @@ func findDoubleCharges(t *testing.T, to cluster.Target, idempotent bool) (writes
 }
 
 func TestKillAtWriteRevealsAHandlerThatIsNotIdempotent(t *testing.T) {
+	natstest.Heavy(t)
 	for name, to := range map[string]cluster.Target{"Any": cluster.Any(), "Key": cluster.Key("7")} {
 		t.Run(name, func(t *testing.T) {
 			if len(findDoubleCharges(t, to, false)) == 0 {
@@ -97,6 +99,7 @@ func TestWorkSurvivesLatencyLostRepliesAndARestart(t *testing.T) {
 }
 
 func TestMisusedFaultsFailTheTest(t *testing.T) {
+	natstest.Scenario(t)
 	for advice, misuse := range map[string]func(*clustertest.Cluster){
 		"create the cluster with NewOnDisk": (*clustertest.Cluster).RestartServer,
 		"the next write is number 1":        func(c *clustertest.Cluster) { c.KillAtWrite("a", 0) },

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -74,6 +75,7 @@ func TestFullMailboxIsAFinding(t *testing.T) {
 }
 
 func TestGrowingStreamIsReportedWithAnEstimate(t *testing.T) {
+	natstest.Heavy(t)
 	runScene(t, func(s *scene) {
 		_, err := s.sender.Streams().Update(s.t.Context(), "work", cluster.StreamLimits{MaxBytes: 8 << 20})
 		s.must(err)

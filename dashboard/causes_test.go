@@ -14,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // In these tests, all customer data contains this word.
@@ -114,6 +115,7 @@ func perLane(l cluster.LaneLimit) cluster.HandleOption {
 }
 
 func TestCausesOfBacklogs(t *testing.T) {
+	natstest.Heavy(t)
 	const age = 15 * time.Second
 	for _, c := range []struct {
 		name, code, cause string
@@ -275,6 +277,7 @@ func TestDoctorShowsCustomerDataOnlyWithBodies(t *testing.T) {
 
 // Four messages arrive per second. One is handled per second, or none.
 func TestRatesAndHistoryOfBacklogs(t *testing.T) {
+	natstest.Heavy(t)
 	for name, c := range map[string]struct {
 		kind    string
 		to      cluster.Target

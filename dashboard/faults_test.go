@@ -248,6 +248,7 @@ func listServerFaults() []fault {
 }
 
 func TestStatusNamesEveryFault(t *testing.T) {
+	natstest.Heavy(t)
 	for _, group := range [][]fault{listNodeFaults(), listHandlerFaults(), listServerFaults()} {
 		for _, f := range group {
 			for i, p := range listPaths() {
@@ -284,6 +285,7 @@ func (r *rig) checkFault(f fault) {
 }
 
 func TestStatusSeesAFullStreamOnEveryPath(t *testing.T) {
+	natstest.Heavy(t)
 	streamOf := map[string]wire.Stream{
 		"work queue": wire.Work, "key": wire.Keys, "lane": wire.Lanes, "mailbox": wire.Mail, "broadcast": wire.Fanout, "job": wire.Jobs,
 	}
@@ -309,6 +311,7 @@ func TestStatusSeesAFullStreamOnEveryPath(t *testing.T) {
 }
 
 func TestFullAccountIsDatedAndMeasured(t *testing.T) {
+	natstest.Heavy(t)
 	runRig(t, listPaths()[0], false, func(r *rig) {
 		r.must(r.server.FillAccount())
 		began := time.Now()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -143,6 +144,7 @@ func (s *scene) wantSince(f Finding, want time.Time) {
 }
 
 func TestStatusSeesAFailingKind(t *testing.T) {
+	natstest.Heavy(t)
 	forEachPath(t, nil, func(s *pathScene) {
 		began := time.Now()
 		s.submit(3, "fail")
@@ -164,6 +166,7 @@ func TestStatusSeesAFailingKind(t *testing.T) {
 }
 
 func TestStatusSeesOneFailingMessage(t *testing.T) {
+	natstest.Heavy(t)
 	for text, firstFailure := range map[string]time.Duration{"fail": 0, "hang": 8 * time.Second} {
 		t.Run(text, func(t *testing.T) {
 			forEachPath(t, nil, func(s *pathScene) {
@@ -187,6 +190,7 @@ func TestStatusSeesOneFailingMessage(t *testing.T) {
 }
 
 func TestStatusSeesDueMessagesWithoutAWorker(t *testing.T) {
+	natstest.Heavy(t)
 	forEachPath(t, []string{"mailbox"}, func(s *pathScene) {
 		s.submit(3, "ok", cluster.After(20*time.Second))
 		due := time.Now().Add(20 * time.Second)
@@ -206,6 +210,7 @@ func TestStatusSeesDueMessagesWithoutAWorker(t *testing.T) {
 }
 
 func TestStatusStaysQuietWhileEverythingWorks(t *testing.T) {
+	natstest.Heavy(t)
 	forEachPath(t, nil, func(s *pathScene) {
 		s.submit(1, "fail for an hour")
 		s.submit(1, "snooze")
@@ -225,6 +230,7 @@ func TestStatusStaysQuietWhileEverythingWorks(t *testing.T) {
 }
 
 func TestRetryCountsAgreeWithQueued(t *testing.T) {
+	natstest.Heavy(t)
 	forEachPath(t, nil, func(s *pathScene) {
 		filter := cluster.QueuedFilter{Kind: s.kind, State: cluster.QueuedRetrying}
 		want := func(when string, n int) {

@@ -22,6 +22,7 @@ func handleApprovals(n *cluster.Node) {
 }
 
 func TestKindWithSuspendedJobsIsNotIdle(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("a", handleApprovals)
 		for i, signal := range []string{"secret-a", "secret-b", "secret-a"} {
@@ -60,6 +61,7 @@ func TestKindWithSuspendedJobsIsNotIdle(t *testing.T) {
 
 // A slow network stands in for a large bucket: the count takes several slices.
 func TestSuspendedJobsAreCountedInSlices(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		n, viewer := c.Node("a", handleApprovals), c.Node("viewer", nil)

@@ -102,9 +102,6 @@ func run(t *testing.T, s types.ServiceConfig, host string) *exec.Cmd {
 
 // TestCompose takes an order from the services of compose.yaml, without Docker.
 func TestCompose(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it builds two programs")
-	}
 	options, err := cli.NewProjectOptions([]string{"compose.yaml"}, cli.WithEnv([]string{"NATS_TOKEN=secret"}))
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // Files, env files and editors put something around a value.
@@ -50,6 +52,7 @@ func TestValuesOfFiles(t *testing.T) {
 
 // A secret is not changed, because another machine may show it as it is. The log warns, and does not show it.
 func TestSecretsOfFiles(t *testing.T) {
+	natstest.Scenario(t)
 	for _, secret := range []string{"hunter2\n", `"hunter2"`, " hunter2", "\ufeffhunter2"} {
 		log := records{mu: new(sync.Mutex), texts: new([]string)}
 		s := start(t, Config{Addr: "127.0.0.1:0", Users: []User{{Name: "u", Password: secret}}, Log: slog.New(log)})
@@ -82,6 +85,7 @@ func TestDoubtfulValues(t *testing.T) {
 
 // Streams in a directory with a strange name stay where they are.
 func TestDirThatExistsKeepsItsName(t *testing.T) {
+	natstest.Scenario(t)
 	t.Chdir(t.TempDir())
 	if err := os.Mkdir("data ", 0o700); err != nil {
 		t.Fatal(err)
@@ -120,6 +124,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 }
 
 func TestURLOfAFile(t *testing.T) {
+	natstest.Scenario(t)
 	there := start(t, Config{Addr: "127.0.0.1:0"})
 	host := strings.TrimPrefix(there.ClientURL(), "nats://")
 	for _, url := range []string{`"` + there.ClientURL() + `"` + "\r\n", "\ufeff" + host, " " + host + " , "} {
@@ -137,6 +142,7 @@ func TestURLOfAFile(t *testing.T) {
 
 // nats-server says what is wrong, but not what to do.
 func TestErrorsOfTheServerSayWhatToDo(t *testing.T) {
+	natstest.Scenario(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

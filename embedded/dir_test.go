@@ -16,9 +16,12 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestRestartKeepsDataAndName(t *testing.T) {
+	natstest.Scenario(t)
 	dir := filepath.Join(t.TempDir(), "made", "here")
 	s := start(t, Config{Dir: dir})
 	js, _ := stream(t, s.Conn(), jetstream.FileStorage)
@@ -44,6 +47,7 @@ func TestRestartKeepsDataAndName(t *testing.T) {
 }
 
 func TestRelativeDir(t *testing.T) {
+	natstest.Scenario(t)
 	t.Chdir(t.TempDir())
 	s := start(t, Config{Dir: "data"})
 	t.Chdir(t.TempDir()) // does not move the directory of the server
@@ -57,6 +61,7 @@ func TestRelativeDir(t *testing.T) {
 }
 
 func TestDirIsLockedInThisProcess(t *testing.T) {
+	natstest.Scenario(t)
 	dir := t.TempDir()
 	s := start(t, Config{Dir: dir})
 	_, err := Start(t.Context(), Config{Dir: dir})
@@ -70,6 +75,7 @@ func TestDirIsLockedInThisProcess(t *testing.T) {
 }
 
 func TestDirUnusable(t *testing.T) {
+	natstest.Scenario(t)
 	tmp := t.TempDir()
 	file := filepath.Join(tmp, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -98,6 +104,7 @@ func TestFullDiskAdvice(t *testing.T) {
 }
 
 func TestDirOfAnotherMode(t *testing.T) {
+	natstest.Scenario(t)
 	t.Run("marked", func(t *testing.T) {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, markerFile), []byte(`{"version":1,"mode":"cluster","server":"a"}`), 0o600); err != nil {
@@ -131,6 +138,7 @@ func TestDirOfAnotherMode(t *testing.T) {
 }
 
 func TestHalfCreatedStreamIsRemoved(t *testing.T) {
+	natstest.Scenario(t)
 	dir := filepath.Join(t.TempDir(), "with [meta] characters")
 	s := start(t, Config{Dir: dir})
 	js, _ := stream(t, s.Conn(), jetstream.FileStorage)
@@ -185,6 +193,7 @@ func TestHalfDeletedStreamIsIgnored(t *testing.T) {
 }
 
 func TestStartFailsIfAStreamCannotBeRecovered(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, Config{Dir: dir})
@@ -260,6 +269,7 @@ func spawn(t *testing.T, dir string) (*exec.Cmd, *bufio.Scanner) {
 }
 
 func TestDirLockedByAnotherProcess(t *testing.T) {
+	natstest.Scenario(t)
 	dir := t.TempDir()
 	cmd, lines := spawn(t, dir)
 	if !lines.Scan() || lines.Text() != "ready" {
@@ -279,6 +289,7 @@ func TestDirLockedByAnotherProcess(t *testing.T) {
 }
 
 func TestKilledProcessLosesNoAcknowledgedMessage(t *testing.T) {
+	natstest.Scenario(t)
 	dir := t.TempDir()
 	acked, total := 0, uint64(0)
 	for round := range 3 {

@@ -8,9 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestDirIsForThisUserOnly(t *testing.T) {
+	natstest.Scenario(t)
 	dir := filepath.Join(t.TempDir(), "d")
 	start(t, Config{Dir: dir})
 	for path, want := range map[string]os.FileMode{
@@ -24,6 +27,7 @@ func TestDirIsForThisUserOnly(t *testing.T) {
 
 // A container image built from scratch has no /tmp, and the caller has not chosen any directory that it could correct.
 func TestMissingTempDirNamesTMPDIR(t *testing.T) {
+	natstest.Scenario(t)
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 	if _, err := Start(t.Context(), Config{}); !errors.Is(err, ErrDirUnusable) || !strings.Contains(err.Error(), "set TMPDIR") {
 		t.Errorf("got %v, want advice to set TMPDIR", err)

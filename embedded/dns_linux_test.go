@@ -177,6 +177,7 @@ func TestPeersBehindOneName(t *testing.T) {
 // nats-server takes the number of routes for that of the servers. With one for IPv4 and one for IPv6, three servers would
 // wait for a majority of six.
 func TestPeersWithTwoAddressesEach(t *testing.T) {
+	natstest.Scenario(t)
 	cfgs, addrs := behindOneName(t, 3)
 	dns := resolveWith(t)
 	dns.set(append(addrs, "2001:db8::1", "2001:db8::2", "2001:db8::3")...) // nobody connects to the last ones
@@ -190,6 +191,7 @@ func TestPeersWithTwoAddressesEach(t *testing.T) {
 }
 
 func TestNameOfPeersHasTooFewAddresses(t *testing.T) {
+	natstest.Scenario(t)
 	cfgs, addrs := behindOneName(t, 1)
 	dns := resolveWith(t)
 	dns.set(addrs...)

@@ -33,6 +33,7 @@ func onDisk(t *testing.T, dir, text string) (found bool) {
 
 // A directory gets encrypted and changes its key without losing anything, and its messages are readable with the key only.
 func TestEncryption(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	const plain = "this is a secret message"
 	dir := t.TempDir()

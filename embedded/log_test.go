@@ -63,6 +63,7 @@ func TestLogKeepsWhatDiffers(t *testing.T) {
 }
 
 func TestPlaintextPasswordsOfUsersAreLogged(t *testing.T) {
+	natstest.Scenario(t)
 	const hash = "$2a$04$Ax8GoxrQecR2Q3WuEcqyL.5Y8gAtAgBVkzvKYxibozN65aT0hNrvC"
 	for password, want := range map[string]int{"open": 1, hash: 0} {
 		log := records{mu: new(sync.Mutex), texts: new([]string)}

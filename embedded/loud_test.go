@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // printed returns what do writes to standard error.
@@ -30,6 +32,7 @@ func printed(t *testing.T, do func()) string {
 }
 
 func TestDangerousSettingsAreNotSilent(t *testing.T) {
+	natstest.Scenario(t)
 	dial := func(cfg Config) {
 		s, err := DialOrStart(t.Context(), "", cfg)
 		if err != nil {
@@ -69,6 +72,7 @@ func TestDangerousSettingsAreNotSilent(t *testing.T) {
 }
 
 func TestRequiredServer(t *testing.T) {
+	natstest.Scenario(t)
 	_, err := DialOrStart(t.Context(), " ", Config{Required: true})
 	if !errors.Is(err, ErrConfig) || !strings.HasPrefix(err.Error(), "embedded: start: ") {
 		t.Errorf("got %v", err)

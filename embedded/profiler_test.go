@@ -5,10 +5,13 @@ import (
 	"net/http/httptest"
 	_ "net/http/pprof" //nolint:gosec // what a program does that wants the profiler
 	"testing"
+
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // nats-server imports the profiler, too. Nothing tells the two imports apart, so it must stay.
 func TestProfilerOfTheProgramWorks(t *testing.T) {
+	natstest.Scenario(t)
 	start(t, Config{})
 	for _, path := range []string{"/debug/pprof/cmdline", "/debug/pprof/goroutine?debug=1", "/debug/vars"} {
 		answer := httptest.NewRecorder()

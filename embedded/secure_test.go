@@ -191,6 +191,7 @@ func save(t *testing.T, c tls.Certificate, certFile, keyFile string) {
 // Servers and clients read renewed certificates without a restart, as in docs/security.md. One without a certificate stays
 // out.
 func TestRenewedCertificates(t *testing.T) {
+	natstest.Scenario(t)
 	trusted := newAuthority(t)
 	dir := t.TempDir()
 	ca, certFile, keyFile := filepath.Join(dir, "ca.crt"), filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key")

@@ -24,6 +24,7 @@ import (
 )
 
 func TestMemoryServer(t *testing.T) {
+	natstest.Scenario(t)
 	tmp := t.TempDir()
 	t.Setenv("TMPDIR", tmp)
 	s := start(t, Config{})
@@ -44,6 +45,7 @@ func TestMemoryServer(t *testing.T) {
 }
 
 func TestMemoryRefusesStreamsOnDisk(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, Config{})
 	js, err := jetstream.New(s.Conn())
 	if err != nil {
@@ -60,6 +62,7 @@ func TestMemoryRefusesStreamsOnDisk(t *testing.T) {
 }
 
 func TestServersInMemoryShareNothing(t *testing.T) {
+	natstest.Scenario(t)
 	a, b := start(t, Config{}), start(t, Config{})
 	stream(t, a.Conn(), jetstream.MemoryStorage)
 	js, err := jetstream.New(b.Conn())
@@ -109,6 +112,7 @@ func TestServerWithFakeTime(t *testing.T) {
 }
 
 func TestListener(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, Config{Addr: "127.0.0.1:0"})
 	nc := natstest.Dial(t, s.ClientURL())
 	if _, err := nc.RTT(); err != nil {
@@ -120,6 +124,7 @@ func TestListener(t *testing.T) {
 }
 
 func TestClientURLOfAllInterfacesIsLocal(t *testing.T) {
+	natstest.Scenario(t)
 	for _, addr := range []string{":0", "0.0.0.0:0"} {
 		s := start(t, Config{Addr: addr})
 		if !strings.HasPrefix(s.ClientURL(), "nats://127.0.0.1:") {
@@ -130,6 +135,7 @@ func TestClientURLOfAllInterfacesIsLocal(t *testing.T) {
 }
 
 func TestPortTaken(t *testing.T) {
+	natstest.Scenario(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -146,6 +152,7 @@ func TestPortTaken(t *testing.T) {
 
 // The address is scoped to the loopback interface, which does not have it.
 func TestAddressOfAnotherMachine(t *testing.T) {
+	natstest.Scenario(t)
 	_, err := Start(t.Context(), Config{Addr: "[fe80::dead%lo]:4222"})
 	if !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "cannot listen on [fe80::dead%lo]:4222") {
 		t.Errorf("err %v", err)
@@ -153,6 +160,7 @@ func TestAddressOfAnotherMachine(t *testing.T) {
 }
 
 func TestTokenAndTLS(t *testing.T) {
+	natstest.Scenario(t)
 	web := httptest.NewTLSServer(nil) // for its certificate
 	defer web.Close()
 	roots := x509.NewCertPool()
@@ -181,6 +189,7 @@ func TestTokenAndTLS(t *testing.T) {
 }
 
 func TestEmbeddedConnectionIgnoresLogins(t *testing.T) {
+	natstest.Scenario(t)
 	s, err := DialOrStart(t.Context(), "", Config{}, nats.UserInfo("u", "p"),
 		nats.Secure(&tls.Config{MinVersion: tls.VersionTLS12}), nats.Name("orders"))
 	if err != nil {
@@ -193,6 +202,7 @@ func TestEmbeddedConnectionIgnoresLogins(t *testing.T) {
 }
 
 func TestDialMakesConnectionsThatEndWithClose(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, Config{})
 	a, err := s.Dial(t.Context(), nats.Name("a"))
 	if err != nil {
@@ -220,6 +230,7 @@ func TestDialMakesConnectionsThatEndWithClose(t *testing.T) {
 }
 
 func TestCloseFlushesItsConnections(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, Config{Dir: t.TempDir(), Addr: "127.0.0.1:0"})
 	other := natstest.Dial(t, s.ClientURL())
 	sub, err := other.SubscribeSync("x")
@@ -246,6 +257,7 @@ func TestCloseFlushesItsConnections(t *testing.T) {
 }
 
 func TestCloseTellsClients(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, Config{Addr: "127.0.0.1:0"})
 	told, gone := make(chan struct{}, 1), make(chan struct{}, 1)
 	natstest.Dial(t, s.ClientURL(),
@@ -295,6 +307,7 @@ func TestCloseDoesNotWaitForever(t *testing.T) {
 }
 
 func TestCloseTwiceAndConcurrently(t *testing.T) {
+	natstest.Scenario(t)
 	for _, cfg := range []Config{{}, {Addr: "127.0.0.1:0"}, {Dir: t.TempDir()}} {
 		s, err := Start(t.Context(), cfg)
 		if err != nil {
@@ -330,6 +343,7 @@ func TestCloseTwiceAndConcurrently(t *testing.T) {
 }
 
 func TestServerOutlivesTheContextOfStart(t *testing.T) {
+	natstest.Scenario(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	s, err := Start(ctx, Config{})
 	if err != nil {
@@ -343,6 +357,7 @@ func TestServerOutlivesTheContextOfStart(t *testing.T) {
 }
 
 func TestCancelledStartLeavesNothingBehind(t *testing.T) {
+	natstest.Scenario(t)
 	dir := filepath.Join(t.TempDir(), "d")
 	for i := range 30 {
 		// Cancel at different moments, also after the start.
@@ -369,6 +384,7 @@ func TestCancelledStartLeavesNothingBehind(t *testing.T) {
 }
 
 func TestCancelStartWhileItReadsItsDirectory(t *testing.T) {
+	natstest.Scenario(t)
 	dir := t.TempDir()
 	s := start(t, Config{Dir: dir, SyncEvery: time.Minute})
 	js, err := jetstream.New(s.Conn())
@@ -409,6 +425,7 @@ func TestCancelStartWhileItReadsItsDirectory(t *testing.T) {
 }
 
 func TestFatalErrorEndsTheServer(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, Config{Dir: t.TempDir()})
 	s.inst.log.Fatalf("cannot go on: %v", os.ErrInvalid)
 	<-s.Done()
@@ -437,6 +454,7 @@ func (r records) Handle(_ context.Context, rec slog.Record) error {
 }
 
 func TestLog(t *testing.T) {
+	natstest.Scenario(t)
 	r := records{mu: new(sync.Mutex), texts: new([]string)}
 	s := start(t, Config{Addr: ":0", Log: slog.New(r)})
 	if err := s.Close(); err != nil {
@@ -456,6 +474,7 @@ func TestLog(t *testing.T) {
 }
 
 func TestDialOrStart(t *testing.T) {
+	natstest.Scenario(t)
 	there := start(t, Config{Addr: "127.0.0.1:0"})
 	url := strings.Replace(there.ClientURL(), "nats://", "nats://u:p@", 1)
 	// With a URL, the Config is not checked.
@@ -485,6 +504,7 @@ func TestDialOrStart(t *testing.T) {
 }
 
 func TestDialOrStartNoServer(t *testing.T) {
+	natstest.Scenario(t)
 	_, err := DialOrStart(within(t, 200*time.Millisecond), "nats://127.0.0.1:1", Config{})
 	if !errors.Is(err, nats.ErrNoServers) || !strings.Contains(err.Error(), "embedded: dial: no NATS server at nats://127.0.0.1:1 after 2") {
 		t.Errorf("err %v", err)
@@ -492,6 +512,7 @@ func TestDialOrStartNoServer(t *testing.T) {
 }
 
 func TestDialOrStartServerComesLater(t *testing.T) {
+	natstest.Scenario(t)
 	first := start(t, Config{Addr: "127.0.0.1:0"})
 	url := first.ClientURL()
 	if err := first.Close(); err != nil {
@@ -512,6 +533,7 @@ func TestDialOrStartServerComesLater(t *testing.T) {
 }
 
 func TestConnectionClosedForGood(t *testing.T) {
+	natstest.Scenario(t)
 	there := start(t, Config{Addr: "127.0.0.1:0"})
 	s, err := DialOrStart(t.Context(), there.ClientURL(), Config{})
 	if err != nil {
@@ -528,6 +550,7 @@ func TestConnectionClosedForGood(t *testing.T) {
 }
 
 func TestConfigReportsAllProblems(t *testing.T) {
+	natstest.Scenario(t)
 	_, err := Start(t.Context(), Config{
 		Addr: "127.0.0.1", SyncEvery: -1, MaxMemory: -1, MaxStore: -1, MaxPayload: 1 << 30, TLS: &tls.Config{}, Token: "a b", //nolint:gosec // not used
 	})
@@ -547,6 +570,7 @@ func TestConfigReportsAllProblems(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, Config{Dir: t.TempDir(), MaxStore: 1 << 20, MaxMemory: 2 << 20, MaxPayload: 1000})
 	js, _ := stream(t, s.Conn(), jetstream.FileStorage)
 	if _, err := js.Publish(t.Context(), "s.x", make([]byte, 1001)); !errors.Is(err, nats.ErrMaxPayload) {

@@ -39,6 +39,7 @@ func refused(url string, opts ...nats.Option) bool {
 }
 
 func TestPermissionsOfUsers(t *testing.T) {
+	natstest.Scenario(t)
 	const hash = "$2a$04$Ax8GoxrQecR2Q3WuEcqyL.5Y8gAtAgBVkzvKYxibozN65aT0hNrvC" // of "hidden", by bcrypt
 	key, withKey := keyUser(t)
 	key.Publish, key.Subscribe, key.Responses = []string{"ask.>"}, []string{"told.>", "_INBOX.>"}, 1
@@ -113,6 +114,7 @@ func TestPermissionsOfUsers(t *testing.T) {
 }
 
 func TestEmptyListAllowsNothing(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, Config{Addr: "127.0.0.1:0", Users: []User{
 		{Name: "writer", Password: "p", Publish: []string{"a"}, Subscribe: []string{}},
 		{Name: "reader", Password: "p", Publish: []string{}, Subscribe: []string{"a"}},
@@ -216,6 +218,7 @@ func TestClusterWithoutLogins(t *testing.T) {
 }
 
 func TestInvalidUsers(t *testing.T) {
+	natstest.Scenario(t)
 	key, _ := keyUser(t)
 	for want, users := range map[string][]User{
 		"needs either Name and Password or NKey":               {{}},

@@ -2,8 +2,9 @@
 // public API, with whole programs: several processes, real connections, faults.
 // docs/guarantees.tests says which test shows which promise.
 //
-// By default the scenarios run on NATS servers in memory. Other grounds:
+// The quick tier skips the scenarios. They can run on several grounds:
 //
+//	go test ./integration_test -run .             # NATS servers in memory
 //	go test ./integration_test -ground server     # one nats-server process with files
 //	go test ./integration_test -ground cluster    # three of them with three replicas
 //	go test ./integration_test/... -long          # the long version of this and all below

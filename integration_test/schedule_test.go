@@ -126,6 +126,7 @@ func TestChangedSchedule(t *testing.T) {
 // A schedule runs at the time that its author means, in all ways to write it. Fake time begins on a Saturday, at
 // midnight in UTC.
 func TestTimesOfSchedules(t *testing.T) {
+	natstest.Heavy(t)
 	zone := func(name string) *time.Location {
 		z, err := time.LoadLocation(name)
 		if err != nil {

@@ -79,6 +79,7 @@ func fiveSeconds(ctx context.Context, n *cluster.Node, _ *cluster.Msg[note]) err
 }
 
 func TestSkipIfBusy(t *testing.T) {
+	natstest.Heavy(t)
 	for name, story := range map[string]func(*polls){
 		"runs do not overlap": func(p *polls) {
 			p.node("a")

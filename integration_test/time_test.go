@@ -74,6 +74,7 @@ func TestOnDeadLetterFails(t *testing.T) {
 
 // A handler that needs a database fails until that is back, here after 20 minutes.
 func TestRetriesForever(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		back := false
@@ -98,6 +99,7 @@ func TestRetriesForever(t *testing.T) {
 }
 
 func TestHandlerMayTakeLong(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		join := clustertest.New(t).Join
 		runs := make(chan string, 10)
@@ -134,6 +136,7 @@ func TestCallEndsAfter30Seconds(t *testing.T) {
 }
 
 func TestPausedMessagesWaitForMinutes(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		join := clustertest.New(t).Join
 		got := make(chan received, 100)
@@ -170,6 +173,7 @@ func TestPausedMessagesWaitForMinutes(t *testing.T) {
 
 // TestNodesAreForgotten: with a node its mailbox goes.
 func TestNodesAreForgotten(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		join := clustertest.New(t).Join
 		got := make(chan received, 10)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // transcribeTopic returns the numbers that a follower yields, with "removed" for ErrRemoved.
@@ -187,6 +188,7 @@ func TestPollOfLargeMessages(t *testing.T) {
 }
 
 func TestStatusOfABadTopicName(t *testing.T) {
+	natstest.Scenario(t)
 	n := clustertest.New(t).Node("n", nil)
 	err := n.Send(t.Context(), cluster.Topic(""), chat{})
 	if cluster.HTTPStatus(err) != http.StatusBadRequest {

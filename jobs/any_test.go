@@ -211,6 +211,7 @@ func TestUnreceivedValuesAreNoAlarmAfterACancellation(t *testing.T) {
 
 // A sender hangs at each point of its push in turn, while another value takes its slot and ends the job.
 func TestPushThatLosesItsSlotIsNotAccepted(t *testing.T) {
+	natstest.Heavy(t)
 	for name, opts := range map[string][]cluster.SendOption{"with an ID": {cluster.Unique("slow")}, "without": nil} {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
@@ -265,6 +266,7 @@ func TestUpdatableTimer(t *testing.T) {
 }
 
 func TestSlidingWindow(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		const total, width = 200, 8
 		var running, most atomic.Int32

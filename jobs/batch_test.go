@@ -103,6 +103,7 @@ func TestBatchSharesWritesAndCanBeRepeated(t *testing.T) {
 }
 
 func TestBatchWhoseRepliesAreLostRunsEachJobOnce(t *testing.T) {
+	natstest.Heavy(t)
 	const count = 100
 	for _, write := range []int{1, 40, 49, 50, 90, 120} {
 		natstest.Bubble(t, func(t *testing.T) {

@@ -42,6 +42,7 @@ func count(t *testing.T, n *cluster.Node, f jobs.Filter) jobs.Counts {
 }
 
 func TestCountAgreesWithList(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		n := c.Node("n", handleFlows(actOnID))

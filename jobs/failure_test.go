@@ -47,6 +47,7 @@ func (s *flakySteps) pay(ctx context.Context) error {
 }
 
 func TestLaterRunsSeeTheFailuresThatTheHandlerHasDealtWith(t *testing.T) {
+	natstest.Heavy(t)
 	items := []string{"a", "b", "c", "d"}
 	for name, c := range map[string]struct {
 		failures map[string]int

@@ -45,6 +45,7 @@ func TestFamily(t *testing.T) {
 
 // The failed child is neither among the first 1,000 nor in the timeline.
 func TestFamilyFindsTheFailedChildAmongMany(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		const children, broken = 1100, "part-1050"
 		n := clustertest.New(t).Node("n", handleFlows(func(ctx context.Context, n *cluster.Node, id string) (bool, error) {

@@ -189,6 +189,7 @@ func TestJobIsStartedAgainWhileItWaits(t *testing.T) {
 // NATS can deliver a message again while its job runs, for instance after an outage. It waits until the job has ended,
 // however long that takes, and is no dead letter then.
 func TestMessageOfAJobThatRuns(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		runs, join := 0, clustertest.New(t).Node
 		register := func(n *cluster.Node) {
@@ -270,6 +271,7 @@ func TestCanceledJobNeverRuns(t *testing.T) {
 
 // An ID often comes from a header of HTTP, which can be Latin-1.
 func TestIDThatIsNoUTF8(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	n := clustertest.New(t).Node("n", func(n *cluster.Node) {
 		jobs.Handle(n, func(context.Context, *cluster.Msg[encode]) (string, error) { return "", nil })
@@ -320,6 +322,7 @@ func TestJobMovesToAnotherNode(t *testing.T) {
 // A node stands still while it runs a job, and another one takes over. That one has stored a step before it fails. When
 // the first node goes on, the step has one result, for both of them and for the next run.
 func TestStepHasOneResultAfterANodeStoodStill(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		wake := make(chan bool)

@@ -35,6 +35,7 @@ func TestLargeResultOfALongJob(t *testing.T) {
 
 // What a handler says of its progress can grow until it cannot be stored. That does not harm the job.
 func TestProgressThatIsTooLarge(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		runs := 0
 		n := clustertest.New(t).Node("n", func(n *cluster.Node) {
@@ -58,6 +59,7 @@ func TestProgressThatIsTooLarge(t *testing.T) {
 
 // The error of a handler can have all that a program has printed. The job fails nevertheless.
 func TestErrorThatIsTooLarge(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		runs := 0
 		n := clustertest.New(t).Node("n", func(n *cluster.Node) {

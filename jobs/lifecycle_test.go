@@ -64,6 +64,7 @@ func echoFlows(ran *journal, opts ...cluster.HandleOption) func(*cluster.Node) {
 }
 
 func TestRepeatedStartChangesNothing(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		var ran journal
 		ctx, n := t.Context(), clustertest.New(t).Node("n", echoFlows(&ran))
@@ -144,6 +145,7 @@ func TestStartOrSendThatRunsNothingSaysSo(t *testing.T) {
 }
 
 func TestExactlyOneStartWins(t *testing.T) {
+	natstest.Heavy(t)
 	for name, opts := range map[string][]cluster.SendOption{
 		"plain": {jobs.FailIfExists()}, "reusable": {jobs.FailIfExists(), jobs.Reusable()},
 	} {

@@ -108,6 +108,7 @@ func TestListFilters(t *testing.T) {
 
 // The index must only save reads. Whatever it lacks is found without it.
 func TestListWithPartialIndex(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", handleExports)
 		var all, failed []string
@@ -162,6 +163,7 @@ func TestListWithPartialIndex(t *testing.T) {
 }
 
 func TestPageCostIsIndependentOfTheNumberOfJobs(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", handleExports)
 		for i := range 3000 {
@@ -199,6 +201,7 @@ func TestLabelsReturnWithTheMessage(t *testing.T) {
 }
 
 func TestListCrossesExpiredSequences(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", handleExports)
 		start(t, n, "first", export{})

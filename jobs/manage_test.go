@@ -159,6 +159,7 @@ func TestDeletedIDs(t *testing.T) {
 }
 
 func TestLongJobIsBoundedAndDeletedWhole(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx := t.Context()
 		n := clustertest.New(t).Node("n", func(n *cluster.Node) {

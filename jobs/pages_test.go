@@ -122,6 +122,7 @@ func TestMissingPageFailsTheJob(t *testing.T) {
 // resumes, the function runs although another node has stored the step meanwhile. No check can prevent this, because the
 // stall may follow the check. The second result must be discarded, and the node must run no further step.
 func TestStalledNodeRepeatsOneStepWithoutAResult(t *testing.T) {
+	natstest.Heavy(t)
 	// With results of this size, the stalled step would go to the record, to a page that exists, or to a new page.
 	for name, stall := range map[string]struct{ before, size int }{"record": {1, 10}, "page": {35, 500}, "new page": {35, 9 << 10}} {
 		t.Run(name, func(t *testing.T) {

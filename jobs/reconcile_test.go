@@ -39,6 +39,7 @@ func handleByID(repaired *atomic.Bool) func(*cluster.Node) {
 
 // A caller crashes between any two of its writes. Whatever it has stored takes effect, and nobody repeats the call.
 func TestJobsContinueAfterACrashOfTheirCaller(t *testing.T) {
+	natstest.Heavy(t)
 	startAt := func(to cluster.Target, opts ...cluster.SendOption) func(context.Context, *cluster.Node) error {
 		return func(ctx context.Context, n *cluster.Node) error { return jobs.Start(ctx, n, "x", to, flow{}, opts...) }
 	}
@@ -87,6 +88,7 @@ func TestJobsContinueAfterACrashOfTheirCaller(t *testing.T) {
 }
 
 func TestJobWhoseMessageIsLostGetsANewOneOrFails(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, n := t.Context(), clustertest.New(t).Node("n", handleByID(nil))
 		large := flow{strings.Repeat("x", 5000)}
@@ -112,6 +114,7 @@ func TestJobWhoseMessageIsLostGetsANewOneOrFails(t *testing.T) {
 }
 
 func TestReconcilerLeavesQueuedJobsAlone(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, n := t.Context(), clustertest.New(t).Node("n", func(n *cluster.Node) {
 			handleByID(nil)(n)
@@ -156,6 +159,7 @@ func TestStartWithAnUnknownOutcomeRuns(t *testing.T) {
 
 // Each job is out of sight for minutes, without having lost its message.
 func TestReconcilerLeavesJobsAloneThatMiddlewareHolds(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		var ran journal
 		begin := time.Now()
@@ -195,6 +199,7 @@ func TestReconcilerLeavesJobsAloneThatMiddlewareHolds(t *testing.T) {
 
 // The record has not kept the input, so the repeated start has to send a second message.
 func TestTwoMessagesRunAJobOnce(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		var ran journal
 		ctx, n := t.Context(), clustertest.New(t).Node("n", handleFlows(func(_ context.Context, _ *cluster.Node, id string) (bool, error) {

@@ -79,6 +79,7 @@ func packVersion(t *testing.T, n *cluster.Node, version int, opts ...cluster.Sen
 }
 
 func TestCoalesceRunsOnceMoreAfterTheLastEdit(t *testing.T) {
+	natstest.Heavy(t)
 	for name, to := range map[string]cluster.Target{"Any": cluster.Any(), "Key": cluster.Key("k")} {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
@@ -107,6 +108,7 @@ func TestCoalesceRunsOnceMoreAfterTheLastEdit(t *testing.T) {
 }
 
 func TestReusableIDIsUniqueUntilTheJobHasFinished(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c, x := clustertest.New(t), &indexer{t: t}
 		nodes := []*cluster.Node{c.Node("a", x.register), c.Node("b", x.register), c.Node("c", nil)}
@@ -196,6 +198,7 @@ func TestCoalescedRunsSurviveACrash(t *testing.T) {
 
 // Sending only the message is what a starter does before it crashes, and all that a relay of an earlier release does.
 func TestHandlersCoalesceRunsThatNobodyEntered(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		x := &indexer{t: t}
 		n := clustertest.New(t).Node("n", x.register)
@@ -212,6 +215,7 @@ func TestHandlersCoalesceRunsThatNobodyEntered(t *testing.T) {
 }
 
 func TestSendPackedStartsEachJobOnce(t *testing.T) {
+	natstest.Heavy(t)
 	for name, c := range map[string]struct {
 		option cluster.SendOption
 		want   int
@@ -340,6 +344,7 @@ func TestSeriesMistakes(t *testing.T) {
 
 // Nodes edit at random while workers crash. Whatever the interleaving, a run begins after each edit.
 func TestEveryEditIsFollowedByARun(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		var edits atomic.Int64
 		register := func(n *cluster.Node) {

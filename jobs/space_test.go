@@ -118,6 +118,7 @@ func (b *smallBucket) limit() int64 {
 }
 
 func TestBacklogThatFillsTheBucketFinishes(t *testing.T) {
+	natstest.Heavy(t)
 	// Storage format 2 could finish about 2,300 jobs with a tiny result in this bucket, whatever their bodies were.
 	for name, c := range map[string]struct {
 		body, result, least int
@@ -159,6 +160,7 @@ func TestBacklogThatFillsTheBucketFinishes(t *testing.T) {
 }
 
 func TestOldestFinishedJobsAreRemovedEarly(t *testing.T) {
+	natstest.Heavy(t)
 	runWithSmallBucket(t, func(b *smallBucket) {
 		ctx := b.t.Context()
 		b.join("worker", func(n *cluster.Node) {
@@ -237,6 +239,7 @@ func TestOldestFinishedJobsAreRemovedEarly(t *testing.T) {
 
 // What remains of a job blocks new ones no more than its result does.
 func TestRemainsOfJobsAreRemovedEarly(t *testing.T) {
+	natstest.Heavy(t)
 	runWithSmallBucket(t, func(b *smallBucket) {
 		ctx := b.t.Context()
 		b.startWorker("")
@@ -262,6 +265,7 @@ func TestRemainsOfJobsAreRemovedEarly(t *testing.T) {
 
 // Without the means to raise the limit, the backlog finishes in several deduplication windows.
 func TestResultsThatExceedTheReserveWaitForSpace(t *testing.T) {
+	natstest.Heavy(t)
 	runWithSmallBucket(t, func(b *smallBucket) {
 		b.must(b.startWorker("").Leave(b.t.Context()))
 		for n := range 15 {
@@ -290,6 +294,7 @@ func TestResultsThatExceedTheReserveWaitForSpace(t *testing.T) {
 
 // Parents that fill the bucket could never finish if their children were refused like other new jobs.
 func TestAcceptedJobsCanStartChildren(t *testing.T) {
+	natstest.Heavy(t)
 	runWithSmallBucket(t, func(b *smallBucket) {
 		ctx, long := b.t.Context(), strings.Repeat("x", 10<<10)
 		register := func(n *cluster.Node) {
@@ -340,6 +345,7 @@ func TestRepublishedRecordFitsInAMessage(t *testing.T) {
 }
 
 func TestJobsWithinTheDeduplicationWindowStay(t *testing.T) {
+	natstest.Heavy(t)
 	runWithSmallBucket(t, func(b *smallBucket) {
 		b.startWorker(strings.Repeat("x", 10<<10))
 		n := 0

@@ -112,6 +112,7 @@ func TestSuccessfulStepIsStored(t *testing.T) {
 
 // A result that can never be stored fails the job in its first attempt, even if the handler does not wrap the error.
 func TestUnstorableResultFailsOnce(t *testing.T) {
+	natstest.Heavy(t)
 	var deep any
 	for range 10_000 {
 		deep = []any{deep}
@@ -160,6 +161,7 @@ func TestLargeNumbersSurviveStepsAndResults(t *testing.T) {
 }
 
 func TestUnstorableProgressDoesNotFailTheJob(t *testing.T) {
+	natstest.Heavy(t)
 	values := map[string]any{"large": strings.Repeat("x", 2<<20), "large with the result": strings.Repeat("x", 600<<10), "NaN": math.NaN()}
 	natstest.Bubble(t, func(t *testing.T) {
 		n, logs := joinWorker(t, func(ctx context.Context, m *cluster.Msg[encode]) (string, error) {

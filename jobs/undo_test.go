@@ -25,6 +25,7 @@ func book(ctx context.Context, ran *journal, name string) error {
 }
 
 func TestUndosRunWheneverAJobDoesNotSucceed(t *testing.T) {
+	natstest.Heavy(t)
 	cancel := func(ctx context.Context, n *cluster.Node) error { return jobs.Cancel(ctx, n, "x") }
 	inBackoff := func(context.Context) error { return cluster.RetryAfter(day, errors.New("later")) }
 	onQueued := func(do func(cluster.QueuedMessages, context.Context, string) error) func(context.Context, *cluster.Node) error {
@@ -91,6 +92,7 @@ func TestUndosRunWheneverAJobDoesNotSucceed(t *testing.T) {
 }
 
 func TestUndosOfADroppedJobDoNotWaitForItsBackoff(t *testing.T) {
+	natstest.Heavy(t)
 	for name, to := range map[string]cluster.Target{"Any": cluster.Any(), "Key": cluster.Key("k"), "To": cluster.To("n")} {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
@@ -181,6 +183,7 @@ func TestUndoThatFailsForGoodCanBeRetried(t *testing.T) {
 // The replay cancels the handler's context after the last thing that is stored, so that has to include the undo of a step
 // which was interrupted.
 func TestUndoIsStoredBeforeTheNextStep(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		var ran journal
 		register := handleFlows(func(ctx context.Context, _ *cluster.Node, _ string) (bool, error) {
@@ -209,6 +212,7 @@ func TestUndoIsStoredBeforeTheNextStep(t *testing.T) {
 
 // A transfer withdraws, fails to deposit, and is undone. Its worker crashes at each of its writes in turn.
 func TestSagaSurvivesACrashAtEveryWrite(t *testing.T) {
+	natstest.Heavy(t)
 	for write, crashed := 1, true; crashed && !t.Failed(); write++ {
 		crashed = false
 		t.Run(fmt.Sprint(write), func(t *testing.T) {

@@ -27,6 +27,7 @@ func holdMessages(id string, release <-chan struct{}) cluster.Config {
 }
 
 func TestOutcomesInFlightAreBounded(t *testing.T) {
+	natstest.Heavy(t)
 	const count = 40
 	two := cluster.Concurrency(2)
 	for name, tc := range map[string]struct {

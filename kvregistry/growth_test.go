@@ -126,6 +126,7 @@ func TestSlowRepliesAddLittleTraffic(t *testing.T) {
 // Every member must learn of every other one, so the messages may grow with the square of their number, but no faster.
 // The larger cluster needs half of the capacity when it is idle, and overloads NATS while it forms.
 func TestFormationGrowsQuadratically(t *testing.T) {
+	natstest.Heavy(t)
 	const small, large, atOnce = 10, 50, 16
 	const idleMessagesPerSecond = 13
 	form := func(size int) (messages float64) {

@@ -18,7 +18,7 @@ jobs:
     container:
       image: golang:1.26-bookworm
       options: --privileged --init # The full tier creates network namespaces.
-    timeout-minutes: 180
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
         with:
@@ -28,6 +28,7 @@ jobs:
         with:
           path: |
             /go/pkg/mod
+            ~/.cache/catga-ci
             ~/.cache/go-build
             ~/.cache/golangci-lint
           key: go-${{ hashFiles('**/go.sum') }}

@@ -135,6 +135,7 @@ func TestBackupRestoreReplicate(t *testing.T) {
 }
 
 func TestRestoreRefusesADamagedBackup(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, embedded.Config{Dir: t.TempDir()})
 	js := jetStream(t, s.Conn())
 	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}}); err != nil {
@@ -218,6 +219,7 @@ func TestRestoreAgain(t *testing.T) {
 
 // Each volume has folders that belong to the system.
 func TestBackupInTheRootOfAVolume(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, embedded.Config{Dir: t.TempDir()})
 	js := jetStream(t, s.Conn())
 	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}}); err != nil {
@@ -247,6 +249,7 @@ func TestBackupInTheRootOfAVolume(t *testing.T) {
 
 // The server ends before it says whether the stream is restored.
 func TestRestoreEndsWithTheConnection(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	s := start(t, embedded.Config{Dir: t.TempDir()})
 	js := jetStream(t, s.Conn())
@@ -295,6 +298,7 @@ func TestRestoreEndsWithTheConnection(t *testing.T) {
 }
 
 func TestRestoreKeepsLargeLimits(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	from, to, dir := start(t, embedded.Config{Dir: t.TempDir()}), start(t, embedded.Config{Dir: t.TempDir()}), t.TempDir()
 	want := jetstream.StreamConfig{Name: "S", MaxMsgs: 1<<63 - 1, MaxMsgsPerSubject: 1<<53 + 1}

@@ -203,6 +203,7 @@ func TestForceQuorumWithoutNeed(t *testing.T) {
 }
 
 func TestSingleServerHasNoPeers(t *testing.T) {
+	natstest.Scenario(t)
 	s := start(t, embedded.Config{})
 	if _, err := Peers(t.Context(), s); !errors.Is(err, embedded.ErrNotClustered) {
 		t.Errorf("peers: %v", err)

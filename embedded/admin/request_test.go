@@ -18,6 +18,7 @@ import (
 
 // A user without a deadline learns what has not answered.
 func TestSilenceIsNamed(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	s := start(t, embedded.Config{})
 	if _, err := s.Conn().SubscribeSync("silent"); err != nil {
@@ -36,6 +37,7 @@ func TestSilenceIsNamed(t *testing.T) {
 
 // While the servers elect a leader, a request to restore a stream gets no answer, and is gone.
 func TestInsistRepeatsALostRequest(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	s := start(t, embedded.Config{})
 	requests := 0

@@ -22,6 +22,7 @@ func inOwnProcess(t *testing.T, test func()) {
 		test()
 		return
 	}
+	natstest.Scenario(t)
 	t.Parallel()
 	cmd := natstest.Command(t.Context(), "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(cmd.Env, variable+"=1")

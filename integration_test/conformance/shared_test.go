@@ -121,6 +121,7 @@ func TestAThrottledKindDelaysNoOtherKeys(t *testing.T) {
 
 // A node has one quarantine, so the poison message of one path spares the messages of all others.
 func TestPoisonSparesOtherPaths(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		l := newLab(t)
 		s := func(ctx context.Context, r *run) error {

@@ -19,6 +19,8 @@ func TestMain(m *testing.M) { natstest.Main(m) }
 // behavior is a row of the table. It has either check or checkAll.
 type behavior struct {
 	name string
+	// quick puts a cheap row in the quick tier. The gate runs all rows.
+	quick bool
 	// check runs one path in a cluster of its own.
 	check func(*lab, path) error
 	// checkAll runs all paths in one cluster and returns the results by path. It is for rules that take an hour of fake
@@ -27,13 +29,13 @@ type behavior struct {
 }
 
 var behaviors = []behavior{
-	{name: "retry", check: checkRetry},
-	{name: "dead letter", check: checkDeadLetter},
-	{name: "snooze", check: checkSnooze},
-	{name: "pause", check: checkPause},
+	{name: "retry", check: checkRetry, quick: true},
+	{name: "dead letter", check: checkDeadLetter, quick: true},
+	{name: "snooze", check: checkSnooze, quick: true},
+	{name: "pause", check: checkPause, quick: true},
 	{name: "busy slot", check: checkBusySlot},
-	{name: "crash and restart", check: checkRestart},
-	{name: "crash and failover", check: checkFailover},
+	{name: "crash and restart", check: checkRestart, quick: true},
+	{name: "crash and failover", check: checkFailover, quick: true},
 	{name: "poison message", check: checkPoison},
 	{name: "instant poison", check: checkInstantPoison},
 	{name: "long handler", check: checkLongHandler},
@@ -63,6 +65,9 @@ func findDifference(b behavior, p path) (difference, bool) {
 func TestConformance(t *testing.T) {
 	for _, b := range behaviors {
 		t.Run(b.name, func(t *testing.T) {
+			if !b.quick {
+				natstest.Heavy(t)
+			}
 			var results map[string]error
 			if b.checkAll != nil {
 				natstest.Bubble(t, func(t *testing.T) { results = b.checkAll(newLab(t), paths) })

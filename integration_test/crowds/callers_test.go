@@ -37,6 +37,7 @@ func dropNotifications(t *testing.T, n *cluster.Node, stream string) jetstream.S
 }
 
 func TestFollowersShareRequestsAndIdleCheaply(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		srv := natstest.Memory(t)
 		sender, n := join(t, srv, nil), join(t, srv, nil)
@@ -93,6 +94,7 @@ func TestReadersOfOneTopicShareRequests(t *testing.T) {
 }
 
 func TestResultWaitersIdleCheaplyAndSurviveLostNotifications(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		srv := natstest.Memory(t)
 		worker := join(t, srv, func(n *cluster.Node) {

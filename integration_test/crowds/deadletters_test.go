@@ -14,6 +14,7 @@ import (
 )
 
 func TestDeadLettersAreReadOnce(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		const many, few, size = 1000, 100, 2000
 		ctx, srv := t.Context(), natstest.Memory(t)

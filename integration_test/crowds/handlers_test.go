@@ -24,7 +24,10 @@ func within(limit time.Duration, ok func() bool) bool {
 	return true
 }
 
-func TestEverySlotCanBeBusy(t *testing.T) { fillSlots(t, 1500) }
+func TestEverySlotCanBeBusy(t *testing.T) {
+	natstest.Heavy(t)
+	fillSlots(t, 1500)
+}
 
 func TestTwentyThousandHandlersRun(t *testing.T) {
 	natstest.Slow(t)
@@ -99,6 +102,7 @@ func fillSlots(t *testing.T, slots int) {
 
 // A message fails over in about a second, however long it has run and however many others have finished behind it.
 func TestLongHandlerFailsOverQuickly(t *testing.T) {
+	natstest.Heavy(t)
 	for name, c := range map[string]struct{ behind, backlog int }{
 		"ahead of a backlog":     {behind: 10, backlog: 50},
 		"after it was moved out": {behind: 3000},

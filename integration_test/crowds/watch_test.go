@@ -13,6 +13,7 @@ import (
 
 // TestWatchOfLargeStoreAvoidsPages checks how a watcher reads changes. For each page, the server visits all keys.
 func TestWatchOfLargeStoreAvoidsPages(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		srv := natstest.Memory(t)
 		const keys = 4500 // more than a page

@@ -183,6 +183,7 @@ func TestTheLastNodeRecordsItsResults(t *testing.T) {
 
 // An event crashes the dispatcher's own node before any periodic checkpoint can record it.
 func TestAPoisonEventBecomesADeadLetter(t *testing.T) {
+	natstest.Heavy(t)
 	clustertest.FakeTime(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		shop := c.Node("shop-1", nil)

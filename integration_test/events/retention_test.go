@@ -59,6 +59,7 @@ func TestAGroupThatIsDownIsWarnedAndItsLossCounted(t *testing.T) {
 }
 
 func TestAStuckKeyIsWarnedAndItsLossCounted(t *testing.T) {
+	natstest.Heavy(t)
 	clustertest.FakeTime(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		shop := newShop(t, c)

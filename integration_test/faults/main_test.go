@@ -3,8 +3,8 @@
 // Package faults_test breaks clusters in ways that once broke a promise. Each
 // test begins with its story.
 //
-//	go test ./integration_test/faults -long        # faults that strike by chance, several times
-//	go test ./integration_test/faults -rounds 1    # each once
+//	go test -tags long ./integration_test/faults -long        # faults that strike by chance, several times
+//	go test -tags long ./integration_test/faults -rounds 1    # each once
 package faults_test
 
 import (

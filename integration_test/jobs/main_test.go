@@ -3,9 +3,9 @@
 // Package jobs_test starts, cancels and awaits jobs while their workers and the NATS servers are killed and suspended, at
 // random. Then it compares what users were told with what the workers have done.
 //
-//	go test ./integration_test/jobs                      # for 5 s, with one NATS server
-//	go test ./integration_test/jobs -long                # for 20 s, with three
-//	go test ./integration_test/jobs -v -for 5m -servers 3 -timeout 0
+//	go test -tags long ./integration_test/jobs                      # for 5 s, with one NATS server
+//	go test -tags long ./integration_test/jobs -long                # for 20 s, with three
+//	go test -tags long ./integration_test/jobs -v -for 5m -servers 3 -timeout 0
 package jobs_test
 
 import (

@@ -36,6 +36,7 @@ func TestConcurrencyHoldsWhileDispatchersLeave(t *testing.T) {
 }
 
 func TestRatesHoldAcrossFailures(t *testing.T) {
+	natstest.Heavy(t)
 	for name, fault := range map[string]func(w *world, id string){
 		"crash":     func(w *world, id string) { w.Kill(id) },
 		"hang":      func(w *world, id string) { w.Hang(id) },
@@ -73,6 +74,7 @@ func TestRatesHoldAcrossFailures(t *testing.T) {
 }
 
 func TestSuccessorKnowsTheWholeBacklog(t *testing.T) {
+	natstest.Heavy(t)
 	inFakeTime(t, func(t *testing.T, w *world) {
 		sender := w.Node("sender", nil)
 		w.join("a b", sameLimit(cluster.LaneLimit{Rate: 1, Per: time.Hour, Burst: 2}))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -68,6 +69,7 @@ func TestEveryWayToSendKeepsTheLane(t *testing.T) {
 }
 
 func TestOptionCanBeAddedAndRemovedWithABacklog(t *testing.T) {
+	natstest.Heavy(t)
 	inFakeTime(t, func(t *testing.T, w *world) {
 		sender := w.Node("sender", nil)
 		leave := func(n *cluster.Node) {

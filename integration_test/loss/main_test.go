@@ -5,10 +5,10 @@
 // are killed, restarted and partitioned, and then holds what became of every message against
 // what its sender was told.
 //
-//	go test ./integration_test/loss -messages 2000                               # a few seconds
-//	go test ./integration_test/loss -v -timeout 0 -messages 100000 -servers 3    # many, on three servers
-//	go test ./integration_test/loss -keyed -messages 1000000 -rate 3000 -timeout 0       # all with keys
-//	go test ./integration_test/loss -seed 42                                     # the same faults again
+//	go test -tags long ./integration_test/loss -messages 2000                               # a few seconds
+//	go test -tags long ./integration_test/loss -v -timeout 0 -messages 100000 -servers 3    # many, on three servers
+//	go test -tags long ./integration_test/loss -keyed -messages 1000000 -rate 3000 -timeout 0       # all with keys
+//	go test -tags long ./integration_test/loss -seed 42                                     # the same faults again
 //
 // The servers sync their files as nats-server does by default: a process that
 // is killed loses nothing that it has written, only a power cut would.

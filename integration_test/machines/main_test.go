@@ -4,9 +4,9 @@
 // processes of their own, as on three machines, and kills and replaces them
 // under load.
 //
-//	go test ./integration_test/machines -kills 1                              # one kill, one server replaced
-//	go test ./integration_test/machines -v -timeout 0 -kills 100 -moves 3     # many, and all three
-//	go test ./integration_test/machines -run Lost -seed 42                    # the same kills again
+//	go test -tags long ./integration_test/machines -kills 1                              # one kill, one server replaced
+//	go test -tags long ./integration_test/machines -v -timeout 0 -kills 100 -moves 3     # many, and all three
+//	go test -tags long ./integration_test/machines -run Lost -seed 42                    # the same kills again
 package machines_test
 
 import (

@@ -73,6 +73,7 @@ func (r *tally) count(name string) (n int) {
 }
 
 func TestSendBeforeTheFirstWorker(t *testing.T) {
+	natstest.Heavy(t)
 	clustertest.FakeTime(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		ctx := t.Context()

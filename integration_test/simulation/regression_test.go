@@ -9,11 +9,13 @@ import (
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // TestRegressions replays the programs that once broke a rule. It needs no runtime overlay, so the order of goroutines
 // differs from run to run, and a known failure need not show.
 func TestRegressions(t *testing.T) {
+	natstest.Heavy(t)
 	paths, err := filepath.Glob("testdata/*.json")
 	if err != nil || len(paths) == 0 {
 		t.Fatal("there are no regression cases:", err)

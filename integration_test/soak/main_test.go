@@ -4,9 +4,9 @@
 // connections and NATS servers fail at random, and then holds what every node
 // has seen against what was done to it.
 //
-//	go test ./integration_test/soak -soak 5s                           # some seconds
-//	go test ./integration_test/soak -timeout 0 -soak 1h -servers 3     # an hour on three servers
-//	go test ./integration_test/soak -run Soak -seed 42                 # the same faults again
+//	go test -tags long ./integration_test/soak -soak 5s                           # some seconds
+//	go test -tags long ./integration_test/soak -timeout 0 -soak 1h -servers 3     # an hour on three servers
+//	go test -tags long ./integration_test/soak -run Soak -seed 42                 # the same faults again
 //
 // The script of the faults is a function of the seed. The checker is tested by
 // histories that it must complain about.

@@ -1,6 +1,6 @@
 // Package state_test uses package state as services do, also while NATS servers and processes fail at random.
 //
-//	go test ./integration_test/state            # for 5 s
+//	go test ./integration_test/state -run .     # for 5 s
 //	go test ./integration_test/state -long      # for 30 s
 //	go test ./integration_test/state -run Random -for 5m -timeout 10m
 package state_test

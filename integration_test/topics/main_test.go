@@ -2,9 +2,9 @@
 
 // Package topics_test follows topics while NATS servers are killed and suspended, at random.
 //
-//	go test ./integration_test/topics -for 5s
-//	go test ./integration_test/topics -long      # for 30 s
-//	go test ./integration_test/topics -for 10m
+//	go test -tags long ./integration_test/topics -for 5s
+//	go test -tags long ./integration_test/topics -long      # for 30 s
+//	go test -tags long ./integration_test/topics -for 10m
 package topics_test
 
 import (

@@ -9,5 +9,6 @@
 //     partitioned. ports.go finds addresses for them.
 //   - proxy.go has the proxy, and program.go runs the test binary as a child process.
 //   - The signal files suspend and resume processes, and end them with the test.
-//   - scenario.go marks the tests that depend on real time or chance, and long.go the slow ones.
+//   - tier.go decides what the quick tier, a plain go test, leaves to the gate. scenario.go marks the tests that depend on
+//     real time or chance, and long.go the slow ones, which only the full tier runs.
 package natstest

@@ -18,11 +18,13 @@ import (
 )
 
 // Main is the body of a TestMain. It runs the tests, then the functions in after, and fails if a
-// goroutine is left.
+// goroutine is left. In the quick tier, it skips the examples.
 func Main(m *testing.M, after ...func()) {
 	if p := flag.Lookup("test.parallel"); !flag.Parsed() && p.Value.String() == p.DefValue {
 		_ = p.Value.Set("12") // most tests wait most of the time; the command line wins
 	}
+	flag.Parse()
+	deferExamples()
 	// Otherwise the clock for access times stops after each server, and the next one would start it
 	// inside a bubble.
 	ats.Register()

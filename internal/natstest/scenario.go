@@ -23,15 +23,13 @@ var Seed = sync.OnceValue(func() uint64 { return cmp.Or(*seed, rand.Uint64()) })
 
 // Scenario marks a test that depends on real time or on random faults, and can therefore fail on a busy machine
 // although the code is right. CI reruns a failed scenario alone with the same seed, and reports it as flaky if it then
-// passes. Start, StartCluster and Memory call Scenario. With -short, scenarios are skipped.
+// passes. Start, StartCluster and Memory call Scenario. The quick tier skips scenarios, and the gate runs them.
 func Scenario(t testing.TB) {
 	t.Helper()
 	if _, ok := t.(*testing.T); !ok {
 		return // Benchmarks and servers shared between tests are never rerun.
 	}
-	if testing.Short() {
-		t.Skip("real-time scenario")
-	}
+	deferToGate(t, "scenario")
 	t.Attr(attrScenarioSeed, strconv.FormatUint(Seed(), 10))
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -3,7 +3,7 @@ package setting
 import (
 	"testing"
 
-	"github.com/catga/catga-go/internal/natstest"
+	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -112,6 +112,7 @@ func (s *fileServer) expectHandled(to cluster.Target, kind, want string) {
 }
 
 func TestWindowsServerGetsPortableNames(t *testing.T) {
+	natstest.Scenario(t)
 	s := startFileServer(t)
 	s.actLikeWindows("web")
 	web := s.mustJoin("web", "order.place")
@@ -135,6 +136,7 @@ func TestWindowsServerGetsPortableNames(t *testing.T) {
 }
 
 func TestPortableNamesOutliveTheStream(t *testing.T) {
+	natstest.Scenario(t)
 	s := startFileServer(t)
 	s.actLikeWindows("web")
 	web := s.mustJoin("web", "order")
@@ -150,6 +152,7 @@ func TestPortableNamesOutliveTheStream(t *testing.T) {
 }
 
 func TestExistingClusterKeepsItsNames(t *testing.T) {
+	natstest.Scenario(t)
 	s := startFileServer(t)
 	s.mustJoin("a", "order")
 	s.actLikeWindows("b")
@@ -159,6 +162,7 @@ func TestExistingClusterKeepsItsNames(t *testing.T) {
 }
 
 func TestBrokenDiskIsNotTakenForWindows(t *testing.T) {
+	natstest.Scenario(t)
 	s := startFileServer(t)
 	portable, _, unportable := wire.ProbeConsumers("web")
 	s.rejectName(portable)
@@ -168,6 +172,7 @@ func TestBrokenDiskIsNotTakenForWindows(t *testing.T) {
 }
 
 func TestPortableNamesNeedProvisioning(t *testing.T) {
+	natstest.Scenario(t)
 	s := startFileServer(t)
 	s.actLikeWindows("web")
 	_, err := s.join(cluster.Config{Node: "web", NoProvision: true}, "order")
@@ -177,6 +182,7 @@ func TestPortableNamesNeedProvisioning(t *testing.T) {
 }
 
 func TestNamesThatDifferOnlyInCase(t *testing.T) {
+	natstest.Scenario(t)
 	s := startFileServer(t)
 	s.mustJoin("web", "order")
 	s.actLikeMacOS(wire.Work, "a")

@@ -1,11 +1,16 @@
 // Flaky runs go test and tells flaky tests from real failures.
 //
 //	flaky [-flag=value ...] ./package ...
+//	flaky gate [-flag=value ...] ./package ...
 //
-// Flags go to go test and must be single arguments (-run=X, not -run X). A failed real-time test (natstest.Scenario) is
-// rerun alone, with the same flags and seed, at most twice. If it passes, it is reported as flaky and does not fail the
-// run. Nothing else is rerun: not an ordinary test, a lost, duplicated or reordered message (natstest.Violationf), a
-// data race, a panic, a goroutine leak or a build error. A run in which no test ran fails too.
+// Flags go to go test and must be single arguments (-run=X, not -run X). A failed real-time test (natstest.Scenario) or
+// example is rerun alone, with the same flags and seed, at most twice. If it passes, it is reported as flaky and does
+// not fail the run. Nothing else is rerun: not an ordinary test, a lost, duplicated or reordered message
+// (natstest.Violationf), a data race, a panic, a goroutine leak or a build error. A run in which no test ran fails
+// too.
+//
+// The gate command runs the quick tier and checks its CPU time. It then runs the tests that the quick tier has skipped:
+// first the heavy ones (natstest.Heavy), and then the scenarios and examples. Its flags should be build flags.
 //
 // If FLAKY_REPORT names a file, the flaky tests and their logs are appended to it.
 package main
@@ -42,7 +47,22 @@ func main() {
 
 // run runs the tests that args select, prints their progress to out, and describes the flaky ones in report.
 func run(args []string, out, report io.Writer) error {
-	var packages, flags []string
+	switch {
+	case len(args) > 0 && args[0] == "gate":
+		return runGate(args[1:], out, report)
+	case len(args) > 2 && args[0] == "keep":
+		return keepBinary(args[1], args[2], args[3:])
+	}
+	packages, flags := splitArgs(args)
+	first, err := goTest(slices.Concat(packages, flags), out)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(out, first)
+	return rerunFailures(first, flags, out, report)
+}
+
+func splitArgs(args []string) (packages, flags []string) {
 	for _, arg := range args {
 		if strings.HasPrefix(arg, "-") {
 			flags = append(flags, arg)
@@ -50,11 +70,11 @@ func run(args []string, out, report io.Writer) error {
 			packages = append(packages, arg)
 		}
 	}
-	first, err := goTest(slices.Concat(packages, flags), out)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", first.passed, len(first.failures), first.skipped)
+	return packages, flags
+}
+
+// rerunFailures returns an error unless every failure of the first run turns out to be flaky.
+func rerunFailures(first *results, flags []string, out, report io.Writer) error {
 	if err := first.definiteFailure(); err != nil {
 		return err
 	}
@@ -62,7 +82,10 @@ func run(args []string, out, report io.Writer) error {
 		return fmt.Errorf("%d tests failed, which is too many to blame on load", len(first.failures))
 	}
 	for _, f := range first.failures {
-		rerun := slices.Concat([]string{f.pkg}, flags, []string{"-count=1", "-run=^" + regexp.QuoteMeta(f.test) + "$", "-seed=" + f.seed})
+		rerun := slices.Concat([]string{f.pkg}, flags, []string{"-count=1", "-run=^" + regexp.QuoteMeta(f.test) + "$"})
+		if f.seed != "" {
+			rerun = append(rerun, "-seed="+f.seed)
+		}
 		reruns, err := rerunUntilPass(rerun, out)
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.test, err)
@@ -92,7 +115,11 @@ func rerunUntilPass(args []string, out io.Writer) (int, error) {
 }
 
 func goTest(args []string, out io.Writer) (*results, error) {
-	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
+	return collectResults(exec.Command("go", append([]string{"test", "-json"}, args...)...), out)
+}
+
+// collectResults runs a command that prints the events of go test -json.
+func collectResults(cmd *exec.Cmd, out io.Writer) (*results, error) {
 	cmd.Stderr = os.Stderr
 	events, err := cmd.StdoutPipe()
 	if err != nil {

@@ -14,6 +14,13 @@ import (
 const (
 	attrScenarioSeed = "scenario-seed"
 	attrViolation    = "violation"
+	attrDeferred     = "deferred"
+)
+
+// These are the values of attrDeferred.
+const (
+	kindHeavy    = "heavy"
+	kindScenario = "scenario"
 )
 
 // maxLogLines is how much of a failed test's log is printed. Server logs can run to megabytes.
@@ -35,10 +42,24 @@ type failure struct {
 	definite  string // why a rerun cannot excuse the failure; empty if it can
 }
 
+// deferral is a top-level test that the quick tier has skipped, in whole or in part.
+type deferral struct{ pkg, test, kind string }
+
 // results is the outcome of one go test command.
 type results struct {
 	passed, skipped int
 	failures        []failure
+	deferred        []deferral
+}
+
+func (r *results) String() string {
+	return fmt.Sprintf("%d passed, %d failed, %d skipped", r.passed, len(r.failures), r.skipped)
+}
+
+func (r *results) add(other *results) {
+	r.passed += other.passed
+	r.skipped += other.skipped
+	r.failures = append(r.failures, other.failures...)
 }
 
 // definiteFailure returns an error if no rerun can make the run pass.
@@ -62,6 +83,7 @@ type testRun struct {
 	scenarios []string // the tests and subtests that are marked as scenarios
 	failed    []string
 	violation bool
+	deferred  string // the kind; a test with subtests of both kinds is a scenario
 }
 
 // isBelow reports whether the test name is a subtest of parent.
@@ -76,7 +98,7 @@ func (t *testRun) definite() string {
 		return "data race or panic"
 	}
 	for _, name := range t.failed {
-		excused := false
+		excused := strings.HasPrefix(name, "Example")
 		for _, scenario := range t.scenarios {
 			excused = excused || name == scenario || isBelow(name, scenario)
 		}
@@ -141,6 +163,8 @@ func (r *results) addTestEvent(p *packageRun, e event, out io.Writer) {
 		t.seed, t.scenarios = e.Value, append(t.scenarios, e.Test)
 	case e.Action == "attr" && e.Key == attrViolation:
 		t.violation = true
+	case e.Action == "attr" && e.Key == attrDeferred && t.deferred != kindScenario:
+		t.deferred = e.Value
 	case e.Action == "fail":
 		t.failed = append(t.failed, e.Test)
 	}
@@ -159,6 +183,9 @@ func (r *results) addTestEvent(p *packageRun, e event, out io.Writer) {
 		fmt.Fprint(out, f.log)
 	default:
 		return
+	}
+	if t.deferred != "" {
+		r.deferred = append(r.deferred, deferral{e.Package, top, t.deferred})
 	}
 	delete(p.running, top)
 }

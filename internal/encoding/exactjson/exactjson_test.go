@@ -13,11 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/natstest"
+	"go.uber.org/goleak"
+
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type (
 	private struct{ cents int }

@@ -96,6 +96,7 @@ func connect(t *testing.T, url string, opts ...nats.Option) *nats.Conn {
 }
 
 func TestOptionsOfTheCallerWin(t *testing.T) {
+	natstest.Scenario(t)
 	s := listen(t, server.Options{})
 	nc := connect(t, s.ClientURL(), nil, nats.Name("mine"), nats.ReconnectWait(time.Second), nats.RetryOnFailedConnect(true))
 	if o := nc.Opts; o.Name != "mine" || o.ReconnectWait != time.Second || o.MaxReconnect != -1 || o.ReconnectBufSize != -1 {
@@ -104,6 +105,7 @@ func TestOptionsOfTheCallerWin(t *testing.T) {
 }
 
 func TestNothingIsPrinted(t *testing.T) {
+	natstest.Scenario(t)
 	s := listen(t, server.Options{Users: []*server.User{{
 		Username: "u", Password: "p", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"secret"}}},
 	}}})
@@ -134,6 +136,7 @@ func TestNothingIsPrinted(t *testing.T) {
 }
 
 func TestConnectWaitsForAServer(t *testing.T) {
+	natstest.Scenario(t)
 	port, url := freePort(t)
 	got := make(chan error, 1)
 	go func() {
@@ -155,6 +158,7 @@ func TestConnectWaitsForAServer(t *testing.T) {
 }
 
 func TestReconnectAfterTheContextHasEnded(t *testing.T) {
+	natstest.Scenario(t)
 	port, url := freePort(t)
 	s := listen(t, server.Options{Port: port})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -182,6 +186,7 @@ func TestReconnectAfterTheContextHasEnded(t *testing.T) {
 
 // A server of the list hangs. It delays the connection to the next one by half a second.
 func TestReconnectBesideAServerThatHangs(t *testing.T) {
+	natstest.Scenario(t)
 	s := listen(t, server.Options{})
 	proxy := natstest.NewProxy(t, s.ClientURL())
 	back := make(chan struct{}, 1)
@@ -197,6 +202,7 @@ func TestReconnectBesideAServerThatHangs(t *testing.T) {
 
 // With the first timeout, a server that answers slowly would never be reached.
 func TestConnectToAServerFarAway(t *testing.T) {
+	natstest.Scenario(t)
 	s := listen(t, server.Options{})
 	target := strings.TrimPrefix(s.ClientURL(), "nats://")
 	url := stranger(t, func(c net.Conn) {
@@ -222,6 +228,7 @@ func TestConnectInProcess(t *testing.T) {
 }
 
 func TestConnectSaysWhyThereIsNoServer(t *testing.T) {
+	natstest.Scenario(t)
 	_, closed := freePort(t)
 	for name, c := range map[string]struct{ url, want string }{
 		"nobody listens":   {closed, "no NATS server at " + closed + " after 1s: connection refused: start one there, or correct the URL"},
@@ -269,6 +276,7 @@ type inside string
 func (addr inside) InProcessConn() (net.Conn, error) { return net.Dial("tcp", string(addr)) }
 
 func TestConnectToAServerInThisProcessThatHangs(t *testing.T) {
+	natstest.Scenario(t)
 	addr := strings.TrimPrefix(stranger(t, silent), "nats://")
 	_, err := Connect(within(t, time.Second), "", nats.InProcessServer(inside(addr)))
 	if !errors.Is(err, nats.ErrNoServers) || !strings.Contains(err.Error(), "the NATS server in this process has not answered for 1s") {
@@ -297,6 +305,7 @@ func (unplugged) Dial(string, string) (net.Conn, error) {
 
 // Waiting does not fix these errors, so Connect returns at once.
 func TestConnectDoesNotRepeatWhatWaitingCannotFix(t *testing.T) {
+	natstest.Scenario(t)
 	web := httptest.NewTLSServer(nil) // for its certificate
 	defer web.Close()
 	plain := listen(t, server.Options{})
@@ -332,6 +341,7 @@ func TestConnectDoesNotRepeatWhatWaitingCannotFix(t *testing.T) {
 }
 
 func TestConnectWithAContextThatHasEnded(t *testing.T) {
+	natstest.Scenario(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Connect(ctx, listen(t, server.Options{}).ClientURL()); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "already done") {
@@ -340,6 +350,7 @@ func TestConnectWithAContextThatHasEnded(t *testing.T) {
 }
 
 func TestConnectEndsWithItsContext(t *testing.T) {
+	natstest.Scenario(t)
 	_, closed := freePort(t)
 	blackhole := dialFunc(func(string, string) (net.Conn, error) {
 		<-t.Context().Done()

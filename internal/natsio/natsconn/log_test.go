@@ -12,6 +12,7 @@ import (
 )
 
 func TestLogTo(t *testing.T) {
+	natstest.Scenario(t)
 	s := listen(t, server.Options{Users: []*server.User{{
 		Username: "u", Password: "p", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"secret"}}},
 	}}})
@@ -47,6 +48,7 @@ func (l logLines) Write(p []byte) (int, error) {
 }
 
 func TestHandlersAfterLogToWin(t *testing.T) {
+	natstest.Scenario(t)
 	s := listen(t, server.Options{})
 	nc := connect(t, s.ClientURL(), LogTo(slog.New(slog.DiscardHandler)), nats.ReconnectHandler(nil), nats.DisconnectErrHandler(nil))
 	if nc.ReconnectHandler() != nil || nc.DisconnectErrHandler() != nil {

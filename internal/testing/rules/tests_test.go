@@ -86,24 +86,17 @@ var behindTag = map[string]string{
 	"integration_test/workflows": "they take minutes; .ci/run full runs them",
 }
 
-// TestNothingSkipsSilently: a test may skip only with -short, and no build tag
-// hides one.
+// TestNothingSkipsSilently checks that some tier runs every test: only the marks of natstest skip a test, and build tags
+// hide only the suites that .ci/steps runs.
 func TestNothingSkipsSilently(t *testing.T) {
 	for _, f := range files() {
-		for _, group := range f.syntax.Comments {
-			for _, c := range group.List {
-				if f.test() && behindTag[f.dir()] == "" && c.Pos() < f.syntax.Package && constraint.IsGoBuild(c.Text) && hides(c.Text) {
-					t.Errorf("%s: a build tag hides tests", at(c.Pos()))
-				}
-			}
+		if f.test() && f.hasBuildTag() && behindTag[f.dir()] == "" {
+			t.Errorf("%s: a build tag hides tests", f.name)
 		}
-		var stack []ast.Node
+		if f.dir() == "internal/natstest" && !f.test() {
+			continue
+		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {
-			if n == nil {
-				stack = stack[:len(stack)-1]
-				return true
-			}
-			stack = append(stack, n)
 			call, ok := n.(*ast.CallExpr)
 			if !ok {
 				return true
@@ -115,9 +108,7 @@ func TestNothingSkipsSilently(t *testing.T) {
 			if id, ok := sel.X.(*ast.Ident); !ok || !slices.Contains([]string{"t", "b", "f", "tb"}, id.Name) {
 				return true
 			}
-			if !slices.ContainsFunc(stack, ifShort) {
-				t.Errorf("%s: skips, and not only with -short", at(call.Pos()))
-			}
+			t.Errorf("%s: skips a test: use natstest.Heavy, Scenario or Slow", at(call.Pos()))
 			return true
 		})
 	}
@@ -141,19 +132,16 @@ func hides(line string) bool {
 	return hidden
 }
 
-func ifShort(n ast.Node) bool {
-	stmt, ok := n.(*ast.IfStmt)
-	if !ok {
-		return false
-	}
-	short := false
-	ast.Inspect(stmt.Cond, func(n ast.Node) bool {
-		if sel, ok := n.(*ast.SelectorExpr); ok && sel.Sel.Name == "Short" {
-			short = true
+// hasBuildTag reports whether the file has a build constraint other than the operating system.
+func (f *file) hasBuildTag() bool {
+	for _, group := range f.syntax.Comments {
+		for _, c := range group.List {
+			if c.Pos() < f.syntax.Package && constraint.IsGoBuild(c.Text) && hides(c.Text) {
+				return true
+			}
 		}
-		return true
-	})
-	return short
+	}
+	return false
 }
 
 // testNames are the tests, examples and fuzz targets of the whole repository,

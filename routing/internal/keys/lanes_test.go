@@ -129,6 +129,7 @@ func (w *laneModel) takeOver() (read int) {
 }
 
 func TestLanesSurviveRandomTakeovers(t *testing.T) {
+	natstest.Heavy(t)
 	for seed := range uint64(6) {
 		w := &laneModel{
 			Rand: rand.New(rand.NewPCG(seed, 0)), t: t, now: time.Now(),
@@ -199,6 +200,7 @@ func TestHeavyLaneOvertakesManyLightOnes(t *testing.T) {
 }
 
 func TestCheckpointOfManyLanesFitsIntoAMessage(t *testing.T) {
+	natstest.Heavy(t)
 	q, now := newLaneQueues("k", flow.Rate{}, &keyQueues{horizon: 1 << 50}), time.Now()
 	for i := range uint64(40_000) {
 		l := q.forName(fmt.Append(nil, i))

@@ -238,6 +238,7 @@ func (w *model) takeOver() {
 // Through failures, crashes, takeovers and checkpoints in both formats, the messages of a key run in order and none is
 // lost. Unless a worker crashes or a checkpoint loses its marks, none runs twice.
 func TestLines(t *testing.T) {
+	natstest.Heavy(t)
 	marked := 0
 	for seed := range uint64(200) {
 		w := &model{

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 // unfinished returns the unfinished messages in stream order.
@@ -141,6 +143,7 @@ func FuzzOrder(f *testing.F) {
 
 // Many keys wait for the retry of tomorrow. NATS takes messages of 1 MiB.
 func TestProgressOfManyRetries(t *testing.T) {
+	natstest.Heavy(t)
 	now := time.Unix(1_797_539_555, 0)
 	for _, keys := range []int{maxListed, 3 * maxListed} {
 		var l keyQueues

@@ -50,6 +50,7 @@ func (n *node) countStored(t testing.TB) int {
 // A key has more messages than a checkpoint lists. Other keys run, exactly once even across a takeover, and the backlog
 // is counted in full.
 func TestHotKeyDelaysOnlyItself(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		const backlog = maxListed + 500
 		l := newLab(t)
@@ -131,6 +132,7 @@ func TestStalledKindNeedsNoMarks(t *testing.T) {
 // With one message per key, the dispatcher does not offer more than the workers can start, and quick messages share
 // assignments.
 func TestManyKeysCostFewCalls(t *testing.T) {
+	natstest.Heavy(t)
 	for name, c := range map[string]struct {
 		messages int
 		work     time.Duration
@@ -213,6 +215,7 @@ func TestWindowBacksOffUnderCongestion(t *testing.T) {
 // Messages that finish behind a stuck one are deleted only after a minute, and then gradually. If they use up half of
 // the stream, they are deleted without delay.
 func TestDeletesArePaced(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		const messages = 2000
 		l := newLab(t)

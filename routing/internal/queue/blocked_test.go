@@ -11,6 +11,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -39,6 +40,7 @@ func (l *scheduleLab) refuseWrites(name string) (accept func()) {
 }
 
 func TestDueMessagesResumeSoonAfterAFullStream(t *testing.T) {
+	natstest.Heavy(t)
 	for name, to := range map[string]msgstore.Target{msgstore.Work: msgstore.Any, msgstore.Mail: msgstore.Node("a"), msgstore.Fanout: msgstore.All} {
 		t.Run(name, func(t *testing.T) {
 			inScheduleLab(t, func(t *testing.T, l *scheduleLab) {

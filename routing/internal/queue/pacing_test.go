@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
@@ -69,6 +70,7 @@ func TestResponsibleNodePurgesPromptly(t *testing.T) {
 }
 
 func TestConcurrentRequestsAreBounded(t *testing.T) {
+	natstest.Scenario(t)
 	var active atomic.Int32
 	_ = forEachConcurrently(make([]int, 300), func(int) error {
 		if n := active.Add(1); n == maxConcurrentRequests+1 {

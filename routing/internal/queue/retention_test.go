@@ -10,11 +10,13 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 func TestDeclaringSchedulesNeedsFewRequests(t *testing.T) {
+	natstest.Heavy(t)
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		const callers, schedules, size = 8, 304, 100
 		var counts, reads atomic.Int64
@@ -87,6 +89,7 @@ func TestTicksForAFullDestinationDoNotFillLater(t *testing.T) {
 }
 
 func TestBlockedMessagesDoNotPinLater(t *testing.T) {
+	natstest.Heavy(t)
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		l.startNode()
 		l.refuseWrites(msgstore.Mail)

@@ -262,6 +262,7 @@ func TestUnrecordedTicksAreNotRepeated(t *testing.T) {
 }
 
 func TestTicksDoNotEvictDelayedMessages(t *testing.T) {
+	natstest.Heavy(t)
 	const size = 12 << 10
 	for name, setUp := range map[string]func(*scheduleLab){
 		"one schedule": func(l *scheduleLab) { l.schedule("tick", "@every 1s", size) },

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -15,6 +16,7 @@ import (
 )
 
 func TestTimersFireAfterNATSWasOutOfStorage(t *testing.T) {
+	natstest.Heavy(t)
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		delays := map[string]time.Duration{"soon": 20 * time.Second, "tomorrow": 24 * time.Hour}
 		k := handler.New(handler.Kind{Name: "k", Handle: handle(func(_ context.Context, m *handler.Message) error {

@@ -95,6 +95,7 @@ func TestWorkAfterTheHolidays(t *testing.T) {
 // The mailbox of a node that is gone goes by the policy of the node. When the node is back, it
 // gets its messages itself.
 func TestMailbox(t *testing.T) {
+	natstest.Heavy(t)
 	for _, state := range []members.State{members.Lost, members.Left} {
 		for name, mail := range map[string]queue.Mail{"keep": queue.Keep, "move": queue.Move, "dead letter": queue.Dead} {
 			t.Run(fmt.Sprint(name, state), func(t *testing.T) {

@@ -1,0 +1,54 @@
+package natstest
+
+import (
+	"flag"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// attrDeferred tells tools/flaky that the quick tier has left a test to the gate, and why.
+const attrDeferred = "deferred"
+
+// Heavy marks a deterministic test that takes more than about 0.3 s of CPU time. The quick tier skips it, and the gate
+// runs it.
+func Heavy(t testing.TB) {
+	t.Helper()
+	deferToGate(t, "heavy")
+}
+
+func deferToGate(t testing.TB, kind string) {
+	t.Helper()
+	if inQuickTier() {
+		t.Attr(attrDeferred, kind)
+		t.Skipf("the quick tier skips %s tests: select this one with -run", kind)
+	}
+}
+
+// deferExamples leaves the examples to the gate. Most run a server in real time, and an example cannot skip itself.
+func deferExamples() {
+	if !inQuickTier() {
+		return
+	}
+	skip := flag.Lookup("test.skip").Value
+	_ = skip.Set(strings.TrimSuffix("^Example|"+skip.String(), "|")) // Any string is valid.
+}
+
+var inQuickTier = sync.OnceValue(func() bool {
+	var flags []string
+	flag.Visit(func(f *flag.Flag) { flags = append(flags, f.Name) })
+	build, ok := debug.ReadBuildInfo()
+	return testing.Short() || ok && isPlainRun(build, flags)
+})
+
+// isPlainRun reports whether a run of the root module's tests asks for nothing in particular. A command with -run, a
+// build tag or a flag that the tests define, such as -long or -seed, must not pass by skipping the tests that it is for.
+func isPlainRun(build *debug.BuildInfo, flags []string) bool {
+	tagged := slices.ContainsFunc(build.Settings, func(s debug.BuildSetting) bool { return s.Key == "-tags" })
+	selective := slices.ContainsFunc(flags, func(name string) bool {
+		return name == "test.run" || !strings.HasPrefix(name, "test.")
+	})
+	return build.Main.Path == "github.com/catga/catga-go" && !tagged && !selective
+}

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == "keep" {
+		main() // The gate has passed this binary to go test -exec.
+		return
+	}
+	m.Run()
+}
+
+// TestTiers checks which kinds of tests each command runs, and in which order.
+func TestTiers(t *testing.T) {
+	t.Chdir("../..")
+	t.Setenv("GOWORK", "off")
+	for _, c := range []struct{ args, fail, leak, want, wantErr string }{
+		{want: "quick"},
+		{args: "-run=. -short", want: "quick"},
+		{args: "-run=.", want: "scenario heavy quick example"},
+		{args: "-tags=long", want: "scenario heavy quick example"},
+		{args: "-long", want: "scenario heavy quick slow example"},
+		{args: "gate", want: "quick heavy scenario example"},
+		{args: "gate", fail: "scenario", want: "quick heavy scenario example scenario"},
+		{args: "gate", fail: "example", want: "quick heavy scenario example example"},
+		{args: "gate", fail: "quick", want: "quick", wantErr: "does not depend on real time"},
+		{args: "gate", fail: "heavy", want: "quick heavy scenario example", wantErr: "does not depend on real time"},
+		{args: "gate", leak: "scenario", want: "quick heavy scenario example", wantErr: "failed outside its tests"},
+	} {
+		t.Run(c.args+" "+c.fail+" "+c.leak, func(t *testing.T) {
+			history := filepath.Join(t.TempDir(), "history")
+			t.Setenv("HISTORY", history)
+			t.Setenv("FAIL", c.fail)
+			t.Setenv("LEAK", c.leak)
+			var out strings.Builder
+			err := run(append(strings.Fields(c.args), "-count=1", "-vet=off", "./internal/natstest/testdata/tiered"), &out, io.Discard)
+			if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+				t.Errorf("got the error %v, want %q\n%s", err, c.wantErr, &out)
+			}
+			data, _ := os.ReadFile(history) // The file is missing if no test ran.
+			if got := strings.Join(strings.Fields(string(data)), " "); got != c.want {
+				t.Errorf("ran %q, want %q\n%s", got, c.want, &out)
+			}
+		})
+	}
+}
+
+func TestBudgets(t *testing.T) {
+	full := slices.Repeat([]binary{{CPU: packageBudget}}, int(totalBudget/packageBudget))
+	if err := checkBudgets(full, io.Discard); err != nil {
+		t.Error(err)
+	}
+	for culprit, binaries := range map[string][]binary{
+		"jobs":         {{Package: "jobs", CPU: packageBudget + time.Second}},
+		"all packages": append(full, binary{CPU: packageBudget}),
+	} {
+		if err := checkBudgets(binaries, io.Discard); err == nil || !strings.Contains(err.Error(), culprit) {
+			t.Errorf("got the error %v, want one about %s", err, culprit)
+		}
+	}
+}
