@@ -15,7 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-var errUnconfirmed = errors.New("the replicas have not confirmed that the timer is missing")
+var errChanged = errors.New("the timer has changed since it was read")
 
 // Fire makes the named timer due now, if it exists. It retries while NATS is unavailable.
 func Fire(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
@@ -32,22 +32,31 @@ func Fire(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error
 		case err != nil:
 			return err
 		case ok:
-			return FireMessage(ctx, js, m)
+			err = FireMessage(ctx, js, m)
+		default:
+			err = confirmMissing(ctx, js, c, subject)
 		}
-		// A deposed leader answers reads for a few seconds, so only a write proves that there is no timer.
-		barrier := &nats.Msg{
-			Subject: c.Subject(wire.Timer, wire.BarrierKey), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
-		}
-		_, err = write.Publish(ctx, js, barrier, jetstream.WithExpectLastSequenceForSubject(0, subject))
 		if natsio.IsRevisionConflict(err) {
-			return errUnconfirmed
+			return errChanged
 		}
 		return err
 	})
 }
 
+// confirmMissing returns a revision conflict if there is a timer on subject. A deposed leader answers reads for a few
+// seconds, so only a write proves that there is none.
+func confirmMissing(ctx context.Context, js jetstream.JetStream, c wire.Cluster, subject string) error {
+	barrier := &nats.Msg{
+		Subject: c.Subject(wire.Timer, wire.BarrierKey), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
+	}
+	_, err := write.Publish(ctx, js, barrier, jetstream.WithExpectLastSequenceForSubject(0, subject))
+	return err
+}
+
 // FireMessage does in one write what the server does when the timer m is due: it stores the message at the timer's
 // target and removes the timer. If the server does the same, the two copies are deduplicated when they are forwarded.
+//
+// It returns a revision conflict if m is gone, because the job may have stored its next timer under the same name.
 func FireMessage(ctx context.Context, js jetstream.JetStream, m read.Message) error {
 	due := &nats.Msg{Subject: m.Header.Get(wire.HeaderScheduleTarget), Data: m.Data, Header: nats.Header{
 		wire.HeaderScheduler: {m.Subject}, wire.HeaderScheduleNext: {wire.SchedulePurge},
@@ -57,11 +66,11 @@ func FireMessage(ctx context.Context, js jetstream.JetStream, m read.Message) er
 			due.Header[name] = values
 		}
 	}
-	_, err := write.Publish(ctx, js, due)
+	_, err := write.Publish(ctx, js, due, jetstream.WithExpectLastSequenceForSubject(m.Seq, m.Subject))
 	return err
 }
 
-// Remove deletes the named timer, if it exists.
+// Remove deletes the named timer of a canceled job, if it exists. No later job uses that name.
 func Remove(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
 	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
 		_, err := write.Purge(ctx, nc, c.Stream(wire.Waits), c.Subject(wire.Timer, name), 0)
