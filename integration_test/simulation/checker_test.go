@@ -22,7 +22,7 @@ type rule struct {
 
 func listRules() []rule {
 	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules,
-		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules)
+		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, replicaRules)
 }
 
 // checker applies the rules to a history.

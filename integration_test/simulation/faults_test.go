@@ -27,7 +27,9 @@ func (w *world) inject(op program.Op) {
 	case program.FillAccount:
 		w.fillAccount(op)
 	default:
-		if p := w.findLive(op.Node); p != nil {
+		if op.Do.IsServerFault() {
+			w.disturbServer(op)
+		} else if p := w.findLive(op.Node); p != nil {
 			w.disturbProcess(p, op)
 		}
 	}
@@ -42,8 +44,12 @@ func (w *world) disturbProcess(p *process, op program.Op) {
 	case program.Leave:
 		w.spawn(func() {
 			w.leave(p)
-			w.spawnAfter(op.For, func() { w.join(p.index) })
+			w.restartProcess(p, program.RestartServer, op.For)
 		})
+		return
+	case program.Hold:
+		p.link.Hold(op.For.Std())
+		w.recordIsolation(op.Do, p.id, op.For)
 		return
 	case program.Cut:
 		p.link.Cut()
@@ -72,10 +78,7 @@ func (w *world) passTime(d duration) {
 
 // injectExclusive begins a fault and later ends it, unless one of the same name is in progress.
 func (w *world) injectExclusive(name string, op program.Op, begin func() (end func() error, err error)) {
-	w.mu.Lock()
-	inProgress := w.exclusive[name]
-	w.mu.Unlock()
-	if inProgress {
+	if w.isInProgress(name) {
 		return
 	}
 	end, err := begin()
@@ -96,6 +99,12 @@ func (w *world) injectExclusive(name string, op program.Op, begin func() (end fu
 	})
 }
 
+func (w *world) isInProgress(name string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.exclusive[name]
+}
+
 func (w *world) setExclusive(name string, inProgress bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -104,7 +113,12 @@ func (w *world) setExclusive(name string, inProgress bool) {
 
 func (w *world) restartServer(op program.Op) {
 	w.injectExclusive("server", op, func() (func() error, error) {
-		return func() error { return w.server.Resume(context.Background()) }, w.server.Stop()
+		return func() error {
+			defer w.beginServerFault(op.Do, 0)() // A cluster needs time to elect its leaders.
+			ctx, cancel := context.WithTimeout(context.Background(), catchUpLimit)
+			defer cancel()
+			return w.server.Resume(ctx)
+		}, w.server.Stop()
 	})
 }
 
@@ -115,13 +129,17 @@ func (w *world) fillAccount(op program.Op) {
 }
 
 func (w *world) fillStream(op program.Op) {
+	standalone, ok := w.server.(*testbed.Server)
+	if !ok {
+		panic("only a standalone server can fill a stream")
+	}
 	stream := wire.Stream(strings.ToUpper(op.Name))
 	if op.Name == "jobs" {
 		stream = wire.Jobs
 	}
 	w.injectExclusive(op.Name, op, func() (func() error, error) {
 		synctest.Wait() // Nothing may be stored while the limit is lowered.
-		release, err := w.server.FillStream(context.Background(), clusterName.Stream(stream))
+		release, err := standalone.FillStream(context.Background(), clusterName.Stream(stream))
 		return func() error { return release(context.Background()) }, err
 	})
 }

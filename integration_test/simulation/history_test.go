@@ -48,6 +48,8 @@ type history struct {
 	final  snapshot
 	rested bool   // whether the cluster has come to rest
 	leaked string // the stack of a goroutine that has outlived its node
+
+	replicaLimits map[string][]int64 // the final MaxBytes of each replica, by stream
 }
 
 // result is what the caller of an operation knows about its effect.
@@ -157,6 +159,7 @@ type mark struct {
 type fault struct {
 	verb     program.Verb
 	isolated string // the node that has not heard from NATS, if any
+	server   int    // the server of a cluster that it has struck, if any
 	from, to duration
 }
 

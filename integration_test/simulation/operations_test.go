@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/internal/testing/machine"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -22,6 +23,7 @@ func (w *world) perform(op program.Op) {
 	if p == nil {
 		return
 	}
+	defer p.enterMachine()()
 	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(op.Deadline, 30*second).Std())
 	defer cancel()
 	then := func(verb program.Verb) {
@@ -112,11 +114,13 @@ func invoke(ctx context.Context, n *cluster.Node, c *call) (err error) {
 	case program.PauseNode:
 		return n.Pause(c.Kind)
 	case program.DropAll:
-		_, err = n.Queued().DropAll(ctx, cluster.QueuedFilter{Kind: c.Kind, Key: c.Key, Lane: c.Lane, SentBefore: time.Now()})
+		_, err = n.Queued().DropAll(ctx, cluster.QueuedFilter{Kind: c.Kind, Key: c.Key, Lane: c.Lane, SentBefore: machine.TrueTime()})
 	case program.Replay:
 		_, err = n.DeadLetters().ReplayAll(ctx, cluster.DeadFilter{Kind: c.Kind})
 	case program.DropDead:
 		_, err = n.DeadLetters().DropAll(ctx, cluster.DeadFilter{Kind: c.Kind})
+	case program.Resize:
+		_, err = n.Streams().Update(ctx, c.Name, cluster.StreamLimits{MaxBytes: int64(c.Value) << 20})
 	case program.Rewind, program.Skip:
 		return moveGroup(ctx, n, c)
 	default:
@@ -187,7 +191,7 @@ func declareSchedule(ctx context.Context, n *cluster.Node, s program.Spec) error
 func moveGroup(ctx context.Context, n *cluster.Node, c *call) error {
 	var to time.Time
 	if c.For > 0 {
-		to = time.Now().Add(-c.For.Std())
+		to = machine.TrueTime().Add(-c.For.Std())
 	}
 	if c.For > 0 || c.Do == program.Skip {
 		c.position = now() - c.For
@@ -205,6 +209,7 @@ func (w *world) recordCall(p *process, c *call, invoke func() error) error {
 	}
 	what := strings.Join(strings.Fields(fmt.Sprintln(c.Do, c.ID, c.Kind, c.Key, c.Lane, c.To, c.Mode, c.Name)), " ")
 	logf("%s: > %s", p.id, what)
+	defer p.enterMachine()()
 	err := invoke()
 	w.mu.Lock()
 	defer w.mu.Unlock()

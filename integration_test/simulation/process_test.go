@@ -7,10 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/internal/testing/machine"
 	"github.com/catga/catga-go/internal/testing/testbed"
 )
 
@@ -19,9 +18,10 @@ const observer = 0
 
 // process is one incarnation of a process. world.mu guards the fields after link.
 type process struct {
-	index int
-	id    string
-	link  *testbed.Link // nil in package clustertest
+	index   int
+	id      string
+	machine machine.Machine
+	link    *testbed.Link // nil in package clustertest
 
 	node    *cluster.Node
 	isReady bool // It has joined, and is not leaving.
@@ -68,24 +68,26 @@ func (w *world) join(index int) {
 	}
 }
 
-// addProcess returns a new incarnation, or nil if the previous one is alive.
+// addProcess returns a new incarnation, or nil if the previous one is alive or its embedded server is not ready.
 func (w *world) addProcess(index int) *process {
 	id := nameMember(index)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if old := w.processes[index]; old != nil && !old.isDead {
+	if old := w.processes[index]; old != nil && !old.isDead || w.exclusive[id] {
 		return nil
 	}
-	p := &process{index: index, id: id, link: w.server.NewLink(id)}
+	p := &process{index: index, id: id}
+	w.equip(p)
 	w.processes[index] = p
 	w.byLink[p.link] = p
 	return p
 }
 
 func (w *world) connect(p *process) error {
+	defer p.enterMachine()()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	nc, err := cluster.Dial(ctx, "", nats.InProcessServer(p.link))
+	nc, err := w.dial(ctx, p)
 	if err != nil {
 		return err
 	}
@@ -155,11 +157,12 @@ func (w *world) crash(p *process, downtime duration) {
 			_ = n.Close()
 		})
 	}
-	w.spawnAfter(downtime, func() { w.join(p.index) })
+	w.restartProcess(p, program.CrashServer, downtime)
 }
 
 // leave shuts a process down gracefully.
 func (w *world) leave(p *process) {
+	defer p.enterMachine()()
 	w.mu.Lock()
 	p.isReady = false
 	w.mu.Unlock()

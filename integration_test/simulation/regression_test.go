@@ -21,12 +21,15 @@ func TestRegressions(t *testing.T) {
 		t.Fatal("there are no regression cases:", err)
 	}
 	for _, path := range paths {
+		p := readProgram(t, path)
+		if p.Breaks == "" || p.Cause == "" {
+			t.Errorf("%s needs the fields Breaks and Cause", path)
+		}
+		if p.NeedsMachines() {
+			continue // The command simulate regressions replays it.
+		}
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".json"), func(t *testing.T) {
 			t.Parallel()
-			p := readProgram(t, path)
-			if p.Breaks == "" || p.Cause == "" {
-				t.Error("a regression case needs the fields Breaks and Cause")
-			}
 			v, err := verdict.Worker{Binary: os.Args[0]}.Run(t.Context(), p)
 			if err != nil {
 				t.Fatal(err)

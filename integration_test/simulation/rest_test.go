@@ -198,6 +198,7 @@ func (w *world) takeSnapshot() (s snapshot, err error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+	defer p.enterMachine()()
 	s.begin = now()
 	if err := w.readJobs(ctx, p.node, &s); err != nil {
 		return s, err

@@ -14,6 +14,7 @@ import (
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/testing/machine"
 )
 
 func TestMain(m *testing.M) {
@@ -33,6 +34,9 @@ func runWorker(t *testing.T) {
 	p, err := program.Parse(data)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if p.NeedsMachines() && !machine.IsSupported {
+		panic("this program needs the patched runtime: omit -stock, or add -features no-cluster,no-clock")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		stopProgress := reportProgress()

@@ -3,7 +3,6 @@ package simulation
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,7 +10,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
-	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
+	"github.com/catga/catga-go/internal/testing/machine"
 	"github.com/catga/catga-go/internal/testing/testbed"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -22,8 +21,9 @@ const clusterName = wire.Cluster("test")
 type world struct {
 	program.Program
 	t       *testing.T
-	server  *testbed.Server
-	pending atomic.Int64 // the operations and faults in progress
+	server  broker
+	peers   *testbed.Cluster // the same as server, or nil if that is standalone
+	pending atomic.Int64     // the operations and faults in progress
 
 	mu sync.Mutex
 	history
@@ -51,7 +51,7 @@ func play(t *testing.T, p program.Program) history {
 		w.playInTestKit()
 		return w.copyHistory()
 	}
-	w.startServer()
+	w.startServers()
 	if p.Late > 0 {
 		w.join(observer)
 		w.spawnAfter(p.Late, w.joinAll)
@@ -75,36 +75,11 @@ func play(t *testing.T, p program.Program) history {
 	w.heal()
 	w.awaitRest()
 	stopMonitor()
+	w.recordReplicaLimits()
 	w.leaveAll()
 	w.awaitPending()
 	w.server.Close()
 	return w.copyHistory()
-}
-
-func (w *world) startServer() {
-	var cfg testbed.Config
-	if w.Disk {
-		cfg.Dir = w.t.TempDir()
-	}
-	if os.Getenv(verdict.EnvFrames) != "" {
-		cfg.Trace = func(link *testbed.Link, frame []byte, lost bool) {
-			logf("%s:     lost=%v %.500q", link.Name(), lost, frame)
-		}
-	}
-	server, err := testbed.Start(w.t.Context(), cfg)
-	if err != nil {
-		panic(err)
-	}
-	w.server = server
-	if w.Latency > 0 {
-		server.SetLatency(w.drawLatency)
-	}
-}
-
-func (w *world) drawLatency() time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return time.Duration(w.random.Int64N(int64(w.Latency) + 1))
 }
 
 func sleep(d duration) {
@@ -121,7 +96,7 @@ func wait(interrupt <-chan struct{}, d duration) bool {
 	}
 }
 
-func now() duration { return sinceEpoch(time.Now()) }
+func now() duration { return sinceEpoch(machine.TrueTime()) }
 
 // spawn runs an operation or a fault in the background. A sync.WaitGroup would not do, because a trap can spawn while
 // awaitPending is running.
@@ -129,6 +104,7 @@ func (w *world) spawn(f func()) {
 	w.pending.Add(1)
 	go func() {
 		defer w.pending.Add(-1)
+		defer machine.Enter(machine.Machine{})() // A handler can be the caller.
 		f()
 	}()
 }
@@ -188,6 +164,19 @@ func (w *world) inspect(f func(*checker)) {
 
 // recordFault records a fault that begins now.
 func (w *world) recordFault(verb program.Verb, lasts duration) { w.recordIsolation(verb, "", lasts) }
+
+// beginServerFault records a fault of a server, which lasts until end is called.
+func (w *world) beginServerFault(verb program.Verb, server int) (end func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	i := len(w.faults)
+	w.faults = append(w.faults, fault{verb: verb, server: server, from: now(), to: forever})
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.faults[i].to = now()
+	}
+}
 
 // recordIsolation is recordFault for a fault that keeps one node from hearing from NATS.
 func (w *world) recordIsolation(verb program.Verb, node string, lasts duration) {

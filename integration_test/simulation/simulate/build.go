@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -42,16 +43,25 @@ func (o overlay) save(dir string) (string, error) {
 
 // buildWorker compiles the test binary of the simulation, in which an environment variable can turn on each of the bugs.
 func (s *session) buildWorker(ctx context.Context, bugs ...bug) (verdict.Worker, error) {
+	binary, err := filepath.Abs(cmp.Or(s.worker, filepath.Join(s.scratch, "worker.exe")))
+	if err != nil {
+		return verdict.Worker{}, err
+	}
+	if _, err := os.Stat(binary); err == nil {
+		return verdict.Worker{Binary: binary}, nil
+	}
 	files := overlay{}
+	var tags string
 	if !s.stock {
 		goroot, err := runGo(ctx, s.root, "env", "GOROOT")
 		if err != nil {
 			return verdict.Worker{}, err
 		}
 		if err := patchRuntime(files, goroot); err != nil {
-			fmt.Println("Runs will not be repeatable, because the runtime overlay does not fit this version of Go:", err)
-			clear(files)
+			return verdict.Worker{}, fmt.Errorf("the runtime overlay does not fit this version of Go: %w: "+
+				"adapt overlay.go, or pass -stock -features no-cluster,no-clock", err)
 		}
+		tags = "machines"
 	}
 	for _, b := range bugs {
 		if err := b.plant(files, s.root); err != nil {
@@ -62,8 +72,8 @@ func (s *session) buildWorker(ctx context.Context, bugs ...bug) (verdict.Worker,
 	if err != nil {
 		return verdict.Worker{}, err
 	}
-	binary := filepath.Join(s.scratch, "worker.exe")
-	_, err = runGo(ctx, s.root, "test", "-c", "-vet=off", "-overlay", path, "-o", binary, "./integration_test/simulation")
+	_, err = runGo(ctx, s.root, "test", "-c", "-vet=off", "-ldflags=-w", "-tags="+tags, "-overlay", path, "-o", binary,
+		"./integration_test/simulation")
 	return verdict.Worker{Binary: binary}, err
 }
 

@@ -30,7 +30,7 @@ func huntPlantedBugs(ctx context.Context, s *session, args []string) error {
 	for i, b := range hunted {
 		slots <- struct{}{}
 		hunters.Go(func() {
-			errs[i] = hunt(ctx, worker, b, *maxSeeds)
+			errs[i] = s.hunt(ctx, worker, b, *maxSeeds)
 			<-slots
 		})
 	}
@@ -59,7 +59,7 @@ func selectBugs(names []string) (selected []bug, err error) {
 
 // hunt runs seeds until one breaks a rule with the bug that it does not break without it. A run without a verdict
 // catches nothing.
-func hunt(ctx context.Context, healthy verdict.Worker, b bug, maxSeeds uint64) error {
+func (s *session) hunt(ctx context.Context, healthy verdict.Worker, b bug, maxSeeds uint64) error {
 	features, err := program.ParseFeatures(b.features)
 	if err != nil {
 		return fmt.Errorf("%s: %w", b.name, err)
@@ -68,6 +68,12 @@ func hunt(ctx context.Context, healthy verdict.Worker, b bug, maxSeeds uint64) e
 	faulty.Env = []string{envBug + "=" + b.name}
 	for seed := uint64(1); seed <= maxSeeds; seed++ {
 		p := program.Generate(seed, features)
+		if b.program != "" {
+			if p, err = readProgram(s.locateCase(b.program)); err != nil {
+				return err
+			}
+			p.Interleaving += seed - 1
+		}
 		with, err := faulty.Run(ctx, p)
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 // Simulate runs the seeded simulator. Run it anywhere in the repository:
 //
 //	simulate seeds [-from 1] [-n 100] [-for 1h]   run seeds, and save the failing programs
+//	simulate regressions                          replay the cases in testdata that go test cannot run
 //	simulate replay SEED|FILE                     print a program, its history and its violations
 //	simulate shrink SEED|FILE                     reduce a failing program to a few operations
 //	simulate planted [NAME...]                    check that the rules catch bugs that are planted on purpose
@@ -36,13 +37,14 @@ func main() {
 
 func run(ctx context.Context, args []string) error {
 	commands := map[string]func(context.Context, *session, []string) error{
-		"seeds":   runSeeds,
-		"replay":  replay,
-		"shrink":  shrink,
-		"planted": huntPlantedBugs,
+		"seeds":       runSeeds,
+		"regressions": replayRegressions,
+		"replay":      replay,
+		"shrink":      shrink,
+		"planted":     huntPlantedBugs,
 	}
 	if len(args) == 0 || commands[args[0]] == nil {
-		return errors.New("usage: simulate seeds|replay|shrink|planted [-h] [flags] [arguments]")
+		return errors.New("usage: simulate seeds|regressions|replay|shrink|planted [-h] [flags] [arguments]")
 	}
 	s, err := newSession(ctx, args[0])
 	if err != nil {
@@ -61,6 +63,7 @@ type session struct {
 	features program.Features
 	stock    bool
 	out      string
+	worker   string
 	parallel int
 }
 
@@ -74,8 +77,9 @@ func newSession(ctx context.Context, command string) (*session, error) {
 		return nil, err
 	}
 	s := &session{flags: flag.NewFlagSet(command, flag.ContinueOnError), root: root, scratch: scratch}
-	s.flags.BoolVar(&s.stock, "stock", false, "use the stock Go runtime, on which a run is not repeatable")
+	s.flags.BoolVar(&s.stock, "stock", false, "use the stock Go runtime, on which a run is not repeatable and has no cluster")
 	s.flags.StringVar(&s.out, "out", filepath.Join(root, "bin", "simulation"), "the `directory` for failing programs")
+	s.flags.StringVar(&s.worker, "worker", "", "keep the worker in this `file`, and do not build it again if that exists")
 	s.flags.IntVar(&s.parallel, "parallel", runtime.GOMAXPROCS(0), "how many seeds run at the same time")
 	s.flags.Func("features", "turn features on or off for every seed, as in `lane,kill,no-disk` or only,send,key", func(list string) (err error) {
 		s.features, err = program.ParseFeatures(list)
@@ -95,9 +99,5 @@ func (s *session) loadProgram(args []string) (program.Program, error) {
 	if seed, err := strconv.ParseUint(s.flags.Arg(0), 10, 64); err == nil {
 		return program.Generate(seed, s.features), nil
 	}
-	data, err := os.ReadFile(s.flags.Arg(0))
-	if err != nil {
-		return program.Program{}, err
-	}
-	return program.Parse(data)
+	return readProgram(s.flags.Arg(0))
 }

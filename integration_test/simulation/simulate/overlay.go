@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
@@ -88,9 +89,58 @@ $0
 func _(b []byte) {`},
 }
 
+// machinePatches implement package internal/testing/machine: every goroutine runs on a simulated machine, which has its
+// own wall clock and network. Neither nats-server nor Catga needs a change for that.
+var machinePatches = []patch{
+	// Goroutines and timers inherit the machine of their creator.
+	{"runtime/runtime2.go", "bubble  *synctestBubble", "$0\n\tmachine SimMachine"},
+	{"runtime/proc.go", "newg.bubble = callergp.bubble", "$0\n\t\tnewg.machine = callergp.machine"},
+	{"runtime/time.go", "type timer struct {", `type SimMachine struct {
+	Network     any
+	ClockOffset int64
+}
+
+func CurrentSimMachine() *SimMachine { return &getg().machine }
+
+$0
+	machine SimMachine`},
+	{"runtime/time.go", "t := new(timeTimer)", "$0\n\tt.machine = getg().machine"},
+	{"runtime/time.go", "gp.bubble = bubble", "$0\n\t\tgp.machine = t.machine"},
+	// As outside a bubble, a time has a monotonic reading, which a wrong wall clock does not affect.
+	{"runtime/time.go", "return sec, nsec, 0", `wall := bubble.now + getg().machine.ClockOffset
+		return wall / 1e9, int32(wall % 1e9), bubble.now`},
+	{"time/time.go", "var startNano int64 = runtimeNano() - 1", "var startNano int64"},
+	// A real socket would stop fake time, so the worker opens none.
+	{"net/dial.go", `"syscall"`, `"runtime"; $0`},
+	{"net/dial.go", "func (d *Dialer) DialContext(ctx context.Context, network, address string) (Conn, error) {", `type simNetwork interface {
+	Dial(address string) (Conn, error)
+	Listen(address string) (Listener, error)
+}
+
+$0
+	if n, ok := runtime.CurrentSimMachine().Network.(simNetwork); ok {
+		return n.Dial(address)
+	}
+	return nil, UnknownNetworkError("of a goroutine without a machine")
+}
+
+func (d *Dialer) _(ctx context.Context, network, address string) (Conn, error) {`},
+	{"net/dial.go", "func (lc *ListenConfig) Listen(ctx context.Context, network, address string) (Listener, error) {", `$0
+	if n, ok := runtime.CurrentSimMachine().Network.(simNetwork); ok {
+		return n.Listen(address)
+	}
+	return nil, UnknownNetworkError("of a goroutine without a machine")
+}
+
+func (lc *ListenConfig) _(ctx context.Context, network, address string) (Listener, error) {`},
+	// No machine loses power, so waiting for the disk would only cost time.
+	{"os/file_posix.go", "if e := f.pfd.Fsync(); e != nil {", "if e := error(nil); e != nil {"},
+	{"os/file.go", "f, err := openFileNolog(name, flag, perm)", "flag &^= O_SYNC\n\t$0"},
+}
+
 // patchRuntime adds patched copies of the installed toolchain's files to an overlay.
 func patchRuntime(files overlay, goroot string) error {
-	for _, p := range runtimePatches {
+	for _, p := range slices.Concat(runtimePatches, machinePatches) {
 		path := filepath.Join(goroot, "src", p.file)
 		text, err := files.read(path)
 		if err != nil {

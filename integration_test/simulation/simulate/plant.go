@@ -19,6 +19,7 @@ type bug struct {
 	name     string
 	feature  string // the part of Catga that it breaks
 	features string // what the seeds need to reach it
+	program  string // instead of features: a case in testdata, which runs with one interleaving after another
 
 	under    string // a directory of the repository, with its subdirectories
 	function string // "name" or "Type.name"; it must be unique there

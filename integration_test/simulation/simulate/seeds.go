@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -31,30 +32,39 @@ func runSeeds(ctx context.Context, s *session, args []string) error {
 	if *from == 0 {
 		*from = 1 + rand.Uint64N(1e12)
 	}
+	return s.runPrograms(ctx, func(yield func(string, program.Program) bool) {
+		fmt.Println("running the seeds from", *from)
+		begin := time.Now()
+		for n := uint64(0); (*count == 0 || n < *count) && (*limit == 0 || time.Since(begin) < *limit); n++ {
+			if seed := *from + n; !yield(fmt.Sprint(seed), program.Generate(seed, s.features)) {
+				return
+			}
+		}
+	}, *verbose)
+}
+
+// runPrograms runs named programs in parallel, and saves those that fail.
+func (s *session) runPrograms(ctx context.Context, programs iter.Seq2[string, program.Program], verbose bool) error {
 	worker, err := s.buildWorker(ctx)
 	if err != nil {
 		return err
 	}
-	fmt.Println("running the seeds from", *from)
-	t := &tally{session: s, verbose: *verbose, seedsByRule: map[string][]uint64{}}
-	seeds := make(chan uint64)
+	t := &tally{session: s, verbose: verbose, seedsByRule: map[string][]string{}}
+	slots := make(chan struct{}, max(s.parallel, 1))
 	var workers sync.WaitGroup
-	for range s.parallel {
+	for name, p := range programs {
+		slots <- struct{}{}
+		if ctx.Err() != nil {
+			break
+		}
 		workers.Go(func() {
-			for seed := range seeds {
-				p := program.Generate(seed, s.features)
-				v, err := worker.Run(ctx, p)
-				if ctx.Err() == nil { // An interrupted seed neither passes nor fails.
-					t.add(p, v, err)
-				}
+			v, err := worker.Run(ctx, p)
+			if ctx.Err() == nil { // An interrupted seed neither passes nor fails.
+				t.add(name, p, v, err)
 			}
+			<-slots
 		})
 	}
-	begin := time.Now()
-	for n := uint64(0); (*count == 0 || n < *count) && (*limit == 0 || time.Since(begin) < *limit) && ctx.Err() == nil; n++ {
-		seeds <- *from + n
-	}
-	close(seeds)
 	workers.Wait()
 	return t.summarize()
 }
@@ -68,16 +78,16 @@ type tally struct {
 	seeds       int
 	failed      int
 	total       verdict.Verdict
-	seedsByRule map[string][]uint64
+	seedsByRule map[string][]string
 }
 
-func (t *tally) add(p program.Program, v verdict.Verdict, err error) {
+func (t *tally) add(name string, p program.Program, v verdict.Verdict, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.seeds++
 	if err != nil {
 		t.failed++
-		fmt.Printf("seed %d cannot run: %v\n", p.Seed, err)
+		fmt.Printf("seed %s cannot run: %v\n", name, err)
 		return
 	}
 	t.total.CPU += v.CPU
@@ -85,25 +95,25 @@ func (t *tally) add(p program.Program, v verdict.Verdict, err error) {
 	t.total.Runs += v.Runs
 	t.total.Faults += v.Faults
 	for _, violation := range v.Violations {
-		t.seedsByRule[violation.Rule] = append(t.seedsByRule[violation.Rule], p.Seed)
+		t.seedsByRule[violation.Rule] = append(t.seedsByRule[violation.Rule], name)
 	}
 	reported := v.ListUnknown()
 	if len(reported) > 0 {
 		t.failed++
 	}
 	if t.verbose {
-		fmt.Printf("seed %d: history %s, %v simulated in %v of CPU\n",
-			p.Seed, hashHistory(v), v.Simulated.Std().Round(time.Second), v.CPU.Std().Round(time.Millisecond))
+		fmt.Printf("seed %s: %d servers, history %s, %v simulated in %v of CPU\n",
+			name, max(p.Servers, 1), hashHistory(v), v.Simulated.Std().Round(time.Second), v.CPU.Std().Round(time.Millisecond))
 		reported = v.Violations
 	}
 	if len(reported) == 0 {
 		return
 	}
 	for _, violation := range reported {
-		fmt.Printf("seed %d: %s: %.300s\n", p.Seed, violation.Rule, strings.ReplaceAll(violation.Text, "\n", " "))
+		fmt.Printf("seed %s: %s: %.300s\n", name, violation.Rule, strings.ReplaceAll(violation.Text, "\n", " "))
 	}
 	p.Breaks = reported[0].Rule
-	if path, err := t.save(fmt.Sprint(p.Seed), p, v); err != nil {
+	if path, err := t.save(name, p, v); err != nil {
 		fmt.Println("    cannot save it:", err)
 	} else {
 		fmt.Println("    saved as", path)

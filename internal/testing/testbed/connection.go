@@ -37,7 +37,7 @@ func openConnection(l *Link, clientEnd, serverEnd net.Conn) *connection {
 		toClient:    newQueue(),
 		lostReplies: map[string]bool{},
 	}
-	pumps := &l.server.pumps
+	pumps := &l.network.pumps
 	pumps.Go(func() { c.read(clientEnd, c.toServer, c.admitFromClient) })
 	pumps.Go(func() { c.read(serverEnd, c.toClient, c.admitFromServer) })
 	pumps.Go(func() { c.write(c.toServer, serverEnd) })
@@ -75,11 +75,11 @@ func (c *connection) read(from net.Conn, to *queue, admit func(frame) bool) {
 			continue
 		}
 		admitted := admit(f)
-		if trace := c.link.server.cfg.Trace; trace != nil && f.Subject != "" {
+		if trace := c.link.network.trace; trace != nil && f.Subject != "" {
 			trace(c.link, f.data, !admitted)
 		}
 		if admitted {
-			to.push(parcel{data: f.data, due: c.chooseArrival()})
+			to.push(parcel{data: f.data, due: c.chooseArrival(to)})
 		}
 	}
 }
@@ -110,7 +110,7 @@ func (c *connection) admitFromClient(f frame) bool {
 		return !severed
 	}
 	admitted := true
-	for _, t := range c.link.server.springTraps(c.link, f.Publish) {
+	for _, t := range c.link.network.springTraps(c.link, f.Publish) {
 		admitted = c.strike(t, f.Publish) && admitted
 	}
 	return admitted
@@ -136,10 +136,13 @@ func (c *connection) strike(t *Trap, p Publish) bool {
 	return t.Effect != CutBefore && t.Effect != LoseRequest
 }
 
-func (c *connection) chooseArrival() time.Time {
-	due := time.Now().Add(c.link.server.drawLatency())
+func (c *connection) chooseArrival(direction *queue) time.Time {
+	due := time.Now().Add(c.link.drawLatency())
 	c.link.mu.Lock()
 	defer c.link.mu.Unlock()
+	if direction == c.toServer && c.link.heldUntil.After(due) {
+		due = c.link.heldUntil
+	}
 	if c.stalledUntil.After(due) {
 		return c.stalledUntil
 	}
@@ -169,7 +172,7 @@ func (c *connection) awaitTime(due time.Time) {
 	if delay := time.Until(due); delay > 0 {
 		select {
 		case <-time.After(delay):
-		case <-c.link.server.closed:
+		case <-c.link.network.closed:
 		}
 	}
 }

@@ -5,28 +5,33 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
+
+	"github.com/catga/catga-go/internal/testing/machine"
 )
 
 // Link is the network path from one process to the server. Pass it to nats.InProcessServer. Its methods are safe for
 // concurrent use.
 type Link struct {
-	name   string
-	server *Server
+	name    string
+	network *network
+	dial    dialFunc // for InProcessConn
 
 	mu          sync.Mutex
 	down        bool          // It refuses new connections.
 	killed      bool          // It stays down.
 	thawed      chan struct{} // closed unless the link is frozen
 	connections []*connection // those whose server end is open
+	latency     func() time.Duration
+	heldUntil   time.Time // No frame reaches the server earlier.
 }
 
-// NewLink returns the link of a new process.
-func (s *Server) NewLink(name string) *Link {
-	l := &Link{name: name, server: s, thawed: make(chan struct{})}
+func (n *network) addLink(name string, dial dialFunc) *Link {
+	l := &Link{name: name, network: n, dial: dial, thawed: make(chan struct{})}
 	close(l.thawed)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.links = append(s.links, l)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.links = append(n.links, l)
 	return l
 }
 
@@ -36,19 +41,47 @@ func (l *Link) Name() string { return l.name }
 var errDown = errors.New("the test has cut the connection")
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (l *Link) InProcessConn() (net.Conn, error) {
+func (l *Link) InProcessConn() (net.Conn, error) { return l.connect(l.dial) }
+
+// connect opens a connection that passes the link.
+func (l *Link) connect(dial dialFunc) (net.Conn, error) {
+	defer machine.Enter(machine.Machine{})() // The server's goroutines must not inherit the clock of the process.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.down {
 		return nil, errDown
 	}
-	serverEnd, err := l.server.dial(true)
+	serverEnd, err := dial()
 	if err != nil {
 		return nil, err
 	}
 	client, clientEnd := net.Pipe()
 	l.connections = append(l.connections, openConnection(l, clientEnd, serverEnd))
 	return client, nil
+}
+
+// SetLatency is like [Server.SetLatency] for this link only, and takes precedence.
+func (l *Link) SetLatency(latency func() time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.latency = latency
+}
+
+func (l *Link) drawLatency() time.Duration {
+	l.mu.Lock()
+	latency := l.latency
+	l.mu.Unlock()
+	if latency == nil {
+		return l.network.drawLatency()
+	}
+	return latency()
+}
+
+// Hold delays everything that the process sends until d has passed. The process keeps receiving.
+func (l *Link) Hold(d time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.heldUntil = time.Now().Add(d)
 }
 
 // IsUp reports whether the link is free of lasting faults.

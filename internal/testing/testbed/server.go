@@ -26,17 +26,13 @@ type Config struct {
 // Server is a nats-server without a listener, together with the links of its clients. Its methods are safe for
 // concurrent use, except that Stop, Resume and Close must not overlap.
 type Server struct {
+	*network
 	cfg     Config
 	control *nats.Conn
-	pumps   sync.WaitGroup // the goroutines of all connections
-	closed  chan struct{}
 
 	mu        sync.Mutex
 	running   *server.Server // nil while the server is stopped
 	reachable bool           // whether links may connect
-	links     []*Link
-	latency   func() time.Duration
-	traps     []*Trap
 }
 
 // ErrInMemory is the error of stopping a server that would lose its streams.
@@ -46,11 +42,11 @@ var errStopped = errors.New("the server is stopped")
 
 // Start starts a server. The caller must close it.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
-	s := &Server{cfg: cfg, closed: make(chan struct{})}
+	s := &Server{network: newNetwork(cfg), cfg: cfg}
 	if err := s.launch(); err != nil {
 		return nil, err
 	}
-	control, err := natsconn.Connect(ctx, "", nats.InProcessServer(directPath{s}))
+	control, err := natsconn.Connect(ctx, "", nats.InProcessServer(dialFunc(func() (net.Conn, error) { return s.dial(false) })))
 	if err != nil {
 		s.shutDown()
 		return nil, err
@@ -63,22 +59,9 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 // Conn returns a connection that no fault of a link affects. After a restart, it is back before any link is.
 func (s *Server) Conn() *nats.Conn { return s.control }
 
-// SetLatency delays each frame on every link, in each direction, by the result of a call of latency. Frames stay in
-// order. nil removes the delay.
-func (s *Server) SetLatency(latency func() time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.latency = latency
-}
-
-func (s *Server) drawLatency() time.Duration {
-	s.mu.Lock()
-	latency := s.latency
-	s.mu.Unlock()
-	if latency == nil {
-		return 0
-	}
-	return latency()
+// NewLink returns the link of a new process.
+func (s *Server) NewLink(name string) *Link {
+	return s.addLink(name, func() (net.Conn, error) { return s.dial(true) })
 }
 
 // Stop shuts the server down until [Server.Resume]. It returns [ErrInMemory] unless Config.Dir is set.
@@ -116,31 +99,28 @@ func (s *Server) Resume(ctx context.Context) error {
 func (s *Server) Close() {
 	s.control.Close()
 	s.shutDown()
-	close(s.closed)
-	s.mu.Lock()
-	links := s.links
-	s.mu.Unlock()
-	for _, l := range links {
-		l.close()
-	}
-	s.pumps.Wait()
+	s.closeLinks()
 }
 
-func (s *Server) launch() error {
-	// The limits and the pings are those of package embedded.
-	options := &server.Options{
-		ServerName:         "testbed",
+// newOptions returns the options of a server. The limits and the pings are those of package embedded.
+func newOptions(name, dir string) *server.Options {
+	return &server.Options{
+		ServerName:         name,
 		NoSigs:             true,
 		NoLog:              true,
-		DontListen:         true,
 		JetStream:          true,
-		StoreDir:           s.cfg.Dir,
+		StoreDir:           dir,
 		JetStreamMaxMemory: 4 << 30,
 		JetStreamMaxStore:  20 << 30,
 		SyncInterval:       time.Hour,
 		PingInterval:       10 * time.Second,
 		MaxPingsOut:        2,
 	}
+}
+
+func (s *Server) launch() error {
+	options := newOptions("testbed", s.cfg.Dir)
+	options.DontListen = true
 	if s.cfg.Dir == "" {
 		// nats-server needs a directory while it starts, and its default is shared by all servers on the machine.
 		dir, err := os.MkdirTemp("", "catga-memory-")
@@ -175,13 +155,12 @@ func (s *Server) shutDown() {
 	running := s.running
 	s.running = nil
 	s.reachable = false
-	links := s.links
 	s.mu.Unlock()
 	if running == nil {
 		return
 	}
 	disconnect := func() {
-		for _, l := range links {
+		for _, l := range s.listLinks() {
 			l.closeServerEnds()
 		}
 	}
@@ -228,7 +207,7 @@ func (s *Server) dial(forLink bool) (net.Conn, error) {
 	return s.running.InProcessConn()
 }
 
-// directPath connects to the server without a link.
-type directPath struct{ server *Server }
+// dialFunc opens a connection to a server. It implements nats.InProcessConnProvider.
+type dialFunc func() (net.Conn, error)
 
-func (p directPath) InProcessConn() (net.Conn, error) { return p.server.dial(false) }
+func (f dialFunc) InProcessConn() (net.Conn, error) { return f() }

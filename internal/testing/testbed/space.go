@@ -45,29 +45,23 @@ func (s *Server) FillStream(ctx context.Context, name string) (release func(cont
 
 // FillAccount lowers the storage limit of the account to its current usage, as if a foreign stream had taken the rest.
 // It lasts until [Server.ReleaseAccount] or a restart.
-func (s *Server) FillAccount() error {
-	return s.limitAccount(func(limits *server.JetStreamAccountLimits, used server.JetStreamAccountStats) {
-		if s.cfg.Dir == "" {
-			limits.MaxMemory = max(int64(used.Memory), 1)
-		} else {
-			limits.MaxStore = max(int64(used.Store), 1)
-		}
-	})
-}
+func (s *Server) FillAccount() error { return s.setAccountFull(true) }
 
 // ReleaseAccount removes the limit of [Server.FillAccount].
-func (s *Server) ReleaseAccount() error {
-	return s.limitAccount(func(*server.JetStreamAccountLimits, server.JetStreamAccountStats) {})
-}
+func (s *Server) ReleaseAccount() error { return s.setAccountFull(false) }
 
-// limitAccount gives the account no limits other than those that restrict sets.
-func (s *Server) limitAccount(restrict func(*server.JetStreamAccountLimits, server.JetStreamAccountStats)) error {
+func (s *Server) setAccountFull(isFull bool) error {
 	s.mu.Lock()
 	running := s.running
 	s.mu.Unlock()
 	if running == nil {
 		return errStopped
 	}
+	return limitAccount(running, s.cfg, isFull)
+}
+
+// limitAccount limits the account to its current usage if isFull is set, and removes that limit otherwise.
+func limitAccount(running *server.Server, cfg Config, isFull bool) error {
 	const none = -1
 	limits := server.JetStreamAccountLimits{
 		MaxMemory:            none,
@@ -78,10 +72,15 @@ func (s *Server) limitAccount(restrict func(*server.JetStreamAccountLimits, serv
 		MemoryMaxStreamBytes: none,
 		StoreMaxStreamBytes:  none,
 	}
-	if s.cfg.Dir == "" {
+	if cfg.Dir == "" {
 		limits.MaxStore = 0 // This makes Catga choose memory storage.
 	}
 	account := running.GlobalAccount()
-	restrict(&limits, account.JetStreamUsage())
+	switch used := account.JetStreamUsage(); {
+	case isFull && cfg.Dir == "":
+		limits.MaxMemory = max(int64(used.Memory), 1)
+	case isFull:
+		limits.MaxStore = max(int64(used.Store), 1)
+	}
 	return account.UpdateJetStreamLimits(map[string]server.JetStreamAccountLimits{"": limits})
 }

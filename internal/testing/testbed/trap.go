@@ -36,24 +36,24 @@ type Trap struct {
 }
 
 // SetTrap arms a trap.
-func (s *Server) SetTrap(t Trap) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.traps = append(s.traps, &t)
+func (n *network) SetTrap(t Trap) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.traps = append(n.traps, &t)
 }
 
 // ClearTraps disarms all traps that have not struck.
-func (s *Server) ClearTraps() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.traps = nil
+func (n *network) ClearTraps() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.traps = nil
 }
 
 // springTraps counts a publish, and removes and returns the traps that it sets off.
-func (s *Server) springTraps(l *Link, p Publish) (sprung []*Trap) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.traps = slices.DeleteFunc(s.traps, func(t *Trap) bool {
+func (n *network) springTraps(l *Link, p Publish) (sprung []*Trap) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.traps = slices.DeleteFunc(n.traps, func(t *Trap) bool {
 		if !t.counts(l, p) {
 			return false
 		}

@@ -83,6 +83,7 @@ func listChances() map[string]int {
 	) {
 		chances[name] = 55
 	}
+	maps.Copy(chances, listWorldChances())
 	return chances
 }
 
@@ -130,6 +131,7 @@ func (f Features) choose(seed uint64) map[string]bool {
 		on[string(Advance)] = false
 		on[useLate] = false
 	}
+	on[useHours] = on[useHours] && !f.forced[useCluster]
 	maps.Copy(on, f.forced)
 	if on[string(Advance)] {
 		maps.DeleteFunc(on, func(name string, _ bool) bool { return !slices.Contains(listSkippable(), name) })

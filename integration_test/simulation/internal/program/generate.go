@@ -18,6 +18,8 @@ type generator struct {
 	schedules int
 	hasPoison bool
 	hasCrowd  bool
+
+	contendingPushes int
 }
 
 // Generate returns the program of a seed, which has 40 to 160 operations and any batches and pushes.
@@ -33,6 +35,7 @@ func Generate(seed uint64, features Features) Program {
 		g.addBatch()
 		g.addPushes()
 	}
+	g.addWorld()
 	return g.program
 }
 

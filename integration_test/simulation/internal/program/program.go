@@ -20,7 +20,8 @@ type Program struct {
 	Seed         uint64
 	Interleaving uint64   // It seeds the latencies and, with the runtime overlay, the Go scheduler.
 	Disk         bool     `json:",omitempty"` // The server stores its streams in files, so it can restart.
-	Latency      Duration `json:",omitempty"` // the maximum in each direction
+	Latency      Duration `json:",omitempty"` // the maximum of any link, in each direction
+	World
 
 	// Nodes is the number of members, which are numbered from 1. Process 0 is an observer.
 	Nodes int
@@ -54,11 +55,12 @@ type Op struct {
 	Wait     Duration `json:",omitempty"` // since the previous operation began
 	Do       Verb
 	Node     int      `json:",omitempty"` // who performs the operation, or suffers the fault
+	Server   int      `json:",omitempty"` // which server suffers the fault
 	Deadline Duration `json:",omitempty"` // of the operation's context
 	Batch    int      `json:",omitempty"` // The starts with the same number are one call of jobs.StartBatch.
 	Spec
 	Name   string   `json:",omitempty"` // of a signal, a queue, a consumer group or a stream
-	Value  int      `json:",omitempty"` // of a push
+	Value  int      `json:",omitempty"` // of a push, or the MiB of a stream
 	Unique bool     `json:",omitempty"` // A push has its value as its ID.
 	For    Duration `json:",omitempty"` // how long a pause or a fault lasts, or how far back a group moves
 	Effect Effect   `json:",omitempty"` // of a trap

@@ -11,6 +11,7 @@ import (
 // its Interleaving.
 func Shrink(p Program, hint string, fails func(*Program) bool) Program {
 	s := &shrinker{best: p, fails: fails}
+	s.attempt(func(p *Program) { p.Servers = 0 }) // This makes all further runs cheaper.
 	s.removeUnrelated(hint)
 	s.removeOps(func(_ int, op Op) bool { return op.Do.IsFault() })
 	for size := max(len(s.best.Ops)/2, 1); size > 0; size /= 2 {
@@ -122,17 +123,30 @@ func removePart(script []Act, n *int) (kept []Act) {
 }
 
 func (s *shrinker) resetSettings() {
+	s.simplifyWorld()
 	s.attempt(func(p *Program) { p.Omitted = nil })
 	s.attempt(func(p *Program) { p.Lax = 0 })
 	if s.best.Omitted == nil && s.best.Lax == 0 {
 		s.attempt(func(p *Program) { p.Nodes = 1 })
 	}
-	s.attempt(func(p *Program) { p.Disk = false })
+	s.attempt(func(p *Program) { p.Disk = p.Embedded })
 	s.attempt(func(p *Program) { p.BatchChildren = false })
 	s.attempt(func(p *Program) { p.Slots = 0 })
 	s.attempt(func(p *Program) { p.Pool = 0 })
 	s.attempt(func(p *Program) { p.Late = 0 })
 	s.attempt(func(p *Program) { p.Rate = 0 })
 	s.attempt(func(p *Program) { p.Retention = 0 })
-	s.attempt(func(p *Program) { p.Latency = 0 })
+	if s.best.Links == nil {
+		s.attempt(func(p *Program) { p.Latency = 0 })
+	}
+}
+
+func (s *shrinker) simplifyWorld() {
+	s.attempt(func(p *Program) { p.Embedded = false })
+	s.attempt(func(p *Program) { p.Servers = 0 })
+	s.attempt(func(p *Program) { p.Servers = min(p.Servers, 3) })
+	s.attempt(func(p *Program) { p.Small = 0 })
+	s.attempt(func(p *Program) { p.Clocks = nil })
+	s.attempt(func(p *Program) { p.Subscriber = "" })
+	s.attempt(func(p *Program) { p.Links = nil })
 }

@@ -53,7 +53,7 @@ const (
 	Silence     Verb = "silence" // The connection loses all traffic, but stays open.
 	Freeze      Verb = "freeze"  // The handlers and the traffic of a process stop, and later continue.
 	Trap        Verb = "trap"    // A fault strikes at one particular publish.
-	Restart     Verb = "restart" // of the server
+	Restart     Verb = "restart" // of all servers
 	FillStream  Verb = "fill-stream"
 	FillAccount Verb = "fill-account"
 	Outage      Verb = "outage" // All nodes leave, so that hours can pass at little cost.
@@ -64,7 +64,9 @@ func listFaults() []Verb {
 }
 
 // IsFault reports whether v is a fault rather than a call of the API.
-func (v Verb) IsFault() bool { return v == Outage || slices.Contains(listFaults(), v) }
+func (v Verb) IsFault() bool {
+	return v == Outage || v == Hold || v.IsServerFault() || slices.Contains(listFaults(), v)
+}
 
 // Creates reports whether v creates work.
 func (v Verb) Creates() bool { return v == Start || v == Send || v == Publish || v == Schedule }

@@ -1,0 +1,102 @@
+package testbed
+
+import (
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// CutRoutes closes the routes of the server, and refuses new ones until [Peer.Heal]. Its clients stay connected.
+func (p *Peer) CutRoutes() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isCut = true
+	closeAll(&p.routes)
+}
+
+// Isolate is like [Peer.CutRoutes], but no server notices until its timeouts expire. As with TCP, a route that survives
+// delivers everything afterwards.
+func (p *Peer) Isolate() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.isCut {
+		p.isCut = true
+		p.reachable = make(chan struct{})
+	}
+}
+
+// Lag delays everything that the other servers send to this one by d, until [Peer.Heal].
+func (p *Peer) Lag(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lag = d
+}
+
+// Heal ends the faults of the server's routes.
+func (p *Peer) Heal() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isCut = false
+	p.lag = 0
+	select {
+	case <-p.reachable:
+	default:
+		close(p.reachable)
+	}
+}
+
+// ListStreams returns this server's own view of its replicas, with their configurations and consumers.
+func (p *Peer) ListStreams() (streams []server.StreamDetail, err error) {
+	running := p.Running()
+	if running == nil {
+		return nil, errStopped
+	}
+	info, err := running.Jsz(&server.JSzOptions{Accounts: true, Streams: true, Consumer: true, Config: true})
+	if err != nil {
+		return nil, err
+	}
+	for _, account := range info.AccountDetails {
+		streams = append(streams, account.Streams...)
+	}
+	return streams, nil
+}
+
+// StepDown makes the server hand over the streams and consumers that it leads.
+func (p *Peer) StepDown() error {
+	defer p.enterMachine()()
+	running := p.Running()
+	if running == nil {
+		return errStopped
+	}
+	streams, err := p.ListStreams()
+	// These calls fail only for a stream or a consumer that has just been deleted.
+	for _, stream := range streams {
+		_ = running.JetStreamStepdownStream(server.DEFAULT_GLOBAL_ACCOUNT, stream.Name)
+		for _, consumer := range stream.Consumer {
+			_ = running.JetStreamStepdownConsumer(server.DEFAULT_GLOBAL_ACCOUNT, stream.Name, consumer.Name)
+		}
+	}
+	return err
+}
+
+// Fill puts the server over its storage limit until release is called or it restarts, as if a stream of another account
+// had taken the space. It raises the server's private usage counter, because writing gigabytes would take minutes.
+func (p *Peer) Fill() (release func(), err error) {
+	running := p.Running()
+	if running == nil {
+		return nil, errStopped
+	}
+	counter := "storeUsed"
+	size := running.JetStreamConfig().MaxStore
+	if p.cluster.cfg.Dir == "" {
+		counter = "memUsed"
+		size = running.JetStreamConfig().MaxMemory
+	}
+	field := reflect.ValueOf(running).Elem().FieldByName("js")
+	js := reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).MethodByName("Load").Call(nil)[0]
+	used := (*int64)(js.Elem().FieldByName(counter).Addr().UnsafePointer())
+	atomic.AddInt64(used, size)
+	return func() { atomic.AddInt64(used, -size) }, nil
+}
