@@ -13,6 +13,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
@@ -207,12 +209,12 @@ func (s *store) requestTimer(j *record) error {
 // answer is confirmed with the quorum, because a deposed leader could otherwise hide the only reason to wake a job.
 func (s *store) hasWaitEndedEarly(ctx context.Context, timer string, ids []string) (bool, error) {
 	isOver := func(j *record) bool { return slices.Contains(j.Effects().Timers, timer) || !j.IsActive() }
-	err := forEachIndex(len(ids), func(i int) error {
+	err := flight.ForEach(jobstore.RequestsPerJob, len(ids), func(i int) error {
 		j, err := s.records.ReadConfirmed(ctx, ids[i], isOver)
 		if err == nil && isOver(&j) {
 			return ErrEnded
 		}
 		return err
 	})
-	return errors.Is(err, ErrEnded), ignoreErrors(err, ErrEnded)
+	return errors.Is(err, ErrEnded), outcome.Ignore(err, ErrEnded)
 }

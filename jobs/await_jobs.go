@@ -9,13 +9,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -23,9 +22,6 @@ const (
 	// A job that waits for others also polls them, at growing intervals. The first releases wake nobody, and outcomes
 	// must be collected before their records expire.
 	minPollInterval, maxPollInterval = time.Minute, jobrecord.FinalRetention / 2
-
-	// maxConcurrentReads limits the requests of one job, so that it leaves permits for others.
-	maxConcurrentReads = 32
 )
 
 // AwaitJobs returns nil once all the given jobs are done, failed or canceled. Until then the job is suspended, and the
@@ -162,9 +158,9 @@ func (r *run) collectOutcomes(ctx context.Context, ids []string) (pending []stri
 		}
 	}
 	batch, size := jobrecord.Checkpoints{Steps: map[string]json.RawMessage{}}, 0
-	for some := range slices.Chunk(ids, 4*maxConcurrentReads) {
+	for some := range slices.Chunk(ids, 4*jobstore.RequestsPerJob) {
 		outcomes := make([]jobOutcome, len(some))
-		err := forEachIndex(len(some), func(i int) (err error) {
+		err := flight.ForEach(jobstore.RequestsPerJob, len(some), func(i int) (err error) {
 			outcomes[i], err = r.readOutcome(ctx, some[i], len(ids) > 1)
 			return err
 		})
@@ -258,41 +254,3 @@ func (r *run) prepareChild(ctx context.Context) error {
 }
 
 func (r *run) addChild(id string) { r.deferred.addChild(id, r.now()) }
-
-// forEachIndex calls f for 0 to n-1, several at a time. It stops at the first error and returns it.
-func forEachIndex(n int, f func(i int) error) error {
-	return forEachIndexUpTo(maxConcurrentReads, n, f)
-}
-
-// forEachIndexUpTo is forEachIndex with a given limit on the concurrent calls. If f panics, so does the caller, whose
-// handler then fails instead of the process.
-func forEachIndexUpTo(limit, n int, f func(i int) error) error {
-	var (
-		next     atomic.Int64
-		failure  atomic.Pointer[error]
-		panicked atomic.Pointer[any]
-		workers  sync.WaitGroup
-	)
-	for range min(n, limit) {
-		workers.Go(func() {
-			defer func() {
-				if v := recover(); v != nil {
-					panicked.CompareAndSwap(nil, &v)
-				}
-			}()
-			for i := int(next.Add(1)) - 1; i < n && failure.Load() == nil && panicked.Load() == nil; i = int(next.Add(1)) - 1 {
-				if err := f(i); err != nil {
-					failure.CompareAndSwap(nil, &err)
-				}
-			}
-		})
-	}
-	workers.Wait()
-	if v := panicked.Load(); v != nil {
-		panic(*v)
-	}
-	if err := failure.Load(); err != nil {
-		return *err
-	}
-	return nil
-}

@@ -11,7 +11,10 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/encoding/jsonshape"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -22,6 +25,9 @@ import (
 
 // timerTolerance is how early the timer of a wait may arrive, by this node's clock, and still end it.
 const timerTolerance = 100 * time.Millisecond
+
+// maxShapes is how many signals of one wait get an example of their value.
+const maxShapes = 8
 
 // selection decides one wait of AwaitAny.
 type selection struct {
@@ -64,7 +70,7 @@ func (r *run) newSelection(key string, timeout time.Duration, cases []Case) *sel
 		case sourceSignal:
 			s.wait.Signals = append(s.wait.Signals, c.key())
 			if c.target != nil && len(s.wait.Shapes) < maxShapes {
-				s.wait.Shapes = jobrecord.WithEntry(s.wait.Shapes, c.key(), describeShape(reflect.TypeOf(c.target).Elem()))
+				s.wait.Shapes = jobrecord.WithEntry(s.wait.Shapes, c.key(), jsonshape.Describe(reflect.TypeOf(c.target).Elem()))
 			}
 		case sourcePush:
 			s.wait.Queues = append(s.wait.Queues, c.key())
@@ -140,7 +146,7 @@ func (s *selection) refreshJobs(ctx context.Context, all bool) error {
 		return ok && (!all || known.outcome.State.Ended())
 	})
 	found := make([]awaitedJob, len(ids))
-	err := forEachIndex(len(ids), func(i int) error {
+	err := flight.ForEach(jobstore.RequestsPerJob, len(ids), func(i int) error {
 		if o, ok, _ := s.findOutcome(ids[i]); ok && s.isOutcomeSettled(ids[i]) {
 			found[i].outcome = o
 			return nil
@@ -226,17 +232,17 @@ func (s *selection) checkSignal(ctx context.Context, j *record, c Case) (*candid
 
 func (s *selection) checkQueue(ctx context.Context, j *record, c Case) (*candidate, error) {
 	for n := s.received[c.key()]; n < j.Flow.Queues[c.key()].Pushed; n++ {
-		head, err := s.readSlot(ctx, j, c.key(), n)
+		head, err := s.records.ReadSlot(ctx, j, c.key(), n)
 		if err != nil {
 			return nil, err
 		}
 		taken := decision{Case: c.id(), Received: n + 1, Value: head.Value}
 		problem := "it has expired"
-		if head.revision != 0 {
+		if head.Revision != 0 {
 			problem = describeMismatch(c.decode(head.Value, false))
 		}
 		if problem == "" {
-			return &candidate{Case: c, at: head.At, order: cmp.Or(head.Order, head.revision), decision: taken}, nil
+			return &candidate{Case: c, at: head.At, order: cmp.Or(head.Order, head.Revision), decision: taken}, nil
 		}
 		s.node.Config().Log.Warn("a job skips a pushed value that its handler cannot decode",
 			"id", s.id, "kind", s.begin.Kind, "queue", c.key(), "err", problem, risk.Attr())
@@ -298,7 +304,7 @@ func (s *selection) suspendForCases(ctx context.Context) error {
 	if poll := now.Add(pollInterval(now.Sub(w.Since))); len(s.wait.Jobs) > 0 && poll.Before(w.Until) {
 		w.Until = poll
 	}
-	err := forEachIndex(len(s.wait.Jobs), func(i int) error {
+	err := flight.ForEach(jobstore.RequestsPerJob, len(s.wait.Jobs), func(i int) error {
 		id := s.wait.Jobs[i]
 		if s.awaited[id].timer == w.Timer {
 			return nil

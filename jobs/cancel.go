@@ -7,6 +7,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 // Cancel cancels a job. A waiting job never runs, and its message leaves its queue. If the job is running, the handler's
@@ -71,7 +72,7 @@ func (s *store) cancelTree(ctx context.Context, id string) error {
 
 // cancelChildren cancels the descendants of a job.
 func (s *store) cancelChildren(ctx context.Context, j *record) error {
-	all, err := s.readCheckpoints(ctx, j)
+	all, err := s.records.ReadCheckpoints(ctx, j)
 	if err != nil {
 		return err
 	}
@@ -82,7 +83,7 @@ func (s *store) cancelChildren(ctx context.Context, j *record) error {
 func (s *store) cancelDescendants(ctx context.Context, root *record, children []jobrecord.Checkpoint) error {
 	return s.walkDescendants(ctx, root, children, func(c childRef) (record, error) {
 		j, err := s.cancelJob(ctx, c.id, jobrecord.Cancel{Parent: c.parent, ParentIncarnation: c.incarnation, WithChildren: true})
-		return j, ignoreErrors(err, ErrEnded)
+		return j, outcome.Ignore(err, ErrEnded)
 	})
 }
 
@@ -98,7 +99,7 @@ func (s *store) inheritCancellation(ctx context.Context, j *record) (canceled bo
 	}
 	c, err := s.records.Update(ctx, j.ID, jobrecord.Cancel{Parent: parent.ID, Incarnation: j.Notes.Incarnation, WithChildren: true})
 	if err != nil {
-		return true, ignoreErrors(err, ErrEnded, ErrNotFound)
+		return true, outcome.Ignore(err, ErrEnded, ErrNotFound)
 	}
 	s.performOrWarn(ctx, &c.After)
 	*j = c.After

@@ -54,7 +54,7 @@ func (s *store) deleteJob(ctx context.Context, id string) error {
 		}
 		j = c.After
 	}
-	if err := errors.Join(s.removePages(ctx, &j), s.removeSlots(ctx, &j)); err != nil {
+	if err := errors.Join(s.records.RemovePages(ctx, &j), s.records.RemoveSlots(ctx, &j)); err != nil {
 		return err
 	}
 	_, err = s.records.TryUpdate(ctx, j, jobrecord.Delete{})
@@ -70,7 +70,7 @@ func (s *store) checkParent(ctx context.Context, j *record) error {
 	if err != nil || !parent.IsActive() || !j.IsChildOf(parent.ID, parent.Notes.Incarnation) {
 		return err
 	}
-	all, err := s.readCheckpoints(ctx, &parent)
+	all, err := s.records.ReadCheckpoints(ctx, &parent)
 	if _, collected := all.Steps[outcomeKey(j.ID)]; err != nil || collected {
 		return err
 	}

@@ -7,19 +7,20 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 // performEffects does what follows from a record that a run or a caller has written: it fires timers and frees space.
 // Sending the first message, replaying a dead letter and canceling children are the main work of the calls that cause
-// them, so only the reconciler adds them: see repeatEffects.
+// them, so only the reconciler adds them: see RepeatEffects.
 func (s *store) performEffects(ctx context.Context, j *record) error {
 	effects := j.Effects()
 	err := s.records.UpdateTimers(ctx, effects)
 	if effects.ClosePages {
-		err = errors.Join(err, s.closePages(ctx, j))
+		err = errors.Join(err, s.records.ClosePages(ctx, j))
 	}
 	if effects.RemoveSlots {
-		err = errors.Join(err, s.removeSlots(ctx, j))
+		err = errors.Join(err, s.records.RemoveSlots(ctx, j))
 	}
 	return err
 }
@@ -31,13 +32,13 @@ func (s *store) performOrWarn(ctx context.Context, j *record) {
 	}
 }
 
-// repeatEffects performs all effects of a record whose writer may have been interrupted. canSend says whether the
+// RepeatEffects performs all effects of a record whose writer may have been interrupted. canSend says whether the
 // server would still deduplicate the job's first message.
-func (s *store) repeatEffects(ctx context.Context, j *record, canSend bool) error {
+func (s *store) RepeatEffects(ctx context.Context, j *record, canSend bool) error {
 	effects := j.Effects()
 	errs := []error{s.records.UpdateTimers(ctx, effects)}
 	if effects.Send && canSend && j.Input.IsComplete() && !j.Outbox {
-		errs = append(errs, ignoreErrors(s.repeatFirstMessage(ctx, j), ErrNotFound))
+		errs = append(errs, outcome.Ignore(s.repeatFirstMessage(ctx, j), ErrNotFound))
 	}
 	if effects.Replay != 0 {
 		errs = append(errs, s.applyToDeadLetter(ctx, j, effects.Replay, s.node.DeadLetters().Replay))
@@ -49,7 +50,7 @@ func (s *store) repeatEffects(ctx context.Context, j *record, canSend bool) erro
 		errs = append(errs, s.expediteUndos(ctx, j))
 	}
 	if effects.RemoveSlots {
-		errs = append(errs, s.removeSlots(ctx, j))
+		errs = append(errs, s.records.RemoveSlots(ctx, j))
 	}
 	if effects.CancelChildren {
 		errs = append(errs, s.cancelChildren(ctx, j))
@@ -67,15 +68,5 @@ func (s *store) expediteUndos(ctx context.Context, j *record) error {
 	if seq == 0 || err != nil {
 		return err
 	}
-	return ignoreErrors(s.node.DeadLetters().Replay(ctx, seq), cluster.ErrNoDeadLetter)
-}
-
-// ignoreErrors returns err unless it wraps one of the others.
-func ignoreErrors(err error, ignored ...error) error {
-	for _, target := range ignored {
-		if errors.Is(err, target) {
-			return nil
-		}
-	}
-	return err
+	return outcome.Ignore(s.node.DeadLetters().Replay(ctx, seq), cluster.ErrNoDeadLetter)
 }

@@ -10,6 +10,9 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 // Relative is a job in the tree that [Family] returns. Its Job is shortened like those of a [Page].
@@ -78,7 +81,7 @@ func (s *store) readFamily(ctx context.Context, id string) ([]Relative, error) {
 		if err == nil {
 			err = w.addChildren(ctx, b, &child)
 		}
-		if ignoreErrors(err, ErrNotFound) != nil {
+		if outcome.Ignore(err, ErrNotFound) != nil {
 			return nil, err
 		}
 		queue = append(queue, b.listed...)
@@ -126,7 +129,7 @@ type familyWalk struct {
 
 // addChildren reads the children of b, whose record is parent, and lists the most interesting ones.
 func (w *familyWalk) addChildren(ctx context.Context, b *branch, parent *record) error {
-	all, err := w.readCheckpoints(ctx, parent)
+	all, err := w.records.ReadCheckpoints(ctx, parent)
 	if err != nil {
 		return err
 	}
@@ -135,7 +138,7 @@ func (w *familyWalk) addChildren(ctx context.Context, b *branch, parent *record)
 	refs = refs[:min(len(refs), maxChildReads, w.reads)]
 	w.reads -= 1 + parent.Notes.Pages + len(refs)
 	found := make([]*branch, len(refs))
-	err = forEachIndex(len(refs), func(i int) error {
+	err = flight.ForEach(jobstore.RequestsPerJob, len(refs), func(i int) error {
 		j, err := w.readChild(ctx, refs[i].childRef)
 		if errors.Is(err, ErrNotFound) {
 			return nil
@@ -202,7 +205,7 @@ func (s *store) walkDescendants(
 	seen := map[childRef]bool{} // Reused IDs can form a cycle.
 	for level := listChildRefs(root, children); len(level) > 0; {
 		found := make([][]childRef, len(level))
-		err := forEachIndex(len(level), func(i int) error {
+		err := flight.ForEach(jobstore.RequestsPerJob, len(level), func(i int) error {
 			j, err := visit(level[i])
 			if errors.Is(err, ErrNotFound) {
 				return nil
@@ -210,7 +213,7 @@ func (s *store) walkDescendants(
 			if err != nil {
 				return fmt.Errorf("child %.200s: %w", level[i].id, err)
 			}
-			all, err := s.readCheckpoints(ctx, &j)
+			all, err := s.records.ReadCheckpoints(ctx, &j)
 			found[i] = listChildRefs(&j, all.Children)
 			return err
 		})

@@ -11,8 +11,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/inspect/pace"
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/job/jobsearch"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -98,40 +97,26 @@ func (s *store) listJobs(ctx context.Context, f Filter) (page Page, err error) {
 func (s *store) visitMatches(
 	ctx context.Context, f Filter, pacer *pace.Pacer, visit func(*record) bool,
 ) (next string, searched float64, err error) {
-	at, err := parseCursor(f.Cursor)
+	at, err := jobsearch.ParseCursor(f.Cursor)
 	if err := errors.Join(err, f.check()); err != nil {
 		return "", 0, outcome.Invalid(err)
 	}
 	if f.WaitsFor != "" { // The index knows states.
 		f.State = cmp.Or(f.State, Waiting)
 	}
-	begin := time.Now()
-	q, err := s.searchForList(ctx, &f, at)
-	if err != nil {
-		return "", 0, err
+	var deadline time.Time
+	if f.MaxWait > 0 {
+		deadline = time.Now().Add(f.MaxWait)
 	}
-	q.pacer = pacer
-	for wantsMore := true; wantsMore && !q.isDone(); {
-		if err := q.advance(ctx); err != nil {
-			return "", 0, err
-		}
-		for wantsMore {
-			j := q.takeMatch()
-			if j == nil {
-				break
-			}
-			wantsMore = visit(j)
-		}
-		// A cursor that has not moved would let a caller with a short MaxWait repeat the same work forever.
-		if f.MaxWait > 0 && time.Since(begin) >= f.MaxWait && q.position() < q.start {
-			break
-		}
+	q := s.index.NewSearch(jobsearch.Query{
+		Kind: f.Kind, State: jobrecord.State(f.State), Labels: f.Labels, Pacer: pacer,
+		Matches: func(j *record) bool { return s.matchForList(j, &f) },
+	})
+	if err = q.SetPage(ctx, at, f.Since, f.Until); err == nil {
+		err = q.Visit(ctx, deadline, visit)
 	}
-	if q.isDone() {
-		return "", 1, nil
-	}
-	at = cursor{top: cmp.Or(at.top, q.start), next: q.position()}
-	return at.String(), float64(at.top-at.next) / float64(at.top-q.floor+1), nil
+	next, searched = q.NextPage(at)
+	return next, searched, err
 }
 
 func (f *Filter) check() error {
@@ -139,7 +124,7 @@ func (f *Filter) check() error {
 	if f.Kind != "" {
 		problems = append(problems, wire.CheckKind(f.Kind))
 	}
-	if f.State != "" && !f.State.isKnown() {
+	if f.State != "" && !jobrecord.State(f.State).IsKnown() {
 		problems = append(problems, fmt.Errorf("unknown state %.40q: use waiting, running, done, failed or canceled", f.State))
 	}
 	if len(f.Labels) > maxLabels {
@@ -156,37 +141,6 @@ func (f *Filter) check() error {
 		problems = append(problems, errors.New("Filter.MaxWait is negative"))
 	}
 	return errors.Join(problems...)
-}
-
-func (s State) isKnown() bool { return s == Waiting || s == Running || s.Ended() }
-
-// searchForList returns the search for a page of the jobs that match f.
-func (s *store) searchForList(ctx context.Context, f *Filter, at cursor) (*search, error) {
-	q := s.newSearch(f.tags(), func(j *record) bool { return s.matchForList(j, f) })
-	info, err := provision.Describe(ctx, q.js, s.names().Stream(wire.Jobs))
-	if errors.Is(err, natsio.ErrMissing) { // No job has been started yet.
-		return q, nil
-	}
-	if err != nil || info.State.Msgs == 0 {
-		return q, err
-	}
-	state := &info.State
-	floor, err := s.findSequence(ctx, state, f.Since)
-	if err != nil {
-		return nil, err
-	}
-	start := state.LastSeq
-	if at.next != 0 {
-		start = min(start, at.next)
-	} else if !f.Until.IsZero() {
-		end, err := s.findSequence(ctx, state, f.Until)
-		if err != nil {
-			return nil, err
-		}
-		start = min(start, end-1)
-	}
-	q.setRange(floor, start, state.LastSeq)
-	return q, nil
 }
 
 // matchForList reports whether a job matches f, and removes what a list omits from its record.
@@ -226,24 +180,4 @@ func trimForList(j *record) {
 	if len(j.Progress) > maxListedText {
 		j.Progress = nil
 	}
-}
-
-// cursor is a position in a search, which runs from high sequences of the bucket to low ones.
-type cursor struct {
-	top  uint64 // where the first page began
-	next uint64 // the highest sequence that has not been searched
-}
-
-func (c cursor) String() string { return fmt.Sprintf("%x-%x", c.top, c.next) }
-
-// parseCursor returns the zero cursor for the empty string.
-func parseCursor(text string) (c cursor, err error) {
-	if text == "" {
-		return c, nil
-	}
-	_, err = fmt.Sscanf(text[:min(len(text), 40)], "%x-%x", &c.top, &c.next)
-	if err != nil || c.String() != text || c.next == 0 || c.next > c.top {
-		return c, fmt.Errorf("the cursor %.40q is invalid: use the cursor of the previous page", text)
-	}
-	return c, nil
 }

@@ -97,7 +97,7 @@ func (s *store) applyOutbox(ctx context.Context, kind, id string) error {
 		}
 		if job, err := decodeHead(reply.Job); err == nil && job.mode == "" && job.event.ID == id {
 			_, err := s.createRecord(ctx, job.event)
-			return ignoreErrors(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved)
+			return outcome.Ignore(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved)
 		}
 		if !natsio.Sleep(ctx, pause) {
 			return fmt.Errorf("the start of the job is committed, but has not left the outbox of database %s: %w",

@@ -9,6 +9,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -74,7 +75,7 @@ func (s *store) applyToFirst(
 	if found {
 		err = do(ctx, m.Ref)
 	}
-	return found, ignoreErrors(err, cluster.ErrNotQueued, cluster.ErrNotDelayed) // It has moved on in the meantime.
+	return found, outcome.Ignore(err, cluster.ErrNotQueued, cluster.ErrNotDelayed) // It has moved on in the meantime.
 }
 
 // dropCanceledMessage removes the message or the dead letter of a job that has just been canceled, so that it neither
@@ -141,7 +142,7 @@ func (s *store) dropQueued(ctx context.Context, j *record, drop func(ctx context
 		stop(nil)
 		// A key is blocked by a backoff that its dispatcher may not know yet.
 		if found || err != nil || j.Key == "" || j.Attempt == 0 || !awaitSettling(ctx, j) {
-			return ignoreErrors(err, errScanLimit)
+			return outcome.Ignore(err, errScanLimit)
 		}
 	}
 }

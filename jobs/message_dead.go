@@ -7,6 +7,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 const (
@@ -72,7 +73,7 @@ func (s *store) applyToDeadLetter(ctx context.Context, j *record, seq uint64, do
 	if err == nil && l.ID == j.ID && l.Kind == j.Kind {
 		err = do(ctx, seq)
 	}
-	return ignoreErrors(err, cluster.ErrNoDeadLetter)
+	return outcome.Ignore(err, cluster.ErrNoDeadLetter)
 }
 
 // dropDeadLetter removes the dead letter of a job, if it has one.
@@ -81,5 +82,5 @@ func (s *store) dropDeadLetter(ctx context.Context, j *record) error {
 	if seq == 0 || err != nil {
 		return err
 	}
-	return ignoreErrors(s.node.DeadLetters().Drop(ctx, seq), cluster.ErrNoDeadLetter)
+	return outcome.Ignore(s.node.DeadLetters().Drop(ctx, seq), cluster.ErrNoDeadLetter)
 }

@@ -4,12 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/encoding/exactjson"
@@ -26,22 +22,6 @@ import (
 //
 // A push with an ID first writes the number of the slot that it is about to try to a marker, which is another entry. A
 // repeated push finds the marker, and is a duplicate if that slot has its ID. Such a slot therefore outlives its value.
-
-// pushIDRetention is how long the ID of a push is remembered.
-const pushIDRetention = 24 * time.Hour
-
-// slot is a pushed value.
-type slot struct {
-	ID    string          `json:"id"` // a hash
-	Value json.RawMessage `json:"value,omitempty"`
-	At    time.Time       `json:"at"`
-	// HasMarker reports that the sender has chosen the ID.
-	HasMarker bool `json:"marked,omitempty"`
-	// Order is the first revision of a slot that has been renewed since.
-	Order uint64 `json:"order,omitempty"`
-
-	revision uint64 // 0 if the slot is empty
-}
 
 // Push appends a value to a queue of a job, from any node. The job receives the values of a queue with [AwaitAny] and
 // [OnPush], once each and in the order in which they were stored. If it ends without receiving some, its timeline says
@@ -65,7 +45,7 @@ func Push(ctx context.Context, n *cluster.Node, id, name string, value any, opts
 type push struct {
 	*store
 	key  string // of the queue
-	slot slot
+	slot jobstore.Slot
 }
 
 func (s *store) pushValue(ctx context.Context, id, name string, value any, opts []cluster.SendOption) error {
@@ -87,7 +67,7 @@ func (s *store) pushValue(ctx context.Context, id, name string, value any, opts 
 	ctx, cancel := jobstore.WithTimeout(ctx)
 	defer cancel()
 	p := push{store: s, key: stepKey(name)}
-	p.slot = slot{ID: wire.JobKey(cmp.Or(pushID, rand.Text())), Value: data, HasMarker: pushID != ""}
+	p.slot = jobstore.Slot{ID: wire.JobKey(cmp.Or(pushID, rand.Text())), Value: data, HasMarker: pushID != ""}
 	send := func(id string) error { return p.appendTo(ctx, id) }
 	err = s.applyToJob(ctx, id, send, func(runs jobrecord.Series) error {
 		current, err := s.readRun(ctx, runs.Current)
@@ -100,7 +80,7 @@ func (s *store) pushValue(ctx context.Context, id, name string, value any, opts 
 		return send(runs.LatestRun())
 	})
 	if isUnique {
-		return ignoreErrors(err, cluster.ErrDuplicate)
+		return outcome.Ignore(err, cluster.ErrDuplicate)
 	}
 	return err
 }
@@ -132,27 +112,27 @@ func (p push) tryAppend(ctx context.Context, j *record) error {
 	}
 	n := j.Flow.Queues[p.key].Pushed
 	if markerRevision != 0 {
-		switch stored, err := p.readSlot(ctx, j, p.key, marked.N); {
+		switch stored, err := p.records.ReadSlot(ctx, j, p.key, marked.N); {
 		case err != nil:
 			return err
 		case stored.ID == p.slot.ID:
 			return cmp.Or(p.countSlot(ctx, j, marked.N, stored), cluster.ErrDuplicate)
-		case marked.N > n, marked.N == n && stored.revision != 0:
-			return cmp.Or(p.countSlot(ctx, j, n, slot{}), jobstore.ErrConflict)
+		case marked.N > n, marked.N == n && stored.Revision != 0:
+			return cmp.Or(p.countSlot(ctx, j, n, jobstore.Slot{}), jobstore.ErrConflict)
 		}
 	}
 	if _, _, refusal := jobrecord.Apply(*j, p.countEvent(j, n), p.now()); refusal != nil {
 		return cmp.Or(p.records.Confirm(ctx, j), refusal)
 	}
 	if p.slot.HasMarker && (markerRevision == 0 || marked.N != n) {
-		if err := p.writeJSON(ctx, p.markerSubject(j), pushMarker{n}, &markerRevision, pushIDRetention); err != nil {
+		if err := p.records.WriteJSON(ctx, p.markerSubject(j), pushMarker{n}, &markerRevision, jobstore.PushIDRetention); err != nil {
 			return err
 		}
 	}
 	own := p.slot
 	own.At = p.now().UTC()
 	err = p.records.Space.Admit(ctx, len(own.Value), false, func(ctx context.Context) error {
-		return p.writeJSON(ctx, p.slotSubject(j, p.key, n), own, &own.revision, p.slotTTL(j))
+		return p.records.WriteJSON(ctx, p.records.SlotSubject(j, p.key, n), own, &own.Revision, p.records.SlotTTL(j))
 	})
 	if !errors.Is(err, jobstore.ErrConflict) {
 		if err != nil {
@@ -160,7 +140,7 @@ func (p push) tryAppend(ctx context.Context, j *record) error {
 		}
 		return p.countSlot(ctx, j, n, own)
 	}
-	stored, err := p.readSlot(ctx, j, p.key, n)
+	stored, err := p.records.ReadSlot(ctx, j, p.key, n)
 	if err == nil {
 		err = p.countSlot(ctx, j, n, stored)
 	}
@@ -176,11 +156,11 @@ func (p push) tryAppend(ctx context.Context, j *record) error {
 }
 
 func (p push) countEvent(j *record, n int) jobrecord.Push {
-	return jobrecord.Push{Incarnation: j.Notes.Incarnation, Key: p.key, N: n, Expires: p.now().Add(p.slotTTL(j)).UTC()}
+	return jobrecord.Push{Incarnation: j.Notes.Incarnation, Key: p.key, N: n, Expires: p.now().Add(p.records.SlotTTL(j)).UTC()}
 }
 
 // countSlot makes a filled slot a part of its queue, and wakes the job if it waits for that.
-func (p push) countSlot(ctx context.Context, j *record, n int, filled slot) error {
+func (p push) countSlot(ctx context.Context, j *record, n int, filled jobstore.Slot) error {
 	e := p.countEvent(j, n)
 	c, err := p.records.TryUpdate(ctx, *j, e)
 	if errors.Is(err, jobstore.ErrConflict) {
@@ -191,7 +171,7 @@ func (p push) countSlot(ctx context.Context, j *record, n int, filled slot) erro
 		return err
 	case err != nil: // The next sender counts the slot.
 		return outcome.Unknown(err)
-	case c.After.IsFinal() && filled.Value != nil && filled.revision > c.After.Revision:
+	case c.After.IsFinal() && filled.Value != nil && filled.Revision > c.After.Revision:
 		return ErrEnded // The job has counted and removed another value, and a slow sender has filled the slot again.
 	case c.After.IsActive() && (!c.Stored() || !c.Before.Woken):
 		_ = p.records.FireTimers(ctx, c.Effects.Timers...) // The value is stored, and the reconciler repeats this.
@@ -210,77 +190,9 @@ func (p push) markerSubject(j *record) string {
 
 func (p push) readMarker(ctx context.Context, j *record) (marker pushMarker, revision uint64, err error) {
 	if p.slot.HasMarker {
-		revision, err = p.readJSON(ctx, p.markerSubject(j), &marker)
+		revision, err = p.records.ReadJSON(ctx, p.markerSubject(j), &marker)
 	}
 	return marker, revision, err
-}
-
-func (s *store) slotSubject(j *record, key string, n int) string {
-	return s.names().KeySubject(wire.Jobs, wire.JobSlotKey(wire.JobKey(j.ID), j.Notes.Incarnation, key, n))
-}
-
-// slotTTL outlasts the record, because most writes of the record do not renew the slots.
-func (s *store) slotTTL(j *record) time.Duration { return j.TTL(s.now()) + jobrecord.LongRetention }
-
-func (s *store) readSlot(ctx context.Context, j *record, key string, n int) (stored slot, err error) {
-	revision, err := s.readJSON(ctx, s.slotSubject(j, key, n), &stored)
-	if stored.ID != "" {
-		stored.revision = revision
-	}
-	return stored, err
-}
-
-// readJSON decodes an entry of the bucket, if it has any data, and returns its revision.
-func (s *store) readJSON(ctx context.Context, subject string, v any) (revision uint64, err error) {
-	m, err := s.records.ReadEntry(ctx, subject)
-	if err == nil && len(m.Data) > 0 {
-		err = json.Unmarshal(m.Data, v)
-	}
-	return m.Seq, err
-}
-
-func (s *store) writeJSON(ctx context.Context, subject string, v any, revision *uint64, ttl time.Duration) error {
-	data, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return s.records.WriteEntry(ctx, &nats.Msg{Subject: subject, Header: nats.Header{}, Data: data}, revision, ttl)
-}
-
-// forEachSlot calls f for the stored slots of a job, or for those that it has not received.
-func (s *store) forEachSlot(ctx context.Context, j *record, onlyPending bool, f func(subject string, stored slot) error) error {
-	for key, q := range j.Flow.Queues {
-		first := 0
-		if onlyPending {
-			first = q.Received
-		}
-		err := forEachIndex(q.Pushed-first, func(i int) error {
-			stored, err := s.readSlot(ctx, j, key, first+i)
-			if err != nil || stored.revision == 0 {
-				return err
-			}
-			return ignoreErrors(f(s.slotSubject(j, key, first+i), stored), jobstore.ErrConflict)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// removeSlots deletes the values of a job that is final or is being deleted. A slot that a marker may name keeps its ID.
-func (s *store) removeSlots(ctx context.Context, j *record) error {
-	return s.forEachSlot(ctx, j, false, func(subject string, stored slot) error {
-		if stored.Value == nil {
-			return nil
-		}
-		if stored.HasMarker {
-			stored.Value = nil
-			return s.writeJSON(ctx, subject, stored, &stored.revision, pushIDRetention)
-		}
-		m := &nats.Msg{Subject: subject, Header: nats.Header{"KV-Operation": {"DEL"}}}
-		return s.records.WriteEntry(ctx, m, &stored.revision, time.Second)
-	})
 }
 
 // renewSlots keeps the values that a job has not received for as long as its next record, and adds that to save.
@@ -289,11 +201,11 @@ func (r *run) renewSlots(ctx context.Context, next *record, save *jobrecord.Save
 	if next.Flow.CountPending() == 0 || next.Flow.PushesExpire.After(now.Add(next.TTL(now))) {
 		return nil
 	}
-	ttl := r.slotTTL(next)
+	ttl := r.records.SlotTTL(next)
 	save.PushesExpire = now.Add(ttl).UTC()
-	return r.forEachSlot(ctx, next, true, func(subject string, stored slot) error {
-		stored.Order = cmp.Or(stored.Order, stored.revision)
-		return r.writeJSON(ctx, subject, stored, &stored.revision, ttl)
+	return r.records.ForEachSlot(ctx, next, true, func(subject string, stored jobstore.Slot) error {
+		stored.Order = cmp.Or(stored.Order, stored.Revision)
+		return r.records.WriteJSON(ctx, subject, stored, &stored.Revision, ttl)
 	})
 }
 

@@ -60,7 +60,7 @@ func (s *store) retryTree(ctx context.Context, id string) error {
 			err = s.retryJob(ctx, &j)
 			retried = retried || err == nil
 		}
-		if err := ignoreErrors(err, ErrNotFound, ErrNotRetryable); err != nil {
+		if err := outcome.Ignore(err, ErrNotFound, ErrNotRetryable); err != nil {
 			return fmt.Errorf("child %.200s: %w", c.id, err)
 		}
 	}
@@ -68,14 +68,14 @@ func (s *store) retryTree(ctx context.Context, id string) error {
 		err = s.retryJob(ctx, &root)
 	}
 	if retried {
-		return ignoreErrors(err, ErrNotRetryable)
+		return outcome.Ignore(err, ErrNotRetryable)
 	}
 	return err
 }
 
 // listFailedDescendants returns the descendants of a job that can be retried, parents before their children.
 func (s *store) listFailedDescendants(ctx context.Context, root *record) (failed []childRef, err error) {
-	all, err := s.readCheckpoints(ctx, root)
+	all, err := s.records.ReadCheckpoints(ctx, root)
 	if err != nil {
 		return nil, err
 	}

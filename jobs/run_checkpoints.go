@@ -10,19 +10,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/wire"
 )
-
-// The first checkpoints of a job are stored in its record. Rewriting all of them for each step would be quadratic, so
-// later ones go to pages, which are further entries of the bucket. Only the last page is written, with a
-// compare-and-swap. A run that stores a step has therefore seen all earlier steps, and no step can get two results.
 
 const (
 	// pageBytes is the size from which a page is full.
@@ -34,108 +26,15 @@ const (
 	batchedBytes = 32 << 10
 )
 
-// page is an entry of the bucket that holds checkpoints.
-type page struct {
-	jobrecord.Checkpoints
-	Full bool `json:"full,omitempty"` // whether later checkpoints go to the next page
-
-	revision uint64 // 0 if the page has not been stored
-	expires  time.Time
-}
-
-func (s *store) pageSubject(j *record, n int) string {
-	return s.names().KeySubject(wire.Jobs, wire.JobPageKey(wire.JobKey(j.ID), j.Notes.Incarnation, n))
-}
-
-// readPages returns the pages of a job, or nil if it has none. The last one is not full, and may not be stored yet.
-func (s *store) readPages(ctx context.Context, j *record) ([]page, error) {
-	if !j.Notes.Paged {
-		return nil, nil
-	}
-	pages := make([]page, max(j.Notes.Pages, 1))
-	err := forEachIndex(len(pages), func(n int) (err error) {
-		if pages[n], err = s.readPage(ctx, j, n); err == nil && pages[n].revision == 0 && n < j.Notes.Pages && !j.IsFinal() {
-			return cluster.Permanent(errors.New("some of its stored steps are missing from the bucket, so resuming would repeat them"))
-		}
-		return err
-	})
-	for err == nil && pages[len(pages)-1].Full {
-		var p page
-		p, err = s.readPage(ctx, j, len(pages))
-		pages = append(pages, p)
-	}
-	return pages, err
-}
-
-func (s *store) readPage(ctx context.Context, j *record, n int) (p page, err error) {
-	m, err := s.records.ReadEntry(ctx, s.pageSubject(j, n))
-	if err == nil && len(m.Data) > 0 {
-		err = json.Unmarshal(m.Data, &p)
-	}
-	ttl, _ := time.ParseDuration(m.Header.Get(jetstream.MsgTTLHeader))
-	p.revision, p.expires = m.Seq, m.Time.Add(ttl)
-	return p, err
-}
-
-// readCheckpoints returns all checkpoints of a job, from its record and its pages.
-func (s *store) readCheckpoints(ctx context.Context, j *record) (jobrecord.Checkpoints, error) {
-	pages, err := s.readPages(ctx, j)
-	return collectCheckpoints(j, pages), err
-}
-
-func collectCheckpoints(j *record, pages []page) jobrecord.Checkpoints {
-	parts := []jobrecord.Checkpoints{j.Checkpoints}
-	for _, p := range pages {
-		parts = append(parts, p.Checkpoints)
-	}
-	all := jobrecord.Merge(parts...)
-	if j.Notes.Paged {
-		maps.DeleteFunc(all.Steps, jobrecord.IsPlaceholder) // The node crashed before it stored the page.
-	}
-	return all
-}
-
-// writePage stores page n of a job. It returns jobstore.ErrConflict if the page has changed since it was read.
-func (s *store) writePage(ctx context.Context, j *record, n int, p *page) error {
-	data, err := json.Marshal(p)
-	if err != nil {
-		return err
-	}
-	ttl := j.TTL(s.now())
-	if !j.IsFinal() {
-		ttl += jobrecord.LongRetention // Heartbeats and signals renew the record, but not the pages.
-	}
-	p.expires = time.Now().Add(ttl)
-	return s.records.WriteEntry(ctx, &nats.Msg{Subject: s.pageSubject(j, n), Header: nats.Header{}, Data: data}, &p.revision, ttl)
-}
-
-// closePages removes the results from the pages of a final job. The pages stay as long as the record does, because a
-// stalled run could otherwise store a page again and give a step a second result.
-func (s *store) closePages(ctx context.Context, j *record) error {
-	for {
-		pages, err := s.readPages(ctx, j)
-		if err != nil {
-			return err
-		}
-		err = forEachIndex(len(pages), func(n int) error {
-			pages[n].Steps = nil
-			return s.writePage(ctx, j, n, &pages[n])
-		})
-		if !errors.Is(err, jobstore.ErrConflict) {
-			return err
-		}
-	}
-}
-
 // loadCheckpoints reads what earlier runs have stored.
 func (r *run) loadCheckpoints(ctx context.Context) (err error) {
 	if r.loaded.IsEmpty() && !r.loaded.Notes.Paged {
 		return nil
 	}
-	if r.pages, err = r.readPages(ctx, &r.loaded); err != nil {
+	if r.pages, err = r.records.ReadPages(ctx, &r.loaded); err != nil {
 		return err
 	}
-	all := collectCheckpoints(&r.loaded, r.pages)
+	all := jobstore.CollectCheckpoints(&r.loaded, r.pages)
 	r.steps.results = all.Steps
 	r.failures.load(all.Steps)
 	if r.loaded.Flow.Queues != nil {
@@ -223,7 +122,7 @@ func (r *run) appendToPage(ctx context.Context, c jobrecord.Checkpoints) error {
 		r.hasPlaceholder = r.hasPlaceholder || paging.Add.Steps != nil
 	}
 	if r.pages == nil {
-		r.pages = []page{{}}
+		r.pages = []jobstore.Page{{}}
 	}
 	last := len(r.pages) - 1
 	next := r.pages[last]
@@ -233,15 +132,15 @@ func (r *run) appendToPage(ctx context.Context, c jobrecord.Checkpoints) error {
 		return err
 	}
 	if next.Full {
-		r.pages = append(r.pages, page{})
+		r.pages = append(r.pages, jobstore.Page{})
 	}
 	return nil
 }
 
 // replacePage stores one of the run's pages with the retention of j. If another run has written it, this run stops.
-func (r *run) replacePage(ctx context.Context, j *record, n int, p page) error {
+func (r *run) replacePage(ctx context.Context, j *record, n int, p jobstore.Page) error {
 	for r.lost == nil {
-		err := r.writePage(ctx, j, n, &p)
+		err := r.records.WritePage(ctx, j, n, &p)
 		switch {
 		case err == nil:
 			r.pages[n] = p
@@ -266,16 +165,16 @@ func (r *run) replacePage(ctx context.Context, j *record, n int, p page) error {
 func (r *run) preparePages(ctx context.Context, next *record, save *jobrecord.Save) error {
 	// A release without pages can resume the job if all results return to the record. The last page is rewritten so
 	// that a stalled run cannot add a result that such a release would not see.
-	results := collectCheckpoints(next, r.pages)
+	results := jobstore.CollectCheckpoints(next, r.pages)
 	fold := r.hasPlaceholder && next.Notes.Wait.Timer == "" &&
 		int64(results.EstimateSize()+len(next.Progress)+jobrecord.Reserve) < r.node.Conn().MaxPayload()
 	for n, p := range r.pages {
-		if p.revision != 0 && time.Until(p.expires) < next.TTL(r.now()) || fold && n == len(r.pages)-1 {
+		if p.Revision != 0 && time.Until(p.Expires) < next.TTL(r.now()) || fold && n == len(r.pages)-1 {
 			if err := r.replacePage(ctx, next, n, p); err != nil {
 				return fmt.Errorf("extend the retention of the steps: %w", err)
 			}
 		}
-		if r.pages[n].revision != 0 {
+		if r.pages[n].Revision != 0 {
 			save.Pages++
 		}
 	}
@@ -283,21 +182,6 @@ func (r *run) preparePages(ctx context.Context, next *record, save *jobrecord.Sa
 		save.Add.Steps = results.Steps
 	}
 	return nil
-}
-
-// removePages deletes the pages of a job.
-func (s *store) removePages(ctx context.Context, j *record) error {
-	pages, err := s.readPages(ctx, j)
-	if err != nil {
-		return err
-	}
-	return forEachIndex(len(pages), func(n int) error {
-		if pages[n].revision == 0 {
-			return nil
-		}
-		m := &nats.Msg{Subject: s.pageSubject(j, n), Header: nats.Header{"KV-Operation": {"DEL"}}}
-		return s.records.WriteEntry(ctx, m, &pages[n].revision, time.Second)
-	})
 }
 
 // deferredWrites holds the checkpoints that need no write of their own, until they are stored with the run's next one.

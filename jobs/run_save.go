@@ -14,6 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 // This file has the writes of a run to its record.
@@ -223,7 +224,7 @@ func (r *run) monitorRecord(ctx context.Context) {
 
 // isLoss reports whether the error of a write means that the run no longer owns its job.
 func isLoss(err error) bool {
-	return ignoreErrors(err, ErrCanceled, ErrEnded, ErrNotFound, jobrecord.ErrRunning, jobrecord.ErrLeftover,
+	return outcome.Ignore(err, ErrCanceled, ErrEnded, ErrNotFound, jobrecord.ErrRunning, jobrecord.ErrLeftover,
 		jobrecord.ErrSuspended, jobrecord.ErrFailed, jobrecord.ErrIDInUse) == nil
 }
 

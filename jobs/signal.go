@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/encoding/exactjson"
+	"github.com/catga/catga-go/internal/encoding/jsonshape"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
 )
@@ -66,7 +67,7 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 		case r.undo.refuseForward() != nil:
 			return r.undo.refuseForward()
 		case w.Until.After(r.now()) && !r.hasRunOut(w):
-			w.Shape = describeShape(t)
+			w.Shape = jsonshape.Describe(t)
 			suspension := jobrecord.Suspend{Wait: w}
 			if arrived {
 				suspension.Error = jobrecord.ExplainMismatch(key, mismatch)

@@ -180,7 +180,7 @@ func (s *store) startJob(ctx context.Context, req *startRequest) error {
 		var j record
 		j, result = s.createAndSend(ctx, withMessage(e, m), m)
 		isChild = j.IsChildOf(e.Parent, e.ParentIncarnation)
-		return ignoreErrors(result, jobrecord.ErrExists) // For tracing, the send has not failed.
+		return outcome.Ignore(result, jobrecord.ErrExists) // For tracing, the send has not failed.
 	})
 	if !prepared {
 		// An existing job does not depend on the target or the options of a repeat, or on space in a lane.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
@@ -76,7 +77,7 @@ func (s *store) startAll(ctx context.Context, requests []*startRequest) []error 
 	defer stop(nil)
 	errs := make([]error, len(requests))
 	sequences := groupSequential(requests)
-	_ = forEachIndexUpTo(maxConcurrentStarts, len(sequences), func(n int) error {
+	_ = flight.ForEach(maxConcurrentStarts, len(sequences), func(n int) error {
 		var failedKeys []string
 		for _, i := range sequences[n] {
 			key, begin := requests[i].event.Key, time.Now()

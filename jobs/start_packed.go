@@ -308,7 +308,7 @@ func (s *store) sendRound(ctx context.Context, entries []*batchEntry, failed map
 		}
 		if e.err == nil && e.pointer.IsPointer() {
 			requests.Go(func() {
-				e.err = withOutcome(outcome.Unknown, ignoreErrors(s.enterRun(ctx, e.job, e.pointer), jobrecord.ErrExists))
+				e.err = withOutcome(outcome.Unknown, outcome.Ignore(s.enterRun(ctx, e.job, e.pointer), jobrecord.ErrExists))
 			})
 		}
 	}

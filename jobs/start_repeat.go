@@ -31,7 +31,7 @@ func (s *store) repeatStart(ctx context.Context, j *record, e jobrecord.Start) e
 		return err
 	}
 	// A message that exists need not be that of the first start, so only the record can keep that from withdrawing.
-	return withOutcome(outcome.Unknown, ignoreErrors(s.confirmJob(ctx, j), cluster.ErrFull))
+	return withOutcome(outcome.Unknown, outcome.Ignore(s.confirmJob(ctx, j), cluster.ErrFull))
 }
 
 // confirmJob keeps the first start of a job from withdrawing it. It performs no I/O if j shows that this cannot happen.
@@ -64,7 +64,7 @@ func (s *store) ensureMessage(ctx context.Context, j *record, input jobrecord.In
 	switch {
 	case !input.IsComplete():
 	case j.CanRepeatFirstMessage(time.Since(j.Changed), now):
-		return ignoreErrors(s.sender().SendPrepared(ctx, j.FirstMessage(input, now)), cluster.ErrDuplicate)
+		return outcome.Ignore(s.sender().SendPrepared(ctx, j.FirstMessage(input, now)), cluster.ErrDuplicate)
 	case j.Due.After(now):
 		return s.sendAnotherMessage(ctx, j, func(j *record) jobrecord.Message { return j.FirstMessage(input, now) })
 	case !j.Input.IsComplete():
@@ -79,7 +79,7 @@ func (s *store) repeatFirstMessage(ctx context.Context, j *record) error {
 	if err == nil {
 		err = s.confirmJob(ctx, j)
 	}
-	return ignoreErrors(err, cluster.ErrDuplicate)
+	return outcome.Ignore(err, cluster.ErrDuplicate)
 }
 
 // sendAnotherMessage sends a message to a job that may have one, after warning its runs of that.
@@ -88,7 +88,7 @@ func (s *store) sendAnotherMessage(ctx context.Context, j *record, message func(
 	if err != nil || !c.After.IsUntouched() && !c.After.Lost {
 		return err
 	}
-	return ignoreErrors(s.sender().SendPrepared(ctx, message(&c.After)), cluster.ErrDuplicate)
+	return outcome.Ignore(s.sender().SendPrepared(ctx, message(&c.After)), cluster.ErrDuplicate)
 }
 
 // restartLostJob gives a message to a job that has failed for the lack of one.

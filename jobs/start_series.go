@@ -134,7 +134,7 @@ func (s *store) startInSeries(ctx context.Context, req *startRequest) error {
 	}
 	// The concurrent starts of one series on a node share a request instead of contending for its pointer.
 	_, err = s.seriesStarts.Do(ctx, seriesKey{req.event.ID, req.event.Kind, req.mode}, func() (struct{}, error) {
-		return struct{}{}, ignoreErrors(s.startRun(ctx, job), jobrecord.ErrExists)
+		return struct{}{}, outcome.Ignore(s.startRun(ctx, job), jobrecord.ErrExists)
 	})
 	return err
 }
@@ -149,7 +149,7 @@ func (s *store) startRun(ctx context.Context, job *packedJob) error {
 		return jobrecord.ErrExists
 	}
 	return s.admitRun(ctx, job, func() error {
-		if err := ignoreErrors(s.sender().SendPrepared(ctx, job.firstMessage()), cluster.ErrDuplicate); err != nil {
+		if err := outcome.Ignore(s.sender().SendPrepared(ctx, job.firstMessage()), cluster.ErrDuplicate); err != nil {
 			return err
 		}
 		return withOutcome(outcome.Unknown, s.enterRun(ctx, job, p))
@@ -225,9 +225,9 @@ func (s *store) enterRun(ctx context.Context, job *packedJob, p record) error {
 	if err == nil && own.State == jobrecord.Canceled && own.Error != mergedReason {
 		// The message has been dropped, so no handler enters the run, and Get would not find it.
 		p.Series.Next = jobrecord.SeriesRun{ID: own.ID}
-		return ignoreErrors(s.records.Write(ctx, &p), jobstore.ErrConflict)
+		return outcome.Ignore(s.records.Write(ctx, &p), jobstore.ErrConflict)
 	}
-	err = ignoreErrors(err, jobrecord.ErrExists)
+	err = outcome.Ignore(err, jobrecord.ErrExists)
 	for untouched := true; err == nil && own.IsActive(); untouched = own.IsUntouched() {
 		if untouched {
 			p.Series.Next = jobrecord.SeriesRun{ID: own.ID, Digest: job.bodyDigest()}
@@ -244,7 +244,7 @@ func (s *store) enterRun(ctx context.Context, job *packedJob, p record) error {
 		}
 		if !vacant { // A run whose handler has begun makes this decision itself.
 			_, err = s.records.Update(ctx, own.ID, jobrecord.Cancel{Untouched: true, Reason: mergedReason})
-			if err = ignoreErrors(err, ErrNotFound); err != nil || !job.event.Expected {
+			if err = outcome.Ignore(err, ErrNotFound); err != nil || !job.event.Expected {
 				return cmp.Or(err, jobrecord.ErrExists)
 			}
 		}

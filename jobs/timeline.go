@@ -104,7 +104,7 @@ func (s *store) inspectJob(ctx context.Context, id string) (d Detail, err error)
 	if err != nil {
 		return d, err
 	}
-	all, err := s.readCheckpoints(ctx, &j)
+	all, err := s.records.ReadCheckpoints(ctx, &j)
 	if err != nil {
 		return d, err
 	}

@@ -104,3 +104,13 @@ func OneLine(err error) string {
 	text := strings.Join(strings.FieldsFunc(err.Error(), func(c rune) bool { return c <= ' ' || c == 0x7f }), " ")
 	return strings.ToValidUTF8(text[:min(len(text), 1<<10)], "")
 }
+
+// Ignore returns err unless it wraps one of the others.
+func Ignore(err error, ignored ...error) error {
+	for _, target := range ignored {
+		if errors.Is(err, target) {
+			return nil
+		}
+	}
+	return err
+}

@@ -1,6 +1,8 @@
 package main
 
-import "slices"
+import (
+	"slices"
+)
 
 // bugs are the planted bugs. Each feature has at least two. Prefer a change at the start of a function, which needs
 // nothing but its signature to stay the same.
@@ -256,7 +258,7 @@ var jobBugs = []bug{
 	},
 	{
 		name: "reconciler-idles", feature: "jobs", features: "only,start,any,nodes,faults,storm,trap",
-		under: "jobs", function: "reconciler.runRound",
+		under: "internal/job/reconcile", function: "reconciler.runRound",
 		new: "if $on { return nil }",
 	},
 	{

@@ -1,5 +1,5 @@
-// Package jsonshape checks a JSON value against the example that a job gives for its signal. It has no clock and does no
-// I/O.
+// Package jsonshape describes the type of a signal with an example in JSON, and checks values against that example. It
+// has no clock and does no I/O.
 package jsonshape
 
 import (

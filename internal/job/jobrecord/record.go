@@ -23,6 +23,9 @@ const (
 // Ended reports whether the job is done, failed or canceled.
 func (s State) Ended() bool { return s == Done || s == Failed || s == Canceled }
 
+// IsKnown reports whether s is one of the five states.
+func (s State) IsKnown() bool { return s == Waiting || s == Running || s.Ended() }
+
 // Record is the stored form of a job. Copies share its maps, slices and pointers, so those are replaced and never
 // modified.
 type Record struct {

@@ -2,6 +2,7 @@
 // compare-and-swap on the revision, and [Store.Update] is the loop that applies the events of package jobrecord.
 //
 //   - store.go reads and writes entries.
+//   - pages.go stores the checkpoints that outgrow a record, and slots.go the values that are pushed to a job.
 //   - update.go applies events.
 //   - messages.go is for package routing, which decides the fate of messages that may be jobs, and origin.go carries
 //     what routing knows about such a message to its handler.
@@ -10,6 +11,7 @@ package jobstore
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -35,6 +37,8 @@ const (
 	requestTimeout = 30 * time.Second
 	// maxRequests is how many requests a Store has in flight.
 	maxRequests = 128
+	// RequestsPerJob limits the concurrent requests for one job, so that it leaves permits for others.
+	RequestsPerJob = 32
 	// msgIDLength gives the deduplication ID of a write 80 random bits. It is stored with every entry.
 	msgIDLength = 16
 	// addedHeaderBytes bounds the headers that the server adds when it republishes an entry or answers a direct get,
@@ -58,7 +62,7 @@ type Config struct {
 	// NoProvision forbids raising the limit of the bucket.
 	NoProvision bool
 	// BeginWrite, if set, is called before a record is written. Its result is called with the new revision.
-	BeginWrite func(*jobrecord.Record) (written func(revision uint64))
+	BeginWrite func(r *jobrecord.Record, now time.Time) (written func(revision uint64))
 }
 
 // Store is the access of one node to the jobs of a cluster. It is safe for concurrent use.
@@ -226,7 +230,7 @@ func (s *Store) encode(r *jobrecord.Record) ([]byte, error) {
 func (s *Store) writeEncoded(ctx context.Context, r *jobrecord.Record, data []byte, ttl time.Duration) error {
 	written := func(uint64) {}
 	if s.cfg.BeginWrite != nil {
-		written = s.cfg.BeginWrite(r)
+		written = s.cfg.BeginWrite(r, s.Now())
 	}
 	m := &nats.Msg{Subject: s.Subject(r.ID), Header: nats.Header{}, Data: data}
 	if err := s.WriteEntry(ctx, m, &r.Revision, ttl); err != nil {
@@ -300,4 +304,22 @@ func (s *Store) Confirm(ctx context.Context, r *jobrecord.Record) error {
 		return write.ConfirmRevision(ctx, s.js, s.cfg.Cluster.Bucket(wire.Jobs), s.Subject(r.ID), r.Revision)
 	})
 	return s.explainWriteError(err)
+}
+
+// ReadJSON decodes an entry of the bucket, if it has any data, and returns its revision.
+func (s *Store) ReadJSON(ctx context.Context, subject string, v any) (revision uint64, err error) {
+	m, err := s.ReadEntry(ctx, subject)
+	if err == nil && len(m.Data) > 0 {
+		err = json.Unmarshal(m.Data, v)
+	}
+	return m.Seq, err
+}
+
+// WriteJSON is WriteEntry for the JSON encoding of v.
+func (s *Store) WriteJSON(ctx context.Context, subject string, v any, revision *uint64, ttl time.Duration) error {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return s.WriteEntry(ctx, &nats.Msg{Subject: subject, Header: nats.Header{}, Data: data}, revision, ttl)
 }

@@ -131,3 +131,36 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, request func() (V, error)) 
 	}
 	return value, err
 }
+
+// ForEach calls f for 0 to n-1, up to limit at a time. It stops at the first error and returns it. If f panics, so does
+// the caller, whose handler then fails instead of the process.
+func ForEach(limit, n int, f func(i int) error) error {
+	var (
+		next     atomic.Int64
+		failure  atomic.Pointer[error]
+		panicked atomic.Pointer[any]
+		workers  sync.WaitGroup
+	)
+	for range min(n, limit) {
+		workers.Go(func() {
+			defer func() {
+				if v := recover(); v != nil {
+					panicked.CompareAndSwap(nil, &v)
+				}
+			}()
+			for i := int(next.Add(1)) - 1; i < n && failure.Load() == nil && panicked.Load() == nil; i = int(next.Add(1)) - 1 {
+				if err := f(i); err != nil {
+					failure.CompareAndSwap(nil, &err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	if v := panicked.Load(); v != nil {
+		panic(*v)
+	}
+	if err := failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}

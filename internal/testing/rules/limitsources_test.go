@@ -79,7 +79,7 @@ var limitSources = map[string][]string{
 	"Cases of `AwaitAny`":                   {"jobs:maxCases"},
 	"Pushed values that wait for a job":     {inRecord + "MaxPending"},
 	"Queues of a job":                       {inRecord + "MaxQueues"},
-	"Deduplication of pushes":               {"jobs:pushIDRetention"},
+	"Deduplication of pushes":               {"internal/job/jobstore:PushIDRetention"},
 	"A job that awaits others also runs":    {"jobs:minPollInterval", "jobs:maxPollInterval"},
 
 	// Events

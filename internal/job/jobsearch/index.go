@@ -1,4 +1,4 @@
-package jobs
+package jobsearch
 
 import (
 	"encoding/binary"
@@ -44,17 +44,17 @@ type tag uint16
 
 func tagOf(property string) tag { return tag(crc32.ChecksumIEEE([]byte(property))) } //nolint:gosec // The truncation is intended.
 
-func kindTag(kind string) tag  { return tagOf("kind:" + kind) }
-func stateTag(state State) tag { return tagOf("state:" + string(state)) }
+func kindTag(kind string) tag            { return tagOf("kind:" + kind) }
+func stateTag(state jobrecord.State) tag { return tagOf("state:" + string(state)) }
 
 func labelTag(name, value string) tag { return tagOf("label:" + name + "=" + value) }
 
 // appendTags appends the tags by which the record can be found.
-func appendTags(tags []tag, j *record) []tag {
-	tags = append(tags, kindTag(j.Kind), stateTag(State(j.State)))
+func appendTags(tags []tag, j *jobrecord.Record) []tag {
+	tags = append(tags, kindTag(j.Kind), stateTag(j.State))
 	// The reconciler searches for this tag. A running job is also reported as waiting if its node dies.
 	if j.IsUnsettled() && j.State != jobrecord.Waiting {
-		tags = append(tags, stateTag(Waiting))
+		tags = append(tags, stateTag(jobrecord.Waiting))
 	}
 	for name, value := range j.Labels {
 		tags = append(tags, labelTag(name, value))
@@ -62,8 +62,8 @@ func appendTags(tags []tag, j *record) []tag {
 	return tags
 }
 
-// tags returns the tags that every job that matches the filter has.
-func (f *Filter) tags() (tags []tag) {
+// requiredTags returns the tags that every match has.
+func (f *Query) requiredTags() (tags []tag) {
 	if f.Kind != "" {
 		tags = append(tags, kindTag(f.Kind))
 	}
@@ -148,35 +148,37 @@ func (e *indexEntry) hasTags(wanted []tag) bool {
 	return !slices.ContainsFunc(wanted, func(t tag) bool { return !slices.Contains(e.tags, t) })
 }
 
-// indexer buffers the index entries of one node.
-type indexer struct {
+// Index is one node's access to the index of a cluster. It buffers the entries of that node's writes.
+type Index struct {
+	NC      *nats.Conn   // the connection of the node
+	Cluster wire.Cluster // the cluster whose jobs are indexed
+
 	mu         sync.Mutex
 	pending    segment
 	reconnects uint64 // of the connection, when the pending entries were written
 }
 
-// beginIndexedWrite is called before j is written. The result is called with the sequence of a successful write.
-func (s *store) beginIndexedWrite(j *record) (written func(seq uint64)) {
-	x, replaced := &s.index, j.Revision
+// BeginWrite is called before j is written. The result is called with the sequence of a successful write.
+func (x *Index) BeginWrite(j *jobrecord.Record, now time.Time) (written func(seq uint64)) {
+	replaced := j.Revision
 	x.mu.Lock()
 	known := x.pending.last
 	x.mu.Unlock()
 	return func(seq uint64) {
-		var tags [3 + maxLabels]tag
-		e := indexEntry{seq: seq, replaced: replaced, tags: appendTags(tags[:0], j)}
-		full := x.add(e, guessLifetime(j, s.now()), seq <= known, s.node.Conn().Stats().Reconnects)
+		e := indexEntry{seq: seq, replaced: replaced, tags: appendTags(make([]tag, 0, 32), j)}
+		full := x.add(e, guessLifetime(j, now), seq <= known, x.NC.Stats().Reconnects)
 		if full.data == nil {
 			return
 		}
-		_ = s.node.Conn().PublishMsg(&nats.Msg{ // Without the segment, searches read its records.
-			Subject: s.indexSubject(seq / segmentSpan), Data: full.data,
+		_ = x.NC.PublishMsg(&nats.Msg{ // Without the segment, searches read its records.
+			Subject: x.indexSubject(seq / segmentSpan), Data: full.data,
 			Header: nats.Header{jetstream.MsgTTLHeader: {full.ttl().String()}},
 		})
 	}
 }
 
 // guessLifetime returns how long a revision of a record will probably exist.
-func guessLifetime(j *record, now time.Time) time.Duration {
+func guessLifetime(j *jobrecord.Record, now time.Time) time.Duration {
 	if j.State.Ended() {
 		return j.TTL(now)
 	}
@@ -184,7 +186,7 @@ func guessLifetime(j *record, now time.Time) time.Duration {
 }
 
 // add buffers an entry, and returns the buffer if it is this node's turn to publish it.
-func (x *indexer) add(e indexEntry, lifetime time.Duration, rewound bool, reconnects uint64) (full segment) {
+func (x *Index) add(e indexEntry, lifetime time.Duration, rewound bool, reconnects uint64) (full segment) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	// Sequences are reused if the bucket is restored from a backup or a server loses its newest writes, and the buffered entries
@@ -199,6 +201,6 @@ func (x *indexer) add(e indexEntry, lifetime time.Duration, rewound bool, reconn
 	return full
 }
 
-func (s *store) indexSubject(n uint64) string {
-	return s.names().KeySubject(wire.Jobs, wire.JobIndexKey(n))
+func (x *Index) indexSubject(n uint64) string {
+	return x.Cluster.KeySubject(wire.Jobs, wire.JobIndexKey(n))
 }

@@ -1,4 +1,6 @@
-package jobs
+// Package jobsearch finds jobs in their bucket by kind, state and labels. index.go writes the index, search.go walks the
+// bucket with its help, and page.go divides a search into pages.
+package jobsearch
 
 import (
 	"context"
@@ -9,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/inspect/pace"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -24,18 +27,26 @@ const (
 	maxReads, maxReadBytes = 32, 32 << 20
 )
 
-// search walks the bucket from its newest message to its oldest, one window of sequences at a time. The index reduces a
+// Query describes the jobs to find. Kind, State and Labels only let the index skip records, and Matches decides.
+type Query struct {
+	Kind    string                       // empty for any
+	State   jobrecord.State              // empty for any; Waiting covers every unsettled job
+	Labels  map[string]string            // that the job must have
+	Matches func(*jobrecord.Record) bool // may modify the record
+	Pacer   *pace.Pacer                  // slows the search down while the cluster is busy
+}
+
+// Search walks the bucket from its newest message to its oldest, one window of sequences at a time. The index reduces a
 // window to the spans that may hold a match. The windows start small and double, so that the cost of a page is
 // proportional to the sequences that it covers.
 //
 // The server reads only forwards. A read at the start of a span returns its first message, and the rest of the span is
 // bisected, upper half first. This takes at most two reads per message, however many sequences have been deleted.
-type search struct {
-	*store
-	js      jetstream.JetStream
-	pacer   *pace.Pacer
-	tags    []tag              // that every match has
-	matches func(*record) bool // may modify the record
+type Search struct {
+	*Index
+	Query
+	js   jetstream.JetStream
+	tags []tag // that every match has
 
 	start, floor     uint64 // the highest and the lowest sequence to search
 	unopened         uint64 // the highest sequence below the windows so far
@@ -49,20 +60,20 @@ type search struct {
 // span is a range of sequences that has yet to be read, or a match that waits for the spans above it.
 type span struct {
 	low, high uint64
-	match     *record
+	match     *jobrecord.Record
 }
 
-// newSearch returns a search that is done, until it gets a range.
-func (s *store) newSearch(tags []tag, matches func(*record) bool) *search {
-	js, _ := jetstream.New(s.node.Conn()) // This fails only for an invalid option.
-	return &search{
-		store: s, js: js, pacer: &s.pacer, tags: tags, matches: matches,
+// NewSearch returns a search that is done, until it gets a range.
+func (x *Index) NewSearch(query Query) *Search {
+	js, _ := jetstream.New(x.NC) // This fails only for an invalid option.
+	return &Search{
+		Index: x, Query: query, js: js, tags: query.requiredTags(),
 		floor: 1, windowSize: firstWindowSpan, skipped: map[uint64]uint64{},
 	}
 }
 
-// setRange sets the lowest and the highest sequence to search, given the last one of the bucket.
-func (q *search) setRange(floor, start, last uint64) {
+// SetRange sets the lowest and the highest sequence to search, given the last one of the bucket.
+func (q *Search) SetRange(floor, start, last uint64) {
 	q.floor = max(floor, 1)
 	q.start = start
 	q.unopened = start
@@ -71,48 +82,47 @@ func (q *search) setRange(floor, start, last uint64) {
 	q.lastAbove = min(start+windowSpan, last) / segmentSpan
 }
 
-// matchMessage returns the job that a message of the bucket holds, or nil if it is no match.
-func (q *search) matchMessage(m read.Message) *record {
+// MatchMessage returns the job that a message of the bucket holds, or nil if it is no match.
+func (q *Search) MatchMessage(m read.Message) *jobrecord.Record {
 	if !wire.IsJobKey(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]) {
 		return nil
 	}
 	j, err := jobstore.Decode(m)
-	if err != nil || !j.IsJob() || !State(j.State).isKnown() || !q.matches(&j) {
+	if err != nil || !j.IsJob() || !j.State.IsKnown() || !q.Matches(&j) {
 		return nil
 	}
 	return &j
 }
 
-// findSequence returns the sequence of the first message that was stored at or after t, or that follows the last one.
-func (s *store) findSequence(ctx context.Context, state *jetstream.StreamState, t time.Time) (seq uint64, err error) {
-	switch {
-	case !t.After(state.FirstTime):
-		return state.FirstSeq, nil
-	case t.After(state.LastTime):
-		return state.LastSeq + 1, nil
-	}
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
-		m, ok, err := read.Get(ctx, s.node.Conn(), s.names().Stream(wire.Jobs), read.Query{StartTime: &t, NextBySubj: ">"})
-		if seq = m.Seq; !ok {
-			seq = state.LastSeq + 1
-		}
-		return err
-	})
-	return seq, err
-}
-
-// position returns the highest sequence that has not been searched.
-func (q *search) position() uint64 {
+// Position returns the highest sequence that has not been searched.
+func (q *Search) Position() uint64 {
 	if len(q.spans) > 0 {
 		return q.spans[len(q.spans)-1].high
 	}
 	return q.unopened
 }
 
-func (q *search) isDone() bool { return q.position() < q.floor }
+// IsDone reports whether the whole range has been searched.
+func (q *Search) IsDone() bool { return q.Position() < q.floor }
+
+// Visit calls visit for each match until it returns false, or until the deadline has passed, unless that is zero.
+func (q *Search) Visit(ctx context.Context, deadline time.Time, visit func(*jobrecord.Record) bool) error {
+	// A position that has not moved would let a caller with a short deadline repeat the same work forever.
+	for !q.IsDone() && (deadline.IsZero() || time.Now().Before(deadline) || q.Position() == q.start) {
+		if err := q.advance(ctx); err != nil {
+			return err
+		}
+		for j := q.takeMatch(); j != nil; j = q.takeMatch() {
+			if !visit(j) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
 
 // takeMatch returns the next match, or nil if it is not known yet.
-func (q *search) takeMatch() *record {
+func (q *Search) takeMatch() *jobrecord.Record {
 	top := len(q.spans) - 1
 	if top < 0 || q.spans[top].match == nil {
 		return nil
@@ -124,22 +134,22 @@ func (q *search) takeMatch() *record {
 }
 
 // advance makes one round of requests.
-func (q *search) advance(ctx context.Context) error {
+func (q *Search) advance(ctx context.Context) error {
 	step := q.readSpans
 	if len(q.spans) == 0 {
 		step = q.openWindow
 	}
-	if q.pacer.Wait(ctx, q.js, q.names()); ctx.Err() != nil {
+	if q.Pacer.Wait(ctx, q.js, q.Cluster); ctx.Err() != nil {
 		return ctx.Err()
 	}
 	begin := time.Now()
 	err := natsio.RetryLargeRead(ctx, step)
-	q.pacer.Charge(time.Since(begin))
+	q.Pacer.Charge(time.Since(begin))
 	return err
 }
 
 // openWindow reads the index of the next window, and stacks the spans that remain.
-func (q *search) openWindow(ctx context.Context) error {
+func (q *Search) openWindow(ctx context.Context) error {
 	high := q.unopened
 	low := high + 1 - min(q.windowSize, windowSpan, high+1-q.floor)
 	var subjects []string
@@ -155,7 +165,7 @@ func (q *search) openWindow(ctx context.Context) error {
 	var segments []read.Message
 	if len(subjects) > 0 {
 		var err error
-		segments, err = read.PeekPage(ctx, q.node.Conn(), q.names().Stream(wire.Jobs),
+		segments, err = read.PeekPage(ctx, q.NC, q.Cluster.Stream(wire.Jobs),
 			read.Query{MultiLast: subjects, Batch: len(subjects), MaxBytes: maxReadBytes})
 		if err != nil {
 			return err
@@ -176,7 +186,7 @@ func (q *search) openWindow(ctx context.Context) error {
 	return nil
 }
 
-func (q *search) applySegments(segments []read.Message) {
+func (q *Search) applySegments(segments []read.Message) {
 	for _, m := range segments {
 		q.skip(m.Seq)
 		decodeSegment(m.Data, func(e indexEntry) {
@@ -188,14 +198,14 @@ func (q *search) applySegments(segments []read.Message) {
 	}
 }
 
-func (q *search) skip(seq uint64) {
+func (q *Search) skip(seq uint64) {
 	if q.floor <= seq && seq <= q.unopened {
 		q.skipped[seq/64] |= 1 << (seq % 64)
 	}
 }
 
 // stackSpans stacks the runs of sequences that the index has not ruled out.
-func (q *search) stackSpans(low, high uint64) {
+func (q *Search) stackSpans(low, high uint64) {
 	word := q.skipped[low/64]
 	for seq := low; seq <= high; seq++ {
 		if seq%64 == 0 {
@@ -211,14 +221,14 @@ func (q *search) stackSpans(low, high uint64) {
 	}
 }
 
-// readsPerRound returns how many records can be read concurrently.
-func (s *store) readsPerRound() int {
-	return min(max(int(maxReadBytes/max(s.node.Conn().MaxPayload(), 1)), 1), maxReads)
+// ReadsPerRound returns how many records can be read concurrently.
+func (q *Search) ReadsPerRound() int {
+	return min(max(int(maxReadBytes/max(q.NC.MaxPayload(), 1)), 1), maxReads)
 }
 
 // readSpans reads the first message of each of the highest spans.
-func (q *search) readSpans(ctx context.Context) error {
-	reads := q.readsPerRound()
+func (q *Search) readSpans(ctx context.Context) error {
+	reads := q.ReadsPerRound()
 	var seqs []uint64
 	bottom := len(q.spans)
 	for bottom > 0 && len(seqs) < reads {
@@ -226,7 +236,7 @@ func (q *search) readSpans(ctx context.Context) error {
 			seqs = append(seqs, q.spans[bottom].low)
 		}
 	}
-	found, err := read.NextEach(ctx, q.node.Conn(), q.names().Stream(wire.Jobs), seqs)
+	found, err := read.NextEach(ctx, q.NC, q.Cluster.Stream(wire.Jobs), seqs)
 	if err != nil {
 		return err
 	}
@@ -240,7 +250,7 @@ func (q *search) readSpans(ctx context.Context) error {
 		if found = found[:len(found)-1]; m.Seq < s.low || m.Seq > s.high {
 			continue
 		}
-		if j := q.matchMessage(m); j != nil {
+		if j := q.MatchMessage(m); j != nil {
 			rest = append(rest, span{low: m.Seq, high: m.Seq, match: j})
 		}
 		middle := m.Seq + (s.high-m.Seq)/2

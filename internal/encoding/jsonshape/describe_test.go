@@ -1,4 +1,4 @@
-package jobs
+package jsonshape
 
 import (
 	"encoding/json"
@@ -30,7 +30,7 @@ func TestShapesOfSignals(t *testing.T) {
 		`{"Amounts":[0],"At":"2030-01-31T15:04:05Z","Big":null,"By":"","Extra":{},"ok":false}`: approval{base: &base{}},
 		`[[[[[[[null]]]]]]]`: loop{},
 	} {
-		if got := describeShape(reflect.TypeOf(value)); got != want {
+		if got := Describe(reflect.TypeOf(value)); got != want {
 			t.Errorf("%T has the shape %s, want %s", value, got, want)
 		}
 	}

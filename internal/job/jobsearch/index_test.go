@@ -1,4 +1,4 @@
-package jobs
+package jobsearch
 
 import (
 	"slices"
@@ -39,7 +39,7 @@ func TestSegmentOutlivesMostRecords(t *testing.T) {
 
 func TestSegmentDoesNotOutliveAWaitWithoutALimit(t *testing.T) {
 	now := time.Now()
-	waiting := record{State: jobrecord.Waiting, Due: now.Add(jobrecord.MaxDelay)}
+	waiting := jobrecord.Record{State: jobrecord.Waiting, Due: now.Add(jobrecord.MaxDelay)}
 	if got := guessLifetime(&waiting, now); got > 2*jobrecord.LongRetention {
 		t.Errorf("the lifetime is %v", got)
 	}
@@ -51,7 +51,7 @@ func TestIndexerForgetsSequencesThatMayBeReused(t *testing.T) {
 		reconnects uint64
 		want       int
 	}{{false, 0, 2}, {true, 0, 1}, {false, 1, 1}} {
-		var x indexer
+		var x Index
 		x.add(indexEntry{seq: 5}, time.Hour, false, 0)
 		if full := x.add(indexEntry{seq: segmentSpan}, time.Hour, c.rewound, c.reconnects); len(full.lifetimes) != c.want {
 			t.Errorf("%+v: the segment has %d entries", c, len(full.lifetimes))

@@ -1,4 +1,4 @@
-package jobs
+package jsonshape
 
 import (
 	"cmp"
@@ -10,17 +10,14 @@ import (
 	"time"
 )
 
-// This file describes the JSON of a Go type. It has no clock and does no I/O.
-
 const (
 	maxShapeBytes = 1 << 10
 	maxShapeDepth = 6
-	maxShapes     = 8 // per wait
 )
 
-// describeShape returns an example of the JSON that decodes into a type, or "" if any value does or the example is too
+// Describe returns an example of the JSON that decodes into a type, or "" if any value does or the example is too
 // large. In the example, null stands for any value, and an empty object for one with any fields.
-func describeShape(t reflect.Type) string {
+func Describe(t reflect.Type) string {
 	data, _ := json.Marshal(buildExample(t, maxShapeDepth)) // It consists of basic types.
 	if len(data) > maxShapeBytes || string(data) == "null" {
 		return ""
