@@ -44,18 +44,10 @@ func CancelWithChildren(ctx context.Context, n *cluster.Node, id string) error {
 // cancelJob cancels one job and returns its record.
 func (s *store) cancelJob(ctx context.Context, id string, e jobrecord.Cancel) (record, error) {
 	c, err := s.records.Update(ctx, id, e)
-	if err != nil {
-		return c.After, err
-	}
-	s.performOrWarn(ctx, &c.After)
-	switch {
-	case !c.Stored():
-	case c.After.State == jobrecord.Canceled:
+	if c.Stored() && c.After.State == jobrecord.Canceled {
 		s.dropCanceledMessage(ctx, &c.Before)
-	case c.Effects.Expedite && (c.After.Error != "" || c.After.Snoozed):
-		_ = s.expediteUndos(ctx, &c.After) // The reconciler repeats this.
 	}
-	return c.After, nil
+	return c.After, err
 }
 
 // cancelTree cancels one job and its descendants.
@@ -64,14 +56,14 @@ func (s *store) cancelTree(ctx context.Context, id string) error {
 	if refusal != nil && !errors.Is(refusal, ErrEnded) {
 		return refusal
 	}
-	if err := s.cancelChildren(ctx, &j); err != nil {
+	if err := s.CancelChildren(ctx, &j); err != nil {
 		return err
 	}
 	return refusal
 }
 
-// cancelChildren cancels the descendants of a job.
-func (s *store) cancelChildren(ctx context.Context, j *record) error {
+// CancelChildren cancels the descendants of a job.
+func (s *store) CancelChildren(ctx context.Context, j *record) error {
 	all, err := s.records.ReadCheckpoints(ctx, j)
 	if err != nil {
 		return err
@@ -101,7 +93,6 @@ func (s *store) inheritCancellation(ctx context.Context, j *record) (canceled bo
 	if err != nil {
 		return true, outcome.Ignore(err, ErrEnded, ErrNotFound)
 	}
-	s.performOrWarn(ctx, &c.After)
 	*j = c.After
-	return true, s.cancelChildren(ctx, &c.After)
+	return true, s.CancelChildren(ctx, &c.After)
 }

@@ -37,7 +37,7 @@ func (s *store) deleteJob(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	if _, _, err := jobrecord.Apply(j, jobrecord.Delete{}, s.now()); err != nil {
+	if _, err := jobrecord.Apply(&j, jobrecord.Delete{}, s.now()); err != nil {
 		return err
 	}
 	if err := s.checkParent(ctx, &j); err != nil {
@@ -54,7 +54,7 @@ func (s *store) deleteJob(ctx context.Context, id string) error {
 		}
 		j = c.After
 	}
-	if err := errors.Join(s.records.RemovePages(ctx, &j), s.records.RemoveSlots(ctx, &j)); err != nil {
+	if err := s.records.Perform(ctx, &j, j.DeletionEffects()); err != nil {
 		return err
 	}
 	_, err = s.records.TryUpdate(ctx, j, jobrecord.Delete{})
@@ -78,11 +78,8 @@ func (s *store) checkParent(ctx context.Context, j *record) error {
 		ErrNotEnded, parent.ID)
 }
 
-// dropMessages removes the dead letter, the timer or the delayed message of a job that has ended.
+// dropMessages removes the dead letter or the delayed message of a job that has ended.
 func (s *store) dropMessages(ctx context.Context, j *record) error {
-	if err := s.records.UpdateTimers(ctx, j.Effects()); err != nil {
-		return err
-	}
 	if j.State == jobrecord.Canceled && j.Notes.Wait.Timer == "" && j.Due.After(s.now()) {
 		_, err := s.applyToDelayed(ctx, j, s.node.Queued().Drop)
 		return err

@@ -166,3 +166,16 @@ func (s *store) guessCursor(ctx context.Context, j *record) (string, error) {
 	}
 	return queued.CursorBefore(wire.Family(route.To), j.Kind, m.Seq), nil
 }
+
+// ExpediteUndos gets a message to a job that has turned to its undos while it had none on the way.
+func (s *store) ExpediteUndos(ctx context.Context, j *record) error {
+	if !j.Flow.Undo.InLetter {
+		_, err := s.applyToDelayed(ctx, j, s.node.Queued().RunNow)
+		return err
+	}
+	seq, err := s.searchDeadLetters(ctx, j, fromMillis(j.Created).Add(-jobrecord.MaxClockSkew), time.Time{})
+	if seq == 0 || err != nil {
+		return err
+	}
+	return outcome.Ignore(s.node.DeadLetters().Replay(ctx, seq), cluster.ErrNoDeadLetter)
+}

@@ -67,11 +67,15 @@ func (s *store) searchDeadLetters(ctx context.Context, j *record, since, until t
 	return 0, nil
 }
 
-// applyToDeadLetter calls do with a sequence, if that still holds a dead letter of the job.
-func (s *store) applyToDeadLetter(ctx context.Context, j *record, seq uint64, do func(context.Context, uint64) error) error {
+// ResolveDeadLetter implements [jobstore.Messages].
+func (s *store) ResolveDeadLetter(ctx context.Context, j *record, seq uint64, replay bool) error {
 	l, err := s.node.DeadLetters().Get(ctx, seq)
-	if err == nil && l.ID == j.ID && l.Kind == j.Kind {
-		err = do(ctx, seq)
+	switch {
+	case err != nil, l.ID != j.ID, l.Kind != j.Kind:
+	case replay:
+		err = s.node.DeadLetters().Replay(ctx, seq)
+	default:
+		err = s.node.DeadLetters().Drop(ctx, seq)
 	}
 	return outcome.Ignore(err, cluster.ErrNoDeadLetter)
 }

@@ -110,7 +110,7 @@ func (v *queueView) ReplaceMessage(ctx context.Context, j *record) error {
 		}
 		e = jobrecord.DeadLetter{ID: j.ID, Kind: j.Kind, Error: l.Reason}
 	}
-	next, _, err := jobrecord.Apply(*j, e, v.now())
+	next, err := jobrecord.Apply(j, e, v.now())
 	if err == nil && next.IsActive() {
 		err = v.sender().SendPrepared(ctx, j.SpareMessage(j.Input, v.now()))
 	}
@@ -123,9 +123,6 @@ func (v *queueView) ReplaceMessage(ctx context.Context, j *record) error {
 	c, err := v.records.TryUpdate(ctx, *j, e)
 	if err == nil && c.After.Lost {
 		v.node.Config().Log.Warn("a job has lost its message, and has failed", "id", j.ID, "kind", j.Kind, "reason", c.After.Error, risk.Attr())
-	}
-	if err == nil {
-		v.performOrWarn(ctx, &c.After)
 	}
 	return err
 }

@@ -121,7 +121,7 @@ func (p push) tryAppend(ctx context.Context, j *record) error {
 			return cmp.Or(p.countSlot(ctx, j, n, jobstore.Slot{}), jobstore.ErrConflict)
 		}
 	}
-	if _, _, refusal := jobrecord.Apply(*j, p.countEvent(j, n), p.now()); refusal != nil {
+	if _, refusal := jobrecord.Apply(j, p.countEvent(j, n), p.now()); refusal != nil {
 		return cmp.Or(p.records.Confirm(ctx, j), refusal)
 	}
 	if p.slot.HasMarker && (markerRevision == 0 || marked.N != n) {
@@ -161,11 +161,7 @@ func (p push) countEvent(j *record, n int) jobrecord.Push {
 
 // countSlot makes a filled slot a part of its queue, and wakes the job if it waits for that.
 func (p push) countSlot(ctx context.Context, j *record, n int, filled jobstore.Slot) error {
-	e := p.countEvent(j, n)
-	c, err := p.records.TryUpdate(ctx, *j, e)
-	if errors.Is(err, jobstore.ErrConflict) {
-		c, err = p.records.Update(ctx, j.ID, e)
-	}
+	c, err := p.records.UpdateFrom(ctx, j, p.countEvent(j, n))
 	switch {
 	case errors.Is(err, ErrEnded), errors.Is(err, ErrNotFound):
 		return err
@@ -173,8 +169,6 @@ func (p push) countSlot(ctx context.Context, j *record, n int, filled jobstore.S
 		return outcome.Unknown(err)
 	case c.After.IsFinal() && filled.Value != nil && filled.Revision > c.After.Revision:
 		return ErrEnded // The job has counted and removed another value, and a slow sender has filled the slot again.
-	case c.After.IsActive() && (!c.Stored() || !c.Before.Woken):
-		_ = p.records.FireTimers(ctx, c.Effects.Timers...) // The value is stored, and the reconciler repeats this.
 	}
 	return nil
 }

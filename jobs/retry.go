@@ -107,11 +107,8 @@ func (s *store) retryJob(ctx context.Context, j *record) error {
 	case job.State != Failed && job.State != Waiting:
 		return refuseRetry("it is " + string(job.State))
 	case j.CanBeWoken():
-		c, err := s.records.Update(ctx, j.ID, jobrecord.Wake{})
-		if err != nil {
-			return err
-		}
-		return s.records.FireTimers(ctx, c.Effects.Timers...)
+		_, err := s.records.Update(ctx, j.ID, jobrecord.Wake{})
+		return err
 	case job.WaitsFor != "":
 		return refuseRetry(fmt.Sprintf("it waits for %.200s", job.WaitsFor))
 	}

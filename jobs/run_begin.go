@@ -114,7 +114,7 @@ func (w *worker) settleRefused(ctx context.Context, j *record, d delivery, refus
 		if d.IsNewWork(j) && !w.warnIfReused(j, d.Digest) {
 			w.warnOfEndedID(j)
 		}
-		w.performOrWarn(ctx, j) // The node that ended the job may have crashed before this.
+		w.records.PerformOrWarn(ctx, j, j.Effects()) // The node that ended the job may have crashed before this.
 		if j.State == jobrecord.Canceled && d.IsOnlyMessage() {
 			w.acknowledgeCanceled(ctx, d.ID, d.Incarnation)
 		}
@@ -139,7 +139,7 @@ func (w *worker) settleFailed(ctx context.Context, j *record, d delivery) error 
 
 // recordDeadLetter marks a job as failed when its message becomes a dead letter.
 func (w *worker) recordDeadLetter(ctx context.Context, m *cluster.Msg[cluster.Raw], reason error) error {
-	c, err := w.records.UpdateFunc(ctx, m.ID, func(j *record) jobrecord.Event {
+	_, err := w.records.UpdateFunc(ctx, m.ID, func(j *record) jobrecord.Event {
 		return jobrecord.DeadLetter{
 			ID:          m.ID,
 			Kind:        m.Body.Name,
@@ -151,8 +151,5 @@ func (w *worker) recordDeadLetter(ctx context.Context, m *cluster.Msg[cluster.Ra
 			IsJob:       true,
 		}
 	})
-	if err == nil && c.After.State == jobrecord.Failed {
-		w.performOrWarn(ctx, &c.After)
-	}
 	return err
 }

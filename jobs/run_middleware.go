@@ -95,9 +95,6 @@ func (w *worker) abandonJob(ctx context.Context, id string, v *verdict) error {
 	ctx, cancel := jobstore.WithTimeout(context.WithoutCancel(ctx))
 	defer cancel()
 	reason := "a middleware has discarded the error, so the job is not retried: " + truncateError(v.err)
-	c, err := w.records.Update(ctx, id, jobrecord.Abandon{Mark: v.mark, Error: reason})
-	if err == nil {
-		w.performOrWarn(ctx, &c.After)
-	}
+	_, err := w.records.Update(ctx, id, jobrecord.Abandon{Mark: v.mark, Error: reason})
 	return err
 }

@@ -68,7 +68,7 @@ func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error 
 	}
 	var lastHeartbeat time.Time
 	for r.lost == nil {
-		next, refusal := jobrecord.Next(&r.job, append(jobrecord.Sequence{alive}, events...), r.now())
+		next, refusal := jobrecord.Apply(&r.job, append(jobrecord.Sequence{alive}, events...), r.now())
 		if refusal != nil {
 			r.lost = refusal
 			break
@@ -119,7 +119,9 @@ func (r *run) reloadRecord(ctx context.Context) error {
 	case r.claimed || current.Run == r.token: // After a lost reply, a write can conflict with itself.
 		r.job = current
 	default:
-		r.job, _, r.lost = jobrecord.Apply(current, r.begin, r.now())
+		begun, refusal := jobrecord.Apply(&current, r.begin, r.now())
+		r.job = *cmp.Or(begun, &current)
+		r.lost = refusal
 	}
 	return nil
 }
@@ -144,7 +146,7 @@ func (r *run) saveLastEvent(ctx context.Context, last jobrecord.Event) error {
 	}
 	switch {
 	case err == nil && r.job.IsFinal(), errors.Is(err, ErrEnded):
-		r.performOrWarn(ctx, &r.job)
+		r.records.PerformOrWarn(ctx, &r.job, r.job.Effects())
 	case (err == nil || errors.Is(err, ErrCanceled)) && r.job.Notes.CancelChildren:
 		// The node that canceled the job may not know these children.
 		if err := r.cancelDescendants(ctx, &r.job, r.deferred.listChildren()); err != nil {
@@ -166,11 +168,11 @@ func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save 
 	if r.pages == nil && fitsInRecord && r.job.Flow.Queues == nil {
 		return save, nil
 	}
-	next, _, refusal := jobrecord.Apply(r.job, last, r.now())
+	next, refusal := jobrecord.Apply(&r.job, last, r.now())
 	if refusal != nil || next.IsFinal() {
 		return save, nil
 	}
-	if err := r.renewSlots(ctx, &next, &save); err != nil {
+	if err := r.renewSlots(ctx, next, &save); err != nil {
 		return save, fmt.Errorf("extend the retention of the pushed values: %w", err)
 	}
 	if !fitsInRecord {
@@ -178,9 +180,9 @@ func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save 
 			return save, err
 		}
 		save.Add = jobrecord.Checkpoints{}
-		next, _, _ = jobrecord.Apply(r.job, last, r.now())
+		next, _ = jobrecord.Apply(&r.job, last, r.now())
 	}
-	err = r.preparePages(ctx, &next, &save)
+	err = r.preparePages(ctx, cmp.Or(next, &r.job), &save)
 	return save, err
 }
 

@@ -129,12 +129,8 @@ func (r *run) yieldTurn(ctx context.Context, p *record) error {
 	if err := r.records.Confirm(ctx, p); err != nil {
 		return err
 	}
-	c, err := r.records.Update(ctx, r.id, jobrecord.Cancel{Reason: mergedReason})
-	if err != nil {
-		return err
-	}
-	r.performOrWarn(ctx, &c.After)
-	return ErrCanceled
+	_, err := r.records.Update(ctx, r.id, jobrecord.Cancel{Reason: mergedReason})
+	return cmp.Or(err, ErrCanceled)
 }
 
 // alignRetention makes a pointer expire with its current run: no earlier if the run sleeps for months, and no later if it

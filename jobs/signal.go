@@ -148,14 +148,8 @@ func (s *store) signalJob(ctx context.Context, id, name string, value any) error
 	}
 	e := jobrecord.Signal{Key: stepKey(name), Value: data, Digest: digestBytes(data), MaxBytes: int(s.node.Conn().MaxPayload())}
 	send := func(id string) error {
-		c, err := s.records.Update(ctx, id, e)
-		if err != nil || !c.After.IsActive() {
-			return err
-		}
-		if err := s.records.FireTimers(ctx, c.Effects.Timers...); err != nil {
-			return outcome.Unknown(fmt.Errorf("wake the job: %w", err))
-		}
-		return nil
+		_, err := s.records.Update(ctx, id, e)
+		return err
 	}
 	return s.applyToJob(ctx, id, send, func(runs jobrecord.Series) error {
 		id, err := s.chooseSignaledRun(ctx, runs, e.Key)

@@ -207,7 +207,7 @@ func (s *store) findRepeated(ctx context.Context, e jobrecord.Start) (record, er
 	if err != nil {
 		return record{}, nil
 	}
-	if _, _, refusal := jobrecord.Apply(j, e, s.now()); !errors.Is(refusal, jobrecord.ErrExists) {
+	if _, refusal := jobrecord.Apply(&j, e, s.now()); !errors.Is(refusal, jobrecord.ErrExists) {
 		return record{}, refusal
 	}
 	switch err := s.repeatStart(ctx, &j, e); {
@@ -264,7 +264,7 @@ func (s *store) createRecord(ctx context.Context, e jobrecord.Start) (record, er
 		if stored.State != "" && stored.Notes.Incarnation == e.Incarnation && !e.Outbox {
 			return stored, nil // The reply to the write was lost.
 		}
-		if _, _, err := jobrecord.Apply(stored, e, s.now()); errors.Is(err, jobrecord.ErrExists) {
+		if _, err := jobrecord.Apply(&stored, e, s.now()); errors.Is(err, jobrecord.ErrExists) {
 			return stored, err
 		} else if err == nil && stored.IsRetryable() { // The job replaces a child, whose letter must not pass for its own.
 			if err := s.dropDeadLetter(ctx, new(stored)); err != nil { // The copy keeps stored off the heap.

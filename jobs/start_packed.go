@@ -114,12 +114,12 @@ func (job *packedJob) setMessage(p cluster.Packed) error {
 func (job *packedJob) encodeHead(now time.Time) ([]byte, error) {
 	e := job.event
 	e.Input = jobrecord.Input{}
-	first, _, err := jobrecord.Apply(record{}, e, now)
+	first, err := jobrecord.Apply(&record{}, e, now)
 	if err != nil {
 		return nil, err
 	}
 	first.Starter = e.Incarnation // An earlier release recognizes the record of a start by this.
-	encoded, err := jobrecord.Encode(&first)
+	encoded, err := jobrecord.Encode(first)
 	if err != nil {
 		return nil, err
 	}

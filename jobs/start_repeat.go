@@ -7,7 +7,6 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
@@ -36,11 +35,7 @@ func (s *store) repeatStart(ctx context.Context, j *record, e jobrecord.Start) e
 
 // confirmJob keeps the first start of a job from withdrawing it. It performs no I/O if j shows that this cannot happen.
 func (s *store) confirmJob(ctx context.Context, j *record) error {
-	e := jobrecord.Confirm{Incarnation: j.Notes.Incarnation}
-	_, err := s.records.TryUpdate(ctx, *j, e)
-	if errors.Is(err, jobstore.ErrConflict) {
-		_, err = s.records.Update(ctx, j.ID, e)
-	}
+	_, err := s.records.UpdateFrom(ctx, j, jobrecord.Confirm{Incarnation: j.Notes.Incarnation})
 	return err
 }
 
@@ -73,13 +68,13 @@ func (s *store) ensureMessage(ctx context.Context, j *record, input jobrecord.In
 	return nil
 }
 
-// repeatFirstMessage sends the message that a record has kept. The server drops it if the job has it already.
-func (s *store) repeatFirstMessage(ctx context.Context, j *record) error {
+// RepeatFirstMessage sends the message that a record has kept. The server drops it if the job has it already.
+func (s *store) RepeatFirstMessage(ctx context.Context, j *record) error {
 	err := s.sender().SendPrepared(ctx, j.FirstMessage(j.Input, s.now()))
 	if err == nil {
 		err = s.confirmJob(ctx, j)
 	}
-	return outcome.Ignore(err, cluster.ErrDuplicate)
+	return outcome.Ignore(err, cluster.ErrDuplicate, ErrNotFound)
 }
 
 // sendAnotherMessage sends a message to a job that may have one, after warning its runs of that.

@@ -42,19 +42,8 @@ type Event interface {
 	apply(r *Record, now time.Time) error
 }
 
-// Apply returns the record that results from an event, and what has to be done once that record is stored. If it
-// refuses the event, it returns the record unchanged.
-func Apply(r Record, e Event, now time.Time) (Record, Effects, error) {
-	next, err := Next(&r, e, now)
-	if err != nil {
-		return r, Effects{}, err
-	}
-	return *next, next.Effects(), nil
-}
-
-// Next is Apply for a caller that stores the result, and would otherwise allocate a second copy of it. It does not modify
-// r, and returns nil if it refuses the event.
-func Next(r *Record, e Event, now time.Time) (*Record, error) {
+// Apply returns the record that results from an event, or nil and the reason for refusing it. It does not modify r.
+func Apply(r *Record, e Event, now time.Time) (*Record, error) {
 	next := new(*r)
 	if err := e.apply(next, now); err != nil {
 		return nil, err
@@ -102,18 +91,12 @@ type Effects struct {
 	Expedite bool
 	// RemoveSlots asks for the values that were pushed to the job to be removed.
 	RemoveSlots bool
-	// ClosePages asks for the results to be removed from the job's pages.
-	ClosePages bool
+	// ClosePages asks for the results to be removed from the job's pages, and RemovePages for the pages themselves.
+	ClosePages, RemovePages bool
 }
 
-// Effects returns the effects of the record.
+// Effects returns what the writer of the record has to do: fire timers and free space.
 func (r *Record) Effects() (e Effects) {
-	e.Send = r.IsUntouched() && !r.Replaying
-	if r.Replaying {
-		e.Replay = r.Letter
-	} else {
-		e.DropLetter = r.Letter
-	}
 	if r.State.Ended() && len(r.Notes.Waiters) > 0 {
 		e.Timers = slices.Sorted(maps.Values(r.Notes.Waiters))
 	}
@@ -123,11 +106,56 @@ func (r *Record) Effects() (e Effects) {
 	case timer != "" && r.IsActive() && r.isWoken():
 		e.Timers = append(e.Timers, timer)
 	}
-	e.CancelChildren = r.Notes.CancelChildren
-	e.Expedite = r.State == Waiting && r.IsUndoing() && !r.Flow.Undo.Begun && !r.Woken
 	e.RemoveSlots = r.IsFinal() && r.Flow.Queues != nil
 	e.ClosePages = r.IsFinal() && r.Notes.Paged
 	return e
+}
+
+// EffectsOf returns what has to be done once an event is stored. An event that has changed nothing has effects too,
+// because its first writer may have been interrupted.
+func EffectsOf(event Event, before, after *Record) Effects {
+	e := after.Effects()
+	switch event.(type) {
+	case Acknowledge, Await, Confirm, EndDelay, Explain, ForgetInput, Identify, Sequence, Touch:
+		return Effects{} // These neither end nor wake a job.
+	case Push:
+		if !after.IsActive() || before.Woken && before.Revision != after.Revision { // An earlier value has woken it.
+			return Effects{}
+		}
+	case Signal:
+		if !after.IsActive() {
+			return Effects{}
+		}
+	case Cancel:
+		e.Expedite = after.needsMessageForUndos() && (after.Error != "" || after.Snoozed)
+	}
+	return e
+}
+
+// OverdueEffects returns what the reconciler does for a record that has stayed unchanged. That includes the main work of
+// Start, Retry and CancelWithChildren. canSend says whether the server would still deduplicate the job's first message.
+func (r *Record) OverdueEffects(canSend bool) Effects {
+	e := r.Effects()
+	e.ClosePages = false // This would rewrite pages that are closed already.
+	e.Send = canSend && r.IsUntouched() && !r.Replaying && r.Input.IsComplete() && !r.Outbox
+	if r.Replaying {
+		e.Replay = r.Letter
+	} else {
+		e.DropLetter = r.Letter
+	}
+	e.CancelChildren = r.Notes.CancelChildren
+	e.Expedite = r.needsMessageForUndos()
+	return e
+}
+
+// DeletionEffects returns what has to be done before the record is deleted.
+func (r *Record) DeletionEffects() Effects {
+	e := r.Effects()
+	return Effects{Timers: e.Timers, DropTimer: e.DropTimer, RemoveSlots: true, RemovePages: true}
+}
+
+func (r *Record) needsMessageForUndos() bool {
+	return r.State == Waiting && r.IsUndoing() && !r.Flow.Undo.Begun && !r.Woken
 }
 
 // end is the only way into the states done, failed and canceled.

@@ -172,7 +172,7 @@ func exploreTransitions(t *testing.T, first Record, variants []variant, visit fu
 		before := encode(t, from)
 		for _, v := range variants {
 			e := v.event(&from)
-			to, _, err := Apply(from, e, now)
+			to, err := applyOrKeep(from, e)
 			visit(transition{v.name, reflect.TypeOf(e).Name(), from, to, err})
 			if err != nil || strings.Contains(v.name, "foreign") || to.Notes.Incarnation != own {
 				continue
@@ -255,7 +255,7 @@ func checkTransition(tr *transition) string {
 		return "the end of a job wakes those that wait for it"
 	case from.IsSuspended() && tr.event == "Signal" && (to.WaitsFor != "" || len(to.Effects().Timers) == 0):
 		return "a signal wakes the job"
-	case (len(to.Effects().Timers) > 0 || to.Effects().Send || to.Effects().Replay != 0) && !to.IsUnsettled():
+	case (len(to.Effects().Timers) > 0 || to.OverdueEffects(true).Send || to.OverdueEffects(true).Replay != 0) && !to.IsUnsettled():
 		return "the reconciler sees every record with an effect"
 	}
 	return ""
@@ -323,10 +323,10 @@ func listEventTypes(t *testing.T) (names []string) {
 func TestSignalAfterTheDeadlineIsRefused(t *testing.T) {
 	r := Record{State: Waiting, WaitsFor: "signal s", Notes: Notes{Wait: Wait{Type: TypeSignal, Name: "s", Until: now}}}
 	e := Signal{Key: "s", Value: []byte("1"), Digest: "1", MaxBytes: 1 << 20}
-	if _, _, err := Apply(r, e, now); err != nil {
+	if _, err := Apply(&r, e, now); err != nil {
 		t.Errorf("at the deadline: %v", err)
 	}
-	if _, _, err := Apply(r, e, now.Add(time.Millisecond)); !errors.Is(err, ErrTimeout) {
+	if _, err := Apply(&r, e, now.Add(time.Millisecond)); !errors.Is(err, ErrTimeout) {
 		t.Errorf("after the deadline: %v, want ErrTimeout", err)
 	}
 }
@@ -364,7 +364,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		for _, v := range append(listVariants(), listFlowVariants()...) {
-			next, _, _ := Apply(r, v.event(&r), now)
+			next, _ := applyOrKeep(r, v.event(&r))
 			encoded, err := Encode(&next)
 			if err != nil {
 				continue // A time can be out of range.
@@ -374,4 +374,13 @@ func FuzzDecode(f *testing.F) {
 			}
 		}
 	})
+}
+
+// applyOrKeep returns the result of an event, or r if the event is refused.
+func applyOrKeep(r Record, e Event) (Record, error) {
+	next, err := Apply(&r, e, now)
+	if err != nil {
+		return r, err
+	}
+	return *next, nil
 }

@@ -5,8 +5,8 @@
 //   - [Apply] makes every transition. Package jobstore stores its result with a compare-and-swap.
 //   - A message only asks a node to look at the record: [Begin] decides whether anything runs.
 //   - The record knows its incarnation, which its messages, timers, dead letters and children carry, and its input.
-//   - What has to happen outside of the record follows from the record alone: see [Record.Effects]. The writer does it,
-//     and package reconcile repeats it if the record does not change afterwards.
+//   - What has to happen outside of the record follows from the record alone: see [Record.Effects]. Package jobstore
+//     does it with each write, and package reconcile repeats it if the record does not change afterwards.
 //
 // Nodes of earlier releases drop the fields that they do not know, so the zero value of each newer field is safe.
 //

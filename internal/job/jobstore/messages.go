@@ -29,14 +29,7 @@ func (s *Store) UpdateIfJob(ctx context.Context, id string, e jobrecord.Event) (
 		}
 		return e
 	})
-	switch {
-	case errors.Is(err, natsio.ErrMissing), errors.Is(err, jobrecord.ErrNotFound), errors.Is(err, jobrecord.ErrEnded),
-		errors.Is(err, jobrecord.ErrLeftover), errors.Is(err, natsio.ErrDenied):
-		return c, nil
-	case err == nil && c.Stored():
-		_ = s.UpdateTimers(ctx, c.Effects) // The reconciler repeats this.
-	}
-	return c, err
+	return c, outcome.Ignore(err, natsio.ErrMissing, natsio.ErrDenied, jobrecord.ErrNotFound, jobrecord.ErrEnded, jobrecord.ErrLeftover)
 }
 
 // Replay reopens the job of a dead letter and calls resend. If that is refused, the job has failed again.

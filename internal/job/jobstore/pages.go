@@ -96,9 +96,9 @@ func (s *Store) WritePage(ctx context.Context, j *jobrecord.Record, n int, p *Pa
 	return s.WriteEntry(ctx, &nats.Msg{Subject: s.pageSubject(j, n), Header: nats.Header{}, Data: data}, &p.Revision, ttl)
 }
 
-// ClosePages removes the results from the pages of a final job. The pages stay as long as the record does, because a
+// closePages removes the results from the pages of a final job. The pages stay as long as the record does, because a
 // stalled run could otherwise store a page again and give a step a second result.
-func (s *Store) ClosePages(ctx context.Context, j *jobrecord.Record) error {
+func (s *Store) closePages(ctx context.Context, j *jobrecord.Record) error {
 	for {
 		pages, err := s.ReadPages(ctx, j)
 		if err != nil {
@@ -114,8 +114,8 @@ func (s *Store) ClosePages(ctx context.Context, j *jobrecord.Record) error {
 	}
 }
 
-// RemovePages deletes the pages of a job.
-func (s *Store) RemovePages(ctx context.Context, j *jobrecord.Record) error {
+// removePages deletes the pages of a job.
+func (s *Store) removePages(ctx context.Context, j *jobrecord.Record) error {
 	pages, err := s.ReadPages(ctx, j)
 	if err != nil {
 		return err

@@ -69,8 +69,8 @@ func (s *Store) ForEachSlot(ctx context.Context, j *jobrecord.Record, onlyPendin
 	return nil
 }
 
-// RemoveSlots deletes the values of a job that is final or is being deleted. A slot that a marker may name keeps its ID.
-func (s *Store) RemoveSlots(ctx context.Context, j *jobrecord.Record) error {
+// removeSlots deletes the values of a job that is final or is being deleted. A slot that a marker may name keeps its ID.
+func (s *Store) removeSlots(ctx context.Context, j *jobrecord.Record) error {
 	return s.ForEachSlot(ctx, j, false, func(subject string, stored Slot) error {
 		if stored.Value == nil {
 			return nil

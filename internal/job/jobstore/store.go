@@ -3,7 +3,7 @@
 //
 //   - store.go reads and writes entries.
 //   - pages.go stores the checkpoints that outgrow a record, and slots.go the values that are pushed to a job.
-//   - update.go applies events.
+//   - update.go applies events, and effects.go performs what follows from them.
 //   - messages.go is for package routing, which decides the fate of messages that may be jobs, and origin.go carries
 //     what routing knows about such a message to its handler.
 package jobstore
@@ -57,10 +57,12 @@ type Config struct {
 	CreateBucket func(context.Context) error
 	// Node is the ID of the node.
 	Node string
-	// Log receives the warnings about the capacity of the bucket. It may be nil.
+	// Log receives warnings. It may be nil.
 	Log *slog.Logger
 	// NoProvision forbids raising the limit of the bucket.
 	NoProvision bool
+	// Messages is nil in package routing, which has the message of the job in hand.
+	Messages Messages
 	// BeginWrite, if set, is called before a record is written. Its result is called with the new revision.
 	BeginWrite func(r *jobrecord.Record, now time.Time) (written func(revision uint64))
 }

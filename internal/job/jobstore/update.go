@@ -4,23 +4,22 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/job/timers"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 // Change is the result of applying an event to a stored record. If the event was refused or has changed nothing, After
 // is the same as Before.
 type Change struct {
 	Before, After jobrecord.Record
-	// Effects are those of After, even if nothing has changed, because an earlier caller may have been interrupted.
-	Effects jobrecord.Effects
 }
 
 // Stored reports whether the event has changed the record.
 func (c *Change) Stored() bool { return c.After.Revision != c.Before.Revision }
 
-// Update applies an event to a job's record with a compare-and-swap, and starts over after a conflict. It returns the
+// Update applies an event to a job's record with a compare-and-swap, and performs its effects. It returns the
 // error of an event only if the record that the event has seen is current, and never [jobrecord.ErrNoChange].
 func (s *Store) Update(ctx context.Context, id string, e jobrecord.Event) (Change, error) {
 	return s.UpdateFunc(ctx, id, func(*jobrecord.Record) jobrecord.Event { return e })
@@ -39,14 +38,21 @@ func (s *Store) UpdateFunc(ctx context.Context, id string, event func(*jobrecord
 	}
 }
 
+// UpdateFrom is Update for a caller that has a recent version of the record, which saves a read.
+func (s *Store) UpdateFrom(ctx context.Context, r *jobrecord.Record, e jobrecord.Event) (Change, error) {
+	if c, err := s.TryUpdate(ctx, *r, e); !errors.Is(err, ErrConflict) {
+		return c, err
+	}
+	return s.Update(ctx, r.ID, e)
+}
+
 // TryUpdate is one attempt of Update on a record that the caller has read. It returns [ErrConflict] if that is not current.
 func (s *Store) TryUpdate(ctx context.Context, r jobrecord.Record, e jobrecord.Event) (Change, error) {
-	next, refusal := jobrecord.Next(&r, e, s.Now())
+	next, refusal := jobrecord.Apply(&r, e, s.Now())
 	unchanged := Change{Before: r, After: r}
 	switch {
 	case errors.Is(refusal, jobrecord.ErrNoChange):
-		unchanged.Effects = r.Effects()
-		return unchanged, nil
+		return unchanged, s.completeEvent(ctx, e, &r, new(r))
 	case refusal != nil && r.IsFinal(): // Nothing but a deletion can have replaced the record.
 		return unchanged, refusal
 	case refusal != nil:
@@ -59,7 +65,20 @@ func (s *Store) TryUpdate(ctx context.Context, r jobrecord.Record, e jobrecord.E
 	if err := write(ctx, next); err != nil {
 		return unchanged, err
 	}
-	return Change{Before: r, After: *next, Effects: next.Effects()}, nil
+	return Change{Before: r, After: *next}, s.completeEvent(ctx, e, &r, next)
+}
+
+// completeEvent performs the effects of a stored event. It fails only for an event whose purpose is to wake the job.
+func (s *Store) completeEvent(ctx context.Context, e jobrecord.Event, before, after *jobrecord.Record) error {
+	switch effects := jobrecord.EffectsOf(e, before, after); e.(type) {
+	case jobrecord.Signal, jobrecord.Wake:
+		if err := s.Perform(ctx, after, effects); err != nil {
+			return outcome.Unknown(fmt.Errorf("wake the job: %w", err))
+		}
+	default:
+		s.PerformOrWarn(ctx, after, effects)
+	}
+	return nil
 }
 
 // ReadConfirmed returns a record that is known to have been current during the call, or that meets a condition which
@@ -74,25 +93,4 @@ func (s *Store) ReadConfirmed(ctx context.Context, id string, suffices func(*job
 			return r, err
 		}
 	}
-}
-
-// UpdateTimers performs the effects on timers.
-func (s *Store) UpdateTimers(ctx context.Context, e jobrecord.Effects) error {
-	if err := s.FireTimers(ctx, e.Timers...); err != nil || e.DropTimer == "" {
-		return err
-	}
-	return timers.Remove(ctx, s.cfg.NC, s.cfg.Cluster, e.DropTimer)
-}
-
-// FireTimers makes the named timers due. It stops at the first error, because the others would take as long to fail.
-func (s *Store) FireTimers(ctx context.Context, names ...string) error {
-	for _, name := range names {
-		ctx, cancel := WithTimeout(ctx)
-		err := timers.Fire(ctx, s.cfg.NC, s.cfg.Cluster, name)
-		cancel()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

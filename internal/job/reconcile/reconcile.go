@@ -65,8 +65,6 @@ type Config struct {
 
 // Queues finds and replaces the messages of jobs.
 type Queues interface {
-	// RepeatEffects performs all effects of a record.
-	RepeatEffects(ctx context.Context, j *jobrecord.Record, canSend bool) error
 	// MayHaveMessage reports whether an overdue job may have a message or a timer, given the server's clock offset.
 	MayHaveMessage(ctx context.Context, j *jobrecord.Record, clockOffset time.Duration) (bool, error)
 	// ReplaceMessage sends another message for a job that has none, or fails the job.
@@ -263,7 +261,7 @@ func (x *examiner) repair(ctx context.Context, j *jobrecord.Record, age time.Dur
 		x.repeats++
 	}
 	if j.IsActive() || age < jobrecord.FinalRetention { // By then, waiting jobs have polled an ended one.
-		if err := x.queues.RepeatEffects(ctx, j, canSend); err != nil {
+		if err := x.Records.Perform(ctx, j, j.OverdueEffects(canSend)); err != nil {
 			return 0, err
 		}
 	}
