@@ -9,9 +9,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
-	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing"
 )
@@ -79,7 +79,7 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 			}
 			n.cfg.Log.Info("skipping a scheduled tick because an earlier run had not finished",
 				"cluster", n.cfg.Cluster, "node", n.id, "schedule", m.Skippable, "due", m.Sent)
-			outcome.ReportSkip(ctx)
+			joblink.RunOf(ctx).ReportSkip()
 			return nil
 		}
 		// A retry waits for the lock, and a first attempt waits for NATS. Failing instead would turn the tick into a

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio/flight"
@@ -202,7 +203,7 @@ func (s *store) requestTimer(j *record) error {
 		}
 		return err
 	}
-	return &outcome.Snoozed{Delay: max(w.Until.Sub(s.now()), 0), Timer: w.Timer, AfterStore: afterStore}
+	return &joblink.Suspension{Snoozed: outcome.Snoozed{Delay: max(w.Until.Sub(s.now()), 0)}, Timer: w.Timer, AfterStore: afterStore}
 }
 
 // hasWaitEndedEarly looks in the records of some jobs for a reason to fire a timer that has just been stored. A negative

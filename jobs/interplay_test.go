@@ -177,7 +177,7 @@ func TestJobEndedFromOutsideWakesItsParent(t *testing.T) {
 		},
 		jobs.Failed: func(ctx context.Context, n *cluster.Node) error {
 			s := jobstore.New(jobstore.Config{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())})
-			_, err := s.UpdateIfJob(ctx, "child", jobrecord.DeadLetter{Kind: "export", Error: "expired"})
+			err := s.Reporter().ReportDeadLetter(ctx, "child", "export", nil, errors.New("expired"))
 			return err
 		},
 	} {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
@@ -25,7 +26,7 @@ func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.C
 	r, err := w.beginRun(ctx, d, p)
 	switch {
 	case r == nil:
-		outcome.ReportSkip(ctx)
+		joblink.RunOf(ctx).ReportSkip()
 	case p.yielded.Load(): // A middleware has called the handler again, and another job has its slot by now.
 		err = cluster.Snooze(0)
 	default:
@@ -143,7 +144,7 @@ func (w *worker) recordDeadLetter(ctx context.Context, m *cluster.Msg[cluster.Ra
 		return jobrecord.DeadLetter{
 			ID:          m.ID,
 			Kind:        m.Body.Name,
-			Incarnation: jobstore.OriginOf(ctx).Incarnation,
+			Incarnation: joblink.RunOf(ctx).Origin().Incarnation,
 			Attempt:     m.Attempt,
 			Code:        errorCode(reason),
 			Error:       truncateError(reason),

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
@@ -70,7 +71,7 @@ const touchDelay = 10 * time.Second
 
 // touchWhileHeld keeps the reconciler from taking a message for lost while a middleware blocks, until stop is called.
 func (w *worker) touchWhileHeld(ctx context.Context, id string, p *passage) (stop func()) {
-	touch := jobrecord.Touch{Incarnation: jobstore.OriginOf(ctx).Incarnation}
+	touch := jobrecord.Touch{Incarnation: joblink.RunOf(ctx).Origin().Incarnation}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var touching sync.WaitGroup
 	touching.Add(1)

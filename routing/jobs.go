@@ -43,12 +43,12 @@ func cancelDelayed(ctx context.Context, s *msgstore.Store, id string) error {
 	if ctx.Err() != nil {
 		return outcome.NotDelivered(outcome.Ended(ctx))
 	}
-	job, err := s.Jobs.UpdateIfJob(ctx, id, jobrecord.Cancel{Delayed: true})
+	wasJob, err := s.Jobs.ReportCancel(ctx, id)
 	if err != nil {
 		return outcome.Unknown(fmt.Errorf("cancel the job of the message: %w", err))
 	}
 	err = s.Cancel(ctx, id)
-	if job.Stored() && errors.Is(err, outcome.ErrNotDelayed) {
+	if wasJob && errors.Is(err, outcome.ErrNotDelayed) {
 		return nil
 	}
 	return err

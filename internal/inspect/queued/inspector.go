@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/inspect/pace"
-	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -39,7 +38,7 @@ type Inspector struct {
 	Dispatchers     Dispatchers
 	Subscriptions   Subscriptions
 	// Jobs cancels the jobs of dropped messages.
-	Jobs *jobstore.Store
+	Jobs jobstore.Reporter
 
 	pacer pace.Pacer
 }
@@ -111,8 +110,7 @@ func (in *Inspector) RunNow(ctx context.Context, ref string) error {
 	if !ok || m.State == Ready {
 		return outcome.Conflict(fmt.Errorf("%w: %s is due and only waits for its turn", outcome.ErrNotDelayed, ref))
 	}
-	// A record that keeps its due time only delays a repair, so an error does not stop the message.
-	_, _ = in.Jobs.UpdateIfJob(ctx, m.ID, jobrecord.EndDelay{Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob)})
+	in.Jobs.ReportDue(ctx, m.ID, m.Kind, m.Header)
 	if ok, err = timed.makeDue(ctx, m); err == nil && !ok {
 		return notQueued(ref)
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
@@ -129,8 +128,8 @@ func (s *scan) cancelJobs(ctx context.Context, ms []Message) (needed map[uint64]
 	needed = map[uint64]bool{}
 	var mu sync.Mutex
 	return needed, writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
-		c, err := s.Jobs.UpdateIfJob(ctx, m.ID, jobrecord.Cancel{Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob)})
-		if c.After.IsActive() && c.After.IsUndoing() {
+		keep, err := s.Jobs.ReportDrop(ctx, m.ID, m.Kind, m.Header)
+		if keep {
 			mu.Lock()
 			defer mu.Unlock()
 			needed[m.Seq] = true

@@ -4,8 +4,7 @@
 //   - store.go reads and writes entries.
 //   - pages.go stores the checkpoints that outgrow a record, and slots.go the values that are pushed to a job.
 //   - update.go applies events, and effects.go performs what follows from them.
-//   - messages.go is for package routing, which decides the fate of messages that may be jobs, and origin.go carries
-//     what routing knows about such a message to its handler.
+//   - reporter.go is for package routing, which decides the fate of messages that may be jobs.
 package jobstore
 
 import (

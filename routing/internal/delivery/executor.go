@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -34,7 +34,7 @@ type Result struct {
 	// nothing about the node's capacity for other messages.
 	Backoff time.Duration
 	Snoozed bool // for Failed: the attempt does not count as a failure
-	Skipped bool // the user's handler did not run; see outcome.ReportSkip
+	Skipped bool // the user's handler did not run
 	// ID and Err describe a message whose failure counts.
 	ID  string
 	Err error
@@ -44,7 +44,7 @@ type Result struct {
 type Sink interface {
 	StoreDeadLetter(e *msgstore.Entry, attempts int, reason error) bool
 	StoreRetry(e *msgstore.Entry, delay time.Duration, failures int) bool
-	StoreTimer(e *msgstore.Entry, s *outcome.Snoozed) bool
+	StoreTimer(e *msgstore.Entry, s *joblink.Suspension) bool
 }
 
 // Loaded is a message as an engine has read it. Without an Entry or Missing, it cannot be read at the moment.
@@ -112,13 +112,10 @@ func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 	if a.Crashes > 0 && a.Failures == 0 { // After a failure, this is a retry and not a failover.
 		x.OnFailover()
 	}
-	if in.Skippable != "" || r.Lanes != nil || permit.IsLimited() { // A skipped message gets its rate token back.
-		ctx = outcome.OnSkip(ctx, func() { out.Skipped = true })
-	}
 	a.Stopwatch.start()
 	r.Run(ctx, a.Source, in, 0, func(_ handler.Answer, err error) {
 		a.Stopwatch.stop()
-		skipped := out.Skipped
+		skipped := in.Skipped && (in.Skippable != "" || r.Lanes != nil || permit.IsLimited()) // It gets its rate token back.
 		permit.Release(!skipped)
 		*out = x.conclude(a, e, in, err, ctx.Err() != nil)
 		out.Skipped = skipped
@@ -176,7 +173,7 @@ func (x *Executor) conclude(a Attempt, e *msgstore.Entry, in *handler.Message, e
 			return Result{Status: Failed, Backoff: delay, Snoozed: true}
 		}
 	case handler.Park:
-		if !x.Sink.StoreTimer(e, outcome.AsSnoozed(err)) {
+		if !x.Sink.StoreTimer(e, joblink.AsSuspension(err)) {
 			return Result{Status: Failed, Backoff: ParkRetryDelay, Snoozed: true}
 		}
 	case handler.Release:

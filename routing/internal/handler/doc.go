@@ -7,7 +7,7 @@
 //     jitter.go spreads the backoffs.
 //     Package queue schedules the retry in its retry.go; package delivery does so for dispatched messages.
 //   - How many handlers of a kind run concurrently, and what does Pause stop? slots.go.
-//   - When does a job free its slot before its handler returns? yield.go.
+//   - What does a job tell its runner, and when does it free its slot early? context.go.
 //   - Which messages do the cluster-wide limits not cover? limits.go.
 //   - How do several kinds share one limit? pool.go.
 //   - In which order do waiting messages get a handler slot? turn.go.

@@ -13,7 +13,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/inspect/deadletters"
-	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -108,8 +107,7 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 			return err
 		}
 	}
-	reopen := jobrecord.Reopen{Kind: l.Kind, Incarnation: header.Get(wire.HeaderJob), Letter: l.Seq}
-	return s.Jobs.Replay(ctx, l.ID, reopen, func() error { return s.putCopy(ctx, m) })
+	return s.Jobs.ReportReplay(ctx, l.ID, l.Kind, header, l.Seq, func() error { return s.putCopy(ctx, m) })
 }
 
 // replayTarget returns where a dead letter is replayed: at its original target or, if that is a node that is gone, at

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/encoding/headers"
-	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -98,7 +98,7 @@ func (e *Entry) ForHandler() *handler.Message {
 		Attempt: e.Failures + 1, Sent: e.Sent, Lane: e.Header.Get(HeaderLane),
 		Header: headers.OfUser(e.Header), Data: e.Data, Skippable: e.Header.Get(wire.HeaderSkip),
 		Event: e.Header.Get(wire.HeaderEvent), FailingSince: wire.FailingSince(e.Header),
-		Job: jobstore.Origin{
+		Job: joblink.Origin{
 			Incarnation: e.Header.Get(wire.HeaderJob),
 			Replayed:    wire.IsReplayID(e.Header.Get(wire.HeaderMsgID)),
 		},

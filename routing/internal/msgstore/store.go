@@ -43,8 +43,8 @@ type Store struct {
 	Config
 	NC     *nats.Conn
 	JS     jetstream.JetStream
-	Naming wire.Naming     // the scheme for consumer names
-	Jobs   *jobstore.Store // for the messages that are jobs
+	Naming wire.Naming       // the scheme for consumer names
+	Jobs   jobstore.Reporter // for the messages that are jobs
 	names  wire.Cluster
 	// atomicBatches is set if WORK allows atomic batches and has a single replica. With more replicas, atomic batches
 	// are slower than pipelined publishes.
@@ -91,7 +91,7 @@ func Open(ctx context.Context, nc *nats.Conn, c Config) (*Store, error) {
 		laterUsage: newLaterUsage(Later, wire.Delayed, wire.Due), waitsUsage: newLaterUsage(Waits, wire.Timer, wire.Woken),
 	}
 	s.admissions = s.newAdmissions()
-	s.Jobs = jobstore.New(jobstore.Config{NC: nc, Cluster: s.names, Node: c.Node, Log: c.Log, NoProvision: c.Streams.NoProvision})
+	s.Jobs = jobstore.New(jobstore.Config{NC: nc, Cluster: s.names, Node: c.Node, Log: c.Log, NoProvision: c.Streams.NoProvision}).Reporter()
 	s.dead = &deadletters.Letters{
 		NC: nc, Stream: s.Stream(Dead), Prefix: s.names.Subject(wire.DeadLetter, ""),
 		Read: s.parseDeadLetter, Again: s.replayDeadLetter,

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -21,11 +20,8 @@ func (q *Queue) moveToDeadLetters(ctx context.Context, m *message, attempts int,
 		case err != nil:
 			return q.ackIfStored(m, err, delivery.DeadLetterRetryDelay)
 		}
-	} else { // The hook of package jobs is not here.
-		failure := jobrecord.DeadLetter{ID: m.ID, Kind: m.Kind, Incarnation: m.Header.Get(wire.HeaderJob), Error: reason.Error()}
-		if _, err := q.Jobs.UpdateIfJob(ctx, m.ID, failure); err != nil {
-			q.Log.Debug("cannot mark the job of a dead letter as failed", "kind", m.Kind, "id", m.ID, "err", err)
-		}
+	} else if err := q.Jobs.ReportDeadLetter(ctx, m.ID, m.Kind, m.Header, reason); err != nil {
+		q.Log.Debug("cannot mark the job of a dead letter as failed", "kind", m.Kind, "id", m.ID, "err", err)
 	}
 	err := q.PutDeadLetter(ctx, m.Entry, attempts, reason,
 		func() time.Duration { return q.blockedDelay(deadLetterTarget, m) })

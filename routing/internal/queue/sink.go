@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -33,6 +34,6 @@ func (q *Queue) StoreRetry(e *msgstore.Entry, delay time.Duration, failures int)
 }
 
 // StoreTimer stores a message as the timer of its suspended job, and reports whether that worked.
-func (q *Queue) StoreTimer(e *msgstore.Entry, s *outcome.Snoozed) bool {
+func (q *Queue) StoreTimer(e *msgstore.Entry, s *joblink.Suspension) bool {
 	return q.park(&message{Entry: e}, s) == nil
 }

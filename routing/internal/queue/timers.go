@@ -10,10 +10,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
-	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -39,7 +39,7 @@ func (q *Queue) timerConsumer() *consumer {
 }
 
 // park stores m as the timer of its suspended job. If it fails, the handler must run again.
-func (q *Queue) park(m *message, s *outcome.Snoozed) error {
+func (q *Queue) park(m *message, s *joblink.Suspension) error {
 	err := q.prepareTimers(q.ctx)
 	if err == nil {
 		err = q.PutTimer(q.ctx, m.Entry, s.Timer, s.Delay)
@@ -52,7 +52,7 @@ func (q *Queue) park(m *message, s *outcome.Snoozed) error {
 
 // parkOrHold parks m and reports whether that worked. Otherwise it finishes m, possibly later. A job that cannot be
 // parked keeps its puller slot instead of moving to LATER, where it would take the space of retries.
-func (q *Queue) parkOrHold(m *message, s *outcome.Snoozed) bool {
+func (q *Queue) parkOrHold(m *message, s *joblink.Suspension) bool {
 	if q.park(m, s) == nil {
 		return true
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/job/joblink"
 )
 
 // A job spends most of its time waiting for the write of its outcome, and a few slots never have enough such writes to
@@ -40,29 +40,30 @@ func (r *Runner) MaxYields() int {
 	return min(yieldsPerSlot*(r.Slots(Work)-1), maxYields)
 }
 
-// yieldableSlot is a slot of the source Work, and the context through which its handler finds it.
-type yieldableSlot struct {
+// runContext is the context of a handler, and its [joblink.Run].
+type runContext struct {
 	context.Context
 	runner  *Runner
 	message *Message
+	timeout lazyDeadlineContext // the embedded context, unless there is no timeout
 
 	mu      sync.Mutex // A middleware can leave the rest of the handler running on another goroutine.
 	ended   bool
 	yielded time.Time
 }
 
-func (s *yieldableSlot) Value(key any) any {
-	if key == (outcome.SlotKey{}) {
+func (s *runContext) Value(key any) any {
+	if key == (joblink.RunKey{}) {
 		return s
 	}
 	return s.Context.Value(key)
 }
 
-// Yield implements [outcome.Slot].
-func (s *yieldableSlot) Yield(size int) bool {
+// Yield implements [joblink.Run].
+func (s *runContext) Yield(size int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended || !s.yielded.IsZero() || size+len(s.message.Data) > maxYieldedBytes {
+	if s.message.Yielder == nil || s.ended || !s.yielded.IsZero() || size+len(s.message.Data) > maxYieldedBytes {
 		return false
 	}
 	s.yielded = time.Now()
@@ -73,14 +74,25 @@ func (s *yieldableSlot) Yield(size int) bool {
 	return true
 }
 
-// HasBacklog implements [outcome.Slot].
-func (s *yieldableSlot) HasBacklog() bool { return s.message.Yielder.Backlog() >= minBacklog }
+// HasBacklog implements [joblink.Run].
+func (s *runContext) HasBacklog() bool {
+	return s.message.Yielder != nil && s.message.Yielder.Backlog() >= minBacklog
+}
 
-// end returns when the slot was yielded, or zero if it is still held. s may be nil.
-func (s *yieldableSlot) end() time.Time {
-	if s == nil {
-		return time.Time{}
+// Origin implements [joblink.Run].
+func (s *runContext) Origin() joblink.Origin { return s.message.Job }
+
+// ReportSkip implements [joblink.Run].
+func (s *runContext) ReportSkip() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.ended {
+		s.message.Skipped = true
 	}
+}
+
+// end returns when the slot was yielded, or zero if it is still held.
+func (s *runContext) end() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended = true

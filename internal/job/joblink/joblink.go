@@ -1,0 +1,67 @@
+// Package joblink is what the handler of a job and package routing know about each other, beyond the public API that lies
+// between them. What happens to a message outside of its handler goes through jobstore.Reporter.
+package joblink
+
+import (
+	"context"
+	"errors"
+
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// Origin is what the handler of a job needs to know about its message beyond what other handlers see.
+type Origin struct {
+	Incarnation string // of the job, or empty for a plain message
+	Replayed    bool   // whether the message has just been a dead letter
+}
+
+// Run is routing's side of one call of a handler.
+type Run interface {
+	// Origin describes the message.
+	Origin() Origin
+	// Yield offers the handler slot to the next message, because all that remains is to store an outcome. size is about how
+	// many bytes stay in memory until then, besides the message. If Yield returns true, the caller must not call the user's
+	// function again. The message is acknowledged only after its handler has returned in either case.
+	Yield(size int) bool
+	// HasBacklog reports whether so many messages wait for a slot that throughput matters more than latency.
+	HasBacklog() bool
+	// ReportSkip says that the user's function has not run, so that the message gets its rate token back.
+	ReportSkip()
+}
+
+// RunKey is the context key of a [Run].
+type RunKey struct{}
+
+// RunOf returns the run whose handler got ctx. If a middleware has replaced the context, the result does nothing.
+func RunOf(ctx context.Context) Run {
+	if r, ok := ctx.Value(RunKey{}).(Run); ok {
+		return r
+	}
+	return detached{}
+}
+
+type detached struct{}
+
+func (detached) Origin() Origin   { return Origin{} }
+func (detached) Yield(int) bool   { return false }
+func (detached) HasBacklog() bool { return false }
+func (detached) ReportSkip()      {}
+
+// Suspension is the error of a handler whose job is suspended. The message is stored as a timer, unless that exists. It
+// releases its ordering key, and returns with its attempt count reset.
+type Suspension struct {
+	outcome.Snoozed
+	Timer string // the name of the timer
+	// AfterStore is called with the result of storing the timer, before the message is acknowledged. If it returns an
+	// error, the handler runs again.
+	AfterStore func(ctx context.Context, refusal error) error
+}
+
+// Unwrap makes a suspension a snooze for middleware and metrics.
+func (s *Suspension) Unwrap() error { return &s.Snoozed }
+
+// AsSuspension returns the [Suspension] that err wraps, or nil.
+func AsSuspension(err error) *Suspension {
+	s, _ := errors.AsType[*Suspension](err)
+	return s
+}

@@ -1,0 +1,77 @@
+package jobstore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// messageTimeout limits how long an operation on a message waits for the bucket.
+const messageTimeout = 5 * time.Second
+
+// Reporter is how package routing reports what happens to a message outside of its handler. A report does nothing if the
+// message is not a job, if it does not concern the job, or if the NATS user has no access to jobs.
+type Reporter struct{ store *Store }
+
+// Reporter returns the Reporter that writes to s.
+func (s *Store) Reporter() Reporter { return Reporter{s} }
+
+// ReportDrop cancels the job of a message that is about to be dropped. keep says that the job needs it for its undos.
+func (r Reporter) ReportDrop(ctx context.Context, id, kind string, h nats.Header) (keep bool, err error) {
+	c, err := r.store.updateIfJob(ctx, id, jobrecord.Cancel{Kind: kind, Incarnation: h.Get(wire.HeaderJob)})
+	return c.After.IsActive() && c.After.IsUndoing(), err
+}
+
+// ReportCancel cancels the job whose delayed message is about to be canceled, and reports whether there was one.
+func (r Reporter) ReportCancel(ctx context.Context, id string) (canceled bool, err error) {
+	c, err := r.store.updateIfJob(ctx, id, jobrecord.Cancel{Delayed: true})
+	return c.Stored(), err
+}
+
+// ReportDue notes that the delay of a message is about to be skipped. If that fails, a repair of the job only comes later.
+func (r Reporter) ReportDue(ctx context.Context, id, kind string, h nats.Header) {
+	_, _ = r.store.updateIfJob(ctx, id, jobrecord.EndDelay{Kind: kind, Incarnation: h.Get(wire.HeaderJob)})
+}
+
+// ReportDeadLetter fails the job of a message that becomes a dead letter on a node that does not handle its kind.
+func (r Reporter) ReportDeadLetter(ctx context.Context, id, kind string, h nats.Header, reason error) error {
+	e := jobrecord.DeadLetter{ID: id, Kind: kind, Incarnation: h.Get(wire.HeaderJob), Error: reason.Error()}
+	_, err := r.store.updateIfJob(ctx, id, e)
+	return err
+}
+
+// ReportReplay reopens the job of a dead letter and calls resend. If that is refused, the job has failed again.
+//
+// A record that cannot be updated does not prevent the replay, because a replayed message also reopens its job.
+func (r Reporter) ReportReplay(ctx context.Context, id, kind string, h nats.Header, letter uint64, resend func() error) error {
+	reopened, _ := r.store.updateIfJob(ctx, id, jobrecord.Reopen{Kind: kind, Incarnation: h.Get(wire.HeaderJob), Letter: letter})
+	err := resend()
+	if errors.Is(err, outcome.ErrNotDelivered) && reopened.Stored() {
+		// If this fails too, or the outcome is unknown, the reconciler completes the replay.
+		_, _ = r.store.updateIfJob(context.WithoutCancel(ctx), id, jobrecord.RevertReopen{Letter: letter, Code: reopened.Before.Code})
+	}
+	return err
+}
+
+func (s *Store) updateIfJob(ctx context.Context, id string, e jobrecord.Event) (Change, error) {
+	if id == "" || !access.Allows(ctx, s.cfg.NC, "$JS.API.STREAM.MSG.GET."+s.stream, s.cfg.Cluster.KeySubject(wire.Jobs, "*")) {
+		return Change{}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, messageTimeout)
+	defer cancel()
+	c, err := s.UpdateFunc(ctx, id, func(r *jobrecord.Record) jobrecord.Event {
+		if !r.IsJob() || r.IsFinal() {
+			return jobrecord.Sequence{}
+		}
+		return e
+	})
+	return c, outcome.Ignore(err, natsio.ErrMissing, natsio.ErrDenied, jobrecord.ErrNotFound, jobrecord.ErrEnded, jobrecord.ErrLeftover)
+}
