@@ -188,11 +188,7 @@ func (r *run) applyDecision(ctx context.Context, d decision, cases []Case) (inde
 	case sourceJob: // After a retry, this waits for a job that had failed.
 		return index, r.stopUnlessCanceled(r.awaitJobs(ctx, []string{c.name}))
 	case sourceSignal:
-		s, _, err := r.findSignal(ctx, c.key())
-		if err != nil {
-			return 0, err
-		}
-		d.Value = s.Value
+		d.Value = r.currentRecord().Notes.Signals[c.key()].Value
 	}
 	if err := c.decode(d.Value, true); err != nil {
 		return 0, r.stop(fmt.Errorf("jobs: decode the stored value of %.200s: %w", d.Case, err))

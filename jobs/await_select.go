@@ -178,11 +178,7 @@ func (s *selection) findFirstJob() (first *candidate) {
 
 // findFirstArrival returns the oldest signal or value among the cases, or nil.
 func (s *selection) findFirstArrival(ctx context.Context) (first *candidate, err error) {
-	if err := s.lockRecord(ctx); err != nil {
-		return nil, err
-	}
-	j := s.job // All cases are judged by one version of the record, or a later signal could overtake a value.
-	s.unlockRecord()
+	j := s.currentRecord() // All cases are judged by one version of the record, or a later signal could overtake a value.
 	for _, c := range s.cases {
 		var ready *candidate
 		switch c.source {
@@ -219,8 +215,8 @@ func (s *selection) checkSignal(ctx context.Context, j *record, c Case) (*candid
 		if err := s.saveEvents(ctx, jobrecord.Judge{Run: s.token, Key: c.key(), Digest: signal.Digest, Mismatch: mismatch}); err != nil {
 			return nil, err
 		}
-		if current, _, err := s.findSignal(ctx, c.key()); err != nil || current.Digest != signal.Digest {
-			return nil, err // The value was replaced, which wakes the job again.
+		if s.currentRecord().Notes.Signals[c.key()].Digest != signal.Digest {
+			return nil, nil // The value was replaced, which wakes the job again.
 		}
 	}
 	if mismatch != "" {

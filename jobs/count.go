@@ -10,7 +10,6 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/outcome"
 )
 
 // Counts is the result of [Count].
@@ -59,9 +58,6 @@ func Count(ctx context.Context, n *cluster.Node, f Filter) (Counts, error) {
 		}
 		return true
 	})
-	if err != nil && ctx.Err() != nil {
-		err = outcome.Ended(ctx)
-	}
 	if err != nil {
 		return Counts{}, fmt.Errorf("jobs: count: %w", err)
 	}

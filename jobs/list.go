@@ -61,18 +61,8 @@ const defaultLimit, maxLimit, maxListedText = 50, 1000, 1 << 10
 // cluster is busy, the searches of a node slow down after their first 300 ms, so that they do not compete with handlers.
 //
 // If f is invalid, [cluster.HTTPStatus] of the error is 400.
-func List(ctx context.Context, n *cluster.Node, f Filter) (Page, error) {
-	page, err := storeOf(n).listJobs(ctx, f)
-	if err != nil && ctx.Err() != nil {
-		err = outcome.Ended(ctx)
-	}
-	if err != nil {
-		return Page{}, fmt.Errorf("jobs: list: %w", err)
-	}
-	return page, nil
-}
-
-func (s *store) listJobs(ctx context.Context, f Filter) (page Page, err error) {
+func List(ctx context.Context, n *cluster.Node, f Filter) (page Page, err error) {
+	s := storeOf(n)
 	page.Jobs = []Job{}
 	page.Next, page.Searched, err = s.visitMatches(ctx, f, &s.pacer, func(j *record) bool {
 		// A replica that lags can return an earlier revision of a job that is already on the page.
@@ -82,7 +72,7 @@ func (s *store) listJobs(ctx context.Context, f Filter) (page Page, err error) {
 		return len(page.Jobs) < cmp.Or(f.Limit, defaultLimit)
 	})
 	if err != nil {
-		return page, err
+		return Page{}, fmt.Errorf("jobs: list: %w", err)
 	}
 	listed := make([]*Job, len(page.Jobs))
 	for i := range listed {
@@ -114,6 +104,9 @@ func (s *store) visitMatches(
 	})
 	if err = q.SetPage(ctx, at, f.Since, f.Until); err == nil {
 		err = q.Visit(ctx, deadline, visit)
+	}
+	if err != nil && ctx.Err() != nil {
+		err = outcome.Ended(ctx)
 	}
 	next, searched = q.NextPage(at)
 	return next, searched, err

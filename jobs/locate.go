@@ -30,9 +30,12 @@ const (
 	maxOutboxLookups = 64
 )
 
-// findJob returns the record of the job that a caller's ID refers to.
+// findJob returns the record of the job that a caller's ID refers to, which for a series is its latest run.
 func (s *store) findJob(ctx context.Context, id string) (record, error) {
-	j, err := s.locateJob(ctx, id)
+	j, err := s.locateRecord(ctx, id)
+	if err == nil && j.IsPointer() {
+		j, err = s.records.Read(ctx, j.Series.LatestRun())
+	}
 	if err == nil && !j.IsJob() {
 		err = ErrNotFound
 	}
@@ -58,15 +61,6 @@ func (s *store) locateRecord(ctx context.Context, id string) (record, error) {
 		}
 	}
 	return s.records.Read(ctx, id) // Even if no row was found, the relay may have moved one since the first read.
-}
-
-// locateJob is like locateRecord, but follows a pointer to the latest run.
-func (s *store) locateJob(ctx context.Context, id string) (record, error) {
-	j, err := s.locateRecord(ctx, id)
-	if err == nil && j.IsPointer() {
-		return s.records.Read(ctx, j.Series.LatestRun())
-	}
-	return j, err
 }
 
 // outboxKinds returns the lookup kind of each database in which jobs can be started.

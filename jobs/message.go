@@ -44,11 +44,7 @@ func (s *store) findFirst(ctx context.Context, f cluster.QueuedFilter) (_ cluste
 	return cluster.QueuedMessage{}, false, nil
 }
 
-// findDelayed returns the message of a job that was started with a delay, while it is not due.
-func (s *store) findDelayed(ctx context.Context, j *record) (_ cluster.QueuedMessage, found bool, _ error) {
-	return s.findFirst(ctx, delayedFilter(j))
-}
-
+// delayedFilter selects the message of a job that was started with a delay, while it is not due.
 func delayedFilter(j *record) cluster.QueuedFilter {
 	return cluster.QueuedFilter{Kind: j.Kind, ID: j.ID, State: cluster.QueuedDelayed, Cursor: queued.DelayedCursor}
 }
@@ -173,9 +169,9 @@ func (s *store) ExpediteUndos(ctx context.Context, j *record) error {
 		_, err := s.applyToDelayed(ctx, j, s.node.Queued().RunNow)
 		return err
 	}
-	seq, err := s.searchDeadLetters(ctx, j, fromMillis(j.Created).Add(-jobrecord.MaxClockSkew), time.Time{})
-	if seq == 0 || err != nil {
+	l, err := s.searchDeadLetters(ctx, j, fromMillis(j.Created).Add(-jobrecord.MaxClockSkew), time.Time{})
+	if l.Seq == 0 || err != nil {
 		return err
 	}
-	return outcome.Ignore(s.node.DeadLetters().Replay(ctx, seq), cluster.ErrNoDeadLetter)
+	return outcome.Ignore(s.node.DeadLetters().Replay(ctx, l.Seq), cluster.ErrNoDeadLetter)
 }

@@ -44,27 +44,27 @@ func (s *store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
 	}
 	// The dead letter is normally the first of its kind after the record.
 	for {
-		if seq, err := s.searchDeadLetters(ctx, j, j.Changed, time.Time{}); seq != 0 || err != nil {
-			return seq, err
+		if l, err := s.searchDeadLetters(ctx, j, j.Changed, time.Time{}); l.Seq != 0 || err != nil {
+			return l.Seq, err
 		}
 		// It is older if the record was rewritten, or if the two streams are led by servers whose clocks differ.
 		since := fromMillis(j.Created).Add(-jobrecord.MaxClockSkew)
-		if seq, err := s.searchDeadLetters(ctx, j, since, j.Changed); seq != 0 || err != nil || !awaitSettling(ctx, j) {
-			return seq, err
+		if l, err := s.searchDeadLetters(ctx, j, since, j.Changed); l.Seq != 0 || err != nil || !awaitSettling(ctx, j) {
+			return l.Seq, err
 		}
 	}
 }
 
-func (s *store) searchDeadLetters(ctx context.Context, j *record, since, until time.Time) (uint64, error) {
+func (s *store) searchDeadLetters(ctx context.Context, j *record, since, until time.Time) (cluster.DeadLetter, error) {
 	for l, err := range s.node.DeadLetters().Find(ctx, cluster.DeadFilter{Kind: j.Kind, Since: since}) {
 		if err != nil || l.ID == j.ID {
-			return l.Seq, err
+			return l, err
 		}
 		if !until.IsZero() && l.Died.After(until) {
 			break
 		}
 	}
-	return 0, nil
+	return cluster.DeadLetter{}, nil
 }
 
 // ResolveDeadLetter implements [jobstore.Messages].

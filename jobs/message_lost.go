@@ -100,14 +100,10 @@ func (v *queueView) ReplaceMessage(ctx context.Context, j *record) error {
 	}
 	var e jobrecord.Event = jobrecord.Lose{}
 	// An earlier release may have made the message a dead letter, or failed to replay it, without saying so.
-	switch seq, err := v.searchDeadLetters(ctx, j, fromMillis(j.Created), time.Time{}); {
+	switch l, err := v.searchDeadLetters(ctx, j, fromMillis(j.Created), time.Time{}); {
 	case err != nil:
 		return err
-	case seq != 0:
-		l, err := v.node.DeadLetters().Get(ctx, seq)
-		if err != nil {
-			return err
-		}
+	case l.Seq != 0:
 		e = jobrecord.DeadLetter{ID: j.ID, Kind: j.Kind, Error: l.Reason}
 	}
 	next, err := jobrecord.Apply(j, e, v.now())

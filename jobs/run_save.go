@@ -38,6 +38,13 @@ func (r *run) lockRecord(ctx context.Context) error {
 
 func (r *run) unlockRecord() { <-r.recordLock }
 
+// currentRecord returns the record as the run has last written it.
+func (r *run) currentRecord() record {
+	r.recordLock <- struct{}{}
+	defer r.unlockRecord()
+	return r.job
+}
+
 // saveEvents is writeEvents for a caller that does not hold the record's lock.
 func (r *run) saveEvents(ctx context.Context, events ...jobrecord.Event) error {
 	if err := r.lockRecord(ctx); err != nil {

@@ -44,10 +44,7 @@ func AwaitSignal[T any](ctx context.Context, name string, timeout time.Duration)
 // awaitSignal returns nil once decode has accepted the value of a signal.
 func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration, t reflect.Type, decode func([]byte) error) error {
 	for {
-		s, arrived, err := r.findSignal(ctx, key)
-		if err != nil {
-			return r.stopUnlessCanceled(err)
-		}
+		s, arrived := r.currentRecord().Notes.Signals[key]
 		if s.TimedOut {
 			r.traceWaitEnd(ctx, jobrecord.TypeSignal, key, outcomeTimeout)
 			return ErrTimeout
@@ -103,15 +100,6 @@ func (r *run) planSignalWait(key string, timeout time.Duration) jobrecord.Wait {
 func (r *run) hasRunOut(w jobrecord.Wait) bool {
 	begun := r.loaded.Notes.Wait
 	return r.waitOver && r.loaded.IsSuspended() && begun.Type == w.Type && begun.Name == w.Name
-}
-
-func (r *run) findSignal(ctx context.Context, key string) (s jobrecord.SignalOutcome, arrived bool, err error) {
-	if err := r.lockRecord(context.WithoutCancel(ctx)); err != nil { // A replay for undos continues with a canceled ctx.
-		return s, false, err
-	}
-	defer r.unlockRecord()
-	s, arrived = r.job.Notes.Signals[key]
-	return s, arrived, nil
 }
 
 func (r *run) warnOfMismatch(key, mismatch string) {

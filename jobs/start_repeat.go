@@ -52,7 +52,7 @@ func (s *store) reportRepeat(j *record, e jobrecord.Start) {
 func (s *store) ensureMessage(ctx context.Context, j *record, input jobrecord.Input) error {
 	now := s.now()
 	if j.Due.After(now) {
-		if _, found, err := s.findDelayed(ctx, j); found || err != nil {
+		if _, found, err := s.findFirst(ctx, delayedFilter(j)); found || err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,6 @@
 package queued
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -169,19 +169,7 @@ func purgeBefore(ctx context.Context, nc *nats.Conn, in span, seq uint64) error 
 
 // writeConcurrently calls write for the values in about their order, with retries. It stops at the first error.
 func writeConcurrently[T any](ctx context.Context, all []T, write func(context.Context, T) error) error {
-	var next atomic.Int64
-	var errs [maxConcurrentWrites]error
-	var wg sync.WaitGroup
-	for w := range min(len(all), len(errs)) {
-		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < len(all); i = int(next.Add(1)) - 1 {
-				errs[w] = natsio.RetryTransient(ctx, func(ctx context.Context) error { return write(ctx, all[i]) })
-				if errs[w] != nil {
-					next.Store(int64(len(all)))
-				}
-			}
-		})
-	}
-	wg.Wait()
-	return cmp.Or(errs[:]...)
+	return flight.ForEach(maxConcurrentWrites, len(all), func(i int) error {
+		return natsio.RetryTransient(ctx, func(ctx context.Context) error { return write(ctx, all[i]) })
+	})
 }

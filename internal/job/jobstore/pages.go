@@ -84,16 +84,12 @@ func CollectCheckpoints(j *jobrecord.Record, pages []Page) jobrecord.Checkpoints
 
 // WritePage stores page n of a job. It returns ErrConflict if the page has changed since it was read.
 func (s *Store) WritePage(ctx context.Context, j *jobrecord.Record, n int, p *Page) error {
-	data, err := json.Marshal(p)
-	if err != nil {
-		return err
-	}
 	ttl := j.TTL(s.Now())
 	if !j.IsFinal() {
 		ttl += jobrecord.LongRetention // Heartbeats and signals renew the record, but not the pages.
 	}
 	p.Expires = time.Now().Add(ttl)
-	return s.WriteEntry(ctx, &nats.Msg{Subject: s.pageSubject(j, n), Header: nats.Header{}, Data: data}, &p.Revision, ttl)
+	return s.WriteJSON(ctx, s.pageSubject(j, n), p, &p.Revision, ttl)
 }
 
 // closePages removes the results from the pages of a final job. The pages stay as long as the record does, because a

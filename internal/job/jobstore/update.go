@@ -52,7 +52,7 @@ func (s *Store) TryUpdate(ctx context.Context, r jobrecord.Record, e jobrecord.E
 	unchanged := Change{Before: r, After: r}
 	switch {
 	case errors.Is(refusal, jobrecord.ErrNoChange):
-		return unchanged, s.completeEvent(ctx, e, &r, new(r))
+		return unchanged, s.completeEvent(ctx, e, &r, &r)
 	case refusal != nil && r.IsFinal(): // Nothing but a deletion can have replaced the record.
 		return unchanged, refusal
 	case refusal != nil:

@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -16,6 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -172,7 +171,7 @@ func (b *bucket) readRelatives(ctx context.Context, entries []entry, known map[s
 		}
 	}
 	found := make([]relative, len(keys))
-	err := forEach(len(keys), func(i int) (err error) {
+	err := flight.ForEach(maxRequests, len(keys), func(i int) (err error) {
 		found[i], err = b.readRelative(ctx, keys[i])
 		return err
 	})
@@ -205,27 +204,4 @@ func (b *bucket) readRelative(ctx context.Context, key string) (relative, error)
 		r.addSteps(page.Steps)
 	}
 	return r, nil
-}
-
-// forEach calls f for 0 to n-1, several at a time. It stops at the first error and returns it.
-func forEach(n int, f func(i int) error) error {
-	var (
-		next    atomic.Int64
-		failure atomic.Pointer[error]
-		workers sync.WaitGroup
-	)
-	for range min(n, maxRequests) {
-		workers.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n && failure.Load() == nil; i = int(next.Add(1)) - 1 {
-				if err := f(i); err != nil {
-					failure.CompareAndSwap(nil, &err)
-				}
-			}
-		})
-	}
-	workers.Wait()
-	if err := failure.Load(); err != nil {
-		return *err
-	}
-	return nil
 }

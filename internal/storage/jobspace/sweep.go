@@ -118,7 +118,7 @@ func (s *sweeper) removeEntries(ctx context.Context, c *cursor, u usage, need in
 				need -= e.size
 			}
 		}
-		if err := forEach(len(doomed), func(i int) error { return s.bucket.remove(ctx, doomed[i]) }); err != nil {
+		if err := flight.ForEach(maxRequests, len(doomed), func(i int) error { return s.bucket.remove(ctx, doomed[i]) }); err != nil {
 			return err
 		}
 		*c = next

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/policy/flow"
@@ -185,15 +186,9 @@ const maxConcurrentRequests = 32
 // forEachConcurrently calls do for every value, several at a time, and joins the errors.
 func forEachConcurrently[T any](all []T, do func(T) error) error {
 	errs := make([]error, len(all))
-	var running sync.WaitGroup
-	permits := make(chan struct{}, maxConcurrentRequests)
-	for i, v := range all {
-		permits <- struct{}{}
-		running.Go(func() {
-			defer func() { <-permits }()
-			errs[i] = do(v)
-		})
-	}
-	running.Wait()
+	_ = flight.ForEach(maxConcurrentRequests, len(all), func(i int) error {
+		errs[i] = do(all[i])
+		return nil
+	})
 	return errors.Join(errs...)
 }
