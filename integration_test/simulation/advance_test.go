@@ -133,7 +133,7 @@ const advancePrecision = 100 * millisecond
 func (k *checker) checkAdvancesDeliver() {
 	for _, r := range k.listDelayedRuns() {
 		_, from := k.findSkipped(r.since)
-		if to, _ := k.findSkipped(r.begin); to-from > r.delay+advancePrecision {
+		if to, _ := k.findSkipped(r.begin); k.finds(to-from > r.delay+advancePrecision) {
 			k.fail("%s has to wait for %v, but has not run after Advance has skipped %v", r.messageID, r.delay, to-from)
 		}
 	}
@@ -143,7 +143,7 @@ func (k *checker) checkAdvancesStop() {
 	for _, r := range k.listDelayedRuns() {
 		from, _ := k.findSkipped(r.since)
 		_, to := k.findSkipped(r.begin)
-		if passed := to - from + r.begin.at - r.since.at; passed < r.delay-advancePrecision {
+		if passed := to - from + r.begin.at - r.since.at; k.finds(passed < r.delay-advancePrecision) {
 			k.fail("%s has to wait for %v, but runs after %v", r.messageID, r.delay, passed)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-// rule checks one guarantee. Every exception that it makes stands for a documented caveat.
+// rule checks one guarantee. The caveats for which it may allow are in the table of exceptions.
 type rule struct {
 	name      string
 	source    string // the page in docs and the heading that state the guarantee
@@ -32,11 +32,16 @@ type checker struct {
 	// replays are the runs that only reach the undos of a job. They are not among the runs of the history.
 	replays []*run
 	rule    rule // the one that is being applied
+	windows []window
+
 	found   []verdict.Violation
+	cases   map[string]int  // by rule
+	excused map[string]bool // by exception
 }
 
 func newChecker(p program.Program, h history) *checker {
-	k := &checker{Program: p, history: h}
+	k := &checker{Program: p, history: h, cases: map[string]int{}, excused: map[string]bool{}}
+	k.windows = k.listWindows()
 	k.runs = nil
 	for _, r := range h.runs {
 		if r.isReplay {
@@ -48,10 +53,11 @@ func newChecker(p program.Program, h history) *checker {
 	return k
 }
 
-// check returns the first violation of each rule.
-func check(p program.Program, h history) []verdict.Violation {
+// check applies all rules. The verdict has the first violation of each.
+func check(p program.Program, h history) verdict.Verdict {
 	k := newChecker(p, h)
 	for _, k.rule = range listRules() {
+		k.cases[k.rule.name] = 0
 		if p.Advances && !k.rule.appliesToTestKit() {
 			continue
 		}
@@ -59,7 +65,24 @@ func check(p program.Program, h history) []verdict.Violation {
 			k.rule.check(k)
 		}
 	}
-	return k.found
+	return verdict.Verdict{
+		Violations: k.found,
+		Cases:      k.cases,
+		Exceptions: slices.Sorted(maps.Keys(k.excused)),
+		Calls:      len(h.calls),
+		Runs:       len(h.runs),
+		Faults:     len(h.faults),
+		Simulated:  h.final.end,
+	}
+}
+
+// countCase counts a case to which the current rule applies. A rule without cases proves nothing.
+func (k *checker) countCase() { k.cases[k.rule.name]++ }
+
+// finds counts a case, and returns whether it breaks the current rule.
+func (k *checker) finds(isBroken bool) bool {
+	k.countCase()
+	return isBroken
 }
 
 // fail reports a violation of the current rule.
@@ -79,15 +102,15 @@ func (k *checker) failAs(suffix, format string, args ...any) {
 
 // suffixIfFaulty returns a suffix for a violation that a fault between two times may have caused.
 func (k *checker) suffixIfFaulty(from, to duration) string {
-	if k.isOrderly(from, to) {
+	if !k.allows(redelivery, anyNode, from, to) {
 		return ""
 	}
 	return "-after-fault"
 }
 
 const (
-	// aftermath is for how long a fault can cause redeliveries.
-	aftermath = 70 * second
+	// expiryLag is how long a job can outlast its retention, which counts from the last write and not from the last run.
+	expiryLag = 70 * second
 	// rounding allows for times that are stored in milliseconds.
 	rounding = 2 * millisecond
 )
@@ -95,27 +118,9 @@ const (
 // grace is how long after a call has returned a handler may still start "at the same moment".
 func (k *checker) grace() duration { return 200*millisecond + 20*k.Latency }
 
-// listFaults returns the faults that have affected a period, other than the given ones.
-func (k *checker) listFaults(from, to duration, except ...program.Verb) (all []fault) {
-	for _, f := range k.faults {
-		if f.from <= to+k.grace() && from <= f.to+aftermath && !slices.Contains(except, f.verb) {
-			all = append(all, f)
-		}
-	}
-	return all
-}
-
-// isCalm reports whether listFaults finds none.
-func (k *checker) isCalm(from, to duration, except ...program.Verb) bool {
-	return len(k.listFaults(from, to, except...)) == 0
-}
-
-// isOrderly is like isCalm, but allows graceful shutdowns.
-func (k *checker) isOrderly(from, to duration) bool { return k.isCalm(from, to, program.Leave) }
-
 // mayHaveActed reports whether a call may have had its effect. After a lost reply, its own write can make it fail.
 func (k *checker) mayHaveActed(c *call) bool {
-	return c.result != refused || !errors.Is(c.err, jobs.ErrNotEnded) && !k.isCalm(c.begin.at, c.end.at)
+	return c.result != refused || !errors.Is(c.err, jobs.ErrNotEnded) && k.touchesCall(c)
 }
 
 // settledAt returns when a call can no longer take effect.
@@ -230,7 +235,7 @@ func (k *checker) mayBeGone(id string, from, to duration) bool {
 	mayHaveExpired := func(r *run) bool {
 		mayHaveFinished := (r.messageID == id || r.ID == id) && (r.finishes() || r.outcome == crashed || r.isReplay)
 		expiry := r.end.at + retention
-		return mayHaveFinished && (expiry-2*second <= to && from <= expiry+aftermath || k.mayBeRemovedEarly(r.end.at, from, to))
+		return mayHaveFinished && (expiry-2*second <= to && from <= expiry+expiryLag || k.mayBeRemovedEarly(r.end.at, from, to))
 	}
 	return k.mayBeRemoved(id, from, to) || k.anyRunOrReplay(mayHaveExpired)
 }
@@ -239,9 +244,10 @@ func (k *checker) mayBeGone(id string, from, to duration) bool {
 func (k *checker) mayBeRemovedEarly(finished, from, to duration) bool {
 	fillsBucket := slices.ContainsFunc(k.Ops, func(op program.Op) bool { return op.Do == program.FillStream && op.Name == "jobs" })
 	from = max(from, finished+2*minute)
-	return k.Retention == 0 && from <= to && slices.ContainsFunc(k.listFaults(from, to), func(f fault) bool {
-		return f.verb == program.FillAccount || f.verb == program.FillStream && fillsBucket
-	})
+	isFull := func(w window) bool {
+		return w.verb == program.FillAccount || w.verb == program.FillStream && fillsBucket
+	}
+	return k.Retention == 0 && from <= to && k.excuses(earlyRemoval, slices.ContainsFunc(k.findWindows(delay, onlyNATS, from, to), isFull))
 }
 
 // mayBeWithdrawn reports whether a message or job may have been dropped, dead-lettered or canceled between two times.

@@ -3,9 +3,9 @@
 // ./simulate runs seeds, and replays and shrinks failures: see CONTRIBUTING.md.
 //
 // The rules do not model Catga. They check invariants, and allow for the documented caveats: a call with an unknown
-// outcome may or may not have taken effect, and a fault can cause redeliveries for a while. Liveness is checked twice.
-// Everything must have ended once the cluster is at rest, and without faults, work that is due must start promptly
-// unless something visibly holds it back.
+// outcome may or may not have taken effect, and a fault excuses the work that it has touched until its recovery time is
+// over. Liveness is checked twice. Everything must have ended once the cluster is at rest, and work that is due must
+// start promptly unless a fault or other work holds it back.
 //
 // # Where things are
 //
@@ -22,7 +22,7 @@
 //	When is the cluster at rest?         rest_test.go
 //	What would an operator see?          monitor_test.go
 //	What is recorded?                    history_test.go
-//	What do the rules allow for?         checker_test.go
+//	What do the rules allow for?         exceptions_test.go, reach_test.go, checker_test.go
 //	Which guarantees are checked?        rules_*_test.go
 //	How is a run made repeatable?        simulate/overlay.go
 //	Which bugs must the rules catch?     simulate/bugs.go

@@ -49,7 +49,7 @@ func (w *world) disturbProcess(p *process, op program.Op) {
 		return
 	case program.Hold:
 		p.link.Hold(op.For.Std())
-		w.recordIsolation(op.Do, p.id, op.For)
+		w.recordNodeFault(op.Do, p.id, op.For)
 		return
 	case program.Cut:
 		p.link.Cut()
@@ -60,7 +60,7 @@ func (w *world) disturbProcess(p *process, op program.Op) {
 	default:
 		panic("unknown fault " + op.Do)
 	}
-	w.recordIsolation(op.Do, p.id, op.For)
+	w.recordNodeFault(op.Do, p.id, op.For)
 	w.spawnAfter(op.For, p.link.Heal)
 }
 
@@ -209,12 +209,12 @@ func (w *world) setTrap(op program.Op) {
 			case program.KillBefore, program.KillAfter:
 				w.crash(p, op.For)
 			case program.CutAfter:
-				w.recordIsolation(program.Cut, p.id, op.For)
+				w.recordNodeFault(program.Cut, p.id, op.For)
 				w.spawnAfter(op.For, link.Heal)
 			case program.Stall:
-				w.recordIsolation(program.Trap, p.id, op.For)
+				w.recordNodeFault(program.Trap, p.id, op.For)
 			default:
-				w.recordIsolation(program.Trap, p.id, duration(natsio.RequestTimeout))
+				w.recordNodeFault(program.Trap, p.id, duration(natsio.RequestTimeout))
 			}
 		},
 	})

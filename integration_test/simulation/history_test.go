@@ -40,14 +40,15 @@ func (s stamp) String() string          { return fmt.Sprintf("%.3fs", s.at.Std()
 
 // history is what has happened. Each list is in the order in which its elements began.
 type history struct {
-	calls  []*call
-	runs   []*run
-	marks  []mark
-	faults []fault
-	probes []probe
-	final  snapshot
-	rested bool   // whether the cluster has come to rest
-	leaked string // the stack of a goroutine that has outlived its node
+	calls   []*call
+	runs    []*run
+	marks   []mark
+	faults  []fault
+	repairs []repair
+	probes  []probe
+	final   snapshot
+	rested  bool   // whether the cluster has come to rest
+	leaked  string // the stack of a goroutine that has outlived its node
 
 	replicaLimits map[string][]int64 // the final MaxBytes of each replica, by stream
 }
@@ -65,6 +66,7 @@ const (
 type call struct {
 	program.Op
 	begin, end stamp
+	process    *process
 	result     result
 	err        error
 	value      int      // the version of a coalesced body, or the value of a signal or a push
@@ -158,9 +160,18 @@ type mark struct {
 // fault is a period in which a fault was in force.
 type fault struct {
 	verb     program.Verb
-	isolated string // the node that has not heard from NATS, if any
+	node     string // the node that it has struck, or "" for a fault of NATS
 	server   int    // the server of a cluster that it has struck, if any
 	from, to duration
+}
+
+// isAbsence reports whether the process has exited. Such a fault lasts until its successor has joined.
+func (f fault) isAbsence() bool { return f.verb == program.Kill || f.verb == program.Leave }
+
+// repair is a job that the reconciler has found without a message.
+type repair struct {
+	id string
+	at duration
 }
 
 // snapshot is what the cluster says about itself.

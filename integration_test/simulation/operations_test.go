@@ -228,6 +228,7 @@ func (w *world) beginCall(p *process, c *call) bool {
 	if p.isDead {
 		return false
 	}
+	c.process = p
 	c.begin = w.stampLocked()
 	c.end = never
 	c.result = unknown

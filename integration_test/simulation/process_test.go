@@ -57,6 +57,8 @@ func (w *world) join(index int) {
 	p.isReady = err == nil
 	if err != nil {
 		w.failedJoins++
+	} else if !p.isDead {
+		w.endAbsenceLocked(p.id)
 	}
 	givesUp := w.failedJoins > maxFailedJoins
 	w.mu.Unlock()
@@ -106,7 +108,7 @@ func (w *world) connect(p *process) error {
 }
 
 func (w *world) configure(p *process) cluster.Config {
-	log := slog.New(slog.NewTextHandler(nodeLog{}, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: dropCommonAttrs}))
+	log := slog.New(slog.NewTextHandler(nodeLog{w}, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: dropCommonAttrs}))
 	cfg := cluster.Config{Cluster: string(clusterName), Node: p.id, Log: log}
 	if w.Late > 0 {
 		cfg.Sends = []cluster.Message{jobPlain{}, jobLimit{}, jobLanes{}, msgPlain{}, msgLimit{}, msgLanes{}}
@@ -149,7 +151,7 @@ func (w *world) crash(p *process, downtime duration) {
 	if !wasAlive {
 		return
 	}
-	w.recordFault(program.Kill, downtime)
+	w.recordNodeFault(program.Kill, p.id, forever)
 	p.link.Kill()
 	if n != nil {
 		w.spawn(func() {
@@ -169,12 +171,11 @@ func (w *world) leave(p *process) {
 	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 	defer cancel()
 	logf("%s: leaves", p.id)
-	w.recordFault(program.Leave, 0)
+	w.recordNodeFault(program.Leave, p.id, forever)
 	err := p.node.Leave(ctx)
-	w.recordFault(program.Leave, 0)
 	if err != nil { // It has abandoned its handlers.
 		logf("%s: cannot leave: %v", p.id, err)
-		w.recordFault(program.Cut, 0)
+		w.recordNodeFault(program.Cut, p.id, 0)
 	}
 	w.bury(p)
 	p.node.Conn().Close()

@@ -57,6 +57,8 @@ const (
 	patience = 150 * second
 	// afterglow is how long an idle cluster is watched for runs that should not happen.
 	afterglow = 20 * second
+	// aftermath replaces it after a fault.
+	aftermath = 70 * second
 )
 
 // awaitRest waits until nothing is left to do or nothing happens anymore, and leaves the final snapshot in the history.
@@ -78,7 +80,7 @@ func (w *world) awaitRest() {
 		var isActive, isCalm bool
 		w.inspect(func(k *checker) {
 			isActive = len(k.runs)+len(k.replays) != runs || k.anyRunOrReplay(func(r *run) bool { return r.end == never })
-			isCalm = k.isCalm(s.begin, s.begin)
+			isCalm = !slices.ContainsFunc(k.faults, func(f fault) bool { return s.begin <= f.to+aftermath })
 			runs = len(k.runs) + len(k.replays)
 		})
 		if w.signalWaitingJobs(s, signaled) || isActive {

@@ -60,12 +60,14 @@ func isBroadcast(c *call) bool { return c.To == program.Everyone }
 
 // isRetained reports whether no outage has outlasted a broadcast.
 func (k *checker) isRetained(c *call) bool {
-	return !slices.ContainsFunc(k.faults, func(f fault) bool { return f.to > c.begin.at && f.to-f.from > 23*hour })
+	return !k.excuses(missedBroadcast, slices.ContainsFunc(k.faults, func(f fault) bool {
+		return f.verb == program.Outage && f.to > c.begin.at && f.to-f.from > 23*hour
+	}))
 }
 
 func (k *checker) checkDeclaredKinds() {
 	for _, c := range k.findCalls(creates) {
-		if k.Late > 0 && c.To == "" && errors.Is(c.err, cluster.ErrNoHandler) {
+		if k.Late > 0 && c.To == "" && k.finds(errors.Is(c.err, cluster.ErrNoHandler)) {
 			k.fail("%s is refused at %v: %v", c.ID, c.end, c.err)
 		}
 	}
@@ -74,7 +76,7 @@ func (k *checker) checkDeclaredKinds() {
 func (k *checker) checkHandled(filters ...filter) {
 	for _, c := range k.findAccepted(filters...) {
 		for _, to := range k.listReceivers(c) {
-			if !k.isAccountedFor(c, to) {
+			if k.finds(!k.isAccountedFor(c, to)) {
 				k.fail("%s was accepted at %v, but %s has neither handled it nor a dead letter", to.messageID, c.end, to.handler)
 			}
 		}
@@ -102,7 +104,7 @@ func (k *checker) isAccountedFor(c *call, to receiver) bool {
 
 func (k *checker) checkRefusals() {
 	for _, r := range k.runs {
-		if !slices.ContainsFunc(k.findCalls(creates, withID(r.ID)), func(c *call) bool { return c.result != refused }) {
+		if k.finds(!slices.ContainsFunc(k.findCalls(creates, withID(r.ID)), func(c *call) bool { return c.result != refused })) {
 			k.fail("%s runs at %v although every attempt to send it was refused", r.ID, r.begin)
 		}
 	}
@@ -111,7 +113,7 @@ func (k *checker) checkRefusals() {
 func (k *checker) checkDelays() {
 	for _, r := range k.runs {
 		due := k.findCalls(creates, withID(r.ID))[0].begin.at + r.After
-		if r.begin.at < due-rounding && !k.mayBeExpedited(r, 0) {
+		if r.After > 0 && !k.mayBeExpedited(r, 0) && k.finds(r.begin.at < due-rounding) {
 			k.fail("%s runs at %v, but is due at %v", r.ID, r.begin, due)
 		}
 	}
@@ -150,12 +152,12 @@ func (k *checker) checkPair(earlier, later *call, to receiver) {
 		isEarlier := r.ID == earlier.ID && r.handler == to.handler && earlier.begin.before(r.begin)
 		return isEarlier && r.end.before(first.begin) && r.releasesKey()
 	})
-	if hasReleased || k.mayBeWithdrawn(earlier.Spec, from, until) || k.mayBeSkipped(earlier, to.group, from, until) {
+	if !k.finds(!hasReleased) || k.mayBeWithdrawn(earlier.Spec, from, until) || k.mayBeSkipped(earlier, to.group, from, until) {
 		return
 	}
-	// Crashes can make a message a dead letter, and a subscription without a live node does not hold up other kinds.
-	mayLackNode := to.group != "" && earlier.Kind != later.Kind && k.Omitted != nil
-	if !k.isCalm(from, until) && (mayLackNode || isPoison(earlier.Spec) || k.countDeadLetters(to.handler, earlier.ID) > 0) {
+	mayLackNode := to.group != "" && earlier.Kind != later.Kind && k.Omitted != nil && k.allows(delay, anyMember, from, until)
+	mayBeDead := isPoison(earlier.Spec) || k.countDeadLetters(to.handler, earlier.ID) > 0
+	if k.excuses(noSubscriber, mayLackNode) || mayBeDead && k.mayHaveCrashedOut(earlier.ID, until) {
 		return
 	}
 	suffix := k.suffixIfFaulty(from, until)
@@ -168,14 +170,14 @@ func (k *checker) checkPair(earlier, later *call, to receiver) {
 
 func (k *checker) checkKeyOverlaps() {
 	for i, r := range k.runs {
-		if r.Key == "" || !k.hasExactLimits(r) {
+		if r.Key == "" {
 			continue
 		}
 		holdsKey := func(other *run) bool {
 			mayBeSkipped := other.group != "" && k.mayHappen(other.begin.at-second, r.begin.at, is(program.Skip))
 			return other.Key == r.Key && other.group == r.group && k.isStillWanted(other, r.begin.at) && !mayBeSkipped
 		}
-		if k.countConcurrent(i, holdsKey) > 0 {
+		if k.finds(k.countRivals(i, holdsKey) > 0) {
 			k.fail("%s starts at %v while another handler of key %s runs", r.messageID, r.begin, r.Key)
 		}
 	}
@@ -191,7 +193,7 @@ func (k *checker) checkFences() {
 		previous := latest[key]
 		latest[key] = r
 		// A node that has lost the key can still start a run, which then rightly has the lower token.
-		if previous != nil && r.fence <= previous.fence && k.hasExactLimits(r) && !k.mayBeRepeatedEvent(r) {
+		if previous != nil && !k.mayBeStale(r) && !k.mayBeRepeatedEvent(r) && k.finds(r.fence <= previous.fence) {
 			k.fail("%s has the token %d at %v, after %s had %d", r.messageID, r.fence, r.begin, previous.messageID, previous.fence)
 		}
 	}

@@ -55,10 +55,10 @@ func (k *checker) checkRewinds() {
 			isPoison := k.anyRun(func(r *run) bool { return isOurs(r) && r.outcome == crashed }) &&
 				!k.anyRun(func(r *run) bool { return isOurs(r) && r.releasesKey() }) &&
 				k.countDeadLetters(program.Subscription(rewind.Name, event.Kind), event.ID) > 0
-			if isPoison || k.mayBeSkipped(event, rewind.Name, rewind.begin.at, forever) {
+			if k.excuses(crashLimit, isPoison) || k.mayBeSkipped(event, rewind.Name, rewind.begin.at, forever) {
 				continue
 			}
-			if !k.anyRun(func(r *run) bool { return isOurs(r) && rewind.begin.before(r.end) }) {
+			if k.finds(!k.anyRun(func(r *run) bool { return isOurs(r) && rewind.begin.before(r.end) })) {
 				k.fail("RewindGroup returned nil at %v, but %s did not handle %s again", rewind.end, rewind.Name, event.ID)
 			}
 		}
@@ -67,7 +67,7 @@ func (k *checker) checkRewinds() {
 
 func (k *checker) checkSkips() {
 	for _, skip := range k.findAccepted(is(program.Skip)) {
-		if !k.isOrderly(skip.begin.at, skip.end.at+5*second) || k.mayHappen(skip.begin.at, forever, is(program.Rewind), withGroup(skip.Name)) {
+		if k.mayHappen(skip.begin.at, forever, is(program.Rewind), withGroup(skip.Name)) {
 			continue
 		}
 		for _, event := range k.findEventsBefore(skip) {
@@ -76,9 +76,9 @@ func (k *checker) checkSkips() {
 				continue
 			}
 			late := k.findRun(func(r *run) bool {
-				return r.ID == event.ID && r.handler == handler && r.begin.at > skip.end.at+cancellationDelay
+				return r.ID == event.ID && r.handler == handler && r.begin.at > skip.end.at+k.noticeDelay() && !k.mayBeStale(r)
 			})
-			if late != nil {
+			if k.finds(late != nil) {
 				k.fail("SkipGroup returned nil at %v, but %s handles %s at %v", skip.end, handler, event.ID, late.begin)
 			}
 		}
@@ -103,11 +103,13 @@ func (k *checker) listRunsOfPass(rewind, event *call) (all []*run) {
 			continue
 		}
 		if r.begin.before(rewind.begin) {
-			wasFinished = r.releasesKey() && r.end.at+k.grace() < rewind.begin.at &&
+			wasFinished = r.releasesKey() && r.end.at+k.grace() < rewind.begin.at && !k.touches(redelivery, r) &&
 				!k.mayHappen(r.begin.at+1, rewind.begin.at, interferes)
 			continue
 		}
-		if (wasFinished || r.begin.at > rewind.end.at+k.grace()) && k.isCalm(rewind.begin.at, r.begin.at) && !k.mayHappen(rewind.begin.at, r.begin.at, interferes) {
+		isDisturbed := k.allows(delay, anyMember, rewind.begin.at, r.begin.at) || k.touchesCall(rewind) ||
+			k.mayHappen(rewind.begin.at, r.begin.at, interferes)
+		if (wasFinished || r.begin.at > rewind.end.at+k.grace()) && !isDisturbed {
 			all = append(all, r)
 		}
 	}
@@ -118,7 +120,7 @@ func (k *checker) checkRewindsDeliverOnce() {
 	for _, rewind := range k.findAccepted(is(program.Rewind)) {
 		for _, event := range k.listRewound(rewind) {
 			runs := k.listRunsOfPass(rewind, event)
-			if i := slices.IndexFunc(runs, (*run).releasesKey); i >= 0 && i < len(runs)-1 {
+			if i := slices.IndexFunc(runs, (*run).releasesKey); i >= 0 && k.finds(i < len(runs)-1) {
 				k.fail("after the rewind at %v, %s finishes %s at %v, and runs it again at %v",
 					rewind.end, rewind.Name, event.ID, runs[i].end, runs[i+1].begin)
 			}
@@ -139,7 +141,7 @@ func (k *checker) checkRewindOrder() {
 					return r.ID == earlier.ID && r.group == rewind.Name && r.releasesKey() && rewind.begin.before(r.end) && r.end.before(runs[0].begin)
 				})
 				precedes := earlier.Key == later.Key && earlier.end.before(later.begin)
-				if precedes && !hasFinished && !k.mayBeSkipped(earlier, rewind.Name, rewind.begin.at, runs[0].begin.at) {
+				if precedes && !k.mayBeSkipped(earlier, rewind.Name, rewind.begin.at, runs[0].begin.at) && k.finds(!hasFinished) {
 					k.fail("after the rewind at %v, %s runs %s at %v, before %s", rewind.end, rewind.Name, later.ID, runs[0].begin, earlier.ID)
 				}
 			}

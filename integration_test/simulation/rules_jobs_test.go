@@ -24,6 +24,11 @@ var jobRules = []rule{
 		(*checker).checkJobsEnd,
 	},
 	{
+		"reconciler-hides-loss", "job-states.md#the-reconciler",
+		"The reconciler replaces the message of a job only after a fault or an interrupted call. A slow link is no fault.",
+		(*checker).checkRepairs,
+	},
+	{
 		"ack-before-outcome", jobsSource,
 		"The message of a job is acknowledged only after its outcome is stored.",
 		(*checker).checkOutcomesPrecedeAcks,
@@ -97,21 +102,33 @@ var jobRules = []rule{
 
 func (k *checker) checkJobsExist() {
 	for _, c := range k.findAccepted(is(program.Start)) {
-		if _, found := k.final.jobs[c.ID]; !found && !k.mayBeGone(c.ID, c.begin.at, k.final.end) {
+		if _, found := k.final.jobs[c.ID]; !k.mayBeGone(c.ID, c.begin.at, k.final.end) && k.finds(!found) {
 			k.fail("Start of %s returned nil at %v, but Get does not find it", c.ID, c.end)
 		}
 	}
 }
 
-// listStuckJobs returns the jobs that have not ended, except those that are only held up by a child.
-func (k *checker) listStuckJobs() []jobs.Job {
-	return slices.DeleteFunc(k.listFinalJobs(), func(j jobs.Job) bool { return j.State.Ended() || k.final.awaitsOpenChild(j) })
+// isStuck reports whether a job has not ended, unless it is only held up by a child.
+func (k *checker) isStuck(j jobs.Job) bool { return !j.State.Ended() && !k.final.awaitsOpenChild(j) }
+
+// checkJobsEnd leaves the jobs with a dead letter or a dropped undo to their own rules.
+func (k *checker) checkJobsEnd() {
+	for _, j := range k.listFinalJobs() {
+		if k.countDeadLetters(j.Kind, j.ID) == 0 && !k.hasLostUndoMessage(j) && k.finds(k.isStuck(j)) {
+			k.fail("%s stays %s (waits for %q, error %q)", j.ID, j.State, j.WaitsFor, j.Error)
+		}
+	}
 }
 
-func (k *checker) checkJobsEnd() {
-	for _, j := range k.listStuckJobs() {
-		if k.countDeadLetters(j.Kind, j.ID) == 0 && !k.hasLostUndoMessage(j) { // Those have rules of their own.
-			k.fail("%s stays %s (waits for %q, error %q)", j.ID, j.State, j.WaitsFor, j.Error)
+func (k *checker) checkRepairs() {
+	for _, c := range k.findAccepted(is(program.Start)) {
+		repaired := k.final.end
+		i := slices.IndexFunc(k.repairs, func(r repair) bool { return trimRun(r.id) == c.ID })
+		if i >= 0 {
+			repaired = k.repairs[i].at
+		}
+		if !k.mayNeedRepair(c.ID, c.Kind, 0, repaired) && k.finds(i >= 0) {
+			k.fail("the reconciler finds %s without a message at %v", k.repairs[i].id, repaired)
 		}
 	}
 }
@@ -119,22 +136,21 @@ func (k *checker) checkJobsEnd() {
 // checkOutcomesPrecedeAcks looks for a job that has returned its result, and then needed a new message. After a crash
 // before its outcome, the old one must be redelivered.
 func (k *checker) checkOutcomesPrecedeAcks() {
+	const earliestRepair = 35 * second // The reconciler waits for a minute from the last write of the run.
 	for _, r := range k.runs {
 		if !isJobKind(r.handler) || r.outcome != done {
 			continue
 		}
 		next := k.findRun(func(other *run) bool { return other.messageID == r.messageID && r.end.before(other.begin) })
-		if next == nil || next.sent <= r.end.at+aftermath/2 {
-			continue
-		}
-		if !k.isCalm(r.begin.at, next.begin.at, program.Kill, program.Leave, program.Cut, program.Trap) {
+		// Without NATS or without space, the message of an outcome that cannot be stored returns as a retry.
+		if next == nil || k.allows(delay, onlyNATS, r.begin.at, next.begin.at) {
 			continue
 		}
 		mayBeSentAgain := k.mayHappen(r.begin.at, next.begin.at, is(program.Start, program.Retry), withID(r.ID)) ||
 			k.mayHappen(r.begin.at, next.begin.at, is(program.Replay)) ||
 			k.mayBeGone(r.messageID, r.begin.at, next.begin.at) ||
 			k.mayBeWithdrawn(r.Spec, 0, next.begin.at)
-		if !mayBeSentAgain {
+		if !mayBeSentAgain && k.finds(next.sent > r.end.at+earliestRepair) {
 			k.fail("%s returned at %v, and runs again at %v with a new message", r.messageID, r.end, next.begin)
 		}
 	}
@@ -147,6 +163,7 @@ func (k *checker) checkJobResults() {
 		hasEnded := func(how outcome) bool {
 			return k.anyRun(func(r *run) bool { return r.messageID == j.ID && r.outcome == how && r.value == value })
 		}
+		k.countCase()
 		switch {
 		case j.State == jobs.Done && !hasEnded(done):
 			k.fail("no run of %s has returned %s", j.ID, j.Result)
@@ -164,15 +181,15 @@ func (k *checker) checkFinalStates() {
 		if then.State != jobs.Done && then.State != jobs.Canceled || k.mayBeGone(then.ID, c.begin.at, k.final.end) {
 			continue
 		}
-		if j := k.final.jobs[then.ID]; j.State != then.State || !bytes.Equal(j.Result, then.Result) {
+		if j := k.final.jobs[then.ID]; k.finds(j.State != then.State || !bytes.Equal(j.Result, then.Result)) {
 			k.fail("%s was %s with the result %s at %v, and is %q with %s now", then.ID, then.State, then.Result, c.end, j.State, j.Result)
 		}
 	}
 }
 
 func (k *checker) checkOpenJobsWithDeadLetters() {
-	for _, j := range k.listStuckJobs() {
-		if k.countDeadLetters(j.Kind, j.ID) > 0 {
+	for _, j := range k.listFinalJobs() {
+		if k.countDeadLetters(j.Kind, j.ID) > 0 && k.finds(k.isStuck(j)) {
 			k.fail("%s is %s, and its message is a dead letter", j.ID, j.State)
 		}
 	}
@@ -180,7 +197,7 @@ func (k *checker) checkOpenJobsWithDeadLetters() {
 
 func (k *checker) checkDoneJobsWithDeadLetters() {
 	for _, j := range k.listFinalJobs() {
-		if j.State == jobs.Done && k.countDeadLetters(j.Kind, j.ID) > 0 && k.isOrderly(0, forever) {
+		if j.State == jobs.Done && !k.mayHaveCopy(j.ID, j.Kind, never) && k.finds(k.countDeadLetters(j.Kind, j.ID) > 0) {
 			k.fail("%s is done, and has a dead letter", j.ID)
 		}
 	}
@@ -188,7 +205,7 @@ func (k *checker) checkDoneJobsWithDeadLetters() {
 
 func (k *checker) checkFailedJobs() {
 	for _, j := range k.listFinalJobs() {
-		if j.State != jobs.Failed || j.Code < 500 || k.countDeadLetters(j.Kind, j.ID) > 0 || k.hasLostUndoMessage(j) {
+		if j.State != jobs.Failed || j.Code < 500 || k.hasLostUndoMessage(j) {
 			continue
 		}
 		if k.hasLostFirstMessage(j) { // No message exists that could become a dead letter.
@@ -203,9 +220,9 @@ func (k *checker) checkFailedJobs() {
 		// After a fault, the message of a failed job can be queued once more before it becomes a dead letter.
 		failedAt := sinceEpoch(j.Changed)
 		selects := func(c *call) bool { return c.Selects(k.findSpec(j.ID)) }
-		mayBeDroppedFromQueue := !k.isCalm(failedAt, failedAt) &&
-			k.mayHappen(failedAt, failedAt+aftermath, is(program.Drop, program.DropAll), selects)
-		if !mayBeDropped && !mayBeDroppedFromQueue {
+		mayBeDroppedFromQueue := k.allows(redelivery, anyMember, failedAt, failedAt) &&
+			k.mayHappen(failedAt, failedAt+patience, is(program.Drop, program.DropAll), selects)
+		if !mayBeDropped && !mayBeDroppedFromQueue && k.finds(k.countDeadLetters(j.Kind, j.ID) == 0) {
 			k.fail("%s has failed with %q, but has no dead letter", j.ID, j.Error)
 		}
 	}
@@ -213,7 +230,8 @@ func (k *checker) checkFailedJobs() {
 
 func (k *checker) checkOrphanedDeadLetters() {
 	for _, letter := range k.final.dead {
-		if _, found := k.final.jobs[letter.ID]; !found && isJobKind(letter.Kind) && k.isOrderly(0, forever) {
+		_, found := k.final.jobs[letter.ID]
+		if isJobKind(letter.Kind) && !k.mayHaveCopy(letter.ID, letter.Kind, never) && k.finds(!found) {
 			k.fail("%s has a dead letter, but Get does not find it", letter.ID)
 		}
 	}
@@ -225,8 +243,9 @@ func (k *checker) checkRetriedJobs() {
 		isExcused := s.Mode != "" ||
 			k.mayBeWithdrawn(s, from, forever) ||
 			k.mayBeGone(c.ID, from, k.final.end) ||
-			!k.isCalm(from, forever, program.Leave, program.Outage)
-		if !isExcused && !k.anyRunOrReplay(func(r *run) bool { return r.ID == c.ID && from <= r.end.at+k.grace() }) {
+			k.mayHaveCopy(c.ID, s.Kind, c.end) ||
+			k.mayHaveCrashedOut(c.ID, forever)
+		if !isExcused && k.finds(!k.anyRunOrReplay(func(r *run) bool { return r.ID == c.ID && from <= r.end.at+k.grace() })) {
 			k.fail("Retry of %s returned nil at %v, but the job did not run", c.ID, c.end)
 		}
 	}
@@ -237,9 +256,10 @@ func (k *checker) checkDeletedJobs() {
 		if k.findSpec(c.ID).Mode != "" {
 			continue
 		}
+		k.countCase()
 		racesWithReplay := k.mayHappen(c.begin.at, c.end.at, is(program.Retry, program.Replay))
 		late := k.findRun(func(r *run) bool {
-			if r.ID != c.ID || r.begin.at <= c.end.at+k.grace() || !k.isOrderly(0, r.begin.at) {
+			if r.ID != c.ID || r.begin.at <= c.end.at+k.grace() || k.mayBeStale(r) || k.mayHaveCopy(r.ID, r.handler, c.end) {
 				return false
 			}
 			hasSameBody := func(start *call) bool { return start.Redone == r.Redone }
@@ -269,14 +289,14 @@ func (k *checker) checkCanceledStates() {
 	for _, c := range k.listCancellations() {
 		j := k.final.jobs[c.ID]
 		hasFailedUndo := j.State == jobs.Failed && j.Undoing
-		if j.State != jobs.Canceled && !hasFailedUndo && !k.mayBeRemoved(c.ID, c.begin.at, forever) {
+		if !k.mayBeRemoved(c.ID, c.begin.at, forever) && k.finds(j.State != jobs.Canceled && !hasFailedUndo) {
 			k.fail("Cancel of %s returned nil at %v, but the job is %q", c.ID, c.end, j.State)
 		}
 	}
 }
 
-// cancellationDelay is how long it may take until a cancellation reaches a handler.
-const cancellationDelay = 2 * second
+// noticeDelay is how long it may take until a cancellation or a skip reaches a node.
+func (k *checker) noticeDelay() duration { return max(2*second, k.grace()) }
 
 func (k *checker) checkCanceledRuns() {
 	for _, c := range k.listCancellations() {
@@ -284,11 +304,13 @@ func (k *checker) checkCanceledRuns() {
 			if r.ID != c.ID || k.mayBeRemoved(c.ID, c.begin.at, r.begin.at) {
 				continue
 			}
-			isOrderly := k.isOrderly(c.begin.at, max(r.begin.at, c.end.at+cancellationDelay))
+			noticed := c.end.at + k.noticeDelay()
+			mayMissNotice := k.touchesCall(c) || k.allows(overlap, onNodes(r.process.id), c.begin.at, noticed)
+			k.countCase()
 			switch {
-			case r.begin.at > c.end.at+aftermath, isOrderly && r.begin.at > c.end.at+k.grace():
+			case r.begin.at > c.end.at+k.grace() && !k.mayBeStale(r):
 				k.fail("Cancel of %s returned nil at %v, but it starts at %v", c.ID, c.end, r.begin)
-			case isOrderly && r.end.at > c.end.at+cancellationDelay:
+			case r.end.at > noticed && !mayMissNotice:
 				k.failAs("-on", "Cancel of %s returned nil at %v, but it runs until %v", c.ID, c.end, r.end)
 			}
 		}
@@ -300,7 +322,7 @@ func (k *checker) checkSeriesOverlaps() {
 		isSibling := func(other *run) bool {
 			return other.ID == r.ID && other.messageID != r.messageID && k.isStillWanted(other, r.begin.at)
 		}
-		if r.Mode != "" && k.hasExactLimits(r) && k.countConcurrent(i, isSibling) > 0 {
+		if r.Mode != "" && k.finds(k.countRivals(i, isSibling) > 0) {
 			k.fail("%s starts at %v while another run executes", r.messageID, r.begin)
 		}
 	}
@@ -309,7 +331,7 @@ func (k *checker) checkSeriesOverlaps() {
 func (k *checker) checkSeriesStarts() {
 	for _, c := range k.findAccepted(is(program.Start), func(c *call) bool { return c.Mode != "" }) {
 		isOurs := func(letter cluster.DeadLetter) bool { return trimRun(letter.ID) == c.ID }
-		mayHaveCrashed := !k.isCalm(0, forever) && slices.ContainsFunc(k.final.dead, isOurs)
+		mayHaveCrashed := slices.ContainsFunc(k.final.dead, isOurs) && k.mayHaveCrashedOut(c.ID, forever)
 		if mayHaveCrashed || k.mayBeWithdrawn(c.Spec, c.begin.at-second, forever) {
 			continue
 		}
@@ -323,12 +345,13 @@ func (k *checker) checkSeriesStarts() {
 		isUndoing := slices.ContainsFunc(k.marks, func(m mark) bool {
 			return m.what == undoBegins && m.run.ID == c.ID && c.begin.at <= m.at+m.timeout+k.grace()
 		})
+		k.countCase()
 		switch {
 		case c.Mode == program.Coalesce && !k.anyRun(follows):
 			k.fail("no run of %s began after the Start at %v", c.ID, c.begin)
 		case c.Mode == program.Coalesce && !k.anyRun(isCurrent):
 			k.failAs("-body", "no run of %s has the body of the Start at %v or of a later one", c.ID, c.begin)
-		case !k.anyRun(overlapsOrFollows) && !isUndoing && k.isCalm(c.begin.at, c.end.at):
+		case !k.anyRun(overlapsOrFollows) && !isUndoing && !k.mayNeedRepair(c.ID, c.Kind, c.begin.at, c.end.at):
 			k.fail("no run of %s was in progress at or after the Start at %v", c.ID, c.begin)
 		}
 	}
@@ -338,7 +361,7 @@ func (k *checker) checkJobList() {
 	for _, j := range k.listFinalJobs() {
 		isListed := k.final.listed[j.ID].State == j.State &&
 			slices.ContainsFunc(k.final.byState[j.State], func(other jobs.Job) bool { return other.ID == j.ID })
-		if !isListed && sinceEpoch(j.Changed) < k.final.begin {
+		if sinceEpoch(j.Changed) < k.final.begin && k.finds(!isListed) {
 			k.fail("Get says that %s is %s, and List %q", j.ID, j.State, k.final.listed[j.ID].State)
 		}
 	}

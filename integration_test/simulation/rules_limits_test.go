@@ -43,14 +43,6 @@ var limitRules = []rule{
 	},
 }
 
-// longestWork is for how long a handler can continue on a node that has lost its message.
-const longestWork = 35 * second
-
-// hasExactLimits reports whether every handler that runs beside r is on a node that the cluster can reach.
-func (k *checker) hasExactLimits(r *run) bool {
-	return k.isCalm(r.begin.at-longestWork, r.begin.at, program.Leave, program.Kill, program.Outage)
-}
-
 // isStillWanted reports whether a run still holds its key or its turn, which ends when its message is withdrawn.
 func (k *checker) isStillWanted(r *run, at duration) bool {
 	return !k.mayBeWithdrawn(r.Spec, r.begin.at-second, at)
@@ -66,6 +58,11 @@ func (k *checker) countConcurrent(index int, matches func(*run) bool) (n int) {
 	return n
 }
 
+// countRivals is like countConcurrent, but omits the runs with which a fault allows an overlap.
+func (k *checker) countRivals(index int, matches func(*run) bool) int {
+	return k.countConcurrent(index, func(other *run) bool { return matches(other) && !k.mayOverlap(other, k.runs[index]) })
+}
+
 // isThrottled reports whether a handler has any cluster-wide limit.
 func isThrottled(handler string) bool {
 	return !strings.HasSuffix(handler, ".plain") && !strings.HasPrefix(handler, program.PlainGroup)
@@ -77,7 +74,7 @@ func (k *checker) checkClusterLimits() {
 	for i, r := range k.runs {
 		isLimited := strings.HasSuffix(r.handler, ".limit") || r.group == program.ThrottledGroup
 		hasSameHandler := func(other *run) bool { return other.handler == r.handler }
-		if isLimited && k.hasExactLimits(r) && k.countConcurrent(i, hasSameHandler) >= k.findClusterLimit(r) {
+		if isLimited && k.finds(k.countRivals(i, hasSameHandler) >= k.findClusterLimit(r)) {
 			k.fail("%s starts at %v beyond the ClusterLimit of %s", r.messageID, r.begin, r.handler)
 		}
 	}
@@ -86,7 +83,11 @@ func (k *checker) checkClusterLimits() {
 // findClusterLimit returns the strictest ClusterLimit among the nodes that are certainly running when r begins.
 func (k *checker) findClusterLimit(r *run) int {
 	isAlone := slices.Equal(k.listMembers(r.handler), []int{k.Lax})
-	if k.Lax > 0 && (isAlone || r.begin.at < k.findAllJoined() || !k.isCalm(r.begin.at, r.begin.at)) {
+	admitted := r.begin.at - stall
+	if k.Pool > 0 { // A message waits for a slot after it has been admitted.
+		admitted = r.sent
+	}
+	if k.Lax > 0 && (isAlone || r.begin.at < k.findAllJoined() || k.allows(delay, anyMember, admitted, r.begin.at)) {
 		return k.Limit + program.Laxity
 	}
 	return k.Limit
@@ -95,7 +96,7 @@ func (k *checker) findClusterLimit(r *run) int {
 func (k *checker) checkSharedLimits() {
 	for i, r := range k.runs {
 		sharesNode := func(other *run) bool { return other.process == r.process }
-		if k.Pool > 0 && k.countConcurrent(i, sharesNode) >= k.Pool {
+		if k.Pool > 0 && k.finds(k.countConcurrent(i, sharesNode) >= k.Pool) {
 			k.fail("%s starts at %v beyond the SharedLimit of %s", r.messageID, r.begin, r.process.id)
 		}
 	}
@@ -109,7 +110,7 @@ func (k *checker) listUnhinderedWaits() iter.Seq2[*run, duration] {
 		for _, c := range k.listFirstCreations() {
 			for _, to := range k.listReceivers(c) {
 				r, due := k.findNextRun(to.messageID, to.handler, c.begin), c.end.at+c.After
-				if r == nil || isThrottled(r.handler) || r.Key+r.To != "" || !k.isCalm(c.begin.at, r.begin.at) {
+				if r == nil || isThrottled(r.handler) || r.Key+r.To != "" || k.mayBeDelayed(r, c.begin.at) {
 					continue
 				}
 				isHeld := slices.ContainsFunc(holds, func(h hold) bool {
@@ -138,7 +139,7 @@ func (k *checker) checkIdleSlots() {
 	for r, due := range k.listUnhinderedWaits() {
 		slots := cmp.Or(k.Slots, defaultSlots) * len(k.listMembers(r.handler))
 		busy := k.countRunsDuring(due, due+stall, func(other *run) bool { return other.handler == r.handler })
-		if k.Pool == 0 && r.begin.at > due+stall && busy < slots {
+		if k.Pool == 0 && k.finds(r.begin.at > due+stall && busy < slots) {
 			k.fail("%s is due at %v and runs at %v, although only %d of %d slots are busy", r.messageID, due, r.begin, busy, slots)
 		}
 	}
@@ -155,6 +156,7 @@ func (k *checker) checkPoolFairness() {
 		if k.Pool == 0 || k.countRunsDuring(due, r.begin.at, sharesClaim) > 0 {
 			continue
 		}
+		k.countCase()
 		overtakes := map[string]int{} // by kind and path
 		for _, other := range k.runs {
 			if other.process != r.process || other.begin.at < due+second || !other.begin.before(r.begin) {
@@ -174,20 +176,14 @@ func (k *checker) checkLaneLimits() {
 		if !hasLanes(r) || r.Key != "" {
 			continue
 		}
-		isExact := k.hasExactLimits(r)
 		// On a node that is cut off or frozen, a handler can continue long after its context was canceled.
 		sharesLane := func(other *run) bool {
 			isInLane := other.handler == r.handler && other.Lane == r.Lane && other.Key == ""
-			return isInLane && (isExact || r.begin.before(other.canceled))
+			return isInLane && (r.begin.before(other.canceled) || !k.mayOverlap(other, r))
 		}
-		if k.countConcurrent(i, sharesLane) < k.Limit {
-			continue
+		if k.finds(k.countConcurrent(i, sharesLane) >= k.Limit) {
+			k.fail("%s starts at %v beyond the Concurrency of lane %q", r.messageID, r.begin, r.Lane)
 		}
-		suffix := ""
-		if !isExact {
-			suffix = "-after-fault"
-		}
-		k.failAs(suffix, "%s starts at %v beyond the Concurrency of lane %q", r.messageID, r.begin, r.Lane)
 	}
 }
 
@@ -199,9 +195,10 @@ func (k *checker) checkRates() {
 		if !hasLanes(r) && r.group != program.ThrottledGroup {
 			continue
 		}
+		k.countCase()
 		starts := 1
 		for _, earlier := range slices.Backward(k.runs[:i]) {
-			if earlier.handler != r.handler || !k.isOrderly(earlier.begin.at, r.begin.at) {
+			if earlier.handler != r.handler || k.allows(redelivery|overlap, anyMember, earlier.begin.at, r.begin.at) {
 				continue
 			}
 			starts++

@@ -54,7 +54,7 @@ func (k *checker) listStillProbes() []probe {
 		hidesBacklog := func(c *call) bool {
 			return c.To == program.Everyone && c.begin.at <= to && p.counts.kinds[c.Kind].Waiting > 0
 		}
-		return p.counts == nil || from <= k.Late || !k.isCalm(from, to) ||
+		return p.counts == nil || from <= k.Late || k.allows(delay, anyMember, from, to) ||
 			slices.ContainsFunc(p.counts.queued, isMoving) || slices.ContainsFunc(k.calls, isOpen) ||
 			slices.ContainsFunc(k.calls, hidesBacklog)
 	})
@@ -147,6 +147,7 @@ func (c *counts) tallyMetrics() tally {
 
 func (k *checker) checkCounts() {
 	for _, p := range k.listStillProbes() {
+		k.countCase()
 		want := p.counts.tallyOverview()
 		for _, other := range []struct {
 			name string
@@ -184,7 +185,7 @@ func (k *checker) checkListedJobs(p probe) {
 				isSnoozedRetry = isSnoozedRetry || j.Reason == "delay" && m.State == cluster.QueuedRetrying && k.hasSnoozed(j.ID, p.begin)
 			}
 		}
-		if len(got) == 0 && k.mayAwaitReconciler(j.ID, p.begin) {
+		if len(got) == 0 && k.mayNeedRepair(j.ID, j.Kind, p.begin, p.end) {
 			continue
 		}
 		if !slices.Contains(got, want) && !isRetryDue && !isSnoozedRetry {
@@ -197,21 +198,14 @@ func (k *checker) hasSnoozed(id string, before duration) bool {
 	return k.anyRun(func(r *run) bool { return r.messageID == id && r.outcome == snoozed && r.end.at <= before })
 }
 
-// mayAwaitReconciler reports whether a start may have stored only the record of a job, and the reconciler still has time
-// to send the message.
-func (k *checker) mayAwaitReconciler(id string, at duration) bool {
-	return slices.ContainsFunc(k.findCalls(creates, withID(id)), func(c *call) bool {
-		return c.result == unknown && c.begin.at <= at && at <= c.end.at+patience
-	})
-}
-
 func (k *checker) checkFindingsAreTrue() {
 	for _, p := range k.probes {
-		if p.err != nil && k.isCalm(p.begin, p.end) {
+		if p.err != nil && !k.allows(delay, anyMember, p.begin, p.end) {
 			k.fail("status fails at %v: %v", p.begin, p.err)
 		}
 	}
 	for _, p := range k.listStillProbes() {
+		k.countCase()
 		for _, f := range p.findings {
 			if !k.isTrue(p, f) {
 				k.fail("at %v, status reports %s: %s. %s", p.begin, f.Code, f.Title, f.Detail)
@@ -276,6 +270,7 @@ func (p probe) reports(matches func(dashboard.Finding) bool) bool {
 
 func (k *checker) checkTroubleIsFound() {
 	for _, p := range k.probes {
+		k.countCase()
 		k.checkPausesAreFound(p)
 		k.checkFailuresAreFound(p)
 		k.checkDelaysAreFound(p)
@@ -308,7 +303,8 @@ func (k *checker) findRunAfter(messageID, handler string, cause stamp) *run {
 // checkFailuresAreFound checks the messages that have been failing for long, and are in their backoff during a probe.
 func (k *checker) checkFailuresAreFound(p probe) {
 	for _, first := range k.runs {
-		if first.attempt != 1 || first.outcome != failed || p.begin-first.end.at < failingAge+second || !k.isCalm(first.begin.at, p.end) {
+		if first.attempt != 1 || first.outcome != failed || p.begin-first.end.at < failingAge+second ||
+			k.allows(delay, anyMember, first.begin.at, p.end) {
 			continue
 		}
 		last, next := first, k.findRunAfter(first.messageID, first.handler, first.end)
@@ -327,7 +323,7 @@ func (k *checker) checkFailuresAreFound(p probe) {
 func (k *checker) checkDelaysAreFound(p probe) {
 	check := func(messageID, handler string, cause stamp, due duration) {
 		allowed := minute
-		if k.isCalm(cause.at, p.end) {
+		if !k.allows(delay, anyMember, cause.at, p.end) {
 			allowed = behindAge + 5*second
 		}
 		if p.begin-due < allowed || p.reports(func(f dashboard.Finding) bool { return f.Code != "dead_new" }) {

@@ -54,6 +54,7 @@ func (k *checker) findPauseEnd(pause *call) duration {
 
 func (k *checker) checkPauses() {
 	for _, c := range k.findAccepted(is(program.Pause)) {
+		k.countCase()
 		end := k.findPauseEnd(c)
 		for _, r := range k.runs {
 			if r.handler == c.Kind && c.end.at+k.grace() < r.begin.at && r.begin.at < end && !k.resumesAfter(c, r) {
@@ -67,12 +68,12 @@ func (k *checker) checkPauses() {
 // resumesAfter reports whether a run begins at the very end of a fault that had isolated its node during a call. The node
 // has then taken the message before the call, or was declared dead and takes it before it learns of either.
 func (k *checker) resumesAfter(c *call, r *run) bool {
-	delay := k.grace()
+	lag := k.grace()
 	if isJobKind(r.handler) {
-		delay += 2 * second // The node must first repeat the write that begins the run.
+		lag += 2 * second // The node must first repeat the write that begins the run.
 	}
 	return slices.ContainsFunc(k.faults, func(f fault) bool {
-		return f.isolated == r.process.id && f.from <= c.end.at && f.to <= r.begin.at && r.begin.at <= f.to+delay
+		return f.node == r.process.id && !f.isAbsence() && f.from <= c.end.at && f.to <= r.begin.at && r.begin.at <= f.to+lag
 	})
 }
 
@@ -91,14 +92,16 @@ func (k *checker) checkDrops() {
 // listCertainDrops returns the drops that have succeeded. Without a pause, a search can miss a message that moves.
 func (k *checker) listCertainDrops() []*call {
 	return k.findAccepted(is(program.Drop, program.DropAll), func(drop *call) bool {
-		return drop.Do == program.Drop || slices.ContainsFunc(k.findAccepted(is(program.Pause), withKind(drop.Kind)), func(pause *call) bool {
+		isPaused := slices.ContainsFunc(k.findAccepted(is(program.Pause), withKind(drop.Kind)), func(pause *call) bool {
 			return pause.end.before(drop.begin) && k.findPauseEnd(pause) >= drop.end.at
 		})
+		return !k.excuses(movingMessage, drop.Do == program.DropAll && !isPaused)
 	})
 }
 
 // checkDropped checks that a handler does not get the message of c after it has been withdrawn.
 func (k *checker) checkDropped(drop, c *call, handler string) {
+	k.countCase()
 	var before, after *run
 	for _, r := range k.runs {
 		switch {
@@ -116,10 +119,10 @@ func (k *checker) checkDropped(drop, c *call, handler string) {
 	if before != nil && (before.end.at+k.grace() >= drop.begin.at || before.outcome == suspended || before.dies()) {
 		return
 	}
-	// After a fault, a message can have a second copy.
-	suffix := k.suffixIfFaulty(c.begin.at, drop.end.at)
-	if suffix == "" || drop.Do != program.DropAll && before == nil && after.group == "" {
-		k.failAs(suffix, "%s returned nil at %v, but %s runs %s at %v", drop.Do, drop.end, handler, c.ID, after.begin)
+	// A search does not find a message that was delivered to a node which has failed.
+	mayBeHidden := k.mayHaveCopy(c.ID, handler, drop.end) || k.allows(delay, anyMember, drop.begin.at, drop.end.at)
+	if !mayBeHidden || drop.Do != program.DropAll && before == nil && after.group == "" {
+		k.fail("%s returned nil at %v, but %s runs %s at %v", drop.Do, drop.end, handler, c.ID, after.begin)
 	}
 }
 
@@ -143,14 +146,14 @@ func (k *checker) checkMadeDeadLetters() {
 }
 
 func (k *checker) checkLeftovers() {
-	if queued := k.final.queued; len(queued) > 0 {
+	if queued := k.final.queued; k.finds(len(queued) > 0) {
 		k.fail("%d messages stay queued, such as %s (%s)", len(queued), queued[0].ID, queued[0].State)
 	}
 }
 
 func (k *checker) checkRetryCounts() {
 	for _, kind := range k.final.overview.Kinds {
-		if kind.Retrying > 0 && k.final.isIdle() {
+		if k.final.isIdle() && k.finds(kind.Retrying > 0) {
 			k.fail("nothing is queued, but Overview counts %d retries of %s", kind.Retrying, kind.Kind)
 		}
 	}
@@ -160,6 +163,7 @@ func (k *checker) checkOverview() {
 	if unfinished := k.final.listUnfinished(); len(unfinished) > 0 && len(k.final.queued) == 0 {
 		k.fail("nothing is queued, but Overview reports %q", unfinished)
 	}
+	k.countCase()
 	listed := map[string]int{}
 	for _, letter := range k.final.dead {
 		listed[letter.Kind]++

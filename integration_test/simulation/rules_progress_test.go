@@ -15,7 +15,7 @@ var progressRules = []rule{
 		neverRests, "guarantees.md#sending",
 		"Once the faults are over, all work ends.",
 		func(k *checker) {
-			if !k.rested {
+			if k.finds(!k.rested) {
 				k.fail("handlers keep starting, or the cluster cannot be read")
 			}
 		},
@@ -24,7 +24,7 @@ var progressRules = []rule{
 		"goroutine-leak", "guarantees.md#handling",
 		"No goroutine of a node outlives Leave or Close.",
 		func(k *checker) {
-			if k.leaked != "" {
+			if k.finds(k.leaked != "") {
 				k.fail("%s", k.leaked)
 			}
 		},
@@ -102,9 +102,9 @@ func sortHolds(holds []hold) []hold {
 
 // findBackoffEnd returns until when a failed run blocks its key.
 func (k *checker) findBackoffEnd(r *run) duration {
-	end := r.end.at + max(r.delay, k.Backoff)
+	end := r.end.at + k.findWriteDelay(r.end.at) + max(r.delay, k.Backoff)
 	for _, c := range k.findAccepted(is(program.Cancel, program.CancelTree, program.Drop), withID(r.ID), withKind(r.handler)) {
-		if r.Mode == "" && c.begin.at >= r.begin.at {
+		if r.Mode == "" && c.begin.at >= r.begin.at && !k.touchesCall(c) && !k.touches(redelivery, r) {
 			end = min(end, c.end.at)
 		}
 	}
@@ -124,11 +124,44 @@ func (k *checker) findNextRun(messageID, handler string, cause stamp) *run {
 	return r
 }
 
-// checkStartsOnTime checks the first run of a message that begins after a cause.
+// mayBeDelayed reports whether a fault may have delayed a run since a time. Any member can have taken or forwarded its
+// message first.
+func (k *checker) mayBeDelayed(r *run, since duration) bool {
+	return k.allows(delay, anyMember, since, r.begin.at) || k.mayAwaitRepair(r, since)
+}
+
+// mayAwaitRepair reports whether a fault since a time may have left a run to the reconciler.
+func (k *checker) mayAwaitRepair(r *run, since duration) bool {
+	return isJobKind(r.handler) && k.allows(jobRepair, anyNode, since, r.begin.at) && k.mayNeedRepair(r.ID, r.handler, since, r.begin.at)
+}
+
+// checkStartsOnTime checks the first run of a message that begins after a cause. A fault holds it back until the
+// recovery time is over.
 func (k *checker) checkStartsOnTime(holds []hold, messageID, handler string, cause stamp, due duration) {
-	if r := k.findNextRun(messageID, handler, cause); r != nil && k.isCalm(cause.at, r.begin.at) {
-		k.checkWasHeld(holds, r, due)
+	r := k.findNextRun(messageID, handler, cause)
+	if r == nil {
+		return
 	}
+	effects, in := delay, anyMember
+	if k.mayAwaitRepair(r, cause.at) {
+		effects, in = delay|jobRepair, anyNode
+	}
+	holds = slices.Clone(holds)
+	for _, w := range k.findWindows(effects, in, cause.at, r.begin.at) {
+		holds = append(holds, hold{from: w.from, to: w.until})
+	}
+	k.checkWasHeld(sortHolds(holds), r, due+k.findWriteDelay(cause.at))
+}
+
+// findWriteDelay returns by how much faults may have delayed a write, and so the backoff or the timer that it begins.
+func (k *checker) findWriteDelay(at duration) duration {
+	stored := at
+	for _, w := range k.findWindows(redelivery, anyMember, at, forever) {
+		if w.from <= stored+checkpointLag+k.grace() {
+			stored = max(stored, w.until)
+		}
+	}
+	return stored - at
 }
 
 // checkWasHeld checks that holds explain the time from when a run was due until it began.
@@ -137,6 +170,7 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 		return r.Key != "" && c.Key == r.Key && c.Do != program.Publish && isThrottled(c.Kind)
 	}
 	isUnthrottled := !isThrottled(r.handler) && k.Pool == 0 && len(k.findCalls(creates, followsThrottled)) == 0
+	k.countCase()
 	free := due
 	for _, h := range holds { // The run itself is the last hold that counts.
 		if h.key != "" && h.key != r.Key+r.group || h.from > r.begin.at || isUnthrottled && h.handler != "" && isThrottled(h.handler) {
@@ -150,12 +184,10 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 	}
 }
 
-// listFirstCreations returns the calls that have stored one message, whose due time no other call has changed.
+// listFirstCreations returns the calls that have stored one message.
 func (k *checker) listFirstCreations() []*call {
 	return k.findAccepted(is(program.Start, program.Send, program.Publish), func(c *call) bool {
-		isOther := func(other *call) bool { return other != c }
-		mayBePostponed := k.mayHappen(c.end.at, c.end.at+c.After+2*second, is(program.Start), withID(c.ID), isOther)
-		return c.Mode == "" && k.isFirstCreation(c) && !mayBePostponed
+		return c.Mode == "" && k.isFirstCreation(c)
 	})
 }
 
@@ -168,7 +200,7 @@ func (k *checker) checkFirstRunsStart() {
 	}
 }
 
-// checkFailovers checks the messages that a crash has interrupted, if all faults at the time are separate crashes.
+// checkFailovers checks the messages that a crash has interrupted. They must not wait for the node to return.
 func (k *checker) checkFailovers() {
 	for _, r := range k.runs {
 		if r.outcome != crashed {
@@ -178,26 +210,18 @@ func (k *checker) checkFailovers() {
 		if next == nil {
 			continue
 		}
-		kills := k.listFaults(r.end.at, next.begin.at)
-		own := slices.IndexFunc(kills, func(f fault) bool { return f.from == r.end.at })
-		if own < 0 || !k.isCalm(r.end.at, next.begin.at, program.Kill) {
-			continue
-		}
-		kill := kills[own]
-		kills = slices.Delete(kills, own, own+1)
-		if slices.ContainsFunc(kills, func(f fault) bool { return f.from <= kill.to+2*second && kill.from <= f.to+2*second }) {
-			continue
-		}
-		due := kill.from
 		// The node has to return if no other can run the message, or a message that precedes it in its key.
-		if r.To != "" || k.Nodes == 1 || k.Omitted != nil {
-			due = kill.to
-		}
+		needsNode := r.To != "" || k.Nodes == 1 || k.Omitted != nil
 		holds := k.listHolds()
-		for _, f := range kills {
-			holds = append(holds, hold{from: f.from, to: f.to + 2*second})
+		for _, w := range k.findWindows(delay, anyMember, r.end.at, next.begin.at) {
+			switch isOwn := w.verb == program.Kill && w.from == r.end.at && w.node == r.process.id; {
+			case !isOwn, w.name == allCrashed && k.Nodes > 1:
+				holds = append(holds, hold{from: w.from, to: w.until})
+			case needsNode:
+				holds = append(holds, hold{from: w.from, to: w.to})
+			}
 		}
-		k.checkWasHeld(sortHolds(holds), next, due)
+		k.checkWasHeld(sortHolds(holds), next, r.end.at)
 	}
 }
 
@@ -212,7 +236,7 @@ func (k *checker) checkRetriesStart() {
 		isRunning := k.anyRun(func(r *run) bool {
 			return r.ID == c.ID && r.begin.before(c.end) && c.begin.at <= r.end.at+k.grace()
 		})
-		if !isRunning && !k.mayHappen(c.begin.at-second, forever, is(program.Start), withID(c.ID)) {
+		if !isRunning {
 			k.checkStartsOnTime(holds, c.ID, cmp.Or(c.Kind, k.findSpec(c.ID).Kind), c.begin, c.end.at)
 		}
 	}
@@ -224,8 +248,10 @@ func (k *checker) checkJobsResume() {
 	for m := range k.listMarks(waitBegins, awaitBegins, anyBegins) {
 		lastWaits[m.run] = m
 	}
-	hasUnknownCalls := slices.ContainsFunc(k.calls, func(c *call) bool { return c.result == unknown })
 	for _, r := range k.runs {
+		hasUnknownCalls := slices.ContainsFunc(k.calls, func(c *call) bool {
+			return c.result == unknown && (c.ID == "" || findRoot(c.ID) == findRoot(r.ID))
+		})
 		switch m := lastWaits[r]; {
 		case r.outcome != suspended:
 		case m.what == waitBegins:

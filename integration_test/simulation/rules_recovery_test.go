@@ -62,8 +62,15 @@ func (k *checker) listEarlierMarks(m mark, sightings ...sighting) (all []mark) {
 
 // mustKnow reports whether the run of m cannot be one that a fault has left behind, unaware of an earlier mark.
 func (k *checker) mustKnow(m, earlier mark) bool {
-	return m.run == earlier.run || earlier.at+k.grace() < m.run.begin.at && k.isCalm(m.run.begin.at, m.at, program.Kill, program.Leave) ||
-		k.isOrderly(min(earlier.at, m.run.begin.at), m.at)
+	if earlier.at+k.grace() < m.run.begin.at {
+		return !k.allows(overlap, onNodes(m.run.process.id), m.run.begin.at, m.at)
+	}
+	return m.run == earlier.run || !k.allows(redelivery, scopeOf(m.run, earlier.run), min(earlier.at, m.run.begin.at), m.at)
+}
+
+// mayForget reports whether a fault may have kept an earlier mark from being stored, or the run of m from reading it.
+func (k *checker) mayForget(m, earlier mark) bool {
+	return k.allows(redelivery, scopeOf(earlier.run), earlier.run.begin.at, earlier.at) || !k.mustKnow(m, earlier)
 }
 
 // hasSeen reports whether a job has ever seen one of some sightings.
@@ -81,13 +88,14 @@ func (k *checker) hasUndone(m mark, until stamp) bool {
 func (k *checker) checkUndoOrder() {
 	for m := range k.listMarks(undoBegins) {
 		id := m.run.messageID
+		k.countCase()
 		for _, earlier := range k.listEarlierMarks(m, undoReached, undoBegins, undoSucceeds) {
 			switch {
 			case earlier.what == undoReached && earlier.value > m.value && k.isOwed(earlier) && !k.hasUndone(earlier, m.stamp):
 				k.fail("undo %s of %s begins at %v, before the newer undo %s has succeeded", m.name, id, m.stamp, earlier.name)
 			case earlier.what == undoBegins && earlier.value < m.value && k.mustKnow(m, earlier):
 				k.fail("undo %s of %s begins at %v, after the older undo %s", m.name, id, m.stamp, earlier.name)
-			case earlier.what == undoSucceeds && earlier.value == m.value && k.isOrderly(earlier.at, m.at):
+			case earlier.what == undoSucceeds && earlier.value == m.value && !k.mayForget(m, earlier):
 				k.failAs("-repeats", "undo %s of %s succeeded at %v, and begins again at %v", m.name, id, earlier.stamp, m.stamp)
 			}
 		}
@@ -99,7 +107,7 @@ func (k *checker) checkUndoOrder() {
 func (k *checker) isOwed(reached mark) bool {
 	r := reached.run
 	guardsEffect := slices.ContainsFunc(k.marks, func(m mark) bool { return m.what == stepExecutes && m.run == r && reached.before(m.stamp) })
-	isUndisturbed := k.isCalm(r.begin.at, r.end.at) && !k.mayBeWithdrawn(r.Spec, 0, reached.at+k.grace())
+	isUndisturbed := !k.touches(redelivery, r) && !k.mayBeWithdrawn(r.Spec, 0, reached.at+k.grace())
 	return guardsEffect || !r.isReplay && isUndisturbed
 }
 
@@ -108,7 +116,7 @@ func (k *checker) checkUndosAreComplete() {
 		id := m.run.messageID
 		j := k.final.jobs[id]
 		isClosed := (j.State == jobs.Failed || j.State == jobs.Canceled) && !j.Undoing
-		if isClosed && !k.hasUndone(m, never) && k.isOwed(m) && !k.mayBeGone(id, m.run.begin.at, k.final.end) {
+		if isClosed && k.isOwed(m) && !k.mayBeGone(id, m.run.begin.at, k.final.end) && k.finds(!k.hasUndone(m, never)) {
 			k.fail("%s reached undo %s at %v, and is %s without it", id, m.name, m.stamp, j.State)
 		}
 	}
@@ -127,7 +135,7 @@ func (k *checker) hasLostUndoMessage(j jobs.Job) bool {
 func (k *checker) checkDroppedUndos() {
 	for _, j := range k.listFinalJobs() {
 		mayHaveLostLetter := k.hasSeen(j.ID, undoFails) && k.mayHappen(sinceEpoch(j.Changed), forever, is(program.DropDead), withKind(j.Kind))
-		if k.hasLostUndoMessage(j) && !mayHaveLostLetter {
+		if k.findSpec(j.ID).Performs(program.Undo) && !mayHaveLostLetter && k.finds(k.hasLostUndoMessage(j)) {
 			k.fail("the message of %s was dropped, and it stays %s without its undos", j.ID, j.State)
 		}
 	}
@@ -136,11 +144,11 @@ func (k *checker) checkDroppedUndos() {
 func (k *checker) checkUndoCauses() {
 	for m := range k.listMarks(undoBegins) {
 		id := m.run.messageID
-		hasFailed := k.anyRun(func(r *run) bool {
-			return r.messageID == id && r.end.before(m.stamp) && (r.outcome == rejected || r.dies())
+		hasFailed := k.anyRunOrReplay(func(r *run) bool {
+			return r.messageID == id && r.end.before(m.stamp) && (r.outcome == rejected || r.dies()) &&
+				(!r.isReplay || k.touches(redelivery, r)) // A run that cannot read its job is taken for a replay.
 		})
-		// Repeated crashes fail a job too.
-		if !hasFailed && !k.mayBeWithdrawn(m.run.Spec, 0, m.at) && k.isOrderly(0, m.at) {
+		if !k.mayBeWithdrawn(m.run.Spec, 0, m.at) && !k.mayHaveCrashedOut(id, m.at) && k.finds(!hasFailed) {
 			k.fail("undo %s of %s begins at %v, although the job has neither failed nor been canceled", m.name, id, m.stamp)
 		}
 		if k.final.jobs[id].State == jobs.Done && !k.mayBeGone(id, m.run.begin.at, k.final.end) {
@@ -151,6 +159,10 @@ func (k *checker) checkUndoCauses() {
 
 func (k *checker) checkNothingFollowsUndos() {
 	for m := range k.listMarks(stepExecutes) {
+		if !m.run.Performs(program.Undo) {
+			continue
+		}
+		k.countCase()
 		for _, undo := range k.listEarlierMarks(m, undoBegins) {
 			if k.mustKnow(m, undo) {
 				k.fail("undo %s of %s began at %v, and step %s executes at %v", undo.name, m.run.messageID, undo.stamp, m.name, m.stamp)
@@ -162,7 +174,7 @@ func (k *checker) checkNothingFollowsUndos() {
 func (k *checker) checkTryCounts() {
 	for m := range k.listMarks(stepReturns) {
 		id := m.run.messageID
-		if k.mayBeGone(id, 0, m.at) {
+		if !m.run.Performs(program.TryStep) || k.mayBeGone(id, 0, m.at) {
 			continue
 		}
 		failures := slices.DeleteFunc(k.listEarlierMarks(m, tryFails), func(f mark) bool { return f.name != m.name })
@@ -171,11 +183,17 @@ func (k *checker) checkTryCounts() {
 		if !hasGivenUp {
 			attempts++
 		}
-		isCalm := k.isCalm(0, m.at) // A fault can repeat an attempt.
+		repeatable := 0
+		for _, f := range failures {
+			if k.touches(redelivery, f.run) {
+				repeatable++
+			}
+		}
+		k.countCase()
 		switch {
-		case hasGivenUp && attempts <= program.TryRetries, isCalm && attempts > program.TryRetries+1:
+		case hasGivenUp && attempts <= program.TryRetries, attempts-repeatable > program.TryRetries+1:
 			k.fail("step %s of %s returns %d at %v, after %d attempts", m.name, id, m.value, m.stamp, attempts)
-		case hasGivenUp && isCalm && failures[attempts-1].value != -m.value:
+		case hasGivenUp && repeatable == 0 && failures[attempts-1].value != -m.value:
 			k.fail("step %s of %s returns the failure %d at %v, which is not the last one", m.name, id, -m.value, m.stamp)
 		}
 	}
@@ -187,21 +205,22 @@ func (k *checker) checkTrySuspensions() {
 		hasGivenUp := slices.ContainsFunc(k.marks, func(other mark) bool {
 			return other.what == stepReturns && other.run == r && other.name == m.name
 		})
-		if hasGivenUp || !k.isCalm(r.begin.at, r.end.at) || k.mayBeWithdrawn(r.Spec, 0, r.end.at) {
+		if hasGivenUp || k.touches(redelivery, r) || k.mayBeWithdrawn(r.Spec, 0, r.end.at) {
 			continue
 		}
+		k.countCase()
 		if r.outcome != suspended {
 			k.fail("step %s of %s failed at %v, and the run is %s instead of suspended", m.name, r.messageID, m.stamp, r.outcome)
 		}
 		next := k.findRun(func(other *run) bool { return other.messageID == r.messageID && m.before(other.begin) })
 		switch {
-		case next == nil, !k.isCalm(m.at, next.begin.at), k.mayBeGone(r.messageID, m.at, next.begin.at):
+		case next == nil, k.mayHaveCopy(r.ID, r.handler, next.begin), k.mayBeGone(r.messageID, m.at, next.begin.at):
 		case next.attempt > r.attempt:
 			k.fail("step %s of %s failed in attempt %d, and attempt %d follows at %v", m.name, r.messageID, r.attempt, next.attempt, next.begin)
 		}
 		for _, earlier := range k.listEarlierMarks(m, tryFails) {
 			isEarly := earlier.name == m.name && m.at < earlier.at+m.timeout/2 // The backoff has jitter.
-			if isEarly && k.isCalm(earlier.at, m.at) && !k.mayBeExpedited(r, earlier.at) {
+			if isEarly && !k.mayForget(m, earlier) && !k.mayBeExpedited(r, earlier.at) {
 				k.failAs("-backoff", "step %s of %s failed at %v, and again at %v", m.name, r.messageID, earlier.stamp, m.stamp)
 			}
 		}
@@ -220,5 +239,6 @@ func (k *checker) hasInterruptedStart(id string, before duration) bool {
 func (k *checker) hasLostFirstMessage(j jobs.Job) bool {
 	hasRun := k.anyRun(func(r *run) bool { return r.messageID == j.ID })
 	isStarted := len(k.findAccepted(creates, withID(j.ID))) > 0
-	return strings.Contains(j.Error, "message is lost") && !hasRun && !isStarted && k.hasInterruptedStart(j.ID, forever)
+	isLost := strings.Contains(j.Error, "message is lost") && !hasRun && !isStarted
+	return k.excuses(lostInput, isLost && k.hasInterruptedStart(j.ID, forever))
 }

@@ -32,7 +32,7 @@ func (w *world) recordReplicaLimits() {
 
 func checkReplicaLimits(k *checker) {
 	for _, name := range slices.Sorted(maps.Keys(k.replicaLimits)) {
-		if limits := k.replicaLimits[name]; slices.Min(limits) != slices.Max(limits) {
+		if limits := k.replicaLimits[name]; k.finds(slices.Min(limits) != slices.Max(limits)) {
 			k.fail("at rest, the replicas of %s have the size limits %v", name, limits)
 		}
 	}

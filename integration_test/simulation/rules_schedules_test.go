@@ -53,10 +53,10 @@ func (k *checker) checkMissedTicks() {
 			if k.mayHappen(c.begin.at, due+second, is(program.Unschedule), withID(c.ID)) {
 				break
 			}
-			isExcused := !k.isOrderly(due, due+c.Every) ||
+			isExcused := k.mayMissTicks(due, due+c.Every) ||
 				k.mayBeWithdrawn(c.Spec, due, forever) ||
 				c.SkipIfBusy && k.mayBeBusy(c, due)
-			if isExcused || slices.ContainsFunc(ticks, func(r *run) bool { return findTick(r) == due }) {
+			if isExcused || !k.finds(!slices.ContainsFunc(ticks, func(r *run) bool { return findTick(r) == due })) {
 				continue
 			}
 			suffix := ""
@@ -68,12 +68,17 @@ func (k *checker) checkMissedTicks() {
 	}
 }
 
+// mayMissTicks reports whether NATS may have been unable to fire a schedule between two times.
+func (k *checker) mayMissTicks(from, to duration) bool {
+	return k.excuses(missedTicks, k.allows(delay, onlyNATS, from, to))
+}
+
 // mayBeBusy reports whether a schedule may have had a queued or running tick around a time. A tick can wait for a long
 // time before it is skipped, so anything that holds work back counts.
 func (k *checker) mayBeBusy(schedule *call, at duration) bool {
 	isHeld := slices.ContainsFunc(k.listHolds(), func(h hold) bool { return h.from <= at+second && at-second <= h.to })
 	isQueued := k.anyRun(func(r *run) bool { return r.ID == schedule.ID && r.sent < at && at-second <= r.end.at })
-	return isHeld || isQueued || !k.isCalm(at, at+schedule.Every)
+	return isHeld || isQueued || k.allows(delay, anyMember, at, at+schedule.Every)
 }
 
 func (k *checker) checkRepeatedTicks() {
@@ -82,7 +87,7 @@ func (k *checker) checkRepeatedTicks() {
 		for _, r := range k.listFirstTicks(c.ID) {
 			due := findTick(r)
 			// A tick that was missed during a fault is sent late.
-			if other := messages[due]; other != "" && k.isOrderly(due, r.begin.at) {
+			if other := messages[due]; !k.mayMissTicks(due, r.begin.at) && k.finds(other != "") {
 				k.fail("the tick of %s at %v runs as %q and as %q", c.ID, due, other, r.messageID)
 			}
 			messages[due] = r.messageID
@@ -93,7 +98,7 @@ func (k *checker) checkRepeatedTicks() {
 func (k *checker) checkTickOverlaps() {
 	for i, r := range k.runs {
 		isSibling := func(other *run) bool { return other.ID == r.ID && k.isStillWanted(other, r.begin.at) }
-		if r.SkipIfBusy && k.hasExactLimits(r) && k.countConcurrent(i, isSibling) > 0 {
+		if r.SkipIfBusy && k.finds(k.countRivals(i, isSibling) > 0) {
 			k.fail("a tick of %s starts at %v while another one runs", r.ID, r.begin)
 		}
 	}
@@ -102,8 +107,8 @@ func (k *checker) checkTickOverlaps() {
 func (k *checker) checkRemovedSchedules() {
 	for _, c := range k.findAccepted(is(program.Unschedule)) {
 		for _, r := range k.listFirstTicks(c.ID) {
-			isLate := r.sent > c.end.at+second && r.attempt == 1 && k.isOrderly(c.begin.at, c.end.at)
-			if isLate && !k.mayHappen(c.begin.at, r.sent, is(program.Schedule), withID(c.ID)) {
+			isLate := r.sent > c.end.at+second && r.attempt == 1 && !k.mayMissTicks(c.begin.at, c.end.at)
+			if !k.mayHappen(c.begin.at, r.sent, is(program.Schedule), withID(c.ID)) && k.finds(isLate) {
 				k.fail("Unschedule of %s returned nil at %v, but it ticks at %v", c.ID, c.end, r.sent)
 			}
 		}

@@ -69,7 +69,7 @@ func (k *checker) listPending(m mark) []*call {
 
 func (k *checker) checkDecisions() {
 	for m := range k.listMarks(anyEnds) {
-		if first, found := k.findEarlierMark(m, anyEnds); found && (first.winner != m.winner || first.value != m.value) {
+		if first, found := k.findEarlierMark(m, anyEnds); found && k.finds(first.winner != m.winner || first.value != m.value) {
 			k.fail("wait %s of %s got %s (%d) at %v, and gets %s (%d) at %v",
 				m.name, m.run.messageID, first.winner, first.value, first.stamp, m.winner, m.value, m.stamp)
 		}
@@ -92,7 +92,7 @@ func (k *checker) checkWinnersAreReady() {
 		default:
 			isReady = k.mayHappen(0, m.at, carries(m))
 		}
-		if !isReady {
+		if k.finds(!isReady) {
 			k.fail("wait %s of %s gets %s (%d) at %v", m.name, id, m.winner, m.value, m.stamp)
 		}
 	}
@@ -101,7 +101,7 @@ func (k *checker) checkWinnersAreReady() {
 func (k *checker) checkWinnersAreConsumed() {
 	for m := range k.listMarks(anyEnds) {
 		for _, earlier := range k.listDecisions(m.run, m.stamp) {
-			if m.winner != timedOut && earlier.winner == m.winner && earlier.value == m.value {
+			if k.finds(m.winner != timedOut && earlier.winner == m.winner && earlier.value == m.value) {
 				k.fail("%s (%d) wins the waits %s and %s of %s", m.winner, m.value, earlier.name, m.name, m.run.messageID)
 			}
 		}
@@ -117,7 +117,7 @@ func (k *checker) checkArrivalOrder() {
 			earliest = began.at + m.timeout - earlyTimer
 		}
 		for _, c := range k.listPending(m) {
-			if c.end.at < earliest && !carries(m)(c) {
+			if k.finds(c.end.at < earliest && !carries(m)(c)) {
 				k.fail("%s (%d) to %s returned nil at %v, but wait %s gets %s (%d) at %v",
 					caseOf(c), c.value, c.ID, c.end, m.name, m.winner, m.value, m.stamp)
 			}
@@ -140,6 +140,7 @@ func (k *checker) checkPushesAreAccountedFor() {
 				seen[m.value] = true
 			}
 		}
+		k.countCase()
 		switch {
 		// A job that does not succeed can end between the checkpoint of a wait and its return.
 		case received+dropped < least, j.State == jobs.Done && len(seen)+dropped < least:

@@ -75,11 +75,11 @@ func (k *checker) findEarlierMark(m mark, what sighting) (mark, bool) {
 func (k *checker) checkStepExecutions() {
 	for m := range k.listMarks(stepExecutes) {
 		returned, found := k.findEarlierMark(m, stepReturns)
-		if !found || !returned.before(m.run.begin) {
+		if !k.finds(found && returned.before(m.run.begin)) {
 			continue
 		}
 		// After a stall or a network partition, two nodes can run the same step.
-		if returned.at+k.grace() < m.run.begin.at || k.isCalm(m.at, m.at) {
+		if returned.at+k.grace() < m.run.begin.at || !k.allows(overlap, scopeOf(m.run, returned.run), returned.run.begin.at, m.at) {
 			k.fail("step %s of %s returned at %v, and executes again at %v", m.name, m.run.messageID, returned.stamp, m.stamp)
 		}
 	}
@@ -87,7 +87,7 @@ func (k *checker) checkStepExecutions() {
 
 func (k *checker) checkCheckpoints() {
 	for m := range k.listMarks(stepReturns, waitEnds) {
-		if first, found := k.findEarlierMark(m, m.what); found && first.value != m.value {
+		if first, found := k.findEarlierMark(m, m.what); found && k.finds(first.value != m.value) {
 			k.fail("%s of %s was %d at %v, and is %d at %v", m.name, m.run.messageID, first.value, first.stamp, m.value, m.stamp)
 		}
 	}
@@ -97,7 +97,7 @@ func (k *checker) checkTimeouts() {
 	for m := range k.listMarks(waitEnds) {
 		began, found := k.findEarlierMark(m, waitBegins)
 		mayBeOlder := k.mayBeGone(m.run.messageID, 0, m.at) // The wait of a deleted job hides the first one of the new job.
-		if found && !mayBeOlder && m.value == 0 && m.at < began.at+m.timeout-rounding {
+		if found && !mayBeOlder && m.value == 0 && k.finds(m.at < began.at+m.timeout-rounding) {
 			k.fail("wait %s of %s began at %v, and ran out at %v", m.name, m.run.messageID, began.stamp, m.stamp)
 		}
 	}
@@ -113,7 +113,7 @@ func (k *checker) checkSignals() {
 			isLost := c.isOK() && m.value != c.value
 			isNotRefused := c.result == refused && m.value == c.value
 			isNotLate := errors.Is(c.err, jobs.ErrTimeout) && m.value != 0
-			if isLost || isNotRefused || isNotLate {
+			if k.finds(isLost || isNotRefused || isNotLate) {
 				k.fail("Signal %s=%d to %s returned %v at %v, but the job got %d at %v", c.Name, c.value, id, c.err, c.end, m.value, m.stamp)
 			}
 		}
@@ -122,23 +122,23 @@ func (k *checker) checkSignals() {
 
 // mayHaveEnded reports whether a child may have ended before a moment.
 func (k *checker) mayHaveEnded(id string, by stamp) bool {
-	hasEnded := k.anyRun(func(r *run) bool { return r.ID == id && r.end.before(by) && (r.finishes() || r.dies()) })
-	return hasEnded || k.mayBeWithdrawn(k.findSpec(id), 0, by.at) || !k.isOrderly(0, by.at)
+	hasEnded := k.anyRunOrReplay(func(r *run) bool { return r.ID == id && r.end.before(by) && (r.finishes() || r.dies()) })
+	return hasEnded || k.mayBeWithdrawn(k.findSpec(id), 0, by.at) || k.mayHaveCrashedOut(id, by.at)
 }
 
 func (k *checker) checkAwaitedChildren() {
 	for m := range k.listMarks(childEnded) {
-		if !k.mayHaveEnded(m.name, m.stamp) {
+		if k.finds(!k.mayHaveEnded(m.name, m.stamp)) {
 			k.fail("%s has awaited %s at %v, which has not ended", m.run.messageID, m.name, m.stamp)
 		}
 	}
 }
 
 func (k *checker) checkMissingChildren() {
-	for m := range k.listMarks(childNotFound) {
+	for m := range k.listMarks(childEnded, childNotFound) {
 		isInFamily := func(c *call) bool { return strings.HasPrefix(c.ID, m.run.messageID) }
 		mayHaveExpired := m.at >= 24*hour
-		if !mayHaveExpired && !k.mayHappen(0, m.at, is(program.Delete), isInFamily) {
+		if !mayHaveExpired && !k.mayHappen(0, m.at, is(program.Delete), isInFamily) && k.finds(m.what == childNotFound) {
 			k.fail("%s at %v: %s", m.run.messageID, m.stamp, m.name)
 		}
 	}
@@ -147,9 +147,10 @@ func (k *checker) checkMissingChildren() {
 func (k *checker) checkCanceledTrees() {
 	for _, c := range k.listCancellations() {
 		survivor := k.findRun(func(r *run) bool {
-			return strings.HasPrefix(r.ID, c.ID+"/") && r.begin.at > c.end.at+cancellationDelay
+			isLate := strings.HasPrefix(r.ID, c.ID+"/") && r.begin.at > c.end.at+k.noticeDelay()
+			return isLate && !k.mayBeStale(r) && !k.mayAwaitRepair(r, r.begin.at)
 		})
-		if c.Do != program.CancelTree || survivor == nil || !k.isOrderly(0, survivor.begin.at) {
+		if c.Do != program.CancelTree || !k.finds(survivor != nil) {
 			continue
 		}
 		if !k.mayHappen(0, survivor.begin.at, is(program.Retry, program.Replay, program.Delete)) {

@@ -45,13 +45,7 @@ func runWorker(t *testing.T) {
 		stopProgress()
 		synctest.Wait()
 		h.leaked = findLeakedGoroutine()
-		result, err := json.Marshal(verdict.Verdict{
-			Violations: check(p, h),
-			Calls:      len(h.calls),
-			Runs:       len(h.runs),
-			Faults:     len(h.faults),
-			Simulated:  h.final.end,
-		})
+		result, err := json.Marshal(check(p, h))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -127,10 +128,17 @@ func logf(format string, args ...any) {
 	fmt.Printf("%9.4f %s\n", now().Std().Seconds(), fmt.Sprintf(format, args...))
 }
 
-// nodeLog prints the warnings of a node.
-type nodeLog struct{}
+// nodeLog prints the warnings of a node, and records those of the reconciler.
+type nodeLog struct{ *world }
 
-func (nodeLog) Write(line []byte) (int, error) {
+var repairWarning = regexp.MustCompile(`a job ha[ds] lost its message.*? id=(\S+)`)
+
+func (w nodeLog) Write(line []byte) (int, error) {
+	if match := repairWarning.FindSubmatch(line); match != nil {
+		w.mu.Lock()
+		w.repairs = append(w.repairs, repair{id: string(match[1]), at: now()})
+		w.mu.Unlock()
+	}
 	logf("    log: %.300s", strings.TrimSpace(string(line)))
 	return len(line), nil
 }
@@ -163,7 +171,7 @@ func (w *world) inspect(f func(*checker)) {
 }
 
 // recordFault records a fault that begins now.
-func (w *world) recordFault(verb program.Verb, lasts duration) { w.recordIsolation(verb, "", lasts) }
+func (w *world) recordFault(verb program.Verb, lasts duration) { w.recordNodeFault(verb, "", lasts) }
 
 // beginServerFault records a fault of a server, which lasts until end is called.
 func (w *world) beginServerFault(verb program.Verb, server int) (end func()) {
@@ -178,9 +186,18 @@ func (w *world) beginServerFault(verb program.Verb, server int) (end func()) {
 	}
 }
 
-// recordIsolation is recordFault for a fault that keeps one node from hearing from NATS.
-func (w *world) recordIsolation(verb program.Verb, node string, lasts duration) {
+// recordNodeFault is recordFault for a fault that strikes one node.
+func (w *world) recordNodeFault(verb program.Verb, node string, lasts duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.faults = append(w.faults, fault{verb: verb, isolated: node, from: now(), to: now() + lasts})
+	w.faults = append(w.faults, fault{verb: verb, node: node, from: now(), to: now() + lasts})
+}
+
+// endAbsenceLocked ends the faults that have stopped earlier incarnations of a node. It must be called with mu held.
+func (w *world) endAbsenceLocked(node string) {
+	for i, f := range w.faults {
+		if f.node == node && f.isAbsence() {
+			w.faults[i].to = min(f.to, now())
+		}
+	}
 }

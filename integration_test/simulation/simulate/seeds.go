@@ -78,6 +78,7 @@ type tally struct {
 	seeds       int
 	failed      int
 	total       verdict.Verdict
+	usage       usage
 	seedsByRule map[string][]string
 }
 
@@ -90,6 +91,7 @@ func (t *tally) add(name string, p program.Program, v verdict.Verdict, err error
 		fmt.Printf("seed %s cannot run: %v\n", name, err)
 		return
 	}
+	t.usage.add(v)
 	t.total.CPU += v.CPU
 	t.total.Calls += v.Calls
 	t.total.Runs += v.Runs
@@ -121,6 +123,7 @@ func (t *tally) add(name string, p program.Program, v verdict.Verdict, err error
 }
 
 func (t *tally) summarize() error {
+	fmt.Print(t.usage)
 	fmt.Printf("%d seeds in %v of CPU: %d calls, %d handler runs, %d faults\n",
 		t.seeds, t.total.CPU.Std().Round(time.Second), t.total.Calls, t.total.Runs, t.total.Faults)
 	for _, rule := range slices.Sorted(maps.Keys(t.seedsByRule)) {

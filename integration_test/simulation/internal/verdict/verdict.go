@@ -27,6 +27,8 @@ func (v Violation) IsMissingVerdict() bool { return v.Rule == Crash || v.Rule ==
 // Verdict is the result of one run.
 type Verdict struct {
 	Violations []Violation
+	Cases      map[string]int // to how many cases each rule has applied
+	Exceptions []string       // those on which a rule has relied
 	Calls      int
 	Runs       int
 	Faults     int

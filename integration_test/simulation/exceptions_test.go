@@ -1,0 +1,169 @@
+package simulation
+
+import (
+	"slices"
+
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+)
+
+// exception is a caveat of the manual for which the rules allow. When a seed fails, fix Catga: do not write a new caveat
+// in order to quote it here.
+type exception struct {
+	name     excuse
+	page     string // in docs
+	sentence string
+
+	// The other fields describe the exceptions for faults, which checker.allows applies. A rule applies any other
+	// exception by name, with checker.excuses.
+	faults  []program.Verb
+	effects effect
+	// recovery is how long the effects outlast the fault. With isSudden, it counts from the beginning of the fault.
+	recovery duration
+	isSudden bool
+}
+
+// effect is a set of the things that a fault may do to the work that it touches.
+type effect int
+
+const (
+	delay      effect = 1 << iota // Work starts late, or a request gets no reply.
+	redelivery                    // The result of a run is not stored, or a message is stored twice.
+	overlap                       // A node acts on outdated knowledge, or beside its successor.
+	jobRepair                     // A job waits for the reconciler.
+	eviction                      // A node is declared dead.
+	splitBrain                    // A term begins before the context of the previous one is canceled.
+)
+
+// excuse is the name of an exception.
+type excuse string
+
+const (
+	allCrashed      excuse = "all-crashed"
+	crashLimit      excuse = "crash-limit"
+	earlyRemoval    excuse = "early-removal"
+	missedBroadcast excuse = "missed-broadcast"
+	missedTicks     excuse = "missed-ticks"
+	movingMessage   excuse = "moving-message"
+	noSubscriber    excuse = "no-subscriber"
+	lostInput       excuse = "lost-input"
+)
+
+const (
+	maxCrashes      = 8
+	allCrashedDelay = 15 * second
+	// checkpointLag is for how long the result of a run can still be lost.
+	checkpointLag = 500 * millisecond
+)
+
+var (
+	crashes     = []program.Verb{program.Kill}
+	linkFaults  = []program.Verb{program.Cut, program.Silence, program.Freeze, program.Hold, program.Trap}
+	routeFaults = []program.Verb{program.CutRoutes, program.IsolateServer, program.LagServer}
+	spaceFaults = []program.Verb{program.FillStream, program.FillAccount}
+	// serverFaults can cause an election.
+	serverFaults = append([]program.Verb{
+		program.CrashServer, program.RestartServer, program.ReplaceServer, program.StepDown, program.FillServer,
+	}, routeFaults...)
+	// lossyFaults can lose a request, a reply or a delivery.
+	lossyFaults = slices.Concat(linkFaults, serverFaults, []program.Verb{program.Restart})
+)
+
+var exceptions = []exception{
+	{
+		name: "crash", page: "guarantees.md",
+		sentence: "Its messages, locks and dispatchers fail over. Its calls fail with `ErrUnknown`. " +
+			"Its suspended jobs are not affected. | About a second, or 3.5 s",
+		faults: crashes, effects: delay | eviction, recovery: 3500 * millisecond,
+	},
+	{
+		name: "crash-repeats", page: "guarantees.md",
+		sentence: "That work pauses, and what finished in the last half second can run again.",
+		faults:   crashes, effects: redelivery, isSudden: true,
+	},
+	{
+		name: "shutdown", page: "guarantees.md",
+		sentence: "`Leave` waits for running handlers and hands the other messages over.",
+		faults:   []program.Verb{program.Leave, program.Outage}, effects: delay,
+	},
+	{
+		name: "cut-off", page: "guarantees.md",
+		sentence: "| A process hangs, or is cut off from NATS. | It is declared dead, and rejoins when it can. | 4 to 6 s",
+		faults:   linkFaults, effects: delay | redelivery | eviction, recovery: 6 * second,
+	},
+	{
+		name: "cut-off-overlaps", page: "guarantees.md",
+		sentence: "A process that stalls or is cut off from NATS can overlap with its successor.",
+		faults:   linkFaults, effects: overlap, recovery: 6 * second,
+	},
+	{
+		name: "server-fails", page: "guarantees.md",
+		sentence: "Streams that it led wait for an election, and recent messages can be redelivered. | 4 to 9 s",
+		faults:   serverFaults, effects: delay | redelivery | overlap, recovery: 9 * second,
+	},
+	{
+		name: "routes-lost", page: "guarantees.md",
+		sentence: "**Two lock holders can overlap** for about 2 s if a holder's NATS server loses all its routes at once",
+		faults:   routeFaults, effects: splitBrain | eviction, recovery: 2 * second,
+	},
+	{
+		name: "nats-down", page: "guarantees.md",
+		sentence: "Sends wait as long as their contexts allow, and terms end. After 12 s, running messages can be redelivered.",
+		faults:   []program.Verb{program.Restart}, effects: delay | redelivery | overlap,
+		recovery: second, // to reconnect
+	},
+	{
+		name: "lost-delivery", page: "limits.md",
+		sentence: "| Ack deadline | 15 s |",
+		faults:   lossyFaults, effects: delay, recovery: 15 * second,
+	},
+	{
+		name: "no-space", page: "guarantees.md",
+		sentence: "`Send` returns `ErrFull`, and due messages wait. Queued work, `Cancel`, `Delete` and `Drop` continue. " +
+			"Events and topics evict their oldest messages. | Within a minute after there is space",
+		faults: spaceFaults, effects: delay, recovery: minute,
+	},
+	{
+		name: "result-refused", page: "guarantees.md",
+		sentence: "Delivery is at least once.",
+		faults:   spaceFaults, effects: redelivery, recovery: second,
+	},
+	{
+		name: "job-repair", page: "guarantees.md",
+		sentence: "After a crash between any two writes, it [continues within two minutes](job-states.md)",
+		faults:   slices.Concat(crashes, lossyFaults, spaceFaults), effects: jobRepair, recovery: 2 * minute,
+	},
+	{
+		name: allCrashed, page: "guarantees.md",
+		sentence: "| All processes crash. | The backlog waits. | When one is back, or up to 15 s later |",
+	},
+	{
+		name: crashLimit, page: "retries.md",
+		sentence: "A poison message that crashes its process 8 times becomes a dead letter, even with `Forever`. " +
+			"The messages that merely ran beside it do not. A lost connection can count as a crash.",
+	},
+	{
+		name: earlyRemoval, page: "jobs.md",
+		sentence: "A done or rejected job is retained for 24 hours, or [less if its bucket fills up]",
+	},
+	{
+		name: missedBroadcast, page: "guarantees.md",
+		sentence: "**A named node misses broadcasts** that expire or are evicted while it is down.",
+	},
+	{
+		name: missedTicks, page: "scheduling.md",
+		sentence: "| NATS is down, electing a leader or out of storage. | One message is sent afterwards for all missed ticks.",
+	},
+	{
+		name: movingMessage, page: "inspecting.md",
+		sentence: "Neither is a snapshot: a message that moves during the search can be missed or appear twice.",
+	},
+	{
+		name: noSubscriber, page: "events.md",
+		sentence: "each group handles the events of a key sequentially, even across kinds, " +
+			"as long as each of its subscriptions has a live node.",
+	},
+	{
+		name: lostInput, page: "job-states.md",
+		sentence: "If its input was not kept, a repeated `Start` resumes it.",
+	},
+}
