@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -55,8 +58,16 @@ func (s Streams) List(ctx context.Context) ([]Stream, error) {
 	for l := range wire.Layout() {
 		names = append(names, l.Stream.ShortName())
 	}
+	var stores []string
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		stores, err = provision.StateStreams(ctx, s.n.nc, cluster)
+		return err
+	})
+	if err != nil && !errors.Is(err, ErrDenied) {
+		return nil, fmt.Errorf("cluster: list streams: %w", err)
+	}
 	var all []Stream
-	for _, name := range append(names, provision.StateStreams(ctx, s.n.nc, cluster)...) {
+	for _, name := range append(names, stores...) {
 		named, info, err := s.describe(ctx, name)
 		switch {
 		case err == nil:
@@ -132,6 +143,9 @@ func (s Streams) describe(ctx context.Context, name string) (wire.NamedStream, *
 		return named, nil, outcome.Invalid(err)
 	}
 	info, err := provision.Describe(ctx, s.jetStream(), named.Name)
+	if errors.Is(err, ErrMissing) && named.Store != "" { // The name of its bucket does not identify the cluster.
+		err = cmp.Or(read.ConfirmCluster(ctx, s.n.nc, cluster), err)
+	}
 	if err != nil || named.Store == "" {
 		return named, info, err
 	}

@@ -49,6 +49,7 @@ type prober struct {
 	lag          lagMeter
 	mu           sync.Mutex
 	subs         map[string]*nats.Subscription // by role: "ping" for this incarnation, "on" for its server
+	fastestProbe time.Duration                 // the shortest time in which a probe was answered, or 0
 }
 
 // encodePayload returns the body of a probe or of its reply.
@@ -184,6 +185,7 @@ func (p *prober) probeWithGrace(
 	timedOut = !timeout.Stop() && <-reported
 	switch {
 	case err == nil:
+		p.recordRoundTrip(time.Since(asked))
 		// In a NATS cluster, only a reply through another server proves that this node's server is not isolated.
 		if server := p.observePayload(reply.Data); p.nc.ConnectedClusterName() == "" || server != p.nc.ConnectedServerId() {
 			p.trust.update(func(t *trust.Trust, now time.Time) { t.Answered(asked, now) })
@@ -212,17 +214,29 @@ func (p *prober) probeSelf(ctx context.Context) bool {
 	return answered
 }
 
+// sendSelfProbe makes a round trip to this node or, before Listen, to its server. The timeout is short in order to reveal a
+// server that stalls, but allows for a link that is always slow.
 func (p *prober) sendSelfProbe(ctx context.Context) error {
-	subject := p.cluster.NodeProbe("nobody") // before Listen, a no-responders reply serves as well
 	p.mu.Lock()
-	if sub := p.subs["ping"]; sub != nil {
-		subject = sub.Subject
-	}
+	sub := p.subs["ping"]
+	timeout := probeTimeout/4 + 3*cmp.Or(p.fastestProbe, probeTimeout/4)
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout/4)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_, err := p.nc.RequestWithContext(ctx, subject, p.encodePayload())
+	if sub == nil {
+		return p.nc.FlushWithContext(ctx)
+	}
+	_, err := p.nc.RequestWithContext(ctx, sub.Subject, p.encodePayload())
 	return err
+}
+
+// recordRoundTrip notes how long an answered probe has taken.
+func (p *prober) recordRoundTrip(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.fastestProbe == 0 || took < p.fastestProbe {
+		p.fastestProbe = max(took, 1)
+	}
 }
 
 // IsAlive reports whether an incarnation answers, waiting about as long as the failure detector would.

@@ -85,7 +85,8 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 	for l := range wire.Layout() {
 		read(m.cluster.Stream(l.Stream))
 	}
-	for _, name := range provision.StateStreams(limited, m.nc, m.cluster) {
+	stores, _ := provision.StateStreams(limited, m.nc, m.cluster) // A figure that is missing does not look healthy.
+	for _, name := range stores {
 		read(name)
 	}
 	r.JobRetention, _ = m.jobs.ReadRetention(limited) // A figure that is missing does not look healthy.

@@ -2,8 +2,10 @@ package natsio
 
 import (
 	"context"
+	"encoding/json"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 // CollectReplies sends a request that several servers may answer, and passes each reply to more until it returns false or ctx
@@ -29,4 +31,21 @@ func CollectReplies(ctx context.Context, nc *nats.Conn, request *nats.Msg, more 
 			return ctx.Err()
 		}
 	}
+}
+
+// RequestAPI makes one request to the JetStream API, and returns the error in the reply, if any. Otherwise it decodes the
+// reply into result, unless that is nil.
+func RequestAPI(ctx context.Context, nc *nats.Conn, subject string, request []byte, result any) error {
+	reply, err := nc.RequestWithContext(ctx, subject, request)
+	if err != nil {
+		return err
+	}
+	var status struct{ Error *jetstream.APIError }
+	switch err := json.Unmarshal(reply.Data, &status); {
+	case status.Error != nil:
+		return status.Error
+	case err != nil || result == nil:
+		return err
+	}
+	return json.Unmarshal(reply.Data, result)
 }

@@ -88,6 +88,9 @@ func caseMask(name string) string {
 	return "=" + mask.Text(16)
 }
 
+// NoConsumer is the name of a consumer that is never created. Asking for it reveals whether its stream exists.
+const NoConsumer = "probe+none"
+
 // ProbeConsumers returns the names of the short-lived consumers with which a client examines the server's file system.
 // lower and upper differ only in letter case, and Windows rejects unportable. id keeps concurrent clients apart.
 //

@@ -109,7 +109,7 @@ func (r laterReader) readDue(ctx context.Context) (map[string]Waiting, error) {
 			continue
 		}
 		if stream == wire.Waits {
-			if exists, _ := read.Exists(ctx, r.js.Conn(), name); !exists {
+			if exists, err := read.Exists(ctx, r.js.Conn(), name); err == nil && !exists {
 				continue
 			}
 		}

@@ -17,7 +17,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -56,28 +55,22 @@ type Entry struct {
 
 // List returns the stores of a cluster, sorted by name. The NATS user must be allowed to list the account's streams.
 func List(ctx context.Context, nc *nats.Conn, cluster string) (all []Info, err error) {
-	js, err := jetstream.New(nc)
-	if err != nil {
-		return nil, err
-	}
 	names := wire.Cluster(cluster)
 	err = natsio.RetryLargeRead(ctx, func(ctx context.Context) error {
 		all = nil
-		list := js.ListStreams(ctx)
-		for info := range list.Info() {
+		prefix := names.StateBucket("").Stream()
+		list, err := read.Streams(ctx, nc, names, func(stream string) bool { return strings.HasPrefix(stream, prefix) })
+		for _, info := range list {
 			// Names may contain "_", so the prefix alone would also match the stores of the cluster "shop_eu" for "shop".
-			name, ok := strings.CutPrefix(info.Config.Name, names.StateBucket("").Stream())
-			if feed := info.Config.RePublish; ok && feed != nil && feed.Destination == names.StateFeedSubject(name, ">") {
+			name := strings.TrimPrefix(info.Config.Name, prefix)
+			if feed := info.Config.RePublish; feed != nil && feed.Destination == names.StateFeedSubject(name, ">") {
 				all = append(all, Info{
 					Name: name, Entries: int(info.State.Msgs), Bytes: int64(info.State.Bytes), MaxBytes: info.Config.MaxBytes,
 					Changed: info.State.LastTime,
 				})
 			}
 		}
-		if err := list.Err(); err != nil {
-			return access.ExplainTimeout(nc, err, "$JS.API.STREAM.LIST")
-		}
-		return read.ConfirmCluster(ctx, nc, names)
+		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list state stores: %w", err)

@@ -118,14 +118,8 @@ func (s *Store) requestWithRetry(ctx context.Context, request func(context.Conte
 		return err
 	}
 	defer release()
-	timedOut := false
 	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
-		if timedOut && s.cfg.CreateBucket != nil && read.MayCrossLeafNode(s.cfg.NC) {
-			// Across a leaf node, a write to a missing bucket times out instead of failing.
-			_ = s.cfg.CreateBucket(ctx) // The request reports any problem.
-		}
 		err := request(ctx)
-		timedOut = errors.Is(err, context.DeadlineExceeded)
 		notFound := natsio.Code(err) == jetstream.JSErrCodeStreamNotFound
 		switch {
 		case s.cfg.CreateBucket == nil && notFound:
@@ -260,10 +254,13 @@ func (s *Store) WriteEntry(ctx context.Context, m *nats.Msg, revision *uint64, t
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			ack, err := write.Publish(ctx, s.js, m)
-			if err == nil {
-				seq = ack.Sequence
-			}
+			err := read.AbortIfMissing(ctx, s.cfg.NC, s.stream, func(ctx context.Context) error {
+				ack, err := write.Publish(ctx, s.js, m)
+				if err == nil {
+					seq = ack.Sequence
+				}
+				return err
+			})
 			unconfirmed = unconfirmed || natsio.MayBeStored(err) && !errors.Is(err, natsio.ErrDenied)
 			return err
 		})

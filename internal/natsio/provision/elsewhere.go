@@ -57,16 +57,9 @@ func CheckSingleJetStream(ctx context.Context, nc *nats.Conn, stream, subject st
 func streamExists(ctx context.Context, nc *nats.Conn, stream string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
-	reply, err := nc.RequestWithContext(ctx, "$JS.API.STREAM.INFO."+stream, nil)
-	if err != nil {
-		return false, err
+	err := natsio.RequestAPI(ctx, nc, "$JS.API.STREAM.INFO."+stream, nil, nil)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return false, nil
 	}
-	var answer struct{ Error *jetstream.APIError }
-	if err := json.Unmarshal(reply.Data, &answer); err != nil {
-		return false, err
-	}
-	if answer.Error != nil && answer.Error.ErrorCode != jetstream.JSErrCodeStreamNotFound {
-		return false, answer.Error
-	}
-	return answer.Error == nil, nil
+	return err == nil, err
 }

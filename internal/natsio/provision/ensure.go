@@ -14,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -141,7 +142,10 @@ func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.Stream
 	if err != nil || len(missing) == 0 {
 		return err
 	}
-	if a.NoProvision {
+	if a.NoProvision { // Otherwise the attempt to create a stream reveals whether it is really missing.
+		if _, err := read.PeekInfo(ctx, a.js, missing[0].Name); !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return fmt.Errorf("%w: cannot confirm that stream %s is missing", natsio.ErrNoAnswer, missing[0].Name)
+		}
 		return fmt.Errorf("%w: %s: create it with `nats stream add`, or unset Config.NoProvision", natsio.ErrMissing, missing[0].Name)
 	}
 	if err := checkStreamCase(ctx, a.js, missing); err != nil {

@@ -3,7 +3,6 @@ package provision
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -97,7 +96,7 @@ func (p *probe) create(name string, start uint64) (*jetstream.ConsumerInfo, erro
 //
 // Existing consumers are considered only if the connection's user may list their names.
 func checkConsumerCase(ctx context.Context, js jetstream.JetStream, stream, id string, wanted ...string) error {
-	existing := listNames(ctx, js.Conn(), "$JS.API.CONSUMER.NAMES."+stream)
+	existing, _ := listNames(ctx, js.Conn(), "$JS.API.CONSUMER.NAMES."+stream)
 	name, twin, found := findCaseTwins(wanted, slices.Concat(existing, wanted))
 	if !found || !ignoresCase(ctx, js, stream, id) {
 		return nil
@@ -113,7 +112,8 @@ func checkStreamCase(ctx context.Context, js jetstream.JetStream, missing []jets
 	for _, c := range missing {
 		wanted = append(wanted, c.Name)
 	}
-	name, twin, found := findCaseTwins(wanted, listNames(ctx, js.Conn(), "$JS.API.STREAM.NAMES"))
+	existing, _ := listNames(ctx, js.Conn(), "$JS.API.STREAM.NAMES")
+	name, twin, found := findCaseTwins(wanted, existing)
 	if !found || !ignoresCase(ctx, js, twin, rand.Text()) {
 		return nil
 	}
@@ -135,9 +135,9 @@ func findCaseTwins(wanted, others []string) (name, twin string, found bool) {
 
 // listNames returns the names of streams or consumers from a JetStream API subject, as far as they are available. The
 // permissions that Catga generates do not include these subjects, so it asks only if the server confirms that the user may.
-func listNames(ctx context.Context, nc *nats.Conn, subject string) (names []string) {
+func listNames(ctx context.Context, nc *nats.Conn, subject string) (names []string, err error) {
 	if !access.MayPublish(ctx, nc, subject) {
-		return nil
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
@@ -146,13 +146,12 @@ func listNames(ctx context.Context, nc *nats.Conn, subject string) (names []stri
 			Streams, Consumers []string
 			Total              int
 		}
-		reply, err := nc.RequestWithContext(ctx, subject, fmt.Appendf(nil, `{"offset": %d}`, len(names)))
-		if err != nil || json.Unmarshal(reply.Data, &page) != nil {
-			return names
+		if err := natsio.RequestAPI(ctx, nc, subject, fmt.Appendf(nil, `{"offset": %d}`, len(names)), &page); err != nil {
+			return names, access.ExplainTimeout(nc, err, subject)
 		}
 		more := slices.Concat(page.Streams, page.Consumers)
 		if names = append(names, more...); len(more) == 0 || len(names) >= page.Total {
-			return names
+			return names, nil
 		}
 	}
 }

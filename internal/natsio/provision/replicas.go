@@ -77,11 +77,12 @@ func ReadReplication(ctx context.Context, nc *nats.Conn, c wire.Cluster, stores 
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	js, _ := jetstream.New(nc) // Only options can make it fail.
-	first, err := js.Stream(ctx, c.Stream(wire.Members))
-	if err != nil || first.CachedInfo().Cluster == nil || first.CachedInfo().Cluster.Name == "" {
+	first, err := read.PeekInfo(ctx, js, c.Stream(wire.Members))
+	if err != nil || first.Cluster == nil || first.Cluster.Name == "" {
 		return nil
 	}
-	names := slices.Concat(stores, StateStreams(ctx, nc, c))
+	names, _ := StateStreams(ctx, nc, c)
+	names = append(names, stores...)
 	for l := range wire.Layout() {
 		names = append(names, c.Stream(l.Stream))
 	}
@@ -90,10 +91,10 @@ func ReadReplication(ctx context.Context, nc *nats.Conn, c wire.Cluster, stores 
 	var all sync.WaitGroup
 	for _, name := range readableStreams(ctx, nc, slices.Compact(slices.Sorted(slices.Values(names)))) {
 		all.Go(func() {
-			if s, err := js.Stream(ctx, name); err == nil && belongsTo(c, s.CachedInfo().Config) {
+			if s, err := read.PeekInfo(ctx, js, name); err == nil && belongsTo(c, s.Config) {
 				mu.Lock()
 				defer mu.Unlock()
-				found[name] = s.CachedInfo().Config.Replicas
+				found[name] = s.Config.Replicas
 			}
 		})
 	}

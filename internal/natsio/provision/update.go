@@ -17,10 +17,10 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Describe returns the configuration and state of a stream. The error wraps ErrMissing if it does not exist.
+// Describe returns the confirmed configuration and state of a stream. The error wraps ErrMissing if it does not exist.
 func Describe(ctx context.Context, js jetstream.JetStream, stream string) (info *jetstream.StreamInfo, err error) {
 	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
-		info, err = read.PeekInfo(ctx, js, stream)
+		info, err = read.CurrentInfo(ctx, js, stream)
 		return err
 	})
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -31,13 +31,15 @@ func Describe(ctx context.Context, js jetstream.JetStream, stream string) (info 
 
 // StateStreams returns the names of the streams that may back the state stores of a cluster, sorted. It returns none if
 // the connection's user may not list streams. A name can also belong to a cluster whose name starts with that of c.
-func StateStreams(ctx context.Context, nc *nats.Conn, c wire.Cluster) []string {
-	names := slices.DeleteFunc(listNames(ctx, nc, "$JS.API.STREAM.NAMES"), func(name string) bool {
+// After an error, the list may be incomplete.
+func StateStreams(ctx context.Context, nc *nats.Conn, c wire.Cluster) ([]string, error) {
+	names, err := listNames(ctx, nc, "$JS.API.STREAM.NAMES")
+	names = slices.DeleteFunc(names, func(name string) bool {
 		s, _ := c.LookupStream(name)
 		return s.Store == "" || s.Name != name
 	})
 	slices.Sort(names)
-	return names
+	return names, err
 }
 
 // Update changes the limits of an existing stream. Unless force is set, it returns [outcome.ErrWouldDiscard] instead of

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -18,6 +20,25 @@ import (
 // Consumers returns all consumers of a stream, sorted by name. Unlike the listing of nats.go, which omits a consumer
 // that does not respond, it returns an error.
 func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstream.ConsumerInfo, err error) {
+	if isSingleServer(nc) {
+		return listConsumers(ctx, nc, stream)
+	}
+	err = awaitAgreement(ctx, func() error {
+		info, err := readerOf(nc, stream).readInfo(ctx)
+		if err != nil {
+			return err
+		}
+		// The meta leader lists only the consumers that it has applied, and the stream's leader may be ahead of it.
+		all, err = listConsumers(ctx, nc, stream)
+		if err == nil && info.Config.Replicas > 1 && len(all) < info.State.Consumers {
+			return fmt.Errorf("list the consumers of %s: %w", stream, errNotApplied)
+		}
+		return err
+	})
+	return all, err
+}
+
+func listConsumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstream.ConsumerInfo, err error) {
 	subject := "$JS.API.CONSUMER.LIST." + stream
 	for {
 		// Pages are sorted by name and overlap by one entry, so that a concurrent creation or deletion cannot hide
@@ -59,19 +80,63 @@ func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstr
 // Consumer returns the state of a consumer. The state is confirmed, and so is the error that there is no such consumer.
 func Consumer(ctx context.Context, js jetstream.JetStream, stream, name string) (info *jetstream.ConsumerInfo, err error) {
 	r := readerOf(js.Conn(), stream)
-	_, err = awaitLease(ctx, r.nc, func() (*jetstream.ClusterInfo, error) {
+	request := func() error {
 		is, err := js.Consumer(ctx, stream, name)
-		if err != nil {
-			return nil, access.ExplainTimeout(r.nc, err, "$JS.API.CONSUMER.INFO."+stream+"."+name)
+		if err == nil {
+			info = is.CachedInfo()
 		}
-		info = is.CachedInfo()
+		return access.ExplainTimeout(r.nc, err, "$JS.API.CONSUMER.INFO."+stream+"."+name)
+	}
+	_, err = awaitLease(ctx, r.nc, func() (*jetstream.ClusterInfo, error) {
+		if err := ConfirmMissing(ctx, r.nc, stream, func() error { return r.confirmMissingConsumer(ctx, request) }); err != nil {
+			return nil, err
+		}
 		return info.Cluster, nil
 	})
-	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		err = cmp.Or(r.renewLease(ctx), err) // The lease of the stream stands in, as in ConfirmCluster.
-	}
-	if err = r.confirmMissingStream(ctx, err); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("look up consumer %s of %s: %w", name, stream, err)
 	}
 	return info, nil
+}
+
+// unappliedDelay is how long a server that has not yet started its replica of a consumer leaves the answer to the
+// consumer's leader. It then reports "consumer not found". The meta leader's report has the same text, but no delay.
+const unappliedDelay = 500 * time.Millisecond
+
+// confirmMissingConsumer calls request, and returns its "consumer not found" only if that is confirmed.
+func (r reader) confirmMissingConsumer(ctx context.Context, request func() error) error {
+	asked := time.Now()
+	err := request()
+	if !errors.Is(err, jetstream.ErrConsumerNotFound) || isSingleServer(r.nc) {
+		return err
+	}
+	if time.Since(asked) >= unappliedDelay {
+		err = awaitAgreement(ctx, func() error { return r.rejectDelayedMiss(ctx, request) })
+	}
+	if errors.Is(err, jetstream.ErrConsumerNotFound) {
+		return cmp.Or(r.renewLease(ctx), err) // The lease of the stream stands in, as in ConfirmCluster.
+	}
+	return err
+}
+
+// rejectDelayedMiss calls request, and tells a delayed "consumer not found" from a slow link by the time that a concurrent
+// request takes.
+func (r reader) rejectDelayedMiss(ctx context.Context, request func() error) error {
+	var err error
+	var answered time.Time
+	var pending sync.WaitGroup
+	pending.Go(func() {
+		err = request()
+		answered = time.Now()
+	})
+	controlErr := r.askMetaLeader(ctx)
+	latest := time.Now().Add(unappliedDelay / 2)
+	pending.Wait()
+	switch {
+	case !errors.Is(err, jetstream.ErrConsumerNotFound):
+		return err
+	case answered.After(latest):
+		return errNotApplied
+	}
+	return cmp.Or(controlErr, err)
 }

@@ -80,7 +80,8 @@ func copiesFor(outstanding int, page bool) int {
 // findAtReplica returns the message with a sequence if a replica supplies it without delay.
 func (r reader) findAtReplica(ctx context.Context, seq uint64) (Message, bool) {
 	o, now := r.facts(), time.Now()
-	if now.Before(o.lossyUntil) || now.Before(o.unusableUntil) || access.WasDenied(r.nc, r.directSubject()) {
+	if now.Before(o.lossyUntil) || now.Before(o.unusableUntil) || o.stale && now.Before(o.laggingUntil) ||
+		access.WasDenied(r.nc, r.directSubject()) {
 		return Message{}, false
 	}
 	// This is the hot path of keys and events. A plain request spares it the subscription that askReplicas needs.
@@ -129,7 +130,7 @@ func (r reader) askReplicas(ctx context.Context, queries ...Query) ([][]Message,
 	}
 	x := newExchange(r, queries)
 	defer x.unsubscribe()
-	if err := x.run(ctx); err != nil {
+	if err := r.explainSilence(ctx, x.run, r.checkDirectGets); err != nil {
 		return nil, err
 	}
 	found := make([][]Message, len(queries))
@@ -157,7 +158,6 @@ type exchange struct {
 
 	firstPatience time.Duration
 	measured      bool  // whether the latency has been recorded
-	configChecked bool  // whether the stream is known to allow direct gets
 	errorBefore   error // the last error of the connection before the first request
 }
 
@@ -211,7 +211,7 @@ func (x *exchange) run(ctx context.Context) error {
 				return access.ExplainTimeout(x.nc, context.DeadlineExceeded, x.directSubject())
 			}
 			patience = min(patienceGrowth*patience, natsio.RequestTimeout-silence)
-			err = x.handleSilence(ctx)
+			err = x.handleSilence()
 		case <-ctx.Done():
 			return access.ExplainTimeout(x.nc, ctx.Err(), x.directSubject())
 		}
@@ -307,26 +307,10 @@ func (x *exchange) unsubscribe() {
 	}
 }
 
-// handleSilence finds out whether anybody can answer, and hedges the outstanding requests if so.
-func (x *exchange) handleSilence(ctx context.Context) error {
+// handleSilence hedges the outstanding requests, unless they were denied.
+func (x *exchange) handleSilence() error {
 	if access.Denied(x.nc, x.directSubject(), x.errorBefore) != nil {
 		return fmt.Errorf("%w: allow this NATS user to publish to %s", natsio.ErrDenied, x.directSubject())
-	}
-	// Behind a leaf node, nobody reports that a request has no responders.
-	if !x.configChecked && !x.lossy && MayCrossLeafNode(x.nc) {
-		x.configChecked = true
-		limited, cancel := context.WithTimeout(ctx, natsio.RequestTimeout/4)
-		defer cancel()
-		switch info, err := x.peekInfo(limited); {
-		case errors.Is(err, jetstream.ErrStreamNotFound):
-			return errNoReplica
-		case err == nil && !info.Config.AllowDirect:
-			x.updateFacts(func(o *streamFacts) {
-				o.disabledUntil = time.Now().Add(disabledPeriod)
-				o.unusableUntil = o.disabledUntil
-			})
-			return errNoReplica
-		}
 	}
 	if !x.hedges {
 		return nil

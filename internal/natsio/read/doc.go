@@ -4,5 +4,6 @@
 //     messages, search.go the last one or the first after a time, and info.go the state of a stream.
 //   - direct.go asks any replica, leader.go the leader, and leaf.go the leader across a leaf node. reader.go caches
 //     what earlier reads have found out, and groupread.go merges concurrent reads.
-//   - quorum.go confirms that a leader is still in office.
+//   - quorum.go confirms that a leader is still in office, and stale.go detects a replica that has stopped replicating.
+//   - exists.go decides whether a stream exists. list.go lists streams, and consumers.go describes and lists consumers.
 package read

@@ -74,7 +74,7 @@ func GetRange(ctx context.Context, nc *nats.Conn, stream string, first uint64, n
 
 // askEach returns the message that a replica has supplied for each query, or a zero Message.
 func (r reader) askEach(ctx context.Context, queries []Query) ([]Message, error) {
-	answers, err := r.askUsableReplicas(ctx, queries...)
+	answers, err := r.askCurrentReplicas(ctx, queries...)
 	if err != nil && !isUnusable(err) {
 		return nil, err
 	}

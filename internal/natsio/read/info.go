@@ -2,9 +2,14 @@ package read
 
 import (
 	"context"
+	"fmt"
+	"math"
+	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 )
 
@@ -21,7 +26,8 @@ func CurrentInfo(
 	return readerOf(js.Conn(), stream).confirmInfo(ctx, js, opts)
 }
 
-// PeekInfo returns the configuration and state of a stream as any replica knows them, in a single request.
+// PeekInfo returns the configuration and state of a stream as any replica knows them. Only the error that the stream
+// does not exist is confirmed.
 func PeekInfo(ctx context.Context, js jetstream.JetStream, stream string) (*jetstream.StreamInfo, error) {
 	return requestInfo(ctx, js, stream, nil)
 }
@@ -37,25 +43,54 @@ func (r reader) confirmInfo(
 		return info.Cluster, nil
 	})
 	if err != nil {
-		return nil, r.confirmMissingStream(ctx, err)
+		return nil, err
 	}
-	r.updateFacts(func(o *streamFacts) { o.leaseUntil, o.leaseServer = until, server })
+	r.updateFacts(func(o *streamFacts) {
+		o.leaseUntil = until
+		o.leaseServer = server
+		o.recordFollowers(info, time.Now())
+	})
 	return info, nil
 }
 
 func requestInfo(
 	ctx context.Context, js jetstream.JetStream, stream string, opts []jetstream.StreamInfoOpt,
 ) (info *jetstream.StreamInfo, err error) {
-	s, err := js.Stream(ctx, stream)
-	switch {
-	case err != nil:
-	case len(opts) == 0:
-		info = s.CachedInfo()
-	default:
-		info, err = s.Info(ctx, opts...)
-	}
-	return info, access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.INFO."+stream)
+	err = ConfirmMissing(ctx, js.Conn(), stream, func() error {
+		s, err := js.Stream(ctx, stream)
+		switch {
+		case err != nil:
+		case len(opts) == 0:
+			info = s.CachedInfo()
+		default:
+			info, err = s.Info(ctx, opts...)
+		}
+		return access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.INFO."+stream)
+	})
+	return info, err
 }
+
+// CountSubjects is like CurrentInfo, and also returns the number of subjects that match a filter. Info would download their
+// names, so this asks for a page of names beyond the last one.
+func CountSubjects(ctx context.Context, nc *nats.Conn, stream, filter string) (*jetstream.StreamInfo, int, error) {
+	type countedInfo struct {
+		jetstream.StreamInfo
+		Total int `json:"total"`
+	}
+	var info countedInfo
+	subject := readerOf(nc, stream).infoSubject()
+	request := fmt.Appendf(nil, `{"subjects_filter":%q,"offset":%d}`, filter, math.MaxInt32)
+	_, err := awaitLease(ctx, nc, func() (*jetstream.ClusterInfo, error) {
+		info = countedInfo{}
+		err := ConfirmMissing(ctx, nc, stream, func() error {
+			return access.ExplainTimeout(nc, natsio.RequestAPI(ctx, nc, subject, request, &info), subject)
+		})
+		return info.Cluster, err
+	})
+	return &info.StreamInfo, info.Total, err
+}
+
+func (r reader) infoSubject() string { return "$JS.API.STREAM.INFO." + r.stream }
 
 func (r reader) readInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
 	js, err := jetstream.New(r.nc)

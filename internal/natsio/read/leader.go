@@ -20,6 +20,14 @@ func (r reader) askLeader(ctx context.Context, q Query) (m Message, ok bool, err
 }
 
 func (r reader) requestMessage(ctx context.Context, q Query) (m Message, ok bool, err error) {
+	err = ConfirmMissing(ctx, r.nc, r.stream, func() (err error) {
+		m, ok, err = r.requestMessageOnce(ctx, q)
+		return err
+	})
+	return m, ok, err
+}
+
+func (r reader) requestMessageOnce(ctx context.Context, q Query) (m Message, ok bool, err error) {
 	request, _ := json.Marshal(q) // A Query always encodes.
 	subject := "$JS.API.STREAM.MSG.GET." + r.stream
 	reply, err := r.nc.RequestWithContext(ctx, subject, request)

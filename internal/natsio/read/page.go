@@ -16,14 +16,20 @@ const leaderPageSize = 64
 // Page returns the next messages of a NextBySubj query, up to q.Batch. It returns none only if it is confirmed that there
 // are none. A page may end early, so its length says nothing about what follows.
 func Page(ctx context.Context, nc *nats.Conn, stream string, q Query) ([]Message, error) {
+	r := readerOf(nc, stream)
+	return r.readPage(ctx, q, r.askCurrentReplicas)
+}
+
+func (r reader) readPage(ctx context.Context, q Query, ask func(context.Context, ...Query) ([][]Message, error)) ([]Message, error) {
+	get := getter(ctx, r.nc, r.stream)
 	if q.StartTime != nil {
-		first, ok, err := Get(ctx, nc, stream, Query{StartTime: q.StartTime, NextBySubj: q.NextBySubj})
+		first, ok, err := get(Query{StartTime: q.StartTime, NextBySubj: q.NextBySubj})
 		if !ok {
 			return nil, err
 		}
 		q.Seq, q.StartTime = first.Seq, nil
 	}
-	found, err := readerOf(nc, stream).askUsableReplicas(ctx, q)
+	found, err := ask(ctx, q)
 	switch {
 	case isUnusable(err):
 	case err != nil:
@@ -33,7 +39,7 @@ func Page(ctx context.Context, nc *nats.Conn, stream string, q Query) ([]Message
 	default:
 		q.Batch = 1 // Another replica will probably have the rest.
 	}
-	return pageFromLeader(q, getter(ctx, nc, stream))
+	return pageFromLeader(q, get)
 }
 
 // pageFromLeader assembles the page for a NextBySubj query from single messages.
@@ -68,7 +74,7 @@ func PeekPage(ctx context.Context, nc *nats.Conn, stream string, q Query) ([]Mes
 	if len(q.MultiLast) > 0 {
 		return r.lastFromLeader(ctx, q)
 	}
-	return pageFromLeader(q, func(q Query) (Message, bool, error) { return Peek(ctx, nc, stream, q) })
+	return pageFromLeader(q, func(q Query) (Message, bool, error) { return peek(ctx, nc, stream, q) })
 }
 
 // lastFromLeader assembles the page for a MultiLast query from single messages. Like a replica's, the page is complete up
@@ -79,7 +85,7 @@ func (r reader) lastFromLeader(ctx context.Context, q Query) (page []Message, er
 		return nil, err
 	}
 	for _, subject := range q.MultiLast {
-		m, ok, err := Peek(ctx, r.nc, r.stream, Query{LastBySubj: subject})
+		m, ok, err := peek(ctx, r.nc, r.stream, Query{LastBySubj: subject})
 		if err != nil {
 			return nil, err
 		}
@@ -130,8 +136,12 @@ func getter(ctx context.Context, nc *nats.Conn, stream string) getFunc {
 // server counts them for the header of a batched read, so the cost does not grow with their number unless direct gets
 // are unavailable.
 func Count(ctx context.Context, nc *nats.Conn, stream string, q Query) (n int, first Message, err error) {
+	r := readerOf(nc, stream)
+	if err := r.renewLease(ctx); err != nil {
+		return 0, first, err
+	}
 	for q.Batch = 1; ; {
-		page, err := Page(ctx, nc, stream, q)
+		page, err := r.readPage(ctx, q, r.askFreshestReplica)
 		if len(page) == 0 {
 			return n, first, err
 		}
@@ -140,7 +150,7 @@ func Count(ctx context.Context, nc *nats.Conn, stream string, q Query) (n int, f
 			first = m
 		}
 		if !m.uncounted {
-			return n + m.Pending(), first, readerOf(nc, stream).renewLease(ctx)
+			return n + m.Pending(), first, nil
 		}
 		q.Seq, q.StartTime = m.Seq+1, nil
 	}

@@ -2,21 +2,9 @@ package read
 
 import (
 	"context"
-	"errors"
-	"math"
 
 	"github.com/nats-io/nats.go"
 )
-
-// Exists reports whether a stream that allows direct gets appears to exist. It suits a poll for a stream that is created
-// on first use: unlike a request for its info, it does not count as an API error of the account if there is none.
-func Exists(ctx context.Context, nc *nats.Conn, stream string) (bool, error) {
-	_, err := readerOf(nc, stream).askReplicas(ctx, Query{Seq: math.MaxInt64})
-	if errors.Is(err, errNoReplica) {
-		return false, nil
-	}
-	return err == nil, err
-}
 
 // A poll may be answered by a replica that lags behind the one that was probed. Polling therefore continues for
 // settleRounds after the last new message, and is repeated once in every recheckRounds.

@@ -1,7 +1,6 @@
 package read
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,23 +75,35 @@ func awaitLease(ctx context.Context, nc *nats.Conn, describe func() (*jetstream.
 		if err != nil {
 			return time.Time{}, err
 		}
-		if age, ok := QuorumAge(group); ok {
-			timeout := defaultElectionTimeout
-			if group != nil && len(group.Replicas) > 0 {
-				timeout = ElectionTimeout(ctx, nc)
-			}
-			// The rest of the timeout allows for the time that the replies of the followers have taken.
-			if left := timeout*3/4 - age; left > 0 {
-				return asked.Add(left), nil
-			}
+		if left := leaseLeft(ctx, nc, group); left > 0 {
+			return asked.Add(left), nil
 		}
 		if time.Since(start) >= natsio.RequestTimeout || !natsio.Sleep(ctx, leasePollInterval) {
-			if errors.Is(ctx.Err(), context.Canceled) {
-				return time.Time{}, ctx.Err()
-			}
-			return time.Time{}, fmt.Errorf("%w (%w)", ErrNoQuorum, context.DeadlineExceeded)
+			return time.Time{}, giveUp(ctx, ErrNoQuorum)
 		}
 	}
+}
+
+// giveUp returns the error of a wait that was canceled, or that has timed out for a reason.
+func giveUp(ctx context.Context, reason error) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	return fmt.Errorf("%w (%w)", reason, context.DeadlineExceeded)
+}
+
+// leaseLeft returns how much longer the server that has described a Raft group was certain to remain its leader.
+func leaseLeft(ctx context.Context, nc *nats.Conn, group *jetstream.ClusterInfo) time.Duration {
+	age, ok := QuorumAge(group)
+	if !ok {
+		return 0
+	}
+	timeout := defaultElectionTimeout
+	if group != nil && len(group.Replicas) > 0 {
+		timeout = ElectionTimeout(ctx, nc)
+	}
+	// The rest of the timeout allows for the time that the replies of the followers have taken.
+	return timeout*3/4 - age
 }
 
 // ElectionTimeout returns the election timeout of the servers of nc. An embedded server with fast failover announces
@@ -147,15 +158,4 @@ func ConfirmCluster(ctx context.Context, nc *nats.Conn, cluster wire.Cluster) er
 		return err
 	}
 	return nil // There is no such cluster, or this user cannot see it.
-}
-
-// confirmMissingStream returns err, unless it says that a stream of a cluster does not exist and that cannot be confirmed.
-func (r reader) confirmMissingStream(ctx context.Context, err error) error {
-	if natsio.Code(err) != jetstream.JSErrCodeStreamNotFound {
-		return err
-	}
-	if cluster, layout, ok := wire.ParseStream(r.stream); ok && layout.Stream != wire.Members {
-		return cmp.Or(ConfirmCluster(ctx, r.nc, cluster), err)
-	}
-	return err
 }

@@ -80,13 +80,15 @@ func expectNoAnswers(t *testing.T, nc *nats.Conn, seq uint64) {
 	rest := Query{Seq: seq, NextBySubj: ">", Batch: 10}
 	var reads sync.WaitGroup
 	for name, read := range map[string]func() error{
-		"Get":      func() error { _, _, err := Get(ctx, nc, "S", Query{LastBySubj: "s.new"}); return err },
-		"Find":     func() error { _, _, err := Find(ctx, nc, "S", seq); return err },
-		"Page":     func() error { _, err := Page(ctx, nc, "S", rest); return err },
-		"Count":    func() error { _, _, err := Count(ctx, nc, "S", Query{Seq: 1, NextBySubj: ">"}); return err },
-		"NextEach": func() error { _, err := NextEach(ctx, nc, "S", []uint64{seq}); return err },
-		"GetRange": func() error { _, err := GetRange(ctx, nc, "S", seq, 1); return err },
-		"Info":     func() error { _, err := Info(ctx, js, "S", ">"); return err },
+		"Get":           func() error { _, _, err := Get(ctx, nc, "S", Query{LastBySubj: "s.new"}); return err },
+		"Find":          func() error { _, _, err := Find(ctx, nc, "S", seq); return err },
+		"Page":          func() error { _, err := Page(ctx, nc, "S", rest); return err },
+		"Count":         func() error { _, _, err := Count(ctx, nc, "S", Query{Seq: 1, NextBySubj: ">"}); return err },
+		"NextEach":      func() error { _, err := NextEach(ctx, nc, "S", []uint64{seq}); return err },
+		"GetRange":      func() error { _, err := GetRange(ctx, nc, "S", seq, 1); return err },
+		"Info":          func() error { _, err := Info(ctx, js, "S", ">"); return err },
+		"CountSubjects": func() error { _, _, err := CountSubjects(ctx, nc, "S", ">"); return err },
+		"Consumers":     func() error { _, err := Consumers(ctx, nc, "S"); return err },
 		"All": func() (last error) {
 			for _, err := range All(ctx, nc, "S", rest) {
 				last = err

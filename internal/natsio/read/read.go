@@ -17,8 +17,9 @@ import (
 // All reads of stored messages go through this package, because an answer of NATS proves less than it seems to:
 //
 //   - A direct get goes to one random member of a queue group. That may be a replica that lags or has lost its leader,
-//     a mirror that holds only some subjects, or a machine that is dead. See direct.go.
+//     a mirror that holds only some subjects, or a machine that is dead. See direct.go and stale.go.
 //   - A request to the leader may be answered by one that its peers have already replaced. See quorum.go.
+//   - "Stream not found" and "no responders" have other causes too. See exists.go.
 //   - A search by time may pass over messages. See search.go.
 //
 // A message that a read returns was therefore stored in the stream that was asked, and nothing that matches the query
@@ -79,8 +80,8 @@ func GetLarge(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Mes
 	return r.getConfirmed(ctx, q)
 }
 
-// Peek is like Get, but takes the word of whichever server believes that it leads the stream.
-func Peek(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
+// peek is like Get, but takes the word of whichever server believes that it leads the stream.
+func peek(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	return readerOf(nc, stream).askLeader(ctx, q)
@@ -96,7 +97,7 @@ func (r reader) getConfirmed(ctx context.Context, q Query) (m Message, ok bool, 
 		}
 		m, ok, err = r.askLeader(ctx, q)
 	}
-	return m, ok, r.confirmMissingStream(ctx, err)
+	return m, ok, err
 }
 
 // HeaderOperation marks the tombstone of a key in a KV bucket.

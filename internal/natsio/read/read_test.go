@@ -127,7 +127,7 @@ func TestSlowPage(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
-				nc := natstest.Memory(t).Dial(t)
+				nc := scriptAPI(t, func(string) (string, time.Duration) { return `{"config":{"allow_direct":true}}`, 0 }).Conn()
 				_, err := nc.Subscribe("$JS.API.DIRECT.GET.KV_catga_test", func(m *nats.Msg) {
 					for i := range changes + 1 {
 						time.AfterFunc(time.Duration(i+1)*c.every, func() {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/flight"
@@ -20,7 +21,9 @@ type reader struct {
 // streamCache holds what the earlier reads of a stream through a connection have found out. All of it expires, and losing
 // it costs only time.
 type streamCache struct {
-	renewals flight.Group[struct{}, struct{}] // of the lease
+	renewals         flight.Group[struct{}, struct{}] // of the lease
+	lookups, samples flight.Group[struct{}, bool]
+	configReads      flight.Group[struct{}, jetstream.StreamConfig]
 
 	mu sync.Mutex
 	streamFacts
@@ -34,7 +37,13 @@ type streamFacts struct {
 	lossyUntil    time.Time // Some direct gets go unanswered.
 	mirroredUntil time.Time // A mirror answers some direct gets.
 	unusableUntil time.Time // No direct get reaches a replica.
-	disabledUntil time.Time // The stream is beyond a leaf node, and does not allow direct gets.
+	disabledUntil time.Time // The stream does not allow direct gets.
+	slowUntil     time.Time // Late replies do arrive, so they cause no lookup.
+
+	laggingUntil      time.Time // A follower lags behind a leader that had the next two sequences.
+	firstSeq, lastSeq uint64
+	sampledUntil      time.Time // It is known whether that follower answers direct gets.
+	stale             bool
 
 	shapeUntil                time.Time // The next two fields are known.
 	oneReplica, onePerSubject bool

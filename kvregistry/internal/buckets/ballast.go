@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/internal/storage/ballast"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
@@ -55,8 +56,8 @@ func (s *Store) KeepBallast(ctx context.Context) {
 	b.lastChange.Store(new(time.Now()))
 	ctx, cancel := s.requestContext(ctx, requestTimeout)
 	defer cancel()
-	bucket, err := s.js.Stream(ctx, wire.Stream(s.locks))
-	if err == nil && bucket.CachedInfo().Config.Storage == jetstream.FileStorage {
+	bucket, err := read.CurrentInfo(ctx, s.js, wire.Stream(s.locks))
+	if err == nil && bucket.Config.Storage == jetstream.FileStorage {
 		err = b.Restore(ctx)
 	}
 	b.complete.Store(err == nil && ctx.Err() == nil)

@@ -121,8 +121,10 @@ func (s *Store) Put(ctx context.Context, id string, data []byte, ttl time.Durati
 // Beat writes a heartbeat.
 func (s *Store) Beat(ctx context.Context, id string, h wire.Heartbeat) error {
 	data, _ := json.Marshal(h) // strings cannot fail to encode
-	_, err := s.writeKey(ctx, s.beats, wire.HeartbeatKey(id), data, wire.HeartbeatTTL)
-	return err
+	return read.AbortIfMissing(ctx, s.nc, wire.Stream(s.beats), func(ctx context.Context) error {
+		_, err := s.writeKey(ctx, s.beats, wire.HeartbeatKey(id), data, wire.HeartbeatTTL)
+		return err
+	})
 }
 
 // writeKey writes a key and returns its revision, or 0 if the write was a duplicate.

@@ -262,7 +262,7 @@ func (d *Detector) Done(a Action, now time.Time) []Action {
 	}
 	switch a.Kind {
 	case Probe:
-		if a.Answer == Silent && now.Before(w.busyUntil) || a.Answer == Absent && now.Before(d.reconnectsUntil) {
+		if a.Answer == Silent && now.Before(w.busyUntil) || a.Answer != Alive && now.Before(d.reconnectsUntil) {
 			a.Answer = Unclear
 		}
 		return w.handleProbeResult(a, now)

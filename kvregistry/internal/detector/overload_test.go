@@ -6,7 +6,7 @@ import (
 )
 
 // timeToSuspicion returns how long a monitor that ticks at the given interval takes to suspect a crashed member.
-func timeToSuspicion(d *Detector, start time.Time, interval time.Duration) time.Duration {
+func timeToSuspicion(d *Detector, answer Answer, start time.Time, interval time.Duration) time.Duration {
 	for elapsed := time.Duration(0); elapsed < never; elapsed += interval {
 		now := start.Add(elapsed)
 		for actions := d.Tick(now); len(actions) > 0; actions = actions[1:] {
@@ -14,7 +14,7 @@ func timeToSuspicion(d *Detector, start time.Time, interval time.Duration) time.
 			if a.Kind == Suspect {
 				return elapsed
 			}
-			a.Answer, a.Server = Absent, ServerShared
+			a.Answer, a.Server = answer, ServerShared
 			actions = append(actions, d.Done(a, now)...)
 		}
 	}
@@ -25,7 +25,7 @@ func TestStarvedMonitorNoticesACrash(t *testing.T) {
 	c, start := newCluster(), time.Unix(1e9, 0)
 	c.write("n0", "")
 	c.detectors[0].Tick(start.Add(-time.Second))
-	if took := timeToSuspicion(c.detectors[0], start, 800*time.Millisecond); took > 3*time.Second {
+	if took := timeToSuspicion(c.detectors[0], Absent, start, 800*time.Millisecond); took > 3*time.Second {
 		t.Errorf("suspected after %v", took)
 	}
 }
@@ -35,8 +35,19 @@ func TestMembersGetTimeToReconnectAfterAnOutage(t *testing.T) {
 		c, start := newCluster(), time.Unix(1e9, 0)
 		c.write("n0", "")
 		c.detectors[0].AwaitReconnects(outage, start)
-		if took := timeToSuspicion(c.detectors[0], start, 25*time.Millisecond); took < want || took > want+probeInterval {
+		if took := timeToSuspicion(c.detectors[0], Absent, start, 25*time.Millisecond); took < want || took > want+probeInterval {
 			t.Errorf("after an outage of %v, suspected after %v, want %v", outage, took, want)
 		}
+	}
+}
+
+// Beside a subscriber to a wildcard, the probes of a disconnected member time out.
+func TestSilentMembersGetTimeToReconnectToo(t *testing.T) {
+	c, start := newCluster(), time.Unix(1e9, 0)
+	c.write("n0", "")
+	c.detectors[0].AwaitReconnects(time.Hour, start)
+	took := timeToSuspicion(c.detectors[0], Silent, start, 25*time.Millisecond)
+	if took < maxReconnectWait || took > maxReconnectWait+silentProbes*probeInterval {
+		t.Errorf("suspected after %v", took)
 	}
 }

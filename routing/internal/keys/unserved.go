@@ -35,7 +35,9 @@ import (
 const unservedScanInterval = 30 * time.Second
 
 // listLaneKinds returns the kinds that have messages in LANES, including finished ones.
-func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
+func (k *Keys) listLaneKinds(
+	ctx context.Context, streamExists func(context.Context, *nats.Conn, string) (bool, error),
+) (kinds []string, err error) {
 	stream := k.names.Stream(wire.Lanes)
 	if !access.Allows(ctx, k.nc, "$JS.API.DIRECT.GET."+stream, "$JS.API.STREAM.INFO."+stream, "$JS.API.STREAM.MSG.GET."+stream) {
 		return nil, nil
@@ -43,15 +45,15 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var info *jetstream.StreamInfo
-	exists, err := read.Exists(ctx, k.nc, stream)
+	exists, err := streamExists(ctx, k.nc, stream)
 	if err == nil && !exists {
-		return nil, read.ConfirmCluster(ctx, k.nc, k.names)
+		return nil, nil
 	}
 	if err == nil {
 		info, err = read.Info(ctx, k.js, stream, k.names.Subject(wire.LaneQueue, ">"))
 	}
 	switch {
-	case errors.Is(err, natsio.ErrDenied), errors.Is(err, nats.ErrNoResponders), errors.Is(err, jetstream.ErrStreamNotFound):
+	case errors.Is(err, natsio.ErrDenied), errors.Is(err, jetstream.ErrStreamNotFound):
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -66,7 +68,7 @@ func (k *Keys) listLaneKinds(ctx context.Context) (kinds []string, err error) {
 
 // UndispatchedLanes returns the backlog in LANES, by kind, of all kinds except those that a dispatcher has reported.
 func (k *Keys) UndispatchedLanes(ctx context.Context, reported []string) (map[string]overview.Waiting, error) {
-	kinds, err := k.listLaneKinds(ctx)
+	kinds, err := k.listLaneKinds(ctx, read.Exists)
 	all := map[string]overview.Waiting{}
 	for _, kind := range kinds {
 		if slices.Contains(reported, kind) {
@@ -100,7 +102,7 @@ func (k *Keys) superviseUnserved(ctx context.Context) {
 	for natsio.Sleep(ctx, unservedScanInterval) {
 		var kinds []string
 		if slices.ContainsFunc(ownKinds, k.isSupervising) {
-			kinds, _ = k.listLaneKinds(ctx) // The next scan tries again.
+			kinds, _ = k.listLaneKinds(ctx, read.PeekExists) // The next scan tries again.
 		}
 		before := unserved
 		unserved = map[string]*delivery.Expiry{}

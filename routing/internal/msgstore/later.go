@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -82,12 +82,11 @@ func (s *Store) reserveLaterShare(ctx context.Context, l *laterUsage, size int, 
 		return time.Time{}, ctx.Err()
 	}
 	if start := time.Now(); start.Sub(l.refreshedAt) > usageMaxAge {
-		stream, err := s.JS.Stream(ctx, s.Stream(l.stream))
+		i, err := read.PeekInfo(ctx, s.JS, s.Stream(l.stream))
 		if err != nil {
-			return start, fmt.Errorf("read the size of %s: %w", s.Stream(l.stream),
-				access.ExplainTimeout(s.NC, err, "$JS.API.STREAM.INFO."+s.Stream(l.stream)))
+			return start, fmt.Errorf("read the size of %s: %w", s.Stream(l.stream), err)
 		}
-		i, now := stream.CachedInfo(), time.Now()
+		now := time.Now()
 		l.refreshedAt, l.used, l.limit = now, int(i.State.Bytes), int(i.Config.MaxBytes)
 		l.clockOffset = i.TimeStamp.Sub(start.Add(now.Sub(start) / 2))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 )
 
 // A cluster-wide pause is an empty message in LATER. That stream accepts it even when the queues are full, backups
@@ -24,11 +25,7 @@ func (s *Store) SetPaused(ctx context.Context, kind string, paused bool) error {
 			_, err = s.Purge(ctx, Later, subject, 0)
 			return err
 		}
-		_, err = s.publishOnce(ctx, &nats.Msg{Subject: subject, Header: nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}}})
-		if natsio.IsRevisionConflict(err) {
-			return nil
-		}
-		return err
+		return s.publishIfAbsent(ctx, nats.NewMsg(subject))
 	})
 	if err != nil {
 		return err
@@ -46,4 +43,17 @@ func (s *Store) ReadPauses(ctx context.Context) (map[string]time.Time, error) {
 		since[strings.TrimPrefix(m.Subject, s.names.PauseSubject(""))] = m.Time
 	}
 	return since, nil
+}
+
+// publishIfAbsent makes one attempt to store m, and also returns nil if its subject already has a message. A deposed leader
+// can still hold a message that the quorum has removed, so its refusal is confirmed with a read.
+func (s *Store) publishIfAbsent(ctx context.Context, m *nats.Msg) error {
+	_, err := write.Publish(ctx, s.JS, m, jetstream.WithExpectLastSequencePerSubject(0))
+	if !natsio.IsRevisionConflict(err) {
+		return err
+	}
+	if _, ok, err := read.Last(ctx, s.NC, s.names.StreamOf(m.Subject), m.Subject); ok || err != nil {
+		return err
+	}
+	return fmt.Errorf("the message on %s was removed concurrently", m.Subject)
 }

@@ -2,9 +2,7 @@ package msgstore
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"math"
 	"math/bits"
 	"strings"
@@ -14,7 +12,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/cron"
 	"github.com/catga/catga-go/internal/risk"
@@ -54,9 +51,8 @@ var (
 // laterInfo is the state of LATER.
 type laterInfo struct {
 	jetstream.StreamInfo
-	Schedules int                 `json:"total"`
-	Error     *jetstream.APIError `json:"error"`
-	readAt    time.Time           // TimeStamp, by this node's clock
+	Schedules int
+	readAt    time.Time // TimeStamp, by this node's clock
 }
 
 // scheduleCount is the number of schedules that LATER held when its last sequence was lastSeq.
@@ -89,26 +85,16 @@ func (s *Store) estimateLater(ctx context.Context) (*laterInfo, error) {
 	return s.inspectLater(ctx)
 }
 
-// inspectLater returns the state of LATER. nats.go would download the name of every schedule to count them, so this
-// asks for a page of names beyond the last one.
+// inspectLater returns the state of LATER, and counts its schedules.
 func (s *Store) inspectLater(ctx context.Context) (*laterInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
-	subject := "$JS.API.STREAM.INFO." + s.Stream(Later)
-	request := fmt.Appendf(nil, `{"subjects_filter":%q,"offset":%d}`, s.names.ScheduleSubject("*"), math.MaxInt32)
-	reply, err := s.NC.RequestWithContext(ctx, subject, request)
+	info, schedules, err := read.CountSubjects(ctx, s.NC, s.Stream(Later), s.names.ScheduleSubject("*"))
 	if err != nil {
-		return nil, access.ExplainTimeout(s.NC, err, subject)
-	}
-	info := laterInfo{readAt: time.Now()}
-	if err := json.Unmarshal(reply.Data, &info); err != nil {
 		return nil, err
 	}
-	if info.Error != nil {
-		return nil, info.Error
-	}
-	s.laterUsage.schedules.Store(&scheduleCount{schedules: info.Schedules, lastSeq: info.State.LastSeq, at: info.TimeStamp})
-	return &info, nil
+	s.laterUsage.schedules.Store(&scheduleCount{schedules: schedules, lastSeq: info.State.LastSeq, at: info.TimeStamp})
+	return &laterInfo{StreamInfo: *info, Schedules: schedules, readAt: time.Now()}, nil
 }
 
 // tickShare returns how many bytes the ticks of one schedule may occupy. It rounds the number of schedules up to a

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/storage"
@@ -169,7 +170,11 @@ func (s *Store) putAfterFailure(ctx context.Context, m *nats.Msg, err error) err
 		return outcome.NotDelivered(nats.ErrConnectionClosed)
 	}
 	err = s.resender.Retry(ctx, m.Subject, func(ctx context.Context) error {
-		duplicate, err := s.publishOnce(ctx, m)
+		publish := s.publishOnce
+		if unconfirmed != nil {
+			publish = s.publishUnlessMissing
+		}
+		duplicate, err := publish(ctx, m)
 		switch {
 		case duplicate && unconfirmed == nil:
 			return outcome.ErrDuplicate
@@ -217,4 +222,13 @@ func (s *Store) publishOnce(ctx context.Context, m *nats.Msg) (duplicate bool, e
 		return false, err
 	}
 	return ack.Duplicate, nil
+}
+
+// publishUnlessMissing is publishOnce after an unanswered attempt, which may mean that the stream has been deleted.
+func (s *Store) publishUnlessMissing(ctx context.Context, m *nats.Msg) (duplicate bool, err error) {
+	err = read.AbortIfMissing(ctx, s.NC, s.names.StreamOf(m.Subject), func(ctx context.Context) (err error) {
+		duplicate, err = s.publishOnce(ctx, m)
+		return err
+	})
+	return duplicate, err
 }

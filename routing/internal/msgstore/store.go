@@ -99,17 +99,17 @@ func Open(ctx context.Context, nc *nats.Conn, c Config) (*Store, error) {
 	if err := s.Provision(ctx); err != nil {
 		return nil, err
 	}
-	work, err := js.Stream(ctx, s.Stream(Work))
+	work, err := provision.Describe(ctx, js, s.Stream(Work))
 	if err != nil {
 		return nil, fmt.Errorf("look up stream %s: %w", s.Stream(Work), err)
 	}
-	workConfig := work.CachedInfo().Config
+	workConfig := work.Config
 	s.atomicBatches = workConfig.AllowAtomicPublish && workConfig.Replicas == 1
 	if workConfig.Replicas > 1 {
 		s.resender = write.NewResender(js, s.names.StreamOf)
 	}
 	if len(c.Kinds) > 0 {
-		s.Naming, err = provision.ChooseNaming(ctx, js, c.Streams, s.names, work.CachedInfo(), c.Node, c.Kinds)
+		s.Naming, err = provision.ChooseNaming(ctx, js, c.Streams, s.names, work, c.Node, c.Kinds)
 	} else {
 		s.Naming, err = wire.ParseNaming(workConfig.Metadata) // A pure sender may lack the permissions for a probe.
 	}

@@ -52,7 +52,7 @@ func (s *Store) PutTimer(ctx context.Context, e *Entry, name string, delay time.
 		if _, err := s.publishOnce(ctx, m); !natsio.IsRevisionConflict(err) {
 			return err
 		}
-		other, exists, err := read.Get(ctx, s.NC, s.Stream(Waits), read.Query{LastBySubj: m.Subject})
+		other, exists, err := read.Last(ctx, s.NC, s.Stream(Waits), m.Subject) // The refusal may be a deposed leader's.
 		if otherDue, _ := cron.At(other.Header.Get(wire.HeaderSchedule)); !exists || otherDue.Sub(due) <= sameWaitTolerance {
 			return err
 		}

@@ -120,7 +120,7 @@ func (q *Queue) lookForTimers(ctx context.Context, announced <-chan *nats.Msg) {
 	stream := q.Stream(msgstore.Waits)
 	// Permissions that predate WAITS must not cause violations in a cluster that has no waiting jobs.
 	for access.Allows(ctx, q.NC, "$JS.API.DIRECT.GET."+stream) && !q.timers.pulling.Load() {
-		if exists, _ := read.Exists(ctx, q.NC, stream); exists {
+		if exists, _ := read.PeekExists(ctx, q.NC, stream); exists {
 			if err := q.pullTimers(ctx); err == nil || errors.Is(err, natsio.ErrDenied) {
 				return
 			}

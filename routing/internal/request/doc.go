@@ -7,7 +7,7 @@
 //     at least every 5 s, and every 100 ms while the node is leaving.
 //  2. The node resends its reply, or reports "running" or "never-seen". After "never-seen" it rejects the request
 //     should it still arrive, so the caller can safely try another node.
-//  3. If a query has no responders, the membership view decides. The caller keeps waiting for a live node; if the node
+//  3. If nobody answers a query, the membership view decides. The caller keeps waiting for a live node; if the node
 //     is gone, the outcome of the call is unknown.
 //
 // An idempotent call with an unknown outcome is retried, on another node if there is one.

@@ -1,0 +1,45 @@
+package read
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// Streams returns the confirmed state of the streams whose names match. Unlike the listing of nats.go, it fails if one of
+// them does not respond or has no quorum, or if the server is cut off from the quorum of the cluster.
+func Streams(ctx context.Context, nc *nats.Conn, c wire.Cluster, match func(name string) bool) ([]*jetstream.StreamInfo, error) {
+	const subject = "$JS.API.STREAM.LIST"
+	var all []*jetstream.StreamInfo
+	for offset := 0; ; {
+		var page struct {
+			Streams      []*jetstream.StreamInfo
+			Missing      []string
+			Total, Limit int
+		}
+		if err := natsio.RequestAPI(ctx, nc, subject, fmt.Appendf(nil, `{"offset":%d}`, offset), &page); err != nil {
+			return nil, access.ExplainTimeout(nc, err, subject)
+		}
+		for _, info := range page.Streams {
+			if leaseLeft(ctx, nc, info.Cluster) <= 0 {
+				page.Missing = append(page.Missing, info.Config.Name)
+			} else if match(info.Config.Name) {
+				all = append(all, info)
+			}
+		}
+		if i := slices.IndexFunc(page.Missing, match); i >= 0 {
+			return nil, fmt.Errorf("stream %s: %w", page.Missing[i], ErrNoQuorum)
+		}
+		offset += page.Limit
+		if page.Limit == 0 || offset >= page.Total {
+			return all, ConfirmCluster(ctx, nc, c)
+		}
+	}
+}
