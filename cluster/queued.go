@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/encoding/headers"
 	"github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -183,7 +184,7 @@ func (q QueuedMessages) withInspector(op string, do func(*queued.Inspector) erro
 
 func (f QueuedFilter) convert() queued.Filter {
 	out := queued.Filter{
-		Kind: f.Kind, Group: f.Group, Key: f.Key, Lane: f.Lane, Node: f.Node, ID: f.ID, State: queued.State(f.State),
+		Kind: f.Kind, Group: f.Group, Key: f.Key, Lane: f.Lane, Node: f.Node, ID: f.ID, State: waiting.State(f.State),
 		Header: f.Header, SentBefore: f.SentBefore, After: f.Cursor, Limit: f.Limit, All: f.All,
 	}
 	if f.Progress != nil {

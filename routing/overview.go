@@ -6,6 +6,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
@@ -33,27 +34,24 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 	}
 	for kind, k := range r.currentRunners() {
 		a.Failures[kind] = k.Failures(time.Now())
-		addRetries(a.Retries, map[string]overview.Retries{kind: k.LocalRetries()})
+		a.AddRetries(kind, k.LocalRetries())
 	}
 	if all := r.components.Load(); all != nil {
-		a.Keyed, a.KeyedPast = all.keys.Backlog(ctx), all.keys.PastBacklog(time.Now())
-		a.Keys = append(all.keys.NotableKeys(ctx), all.groups.NotableKeys(ctx)...)
-		a.Flows = append(all.keys.Flows(ctx), all.groups.Flows(r.cfg.Node)...)
-		addRetries(a.Retries, all.keys.Retries(ctx))
-		addRetries(a.Retries, all.groups.Retries(ctx))
+		all.keys.Report(ctx, &a)
+		all.groups.Report(ctx, &a)
 		a.Mail, a.Broadcasts, a.Work = all.queue.Unstarted(ctx)
 		a.Holds = all.limiter.Holds()
-		a.Undispatched, a.UndispatchedLanes = all.keys.UndispatchedBacklog, all.keys.UndispatchedLanes
 	}
 	return a
 }
 
-func addRetries(sum, more map[string]overview.Retries) {
-	for kind, r := range more {
-		if r != (overview.Retries{}) {
-			sum[kind] = sum[kind].Plus(r)
-		}
+// CountUndispatched is an [overview.UndispatchedCounter].
+func (r internals) CountUndispatched(ctx context.Context, answers map[string]overview.Answer) (keyed, lanes waiting.Backlogs, err error) {
+	all, err := r.openComponents()
+	if err != nil {
+		return nil, nil, err
 	}
+	return all.keys.CountUndispatched(ctx, answers)
 }
 
 // Past returns this node's activity in the 15 minutes before now, by kind. It exists for package cluster; applications

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -35,8 +36,8 @@ type pauseRequest struct {
 	Resume bool   `json:"resume,omitempty"`
 }
 
-// BacklogCounter reads backlogs from NATS and returns them by kind.
-type BacklogCounter func(context.Context) (map[string]Waiting, error)
+// UndispatchedCounter reads the backlogs of keys and lanes that none of the answers covers, by kind.
+type UndispatchedCounter func(context.Context, map[string]Answer) (keyed, lanes waiting.Backlogs, err error)
 
 // Node is the local node, which queries the other members and answers their queries. Package routing implements it.
 type Node interface {
@@ -79,7 +80,7 @@ func Answers(node func() Node, leads func() []string) map[string]func(ctx contex
 }
 
 // Of builds the overview of a cluster from its streams and the reports of all members.
-func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, error) {
+func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node, countUndispatched UndispatchedCounter) (Overview, error) {
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return Overview{}, err
@@ -91,7 +92,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	var unread error
 	both.Go(func() { waits, unread = readBacklogs(ctx, nc, cluster) })
 	later := laterReader{js, wire.Cluster(cluster)}
-	var due map[string]Waiting
+	var due waiting.Backlogs
 	var dueErr error
 	both.Go(func() { due, dueErr = later.readDue(ctx) })
 	var retries map[string]Retries
@@ -107,26 +108,10 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 		return Overview{}, err
 	}
 	waits.Due, waits.Retries, waits.HasMoreRetries = due, retries, hasMoreRetries
-	if waits.Keyed, err = countUndispatched(ctx, n, answers); err != nil {
-		return Overview{}, fmt.Errorf("count keyed messages: %w", err)
-	}
-	if waits.Lanes, err = countUndispatchedLanes(ctx, n, answers); err != nil {
-		return Overview{}, fmt.Errorf("count the messages in lanes: %w", err)
+	if waits.Keyed, waits.Lanes, err = countUndispatched(ctx, answers); err != nil {
+		return Overview{}, fmt.Errorf("count keyed messages and the messages in lanes: %w", err)
 	}
 	return New(waits, answers, silent, time.Now()).withSubscriptions(lags), nil
-}
-
-// countUndispatched returns the keyed backlog if no node is there to report it.
-func countUndispatched(ctx context.Context, n Node, answers map[string]Answer) (map[string]Waiting, error) {
-	for _, a := range answers {
-		if len(a.Keyed) > 0 {
-			return nil, nil
-		}
-	}
-	if count := n.Report(ctx).Undispatched; count != nil {
-		return count(ctx)
-	}
-	return nil, nil
 }
 
 // History returns the recent activity of the given nodes, or of all members if ids is empty, by node and kind. Nodes

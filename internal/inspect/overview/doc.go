@@ -1,5 +1,5 @@
 // Package overview combines the state of a cluster's streams and the reports of its nodes into backlog and handler
-// statistics for the whole cluster.
+// statistics for the whole cluster. Package waiting decides the state of each message.
 //
 // # Source files
 //

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
@@ -31,18 +32,10 @@ type Failure struct {
 	LastError         string
 }
 
-// FailingMessage is an unfinished message whose attempts have failed.
-type FailingMessage struct {
-	ID        string
-	Attempts  int
-	Since     time.Time // When the first attempt failed.
-	LastError string    // Empty if only the node that ran the attempt knows it.
-}
-
 // Retries describes the unfinished messages of a kind that have failed.
 type Retries struct {
-	Messages int            // Those that are in backoff.
-	Longest  FailingMessage `json:",omitzero"` // The one that has been failing repeatedly for the longest time.
+	Messages int             // Those that are in backoff.
+	Longest  waiting.Failure `json:",omitzero"` // The one that has been failing repeatedly for the longest time.
 	// Snoozed counts the events that are snoozed and have not failed. They are part of the lag, but not of the backlog.
 	Snoozed int `json:",omitempty"`
 	// OldestOther is set for a subscription that has assigned, failed or snoozed events, because those are the oldest of
@@ -58,15 +51,14 @@ type Retries struct {
 	Unfinished groupstate.Count `json:",omitzero"`
 }
 
-// RetriesOf describes a single message.
-func RetriesOf(m FailingMessage, inBackoff bool) (r Retries) {
-	if inBackoff {
-		r.Messages = 1
+// RetriesOf returns the failed messages of a tally.
+func RetriesOf(t waiting.Tally) Retries { return Retries{Messages: t.Retrying, Longest: t.Longest} }
+
+// AddRetries adds to the retries of a kind.
+func (a *Answer) AddRetries(kind string, r Retries) {
+	if r != (Retries{}) {
+		a.Retries[kind] = a.Retries[kind].Plus(r)
 	}
-	if m.Attempts >= meter.RepeatedAttempts {
-		r.Longest = m
-	}
-	return r
 }
 
 // Plus returns the retries of both.
@@ -78,9 +70,7 @@ func (r Retries) Plus(o Retries) Retries {
 	r.OldestOther = cmp.Or(r.OldestOther, o.OldestOther) // A subscription has one dispatcher.
 	r.NewestAssigned = cmp.Or(r.NewestAssigned, o.NewestAssigned)
 	r.Unfinished = cmp.Or(r.Unfinished, o.Unfinished)
-	if o.Longest.Attempts > 0 && (r.Longest.Attempts == 0 || o.Longest.Since.Before(r.Longest.Since)) {
-		r.Longest = o.Longest
-	}
+	r.Longest = r.Longest.Longer(o.Longest)
 	return r
 }
 

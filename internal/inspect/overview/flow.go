@@ -2,10 +2,10 @@ package overview
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -13,46 +13,14 @@ import (
 // Listed is how many lanes, long keys and failing keys an overview lists for each kind.
 const Listed = 10
 
-// Bottleneck names the limit that holds messages back. cluster.Bottleneck documents the values.
-type Bottleneck string
-
-// The bottlenecks.
-const (
-	KindRate        Bottleneck = "kind-rate"
-	LaneRate        Bottleneck = "lane-rate"
-	LaneConcurrency Bottleneck = "lane-concurrency"
-	ClusterLimit    Bottleneck = "cluster-limit"
-	Slots           Bottleneck = "slots"
-	PerLane         Bottleneck = "per-lane"
-	Backoff         Bottleneck = "backoff"
-)
-
-// Hold says which limit holds messages back, and since when. It is zero if none does.
-type Hold struct {
-	By    Bottleneck
-	Since time.Time
-}
-
-// Next returns the hold after the bottleneck has become by, which is empty if messages are no longer held back. Limits
-// often take turns, such as a rate and a concurrency, so only the end of the hold resets its start.
-func (h Hold) Next(by Bottleneck, now time.Time) Hold {
-	switch {
-	case by == "":
-		return Hold{}
-	case h.By == "":
-		return Hold{by, now}
-	}
-	return Hold{by, h.Since}
-}
-
 // Flow is the state of a kind's flow control. cluster.FlowOverview documents the fields.
 type Flow struct {
 	Kind, Dispatcher   string
 	Rate, ClusterLimit int
 	Per                time.Duration
-	Waiting            Waiting
+	Waiting            waiting.Backlog
 	Running, Lanes     int
-	Held               Hold
+	Held               waiting.Hold
 	Largest            []Lane
 	Unlimited          []string
 	// NewestAssigned is when the newest message was stored that the dispatcher of lanes has assigned to a worker.
@@ -62,20 +30,35 @@ type Flow struct {
 // Lane is the state of one lane. cluster.LaneOverview documents the fields.
 type Lane struct {
 	Lane    string
-	Waiting Waiting
+	Waiting waiting.Backlog
 	Running int
 	Limit   flow.LaneLimit
 	Full    bool
-	Held    Hold
+	Held    waiting.Hold
 }
 
 // Key is the state of one key. cluster.KeyOverview documents the fields.
 type Key struct {
 	Kind, Key             string
-	Waiting               Waiting
+	Waiting               waiting.Backlog
 	Attempts              int
 	MessageID, LastError  string
 	FailingSince, RetryAt time.Time
+}
+
+// AppendKey adds a key with the given first message and length to the candidates for SelectKeys.
+func AppendKey(all []Key, name string, head waiting.Message, length int) []Key {
+	k := Key{Kind: head.Kind, Key: name, Waiting: waiting.Backlog{Messages: length, Oldest: head.Stored}, Attempts: head.Failures}
+	if head.Failures > 0 {
+		k.MessageID, k.LastError = head.Failure.ID, head.Failure.LastError
+		k.FailingSince, k.RetryAt = head.Failure.Since, head.Due
+	} else if length == 1 {
+		return all
+	}
+	if len(all)%1024 == 0 { // Selecting early bounds the memory and the cost of sorting.
+		all = SelectKeys(all)
+	}
+	return append(all, k)
 }
 
 // SelectKeys returns, for each kind, the keys with the longest queues and the failing keys with the oldest messages. They
@@ -107,7 +90,7 @@ func SelectKeys(all []Key) (selected []Key) {
 
 // combineFlows returns the flow control of each kind that has any, sorted by kind. A kind that has only a cluster limit
 // has no dispatcher, so its state is inferred from its work queue.
-func combineFlows(work map[string]Waiting, answers map[string]Answer) (all []Flow) {
+func combineFlows(work waiting.Backlogs, answers map[string]Answer) (all []Flow) {
 	flows := map[string]Flow{}
 	for _, a := range answers {
 		for kind, limit := range a.ClusterLimits {
@@ -120,9 +103,9 @@ func combineFlows(work map[string]Waiting, answers map[string]Answer) (all []Flo
 	}
 	for kind, f := range flows {
 		if f.Waiting.Messages > 0 {
-			f.Held = Hold{Slots, f.Waiting.Oldest}
+			f.Held = waiting.Hold{By: waiting.Slots, Since: f.Waiting.Oldest}
 			if f.ClusterLimit <= countActiveSlots(kind, answers) {
-				f.Held.By = ClusterLimit
+				f.Held.By = waiting.ClusterLimit
 			}
 			flows[kind] = f
 		}
@@ -163,7 +146,7 @@ func (f Flow) withUnstarted(answers map[string]Answer) Flow {
 		}
 	}
 	if canWait && unstarted > 0 && !f.NewestAssigned.IsZero() {
-		f.Waiting = f.Waiting.Plus(Waiting{unstarted, f.NewestAssigned})
+		f.Waiting = f.Waiting.Plus(waiting.Backlog{Messages: unstarted, Oldest: f.NewestAssigned})
 		f.Running -= unstarted
 	}
 	return f
@@ -179,24 +162,4 @@ func countActiveSlots(kind string, answers map[string]Answer) (slots int) {
 		}
 	}
 	return slots
-}
-
-// LaneCounter reads the backlogs in lanes from NATS and returns them by kind, except for the given kinds.
-type LaneCounter func(ctx context.Context, except []string) (map[string]Waiting, error)
-
-// countUndispatchedLanes returns the backlogs in lanes that no dispatcher has reported.
-func countUndispatchedLanes(ctx context.Context, n Node, answers map[string]Answer) (map[string]Waiting, error) {
-	var reported []string
-	for _, a := range answers {
-		for _, f := range a.Flows {
-			reported = append(reported, f.Kind)
-		}
-	}
-	// A canceled context makes the node skip its dispatchers, whose reports are not needed here.
-	canceled, cancel := context.WithCancel(ctx)
-	cancel()
-	if count := n.Report(canceled).UndispatchedLanes; count != nil {
-		return count(ctx, reported)
-	}
-	return nil, nil
 }

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -54,9 +53,11 @@ func (r laterReader) readRetries(ctx context.Context) (all map[string]Retries, h
 			mu.Lock()
 			defer mu.Unlock()
 			hasMore = hasMore || !complete
-			for _, m := range copies {
-				if kind, retry, ok := r.parseRetry(m); ok {
-					all[kind] = all[kind].Plus(RetriesOf(retry, true))
+			for _, stored := range copies {
+				if m, ok := waiting.InLater(r.names, stored); ok && m.State() == waiting.Retrying {
+					var t waiting.Tally
+					t.Add(m)
+					all[m.Kind] = all[m.Kind].Plus(RetriesOf(t))
 				}
 			}
 		})
@@ -82,26 +83,9 @@ func (r laterReader) readCopies(ctx context.Context, origin wire.Stream) (all []
 	return all, false
 }
 
-// parseRetry returns false for a copy that is no retry: the backup of a running message, one that has never failed, or a
-// dead letter on its way to DEAD.
-func (r laterReader) parseRetry(m read.Message) (kind string, retry FailingMessage, ok bool) {
-	failures, _ := strconv.Atoi(m.Header.Get(wire.HeaderFailures))
-	deliveries, _ := strconv.Atoi(m.Header.Get(wire.HeaderDeliveries))
-	destination := r.names.Destination(m.Header.Get(wire.HeaderScheduleTarget))
-	if family, _ := r.names.ParseSubject(destination); failures == 0 || deliveries > 0 || family == wire.DeadLetter {
-		return "", retry, false
-	}
-	retry = FailingMessage{ID: meter.TruncateText(m.Header.Get(wire.HeaderID)), Attempts: failures}
-	if retry.Since = wire.FailingSince(m.Header); retry.Since.IsZero() { // An older release has stored it.
-		retry.Since = m.Time
-	}
-	_, kind = wire.ParseDestination(destination)
-	return kind, retry, true
-}
-
 // readDue returns the messages that have fallen due and that no node has forwarded yet, by destination.
-func (r laterReader) readDue(ctx context.Context) (map[string]Waiting, error) {
-	due := map[string]Waiting{}
+func (r laterReader) readDue(ctx context.Context) (waiting.Backlogs, error) {
+	due := waiting.Backlogs{}
 	for stream, family := range map[wire.Stream]wire.Family{wire.Later: wire.Due, wire.Waits: wire.Woken} {
 		name := r.names.Stream(stream)
 		request := "$JS.API.CONSUMER.INFO." + name + "." + wire.DueConsumer
@@ -121,7 +105,7 @@ func (r laterReader) readDue(ctx context.Context) (map[string]Waiting, error) {
 	return due, nil
 }
 
-func (r laterReader) addDue(ctx context.Context, due map[string]Waiting, stream, filter string) error {
+func (r laterReader) addDue(ctx context.Context, due waiting.Backlogs, stream, filter string) error {
 	next := uint64(1)
 	switch c, err := read.Consumer(ctx, r.js, stream, wire.DueConsumer); {
 	case errors.Is(err, jetstream.ErrConsumerNotFound): // No node has ever had a handler.
@@ -139,9 +123,7 @@ func (r laterReader) addDue(ctx context.Context, due map[string]Waiting, stream,
 		if err != nil {
 			return err
 		}
-		if destination := r.names.Destination(subject); n > 0 {
-			due[destination] = due[destination].Plus(Waiting{n, first.Time})
-		}
+		due.Add(r.names.Destination(subject), waiting.Backlog{Messages: n, Oldest: first.Time})
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -67,66 +68,46 @@ type Report struct {
 // unfinished, and only the workers know how many of those are running.
 type Answer struct {
 	Report
-	Keyed     map[string]Waiting // Unfinished keyed messages in this node's partitions, by kind.
-	KeyedRuns map[string]int     // Keyed messages that are running on this node, by kind.
-	Keys      []Key              `json:",omitempty"` // The longest and the failing keys of this node's partitions.
-	Flows     []Flow             `json:",omitempty"` // The lanes that this node dispatches.
+	Keyed     waiting.Backlogs // Unfinished keyed messages in this node's partitions, by kind.
+	KeyedRuns map[string]int   // Keyed messages that are running on this node, by kind.
+	Keys      []Key            `json:",omitempty"` // The longest and the failing keys of this node's partitions.
+	Flows     []Flow           `json:",omitempty"` // The lanes that this node dispatches.
 	// ClusterLimits holds the ClusterLimit of each kind that has one. WorkRuns counts the running work-queue messages of
 	// each kind with a ClusterLimit or a SharedLimit.
 	ClusterLimits map[string]int `json:",omitempty"`
 	WorkRuns      map[string]int `json:",omitempty"`
 	// Holds has the limit that holds back each kind with keyed messages for which this node is the arbiter.
-	Holds map[string]Hold `json:",omitempty"`
+	Holds map[string]waiting.Hold `json:",omitempty"`
 	// Retries has the failed messages that this node dispatches or holds, by kind. It is nil only for an older release.
 	Retries map[string]Retries
 	// Failures has the recent failures of this node's handlers, by kind.
 	Failures map[string]meter.Failures `json:",omitempty"`
 	// These messages have been delivered to this node and are waiting for a handler slot. The maps are indexed by kind.
-	Mail       Waiting            `json:",omitzero"`
-	Broadcasts map[string]Waiting `json:",omitempty"`
-	Work       map[string]Waiting `json:",omitempty"`
+	Mail       waiting.Backlog  `json:",omitzero"`
+	Broadcasts waiting.Backlogs `json:",omitempty"`
+	Work       waiting.Backlogs `json:",omitempty"`
 	// StorageFullSince is the result of storage.ShortageSince.
 	StorageFullSince time.Time `json:",omitzero"`
-	// UndispatchedLanes counts the messages in the lanes of all kinds but the given ones. It is for the local node only.
-	UndispatchedLanes LaneCounter `json:"-"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
 	KeyedPast map[string][]meter.Point `json:",omitempty"`
-	// Undispatched counts the keyed messages of the whole cluster while it has no worker. It is for the local node only,
-	// and is nil if that is not connected.
-	Undispatched BacklogCounter `json:"-"`
 }
 
 // Stored holds the backlogs that the streams report.
 type Stored struct {
-	Work  map[string]Waiting // Work-queue backlogs, by kind.
-	Mail  map[string]Waiting // Mailbox backlogs, by node.
-	Dead  map[string]int     // Dead letters, by kind.
-	Keyed map[string]Waiting // Keyed backlogs that have no dispatcher, by kind.
-	Lanes map[string]Waiting // Backlogs in lanes that have no dispatcher, by kind.
-	Due   map[string]Waiting // Messages that have fallen due and have not been forwarded, by destination.
+	Work  waiting.Backlogs // Work-queue backlogs, by kind.
+	Mail  waiting.Backlogs // Mailbox backlogs, by node.
+	Dead  map[string]int   // Dead letters, by kind.
+	Keyed waiting.Backlogs // Keyed backlogs that have no dispatcher, by kind.
+	Lanes waiting.Backlogs // Backlogs in lanes that have no dispatcher, by kind.
+	Due   waiting.Backlogs // Messages that have fallen due and have not been forwarded, by destination.
 
 	Retries        map[string]Retries // The retries in LATER, by kind.
 	HasMoreRetries bool               // Not all of them were read.
 
 	// UnackedWork and UnackedMail are the delivered messages of consumers from which no node is pulling. They belong to
 	// the backlog if no node has them: a paused node has returned them, or their node is gone.
-	UnackedWork map[string]Waiting
-	UnackedMail map[string]Waiting
-}
-
-// Waiting describes a backlog: messages that are stored and have not started.
-type Waiting struct {
-	Messages int
-	Oldest   time.Time // When the oldest of them was stored.
-}
-
-// Plus returns the combined backlog.
-func (w Waiting) Plus(o Waiting) Waiting {
-	if w.Messages == 0 || o.Messages > 0 && o.Oldest.Before(w.Oldest) {
-		w.Oldest = o.Oldest
-	}
-	w.Messages += o.Messages
-	return w
+	UnackedWork waiting.Backlogs
+	UnackedMail waiting.Backlogs
 }
 
 // New combines the state of the streams with the members' answers. silent holds the errors of the members that did not
@@ -140,8 +121,8 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error, now 
 		}
 		return all[name]
 	}
-	keyed, keyedRuns := map[string]Waiting{}, map[string]int{}
-	waiting := map[string]Waiting{}
+	keyed, keyedRuns := waiting.Backlogs{}, map[string]int{}
+	backlogs := waiting.Backlogs{}
 	maps.Copy(keyed, stored.Keyed)
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		a := answers[node]
@@ -158,15 +139,11 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error, now 
 			k.Running, k.Places = k.Running+s.InFlight, k.Places+s.Places
 		}
 		o.Keys = append(o.Keys, a.Keys...)
-		for name, w := range a.Keyed {
-			keyed[name] = keyed[name].Plus(w)
-		}
+		keyed.AddAll(a.Keyed)
 		for name, n := range a.KeyedRuns {
 			keyedRuns[name] += n
 		}
-		for name, w := range a.Work {
-			waiting[name] = waiting[name].Plus(w)
-		}
+		backlogs.AddAll(a.Work)
 	}
 	for name, n := range stored.Dead {
 		kind(name).Dead = n
@@ -178,44 +155,35 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error, now 
 		}
 	}
 	for name, w := range stored.Work {
-		k, delivered := kind(name), waiting[name]
+		k, delivered := kind(name), backlogs[name]
 		isNoneStarted := k.Running+k.Retrying == stored.Retries[name].Messages
 		if unacked := stored.UnackedWork[name]; isNoneStarted && unacked.Messages > delivered.Messages {
 			delivered = unacked
 		}
 		if w = w.Plus(delivered); w.Messages > 0 {
-			waiting[name] = w
+			backlogs[name] = w
 		}
 	}
 	mail := combineMail(stored, answers)
 	dueByKind := splitDue(stored.Due, mail, hasWorker(answers))
 	for node, w := range mail {
-		if w.Messages > 0 {
-			o.Mail[node] = w.Messages
-			o.OldestMail[node] = w.Oldest
-		}
+		o.Mail[node] = w.Messages
+		o.OldestMail[node] = w.Oldest
 	}
-	o.Flows, o.Keys = combineFlows(waiting, answers), SelectKeys(o.Keys)
+	o.Flows, o.Keys = combineFlows(backlogs, answers), SelectKeys(o.Keys)
 	for _, f := range o.Flows {
-		if f.Dispatcher != "" && f.Waiting.Messages > 0 {
-			waiting[f.Kind] = waiting[f.Kind].Plus(f.Waiting)
+		if f.Dispatcher != "" {
+			backlogs.Add(f.Kind, f.Waiting)
 		}
 	}
-	for name, w := range stored.Lanes {
-		waiting[name] = waiting[name].Plus(w)
-	}
-	for name, w := range combineBroadcasts(answers) {
-		waiting[name] = waiting[name].Plus(w)
-	}
-	for name, w := range dueByKind {
-		waiting[name] = waiting[name].Plus(w)
-	}
+	backlogs.AddAll(stored.Lanes)
+	backlogs.AddAll(combineBroadcasts(answers))
+	backlogs.AddAll(dueByKind)
 	for name, w := range keyed {
-		if w.Messages -= keyedRuns[name]; w.Messages > 0 {
-			waiting[name] = waiting[name].Plus(w)
-		}
+		w.Messages -= keyedRuns[name]
+		backlogs.Add(name, w)
 	}
-	for name, w := range waiting {
+	for name, w := range backlogs {
 		k := kind(name)
 		k.Waiting, k.Oldest = w.Messages, w.Oldest
 	}
@@ -232,23 +200,23 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error, now 
 }
 
 // combineMail returns the backlog of each mailbox. Of its delivered messages, a node knows which have not started.
-func combineMail(stored Stored, answers map[string]Answer) map[string]Waiting {
-	mail := map[string]Waiting{}
-	maps.Copy(mail, stored.Mail)
+func combineMail(stored Stored, answers map[string]Answer) waiting.Backlogs {
+	mail := waiting.Backlogs{}
+	mail.AddAll(stored.Mail)
 	for node, w := range stored.UnackedMail {
 		if _, hasAnswered := answers[node]; !hasAnswered {
-			mail[node] = mail[node].Plus(w)
+			mail.Add(node, w)
 		}
 	}
 	for node, a := range answers {
-		mail[node] = mail[node].Plus(a.Mail)
+		mail.Add(node, a.Mail)
 	}
 	return mail
 }
 
 // combineBroadcasts returns, for each kind, the unstarted broadcasts of the node that is furthest behind.
-func combineBroadcasts(answers map[string]Answer) map[string]Waiting {
-	all := map[string]Waiting{}
+func combineBroadcasts(answers map[string]Answer) waiting.Backlogs {
+	all := waiting.Backlogs{}
 	for _, a := range answers {
 		for kind, w := range a.Broadcasts {
 			if all[kind].Messages == 0 || w.Oldest.Before(all[kind].Oldest) {
@@ -270,8 +238,8 @@ func hasWorker(answers map[string]Answer) bool {
 }
 
 // splitDue returns the due messages by kind, except for those that it adds to the mailboxes in mail.
-func splitDue(due, mail map[string]Waiting, forwarding bool) map[string]Waiting {
-	byKind := map[string]Waiting{}
+func splitDue(due, mail waiting.Backlogs, forwarding bool) waiting.Backlogs {
+	byKind := waiting.Backlogs{}
 	for destination, w := range due {
 		to, kind := wire.ParseDestination(destination)
 		family, _, _ := strings.Cut(destination, ".")
@@ -279,12 +247,12 @@ func splitDue(due, mail map[string]Waiting, forwarding bool) map[string]Waiting 
 		case wire.DeadLetter:
 		case wire.Mailbox:
 			node, _ := to.ToNode()
-			mail[node] = mail[node].Plus(w)
+			mail.Add(node, w)
 		case wire.WorkQueue, wire.LaneQueue, wire.Keyed:
-			byKind[kind] = byKind[kind].Plus(w)
+			byKind.Add(kind, w)
 		default: // An event or a broadcast needs no handler of its own kind, so it waits only for a node that forwards it.
 			if !forwarding {
-				byKind[kind] = byKind[kind].Plus(w)
+				byKind.Add(kind, w)
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 )
 
 // What waits is what the streams have of shared work, and what the nodes hand out of messages with keys and do not run.
@@ -15,14 +16,14 @@ func TestOverviewAddsUp(t *testing.T) {
 	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	later := first.Add(time.Hour)
 	o := New(Stored{
-		Work: map[string]Waiting{"both": {3, later}, "unhandled": {1, first}},
-		Mail: map[string]Waiting{"a": {Messages: 2}},
+		Work: waiting.Backlogs{"both": {Messages: 3, Oldest: later}, "unhandled": {Messages: 1, Oldest: first}},
+		Mail: waiting.Backlogs{"a": {Messages: 2}},
 		Dead: map[string]int{"dead": 4},
 	}, map[string]Answer{
-		"b": {Report: Report{Node: "b", Kinds: []meter.Stats{{Kind: "both", InFlight: 1, Places: 2, Paused: true}}}, Keyed: map[string]Waiting{"both": {5, first}}},
+		"b": {Report: Report{Node: "b", Kinds: []meter.Stats{{Kind: "both", InFlight: 1, Places: 2, Paused: true}}}, Keyed: waiting.Backlogs{"both": {Messages: 5, Oldest: first}}},
 		"a": {
 			Report: Report{Node: "a", Kinds: []meter.Stats{{Kind: "both", InFlight: 3, Places: 2, Retrying: 1}}},
-			Keyed:  map[string]Waiting{"both": {1, later}, "runs": {2, first}}, KeyedRuns: map[string]int{"both": 2, "runs": 2},
+			Keyed:  waiting.Backlogs{"both": {Messages: 1, Oldest: later}, "runs": {Messages: 2, Oldest: first}}, KeyedRuns: map[string]int{"both": 2, "runs": 2},
 		},
 	}, map[string]error{"c": errors.New("no answer")}, later)
 	want := []Kind{
@@ -85,10 +86,10 @@ func TestUnackedMessagesThatNoNodeHoldsAreBacklog(t *testing.T) {
 	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	later := first.Add(time.Hour)
 	o := New(Stored{
-		Work:        map[string]Waiting{"paused": {1, later}, "busy": {1, later}, "started": {}, "abandoned": {}},
-		UnackedWork: map[string]Waiting{"paused": {4, first}, "busy": {2, first}, "started": {1, first}, "abandoned": {3, first}},
-		Mail:        map[string]Waiting{"a": {}, "gone": {Messages: 1}},
-		UnackedMail: map[string]Waiting{"a": {Messages: 2}, "gone": {Messages: 2}},
+		Work:        waiting.Backlogs{"paused": {Messages: 1, Oldest: later}, "busy": {Messages: 1, Oldest: later}, "started": {}, "abandoned": {}},
+		UnackedWork: waiting.Backlogs{"paused": {Messages: 4, Oldest: first}, "busy": {Messages: 2, Oldest: first}, "started": {Messages: 1, Oldest: first}, "abandoned": {Messages: 3, Oldest: first}},
+		Mail:        waiting.Backlogs{"a": {}, "gone": {Messages: 1}},
+		UnackedMail: waiting.Backlogs{"a": {Messages: 2}, "gone": {Messages: 2}},
 	}, map[string]Answer{
 		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "paused"}, {Kind: "busy", InFlight: 2}, {Kind: "started", InFlight: 1}}}},
 	}, nil, later)
@@ -108,11 +109,11 @@ func TestWorkThatWaitsOnANodeIsBacklog(t *testing.T) {
 	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	later := first.Add(time.Hour)
 	o := New(Stored{
-		Work:        map[string]Waiting{"busy": {1, later}, "starved": {}},
-		UnackedWork: map[string]Waiting{"busy": {3, first}, "starved": {2, first}},
+		Work:        waiting.Backlogs{"busy": {Messages: 1, Oldest: later}, "starved": {}},
+		UnackedWork: waiting.Backlogs{"busy": {Messages: 3, Oldest: first}, "starved": {Messages: 2, Oldest: first}},
 	}, map[string]Answer{"a": {
 		Report: Report{Kinds: []meter.Stats{{Kind: "busy", InFlight: 1}, {Kind: "pulling"}, {Kind: "starved"}}},
-		Work:   map[string]Waiting{"busy": {2, first}, "pulling": {1, first}, "starved": {2, first}},
+		Work:   waiting.Backlogs{"busy": {Messages: 2, Oldest: first}, "pulling": {Messages: 1, Oldest: first}, "starved": {Messages: 2, Oldest: first}},
 	}}, nil, later)
 	want := []Kind{
 		{Kind: "busy", Waiting: 3, Oldest: first, Running: 1, Nodes: 1},

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -23,15 +24,15 @@ type consumer struct {
 	stream, name string
 	subject      string // Its filter subject.
 	stored       int    // The messages stored for it, including some that are already handled.
-	record       func(undelivered, unacked Waiting)
+	record       func(undelivered, unacked waiting.Backlog)
 }
 
 // readBacklogs reads the backlogs from the server. The streams' subjects only tell which consumers to ask, because a stream
 // also holds recently handled messages.
 func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, error) {
 	s := Stored{
-		Work: map[string]Waiting{}, UnackedWork: map[string]Waiting{},
-		Mail: map[string]Waiting{}, UnackedMail: map[string]Waiting{}, Dead: map[string]int{},
+		Work: waiting.Backlogs{}, UnackedWork: waiting.Backlogs{},
+		Mail: waiting.Backlogs{}, UnackedMail: waiting.Backlogs{}, Dead: map[string]int{},
 	}
 	js, err := jetstream.New(nc)
 	if err != nil {
@@ -62,11 +63,11 @@ func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, e
 				continue
 			case wire.WorkQueue:
 				c.name = naming.WorkConsumer(rest)
-				c.record = func(undelivered, unacked Waiting) { s.Work[rest], s.UnackedWork[rest] = undelivered, unacked }
+				c.record = func(undelivered, unacked waiting.Backlog) { s.Work[rest], s.UnackedWork[rest] = undelivered, unacked }
 			default:
 				node, _, _ := strings.Cut(rest, ".")
 				c.name, c.subject = naming.NodeConsumer(node), names.Subject(wire.Mailbox, node+".>")
-				c.record = func(undelivered, unacked Waiting) { s.Mail[node], s.UnackedMail[node] = undelivered, unacked }
+				c.record = func(undelivered, unacked waiting.Backlog) { s.Mail[node], s.UnackedMail[node] = undelivered, unacked }
 			}
 			if all[c.name] == nil {
 				all[c.name] = c
@@ -94,7 +95,7 @@ func readBacklogs(ctx context.Context, nc *nats.Conn, cluster string) (Stored, e
 
 // readBacklog returns the messages that the consumer has not delivered and, if no node is pulling, those that it has
 // delivered without getting an acknowledgment.
-func (c *consumer) readBacklog(ctx context.Context, js jetstream.JetStream) (undelivered, unacked Waiting, err error) {
+func (c *consumer) readBacklog(ctx context.Context, js jetstream.JetStream) (undelivered, unacked waiting.Backlog, err error) {
 	info, err := read.Consumer(ctx, js, c.stream, c.name)
 	switch {
 	case errors.Is(err, jetstream.ErrConsumerNotFound): // No node has ever handled these messages.
@@ -111,8 +112,8 @@ func (c *consumer) readBacklog(ctx context.Context, js jetstream.JetStream) (und
 }
 
 // readAge describes a number of the consumer's messages, the oldest of which is the first from the sequence next on.
-func (c *consumer) readAge(ctx context.Context, js jetstream.JetStream, messages int, next uint64) (Waiting, error) {
-	w := Waiting{Messages: messages}
+func (c *consumer) readAge(ctx context.Context, js jetstream.JetStream, messages int, next uint64) (waiting.Backlog, error) {
+	w := waiting.Backlog{Messages: messages}
 	if messages == 0 {
 		return w, nil
 	}

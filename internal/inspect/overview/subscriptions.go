@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -47,11 +48,11 @@ func (o Overview) withSubscriptions(lags []groupstate.Lag) Overview {
 			k := &o.Kinds[i]
 			r := o.retries[l.Kind]
 			started := max(k.Running-r.Skipped, 0) + k.Retrying + r.Snoozed
-			unstarted := Waiting{Messages: max(l.Events-started, 0), Oldest: cmp.Or(r.OldestOther, l.Oldest)}
+			unstarted := waiting.Backlog{Messages: max(l.Events-started, 0), Oldest: cmp.Or(r.OldestOther, l.Oldest)}
 			if at := r.NewestAssigned; r.Assigned > k.Running && !at.IsZero() && at.Before(unstarted.Oldest) {
 				unstarted.Oldest = at // An assigned event has not started, and is at least this old.
 			}
-			if w := (Waiting{Messages: k.Waiting, Oldest: k.Oldest}).Plus(unstarted); w.Messages > 0 {
+			if w := (waiting.Backlog{Messages: k.Waiting, Oldest: k.Oldest}).Plus(unstarted); w.Messages > 0 {
 				k.Waiting, k.Oldest = w.Messages, w.Oldest
 			}
 			if at := slices.IndexFunc(o.Flows, func(f Flow) bool { return f.Kind == l.Kind }); at >= 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
@@ -97,7 +98,7 @@ func (q *consumerQueue) read(ctx context.Context, after uint64, size int) (batch
 	}
 	b := batch{scanned: len(all), last: all[len(all)-1].Seq, more: true}
 	for _, m := range all {
-		if (q.dropping || m.Seq > q.state.Delivered.Stream) && !q.isDeadLetter(m.Subject) {
+		if (q.dropping || m.Seq > q.state.Delivered.Stream) && !waiting.IsDeadLetter(q.Cluster, m.Subject) {
 			b.waiting = append(b.waiting, q.Decode(m, m.Subject))
 		}
 	}
@@ -126,19 +127,19 @@ func (q *consumerQueue) readDelivered(ctx context.Context, after uint64) (batch,
 	if err != nil {
 		return batch{}, err
 	}
-	var waiting, returned []uint64
+	var unstarted, returned []uint64
 	for seq, h := range held {
 		if h.Waiting && !h.BackedUp {
-			waiting = append(waiting, seq)
+			unstarted = append(unstarted, seq)
 		}
 	}
-	q.onNodes = append(q.onNodes, waiting...)
+	q.onNodes = append(q.onNodes, unstarted...)
 	last := before.Delivered.Stream
 	if complete && !isPulling && before.NumAckPending > countUnacknowledged(held) {
 		if returned, err = q.listUnacknowledged(ctx); err != nil {
 			return batch{}, err
 		}
-		if len(returned) < before.NumAckPending && len(returned) > 0 && len(waiting) == 0 {
+		if len(returned) < before.NumAckPending && len(returned) > 0 && len(unstarted) == 0 {
 			last = returned[0] // If the caller drops it, the next read identifies the next one.
 		}
 		if err := q.refresh(ctx); err != nil {
@@ -148,10 +149,10 @@ func (q *consumerQueue) readDelivered(ctx context.Context, after uint64) (batch,
 			returned = nil // The answers of the nodes describe another moment.
 		}
 	}
-	waiting = append(waiting, slices.DeleteFunc(returned, func(seq uint64) bool { _, ok := held[seq]; return ok })...)
-	waiting = slices.DeleteFunc(waiting, func(seq uint64) bool { return seq <= after || seq > last })
-	slices.Sort(waiting)
-	all, rest, err := q.fetchAll(ctx, q.span, waiting)
+	unstarted = append(unstarted, slices.DeleteFunc(returned, func(seq uint64) bool { _, ok := held[seq]; return ok })...)
+	unstarted = slices.DeleteFunc(unstarted, func(seq uint64) bool { return seq <= after || seq > last })
+	slices.Sort(unstarted)
+	all, rest, err := q.fetchAll(ctx, q.span, unstarted)
 	if len(rest) > 0 {
 		last = rest[0] - 1
 	}

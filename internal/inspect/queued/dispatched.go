@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -18,50 +19,13 @@ import (
 // subject under which its messages are stored.
 type Dispatchers interface {
 	// ListWaiting returns the first waiting messages that match q.
-	ListWaiting(ctx context.Context, subject string, q Query) (Listing, error)
+	ListWaiting(ctx context.Context, subject string, q waiting.Query) (waiting.Listing, error)
 	// Withdraw takes messages out of their queue. The caller removes them from the stream.
 	Withdraw(ctx context.Context, subject string, seqs []uint64) (Withdrawal, error)
 	// Abandon tells the workers that messages have left the stream, so that they stop waiting for a permit to run them.
 	Abandon(ctx context.Context, subject string, seqs []uint64)
 	// EndBackoff makes a message eligible, and returns false if it is not in a backoff.
 	EndBackoff(ctx context.Context, subject string, seq uint64) (bool, error)
-}
-
-// Query selects waiting messages of a dispatcher. Empty fields match everything.
-type Query struct {
-	After uint64 `json:"after,omitempty"`
-	Limit int    `json:"limit"`
-	Kind  string `json:"kind,omitempty"`
-	Key   []byte `json:"key,omitempty"` // The key or lane. JSON would alter a string that is not UTF-8.
-	State State  `json:"state,omitempty"`
-}
-
-// Matches reports whether a message of a kind matches q, apart from its key.
-func (q *Query) Matches(kind string, e Entry) bool {
-	return e.Seq > q.After && allows(q.Kind, kind) && allows(q.State, e.state())
-}
-
-// Listing is the answer to a Query.
-type Listing struct {
-	Entries []Entry `json:"entries,omitempty"` // in stream order
-	Last    uint64  `json:"last,omitempty"`    // where the next query continues; 0 if there are no further messages
-}
-
-// Entry is the state of a waiting message.
-type Entry struct {
-	Seq      uint64    `json:"s"`
-	Failures int       `json:"f,omitempty"`
-	RetryAt  time.Time `json:"r,omitzero"`
-}
-
-func (e Entry) state() State {
-	switch {
-	case e.RetryAt.IsZero():
-		return Ready
-	case e.Failures == 0: // It is snoozed.
-		return Delayed
-	}
-	return Retrying
 }
 
 // Withdrawal is the result of [Dispatchers.Withdraw].
@@ -105,12 +69,12 @@ func (s *scan) openDispatched(ctx context.Context, name queueName) (queue, error
 func (q *dispatchedQueue) read(ctx context.Context, after uint64, size int) (batch, error) {
 	f := &q.filter
 	listing, err := q.Dispatchers.ListWaiting(ctx, q.subject,
-		Query{After: after, Limit: size, Kind: f.Kind, Key: []byte(f.Key + f.Lane), State: f.State})
+		waiting.Query{After: after, Limit: size, Kind: f.Kind, Key: []byte(f.Key + f.Lane), State: f.State})
 	if err != nil {
 		return batch{}, err
 	}
 	b := batch{last: listing.Last, more: listing.Last > 0 && listing.Last < q.end}
-	entries, seqs := map[uint64]Entry{}, []uint64(nil)
+	entries, seqs := map[uint64]waiting.Entry{}, []uint64(nil)
 	for _, e := range listing.Entries {
 		if e.Seq <= q.end {
 			entries[e.Seq], seqs, b.last = e, append(seqs, e.Seq), max(b.last, e.Seq)
@@ -121,10 +85,8 @@ func (q *dispatchedQueue) read(ctx context.Context, after uint64, size int) (bat
 		b.last, b.more = rest[0]-1, true
 	}
 	for _, stored := range all {
-		m, e := q.Decode(stored, stored.Subject), entries[stored.Seq]
-		if m.Failures = max(m.Failures, e.Failures); !e.RetryAt.IsZero() {
-			m.State, m.Due = e.state(), e.RetryAt
-		}
+		m := q.Decode(stored, stored.Subject)
+		m.setState(entries[stored.Seq])
 		b.waiting = append(b.waiting, m)
 	}
 	return b, err

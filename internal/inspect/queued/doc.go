@@ -2,7 +2,7 @@
 //
 // Nothing is indexed, so the package costs nothing until it is called. A search reads one queue after another in
 // batches. The streams also hold messages that are running or done, so each kind of queue has its own way to tell which
-// of them still wait.
+// of them are unfinished. Package waiting decides their state.
 //
 //   - inspector.go has the operations, and message.go the messages and filters.
 //   - scan.go decides which queues a filter can match, and reads them.

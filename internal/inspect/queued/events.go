@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -123,11 +124,11 @@ func (q *eventQueue) read(ctx context.Context, after uint64, size int) (b batch,
 		q.unfinished = after
 	}
 	for i := range all {
-		if !allows(q.filter.State, Ready) { // The events in between were not read.
+		if !allows(q.filter.State, waiting.Ready) { // The events in between were not read.
 			q.unfinished = all[i].Seq - 1
 		}
-		m, unfinished, waiting := q.classify(&all[i], keys, i)
-		if waiting {
+		m, unfinished, isWaiting := q.classify(&all[i], keys, i)
+		if isWaiting {
 			m.gapFrom = q.unfinished + 1
 			b.waiting = append(b.waiting, m)
 		}
@@ -142,7 +143,7 @@ func (q *eventQueue) read(ctx context.Context, after uint64, size int) (b batch,
 
 // fetchEvents returns the next events that can match the filter.
 func (q *eventQueue) fetchEvents(ctx context.Context, after uint64, size int) (all []read.Message, err error) {
-	onlyBackoffs := !allows(q.filter.State, Ready)
+	onlyBackoffs := !allows(q.filter.State, waiting.Ready)
 	if !onlyBackoffs && !q.foreign {
 		return q.readSpan(ctx, q.span, after, size)
 	}
@@ -184,7 +185,7 @@ func (q *eventQueue) keysOf(ctx context.Context, all []read.Message) (keys []str
 }
 
 // classify reports whether the event with the index i may be unfinished, and whether it is known to be waiting.
-func (q *eventQueue) classify(event *read.Message, keys []string, i int) (m Message, unfinished, waiting bool) {
+func (q *eventQueue) classify(event *read.Message, keys []string, i int) (m Message, unfinished, isWaiting bool) {
 	p := q.survey.Position
 	if !q.wants(event) {
 		return m, false, false
@@ -203,11 +204,11 @@ func (q *eventQueue) classify(event *read.Message, keys []string, i int) (m Mess
 	m = q.Subscriptions.Decode(*event, q.kind, p.ID, key)
 	m.mark = name
 	if event.Seq == mark.From {
-		e := Entry{Failures: mark.Failures}
+		e := waiting.Entry{Failures: mark.Failures}
 		if due := time.UnixMilli(mark.RetryAt); due.After(time.Now()) {
-			e.RetryAt = due
+			e.Due = due
 		}
-		m.State, m.Failures, m.Due = e.state(), e.Failures, e.RetryAt
+		m.setState(e)
 	}
 	return m, true, !q.survey.Running[event.Seq]
 }

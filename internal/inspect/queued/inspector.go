@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/inspect/pace"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -107,7 +108,7 @@ func (in *Inspector) RunNow(ctx context.Context, ref string) error {
 		return err
 	}
 	timed, ok := q.(timedQueue)
-	if !ok || m.State == Ready {
+	if !ok || m.State == waiting.Ready {
 		return outcome.Conflict(fmt.Errorf("%w: %s is due and only waits for its turn", outcome.ErrNotDelayed, ref))
 	}
 	in.Jobs.ReportDue(ctx, m.ID, m.Kind, m.Header)

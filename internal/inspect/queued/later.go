@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
-	"github.com/catga/catga-go/internal/policy/cron"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -60,9 +60,15 @@ func (q *laterQueue) read(ctx context.Context, after uint64, size int) (b batch,
 			continue
 		}
 		b.scanned++
-		m, ok, err := q.classify(ctx, stored)
-		if err != nil {
-			return b, err
+		described, ok := waiting.InLater(q.Cluster, stored)
+		m := q.Decode(stored, stored.Header.Get(wire.HeaderScheduleTarget))
+		m.setState(described.Entry)
+		if described.Assigned {
+			held, err := q.isHeld(ctx, m)
+			if err != nil {
+				return b, err
+			}
+			ok = held
 		}
 		if ok {
 			b.waiting = append(b.waiting, m)
@@ -70,38 +76,6 @@ func (q *laterQueue) read(ctx context.Context, after uint64, size int) (b batch,
 	}
 	q.sparse = 4*b.scanned < int(n)
 	return b, err
-}
-
-// classify decodes a message of LATER, and returns false unless it is one that waits for a handler.
-func (q *laterQueue) classify(ctx context.Context, stored read.Message) (Message, bool, error) {
-	target := stored.Header.Get(wire.HeaderScheduleTarget)
-	due, once := cron.At(stored.Header.Get(wire.HeaderSchedule))
-	if !once || strings.HasPrefix(stored.Subject, q.Cluster.ScheduleSubject("")) || q.isDeadLetter(target) {
-		return Message{}, false, nil
-	}
-	m := q.Decode(stored, target)
-	switch {
-	case strings.HasPrefix(stored.Subject, q.Cluster.Subject(wire.Delayed, wire.BlockedName(""))):
-	case q.isBackup(stored):
-		held, err := q.isHeld(ctx, m)
-		return m, held, err
-	case m.Failures > 0:
-		m.State, m.Due = Retrying, due
-	default:
-		m.State, m.Due = Delayed, due
-	}
-	return m, true, nil
-}
-
-// isDeadLetter reports whether a subject is that of a dead letter on its way to DEAD.
-func (s *scan) isDeadLetter(subject string) bool {
-	return strings.HasPrefix(s.Cluster.Destination(subject), wire.DeadLetter.Relative(""))
-}
-
-// isBackup reports whether m stands in for a message that is on a node. A retry resets the count of deliveries.
-func (q *laterQueue) isBackup(m read.Message) bool {
-	deliveries, _ := strconv.Atoi(m.Header.Get(wire.HeaderDeliveries))
-	return q.copies && deliveries > 0
 }
 
 // originalOf returns the sequence in MAIL of which m is a copy, or 0.
@@ -131,7 +105,7 @@ func (q *laterQueue) isHeld(ctx context.Context, m Message) (bool, error) {
 func (q *laterQueue) remove(ctx context.Context, ms []Message) (int, error) {
 	var seqs []uint64
 	for _, m := range ms {
-		if seq := q.originalOf(m); m.State == Ready && seq > 0 {
+		if seq := q.originalOf(m); m.State == waiting.Ready && seq > 0 {
 			q.releaseLater(queueName{wire.Mailbox, m.Node}, seq) // The node removes the backup, which it would otherwise store again.
 		} else {
 			seqs = append(seqs, m.Seq)

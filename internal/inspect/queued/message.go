@@ -10,26 +10,17 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
-)
-
-// State says why a message is waiting.
-type State string
-
-// The states.
-const (
-	Ready    State = "ready"    // It waits for its turn.
-	Delayed  State = "delayed"  // It waits for its due time.
-	Retrying State = "retrying" // It waits for the end of a backoff.
 )
 
 // Message is a message that is waiting.
 type Message struct {
 	read.Message
 	Ref                             string
-	State                           State
+	State                           waiting.State
 	Kind, ID, Key, Lane, Node, From string
 	Failures                        int
 	Sent, Due                       time.Time
@@ -42,11 +33,18 @@ type Message struct {
 	gapFrom uint64 // all events from this sequence up to this event are finished
 }
 
+// setState applies what the keeper of the message knows about it.
+func (m *Message) setState(e waiting.Entry) {
+	m.State = e.State()
+	m.Failures = max(m.Failures, e.Failures)
+	m.Due = e.Due
+}
+
 // Filter selects the messages that match all of its non-zero fields. cluster.QueuedFilter documents them.
 type Filter struct {
 	Kind, Key, Lane, Node, ID string
 	Group                     string
-	State                     State
+	State                     waiting.State
 	Header                    map[string]string
 	SentBefore                time.Time
 	After                     string
@@ -73,8 +71,9 @@ func (f *Filter) check() error {
 	if f.Node != "" {
 		problems = append(problems, wire.CheckNode(f.Node))
 	}
-	if !slices.Contains([]State{"", Ready, Delayed, Retrying}, f.State) {
-		problems = append(problems, fmt.Errorf("unknown state %.40q: use %s, %s or %s", f.State, Ready, Delayed, Retrying))
+	if !slices.Contains([]waiting.State{"", waiting.Ready, waiting.Delayed, waiting.Retrying}, f.State) {
+		problems = append(problems, fmt.Errorf("unknown state %.40q: use %s, %s or %s",
+			f.State, waiting.Ready, waiting.Delayed, waiting.Retrying))
 	}
 	if f.Limit < 0 {
 		problems = append(problems, fmt.Errorf("the limit is %d: use 1 or more, or 0 for none", f.Limit))

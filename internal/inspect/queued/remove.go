@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -34,7 +35,7 @@ func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
 	for _, m := range ms {
 		if !needed[m.Seq] {
 			unneeded = append(unneeded, m)
-		} else if timed, ok := q.(timedQueue); ok && m.State != Ready {
+		} else if timed, ok := q.(timedQueue); ok && m.State != waiting.Ready {
 			s.undoing = append(s.undoing, timedMessage{timed, m})
 		}
 	}
@@ -53,7 +54,7 @@ func (s *scan) dropBatch(ctx context.Context, q queue, b batch) (dropped int, er
 	}
 	var ready []Message
 	for _, m := range b.waiting {
-		if m.Data = nil; m.State == Ready {
+		if m.Data = nil; m.State == waiting.Ready {
 			ready = append(ready, m)
 		} else {
 			s.blockers = append(s.blockers, m)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -100,7 +101,7 @@ func (s *scan) run(ctx context.Context, visit func(queue, batch) (bool, error)) 
 // listParts returns the queues of a family that can hold matches, sorted.
 func (s *scan) listParts(ctx context.Context, family wire.Family) ([]string, error) {
 	f := &s.filter
-	ready := allows(f.State, Ready)
+	ready := allows(f.State, waiting.Ready)
 	switch {
 	case family == wire.EventLog:
 		return s.listSubscriptions(ctx)
@@ -116,7 +117,7 @@ func (s *scan) listParts(ctx context.Context, family wire.Family) ([]string, err
 		return []string{strconv.Itoa(wire.PartitionOf(f.Key))}, nil
 	case family == wire.Keyed && f.Node == "" && f.Lane == "":
 		return s.listStored(ctx, wire.Keys, family, "")
-	case family == wire.Due && ready, family == retryFamily, family == delayedFamily && allows(f.State, Delayed):
+	case family == wire.Due && ready, family == retryFamily, family == delayedFamily && allows(f.State, waiting.Delayed):
 		return []string{""}, nil
 	}
 	return nil, nil

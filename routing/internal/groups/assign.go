@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/policy/flow"
@@ -30,7 +30,7 @@ type flowControl struct {
 	rate     flow.Rate
 	bucket   flow.Bucket
 
-	published *overview.Flow // see holds.go; immutable
+	held waiting.Hold
 }
 
 // workerState is what the dispatcher knows about a node that has a subscription.
@@ -88,15 +88,15 @@ func (f *flowControl) applyStrictest(o offer) {
 	f.offer = o
 }
 
-// pickWorker returns the worker with the lowest share of busy slots. If no event may start, it returns nil and, unless
-// a result must arrive first, the time to try again.
-func (f *flowControl) pickWorker(now time.Time) (best *workerState, retry time.Time) {
+// pickWorker returns the worker with the lowest share of busy slots. If no event may start, it returns nil, the
+// bottleneck and, unless a result must arrive first, the time to try again.
+func (f *flowControl) pickWorker(now time.Time) (best *workerState, by waiting.Bottleneck, retry time.Time) {
 	if f.ClusterLimit > 0 && f.running >= f.ClusterLimit {
-		return nil, retry
+		return nil, waiting.ClusterLimit, retry
 	}
 	if due := f.bucket.Due(f.rate); f.rate.IsLimited() && now.Before(due) {
 		f.bucket.Awaited = true
-		return nil, due
+		return nil, waiting.KindRate, due
 	}
 	for i := range f.workers {
 		switch w := f.workers[(f.turn+i)%len(f.workers)]; {
@@ -106,8 +106,10 @@ func (f *flowControl) pickWorker(now time.Time) (best *workerState, retry time.T
 			best = w
 		}
 	}
-	return best, retry
+	return best, waiting.Slots, retry
 }
+
+func (f *flowControl) isLimited() bool { return f.rate.IsLimited() || f.ClusterLimit > 0 }
 
 // attempt is an assignment that has no result yet.
 type attempt struct {
@@ -121,11 +123,11 @@ type attempt struct {
 // time.
 func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 	for _, s := range d.subs {
-		var heldBy overview.Bottleneck
+		var heldBy waiting.Bottleneck
 		for _, ok := s.nextSeq(); ok && d.caughtUp; _, ok = s.nextSeq() {
-			w, at := s.pickWorker(now)
+			w, by, at := s.pickWorker(now)
 			if w == nil {
-				retry, heldBy = earliest(retry, at), s.bottleneck(now)
+				retry, heldBy = earliest(retry, at), by
 				break
 			}
 			if k := d.startNext(s); k != nil {
@@ -133,9 +135,11 @@ func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 			}
 		}
 		if s.isStalled() {
-			heldBy = overview.Backoff
+			heldBy = waiting.Backoff
+		} else if !s.isLimited() {
+			heldBy = "" // Busy slots alone are no flow control.
 		}
-		d.publishHold(s, heldBy, now)
+		s.held = s.held.Next(heldBy, now)
 	}
 	d.sendOutgoing()
 	return retry
@@ -269,7 +273,10 @@ func (d *dispatcher) recordResult(a *attempt, r result) error {
 		d.removeEntries(a.key, l, 0, 1)
 	case statusFailed:
 		w.refusedDelay, l.Attempts = 0, r.attemptsAfter(a.Run, time.Now())
-		l.recordFailure(r, time.Now())
+		if !r.Snoozed {
+			l.failure = cmp.Or(l.failure, &waiting.Failure{Since: time.Now().UTC()})
+			l.failure.LastError = cmp.Or(r.Error, l.failure.LastError)
+		}
 	case statusCrashed:
 		l.Crashes++
 	case statusSuperseded:

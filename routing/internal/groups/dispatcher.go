@@ -94,7 +94,6 @@ func (g *Groups) dispatch(ctx context.Context, t dispatch.Term, reader wire.Read
 	d.watchForMistakes()
 	g.dispatchers.Store(reader, d)
 	defer g.dispatchers.CompareAndDelete(reader, d)
-	defer d.withdrawHolds()
 	defer d.stop()
 	return d.run()
 }

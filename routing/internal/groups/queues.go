@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
@@ -34,8 +35,8 @@ type entry struct {
 type line struct {
 	sub                 *subscription
 	entries             []entry
-	groupstate.Attempts          // of the first entry
-	failure             *failure // the latest one in this term, possibly of an earlier entry
+	groupstate.Attempts                  // of the first entry
+	failure             *waiting.Failure // of the first entry; nil until it fails in this term
 }
 
 // keyID identifies a key within a group. An event without a key is the only event of a key of its subscription.
@@ -258,7 +259,10 @@ func (q *queues) removeEntries(k *key, l *line, from, n int) {
 	q.release(l.sub, l.entries[from:from+n])
 	if from > 0 {
 		l.entries = slices.Delete(l.entries, from, from+n)
-	} else if l.entries, l.Attempts = l.entries[n:], (groupstate.Attempts{}); len(l.entries) == 0 {
+		return
+	}
+	*l = line{sub: l.sub, entries: l.entries[n:]}
+	if len(l.entries) == 0 {
 		k.lines = slices.DeleteFunc(k.lines, func(other *line) bool { return other == l })
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -83,7 +84,10 @@ func TestAStallByBackoffsIsReported(t *testing.T) {
 	expect := func(stalled bool, warnings int) {
 		t.Helper()
 		d.assignReady(now) // There is no worker, so nothing starts.
-		if flows := d.Flows("billing-1"); (len(flows) > 0) != stalled || stalled && flows[0].Held.By != overview.Backoff {
+		a := overview.Answer{Retries: map[string]overview.Retries{}}
+		d.dirty = true // There is no checkpoint to report.
+		d.reportSubscriptions(&a, time.Now())
+		if flows := a.Flows; (len(flows) > 0) != stalled || stalled && flows[0].Held.By != waiting.Backoff {
 			t.Errorf("with %d events in backoff, the flows are %+v", s.retrying, flows)
 		}
 		if d.warnOfStalls(); strings.Count(log.String(), "starts no new events") != warnings {

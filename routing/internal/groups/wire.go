@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
@@ -101,7 +102,7 @@ func encodeResult(r delivery.Result) result {
 		out.Is = statusMissing
 	}
 	if r.Err != nil {
-		out.Error = truncateText(r.Err.Error())
+		out.Error = meter.TruncateText(r.Err.Error())
 	}
 	return out
 }

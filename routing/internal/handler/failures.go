@@ -6,6 +6,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 )
 
 // localRetries tracks the failed messages that are on this node, where neither LATER nor a dispatcher shows them.
@@ -29,7 +30,7 @@ func (r *Runner) HoldRetry() (release func()) {
 func (r *Runner) LocalRetries() overview.Retries {
 	all := overview.Retries{Messages: int(r.retries.held.Load())}
 	for _, m := range r.retries.running.Range {
-		all = all.Plus(overview.RetriesOf(m.(overview.FailingMessage), false))
+		all.Longest = all.Longest.Longer(m.(waiting.Failure))
 	}
 	return all
 }
@@ -39,6 +40,6 @@ func (r *Runner) trackRepeated(m *Message) (done func()) {
 	if !m.isRepeated() {
 		return func() {}
 	}
-	r.retries.running.Store(m, overview.FailingMessage{ID: meter.TruncateText(m.ID), Attempts: m.Attempt - 1, Since: m.FailingSince})
+	r.retries.running.Store(m, waiting.Failure{ID: meter.TruncateText(m.ID), Attempts: m.Attempt - 1, Since: m.FailingSince})
 	return func() { r.retries.running.Delete(m) }
 }

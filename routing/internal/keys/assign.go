@@ -1,10 +1,12 @@
 package keys
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/delivery"
@@ -171,7 +173,8 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 	case result.Is == statusFailed:
 		if m.crashes = 0; !result.Snoozed { // only consecutive crashes count, as in a work queue
 			m.failures++
-			m.recordFailure(result, now)
+			m.failure = cmp.Or(m.failure, &waiting.Failure{Since: now.UTC()})
+			m.failure.ID, m.failure.LastError = result.ID, result.Error
 		}
 		d.queues.retry(m, now.Add(result.backoff()))
 	case result.Is == statusSuperseded:

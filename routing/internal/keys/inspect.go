@@ -9,9 +9,9 @@ import (
 	"time"
 
 	backlog "github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
-	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/members"
@@ -31,7 +31,7 @@ type inspection struct {
 	Partition int `json:"p"`
 	// Through is a message that the dispatcher must have read, so that a sender finds what it has just sent.
 	Through    uint64         `json:"through,omitempty"`
-	List       *backlog.Query `json:"list,omitempty"`
+	List       *waiting.Query `json:"list,omitempty"`
 	Withdraw   []uint64       `json:"withdraw,omitempty"`
 	EndBackoff uint64         `json:"end_backoff,omitempty"`
 	// Started asks which of these messages have started on the worker.
@@ -42,11 +42,10 @@ type inspection struct {
 
 type inspectionResult struct {
 	backlog.Withdrawal
-	Ready   bool           `json:"ready,omitempty"` // false if the node does not dispatch the partition, or is behind
-	Entries []waitingEntry `json:"entries,omitempty"`
-	Last    uint64         `json:"last,omitempty"`
-	Ended   bool           `json:"ended,omitempty"` // the backoff
-	Started []uint64       `json:"started,omitempty"`
+	waiting.Listing
+	Ready   bool     `json:"ready,omitempty"` // false if the node does not dispatch the partition, or is behind
+	Ended   bool     `json:"ended,omitempty"` // the backoff
+	Started []uint64 `json:"started,omitempty"`
 }
 
 var (
@@ -56,25 +55,21 @@ var (
 )
 
 // ListWaiting implements [backlog.Dispatchers]. Without a dispatcher that can answer, it relies on the checkpoint.
-func (k *Keys) ListWaiting(ctx context.Context, subject string, q backlog.Query) (backlog.Listing, error) {
+func (k *Keys) ListWaiting(ctx context.Context, subject string, q waiting.Query) (waiting.Listing, error) {
 	k, partition := k.forSubject(subject)
 	last, ok, err := read.Last(ctx, k.nc, k.stream, subject)
 	if err != nil || !ok || last.Seq <= q.After {
-		return backlog.Listing{}, err
+		return waiting.Listing{}, err
 	}
 	r, err := k.askDispatcher(ctx, inspection{Partition: partition, Through: last.Seq, List: &q})
 	if errors.Is(err, errNoDispatcher) {
-		return k.listCheckpointed(ctx, partition, subject, q)
+		return k.listCheckpointed(ctx, partition, q)
 	} else if err != nil {
-		return backlog.Listing{}, err
+		return waiting.Listing{}, err
 	}
-	listing, started := backlog.Listing{Last: r.Last}, k.findStarted(ctx, partition, r.Entries)
-	for _, e := range r.Entries {
-		if !started[e.Seq] {
-			listing.Entries = append(listing.Entries, e.Entry)
-		}
-	}
-	return listing, nil
+	started := k.findStarted(ctx, partition, r.Entries)
+	r.Entries = slices.DeleteFunc(r.Entries, func(e waiting.Entry) bool { return started[e.Seq] })
+	return r.Listing, nil
 }
 
 // Withdraw implements [backlog.Dispatchers].
@@ -148,7 +143,7 @@ func (k *Keys) askDispatcher(ctx context.Context, in inspection) (r inspectionRe
 
 // findStarted returns the assigned messages that have started. The others wait on a worker for a handler slot or for an
 // earlier message of their batch. If a worker does not answer, all of them count as started.
-func (k *Keys) findStarted(ctx context.Context, partition int, entries []waitingEntry) map[uint64]bool {
+func (k *Keys) findStarted(ctx context.Context, partition int, entries []waiting.Entry) map[uint64]bool {
 	in, started := inspection{Partition: partition}, map[uint64]bool{}
 	for _, e := range entries {
 		if e.Assigned {
@@ -170,41 +165,6 @@ func (k *Keys) findStarted(ctx context.Context, partition int, entries []waiting
 		}
 	}
 	return started
-}
-
-// listCheckpointed reads a page of the partition and returns the matches that its checkpoint has as unfinished.
-func (k *Keys) listCheckpointed(ctx context.Context, partition int, subject string, q backlog.Query) (backlog.Listing, error) {
-	var listing backlog.Listing
-	saved, _, err := read.Get(ctx, k.nc, k.stream, read.Query{LastBySubj: k.checkpointSubject(partition)})
-	if err != nil {
-		return listing, err
-	}
-	state, count := recoveredState{previous: decodeJSON[checkpoint](saved.Data)}, 0
-	from, progress := max(state.initPositions(), q.After)+1, state.previous.progress()
-	if k.kind != "" {
-		from = max(progress.Floor(), q.After+1)
-	}
-	page := read.Query{Seq: from, NextBySubj: subject, Batch: q.Limit, MaxBytes: pageBytes}
-	for m, err := range read.All(ctx, k.nc, k.stream, page) {
-		if err != nil {
-			return listing, err
-		}
-		kind, key := msgstore.KindOf(m.Header), m.Header.Get(msgstore.HeaderKey)
-		tries, done := state.recoverMessage(m.Seq, kind, key)
-		if k.kind != "" {
-			kind, key = k.kind, flow.LaneOf(m.Header)
-			done = !progress.IsUnfinished(m.Seq, flow.HashOf(key))
-		}
-		e := backlog.Entry{Seq: m.Seq, Failures: tries.failures(), RetryAt: tries.retryAt(saved.Time)}
-		if !done && q.Matches(kind, e) && (len(q.Key) == 0 || string(q.Key) == key) {
-			listing.Entries = append(listing.Entries, e)
-		}
-		if count++; count == q.Limit {
-			listing.Last = m.Seq
-			break
-		}
-	}
-	return listing, nil
 }
 
 // handleInspection handles InspectKind.
@@ -241,7 +201,7 @@ func (d *dispatcher) inspect(in inspection) (r inspectionResult) {
 	}
 	switch {
 	case in.List != nil:
-		r.Entries, r.Last = d.scheduler.list(*in.List)
+		r.Listing = d.scheduler.list(*in.List)
 	case in.EndBackoff > 0:
 		r.Ended = d.queues.endBackoff(in.EndBackoff)
 	default:

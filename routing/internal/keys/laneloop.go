@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -148,7 +148,7 @@ func (s *laneDispatch) loadOf(token string) *workerLoad {
 // This node loses ties, because it has to persist what it runs.
 func (d *dispatcher) chooseWorker() (chosen request.Node, c capacity) {
 	if d.Queue.IsPaused(d.kind) {
-		return chosen, capacity{limit: overview.Slots}
+		return chosen, capacity{limit: waiting.Slots}
 	}
 	all, lowestUse := d.View().Handlers(d.kind), 0.0
 	for i := range all {
@@ -171,10 +171,10 @@ func (d *dispatcher) chooseWorker() (chosen request.Node, c capacity) {
 		}
 		c.free += min(slots-load.running, maxOpen)
 	}
-	c.limit, c.stalled = overview.Slots, d.writing && time.Since(d.writeStarted) > stallThreshold
+	c.limit, c.stalled = waiting.Slots, d.writing && time.Since(d.writeStarted) > stallThreshold
 	if limit := d.laneLimit().Concurrency; limit > 0 {
 		if left := max(limit-d.queues.forKind(d.kind).running, 0); left <= c.free {
-			c.free, c.limit = left, overview.ClusterLimit
+			c.free, c.limit = left, waiting.ClusterLimit
 		}
 	}
 	return chosen, c

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/policy/flow"
 )
 
@@ -41,7 +41,7 @@ type lane struct {
 	running int              // in an assignment
 
 	tag   float64 // the virtual finish time of the next message
-	held  overview.Hold
+	held  waiting.Hold
 	heap  *laneHeap // nil if no message can start until something else happens
 	index int       // in heap
 	rank  int64     // the primary order of heap
@@ -69,7 +69,7 @@ type laneQueues struct {
 
 	rate   flow.Rate
 	bucket flow.Bucket
-	held   overview.Hold
+	held   waiting.Hold
 
 	ready       laneHeap // lanes that may start a message, ranked by running handlers per weight
 	throttled   laneHeap // lanes that wait for a token, ranked by when it is due
@@ -140,18 +140,18 @@ func (q *laneQueues) place(l *lane, now time.Time) {
 			delete(q.full, l)
 		}
 	}
-	var by overview.Bottleneck
+	var by waiting.Bottleneck
 	switch due := l.bucket.Due(l.rate); {
 	case l.backlog() == 0, len(l.again) == 0 && l.open-l.running >= maxBackoffsPerLane:
 		l.bucket.Awaited = false
 	case !l.resolved:
-		if by = overview.PerLane; !l.asked {
+		if by = waiting.PerLane; !l.asked {
 			l.asked, q.unresolved = true, append(q.unresolved, l)
 		}
 	case l.limit.Concurrency > 0 && l.running >= l.limit.Concurrency:
-		by, l.bucket.Awaited = overview.LaneConcurrency, false
+		by, l.bucket.Awaited = waiting.LaneConcurrency, false
 	case l.rate.IsLimited() && due.After(now):
-		by, l.bucket.Awaited, l.rank = overview.LaneRate, true, due.UnixNano()
+		by, l.bucket.Awaited, l.rank = waiting.LaneRate, true, due.UnixNano()
 		heap.Push(&q.throttled, l)
 	default:
 		if !wasReady { // A lane earns no credit while it cannot start anything.
@@ -186,15 +186,15 @@ func (q *laneQueues) peek(now time.Time) *lane {
 
 // capacity is what the workers can take, as far as the lanes are concerned.
 type capacity struct {
-	free    int                 // assignments that may start now
-	limit   overview.Bottleneck // why free is 0
-	stalled bool                // NATS is slow, so messages that are assigned now could all start together
+	free    int                // assignments that may start now
+	limit   waiting.Bottleneck // why free is 0
+	stalled bool               // NATS is slow, so messages that are assigned now could all start together
 }
 
 // startNext returns the next message to assign and counts it as running. If there is none, wake is when a token is due,
 // or zero if something else has to happen first.
 func (q *laneQueues) startNext(now time.Time, c capacity) (m *message, wake time.Time) {
-	l, by := q.peek(now), overview.Bottleneck("")
+	l, by := q.peek(now), waiting.Bottleneck("")
 	switch due := q.bucket.Due(q.rate); {
 	case l == nil:
 		if q.bucket.Awaited = false; q.throttled.Len() > 0 {
@@ -204,11 +204,11 @@ func (q *laneQueues) startNext(now time.Time, c capacity) (m *message, wake time
 	case c.free == 0:
 		by, q.bucket.Awaited = c.limit, false
 	case q.rate.IsLimited() && due.After(now):
-		by, q.bucket.Awaited, wake = overview.KindRate, true, due
+		by, q.bucket.Awaited, wake = waiting.KindRate, true, due
 	case c.stalled && (q.rate.IsLimited() || l.rate.IsLimited()):
 		return nil, wake
 	case len(l.again) == 0 && q.queues.size >= maxOpen && !q.preferRepeat():
-		by = overview.Slots
+		by = waiting.Slots
 	default:
 		return q.queues.markRunning(q.take(q.ready.lanes[0], now)), wake
 	}
@@ -248,7 +248,7 @@ func (q *laneQueues) take(l *lane, now time.Time) (m *message) {
 	m.running = true
 	l.running++
 	if q.place(l, now); l.heap == &q.ready {
-		l.held = overview.Hold{}
+		l.held = waiting.Hold{}
 	}
 	return m
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/routing/internal/delivery"
 	"github.com/catga/catga-go/routing/internal/request"
 )
@@ -23,7 +24,7 @@ type message struct {
 	retryAt time.Time   // when the retry is due; zero unless the message is in backoff
 	running bool
 	done    bool
-	failure *failure // nil until an attempt fails under this dispatcher
+	failure *waiting.Failure // nil until an attempt fails under this dispatcher
 
 	// These fields are set only for a message from a lane.
 	lane   *lane

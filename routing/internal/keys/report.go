@@ -4,96 +4,97 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
-// These limits keep a node's report well below the maximum size of a NATS message.
 const (
-	maxReportedKeys = 200
-	maxReportedText = 512 // bytes of a key, an ID or an error
+	maxReportedKeys   = 200    // keeps a node's report well below the maximum size of a NATS message
+	hotKeyBacklog     = 10_000 // queued messages of one key that cause a warning
+	hotKeyLogInterval = 5 * time.Minute
 )
 
-// failure describes the failed attempts of the first message of a key.
-type failure struct {
-	since   time.Time
-	id, err string
+// describe returns the state of the head of a key, on which listings and counts are based.
+func (m *message) describe() waiting.Entry {
+	return waiting.Entry{Seq: m.seq, Failures: m.failures, Due: m.retryAt.UTC(), Assigned: m.isAssigned()}
 }
 
-// recordFailure remembers a failed attempt of m for the overview.
-func (m *message) recordFailure(result runResult, now time.Time) {
-	if m.failure == nil {
-		m.failure = &failure{since: now}
+// describeInDetail adds the details for an overview. A checkpoint does not say when the failures began.
+func (d *dispatcher) describeInDetail(m *message) waiting.Message {
+	failure := cmp.Or(m.failure, &waiting.Failure{Since: d.loadedAt.UTC()})
+	return waiting.Message{Entry: m.describe(), Kind: m.kind, Stored: m.stored.UTC(), Failure: *failure}
+}
+
+// tally counts the messages in the key queues, in the order of keyQueues.kinds.
+func (d *dispatcher) tally() []waiting.Tally {
+	all := make([]waiting.Tally, len(d.queues.kinds))
+	for _, m := range d.queues.keys {
+		all[d.queues.forKind(m.kind).index].Add(d.describeInDetail(m))
+		for _, q := range m.rest {
+			all[q.kind].AddQueued(1, q.stored)
+		}
 	}
-	m.failure.id, m.failure.err = result.ID, result.Error
+	return all
 }
 
-// truncateText cuts s to maxReportedText bytes of valid UTF-8.
-func truncateText(s string) string {
-	return strings.ToValidUTF8(s[:min(len(s), maxReportedText)], "\uFFFD")
+// keyedBacklog includes the assigned messages, which may still wait for a handler slot. Most of them are running, so
+// their age counts only if no other message is ready.
+func keyedBacklog(t waiting.Tally) waiting.Backlog {
+	return waiting.Backlog{Messages: t.Ready.Messages + t.Assigned.Messages, Oldest: cmp.Or(t.Ready.Oldest, t.Assigned.Oldest)}
 }
 
-// NotableKeys returns the longest and the failing keys of the partitions that this node dispatches.
-func (k *Keys) NotableKeys(ctx context.Context) (all []overview.Key) {
+// Report adds the partitions and lanes that this node dispatches to its answer.
+func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
+	a.Keyed = waiting.Backlogs{}
+	a.KeyedPast = k.history.Past(time.Now())
+	var keys []overview.Key
 	k.visitDispatchers(ctx, func(d *dispatcher) {
+		for i, t := range d.tally() {
+			a.Keyed.Add(d.queues.kinds[i].name, keyedBacklog(t))
+			a.AddRetries(d.queues.kinds[i].name, overview.RetriesOf(t))
+		}
 		for _, m := range d.queues.keys {
-			if len(m.rest) == 0 && m.failures == 0 {
-				continue
-			}
-			key := overview.Key{
-				Kind: m.kind, Key: m.key, Waiting: overview.Waiting{Messages: len(m.rest) + 1, Oldest: m.stored.UTC()},
-			}
-			if m.failures > 0 {
-				f := d.describeFailure(m)
-				key.Attempts, key.MessageID, key.LastError = f.Attempts, f.ID, f.LastError
-				key.FailingSince, key.RetryAt = f.Since, m.retryAt.UTC()
-			}
-			if all = append(all, key); len(all)%1024 == 0 { // Selecting early bounds the memory and the cost of sorting.
-				all = overview.SelectKeys(all)
-			}
+			keys = overview.AppendKey(keys, m.key, d.describeInDetail(m), len(m.rest)+1)
 		}
 	})
-	all = overview.SelectKeys(all)
-	slices.SortStableFunc(all, func(a, b overview.Key) int {
+	keys = overview.SelectKeys(keys)
+	slices.SortStableFunc(keys, func(a, b overview.Key) int {
 		return cmp.Or(min(b.Attempts, 1)-min(a.Attempts, 1), b.Waiting.Messages-a.Waiting.Messages)
 	})
-	all = all[:min(len(all), maxReportedKeys)]
-	for i := range all {
-		all[i].Key = truncateText(all[i].Key)
+	for _, key := range keys[:min(len(keys), maxReportedKeys)] {
+		key.Key = meter.TruncateText(key.Key)
+		a.Keys = append(a.Keys, key)
 	}
-	return all
-}
-
-// Flows returns the state of the lanes that this node dispatches.
-func (k *Keys) Flows(ctx context.Context) (all []overview.Flow) {
 	for _, lanes := range k.laneSets {
 		lanes.visitDispatchers(ctx, func(d *dispatcher) {
-			limit := d.laneLimit()
-			f := d.lanes.describe()
-			f.Dispatcher, f.Rate, f.Per, f.ClusterLimit = d.Node, limit.Rate, limit.Per, limit.Concurrency
-			for _, m := range d.View().Handlers(d.kind) {
-				if m.Lanes[d.kind] == 0 {
-					f.Unlimited = append(f.Unlimited, m.ID)
-				}
+			f := d.describeLanes()
+			for _, t := range d.tally() { // There is one kind.
+				f.NewestAssigned = t.NewestAssigned
+				a.AddRetries(d.kind, overview.RetriesOf(t))
 			}
-			all = append(all, f)
+			a.Flows = append(a.Flows, f)
 		})
 	}
-	return all
 }
 
-// describe returns the backlog of the lanes, the largest of them, and the limit that holds them back.
-func (q *laneQueues) describe() overview.Flow {
-	f := overview.Flow{Kind: q.kind, Held: q.held, Running: q.queues.forKind(q.kind).running}
+// describeLanes returns the backlog of the lanes, the largest of them, and the limit that holds them back.
+func (d *dispatcher) describeLanes() overview.Flow {
+	q, limit := d.lanes, d.laneLimit()
+	f := overview.Flow{
+		Kind: d.kind, Dispatcher: d.Node, Rate: limit.Rate, Per: limit.Per, ClusterLimit: limit.Concurrency,
+		Held: q.held, Running: d.queues.forKind(d.kind).running,
+	}
+	for _, m := range d.View().Handlers(d.kind) {
+		if m.Lanes[d.kind] == 0 {
+			f.Unlimited = append(f.Unlimited, m.ID)
+		}
+	}
 	largestFirst := func(a, b overview.Lane) int {
 		return cmp.Or(b.Waiting.Messages-a.Waiting.Messages, b.Running-a.Running, cmp.Compare(a.Lane, b.Lane))
-	}
-	for _, m := range q.queues.keys {
-		if m.isAssigned() && m.stored.After(f.NewestAssigned) {
-			f.NewestAssigned = m.stored.UTC()
-		}
 	}
 	var largestHeld overview.Lane
 	for _, l := range q.lanes {
@@ -102,10 +103,10 @@ func (q *laneQueues) describe() overview.Flow {
 		}
 		is := overview.Lane{Lane: l.name, Running: l.running, Limit: l.limit, Full: q.full[l], Held: l.held}
 		if len(l.waiting) > 0 {
-			is.Waiting = overview.Waiting{Messages: len(l.waiting), Oldest: time.Unix(0, l.waiting[0].stored).UTC()}
+			is.Waiting = waiting.Backlog{Messages: len(l.waiting), Oldest: time.Unix(0, l.waiting[0].stored).UTC()}
 		}
 		for _, m := range l.again {
-			is.Waiting = is.Waiting.Plus(overview.Waiting{Messages: 1, Oldest: m.stored.UTC()})
+			is.Waiting = is.Waiting.Plus(waiting.Backlog{Messages: 1, Oldest: m.stored.UTC()})
 		}
 		if l.heap == &q.ready {
 			is.Held = l.held.Next(q.held.By, q.held.Since)
@@ -124,4 +125,55 @@ func (q *laneQueues) describe() overview.Flow {
 		f.Held.Since = largestHeld.Held.Since
 	}
 	return f
+}
+
+// visitDispatchers calls visit in the event loop of each running dispatcher, one at a time.
+func (k *Keys) visitDispatchers(ctx context.Context, visit func(*dispatcher)) {
+	for i := range k.dispatchers {
+		if d := k.dispatchers[i].Load(); d != nil {
+			d.loop.Visit(ctx, func() { visit(d) })
+		}
+	}
+}
+
+// sampleBacklog records the backlog and warns of hot keys in the middle of every history step, until ctx is canceled.
+func (k *Keys) sampleBacklog(ctx context.Context) {
+	for natsio.Sleep(ctx, time.Until(time.Now().Round(meter.PastStep).Add(meter.PastStep/2))) {
+		now := time.Now()
+		all := waiting.Backlogs{}
+		k.visitDispatchers(ctx, func(d *dispatcher) {
+			d.warnOfHotKey(now)
+			for i, t := range d.tally() {
+				b := keyedBacklog(t)
+				b.Messages -= d.queues.kinds[i].running
+				all.Add(d.queues.kinds[i].name, b)
+			}
+		})
+		for _, lanes := range k.laneSets {
+			lanes.visitDispatchers(ctx, func(d *dispatcher) { all.Add(d.kind, d.describeLanes().Waiting) })
+		}
+		points := map[string]meter.Point{}
+		for kind, b := range all {
+			points[kind] = meter.Point{Waiting: uint64(b.Messages), Waited: max(now.Sub(b.Oldest), 0)}
+		}
+		k.history.Record(now, points)
+	}
+}
+
+// warnOfHotKey logs the key with the longest queue if that is very long. The statistics by kind cannot name it.
+func (d *dispatcher) warnOfHotKey(now time.Time) {
+	if d.queues.size < hotKeyBacklog || now.Before(d.nextHotKeyLog) {
+		return
+	}
+	var hot *message
+	for _, m := range d.queues.keys {
+		if hot == nil || len(m.rest) > len(hot.rest) {
+			hot = m
+		}
+	}
+	if n := len(hot.rest) + 1; n >= hotKeyBacklog {
+		d.nextHotKeyLog = now.Add(hotKeyLogInterval)
+		d.Log.Warn("one key has a large backlog; its messages run sequentially, so check its handler or use finer keys",
+			"key", hot.key, "messages", n, "kind", hot.kind, "failures", hot.failures, "age", now.Sub(hot.stored))
+	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -75,7 +76,7 @@ func TestHotKeyDelaysOnlyItself(t *testing.T) {
 			p, _, err := a.progressOf(t, 3)
 			return err == nil && len(p.Open) == maxListed && len(p.Marks.Keys) == 1
 		})
-		if w := a.Backlog(t.Context())["k"]; w.Messages != backlog || w.Oldest.Sub(begin).Abs() > time.Second {
+		if w := reportOf(t, a).Keyed["k"]; w.Messages != backlog || w.Oldest.Sub(begin).Abs() > time.Second {
 			t.Errorf("the backlog is %+v", w)
 		}
 		a.kill()
@@ -90,7 +91,7 @@ func TestHotKeyDelaysOnlyItself(t *testing.T) {
 			return b.countStored(t) <= backlog+msgstore.Partitions+1
 		})
 		time.Sleep(10 * time.Second) // two steps of the history
-		past := b.PastBacklog(time.Now())["k"]
+		past := reportOf(t, b).KeyedPast["k"]
 		if p := past[len(past)-2]; p.Waiting != backlog-1 || p.Waited <= 0 {
 			t.Errorf("the history has %+v", p)
 		}
@@ -250,4 +251,10 @@ func TestDeletesArePaced(t *testing.T) {
 		n.storeMany(t, 3, 300, 10_000, func(i int) string { return fmt.Sprint(i) })
 		natstest.Eventually(t, "the space is free again", func() bool { return n.countStored(t) <= 20 })
 	})
+}
+
+func reportOf(t *testing.T, n *node) overview.Answer {
+	a := overview.Answer{Retries: map[string]overview.Retries{}}
+	n.Report(t.Context(), &a)
+	return a
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	backlog "github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -30,7 +31,7 @@ type scheduler interface {
 	snapshotCost(p checkpoint) time.Duration
 	// floor returns a sequence before which all messages are done.
 	floor() uint64
-	list(backlog.Query) (entries []waitingEntry, last uint64)
+	list(waiting.Query) waiting.Listing
 	withdraw(seqs []uint64) backlog.Withdrawal
 }
 
@@ -59,7 +60,7 @@ func (s keyScheduler) snapshot(now time.Time, limit, maxBytes int) checkpoint {
 	return s.d.queues.snapshot(now, limit, maxBytes)
 }
 
-func (s keyScheduler) list(q backlog.Query) ([]waitingEntry, uint64) {
+func (s keyScheduler) list(q waiting.Query) waiting.Listing {
 	return s.d.queues.listWaiting(q)
 }
 
@@ -96,7 +97,7 @@ func (s laneScheduler) floor() uint64 {
 	return s.d.lanes.firstWaiting(s.d.queues.firstUnfinished(s.d.cursor + 1))
 }
 
-func (s laneScheduler) list(q backlog.Query) ([]waitingEntry, uint64) {
+func (s laneScheduler) list(q waiting.Query) waiting.Listing {
 	return s.d.lanes.listWaiting(q)
 }
 

@@ -2,17 +2,86 @@ package keys
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
-// Only dispatchers know the backlog, and they run on workers. While the cluster has no worker, a node that is asked for
-// an overview counts the messages in the stream itself. The kind is in a header, so it must read each of them once.
+// Only dispatchers know the backlog, and they run on workers. Without one, a node that is asked for a listing or an
+// overview reads the checkpoint and the messages itself. The kind is in a header, so a count must read each of them once.
+
+// storedPartition is a partition as its checkpoint describes it.
+type storedPartition struct {
+	recoveredState
+	keys     *Keys
+	subject  string
+	revision uint64 // of the checkpoint
+	progress flow.Progress
+}
+
+// storedMessage is a message of a storedPartition. For lanes, key is the name of the lane.
+type storedMessage struct {
+	waiting.Message
+	key  string
+	done bool
+}
+
+func (k *Keys) loadPartition(ctx context.Context, partition int) (storedPartition, error) {
+	saved, _, err := read.Get(ctx, k.nc, k.stream, read.Query{LastBySubj: k.checkpointSubject(partition)})
+	p := storedPartition{keys: k, subject: k.messageSubject(partition), revision: saved.Seq}
+	p.previous, p.loadedAt = decodeJSON[checkpoint](saved.Data), saved.Time
+	p.progress = p.previous.progress()
+	p.initPositions()
+	return p, err
+}
+
+// scan passes the messages from a sequence on to visit, until that returns false. No message may be scanned twice.
+func (p *storedPartition) scan(ctx context.Context, from uint64, batch int, visit func(storedMessage) bool) error {
+	q := read.Query{Seq: from, NextBySubj: p.subject, Batch: batch, MaxBytes: pageBytes}
+	for m, err := range read.All(ctx, p.keys.nc, p.keys.stream, q) {
+		if err != nil {
+			return err
+		}
+		kind, key := msgstore.KindOf(m.Header), m.Header.Get(msgstore.HeaderKey)
+		tries, done := p.recoverMessage(m.Seq, kind, key)
+		if p.keys.kind != "" {
+			kind, key = p.keys.kind, flow.LaneOf(m.Header)
+			done = !p.progress.IsUnfinished(m.Seq, flow.HashOf(key))
+		}
+		e := waiting.Entry{Seq: m.Seq, Failures: tries.failures(), Due: tries.retryAt(p.loadedAt)}
+		if !visit(storedMessage{waiting.Message{Entry: e, Kind: kind, Stored: m.Time}, key, done}) {
+			break
+		}
+	}
+	return nil
+}
+
+// listCheckpointed reads a page of the partition and returns the matches that its checkpoint has as unfinished.
+func (k *Keys) listCheckpointed(ctx context.Context, partition int, q waiting.Query) (listing waiting.Listing, err error) {
+	p, err := k.loadPartition(ctx, partition)
+	if err != nil {
+		return listing, err
+	}
+	scanned := 0
+	err = p.scan(ctx, max(p.progress.Floor(), q.After+1), q.Limit, func(m storedMessage) bool {
+		if !m.done && q.Matches(m.Kind, m.key, m.Entry) {
+			listing.Entries = append(listing.Entries, m.Entry)
+		}
+		scanned++
+		if scanned == q.Limit {
+			listing.Last = m.Seq
+		}
+		return listing.Last == 0
+	})
+	return listing, err
+}
 
 // scanTimeLimit is how long one overview reads the stream. The next overview continues where it stopped.
 const scanTimeLimit = time.Second
@@ -25,17 +94,40 @@ type streamScans struct {
 
 // partitionScan counts the unfinished messages of a partition. It is valid as long as the checkpoint stays the same.
 type partitionScan struct {
-	recoveredState
-	revision uint64 // of the checkpoint
+	storedPartition
 	cursor   uint64 // the last message that was read
 	read     int    // how many messages were read, including finished ones
 	lastKind string // of the last unfinished message
-	kinds    map[string]overview.Waiting
+	kinds    waiting.Backlogs
 }
 
-// UndispatchedBacklog returns the unfinished messages, by kind, if the cluster has no worker, and nil otherwise. Messages
+// CountUndispatched is an [overview.UndispatchedCounter].
+func (k *Keys) CountUndispatched(ctx context.Context, answers map[string]overview.Answer) (keyed, lanes waiting.Backlogs, err error) {
+	kinds, err := k.listLaneKinds(ctx, read.Exists)
+	hasKeyed := false
+	for _, a := range answers {
+		hasKeyed = hasKeyed || len(a.Keyed) > 0
+		for _, f := range a.Flows {
+			kinds = slices.DeleteFunc(kinds, func(kind string) bool { return kind == f.Kind })
+		}
+	}
+	lanes = waiting.Backlogs{}
+	for _, kind := range kinds {
+		n, oldest, err := flow.CountUnfinished(ctx, k.nc, k.names, kind)
+		if err != nil {
+			return nil, nil, err
+		}
+		lanes.Add(kind, waiting.Backlog{Messages: n, Oldest: oldest.UTC()})
+	}
+	if err == nil && !hasKeyed {
+		keyed, err = k.countKeyed(ctx)
+	}
+	return keyed, lanes, err
+}
+
+// countKeyed returns the unfinished messages, by kind, if the cluster has no worker, and nil otherwise. Messages
 // that it has not had time to read are attributed to the kind of the last one that it read in their partition.
-func (k *Keys) UndispatchedBacklog(ctx context.Context) (map[string]overview.Waiting, error) {
+func (k *Keys) countKeyed(ctx context.Context) (waiting.Backlogs, error) {
 	for range k.View().Workers("") {
 		return nil, nil
 	}
@@ -58,14 +150,14 @@ func (k *Keys) UndispatchedBacklog(ctx context.Context) (map[string]overview.Wai
 		wg.Go(func() { k.scanPartition(ctx, partition, stored[partition]) })
 	}
 	wg.Wait()
-	all := map[string]overview.Waiting{}
+	all := waiting.Backlogs{}
 	for partition := range msgstore.Partitions {
 		s := &k.scans.partitions[partition]
 		for kind, w := range s.kinds {
 			if kind == s.lastKind {
 				w.Messages += max(stored[partition]-s.read, 0)
 			}
-			all[kind] = all[kind].Plus(w)
+			all.Add(kind, w)
 		}
 	}
 	return all, nil
@@ -79,32 +171,23 @@ func (k *Keys) scanPartition(ctx context.Context, partition, stored int) {
 		*s = partitionScan{}
 		return
 	}
-	saved, _, err := read.Get(ctx, k.nc, k.stream, read.Query{LastBySubj: k.checkpointSubject(partition)})
+	p, err := k.loadPartition(ctx, partition)
 	if err != nil {
 		return
 	}
-	if s.kinds == nil || s.revision != saved.Seq || s.read > stored { // the last means that messages were removed
-		*s = partitionScan{revision: saved.Seq, kinds: map[string]overview.Waiting{}}
-		s.previous = decodeJSON[checkpoint](saved.Data)
-		s.initPositions()
+	if s.kinds == nil || s.revision != p.revision || s.read > stored { // the last means that messages were removed
+		*s = partitionScan{storedPartition: p, kinds: waiting.Backlogs{}}
 	}
 	if s.read == stored {
 		return
 	}
-	q := read.Query{
-		Seq: s.cursor + 1, NextBySubj: k.names.PartitionSubject(wire.Keyed, partition), Batch: pageSize, MaxBytes: pageBytes,
-	}
-	for m, err := range read.All(ctx, k.nc, k.stream, q) {
-		if err != nil {
-			return
+	_ = s.scan(ctx, s.cursor+1, pageSize, func(m storedMessage) bool {
+		s.cursor = m.Seq
+		s.read++
+		if !m.done {
+			s.kinds.Add(m.Kind, waiting.Backlog{Messages: 1, Oldest: m.Stored})
+			s.lastKind = m.Kind
 		}
-		s.cursor, s.read = m.Seq, s.read+1
-		kind := msgstore.KindOf(m.Header)
-		if _, done := s.recoverMessage(m.Seq, kind, m.Header.Get(msgstore.HeaderKey)); !done {
-			s.kinds[kind], s.lastKind = s.kinds[kind].Plus(overview.Waiting{Messages: 1, Oldest: m.Time}), kind
-		}
-		if s.read >= stored || time.Now().After(end) {
-			return
-		}
-	}
+		return s.read < stored && !time.Now().After(end)
+	})
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -64,25 +63,6 @@ func (k *Keys) listLaneKinds(
 		}
 	}
 	return kinds, nil
-}
-
-// UndispatchedLanes returns the backlog in LANES, by kind, of all kinds except those that a dispatcher has reported.
-func (k *Keys) UndispatchedLanes(ctx context.Context, reported []string) (map[string]overview.Waiting, error) {
-	kinds, err := k.listLaneKinds(ctx, read.Exists)
-	all := map[string]overview.Waiting{}
-	for _, kind := range kinds {
-		if slices.Contains(reported, kind) {
-			continue
-		}
-		n, oldest, err := flow.CountUnfinished(ctx, k.nc, k.names, kind)
-		if err != nil {
-			return nil, err
-		}
-		if n > 0 {
-			all[kind] = overview.Waiting{Messages: n, Oldest: oldest.UTC()}
-		}
-	}
-	return all, err
 }
 
 // isUnserved reports whether no node is expected to dispatch the lanes of a kind.

@@ -8,20 +8,15 @@ import (
 	"time"
 
 	backlog "github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 )
 
 // This file has the operations with which an operator inspects and changes the queues of a partition. Like queues.go,
 // it has no clock and does no I/O.
 
-// waitingEntry is a message that has not started, or that is assigned and may have.
-type waitingEntry struct {
-	backlog.Entry
-	Assigned bool `json:"a,omitempty"`
-}
-
-// listWaiting returns the first unfinished messages that match q, and the sequence of the last one if more follow.
-func (l *keyQueues) listWaiting(q backlog.Query) (entries []waitingEntry, last uint64) {
-	found, heads := lowest[waitingEntry]{limit: q.Limit, bound: math.MaxUint64}, l.keys
+// listWaiting returns the first unfinished messages that match q, including assigned ones.
+func (l *keyQueues) listWaiting(q waiting.Query) waiting.Listing {
+	found, heads := lowest[waiting.Entry]{limit: q.Limit, bound: math.MaxUint64}, l.keys
 	if len(q.Key) > 0 {
 		heads = map[string]*message{}
 		if head := l.keys[string(q.Key)]; head != nil {
@@ -29,12 +24,12 @@ func (l *keyQueues) listWaiting(q backlog.Query) (entries []waitingEntry, last u
 		}
 	}
 	for _, head := range heads {
-		if e := (backlog.Entry{Seq: head.seq, Failures: head.failures, RetryAt: head.retryAt}); q.Matches(head.kind, e) {
-			found.add(e.Seq, waitingEntry{e, head.isAssigned()})
+		if q.Matches(head.kind, head.key, head.describe()) {
+			found.add(head.seq, head.describe())
 		}
-		for i := head.firstAfter(q.After); i < len(head.rest) && (q.State == "" || q.State == backlog.Ready); i++ {
-			e := backlog.Entry{Seq: head.rest[i].seq}
-			if q.Matches(l.kinds[head.rest[i].kind].name, e) && !found.add(e.Seq, waitingEntry{e, i < head.assignedFollowers()}) {
+		for i := head.firstAfter(q.After); i < len(head.rest) && (q.State == "" || q.State == waiting.Ready); i++ {
+			e := waiting.Entry{Seq: head.rest[i].seq, Assigned: i < head.assignedFollowers()}
+			if q.Matches(l.kinds[head.rest[i].kind].name, head.key, e) && !found.add(e.Seq, e) {
 				break
 			}
 		}
@@ -42,15 +37,15 @@ func (l *keyQueues) listWaiting(q backlog.Query) (entries []waitingEntry, last u
 	return collectEntries(found)
 }
 
-func collectEntries(found lowest[waitingEntry]) (entries []waitingEntry, last uint64) {
+func collectEntries(found lowest[waiting.Entry]) (l waiting.Listing) {
 	found.trim()
 	for _, item := range found.items {
-		entries = append(entries, item.value)
+		l.Entries = append(l.Entries, item.value)
 	}
-	if len(entries) == found.limit {
-		last = entries[len(entries)-1].Seq
+	if len(l.Entries) == found.limit {
+		l.Last = l.Entries[found.limit-1].Seq
 	}
-	return entries, last
+	return l
 }
 
 // isAssigned reports whether a worker has the message. It may still be waiting there for a limit or a handler slot.
@@ -122,21 +117,17 @@ func (l *keyQueues) endBackoff(seq uint64) bool {
 }
 
 // listWaiting is keyQueues.listWaiting for lanes. The key of the query is the name of a lane.
-func (q *laneQueues) listWaiting(query backlog.Query) (entries []waitingEntry, last uint64) {
-	found, name := lowest[waitingEntry]{limit: query.Limit, bound: math.MaxUint64}, string(query.Key)
+func (q *laneQueues) listWaiting(query waiting.Query) waiting.Listing {
+	found := lowest[waiting.Entry]{limit: query.Limit, bound: math.MaxUint64}
 	for _, m := range q.queues.keys {
-		e := backlog.Entry{Seq: m.seq, Failures: m.failures, RetryAt: m.retryAt}
-		if (name == "" || name == m.lane.name) && query.Matches(q.kind, e) {
-			found.add(e.Seq, waitingEntry{e, m.isAssigned()})
+		if query.Matches(q.kind, m.lane.name, m.describe()) {
+			found.add(m.seq, m.describe())
 		}
 	}
 	for _, l := range q.lanes {
-		if name != "" && name != l.name {
-			continue
-		}
 		from, _ := l.findWaiting(query.After + 1)
 		for _, w := range l.waiting[from:] {
-			if e := (backlog.Entry{Seq: w.seq}); !query.Matches(q.kind, e) || !found.add(e.Seq, waitingEntry{Entry: e}) {
+			if e := (waiting.Entry{Seq: w.seq}); !query.Matches(q.kind, l.name, e) || !found.add(e.Seq, e) {
 				break
 			}
 		}

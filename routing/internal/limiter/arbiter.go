@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/dispatch"
@@ -25,14 +25,14 @@ type arbiter struct {
 	loop   *dispatch.Loop
 	ledger ledger
 	nodes  map[string]request.Node // by incarnation token
-	held   atomic.Pointer[overview.Hold]
+	held   atomic.Pointer[waiting.Hold]
 }
 
 // arbitrate grants the permits of a kind until ctx is canceled or the term ends.
 func (l *Limiter) arbitrate(ctx context.Context, t dispatch.Term, g *gate) error {
 	a := &arbiter{Limiter: l, kind: g.kind, term: t, loop: dispatch.NewLoop(ctx, 0)}
 	defer a.loop.Wait()
-	a.held.Store(&overview.Hold{})
+	a.held.Store(&waiting.Hold{})
 	g.arbiter.Store(a)
 	defer g.arbiter.Store(nil)
 	return a.run()

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/policy/flow"
 )
 
@@ -93,7 +93,7 @@ func (l *ledger) record(r report, now time.Time) {
 
 // grant grants as many permits as the limit allows. It returns which limit holds the remaining ones back, if any, and
 // for a rate also when the next permit is due.
-func (l *ledger) grant(now time.Time) (heldBy overview.Bottleneck, due time.Time) {
+func (l *ledger) grant(now time.Time) (heldBy waiting.Bottleneck, due time.Time) {
 	inUse := 0
 	for _, a := range l.accounts {
 		if !a.reported {
@@ -109,10 +109,10 @@ func (l *ledger) grant(now time.Time) (heldBy overview.Bottleneck, due time.Time
 			return "", time.Time{}
 		case l.limit.Concurrency > 0 && inUse >= l.limit.Concurrency:
 			l.bucket.Awaited = false
-			return overview.ClusterLimit, time.Time{}
+			return waiting.ClusterLimit, time.Time{}
 		case l.rate.IsLimited() && due.After(now):
 			l.bucket.Awaited = true
-			return overview.KindRate, due
+			return waiting.KindRate, due
 		}
 		l.bucket.Take(l.rate, now)
 		l.accounts[next].Granted++

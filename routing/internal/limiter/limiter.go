@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -250,11 +250,11 @@ func (l *Limiter) handleReport(ctx context.Context, m *handler.Message) (handler
 }
 
 // Holds returns which limit holds messages back, for each such kind whose arbiter runs on this node.
-func (l *Limiter) Holds() map[string]overview.Hold {
+func (l *Limiter) Holds() map[string]waiting.Hold {
 	if l == nil {
 		return nil
 	}
-	all := map[string]overview.Hold{}
+	all := map[string]waiting.Hold{}
 	for kind, g := range l.gates {
 		if a := g.arbiter.Load(); a != nil {
 			if held := *a.held.Load(); held.By != "" {

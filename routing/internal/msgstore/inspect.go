@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/flow"
@@ -19,7 +20,7 @@ func (s *Store) DecodeQueued(m read.Message, subject string) queued.Message {
 	addressed.Subject = subject
 	e := s.Entry(addressed, "")
 	out := queued.Message{
-		Message: m, State: queued.Ready, Kind: e.Kind, ID: e.ID, Key: m.Header.Get(HeaderKey),
+		Message: m, State: waiting.Ready, Kind: e.Kind, ID: e.ID, Key: m.Header.Get(HeaderKey),
 		Lane: flow.LaneOf(m.Header), From: m.Header.Get(wire.HeaderFrom), Failures: e.Failures, Sent: e.Sent,
 		Destination: e.Destination,
 	}

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -101,25 +101,25 @@ func (p *puller) callOnLoop(ctx context.Context, f func()) error {
 
 // Unstarted returns the messages that wait for a slot on this node: the mail, and the broadcasts and work-queue messages
 // by kind. To the server, they look like running ones.
-func (q *Queue) Unstarted(ctx context.Context) (mail overview.Waiting, broadcasts, work map[string]overview.Waiting) {
+func (q *Queue) Unstarted(ctx context.Context) (mail waiting.Backlog, broadcasts, work waiting.Backlogs) {
 	q.mu.Lock()
 	pullers := q.pullers
 	q.mu.Unlock()
-	broadcasts, work = map[string]overview.Waiting{}, map[string]overview.Waiting{}
+	broadcasts, work = waiting.Backlogs{}, waiting.Backlogs{}
 	for _, p := range pullers {
 		if p.base != msgstore.Mail && p.base != msgstore.Fanout && p.base != msgstore.Work {
 			continue
 		}
 		_ = p.callOnLoop(ctx, func() { // After an error, nobody waits for the result.
 			for _, h := range p.inFlight {
-				switch one := (overview.Waiting{Messages: 1, Oldest: h.Time}); {
+				switch one := (waiting.Backlog{Messages: 1, Oldest: h.Time}); {
 				case !h.awaitsSlot():
 				case p.base == msgstore.Mail:
 					mail = mail.Plus(one)
 				case p.base == msgstore.Work:
-					work[h.Kind] = work[h.Kind].Plus(one)
+					work.Add(h.Kind, one)
 				default:
-					broadcasts[h.Kind] = broadcasts[h.Kind].Plus(one)
+					broadcasts.Add(h.Kind, one)
 				}
 			}
 		})

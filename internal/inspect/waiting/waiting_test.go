@@ -1,0 +1,63 @@
+package waiting
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+func TestCountsAgreeWithListings(t *testing.T) {
+	due := time.Unix(1000, 0)
+	for _, c := range []struct {
+		entry Entry
+		want  State
+	}{
+		{Entry{Seq: 1}, Ready},
+		{Entry{Seq: 1, Failures: 2}, Ready},
+		{Entry{Seq: 1, Due: due}, Delayed},
+		{Entry{Seq: 1, Failures: 2, Due: due}, Retrying},
+		{Entry{Seq: 1, Failures: 2, Due: due, Assigned: true}, Ready}, // It was assigned after the last checkpoint.
+	} {
+		var tally Tally
+		tally.Add(Message{Entry: c.entry})
+		counts := map[State]int{Ready: tally.Ready.Plus(tally.Assigned).Messages, Delayed: tally.Delayed, Retrying: tally.Retrying}
+		for state, n := range counts {
+			q := Query{State: state}
+			if listed := q.Matches("kind", "key", c.entry); listed != (state == c.want) || listed != (n == 1) {
+				t.Errorf("%+v as %s: listed %t and counted %d, but it is %s", c.entry, state, listed, n, c.want)
+			}
+		}
+	}
+}
+
+func TestInLater(t *testing.T) {
+	const names = wire.Cluster("shop")
+	work, copied := wire.AnyNode.Destination("pay"), names.Subject(wire.Delayed, "WORK.1.x")
+	for name, c := range map[string]struct {
+		subject, destination, failures, deliveries string
+		want                                       State // empty if it waits for no handler
+		assigned                                   bool
+	}{
+		"delayed":     {names.Subject(wire.Delayed, "a.b"), work, "", "", Delayed, false},
+		"snoozed":     {copied, work, "0", "0", Delayed, false},
+		"retry":       {copied, work, "2", "0", Retrying, false},
+		"backup":      {copied + ".owner", work, "2", "1", Ready, true},
+		"blocked":     {names.Subject(wire.Delayed, wire.BlockedName("LATER.1.x")), work, "2", "1", Ready, false},
+		"dead letter": {copied, wire.DeadLetter.Relative("pay"), "2", "0", "", false},
+		"schedule":    {names.ScheduleSubject("once"), work, "", "", "", false},
+	} {
+		m, ok := InLater(names, read.Message{Subject: c.subject, Header: nats.Header{
+			wire.HeaderSchedule:       {wire.ScheduleAtPrefix + "2030-01-01T00:00:00Z"},
+			wire.HeaderScheduleTarget: {names.Subject(wire.Due, c.destination)},
+			wire.HeaderFailures:       {c.failures},
+			wire.HeaderDeliveries:     {c.deliveries},
+		}})
+		if ok != (c.want != "") || ok && (m.State() != c.want || m.Assigned != c.assigned || m.Kind != "pay") {
+			t.Errorf("%s: got %+v and %t, want the state %q", name, m, ok, c.want)
+		}
+	}
+}
