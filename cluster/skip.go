@@ -54,6 +54,8 @@ func isUnfinishedJob(ctx context.Context, id string, opts []HandleOption) (bool,
 
 // runUnlessBusy calls run for m, a tick of a schedule with SkipIfBusy, or skips it. opts are those of its handler.
 func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleOption, run func() error) error {
+	ctx, done := joblink.WaitForNATS(ctx)
+	defer done()
 	skipped, mustRun := true, m.Attempt > 1
 	// The term's context is ignored, so that the run survives a NATS outage like any other handler.
 	locked := func(context.Context, Term) error {
@@ -63,13 +65,14 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 			}
 		}
 		skipped = false
+		done()
 		defer n.storeEndMarker(ctx, m)
 		return run()
 	}
 	for {
 		err := n.Lock(ctx, wire.ScheduleLock(m.Skippable), locked, WaitAtMost(skipLockWait))
 		switch {
-		case !skipped || err != nil && (ctx.Err() != nil || natsio.IsPermanent(err)):
+		case !skipped || natsio.IsPermanent(err):
 			return err
 		case err == nil || errors.Is(err, ErrLocked) && !mustRun:
 			if mustRun, err = isUnfinishedJob(ctx, m.ID, opts); err != nil {

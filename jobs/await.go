@@ -42,7 +42,7 @@ var (
 // ctx must be the handler's context or derived from it. The job fails without a retry if Sleep is called while a step
 // is running, in another goroutine than the handler's, or twice with the same name.
 func Sleep(ctx context.Context, name string, d time.Duration) error {
-	return runWait(ctx, jobrecord.TypeSleep, name, func(r *run, key string) error {
+	return runWait(ctx, jobrecord.TypeSleep, name, func(ctx context.Context, r *run, key string) error {
 		if _, done := r.steps.lookUp(sleepPrefix + key); done {
 			r.traceWaitEnd(ctx, jobrecord.TypeSleep, key, "")
 			return nil
@@ -56,7 +56,9 @@ func Sleep(ctx context.Context, name string, d time.Duration) error {
 }
 
 // runWait checks the rules that all waits share, and then calls wait with the stepKey of name.
-func runWait(ctx context.Context, t jobrecord.CheckpointType, name string, wait func(r *run, key string) error) (err error) {
+func runWait(
+	ctx context.Context, t jobrecord.CheckpointType, name string, wait func(ctx context.Context, r *run, key string) error,
+) (err error) {
 	switch r, _ := ctx.Value(runKey{}).(*run); {
 	case r == nil:
 		err = cluster.Permanent(errNotAJob)
@@ -75,7 +77,12 @@ func runWait(ctx context.Context, t jobrecord.CheckpointType, name string, wait 
 	default:
 		r.steps.reachedWait.Store(true)
 		r.reachWait()
-		if err = wait(r, stepKey(name)); err != nil {
+		if t != jobrecord.TypeStep { // Only TryStep calls a function of the user.
+			var done func()
+			ctx, done = joblink.WaitForNATS(ctx)
+			defer done()
+		}
+		if err = wait(ctx, r, stepKey(name)); err != nil {
 			err = describeWait(t, name, err)
 		}
 	}
@@ -171,6 +178,8 @@ func (r *run) completeWait(ctx context.Context) error {
 		}
 	case w.Type == jobrecord.TypeSignal:
 		if _, hasOutcome := r.loaded.Notes.Signals[w.Name]; !hasOutcome {
+			ctx, done := joblink.WaitForNATS(ctx)
+			defer done()
 			return r.saveEvents(ctx, jobrecord.TimeOut{Run: r.token, Key: w.Name})
 		}
 	}

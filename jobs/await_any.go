@@ -97,7 +97,7 @@ type decision struct {
 // Every later run of the handler gets the same case, matched by its name, and the same value. In a loop, add the number
 // of the iteration to the name of the wait. A wait can have up to 1,000 cases.
 func AwaitAny(ctx context.Context, name string, timeout time.Duration, cases ...Case) (index int, err error) {
-	err = runWait(ctx, jobrecord.TypeAny, name, func(r *run, key string) error {
+	err = runWait(ctx, jobrecord.TypeAny, name, func(ctx context.Context, r *run, key string) error {
 		if err := r.checkCases(cases); err != nil {
 			return r.stop(cluster.Permanent(describeWait(jobrecord.TypeAny, name, err)))
 		}

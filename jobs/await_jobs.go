@@ -32,7 +32,7 @@ const (
 // Start the jobs inside a [Step], with IDs derived from the ID of the parent. The error is permanent and wraps
 // [ErrNotFound] if one of them does not exist, or expired before the first call of AwaitJobs.
 func AwaitJobs(ctx context.Context, ids ...string) error {
-	return runWait(ctx, jobrecord.TypeJob, "", func(r *run, _ string) error {
+	return runWait(ctx, jobrecord.TypeJob, "", func(ctx context.Context, r *run, _ string) error {
 		if slices.Contains(ids, r.id) {
 			return r.stop(cluster.Permanent(errors.New("a job cannot wait for itself")))
 		}

@@ -33,6 +33,9 @@ func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.C
 		err = r.runHandler(ctx, h)
 		p.yielded.Store(r.hasYielded)
 	}
+	if errors.Is(err, joblink.ErrWaitedTooLong) {
+		w.node.Config().Log.Warn("the bucket of jobs is unavailable; a job is postponed", "id", d.ID, "kind", d.Kind, "err", err)
+	}
 	if outcome.AsSnoozed(err) != nil {
 		p.verdict.Store(&verdict{err: err})
 	} else if err != nil && r != nil {
@@ -43,6 +46,8 @@ func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.C
 
 // beginRun returns the run for a message. If the message runs nothing, it returns the error that settles the message.
 func (w *worker) beginRun(ctx context.Context, d delivery, p *passage) (*run, error) {
+	ctx, done := joblink.WaitForNATS(ctx)
+	defer done()
 	w.expireInTest(ctx, d.ID)
 	for {
 		j, err := w.records.Read(ctx, d.ID)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
@@ -50,8 +51,8 @@ func (r *run) loadCheckpoints(ctx context.Context) (err error) {
 // saveCheckpoints stores c, together with the deferred checkpoints. It ignores the cancellation of ctx, because the
 // effects have already happened and would be repeated.
 func (r *run) saveCheckpoints(ctx context.Context, c jobrecord.Checkpoints) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
-	defer cancel()
+	ctx, done := joblink.WaitForNATS(context.WithoutCancel(ctx))
+	defer done()
 	if err := r.lockRecord(ctx); err != nil {
 		return err
 	}

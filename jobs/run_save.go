@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
@@ -56,6 +57,8 @@ func (r *run) saveEvents(ctx context.Context, events ...jobrecord.Event) error {
 
 // claimJob stores that this run owns the job, unless it has done so.
 func (r *run) claimJob(ctx context.Context) error {
+	ctx, done := joblink.WaitForNATS(ctx)
+	defer done()
 	if err := r.lockRecord(ctx); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/wire"
@@ -51,6 +52,8 @@ func handleRun[T, R any](
 // takeTurn makes the run the current one of its series, and returns the body that replaces its own, if any. It suspends
 // the run while its predecessor is active, and cancels it if it is not in the pointer and another run covers it.
 func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.EncodedBody, error) {
+	ctx, done := joblink.WaitForNATS(ctx)
+	defer done()
 	if err := r.claimJob(ctx); err != nil {
 		return nil, err
 	}

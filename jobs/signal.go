@@ -25,7 +25,7 @@ var ErrTimeout = jobrecord.ErrTimeout
 //
 // A value that cannot be decoded as a T does not end the wait. [Job.Error] then says so, and Signal accepts another one.
 func AwaitSignal[T any](ctx context.Context, name string, timeout time.Duration) (value T, err error) {
-	err = runWait(ctx, jobrecord.TypeSignal, name, func(r *run, key string) error {
+	err = runWait(ctx, jobrecord.TypeSignal, name, func(ctx context.Context, r *run, key string) error {
 		return r.awaitSignal(ctx, key, timeout, reflect.TypeFor[T](), func(data []byte) error {
 			var decoded T
 			err := exactjson.Unmarshal(data, &decoded)

@@ -36,7 +36,7 @@ const maxListedTries = 10
 func TryStep[R any](
 	ctx context.Context, name string, policy cluster.RetryPolicy, f func(context.Context) (R, error),
 ) (result R, err error) {
-	err = runWait(ctx, jobrecord.TypeStep, name, func(r *run, key string) error {
+	err = runWait(ctx, jobrecord.TypeStep, name, func(ctx context.Context, r *run, key string) error {
 		if policy.Min < 0 || policy.Max < 0 {
 			return r.stop(cluster.Permanent(errors.New("the delays of the retry policy must not be negative")))
 		}

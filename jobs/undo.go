@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 )
 
@@ -137,8 +138,8 @@ func (r *run) reachUndo(ctx context.Context, u undo) {
 		return
 	}
 	// From this write on, whoever ends the job knows that it has to run first.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
-	defer cancel()
+	ctx, done := joblink.WaitForNATS(context.WithoutCancel(ctx))
+	defer done()
 	_ = r.stopUnlessCanceled(r.saveEvents(ctx, jobrecord.Arm{Run: r.token}))
 }
 

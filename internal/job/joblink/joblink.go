@@ -5,6 +5,8 @@ package joblink
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/catga/catga-go/internal/outcome"
 )
@@ -27,6 +29,8 @@ type Run interface {
 	HasBacklog() bool
 	// ReportSkip says that the user's function has not run, so that the message gets its rate token back.
 	ReportSkip()
+	// PauseTimeout stops the clock of the handler's timeout until the first call of resume.
+	PauseTimeout() (resume func())
 }
 
 // RunKey is the context key of a [Run].
@@ -42,10 +46,34 @@ func RunOf(ctx context.Context) Run {
 
 type detached struct{}
 
-func (detached) Origin() Origin   { return Origin{} }
-func (detached) Yield(int) bool   { return false }
-func (detached) HasBacklog() bool { return false }
-func (detached) ReportSkip()      {}
+func (detached) Origin() Origin       { return Origin{} }
+func (detached) Yield(int) bool       { return false }
+func (detached) HasBacklog() bool     { return false }
+func (detached) ReportSkip()          {}
+func (detached) PauseTimeout() func() { return func() {} }
+
+// maxWait limits one wait for NATS. It is long so that an outage does not repeat work whose result is not stored yet.
+const maxWait = 5 * time.Minute
+
+// ErrWaitedTooLong is the cause of a context of [WaitForNATS] that has expired. It is a snooze, so an error that wraps it
+// uses up no attempt.
+var ErrWaitedTooLong = fmt.Errorf("gave up waiting for NATS, so the message is %w", &outcome.Snoozed{Delay: time.Second})
+
+// WaitForNATS returns the context for requests that Catga makes on its own behalf during the run of a handler. The
+// handler's timeout is paused until the first call of done.
+func WaitForNATS(ctx context.Context) (_ context.Context, done func()) {
+	resume := RunOf(ctx).PauseTimeout()
+	ctx, cancel := context.WithTimeoutCause(withoutDeadline{ctx}, maxWait, ErrWaitedTooLong)
+	return ctx, func() {
+		cancel()
+		resume()
+	}
+}
+
+// withoutDeadline hides a paused deadline. A request with a later one would rely on it, and never time out.
+type withoutDeadline struct{ context.Context }
+
+func (withoutDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 // Suspension is the error of a handler whose job is suspended. The message is stored as a timer, unless that exists. It
 // releases its ordering key, and returns with its attempt count reset.

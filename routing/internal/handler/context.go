@@ -79,6 +79,9 @@ func (s *runContext) HasBacklog() bool {
 	return s.message.Yielder != nil && s.message.Yielder.Backlog() >= minBacklog
 }
 
+// PauseTimeout implements [joblink.Run].
+func (s *runContext) PauseTimeout() (resume func()) { return s.timeout.pause() }
+
 // Origin implements [joblink.Run].
 func (s *runContext) Origin() joblink.Origin { return s.message.Job }
 

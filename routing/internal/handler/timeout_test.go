@@ -53,3 +53,27 @@ func TestTimeoutEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestPausesMoveTheDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		begin := time.Now()
+		ctx := &lazyDeadlineContext{parent: t.Context(), deadline: begin.Add(time.Second)}
+		defer ctx.stop()
+		child, cancel := context.WithCancel(ctx)
+		defer cancel()
+		first := ctx.pause()
+		time.AfterFunc(time.Minute, ctx.pause())
+		first()
+		first()
+		<-child.Done()
+		deadline, _ := child.Deadline()
+		if took := time.Since(begin); took != 61*time.Second || !deadline.Equal(time.Now()) || !errors.Is(child.Err(), context.DeadlineExceeded) {
+			t.Errorf("the context has ended after %v with %v, and its deadline is %v", took, child.Err(), deadline)
+		}
+		late := &lazyDeadlineContext{parent: t.Context(), deadline: begin}
+		defer late.pause()()
+		if late.Err() == nil {
+			t.Error("a pause has revived an expired context")
+		}
+	})
+}
