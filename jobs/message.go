@@ -16,7 +16,7 @@ import (
 // This file finds the queued message of a job.
 
 const (
-	// dropTimeout and maxScanned limit what Cancel spends on the search for a message.
+	// dropTimeout and maxScanned limit what a call spends on the search for a message.
 	dropTimeout = 5 * time.Second
 	maxScanned  = 2000
 	// cursorMargin is how much earlier than its record a message may appear to be stored, by the clock of another server.
@@ -97,12 +97,12 @@ func (s *store) dropCanceledMessage(ctx context.Context, before *record) {
 	case before.IsUntouched() && before.Due.After(s.now()):
 		_, err = s.applyToDelayed(ctx, before, drop)
 	default:
-		err = s.dropQueued(ctx, before, drop)
+		_, err = s.applyToQueued(ctx, before, drop)
 	}
 	if gone {
 		s.acknowledgeCanceled(ctx, before.ID, before.Notes.Incarnation)
 	}
-	if err != nil && before.Key != "" {
+	if outcome.Ignore(err, errScanLimit) != nil && before.Key != "" {
 		s.node.Config().Log.Warn("cannot drop the message of a canceled job, so its key may stay blocked until its next attempt",
 			"id", before.ID, "key", before.Key, "err", err)
 	}
@@ -118,13 +118,13 @@ func (s *store) acknowledgeCanceled(ctx context.Context, id, incarnation string)
 
 var errScanLimit = errors.New("the message is not where it was expected")
 
-// dropQueued drops the message of a job that is due or in a backoff.
-func (s *store) dropQueued(ctx context.Context, j *record, drop func(ctx context.Context, ref string) error) error {
+// applyToQueued applies do to the message of a job that is due or in a backoff, and reports whether it has found one.
+func (s *store) applyToQueued(ctx context.Context, j *record, do func(ctx context.Context, ref string) error) (bool, error) {
 	f := queueOf(j)
 	f.ID = j.ID
 	cursor, err := s.guessCursor(ctx, j)
 	if err != nil {
-		return err
+		return false, err
 	}
 	f.Cursor = cursor
 	for {
@@ -134,11 +134,11 @@ func (s *store) dropQueued(ctx context.Context, j *record, drop func(ctx context
 				stop(errScanLimit)
 			}
 		}
-		found, err := s.applyToFirst(search, f, drop)
+		found, err := s.applyToFirst(search, f, do)
 		stop(nil)
 		// A key is blocked by a backoff that its dispatcher may not know yet.
 		if found || err != nil || j.Key == "" || j.Attempt == 0 || !awaitSettling(ctx, j) {
-			return outcome.Ignore(err, errScanLimit)
+			return found, err
 		}
 	}
 }

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
@@ -197,7 +200,7 @@ func TestReconcilerLeavesJobsAloneThatMiddlewareHolds(t *testing.T) {
 	})
 }
 
-// The record has not kept the input, so the repeated start has to send a second message.
+// The first message is out of sight during the repeated start, which therefore sends a second one.
 func TestTwoMessagesRunAJobOnce(t *testing.T) {
 	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
@@ -211,13 +214,25 @@ func TestTwoMessagesRunAJobOnce(t *testing.T) {
 		start(t, n, "run now", flow{}, cluster.After(3*time.Minute))
 		wantError(t, jobs.Retry(ctx, n, "run now"), nil)
 		for range 2 {
-			start(t, n, "large", flow{strings.Repeat("x", 5000)})
 			time.Sleep(time.Second)
 			start(t, n, "run now", flow{}, cluster.After(3*time.Minute))
 			time.Sleep(2 * time.Minute)
 		}
 		if count, err := n.Queued().Count(ctx, cluster.QueuedFilter{ID: "run now"}); count != 1 {
 			t.Errorf("the job that was run now has %d messages, %v", count, err)
+		}
+		start(t, n, "large", flow{strings.Repeat("x", 5000)}, cluster.After(time.Second))
+		time.Sleep(2 * time.Second)
+		work := openStream(t, n, wire.Work)
+		first, err := work.GetMsg(ctx, work.CachedInfo().State.LastSeq)
+		wantError(t, err, nil)
+		wantError(t, work.DeleteMsg(ctx, first.Sequence), nil)
+		start(t, n, "large", flow{strings.Repeat("x", 5000)}, cluster.After(time.Second))
+		maps.DeleteFunc(first.Header, func(name string, _ []string) bool { return wire.IsNATSHeader(name) })
+		_, err = n.Conn().RequestMsg(&nats.Msg{Subject: first.Subject, Header: first.Header, Data: first.Data}, time.Second)
+		wantError(t, err, nil)
+		if count, err := n.Queued().Count(ctx, cluster.QueuedFilter{ID: "large"}); count != 2 {
+			t.Errorf("the large job has %d messages, want 2 (%v)", count, err)
 		}
 		wantError(t, errors.Join(jobs.Cancel(ctx, n, "run now"), n.ResumeKind(ctx, "flow")), nil)
 		time.Sleep(5 * time.Second)

@@ -40,8 +40,9 @@ const (
 // If ctx belongs to a job handler, the new job is a child of that job: see [AwaitJobs] and [CancelWithChildren]. It
 // replaces a finished child that an earlier job with the parent's ID has left behind.
 //
-// The error wraps [cluster.ErrNotDelivered] if the call has created no job, or [cluster.ErrUnknown] if the job may exist
-// and then runs, along with the reason, such as [cluster.ErrFull].
+// The error wraps [cluster.ErrNotDelivered] if the call has created no job, or [cluster.ErrUnknown] if the job may exist,
+// along with the reason, such as [cluster.ErrFull]. After ErrUnknown, call Start again with the same ID and message.
+// Without that, a job that exists still runs if its [Input] was kept, and otherwise may fail with an error that says so.
 func Start(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) error {

@@ -3,12 +3,18 @@ package jobs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
 )
+
+// transitTime is how long a message that no search finds may take to appear in a queue or in the record of its job. It
+// exceeds markRunningDelay.
+const transitTime = 500 * time.Millisecond
 
 // repeatStart handles the start e of a job that exists. It changes nothing about the job, but the caller will rely on
 // it: so it sends the job's own message if that may be missing, and keeps the first start from withdrawing the job. The
@@ -25,12 +31,22 @@ func (s *store) repeatStart(ctx context.Context, j *record, e jobrecord.Start) e
 	if !j.IsUntouched() || j.Replaying || j.Outbox && !j.Input.IsComplete() {
 		return nil
 	}
-	// The reconciler sends a message that the record has kept, and any message may be stored although the queue is full.
-	if err := s.ensureMessage(ctx, j, input); err != nil && !j.Input.IsComplete() && !errors.Is(err, cluster.ErrFull) {
-		return err
+	switch err := s.ensureMessage(ctx, j, input); {
+	case errors.Is(err, cluster.ErrNotDelivered):
+		return fmt.Errorf("%w: the job is stored, but its message is not yet: %w", cluster.ErrUnknown, withoutOutcome{err})
+	case err != nil:
+		return outcome.Unknown(err)
 	}
 	// A message that exists need not be that of the first start, so only the record can keep that from withdrawing.
 	return withOutcome(outcome.Unknown, outcome.Ignore(s.confirmJob(ctx, j), cluster.ErrFull))
+}
+
+// withoutOutcome matches the cause of a refused send, but not ErrNotDelivered, which would deny that the job exists.
+type withoutOutcome struct{ error }
+
+// Is implements [errors.Is].
+func (e withoutOutcome) Is(target error) bool {
+	return !errors.Is(target, cluster.ErrNotDelivered) && errors.Is(e.error, target)
 }
 
 // confirmJob keeps the first start of a job from withdrawing it. It performs no I/O if j shows that this cannot happen.
@@ -47,25 +63,65 @@ func (s *store) reportRepeat(j *record, e jobrecord.Start) {
 	}
 }
 
-// ensureMessage sends the message of a job that has not run, unless that is known to exist or the reconciler can do it
-// with less risk of a duplicate.
+// ensureMessage sends the message of a job that has not run, unless the job has one.
 func (s *store) ensureMessage(ctx context.Context, j *record, input jobrecord.Input) error {
-	now := s.now()
-	if j.Due.After(now) {
+	switch now := s.now(); {
+	case !input.IsComplete():
+		return nil
+	case j.CanRepeatFirstMessage(time.Since(j.Changed), now):
+		err := outcome.Ignore(s.sender().SendPrepared(ctx, j.FirstMessage(input, now)), cluster.ErrDuplicate)
+		if errors.Is(err, cluster.ErrFull) { // A full queue can refuse a duplicate too.
+			if found, _ := s.hasFirstMessage(ctx, j, input); found {
+				return nil
+			}
+		}
+		return err
+	case j.Due.After(now.Add(transitTime)):
 		if _, found, err := s.findFirst(ctx, delayedFilter(j)); found || err != nil {
 			return err
 		}
+		return s.sendAnotherMessage(ctx, j, func(j *record) jobrecord.Message { return j.FirstMessage(input, s.now()) })
+	case j.Outbox: // The relay still holds the message, or has sent it.
+		return nil
 	}
-	switch {
-	case !input.IsComplete():
-	case j.CanRepeatFirstMessage(time.Since(j.Changed), now):
-		return outcome.Ignore(s.sender().SendPrepared(ctx, j.FirstMessage(input, now)), cluster.ErrDuplicate)
-	case j.Due.After(now):
-		return s.sendAnotherMessage(ctx, j, func(j *record) jobrecord.Message { return j.FirstMessage(input, now) })
-	case !j.Input.IsComplete():
-		return s.sendAnotherMessage(ctx, j, func(j *record) jobrecord.Message { return j.SpareMessage(input, now) })
+	return s.ensureDueMessage(ctx, j, input)
+}
+
+// ensureDueMessage is ensureMessage for a job that is due, and whose message the server would not deduplicate.
+func (s *store) ensureDueMessage(ctx context.Context, j *record, input jobrecord.Input) error {
+	if found, err := s.hasFirstMessage(ctx, j, input); found || err != nil {
+		return err
 	}
-	return nil
+	// The message may have just been delivered. A run that reads this write claims the job before it calls the handler, and
+	// an earlier one stores that it is running during the pause. So a second message does not run beside either.
+	doubled := jobrecord.Confirm{Incarnation: j.Notes.Incarnation, Doubled: true}
+	begin := time.Now()
+	if c, err := s.records.Update(ctx, j.ID, doubled); err != nil || !c.After.IsUntouched() && !c.After.Lost {
+		return err
+	}
+	if !natsio.Sleep(ctx, transitTime+min(2*time.Since(begin), natsio.RequestTimeout)) {
+		return outcome.Ended(ctx)
+	}
+	if found, err := s.hasFirstMessage(ctx, j, input); found || err != nil {
+		return err
+	}
+	return s.sendAnotherMessage(ctx, j, func(j *record) jobrecord.Message { return j.SpareMessage(input, s.now()) })
+}
+
+// hasFirstMessage reports whether a search of bounded cost finds the message of a job that has not run.
+func (s *store) hasFirstMessage(ctx context.Context, j *record, input jobrecord.Input) (bool, error) {
+	if !j.Due.IsZero() { // It may not be due by the server's clock.
+		if _, found, err := s.findFirst(ctx, delayedFilter(j)); found || err != nil {
+			return found, err
+		}
+	}
+	routed := *j
+	routed.Input = input
+	found, err := s.applyToQueued(ctx, &routed, func(context.Context, string) error { return nil })
+	if errors.Is(err, errScanLimit) { // In a long backlog, only the first repeat adds a message. The reconciler remains.
+		return j.Doubled && j.Input.IsComplete(), nil
+	}
+	return found, err
 }
 
 // RepeatFirstMessage sends the message that a record has kept. The server drops it if the job has it already.
