@@ -29,6 +29,7 @@ const plainProgram = "testdata/plain/main.go"
 // this module sends durable work, calls, gathers, reads records and dead
 // letters, by docs/wire.md alone.
 func TestPlainProgramNeedsOnlyTheWireDocument(t *testing.T) {
+	natstest.Scenario(t)
 	onlyImportsNATS(t)
 	bin := filepath.Join(t.TempDir(), "plain.exe")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "./"+plainProgram).CombinedOutput(); err != nil {

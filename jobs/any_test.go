@@ -36,6 +36,7 @@ func wantInTimeline(t *testing.T, n *cluster.Node, id, text string) {
 
 // Everything arrives while the kind is paused, so the order of arrival decides and not that of the cases.
 func TestFirstOfSeveral(t *testing.T) {
+	natstest.Heavy(t)
 	for _, order := range []string{"paid abort note child", "child note abort paid", "note child paid abort", "abort timeout child note paid"} {
 		t.Run(order, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
@@ -102,6 +103,7 @@ func collectCart(ctx context.Context, _ *cluster.Node, _ string) (cart []int, _ 
 }
 
 func TestPushedValuesAreReceivedOnceAndInOrder(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		const senders, each = 4, 40
 		ctx, c := t.Context(), clustertest.New(t)

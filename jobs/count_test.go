@@ -97,6 +97,7 @@ func TestCountAgreesWithList(t *testing.T) {
 }
 
 func TestCountBoundsItsGroups(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", handleFlows(actOnID))
 		for i := range 60 {

@@ -163,6 +163,7 @@ func TestFirstRunGetsTheResultAsItIsStored(t *testing.T) {
 }
 
 func TestMissingJobStaysMissingForLaterRuns(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		var seen journal
 		n := clustertest.New(t).Node("n", handleFlows(func(ctx context.Context, _ *cluster.Node, id string) (bool, error) {

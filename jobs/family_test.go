@@ -28,6 +28,7 @@ func wantFamily(t *testing.T, n *cluster.Node, id string, want ...string) {
 }
 
 func TestFamily(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", sumTree(failLeafUntil(new(atomic.Bool))))
 		startFlows(t, n, cluster.Any(), "x")

@@ -153,6 +153,7 @@ func TestSecondMessageDoesNotReviveAJob(t *testing.T) {
 // A job that waits for its worker is started again after more than two minutes, when NATS has forgotten the ID of its message. It
 // runs once.
 func TestJobIsStartedAgainWhileItWaits(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		join := clustertest.New(t).Node
 		runs := 0

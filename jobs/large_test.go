@@ -15,6 +15,7 @@ import (
 
 // A job has worked for a while when its result turns out to be too large. It has failed, and does not work again.
 func TestLargeResultOfALongJob(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		runs := 0
 		n := clustertest.New(t).Node("n", func(n *cluster.Node) {

@@ -308,6 +308,7 @@ func TestMiddlewareCannotBreakAWait(t *testing.T) {
 }
 
 func TestSignalsWithoutAWorker(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, n := t.Context(), clustertest.New(t).Node("n", handleFlows(func(ctx context.Context, _ *cluster.Node, _ string) (bool, error) {
 			return jobs.AwaitSignal[bool](ctx, "go", time.Minute)

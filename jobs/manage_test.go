@@ -37,6 +37,7 @@ func inspect(t *testing.T, n *cluster.Node, id string) jobs.Detail {
 }
 
 func TestJobAndDeadLetterAgree(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, n := t.Context(), clustertest.New(t).Node("n", handleExports)
 		ids := []string{"retried", "replayed", "dropped", "deleted"}

@@ -147,6 +147,7 @@ func TestReconcilerLeavesQueuedJobsAlone(t *testing.T) {
 
 // The start gives up before NATS has confirmed its record, so it cannot know the outcome.
 func TestStartWithAnUnknownOutcomeRuns(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		worker, web := c.Node("worker", handleByID(nil)), c.Node("web", nil)

@@ -180,6 +180,7 @@ func TestNextRunWaitsUntilItsPredecessorHasEnded(t *testing.T) {
 }
 
 func TestCoalescedRunsSurviveACrash(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c, first, second := clustertest.New(t), &indexer{t: t}, &indexer{t: t}
 		client := c.Node("client", nil)
@@ -272,6 +273,7 @@ func TestPackKeepsTheOptions(t *testing.T) {
 }
 
 func TestCancelEndsBothRuns(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		x := &indexer{t: t}
 		n := clustertest.New(t).Node("n", x.register)

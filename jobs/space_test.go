@@ -321,6 +321,7 @@ func TestAcceptedJobsCanStartChildren(t *testing.T) {
 
 // The server adds headers to the copy that it republishes, and a leaf node closes its connection if that is too large.
 func TestRepublishedRecordFitsInAMessage(t *testing.T) {
+	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", func(n *cluster.Node) {
 			jobs.Handle(n, func(_ context.Context, m *cluster.Msg[row]) (string, error) {

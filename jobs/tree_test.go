@@ -68,6 +68,7 @@ func failLeafUntil(repaired *atomic.Bool) func(string) (int64, error) {
 }
 
 func TestRetriedParentSeesRepairedChildren(t *testing.T) {
+	natstest.Heavy(t)
 	for name, retry := range map[string]func(context.Context, *cluster.Node) error{
 		"together": func(ctx context.Context, n *cluster.Node) error { return jobs.RetryWithChildren(ctx, n, "x") },
 		"one by one": func(ctx context.Context, n *cluster.Node) error {

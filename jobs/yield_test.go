@@ -185,6 +185,7 @@ func TestMiddlewareCannotRunAJobWithoutASlot(t *testing.T) {
 
 // Fake time passes only while outcomes linger and no job can begin, which two slots soon bring about.
 func TestOnlyTheOutcomesOfABacklogLinger(t *testing.T) {
+	natstest.Heavy(t)
 	for count, wantDelay := range map[int]bool{1: false, 20: false, 100: true} {
 		t.Run(strconv.Itoa(count), func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {

@@ -172,6 +172,7 @@ func TestRestoreRefusesADamagedBackup(t *testing.T) {
 
 // Who ends a restore can repeat it, on one server and on three.
 func TestRestoreAgain(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	s := start(t, embedded.Config{Dir: t.TempDir()})
 	js := jetStream(t, s.Conn())

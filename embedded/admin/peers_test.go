@@ -218,6 +218,7 @@ func TestSingleServerHasNoPeers(t *testing.T) {
 
 // A program that ends does not wait for an operator's request.
 func TestForceQuorumEndsWithItsServer(t *testing.T) {
+	natstest.Scenario(t)
 	t.Parallel()
 	_, servers := startCluster(t)
 	sys, err := servers[0].System(t.Context())

@@ -14,10 +14,10 @@ import (
 )
 
 // The budgets bound the CPU time of the quick tier, without compiling and linking. Unlike elapsed time, CPU time changes
-// little on a busy machine. They are more than twice the usual figures, to allow for slower processors.
+// little on a busy machine. They are at least twice the usual figures, to allow for slower processors.
 const (
-	packageBudget = 30 * time.Second
-	totalBudget   = 150 * time.Second
+	packageBudget = 60 * time.Second
+	totalBudget   = 180 * time.Second
 )
 
 // runGate runs the quick tier of the packages, and then the tests that it has deferred. It reuses the binaries of the

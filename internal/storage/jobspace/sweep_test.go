@@ -17,6 +17,7 @@ import (
 
 // A sweep meets every entry once and in order, however the gaps between the sequences are distributed.
 func TestSweepCrossesGaps(t *testing.T) {
+	natstest.Heavy(t)
 	t.Run("deleting", func(t *testing.T) { testSweep(t, true) })
 	t.Run("with the permissions of earlier releases", func(t *testing.T) { testSweep(t, false) })
 }

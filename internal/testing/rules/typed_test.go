@@ -37,9 +37,15 @@ func (code *typed) add(imp types.Importer, dir string, files []*file) error {
 	return err
 }
 
+// checkedCode caches the result of linkedCode, which takes seconds. The tests of this package run sequentially.
+var checkedCode *typed
+
 // linkedCode type-checks the code for this platform that users link into their programs.
 func linkedCode(t *testing.T) *typed {
 	t.Helper()
+	if checkedCode != nil {
+		return checkedCode
+	}
 	linked := dirs(func(f *file) bool {
 		forPlatform, _ := build.Default.MatchFile(filepath.Join(root, f.dir()), path.Base(f.name))
 		return forPlatform && roomOf(f.name) != "integration_test" && (f.library() || !f.test() && (f.dir() == "otel" || f.dir() == "redis"))
@@ -57,5 +63,6 @@ func linkedCode(t *testing.T) *typed {
 			t.Fatal(err)
 		}
 	}
+	checkedCode = code
 	return code
 }
