@@ -147,3 +147,24 @@ func TestCancelOfAnUnknownJobNeedsAQuorum(t *testing.T) {
 		t.Errorf("Cancel without a quorum: %v", err)
 	}
 }
+
+func TestListsNeedAQuorum(t *testing.T) {
+	t.Parallel()
+	c := natstest.StartCluster(t, 3)
+	n := newNode(t, c.URL())
+	if err := jobs.Cancel(t.Context(), n, "x"); !errors.Is(err, jobs.ErrNotFound) { // This creates the bucket.
+		t.Fatal(err)
+	}
+	isolateLeader(t, c, "KV_catga-jobs_shop", func(atLeader *cluster.Node) { n = atLeader })
+	time.Sleep(4 * time.Second) // By now, the other servers could have elected a leader and stored jobs.
+	for name, list := range map[string]func(context.Context) error{
+		"jobs.Count":  func(ctx context.Context) error { _, err := jobs.Count(ctx, n, jobs.Filter{}); return err },
+		"Streams.Get": func(ctx context.Context) error { _, err := n.Streams().Get(ctx, "jobs"); return err },
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		if err := list(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%s without a quorum: %v", name, err)
+		}
+		cancel()
+	}
+}
