@@ -1,4 +1,4 @@
-// Package simulation runs random programs against real nodes and a real nats-server in fake time, injects faults, and
+// Package simulation runs random programs against real nodes and real NATS servers in fake time, injects faults, and
 // checks the history against docs/guarantees.md. go test replays the regression cases in testdata. The command in
 // ./simulate runs seeds, and replays and shrinks failures: see CONTRIBUTING.md.
 //
@@ -15,9 +15,10 @@
 //	Which program does a seed produce?   internal/program/generate.go
 //	Which failures are known?            internal/verdict/known.go
 //	How does a program run?              worker_test.go, world_test.go, process_test.go
+//	Which servers, links and clocks?     internal/program/world.go, servers_test.go, machines_test.go
 //	What does an operation call?         operations_test.go
 //	What does a handler do?              handlers_test.go, flows_test.go
-//	How is a fault injected?             faults_test.go, and package internal/testing/testbed of the root
+//	How is a fault injected?             faults_test.go, servers_test.go, and package internal/testing/testbed of the root
 //	How is clustertest's Advance tested? advance_test.go
 //	When is the cluster at rest?         rest_test.go
 //	What would an operator see?          monitor_test.go

@@ -68,14 +68,19 @@ func (w *world) awaitRest() {
 	signaled := map[string]bool{}
 	runs := -1
 	quietSince := now()
+	lastRead := now()
 	pause := 2 * second
 	for range maxRounds {
 		sleep(pause)
 		s, err := w.takeSnapshot()
 		if err != nil {
 			logf("cannot take a snapshot: %v", err)
+			if now()-lastRead > patience {
+				return
+			}
 			continue
 		}
+		lastRead = now()
 		pause = min(2*pause, 30*second)
 		var isActive, isCalm bool
 		w.inspect(func(k *checker) {
@@ -105,6 +110,7 @@ func (w *world) awaitRest() {
 			return
 		case next > 5*minute:
 			w.passTime(next)
+			lastRead = now()
 			quietSince = now()
 		default:
 			quietSince = s.begin + next + 30*second - patience

@@ -55,6 +55,27 @@ func TestFeatures(t *testing.T) {
 	}
 }
 
+func TestHalfOfTheSeedsHaveThreeServers(t *testing.T) {
+	const seeds = 400
+	sizes := map[int]int{}
+	verbs := map[Verb]bool{}
+	for seed := range uint64(seeds) {
+		p := Generate(seed, Features{})
+		sizes[p.Servers]++
+		for _, op := range p.Ops {
+			verbs[op.Do] = true
+		}
+	}
+	if sizes[3] < seeds/2 || sizes[5] == 0 || sizes[0] == 0 {
+		t.Errorf("the numbers of seeds by cluster size are %v", sizes)
+	}
+	for _, verb := range append(listServerFaults(), Hold, Resize) {
+		if !verbs[verb] {
+			t.Errorf("no seed has %s", verb)
+		}
+	}
+}
+
 func TestUnthrottledKeySharesAPartition(t *testing.T) {
 	if got, want := wire.PartitionOf(unthrottledKey), wire.PartitionOf("k1"); got != want {
 		t.Errorf("the key is in partition %d instead of %d, so no throttled key can delay it", got, want)
