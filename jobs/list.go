@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/inspect/pace"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobsearch"
+	"github.com/catga/catga-go/internal/natsio/pace"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )

@@ -10,9 +10,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/pace"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio/pace"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/internal/inspect/pace"
+	"github.com/catga/catga-go/internal/natsio/pace"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
