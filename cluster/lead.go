@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry"
@@ -170,10 +171,7 @@ func (n *Node) runCampaign(ctx context.Context, reg *kvregistry.Registry, l elec
 		if failed {
 			log.Warn("leader function failed", "pause", delay, "err", err)
 		}
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
-		}
+		natsio.Sleep(ctx, delay)
 		if failed {
 			delay = min(2*delay, maxCampaignDelay)
 		}

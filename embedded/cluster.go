@@ -18,6 +18,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/setting"
 )
 
@@ -188,7 +189,7 @@ func (s settings) resolveRoutes(ctx context.Context) ([]string, error) {
 			why = fmt.Sprintf("%s resolves to %d addresses (%s), and there should be %d servers",
 				host, len(found), strings.Join(found, ", "), c.Servers)
 		}
-		if sleepContext(ctx, resolveInterval) != nil {
+		if !natsio.Sleep(ctx, resolveInterval) {
 			return nil, notReadyError(ctx, why+": start them all; on Kubernetes set publishNotReadyAddresses")
 		}
 	}

@@ -144,16 +144,6 @@ const probeTimeout = 2 * time.Second
 
 var errNoLeader = fmt.Errorf("the leader of the cluster has not answered for %v", probeTimeout)
 
-// sleepContext sleeps for d, or returns the error of ctx if that is done first.
-func sleepContext(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // explainNotReady adds the state of the peers to a reason, unless the cluster already has a leader.
 func (i *instance) explainNotReady(set settings, reason string) string {
 	routed := map[string]bool{}

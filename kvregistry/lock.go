@@ -379,10 +379,7 @@ func (r *Registry) runAttempt(ctx context.Context, key string, h, me record.Hold
 	}
 	for ok, wait := canAcquire(h, me, r.View()); ok && err == nil; ok, wait = canAcquire(h, me, r.View()) {
 		if wait > 0 {
-			select {
-			case <-time.After(wait):
-			case <-ctx.Done():
-			}
+			natsio.Sleep(ctx, wait)
 		}
 		expected := h.Revision
 		var revision uint64

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/risk"
 )
 
@@ -35,9 +36,7 @@ func (db *DB) monitorOutbox(ctx context.Context, table outboxTable) {
 	query := table.qualify("SELECT id FROM catga_outbox WHERE subject NOT LIKE '" + unsendablePrefix + "%' ORDER BY id LIMIT 1")
 	var previous int64
 	for checks, pause := 0, monitorInterval; ; {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !natsio.Sleep(ctx, pause) {
 			return
 		}
 		pause = monitorInterval

@@ -291,7 +291,7 @@ func restoreStream(ctx context.Context, nc *nats.Conn, folder string) error {
 func discardPartialStream(ctx context.Context, nc *nats.Conn, name, subject string, why error) {
 	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
 	defer cancel()
-	for !nc.IsConnected() && sleepContext(ctx, retryDelay) == nil { // Wait for the reconnect.
+	for !nc.IsConnected() && natsio.Sleep(ctx, retryDelay) { // Wait for the reconnect.
 	}
 	api, refused := errors.AsType[*apiError](why)
 	if refused && api.ErrCode == codeExists { // Another program has just created the stream.
@@ -334,7 +334,7 @@ func sendChunk(ctx context.Context, nc *nats.Conn, subject string, data []byte) 
 	}
 	for end := time.Now().Add(requestTimeout); ; {
 		msg, err := nc.RequestWithContext(ctx, subject, data)
-		if errors.Is(err, nats.ErrNoResponders) && time.Now().Before(end) && sleepContext(ctx, retryDelay) == nil {
+		if errors.Is(err, nats.ErrNoResponders) && time.Now().Before(end) && natsio.Sleep(ctx, retryDelay) {
 			continue
 		}
 		if err != nil {

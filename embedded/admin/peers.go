@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
@@ -141,9 +142,9 @@ func removePeer(ctx context.Context, sys *nats.Conn, name string) error {
 		if ctx.Err() == nil && !isTemporary(err) {
 			return fmt.Errorf("%w: %s: %w", ErrPeer, name, err)
 		}
-		if cause := sleepContext(ctx, retryDelay); cause != nil {
+		if !natsio.Sleep(ctx, retryDelay) {
 			return fmt.Errorf("%w: %s: more than half of the servers must be online; otherwise use ForceQuorum (%w, %w)",
-				ErrPeer, name, err, cause)
+				ErrPeer, name, err, context.Cause(ctx))
 		}
 	}
 	for {
@@ -151,8 +152,8 @@ func removePeer(ctx context.Context, sys *nats.Conn, name string) error {
 		if err == nil && !slices.ContainsFunc(all, func(q Peer) bool { return q.ID == p.ID }) {
 			return nil
 		}
-		if err := sleepContext(ctx, retryDelay); err != nil {
-			return err
+		if !natsio.Sleep(ctx, retryDelay) {
+			return context.Cause(ctx)
 		}
 	}
 }
@@ -187,8 +188,8 @@ func awaitOffline(ctx context.Context, sys *nats.Conn, name string) (Peer, error
 		default:
 			offline = time.Time{}
 		}
-		if err := sleepContext(ctx, goneFor/5); err != nil {
-			return Peer{}, err
+		if !natsio.Sleep(ctx, goneFor/5) {
+			return Peer{}, context.Cause(ctx)
 		}
 	}
 }
@@ -227,8 +228,8 @@ func forceQuorum(ctx context.Context, sys *nats.Conn, lost []string) error {
 			break
 		}
 		// A leader takes several seconds to notice that it has lost its quorum.
-		if cause := sleepContext(ctx, retryDelay); cause != nil {
-			return fmt.Errorf("%w: %w (%w)", ErrPeer, err, cause)
+		if !natsio.Sleep(ctx, retryDelay) {
+			return fmt.Errorf("%w: %w (%w)", ErrPeer, err, context.Cause(ctx))
 		}
 	}
 	for {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 // replicaPollInterval is the delay between two checks of all servers.
@@ -26,8 +28,8 @@ func awaitCompleteReplicas(ctx context.Context, sys *nats.Conn) error {
 		if missing == "" {
 			return nil
 		}
-		if err := sleepContext(ctx, replicaPollInterval); err != nil {
-			return fmt.Errorf("%w: %s (%w)", ErrIncomplete, missing, err)
+		if !natsio.Sleep(ctx, replicaPollInterval) {
+			return fmt.Errorf("%w: %s (%w)", ErrIncomplete, missing, context.Cause(ctx))
 		}
 		if !sys.IsConnected() { // This connection never reconnects, so the server is closed.
 			return fmt.Errorf("%w: %s (%w)", ErrIncomplete, missing, nats.ErrConnectionClosed)

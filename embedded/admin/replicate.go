@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 // streamPollInterval is the delay between two requests about the same stream.
@@ -83,7 +84,7 @@ func updateStream(ctx context.Context, js jetstream.JetStream, cfg jetstream.Str
 		if refused && strings.Contains(api.Description, "peer offline") {
 			refused = time.Since(begin) > peerReportTimeout
 		}
-		if refused && api.Code != codeUnavailable || sleepContext(ctx, streamPollInterval) != nil {
+		if refused && api.Code != codeUnavailable || !natsio.Sleep(ctx, streamPollInterval) {
 			return fmt.Errorf("%w: stream %s cannot have %d replicas: start as many servers (%w)",
 				ErrIncomplete, cfg.Name, cfg.Replicas, err)
 		}
@@ -107,8 +108,8 @@ func awaitCurrentReplicas(ctx context.Context, js jetstream.JetStream, name stri
 		if current >= replicas {
 			return nil
 		}
-		if err := sleepContext(ctx, streamPollInterval); err != nil {
-			return fmt.Errorf("%w: stream %s has %d of %d (%w)", ErrIncomplete, name, current, replicas, err)
+		if !natsio.Sleep(ctx, streamPollInterval) {
+			return fmt.Errorf("%w: stream %s has %d of %d (%w)", ErrIncomplete, name, current, replicas, context.Cause(ctx))
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
@@ -61,7 +63,7 @@ func requestWithRetry(ctx context.Context, nc *nats.Conn, subject string, reques
 func requestWithRetryTimeout(ctx context.Context, nc *nats.Conn, limit time.Duration, subject string, request, answer any) error {
 	for end := time.Now().Add(electionTimeout + limit - requestTimeout); ; {
 		err := requestJSONTimeout(ctx, nc, limit, subject, request, answer)
-		if err == nil || !isTemporary(err) || time.Now().After(end) || sleepContext(ctx, retryDelay) != nil {
+		if err == nil || !isTemporary(err) || time.Now().After(end) || !natsio.Sleep(ctx, retryDelay) {
 			return err
 		}
 	}
@@ -109,14 +111,4 @@ func isTemporary(err error) bool {
 		return api.ErrCode == codeInFlight || api.Code == codeUnavailable
 	}
 	return errors.Is(err, nats.ErrNoResponders) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrTimeout)
-}
-
-// sleepContext sleeps for d, or returns the cause of ctx if that is done first.
-func sleepContext(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

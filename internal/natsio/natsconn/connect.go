@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/setting"
 )
 
@@ -116,9 +117,7 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 				last = errors.New("connection refused") // nats.go hides the cause.
 			}
 		}
-		select {
-		case <-time.After(reconnectWait + jitter(reconnectJitter) + d.extraDelay(round)):
-		case <-ctx.Done():
+		if !natsio.Sleep(ctx, reconnectWait+jitter(reconnectJitter)+d.extraDelay(round)) {
 			took := time.Since(begin).Round(100 * time.Millisecond)
 			text := fmt.Sprintf("no NATS server at %s after %v: %v: start one there, or correct the URL", public, took, last)
 			if o.InProcessServer != nil {

@@ -96,10 +96,8 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 			a.Log.Warn("NATS is not ready; retrying", "err", reason)
 			said = time.Now()
 		}
-		select {
-		case <-ctx.Done():
+		if !natsio.Sleep(ctx, pause) {
 			return fmt.Errorf("%w (%w)", reason, context.Cause(ctx))
-		case <-time.After(pause):
 		}
 	}
 }

@@ -120,11 +120,8 @@ func (k *Keeper) Reconcile(ctx context.Context, change func(*wire.Record)) (revi
 		case ctx.Err() != nil:
 			return 0, context.Cause(ctx)
 		case err != nil:
-			select {
-			case <-time.After(delay - mathrand.N(delay/2)):
-				delay = min(delay+delay/4, maxRetryDelay)
-			case <-ctx.Done():
-			}
+			natsio.Sleep(ctx, delay-mathrand.N(delay/2))
+			delay = min(delay+delay/4, maxRetryDelay)
 		}
 	}
 }
