@@ -207,6 +207,7 @@ func (w *world) takeSnapshot() (s snapshot, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	defer p.enterMachine()()
+	p.link.SetLatency(nil) // Over a slow link, hundreds of reads would take minutes.
 	s.begin = now()
 	if err := w.readJobs(ctx, p.node, &s); err != nil {
 		return s, err

@@ -176,7 +176,7 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 		if h.key != "" && h.key != r.Key+r.group || h.from > r.begin.at || isUnthrottled && h.handler != "" && isThrottled(h.handler) {
 			continue
 		}
-		if h.from-free > stall {
+		if h.from-free > max(stall, 50*k.Latency) { // A dispatch takes a dozen round trips, also for a canceled job.
 			k.fail("%s is due at %v, and nothing holds it back from %v on, but it runs at %v", r.messageID, due, free, r.begin)
 			return
 		}

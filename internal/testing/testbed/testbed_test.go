@@ -161,6 +161,13 @@ func TestLatency(t *testing.T) {
 		if took := time.Since(begin); took != 40*time.Millisecond {
 			t.Errorf("a round trip takes %v, want 40ms", took)
 		}
+		b.link.SetLatency(func() time.Duration { return 100 * time.Millisecond })
+		b.link.Hold(200 * time.Millisecond)
+		begin = time.Now()
+		must(t, b.publish())
+		if took := time.Since(begin); took != 300*time.Millisecond {
+			t.Errorf("a held request and its reply on a slow link take %v, want 300ms", took)
+		}
 	})
 }
 
