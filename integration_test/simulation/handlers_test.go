@@ -67,6 +67,7 @@ func isJobKind(kind string) bool { return strings.HasPrefix(kind, "job.") }
 func (w *world) register(p *process) {
 	plain := []cluster.HandleOption{
 		cluster.Retry(cluster.RetryPolicy{Retries: w.Retries, Min: w.Backoff.Std(), Max: w.Backoff.Std()}),
+		cluster.TimeLimit(w.TimeLimit.Std()),
 	}
 	if w.Slots > 0 {
 		plain = append(plain, cluster.Concurrency(w.Slots))

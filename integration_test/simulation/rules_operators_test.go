@@ -80,9 +80,7 @@ func (k *checker) resumesAfter(c *call, r *run) bool {
 func (k *checker) checkDrops() {
 	for _, drop := range k.listCertainDrops() {
 		for _, c := range k.findAccepted(is(program.Start, program.Send)) {
-			// After an interrupted start, a delayed job can lack its message until the reconciler sends one.
-			mayBeQueuedLater := c.Do == program.Start && c.After > 0 && k.hasInterruptedStart(c.ID, c.begin.at)
-			if drop.Selects(c.Spec) && c.end.at < drop.begin.at && c.Mode == "" && !isBroadcast(c) && !mayBeQueuedLater {
+			if drop.Selects(c.Spec) && c.end.at < drop.begin.at && c.Mode == "" && !isBroadcast(c) {
 				k.checkDropped(drop, c, c.Kind)
 			}
 		}
@@ -119,8 +117,10 @@ func (k *checker) checkDropped(drop, c *call, handler string) {
 	if before != nil && (before.end.at+k.grace() >= drop.begin.at || before.outcome == suspended || before.dies()) {
 		return
 	}
+	// Dropping any message of a job cancels it, so a copy cannot explain its first run.
+	mayBeCopy := (before != nil || c.Do != program.Start) && k.mayHaveCopy(c.ID, handler, drop.end)
 	// A search does not find a message that was delivered to a node which has failed.
-	mayBeHidden := k.mayHaveCopy(c.ID, handler, drop.end) || k.allows(delay, anyMember, drop.begin.at, drop.end.at)
+	mayBeHidden := mayBeCopy || k.allows(delay, anyMember, drop.begin.at, drop.end.at)
 	if !mayBeHidden || drop.Do != program.DropAll && before == nil && after.group == "" {
 		k.fail("%s returned nil at %v, but %s runs %s at %v", drop.Do, drop.end, handler, c.ID, after.begin)
 	}

@@ -31,6 +31,7 @@ type Program struct {
 	Slots     int      `json:",omitempty"` // cluster.Concurrency
 	Retries   int      // RetryPolicy.Retries
 	Backoff   Duration // RetryPolicy.Min and Max
+	TimeLimit Duration `json:",omitempty"` // cluster.TimeLimit; no script may take that long by itself
 	Retention Duration `json:",omitempty"` // jobs.Retention
 	Limit     int      // cluster.ClusterLimit, and the Concurrency of a lane
 	Rate      int      `json:",omitempty"` // cluster.RateLimit, per second
