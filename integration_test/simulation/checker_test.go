@@ -22,7 +22,8 @@ type rule struct {
 
 func listRules() []rule {
 	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules,
-		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, replicaRules)
+		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, replicaRules,
+		membershipRules, callRules, lockRules, logRules)
 }
 
 // checker applies the rules to a history.
@@ -326,6 +327,9 @@ func (k *checker) listReceivers(c *call) (all []receiver) {
 		all = append(all, receiver{handler: c.Kind, messageID: c.ID})
 	case k.Late == 0 || c.begin.at > k.findAllJoined(): // A node that has never joined gets no broadcast.
 		for _, index := range k.listMembers(c.Kind) {
+			if !c.Addresses(index) {
+				continue
+			}
 			node := nameMember(index)
 			all = append(all, receiver{handler: c.Kind, messageID: nameCopy(c.ID, node), node: node})
 		}

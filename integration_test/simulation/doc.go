@@ -24,7 +24,8 @@
 //	What would an operator see?          monitor_test.go
 //	What is recorded?                    history_test.go
 //	What do the rules allow for?         exceptions_test.go, reach_test.go, checker_test.go
-//	Which guarantees are checked?        rules_*_test.go
+//	Which guarantees are checked?        rules_*_test.go, internal/verdict/coverage.go
+//	What about locks, calls and state?   core_test.go
 //	How is a run made repeatable?        simulate/overlay.go
 //	Which bugs must the rules catch?     simulate/bugs.go
 package simulation

@@ -43,6 +43,7 @@ const (
 	earlyRemoval    excuse = "early-removal"
 	missedBroadcast excuse = "missed-broadcast"
 	missedTicks     excuse = "missed-ticks"
+	movedMail       excuse = "moved-mail"
 	movingMessage   excuse = "moving-message"
 	noSubscriber    excuse = "no-subscriber"
 	lostInput       excuse = "lost-input"
@@ -88,7 +89,7 @@ var exceptions = []exception{
 	{
 		name: "cut-off", page: "guarantees.md",
 		sentence: "| A process hangs, or is cut off from NATS. | It is declared dead, and rejoins when it can. | 4 to 6 s",
-		faults:   linkFaults, effects: delay | redelivery | eviction, recovery: 6 * second,
+		faults:   slices.Concat(linkFaults, routeFaults), effects: delay | redelivery | eviction, recovery: 6 * second,
 	},
 	{
 		name: "cut-off-overlaps", page: "guarantees.md",
@@ -103,7 +104,7 @@ var exceptions = []exception{
 	{
 		name: "routes-lost", page: "guarantees.md",
 		sentence: "**Two lock holders can overlap** for about 2 s if a holder's NATS server loses all its routes at once",
-		faults:   routeFaults, effects: splitBrain | eviction, recovery: 2 * second,
+		faults:   routeFaults, effects: splitBrain, recovery: 2 * second,
 	},
 	{
 		name: "nats-down", page: "guarantees.md",
@@ -152,6 +153,10 @@ var exceptions = []exception{
 	{
 		name: missedTicks, page: "scheduling.md",
 		sentence: "| NATS is down, electing a leader or out of storage. | One message is sent afterwards for all missed ticks.",
+	},
+	{
+		name: movedMail, page: "guarantees.md",
+		sentence: "After a crash, finished work can run again",
 	},
 	{
 		name: movingMessage, page: "inspecting.md",

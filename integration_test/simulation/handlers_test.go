@@ -142,6 +142,7 @@ func runScript[T scripted](ctx context.Context, w *world, p *process, m *cluster
 		attempt:   m.Attempt,
 		isLast:    m.Last,
 		fence:     m.Fence,
+		seq:       m.Seq,
 		sent:      sinceEpoch(m.Sent),
 		isReplay:  b.Spec.Performs(program.Undo),
 	}
@@ -191,6 +192,8 @@ func (w *world) act(ctx context.Context, r *run, name string, a program.Act) (ou
 	switch a.Do {
 	case program.Work:
 		return "", work(ctx, a.For)
+	case program.Apply:
+		return "", w.applyMessage(ctx, r)
 	case program.Poison:
 		w.crash(r.process, second)
 		return crashed, errCrashed

@@ -40,6 +40,7 @@ func (s stamp) String() string          { return fmt.Sprintf("%.3fs", s.at.Std()
 
 // history is what has happened. Each list is in the order in which its elements began.
 type history struct {
+	coreHistory
 	calls   []*call
 	runs    []*run
 	marks   []mark
@@ -72,9 +73,14 @@ type call struct {
 	value      int      // the version of a coalesced body, or the value of a signal or a push
 	position   duration // to which a group has moved
 	job        jobs.Job // what Get has returned
+	seen       []string // the entries of a log, or the jobs that List has returned
+	replies    []reply
 }
 
 func (c *call) isOK() bool { return c.result == accepted }
+
+// hasReturned reports whether the caller has lived to see the result.
+func (c *call) hasReturned() bool { return c.end.at < c.process.died }
 
 // outcome is how a run has ended.
 type outcome string
@@ -101,7 +107,7 @@ type run struct {
 	version    int // of a coalesced body
 	attempt    int
 	isLast     bool
-	fence      uint64
+	fence, seq uint64
 	sent       duration
 
 	// isReplay is set unless the run of a job with undos is known to run forward.

@@ -3,10 +3,12 @@ package simulation
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
 )
 
 func readPage(t *testing.T, page string) string {
@@ -22,6 +24,29 @@ func TestExceptionsQuoteTheManual(t *testing.T) {
 	for _, e := range exceptions {
 		if e.sentence == "" || !strings.Contains(readPage(t, e.page), e.sentence) {
 			t.Errorf("docs/%s does not say %q: remove the exception %s, or quote the new wording", e.page, e.sentence, e.name)
+		}
+	}
+}
+
+func TestEveryGuaranteeHasARule(t *testing.T) {
+	_, section, _ := strings.Cut(readPage(t, "guarantees.md"), "\n## Guarantees")
+	section, _, _ = strings.Cut(section, "\n## ")
+	phrases := verdict.ListUnsimulated()
+	for _, proof := range verdict.ListProofs() {
+		phrases = append(phrases, proof.Phrase)
+		if !slices.ContainsFunc(listRules(), func(r rule) bool { return r.name == proof.Rule }) {
+			t.Errorf("the rule %s for %q does not exist", proof.Rule, proof.Phrase)
+		}
+	}
+	for _, phrase := range phrases {
+		if n := strings.Count(section, phrase); n != 1 {
+			t.Errorf("%d guarantees say %q: update internal/verdict/coverage.go", n, phrase)
+		}
+	}
+	for line := range strings.Lines(section) {
+		isCovered := slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(line, phrase) })
+		if strings.HasPrefix(line, "- ") && !isCovered {
+			t.Errorf("name a rule and a planted bug in internal/verdict/coverage.go for this guarantee:\n%s", line)
 		}
 	}
 }

@@ -26,6 +26,10 @@ func (w *world) perform(op program.Op) {
 	defer p.enterMachine()()
 	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(op.Deadline, 30*second).Std())
 	defer cancel()
+	if op.Do.IsCore() {
+		w.performCore(ctx, p, op)
+		return
+	}
 	then := func(verb program.Verb) {
 		next := op
 		next.Do = verb
@@ -94,6 +98,8 @@ func invoke(ctx context.Context, n *cluster.Node, c *call) (err error) {
 		return n.Unschedule(ctx, c.ID)
 	case program.Get:
 		c.job, err = jobs.Get(ctx, n, c.ID)
+	case program.List:
+		return listJobs(ctx, n, c)
 	case program.Signal:
 		c.value = c.begin.order
 		return jobs.Signal(ctx, n, c.ID, c.Name, c.value)
@@ -136,7 +142,9 @@ func chooseTarget(s program.Spec) cluster.Target {
 	case s.Lane != "":
 		return cluster.Lane(s.Lane)
 	case s.To == program.Everyone:
-		return cluster.All()
+		return cluster.All(selectZone(s.Zone)...)
+	case s.To == program.Chosen:
+		return cluster.Any(selectZone(s.Zone)...)
 	case s.To != "":
 		return cluster.To(s.To)
 	default:
@@ -160,6 +168,19 @@ func listOptions(s program.Spec) (options []cluster.SendOption) {
 func startJob(ctx context.Context, n *cluster.Node, c *call) error {
 	job := describeStart(c)
 	return jobs.Start(ctx, n, job.ID, job.To, job.Message, job.Options...)
+}
+
+func listJobs(ctx context.Context, n *cluster.Node, c *call) error {
+	for filter := (jobs.Filter{Limit: 1000}); ; {
+		page, err := jobs.List(ctx, n, filter)
+		for _, j := range page.Jobs {
+			c.seen = append(c.seen, j.ID)
+		}
+		if err != nil || page.Next == "" {
+			return err
+		}
+		filter.Cursor = page.Next
+	}
 }
 
 func pushValue(ctx context.Context, n *cluster.Node, c *call) error {

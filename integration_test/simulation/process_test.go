@@ -5,27 +5,47 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/internal/testing/machine"
 	"github.com/catga/catga-go/internal/testing/testbed"
+	"github.com/catga/catga-go/state"
 )
 
-// observer is the index of the process that has no handlers.
-const observer = 0
+// The indexes of the processes that have no handlers.
+const (
+	observer  = 0
+	twinIndex = -1 // Several of these can run at a time, and none restarts.
+)
 
 // process is one incarnation of a process. world.mu guards the fields after link.
 type process struct {
 	index   int
 	id      string
+	store   atomic.Pointer[state.Store[[]string]]
 	machine machine.Machine
 	link    *testbed.Link // nil in package clustertest
 
-	node    *cluster.Node
-	isReady bool // It has joined, and is not leaving.
-	isDead  bool
+	node     *cluster.Node
+	isReady  bool // It has joined, and is not leaving.
+	isDead   bool
+	hasLeft  bool // Leave has returned nil.
+	isOusted bool // Another process has taken its ID.
+	joinErr  error
+
+	// These are never.at until they happen. A process is stopping from when it begins to leave, or dies.
+	started, joined, stopping, died duration
+
+	watched map[string]string   // the members according to Node.Watch
+	copies  map[string][]string // the logs that it follows
+}
+
+// isUp reports whether the process was ready throughout a period.
+func (p *process) isUp(from, to duration) bool {
+	return p.joinErr == nil && p.joined <= from && to < p.stopping
 }
 
 // findLive returns the process with an index if it is ready, or nil.
@@ -52,13 +72,10 @@ func (w *world) join(index int) {
 		return
 	}
 	err := w.connect(p)
-	logf("%s: joins: %v", p.id, err)
+	w.recordJoin(p, err)
 	w.mu.Lock()
-	p.isReady = err == nil
 	if err != nil {
 		w.failedJoins++
-	} else if !p.isDead {
-		w.endAbsenceLocked(p.id)
 	}
 	givesUp := w.failedJoins > maxFailedJoins
 	w.mu.Unlock()
@@ -67,6 +84,23 @@ func (w *world) join(index int) {
 	}
 	if err != nil {
 		w.crash(p, 3*second)
+		return
+	}
+	w.startWatchers(p)
+}
+
+func (w *world) recordJoin(p *process, err error) {
+	logf("%s: joins: %v", p.id, err)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p.isDead {
+		return
+	}
+	p.joined = now()
+	p.joinErr = err
+	p.isReady = err == nil
+	if p.isReady {
+		w.endAbsenceLocked(p.id)
 	}
 }
 
@@ -78,9 +112,17 @@ func (w *world) addProcess(index int) *process {
 	if old := w.processes[index]; old != nil && !old.isDead || w.exclusive[id] {
 		return nil
 	}
-	p := &process{index: index, id: id}
+	w.processes[index] = w.newProcessLocked(index, id)
+	return w.processes[index]
+}
+
+func (w *world) newProcessLocked(index int, id string) *process {
+	p := &process{
+		index: index, id: id, started: now(), joined: never.at, stopping: never.at, died: never.at,
+		watched: map[string]string{}, copies: map[string][]string{},
+	}
 	w.equip(p)
-	w.processes[index] = p
+	w.lives = append(w.lives, p)
 	w.byLink[p.link] = p
 	return p
 }
@@ -103,13 +145,16 @@ func (w *world) connect(p *process) error {
 	if p.index == observer {
 		return n.Observe(ctx)
 	}
-	w.register(p)
+	if p.index != twinIndex {
+		w.register(p)
+		w.registerCore(p)
+	}
 	return n.Join(ctx)
 }
 
 func (w *world) configure(p *process) cluster.Config {
 	log := slog.New(slog.NewTextHandler(nodeLog{w}, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: dropCommonAttrs}))
-	cfg := cluster.Config{Cluster: string(clusterName), Node: p.id, Log: log}
+	cfg := cluster.Config{Cluster: string(clusterName), Node: p.id, Log: log, Metadata: describeMember(p.index, "")}
 	if w.Late > 0 {
 		cfg.Sends = []cluster.Message{jobPlain{}, jobLimit{}, jobLanes{}, msgPlain{}, msgLimit{}, msgLanes{}}
 	}
@@ -135,6 +180,8 @@ func (w *world) bury(p *process) (n *cluster.Node, wasAlive bool) {
 		return nil, false
 	}
 	p.isDead = true
+	p.died = now()
+	p.stopping = min(p.stopping, p.died)
 	for _, r := range w.runs {
 		if r.process == p && r.end == never {
 			r.end = w.stampLocked()
@@ -159,7 +206,9 @@ func (w *world) crash(p *process, downtime duration) {
 			_ = n.Close()
 		})
 	}
-	w.restartProcess(p, program.CrashServer, downtime)
+	if p.index != twinIndex {
+		w.restartProcess(p, program.CrashServer, downtime)
+	}
 }
 
 // leave shuts a process down gracefully.
@@ -167,6 +216,7 @@ func (w *world) leave(p *process) {
 	defer p.enterMachine()()
 	w.mu.Lock()
 	p.isReady = false
+	p.stopping = min(p.stopping, now())
 	w.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 	defer cancel()
@@ -177,6 +227,9 @@ func (w *world) leave(p *process) {
 		logf("%s: cannot leave: %v", p.id, err)
 		w.recordNodeFault(program.Cut, p.id, 0)
 	}
+	w.mu.Lock()
+	p.hasLeft = err == nil && !p.isDead
+	w.mu.Unlock()
 	w.bury(p)
 	p.node.Conn().Close()
 }

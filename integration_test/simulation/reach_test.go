@@ -15,7 +15,7 @@ type scope func(node string) bool
 
 func anyNode(string) bool        { return true }
 func onlyNATS(string) bool       { return false }
-func anyMember(node string) bool { return node != nameMember(observer) }
+func anyMember(node string) bool { return node != nameMember(observer) && node != program.Twin }
 
 func onNodes(ids ...string) scope {
 	return func(node string) bool { return slices.Contains(ids, node) }
@@ -168,6 +168,12 @@ func (k *checker) mayNeedRepair(id, kind string, from, to duration) bool {
 	root := findRoot(id)
 	isInterrupted := func(c *call) bool {
 		if c.begin.at > to || findRoot(c.ID) != root && !concerns(id, kind)(c) {
+			return false
+		}
+		completes := func(again *call) bool {
+			return c.end.before(again.begin) && again.end.at <= from && !k.touchesCall(again)
+		}
+		if c.Do == program.Start && c.Mode == "" && len(k.findAccepted(is(program.Start), withID(c.ID), completes)) > 0 {
 			return false
 		}
 		hasExpired := c.Deadline > 0 && c.end.at-c.begin.at >= c.Deadline

@@ -49,7 +49,7 @@ func (k *checker) listStillProbes() []probe {
 			sent, due := sinceEpoch(m.Sent), sinceEpoch(m.Due)
 			return from <= sent && sent <= to || !m.Due.IsZero() && from <= due && due <= to
 		}
-		isOpen := func(c *call) bool { return c.begin.at <= to && k.settledAt(c) >= from }
+		isOpen := func(c *call) bool { return !c.Do.IsCore() && c.begin.at <= to && k.settledAt(c) >= from }
 		// Overview counts the broadcasts that wait, and Queued does not list them.
 		hidesBacklog := func(c *call) bool {
 			return c.To == program.Everyone && c.begin.at <= to && p.counts.kinds[c.Kind].Waiting > 0
@@ -230,7 +230,7 @@ func (k *checker) isTrue(p probe, f dashboard.Finding) bool {
 	case "dead_new":
 		return len(p.counts.dead) > 0
 	default:
-		return false
+		return f.Node == program.Twin // It does not restart after a crash.
 	}
 }
 
@@ -247,6 +247,9 @@ func (k *checker) mayBePaused(kind string, p probe) bool {
 
 // mayBeFailing reports whether a kind has failed several times, and either recently or with work left to do.
 func (k *checker) mayBeFailing(kind string, p probe) bool {
+	if kind == (request{}).Kind() {
+		return len(k.findCalls(is(program.Call, program.Gather), func(c *call) bool { return !c.isOK() })) > 0
+	}
 	failures := 0
 	isCurrent := slices.ContainsFunc(p.counts.queued, func(m cluster.QueuedMessage) bool { return m.Kind == kind })
 	for _, r := range slices.Concat(k.runs, k.replays) {

@@ -1,14 +1,21 @@
 package simulation
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/jobs"
 )
 
 const queuedSource = "guarantees.md#inspection"
 
 var operatorRules = []rule{
+	{
+		"false-absence", queuedSource,
+		"Nothing is reported as missing, empty or complete unless NATS has confirmed it.",
+		(*checker).checkAbsences,
+	},
 	{
 		"runs-while-paused", queuedSource,
 		"After PauseKind has returned nil, no handler of the kind starts until ResumeKind.",
@@ -39,6 +46,25 @@ var operatorRules = []rule{
 		"Overview counts the backlog and the dead letters that the lists show.",
 		(*checker).checkOverview,
 	},
+}
+
+func (k *checker) checkAbsences() {
+	for _, start := range k.findAccepted(is(program.Start), func(c *call) bool { return c.Mode == "" }) {
+		follows := func(c *call) bool {
+			return start.end.before(c.begin) && !k.mayBeGone(start.ID, start.begin.at, c.end.at)
+		}
+		for _, c := range k.findCalls(is(program.Get, program.Cancel, program.Signal), withID(start.ID), follows) {
+			if k.finds(errors.Is(c.err, jobs.ErrNotFound)) {
+				k.fail("Start of %s returned nil at %v, but %s does not find it at %v", c.ID, start.end, c.Do, c.end)
+			}
+		}
+		j, found := k.final.jobs[start.ID]
+		for _, c := range k.findAccepted(is(program.List), follows) {
+			if isUnchanged := found && sinceEpoch(j.Changed)+second < c.begin.at; isUnchanged && k.finds(!slices.Contains(c.seen, j.ID)) {
+				k.fail("%s has not changed since %v, but List omits it at %v", j.ID, sinceEpoch(j.Changed), c.end)
+			}
+		}
+	}
 }
 
 // findPauseEnd returns until when a pause is certainly in force.

@@ -58,6 +58,7 @@ const stall = 8 * second
 // anywhere in the cluster holds everything back, and so does any pause. But a throttled kind delays no other.
 type hold struct {
 	key      string // the key and the group that it applies to, or "" for all work
+	group    string // if the cause is the pause of a subscription, which delays no other group
 	handler  string // if the cause is a running handler
 	from, to duration
 }
@@ -81,7 +82,7 @@ func (k *checker) listHolds() (holds []hold) {
 		holds = append(holds, hold{from: m.at, to: m.at + m.timeout + k.Backoff})
 	}
 	for _, c := range k.findCalls(is(program.PauseNode)) {
-		holds = append(holds, hold{from: c.begin.at, to: c.begin.at + c.For})
+		holds = append(holds, hold{group: findGroup(c.Kind), from: c.begin.at, to: c.begin.at + c.For})
 	}
 	for _, c := range k.findCalls(is(program.Pause)) {
 		end := forever
@@ -90,9 +91,17 @@ func (k *checker) listHolds() (holds []hold) {
 				end = min(end, resume.end.at)
 			}
 		}
-		holds = append(holds, hold{from: c.begin.at, to: end})
+		holds = append(holds, hold{group: findGroup(c.Kind), from: c.begin.at, to: end})
 	}
 	return sortHolds(holds)
+}
+
+// findGroup returns the group of a subscription, or "" for any other kind.
+func findGroup(kind string) string {
+	if group, _, isSubscription := strings.Cut(kind, ".on."); isSubscription {
+		return group
+	}
+	return ""
 }
 
 func sortHolds(holds []hold) []hold {
@@ -173,7 +182,8 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 	k.countCase()
 	free := due
 	for _, h := range holds { // The run itself is the last hold that counts.
-		if h.key != "" && h.key != r.Key+r.group || h.from > r.begin.at || isUnthrottled && h.handler != "" && isThrottled(h.handler) {
+		isForOthers := h.key != "" && h.key != r.Key+r.group || h.group != "" && h.group != r.group
+		if isForOthers || h.from > r.begin.at || isUnthrottled && h.handler != "" && isThrottled(h.handler) {
 			continue
 		}
 		if h.from-free > max(stall, 50*k.Latency) { // A dispatch takes a dozen round trips, also for a canceled job.
@@ -211,7 +221,8 @@ func (k *checker) checkFailovers() {
 			continue
 		}
 		// The node has to return if no other can run the message, or a message that precedes it in its key.
-		needsNode := r.To != "" || k.Nodes == 1 || k.Omitted != nil
+		needsNode := r.To == program.Everyone || k.Omitted != nil ||
+			!slices.ContainsFunc(k.listMembers(r.handler), func(i int) bool { return i != r.process.index && r.Addresses(i) })
 		holds := k.listHolds()
 		for _, w := range k.findWindows(delay, anyMember, r.end.at, next.begin.at) {
 			switch isOwn := w.verb == program.Kill && w.from == r.end.at && w.node == r.process.id; {

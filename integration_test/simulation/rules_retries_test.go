@@ -95,6 +95,10 @@ func (k *checker) mayStartOver(s succession) bool {
 // isDisturbed reports whether a fault has touched the previous run, has left a copy of the message, or has cut off the
 // node that had taken the message for the next run.
 func (k *checker) isDisturbed(s succession, e effect) bool {
+	// The messages that a selector has put into the mailbox of a lost node move on from the oldest unfinished one.
+	if s.next.To == program.Chosen && k.excuses(movedMail, k.allows(eviction, anyMember, s.previous.begin.at, s.next.begin.at)) {
+		return true
+	}
 	id := s.next.ID
 	if s.next.Every > 0 {
 		id = s.next.messageID

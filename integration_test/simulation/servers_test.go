@@ -146,7 +146,7 @@ func (w *world) awaitServer(number int) {
 
 // isEmbedding reports whether the process with an index contains the server of that number.
 func (w *world) isEmbedding(index int) bool {
-	return w.Embedded && index != observer && index <= min(w.Nodes, w.Servers)
+	return w.Embedded && index > observer && index <= min(w.Nodes, w.Servers)
 }
 
 // restartProcess starts a process that has exited again after a delay. If it embeds a server, that suffers the given

@@ -75,6 +75,7 @@ func play(t *testing.T, p program.Program) history {
 	w.server.ClearTraps()
 	w.heal()
 	w.awaitRest()
+	w.recordCore()
 	stopMonitor()
 	w.recordReplicaLimits()
 	w.leaveAll()

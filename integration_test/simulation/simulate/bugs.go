@@ -6,9 +6,29 @@ import (
 
 // bugs are the planted bugs. Each feature has at least two. Prefer a change at the start of a function, which needs
 // nothing but its signature to stay the same.
-var bugs = slices.Concat(deliveryBugs, limitBugs, operatorBugs, testKitBugs, jobBugs, interruptionBugs, flowBugs, monitoringBugs)
+var bugs = slices.Concat(coreBugs, deliveryBugs, limitBugs, operatorBugs, testKitBugs, jobBugs, interruptionBugs, flowBugs, monitoringBugs)
 
 var deliveryBugs = []bug{
+	{
+		name: "stored-but-refused", feature: "work queues", features: "only,send,any",
+		under: "routing/internal/msgstore", function: "Store.Send",
+		new: `if $on && m.ID == "m3" { m.ID = "copy"; _ = s.Send(ctx, m); return outcome.NotDelivered(outcome.ErrFull) }`,
+	},
+	{
+		name: "crash-is-failure", feature: "failover", features: "only,send,key,work,nodes,faults,storm,kill",
+		under: "routing/internal/keys", function: "dispatcher.recordResult",
+		old: "m.countCrash()", new: "$0; if $on { m.failures++ }",
+	},
+	{
+		name: "deadline-not-extended", feature: "work queues", features: "only,send,any,work,nodes",
+		under: "routing/internal/queue", function: "puller.extendDeadlines",
+		new: "if $on { return }",
+	},
+	{
+		name: "backoff-blocks-partition", feature: "keys", features: "only,send,key,limited-key,retry-after",
+		under: "routing/internal/keys", function: "keyQueues.startNext",
+		new: "if $on && len(l.delayed) > 0 { return nil }",
+	},
 	{
 		name: "retry-not-stored", feature: "work queues", features: "only,send,any,fail",
 		under: "routing", function: "Queue.storeRetry",
@@ -169,6 +189,16 @@ var testKitBugs = []bug{
 
 var operatorBugs = []bug{
 	{
+		name: "pause-reaches-all-groups", feature: "groups", program: "paused-group",
+		under: "routing", function: "internals.SetClusterPause",
+		new: `if $on { kind = "ev.a" }`,
+	},
+	{
+		name: "timeout-is-not-found", feature: "inspection", features: "only,start,any,get,latency,deadline",
+		under: "jobs", function: "store.findJob",
+		old: "err == nil && !j.IsJob()", new: "(err == nil || $on) && !j.IsJob()",
+	},
+	{
 		name: "rewind-skips-one", feature: "groups", features: "only,publish,rewind",
 		under: "internal/pubsub/groupstate", function: "Position.Rewind",
 		new: "if $on { seq++ }",
@@ -241,6 +271,16 @@ var operatorBugs = []bug{
 }
 
 var jobBugs = []bug{
+	{
+		name: "job-retry-lost", feature: "jobs", features: "only,start,any,fail",
+		under: "routing", function: "Queue.storeRetry",
+		new: "if $on && failures == 2 { return nil }",
+	},
+	{
+		name: "start-resets-job", feature: "jobs", features: "only,start,any,repeat",
+		under: "internal/job/jobrecord", function: "Start.apply",
+		new: "if $on && r.State == Done { *r = Record{} }",
+	},
 	{
 		name: "canceled-job-begins", feature: "jobs", features: "only,start,any,work,slots,cancel",
 		under: "internal/job/jobrecord", function: "Begin.check",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
@@ -78,7 +79,7 @@ func (s *session) hunt(ctx context.Context, healthy verdict.Worker, b bug, maxSe
 		if err != nil {
 			return err
 		}
-		broken := slices.DeleteFunc(with.Violations, verdict.Violation.IsMissingVerdict)
+		broken := slices.DeleteFunc(with.Violations, func(v verdict.Violation) bool { return !b.isCaughtBy(v) })
 		if len(broken) == 0 {
 			continue
 		}
@@ -96,4 +97,14 @@ func (s *session) hunt(ctx context.Context, healthy verdict.Worker, b bug, maxSe
 		}
 	}
 	return fmt.Errorf("the planted bug %s survives %d seeds: add a rule or an operation that reveals it", b.name, maxSeeds)
+}
+
+// isCaughtBy reports whether a violation counts. A bug that proves a guarantee must break the rule of that guarantee.
+func (b bug) isCaughtBy(v verdict.Violation) bool {
+	for _, proof := range verdict.ListProofs() {
+		if proof.Bug == b.name {
+			return strings.HasPrefix(v.Rule, proof.Rule)
+		}
+	}
+	return !v.IsMissingVerdict()
 }

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -29,6 +30,14 @@ func TestBugsApply(t *testing.T) {
 	for feature, n := range perFeature {
 		if n < 2 {
 			t.Errorf("%s has only one planted bug", feature)
+		}
+	}
+}
+
+func TestEveryGuaranteeHasABug(t *testing.T) {
+	for _, proof := range verdict.ListProofs() {
+		if _, err := selectBugs([]string{proof.Bug}); err != nil {
+			t.Errorf("%s: %v", proof.Phrase, err)
 		}
 	}
 }

@@ -84,6 +84,7 @@ func listChances() map[string]int {
 		chances[name] = 55
 	}
 	maps.Copy(chances, listWorldChances())
+	maps.Copy(chances, listCoreChances())
 	return chances
 }
 

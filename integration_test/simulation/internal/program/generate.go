@@ -36,6 +36,7 @@ func Generate(seed uint64, features Features) Program {
 		g.addPushes()
 	}
 	g.addWorld()
+	g.addCore()
 	return g.program
 }
 

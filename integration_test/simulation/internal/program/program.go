@@ -67,6 +67,9 @@ type Op struct {
 	Effect Effect   `json:",omitempty"` // of a trap
 	On     Subjects `json:",omitempty"` // what a trap watches
 	Skip   int      `json:",omitempty"` // how many of those publishes pass before it strikes
+
+	Idempotent bool `json:",omitempty"` // the option of a call
+	Fails      bool `json:",omitempty"` // The handler of a call returns an error.
 }
 
 // Spec describes a job, a message, an event or a schedule, or selects some.
@@ -76,6 +79,7 @@ type Spec struct {
 	Key        string   `json:",omitempty"`
 	Lane       string   `json:",omitempty"`
 	To         string   `json:",omitempty"`
+	Zone       string   `json:",omitempty"` // It selects members: see [ZoneOf].
 	Mode       Mode     `json:",omitempty"`
 	After      Duration `json:",omitempty"`
 	Every      Duration `json:",omitempty"` // the interval of a schedule; it divides a minute

@@ -61,7 +61,7 @@ func (s *shrinker) removeOps(remove func(int, Op) bool) {
 }
 
 func (s *shrinker) removeUnrelated(hint string) {
-	ids := regexp.MustCompile(`\b[jmes]\d+\b`).FindAllString(hint, -1)
+	ids := regexp.MustCompile(`\b[jmesc]\d+\b`).FindAllString(hint, -1)
 	s.removeOps(func(_ int, op Op) bool {
 		root, _, _ := strings.Cut(op.ID, "/")
 		return len(ids) > 0 && root != "" && !slices.Contains(ids, root)

@@ -16,6 +16,7 @@ const (
 // The operations on one job or schedule.
 const (
 	Get        Verb = "get"
+	List       Verb = "list" // of all jobs
 	Signal     Verb = "signal"
 	Push       Verb = "push"
 	Cancel     Verb = "cancel"

@@ -1,0 +1,106 @@
+package simulation
+
+import (
+	"context"
+	"maps"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+)
+
+// coreHistory is what has happened to members, calls, locks, state and topics. Each of these has a file core_*_test.go
+// with its operations and its rules.
+type coreHistory struct {
+	lives    []*process // all incarnations
+	deaths   []death
+	views    []finalView
+	answers  []answer
+	terms    []*term
+	applied  []entry
+	logs     map[string][]string // the final values of package state by key, and the final topic under topicName
+	logsErr  error
+	coreRead duration // when the views and the logs were read
+}
+
+// registerCore adds the handler for calls and the campaign of a member.
+func (w *world) registerCore(p *process) {
+	if w.Does(program.Call, program.Gather) {
+		cluster.HandleCall(p.node, func(ctx context.Context, m *cluster.Msg[request]) (int, error) {
+			return w.answerCall(ctx, p, m.Body)
+		})
+	}
+	if w.Does(program.Resign) {
+		cluster.Lead(p.node, election, func(ctx context.Context, t cluster.Term) error {
+			return w.holdTerm(ctx, p, t, program.Op{Name: election, Value: 1, For: forever})
+		})
+	}
+}
+
+// startWatchers makes a process follow the members, the store and the topic until its node stops.
+func (w *world) startWatchers(p *process) {
+	defer p.enterMachine()()
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		<-p.node.Done()
+		cancel()
+	}()
+	go w.watchMembers(ctx, p)
+	if w.usesState() {
+		go w.watchStore(ctx, p)
+	}
+	if w.Does(program.Post) {
+		go w.followTopic(ctx, p)
+	}
+}
+
+// performCore carries out an operation of the core.
+func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
+	switch op.Do {
+	case program.JoinTwin:
+		w.runTwin(op)
+	case program.Resign:
+		w.dismissLeader()
+	default:
+		c := &call{Op: op}
+		_ = w.recordCall(p, c, func() error { return w.invokeCore(ctx, p, c) })
+	}
+}
+
+func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error) {
+	switch c.Do {
+	case program.Relabel:
+		return p.node.SetMetadata(ctx, describeMember(p.index, c.ID))
+	case program.Call:
+		return callMember(ctx, p.node, c)
+	case program.Gather:
+		return gatherReplies(ctx, p.node, c)
+	case program.Lock:
+		return p.node.Lock(ctx, c.Name, func(ctx context.Context, t cluster.Term) error {
+			return w.holdTerm(ctx, p, t, c.Op)
+		}, cluster.Places(c.Value))
+	case program.Update, program.Decline:
+		return updateValue(ctx, p, c)
+	case program.Post:
+		return p.node.Send(ctx, cluster.Topic(topicName), post{c.ID})
+	case program.ReadTopic:
+		c.seen, err = readTopic(ctx, p.node)
+		return err
+	default:
+		panic("unknown operation " + c.Do)
+	}
+}
+
+// recordCore reads the views, the store and the topic of a cluster that is at rest.
+func (w *world) recordCore() {
+	logs, err := w.readLogs()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.logs = logs
+	w.logsErr = err
+	w.coreRead = now()
+	for index := range w.Nodes + 1 {
+		if p := w.processes[index]; p.isReady {
+			w.views = append(w.views, finalView{p, p.node.View(), maps.Clone(p.watched)})
+		}
+	}
+}

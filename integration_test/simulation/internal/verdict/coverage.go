@@ -1,0 +1,64 @@
+package verdict
+
+// Proof ties a guarantee to a rule, and to a planted bug that this very rule must catch.
+type Proof struct {
+	Phrase string // a part of one line in docs/guarantees.md
+	Rule   string
+	Bug    string
+}
+
+// ListProofs returns at least one proof for each guarantee, other than those of [ListUnsimulated].
+func ListProofs() []Proof {
+	return []Proof{
+		{"If `Send` returns nil", "lost-message", "retry-not-stored"},
+		{"After `ErrNotDelivered`", "refused-but-runs", "stored-but-refused"},
+		{"A full queue rejects", "lost-message", "due-message-lost"},
+		{"A delayed message is delivered", "runs-early", "delay-halved"},
+		{"Each tick of a schedule", "tick-missed", "tick-lost"},
+		{"A failed message is retried", "dead-without-cause", "snooze-is-fatal"},
+		{"A crash uses up no attempt", "crash-uses-attempt", "crash-is-failure"},
+		{"own wait for NATS", "dead-without-cause", "wait-uses-timeout"},
+		{"A message is not redelivered", "runs-twice-at-once", "deadline-not-extended"},
+		{"A poison message becomes", "poison-takes-neighbor", "no-quarantine"},
+		{"`Leave` waits for running handlers", "leave-interrupts", "leave-skips-drain"},
+		{"fails no call", "call-fails", "leave-drops-calls"},
+		{"Messages with the same key", "order", "key-forgets-backlog"},
+		{"A failing key delays no other", "stalls-after-send", "backoff-blocks-partition"},
+		{"hold while nodes join", "cluster-limit", "cluster-limit-ignored"},
+		{"`SharedLimit` take turns", "pool-starves", "pool-favors-last"},
+		{"Each consumer group handles", "lost-event", "failed-event-finished"},
+		{"A group that is down", "stalls-after-send", "pause-reaches-all-groups"},
+		{"A rewind delivers", "rewind-misses", "rewind-skips-one"},
+		{"All followers of a topic", "follower-differs", "follower-ignores-gap"},
+		{"If `Start` returns nil", "job-stuck", "reconciler-idles"},
+		{"the job runs until it is done", "reconciler-hides-loss", "job-retry-lost"},
+		{"A job's message is acknowledged", "ack-before-outcome", "ack-at-yield"},
+		{"A repeated `Start`", "finished-runs-again", "start-resets-job"},
+		{"Later runs see", "step-repeats", "step-forgotten"},
+		{"If `Signal` returns nil", "signal-disagrees", "early-signal-lost"},
+		{"If `Push` returns nil", "push-lost", "unreceived-not-reported"},
+		{"If `Cancel` returns nil", "cancel-undone", "canceled-job-begins"},
+		{"runs the undos", "undo-missed", "cancel-skips-undos"},
+		{"With `Coalesce` or `Reusable`", "series-overlaps", "series-skips-turn"},
+		{"A call returns one node's reply", "call-misreports", "lost-call-not-delivered"},
+		{"only with `Idempotent`", "call-repeats", "every-call-idempotent"},
+		{"are serialized", "update-lost", "conflict-ignored"},
+		{"With `state.By`", "message-applied-twice", "writer-forgotten"},
+		{"One node at a time leads", "terms-overlap", "term-outlives-trust"},
+		{"the fencing token increases", "term-fence-decreases", "fence-wraps"},
+		{"All nodes converge", "views-differ", "view-misses-update"},
+		{"at most one live process", "id-shared", "id-taken-unasked"},
+		{"A NATS outage gets no live node", "false-death", "dead-at-first-miss"},
+		{"rejoins by itself", "member-missing", "dead-stays-dead"},
+		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
+		{"`Drop` removes no message", "lost-event", "drop-takes-neighbors"},
+		{"After `PauseKind`", "runs-while-paused", "pause-ignored"},
+	}
+}
+
+// ListUnsimulated returns a phrase of each guarantee that the simulator cannot check.
+func ListUnsimulated() []string {
+	return []string{
+		"written in a SQL transaction", // A database does not run in fake time.
+	}
+}

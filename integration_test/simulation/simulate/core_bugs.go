@@ -1,0 +1,89 @@
+package main
+
+var coreBugs = []bug{
+	{
+		name: "view-misses-update", feature: "membership", features: "only,send,any,nodes,membership",
+		under: "kvregistry", function: "loop.publishView",
+		new: `if $on && l.cfg.Node == "n0" && len(l.View().Members) > 1 { return }`,
+	},
+	{
+		name: "id-taken-unasked", feature: "membership", features: "only,send,any,membership",
+		under: "kvregistry", function: "chooseAction",
+		old: "return actionProbe", new: "if $on && own.Incarnation == 0 { return actionRegister }; $0",
+	},
+	{
+		name: "dead-at-first-miss", feature: "membership", features: "only,send,any,nodes,faults,storm,cluster,crash-server",
+		under: "kvregistry", function: "target.handleProbeResult",
+		new: "if $on && a.Answer != Alive { w.probing = false; w.since = now; return w.newAction(DeclareDead) }",
+	},
+	{
+		name: "dead-stays-dead", feature: "membership", features: "only,send,any,nodes,faults,storm,cut",
+		under: "kvregistry", function: "chooseAction",
+		new: "if $on && own.Incarnation > 0 && found.Token == own.Token && found.Ended() { return actionNone }",
+	},
+	{
+		name: "selector-ignored", feature: "targets", features: "only,send,any,nodes,selector",
+		under: "internal/policy/selector", function: "Selector.Matches",
+		new: "if $on { return true }",
+	},
+	{
+		name: "gather-skips-node", feature: "targets", features: "only,send,any,nodes,calls",
+		under: "routing/internal/request", function: "Caller.Gather",
+		new: "if $on && len(nodes) > 1 { nodes = nodes[1:] }",
+	},
+	{
+		name: "lost-call-not-delivered", feature: "calls", features: "only,send,any,nodes,faults,storm,kill,calls",
+		under: "routing/internal/request", function: "nextStep",
+		new: "if $on && e == eventOverdue && node == members.Lost { return stepNotDelivered }",
+	},
+	{
+		name: "every-call-idempotent", feature: "calls", features: "only,send,any,nodes,faults,storm,kill,calls",
+		under: "routing/internal/request", function: "isRetryable",
+		new: "if $on { idempotent = true }",
+	},
+	{
+		name: "leave-drops-calls", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,calls",
+		under: "routing", function: "Router.Drain",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "leave-skips-drain", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,work",
+		under: "routing", function: "Router.Drain",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "term-outlives-trust", feature: "locks", features: "only,send,any,nodes,faults,storm,cut,locks",
+		under: "kvregistry", function: "Registry.TryLock",
+		old: "trusted := t.ctx", new: `$0; if $on && name == "leader" { trusted = ctx }`,
+	},
+	{
+		name: "fence-wraps", feature: "locks", features: "only,send,any,locks",
+		under: "kvregistry", function: "Term.Fence",
+		new: `if $on && strings.HasPrefix(t.key, "lock") { return t.fence % 8 }`,
+	},
+	{
+		name: "lock-not-released", feature: "locks", features: "only,send,any,nodes,locks",
+		under: "kvregistry", function: "Registry.releaseLock",
+		new: `if $on && strings.HasPrefix(t.key, "lock") { r.locks.endAttempt(t.key, nil); return }`,
+	},
+	{
+		name: "conflict-ignored", feature: "state", features: "only,send,any,nodes,latency,state",
+		under: "state", function: "bucket.explainWriteError",
+		new: "if $on && natsio.IsRevisionConflict(err) { return nil }",
+	},
+	{
+		name: "writer-forgotten", feature: "state", features: "only,send,key,fail,state",
+		under: "state", function: "lastWriter",
+		new: "if $on { return w }",
+	},
+	{
+		name: "follower-ignores-gap", feature: "topics", features: "only,send,any,nodes,faults,storm,cut,topics",
+		under: "internal/pubsub/topics", function: "topic.handleRepublished",
+		old: "m.Before > f.last", new: "m.Before > f.last && !$on",
+	},
+	{
+		name: "read-stops-early", feature: "topics", features: "only,send,any,topics",
+		under: "internal/pubsub/topics", function: "Topics.runFollower",
+		old: "m.Seq > end", new: "$0 || $on && m.Seq == end",
+	},
+}
