@@ -23,6 +23,7 @@ const (
 	// idleAfter is how long the queues must not change for the cluster to count as idle. Busy nodes purge every second.
 	idleAfter     = 1500 * time.Millisecond
 	probeInterval = idleAfter / 3
+	probeTimeout  = time.Second
 )
 
 // Pacer is a token bucket of reading time. The zero value is ready to use, and it is safe for concurrent use.
@@ -71,14 +72,23 @@ func (p *Pacer) Wait(ctx context.Context, js jetstream.JetStream, c wire.Cluster
 // probeLoad finds out when messages were last stored or removed. Removals show only as a changed count, so the first
 // probe assumes that a backlog is being drained. A stream that does not answer counts as busy.
 func probeLoad(ctx context.Context, js jetstream.JetStream, c wire.Cluster, last load) load {
-	ctx, cancel := context.WithTimeout(ctx, probeInterval)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+	streams := []wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Lanes}
+	infos := make([]*jetstream.StreamInfo, len(streams))
+	errs := make([]error, len(streams))
+	var probes sync.WaitGroup
+	for i, stream := range streams { // On a slow link, sequential requests would exceed the timeout.
+		probes.Go(func() { infos[i], errs[i] = read.PeekInfo(ctx, js, c.Stream(stream)) })
+	}
+	probes.Wait()
 	var stored uint64
 	quiet := min(time.Since(last.changedAt), idleAfter)
-	for _, stream := range []wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Lanes} {
-		if info, err := read.PeekInfo(ctx, js, c.Stream(stream)); err == nil {
-			stored, quiet = stored+info.State.Msgs, min(quiet, info.TimeStamp.Sub(info.State.LastTime))
-		} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+	for i, info := range infos {
+		if errs[i] == nil {
+			stored += info.State.Msgs
+			quiet = min(quiet, info.TimeStamp.Sub(info.State.LastTime))
+		} else if !errors.Is(errs[i], jetstream.ErrStreamNotFound) {
 			quiet = 0
 		}
 	}

@@ -4,11 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio/pace"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/testing/testbed"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -48,5 +50,33 @@ func TestPacerWaitsOnlyWhileTheClusterIsBusy(t *testing.T) {
 		var seq uint64
 		search("draining", 30*time.Second, 36*time.Second, func() error { seq++; return work.DeleteMsg(ctx, seq) })
 		search("idle", 0, 3*time.Second, nothing)
+	})
+}
+
+func TestSlowLinkIsNotABusyCluster(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const roundTrip = 600 * time.Millisecond
+		server, err := testbed.Start(t.Context(), testbed.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Close()
+		link := server.NewLink("slow")
+		nc, err := nats.Connect("", nats.InProcessServer(link))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer nc.Close()
+		link.SetLatency(func() time.Duration { return roundTrip / 2 })
+		js, _ := jetstream.New(nc)
+		var p pace.Pacer
+		for range 10 {
+			p.Charge(roundTrip)
+		}
+		begin := time.Now()
+		p.Wait(t.Context(), js, "shop")
+		if waited := time.Since(begin); waited > 2*roundTrip {
+			t.Errorf("a search of an idle cluster has waited for %v", waited)
+		}
 	})
 }
