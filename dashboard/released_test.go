@@ -32,7 +32,7 @@ func TestReleasedRoutes(t *testing.T) {
 	facts := releasetest.Facts{}
 	recordBasicRoutes(t, facts)
 	recordManagementRoutes(t, facts)
-	if err := facts.Check("testdata/routes-bf67d1d.txt", "testdata/routes-0cb1e6f.txt"); err != nil {
+	if err := facts.Check(releasetest.Goldens("routes")...); err != nil {
 		t.Error(err)
 	}
 }
@@ -90,6 +90,7 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 	}
 	placeholders := []string{"SEQ", fmt.Sprint(failed.DeadLetter)}
 	for name, f := range map[string]cluster.QueuedFilter{
+		"EVENT":    {Group: "billing", State: cluster.QueuedRetrying},
 		"READY":    {Lane: "org", Limit: 1},
 		"RETRYING": {Kind: "ledger", State: cluster.QueuedRetrying},
 	} {
@@ -109,15 +110,18 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 		"GET /api/v1/job?id=done", "GET /api/v1/job?id=failed", "GET /api/v1/job?id=delayed", "GET /api/v1/job?id=suspended",
 		"GET /api/v1/job?id=suspended-child", "GET /api/v1/queued", "GET /readonly/api/v1/queued",
 		"GET /api/v1/queued?kind=ledger&key=k&header=Tenant=t&limit=1", "GET /api/v1/queued?node=a&id=mail&state=delayed",
-		"GET /api/v1/queued/count?lane=org",
+		"GET /api/v1/queued/count?lane=org", "GET /api/v1/queued?group=billing", "GET /api/v1/jobs/count",
+		"GET /api/v1/jobs?waits_for=any", "GET /api/v1/job?id=booked", "GET /api/v1/job?id=undoing", "GET /api/v1/job?id=undone",
 
 		"GET /api/v1/job?id=nothing", "GET /readonly/api/v1/job?id=done", "GET /api/v1/jobs?nonsense=1",
 		"GET /readonly/api/v1/queued?key=k", "GET /api/v1/dead/999", `POST /api/v1/job/retry {"id":"done"}`,
 		`POST /api/v1/job/delete {"id":"delayed"}`, `POST /api/v1/queued/run {"ref":"READY"}`,
 		"POST /api/v1/queued/purge?lane=org {}", `POST /api/v1/groups/skip {"group":"nobody","to":"end"}`,
 		`POST /api/v1/schedules/trigger {"name":"nothing"}`, `POST /api/v1/streams/events {"max_age_ms":1}`,
-		`POST /readonly/api/v1/queued/drop {"ref":"READY"}`,
+		`POST /readonly/api/v1/queued/drop {"ref":"READY"}`, `POST /api/v1/job/retry {"id":"done","children":true}`,
+		`POST /api/v1/job/signal {"id":"booked","name":"paid","value":17,"check":true}`,
 
+		`POST /api/v1/queued/dead-letter {"ref":"EVENT"}`,
 		`POST /api/v1/queued/run {"ref":"RETRYING"}`, `POST /api/v1/queued/drop {"ref":"READY"}`,
 		"POST /api/v1/queued/purge?lane=org&before=2100-01-01T00:00:00Z {}", `POST /api/v1/job/retry {"id":"failed"}`,
 		`POST /api/v1/job/cancel {"id":"delayed","children":true}`, `POST /api/v1/job/delete {"id":"done"}`,
@@ -178,7 +182,7 @@ func TestReleasedMetrics(t *testing.T) {
 	facts := releasetest.Facts{}
 	recordMetrics(facts, startNodeWithDeadLetters(t))
 	recordMetrics(facts, startNodeWithWorkload(t))
-	if err := facts.Check("testdata/metrics-bf67d1d.txt", "testdata/metrics-0cb1e6f.txt"); err != nil {
+	if err := facts.Check(releasetest.Goldens("metrics")...); err != nil {
 		t.Error(err)
 	}
 }

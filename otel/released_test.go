@@ -84,7 +84,7 @@ func TestReleasedTelemetry(t *testing.T) {
 		facts.Add("span %s: %s", span.Name, span.SpanKind)
 		addAttributes("span "+span.Name, span.Attributes)
 	}
-	if err := facts.Check("testdata/telemetry-bf67d1d.txt", "testdata/telemetry-0cb1e6f.txt"); err != nil {
+	if err := facts.Check(releasetest.Goldens("telemetry")...); err != nil {
 		t.Error(err)
 	}
 }

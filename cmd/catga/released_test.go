@@ -36,7 +36,7 @@ func TestReleasedCommandsAndFlags(t *testing.T) {
 		"limits,topics,topics ls,topics read,state,state ls,state get,queue,queue ls,queue show,queue run,queue drop,"+
 		"queue purge,groups,groups ls,groups rewind,groups skip,schedules,schedules ls,schedules trigger,streams,"+
 		"streams ls,streams set,streams upgrade,jobs,jobs ls,jobs show,jobs retry,jobs cancel,jobs delete,jobs signal,"+
-		"publish,version", ",") {
+		"publish,version,jobs count,jobs push,queue dead-letter", ",") {
 		help, _ := runToEnd(t, natstest.Command(t.Context(), append(strings.Fields(command), "--help")...))
 		if _, usage, _ := strings.Cut(string(help), "Usage:\n"); strings.HasPrefix(usage, "  catga "+command) {
 			facts.Add("%s", command)
@@ -58,7 +58,7 @@ func TestReleasedCommandsAndFlags(t *testing.T) {
 			}
 		}
 	}
-	if err := facts.Check("testdata/flags-bf67d1d.txt", "testdata/flags-0cb1e6f.txt"); err != nil {
+	if err := facts.Check(releasetest.Goldens("flags")...); err != nil {
 		t.Error(err)
 	}
 }
@@ -138,23 +138,27 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 	placeholders["READY"] = findQueued(t, node, cluster.QueuedFilter{Lane: "org"})
 	placeholders["DELAYED"] = findQueued(t, node, cluster.QueuedFilter{ID: "mail"})
 	placeholders["RETRYING"] = findQueued(t, node, cluster.QueuedFilter{Kind: "ledger", State: cluster.QueuedRetrying})
+	placeholders["EVENT"] = findQueued(t, node, cluster.QueuedFilter{Group: "billing", State: cluster.QueuedRetrying})
 	record("inspecting", "version", "status", "doctor", "work", "work render", "limits", "limits render", "limits ledger",
 		"topics", "topics read room", "state", "state ls accounts", "state get accounts ann", "groups", "schedules",
 		"streams", "dead ls --lane org --header Tenant=t", "queue", "queue --kind ledger --key k --header Tenant=t --limit 1",
 		"queue show RETRYING", "queue show READY", "queue show DELAYED", "queue purge --lane org --dry-run", "jobs",
 		"jobs --state failed --label customer=17 --since 1h", "jobs --limit 1", "jobs show done", "jobs show failed",
-		"jobs show delayed", "jobs show suspended", "jobs show suspended-child")
+		"jobs show delayed", "jobs show suspended", "jobs show suspended-child", "jobs show booked", "jobs show undoing",
+		"jobs show undone", "jobs count", "jobs --waits-for any", "queue --group billing", "queue show EVENT")
 	record("refused", "state get accounts nobody", "queue show nonsense", "queue run READY", "queue purge",
 		"queue drop READY", "jobs show nothing", "jobs retry done", "jobs delete delayed --yes", "jobs cancel delayed",
 		"groups rewind nobody --to beginning --yes", "groups skip billing --to end", "schedules trigger nothing",
-		"streams set nothing --max-age 1h")
+		"streams set nothing --max-age 1h", "jobs push nothing bag 1", "jobs signal booked paid 17 --check",
+		"jobs retry done --children", "queue dead-letter nonsense")
+	record("managing", "jobs push booked bag 2 --unique two", "queue dead-letter EVENT")
 	record("managing", "queue run RETRYING", "queue drop READY --yes", "queue purge --lane org --yes", "jobs retry failed",
 		"jobs cancel delayed --children --yes", "jobs delete done --yes", "jobs signal suspended approval true",
 		"publish paid {} --key k --id one", "send render {} --lane org", "groups rewind billing --to beginning --yes",
 		"groups skip billing paid --to end --yes", "schedules trigger daily", "streams set dead --max-age 1000h",
 		"streams upgrade", "pause render --persistent", "resume parked --persistent")
 
-	if err := facts.Check("testdata/output-bf67d1d.txt", "testdata/output-0cb1e6f.txt"); err != nil {
+	if err := facts.Check(releasetest.Goldens("output")...); err != nil {
 		t.Error(err)
 	}
 }

@@ -21,22 +21,22 @@ import (
 func TestProgramsCompile(t *testing.T) {
 	first := []string{"cluster", "embedded", "embedded/admin", "kvregistry", "routing"}
 	second := append([]string{"clustertest", "dashboard", "jobs", "otel", "redis", "sqltx", "state"}, first...)
+	third := append([]string{"embedded/failover"}, second...)
 	public := map[string][]string{
 		releasetest.First:  first,
 		releasetest.Second: second,
-		releasetest.Third:  append([]string{"embedded/failover"}, second...),
+		releasetest.Third:  third,
+		releasetest.Fourth: third,
 	}
-	for _, release := range releases {
-		t.Run(release.commit, func(t *testing.T) {
-			dirs := public[release.commit]
-			if len(dirs) == 0 {
-				t.Fatal("the public packages of this release are not listed")
-			}
-			for _, change := range breakingChanges(loadPackages(t, release, dirs), loadPackages(t, current, dirs)) {
-				t.Error(change)
-			}
-		})
-	}
+	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
+		dirs := public[release.commit]
+		if len(dirs) == 0 {
+			t.Fatal("the public packages of this release are not listed")
+		}
+		for _, change := range breakingChanges(loadPackages(t, release, dirs), loadPackages(t, current, dirs)) {
+			t.Error(change)
+		}
+	})
 }
 
 // loadPackages compiles the packages in the given directories of a version and reads their export data.

@@ -13,6 +13,7 @@ import (
 // TestEventsOfAReleaseAreInspected finds and retries an event whose group runs the third release. That release would
 // handle a dropped event all the same, so dropping one is refused.
 func TestEventsOfAReleaseAreInspected(t *testing.T) {
+	natstest.Slow(t)
 	natstest.Scenario(t)
 	t.Parallel()
 	url := natstest.Start(t).URL()

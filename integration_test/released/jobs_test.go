@@ -20,6 +20,7 @@ func (build) Kind() string { return "build" }
 // TestJobsBesideOldNodes runs a job in a cluster where a node of the first release knows nothing of jobs. The job fails,
 // then its node crashes, and another one goes on after the step that was done.
 func TestJobsBesideOldNodes(t *testing.T) {
+	natstest.Slow(t)
 	natstest.Scenario(t)
 	t.Parallel()
 	old := must(t, first.program)

@@ -4,7 +4,8 @@
 // its nodes work beside current ones, and the data that it stored is processed. The releases are built from the git
 // history.
 //
-//	go test -tags long ./integration_test/released
+//	go test -tags long ./integration_test/released        # the latest release
+//	go test -tags long ./integration_test/released -long  # every release
 //
 // The files named released_test.go in cmd/catga, dashboard, otel and integration_test/sql cover the command line, the
 // HTTP interfaces, the metric names and the SQL tables.
@@ -28,7 +29,7 @@ const limit = 3 * time.Minute
 var buildDir string
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "6") // The tests mostly wait for their processes.
+	_ = flag.Set("test.parallel", "8") // The tests mostly wait for their processes.
 	var err error
 	if buildDir, err = os.MkdirTemp("", "released-"); err != nil {
 		log.Fatal(err)

@@ -10,18 +10,22 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// TestEitherVersionDispatches runs keys, lanes, events, workflows and coalesced jobs on one node of the third release
+// TestEitherVersionDispatches runs keys, lanes, events, workflows, sagas and coalesced jobs on one node of a release
 // and one of the working tree. The cluster is started twice with the versions swapped, so that each version gets each
 // dispatcher.
 func TestEitherVersionDispatches(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
+	forEachRelease(t, thirdAPI, dispatchBeside)
+}
+
+func dispatchBeside(t *testing.T, release *version) {
 	type duty struct{ lock, version string }
 	seen := map[duty]bool{}
-	for _, versions := range []map[string]*version{{"a": third, "b": current}, {"a": current, "b": third}} {
-		url := startServer(t, must(t, versions["a"].program), thirdAPI)
+	for _, versions := range []map[string]*version{{"a": release, "b": current}, {"a": current, "b": release}} {
+		url := startServer(t, must(t, versions["a"].program), release.api)
 		join := func(id string) *process {
-			p := start(t, must(t, versions[id].program), spec{ID: id, URL: url, API: thirdAPI})
+			p := start(t, must(t, versions[id].program), spec{ID: id, URL: url, API: release.api})
 			p.await(t, "joined")
 			return p
 		}
@@ -37,7 +41,7 @@ func TestEitherVersionDispatches(t *testing.T) {
 		b.kill()
 	}
 	for _, lock := range []string{"catga.keys.", "catga.lanes.render", "catga.group.billing", "catga.group.import.ORDERS"} {
-		if !seen[duty{lock, third.commit}] || !seen[duty{lock, current.commit}] {
+		if !seen[duty{lock, release.commit}] || !seen[duty{lock, current.commit}] {
 			t.Errorf("the test did not make both versions hold %s: %v", lock, seen)
 		}
 	}

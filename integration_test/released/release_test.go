@@ -5,7 +5,9 @@ package released_test
 import (
 	"os"
 	"sync"
+	"testing"
 
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/releasetest"
 )
 
@@ -24,15 +26,32 @@ const (
 	firstAPI  api = iota + 1 // messages, keys, calls and locks
 	secondAPI                // jobs, state, topics and printed permissions
 	thirdAPI                 // events, lanes, workflows and coalesced jobs
+	fourthAPI                // undos, AwaitAny, Push, TryStep and batches of jobs
 )
 
 var (
-	current  = newVersion("", thirdAPI, currentDeps)
+	current  = newVersion("", fourthAPI, currentDeps)
 	first    = newVersion(releasetest.First, firstAPI, currentDeps)
 	second   = newVersion(releasetest.Second, secondAPI, currentDeps)
-	third    = newVersion(releasetest.Third, thirdAPI, releasedDeps)
-	releases = []*version{first, second, third}
+	third    = newVersion(releasetest.Third, thirdAPI, currentDeps)
+	fourth   = newVersion(releasetest.Fourth, fourthAPI, currentDeps)
+	releases = []*version{first, second, third, fourth}
 )
+
+// forEachRelease runs f as a parallel subtest for each release that has at least the given API. All but the latest
+// need -long.
+func forEachRelease(t *testing.T, oldest api, f func(t *testing.T, release *version)) {
+	t.Helper()
+	for _, release := range releases[oldest-firstAPI:] {
+		t.Run(release.commit, func(t *testing.T) {
+			if release != releases[len(releases)-1] {
+				natstest.Slow(t)
+			}
+			t.Parallel()
+			f(t, release)
+		})
+	}
+}
 
 // dependencies says which versions of nats-server and nats.go a program links.
 type dependencies int
@@ -69,7 +88,7 @@ func newVersion(commit string, api api, deps dependencies) *version {
 		if err != nil {
 			return "", err
 		}
-		return w.Build("testdata/service", []string{"first", "second", "third"}[:api]...)
+		return w.Build("testdata/service", []string{"first", "second", "third", "fourth"}[:api]...)
 	})
 	return v
 }

@@ -17,16 +17,16 @@ func directions(t *testing.T, f func(t *testing.T, from, to string, api api)) {
 	t.Helper()
 	natstest.Scenario(t)
 	t.Parallel()
-	for _, release := range releases {
-		t.Run("from "+release.commit, func(t *testing.T) {
+	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
+		t.Run("update", func(t *testing.T) {
 			t.Parallel()
 			f(t, must(t, release.program), must(t, current.program), release.api)
 		})
-		t.Run("back to "+release.commit, func(t *testing.T) {
+		t.Run("rollback", func(t *testing.T) {
 			t.Parallel()
 			f(t, must(t, current.program), must(t, release.program), release.api)
 		})
-	}
+	})
 }
 
 // startServer starts a NATS server and returns the URL for the nodes. They have only the permissions that a program

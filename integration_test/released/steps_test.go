@@ -79,6 +79,7 @@ func joinSteps(t *testing.T, url string, executed *atomic.Int64, limit int, fini
 
 // TestJobsStoredByARelease resumes jobs that the second release has left in every state, with a handler that also waits.
 func TestJobsStoredByARelease(t *testing.T) {
+	natstest.Slow(t)
 	t.Parallel()
 	srv := natstest.Start(t)
 	halfway := func(how string) string { return fmt.Sprintf(`%s={"Steps":100,"StopAt":50,"Stop":%q}`, how, how) }
@@ -133,6 +134,7 @@ func TestJobsStoredByARelease(t *testing.T) {
 
 // TestReleaseResumesAJobWithManySteps rolls back while a job has more steps than its record normally holds.
 func TestReleaseResumesAJobWithManySteps(t *testing.T) {
+	natstest.Slow(t)
 	t.Parallel()
 	must(t, stepsProgram)
 	srv := natstest.Start(t)

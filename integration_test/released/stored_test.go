@@ -56,16 +56,19 @@ func number(t *testing.T, text string) int {
 func TestStoredDataIsHandled(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
-	// The first two releases embed the same nats-server, so one of them is enough to check that its files can be read.
-	withOldServer := newVersion(releasetest.Second, secondAPI, releasedDeps)
-	for _, release := range []*version{first, withOldServer, third} {
+	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
+		// The first two releases embed the same older nats-server, so one of them is enough to check that its files can
+		// be read. The others embed that of the working tree.
+		if release == second {
+			release = newVersion(releasetest.Second, secondAPI, releasedDeps)
+		}
 		for _, servers := range []int{1, 3} {
-			t.Run(fmt.Sprintf("%s on %d servers", release.commit, servers), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%d servers", servers), func(t *testing.T) {
 				t.Parallel()
 				restartOnStoredData(t, release, servers)
 			})
 		}
-	}
+	})
 }
 
 func restartOnStoredData(t *testing.T, release *version, servers int) {

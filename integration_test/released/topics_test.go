@@ -12,6 +12,7 @@ import (
 // TestTopicsBesideOldNodes uses topics in a cluster where a node of the first release knows nothing of them. It works
 // as before, and so does one that joins later.
 func TestTopicsBesideOldNodes(t *testing.T) {
+	natstest.Slow(t)
 	natstest.Scenario(t)
 	t.Parallel()
 	old := must(t, first.program)

@@ -16,7 +16,7 @@ import (
 // has more orders in its outbox. A node of the other version must send those, and recognize the first one in the inbox.
 func TestTablesOfTheReleaseAreUsed(t *testing.T) {
 	natstest.Scenario(t)
-	build := func(commit string, tags ...string) string {
+	build := func(t *testing.T, commit string, tags ...string) string {
 		t.Helper()
 		tree, err := releasetest.Root()
 		if commit != "" {
@@ -35,38 +35,47 @@ func TestTablesOfTheReleaseAreUsed(t *testing.T) {
 		}
 		return bin
 	}
-	second, third, current := build(releasetest.Second), build(releasetest.Third, "third"), build("", "third")
-	for name, c := range map[string]struct{ before, after, release string }{
-		"from " + releasetest.Second:    {second, current, "second"},
-		"back to " + releasetest.Second: {current, second, "second"},
-		"from " + releasetest.Third:     {third, current, "third"},
-		"back to " + releasetest.Third:  {current, third, "third"},
+	current := build(t, "", "third")
+	for commit, features := range map[string]string{
+		releasetest.Second: "second",
+		releasetest.Third:  "third",
+		releasetest.Fourth: "third", // It has added nothing to the tables.
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			url := natstest.Start(t).URL()
-			dsn := "file:" + filepath.Join(t.TempDir(), "test.db") + "?_txlock=immediate&_busy_timeout=10000&_journal_mode=WAL"
-			db, err := sql.Open("sqlite3", dsn)
-			if err != nil {
-				t.Fatal(err)
+		t.Run(commit, func(t *testing.T) {
+			if commit != releasetest.Fourth {
+				natstest.Slow(t)
 			}
-			defer db.Close()
-			if _, err := db.ExecContext(t.Context(), "CREATE TABLE effects (id INTEGER)"); err != nil {
-				t.Fatal(err)
-			}
-			runPhase := func(bin, phase, want string) {
-				t.Helper()
-				if out, err := exec.CommandContext(t.Context(), bin, phase, url, dsn, c.release).CombinedOutput(); err != nil {
-					t.Fatalf("%s: %v: %s", phase, err, out)
-				}
-				var got string
-				err := db.QueryRowContext(t.Context(), "SELECT group_concat(id ORDER BY rowid) FROM effects").Scan(&got)
-				if err != nil || got != want {
-					t.Fatalf("%s: the orders are %s, want %s (%v)", phase, got, want, err)
-				}
-			}
-			runPhase(c.before, "before", "1")
-			runPhase(c.after, "after", "1,2,3,4,5,6")
+			released := build(t, commit, features)
+			t.Run("update", func(t *testing.T) { replaceNode(t, released, current, features) })
+			t.Run("rollback", func(t *testing.T) { replaceNode(t, current, released, features) })
 		})
 	}
+}
+
+// replaceNode runs two programs on the same database, one after the other.
+func replaceNode(t *testing.T, before, after, features string) {
+	t.Parallel()
+	url := natstest.Start(t).URL()
+	dsn := "file:" + filepath.Join(t.TempDir(), "test.db") + "?_txlock=immediate&_busy_timeout=10000&_journal_mode=WAL"
+	db, err := sql.Open("sqlite3", dsn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if _, err := db.ExecContext(t.Context(), "CREATE TABLE effects (id INTEGER)"); err != nil {
+		t.Fatal(err)
+	}
+	runPhase := func(bin, phase, want string) {
+		t.Helper()
+		if out, err := exec.CommandContext(t.Context(), bin, phase, url, dsn, features).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", phase, err, out)
+		}
+		var got string
+		err := db.QueryRowContext(t.Context(), "SELECT group_concat(id ORDER BY rowid) FROM effects").Scan(&got)
+		if err != nil || got != want {
+			t.Fatalf("%s: the orders are %s, want %s (%v)", phase, got, want, err)
+		}
+	}
+	runPhase(before, "before", "1")
+	runPhase(after, "after", "1,2,3,4,5,6")
 }

@@ -15,6 +15,7 @@ const (
 	First  = "a1237d8" // has the packages cluster, embedded, embedded/admin, kvregistry and routing
 	Second = "bf67d1d" // adds all other public packages and the catga command
 	Third  = "0cb1e6f" // adds events, lanes, workflows, coalesced jobs and the package embedded/failover
+	Fourth = "019a070" // adds undos, AwaitAny, Push, TryStep, batches of jobs and shared limits
 )
 
 // Module is the path of the root module.
@@ -92,6 +93,22 @@ func NewWorkspace(dir, tree, deps string) (Workspace, error) {
 		_, err = runCommand(dir, "go", edit...)
 	}
 	return Workspace(dir), err
+}
+
+// UseExtensionsOf replaces the otel and redis modules of the workspace with those of a release.
+func (w Workspace) UseExtensionsOf(commit string) error {
+	tree, err := Checkout(commit)
+	if err != nil {
+		return err
+	}
+	edit := []string{"mod", "edit"}
+	sumFiles := []string{filepath.Join(string(w), "go.sum")}
+	for _, nested := range []string{"otel", "redis"} {
+		edit = append(edit, "-replace="+path.Join(Module, nested)+"="+filepath.Join(tree, nested))
+		sumFiles = append(sumFiles, filepath.Join(tree, nested, "go.sum"))
+	}
+	_, err = runCommand(string(w), "go", edit...)
+	return errors.Join(err, concatenateFiles(sumFiles[0], sumFiles...))
 }
 
 func concatenateFiles(dst string, sources ...string) error {

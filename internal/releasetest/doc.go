@@ -3,6 +3,6 @@
 // # Where things are
 //
 // build.go checks out a release from the git history and builds programs against it. golden.go checks that the
-// working tree still has everything that a golden file lists. workload.go fills a cluster for the tests that
-// record those files.
+// working tree still has everything that a golden file lists. workload.go and sagas.go fill a cluster for the tests
+// that record those files.
 package releasetest

@@ -17,7 +17,7 @@ type Facts map[string]bool
 func (f Facts) Add(format string, args ...any) { f[fmt.Sprintf(format, args...)] = true }
 
 // enumFields are the JSON fields whose values programs match on. Other strings are data or text for people.
-var enumFields = []string{"cause", "code", "held_by", "level", "may", "state", "status", "type", "what"}
+var enumFields = []string{"cause", "code", "held_by", "level", "may", "reason", "state", "status", "type", "what"}
 
 // AddJSON adds the path and type of every value in a JSON document, and the values of enumerations. Each fact begins
 // with label. A null adds nothing, because it does not show the type of its field.
@@ -52,6 +52,14 @@ func (f Facts) addValue(path, field string, value any) {
 	case bool:
 		f.Add("%s boolean", path)
 	}
+}
+
+// Goldens returns the paths of a test's golden files, oldest release first. The first release has none.
+func Goldens(name string) (paths []string) {
+	for _, commit := range []string{Second, Third, Fourth} {
+		paths = append(paths, "testdata/"+name+"-"+commit+".txt")
+	}
+	return paths
 }
 
 // Check returns an error that lists the lines of the golden files that are not in f. Additional facts are compatible

@@ -28,6 +28,7 @@ func (paid) Kind() string   { return "paid" }
 func HandleWorkload(n *cluster.Node) {
 	busy := cluster.RetryAfter(time.Hour, errors.New("busy"))
 	jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[export]) (string, error) { return runExport(ctx, n, m) })
+	jobs.Handle(n, runBooking, cluster.SharedLimit("database", 3))
 	cluster.Handle(n, func(context.Context, *cluster.Msg[ledger]) error { return busy })
 	cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[paid]) error { return busy })
 	cluster.Handle(n, func(context.Context, *cluster.Msg[render]) error { return cluster.Permanent(errors.New("no ink")) },
@@ -57,14 +58,18 @@ func runExport(ctx context.Context, n *cluster.Node, m *cluster.Msg[export]) (st
 	return jobs.AwaitSignal[string](ctx, "approval", time.Hour)
 }
 
-// StartWorkload gives a cluster something to show for each feature of the third release, and returns when nothing
+// StartWorkload gives a cluster something to show for each feature of the releases, and returns when nothing
 // changes any more:
 //
 //   - the jobs "done", "failed", "delayed" and "suspended" of the kind "export", all with the label customer=17
+//   - the sagas "booked", which waits for the signal "paid" or a push to "bag", "undoing" and "undone"
 //   - a key "k" of the kind "ledger", and one of the subscription billing.on.paid, whose first message is in a backoff
 //   - a lane "org" of the kind "render" that is held back by its rate, and a dead letter from it
 //   - a persistent pause of the kind "parked", the schedule "daily", the topic "room", and "ann" in the store "accounts"
 func StartWorkload(ctx context.Context, n *cluster.Node) error {
+	if err := startBookings(ctx, n); err != nil {
+		return fmt.Errorf("start the sagas: %w", err)
+	}
 	accounts, err := state.Open[int](ctx, n, "accounts")
 	if err != nil {
 		return err
@@ -86,15 +91,23 @@ func StartWorkload(ctx context.Context, n *cluster.Node) error {
 		n.Send(ctx, cluster.Topic("room"), cluster.Raw{Name: "post", Data: []byte("{}")}),
 		n.Schedule(ctx, "daily", "@every 24h", ledger{}),
 		n.PauseKind(ctx, "parked"))
-	for tick := time.Tick(50 * time.Millisecond); err == nil && !isWorkloadSettled(ctx, n); {
-		select {
-		case <-tick:
-		case <-ctx.Done():
-			err = ctx.Err()
-		}
+	if err == nil {
+		err = poll(ctx, func() bool { return isWorkloadSettled(ctx, n) })
 	}
 	if err != nil {
 		return fmt.Errorf("start the workload: %w", err)
+	}
+	return nil
+}
+
+// poll calls done until it returns true or ctx is done.
+func poll(ctx context.Context, done func() bool) error {
+	for tick := time.Tick(50 * time.Millisecond); !done(); {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
 	return nil
 }

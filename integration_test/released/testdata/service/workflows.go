@@ -51,11 +51,15 @@ type workflows struct {
 	author string // "before" on a holding node, and otherwise the node's ID
 }
 
-func addWorkflows(_ context.Context, node *service) error {
-	s := workflows{node, node.ID()}
-	if s.spec.Hold {
-		s.author = "before"
+func newWorkflows(node *service) workflows {
+	if node.spec.Hold {
+		return workflows{node, "before"}
 	}
+	return workflows{node, node.ID()}
+}
+
+func addWorkflows(_ context.Context, node *service) error {
+	s := newWorkflows(node)
 	jobs.Handle(s.Node, s.runFlow, cluster.Concurrency(50))
 	jobs.Handle(s.Node, func(ctx context.Context, m *cluster.Msg[laneFlow]) (trail, error) {
 		return s.runFlow(ctx, &cluster.Msg[flow]{ID: m.ID, Body: m.Body.Flow})
