@@ -268,3 +268,28 @@ func TestClusterDirRefusesAnotherMode(t *testing.T) {
 		t.Errorf("name %q, then %q", name, again)
 	}
 }
+
+// The default MaxStore follows the free disk space, which can shrink after a stream has grown.
+func TestServerRestartsWithMoreReservedThanIsFree(t *testing.T) {
+	cfgs := configs(t, 3)
+	for i := range cfgs {
+		cfgs[i].MaxStore = 1 << 51
+	}
+	servers := startAll(t, cfgs)
+	grown := jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3, MaxBytes: 1 << 50}
+	if _, err := replicated(t, servers[0].Conn()).UpdateStream(within(t, time.Minute), grown); err != nil {
+		t.Fatal(err)
+	}
+	natstest.Eventually(t, "the stream has grown", func() bool { return sumReservations(cfgs[2].Dir) == grown.MaxBytes })
+	if err := servers[2].Close(); err != nil {
+		t.Fatal(err)
+	}
+	// The server checks its reservations when it catches up on any change.
+	grown.Description = "changed"
+	natstest.Eventually(t, "the stream has changed", func() bool {
+		_, err := jetStream(t, servers[0].Conn()).UpdateStream(within(t, 2*time.Second), grown)
+		return err == nil
+	})
+	cfgs[2].MaxStore = 0
+	startAll(t, cfgs[2:])
+}

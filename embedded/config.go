@@ -60,7 +60,8 @@ type Config struct {
 	MaxMemory int64
 
 	// MaxStore limits the total size of all streams on disk, in bytes. The default is three quarters of the space
-	// available at Start (the free space plus the data already in Dir), and at least 6 GiB for a clustered server.
+	// available at Start (the free space plus the data already in Dir). For a clustered server, it is at least 6 GiB,
+	// and at least what the unencrypted streams in Dir have reserved.
 	//
 	// After a restart, a clustered server rejects all its streams if their reserved sizes add up to more than MaxStore.
 	// One Catga cluster reserves 5.4 GiB, so lower cluster.Config.MaxBytes if MaxStore or the disk is smaller than

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/nats-io/nats-server/v2/server"
 )
 
 // A data directory contains catga.lock and catga.pid (see lock.go), the marker file, and the store of nats-server.
@@ -181,6 +183,19 @@ func holdsData(stream string) bool {
 		}
 	}
 	return false
+}
+
+// sumReservations returns the total of the size limits of the streams in a data directory, unless they are encrypted.
+func sumReservations(dir string) (sum int64) {
+	files := os.DirFS(dir)
+	names, _ := fs.Glob(files, storeDir+"/*/streams/*/"+server.JetStreamMetaFile) // The pattern is valid.
+	for _, name := range names {
+		var config server.StreamConfig
+		if data, err := fs.ReadFile(files, name); err == nil && json.Unmarshal(data, &config) == nil {
+			sum += max(config.MaxBytes, 0)
+		}
+	}
+	return sum
 }
 
 // dirSize returns the total size of the files under path, in bytes.

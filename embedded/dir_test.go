@@ -174,7 +174,7 @@ func TestDiskThatGetsFull(t *testing.T) {
 	if err := f.Truncate(15 << 30); err != nil { // takes no room
 		t.Fatal(err)
 	}
-	if held := dirSize(dir); held != 15<<30 || isSmallDisk(5<<30, held) || !isSmallDisk(5<<30, 0) || isSmallDisk(math.MaxInt64, held) {
+	if held := dirSize(dir); held != 15<<30 || isSmallDisk(5<<30, held, 6<<30) || !isSmallDisk(5<<30, 0, 6<<30) || isSmallDisk(math.MaxInt64, held, 6<<30) {
 		t.Errorf("holds %d", held)
 	}
 }

@@ -155,8 +155,21 @@ func (i *instance) abortStart(started <-chan struct{}) error {
 const minClusterStore = 6 << 30
 
 // isSmallDisk reports whether the default limit of nats-server, three quarters of the free and the held bytes, is below
-// minClusterStore.
-func isSmallDisk(free, held int64) bool { return free/4*3+held/4*3 < minClusterStore }
+// the needed one.
+func isSmallDisk(free, held, needed int64) bool { return free/4*3+held/4*3 < needed }
+
+// defaultMaxStore returns the limit of a server without Config.MaxStore, or -1 to derive it from the free space. Streams
+// may have grown while more was free, and a clustered server stops those whose reservations exceed its limit.
+func (s settings) defaultMaxStore() int64 {
+	if !s.Cluster.isEnabled() {
+		return -1
+	}
+	needed := max(minClusterStore, sumReservations(s.Dir))
+	if isSmallDisk(freeSpace(s.Dir), dirSize(s.Dir), needed) {
+		return needed
+	}
+	return -1
+}
 
 // serverOptions translates the settings into options for nats-server, except for the cluster and the users.
 func (s settings) serverOptions(name, store string) *server.Options {
@@ -190,10 +203,8 @@ func (s settings) serverOptions(name, store string) *server.Options {
 		o.JetStreamMaxStore = 1 // Zero would mean the free space on the disk.
 	case s.MaxStore > 0:
 		o.JetStreamMaxStore = s.MaxStore
-	case s.Cluster.isEnabled() && isSmallDisk(freeSpace(s.Dir), dirSize(s.Dir)):
-		o.JetStreamMaxStore = minClusterStore
 	default:
-		o.JetStreamMaxStore = -1 // nats-server derives the limit from the free space.
+		o.JetStreamMaxStore = s.defaultMaxStore()
 	}
 	if s.SyncEvery > 0 {
 		o.SyncInterval = s.SyncEvery
