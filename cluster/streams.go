@@ -91,7 +91,8 @@ func (s Streams) Get(ctx context.Context, name string) (Stream, error) {
 
 // Update sets the non-zero limits of l and returns the changed stream. It takes effect immediately, and nodes keep the
 // new limits when they restart. If NATS would have to discard stored messages, Update changes nothing and the error
-// wraps [ErrWouldDiscard].
+// wraps [ErrWouldDiscard]. A stream grows only if every NATS server can reserve the new size. If NATS cannot tell because
+// a server is down, the error wraps ErrWouldDiscard too.
 func (s Streams) Update(ctx context.Context, name string, l StreamLimits) (Stream, error) {
 	return s.update(ctx, name, l, false)
 }
@@ -108,7 +109,7 @@ func (s Streams) update(ctx context.Context, name string, l StreamLimits, force 
 		if err = provision.Limits(l).Check(named); err != nil {
 			err = outcome.Invalid(err)
 		} else {
-			info, err = provision.Update(ctx, s.jetStream(), info, provision.Limits(l), force)
+			info, err = provision.Update(ctx, s.jetStream(), wire.Cluster(s.n.cfg.Cluster), info, provision.Limits(l), force)
 		}
 	}
 	if err != nil {

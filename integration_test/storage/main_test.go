@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
@@ -40,7 +41,8 @@ func (paid) Kind() string   { return "order.paid" }
 // lab is one NATS server or three, and counts what the handlers of its nodes have run.
 type lab struct {
 	*testing.T
-	url string
+	url     string
+	options []nats.Option // for the connections of nodes
 
 	mu   sync.Mutex
 	runs map[string]int
@@ -81,7 +83,7 @@ func (l *lab) jetStream() jetstream.JetStream {
 // join starts a node whose streams hold 1 MiB each.
 func (l *lab) join(id string, register func(*cluster.Node)) *cluster.Node {
 	l.Helper()
-	n, err := cluster.New(natstest.Dial(l, l.url), cluster.Config{Cluster: "shop", Node: id, MaxBytes: 1 << 20})
+	n, err := cluster.New(natstest.Dial(l, l.url, l.options...), cluster.Config{Cluster: "shop", Node: id, MaxBytes: 1 << 20})
 	l.must(err)
 	l.Cleanup(func() { _ = n.Close() })
 	cluster.Handle(n, func(context.Context, *cluster.Msg[filler]) error { return nil })

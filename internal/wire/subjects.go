@@ -130,6 +130,9 @@ func (c Cluster) StateFeedSubject(store, key string) string {
 	return c.Subject(StateFeed, store+"."+key)
 }
 
+// StorageProbe returns the name of the temporary stream with which a node asks whether every server has free storage.
+func (c Cluster) StorageProbe() string { return "CATGA_PROBE_" + string(c) }
+
 // ReadinessProbe returns the name and the subject of the temporary stream with which an embedded server checks that
 // JetStream accepts writes.
 func ReadinessProbe(server string) (stream, subject string) {

@@ -39,12 +39,23 @@ func Grant(cluster, node, inbox string, provisions bool, stores []string) (publi
 	publish = append(publish, requests...)
 	if provisions {
 		publish = append(publish, "$JS.API.INFO")
+		publish = append(publish, StorageProbe(c)...)
 		for _, stream := range streams {
 			// A node shrinks existing streams if the account has too little storage for all of them.
 			publish = append(publish, "$JS.API.STREAM.CREATE."+stream, "$JS.API.STREAM.UPDATE."+stream)
 		}
 	}
 	return publish, subscribe
+}
+
+// StorageProbe returns the subjects with which a node checks the storage of the servers before it enlarges a stream.
+func StorageProbe(c wire.Cluster) []string {
+	return []string{"$JS.API.STREAM.CREATE." + c.StorageProbe(), "$JS.API.STREAM.DELETE." + c.StorageProbe()}
+}
+
+// StepDown returns the subject that makes the leader of a consumer step down.
+func StepDown(stream, consumer string) string {
+	return "$JS.API.CONSUMER.LEADER.STEPDOWN." + stream + "." + consumer
 }
 
 // apiSubjects returns the JetStream API subjects for reading a stream's info and for the operations in access.
@@ -60,6 +71,7 @@ func apiSubjects(stream string, access wire.Access) []string {
 	allow(wire.Delete, "$JS.API.STREAM.MSG.DELETE."+stream)
 	allow(wire.Purge, "$JS.API.STREAM.PURGE."+stream)
 	allow(wire.Consume, "$JS.API.CONSUMER.*."+stream+".>", "$JS.API.CONSUMER.MSG.NEXT."+stream+".*", "$JS.ACK."+stream+".>")
+	allow(wire.Consume, StepDown(stream, "*"))
 	allow(wire.ListConsumers, "$JS.API.CONSUMER.LIST."+stream)
 	return subjects
 }

@@ -6,6 +6,7 @@
 //
 //   - ensure.go creates missing streams, size.go chooses their size and storage type, and replicas.go their replicas.
 //   - limits.go validates the limits that users choose, and update.go changes them on an existing stream.
+//   - grow.go keeps the replicas of a stream at the same size.
 //   - layout.go turns an entry of wire.Layout into a stream configuration, and compare.go checks an existing one.
 //   - filesystem.go probes which file names the server can store, and naming.go chooses consumer names that fit.
 //   - elsewhere.go detects a second JetStream that stores the same messages.

@@ -48,7 +48,7 @@ type Options struct {
 // Check validates the options and reports all problems.
 func (o Options) Check() error {
 	var problems []error
-	if o.Replicas < 0 || o.Replicas > 5 {
+	if o.Replicas < 0 || o.Replicas > maxReplicas {
 		problems = append(problems, fmt.Errorf("%d replicas: use 1 to 5, or 0 for the default", o.Replicas))
 	}
 	if o.MaxBytes != 0 && o.MaxBytes < minStreamBytes {

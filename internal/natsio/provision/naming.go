@@ -8,7 +8,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -52,11 +51,7 @@ func recordNaming(ctx context.Context, js jetstream.JetStream, o Options, cfg je
 	maps.Copy(metadata, cfg.Metadata)
 	maps.Copy(metadata, naming.Metadata())
 	cfg.Metadata = metadata
-	err := natsio.RetryTransient(ctx, func(ctx context.Context) error {
-		_, err := js.UpdateStream(ctx, cfg)
-		return access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.UPDATE."+cfg.Name)
-	})
-	if err != nil {
+	if _, err := requestUpdate(ctx, js, cfg); err != nil {
 		return fmt.Errorf("record the scheme for consumer names in stream %s: %w", cfg.Name, err)
 	}
 	return nil

@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -45,7 +44,7 @@ func StateStreams(ctx context.Context, nc *nats.Conn, c wire.Cluster) ([]string,
 // Update changes the limits of an existing stream. Unless force is set, it returns [outcome.ErrWouldDiscard] instead of
 // making NATS remove messages.
 func Update(
-	ctx context.Context, js jetstream.JetStream, have *jetstream.StreamInfo, l Limits, force bool,
+	ctx context.Context, js jetstream.JetStream, cluster wire.Cluster, have *jetstream.StreamInfo, l Limits, force bool,
 ) (*jetstream.StreamInfo, error) {
 	if !force {
 		if l.MaxPerSubject > 0 {
@@ -63,19 +62,20 @@ func Update(
 	if c.MaxAge > 0 {
 		c.Duplicates = min(c.Duplicates, c.MaxAge)
 	}
-	return updateConfig(ctx, js, c)
+	err := checkGrowth(ctx, js, cluster, have, c)
+	if cannotReserve(err) && natsio.Sleep(ctx, usageReportDelay) { // The operator may just have shrunk another stream.
+		err = checkGrowth(ctx, js, cluster, have, c)
+	}
+	if err != nil && (!force || !errors.Is(err, outcome.ErrWouldDiscard)) {
+		return nil, err
+	}
+	return updateConfig(ctx, js, have.Config, c)
 }
 
 // checkDiscards describes the messages that a stream would lose under the limits l.
 func checkDiscards(have *jetstream.StreamInfo, l Limits) error {
 	old, state := LimitsOf(have.Config), have.State
-	// Messages arrive until the change takes effect, so a smaller stream needs some space to spare. A stream with
-	// schedules evicts them when it is full, and needs half of its size for the messages that become due.
-	need := int64(state.Bytes + state.Bytes/10)
-	if have.Config.AllowMsgSchedules {
-		need = int64(2 * state.Bytes)
-	}
-	if isLower(l.MaxBytes, old.MaxBytes) && l.MaxBytes < need {
+	if need := neededBytes(have); isLower(l.MaxBytes, old.MaxBytes) && l.MaxBytes < need {
 		return fmt.Errorf("%s holds %d bytes and needs a limit of at least %d", have.Config.Name, state.Bytes, need)
 	}
 	if age := have.TimeStamp.Sub(state.FirstTime); isLower(l.MaxAge, old.MaxAge) && state.Msgs > 0 && age > l.MaxAge {
@@ -87,6 +87,16 @@ func checkDiscards(have *jetstream.StreamInfo, l Limits) error {
 		}
 	}
 	return nil
+}
+
+// neededBytes returns the smallest size to which a stream can shrink. Messages arrive until the change takes effect, so it
+// needs some space to spare. A stream with schedules evicts them when it is full, and needs half of its size for the
+// messages that become due.
+func neededBytes(have *jetstream.StreamInfo) int64 {
+	if have.Config.AllowMsgSchedules {
+		return int64(2 * have.State.Bytes)
+	}
+	return int64(have.State.Bytes + have.State.Bytes/10)
 }
 
 // isLower reports whether a new limit is stricter than the old one.
@@ -103,23 +113,6 @@ func Upgrade(ctx context.Context, js jetstream.JetStream, s wire.Stream, c jetst
 	default:
 		return false, nil
 	}
-	_, err := updateConfig(ctx, js, c)
+	_, err := requestUpdate(ctx, js, c)
 	return err == nil, err
-}
-
-func updateConfig(ctx context.Context, js jetstream.JetStream, c jetstream.StreamConfig) (info *jetstream.StreamInfo, err error) {
-	var noSpace error // Retrying cannot help, although the server reports it like an outage.
-	err = natsio.RetryTransient(ctx, func(ctx context.Context) error {
-		s, err := js.UpdateStream(ctx, c)
-		switch {
-		case err == nil:
-			info = s.CachedInfo()
-		case cannotReserve(err):
-			noSpace = fmt.Errorf("NATS does not have %d bytes for %s: shrink other streams, or raise the storage limit of "+
-				"the server or account (%w)", c.MaxBytes, c.Name, err)
-			return nil
-		}
-		return access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.UPDATE."+c.Name)
-	})
-	return info, errors.Join(err, noSpace)
 }

@@ -69,10 +69,13 @@ func (r reader) askMetaLeader(ctx context.Context) error {
 }
 
 // ConfirmMissing calls request, which uses the JetStream API of a stream, and repeats it while a server wrongly reports
-// that there is no such stream. An attempt that is repeated may have taken effect at the stream's leader.
+// that there is no such stream, or no leader. An attempt that is repeated may have taken effect at the leader.
 func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request func() error) error {
 	return awaitAgreement(ctx, func() error {
 		err := request()
+		if natsio.Code(err) == codeNoLeader && evadeFrozenServer(nc) {
+			return fmt.Errorf("%w (%w)", errNotApplied, err)
+		}
 		if !isNotFound(err) || isSingleServer(nc) {
 			return err
 		}

@@ -50,6 +50,7 @@ func (r reader) confirmInfo(
 		o.leaseServer = server
 		o.recordFollowers(info, time.Now())
 	})
+	r.recordFrozen(info)
 	return info, nil
 }
 

@@ -78,6 +78,7 @@ func awaitLease(ctx context.Context, nc *nats.Conn, describe func() (*jetstream.
 		if left := leaseLeft(ctx, nc, group); left > 0 {
 			return asked.Add(left), nil
 		}
+		evadeFrozenServer(nc)
 		if time.Since(start) >= natsio.RequestTimeout || !natsio.Sleep(ctx, leasePollInterval) {
 			return time.Time{}, giveUp(ctx, ErrNoQuorum)
 		}

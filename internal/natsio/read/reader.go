@@ -23,6 +23,7 @@ type reader struct {
 type streamCache struct {
 	renewals         flight.Group[struct{}, struct{}] // of the lease
 	lookups, samples flight.Group[struct{}, bool]
+	surveys          flight.Group[struct{}, []string]
 	configReads      flight.Group[struct{}, jetstream.StreamConfig]
 
 	mu sync.Mutex
@@ -44,6 +45,9 @@ type streamFacts struct {
 	firstSeq, lastSeq uint64
 	sampledUntil      time.Time // It is known whether that follower answers direct gets.
 	stale             bool
+
+	surveyedUntil time.Time // The next field is known.
+	frozen        []string  // See FrozenServers.
 
 	shapeUntil                time.Time // The next two fields are known.
 	oneReplica, onePerSubject bool

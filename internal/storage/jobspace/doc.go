@@ -23,6 +23,7 @@
 //
 //	space.go   admission and measuring
 //	room.go    the remedies after a refused write
+//	ballast.go restoring the ballast before a new job, and releasing it
 //	sweep.go   the removal of finished jobs
 //	bucket.go  reading and deleting entries
 package jobspace

@@ -66,14 +66,6 @@ func (s *Space) makeRoom(ctx context.Context, refusal error, size int64, mayWait
 	return s.raiseLimit(ctx, u) || s.sweeper.removeSegments(ctx, u, max(lack, 0)+minFreed)
 }
 
-func (s *Space) releaseBallast(ctx context.Context) bool {
-	released, _ := s.releases.Do(ctx, struct{}{}, func() (bool, error) {
-		defer s.update(func() { s.ballastSeen = time.Time{} })
-		return s.ballast.Release(ctx), ctx.Err()
-	})
-	return released
-}
-
 // raiseLimit lets accepted jobs exceed the limit of the bucket, and reports whether it has more capacity than u. No
 // reserve can be large enough for all steps and results, and an earlier release leaves none at all.
 //
@@ -110,11 +102,12 @@ func (s *Space) updateLimit(ctx context.Context, u usage) bool {
 		if info.Config.MaxBytes != u.limit { // Somebody else has changed it, or another limit was reached.
 			return info.Config.MaxMsgs <= 0
 		}
-		metadata := map[string]string{}
-		maps.Copy(metadata, info.Config.Metadata)
-		metadata[wire.JobLimitMetadata] = fmt.Sprintf("%d/%d", u.limit, raised)
-		info.Config.Metadata = metadata
-		if _, err := provision.Update(ctx, js, info, provision.Limits{MaxBytes: raised}, true); err == nil {
+		want := info.Config
+		want.MaxBytes = raised
+		want.Metadata = map[string]string{}
+		maps.Copy(want.Metadata, info.Config.Metadata)
+		want.Metadata[wire.JobLimitMetadata] = fmt.Sprintf("%d/%d", u.limit, raised)
+		if _, err := provision.Reconfigure(ctx, js, s.cfg.Cluster, info, want); err == nil {
 			s.cfg.Log.Warn("the jobs bucket is full, so its size limit was raised for accepted jobs to finish; "+
 				"the old limit still applies to new jobs until you set one with `catga streams set jobs --max-bytes`",
 				"stream", s.bucket.name(), "limit", u.limit, "raised", raised)

@@ -49,15 +49,15 @@ type Space struct {
 
 	// Concurrent callers share these requests.
 	measurements     flight.Group[struct{}, usage]
-	restores         flight.Group[struct{}, struct{}]
 	releases, raises flight.Group[struct{}, bool]
 
 	wake chan struct{} // tells Maintain about a write
 
-	mu          sync.Mutex
-	ledger      ledger
-	ballastSeen time.Time // when the ballast was last known to be in place
-	raiseFailed time.Time
+	mu              sync.Mutex
+	ledger          ledger
+	ballastCheck    *ballastCheck // the latest one, or nil
+	ballastReleased bool          // whether this node has needed the ballast since
+	raiseFailed     time.Time
 }
 
 // New returns a Space. It makes no request.
@@ -158,27 +158,6 @@ func (s *Space) awaitAdmission(ctx context.Context, size int64, isChild bool) er
 			return err
 		}
 	}
-}
-
-// restoreBallast returns an error if the account or the server has no space beyond what accepted work may need.
-func (s *Space) restoreBallast(ctx context.Context) error {
-	isInPlace := func() (is bool) {
-		s.update(func() { is = time.Since(s.ballastSeen) <= measurementLifetime })
-		return is
-	}
-	if isInPlace() {
-		return nil
-	}
-	_, err := s.restores.Do(ctx, struct{}{}, func() (none struct{}, err error) {
-		if isInPlace() {
-			return none, nil
-		}
-		if err = s.ballast.Restore(ctx); err == nil {
-			s.update(func() { s.ballastSeen = time.Now() })
-		}
-		return none, err
-	})
-	return err
 }
 
 // explainRefusal adds advice to an error that means "full".

@@ -28,11 +28,13 @@ var unconfirmedUsers = map[string]string{
 	"provision.listNames":                 "the caller that returns a list confirms each stream of the cluster",
 	"provision.provisioner.provisionOnce": "it uses only the error, which is confirmed",
 	"provision.provisioner.readConfig":    "creating a stream that exists changes nothing",
+	"provision.requestUpdate":             "it is a write, and checkGrowth has asked about the other servers",
 	"provision.streamExists":              "it polls",
 	"queue.Queue.lookForTimers":           "it polls",
 	"queue.consumer.releaseInFlight":      "an old first sequence only widens the range",
 	"queue.puller.backUpIfBlocking":       "it polls",
 	"storage.Admission.measure":           "it estimates free space for a write, which needs a quorum",
+	"storage.requestStepDown":             "it is repeated until another server leads",
 	"topics.Topics.checkDirectGets":       "it only tests a permission",
 	"topics.Topics.pollTopics":            "it polls",
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
+	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
@@ -139,6 +141,7 @@ func (g *Groups) findForeignPosition(ctx context.Context, s Subscription, b grou
 type foreignSource struct {
 	Subscription
 	js         jetstream.JetStream
+	log        *slog.Logger
 	inbox      *nats.Subscription
 	deliveries chan *nats.Msg
 	request    pullRequest
@@ -182,7 +185,7 @@ func (d *dispatcher) openForeign(s Subscription, p *groupstate.Position) error {
 	c, maxBytes := info.Config, max(pageBytes, 2*int(nc.MaxPayload()))
 	p.Consumer = &c
 	f := &foreignSource{
-		Subscription: s, js: js, deliveries: make(chan *nats.Msg, 2*pageSize), acks: map[uint64]string{},
+		Subscription: s, js: js, log: d.Store.Log, deliveries: make(chan *nats.Msg, 2*pageSize), acks: map[uint64]string{},
 		maxAckPending: c.MaxAckPending,
 		request: pullRequest{
 			Batch:    min(pageSize, cmp.Or(c.MaxRequestBatch, pageSize)),
@@ -227,6 +230,7 @@ func (f *foreignSource) readPage(ctx context.Context) (p page, err error) {
 			if m != nil && m.Header.Get("Status") != "408" && !natsio.Sleep(ctx, retryDelay/10) { // It was cut short.
 				return p, ctx.Err()
 			}
+			storage.ReplaceFrozenLeader(ctx, f.js, f.log, f.Stream, f.Group)
 			return f.confirmEnd(ctx)
 		}
 		meta, err := m.Metadata()

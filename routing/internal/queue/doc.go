@@ -20,7 +20,7 @@
 //     [handler.Runner.NextStep].
 //   - How does a message become a dead letter? deadletter.go.
 //   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
-//     fire it? watchdog.go. What if the destination is full? blocked.go.
+//     fire it, or is full? watchdog.go. What if the destination is full? blocked.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go. How many messages does it request? window.go.
 //   - How is a handler started, and what happens when it returns? handle.go. For other engines: sink.go.
 //   - Which ClusterLimit applies to a work queue? limit.go.

@@ -1,0 +1,107 @@
+package read
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+)
+
+// A server that has reached its storage limit ignores the leaders of all streams and consumers, so its replicas are frozen.
+// It does not learn who has won an election either, and answers requests with "no leader" from then on. A client gets only
+// the first reply, and its own server is nearly always faster than the leader.
+
+const (
+	// frozenAfter is how long a replica may ignore its leader, which sends it a heartbeat every second.
+	frozenAfter = 4 * time.Second
+	// surveyPeriod is how long FrozenServers relies on a description of the stream.
+	surveyPeriod = 5 * time.Second
+	// sightingPeriod is how long a server that was seen frozen gets the blame for "no leader".
+	sightingPeriod = 15 * time.Second
+
+	codeNoLeader jetstream.ErrorCode = 10008
+)
+
+// FrozenServers returns the names of the servers that are up, but have stopped replicating a stream.
+func FrozenServers(ctx context.Context, nc *nats.Conn, stream string) ([]string, error) {
+	if isSingleServer(nc) {
+		return nil, nil
+	}
+	r := readerOf(nc, stream)
+	return r.surveys.Do(ctx, struct{}{}, func() (_ []string, err error) {
+		if !time.Now().Before(r.facts().surveyedUntil) {
+			_, err = r.readInfo(ctx)
+		}
+		return r.facts().frozen, err
+	})
+}
+
+// findFrozen returns the servers that are up, but ignore the leader that has described its group at the time now.
+func findFrozen(group *jetstream.ClusterInfo, now time.Time) (servers []string) {
+	if group == nil {
+		return nil
+	}
+	for _, peer := range group.Replicas {
+		silence := peer.Active
+		if silence == 0 && !peer.Current && group.LeaderSince != nil { // It has never answered this leader.
+			silence = now.Sub(*group.LeaderSince)
+		}
+		if silence > frozenAfter && !peer.Offline && !peer.Pending {
+			servers = append(servers, peer.Name)
+		}
+	}
+	return servers
+}
+
+// sightings holds when one connection has last seen each server frozen, in any stream.
+type sightings struct {
+	mu          sync.Mutex
+	byServer    map[string]time.Time
+	reconnected time.Time
+}
+
+// recordFrozen remembers the frozen servers in a confirmed description of the stream.
+func (r reader) recordFrozen(info *jetstream.StreamInfo) {
+	frozen := findFrozen(info.Cluster, info.TimeStamp)
+	r.updateFacts(func(o *streamFacts) {
+		o.frozen = frozen
+		o.surveyedUntil = time.Now().Add(surveyPeriod)
+	})
+	s := natsio.StateOf[sightings](r.nc)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byServer == nil {
+		s.byServer = map[string]time.Time{}
+	}
+	for _, server := range frozen {
+		s.byServer[server] = time.Now()
+	}
+}
+
+// evadeFrozenServer reports whether an answer "no leader" may have come from a frozen server, so that another attempt is
+// worthwhile. If the connection leads to such a server and has a choice, it moves to another one.
+func evadeFrozenServer(nc *nats.Conn) bool {
+	isLikely, isOwn := natsio.StateOf[sightings](nc).blame(nc.ConnectedServerName(), time.Now())
+	if isOwn && nc.Opts.InProcessServer == nil && nc.Opts.AllowReconnect && len(nc.Servers()) > 1 {
+		_ = nc.ForceReconnect() // It fails only on a closed connection.
+	}
+	return isLikely
+}
+
+// blame reports whether any server was recently frozen, and whether it is time to leave the connection's own one.
+func (s *sightings) blame(own string, now time.Time) (anyFrozen, leave bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.byServer, func(_ string, seen time.Time) bool { return now.Sub(seen) > sightingPeriod })
+	_, isFrozen := s.byServer[own]
+	leave = isFrozen && now.Sub(s.reconnected) > surveyPeriod
+	if leave {
+		s.reconnected = now
+	}
+	return len(s.byServer) > 0, leave
+}
