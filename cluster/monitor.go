@@ -14,7 +14,9 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/natsconn"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -23,6 +25,7 @@ const (
 	checkSpreadPerMember   = 50 * time.Millisecond  // bounds the total load on NATS to about 40 checks per second
 	recheckInterval        = time.Second            // a problem that lasts this long is not transient
 	slowCheckFactor        = 10                     // a check that took d is not repeated for this many times d
+	clockSyncInterval      = time.Minute            // in which a clock drifts by a few milliseconds at most
 	leafReplyWait          = 250 * time.Millisecond // how long to wait for a second JetStream to answer
 )
 
@@ -49,6 +52,7 @@ func (n *Node) monitorNATS(ctx context.Context) {
 		last        = n.nc.LastError()
 		connection  = n.nc.Stats().Reconnects
 		next        = time.Now().Add(recheckInterval + n.checkSpread())
+		synced      = time.Now()
 		reconnected bool // It stays set until a check confirms that the reconnect has restored all subscriptions.
 	)
 	for {
@@ -71,6 +75,10 @@ func (n *Node) monitorNATS(ctx context.Context) {
 		}
 		if !newRefusal && time.Now().Before(next) {
 			continue
+		}
+		if time.Since(synced) > clockSyncInterval {
+			_ = clock.Sync(ctx, n.nc, wire.Cluster(n.cfg.Cluster)) // After a failure, the previous estimate remains.
+			synced = time.Now()
 		}
 		begin := time.Now()
 		err := n.findRefusal(ctx, reconnected)

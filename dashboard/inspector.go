@@ -14,6 +14,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/inspect/deadletters"
+	"github.com/catga/catga-go/internal/natsio/clock"
 )
 
 const (
@@ -133,7 +134,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 			return why
 		}
 	}
-	now, v := time.Now().UTC(), i.node.View()
+	now, v := clock.Of(i.node.Conn()).Now().UTC(), i.node.View()
 	if err := i.rates.addSample(ctx, i, now, v, o); err != nil {
 		return err
 	}

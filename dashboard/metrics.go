@@ -13,6 +13,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -33,7 +34,7 @@ func Metrics(node *cluster.Node) http.Handler {
 		m.writeNodeMetrics(node)
 		if reportsClusterMetrics(node) {
 			if o, err := node.Overview(ctx); err == nil { // catga_nats_connected reports an outage
-				now := time.Now()
+				now := clock.Of(node.Conn()).Now()
 				m.writeClusterMetrics(node.View(), o, now)
 				m.writeFailureMetrics(o.Failures, now)
 				m.writeMailMetrics(o, now)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/clock"
 )
 
 const (
@@ -146,7 +147,7 @@ func (h *handler) countQueued(r *http.Request) (any, error) {
 		return nil, q.err
 	}
 	if f.SentBefore.IsZero() {
-		f.SentBefore = time.Now()
+		f.SentBefore = clock.Of(h.inspector.node.Conn()).Now()
 	}
 	count := 0
 	slice, err := runSlice(r.Context(), f, h.searchSlice, func(ctx context.Context, f cluster.QueuedFilter) (err error) {

@@ -23,7 +23,7 @@ import (
 // once, and not once per wait. Any of those jobs can therefore fire the timer, and its arrival does not mean that the wait
 // has run out: only the clock does.
 
-// timerTolerance is how early the timer of a wait may arrive, by this node's clock, and still end it.
+// timerTolerance is how early the timer of a wait may arrive, by this node's estimate, and still end it.
 const timerTolerance = 100 * time.Millisecond
 
 // maxShapes is how many signals of one wait get an example of their value.

@@ -49,7 +49,7 @@ func (s *store) locateRecord(ctx context.Context, id string) (record, error) {
 	if err != nil || j.State != "" && !j.IsPointer() {
 		return j, err
 	}
-	kinds := outboxKinds(s.node.View())
+	kinds := s.outboxKinds(s.node.View())
 	if len(kinds) == 0 {
 		return j, nil
 	}
@@ -64,10 +64,10 @@ func (s *store) locateRecord(ctx context.Context, id string) (record, error) {
 }
 
 // outboxKinds returns the lookup kind of each database in which jobs can be started.
-func outboxKinds(v cluster.View) (kinds []string) {
+func (s *store) outboxKinds(v cluster.View) (kinds []string) {
 	for _, list := range [][]cluster.Member{v.Members, v.Offline} {
 		for _, m := range list {
-			if m.State == cluster.Offline && time.Since(m.LastSeen) > outboxGrace {
+			if m.State == cluster.Offline && s.since(m.LastSeen) > outboxGrace {
 				continue
 			}
 			i, _ := slices.BinarySearch(m.Kinds, wire.OutboxKindPrefix)
@@ -89,7 +89,7 @@ func (s *store) applyOutbox(ctx context.Context, kind, id string) error {
 		if last = cmp.Or(last, reply.Last); err != nil || reply.First == 0 || reply.First > last {
 			return err
 		}
-		if job, err := decodeHead(reply.Job); err == nil && job.mode == "" && job.event.ID == id {
+		if job, err := s.decodeHead(reply.Job); err == nil && job.mode == "" && job.event.ID == id {
 			_, err := s.createRecord(ctx, job.event)
 			return outcome.Ignore(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved)
 		}

@@ -137,7 +137,7 @@ func (s *store) applyToQueued(ctx context.Context, j *record, do func(ctx contex
 		found, err := s.applyToFirst(search, f, do)
 		stop(nil)
 		// A key is blocked by a backoff that its dispatcher may not know yet.
-		if found || err != nil || j.Key == "" || j.Attempt == 0 || !awaitSettling(ctx, j) {
+		if found || err != nil || j.Key == "" || j.Attempt == 0 || !s.awaitSettling(ctx, j) {
 			return found, err
 		}
 	}

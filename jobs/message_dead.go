@@ -20,18 +20,18 @@ const (
 )
 
 // awaitSettling pauses and returns true if the message of a job may still be on its way to where the record says it is.
-func awaitSettling(ctx context.Context, j *record) bool {
-	return time.Since(j.Changed).Abs() < settleTime && natsio.Sleep(ctx, settleInterval)
+func (s *store) awaitSettling(ctx context.Context, j *record) bool {
+	return s.since(j.Changed).Abs() < settleTime && natsio.Sleep(ctx, settleInterval)
 }
 
 // mayHaveDeadLetter reports whether the job has failed with a dead letter, or is old enough for its message to have
 // expired. An expiry does not change a canceled job, and in the first releases it does not change any job.
-func mayHaveDeadLetter(j *record) bool {
+func (s *store) mayHaveDeadLetter(j *record) bool {
 	switch j.State {
 	case jobrecord.Waiting:
-		return time.Since(j.Changed) > unhandledRetention && time.Since(j.Due) > unhandledRetention
+		return s.since(j.Changed) > unhandledRetention && s.since(j.Due) > unhandledRetention
 	case jobrecord.Canceled:
-		return time.Since(j.Changed) > unhandledRetention || j.Created != 0 && time.Since(fromMillis(j.Created)) > unhandledRetention
+		return s.since(j.Changed) > unhandledRetention || j.Created != 0 && s.since(fromMillis(j.Created)) > unhandledRetention
 	default:
 		return j.IsRetryable() && !j.Lost
 	}
@@ -39,7 +39,7 @@ func mayHaveDeadLetter(j *record) bool {
 
 // findDeadLetter returns the sequence of a job's dead letter, or 0 if it has none.
 func (s *store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
-	if !mayHaveDeadLetter(j) {
+	if !s.mayHaveDeadLetter(j) {
 		return 0, nil
 	}
 	// The dead letter is normally the first of its kind after the record.
@@ -49,7 +49,7 @@ func (s *store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
 		}
 		// It is older if the record was rewritten, or if the two streams are led by servers whose clocks differ.
 		since := fromMillis(j.Created).Add(-jobrecord.MaxClockSkew)
-		if l, err := s.searchDeadLetters(ctx, j, since, j.Changed); l.Seq != 0 || err != nil || !awaitSettling(ctx, j) {
+		if l, err := s.searchDeadLetters(ctx, j, since, j.Changed); l.Seq != 0 || err != nil || !s.awaitSettling(ctx, j) {
 			return l.Seq, err
 		}
 	}

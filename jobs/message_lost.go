@@ -41,15 +41,15 @@ type queueHead struct {
 
 // MayHaveMessage reports whether an overdue job has a timer, or may have a message in a queue. Queues are FIFO, so an
 // older message at the head of its queue explains the delay without a search.
-func (v *queueView) MayHaveMessage(ctx context.Context, j *record, clockOffset time.Duration) (bool, error) {
+func (v *queueView) MayHaveMessage(ctx context.Context, j *record) (bool, error) {
 	if timer := j.Notes.Wait.Timer; timer != "" && (j.WaitsFor != "" || j.Woken) {
 		if pending, err := timers.IsPending(ctx, v.node.Conn(), v.names(), timer); pending || err != nil {
 			return pending, err
 		}
 	}
 	queuedAt := j.Changed
-	if due := j.Due.Add(clockOffset); due.After(queuedAt) {
-		queuedAt = due
+	if j.Due.After(queuedAt) {
+		queuedAt = j.Due
 	}
 	head, err := v.readHead(ctx, j, cluster.QueuedReady)
 	// The record does not say when the backoff of a retry policy ends.

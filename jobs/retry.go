@@ -128,7 +128,7 @@ func (s *store) retryJob(ctx context.Context, j *record) error {
 		if found, err := s.applyToDelayed(ctx, j, s.node.Queued().RunNow); found || err != nil {
 			return err
 		}
-		if j.Attempt == 0 || !awaitSettling(ctx, j) {
+		if j.Attempt == 0 || !s.awaitSettling(ctx, j) {
 			return refuseRetry("it is already due, and waits for a handler slot or for earlier messages")
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
@@ -144,11 +145,11 @@ func (req *startRequest) addOption(option cluster.SendOption) (err error) {
 func newIncarnation() string { return rand.Text()[:jobrecord.IncarnationLength] }
 
 // withMessage completes the event of a start.
-func withMessage(e jobrecord.Start, m jobrecord.Message) jobrecord.Start {
+func (s *store) withMessage(e jobrecord.Start, m jobrecord.Message) jobrecord.Start {
 	e.Input = jobrecord.InputOf(m)
 	e.Delay = m.After
 	if !m.At.IsZero() {
-		e.Delay = max(time.Until(m.At), time.Nanosecond) // The message is a delayed one even if it is due.
+		e.Delay = max(m.At.Sub(clock.Of(s.node.Conn()).Now()), time.Nanosecond) // The message is a delayed one even if it is due.
 	}
 	return e
 }
@@ -179,7 +180,7 @@ func (s *store) startJob(ctx context.Context, req *startRequest) error {
 	err := s.sender().PrepareSend(ctx, req.to, req.message, opts, func(ctx context.Context, m jobrecord.Message) error {
 		prepared = true
 		var j record
-		j, result = s.createAndSend(ctx, withMessage(e, m), m)
+		j, result = s.createAndSend(ctx, s.withMessage(e, m), m)
 		isChild = j.IsChildOf(e.Parent, e.ParentIncarnation)
 		return outcome.Ignore(result, jobrecord.ErrExists) // For tracing, the send has not failed.
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/encoding/headers"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/packedjob"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
@@ -87,7 +88,7 @@ func (s *store) packJob(ctx context.Context, req *startRequest) (*packedJob, err
 	if err != nil {
 		return nil, err
 	}
-	if err := job.setMessage(packed[0]); err != nil {
+	if err := s.setMessage(job, packed[0]); err != nil {
 		return nil, err
 	}
 	// A pointer holds up to two bodies in base64, and three IDs in which JSON may spend six bytes on one character.
@@ -102,12 +103,12 @@ func (s *store) packJob(ctx context.Context, req *startRequest) (*packedJob, err
 	return job, nil
 }
 
-func (job *packedJob) setMessage(p cluster.Packed) error {
+func (s *store) setMessage(job *packedJob, p cluster.Packed) error {
 	if err := json.Unmarshal(p.Data, &job.message); err != nil {
 		return err
 	}
 	job.subject = p.Subject
-	job.event = withMessage(job.event, job.message)
+	job.event = s.withMessage(job.event, job.message)
 	return nil
 }
 
@@ -127,7 +128,7 @@ func (job *packedJob) encodeHead(now time.Time) ([]byte, error) {
 }
 
 // decodeHead returns a packed job without its message.
-func decodeHead(data []byte) (*packedJob, error) {
+func (s *store) decodeHead(data []byte) (*packedJob, error) {
 	var head packedHead
 	if err := json.Unmarshal(data, &head); err != nil {
 		return nil, err
@@ -144,24 +145,24 @@ func decodeHead(data []byte) (*packedJob, error) {
 		Labels:      first.Labels,
 		Key:         first.Key,
 		Digest:      head.Digest,
-		Delay:       max(time.Until(first.Due), 0),
+		Delay:       max(first.Due.Sub(clock.Of(s.node.Conn()).Now()), 0),
 		Created:     first.Created,
 		Outbox:      true,
 	}}, err
 }
 
-func decodePackedJob(p cluster.Packed) (*packedJob, error) {
+func (s *store) decodePackedJob(p cluster.Packed) (*packedJob, error) {
 	var row struct {
 		Job json.RawMessage `json:"job"`
 	}
 	if err := json.Unmarshal(p.Data, &row); err != nil {
 		return nil, err
 	}
-	job, err := decodeHead(row.Job)
+	job, err := s.decodeHead(row.Job)
 	if err != nil {
 		return nil, err
 	}
-	return job, job.setMessage(p)
+	return job, s.setMessage(job, p)
 }
 
 // firstMessage returns the message of the job, as a part of its incarnation.
@@ -253,7 +254,7 @@ func (s *store) planBatch(ms []cluster.Packed) ([]*batchEntry, error) {
 			continue
 		}
 		var err error
-		if e.job, err = decodePackedJob(m); err != nil {
+		if e.job, err = s.decodePackedJob(m); err != nil {
 			return nil, fmt.Errorf("message %d for %.200s: %w", i, m.Subject, err)
 		}
 		id := identity{string(m.Data[:packedjob.PrefixLen]), e.job.event.Kind, e.job.mode}

@@ -68,7 +68,7 @@ func (s *store) ensureMessage(ctx context.Context, j *record, input jobrecord.In
 	switch now := s.now(); {
 	case !input.IsComplete():
 		return nil
-	case j.CanRepeatFirstMessage(time.Since(j.Changed), now):
+	case j.CanRepeatFirstMessage(s.since(j.Changed), now):
 		err := outcome.Ignore(s.sender().SendPrepared(ctx, j.FirstMessage(input, now)), cluster.ErrDuplicate)
 		if errors.Is(err, cluster.ErrFull) { // A full queue can refuse a duplicate too.
 			if found, _ := s.hasFirstMessage(ctx, j, input); found {

@@ -40,7 +40,7 @@ type Detail struct {
 
 // Event is an entry in the timeline of a job.
 type Event struct {
-	// Time is when the event happened, by the clock of the node that recorded it. It is zero for a step that an earlier
+	// Time is when the event happened, by the clock of the NATS server. It is zero for a step that an earlier
 	// release has stored.
 	Time time.Time `json:"time,omitzero"`
 	// Type says what happened.

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/kvregistry/internal/detector"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
@@ -69,7 +70,7 @@ func (l *loop) checkServer(m wire.Member) detector.ServerStatus {
 // suspectMember writes a suspicion into a member's record.
 func (l *loop) suspectMember(a detector.Action) {
 	m := a.Member
-	suspected := m.With(map[string]any{"suspect": l.cfg.Node, "seen_ms": a.Since.UnixMilli()})
+	suspected := m.With(map[string]any{"suspect": l.cfg.Node, "seen_ms": clock.Of(l.nc).FromLocal(a.Since).UnixMilli()})
 	err := l.store.Put(l.ctx, m.ID, suspected, 0, m.Revision)
 	logRecordWrite(l.memberLog(m), err, "member is unresponsive and suspected")
 }
@@ -82,12 +83,12 @@ func (l *loop) declareDead(a detector.Action) {
 	if a.Answer == detector.Silent {
 		reason = wire.Hung
 	}
-	seen := a.Since.UnixMilli()
+	seen := clock.Of(l.nc).FromLocal(a.Since).UnixMilli()
 	if m.Seen > 0 { // the monitor that suspected it may have noticed the failure earlier
 		seen = min(seen, m.Seen)
 	}
 	dead := m.With(map[string]any{
-		"state": wire.Lost, "reason": reason, "seen_ms": seen, "marked_ms": time.Now().UnixMilli(),
+		"state": wire.Lost, "reason": reason, "seen_ms": seen, "marked_ms": clock.Of(l.nc).Now().UnixMilli(),
 	})
 	err := l.store.Put(l.ctx, m.ID, dead, time.Duration(m.Forget)*time.Second, m.Revision)
 	logRecordWrite(l.memberLog(m).With("reason", reason), err, "member declared dead")

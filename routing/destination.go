@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/policy/selector"
 	"github.com/catga/catga-go/internal/wire"
@@ -151,7 +152,7 @@ func (r *Router) offlineDestination(v *members.View, to target, kind string, non
 // awaitsAbsent reports whether broadcasts wait for an offline node that matches.
 func (r *Router) awaitsAbsent(matches func(Member) bool) bool {
 	return slices.ContainsFunc(*r.absent.Load(), func(m Member) bool {
-		return matches(m) && time.Since(m.LastSeen) < broadcastRetention
+		return matches(m) && clock.Of(r.nc).Since(m.LastSeen) < broadcastRetention
 	})
 }
 

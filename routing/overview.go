@@ -7,6 +7,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/routing/internal/handler"
 )
@@ -34,13 +35,16 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 	}
 	for kind, k := range r.currentRunners() {
 		a.Failures[kind] = k.Failures(time.Now())
-		a.AddRetries(kind, k.LocalRetries())
 	}
 	if all := r.components.Load(); all != nil {
 		all.keys.Report(ctx, &a)
 		all.groups.Report(ctx, &a)
 		a.Mail, a.Broadcasts, a.Work = all.queue.Unstarted(ctx)
 		a.Holds = all.limiter.Holds()
+	}
+	a.ConvertTimes(clock.Of(r.nc).FromLocal)
+	for kind, k := range r.currentRunners() {
+		a.AddRetries(kind, k.LocalRetries()) // Their times come from headers, and need no conversion.
 	}
 	return a
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/testing/testhook"
 )
@@ -145,7 +146,7 @@ type inboxEntry struct {
 // has the same fingerprint. If another transaction is handling the message, record blocks until that one ends.
 func (e inboxEntry) record(ctx context.Context, tx transaction) (first, identical bool, err error) {
 	statement := e.db.dialect.bindPlaceholders(dialects[e.db.dialect].insertInbox)
-	now := testhook.Of(e.db.node.Conn()).Now().UnixMilli()
+	now := e.db.now().UnixMilli()
 	// insert reports whether the row is new. It does nothing after an error.
 	insert := func(prefix string) bool {
 		if err != nil {
@@ -174,7 +175,7 @@ func (e inboxEntry) record(ctx context.Context, tx transaction) (first, identica
 func (db *DB) pruneInbox(ctx context.Context) (more bool, err error) {
 	var ids []any
 	query := db.dialect.bindPlaceholders(fmt.Sprint("SELECT id FROM catga_inbox WHERE handled_at < ? LIMIT ", pageRows))
-	args := []any{testhook.Of(db.node.Conn()).Now().Add(-inboxRetention).UnixMilli()}
+	args := []any{db.now().Add(-inboxRetention).UnixMilli()}
 	err = db.queryCommitted(ctx, query, args, func(rows *sql.Rows) (bool, error) {
 		var id []byte
 		err := rows.Scan(&id)
@@ -187,4 +188,10 @@ func (db *DB) pruneInbox(ctx context.Context) (more bool, err error) {
 	statement, args := db.dialect.buildDelete("catga_inbox", ids)
 	err = db.execCommitted(ctx, statement, args)
 	return err == nil && len(ids) == pageRows, err
+}
+
+// now returns the time by which all nodes age the rows of the inbox.
+func (db *DB) now() time.Time {
+	nc := db.node.Conn()
+	return clock.Of(nc).FromLocal(testhook.Of(nc).Now())
 }

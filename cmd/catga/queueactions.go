@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/clock"
 )
 
 func newQueueRun(t *target) *cobra.Command {
@@ -100,7 +100,7 @@ Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 				return errors.New("select messages with --kind, --group, --key, --lane, --node, --id or --header, or pass --all")
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				filter.SentBefore = time.Now()
+				filter.SentBefore = clock.Of(n.Conn()).Now()
 				clearLine := reportProgress(c, &filter, new(string))
 				count, err := n.Queued().Count(c.Context(), filter)
 				clearLine()

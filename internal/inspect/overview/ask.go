@@ -16,6 +16,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -111,7 +112,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node, countUndispa
 	if waits.Keyed, waits.Lanes, err = countUndispatched(ctx, answers); err != nil {
 		return Overview{}, fmt.Errorf("count keyed messages and the messages in lanes: %w", err)
 	}
-	return New(waits, answers, silent, time.Now()).withSubscriptions(lags), nil
+	return New(waits, answers, silent, clock.Of(nc).Now()).withSubscriptions(lags), nil
 }
 
 // History returns the recent activity of the given nodes, or of all members if ids is empty, by node and kind. Nodes

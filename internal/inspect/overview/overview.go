@@ -92,6 +92,43 @@ type Answer struct {
 	KeyedPast map[string][]meter.Point `json:",omitempty"`
 }
 
+// ConvertTimes converts the times that the node has taken from its own clock. The others are timestamps of messages.
+func (a *Answer) ConvertTimes(toServer func(time.Time) time.Time) {
+	convert := func(times ...*time.Time) {
+		for _, t := range times {
+			*t = toServer(*t)
+		}
+	}
+	convert(&a.StorageFullSince)
+	for i := range a.Kinds {
+		convert(&a.Kinds[i].PausedAt)
+	}
+	for i := range a.Keys {
+		convert(&a.Keys[i].FailingSince, &a.Keys[i].RetryAt)
+	}
+	for i, f := range a.Flows {
+		convert(&a.Flows[i].Held.Since)
+		for lane := range f.Largest {
+			convert(&f.Largest[lane].Held.Since)
+		}
+	}
+	for kind, h := range a.Holds {
+		convert(&h.Since)
+		a.Holds[kind] = h
+	}
+	for kind, r := range a.Retries {
+		convert(&r.Longest.Since)
+		a.Retries[kind] = r
+	}
+	for kind, f := range a.Failures {
+		convert(&f.Streak.Since, &f.Streak.Last, &f.LastSuccess)
+		for i := range f.Errors {
+			convert(&f.Errors[i].At)
+		}
+		a.Failures[kind] = f
+	}
+}
+
 // Stored holds the backlogs that the streams report.
 type Stored struct {
 	Work  waiting.Backlogs // Work-queue backlogs, by kind.

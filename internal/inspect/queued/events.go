@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
@@ -205,7 +206,7 @@ func (q *eventQueue) classify(event *read.Message, keys []string, i int) (m Mess
 	m.mark = name
 	if event.Seq == mark.From {
 		e := waiting.Entry{Failures: mark.Failures}
-		if due := time.UnixMilli(mark.RetryAt); due.After(time.Now()) {
+		if due := time.UnixMilli(mark.RetryAt); due.After(clock.Of(q.NC).Now()) {
 			e.Due = due
 		}
 		m.setState(e)

@@ -103,5 +103,5 @@ type SignalOutcome struct {
 	Order  uint64 `json:"order,omitempty"`
 }
 
-// ArrivedAt returns when the signal was sent, by the clock of its sender.
+// ArrivedAt returns when the signal was sent.
 func (s SignalOutcome) ArrivedAt() time.Time { return time.UnixMicro(1000*s.At + s.Micros) }

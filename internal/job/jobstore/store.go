@@ -22,6 +22,7 @@ import (
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -93,7 +94,7 @@ func New(cfg Config) *Store {
 }
 
 // Now returns the time that events are applied with.
-func (s *Store) Now() time.Time { return testhook.Of(s.cfg.NC).Now() }
+func (s *Store) Now() time.Time { return clock.Of(s.cfg.NC).FromLocal(testhook.Of(s.cfg.NC).Now()) }
 
 // Subject returns the subject of a job's record.
 func (s *Store) Subject(id string) string {

@@ -65,8 +65,8 @@ type Config struct {
 
 // Queues finds and replaces the messages of jobs.
 type Queues interface {
-	// MayHaveMessage reports whether an overdue job may have a message or a timer, given the server's clock offset.
-	MayHaveMessage(ctx context.Context, j *jobrecord.Record, clockOffset time.Duration) (bool, error)
+	// MayHaveMessage reports whether an overdue job may have a message or a timer.
+	MayHaveMessage(ctx context.Context, j *jobrecord.Record) (bool, error)
 	// ReplaceMessage sends another message for a job that has none, or fails the job.
 	ReplaceMessage(ctx context.Context, j *jobrecord.Record) error
 }
@@ -274,7 +274,7 @@ func (x *examiner) repair(ctx context.Context, j *jobrecord.Record, age time.Dur
 	if wait := j.TimeUntilOverdue(age, x.Records.Now()); wait > 0 {
 		return wait, nil
 	}
-	has, err := x.queues.MayHaveMessage(ctx, j, x.clockOffset)
+	has, err := x.queues.MayHaveMessage(ctx, j)
 	if has || err != nil {
 		delete(x.suspects, j.Revision)
 		return recheckDelay(age), err

@@ -18,7 +18,7 @@ type State struct {
 	// Heads holds the first waiting message of each lane in which it is at most the checkpoint's Read. The values are
 	// the differences between ascending sequences.
 	Heads Table `json:"heads,omitempty"`
-	// At is when the checkpoint was built, in Unix milliseconds.
+	// At is when the checkpoint was built, in Unix milliseconds by the server's clock.
 	At int64 `json:"at"`
 	// Bucket is in how many milliseconds after At the token bucket of the kind is full, and Buckets holds the same for
 	// the lanes. Truncated reports that Buckets omits some that are not full.

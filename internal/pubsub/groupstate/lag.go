@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -88,7 +89,7 @@ func (s Store) measureLag(ctx context.Context, r wire.Reader, p *Position, b Bou
 		}
 	}
 	if lost > 0 {
-		l.Lost, l.LostAt = l.Lost+lost, time.Now()
+		l.Lost, l.LostAt = l.Lost+lost, clock.Of(s.JS.Conn()).Now()
 	}
 	counted := p.At
 	if count.Through > counted && lost == 0 {

@@ -17,6 +17,7 @@ var unconfirmedUsers = map[string]string{
 	"admin.awaitCurrentReplicas":          "it examines the Raft group itself",
 	"admin.backUpAll":                     "it lists a whole account, for which no stream's lease can stand in",
 	"admin.replicateAll":                  "it lists a whole account, and its updates fail without a quorum",
+	"clock.Sync":                          "it uses only the timestamp of the answer",
 	"dashboard.Inspector.readStream":      "it examines the Raft group itself",
 	"jobs.poller.pollBatch":               "it polls",
 	"jobsearch.Search.openWindow":         "the records are read where the index is missing",

@@ -272,7 +272,7 @@ func (d *dispatcher) recordResult(a *attempt, r result) error {
 		d.acknowledge(a.Seq)
 		d.removeEntries(a.key, l, 0, 1)
 	case statusFailed:
-		w.refusedDelay, l.Attempts = 0, r.attemptsAfter(a.Run, time.Now())
+		w.refusedDelay, l.Attempts = 0, r.attemptsAfter(a.Run, d.clock.Now())
 		if !r.Snoozed {
 			l.failure = cmp.Or(l.failure, &waiting.Failure{Since: time.Now().UTC()})
 			l.failure.LastError = cmp.Or(r.Error, l.failure.LastError)
@@ -284,7 +284,7 @@ func (d *dispatcher) recordResult(a *attempt, r result) error {
 	default:
 		s.bucket.Refund(s.rate)
 		if now := time.Now(); r.Backoff > 0 { // The quarantine is occupied.
-			l.RetryAt = now.Add(r.Backoff).UnixMilli()
+			l.RetryAt = d.clock.Now().Add(r.Backoff).UnixMilli()
 			d.nextCheckpoint = now // The crash of another suspect must not count against it.
 		} else if !now.Before(w.pausedUntil) {
 			w.refusedDelay = min(max(2*w.refusedDelay, minRefusedDelay), maxRefusedDelay)

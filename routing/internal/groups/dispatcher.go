@@ -104,11 +104,11 @@ func (d *dispatcher) run() error {
 	defer timer.Stop()
 	for d.term.Held() {
 		now := time.Now()
-		d.releaseDue(now)
+		d.releaseDue(d.clock.Now())
 		wake := d.assignReady(now)
 		wake = earliest(wake, d.startCheckpoint(now), d.startRead(now), d.startPoll(now))
 		if len(d.delayed) > 0 {
-			wake = earliest(wake, time.UnixMilli(int64(d.delayed[0].rank)))
+			wake = earliest(wake, d.clock.ToLocal(time.UnixMilli(int64(d.delayed[0].rank))))
 		}
 		timer.Reset(earliest(wake, now.Add(pollInterval)).Sub(now))
 		feed := d.feed
@@ -205,6 +205,9 @@ func (d *dispatcher) buildCheckpoint() (c *groupstate.Checkpoint, marks int) {
 		}
 	}
 	for kind, p := range d.snapshot(d.cursor, limit) {
+		if p.FullAt > 0 {
+			p.FullAt = d.clock.FromLocal(time.UnixMilli(p.FullAt)).UnixMilli()
+		}
 		c.Positions[kind], marks = p, marks+len(p.Marks)
 	}
 	for _, s := range d.subs {

@@ -279,7 +279,7 @@ func (d *dispatcher) handleBounds(b groupstate.Bounds) error {
 		if r.Used >= groupstate.RiskThreshold && d.mayLog("risk", s.kind) {
 			d.Store.Log.Warn("a consumer group is far behind and will lose events to retention: "+
 				"fix or scale its handlers, or raise the limits of the stream",
-				"kind", s.kind, "stream", d.stored.StreamOf(d.reader), "age", time.Since(time.Unix(0, e.stored)),
+				"kind", s.kind, "stream", d.stored.StreamOf(d.reader), "age", d.clock.Since(time.Unix(0, e.stored)),
 				"headroom_bytes", r.Headroom, risk.Attr())
 		}
 	}
@@ -301,7 +301,7 @@ func (d *dispatcher) recordLoss(s *subscription, n int) {
 	if n <= 0 {
 		return
 	}
-	s.lost, s.lostAt, d.dirty = s.lost+n, time.Now().UnixMilli(), true
+	s.lost, s.lostAt, d.dirty = s.lost+n, d.clock.Now().UnixMilli(), true
 	if n > 1 || d.mayLog("loss", s.kind) {
 		d.Store.Log.Error("events were removed before a consumer group handled them: raise the limits of the stream",
 			"kind", s.kind, "stream", d.stored.StreamOf(d.reader), "events", n, "total", s.lost, risk.Attr())

@@ -36,7 +36,7 @@ func (d *dispatcher) describe(k *key, l *line) waiting.Message {
 	m := waiting.Message{Kind: l.sub.kind, Stored: time.Unix(0, l.entries[0].stored).UTC(), Failure: *failure}
 	m.Entry = waiting.Entry{Seq: l.entries[0].seq, Failures: l.Failures, Assigned: k.running}
 	if l.RetryAt > 0 {
-		m.Due = time.UnixMilli(l.RetryAt).UTC()
+		m.Due = d.clock.ToLocal(time.UnixMilli(l.RetryAt)).UTC() // See overview.Answer.ConvertTimes.
 	}
 	return m
 }
@@ -57,7 +57,7 @@ func (g *Groups) Report(ctx context.Context, a *overview.Answer) {
 	for _, running := range g.dispatchers.Range {
 		d := running.(*dispatcher)
 		d.loop.Visit(ctx, func() {
-			failures = append(failures, d.reportSubscriptions(a, time.Now())...)
+			failures = append(failures, d.reportSubscriptions(a, d.clock.Now())...)
 			keys = append(keys, d.selectKeys()...)
 		})
 	}

@@ -53,7 +53,7 @@ func (d *dispatcher) takeOver() error {
 	if self, ok := d.view.Member(d.Store.Node); ok {
 		d.token = self.Token
 	}
-	d.fence = max(d.fence, c.Fence, uint64(time.Now().UnixMicro()))
+	d.fence = max(d.fence, c.Fence, uint64(d.clock.Now().UnixMicro()))
 	c.Term, c.Node, c.Fence = d.term.Fence(), d.token, d.fence+reservedFences
 	d.cursor, d.newestSeen, d.goneAtStart, d.behind = d.bounds.Last, d.bounds.Newest, d.bounds.Gone, true
 	for _, kind := range slices.Sorted(maps.Keys(c.Positions)) {
@@ -166,7 +166,7 @@ func (d *dispatcher) activate(kind string, p *groupstate.Position) error {
 			s.missing += m.Count
 		}
 	}
-	s.bucket.FullAt = time.UnixMilli(p.FullAt)
+	s.bucket.FullAt = d.clock.ToLocal(time.UnixMilli(p.FullAt))
 	s.setWorkers(d.view, kind)
 	for n, r := range d.reports {
 		s.recordOffer(s.worker(n), r.Offers[kind])

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
@@ -25,6 +26,7 @@ const (
 
 // worker runs the events that the dispatcher of one reader assigns to this node.
 type worker struct {
+	clock *clock.Clock
 	mu    sync.Mutex
 	term  uint64 // the highest term seen; earlier ones are rejected
 	fence uint64 // the highest fencing token seen
@@ -65,7 +67,7 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 	}
 	w, ctx := g.workers[s.reader()], g.handlerContext()
 	if len(b.assignments) > 0 {
-		g.Kinds[b.Kind].RecordBacklog(b.Behind, time.Since(time.Unix(0, b.assignments[0].Time)))
+		g.Kinds[b.Kind].RecordBacklog(b.Behind, g.clock.Since(time.Unix(0, b.assignments[0].Time)))
 	}
 	runs, finished := make([]*workerRun, len(b.assignments)), make(chan struct{}, len(b.assignments))
 	for i, a := range b.assignments {
@@ -150,7 +152,7 @@ func (w *worker) finishRun(run *workerRun) {
 	defer w.mu.Unlock()
 	delete(w.running, runID{run.record.Kind, run.record.Seq})
 	if run.record.Done = run.result.Is == statusDone; run.result.Is == statusFailed {
-		run.record.Attempts = run.result.attemptsAfter(run.record, time.Now())
+		run.record.Attempts = run.result.attemptsAfter(run.record, w.clock.Now())
 	}
 	w.finished = append(w.finished[max(len(w.finished)-maxRemembered+1, 0):], run)
 	close(run.done)

@@ -59,7 +59,7 @@ func (d *dispatcher) deadReasonFor(m *message, now time.Time) error {
 		return errNoKind
 	case k.unhandledSince.IsZero():
 		k.expiry = delivery.Expiry{}
-	case m.stored.Before(k.expiry.Cutoff(now, d.View().KnowsKind(m.kind), d.Queue.PausedUntil(m.kind))):
+	case m.stored.Before(k.expiry.Cutoff(d.clock.FromLocal(now), d.View().KnowsKind(m.kind), d.Queue.PausedUntil(m.kind))):
 		return delivery.ErrExpired
 	}
 	return nil

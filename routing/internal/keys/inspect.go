@@ -202,6 +202,9 @@ func (d *dispatcher) inspect(in inspection) (r inspectionResult) {
 	switch {
 	case in.List != nil:
 		r.Listing = d.scheduler.list(*in.List)
+		for i, e := range r.Entries {
+			r.Entries[i].Due = d.clock.FromLocal(e.Due)
+		}
 	case in.EndBackoff > 0:
 		r.Ended = d.queues.endBackoff(in.EndBackoff)
 	default:

@@ -94,7 +94,9 @@ func (d *dispatcher) resumeLanes() error {
 	if s.progress.Waiting > 0 {
 		s.nextFull = time.Now().Add(fullListGrace)
 	}
-	s.resumeFrom(d.previous.Lanes, now)
+	buckets := d.previous.Lanes
+	buckets.At = d.clock.ToLocal(time.UnixMilli(buckets.At)).UnixMilli()
+	s.resumeFrom(buckets, now)
 	d.cursor = s.index.restore(stored, s.progress.Floor()-1, func(w waitingMessage, lane []byte) bool {
 		return d.addToLane(lane, w, now)
 	})

@@ -74,8 +74,7 @@ type inheritedBuckets struct {
 	othersFullAt time.Time
 }
 
-// resumeFrom adopts the token buckets of a checkpoint. The clocks of the two nodes may differ, which shifts the next
-// token by that difference, but never by more than it takes to fill the bucket.
+// resumeFrom adopts the token buckets of a checkpoint whose time has been converted to the local clock.
 func (q *laneQueues) resumeFrom(s flow.State, now time.Time) {
 	at := now.Add(time.UnixMilli(s.At).Sub(now)) // This keeps the monotonic reading.
 	if s.Bucket > 0 {

@@ -154,7 +154,7 @@ func (k *Keys) sampleBacklog(ctx context.Context) {
 		}
 		points := map[string]meter.Point{}
 		for kind, b := range all {
-			points[kind] = meter.Point{Waiting: uint64(b.Messages), Waited: max(now.Sub(b.Oldest), 0)}
+			points[kind] = meter.Point{Waiting: uint64(b.Messages), Waited: max(k.clock.Since(b.Oldest), 0)}
 		}
 		k.history.Record(now, points)
 	}
@@ -174,6 +174,6 @@ func (d *dispatcher) warnOfHotKey(now time.Time) {
 	if n := len(hot.rest) + 1; n >= hotKeyBacklog {
 		d.nextHotKeyLog = now.Add(hotKeyLogInterval)
 		d.Log.Warn("one key has a large backlog; its messages run sequentially, so check its handler or use finer keys",
-			"key", hot.key, "messages", n, "kind", hot.kind, "failures", hot.failures, "age", now.Sub(hot.stored))
+			"key", hot.key, "messages", n, "kind", hot.kind, "failures", hot.failures, "age", d.clock.Since(hot.stored))
 	}
 }

@@ -85,6 +85,7 @@ func (s laneScheduler) record(m *message, result runResult, err error) error {
 
 func (s laneScheduler) snapshot(_ time.Time, limit, _ int) checkpoint {
 	p := s.d.lanes.snapshot(s.d.laneTime(), limit)
+	p.Lanes.At = s.d.clock.FromLocal(time.UnixMilli(p.Lanes.At)).UnixMilli()
 	p.Lanes.Seen = s.d.cursor
 	return p
 }

@@ -91,7 +91,7 @@ func (k *Keys) superviseUnserved(ctx context.Context) {
 				continue
 			}
 			unserved[kind] = cmp.Or(before[kind], &delivery.Expiry{})
-			expiry := unserved[kind].Cutoff(time.Now(), k.View().KnowsKind(kind), k.Queue.PausedUntil(kind))
+			expiry := unserved[kind].Cutoff(k.clock.Now(), k.View().KnowsKind(kind), k.Queue.PausedUntil(kind))
 			if before[kind] == nil {
 				continue
 			}

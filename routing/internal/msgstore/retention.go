@@ -277,7 +277,7 @@ func timeUntilFired(schedule read.Message, now time.Time) time.Duration {
 // server drops those without a trace.
 func (s *Store) reportExpiredTicks(tick *Entry) {
 	retention, err := time.ParseDuration(tick.Header.Get(wire.HeaderTTL))
-	if err == nil && time.Since(tick.Time) >= retention/2 {
+	if err == nil && s.Clock.Since(tick.Time) >= retention/2 {
 		s.warnAboutRetention("ticks piled up while no node forwarded them; those older than the retention were dropped",
 			"schedule", s.scheduleName(tick.Header.Get(wire.HeaderScheduler)), "retention", retention, risk.Attr())
 	}

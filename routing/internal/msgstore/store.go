@@ -14,6 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/pubsub/topics"
@@ -43,6 +44,7 @@ type Store struct {
 	Config
 	NC     *nats.Conn
 	JS     jetstream.JetStream
+	Clock  *clock.Clock
 	Naming wire.Naming       // the scheme for consumer names
 	Jobs   jobstore.Reporter // for the messages that are jobs
 	names  wire.Cluster
@@ -87,7 +89,7 @@ func Open(ctx context.Context, nc *nats.Conn, c Config) (*Store, error) {
 		c.Gone = func(string) bool { return false }
 	}
 	s := &Store{
-		Config: c, NC: nc, JS: js, names: wire.Cluster(c.Cluster),
+		Config: c, NC: nc, JS: js, Clock: clock.Of(nc), names: wire.Cluster(c.Cluster),
 		laterUsage: newLaterUsage(Later, wire.Delayed, wire.Due), waitsUsage: newLaterUsage(Waits, wire.Timer, wire.Woken),
 	}
 	s.admissions = s.newAdmissions()
@@ -97,6 +99,9 @@ func Open(ctx context.Context, nc *nats.Conn, c Config) (*Store, error) {
 		Read: s.parseDeadLetter, Again: s.replayDeadLetter,
 	}
 	if err := s.Provision(ctx); err != nil {
+		return nil, err
+	}
+	if err := natsio.RetryTransient(ctx, func(ctx context.Context) error { return clock.Sync(ctx, nc, s.names) }); err != nil {
 		return nil, err
 	}
 	work, err := provision.Describe(ctx, js, s.Stream(Work))

@@ -37,7 +37,7 @@ func (s *Store) RecordTick(ctx context.Context, e *Entry) {
 		return
 	}
 	s.reportExpiredTicks(e)
-	if next.Before(time.Now()) {
+	if next.Before(s.Clock.Now()) {
 		return // A backlog is forwarded concurrently, and only its newest tick may set the record.
 	}
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)

@@ -20,11 +20,11 @@ func (m *message) isEarly() bool {
 // routeEarly moves such a message to its destination. Until a recipient has joined, the message waits in LATER.
 func (q *Queue) routeEarly(m *message) ackVerdict {
 	to, ok := q.resolveRoute(m)
-	age := time.Since(m.DueSince())
+	age := q.Clock.Since(m.DueSince())
 	switch {
 	case ok:
 		return q.ackIfStored(m, q.Route(q.ctx, m.Entry, to), moveRetryDelay)
-	case m.DueSince().Before(delivery.AgeCutoff(time.Now(), q.PausedUntil(m.Kind))):
+	case m.DueSince().Before(delivery.AgeCutoff(q.Clock.Now(), q.PausedUntil(m.Kind))):
 		return q.moveToDeadLetters(q.ctx, m, m.Failures, errNoNode)
 	}
 	return q.requeueLater(q.ctx, m, min(max(age/10, minRouteDelay), selectorRetryDelay), m.Failures)

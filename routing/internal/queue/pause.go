@@ -66,7 +66,7 @@ func (q *Queue) applyPauses(ctx context.Context) error {
 	}
 	for kind := range f.kinds {
 		if _, paused := since[kind]; !paused {
-			f.resumed[kind] = time.Now()
+			f.resumed[kind] = q.Clock.Now()
 		}
 	}
 	f.applied, f.kinds = read, since
@@ -97,7 +97,7 @@ func (q *Queue) PausedUntil(kind string) time.Time {
 	q.pauses.mu.Lock()
 	defer q.pauses.mu.Unlock()
 	if _, paused := q.pauses.kinds[kind]; paused {
-		return time.Now()
+		return q.Clock.Now()
 	}
 	return q.pauses.resumed[kind]
 }

@@ -79,7 +79,7 @@ func (q *Queue) storeRetry(ctx context.Context, m *message, delay time.Duration,
 	id := fmt.Sprintf("%s.%d", q.UniqueName(m.Entry), failures)
 	headers := []string{msgstore.HeaderFailures, strconv.Itoa(failures), msgstore.HeaderDeliveries, "0"}
 	if failures > 0 && (m.Failures == 0 || wire.FailingSince(m.Header).IsZero()) {
-		headers = append(headers, wire.HeaderFailing, strconv.FormatInt(time.Now().UnixMilli(), 10))
+		headers = append(headers, wire.HeaderFailing, strconv.FormatInt(q.Clock.Now().UnixMilli(), 10))
 	}
 	return q.PutLater(ctx, m.Entry, delay, id, headers...)
 }

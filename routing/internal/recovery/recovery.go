@@ -182,7 +182,7 @@ func (r *Recovery) runTask(ctx context.Context, t task) {
 		if t.node != "" {
 			err = r.q.Transfer(ctx, t.node, t.policy)
 		} else {
-			err = r.q.Expire(ctx, t.kind, expiry.Cutoff(time.Now(), r.view().KnowsKind(t.kind), r.q.PausedUntil(t.kind)))
+			err = r.q.Expire(ctx, t.kind, expiry.Cutoff(r.q.Clock.Now(), r.view().KnowsKind(t.kind), r.q.PausedUntil(t.kind)))
 		}
 		if err != nil && time.Since(lastWarning) >= scanInterval {
 			r.warnOnError(ctx, err, "cannot move orphaned messages; retrying", "node", t.node, "kind", t.kind)
