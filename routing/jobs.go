@@ -3,10 +3,8 @@ package routing
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
@@ -35,21 +33,4 @@ func (r internals) SendPrepared(ctx context.Context, m jobrecord.Message) error 
 		err = parts.store.SendGrouped(ctx, msgstore.Message(m))
 	}
 	return opError("send", err)
-}
-
-// cancelDelayed removes the delayed messages with an ID. It cancels their job first, because the reconciler would give a
-// new message to one that is still waiting.
-func cancelDelayed(ctx context.Context, s *msgstore.Store, id string) error {
-	if ctx.Err() != nil {
-		return outcome.NotDelivered(outcome.Ended(ctx))
-	}
-	wasJob, err := s.Jobs.ReportCancel(ctx, id)
-	if err != nil {
-		return outcome.Unknown(fmt.Errorf("cancel the job of the message: %w", err))
-	}
-	err = s.Cancel(ctx, id)
-	if wasJob && errors.Is(err, outcome.ErrNotDelayed) {
-		return nil
-	}
-	return err
 }

@@ -207,32 +207,51 @@ func (s *Store) encodeDelayed(ctx context.Context, m Message, out *nats.Msg) err
 }
 
 // Cancel removes the delayed messages with the given ID, regardless of target and kind. It returns
-// outcome.ErrNotDelayed if there are none.
+// outcome.ErrNotDelayed if there are none. It cancels their job first, because the reconciler would give a new message to
+// one that is still waiting.
 func (s *Store) Cancel(ctx context.Context, id string) error {
 	if ctx.Err() != nil {
 		return outcome.NotDelivered(outcome.Ended(ctx))
 	}
-	err := s.purgeScheduled(ctx, s.names.Subject(wire.Delayed, hashToken(id)+".*"), outcome.ErrNotDelayed)
-	if err != nil && !errors.Is(err, outcome.ErrNotDelayed) {
+	wasJob := false
+	found, err := s.purgeScheduled(ctx, s.DelayedSubject(id), func() error {
+		canceled, err := s.Jobs.ReportCancel(ctx, id)
+		if err != nil {
+			return fmt.Errorf("cancel the job of the message: %w", err)
+		}
+		wasJob = wasJob || canceled
+		return nil
+	})
+	switch {
+	case err != nil:
 		return outcome.Unknown(err)
+	case !found && !wasJob:
+		return outcome.ErrNotDelayed
 	}
-	return err
+	return nil
 }
 
-// purgeScheduled removes the delayed messages or the schedule on a subject of LATER. It returns errIfNone if there was
-// nothing to remove.
-func (s *Store) purgeScheduled(ctx context.Context, subject string, errIfNone error) error {
-	removed, attempts := 0, 0
-	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
-		attempts++
-		removed, err = s.Purge(ctx, Later, subject, 0)
-		return err
-	})
-	// After a retry, a count of 0 proves nothing: the unanswered request may have removed the message.
-	if err == nil && removed == 0 && attempts == 1 {
-		return errIfNone
+// purgeScheduled removes the delayed messages or the schedule on a subject of LATER, and reports whether there were any.
+// However late the purge arrives, it removes only what was stored before a call of prepare.
+func (s *Store) purgeScheduled(ctx context.Context, subject string, prepare func() error) (found bool, err error) {
+	for removed := 0; removed == 0; { // Otherwise the message has been replaced, or has left.
+		last, exists, err := s.readLater(ctx, subject)
+		if err == nil {
+			err = prepare()
+		}
+		if err != nil || !exists {
+			return found, err
+		}
+		err = natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+			removed, err = s.Purge(ctx, Later, subject, last.Seq+1)
+			found = found || err != nil // An unanswered request may have removed the message.
+			return err
+		})
+		if err != nil {
+			return false, err
+		}
 	}
-	return err
+	return true, nil
 }
 
 // hashToken returns the 128-bit FNV-1a hash of s in hexadecimal, for use as a subject token.

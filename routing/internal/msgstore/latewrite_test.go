@@ -23,6 +23,7 @@ type race struct {
 	*testing.T
 	server     *testbed.Server
 	fast, slow *msgstore.Store
+	skip       int // how many matching publishes overtake lets pass
 }
 
 func runRace(t *testing.T, test func(race)) {
@@ -51,7 +52,7 @@ func (r race) overtake(prefix string, effect testbed.Effect, slow func() error, 
 	r.Helper()
 	r.server.SetTrap(testbed.Trap{
 		Match:  func(p testbed.Publish) bool { return strings.HasPrefix(p.Subject, prefix) },
-		Effect: effect, Duration: time.Second,
+		Effect: effect, Duration: time.Second, Skip: r.skip,
 	})
 	done := make(chan error, 1)
 	go func() { done <- slow() }()
@@ -110,5 +111,56 @@ func TestTimerOfAnEarlierWaitDoesNotPostponeTheNextOne(t *testing.T) {
 		r.check(r.putTimer(r.fast, "current", time.Minute))
 		r.check(r.putTimer(r.slow, "stale", time.Hour))
 		r.wantLast(msgstore.Waits, testCluster.Subject(wire.Timer, "timer"), "current")
+	})
+}
+
+const purgeRequests = "$JS.API.STREAM.PURGE."
+
+// The later message may be that of a job which Cancel has not seen.
+func TestLateCancelSparesALaterMessage(t *testing.T) {
+	runRace(t, func(r race) {
+		send := func(kind string) {
+			m := msgstore.Message{To: msgstore.Any, Kind: kind, ID: "x", After: time.Hour, Data: []byte(kind)}
+			r.check(r.fast.Send(r.Context(), m))
+		}
+		send("first")
+		r.overtake(purgeRequests, testbed.Stall, func() error { return r.slow.Cancel(r.Context(), "x") }, func() { send("second") })
+		r.wantLast(msgstore.Later, r.fast.DelayedSubject("x"), "second")
+	})
+}
+
+func TestLateCancelRemovesAReplacement(t *testing.T) {
+	runRace(t, func(r race) {
+		m := msgstore.Message{To: msgstore.Any, Kind: "k", ID: "x", After: time.Hour, Data: []byte("body")}
+		send := func() { r.check(r.fast.Send(r.Context(), m)) }
+		send()
+		r.overtake(purgeRequests, testbed.Stall, func() error { return r.slow.Cancel(r.Context(), "x") }, send)
+		r.wantLast(msgstore.Later, r.fast.DelayedSubject("x"), "")
+	})
+}
+
+// Without its record, an @at schedule would fire again whenever it is declared.
+func TestLateUnscheduleKeepsTheRecordOfTheNextSchedule(t *testing.T) {
+	runRace(t, func(r race) {
+		once := msgstore.Schedule{Name: "s", Kind: "k", Spec: "@at 2100-01-01T00:00:00Z"}
+		declare := func() { r.check(r.fast.SetSchedule(r.Context(), once)) }
+		declare()
+		r.skip = 1
+		r.overtake(purgeRequests, testbed.Stall, func() error { return r.slow.RemoveSchedule(r.Context(), "s") }, declare)
+		r.wantLast(msgstore.Later, testCluster.ScheduleRecordSubject("s", wire.OneShotRecord), once.Spec)
+	})
+}
+
+func TestLateDeclarationDoesNotRestartAnInterval(t *testing.T) {
+	runRace(t, func(r race) {
+		hourly := msgstore.Schedule{Name: "s", Kind: "k", Spec: "@every 1h"}
+		var want time.Time
+		r.overtake(testCluster.ScheduleSubject("s"), testbed.Stall, func() error { return r.slow.SetSchedule(r.Context(), hourly) }, func() {
+			r.check(r.fast.SetSchedule(r.Context(), hourly))
+			want = must(r.fast.Schedules(r.Context()))[0].Next
+		})
+		if got := must(r.fast.Schedules(r.Context()))[0].Next; !got.Equal(want) {
+			r.Errorf("the next tick has moved from %v to %v", want, got)
+		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/policy/cron"
 	"github.com/catga/catga-go/internal/risk"
@@ -72,6 +73,8 @@ func (s *Store) SetSchedule(ctx context.Context, c Schedule) error {
 	return nil
 }
 
+var errScheduleChanged = errors.New("another node has changed the schedule at the same time")
+
 // putSchedule makes one attempt to store m, the encoded form of c. It returns the state of LATER, or nil if the
 // declaration is a repetition that cannot affect the retention of any schedule.
 func (s *Store) putSchedule(ctx context.Context, c Schedule, m *nats.Msg) (*laterInfo, error) {
@@ -105,7 +108,12 @@ func (s *Store) putSchedule(ctx context.Context, c Schedule, m *nats.Msg) (*late
 			return nil, err
 		}
 		s.setRetention(ctx, info, m)
-		if _, err := s.publishOnce(ctx, m); err != nil {
+		// Another node may declare the same schedule meanwhile, and storing it again could drop or postpone a tick.
+		_, err := write.Publish(ctx, s.JS, &nats.Msg{Subject: m.Subject, Header: maps.Clone(m.Header), Data: m.Data},
+			jetstream.WithExpectLastSequencePerSubject(old.Seq))
+		if natsio.IsRevisionConflict(err) {
+			return nil, errScheduleChanged
+		} else if err != nil {
 			return nil, explainScheduleError(c, err)
 		}
 	}
@@ -282,14 +290,20 @@ func (s *Store) findRuns(
 	return last, next.UTC(), nil
 }
 
-// RemoveSchedule removes a schedule and the records about it. It returns outcome.ErrNoSchedule if there is none with
-// that name.
+// RemoveSchedule removes a schedule and the records about it, but not those of a later schedule with its name. It returns
+// outcome.ErrNoSchedule if there is none with that name.
 func (s *Store) RemoveSchedule(ctx context.Context, name string) error {
-	if err := s.purgeScheduled(ctx, s.names.ScheduleSubject(name), outcome.ErrNoSchedule); err != nil {
+	records := s.names.ScheduleRecordSubject(name, "*")
+	var last read.Message
+	found, err := s.purgeScheduled(ctx, s.names.ScheduleSubject(name), func() (err error) {
+		last, _, err = s.readLater(ctx, records)
 		return err
+	})
+	if err != nil || !found {
+		return cmp.Or(err, outcome.ErrNoSchedule)
 	}
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
-	defer cancel()
-	_, _ = s.Purge(ctx, Later, s.names.ScheduleRecordSubject(name, "*"), 0) // Leftover records are harmless.
+	if last.Seq > 0 {
+		_, _ = s.Purge(ctx, Later, records, last.Seq+1) // Leftover records are harmless.
+	}
 	return nil
 }
