@@ -13,6 +13,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/internal/risk"
@@ -275,10 +276,10 @@ func (d *dispatcher) publishSegment(m *nats.Msg) (uint64, error) {
 }
 
 // publishRecord makes one attempt to store a record, and returns its sequence.
-func (d *dispatcher) publishRecord(m *nats.Msg) (uint64, error) {
+func (d *dispatcher) publishRecord(m *nats.Msg, opts ...jetstream.PublishOpt) (uint64, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 	defer cancel()
-	ack, err := d.js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
+	ack, err := write.Publish(ctx, d.js, m, opts...)
 	if err != nil {
 		return 0, err
 	}
@@ -300,15 +301,25 @@ func (d *dispatcher) startFullWrite(now time.Time) {
 	}
 	s.fullChanged, s.writingFull, s.nextFull = false, true, now.Add(checkpointInterval)
 	d.loop.Go(func() func() error {
-		_, err := d.publishRecord(&nats.Msg{
-			Subject: d.names.LaneRecordSubject(d.kind, wire.LaneFull), Data: full,
-			Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
-		})
+		err := d.storeFullLanes(full)
 		return func() error {
 			s.writingFull, s.fullChanged = false, s.fullChanged || err != nil
 			return nil
 		}
 	})
+}
+
+// storeFullLanes writes by compare-and-swap. If a late write replaced the list of the next dispatcher, senders would
+// refuse a lane that has long drained.
+func (d *dispatcher) storeFullLanes(full flow.Table) error {
+	subject := d.names.LaneRecordSubject(d.kind, wire.LaneFull)
+	last, _, err := read.Get(d.ctx, d.nc, d.stream, read.Query{LastBySubj: subject})
+	if err != nil {
+		return err
+	}
+	m := &nats.Msg{Subject: subject, Data: full, Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}}
+	_, err = d.publishRecord(m, jetstream.WithExpectLastSequencePerSubject(last.Seq))
+	return err
 }
 
 // startSweep reads, in the background, the next page of the messages that the takeover has skipped. It hands the

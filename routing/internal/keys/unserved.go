@@ -129,13 +129,18 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 		return err
 	}
 	stream, subject := k.names.Stream(wire.Lanes), k.names.Subject(wire.LaneQueue, kind)
+	info, err := read.CurrentInfo(ctx, k.js, stream)
+	if err != nil {
+		return err
+	}
+	end := info.State.LastSeq + 1 // A purge that arrives late must spare the records of the next dispatcher.
 	drained, moved := uint64(0), 0
 	purge := func(ctx context.Context) error {
 		if drained == 0 {
 			return nil
 		}
 		// The index goes first, or a dispatcher would count the messages that it lists as waiting.
-		_, err := write.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneIndex), 0)
+		_, err := write.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneIndex), end)
 		if err == nil {
 			_, err = write.Purge(ctx, k.nc, stream, subject, drained+1)
 		}
@@ -176,9 +181,9 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 		return err
 	}
 	drained = 0
-	_, err = write.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneFull), 0)
+	_, err = write.Purge(ctx, k.nc, stream, k.names.LaneRecordSubject(kind, wire.LaneFull), end)
 	if err == nil {
-		_, err = write.Purge(ctx, k.nc, stream, k.names.Subject(wire.LaneState, kind), 0)
+		_, err = write.Purge(ctx, k.nc, stream, k.names.Subject(wire.LaneState, kind), end)
 	}
 	return err
 }

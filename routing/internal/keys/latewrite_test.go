@@ -1,0 +1,92 @@
+package keys
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/dispatch"
+	"github.com/catga/catga-go/routing/internal/members"
+	"github.com/catga/catga-go/routing/internal/msgstore"
+)
+
+// joinWithLanes returns a node's access to the lanes of a kind that no node serves. They hold one message.
+func joinWithLanes(t *testing.T) *Keys {
+	l := newLab(t)
+	n := l.join(t, "a", nil)
+	sender, err := msgstore.Open(t.Context(), n.nc, msgstore.Config{Cluster: "test", Node: "a", Streams: l.options, Lanes: true})
+	if err == nil {
+		err = sender.Send(t.Context(), msgstore.Message{To: msgstore.Lane, Kind: "gone"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n.lanesOf("gone")
+}
+
+// planSuccessor returns a function that stores records as the next dispatcher would, and one that checks that they remain.
+func planSuccessor(t *testing.T, k *Keys, subjects ...string) (store, check func()) {
+	js := k.js
+	store = func() {
+		for _, subject := range subjects {
+			if _, err := js.Publish(t.Context(), subject, []byte("successor")); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	return store, func() {
+		for _, subject := range subjects {
+			if m, _, err := read.Get(t.Context(), k.nc, k.stream, read.Query{LastBySubj: subject}); string(m.Data) != "successor" {
+				t.Errorf("%s has %q (%v), want the record of the successor", subject, m.Data, err)
+			}
+		}
+	}
+}
+
+func TestLateDrainKeepsTheRecordsOfTheNextDispatcher(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		k := joinWithLanes(t)
+		store, check := planSuccessor(t, k, k.checkpointSubject(0),
+			k.names.LaneRecordSubject(k.kind, wire.LaneFull), k.names.LaneRecordSubject(k.kind, wire.LaneIndex))
+		view := k.View()
+		k.View = func() *members.View { // The drain consults the view between its reads and its purges.
+			store()
+			return view
+		}
+		if err := k.drainLanes(t.Context(), k.kind, time.Now().Add(time.Second)); err != nil {
+			t.Fatal(err)
+		}
+		check()
+	})
+}
+
+// overtakenJetStream calls overtake before each publish.
+type overtakenJetStream struct {
+	jetstream.JetStream
+	overtake func()
+}
+
+func (j overtakenJetStream) PublishMsg(ctx context.Context, m *nats.Msg, opts ...jetstream.PublishOpt) (*jetstream.PubAck, error) {
+	j.overtake()
+	return j.JetStream.PublishMsg(ctx, m, opts...)
+}
+
+func TestLateListOfFullLanesDoesNotReplaceTheNextOne(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		k := joinWithLanes(t)
+		store, check := planSuccessor(t, k, k.names.LaneRecordSubject(k.kind, wire.LaneFull))
+		k.js = overtakenJetStream{k.js, store}
+		loop := dispatch.NewLoop(t.Context(), 0)
+		defer loop.Wait()
+		d := &dispatcher{Keys: k, loop: loop, ctx: loop.Context(), lanes: &laneDispatch{laneQueues: &laneQueues{fullChanged: true}}}
+		d.startFullWrite(time.Now())
+		<-loop.Results()
+		check()
+	})
+}
