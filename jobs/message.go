@@ -52,26 +52,35 @@ func delayedFilter(j *record) cluster.QueuedFilter {
 // applyToDelayed applies do to the message of a job if it waits for a delay or a backoff, and reports whether it does.
 func (s *store) applyToDelayed(ctx context.Context, j *record, do func(context.Context, string) error) (bool, error) {
 	if j.Attempt == 0 { // It has neither failed nor snoozed, so no key or lane has to be searched.
-		return s.applyToFirst(ctx, delayedFilter(j), do)
+		return s.applyToFirst(ctx, j, delayedFilter(j), do)
 	}
 	for _, state := range []cluster.QueuedState{cluster.QueuedRetrying, cluster.QueuedDelayed} {
 		f := cluster.QueuedFilter{Kind: j.Kind, ID: j.ID, Key: j.Key, State: state}
-		if found, err := s.applyToFirst(ctx, f, do); found || err != nil {
+		if found, err := s.applyToFirst(ctx, j, f, do); found || err != nil {
 			return found, err
 		}
 	}
 	return false, nil
 }
 
-// applyToFirst applies do to the first queued message that matches f, and reports whether there is one.
+// applyToFirst applies do to the first queued message of a job that matches f, and reports whether there is one.
 func (s *store) applyToFirst(
-	ctx context.Context, f cluster.QueuedFilter, do func(ctx context.Context, ref string) error,
+	ctx context.Context, j *record, f cluster.QueuedFilter, do func(ctx context.Context, ref string) error,
 ) (found bool, err error) {
 	m, found, err := s.findFirst(ctx, f)
 	if found {
-		err = do(ctx, m.Ref)
+		err = s.unlessReplaced(ctx, j, func() error { return do(ctx, m.Ref) })
 	}
 	return found, outcome.Ignore(err, cluster.ErrNotQueued, cluster.ErrNotDelayed) // It has moved on in the meantime.
+}
+
+// unlessReplaced calls do unless a later job has the ID of j, to which a message that was just found may belong.
+func (s *store) unlessReplaced(ctx context.Context, j *record, do func() error) error {
+	current, err := s.records.Read(ctx, j.ID)
+	if err != nil || current.IsOtherIncarnation(j.Notes.Incarnation) {
+		return err
+	}
+	return do()
 }
 
 // dropCanceledMessage removes the message or the dead letter of a job that has just been canceled, so that it neither
@@ -134,7 +143,7 @@ func (s *store) applyToQueued(ctx context.Context, j *record, do func(ctx contex
 				stop(errScanLimit)
 			}
 		}
-		found, err := s.applyToFirst(search, f, do)
+		found, err := s.applyToFirst(search, j, f, do)
 		stop(nil)
 		// A key is blocked by a backoff that its dispatcher may not know yet.
 		if found || err != nil || j.Key == "" || j.Attempt == 0 || !s.awaitSettling(ctx, j) {
@@ -173,5 +182,6 @@ func (s *store) ExpediteUndos(ctx context.Context, j *record) error {
 	if l.Seq == 0 || err != nil {
 		return err
 	}
-	return outcome.Ignore(s.node.DeadLetters().Replay(ctx, l.Seq), cluster.ErrNoDeadLetter)
+	replay := func() error { return s.node.DeadLetters().Replay(ctx, l.Seq) }
+	return outcome.Ignore(s.unlessReplaced(ctx, j, replay), cluster.ErrNoDeadLetter)
 }
