@@ -12,9 +12,9 @@ var coreBugs = []bug{
 		old: "return actionProbe", new: "if $on && own.Incarnation == 0 { return actionRegister }; $0",
 	},
 	{
-		name: "dead-at-first-miss", feature: "membership", features: "only,send,any,nodes,faults,storm,cluster,crash-server",
-		under: "kvregistry", function: "target.handleProbeResult",
-		new: "if $on && a.Answer != Alive { w.probing = false; w.since = now; return w.newAction(DeclareDead) }",
+		name: "outage-kills-peers", feature: "membership", features: "only,send,any,nodes,faults,storm,disk,restart",
+		under: "kvregistry", function: "Detector.Tick",
+		new: "if $on && now.Before(d.reconnectsUntil) && len(d.targets) > 0 { return d.targets[0].newAction(DeclareDead) }",
 	},
 	{
 		name: "dead-stays-dead", feature: "membership", features: "only,send,any,nodes,faults,storm,cut",

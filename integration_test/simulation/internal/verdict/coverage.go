@@ -48,7 +48,7 @@ func ListProofs() []Proof {
 		{"the fencing token increases", "term-fence-decreases", "fence-wraps"},
 		{"All nodes converge", "views-differ", "view-misses-update"},
 		{"at most one live process", "id-shared", "id-taken-unasked"},
-		{"A NATS outage gets no live node", "false-death", "dead-at-first-miss"},
+		{"A NATS outage gets no live node", "false-death", "outage-kills-peers"},
 		{"rejoins by itself", "member-missing", "dead-stays-dead"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
 		{"`Drop` removes no message", "lost-event", "drop-takes-neighbors"},
