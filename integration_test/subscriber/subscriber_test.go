@@ -149,7 +149,7 @@ func TestLeaveBesideASubscriber(t *testing.T) {
 			time.Sleep(500 * time.Millisecond) // The messages arrive before and after the release.
 		}
 		for range 4 {
-			expectStart(t, started, left, 20*time.Second)
+			expectStart(t, started, left, 7*time.Second)
 		}
 	})
 }
@@ -164,6 +164,6 @@ func TestDeletedStreamReturnsBesideASubscriber(t *testing.T) {
 		deleted := time.Now()
 		must(t, n.Send(t.Context(), cluster.Any(), task{}))
 		c.Heal("a")
-		expectStart(t, started, deleted, 15*time.Second)
+		expectStart(t, started, deleted, 9*time.Second)
 	})
 }
