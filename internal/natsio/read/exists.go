@@ -125,6 +125,10 @@ func PeekExists(ctx context.Context, nc *nats.Conn, stream string) (bool, error)
 func AbortIfMissing(ctx context.Context, nc *nats.Conn, stream string, publish func(context.Context) error) error {
 	r := readerOf(nc, stream)
 	return r.explainSilence(ctx, publish, func(ctx context.Context) error {
+		// Most late writes are merely slow, and a lookup would count as an API error of the account.
+		if _, err := r.peekConfig(ctx); !isNotFound(err) {
+			return nil
+		}
 		if exists, err := r.lookUp(ctx); !exists && err == nil {
 			return jetstream.ErrNoStreamResponse
 		}
@@ -135,11 +139,7 @@ func AbortIfMissing(ctx context.Context, nc *nats.Conn, stream string, publish f
 // checkDirectGets returns errNoReplica if the stream appears to be missing, or not to allow direct gets. That needs no
 // confirmation, because the leader is asked next.
 func (r reader) checkDirectGets(ctx context.Context) error {
-	config, err := r.configReads.Do(ctx, struct{}{}, func() (jetstream.StreamConfig, error) {
-		var info jetstream.StreamInfo
-		err := natsio.RequestAPI(ctx, r.nc, r.infoSubject(), nil, &info)
-		return info.Config, access.ExplainTimeout(r.nc, err, r.infoSubject())
-	})
+	config, err := r.peekConfig(ctx)
 	switch {
 	case isNotFound(err):
 		return errNoReplica
@@ -151,6 +151,15 @@ func (r reader) checkDirectGets(ctx context.Context) error {
 		return errNoReplica
 	}
 	return nil
+}
+
+// peekConfig returns the configuration of the stream as any server knows it. Not even its error is confirmed.
+func (r reader) peekConfig(ctx context.Context) (jetstream.StreamConfig, error) {
+	return r.configReads.Do(ctx, struct{}{}, func() (jetstream.StreamConfig, error) {
+		var info jetstream.StreamInfo
+		err := natsio.RequestAPI(ctx, r.nc, r.infoSubject(), nil, &info)
+		return info.Config, access.ExplainTimeout(r.nc, err, r.infoSubject())
+	})
 }
 
 // explainSilence calls request and, concurrently, explain if the reply is late. An error of explain says why no reply will
