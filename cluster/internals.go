@@ -9,7 +9,6 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/queued"
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/routing"
 )
@@ -20,7 +19,6 @@ type routerInternals interface {
 	PrepareSend(ctx context.Context, to Target, m Raw, o routing.SendOptions) (jobrecord.Message, error)
 	SendPrepared(ctx context.Context, m jobrecord.Message) error
 	SetClusterPause(ctx context.Context, kind string, paused bool) error
-	CountUndispatched(context.Context, map[string]overview.Answer) (keyed, lanes waiting.Backlogs, err error)
 	ClusterPauses(ctx context.Context) ([]overview.PausedKind, error)
 	RewindGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error
 	SkipGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error

@@ -133,7 +133,7 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 		paused, err = n.PausedKinds(ctx)
 		pausedErr <- err
 	}()
-	sum, err := overview.Of(ctx, n.nc, n.cfg.Cluster, n.router, n.routerInternals().CountUndispatched)
+	sum, err := overview.Of(ctx, n.nc, n.cfg.Cluster, n.router)
 	if err != nil {
 		cancel()
 		err = fmt.Errorf("cluster: overview: %w", err)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
-	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/routing/internal/handler"
@@ -42,20 +41,11 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 		a.Mail, a.Broadcasts, a.Work = all.queue.Unstarted(ctx)
 		a.Holds = all.limiter.Holds()
 	}
-	a.ConvertTimes(clock.Of(r.nc).FromLocal)
+	overview.ConvertTimes(&a, clock.Of(r.nc).FromLocal)
 	for kind, k := range r.currentRunners() {
-		a.AddRetries(kind, k.LocalRetries()) // Their times come from headers, and need no conversion.
+		overview.AddRetries(&a, kind, k.LocalRetries()) // Their times come from headers, and need no conversion.
 	}
 	return a
-}
-
-// CountUndispatched is an [overview.UndispatchedCounter].
-func (r internals) CountUndispatched(ctx context.Context, answers map[string]overview.Answer) (keyed, lanes waiting.Backlogs, err error) {
-	all, err := r.openComponents()
-	if err != nil {
-		return nil, nil, err
-	}
-	return all.keys.CountUndispatched(ctx, answers)
 }
 
 // Past returns this node's activity in the 15 minutes before now, by kind. It exists for package cluster; applications

@@ -37,8 +37,11 @@ type pauseRequest struct {
 	Resume bool   `json:"resume,omitempty"`
 }
 
-// UndispatchedCounter reads the backlogs of keys and lanes that none of the answers covers, by kind.
-type UndispatchedCounter func(context.Context, map[string]Answer) (keyed, lanes waiting.Backlogs, err error)
+// BacklogCounter reads backlogs from NATS and returns them by kind.
+type BacklogCounter func(context.Context) (map[string]waiting.Backlog, error)
+
+// LaneCounter reads the backlogs in lanes from NATS and returns them by kind, except for the given kinds.
+type LaneCounter func(ctx context.Context, except []string) (map[string]waiting.Backlog, error)
 
 // Node is the local node, which queries the other members and answers their queries. Package routing implements it.
 type Node interface {
@@ -81,7 +84,7 @@ func Answers(node func() Node, leads func() []string) map[string]func(ctx contex
 }
 
 // Of builds the overview of a cluster from its streams and the reports of all members.
-func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node, countUndispatched UndispatchedCounter) (Overview, error) {
+func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, error) {
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return Overview{}, err
@@ -109,10 +112,34 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node, countUndispa
 		return Overview{}, err
 	}
 	waits.Due, waits.Retries, waits.HasMoreRetries = due, retries, hasMoreRetries
-	if waits.Keyed, waits.Lanes, err = countUndispatched(ctx, answers); err != nil {
+	if waits.Keyed, waits.Lanes, err = countUndispatched(ctx, n, answers); err != nil {
 		return Overview{}, fmt.Errorf("count keyed messages and the messages in lanes: %w", err)
 	}
 	return New(waits, answers, silent, clock.Of(nc).Now()).withSubscriptions(lags), nil
+}
+
+// countUndispatched returns the backlogs of keys and lanes that no dispatcher has reported.
+func countUndispatched(ctx context.Context, n Node, answers map[string]Answer) (keyed, lanes waiting.Backlogs, err error) {
+	// A canceled context makes the node skip its dispatchers, whose reports are not needed here.
+	canceled, cancel := context.WithCancel(ctx)
+	cancel()
+	local := n.Report(canceled)
+	if local.Undispatched == nil {
+		return nil, nil, nil
+	}
+	var reported []string
+	hasKeyed := false
+	for _, a := range answers {
+		hasKeyed = hasKeyed || len(a.Keyed) > 0
+		for _, f := range a.Flows {
+			reported = append(reported, f.Kind)
+		}
+	}
+	lanes, err = local.UndispatchedLanes(ctx, reported)
+	if err == nil && !hasKeyed {
+		keyed, err = local.Undispatched(ctx)
+	}
+	return keyed, lanes, err
 }
 
 // History returns the recent activity of the given nodes, or of all members if ids is empty, by node and kind. Nodes

@@ -55,7 +55,7 @@ type Retries struct {
 func RetriesOf(t waiting.Tally) Retries { return Retries{Messages: t.Retrying, Longest: t.Longest} }
 
 // AddRetries adds to the retries of a kind.
-func (a *Answer) AddRetries(kind string, r Retries) {
+func AddRetries(a *Answer, kind string, r Retries) {
 	if r != (Retries{}) {
 		a.Retries[kind] = a.Retries[kind].Plus(r)
 	}
@@ -70,7 +70,7 @@ func (r Retries) Plus(o Retries) Retries {
 	r.OldestOther = cmp.Or(r.OldestOther, o.OldestOther) // A subscription has one dispatcher.
 	r.NewestAssigned = cmp.Or(r.NewestAssigned, o.NewestAssigned)
 	r.Unfinished = cmp.Or(r.Unfinished, o.Unfinished)
-	r.Longest = r.Longest.Longer(o.Longest)
+	r.Longest = waiting.LongerFailure(r.Longest, o.Longest)
 	return r
 }
 

@@ -10,6 +10,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
+// This file has no clock and does no I/O.
+
 // Listed is how many lanes, long keys and failing keys an overview lists for each kind.
 const Listed = 10
 

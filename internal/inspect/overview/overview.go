@@ -66,12 +66,14 @@ type Report struct {
 
 // Answer is a node's JSON reply to a request for an Overview. Only a dispatcher knows how many keyed messages are
 // unfinished, and only the workers know how many of those are running.
+//
+// The public routing.Router.Report returns it, so its fields and their methods are permanent.
 type Answer struct {
 	Report
-	Keyed     waiting.Backlogs // Unfinished keyed messages in this node's partitions, by kind.
-	KeyedRuns map[string]int   // Keyed messages that are running on this node, by kind.
-	Keys      []Key            `json:",omitempty"` // The longest and the failing keys of this node's partitions.
-	Flows     []Flow           `json:",omitempty"` // The lanes that this node dispatches.
+	Keyed     map[string]waiting.Backlog // Unfinished keyed messages in this node's partitions, by kind.
+	KeyedRuns map[string]int             // Keyed messages that are running on this node, by kind.
+	Keys      []Key                      `json:",omitempty"` // The longest and the failing keys of this node's partitions.
+	Flows     []Flow                     `json:",omitempty"` // The lanes that this node dispatches.
 	// ClusterLimits holds the ClusterLimit of each kind that has one. WorkRuns counts the running work-queue messages of
 	// each kind with a ClusterLimit or a SharedLimit.
 	ClusterLimits map[string]int `json:",omitempty"`
@@ -83,17 +85,21 @@ type Answer struct {
 	// Failures has the recent failures of this node's handlers, by kind.
 	Failures map[string]meter.Failures `json:",omitempty"`
 	// These messages have been delivered to this node and are waiting for a handler slot. The maps are indexed by kind.
-	Mail       waiting.Backlog  `json:",omitzero"`
-	Broadcasts waiting.Backlogs `json:",omitempty"`
-	Work       waiting.Backlogs `json:",omitempty"`
+	Mail       waiting.Backlog            `json:",omitzero"`
+	Broadcasts map[string]waiting.Backlog `json:",omitempty"`
+	Work       map[string]waiting.Backlog `json:",omitempty"`
 	// StorageFullSince is the result of storage.ShortageSince.
 	StorageFullSince time.Time `json:",omitzero"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
 	KeyedPast map[string][]meter.Point `json:",omitempty"`
+	// Undispatched counts the keyed messages of the whole cluster while it has no worker, and UndispatchedLanes those in
+	// lanes. They are for the local node only, and are nil if that is not connected.
+	Undispatched      BacklogCounter `json:"-"`
+	UndispatchedLanes LaneCounter    `json:"-"`
 }
 
 // ConvertTimes converts the times that the node has taken from its own clock. The others are timestamps of messages.
-func (a *Answer) ConvertTimes(toServer func(time.Time) time.Time) {
+func ConvertTimes(a *Answer, toServer func(time.Time) time.Time) {
 	convert := func(times ...*time.Time) {
 		for _, t := range times {
 			*t = toServer(*t)

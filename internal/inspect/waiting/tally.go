@@ -19,7 +19,7 @@ type Tally struct {
 	Ready, Assigned   Backlog
 	Delayed, Retrying int
 	NewestAssigned    time.Time // when the newest assigned message was stored
-	Longest           Failure   // see [Failure.Longer]
+	Longest           Failure   // see [LongerFailure]
 }
 
 // Add counts a message.
@@ -38,7 +38,7 @@ func (t *Tally) Add(m Message) {
 		t.Retrying++
 	}
 	m.Failure.Attempts = m.Failures
-	t.Longest = t.Longest.Longer(m.Failure)
+	t.Longest = LongerFailure(t.Longest, m.Failure)
 }
 
 // AddQueued counts n messages that have never been first in their queue. oldest is in Unix nanoseconds.
@@ -54,8 +54,8 @@ type Failure struct {
 	LastError string    // Empty if only the node that ran the attempt knows it.
 }
 
-// Longer returns o if it has been failing repeatedly, and for longer than f. Otherwise it returns f, which may be zero.
-func (f Failure) Longer(o Failure) Failure {
+// LongerFailure returns o if it has been failing repeatedly, and for longer than f. Otherwise it returns f.
+func LongerFailure(f, o Failure) Failure {
 	if o.Attempts >= meter.RepeatedAttempts && (f.Attempts == 0 || o.Since.Before(f.Since)) {
 		return o
 	}

@@ -168,5 +168,5 @@ var limitSources = map[string][]string{
 	"Largest lanes reported per kind": {"internal/inspect/overview:Listed"},
 	"Retries are counted exactly":     {"internal/inspect/overview:maxScannedRetries", "internal/inspect/overview:maxScannedBytes"},
 	"A kind is reported as behind":    {"dashboard:defaultBehind"},
-	"Searches in a busy cluster":      {"internal/natsio/pace:factor", "internal/inspect/pace:burst"},
+	"Searches in a busy cluster":      {"internal/natsio/pace:factor", "internal/natsio/pace:burst"},
 }

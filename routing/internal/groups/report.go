@@ -36,7 +36,7 @@ func (d *dispatcher) describe(k *key, l *line) waiting.Message {
 	m := waiting.Message{Kind: l.sub.kind, Stored: time.Unix(0, l.entries[0].stored).UTC(), Failure: *failure}
 	m.Entry = waiting.Entry{Seq: l.entries[0].seq, Failures: l.Failures, Assigned: k.running}
 	if l.RetryAt > 0 {
-		m.Due = d.clock.ToLocal(time.UnixMilli(l.RetryAt)).UTC() // See overview.Answer.ConvertTimes.
+		m.Due = d.clock.ToLocal(time.UnixMilli(l.RetryAt)).UTC() // See overview.ConvertTimes.
 	}
 	return m
 }
@@ -79,7 +79,7 @@ func (d *dispatcher) reportSubscriptions(a *overview.Answer, now time.Time) (fai
 		if d.caughtUp && !d.dirty && d.writing == nil {
 			r.Unfinished = groupstate.Count{Revision: d.saved.Revision, Through: d.cursor, Events: s.size}
 		}
-		a.AddRetries(s.kind, r)
+		overview.AddRetries(a, s.kind, r)
 		if t.Longest.Attempts > 0 && a.Retries[s.kind].Longest == t.Longest {
 			failures = append(failures, lookup{d, s.kind, s.start.ID, longest, nil})
 		}

@@ -30,7 +30,7 @@ func (r *Runner) HoldRetry() (release func()) {
 func (r *Runner) LocalRetries() overview.Retries {
 	all := overview.Retries{Messages: int(r.retries.held.Load())}
 	for _, m := range r.retries.running.Range {
-		all.Longest = all.Longest.Longer(m.(waiting.Failure))
+		all.Longest = waiting.LongerFailure(all.Longest, m.(waiting.Failure))
 	}
 	return all
 }

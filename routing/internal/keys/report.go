@@ -49,13 +49,14 @@ func keyedBacklog(t waiting.Tally) waiting.Backlog {
 
 // Report adds the partitions and lanes that this node dispatches to its answer.
 func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
+	a.Undispatched, a.UndispatchedLanes = k.countKeyed, k.countLanes
 	a.Keyed = waiting.Backlogs{}
 	a.KeyedPast = k.history.Past(time.Now())
 	var keys []overview.Key
 	k.visitDispatchers(ctx, func(d *dispatcher) {
 		for i, t := range d.tally() {
-			a.Keyed.Add(d.queues.kinds[i].name, keyedBacklog(t))
-			a.AddRetries(d.queues.kinds[i].name, overview.RetriesOf(t))
+			waiting.Backlogs(a.Keyed).Add(d.queues.kinds[i].name, keyedBacklog(t))
+			overview.AddRetries(a, d.queues.kinds[i].name, overview.RetriesOf(t))
 		}
 		for _, m := range d.queues.keys {
 			keys = overview.AppendKey(keys, m.key, d.describeInDetail(m), len(m.rest)+1)
@@ -74,7 +75,7 @@ func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
 			f := d.describeLanes()
 			for _, t := range d.tally() { // There is one kind.
 				f.NewestAssigned = t.NewestAssigned
-				a.AddRetries(d.kind, overview.RetriesOf(t))
+				overview.AddRetries(a, d.kind, overview.RetriesOf(t))
 			}
 			a.Flows = append(a.Flows, f)
 		})

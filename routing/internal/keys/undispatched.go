@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/policy/flow"
@@ -101,33 +100,23 @@ type partitionScan struct {
 	kinds    waiting.Backlogs
 }
 
-// CountUndispatched is an [overview.UndispatchedCounter].
-func (k *Keys) CountUndispatched(ctx context.Context, answers map[string]overview.Answer) (keyed, lanes waiting.Backlogs, err error) {
+// countLanes is an [overview.LaneCounter].
+func (k *Keys) countLanes(ctx context.Context, except []string) (map[string]waiting.Backlog, error) {
 	kinds, err := k.listLaneKinds(ctx, read.Exists)
-	hasKeyed := false
-	for _, a := range answers {
-		hasKeyed = hasKeyed || len(a.Keyed) > 0
-		for _, f := range a.Flows {
-			kinds = slices.DeleteFunc(kinds, func(kind string) bool { return kind == f.Kind })
-		}
-	}
-	lanes = waiting.Backlogs{}
-	for _, kind := range kinds {
+	all := waiting.Backlogs{}
+	for _, kind := range slices.DeleteFunc(kinds, func(kind string) bool { return slices.Contains(except, kind) }) {
 		n, oldest, err := flow.CountUnfinished(ctx, k.nc, k.names, kind)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		lanes.Add(kind, waiting.Backlog{Messages: n, Oldest: oldest.UTC()})
+		all.Add(kind, waiting.Backlog{Messages: n, Oldest: oldest.UTC()})
 	}
-	if err == nil && !hasKeyed {
-		keyed, err = k.countKeyed(ctx)
-	}
-	return keyed, lanes, err
+	return all, err
 }
 
 // countKeyed returns the unfinished messages, by kind, if the cluster has no worker, and nil otherwise. Messages
 // that it has not had time to read are attributed to the kind of the last one that it read in their partition.
-func (k *Keys) countKeyed(ctx context.Context) (waiting.Backlogs, error) {
+func (k *Keys) countKeyed(ctx context.Context) (map[string]waiting.Backlog, error) {
 	for range k.View().Workers("") {
 		return nil, nil
 	}

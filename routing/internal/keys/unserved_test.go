@@ -37,7 +37,7 @@ func TestLanesOfAnUnknownKindExpire(t *testing.T) {
 			}
 			dead = append(dead, letter.ID, letter.Header.Get(msgstore.HeaderLane))
 		}
-		_, left, err := n.CountUndispatched(t.Context(), nil)
+		left, err := n.countLanes(t.Context(), nil)
 		if !slices.Equal(dead, []string{"old", "x"}) || left["gone"].Messages != 1 || err != nil {
 			t.Errorf("the dead letters are %v, and %v are left: %v", dead, left, err)
 		}
