@@ -125,7 +125,7 @@ var deliveryBugs = []bug{
 		new: "if $on { return false }",
 	},
 	{
-		name: "nothing-released", feature: "failover", features: "only,send,any,work,faults,kill",
+		name: "nothing-released", feature: "failover", program: "stalls-after-crash",
 		under: "routing", function: "consumer.releaseInFlight",
 		new: "if $on { return nil }",
 	},
