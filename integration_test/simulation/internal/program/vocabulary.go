@@ -145,6 +145,7 @@ const (
 	Replies     Subjects = "replies" // and workers report the result in the reply.
 	Reads       Subjects = "reads"
 	Deletes     Subjects = "deletes"
+	LockInfo    Subjects = "lock-info" // the requests for the state of the bucket of locks
 )
 
 // The kinds. The suffix says which options the handler has: none, ClusterLimit, or PerLane and RateLimit.

@@ -1,0 +1,19 @@
+package main
+
+var storageBugs = []bug{
+	{
+		name: "growth-unchecked", feature: "storage of servers", program: "replicas-disagree",
+		under: "internal/natsio/provision", function: "Update",
+		old: "err := checkGrowth(", new: "if $on { reply, err := requestUpdate(ctx, js, c); return reply.StreamInfo, err }; $0",
+	},
+	{
+		name: "full-server-keeps-leading", feature: "storage of servers", program: "full-server-stalls",
+		under: "internal/storage", function: "ReplaceFrozenLeader",
+		new: "if $on { return }",
+	},
+	{
+		name: "start-awaits-ballast", feature: "storage of servers", program: "start-needs-locks",
+		under: "internal/storage/jobspace", function: "Space.restoreBallast",
+		new: "if $on { return s.ballast.Restore(ctx) }",
+	},
+}
