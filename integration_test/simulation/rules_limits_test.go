@@ -179,7 +179,10 @@ func (k *checker) checkLaneLimits() {
 		// On a node that is cut off or frozen, a handler can continue long after its context was canceled.
 		sharesLane := func(other *run) bool {
 			isInLane := other.handler == r.handler && other.Lane == r.Lane && other.Key == ""
-			return isInLane && (r.begin.before(other.canceled) || !k.mayOverlap(other, r))
+			if isInLane && r.begin.before(other.canceled) {
+				return !k.maySplit(r.begin.at, min(other.canceled.at, other.end.at))
+			}
+			return isInLane && !k.mayOverlap(other, r)
 		}
 		if k.finds(k.countConcurrent(i, sharesLane) >= k.Limit) {
 			k.fail("%s starts at %v beyond the Concurrency of lane %q", r.messageID, r.begin, r.Lane)
