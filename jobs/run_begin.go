@@ -29,6 +29,9 @@ func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.C
 		joblink.RunOf(ctx).ReportSkip()
 	case p.yielded.Load(): // A middleware has called the handler again, and another job has its slot by now.
 		err = cluster.Snooze(0)
+	case joblink.RunOf(ctx).IsKindPaused(): // During an election, reading the record takes seconds.
+		joblink.RunOf(ctx).ReportSkip()
+		err = cluster.Snooze(0)
 	default:
 		err = r.runHandler(ctx, h)
 		p.yielded.Store(r.hasYielded)

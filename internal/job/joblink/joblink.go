@@ -27,6 +27,8 @@ type Run interface {
 	Yield(size int) bool
 	// HasBacklog reports whether so many messages wait for a slot that throughput matters more than latency.
 	HasBacklog() bool
+	// IsKindPaused reports whether the kind has been paused since the message got its handler slot.
+	IsKindPaused() bool
 	// ReportSkip says that the user's function has not run, so that the message gets its rate token back.
 	ReportSkip()
 	// PauseTimeout stops the clock of the handler's timeout until the first call of resume.
@@ -49,6 +51,7 @@ type detached struct{}
 func (detached) Origin() Origin       { return Origin{} }
 func (detached) Yield(int) bool       { return false }
 func (detached) HasBacklog() bool     { return false }
+func (detached) IsKindPaused() bool   { return false }
 func (detached) ReportSkip()          {}
 func (detached) PauseTimeout() func() { return func() {} }
 

@@ -79,6 +79,9 @@ func (s *runContext) HasBacklog() bool {
 	return s.message.Yielder != nil && s.message.Yielder.Backlog() >= minBacklog
 }
 
+// IsKindPaused implements [joblink.Run].
+func (s *runContext) IsKindPaused() bool { return s.runner.Paused() }
+
 // PauseTimeout implements [joblink.Run].
 func (s *runContext) PauseTimeout() (resume func()) { return s.timeout.pause() }
 
