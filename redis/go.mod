@@ -3,7 +3,7 @@ module github.com/catga/catga-go/redis
 go 1.26.0
 
 require (
-	github.com/catga/catga-go v0.0.0-20261227072049-6a98b1032351
+	github.com/catga/catga-go v0.0.0-20261228022100-6f6c3c899c9e
 	github.com/nats-io/nats.go v1.56.0
 	github.com/redis/go-redis/v9 v9.24.1
 	go.uber.org/goleak v1.3.0
@@ -22,7 +22,7 @@ require (
 	github.com/nats-io/nkeys v0.4.17 // indirect
 	github.com/nats-io/nuid v1.0.1 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
-	golang.org/x/crypto v0.58.0 // indirect
-	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/crypto v0.59.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 )
