@@ -29,7 +29,7 @@ type Message struct {
 	// Destination is where a replay of the message's dead letter goes. Origin names an event's pass over its stream.
 	Destination, Origin string
 
-	mark    string // of an event; see events.MarkName
+	mark    string // of an event; see groupstate.MarkName
 	gapFrom uint64 // all events from this sequence up to this event are finished
 }
 

@@ -39,7 +39,7 @@ func checkConfig(have, want jetstream.StreamConfig) error {
 	check(have.MaxBytes > 0, "size", "unlimited", "limited", fmt.Sprintf("--max-bytes=%d", defaultBytes))
 	check(describeRepublish(have) == describeRepublish(want), "republish", describeRepublish(have), describeRepublish(want), republishFlags(want))
 	allowed(have.AllowMsgSchedules, want.AllowMsgSchedules, "message schedules", "--allow-schedules")
-	// Schedules work without TTLs, and package store enables them when a schedule needs one.
+	// Schedules work without TTLs, and package msgstore enables them when a schedule needs one.
 	allowed(have.AllowMsgTTL, want.AllowMsgTTL && !want.AllowMsgSchedules, "message TTL", "--allow-msg-ttl")
 	check(have.SubjectDeleteMarkerTTL >= want.SubjectDeleteMarkerTTL, "TTL of delete markers", have.SubjectDeleteMarkerTTL, want.SubjectDeleteMarkerTTL, "--subject-del-markers-ttl="+want.SubjectDeleteMarkerTTL.String())
 	allowed(have.AllowDirect, want.AllowDirect, "direct get", "--allow-direct")

@@ -54,7 +54,7 @@ var (
 	errDropped      = errors.New("the message was dropped")
 )
 
-// ListWaiting implements [backlog.Dispatchers]. Without a dispatcher that can answer, it relies on the checkpoint.
+// ListWaiting implements [queued.Dispatchers]. Without a dispatcher that can answer, it relies on the checkpoint.
 func (k *Keys) ListWaiting(ctx context.Context, subject string, q waiting.Query) (waiting.Listing, error) {
 	k, partition := k.forSubject(subject)
 	last, ok, err := read.Last(ctx, k.nc, k.stream, subject)
@@ -72,7 +72,7 @@ func (k *Keys) ListWaiting(ctx context.Context, subject string, q waiting.Query)
 	return r.Listing, nil
 }
 
-// Withdraw implements [backlog.Dispatchers].
+// Withdraw implements [queued.Dispatchers].
 func (k *Keys) Withdraw(ctx context.Context, subject string, seqs []uint64) (backlog.Withdrawal, error) {
 	k, partition := k.forSubject(subject)
 	r, err := k.askDispatcher(ctx, inspection{Partition: partition, Withdraw: seqs})
@@ -82,7 +82,7 @@ func (k *Keys) Withdraw(ctx context.Context, subject string, seqs []uint64) (bac
 	return r.Withdrawal, err
 }
 
-// Abandon implements [backlog.Dispatchers]. A worker that misses the request notices at the end of its wait that the
+// Abandon implements [queued.Dispatchers]. A worker that misses the request notices at the end of its wait that the
 // message has left the stream.
 func (k *Keys) Abandon(ctx context.Context, subject string, seqs []uint64) {
 	k, partition := k.forSubject(subject)
@@ -95,7 +95,7 @@ func (k *Keys) Abandon(ctx context.Context, subject string, seqs []uint64) {
 	}
 }
 
-// EndBackoff implements [backlog.Dispatchers].
+// EndBackoff implements [queued.Dispatchers].
 func (k *Keys) EndBackoff(ctx context.Context, subject string, seq uint64) (bool, error) {
 	k, partition := k.forSubject(subject)
 	r, err := k.askDispatcher(ctx, inspection{Partition: partition, EndBackoff: seq})

@@ -1,4 +1,4 @@
-// Package queue delivers durable messages from the streams of package store to a node's handlers.
+// Package queue delivers durable messages from the streams of package msgstore to a node's handlers.
 //
 // Delivery is at least once: a stored message is handled or becomes a dead letter, whichever process, server or
 // connection fails.

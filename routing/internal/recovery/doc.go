@@ -10,7 +10,7 @@
 //     messages that are 72 hours old and whose kind no node handles.
 //
 // Every node runs a Recovery, and the membership view determines which node is responsible for what. While two views
-// disagree, a task may run twice or not at all. Both are harmless: package store deduplicates copies, and
+// disagree, a task may run twice or not at all. Both are harmless: package msgstore deduplicates copies, and
 // unacknowledged messages are redelivered at the ack deadline.
 //
 // Where to look:
