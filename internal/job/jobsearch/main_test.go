@@ -3,7 +3,7 @@ package jobsearch
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { natstest.Main(m) }

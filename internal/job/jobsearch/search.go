@@ -25,6 +25,9 @@ const (
 
 	// The replies to concurrent reads must stay well below the 64 MiB that a server buffers for a client.
 	maxReads, maxReadBytes = 32, 32 << 20
+
+	// maxLag is by how many writes a replica may lag without making a search visit a job twice.
+	maxLag = 10_000
 )
 
 // Query describes the jobs to find. Kind, State and Labels only let the index skip records, and Matches decides.
@@ -54,6 +57,7 @@ type Search struct {
 	nextSegment      uint64            // the highest segment below the start that has not been read
 	above, lastAbove uint64            // the highest segment above the start that has been read, and that is worth reading
 	skipped          map[uint64]uint64 // a sparse bit set of the sequences that the index rules out
+	newest           map[string]uint64 // by subject, the highest sequence that was read within maxLag of the start
 	spans            []span            // the rest of the current window, as a stack with the highest span on top
 }
 
@@ -61,6 +65,7 @@ type Search struct {
 type span struct {
 	low, high uint64
 	match     *jobrecord.Record
+	subject   string // of the match
 }
 
 // NewSearch returns a search that is done, until it gets a range.
@@ -68,7 +73,7 @@ func (x *Index) NewSearch(query Query) *Search {
 	js, _ := jetstream.New(x.NC) // This fails only for an invalid option.
 	return &Search{
 		Index: x, Query: query, js: js, tags: query.requiredTags(),
-		floor: 1, windowSize: firstWindowSpan, skipped: map[uint64]uint64{},
+		floor: 1, windowSize: firstWindowSpan, skipped: map[uint64]uint64{}, newest: map[string]uint64{},
 	}
 }
 
@@ -123,14 +128,15 @@ func (q *Search) Visit(ctx context.Context, deadline time.Time, visit func(*jobr
 
 // takeMatch returns the next match, or nil if it is not known yet.
 func (q *Search) takeMatch() *jobrecord.Record {
-	top := len(q.spans) - 1
-	if top < 0 || q.spans[top].match == nil {
-		return nil
+	for top := len(q.spans) - 1; top >= 0 && q.spans[top].match != nil; top-- {
+		s := q.spans[top]
+		q.spans[top] = span{}
+		q.spans = q.spans[:top]
+		if s.high >= q.newest[s.subject] { // A replica that lags still has the revisions that were just replaced.
+			return s.match
+		}
 	}
-	j := q.spans[top].match
-	q.spans[top] = span{}
-	q.spans = q.spans[:top]
-	return j
+	return nil
 }
 
 // advance makes one round of requests.
@@ -250,8 +256,11 @@ func (q *Search) readSpans(ctx context.Context) error {
 		if found = found[:len(found)-1]; m.Seq < s.low || m.Seq > s.high {
 			continue
 		}
+		if q.start-m.Seq < maxLag {
+			q.newest[m.Subject] = max(q.newest[m.Subject], m.Seq)
+		}
 		if j := q.MatchMessage(m); j != nil {
-			rest = append(rest, span{low: m.Seq, high: m.Seq, match: j})
+			rest = append(rest, span{low: m.Seq, high: m.Seq, match: j, subject: m.Subject})
 		}
 		middle := m.Seq + (s.high-m.Seq)/2
 		for _, half := range []span{{low: m.Seq + 1, high: middle}, {low: middle + 1, high: s.high}} {
