@@ -114,6 +114,16 @@ func TestTimerOfAnEarlierWaitDoesNotPostponeTheNextOne(t *testing.T) {
 	})
 }
 
+func TestTimerIsStoredIfTheOneInItsWayIsGone(t *testing.T) {
+	runRace(t, func(r race) {
+		r.check(r.putTimer(r.fast, "first", time.Hour))
+		r.overtake("$JS.API.STREAM.MSG.GET.", testbed.Stall, func() error { return r.putTimer(r.slow, "second", time.Hour) }, func() {
+			r.check(r.fireTimer(r.fast))
+		})
+		r.wantLast(msgstore.Waits, testCluster.Subject(wire.Timer, "timer"), "second")
+	})
+}
+
 const purgeRequests = "$JS.API.STREAM.PURGE."
 
 // The later message may be that of a job which Cancel has not seen.

@@ -53,8 +53,11 @@ func (s *Store) PutTimer(ctx context.Context, e *Entry, name string, delay time.
 			return err
 		}
 		other, exists, err := read.Last(ctx, s.NC, s.Stream(Waits), m.Subject) // The refusal may be a deposed leader's.
-		if otherDue, _ := cron.At(other.Header.Get(wire.HeaderSchedule)); !exists || otherDue.Sub(due) <= sameWaitTolerance {
+		if err != nil {
 			return err
+		}
+		if otherDue, _ := cron.At(other.Header.Get(wire.HeaderSchedule)); exists && otherDue.Sub(due) <= sameWaitTolerance {
+			return nil
 		}
 		m.Header.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(other.Seq, 10))
 		return errStaleTimer
