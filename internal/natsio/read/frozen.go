@@ -62,6 +62,7 @@ func findFrozen(group *jetstream.ClusterInfo, now time.Time) (servers []string) 
 type sightings struct {
 	mu          sync.Mutex
 	byServer    map[string]time.Time
+	own         string // The latest one that was seen through itself. Any other may merely have crashed.
 	reconnected time.Time
 }
 
@@ -72,6 +73,7 @@ func (r reader) recordFrozen(info *jetstream.StreamInfo) {
 		o.frozen = frozen
 		o.surveyedUntil = time.Now().Add(surveyPeriod)
 	})
+	own := r.nc.ConnectedServerName()
 	s := natsio.StateOf[sightings](r.nc)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,6 +82,9 @@ func (r reader) recordFrozen(info *jetstream.StreamInfo) {
 	}
 	for _, server := range frozen {
 		s.byServer[server] = time.Now()
+		if server == own {
+			s.own = own
+		}
 	}
 }
 
@@ -99,7 +104,7 @@ func (s *sightings) blame(own string, now time.Time) (anyFrozen, leave bool) {
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.byServer, func(_ string, seen time.Time) bool { return now.Sub(seen) > sightingPeriod })
 	_, isFrozen := s.byServer[own]
-	leave = isFrozen && now.Sub(s.reconnected) > surveyPeriod
+	leave = isFrozen && own == s.own && now.Sub(s.reconnected) > surveyPeriod
 	if leave {
 		s.reconnected = now
 	}

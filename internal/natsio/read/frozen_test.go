@@ -32,13 +32,14 @@ func TestFindFrozen(t *testing.T) {
 
 func TestFrozenServerIsBlamedForAWhile(t *testing.T) {
 	seen := time.Now()
-	s := sightings{byServer: map[string]time.Time{"full": seen}}
+	s := sightings{byServer: map[string]time.Time{"full": seen, "restarted": seen}, own: "full"}
 	for _, c := range []struct {
 		own          string
 		after        time.Duration
 		retry, leave bool
 	}{
 		{"healthy", 0, true, false},
+		{"restarted", 0, true, false},
 		{"full", 0, true, true},
 		{"full", time.Second, true, false},
 		{"full", 10 * time.Second, true, true},
