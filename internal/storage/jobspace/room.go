@@ -2,6 +2,7 @@ package jobspace
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -107,7 +109,12 @@ func (s *Space) updateLimit(ctx context.Context, u usage) bool {
 		want.Metadata = map[string]string{}
 		maps.Copy(want.Metadata, info.Config.Metadata)
 		want.Metadata[wire.JobLimitMetadata] = fmt.Sprintf("%d/%d", u.limit, raised)
-		if _, err := provision.Reconfigure(ctx, js, s.cfg.Cluster, info, want); err == nil {
+		_, err = provision.Reconfigure(ctx, js, s.cfg.Cluster, info, want)
+		if errors.Is(err, outcome.ErrWouldDiscard) {
+			s.cfg.Log.Warn("the jobs bucket is full, and its size limit cannot be raised safely", "err", err)
+			return false
+		}
+		if err == nil {
 			s.cfg.Log.Warn("the jobs bucket is full, so its size limit was raised for accepted jobs to finish; "+
 				"the old limit still applies to new jobs until you set one with `catga streams set jobs --max-bytes`",
 				"stream", s.bucket.name(), "limit", u.limit, "raised", raised)
