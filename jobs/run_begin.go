@@ -29,7 +29,9 @@ func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.C
 		joblink.RunOf(ctx).ReportSkip()
 	case p.yielded.Load(): // A middleware has called the handler again, and another job has its slot by now.
 		err = cluster.Snooze(0)
-	case joblink.RunOf(ctx).IsKindPaused(): // During an election, reading the record takes seconds.
+	case joblink.RunOf(ctx).IsKindPaused() && r.loaded.State != jobrecord.Failed:
+		// During an election, reading the record takes seconds. A replay reopens its job first, because the snoozed copy
+		// would not.
 		joblink.RunOf(ctx).ReportSkip()
 		err = cluster.Snooze(0)
 	default:
