@@ -118,8 +118,8 @@ func (s *store) hasFirstMessage(ctx context.Context, j *record, input jobrecord.
 	routed := *j
 	routed.Input = input
 	found, err := s.applyToQueued(ctx, &routed, func(context.Context, string) error { return nil })
-	if errors.Is(err, errScanLimit) { // In a long backlog, only the first repeat adds a message. The reconciler remains.
-		return j.Doubled && j.Input.IsComplete(), nil
+	if errors.Is(err, errScanLimit) { // Repeats must not double a long backlog. The reconciler can resend a kept input.
+		return j.Input.IsComplete(), nil
 	}
 	return found, err
 }
