@@ -168,7 +168,7 @@ var trapSubjects = map[program.Subjects]func(testbed.Publish) bool{
 	program.Replies:     matchFamilies(wire.Reply),
 	program.Acks:        testbed.IsAck,
 	program.Reads:       matchPrefixes("$JS.API.STREAM.MSG.GET.", "$JS.API.DIRECT.GET."),
-	program.LockInfo:    matchPrefixes("$JS.API.STREAM.INFO." + wire.Cluster(clusterName).Stream(wire.Locks)),
+	program.LockInfo:    matchPrefixes("$JS.API.STREAM.INFO." + clusterName.Stream(wire.Locks)),
 	program.Deletes:     matchPrefixes("$JS.API.STREAM.MSG.DELETE.", "$JS.API.STREAM.PURGE."),
 }
 
