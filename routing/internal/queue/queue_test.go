@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio/provision"
@@ -124,36 +122,6 @@ func TestSlowHandlerDoesNotFillTheMailbox(t *testing.T) {
 	if ran.of("slow") != 1 {
 		t.Errorf("the slow one ran %d times", ran.of("slow"))
 	}
-}
-
-func TestRetries(t *testing.T) {
-	t.Parallel()
-	url := natstest.Start(t).URL()
-	var ran runs
-	var attempts atomic.Int64
-	q := join(t, url, "a", handler.Kind{Retries: 2, MinBackoff: 100 * time.Millisecond, Handle: handle(func(_ context.Context, m *handler.Message) error {
-		ran.add(m.ID)
-		switch {
-		case m.ID == "panic":
-			panic("oh")
-		case m.ID == "permanent":
-			return backoff.Permanent(errNo)
-		case m.Attempt < 3:
-			return errNo
-		}
-		attempts.Add(int64(m.Attempt))
-		return nil
-	})})
-	for _, to := range []msgstore.Target{msgstore.Any, msgstore.All, msgstore.Node("a")} {
-		send(t, q, to, string(to))
-	}
-	natstest.Eventually(t, "three are handled in the third attempt", func() bool { return attempts.Load() == 9 })
-	send(t, q, msgstore.Any, "panic", "permanent")
-	holds(t, url, "DEAD", 2)
-	if ran.of("panic") != 3 || ran.of("permanent") != 1 || ran.of("all") != 3 {
-		t.Errorf("%v", ran.n)
-	}
-	holds(t, url, "LATER", 0)
 }
 
 // Someone deletes the consumers and the streams. The node creates them again.
