@@ -207,7 +207,9 @@ func (w *world) takeSnapshot() (s snapshot, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	defer p.enterMachine()()
-	p.link.SetLatency(nil) // Over a slow link, hundreds of reads would take minutes.
+	if p.link != nil { // Package clustertest keeps the links of its nodes to itself.
+		p.link.SetLatency(nil) // Over a slow link, hundreds of reads would take minutes.
+	}
 	s.begin = now()
 	if err := w.readJobs(ctx, p.node, &s); err != nil {
 		return s, err
