@@ -52,7 +52,7 @@ func TestTablesOfTheReleaseAreUsed(t *testing.T) {
 	}
 }
 
-// replaceNode runs two programs on the same database, one after the other.
+// replaceNode runs two programs sequentially on the same database.
 func replaceNode(t *testing.T, before, after, features string) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
