@@ -75,6 +75,8 @@ func simrand() uint64 {
 	if simState != 0 {
 		return 1
 	}`},
+	// Without garbage collection, page faults take a seventh of a run's time unless the heap has huge pages.
+	{"runtime/mem.go", "sysMapOS(v, n, vmaName)", "$0\n\tsysHugePage(v, n)"},
 	// The IDs of messages and inboxes come from crypto/rand.
 	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {", `var simState atomic.Uint64
 
