@@ -45,6 +45,12 @@ type Cluster struct {
 	// may be empty only if TLS is set, or if Addr and all Peers are loopback addresses.
 	Secret string
 
+	// OperatorPassword lets an operator remove lost servers from outside the process, with "catga remove --user
+	// operator" or with package admin. It adds the user "operator" to the NATS system account, which controls the
+	// servers and has no streams. Keep it apart from Config.Token and Config.Users, which do not give that access. It
+	// can be a bcrypt hash from "nats server passwd". If it is empty, there is no such user.
+	OperatorPassword string
+
 	// TLS enables mutual TLS between the servers, and needs Certificates, RootCAs and ClientCAs. Do not modify it after
 	// Start.
 	TLS *tls.Config

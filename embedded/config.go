@@ -184,6 +184,7 @@ func (c Config) validate() (settings, error) {
 		s.monitorHost, s.monitorPort = cmp.Or(host, anyHost), port
 	}
 	s.Users = validateUsers(c.Users, problem, warn)
+	c.validateOperator(problem, warn)
 	if len(c.Users) > 0 && c.Token != "" {
 		problem("Users and Token are both set: choose one")
 	}

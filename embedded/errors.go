@@ -18,7 +18,8 @@ var (
 	ErrNotReady = errors.New("JetStream is not ready")
 	// ErrFailed means that the server could not start, or failed later.
 	ErrFailed = errors.New("the server failed")
-	// ErrNotClustered means that the operation needs a clustered server that is embedded in this process.
+	// ErrNotClustered means that the operation needs a clustered server that is embedded in this process, or that was
+	// dialed as a user of the system account.
 	ErrNotClustered = errors.New("the server is not part of a cluster")
 	// ErrClosed means that [Server.Close] has been called.
 	ErrClosed = errors.New("the server is closed")

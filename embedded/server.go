@@ -167,21 +167,6 @@ func (s *Server) openConn(ctx context.Context, opts []nats.Option) (*nats.Conn, 
 	return natsconn.Connect(ctx, url, opts...)
 }
 
-// System opens a connection to the system account, through which package admin manages the servers of a cluster. The
-// connection does not reconnect, and the caller must close it.
-//
-// The error wraps [ErrClosed], or [ErrNotClustered] if the server is external or standalone.
-func (s *Server) System(ctx context.Context) (*nats.Conn, error) {
-	switch {
-	case s.lifetime.Err() != nil:
-		return nil, fmt.Errorf("embedded: system: %w", ErrClosed)
-	case s.inst == nil || s.inst.system.user == "":
-		return nil, fmt.Errorf("embedded: system: %w", ErrNotClustered)
-	}
-	l := s.inst.system
-	return natsconn.Connect(ctx, "", nats.InProcessServer(s.inst), nats.UserInfo(l.user, l.password), nats.NoReconnect())
-}
-
 // Close flushes and closes the connections from Conn and Dial, and shuts the embedded server down gracefully. Other
 // clients are told to move to another server, which takes 0.2 s. If nats-server has not stopped after 10 s, Close
 // returns an error and the process should exit. For an external server, Close only closes the connections. It is safe

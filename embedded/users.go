@@ -123,6 +123,9 @@ func (s settings) applyUserOptions(o *server.Options, own logins) (l logins) {
 	l.system = own.system
 	o.Accounts, o.SystemAccount = []*server.Account{system}, system.Name
 	o.Users = append(o.Users, &server.User{Username: l.system.user, Password: l.system.password, Account: system})
+	if password := s.Cluster.OperatorPassword; password != "" {
+		o.Users = append(o.Users, &server.User{Username: operatorUser, Password: password, Account: system})
+	}
 	if len(s.Users) > 0 || s.Token != "" {
 		refuseAnonymous(o)
 	} else {

@@ -19,9 +19,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// removeSubject is where "catga serve" receives the requests of "catga remove"; only a process that runs one of the
-// servers can remove another. The subject needs no protection of its own, because any client that can reach it can also
-// delete all streams.
+// removeSubject is where "catga serve" receives the requests of "catga remove" from clients outside the system
+// account. The subject needs no protection of its own, because any client that can reach it can also delete all streams.
 const removeSubject = wire.RemoveServerSubject
 
 // removeRequest asks to remove servers. With an empty list, it only asks for the servers and their states.
@@ -31,6 +30,9 @@ type removeRequest struct {
 }
 
 const removeTimeout = 15 * time.Minute // re-replicating a lost server's data can be slow
+
+// listServersTimeout ends a request that NATS has denied, or that only a wildcard subscriber has received.
+const listServersTimeout = 10 * time.Second
 
 type removeResponse struct {
 	Servers []server `json:"servers"`
@@ -78,12 +80,23 @@ func serveRemoveRequests(ctx context.Context, srv *embedded.Server) error {
 }
 
 func handleRemoveRequest(ctx context.Context, srv *embedded.Server, request []byte) (r removeResponse) {
-	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
-	defer cancel()
 	var ask removeRequest
 	err := json.Unmarshal(request, &ask)
+	if err == nil {
+		r, err = performRemoveRequest(ctx, srv, ask)
+	}
+	if err != nil {
+		r.Error = err.Error()
+	}
+	return r
+}
+
+// performRemoveRequest carries out a request through the system account of srv.
+func performRemoveRequest(ctx context.Context, srv *embedded.Server, ask removeRequest) (r removeResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+	defer cancel()
 	switch {
-	case err != nil || len(ask.Lost) == 0:
+	case len(ask.Lost) == 0:
 	case ask.Force:
 		err = admin.ForceQuorum(ctx, srv, ask.Lost...)
 	default:
@@ -93,20 +106,17 @@ func handleRemoveRequest(ctx context.Context, srv *embedded.Server, request []by
 	if err == nil {
 		peers, err = admin.Peers(ctx, srv)
 	}
-	if err != nil {
-		r.Error = err.Error()
-	}
 	for _, p := range peers {
 		r.Servers = append(r.Servers, server(p))
 	}
-	return r
+	return r, err
 }
 
 func newRemove(t *target) *cobra.Command {
 	yes, force := false, false
 	c := &cobra.Command{
 		Use: "remove [SERVER...]", Args: noEmptyArgs,
-		Short: "List the servers of catga serve, or remove lost ones",
+		Short: "List the voting NATS servers, or remove lost ones",
 		Long: `Removes permanently lost NATS servers from the cluster. Until it is removed, a lost server counts toward the quorum.
 Without arguments, the command lists the servers.
 
@@ -114,10 +124,11 @@ First start a replacement under a new name, then remove the lost server. The com
 re-replicated; do not replace another machine before then. If the replacement has the lost server's name, there is
 nothing to remove. Never restart a removed server with its old data directory.
 
-This command requires servers that run with "catga serve". A program that embeds its server must call admin.Remove.
-For other NATS servers, use "nats server cluster peer-remove".`,
+If your program embeds the servers, set Cluster.OperatorPassword in it, and connect as the user "operator" with that
+password. For nats-server, connect as a user of the system account. "catga serve" without an operator password accepts
+the command from any client.`,
 		Example: `  catga remove                         # list the servers and their states
-  catga remove nats-3
+  NATS_PASSWORD=... catga remove nats-3 --user operator
   catga remove nats-2 nats-3 --force   # recover from quorum loss; recent messages may be lost`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 && !yes {
@@ -125,28 +136,18 @@ For other NATS servers, use "nats server cluster peer-remove".`,
 					return err
 				}
 			}
-			nc, err := t.dial(c.Context())
-			if err != nil {
-				return err
-			}
-			defer nc.Close()
-			r, err := sendRemoveRequest(c.Context(), nc, removeRequest{})
-			if lost := r.countLost(); err == nil && len(args) > 0 && !force && 2*lost >= len(r.Servers) {
-				fmt.Fprintf(c.ErrOrStderr(), "%d of %d servers are lost. Waiting for a quorum: "+
-					"start a server, or use --force if they are permanently lost.\n", lost, len(r.Servers))
-			}
-			if err == nil && len(args) > 0 {
-				r, err = sendRemoveRequest(c.Context(), nc, removeRequest{args, force})
-			}
-			if err != nil {
-				return err
-			}
-			p := newPrinter(c.OutOrStdout())
-			if t.json {
-				return p.printJSON(r.Servers)
-			}
-			p.printServers(r.Servers)
-			return nil
+			return t.withAdmin(c, func(srv *embedded.Server) error {
+				r, err := removeServers(c, srv, removeRequest{args, force})
+				if err != nil {
+					return err
+				}
+				p := newPrinter(c.OutOrStdout())
+				if t.json {
+					return p.printJSON(r.Servers)
+				}
+				p.printServers(r.Servers)
+				return nil
+			})
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "recover from quorum loss; name all lost servers, and make sure none is running")
@@ -154,16 +155,40 @@ For other NATS servers, use "nats server cluster peer-remove".`,
 	return c
 }
 
-func sendRemoveRequest(ctx context.Context, nc *nats.Conn, ask removeRequest) (r removeResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+// removeServers carries out a request with an operator's credentials, and otherwise passes it to "catga serve".
+func removeServers(c *cobra.Command, srv *embedded.Server, ask removeRequest) (removeResponse, error) {
+	ctx, submit := c.Context(), performRemoveRequest
+	r, err := submit(ctx, srv, removeRequest{})
+	if errors.Is(err, embedded.ErrNotClustered) {
+		submit = sendRemoveRequest
+		r, err = submit(ctx, srv, removeRequest{})
+	}
+	if err != nil || len(ask.Lost) == 0 {
+		return r, err
+	}
+	if lost := r.countLost(); !ask.Force && 2*lost >= len(r.Servers) {
+		fmt.Fprintf(c.ErrOrStderr(), "%d of %d servers are lost. Waiting for a quorum: "+
+			"start a server, or use --force if they are permanently lost.\n", lost, len(r.Servers))
+	}
+	return submit(ctx, srv, ask)
+}
+
+func sendRemoveRequest(ctx context.Context, srv *embedded.Server, ask removeRequest) (r removeResponse, err error) {
+	isListing := len(ask.Lost) == 0
+	timeout := removeTimeout
+	if isListing {
+		timeout = listServersTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	data, err := json.Marshal(ask)
 	if err != nil {
 		return r, err
 	}
-	m, err := nc.RequestWithContext(ctx, removeSubject, data)
-	if errors.Is(err, nats.ErrNoResponders) {
-		return r, errors.New("these servers are not run by catga serve; see catga remove --help for alternatives")
+	m, err := srv.Conn().RequestWithContext(ctx, removeSubject, data)
+	if errors.Is(err, nats.ErrNoResponders) || isListing && errors.Is(err, context.DeadlineExceeded) {
+		return r, errors.New("servers that are not run by catga serve, or that have an operator password, must be clustered " +
+			"and need an operator's credentials: use --user operator and a URL without a token; see catga remove --help")
 	}
 	if err != nil {
 		return r, fmt.Errorf("no response from the servers: %w", err)

@@ -2,7 +2,7 @@
 // replica count, and removing lost servers from a cluster.
 //
 // [Backup], [Restore] and [Replicate] also work with an external server from embedded.DialOrStart. [Peers], [Remove]
-// and [ForceQuorum] need a clustered server that is embedded in this process.
+// and [ForceQuorum] need a clustered server that is embedded in this process, or dialed with an operator's credentials.
 //
 // # Where things are
 //

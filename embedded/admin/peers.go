@@ -38,7 +38,8 @@ type Peer struct {
 // Peers returns the voting members of the cluster, sorted by name. Lost servers are included until they are removed.
 // The cluster can be changed only while a majority of them (a quorum) is online.
 //
-// The error wraps [embedded.ErrClosed] or [embedded.ErrNotClustered] if srv is closed or not clustered.
+// The error wraps [embedded.ErrClosed] or [embedded.ErrNotClustered] if srv is closed or not clustered. An external
+// server needs an operator's credentials: see [embedded.Server.System].
 func Peers(ctx context.Context, srv *embedded.Server) ([]Peer, error) {
 	sys, err := srv.System(ctx)
 	if err != nil {
@@ -60,7 +61,10 @@ func listPeers(ctx context.Context, sys *nats.Conn) ([]Peer, error) {
 	if err := requestJSON(ctx, sys, subject+".ROUTEZ", nil, &routes); err != nil {
 		return nil, err
 	}
-	meta := raft.Data[server.DEFAULT_SYSTEM_ACCOUNT][metaGroup]
+	var meta server.RaftzGroup
+	for _, groups := range raft.Data { // The only entry is the system account, which an external server can rename.
+		meta = groups[metaGroup]
+	}
 	if meta.ID == "" {
 		return nil, fmt.Errorf("%w on this server", embedded.ErrNotReady)
 	}
