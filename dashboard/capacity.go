@@ -1,7 +1,10 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +12,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
@@ -20,6 +25,47 @@ const (
 	// nearlyFull is the share of its usable size from which on a stream is reported.
 	nearlyFull = 0.8
 )
+
+// streamInfo is the part of a STREAM.INFO response that the findings use.
+type streamInfo struct {
+	name   string
+	Config struct {
+		MaxBytes int64 `json:"max_bytes"`
+		MaxMsgs  int64 `json:"max_msgs"`
+		Discard  string
+		Metadata map[string]string
+	}
+	State struct {
+		Bytes, Messages int64
+		LastWrite       time.Time `json:"last_ts"`
+	}
+	Error *struct{ Description string }
+}
+
+// readStream returns the info of a stream. Its name is set even after an error.
+func (i *Inspector) readStream(ctx context.Context, stream wire.Stream) (streamInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, stateTimeout)
+	defer cancel()
+	s := streamInfo{name: wire.Cluster(i.node.Cluster()).Stream(stream)}
+	if !i.mayReadStream(ctx, stream) {
+		return s, natsio.ErrDenied
+	}
+	reply, err := i.node.Conn().RequestWithContext(ctx, "$JS.API.STREAM.INFO."+s.name, nil)
+	if err == nil {
+		err = json.Unmarshal(reply.Data, &s)
+	}
+	if err == nil && s.Error != nil {
+		err = errors.New(s.Error.Description)
+	}
+	return s, err
+}
+
+// mayReadStream returns false for a stream that is created on demand and that the NATS user has no permission for.
+func (i *Inspector) mayReadStream(ctx context.Context, stream wire.Stream) bool {
+	name := wire.Cluster(i.node.Cluster()).Stream(stream)
+	_, l, _ := wire.ParseStream(name)
+	return !l.OnDemand || access.Allows(ctx, i.node.Conn(), "$JS.API.STREAM.INFO."+name)
+}
 
 // readFullStreams returns the streams that are out of space, or for which due messages are waiting. A stream that
 // cannot be read keeps its entry from the last State. The streams that can be read are added to e.
@@ -87,26 +133,25 @@ func (s streamInfo) usableBytes(stream wire.Stream) int64 {
 	return capacity.Usable(stream, s.Config.Discard == "new", s.Config.MaxBytes, s.Config.Metadata)
 }
 
-// jobCapacityFindings warns before the streams of jobs are full. Their contents stay for days, so unlike a queue, they do
-// not drain in time by themselves.
-func jobCapacityFindings(s *State) (out []Finding) {
-	for _, c := range []struct {
-		stream wire.Stream
-		effect string
-	}{
-		{wire.Jobs, "From 90 %, the oldest finished jobs are removed early. If none can be removed, new jobs are rejected. " +
-			"Raise the limit, or shorten jobs.Retention."},
-		{wire.Waits, "At 50 %, jobs that sleep or wait keep their handler slots. Raise the limit."},
-	} {
-		info := s.evidence.stream(c.stream)
+// fillingFindings warns before a stream is full.
+func fillingFindings(s *State) (out []Finding) {
+	effects := map[wire.Stream]string{
+		wire.Jobs: "From 90 %, the oldest finished jobs are removed early. If none can be removed, new jobs are rejected. " +
+			"Raise the limit, or shorten jobs.Retention.",
+		wire.Waits: "At 50 %, jobs that sleep or wait keep their handler slots. Raise the limit.",
+		wire.Later: "At 50 %, it rejects new delayed messages.",
+	}
+	for l := range wire.Layout() {
+		info := s.evidence.stream(l.Stream)
+		effect := cmp.Or(effects[l.Stream], "A full stream rejects new messages.")
 		since := s.evidence.since("filling " + info.name)
-		if since.IsZero() || len(findFullStreams(s, c.stream)) > 0 || s.evidence.storage().isSelfLimiting(info.name) {
+		if since.IsZero() || len(findFullStreams(s, l.Stream)) > 0 || s.evidence.storage().isSelfLimiting(info.name) {
 			continue
 		}
 		limit := jobspace.Limit(info.Config.MaxBytes, info.Config.Metadata)
 		out = append(out, Finding{
 			Level: "warn", Code: "stream_filling", Title: info.name + " is nearly full", Since: since, Lasts: true,
-			Detail: fmt.Sprintf("It uses %d %% of its size limit. %s", 100*info.State.Bytes/limit, c.effect),
+			Detail: fmt.Sprintf("It uses %d %% of its size limit. %s", 100*info.State.Bytes/limit, effect),
 			fix:    suggestDoubling(info.name, info.Config.MaxBytes),
 		})
 	}
@@ -130,7 +175,8 @@ func capacityFindings(s *State) (out []Finding) {
 	if len(s.FullStreams) > 0 {
 		out = append(out, summarizeFullStreams(s.FullStreams))
 	}
-	out = append(out, jobCapacityFindings(s)...)
+	out = append(out, fillingFindings(s)...)
+	out = append(out, retentionFindings(s)...)
 	out = append(out, forecastFindings(s)...)
 	return append(out, mailboxFindings(s)...)
 }

@@ -83,6 +83,7 @@ func (s *scene) diagnose(code string) (Check, Finding, *State) {
 	state, err := i.State(s.t.Context())
 	s.must(err)
 	state.Complete(0)
+	wantAgreement(s.t, r, state)
 	public, err := json.Marshal([]any{r, state, scrape(s.sender)})
 	s.must(err)
 	if strings.Contains(string(public), secret) {

@@ -1,6 +1,6 @@
 // Package dashboard serves a web dashboard, a JSON API and Prometheus metrics for a Catga cluster. The dashboard shows
 // membership and failovers, the backlog, throughput and latency of each message kind, jobs, queued messages, dead
-// letters, consumer groups, leaders, schedules and streams, and the results of health checks.
+// letters, consumer groups, leaders, schedules, streams and NATS servers, and the results of health checks.
 //
 //	http.Handle("/cluster/", http.StripPrefix("/cluster", dashboard.Handler(node, dashboard.Config{})))
 //	http.Handle("/metrics", dashboard.Metrics(node))
@@ -27,7 +27,8 @@
 //   - warnings.go: findings and hints about consumer groups, limits, pauses and shared kinds.
 //   - backlogs.go: completes the history of a backlog for the periods in which no node received a message.
 //   - capacity.go: detects and reports full streams and mailboxes.
-//   - doctor.go: health checks and suggested fixes.
+//   - servers.go: the NATS servers and the replicas of the streams, with their findings and metrics.
+//   - doctor.go: suggested fixes and hints. checklist.go: presents the findings as health checks.
 //   - metrics.go: the Prometheus endpoint. Directory prometheus has alert rules and a Grafana dashboard.
 //   - files.go, web: the static files, which need no build step. Directory checks tests them in a browser.
 package dashboard

@@ -120,6 +120,7 @@ func (i *Inspector) copyState() *State {
 	s.Time = i.lastAt.UTC() // even if the data is stale
 	s.Nodes, s.Kinds, s.Events = maps.Clone(s.Nodes), maps.Clone(s.Kinds), slices.Clone(s.Events)
 	s.FullStreams = slices.Clone(s.FullStreams)
+	s.Servers = slices.Clone(s.Servers)
 	return &s
 }
 
@@ -169,6 +170,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 	s.FullStreams = i.readFullStreams(ctx, now, s.evidence)
 	s.Events = i.eventLog.collectEvents(ctx, i.node, now, v, o, s.Nodes)
 	i.refreshOutlook(ctx, now, s.evidence)
+	i.addServers(s)
 	i.addSuspended(ctx, s)
 	i.last = s
 	return nil

@@ -13,13 +13,17 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// outlookInterval is how often the sizes of the streams are sampled for their trends.
+// outlookInterval is how often the servers and the sizes of the streams are sampled.
 const outlookInterval = 10 * time.Second
+
+// minJobRetention is the effective retention of finished jobs below which a full bucket is a finding, as in alerts.yml.
+const minJobRetention = time.Hour
 
 // outlook is where the storage of the cluster is heading.
 type outlook struct {
 	at          time.Time
 	retention   jobspace.Retention
+	replication capacity.Replication
 	filling     []fillingStream            // replaced and never modified
 	unavailable []string                   // the names of streams; likewise
 	trends      map[string]*capacity.Trend // by stream; for the Inspector only
@@ -34,17 +38,19 @@ type fillingStream struct {
 // refreshOutlook samples the streams if that is due, and adds the result to e.
 func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *evidence) {
 	if now.Sub(i.outlook.at) >= outlookInterval {
-		i.outlook = i.outlook.next(i.capacity().Read(ctx), now)
+		// Read has a short timeout of its own. A sample that ctx had cut short would look healthy.
+		i.outlook = i.outlook.next(i.capacity().Read(context.WithoutCancel(ctx)), now)
 	}
 	for _, s := range i.outlook.filling {
 		i.trackCondition("full soon "+s.NATSName, true, now)
 	}
 	i.trackCondition("unavailable", len(i.outlook.unavailable) > 0, now)
+	i.trackCondition("short retention", i.outlook.retention.Shortened && i.outlook.retention.Effective < minJobRetention, now)
 	e.outlook = i.outlook
 }
 
 func (o outlook) next(r capacity.Report, now time.Time) outlook {
-	next := outlook{at: now, retention: r.JobRetention, trends: map[string]*capacity.Trend{}}
+	next := outlook{at: now, retention: r.JobRetention, replication: r.Replication, trends: map[string]*capacity.Trend{}}
 	maps.Copy(next.trends, o.trends) // A stream that cannot be read for a moment keeps its history.
 	for _, s := range r.Streams {
 		if next.trends[s.Name] == nil {
@@ -113,21 +119,36 @@ func forecastFindings(s *State) (out []Finding) {
 	return out
 }
 
-// checkJobRetention warns if the bucket of jobs is too small for the default retention. That is not a finding, because
-// no work is held up.
-func (c *Check) checkJobRetention(r capacity.Report) {
-	retention := r.JobRetention
-	c.Code, c.Found = "job_retention", "finished jobs are kept for "+formatDuration(retention.Effective)
-	at := slices.IndexFunc(r.Streams, func(s capacity.Stream) bool { return s.Name == wire.Jobs.ShortName() })
-	if !retention.Shortened || at < 0 {
-		return
+// retentionFindings reports a bucket of jobs that is much too small for the default retention.
+func retentionFindings(s *State) []Finding {
+	since := s.evidence.since("short retention")
+	if since.IsZero() {
+		return nil
 	}
-	bucket := r.Streams[at]
-	needed := float64(bucket.Usable) * float64(jobrecord.FinalRetention) / float64(retention.Effective)
-	c.Level = "warn"
+	c := describeJobRetention(s)
+	return []Finding{{
+		Level: "warn", Code: c.Code, Title: "Finished jobs are removed early", Since: since, Lasts: true,
+		Detail: c.Found + " " + c.Why, fix: c.Fix,
+	}}
+}
+
+// describeJobRetention returns a hint if the bucket of jobs is too small for the default retention.
+func describeJobRetention(s *State) Check {
+	retention, bucket := s.evidence.storage().retention, s.evidence.stream(wire.Jobs)
+	if retention.Effective <= 0 {
+		return Check{}
+	}
+	c := Check{Code: "job_retention", Found: "finished jobs are kept for " + formatDuration(retention.Effective)}
+	if !retention.Shortened {
+		return c
+	}
 	c.Found = fmt.Sprintf("The effective retention of finished jobs is %s instead of 24 hours, because %s is nearly full.",
-		formatDuration(retention.Effective), bucket.NATSName)
+		formatDuration(retention.Effective), wire.Cluster(s.Cluster).Stream(wire.Jobs))
 	c.Why = "The result of an older job is gone, and starting its ID again runs it again."
-	c.Fix = fmt.Sprintf("# At the current rate, 24 hours need about %.1f GiB. This doubles the limit:\n%s",
-		needed/(1<<30), suggestDoubling(bucket.Name, bucket.MaxBytes))
+	if usable := bucket.usableBytes(wire.Jobs); usable > 0 {
+		needed := float64(usable) * float64(jobrecord.FinalRetention) / float64(retention.Effective)
+		c.Fix = fmt.Sprintf("# At the current rate, 24 hours need about %.1f GiB. This doubles the limit:\n%s",
+			needed/(1<<30), suggestDoubling(wire.Jobs.ShortName(), bucket.Config.MaxBytes))
+	}
+	return c
 }

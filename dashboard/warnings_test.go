@@ -33,11 +33,8 @@ func TestGroupIsWarnedBeforeItLosesEventsBySize(t *testing.T) {
 		check, _, state = s.diagnose("group_lost")
 		s.wantText(check.Found+scrape(s.sender), "up to 3 events", `catga_group_lost_events{group="billing",kind="billing.on.job"} 3`)
 		// EVENTS is full by design.
-		all, err := Inspect(s.sender).readStreams(s.t.Context())
-		s.must(err)
-		var capacity Check
-		if capacity.checkCapacity(all); capacity.Level != "" || len(state.FullStreams) > 0 {
-			s.t.Errorf("the capacity check is %+v, and the full streams are %+v", capacity, state.FullStreams)
+		if got := codes(state); strings.Contains(got, "stream_f") {
+			s.t.Errorf("after the loss, the findings are %s", got)
 		}
 	})
 }

@@ -112,13 +112,31 @@ func newGroupGauges(gauge gaugeFactory) overviewObserver {
 	}
 }
 
+func newServerGauges(gauge gaugeFactory) func(metric.Observer, capacity.Replication) {
+	state := gauge("catga.server.state", "{server}", "1 for the state of a NATS server: up, lagging, stalled (usually full) or down.")
+	wanted := gauge("catga.stream.replicas", "{replica}", "Replicas that a stream is configured with.")
+	current := gauge("catga.stream.current_replicas", "{replica}", "Replicas of a stream that are up to date.")
+	return func(o metric.Observer, r capacity.Replication) {
+		for _, s := range r.Servers {
+			o.ObserveFloat64(state, 1, metric.WithAttributes(attribute.String("server", s.Name), attribute.String("state", string(s.State))))
+		}
+		for _, s := range r.Streams {
+			stream := metric.WithAttributes(attribute.String("stream", s.Name))
+			o.ObserveFloat64(wanted, float64(s.Wanted), stream)
+			o.ObserveFloat64(current, float64(s.Current), stream)
+		}
+	}
+}
+
 func newStorageGauges(gauge gaugeFactory) func(metric.Observer, capacity.Report, cluster.Overview) {
 	size := gauge("catga.stream.size", "By", "Size of a stream that rejects writes when it is full.")
 	limit := gauge("catga.stream.limit", "By", "Size at which a stream is full.")
 	retention := gauge("catga.jobs.retention", "s", "Effective retention of finished jobs; absent without jobs.")
 	full := gauge("catga.storage.full", "{account}", "1 if NATS refuses writes because the account or the server is full.")
 	unavailable := gauge("catga.stream.unavailable", "{stream}", "1 for a stream that is missing or has no quorum; absent otherwise.")
+	observeServers := newServerGauges(gauge)
 	return func(o metric.Observer, r capacity.Report, work cluster.Overview) {
+		observeServers(o, r.Replication)
 		o.ObserveFloat64(full, boolToFloat(!work.StorageFullSince.IsZero()))
 		for _, s := range r.Unavailable {
 			o.ObserveFloat64(unavailable, 1, metric.WithAttributes(attribute.String("stream", s.Name)))

@@ -58,6 +58,7 @@ func TestGaugesOfLanesGroupsAndPauses(t *testing.T) {
 		for name, want := range map[string]int{
 			"catga.queue.held" + "kind-rate": 1, "catga.lanes.active": 1, "catga.lanes.largest_backlog": 2,
 			"catga.group.lag": 3, "catga.group.oldest": 10, "catga.group.readable": 1, "catga.queue.paused": 10,
+			"catga.server.state": 1,
 		} {
 			if int(sums[name]) != want {
 				t.Errorf("%s is %v, want %d", name, sums[name], want)

@@ -123,7 +123,7 @@ unreachable, or the cluster does not exist.`,
 	}
 	add("see", "Inspect:",
 		newStatus(t), newDoctor(t), newTop(t), newNodes(t), newWork(t), newLimits(t), newOwners(t), newEvents(t),
-		newTopics(t), newState(t), newUI(t))
+		newTopics(t), newState(t), newServers(t), newUI(t))
 	add("repair", "Manage:", newJobs(t), newQueue(t), newDead(t), newGroups(t), newSchedules(t), newStreams(t),
 		newPause(t, "pause"), newPause(t, "resume"))
 	add("messages", "Messages:", newSend(t), newPublish(t), newCall(t))

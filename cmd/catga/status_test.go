@@ -12,7 +12,7 @@ import (
 func TestAllIsFine(t *testing.T) {
 	s := newShop(t)
 	s.want(t, 0, `^Everything is fine.\n2 of 2 nodes up`, "status")
-	s.want(t, 0, `ok Connection .*\nok Streams `, "doctor")
+	s.want(t, 0, `(?s)ok Connection .*\nok Streams .*\nok Servers +1 NATS server up`, "doctor")
 	s.want(t, 0, `orders-1 +up .*\norders-2 +up `, "nodes")
 	s.want(t, 0, `orders-1  up(.*\n)+price.get`, "nodes", "orders-1")
 	s.want(t, 0, `2 idle kinds not shown`, "work")

@@ -90,6 +90,26 @@ groups:
         annotations:
           summary: "{{ $labels.kind }} may be running despite its persistent pause."
           description: "Run catga status to see the nodes. Upgrade them, or run catga pause {{ $labels.kind }}."
+      # A silent server is reported after 10 s. The delay outlasts a quick restart.
+      - alert: CatgaServerDown
+        expr: max by (server) (catga_server_state{state="down"}) > 0
+        for: 30s
+        annotations:
+          summary: "The NATS server {{ $labels.server }} is down."
+          description: "Start it before another server fails. If it is lost, replace it and run catga remove {{ $labels.server }}."
+      - alert: CatgaServerBehind
+        expr: max by (server) (catga_server_state{state=~"lagging|stalled"}) > 0
+        for: 30s
+        annotations:
+          summary: "The NATS server {{ $labels.server }} is lagging or full."
+          description: "Run catga doctor, and check the server's storage. Stop no other server until it has caught up."
+      # One failed server affects every stream, so this rule counts them.
+      - alert: CatgaStreamsDegraded
+        expr: count(max by (stream) (catga_stream_replicas - catga_stream_current_replicas) > 0)
+        for: 30s
+        annotations:
+          summary: "{{ $value }} streams have too few current replicas."
+          description: "Run catga servers. Repair the servers that are not up, or add a server if one was removed."
       - alert: CatgaStreamUnavailable
         expr: max by (stream) (catga_stream_unavailable) > 0
         for: 1m

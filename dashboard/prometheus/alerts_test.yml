@@ -156,6 +156,28 @@ tests:
     promql_expr_test:
       - {eval_time: 2m, expr: *firing}
       - {eval_time: 4m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaStreamUnavailable",stream="jobs"}', value: 1}]}
+  - name: a server is down, and then catches up
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_server_state{server="nats-1",state="up"}', values: 1x10}
+      - {series: 'catga_server_state{server="nats-3",state="down"}', values: _ 1 1 stale}
+      - {series: 'catga_server_state{server="nats-3",state="lagging"}', values: _ _ _ 1 1 stale}
+      - {series: 'catga_stream_replicas{stream="work"}', values: 3x10}
+      - {series: 'catga_stream_current_replicas{stream="work"}', values: 3 2 2 2 2 3}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing}
+      - eval_time: 2m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="CatgaServerDown",server="nats-3"}', value: 1}
+          - {labels: '{alertname="CatgaStreamsDegraded"}', value: 1}
+      - eval_time: 4m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="CatgaServerBehind",server="nats-3"}', value: 1}
+          - {labels: '{alertname="CatgaStreamsDegraded"}', value: 1}
+      - {eval_time: 5m, expr: *firing}
   - name: the account is full
     interval: 1m
     input_series:

@@ -20,6 +20,8 @@ function format(v, units, exact) {
   return `${exact ? v / size : +(v / size).toFixed(1)} ${name}`.trim();
 }
 
+export const size = bytes => format(bytes, sizeUnits);
+
 function parse(text, units, label) {
   if (text.trim().toLowerCase() === "unlimited") return -1;
   const [, number, name] = /^\s*(\d+(?:\.\d+)?)\s*([a-z]*)\s*$/i.exec(text) ?? [];

@@ -1,10 +1,11 @@
-// Package capacity reports how full the streams of a cluster are, and estimates when they will be full. The dashboard and
-// both kinds of metrics use it, so that they agree.
+// Package capacity reports how full the streams of a cluster are, when they will be full, and how healthy their servers
+// and replicas are. The dashboard and both kinds of metrics use it, so that they agree.
 package capacity
 
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,9 @@ import (
 
 // readTimeout is short, so that a stream without a leader does not delay the report about the others.
 const readTimeout = time.Second
+
+// recheckDelay is how long a replica gets to absorb a burst of writes before it counts as lagging.
+const recheckDelay = 300 * time.Millisecond
 
 // Stream describes a stream that rejects new messages when it is full.
 type Stream struct {
@@ -42,6 +46,7 @@ type Report struct {
 	Unavailable []Stream
 	// JobRetention is zero if the cluster has no jobs.
 	JobRetention jobspace.Retention
+	Replication  Replication
 }
 
 // Usable returns the size from which a stream rejects new messages. It is not positive if the stream has no limit, or
@@ -85,18 +90,27 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 	for l := range wire.Layout() {
 		read(m.cluster.Stream(l.Stream))
 	}
+	collectServers := pingServers(limited, m.nc)
 	stores, _ := provision.StateStreams(limited, m.nc, m.cluster) // A figure that is missing does not look healthy.
 	for _, name := range stores {
 		read(name)
 	}
 	r.JobRetention, _ = m.jobs.ReadRetention(limited) // A figure that is missing does not look healthy.
 	pending.Wait()
+	var placed []reading
 	for _, one := range all {
+		if one.info != nil {
+			placed = append(placed, *one)
+		}
 		if one.Usable > 0 {
 			r.Streams = append(r.Streams, one.Stream)
 		} else if one.isUnavailable && ctx.Err() == nil { // A caller that gives up says nothing about the stream.
 			r.Unavailable = append(r.Unavailable, one.Stream)
 		}
+	}
+	r.Replication = judgeReplication(placed, collectServers(listHosts(placed)))
+	if len(r.Unavailable) > 0 {
+		r.Replication.Tolerates = 0
 	}
 	return r
 }
@@ -105,6 +119,7 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 type reading struct {
 	Stream
 	isUnavailable bool
+	info          *jetstream.StreamInfo // with a Cluster; nil unless the stream was read and belongs to this cluster
 }
 
 func (m *Monitor) readStream(ctx context.Context, name string) reading {
@@ -119,7 +134,7 @@ func (m *Monitor) readStream(ctx context.Context, name string) reading {
 	info, err := read.CurrentInfo(ctx, js, name)
 	if err != nil {
 		isUnused := errors.Is(err, jetstream.ErrStreamNotFound) && (layout.OnDemand || named.Store != "")
-		return reading{s, !isUnused && !errors.Is(err, natsio.ErrDenied)}
+		return reading{Stream: s, isUnavailable: !isUnused && !errors.Is(err, natsio.ErrDenied)}
 	}
 	c := info.Config
 	s.Bytes = int64(info.State.Bytes)
@@ -127,5 +142,13 @@ func (m *Monitor) readStream(ctx context.Context, name string) reading {
 	s.Usable = Usable(layout.Stream, c.Discard == jetstream.DiscardNew, c.MaxBytes, c.Metadata)
 	s.Oldest = info.State.FirstTime
 	s.Newest = info.State.LastTime
-	return reading{Stream: s}
+	if info.Cluster == nil || !provision.BelongsTo(m.cluster, c) {
+		return reading{Stream: s}
+	}
+	if slices.ContainsFunc(info.Cluster.Replicas, mayBeMomentary) && natsio.Sleep(ctx, recheckDelay) {
+		if later, err := read.CurrentInfo(ctx, js, name); err == nil && later.Cluster != nil {
+			info = later
+		}
+	}
+	return reading{Stream: s, info: info}
 }

@@ -91,7 +91,7 @@ func ReadReplication(ctx context.Context, nc *nats.Conn, c wire.Cluster, stores 
 	var all sync.WaitGroup
 	for _, name := range readableStreams(ctx, nc, slices.Compact(slices.Sorted(slices.Values(names)))) {
 		all.Go(func() {
-			if s, err := read.PeekInfo(ctx, js, name); err == nil && belongsTo(c, s.Config) {
+			if s, err := read.PeekInfo(ctx, js, name); err == nil && BelongsTo(c, s.Config) {
 				mu.Lock()
 				defer mu.Unlock()
 				found[name] = s.Config.Replicas
@@ -102,8 +102,8 @@ func ReadReplication(ctx context.Context, nc *nats.Conn, c wire.Cluster, stores 
 	return found
 }
 
-// belongsTo tells the state stores of c from those of a cluster whose name begins with that of c.
-func belongsTo(c wire.Cluster, config jetstream.StreamConfig) bool {
+// BelongsTo tells the state stores of c from those of a cluster whose name begins with that of c.
+func BelongsTo(c wire.Cluster, config jetstream.StreamConfig) bool {
 	s, _ := c.LookupStream(config.Name)
 	return s.Store == "" || config.RePublish != nil && config.RePublish.Destination == c.StateFeedSubject(s.Store, ">")
 }

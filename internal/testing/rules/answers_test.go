@@ -18,7 +18,7 @@ var unconfirmedUsers = map[string]string{
 	"admin.backUpAll":                     "it lists a whole account, for which no stream's lease can stand in",
 	"admin.replicateAll":                  "it lists a whole account, and its updates fail without a quorum",
 	"clock.Sync":                          "it uses only the timestamp of the answer",
-	"dashboard.Inspector.readStream":      "it examines the Raft group itself",
+	"dashboard.Inspector.readStream":      "it reads sizes for a warning, and package capacity confirms the stream",
 	"jobs.poller.pollBatch":               "it polls",
 	"jobsearch.Search.openWindow":         "the records are read where the index is missing",
 	"keys.Keys.superviseUnserved":         "it polls",

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+// startEmbeddedServers starts m1, m2 and m3 with a token for clients and a password for the operator.
+func startEmbeddedServers(t *testing.T) []*embedded.Server {
+	t.Helper()
+	peers := natstest.Addrs(t, 3)
+	servers, errs := make([]*embedded.Server, 3), make([]error, 3)
+	var starting sync.WaitGroup
+	for i := range servers {
+		cfg := embedded.Config{
+			Name: fmt.Sprint("m", i+1), Dir: t.TempDir(), Token: "for-clients",
+			Cluster: embedded.Cluster{Name: "shop", Addr: peers[i], Peers: peers, OperatorPassword: "for-operators"},
+		}
+		starting.Go(func() {
+			if servers[i], errs[i] = embedded.Start(t.Context(), cfg); errs[i] == nil {
+				t.Cleanup(func() { _ = servers[i].Close() })
+			}
+		})
+	}
+	starting.Wait()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+	return servers
+}
+
+func TestOperatorSeesAndRemovesALostEmbeddedServer(t *testing.T) {
+	natstest.Scenario(t)
+	servers := startEmbeddedServers(t)
+	operator := &shop{url: servers[0].ClientURL()}
+	client := &shop{
+		url: strings.Replace(operator.url, "//", "//for-clients@", 1), srv: servers[0],
+		nodes: map[string]*cluster.Node{}, conns: map[string]*nats.Conn{},
+	}
+	client.join(t, "orders-1", nil)
+	client.eventually(t, `(?s)m1 +up +2\..*m2 +up +2\..*m3 +up +2\..*would survive 1 server failure`, "servers")
+	client.eventually(t, `Everything is fine`, "status")
+
+	if err := servers[2].Close(); err != nil {
+		t.Fatal(err)
+	}
+	client.eventually(t, `x NATS server m3 is down`, "status")
+	client.eventually(t, `(?s)x NATS server m3 is down.*catga remove m3\n`, "doctor")
+	client.eventually(t, `(?s)m3 +down.*would not survive`, "servers")
+
+	client.want(t, 2, `operator's credentials`, "remove", "m3", "--yes")
+	operator.want(t, 3, `(?i)authorization`, "remove", "m3", "--yes", "--user", "operator", "--password", "for-clients")
+	t.Setenv("NATS_USER", "operator")
+	t.Setenv("NATS_PASSWORD", "for-operators")
+	operator.want(t, 0, `m3 +lost`, "remove")
+	operator.want(t, 2, `m2 is connected`, "remove", "m2", "--yes")
+	operator.want(t, 0, `m2 +up.*\n$`, "remove", "m3", "--yes")
+	t.Setenv("NATS_USER", "")
+	t.Setenv("NATS_PASSWORD", "")
+	client.eventually(t, `^! Too few current replicas`, "status")
+}
+
+func TestOperatorSeesAndRemovesACrashedExternalServer(t *testing.T) {
+	natstest.Slow(t)
+	servers := natstest.StartCluster(t, 3, natstest.ConfigText(`
+		accounts {
+			SHOP: { jetstream: enabled, users: [{user: shop, password: pw}] }
+			OPS: { users: [{user: admin, password: pw}] }
+		}
+		system_account: OPS
+		no_auth_user: shop`)).Servers
+	s := &shop{url: servers[0].URL()}
+	n, err := cluster.New(natstest.Dial(t, s.url), cluster.Config{Cluster: "shop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = n.Close() }()
+	if err := n.Join(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	lost := servers[2]
+	lost.Kill()
+	s.eventually(t, `NATS server `+lost.Name()+` is down`, "status")
+	if left := document[[]server](t, s, 0, "remove", lost.Name(), "--yes", "--user", "admin", "--password", "pw"); len(left) != 2 {
+		t.Errorf("the servers are %+v", left)
+	}
+}

@@ -1,0 +1,93 @@
+package dashboard
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// This file presents the findings of a State as the doctor's checks, and makes no judgment of its own. It has no clock
+// and does no I/O.
+
+// namedCheck is a check with a stable name, which scripts match on. It passes unless there is a finding with one of its
+// codes.
+type namedCheck struct {
+	name, title string
+	codes       []string
+	passed      Check // its texts if it passes; without any, it does not apply
+}
+
+func listNamedChecks(s *State) []namedCheck {
+	return []namedCheck{
+		{"Streams", "", []string{"stream_unavailable"}, describeStreams(s)},
+		{"Servers", "", []string{"server_down", "server_stalled", "server_lagging"}, describeServers(s)},
+		{"Copies", "Replicas", []string{"stream_degraded", "stream_underreplicated"}, describeReplicas(s)},
+		{"Room", "Capacity", []string{"storage_full", "stream_full", "stream_filling", "stream_full_soon"}, describeCapacity(s)},
+		{"Job retention", "", []string{"job_retention"}, describeJobRetention(s)},
+		{"Nodes answer", "Node responses", []string{"node_silent"}, describeResponses(s)},
+	}
+}
+
+// checksOfFindings returns a failed check for each finding, and the named checks that have passed.
+func checksOfFindings(s *State, groups []Group) (checks []Check) {
+	for _, f := range s.Findings {
+		checks = append(checks, Check{
+			Name: f.Title, Level: f.Level, Found: f.Detail, Fix: suggestFix(f, s, groups),
+			Code: f.Code, Node: f.Node, Kind: f.Kind, Cause: f.Cause, Server: f.Server,
+		})
+	}
+	for _, named := range listNamedChecks(s) {
+		at := slices.IndexFunc(s.Findings, func(f Finding) bool { return slices.Contains(named.codes, f.Code) })
+		if at >= 0 {
+			checks[at].Name, checks[at].Title = named.name, s.Findings[at].Title
+		} else if c := named.passed; c.Found != "" && s.StaleSince.IsZero() {
+			c.Name, c.Title = named.name, named.title
+			c.Level = "ok"
+			checks = append(checks, c)
+		}
+	}
+	return checks
+}
+
+func describeStreams(s *State) Check {
+	return Check{Found: fmt.Sprintf("all %d exist and have a leader", len(s.evidence.storage().replication.Streams))}
+}
+
+func describeServers(s *State) Check {
+	return Check{Found: fmt.Sprintf("%s up, of which %d can fail", formatCount(len(s.Servers), "NATS server"), s.ToleratedFailures)}
+}
+
+func describeReplicas(s *State) Check {
+	_, replicas := findUnderreplicated(s.evidence.storage().replication)
+	return Check{Found: formatCount(replicas, "replica") + " per stream, all up to date"}
+}
+
+func describeCapacity(s *State) Check {
+	most := 0.0
+	for l := range wire.Layout() {
+		if info := s.evidence.stream(l.Stream); info.usableBytes(l.Stream) > 0 {
+			most = max(most, float64(info.State.Bytes)/float64(info.Config.MaxBytes))
+		}
+	}
+	return Check{Found: fmt.Sprintf("the fullest stream uses %.0f %% of its size limit", 100*most)}
+}
+
+// describeResponses returns a hint if some nodes are too old to report statistics.
+func describeResponses(s *State) Check {
+	o := s.evidence.all()
+	old := slices.DeleteFunc(slices.Sorted(maps.Keys(o.Silent)), func(id string) bool {
+		return !errors.Is(o.Silent[id], cluster.ErrNoHandler)
+	})
+	if len(old) == 0 {
+		return Check{Found: formatCount(len(o.Reports), "node") + " responded within a second"}
+	}
+	return Check{
+		Found: joinWithAnd(truncateList(old, 5, "more")) + " run an older version of Catga, which reports no statistics.",
+		Why:   "Their work is missing from rates and latencies.",
+		Fix:   "# Upgrade these nodes.\ncatga nodes",
+	}
+}

@@ -1,0 +1,145 @@
+package dashboard
+
+import (
+	"fmt"
+
+	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/natsio/provision"
+)
+
+// Server describes a NATS server. Its figures cover the streams and buckets of this cluster, because NATS shows the total
+// usage and the storage limit of a server only to the system account.
+type Server struct {
+	// Name is the server's name, or its peer ID if it has been down since the other servers started.
+	Name string `json:"name"`
+	// State is up, lagging, stalled or down. A stalled server is running but has stopped replicating, usually because
+	// it is full. Without the permission to publish to $SYS.REQ.ACCOUNT.PING.STATZ, it can appear to be down.
+	State string `json:"state"`
+	// Version is the version of nats-server. It is empty if the server is down, and needs the same permission.
+	Version       string `json:"version,omitempty"`
+	Leads         int    `json:"leads"`          // streams of which it is the leader
+	Replicas      int    `json:"replicas"`       // streams that are assigned to it
+	Current       int    `json:"current"`        // how many of those are up to date on it
+	Bytes         int64  `json:"bytes"`          // the size of those streams
+	ReservedBytes int64  `json:"reserved_bytes"` // the sum of their size limits
+}
+
+// recommendedReplicas is the smallest number of replicas that survives the failure of a server.
+const recommendedReplicas = 3
+
+// addServers adds the servers of the latest outlook to s.
+func (i *Inspector) addServers(s *State) {
+	r := i.outlook.replication
+	s.ToleratedFailures = r.Tolerates
+	for _, one := range r.Servers {
+		s.Servers = append(s.Servers, Server{
+			Name: one.Name, State: string(one.State), Version: one.Version,
+			Leads: one.Leads, Replicas: one.Replicas, Current: one.Current, Bytes: one.Bytes, ReservedBytes: one.Reserved,
+		})
+		i.trackCondition("server "+one.Name, one.State != capacity.Up, i.outlook.at.Add(-one.Silence))
+	}
+	underreplicated, _ := findUnderreplicated(r)
+	i.trackCondition("degraded", len(describeDegraded(r)) > 0, s.Time)
+	i.trackCondition("underreplicated", len(underreplicated) > 0, s.Time)
+}
+
+// serverFindings reports the servers that are not healthy.
+func serverFindings(s *State) (out []Finding) {
+	r := s.evidence.storage().replication
+	risk := "The cluster would not survive the failure of another server."
+	if r.Tolerates > 0 {
+		risk = "The cluster would survive " + formatCount(r.Tolerates, "more server failure") + "."
+	}
+	for _, server := range r.Servers {
+		f := Finding{Level: "bad", Server: server.Name, Since: s.evidence.since("server " + server.Name), Lasts: true}
+		switch server.State {
+		case capacity.Up:
+			continue
+		case capacity.Down:
+			f.Code, f.Title = "server_down", "is down"
+			f.Detail = "The other servers get no response from it."
+			f.fix = "# Start it, or check its network and storage. If it is lost forever, start a replacement, and then:\n" +
+				"catga remove " + server.Name
+		case capacity.Stalled:
+			f.Code, f.Title = "server_stalled", "is full or stalled"
+			f.Detail = "It is running but has stopped replicating, which a server does when it is out of storage."
+			f.fix = "# Check its log. Free some disk space or raise its storage limit, and restart it.\ncatga servers"
+		case capacity.Lagging:
+			f.Level = "warn"
+			f.Code, f.Title = "server_lagging", "is lagging"
+			f.Detail = fmt.Sprintf("It is behind in %d of %s.", server.Replicas-server.Current, formatCount(server.Replicas, "stream"))
+			f.fix = "# Stop no other server until it has caught up. If it does not, check its disk, CPU and network.\ncatga servers"
+		}
+		f.Title = "NATS server " + server.Name + " " + f.Title
+		f.Detail += " " + risk
+		out = append(out, f)
+	}
+	return out
+}
+
+// replicaFindings reports the streams that have, or are configured with, too few replicas.
+func replicaFindings(s *State) (out []Finding) {
+	r := s.evidence.storage().replication
+	if degraded := describeDegraded(r); len(degraded) > 0 {
+		out = append(out, Finding{
+			Level: "warn", Code: "stream_degraded", Since: s.evidence.since("degraded"), Lasts: true,
+			Title:  "Too few current replicas in " + formatCount(len(degraded), "stream"),
+			Detail: joinWithAnd(truncateList(degraded, 2, "more")) + ". A stream needs more than half of its replicas.",
+			fix:    "# Repair the servers that are not up, or add a server if one was removed:\ncatga servers",
+		})
+	}
+	if names, wanted := findUnderreplicated(r); len(names) > 0 {
+		out = append(out, Finding{
+			Level: "warn", Code: "stream_underreplicated", Since: s.evidence.since("underreplicated"), Lasts: true,
+			Title: fmt.Sprintf("Fewer than %d replicas configured in %s", wanted, formatCount(len(names), "stream")),
+			Detail: joinWithAnd(truncateList(names, 3, "more")) +
+				" can become unavailable, or lose data, in a failure that more replicas would survive.",
+			fix: fmt.Sprint("catga replicate ", wanted),
+		})
+	}
+	return out
+}
+
+// describeDegraded lists the streams that have fewer current replicas than they are configured with.
+func describeDegraded(r capacity.Replication) (streams []string) {
+	for _, s := range r.Streams {
+		if s.Current < s.Wanted {
+			streams = append(streams, fmt.Sprintf("%s (%d of %d)", s.NATSName, s.Current, s.Wanted))
+		}
+	}
+	return streams
+}
+
+// findUnderreplicated returns the streams that are configured with fewer replicas than most others, or with only one
+// although there are enough servers. wanted is the number that they should have.
+func findUnderreplicated(r capacity.Replication) (names []string, wanted int) {
+	configured := provision.Replication{}
+	for _, s := range r.Streams {
+		configured[s.NATSName] = s.Wanted
+	}
+	wanted = configured.Usual()
+	if wanted == 1 && len(r.Servers) >= recommendedReplicas {
+		wanted = recommendedReplicas
+	}
+	for _, s := range r.Streams {
+		if s.Wanted < wanted {
+			names = append(names, s.NATSName)
+		}
+	}
+	return names, wanted
+}
+
+func (m *metrics) writeServerMetrics(r capacity.Replication) {
+	m.writeFamily("catga_server_state", "gauge", "1 for the state of a NATS server: up, lagging, stalled (usually full) or down.")
+	for _, s := range r.Servers {
+		m.writeSample("catga_server_state", 1, "server", s.Name, "state", string(s.State))
+	}
+	m.writeFamily("catga_stream_replicas", "gauge", "Replicas that a stream is configured with.")
+	for _, s := range r.Streams {
+		m.writeSample("catga_stream_replicas", float64(s.Wanted), "stream", s.Name)
+	}
+	m.writeFamily("catga_stream_current_replicas", "gauge", "Replicas of a stream that are up to date.")
+	for _, s := range r.Streams {
+		m.writeSample("catga_stream_current_replicas", float64(s.Current), "stream", s.Name)
+	}
+}

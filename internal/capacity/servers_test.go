@@ -1,0 +1,72 @@
+package capacity
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// describeStream returns a stream with three replicas that the server a has led for a term.
+func describeStream(term time.Duration, followers ...*jetstream.PeerInfo) reading {
+	elected := time.Unix(1e9, 0)
+	healthy := &jetstream.PeerInfo{Name: "b", Current: true, Active: time.Millisecond}
+	return reading{info: &jetstream.StreamInfo{
+		Config: jetstream.StreamConfig{Replicas: 3}, TimeStamp: elected.Add(term),
+		Cluster: &jetstream.ClusterInfo{Name: "shop", Leader: "a", LeaderSince: &elected, Replicas: append(followers, healthy)},
+	}}
+}
+
+func TestStateOfAServer(t *testing.T) {
+	type peer = jetstream.PeerInfo
+	for _, c := range []struct {
+		name      string
+		follower  peer
+		term      time.Duration
+		isRunning bool
+		want      ServerState
+	}{
+		{"idle", peer{Current: true, Active: time.Second}, time.Hour, true, Up},
+		{"may not be pinged", peer{Current: true, Active: time.Second}, time.Hour, false, Up},
+		{"slowest under load", peer{Active: time.Millisecond, Lag: 40}, time.Hour, true, Up},
+		{"just after an election", peer{Active: time.Minute}, time.Millisecond, true, Up},
+		{"just restarted", peer{Offline: true, Active: time.Second}, time.Hour, true, Up},
+		{"catching up", peer{Active: time.Millisecond, Lag: 50_000}, time.Hour, true, Lagging},
+		{"being added", peer{Pending: true}, time.Hour, true, Lagging},
+		{"full", peer{Active: 11 * time.Second}, time.Hour, true, Stalled},
+		{"crashed", peer{Active: 11 * time.Second}, time.Hour, false, Down},
+		{"crashed before the election", peer{}, 11 * time.Second, false, Down},
+		{"shut down", peer{Offline: true, Current: true, Active: time.Second}, time.Hour, false, Down},
+	} {
+		c.follower.Name = "c"
+		running := map[string]identity{}
+		if c.isRunning {
+			running["c"] = identity{Name: "c"}
+		}
+		spare := 0
+		if c.want == Up {
+			spare = 1
+		}
+		r := judgeReplication([]reading{describeStream(c.term, &c.follower)}, running)
+		if r.Servers[2].State != c.want || r.Tolerates != spare || r.Streams[0].Current != 2+spare {
+			t.Errorf("%s: got %+v, want %s", c.name, r, c.want)
+		}
+	}
+}
+
+func TestServerWithAnUnknownNameHasItsPeerID(t *testing.T) {
+	lost := &jetstream.PeerInfo{Name: "Server name unknown at this time (peerID: yrzKKRBu)", Offline: true}
+	if s := judgeReplication([]reading{describeStream(time.Hour, lost)}, nil).Servers[2]; s.Name != "yrzKKRBu" || s.State != Down {
+		t.Errorf("got %+v", s)
+	}
+}
+
+func TestServerWithoutReplicasAddsNoTolerance(t *testing.T) {
+	r := judgeReplication([]reading{describeStream(time.Hour)}, map[string]identity{
+		"new":    {Cluster: "shop", JetStream: true},
+		"remote": {Cluster: "bank", JetStream: true},
+	})
+	if len(r.Servers) != 3 || r.Servers[2].Name != "new" || r.Tolerates != 0 {
+		t.Errorf("got %+v", r)
+	}
+}
