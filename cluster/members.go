@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/kvregistry"
 )
 
@@ -75,6 +76,30 @@ func (n *Node) SetMetadata(ctx context.Context, metadata map[string]string) erro
 		return prefixError(fmt.Errorf("set metadata: %w", err))
 	}
 	return prefixError(reg.SetMetadata(ctx, metadata))
+}
+
+// Retire declares that an offline node will not return, and applies a policy to its mailbox: [MailReroute] or
+// [MailDeadLetter]. Sends to the node then fail with [ErrNoMember], and monitoring stops reporting it as lost. It stays
+// in View.Offline, with Member.Retired set, for another Config.Forget.
+//
+// Retire returns once the decision is stored. A member that has handlers moves the messages within seconds, and moves
+// retries and delayed messages within a minute after they fall due. As with any policy, a message that a selector has
+// routed goes to another matching node.
+//
+// The node may return at any moment, and no message is lost if it does. If it joins first, the error wraps
+// [ErrNotOffline]. If it joins later, it is an ordinary member again and receives the messages that have not been moved.
+//
+// Retire is idempotent. An observer may call it, with the [Permissions] of a node. The error wraps ErrNoMember if the ID
+// is unknown.
+func (n *Node) Retire(ctx context.Context, id string, mail MailPolicy) error {
+	reg, err := n.activeRegistry()
+	if mail != MailReroute && mail != MailDeadLetter {
+		err = outcome.Invalid(fmt.Errorf("the mail policy is %.40q: use %q or %q", mail, MailReroute, MailDeadLetter))
+	}
+	if err != nil {
+		return prefixError(fmt.Errorf("retire: %w", err))
+	}
+	return prefixError(reg.Retire(ctx, id, string(mail)))
 }
 
 // activeRegistry returns the registry unless the node has not started joining or is closed. It also succeeds during

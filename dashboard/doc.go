@@ -17,7 +17,7 @@
 //
 //   - handler.go, deadletters.go: the API routes and authorization. proxy.go: mount points, proxies and CSRF.
 //   - manage.go: the routes that need an [Inspector], and their query parameters. They are implemented in jobs.go,
-//     queued.go, pause.go, subscriptions.go and streams.go. flow.go: the lanes and keys of a kind.
+//     queued.go, pause.go, retire.go, subscriptions.go and streams.go. flow.go: the lanes and keys of a kind.
 //   - live.go: the event stream.
 //   - documents.go: the [Source] interface and the JSON documents.
 //   - inspector.go, details.go, owners.go, replay.go: [Inspector], the Source for a real cluster.

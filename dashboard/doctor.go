@@ -90,7 +90,7 @@ func suggestFix(f Finding, s *State, groups []Group) string {
 		if s.Nodes[f.Node].Reason == "hung" {
 			todo = "# The process is hung: kill and restart it"
 		}
-		return todo + ". Its metadata may show where it ran:\ncatga nodes " + f.Node
+		return todo + ". Its metadata may show where it ran:\ncatga nodes " + f.Node + suggestRetiring(f.Node)
 	case "nodes_lost", "no_nodes":
 		return "# Restart the nodes.\ncatga nodes"
 	case "node_silent":

@@ -54,7 +54,7 @@ func (e *eventLog) collectEvents(
 			all = append(all, Event{At: now, What: "draining", Node: m.ID, Text: "is shutting down"})
 		case isDead(n):
 			all = append(all, lostEvent(m, n.Ended, n.Moved))
-		case m.State == cluster.Offline:
+		case m.Reason == cluster.ReasonLeft:
 			all = append(all, Event{At: n.Ended, What: "left", Node: m.ID, Text: "left"})
 		}
 	}

@@ -149,7 +149,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 	}
 	s := &State{Time: now, Cluster: i.node.Cluster(), SeenBy: i.node.ID(), Nodes: map[string]Node{}, Kinds: map[string]Kind{}}
 	for _, m := range slices.Concat(v.Members, v.Offline) {
-		if m.State != cluster.Offline || now.Sub(m.LastSeen) < recentPeriod || o.Mail[m.ID] > 0 {
+		if m.State != cluster.Offline || !m.Retired && now.Sub(m.LastSeen) < recentPeriod || o.Mail[m.ID] > 0 {
 			s.Nodes[m.ID] = i.nodeOf(m, now, o)
 		}
 	}
@@ -205,6 +205,9 @@ func (i *Inspector) nodeOf(m cluster.Member, now time.Time, o cluster.Overview) 
 		return n
 	}
 	n.Reason, n.Ended = string(m.Reason), m.LastSeen.UTC()
+	if m.Retired {
+		n.Reason = reasonRetired
+	}
 	if !m.Marked.IsZero() {
 		n.NoticedMS, n.NoticedBy = m.Marked.Sub(m.LastSeen).Milliseconds(), m.MarkedBy
 	}

@@ -23,9 +23,14 @@ func mailboxFindings(s *State) (out []Finding) {
 		}
 		remedy := "Only that node can handle them, so check whether its handlers hang."
 		if n.State == "offline" {
-			remedy = "The node has shut down. Start it again, or drop them."
+			remedy = "The node has shut down. Start it again, retire it, or drop them."
 			f.Cause = "no-handler"
-			f.fix = "# Start a node with this ID, or remove the messages with catga queue purge:\ncatga queue" + formatFlag("node", id)
+			f.fix = "# Start a node with this ID, or remove the messages with catga queue purge:\ncatga queue" + formatFlag("node", id) +
+				suggestRetiring(id)
+		}
+		if n.Reason == reasonRetired {
+			remedy = "The node was retired. Moving them takes a running node with handlers, and space in the streams."
+			f.fix = "catga nodes\ncatga streams"
 		}
 		switch {
 		case n.Mail == 0, isDead(n):

@@ -62,6 +62,7 @@ func (h *handler) addManagementRoutes(add func(pattern string, need Action, f ro
 	handle("POST schedules/trigger", Run, h.triggerSchedule)
 	handle("GET streams", Read, h.serveStreams)
 	handle("POST streams/{name}", Configure, h.updateStream)
+	handle("POST nodes/{id}/retire", Retire, h.retireNode)
 }
 
 // operationPrefix matches the start of an error, such as "jobs: retry: ", which tells a viewer nothing.

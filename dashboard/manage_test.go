@@ -94,7 +94,7 @@ var optInRoutes = map[string]Action{
 	"job/retry": Run, "job/cancel": Discard, "job/delete": Discard, "job/signal": Signal, "queued/run": Run,
 	"queued/drop": Discard, "queued/purge": Discard, "queued/dead-letter": Discard,
 	"groups/rewind": Seek, "groups/skip": Seek,
-	"schedules/trigger": Run, "streams/dead": Configure,
+	"schedules/trigger": Run, "streams/dead": Configure, "nodes/nobody/retire": Retire,
 }
 
 func TestActionsNeedEnableAndAuthorize(t *testing.T) {

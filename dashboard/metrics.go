@@ -125,7 +125,7 @@ func (m *metrics) writeClusterMetrics(v cluster.View, o cluster.Overview, now ti
 		states[map[bool]string{true: "up", false: "leaving"}[one.State == cluster.Online]]++
 	}
 	for _, one := range v.Offline {
-		if one.Reason != cluster.ReasonLeft && now.Sub(one.LastSeen) < recentPeriod {
+		if one.Reason != cluster.ReasonLeft && !one.Retired && now.Sub(one.LastSeen) < recentPeriod {
 			states["lost"]++
 		}
 	}

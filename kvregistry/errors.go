@@ -26,6 +26,10 @@ var (
 	ErrJoined = outcome.ErrJoined
 	// ErrTooLarge means that the metadata exceeds MaxMetadata, or the record exceeds the server's max_payload.
 	ErrTooLarge = outcome.ErrTooLarge
+	// ErrNoMember means that no member has the given ID, online or offline.
+	ErrNoMember = outcome.ErrNoMember
+	// ErrNotOffline means that a node cannot be retired, because it has neither left nor been declared dead.
+	ErrNotOffline = outcome.ErrNotOffline
 
 	// ErrServerTooOld means that the NATS server is older than the minimum supported version.
 	ErrServerTooOld = natsio.ErrServerTooOld

@@ -131,7 +131,7 @@ func countMembersByState(v cluster.View, now time.Time) map[string]int {
 		}
 	}
 	for _, m := range v.Offline {
-		if m.Reason != cluster.ReasonLeft && now.Sub(m.LastSeen) < lostNodeWindow {
+		if m.Reason != cluster.ReasonLeft && !m.Retired && now.Sub(m.LastSeen) < lostNodeWindow {
 			n["lost"]++
 		}
 	}

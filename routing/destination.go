@@ -138,7 +138,7 @@ func (r *Router) offlineDestination(v *members.View, to target, kind string, non
 	if to.many && r.awaitsAbsent(func(m Member) bool { return matches(m.ID, m.Kinds, m.Metadata) }) {
 		return []msgstore.Target{msgstore.All}, nil
 	}
-	i := slices.IndexFunc(v.Members, func(m *members.Member) bool { return matches(m.ID, m.Kinds, m.Metadata) })
+	i := slices.IndexFunc(v.Members, func(m *members.Member) bool { return !m.Retired && matches(m.ID, m.Kinds, m.Metadata) })
 	switch {
 	case i >= 0 && to.many:
 		return nil, fmt.Errorf("%w (%s is offline, and a broadcast waits only for a node that sets Config.Node "+

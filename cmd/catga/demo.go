@@ -73,7 +73,9 @@ func runDemo(c *cobra.Command, addr string, noBrowser bool) error {
 func allowAll() dashboard.Config {
 	return dashboard.Config{
 		Authorize: func(*http.Request, dashboard.Action) error { return nil },
-		Enable:    []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure},
+		Enable: []dashboard.Action{
+			dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure, dashboard.Retire,
+		},
 	}
 }
 

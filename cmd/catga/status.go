@@ -120,8 +120,8 @@ func (p printer) nodeStatus(n dashboard.Node) string {
 		return "up"
 	case n.State == "draining":
 		return "draining"
-	case n.Reason == "left":
-		return p.dim("left")
+	case n.Reason == "left", n.Reason == "retired":
+		return p.dim(n.Reason)
 	}
 	return p.bad(n.Reason)
 }

@@ -117,7 +117,9 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 	}
 	cfg := dashboard.Config{
 		Authorize: func(*http.Request, dashboard.Action) error { return nil },
-		Enable:    []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure},
+		Enable: []dashboard.Action{
+			dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure, dashboard.Retire,
+		},
 	}
 	if mode == "read" {
 		cfg = dashboard.Config{}

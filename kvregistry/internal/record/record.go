@@ -131,7 +131,7 @@ func (k *Keeper) Reconcile(ctx context.Context, change func(*wire.Record)) (revi
 func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *uint64) (finished bool, err error) {
 	c, err := k.store.Get(ctx, own.ID)
 	if err != nil {
-		return isPermanent(err), err
+		return IsPermanent(err), err
 	}
 	*revision = c.Revision
 	found, _ := c.Member() // an unreadable record counts as missing
@@ -161,7 +161,7 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 	// Prepare regardless of the action: a delayed write may have registered the node before it was ready.
 	if !own.Ended() && k.ready != own.Token {
 		if err := k.prober.Listen(ctx, own.Token); err != nil {
-			return isPermanent(err), err
+			return IsPermanent(err), err
 		}
 		if err := k.prepare(ctx, own.Token); err != nil {
 			return true, err
@@ -176,11 +176,11 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 		ttl = time.Duration(own.Forget) * time.Second
 	}
 	err = k.store.Put(ctx, own.ID, own.Encode(), ttl, c.Revision)
-	return isPermanent(err), err
+	return IsPermanent(err), err
 }
 
-// isPermanent reports whether retrying cannot fix err.
-func isPermanent(err error) bool {
+// IsPermanent reports whether retrying cannot fix err.
+func IsPermanent(err error) bool {
 	for _, permanent := range []error{
 		outcome.ErrTooLarge, natsio.ErrDenied, natsio.ErrMissing, natsio.ErrDiffers, natsio.ErrNoJetStream,
 	} {

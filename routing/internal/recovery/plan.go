@@ -36,9 +36,12 @@ func kindsToRelease(before, now *members.View, self string) (kinds []string) {
 	})
 }
 
-// anyMemberEnded reports whether a member has left or been declared dead between the two views.
+// anyMemberEnded reports whether a member has left, or been declared dead or retired, between the two views.
 func anyMemberEnded(before, now *members.View) bool {
 	return before != nil && slices.ContainsFunc(before.Members, func(m *members.Member) bool {
+		if next, ok := now.Member(m.ID); ok && next.Retired && !m.Retired {
+			return true
+		}
 		return !m.State.Ended() && now.State(m.ID, m.Token).Ended()
 	})
 }
