@@ -13,11 +13,16 @@ import (
 // 35 s: either its heartbeat, or its attempt to restore the ballast.
 const shortageMemory = 45 * time.Second
 
+// clusteredServerMemory replaces shortageMemory if one server of a NATS cluster is full. That server gives up its streams,
+// so the next write usually succeeds. If not, another heartbeat is refused within this time.
+const clusteredServerMemory = 10 * time.Second
+
 // shortage is a period in which NATS refuses the writes of a connection because the account or the server is full.
 // Nothing else reveals that: the streams are below their limits, and only the system account sees a server's usage.
 type shortage struct {
-	mu          sync.Mutex
-	first, last time.Time // the refusals
+	mu    sync.Mutex
+	first time.Time // the first refusal
+	until time.Time // when it ends, unless another write is refused
 }
 
 // NoteShortage remembers the error of a write if it means that the account or the server is full, and reports whether
@@ -26,13 +31,19 @@ func NoteShortage(nc *nats.Conn, err error) bool {
 	if !natsio.IsAccountOrServerFull(err) {
 		return false
 	}
+	memory := shortageMemory
+	if natsio.FullnessOf(err) == natsio.ServerFull && nc.ConnectedClusterName() != "" {
+		memory = clusteredServerMemory
+	}
 	s, now := natsio.StateOf[shortage](nc), time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.last) > shortageMemory {
+	if now.After(s.until) {
 		s.first = now
 	}
-	s.last = now
+	if until := now.Add(memory); until.After(s.until) {
+		s.until = until
+	}
 	return true
 }
 
@@ -41,7 +52,7 @@ func ShortageSince(nc *nats.Conn) time.Time {
 	s := natsio.StateOf[shortage](nc)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.last) > shortageMemory {
+	if time.Now().After(s.until) {
 		return time.Time{}
 	}
 	return s.first
