@@ -29,16 +29,16 @@ func TestRetireReroutesTheMailbox(t *testing.T) {
 		s.count("mail-1", &rerouted)
 		s.count("mail-2", &own)
 		api := client{s.t, Handler(s.sender, Config{Authorize: allowAll, Enable: []Action{Retire}})}
-		api.want(409, `nodes/mail-2/retire {"mail":"reroute"}`, "not offline")
-		api.want(404, `nodes/*/retire {"mail":"reroute"}`, "no_such_node")
+		api.want(409, `POST nodes/mail-2/retire {"mail":"reroute"}`, "not offline")
+		api.want(404, `POST nodes/*/retire {"mail":"reroute"}`, "no_such_node")
 		s.Kill("mail-2")
 		s.wait(5 * time.Second)
 		s.send(3, cluster.To("mail-2"))
 		s.send(1, cluster.To("mail-2"), cluster.After(20*time.Second))
 		s.wantCodes("node_lost")
 
-		api.want(400, `nodes/mail-2/retire {"mail":"keep"}`, "dead-letter")
-		api.want(200, `nodes/mail-2/retire {"mail":"reroute"}`)
+		api.want(400, `POST nodes/mail-2/retire {"mail":"keep"}`, "dead-letter")
+		api.want(200, `POST nodes/mail-2/retire {"mail":"reroute"}`)
 		if err := s.sender.Send(s.t.Context(), cluster.To("mail-2"), job{}); !errors.Is(err, cluster.ErrNoMember) {
 			s.t.Errorf("a send to the retired node: %v", err)
 		}

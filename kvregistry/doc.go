@@ -72,6 +72,7 @@
 //	internal/detector    decides when to probe, suspect and declare dead (no I/O)
 //	prober.go            sends and answers probes; writes heartbeats
 //	registry.go          Join, Leave and the rest of the life cycle
+//	retire.go            marks an offline member as retired
 //	internal/record      reconciles a node's own record: registers, refutes suspicions, rejoins
 //	loop.go              the event loop that owns the view and drives the detector
 //	internal/table       applies changes to the member list; detects gaps and rollbacks (no I/O)

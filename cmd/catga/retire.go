@@ -11,6 +11,7 @@ import (
 
 func newRetire(t *target) *cobra.Command {
 	var mail string
+	var yes bool
 	outcomes := map[cluster.MailPolicy]string{
 		cluster.MailReroute:    "go to the other nodes that handle their kinds",
 		cluster.MailDeadLetter: "become dead letters",
@@ -31,6 +32,11 @@ No message is deleted. A node that is running cannot be retired, and a retired o
 			if outcomes[policy] == "" {
 				return errors.New("choose what happens to the node's mailbox: --mail reroute or --mail dead-letter")
 			}
+			if !yes {
+				if err := confirm(c, "Retire "+args[0]+"?"); err != nil {
+					return err
+				}
+			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				if err := n.Retire(c.Context(), args[0], policy); err != nil {
 					return err
@@ -40,6 +46,7 @@ No message is deleted. A node that is running cannot be retired, and a retired o
 		},
 	}
 	c.Flags().StringVar(&mail, "mail", "", "what happens to its mailbox: reroute or dead-letter")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return c
 }
 

@@ -146,7 +146,9 @@ func runServer(c *cobra.Command, cfg embedded.Config) error {
 	var answering sync.WaitGroup
 	defer answering.Wait()
 	defer srv.Close()
-	answering.Go(func() { _ = serveRemoveRequests(ctx, srv) }) // until srv is closed
+	if cfg.Cluster.OperatorPassword == "" { // Otherwise only the operator may remove servers.
+		answering.Go(func() { _ = serveRemoveRequests(ctx, srv) }) // until srv is closed
+	}
 	p.printLine("%s is ready at %s.", srv.Name(), srv.ClientURL())
 	if cfg.Dir == "" {
 		p.printLine("%s", "Data is kept in memory and is lost when the server stops.")
