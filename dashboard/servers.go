@@ -7,6 +7,8 @@ import (
 	"github.com/catga/catga-go/internal/natsio/provision"
 )
 
+// This file has no clock and does no I/O.
+
 // Server describes a NATS server. Its figures cover the streams and buckets of this cluster, because NATS shows the total
 // usage and the storage limit of a server only to the system account.
 type Server struct {
