@@ -138,6 +138,8 @@ func (l *loop) confirmMembership(own wire.Record, began time.Time) {
 	if l.prober.writeHeartbeat(l.ctx, own.Token) != nil {
 		return
 	}
+	// On a slow link, the trust would expire during a second round trip.
+	l.trust.update(func(t *trust.Trust, now time.Time) { t.Committed(began, now) })
 	c, err := l.store.Get(l.ctx, own.ID)
 	if m, _ := c.Member(); err == nil && m.Token == own.Token && !m.Ended() && m.Suspect == "" {
 		l.trust.update(func(t *trust.Trust, _ time.Time) { t.Confirmed(began) })

@@ -37,9 +37,12 @@ type congestion struct {
 	slowUntil time.Time // replies count as slow until this time
 	restUntil time.Time // while they do, no confirmation starts before this time
 	probed    time.Time // when the latest probe was sent
+	replied   time.Time // when the latest reply to a probe arrived
+	confirmed time.Time // when the latest confirmation began
 }
 
 func (c *congestion) recordReply(asked, now time.Time) {
+	c.replied = now
 	c.slowUntil = time.Time{}
 	if now.Sub(asked) > slowReply {
 		c.slowUntil = now.Add(congestionMemory)
@@ -55,8 +58,9 @@ func (t *Trust) BeginRenewal(now time.Time) (r Renewal) {
 		return r
 	}
 	congested := now.Before(t.slowUntil)
-	if !congested || !now.Before(t.restUntil) {
+	if !congested || !now.Before(t.restUntil) || t.dependsOnBucket(now) {
 		r.Confirm = true
+		t.confirmed = now
 		t.restUntil = now.Add(maxRest)
 	}
 	switch {
@@ -67,6 +71,12 @@ func (t *Trust) BeginRenewal(now time.Time) (r Renewal) {
 		r.Probes = 1
 	}
 	return r
+}
+
+// dependsOnBucket reports whether only a new confirmation can keep the node trusted, because the replies to its probes have
+// stopped. The last member on another server may have left.
+func (t *Trust) dependsOnBucket(now time.Time) bool {
+	return now.Before(t.Until()) && now.Sub(t.replied) > RenewalInterval && !t.confirmed.After(t.answered)
 }
 
 // ConfirmationEnded records that a confirmation that began at the given time has succeeded or failed.

@@ -37,6 +37,11 @@ func (t *Trust) Until() time.Time {
 // does not restore it once it has expired.
 func (t *Trust) Answered(asked, now time.Time) {
 	t.recordReply(asked, now)
+	t.Committed(asked, now)
+}
+
+// Committed is like Answered for a write that NATS has committed, whose duration says nothing about that of probes.
+func (t *Trust) Committed(asked, now time.Time) {
 	if now.Before(t.Until()) && asked.After(t.answered) {
 		t.answered = asked
 	}
