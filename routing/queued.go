@@ -22,7 +22,7 @@ func (r internals) Inspector() (*queued.Inspector, error) {
 		all.inspector = &queued.Inspector{
 			NC: r.nc, JS: all.store.JS, Cluster: wire.Cluster(r.cfg.Cluster),
 			Decode: all.store.DecodeQueued, DelayedSubject: all.store.DelayedSubject, MakeDue: all.store.MakeDue,
-			Subscriptions: all.groups, StoreDeadLetter: r.requestDeadLetter,
+			Subscriptions: all.groups, StoreDeadLetter: r.requestDeadLetter, ReadPauses: all.store.ReadPauses,
 			Ask: r.Ask, Handlers: r.listHandlers, Jobs: all.store.Jobs, Dispatchers: all.keys,
 		}
 	})

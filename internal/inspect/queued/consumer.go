@@ -121,8 +121,6 @@ func (q *consumerQueue) countsWithoutReading() bool {
 // and is omitted until the first one has left.
 func (q *consumerQueue) readDelivered(ctx context.Context, after uint64) (batch, error) {
 	before := q.state
-	// A node with a free slot would have received a returned message.
-	isPulling := q.base == wire.Work && before.NumWaiting > 0
 	held, complete, err := q.askHeld(ctx, q.name)
 	if err != nil {
 		return batch{}, err
@@ -135,8 +133,8 @@ func (q *consumerQueue) readDelivered(ctx context.Context, after uint64) (batch,
 	}
 	q.onNodes = append(q.onNodes, unstarted...)
 	last := before.Delivered.Stream
-	if complete && !isPulling && before.NumAckPending > countUnacknowledged(held) {
-		if returned, err = q.listUnacknowledged(ctx); err != nil {
+	if complete && before.NumAckPending > countUnacknowledged(held) {
+		if returned, err = q.listReturned(ctx); err != nil {
 			return batch{}, err
 		}
 		if len(returned) < before.NumAckPending && len(returned) > 0 && len(unstarted) == 0 {
@@ -161,6 +159,18 @@ func (q *consumerQueue) readDelivered(ctx context.Context, after uint64) (batch,
 		b.waiting = append(b.waiting, q.Decode(m, m.Subject))
 	}
 	return b, err
+}
+
+// listReturned is listUnacknowledged, but returns nothing while a node has a free slot and so receives any returned message.
+// The pull requests of a paused kind do not count: their nodes have withdrawn them, and a subscriber to ">" keeps them alive.
+func (q *consumerQueue) listReturned(ctx context.Context) ([]uint64, error) {
+	if q.base == wire.Work && q.state.NumWaiting > 0 {
+		pauses, err := q.ReadPauses(ctx)
+		if _, isPaused := pauses[q.name.part]; !isPaused {
+			return nil, err
+		}
+	}
+	return q.listUnacknowledged(ctx)
 }
 
 // listUnacknowledged returns all unacknowledged messages if it can identify them, and otherwise the first one.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -34,6 +35,8 @@ type Inspector struct {
 	Ask func(ctx context.Context, ids []string, kind string, question []byte) (map[string][]byte, map[string]error, error)
 	// Handlers returns the members that handle a kind.
 	Handlers func(kind string) []string
+	// ReadPauses returns since when each kind that is paused in the whole cluster has been paused.
+	ReadPauses func(context.Context) (map[string]time.Time, error)
 	// StoreDeadLetter stores a copy of a message as a dead letter, and fails its job.
 	StoreDeadLetter func(context.Context, Message) error
 	Dispatchers     Dispatchers
