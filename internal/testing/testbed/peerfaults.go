@@ -63,7 +63,7 @@ func (p *Peer) ListStreams() (streams []server.StreamDetail, err error) {
 	return streams, nil
 }
 
-// StepDown makes the server hand over the streams and consumers that it leads.
+// StepDown makes the server hand over the JetStream cluster, the streams and the consumers that it leads.
 func (p *Peer) StepDown() error {
 	defer p.enterMachine()()
 	running := p.Running()
@@ -78,7 +78,15 @@ func (p *Peer) StepDown() error {
 			_ = running.JetStreamStepdownConsumer(server.DEFAULT_GLOBAL_ACCOUNT, stream.Name, consumer.Name)
 		}
 	}
+	meta := reflectJetStream(running).FieldByName("cluster").Elem().FieldByName("meta")
+	_ = (*(*server.RaftNode)(meta.Addr().UnsafePointer())).StepDown() // It fails on a follower.
 	return err
+}
+
+// reflectJetStream returns the private JetStream state of a server.
+func reflectJetStream(s *server.Server) reflect.Value {
+	field := reflect.ValueOf(s).Elem().FieldByName("js")
+	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).MethodByName("Load").Call(nil)[0].Elem()
 }
 
 // Fill puts the server over its storage limit until release is called or it restarts, as if a stream of another account
@@ -94,9 +102,7 @@ func (p *Peer) Fill() (release func(), err error) {
 		counter = "memUsed"
 		size = running.JetStreamConfig().MaxMemory
 	}
-	field := reflect.ValueOf(running).Elem().FieldByName("js")
-	js := reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).MethodByName("Load").Call(nil)[0]
-	used := (*int64)(js.Elem().FieldByName(counter).Addr().UnsafePointer())
+	used := (*int64)(reflectJetStream(running).FieldByName(counter).Addr().UnsafePointer())
 	atomic.AddInt64(used, size)
 	return func() { atomic.AddInt64(used, -size) }, nil
 }

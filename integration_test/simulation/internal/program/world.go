@@ -33,7 +33,7 @@ const (
 	IsolateServer Verb = "isolate-server" // Its routes fall silent, and its clients stay.
 	LagServer     Verb = "lag-server"     // It hears the other servers Op.After late.
 	FillServer    Verb = "fill-server"    // It reaches its own storage limit.
-	StepDown      Verb = "step-down"      // It hands over the streams and consumers that it leads.
+	StepDown      Verb = "step-down"      // It hands over everything that it leads.
 )
 
 const (
