@@ -23,11 +23,9 @@ const (
 	maxFullServers = 2
 )
 
-// RequestTimeout is the timeout of one JetStream request, or of each message in a batched read.
-const RequestTimeout = 2 * time.Second
-
 // RetryTransient retries a request while it fails with a transient error, such as during a server restart or a leader
-// election. It gives up when ctx is done, or after 30 s if ctx has no deadline.
+// election. It gives up when ctx is done, or after 30 s if ctx has no deadline. Each attempt has the timeout of
+// [WithIdleTimeout].
 func RetryTransient(ctx context.Context, request func(context.Context) error) error {
 	return retryWithTimeouts(ctx, 1, nil, "", request)
 }
@@ -55,9 +53,13 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 	request func(context.Context) error,
 ) error {
 	end := time.Now().Add(defaultRetryTimeout)
+	withTimeout := withIdleTimeout
+	if r != nil { // A write is a single request.
+		withTimeout = context.WithTimeout
+	}
 	fullServers := 0
 	for wait := RequestTimeout; ; {
-		once, cancel := context.WithTimeout(ctx, wait)
+		once, cancel := withTimeout(ctx, wait)
 		var err error
 		if r == nil {
 			err = request(once)

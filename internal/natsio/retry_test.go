@@ -3,6 +3,7 @@ package natsio
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,9 +14,9 @@ func TestLargeAnswersGetTheirTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var waits []time.Duration
 		err := RetryLargeRead(t.Context(), func(ctx context.Context) error {
-			end, _ := ctx.Deadline()
-			waits = append(waits, time.Until(end))
-			if len(waits) < 3 {
+			begin := time.Now()
+			defer func() { waits = append(waits, time.Since(begin)) }()
+			if len(waits) < 2 {
 				return errors.New("no leader")
 			}
 			select {
@@ -25,7 +26,8 @@ func TestLargeAnswersGetTheirTime(t *testing.T) {
 				return ctx.Err()
 			}
 		})
-		if last := waits[len(waits)-1]; err != nil || waits[2] != RequestTimeout || last != 16*time.Second {
+		want := []time.Duration{0, 0, RequestTimeout, 2 * RequestTimeout, 4 * RequestTimeout, 9 * time.Second}
+		if err != nil || !slices.Equal(waits, want) {
 			t.Errorf("%v after waits of %v", err, waits)
 		}
 	})

@@ -23,7 +23,7 @@ import (
 // outcome. Call it periodically, because it does not retry. On a single server, it makes no request.
 func ReplaceFrozenLeader(ctx context.Context, js jetstream.JetStream, log *slog.Logger, stream, consumer string) {
 	nc := js.Conn()
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
 	frozen, err := read.FrozenServers(ctx, nc, stream)
 	if err != nil || len(frozen) == 0 {

@@ -133,6 +133,7 @@ func (r reader) askReplicas(ctx context.Context, queries ...Query) ([][]Message,
 	if err := r.explainSilence(ctx, x.run, r.checkDirectGets); err != nil {
 		return nil, err
 	}
+	natsio.RecordReply(ctx)
 	found := make([][]Message, len(queries))
 	for i := range x.requests {
 		found[i] = x.requests[i].messages

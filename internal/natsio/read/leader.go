@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 )
 
@@ -24,6 +25,9 @@ func (r reader) requestMessage(ctx context.Context, q Query) (m Message, ok bool
 		m, ok, err = r.requestMessageOnce(ctx, q)
 		return err
 	})
+	if err == nil {
+		natsio.RecordReply(ctx)
+	}
 	return m, ok, err
 }
 

@@ -76,6 +76,7 @@ func awaitLease(ctx context.Context, nc *nats.Conn, describe func() (*jetstream.
 			return time.Time{}, err
 		}
 		if left := leaseLeft(ctx, nc, group); left > 0 {
+			natsio.RecordReply(ctx)
 			return asked.Add(left), nil
 		}
 		evadeFrozenServer(nc)

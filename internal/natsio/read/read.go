@@ -63,10 +63,10 @@ type Query struct {
 	MaxBytes   int        `json:"max_bytes,omitempty"`    // The maximum total size.
 }
 
-// Get reads one message from the stream leader, waiting at most RequestTimeout. It returns false if there is no such
-// message. That answer is confirmed, as is the tombstone of a key: without a quorum, Get fails.
+// Get reads one message from the stream leader, waiting at most RequestTimeout for each reply. It returns false if there is
+// no such message. That answer is confirmed, as is the tombstone of a key: without a quorum, Get fails.
 func Get(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
 	return GetLarge(ctx, nc, stream, q)
 }
@@ -122,7 +122,7 @@ func Find(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (m Mess
 
 // FindAtLeader is like Find, for a stream that need not allow direct gets.
 func FindAtLeader(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (m Message, ok bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
 	r := readerOf(nc, stream)
 	if m, ok, err = r.askLeader(ctx, Query{Seq: seq}); ok || err != nil {

@@ -17,10 +17,10 @@ import (
 
 type getFunc func(Query) (Message, bool, error)
 
-// Last returns the last message that matches a filter, waiting at most RequestTimeout. Unlike Query.LastBySubj, it
+// Last returns the last message that matches a filter, with the timeout of [Get]. Unlike Query.LastBySubj, it
 // confirms that no later one exists, and works if several messages match and are not removed in order.
 func Last(ctx context.Context, nc *nats.Conn, stream, filter string) (m Message, ok bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
 	r := readerOf(nc, stream)
 	if err := r.renewLease(ctx); err != nil {

@@ -95,7 +95,7 @@ func (s Store) measureLag(ctx context.Context, r wire.Reader, p *Position, b Bou
 	if count.Through > counted && lost == 0 {
 		counted, l.Events = count.Through, count.Events
 	}
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
 	filter := s.Names.Subject(wire.EventLog, p.Pattern)
 	if l.Stream != "" {

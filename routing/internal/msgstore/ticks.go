@@ -120,7 +120,7 @@ func (w *Watchdog) restartSchedules(ctx context.Context, info *laterInfo, horizo
 
 // allForwarded reports whether all due messages of the stream l up to a sequence have been acknowledged.
 func (s *Store) allForwarded(ctx context.Context, l *laterUsage, seq uint64) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
 	consumer, err := read.Consumer(ctx, s.JS, s.Stream(l.stream), wire.DueConsumer)
 	if err != nil {

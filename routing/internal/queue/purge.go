@@ -72,7 +72,7 @@ var errNoFreeSlot = errors.New("no handler slot is free")
 // deadline. That queue is empty while a pull request is pending. Without one, purgeAcked returns errNoFreeSlot or, if
 // force is set, purges anyway and requests a release.
 func (c *consumer) purgeAcked(ctx context.Context, force bool) error {
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
 	i, err := c.fetchInfo(ctx)
 	switch {
