@@ -236,45 +236,6 @@ func (t *target) withAdmin(c *cobra.Command, do func(*embedded.Server) error) er
 	return do(srv)
 }
 
-func newBackup(t *target) *cobra.Command {
-	return &cobra.Command{
-		Use: "backup DIR", Short: "Back up all streams and buckets to a directory",
-		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
-		Long: `Writes all streams and buckets with their messages into an empty directory, in the format of "nats stream backup".
-
-Stop the nodes and all other writers first. Writes made during the backup may be missing from it.`,
-		Example: "  catga backup /backup/monday",
-		RunE: func(c *cobra.Command, args []string) error {
-			return t.withAdmin(c, func(srv *embedded.Server) error {
-				if err := admin.Backup(c.Context(), srv, args[0]); err != nil {
-					return err
-				}
-				return t.printSuccess(c, "Backup written to %s.", args[0])
-			})
-		},
-	}
-}
-
-func newRestore(t *target) *cobra.Command {
-	return &cobra.Command{
-		Use: "restore DIR", Short: "Restore streams and buckets from a backup",
-		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
-		Long: `Recreates the streams and buckets of a backup, with their messages. Run it against new servers that have a data
-directory, before you start the nodes: it fails if a stream already exists.
-
-After moving from one server to three, run "catga replicate 3".`,
-		Example: "  catga restore /backup/monday",
-		RunE: func(c *cobra.Command, args []string) error {
-			return t.withAdmin(c, func(srv *embedded.Server) error {
-				if err := admin.Restore(c.Context(), srv, args[0]); err != nil {
-					return err
-				}
-				return t.printSuccess(c, "Restored %s. You can start the nodes.", args[0])
-			})
-		},
-	}
-}
-
 func newReplicate(t *target) *cobra.Command {
 	return &cobra.Command{
 		Use: "replicate N", Short: "Raise all streams and buckets to N replicas",

@@ -21,6 +21,9 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
+// The nats command expects these names.
+const infoFile, dataFile = "backup.json", "stream.tar.s2"
+
 // A single server moves into a cluster, while its stream is used.
 func TestBackupRestoreReplicate(t *testing.T) {
 	t.Parallel()
@@ -57,6 +60,10 @@ func TestBackupRestoreReplicate(t *testing.T) {
 	if _, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "catga-locks_shop"}); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := js.Publish(t.Context(), "$KV.catga-locks_shop.leader.0", []byte("{}")); err != nil {
+		t.Fatal(err)
+	}
+	began := uint64(time.Now().UnixMicro())
 	dir := filepath.Join(t.TempDir(), "backup")
 	if err := Backup(within(t, 20*time.Second), single, dir); err != nil {
 		t.Fatal(err)
@@ -111,8 +118,12 @@ func TestBackupRestoreReplicate(t *testing.T) {
 	if _, err := js.Stream(ctx, "EMPTY"); err != nil {
 		t.Error(err)
 	}
-	if _, err := js.KeyValue(ctx, "catga-locks_shop"); !errors.Is(err, jetstream.ErrBucketNotFound) {
-		t.Errorf("the locks of earlier leaders are back: %v", err)
+	locks, err := js.Stream(ctx, "KV_catga-locks_shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if state := locks.CachedInfo().State; state.Msgs != 0 || state.FirstSeq < began {
+		t.Errorf("the locks or the fencing tokens of earlier leaders are back: %+v", state)
 	}
 	// The backup of a cluster can be restored on a single server.
 	dir = filepath.Join(t.TempDir(), "of the cluster")

@@ -8,15 +8,12 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-
-	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
 	// requestTimeout bounds a single request. Requests during a leader election get no response.
-	requestTimeout  = 2 * time.Second
-	electionTimeout = 10 * time.Second
-	retryDelay      = 50 * time.Millisecond
+	requestTimeout = 2 * time.Second
+	retryDelay     = 50 * time.Millisecond
 
 	codeUnavailable = 503
 	codeInFlight    = 10202 // Another server is being removed.
@@ -52,21 +49,6 @@ func requestJSONTimeout(ctx context.Context, nc *nats.Conn, limit time.Duration,
 		return explainTimeout(ctx, subject, err)
 	}
 	return decodeResponse(msg.Data, answer)
-}
-
-// requestWithRetry retries temporary failures for as long as a leader election can take.
-func requestWithRetry(ctx context.Context, nc *nats.Conn, subject string, request, answer any) error {
-	return requestWithRetryTimeout(ctx, nc, requestTimeout, subject, request, answer)
-}
-
-// requestWithRetryTimeout is like requestWithRetry, with another timeout for each attempt.
-func requestWithRetryTimeout(ctx context.Context, nc *nats.Conn, limit time.Duration, subject string, request, answer any) error {
-	for end := time.Now().Add(electionTimeout + limit - requestTimeout); ; {
-		err := requestJSONTimeout(ctx, nc, limit, subject, request, answer)
-		if err == nil || !isTemporary(err) || time.Now().After(end) || !natsio.Sleep(ctx, retryDelay) {
-			return err
-		}
-	}
 }
 
 // timeoutError reports a request that reached its own timeout.

@@ -58,7 +58,7 @@ type StreamLayout struct {
 	Access Access
 	// OnDemand means that the stream is created when its feature is first used, so a healthy cluster may lack it.
 	OnDemand bool
-	// Transient means that a restore skips the stream and lets the nodes create a new one. Restoring old locks would
+	// Transient means that a restore creates the stream anew, without its contents. Restoring old locks would
 	// make fencing tokens repeat.
 	Transient bool
 	// Backlog means that the overview counts the stream's messages.
@@ -140,6 +140,7 @@ const (
 	streamPrefix       = "catga_"
 	bucketStreamPrefix = "KV_"
 	bucketKeyPrefix    = "$KV."
+	stateBucketPrefix  = "catga-state_"
 )
 
 // Stream returns the name of a stream on the server, such as catga_shop_WORK or KV_catga-locks_shop.
@@ -206,7 +207,7 @@ func (c Cluster) Bucket(s Stream) Bucket { return Bucket(string(s) + "_" + strin
 
 // StateBucket returns the bucket of a state store.
 func (c Cluster) StateBucket(store string) Bucket {
-	return Bucket("catga-state_" + string(c) + "_" + store)
+	return Bucket(stateBucketPrefix + string(c) + "_" + store)
 }
 
 // Stream returns the name of the stream that backs the bucket.

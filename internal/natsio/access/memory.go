@@ -30,6 +30,11 @@ func Allows(ctx context.Context, nc *nats.Conn, subjects ...string) bool {
 	return len(granted.Publish.missingSubjects(subjects)) == 0 && !WasDenied(nc, subjects...)
 }
 
+// AllowsSubscription is like Allows for a subscription.
+func AllowsSubscription(ctx context.Context, nc *nats.Conn, subject string) bool {
+	return len(recallPermissions(ctx, nc, false).Subscribe.missingSubjects([]string{subject})) == 0
+}
+
 // MayPublish is like Allows, but returns false unless the server has revealed the permissions.
 func MayPublish(ctx context.Context, nc *nats.Conn, subject string) bool {
 	return recallPermissions(ctx, nc, true).told && Allows(ctx, nc, subject)

@@ -16,6 +16,16 @@ import (
 // Streams returns the confirmed state of the streams whose names match. Unlike the listing of nats.go, it fails if one of
 // them does not respond or has no quorum, or if the server is cut off from the quorum of the cluster.
 func Streams(ctx context.Context, nc *nats.Conn, c wire.Cluster, match func(name string) bool) ([]*jetstream.StreamInfo, error) {
+	all, err := AccountStreams(ctx, nc, match)
+	if err != nil {
+		return nil, err
+	}
+	return all, ConfirmCluster(ctx, nc, c)
+}
+
+// AccountStreams is like Streams for a caller that belongs to no cluster. The leases of the streams confirm the list, so
+// match must accept the members bucket of every cluster.
+func AccountStreams(ctx context.Context, nc *nats.Conn, match func(name string) bool) ([]*jetstream.StreamInfo, error) {
 	const subject = "$JS.API.STREAM.LIST"
 	var all []*jetstream.StreamInfo
 	for offset := 0; ; {
@@ -39,7 +49,7 @@ func Streams(ctx context.Context, nc *nats.Conn, c wire.Cluster, match func(name
 		}
 		offset += page.Limit
 		if page.Limit == 0 || offset >= page.Total {
-			return all, ConfirmCluster(ctx, nc, c)
+			return all, nil
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"time"
 
@@ -36,6 +37,7 @@ type Message struct {
 	Header  nats.Header // Nil if the headers cannot be parsed.
 	Data    []byte
 
+	direct    bool // The server has added its headers to those of the sender.
 	uncounted bool // The leader has supplied the message in place of a page, and does not count what follows.
 }
 
@@ -51,6 +53,26 @@ func (m Message) Pending() int {
 
 // IsCounted reports whether Pending is known.
 func (m Message) IsCounted() bool { return !m.uncounted }
+
+// StoredHeader returns the headers of a message from [Page] without those that the server has added for the transfer.
+func (m Message) StoredHeader() nats.Header {
+	added := []string{jetstream.StreamHeader, jetstream.SubjectHeader, jetstream.SequenceHeader, jetstream.TimeStampHeaer}
+	switch {
+	case !m.direct:
+		return m.Header
+	case !m.uncounted:
+		added = append(added, wire.HeaderNumPending, jetstream.LastSequenceHeader)
+	}
+	h := maps.Clone(m.Header)
+	for _, name := range added {
+		if values := h[name]; len(values) > 1 {
+			h[name] = values[:len(values)-1]
+		} else {
+			delete(h, name)
+		}
+	}
+	return h
+}
 
 // Query selects the messages to read. Its fields are those of the JetStream API.
 type Query struct {
@@ -142,7 +164,7 @@ func FindAtLeader(ctx context.Context, nc *nats.Conn, stream string, seq uint64)
 // DecodeDirect decodes a direct get reply or a republished message. The sequence is 0 for a status message or malformed
 // headers.
 func DecodeDirect(m *nats.Msg) Message {
-	is := Message{Subject: serverHeader(m.Header, jetstream.SubjectHeader), Header: m.Header, Data: m.Data}
+	is := Message{Subject: serverHeader(m.Header, jetstream.SubjectHeader), Header: m.Header, Data: m.Data, direct: true}
 	is.Seq, _ = strconv.ParseUint(serverHeader(m.Header, jetstream.SequenceHeader), 10, 64)
 	is.Before, _ = strconv.ParseUint(serverHeader(m.Header, jetstream.LastSequenceHeader), 10, 64)
 	is.Time, _ = time.Parse(time.RFC3339Nano, serverHeader(m.Header, jetstream.TimeStampHeaer))

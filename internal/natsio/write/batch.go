@@ -49,6 +49,9 @@ const headerBatchID = "Nats-Batch-Id"
 // publishAtomicBatch stores ms in one atomic batch, and returns the sequence of the last message. After an error, either
 // all or none are stored. Messages that have deduplication IDs can then be resent individually.
 func publishAtomicBatch(ctx context.Context, js jetstream.JetStream, ms []*nats.Msg) (last uint64, err error) {
+	if err := awaitHolds(ctx, js.Conn(), ms[0].Subject); err != nil {
+		return 0, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	batch := []string{rand.Text()}

@@ -117,6 +117,9 @@ func storeAtomically(ctx context.Context, js jetstream.JetStream, group []*group
 }
 
 func storeConcurrently(ctx context.Context, js jetstream.JetStream, group []*groupedWrite) error {
+	if err := awaitHolds(ctx, js.Conn(), group[0].In.Subject); err != nil {
+		return err
+	}
 	errs := make([]error, len(group))
 	var requests sync.WaitGroup
 	for i, w := range group {

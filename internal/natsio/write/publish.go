@@ -19,6 +19,9 @@ import (
 // within milliseconds, but an election can also discard it, so Publish asks again with exponential backoff until the
 // leader can decide. After RequestTimeout, or when ctx is done, it returns a transient error.
 func Publish(ctx context.Context, js jetstream.JetStream, m *nats.Msg, opts ...jetstream.PublishOpt) (*jetstream.PubAck, error) {
+	if err := awaitHolds(ctx, js.Conn(), m.Subject); err != nil {
+		return nil, err
+	}
 	opts = append([]jetstream.PublishOpt{jetstream.WithRetryAttempts(0)}, opts...)
 	start := time.Now()
 	for backoff := time.Millisecond; ; backoff = min(2*backoff, natsio.RetryDelay) {

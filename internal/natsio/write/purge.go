@@ -35,6 +35,9 @@ func Delete(ctx context.Context, nc *nats.Conn, stream string, seq uint64) (bool
 
 // requestRemoval makes a request whose error that the stream does not exist is confirmed.
 func requestRemoval(ctx context.Context, nc *nats.Conn, api, stream string, request []byte, result any) error {
+	if err := awaitHoldsForRemoval(ctx, nc, stream); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	return read.ConfirmMissing(ctx, nc, stream, func() error {

@@ -15,7 +15,6 @@ import (
 // unconfirmedUsers are the functions, by package name, that may take the word of one NATS server, and why.
 var unconfirmedUsers = map[string]string{
 	"admin.awaitCurrentReplicas":          "it examines the Raft group itself",
-	"admin.backUpAll":                     "it lists a whole account, for which no stream's lease can stand in",
 	"admin.replicateAll":                  "it lists a whole account, and its updates fail without a quorum",
 	"clock.Sync":                          "it uses only the timestamp of the answer",
 	"dashboard.Inspector.readStream":      "it reads sizes for a warning, and package capacity confirms the stream",
@@ -34,6 +33,7 @@ var unconfirmedUsers = map[string]string{
 	"queue.Queue.lookForTimers":           "it polls",
 	"queue.consumer.releaseInFlight":      "an old first sequence only widens the range",
 	"queue.puller.backUpIfBlocking":       "it polls",
+	"snapshot.request":                    "it creates a stream, or starts a snapshot that the backup compares with a confirmed state",
 	"storage.Admission.measure":           "it estimates free space for a write, which needs a quorum",
 	"storage.requestStepDown":             "it is repeated until another server leads",
 	"topics.Topics.checkDirectGets":       "it only tests a permission",

@@ -1,0 +1,93 @@
+package snapshot
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+func TestMain(m *testing.M) { natstest.Main(m) }
+
+// While the servers elect a leader, a request to restore a stream gets no answer, and is gone.
+func TestLostRequestIsRepeated(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	nc := natstest.Memory(t).Dial(t)
+	requests := 0
+	if _, err := nc.Subscribe("busy", func(m *nats.Msg) {
+		if requests++; requests > 1 {
+			_ = m.Respond([]byte(`{"done": true}`))
+		}
+	}); err != nil {
+		t.Fatal(err)
+	}
+	var answer struct{ Done bool }
+	if err := requestWithRetry(t.Context(), nc, natsio.RequestTimeout, "busy", nil, &answer); err != nil || !answer.Done {
+		t.Errorf("answer %+v, %v", answer, err)
+	}
+	if _, err := nc.Subscribe("refusing", func(m *nats.Msg) {
+		_ = m.Respond([]byte(`{"error": {"code": 400, "err_code": 10130, "description": "stream name already in use, cannot restore"}}`))
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if err := requestWithRetry(t.Context(), nc, natsio.RequestTimeout, "refusing", nil, nil); err == nil || !strings.Contains(err.Error(), "already in use") {
+		t.Errorf("err %v", err)
+	}
+}
+
+// A busy cluster takes seconds to begin a restore, and refuses the same request meanwhile.
+func TestRestoreWaitsForALateAnswer(t *testing.T) {
+	t.Parallel()
+	natstest.Scenario(t)
+	s, err := server.NewServer(&server.Options{DontListen: true, NoLog: true, NoSigs: true, NoSystemAccount: true}) // the test plays JetStream
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Start()
+	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+	nc := natstest.Dial(t, "", nats.InProcessServer(s))
+	asked := false
+	_, err = nc.Subscribe("$JS.API.STREAM.RESTORE.s", func(m *nats.Msg) {
+		answer := `{"error": {"code": 400, "err_code": 10130, "description": "stream name already in use, cannot restore"}}`
+		if !asked {
+			asked, answer = true, `{"deliver_subject": "chunks"}`
+			time.Sleep(3 * natsio.RequestTimeout / 2) // the work
+		}
+		_ = m.Respond([]byte(answer))
+	})
+	_, chunks := nc.Subscribe("chunks", func(m *nats.Msg) { _ = m.Respond(nil) })
+	if err := errors.Join(err, chunks); err != nil {
+		t.Fatal(err)
+	}
+	if err := Restore(t.Context(), nc, Info{Config: []byte(`{"name": "s"}`)}, strings.NewReader("messages")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestScanRejectsEveryTruncation(t *testing.T) {
+	want := Entry{Name: "s.x", Time: -5, Seq: 7, Header: []byte("header"), Data: []byte("data")}
+	var file bytes.Buffer
+	w := NewWriter(&file)
+	if err := errors.Join(w.Add(want), w.out.Flush(), w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for size := range file.Len() + 1 {
+		found := false
+		err := Scan(bytes.NewReader(file.Bytes()[:size]), func(e Entry) error {
+			found = reflect.DeepEqual(e, want)
+			return nil
+		})
+		if whole := size == file.Len(); whole != (err == nil) || whole && !found || errors.Is(err, ErrFormat) {
+			t.Errorf("%d of %d bytes: found %v, error %v", size, file.Len(), found, err)
+		}
+	}
+}
