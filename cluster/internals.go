@@ -51,6 +51,9 @@ func (in nodeInternals) SendPrepared(ctx context.Context, m jobrecord.Message) e
 	return prefixError(in.n.routerInternals().SendPrepared(ctx, m))
 }
 
+// EncodeMessage encodes a message as a send does.
+func (in nodeInternals) EncodeMessage(m Message) (Raw, error) { return in.n.encodeMessage(m) }
+
 // ParseID returns the ID among options that may set nothing else, and whether a duplicate counts as success.
 func (nodeInternals) ParseID(opts []SendOption) (id string, unique bool, err error) {
 	o := buildSendOptions(opts)

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/testing/testhook"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -51,6 +52,8 @@ type runRecord struct {
 	node  *node
 	codec cluster.Codec
 	begun time.Time
+	// hasNewInput reports that the body is not that of the message, because the job has continued or restarted.
+	hasNewInput bool
 }
 
 // names has the names of the cluster's streams and subjects.
@@ -195,6 +198,13 @@ func (l *recorder) recordRuns(n *node) func(cluster.Handler) cluster.Handler {
 				delete(l.running, r)
 				l.runs = append(l.runs, r)
 			}()
+			ctx = testhook.OnInput(ctx, func(contentType string, data []byte) {
+				l.mu.Lock()
+				defer l.mu.Unlock()
+				r.Body.ContentType = contentType
+				r.Body.Data = data
+				r.hasNewInput = true
+			})
 			answer, err = next(ctx, m)
 			r.Err = err
 			return answer, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
@@ -78,7 +79,11 @@ func TestFirstOfSeveral(t *testing.T) {
 					case "timeout":
 						time.Sleep(time.Minute)
 					default:
-						wantError(t, jobs.Signal(ctx, n, "x", event, true), nil)
+						var want error
+						if i > 0 && strings.Contains(order, "timeout") { // The paused job cannot tell whether it waits again.
+							want = cluster.ErrUnknown
+						}
+						wantError(t, jobs.Signal(ctx, n, "x", event, true), want)
 					}
 					time.Sleep(time.Second)
 				}
@@ -177,6 +182,7 @@ func TestUnreceivedValuesAreReported(t *testing.T) {
 		is(t, n, "x", "done 1 [2]")
 		wantInTimeline(t, n, "x", "dropped item a value was skipped")
 		wantInTimeline(t, n, "x", "received push item; received signal checkout; dropped item the job has not received the last 1 of 3 values")
+		time.Sleep(jobstore.EmptySlotRetention)
 		if info, err := openStream(t, n, wire.Jobs).Info(ctx); err != nil || info.State.Msgs != 1 {
 			t.Errorf("the bucket has %d entries, want only the record (%v)", info.State.Msgs, err)
 		}

@@ -85,6 +85,7 @@ func runWait(
 		if err = wait(ctx, r, stepKey(name)); err != nil {
 			err = describeWait(t, name, err)
 		}
+		r.replay.pass(t, stepKey(name))
 	}
 	return err
 }
@@ -109,6 +110,8 @@ func describeWait(t jobrecord.CheckpointType, name string, err error) error {
 	switch t {
 	case jobrecord.TypeJob:
 		return fmt.Errorf("jobs: await jobs: %w", err)
+	case jobrecord.TypeContinue:
+		return fmt.Errorf("jobs: continue: %w", err)
 	case jobrecord.TypeAny:
 		return fmt.Errorf("jobs: wait %.200s: %w", name, err)
 	}
@@ -156,10 +159,16 @@ func (r *run) newTimerName() string { return r.incarnation + "-" + newIncarnatio
 func (r *run) suspend(w jobrecord.Wait) error { return r.suspendWith(jobrecord.Suspend{Wait: w}) }
 
 func (r *run) suspendWith(e jobrecord.Suspend) error {
+	e.Run = r.token
+	return r.interruptWith(e)
+}
+
+// interruptWith ends the run with an event after which the job waits for its timer.
+func (r *run) interruptWith(e jobrecord.Event) error {
 	if err := r.undo.refuseForward(); err != nil {
 		return err
 	}
-	e.Run = r.token
+	r.catchUp()
 	r.suspension.CompareAndSwap(nil, &e)
 	return r.stop(errSuspended)
 }
@@ -206,7 +215,7 @@ func (s *store) requestTimer(j *record) error {
 			_, err := s.records.Update(ctx, id, jobrecord.Explain{Incarnation: incarnation, Error: explanation})
 			return cmp.Or(err, refusal)
 		}
-		over, err := s.hasWaitEndedEarly(ctx, w.Timer, awaited)
+		over, err := s.hasWaitEndedEarly(ctx, w, awaited)
 		if over && err == nil {
 			err = s.records.FireTimers(ctx, w.Timer)
 		}
@@ -217,8 +226,13 @@ func (s *store) requestTimer(j *record) error {
 
 // hasWaitEndedEarly looks in the records of some jobs for a reason to fire a timer that has just been stored. A negative
 // answer is confirmed with the quorum, because a deposed leader could otherwise hide the only reason to wake a job.
-func (s *store) hasWaitEndedEarly(ctx context.Context, timer string, ids []string) (bool, error) {
-	isOver := func(j *record) bool { return slices.Contains(j.Effects().Timers, timer) || !j.IsActive() }
+func (s *store) hasWaitEndedEarly(ctx context.Context, w jobrecord.Wait, ids []string) (bool, error) {
+	isOver := func(j *record) bool {
+		if now := s.now(); j.Phase(now) == jobrecord.PhaseStopping { // A wait that began before the cancellation polls too late.
+			return w.Until.Sub(now) > 2*stopPollInterval
+		}
+		return slices.Contains(j.Effects().Timers, w.Timer) || !j.IsActive()
+	}
 	err := flight.ForEach(jobstore.RequestsPerJob, len(ids), func(i int) error {
 		j, err := s.records.ReadConfirmed(ctx, ids[i], isOver)
 		if err == nil && isOver(&j) {

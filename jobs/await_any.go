@@ -44,8 +44,8 @@ func OnSignal(name string, value any) Case { return Case{sourceSignal, name, val
 // timeline and a warning say so.
 func OnPush(name string, value any) Case { return Case{sourcePush, name, value} }
 
-// OnJob is the case that another job is done, failed or canceled. If the case wins, [Result] returns that job's outcome
-// immediately, as it does after [AwaitJobs].
+// OnJob is the case that another job has ended, as described for [AwaitJobs]. If the case wins, [Result] returns that job's
+// outcome immediately.
 func OnJob(id string) Case { return Case{source: sourceJob, name: id} }
 
 // key returns the form in which the name of the case is stored.
@@ -193,12 +193,15 @@ func (r *run) applyDecision(ctx context.Context, d decision, cases []Case) (inde
 	if err := c.decode(d.Value, true); err != nil {
 		return 0, r.stop(fmt.Errorf("jobs: decode the stored value of %.200s: %w", d.Case, err))
 	}
+	if c.source == sourceSignal {
+		return index, r.takeSignal(ctx, c.key())
+	}
 	return index, nil
 }
 
-// countReceived returns how many values of each queue the stored waits have taken.
-func countReceived(steps map[string]json.RawMessage) map[string]int {
-	received := map[string]int{}
+// countReceived returns how many values of each queue the stored waits and earlier rounds have taken.
+func countReceived(j *record, steps map[string]json.RawMessage) map[string]int {
+	received := j.Flow.ListReceived()
 	for key, data := range steps {
 		var d struct {
 			Case     string

@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -29,6 +30,8 @@ const (
 // handler immediately, even if the other jobs have expired. After [Retry], the waiting job looks again at those that had
 // failed, and sees if they were repaired.
 //
+// A job that is canceled or fails counts only once its handler has returned and its undos have run: see [Cancel].
+//
 // Start the jobs inside a [Step], with IDs derived from the ID of the parent. The error is permanent and wraps
 // [ErrNotFound] if one of them does not exist, or expired before the first call of AwaitJobs.
 func AwaitJobs(ctx context.Context, ids ...string) error {
@@ -41,6 +44,7 @@ func AwaitJobs(ctx context.Context, ids ...string) error {
 			return cluster.Permanent(err)
 		}
 		err := r.awaitJobs(ctx, ids)
+		r.replay.pass(jobrecord.TypeJob, ids...)
 		if errors.Is(err, ErrNotFound) || errors.Is(err, errAwaitsSeries) {
 			r.failures.add(key, err)
 			return err
@@ -63,11 +67,19 @@ func (r *run) awaitJobs(ctx context.Context, ids []string) error {
 
 // suspendForJob suspends the run until one of the given jobs has ended. It returns ErrEnded if that has just happened.
 func (r *run) suspendForJob(ctx context.Context, pending []string) error {
-	w := r.planJobWait(pending)
-	if _, err := r.records.Update(ctx, w.Name, jobrecord.Await{Waiter: wire.JobKey(r.id), Timer: w.Timer}); err != nil {
+	w, err := r.enterJobWait(ctx, pending)
+	if err != nil {
 		return err
 	}
 	return r.suspend(w)
+}
+
+// enterJobWait returns the wait for suspendForJob, whose timer the awaited job then knows.
+func (r *run) enterJobWait(ctx context.Context, pending []string) (jobrecord.Wait, error) {
+	w := r.planJobWait(pending)
+	c, err := r.records.Update(ctx, w.Name, jobrecord.Await{Waiter: wire.JobKey(r.id), Timer: w.Timer})
+	shortenForStopping(&w, c.After.StopsBy, r.now())
+	return w, err
 }
 
 // planJobWait chooses the one unfinished job that will wake this one, so that children do not contend for a counter.
@@ -209,13 +221,20 @@ func (r *run) readOutcome(ctx context.Context, id string, retain bool) (jobOutco
 	if earlier, ok, _ := r.findOutcome(id); ok && errors.Is(err, ErrNotFound) {
 		return earlier, nil // The job was deleted or has expired instead of being repaired.
 	}
-	if err == nil && retain && j.IsActive() && !j.Notes.Awaited && j.Notes.Parent != r.id {
+	if err == nil && retain && j.IsActive() && j.Notes.Parent != r.id {
 		var c jobstore.Change
-		if c, err = r.records.Update(ctx, id, jobrecord.Await{}); errors.Is(err, ErrEnded) {
-			return outcomeOf(&c.After), nil
-		}
+		c, err = r.records.UpdateFrom(ctx, &j, jobrecord.Await{Waiter: wire.JobKey(r.id)})
+		j = c.After
 	}
-	return outcomeOf(&j), err
+	return r.outcomeIfStopped(ctx, &j), outcome.Ignore(err, ErrEnded)
+}
+
+// outcomeIfStopped returns the outcome of a job whose work has stopped, and otherwise one that has no state.
+func (s *store) outcomeIfStopped(ctx context.Context, j *record) jobOutcome {
+	if !s.hasStopped(ctx, j) {
+		return jobOutcome{}
+	}
+	return outcomeOf(j)
 }
 
 var errAwaitsSeries = errors.New("was started with Coalesce or Reusable: await the ID of a run, which Get returns, " +

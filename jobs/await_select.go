@@ -53,7 +53,8 @@ type awaitedJob struct {
 	outcome jobOutcome
 	ended   time.Time
 	order   uint64
-	timer   string // that its end fires for this job
+	stopsBy time.Time // see jobrecord.Record.StopsBy
+	timer   string    // that its end fires for this job
 }
 
 func (r *run) newSelection(key string, timeout time.Duration, cases []Case) *selection {
@@ -152,7 +153,8 @@ func (s *selection) refreshJobs(ctx context.Context, all bool) error {
 			return nil
 		}
 		j, err := s.readAwaited(ctx, ids[i])
-		found[i] = awaitedJob{outcomeOf(&j), j.EndedAt(), j.Revision, j.Notes.Waiters[wire.JobKey(s.id)]}
+		o := s.outcomeIfStopped(ctx, &j)
+		found[i] = awaitedJob{o, j.EndedAt(), j.Revision, j.StopsBy, j.Notes.Waiters[wire.JobKey(s.id)]}
 		return err
 	})
 	if err != nil {
@@ -233,8 +235,13 @@ func (s *selection) checkQueue(ctx context.Context, j *record, c Case) (*candida
 			return nil, err
 		}
 		taken := decision{Case: c.id(), Received: n + 1, Value: head.Value}
-		problem := "it has expired"
-		if head.Revision != 0 {
+		var problem string
+		switch {
+		case head.Revision == 0:
+			problem = "it has expired"
+		case head.Run != 0 && head.Run != j.Life.Renewals+1:
+			problem = "it was pushed to an earlier run, which had ended"
+		default:
 			problem = describeMismatch(c.decode(head.Value, false))
 		}
 		if problem == "" {
@@ -299,6 +306,9 @@ func (s *selection) suspendForCases(ctx context.Context) error {
 	}
 	if poll := now.Add(pollInterval(now.Sub(w.Since))); len(s.wait.Jobs) > 0 && poll.Before(w.Until) {
 		w.Until = poll
+	}
+	for _, id := range s.wait.Jobs {
+		shortenForStopping(&w, s.awaited[id].stopsBy, now)
 	}
 	err := flight.ForEach(jobstore.RequestsPerJob, len(s.wait.Jobs), func(i int) error {
 		id := s.wait.Jobs[i]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
@@ -13,6 +14,10 @@ import (
 // Cancel cancels a job. A waiting job never runs, and its message leaves its queue. If the job is running, the handler's
 // context is canceled shortly afterwards with the cause [ErrCanceled], and its result is discarded. Canceling a canceled
 // job returns nil. The job's children keep running: see [CancelWithChildren].
+//
+// Cancel does not wait for the handler, and neither do [Get] and [Result]. The next run of the ID and the jobs that await
+// this one wait until the handler has returned, its timeout has passed or its node is gone. The next message of its key and
+// its own undos also wait beyond the timeout.
 //
 // A job whose handler has reached an [Undo] stays waiting or running until its undos have run, and is canceled then.
 //
@@ -33,6 +38,12 @@ func Cancel(ctx context.Context, n *cluster.Node, id string) error {
 // that a handler created by passing its context to [Start]. This includes descendants that have failed and could be
 // retried. They are canceled even if the job itself has finished, in which case the error wraps [ErrEnded]. After any
 // other error, call it again.
+//
+// The undos of a job begin once its descendants have stopped and have run their own. Meanwhile the job keeps its ordering
+// key, unless a descendant needs a key for its undos, which could deadlock.
+//
+// A search of the bucket finds the descendants below a job that was deleted or has expired. That returns an error if the
+// job with the given ID has 32 or more ancestors.
 func CancelWithChildren(ctx context.Context, n *cluster.Node, id string) error {
 	s := storeOf(n)
 	if err := s.applyToRuns(ctx, id, func(id string) error { return s.cancelTree(ctx, id) }); err != nil {
@@ -45,7 +56,7 @@ func CancelWithChildren(ctx context.Context, n *cluster.Node, id string) error {
 func (s *store) cancelJob(ctx context.Context, id string, e jobrecord.Cancel) (record, error) {
 	c, err := s.records.Update(ctx, id, e)
 	if c.Stored() && c.After.State == jobrecord.Canceled {
-		s.dropCanceledMessage(ctx, &c.Before)
+		s.dropCanceledMessage(ctx, &c.Before, &c.After)
 	}
 	return c.After, err
 }
@@ -56,27 +67,46 @@ func (s *store) cancelTree(ctx context.Context, id string) error {
 	if refusal != nil && !errors.Is(refusal, ErrEnded) {
 		return refusal
 	}
-	if err := s.CancelChildren(ctx, &j); err != nil {
+	if err := s.cancelAllChildren(ctx, &j); err != nil {
 		return err
 	}
 	return refusal
 }
 
-// CancelChildren cancels the descendants of a job.
+// CancelChildren cancels the descendants of a job that can be reached.
 func (s *store) CancelChildren(ctx context.Context, j *record) error {
+	return outcome.Ignore(s.cancelAllChildren(ctx, j), errTooDeep)
+}
+
+func (s *store) cancelAllChildren(ctx context.Context, j *record) error {
 	all, err := s.records.ReadCheckpoints(ctx, j)
 	if err != nil {
 		return err
 	}
-	return s.cancelDescendants(ctx, j, all.Children)
+	_, err = s.cancelDescendants(ctx, j, all.Children)
+	return err
+}
+
+// busyJobs describes canceled jobs whose work has not stopped.
+type busyJobs struct {
+	ids      []string
+	needsKey bool // whether one of them has undos left that need the turn of an ordering key
 }
 
 // cancelDescendants cancels some children of a job, and their descendants.
-func (s *store) cancelDescendants(ctx context.Context, root *record, children []jobrecord.Checkpoint) error {
-	return s.walkDescendants(ctx, root, children, func(c childRef) (record, error) {
+func (s *store) cancelDescendants(ctx context.Context, root *record, children []jobrecord.Checkpoint) (busy busyJobs, err error) {
+	var mu sync.Mutex
+	err = s.walkDescendants(ctx, root, children, func(c childRef) (record, error) {
 		j, err := s.cancelJob(ctx, c.id, jobrecord.Cancel{Parent: c.parent, ParentIncarnation: c.incarnation, WithChildren: true})
+		if j.IsChildOf(c.parent, c.incarnation) && !s.hasStopped(ctx, &j) {
+			mu.Lock()
+			defer mu.Unlock()
+			busy.ids = append(busy.ids, c.id)
+			busy.needsKey = busy.needsKey || j.Key != "" && j.IsActive()
+		}
 		return j, outcome.Ignore(err, ErrEnded)
 	})
+	return busy, err
 }
 
 // inheritCancellation cancels a child that is about to run although its parent was canceled with its children, and
@@ -86,7 +116,7 @@ func (s *store) inheritCancellation(ctx context.Context, j *record) (canceled bo
 		return false, nil
 	}
 	parent, err := s.records.Read(ctx, j.Notes.Parent)
-	if err != nil || !parent.Notes.CancelChildren || !j.IsChildOf(parent.ID, parent.Notes.Incarnation) {
+	if err != nil || !parent.Notes.CancelChildren || !j.IsChildOf(parent.ID, parent.Identity()) {
 		return false, err
 	}
 	c, err := s.records.Update(ctx, j.ID, jobrecord.Cancel{Parent: parent.ID, Incarnation: j.Notes.Incarnation, WithChildren: true})

@@ -20,8 +20,13 @@ var ErrNotEnded = jobrecord.ErrNotEnded
 // The error wraps [ErrNotFound] if no job has this ID. It wraps [ErrNotEnded] if the job is waiting or running, or if
 // its parent is and has not yet collected the outcome with [AwaitJobs]. After any other error, call Delete again.
 func Delete(ctx context.Context, n *cluster.Node, id string) error {
+	s := storeOf(n)
 	for {
-		err := storeOf(n).deleteJob(ctx, id)
+		j, err := s.findJob(ctx, id)
+		if err == nil {
+			id = j.ID // After a conflict, the ID of a series could refer to a later run.
+			err = s.deleteJob(ctx, j)
+		}
 		if err == nil {
 			return nil
 		}
@@ -32,11 +37,7 @@ func Delete(ctx context.Context, n *cluster.Node, id string) error {
 }
 
 // deleteJob removes the record last, so that a call that is interrupted can be repeated.
-func (s *store) deleteJob(ctx context.Context, id string) error {
-	j, err := s.findJob(ctx, id)
-	if err != nil {
-		return err
-	}
+func (s *store) deleteJob(ctx context.Context, j record) error {
 	if _, err := jobrecord.Apply(&j, jobrecord.Delete{}, s.now()); err != nil {
 		return err
 	}
@@ -57,7 +58,7 @@ func (s *store) deleteJob(ctx context.Context, id string) error {
 	if err := s.records.Perform(ctx, &j, j.DeletionEffects()); err != nil {
 		return err
 	}
-	_, err = s.records.TryUpdate(ctx, j, jobrecord.Delete{})
+	_, err := s.records.TryUpdate(ctx, j, jobrecord.Delete{})
 	return err
 }
 
@@ -67,7 +68,7 @@ func (s *store) checkParent(ctx context.Context, j *record) error {
 		return nil
 	}
 	parent, err := s.records.Read(ctx, j.Notes.Parent)
-	if err != nil || !parent.IsActive() || !j.IsChildOf(parent.ID, parent.Notes.Incarnation) {
+	if err != nil || !parent.IsActive() || !j.IsChildOf(parent.ID, parent.Identity()) || j.Changed.Before(parent.CollectedUntil()) {
 		return err
 	}
 	all, err := s.records.ReadCheckpoints(ctx, &parent)

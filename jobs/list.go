@@ -163,6 +163,8 @@ func trimForList(j *record) {
 	j.Result = nil
 	j.Checkpoints = jobrecord.Checkpoints{}
 	j.Input = jobrecord.Input{}
+	j.Life.Body = nil
+	j.Life.Standby.Body = nil
 	if awaited, ok := j.Notes.Signals[j.Notes.Wait.Name]; ok {
 		awaited.Value = nil
 		j.Notes.Signals = map[string]jobrecord.SignalOutcome{j.Notes.Wait.Name: awaited}

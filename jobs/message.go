@@ -77,7 +77,7 @@ func (s *store) applyToFirst(
 // unlessReplaced calls do unless a later job has the ID of j, to which a message that was just found may belong.
 func (s *store) unlessReplaced(ctx context.Context, j *record, do func() error) error {
 	current, err := s.records.Read(ctx, j.ID)
-	if err != nil || current.IsOtherIncarnation(j.Notes.Incarnation) {
+	if err != nil || current.IsOtherIncarnation(j.Notes.Incarnation) || current.Life.Renewals != j.Life.Renewals {
 		return err
 	}
 	return do()
@@ -86,7 +86,7 @@ func (s *store) unlessReplaced(ctx context.Context, j *record, do func() error) 
 // dropCanceledMessage removes the message or the dead letter of a job that has just been canceled, so that it neither
 // counts as backlog nor blocks its key. before is the record that the cancellation has replaced. A message that is
 // missed is acknowledged when its turn comes.
-func (s *store) dropCanceledMessage(ctx context.Context, before *record) {
+func (s *store) dropCanceledMessage(ctx context.Context, before, after *record) {
 	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
 	defer cancel()
 	var err error
@@ -109,7 +109,7 @@ func (s *store) dropCanceledMessage(ctx context.Context, before *record) {
 		_, err = s.applyToQueued(ctx, before, drop)
 	}
 	if gone {
-		s.acknowledgeCanceled(ctx, before.ID, before.Notes.Incarnation)
+		s.acknowledgeCanceled(ctx, after)
 	}
 	if outcome.Ignore(err, errScanLimit) != nil && before.Key != "" {
 		s.node.Config().Log.Warn("cannot drop the message of a canceled job, so its key may stay blocked until its next attempt",
@@ -117,11 +117,12 @@ func (s *store) dropCanceledMessage(ctx context.Context, before *record) {
 	}
 }
 
-// acknowledgeCanceled allows the early removal of a canceled job whose message is gone. That is worth a write only if
-// space may run out.
-func (s *store) acknowledgeCanceled(ctx context.Context, id, incarnation string) {
-	if incarnation != "" && !s.records.Space.IsRoomy(ctx) {
-		_, _ = s.records.Update(ctx, id, jobrecord.Acknowledge{Incarnation: incarnation}) // Otherwise the record expires.
+// acknowledgeCanceled stores that the message of a canceled job is gone. That is worth a write only if the job counts as
+// stopping because of the message, or if space may run out, because it allows the early removal of the job.
+func (s *store) acknowledgeCanceled(ctx context.Context, j *record) {
+	if j.Notes.Incarnation != "" && (j.Phase(s.now()) == jobrecord.PhaseStopping || !s.records.Space.IsRoomy(ctx)) {
+		// After an error, the lease and the record expire.
+		_, _ = s.records.UpdateFrom(ctx, j, jobrecord.Acknowledge{Incarnation: j.Notes.Incarnation})
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/encoding/exactjson"
@@ -41,33 +43,44 @@ func Push(ctx context.Context, n *cluster.Node, id, name string, value any, opts
 	return nil
 }
 
-// push is one call of Push.
+// push is one value on its way into a queue.
 type push struct {
 	*store
-	key  string // of the queue
-	slot jobstore.Slot
+	key      string // of the queue
+	slot     jobstore.Slot
+	isUnique bool // whether a duplicate counts as success
+	mayStart bool // whether the value comes from PushOrStart
+	// uncounted is set if the value is in its slot, but the job had ended. A renewal of the job then gets that slot.
+	uncounted *jobrecord.Push
 }
 
-func (s *store) pushValue(ctx context.Context, id, name string, value any, opts []cluster.SendOption) error {
+func (s *store) newPush(name string, value any, opts []cluster.SendOption) (*push, error) {
 	if len(name) > maxNameBytes {
-		return errLongName
+		return nil, errLongName
 	}
 	pushID, isUnique, err := s.sender().ParseID(opts)
 	if err != nil {
-		return outcome.Invalid(err)
+		return nil, outcome.Invalid(err)
 	}
 	data, err := exactjson.Marshal(value, exactjson.WarnSkipped(s.node.Config().Log))
 	if err != nil {
-		return outcome.Invalid(fmt.Errorf("encode the value: %w", err))
+		return nil, outcome.Invalid(fmt.Errorf("encode the value: %w", err))
 	}
 	// The job copies the value to a page.
 	if size := int(s.node.Conn().MaxPayload()); size > 0 && len(data) > size-min(jobrecord.Reserve, size/4) {
-		return fmt.Errorf("%w: the value has %d bytes: push a reference to the data", cluster.ErrTooLarge, len(data))
+		return nil, fmt.Errorf("%w: the value has %d bytes: push a reference to the data", cluster.ErrTooLarge, len(data))
+	}
+	slot := jobstore.Slot{ID: wire.JobKey(cmp.Or(pushID, rand.Text())), Value: data, HasMarker: pushID != ""}
+	return &push{store: s, key: stepKey(name), slot: slot, isUnique: isUnique}, nil
+}
+
+func (s *store) pushValue(ctx context.Context, id, name string, value any, opts []cluster.SendOption) error {
+	p, err := s.newPush(name, value, opts)
+	if err != nil {
+		return err
 	}
 	ctx, cancel := jobstore.WithTimeout(ctx)
 	defer cancel()
-	p := push{store: s, key: stepKey(name)}
-	p.slot = jobstore.Slot{ID: wire.JobKey(cmp.Or(pushID, rand.Text())), Value: data, HasMarker: pushID != ""}
 	send := func(id string) error { return p.appendTo(ctx, id) }
 	err = s.applyToJob(ctx, id, send, func(runs jobrecord.Series) error {
 		current, err := s.readRun(ctx, runs.Current)
@@ -79,14 +92,18 @@ func (s *store) pushValue(ctx context.Context, id, name string, value any, opts 
 		}
 		return send(runs.LatestRun())
 	})
-	if isUnique {
+	return p.ignoreRepeat(err)
+}
+
+func (p *push) ignoreRepeat(err error) error {
+	if p.isUnique {
 		return outcome.Ignore(err, cluster.ErrDuplicate)
 	}
 	return err
 }
 
 // appendTo stores the value in the queue of a job.
-func (p push) appendTo(ctx context.Context, id string) error {
+func (p *push) appendTo(ctx context.Context, id string) error {
 	// The pushes of one node take turns instead of contending for the slot.
 	release, err := p.pushTurns.Acquire(ctx, id)
 	if err != nil {
@@ -105,7 +122,11 @@ func (p push) appendTo(ctx context.Context, id string) error {
 }
 
 // tryAppend makes one attempt. It returns jobstore.ErrConflict if another sender was faster.
-func (p push) tryAppend(ctx context.Context, j *record) error {
+func (p *push) tryAppend(ctx context.Context, j *record) error {
+	if e := p.uncounted; e != nil && e.Incarnation == j.Notes.Incarnation {
+		return p.countSlot(ctx, j, e.N, jobstore.Slot{})
+	}
+	began := time.Now()
 	marked, markerRevision, err := p.readMarker(ctx, j)
 	if err != nil {
 		return err
@@ -131,12 +152,18 @@ func (p push) tryAppend(ctx context.Context, j *record) error {
 	}
 	own := p.slot
 	own.At = p.now().UTC()
+	if !p.mayStart {
+		own.Run = j.Life.Renewals + 1
+	}
 	err = p.records.Space.Admit(ctx, len(own.Value), false, func(ctx context.Context) error {
 		return p.records.WriteJSON(ctx, p.records.SlotSubject(j, p.key, n), own, &own.Revision, p.records.SlotTTL(j))
 	})
 	if !errors.Is(err, jobstore.ErrConflict) {
 		if err != nil {
 			return err
+		}
+		if time.Since(began) > jobstore.EmptySlotRetention/2 { // The job may have received another value from this slot.
+			return outcome.Unknown(cmp.Or(p.countSlot(ctx, j, n, own), errors.New("the push has stalled")))
 		}
 		return p.countSlot(ctx, j, n, own)
 	}
@@ -155,20 +182,27 @@ func (p push) tryAppend(ctx context.Context, j *record) error {
 	return nil // The reply to the write was lost.
 }
 
-func (p push) countEvent(j *record, n int) jobrecord.Push {
-	return jobrecord.Push{Incarnation: j.Notes.Incarnation, Key: p.key, N: n, Expires: p.now().Add(p.records.SlotTTL(j)).UTC()}
+func (p *push) countEvent(j *record, n int) jobrecord.Push {
+	return jobrecord.Push{
+		Incarnation: j.Notes.Incarnation, Key: p.key, N: n, Expires: p.now().Add(p.records.SlotTTL(j)).UTC(), NeedsRun: p.mayStart,
+	}
 }
 
 // countSlot makes a filled slot a part of its queue, and wakes the job if it waits for that.
-func (p push) countSlot(ctx context.Context, j *record, n int, filled jobstore.Slot) error {
+func (p *push) countSlot(ctx context.Context, j *record, n int, filled jobstore.Slot) error {
 	c, err := p.records.UpdateFrom(ctx, j, p.countEvent(j, n))
 	switch {
+	case errors.Is(err, ErrEnded) && filled.ID == p.slot.ID:
+		p.uncounted = new(p.countEvent(j, n))
+		return err
 	case errors.Is(err, ErrEnded), errors.Is(err, ErrNotFound):
 		return err
 	case err != nil: // The next sender counts the slot.
 		return outcome.Unknown(err)
 	case c.After.IsFinal() && filled.Value != nil && filled.Revision > c.After.Revision:
 		return ErrEnded // The job has counted and removed another value, and a slow sender has filled the slot again.
+	case filled.ID == p.slot.ID && !p.mayStart && c.After.Life.Renewals != j.Life.Renewals:
+		return outcome.Unknown(errors.New("the job has ended and was started again during the push"))
 	}
 	return nil
 }
@@ -178,11 +212,11 @@ type pushMarker struct {
 	N int `json:"n"`
 }
 
-func (p push) markerSubject(j *record) string {
+func (p *push) markerSubject(j *record) string {
 	return p.names().KeySubject(wire.Jobs, wire.JobPushMarkerKey(wire.JobKey(j.ID), j.Notes.Incarnation, p.key, p.slot.ID))
 }
 
-func (p push) readMarker(ctx context.Context, j *record) (marker pushMarker, revision uint64, err error) {
+func (p *push) readMarker(ctx context.Context, j *record) (marker pushMarker, revision uint64, err error) {
 	if p.slot.HasMarker {
 		revision, err = p.records.ReadJSON(ctx, p.markerSubject(j), &marker)
 	}
@@ -197,17 +231,21 @@ func (r *run) renewSlots(ctx context.Context, next *record, save *jobrecord.Save
 	}
 	ttl := r.records.SlotTTL(next)
 	save.PushesExpire = now.Add(ttl).UTC()
-	return r.records.ForEachSlot(ctx, next, true, func(subject string, stored jobstore.Slot) error {
-		stored.Order = cmp.Or(stored.Order, stored.Revision)
-		return r.records.WriteJSON(ctx, subject, stored, &stored.Revision, ttl)
-	})
+	return r.records.RenewSlots(ctx, next, ttl)
 }
 
-// warnOfUnreceived logs the values that a job which has just ended will never receive. A cancellation is meant to discard
-// them, so only the timeline mentions those.
+// warnOfUnreceived logs the values and signals that a job which has just ended will never receive. A cancellation is meant
+// to discard them, so only the timeline mentions those.
 func (s *store) warnOfUnreceived(j *record) {
-	if n := j.Flow.CountPending(); n > 0 && j.IsFinal() && j.State != jobrecord.Canceled {
+	if !j.IsFinal() || j.State == jobrecord.Canceled {
+		return
+	}
+	if n := j.Flow.CountPending(); n > 0 {
 		s.node.Config().Log.Warn("a job has ended without receiving values that were pushed to it",
 			"id", j.ID, "kind", j.Kind, "values", n, risk.Attr())
+	}
+	if keys := j.ListUnreadSignals(); len(keys) > 0 {
+		s.node.Config().Log.Warn("a job has ended without receiving signals that were sent to it: check their names and deadlines",
+			"id", j.ID, "kind", j.Kind, "signals", jobrecord.Truncate(strings.Join(keys, ", "), maxListedText), risk.Attr())
 	}
 }

@@ -89,7 +89,7 @@ func (s *store) listFailedDescendants(ctx context.Context, root *record) (failed
 		}
 		return j, err
 	})
-	return failed, err
+	return failed, outcome.Ignore(err, errTooDeep)
 }
 
 func refuseRetry(reason string) error { return fmt.Errorf("%w: %s", ErrNotRetryable, reason) }

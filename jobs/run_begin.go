@@ -95,10 +95,16 @@ func (w *worker) loadRun(ctx context.Context, r *run) (*run, error) {
 	case canceled && r.loaded.IsUndoing():
 		return nil, cluster.Snooze(0) // The next delivery runs the undos.
 	case canceled:
+		if r.begin.IsOnlyMessage() {
+			w.acknowledgeCanceled(ctx, &r.loaded)
+		}
 		return nil, nil
 	}
 	if r.loaded.Attempt > 0 && r.begin.Attempt == 1 && r.begin.Timer == "" { // The job has run, but not as this message.
 		w.warnIfReused(&r.loaded, r.begin.Digest)
+	}
+	if r.loaded.Life.Stale != nil {
+		w.records.PerformOrWarn(ctx, &r.loaded, jobrecord.Effects{RemoveStale: true}) // Whatever remains expires.
 	}
 	if err := r.loadCheckpoints(ctx); err != nil {
 		return nil, fmt.Errorf("jobs: read job %.200s: %w", r.id, err)
@@ -127,7 +133,7 @@ func (w *worker) settleRefused(ctx context.Context, j *record, d delivery, refus
 		}
 		w.records.PerformOrWarn(ctx, j, j.Effects()) // The node that ended the job may have crashed before this.
 		if j.State == jobrecord.Canceled && d.IsOnlyMessage() {
-			w.acknowledgeCanceled(ctx, d.ID, d.Incarnation)
+			w.acknowledgeCanceled(ctx, j)
 		}
 		return nil
 	}

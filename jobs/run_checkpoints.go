@@ -29,7 +29,7 @@ const (
 
 // loadCheckpoints reads what earlier runs have stored.
 func (r *run) loadCheckpoints(ctx context.Context) (err error) {
-	if r.loaded.IsEmpty() && !r.loaded.Notes.Paged {
+	if r.loaded.IsEmpty() && !r.loaded.Notes.Paged && r.loaded.Notes.Wait.Timer == "" && r.loaded.Flow.Queues == nil {
 		return nil
 	}
 	if r.pages, err = r.records.ReadPages(ctx, &r.loaded); err != nil {
@@ -38,8 +38,9 @@ func (r *run) loadCheckpoints(ctx context.Context) (err error) {
 	all := jobstore.CollectCheckpoints(&r.loaded, r.pages)
 	r.steps.results = all.Steps
 	r.failures.load(all.Steps)
+	r.replay.load(&r.loaded, all.Finished)
 	if r.loaded.Flow.Queues != nil {
-		r.received = countReceived(all.Steps)
+		r.received = countReceived(&r.loaded, all.Steps)
 	}
 	r.deferred.addEarlierChildren(all.Children)
 	for key, data := range r.loaded.Steps {
@@ -189,6 +190,7 @@ func (r *run) preparePages(ctx context.Context, next *record, save *jobrecord.Sa
 type deferredWrites struct {
 	mu       sync.Mutex
 	known    map[string]bool        // the children of this and earlier runs
+	earlier  []jobrecord.Checkpoint // the children of earlier runs
 	children []jobrecord.Checkpoint // the new children of this run
 	stored   int                    // how many of those have been stored
 	steps    []deferredStep         // in the order in which they must be stored
@@ -213,6 +215,7 @@ func (d *deferredWrites) addChild(id string, now time.Time) {
 
 // addEarlierChildren registers the children of earlier runs. It must be called before the handler starts.
 func (d *deferredWrites) addEarlierChildren(children []jobrecord.Checkpoint) {
+	d.earlier = children
 	if len(children) > 0 {
 		d.known = make(map[string]bool, len(children))
 	}
@@ -231,6 +234,16 @@ func (d *deferredWrites) listChildren() []jobrecord.Checkpoint {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.children)
+}
+
+func (d *deferredWrites) listAllChildren() []jobrecord.Checkpoint {
+	return slices.Concat(d.earlier, d.listChildren())
+}
+
+func (d *deferredWrites) hasUnstoredChildren() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.stored < len(d.children)
 }
 
 func (d *deferredWrites) addStep(key string, data json.RawMessage) {

@@ -72,7 +72,7 @@ func (r *run) claimJob(ctx context.Context) error {
 // writeEvents stores the run's progress and the events. If the job was canceled or belongs to another run, it cancels
 // this run and returns the reason. The caller must hold the record's lock.
 func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error {
-	alive := jobrecord.Save{Run: r.token, Received: r.received}
+	alive := jobrecord.Save{Run: r.token, Received: r.received, Taken: r.taken}
 	if p := r.progress.Swap(nil); p != nil {
 		alive.Progress = *p
 	}
@@ -159,11 +159,12 @@ func (r *run) saveLastEvent(ctx context.Context, last jobrecord.Event) error {
 		r.records.PerformOrWarn(ctx, &r.job, r.job.Effects())
 	case (err == nil || errors.Is(err, ErrCanceled)) && r.job.Notes.CancelChildren:
 		// The node that canceled the job may not know these children.
-		if err := r.cancelDescendants(ctx, &r.job, r.deferred.listChildren()); err != nil {
+		if _, err := r.cancelDescendants(ctx, &r.job, r.deferred.listChildren()); err != nil {
 			r.node.Config().Log.Warn("cannot cancel the children of a canceled job", "id", r.id, "err", err)
 		}
-	case errors.Is(err, ErrCanceled) && r.begin.IsOnlyMessage():
-		r.acknowledgeCanceled(ctx, r.id, r.begin.Incarnation)
+	}
+	if errors.Is(err, ErrCanceled) {
+		r.releaseCanceled(ctx)
 	}
 	return err
 }
@@ -178,12 +179,16 @@ func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save 
 	if r.pages == nil && fitsInRecord && r.job.Flow.Queues == nil {
 		return save, nil
 	}
+	last = jobrecord.Sequence{jobrecord.Save{Run: r.token, Received: r.received}, last} // Pending values can restart the job.
 	next, refusal := jobrecord.Apply(&r.job, last, r.now())
 	if refusal != nil || next.IsFinal() {
 		return save, nil
 	}
 	if err := r.renewSlots(ctx, next, &save); err != nil {
 		return save, fmt.Errorf("extend the retention of the pushed values: %w", err)
+	}
+	if next.Life.Round != r.job.Life.Round { // The checkpoints are about to be discarded.
+		return save, nil
 	}
 	if !fitsInRecord {
 		if err := r.appendCheckpoints(ctx, save.Add); err != nil {

@@ -50,7 +50,7 @@ func handleRun[T, R any](
 }
 
 // takeTurn makes the run the current one of its series, and returns the body that replaces its own, if any. It suspends
-// the run while its predecessor is active, and cancels it if it is not in the pointer and another run covers it.
+// the run while its predecessor has not stopped, and cancels it if it is not in the pointer and another run covers it.
 func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.EncodedBody, error) {
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
@@ -109,7 +109,7 @@ func (r *run) tryTurn(ctx context.Context, mode seriesMode) (*jobrecord.EncodedB
 		if err != nil {
 			return nil, err
 		}
-		if predecessor.IsActive() {
+		if !r.hasStopped(ctx, &predecessor) {
 			if err := r.records.Write(ctx, &p); err != nil {
 				return nil, err
 			}

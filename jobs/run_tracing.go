@@ -40,6 +40,12 @@ func traceSuspension(ctx context.Context, w jobrecord.Wait) {
 	}
 }
 
+func traceContinuation(ctx context.Context, count int) {
+	if tracer, ok := trace.WorkflowOf(ctx).(trace.ContinuedWorkflow); ok && count > 0 {
+		tracer.SetContinuations(count)
+	}
+}
+
 // traceWaitEnd reports that the handler has got past a wait, provided that this run has resumed the job from it. A
 // decision of AwaitAny is also reported without a suspension, because it consumes a value.
 func (r *run) traceWaitEnd(ctx context.Context, t jobrecord.CheckpointType, key, outcome string) {

@@ -60,7 +60,7 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 			r.warnOfMismatch(key, mismatch)
 		case arrived && mismatch == "":
 			r.traceWaitEnd(ctx, jobrecord.TypeSignal, key, outcomeReceived)
-			return nil
+			return r.takeSignal(ctx, key)
 		case r.undo.refuseForward() != nil:
 			return r.undo.refuseForward()
 		case w.Until.After(r.now()) && !r.hasRunOut(w):
@@ -113,6 +113,12 @@ func (r *run) warnOfMismatch(key, mismatch string) {
 // whether the job is already waiting or gets there later. Signal is idempotent. After an error other than those below,
 // call it again.
 //
+// If the job ends without receiving the signal, its timeline says so, and so does a warning unless the job was canceled.
+//
+// A signal that misses the deadline of an [AwaitAny] is kept, because the handler may wait for it again. Signal then returns
+// nil only once the job has received it, and [ErrTimeout] once the job has ended without it. If neither happens within 5
+// seconds, the error wraps [cluster.ErrUnknown], and a later call with the same value reports the outcome.
+//
 // A job receives one signal per name, which can have up to 1 KiB. The value is stored as JSON (see [Handle]), in the
 // job's record, so all signals of a job together must fit in one NATS message (1 MiB by default).
 //
@@ -136,8 +142,11 @@ func (s *store) signalJob(ctx context.Context, id, name string, value any) error
 	}
 	e := jobrecord.Signal{Key: stepKey(name), Value: data, Digest: digestBytes(data), MaxBytes: int(s.node.Conn().MaxPayload())}
 	send := func(id string) error {
-		_, err := s.records.Update(ctx, id, e)
-		return err
+		c, err := s.records.Update(ctx, id, e)
+		if err != nil {
+			return err
+		}
+		return s.awaitReceipt(ctx, c.After, e)
 	}
 	return s.applyToJob(ctx, id, send, func(runs jobrecord.Series) error {
 		id, err := s.chooseSignaledRun(ctx, runs, e.Key)

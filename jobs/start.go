@@ -171,8 +171,7 @@ func (s *store) startJob(ctx context.Context, req *startRequest) error {
 		if err := parent.prepareChild(ctx); err != nil {
 			return err
 		}
-		e.Parent = parent.id
-		e.ParentIncarnation = parent.incarnation
+		parent.adoptChild(&e)
 	}
 	var prepared, isChild bool
 	var result error

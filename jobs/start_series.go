@@ -23,7 +23,7 @@ import (
 //   - A run enters the pointer only after its message is stored, so a crash never leaves a start merged into a run that
 //     cannot happen. If the starter crashes in between, the run's handler enters it.
 //   - A run calls the user's handler only after it has made itself the current one, which it does only after its
-//     predecessor has ended. A start that is merged into the next run therefore precedes that run.
+//     predecessor has stopped. A start that is merged into the next run therefore precedes that run.
 //   - A run stores that it is running before it reads the pointer. A starter that finds the run's record untouched
 //     knows that the handler has decided nothing yet.
 

@@ -82,6 +82,13 @@ func Step[R any](ctx context.Context, name string, f func(context.Context) (R, e
 	return result, nil
 }
 
+// Do is [Step] for a function without a result. It can replace a Step of the same name in jobs that are in flight.
+func Do(ctx context.Context, name string, f func(context.Context) error) error {
+	// A stored result of any type can be decoded, and after a rollback, a Step that returns a bool can decode this one.
+	_, err := Step(ctx, name, func(ctx context.Context) (any, error) { return true, f(ctx) })
+	return err
+}
+
 // checkEncoded returns a function that passes on the encoded result of a step, and makes a failure to encode it permanent.
 func (r *run) checkEncoded(name string) func([]byte, error) ([]byte, error) {
 	return func(data []byte, err error) ([]byte, error) {
@@ -126,11 +133,14 @@ func (r *run) runStep(ctx context.Context, name string, execute stepFunc) (data 
 			r.steps.release(key)
 		}
 	}()
+	r.exhausted.Store(nil)
 	if err := r.replayFailure(key); err != nil {
+		r.replay.pass(jobrecord.TypeStep)
 		return nil, err
 	}
 	if data, stored := r.steps.lookUp(key); stored {
 		r.undo.passStep()
+		r.replay.pass(jobrecord.TypeStep, key)
 		return data, nil
 	}
 	if err := r.undo.refuseForward(); err != nil {
@@ -154,6 +164,7 @@ func (r *run) executeStep(ctx context.Context, name, key string, attempt int, ex
 	if err := r.undo.refuseForward(); err != nil { // The preparation may have revealed a cancellation.
 		return nil, describeStep(name, err)
 	}
+	r.catchUp()
 	return traceStep(ctx, name, key, attempt, func(ctx context.Context) ([]byte, error) {
 		return r.executeAndStore(ctx, name, key, attempt, execute)
 	})

@@ -129,6 +129,7 @@ func (r *run) replayFailure(key string) error {
 // keepFailures is called when the handler continues with the step with the given key, or with anything else if that is empty.
 // It reports whether failures have to be stored before this has an effect.
 func (r *run) keepFailures(key string) bool {
+	r.exhausted.Store(nil)
 	t := &r.failures
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
+	"strings"
 
 	"github.com/cenkalti/backoff/v4"
 
@@ -31,8 +32,11 @@ const maxListedTries = 10
 // f can return [cluster.Permanent] or a [*cluster.HandlerError] with a code below 500 to give up, [cluster.RetryAfter]
 // to choose the delay, and [cluster.Snooze] to wait without using up an attempt. A panic counts as a failure.
 //
-// The last failure is stored. In this and every later run, even after [Retry], the error then wraps [ErrStepFailed] and
-// that failure, as described for Step. The handler can therefore fall back or compensate. Return any other error.
+// The last failure is stored. In this and every later run, the error then wraps [ErrStepFailed] and that failure, as
+// described for Step. The handler can therefore fall back or compensate. Return any other error.
+//
+// If the handler returns the last failure without going on to another step, a wait or a child job, [Retry] gives the step
+// new attempts.
 func TryStep[R any](
 	ctx context.Context, name string, policy cluster.RetryPolicy, f func(context.Context) (R, error),
 ) (result R, err error) {
@@ -61,15 +65,13 @@ func (r *run) tryStep(ctx context.Context, name, key string, policy retry.Policy
 		r.undo.passStep()
 		return data, nil
 	}
-	if data, failed := r.steps.lookUp(gaveUpPrefix + key); failed {
+	try := r.loadTry(key)
+	if data, failed := r.steps.lookUp(gaveUpKey(try)); failed {
+		r.exhausted.Store(&try)
 		return nil, decodeLastFailure(data)
 	}
 	if err := r.undo.refuseForward(); err != nil {
 		return nil, err
-	}
-	try := r.loaded.Flow.Try
-	if try.Key != key {
-		try = jobrecord.Try{Key: key}
 	}
 	if w := r.loaded.Notes.Wait; try.Due.After(r.now()) && (!r.waitOver || w.Type != jobrecord.TypeRetry) {
 		return nil, r.suspendForRetry(try, r.loaded.Error)
@@ -87,6 +89,45 @@ func (r *run) tryStep(ctx context.Context, name, key string, policy retry.Policy
 		return nil, r.stopUnlessCanceled(err) // The attempt has not failed by itself, so it does not count.
 	}
 	return nil, r.failTry(ctx, try, policy, failure)
+}
+
+// A checkpoint is never replaced, so each series of attempts has its own keys: one for its last failure, and one for the
+// fact that the job has failed because of that.
+
+func gaveUpKey(try jobrecord.Try) string {
+	if try.Series == 0 {
+		return gaveUpPrefix + try.Key
+	}
+	return fmt.Sprint(failurePrefix, "last ", try.Series, " ", try.Key)
+}
+
+func returnedKey(try jobrecord.Try) string {
+	return fmt.Sprint(failurePrefix, "returned ", try.Series, " ", try.Key)
+}
+
+// loadTry returns the state of the current series of attempts of a step.
+func (r *run) loadTry(key string) jobrecord.Try {
+	for try := (jobrecord.Try{Key: key}); ; try.Series++ {
+		if _, isOver := r.steps.lookUp(returnedKey(try)); isOver {
+			continue
+		}
+		if stored := r.loaded.Flow.Try; stored.Key == key && stored.Series == try.Series {
+			return stored
+		}
+		return try
+	}
+}
+
+// reviewExhausted lets a retry of the job execute a step again whose last failure the handler has returned as err. A job
+// with undos cannot be retried, and its replay has to see the failure.
+func (r *run) reviewExhausted(err error) {
+	try := r.exhausted.Load()
+	if try == nil || !r.failsForGood(err) || r.undo.armed.Load() {
+		return
+	}
+	if errors.Is(err, ErrStepFailed) || strings.Contains(err.Error(), ErrStepFailed.Error()) {
+		r.deferred.addStep(returnedKey(*try), json.RawMessage("true"))
+	}
 }
 
 // callRecovering calls f, and returns a panic as an error.
@@ -125,12 +166,13 @@ func (r *run) failTry(ctx context.Context, try jobrecord.Try, policy retry.Polic
 	}
 	data, _ := json.Marshal(newStoredError(failure)) // It holds only strings and valid JSON.
 	if givesUp {
-		c.Steps = map[string]json.RawMessage{gaveUpPrefix + try.Key: data}
+		c.Steps = map[string]json.RawMessage{gaveUpKey(try): data}
 	}
 	if err := r.saveCheckpoints(ctx, c); err != nil {
 		return r.stopUnlessCanceled(err)
 	}
 	if givesUp {
+		r.exhausted.Store(&try)
 		return decodeLastFailure(data)
 	}
 	try.Due = r.now().Add(min(delay, jobrecord.MaxDelay)).UTC()

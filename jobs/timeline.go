@@ -69,22 +69,24 @@ type EventType string
 
 // The types of events.
 const (
-	EventCreated  EventType = "created"  // Start created the job
-	EventAttempt  EventType = "attempt"  // an attempt began
-	EventError    EventType = "error"    // an attempt of the job failed, or one of the step in Name
-	EventStep     EventType = "step"     // a step stored its result
-	EventSleep    EventType = "sleep"    // a sleep began
-	EventWait     EventType = "wait"     // any other wait began
-	EventSignal   EventType = "signal"   // a signal arrived
-	EventTimeout  EventType = "timeout"  // a wait timed out
-	EventReceived EventType = "received" // a case of AwaitAny has won
-	EventDropped  EventType = "dropped"  // the job has not received values that were pushed to it
-	EventUndoing  EventType = "undoing"  // the job has stopped running forward
-	EventUndo     EventType = "undo"     // an undo has succeeded
-	EventChild    EventType = "child"    // the handler started another job
-	EventDone     EventType = "done"     // the job is done
-	EventFailed   EventType = "failed"   // the job has failed
-	EventCanceled EventType = "canceled" // the job was canceled
+	EventCreated   EventType = "created"   // Start created the job
+	EventAttempt   EventType = "attempt"   // an attempt began
+	EventError     EventType = "error"     // an attempt of the job failed, or one of the step in Name
+	EventStep      EventType = "step"      // a step stored its result
+	EventSleep     EventType = "sleep"     // a sleep began
+	EventWait      EventType = "wait"      // any other wait began
+	EventSignal    EventType = "signal"    // a signal arrived
+	EventTimeout   EventType = "timeout"   // a wait timed out
+	EventReceived  EventType = "received"  // a case of AwaitAny has won
+	EventDropped   EventType = "dropped"   // the job has not received a signal, or values that were pushed to it
+	EventUndoing   EventType = "undoing"   // the job has stopped running forward
+	EventUndo      EventType = "undo"      // an undo has succeeded
+	EventChild     EventType = "child"     // the handler started another job
+	EventContinued EventType = "continued" // the handler called Continue, which discarded the earlier events
+	EventRestarted EventType = "restarted" // PushOrStart began another run; Name and Error say how the previous one ended
+	EventDone      EventType = "done"      // the job is done
+	EventFailed    EventType = "failed"    // the job has failed
+	EventCanceled  EventType = "canceled"  // the job was canceled
 )
 
 const maxEvents = 1000
@@ -121,8 +123,8 @@ func (s *store) inspectJob(ctx context.Context, id string) (d Detail, err error)
 	if d.WaitsFor != "" {
 		d.Shapes = listShapes(&j)
 	}
-	if j.Input.Body != nil {
-		d.Input = j.Input.Body.Text
+	if body := j.CurrentBody(); body != nil {
+		d.Input = body.Text
 	}
 	d.Undos = listPendingUndos(all.Steps)
 	d.DeadLetter, err = s.findDeadLetter(ctx, &j)
@@ -146,6 +148,7 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 	if j.Created != 0 {
 		events = append(events, Event{Time: fromMillis(j.Created), Type: EventCreated})
 	}
+	events = append(events, listEarlierRounds(j)...)
 	steps := listCheckpoints(all)
 	for _, a := range j.Attempts {
 		events = append(events, Event{Time: fromMillis(a.Began), Type: EventAttempt, Attempt: a.Number, Node: a.Node})
@@ -164,7 +167,7 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 	}
 	slices.SortStableFunc(events, func(a, b Event) int { return a.Time.Compare(b.Time) })
 	if j.State.Ended() {
-		events = append(events, listUnreceived(j)...)
+		events = append(events, listUnreceived(j, all)...)
 		last := Event{Time: j.Changed, Type: EventType(j.State)}
 		if j.State == jobrecord.Failed {
 			last.Error = jobrecord.Truncate(j.Error, maxListedText)
@@ -236,12 +239,29 @@ func listDecision(c jobrecord.Checkpoint, value string) (events []Event) {
 	return append(events, Event{Time: at, Type: EventReceived, Name: c.Note, Value: value})
 }
 
-// listUnreceived returns an event for each queue in which a job that has ended has left values.
-func listUnreceived(j *record) (events []Event) {
-	for _, name := range slices.Sorted(maps.Keys(j.Flow.Queues)) {
-		if q := j.Flow.Queues[name]; q.Pending() > 0 {
-			reason := fmt.Sprintf("the job has not received the last %d of %d values", q.Pending(), q.Pushed)
-			events = append(events, Event{Time: j.Changed, Type: EventDropped, Name: name, Error: reason})
+// listEarlierRounds returns what remains of the timeline from before the last continuation or restart.
+func listEarlierRounds(j *record) (events []Event) {
+	for _, c := range j.Life.Dropped {
+		events = append(events, Event{Time: fromMillis(c.At), Type: EventDropped, Name: c.Name, Error: c.Note})
+	}
+	switch c := j.Life.Began; c.Type {
+	case jobrecord.TypeContinue:
+		events = append(events, Event{Time: fromMillis(c.At), Type: EventContinued})
+	case jobrecord.TypeRestart:
+		events = append(events, Event{Time: fromMillis(c.At), Type: EventRestarted, Name: c.Name, Error: c.Note})
+	}
+	return events
+}
+
+// listUnreceived returns an event for each signal and each queue that a job which has ended has left unreceived.
+func listUnreceived(j *record, all jobrecord.Checkpoints) (events []Event) {
+	for _, c := range j.ListUnreceived() {
+		// A cancellation can come between the decision of a wait and the next write of the record.
+		isDecision := func(d jobrecord.Checkpoint) bool {
+			return d.Type == jobrecord.TypeAny && d.Note == string(sourceSignal)+" "+c.Name
+		}
+		if c.Type != jobrecord.TypeSignal || j.Notes.Signals[c.Name].Late || !slices.ContainsFunc(all.Finished, isDecision) {
+			events = append(events, Event{Time: j.Changed, Type: EventDropped, Name: c.Name, Error: c.Note})
 		}
 	}
 	return events

@@ -29,6 +29,8 @@ var errUndoing = errors.New("the job is being undone, so return this error from 
 // Each undo runs like a [Step]: at least once, across crashes, and with the retry policy of the kind. If one fails for
 // good, the job has failed with a dead letter, and [Retry] resumes the undos.
 //
+// A job that holds its ordering key keeps it until its undos have run, or until its message becomes a dead letter.
+//
 // A step that is interrupted may have had its effect. To cover that, call Undo before the step, and let f tolerate an
 // effect that has not happened.
 //
@@ -152,6 +154,9 @@ func (r *run) noticeCancellation(j *record) {
 
 // runUndos is the handler of a run whose job is undoing.
 func (r *run) runUndos(ctx context.Context, h func(context.Context) (any, error)) error {
+	if err := r.awaitDescendants(ctx); err != nil {
+		return err
+	}
 	undos, err := r.collectUndos(ctx, h)
 	if err != nil {
 		return err

@@ -12,6 +12,8 @@
 // is stored has none. A wait adds the event catga.suspend to the run that it suspends, and gets a span when it is over,
 // such as "wait signal approval". So does every decision of AwaitAny, whose attribute catga.wait.outcome names the signal,
 // queue or job that has won. A span's name ends before the first digit; catga.step.name and catga.wait.name are complete.
+// A run that calls jobs.Continue has the wait type "continue". Later runs stay in the trace, and have the attribute
+// catga.job.continuations.
 //
 // Metrics follow the semantic conventions for messaging, with the message kind as the destination name. Trace records:
 //

@@ -36,6 +36,10 @@ func (w workflow) Suspend(wait jobtrace.Wait, until time.Time) {
 	w.run.AddEvent("catga.suspend", trace.WithAttributes(append(waitAttributes(wait), deadline)...))
 }
 
+func (w workflow) SetContinuations(count int) {
+	w.run.SetAttributes(attribute.Int("catga.job.continuations", count))
+}
+
 // EndWait records a wait once it is over, because the process in which it began may be gone. A wait that has suspended
 // the job lies between two runs, so it is their sibling.
 func (w workflow) EndWait(wait jobtrace.Wait, waited time.Duration, outcome string) {

@@ -60,6 +60,35 @@ func TestTraceContinuesAcrossWaits(t *testing.T) {
 	}
 }
 
+func TestSpansCountContinuations(t *testing.T) {
+	natstest.Scenario(t)
+	spans := tracetest.NewInMemoryExporter()
+	otel.SetTracerProvider(trace.NewTracerProvider(trace.WithSyncer(spans)))
+	c := clustertest.New(t)
+	n := c.Join(catgaotel.Trace(cluster.Config{Node: "orders"}), func(n *cluster.Node) {
+		jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[order]) (bool, error) {
+			if m.Body == (order{17}) {
+				return false, jobs.Continue(ctx, order{18})
+			}
+			return true, nil
+		})
+	})
+	if err := jobs.Start(t.Context(), n, "17", cluster.Any(), order{17}); err != nil {
+		t.Fatal(err)
+	}
+	c.Settle()
+	var continues, hasContinued bool
+	for _, s := range spans.GetSpans() {
+		hasContinued = hasContinued || slices.Contains(s.Attributes, attribute.Int("catga.job.continuations", 1))
+		for _, e := range s.Events {
+			continues = continues || slices.Contains(e.Attributes, attribute.String("catga.wait.type", "continue"))
+		}
+	}
+	if !continues || !hasContinued {
+		t.Errorf("a run ends with a continuation: %t; the next one counts it: %t", continues, hasContinued)
+	}
+}
+
 // checkOut has a step, an undo and a wait of every type, and fails at its end.
 func checkOut(n *cluster.Node) func(context.Context, *cluster.Msg[order]) (bool, error) {
 	tries := 0

@@ -249,6 +249,9 @@ func (p printer) printJob(d jobs.Detail, family []jobs.Relative, now time.Time) 
 	if d.Undoing {
 		field("undoing", "yes")
 	}
+	if d.Continuations > 0 {
+		field("continued", formatPlural(d.Continuations, "time"))
+	}
 	field("reason", d.Reason)
 	field("waits for", d.WaitsFor)
 	field("cases", strings.Join(d.Cases, ", "))

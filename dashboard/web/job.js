@@ -41,6 +41,7 @@ const facts = j => pairs([
   ["Kind", link("work", j.kind)],
   ["Labels", j.labels && labels(j)],
   ["Attempt", j.attempt > 0 && [String(j.attempt), j.node && [" on ", link("node", j.node)]]],
+  ["Continuations", j.continuations > 0 && String(j.continuations)],
   ["Code", j.code > 0 && String(j.code)],
   ["Updated", ago(j.changed)],
   ["Parent", j.parent && link("jobs", j.parent)],
@@ -119,6 +120,8 @@ function describeEvent(e, j) {
     case "undoing": return ["warn", `Stopped to run its undos, and then ends ${e.name}`];
     case "undo": return ["ok", "Undo ", name, " finished", took];
     case "child": return ["next", "Started child ", link("jobs", e.name), child && [html`<span class="dim"> ${child.kind} </span>`, jobState(child)]];
+    case "continued": return ["next", "Continued with a new input"];
+    case "restarted": return ["next", `Started again for a pushed value, after a run that ended ${e.name}`];
     case "done": return ["ok", "Done"];
     case "failed": return ["bad", "Failed"];
     case "canceled": return ["close", "Canceled"];

@@ -17,6 +17,12 @@ type Workflow interface {
 	EndWait(w Wait, waited time.Duration, outcome string)
 }
 
+// ContinuedWorkflow is a [Workflow] that knows continuations. That of a released tracer does not.
+type ContinuedWorkflow interface {
+	// SetContinuations is called before the handler of a job that has continued count times.
+	SetContinuations(count int)
+}
+
 // Step is one attempt of a step or an undo.
 type Step struct {
 	Type    string // "step" or "undo"
@@ -26,8 +32,8 @@ type Step struct {
 
 // Wait is something that a job waits for.
 type Wait struct {
-	Type string // "sleep", "signal", "job", "any", "retry" for the backoff of a step, or "undo" before the undos
-	Name string // empty for "job" and "undo"
+	Type string // "sleep", "signal", "job", "any", "continue", "retry" for the backoff of a step, or "undo" before the undos
+	Name string // empty for "job", "continue" and "undo"
 }
 
 type workflowKey struct{}

@@ -30,6 +30,10 @@ const JobOutcomePrefix = "catga:job "
 // JobFlowKey is the entry of a record's steps that holds the state of queues, retried steps and undos.
 const JobFlowKey = "catga:flow"
 
+// JobLifeKey is the entry of a record's steps that holds its ancestors and what outlasts a continuation. Its prefix keeps
+// earlier releases from taking it for a step of the handler.
+const JobLifeKey = JobOutcomePrefix + "life"
+
 const (
 	// maxJobIDBytes is more than the ID of any job that can be stored.
 	maxJobIDBytes = 64<<10 + 1

@@ -93,12 +93,14 @@ type Effects struct {
 	RemoveSlots bool
 	// ClosePages asks for the results to be removed from the job's pages, and RemovePages for the pages themselves.
 	ClosePages, RemovePages bool
+	// RemoveStale asks for the pages and the received values of the previous round to be removed.
+	RemoveStale bool
 }
 
 // Effects returns what the writer of the record has to do: fire timers and free space.
 func (r *Record) Effects() (e Effects) {
 	if r.State.Ended() && len(r.Notes.Waiters) > 0 {
-		e.Timers = slices.Sorted(maps.Values(r.Notes.Waiters))
+		e.Timers = slices.DeleteFunc(slices.Sorted(maps.Values(r.Notes.Waiters)), func(timer string) bool { return timer == noTimer })
 	}
 	switch timer := r.Notes.Wait.Timer; {
 	case r.State == Canceled:
@@ -108,6 +110,7 @@ func (r *Record) Effects() (e Effects) {
 	}
 	e.RemoveSlots = r.IsFinal() && r.Flow.Queues != nil
 	e.ClosePages = r.IsFinal() && r.Notes.Paged
+	e.RemoveStale = r.IsFinal() && r.Life.Stale != nil // Otherwise, the next run does it.
 	return e
 }
 
@@ -116,8 +119,13 @@ func (r *Record) Effects() (e Effects) {
 func EffectsOf(event Event, before, after *Record) Effects {
 	e := after.Effects()
 	switch event.(type) {
-	case Acknowledge, Await, Confirm, EndDelay, Explain, ForgetInput, Identify, Sequence, Touch:
+	case Await, Confirm, EndDelay, Enlist, Explain, ForgetInput, Identify, Linger, Sequence, Touch:
 		return Effects{} // These neither end nor wake a job.
+	case Acknowledge, Release:
+		if before.StopsBy.Equal(after.StopsBy) {
+			return Effects{}
+		}
+		return Effects{Timers: e.Timers}
 	case Push:
 		if !after.IsActive() || before.Woken && before.Revision != after.Revision { // An earlier value has woken it.
 			return Effects{}
@@ -151,7 +159,7 @@ func (r *Record) OverdueEffects(canSend bool) Effects {
 // DeletionEffects returns what has to be done before the record is deleted.
 func (r *Record) DeletionEffects() Effects {
 	e := r.Effects()
-	return Effects{Timers: e.Timers, DropTimer: e.DropTimer, RemoveSlots: true, RemovePages: true}
+	return Effects{Timers: e.Timers, DropTimer: e.DropTimer, RemoveSlots: true, RemovePages: true, RemoveStale: r.Life.Stale != nil}
 }
 
 func (r *Record) needsMessageForUndos() bool {
@@ -191,10 +199,17 @@ func (r *Record) release() { r.Run = "" }
 func (r *Record) dropWorkingData() {
 	r.keepValues()
 	r.Steps = nil
-	r.NodeIncarnation = 0
+	if r.Run == "" {
+		r.NodeIncarnation = 0
+	}
 	r.Notes.Body = nil
 	r.Flow = Flow{Queues: r.Flow.Queues, Undo: r.Flow.Undo}
 	r.Input.Route = nil
+	if body := r.Life.Body; body != nil {
+		r.Input.Body = KeepBody(body.ContentType, body.Bytes())
+	}
+	r.Life.Body = nil
+	r.Life.Standby.Body = nil
 	if r.DiscardInput {
 		r.Input = Input{}
 	}

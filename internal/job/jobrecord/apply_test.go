@@ -65,7 +65,7 @@ func listFlowVariants() []variant {
 	suspend := Suspend{Run: "run", Wait: wait, Any: &AnyWait{Name: "w", Deadline: wait.Until, Signals: []string{"s"}, Queues: []string{"q"}}}
 	flow := []variant{
 		constant("arm", Arm{"run"}),
-		conclude("finish", Finish{"run", []byte("1")}, false),
+		conclude("finish", Finish{Run: "run", Result: []byte("1")}, false),
 		conclude("reject", Reject{"run", 409, "no"}, false),
 		conclude("error", FailAttempt{Run: "run", Error: "oops"}, false),
 		conclude("last error", FailAttempt{Run: "run", Error: "oops"}, true),
@@ -81,6 +81,32 @@ func listFlowVariants() []variant {
 		"start", "withdraw", "message", "timer", "replayed message", "signal", "cancel", "dead letter", "reopen", "abandon", "delete",
 	}
 	return append(flow, slices.DeleteFunc(listVariants(), func(v variant) bool { return !slices.Contains(shared, v.name) })...)
+}
+
+// listRoundVariants returns the events of rounds and of a canceled run, with a few others.
+func listRoundVariants() []variant {
+	body := NewBody("", []byte("{}"))
+	// Each round has new counters, so only the first one may end in these ways.
+	inFirstRound := func(name string, e Event) variant {
+		return variant{name, func(r *Record) Event {
+			if r.Life.Round != "" {
+				return Sequence{}
+			}
+			return e
+		}}
+	}
+	rounds := []variant{
+		inFirstRound("continue", Continue{Run: "run", Body: body}),
+		inFirstRound("finish", Finish{Run: "run", Result: []byte("1")}),
+		inFirstRound("renew", Renew{Start: Start{ID: "x", Kind: "k", Incarnation: other, Input: Input{Body: body}}}),
+		constant("enlist", Enlist{Kind: "k", Key: "q", Body: body}),
+		constant("push", Push{Incarnation: own, Key: "q"}),
+		constant("linger", Linger{Run: "run", Incarnation: own, For: StopLease}),
+		constant("release", Release{Run: "run", Incarnation: own}),
+		constant("foreign release", Release{Run: "run", Incarnation: "THIRD"}),
+	}
+	shared := []string{"start", "start by a later parent", "message", "reject", "cancel", "await", "acknowledge"}
+	return append(rounds, slices.DeleteFunc(listVariants(), func(v variant) bool { return !slices.Contains(shared, v.name) })...)
 }
 
 // listVariants returns every other event. The names of those that come from another incarnation of the ID contain "foreign".
@@ -114,8 +140,8 @@ func listVariants() []variant {
 		begin("foreign message", func(e *Begin) { e.Incarnation, e.Replayed, e.Sent = "THIRD", true, now.Add(time.Hour) }),
 		constant("step", Save{Run: "run", Add: Checkpoints{Steps: map[string]json.RawMessage{"a": []byte("1")}}}),
 		constant("foreign step", Save{Run: "stale"}),
-		constant("finish", Finish{"run", []byte("1")}),
-		constant("foreign finish", Finish{"stale", []byte("2")}),
+		constant("finish", Finish{Run: "run", Result: []byte("1")}),
+		constant("foreign finish", Finish{Run: "stale", Result: []byte("2")}),
 		constant("reject", Reject{"run", 409, "no"}),
 		constant("error", FailAttempt{Run: "run", Error: "oops"}),
 		constant("snooze", Snooze{"run", time.Hour}),
@@ -144,16 +170,6 @@ func listVariants() []variant {
 		constant("lose", Lose{}),
 		constant("delete", Delete{}),
 	}
-}
-
-func stateName(r *Record) string {
-	switch {
-	case r.State == "":
-		return "none"
-	case r.State == Failed && r.IsFinal():
-		return "rejected"
-	}
-	return string(r.State)
 }
 
 // transition is the result of one event in one reachable record.
@@ -213,14 +229,23 @@ func checkTransition(tr *transition) string {
 	}
 	replaces := tr.variant == "start by a later parent" && from.State.Ended()
 	firstSignal, hadSignal := from.Notes.Signals["s"]
+	_, owesValues := to.FindOwedQueue()
 	switch {
+	case (tr.event == "Start" || tr.event == "Renew") && !from.Phase(now).HasStopped():
+		return "a new run waits until the work of the last one has stopped"
+	case from.Run != "" && to.Phase(now).HasStopped() && slices.Contains([]string{"Cancel", "Acknowledge", "Delete"}, tr.event):
+		return "a canceled job has not stopped until its run is released"
+	case tr.event == "Release" && len(to.Notes.Waiters) > 0 && len(EffectsOf(Release{}, from, to).Timers) == 0:
+		return "the release of a run wakes those that wait for it"
+	case to.State == Done && owesValues:
+		return "a job does not succeed with values of PushOrStart left"
 	case tr.event == "Start" && from.State != "" && !replaces:
 		return "a repeated start changes nothing"
 	case strings.Contains(tr.variant, "foreign") && from.State != "" && (from.Notes.Parent != "" || tr.event != "Cancel"):
 		return "another incarnation or a stale run has no effect"
 	case tr.event == "Withdraw" && (hadSignal || from.Flow.CountPending() > 0):
 		return "a start that fails discards no signal or value that was accepted"
-	case tr.event == "Start" || tr.event == "Delete" || tr.event == "Withdraw":
+	case tr.event == "Start" || tr.event == "Delete" || tr.event == "Withdraw" || tr.event == "Renew":
 		return ""
 	case from.IsFinal() && (to.State != from.State || !bytes.Equal(to.Result, from.Result)):
 		return "the outcome of a final job stays"
@@ -230,7 +255,7 @@ func checkTransition(tr *transition) string {
 		return "only its timer or a signal resumes a suspended job"
 	case tr.variant == "message beside a run" && from.State != "":
 		return "a job has one run at a time"
-	case (to.State == Running) != (to.Run != ""):
+	case (to.State == Running) != (to.Run != "") && to.Phase(now) != PhaseStopping:
 		return "exactly the running jobs have a run"
 	case to.State != Waiting && to.WaitsFor != "":
 		return "only a waiting job waits for something"
@@ -255,6 +280,7 @@ func checkTransition(tr *transition) string {
 		return "the end of a job wakes those that wait for it"
 	case from.IsSuspended() && tr.event == "Signal" && (to.WaitsFor != "" || len(to.Effects().Timers) == 0):
 		return "a signal wakes the job"
+	case to.Deleted: // It has waiters only while it is stopping, and those poll it.
 	case (len(to.Effects().Timers) > 0 || to.OverdueEffects(true).Send || to.OverdueEffects(true).Replay != 0) && !to.IsUnsettled():
 		return "the reconciler sees every record with an effect"
 	}
@@ -274,13 +300,15 @@ func TestEveryEventInEveryState(t *testing.T) {
 			return
 		}
 		applied[tr.event] = true
-		if from, to := stateName(&tr.from), stateName(&tr.to); from != to {
+		if from, to := string(tr.from.Phase(now)), string(tr.to.Phase(now)); from != to {
 			edge := from + " --> " + to
 			edges[edge] = WithEntry(edges[edge], tr.event, true)
 		}
 	}
 	exploreTransitions(t, Record{ID: "x"}, listVariants(), visit)
 	exploreTransitions(t, Record{ID: "x"}, listFlowVariants(), visit)
+	exploreTransitions(t, Record{ID: "x"}, listRoundVariants(), visit)
+	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Failed, Flow: Flow{Undo: Undo{Done: true}}}, listRoundVariants(), visit)
 	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Waiting}, []variant{constant("identify", Identify{own})}, visit)
 	t.Logf("%d transitions", count)
 	for _, name := range listEventTypes(t) {
@@ -363,7 +391,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, v := range append(listVariants(), listFlowVariants()...) {
+		for _, v := range slices.Concat(listVariants(), listFlowVariants(), listRoundVariants()) {
 			next, _ := applyOrKeep(r, v.event(&r))
 			encoded, err := Encode(&next)
 			if err != nil {

@@ -35,6 +35,9 @@ const (
 	TypeRetry  CheckpointType = "retry" // a failed attempt of a step, and the wait for its next one
 	TypeUndo   CheckpointType = "undo"  // an undo, and the suspension that precedes the first one
 	TypeSkip   CheckpointType = "skip"  // a pushed value that could not be decoded
+
+	TypeContinue CheckpointType = "continue" // a continuation, and the suspension between two rounds
+	TypeRestart  CheckpointType = "restart"  // a restart or a renewal
 )
 
 // Placeholder stands in the record for the first step that is stored in a page. No ordinary Go type can hold this
@@ -101,6 +104,9 @@ type SignalOutcome struct {
 	// Micros completes At, and Order is the revision of the record to which the signal was added.
 	Micros int64  `json:"micros,omitempty"`
 	Order  uint64 `json:"order,omitempty"`
+	// Unread is set until the handler has received the value, and Late if that came after the deadline of its wait.
+	Unread bool `json:"unread,omitempty"`
+	Late   bool `json:"late,omitempty"`
 }
 
 // ArrivedAt returns when the signal was sent.

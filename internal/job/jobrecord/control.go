@@ -32,7 +32,7 @@ func (e Cancel) apply(r *Record, now time.Time) error {
 	case r.owesUndos() && r.IsActive():
 		r.turnBack(Canceled, 0, e.Reason, now)
 	default:
-		r.end(Canceled)
+		r.beginStopping(now)
 		r.Code = 0
 		r.Error = cmp.Or(e.Reason, r.Error)
 	}
@@ -179,11 +179,14 @@ func (ForgetInput) apply(r *Record, _ time.Time) error {
 // Acknowledge notes that the message of a canceled job is gone, or is about to be dropped.
 type Acknowledge struct{ Incarnation string }
 
-func (e Acknowledge) apply(r *Record, _ time.Time) error {
+func (e Acknowledge) apply(r *Record, now time.Time) error {
 	if r.State != Canceled || r.Acknowledged || r.Notes.Incarnation != e.Incarnation {
 		return ErrNoChange
 	}
 	r.Acknowledged = true
+	if r.Run == "" {
+		r.finishStopping(now)
+	}
 	return nil
 }
 
@@ -213,6 +216,13 @@ func (Delete) apply(r *Record, now time.Time) error {
 		rest.Deleted = true
 		rest.Acknowledged = r.Acknowledged
 		rest.end(Canceled)
+		if r.Phase(now) == PhaseStopping {
+			rest.StopsBy = r.StopsBy
+			rest.Run = r.Run
+			rest.Node = r.Node
+			rest.NodeIncarnation = r.NodeIncarnation
+			rest.Notes.Waiters = r.Notes.Waiters
+		}
 	} else {
 		rest.Tombstone = true
 		rest.Retention = min(r.TTL(now), FinalRetention)

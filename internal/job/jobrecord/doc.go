@@ -14,8 +14,11 @@
 //
 //   - record.go has the record, encoding.go its stored form, input.go the kept message, checkpoints.go the steps and
 //     waits, and series.go the pointer of Coalesce and Reusable.
-//   - apply.go has the transition function and the effects.
+//   - apply.go has the transition function and the effects. phase.go names what a job is doing, and says when its work
+//     has stopped.
 //   - start.go, run.go, wait.go and control.go have the events of starters, of runs, of waits, and of everything else.
 //   - flow.go has the waits with several cases and the queues of values, and undo.go the undos, each with its events.
+//   - stop.go has the lease of a canceled handler, and receipt.go the signals that are late or were not received.
+//   - life.go has what outlasts a continuation, and round.go the events of Continue and PushOrStart.
 //   - reconcile.go decides when a record that has not changed needs attention.
 package jobrecord

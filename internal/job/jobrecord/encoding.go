@@ -16,8 +16,51 @@ type storedRecord struct {
 	Steps map[string]json.RawMessage `json:"steps,omitempty"`
 }
 
+// storedLife is the stored form of [Life]. A release without rounds would run a later one with the input of the first.
+// So the notes claim pages that do not exist, which makes that release refuse the job, and the true values are here.
+type storedLife struct {
+	Life
+	Paged bool `json:"paged,omitempty"`
+	Pages int  `json:"pages,omitempty"`
+}
+
+// withStoredLife returns a copy of the record that has its life among the steps.
+func (r *Record) withStoredLife() (*Record, error) {
+	stored := new(*r)
+	life := storedLife{Life: r.Life}
+	if r.Life.Round != "" {
+		life.Paged = r.Notes.Paged
+		life.Pages = r.Notes.Pages
+		stored.Notes.Paged = !r.IsFinal()
+		stored.Notes.Pages = r.Life.FalsePages
+	}
+	data, err := json.Marshal(&life)
+	stored.Steps = WithEntry(r.Steps, wire.JobLifeKey, json.RawMessage(data))
+	return stored, err
+}
+
+// extractLife is the inverse of withStoredLife.
+func (r *Record) extractLife() error {
+	if r.Steps[wire.JobLifeKey] == nil {
+		return nil
+	}
+	var life storedLife
+	err := r.extractStep(wire.JobLifeKey, &life)
+	r.Life = life.Life
+	if life.Round != "" {
+		r.Notes.Paged = life.Paged
+		r.Notes.Pages = life.Pages
+	}
+	return err
+}
+
 // Encode returns the stored form of a record.
-func Encode(record *Record) ([]byte, error) {
+func Encode(record *Record) (_ []byte, err error) {
+	if !record.Life.isEmpty() {
+		if record, err = record.withStoredLife(); err != nil {
+			return nil, err
+		}
+	}
 	r := storedRecord{Record: record, Steps: record.Steps}
 	notes, err := json.Marshal(&r.Notes)
 	if err != nil {
@@ -50,7 +93,7 @@ func Decode(data []byte) (r Record, err error) {
 	if r.RawID != nil {
 		r.ID = string(r.RawID)
 	}
-	err = errors.Join(r.extractStep(wire.JobNotesKey, &r.Notes), r.extractStep(wire.JobFlowKey, &r.Flow))
+	err = errors.Join(r.extractStep(wire.JobNotesKey, &r.Notes), r.extractStep(wire.JobFlowKey, &r.Flow), r.extractLife())
 	return r, err
 }
 

@@ -14,6 +14,8 @@ import (
 type Flow struct {
 	// Any is the current or most recent wait for the first of several cases.
 	Any AnyWait `json:"any,omitzero"`
+	// Missed holds the keys of the signals for which earlier such waits have timed out.
+	Missed []string `json:"missed,omitempty"`
 	// Queues holds the counters of each queue of pushed values, by the key of its name.
 	Queues map[string]Queue `json:"queues,omitempty"`
 	// PushesExpire is when the first of the values that have not been received may expire.
@@ -44,6 +46,8 @@ type Try struct {
 	Key      string    `json:"key"`
 	Failures int       `json:"failures"`
 	Due      time.Time `json:"due"`
+	// Series counts how often the step has used up its attempts before.
+	Series int `json:"series,omitempty"`
 }
 
 // Queue counts the values of one name. Value n is an entry of the bucket, which is stored before it is counted.
@@ -62,6 +66,24 @@ const (
 	// MaxQueues is how many names they can have in the life of a job.
 	MaxQueues = 64
 )
+
+var errTooManyQueues = fmt.Errorf("%w: the values of a job can have at most %d names", outcome.ErrTooLarge, MaxQueues)
+
+// ListReceived returns how many values the job has received from each queue, by key.
+func (f *Flow) ListReceived() map[string]int {
+	received := make(map[string]int, len(f.Queues))
+	for key, q := range f.Queues {
+		received[key] = q.Received
+	}
+	return received
+}
+
+func (f *Flow) countReceived() (n int) {
+	for _, q := range f.Queues {
+		n += q.Received
+	}
+	return n
+}
 
 // CountPending returns the number of values in all queues that the job has not received.
 func (f *Flow) CountPending() (n int) {
@@ -92,6 +114,8 @@ type Push struct {
 	N                int
 	// Expires is when the stored value expires.
 	Expires time.Time
+	// NeedsRun refuses a job that has failed, which would receive the value only after a retry.
+	NeedsRun bool
 }
 
 func (e Push) apply(r *Record, _ time.Time) error {
@@ -102,12 +126,12 @@ func (e Push) apply(r *Record, _ time.Time) error {
 		return ErrNotFound
 	case e.N < q.Pushed:
 		return ErrNoChange
-	case r.IsFinal(), r.IsUndoing():
+	case r.IsFinal(), r.IsUndoing(), e.NeedsRun && !r.IsActive():
 		return ErrEnded
 	case pending >= MaxPending:
 		return fmt.Errorf("%w: the job has not received its last %d values", outcome.ErrFull, pending)
 	case !exists && len(r.Flow.Queues) >= MaxQueues:
-		return fmt.Errorf("%w: the values of a job can have at most %d names", outcome.ErrTooLarge, MaxQueues)
+		return errTooManyQueues
 	}
 	q.Pushed++
 	r.Flow.Queues = WithEntry(r.Flow.Queues, e.Key, q)

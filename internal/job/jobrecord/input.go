@@ -58,10 +58,11 @@ func KeepBody(contentType string, data []byte) *Body {
 	if len(data) > MaxInputBytes {
 		return nil
 	}
-	return newBody(contentType, data)
+	return NewBody(contentType, data)
 }
 
-func newBody(contentType string, data []byte) *Body {
+// NewBody returns the form in which a record holds a body of any size.
+func NewBody(contentType string, data []byte) *Body {
 	if utf8.Valid(data) {
 		return &Body{ContentType: contentType, Text: string(data)}
 	}
@@ -88,7 +89,7 @@ func InputOf(m Message) Input {
 		}
 		route.Header[name] = values
 	}
-	return Input{Body: newBody(m.Header.Get(wire.HeaderContentType), m.Data), Route: route}
+	return Input{Body: NewBody(m.Header.Get(wire.HeaderContentType), m.Data), Route: route}
 }
 
 // Kept returns the parts of the input that a record can keep.
@@ -155,7 +156,7 @@ func (r *Record) FirstMessage(in Input, now time.Time) Message {
 // Stamp marks m, whose headers it modifies, as a message of this incarnation of the job.
 func (r *Record) Stamp(m *Message) {
 	if r.Notes.Incarnation != "" {
-		m.Scope += "#" + r.Notes.Incarnation
+		m.Scope += "#" + r.Identity()
 		m.Header.Set(wire.HeaderJob, r.Notes.Incarnation)
 	}
 }

@@ -22,7 +22,7 @@ const (
 // IsUnsettled reports whether the reconciler has to look at the record if it stays unchanged.
 func (r *Record) IsUnsettled() bool {
 	return r.IsActive() || r.IsJob() && (r.State == Canceled || len(r.Notes.Waiters) > 0 || r.Letter != 0 || r.Flow.Queues != nil ||
-		r.Notes.CancelChildren)
+		r.Notes.CancelChildren || r.Life.Stale != nil)
 }
 
 // CanRepeatFirstMessage reports whether the server would drop the first message as a duplicate if the job has it

@@ -85,6 +85,8 @@ type Record struct {
 	Letter    uint64 `json:"letter,omitempty"`
 	Replaying bool   `json:"replaying,omitempty"`
 
+	// StopsBy is until when the handler of a canceled job counts as running: see [Linger].
+	StopsBy time.Time `json:"stops_by,omitzero"`
 	// Acknowledged reports that the message of a canceled job is gone, so that the record may be removed early.
 	Acknowledged bool `json:"acked,omitempty"`
 	// Deleted hides a canceled job. Its record has to stay, because its message may still be queued and must not run.
@@ -102,6 +104,7 @@ type Record struct {
 
 	Notes Notes `json:"-"`
 	Flow  Flow  `json:"-"`
+	Life  Life  `json:"-"`
 	// Revision and Changed are the sequence and the server's timestamp of the stored record. They are zero if there is
 	// none.
 	Revision uint64    `json:"-"`
@@ -124,9 +127,9 @@ type Notes struct {
 	Wait Wait `json:"wait,omitzero"`
 	// Signals holds the outcome of each signal, by the key of its name.
 	Signals map[string]SignalOutcome `json:"signals,omitempty"`
-	// Waiters holds the timers of the jobs that wait for this one, by the hash of their IDs.
+	// Waiters holds the timers of the jobs that wait for this one, by the hash of their IDs. See also [noTimer].
 	Waiters map[string]string `json:"waiters,omitempty"`
-	// Awaited reports that a job needs the outcome of this one, even if it is not among the Waiters.
+	// Awaited reports that a job on an earlier release needs the outcome of this one, and is not among the Waiters.
 	Awaited bool `json:"awaited,omitempty"`
 	// Body replaces the body of a coalesced run that has become a dead letter on a node of format 2.
 	Body *EncodedBody `json:"body,omitempty"`

@@ -58,14 +58,14 @@ func (d Delivery) IsNewWork(r *Record) bool {
 
 // Mark changes whenever a run writes a record.
 type Mark struct {
-	run, timer               string
+	run, timer, round        string
 	attempt, steps, children int
 	paged                    bool
 }
 
 // Mark returns the mark of the record.
 func (r *Record) Mark() Mark {
-	return Mark{r.Run, r.Notes.Wait.Timer, r.Attempt, len(r.Steps), len(r.Children), r.Notes.Paged}
+	return Mark{r.Run, r.Notes.Wait.Timer, r.Life.Round, r.Attempt, len(r.Steps), len(r.Children), r.Notes.Paged}
 }
 
 // Begin starts a run for a message. A short run stores it only together with its outcome.
@@ -118,6 +118,11 @@ func (e Begin) apply(r *Record, now time.Time) error {
 		Attempts:        r.Attempts,
 		Notes:           r.Notes,
 		Flow:            r.Flow,
+		Life:            r.Life,
+	}
+	if r.Life.Stale != nil { // A run performs Effects.RemoveStale before its first write.
+		r.Life.Stale = nil
+		r.Life.Removed = r.Flow.ListReceived()
 	}
 	r.Flow.Undo.InLetter = false
 	if r.IsUndoing() && e.Attempt == 1 {
@@ -211,6 +216,8 @@ type Save struct {
 	// Received is how many values the job has taken from each queue, and PushesExpire is set if the rest was renewed.
 	Received     map[string]int
 	PushesExpire time.Time
+	// Taken holds the keys of the signals that the handler has received.
+	Taken []string
 }
 
 func (e Save) apply(r *Record, _ time.Time) error {
@@ -228,6 +235,7 @@ func (e Save) apply(r *Record, _ time.Time) error {
 		r.Input.Body = KeepBody(e.Body.ContentType, e.Body.Data)
 	}
 	r.Flow.setReceived(e.Received)
+	r.markTaken(e.Taken)
 	if !e.PushesExpire.IsZero() {
 		r.Flow.PushesExpire = e.PushesExpire
 	}
@@ -249,15 +257,20 @@ func (r *Record) endsWith(c Checkpoints) bool {
 	return isSuffix(r.Finished, c.Finished) && isSuffix(r.Children, c.Children)
 }
 
-// Finish stores the result of a run.
+// Finish stores the result of a run, or restarts the job if it has values of PushOrStart left.
 type Finish struct {
 	Run    string
 	Result json.RawMessage
+	Usage  Usage
 }
 
-func (e Finish) apply(r *Record, _ time.Time) error {
+func (e Finish) apply(r *Record, now time.Time) error {
 	if err := r.checkOwner(e.Run); err != nil {
 		return err
+	}
+	if _, owes := r.FindOwedQueue(); owes {
+		r.restart(e.Usage, now)
+		return nil
 	}
 	r.end(Done)
 	r.Result = e.Result

@@ -3,6 +3,7 @@ package jobrecord
 import (
 	"cmp"
 	"regexp"
+	"strings"
 )
 
 // The state and the kind of a pointer match those of no job, so nodes of every release refuse its ID for a plain one.
@@ -35,6 +36,9 @@ var runIDPattern = regexp.MustCompile(`^(.+)#[A-Z2-7]{16}$`)
 
 // SeriesIDOf returns the ID of the series to which a run belongs, or "" if the ID is not that of a run.
 func SeriesIDOf(runID string) string {
+	if !strings.Contains(runID, "#") { // Every run asks, and the pattern is slow.
+		return ""
+	}
 	if match := runIDPattern.FindStringSubmatch(runID); match != nil {
 		return match[1]
 	}

@@ -15,6 +15,7 @@ const tentative = "1"
 type Start struct {
 	ID, Kind, Incarnation     string
 	Parent, ParentIncarnation string
+	Ancestors                 []string
 	Labels                    map[string]string
 	Key, Digest               string
 	Input                     Input
@@ -36,7 +37,7 @@ func (e Start) apply(r *Record, now time.Time) error {
 		return ErrExists // An outbox has repeated the start of a job that was deleted since.
 	case r.State == "":
 	case r.Kind == e.Kind && e.isSuccessorOf(r):
-		if r.IsActive() {
+		if !r.Phase(now).HasStopped() {
 			return outcome.Conflict(fmt.Errorf("ID %.200s %w by an unfinished child of an earlier job with the ID %.200s: "+
 				"let that child finish, or cancel it", e.ID, ErrIDInUse, e.Parent))
 		}
@@ -46,7 +47,7 @@ func (e Start) apply(r *Record, now time.Time) error {
 	case r.Deleted:
 		return outcome.Conflict(fmt.Errorf("ID %.200s is %w: use a new ID", e.ID, ErrIDReserved))
 	case r.Kind != e.Kind:
-		return outcome.Conflict(fmt.Errorf("ID %.200s %w by a job of kind %s", e.ID, ErrIDInUse, r.Kind))
+		return r.refuseOtherKind()
 	default:
 		return ErrExists
 	}
@@ -61,6 +62,7 @@ func (e Start) apply(r *Record, now time.Time) error {
 		Keep:    keep,
 		Created: e.Created,
 		Notes:   Notes{Incarnation: e.Incarnation, Parent: e.Parent, ParentIncarnation: e.ParentIncarnation},
+		Life:    Life{Ancestors: e.Ancestors},
 	}
 	if r.Created == 0 {
 		r.Created = now.UnixMilli()

@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -75,7 +76,7 @@ func (e Suspend) apply(r *Record, now time.Time) error {
 	r.Woken = false
 	r.Error = e.Error
 	if e.Any != nil {
-		r.Flow.Any = *e.Any
+		r.replaceAnyWait(*e.Any, now)
 	}
 	if e.Try != nil {
 		r.Flow.Try = *e.Try
@@ -147,7 +148,15 @@ func (e Signal) apply(r *Record, now time.Time) error {
 		// Only the job stores the timeout, so that a sender whose clock is ahead cannot cut the wait short.
 		return ErrTimeout
 	}
-	r.setSignal(e.Key, SignalOutcome{Value: e.Value, Digest: e.Digest, At: now.UnixMilli(), Micros: now.UnixMicro() % 1000, Order: r.Revision})
+	r.setSignal(e.Key, SignalOutcome{
+		Value:  e.Value,
+		Digest: e.Digest,
+		At:     now.UnixMilli(),
+		Micros: now.UnixMicro() % 1000,
+		Order:  r.Revision,
+		Unread: true,
+		Late:   r.isLate(e.Key, now),
+	})
 	if r.IsActive() && (r.isAwaiting(e.Key) || r.isAwaitingAny() && slices.Contains(r.Flow.Any.Signals, e.Key)) {
 		r.wake()
 	}
@@ -200,16 +209,16 @@ func (e Judge) apply(r *Record, _ time.Time) error {
 // Await tells a job that another one needs its outcome. If Timer is set, the end of the job fires it.
 type Await struct{ Waiter, Timer string }
 
-func (e Await) apply(r *Record, _ time.Time) error {
-	switch {
-	case !r.IsActive():
+// noTimer is the entry of a waiter that only needs the outcome to be retained. An earlier release fires it, to no effect.
+const noTimer = "none"
+
+func (e Await) apply(r *Record, now time.Time) error {
+	switch timer, isListed := r.Notes.Waiters[e.Waiter]; {
+	case r.Phase(now).HasStopped():
 		return ErrEnded
-	case e.Timer == "" && r.Notes.Awaited, e.Timer != "" && r.Notes.Waiters[e.Waiter] == e.Timer:
+	case isListed && (e.Timer == "" || e.Timer == timer):
 		return ErrNoChange
-	case e.Timer == "":
-		r.Notes.Awaited = true
-	default:
-		r.Notes.Waiters = WithEntry(r.Notes.Waiters, e.Waiter, e.Timer)
 	}
+	r.Notes.Waiters = WithEntry(r.Notes.Waiters, e.Waiter, cmp.Or(e.Timer, noTimer))
 	return nil
 }

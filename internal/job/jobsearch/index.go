@@ -45,6 +45,7 @@ type tag uint16
 func tagOf(property string) tag { return tag(crc32.ChecksumIEEE([]byte(property))) } //nolint:gosec // The truncation is intended.
 
 func kindTag(kind string) tag            { return tagOf("kind:" + kind) }
+func rootTag(identity string) tag        { return tagOf("root:" + identity) }
 func stateTag(state jobrecord.State) tag { return tagOf("state:" + string(state)) }
 
 func labelTag(name, value string) tag { return tagOf("label:" + name + "=" + value) }
@@ -56,6 +57,9 @@ func appendTags(tags []tag, j *jobrecord.Record) []tag {
 	if j.IsUnsettled() && j.State != jobrecord.Waiting {
 		tags = append(tags, stateTag(jobrecord.Waiting))
 	}
+	if root := j.Root(); root != "" && (!j.IsFinal() || !j.StopsBy.IsZero()) {
+		tags = append(tags, rootTag(root))
+	}
 	for name, value := range j.Labels {
 		tags = append(tags, labelTag(name, value))
 	}
@@ -64,6 +68,9 @@ func appendTags(tags []tag, j *jobrecord.Record) []tag {
 
 // requiredTags returns the tags that every match has.
 func (f *Query) requiredTags() (tags []tag) {
+	if f.Root != "" {
+		tags = append(tags, rootTag(f.Root))
+	}
 	if f.Kind != "" {
 		tags = append(tags, kindTag(f.Kind))
 	}

@@ -30,10 +30,11 @@ const (
 	maxLag = 10_000
 )
 
-// Query describes the jobs to find. Kind, State and Labels only let the index skip records, and Matches decides.
+// Query describes the jobs to find. Kind, State, Root and Labels only let the index skip records, and Matches decides.
 type Query struct {
 	Kind    string                       // empty for any
 	State   jobrecord.State              // empty for any; Waiting covers every unsettled job
+	Root    string                       // see jobrecord.Record.Root; empty for any
 	Labels  map[string]string            // that the job must have
 	Matches func(*jobrecord.Record) bool // may modify the record
 	Pacer   *pace.Pacer                  // slows the search down while the cluster is busy

@@ -33,8 +33,11 @@ func (s *Store) Perform(ctx context.Context, j *jobrecord.Record, e jobrecord.Ef
 	if e.RemovePages {
 		err = errors.Join(err, s.removePages(ctx, j))
 	}
+	if e.RemoveStale {
+		err = errors.Join(err, s.removeStalePages(ctx, j), s.forEachSlot(ctx, j, receivedSlots, s.emptySlot))
+	}
 	if e.RemoveSlots {
-		err = errors.Join(err, s.removeSlots(ctx, j))
+		err = errors.Join(err, s.forEachSlot(ctx, j, allSlots, s.emptySlot))
 	}
 	if s.cfg.Messages == nil {
 		return err

@@ -1,6 +1,7 @@
 package jobstore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -30,7 +32,7 @@ type Page struct {
 }
 
 func (s *Store) pageSubject(j *jobrecord.Record, n int) string {
-	return s.cfg.Cluster.KeySubject(wire.Jobs, wire.JobPageKey(wire.JobKey(j.ID), j.Notes.Incarnation, n))
+	return s.cfg.Cluster.KeySubject(wire.Jobs, wire.JobPageKey(wire.JobKey(j.ID), j.PageGeneration(), n))
 }
 
 // ReadPages returns the pages of a job, or nil if it has none. The last one is not full, and may not be stored yet.
@@ -41,7 +43,7 @@ func (s *Store) ReadPages(ctx context.Context, j *jobrecord.Record) ([]Page, err
 	pages := make([]Page, max(j.Notes.Pages, 1))
 	err := flight.ForEach(RequestsPerJob, len(pages), func(n int) (err error) {
 		if pages[n], err = s.readPage(ctx, j, n); err == nil && pages[n].Revision == 0 && n < j.Notes.Pages && !j.IsFinal() {
-			return backoff.Permanent(errors.New("some of its stored steps are missing from the bucket, so resuming would repeat them"))
+			return s.explainMissingPage(ctx, j)
 		}
 		return err
 	})
@@ -51,6 +53,14 @@ func (s *Store) ReadPages(ctx context.Context, j *jobrecord.Record) ([]Page, err
 		pages = append(pages, p)
 	}
 	return pages, err
+}
+
+// explainMissingPage returns ErrConflict if the job has begun another round since j was read.
+func (s *Store) explainMissingPage(ctx context.Context, j *jobrecord.Record) error {
+	if current, err := s.Read(ctx, j.ID); err != nil || current.Life.Round != j.Life.Round {
+		return cmp.Or(err, ErrConflict)
+	}
+	return backoff.Permanent(errors.New("some of its stored steps are missing from the bucket, so resuming would repeat them"))
 }
 
 func (s *Store) readPage(ctx context.Context, j *jobrecord.Record, n int) (p Page, err error) {
@@ -63,9 +73,15 @@ func (s *Store) readPage(ctx context.Context, j *jobrecord.Record, n int) (p Pag
 	return p, err
 }
 
-// ReadCheckpoints returns all checkpoints of a job, from its record and its pages.
+// ReadCheckpoints returns all checkpoints of a job, from its record and its pages. If those are gone because the job has
+// continued, it updates j.
 func (s *Store) ReadCheckpoints(ctx context.Context, j *jobrecord.Record) (jobrecord.Checkpoints, error) {
 	pages, err := s.ReadPages(ctx, j)
+	for errors.Is(err, ErrConflict) {
+		if *j, err = s.Read(ctx, j.ID); err == nil {
+			pages, err = s.ReadPages(ctx, j)
+		}
+	}
 	return CollectCheckpoints(j, pages), err
 }
 
@@ -108,6 +124,14 @@ func (s *Store) closePages(ctx context.Context, j *jobrecord.Record) error {
 			return err
 		}
 	}
+}
+
+// removeStalePages deletes the pages of the job's previous round.
+func (s *Store) removeStalePages(ctx context.Context, j *jobrecord.Record) error {
+	// In a final record, the pages that an interrupted call has deleted may be missing.
+	previous := jobrecord.Record{ID: j.ID, State: jobrecord.Done, Life: jobrecord.Life{Round: j.Life.Stale.Round}}
+	previous.Notes = jobrecord.Notes{Incarnation: j.Notes.Incarnation, Paged: j.Life.Stale.Pages > 0, Pages: j.Life.Stale.Pages}
+	return outcome.Ignore(s.removePages(ctx, &previous), ErrConflict)
 }
 
 // removePages deletes the pages of a job.

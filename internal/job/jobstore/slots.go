@@ -1,11 +1,10 @@
 package jobstore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio/flight"
@@ -16,6 +15,9 @@ import (
 // PushIDRetention is how long the ID of a push is remembered.
 const PushIDRetention = 24 * time.Hour
 
+// EmptySlotRetention is how long any other slot outlives its value, which keeps a slow sender from filling it again.
+const EmptySlotRetention = jobrecord.MinRetention
+
 // Slot is a pushed value.
 type Slot struct {
 	ID    string          `json:"id"` // a hash
@@ -23,6 +25,8 @@ type Slot struct {
 	At    time.Time       `json:"at"`
 	// HasMarker reports that the sender has chosen the ID.
 	HasMarker bool `json:"marked,omitempty"`
+	// Run is 1 plus the job's [jobrecord.Life.Renewals] if the value is not meant for a later renewal, and otherwise 0.
+	Run int `json:"run,omitempty"`
 	// Order is the first revision of a slot that has been renewed since.
 	Order uint64 `json:"order,omitempty"`
 
@@ -48,19 +52,25 @@ func (s *Store) ReadSlot(ctx context.Context, j *jobrecord.Record, key string, n
 	return stored, err
 }
 
-// ForEachSlot calls f for the stored slots of a job, or for those that it has not received.
-func (s *Store) ForEachSlot(ctx context.Context, j *jobrecord.Record, onlyPending bool, f func(subject string, stored Slot) error) error {
+// slotRange selects some slots of a queue, of which the first ones have been removed.
+type slotRange func(q jobrecord.Queue, removed int) (first, end int)
+
+func allSlots(q jobrecord.Queue, removed int) (first, end int)      { return removed, q.Pushed }
+func receivedSlots(q jobrecord.Queue, removed int) (first, end int) { return removed, q.Received }
+func pendingSlots(q jobrecord.Queue, _ int) (first, end int)        { return q.Received, q.Pushed }
+
+// forEachSlot calls f for the stored slots of a job in a range.
+func (s *Store) forEachSlot(
+	ctx context.Context, j *jobrecord.Record, selected slotRange, f func(ctx context.Context, subject string, stored Slot) error,
+) error {
 	for key, q := range j.Flow.Queues {
-		first := 0
-		if onlyPending {
-			first = q.Received
-		}
-		err := flight.ForEach(RequestsPerJob, q.Pushed-first, func(i int) error {
+		first, end := selected(q, j.Life.Removed[key])
+		err := flight.ForEach(RequestsPerJob, end-first, func(i int) error {
 			stored, err := s.ReadSlot(ctx, j, key, first+i)
 			if err != nil || stored.Revision == 0 {
 				return err
 			}
-			return outcome.Ignore(f(s.SlotSubject(j, key, first+i), stored), ErrConflict)
+			return outcome.Ignore(f(ctx, s.SlotSubject(j, key, first+i), stored), ErrConflict)
 		})
 		if err != nil {
 			return err
@@ -69,17 +79,23 @@ func (s *Store) ForEachSlot(ctx context.Context, j *jobrecord.Record, onlyPendin
 	return nil
 }
 
-// removeSlots deletes the values of a job that is final or is being deleted. A slot that a marker may name keeps its ID.
-func (s *Store) removeSlots(ctx context.Context, j *jobrecord.Record) error {
-	return s.ForEachSlot(ctx, j, false, func(subject string, stored Slot) error {
-		if stored.Value == nil {
-			return nil
-		}
-		if stored.HasMarker {
-			stored.Value = nil
-			return s.WriteJSON(ctx, subject, stored, &stored.Revision, PushIDRetention)
-		}
-		m := &nats.Msg{Subject: subject, Header: nats.Header{"KV-Operation": {"DEL"}}}
-		return s.WriteEntry(ctx, m, &stored.Revision, time.Second)
+// RenewSlots gives the values that a job has not received a new TTL.
+func (s *Store) RenewSlots(ctx context.Context, j *jobrecord.Record, ttl time.Duration) error {
+	return s.forEachSlot(ctx, j, pendingSlots, func(ctx context.Context, subject string, stored Slot) error {
+		stored.Order = cmp.Or(stored.Order, stored.Revision)
+		return s.WriteJSON(ctx, subject, stored, &stored.Revision, ttl)
 	})
+}
+
+// emptySlot removes the value of a slot. Its ID stays for as long as a marker may name it.
+func (s *Store) emptySlot(ctx context.Context, subject string, stored Slot) error {
+	if stored.Value == nil {
+		return nil
+	}
+	ttl := EmptySlotRetention
+	if stored.HasMarker {
+		ttl = PushIDRetention
+	}
+	stored.Value = nil
+	return s.WriteJSON(ctx, subject, stored, &stored.Revision, ttl)
 }

@@ -191,9 +191,10 @@ func (b *bucket) readRelative(ctx context.Context, key string) (relative, error)
 		return relative{exists: true, mayRun: true}, nil //nolint:nilerr // It spares whatever depends on it.
 	}
 	r := relative{exists: j.State != "", mayRun: j.IsActive() || j.IsRetryable(), collected: map[string]bool{}}
+	r.collectedUntil = j.CollectedUntil()
 	r.addSteps(j.Steps)
 	for n, more := 0, r.mayRun && j.Notes.Paged; more; n++ {
-		if m, _, err = b.read(ctx, wire.JobPageKey(key, j.Notes.Incarnation, n)); err != nil {
+		if m, _, err = b.read(ctx, wire.JobPageKey(key, j.PageGeneration(), n)); err != nil {
 			return r, err
 		}
 		var page struct {

@@ -88,6 +88,7 @@ func keysOf(ids ...string) (keys []string) {
 type relative struct {
 	exists, mayRun bool
 	collected      map[string]bool // the keys of the jobs whose final outcome it has stored
+	collectedUntil time.Time       // see jobrecord.Record.CollectedUntil
 }
 
 // addSteps notes the outcomes among the stored steps of the job. A failure that can be retried does not count, because
@@ -140,7 +141,7 @@ func (p *planner) judge(e entry) verdict {
 		r := p.relatives[key]
 		switch {
 		case p.removed[key]:
-		case e.class == attachment && r.exists, r.mayRun && !r.collected[e.key]:
+		case e.class == attachment && r.exists, r.mayRun && !r.collected[e.key] && !e.stored.Before(r.collectedUntil):
 			return postpone
 		}
 	}

@@ -53,6 +53,20 @@ func Of(nc *nats.Conn) Harness {
 // Active reports whether a connection belongs to a node that clustertest runs.
 func Active(nc *nats.Conn) bool { return Of(nc) != production{} }
 
+type inputKey struct{}
+
+// OnInput returns a context for a handler, in which [ReportInput] calls report.
+func OnInput(ctx context.Context, report func(contentType string, data []byte)) context.Context {
+	return context.WithValue(ctx, inputKey{}, report)
+}
+
+// ReportInput tells the harness, if there is one, that a job runs with another input than its message has.
+func ReportInput(ctx context.Context, contentType string, data []byte) {
+	if report, ok := ctx.Value(inputKey{}).(func(string, []byte)); ok {
+		report(contentType, data)
+	}
+}
+
 type production struct{}
 
 func (production) Now() time.Time                                { return time.Now() }

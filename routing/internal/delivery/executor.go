@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/job/joblink"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -34,6 +35,7 @@ type Result struct {
 	// nothing about the node's capacity for other messages.
 	Backoff time.Duration
 	Snoozed bool // for Failed: the attempt does not count as a failure
+	Reset   bool // for Snoozed: neither do the earlier attempts
 	Skipped bool // the user's handler did not run
 	// ID and Err describe a message whose failure counts.
 	ID  string
@@ -170,7 +172,7 @@ func (x *Executor) conclude(a Attempt, e *msgstore.Entry, in *handler.Message, e
 		}
 	case handler.Snooze:
 		if a.Source != handler.Work || !x.Sink.StoreRetry(e, delay, in.Attempt-1) {
-			return Result{Status: Failed, Backoff: delay, Snoozed: true}
+			return Result{Status: Failed, Backoff: delay, Snoozed: true, Reset: outcome.AsSnoozed(err).ResetsAttempts}
 		}
 	case handler.Park:
 		if !x.Sink.StoreTimer(e, joblink.AsSuspension(err)) {

@@ -176,6 +176,10 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 			m.failure = cmp.Or(m.failure, &waiting.Failure{Since: now.UTC()})
 			m.failure.ID, m.failure.LastError = result.ID, result.Error
 		}
+		if result.Reset {
+			m.failures = 0
+			m.failure = nil
+		}
 		d.queues.retry(m, now.Add(result.backoff()))
 	case result.Is == statusSuperseded:
 		return dispatch.ErrSuperseded

@@ -30,7 +30,6 @@ type (
 	Reindex     struct{ Shop int }
 	Remind      struct{ Order int }
 	Report      struct{}
-	Shop        struct{}
 	Stats       struct{}
 	Video       struct{}
 	Webhook     struct{ URL string }
@@ -52,7 +51,6 @@ func (Pay) Kind() string         { return "pay" }
 func (Reindex) Kind() string     { return "reindex" }
 func (Remind) Kind() string      { return "remind" }
 func (Report) Kind() string      { return "report" }
-func (Shop) Kind() string        { return "shop" }
 func (Webhook) Kind() string     { return "webhook" }
 func (deposit) Kind() string     { return "deposit" }
 func (Deposit) Kind() string     { return "account.deposit" }
@@ -94,4 +92,16 @@ var (
 	runExport                func(context.Context, cluster.Term) error
 	sendDueInvoices          func(context.Context, uint64) error
 	sendEmail                func(context.Context, *cluster.Msg[SendEmail]) error
+)
+
+type Basket struct {
+	Items    []Item
+	Deadline time.Time
+}
+
+func (Basket) Kind() string { return "basket" }
+
+var (
+	orderAll      func(context.Context, []Item) error
+	refundPayment func(context.Context, string) error
 )

@@ -1,0 +1,97 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/testing/testhook"
+)
+
+// inputShare is the inverse of the share of max_payload that the input of a later round may take. A record holds up to two.
+const inputShare = 4
+
+// Continue makes the job run again from the beginning, under the same ID and with m as its input. It returns an error that
+// the handler must return, and the rules of [Sleep] apply. Use it for a job that runs indefinitely: the storage of the job
+// and the cost of a run do not grow with the number of continuations.
+//
+//	return result, jobs.Continue(ctx, Cart{Items: items})
+//
+// The job loses its stored steps, waits and undos, so their names can be used again, and so can the names of the signals
+// that it has received. It keeps its target, headers, labels, progress, parent and children, and the pushed values and
+// signals that it has not received. [Result] and [AwaitJobs] see only its final outcome. The timeline begins anew, and
+// lists only the latest 32 children of earlier continuations, as does [Family].
+//
+// The ID stays the same, so put a counter into the input, and add it to idempotency keys and to the IDs of children.
+// Middleware still sees the body of the first message.
+//
+// m must be of the job's kind, and can have a quarter of the size of a NATS message. Otherwise the job fails without a
+// retry.
+func Continue(ctx context.Context, m cluster.Message) error {
+	return runWait(ctx, jobrecord.TypeContinue, "", func(_ context.Context, r *run, _ string) error {
+		body, err := r.encodeInput(m)
+		if err == nil && m.Kind() != r.begin.Kind {
+			err = fmt.Errorf("the job is of kind %s, not %.200s: use Start for another kind", r.begin.Kind, m.Kind())
+		}
+		if err != nil {
+			return r.stop(cluster.Permanent(describeWait(jobrecord.TypeContinue, "", err)))
+		}
+		return r.interruptWith(jobrecord.Continue{
+			Run:         r.token,
+			Body:        body,
+			Usage:       r.measureUsage(),
+			Children:    r.deferred.listAllChildren(),
+			Uncollected: r.lacksOutcomes(),
+		})
+	})
+}
+
+// lacksOutcomes reports whether this round has started or awaited a job whose outcome it has not collected.
+func (r *run) lacksOutcomes() bool {
+	ids := slices.Concat(r.loaded.Flow.Any.Jobs, slices.Collect(maps.Keys(r.awaited)))
+	for _, c := range r.deferred.listAllChildren() {
+		if c.Type != jobrecord.TypeContinue {
+			ids = append(ids, c.Name)
+		}
+	}
+	return slices.ContainsFunc(ids, func(id string) bool { return !r.isOutcomeSettled(id) })
+}
+
+// encodeInput returns the input of a later round, as a record holds it.
+func (s *store) encodeInput(m cluster.Message) (*jobrecord.Body, error) {
+	raw, err := s.sender().EncodeMessage(m)
+	if err != nil {
+		return nil, err
+	}
+	if limit := int(s.node.Conn().MaxPayload() / inputShare); limit > 0 && len(raw.Data) > limit {
+		return nil, fmt.Errorf("%w: the input has %d bytes, and the limit is %d: pass a reference to the data",
+			cluster.ErrTooLarge, len(raw.Data), limit)
+	}
+	return jobrecord.NewBody(raw.ContentType, raw.Data), nil
+}
+
+func (r *run) measureUsage() jobrecord.Usage {
+	r.recordLock <- struct{}{}
+	defer r.unlockRecord()
+	return jobrecord.Usage{Pages: len(r.pages), Taken: r.taken}
+}
+
+// withCurrentInput returns a handler that calls h with the input of the job's current round.
+func withCurrentInput[T, R any](h func(context.Context, *cluster.Msg[T]) (R, error)) func(context.Context, *cluster.Msg[T]) (R, error) {
+	return func(ctx context.Context, m *cluster.Msg[T]) (result R, err error) {
+		r, _ := ctx.Value(runKey{}).(*run)
+		if r == nil || r.loaded.Life.Body == nil {
+			return h(ctx, m)
+		}
+		raw := cluster.Raw{Name: r.begin.Kind, ContentType: r.loaded.Life.Body.ContentType, Data: r.loaded.Life.Body.Bytes()}
+		if m.Body, err = decodeBody[T](r.store, raw); err != nil {
+			return result, cluster.Permanent(fmt.Errorf("jobs: decode the input of Continue or PushOrStart: %w", err))
+		}
+		testhook.ReportInput(ctx, raw.ContentType, raw.Data)
+		traceContinuation(ctx, r.loaded.Life.Continuations)
+		return h(ctx, m)
+	}
+}

@@ -1,0 +1,231 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// PushOrStart is like [Push], but starts the job with the message m if the ID has none, or if its job is done, rejected or
+// canceled. That gives one job per customer or resource, which exists only while it has work.
+//
+// After PushOrStart has returned nil, a run of the ID receives the value, once and in order. If the handler succeeds while
+// the queue has values, the job starts again with m and on its previous target, and [Result] waits for that run. A job that
+// does so three times in a row without receiving any value fails. If the job fails or is canceled, the timeline of the ID
+// says how many values were left.
+//
+// Each run starts without steps and children, and replaces the result of the previous one. All runs have the same Msg.ID,
+// so store a random idempotency key in a [Step]. The job is never a child. Every node that handles its kind must have a
+// release with PushOrStart.
+//
+// [cluster.Unique] and [cluster.ID] deduplicate the value across runs, for 24 hours or until the job expires or is deleted.
+// The target and the other options are those of [Start], without [Coalesce], [Reusable] and [FailIfExists]. m can have a
+// quarter of the size of a NATS message.
+//
+// PushOrStart waits while the previous run is canceled and has not stopped, or runs its undos. The error wraps [ErrEnded] if
+// the job has failed with a dead letter: resume it and its values with [Retry], or discard them with [Delete]. After
+// [cluster.ErrUnknown], repeat the call with the same Unique.
+func PushOrStart(
+	ctx context.Context, n *cluster.Node, id, name string, value any, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
+) error {
+	ctx, cancel := jobstore.WithTimeout(ctx)
+	defer cancel()
+	p, err := storeOf(n).newStartingPush(id, name, value, to, m, opts)
+	if err == nil {
+		err = p.ignoreRepeat(p.deliver(ctx))
+	}
+	if err != nil {
+		return fmt.Errorf("jobs: push %.200s or start: %w", name, err)
+	}
+	return nil
+}
+
+// startingPush is one call of PushOrStart.
+type startingPush struct {
+	*push
+	id     string
+	start  *startRequest
+	enlist jobrecord.Enlist
+}
+
+func (s *store) newStartingPush(
+	id, name string, value any, to cluster.Target, m cluster.Message, opts []cluster.SendOption,
+) (p *startingPush, err error) {
+	var ofValue, ofJob []cluster.SendOption
+	for _, o := range opts {
+		if _, _, err := s.sender().ParseID([]cluster.SendOption{o}); err == nil {
+			ofValue = append(ofValue, o)
+		} else {
+			ofJob = append(ofJob, o)
+		}
+	}
+	p = &startingPush{id: id}
+	if p.push, err = s.newPush(name, value, ofValue); err != nil {
+		return nil, err
+	}
+	if p.start, err = newStartRequest(id, to, m, append(ofJob, cluster.ID(id))); err != nil {
+		return nil, err
+	}
+	if p.start.mode != "" || p.start.event.Expected {
+		return nil, outcome.Invalid(errors.New("the options Coalesce, Reusable and FailIfExists are only for Start"))
+	}
+	p.mayStart = true
+	p.enlist = jobrecord.Enlist{Kind: m.Kind(), Key: p.key}
+	p.enlist.Body, err = s.encodeInput(m)
+	return p, err
+}
+
+// deliver makes attempts until a run has the value.
+func (p *startingPush) deliver(ctx context.Context) error {
+	release, err := p.pushTurns.Acquire(ctx, p.id)
+	if err != nil {
+		return outcome.NotDelivered(err)
+	}
+	defer release()
+	p.expireInTest(ctx, p.id)
+	for {
+		switch err := p.tryDeliver(ctx); {
+		case errors.Is(err, jobstore.ErrConflict):
+		case err != nil && p.uncounted != nil: // The next sender counts the slot.
+			return fmt.Errorf("%w: %w", cluster.ErrUnknown, withoutOutcome{err})
+		default:
+			return err
+		}
+	}
+}
+
+// tryDeliver makes one attempt. It returns jobstore.ErrConflict if the job has changed meanwhile.
+func (p *startingPush) tryDeliver(ctx context.Context) error {
+	j, err := p.records.Read(ctx, p.id)
+	if err != nil {
+		return err
+	}
+	switch err := p.appendEnlisted(ctx, &j); {
+	case errors.Is(err, ErrEnded) && j.Lost && (j.Input.IsComplete() || j.HasDigest(p.start.event.Digest)):
+		return cmp.Or(p.completeStart(ctx, &j), jobstore.ErrConflict)
+	case errors.Is(err, ErrEnded), errors.Is(err, ErrNotFound):
+		return p.startRun(ctx)
+	case outcome.Ignore(err, cluster.ErrDuplicate) == nil && p.mayLackMessage(&j):
+		return cmp.Or(explainUnsent(p.completeStart(ctx, &j)), err)
+	default:
+		return err
+	}
+}
+
+// appendEnlisted pushes the value to the job j, and updates j.
+func (p *startingPush) appendEnlisted(ctx context.Context, j *record) error {
+	c, err := p.records.TryUpdate(ctx, *j, jobrecord.Sequence{p.enlist, jobrecord.Identify{Incarnation: newIncarnation()}})
+	if err != nil {
+		return err
+	}
+	*j = c.After
+	return p.tryAppend(ctx, j)
+}
+
+// mayLackMessage reports whether the start of a job may have been interrupted, and is cheap to complete or cannot be
+// left to the reconciler.
+func (p *startingPush) mayLackMessage(j *record) bool {
+	return j.IsUntouched() && (!j.Input.IsComplete() || j.CanRepeatFirstMessage(p.since(j.Changed), p.now()))
+}
+
+// completeStart gives a message to a job that may have none.
+func (p *startingPush) completeStart(ctx context.Context, j *record) error {
+	complete := p.ensureMessage
+	if j.Lost {
+		complete = p.restartLostJob
+	}
+	if j.Input.IsComplete() || !j.HasDigest(p.start.event.Digest) {
+		return complete(ctx, j, j.Input)
+	}
+	return p.prepareStart(ctx, func(ctx context.Context, e jobrecord.Start) error { return complete(ctx, j, j.Input.Or(e.Input)) })
+}
+
+// prepareStart validates the target and the options, and calls use with the event of a new run.
+func (p *startingPush) prepareStart(ctx context.Context, use func(context.Context, jobrecord.Start) error) (result error) {
+	err := p.sender().PrepareSend(ctx, p.start.to, p.start.message, p.start.opts, func(ctx context.Context, m jobrecord.Message) error {
+		e := p.withMessage(p.start.event, m)
+		e.Incarnation = newIncarnation()
+		result = use(ctx, e)
+		return outcome.Ignore(result, jobstore.ErrConflict) // For tracing, the send has not failed.
+	})
+	return cmp.Or(result, err)
+}
+
+// startRun stores a new run and the value, and only then sends the message, so that the handler finds the value.
+func (p *startingPush) startRun(ctx context.Context) error {
+	last, err := p.awaitLastRun(ctx)
+	if err != nil {
+		return err
+	}
+	return p.prepareStart(ctx, func(ctx context.Context, e jobrecord.Start) error {
+		created, err := p.replaceRun(ctx, last, e)
+		if errors.Is(err, jobrecord.ErrExists) {
+			return jobstore.ErrConflict
+		}
+		if err != nil {
+			return err
+		}
+		pushErr := p.appendEnlisted(ctx, new(created))
+		sendErr := p.sender().SendPrepared(ctx, created.FirstMessage(e.Input, p.now()))
+		if errors.Is(pushErr, ErrEnded) || errors.Is(pushErr, ErrNotFound) {
+			return jobstore.ErrConflict
+		}
+		return cmp.Or(pushErr, explainUnsent(outcome.Ignore(sendErr, cluster.ErrDuplicate)))
+	})
+}
+
+// awaitLastRun returns the record under the ID once its job is neither stopping nor undoing.
+func (p *startingPush) awaitLastRun(ctx context.Context) (record, error) {
+	for pause := minPollPause; ; pause = min(2*pause, maxPollPause) {
+		j, err := p.records.Read(ctx, p.id)
+		switch {
+		case err != nil, p.hasStopped(ctx, &j):
+			return j, err
+		case j.IsActive() && !j.IsUndoing():
+			return j, jobstore.ErrConflict
+		case !natsio.Sleep(ctx, pause):
+			return j, outcome.NotDelivered(fmt.Errorf("the previous run is still %s: %w", j.Phase(p.now()), outcome.Ended(ctx)))
+		}
+	}
+}
+
+// replaceRun stores the record of a new run in place of last, which may be empty.
+func (p *startingPush) replaceRun(ctx context.Context, last record, e jobrecord.Start) (record, error) {
+	if !last.IsJob() {
+		return p.createRecord(ctx, e)
+	}
+	pages, err := p.records.ReadPages(ctx, &last)
+	if err == nil {
+		err = p.records.Perform(ctx, &last, last.Effects()) // The reconciler will not see this record again.
+	}
+	if err != nil {
+		return record{}, err
+	}
+	c, err := p.records.TryUpdate(ctx, last, jobrecord.Renew{Start: e, Pages: len(pages)})
+	return c.After, err
+}
+
+// explainUnsent describes the failure to send the message of a job that has the value. err may be nil.
+func explainUnsent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: the value is stored, but the job's message is not yet: %w", cluster.ErrUnknown, withoutOutcome{err})
+}
+
+// refuseFutileRestart returns an error for a handler that keeps succeeding without the values that restart it.
+func (r *run) refuseFutileRestart() error {
+	if !r.loaded.IsRestartFutile(r.received) {
+		return nil
+	}
+	key, _ := r.loaded.FindOwedQueue()
+	return cluster.Permanent(fmt.Errorf("jobs: the job was restarted %d times for the values of PushOrStart in the queue %.200s, "+
+		"and has received none: check the name, and receive them with AwaitAny and OnPush", jobrecord.MaxIdleRestarts, key))
+}

@@ -1,0 +1,121 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// This file has both sides of jobrecord.Phase.HasStopped: the run of a canceled job, and those who wait for it.
+
+// stopPollInterval is how often a job that waits for a canceled handler checks whether that handler's node is gone.
+const stopPollInterval = 5 * time.Second
+
+// lingerIfCanceled holds the lease of a canceled job until ctx is done or the timeout of the handler has passed.
+func (r *run) lingerIfCanceled(ctx, handlerCtx context.Context) {
+	if ctx.Err() != nil {
+		return
+	}
+	// A run that has the lease usually returns before it needs another write.
+	if j := r.currentRecord(); j.State != jobrecord.Canceled || j.Run == r.token && !natsio.Sleep(ctx, markRunningDelay) {
+		return
+	}
+	e := jobrecord.Linger{Run: r.token, Incarnation: r.incarnation, Node: r.begin.Node, NodeIncarnation: r.begin.NodeIncarnation}
+	for {
+		e.For = jobrecord.StopLease
+		if deadline, ok := handlerCtx.Deadline(); ok {
+			e.For = min(e.For, time.Until(deadline))
+		}
+		pause := heartbeatInterval
+		if _, err := r.records.Update(ctx, r.id, e); err != nil {
+			pause = progressInterval
+		} else if e.For < jobrecord.StopLease {
+			return
+		}
+		if !natsio.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+// releaseCanceled stores that the handler of a canceled job has returned. The caller must hold the record's lock.
+func (r *run) releaseCanceled(ctx context.Context) {
+	e := jobrecord.Release{Run: r.token, Incarnation: r.incarnation, Unlisted: r.deferred.hasUnstoredChildren()}
+	c, err := r.records.Update(ctx, r.id, e)
+	if err == nil && r.begin.IsOnlyMessage() { // After an error, the lease expires.
+		r.acknowledgeCanceled(ctx, &c.After)
+	}
+}
+
+// hasStopped reports whether the work of a job has stopped. It first releases the lease of a run whose node is gone, and
+// updates j. If that fails, the caller waits and asks again.
+func (s *store) hasStopped(ctx context.Context, j *record) bool {
+	if j.Phase(s.now()) == jobrecord.PhaseStopping && j.Run != "" && !s.isRunnerAlive(j) {
+		if c, err := s.records.UpdateFrom(ctx, j, jobrecord.Release{Run: j.Run}); err == nil {
+			*j = c.After
+		}
+	}
+	return j.Phase(s.now()).HasStopped()
+}
+
+// shortenForStopping ends a wait in time to notice that the lease of a canceled job has expired or has lost its node,
+// because neither fires a timer. stopsBy is zero if the awaited job has no lease.
+func shortenForStopping(w *jobrecord.Wait, stopsBy, now time.Time) {
+	if !stopsBy.IsZero() {
+		w.Until = slices.MinFunc([]time.Time{w.Until, stopsBy, now.Add(stopPollInterval).UTC()}, time.Time.Compare)
+	}
+}
+
+// awaitDescendants returns nil once the descendants that were canceled with the job have stopped, so that its undos can run.
+func (r *run) awaitDescendants(ctx context.Context) error {
+	if !r.loaded.Notes.CancelChildren {
+		return nil
+	}
+	ctx, done := joblink.WaitForNATS(ctx)
+	defer done()
+	for {
+		busy, err := r.cancelDescendants(ctx, &r.loaded, r.deferred.listAllChildren())
+		// The caller of CancelWithChildren has been told about descendants that cannot be reached.
+		if err := outcome.Ignore(err, errTooDeep, natsio.ErrDenied); err != nil {
+			return fmt.Errorf("jobs: cancel the children of %.200s: %w", r.id, err)
+		}
+		if len(busy.ids) == 0 {
+			return nil
+		}
+		// A suspension releases the job's key. That is necessary if the undos of a descendant may be queued behind it.
+		if r.begin.Key != "" && !busy.needsKey {
+			return cluster.Snooze(busyDelay)
+		}
+		w, err := r.enterJobWait(ctx, []string{busy.ids[rand.IntN(len(busy.ids))]})
+		if err == nil {
+			return r.suspendUndos(w)
+		}
+		if !errors.Is(err, ErrEnded) {
+			return err
+		}
+	}
+}
+
+// suspendUndos is suspend for a job that is undoing, whose handler has not been called.
+func (r *run) suspendUndos(w jobrecord.Wait) error {
+	r.suspension.Store(new(jobrecord.Event(jobrecord.Suspend{Run: r.token, Wait: w})))
+	r.stopped.Store(new(errSuspended))
+	return errSuspended
+}
+
+// requestUndos returns the error that delivers the message again with a fresh count of attempts.
+func (r *run) requestUndos() error {
+	if r.begin.Key != "" { // A timer would let the next message of the key overtake the undos.
+		return &outcome.Snoozed{ResetsAttempts: true}
+	}
+	return r.requestTimer(&r.ended)
+}
