@@ -23,7 +23,7 @@ type rule struct {
 func listRules() []rule {
 	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules,
 		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, replicaRules,
-		membershipRules, callRules, lockRules, logRules)
+		membershipRules, callRules, lockRules, logRules, endingRules, cartRules)
 }
 
 // checker applies the rules to a history.
@@ -193,10 +193,12 @@ func (k *checker) findRun(matches func(*run) bool) *run {
 	return nil
 }
 
-// listFinalJobs returns the jobs of the final snapshot, sorted by the ID that was passed to Get.
+// listFinalJobs returns the jobs of the final snapshot, sorted by the ID that was passed to Get. Carts have their own rules.
 func (k *checker) listFinalJobs() (all []jobs.Job) {
 	for _, id := range slices.Sorted(maps.Keys(k.final.jobs)) {
-		all = append(all, k.final.jobs[id])
+		if !isCart(id) {
+			all = append(all, k.final.jobs[id])
+		}
 	}
 	return all
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/jobs"
 )
 
 // coreHistory is what has happened to members, calls, locks, state and topics. Each of these has a file core_*_test.go
@@ -17,6 +18,8 @@ type coreHistory struct {
 	answers  []answer
 	terms    []*term
 	applied  []entry
+	receipts []receipt
+	cartRuns []*run
 	logs     map[string][]string // the final values of package state by key, and the final topic under topicName
 	logsErr  error
 	coreRead duration // when the views and the logs were read
@@ -28,6 +31,9 @@ func (w *world) registerCore(p *process) {
 		cluster.HandleCall(p.node, func(ctx context.Context, m *cluster.Msg[request]) (int, error) {
 			return w.answerCall(ctx, p, m.Body)
 		})
+	}
+	if w.Does(program.PushOrStart) {
+		w.registerCarts(p)
 	}
 	if w.Does(program.Resign) {
 		cluster.Lead(p.node, election, func(ctx context.Context, t cluster.Term) error {
@@ -58,6 +64,8 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 	switch op.Do {
 	case program.JoinTwin:
 		w.runTwin(op)
+	case program.PushOrStart:
+		w.pushToCart(ctx, p, op)
 	case program.Resign:
 		w.dismissLeader()
 	default:
@@ -80,6 +88,8 @@ func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error)
 		}, cluster.Places(c.Value))
 	case program.Update, program.Decline:
 		return updateValue(ctx, p, c)
+	case program.CancelCart:
+		return jobs.Cancel(ctx, p.node, c.Name)
 	case program.Post:
 		return p.node.Send(ctx, cluster.Topic(topicName), post{c.ID})
 	case program.ReadTopic:

@@ -109,3 +109,12 @@ func (w *world) classifyRun(ctx context.Context, r *run) error {
 	r.isReplay = j.Undoing
 	return nil
 }
+
+// cleanupTime is how long a handler with a cleanup takes to return after its job is canceled.
+const cleanupTime = 2 * second
+
+func cleanUp(ctx context.Context) {
+	if errors.Is(context.Cause(ctx), jobs.ErrCanceled) {
+		sleep(cleanupTime)
+	}
+}

@@ -192,6 +192,9 @@ func (w *world) act(ctx context.Context, r *run, name string, a program.Act) (ou
 	switch a.Do {
 	case program.Work:
 		return "", work(ctx, a.For)
+	case program.Cleanup:
+		defer cleanUp(ctx)
+		return "", work(ctx, a.For)
 	case program.Apply:
 		return "", w.applyMessage(ctx, r)
 	case program.Poison:

@@ -186,7 +186,7 @@ type snapshot struct {
 	jobs       map[string]jobs.Job // from Get
 	listed     map[string]jobs.Job // from List
 	byState    map[jobs.State][]jobs.Job
-	timelines  map[string][]jobs.Event // of the jobs that were sent a push
+	timelines  map[string][]jobs.Event // of the jobs that were sent a push or a signal
 	queued     []cluster.QueuedMessage
 	dead       []cluster.DeadLetter
 	overview   cluster.Overview

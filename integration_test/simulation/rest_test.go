@@ -234,11 +234,15 @@ func (w *world) takeSnapshot() (s snapshot, err error) {
 	return s, err
 }
 
-// readTimelines inspects the jobs that were sent a push and have ended.
+// readTimelines inspects the jobs that were sent a value and have ended.
 func (w *world) readTimelines(ctx context.Context, n *cluster.Node, s *snapshot) error {
 	s.timelines = map[string][]jobs.Event{}
 	for _, op := range w.Ops {
-		if op.Do != program.Push || !s.jobs[op.ID].State.Ended() || s.timelines[op.ID] != nil {
+		if op.Do == program.PushOrStart {
+			op.ID = op.Name
+		}
+		sendsValue := op.Do == program.Push || op.Do == program.PushOrStart || op.Do == program.Signal
+		if !sendsValue || !s.jobs[op.ID].State.Ended() || s.timelines[op.ID] != nil {
 			continue
 		}
 		details, err := jobs.Inspect(ctx, n, op.ID)

@@ -305,6 +305,9 @@ func (k *checker) checkCanceledRuns() {
 				continue
 			}
 			noticed := c.end.at + k.noticeDelay()
+			if r.Performs(program.Cleanup) {
+				noticed += cleanupTime
+			}
 			mayMissNotice := k.touchesCall(c) || k.allows(overlap, onNodes(r.process.id), c.begin.at, noticed)
 			k.countCase()
 			switch {
@@ -320,7 +323,7 @@ func (k *checker) checkCanceledRuns() {
 func (k *checker) checkSeriesOverlaps() {
 	for i, r := range k.runs {
 		isSibling := func(other *run) bool {
-			return other.ID == r.ID && other.messageID != r.messageID && k.isStillWanted(other, r.begin.at)
+			return other.ID == r.ID && other.messageID != r.messageID && !k.hasTimedOut(other, r.begin.at)
 		}
 		if r.Mode != "" && k.finds(k.countRivals(i, isSibling) > 0) {
 			k.fail("%s starts at %v while another run executes", r.messageID, r.begin)

@@ -43,9 +43,9 @@ var limitRules = []rule{
 	},
 }
 
-// isStillWanted reports whether a run still holds its key or its turn, which ends when its message is withdrawn.
+// isStillWanted reports whether a run still holds its key. Unless it is a job, that ends when its message is withdrawn.
 func (k *checker) isStillWanted(r *run, at duration) bool {
-	return !k.mayBeWithdrawn(r.Spec, r.begin.at-second, at)
+	return isJobKind(r.handler) || !k.mayBeWithdrawn(r.Spec, r.begin.at-second, at)
 }
 
 // countConcurrent returns how many matching runs are in progress when the run with an index begins.

@@ -153,7 +153,7 @@ func (k *checker) checkCanceledTrees() {
 		if c.Do != program.CancelTree || !k.finds(survivor != nil) {
 			continue
 		}
-		if !k.mayHappen(0, survivor.begin.at, is(program.Retry, program.Replay, program.Delete)) {
+		if !k.mayHappen(0, survivor.begin.at, is(program.Retry, program.Replay)) && !k.mayBeGone(c.ID, 0, survivor.begin.at) {
 			k.fail("CancelWithChildren of %s returned nil at %v, but %s runs at %v", c.ID, c.end, survivor.ID, survivor.begin)
 		}
 	}

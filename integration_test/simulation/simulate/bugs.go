@@ -6,7 +6,7 @@ import (
 
 // bugs are the planted bugs. Each feature has at least two. Prefer a change at the start of a function, which needs
 // nothing but its signature to stay the same.
-var bugs = slices.Concat(answerBugs, coreBugs, deliveryBugs, limitBugs, operatorBugs, testKitBugs, jobBugs, interruptionBugs, flowBugs, monitoringBugs, storageBugs, timeBugs)
+var bugs = slices.Concat(answerBugs, coreBugs, deliveryBugs, endingBugs, limitBugs, operatorBugs, testKitBugs, jobBugs, interruptionBugs, flowBugs, monitoringBugs, storageBugs, timeBugs)
 
 var deliveryBugs = []bug{
 	{
@@ -340,7 +340,7 @@ var jobBugs = []bug{
 	{
 		name: "series-skips-turn", feature: "series", features: "only,start,any,step,coalesce,repeat,focus",
 		under: "jobs", function: "run.tryTurn",
-		old: "predecessor.IsActive()", new: "$0 && !$on",
+		old: "!r.hasStopped(ctx, &predecessor)", new: "$0 && !$on",
 	},
 	{
 		name: "running-run-covers-start", feature: "series", features: "only,start,any,step,coalesce,repeat,focus",
@@ -383,7 +383,7 @@ var flowBugs = []bug{
 	{
 		name: "last-failure-forgotten", feature: "step retries", features: "only,start,any,try-step,sleep",
 		under: "jobs", function: "run.tryStep",
-		old: "gaveUpPrefix + key); failed", new: "gaveUpPrefix + key); failed && !$on",
+		old: "gaveUpKey(try)); failed", new: "gaveUpPrefix + key); failed && !$on",
 	},
 	{
 		name: "try-fails-the-run", feature: "step retries", features: "only,start,any,try-step",

@@ -42,12 +42,13 @@ const (
 func listCoreChances() map[string]int {
 	return map[string]int{
 		useMembership: 20, useCalls: 30, useLocks: 30, useState: 25, useTopics: 25, useSelectors: 25, string(List): 15,
+		useCarts: 25,
 	}
 }
 
 // IsCore reports whether v is an operation of the core.
 func (v Verb) IsCore() bool {
-	return slices.Contains([]Verb{Relabel, JoinTwin, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic}, v)
+	return slices.Contains([]Verb{Relabel, JoinTwin, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic, PushOrStart, CancelCart}, v)
 }
 
 // Does reports whether a program has an operation with a verb.
@@ -83,7 +84,7 @@ func (g *generator) addCore() {
 
 // chooseBurst returns operations that compete with each other. Some always precede a fault, so that it interrupts them.
 func (g *generator) chooseBurst(next Op) (ops []Op) {
-	feature := pickEnabled(g, "", useMembership, useCalls, useLocks, useState, useTopics, string(List))
+	feature := pickEnabled(g, "", useMembership, useCalls, useLocks, useState, useTopics, string(List), useCarts)
 	if feature == "" || next.Batch != 0 || !next.Do.IsFault() && !g.oneIn(5) {
 		return nil
 	}
@@ -114,6 +115,8 @@ func (g *generator) chooseCoreOp(feature string) Op {
 		return op
 	case string(List):
 		return Op{Do: List}
+	case useCarts:
+		return g.chooseCartOp()
 	case useCalls:
 		return g.chooseCall()
 	case useLocks:

@@ -53,6 +53,7 @@ func listChances() map[string]int {
 		string(AwaitAny):    30,
 		string(Push):        30,
 		string(TryStep):     25,
+		string(Cleanup):     30,
 		string(Undo):        30,
 		useMailbox:          17,
 		useStorm:            25,

@@ -8,7 +8,7 @@ import (
 // The choices in this file come from a random source of their own. They add acts and operations to a program, and leave
 // the others as they would be without these features.
 
-// addFlowActs inserts waits of AwaitAny, steps of TryStep and undos into the script of a job.
+// addFlowActs inserts waits of AwaitAny, steps of TryStep, undos and slow cleanups into the script of a job.
 func (g *generator) addFlowActs(s *Spec, depth int) {
 	flows := &generator{Rand: g.flowSource, on: g.on}
 	insert := func(act Act) { s.Script = slices.Insert(s.Script, flows.IntN(len(s.Script)+1), act) }
@@ -29,6 +29,9 @@ func (g *generator) addFlowActs(s *Spec, depth int) {
 		for range 1 + flows.IntN(3) {
 			insert(Act{Do: Undo, Times: pick(flows, 0, 0, 0, 0, 1, 3), For: pick(flows, 0, 150*Millisecond, Second)})
 		}
+	}
+	if g.on[string(Cleanup)] && flows.oneIn(2) {
+		insert(Act{Do: Cleanup, For: pick(flows, 150*Millisecond, Second, 4*Second)})
 	}
 }
 
@@ -69,4 +72,25 @@ func (g *generator) addPushes() {
 		}
 		g.program.Ops = append(g.program.Ops, op)
 	}
+}
+
+// addCancellation sometimes cancels a family soon after its start, while its handlers are likely to be running.
+func (g *generator) addCancellation(start Op) {
+	flows := &generator{Rand: g.flowSource, on: g.on}
+	i := slices.IndexFunc(start.Script, func(a Act) bool { return len(a.Children) > 0 })
+	if !g.on[string(Cleanup)] || start.Do != Start || start.Mode != "" || i < 0 {
+		return
+	}
+	op := Op{Node: flows.IntN(g.program.Nodes + 1), Wait: pick(flows, 50*Millisecond, 500*Millisecond, 1500*Millisecond)}
+	switch {
+	case g.on[string(CancelTree)] && start.Performs(Undo):
+		op.Do = CancelTree
+		op.ID = start.ID
+	case g.on[string(Cancel)] && flows.oneIn(2):
+		op.Do = Cancel
+		op.ID = pick(flows, start.Script[i].Children...).ID
+	default:
+		return
+	}
+	g.program.Ops = append(g.program.Ops, op)
 }

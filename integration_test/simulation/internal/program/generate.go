@@ -34,6 +34,7 @@ func Generate(seed uint64, features Features) Program {
 		g.program.Ops = append(g.program.Ops, op)
 		g.addBatch()
 		g.addPushes()
+		g.addCancellation(op)
 	}
 	g.addWorld()
 	g.addCore()

@@ -98,6 +98,7 @@ const (
 	AwaitAny      Action = "await-any"      // Act.Times waits in a row for the signals, the queues and the act's children
 	TryStep       Action = "try-step"       // Its first Act.Times attempts fail, and Act.For is its backoff.
 	Undo          Action = "undo"           // Its first Act.Times attempts fail, and each takes Act.For.
+	Cleanup       Action = "cleanup"        // It is Work, but is slow to return if the job is canceled.
 )
 
 // TryRetries is how often the step of [TryStep] is retried.
