@@ -36,6 +36,7 @@ type Config struct {
 	Endpoint string
 	// Metadata holds labels that other nodes can read and select with Where. Node.SetMetadata changes them later.
 	// Default: none.
+	// The white space and quotes that an env file leaves around a one-word key or value are removed.
 	Metadata map[string]string
 	// Sends declares the kinds that this node sends, with one value of each, such as SendEmail{} or Raw{Name: "email.send"}.
 	// Their durable messages and jobs are stored even if no node has ever handled the kind, and wait up to 72 hours for the
@@ -106,6 +107,7 @@ func (cfg Config) withDefaults() (Config, error) {
 	}
 	cfg.Cluster, cfg.Node, cfg.Endpoint = setting.Clean(cfg.Cluster), setting.Clean(cfg.Node),
 		strings.TrimSpace(cfg.Endpoint)
+	cfg.Metadata = setting.CleanLabels(cfg.Metadata)
 	problem(wire.CheckCluster(cfg.Cluster))
 	if cfg.Node == "" {
 		cfg.Node, cfg.anonymous = anonymousID(), true

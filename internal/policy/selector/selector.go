@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/setting"
 )
 
 // maxBytes limits the combined expressions of a target, because they travel in a header of every message.
@@ -106,7 +107,8 @@ func (s *Selector) Err() error {
 	return s.err
 }
 
-// Matches reports whether a node with the given metadata is selected.
+// Matches reports whether a node with the given metadata is selected. It ignores what an env file leaves around a
+// value on either side, because only cluster.Config.Metadata is cleaned before it is published.
 func (s *Selector) Matches(metadata map[string]string) bool {
 	if s == nil {
 		return true
@@ -117,7 +119,8 @@ func (s *Selector) Matches(metadata map[string]string) bool {
 	for _, r := range s.all {
 		value, ok := metadata[r.key]
 		if r.values != nil {
-			ok = ok && slices.Contains(r.values, value)
+			value = setting.CleanLabel(value)
+			ok = ok && slices.ContainsFunc(r.values, func(v string) bool { return setting.CleanLabel(v) == value })
 		}
 		if ok == r.not {
 			return false

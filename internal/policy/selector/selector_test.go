@@ -132,3 +132,13 @@ func FuzzSelector(f *testing.F) {
 		}
 	})
 }
+
+func TestValuesFromEnvFilesMatch(t *testing.T) {
+	for _, expr := range []string{"zone=eu", `zone="eu"`} {
+		for zone, want := range map[string]bool{"eu": true, "eu\r": true, `"eu"`: true, "us\r": false} {
+			if got := Parse(expr).Matches(map[string]string{"zone": zone}); got != want {
+				t.Errorf("%s matches %q: %v", expr, zone, got)
+			}
+		}
+	}
+}
