@@ -54,6 +54,16 @@ type Cluster struct {
 	// TLS enables mutual TLS between the servers, and needs Certificates, RootCAs and ClientCAs. Do not modify it after
 	// Start.
 	TLS *tls.Config
+
+	// Grow turns a standalone server into a cluster. Set it on all servers: the one whose Dir holds the standalone data
+	// copies every stream and consumer to the cluster, with three replicas. That server may get a new Name, and needs
+	// free space for a second copy of its data. No Start returns, and no client can connect, until the copy is complete.
+	//
+	// After a crash, start the servers again with Grow: an incomplete copy is repeated. Until it is complete, the
+	// directory also still starts as a standalone server. Afterwards Grow has no effect, and can stay set.
+	//
+	// Start returns [ErrDirMode] if two directories have data of their own, and logs a warning if none has.
+	Grow bool
 }
 
 const (
@@ -132,7 +142,7 @@ func hostOf(addr string) string {
 func (s settings) applyClusterOptions(o *server.Options, routes []string) {
 	o.Cluster = server.ClusterOpts{
 		Name: s.Cluster.Name, Host: s.clusterHost, Port: s.clusterPort,
-		NoAdvertise: s.hidesClientAddr(),
+		NoAdvertise: s.hidesClientAddr() || s.role != roleMember,
 		TLSConfig:   s.Cluster.TLS, TLSTimeout: 2,
 		AuthTimeout: 2, // Both timeouts are in seconds.
 	}

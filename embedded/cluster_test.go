@@ -261,7 +261,7 @@ func TestClusterDirRefusesAnotherMode(t *testing.T) {
 	one := cfgs[0]
 	one.Dir = dir
 	_, err := Start(within(t, 10*time.Second), one)
-	if !errors.Is(err, ErrDirMode) || !strings.Contains(err.Error(), "admin.Backup") || !strings.Contains(err.Error(), "admin.Restore") {
+	if !errors.Is(err, ErrDirMode) || !strings.Contains(err.Error(), "Cluster.Grow") {
 		t.Errorf("err %v", err)
 	}
 	if again := startAll(t, cfgs)[0].Name(); again != name {
@@ -271,16 +271,40 @@ func TestClusterDirRefusesAnotherMode(t *testing.T) {
 
 // The default MaxStore follows the free disk space, which can shrink after a stream has grown.
 func TestServerRestartsWithMoreReservedThanIsFree(t *testing.T) {
+	for _, key := range []string{"", "key"} {
+		t.Run("key="+key, func(t *testing.T) {
+			cfg := stopWithLargeReservation(t, key)
+			cfg.MaxStore = 0
+			startAll(t, []Config{cfg})
+		})
+	}
+}
+
+func TestStartSaysThatMaxStoreIsBelowTheReservations(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	cfg := stopWithLargeReservation(t, "key")
+	cfg.MaxStore = 1 << 30
+	_, err := Start(within(t, time.Minute), cfg)
+	wantError(t, err, ErrNotReady, fmt.Sprint("set MaxStore to at least ", int64(1<<50)))
+	cfg.MaxStore = 1 << 50
+	startAll(t, []Config{cfg})
+}
+
+// stopWithLargeReservation starts a cluster that reserves 1 PiB, and stops one of its servers.
+func stopWithLargeReservation(t *testing.T, key string) Config {
+	t.Helper()
 	cfgs := configs(t, 3)
 	for i := range cfgs {
 		cfgs[i].MaxStore = 1 << 51
+		cfgs[i].EncryptionKey = key
 	}
 	servers := startAll(t, cfgs)
 	grown := jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3, MaxBytes: 1 << 50}
 	if _, err := replicated(t, servers[0].Conn()).UpdateStream(within(t, time.Minute), grown); err != nil {
 		t.Fatal(err)
 	}
-	natstest.Eventually(t, "the stream has grown", func() bool { return sumReservations(cfgs[2].Dir) == grown.MaxBytes })
+	natstest.Eventually(t, "the stream has grown", func() bool { return settings{Config: cfgs[2]}.sumReservations() == grown.MaxBytes })
 	if err := servers[2].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -290,6 +314,5 @@ func TestServerRestartsWithMoreReservedThanIsFree(t *testing.T) {
 		_, err := jetStream(t, servers[0].Conn()).UpdateStream(within(t, 2*time.Second), grown)
 		return err == nil
 	})
-	cfgs[2].MaxStore = 0
-	startAll(t, cfgs[2:])
+	return cfgs[2]
 }

@@ -61,11 +61,11 @@ type Config struct {
 
 	// MaxStore limits the total size of all streams on disk, in bytes. The default is three quarters of the space
 	// available at Start (the free space plus the data already in Dir). For a clustered server, it is at least 6 GiB,
-	// and at least what the unencrypted streams in Dir have reserved.
+	// and at least what the streams in Dir have reserved.
 	//
-	// After a restart, a clustered server rejects all its streams if their reserved sizes add up to more than MaxStore.
-	// One Catga cluster reserves 5.4 GiB, so lower cluster.Config.MaxBytes if MaxStore or the disk is smaller than
-	// that.
+	// Each stream reserves its size limit, and one Catga cluster reserves 5.4 GiB. Lower cluster.Config.MaxBytes if
+	// MaxStore or the disk is smaller than that. If a clustered server cannot reserve its streams, Start returns
+	// [ErrNotReady] and says what it needs.
 	MaxStore int64
 
 	// MaxPayload limits the size of a message, in bytes. The default is 1 MiB and the maximum is 64 MiB. NATS slows
@@ -120,6 +120,7 @@ type settings struct {
 	monitorHost string
 	monitorPort int
 
+	role     role     // roleMember, except for the servers that grow starts
 	warnings []string // settings that are valid but probably unintended
 }
 
@@ -170,7 +171,7 @@ func (c Config) validate() (settings, error) {
 		if c.Dir == "" {
 			problem("Cluster needs Dir: an in-memory server would lose writes that it has acknowledged to its peers")
 		}
-	} else if c.Cluster.Addr != "" || len(c.Cluster.Peers) > 0 {
+	} else if c.Cluster.Addr != "" || len(c.Cluster.Peers) > 0 || c.Cluster.Grow {
 		problem("Cluster needs Name")
 	}
 	if c.Name != "" && !isValidName(c.Name) {

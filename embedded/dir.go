@@ -18,12 +18,15 @@ import (
 const (
 	markerFile = "catga.json"
 	storeDir   = "jetstream"
+	stagingDir = "catga.grow" // the data directory of the clustered server, while a standalone one grows
 )
 
 // These are the values of marker.Mode.
 const (
 	modeStandalone = "alone"
 	modeCluster    = "cluster"
+	modeGrowing    = "growing" // The store is clustered, and may hold an incomplete copy of a standalone server.
+	modeGrown      = "grown"   // The staged store is complete, and must replace the standalone one.
 )
 
 // marker identifies the server that a directory belongs to. Its JSON form is part of the storage format.
@@ -32,6 +35,11 @@ type marker struct {
 	Mode    string `json:"mode"`
 	Server  string `json:"server"`
 	Cluster string `json:"cluster,omitempty"`
+}
+
+func (m marker) withMode(mode string) marker {
+	m.Mode = mode
+	return m
 }
 
 // dataDir is a data directory that this process has locked.
@@ -57,16 +65,49 @@ func openDir(path string, want marker) (_ *dataDir, err error) {
 		}
 	}()
 	d := &dataDir{path: path, lock: lock}
-	if d.marker, err = readMarker(path); errors.Is(err, fs.ErrNotExist) {
-		err = d.createMarker(want)
+	if d.marker, err = identifyDir(path); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = d.checkMarker(want)
+	if err := d.prepare(want); err != nil {
+		return nil, err
 	}
-	if err != nil {
+	if err := d.checkMarker(want); err != nil {
 		return nil, err
 	}
 	return d, nil
+}
+
+// identifyDir returns the marker of a directory. The directory of a plain nats-server has only a mode, and a new one has
+// the zero marker.
+func identifyDir(path string) (marker, error) {
+	m, err := readMarker(path)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return m, err
+	}
+	if _, err := os.Stat(metaDir(path)); err == nil {
+		m.Mode = modeCluster
+	} else if _, err := os.Stat(filepath.Join(path, storeDir)); err == nil {
+		m.Mode = modeStandalone
+	}
+	return m, nil
+}
+
+// prepare gives the directory the wanted mode if that loses nothing.
+func (d *dataDir) prepare(want marker) error {
+	have := d.marker
+	isUnclaimed := have.Server == "" && (have.Mode == "" || have.Mode == want.Mode)
+	canReceive := want.Mode == modeGrowing && !hasStreams(d.path)
+	switch {
+	case have.Mode == modeGrown:
+		return d.replaceStore()
+	case canReceive && have.Cluster != "": // Its Raft log binds it to its names.
+		return d.writeMarker(have.withMode(modeGrowing))
+	case isUnclaimed, canReceive:
+		want.Version = 1
+		want.Server = cmp.Or(want.Server, have.Server, randomServerName())
+		return d.writeMarker(want)
+	}
+	return nil
 }
 
 // checkMarker returns an error if the directory belongs to another server, cluster or mode.
@@ -103,35 +144,30 @@ func readMarker(path string) (marker, error) {
 	return m, nil
 }
 
-// createMarker writes the marker of a directory that has none. The directory must be new, or come from a plain
-// nats-server that ran in the same mode.
-func (d *dataDir) createMarker(want marker) error {
-	mode := want.Mode
-	if _, err := os.Stat(metaDir(d.path)); err == nil {
-		mode = modeCluster
-	} else if _, err := os.Stat(filepath.Join(d.path, storeDir)); err == nil {
-		mode = modeStandalone
-	}
-	if mode != want.Mode {
-		return wrongModeError(d.path, mode, want.Mode)
-	}
-	d.marker = want
-	d.marker.Version, d.marker.Server = 1, cmp.Or(want.Server, randomServerName())
-	text, err := json.MarshalIndent(d.marker, "", "\t")
+func (d *dataDir) writeMarker(m marker) error {
+	text, err := json.MarshalIndent(m, "", "\t")
 	if err != nil {
 		return err
 	}
 	if err := writeSynced(filepath.Join(d.path, markerFile), append(text, '\n')); err != nil {
 		return unusableDirError(d.path, err)
 	}
+	d.marker = m
 	return nil
 }
 
 func wrongModeError(path, mode, want string) error {
+	advice := "start it as before and call admin.Backup, then start with an empty directory and call admin.Restore"
+	switch mode {
+	case modeStandalone:
+		advice = "set Cluster.Grow (CATGA_GROW=true) on all servers to bring them into the cluster"
+	case modeGrowing:
+		return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
+			"directory %s belongs to a cluster that has not finished growing: "+
+				"set Cluster.Grow (CATGA_GROW=true) on all servers, or empty the directory to abandon the growth", path)}
+	}
 	return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
-		"directory %s was created in mode %q and would lose its streams in mode %q: "+
-			"start it as before and call admin.Backup, then start with an empty directory and call admin.Restore",
-		path, mode, want)}
+		"directory %s was created in mode %q and would lose its streams in mode %q: %s", path, mode, want, advice)}
 }
 
 func randomServerName() string { return "catga-" + strings.ToLower(rand.Text()[:10]) }
@@ -148,6 +184,7 @@ func writeSynced(file string, content []byte) error {
 	if err != nil {
 		return err
 	}
+	defer syncDir(filepath.Dir(file))
 	return os.Rename(tmp, file)
 }
 
@@ -155,9 +192,7 @@ func writeSynced(file string, content []byte) error {
 // nats-server cannot recover them and would stay unhealthy. No client has seen such a stream, because meta.sum, the
 // last file to be written, is missing and there are no messages.
 func (d *dataDir) removeIncompleteStreams() (removed []string) {
-	streams, _ := fs.Glob(os.DirFS(d.path), storeDir+"/*/streams/*")
-	for _, name := range streams {
-		s := filepath.Join(d.path, filepath.FromSlash(name))
+	for _, s := range globIn(d.path, storeDir+"/*/streams/*") {
 		if _, err := os.Stat(filepath.Join(s, "meta.sum")); !errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -185,17 +220,30 @@ func holdsData(stream string) bool {
 	return false
 }
 
-// sumReservations returns the total of the size limits of the streams in a data directory, unless they are encrypted.
-func sumReservations(dir string) (sum int64) {
-	files := os.DirFS(dir)
-	names, _ := fs.Glob(files, storeDir+"/*/streams/*/"+server.JetStreamMetaFile) // The pattern is valid.
+// globIn returns the paths in dir that match a pattern. Unlike with filepath.Glob, dir may contain special characters.
+func globIn(dir, pattern string) (paths []string) {
+	names, _ := fs.Glob(os.DirFS(dir), pattern) // The patterns are constants.
 	for _, name := range names {
-		var config server.StreamConfig
-		if data, err := fs.ReadFile(files, name); err == nil && json.Unmarshal(data, &config) == nil {
-			sum += max(config.MaxBytes, 0)
-		}
+		paths = append(paths, filepath.Join(dir, filepath.FromSlash(name)))
 	}
-	return sum
+	return paths
+}
+
+// listStreamDirs returns the directories of the streams in a data directory, except those that nats-server is deleting.
+func listStreamDirs(dir string) []string { return globIn(dir, storeDir+"/*/streams/[^.]*") }
+
+// listConsumerDirs returns the directories of the consumers in that of a stream, except those that are incomplete.
+func listConsumerDirs(stream string) (consumers []string) {
+	for _, checksum := range globIn(stream, "obs/*/"+server.JetStreamMetaFileSum) {
+		consumers = append(consumers, filepath.Dir(checksum))
+	}
+	return consumers
+}
+
+// hasStreams reports whether a data directory has streams. If a part of it cannot be listed, it reports true.
+func hasStreams(dir string) bool {
+	_, err := os.ReadDir(filepath.Join(dir, storeDir, server.DEFAULT_GLOBAL_ACCOUNT, "streams"))
+	return err != nil && !errors.Is(err, fs.ErrNotExist) || len(listStreamDirs(dir)) > 0
 }
 
 // dirSize returns the total size of the files under path, in bytes.

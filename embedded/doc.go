@@ -14,6 +14,8 @@
 //
 //	srv, err := embedded.DialOrStart(ctx, os.Getenv("NATS_URL"), embedded.Config{Dir: "data"})
 //
+// [ConfigFromEnv] reads a whole Config from the environment.
+//
 // Package [github.com/catga/catga-go/embedded/admin] backs up embedded servers and replaces lost ones. Package
 // [github.com/catga/catga-go/embedded/failover] shortens the stall after a crash of a clustered server.
 //
@@ -25,7 +27,7 @@
 //  3. Only one server can use a directory at a time. A second one, in any process on the machine, gets ErrDirLocked.
 //     The operating system releases the lock when the process exits or crashes.
 //  4. A directory is bound to its server name and its mode (standalone or clustered), because a server in the other
-//     mode would delete the streams in it.
+//     mode would delete the streams in it. Cluster.Grow converts a standalone directory, and loses nothing in a crash.
 //  5. Close may be called at any time, repeatedly and concurrently. When it returns, the server's goroutines have
 //     exited, its connections are closed and the directory is unlocked.
 //  6. The server installs no signal handlers and never exits the process. If it fails, Done is closed and Err returns
@@ -58,5 +60,6 @@
 //
 // start.go and server.go hold the API. config.go, cluster.go and users.go validate the configuration. instance.go
 // starts and stops nats-server, and ready.go waits until it accepts writes. dir.go and lock.go manage the data
-// directory. log.go adapts the server's log to slog.
+// directory, maxstore.go its size limit and encryption.go its keys. grow.go turns a standalone server into a cluster.
+// env.go reads the environment, and log.go adapts the server's log to slog.
 package embedded

@@ -16,6 +16,7 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(childEnv); dir != "" {
 		os.Exit(child(dir))
 	}
+	natstest.AsProgram(serveUntilCrash)
 	natstest.Main(m)
 }
 

@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"bytes"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -59,6 +60,9 @@ func TestEncryption(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if _, err := s.Consumer(t.Context(), "C"); err != nil {
+			t.Error(err)
+		}
 		if m, err := s.GetMsg(t.Context(), 1); err != nil || string(m.Data) != plain {
 			t.Errorf("%+v, %v", m, err)
 		}
@@ -67,6 +71,7 @@ func TestEncryption(t *testing.T) {
 		if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}}); err != nil {
 			t.Fatal(err)
 		}
+		must(js.CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "C"}))
 		if _, err := js.Publish(t.Context(), "s", []byte(plain)); err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +97,7 @@ func TestEncryption(t *testing.T) {
 	use(Config{EncryptionKey: "second"}, readable)
 }
 
-// Three servers start to encrypt one after the other, and lose nothing.
+// Three servers start to encrypt and then rotate their keys in rolling restarts, and lose nothing.
 func TestEncryptionOfACluster(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
@@ -102,11 +107,14 @@ func TestEncryptionOfACluster(t *testing.T) {
 	if err := put(within(t, 20*time.Second), replicated(t, servers[0].Conn()), plain); err != nil {
 		t.Fatal(err)
 	}
-	for i := range cfgs {
+	must(jetStream(t, servers[0].Conn()).CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "C"}))
+	for step := range 2 * len(cfgs) {
+		i := step % len(cfgs)
 		if err := servers[i].Close(); err != nil {
 			t.Fatal(err)
 		}
-		cfgs[i].EncryptionKey = "key of " + cfgs[i].Name
+		cfgs[i].OldEncryptionKey = cfgs[i].EncryptionKey
+		cfgs[i].EncryptionKey = fmt.Sprint("key ", step)
 		servers[i] = startAll(t, cfgs[i:i+1])[0]
 		awaitReplicas(t, jetStream(t, servers[i].Conn()), 3)
 	}
@@ -117,6 +125,17 @@ func TestEncryptionOfACluster(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
+	}
+	for i := range cfgs {
+		cfgs[i].OldEncryptionKey = ""
+	}
+	servers = startAll(t, cfgs)
+	consumer := must(jetStream(t, servers[0].Conn()).Consumer(within(t, time.Minute), "S", "C"))
+	if m := must(consumer.Next()); string(m.Data()) != plain {
+		t.Errorf("got %q without the old keys", m.Data())
+	}
+	for _, s := range servers {
+		_ = s.Close()
 	}
 	for _, cfg := range cfgs {
 		if onDisk(t, cfg.Dir, plain) {

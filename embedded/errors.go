@@ -12,7 +12,7 @@ var (
 	// ErrDirUnusable means that Config.Dir cannot be created, read or written.
 	ErrDirUnusable = errors.New("the directory cannot be used")
 	// ErrDirMode means that Config.Dir belongs to another server or cluster, or was created in the other mode
-	// (standalone or clustered).
+	// (standalone or clustered). Cluster.Grow turns a standalone directory into a clustered one.
 	ErrDirMode = errors.New("the directory belongs to another server or mode")
 	// ErrNotReady means that JetStream did not accept writes in time.
 	ErrNotReady = errors.New("JetStream is not ready")

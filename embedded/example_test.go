@@ -162,3 +162,13 @@ func ExampleServer_SetUsers() {
 	// <nil>
 	// true
 }
+
+// Most programs pass no overrides.
+func ExampleConfigFromEnv() {
+	cfg, err := embedded.ConfigFromEnv("CATGA_MAX_STORE=10GB", "CATGA_PEERS=a:6222,b:6222,c:6222")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(cfg.MaxStore>>30, "GiB on", len(cfg.Cluster.Peers), "servers")
+	// Output: 10 GiB on 3 servers
+}

@@ -41,23 +41,39 @@ const (
 
 // instance is a running nats-server with its log and directory.
 type instance struct {
-	srv   *server.Server
-	log   *serverLog
-	dir   *dataDir // nil for an in-memory server
-	url   string   // for clients; empty without a listener
-	token string
+	srv     *server.Server
+	log     *serverLog
+	dir     *dataDir // nil for an in-memory server
+	url     string   // for clients; empty without a listener
+	token   string
+	tempDir string // of an in-memory server, until it has passed its health check
 	logins
 
 	set  settings
 	base *server.Options // without users, so that SetUsers can add others
 
-	stopped     context.Context // canceled when the server has stopped
-	markStopped context.CancelFunc
+	startedEmpty bool            // The directory had no streams.
+	started      chan struct{}   // closed when nats-server has recovered the directory
+	stopped      context.Context // canceled when the server has stopped
+	markStopped  context.CancelFunc
 }
 
 // startInstance starts a server and waits until JetStream accepts writes.
-func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
-	i := &instance{token: set.Token}
+func startInstance(ctx context.Context, set settings) (*instance, error) {
+	i, err := launchInstance(ctx, set)
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(i.tempDir)
+	if err := i.awaitReady(ctx, set); err != nil {
+		return nil, errors.Join(err, i.abortStart())
+	}
+	return i, nil
+}
+
+// launchInstance starts a server and waits until it has recovered its directory.
+func launchInstance(ctx context.Context, set settings) (_ *instance, err error) {
+	i := &instance{token: set.Token, started: make(chan struct{})}
 	i.stopped, i.markStopped = context.WithCancel(context.WithoutCancel(ctx))
 	name, store := cmp.Or(set.Name, randomServerName()), ""
 	if set.Dir != "" {
@@ -73,16 +89,19 @@ func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 				"temporary directory %s cannot be used: %v: an in-memory server needs one while it starts; "+
 					"set TMPDIR (TMP on Windows) to a writable directory, or mount one there", os.TempDir(), err)}
 		}
-		defer func() { _ = os.RemoveAll(store) }()
+		i.tempDir = store
+		defer func() {
+			if err != nil {
+				_ = os.RemoveAll(store)
+			}
+		}()
 	}
 	i.log = newServerLog(set.Log, name, set.Users)
 	for _, d := range set.warnings {
 		i.log.warn(d)
 	}
-	if i.dir != nil {
-		for _, s := range i.dir.removeIncompleteStreams() {
-			i.log.warn("removed a stream whose creation was interrupted by a crash", slog.String("folder", s))
-		}
+	if err := i.prepareStore(set); err != nil {
+		return nil, errors.Join(err, i.unlockDir())
 	}
 	o := set.serverOptions(name, store)
 	if set.Cluster.isEnabled() {
@@ -93,8 +112,12 @@ func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 		set.applyClusterOptions(o, routes)
 	}
 	process.MarkStarted()
+	o.Metadata = map[string]string{}
+	if set.role != roleMember {
+		o.Metadata[wire.MetadataGrowthRole] = string(set.role)
+	}
 	if timeout := process.ElectionTimeout(); timeout > 0 { // Readers derive the lease of a stream's leader from it.
-		o.Metadata = map[string]string{wire.MetadataElectionTimeout: timeout.String()}
+		o.Metadata[wire.MetadataElectionTimeout] = timeout.String()
 	}
 	i.set, i.base, i.logins = set, o.Clone(), newLogins()
 	i.logins = set.applyUserOptions(o, i.logins)
@@ -114,29 +137,45 @@ func startInstance(ctx context.Context, set settings) (_ *instance, err error) {
 	}
 
 	// The Start method of nats-server blocks until the streams are recovered and the listener is open.
-	started := make(chan struct{})
 	go func() {
-		defer close(started)
+		defer close(i.started)
 		i.srv.Start()
 	}()
 	select {
-	case <-started:
-		err = i.awaitReady(ctx, set)
+	case <-i.started:
+		if err = i.log.takeFatalError(); err != nil {
+			err = set.explainStartError(err)
+		}
 	case <-ctx.Done():
 		err = notReadyError(ctx, "the server is still recovering its streams")
 	}
 	if err != nil {
-		return nil, errors.Join(err, i.abortStart(started))
+		return nil, errors.Join(err, i.abortStart())
 	}
 	return i, nil
 }
 
+// prepareStore makes the changes to the directory that must precede its recovery.
+func (i *instance) prepareStore(set settings) error {
+	if i.dir == nil {
+		return nil
+	}
+	for _, s := range i.dir.removeIncompleteStreams() {
+		i.log.warn("removed a stream whose creation was interrupted by a crash", slog.String("folder", s))
+	}
+	if set.role == roleMember { // A growth has finished, or was abandoned.
+		i.dir.removeStaging()
+	}
+	i.startedEmpty = !hasStreams(set.Dir)
+	return set.rotateKeys()
+}
+
 // abortStart stops a server that may still be starting. nats-server cannot be interrupted while it recovers a large
 // directory; in that case it is stopped in the background.
-func (i *instance) abortStart(started <-chan struct{}) error {
+func (i *instance) abortStart() error {
 	stopped := make(chan error, 1)
 	go func() {
-		<-started // A Shutdown during Start would leak goroutines.
+		<-i.started // A Shutdown during Start would leak goroutines.
 		stopped <- i.stop()
 	}()
 	grace := time.NewTimer(abortTimeout)
@@ -147,28 +186,6 @@ func (i *instance) abortStart(started <-chan struct{}) error {
 	case <-grace.C:
 		return nil
 	}
-}
-
-// minClusterStore is the lower bound of the default MaxStore for a clustered server. A cluster accounts for new streams
-// with a delay of seconds, so it accepts more reservations than a small disk can hold, and nats-server would reject all
-// those streams after a restart. One Catga cluster reserves 5.4 GiB.
-const minClusterStore = 6 << 30
-
-// isSmallDisk reports whether the default limit of nats-server, three quarters of the free and the held bytes, is below
-// the needed one.
-func isSmallDisk(free, held, needed int64) bool { return free/4*3+held/4*3 < needed }
-
-// defaultMaxStore returns the limit of a server without Config.MaxStore, or -1 to derive it from the free space. Streams
-// may have grown while more was free, and a clustered server stops those whose reservations exceed its limit.
-func (s settings) defaultMaxStore() int64 {
-	if !s.Cluster.isEnabled() {
-		return -1
-	}
-	needed := max(minClusterStore, sumReservations(s.Dir))
-	if isSmallDisk(freeSpace(s.Dir), dirSize(s.Dir), needed) {
-		return needed
-	}
-	return -1
 }
 
 // serverOptions translates the settings into options for nats-server, except for the cluster and the users.
@@ -222,10 +239,13 @@ func (s settings) serverOptions(name, store string) *server.Options {
 
 // wantedMarker returns the marker that the directory must have.
 func (s settings) wantedMarker() marker {
-	if s.Cluster.isEnabled() {
-		return marker{Mode: modeCluster, Cluster: s.Cluster.Name, Server: s.Name}
+	switch {
+	case !s.Cluster.isEnabled():
+		return marker{Mode: modeStandalone, Server: s.Name}
+	case s.role != roleMember:
+		return marker{Mode: modeGrowing, Cluster: s.Cluster.Name, Server: s.Name}
 	}
-	return marker{Mode: modeStandalone, Server: s.Name}
+	return marker{Mode: modeCluster, Cluster: s.Cluster.Name, Server: s.Name}
 }
 
 // explainStartError turns a fatal startup error of nats-server into one with a sentinel and advice. Some of those

@@ -23,9 +23,6 @@ const (
 
 // awaitReady waits until JetStream accepts writes.
 func (i *instance) awaitReady(ctx context.Context, set settings) error {
-	if err := i.log.takeFatalError(); err != nil {
-		return set.explainStartError(err)
-	}
 	if err := i.restrictToMemory(); err != nil {
 		return err
 	}
@@ -74,23 +71,39 @@ func (i *instance) awaitCluster(ctx context.Context, set settings) error {
 	defer tick.Stop()
 	logTick := time.NewTicker(waitLogInterval)
 	defer logTick.Stop()
+	wasShort := false // of storage, at the last log tick
 	for {
-		reason := i.notReadyReason()
-		if reason == "" {
-			if reason = i.probeWrite(ctx); reason == "" {
-				return nil
-			}
+		reason, err := i.checkCluster(ctx)
+		if err != nil || reason == "" {
+			return err
 		}
 		select {
 		case <-tick.C:
 		case err := <-i.log.fatal:
 			return set.explainStartError(err)
 		case <-logTick.C:
+			// While the server catches up, a later change to the stream can still resolve this.
+			isShort := strings.Contains(reason, insufficientStorageText)
+			if isShort && wasShort {
+				return i.explainInsufficientStorage(reason)
+			}
+			wasShort = isShort
 			logOrStderr(set.Log).Warn("JetStream is not ready", "server", i.srv.Name(), "why", i.explainNotReady(set, reason))
 		case <-ctx.Done():
 			return notReadyError(ctx, i.explainNotReady(set, reason))
 		}
 	}
+}
+
+// checkCluster returns why Start cannot return yet, or "".
+func (i *instance) checkCluster(ctx context.Context) (reason string, _ error) {
+	if reason := i.notReadyReason(); reason != "" {
+		return reason, nil
+	}
+	if reason, err := i.checkGrowingPeers(ctx); err != nil || reason != "" {
+		return reason, err
+	}
+	return i.probeWrite(ctx), nil
 }
 
 // notReadyReason returns why this server cannot accept writes yet, or "" if it can.

@@ -40,6 +40,11 @@ func startServer(ctx context.Context, cfg Config, opts []nats.Option) (*Server, 
 	if ctx.Err() != nil {
 		return nil, notReadyError(ctx, "the context was already done when Start was called")
 	}
+	if set.Cluster.Grow {
+		if err := grow(ctx, set); err != nil {
+			return nil, err
+		}
+	}
 	inst, err := startInstance(ctx, set)
 	if err != nil {
 		return nil, err
@@ -47,10 +52,7 @@ func startServer(ctx context.Context, cfg Config, opts []nats.Option) (*Server, 
 	s := newServer(inst, "", withLogOption(cfg.Log, opts))
 	s.conn, err = s.openConn(ctx, nil)
 	if err != nil {
-		if ctx.Err() != nil {
-			err = notReadyError(ctx, "this process was not connected to the server yet")
-		}
-		return nil, errors.Join(err, inst.stop())
+		return nil, errors.Join(explainConnectError(ctx, err), inst.stop())
 	}
 	go s.run()
 	return s, nil
@@ -94,6 +96,14 @@ func withLogOption(log *slog.Logger, opts []nats.Option) []nats.Option {
 		return opts
 	}
 	return slices.Concat([]nats.Option{natsconn.LogTo(log)}, opts)
+}
+
+// explainConnectError returns the error of Start for an in-process connection that has failed.
+func explainConnectError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return notReadyError(ctx, "this process was not connected to the server yet")
+	}
+	return err
 }
 
 // notReadyError returns the error for a ctx that is done, with the reason why the server was not ready.

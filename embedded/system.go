@@ -48,8 +48,7 @@ func (s *Server) System(ctx context.Context) (*nats.Conn, error) {
 	case s.lifetime.Err() != nil:
 		return nil, fmt.Errorf("embedded: system: %w", ErrClosed)
 	case s.inst != nil && s.inst.system.user != "":
-		l := s.inst.system
-		return natsconn.Connect(ctx, "", nats.InProcessServer(s.inst), nats.UserInfo(l.user, l.password), nats.NoReconnect())
+		return s.inst.connectSystem(ctx)
 	case s.inst != nil || s.conn.ConnectedClusterName() == "":
 		return nil, fmt.Errorf("embedded: system: %w", ErrNotClustered)
 	case !hasSystemAccess(ctx, s.conn):
@@ -59,6 +58,11 @@ func (s *Server) System(ctx context.Context) (*nats.Conn, error) {
 		})
 	}
 	return s.Dial(ctx, nats.NoReconnect())
+}
+
+// connectSystem opens a connection to the system account of a clustered server.
+func (i *instance) connectSystem(ctx context.Context) (*nats.Conn, error) {
+	return natsconn.Connect(ctx, "", nats.InProcessServer(i), nats.UserInfo(i.system.user, i.system.password), nats.NoReconnect())
 }
 
 // hasSystemAccess reports whether the server of nc answers a request that exists only in the system account.

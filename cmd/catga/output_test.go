@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestOutputKeepsBytesAndLargeNumbers(t *testing.T) {
@@ -93,10 +94,9 @@ func TestIgnoredInputIsReported(t *testing.T) {
 
 func TestServeWarnsAboutEmptySecrets(t *testing.T) {
 	t.Setenv("CATGA_ENCRYPTION_KEY", "")
-	b := begin(t, "serve", "--addr", "127.0.0.1:0", "--dir=", "--token=")
-	b.until(t, ready)
-	if !matches(`(?s)--token .* is empty.*--encryption-key .* is empty`, b.String()) || strings.Contains(b.String(), "--secret") {
-		t.Error("want warnings about the token and the encryption key only")
+	out, _ := natstest.Command(t.Context(), "serve", "--token=", "--max-store", "lots").CombinedOutput()
+	if !matches(`(?s)TOKEN is empty.*ENCRYPTION_KEY is empty.*--max-store is "lots"`, string(out)) || matches("SECRET", string(out)) {
+		t.Errorf("want warnings about the token and the encryption key only: %s", out)
 	}
 }
 

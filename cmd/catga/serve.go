@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -18,10 +17,7 @@ import (
 	"github.com/catga/catga-go/internal/setting"
 )
 
-const defaultServers = "catga" // name of the NATS cluster if --cluster is not set
-
 func newServe(t *target) *cobra.Command {
-	var cfg embedded.Config
 	var electionTimeout time.Duration
 	verbose := false
 	c := &cobra.Command{
@@ -30,7 +26,7 @@ func newServe(t *target) *cobra.Command {
 
 With --peers, the server is one of three or five that replicate all data. A cluster of three tolerates one failure,
 but all servers must be up for the first start. Use the same --peers, --secret and --cluster on every machine, and a
-different --name on each.
+different --name on each. To turn a standalone server into a cluster, add --grow on all of them.
 
 When a server crashes, writes to the streams that it led stall for 4 to 9 s. With --election-timeout 500ms on all
 servers they stall for about a second, but a server that pauses for longer than the timeout causes an election.
@@ -44,19 +40,17 @@ Every flag can also be set with an environment variable, which keeps secrets out
   CATGA_TOKEN=... CATGA_SECRET=... catga serve --name nats-1 --addr :4222 \
     --peers nats-1:6222,nats-2:6222,nats-3:6222     # one server of a cluster of three`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := setFlagsFromEnv(c); err != nil {
+			if err := setFlagsFromEnv(c, "election-timeout", "verbose"); err != nil {
 				return err
-			}
-			warnAboutEmptySettings(c)
-			if len(cfg.Cluster.Peers) > 0 {
-				cfg.Cluster.Name = cmp.Or(t.cluster, setting.Clean(os.Getenv("CATGA_CLUSTER")), defaultServers)
-			} else {
-				cfg.Cluster = embedded.Cluster{}
 			}
 			if electionTimeout != 0 {
 				if err := failover.SetElectionTimeout(electionTimeout); err != nil {
 					return fmt.Errorf("--election-timeout: %w", err)
 				}
+			}
+			cfg, err := readServerConfig(c, t.cluster)
+			if err != nil {
+				return err
 			}
 			level := slog.LevelWarn
 			if verbose {
@@ -67,20 +61,22 @@ Every flag can also be set with an environment variable, which keeps secrets out
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.Addr, "addr", "127.0.0.1:4222", "host:port for client connections")
-	f.StringVar(&cfg.Dir, "dir", "catga-data", `data directory; --dir="" keeps all data in memory`)
-	f.StringVar(&cfg.Name, "name", "", "server name (default: random, saved in --dir)")
-	f.StringVar(&cfg.Token, "token", "", "token that clients must present: nats://TOKEN@host:port")
-	f.StringVar(&cfg.EncryptionKey, "encryption-key", "",
+	f.String("addr", setting.DefaultServerAddr, "host:port for client connections")
+	f.String("dir", setting.DefaultServerDir, `data directory; --dir="" keeps all data in memory`)
+	f.String("name", "", "server name (default: random, saved in --dir)")
+	f.String("token", "", "token that clients must present: nats://TOKEN@host:port")
+	f.String("encryption-key", "",
 		"encrypt --dir with this key; without it, the data is unrecoverable")
-	f.StringVar(&cfg.OldEncryptionKey, "old-encryption-key", "", "the previous key, for the first start after a key rotation")
-	f.StringVar(&cfg.Monitor, "monitor", "", "host:port for the unauthenticated NATS monitoring endpoints, such as /healthz")
-	f.DurationVar(&cfg.SyncEvery, "sync-every", 0,
+	f.String("old-encryption-key", "", "the previous key, for the first start after a key rotation")
+	f.String("monitor", "", "host:port for the unauthenticated NATS monitoring endpoints, such as /healthz")
+	f.Duration("sync-every", 0,
 		"fsync at this interval instead of before each ack: faster, but a power failure loses messages")
-	f.Int64Var(&cfg.MaxStore, "max-store", 0, "disk limit in bytes (default: 75% of the free space)")
-	f.StringSliceVar(&cfg.Cluster.Peers, "peers", nil, "host:port of all three or five servers, or one DNS name for all")
-	f.StringVar(&cfg.Cluster.Addr, "peer-addr", ":6222", "host:port for connections from the other servers")
-	f.StringVar(&cfg.Cluster.Secret, "secret", "", "shared secret with which the servers authenticate each other")
+	f.String("max-store", "", "disk limit: an `int` in bytes, or a size such as 10GB (default: 75% of the free space)")
+	f.StringSlice("peers", nil, "host:port of all three or five servers, or one DNS name for all")
+	f.String("peer-addr", setting.DefaultPeerAddr, "host:port for connections from the other servers")
+	f.String("secret", "", "shared secret with which the servers authenticate each other")
+	f.String("operator-password", "", `password of the user "operator", who alone may then remove servers`)
+	f.Bool("grow", false, "bring the data of a standalone server into the cluster; set it on all servers")
 	f.DurationVar(&electionTimeout, "election-timeout", 0, fmt.Sprintf(
 		"replace a silent leader after 1 to 2 times this; %v is recommended (default: 4 to 9 s)",
 		failover.RecommendedElectionTimeout))
@@ -94,40 +90,43 @@ func envName(flag string) string {
 	return "CATGA_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// setFlagsFromEnv sets the flags that were not given on the command line from their environment variables.
-func setFlagsFromEnv(c *cobra.Command) error {
-	var wrong []error
-	c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		name := envName(f.Name)
-		value := os.Getenv(name)
-		clean := setting.Clean(value)
-		if f.Value.Type() != "string" { // package embedded cleans strings itself, except secrets
-			value = strings.Join(setting.List(clean), ",")
+// setFlagsFromEnv sets flags from their environment variables, unless they were given on the command line.
+func setFlagsFromEnv(c *cobra.Command, names ...string) error {
+	for _, name := range names {
+		f := c.Flags().Lookup(name)
+		value := setting.Clean(os.Getenv(envName(name)))
+		if value == "" || f.Changed {
+			continue
 		}
-		if clean != "" && !f.Changed {
-			if err := f.Value.Set(value); err != nil {
-				wrong = append(wrong, fmt.Errorf("%s is %q: %w", name, value, err))
-			}
-		}
-	})
-	return errors.Join(wrong...)
-}
-
-// warnAboutEmptySettings warns about settings that are present but empty, where that turns off a protection. It is
-// not an error, because a deployment template may pass optional settings that way.
-func warnAboutEmptySettings(c *cobra.Command) {
-	for _, s := range []struct{ flag, effect string }{
-		{"token", "clients are not authenticated"},
-		{"secret", "other servers are not authenticated"},
-		{"encryption-key", "the data is not encrypted"},
-		{"peers", "the server runs standalone"},
-	} {
-		f := c.Flags().Lookup(s.flag)
-		value, inEnv := os.LookupEnv(envName(s.flag))
-		if f.Changed && (f.Value.String() == "" || f.Value.String() == "[]") || inEnv && !f.Changed && isBlank(value) {
-			printWarning(c, "--%s ($%s) is empty, so %s", s.flag, envName(s.flag), s.effect)
+		if err := f.Value.Set(value); err != nil {
+			return fmt.Errorf("%s is %q: %w", envName(name), value, err)
 		}
 	}
+	return nil
+}
+
+// readServerConfig reads the configuration from the environment, with the flags of the command line as overrides.
+func readServerConfig(c *cobra.Command, cluster string) (embedded.Config, error) {
+	var overrides, flagNames []string
+	if cluster != "" {
+		overrides = append(overrides, envName("cluster")+"="+cluster)
+	}
+	c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
+		if !f.Changed || f.Name == "verbose" || f.Name == "help" {
+			return
+		}
+		value := f.Value.String()
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			value = strings.Join(list.GetSlice(), ",")
+		}
+		overrides = append(overrides, envName(f.Name)+"="+value)
+		flagNames = append(flagNames, envName(f.Name), "--"+f.Name)
+	})
+	cfg, err := embedded.ConfigFromEnv(overrides...)
+	if err != nil {
+		return cfg, errors.New(strings.NewReplacer(flagNames...).Replace(err.Error()))
+	}
+	return cfg, nil
 }
 
 // runServer runs a NATS server until the command's context is done.
@@ -174,7 +173,7 @@ func addFlagHint(err error) error {
 		{embedded.ErrAddrInUse, "set the addresses with --addr, --peer-addr and --monitor"},
 		{embedded.ErrDirUnusable, "set the directory with --dir"},
 		{embedded.ErrDirLocked, "set the directory with --dir"},
-		{embedded.ErrDirMode, "set the directory with --dir"},
+		{embedded.ErrDirMode, "see --dir, --name, --peers and --grow"},
 	} {
 		if errors.Is(err, a.is) {
 			return fmt.Errorf("%w (%s)", err, a.flag)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -122,7 +120,7 @@ change that would discard stored messages, unless --force is set.`,
 	}
 	f := c.Flags()
 	f.Func("max-bytes", "`size` limit, such as 512MiB or 8GiB", func(s string) (err error) {
-		limits.MaxBytes, err = parseBytes(s)
+		limits.MaxBytes, err = setting.ParseBytes(s)
 		return err
 	})
 	f.Func("max-age", "retention: a `duration` such as 90d, or "+unlimited, func(s string) error {
@@ -143,22 +141,6 @@ change that would discard stored messages, unless --force is set.`,
 	})
 	f.BoolVar(&force, "force", false, "let NATS discard the oldest messages that exceed the new limits")
 	return c
-}
-
-var byteSize = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?) ?(?:([KMGT])I?)?B?$`)
-
-// parseBytes parses a size such as 1048576, 512MiB or 1.5G. As in the nats command, GB and GiB both mean 2^30 bytes.
-func parseBytes(s string) (int64, error) {
-	if m := byteSize.FindStringSubmatch(strings.ToUpper(setting.Clean(s))); m != nil {
-		n, err := strconv.ParseFloat(m[1], 64)
-		if m[2] != "" {
-			n *= math.Pow(1024, float64(1+strings.Index("KMGT", m[2])))
-		}
-		if err == nil && n >= 1 && n < 1<<62 {
-			return int64(n), nil
-		}
-	}
-	return 0, errors.New("use a positive size such as 512MiB or 8GiB")
 }
 
 // formatBytes formats a size in binary units. A negative size is the absence of a limit.

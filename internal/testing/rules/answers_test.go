@@ -18,6 +18,7 @@ var unconfirmedUsers = map[string]string{
 	"admin.replicateAll":                  "it lists a whole account, and its updates fail without a quorum",
 	"clock.Sync":                          "it uses only the timestamp of the answer",
 	"dashboard.Inspector.readStream":      "it reads sizes for a warning, and package capacity confirms the stream",
+	"embedded.copier.removeLeftovers":     "a half-restored stream cannot be confirmed, and the restores that follow need a quorum",
 	"jobs.poller.pollBatch":               "it polls",
 	"jobsearch.Search.openWindow":         "the records are read where the index is missing",
 	"keys.Keys.superviseUnserved":         "it polls",

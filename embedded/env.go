@@ -1,0 +1,160 @@
+package embedded
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/catga/catga-go/embedded/internal/process"
+	"github.com/catga/catga-go/internal/setting"
+)
+
+// ConfigFromEnv returns the configuration that the environment variables of "catga serve" describe. The same binary
+// then runs standalone, or with CATGA_PEERS as one server of a cluster.
+//
+//	Variable                  Field             Default or example
+//	CATGA_DIR                 Dir               catga-data
+//	CATGA_ADDR                Addr              127.0.0.1:4222
+//	CATGA_NAME                Name
+//	CATGA_TOKEN               Token
+//	CATGA_ENCRYPTION_KEY      EncryptionKey
+//	CATGA_OLD_ENCRYPTION_KEY  OldEncryptionKey
+//	CATGA_MONITOR             Monitor
+//	CATGA_SYNC_EVERY          SyncEvery         such as 1s
+//	CATGA_MAX_STORE           MaxStore          such as 10GB, which like 10GiB means 10 << 30 bytes
+//	CATGA_PEERS               Cluster.Peers     such as a:6222,b:6222,c:6222
+//	CATGA_PEER_ADDR           Cluster.Addr      :6222
+//	CATGA_CLUSTER             Cluster.Name      catga
+//	CATGA_SECRET              Cluster.Secret
+//	CATGA_OPERATOR_PASSWORD   Cluster.OperatorPassword
+//	CATGA_GROW                Cluster.Grow      false
+//
+// An empty variable counts as unset. If that turns off authentication, encryption or replication, a warning is written
+// to standard error. CATGA_ELECTION_TIMEOUT applies to a whole process and is not part of a Config: pass it to
+// failover.SetElectionTimeout first.
+//
+// Each override has the form "NAME=value" and replaces a variable, as a command-line flag would. An empty override also
+// clears the default, so "CATGA_ADDR=" turns the client listener off.
+//
+// The error wraps [ErrConfig] and names every variable that cannot be parsed. [Start] validates the result.
+func ConfigFromEnv(overrides ...string) (Config, error) {
+	env := environment{overrides: map[string]string{}}
+	for _, override := range overrides {
+		name, value, _ := strings.Cut(override, "=")
+		env.overrides[name] = value
+	}
+	cfg := env.readConfig()
+	for _, name := range slices.Sorted(maps.Keys(env.overrides)) {
+		env.problems = append(env.problems, fmt.Sprintf("the override %.200q names no variable", name))
+	}
+	for _, warning := range env.warnings {
+		logOrStderr(nil).Warn(warning)
+	}
+	if len(env.problems) > 0 {
+		return Config{}, &detailedError{sentinel: ErrConfig, text: "embedded: " + strings.Join(env.problems, "; ")}
+	}
+	return cfg, nil
+}
+
+// environment reads variables, and collects their problems.
+type environment struct {
+	overrides map[string]string // those that have not been read yet
+	problems  []string
+	warnings  []string
+}
+
+func (e *environment) readConfig() Config {
+	cfg := Config{
+		Dir:              e.read("CATGA_DIR", setting.DefaultServerDir),
+		Addr:             e.read("CATGA_ADDR", setting.DefaultServerAddr),
+		Name:             e.read("CATGA_NAME", ""),
+		Token:            e.readProtection("CATGA_TOKEN", "clients are not authenticated"),
+		EncryptionKey:    e.readProtection("CATGA_ENCRYPTION_KEY", "the data is not encrypted"),
+		OldEncryptionKey: e.read("CATGA_OLD_ENCRYPTION_KEY", ""),
+		Monitor:          e.read("CATGA_MONITOR", ""),
+		SyncEvery:        parseVariable(e, "CATGA_SYNC_EVERY", parseDuration),
+		MaxStore:         parseVariable(e, "CATGA_MAX_STORE", setting.ParseLimit),
+		Cluster: Cluster{
+			Name:   e.read("CATGA_CLUSTER", "catga"),
+			Addr:   e.read("CATGA_PEER_ADDR", setting.DefaultPeerAddr),
+			Peers:  []string{e.readProtection("CATGA_PEERS", "the server runs standalone")},
+			Secret: e.readProtection("CATGA_SECRET", "other servers are not authenticated"),
+			Grow:   parseVariable(e, "CATGA_GROW", parseSwitch),
+
+			OperatorPassword: e.readProtection("CATGA_OPERATOR_PASSWORD", "there is no operator user"),
+		},
+	}.trimValues()
+	if len(cfg.Cluster.Peers) == 0 {
+		if cfg.Cluster.Grow {
+			e.problems = append(e.problems, "CATGA_GROW needs CATGA_PEERS: list all three or five servers")
+		}
+		cfg.Cluster = Cluster{}
+	}
+	// An existing directory of that name may hold streams.
+	if _, err := os.Stat(cfg.Dir); err != nil && strings.HasPrefix(cfg.Dir, "~") {
+		e.problems = append(e.problems, fmt.Sprintf("CATGA_DIR is %.200q, and only a shell expands ~: use the full path", cfg.Dir))
+	}
+	if strings.Contains(cfg.Dir, " #") {
+		e.warnings = append(e.warnings, "CATGA_DIR seems to end in a comment: put that on a line of its own in the env file")
+	}
+	if parseVariable(e, "CATGA_ELECTION_TIMEOUT", parseDuration) != 0 && process.ElectionTimeout() == 0 {
+		e.warnings = append(e.warnings, "CATGA_ELECTION_TIMEOUT has no effect: call failover.SetElectionTimeout first")
+	}
+	return cfg
+}
+
+// read returns a variable verbatim, or fallback if it is blank.
+func (e *environment) read(name, fallback string) string {
+	if value, ok := e.overrides[name]; ok {
+		delete(e.overrides, name)
+		return value
+	}
+	if value := os.Getenv(name); setting.Clean(value) != "" {
+		return value
+	}
+	return fallback
+}
+
+// readProtection reads a variable, and warns of the effect if it is present but empty. That is not an error, because a
+// deployment template may pass optional settings that way.
+func (e *environment) readProtection(name, effect string) string {
+	_, isOverridden := e.overrides[name]
+	_, isSet := os.LookupEnv(name)
+	value := e.read(name, "")
+	if value == "" && (isOverridden || isSet) {
+		e.warnings = append(e.warnings, name+" is empty, so "+effect)
+	}
+	return value
+}
+
+// parseVariable parses a variable, which is 0 by default.
+func parseVariable[T any](e *environment, name string, parse func(string) (T, error)) T {
+	text := strings.Join(setting.List(e.read(name, "")), ",")
+	value, err := parse(cmp.Or(text, "0"))
+	if err != nil {
+		e.problems = append(e.problems, fmt.Sprintf("%s is %.200q: %v", name, text, err))
+	}
+	return value
+}
+
+func parseDuration(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if err != nil {
+		return 0, errors.New("use a duration such as 500ms or 1s")
+	}
+	return d, nil
+}
+
+func parseSwitch(text string) (bool, error) {
+	on, err := strconv.ParseBool(text)
+	if err != nil {
+		return false, errors.New("use true or false")
+	}
+	return on, nil
+}

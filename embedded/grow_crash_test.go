@@ -1,0 +1,125 @@
+package embedded
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+// serveUntilCrash is a program that runs a server, and kills itself when it logs its argument.
+func serveUntilCrash() {
+	cfg := must(ConfigFromEnv())
+	cfg.Log = slog.New(slog.NewTextHandler(logFunc(func(line string) {
+		if !strings.Contains(line, "INFO msg=\"nats-server") {
+			fmt.Fprint(os.Stderr, line)
+		}
+		if strings.Contains(line, os.Args[1]) {
+			fmt.Println("crash")
+			_ = must(os.FindProcess(os.Getpid())).Kill()
+		}
+	}), nil))
+	s := must(Start(context.Background(), cfg))
+	cfg.Log.Info("Start has returned")
+	fmt.Println(s.ClientURL())
+	<-s.Done()
+}
+
+// serverOutput is the first line that the process of a server prints.
+type serverOutput struct {
+	server int
+	line   string
+}
+
+// spawnServer runs serveUntilCrash.
+func spawnServer(t *testing.T, cfgs []Config, server int, crashAt string, outputs chan<- serverOutput) (kill func()) {
+	t.Helper()
+	cfg := cfgs[server]
+	cmd := natstest.Command(within(t, 3*time.Minute), crashAt)
+	cmd.Env = append(cmd.Env, "CATGA_GROW=true", "CATGA_ADDR=127.0.0.1:0", "CATGA_DIR="+cfg.Dir,
+		"CATGA_ENCRYPTION_KEY="+cfg.EncryptionKey, "CATGA_PEER_ADDR="+cfg.Cluster.Addr,
+		"CATGA_PEERS="+strings.Join(cfg.Cluster.Peers, ","))
+	cmd.Stderr = t.Output()
+	lines := bufio.NewScanner(must(cmd.StdoutPipe()))
+	must(0, cmd.Start())
+	go func() {
+		lines.Scan()
+		outputs <- serverOutput{server, lines.Text()}
+	}()
+	kill = func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}
+	t.Cleanup(kill)
+	return kill
+}
+
+// At each point of a growth, either the servers that reach it crash, or all three do. In the end the source is lost, so
+// that the others must have everything.
+func TestGrowSurvivesCrashes(t *testing.T) {
+	natstest.Slow(t)
+	for _, point := range []string{
+		"copying the standalone",
+		"Starting restore for stream '$G > S'",
+		"for stream '$G > S' in", // The restore is complete, and its consumer is not assigned yet.
+		"done=2",
+		"syncing the replicas",
+		"all streams are replicated",
+		"has replaced the standalone",
+		"the cluster has its data",
+		"Start has returned",
+	} {
+		for _, all := range []bool{false, true} {
+			t.Run(fmt.Sprint(point, ", all=", all), func(t *testing.T) {
+				t.Parallel()
+				growWithCrash(t, point, all)
+			})
+		}
+	}
+}
+
+func growWithCrash(t *testing.T, point string, crashAll bool) {
+	const never = "a line that is never logged"
+	cfgs := growingConfigs(t, "key")
+	var outputs chan serverOutput
+	var kills [3]func()
+	spawnAll := func(crashAt string) {
+		outputs = make(chan serverOutput, 2*len(cfgs))
+		for i := range cfgs {
+			kills[i] = spawnServer(t, cfgs, i, crashAt, outputs)
+		}
+	}
+	spawnAll(point)
+	hasCrashed := false
+	ready := map[int]string{}
+	for len(ready) < len(cfgs) {
+		out := <-outputs
+		hasCrashed = hasCrashed || out.line == "crash"
+		switch {
+		case out.line == "":
+			t.Fatalf("server %d has failed", out.server)
+		case out.line != "crash":
+			ready[out.server] = out.line
+		case crashAll:
+			for _, kill := range kills {
+				kill()
+			}
+			clear(ready)
+			spawnAll(never)
+		default:
+			kills[out.server]()
+			kills[out.server] = spawnServer(t, cfgs, out.server, never, outputs)
+		}
+	}
+	if !hasCrashed {
+		t.Fatalf("no server has logged %q", point)
+	}
+	kills[0]()
+	checkGrown(t, natstest.Dial(t, ready[1]), seededMessages)
+}

@@ -1,0 +1,123 @@
+package embedded
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file decides what each server does in a growth. It has no clock and does no I/O.
+
+// role is a server's part in a growth, which it announces in its metadata.
+type role string
+
+const (
+	roleMember   role = "" // The server has started as usual.
+	roleSource   role = "source"
+	roleReceiver role = "receiver"
+)
+
+// chooseRole returns the role of a server with Cluster.Grow from the state of its directory. A directory without streams
+// counts as new in any mode, because an attempt without Grow often comes first.
+func chooseRole(mode string, hasStreams bool) role {
+	switch {
+	case mode == modeGrown:
+		return roleMember
+	case mode == modeGrowing, !hasStreams:
+		return roleReceiver
+	case mode == modeStandalone:
+		return roleSource
+	}
+	return roleMember
+}
+
+// peerState is a server's response to a survey.
+type peerState struct {
+	name    string
+	role    role
+	hasData bool // Its clustered store has streams.
+}
+
+// survey holds the servers that have responded, including this one.
+type survey []peerState
+
+func (s survey) withRole(r role) survey {
+	return slices.DeleteFunc(slices.Clone(s), func(p peerState) bool { return p.role != r })
+}
+
+func (s survey) haveData() bool {
+	return slices.ContainsFunc(s, func(p peerState) bool { return p.hasData })
+}
+
+func (s survey) listNames() (names []string) {
+	for _, p := range s {
+		names = append(names, p.name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (s survey) String() string { return strings.Join(s.listNames(), " and ") }
+
+// judgeAsSource returns why the source cannot copy yet, or "". It overwrites the cluster, so all others must be receivers.
+func judgeAsSource(peers survey, servers int) (reason string, _ error) {
+	sources := peers.withRole(roleSource)
+	members := peers.withRole(roleMember)
+	switch {
+	case len(sources) > 1:
+		return "", twoSourcesError(sources)
+	case members.haveData():
+		return "", &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
+			"the cluster of %s already has data, which cannot be merged with that of this standalone server: "+
+				"start either this server or all others with an empty Dir", members)}
+	case len(members) > 0:
+		return fmt.Sprintf("restart %s with Cluster.Grow", members), nil
+	case len(peers) < servers:
+		return describeAbsence(peers, servers), nil
+	}
+	return "", nil
+}
+
+// judgeAsReceiver returns why a receiver cannot start as usual yet, or "".
+func judgeAsReceiver(peers survey, servers int) (reason string, _ error) {
+	sources := peers.withRole(roleSource)
+	members := peers.withRole(roleMember)
+	switch {
+	case len(sources) > 1:
+		return "", twoSourcesError(sources)
+	case len(sources) == 1:
+		return fmt.Sprintf("waiting for the data of server %s", sources), nil
+	case members.haveData(): // The source has committed, or this server replaces a lost one.
+		return "", nil
+	case len(peers) < servers:
+		return describeAbsence(peers, servers), nil
+	case len(members) == 0 && peers.haveData():
+		return "", &detailedError{sentinel: ErrDirMode, text: "the cluster has an incomplete copy of a standalone server, " +
+			"and no server has the original: correct the Dir of that server, or empty all directories and restore a backup"}
+	}
+	return "", nil
+}
+
+// judgeAsMember returns why a server that starts as usual is not ready yet, or "". Receivers are about to restart.
+func judgeAsMember(peers survey, startedEmpty bool) (reason string, _ error) {
+	sources := peers.withRole(roleSource)
+	receivers := peers.withRole(roleReceiver)
+	switch {
+	case startedEmpty && len(sources) > 0:
+		return "", &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
+			"server %s is growing into this cluster: set Cluster.Grow (CATGA_GROW=true) on all servers", sources)}
+	case len(receivers) > 0:
+		return fmt.Sprintf("waiting for %s to finish growing", receivers), nil
+	}
+	return "", nil
+}
+
+func describeAbsence(peers survey, servers int) string {
+	return fmt.Sprintf("%d of %d servers are up", len(peers), servers)
+}
+
+func twoSourcesError(sources survey) error {
+	return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
+		"the servers %s each have the data of a standalone server, which cannot be merged: "+
+			"give all but one of them an empty Dir", sources)}
+}
