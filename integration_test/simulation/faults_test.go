@@ -22,6 +22,8 @@ func (w *world) inject(op program.Op) {
 		w.setTrap(op)
 	case program.Restart:
 		w.restartServer(op)
+	case program.Grow:
+		w.grow(op)
 	case program.FillStream:
 		w.fillStream(op)
 	case program.FillAccount:

@@ -46,6 +46,7 @@ func (w *world) startServers() {
 	} else {
 		w.peers, err = testbed.StartCluster(w.t.Context(), w.configureCluster(cfg))
 		w.server = w.peers
+		w.setExclusive("server", w.Grows()) // The faults of servers need the whole cluster.
 	}
 	if err == nil && w.Subscriber != "" {
 		_, err = w.server.Conn().Subscribe(w.Subscriber, func(*nats.Msg) {})
@@ -59,6 +60,7 @@ func (w *world) configureCluster(base testbed.Config) testbed.ClusterConfig {
 	cfg := testbed.ClusterConfig{
 		Config:       base,
 		Servers:      w.Servers,
+		Standalone:   w.Grows(),
 		RouteLatency: func() time.Duration { return w.drawLatency(2 * millisecond) },
 		Configure: func(number int, options *server.Options) {
 			if number != w.Small {

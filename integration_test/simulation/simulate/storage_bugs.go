@@ -7,6 +7,11 @@ var storageBugs = []bug{
 		old: "err := checkGrowth(", new: "if $on { reply, err := requestUpdate(ctx, js, c); return reply.StreamInfo, err }; $0",
 	},
 	{
+		name: "grown-without-data", feature: "storage of servers", features: "only,send,any,after,cluster,faults,grow",
+		under: "embedded", function: "growth.copyFrom",
+		new: "if $on { return nil }",
+	},
+	{
 		name: "full-server-keeps-leading", feature: "storage of servers", program: "full-server-stalls",
 		under: "internal/storage", function: "ReplaceFrozenLeader",
 		new: "if $on { return }",

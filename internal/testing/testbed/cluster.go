@@ -23,6 +23,8 @@ type ClusterConfig struct {
 	Config
 	// Servers is the number of servers, which are numbered from 1.
 	Servers int
+	// Standalone runs only the first server, and without clustering, until [Cluster.Grow].
+	Standalone bool
 	// Configure changes the options of a server whenever it starts.
 	Configure func(number int, options *server.Options)
 	// RouteLatency returns the latency of one direction of a new route.
@@ -40,6 +42,7 @@ type Cluster struct {
 	peers   []*Peer
 	control *nats.Conn
 	dials   atomic.Int64
+	isGrown atomic.Bool
 }
 
 // StartCluster starts the servers, and waits until they have a leader. The caller must close the cluster.
@@ -120,7 +123,7 @@ func (c *Cluster) Close() {
 }
 
 func (c *Cluster) applyToPeers(apply func(*Peer) error) error {
-	for _, p := range c.peers {
+	for _, p := range c.listActivePeers() {
 		if err := apply(p); err != nil {
 			return fmt.Errorf("server %d: %w", p.number, err)
 		}

@@ -109,6 +109,10 @@ func (p *Peer) buildOptions() *server.Options {
 	for _, other := range p.cluster.peers {
 		options.Routes = append(options.Routes, &url.URL{Scheme: "nats-route", Host: other.routeAddr.String()})
 	}
+	if p.cluster.isStandalone() {
+		options.Cluster = server.ClusterOpts{}
+		options.Routes = nil
+	}
 	p.cluster.cfg.Configure(p.number, options)
 	return options
 }

@@ -74,6 +74,7 @@ func listWorldChances() map[string]int {
 		useClocks:      15,
 		useSubscriber:  15,
 		useContention:  35,
+		string(Grow):   25,
 		string(Hold):   40,
 		string(Resize): 25,
 	}
@@ -97,6 +98,7 @@ func (g *generator) addWorld() {
 		}
 	}
 	g.program.Ops = ops
+	g.addGrowth()
 }
 
 func (g *generator) chooseServers() {

@@ -1,0 +1,50 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+)
+
+// grow turns the standalone server into a cluster. For the nodes and the rules, that is a restart of NATS.
+func (w *world) grow(op program.Op) {
+	if !w.Grows() {
+		return
+	}
+	w.spawn(func() {
+		defer w.setExclusive("server", false)
+		defer w.beginServerFault(program.Restart, 0)()
+		logf("the server grows")
+		interrupted, cancel := context.WithTimeout(context.Background(), op.For.Std())
+		defer cancel()
+		logf("the first attempt to grow returns %v", w.peers.Grow(interrupted, w.startGrowing))
+		ctx, cancel := context.WithTimeout(context.Background(), catchUpLimit)
+		defer cancel()
+		if err := w.peers.Grow(ctx, w.startGrowing); err != nil {
+			panic(fmt.Sprint("the server cannot grow: ", err))
+		}
+		logf("the server has grown: %v", w.peers.Resume(ctx))
+	})
+}
+
+func (w *world) startGrowing(ctx context.Context, options *server.Options) (io.Closer, error) {
+	cluster := embedded.Cluster{Name: options.Cluster.Name, Addr: options.Cluster.Advertise, Grow: true}
+	for _, route := range options.Routes {
+		cluster.Peers = append(cluster.Peers, route.Host)
+	}
+	return embedded.Start(ctx, embedded.Config{
+		Name:      options.ServerName,
+		Dir:       options.StoreDir,
+		MaxStore:  options.JetStreamMaxStore,
+		SyncEvery: time.Hour,
+		Cluster:   cluster,
+		Log:       slog.New(slog.NewTextHandler(nodeLog{w}, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	})
+}

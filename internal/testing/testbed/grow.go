@@ -1,0 +1,45 @@
+package testbed
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+func (c *Cluster) isStandalone() bool { return c.cfg.Standalone && !c.isGrown.Load() }
+
+func (c *Cluster) listActivePeers() []*Peer {
+	if c.isStandalone() {
+		return c.peers[:1]
+	}
+	return c.peers
+}
+
+// Grow stops the standalone server, and calls start concurrently on the machine of each server, with its options. start
+// must leave a clustered store in the directory. Grow then closes what was started, so that [Cluster.Resume] can follow.
+// It can be repeated after an error.
+func (c *Cluster) Grow(ctx context.Context, start func(context.Context, *server.Options) (io.Closer, error)) error {
+	if err := c.Stop(); err != nil {
+		return err
+	}
+	c.isGrown.Store(true)
+	started := make([]io.Closer, len(c.peers))
+	errs := make([]error, len(c.peers))
+	var starting sync.WaitGroup
+	for i, p := range c.peers {
+		starting.Go(func() {
+			defer p.enterMachine()()
+			started[i], errs[i] = start(ctx, p.buildOptions())
+		})
+	}
+	starting.Wait()
+	for i := range c.peers {
+		if errs[i] == nil {
+			errs[i] = started[i].Close()
+		}
+	}
+	return errors.Join(errs...)
+}
