@@ -1,9 +1,11 @@
 // Orders is a template for a service: an HTTP API whose orders survive the crash of any process and are handled
 // sequentially for each customer. The business logic is in service.go. The same program runs in three setups:
 //
-//	go run ./examples/orders                                  one process, which embeds NATS
-//	NATS_URL=nats://nats:4222 NODE=orders-1 orders            any number of processes on an existing NATS
-//	PEERS=a:6222,b:6222,c:6222 NODE=orders-1 orders           three machines, each with an embedded server
+//	go run ./examples/orders                  one process, which embeds NATS
+//	CATGA_PEERS=a:6222,b:6222,c:6222 orders   three machines, each with its own CATGA_NAME and the same CATGA_SECRET
+//	NATS_URL=nats://nats:4222 orders          any number of processes on an existing NATS
+//
+// To bring the data of one process to three machines, add CATGA_GROW=true. embedded.ConfigFromEnv lists all variables.
 //
 // Then:
 //
@@ -21,8 +23,6 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"path/filepath"
-	"strings"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
@@ -40,23 +40,18 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	url, name := os.Getenv("NATS_URL"), os.Getenv("NODE") // Without NODE, the node is anonymous.
-	if url == "" {
-		name = cmp.Or(name, "orders-1")
+	cfg, err := embedded.ConfigFromEnv()
+	if err != nil {
+		return err
 	}
-	cfg := embedded.Config{Name: name, Dir: filepath.Join(cmp.Or(os.Getenv("DATA"), "data"), name), Log: slog.Default()}
-	if peers := os.Getenv("PEERS"); peers != "" {
-		cfg.Cluster = embedded.Cluster{
-			Name: "shop", Addr: cmp.Or(os.Getenv("CLUSTER_ADDR"), ":6222"),
-			Peers: strings.Split(peers, ","), Secret: os.Getenv("CLUSTER_SECRET"),
-		}
-	}
-	srv, err := embedded.DialOrStart(ctx, url, cfg)
+	cfg.Log = slog.Default()
+	srv, err := embedded.DialOrStart(ctx, os.Getenv("NATS_URL"), cfg)
 	if err != nil {
 		return err
 	}
 	defer srv.Close()
 
+	name := cmp.Or(os.Getenv("NODE"), cfg.Name) // Without a name, the node is anonymous.
 	s := &service{}
 	s.node, err = cluster.New(srv.Conn(), cluster.Config{Cluster: "shop", Node: name, Ready: s.ready, Log: slog.Default()})
 	if err != nil {

@@ -5,7 +5,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,8 +16,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
@@ -33,27 +30,41 @@ func TestMain(m *testing.M) {
 // shop is three processes, each with an embedded NATS server.
 type shop struct {
 	t     *testing.T
-	dir   string
-	addrs []string // three for HTTP, three for NATS
+	addrs []string   // three each for HTTP, peers and NATS clients
+	envs  [][]string // by machine; a later entry overrides an earlier one
 	nodes []*exec.Cmd
 }
 
-func open(t *testing.T) *shop {
+// newShop returns three standalone machines on which nothing runs yet.
+func newShop(t *testing.T) *shop {
 	t.Helper()
-	s := &shop{t: t, dir: t.TempDir(), addrs: natstest.Addrs(t, 6), nodes: make([]*exec.Cmd, 3)}
+	s := &shop{t: t, addrs: natstest.Addrs(t, 9), nodes: make([]*exec.Cmd, 3)}
 	for i := range s.nodes {
+		s.envs = append(s.envs, []string{
+			fmt.Sprint("CATGA_NAME=orders-", i+1), "CATGA_DIR=" + t.TempDir(), "PASSWORD=secret", "NATS_URL=",
+			"HTTP_ADDR=" + s.addrs[i], "CATGA_PEER_ADDR=" + s.addrs[3+i], "CATGA_ADDR=" + s.addrs[6+i],
+		})
+	}
+	return s
+}
+
+// startCluster starts all machines as a cluster, with further variables.
+func (s *shop) startCluster(env ...string) {
+	s.t.Helper()
+	for i := range s.nodes {
+		s.envs[i] = slices.Concat(s.envs[i], env, []string{"CATGA_PEERS=" + strings.Join(s.addrs[3:6], ",")})
 		s.start(i)
 	}
 	for i := range s.nodes {
 		s.ready(i)
 	}
-	return s
 }
 
-func (s *shop) start(i int) {
-	cmd := natstest.Command(s.t.Context())
-	cmd.Env = append(cmd.Env, fmt.Sprint("NODE=orders-", i+1), "DATA="+s.dir, "HTTP_ADDR="+s.addrs[i],
-		"CLUSTER_ADDR="+s.addrs[3+i], "PEERS="+strings.Join(s.addrs[3:], ","), "PASSWORD=secret")
+func (s *shop) start(i int) { s.launch(i, natstest.Command(s.t.Context())) }
+
+// launch runs a program on a machine.
+func (s *shop) launch(i int, cmd *exec.Cmd) {
+	cmd.Env = append(cmd.Env, s.envs[i]...)
 	cmd.Stderr = s.t.Output()
 	if err := cmd.Start(); err != nil {
 		s.t.Fatal(err)
@@ -65,10 +76,16 @@ func (s *shop) start(i int) {
 // ready waits until a process accepts requests.
 func (s *shop) ready(i int) {
 	s.t.Helper()
-	natstest.Eventually(s.t, fmt.Sprint("orders-", i+1, " is ready"), func() bool {
+	deadline := time.Now().Add(2 * time.Minute) // A growth or a replacement needs several elections.
+	for tick := time.Tick(50 * time.Millisecond); ; <-tick {
 		_, err := s.request(s.t.Context(), i, "GET", "/health/ready", "", "")
-		return err == nil
-	})
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			s.t.Fatalf("machine %d is not ready: %v", i+1, err)
+		}
+	}
 }
 
 // end stops a process and returns its exit status.
@@ -118,33 +135,15 @@ func (s *shop) requestWithRetries(ctx context.Context, i int, method, path, key,
 // once with its steps in order, and each customer's orders are handled sequentially.
 func TestOrdersSurvive(t *testing.T) {
 	natstest.Scenario(t)
-	s := open(t)
+	s := newShop(t)
+	s.startCluster()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	if _, err := s.requestWithRetries(ctx, 0, "PUT", "/prices/tea", "", "350"); err != nil {
 		t.Fatal(err)
 	}
 	refuse(t, s)
-	over := make(chan struct{})
-	var customers errgroup.Group
-	placed := make([][]string, 10) // by customer
-	for c := range placed {
-		customers.Go(func() error {
-			for n := 0; ; n++ {
-				select {
-				case <-over:
-					return nil
-				default:
-				}
-				id := fmt.Sprintf("%d-%d", c, n)
-				_, err := s.requestWithRetries(ctx, c, "POST", "/orders", id, fmt.Sprintf(`{"customer": "customer %d", "item": "tea"}`, c))
-				if err != nil {
-					return fmt.Errorf("order %s: %w", id, err)
-				}
-				placed[c] = append(placed[c], id)
-			}
-		})
-	}
+	load := s.startLoad(ctx, make([]int, 10), 0)
 
 	_ = s.end(0, syscall.SIGKILL)
 	s.start(0)
@@ -163,35 +162,7 @@ func TestOrdersSurvive(t *testing.T) {
 	s.start(2)
 	s.ready(2)
 
-	close(over)
-	if err := customers.Wait(); err != nil {
-		t.Fatal(err)
-	}
-	total, tick := 0, time.NewTicker(5*time.Millisecond)
-	defer tick.Stop()
-	for c, ids := range placed {
-		total += len(ids)
-		for i, id := range ids {
-			var o order
-			for { // A message that failed during a fault blocks its customer's key until its retry.
-				data, err := s.requestWithRetries(ctx, c, "GET", "/orders/"+id, "", "")
-				if err != nil {
-					t.Fatalf("order %s has not gone on after %v: %v", id, o.Steps, err)
-				}
-				if err := json.Unmarshal(data, &o); err != nil {
-					t.Fatal(err)
-				}
-				if len(o.Steps) >= 3 {
-					break
-				}
-				<-tick.C
-			}
-			if want := []string{"received", "paid", "shipped"}; o.ID != id || o.Number != i+1 || !slices.Equal(o.Steps, want) {
-				t.Errorf("order %d of customer %d: %+v", i+1, c, o)
-			}
-		}
-	}
-	t.Log(total, "orders")
+	s.checkShipped(ctx, load.stop(t))
 }
 
 // A client can repeat its request after the deduplication window.
