@@ -13,7 +13,7 @@ import (
 
 // guides are the pages whose Go blocks are type-checked together, as one package with testdata/guides.
 var guides = []string{
-	"README.md", "docs/concepts.md", "docs/events.md", "docs/flow-control.md", "docs/jobs.md", "docs/leader-election.md",
+	"README.md", "docs/membership.md", "docs/events.md", "docs/flow-control.md", "docs/jobs.md", "docs/leader-election.md",
 	"docs/messaging.md", "docs/ordering.md", "docs/retries.md", "docs/rpc.md", "docs/scheduling.md", "docs/state.md",
 	"docs/topics.md", "docs/workflows.md",
 }
