@@ -33,15 +33,17 @@ const recommendedReplicas = 3
 func (i *Inspector) addServers(s *State) {
 	r := i.outlook.replication
 	s.ToleratedFailures = r.Tolerates
+	degradedSince := s.Time
 	for _, one := range r.Servers {
 		s.Servers = append(s.Servers, Server{
 			Name: one.Name, State: string(one.State), Version: one.Version,
 			Leads: one.Leads, Replicas: one.Replicas, Current: one.Current, Bytes: one.Bytes, ReservedBytes: one.Reserved,
 		})
-		i.trackCondition("server "+one.Name, one.State != capacity.Up, i.outlook.at.Add(-one.Silence))
+		since := i.trackCondition("server "+one.Name, one.State != capacity.Up, i.outlook.at.Add(-one.Silence))
+		degradedSince = earliest(degradedSince, since)
 	}
 	underreplicated, _ := findUnderreplicated(r)
-	i.trackCondition("degraded", len(describeDegraded(r)) > 0, s.Time)
+	i.trackCondition("degraded", len(describeDegraded(r)) > 0, degradedSince)
 	i.trackCondition("underreplicated", len(underreplicated) > 0, s.Time)
 }
 

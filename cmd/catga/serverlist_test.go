@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/natstest"
 )
@@ -56,6 +59,11 @@ func TestOperatorSeesAndRemovesALostEmbeddedServer(t *testing.T) {
 	client.eventually(t, `x NATS server m3 is down`, "status")
 	client.eventually(t, `(?s)x NATS server m3 is down.*catga remove m3\n`, "doctor")
 	client.eventually(t, `(?s)m3 +down.*would not survive`, "servers")
+	natstest.Eventually(t, "the metrics name the server", func() bool {
+		w := httptest.NewRecorder()
+		dashboard.Metrics(client.nodes["orders-1"]).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+		return matches(`(?s)server_state{server="m3",state="down"} 1\n.*current_replicas{stream="work"} 2\n`, w.Body.String())
+	})
 
 	client.want(t, 2, `operator's credentials`, "remove", "m3", "--yes")
 	operator.want(t, 3, `(?i)authorization`, "remove", "m3", "--yes", "--user", "operator", "--password", "for-clients")

@@ -43,7 +43,7 @@ test("a real cluster behind a proxy", async t => {
       ["#/node/orders-1", "<img src=x"], ["#/work", "order.place"], ["#/work/order.place", "Nodes that handle it"],
       ["#/dead", "the bank answered 502"], ["#/owners", "Partitions"], ["#/doctor", "Replicas"],
       ["#/jobs", "There are no jobs"], ["#/queued?key=nobody", "No queued message matches"], ["#/groups", "No consumer groups"],
-      ["#/schedules", "nightly"], ["#/streams", "dead letters"],
+      ["#/schedules", "nightly"], ["#/streams", "dead letters"], ["#/servers", "would not survive"],
     ]) {
       await visit(hash);
       await shows(text);

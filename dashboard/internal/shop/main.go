@@ -2,6 +2,7 @@
 // exits when its standard input is closed.
 //
 //	shop nats ADDR DIR               a NATS server
+//	shop peer N DIR PEERS            server N of a NATS cluster with the comma-separated PEERS
 //	shop node NAME URL ADDR          a node that serves the dashboard with all actions allowed
 //	shop node NAME URL ADDR read     a node that serves a read-only dashboard
 //	shop node NAME URL ADDR office   like the first, with jobs, backlogs and consumer groups to manage
@@ -17,6 +18,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -41,10 +43,12 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("usage: shop nats ADDR DIR | shop node NAME URL ADDR [read|office|trouble]")
+	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|office|trouble]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
-		err = runNATS(ctx, args[1], args[2])
+		err = runNATS(ctx, embedded.Config{Addr: args[1], Dir: args[2]})
+	case len(args) == 4 && args[0] == "peer":
+		err = runPeer(ctx, args[1], args[2], strings.Split(args[3], ","))
 	case len(args) > 3 && args[0] == "node":
 		err = runNode(ctx, args[1], args[2], args[3], strings.Join(args[4:], " "))
 	}
@@ -53,8 +57,18 @@ func main() {
 	}
 }
 
-func runNATS(ctx context.Context, addr, dir string) error {
-	srv, err := embedded.Start(ctx, embedded.Config{Addr: addr, Dir: dir})
+func runPeer(ctx context.Context, number, dir string, peers []string) error {
+	n, err := strconv.Atoi(number)
+	if err != nil || n < 1 || n > len(peers) {
+		return fmt.Errorf("%q is not a number from 1 to %d", number, len(peers))
+	}
+	return runNATS(ctx, embedded.Config{
+		Name: "nats-" + number, Dir: dir, Cluster: embedded.Cluster{Name: "shop", Addr: peers[n-1], Peers: peers},
+	})
+}
+
+func runNATS(ctx context.Context, cfg embedded.Config) error {
+	srv, err := embedded.Start(ctx, cfg)
 	if err != nil {
 		return err
 	}
