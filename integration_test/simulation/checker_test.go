@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
 	"github.com/catga/catga-go/jobs"
@@ -23,7 +24,7 @@ type rule struct {
 func listRules() []rule {
 	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules,
 		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, replicaRules,
-		membershipRules, callRules, lockRules, logRules, endingRules, cartRules)
+		membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules)
 }
 
 // checker applies the rules to a history.
@@ -261,6 +262,7 @@ func (k *checker) mayBeWithdrawn(s program.Spec, from, to duration) bool {
 		return c.begin.at <= to && (strings.HasPrefix(s.ID, c.ID+"/") || strings.HasPrefix(s.ID, c.ID+"#"))
 	}
 	return k.mayHappen(from, to, is(program.Drop, program.DropAll, program.DeadLetter), selects) ||
+		isJobKind(s.Kind) && k.mayBeRetired(s.To, to, cluster.MailDeadLetter) ||
 		k.mayHappen(from, to, is(program.Cancel, program.CancelTree), withID(s.ID)) ||
 		len(k.findCalls(is(program.CancelTree), cancelsAncestor)) > 0
 }
@@ -274,7 +276,8 @@ func (k *checker) mayBeSkipped(event *call, group string, from, to duration) boo
 
 // mayBeMadeDeadLetter reports whether an operator may have moved a message to the dead letters before a time.
 func (k *checker) mayBeMadeDeadLetter(handler, id string, before duration) bool {
-	return k.mayHappen(0, before, is(program.DeadLetter), withKind(handler), withID(id))
+	return k.mayHappen(0, before, is(program.DeadLetter), withKind(handler), withID(id)) ||
+		k.mayBeRetired(k.findSpec(id).To, before, cluster.MailDeadLetter)
 }
 
 // mayBeRepeatedEvent reports whether a run is that of an event which a rewind or a replay may have sent again.

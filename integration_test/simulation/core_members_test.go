@@ -237,7 +237,10 @@ func (k *checker) checkTargets() {
 		}
 	}
 	for _, r := range k.runs {
-		check(r.Spec, r.process, r.begin)
+		// The dead letter of a retired node is replayed on another one too.
+		if !k.mayBeRetired(r.To, r.begin.at, cluster.MailReroute, cluster.MailDeadLetter) {
+			check(r.Spec, r.process, r.begin)
+		}
 	}
 	for _, a := range k.answers {
 		check(a.Spec, a.process, a.begin)

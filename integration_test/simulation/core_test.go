@@ -15,6 +15,7 @@ type coreHistory struct {
 	lives    []*process // all incarnations
 	deaths   []death
 	views    []finalView
+	retired  []retiredMailbox
 	answers  []answer
 	terms    []*term
 	applied  []entry
@@ -66,6 +67,8 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		w.runTwin(op)
 	case program.PushOrStart:
 		w.pushToCart(ctx, p, op)
+	case program.Retire:
+		w.retireMember(p, op)
 	case program.Resign:
 		w.dismissLeader()
 	default:

@@ -30,6 +30,8 @@ const (
 	minProbeGap, maxProbeGap = 15 * second, 40 * second
 	// standstill is for how long nothing must have happened before a probe.
 	standstill = 2 * second
+	// serverProbeDelay is when the monitor looks at a lasting fault of a server. It leaves time for further attempts.
+	serverProbeDelay = 35 * second
 )
 
 // probe is one look of the monitor.
@@ -38,6 +40,7 @@ type probe struct {
 	err        error // of catga status
 	findings   []dashboard.Finding
 	counts     *counts // nil unless the history has stood still around the probe
+	failing    int     // a server that has not been replicating for serverProbeDelay, or 0
 }
 
 // counts is what the different sources say about the same work.
@@ -88,7 +91,25 @@ func (w *world) readOrder() int {
 	return w.order
 }
 
-func (w *world) takeProbe(withCounts bool) {
+// watchServerFault probes a fault that begins now, if it lasts for a minute. The monitor can connect to the failing server
+// and get no answer. Like an operator, it then tries the next one.
+func (w *world) watchServerFault(op program.Op) {
+	if !op.Do.StopsReplication() || op.For < minute {
+		return
+	}
+	w.spawnAfter(serverProbeDelay, func() {
+		p := w.readStatus(false)
+		if p.err != nil {
+			p = w.readStatus(false)
+		}
+		p.failing = op.Server
+		w.recordProbe(p)
+	})
+}
+
+func (w *world) takeProbe(withCounts bool) { w.recordProbe(w.readStatus(withCounts)) }
+
+func (w *world) readStatus(withCounts bool) probe {
 	order := w.readOrder()
 	p := probe{begin: now()}
 	p.err = w.observe(func(ctx context.Context, n *cluster.Node) error {
@@ -108,6 +129,10 @@ func (w *world) takeProbe(withCounts bool) {
 		p.counts = nil
 	}
 	logf("the status from %v to %v is %q, %v; at a standstill: %v", p.begin, p.end, p.listTitles(), p.err, p.counts != nil)
+	return p
+}
+
+func (w *world) recordProbe(p probe) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.probes = append(w.probes, p)

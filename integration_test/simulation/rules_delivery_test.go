@@ -92,8 +92,9 @@ func (k *checker) isAccountedFor(c *call, to receiver) bool {
 	hasEnded := k.anyRun(func(r *run) bool {
 		return r.messageID == to.messageID && r.handler == to.handler && (r.finishes() || r.dies() && deadLetterMayBeGone(r))
 	})
-	// Crashes make a poison message a dead letter, which can then be dropped like any other.
-	mayBeDropped := isPoison(c.Spec) && k.mayHappen(c.begin.at, forever, is(program.DropDead), withKind(to.handler))
+	// Crashes or a retirement can make a message a dead letter, which can then be dropped like any other.
+	mayBeDropped := (isPoison(c.Spec) || k.mayBeRetired(c.To, forever, cluster.MailDeadLetter)) &&
+		k.mayHappen(c.begin.at, forever, is(program.DropDead), withKind(to.handler))
 	isDead := slices.ContainsFunc(k.final.dead, func(letter cluster.DeadLetter) bool {
 		return letter.Kind == to.handler && letter.ID == c.ID && (to.node == "" || letter.Node == to.node)
 	})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 )
 
@@ -151,7 +152,8 @@ func (k *checker) checkPoolFairness() {
 	const maxOvertakes = 3
 	for r, due := range k.listUnhinderedWaits() {
 		sharesClaim := func(other *run) bool {
-			return other.handler == r.handler && other.To == "" && (other.Key == "" || r.group != "")
+			isRerouted := k.mayBeRetired(other.To, other.begin.at, cluster.MailReroute, cluster.MailDeadLetter)
+			return other.handler == r.handler && (other.To == "" || isRerouted) && (other.Key == "" || r.group != "")
 		}
 		if k.Pool == 0 || k.countRunsDuring(due, r.begin.at, sharesClaim) > 0 {
 			continue

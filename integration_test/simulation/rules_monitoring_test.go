@@ -30,6 +30,16 @@ var monitoringRules = []rule{
 		"Whenever work is stuck or failing, status says so within a minute.",
 		(*checker).checkTroubleIsFound,
 	},
+	{
+		"status-misses-server", findingsSource,
+		"Status names a server that is down, cut off or full within a minute.",
+		(*checker).checkServersAreFound,
+	},
+	{
+		"status-blames-server", findingsSource,
+		"Status reports no healthy server, even under load or while another one fails.",
+		(*checker).checkServersAreAtFault,
+	},
 }
 
 // These are the documented thresholds of the findings.
@@ -229,6 +239,8 @@ func (k *checker) isTrue(p probe, f dashboard.Finding) bool {
 		return k.mayBeFailing(f.Kind, p)
 	case "dead_new":
 		return len(p.counts.dead) > 0
+	case "job_retention":
+		return k.mayBeRemovedEarly(0, 0, p.end)
 	default:
 		return f.Node == program.Twin // It does not restart after a crash.
 	}
@@ -351,6 +363,45 @@ func (k *checker) checkDelaysAreFound(p probe) {
 	for _, r := range k.runs {
 		if !r.dies() && (r.outcome == failed || r.outcome == snoozed) && r.Mode == "" && !r.Performs(program.Undo) {
 			check(r.messageID, r.handler, r.end, r.end.at+2*cmp.Or(r.delay, k.Backoff)) // A backoff has jitter.
+		}
+	}
+}
+
+func nameServer(number int) string { return fmt.Sprint("s", number) }
+
+func (k *checker) checkServersAreFound() {
+	for _, p := range k.probes {
+		faults := slices.DeleteFunc(slices.Clone(k.faults), func(f fault) bool {
+			return f.server == 0 && f.verb != program.Restart || f.from > p.end || f.to < p.begin-minute
+		})
+		if p.failing == 0 || len(faults) != 1 { // A second fault can take the quorum away, or end the first.
+			continue
+		}
+		want := "server_down"
+		if faults[0].verb == program.FillServer {
+			want = "server_stalled"
+		}
+		isNamed := func(f dashboard.Finding) bool { return f.Code == want && f.Server == nameServer(p.failing) }
+		if k.finds(!slices.ContainsFunc(p.findings, isNamed)) {
+			k.fail("server %d has had %s since %v, but at %v status reports %q, %v",
+				p.failing, faults[0].verb, faults[0].from, p.begin, p.listTitles(), p.err)
+		}
+	}
+}
+
+func (k *checker) checkServersAreAtFault() {
+	for _, p := range k.probes {
+		k.countCase()
+		for _, f := range p.findings {
+			explains := func(w window) bool {
+				// A finding has a peer ID instead if the leader has restarted since it saw the server.
+				hasName := len(f.Server) == len(nameServer(w.server))
+				return w.verb == program.Restart || w.server != 0 && (!hasName || f.Server == nameServer(w.server))
+			}
+			isAboutServers := f.Server != "" || f.Code == "stream_degraded"
+			if isAboutServers && !slices.ContainsFunc(k.findWindows(delay, onlyNATS, p.begin, p.end), explains) {
+				k.fail("at %v, status reports %s: %s. %s", p.begin, f.Code, f.Title, f.Detail)
+			}
 		}
 	}
 }

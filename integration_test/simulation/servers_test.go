@@ -93,6 +93,7 @@ func (w *world) disturbServer(op program.Op) {
 		defer w.setExclusive("server", false)
 		defer w.beginServerFault(op.Do, op.Server)()
 		logf("server %d: %s for %v", op.Server, op.Do, op.For)
+		w.watchServerFault(op)
 		if err := applyServerFault(w.peers.Peer(op.Server), op); err != nil {
 			logf("server %d: cannot inject %s: %v", op.Server, op.Do, err)
 			return
@@ -161,6 +162,7 @@ func (w *world) restartProcess(p *process, serverFault program.Verb, downtime du
 	w.setExclusive(p.id, true)
 	w.spawn(func() {
 		end := w.beginServerFault(serverFault, p.index)
+		w.watchServerFault(program.Op{Do: serverFault, Server: p.index, For: downtime})
 		if err := applyServerFault(w.peers.Peer(p.index), program.Op{Do: serverFault, For: downtime}); err != nil {
 			panic(err)
 		}

@@ -2,6 +2,16 @@ package main
 
 var coreBugs = []bug{
 	{
+		name: "retire-takes-live-node", feature: "membership", program: "retired-mail-stays",
+		under: "kvregistry", function: "checkRetirable",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "retire-keeps-mail", feature: "membership", program: "retired-mail-stays",
+		under: "kvregistry", function: "Registry.storeRetirement",
+		new: `if $on { mail = "keep" }`,
+	},
+	{
 		name: "view-misses-update", feature: "membership", features: "only,send,any,nodes,membership",
 		under: "kvregistry", function: "loop.publishView",
 		new: `if $on && l.cfg.Node == "n0" && len(l.View().Members) > 1 { return }`,

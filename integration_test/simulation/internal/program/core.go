@@ -42,13 +42,15 @@ const (
 func listCoreChances() map[string]int {
 	return map[string]int{
 		useMembership: 20, useCalls: 30, useLocks: 30, useState: 25, useTopics: 25, useSelectors: 25, string(List): 15,
-		useCarts: 25,
+		useCarts: 25, string(Retire): 20,
 	}
 }
 
 // IsCore reports whether v is an operation of the core.
 func (v Verb) IsCore() bool {
-	return slices.Contains([]Verb{Relabel, JoinTwin, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic, PushOrStart, CancelCart}, v)
+	return slices.Contains([]Verb{
+		Relabel, JoinTwin, Retire, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic, PushOrStart, CancelCart,
+	}, v)
 }
 
 // Does reports whether a program has an operation with a verb.

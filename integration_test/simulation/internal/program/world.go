@@ -75,6 +75,7 @@ func listWorldChances() map[string]int {
 		useSubscriber:  15,
 		useContention:  35,
 		string(Grow):   25,
+		useLongFault:   15,
 		string(Hold):   40,
 		string(Resize): 25,
 	}
