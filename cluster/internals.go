@@ -18,6 +18,7 @@ type routerInternals interface {
 	Inspector() (*queued.Inspector, error)
 	PrepareSend(ctx context.Context, to Target, m Raw, o routing.SendOptions) (jobrecord.Message, error)
 	SendPrepared(ctx context.Context, m jobrecord.Message) error
+	SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error
 	SetClusterPause(ctx context.Context, kind string, paused bool) error
 	ClusterPauses(ctx context.Context) ([]overview.PausedKind, error)
 	RewindGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error
@@ -29,21 +30,21 @@ func (n *Node) routerInternals() routerInternals { return n.router.Internal().(r
 // nodeInternals gives package jobs the two halves of [Node.Send], between which it stores the record of a job.
 type nodeInternals struct{ n *Node }
 
-// PrepareSend validates and encodes a message for one node, and passes it to use instead of storing it.
+// PrepareSend validates and encodes a message for one node, and returns the context of its send. Unless it fails, the
+// caller must call end with the result of that send.
 func (in nodeInternals) PrepareSend(
-	ctx context.Context, to Target, m Message, opts []SendOption, use func(context.Context, jobrecord.Message) error,
-) error {
+	ctx context.Context, to Target, m Message, opts []SendOption,
+) (_ context.Context, _ jobrecord.Message, end func(error), _ error) {
 	raw, err := in.n.encodeMessage(m)
 	if err != nil {
-		return fmt.Errorf("cluster: send: %w", err)
+		return ctx, jobrecord.Message{}, nil, fmt.Errorf("cluster: send: %w", err)
 	}
-	ctx, endSend := in.n.cfg.beginSend(ctx, "send", raw.Name)
+	ctx, end = in.n.cfg.beginSend(ctx, "send", raw.Name)
 	prepared, err := in.n.routerInternals().PrepareSend(ctx, to, raw, buildSendOptions(opts))
-	if err = prefixError(err); err == nil {
-		err = use(ctx, prepared)
+	if err = prefixError(err); err != nil {
+		end(err)
 	}
-	endSend(err)
-	return err
+	return ctx, prepared, end, err
 }
 
 // SendPrepared stores a message that PrepareSend has returned on any node.
@@ -53,6 +54,15 @@ func (in nodeInternals) SendPrepared(ctx context.Context, m jobrecord.Message) e
 
 // EncodeMessage encodes a message as a send does.
 func (in nodeInternals) EncodeMessage(m Message) (Raw, error) { return in.n.encodeMessage(m) }
+
+// SendAllPrepared stores such messages in any order, and returns the result of each.
+func (in nodeInternals) SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error {
+	errs := in.n.routerInternals().SendAllPrepared(ctx, ms)
+	for i, err := range errs {
+		errs[i] = prefixError(err)
+	}
+	return errs
+}
 
 // ParseID returns the ID among options that may set nothing else, and whether a duplicate counts as success.
 func (nodeInternals) ParseID(opts []SendOption) (id string, unique bool, err error) {

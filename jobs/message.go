@@ -153,11 +153,11 @@ func (s *store) applyToQueued(ctx context.Context, j *record, do func(ctx contex
 	}
 }
 
-// guessCursor returns a position shortly before the message of a job, which was stored right after its record. It is
-// empty if the search has to begin at the head of the queues.
+// guessCursor returns a position at or shortly before the message of a job, which was stored right after its record. It
+// is empty if the search has to begin at the head of the queues.
 func (s *store) guessCursor(ctx context.Context, j *record) (string, error) {
 	route := j.Input.Route
-	if route == nil || !j.IsUntouched() || !j.Due.IsZero() || route.To != wire.AnyNode && route.To != wire.AnyLane {
+	if route == nil || !j.IsUntouched() {
 		return "", nil
 	}
 	subject := s.names().DestinationSubject(route.To.Destination(j.Kind))
@@ -165,12 +165,22 @@ func (s *store) guessCursor(ctx context.Context, j *record) (string, error) {
 	if j.Starter == "" && j.Created != 0 { // A repeated start has rewritten the record.
 		stored = fromMillis(j.Created)
 	}
+	if !j.Due.IsZero() {
+		stored = j.Due
+	}
 	since := stored.Add(-cursorMargin)
+	byIncarnation := read.HeaderQuery{Subject: subject, Since: since, Name: wire.HeaderJob, Value: j.Notes.Incarnation, Limit: maxScanned}
+	if seq := read.Locate(ctx, s.node.Conn(), s.names().StreamOf(subject), byIncarnation); seq != 0 {
+		return queued.CursorBefore(s.names(), subject, seq), nil
+	}
+	if !j.Due.IsZero() || route.To != wire.AnyNode && route.To != wire.AnyLane {
+		return "", nil
+	}
 	m, ok, err := read.Get(ctx, s.node.Conn(), s.names().StreamOf(subject), read.Query{StartTime: &since, NextBySubj: subject})
 	if !ok {
 		return "", err
 	}
-	return queued.CursorBefore(wire.Family(route.To), j.Kind, m.Seq), nil
+	return queued.CursorBefore(s.names(), subject, m.Seq), nil
 }
 
 // ExpediteUndos gets a message to a job that has turned to its undos while it had none on the way.

@@ -148,14 +148,16 @@ func (p *startingPush) completeStart(ctx context.Context, j *record) error {
 }
 
 // prepareStart validates the target and the options, and calls use with the event of a new run.
-func (p *startingPush) prepareStart(ctx context.Context, use func(context.Context, jobrecord.Start) error) (result error) {
-	err := p.sender().PrepareSend(ctx, p.start.to, p.start.message, p.start.opts, func(ctx context.Context, m jobrecord.Message) error {
-		e := p.withMessage(p.start.event, m)
-		e.Incarnation = newIncarnation()
-		result = use(ctx, e)
-		return outcome.Ignore(result, jobstore.ErrConflict) // For tracing, the send has not failed.
-	})
-	return cmp.Or(result, err)
+func (p *startingPush) prepareStart(ctx context.Context, use func(context.Context, jobrecord.Start) error) error {
+	ctx, m, endSend, err := p.sender().PrepareSend(ctx, p.start.to, p.start.message, p.start.opts)
+	if err != nil {
+		return err
+	}
+	e := p.withMessage(p.start.event, m)
+	e.Incarnation = newIncarnation()
+	err = use(ctx, e)
+	endSend(outcome.Ignore(err, jobstore.ErrConflict)) // For tracing, the send has not failed.
+	return err
 }
 
 // startRun stores a new run and the value, and only then sends the message, so that the handler finds the value.

@@ -55,7 +55,7 @@ func (w *worker) beginRun(ctx context.Context, d delivery, p *passage) (*run, er
 	defer done()
 	w.expireInTest(ctx, d.ID)
 	for {
-		j, err := w.records.Read(ctx, d.ID)
+		j, err := w.readRecord(ctx, d.ID)
 		if err != nil {
 			return nil, fmt.Errorf("jobs: read job %.200s: %w", d.ID, err)
 		}

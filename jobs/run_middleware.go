@@ -56,7 +56,7 @@ func (w *worker) passMiddleware(ctx context.Context, m *cluster.Msg[cluster.Raw]
 		}
 		err = v.err
 	}()
-	if w.hasMiddleware {
+	if w.middlewares > 0 {
 		defer w.touchWhileHeld(ctx, id, p)()
 	}
 	reply, err = next(context.WithValue(ctx, passageKey{}, p), m)

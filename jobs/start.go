@@ -58,12 +58,15 @@ func Start(
 }
 
 // start starts one job for Start or StartBatch.
-func (s *store) start(ctx context.Context, req *startRequest) (err error) {
+func (s *store) start(ctx context.Context, req *startRequest) error {
 	if req.mode == "" {
-		err = s.startJob(ctx, req)
-	} else {
-		err = s.startInSeries(ctx, req)
+		return req.explainResult(s.startJob(ctx, req))
 	}
+	return req.explainResult(s.startInSeries(ctx, req))
+}
+
+// explainResult returns what the caller is told about the result of a start.
+func (req *startRequest) explainResult(err error) error {
 	switch {
 	case !errors.Is(err, jobrecord.ErrExists):
 		return withOutcome(outcome.NotDelivered, err)
@@ -156,43 +159,59 @@ func (s *store) withMessage(e jobrecord.Start, m jobrecord.Message) jobrecord.St
 
 // startJob implements Start for a plain job. It returns jobrecord.ErrExists for a repeated start.
 func (s *store) startJob(ctx context.Context, req *startRequest) error {
+	p, err := s.prepareStart(ctx, req)
+	if err != nil {
+		return err
+	}
+	return p.finish(s.createAndSend(p.ctx, p.event, p.message))
+}
+
+// preparedStart is the start of a plain job before its record and its message are stored.
+type preparedStart struct {
+	ctx     context.Context // as Config.Sending has returned it
+	event   jobrecord.Start
+	message jobrecord.Message
+	parent  *run // nil unless the job becomes a child
+	endSend func(error)
+}
+
+// prepareStart returns a start that the caller has to finish, or else the result of startJob.
+func (s *store) prepareStart(ctx context.Context, req *startRequest) (*preparedStart, error) {
 	e := req.event
 	parent := currentRun(ctx, s.node)
 	if _, awaited, _ := parent.findOutcome(e.ID); awaited {
-		return jobrecord.ErrExists // The child may have expired, and must not run again whenever its parent resumes.
+		return nil, jobrecord.ErrExists // The child may have expired, and must not run again whenever its parent resumes.
 	}
 	switch {
 	case parent == nil:
 	case parent.undo.currentPhase() == phaseReplay && parent.deferred.hasChild(e.ID):
-		return jobrecord.ErrExists
+		return nil, jobrecord.ErrExists
 	case parent.undo.currentPhase() == phaseExecute:
 		parent = nil // A job that an undo starts must not be canceled with the children.
 	default:
 		if err := parent.prepareChild(ctx); err != nil {
-			return err
+			return nil, err
 		}
 		parent.adoptChild(&e)
 	}
-	var prepared, isChild bool
-	var result error
-	opts := append(slices.Clip(req.opts), cluster.ID(e.ID))
-	err := s.sender().PrepareSend(ctx, req.to, req.message, opts, func(ctx context.Context, m jobrecord.Message) error {
-		prepared = true
-		var j record
-		j, result = s.createAndSend(ctx, s.withMessage(e, m), m)
-		isChild = j.IsChildOf(e.Parent, e.ParentIncarnation)
-		return outcome.Ignore(result, jobrecord.ErrExists) // For tracing, the send has not failed.
-	})
-	if !prepared {
-		// An existing job does not depend on the target or the options of a repeat, or on space in a lane.
-		var j record
-		if j, result = s.findRepeated(ctx, e); result == nil {
-			return err
-		}
-		isChild = j.IsChildOf(e.Parent, e.ParentIncarnation)
+	sending, m, endSend, err := s.sender().PrepareSend(ctx, req.to, req.message, append(slices.Clip(req.opts), cluster.ID(e.ID)))
+	if err == nil {
+		return &preparedStart{ctx: sending, event: s.withMessage(e, m), message: m, parent: parent, endSend: endSend}, nil
 	}
-	if parent != nil && (errors.Is(result, cluster.ErrUnknown) || isChild) {
-		parent.addChild(e.ID)
+	// An existing job does not depend on the target or the options of a repeat, or on space in a lane.
+	j, result := s.findRepeated(ctx, e)
+	if result == nil {
+		return nil, err
+	}
+	repeated := preparedStart{event: e, parent: parent, endSend: func(error) {}}
+	return nil, repeated.finish(j, result)
+}
+
+// finish takes the record under the job's ID and the result of the start, which it returns.
+func (p *preparedStart) finish(j record, result error) error {
+	p.endSend(outcome.Ignore(result, jobrecord.ErrExists)) // For tracing, the send has not failed.
+	if p.parent != nil && (errors.Is(result, cluster.ErrUnknown) || j.IsChildOf(p.event.Parent, p.event.ParentIncarnation)) {
+		p.parent.addChild(p.event.ID)
 	}
 	return result
 }
@@ -238,15 +257,19 @@ func (s *store) createAndSend(ctx context.Context, e jobrecord.Start, m jobrecor
 			return record{}, err
 		}
 		j.Stamp(&m)
-		err = s.sender().SendPrepared(ctx, m)
-		switch {
-		case err == nil, errors.Is(err, cluster.ErrDuplicate): // A repeated start or the reconciler was faster.
-			return j, nil
-		case errors.Is(err, cluster.ErrNotDelivered):
-			return s.withdrawJob(ctx, j, err)
-		}
-		return j, err
+		return s.settleSend(ctx, j, s.sender().SendPrepared(ctx, m))
 	}
+}
+
+// settleSend returns the outcome of a start that has stored the record j, given the result of sending its message.
+func (s *store) settleSend(ctx context.Context, j record, err error) (record, error) {
+	switch {
+	case err == nil, errors.Is(err, cluster.ErrDuplicate): // A repeated start or the reconciler was faster.
+		return j, nil
+	case errors.Is(err, cluster.ErrNotDelivered):
+		return s.withdrawJob(ctx, j, err)
+	}
+	return j, err
 }
 
 // createRecord stores the first record of a job. If the ID is taken, it returns the stored record and the refusal.

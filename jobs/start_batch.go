@@ -8,13 +8,16 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
 const (
-	// maxConcurrentStarts lets one group of records and one of messages be written at a time, while the next ones fill.
-	maxConcurrentStarts = 1000
+	// chunkSize is how many jobs share an atomic batch of records and one of messages.
+	chunkSize = 500
+	// concurrentChunks lets the records of one chunk be written together with the messages of another.
+	concurrentChunks = 2
 	// stallTimeout is how long a start has to take before its failure is blamed on NATS. The rest of its batch is then not
 	// attempted, because each further start would take as long.
 	stallTimeout = 15 * time.Second
@@ -69,40 +72,132 @@ func StartBatch(ctx context.Context, n *cluster.Node, items []BatchItem, opts ..
 	return nil
 }
 
-// startAll returns the result of each start. It only makes them concurrent: the writes of any concurrent starts are
-// grouped by the stores of records and messages.
+// batch is the state of one call of StartBatch.
+type batch struct {
+	*store
+	requests []*startRequest
+	errs     []error
+	// proceed is canceled when no further start may begin. Those that have begun keep the caller's context, so that their
+	// outcomes do not become unknown.
+	proceed context.Context
+	stop    context.CancelCauseFunc
+}
+
+// startAll returns the result of each start.
 func (s *store) startAll(ctx context.Context, requests []*startRequest) []error {
-	// Starts that have begun keep ctx, so that their outcomes do not become unknown.
-	proceed, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	errs := make([]error, len(requests))
-	sequences := groupSequential(requests)
-	_ = flight.ForEach(maxConcurrentStarts, len(sequences), func(n int) error {
-		var failedKeys []string
-		for _, i := range sequences[n] {
-			key, begin := requests[i].event.Key, time.Now()
-			switch {
-			case proceed.Err() != nil:
-				errs[i] = outcome.NotDelivered(outcome.Ended(proceed))
-				continue
-			case slices.Contains(failedKeys, key):
-				errs[i] = outcome.NotDelivered(errKeyFailed)
-				continue
-			}
-			errs[i] = s.start(ctx, requests[i])
-			if errs[i] == nil || errors.Is(errs[i], cluster.ErrDuplicate) {
-				continue
-			}
-			if key != "" {
-				failedKeys = append(failedKeys, key)
-			}
-			if time.Since(begin) > stallTimeout {
-				stop(errBatchStalled)
-			}
-		}
+	b := &batch{store: s, requests: requests, errs: make([]error, len(requests))}
+	b.proceed, b.stop = context.WithCancelCause(ctx)
+	defer b.stop(nil)
+	chunks := slices.Collect(slices.Chunk(groupSequential(requests), chunkSize))
+	_ = flight.ForEach(concurrentChunks, len(chunks), func(n int) error {
+		b.startSequences(ctx, chunks[n])
 		return nil
 	})
-	return errs
+	return b.errs
+}
+
+// startSequences starts the first jobs of all sequences together, then the second ones, and so on.
+func (b *batch) startSequences(ctx context.Context, sequences [][]int) {
+	failedKeys := map[string]bool{}
+	for position := 0; len(sequences) > 0; position++ {
+		var round []int
+		for _, sequence := range sequences {
+			switch i := sequence[position]; {
+			case b.proceed.Err() != nil:
+				b.errs[i] = outcome.NotDelivered(outcome.Ended(b.proceed))
+			case failedKeys[b.requests[i].event.Key]:
+				b.errs[i] = outcome.NotDelivered(errKeyFailed)
+			default:
+				round = append(round, i)
+			}
+		}
+		begin := time.Now()
+		b.startTogether(ctx, round)
+		for _, i := range round {
+			if outcome.Ignore(b.errs[i], cluster.ErrDuplicate) == nil {
+				continue
+			}
+			if key := b.requests[i].event.Key; key != "" {
+				failedKeys[key] = true
+			}
+			if time.Since(begin) > stallTimeout {
+				b.stop(errBatchStalled)
+			}
+		}
+		sequences = slices.DeleteFunc(sequences, func(sequence []int) bool { return len(sequence) == position+1 })
+	}
+}
+
+// batchedStart is a start whose writes are grouped with those of others.
+type batchedStart struct {
+	*preparedStart
+	index   int     // in the batch
+	record  *record // its revision is 0 unless the group has stored it
+	lost    error   // why it is unknown whether the group has stored the record
+	sendErr error   // the result for the message of a stored record
+}
+
+// startTogether starts the jobs with the given indexes, which are independent of each other.
+func (b *batch) startTogether(ctx context.Context, indexes []int) {
+	starts := make([]*batchedStart, len(indexes))
+	_ = flight.ForEach(len(indexes), len(indexes), func(n int) error {
+		i := indexes[n]
+		req := b.requests[i]
+		if req.mode != "" { // A run of a series depends on the pointer of that series.
+			b.errs[i] = b.start(ctx, req)
+			return nil
+		}
+		p, err := b.prepareStart(ctx, req)
+		if err != nil {
+			b.errs[i] = req.explainResult(err)
+			return nil
+		}
+		first, _ := jobrecord.Apply(&record{}, p.event, b.now()) // An unused ID refuses no start.
+		starts[n] = &batchedStart{preparedStart: p, index: i, record: first}
+		return nil
+	})
+	starts = slices.DeleteFunc(starts, func(s *batchedStart) bool { return s == nil })
+	b.createAndSendAll(ctx, starts)
+	_ = flight.ForEach(len(starts), len(starts), func(n int) error {
+		s := starts[n]
+		b.errs[s.index] = b.requests[s.index].explainResult(s.finish(b.completeStart(s)))
+		return nil
+	})
+}
+
+// createAndSendAll makes one attempt to store all records, and then sends the messages of those that it has stored.
+func (b *batch) createAndSendAll(ctx context.Context, starts []*batchedStart) {
+	records := make([]*record, len(starts))
+	for n, s := range starts {
+		records[n] = s.record
+	}
+	var created []*batchedStart
+	var messages []jobrecord.Message
+	for n, attempt := range b.records.CreateAll(ctx, records) {
+		s := starts[n]
+		s.lost = attempt.Lost
+		if attempt.Seq != 0 {
+			s.record.Stamp(&s.message)
+			created = append(created, s)
+			messages = append(messages, s.message)
+		}
+	}
+	for n, err := range b.sender().SendAllPrepared(ctx, messages) {
+		created[n].sendErr = err
+	}
+}
+
+// completeStart does what createAndSendAll has left undone for one job, for example because an ID was in use.
+func (b *batch) completeStart(s *batchedStart) (record, error) {
+	if s.record.Revision != 0 {
+		return b.settleSend(s.ctx, *s.record, s.sendErr)
+	}
+	j, err := b.createAndSend(s.ctx, s.event, s.message) // It recognizes its own record by the incarnation.
+	isTaken := outcome.Ignore(err, jobrecord.ErrExists, jobrecord.ErrIDInUse, jobrecord.ErrIDReserved) == nil
+	if s.lost != nil && !isTaken && !errors.Is(err, cluster.ErrUnknown) {
+		return j, fmt.Errorf("%w: %w", cluster.ErrUnknown, withoutOutcome{err})
+	}
+	return j, err
 }
 
 // groupSequential partitions the indexes of requests into ascending sequences, so that those with the same key or ID are

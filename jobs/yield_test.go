@@ -183,9 +183,10 @@ func TestMiddlewareCannotRunAJobWithoutASlot(t *testing.T) {
 	})
 }
 
-// Fake time passes only while outcomes linger and no job can begin, which two slots soon bring about.
+// Fake time passes only while outcomes linger and no job can begin, which two slow jobs bring about.
 func TestOnlyTheOutcomesOfABacklogLinger(t *testing.T) {
 	natstest.Heavy(t)
+	isSlow := func(id string) bool { return strings.HasSuffix(id, "9") }
 	for count, wantDelay := range map[int]bool{1: false, 20: false, 100: true} {
 		t.Run(strconv.Itoa(count), func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
@@ -195,7 +196,7 @@ func TestOnlyTheOutcomesOfABacklogLinger(t *testing.T) {
 					return func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
 						begin := time.Now()
 						reply, err := next(ctx, m)
-						if time.Since(begin) > 0 {
+						if time.Since(begin) > 0 && !isSlow(m.ID) {
 							isDelayed.Store(true)
 						}
 						return reply, err
@@ -203,11 +204,15 @@ func TestOnlyTheOutcomesOfABacklogLinger(t *testing.T) {
 				}
 				var log runLog
 				n := c.Join(cluster.Config{Node: "n", Middleware: []func(cluster.Handler) cluster.Handler{timeHandler}}, func(n *cluster.Node) {
-					jobs.Handle(n, log.handle, cluster.Concurrency(2))
+					jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[reindex]) (int, error) {
+						if isSlow(m.ID) {
+							time.Sleep(50 * time.Millisecond)
+						}
+						return log.handle(ctx, m)
+					}, cluster.Concurrency(2))
 				})
 				wantError(t, n.PauseKind(t.Context(), "reindex"), nil)
 				wantError(t, jobs.StartBatch(t.Context(), n, newItems(count)), nil)
-				time.Sleep(10 * time.Second) // The starts have shown that writes are fast, which turns grouping off for a while.
 				wantError(t, n.ResumeKind(t.Context(), "reindex"), nil)
 				c.Settle()
 				for i := range count {

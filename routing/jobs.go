@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -33,4 +34,21 @@ func (r internals) SendPrepared(ctx context.Context, m jobrecord.Message) error 
 		err = parts.store.SendGrouped(ctx, msgstore.Message(m))
 	}
 	return opError("send", err)
+}
+
+// SendAllPrepared is SendPrepared for up to 1,000 messages, which it stores in any order.
+func (r internals) SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error {
+	parts, err := r.openComponents()
+	if err != nil {
+		return slices.Repeat([]error{opError("send", err)}, len(ms))
+	}
+	all := make([]msgstore.Message, len(ms))
+	for i, m := range ms {
+		all[i] = msgstore.Message(m)
+	}
+	errs := parts.store.SendGroup(ctx, all)
+	for i, err := range errs {
+		errs[i] = opError("send", err)
+	}
+	return errs
 }

@@ -81,7 +81,7 @@ func (q *consumerQueue) read(ctx context.Context, after uint64, size int) (batch
 		last = q.delivered
 	}
 	if after < last && q.state.NumAckPending > 0 && q.base != wire.Later { // A due message is forwarded immediately.
-		if b, err := q.readDelivered(ctx, after); err != nil || len(b.waiting) > 0 {
+		if b, err := q.readDelivered(ctx, after, size); err != nil || len(b.waiting) > 0 {
 			q.undropped, q.delivered = q.undropped+len(b.waiting), max(q.delivered, b.last)
 			return b, err
 		}
@@ -119,7 +119,7 @@ func (q *consumerQueue) countsWithoutReading() bool {
 // The latter are unacknowledged and on no node. The first message after the ack floor is unacknowledged, and so are all
 // of them if their number is the one that the server reports. Otherwise the rest cannot be told from finished messages,
 // and is omitted until the first one has left.
-func (q *consumerQueue) readDelivered(ctx context.Context, after uint64) (batch, error) {
+func (q *consumerQueue) readDelivered(ctx context.Context, after uint64, size int) (batch, error) {
 	before := q.state
 	held, complete, err := q.askHeld(ctx, q.name)
 	if err != nil {
@@ -150,6 +150,9 @@ func (q *consumerQueue) readDelivered(ctx context.Context, after uint64) (batch,
 	unstarted = append(unstarted, slices.DeleteFunc(returned, func(seq uint64) bool { _, ok := held[seq]; return ok })...)
 	unstarted = slices.DeleteFunc(unstarted, func(seq uint64) bool { return seq <= after || seq > last })
 	slices.Sort(unstarted)
+	if size == 1 && len(unstarted) > 1 { // A lookup must not fetch all that a node has prefetched.
+		unstarted, last = unstarted[:1], unstarted[0]
+	}
 	all, rest, err := q.fetchAll(ctx, q.span, unstarted)
 	if len(rest) > 0 {
 		last = rest[0] - 1

@@ -36,7 +36,7 @@ func (in *Inspector) DeadLetter(ctx context.Context, ref string) error {
 		return err
 	}
 	n, err := q.remove(ctx, []Message{m})
-	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n == 0 {
+	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n <= s.tooLate {
 		err = notQueued(ref)
 	}
 	if err != nil {

@@ -25,6 +25,8 @@ type HeldRequest struct {
 type Held struct {
 	// Waiting means that the handler has not started, because the kind is paused or has no free slot.
 	Waiting bool `json:"waiting,omitempty"`
+	// TooLate means that the request has named the message in Drop, but its handler had started.
+	TooLate bool `json:"too_late,omitempty"`
 	// BackedUp means that the message was acknowledged, and a copy in LATER has taken its place.
 	BackedUp bool `json:"backed_up,omitempty"`
 }
@@ -84,7 +86,10 @@ func (s *scan) releaseHeld(ctx context.Context) error {
 		}
 		request.Drop = seqs
 		question, _ := json.Marshal(request)
-		_, silent, failure := s.Ask(context.WithoutCancel(ctx), ids, HeldKind, question)
+		answers, silent, failure := s.Ask(context.WithoutCancel(ctx), ids, HeldKind, question)
+		if name.family == wire.WorkQueue { // The drops of a mailbox include messages that were never counted.
+			s.tooLate += countTooLate(answers)
+		}
 		for _, node := range ids {
 			if err := errors.Join(failure, silent[node]); err != nil && !errors.Is(err, outcome.ErrNoMember) {
 				problems = append(problems, fmt.Errorf("node %s may still run dropped messages that it has received: %w", node, err))
@@ -92,4 +97,17 @@ func (s *scan) releaseHeld(ctx context.Context) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+func countTooLate(answers map[string][]byte) (n int) {
+	for _, answer := range answers {
+		var held map[uint64]Held
+		_ = json.Unmarshal(answer, &held) // An invalid answer names no message.
+		for _, h := range held {
+			if h.TooLate {
+				n++
+			}
+		}
+	}
+	return n
 }

@@ -81,7 +81,8 @@ func (in *Inspector) DropAll(ctx context.Context, f Filter) (dropped int, err er
 		dropped += n
 		return true, err
 	})
-	return dropped, errors.Join(err, s.finishDrops(ctx))
+	err = errors.Join(err, s.finishDrops(ctx))
+	return max(dropped-s.tooLate, 0), err
 }
 
 // Get returns the message with a reference.
@@ -98,7 +99,7 @@ func (in *Inspector) Drop(ctx context.Context, ref string) error {
 		return err
 	}
 	n, err := s.drop(ctx, q, []Message{m})
-	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n == 0 {
+	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n <= s.tooLate {
 		return notQueued(ref)
 	}
 	return err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -56,6 +55,7 @@ type scan struct {
 
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
 	release     map[queueName][]uint64                // see releaseHeld
+	tooLate     int                                   // the dropped messages that a node had started
 	blockers    []Message                             // see dropBatch
 	withdrawing []*dispatchedQueue                    // see removeWithdrawn
 	undoing     []timedMessage                        // see expediteUndos
@@ -136,10 +136,7 @@ func (s *scan) listStored(ctx context.Context, stream wire.Stream, family wire.F
 		return nil, err
 	}
 	for subject := range info.State.Subjects {
-		_, part := s.Cluster.ParseSubject(subject)
-		if family == wire.Mailbox {
-			part, _, _ = strings.Cut(part, ".")
-		}
+		part := queueOf(s.Cluster, subject).part
 		if allows(only, part) && (family != wire.WorkQueue || s.filter.allowsKind(part)) && (queueName{family, part}).isValid() {
 			parts = append(parts, part)
 		}
@@ -154,7 +151,11 @@ func (s *scan) scanQueue(ctx context.Context, at position, visit func(queue, bat
 	if err != nil {
 		return false, err
 	}
-	for size := firstBatchSize; ; size = min(4*size, maxBatchSize) {
+	size := firstBatchSize
+	if s.filter.ID != "" && s.filter.Limit == 1 && at.seq > 0 { // The cursor probably points at the message.
+		size = 1
+	}
+	for ; ; size = min(max(4*size, firstBatchSize), maxBatchSize) {
 		begin := time.Now()
 		b, err := readWithRetries(ctx, q, at.seq, size)
 		if err != nil {

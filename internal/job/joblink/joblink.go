@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
@@ -21,10 +22,17 @@ type Origin struct {
 type Run interface {
 	// Origin describes the message.
 	Origin() Origin
+	// TakeRecord returns the entry of the job's record that was read along with those of other messages. It returns false
+	// if there is none, if it is no longer recent, and after the first call.
+	TakeRecord() (read.Message, bool)
 	// Yield offers the handler slot to the next message, because all that remains is to store an outcome. size is about how
 	// many bytes stay in memory until then, besides the message. If Yield returns true, the caller must not call the user's
 	// function again. The message is acknowledged only after its handler has returned in either case.
 	Yield(size int) bool
+	// Defer lets a handler that has yielded its slot return before its outcome is stored, and reports whether that is
+	// possible. If so, store is called after the handler has returned. The message stays in flight until store has led to
+	// one call of complete, with the handler's final error.
+	Defer(store func(complete func(error))) bool
 	// HasBacklog reports whether so many messages wait for a slot that throughput matters more than latency.
 	HasBacklog() bool
 	// IsKindPaused reports whether the kind has been paused since the message got its handler slot.
@@ -48,12 +56,14 @@ func RunOf(ctx context.Context) Run {
 
 type detached struct{}
 
-func (detached) Origin() Origin       { return Origin{} }
-func (detached) Yield(int) bool       { return false }
-func (detached) HasBacklog() bool     { return false }
-func (detached) IsKindPaused() bool   { return false }
-func (detached) ReportSkip()          {}
-func (detached) PauseTimeout() func() { return func() {} }
+func (detached) Origin() Origin                   { return Origin{} }
+func (detached) TakeRecord() (read.Message, bool) { return read.Message{}, false }
+func (detached) Defer(func(func(error))) bool     { return false }
+func (detached) Yield(int) bool                   { return false }
+func (detached) HasBacklog() bool                 { return false }
+func (detached) IsKindPaused() bool               { return false }
+func (detached) ReportSkip()                      {}
+func (detached) PauseTimeout() func()             { return func() {} }
 
 // maxWait limits one wait for NATS. It is long so that an outage does not repeat work whose result is not stored yet.
 const maxWait = 5 * time.Minute

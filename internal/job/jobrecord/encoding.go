@@ -55,7 +55,14 @@ func (r *Record) extractLife() error {
 }
 
 // Encode returns the stored form of a record.
-func Encode(record *Record) (_ []byte, err error) {
+func Encode(record *Record) ([]byte, error) {
+	if record.isPlain() {
+		return encodePlain(record)
+	}
+	return encodeAny(record)
+}
+
+func encodeAny(record *Record) (_ []byte, err error) {
 	if !record.Life.isEmpty() {
 		if record, err = record.withStoredLife(); err != nil {
 			return nil, err
@@ -84,6 +91,13 @@ func Encode(record *Record) (_ []byte, err error) {
 
 // Decode parses the stored form of a record. A deleted entry has no data, and yields the zero record.
 func Decode(data []byte) (r Record, err error) {
+	if decodePlain(data, &r) {
+		return r, nil
+	}
+	return decodeAny(data)
+}
+
+func decodeAny(data []byte) (r Record, err error) {
 	if len(data) == 0 {
 		return r, nil
 	}

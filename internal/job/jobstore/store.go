@@ -1,7 +1,7 @@
 // Package jobstore reads and writes the records of jobs, which are entries of a JetStream KV bucket. Every write is a
 // compare-and-swap on the revision, and [Store.Update] is the loop that applies the events of package jobrecord.
 //
-//   - store.go reads and writes entries.
+//   - store.go reads and writes entries, and bulk.go the records of a backlog or a batch.
 //   - pages.go stores the checkpoints that outgrow a record, and slots.go the values that are pushed to a job.
 //   - update.go applies events, and effects.go performs what follows from them.
 //   - reporter.go is for package routing, which decides the fate of messages that may be jobs.
@@ -44,6 +44,8 @@ const (
 	// addedHeaderBytes bounds the headers that the server adds when it republishes an entry or answers a direct get,
 	// without the names of the stream and the subject.
 	addedHeaderBytes = 200
+	// maxEnvelopeBytes is a generous bound for the subject and the headers of an entry.
+	maxEnvelopeBytes = 16 << 10
 )
 
 // ErrConflict means that an entry has changed since it was read.
@@ -75,6 +77,7 @@ type Store struct {
 	cfg    Config
 	js     jetstream.JetStream
 	stream string
+	clock  *clock.Clock
 
 	permits     flight.Limiter[struct{}]
 	sharedReads flight.Group[string, read.Message]
@@ -89,12 +92,13 @@ func New(cfg Config) *Store {
 		Space: jobspace.New(jobspace.Config{
 			NC: cfg.NC, Cluster: cfg.Cluster, Node: cfg.Node, Log: cfg.Log, NoProvision: cfg.NoProvision,
 		}),
-		cfg: cfg, js: js, stream: cfg.Cluster.Stream(wire.Jobs), permits: flight.Limiter[struct{}]{Max: maxRequests},
+		cfg: cfg, js: js, stream: cfg.Cluster.Stream(wire.Jobs), clock: clock.Of(cfg.NC),
+		permits: flight.Limiter[struct{}]{Max: maxRequests},
 	}
 }
 
 // Now returns the time that events are applied with.
-func (s *Store) Now() time.Time { return clock.Of(s.cfg.NC).FromLocal(testhook.Of(s.cfg.NC).Now()) }
+func (s *Store) Now() time.Time { return s.clock.FromLocal(testhook.Of(s.cfg.NC).Now()) }
 
 // Subject returns the subject of a job's record.
 func (s *Store) Subject(id string) string {
@@ -224,10 +228,7 @@ func (s *Store) encode(r *jobrecord.Record) ([]byte, error) {
 }
 
 func (s *Store) writeEncoded(ctx context.Context, r *jobrecord.Record, data []byte, ttl time.Duration) error {
-	written := func(uint64) {}
-	if s.cfg.BeginWrite != nil {
-		written = s.cfg.BeginWrite(r, s.Now())
-	}
+	written := s.beginWrite(r)
 	m := &nats.Msg{Subject: s.Subject(r.ID), Header: nats.Header{}, Data: data}
 	if err := s.WriteEntry(ctx, m, &r.Revision, ttl); err != nil {
 		return err
@@ -236,15 +237,31 @@ func (s *Store) writeEncoded(ctx context.Context, r *jobrecord.Record, data []by
 	return nil
 }
 
+func (s *Store) beginWrite(r *jobrecord.Record) (written func(revision uint64)) {
+	if s.cfg.BeginWrite == nil {
+		return func(uint64) {}
+	}
+	return s.cfg.BeginWrite(r, s.Now())
+}
+
+// prepareEntry makes m the replacement of the given revision of its entry.
+func (s *Store) prepareEntry(m *nats.Msg, revision uint64, ttl time.Duration) error {
+	m.Header.Set(jetstream.MsgIDHeader, rand.Text()[:msgIDLength]) // This deduplicates a retry after a lost reply.
+	m.Header.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(revision, 10))
+	m.Header.Set(jetstream.MsgTTLHeader, ttl.String())
+	// The server would accept such an entry, but a leaf node closes its connection over the copy.
+	limit := int(s.cfg.NC.MaxPayload()) - len(s.stream) - addedHeaderBytes
+	if limit > 0 && len(m.Data)+maxEnvelopeBytes > limit && m.Size() > limit { // Size has to encode the headers.
+		return s.explainWriteError(nats.ErrMaxPayload)
+	}
+	return nil
+}
+
 // WriteEntry replaces the given revision of an entry of the bucket with m, and advances revision. It returns the errors
 // of [Store.Write].
 func (s *Store) WriteEntry(ctx context.Context, m *nats.Msg, revision *uint64, ttl time.Duration) error {
-	m.Header.Set(jetstream.MsgIDHeader, rand.Text()[:msgIDLength]) // This deduplicates a retry after a lost reply.
-	m.Header.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(*revision, 10))
-	m.Header.Set(jetstream.MsgTTLHeader, ttl.String())
-	// The server would accept such an entry, but a leaf node closes its connection over the copy.
-	if limit := s.cfg.NC.MaxPayload(); limit > 0 && int64(m.Size()+len(s.stream)+addedHeaderBytes) > limit {
-		return s.explainWriteError(nats.ErrMaxPayload)
+	if err := s.prepareEntry(m, *revision, ttl); err != nil {
+		return err
 	}
 	ctx, cancel := WithTimeout(ctx)
 	defer cancel()

@@ -19,7 +19,7 @@ const (
 )
 
 // Grouper merges concurrent requests into groups. A request waits only while others are in flight, unless the queue
-// lingers. At most one group is in flight, and one of its callers sends it. The zero value is ready to use.
+// lingers. At most one group is in flight, on a goroutine of its own. The zero value is ready to use.
 type Grouper[In, Out any] struct {
 	mu         sync.Mutex
 	queue      []*GroupedRequest[In, Out]
@@ -39,21 +39,26 @@ type GroupPolicy struct {
 
 // GroupedRequest is one request of a group.
 type GroupedRequest[In, Out any] struct {
-	In    In
-	ready chan struct{} // closed once the caller may read the fields below
+	In In
 
-	group    []*GroupedRequest[In, Out] // the requests that this caller has to send, beginning with its own
+	ctx       context.Context
+	sendGroup GroupSender[In, Out]
+	release   func() // called once the caller may read the fields below
+	isAwaited bool   // whether the caller is in Send
+
 	Out      Out
 	Answered bool
 	Lost     error // why it is unknown whether a group has carried out the request
 }
 
+// GroupSender sends a group, sets the answers, and returns how long to send no further group. Many callers depend on it, so
+// its context is never canceled, and it needs a timeout.
+type GroupSender[In, Out any] func(context.Context, []*GroupedRequest[In, Out]) (pause time.Duration)
+
 // Send returns the answer that sendGroup has set for in, and otherwise the result of sendAlone, which gets the error that
-// sendGroup has set. sendGroup returns how long to send no further group. Other callers depend on it, so it is not
-// canceled with ctx, and needs a timeout.
+// sendGroup has set.
 func (g *Grouper[In, Out]) Send(
-	ctx context.Context, p GroupPolicy, in In, sendAlone func(lost error) (Out, error),
-	sendGroup func(context.Context, []*GroupedRequest[In, Out]) (pause time.Duration),
+	ctx context.Context, p GroupPolicy, in In, sendAlone func(lost error) (Out, error), sendGroup GroupSender[In, Out],
 ) (out Out, err error) {
 	patience := time.Duration(math.MaxInt64)
 	if deadline, ok := ctx.Deadline(); ok { // A group may take RequestTimeout, and must not overrun the deadline.
@@ -62,26 +67,34 @@ func (g *Grouper[In, Out]) Send(
 	if patience <= 0 || ctx.Err() != nil {
 		return sendAlone(nil)
 	}
-	r := &GroupedRequest[In, Out]{In: in, ready: make(chan struct{})}
+	ready := make(chan struct{})
+	r := &GroupedRequest[In, Out]{In: in, ctx: ctx, sendGroup: sendGroup, release: func() { close(ready) }, isAwaited: true}
 	g.update(p, func() { g.enqueue(p, r) })
-	if !awaitClose(ctx, r.ready, patience) {
+	if !awaitClose(ctx, ready, patience) {
 		switch {
 		case !g.withdraw(r):
-			<-r.ready // A write must not be sent after its caller has given up.
+			<-ready // A write must not be sent after its caller has given up.
 		case ctx.Err() != nil:
 			return out, outcome.Ended(ctx)
 		default:
 			return sendAlone(nil)
 		}
 	}
-	if r.group != nil {
-		g.finishGroup(p, r.group, sendGroup(context.WithoutCancel(ctx), r.group))
-	}
 	if r.Answered {
 		return r.Out, nil
 	}
 	defer g.update(p, func() { g.individual-- })
 	return sendAlone(r.Lost)
+}
+
+// Submit is Send for a caller that does not wait. It calls done exactly once, which must not block. If there is no
+// answer, it is up to the caller to send the request again.
+func (g *Grouper[In, Out]) Submit(
+	ctx context.Context, p GroupPolicy, in In, sendGroup GroupSender[In, Out], done func(out Out, answered bool),
+) {
+	r := &GroupedRequest[In, Out]{In: in, ctx: ctx, sendGroup: sendGroup}
+	r.release = func() { done(r.Out, r.Answered) }
+	g.update(p, func() { g.enqueue(p, r) })
 }
 
 // enqueue adds a request to the queue. The caller must hold the lock.
@@ -119,20 +132,38 @@ func awaitClose(ctx context.Context, c <-chan struct{}, timeout time.Duration) b
 // update applies change under the lock, and then dispatches the queued requests that can proceed.
 func (g *Grouper[In, Out]) update(p GroupPolicy, change func()) {
 	g.mu.Lock()
-	defer g.mu.Unlock()
-	if change(); g.sending || len(g.queue) == 0 || g.linger.holds(time.Now()) {
-		return
+	change()
+	alone := g.dispatchQueue(p)
+	g.mu.Unlock()
+	for _, r := range alone {
+		r.release()
+	}
+}
+
+// dispatchQueue starts the next group, or returns the requests that proceed without one. The caller must hold the lock.
+func (g *Grouper[In, Out]) dispatchQueue(p GroupPolicy) (alone []*GroupedRequest[In, Out]) {
+	if g.sending || len(g.queue) == 0 || g.linger.holds(time.Now()) {
+		return nil
 	}
 	switch off := time.Until(g.offUntil) > 0; {
 	case len(g.queue) >= p.MinSize && !off:
-		sender, size := g.queue[0], min(len(g.queue), maxGroupSize)
-		sender.group, g.queue, g.sending = g.queue[:size], slices.Clone(g.queue[size:]), true
-		close(sender.ready)
+		size := min(len(g.queue), maxGroupSize)
+		go g.runGroup(p, g.queue[:size])
+		g.queue = slices.Clone(g.queue[size:])
+		g.sending = true
 	case g.individual < p.Busy, off:
-		for _, r := range g.queue {
-			close(r.ready)
+		alone, g.queue = g.queue, nil
+		g.countIndividual(alone)
+	}
+	return alone
+}
+
+// countIndividual counts the requests that Send is about to send alone. The caller must hold the lock.
+func (g *Grouper[In, Out]) countIndividual(requests []*GroupedRequest[In, Out]) {
+	for _, r := range requests {
+		if r.isAwaited && !r.Answered {
+			g.individual++
 		}
-		g.individual, g.queue = g.individual+len(g.queue), nil
 	}
 }
 
@@ -147,16 +178,14 @@ func (g *Grouper[In, Out]) withdraw(r *GroupedRequest[In, Out]) bool {
 	return i >= 0
 }
 
-func (g *Grouper[In, Out]) finishGroup(p GroupPolicy, group []*GroupedRequest[In, Out], pause time.Duration) {
+func (g *Grouper[In, Out]) runGroup(p GroupPolicy, group []*GroupedRequest[In, Out]) {
+	pause := group[0].sendGroup(context.WithoutCancel(group[0].ctx), group)
 	g.update(p, func() {
-		g.sending, g.offUntil = false, time.Now().Add(pause)
-		for _, r := range group {
-			if !r.Answered {
-				g.individual++
-			}
-		}
+		g.sending = false
+		g.offUntil = time.Now().Add(pause)
+		g.countIndividual(group)
 	})
-	for _, r := range group[1:] {
-		close(r.ready)
+	for _, r := range group {
+		r.release()
 	}
 }

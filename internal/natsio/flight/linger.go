@@ -12,7 +12,7 @@ import (
 // request arrives.
 const (
 	lingerSize           = 256
-	lingerGap, maxLinger = 5 * time.Millisecond, 100 * time.Millisecond
+	lingerGap, maxLinger = 20 * time.Millisecond, 100 * time.Millisecond
 )
 
 type lingerKey struct{}

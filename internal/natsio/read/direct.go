@@ -25,6 +25,8 @@ const (
 	// minPatience is the least time that a direct get may take before it is hedged, and minLossyPatience the same while
 	// requests are known to get lost. The patience grows by patienceGrowth while nothing arrives.
 	minPatience, minLossyPatience, patienceGrowth = 20 * time.Millisecond, 500 * time.Microsecond, 4
+	// minBulkPatience is that of a MultiLast query, which is expensive to repeat and often waits for an atomic batch.
+	minBulkPatience = 200 * time.Millisecond
 
 	// maxMirrorAnswers limits how often a request is repeated because a mirror has answered. Three replicas of a mirror
 	// beside an unreplicated stream exhaust it in one read out of a hundred.
@@ -38,6 +40,9 @@ const (
 	unreachablePeriod = time.Second
 	disabledPeriod    = 10 * time.Second
 )
+
+// headerUpTo ends the answer to a MultiLast query.
+const headerUpTo = "Nats-UpTo-Sequence"
 
 // errNoReplica means that direct gets do not reach the stream. The leader can still be asked.
 var errNoReplica = errors.New("no replica of the stream answers direct gets")
@@ -128,17 +133,26 @@ func (r reader) askReplicas(ctx context.Context, queries ...Query) ([][]Message,
 	if len(queries) == 0 {
 		return nil, nil
 	}
+	answers, err := r.exchangeWithReplicas(ctx, queries...)
+	if err != nil {
+		return nil, err
+	}
+	found := make([][]Message, len(queries))
+	for i := range answers {
+		found[i] = answers[i].messages
+	}
+	return found, nil
+}
+
+// exchangeWithReplicas is askReplicas for at least one query, and returns all that is known about the answers.
+func (r reader) exchangeWithReplicas(ctx context.Context, queries ...Query) ([]directRequest, error) {
 	x := newExchange(r, queries)
 	defer x.unsubscribe()
 	if err := r.explainSilence(ctx, x.run, r.checkDirectGets); err != nil {
 		return nil, err
 	}
 	natsio.RecordReply(ctx)
-	found := make([][]Message, len(queries))
-	for i := range x.requests {
-		found[i] = x.requests[i].messages
-	}
-	return found, nil
+	return x.requests, nil
 }
 
 // exchange is the state of one call of askReplicas.
@@ -165,7 +179,8 @@ type exchange struct {
 type directRequest struct {
 	body     []byte
 	messages []Message
-	source   int // the attempt that supplies the messages, once there are any
+	source   int    // the attempt that supplies the messages, once there are any
+	applied  uint64 // the last sequence of that replica, for a MultiLast query
 	done     bool
 
 	mirrorAnswers, misses int // numbers of attempts
@@ -183,6 +198,9 @@ func newExchange(r reader, queries []Query) *exchange {
 		reader: r, inbox: r.nc.NewInbox() + ".", requests: make([]directRequest, len(queries)), outstanding: len(queries),
 		page: page, hedges: !isSingleServer(r.nc), lossy: now.Before(o.lossyUntil), mirrored: now.Before(o.mirroredUntil),
 		firstPatience: min(o.hedgeDelay(now, page), natsio.RequestTimeout), errorBefore: r.nc.LastError(),
+	}
+	if len(queries[0].MultiLast) > 0 && !x.lossy {
+		x.firstPatience = max(x.firstPatience, minBulkPatience)
 	}
 	x.replies = make(chan *nats.Msg, x.copies()*len(queries)*(queries[0].Batch+1))
 	for i, q := range queries {
@@ -419,6 +437,7 @@ func (x *exchange) continuePage(q *directRequest, m Message) error {
 	}
 	switch {
 	case m.Seq == 0: // The end of the batch, or malformed headers.
+		q.applied, _ = strconv.ParseUint(serverHeader(m.Header, headerUpTo), 10, 64)
 		x.finish(q)
 	case m.Before != last: // The connection moved to another server and part of the page was lost.
 		return fmt.Errorf("read stream %s: message %d follows %d", x.stream, m.Before, last)

@@ -6,19 +6,14 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/flight"
 )
 
-const (
-	busyReads, minGroupedReads = 2, 2
-	maxGroupReadBytes          = 1 << 20
-)
+const busyReads, minGroupedReads = 2, 2
 
 // GroupRead lets concurrent reads of the last messages of subjects in one stream share a direct get, which costs a
-// fraction of the CPU time of a request to the leader for each. It does so only on a single server, where no lagging
-// replica can answer. A result is never older than the call.
+// fraction of the CPU time of a request to the leader for each. It does so only on a single server, where [LastEach]
+// takes one round trip. A result is never older than the call.
 //
 // The zero value is ready to use.
 type GroupRead struct {
@@ -45,24 +40,13 @@ func (g *GroupRead) ReadLast(
 }
 
 func (g *GroupRead) readGroup(ctx context.Context, nc *nats.Conn, stream string, group []*groupedRead) error {
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
-	defer cancel()
-	if !access.MayPublish(ctx, nc, "$JS.API.DIRECT.GET."+stream) {
-		return natsio.ErrDenied
-	}
-	q := Query{MultiLast: make([]string, len(group)), Batch: len(group), MaxBytes: maxGroupReadBytes}
-	bySubject := make(map[string]*groupedRead, len(group))
+	subjects := make([]string, len(group))
 	for i, r := range group {
-		q.MultiLast[i], bySubject[r.In] = r.In, r
+		subjects[i] = r.In
 	}
-	found, err := readerOf(nc, stream).askReplicas(ctx, q)
-	if err != nil {
-		return err
+	found, err := LastEach(ctx, nc, stream, subjects)
+	for _, r := range group {
+		r.Out, r.Answered = found[r.In]
 	}
-	for _, m := range found[0] {
-		if r := bySubject[m.Subject]; r != nil {
-			r.Out, r.Answered = m, true
-		}
-	}
-	return nil
+	return err
 }

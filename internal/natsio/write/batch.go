@@ -55,11 +55,15 @@ func publishAtomicBatch(ctx context.Context, js jetstream.JetStream, ms []*nats.
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	batch := []string{rand.Text()}
-	var m *nats.Msg
+	position := []string{""}
+	m := &nats.Msg{Header: nats.Header{}} // Publishing copies the message, so one serves the whole batch.
 	for i, original := range ms {
-		m = &nats.Msg{Subject: original.Subject, Header: maps.Clone(original.Header), Data: original.Data}
+		m.Subject, m.Data = original.Subject, original.Data
+		clear(m.Header)
+		maps.Copy(m.Header, original.Header)
+		position[0] = strconv.Itoa(i + 1)
 		m.Header[headerBatchID] = batch
-		m.Header["Nats-Batch-Sequence"] = []string{strconv.Itoa(i + 1)}
+		m.Header["Nats-Batch-Sequence"] = position
 		if i == len(ms)-1 {
 			break
 		}

@@ -3,8 +3,9 @@ package write
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -20,6 +21,8 @@ const (
 	busyWrites = 16
 	// maxGroupedBytes is the size limit for a message in a group, because the server buffers a batch in memory.
 	maxGroupedBytes = 8 << 10
+	// maxPipelinedWrites limits the writes of a group that are in flight without an atomic batch.
+	maxPipelinedWrites = 128
 	// conflictPause limits the time that is wasted on batches while conflicts are frequent.
 	conflictPause = 100 * time.Millisecond
 	// oldestGroupingServer is known to sync a batch once. Version 2.14 syncs each of its messages.
@@ -28,18 +31,30 @@ const (
 	codeDuplicateInBatch jetstream.ErrorCode = 10201
 )
 
-// GroupCommit lets concurrent writes to one stream share a disk sync, by storing them in an atomic batch.
+// GroupCommit is the committer of one stream. It lets writes share a disk sync, by storing them in an atomic batch.
 //
-// A single server stages each batch in files of its own, which takes as long as about 20 synced writes. A batch is
-// therefore used only if sampleSize writes are waiting, and only if the server syncs every write. Clustered servers need
-// none, because concurrent writes share the syncs of the Raft log.
+// A single server stages each batch in files of its own, which takes as long as about 20 synced writes. It therefore gets a
+// batch only if sampleSize writes are waiting and it syncs every write. A replicated stream stages a batch in memory, and
+// replicates it in one round. Any other group is pipelined.
 //
 // A batch fails as a whole. Each of its writes is then repeated individually, and so gets its own outcome.
 //
 // The zero value is ready to use.
 type GroupCommit struct {
-	writes    flight.Grouper[*nats.Msg, uint64]
-	slowUntil time.Time // until when individual writes are known to be slow; used by the sender of a group only
+	writes  flight.Grouper[*nats.Msg, uint64]
+	verdict atomic.Pointer[verdict] // nil before the first one
+}
+
+// verdict is a finding whether the stream gains from atomic batches.
+type verdict struct {
+	isAtomic bool
+	expires  time.Time
+}
+
+// Attempt is the outcome of one attempt to store a message.
+type Attempt struct {
+	Seq  uint64 // 0 unless the message is known to be stored
+	Lost error  // why it is unknown whether the message is stored, or nil
 }
 
 type groupedWrite = flight.GroupedRequest[*nats.Msg, uint64]
@@ -52,36 +67,95 @@ type groupedWrite = flight.GroupedRequest[*nats.Msg, uint64]
 func (g *GroupCommit) Write(
 	ctx context.Context, js jetstream.JetStream, m *nats.Msg, publish func(lost error) (uint64, error),
 ) (uint64, error) {
-	if len(m.Data) > maxGroupedBytes || js.Conn().ConnectedClusterName() != "" {
+	if len(m.Data) > maxGroupedBytes {
 		return publish(nil)
 	}
-	policy := flight.GroupPolicy{Busy: busyWrites, MinSize: sampleSize, MayLinger: flight.AllowsLinger(ctx)}
-	return g.writes.Send(ctx, policy, m, publish,
-		func(ctx context.Context, group []*groupedWrite) time.Duration { return g.commit(ctx, js, group) })
+	return g.writes.Send(ctx, g.choosePolicy(js.Conn(), flight.AllowsLinger(ctx)), m, publish, g.newSender(js))
+}
+
+// Submit is Write for a message that may linger, and whose caller does not wait. It calls done exactly once, which must
+// not block. Unless a group is known to have stored m, the caller has to repeat it with Write.
+func (g *GroupCommit) Submit(ctx context.Context, js jetstream.JetStream, m *nats.Msg, done func(seq uint64, stored bool)) {
+	if len(m.Data) > maxGroupedBytes {
+		done(0, false)
+		return
+	}
+	g.writes.Submit(ctx, g.choosePolicy(js.Conn(), true), m, g.newSender(js), done)
+}
+
+// WriteAll makes one attempt to store up to 1,000 messages as a group of their own. The caller has to repeat individually
+// those that it has not stored, which include large ones, and all of a group that is too small to be worthwhile.
+func (g *GroupCommit) WriteAll(ctx context.Context, js jetstream.JetStream, ms []*nats.Msg) []Attempt {
+	all := make([]groupedWrite, len(ms))
+	var group []*groupedWrite
+	for i, m := range ms {
+		all[i].In = m
+		if len(m.Data) <= maxGroupedBytes {
+			group = append(group, &all[i])
+		}
+	}
+	if IsWorthGrouping(len(group)) && ctx.Err() == nil {
+		_ = g.commit(ctx, js, group) // The individual writes report the reason.
+	}
+	attempts := make([]Attempt, len(ms))
+	for i, w := range all {
+		attempts[i] = Attempt{Seq: w.Out, Lost: w.Lost}
+	}
+	return attempts
+}
+
+// IsWorthGrouping reports whether so many writes are cheaper as a group.
+func IsWorthGrouping(writes int) bool { return writes >= sampleSize }
+
+// choosePolicy lets an urgent write queue up behind others only where it would otherwise wait for their syncs. On a
+// cluster, concurrent writes share the syncs of the Raft log.
+func (g *GroupCommit) choosePolicy(nc *nats.Conn, mayLinger bool) flight.GroupPolicy {
+	p := flight.GroupPolicy{Busy: busyWrites, MinSize: sampleSize, MayLinger: mayLinger}
+	if isAtomic, known := g.recallVerdict(); known && !isAtomic || nc.ConnectedClusterName() != "" {
+		p.Busy = math.MaxInt
+	}
+	return p
+}
+
+func (g *GroupCommit) newSender(js jetstream.JetStream) flight.GroupSender[*nats.Msg, uint64] {
+	return func(ctx context.Context, group []*groupedWrite) time.Duration {
+		return pauseAfter(g.commit(ctx, js, group))
+	}
+}
+
+func (g *GroupCommit) recallVerdict() (isAtomic, known bool) {
+	if v := g.verdict.Load(); v != nil && time.Now().Before(v.expires) {
+		return v.isAtomic, true
+	}
+	return false, false
 }
 
 // commit makes one attempt to store a group. If it is unknown whether individual writes are slow, the first writes
 // serve as the sample.
-func (g *GroupCommit) commit(ctx context.Context, js jetstream.JetStream, group []*groupedWrite) (pause time.Duration) {
-	if slices.Compare(natsio.ParseVersion(js.Conn().ConnectedServerVersion()), natsio.ParseVersion(oldestGroupingServer)) < 0 {
-		return flight.VerdictLifetime
-	}
+func (g *GroupCommit) commit(ctx context.Context, js jetstream.JetStream, group []*groupedWrite) error {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
-	if start := time.Now(); start.After(g.slowUntil) {
-		if err := storeConcurrently(ctx, js, group[:sampleSize]); err != nil {
-			return pauseAfter(err)
+	start := time.Now()
+	isAtomic, known := g.recallVerdict()
+	if !known {
+		version := natsio.ParseVersion(js.Conn().ConnectedServerVersion())
+		isAtomic = slices.Compare(version, natsio.ParseVersion(oldestGroupingServer)) >= 0
+		if isAtomic && js.Conn().ConnectedClusterName() == "" {
+			if err := storeConcurrently(ctx, js, group[:sampleSize]); err != nil {
+				return err
+			}
+			isAtomic = time.Since(start) > sampleSize*slowWrite
+			group = group[sampleSize:]
 		}
-		if time.Since(start) <= sampleSize*slowWrite {
-			return flight.VerdictLifetime
-		}
-		g.slowUntil, group = start.Add(flight.VerdictLifetime), group[sampleSize:]
+		g.verdict.Store(&verdict{isAtomic, start.Add(flight.VerdictLifetime)})
 	}
-	// A batch that is cut off would count against the server's limit for 10 s, so none begins late.
-	if deadline, _ := ctx.Deadline(); len(group) < sampleSize || time.Until(deadline) < natsio.RequestTimeout/2 {
-		return 0
+	switch deadline, _ := ctx.Deadline(); {
+	case time.Until(deadline) < natsio.RequestTimeout/2:
+		return nil // A batch that is cut off would count against the server's limit for 10 s, so none begins late.
+	case isAtomic && len(group) >= sampleSize:
+		return storeAtomically(ctx, js, group)
 	}
-	return pauseAfter(storeAtomically(ctx, js, group))
+	return storeConcurrently(ctx, js, group)
 }
 
 // pauseAfter returns how long to write individually after a group has ended with err.
@@ -121,18 +195,16 @@ func storeConcurrently(ctx context.Context, js jetstream.JetStream, group []*gro
 		return err
 	}
 	errs := make([]error, len(group))
-	var requests sync.WaitGroup
-	for i, w := range group {
-		requests.Go(func() {
-			ack, err := js.PublishMsg(ctx, w.In, jetstream.WithRetryAttempts(0))
-			errs[i] = access.ExplainTimeout(js.Conn(), err, w.In.Subject)
-			w.Lost = unconfirmed(errs[i])
-			if err == nil && !ack.Duplicate { // The caller finds out about a duplicate with its own write.
-				w.Out, w.Answered = ack.Sequence, true
-			}
-		})
-	}
-	requests.Wait()
+	_ = flight.ForEach(maxPipelinedWrites, len(group), func(i int) error {
+		w := group[i]
+		ack, err := js.PublishMsg(ctx, w.In, jetstream.WithRetryAttempts(0))
+		errs[i] = access.ExplainTimeout(js.Conn(), err, w.In.Subject)
+		w.Lost = unconfirmed(errs[i])
+		if err == nil && !ack.Duplicate { // The caller finds out about a duplicate with its own write.
+			w.Out, w.Answered = ack.Sequence, true
+		}
+		return ctx.Err() // After a timeout, the remaining writes are not sent.
+	})
 	return errors.Join(errs...)
 }
 

@@ -31,7 +31,7 @@ func (s *Space) Write(ctx context.Context, size int, publish func() error) error
 	for begin := time.Now(); ; {
 		err := publish()
 		if err == nil {
-			s.countWrite(stored)
+			s.CountWrite(size)
 		}
 		if !natsio.IsFull(err) {
 			return err

@@ -136,6 +136,11 @@ func (s *Space) Admit(ctx context.Context, size int, isChild bool, create func(c
 	return create(context.WithValue(ctx, newJobKey{}, true))
 }
 
+// AdmitAll is Admit for count records that have size bytes in total. It admits all or none, and never as children.
+func (s *Space) AdmitAll(ctx context.Context, count, size int, create func(context.Context) error) error {
+	return s.Admit(ctx, size+(count-1)*entryOverhead, false, create)
+}
+
 func (s *Space) awaitAdmission(ctx context.Context, size int64, isChild bool) error {
 	begin := time.Now()
 	for fresh := false; ; fresh = true {
@@ -201,11 +206,11 @@ func (s *Space) probeBacklog(ctx context.Context, u usage) {
 	})
 }
 
-// countWrite wakes Maintain if a successful write calls for it.
-func (s *Space) countWrite(size int64) {
+// CountWrite records a stored entry whose body has size bytes, and wakes Maintain if necessary. [Space.Write] calls it.
+func (s *Space) CountWrite(size int) {
 	var due bool
 	s.update(func() {
-		s.ledger.written += size
+		s.ledger.written += int64(size) + entryOverhead
 		due = s.ledger.isOutdated(time.Now()) || s.ledger.usage.isTight()
 	})
 	if due {

@@ -26,7 +26,11 @@ var limitSources = map[string][]string{
 	"Deduplication window":            {inServer + "StreamDefaultDuplicatesWindow"},
 	"Send without a deadline":         {"internal/natsio:defaultRetryTimeout"},
 	"Handler slots per kind and node": {inHandler + "durableSlots"},
-	"Running messages per work queue": {inQueue + "maxWorkInFlight"},
+	"Prefetch per work queue and node": {
+		"routing/internal/queue:prefetchTime", "routing/internal/queue:maxPrefetch", "routing/internal/queue:maxPrefetchBytes",
+		"routing/internal/queue:maxShortRun",
+	},
+	"Running messages per work queue":                     {inQueue + "maxWorkInFlight"},
 	"Mailbox messages or broadcasts in progress per node": {inQueue + "mailSlots"},
 	"Buffered at-most-once messages per kind and node":    {inRequest + "maxQueuedCasts"},
 	"Broadcasts wait for a disconnected node": {

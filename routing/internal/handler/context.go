@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/job/joblink"
+	"github.com/catga/catga-go/internal/natsio/read"
 )
 
 // A job spends most of its time waiting for the write of its outcome, and a few slots never have enough such writes to
 // share a disk sync. A job therefore yields its slot when the user's function has returned. Its message stays in flight
-// until the handler returns too.
+// until the outcome is stored.
 
 const (
 	// yieldsPerSlot and maxYields bound the messages of a kind that are on a node without a slot. After a crash, they run
@@ -20,13 +21,16 @@ const (
 	maxYieldedBytes = 32 << 10
 	// minBacklog is the least number of writes that can share a sync.
 	minBacklog = 32
+	// recordGrace is how long a record that was read in advance stays usable on its way through the middleware.
+	recordGrace = 20 * time.Millisecond
 )
 
 // Yielder is the engine's side of a message whose handler may yield its slot.
 type Yielder interface {
 	// NoteYield is called at most once per run, after the slot was released and before the run is done. It must not block.
 	NoteYield()
-	// Backlog returns how many messages were waiting behind this one when it was delivered.
+	// Backlog returns how many messages were waiting behind this one when it was delivered. It returns 0 if
+	// none of them can start until an outcome is stored.
 	Backlog() uint64
 }
 
@@ -50,6 +54,7 @@ type runContext struct {
 	mu      sync.Mutex // A middleware can leave the rest of the handler running on another goroutine.
 	ended   bool
 	yielded time.Time
+	store   func(complete func(error)) // see Defer
 }
 
 func (s *runContext) Value(key any) any {
@@ -71,6 +76,29 @@ func (s *runContext) Yield(size int) bool {
 	s.runner.running[Work].Add(-1)
 	s.runner.ReleaseSlot(Work)
 	s.message.Yielder.NoteYield()
+	return true
+}
+
+// TakeRecord implements [joblink.Run].
+func (s *runContext) TakeRecord() (read.Message, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	record := s.message.Record
+	s.message.Record = nil
+	if record == nil || time.Since(s.message.Dispatched) > recordGrace {
+		return read.Message{}, false
+	}
+	return *record, true
+}
+
+// Defer implements [joblink.Run]. A tick with SkipIfBusy has to keep its lock until its outcome is stored.
+func (s *runContext) Defer(store func(complete func(error))) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended || s.yielded.IsZero() || s.store != nil || s.message.Skippable != "" {
+		return false
+	}
+	s.store = store
 	return true
 }
 

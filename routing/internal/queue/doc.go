@@ -4,7 +4,8 @@
 // connection fails.
 //
 //  1. A node pulls as many messages as it has free handler slots, and extends their ack deadlines every 3 seconds. A job
-//     frees its slot before its outcome is stored: see busySlots in puller.go.
+//     frees its slot before its outcome is stored: see freeSlots in workers.go. In a backlog of short handlers, the node
+//     also prefetches.
 //  2. If the handler succeeds, the node acknowledges the message. An ack removes nothing from the stream, so the nodes
 //     also purge acknowledged messages, about once a second, or less often if many kinds are busy.
 //  3. If the handler fails, the node schedules a retry: it stores a delayed copy in the stream LATER and then
@@ -21,7 +22,9 @@
 //   - How does a message become a dead letter? deadletter.go.
 //   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
 //     fire it, or is full? watchdog.go. What if the destination is full? blocked.go.
-//   - When does a node pull, acknowledge and extend deadlines? puller.go. How many messages does it request? window.go.
+//   - When does a node pull, acknowledge and extend deadlines? puller.go and extend.go. How many messages does it request? window.go.
+//   - When does it prefetch, and return the surplus? prefetch.go and pace.go. Where do those messages wait? workers.go.
+//   - How are the records of many jobs read together? records.go.
 //   - How is a handler started, and what happens when it returns? handle.go. For other engines: sink.go.
 //   - Which ClusterLimit applies to a work queue? limit.go.
 //   - What happens to a message that may crash its node? suspect.go.

@@ -137,10 +137,12 @@ func (p *puller) describeHeld(drop []uint64) map[uint64]queued.Held {
 			h.wait.cancel()
 		}
 	}
+	p.returnMessages(p.removeWaiting(func(m *message) bool { return m.wait != nil && m.wait.state.Load() == dropped })...)
 	held := make(map[uint64]queued.Held, len(p.inFlight))
 	for seq, h := range p.inFlight {
 		held[seq] = queued.Held{
 			Waiting:  h.awaitsSlot(),
+			TooLate:  h.wait != nil && h.wait.state.Load() == claimed && slices.Contains(drop, seq),
 			BackedUp: h.running && h.verdict == ack,
 		}
 	}

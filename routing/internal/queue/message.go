@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -17,6 +18,8 @@ type inFlightMessage struct {
 	running bool
 	settled bool // whether a final verdict has been published
 	backup  backup
+	// extendFrom is when the message needs its early extension, or zero.
+	extendFrom time.Time
 }
 
 // message is a delivered message, as a worker sees it.
@@ -26,9 +29,18 @@ type message struct {
 	// admitted is set once the message waits for a slot or runs, from when on it may be backed up.
 	admitted atomic.Bool
 	turn     *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
-	wait     *slotWait     // set together with turn, and if mayWaitOnNode
+	wait     *slotWait     // set together with turn, if mayWaitOnNode, and if it waits for a slot or its record in the run queue
 	// hasYielded is set before finish if a run has yielded its slot. The event loop reads it only with the result.
 	hasYielded bool
+	// isPrefetched says that the message has arrived without a free slot.
+	isPrefetched bool
+
+	// The lock of the run queue guards these fields until the message has started.
+	awaitsRecord bool
+	record       *read.Message // that of its job, if the puller has read it
+	recordRead   time.Time
+	readySince   time.Time // since when the message lacks only a slot
+	started      time.Time // when a worker took it; zero if none has
 }
 
 // crashes returns the number of earlier deliveries of m that ended without a result.
@@ -41,12 +53,23 @@ func (m *message) mayYield() bool { return m.puller.maxYields > 0 && m.crashes()
 // NoteYield implements [handler.Yielder].
 func (m *message) NoteYield() {
 	m.hasYielded = true
-	m.puller.yielded.Add(1)
+	m.puller.updateRunQueue(func(q *runQueue) {
+		q.yielded++
+		q.pace.endRun(time.Now())
+	})
 	m.puller.signalSlotsChanged()
 }
 
 // Backlog implements [handler.Yielder].
-func (m *message) Backlog() uint64 { return m.Behind }
+func (m *message) Backlog() uint64 {
+	p := m.puller
+	p.runs.mu.Lock()
+	defer p.runs.mu.Unlock()
+	if p.runs.yielded >= p.maxYields+p.slots {
+		return 0
+	}
+	return m.Behind
+}
 
 // finish reports the verdict for m to the puller. It must be called exactly once, when processing is over.
 func (m *message) finish(a ackVerdict) {
@@ -55,6 +78,12 @@ func (m *message) finish(a ackVerdict) {
 	}
 	if m.wait != nil {
 		m.wait.cancel()
+	}
+	if !m.started.IsZero() && !m.hasYielded { // A message that has yielded is counted until the event loop has its result.
+		m.puller.updateRunQueue(func(q *runQueue) {
+			q.started--
+			q.pace.endRun(time.Now())
+		})
 	}
 	m.puller.results <- result{m.Seq, a}
 }

@@ -8,7 +8,8 @@ import (
 
 // pullWindow tracks a puller's outstanding pull requests. It has no clock of its own: callers pass the time.
 type pullWindow struct {
-	slots       int    // the limit of in-flight messages
+	slots       int    // how many messages the puller wants to hold
+	promised    int    // the highest value of slots for which a request may still be pending
 	inbox       string // the prefix of all reply subjects
 	prefix      string // the prefix of the reply subjects of requests that are not abandoned
 	requests    int    // a counter that makes reply subjects unique
@@ -30,6 +31,10 @@ func (w *pullWindow) nextBatchSize(busy int) int {
 // addRequest records a request for n messages and returns its reply subject. Each request gets its own, because the
 // server sends only one status for requests that share a subject and expire together.
 func (w *pullWindow) addRequest(n int, now time.Time) (reply string) {
+	if w.outstanding == 0 {
+		w.promised = 0
+	}
+	w.promised = max(w.promised, w.slots)
 	w.outstanding, w.lastRequest = w.outstanding+n, now
 	w.requests++
 	return w.prefix + strconv.Itoa(w.requests)

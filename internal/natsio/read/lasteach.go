@@ -1,0 +1,74 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+)
+
+const (
+	// MaxLastEach is how many subjects [LastEach] reads at a time.
+	MaxLastEach      = 500
+	maxLastEachBytes = 4 << 20
+	// maxLaggingAnswers is how many outdated answers LastEach tolerates, with a backoff that begins at lagBackoff.
+	maxLaggingAnswers, lagBackoff = 5, time.Millisecond
+)
+
+// ErrLagging means that the replicas that have answered were behind their leader.
+var ErrLagging = errors.New("the replica is behind its leader")
+
+// LastEach returns the last messages of subjects with one direct get, waiting at most RequestTimeout. No message is older
+// than the call. A subject that the result omits proves nothing, and has to be read with [Get].
+//
+// On a cluster, any replica may answer. As in Raft's ReadIndex, LastEach asks the leader that holds the lease for its last
+// sequence, and accepts only an answer from a replica that has applied as much.
+func LastEach(ctx context.Context, nc *nats.Conn, stream string, subjects []string) (map[string]Message, error) {
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	r := readerOf(nc, stream)
+	if !access.MayPublish(ctx, nc, r.directSubject()) {
+		return nil, natsio.ErrDenied
+	}
+	committed, err := r.readCommitted(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for attempt := range maxLaggingAnswers {
+		answers, err := r.exchangeWithReplicas(ctx, Query{MultiLast: subjects, Batch: len(subjects), MaxBytes: maxLastEachBytes})
+		if err != nil {
+			return nil, err
+		}
+		if answers[0].applied >= committed {
+			found := make(map[string]Message, len(subjects))
+			for _, m := range answers[0].messages {
+				found[m.Subject] = m
+			}
+			return found, nil
+		}
+		if !natsio.Sleep(ctx, lagBackoff<<attempt) {
+			break
+		}
+	}
+	return nil, fmt.Errorf("read stream %s: %w", stream, ErrLagging)
+}
+
+// readCommitted returns the sequence that a replica needs in order to have every acknowledged write, or 0 if none can lag.
+func (r reader) readCommitted(ctx context.Context) (uint64, error) {
+	if isSingleServer(r.nc) {
+		return 0, nil
+	}
+	if !access.Allows(ctx, r.nc, r.infoSubject()) {
+		return 0, natsio.ErrDenied
+	}
+	info, err := r.readInfo(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return info.State.LastSeq, nil
+}

@@ -1,0 +1,92 @@
+package queue
+
+import (
+	"slices"
+	"time"
+)
+
+// With short handlers, a slot would spend most of its time waiting for a pull. In a backlog, a puller therefore prefetches:
+// it pulls more messages than it has slots for, and keeps the surplus in its run queue. pace.go decides how many.
+
+const (
+	// maxHoldTime is how long a prefetched message may wait for a slot. The surplus is returned at the next tick after that.
+	maxHoldTime = 300 * time.Millisecond
+	// redeliveryPause is how long nothing is prefetched after a redelivery, which means a crash or a returned surplus.
+	redeliveryPause = time.Second
+	// maxPrefetchedCrashes keeps a message from becoming a suspect through crashes in which it has only waited.
+	maxPrefetchedCrashes = 1
+)
+
+// prefetchState is what the event loop knows about prefetching.
+type prefetchState struct {
+	backlog     uint64 // behind the latest delivery
+	size        int    // the largest recent body, which decays with each delivery
+	pausedUntil time.Time
+}
+
+// isUnlimited reports whether only the node's slots limit the kind. That excludes lanes, shared and cluster-wide limits,
+// a single slot, and every consumer that is not a work queue.
+func (c *consumer) isUnlimited() bool {
+	return c.maxYields > 0 && c.runner.Limit().IsZero() && c.q.Limit(c.runner.Name).IsZero()
+}
+
+// chooseCapacity returns how many messages the node should hold now, apart from those that have yielded their slots. It is
+// the only place that decides how much is pulled: less than the slots under a shared limit, and more in a backlog.
+func (p *puller) chooseCapacity() int {
+	if p.demand != nil {
+		return min(p.slots, p.demand())
+	}
+	if p.prefetch.backlog == 0 || !p.isUnlimited() || time.Now().Before(p.prefetch.pausedUntil) {
+		return p.slots
+	}
+	p.runs.mu.Lock()
+	defer p.runs.mu.Unlock()
+	return min(p.slots+p.runs.pace.choosePrefetch(time.Now(), p.prefetch.backlog, p.prefetch.size), p.maxCapacity())
+}
+
+// maxCapacity bounds chooseCapacity. A kind with very many slots needs no prefetching.
+func (c *consumer) maxCapacity() int {
+	if c.maxYields == 0 {
+		return c.slots
+	}
+	return max(c.slots, maxPrefetch)
+}
+
+// noteDelivery learns from a message that has arrived.
+func (s *prefetchState) noteDelivery(m *message) {
+	s.backlog = m.Behind
+	s.size = max(len(m.Data), s.size-s.size/minPrefetch)
+	if m.crashes() > 0 {
+		s.pausedUntil = time.Now().Add(redeliveryPause)
+	}
+}
+
+// returnStalled returns the prefetched messages if one of them has waited too long. During a cluster-wide pause they stay,
+// because no other node could run them, and an operator can list and drop them here.
+func (p *puller) returnStalled() {
+	var isStalled bool
+	p.updateRunQueue(func(q *runQueue) {
+		isStalled = slices.ContainsFunc(q.waiting, func(m *message) bool {
+			return m.isPrefetched && !m.readySince.IsZero() && time.Since(m.readySince) > maxHoldTime
+		})
+	})
+	if isStalled && !p.q.IsPaused(p.runner.Name) {
+		p.returnPrefetched()
+	}
+}
+
+// returnPrefetched hands the prefetched messages that have not started to other nodes.
+func (p *puller) returnPrefetched() {
+	if p.window.outstanding > 0 {
+		p.stopPulling() // Otherwise this node would receive them again.
+	}
+	p.prefetch.pausedUntil = time.Now().Add(redeliveryPause)
+	p.returnMessages(p.removeWaiting(func(m *message) bool { return m.isPrefetched })...)
+}
+
+// returnMessages finishes messages that are not in the run queue without running them.
+func (p *puller) returnMessages(ms ...*message) {
+	for _, m := range ms {
+		go func() { m.finish(p.q.returnUnstarted(m)) }()
+	}
+}
