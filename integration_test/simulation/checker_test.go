@@ -24,7 +24,7 @@ type rule struct {
 func listRules() []rule {
 	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules,
 		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, replicaRules,
-		membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules)
+		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules)
 }
 
 // checker applies the rules to a history.

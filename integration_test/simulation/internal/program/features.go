@@ -63,6 +63,7 @@ func listChances() map[string]int {
 		useLatency:          75,
 		useExpiry:           25,
 		useSeveral:          75,
+		useBacklog:          12,
 		useBatches:          20,
 		useOutcomes:         20,
 		useMixed:            30,

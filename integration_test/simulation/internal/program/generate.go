@@ -36,6 +36,7 @@ func Generate(seed uint64, features Features) Program {
 		g.addPushes()
 		g.addCancellation(op)
 	}
+	g.addBacklog()
 	g.addWorld()
 	g.addCore()
 	g.addRepairs()

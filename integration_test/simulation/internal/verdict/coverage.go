@@ -19,6 +19,7 @@ func ListProofs() []Proof {
 		{"A crash uses up no attempt", "crash-uses-attempt", "crash-is-failure"},
 		{"own wait for NATS", "dead-without-cause", "wait-uses-timeout"},
 		{"A message is not redelivered", "runs-twice-at-once", "deadline-not-extended"},
+		{"If handlers turn slow", "held-beside-idle-node", "surplus-kept"},
 		{"A poison message becomes", "poison-takes-neighbor", "no-quarantine"},
 		{"`Leave` waits for running handlers", "leave-interrupts", "leave-skips-drain"},
 		{"fails no call", "call-fails", "leave-drops-calls"},
