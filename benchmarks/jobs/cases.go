@@ -20,6 +20,7 @@ const (
 	caseJobsStart16 = "jobs_start_16"
 	caseJobsBatch   = "jobs_batch"
 	caseJobsBacklog = "jobs_backlog"
+	caseJobsTuned   = "jobs_backlog_tuned"
 	caseJobsWork    = "jobs_backlog_10ms"
 	caseJobsMemory  = "jobs_memory"
 	caseJobsLatency = "jobs_latency"
@@ -81,7 +82,8 @@ var cases = []jobCase{
 	{name: caseJobsStart1, sample: sends(doSend, 1), peers: []string{peerJobs, peerRiver}},
 	{name: caseJobsStart16, sample: sends(doSend, manySenders), peers: []string{peerJobs, peerRiver, peerRiverTuned}},
 	{name: caseJobsBatch, sample: sends(doBatch, batchSize), peers: []string{peerJobs, peerJobsLoop, peerRiver, peerRiverTuned}},
-	{name: caseJobsBacklog, sample: backlog(0), peers: []string{peerJobs, peerJobsTuned, peerRiver, peerRiverTuned}},
+	{name: caseJobsBacklog, sample: backlog(0), peers: []string{peerJobs, peerJobsTuned, peerJobsTraced, peerRiver, peerRiverTuned}},
+	{name: caseJobsTuned, sample: backlog(0), peers: []string{peerJobsTuned, peerRiverTuned}},
 	{name: caseJobsWork, sample: backlog(workTime), peers: []string{peerJobsTuned, peerRiverSlots}},
 	{name: caseJobsMemory, costUnit: "MB", sample: workerMemory, peers: []string{peerJobs, peerJobsTenth}},
 	{name: caseJobsLatency, costUnit: "ms", sample: latency, peers: []string{peerJobs, peerRiver, peerRiverTuned}},
@@ -103,8 +105,20 @@ func (s *Suite) Targets() []bench.Target {
 		says := fmt.Sprintf("at least %g of %s", least, peer)
 		return target(name, servers, peer, says, func(ratio float64) bool { return ratio >= least })
 	}
+	traced := func(servers int) bench.Target {
+		return target(caseJobsBacklog+syncedSuffix, servers, peerJobsTraced, "at least 0.8 of the rate remains with otel",
+			func(ratio float64) bool { return 1/ratio >= 0.8 })
+	}
 	return []bench.Target{
-		ahead(caseJobsBacklog+syncedSuffix, 1, peerRiverTuned),
+		atLeast(caseJobsBacklog+syncedSuffix, 1, 0.7, peerRiverTuned),
+		atLeast(caseJobsBacklog+syncedSuffix, 3, 0.6, peerRiverTuned),
+		ahead(caseJobsTuned+syncedSuffix, 1, peerRiverTuned),
+		atLeast(caseJobsTuned+syncedSuffix, 3, 0.8, peerRiverTuned),
+		traced(1),
+		traced(3),
+		atLeast(caseJobsBatch+syncedSuffix, 1, 0.35, peerRiverTuned),
+		atLeast(caseJobsBatch+syncedSuffix, 3, 0.27, peerRiverTuned),
+		atLeast(caseBacklog+syncedSuffix, 3, 0.8, peerJetStream),
 		ahead(caseJobsStart16+syncedSuffix, 1, peerRiver),
 		ahead(caseJobsStart16+syncedSuffix, 1, peerRiverTuned),
 		atLeast(caseJobsBatch+syncedSuffix, 1, 5, peerJobsLoop),

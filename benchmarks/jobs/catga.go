@@ -27,13 +27,15 @@ const (
 type messageQueue struct {
 	jobStream
 	url  string
+	cfg  cluster.Config
 	nc   *nats.Conn
 	node *cluster.Node // used only for sending
 	opts []cluster.HandleOption
 }
 
-func connectCatga(ctx context.Context, url string, opts ...cluster.HandleOption) (*messageQueue, error) {
-	q := &messageQueue{url: url, opts: opts, jobStream: jobStream{stream: workStream, consumer: "w:" + Job{}.Kind()}}
+func connectCatga(ctx context.Context, url string, cfg cluster.Config, opts ...cluster.HandleOption) (*messageQueue, error) {
+	cfg.Cluster = clusterName
+	q := &messageQueue{url: url, cfg: cfg, opts: opts, jobStream: jobStream{stream: workStream, consumer: "w:" + Job{}.Kind()}}
 	var err error
 	if q.nc, q.node, err = q.join(ctx, func(*cluster.Node) {}); err != nil {
 		return nil, err
@@ -43,7 +45,9 @@ func connectCatga(ctx context.Context, url string, opts ...cluster.HandleOption)
 }
 
 func openMessages(opts ...cluster.HandleOption) func(context.Context, endpoint) (queue, error) {
-	return func(ctx context.Context, at endpoint) (queue, error) { return connectCatga(ctx, at.URL, opts...) }
+	return func(ctx context.Context, at endpoint) (queue, error) {
+		return connectCatga(ctx, at.URL, cluster.Config{}, opts...)
+	}
 }
 
 // startCatga starts NATS and runs one job, so that the consumer and the bucket exist.
@@ -85,7 +89,7 @@ func (q *messageQueue) join(ctx context.Context, register func(*cluster.Node)) (
 	if err != nil {
 		return nil, nil, err
 	}
-	n, err := cluster.New(nc, cluster.Config{Cluster: clusterName})
+	n, err := cluster.New(nc, q.cfg)
 	if err != nil {
 		nc.Close()
 		return nil, nil, err
@@ -142,7 +146,7 @@ type keyedQueue struct {
 }
 
 func openKeyed(ctx context.Context, at endpoint) (queue, error) {
-	q, err := connectCatga(ctx, at.URL)
+	q, err := connectCatga(ctx, at.URL, cluster.Config{})
 	return &keyedQueue{messageQueue: q}, err
 }
 
@@ -172,7 +176,7 @@ type receipt struct {
 
 func openJobs(opts ...cluster.HandleOption) func(context.Context, endpoint) (queue, error) {
 	return func(ctx context.Context, at endpoint) (queue, error) {
-		q, err := connectCatga(ctx, at.URL, opts...)
+		q, err := connectCatga(ctx, at.URL, cluster.Config{}, opts...)
 		return &jobQueue{messageQueue: q}, err
 	}
 }

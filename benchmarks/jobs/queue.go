@@ -71,6 +71,7 @@ const (
 	peerKeyed          = "keyed messages"
 	peerJobs           = "jobs"
 	peerJobsTuned      = "jobs tuned"
+	peerJobsTraced     = "jobs with otel"
 	peerJobsLoop       = "jobs in a loop"
 	peerJobsTenth      = "a tenth of the jobs"
 	peerJetStream      = "jetstream"
@@ -89,6 +90,7 @@ var peers = map[string]peer{
 	peerKeyed:          {serverCatga, openKeyed},
 	peerJobs:           {serverCatga, openJobs()},
 	peerJobsTuned:      {serverCatga, openJobs(cluster.Concurrency(tunedSlots))},
+	peerJobsTraced:     {serverCatga, openTracedJobs},
 	peerJobsLoop:       {serverCatga, openJobsLoop},
 	peerJobsTenth:      {serverCatga, openJobs()},
 	peerJetStream:      {serverNATS, openJetStream(false)},

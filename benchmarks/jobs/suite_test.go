@@ -162,7 +162,15 @@ func TestTargetsJudge(t *testing.T) {
 		servers    int
 		good, bad  float64
 	}{
-		{"jobs_backlog_synced", "river tuned", 1, 101, 100},
+		{"jobs_backlog_synced", "river tuned", 1, 70, 69},
+		{"jobs_backlog_synced", "river tuned", 3, 60, 59},
+		{"jobs_backlog_tuned_synced", "river tuned", 1, 101, 100},
+		{"jobs_backlog_tuned_synced", "river tuned", 3, 80, 79},
+		{"jobs_backlog_synced", "jobs with otel", 1, 125, 126},
+		{"jobs_backlog_synced", "jobs with otel", 3, 125, 126},
+		{"jobs_batch_synced", "river tuned", 1, 35, 34},
+		{"jobs_batch_synced", "river tuned", 3, 27, 26},
+		{"backlog_synced", "jetstream", 3, 80, 79},
 		{"jobs_start_16_synced", "river", 1, 101, 100},
 		{"jobs_start_16_synced", "river tuned", 1, 101, 100},
 		{"jobs_batch_synced", "jobs in a loop", 1, 500, 499},

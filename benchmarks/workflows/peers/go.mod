@@ -44,4 +44,5 @@ require (
 replace (
 	github.com/catga/catga-go => ../../..
 	github.com/catga/catga-go/benchmarks => ../..
+	github.com/catga/catga-go/otel => ../../../otel
 )
