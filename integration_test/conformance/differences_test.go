@@ -27,6 +27,7 @@ var differences = []difference{
 	{"cluster limit", "To All JobTo", "ran concurrently", unlimited},
 	{"conflicting limits", "To All JobTo", "ran concurrently", unlimited},
 	{"limits and crash", "To All JobTo", "ran concurrently", unlimited},
+	{"full shared limit", "To JobTo", "not handled", pinned},
 	{"rate limit", "To All JobTo", "apart", unlimited},
 	{"list and drop", "All", "the queued messages are []", "all nodes share one copy of a broadcast"},
 	{"dead letter by an operator", "All", "not queued", "all nodes share one copy of a broadcast"},

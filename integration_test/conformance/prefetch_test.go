@@ -137,13 +137,25 @@ func TestPrefetchedMessagesReachAnIdleNode(t *testing.T) {
 	})
 }
 
+func TestPrefetchedMessagesStayQueuedBehindHandlersThatHang(t *testing.T) {
+	testPrefetched(t, func(t *testing.T, b *stalledBacklog) {
+		for _, isHeld := range []bool{true, false} {
+			pass(6 * time.Second)
+			queued, err := b.client().Queued().Count(b.ctx, cluster.QueuedFilter{Kind: b.path.kind})
+			if held := b.countDelivered(b.path); queued != len(b.listUnstarted()) || held > backlogSlots != isHeld || err != nil {
+				t.Errorf("%d messages are queued, and the worker has %d (%v)", queued, held, err)
+			}
+		}
+	})
+}
+
 func TestLeaveHandsPrefetchedMessagesOver(t *testing.T) {
 	testPrefetched(t, func(_ *testing.T, b *stalledBacklog) {
 		unstarted := b.listUnstarted()
 		left := make(chan error, 1)
 		go func() { left <- b.worker.Leave(b.ctx) }()
 		b.start(second, b.path, succeed)
-		b.expectFirstAttempts(500*time.Millisecond, unstarted) // The only worker of a kind begins with a release.
+		b.expectFirstAttempts(100*time.Millisecond, unstarted)
 		close(b.release)
 		b.must(<-left)
 		b.expectFirstAttempts(time.Second, b.names)

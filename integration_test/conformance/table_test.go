@@ -46,6 +46,7 @@ var behaviors = []behavior{
 	{name: "expiry and pause", checkAll: checkPausedExpiry},
 	{name: "cluster limit", check: checkClusterLimit},
 	{name: "conflicting limits", check: checkConflictingLimits},
+	{name: "full shared limit", check: checkFullPool},
 	{name: "rate limit", check: checkRateLimit},
 	{name: "limits and crash", check: checkLimitsAfterCrash},
 	{name: "bypassed limit", check: checkBypassedLimit},

@@ -150,6 +150,8 @@ func (g *GroupCommit) commit(ctx context.Context, js jetstream.JetStream, group 
 		g.verdict.Store(&verdict{isAtomic, start.Add(flight.VerdictLifetime)})
 	}
 	switch deadline, _ := ctx.Deadline(); {
+	case len(group) == 0:
+		return nil
 	case time.Until(deadline) < natsio.RequestTimeout/2:
 		return nil // A batch that is cut off would count against the server's limit for 10 s, so none begins late.
 	case isAtomic && len(group) >= sampleSize:

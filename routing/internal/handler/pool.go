@@ -45,6 +45,13 @@ func NewPool(size int) *Pool { return &Pool{size: size, free: size} }
 // Size returns the number of slots.
 func (p *Pool) Size() int { return p.size }
 
+// IsFull reports whether no slot is free.
+func (p *Pool) IsFull() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.free == 0
+}
+
 // addKind returns the claims of another kind. They are nil if p is.
 func (p *Pool) addKind() (claims [numSources]*claim) {
 	if p == nil {
@@ -116,11 +123,14 @@ func (c *claim) release() {
 }
 
 // demand returns how many messages of the claim its node should hold: those that run, and the kind's part of the free
-// slots. Without a free slot, one message waits, so that the claim competes for the next one.
-func (c *claim) demand() int {
+// slots. Without a free slot, one message may wait, so that the claim competes for the next one.
+func (c *claim) demand(mayWait bool) int {
 	p := c.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.free == 0 && !mayWait {
+		return c.running
+	}
 	kinds := len(p.claims) / int(numSources)
 	return c.running + max(p.free/kinds, 1)
 }

@@ -114,8 +114,8 @@ func (r *Runner) AcquirePulledSlot(ctx context.Context) bool {
 }
 
 // PoolDemand returns how many messages from the work queue the node should hold for a kind with a Pool, including those
-// that run. Any more would wait here while other nodes could run them.
-func (r *Runner) PoolDemand() int { return r.claims[Work].demand() }
+// that run. Any more would wait here while other nodes could run them. With mayWait, one does wait if the Pool is full.
+func (r *Runner) PoolDemand(mayWait bool) int { return r.claims[Work].demand(mayWait) }
 
 // tryOwnSlot is TryAcquireSlot without regard to the Pool.
 func (r *Runner) tryOwnSlot(s Source) bool {

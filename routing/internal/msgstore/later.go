@@ -183,6 +183,11 @@ func (s *Store) Forward(ctx context.Context, e *Entry, destination string) error
 	return s.putGrouped(ctx, e.newCopy(s.Subject(destination), id))
 }
 
+// Requeue stores a copy of the in-flight message e at the end of its queue, without counting this delivery.
+func (s *Store) Requeue(ctx context.Context, e *Entry) error {
+	return s.putGrouped(ctx, e.newCopy(e.Subject, s.UniqueName(e), HeaderDeliveries, strconv.Itoa(e.Deliveries-1)))
+}
+
 // Move stores a copy of e for another target. Moving the same message twice returns outcome.ErrDuplicate.
 func (s *Store) Move(ctx context.Context, e *Entry, to Target) error {
 	return s.putCopy(ctx, e.newCopy(s.names.Absolute(to.Destination(e.Kind)), s.UniqueName(e)))

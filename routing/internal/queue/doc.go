@@ -23,7 +23,8 @@
 //   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
 //     fire it, or is full? watchdog.go. What if the destination is full? blocked.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go and extend.go. How many messages does it request? window.go.
-//   - When does it prefetch, and return the surplus? prefetch.go and pace.go. Where do those messages wait? workers.go.
+//   - When does it prefetch? prefetch.go and pace.go. Where do those messages wait? workers.go.
+//   - When does a message that waits for a slot move to another node? handover.go.
 //   - How are the records of many jobs read together? records.go.
 //   - How is a handler started, and what happens when it returns? handle.go. For other engines: sink.go.
 //   - Which ClusterLimit applies to a work queue? limit.go.

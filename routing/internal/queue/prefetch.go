@@ -1,17 +1,15 @@
 package queue
 
 import (
-	"slices"
 	"time"
 )
 
 // With short handlers, a slot would spend most of its time waiting for a pull. In a backlog, a puller therefore prefetches:
-// it pulls more messages than it has slots for, and keeps the surplus in its run queue. pace.go decides how many.
+// it pulls more messages than it has slots for, and keeps the surplus in its run queue. pace.go decides how many, and
+// handover.go when they go to another node.
 
 const (
-	// maxHoldTime is how long a prefetched message may wait for a slot. The surplus is returned at the next tick after that.
-	maxHoldTime = 300 * time.Millisecond
-	// redeliveryPause is how long nothing is prefetched after a redelivery, which means a crash or a returned surplus.
+	// redeliveryPause is how long nothing is prefetched after a redelivery, which usually means a crash.
 	redeliveryPause = time.Second
 	// maxPrefetchedCrashes keeps a message from becoming a suspect through crashes in which it has only waited.
 	maxPrefetchedCrashes = 1
@@ -34,7 +32,7 @@ func (c *consumer) isUnlimited() bool {
 // the only place that decides how much is pulled: less than the slots under a shared limit, and more in a backlog.
 func (p *puller) chooseCapacity() int {
 	if p.demand != nil {
-		return min(p.slots, p.demand())
+		return min(p.slots, p.demand(!time.Now().Before(p.handover.yieldUntil)))
 	}
 	if p.prefetch.backlog == 0 || !p.isUnlimited() || time.Now().Before(p.prefetch.pausedUntil) {
 		return p.slots
@@ -58,35 +56,5 @@ func (s *prefetchState) noteDelivery(m *message) {
 	s.size = max(len(m.Data), s.size-s.size/minPrefetch)
 	if m.crashes() > 0 {
 		s.pausedUntil = time.Now().Add(redeliveryPause)
-	}
-}
-
-// returnStalled returns the prefetched messages if one of them has waited too long. During a cluster-wide pause they stay,
-// because no other node could run them, and an operator can list and drop them here.
-func (p *puller) returnStalled() {
-	var isStalled bool
-	p.updateRunQueue(func(q *runQueue) {
-		isStalled = slices.ContainsFunc(q.waiting, func(m *message) bool {
-			return m.isPrefetched && !m.readySince.IsZero() && time.Since(m.readySince) > maxHoldTime
-		})
-	})
-	if isStalled && !p.q.IsPaused(p.runner.Name) {
-		p.returnPrefetched()
-	}
-}
-
-// returnPrefetched hands the prefetched messages that have not started to other nodes.
-func (p *puller) returnPrefetched() {
-	if p.window.outstanding > 0 {
-		p.stopPulling() // Otherwise this node would receive them again.
-	}
-	p.prefetch.pausedUntil = time.Now().Add(redeliveryPause)
-	p.returnMessages(p.removeWaiting(func(m *message) bool { return m.isPrefetched })...)
-}
-
-// returnMessages finishes messages that are not in the run queue without running them.
-func (p *puller) returnMessages(ms ...*message) {
-	for _, m := range ms {
-		go func() { m.finish(p.q.returnUnstarted(m)) }()
 	}
 }
