@@ -25,8 +25,7 @@ type consumerQueue struct {
 	base     wire.Stream
 	consumer string
 
-	state   *jetstream.ConsumerInfo // as of the latest read
-	onNodes []uint64                // the messages that were found waiting on a node
+	state *jetstream.ConsumerInfo // as of the latest read
 	// These fields decide whether one purge can replace the deletes of a batch.
 	delivered uint64 // the last delivery when the scan began; unknown messages before it may be running
 	undropped int    // waiting messages that were read and not dropped
@@ -131,7 +130,6 @@ func (q *consumerQueue) readDelivered(ctx context.Context, after uint64, size in
 			unstarted = append(unstarted, seq)
 		}
 	}
-	q.onNodes = append(q.onNodes, unstarted...)
 	last := before.Delivered.Stream
 	if complete && before.NumAckPending > countUnacknowledged(held) {
 		if returned, err = q.listReturned(ctx); err != nil {
@@ -213,6 +211,9 @@ func (q *consumerQueue) remove(ctx context.Context, ms []Message) (n int, err er
 	if err != nil {
 		return n, err
 	}
+	if q.base == wire.Work && !q.dropping && started > 0 {
+		return n, nil // The caller is told that the message has left the queue, so it must run.
+	}
 	return n, q.settleRemoved(ctx, seqs)
 }
 
@@ -236,7 +237,7 @@ func (q *consumerQueue) settleRemoved(ctx context.Context, seqs []uint64) error 
 		return err
 	}
 	for _, seq := range seqs {
-		if q.base == wire.Mail && seq <= q.state.Delivered.Stream || q.base == wire.Work && slices.Contains(q.onNodes, seq) {
+		if q.base != wire.Later && seq <= q.state.Delivered.Stream { // A node may have prefetched it since it was read.
 			q.releaseLater(q.name, seq)
 		}
 	}

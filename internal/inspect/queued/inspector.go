@@ -81,8 +81,7 @@ func (in *Inspector) DropAll(ctx context.Context, f Filter) (dropped int, err er
 		dropped += n
 		return true, err
 	})
-	err = errors.Join(err, s.finishDrops(ctx))
-	return max(dropped-s.tooLate, 0), err
+	return dropped, errors.Join(err, s.finishDrops(ctx))
 }
 
 // Get returns the message with a reference.
@@ -91,7 +90,7 @@ func (in *Inspector) Get(ctx context.Context, ref string) (Message, error) {
 	return m, err
 }
 
-// Drop removes the message with a reference.
+// Drop removes the message with a reference. Once it has canceled a job, it succeeds even if the message has just left.
 func (in *Inspector) Drop(ctx context.Context, ref string) error {
 	s := &scan{Inspector: in}
 	q, m, err := s.lookUp(ctx, ref)
@@ -99,7 +98,7 @@ func (in *Inspector) Drop(ctx context.Context, ref string) error {
 		return err
 	}
 	n, err := s.drop(ctx, q, []Message{m})
-	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n <= s.tooLate {
+	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n <= s.tooLate && !s.hasCanceled {
 		return notQueued(ref)
 	}
 	return err

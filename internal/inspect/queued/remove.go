@@ -129,10 +129,11 @@ func (s *scan) cancelJobs(ctx context.Context, ms []Message) (needed map[uint64]
 	needed = map[uint64]bool{}
 	var mu sync.Mutex
 	return needed, writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
-		keep, err := s.Jobs.ReportDrop(ctx, m.ID, m.Kind, m.Header)
+		canceled, keep, err := s.Jobs.ReportDrop(ctx, m.ID, m.Kind, m.Header)
+		mu.Lock()
+		defer mu.Unlock()
+		s.hasCanceled = s.hasCanceled || canceled
 		if keep {
-			mu.Lock()
-			defer mu.Unlock()
 			needed[m.Seq] = true
 		}
 		return err

@@ -55,6 +55,7 @@ type scan struct {
 
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
 	release     map[queueName][]uint64                // see releaseHeld
+	hasCanceled bool                                  // whether a drop has canceled a job
 	tooLate     int                                   // the dropped messages that a node had started
 	blockers    []Message                             // see dropBatch
 	withdrawing []*dispatchedQueue                    // see removeWithdrawn

@@ -24,10 +24,11 @@ type Reporter struct{ store *Store }
 // Reporter returns the Reporter that writes to s.
 func (s *Store) Reporter() Reporter { return Reporter{s} }
 
-// ReportDrop cancels the job of a message that is about to be dropped. keep says that the job needs it for its undos.
-func (r Reporter) ReportDrop(ctx context.Context, id, kind string, h nats.Header) (keep bool, err error) {
+// ReportDrop cancels the job of a message that is about to be dropped, and reports whether that is a change. keep says
+// that the job needs the message for its undos.
+func (r Reporter) ReportDrop(ctx context.Context, id, kind string, h nats.Header) (canceled, keep bool, err error) {
 	c, err := r.store.updateIfJob(ctx, id, jobrecord.Cancel{Kind: kind, Incarnation: h.Get(wire.HeaderJob)})
-	return c.After.IsActive() && c.After.IsUndoing(), err
+	return c.Stored(), c.After.IsActive() && c.After.IsUndoing(), err
 }
 
 // ReportCancel cancels the job whose delayed message is about to be canceled, and reports whether there was one.
