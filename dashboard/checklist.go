@@ -28,6 +28,7 @@ func listNamedChecks(s *State) []namedCheck {
 		{"Copies", "Replicas", []string{"stream_degraded", "stream_underreplicated"}, describeReplicas(s)},
 		{"Room", "Capacity", []string{"storage_full", "stream_full", "stream_filling", "stream_full_soon"}, describeCapacity(s)},
 		{"Job retention", "", []string{"job_retention"}, describeJobRetention(s)},
+		{"Backups", "", []string{"backup_overdue"}, describeBackups(s)},
 		{"Nodes answer", "Node responses", []string{"node_silent"}, describeResponses(s)},
 	}
 }

@@ -285,6 +285,7 @@ func (m *metrics) writeGroupMetrics(all []cluster.SubscriptionOverview, now time
 
 func (m *metrics) writeStorageMetrics(r capacity.Report, o cluster.Overview) {
 	m.writeServerMetrics(r.Replication)
+	m.writeBackupMetrics(r.Backups, r.Time)
 	m.writeFamily("catga_storage_full", "gauge", "1 if NATS refuses writes because the account or the server is full.")
 	m.writeSample("catga_storage_full", boolToFloat(!o.StorageFullSince.IsZero()))
 	m.writeFamily("catga_stream_unavailable", "gauge", "1 for a stream that is missing or has no quorum; absent otherwise.")

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/storage/backupstatus"
 	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -24,6 +26,7 @@ type outlook struct {
 	at          time.Time
 	retention   jobspace.Retention
 	replication capacity.Replication
+	backups     backupstatus.Status
 	filling     []fillingStream            // replaced and never modified
 	unavailable []string                   // the names of streams; likewise
 	trends      map[string]*capacity.Trend // by stream; for the Inspector only
@@ -52,6 +55,7 @@ func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *eviden
 func (o outlook) next(r capacity.Report, now time.Time) outlook {
 	next := outlook{at: now, retention: r.JobRetention, replication: r.Replication, trends: map[string]*capacity.Trend{}}
 	maps.Copy(next.trends, o.trends) // A stream that cannot be read for a moment keeps its history.
+	next.backups = *cmp.Or(r.Backups, &o.backups)
 	for _, s := range r.Streams {
 		if next.trends[s.Name] == nil {
 			next.trends[s.Name] = &capacity.Trend{}

@@ -128,6 +128,20 @@ func newServerGauges(gauge gaugeFactory) func(metric.Observer, capacity.Replicat
 	}
 }
 
+func newBackupGauges(gauge gaugeFactory) func(metric.Observer, capacity.Report) {
+	overdue := gauge("catga.backup.overdue", "{backup}", "1 if the periodic backups have stopped; absent without them.")
+	age := gauge("catga.backup.age", "s", "Age of the latest periodic backup.")
+	return func(o metric.Observer, r capacity.Report) {
+		if r.Backups == nil || r.Backups.Every == 0 {
+			return
+		}
+		o.ObserveFloat64(overdue, boolToFloat(r.Backups.IsOverdue(r.Time)))
+		if !r.Backups.Began.IsZero() {
+			o.ObserveFloat64(age, r.Time.Sub(r.Backups.Began).Seconds())
+		}
+	}
+}
+
 func newStorageGauges(gauge gaugeFactory) func(metric.Observer, capacity.Report, cluster.Overview) {
 	size := gauge("catga.stream.size", "By", "Size of a stream that rejects writes when it is full.")
 	limit := gauge("catga.stream.limit", "By", "Size at which a stream is full.")
@@ -135,8 +149,10 @@ func newStorageGauges(gauge gaugeFactory) func(metric.Observer, capacity.Report,
 	full := gauge("catga.storage.full", "{account}", "1 if NATS refuses writes because the account or the server is full.")
 	unavailable := gauge("catga.stream.unavailable", "{stream}", "1 for a stream that is missing or has no quorum; absent otherwise.")
 	observeServers := newServerGauges(gauge)
+	observeBackups := newBackupGauges(gauge)
 	return func(o metric.Observer, r capacity.Report, work cluster.Overview) {
 		observeServers(o, r.Replication)
+		observeBackups(o, r)
 		o.ObserveFloat64(full, boolToFloat(!work.StorageFullSince.IsZero()))
 		for _, s := range r.Unavailable {
 			o.ObserveFloat64(unavailable, 1, metric.WithAttributes(attribute.String("stream", s.Name)))

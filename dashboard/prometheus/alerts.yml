@@ -134,3 +134,8 @@ groups:
         annotations:
           summary: "Finished jobs are removed after {{ $value | humanizeDuration }}, so their IDs can be started again."
           description: "Enlarge the bucket with catga streams set jobs --max-bytes. Run catga doctor for a size."
+      - alert: CatgaBackupOverdue
+        expr: max(catga_backup_overdue) > 0
+        annotations:
+          summary: "The periodic backups have stopped."
+          description: "Run catga doctor for the latest backup and the last error."

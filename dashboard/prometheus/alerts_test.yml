@@ -215,3 +215,12 @@ tests:
     promql_expr_test:
       - {eval_time: 15m, expr: *firing}
       - {eval_time: 20m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaShortJobRetention"}', value: 1}]}
+  - name: the backups stop
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_backup_overdue', values: 0 0 1 1 0}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing}
+      - {eval_time: 3m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaBackupOverdue"}', value: 1}]}
+      - {eval_time: 4m, expr: *firing}

@@ -22,6 +22,10 @@ import (
 // copy, as when the streams keep changing beside a node of an older release or on nats-server 2.14. After an error or a
 // crash, [Restore] refuses the directory.
 //
+// A restricted NATS user must be allowed to publish to $JS.API.STREAM.LIST, $JS.SNAPSHOT.ACK.>, and for each stream to
+// STREAM.SNAPSHOT, STREAM.INFO, STREAM.MSG.GET, DIRECT.GET and CONSUMER.LIST under $JS.API. It and the nodes must also be
+// allowed to publish and subscribe to catga.<cluster>.touch.>.
+//
 // The error wraps [ErrBackup]. It also wraps the error of ctx if that is done.
 func Backup(ctx context.Context, srv *embedded.Server, dir string) error {
 	return BackupWithProgress(ctx, srv, dir, nil)

@@ -6,7 +6,7 @@
 //
 // # Where things are
 //
-//   - backup.go has Backup and Restore, which use the format of the nats command.
+//   - backup.go has Backup and Restore, which package embedded/internal/backup implements. periodic.go has BackupEvery.
 //   - replicate.go has Replicate.
 //   - peers.go has Peers, Remove and ForceQuorum.
 //   - replicas.go checks whether all replicas have caught up.

@@ -6,9 +6,11 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/embedded/admin"
 )
@@ -58,6 +60,14 @@ func Example() {
 func ExampleRemove() {
 	var srv *embedded.Server // one of the three
 	if err := admin.Remove(context.Background(), srv, "m3"); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// Every copy of the service makes this call, and one of them takes the backups.
+func ExampleBackupEvery() {
+	var node *cluster.Node // before Join
+	if err := admin.BackupEvery(node, admin.BackupConfig{Dir: "/backups", Every: 6 * time.Hour, Keep: 8}); err != nil {
 		log.Fatal(err)
 	}
 }

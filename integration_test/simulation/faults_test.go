@@ -207,6 +207,10 @@ func (w *world) setTrap(op program.Op) {
 			w.mu.Lock()
 			p := w.byLink[link]
 			w.mu.Unlock()
+			if link.Name() == operator { // It has no node to restart.
+				w.recordNodeFault(program.Cut, operator, op.For)
+				return
+			}
 			logf("%s: trap %s at %s", p.id, op.Effect, publish.Subject)
 			switch op.Effect {
 			case program.KillBefore, program.KillAfter:

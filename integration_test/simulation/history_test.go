@@ -46,6 +46,7 @@ type history struct {
 	marks   []mark
 	faults  []fault
 	repairs []repair
+	backups []*backup
 	probes  []probe
 	final   snapshot
 	rested  bool   // whether the cluster has come to rest

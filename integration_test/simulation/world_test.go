@@ -37,9 +37,8 @@ type world struct {
 	actCounts   map[string]int
 }
 
-// play runs a program, heals the cluster, waits for it to come to rest, and stops it.
-func play(t *testing.T, p program.Program) history {
-	w := &world{
+func newWorld(t *testing.T, p program.Program) *world {
+	return &world{
 		Program:   p,
 		t:         t,
 		random:    rand.New(rand.NewPCG(p.Interleaving, 2)),
@@ -48,6 +47,11 @@ func play(t *testing.T, p program.Program) history {
 		exclusive: map[string]bool{},
 		actCounts: map[string]int{},
 	}
+}
+
+// play runs a program, heals the cluster, waits for it to come to rest, and stops it.
+func play(t *testing.T, p program.Program) history {
+	w := newWorld(t, p)
 	if p.Advances {
 		w.playInTestKit()
 		return w.copyHistory()
@@ -65,6 +69,8 @@ func play(t *testing.T, p program.Program) history {
 		switch {
 		case op.Do.IsFault():
 			w.inject(op)
+		case op.Do == program.Backup:
+			w.spawn(func() { w.takeBackup(op) })
 		case op.Batch != 0:
 			w.spawn(func() { w.performBatch(op) })
 		default:
@@ -81,6 +87,7 @@ func play(t *testing.T, p program.Program) history {
 	w.leaveAll()
 	w.awaitPending()
 	w.server.Close()
+	w.restoreBackups()
 	return w.copyHistory()
 }
 

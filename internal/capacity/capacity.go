@@ -14,8 +14,10 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/storage/backupstatus"
 	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -47,6 +49,10 @@ type Report struct {
 	// JobRetention is zero if the cluster has no jobs.
 	JobRetention jobspace.Retention
 	Replication  Replication
+	// Backups is nil if the status of the periodic backups could not be read.
+	Backups *backupstatus.Status
+	// Time is when the report was made, by the server's clock.
+	Time time.Time
 }
 
 // Usable returns the size from which a stream rejects new messages. It is not positive if the stream has no limit, or
@@ -90,6 +96,7 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 	for l := range wire.Layout() {
 		read(m.cluster.Stream(l.Stream))
 	}
+	pending.Go(func() { r.Backups = m.readBackups(limited) })
 	collectServers := pingServers(limited, m.nc)
 	stores, _ := provision.StateStreams(limited, m.nc, m.cluster) // A figure that is missing does not look healthy.
 	for _, name := range stores {
@@ -97,6 +104,7 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 	}
 	r.JobRetention, _ = m.jobs.ReadRetention(limited) // A figure that is missing does not look healthy.
 	pending.Wait()
+	r.Time = clock.Of(m.nc).Now()
 	var placed []reading
 	for _, one := range all {
 		if one.info != nil {
@@ -113,6 +121,17 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 		r.Replication.Tolerates = 0
 	}
 	return r
+}
+
+func (m *Monitor) readBackups(ctx context.Context) *backupstatus.Status {
+	if !access.Allows(ctx, m.nc, "$JS.API.STREAM.MSG.GET."+m.cluster.Stream(wire.Later)) {
+		return nil
+	}
+	status, err := backupstatus.Read(ctx, m.nc, m.cluster)
+	if err != nil {
+		return nil
+	}
+	return &status
 }
 
 // reading is the result of reading one stream.

@@ -8,6 +8,9 @@ func (c Cluster) HoldSubject() string { return c.Subject(Touch, "hold") }
 // HoldReplySubject returns where the nodes answer one such request. Unlike an inbox, it is open to every node's user.
 func (c Cluster) HoldReplySubject(random string) string { return c.Subject(Touch, "held."+random) }
 
+// BackupStatusSubject returns where the outcome of the periodic backups is stored.
+func (c Cluster) BackupStatusSubject() string { return c.Subject(Delayed, "backups") }
+
 // IsStateStream reports whether a stream backs a state store of any cluster.
 func IsStateStream(name string) bool {
 	return strings.HasPrefix(name, bucketStreamPrefix+stateBucketPrefix)

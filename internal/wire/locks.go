@@ -7,6 +7,8 @@ const (
 	InternalLockPrefix = "catga."
 	// PartitionLockPrefix starts the names that [PartitionLock] returns.
 	PartitionLockPrefix = InternalLockPrefix + "keys."
+	// BackupLock elects the node that takes the periodic backups.
+	BackupLock = InternalLockPrefix + "backup"
 )
 
 // PartitionLock returns the name of the lock whose holder is the dispatcher of a partition.

@@ -2,6 +2,11 @@ package main
 
 var storageBugs = []bug{
 	{
+		name: "backup-omits-changes", feature: "backups", program: "backup-loses",
+		under: "embedded/internal/backup", function: "backup.cut",
+		new: "if $on { return nil }",
+	},
+	{
 		name: "growth-unchecked", feature: "storage of servers", program: "replicas-disagree",
 		under: "internal/natsio/provision", function: "Update",
 		old: "err := checkGrowth(", new: "if $on { reply, err := requestUpdate(ctx, js, c); return reply.StreamInfo, err }; $0",

@@ -49,6 +49,7 @@ func listChances() map[string]int {
 		string(Restart):     100,
 		string(FillStream):  35,
 		string(FillAccount): 25,
+		string(Backup):      20,
 		string(Poison):      10,
 		string(AwaitAny):    30,
 		string(Push):        30,

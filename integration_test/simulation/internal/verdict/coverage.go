@@ -57,6 +57,7 @@ func ListProofs() []Proof {
 		{"at most one live process", "id-shared", "id-taken-unasked"},
 		{"A NATS outage gets no live node", "false-death", "outage-kills-peers"},
 		{"rejoins by itself", "member-missing", "dead-stays-dead"},
+		{"accepted before the backup began", "backup-loses", "backup-omits-changes"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
 		{"`Drop` removes no message", "lost-event", "drop-takes-neighbors"},
 		{"After `PauseKind`", "runs-while-paused", "pause-ignored"},
