@@ -229,7 +229,9 @@ func TestHoldRefusesNoWriteAndEndsByItself(t *testing.T) {
 		must(n.Join(t.Context()))
 		store := get(state.Open[int](t.Context(), n, "counts"))
 		nodes := get((&backup{nc: l.Conn()}).readMembers(t.Context(), listing{shop.Stream(wire.Members): nil}))[0]
-		send := func(ctx context.Context) error { return n.Send(ctx, cluster.Any(), hop{}) }
+		send := func(ctx context.Context) error {
+			return errors.Join(n.Send(ctx, cluster.Any(), hop{}), n.Send(ctx, cluster.Any(), hop{}), n.Send(ctx, cluster.Any(), hop{}))
+		}
 		update := func(ctx context.Context) error {
 			_, err := store.Update(ctx, "a", func(n *int) error { *n++; return nil })
 			return err

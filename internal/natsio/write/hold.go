@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -20,12 +21,13 @@ const (
 
 // Hold delays the writes of a connection while a backup reads the ends of the streams. Membership is exempt.
 //
-// A write never waits until its deadline. If it is a new message, it then passes the hold, because the backup is
-// consistent with or without it. If it records progress or removes something, it breaks the hold.
+// A write never waits until its deadline. If it is a new message, all new messages pass from then on, because the
+// backup is consistent with or without them. If it records progress or removes something, it breaks the hold.
 type Hold struct {
-	of     *holds
-	expiry *time.Timer
-	ended  chan struct{}
+	of             *holds
+	expiry         *time.Timer
+	ended          chan struct{}
+	admitsMessages atomic.Bool
 }
 
 // holds lists the active holds of a connection.
@@ -109,13 +111,21 @@ func awaitEnds(ctx context.Context, active []*Hold, breaks bool) error {
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for _, h := range active {
+		if !breaks && h.admitsMessages.Load() {
+			continue
+		}
 		select {
 		case <-h.ended:
+			continue
 		case <-limited.Done():
-			if err := ctx.Err(); err != nil || !breaks {
-				return err
-			}
+		}
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case breaks:
 			h.End()
+		default:
+			h.admitsMessages.Store(true) // Several sends under one deadline would otherwise use it up.
 		}
 	}
 	return nil
