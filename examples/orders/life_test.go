@@ -97,7 +97,12 @@ func TestWholeLife(t *testing.T) {
 	catga.run(ctx, "pause", "order.ship")
 	load.awaitOrders(t, 10)
 	s.stopGracefully(0)
-	s.startCluster("CATGA_GROW=true", "CATGA_OPERATOR_PASSWORD=secret")
+	daily := t.TempDir()
+	s.startCluster("CATGA_GROW=true", "CATGA_OPERATOR_PASSWORD=secret", "BACKUP_DIR="+daily)
+	natstest.Eventually(t, "the first daily backup exists", func() bool {
+		found, _ := filepath.Glob(filepath.Join(daily, "shop-*Z")) // The pattern is valid.
+		return len(found) > 0
+	})
 	load.awaitOrders(t, 5)
 
 	t.Log("back up while the backlog drains")

@@ -6,6 +6,7 @@
 //	NATS_URL=nats://nats:4222 orders          any number of processes on an existing NATS
 //
 // To bring the data of one process to three machines, add CATGA_GROW=true. embedded.ConfigFromEnv lists all variables.
+// With BACKUP_DIR, one of the processes writes a daily backup there.
 //
 // Then:
 //
@@ -29,6 +30,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/admin"
 )
 
 func main() {
@@ -59,6 +61,11 @@ func run(ctx context.Context) error {
 	}
 	if err := s.open(ctx); err != nil {
 		return err
+	}
+	if dir := os.Getenv("BACKUP_DIR"); dir != "" {
+		if err := admin.BackupEvery(s.node, admin.BackupConfig{Dir: dir}); err != nil {
+			return err
+		}
 	}
 	cluster.Register(s.node, s)
 	return s.node.Run(ctx, func(ctx context.Context) error {
