@@ -168,3 +168,21 @@ func TestPurgeReachesMessagesThatWaitForASharedLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestFullPoolsDoNotPassAMessageAround(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		l, busy, waiting := newLab(t), mixedPath(), paths[0]
+		for _, id := range []string{first, second} {
+			l.startAll(id, []path{busy, waiting}, func(ctx context.Context, _ *run) error { return busyFor(ctx, time.Minute) },
+				cluster.SharedLimit("db", 1))
+		}
+		l.send(busy, "a", "b")
+		pass(5 * time.Second)
+		stored := l.countRequests("catga.test.work."+waiting.kind, "$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.>")
+		l.send(waiting, "m")
+		pass(15 * time.Second)
+		if moves := stored.Load() - 1; moves != 0 || len(l.runsOf()) != 2 {
+			t.Errorf("the message has moved %d times beside %d handlers", moves, len(l.runsOf()))
+		}
+	})
+}

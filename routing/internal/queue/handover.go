@@ -1,67 +1,66 @@
 package queue
 
 import (
-	"context"
 	"slices"
 	"time"
 
-	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// A work-queue message can be on a node without a slot: because it was prefetched, or because a shared limit is full. It
-// moves as soon as another node asks for work. While all are busy it stays, and so keeps its position.
+// A work-queue message can be on a node without a slot: because it was prefetched, or because a shared limit is full. Its
+// node then offers it, and returns it if another node answers that it has a free slot. While all are busy, the message
+// stays and keeps its position. A pending pull request would prove nothing, because a node with a full pool has one too.
 
 const (
-	// stallTime is how long a message waits for a slot before each tick looks for an idle node.
+	// stallTime is how long a message waits for a slot before each tick offers it.
 	stallTime = 200 * time.Millisecond
-	// maxHoldTime is when prefetched messages are requeued even without one, because this node's handlers may hang.
+	// maxHoldTime is when prefetched messages are requeued even without an answer, because this node's handlers may hang.
 	maxHoldTime = 10 * time.Second
 	// yieldTime is how long a node that has handed a message over pulls none while its shared limit is full.
 	yieldTime = 5 * time.Second
+
+	offerPayload, wantPayload = "offer", "want"
 )
 
-// handoverState is the event loop's state for handing messages over.
-type handoverState struct {
-	looking    bool // for an idle node
-	yieldUntil time.Time
+func (c *consumer) handoverSubject() string {
+	return wire.Cluster(c.q.Cluster).HandoverSubject(c.name())
 }
 
-// returnStalled hands over the messages that have waited too long for a slot. During a cluster-wide pause they stay,
+// returnStalled offers the messages that have waited too long for a slot. During a cluster-wide pause they stay,
 // because no other node could run them.
 func (p *puller) returnStalled() {
-	waited := p.measureStall()
-	if waited <= stallTime || p.handover.looking || p.q.IsPaused(p.runner.Name) {
-		return
-	}
-	if waited > maxHoldTime && p.demand == nil {
+	switch waited := p.measureStall(); {
+	case waited <= stallTime || p.q.IsPaused(p.runner.Name):
+	case waited > maxHoldTime && p.demand == nil:
 		p.returnPrefetched()
-		return
+	default:
+		_ = p.q.NC.Publish(p.handoverSubject(), []byte(offerPayload)) // The next tick repeats it.
 	}
-	var isWanted bool
-	p.handover.looking = true
-	p.startJob(func(context.Context) error {
-		ctx, cancel := context.WithTimeout(p.leaveCtx, natsio.RequestTimeout)
-		defer cancel()
-		info, err := p.fetchInfo(ctx)
-		isWanted = err == nil && info.NumWaiting > 0
-		return err
-	}, func(error) { // After an error, the next tick asks again.
-		p.handover.looking = false
-		switch {
-		case !isWanted || p.measureStall() <= stallTime:
-		case p.demand == nil:
-			p.returnPrefetched()
-		default:
-			p.returnPoolWaiters()
-		}
-	})
+}
+
+// handleHandover handles an offer or an answer of any node, including this one.
+func (p *puller) handleHandover(payload string) {
+	switch {
+	case payload == offerPayload && p.wantsWork():
+		_ = p.q.NC.Publish(p.handoverSubject(), []byte(wantPayload))
+	case payload != wantPayload || p.measureStall() <= stallTime:
+	case p.demand == nil:
+		p.returnPrefetched()
+	default:
+		p.returnPoolWaiters()
+	}
+}
+
+// wantsWork reports whether the node is waiting for a message that it could start immediately.
+func (p *puller) wantsWork() bool {
+	isPoolFull := p.demand != nil && p.runner.Pool.IsFull()
+	return p.window.outstanding > 0 && p.busySlots() < p.slots && !isPoolFull && p.resumed() == nil
 }
 
 // measureStall returns how long the oldest message has waited that could be handed over, or 0 if there is none.
 func (p *puller) measureStall() (longest time.Duration) {
 	if p.demand != nil {
-		if nodes, _ := p.share(); nodes > 1 && p.runner.Pool.IsFull() {
+		if p.runner.Pool.IsFull() {
 			for _, h := range p.inFlight {
 				if h.awaitsSlot() {
 					longest = max(longest, time.Since(h.readySince))
@@ -80,10 +79,9 @@ func (p *puller) measureStall() (longest time.Duration) {
 
 // returnPoolWaiters returns the messages that wait for a slot of a shared limit, along with their cluster-wide permits.
 func (p *puller) returnPoolWaiters() {
-	p.handover.yieldUntil = time.Now().Add(yieldTime)
+	p.yieldUntil = time.Now().Add(yieldTime)
 	if p.window.outstanding > 0 {
-		p.stopPulling() // The request that was seen may be this node's own, so the next tick looks again.
-		return
+		p.stopPulling() // Otherwise this node would receive them again.
 	}
 	for _, h := range p.inFlight {
 		if h.awaitsSlot() {

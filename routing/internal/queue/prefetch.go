@@ -32,7 +32,7 @@ func (c *consumer) isUnlimited() bool {
 // the only place that decides how much is pulled: less than the slots under a shared limit, and more in a backlog.
 func (p *puller) chooseCapacity() int {
 	if p.demand != nil {
-		return min(p.slots, p.demand(!time.Now().Before(p.handover.yieldUntil)))
+		return min(p.slots, p.demand(!time.Now().Before(p.yieldUntil)))
 	}
 	if p.prefetch.backlog == 0 || !p.isUnlimited() || time.Now().Before(p.prefetch.pausedUntil) {
 		return p.slots
