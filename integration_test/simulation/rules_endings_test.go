@@ -78,7 +78,7 @@ func (k *checker) checkUndosFollow() {
 		selects := func(c *call) bool { return c.Selects(m.run.Spec) }
 		cancels := k.findAccepted(is(program.CancelTree), withID(id))
 		hasOtherCause := k.mayHappen(0, m.at, is(program.Cancel, program.Drop, program.DropAll), selects)
-		if len(cancels) == 0 || hasOtherCause && !slices.ContainsFunc(cancels, precedes) || k.mayBeGone(id, 0, forever) {
+		if len(cancels) == 0 || hasOtherCause && !slices.ContainsFunc(cancels, precedes) || k.mayBeGone(id, 0, max(m.at, cancels[0].end.at)) {
 			continue
 		}
 		if r := k.findUnstopped(m, func(other string) bool { return strings.HasPrefix(other, id+"/") }); k.finds(r != nil) {
