@@ -83,7 +83,7 @@ func (r *run) awaitDescendants(ctx context.Context) error {
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
 	for {
-		busy, err := r.cancelDescendants(ctx, &r.loaded, r.deferred.listAllChildren())
+		busy, err := r.cancelDescendants(ctx, new(r.currentRecord()), r.deferred.listAllChildren())
 		// The caller of CancelWithChildren has been told about descendants that cannot be reached.
 		if err := outcome.Ignore(err, errTooDeep, natsio.ErrDenied); err != nil {
 			return fmt.Errorf("jobs: cancel the children of %.200s: %w", r.id, err)

@@ -134,6 +134,33 @@ func TestWaitersAndUndosFollowACanceledChild(t *testing.T) {
 	})
 }
 
+func TestUndosFollowAChildThatACrashHasLeftUnlisted(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		r, began := &route{Cluster: clustertest.New(t)}, make(chan bool, 1)
+		worker := r.Node("worker", func(n *cluster.Node) {
+			jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[encode]) (bool, error) {
+				return true, r.cleanUpSlowly(ctx, began)
+			})
+		})
+		parent := func(ctx context.Context, n *cluster.Node, _ *cluster.Msg[flow]) error {
+			r.addUndo(ctx, "undo")
+			return jobs.Do(ctx, "start", func(ctx context.Context) error {
+				err := jobs.Start(ctx, n, "child", cluster.Any(), encode{})
+				<-ctx.Done()
+				return errors.Join(err, ctx.Err())
+			})
+		}
+		startFlows(t, r.join(parent), cluster.Any(), "parent")
+		<-began
+		r.Kill("n")
+		wantError(t, jobs.CancelWithChildren(t.Context(), worker, "parent"), nil)
+		r.join(parent)
+		time.Sleep(30 * time.Second)
+		r.ran.want(t, "cleaned", "undo")
+	})
+}
+
 func TestWaitForACanceledHandlerIsBounded(t *testing.T) {
 	natstest.Heavy(t)
 	for _, bound := range []string{"timeout", "crash"} {

@@ -196,6 +196,7 @@ func exploreTransitions(t *testing.T, first Record, variants []variant, visit fu
 			to.Attempts = nil
 			to.Changed = now
 			key := to
+			key.Life.Unlisted = false
 			key.Error = fmt.Sprint(key.Error != "")
 			key.Sent, key.Reopened, key.Doubled = 0, 0, false
 			key.Due = DueAfter(now, key.Due.Sub(now))

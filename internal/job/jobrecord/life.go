@@ -15,7 +15,7 @@ import (
 type Life struct {
 	// Ancestors holds the identities of the jobs above the parent, from the root down and at most [MaxAncestors].
 	Ancestors []string `json:"ancestors,omitempty"`
-	// Unlisted reports that the checkpoints do not list all children.
+	// Unlisted reports that the checkpoints may not list all children.
 	Unlisted bool `json:"unlisted,omitempty"`
 	// Uncollected reports that the job has continued without the outcome of a job that it had started or awaited.
 	Uncollected bool `json:"uncollected,omitempty"`

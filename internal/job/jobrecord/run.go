@@ -93,6 +93,9 @@ func (e Begin) apply(r *Record, now time.Time) error {
 	if r.State == "" {
 		*r = Record{ID: e.ID, Kind: e.Kind, Keep: r.Keep, Created: now.UnixMilli()}
 	}
+	if r.State == Running && r.Flow.Undo.Armed { // The undos must also wait for children that the crashed run has not stored.
+		r.Life.Unlisted = true
+	}
 	continues := r.State == Waiting && len(r.Attempts) > 0 && r.Attempts[len(r.Attempts)-1].Failed == 0
 	*r = Record{
 		ID:              r.ID,
