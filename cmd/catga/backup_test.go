@@ -6,7 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded/admin"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/jobs"
 )
 
 func TestBackupProgressInALog(t *testing.T) {
@@ -23,4 +26,26 @@ func TestBackupProgressInALog(t *testing.T) {
 	if want := " 50% of " + formatBytes(10<<20) + ", copying A\nRetrying: no quorum\n"; out.String() != want {
 		t.Errorf("got %q, want %q", &out, want)
 	}
+}
+
+func TestRestoredClusterCanBeCheckedWithoutNodes(t *testing.T) {
+	natstest.Scenario(t)
+	serve := func() *shop {
+		return &shop{url: begin(t, "serve", "--addr", "127.0.0.1:0", "--dir", t.TempDir()).until(t, ready)}
+	}
+	old, fresh, dir := serve(), serve(), t.TempDir()
+	export := cluster.Raw{Name: "export", Data: []byte("{}")}
+	n, err := cluster.New(natstest.Dial(t, old.url), cluster.Config{Cluster: "shop", Node: "web-1", Sends: []cluster.Message{export}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	if err := errors.Join(n.Join(t.Context()), jobs.Start(t.Context(), n, "export-1", cluster.Any(), export)); err != nil {
+		t.Fatal(err)
+	}
+	old.want(t, 0, `^Backup written`, "backup", dir)
+	fresh.want(t, 0, `^Restored`, "restore", dir)
+	fresh.want(t, 0, `export-1`, "jobs")
+	fresh.want(t, 0, `work`, "streams")
+	fresh.want(t, 1, `web-1`, "status") // It was running during the backup, and does not respond now.
 }
