@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/testing/testhook"
 )
 
@@ -26,6 +27,7 @@ const inputShare = 4
 // lists only the latest 32 children of earlier continuations, as does [Family].
 //
 // The ID stays the same, so put a counter into the input, and add it to idempotency keys and to the IDs of children.
+// A [Signal] that is repeated after a continuation is received again, so use [Push] with [cluster.Unique] to deduplicate.
 // Middleware still sees the body of the first message.
 //
 // m must be of the job's kind, and can have a quarter of the size of a NATS message. Otherwise the job fails without a
@@ -76,7 +78,21 @@ func (s *store) encodeInput(m cluster.Message) (*jobrecord.Body, error) {
 func (r *run) measureUsage() jobrecord.Usage {
 	r.recordLock <- struct{}{}
 	defer r.unlockRecord()
-	return jobrecord.Usage{Pages: len(r.pages), Taken: r.taken}
+	return jobrecord.Usage{Pages: len(r.pages), Taken: r.taken, Skipped: listSkipped(&r.job, r.pages)}
+}
+
+// listSkipped returns the entries of the timeline for the pushed values that the current round has skipped.
+func listSkipped(j *record, pages []jobstore.Page) (skipped []jobrecord.Checkpoint) {
+	if j.Flow.Queues == nil {
+		return nil
+	}
+	for _, c := range jobstore.CollectCheckpoints(j, pages).Finished {
+		if c.Type == jobrecord.TypeSkip {
+			c.Note = describeSkip(c)
+			skipped = append(skipped, c)
+		}
+	}
+	return skipped
 }
 
 // withCurrentInput returns a handler that calls h with the input of the job's current round.

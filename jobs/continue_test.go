@@ -222,3 +222,22 @@ func TestPushOrStartFailsLoudly(t *testing.T) {
 		r.ran.want(t, "d")
 	})
 }
+
+func TestSkippedValueStaysInTheTimeline(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := &route{Cluster: clustertest.New(t)}
+		n := r.join(func(ctx context.Context, _ *cluster.Node, m *cluster.Msg[flow]) error {
+			if _, err := jobs.AwaitAny(ctx, "next", day, jobs.OnPush("item", new(string))); err != nil || m.ID == "ends" {
+				return err
+			}
+			return jobs.Continue(ctx, m.Body)
+		})
+		for _, id := range []string{"continues", "ends"} {
+			for _, item := range []any{1, "a", "b"} {
+				wantError(t, jobs.PushOrStart(t.Context(), n, id, "item", item, cluster.Any(), flow{}), nil)
+				r.Settle()
+			}
+			wantInTimeline(t, n, id, "dropped item a value was skipped")
+		}
+	})
+}

@@ -1,6 +1,8 @@
 package jobs
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -23,6 +25,22 @@ func TestLateEffectSparesTheNextJobWithTheID(t *testing.T) {
 		time.Sleep(time.Second) // The server delivers what is due.
 		if delayed, err := n.Queued().Count(t.Context(), cluster.QueuedFilter{State: cluster.QueuedDelayed}); delayed != 1 {
 			t.Errorf("%d messages are delayed (%v), want that of the later job", delayed, err)
+		}
+	})
+}
+
+// A deposed leader of the bucket can return the final record that PushOrStart has replaced.
+func TestUnconfirmedEndDropsOnlyOlderMessages(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		w := &worker{store: storeOf(clustertest.New(t).Join(cluster.Config{Node: "n"}, nil))}
+		unreachable, cancel := context.WithCancel(t.Context())
+		cancel()
+		done := record{ID: "x", Kind: "k", State: jobrecord.Done, Changed: time.Now()}
+		for offset, want := range map[time.Duration]error{-time.Second: nil, time.Second: cluster.ErrSnoozed} {
+			d := delivery{Delivery: jobrecord.Delivery{ID: "x", Kind: "k", Incarnation: "I", Sent: done.Changed.Add(offset)}}
+			if err := w.confirmAndSettle(unreachable, done, d, ErrEnded); !errors.Is(err, want) {
+				t.Errorf("a message that was sent %v after the end is settled with %v, want %v", offset, err, want)
+			}
 		}
 	})
 }

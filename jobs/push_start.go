@@ -210,7 +210,7 @@ func (p *startingPush) replaceRun(ctx context.Context, last record, e jobrecord.
 	if err != nil {
 		return record{}, err
 	}
-	c, err := p.records.TryUpdate(ctx, last, jobrecord.Renew{Start: e, Pages: len(pages)})
+	c, err := p.records.TryUpdate(ctx, last, jobrecord.Renew{Start: e, Pages: len(pages), Skipped: listSkipped(&last, pages)})
 	return c.After, err
 }
 

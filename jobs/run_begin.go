@@ -74,7 +74,8 @@ var errOutdated = errors.New("the record has changed since it was read")
 // confirmAndSettle is settleRefused, except that it returns errOutdated if j is not current. A deposed leader of the
 // bucket can return an old record, and the message must not be dropped because of that.
 func (w *worker) confirmAndSettle(ctx context.Context, j record, d delivery, refusal error) (err error) {
-	if !j.IsFinal() || errors.Is(refusal, jobrecord.ErrLeftover) {
+	mayBeRenewed := d.Sent.After(j.Changed.Add(-cursorMargin)) // The next run of PushOrStart has the same incarnation.
+	if !j.IsFinal() || mayBeRenewed || errors.Is(refusal, jobrecord.ErrLeftover) {
 		err = w.records.Confirm(ctx, &j)
 	}
 	if errors.Is(err, jobstore.ErrConflict) {

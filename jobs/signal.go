@@ -110,8 +110,8 @@ func (r *run) warnOfMismatch(key, mismatch string) {
 }
 
 // Signal sends a value to a job, from any node. If it returns nil, [AwaitSignal] with the same name returns that value,
-// whether the job is already waiting or gets there later. Signal is idempotent. After an error other than those below,
-// call it again.
+// whether the job is already waiting or gets there later. Signal is idempotent until the job continues or restarts. After
+// an error other than those below, call it again.
 //
 // If the job ends without receiving the signal, its timeline says so, and so does a warning unless the job was canceled.
 //

@@ -206,7 +206,7 @@ func listCheckpoints(all jobrecord.Checkpoints) (events []Event) {
 		case c.Type == jobrecord.TypeRetry:
 			events = append(events, Event{Time: fromMillis(c.At), Type: EventError, Name: c.Name, Attempt: c.Attempt, Error: c.Note})
 		case c.Type == jobrecord.TypeSkip:
-			events = append(events, Event{Time: fromMillis(c.At), Type: EventDropped, Name: c.Name, Error: "a value was skipped: " + c.Note})
+			events = append(events, Event{Time: fromMillis(c.At), Type: EventDropped, Name: c.Name, Error: describeSkip(c)})
 		case c.Type == jobrecord.TypeAny:
 			events = append(events, listDecision(c, findPushedValue(c.Name, all.Steps))...)
 		case c.Since == 0: // The job did not have to wait.
@@ -219,6 +219,8 @@ func listCheckpoints(all jobrecord.Checkpoints) (events []Event) {
 	slices.SortStableFunc(events, func(a, b Event) int { return a.Time.Compare(b.Time) })
 	return events
 }
+
+func describeSkip(c jobrecord.Checkpoint) string { return "a value was skipped: " + c.Note }
 
 func beginOf(c jobrecord.Checkpoint) time.Time {
 	if c.Since == 0 {

@@ -129,7 +129,7 @@ type Notes struct {
 	Signals map[string]SignalOutcome `json:"signals,omitempty"`
 	// Waiters holds the timers of the jobs that wait for this one, by the hash of their IDs. See also [noTimer].
 	Waiters map[string]string `json:"waiters,omitempty"`
-	// Awaited reports that a job on an earlier release needs the outcome of this one, and is not among the Waiters.
+	// Awaited reports that a job which is not among the Waiters needs the outcome of this one.
 	Awaited bool `json:"awaited,omitempty"`
 	// Body replaces the body of a coalesced run that has become a dead letter on a node of format 2.
 	Body *EncodedBody `json:"body,omitempty"`

@@ -23,8 +23,9 @@ const (
 
 // Usage is what only the run knows about the round that it ends.
 type Usage struct {
-	Pages int      // that the round has
-	Taken []string // the keys of the signals that the handler has received
+	Pages   int          // that the round has
+	Taken   []string     // the keys of the signals that the handler has received
+	Skipped []Checkpoint // see Life.Dropped
 }
 
 // Continue ends a run and its round. The job is suspended and woken right away, which resets its attempts.
@@ -58,6 +59,7 @@ func (r *Record) beginRound(body *Body, used Usage, now time.Time) {
 	r.Life.Stale = &StaleRound{Round: r.Life.Round, Pages: max(used.Pages, r.Notes.Pages)}
 	r.Life.Round = r.Run[max(len(r.Run)-IncarnationLength, 0):] // The token is random, and a run ends only one round.
 	r.Life.Body = body
+	r.Life.Dropped = joinDropped(r.Life.Dropped, used.Skipped)
 	r.Life.FalsePages = max(r.Life.FalsePages, r.Life.Stale.Pages+1)
 	r.Checkpoints = Checkpoints{}
 	r.Attempts = nil
@@ -68,6 +70,12 @@ func (r *Record) beginRound(body *Body, used Usage, now time.Time) {
 	r.Notes.Wait = Wait{Type: TypeContinue, Timer: r.Notes.Incarnation + "-" + r.Life.Round, Since: now.UTC(), Until: now.UTC()}
 	r.pause(time.Time{})
 	r.wake()
+}
+
+// joinDropped returns the latest entries of some lists, for [Life.Dropped].
+func joinDropped(lists ...[]Checkpoint) []Checkpoint {
+	all := slices.Concat(lists...)
+	return all[max(len(all)-maxDropped, 0):]
 }
 
 // Standby is what PushOrStart has asked for in case the job succeeds without its values.
@@ -145,8 +153,9 @@ func (r *Record) restart(used Usage, now time.Time) {
 // Renew is the start of PushOrStart for an ID whose job is final. The caller must have performed the effects of that
 // record, and then sends the [Record.FirstMessage].
 type Renew struct {
-	Start Start // Its incarnation only names the round.
-	Pages int   // that the last round has
+	Start   Start        // Its incarnation only names the round.
+	Pages   int          // that the last round has
+	Skipped []Checkpoint // the values that it has skipped
 }
 
 func (e Renew) apply(r *Record, now time.Time) error {
@@ -174,14 +183,13 @@ func (e Renew) apply(r *Record, now time.Time) error {
 	for key, q := range last.Flow.Queues {
 		r.Flow.Queues = WithEntry(r.Flow.Queues, key, Queue{Pushed: q.Pushed, Received: q.Pushed})
 	}
-	dropped := slices.Concat(last.Life.Dropped, last.ListUnreceived())
 	r.Life = Life{
 		Round:      e.Start.Incarnation,
 		Identity:   e.Start.Incarnation,
 		Renewals:   last.Life.Renewals + 1,
 		Body:       e.Start.Input.Body,
 		Began:      Checkpoint{Type: TypeRestart, Name: string(last.State), At: now.UnixMilli(), Note: Truncate(last.Error, maxAttemptError)},
-		Dropped:    dropped[max(len(dropped)-maxDropped, 0):],
+		Dropped:    joinDropped(last.Life.Dropped, e.Skipped, last.ListUnreceived()),
 		Removed:    r.Flow.ListReceived(),
 		FalsePages: max(last.Life.FalsePages, e.Pages+1),
 		Standby:    Standby{Queues: last.Life.Standby.Queues, Body: e.Start.Input.Body},

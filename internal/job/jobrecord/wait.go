@@ -212,13 +212,20 @@ type Await struct{ Waiter, Timer string }
 // noTimer is the entry of a waiter that only needs the outcome to be retained. An earlier release fires it, to no effect.
 const noTimer = "none"
 
+// maxListedWaiters is the number of waiters from which those without a timer share [Notes.Awaited]. Otherwise, each of the
+// thousands of jobs that can await a shared one would rewrite and grow its record.
+const maxListedWaiters = 32
+
 func (e Await) apply(r *Record, now time.Time) error {
 	switch timer, isListed := r.Notes.Waiters[e.Waiter]; {
 	case r.Phase(now).HasStopped():
 		return ErrEnded
-	case isListed && (e.Timer == "" || e.Timer == timer):
+	case isListed && (e.Timer == "" || e.Timer == timer), e.Timer == "" && r.Notes.Awaited:
 		return ErrNoChange
+	case e.Timer == "" && len(r.Notes.Waiters) >= maxListedWaiters:
+		r.Notes.Awaited = true
+	default:
+		r.Notes.Waiters = WithEntry(r.Notes.Waiters, e.Waiter, cmp.Or(e.Timer, noTimer))
 	}
-	r.Notes.Waiters = WithEntry(r.Notes.Waiters, e.Waiter, cmp.Or(e.Timer, noTimer))
 	return nil
 }

@@ -53,7 +53,7 @@ func (s *Store) TryUpdate(ctx context.Context, r jobrecord.Record, e jobrecord.E
 	switch {
 	case errors.Is(refusal, jobrecord.ErrNoChange):
 		return unchanged, s.completeEvent(ctx, e, &r, &r)
-	case refusal != nil && r.IsFinal(): // Nothing but a deletion can have replaced the record.
+	case refusal != nil && r.IsFinal(): // Only a deletion or a later run can have replaced the record.
 		return unchanged, refusal
 	case refusal != nil:
 		return unchanged, cmp.Or(s.Confirm(ctx, &r), refusal)

@@ -83,6 +83,8 @@ var limitSources = map[string][]string{
 	"Cases of `AwaitAny`":                   {"jobs:maxCases"},
 	"Pushed values that wait for a job":     {inRecord + "MaxPending"},
 	"Queues of a job":                       {inRecord + "MaxQueues"},
+	"Input of `Continue` or `PushOrStart`":  {"jobs:inputShare"},
+	"Dropped values of earlier runs":        {inRecord + "maxDropped"},
 	"Deduplication of pushes":               {"internal/job/jobstore:PushIDRetention"},
 	"A job that awaits others also runs":    {"jobs:minPollInterval", "jobs:maxPollInterval"},
 
