@@ -9,11 +9,13 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/dispatch"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
+	"github.com/catga/catga-go/routing/internal/request"
 )
 
 // joinWithLanes returns a node's access to the lanes of a kind that no node serves. They hold one message.
@@ -88,5 +90,21 @@ func TestLateListOfFullLanesDoesNotReplaceTheNextOne(t *testing.T) {
 		d.startFullWrite(time.Now())
 		<-loop.Results()
 		check()
+	})
+}
+
+// The local runs imply that earlier messages are done, so a backup must not get them without the effects of those.
+func TestBackupHoldsTheLocalRuns(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		d := &dispatcher{Keys: joinWithLanes(t), ctx: t.Context()}
+		hold := write.BeginHold(d.nc)
+		defer hold.End()
+		d.persistLocalRun(assignment{Seq: 2}, request.Node{})
+		if !hold.HasEnded() {
+			t.Error("the local runs were stored during the hold")
+		}
+		if runs, err := d.loadCrashCounts(nil); runs[2] != 1 {
+			t.Errorf("the stored runs are %v (%v)", runs, err)
+		}
 	})
 }

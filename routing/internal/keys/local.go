@@ -7,9 +7,9 @@ import (
 	"sync"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/routing/internal/request"
 )
 
@@ -68,7 +68,7 @@ func (d *dispatcher) writeLocalRuns(at request.Node) {
 	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 	defer cancel()
 	m := &nats.Msg{Subject: d.localRunsSubject(d.partition), Header: nats.Header{"Nats-Rollup": {"sub"}}, Data: encodeJSON(n)}
-	_, _ = d.js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
+	_, _ = write.Publish(ctx, d.js, m)
 	h.written = begun
 }
 
