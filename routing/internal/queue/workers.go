@@ -126,6 +126,9 @@ func (p *puller) takeNext(wake chan bool, wasWoken bool) *message {
 	q.waiting[0] = nil
 	q.waiting = q.waiting[1:]
 	m.started = time.Now()
+	if m.started.Sub(m.recordRead) > maxRecordAge { // It has waited behind prefetched messages, for example during a pause.
+		m.record = nil
+	}
 	q.started++
 	q.pace.beginRun(m.started)
 	p.wakeWorker()
