@@ -271,24 +271,31 @@ func TestClusterDirRefusesAnotherMode(t *testing.T) {
 
 // The default MaxStore follows the free disk space, which can shrink after a stream has grown.
 func TestServerRestartsWithMoreReservedThanIsFree(t *testing.T) {
-	for _, key := range []string{"", "key"} {
-		t.Run("key="+key, func(t *testing.T) {
-			cfg := stopWithLargeReservation(t, key)
-			cfg.MaxStore = 0
-			startAll(t, []Config{cfg})
-		})
-	}
+	cfg := stopWithLargeReservation(t, "")
+	cfg.MaxStore = 0
+	startAll(t, []Config{cfg})
 }
 
 func TestStartSaysThatMaxStoreIsBelowTheReservations(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
-	cfg := stopWithLargeReservation(t, "key")
-	cfg.MaxStore = 1 << 30
-	_, err := Start(within(t, time.Minute), cfg)
-	wantError(t, err, ErrNotReady, fmt.Sprint("set MaxStore to at least ", int64(1<<50)))
-	cfg.MaxStore = 1 << 50
-	startAll(t, []Config{cfg})
+	for name, c := range map[string]struct {
+		key, want string
+		maxStore  int64
+	}{
+		"explicit":  {maxStore: 1 << 30, want: fmt.Sprint(int64(1 << 50))},
+		"encrypted": {key: "key", want: "the total of the limits"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cfg := stopWithLargeReservation(t, c.key)
+			cfg.MaxStore = c.maxStore
+			_, err := Start(within(t, time.Minute), cfg)
+			wantError(t, err, ErrNotReady, "set MaxStore to at least "+c.want)
+			cfg.MaxStore = 1 << 50
+			startAll(t, []Config{cfg})
+		})
+	}
 }
 
 // stopWithLargeReservation starts a cluster that reserves 1 PiB, and stops one of its servers.
@@ -304,7 +311,7 @@ func stopWithLargeReservation(t *testing.T, key string) Config {
 	if _, err := replicated(t, servers[0].Conn()).UpdateStream(within(t, time.Minute), grown); err != nil {
 		t.Fatal(err)
 	}
-	natstest.Eventually(t, "the stream has grown", func() bool { return settings{Config: cfgs[2]}.sumReservations() == grown.MaxBytes })
+	natstest.Eventually(t, "the stream has grown", func() bool { return must(servers[2].inst.srv.Jsz(nil)).ReservedStore >= 1<<50 })
 	if err := servers[2].Close(); err != nil {
 		t.Fatal(err)
 	}

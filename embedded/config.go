@@ -61,7 +61,7 @@ type Config struct {
 
 	// MaxStore limits the total size of all streams on disk, in bytes. The default is three quarters of the space
 	// available at Start (the free space plus the data already in Dir). For a clustered server, it is at least 6 GiB,
-	// and at least what the streams in Dir have reserved.
+	// and at least what the unencrypted streams in Dir have reserved.
 	//
 	// Each stream reserves its size limit, and one Catga cluster reserves 5.4 GiB. Lower cluster.Config.MaxBytes if
 	// MaxStore or the disk is smaller than that. If a clustered server cannot reserve its streams, Start returns

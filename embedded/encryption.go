@@ -1,95 +1,165 @@
 package embedded
 
 import (
-	"crypto/hmac"
-	"crypto/sha256"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// keyFile holds the data key of a stream, a consumer, a Raft log or a block of messages. nats-server uses envelope
-// encryption: it seals each data key with a key that is derived from Config.EncryptionKey and a label.
-type keyFile struct{ path, label string }
+// nats-server rotates only the keys of streams, so it would lose its consumers, and in a cluster fail to start. Before it
+// starts, private scratch servers therefore re-encrypt copies of the consumers and Raft logs. One rename commits the
+// copies, which then replace the originals, so a crash at any point loses nothing.
 
-// metaKeyFile returns the file with the data key for the metadata in a directory.
-func metaKeyFile(dir, label string) keyFile {
-	return keyFile{filepath.Join(dir, server.JetStreamMetaFileKey), label}
-}
+const (
+	rotatingDir = "catga.rotating" // the scratch servers and their results
+	rotatedDir  = "catga.rotated"  // the committed results, laid out like the data directory
 
-func (f keyFile) deriveKey(encryptionKey string) []byte {
-	mac := hmac.New(sha256.New, []byte(encryptionKey))
-	mac.Write([]byte(f.label))
-	return mac.Sum(nil)
-}
+	consumerDirs = storeDir + "/" + server.DEFAULT_GLOBAL_ACCOUNT + "/streams/[^.]*/obs/*"
+	raftLogDirs  = storeDir + "/" + server.DEFAULT_SYSTEM_ACCOUNT + "/_js_/*"
+)
 
-// rotate seals the data key with a new key, if it is sealed with the old one.
-func (f keyFile) rotate(oldKey, newKey string) error {
-	sealed, _ := os.ReadFile(f.path) // nats-server reports any error.
-	dataKey := unseal(f.deriveKey(oldKey), sealed)
-	if dataKey == nil {
-		return nil
+// keyRotation re-encrypts the consumers and Raft logs of a data directory.
+type keyRotation struct{ settings }
+
+// rotateKeys leaves everything unchanged that OldEncryptionKey does not decrypt.
+func (s settings) rotateKeys(ctx context.Context) error {
+	r := keyRotation{s}
+	err := r.finish() // An earlier rotation may have crashed.
+	if err == nil && s.OldEncryptionKey != "" {
+		err = errors.Join(r.prepare(ctx), r.finish())
 	}
-	// The nonce must stay, because a block is encrypted with it too. It never seals anything but this data key.
-	nonce := sealed[:chacha20poly1305.NonceSizeX]
-	cipher, _ := chacha20poly1305.NewX(f.deriveKey(newKey)) // The key has the right size.
-	return writeSynced(f.path, cipher.Seal(slices.Clone(nonce), nonce, dataKey, nil))
-}
-
-// rotateKeys rotates the keys of consumers and Raft logs. nats-server does that only for streams, so it would lose its
-// consumers, and in a cluster fail to start.
-func (s settings) rotateKeys() error {
-	if s.OldEncryptionKey == "" {
-		return nil
-	}
-	for _, f := range slices.Concat(listConsumerKeys(s.Dir), listRaftKeys(s.Dir)) {
-		if err := f.rotate(s.OldEncryptionKey, s.EncryptionKey); err != nil {
-			return unusableDirError(s.Dir, err)
-		}
+	if err != nil {
+		return &detailedError{sentinel: ErrFailed, causes: []error{err}, text: fmt.Sprintf(
+			"cannot rotate the encryption key of %s: %v", s.Dir, err)}
 	}
 	return nil
 }
 
-func listConsumerKeys(dir string) (files []keyFile) {
-	for _, stream := range listStreamDirs(dir) {
-		for _, consumer := range listConsumerDirs(stream) {
-			files = append(files, metaKeyFile(consumer, streamLabel(stream)+"."+filepath.Base(consumer)))
-		}
+// prepare writes and commits the copies.
+func (r keyRotation) prepare(ctx context.Context) error {
+	logs := listEncrypted(r.Dir, raftLogDirs)
+	consumers, err := r.readConsumers(ctx, listEncrypted(r.Dir, consumerDirs))
+	if err != nil || len(logs)+len(consumers) == 0 {
+		return err
 	}
-	return files
-}
-
-func listRaftKeys(dir string) (files []keyFile) {
-	for _, group := range globIn(filepath.Dir(metaDir(dir)), "*") {
-		label := strings.Repeat(filepath.Base(group), 2) // The group's name stands for both the account and the stream.
-		files = append(files, metaKeyFile(group, label))
-		for _, block := range globIn(group, "msgs/*.key") {
-			files = append(files, keyFile{block, label + ":" + strings.TrimSuffix(filepath.Base(block), ".key")})
-		}
+	if err := os.MkdirAll(r.scratchPath("results"), 0o700); err != nil {
+		return err
 	}
-	return files
-}
-
-func streamLabel(stream string) string { return server.DEFAULT_GLOBAL_ACCOUNT + filepath.Base(stream) }
-
-// decryptStreamConfig returns the plaintext of the configuration in a stream's directory, or nil.
-func decryptStreamConfig(stream string, sealed []byte, encryptionKey string) []byte {
-	f := metaKeyFile(stream, streamLabel(stream))
-	sealedKey, _ := os.ReadFile(f.path) // nats-server reports any error.
-	return unseal(unseal(f.deriveKey(encryptionKey), sealedKey), sealed)
-}
-
-// unseal decrypts a nonce followed by an XChaCha20-Poly1305 ciphertext. It returns nil if that fails.
-func unseal(key, sealed []byte) []byte {
-	const nonceSize = chacha20poly1305.NonceSizeX
-	cipher, err := chacha20poly1305.NewX(key)
-	if err != nil || len(sealed) < nonceSize {
+	cfg := Config{Dir: r.scratchPath("new"), EncryptionKey: r.EncryptionKey, OldEncryptionKey: r.OldEncryptionKey}
+	err = withScratchServer(ctx, cfg, func(s scratchServer) error {
+		for _, c := range consumers {
+			if err := r.writeConsumer(s, c); err != nil {
+				return fmt.Errorf("%s: %w", c.dir, err)
+			}
+		}
+		for _, dir := range logs {
+			if err := r.convertRaftLog(s, dir); err != nil {
+				return fmt.Errorf("%s: %w", dir, err)
+			}
+		}
 		return nil
+	})
+	if err != nil {
+		return err
 	}
-	plain, _ := cipher.Open(nil, sealed[:nonceSize], sealed[nonceSize:], nil)
-	return plain
+	if err := syncTree(r.scratchPath("results")); err != nil {
+		return err
+	}
+	defer syncDir(r.Dir)
+	return os.Rename(r.scratchPath("results"), filepath.Join(r.Dir, rotatedDir))
+}
+
+// finish replaces the originals with the committed copies, and discards any others. It is idempotent.
+func (r keyRotation) finish() error {
+	committed := filepath.Join(r.Dir, rotatedDir)
+	for _, result := range slices.Concat(globIn(committed, consumerDirs), globIn(committed, raftLogDirs)) {
+		original := rebasePath(result, committed, r.Dir)
+		if err := os.RemoveAll(original); err != nil {
+			return err
+		}
+		if err := os.Rename(result, original); err != nil {
+			return err
+		}
+		syncDir(filepath.Dir(original))
+	}
+	return errors.Join(os.RemoveAll(committed), os.RemoveAll(r.scratchPath("")))
+}
+
+// convertRaftLog has the server recover a copy of a Raft log as a stream, which has the same format. The name of the Raft
+// group stands for both the account and the stream when the keys are derived.
+func (r keyRotation) convertRaftLog(s scratchServer, dir string) error {
+	group := filepath.Base(dir)
+	copied := filepath.Join(s.dir.path, storeDir, group, "streams", group)
+	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
+		return err
+	}
+	account, err := s.srv.RegisterAccount(group)
+	if err != nil {
+		return err
+	}
+	if err := account.EnableJetStream(nil, nil); err != nil {
+		return err
+	}
+	isLoaded := account.JetStreamUsage().Streams == 1
+	if err := account.DisableJetStream(); err != nil {
+		return err
+	}
+	if !isLoaded || bytes.Equal(readSealedKey(dir), readSealedKey(copied)) {
+		return nil // It has the new key already, or the real server reports that it cannot read it.
+	}
+	// The index is that of a stream now. The real server rebuilds it, as after a crash.
+	if err := os.RemoveAll(filepath.Join(copied, "msgs", "index.db")); err != nil {
+		return err
+	}
+	return r.addResult(copied, dir)
+}
+
+// addResult moves the re-encrypted copy of a directory to the results.
+func (r keyRotation) addResult(copied, original string) error {
+	result := rebasePath(original, r.Dir, r.scratchPath("results"))
+	if err := os.MkdirAll(filepath.Dir(result), 0o700); err != nil {
+		return err
+	}
+	return os.Rename(copied, result)
+}
+
+func (r keyRotation) scratchPath(name string) string { return filepath.Join(r.Dir, rotatingDir, name) }
+
+// rebasePath returns the counterpart, under the directory to, of a path under the directory from.
+func rebasePath(path, from, to string) string {
+	relative, _ := filepath.Rel(from, path) // It cannot fail for a path under from.
+	return filepath.Join(to, relative)
+}
+
+// listEncrypted returns the directories that match a pattern and have a data key.
+func listEncrypted(dir, pattern string) []string {
+	return slices.DeleteFunc(globIn(dir, pattern), func(dir string) bool { return len(readSealedKey(dir)) == 0 })
+}
+
+func readSealedKey(dir string) []byte {
+	key, _ := os.ReadFile(filepath.Join(dir, server.JetStreamMetaFileKey)) // nats-server reports any error.
+	return key
+}
+
+// scratchServer is a standalone server without a listener.
+type scratchServer struct {
+	*instance
+	streams map[string]server.StreamStore // those that ensureStream has created
+}
+
+func withScratchServer(ctx context.Context, cfg Config, use func(scratchServer) error) error {
+	cfg.SyncEvery = time.Hour // The results are synced together.
+	// A canceled start would continue in the background, while its directory is removed.
+	i, err := launchInstance(context.WithoutCancel(ctx), settings{Config: cfg})
+	if err != nil {
+		return err
+	}
+	return errors.Join(use(scratchServer{i, map[string]server.StreamStore{}}), i.stop())
 }

@@ -2,10 +2,12 @@ package embedded
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -97,6 +99,44 @@ func TestEncryption(t *testing.T) {
 	use(Config{EncryptionKey: "second"}, readable)
 }
 
+func TestInterruptedRotationKeepsConsumers(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	cfg := Config{Dir: t.TempDir(), EncryptionKey: "first"}
+	s := start(t, cfg)
+	js := jetStream(t, s.Conn())
+	must(js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.*"}}))
+	c := must(js.CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "C", FilterSubject: "s.a", AckWait: time.Hour}))
+	for range 3 {
+		must(js.Publish(t.Context(), "s.a", nil))
+	}
+	must(c.Next())
+	if err := must(c.Next()).DoubleAck(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	want := must(c.Info(t.Context()))
+	cfg = Config{Dir: cfg.Dir, EncryptionKey: "second", OldEncryptionKey: "first"}
+	// The crash comes after the commit, when the original is gone and its copy is not in place yet.
+	err := errors.Join(s.Close(), keyRotation{settings{Config: cfg}}.prepare(t.Context()), os.RemoveAll(globIn(cfg.Dir, consumerDirs)[0]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := must(jetStream(t, start(t, cfg).Conn()).Consumer(t.Context(), "S", "C")).CachedInfo()
+	if !reflect.DeepEqual(got.Config, want.Config) || got.Delivered.Stream != 2 || got.NumAckPending != 1 || got.NumPending != 1 {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if left := globIn(cfg.Dir, "catga.rotat*"); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
+	}
+}
+
+func measureRaftLogs(dir string) (size int64) {
+	for _, block := range globIn(dir, raftLogDirs+"/msgs/*.blk") {
+		size += dirSize(block)
+	}
+	return size
+}
+
 // Three servers start to encrypt and then rotate their keys in rolling restarts, and lose nothing.
 func TestEncryptionOfACluster(t *testing.T) {
 	natstest.Slow(t)
@@ -108,6 +148,8 @@ func TestEncryptionOfACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	must(jetStream(t, servers[0].Conn()).CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "C"}))
+	explicit := jetstream.ConsumerConfig{Durable: "R", Replicas: 3}
+	must(must(jetStream(t, servers[0].Conn()).CreateConsumer(t.Context(), "S", explicit)).Next())
 	for step := range 2 * len(cfgs) {
 		i := step % len(cfgs)
 		if err := servers[i].Close(); err != nil {
@@ -118,6 +160,13 @@ func TestEncryptionOfACluster(t *testing.T) {
 		servers[i] = startAll(t, cfgs[i:i+1])[0]
 		awaitReplicas(t, jetStream(t, servers[i].Conn()), 3)
 	}
+	crashed := make([]string, len(cfgs)) // Unlike a shutdown, a crash leaves entries in the Raft logs.
+	for i, cfg := range cfgs {
+		natstest.Eventually(t, "the directory is copied", func() bool {
+			crashed[i] = t.TempDir()
+			return os.CopyFS(crashed[i], os.DirFS(cfg.Dir)) == nil
+		})
+	}
 	for _, s := range servers {
 		if n := messages(t, s.Conn()); n != 1 {
 			t.Errorf("%d messages", n)
@@ -126,10 +175,29 @@ func TestEncryptionOfACluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for i := range cfgs {
+	for i := range cfgs { // When all rotate together, no peer can repair what a rotation has lost.
+		cfgs[i].Dir = crashed[i]
+		previous, logSize := cfgs[i].EncryptionKey, measureRaftLogs(cfgs[i].Dir)
+		cfgs[i].EncryptionKey = "last key"
+		for _, old := range []string{"mistyped", previous, previous} {
+			cfgs[i].OldEncryptionKey = old
+			if err := (settings{Config: cfgs[i]}).rotateKeys(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := measureRaftLogs(cfgs[i].Dir); got != logSize || got == 0 {
+			t.Errorf("the Raft logs have %d bytes, and had %d", got, logSize)
+		}
+	}
+	for i, s := range startAll(t, cfgs) {
+		_ = s.Close()
 		cfgs[i].OldEncryptionKey = ""
 	}
 	servers = startAll(t, cfgs)
+	info := must(jetStream(t, servers[0].Conn()).Consumer(within(t, time.Minute), "S", "R")).CachedInfo()
+	if info.NumAckPending != 1 || info.Config.Replicas != 3 {
+		t.Errorf("the consumer has changed: %+v", info)
+	}
 	consumer := must(jetStream(t, servers[0].Conn()).Consumer(within(t, time.Minute), "S", "C"))
 	if m := must(consumer.Next()); string(m.Data()) != plain {
 		t.Errorf("got %q without the old keys", m.Data())

@@ -100,7 +100,7 @@ func launchInstance(ctx context.Context, set settings) (_ *instance, err error) 
 	for _, d := range set.warnings {
 		i.log.warn(d)
 	}
-	if err := i.prepareStore(set); err != nil {
+	if err := i.prepareStore(ctx, set); err != nil {
 		return nil, errors.Join(err, i.unlockDir())
 	}
 	o := set.serverOptions(name, store)
@@ -156,7 +156,7 @@ func launchInstance(ctx context.Context, set settings) (_ *instance, err error) 
 }
 
 // prepareStore makes the changes to the directory that must precede its recovery.
-func (i *instance) prepareStore(set settings) error {
+func (i *instance) prepareStore(ctx context.Context, set settings) error {
 	if i.dir == nil {
 		return nil
 	}
@@ -167,7 +167,7 @@ func (i *instance) prepareStore(set settings) error {
 		i.dir.removeStaging()
 	}
 	i.startedEmpty = !hasStreams(set.Dir)
-	return set.rotateKeys()
+	return set.rotateKeys(ctx)
 }
 
 // abortStart stops a server that may still be starting. nats-server cannot be interrupted while it recovers a large

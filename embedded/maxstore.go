@@ -31,21 +31,14 @@ func (s settings) defaultMaxStore() int64 {
 	return -1
 }
 
-// sumReservations returns the total of the size limits of the streams in the data directory. The server cannot be asked,
-// because it stops the streams that exceed its limit while it starts.
+// sumReservations returns the total of the size limits of the unencrypted streams in the data directory. The server cannot
+// be asked, because it stops the streams that exceed its limit while it starts.
 func (s settings) sumReservations() (sum int64) {
 	for _, stream := range listStreamDirs(s.Dir) {
 		stored, _ := os.ReadFile(filepath.Join(stream, server.JetStreamMetaFile)) // nats-server reports any error.
-		for _, text := range [][]byte{
-			stored,
-			decryptStreamConfig(stream, stored, s.EncryptionKey),
-			decryptStreamConfig(stream, stored, s.OldEncryptionKey),
-		} {
-			var config server.StreamConfig
-			if json.Unmarshal(text, &config) == nil {
-				sum += max(config.MaxBytes, 0)
-				break
-			}
+		var config server.StreamConfig
+		if json.Unmarshal(stored, &config) == nil {
+			sum += max(config.MaxBytes, 0)
 		}
 	}
 	return sum
@@ -61,7 +54,7 @@ func (i *instance) explainInsufficientStorage(health string) error {
 	if config := i.srv.JetStreamConfig(); config != nil {
 		limit = config.MaxStore
 	}
-	advice := "set MaxStore to that of the other servers"
+	advice := "set MaxStore to at least the total of the limits that `catga streams ls` shows"
 	if reserved := i.set.sumReservations(); reserved > limit {
 		advice = fmt.Sprintf("set MaxStore to at least %d", reserved)
 	}
