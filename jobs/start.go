@@ -257,6 +257,7 @@ func (s *store) createAndSend(ctx context.Context, e jobrecord.Start, m jobrecor
 			return record{}, err
 		}
 		j.Stamp(&m)
+		j.ShortenDelay(&m, s.now())
 		return s.settleSend(ctx, j, s.sender().SendPrepared(ctx, m))
 	}
 }

@@ -178,6 +178,7 @@ func (b *batch) createAndSendAll(ctx context.Context, starts []*batchedStart) {
 		s.lost = attempt.Lost
 		if attempt.Seq != 0 {
 			s.record.Stamp(&s.message)
+			s.record.ShortenDelay(&s.message, b.now())
 			created = append(created, s)
 			messages = append(messages, s.message)
 		}

@@ -161,6 +161,13 @@ func (r *Record) Stamp(m *Message) {
 	}
 }
 
+// ShortenDelay makes the first message of the job due when the record says so, however long storing the record has taken.
+func (r *Record) ShortenDelay(m *Message, now time.Time) {
+	if m.After > 0 && m.After < MaxDelay && !r.Due.IsZero() {
+		m.After = max(r.Due.Sub(now), time.Nanosecond) // The message stays a delayed one.
+	}
+}
+
 // SpareMessage returns a message for a job that may still have another one. There is one per revision of the record. It
 // is obsolete once the record is gone.
 func (r *Record) SpareMessage(in Input, now time.Time) Message {
