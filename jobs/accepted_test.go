@@ -31,15 +31,15 @@ func TestLateAndUnreceivedSignals(t *testing.T) {
 		})
 		ctx := t.Context()
 		startFlows(t, n, r.to, "gives up", "waits again")
-		wantError(t, jobs.Signal(ctx, n, "waits again", "payed", 1), nil)
+		wantError(t, jobs.Signal(ctx, n, "waits again", "payment", 1), nil)
 		time.Sleep(2 * time.Second) // The first wait times out.
 		wantError(t, jobs.Signal(ctx, n, "gives up", "paid", 1), cluster.ErrUnknown)
 		wantError(t, jobs.Signal(ctx, n, "waits again", "paid", 1), nil)
 		wantError(t, jobs.Signal(ctx, n, "gives up", "paid", 1), jobs.ErrTimeout)
 		r.Settle()
 		wantInTimeline(t, n, "gives up", "dropped paid this signal came after the deadline")
-		wantInTimeline(t, n, "waits again", "received signal paid; dropped payed no wait has received this signal; done")
-		if r.logs.count("signals=payed ") != 1 || r.logs.count("signals=paid ") != 1 {
+		wantInTimeline(t, n, "waits again", "received signal paid; dropped payment no wait has received this signal; done")
+		if r.logs.count("signals=payment ") != 1 || r.logs.count("signals=paid ") != 1 {
 			t.Error("the log does not name each unreceived signal once")
 		}
 	})

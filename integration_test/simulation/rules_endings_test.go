@@ -101,7 +101,7 @@ func (k *checker) checkSuccessorsFollow() {
 		}
 		// A suspended job holds no key, and one with children may have to wait for their undos.
 		hasChildren := slices.ContainsFunc(last.Script, func(a program.Act) bool { return len(a.Children) > 0 })
-		holdsKey := last.Key != "" && last.outcome != suspended && !(hasChildren && k.mayHappen(0, m.at, is(program.CancelTree)))
+		holdsKey := last.Key != "" && last.outcome != suspended && (!hasChildren || !k.mayHappen(0, m.at, is(program.CancelTree)))
 		next := k.findRun(func(r *run) bool {
 			follows := holdsKey && r.Key == last.Key && r.group == "" || last.Mode != "" && r.ID == last.ID
 			return follows && r.messageID != id && last.end.before(r.begin) && r.begin.before(m.stamp)
