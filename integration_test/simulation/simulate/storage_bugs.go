@@ -7,6 +7,11 @@ var storageBugs = []bug{
 		new: "if $on { return nil }",
 	},
 	{
+		name: "restore-empties-keys", feature: "backups", program: "backup-loses",
+		under: "embedded/internal/backup", function: "restoreStream",
+		old: "if isTransient(filepath.Base(folder))", new: `$0 || $on && filepath.Base(folder) == "catga_test_KEYS"`,
+	},
+	{
 		name: "growth-unchecked", feature: "storage of servers", program: "replicas-disagree",
 		under: "internal/natsio/provision", function: "Update",
 		old: "err := checkGrowth(", new: "if $on { reply, err := requestUpdate(ctx, js, c); return reply.StreamInfo, err }; $0",
