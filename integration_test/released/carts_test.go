@@ -41,7 +41,7 @@ func TestLongLivedJobsBesideTheFourthRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w, err := fourth.workspace()
+	w, err := newVersion(fourth.commit, fourth.api, currentDeps).workspace()
 	check(err)
 	old, err := w.Build("testdata/carts")
 	check(err)
