@@ -1,7 +1,9 @@
 package read
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"math"
 	"time"
@@ -37,8 +39,13 @@ func (r reader) confirmInfo(
 ) (info *jetstream.StreamInfo, err error) {
 	server := r.nc.ConnectedServerId()
 	until, err := awaitLease(ctx, r.nc, func() (_ *jetstream.ClusterInfo, err error) {
+		asked := time.Now()
 		if info, err = requestInfo(ctx, js, r.stream, opts); err != nil {
 			return nil, err
+		}
+		if _, isLeader := QuorumAge(info.Cluster); !isLeader && len(opts) == 0 {
+			evadeFrozenServer(r.nc)
+			info = cmp.Or(r.awaitLeaderInfo(ctx, leasePollInterval+2*time.Since(asked)), info)
 		}
 		return info.Cluster, nil
 	})
@@ -52,6 +59,24 @@ func (r reader) confirmInfo(
 	})
 	r.recordFrozen(info)
 	return info, nil
+}
+
+// awaitLeaderInfo asks for the state of the stream, and skips the replies of other replicas. A frozen one knows no leader,
+// so it answers too, and can be faster every time. The result is nil if no leader answers within the timeout.
+func (r reader) awaitLeaderInfo(ctx context.Context, timeout time.Duration) (found *jetstream.StreamInfo) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_ = natsio.CollectReplies(ctx, r.nc, &nats.Msg{Subject: r.infoSubject()}, func(m *nats.Msg) bool { // The caller asks again.
+		var info jetstream.StreamInfo
+		if json.Unmarshal(m.Data, &info) != nil || info.Cluster == nil {
+			return true
+		}
+		if _, isLeader := QuorumAge(info.Cluster); isLeader {
+			found = &info
+		}
+		return found == nil
+	})
+	return found
 }
 
 func requestInfo(
