@@ -176,6 +176,8 @@ func TestStatusSeesOneFailingMessage(t *testing.T) {
 					s.submit(3, "ok")
 					s.wait(5 * time.Second)
 				}
+				// The fifth hanging attempt ends right now, and a message on its way to LATER is counted nowhere.
+				s.wait(500 * time.Millisecond)
 				for range 4 { // The finding must not depend on whether an attempt is running.
 					check, f, _ := s.diagnose("message_failing")
 					s.wantText(check.Found+check.Fix, `"secret-1"`, "no such user: secret", "--kind "+s.kind+" --id secret-1")
