@@ -7,7 +7,9 @@ import (
 	"sync"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/routing/internal/request"
@@ -19,12 +21,10 @@ import (
 
 // localRuns tracks the messages of the partition that run on the dispatcher's own node.
 type localRuns struct {
-	mu        sync.Mutex
-	runs      map[uint64]int // by sequence: the crash count that applies if this node crashes
-	requested int            // number of writes requested
+	mu   sync.Mutex
+	runs map[uint64]int // by sequence: the crash count that applies if this node crashes
 
-	writing sync.Mutex
-	written int // value of requested that the last write covered
+	writes flight.Group[struct{}, *jetstream.PubAck]
 }
 
 // localRunsRecord is the stored form of localRuns.
@@ -52,24 +52,15 @@ func (d *dispatcher) persistLocalRun(o assignment, at request.Node) {
 // writeLocalRuns returns when a write has covered the present state of the local runs, or has failed.
 func (d *dispatcher) writeLocalRuns(at request.Node) {
 	h := &d.local
-	h.mu.Lock()
-	h.requested++
-	mine := h.requested
-	h.mu.Unlock()
-
-	h.writing.Lock()
-	defer h.writing.Unlock()
-	if h.written >= mine {
-		return
-	}
-	h.mu.Lock()
-	n, begun := localRunsRecord{at.Token, maps.Clone(h.runs)}, h.requested
-	h.mu.Unlock()
-	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
-	defer cancel()
-	m := &nats.Msg{Subject: d.localRunsSubject(d.partition), Header: nats.Header{"Nats-Rollup": {"sub"}}, Data: encodeJSON(n)}
-	_, _ = write.Publish(ctx, d.js, m)
-	h.written = begun
+	_, _ = h.writes.Do(d.ctx, struct{}{}, func() (*jetstream.PubAck, error) {
+		h.mu.Lock()
+		record := localRunsRecord{at.Token, maps.Clone(h.runs)}
+		h.mu.Unlock()
+		ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
+		defer cancel()
+		m := &nats.Msg{Subject: d.localRunsSubject(d.partition), Header: nats.Header{"Nats-Rollup": {"sub"}}, Data: encodeJSON(record)}
+		return write.Publish(ctx, d.js, m)
+	})
 }
 
 func (h *localRuns) remove(o assignment) {
