@@ -37,12 +37,10 @@ type congestion struct {
 	slowUntil time.Time // replies count as slow until this time
 	restUntil time.Time // while they do, no confirmation starts before this time
 	probed    time.Time // when the latest probe was sent
-	replied   time.Time // when the latest reply to a probe arrived
 	confirmed time.Time // when the latest confirmation began
 }
 
 func (c *congestion) recordReply(asked, now time.Time) {
-	c.replied = now
 	c.slowUntil = time.Time{}
 	if now.Sub(asked) > slowReply {
 		c.slowUntil = now.Add(congestionMemory)
@@ -73,10 +71,10 @@ func (t *Trust) BeginRenewal(now time.Time) (r Renewal) {
 	return r
 }
 
-// dependsOnBucket reports whether only a new confirmation can keep the node trusted, because the replies to its probes have
-// stopped. The last member on another server may have left.
+// dependsOnBucket reports whether only a new confirmation can keep the node trusted, because no member is left to
+// probe. Overdue replies are no such reason: all nodes would then add to an overload.
 func (t *Trust) dependsOnBucket(now time.Time) bool {
-	return now.Before(t.Until()) && now.Sub(t.replied) > RenewalInterval && !t.confirmed.After(t.answered)
+	return now.Before(t.Until()) && now.Sub(t.probed) > renewAfter && !t.confirmed.After(t.answered)
 }
 
 // ConfirmationEnded records that a confirmation that began at the given time has succeeded or failed.

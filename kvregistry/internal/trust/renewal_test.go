@@ -32,6 +32,7 @@ func TestBeginRenewal(t *testing.T) {
 			Renewal{Confirm: true, Probes: 1},
 		},
 		{"only the bucket still answers", func(t *Trust) { pending(t); t.Committed(at(1310), at(1900)) }, 2520, Renewal{Confirm: true, Probes: 1}},
+		{"a member may answer too", func(t *Trust) { pending(t); t.Committed(at(1310), at(1900)); t.Probed(at(2400)) }, 2520, Renewal{}},
 		{"the replies are prompt again", func(t *Trust) { pending(t); t.Answered(at(2400), at(2410)) }, 2420, Renewal{Confirm: true}},
 		{"the slow reply was long ago", func(t *Trust) { slow(t); t.BeginRenewal(at(5900)) }, 6000, Renewal{Confirm: true}},
 	} {
