@@ -5,6 +5,24 @@
 // the work of a node that crashes, usually within a second. NATS is the only infrastructure, and package embedded can
 // run it inside your own process.
 //
+// # Common tasks
+//
+// A typical service needs only these names, and those at the top of package [github.com/catga/catga-go/jobs]:
+//
+//   - Connect and run a node: [Dial], [New], [Config], [Node.Run].
+//   - Handle messages: [Handle], [Msg].
+//   - Enqueue a message: [Node.Send] to [Any] node, to a [Key] for ordering, or to a tenant's [Lane].
+//   - Deduplicate or delay it: [Unique], [After].
+//   - Control retries and timeouts: [Retry], [RetryPolicy], [Permanent], [TimeLimit].
+//   - Limit the load: [Concurrency], [RateLimit], [PerLane].
+//   - Tell other services about an event: [Node.Publish], [Subscribe].
+//   - Make a request and get a reply: [Call], [HandleCall], [HandlerError].
+//   - Run a cron job once per cluster: [Node.Schedule].
+//   - Coordinate nodes: [Node.Members], [Lead], [Node.Lock].
+//   - Serve HTTP and health probes: [ListenAndServe], [Node.Health], [HTTPStatus].
+//
+// Where there are several ways to pause, cancel, retry, deduplicate or check health, the manual says [which to use].
+//
 // # Getting started
 //
 // A message is any type with a Kind method. [Handle] registers a handler for it, [Node.Join] adds the node to the
@@ -141,4 +159,6 @@
 //   - queued.go, pause.go, streams.go, deadletters.go, overview.go: what operators inspect and manage.
 //   - members.go, view.go: membership.
 //   - status.go, health.go, monitor.go, limits.go: readiness, and the checks of what NATS permits.
+//
+// [which to use]: https://github.com/catga/catga-go/blob/main/docs/concepts.md#choose-between-similar-operations
 package cluster
