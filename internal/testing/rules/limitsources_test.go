@@ -42,11 +42,11 @@ var limitSources = map[string][]string{
 	"Backoff": {
 		"internal/policy/retry:defaultMin", "internal/policy/retry:defaultMax", "internal/policy/retry:100.0 / jitterDivisor",
 	},
-	"Handler timeout":                  {inHandler + "defaultTimeout"},
-	"Ack deadline":                     {inQueue + "ackWait"},
-	"Crashes per message":              {inDelivery + "maxCrashes", inDelivery + "suspectCrashes"},
-	"Wait for a handler":               {inDelivery + "maxUnhandledAge", inDelivery + "unhandledGrace"},
-	"Retry of a failed `OnDeadLetter`": {inDelivery + "DeadLetterRetryDelay"},
+	"Handler timeout":                        {inHandler + "defaultTimeout"},
+	"Ack deadline":                           {inQueue + "ackWait"},
+	"Crashes per message":                    {inDelivery + "maxCrashes", inDelivery + "suspectCrashes"},
+	"Wait of a message that no node handles": {inDelivery + "maxUnhandledAge", inDelivery + "unhandledGrace"},
+	"Retry of a failed `OnDeadLetter`":       {inDelivery + "DeadLetterRetryDelay"},
 
 	// Keys and lanes
 	"Key partitions": {"internal/wire:Partitions"},
@@ -57,10 +57,10 @@ var limitSources = map[string][]string{
 	"`PerLane` is called again":                                   {inKeys + "limitRefreshInterval"},
 
 	// Scheduling
-	"Latest due time": {inStore + "latestDueYear"},
-	"Space for ticks that no node has forwarded": {inStore + "tickSpaceDivisor"},
-	"Age of an `@at` time":                       {inStore + "oneShotMemory"},
-	"Check for overdue messages and schedules":   {inQueue + "watchdogInterval"},
+	"Latest due time":                          {inStore + "latestDueYear"},
+	"Space for ticks while all nodes are down": {inStore + "tickSpaceDivisor"},
+	"Age of an `@at` time":                     {inStore + "oneShotMemory"},
+	"Check for overdue messages and schedules": {inQueue + "watchdogInterval"},
 
 	// Jobs
 	"Retention of a done or rejected job":              {inRecord + "FinalRetention", inRecord + "MinRetention"},
@@ -70,7 +70,7 @@ var limitSources = map[string][]string{
 	"Input that a job keeps":                           {inRecord + "MaxInputBytes"},
 	"Step results and signals that an ended job keeps": {inRecord + "MaxKeptBytes"},
 	"Labels": {"jobs:maxLabels", "jobs:maxLabelName", "jobs:maxLabelValue"},
-	"Jobs that have freed their slots and await their outcomes": {
+	"Jobs per kind and node that free their slots before their outcomes are stored": {
 		"routing/internal/handler:yieldsPerSlot", "routing/internal/handler:maxYields", "routing/internal/handler:maxYieldedBytes",
 	},
 	"Delay before an outcome is stored": {"internal/natsio/flight:maxLinger", inHandler + "minBacklog"},
@@ -78,21 +78,21 @@ var limitSources = map[string][]string{
 	"Request without a deadline":        {"internal/job/jobstore:requestTimeout"},
 
 	// Workflows
-	"Name of a wait, signal, queue or undo": {"jobs:maxNameBytes"},
-	"All signals of a job":                  {inRecord + "Reserve"},
-	"Cases of `AwaitAny`":                   {"jobs:maxCases"},
-	"Pushed values that wait for a job":     {inRecord + "MaxPending"},
-	"Queues of a job":                       {inRecord + "MaxQueues"},
-	"Input of `Continue` or `PushOrStart`":  {"jobs:inputShare"},
-	"Dropped values of earlier runs":        {inRecord + "maxDropped"},
-	"Deduplication of pushes":               {"internal/job/jobstore:PushIDRetention"},
-	"A job that awaits others also runs":    {"jobs:minPollInterval", "jobs:maxPollInterval"},
+	"Name of a wait, signal, queue or undo":                          {"jobs:maxNameBytes"},
+	"All signals of a job":                                           {inRecord + "Reserve"},
+	"Cases of `AwaitAny`":                                            {"jobs:maxCases"},
+	"Pushed values that wait for a job":                              {inRecord + "MaxPending"},
+	"Queues of a job":                                                {inRecord + "MaxQueues"},
+	"Input of `Continue` or `PushOrStart`":                           {"jobs:inputShare"},
+	"Timeline entries about values that earlier runs never received": {inRecord + "maxDropped"},
+	"Deduplication of pushes":                                        {"internal/job/jobstore:PushIDRetention"},
+	"A job polls the jobs that it awaits":                            {"jobs:minPollInterval", "jobs:maxPollInterval"},
 
 	// Events
-	"Events in backoff or snoozed per subscription":    {inGroups + "maxRetrying"},
-	"Blocked keys per group":                           {inGroups + "maxMarks"},
-	"A group is at risk":                               {"internal/pubsub/groupstate:100 * RiskThreshold"},
-	"Separate runs of dropped events per subscription": {"internal/pubsub/groupstate:MaxGaps"},
+	"Events in backoff or snoozed per subscription":        {inGroups + "maxRetrying"},
+	"Blocked keys per group":                               {inGroups + "maxMarks"},
+	"Lag at which a group is reported as at risk":          {"internal/pubsub/groupstate:100 * RiskThreshold"},
+	"Ranges of dropped events in a subscription's backlog": {"internal/pubsub/groupstate:MaxGaps"},
 
 	// Calls
 	"Call without a deadline":                                     {inRequest + "defaultCallTimeout"},
@@ -108,9 +108,9 @@ var limitSources = map[string][]string{
 	"Timeout of `Get`, `Update` and `Delete`": {"state:callTimeout"},
 
 	// SQL
-	"The inbox remembers a message":    {"sqltx:inboxRetention"},
-	"The relay polls the outbox":       {"sqltx:busyPollInterval", "sqltx:busyPeriod", "sqltx:idlePollInterval"},
-	"Job lookups depend on a database": {"jobs:outboxGrace"},
+	"The inbox remembers a message": {"sqltx:inboxRetention"},
+	"The relay polls the outbox":    {"sqltx:busyPollInterval", "sqltx:busyPeriod", "sqltx:idlePollInterval"},
+	"Lookups of unknown jobs fail while all members that use an outbox are offline": {"jobs:outboxGrace"},
 
 	// Membership and locks
 	"Cluster name, node ID, store name, schedule name": {"internal/wire:MaxName"},
@@ -119,11 +119,11 @@ var limitSources = map[string][]string{
 	"`Dial` without a deadline":                {"internal/natsio/natsconn:defaultConnectTimeout"},
 	"Creating streams without a deadline":      {inStreams + "defaultEnsureTimeout"},
 	"Delay between reconnects":                 {"internal/natsio/natsconn:reconnectWait", "internal/natsio/natsconn:maxOverloadBackoff"},
-	"Silence that breaks a connection":         {"internal/natsio/natsconn:silenceLimit", "internal/natsio/natsconn:maxSilenceLimit"},
+	"A node disconnects from a silent server":  {"internal/natsio/natsconn:silenceLimit", "internal/natsio/natsconn:maxSilenceLimit"},
 	"Shutdown of HTTP requests":                {"cluster:defaultRequestGrace", "cluster:canceledRequestGrace"},
 	"Shutdown of handlers":                     {"cluster:defaultShutdownTimeout"},
 	"Lock name":                                {"internal/wire:maxDottedName"},
-	"A holder ends its term":                   {"kvregistry/internal/trust:Disconnected", "kvregistry/internal/trust:Unanswered"},
+	"The context of a lock holder is canceled": {"kvregistry/internal/trust:Disconnected", "kvregistry/internal/trust:Unanswered"},
 	"A leader campaigns again":                 {"cluster:minCampaignDelay", "cluster:maxCampaignDelay"},
 	"NATS subscriptions": {
 		"cluster:observerSubscriptions + spareSubscriptions + memberSubscriptions + workerSubscriptions",
@@ -132,16 +132,16 @@ var limitSources = map[string][]string{
 	},
 
 	// Storage
-	"`work`, `keys`, `lanes`": {inStreams + "defaultBytes"},
-	"`mail`":                  {inStreams + "defaultBytes", inStore + "mailboxSize"},
-	"`fanout` (broadcasts)":   {inStreams + "defaultBytes", inStore + "fanoutMaxAge"},
+	"`work`, `keys`, `lanes` (work queues, keyed messages, kinds with flow control)": {inStreams + "defaultBytes"},
+	"`mail` (mailboxes)":    {inStreams + "defaultBytes", inStore + "mailboxSize"},
+	"`fanout` (broadcasts)": {inStreams + "defaultBytes", inStore + "fanoutMaxAge"},
 	"`later` (delays, retries, schedules)": {
 		inStore + "laterMaxBytes", inStore + "shareForNew", inStore + "shareForStarted",
 	},
 	"`waits` (suspended jobs)": {
 		inStreams + "defaultBytes", inStore + "shareForNew", inDelivery + "ParkRetryDelay",
 	},
-	"`dead`":                           {inStreams + "defaultBytes", inStore + "deadMaxAge"},
+	"`dead` (dead letters)":            {inStreams + "defaultBytes", inStore + "deadMaxAge"},
 	"`events`":                         {inStreams + "defaultBytes", inStore + "eventsMaxAge"},
 	"`topics`":                         {inStreams + "defaultBytes", "internal/pubsub/topics:topicMaxAge"},
 	"`jobs`":                           {inStreams + "defaultBytes"},
@@ -155,13 +155,20 @@ var limitSources = map[string][]string{
 	"Reserve of queues and state stores": {
 		"internal/storage:reserveDivisor", "internal/storage:minReserve", "internal/storage:maxReserve",
 	},
-	"Successful and backlogged jobs lose their inputs": {inSpace + "100.0 * roomyParts / allParts"},
+	"Records of successful jobs, and of jobs in a long backlog, omit the input": {inSpace + "100.0 * roomyParts / allParts"},
 	"Finished jobs are removed early": {
 		inSpace + "100.0 * tightParts / allParts", inSpace + "100.0 * sweptParts / allParts", inSpace + "minAge",
 	},
 	"`jobs.Start` fails":                           {inSpace + "100.0 * fullParts / allParts"},
 	"Memory for the streams of an embedded server": {"embedded:defaultMaxMemory"},
 	"Largest `max_payload` of an embedded server":  {"embedded:maxMaxPayload"},
+
+	// Backups
+	"A backup holds the writes of all nodes": {"internal/natsio/write:MaxHold"},
+	"Interval of periodic backups":           {"embedded/admin:defaultBackupInterval"},
+	"Periodic backups that are kept":         {"embedded/admin:defaultKeptBackups"},
+	"Retry of a failed periodic backup":      {"internal/storage/backupstatus:maxRetryDelay"},
+	"A late backup is reported as overdue":   {"internal/storage/backupstatus:minGrace"},
 
 	// Inspection
 	"Page of `jobs.List`":             {"jobs:defaultLimit", "jobs:maxLimit"},
@@ -170,9 +177,9 @@ var limitSources = map[string][]string{
 	"Page of the dashboard API":       {"dashboard:defaultPageSize", "dashboard:maxPageSize"},
 	"Body in the dashboard":           {"dashboard:maxBodyBytes"},
 	"Stack trace of a dead letter":    {inStore + "stackLimit"},
-	"History of a node":               {"cluster:HistorySteps * HistoryStep", "cluster:HistoryStep"},
+	"Statistics in `Node.History`":    {"cluster:HistorySteps * HistoryStep", "cluster:HistoryStep"},
 	"Largest lanes reported per kind": {"internal/inspect/overview:Listed"},
 	"Retries are counted exactly":     {"internal/inspect/overview:maxScannedRetries", "internal/inspect/overview:maxScannedBytes"},
 	"A kind is reported as behind":    {"dashboard:defaultBehind"},
-	"Searches in a busy cluster":      {"internal/natsio/pace:factor", "internal/natsio/pace:burst"},
+	"Searches in a busy cluster":      {"internal/natsio/pace:burst", "internal/natsio/pace:factor"},
 }
