@@ -141,6 +141,9 @@ func (q QueuedMessages) RunNow(ctx context.Context, ref string) error {
 // the first message of its key, the next one starts immediately. An event is dropped for one subscription only, and
 // [Node.RewindGroup] brings it back. The error wraps [ErrNotQueued] like that of Get.
 //
+// If the job has undos, its message stays until they have run. If the job is undoing already, Drop changes nothing and
+// returns an error with the [HTTPStatus] 409: use jobs.SkipUndo to give up on an undo.
+//
 // A message whose handler starts at the same moment can still run. Use [Node.PauseKind] first to rule that out.
 func (q QueuedMessages) Drop(ctx context.Context, ref string) error {
 	return q.withInspector("drop queued message", func(in *queued.Inspector) error { return in.Drop(ctx, ref) })
@@ -149,6 +152,9 @@ func (q QueuedMessages) Drop(ctx context.Context, ref string) error {
 // DeadLetter makes a message a dead letter, as if it had used up its retries, so that it can be replayed later. If it is
 // the first message of its key, the next one starts. If it is the message of a job, the job fails. The [OnDeadLetter]
 // function of its kind is called, provided that a node with the handler is running.
+//
+// The reason of the dead letter includes the error of the last attempt. For a keyed message or an event, only the dispatcher
+// knows that error, so it is missing between a failover and the next attempt.
 //
 // The error wraps [ErrNotQueued] like that of Get. A delayed event, broadcast or topic message is refused. As with Drop, a
 // message whose handler starts at the same moment can still run.
@@ -163,6 +169,7 @@ func (q QueuedMessages) DeadLetter(ctx context.Context, ref string) error {
 //
 // Running handlers continue, and are retried if they fail. Unless the kind is paused, a job that starts meanwhile can be
 // canceled while it runs. Suspended jobs are not queued, so they are neither dropped nor canceled.
+// The messages of jobs that are undoing already stay queued, and are not counted.
 func (q QueuedMessages) DropAll(ctx context.Context, f QueuedFilter) (dropped int, err error) {
 	err = q.withInspector("drop queued messages", func(in *queued.Inspector) error {
 		dropped, err = in.DropAll(ctx, f.convert())

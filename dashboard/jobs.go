@@ -19,10 +19,11 @@ var errNoJobID = badRequest(`Specify the job's "id".`)
 
 // parseJobFilter reads the filter that listing and counting share. extra names further parameters.
 func (h *handler) parseJobFilter(r *http.Request, extra ...string) (jobs.Filter, *query) {
-	q := h.parseQuery(r, append(extra, "kind", "state", "since", "until", "cursor"), []string{"label", "waits_for"})
+	q := h.parseQuery(r, append(extra, "kind", "state", "status", "since", "until", "cursor"), []string{"label", "waits_for"})
 	return jobs.Filter{
 		Kind: q.text("kind"), State: jobs.State(q.text("state")), Labels: q.pairs("label"), WaitsFor: q.text("waits_for"),
 		Since: q.time("since"), Until: q.time("until"), Cursor: q.text("cursor"), MaxWait: h.searchSlice,
+		Status: q.text("status"),
 	}, q
 }
 
@@ -38,7 +39,10 @@ func (h *handler) serveJobs(r *http.Request) (any, error) {
 	for i, j := range page.Jobs {
 		if !bodies { // Fields are copied one by one, so that a new field of Job is hidden by default.
 			waitType, _, _ := strings.Cut(j.WaitsFor, " ")
-			page.Jobs[i] = jobs.Job{Kind: j.Kind, State: j.State, Node: j.Node, Attempt: j.Attempt, WaitsFor: waitType}
+			page.Jobs[i] = jobs.Job{
+				Kind: j.Kind, State: j.State, Status: j.Status, Node: j.Node, WaitsFor: waitType,
+				Attempt: j.Attempt, StepAttempt: j.StepAttempt, MaxAttempts: j.MaxAttempts, NextRun: j.NextRun,
+			}
 		}
 		page.Jobs[i].Changed = j.Changed.UTC()
 	}
@@ -86,8 +90,9 @@ type jobDetail struct {
 }
 
 type childJob struct {
-	Kind  string     `json:"kind"`
-	State jobs.State `json:"state"`
+	Kind   string     `json:"kind"`
+	State  jobs.State `json:"state"`
+	Status string     `json:"status"`
 }
 
 // serveJob takes the ID from the query, because browsers and proxies normalize a path segment such as "..".
@@ -95,7 +100,7 @@ func (h *handler) serveJob(r *http.Request) (any, error) {
 	if err := h.authorize(r, Read); err != nil {
 		return nil, asForbidden(err)
 	}
-	q := h.parseQuery(r, []string{"id"}, nil)
+	q := h.parseQuery(r, []string{"id", "optional"}, nil)
 	id := q.text("id")
 	if q.err != nil {
 		return nil, q.err
@@ -103,6 +108,12 @@ func (h *handler) serveJob(r *http.Request) (any, error) {
 		return nil, errNoJobID
 	}
 	detail, err := jobs.Inspect(r.Context(), h.inspector.node, id)
+	if trimmed := strings.TrimSpace(id); errors.Is(err, jobs.ErrNotFound) && trimmed != id && trimmed != "" {
+		detail, err = jobs.Inspect(r.Context(), h.inspector.node, trimmed)
+	}
+	if q.Get("optional") == "true" && (errors.Is(err, jobs.ErrNotFound) || errors.Is(err, cluster.ErrMissing)) {
+		return struct{}{}, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +138,7 @@ func (h *handler) serveJob(r *http.Request) (any, error) {
 		asked++
 		switch child, err := jobs.Get(r.Context(), h.inspector.node, e.Name); {
 		case err == nil:
-			d.Children[e.Name] = childJob{child.Kind, child.State}
+			d.Children[e.Name] = childJob{child.Kind, child.State, child.Status}
 		case !errors.Is(err, jobs.ErrNotFound):
 			return nil, err
 		}
@@ -169,6 +180,23 @@ func (h *handler) applyToTree(alone, withChildren jobAction) route {
 		}
 		return struct{}{}, alone(r.Context(), h.inspector.node, q.ID)
 	}
+}
+
+func (h *handler) skipUndo(r *http.Request) (any, error) {
+	if err := h.authorize(r, Bodies); err != nil { // A refusal reveals the names of the undos.
+		return nil, asForbidden(err)
+	}
+	var q struct {
+		ID   string `json:"id"`
+		Name string `json:"name"`
+	}
+	if err := decodeRequest(r, &q); err != nil {
+		return nil, err
+	}
+	if q.ID == "" || q.Name == "" {
+		return nil, badRequest(`Specify the job's "id", and the "name" of the undo.`)
+	}
+	return struct{}{}, jobs.SkipUndo(r.Context(), h.inspector.node, q.ID, q.Name)
 }
 
 func (h *handler) signalJob(r *http.Request) (any, error) {

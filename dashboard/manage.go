@@ -47,6 +47,7 @@ func (h *handler) addManagementRoutes(add func(pattern string, need Action, f ro
 	handle("POST job/retry", Run, h.applyToTree(jobs.Retry, jobs.RetryWithChildren))
 	handle("POST job/delete", Discard, h.applyToJob(jobs.Delete))
 	handle("POST job/cancel", Discard, h.applyToTree(jobs.Cancel, jobs.CancelWithChildren))
+	handle("POST job/skip-undo", Discard, h.skipUndo)
 	handle("POST job/signal", Signal, h.signalJob)
 	handle("GET queued", Read, h.serveQueued)
 	handle("GET queued/count", Read, h.countQueued)

@@ -21,7 +21,8 @@ import (
 //
 // A job whose handler has reached an [Undo] stays waiting or running until its undos have run, and is canceled then.
 //
-// The error wraps [ErrEnded] if the job is done or has failed, and [ErrNotFound] if no job has this ID.
+// The error wraps [ErrEnded] if the job is done or has failed, even if its undos are still running, and [ErrNotFound] if
+// no job has this ID.
 func Cancel(ctx context.Context, n *cluster.Node, id string) error {
 	s := storeOf(n)
 	err := s.applyToRuns(ctx, id, func(id string) error {

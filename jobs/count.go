@@ -16,6 +16,8 @@ import (
 type Counts struct {
 	// States has the number of jobs in each state that has any.
 	States map[State]int `json:"states"`
+	// Statuses counts the same jobs by their Job.Status.
+	Statuses map[string]int `json:"statuses"`
 	// Waits groups the suspended jobs, which are among the waiting ones. It is sorted by kind, and then by Since.
 	Waits []WaitCount `json:"waits"`
 	// Next is empty unless Filter.MaxWait has ended the count. Pass it as Filter.Cursor to count the remaining jobs.
@@ -41,18 +43,20 @@ type WaitCount struct {
 // maxNamedWaits bounds the groups of a kind whose waits have a different name in each job.
 const maxNamedWaits = 50
 
-// Count counts the jobs that [List] would return for f on all of its pages: by state and, if they are suspended, by what
-// they wait for. It ignores f.Limit. Like a list, a count is not a snapshot, and misses jobs that are updated meanwhile.
+// Count counts the jobs that [List] would return for f on all of its pages: by state, by status and, if they are
+// suspended, by what they wait for. It ignores f.Limit. Like a list, a count is not a snapshot, and misses jobs that are
+// updated meanwhile.
 //
 // Count reads every match, which takes seconds per 100,000, and slows down like List while the cluster is busy. Set
 // f.MaxWait to limit its cost. If you need only the waits, set f.State to Waiting, which skips the finished jobs.
 func Count(ctx context.Context, n *cluster.Node, f Filter) (Counts, error) {
-	s, counts, waits := storeOf(n), Counts{States: map[State]int{}}, waitTable{}
+	s, counts, waits := storeOf(n), Counts{States: map[State]int{}, Statuses: map[string]int{}}, waitTable{}
 	f.Limit = 0
 	var err error
 	counts.Next, counts.Searched, err = s.visitMatches(ctx, f, &s.countPacer, func(j *record) bool {
-		job := s.describe(j)
+		job := s.describeState(j)
 		counts.States[job.State]++
+		counts.Statuses[classifyStatus(&job)]++
 		if job.WaitsFor != "" {
 			waits.add(job, j.Notes.Wait.Since)
 		}

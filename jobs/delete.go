@@ -75,8 +75,11 @@ func (s *store) checkParent(ctx context.Context, j *record) error {
 	if _, collected := all.Steps[outcomeKey(j.ID)]; err != nil || collected {
 		return err
 	}
-	return fmt.Errorf("%w: its parent %.200s may still need its outcome: let the parent finish, or cancel it",
-		ErrNotEnded, parent.ID)
+	advice := "let the parent finish"
+	if !parent.IsUndoing() {
+		advice += ", or cancel it"
+	}
+	return fmt.Errorf("%w: its parent %.200s may still need its outcome: %s", ErrNotEnded, parent.ID, advice)
 }
 
 // dropMessages removes the dead letter or the delayed message of a job that has ended.

@@ -110,3 +110,31 @@ func ExampleTryStep() {
 	// trying the card
 	// paid by invoice <nil>
 }
+
+func ExampleSkipUndo() {
+	ctx := context.Background()
+	stuck := make(chan struct{})
+	n, end := startWorkflow(ctx, func(ctx context.Context, _ *cluster.Node) (bool, error) {
+		jobs.Undo(ctx, "release stock", func(context.Context) error {
+			fmt.Println("the stock is released")
+			return nil
+		})
+		jobs.Undo(ctx, "refund", func(ctx context.Context) error {
+			close(stuck)
+			<-ctx.Done() // The bank never answers.
+			return ctx.Err()
+		})
+		return false, &cluster.HandlerError{Code: 409, Message: "no carrier"}
+	})
+	defer end()
+
+	<-stuck
+	if err := jobs.SkipUndo(ctx, n, "order-17", "refund"); err != nil {
+		panic(err)
+	}
+	_, err := jobs.Result[bool](ctx, n, "order-17")
+	fmt.Println(cluster.HTTPStatus(err))
+	// Output:
+	// the stock is released
+	// 409
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -22,7 +23,11 @@ type Filter struct {
 	Kind string
 	// State is the state that Get would report.
 	State State
-	// WaitsFor selects suspended jobs by their Job.WaitsFor, such as "signal approval", or by its first word.
+	// Status is the Job.Status, such as "retrying". State and Status ignore case and surrounding spaces, and each also
+	// accepts the values of the other.
+	Status string
+	// WaitsFor selects suspended jobs by their Job.WaitsFor, such as "signal approval", by its first word, or by the name
+	// alone. A name alone also matches the cases of AwaitAny.
 	WaitsFor string
 	// Labels are labels that the job has, with these exact values. See Label.
 	Labels map[string]string
@@ -87,19 +92,17 @@ func List(ctx context.Context, n *cluster.Node, f Filter) (page Page, err error)
 func (s *store) visitMatches(
 	ctx context.Context, f Filter, pacer *pace.Pacer, visit func(*record) bool,
 ) (next string, searched float64, err error) {
+	f.normalize()
 	at, err := jobsearch.ParseCursor(f.Cursor)
 	if err := errors.Join(err, f.check()); err != nil {
 		return "", 0, outcome.Invalid(err)
-	}
-	if f.WaitsFor != "" { // The index knows states.
-		f.State = cmp.Or(f.State, Waiting)
 	}
 	var deadline time.Time
 	if f.MaxWait > 0 {
 		deadline = time.Now().Add(f.MaxWait)
 	}
 	q := s.index.NewSearch(jobsearch.Query{
-		Kind: f.Kind, State: jobrecord.State(f.State), Labels: f.Labels, Pacer: pacer,
+		Kind: f.Kind, State: f.chooseIndexedState(), Labels: f.Labels, Pacer: pacer,
 		Matches: func(j *record) bool { return s.matchForList(j, &f) },
 	})
 	if err = q.SetPage(ctx, at, f.Since, f.Until); err == nil {
@@ -112,13 +115,32 @@ func (s *store) visitMatches(
 	return next, searched, err
 }
 
+// normalize corrects the fields that people type.
+func (f *Filter) normalize() {
+	f.Kind = cmp.Or(strings.TrimSpace(f.Kind), f.Kind)
+	f.State = State(normalizeStatus(string(f.State)))
+	f.Status = normalizeStatus(f.Status)
+}
+
+// chooseIndexedState returns the state under which the index has all matches. It lists running jobs as waiting too.
+func (f *Filter) chooseIndexedState() jobrecord.State {
+	state := jobrecord.State(cmp.Or(string(f.State), f.Status))
+	if state.IsKnown() || state == "" && f.WaitsFor == "" {
+		return state
+	}
+	return jobrecord.Waiting
+}
+
 func (f *Filter) check() error {
 	var problems []error
 	if f.Kind != "" {
 		problems = append(problems, wire.CheckKind(f.Kind))
 	}
-	if f.State != "" && !jobrecord.State(f.State).IsKnown() {
-		problems = append(problems, fmt.Errorf("unknown state %.40q: use waiting, running, done, failed or canceled", f.State))
+	for _, word := range []string{string(f.State), f.Status} {
+		if word != "" && !jobrecord.State(word).IsKnown() && !slices.Contains(listWaitingStatuses(), word) {
+			problems = append(problems, fmt.Errorf("unknown state %.40q: use waiting, running, done, failed or canceled, or one of %s",
+				word, strings.Join(listWaitingStatuses(), ", ")))
+		}
 	}
 	if len(f.Labels) > maxLabels {
 		problems = append(problems, fmt.Errorf("the filter has %d labels, but a job has at most %d", len(f.Labels), maxLabels))
@@ -141,13 +163,12 @@ func (s *store) matchForList(j *record, f *Filter) bool {
 	if f.Kind != "" && j.Kind != f.Kind || j.Changed.Before(f.Since) || !f.Until.IsZero() && !j.Changed.Before(f.Until) {
 		return false
 	}
-	if f.State != "" && s.describe(j).State != f.State {
+	job := s.describeState(j)
+	status := classifyStatus(&job)
+	hasState := f.State == "" || f.State == job.State || string(f.State) == status
+	hasStatus := f.Status == "" || f.Status == status || State(f.Status) == Waiting && job.State == Waiting
+	if !hasState || !hasStatus || f.WaitsFor != "" && !matchesWait(&job, j, f.WaitsFor) {
 		return false
-	}
-	if f.WaitsFor != "" {
-		if job := s.describe(j); job.WaitsFor == "" || f.WaitsFor != job.WaitsFor && f.WaitsFor != job.Reason {
-			return false
-		}
 	}
 	for name, value := range f.Labels {
 		if j.Labels[name] != value {
@@ -165,11 +186,13 @@ func trimForList(j *record) {
 	j.Input = jobrecord.Input{}
 	j.Life.Body = nil
 	j.Life.Standby.Body = nil
-	if awaited, ok := j.Notes.Signals[j.Notes.Wait.Name]; ok {
-		awaited.Value = nil
-		j.Notes.Signals = map[string]jobrecord.SignalOutcome{j.Notes.Wait.Name: awaited}
-	} else {
-		j.Notes.Signals = nil
+	signals := j.Notes.Signals
+	j.Notes.Signals = nil
+	for key, s := range signals {
+		if key == j.Notes.Wait.Name || s.Mismatch != "" {
+			s.Value = nil
+			j.Notes.Signals = jobrecord.WithEntry(j.Notes.Signals, key, s)
+		}
 	}
 	j.Error = jobrecord.Truncate(j.Error, maxListedText)
 	if len(j.Progress) > maxListedText {

@@ -236,7 +236,7 @@ func TestListRefusesInvalidInput(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		n := clustertest.New(t).Node("n", handleExports)
 		for _, f := range []jobs.Filter{
-			{State: "Failed"},
+			{State: "broken"},
 			{Kind: "a b"},
 			{Limit: -1},
 			{Limit: 1001},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 
@@ -14,7 +13,7 @@ import (
 )
 
 // ErrNotRetryable means that a job has no dead letter to replay and no delay to skip.
-var ErrNotRetryable = outcome.WithStatus(http.StatusConflict, "the job cannot be retried")
+var ErrNotRetryable = jobrecord.ErrNotRetryable
 
 // Retry runs a job now. It replays the dead letter of a failed job, which resets the attempt count, or ends the delay or
 // the backoff of a waiting job or of its [TryStep]. The job resumes after its stored steps. A job with a key still waits for earlier
@@ -92,25 +91,23 @@ func (s *store) listFailedDescendants(ctx context.Context, root *record) (failed
 	return failed, outcome.Ignore(err, errTooDeep)
 }
 
+const noDeadLetter = "it has no dead letter, so its message is gone; you can delete it, or start a job with a new ID"
+
+// needsDeadLetter reports whether only the replay of a dead letter can resume a job.
+func needsDeadLetter(j *record) bool { return j.IsRetryable() && !j.Lost }
+
 func refuseRetry(reason string) error { return fmt.Errorf("%w: %s", ErrNotRetryable, reason) }
 
 func (s *store) retryJob(ctx context.Context, j *record) error {
-	switch job := s.describe(j); {
-	case j.Lost && j.Input.IsComplete():
-		return s.restartLostJob(ctx, j, j.Input)
+	switch {
+	case j.State == jobrecord.Running && !s.isRunnerAlive(j): // Only the queues know what has become of its message.
+	case !j.Allows(jobrecord.ActionRetry, s.now()):
+		return j.Refuse(jobrecord.ActionRetry, s.now())
 	case j.Lost:
-		return refuseRetry(j.Error)
-	case job.State == Failed && j.Flow.Undo.Done:
-		return refuseRetry("its undos have run: start it with a new ID, or delete it first")
-	case job.State == Failed && j.IsFinal():
-		return refuseRetry("its handler has rejected it, so its message is gone: start it with a new ID, or delete it first")
-	case job.State != Failed && job.State != Waiting:
-		return refuseRetry("it is " + string(job.State))
+		return s.restartLostJob(ctx, j, j.Input)
 	case j.CanBeWoken():
 		_, err := s.records.Update(ctx, j.ID, jobrecord.Wake{})
 		return err
-	case job.WaitsFor != "":
-		return refuseRetry(fmt.Sprintf("it waits for %.200s", job.WaitsFor))
 	}
 	seq, err := s.findDeadLetter(ctx, j)
 	switch {
@@ -122,14 +119,14 @@ func (s *store) retryJob(ctx context.Context, j *record) error {
 		}
 		return refuseRetry("its dead letter has just been replayed or dropped")
 	case j.State == jobrecord.Failed:
-		return refuseRetry("it has no dead letter, so its message is gone: start it with a new ID, or delete it first")
+		return refuseRetry(noDeadLetter)
 	}
 	for {
 		if found, err := s.applyToDelayed(ctx, j, s.node.Queued().RunNow); found || err != nil {
 			return err
 		}
 		if j.Attempt == 0 || !s.awaitSettling(ctx, j) {
-			return refuseRetry("it is already due, and waits for a handler slot or for earlier messages")
+			return refuseRetry("it is already due, and waits for a worker, a paused kind, a limit or earlier messages; you can let it finish")
 		}
 	}
 }

@@ -143,6 +143,7 @@ func (r *run) callRecovering(ctx context.Context, f stepFunc) (data []byte, err 
 
 // failTry suspends the job until the next attempt of a step, or stores that there is none.
 func (r *run) failTry(ctx context.Context, try jobrecord.Try, policy retry.Policy, failure error) error {
+	try.MaxAttempts = policy.MaxAttempts()
 	if snoozed := outcome.AsSnoozed(failure); snoozed != nil {
 		try.Due = r.now().Add(min(snoozed.Delay, jobrecord.MaxDelay)).UTC()
 		return r.suspendForRetry(try, "")

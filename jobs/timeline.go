@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,7 +18,7 @@ import (
 type Detail struct {
 	Job
 	// Due is when a waiting job runs because its delay, a RetryAfter or its wait is over. It is zero for other jobs,
-	// and during the backoff of a retry policy.
+	// and during the backoff of a retry policy: see NextRun.
 	Due time.Time `json:"due,omitzero"`
 	// Cases lists what a job that is suspended in AwaitAny waits for, such as "signal paid", "push item" or "job 17".
 	Cases []string `json:"cases,omitempty"`
@@ -26,6 +27,8 @@ type Detail struct {
 	Shapes map[string]string `json:"shapes,omitempty"`
 	// Undos holds the names of the undos that have yet to run unless the job succeeds, in alphabetical order.
 	Undos []string `json:"undos,omitempty"`
+	// FailingUndo is the one of them in which the last attempt has failed. See the function SkipUndo.
+	FailingUndo string `json:"failing_undo,omitempty"`
 	// Input is the encoded message of the job, if the function Input would return it and it is text.
 	Input string `json:"input,omitempty"`
 	// DeadLetter is the Seq of the job's dead letter, or 0 if it has none. The ID of a dead letter is that of its job.
@@ -62,6 +65,8 @@ type Event struct {
 	// Value is the JSON of a step's result, of a signal or of a pushed value. After 4 KiB, it is cut off with "…". Only
 	// the latest 256 KiB of a timeline are included, and a job that has ended for good keeps up to 1 KiB.
 	Value string `json:"value,omitempty"`
+	// Unreceived marks a signal that no wait has taken so far.
+	Unreceived bool `json:"unreceived,omitempty"`
 }
 
 // EventType is the type of an [Event]. Later releases may add types.
@@ -81,6 +86,7 @@ const (
 	EventDropped   EventType = "dropped"   // the job has not received a signal, or values that were pushed to it
 	EventUndoing   EventType = "undoing"   // the job has stopped running forward
 	EventUndo      EventType = "undo"      // an undo has succeeded
+	EventSkipped   EventType = "skipped"   // SkipUndo has given up on an undo
 	EventChild     EventType = "child"     // the handler started another job
 	EventContinued EventType = "continued" // the handler called Continue, which discarded the earlier events
 	EventRestarted EventType = "restarted" // PushOrStart began another run; Name and Error say how the previous one ended
@@ -126,9 +132,24 @@ func (s *store) inspectJob(ctx context.Context, id string) (d Detail, err error)
 	if body := j.CurrentBody(); body != nil {
 		d.Input = body.Text
 	}
-	d.Undos = listPendingUndos(all.Steps)
-	d.DeadLetter, err = s.findDeadLetter(ctx, &j)
-	return d, err
+	undos := listPendingUndos(&j, all.Steps)
+	d.Undos = undos[:min(len(undos), maxEvents)]
+	if slices.Contains(undos, j.Flow.Undo.Failing) {
+		d.FailingUndo = j.Flow.Undo.Failing
+	}
+	if d.DeadLetter, err = s.findDeadLetter(ctx, &j); err != nil {
+		return d, err
+	}
+	d.Actions = slices.DeleteFunc(d.Actions, func(a string) bool { return s.isBlocked(ctx, &j, &d, jobrecord.Action(a)) })
+	return d, nil
+}
+
+// isBlocked reports whether something outside of a job's record prevents an action.
+func (s *store) isBlocked(ctx context.Context, j *record, d *Detail, a jobrecord.Action) bool {
+	if a == jobrecord.ActionDelete {
+		return errors.Is(s.checkParent(ctx, j), ErrNotEnded)
+	}
+	return needsDeadLetter(j) && d.DeadLetter == 0 || a == jobrecord.ActionSkipUndo && len(d.Undos) == 0
 }
 
 func listCases(w jobrecord.AnyWait) (cases []string) {
@@ -161,7 +182,7 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 		}
 		events = append(events, Event{Time: fromMillis(a.Failed), Type: EventError, Attempt: a.Number, Error: a.Error})
 	}
-	events = slices.Concat(events, listWaits(j), steps)
+	events = slices.Concat(events, listWaits(j, all), steps)
 	if u := j.Flow.Undo; u.Outcome != "" {
 		events = append(events, Event{Time: fromMillis(u.Since), Type: EventUndoing, Name: string(u.Outcome), Error: jobrecord.Truncate(u.Error, maxListedText)})
 	}
@@ -201,6 +222,8 @@ func listCheckpoints(all jobrecord.Checkpoints) (events []Event) {
 		switch {
 		case c.Type == jobrecord.TypeStep:
 			events = append(events, Event{Time: fromMillis(c.At), Type: EventStep, Name: c.Name, Attempt: c.Attempt, Began: beginOf(c)})
+		case c.Type == jobrecord.TypeUndo && c.Note == jobrecord.NoteSkipped:
+			events = append(events, Event{Time: fromMillis(c.At), Type: EventSkipped, Name: c.Name})
 		case c.Type == jobrecord.TypeUndo:
 			events = append(events, Event{Time: fromMillis(c.At), Type: EventUndo, Name: c.Name, Attempt: c.Attempt, Began: beginOf(c)})
 		case c.Type == jobrecord.TypeRetry:
@@ -258,19 +281,25 @@ func listEarlierRounds(j *record) (events []Event) {
 // listUnreceived returns an event for each signal and each queue that a job which has ended has left unreceived.
 func listUnreceived(j *record, all jobrecord.Checkpoints) (events []Event) {
 	for _, c := range j.ListUnreceived() {
-		// A cancellation can come between the decision of a wait and the next write of the record.
-		isDecision := func(d jobrecord.Checkpoint) bool {
-			return d.Type == jobrecord.TypeAny && d.Note == string(sourceSignal)+" "+c.Name
-		}
-		if c.Type != jobrecord.TypeSignal || j.Notes.Signals[c.Name].Late || !slices.ContainsFunc(all.Finished, isDecision) {
+		if c.Type != jobrecord.TypeSignal || isUnreceived(j, all, c.Name) {
 			events = append(events, Event{Time: j.Changed, Type: EventDropped, Name: c.Name, Error: c.Note})
 		}
 	}
 	return events
 }
 
+// isUnreceived reports whether no wait has taken the signal with a key.
+func isUnreceived(j *record, all jobrecord.Checkpoints, key string) bool {
+	// A cancellation can come between the decision of a wait and the next write of the record.
+	isDecision := func(d jobrecord.Checkpoint) bool {
+		return d.Type == jobrecord.TypeAny && d.Note == string(sourceSignal)+" "+key
+	}
+	s := j.Notes.Signals[key]
+	return s.Unread && (s.Late || !slices.ContainsFunc(all.Finished, isDecision))
+}
+
 // listWaits returns the events of the signals and of the current wait.
-func listWaits(j *record) (events []Event) {
+func listWaits(j *record, all jobrecord.Checkpoints) (events []Event) {
 	for _, name := range slices.Sorted(maps.Keys(j.Notes.Signals)) {
 		s, outcome := j.Notes.Signals[name], EventSignal
 		if s.TimedOut {
@@ -279,7 +308,9 @@ func listWaits(j *record) (events []Event) {
 		if s.Since != 0 && s.Mismatch == "" {
 			events = append(events, Event{Time: fromMillis(s.Since), Type: EventWait, Name: "signal " + name, Until: fromMillis(s.At)})
 		}
-		events = append(events, Event{Time: fromMillis(s.At), Type: outcome, Name: name, Error: s.Mismatch})
+		events = append(events, Event{
+			Time: fromMillis(s.At), Type: outcome, Name: name, Error: s.Mismatch, Unreceived: isUnreceived(j, all, name),
+		})
 	}
 	w := j.Notes.Wait
 	switch {
@@ -334,13 +365,16 @@ func findPushedValue(key string, steps map[string]json.RawMessage) string {
 }
 
 // listPendingUndos returns the names of the undos that the handler has reached, and that have not succeeded.
-func listPendingUndos(steps map[string]json.RawMessage) (names []string) {
+func listPendingUndos(j *record, steps map[string]json.RawMessage) (names []string) {
+	if failing := j.Flow.Undo.Failing; failing != "" && !j.IsFinal() { // After a crash, only the replay may have reached it.
+		steps = jobrecord.WithEntry(steps, reachedPrefix+failing, nil)
+	}
 	for _, key := range slices.Sorted(maps.Keys(steps)) {
 		if name, ok := strings.CutPrefix(key, reachedPrefix); ok && steps[undonePrefix+name] == nil {
 			names = append(names, name)
 		}
 	}
-	return names[:min(len(names), maxEvents)]
+	return names
 }
 
 // listShapes returns the shapes of the signals that a suspended job waits for.

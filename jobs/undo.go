@@ -27,7 +27,7 @@ var errUndoing = errors.New("the job is being undone, so return this error from 
 // forward again, and [Job.Undoing] is set until the last one has succeeded.
 //
 // Each undo runs like a [Step]: at least once, across crashes, and with the retry policy of the kind. If one fails for
-// good, the job has failed with a dead letter, and [Retry] resumes the undos.
+// good, the job has failed with a dead letter, and [Retry] resumes the undos. [SkipUndo] gives up on one.
 //
 // A job that holds its ordering key keeps it until its undos have run, or until its message becomes a dead letter.
 //
@@ -81,6 +81,8 @@ const (
 type undoTracker struct {
 	armed atomic.Bool // whether the record says, or may say, that the job has undos
 	phase atomic.Int32
+	// current is the key of the undo that is executing or cannot be reached. Only the handler's goroutine uses it.
+	current string
 
 	mu         sync.Mutex
 	reached    []undo
@@ -166,6 +168,7 @@ func (r *run) runUndos(ctx context.Context, h func(context.Context) (any, error)
 		if _, done := r.steps.lookUp(undonePrefix + u.key); done {
 			continue
 		}
+		r.undo.current = u.key
 		_, err := r.executeStep(ctx, u.key, undonePrefix+u.key, r.begin.Attempt, func(ctx context.Context) ([]byte, error) {
 			if err := u.f(ctx); err != nil {
 				return nil, err
@@ -205,9 +208,10 @@ func (r *run) collectUndos(ctx context.Context, h func(context.Context) (any, er
 	}
 	maps.DeleteFunc(missing, func(_ string, isMissing bool) bool { return !isMissing })
 	if len(missing) > 0 {
+		r.undo.current = slices.Min(slices.Collect(maps.Keys(missing)))
 		//nolint:errorlint // the handler's error must not decide about the retry
 		return nil, fmt.Errorf("jobs: the handler has not reached the undo %.200s again, but returned before it: %v",
-			slices.Min(slices.Collect(maps.Keys(missing))), outcome)
+			r.undo.current, outcome)
 	}
 	return slices.Clone(r.undo.reached), nil
 }

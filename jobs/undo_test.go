@@ -56,7 +56,7 @@ func TestUndosRunWheneverAJobDoesNotSucceed(t *testing.T) {
 		"dropped":               {inBackoff, onQueued(cluster.QueuedMessages.Drop), 0, "canceled 1"},
 		"made a dead letter": {
 			inBackoff, onQueued(cluster.QueuedMessages.DeadLetter), 30 * time.Second,
-			"failed 1 an operator moved the message to the dead letters (500)",
+			"failed 1 an operator moved the message to the dead letters after this error: later (500)",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -275,7 +275,8 @@ func TestTryStep(t *testing.T) {
 		}, cluster.Retry(cluster.RetryPolicy{Retries: -1})))
 		startFlows(t, n, cluster.Any(), "x")
 		time.Sleep(36 * time.Second)
-		if j := get(t, n, "x"); j.Reason != "retry" || j.WaitsFor != "retry card" || j.Error != "declined" {
+		if j := get(t, n, "x"); j.Reason != "retry" || j.WaitsFor != "retry card" || j.Error != "declined" ||
+			j.StepAttempt != 3 || j.MaxAttempts != 4 || !j.NextRun.After(time.Now()) {
 			t.Errorf("the job is %+v", j)
 		}
 		wantError(t, jobs.Retry(ctx, n, "x"), nil)

@@ -45,7 +45,7 @@ func (r *Router) requestDeadLetter(ctx context.Context, m queued.Message) error 
 		return err
 	}
 	if r.kinds[m.Kind] != nil {
-		return all.storeDeadLetter(m)
+		return all.storeDeadLetter(ctx, m)
 	}
 	for _, member := range r.view.Load().Handlers(m.Kind) {
 		nodes := []request.Node{{ID: member.ID, Token: member.Token}}
@@ -55,7 +55,7 @@ func (r *Router) requestDeadLetter(ctx context.Context, m queued.Message) error 
 			}
 		}
 	}
-	return all.storeDeadLetter(m)
+	return all.storeDeadLetter(ctx, m)
 }
 
 // answerDeadLetter answers [queued.DeadLetterKind].
@@ -68,11 +68,14 @@ func (r *Router) answerDeadLetter(ctx context.Context, ref []byte) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	return nil, r.components.Load().storeDeadLetter(m)
+	return nil, r.components.Load().storeDeadLetter(ctx, m)
 }
 
-func (all *components) storeDeadLetter(m queued.Message) error {
-	if !all.queue.StoreDeadLetter(msgstore.QueuedEntry(m), m.Failures, queued.ErrWithdrawn) {
+func (all *components) storeDeadLetter(ctx context.Context, m queued.Message) error {
+	if m.Origin != "" && m.Failures > 0 {
+		m.LastError = all.groups.FindLastError(ctx, m.Kind, m.Seq)
+	}
+	if !all.queue.StoreDeadLetter(msgstore.QueuedEntry(m), m.Failures, m.ExplainWithdrawal()) {
 		return errors.New("the dead letter could not be stored, or its OnDeadLetter hook failed: see the log of the node")
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,12 +23,13 @@ type jobAction struct {
 	question string // asked before the action, unless it is empty or yes is set
 	yes      bool
 	apply    func(context.Context, *cluster.Node, string) error
+	check    func(*cobra.Command, *cluster.Node, string) // may be nil; warns if a success is not the whole story
 }
 
 // newJobAction completes c. Its arguments are completed with the jobs in the given states.
 func newJobAction(t *target, c *cobra.Command, a *jobAction, states ...jobs.State) *cobra.Command {
 	c.Args = cobra.MatchAll(cobra.MinimumNArgs(1), noEmptyArgs)
-	c.ValidArgsFunction = t.completeArgs(true, jobCompletions(states...))
+	c.ValidArgsFunction = t.completeArgs(true, jobCompletions(c.Name(), states...))
 	c.RunE = func(c *cobra.Command, ids []string) error {
 		return t.withObserver(c.Context(), func(n *cluster.Node) error { return a.run(t, c, n, ids) })
 	}
@@ -41,6 +43,7 @@ func (a *jobAction) run(t *target, c *cobra.Command, n *cluster.Node, args []str
 	var ids []string
 	seen := map[string]bool{}
 	for _, id := range args {
+		id = resolveJobID(c.Context(), n, id)
 		if seen[id] {
 			continue
 		}
@@ -62,6 +65,9 @@ func (a *jobAction) run(t *target, c *cobra.Command, n *cluster.Node, args []str
 		err := a.apply(c.Context(), n, id)
 		if err == nil {
 			count++
+			if a.check != nil {
+				a.check(c, n, id)
+			}
 			continue
 		}
 		problems = append(problems, explainJobError(id, err))
@@ -77,8 +83,25 @@ func (a *jobAction) run(t *target, c *cobra.Command, n *cluster.Node, args []str
 	return errors.Join(problems...)
 }
 
+// resolveJobID removes the spaces around an ID that was pasted, unless a job has them.
+func resolveJobID(ctx context.Context, n *cluster.Node, id string) string {
+	if trimmed := strings.TrimSpace(id); trimmed != id && trimmed != "" {
+		if _, err := jobs.Get(ctx, n, id); errors.Is(err, jobs.ErrNotFound) {
+			return trimmed
+		}
+	}
+	return id
+}
+
+// warnIfUndoing says that a canceled job has not ended yet.
+func warnIfUndoing(c *cobra.Command, n *cluster.Node, id string) {
+	if j, err := jobs.Get(c.Context(), n, id); err == nil && j.Undoing {
+		printWarning(c, "job %s and its message remain until its undos have run; catga jobs skip-undo gives up on one", id)
+	}
+}
+
 // jobErrorPrefix matches the package and the operation at the start of an error, which the command line already shows.
-var jobErrorPrefix = regexp.MustCompile(`^jobs: \w+: `)
+var jobErrorPrefix = regexp.MustCompile(`^jobs: (\w+|skip undo): `)
 
 func explainJobError(id string, err error) error {
 	if errors.Is(err, jobs.ErrNotFound) || errors.Is(err, cluster.ErrMissing) { // The first job creates the bucket.
@@ -117,7 +140,7 @@ func newJobsCancel(t *target) *cobra.Command {
 		Use: "cancel ID...", Short: "Cancel waiting or running jobs",
 		Long:    "Prevents a waiting job from running, interrupts a running job, and unblocks the job's key. This cannot be undone.",
 		Example: "  catga jobs cancel export-17\n  catga jobs cancel newsletter-12 --children --yes",
-	}, &jobAction{done: "canceled", question: "Cancel jobs", apply: cancel}, jobs.Running, jobs.Waiting)
+	}, &jobAction{done: "canceled", question: "Cancel jobs", apply: cancel, check: warnIfUndoing}, jobs.Running, jobs.Waiting)
 	c.Flags().BoolVar(&children, "children", false, "also cancel the jobs that they have started")
 	return c
 }
@@ -130,6 +153,55 @@ func newJobsDelete(t *target) *cobra.Command {
 	}, &jobAction{done: "deleted", question: "Delete jobs permanently", apply: jobs.Delete}, jobs.Failed, jobs.Canceled, jobs.Done)
 }
 
+func newJobsSkipUndo(t *target) *cobra.Command {
+	yes := false
+	c := &cobra.Command{
+		Use: "skip-undo ID [NAME]", Short: "Give up on an undo that cannot succeed",
+		Args: cobra.MatchAll(cobra.RangeArgs(1, 2), noEmptyArgs),
+		Long: `Skips the named undo of a job, or the one that is failing. The job runs its other undos, and then ends as failed
+or canceled. You have to reverse the step of the skipped undo by other means.`,
+		Example:           "  catga jobs skip-undo order-17\n  catga jobs skip-undo order-17 refund --yes",
+		ValidArgsFunction: t.completeArgs(false, jobCompletions("skip-undo", "undoing", jobs.Failed)),
+		RunE: func(c *cobra.Command, args []string) error {
+			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				id := resolveJobID(c.Context(), n, args[0])
+				name, err := chooseUndo(c.Context(), n, id, args[1:])
+				if err != nil {
+					return explainJobError(id, err)
+				}
+				what := fmt.Sprintf("the undo %s of job %s", sanitize(name), sanitize(id))
+				if !yes {
+					question := fmt.Sprintf("Give up on %s of cluster %s at %s?", what, n.Cluster(), n.Conn().ConnectedAddr())
+					if err := confirm(c, question); err != nil {
+						return err
+					}
+				}
+				if err := jobs.SkipUndo(c.Context(), n, id, name); err != nil {
+					return explainJobError(id, err)
+				}
+				return t.printSuccess(c, "Skipped %s.", what)
+			})
+		},
+	}
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	return c
+}
+
+// chooseUndo returns the name of an undo if one is given, and otherwise that of the job's failing undo.
+func chooseUndo(ctx context.Context, n *cluster.Node, id string, given []string) (string, error) {
+	if len(given) > 0 {
+		return given[0], nil
+	}
+	d, err := jobs.Inspect(ctx, n, id)
+	switch {
+	case err != nil, d.FailingUndo != "":
+		return d.FailingUndo, err
+	case slices.Contains(d.Actions, "skip-undo"):
+		return "", fmt.Errorf("no undo is known to be failing, so name one of these: %s", sanitize(strings.Join(d.Undos, ", ")))
+	}
+	return "", fmt.Errorf("it is %s, and has no failing undo; catga jobs show lists the actions that apply", d.Status)
+}
+
 func newJobsPush(t *target) *cobra.Command {
 	unique := ""
 	c := &cobra.Command{
@@ -137,7 +209,7 @@ func newJobsPush(t *target) *cobra.Command {
 		Args:              cobra.MatchAll(cobra.ExactArgs(3), noEmptyArgs),
 		Long:              "The job receives the values of a queue in order. The value is the JSON argument, or standard input if that is -.",
 		Example:           `  catga jobs push cart-17 item '{"SKU":"book"}' --unique request-5`,
-		ValidArgsFunction: t.completeArgs(false, jobCompletions(jobs.Waiting, jobs.Running)),
+		ValidArgsFunction: t.completeArgs(false, jobCompletions("signal", jobs.Waiting, jobs.Running)),
 		RunE: func(c *cobra.Command, args []string) error {
 			id, name := args[0], args[1]
 			m, err := readMessage(c, "", args[2:])
@@ -145,6 +217,7 @@ func newJobsPush(t *target) *cobra.Command {
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				id := resolveJobID(c.Context(), n, id)
 				if err := jobs.Push(c.Context(), n, id, name, json.RawMessage(m.Data), cluster.Unique(unique)); err != nil {
 					return explainJobError(id, err)
 				}
@@ -156,6 +229,15 @@ func newJobsPush(t *target) *cobra.Command {
 	return c
 }
 
+func listAwaitedSignals(d jobs.Detail) (names []string) {
+	for _, wait := range append([]string{d.WaitsFor}, d.Cases...) {
+		if name, ok := strings.CutPrefix(wait, "signal "); ok {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 func newJobsSignal(t *target) *cobra.Command {
 	check := false
 	c := &cobra.Command{
@@ -164,7 +246,7 @@ func newJobsSignal(t *target) *cobra.Command {
 		Long: `Sends the signal that a job waits for, or will wait for. "catga jobs show" prints the name of the signal.
 The value is the JSON argument, standard input if the argument is -, or null if there is no argument.`,
 		Example:           `  catga jobs signal order-17 approval '{"By":"support"}'`,
-		ValidArgsFunction: t.completeArgs(false, jobCompletions(jobs.Waiting)),
+		ValidArgsFunction: t.completeArgs(false, jobCompletions("signal", jobs.Waiting)),
 		RunE: func(c *cobra.Command, args []string) error {
 			id, name, value := args[0], args[1], json.RawMessage("null")
 			if len(args) == 3 {
@@ -180,6 +262,7 @@ The value is the JSON argument, standard input if the argument is -, or null if 
 				check = isTerminal(c.InOrStdin())
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				id := resolveJobID(c.Context(), n, id)
 				before, err := jobs.Inspect(c.Context(), n, id)
 				if err != nil && check { // Without the check, Signal reports any problem with the job.
 					return explainJobError(id, err)
@@ -195,8 +278,8 @@ The value is the JSON argument, standard input if the argument is -, or null if 
 				if mismatch != nil {
 					printWarning(c, "the job expects a value like %s: %v (--check refuses such a value)", before.Shapes[name], mismatch)
 				}
-				if awaited, ok := strings.CutPrefix(before.WaitsFor, "signal "); ok && awaited != name {
-					printWarning(c, "job %s is waiting for the signal %s, so %s does not resume it", id, awaited, name)
+				if awaited := listAwaitedSignals(before); len(awaited) > 0 && !slices.Contains(awaited, name) {
+					printWarning(c, "job %s is waiting for the signal %s, so %s does not resume it", id, strings.Join(awaited, " or "), name)
 				}
 				return t.printSuccess(c, "Sent the signal %s to job %s.", sanitize(name), sanitize(id))
 			})

@@ -15,7 +15,7 @@ import (
 func newJobsCount(t *target) *cobra.Command {
 	var f jobFilter
 	c := &cobra.Command{
-		Use: "count", Short: "Count jobs by state, and suspended jobs by what they wait for", Args: cobra.NoArgs,
+		Use: "count", Short: "Count jobs by status, and suspended jobs by what they wait for", Args: cobra.NoArgs,
 		Long: `Counts the jobs that match all flags. It reads each of them, which takes seconds per 100,000.
 With --state waiting, it skips the finished jobs.`,
 		Example: "  catga jobs count\n  catga jobs count --kind checkout --state waiting",
@@ -46,7 +46,7 @@ With --state waiting, it skips the finished jobs.`,
 }
 
 func (p printer) printJobCounts(counts jobs.Counts, now time.Time) {
-	p.printLine("%s", cmp.Or(formatStates(counts.States), "No jobs found."))
+	p.printLine("%s", cmp.Or(formatStatuses(counts.Statuses), "No jobs found."))
 	if len(counts.Waits) == 0 {
 		return
 	}
@@ -60,10 +60,17 @@ func (p printer) printJobCounts(counts jobs.Counts, now time.Time) {
 	p.printTable([]string{"<KIND", "<WAITS FOR", "SUSPENDED", "LONGEST", "<OLDEST JOB"}, rows)
 }
 
+// formatStatuses returns a text such as "2 retrying, 1 failed".
+func formatStatuses(counts map[string]int) string {
+	return formatCounts(counts, append(waitingStatuses(), "running", "done", "failed", "canceled"))
+}
+
 // formatStates returns a text such as "2 waiting, 1 failed".
-func formatStates(counts map[jobs.State]int) string {
+func formatStates(counts map[jobs.State]int) string { return formatCounts(counts, jobStates()) }
+
+func formatCounts[T ~string](counts map[T]int, order []T) string {
 	var parts []string
-	for _, state := range jobStates() {
+	for _, state := range order {
 		if n := counts[state]; n > 0 {
 			parts = append(parts, formatCount(n)+" "+string(state))
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ const (
 	jobsPerPage      = 1000 // the maximum of jobs.Filter.Limit
 	progressInterval = 500 * time.Millisecond
 	maxCellRunes     = 80
+	maxNoteRunes     = 200 // The note is the last column, so it displaces nothing.
 )
 
 func newJobs(t *target) *cobra.Command {
@@ -31,7 +33,7 @@ func newJobs(t *target) *cobra.Command {
   catga jobs retry export-17
   catga jobs signal order-17 approval '{"By":"support"}'`
 	c.AddCommand(newJobsLs(t), newJobsCount(t), newJobsShow(t),
-		newJobsRetry(t), newJobsCancel(t), newJobsDelete(t), newJobsSignal(t), newJobsPush(t))
+		newJobsRetry(t), newJobsCancel(t), newJobsDelete(t), newJobsSignal(t), newJobsPush(t), newJobsSkipUndo(t))
 	return c
 }
 
@@ -39,10 +41,15 @@ func jobStates() []jobs.State {
 	return []jobs.State{jobs.Waiting, jobs.Running, jobs.Done, jobs.Failed, jobs.Canceled}
 }
 
+// waitingStatuses returns the values of jobs.Job.Status that are not states.
+func waitingStatuses() []string {
+	return []string{"queued", "delayed", "retrying", "sleeping", "awaiting", "undoing"}
+}
+
 // jobFilter holds the flags that select jobs.
 type jobFilter struct {
 	kind, state, cursor string
-	waitsFor            string
+	status, waitsFor    string
 	labels              []string
 	since, until        time.Duration
 	limit               int
@@ -52,8 +59,9 @@ func (f *jobFilter) addFlags(t *target, c *cobra.Command) {
 	flags := c.Flags()
 	flags.StringVar(&f.kind, "kind", "", "select only jobs of this kind")
 	flags.StringVar(&f.state, "state", "", "select only jobs that are waiting, running, done, failed or canceled")
+	flags.StringVar(&f.status, "status", "", "select only jobs in a state, or that are "+strings.Join(waitingStatuses(), ", "))
 	flags.StringArrayVarP(&f.labels, "label", "l", nil, "select only jobs with the label `NAME=VALUE`; may be repeated")
-	flags.StringVar(&f.waitsFor, "waits-for", "", `select only jobs that wait for this, such as "signal approval" or "sleep"`)
+	flags.StringVar(&f.waitsFor, "waits-for", "", `select only jobs that wait for this, such as "approval", "signal approval" or "sleep"`)
 	flags.Var((*durationValue)(&f.since), "since", "select only jobs updated within this time, such as 1h or 7d")
 	flags.Var((*durationValue)(&f.until), "until", "select only jobs last updated longer ago than this")
 	t.completeFlag(c, "kind", kindCompletions)
@@ -61,15 +69,19 @@ func (f *jobFilter) addFlags(t *target, c *cobra.Command) {
 	for _, state := range jobStates() {
 		states = append(states, string(state))
 	}
-	if err := c.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(states, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // the flag is not defined
+	for name, words := range map[string][]string{"state": states, "status": append(waitingStatuses(), states...)} {
+		if err := c.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)); err != nil {
+			panic(err) // the flag is not defined
+		}
 	}
 }
 
 // parse rejects empty flags, because scripts pass the list on to commands that change the jobs.
 func (f *jobFilter) parse(c *cobra.Command, now time.Time) (jobs.Filter, error) {
-	filter := jobs.Filter{Kind: f.kind, State: jobs.State(f.state), WaitsFor: f.waitsFor, Cursor: f.cursor, Labels: map[string]string{}}
-	switch err := rejectEmptyFlags(c.Flags(), "kind", "state", "waits-for", "label", "cursor"); {
+	filter := jobs.Filter{
+		Kind: f.kind, State: jobs.State(f.state), Status: f.status, WaitsFor: f.waitsFor, Cursor: f.cursor, Labels: map[string]string{},
+	}
+	switch err := rejectEmptyFlags(c.Flags(), "kind", "state", "status", "waits-for", "label", "cursor"); {
 	case err != nil:
 		return filter, err
 	case c.Flags().Changed("since") && f.since <= 0:
@@ -153,12 +165,12 @@ func (p printer) printJobs(page jobs.Page, now time.Time) {
 	var rows [][]string
 	for _, j := range page.Jobs {
 		rows = append(rows, []string{
-			sanitize(j.ID), sanitize(j.Kind), p.paintJobState(j.State), formatCount(j.Attempt),
-			formatAge(j.Changed, now) + " ago", shortenCell(formatLabels(j.Labels)), formatJobNote(j),
+			sanitize(j.ID), sanitize(j.Kind), p.paintJobStatus(j), formatAttempt(j),
+			formatAge(j.Changed, now) + " ago", shortenCell(formatLabels(j.Labels)), formatJobNote(j, now),
 		})
 	}
 	if len(rows) > 0 {
-		p.printTable([]string{"<ID", "<KIND", "<STATE", "ATTEMPT", "UPDATED", "<LABELS", "<NOTE"}, rows)
+		p.printTable([]string{"<ID", "<KIND", "<STATUS", "ATTEMPT", "UPDATED", "<LABELS", "<NOTE"}, rows)
 	} else {
 		p.printLine("%s", "No jobs found.")
 	}
@@ -167,26 +179,40 @@ func (p printer) printJobs(page jobs.Page, now time.Time) {
 	}
 }
 
-// formatJobNote says what a job waits for, or why it has failed.
-func formatJobNote(j jobs.Job) string {
-	note := j.Error
-	if j.WaitsFor != "" {
-		note = "waits for " + j.WaitsFor
+// formatAttempt returns a text such as "3 of 11". A limit is left over from an earlier failure once a job is suspended.
+func formatAttempt(j jobs.Job) string {
+	text := formatCount(cmp.Or(j.StepAttempt, j.Attempt))
+	if j.MaxAttempts > 0 && (j.WaitsFor == "" || j.StepAttempt > 0) {
+		text += " of " + formatCount(j.MaxAttempts)
 	}
-	if j.Undoing {
-		note = strings.TrimSuffix("undoing: "+note, ": ")
-	}
-	return shortenCell(sanitize(note))
+	return text
 }
 
-func (p printer) paintJobState(state jobs.State) string {
-	switch state {
-	case jobs.Done:
-		return p.good(string(state))
-	case jobs.Failed:
-		return p.bad(string(state))
+// formatJobNote says when a job runs next, what it waits for, and why it has failed.
+func formatJobNote(j jobs.Job, now time.Time) string {
+	var parts []string
+	if !j.NextRun.IsZero() {
+		parts = append(parts, "due in "+formatAge(now, j.NextRun))
+	}
+	if j.WaitsFor != "" {
+		parts = append(parts, "waits for "+j.WaitsFor)
+	}
+	if j.Error != "" {
+		parts = append(parts, j.Error)
+	}
+	return shortenTo(sanitize(strings.Join(parts, "; ")), maxNoteRunes)
+}
+
+func (p printer) paintJobStatus(j jobs.Job) string {
+	switch status := sanitize(j.Status); status {
+	case "done":
+		return p.good(status)
+	case "failed":
+		return p.bad(status)
+	case "retrying", "undoing":
+		return p.warn(status)
 	default:
-		return sanitize(string(state))
+		return status
 	}
 }
 
@@ -198,9 +224,11 @@ func formatLabels(labels map[string]string) string {
 	return sanitize(strings.Join(pairs, ", "))
 }
 
-func shortenCell(text string) string {
-	if runes := []rune(text); len(runes) > maxCellRunes {
-		return string(runes[:maxCellRunes-1]) + "…"
+func shortenCell(text string) string { return shortenTo(text, maxCellRunes) }
+
+func shortenTo(text string, limit int) string {
+	if runes := []rune(text); len(runes) > limit {
+		return string(runes[:limit-1]) + "…"
 	}
 	return text
 }
@@ -210,10 +238,10 @@ func newJobsShow(t *target) *cobra.Command {
 		Use: "show ID", Short: "Show a job with its timeline", Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
 		Long:              "Shows the state and result of a job, its dead letter, its attempts, errors, steps and waits, and its relatives.",
 		Example:           "  catga jobs show export-17",
-		ValidArgsFunction: t.completeArgs(false, jobCompletions("")),
+		ValidArgsFunction: t.completeArgs(false, jobCompletions("", "")),
 		RunE: func(c *cobra.Command, args []string) error {
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				d, err := jobs.Inspect(c.Context(), n, args[0])
+				d, err := jobs.Inspect(c.Context(), n, resolveJobID(c.Context(), n, args[0]))
 				if err != nil {
 					return explainJobError(args[0], err)
 				}
@@ -236,7 +264,7 @@ func newJobsShow(t *target) *cobra.Command {
 }
 
 func (p printer) printJob(d jobs.Detail, family []jobs.Relative, now time.Time) {
-	p.printLine("%s  %s  %s", sanitize(d.ID), sanitize(d.Kind), p.paintJobState(d.State))
+	p.printLine("%s  %s  %s", sanitize(d.ID), sanitize(d.Kind), p.paintJobStatus(d.Job))
 	field := func(name, value string) {
 		if value != "" {
 			p.printLine("  %-10s %s", name, sanitize(value))
@@ -246,8 +274,8 @@ func (p printer) printJob(d jobs.Detail, family []jobs.Relative, now time.Time) 
 	field("labels", formatLabels(d.Labels))
 	field("parent", d.Parent)
 	field("node", d.Node)
-	if d.Undoing {
-		field("undoing", "yes")
+	if d.Attempt > 0 {
+		field("attempt", formatAttempt(d.Job))
 	}
 	if d.Continuations > 0 {
 		field("continued", formatPlural(d.Continuations, "time"))
@@ -255,8 +283,8 @@ func (p printer) printJob(d jobs.Detail, family []jobs.Relative, now time.Time) 
 	field("reason", d.Reason)
 	field("waits for", d.WaitsFor)
 	field("cases", strings.Join(d.Cases, ", "))
-	if !d.Due.IsZero() {
-		field("due", "in "+formatAge(now, d.Due))
+	if due := cmp.Or(d.NextRun, d.Due); !due.IsZero() {
+		field("due", "in "+formatAge(now, due))
 	}
 	if d.Code != 0 {
 		field("code", fmt.Sprint(d.Code))
@@ -271,22 +299,22 @@ func (p printer) printJob(d jobs.Detail, family []jobs.Relative, now time.Time) 
 	field("input", d.Input)
 	field("progress", string(d.Progress))
 	field("result", string(d.Result))
+	field("actions", strings.Join(d.Actions, ", "))
 
-	var rows [][]string
-	for _, e := range d.Timeline {
-		rows = append(rows, []string{formatEventTime(e.Time), sanitize(string(e.Type)), sanitize(describeEvent(e))})
-	}
-	if len(rows) > 0 {
+	if rows := formatTimeline(d.Timeline); len(rows) > 0 {
 		p.printLine("")
-		p.printTable([]string{"<TIME", "<EVENT", "<DETAILS"}, rows)
+		p.printTable([]string{"<TIME (" + now.Local().Format("MST") + ")", "<EVENT", "<DETAILS"}, rows)
 	}
 	if d.Omitted > 0 {
 		p.printLine("%s", p.dim("Not shown: "+formatPlural(d.Omitted, "earlier event")))
 	}
-	p.printFamily(family)
+	p.printFamily(family, now)
 	if d.DeadLetter != 0 {
 		p.printLine("\n%s", p.dim(fmt.Sprintf("Its message is a dead letter: catga dead show %d", d.DeadLetter)))
 		p.printLine("%s", p.dim("To run it again: catga jobs retry "+quoteJobID(d.ID)))
+	}
+	if d.FailingUndo != "" && slices.Contains(d.Actions, "skip-undo") {
+		p.printLine("%s", p.dim("To give up on the undo "+sanitize(d.FailingUndo)+": catga jobs skip-undo "+quoteJobID(d.ID)))
 	}
 	hasFailedChild := func(r jobs.Relative) bool { return r.ChildStates[jobs.Failed] > 0 }
 	if (d.DeadLetter != 0 || !d.State.Ended()) && slices.ContainsFunc(family, hasFailedChild) {
@@ -295,17 +323,17 @@ func (p printer) printJob(d jobs.Detail, family []jobs.Relative, now time.Time) 
 }
 
 // printFamily prints the tree of a job's relatives, if it has any.
-func (p printer) printFamily(family []jobs.Relative) {
+func (p printer) printFamily(family []jobs.Relative, now time.Time) {
 	if len(family) == 1 && family[0].Children == 0 {
 		return
 	}
 	var rows [][]string
 	for _, r := range family {
 		id := strings.Repeat("  ", r.Depth-family[0].Depth) + sanitize(r.ID)
-		rows = append(rows, []string{id, sanitize(r.Kind), p.paintJobState(r.State), formatChildren(r), formatJobNote(r.Job)})
+		rows = append(rows, []string{id, sanitize(r.Kind), p.paintJobStatus(r.Job), formatChildren(r), formatJobNote(r.Job, now)})
 	}
 	p.printLine("")
-	p.printTable([]string{"<FAMILY", "<KIND", "<STATE", "<CHILDREN", "<NOTE"}, rows)
+	p.printTable([]string{"<FAMILY", "<KIND", "<STATUS", "<CHILDREN", "<NOTE"}, rows)
 }
 
 func formatChildren(r jobs.Relative) string {
@@ -320,6 +348,35 @@ func formatChildren(r jobs.Relative) string {
 		text += " (" + formatCount(r.Omitted) + " not shown)"
 	}
 	return text
+}
+
+// formatTimeline returns a row for each event, but only one for consecutive attempts that have failed with the same error.
+func formatTimeline(events []jobs.Event) (rows [][]string) {
+	for i := 0; i < len(events); i++ {
+		first := events[i]
+		i += countRepeats(events[i:])
+		e := events[i]
+		details := describeEvent(e)
+		if e.Attempt != first.Attempt {
+			details = fmt.Sprintf("attempts %d to %d: %s", first.Attempt, e.Attempt, details)
+		}
+		rows = append(rows, []string{formatEventTime(e.Time), sanitize(string(e.Type)), sanitize(details)})
+	}
+	return rows
+}
+
+// countRepeats returns how many events after the first only repeat its error, including the starts of their attempts.
+func countRepeats(events []jobs.Event) (n int) {
+	for i := 1; i < len(events) && events[0].Type == jobs.EventError; i++ {
+		switch e, last := events[i], events[n]; {
+		case e.Type == jobs.EventAttempt && i == n+1 && last.Name == "":
+		case e.Type == jobs.EventError && e.Error == last.Error && e.Name == last.Name && e.Attempt > last.Attempt:
+			n = i
+		default:
+			return n
+		}
+	}
+	return n
 }
 
 func formatEventTime(t time.Time) string {
@@ -338,6 +395,9 @@ func describeEvent(e jobs.Event) string {
 		if text != "" {
 			parts = append(parts, text)
 		}
+	}
+	if e.Unreceived {
+		parts = append(parts, "no wait has taken it")
 	}
 	if !e.Began.IsZero() {
 		parts = append(parts, "took "+e.Time.Sub(e.Began).String())
@@ -363,14 +423,15 @@ func quoteJobID(id string) string {
 	return id
 }
 
-// jobCompletions offers the IDs of the most recently updated jobs in some states, where "" stands for all.
-func jobCompletions(states ...jobs.State) func(context.Context, *cluster.Node) []string {
+// jobCompletions offers the IDs of the most recently updated jobs in some states, where "" stands for all. If
+// action is not empty, it must apply to them.
+func jobCompletions(action string, states ...jobs.State) func(context.Context, *cluster.Node) []string {
 	return func(ctx context.Context, n *cluster.Node) (words []string) {
 		for _, state := range states {
 			page, _ := jobs.List(ctx, n, jobs.Filter{State: state, MaxWait: completionTimeout / 8})
 			for _, j := range page.Jobs {
-				if sanitize(j.ID) == j.ID {
-					words = append(words, j.ID+"\t"+sanitize(fmt.Sprintf("%s, %s", j.Kind, j.State)))
+				if sanitize(j.ID) == j.ID && (action == "" || slices.Contains(j.Actions, action)) {
+					words = append(words, j.ID+"\t"+sanitize(fmt.Sprintf("%s, %s", j.Kind, j.Status)))
 				}
 			}
 		}

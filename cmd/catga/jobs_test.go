@@ -19,6 +19,8 @@ import (
 type report struct {
 	Error    string
 	Approval bool
+	Rounds   int    // how often the report continues
+	Undo     bool   // whether it is rejected, with an undo that keeps failing
 	Child    string // the Error of a child that the report waits for
 }
 
@@ -30,6 +32,13 @@ func (s *shop) joinReports(t *testing.T, fixed *atomic.Bool) (start func(id stri
 	n := must(cluster.New(s.srv.Conn(), cluster.Config{Cluster: "shop", Node: "reports"}))
 	jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[report]) (int64, error) {
 		switch {
+		case m.Body.Rounds > 0:
+			return 0, jobs.Continue(ctx, report{Rounds: m.Body.Rounds - 1})
+		case m.Body.Undo:
+			jobs.Undo(ctx, "refund", func(context.Context) error {
+				return cluster.RetryAfter(time.Duration(m.Attempt/3)*time.Hour, errors.New("the account is closed"))
+			})
+			return 0, &cluster.HandlerError{Code: 409, Message: "declined"}
 		case m.Body.Approval:
 			return jobs.AwaitSignal[int64](ctx, "approval", time.Hour)
 		case m.Body.Child != "":
@@ -69,13 +78,13 @@ func TestJobs(t *testing.T) {
 	start("r18", report{Error: "the disk is full"}, jobs.Label("customer", "18"))
 	start("later", report{}, cluster.After(time.Hour))
 	start("order", report{Approval: true})
-	s.eventually(t, `^ID .*\nr17 +report +failed +1 .* ago +customer=17 +the disk is full\n$`,
+	s.eventually(t, `^ID .*\nr17 +report +failed +1 of 11 .* ago +customer=17 +the disk is full\n$`,
 		"jobs", "ls", "--state", "failed", "--label", "customer=17")
 	s.eventually(t, `r18 +report +failed`, "jobs")
 	s.eventually(t, `order .* waits for signal approval`, "jobs", "--kind", "report", "--since", "1h")
 	s.want(t, 0, `^No jobs found`, "jobs", "--until", "1h")
 
-	s.want(t, 0, `^2 waiting, 2 failed\n\nKIND .*\nreport +signal approval +1 .* order\n$`, "jobs", "count")
+	s.want(t, 0, `^1 delayed, 1 awaiting, 2 failed\n\nKIND .*\nreport +signal approval +1 .* order\n$`, "jobs", "count")
 	s.want(t, 0, `^1 failed\n$`, "jobs", "count", "--label", "customer=17")
 	if k := document[map[string]dashboard.Kind](t, s, 0, "work")["report"]; k.Suspended != 1 || k.Status == "idle" {
 		t.Errorf("the kind is %+v", k)
@@ -96,12 +105,14 @@ func TestJobs(t *testing.T) {
 	s.want(t, 2, `^catga: there is no job typo`, "jobs", "retry", "r17", "typo")
 	s.want(t, 0, `^1 job queued to run now.\n$`, "jobs", "retry", "r17", "r17")
 	s.eventually(t, `^r17  report  done`, "jobs", "show", "r17")
-	s.want(t, 2, `^catga: job r17: the job cannot be retried: it is done\n$`, "jobs", "retry", "r17")
+	s.want(t, 2, `^catga: job r17: the job cannot be retried: it is done; you can delete it, .*\n$`, "jobs", "retry", "r17")
 
 	s.want(t, 2, `invalid JSON`, "jobs", "signal", "order", "approval", "{")
 	if r := s.run(t, "jobs", "signal", "order", "approve"); r.code != 0 || !strings.Contains(r.err, "waiting for the signal approval") {
 		t.Errorf("a mistyped signal gave %+v", r)
 	}
+	s.want(t, 0, `signal +approve, no wait has taken it`, "jobs", "show", " order ")
+	s.want(t, 0, `order +report +awaiting`, "jobs", "--waits-for", "approval")
 	s.want(t, 2, `not sent: the value must be a number`, "jobs", "signal", "order", "approval", `"yes"`, "--check")
 	if r := s.run(t, "jobs", "signal", "order", "approval", `"yes"`); r.code != 0 || !strings.Contains(r.err, "must be a number") {
 		t.Errorf("a wrong value from a script gave %+v", r)
@@ -130,6 +141,30 @@ func TestJobsSendsNoSignalThatItCannotCheck(t *testing.T) {
 	s.want(t, 2, `stored steps are missing`, "jobs", "signal", "order", "approval", "1", "--check")
 	// A job receives one value per name, so this one would be refused if the first had been sent.
 	s.want(t, 0, `^Sent the signal`, "jobs", "signal", "order", "approval", "2", "--check=false")
+}
+
+func TestJobsSkipsAFailingUndo(t *testing.T) {
+	s := newShop(t)
+	s.joinReports(t, new(atomic.Bool))("r", report{Undo: true})
+	s.eventually(t, `r +report +undoing +3 of 11 .* due in .*; undo refund: the account is closed`, "jobs", "--status", "UNDOING")
+	s.want(t, 0, `(?s)actions +retry, skip-undo\n.*attempts 1 to 3: undo refund.*catga jobs skip-undo r\n`, "jobs", "show", "r")
+	for _, action := range []string{"cancel", "delete"} {
+		s.want(t, 2, `it is running its undos; .*catga jobs skip-undo`, "jobs", action, "r", "--yes")
+	}
+	s.want(t, 2, `nothing was changed`, "jobs", "skip-undo", "r")
+	s.want(t, 2, `"typo" is not among .*refund`, "jobs", "skip-undo", "r", "typo", "--yes")
+	s.want(t, 0, `^Skipped the undo refund of job r.\n$`, "jobs", "skip-undo", "r ", "--yes")
+	s.eventually(t, `(?s)^r  report  failed.*error +declined.*skipped +refund`, "jobs", "show", "r")
+	s.want(t, 2, `has no failing undo`, "jobs", "skip-undo", "r", "--yes")
+}
+
+func TestJobsShowsContinuations(t *testing.T) {
+	s := newShop(t)
+	s.joinReports(t, new(atomic.Bool))("r", report{Rounds: 2})
+	s.eventually(t, `(?s)^r  report  done.*continued +2 times.*"Rounds":0.*TIME \(.* continued`, "jobs", "show", "r")
+	if d := document[jobs.Detail](t, s, 0, "jobs", "show", "r"); d.Continuations != 2 {
+		t.Errorf("the job is %+v", d)
+	}
 }
 
 func TestJobsShowsTheFamily(t *testing.T) {

@@ -35,7 +35,8 @@ func newQueueDrop(t *target) *cobra.Command {
 	yes := false
 	c := &cobra.Command{
 		Use: "drop REF...", Short: "Delete queued messages permanently",
-		Long: "Deletes queued messages and cancels their jobs. Dropping the first message of a key unblocks that key.",
+		Long: `Deletes queued messages and cancels their jobs. Dropping the first message of a key unblocks that key.
+A job keeps its message until its undos have run. To give up on an undo, use "catga jobs skip-undo".`,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noEmptyArgs),
 		RunE: func(c *cobra.Command, args []string) error {
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
@@ -47,13 +48,25 @@ func newQueueDrop(t *target) *cobra.Command {
 					return err
 				}
 				sortNewestFirst(refs)
-				done, err := forEachRef(c.Context(), refs, n.Queued().Drop)
+				done, err := forEachRef(c.Context(), refs, func(_ context.Context, ref string) error { return dropMessage(c, n, ref) })
 				return t.printOutcome(c, done, "deleted", err)
 			})
 		},
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return c
+}
+
+// dropMessage drops a message, and warns if its job keeps it for its undos.
+func dropMessage(c *cobra.Command, n *cluster.Node, ref string) error {
+	m, err := n.Queued().Get(c.Context(), ref)
+	if err == nil {
+		err = n.Queued().Drop(c.Context(), ref)
+	}
+	if err == nil && m.ID != "" && m.Group == "" {
+		warnIfUndoing(c, n, m.ID)
+	}
+	return err
 }
 
 func newQueueDeadLetter(t *target) *cobra.Command {
@@ -120,6 +133,9 @@ Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 				}
 				done, err := n.Queued().DropAll(c.Context(), filter)
 				clearLine()
+				if err == nil && done < count {
+					printWarning(c, "not all counted messages were deleted: some have started, or run the undos of a job (catga jobs --status undoing)")
+				}
 				return t.printOutcome(c, done, "deleted", err)
 			})
 		},

@@ -27,8 +27,8 @@ test("an operator's tasks", async t => {
     await rows(13);
     await click("Failed");
     await rows(2);
-    await shows("All13Waiting1Running0Done10Failed2Canceled0", ".choice");
-    assert.match(page.url(), /#\/jobs\?label=customer%3D17&state=failed$/);
+    await shows("All13Queued0Delayed0Running0Retrying0Sleeping0Awaiting1Undoing0Done10Failed2Canceled0", ".choice");
+    assert.match(page.url(), /#\/jobs\?label=customer%3D17&status=failed$/);
     await click("export-57");
     await shows("the bucket of 17 is read-only");
     await picture("failed");

@@ -43,7 +43,7 @@ test("faults are found and repaired without logs or code", async t => {
     await confirm("Send");
     await shows("done", "aside");
     await begin("Jobs");
-    await click("Waiting");
+    await click("Awaiting");
     await shows("355", ".suspended");
     await shows("review-354", "table.jobs");
     assert.deepEqual(await clipped("td.kind"), []);
@@ -92,7 +92,7 @@ test("faults are found and repaired without logs or code", async t => {
     await picture("checkout");
     await repair("gateway");
     await click("Jobs");
-    await shows("Waiting20", ".choice");
+    await shows("Retrying20", ".choice");
     await shows("checkout-19");
     await page.click("th.pick input");
     await click("Retry 20…");

@@ -1,4 +1,4 @@
-// Counts of jobs: by state for the tabs of the Jobs page, and the suspended ones by what they wait for.
+// Counts of jobs: by status for the tabs of the Jobs page, and the suspended ones by what they wait for.
 import { html } from "./render.js";
 import { get, refresh } from "./store.js";
 import { age, byName, hidden, link, num, sum } from "./parts.js";
@@ -9,7 +9,7 @@ const maxSlices = 5, maxPerState = 10_000, minRestMS = 2000, restFactor = 19;
 const states = ["waiting", "running", "failed", "canceled", "done"];
 let active = null;
 
-// jobCounts returns {value, error} for a filter. The value is null at first, and then {states, waits, partial}, in which
+// jobCounts returns {value, error} for a filter. The value is null at first, and then {states, statuses, waits, partial}, in which
 // partial holds the states whose counts are lower bounds.
 export function jobCounts(filter) {
   if (active?.filter !== String(filter)) active = { filter: String(filter), value: null, error: "", nextAt: 0 };
@@ -29,15 +29,17 @@ async function load(c) {
   c.nextAt = Infinity;
   try {
     // One request counts a small bucket. In a large one, the finished jobs would hide the others, so each state gets a search.
-    const all = filter.has("state") ? { states: {}, waits: [], next: "unknown" } : await get(withQuery("jobs/count", filter));
+    const all = filter.has("state") ? { states: {}, statuses: {}, waits: [], next: "unknown" } : await get(withQuery("jobs/count", filter));
     const open = !all.next ? [] : filter.has("state") ? [filter.get("state")] : states;
-    const value = { states: all.states, waits: all.waits, partial: new Set(open) };
+    const value = { states: all.states, statuses: all.statuses, waits: all.waits, partial: new Set(open) };
+    const recounted = {};
     for (const state of open) {
       if (isFirst && !filter.has("state")) { c.value = value; refresh(); }
       const part = await countState(c.filter, state, isWanted);
       if (part.complete) value.partial.delete(state);
       if (!part.complete && part.jobs < (value.states[state] ?? 0)) continue;
       value.states[state] = part.jobs;
+      Object.assign(value.statuses, addCounts(recounted, part.statuses)); // an undoing job can be in either of two states
       if (state === "waiting") value.waits = part.waits;
     }
     Object.assign(c, { value, error: "", finished: true });
@@ -49,12 +51,13 @@ async function load(c) {
 }
 
 async function countState(filter, state, isWanted) {
-  const q = new URLSearchParams(filter), waits = new Map();
+  const q = new URLSearchParams(filter), waits = new Map(), statuses = {};
   let jobs = 0, complete = false;
   q.set("state", state);
   for (let n = 0; n < maxSlices && !complete && (state === "waiting" || jobs < maxPerState) && isWanted(); n++) {
     const slice = await get("jobs/count?" + q);
     jobs += sum(slice.states);
+    addCounts(statuses, slice.statuses);
     for (const w of slice.waits) {
       const key = `${w.kind} ${w.waits_for}`, known = waits.get(key);
       waits.set(key, { ...known && Date.parse(known.since) < Date.parse(w.since) ? known : w, jobs: w.jobs + (known?.jobs ?? 0) });
@@ -62,15 +65,24 @@ async function countState(filter, state, isWanted) {
     complete = !slice.next;
     q.set("cursor", slice.next);
   }
-  return { jobs, complete, waits: [...waits.values()].sort((a, b) => byName(a.kind, b.kind) || Date.parse(a.since) - Date.parse(b.since)) };
+  return { jobs, statuses, complete, waits: [...waits.values()].sort((a, b) => byName(a.kind, b.kind) || Date.parse(a.since) - Date.parse(b.since)) };
+}
+
+function addCounts(total, more) {
+  for (const [name, n] of Object.entries(more)) total[name] = n + (total[name] ?? 0);
+  return total;
 }
 
 // atLeast formats a count, with a plus sign if it is a lower bound.
 export const atLeast = (n, partial) => !partial ? num(n) : num(n < 1e5 ? n : n - n % (n < 1e6 ? 1e3 : 1e5)) + "+";
 
-// countOf formats the count of a state, or of all jobs for the empty state.
-export const countOf = (value, state) => value &&
-  (state ? atLeast(value.states[state] ?? 0, value.partial.has(state)) : atLeast(sum(value.states), value.partial.size > 0));
+// countOf formats the count of a status, or of all jobs for the empty one.
+export function countOf(value, status) {
+  if (!value) return null;
+  if (!status) return atLeast(sum(value.states), value.partial.size > 0);
+  const counts = status === "waiting" ? value.states : value.statuses;
+  return atLeast(counts[status] ?? 0, value.partial.has(states.includes(status) ? status : "waiting"));
+}
 
 // countNote explains counts that are missing, or that have remained incomplete.
 export const countNote = c => c.error ? html`<p class="note">The jobs could not be counted. ${c.error}</p>` : c.finished && c.value.partial.size > 0 &&
@@ -81,7 +93,8 @@ export function suspendedJobs(doc, value, filter) {
   const bodies = doc.may.includes("bodies"), partial = value?.partial.has("waiting"), kinds = !filter.has("kind");
   const listOf = w => {
     const q = new URLSearchParams(filter);
-    for (const [name, v] of Object.entries({ kind: w.kind, state: "waiting", waits_for: bodies && w.waits_for })) if (v) q.set(name, v);
+    q.delete("state");
+    for (const [name, v] of Object.entries({ kind: w.kind, state: !bodies && "waiting", waits_for: bodies && w.waits_for })) if (v) q.set(name, v);
     return withQuery(find("jobs", {}), q);
   };
   return value?.waits.length > 0 && html`<section class="flow"><header class="bar"><h2>Suspended jobs</h2></header>

@@ -1,11 +1,11 @@
 // The page of one job: its status, its timeline, and the actions on it.
 import { html } from "./render.js";
 import { detail, now, post } from "./store.js";
-import { ago, announce, announcement, at, dur, icon, link, num, openDialog, pairs, pending, plural, pretty, sum, to, until } from "./parts.js";
+import { ago, announce, announcement, at, copyButton, dur, icon, link, num, openDialog, pairs, pending, plural, pretty, sum, timeZone, to, until } from "./parts.js";
 import { find } from "./search.js";
-import { actions, hasEnded, jobNote, jobState, labels } from "./jobs.js";
+import { actions, attemptOf, hasEnded, jobNote, jobState, labels, offers } from "./jobs.js";
 
-const view = { again: 0, all: "", unfolded: "", large: "" };
+const view = { again: 0, all: "", unfolded: "", repeats: "", large: "" };
 const shownEvents = 100, shownDone = 3;
 
 export function Job(doc, id) {
@@ -14,39 +14,49 @@ export function Job(doc, id) {
   const j = d.code === "not_found" ? null : d.value;
   if (j) view.large = j.family.reduce((n, r) => n + sum(r.child_states), 0) > 200 ? id : "";
   return html`<div>
-    <header class="bar page wrap"><h1><a href="#/jobs">Jobs</a>${icon("next")}<bdi>${id}</bdi></h1>
+    <header class="bar page wrap"><h1><a href="#/jobs">Jobs</a>${icon("next")}<bdi>${j?.id === id.trim() ? j.id : id}</bdi></h1>
+      ${j && copyButton("ID", j.id, button => button.previousElementSibling.lastElementChild)}
       <span class="note" role="status">${announcement()}</span>${j && buttons(doc, j)}</header>
     ${d.code === "not_found" ? html`<p class="none">No job has this ID. It was deleted, its retention has expired, or it was never started.</p>`
       : (!j || d.error) && pending(d, () => { view.again++; })}
     ${j && html`<div class="split job">
       <div>
-        ${j.error && html`<section><h2>${j.state === "failed" ? "Error" : "Last error"}</h2><pre class="body error" tabindex="0">${j.error}</pre></section>`}
+        ${textSection(j.state === "failed" ? "Error" : "Last error", j.error, "error")}
+        ${textSection("Input", j.input && pretty(j.input), "input")}
         ${family(j)}
         ${timeline(j)}
-        ${[["Input", j.input], ["Progress", j.progress], ["Result", j.result]].map(([name, text]) => text && html`<section><h2>${name}</h2>
-          <pre class="body" tabindex="0">${pretty(text)}</pre></section>`)}
+        ${[["Progress", j.progress], ["Result", j.result]].map(([name, text]) => textSection(name, text && pretty(text)))}
         ${j.truncated && html`<p class="note">Only the first 64 KB are shown.</p>`}
       </div>
       <aside aria-label="Status">${facts(j)}</aside></div>`}
   </div>`;
 }
 
+const textSection = (name, text, style = "") => text && html`<section class="copyable"><h2>${name}</h2>
+  <pre class="body ${style}" tabindex="0">${text}</pre>${copyButton(name.toLowerCase(), text, button => button.previousElementSibling)}</section>`;
+
+const namesOf = (j, matches) => j.timeline.filter(matches).map(e => e.name).join(", ");
+
 const facts = j => pairs([
-  ["State", jobState(j)],
+  ["Status", [jobState(j), j.status === "queued" && !j.error && jobNote(j) && `: ${jobNote(j)}`]],
   ["Waits for", j.waits_for?.startsWith("job ") ? ["job ", link("jobs", j.waits_for.slice(4))] : j.waits_for],
   ["First of", j.cases && j.cases.map(c => html`<div key=${c}>${c.startsWith("job ") ? ["job ", link("jobs", c.slice(4))] : html`<bdi>${c}</bdi>`}</div>`)],
   ["Expects", j.shapes && Object.entries(j.shapes).map(([name, shape]) => shape && html`<div key=${name}><bdi>${name}</bdi>: <code>${shape}</code></div>`)],
   [j.undoing ? "Undoing" : "Undos", j.undos?.join(", ")],
-  [j.cases || j.waits_for?.startsWith("signal ") ? "Times out" : "Due", j.due && !j.waits_for?.startsWith("job ") && until(j.due)],
+  ["Failing undo", j.failing_undo],
+  ["Skipped undos", namesOf(j, e => e.type === "skipped")],
+  ["Unreceived signals", namesOf(j, e => e.unreceived)],
+  ["Times out", j.due && (j.cases || j.reason === "signal") && until(j.due)],
   ["Kind", link("work", j.kind)],
   ["Labels", j.labels && labels(j)],
-  ["Attempt", j.attempt > 0 && [String(j.attempt), j.node && [" on ", link("node", j.node)]]],
+  [j.step_attempt ? "Step attempt" : "Attempt", j.attempt > 0 && [attemptOf(j), j.node && [" on ", link("node", j.node)]]],
+  [j.error ? "Next attempt" : "Next run", j.next_run && [until(j.next_run), ", ", at(j.next_run)]],
   ["Continuations", j.continuations > 0 && String(j.continuations)],
   ["Code", j.code > 0 && String(j.code)],
   ["Updated", ago(j.changed)],
   ["Parent", j.parent && link("jobs", j.parent)],
   ["Dead letter", j.dead_letter && html`<a href=${find("dead", { seq: j.dead_letter })}>Show its message</a>`],
-  ["Retry", j.state === "failed" && !j.dead_letter && "Not possible: its handler rejected it, or its dead letter was dropped."],
+  ["Retry", j.state === "failed" && !offers(j, "retry") && "Not possible: the job was rejected or undone, or its message is gone."],
   ["Message", j.state === "waiting" && !j.waits_for && html`<a href=${find("queued", { kind: j.kind, id: j.id })}>Find it in the queue</a>`],
 ]);
 
@@ -77,10 +87,26 @@ const hasFailedDescendant = j => j.family.some(r => r.child_states?.failed > 0);
 
 // ---- The timeline ----------------------------------------------------------------------
 
+// collapseRepeats replaces consecutive attempts that have failed with the same error by the last failure, which then has
+// the number of the first attempt in from. The events of a step have no "attempt" event between them.
+function collapseRepeats(all) {
+  const events = [];
+  for (const e of all) {
+    const between = !e.name && events.at(-1)?.type === "attempt" ? 1 : 0, last = events.at(-1 - between);
+    if (e.type === "error" && last?.type === "error" && last.error === e.error && last.name === e.name && last.attempt < e.attempt) {
+      events.splice(-1 - between, 2, { ...e, from: last.from ?? last.attempt, began: last.began ?? last.time });
+    } else {
+      events.push(e);
+    }
+  }
+  return events;
+}
+
 function timeline(j) {
-  const events = view.all === j.id ? j.timeline : j.timeline.slice(-shownEvents), skipped = j.timeline.length - events.length;
+  const all = view.repeats === j.id ? j.timeline : collapseRepeats(j.timeline);
+  const events = view.all === j.id ? all : all.slice(-shownEvents), skipped = all.length - events.length;
   const start = Date.parse(j.timeline.find(e => e.time)?.time), end = hasEnded(j) ? Date.parse(j.changed) : now();
-  return html`<section><h2>Timeline</h2>
+  return html`<section><h2>Timeline <span class="dim">in ${timeZone}</span></h2>
     ${skipped > 0 ? html`<button class="more" onclick=${() => { view.all = j.id; }}>Show ${plural(skipped, "earlier event")}</button>`
       : j.omitted > 0 && html`<p class="note">${num(j.omitted)} earlier events are omitted.</p>`}
     ${!events.length && html`<p class="none">No events were recorded for this job.</p>`}
@@ -89,7 +115,8 @@ function timeline(j) {
       return html`<li class=${e.type}><time title=${e.time}>${e.time && at(e.time)}</time>${icon(sign)}
         <div>${text}${e.error && e.type !== "failed" && html`<p>${e.error}</p>`}${e.value && html`<p>${pretty(e.value)}</p>`}</div>
         <span class="track" aria-hidden="true">${e.time && end > start && bar(e, start, end)}</span><span class="dim">${offset > 0 && "+" + dur(offset)}</span></li>`;
-    })}</ol></section>`;
+    })}</ol>
+    ${all.length < j.timeline.length && html`<button class="more" onclick=${() => { view.repeats = j.id; }}>Show each attempt</button>`}</section>`;
 }
 
 // bar shows which part of the job's life an event has taken.
@@ -109,16 +136,18 @@ function describeEvent(e, j) {
   switch (e.type) {
     case "created": return ["left", "Created"];
     case "attempt": return ["online", `Attempt ${e.attempt} started`, e.node && [" on ", link("node", e.node)]];
-    case "error": return e.name ? ["warn", "Step ", name, " failed"] : ["warn", `Attempt ${e.attempt} failed`];
+    case "error": return e.name ? ["warn", "Step ", name, " failed", e.from && ` in attempts ${e.from} to ${e.attempt}`]
+      : ["warn", e.from ? `Attempts ${e.from} to ${e.attempt} failed` : `Attempt ${e.attempt} failed`];
     case "step": return ["ok", "Step ", name, " finished", took];
     case "sleep": return waiting ? ["paused", "Sleeping in ", name, deadline && [", wakes ", deadline]] : ["left", `Slept ${lasted}in `, name];
-    case "wait": return waiting ? ["paused", "Waiting for ", name, deadline && [", times out ", deadline]] : ["left", `Waited ${lasted}for `, name];
-    case "signal": return ["leader", "Signal ", name, " arrived"];
+    case "wait": return waiting ? ["paused", "Waiting for ", name, deadline && [j.reason === "retry" ? ", due " : ", times out ", deadline]] : ["left", `Waited ${lasted}for `, name];
+    case "signal": return [e.unreceived ? "warn" : "leader", "Signal ", name, " arrived", e.unreceived && ", but no wait has taken it"];
     case "timeout": return ["warn", "The wait for ", name, " timed out"];
     case "received": return ["leader", "Received ", name];
     case "dropped": return ["warn", "Did not receive ", name];
     case "undoing": return ["warn", `Stopped to run its undos, and then ends ${e.name}`];
     case "undo": return ["ok", "Undo ", name, " finished", took];
+    case "skipped": return ["warn", "Undo ", name, " was skipped"];
     case "child": return ["next", "Started child ", link("jobs", e.name), child && [html`<span class="dim"> ${child.kind} </span>`, jobState(child)]];
     case "continued": return ["next", "Continued with a new input"];
     case "restarted": return ["next", `Started again for a pushed value, after a run that ended ${e.name}`];
@@ -131,12 +160,15 @@ function describeEvent(e, j) {
 
 // ---- Actions ---------------------------------------------------------------------------
 
+const awaitedSignals = j => [j.waits_for, ...j.cases ?? []].filter(w => w?.startsWith("signal ")).map(w => w.slice(7));
+
 function buttons(doc, j) {
-  const awaited = [j.waits_for, ...j.cases ?? []].find(w => w?.startsWith("signal "))?.slice(7) ?? "";
+  const awaited = awaitedSignals(j)[0] ?? "";
   return html`<div class="actions">
-    ${doc.may.includes("signal") && !hasEnded(j) && html`<button class=${awaited && "primary"} onclick=${() => askSignal(j, awaited)}>Send signal…</button>`}
-    ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && a.fits(j) && html`<button key=${name}
+    ${doc.may.includes("signal") && offers(j, "signal") && html`<button class=${awaited && "primary"} onclick=${() => askSignal(j, awaited)}>Send signal…</button>`}
+    ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && offers(j, name) && html`<button key=${name}
       class=${name === "retry" && j.state === "failed" ? "primary" : ""} onclick=${() => ask(name, a, j)}>${labelOf(name, a, j)}…</button>`)}
+    ${doc.may.includes("discard") && offers(j, "skip-undo") && html`<button onclick=${() => askSkipUndo(j)}>Skip undo…</button>`}
     ${doc.may.includes("run") && !hasEnded(j) && hasFailedDescendant(j) && html`<button onclick=${() => askRetryChildren(j)}>Retry failed children…</button>`}</div>`;
 }
 
@@ -157,7 +189,7 @@ function ask(name, a, j) {
       await post("job/" + name, form.has("children") ? { id: j.id, children: true } : { id: j.id });
       view.again++;
       if (name === "delete") location.hash = to("jobs");
-      announce(`Job ${a.done}.`);
+      announce(name === "cancel" && j.undos ? "Job canceled. It runs its undos first." : `Job ${a.done}.`);
     },
   });
 }
@@ -172,14 +204,37 @@ const askRetryChildren = j => openDialog({
   },
 });
 
+const askSkipUndo = j => openDialog({
+  title: "Give up on an undo?", action: "Skip undo", dismiss: "Back", danger: true,
+  content: [html`<p>The undo is not tried again, so you have to reverse its step by other means. <b>${j.id}</b> runs its other undos, and then ends.</p>`,
+    j.undos.map(name => html`<label class="option" key=${name}><input type="radio" name="undo" value=${name} required
+      checked=${name === j.failing_undo || j.undos.length === 1}/><bdi>${name}</bdi>${name === j.failing_undo && html`<span class="dim">is failing</span>`}</label>`)],
+  run: async (_, form) => {
+    await post("job/skip-undo", { id: j.id, name: form.get("undo") });
+    view.again++;
+    announce("Undo skipped.");
+  },
+});
+
 const shapeOf = (j, signal) => j.shapes && Object.hasOwn(j.shapes, signal) && j.shapes[signal];
 
+// signalHint says what the job expects of the signal with a name, or warns that it does not wait for that signal.
+function signalHint(j, name) {
+  const awaited = awaitedSignals(j);
+  if (!name || awaited.includes(name)) return shapeOf(j, name) && html`<p>The job expects a value like <code>${shapeOf(j, name)}</code></p>`;
+  return html`<p class="caution" role="status">${icon("warn")} The job is not waiting for <b>“${name}”</b>${awaited.length > 0 &&
+    [", but for ", html`<b>${awaited.map(a => `“${a}”`).join(" or ")}</b>`]}. The signal has no effect unless a later wait has that name.</p>`;
+}
+
 const askSignal = (j, awaited) => openDialog({
-  title: "Send a signal", action: "Send",
-  content: [html`<p>A job accepts one value per signal, so this cannot be changed later.</p>`,
-    html`<label class="field"><span>Name</span><input name="name" value=${awaited} required autocomplete="off" spellcheck="false"/></label>`,
-    html`<label class="field"><span>Value (JSON)</span><textarea name="value" rows="4" required spellcheck="false"></textarea></label>`,
-    shapeOf(j, awaited) && html`<p>The job expects a value like <code>${shapeOf(j, awaited)}</code></p>`],
+  title: "Send a signal", action: "Send", typed: awaited,
+  get content() {
+    return [html`<p>A job accepts one value per signal, so this cannot be changed later.</p>`,
+      html`<label class="field"><span>Name</span><input name="name" value=${awaited} required autocomplete="off" spellcheck="false"
+        oninput=${e => { this.typed = e.target.value; }}/></label>`,
+      html`<label class="field"><span>Value (JSON)</span><textarea name="value" rows="4" required spellcheck="false"></textarea></label>`,
+      signalHint(j, this.typed)];
+  },
   run: async (_, form) => {
     const value = form.get("value");
     try { JSON.parse(value); } catch { throw new Error("The value is not valid JSON. Put a text in double quotes."); }

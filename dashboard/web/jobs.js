@@ -1,18 +1,33 @@
 // The Jobs page: find jobs, and retry, cancel or delete a selection of them.
 import { html } from "./render.js";
 import { post } from "./store.js";
-import { ago, announce, announcement, command, hidden, icon, link, num, openDialog, plural, to } from "./parts.js";
+import { ago, announce, announcement, command, hidden, icon, link, num, openDialog, plural, timeZone, to, until } from "./parts.js";
 import { field, kindField, pager, params, pick, reload, search, searchForm, searchStatus, stateTabs, withQuery } from "./search.js";
 import { countNote, countOf, jobCounts, recount, suspendedJobs } from "./counts.js";
 
 const view = { url: "", selected: new Set(), pointed: false };
 
-const icons = { waiting: "left", running: "online", done: "ok", failed: "bad", canceled: "close" };
-export const jobState = j => html`<span class="state ${j.state}">${icon(j.waits_for ? "paused" : icons[j.state] ?? "left")}${j.state}</span>`;
+const icons = {
+  queued: "left", delayed: "clock", running: "online", retrying: "again", sleeping: "moon", awaiting: "paused", undoing: "back",
+  done: "ok", failed: "bad", canceled: "close",
+};
+export const jobState = j => html`<span class="state ${j.status}">${icon(icons[j.status] ?? "left")}${j.status}</span>`;
 export const hasEnded = j => ["done", "failed", "canceled"].includes(j.state);
 
-// jobNote says what a job is waiting for, or what has gone wrong.
-export const jobNote = j => j.waits_for ? "waits for " + j.waits_for : j.error ?? (j.state === "running" && `on ${j.node}`);
+const obstacles = { pause: "its kind is paused", failover: "its node is gone" };
+
+// jobNote says what has gone wrong, or what a job is waiting for.
+export function jobNote(j) {
+  if (j.step_attempt && j.error) return `step ${j.waits_for.slice(6)}: ${j.error}`;
+  return j.error ?? (j.waits_for ? "waits for " + j.waits_for : obstacles[j.reason] ?? (j.state === "running" && `on ${j.node}`));
+}
+
+// attemptOf returns a text such as "3 of 11". A limit is left over from an earlier failure once a job is suspended.
+export const attemptOf = j => j.attempt > 0 &&
+  (j.step_attempt ?? j.attempt) + (j.max_attempts && (!j.waits_for || j.step_attempt) ? ` of ${j.max_attempts}` : "");
+
+// offers reports whether the server expects an action to work on a job.
+export const offers = (j, action) => Boolean(j.actions?.includes(action));
 
 // labels renders each label as a link that adds it to a search.
 export const labels = (j, q = "") => Object.entries(j.labels ?? {}).map(([name, value]) => {
@@ -25,44 +40,46 @@ export const labels = (j, q = "") => Object.entries(j.labels ?? {}).map(([name, 
 export const actions = {
   retry: {
     label: "Retry", done: "retried", needs: "run",
-    fits: j => j.state === "failed" ? !j.timeline || j.dead_letter > 0 : j.state === "waiting" && (!j.waits_for || j.reason === "retry"), // only the page of a job knows its dead letter
     effect: "A failed job is queued again and keeps its finished steps. A delayed job, or one that is waiting for a retry, runs now.",
   },
   cancel: {
-    label: "Cancel", done: "canceled", needs: "discard", fits: j => !hasEnded(j), danger: true,
+    label: "Cancel", done: "canceled", needs: "discard", danger: true,
     effect: "The job does not continue. A running handler has its context canceled, and its result is discarded.",
   },
   delete: {
-    label: "Delete", done: "deleted", needs: "discard", fits: hasEnded, danger: true,
+    label: "Delete", done: "deleted", needs: "discard", danger: true,
     effect: "The status, result, timeline and dead letter are removed. This cannot be undone.",
   },
 };
 
 export function Jobs(doc) {
   const q = params(), bodies = doc.may.includes("bodies");
-  const filter = pick(q, "kind", "state", "label", "waits_for", "since", "until", "cursor");
+  const filter = pick(q, "kind", "state", "status", "label", "waits_for", "since", "until", "cursor");
   const s = search("jobs", "jobs", filter, view.pointed || view.selected.size > 0);
   if (view.url !== s.url) Object.assign(view, { url: s.url, selected: new Set(), pointed: false });
   const counted = pick(q, "kind", "label", "waits_for", "since", "until"), counts = jobCounts(counted);
+  // Links can name a state, such as "waiting", which has no tab otherwise.
+  const status = (q.get("status") ?? q.get("state") ?? "").trim().toLowerCase().replace("cancelled", "canceled");
+  const tabs = [...status === "waiting" ? [status] : [], ...Object.keys(icons)];
   const selectable = bodies && Object.values(actions).some(a => doc.may.includes(a.needs));
   const selected = s.items.filter(j => view.selected.has(j.id));
   const selectAll = e => { view.selected = new Set(e.target.checked ? s.items.map(j => j.id) : []); };
   return html`<div>
     <header class="bar page"><h1>Jobs</h1><span class="note" role="status">
-      ${announcement() || "Most recently updated first" + (counts.value?.partial.size > 0 ? ". A count with + is a lower bound." : "")}</span></header>
-    ${searchForm("jobs", ["state"], kindField(doc, q), bodies && field(q, "label", "Label", { hint: "name=value" }),
-      bodies && field(q, "waits_for", "Waits for", { hint: "signal approval" }),
+      ${announcement() || `Most recently updated first. Times are in ${timeZone}.` + (counts.value?.partial.size > 0 ? " A count with + is a lower bound." : "")}</span></header>
+    ${searchForm("jobs", ["state", "status"], kindField(doc, q), bodies && field(q, "label", "Label", { hint: "name=value" }),
+      bodies && field(q, "waits_for", "Waits for", { hint: "approval" }),
       field(q, "since", "Updated since", { type: "datetime-local" }), field(q, "until", "Until", { type: "datetime-local" }), bodies && field(q, "id", "Job ID"))}
-    <div class="tools">${stateTabs("jobs", q, Object.keys(icons), state => countOf(counts.value, state))}
+    <div class="tools">${stateTabs("jobs", new URLSearchParams({ status }), tabs, tab => countOf(counts.value, tab), "status")}
       ${selected.length > 0 && html`<div class="actions"><span class="dim">${num(selected.length)} selected</span>
-        ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && bulkButton(name, a, selected.filter(a.fits)))}</div>`}</div>
+        ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && bulkButton(name, a, selected.filter(j => offers(j, name))))}</div>`}</div>
     ${!bodies && html`<p class="note">You do not have permission to see the IDs, labels, errors and details of jobs.</p>`}
-    ${q.get("state") === "waiting" && !q.has("waits_for") && !q.has("cursor") && suspendedJobs(doc, counts.value, counted)}
+    ${!q.has("waits_for") && !q.has("cursor") && suspendedJobs(doc, waitsOf(counts.value, status), counted)}
     ${s.items.length > 0 && html`<table class="list jobs" onpointerenter=${() => { view.pointed = true; }} onpointerleave=${() => { view.pointed = false; }}>
       <thead><tr>${selectable && html`<th class="pick"><label><input type="checkbox" checked=${selected.length === s.items.length} onchange=${selectAll}/>
         <span class="unseen">Select all</span></label></th>`}
-        <th class="name">Job</th><th class="status">State</th><th class="kind lesser">Kind</th><th class="labels lesser">Labels</th><th class="lesser">Details</th>
-        <th class="n tries lesser">Attempt</th><th class="n time">Updated</th></tr></thead>
+        <th class="name">Job</th><th class="status">Status</th><th class="kind lesser">Kind</th><th class="lesser">Details</th>
+        <th class="n tries lesser">Attempt</th><th class="n time lesser">Next run</th><th class="n time">Updated</th></tr></thead>
       <tbody>${s.items.map((j, i) => jobRow(j, i, filter, selectable))}</tbody></table>`}
     ${searchStatus(s, String(filter) ? "No job matches." : "There are no jobs. Finished jobs are kept for 24 hours by default.")}
     ${s.loaded && !s.items.length && !s.next && !String(filter) && html`<div class="empty">
@@ -72,14 +89,22 @@ export function Jobs(doc) {
   </div>`;
 }
 
+const waitTypes = new Map([["waiting", /^/], ["awaiting", /^(signal|job|any)/], ["sleeping", /^sleep/]]);
+
+// waitsOf limits a count to the suspended jobs of one tab.
+const waitsOf = (value, status) => value && { ...value, waits: value.waits.filter(w => waitTypes.get(status)?.test(w.waits_for)) };
+
 function jobRow(j, i, filter, selectable) {
   const toggle = e => { view.selected[e.target.checked ? "add" : "delete"](j.id); };
   const details = jobNote(j);
   return html`<tr key=${j.id || i} class=${view.selected.has(j.id) ? "on" : ""}>
     ${selectable && html`<td class="pick"><label><input type="checkbox" aria-label="Select ${j.id}" checked=${view.selected.has(j.id)} onchange=${toggle}/></label></td>`}
-    <td class="name">${j.id ? html`<a href=${to("jobs", j.id)} title=${details || null}><span>${j.id}</span></a>` : hidden}</td>
-    <td class="status">${jobState(j)}</td><td class="kind lesser">${link("work", j.kind)}</td><td class="labels lesser">${labels(j, filter)}</td>
-    <td class="dim lesser">${details}</td><td class="n tries lesser">${j.attempt}</td><td class="n time dim">${ago(j.changed)}</td></tr>`;
+    <td class="name">${j.id ? html`<a href=${to("jobs", j.id)} title=${details || null}><span>${j.id}</span></a>` : hidden}
+      ${details && html`<small class="narrow">${details}</small>`}</td>
+    <td class="status">${jobState(j)}</td><td class="kind lesser">${link("work", j.kind)}</td>
+    <td class="details lesser"><div>${details && html`<p class=${j.error ? "" : "dim"}>${details}</p>`}${labels(j, filter)}</div></td>
+    <td class="n tries lesser">${attemptOf(j)}</td><td class="n time lesser">${j.next_run && until(j.next_run)}</td>
+    <td class="n time dim">${ago(j.changed)}</td></tr>`;
 }
 
 // bulkButton applies an action to jobs one by one. Those that it fails for stay selected.

@@ -1,8 +1,9 @@
 // The Queued page: find the messages that are waiting, run or drop one, or purge all that match a filter.
 import { html } from "./render.js";
-import { get, post, refresh } from "./store.js";
+import { detail, get, post, refresh } from "./store.js";
 import { ago, announce, announcement, at, hidden, icon, link, messageBody, num, openDialog, pairs, some, to, until } from "./parts.js";
 import { field, find, kindField, pager, params, pick, reload, search, searchForm, searchStatus, stateTabs, withQuery } from "./search.js";
+import { hasEnded, offers } from "./jobs.js";
 
 const view = { url: "", open: "", pointed: false };
 const selectors = { kind: "Kind", group: "Group", key: "Key", lane: "Lane", id: "ID", header: "Header", node: "Mailbox" };
@@ -50,8 +51,15 @@ const messageTable = (s, may) => s.items.length > 0 && html`<table class="list q
     <th class="n tries lesser">Failures</th><th class="n time lesser">Sent</th><th class="n time">Due</th></tr></thead>
   <tbody>${s.items.map(m => messageRows(m, may, s.q))}</tbody></table>`;
 
+// jobOf returns the job of a message once it has loaded, if there is one.
+function jobOf(m) {
+  const j = m.id && !m.group && detail("job?optional=true&id=" + encodeURIComponent(m.id), `${m.ref} ${m.failures}`).value;
+  return j?.kind === m.kind && j;
+}
+
 function messageRows(m, may, q) {
-  const open = view.open === m.ref;
+  const open = view.open === m.ref, job = open && jobOf(m);
+  const isNeeded = job && !hasEnded(job) && !offers(job, "cancel"); // a drop cancels the job
   // The link leaves out the state, so that it also finds the messages behind a failing one.
   const narrow = (name, value) => value &&
     html`<a class="chip" href=${find("queued", { ...Object.fromEntries(q), cursor: "", state: "", [name]: value })}>${name} <bdi>${value}</bdi></a>`;
@@ -62,11 +70,12 @@ function messageRows(m, may, q) {
     <td class="peek lesser">${may("bodies") ? m.body?.slice(0, 200) : hidden}</td>
     <td class="n tries lesser">${some(m.failures)}</td><td class="n time dim lesser">${ago(m.sent)}</td><td class="n time">${m.due && until(m.due)}</td></tr>`,
   open && html`<tr key=${m.ref + " open"} class="opened"><td colspan=${innerWidth > 760 ? 7 : 3}><div class="letter">${messageBody(m)}
-    ${pairs([["ID", m.id], ["Kind", link("work", m.kind)], ["Event", m.event], ["Key", m.key], ["Lane", m.lane], ["Sent", [at(m.sent), m.from && [" by ", link("node", m.from)]]],
+    ${pairs([job ? ["Job", [link("jobs", job.id), isNeeded && " needs this message for its undos. Open it to skip one."]] : ["ID", m.id],
+      ["Kind", link("work", m.kind)], ["Event", m.event], ["Key", m.key], ["Lane", m.lane], ["Sent", [at(m.sent), m.from && [" by ", link("node", m.from)]]],
       ["Failures", some(m.failures)], ["Due", m.due && at(m.due)], ...Object.entries(m.header ?? {})])}
     <div class="actions">${may("run") && m.state !== "ready" && html`<button onclick=${() => askRun(m)}>Run now…</button>`}
       ${may("discard") && html`<button onclick=${() => askDeadLetter(m)}>Dead-letter…</button>`}
-      ${may("discard") && html`<button onclick=${() => askDrop(m)}>Drop…</button>`}</div></div></td></tr>`];
+      ${may("discard") && !isNeeded && html`<button onclick=${() => askDrop(m, job)}>Drop…</button>`}</div></div></td></tr>`];
 }
 
 const apply = (action, m, result) => async () => {
@@ -87,9 +96,10 @@ const askDeadLetter = m => openDialog({
     html`<p>You can replay it later. If it belongs to a job, the job fails. If it blocks a key, the next message starts.</p>`],
 });
 
-const askDrop = m => openDialog({
-  title: "Drop this message permanently?", action: "Drop", danger: true, run: apply("drop", m, "1 message dropped."),
+const askDrop = (m, job) => openDialog({
+  title: "Drop this message permanently?", action: "Drop", danger: true, run: apply("drop", m, job.undos ? "Job canceled. It runs its undos first." : "1 message dropped."),
   content: [html`<p><b>${m.kind}</b> ${m.id}</p>`,
+    job.undos ? html`<p>Its job is canceled. The message stays until these undos have run: <b>${job.undos.join(", ")}</b>.</p>` :
     html`<p>It is never handled and does not become a dead letter. If it belongs to a job, the job is canceled. If it blocks a key, the next message starts.</p>`],
 });
 
@@ -133,7 +143,7 @@ async function askPurge(filter) {
   };
   Object.assign(question, { preparing: false, danger: count > 0 }, count === 0 ? { title: "No message matches", action: "Close", content: described } : {
     title: `Drop ${exact(count)} permanently?`, action: `Drop ${exact(count)}`, run,
-    content: [described, html`<p>This cannot be undone. Their jobs are canceled. Running messages and those sent after ${at(step.before)} are kept.</p>`,
+    content: [described, html`<p>This cannot be undone. Their jobs are canceled. Running messages, those that run undos, and those sent after ${at(step.before)} are kept.</p>`,
       html`<p>Handlers continue during the purge, so the number can differ. To prevent that, pause the kind first.</p>`],
   });
   refresh();

@@ -16,10 +16,10 @@ export const withQuery = (path, q) => String(q) ? `${path}?${q}` : path;
 // find returns the URL of a search on a page.
 export const find = (page, filter) => withQuery(to(page), new URLSearchParams(Object.entries(filter).filter(([, v]) => v)));
 
-// changed returns the URL of the first page of the current search, with one parameter replaced.
-export function changed(page, name, value) {
+// changed returns the URL of the first page of the current search, with one parameter replaced and any others removed.
+export function changed(page, name, value, ...removed) {
   const q = params();
-  q.delete("cursor");
+  for (const other of ["cursor", ...removed]) q.delete(other);
   if (value) q.set(name, value); else q.delete(name);
   return withQuery(to(page), q);
 }
@@ -65,9 +65,9 @@ export function resetForms() {
   for (const input of document.querySelectorAll(".search input")) input.value = input.dataset.shown;
 }
 
-// stateTabs renders a link for each state. count, if given, returns the text that follows its name.
-export const stateTabs = (page, q, states, count) => html`<nav class="choice" aria-label="State">${["", ...states].map(s =>
-  html`<a href=${changed(page, "state", s)} aria-current=${(q.get("state") ?? "") === s ? "true" : null}>${s ? s[0].toUpperCase() + s.slice(1) : "All"}
+// stateTabs renders a link for each value of the parameter name. count, if given, returns the text that follows its label.
+export const stateTabs = (page, q, states, count, name = "state") => html`<nav class="choice" aria-label="State">${["", ...states].map(s =>
+  html`<a href=${changed(page, name, s, "state")} aria-current=${(q.get(name) ?? "") === s ? "true" : null}>${s ? s[0].toUpperCase() + s.slice(1) : "All"}
     ${count && html`<span class="count">${count(s)}</span>`}</a>`)}</nav>`;
 
 // ---- Running a search --------------------------------------------------------------------

@@ -34,6 +34,7 @@ const (
 	HeaderSkip       = "Catga-Skip"       // The name of a schedule that prevents overlapping runs.
 	HeaderFailures   = "Catga-Failures"   // The number of failed attempts.
 	HeaderFailing    = "Catga-Failing"    // When the first of them failed, in Unix milliseconds; see FailingSince.
+	HeaderLastError  = "Catga-Last-Error" // The error of the last of them; see LastError.
 	HeaderDeliveries = "Catga-Deliveries" // The number of earlier deliveries that had no outcome.
 	HeaderJobAgain   = "Job-Again"        // Marks the message of a job that may already have one.
 )

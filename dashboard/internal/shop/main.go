@@ -5,6 +5,7 @@
 //	shop peer N DIR PEERS            server N of a NATS cluster with the comma-separated PEERS
 //	shop node NAME URL ADDR          a node that serves the dashboard with all actions allowed
 //	shop node NAME URL ADDR read     a node that serves a read-only dashboard
+//	shop node NAME URL ADDR statuses like the first, with a job in each status
 //	shop node NAME URL ADDR office   like the first, with jobs, backlogs and consumer groups to manage
 //	shop node NAME URL ADDR trouble  like the first, with faults to find and repair
 package main
@@ -25,6 +26,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/jobs"
 )
 
 // hostileText exposes a dashboard that renders user data as HTML. It also contains quotes, a line break and
@@ -107,6 +109,9 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 	})
 	mux, seed := http.NewServeMux(), func(context.Context, *cluster.Node) error { return nil }
 	switch mode {
+	case "statuses":
+		jobs.Handle(n, runBooking)
+		seed = seedBookings
 	case "office":
 		handleBackOffice(n)
 		seed = seedBackOffice

@@ -1,6 +1,7 @@
 package queued
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,8 +14,15 @@ import (
 // dead-letter hook of the message's kind. The request is the message's reference.
 const DeadLetterKind = "-dead"
 
-// ErrWithdrawn is the reason in a dead letter that an operator has asked for.
-var ErrWithdrawn = errors.New("an operator moved the message to the dead letters")
+var errWithdrawn = errors.New("an operator moved the message to the dead letters")
+
+// ExplainWithdrawal returns the reason for a dead letter that an operator has asked for.
+func (m *Message) ExplainWithdrawal() error {
+	if last := cmp.Or(m.LastError, wire.LastError(m.Header)); last != "" {
+		return fmt.Errorf("%w after this error: %s", errWithdrawn, last)
+	}
+	return errWithdrawn
+}
 
 // DeadLetter makes the message with a reference a dead letter. Like every move, it stores the copy first.
 func (in *Inspector) DeadLetter(ctx context.Context, ref string) error {

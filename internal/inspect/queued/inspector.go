@@ -98,7 +98,7 @@ func (in *Inspector) Drop(ctx context.Context, ref string) error {
 		return err
 	}
 	n, err := s.drop(ctx, q, []Message{m})
-	if err = errors.Join(err, s.finishDrops(ctx)); err == nil && n <= s.tooLate && !s.hasCanceled {
+	if err = errors.Join(err, s.refusal, s.finishDrops(ctx)); err == nil && n <= s.tooLate && !s.hasCanceled {
 		return notQueued(ref)
 	}
 	return err

@@ -25,6 +25,7 @@ type Message struct {
 	Failures                        int
 	Sent, Due                       time.Time
 	Group                           string // the consumer group of an event
+	LastError                       string // as far as its dispatcher has reported it
 
 	// Destination is where a replay of the message's dead letter goes. Origin names an event's pass over its stream.
 	Destination, Origin string
@@ -38,6 +39,7 @@ func (m *Message) setState(e waiting.Entry) {
 	m.State = e.State()
 	m.Failures = max(m.Failures, e.Failures)
 	m.Due = e.Due
+	m.LastError = e.LastError
 }
 
 // Filter selects the messages that match all of its non-zero fields. cluster.QueuedFilter documents them.

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -27,23 +28,32 @@ func (s *scan) drop(ctx context.Context, q queue, ms []Message) (int, error) {
 	if len(ms) == 0 {
 		return 0, nil
 	}
-	needed, err := s.cancelJobs(ctx, ms)
+	reports, err := s.cancelJobs(ctx, ms)
 	if err != nil {
 		return 0, fmt.Errorf("cancel the jobs of the messages: %w", err)
 	}
 	var unneeded []Message
+	canceled := 0
 	for _, m := range ms {
-		if !needed[m.Seq] {
+		report := reports[m.Seq]
+		s.hasCanceled = s.hasCanceled || report.Canceled
+		switch {
+		case report.Refusal != nil:
+			s.refusal = report.Refusal
+		case report.Keep:
+			canceled++
+			if timed, ok := q.(timedQueue); ok && m.State != waiting.Ready {
+				s.undoing = append(s.undoing, timedMessage{timed, m})
+			}
+		default:
 			unneeded = append(unneeded, m)
-		} else if timed, ok := q.(timedQueue); ok && m.State != waiting.Ready {
-			s.undoing = append(s.undoing, timedMessage{timed, m})
 		}
 	}
 	if len(unneeded) == 0 {
-		return len(needed), nil
+		return canceled, nil
 	}
 	removed, err := q.remove(ctx, unneeded)
-	return len(needed) + removed, err
+	return canceled + removed, err
 }
 
 // dropBatch is drop for a batch of a purge. A message that blocks its key is dropped only after the last batch of its
@@ -112,9 +122,8 @@ func (s *scan) expediteUndos(ctx context.Context) {
 	})
 }
 
-// cancelJobs cancels the jobs of messages. It returns the sequences of the messages that have to stay, because they
-// run the undos of their jobs.
-func (s *scan) cancelJobs(ctx context.Context, ms []Message) (needed map[uint64]bool, err error) {
+// cancelJobs cancels the jobs of messages, and returns the result for each by its sequence.
+func (s *scan) cancelJobs(ctx context.Context, ms []Message) (reports map[uint64]jobstore.DropReport, err error) {
 	var candidates []Message
 	for _, m := range ms {
 		if m.Header.Get(wire.HeaderID) != "" && m.Group == "" { // Only a sender that chose the ID can have started a job.
@@ -123,19 +132,17 @@ func (s *scan) cancelJobs(ctx context.Context, ms []Message) (needed map[uint64]
 	}
 	if len(candidates) > maxConcurrentWrites {
 		if _, err := s.streamInfo(ctx, wire.Jobs); errors.Is(err, natsio.ErrMissing) {
-			return needed, nil
+			return reports, nil
 		}
 	}
-	needed = map[uint64]bool{}
+	reports = map[uint64]jobstore.DropReport{}
+	began := s.Jobs.Now()
 	var mu sync.Mutex
-	return needed, writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
-		canceled, keep, err := s.Jobs.ReportDrop(ctx, m.ID, m.Kind, m.Header)
+	return reports, writeConcurrently(ctx, candidates, func(ctx context.Context, m Message) error {
+		report, err := s.Jobs.ReportDrop(ctx, m.ID, m.Kind, m.Header, began)
 		mu.Lock()
 		defer mu.Unlock()
-		s.hasCanceled = s.hasCanceled || canceled
-		if keep {
-			needed[m.Seq] = true
-		}
+		reports[m.Seq] = report
 		return err
 	})
 }

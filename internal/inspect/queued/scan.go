@@ -56,6 +56,7 @@ type scan struct {
 	infos       map[wire.Stream]*jetstream.StreamInfo // as first seen, so that a scan ends although messages keep arriving
 	release     map[queueName][]uint64                // see releaseHeld
 	hasCanceled bool                                  // whether a drop has canceled a job
+	refusal     error                                 // why a job has kept its message from being dropped
 	tooLate     int                                   // the dropped messages that a node had started
 	blockers    []Message                             // see dropBatch
 	withdrawing []*dispatchedQueue                    // see removeWithdrawn

@@ -25,6 +25,8 @@ type Entry struct {
 	Due      time.Time `json:"r,omitzero"` // the end of its delay or backoff, if it has one
 	// Assigned means that a node has the message. Only that node knows whether it has started or waits for a slot.
 	Assigned bool `json:"a,omitempty"`
+	// LastError is set only in the listing of a single keyed message, so that longer listings stay small.
+	LastError string `json:"e,omitempty"`
 }
 
 // State returns why the message is waiting, provided that it has not started.

@@ -39,6 +39,9 @@ type Run interface {
 	IsKindPaused() bool
 	// ReportSkip says that the user's function has not run, so that the message gets its rate token back.
 	ReportSkip()
+	// PlanRetry returns the backoff that follows if the handler returns err, or false if no retry would follow. It fixes the
+	// jitter, so that the job's record can say when the next attempt is due.
+	PlanRetry(err error) (backoff time.Duration, ok bool)
 	// PauseTimeout stops the clock of the handler's timeout until the first call of resume.
 	PauseTimeout() (resume func())
 }
@@ -64,6 +67,8 @@ func (detached) HasBacklog() bool                 { return false }
 func (detached) IsKindPaused() bool               { return false }
 func (detached) ReportSkip()                      {}
 func (detached) PauseTimeout() func()             { return func() {} }
+
+func (detached) PlanRetry(error) (time.Duration, bool) { return 0, false }
 
 // maxWait limits one wait for NATS. It is long so that an outage does not repeat work whose result is not stored yet.
 const maxWait = 5 * time.Minute

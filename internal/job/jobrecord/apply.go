@@ -169,6 +169,7 @@ func (r *Record) needsMessageForUndos() bool {
 // end is the only way into the states done, failed and canceled.
 func (r *Record) end(state State) {
 	r.State = state
+	r.RetryAt = time.Time{}
 	r.release()
 	r.WaitsFor = ""
 	r.Starter = ""
@@ -190,6 +191,7 @@ func (r *Record) fail(code int, reason string) {
 func (r *Record) pause(due time.Time) {
 	r.State = Waiting
 	r.Due = due
+	r.RetryAt = time.Time{}
 	r.release()
 }
 
@@ -199,6 +201,7 @@ func (r *Record) release() { r.Run = "" }
 func (r *Record) dropWorkingData() {
 	r.keepValues()
 	r.Steps = nil
+	r.MaxAttempts = 0
 	if r.Run == "" {
 		r.NodeIncarnation = 0
 	}

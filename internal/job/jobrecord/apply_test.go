@@ -71,6 +71,7 @@ func listFlowVariants() []variant {
 		conclude("last error", FailAttempt{Run: "run", Error: "oops"}, true),
 		conclude("suspend", suspend, false),
 		onlyIf(constant("undo error", FailAttempt{Run: "run", Error: "oops"}), (*Record).IsUndoing),
+		constant("skip undo", SkipUndo{"u", "undone u"}),
 		constant("finish undos", FinishUndos{"run"}),
 		constant("push", Push{Incarnation: own, Key: "q"}),
 		constant("foreign push", Push{Incarnation: "THIRD", Key: "q"}),

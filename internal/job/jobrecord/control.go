@@ -2,7 +2,6 @@ package jobrecord
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"time"
 )
@@ -23,12 +22,12 @@ func (e Cancel) apply(r *Record, now time.Time) error {
 	switch {
 	case !r.IsJob(), !e.selects(r, now):
 		return ErrNotFound
-	case r.State == Canceled, r.IsUndoing() && r.Flow.Undo.Outcome == Canceled:
+	case !r.Allows(ActionCancel, now) && (e.Parent == "" || r.Phase(now) != PhaseFailed):
+		return r.Refuse(ActionCancel, now)
+	case r.State == Canceled, r.IsUndoing():
 		if r.Notes.CancelChildren || !e.WithChildren {
 			return ErrNoChange
 		}
-	case r.IsFinal(), r.IsUndoing(), r.State == Failed && e.Parent == "":
-		return ErrEnded
 	case r.owesUndos() && r.IsActive():
 		r.turnBack(Canceled, 0, e.Reason, now)
 	default:
@@ -158,7 +157,7 @@ func (e Abandon) apply(r *Record, now time.Time) error {
 type EndDelay struct{ Kind, Incarnation string }
 
 func (e EndDelay) apply(r *Record, now time.Time) error {
-	if r.State != Waiting || r.WaitsFor != "" || !r.Due.After(now) || r.Kind != e.Kind || r.IsOtherIncarnation(e.Incarnation) {
+	if r.State != Waiting || r.WaitsFor != "" || !r.NextRun().After(now) || r.Kind != e.Kind || r.IsOtherIncarnation(e.Incarnation) {
 		return ErrNoChange
 	}
 	r.Due = now.UTC()
@@ -197,8 +196,8 @@ func (Delete) apply(r *Record, now time.Time) error {
 	switch {
 	case !r.IsJob():
 		return ErrNotFound
-	case !r.State.Ended():
-		return fmt.Errorf("%w: it is %s: cancel it first", ErrNotEnded, r.State)
+	case !r.Allows(ActionDelete, now):
+		return r.Refuse(ActionDelete, now)
 	}
 	rest := Record{
 		ID:   r.ID,

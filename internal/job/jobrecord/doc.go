@@ -16,6 +16,7 @@
 //     waits, and series.go the pointer of Coalesce and Reusable.
 //   - apply.go has the transition function and the effects. phase.go names what a job is doing, and says when its work
 //     has stopped.
+//   - actions.go has the table of what an operator can do in each phase.
 //   - start.go, run.go, wait.go and control.go have the events of starters, of runs, of waits, and of everything else.
 //   - flow.go has the waits with several cases and the queues of values, and undo.go the undos, each with its events.
 //   - stop.go has the lease of a canceled handler, and receipt.go the signals that are late or were not received.

@@ -48,6 +48,8 @@ type Try struct {
 	Due      time.Time `json:"due"`
 	// Series counts how often the step has used up its attempts before.
 	Series int `json:"series,omitempty"`
+	// MaxAttempts is how many attempts the policy of the step allows, or 0 if it has no limit.
+	MaxAttempts int `json:"max_attempts,omitempty"`
 }
 
 // Queue counts the values of one name. Value n is an entry of the bucket, which is stored before it is counted.
@@ -118,7 +120,7 @@ type Push struct {
 	NeedsRun bool
 }
 
-func (e Push) apply(r *Record, _ time.Time) error {
+func (e Push) apply(r *Record, now time.Time) error {
 	q, exists := r.Flow.Queues[e.Key]
 	pending := r.Flow.CountPending()
 	switch {
@@ -126,8 +128,8 @@ func (e Push) apply(r *Record, _ time.Time) error {
 		return ErrNotFound
 	case e.N < q.Pushed:
 		return ErrNoChange
-	case r.IsFinal(), r.IsUndoing(), e.NeedsRun && !r.IsActive():
-		return ErrEnded
+	case !r.Allows(ActionSignal, now), e.NeedsRun && !r.IsActive():
+		return r.Refuse(ActionSignal, now)
 	case pending >= MaxPending:
 		return fmt.Errorf("%w: the job has not received its last %d values", outcome.ErrFull, pending)
 	case !exists && len(r.Flow.Queues) >= MaxQueues:

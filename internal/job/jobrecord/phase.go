@@ -1,6 +1,9 @@
 package jobrecord
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Phase names what a job is doing. It is derived from the state and the flags of a record, and is not stored.
 type Phase string
@@ -45,11 +48,19 @@ func (r *Record) Phase(now time.Time) Phase {
 		return PhaseRunning
 	case r.IsSuspended():
 		return PhaseSuspended
-	case r.Error != "" && r.WaitsFor == "" && !r.Replaying && !r.Woken:
+	case r.HasFailedAttempt():
 		return PhaseRetrying
 	}
 	return PhaseQueued
 }
+
+// HasFailedAttempt reports whether a waiting job is between a failed attempt and its retry.
+func (r *Record) HasFailedAttempt() bool {
+	return r.Error != "" && r.WaitsFor == "" && !r.Replaying && !r.Woken
+}
+
+// NextRun returns when the delay, the backoff or the timer of a waiting job ends, or zero if that is unknown.
+func (r *Record) NextRun() time.Time { return cmp.Or(r.Due, r.RetryAt) }
 
 func (r *Record) classifyFailure() Phase {
 	switch {

@@ -52,6 +52,10 @@ type Record struct {
 	Woken bool `json:"woken,omitempty"`
 	// Due is when the job's message is due, if it is known to be delayed.
 	Due time.Time `json:"due,omitzero"`
+	// RetryAt is when the backoff after a failed attempt ends, and MaxAttempts is how many attempts the retry policy
+	// allows, or 0 if it has no limit. Both only inform operators.
+	RetryAt     time.Time `json:"retry_at,omitzero"`
+	MaxAttempts int       `json:"max_attempts,omitempty"`
 
 	Checkpoints // the first ones; later ones are in pages
 

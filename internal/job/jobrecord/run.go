@@ -106,6 +106,7 @@ func (e Begin) apply(r *Record, now time.Time) error {
 		NodeIncarnation: e.NodeIncarnation,
 		Run:             e.Run,
 		Attempt:         e.Attempt,
+		MaxAttempts:     r.MaxAttempts,
 		Progress:        r.Progress,
 		Checkpoints:     r.Checkpoints,
 		Retention:       e.Retention,
@@ -301,6 +302,10 @@ type FailAttempt struct {
 	Run   string
 	Error string
 	Delay time.Duration // zero if the retry policy decides
+	// RetryAt and MaxAttempts are those of [Record], and Undo is the key of the undo that has failed, if one has.
+	RetryAt     time.Time
+	MaxAttempts int
+	Undo        string
 }
 
 func (e FailAttempt) apply(r *Record, now time.Time) error {
@@ -309,6 +314,9 @@ func (e FailAttempt) apply(r *Record, now time.Time) error {
 	}
 	r.pause(DueAfter(now, e.Delay))
 	r.Error = e.Error
+	r.RetryAt = e.RetryAt
+	r.MaxAttempts = e.MaxAttempts
+	r.Flow.Undo.Failing = e.Undo
 	r.failAttempt(now)
 	return nil
 }

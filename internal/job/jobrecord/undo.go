@@ -1,7 +1,9 @@
 package jobrecord
 
 import (
+	"encoding/json"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -21,6 +23,8 @@ type Undo struct {
 	Begun bool `json:"begun,omitempty"`
 	// InLetter reports that the message has become a dead letter, which has to be replayed.
 	InLetter bool `json:"in_letter,omitempty"`
+	// Failing is the key of the undo in which the last failed attempt has ended.
+	Failing string `json:"failing,omitempty"`
 	// Done reports that the undos have run, which makes the job final.
 	Done bool `json:"done,omitempty"`
 }
@@ -38,6 +42,7 @@ func (r *Record) turnBack(outcome State, code int, reason string, now time.Time)
 		r.wake()
 	}
 	r.Due = time.Time{} // The undos do not wait for a delay.
+	r.RetryAt = time.Time{}
 }
 
 // Arm stores that a run has reached an undo.
@@ -89,6 +94,45 @@ func (e Conclude) apply(r *Record, now time.Time) error {
 	r.Flow.Undo.Begun = true
 	r.wake()
 	return nil
+}
+
+// SkipUndo gives up on an undo. It stores the checkpoint of a success with a note, so that nodes of every release pass
+// over the undo. A run that is under way loses the job, because it may be stuck in that undo.
+type SkipUndo struct {
+	// Key is that of the undo, and Step that of its result.
+	Key, Step string
+}
+
+// NoteSkipped is the note in the checkpoint of an undo that was skipped.
+const NoteSkipped = "skipped"
+
+func (e SkipUndo) apply(r *Record, now time.Time) error {
+	switch {
+	case !r.IsJob():
+		return ErrNotFound
+	case r.HasSkipped(e.Key):
+		return ErrNoChange
+	case !r.Allows(ActionSkipUndo, now):
+		return r.Refuse(ActionSkipUndo, now)
+	}
+	r.Checkpoints = Merge(r.Checkpoints, Checkpoints{
+		Steps:    map[string]json.RawMessage{e.Step: json.RawMessage("true")},
+		Finished: []Checkpoint{{Type: TypeUndo, Name: e.Key, At: now.UnixMilli(), Note: NoteSkipped}},
+	})
+	if r.Flow.Undo.Failing == e.Key {
+		r.Flow.Undo.Failing = ""
+	}
+	if r.State == Running {
+		r.pause(time.Time{})
+	}
+	return nil
+}
+
+// HasSkipped reports whether [SkipUndo] was applied to the undo with a key.
+func (r *Record) HasSkipped(key string) bool {
+	return slices.ContainsFunc(r.Finished, func(c Checkpoint) bool {
+		return c.Type == TypeUndo && c.Name == key && c.Note == NoteSkipped
+	})
 }
 
 // FinishUndos ends a job whose undos have all run.

@@ -25,6 +25,12 @@ const Reserve = 32 << 10
 // IsSuspended reports whether the job is in a wait that nothing has ended early.
 func (r *Record) IsSuspended() bool { return r.State == Waiting && r.WaitsFor != "" && !r.isWoken() }
 
+// IsInWait is IsSuspended without the jobs whose wait has run out. The timer of a wait for jobs only polls them.
+func (r *Record) IsInWait(now time.Time) bool {
+	wait := r.Notes.Wait.Type
+	return r.IsSuspended() && (r.Due.After(now) || wait == TypeJob || wait == TypeAny && r.Flow.Any.Deadline.After(now))
+}
+
 // isWoken reports whether the wait has ended early. An earlier release stores a signal without saying so.
 func (r *Record) isWoken() bool {
 	return r.Woken || r.WaitsFor != "" && (r.hasAwaitedSignal() || r.hasReadyCase())
@@ -142,8 +148,8 @@ func (e Signal) apply(r *Record, now time.Time) error {
 		return ErrNoChange
 	case exists && first.Mismatch == "":
 		return fmt.Errorf("the job has already received a different value: %w", outcome.ErrDuplicate)
-	case r.IsFinal(), r.IsUndoing():
-		return ErrEnded
+	case !r.Allows(ActionSignal, now):
+		return r.Refuse(ActionSignal, now)
 	case r.isAwaiting(e.Key) && now.After(r.Notes.Wait.Until):
 		// Only the job stores the timeout, so that a sender whose clock is ahead cannot cut the wait short.
 		return ErrTimeout

@@ -24,11 +24,31 @@ type Reporter struct{ store *Store }
 // Reporter returns the Reporter that writes to s.
 func (s *Store) Reporter() Reporter { return Reporter{s} }
 
-// ReportDrop cancels the job of a message that is about to be dropped, and reports whether that is a change. keep says
-// that the job needs the message for its undos.
-func (r Reporter) ReportDrop(ctx context.Context, id, kind string, h nats.Header) (canceled, keep bool, err error) {
-	c, err := r.store.updateIfJob(ctx, id, jobrecord.Cancel{Kind: kind, Incarnation: h.Get(wire.HeaderJob)})
-	return c.Stored(), c.After.IsActive() && c.After.IsUndoing(), err
+// Now returns the time by the clock of the records.
+func (r Reporter) Now() time.Time { return r.store.Now() }
+
+// DropReport says what the drop of a message means for its job.
+type DropReport struct {
+	Canceled bool  // The drop has canceled the job.
+	Keep     bool  // The job needs the message for its undos.
+	Refusal  error // The job was undoing already, so the drop has no effect.
+}
+
+// ReportDrop cancels the job of a message that is about to be dropped. A cancellation since the drop began counts as its
+// own, because the reply to that write can be lost.
+func (r Reporter) ReportDrop(ctx context.Context, id, kind string, h nats.Header, began time.Time) (DropReport, error) {
+	incarnation := h.Get(wire.HeaderJob)
+	c, err := r.store.updateIfJob(ctx, id, jobrecord.Cancel{Kind: kind, Incarnation: incarnation})
+	j, now := &c.After, r.Now()
+	report := DropReport{
+		Canceled: c.Stored(),
+		Keep:     j.Kind == kind && !j.IsOtherIncarnation(incarnation) && !j.Allows(jobrecord.ActionDrop, now),
+	}
+	isOwn := c.Stored() || j.Flow.Undo.Outcome == jobrecord.Canceled && j.Flow.Undo.Since >= began.UnixMilli()
+	if report.Keep && !isOwn {
+		report.Refusal = j.Refuse(jobrecord.ActionDrop, now)
+	}
+	return report, err
 }
 
 // ReportCancel cancels the job whose delayed message is about to be canceled, and reports whether there was one.

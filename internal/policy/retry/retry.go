@@ -3,6 +3,7 @@ package retry
 
 import (
 	"cmp"
+	"math"
 	"math/bits"
 	"time"
 )
@@ -26,6 +27,14 @@ func (p Policy) WithDefaults() Policy {
 	p.Min = cmp.Or(p.Min, defaultMin)
 	p.Max = max(cmp.Or(p.Max, defaultMax), p.Min)
 	return p
+}
+
+// MaxAttempts returns how many attempts a policy with defaults allows, or 0 if it retries forever.
+func (p Policy) MaxAttempts() int {
+	if p.Retries >= math.MaxInt32 {
+		return 0
+	}
+	return p.Retries + 1
 }
 
 // Backoff returns the exponential backoff Min * 2^failures, capped at Max.

@@ -167,6 +167,7 @@ func (x *Executor) conclude(a Attempt, e *msgstore.Entry, in *handler.Message, e
 	case handler.Done:
 	case handler.Retry:
 		x.logFailure(a.Source, in, delay, err)
+		e.LastError = err
 		if a.Source != handler.Work || !x.Sink.StoreRetry(e, delay, in.Attempt) {
 			return Result{Status: Failed, Backoff: delay, ID: in.ID, Err: err}
 		}

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,10 +52,7 @@ func (g *Groups) Survey(ctx context.Context, kind string) (queued.Survey, error)
 
 // peekReports asks the nodes of a reader for their reports. A query without a term fences off no dispatcher.
 func (g *Groups) peekReports(ctx context.Context, reader wire.Reader) map[request.Node]report {
-	nodes := g.listNodes(func(kind string) bool {
-		_, owner, ok := wire.ParseSubscriptionKind(kind)
-		return ok && owner == reader
-	})
+	nodes := g.listReaders(reader)
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	reports := map[request.Node]report{}
@@ -64,6 +62,14 @@ func (g *Groups) peekReports(ctx context.Context, reader wire.Reader) map[reques
 		}
 	}
 	return reports
+}
+
+// listReaders returns the live members that have a subscription of a reader.
+func (g *Groups) listReaders(reader wire.Reader) []request.Node {
+	return g.listNodes(func(kind string) bool {
+		_, owner, ok := wire.ParseSubscriptionKind(kind)
+		return ok && owner == reader
+	})
 }
 
 // listNodes returns the live members that have a matching kind.
@@ -141,4 +147,40 @@ func (g *Groups) Decode(m read.Message, kind, position, key string) queued.Messa
 		Message: e.Message, State: waiting.Ready, Kind: kind, Group: group, ID: e.ID, Key: key,
 		From: e.Header.Get(wire.HeaderFrom), Sent: e.Sent, Destination: e.Destination, Origin: e.Stream,
 	}
+}
+
+// FindLastError returns the error of the last attempt of an event, or "" if its dispatcher has not seen one.
+func (g *Groups) FindLastError(ctx context.Context, kind string, seq uint64) string {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	_, reader, _ := wire.ParseSubscriptionKind(kind)
+	q := request.Request{Kind: errorKind, Data: encodeJSON(keyQuery{Kind: kind, Seqs: []uint64{seq}})}
+	for a, err := range g.Caller.Gather(ctx, g.listReaders(reader), q) {
+		if err == nil && len(a.Data) > 0 {
+			return string(a.Data)
+		}
+	}
+	return ""
+}
+
+// handleErrorQuery handles errorKind.
+func (g *Groups) handleErrorQuery(ctx context.Context, m *handler.Message) (handler.Answer, error) {
+	q := decodeJSON[keyQuery](m.Data)
+	var text string
+	for _, running := range g.dispatchers.Range {
+		d := running.(*dispatcher)
+		d.loop.Visit(ctx, func() { text = cmp.Or(text, d.findLastError(q)) })
+	}
+	return handler.Answer{Data: []byte(text)}, nil
+}
+
+func (d *dispatcher) findLastError(q keyQuery) string {
+	for _, k := range d.keys {
+		for _, l := range k.lines {
+			if l.failure != nil && l.sub.kind == q.Kind && len(l.entries) > 0 && slices.Contains(q.Seqs, l.entries[0].seq) {
+				return l.failure.LastError
+			}
+		}
+	}
+	return ""
 }

@@ -27,6 +27,8 @@ const (
 	statusKind = "-events"
 	// keysKind takes a keyQuery from any node. The reply is a list with the ordering key of each message, in base64.
 	keysKind = "-event-keys"
+	// errorKind takes a keyQuery for one event. The reply is its last error, or empty unless the node is its dispatcher.
+	errorKind = "-event-error"
 )
 
 // batch holds assignments of one subscription, which the worker runs concurrently. An RPC costs more than a quick

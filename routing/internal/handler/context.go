@@ -55,6 +55,7 @@ type runContext struct {
 	ended   bool
 	yielded time.Time
 	store   func(complete func(error)) // see Defer
+	backoff time.Duration              // see PlanRetry
 }
 
 func (s *runContext) Value(key any) any {
@@ -123,6 +124,32 @@ func (s *runContext) ReportSkip() {
 	if !s.ended {
 		s.message.Skipped = true
 	}
+}
+
+// PlanRetry implements [joblink.Run].
+func (s *runContext) PlanRetry(err error) (time.Duration, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended {
+		return 0, false
+	}
+	step, delay := s.runner.chooseStep(err, s.message.Attempt-1, false, func(backoff time.Duration) time.Duration {
+		s.backoff = s.runner.addJitter(backoff)
+		return s.backoff
+	})
+	return delay, step == Retry
+}
+
+// applyRetryPlan gives the error of a run that has ended the backoff of PlanRetry, unless a middleware has decided otherwise.
+func (s *runContext) applyRetryPlan(err error) error {
+	if s.backoff == 0 {
+		return err
+	}
+	planned := func(time.Duration) time.Duration { return s.backoff }
+	if step, delay := s.runner.chooseStep(err, s.message.Attempt-1, false, planned); step == Retry {
+		return RetryAfter(delay, err)
+	}
+	return err
 }
 
 // end returns when the slot was yielded, or zero if it is still held.

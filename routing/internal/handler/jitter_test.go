@@ -1,11 +1,14 @@
 package handler
 
 import (
+	"context"
 	"errors"
 	"math"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/catga/catga-go/internal/job/joblink"
 )
 
 func retryDelays(k Kind, err error, failures int) (delays []time.Duration) {
@@ -46,4 +49,24 @@ func TestJitterDependsOnlyOnTheSeed(t *testing.T) {
 	if a := delays("a"); !slices.Equal(a, delays("a")) || a[0] == delays("b")[0] {
 		t.Errorf("the delays are %v, and %v on another node", a, delays("b"))
 	}
+}
+
+func TestRetryHasThePlannedBackoff(t *testing.T) {
+	var planned time.Duration
+	failure := errors.New("oops")
+	r := New(Kind{
+		Name: "k", JitterSeed: "n", Retries: 10, MinBackoff: time.Second, MaxBackoff: time.Minute,
+		Handle: func(ctx context.Context, _ *Message) (Answer, error) {
+			planned, _ = joblink.RunOf(ctx).PlanRetry(failure)
+			return Answer{}, failure
+		},
+	})
+	if !r.TryAcquireSlot(Work) {
+		t.Fatal("no slot is free")
+	}
+	r.Run(t.Context(), Work, &Message{Attempt: 3}, 0, func(_ Answer, err error) {
+		if step, delay := r.NextStep(err, 2, false); step != Retry || delay != planned || planned == 4*time.Second {
+			t.Errorf("the step is %v after %v, but the plan was a jittered %v", step, delay, planned)
+		}
+	})
 }

@@ -24,8 +24,12 @@ func (l *keyQueues) listWaiting(q waiting.Query) waiting.Listing {
 		}
 	}
 	for _, head := range heads {
-		if q.Matches(head.kind, head.key, head.describe()) {
-			found.add(head.seq, head.describe())
+		first := head.describe()
+		if q.Limit == 1 && head.failure != nil {
+			first.LastError = head.failure.LastError
+		}
+		if q.Matches(head.kind, head.key, first) {
+			found.add(head.seq, first)
 		}
 		for i := head.firstAfter(q.After); i < len(head.rest) && (q.State == "" || q.State == waiting.Ready); i++ {
 			e := waiting.Entry{Seq: head.rest[i].seq, Assigned: i < head.assignedFollowers()}

@@ -32,6 +32,7 @@ func (s *Store) PutDeadLetter(
 	letter := e.newCopy(s.names.Subject(wire.DeadLetter, e.Kind), s.UniqueName(e)+".dead",
 		wire.HeaderDeadReason, outcome.OneLine(reason), wire.HeaderDeadNode, s.Node,
 		wire.HeaderDeadAttempts, strconv.Itoa(attempts), wire.HeaderDeadSubject, s.names.Absolute(e.Destination))
+	delete(letter.Header, wire.HeaderLastError)
 	if p, ok := errors.AsType[*handler.PanicError](reason); ok {
 		letter.Header[wire.HeaderDeadStack] = []string{strconv.Quote(p.Stack[:min(len(p.Stack), stackLimit)])}
 	}

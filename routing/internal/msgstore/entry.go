@@ -54,6 +54,7 @@ type Entry struct {
 	Deliveries  int    // deliveries since the handler last returned, including this one
 	Failures    int    // failed attempts so far
 	Behind      uint64 // the consumer's backlog behind this message
+	LastError   error  // of an attempt that has just failed, for its retry
 }
 
 // ParseDelivery parses a message that a JetStream consumer delivered. It fails if m has no JetStream metadata.

@@ -141,10 +141,23 @@ func (s *Store) setDueTimeIn(
 // non-empty id deduplicates the copy, and extraHeaders are alternating names and values.
 func (s *Store) PutLater(ctx context.Context, e *Entry, delay time.Duration, id string, extraHeaders ...string) error {
 	m := e.newCopy("", id, extraHeaders...)
+	s.addLastError(m, e.LastError)
 	if err := s.setDueTime(ctx, s.UniqueName(e), s.returnDestination(e), time.Time{}, delay, shareForStarted, m); err != nil {
 		return err
 	}
 	return s.putMessage(ctx, m)
+}
+
+// addLastError lets a retry carry the error that has caused it, unless the message is close to a size limit.
+func (s *Store) addLastError(m *nats.Msg, err error) {
+	const margin = 4 << 10 // for the error and the headers of later copies
+	if err == nil {
+		return
+	}
+	delete(m.Header, wire.HeaderLastError)
+	if size := m.Size() + margin; size < int(s.NC.MaxPayload()) && size-len(m.Data) < HeaderLimit {
+		wire.SetLastError(m.Header, outcome.OneLine(err))
+	}
 }
 
 // returnDestination returns where a delayed copy of e goes when it is due.

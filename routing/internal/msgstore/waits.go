@@ -38,7 +38,7 @@ func (s *Store) PutTimer(ctx context.Context, e *Entry, name string, delay time.
 	m := e.newCopy("", "", wire.HeaderJobWait, name, jetstream.ExpectedLastSubjSeqHeader, "0")
 	// A scheduled job that has begun must not be skipped when it resumes.
 	for _, header := range []string{
-		HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderJobAgain, wire.HeaderSkip, wire.HeaderWoken,
+		HeaderFailures, wire.HeaderFailing, wire.HeaderLastError, HeaderDeliveries, wire.HeaderJobAgain, wire.HeaderSkip, wire.HeaderWoken,
 	} {
 		delete(m.Header, header)
 	}

@@ -1,0 +1,205 @@
+package jobrecord
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/catga/catga-go/internal/outcome"
+)
+
+// This file decides what an operator can do to a job, and explains each refusal.
+
+// Action is something that an operator does to a job.
+type Action string
+
+// The actions. Their values are those of jobs.Job.Actions.
+const (
+	ActionSignal   Action = "signal" // Pushing a value counts as one too.
+	ActionRetry    Action = "retry"
+	ActionSkipUndo Action = "skip-undo"
+	ActionCancel   Action = "cancel"
+	ActionDelete   Action = "delete"
+	ActionDrop     Action = "drop" // applies to the job's queued message
+)
+
+// The errors of the actions that have their own. Package jobs exports the first.
+var (
+	ErrNotRetryable = outcome.WithStatus(http.StatusConflict, "the job cannot be retried")
+	ErrNotSkippable = outcome.WithStatus(http.StatusConflict, "the undo cannot be skipped")
+	ErrNotDroppable = outcome.WithStatus(http.StatusConflict, "the job needs its message")
+)
+
+// verdict is a cell of the table of actions.
+type verdict int
+
+const (
+	refused verdict = iota
+	// allowed is for an action that is not worth suggesting: it repeats an earlier one, takes effect only after a retry,
+	// or depends on where the job's message is.
+	allowed
+	offered
+)
+
+// verdicts is a row of the table of actions.
+type verdicts struct{ signal, retry, skipUndo, cancel, delete, drop verdict }
+
+// judgeActions is the table of actions. A row refuses the actions that it does not name.
+func (r *Record) judgeActions(now time.Time) verdicts {
+	cancelAgain := refused
+	if r.Flow.Undo.Outcome == Canceled {
+		cancelAgain = allowed
+	}
+	switch r.Phase(now) {
+	case PhaseQueued, PhaseRetrying, PhaseSuspended, PhaseRunning:
+		return verdicts{signal: offered, retry: r.judgeRunNow(now), cancel: offered, drop: allowed}
+	case PhaseUndoing:
+		return verdicts{retry: r.judgeRunNow(now), skipUndo: r.judgeSkip(), cancel: cancelAgain}
+	case PhaseFailed:
+		return verdicts{signal: allowed, retry: r.judgeReplay(), delete: offered, drop: allowed}
+	case PhaseUndoFailed:
+		return verdicts{
+			retry: r.judgeReplay(), skipUndo: min(r.judgeSkip(), r.judgeReplay()), cancel: cancelAgain, delete: offered, drop: allowed,
+		}
+	case PhaseStopping, PhaseCanceled:
+		return verdicts{cancel: allowed, delete: offered, drop: allowed}
+	case PhaseDone, PhaseRejected, PhaseUndone:
+		return verdicts{cancel: cancelAgain, delete: offered, drop: allowed}
+	}
+	return verdicts{drop: allowed}
+}
+
+// judgeRunNow decides about the retry of an active job, which ends a delay or a backoff.
+func (r *Record) judgeRunNow(now time.Time) verdict {
+	switch {
+	case r.CanBeWoken():
+		return offered
+	case r.State == Running, r.IsInWait(now):
+		return refused
+	case r.NextRun().After(now), r.NextRun().IsZero() && r.HasFailedAttempt():
+		return offered
+	}
+	return allowed
+}
+
+func (r *Record) judgeReplay() verdict {
+	if r.Lost && !r.Input.IsComplete() {
+		return refused
+	}
+	return offered
+}
+
+func (r *Record) judgeSkip() verdict {
+	if !r.Flow.Undo.Begun || r.IsSuspended() {
+		return refused
+	}
+	return offered
+}
+
+func (v verdicts) of(a Action) verdict {
+	switch a {
+	case ActionSignal:
+		return v.signal
+	case ActionRetry:
+		return v.retry
+	case ActionSkipUndo:
+		return v.skipUndo
+	case ActionCancel:
+		return v.cancel
+	case ActionDelete:
+		return v.delete
+	}
+	return v.drop
+}
+
+// ListActions returns the actions that would change the job.
+func (r *Record) ListActions(now time.Time) (actions []string) {
+	row := r.judgeActions(now)
+	for _, a := range [...]Action{ActionSignal, ActionRetry, ActionSkipUndo, ActionCancel, ActionDelete} {
+		if row.of(a) == offered {
+			actions = append(actions, string(a))
+		}
+	}
+	return actions
+}
+
+// Allows reports whether the job's phase permits an action.
+func (r *Record) Allows(a Action, now time.Time) bool { return r.judgeActions(now).of(a) != refused }
+
+// Refuse returns the error for an action that the job does not allow. It says what the job is doing, and which actions
+// work instead.
+func (r *Record) Refuse(a Action, now time.Time) error {
+	e := &refusal{sentinel: ErrEnded}
+	switch a {
+	case ActionRetry:
+		e.sentinel = ErrNotRetryable
+	case ActionSkipUndo:
+		e.sentinel = ErrNotSkippable
+	case ActionDelete:
+		e.sentinel = ErrNotEnded
+	case ActionDrop:
+		e.sentinel = ErrNotDroppable
+	}
+	summary := e.sentinel.Error()
+	if (a == ActionCancel || a == ActionSignal) && r.IsUndoing() && !r.IsFinal() {
+		summary = "the job no longer runs forward"
+	}
+	reason := r.describePhase(now)
+	if a == ActionRetry && r.IsSuspended() {
+		reason = fmt.Sprintf("it waits for %.200s", r.WaitsFor)
+	}
+	e.text = summary + ": " + reason + "; " + r.advise(now)
+	return e
+}
+
+// refusal matches a sentinel without repeating its text, which is not true of every phase.
+type refusal struct {
+	sentinel error
+	text     string
+}
+
+func (e *refusal) Error() string { return e.text }
+func (e *refusal) Unwrap() error { return e.sentinel }
+
+func (r *Record) describePhase(now time.Time) string {
+	switch phase := r.Phase(now); {
+	case r.Lost:
+		return r.Error
+	case phase == PhaseUndoing && r.judgeSkip() == refused:
+		return "its undos have yet to begin"
+	case phase == PhaseUndoing:
+		return "it is running its undos"
+	case phase == PhaseStopping:
+		return "it is canceled"
+	case phase == PhaseFailed:
+		return "it has failed"
+	case phase == PhaseUndoFailed:
+		return "one of its undos has failed"
+	case phase == PhaseRejected:
+		return "it was rejected, so its message is gone"
+	case phase == PhaseUndone:
+		return "it has failed, and its undos have run"
+	default:
+		return "it is " + string(phase)
+	}
+}
+
+func (r *Record) advise(now time.Time) string {
+	var options []string
+	if r.IsActive() {
+		options = append(options, "let it finish")
+	}
+	for _, name := range r.ListActions(now) {
+		switch a, wait := Action(name), r.Notes.Wait.Type; {
+		case a == ActionSkipUndo:
+			options = append(options, "give up on an undo with jobs.SkipUndo or catga jobs skip-undo")
+		case a != ActionSignal, r.IsSuspended() && (wait == TypeSignal || wait == TypeAny):
+			options = append(options, name+" it")
+		}
+	}
+	if r.IsFinal() {
+		options = append(options, "start a job with a new ID")
+	}
+	return "you can " + strings.Join(options, ", or ")
+}
