@@ -40,6 +40,10 @@ func (w *world) perform(op program.Op) {
 	case program.Redo:
 		then(program.Delete)
 		then(program.Start)
+	case program.SkipUndo:
+		sleep(op.For)
+		then(program.Drop)
+		_ = w.call(ctx, p, op)
 	case program.Abort:
 		then(program.Pause)
 		sleep(op.For)
@@ -111,6 +115,8 @@ func invoke(ctx context.Context, n *cluster.Node, c *call) (err error) {
 		return jobs.CancelWithChildren(ctx, n, c.ID)
 	case program.Retry:
 		return jobs.Retry(ctx, n, c.ID)
+	case program.SkipUndo:
+		return jobs.SkipUndo(ctx, n, c.ID, c.Name)
 	case program.Delete:
 		return jobs.Delete(ctx, n, c.ID)
 	case program.Pause:

@@ -122,7 +122,7 @@ func (k *checker) checkDelays() {
 
 // mayBeExpedited reports whether an operator may have cut the wait for a run short since a time.
 func (k *checker) mayBeExpedited(r *run, since duration) bool {
-	return k.mayHappen(since, r.begin.at, is(program.Retry, program.RunNow, program.DeadLetter), withID(r.ID)) ||
+	return k.mayHappen(since, r.begin.at, is(program.Retry, program.SkipUndo, program.RunNow, program.DeadLetter), withID(r.ID)) ||
 		k.mayBeRepeatedEvent(r)
 }
 

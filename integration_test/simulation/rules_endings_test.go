@@ -34,7 +34,7 @@ var endingRules = []rule{
 
 // mayRunAnew reports whether a job that had stopped may have been retried or replaced by a time.
 func (k *checker) mayRunAnew(id string, by duration) bool {
-	return k.mayHappen(0, by, is(program.Retry), withID(trimRun(id))) || k.mayHappen(0, by, is(program.Replay)) || k.mayBeGone(id, 0, by)
+	return k.mayHappen(0, by, is(program.Retry, program.SkipUndo), withID(trimRun(id))) || k.mayHappen(0, by, is(program.Replay)) || k.mayBeGone(id, 0, by)
 }
 
 // findUnstopped returns a run of a matching job that is executing at a mark, or that executes an undo after it.

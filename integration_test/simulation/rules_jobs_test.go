@@ -146,7 +146,7 @@ func (k *checker) checkOutcomesPrecedeAcks() {
 		if next == nil || k.allows(delay, onlyNATS, r.begin.at, next.begin.at) {
 			continue
 		}
-		mayBeSentAgain := k.mayHappen(r.begin.at, next.begin.at, is(program.Start, program.Retry), withID(r.ID)) ||
+		mayBeSentAgain := k.mayHappen(r.begin.at, next.begin.at, is(program.Start, program.Retry, program.SkipUndo), withID(r.ID)) ||
 			k.mayHappen(r.begin.at, next.begin.at, is(program.Replay)) ||
 			k.mayBeGone(r.messageID, r.begin.at, next.begin.at) ||
 			k.mayBeWithdrawn(r.Spec, 0, next.begin.at)
@@ -257,7 +257,7 @@ func (k *checker) checkDeletedJobs() {
 			continue
 		}
 		k.countCase()
-		racesWithReplay := k.mayHappen(c.begin.at, c.end.at, is(program.Retry, program.Replay))
+		racesWithReplay := k.mayHappen(c.begin.at, c.end.at, is(program.Retry, program.SkipUndo, program.Replay))
 		late := k.findRun(func(r *run) bool {
 			if r.ID != c.ID || r.begin.at <= c.end.at+k.grace() || k.mayBeStale(r) || k.mayHaveCopy(r.ID, r.handler, c.end) {
 				return false

@@ -327,7 +327,7 @@ func (k *checker) checkFailuresAreFound(p probe) {
 			last, next = next, k.findRunAfter(next.messageID, next.handler, next.end)
 		}
 		isInBackoff := next != nil && next.attempt == last.attempt+1 && next.begin.at > p.end+k.grace() &&
-			p.end < last.end.at+cmp.Or(last.delay, k.Backoff)/2 && !k.mayHappen(last.begin.at, p.end, is(program.RunNow, program.Retry))
+			p.end < last.end.at+cmp.Or(last.delay, k.Backoff)/2 && !k.mayHappen(last.begin.at, p.end, is(program.RunNow, program.Retry, program.SkipUndo))
 		if isInBackoff && last.attempt >= failingAttempts && !p.reports(func(f dashboard.Finding) bool { return f.Kind == first.handler }) {
 			k.fail("%s has been failing since %v, but at %v status reports %q", first.messageID, first.end, p.begin, p.listTitles())
 		}
@@ -349,7 +349,7 @@ func (k *checker) checkDelaysAreFound(p probe) {
 			return
 		}
 		// The message may have ended without a run, and have been brought back.
-		if !k.mayHappen(cause.at, r.begin.at, is(program.Rewind, program.Replay, program.Retry)) {
+		if !k.mayHappen(cause.at, r.begin.at, is(program.Rewind, program.Replay, program.Retry, program.SkipUndo)) {
 			k.fail("%s is due at %v and runs at %v, but at %v status reports %q", messageID, due, r.begin, p.begin, p.listTitles())
 		}
 	}

@@ -38,6 +38,16 @@ var recoveryRules = []rule{
 		(*checker).checkNothingFollowsUndos,
 	},
 	{
+		"skip-has-no-effect", "workflows.md#undo",
+		"If SkipUndo returns nil, no later attempt executes the undo, and the job resumes with its other undos.",
+		(*checker).checkSkippedUndos,
+	},
+	{
+		"drop-ignores-undo", "job-states.md#actions",
+		"Drop refuses the message of a job that is running its undos.",
+		(*checker).checkDropsDuringUndos,
+	},
+	{
 		"try-miscounts", "workflows.md#retries-per-step",
 		"TryStep makes the attempts of its own policy, and stores the last failure.",
 		(*checker).checkTryCounts,
@@ -78,8 +88,11 @@ func (k *checker) hasSeen(id string, sightings ...sighting) bool {
 	return slices.ContainsFunc(k.marks, func(m mark) bool { return m.run.messageID == id && slices.Contains(sightings, m.what) })
 }
 
-// hasUndone reports whether an undo of the job of m has succeeded before a moment.
+// hasUndone reports whether an undo of the job of m has succeeded before a moment, or may have been skipped.
 func (k *checker) hasUndone(m mark, until stamp) bool {
+	if k.mayHappen(0, until.at, is(program.SkipUndo), withID(m.run.messageID), func(c *call) bool { return c.Name == m.name }) {
+		return true
+	}
 	return slices.ContainsFunc(k.marks, func(other mark) bool {
 		return other.what == undoSucceeds && other.run.messageID == m.run.messageID && other.name == m.name && other.before(until)
 	})
@@ -137,6 +150,49 @@ func (k *checker) checkDroppedUndos() {
 		mayHaveLostLetter := k.hasSeen(j.ID, undoFails) && k.mayHappen(sinceEpoch(j.Changed), forever, is(program.DropDead), withKind(j.Kind))
 		if k.findSpec(j.ID).Performs(program.Undo) && !mayHaveLostLetter && k.finds(k.hasLostUndoMessage(j)) {
 			k.fail("the message of %s was dropped, and it stays %s without its undos", j.ID, j.State)
+		}
+	}
+}
+
+func (k *checker) checkSkippedUndos() {
+	for _, c := range k.findAccepted(is(program.SkipUndo)) {
+		if k.mayBeGone(c.ID, 0, k.final.end) {
+			continue
+		}
+		for m := range k.listMarks(undoBegins) {
+			isLater := m.run.messageID == c.ID && c.end.at+k.grace() < m.run.begin.at && !k.mayBeStale(m.run)
+			if isLater && k.finds(m.name == c.Name) {
+				k.fail("SkipUndo of %s returned nil at %v, but undo %s begins at %v", c.ID, c.end, m.name, m.stamp)
+			}
+		}
+		// The other undos of these jobs fail only because of a fault.
+		mayFail := k.allows(redelivery, anyMember, c.begin.at, forever) || k.mayHappen(c.begin.at, c.end.at, is(program.DropDead))
+		if j := k.final.jobs[c.ID]; !mayFail && k.finds(j.Undoing && j.State == jobs.Failed) {
+			k.fail("SkipUndo of %s returned nil at %v, but the job has not resumed", c.ID, c.end)
+		}
+	}
+}
+
+func (k *checker) checkDropsDuringUndos() {
+	for _, c := range k.findCalls(is(program.Drop)) {
+		var before, after stamp
+		for m := range k.listMarks(undoBegins) {
+			switch {
+			case m.run.messageID != c.ID:
+			case m.at+k.grace() < c.begin.at:
+				before = m.stamp
+			case c.end.before(m.stamp):
+				after = m.stamp
+			}
+		}
+		if before.order == 0 || after.order == 0 || k.mayBeGone(c.ID, 0, after.at) {
+			continue
+		}
+		// A job that has failed in an undo can still have a message, which is a copy of its dead letter.
+		mayBeCopy := k.mayHaveCopy(c.ID, c.Kind, c.end) || k.mayHappen(0, c.end.at, is(program.DeadLetter), withID(c.ID))
+		hasRunMeanwhile := k.anyRunOrReplay(func(r *run) bool { return r.ID == c.ID && c.begin.before(r.end) && r.begin.before(c.end) })
+		if !mayBeCopy && !hasRunMeanwhile && !k.allows(redelivery, anyMember, before.at, c.end.at) && k.finds(c.isOK()) {
+			k.fail("Drop of %s returned nil at %v, between attempts of its undos at %v and %v", c.ID, c.end, before, after)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func (k *checker) checkDeadRuns() {
 	for s := range k.listSuccessions(redelivery) {
 		from, to := s.previous.begin.at, s.next.begin.at
 		mayBeRevived := k.mayHappen(from, to, is(program.Replay), withKind(s.next.handler)) ||
-			k.mayHappen(from, to, is(program.Retry), withID(s.next.ID))
+			k.mayHappen(from, to, is(program.Retry, program.SkipUndo), withID(s.next.ID))
 		if k.finds(s.previous.dies() && !mayBeRevived) {
 			k.failAs(s.suffix, "%s failed for good at %v, and runs again at %v", s.next.messageID, s.previous.end, s.next.begin)
 		}

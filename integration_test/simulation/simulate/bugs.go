@@ -381,6 +381,16 @@ var flowBugs = []bug{
 		old: "r.owesUndos()", new: "$0 && !$on",
 	},
 	{
+		name: "skip-is-forgotten", feature: "undos", features: "only,start,any,skip-undo",
+		under: "internal/job/jobrecord", function: "SkipUndo.apply",
+		new: `if $on { e.Step += " of another job" }`,
+	},
+	{
+		name: "drop-hides-refusal", feature: "undos", features: "only,start,any,skip-undo",
+		under: "internal/job/jobstore", function: "Reporter.ReportDrop",
+		old: "report.Keep && !isOwn", new: "$0 && !$on",
+	},
+	{
 		name: "last-failure-forgotten", feature: "step retries", features: "only,start,any,try-step,sleep",
 		under: "jobs", function: "run.tryStep",
 		old: "gaveUpKey(try)); failed", new: "gaveUpPrefix + key); failed && !$on",

@@ -55,6 +55,7 @@ func listChances() map[string]int {
 		string(Push):        30,
 		string(TryStep):     25,
 		string(Cleanup):     30,
+		string(SkipUndo):    15,
 		string(Undo):        30,
 		useMailbox:          17,
 		useStorm:            25,

@@ -40,6 +40,7 @@ func Generate(seed uint64, features Features) Program {
 	g.addWorld()
 	g.addCore()
 	g.addRepairs()
+	g.addFailingUndos()
 	g.addBackup()
 	return g.program
 }
