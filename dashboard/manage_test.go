@@ -187,7 +187,7 @@ func TestJobRoutes(t *testing.T) {
 	c, viewer, ctx := operatorOf(t, n), client{t, Handler(n, Config{})}, t.Context()
 	must(t, jobs.Start(ctx, n, "secret-1", cluster.Any(), export{}, jobs.Label("customer", "secret=17")),
 		jobs.Start(ctx, n, "..", cluster.Any(), export{"parent"}), jobs.Start(ctx, n, "p", cluster.Any(), export{"parent"}))
-	c.await("GET job?id=..", `"waits_for":"signal secret-approval"`, `"children":{"../child":{"kind":"export","state":"waiting"}}`)
+	c.await("GET job?id=..", `"waits_for":"signal secret-approval"`, `"children":{"../child":{"kind":"export","state":"waiting","status":"delayed"}}`)
 	c.await("GET job?id=p", "waits_for")
 	c.await("GET job?id=secret-1", `"dead_letter"`)
 	c.want(200, "GET job?id=../child", `"parent":".."`, `"family":[{"id":"..",`, `"depth":-1`)

@@ -35,7 +35,7 @@ func enterPhase(ctx context.Context, _ *cluster.Node, id string) (bool, error) {
 		<-ctx.Done()
 		return false, ctx.Err()
 	case "stopping":
-		time.Sleep(20 * time.Second)
+		time.Sleep(20 * time.Second) // It ignores the cancellation.
 		return true, nil
 	case "failed":
 		return false, cluster.Permanent(errDeclined)
@@ -108,14 +108,14 @@ func checkAction(t *testing.T, n *cluster.Node, phase, action, want string) {
 	} else {
 		start(t, n, id, flow{})
 	}
-	time.Sleep(settle)
+	time.Sleep(settle) // The job reaches its phase in fake time.
 	if phase == "stopping" || phase == "canceled" {
 		wantError(t, jobs.Cancel(ctx, n, id), nil)
-		time.Sleep(settle)
+		time.Sleep(settle) // The handler notices.
 	}
 	before, timeline := get(t, n, id), describeTimeline(t, n, id)
 	refusal := applyAction(ctx, n, id, action)
-	time.Sleep(settle)
+	time.Sleep(settle) // The action takes effect.
 	after, err := jobs.Get(ctx, n, id)
 	got, isChanged := after.Status, err != nil || describeTimeline(t, n, id) != timeline
 	switch {

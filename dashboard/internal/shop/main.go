@@ -110,6 +110,7 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 	mux, seed := http.NewServeMux(), func(context.Context, *cluster.Node) error { return nil }
 	switch mode {
 	case "statuses":
+		handleBackOffice(n)
 		jobs.Handle(n, runBooking)
 		seed = seedBookings
 	case "office":

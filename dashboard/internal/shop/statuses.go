@@ -44,9 +44,10 @@ func runBooking(ctx context.Context, m *cluster.Msg[Booking]) (bool, error) {
 
 func seedBookings(ctx context.Context, n *cluster.Node) error {
 	errs := []error{
+		n.PauseKind(ctx, Export{}.Kind()),
 		jobs.Start(ctx, n, "trip-delayed", cluster.Any(), Booking{}, cluster.After(time.Hour)),
 		jobs.Start(ctx, n, "trip-continued", cluster.Any(), Booking{Rounds: 2}),
-		jobs.Start(ctx, n, "export-queued", cluster.Any(), Export{}), // No node handles it.
+		jobs.Start(ctx, n, "export-queued", cluster.Any(), Export{}),
 	}
 	for _, status := range []string{"retrying", "sleeping", "awaiting", "undoing"} {
 		errs = append(errs, jobs.Start(ctx, n, "trip-"+status, cluster.Any(), Booking{Status: status}, jobs.Label("customer", "17")))
