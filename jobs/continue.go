@@ -78,7 +78,7 @@ func (s *store) encodeInput(m cluster.Message) (*jobrecord.Body, error) {
 func (r *run) measureUsage() jobrecord.Usage {
 	r.recordLock <- struct{}{}
 	defer r.unlockRecord()
-	return jobrecord.Usage{Pages: len(r.pages), Taken: r.taken, Skipped: listSkipped(&r.job, r.pages)}
+	return jobrecord.Usage{Pages: len(r.pages), Taken: r.taken, Skipped: listSkipped(r.job, r.pages)}
 }
 
 // listSkipped returns the entries of the timeline for the pushed values that the current round has skipped.

@@ -60,7 +60,7 @@ func (r *run) applyIfPlain(last jobrecord.Event) *record {
 	if !r.isPlain() {
 		return nil
 	}
-	next, _ := jobrecord.Apply(&r.job, last, r.now())
+	next, _ := jobrecord.Apply(r.job, last, r.now())
 	return next
 }
 

@@ -130,7 +130,7 @@ func (r *run) appendToPage(ctx context.Context, c jobrecord.Checkpoints) error {
 	next := r.pages[last]
 	next.Checkpoints = jobrecord.Merge(next.Checkpoints, c)
 	next.Full = next.EstimateSize() >= pageBytes
-	if err := r.replacePage(ctx, &r.job, last, next); err != nil {
+	if err := r.replacePage(ctx, r.job, last, next); err != nil {
 		return err
 	}
 	if next.Full {

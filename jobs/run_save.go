@@ -43,7 +43,7 @@ func (r *run) unlockRecord() { <-r.recordLock }
 func (r *run) currentRecord() record {
 	r.recordLock <- struct{}{}
 	defer r.unlockRecord()
-	return r.job
+	return *r.job
 }
 
 // saveEvents is writeEvents for a caller that does not hold the record's lock.
@@ -78,14 +78,14 @@ func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error 
 	}
 	var lastHeartbeat time.Time
 	for r.lost == nil {
-		next, refusal := jobrecord.Apply(&r.job, append(jobrecord.Sequence{alive}, events...), r.now())
+		next, refusal := jobrecord.Apply(r.job, append(jobrecord.Sequence{alive}, events...), r.now())
 		if refusal != nil {
 			r.lost = refusal
 			break
 		}
 		switch err := r.records.Write(ctx, next); {
 		case err == nil:
-			r.job = *next
+			r.job = next
 			r.claimed = true
 			r.noticeCancellation(next)
 			return nil
@@ -127,10 +127,10 @@ func (r *run) reloadRecord(ctx context.Context) error {
 	case current.State == "", current.IsOtherIncarnation(r.incarnation) && r.claimed:
 		r.lost = jobrecord.ErrLeftover
 	case r.claimed || current.Run == r.token: // After a lost reply, a write can conflict with itself.
-		r.job = current
+		r.job = &current
 	default:
 		begun, refusal := jobrecord.Apply(&current, r.begin, r.now())
-		r.job = *cmp.Or(begun, &current)
+		r.job = cmp.Or(begun, &current)
 		r.lost = refusal
 	}
 	return nil
@@ -149,17 +149,17 @@ func (r *run) saveLastEvent(ctx context.Context, last jobrecord.Event) error {
 		// The outcome is lost, but the record must not claim that the job is still running.
 		err = cmp.Or(r.writeEvents(ctx, jobrecord.Snooze{Run: r.token}), err)
 	}
-	r.ended = r.job
+	r.ended = *r.job
 	r.wasLost = r.lost != nil
 	if err == nil {
-		r.warnOfUnreceived(&r.job)
+		r.warnOfUnreceived(r.job)
 	}
 	switch {
 	case err == nil && r.job.IsFinal(), errors.Is(err, ErrEnded):
-		r.records.PerformOrWarn(ctx, &r.job, r.job.Effects())
+		r.records.PerformOrWarn(ctx, r.job, r.job.Effects())
 	case (err == nil || errors.Is(err, ErrCanceled)) && r.job.Notes.CancelChildren:
 		// The node that canceled the job may not know these children.
-		if _, err := r.cancelDescendants(ctx, &r.job, r.deferred.listChildren()); err != nil {
+		if _, err := r.cancelDescendants(ctx, r.job, r.deferred.listChildren()); err != nil {
 			r.node.Config().Log.Warn("cannot cancel the children of a canceled job", "id", r.id, "err", err)
 		}
 	}
@@ -180,7 +180,7 @@ func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save 
 		return save, nil
 	}
 	last = jobrecord.Sequence{jobrecord.Save{Run: r.token, Received: r.received}, last} // Pending values can restart the job.
-	next, refusal := jobrecord.Apply(&r.job, last, r.now())
+	next, refusal := jobrecord.Apply(r.job, last, r.now())
 	if refusal != nil || next.IsFinal() {
 		return save, nil
 	}
@@ -195,9 +195,9 @@ func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save 
 			return save, err
 		}
 		save.Add = jobrecord.Checkpoints{}
-		next, _ = jobrecord.Apply(&r.job, last, r.now())
+		next, _ = jobrecord.Apply(r.job, last, r.now())
 	}
-	err = r.preparePages(ctx, cmp.Or(next, &r.job), &save)
+	err = r.preparePages(ctx, cmp.Or(next, r.job), &save)
 	return save, err
 }
 
