@@ -62,7 +62,7 @@ func checkFullServerStalls(k *checker) {
 	pauses := func(op program.Op) bool {
 		return op.Do == program.Pause || op.Do == program.PauseNode || op.Do == program.Abort
 	}
-	if k.Embedded || !k.hasOnlyFaults(program.FillServer) || slices.ContainsFunc(k.Ops, pauses) {
+	if !k.hasOnlyFaults(program.FillServer) || slices.ContainsFunc(k.Ops, pauses) {
 		return
 	}
 	for _, c := range k.findAccepted(is(program.Send), withKind(program.MsgPlain)) {

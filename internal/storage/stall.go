@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -23,18 +22,10 @@ import (
 // outcome. Call it periodically, because it does not retry. On a single server, it makes no request.
 func ReplaceFrozenLeader(ctx context.Context, js jetstream.JetStream, log *slog.Logger, stream, consumer string) {
 	nc := js.Conn()
-	ctx, cancel := natsio.WithIdleTimeout(ctx)
+	ctx, cancel := context.WithTimeout(ctx, 4*natsio.RequestTimeout) // The stream's leader may be awaited in vain first.
 	defer cancel()
-	frozen, err := read.FrozenServers(ctx, nc, stream)
-	if err != nil || len(frozen) == 0 {
-		return
-	}
-	info, err := read.Consumer(ctx, js, stream, consumer)
-	if err != nil {
-		return
-	}
-	group := info.Cluster
-	if group == nil || !slices.Contains(frozen, group.Leader) {
+	group, err := read.FindFrozenLeader(ctx, js, stream, consumer)
+	if err != nil || group == nil {
 		return
 	}
 	err = errors.New("the consumer has no other replica")

@@ -2,7 +2,9 @@ package read
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,13 +15,13 @@ import (
 )
 
 // A server that has reached its storage limit ignores the leaders of all streams and consumers, so its replicas are frozen.
-// It does not learn who has won an election either, and answers requests with "no leader" from then on. A client gets only
-// the first reply, and its own server is nearly always faster than the leader.
+// It does not learn who has won an election either, and answers requests with "no leader" from then on. NATS passes on only
+// the first reply, even to a subscription, and a client's own server is nearly always faster than the leader.
 
 const (
 	// frozenAfter is how long a replica may ignore its leader, which sends it a heartbeat every second.
 	frozenAfter = 4 * time.Second
-	// surveyPeriod is how long FrozenServers relies on a description of the stream.
+	// surveyPeriod is how long listFrozenServers relies on a description of the stream.
 	surveyPeriod = 5 * time.Second
 	// sightingPeriod is how long a server that was seen frozen gets the blame for "no leader".
 	sightingPeriod = 15 * time.Second
@@ -27,8 +29,34 @@ const (
 	codeNoLeader jetstream.ErrorCode = 10008
 )
 
-// FrozenServers returns the names of the servers that are up, but have stopped replicating a stream.
-func FrozenServers(ctx context.Context, nc *nats.Conn, stream string) ([]string, error) {
+// FindFrozenLeader returns the Raft group of a consumer if its leader has stopped replicating the stream, and otherwise nil.
+func FindFrozenLeader(ctx context.Context, js jetstream.JetStream, stream, consumer string) (*jetstream.ClusterInfo, error) {
+	frozen, err := listFrozenServers(ctx, js.Conn(), stream)
+	isLeaderHidden := errors.Is(err, ErrNoQuorum)
+	if !isLeaderHidden && (err != nil || len(frozen) == 0) {
+		return nil, err
+	}
+	info, err := Consumer(ctx, js, stream, consumer)
+	if err != nil || info.Cluster == nil {
+		return nil, err
+	}
+	if isLeaderHidden && hasOnlyActiveFollowers(info.Cluster) { // Some replica knows no leader, and it is none of these.
+		return info.Cluster, nil
+	}
+	if !isLeaderHidden && slices.Contains(frozen, info.Cluster.Leader) {
+		return info.Cluster, nil
+	}
+	return nil, nil
+}
+
+// hasOnlyActiveFollowers reports whether a leader has followers, and has just heard from all of them.
+func hasOnlyActiveFollowers(group *jetstream.ClusterInfo) bool {
+	isSilent := func(p *jetstream.PeerInfo) bool { return !p.Current || p.Offline || p.Active > frozenAfter/2 }
+	return len(group.Replicas) > 0 && !slices.ContainsFunc(group.Replicas, isSilent)
+}
+
+// listFrozenServers returns the names of the servers that are up, but have stopped replicating a stream.
+func listFrozenServers(ctx context.Context, nc *nats.Conn, stream string) ([]string, error) {
 	if isSingleServer(nc) {
 		return nil, nil
 	}

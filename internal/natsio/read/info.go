@@ -3,7 +3,6 @@ package read
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"math"
 	"time"
@@ -45,7 +44,7 @@ func (r reader) confirmInfo(
 		}
 		if _, isLeader := QuorumAge(info.Cluster); !isLeader && len(opts) == 0 {
 			evadeFrozenServer(r.nc)
-			info = cmp.Or(r.awaitLeaderInfo(ctx, leasePollInterval+2*time.Since(asked)), info)
+			info = cmp.Or(r.listLeaderInfo(ctx, info.Config.Subjects, leasePollInterval+3*time.Since(asked)), info)
 		}
 		return info.Cluster, nil
 	})
@@ -61,22 +60,26 @@ func (r reader) confirmInfo(
 	return info, nil
 }
 
-// awaitLeaderInfo asks for the state of the stream, and skips the replies of other replicas. A frozen one knows no leader,
-// so it answers too, and can be faster every time. The result is nil if no leader answers within the timeout.
-func (r reader) awaitLeaderInfo(ctx context.Context, timeout time.Duration) (found *jetstream.StreamInfo) {
+// listLeaderInfo finds the stream in the list of those with one of its subjects. A frozen replica can win the race for a
+// request about the stream every time, but it lets the leader answer first for a list. The result is nil if the NATS user
+// may not list streams, or if there is no answer within the timeout.
+func (r reader) listLeaderInfo(ctx context.Context, subjects []string, timeout time.Duration) *jetstream.StreamInfo {
+	const subject = "$JS.API.STREAM.LIST"
+	if len(subjects) == 0 || !access.Allows(ctx, r.nc, subject) {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_ = natsio.CollectReplies(ctx, r.nc, &nats.Msg{Subject: r.infoSubject()}, func(m *nats.Msg) bool { // The caller asks again.
-		var info jetstream.StreamInfo
-		if json.Unmarshal(m.Data, &info) != nil || info.Cluster == nil {
-			return true
+	var page struct{ Streams []*jetstream.StreamInfo }
+	if natsio.RequestAPI(ctx, r.nc, subject, fmt.Appendf(nil, `{"subject":%q}`, subjects[0]), &page) != nil {
+		return nil // The caller asks again.
+	}
+	for _, info := range page.Streams {
+		if info.Config.Name == r.stream && info.Cluster != nil { // The meta leader omits Cluster for a stream that is offline.
+			return info
 		}
-		if _, isLeader := QuorumAge(info.Cluster); isLeader {
-			found = &info
-		}
-		return found == nil
-	})
-	return found
+	}
+	return nil
 }
 
 func requestInfo(

@@ -47,7 +47,7 @@ type streamFacts struct {
 	stale             bool
 
 	surveyedUntil time.Time // The next field is known.
-	frozen        []string  // See FrozenServers.
+	frozen        []string  // See listFrozenServers.
 
 	shapeUntil                time.Time // The next two fields are known.
 	oneReplica, onePerSubject bool
