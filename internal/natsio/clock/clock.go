@@ -70,6 +70,12 @@ func (c *Clock) offset() time.Duration {
 	return 0
 }
 
+// BoundOffset returns how far the server's clock is ahead of the local one, within the bounds that the timestamp of a reply
+// proves. The midpoint of those bounds would be wrong whenever only the request or only the reply is delayed.
+func (c *Clock) BoundOffset(stamp, sent, received time.Time) time.Duration {
+	return min(max(c.offset(), stamp.Sub(received)), stamp.Sub(sent))
+}
+
 // Now returns the server's time.
 func (c *Clock) Now() time.Time { return c.FromLocal(time.Now()) }
 

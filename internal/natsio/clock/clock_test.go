@@ -37,3 +37,16 @@ func TestClockFollowsTheServer(t *testing.T) {
 		}
 	})
 }
+
+func TestADelayedReplyDoesNotMoveTheOffset(t *testing.T) {
+	sent := time.Now()
+	for stamped, want := range map[time.Duration]time.Duration{
+		time.Millisecond: 0,
+		time.Hour:        time.Hour - time.Second,
+		-time.Hour:       -time.Hour,
+	} {
+		if got := new(Clock).BoundOffset(sent.Add(stamped), sent, sent.Add(time.Second)); got != want {
+			t.Errorf("a reply that was stamped after %v gives an offset of %v, want %v", stamped, got, want)
+		}
+	}
+}

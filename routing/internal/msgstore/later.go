@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -88,7 +89,7 @@ func (s *Store) reserveLaterShare(ctx context.Context, l *laterUsage, size int, 
 		}
 		now := time.Now()
 		l.refreshedAt, l.used, l.limit = now, int(i.State.Bytes), int(i.Config.MaxBytes)
-		l.clockOffset = i.TimeStamp.Sub(start.Add(now.Sub(start) / 2))
+		l.clockOffset = clock.Of(s.NC).BoundOffset(i.TimeStamp, start, now)
 	}
 	l.used += size + headerAllowance
 	if share != shareForReplacement && l.limit > 0 && int64(l.used)*100 > int64(l.limit)*int64(share) {
