@@ -147,7 +147,10 @@ func TestSilentReplicaCostsMilliseconds(t *testing.T) {
 		}
 	})
 	must(t, err)
-	readerOf(nc, "LOSSY").updateFacts(func(o *streamFacts) { o.lossyUntil = time.Now().Add(time.Hour) })
+	readerOf(nc, "LOSSY").updateFacts(func(o *streamFacts) {
+		o.lossyUntil = time.Now().Add(time.Hour)
+		o.slowUntil = o.lossyUntil // On a busy machine, a lookup would reveal that the stream itself allows no direct gets.
+	})
 	start := time.Now()
 	for range 10 {
 		found, err := NextEach(t.Context(), nc, "LOSSY", want)
