@@ -128,7 +128,7 @@
 // [Node.Run] joins the cluster, runs your service and shuts down gracefully when its context is canceled. [Node.Leave]
 // is the shutdown step alone: it stops taking work, waits for running handlers and hands the rest to other nodes.
 // [ListenAndServe] and [HTTPServer] drain HTTP requests, and [Node.Health] serves liveness and readiness probes.
-// [Node.Stats] and [Node.Overview] report throughput, failures and backlog.
+// [Node.Stats], [Node.JobStats] and [Node.Overview] report throughput, failures and backlog.
 //
 // # Errors
 //

@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/routing"
 )
@@ -16,6 +17,7 @@ import (
 // routerInternals is what this package needs from package routing beyond its public API.
 type routerInternals interface {
 	Inspector() (*queued.Inspector, error)
+	JobMeter() *jobmeter.Meter
 	PrepareSend(ctx context.Context, to Target, m Raw, o routing.SendOptions) (jobrecord.Message, error)
 	SendPrepared(ctx context.Context, m jobrecord.Message) error
 	SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error

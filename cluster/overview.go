@@ -22,6 +22,8 @@ type Overview struct {
 	Keys []KeyOverview
 	// Failures has an entry for every kind that keeps failing, or that has a message which does, sorted by kind.
 	Failures []FailureOverview `json:",omitempty"`
+	// JobIncidents lists the problems with jobs that the failures of handlers do not show, sorted by kind.
+	JobIncidents []JobIncident `json:",omitempty"`
 	// Mail is the number of unstarted messages in each node's mailbox, by node ID.
 	Mail map[string]int
 	// OldestMail is when the oldest of those messages was stored, by node ID.
@@ -44,7 +46,7 @@ type Overview struct {
 //
 // If Widespread is true, over 75 % of the attempts on one or more nodes have failed for at least 30 s, with at least 10
 // failures of several messages. Otherwise it describes the message, event or job that has been failing for the longest
-// time, once that has failed 3 times and 45 s have passed since the first.
+// time, once that has failed 3 times and for 45 s, or 5 times and for 20 s.
 type FailureOverview struct {
 	// Kind is the name of the kind, which may be that of a subscription.
 	Kind string
@@ -62,6 +64,8 @@ type FailureOverview struct {
 	// LastError is the text of the latest error, truncated to 512 bytes. It is empty if no running node remembers it. It
 	// may quote message contents, so it is omitted from JSON.
 	LastError string `json:"-"`
+	// JobID identifies one of the failing jobs if the kind is handled as jobs.
+	JobID string `json:",omitempty"`
 }
 
 // Report holds the statistics that one node reports about itself.
@@ -74,6 +78,8 @@ type Report struct {
 	TookOver map[string]int
 	// Leads lists the elections in which the node is a candidate, whether or not it is the current leader.
 	Leads []string
+	// Jobs holds the outcomes of jobs that the node has counted, sorted by kind.
+	Jobs []JobStats `json:",omitempty"`
 }
 
 type (
@@ -111,6 +117,11 @@ type (
 	//		Failed  uint64        // how many of those failed
 	//		Waiting uint64        // keyed backlog, plus the work queue behind the last message that the node received
 	//		Waited  time.Duration // the age of that message or of the oldest keyed one, whichever is greater
+	//
+	//		JobsDone     uint64 // jobs that returned a result
+	//		JobsFailed   uint64 // jobs that failed, were undone or timed out
+	//		JobsRejected uint64 // jobs that were rejected
+	//		FailedSteps  uint64 // failed attempts of steps and undos
 	//	}
 	Point = meter.Point
 )
@@ -147,11 +158,12 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	o.Subscriptions = convertSubscriptions(sum.Subscriptions)
+	o.JobIncidents = convertJobIncidents(sum.JobIncidents)
 	for _, f := range sum.Failures {
 		o.Failures = append(o.Failures, FailureOverview(f))
 	}
 	for _, r := range sum.Reports {
-		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads}
+		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads, Jobs: convertJobReports(sum.Jobs[r.Node])}
 		for _, s := range r.Kinds {
 			report.Kinds = append(report.Kinds, KindStats(s))
 		}

@@ -150,14 +150,15 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 			k := h.Kinds[name]
 			if k.PerS == nil {
 				k = KindHistory{Waiting: make(Series, steps), PerS: make(Series, steps), ArrivingPerS: make(Series, steps)}
-				h.Kinds[name] = k
 			}
 			for s := range min(steps, len(points)) {
 				p := points[s]
 				node[s] += per(p.Done)
 				sum[s] += per(p.Done)
 				k.PerS[s] += per(p.Done)
+				k.addOutcomes(s, p)
 			}
+			h.Kinds[name] = k
 		}
 		for s := range node {
 			if end.Add(-time.Duration(steps-s-1) * cluster.HistoryStep).Before(m.Started) {

@@ -24,6 +24,7 @@
 //   - rates.go, events.go, deadnews.go: rates from counters, membership events, and recent dead letters.
 //   - findings.go: pure functions that derive totals and findings from a [State]; format.go formats their texts.
 //   - causes.go: why a backlog waits, and the remedy. evidence.go: the data behind it that a State does not encode.
+//   - failures.go, incidents.go: findings about failing messages and jobs. outcomes.go: the rates and metrics of jobs.
 //   - warnings.go: findings and hints about consumer groups, limits, pauses and shared kinds.
 //   - backlogs.go: completes the history of a backlog for the periods in which no node received a message.
 //   - capacity.go: detects and reports full streams and mailboxes.

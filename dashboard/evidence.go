@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -20,11 +21,12 @@ type evidence struct {
 
 // kindEvidence holds the parts of an overview that concern one kind.
 type kindEvidence struct {
-	flow         cluster.FlowOverview
-	keys         []cluster.KeyOverview // longest first
-	pause        *cluster.PausedKind   // the persistent pause that applies to it, which may be that of its event kind
-	subscription *cluster.SubscriptionOverview
-	isFailing    bool // most of its attempts fail
+	flow           cluster.FlowOverview
+	keys           []cluster.KeyOverview // longest first
+	pause          *cluster.PausedKind   // the persistent pause that applies to it, which may be that of its event kind
+	subscription   *cluster.SubscriptionOverview
+	isFailing      bool // most of its attempts fail
+	hasFailingJobs bool
 }
 
 func newEvidence(o cluster.Overview, conditions map[string]time.Time) *evidence {
@@ -42,6 +44,11 @@ func newEvidence(o cluster.Overview, conditions map[string]time.Time) *evidence 
 	}
 	for _, f := range o.Failures {
 		update(f.Kind, func(k *kindEvidence) { k.isFailing = f.Widespread })
+	}
+	for _, in := range o.JobIncidents {
+		if in.Problem == string(jobmeter.JobsFailing) {
+			update(in.Kind, func(k *kindEvidence) { k.hasFailingJobs = true })
+		}
 	}
 	for _, p := range o.PausedKinds {
 		update(p.Kind, func(k *kindEvidence) { k.pause = &p })

@@ -5,20 +5,24 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/jobmeter"
 )
 
 // This file words the findings about work that keeps failing. Node.Overview decides which failures those are, so that
 // the findings and the metrics agree.
 
-// failureFindings omits a failure that the finding about a backlog already explains, and that of a paused kind.
+// failureFindings omits a failure that the finding about a backlog or an undo already explains, and that of a paused kind.
 func failureFindings(s *State, backlogs []Finding) (out []Finding) {
 	for _, f := range s.evidence.all().Failures {
 		blocksKey := slices.ContainsFunc(backlogs, func(b Finding) bool { return b.Kind == f.Kind && b.Cause == "failing-key" })
+		isUndo := slices.ContainsFunc(s.evidence.all().JobIncidents, func(in cluster.JobIncident) bool {
+			return in.Problem == string(jobmeter.UndoFailing) && in.JobID == f.JobID
+		})
 		switch {
 		case s.Kinds[f.Kind].Status == "paused":
 		case f.Widespread:
 			out = append(out, describeFailingKind(s, f))
-		case !blocksKey:
+		case !blocksKey && !isUndo:
 			out = append(out, describeFailingMessage(s, f))
 		}
 	}
@@ -44,8 +48,9 @@ func describeFailingKind(s *State, f cluster.FailureOverview) Finding {
 	}
 	return Finding{
 		Level: "bad", Code: "kind_failing", Title: f.Kind + " is failing", Since: f.Since.UTC(), Lasts: true, Kind: f.Kind,
-		Cause: "handler-error", Detail: detail + "." + describeLastError(s, f.LastError) + " Fix the handler or what it depends on.",
-		fix: "# Fix the cause of the error. Meanwhile, catga pause " + f.Kind + " --persistent saves the remaining retries.\n" + list,
+		Cause: "handler-error", JobID: s.reveal(f.JobID),
+		Detail: detail + "." + describeExample(s, f.JobID) + describeLastError(s, f.LastError) + " Fix the handler or what it depends on.",
+		fix:    "# Fix the cause of the error. Meanwhile, catga pause " + f.Kind + " --persistent saves the remaining retries.\n" + list,
 	}
 }
 
@@ -67,7 +72,7 @@ func describeFailingMessage(s *State, f cluster.FailureOverview) Finding {
 	}
 	return Finding{
 		Level: "warn", Code: "message_failing", Title: title + f.Kind + " keeps failing", Since: f.Since.UTC(), Lasts: true,
-		Kind: f.Kind, Cause: "handler-error", Detail: detail + " Fix the cause, or drop it.",
+		Kind: f.Kind, Cause: "handler-error", JobID: s.reveal(f.JobID), Detail: detail + " Fix the cause, or drop it.",
 		fix: "# Fix the cause and skip the backoff with catga queue run REF, or give up with catga queue drop REF:\n" + list + selector,
 	}
 }

@@ -117,6 +117,15 @@ func formatLimit(n int, per time.Duration) string {
 // formatFlag returns a command-line flag with a leading space and a value that is quoted for a POSIX shell. It returns
 // "" for a value that cannot be copied from a screen.
 func formatFlag(name, value string) string {
+	quoted := quoteForShell(value)
+	if quoted == "" {
+		return ""
+	}
+	return " --" + name + " " + quoted
+}
+
+// quoteForShell is formatFlag for an argument.
+func quoteForShell(value string) string {
 	if value == "" || strings.ContainsFunc(value, func(c rune) bool { return !unicode.IsPrint(c) || c == utf8.RuneError }) {
 		return ""
 	}
@@ -125,5 +134,5 @@ func formatFlag(name, value string) string {
 	}) {
 		value = "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
 	}
-	return " --" + name + " " + value
+	return value
 }

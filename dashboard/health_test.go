@@ -154,6 +154,9 @@ func TestStatusSeesAFailingKind(t *testing.T) {
 		s.wantText(check.Found+check.Fix, "attempts have failed", "5 messages waiting", "no such user: secret",
 			"catga queue --kind "+s.kind+" --state retrying")
 		s.wantSince(f, began)
+		if (f.JobID != "") != (s.name == "job") {
+			s.t.Errorf("the finding names the job %q", f.JobID)
+		}
 		s.wantText(state.Kinds[s.kind].Status, "failing")
 		s.wantText(scrape(s.sender), `catga_queue_failing_seconds{kind="`+s.kind+`",scope="kind"} 3`)
 		s.wantCodes("kind_failing")

@@ -121,6 +121,12 @@ func (i *Inspector) copyState() *State {
 	s.Nodes, s.Kinds, s.Events = maps.Clone(s.Nodes), maps.Clone(s.Kinds), slices.Clone(s.Events)
 	s.FullStreams = slices.Clone(s.FullStreams)
 	s.Servers = slices.Clone(s.Servers)
+	for name, k := range s.Kinds {
+		if k.Jobs != nil {
+			k.Jobs = new(*k.Jobs)
+			s.Kinds[name] = k
+		}
+	}
 	return &s
 }
 
@@ -255,6 +261,7 @@ func (i *Inspector) kindOf(k cluster.KindOverview, now time.Time, nodes int, e *
 		ArrivingPerS: f.arrivingPerS, PerS: f.perS, FailedPerS: f.failedPerS,
 		P50MS: toMillis(f.times.Quantile(0.5)), P99MS: toMillis(f.times.Quantile(0.99)),
 		Nodes: nodes, Dead: k.Dead, DeadNew: min(news.Count, k.Dead), DeadLast: news.Last.UTC(),
+		Jobs: i.rates.ratesOfJobs(k.Kind),
 	}
 	if k.Waiting > 0 {
 		r.OldestMS = max(now.Sub(k.Oldest), 0).Milliseconds()

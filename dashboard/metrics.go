@@ -32,11 +32,13 @@ func Metrics(node *cluster.Node) http.Handler {
 		defer cancel()
 		m := &metrics{}
 		m.writeNodeMetrics(node)
+		m.writeOutcomeMetrics(node.JobStats())
 		if reportsClusterMetrics(node) {
 			if o, err := node.Overview(ctx); err == nil { // catga_nats_connected reports an outage
 				now := clock.Of(node.Conn()).Now()
 				m.writeClusterMetrics(node.View(), o, now)
 				m.writeFailureMetrics(o.Failures, now)
+				m.writeIncidentMetrics(o.JobIncidents, now)
 				m.writeMailMetrics(o, now)
 				m.writeFlowMetrics(o)
 				m.writePauseMetrics(o, now)

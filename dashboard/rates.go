@@ -53,6 +53,8 @@ type kindSample struct {
 	done, failed     uint64
 	received, called uint64
 	times            cluster.Histogram
+	jobs             jobSample
+	isJob            bool
 }
 
 // addSample records a sample and recomputes the rates. The baseline for the first sample comes from the history that
@@ -70,7 +72,14 @@ func (f *rateTracker) addSample(
 		n := nodeSample{incarnation: m.Incarnation, started: m.Started, kinds: map[string]kindSample{}}
 		for _, s := range r.Kinds {
 			n.running += s.InFlight
-			n.kinds[s.Kind] = kindSample{s.Times.Count(), s.Failed, s.Received, s.Calls, s.Times}
+			n.kinds[s.Kind] = kindSample{done: s.Times.Count(), failed: s.Failed, received: s.Received, called: s.Calls, times: s.Times}
+		}
+		for _, s := range r.Jobs {
+			if k, isHandled := n.kinds[s.Kind]; isHandled {
+				k.jobs = sampleJobStats(s)
+				k.isJob = true
+				n.kinds[s.Kind] = k
+			}
 		}
 		l.nodes[r.Node] = n
 	}
@@ -137,6 +146,7 @@ func sampleFromHistory(history map[string]map[string][]cluster.Point, now sample
 			if points := history[id][kind]; len(points) > steps+1 {
 				for _, p := range points[len(points)-1-steps:] { // includes the newest, incomplete step
 					k.done, k.failed = k.done-min(p.Done, k.done), k.failed-min(p.Failed, k.failed)
+					k.jobs = k.jobs.minus(sampleJobPoint(p))
 				}
 			}
 			k.times = cluster.Histogram{}
@@ -170,7 +180,7 @@ func (l sample) minus(before sample) sample {
 			b := was.kinds[kind]
 			kinds[kind] = kindSample{
 				k.done - min(b.done, k.done), k.failed - min(b.failed, k.failed), k.received, k.called,
-				k.times.Minus(b.times),
+				k.times.Minus(b.times), k.jobs.minus(b.jobs), k.isJob,
 			}
 		}
 		grown.nodes[id] = nodeSample{

@@ -34,6 +34,7 @@ func (r *run) commitInBackground(ctx context.Context, e jobrecord.Event) bool {
 	return done != nil && link.Defer(func(complete func(error)) {
 		r.records.Submit(ctx, done, func(stored bool) {
 			if stored {
+				r.meter.Observe(&r.loaded, done)
 				complete(nil)
 				return
 			}

@@ -85,6 +85,7 @@ func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error 
 		}
 		switch err := r.records.Write(ctx, next); {
 		case err == nil:
+			r.meter.Observe(r.job, next)
 			r.job = next
 			r.claimed = true
 			r.noticeCancellation(next)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/encoding/exactjson"
+	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -174,7 +175,7 @@ func (r *run) executeAndStore(ctx context.Context, name, key string, attempt int
 	r.steps.running.Add(1)
 	defer r.steps.running.Add(-1)
 	began := r.now().UnixMilli()
-	data, err := execute(context.WithValue(ctx, stepContextKey{}, true))
+	data, err := r.callStep(ctx, key, execute)
 	if err != nil {
 		return nil, err
 	}
@@ -316,4 +317,19 @@ func (t *stepTracker) isRetryForbidden() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.noRetry
+}
+
+// callStep calls the function of a step or an undo, and counts its failure. A snooze or an interruption is not one.
+func (r *run) callStep(ctx context.Context, key string, execute stepFunc) (_ []byte, err error) {
+	err = errPanic // overwritten unless the step panics
+	defer func() {
+		switch {
+		case err == nil, errors.Is(err, cluster.ErrSnoozed), errors.Is(err, cluster.ErrLeaving), errors.Is(ctx.Err(), context.Canceled):
+		case strings.HasPrefix(key, undonePrefix):
+			r.meter.Count(r.begin.Kind, jobmeter.FailedUndos)
+		default:
+			r.meter.Count(r.begin.Kind, jobmeter.FailedSteps)
+		}
+	}()
+	return execute(context.WithValue(ctx, stepContextKey{}, true))
 }

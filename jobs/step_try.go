@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -158,6 +159,7 @@ func (r *run) failTry(ctx context.Context, try jobrecord.Try, policy retry.Polic
 		delay = policy.AddJitter(delay, rand.Uint64())
 	}
 	try.Failures++
+	try.Since = cmp.Or(try.Since, r.now().UTC())
 	var c jobrecord.Checkpoints
 	if givesUp || try.Failures <= maxListedTries {
 		c.Finished = []jobrecord.Checkpoint{{

@@ -23,6 +23,9 @@
 // [Measure] reports:
 //
 //	catga.handlers.active             handlers running on this node
+//	catga.jobs.ended                  jobs that ended on this node, by outcome: see [cluster.JobStats]
+//	catga.jobs.step_failures          failed attempts on this node, by type: step or undo
+//	catga.jobs.missed_signals         jobs that ended on this node with a signal that they never received
 //	catga.members                     nodes by state: up, leaving or lost
 //	catga.queue.waiting               durable messages waiting for a handler
 //	catga.queue.oldest                age of the oldest waiting message, in seconds
@@ -51,7 +54,7 @@
 //	catga.stream.unavailable          1 for a stream that is missing or has no quorum
 //	catga.storage.full                1 if the NATS account or server is full
 //	catga.jobs.retention              effective retention of finished jobs, in seconds
+//	catga.jobs.incident               how long the jobs of a kind have had a problem: see [cluster.JobIncident]
 //
-// All of these except catga.handlers.active describe the whole cluster, so only its oldest member and observers report
-// them.
+// All of these except the first four describe the whole cluster, so only its oldest member and observers report them.
 package catgaotel

@@ -21,7 +21,7 @@ const (
 	lostNodeWindow  = 15 * time.Minute // how long a node that was declared dead counts as lost
 )
 
-// Measure registers gauges for a node and its cluster with the global meter provider. They are observed whenever the
+// Measure registers metrics for a node and its cluster with the global meter provider. They are observed whenever the
 // SDK collects metrics, until stop is called. The package documentation lists them.
 //
 // While NATS is unavailable, the cluster-wide gauges are omitted and the error goes to the OpenTelemetry error handler.
@@ -35,6 +35,12 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		all = append(all, g)
 		return g
 	}
+	counter := func(name, unit, description string) metric.Int64ObservableCounter {
+		c, failed := meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(description))
+		err = cmp.Or(err, failed)
+		all = append(all, c)
+		return c
+	}
 	active := gauge("catga.handlers.active", "{handler}", "Handlers running on this node.")
 	members := gauge("catga.members", "{node}", "Cluster members by state. A lost node is counted for 15 minutes.")
 	waiting := gauge("catga.queue.waiting", "{message}", "Durable messages waiting for a handler.")
@@ -45,6 +51,8 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 	dead := gauge("catga.dead_letters", "{message}", "Dead letters: messages that failed permanently.")
 	observeFlows, observePauses, observeGroups := newFlowGauges(gauge), newPauseGauges(gauge), newGroupGauges(gauge)
 	observeMail := newMailGauges(gauge)
+	observeJobs := newJobCounters(counter)
+	observeIncidents := newIncidentGauge(gauge)
 	observeStorage, storage := newStorageGauges(gauge), capacity.NewMonitor(node.Conn(), node.Cluster())
 	if err != nil {
 		return nil, fmt.Errorf("measure: %w", err)
@@ -53,6 +61,7 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		for _, s := range node.Stats() {
 			o.ObserveFloat64(active, float64(s.InFlight), withKind(s.Kind))
 		}
+		observeJobs(o, node.JobStats())
 		if !reportsClusterMetrics(node) {
 			return nil
 		}
@@ -85,6 +94,7 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 			}
 			o.ObserveFloat64(failing, max(time.Since(f.Since), 0).Seconds(), withKind(f.Kind), metric.WithAttributes(scope))
 		}
+		observeIncidents(o, work)
 		observeFlows(o, work)
 		observePauses(o, work)
 		observeMail(o, work)

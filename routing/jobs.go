@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -52,3 +53,6 @@ func (r internals) SendAllPrepared(ctx context.Context, ms []jobrecord.Message) 
 	}
 	return errs
 }
+
+// JobMeter returns the meter in which the node counts the outcomes of jobs.
+func (r internals) JobMeter() *jobmeter.Meter { return r.jobMeter }

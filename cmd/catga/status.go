@@ -262,7 +262,7 @@ func (p printer) printWork(s *dashboard.State, idle bool) {
 		}
 		rows = append(rows, []string{
 			sanitize(name), formatCount(k.Waiting), formatMillis(float64(k.OldestMS)), formatRate(k.PerS), running,
-			formatCount(k.Retrying), formatSuspended(k, s), formatPercent(k.FailedPerS, k.PerS), formatMillis(k.P50MS), formatMillis(k.P99MS),
+			formatCount(k.Retrying), formatSuspended(k, s), formatFailed(k), formatMillis(k.P50MS), formatMillis(k.P99MS),
 			formatCount(k.Dead), formatCount(k.Nodes), note,
 		})
 	}
@@ -273,6 +273,16 @@ func (p printer) printWork(s *dashboard.State, idle bool) {
 		p.printLine("%s", p.dim(formatPlural(hidden, "idle kind")+" not shown (--idle)"))
 	}
 	p.printSuspendedHint(s)
+}
+
+// formatFailed returns the share of the attempts that fail, or that of the jobs if it is higher.
+func formatFailed(k dashboard.Kind) string {
+	if j := k.Jobs; j != nil && j.FailedPerS > 0 {
+		if ended := j.DonePerS + j.FailedPerS + j.RejectedPerS; j.FailedPerS*k.PerS >= k.FailedPerS*ended {
+			return formatPercent(j.FailedPerS, ended)
+		}
+	}
+	return formatPercent(k.FailedPerS, k.PerS)
 }
 
 func (p printer) printEvent(e dashboard.Event, asJSON bool) error {

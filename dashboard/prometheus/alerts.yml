@@ -38,6 +38,27 @@ groups:
         annotations:
           summary: "A message of {{ $labels.kind }} has been failing for {{ $value | humanizeDuration }}."
           description: "Run catga doctor to see the message, its latest error, and how to run or drop it."
+      - alert: CatgaJobsFailing
+        expr: max by (kind) (catga_jobs_incident_seconds{problem="jobs_failing"}) unless on (kind) catga_queue_failing_seconds{scope="kind"}
+        for: 1m
+        annotations:
+          summary: "Nearly all jobs of {{ $labels.kind }} fail, are undone, are rejected or time out."
+          description: "Run catga status to see the latest error and a job that has it."
+      - alert: CatgaUndoFailing
+        expr: max by (kind) (catga_jobs_incident_seconds{problem="undo_failing"}) > 120
+        annotations:
+          summary: "An undo of {{ $labels.kind }} has been failing for {{ $value | humanizeDuration }}."
+          description: "Run catga doctor to see the job, its latest error, and how to retry the undo or give up on it."
+      - alert: CatgaStepFailing
+        expr: max by (kind) (catga_jobs_incident_seconds{problem="step_failing"}) > 600
+        annotations:
+          summary: "A step of {{ $labels.kind }} has been failing for {{ $value | humanizeDuration }}."
+          description: "Run catga status to see the job, the step and its latest error."
+      - alert: CatgaSignalsMissed
+        expr: sum by (kind) (increase(catga_jobs_missed_signals_total[15m])) > 0
+        annotations:
+          summary: "Jobs of {{ $labels.kind }} have ended with signals that they never received."
+          description: "Run catga status, or search the logs for 'without receiving signals', to see a job and the name of its signal."
       - alert: CatgaDeadLetters
         expr: max by (kind) (catga_dead_letters) > (max by (kind) (catga_dead_letters offset 15m) or 0 * max by (kind) (catga_dead_letters))
         annotations:

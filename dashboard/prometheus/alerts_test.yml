@@ -224,3 +224,38 @@ tests:
       - {eval_time: 1m, expr: *firing}
       - {eval_time: 3m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaBackupOverdue"}', value: 1}]}
       - {eval_time: 4m, expr: *firing}
+  - name: all jobs fail, with and without failing attempts
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_jobs_incident_seconds{kind="checkout",problem="jobs_failing"}', values: 10+60x3 stale}
+      - {series: 'catga_jobs_incident_seconds{kind="mail",problem="jobs_failing"}', values: 10+60x3 stale}
+      - {series: 'catga_queue_failing_seconds{kind="mail",scope="kind"}', values: 10+60x3 stale}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing}
+      - eval_time: 2m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="CatgaJobsFailing",kind="checkout"}', value: 1}
+          - {labels: '{alertname="CatgaKindFailing",kind="mail"}', value: 1}
+      - {eval_time: 4m, expr: *firing}
+  - name: an undo and a step keep failing
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_jobs_incident_seconds{kind="checkout",problem="undo_failing"}', values: 30+60x3 stale}
+      - {series: 'catga_jobs_incident_seconds{kind="checkout",problem="step_failing"}', values: 30+60x10 stale}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing}
+      - {eval_time: 2m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaUndoFailing",kind="checkout"}', value: 1}]}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaStepFailing",kind="checkout"}', value: 1}]}
+      - {eval_time: 11m, expr: *firing}
+  - name: a node restarts, and later a job misses a signal
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_jobs_missed_signals_total{kind="checkout",instance="a"}', values: 4 4 0 0 1x30}
+    promql_expr_test:
+      - {eval_time: 3m, expr: *firing}
+      - {eval_time: 4m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaSignalsMissed",kind="checkout"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing}

@@ -4,6 +4,7 @@ import { post } from "./store.js";
 import { ago, announce, announcement, command, hidden, icon, link, num, openDialog, plural, timeZone, to, until } from "./parts.js";
 import { field, kindField, pager, params, pick, reload, search, searchForm, searchStatus, stateTabs, withQuery } from "./search.js";
 import { countNote, countOf, jobCounts, recount, suspendedJobs } from "./counts.js";
+import { outcomeCharts } from "./outcomes.js";
 
 const view = { url: "", selected: new Set(), pointed: false };
 
@@ -63,10 +64,12 @@ export function Jobs(doc) {
   const tabs = [...status === "waiting" ? [status] : [], ...Object.keys(icons)];
   const selectable = bodies && Object.values(actions).some(a => doc.may.includes(a.needs));
   const selected = s.items.filter(j => view.selected.has(j.id));
+  const charts = outcomeCharts(doc, q.get("kind")?.trim());
   const selectAll = e => { view.selected = new Set(e.target.checked ? s.items.map(j => j.id) : []); };
   return html`<div>
     <header class="bar page"><h1>Jobs</h1><span class="note" role="status">
       ${announcement() || `Most recently updated first. Times are in ${timeZone}.` + (counts.value?.partial.size > 0 ? " A count with + is a lower bound." : "")}</span></header>
+    ${charts && html`<div class="charts figures low">${charts}</div>`}
     ${searchForm("jobs", ["state", "status"], kindField(doc, q), bodies && field(q, "label", "Label", { hint: "name=value" }),
       bodies && field(q, "waits_for", "Waits for", { hint: "approval" }),
       field(q, "since", "Updated since", { type: "datetime-local" }), field(q, "until", "Until", { type: "datetime-local" }), bodies && field(q, "id", "Job ID"))}

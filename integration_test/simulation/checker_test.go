@@ -23,7 +23,7 @@ type rule struct {
 
 func listRules() []rule {
 	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules,
-		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, replicaRules, backupRules,
+		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, incidentRules, replicaRules, backupRules,
 		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules)
 }
 

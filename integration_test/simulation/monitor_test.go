@@ -117,6 +117,7 @@ func (w *world) readStatus(withCounts bool) probe {
 		if err != nil {
 			return err
 		}
+		s.RevealCustomerData()
 		s.Complete(0)
 		p.findings = s.Findings
 		if c := (counts{kinds: s.Kinds}); withCounts && c.read(ctx, n) == nil {

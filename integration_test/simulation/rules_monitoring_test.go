@@ -230,6 +230,9 @@ func (k *checker) isTrue(p probe, f dashboard.Finding) bool {
 		isSubject := m.Node == f.Node && (f.Kind == "" || m.Kind == f.Kind)
 		return isSubject && m.State == cluster.QueuedReady && p.end-sinceEpoch(m.Sent) >= behindAge
 	}
+	if slices.Contains(incidentCodes, f.Code) {
+		return k.isTrueIncident(p, f)
+	}
 	switch f.Code {
 	case "kind_behind", "mailbox_behind":
 		return slices.ContainsFunc(p.counts.queued, isOld)
@@ -318,8 +321,7 @@ func (k *checker) findRunAfter(messageID, handler string, cause stamp) *run {
 // checkFailuresAreFound checks the messages that have been failing for long, and are in their backoff during a probe.
 func (k *checker) checkFailuresAreFound(p probe) {
 	for _, first := range k.runs {
-		if first.attempt != 1 || first.outcome != failed || p.begin-first.end.at < failingAge+second ||
-			k.allows(delay, anyMember, first.begin.at, p.end) {
+		if first.attempt != 1 || first.outcome != failed || first.end.at > p.begin || k.allows(delay, anyMember, first.begin.at, p.end) {
 			continue
 		}
 		last, next := first, k.findRunAfter(first.messageID, first.handler, first.end)
@@ -328,10 +330,15 @@ func (k *checker) checkFailuresAreFound(p probe) {
 		}
 		isInBackoff := next != nil && next.attempt == last.attempt+1 && next.begin.at > p.end+k.grace() &&
 			p.end < last.end.at+cmp.Or(last.delay, k.Backoff)/2 && !k.mayHappen(last.begin.at, p.end, is(program.RunNow, program.Retry, program.SkipUndo))
-		if isInBackoff && last.attempt >= failingAttempts && !p.reports(func(f dashboard.Finding) bool { return f.Kind == first.handler }) {
+		isAboutIt := func(f dashboard.Finding) bool { return f.Kind == first.handler && f.Code != "signals_missed" }
+		if isInBackoff && isPersistent(last.attempt, p.begin-first.end.at-second) && !p.reports(isAboutIt) {
 			k.fail("%s has been failing since %v, but at %v status reports %q", first.messageID, first.end, p.begin, p.listTitles())
 		}
 	}
+}
+
+func mayExplainDelay(f dashboard.Finding) bool {
+	return f.Code != "dead_new" && f.Code != "jobs_failing" && f.Code != "signals_missed"
 }
 
 // checkDelaysAreFound checks the messages that have been due for long at a probe, and that run after it.
@@ -341,7 +348,7 @@ func (k *checker) checkDelaysAreFound(p probe) {
 		if !k.allows(delay, anyMember, cause.at, p.end) {
 			allowed = behindAge + 5*second
 		}
-		if p.begin-due < allowed || p.reports(func(f dashboard.Finding) bool { return f.Code != "dead_new" }) {
+		if p.begin-due < allowed || p.reports(mayExplainDelay) {
 			return
 		}
 		r := k.findRunAfter(messageID, handler, cause)

@@ -71,6 +71,8 @@ func play(t *testing.T, p program.Program) history {
 			w.inject(op)
 		case op.Do == program.Backup:
 			w.spawn(func() { w.takeBackup(op) })
+		case op.Do == program.Status:
+			w.spawn(func() { w.takeProbe(false) })
 		case op.Batch != 0:
 			w.spawn(func() { w.performBatch(op) })
 		default:

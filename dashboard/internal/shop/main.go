@@ -8,6 +8,7 @@
 //	shop node NAME URL ADDR statuses like the first, with a job in each status
 //	shop node NAME URL ADDR office   like the first, with jobs, backlogs and consumer groups to manage
 //	shop node NAME URL ADDR trouble  like the first, with faults to find and repair
+//	shop node NAME URL ADDR sagas    the same, with faults that cause neither a backlog nor a dead letter
 package main
 
 import (
@@ -45,7 +46,7 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|office|trouble]")
+	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|office|trouble|sagas]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
 		err = runNATS(ctx, embedded.Config{Addr: args[1], Dir: args[2]})
@@ -121,6 +122,11 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 		t.handle(n)
 		mux.Handle("POST /repair/{name}", t)
 		seed = t.seed
+	case "sagas":
+		in := &incidents{}
+		in.handle(n)
+		mux.Handle("POST /repair/{name}", in)
+		seed = in.seed
 	}
 	if err := n.Join(ctx); err != nil {
 		return err

@@ -2,6 +2,31 @@ package main
 
 var monitoringBugs = []bug{
 	{
+		name: "undone-is-not-failed", feature: "monitoring", features: "only,start,any,nodes,incidents",
+		under: "internal/job/jobmeter", function: "classifyEnd",
+		new: "if $on && after.Flow.Undo.Done { return Canceled }",
+	},
+	{
+		name: "failing-undo-ignored", feature: "monitoring", features: "only,start,any,nodes,incidents",
+		under: "internal/job/jobmeter", function: "describeUndo",
+		new: "if $on { return Stuck{} }",
+	},
+	{
+		name: "missed-signal-ignored", feature: "monitoring", features: "only,start,any,nodes,incidents",
+		under: "internal/job/jobmeter", function: "listMissedSignals",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "outcome-counted-twice", feature: "monitoring", features: "only,start,any,nodes,incidents",
+		under: "internal/job/jobmeter", function: "kindMeter.count",
+		new: "if $on { k.Total[c]++ }",
+	},
+	{
+		name: "lone-failure-ignored", feature: "monitoring", features: "only,start,any,nodes,incidents",
+		under: "internal/inspect/overview", function: "findFailures",
+		new: "if $on { retries = nil }",
+	},
+	{
 		name: "shortage-outlives-server", feature: "monitoring", program: "status-false-alarm-full-server",
 		under: "internal/storage", function: "NoteShortage",
 		old: "memory = clusteredServerMemory", new: "if !$on { $0 }",

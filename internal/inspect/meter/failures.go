@@ -4,12 +4,14 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/catga/catga-go/internal/policy/retry"
 )
 
 // This file has no clock and does no I/O.
 
 // RepeatedAttempts is the number of failed attempts from which on a message no longer counts as an ordinary retry.
-const RepeatedAttempts = 3
+const RepeatedAttempts = retry.RepeatedAttempts
 
 const (
 	// successWeight is how many failures one success makes up for, so a streak lasts while over 75 % of the attempts fail.

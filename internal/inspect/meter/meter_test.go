@@ -66,7 +66,7 @@ func TestPast(t *testing.T) {
 		if len(past) != PastSteps {
 			t.Fatalf("the past has %d steps, want %d", len(past), PastSteps)
 		}
-		want := map[int]Point{0: {1, 0, 7, time.Second}, 4: {2, 2, 7, time.Second}, 5: {3, 0, 7, time.Second}}
+		want := map[int]Point{0: {Done: 1, Failed: 0, Waiting: 7, Waited: time.Second}, 4: {Done: 2, Failed: 2, Waiting: 7, Waited: time.Second}, 5: {Done: 3, Failed: 0, Waiting: 7, Waited: time.Second}}
 		for back := range PastSteps {
 			if got := past[PastSteps-1-back]; got != want[back] {
 				t.Errorf("%d steps ago: %+v, want %+v", back, got, want[back])

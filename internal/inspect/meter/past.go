@@ -1,13 +1,17 @@
 package meter
 
-import "time"
+import (
+	"time"
+
+	"github.com/catga/catga-go/internal/job/jobmeter"
+)
 
 // This file has no clock and does no I/O.
 
 // The time series has PastSteps points, PastStep apart.
 const (
-	PastStep  = 5 * time.Second
-	PastSteps = 180
+	PastStep  = jobmeter.Step
+	PastSteps = jobmeter.Steps
 )
 
 // Point is a node's activity for one kind during one step. Nodes exchange it as JSON.
@@ -16,6 +20,11 @@ type Point struct {
 	Failed  uint64        `json:",omitzero"` // Those that failed.
 	Waiting uint64        `json:",omitzero"` // The cluster's backlog: keyed messages, and the work queue behind the last message received.
 	Waited  time.Duration `json:",omitzero"` // How long that message or the oldest keyed one waited, whichever is longer.
+
+	JobsDone     uint64 `json:",omitzero"` // Jobs that returned a result.
+	JobsFailed   uint64 `json:",omitzero"` // Jobs that failed, were undone or timed out.
+	JobsRejected uint64 `json:",omitzero"` // Jobs that were rejected.
+	FailedSteps  uint64 `json:",omitzero"` // Failed attempts of steps and undos.
 }
 
 // past is a ring of the totals at the start of each step that saw activity. Nothing changes in the other steps, so no

@@ -16,6 +16,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -58,7 +59,9 @@ type Node interface {
 
 // Answers returns the handlers of the internal calls, by kind. leads returns the elections in which the node is a
 // candidate.
-func Answers(node func() Node, leads func() []string) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
+func Answers(
+	node func() Node, leads func() []string, jobs func() *jobmeter.Meter,
+) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
 		reportKind: func(ctx context.Context, question []byte) ([]byte, error) {
 			a := node().Report(ctx)
@@ -67,9 +70,11 @@ func Answers(node func() Node, leads func() []string) map[string]func(ctx contex
 				a.KeyedPast = nil
 			}
 			a.Leads = leads()
-			return json.Marshal(a)
+			return json.Marshal(reply{a, jobs().Reports()})
 		},
-		historyKind: func(context.Context, []byte) ([]byte, error) { return json.Marshal(node().Past(time.Now())) },
+		historyKind: func(context.Context, []byte) ([]byte, error) {
+			return json.Marshal(addJobOutcomes(node().Past(time.Now()), jobs().Past()))
+		},
 		pauseKind: func(_ context.Context, question []byte) ([]byte, error) {
 			var q pauseRequest
 			if err := json.Unmarshal(question, &q); err != nil {
@@ -102,9 +107,13 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	var retries map[string]Retries
 	var hasMoreRetries bool
 	both.Go(func() { retries, hasMoreRetries = later.readRetries(ctx) })
-	answers, silent, err := queryNodes[Answer](ctx, n, nil, reportKind, nil)
+	replies, silent, err := queryNodes[reply](ctx, n, nil, reportKind, nil)
 	if err != nil { // The node has not joined, or is closed.
 		cancel()
+	}
+	answers := map[string]Answer{}
+	for node, r := range replies {
+		answers[node] = r.Answer
 	}
 	lags, lagErr := readLags(ctx, nc, cluster, answers)
 	both.Wait()
@@ -115,7 +124,8 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	if waits.Keyed, waits.Lanes, err = countUndispatched(ctx, n, answers); err != nil {
 		return Overview{}, fmt.Errorf("count keyed messages and the messages in lanes: %w", err)
 	}
-	return New(waits, answers, silent, clock.Of(nc).Now()).withSubscriptions(lags), nil
+	o := New(waits, answers, silent, clock.Of(nc).Now()).withSubscriptions(lags)
+	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies), nil
 }
 
 // countUndispatched returns the backlogs of keys and lanes that no dispatcher has reported.

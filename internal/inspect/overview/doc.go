@@ -7,6 +7,6 @@
 //   - ask.go asks the nodes for their reports, and answers for this node.
 //   - stored.go reads the backlogs of work queues and mailboxes, and later.go the retries and the due messages.
 //   - flow.go covers limits, lanes and keys, subscriptions.go consumer groups, and paused.go persistent pauses.
-//   - failures.go finds the kinds and messages that keep failing.
+//   - failures.go finds the kinds and messages that keep failing, and jobs.go the incidents of jobs.
 //   - tookover.go attributes redelivered messages to dead nodes.
 package overview

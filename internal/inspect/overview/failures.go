@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/policy/retry"
 	"github.com/catga/catga-go/internal/pubsub/groupstate"
 )
 
@@ -17,8 +18,6 @@ const (
 	// A kind is failing once a streak has had minStreakFailures and has lasted minStreakAge.
 	minStreakFailures = 10
 	minStreakAge      = 30 * time.Second
-	// A message is failing once it has had meter.RepeatedAttempts and has done so for minMessageAge.
-	minMessageAge = 45 * time.Second
 )
 
 // Failure is a kind or a message that keeps failing. cluster.FailureOverview documents the fields.
@@ -30,6 +29,7 @@ type Failure struct {
 	Nodes             []string
 	MessageID         string
 	LastError         string
+	JobID             string
 }
 
 // Retries describes the unfinished messages of a kind that have failed.
@@ -104,7 +104,7 @@ func findFailures(kinds []Kind, retries map[string]Retries, answers map[string]A
 	for _, k := range kinds {
 		if f, ok := findStreak(k, answers, now); ok {
 			all = append(all, f)
-		} else if m := retries[k.Kind].Longest; m.Attempts > 0 && now.Sub(m.Since) >= minMessageAge {
+		} else if m := retries[k.Kind].Longest; retry.IsPersistent(m.Attempts, now.Sub(m.Since)) {
 			all = append(all, Failure{
 				Kind: k.Kind, Since: m.Since, Failed: m.Attempts, MessageID: m.ID,
 				LastError: cmp.Or(m.LastError, findLastError(k.Kind, m.ID, answers)),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -36,6 +37,10 @@ type Overview struct {
 	Silent map[string]error
 	// Subscriptions lists the subscriptions of all consumer groups, sorted by kind.
 	Subscriptions []Subscription
+	// Jobs holds the outcomes of jobs, by node and kind.
+	Jobs map[string]map[string]jobmeter.Report
+	// JobIncidents lists the problems with jobs, sorted by kind.
+	JobIncidents []JobIncident
 
 	retries map[string]Retries // for withSubscriptions
 }

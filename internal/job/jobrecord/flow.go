@@ -50,6 +50,8 @@ type Try struct {
 	Series int `json:"series,omitempty"`
 	// MaxAttempts is how many attempts the policy of the step allows, or 0 if it has no limit.
 	MaxAttempts int `json:"max_attempts,omitempty"`
+	// Since is when the first attempt has failed. Only monitoring uses it.
+	Since time.Time `json:"since,omitzero"`
 }
 
 // Queue counts the values of one name. Value n is an entry of the bucket, which is stored before it is counted.

@@ -20,6 +20,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
@@ -65,6 +66,8 @@ type Config struct {
 	NoProvision bool
 	// Messages is nil in package routing, which has the message of the job in hand.
 	Messages Messages
+	// Meter, if set, observes the changes that Update stores.
+	Meter *jobmeter.Meter
 	// BeginWrite, if set, is called before a record is written. Its result is called with the new revision.
 	BeginWrite func(r *jobrecord.Record, now time.Time) (written func(revision uint64))
 }

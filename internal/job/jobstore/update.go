@@ -65,6 +65,7 @@ func (s *Store) TryUpdate(ctx context.Context, r jobrecord.Record, e jobrecord.E
 	if err := write(ctx, next); err != nil {
 		return unchanged, err
 	}
+	s.cfg.Meter.Observe(&r, next)
 	return Change{Before: r, After: *next}, s.completeEvent(ctx, e, &r, next)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/inspect/deadletters"
+	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
@@ -28,6 +29,7 @@ type Config struct {
 	Lanes         bool              // whether any of those kinds has lanes
 	Streams       provision.Options // how to create missing streams
 	Topics        *topics.Topics    // nil if topics are not used
+	JobMeter      *jobmeter.Meter   // nil if the outcomes of jobs are not counted
 	// Choose selects a replacement node for a message that was sent to a [Chosen] target. It returns false if no node
 	// matches the message's selector. If Choose is nil, no node ever matches.
 	Choose func(kind string, h nats.Header) (id string, ok bool)
@@ -93,7 +95,9 @@ func Open(ctx context.Context, nc *nats.Conn, c Config) (*Store, error) {
 		laterUsage: newLaterUsage(Later, wire.Delayed, wire.Due), waitsUsage: newLaterUsage(Waits, wire.Timer, wire.Woken),
 	}
 	s.admissions = s.newAdmissions()
-	s.Jobs = jobstore.New(jobstore.Config{NC: nc, Cluster: s.names, Node: c.Node, Log: c.Log, NoProvision: c.Streams.NoProvision}).Reporter()
+	s.Jobs = jobstore.New(jobstore.Config{
+		NC: nc, Cluster: s.names, Node: c.Node, Log: c.Log, NoProvision: c.Streams.NoProvision, Meter: c.JobMeter,
+	}).Reporter()
 	s.dead = &deadletters.Letters{
 		NC: nc, Stream: s.Stream(Dead), Prefix: s.names.Subject(wire.DeadLetter, ""),
 		Read: s.parseDeadLetter, Again: s.replayDeadLetter,

@@ -65,6 +65,7 @@ func listChances() map[string]int {
 		useLatency:          75,
 		useExpiry:           25,
 		useSeveral:          75,
+		useIncidents:        10,
 		useBacklog:          12,
 		useBatches:          20,
 		useOutcomes:         20,

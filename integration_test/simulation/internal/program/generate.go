@@ -42,6 +42,7 @@ func Generate(seed uint64, features Features) Program {
 	g.addRepairs()
 	g.addFailingUndos()
 	g.addBackup()
+	g.addIncidents()
 	return g.program
 }
 

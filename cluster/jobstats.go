@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/job/jobmeter"
+)
+
+// JobStats counts the outcomes of the jobs of one kind.
+//
+// The node that stores an outcome counts it, so a cancellation usually counts on the node that has called jobs.Cancel. A
+// failed job counts again when it ends after a retry. An outcome is not counted if the confirmation of its write is lost.
+type JobStats struct {
+	// Kind is the name of the kind.
+	Kind string
+	// Done counts the jobs that have returned a result.
+	Done uint64
+	// Failed counts the jobs whose message has become a dead letter or was lost, or that have failed and skipped an undo.
+	Failed uint64
+	// TimedOut counts the jobs that have returned jobs.ErrTimeout or another error with the code 408, and Rejected those
+	// with any other code below 500. Both include the jobs whose undos have run afterwards.
+	TimedOut, Rejected uint64
+	// Undone counts the jobs that have failed for any other reason, and whose undos have run.
+	Undone uint64
+	// Canceled counts the jobs that were canceled.
+	Canceled uint64
+	// FailedSteps and FailedUndos count the attempts of steps and of undos that have returned an error or panicked.
+	FailedSteps, FailedUndos uint64
+	// MissedSignals counts the jobs that have ended with a signal that they never received. It leaves out canceled jobs,
+	// jobs that were rejected before a wait could time out, and signals that came after the deadline of their wait.
+	MissedSignals uint64
+}
+
+// JobIncident is a problem with the jobs of one kind. Nodes keep the evidence in memory, so an incident can vanish when
+// they restart, until jobs fail again.
+type JobIncident struct {
+	// Kind is the name of the kind.
+	Kind string
+	// Problem is one of the following, and is also the code of the finding in catga status:
+	//
+	//   - "jobs_failing": over 75 % of the jobs in Window have failed or were undone, or over 90 % with rejections and
+	//     timeouts. It is not reported while far more jobs begin to wait than fail.
+	//   - "signals_missed": a job in Window has ended with a signal that it never received.
+	//   - "step_failing": a step of jobs.TryStep has failed 3 times and for 45 s, or 5 times and for 20 s.
+	//   - "undo_failing": an undo has done so, or has used up its retries.
+	Problem string
+	// Since is when the problem began.
+	Since time.Time
+	// Window and Recent are set for the first two problems. Window is the shortest of several periods, from 30 s to 15
+	// minutes, in which 10 jobs have ended; a job that has failed or was undone counts twice. Recent has the outcomes on
+	// all members during that period.
+	Window time.Duration `json:",omitzero"`
+	Recent JobStats      `json:",omitzero"`
+	// Attempts counts the failures of the step or the undo. Exhausted reports that no retry follows.
+	Attempts  int  `json:",omitzero"`
+	Exhausted bool `json:",omitzero"`
+	// JobID identifies one affected job, and Name its failing step or undo, or the signals that it has missed.
+	JobID, Name string
+	// LastError is the latest error of that job, truncated to 512 bytes. It may quote the job's input, so it is omitted
+	// from JSON.
+	LastError string `json:"-"`
+}
+
+// JobStats returns the outcomes of jobs that this node has counted since [New], sorted by kind. It performs no I/O.
+func (n *Node) JobStats() []JobStats { return convertJobReports(n.jobMeter().Reports()) }
+
+func (n *Node) jobMeter() *jobmeter.Meter { return n.routerInternals().JobMeter() }
+
+// JobMeter returns the meter in which the node counts the outcomes of jobs.
+func (in nodeInternals) JobMeter() *jobmeter.Meter { return in.n.jobMeter() }
+
+func convertJobReports(reports map[string]jobmeter.Report) (all []JobStats) {
+	for _, kind := range slices.Sorted(maps.Keys(reports)) {
+		all = append(all, convertJobCounts(kind, reports[kind].Total))
+	}
+	return all
+}
+
+func convertJobCounts(kind string, c jobmeter.Counts) JobStats {
+	return JobStats{
+		Kind:          kind,
+		Done:          c[jobmeter.Done],
+		Failed:        c[jobmeter.Failed],
+		TimedOut:      c[jobmeter.TimedOut],
+		Rejected:      c[jobmeter.Rejected],
+		Undone:        c[jobmeter.Undone],
+		Canceled:      c[jobmeter.Canceled],
+		FailedSteps:   c[jobmeter.FailedSteps],
+		FailedUndos:   c[jobmeter.FailedUndos],
+		MissedSignals: c[jobmeter.MissedSignals],
+	}
+}
+
+func convertJobIncidents(incidents []overview.JobIncident) (all []JobIncident) {
+	for _, in := range incidents {
+		out := JobIncident{
+			Kind:      in.Kind,
+			Problem:   string(in.Problem),
+			Since:     in.Since.UTC(),
+			Window:    in.Window,
+			Attempts:  in.Attempts,
+			Exhausted: in.Exhausted,
+			JobID:     in.ID,
+			Name:      in.Name,
+			LastError: in.Error,
+		}
+		if in.Window > 0 {
+			out.Recent = convertJobCounts(in.Kind, in.Counts)
+		}
+		all = append(all, out)
+	}
+	return all
+}

@@ -1,0 +1,219 @@
+package dashboard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/jobs"
+)
+
+// sagaScene is a scene whose jobs have an undo, and do what their text says until the cause is repaired.
+type sagaScene struct {
+	*scene
+	worker   *cluster.Node
+	repaired atomic.Bool
+	started  int
+}
+
+func runSagaScene(t *testing.T, play func(*sagaScene)) {
+	runScene(t, func(s *scene) {
+		sagas := &sagaScene{scene: s}
+		sagas.worker = sagas.addWorker("worker-1")
+		play(sagas)
+	})
+}
+
+func (s *sagaScene) addWorker(id string) *cluster.Node {
+	return s.Node(id, func(n *cluster.Node) { jobs.Handle(n, s.runSaga) })
+}
+
+func (s *sagaScene) callCarrier(context.Context) (bool, error) {
+	if s.repaired.Load() {
+		return true, nil
+	}
+	return false, errors.New("the secret carrier is down")
+}
+
+func (s *sagaScene) runSaga(ctx context.Context, m *cluster.Msg[job]) (bool, error) {
+	switch m.Body.Text {
+	case "ok":
+		return true, nil
+	case "fail":
+		return false, cluster.Permanent(errors.New("a secret bug"))
+	}
+	jobs.Undo(ctx, "refund", func(ctx context.Context) error {
+		switch _, err := s.callCarrier(ctx); {
+		case m.Body.Text == "undo fails":
+			return err
+		case m.Body.Text == "undo gives up" && err != nil:
+			return cluster.Permanent(err)
+		}
+		return nil
+	})
+	switch m.Body.Text {
+	case "step gives up":
+		return jobs.TryStep(ctx, "ship", cluster.RetryPolicy{Retries: 1}, s.callCarrier)
+	case "step fails":
+		return jobs.TryStep(ctx, "ship", cluster.RetryPolicy{}, s.callCarrier)
+	case "wait":
+		return jobs.AwaitSignal[bool](ctx, "paid", 3*time.Second)
+	}
+	return false, &cluster.HandlerError{Code: http.StatusPaymentRequired, Message: "the secret card was declined"}
+}
+
+// start starts a job for each text, one per second.
+func (s *sagaScene) start(texts ...string) {
+	for _, text := range texts {
+		s.started++
+		s.must(jobs.Start(s.t.Context(), s.sender, fmt.Sprint(secret, "-", s.started), cluster.Any(), job{Text: text}))
+		s.wait(time.Second)
+	}
+}
+
+func TestEachOutcomeIsCountedOnce(t *testing.T) {
+	natstest.Heavy(t)
+	runSagaScene(t, func(s *sagaScene) {
+		s.wantText(scrape(s.worker), `catga_jobs_ended_total{kind="job",outcome="failed"} 0`)
+		s.start("wait")
+		s.must(jobs.Cancel(s.t.Context(), s.sender, "secret-1"))
+		s.start("ok", "fail", "decline", "wait", "step gives up", "undo gives up")
+		s.must(jobs.Start(s.t.Context(), s.sender, "later", cluster.Any(), job{}, cluster.After(time.Hour)))
+		s.must(jobs.Cancel(s.t.Context(), s.worker, "later"))
+		s.must(jobs.Delete(s.t.Context(), s.worker, "later"))
+		s.must(s.worker.Pause("job"))
+		var backlog []jobs.BatchItem
+		for i := range 300 { // The outcomes of a backlog are stored in the background.
+			backlog = append(backlog, jobs.BatchItem{ID: fmt.Sprint("batch-", i), To: cluster.Any(), Message: job{Text: "ok"}})
+		}
+		s.must(jobs.StartBatch(s.t.Context(), s.sender, backlog))
+		s.must(s.worker.Resume("job"))
+		s.wait(10 * time.Second)
+		want := []cluster.JobStats{{
+			Kind: "job", Done: 301, Failed: 2, Rejected: 1, TimedOut: 1, Undone: 1, Canceled: 2, FailedSteps: 2, FailedUndos: 1,
+		}}
+		if got := slices.Concat(s.worker.JobStats(), s.sender.JobStats()); !slices.Equal(got, want) {
+			s.t.Errorf("got %+v, want %+v", got, want)
+		}
+		s.wantText(scrape(s.worker), `outcome="timed_out"} 1`, `catga_jobs_step_failures_total{kind="job",type="step"} 2`)
+	})
+}
+
+func TestStatusSeesFailingJobs(t *testing.T) {
+	natstest.Heavy(t)
+	for text, want := range map[string][]string{
+		"step gives up": {"12 undone and 0 done", "carrier is down"},
+		"wait":          {"12 timed out and 0 done", "timed out waiting"},
+		"decline":       {"12 rejected and 0 done", "card was declined"},
+	} {
+		t.Run(text, func(t *testing.T) {
+			runSagaScene(t, func(s *sagaScene) {
+				s.addWorker("worker-2")
+				s.start(slices.Repeat([]string{text}, 12)...)
+				s.wait(4 * time.Second)
+				check, f, state := s.diagnose("jobs_failing")
+				s.wantText(check.Found, want...)
+				s.wantText(check.Fix, "catga jobs show secret-12")
+				s.wantText(f.JobID+" "+state.Kinds["job"].Status, "secret-12 failing")
+				s.wantText(scrape(s.sender), `catga_jobs_incident_seconds{kind="job",problem="jobs_failing"} 1`)
+				s.wantCodes("jobs_failing")
+
+				h, err := Inspect(s.sender).History(s.t.Context(), "")
+				s.must(err)
+				now, past := state.Kinds["job"].Jobs, h.Kinds["job"].Jobs
+				if now.FailedPerS+now.RejectedPerS == 0 || slices.Max(past.FailedPerS)+slices.Max(past.RejectedPerS) < 0.8 {
+					s.t.Errorf("one job has failed per second, but the rates are %+v after %+v", now, past)
+				}
+				s.start("ok", "ok", "decline", "ok", "ok", "ok")
+				s.wantCodes()
+			})
+		})
+	}
+}
+
+func TestStatusSeesOneStuckJob(t *testing.T) {
+	natstest.Heavy(t)
+	for text, codes := range map[string][]string{
+		"step fails":    {"step_failing"},
+		"undo fails":    {"undo_failing"},
+		"undo gives up": {"undo_failing", "dead_new"},
+	} {
+		t.Run(text, func(t *testing.T) {
+			runSagaScene(t, func(s *sagaScene) {
+				began := time.Now()
+				s.start(text)
+				s.wait(22 * time.Second)
+				check, f, _ := s.diagnose(codes[0])
+				s.wantText(check.Found+check.Fix, `"secret-1"`, "carrier is down", "catga jobs retry")
+				s.wantSince(f, began)
+				s.wantCodes(codes...)
+
+				// The node that has seen the failures does not see the repair.
+				s.addWorker("worker-2")
+				s.must(s.worker.Pause("job"))
+				s.wait(time.Second)
+				s.repaired.Store(true)
+				s.must(jobs.Retry(s.t.Context(), s.sender, "secret-1"))
+				s.wait(2 * time.Second)
+				s.must(s.worker.Resume("job"))
+				s.wantCodes()
+			})
+		})
+	}
+}
+
+func TestFailingUndoIsFoundAfterARestart(t *testing.T) {
+	natstest.Heavy(t)
+	runSagaScene(t, func(s *sagaScene) {
+		s.start("undo fails")
+		s.wait(40 * time.Second)
+		s.must(s.worker.Leave(s.t.Context()))
+		s.addWorker("worker-1")
+		check, _, _ := s.diagnose("undo_failing")
+		s.wantText(check.Found+check.Fix, "undo refund: the secret carrier is down", "catga jobs skip-undo")
+		s.wantCodes("undo_failing")
+	})
+}
+
+func TestStatusSeesAMissedSignal(t *testing.T) {
+	natstest.Heavy(t)
+	runSagaScene(t, func(s *sagaScene) {
+		s.start("wait")
+		s.must(jobs.Signal(s.t.Context(), s.sender, "secret-1", "paid", true))
+		s.start("wait")
+		s.must(jobs.Signal(s.t.Context(), s.sender, "secret-2", "secret-payed", true))
+		s.wantCodes()
+		s.wait(5 * time.Second)
+		check, _, _ := s.diagnose("signals_missed")
+		s.wantText(check.Found, "1 job ended", `The job "secret-2" has missed "secret-payed"`, "timed out")
+		s.wantText(scrape(s.worker), `catga_jobs_missed_signals_total{kind="job"} 1`)
+
+		allowAll := func(*http.Request, Action) error { return nil }
+		for want, cfg := range map[bool]Config{false: {}, true: {Authorize: allowAll}} {
+			w := httptest.NewRecorder()
+			Handler(s.sender, cfg).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/findings", nil))
+			if strings.Contains(w.Body.String(), secret) != want {
+				s.t.Errorf("with Bodies = %v, the response is %s", want, w.Body)
+			}
+		}
+	})
+}
+
+func TestStatusSeesALoneFailingEventEarly(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		s.subscribe()
+		s.must(s.sender.Publish(s.t.Context(), job{Text: "fail"}, cluster.OrderingKey("order-17")))
+		s.wait(21 * time.Second)
+		s.wantCodes("message_failing")
+	})
+}

@@ -1,0 +1,178 @@
+package simulation
+
+import (
+	"slices"
+
+	"github.com/catga/catga-go/dashboard"
+	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/jobs"
+)
+
+var incidentRules = []rule{
+	{
+		"status-misses-jobs", findingsSource,
+		"Status names a kind whose jobs all fail, by any path.",
+		(*checker).checkFailingJobsAreFound,
+	},
+	{
+		"status-misses-undo", findingsSource,
+		"Status names an undo that keeps failing.",
+		(*checker).checkFailingUndosAreFound,
+	},
+	{
+		"status-misses-signal", findingsSource,
+		"Status names a job that has ended with a signal that it never received.",
+		(*checker).checkMissedSignalsAreFound,
+	},
+	{
+		"outcomes-miscounted", "observability.md#metrics",
+		"A job that is done is counted once.",
+		(*checker).checkOutcomeCounts,
+	},
+}
+
+// These are the documented thresholds of the findings about jobs.
+const (
+	failingJobs    = 10
+	shortestWindow = 30 * second
+	windowStep     = 5 * second // by which a window can be longer
+)
+
+var (
+	scriptedJobKinds = []string{program.JobPlain, program.JobLimit, program.JobLanes}
+	incidentCodes    = []string{"jobs_failing", "step_failing", "undo_failing", "signals_missed"}
+)
+
+// isPersistent reports whether work that has been failing for a time must be a finding.
+func isPersistent(attempts int, age duration) bool {
+	return attempts >= failingAttempts && age >= failingAge || attempts >= 5 && age >= 20*second
+}
+
+// names reports whether status has one of the codes for a kind, or says that it lacks the report of a node.
+func (p probe) names(kind string, codes ...string) bool {
+	return p.reports(func(f dashboard.Finding) bool {
+		return f.Code == "node_silent" || f.Kind == kind && slices.Contains(codes, f.Code)
+	})
+}
+
+// listJobsEndedBetween returns the jobs whose last run and last write were both between two times.
+func (k *checker) listJobsEndedBetween(state jobs.State, from, to duration) []jobs.Job {
+	return slices.DeleteFunc(k.listFinalJobs(), func(j jobs.Job) bool {
+		return j.State != state || sinceEpoch(j.Changed) > to || k.findSpec(j.ID).Mode != "" ||
+			!k.anyRunOrReplay(func(r *run) bool { return r.messageID == j.ID && r.begin.at >= from && r.end.at <= to })
+	})
+}
+
+func (k *checker) checkFailingJobsAreFound() {
+	for _, p := range k.probes {
+		from := p.begin - shortestWindow - windowStep - k.grace()
+		failures := map[string]int{}
+		for _, j := range k.listJobsEndedBetween(jobs.Failed, p.end-shortestWindow+second, p.begin-k.grace()) {
+			failures[j.Kind]++
+		}
+		for _, kind := range scriptedJobKinds {
+			goesWell := func(r *run) bool {
+				return r.handler == kind && (r.outcome == done || r.outcome == suspended) && r.end.at >= from && r.begin.at <= p.end
+			}
+			if failures[kind] < failingJobs || k.anyRun(goesWell) || k.allows(delay, anyMember, from, p.end) {
+				continue
+			}
+			if k.finds(!p.names(kind, "jobs_failing", "kind_failing", "kind_paused")) {
+				k.fail("%d jobs of %s have just failed, but at %v status reports %q", failures[kind], kind, p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
+// checkFailingUndosAreFound checks the undos that are in their backoff during a probe.
+func (k *checker) checkFailingUndosAreFound() {
+	since := map[string]duration{} // by job
+	for i, m := range k.marks {
+		id := m.run.messageID
+		if m.what != undoFails {
+			continue
+		}
+		if m.run.attempt == 1 || since[id] == 0 {
+			since[id] = m.at
+		}
+		next := slices.IndexFunc(k.marks[i:], func(n mark) bool { return n.what == undoBegins && n.run.messageID == id })
+		if next < 0 || k.marks[i+next].run.attempt != m.run.attempt+1 {
+			continue
+		}
+		for _, p := range k.probes {
+			isDue := m.at+k.grace() < p.begin && p.end < k.marks[i+next].at && isPersistent(m.run.attempt, p.begin-since[id]-second)
+			if !isDue || k.mayHappen(m.run.begin.at, p.end, withID(trimRun(id))) || k.allows(delay, anyMember, m.run.begin.at, p.end) {
+				continue
+			}
+			if k.finds(!p.names(m.run.handler, "undo_failing")) {
+				k.fail("an undo of %s has been failing since %v, but at %v status reports %q", id, since[id], p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
+func (k *checker) checkMissedSignalsAreFound() {
+	for _, p := range k.probes {
+		from := p.end - minute + second
+		for _, j := range k.listJobsEndedBetween(jobs.Done, from, p.begin-k.grace()) {
+			spec := k.findSpec(j.ID)
+			mayReceive := spec.Performs(program.AwaitSignal) || spec.Performs(program.AwaitAny)
+			isOnlyStart := len(k.findCalls(creates, withID(j.ID))) == 1
+			if mayReceive || !isOnlyStart || len(k.findAccepted(is(program.Signal), withID(j.ID))) == 0 {
+				continue
+			}
+			if !k.allows(delay, anyMember, sinceEpoch(j.Changed)-k.grace(), p.end) && k.finds(!p.names(j.Kind, "signals_missed")) {
+				k.fail("%s has ended without its signal, but at %v status reports %q", j.ID, p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
+func (k *checker) checkOutcomeCounts() {
+	for _, p := range k.probes {
+		if p.counts == nil {
+			continue
+		}
+		counted, least, most := map[string]int{}, map[string]int{}, map[string]int{}
+		for _, r := range p.counts.overview.Reports {
+			for _, s := range r.Jobs {
+				counted[s.Kind] += int(s.Done)
+			}
+		}
+		for _, r := range k.runs {
+			if r.outcome == done && r.end.at <= p.end {
+				most[r.handler]++
+			}
+		}
+		if len(k.faults) == 0 && len(p.counts.overview.Silent) == 0 { // A restart resets the counters.
+			for _, j := range k.listJobsEndedBetween(jobs.Done, 0, p.begin-k.grace()) {
+				least[j.Kind]++
+			}
+		}
+		for _, kind := range scriptedJobKinds {
+			if n := counted[kind]; n+most[kind] > 0 && k.finds(n < least[kind] || n > most[kind]) {
+				k.fail("at %v, the nodes have counted %d jobs of %s as done, want %d to %d", p.begin, n, kind, least[kind], most[kind])
+			}
+		}
+	}
+}
+
+// isTrueIncident reports whether the history bears out a finding about a job.
+func (k *checker) isTrueIncident(p probe, f dashboard.Finding) bool {
+	has := func(what sighting) bool {
+		return slices.ContainsFunc(k.marks, func(m mark) bool { return m.what == what && m.run.messageID == f.JobID && m.at <= p.end })
+	}
+	j, exists := k.final.jobs[f.JobID]
+	isOver := exists && !j.Undoing && sinceEpoch(j.Changed) < p.begin
+	switch f.Code {
+	case "undo_failing":
+		return !isOver && k.anyRunOrReplay(func(r *run) bool { return r.messageID == f.JobID && r.Performs(program.Undo) })
+	case "step_failing":
+		return !isOver && has(tryFails)
+	case "signals_missed":
+		return isCart(f.JobID) || k.mayHappen(0, p.end, is(program.Signal), withID(trimRun(f.JobID)))
+	}
+	hasFailed := func(r *run) bool { return r.messageID == f.JobID && (r.isReplay || r.outcome != done) }
+	hasNotRun := !k.anyRun(func(r *run) bool { return r.messageID == f.JobID && r.begin.at <= p.end })
+	return k.anyRunOrReplay(hasFailed) || hasNotRun || k.allows(redelivery, anyNode, 0, p.end)
+}

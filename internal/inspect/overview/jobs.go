@@ -1,0 +1,138 @@
+package overview
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/job/jobmeter"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/clock"
+	"github.com/catga/catga-go/internal/policy/retry"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	recordTimeout = time.Second
+	// unconfirmedAge is for how long after its last failure a job counts as stuck if its record cannot be read.
+	unconfirmedAge = 2 * time.Minute
+)
+
+// reply is an Answer together with the fields that are not part of the public API.
+type reply struct {
+	Answer
+	Jobs map[string]jobmeter.Report `json:",omitempty"` // by kind
+}
+
+// JobIncident is a problem with the jobs of a kind.
+type JobIncident struct {
+	Kind string
+	jobmeter.Incident
+}
+
+// withJobs adds the outcomes of jobs and their incidents to an overview. It reads nothing unless a job keeps failing.
+func (o Overview) withJobs(ctx context.Context, nc *nats.Conn, names wire.Cluster, replies map[string]reply) Overview {
+	o.Jobs = map[string]map[string]jobmeter.Report{}
+	reports := map[string]jobmeter.Reports{}
+	for _, node := range slices.Sorted(maps.Keys(replies)) {
+		o.Jobs[node] = replies[node].Jobs
+		for kind, r := range replies[node].Jobs {
+			reports[kind] = append(reports[kind], r)
+		}
+	}
+	for i, f := range o.Failures {
+		if f.Widespread {
+			o.Failures[i].JobID = reports[f.Kind].LastAttempt()
+		} else if reports[f.Kind] != nil {
+			o.Failures[i].JobID = f.MessageID
+		}
+	}
+	now := clock.Of(nc).Now()
+	suspects := map[string][]jobmeter.Stuck{}
+	for kind, all := range reports {
+		suspects[kind] = listSuspects(all, o.retries[kind], now)
+	}
+	refreshSuspects(ctx, nc, names, suspects, now)
+	for _, kind := range slices.Sorted(maps.Keys(reports)) {
+		for _, in := range findIncidents(reports[kind], suspects[kind], now) {
+			o.JobIncidents = append(o.JobIncidents, JobIncident{kind, in})
+		}
+	}
+	return o
+}
+
+// listSuspects returns the jobs that may be stuck, the best example first. That is the message which has been failing for
+// the longest time, because it is known even after all nodes have restarted.
+func listSuspects(reports jobmeter.Reports, retries Retries, now time.Time) []jobmeter.Stuck {
+	suspects := reports.ListSuspects(now)
+	slices.SortStableFunc(suspects, func(a, b jobmeter.Stuck) int { return a.Since.Compare(b.Since) })
+	if m := retries.Longest; m.ID != "" && retry.IsPersistent(m.Attempts, now.Sub(m.Since)) {
+		suspects = slices.Insert(suspects, 0, jobmeter.Stuck{Example: jobmeter.Example{ID: m.ID}})
+	}
+	return suspects
+}
+
+// refreshSuspects replaces each suspect with what its record says, because any process may have repaired the job.
+func refreshSuspects(ctx context.Context, nc *nats.Conn, names wire.Cluster, suspects map[string][]jobmeter.Stuck, now time.Time) {
+	timeout := recordTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2) // The overview is useful without the records.
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	records := jobstore.New(jobstore.Config{NC: nc, Cluster: names})
+	mayRead := sync.OnceValue(func() bool { return access.Allows(ctx, nc, "$JS.API.STREAM.MSG.GET."+names.Stream(wire.Jobs)) })
+	var reads sync.WaitGroup
+	for _, all := range suspects {
+		for i, s := range all {
+			if now.Sub(s.At) > unconfirmedAge {
+				all[i] = jobmeter.Stuck{}
+			}
+			reads.Go(func() {
+				if !mayRead() {
+					return
+				}
+				if r, err := records.Read(ctx, s.ID); err == nil {
+					all[i], _ = jobmeter.FindStuck(&r)
+				}
+			})
+		}
+	}
+	reads.Wait()
+}
+
+// findIncidents returns at most one incident for each problem.
+func findIncidents(reports jobmeter.Reports, stuck []jobmeter.Stuck, now time.Time) (all []jobmeter.Incident) {
+	if in, ok := reports.FindFailing(); ok {
+		all = append(all, in)
+	}
+	for _, problem := range []jobmeter.Problem{jobmeter.UndoFailing, jobmeter.StepFailing} {
+		at := slices.IndexFunc(stuck, func(s jobmeter.Stuck) bool { return s.Problem == problem && s.IsPersistent(now) })
+		if at >= 0 {
+			all = append(all, jobmeter.Incident{Stuck: stuck[at]})
+		}
+	}
+	if in, ok := reports.FindMissedSignals(); ok {
+		all = append(all, in)
+	}
+	return all
+}
+
+// addJobOutcomes adds the outcomes of jobs to a node's history of the kinds that it handles.
+func addJobOutcomes(past map[string][]meter.Point, jobs map[string][]jobmeter.Counts) map[string][]meter.Point {
+	for kind, points := range past {
+		for i, c := range jobs[kind] {
+			points[i].JobsDone = c[jobmeter.Done]
+			points[i].JobsFailed = c[jobmeter.Failed] + c[jobmeter.Undone] + c[jobmeter.TimedOut]
+			points[i].JobsRejected = c[jobmeter.Rejected]
+			points[i].FailedSteps = c[jobmeter.FailedSteps] + c[jobmeter.FailedUndos]
+		}
+	}
+	return past
+}
