@@ -17,8 +17,12 @@ const (
 	BottleneckLaneRate Bottleneck = "lane-rate"
 	// BottleneckLaneConcurrency is the LaneLimit.Concurrency of a lane.
 	BottleneckLaneConcurrency Bottleneck = "lane-concurrency"
+	// BottleneckLanePaused means that LaneLimit.Paused is set for a lane.
+	BottleneckLanePaused Bottleneck = "lane-paused"
 	// BottleneckClusterLimit is the [ClusterLimit] of the kind.
 	BottleneckClusterLimit Bottleneck = "cluster-limit"
+	// BottleneckSharedLimit means that the [SharedLimit] of the kind is full on every node. Raise it or the kind's [Weight].
+	BottleneckSharedLimit Bottleneck = "shared-limit"
 	// BottleneckSlots means that all handler slots are busy or paused. Raise [Concurrency], or add nodes.
 	BottleneckSlots Bottleneck = "slots"
 	// BottleneckPerLane means that the function of [PerLane] has not returned a valid limit for a lane yet.
@@ -28,8 +32,8 @@ const (
 )
 
 // FlowOverview is the state of the flow control of a kind that has [RateLimit], [PerLane] or [ClusterLimit]. The kind
-// may be that of a subscription, which has no lanes. A subscription without limits is listed while
-// [BottleneckBackoff] holds it back.
+// may be that of a subscription, which has no lanes. Any other kind is listed while [BottleneckBackoff] or
+// [BottleneckSharedLimit] holds it back.
 type FlowOverview struct {
 	// Kind is the name of the kind.
 	Kind string
@@ -43,6 +47,8 @@ type FlowOverview struct {
 	ClusterLimit int
 	// Waiting and Running count the messages that the limits cover. Those that are waiting for a retry are excluded.
 	Waiting, Running int
+	// Paused counts the messages that wait in paused lanes. They are part of neither Waiting nor the backlog of the kind.
+	Paused int
 	// Lanes is the number of lanes that have waiting or running messages.
 	Lanes int
 	// HeldBy is the limit of the kind that holds messages back or, if there is none, that of the largest lane that is held
@@ -102,7 +108,7 @@ func convertFlows(flows []overview.Flow) (all []FlowOverview) {
 	for _, f := range flows {
 		is := FlowOverview{
 			Kind: f.Kind, Dispatcher: f.Dispatcher, Rate: f.Rate, Per: f.Per, ClusterLimit: f.ClusterLimit,
-			Waiting: f.Waiting.Messages, Running: f.Running, Lanes: f.Lanes,
+			Waiting: f.Waiting.Messages, Running: f.Running, Paused: f.Paused, Lanes: f.Lanes,
 			HeldBy: Bottleneck(f.Held.By), HeldSince: f.Held.Since, Unlimited: f.Unlimited,
 		}
 		for _, l := range f.Largest {

@@ -30,6 +30,7 @@ import (
 // Neither is the wait for a rate limit, but the token buckets of idle kinds and lanes refill by d.
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
+	c.advancingSince.Store(new(time.Now()))
 	now := c.clock.Now()          // Simulated time does not pass while handlers run.
 	ran := map[uint64]time.Time{} // last tick of each schedule by sequence, because ticks can coincide
 	for end := now.Add(d); ; {

@@ -34,6 +34,8 @@ type Cluster struct {
 
 	clock   clock
 	aheadAt map[storedAt]time.Duration // the offset of the clock when each delayed message was first seen
+
+	advancingSince atomic.Pointer[time.Time] // the latest call of Advance or Settle
 }
 
 // node simulates a process: a cluster.Node with a connection that can be broken.

@@ -272,6 +272,9 @@ func (b backlog) explainLimit() (cause, bool) {
 		text = "Its ClusterLimit of " + formatThousands(f.ClusterLimit) + " holds it back" + b.describeTrend() +
 			b.describeLargestLane()
 		remedy = "Raise the ClusterLimit, or make the handler faster"
+	case cluster.BottleneckSharedLimit:
+		text = "Its SharedLimit is full on every node, and it has " + formatThousands(b.Running) + " of the slots" + b.describeTrend()
+		remedy = "Raise the SharedLimit or the Weight of this kind, or add nodes"
 	case cluster.BottleneckLaneRate:
 		text = "The rate limit" + value(limit.Rate, formatLimit(limit.Rate, limit.Per)) + " holds back " + lane + "."
 		if drain > 0 {
@@ -295,8 +298,10 @@ func (b backlog) explainLimit() (cause, bool) {
 
 // describeLargestLane returns a sentence about the lane that has most of the backlog, if it is one of several.
 func (b backlog) describeLargestLane() string {
-	if f := b.flow; len(f.Largest) > 0 && 2*f.Largest[0].Waiting > b.Waiting && (f.Lanes > 1 || f.Largest[0].Lane != "") {
-		return " Most of the backlog is in " + describeLane(b.state, f.Largest[0]) + "."
+	f := b.flow
+	at := slices.IndexFunc(f.Largest, func(l cluster.LaneOverview) bool { return !l.Limit.Paused })
+	if at >= 0 && 2*f.Largest[at].Waiting > b.Waiting && (f.Lanes > 1 || f.Largest[at].Lane != "") {
+		return " Most of the backlog is in " + describeLane(b.state, f.Largest[at]) + "."
 	}
 	return ""
 }
@@ -307,6 +312,9 @@ func describeLane(s *State, l cluster.LaneOverview) string {
 		name = "the default lane"
 	} else if s.revealed {
 		name = fmt.Sprintf("the lane %q", l.Lane)
+	}
+	if l.Limit.Paused {
+		return name + " (paused, " + formatThousands(l.Waiting) + " waiting)"
 	}
 	return name + " (" + formatThousands(l.Waiting) + " waiting)"
 }

@@ -15,6 +15,7 @@ type kindFlow struct {
 	ClusterLimit int                `json:"cluster_limit,omitempty"`
 	Waiting      int                `json:"waiting"`
 	Running      int                `json:"running"`
+	Paused       int                `json:"paused,omitempty"`
 	Lanes        int                `json:"lanes"`
 	HeldBy       cluster.Bottleneck `json:"held_by,omitempty"`
 	HeldSince    time.Time          `json:"held_since,omitzero"`
@@ -76,7 +77,7 @@ func describeFlow(o *cluster.Overview, kind string, bodies bool) *kindFlow {
 		out := &kindFlow{
 			Dispatcher: f.Dispatcher, Rate: f.Rate, PerMS: toMillis(f.Per), ClusterLimit: f.ClusterLimit,
 			Waiting: f.Waiting, Running: f.Running, Lanes: f.Lanes, HeldBy: f.HeldBy, HeldSince: f.HeldSince.UTC(),
-			Largest: []kindLane{}, Unlimited: f.Unlimited,
+			Largest: []kindLane{}, Unlimited: f.Unlimited, Paused: f.Paused,
 		}
 		if f.HeldBy == cluster.BottleneckKindRate {
 			out.DrainMS = toMillis(flow.TimeToDrain(f.Waiting, f.Rate, f.Per))

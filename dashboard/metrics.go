@@ -197,8 +197,9 @@ func (m *metrics) writeFlowMetrics(o cluster.Overview) {
 	m.writeFamily("catga_queue_held", "gauge", "1 for the limit that holds the messages of a kind back.")
 	for _, f := range o.Flows {
 		for _, limit := range []cluster.Bottleneck{
-			cluster.BottleneckKindRate, cluster.BottleneckLaneRate, cluster.BottleneckLaneConcurrency,
+			cluster.BottleneckKindRate, cluster.BottleneckLaneRate, cluster.BottleneckLaneConcurrency, cluster.BottleneckLanePaused,
 			cluster.BottleneckClusterLimit, cluster.BottleneckSlots, cluster.BottleneckPerLane, cluster.BottleneckBackoff,
+			cluster.BottleneckSharedLimit,
 		} {
 			m.writeSample("catga_queue_held", boolToFloat(f.HeldBy == limit), "kind", f.Kind, "limit", string(limit))
 		}
@@ -211,6 +212,7 @@ func (m *metrics) writeFlowMetrics(o cluster.Overview) {
 			return len(f.Unlimited)
 		}},
 		{"catga_lanes_active", "Lanes with waiting or running messages.", func(f cluster.FlowOverview) int { return f.Lanes }},
+		{"catga_lanes_paused_backlog", "Waiting messages in paused lanes.", func(f cluster.FlowOverview) int { return f.Paused }},
 		{"catga_lanes_largest_backlog", "Waiting messages in the largest lane.", func(f cluster.FlowOverview) int {
 			if len(f.Largest) == 0 {
 				return 0

@@ -69,10 +69,11 @@ const defaultLimit, maxLimit, maxListedText = 50, 1000, 1 << 10
 func List(ctx context.Context, n *cluster.Node, f Filter) (page Page, err error) {
 	s := storeOf(n)
 	page.Jobs = []Job{}
+	lanes := laneCheckpoints{}
 	page.Next, page.Searched, err = s.visitMatches(ctx, f, &s.pacer, func(j *record) bool {
 		// A replica that lags can return an earlier revision of a job that is already on the page.
 		if !slices.ContainsFunc(page.Jobs, func(listed Job) bool { return listed.ID == j.ID }) {
-			page.Jobs = append(page.Jobs, s.describe(j))
+			page.Jobs = append(page.Jobs, s.explainLanePause(ctx, s.describe(j), j, lanes))
 		}
 		return len(page.Jobs) < cmp.Or(f.Limit, defaultLimit)
 	})
@@ -183,7 +184,7 @@ func (s *store) matchForList(j *record, f *Filter) bool {
 func trimForList(j *record) {
 	j.Result = nil
 	j.Checkpoints = jobrecord.Checkpoints{}
-	j.Input = jobrecord.Input{}
+	j.Input = keepOnlyLane(j.Input)
 	j.Life.Body = nil
 	j.Life.Standby.Body = nil
 	signals := j.Notes.Signals

@@ -42,6 +42,7 @@
 //	catga.mailbox.oldest              age of the oldest of them, in seconds
 //	catga.lanes.active                lanes with waiting or running messages
 //	catga.lanes.largest_backlog       waiting messages in the largest lane
+//	catga.lanes.paused_backlog        waiting messages in paused lanes
 //	catga.lanes.full                  how many of the 10 largest lanes reject sends
 //	catga.queue.largest_key           unfinished messages of the longest key
 //	catga.group.lag                   events that a subscription has not handled

@@ -34,13 +34,15 @@ func newFlowGauges(gauge gaugeFactory) overviewObserver {
 	unlimited := gauge("catga.queue.unlimited_handlers", "{node}", "Nodes that handle a limited kind without its limits.")
 	lanes := gauge("catga.lanes.active", "{lane}", "Lanes with waiting or running messages.")
 	largestLane := gauge("catga.lanes.largest_backlog", "{message}", "Waiting messages in the largest lane.")
+	paused := gauge("catga.lanes.paused_backlog", "{message}", "Waiting messages in paused lanes.")
 	fullLanes := gauge("catga.lanes.full", "{lane}", "How many of the 10 largest lanes reject sends.")
 	largestKey := gauge("catga.queue.largest_key", "{message}", "Unfinished messages of the key with the longest queue.")
 	return func(o metric.Observer, work cluster.Overview) {
 		for _, f := range work.Flows {
 			for _, limit := range []cluster.Bottleneck{
-				cluster.BottleneckKindRate, cluster.BottleneckLaneRate, cluster.BottleneckLaneConcurrency,
+				cluster.BottleneckKindRate, cluster.BottleneckLaneRate, cluster.BottleneckLaneConcurrency, cluster.BottleneckLanePaused,
 				cluster.BottleneckClusterLimit, cluster.BottleneckSlots, cluster.BottleneckPerLane, cluster.BottleneckBackoff,
+				cluster.BottleneckSharedLimit,
 			} {
 				o.ObserveFloat64(held, boolToFloat(f.HeldBy == limit), withKind(f.Kind, attribute.String("limit", string(limit))))
 			}
@@ -51,6 +53,7 @@ func newFlowGauges(gauge gaugeFactory) overviewObserver {
 			o.ObserveFloat64(unlimited, float64(len(f.Unlimited)), withKind(f.Kind))
 			o.ObserveFloat64(lanes, float64(f.Lanes), withKind(f.Kind))
 			o.ObserveFloat64(largestLane, float64(largest), withKind(f.Kind))
+			o.ObserveFloat64(paused, float64(f.Paused), withKind(f.Kind))
 			o.ObserveFloat64(fullLanes, full, withKind(f.Kind))
 		}
 		for n, k := range work.Keys {

@@ -28,6 +28,9 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 		if k.ClusterLimit > 0 {
 			a.ClusterLimits[s.Kind] = k.ClusterLimit
 		}
+		if k.Pool.IsFull() {
+			a.FullPools = append(a.FullPools, s.Kind)
+		}
 		if k.ClusterLimit > 0 || k.Pool != nil {
 			a.WorkRuns[s.Kind] = k.Running(handler.Work)
 		}

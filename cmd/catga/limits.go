@@ -48,6 +48,7 @@ type flowDocument struct {
 	ClusterLimit int            `json:"cluster_limit,omitempty"`
 	Dispatcher   string         `json:"dispatcher,omitempty"`
 	Lanes        int            `json:"lanes"`
+	Paused       int            `json:"paused,omitempty"`
 	Largest      []laneDocument `json:"largest"`
 	Unlimited    []string       `json:"unlimited,omitempty"`
 }
@@ -117,6 +118,7 @@ func toFlowDocument(f cluster.FlowOverview) flowDocument {
 	d := flowDocument{
 		Kind: f.Kind, ClusterLimit: f.ClusterLimit, Dispatcher: f.Dispatcher, Lanes: f.Lanes, Largest: []laneDocument{}, Unlimited: f.Unlimited,
 		limitedWork: limitedWork{f.Waiting, f.Running, f.Rate, f.Per.Milliseconds(), f.HeldBy, f.HeldSince.UTC()},
+		Paused:      f.Paused,
 	}
 	for _, l := range f.Largest {
 		d.Largest = append(d.Largest, laneDocument{
@@ -135,6 +137,9 @@ func (p printer) printLimits(d limitsDocument, now time.Time) {
 	var kinds, keys, pauses [][]string
 	for _, k := range d.Kinds {
 		note := ""
+		if k.Paused > 0 {
+			note = formatCount(k.Paused) + " in paused lanes"
+		}
 		if len(k.Unlimited) > 0 {
 			note = p.bad("not enforced by " + strings.Join(k.Unlimited, ", "))
 		}
@@ -189,7 +194,9 @@ func describeBottleneck(b cluster.Bottleneck) string {
 		cluster.BottleneckKindRate:        "RateLimit",
 		cluster.BottleneckLaneRate:        "the lane's Rate",
 		cluster.BottleneckLaneConcurrency: "the lane's Concurrency",
+		cluster.BottleneckLanePaused:      "the lane's pause",
 		cluster.BottleneckClusterLimit:    "ClusterLimit",
+		cluster.BottleneckSharedLimit:     "a full SharedLimit",
 		cluster.BottleneckSlots:           "busy or paused handler slots",
 		cluster.BottleneckPerLane:         "a PerLane function without a valid result",
 		cluster.BottleneckBackoff:         "too many events in backoff",

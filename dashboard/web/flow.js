@@ -46,7 +46,7 @@ export function lastError(kind, withKeys) {
 const bottlenecks = {
   "kind-rate": "the rate limit of the kind", "lane-rate": "the rate limit of the lane", "lane-concurrency": "the concurrency limit of the lane",
   "cluster-limit": "the cluster limit", slots: "a lack of free handler slots", "per-lane": "a PerLane function that has returned no valid limit",
-  backoff: "too many events in backoff",
+  backoff: "too many events in backoff", "lane-paused": "the pause of the lane", "shared-limit": "a shared limit that is full on every node",
 };
 const bottleneck = x => bottlenecks[x.held_by] ?? x.held_by;
 const rateLimit = x => x.rate > 0 && `${num(x.rate)} per ${{ 1e3: "second", 60e3: "minute", 3600e3: "hour" }[x.per_ms] ?? dur(x.per_ms)}`;
@@ -57,12 +57,13 @@ export function limits(name, f) {
   return html`<section class="flow figures"><header class="bar"><h2>Limits and lanes</h2><span class="note">${own}</span></header>
     <p>${f.held_by ? [icon("paused"), " Held back by ", html`<b>${bottleneck(f)}</b>`, f.held_since && [" ", lasting(f.held_since)], ".",
       f.drain_ms > 0 && ` At that rate, the backlog drains in ${dur(f.drain_ms)}.`] : "No limit is holding messages back."}
+      ${f.paused > 0 && ` Paused lanes hold ${plural(f.paused, "message")}, which the backlog does not include.`}
       ${f.unlimited && html`<span class="late"> The limits do not apply on ${f.unlimited.join(", ")}.</span>`}</p>
     ${f.largest.length > 0 && html`<table class="list lanes"><thead><tr><th class="name">Largest lanes</th><th class="n">Waiting</th><th class="n lesser">Running</th>
       <th class="n">Oldest</th><th class="n" title="How long the lane's rate limit takes to release its present backlog">Drains in</th><th class="text lesser">Limits</th><th class="lesser">Held back by</th></tr></thead>
       <tbody>${f.largest.map((l, i) => html`<tr key=${l.lane ?? i}>
         <td class="name">${l.lane ? html`<a href=${find("queued", { kind: name, lane: l.lane })}><span>${l.lane}</span></a>` : l.lane === "" ? html`<span class="dim">no lane</span>` : hidden}</td>
-        <td class="n">${l.full && html`<b class="bad">full </b>`}${some(l.waiting)}</td><td class="n lesser">${some(l.running)}</td><td class="n">${l.oldest && age(l.oldest)}</td>
+        <td class="n">${l.full && html`<b class="bad">full </b>`}${l.held_by === "lane-paused" && html`<b>paused </b>`}${some(l.waiting)}</td><td class="n lesser">${some(l.running)}</td><td class="n">${l.oldest && age(l.oldest)}</td>
         <td class="n">${l.drain_ms > 0 && dur(l.drain_ms)}</td>
         <td class="text dim lesser">${joined(l.concurrency > 0 && `${num(l.concurrency)} at a time`, rateLimit(l), l.weight > 1 && `weight ${l.weight}`)}</td>
         <td class="lesser">${l.held_by && [bottleneck(l), l.held_since && html`<span class="dim"> ${lasting(l.held_since)}</span>`]}</td></tr>`)}</tbody></table>`}</section>`;

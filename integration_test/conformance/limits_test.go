@@ -130,16 +130,3 @@ func checkBypassedLimit(l *lab, p path) error {
 	}
 	return nil
 }
-
-// A node whose shared limit is full keeps neither a message nor its cluster-wide permit from an idle node.
-func checkFullPool(l *lab, p path) error {
-	blocker, names := mixedPath(), numbered(10)
-	limits := []cluster.HandleOption{cluster.SharedLimit("db", 1), cluster.ClusterLimit(1)}
-	l.startAll(first, []path{blocker, p}, func(ctx context.Context, _ *run) error { return busyFor(ctx, time.Minute) }, limits...)
-	l.send(blocker, "blocker")
-	pass(time.Second)
-	l.start(second, p, succeed, limits...)
-	pass(time.Second)
-	l.send(p, names...)
-	return l.expectHandled(p, 5*time.Second, names...)
-}

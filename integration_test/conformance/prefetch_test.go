@@ -275,3 +275,30 @@ func TestPrefetchIsBoundedWhenMessagesTurnLarge(t *testing.T) {
 		l.must(l.expectHandled(p, time.Second, names...))
 	})
 }
+
+// A nak would count as a crash.
+func TestPrefetchedMessagesThatTheirQueueRefusesGetNoNak(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		b := stallBacklog(t, findPath("Any"), time.Millisecond)
+		js, err := jetstream.New(b.client().Conn())
+		b.must(err)
+		work, err := js.Stream(b.ctx, "catga_test_WORK")
+		b.must(err)
+		config := work.CachedInfo().Config
+		config.MaxMsgs = int64(work.CachedInfo().State.Msgs)
+		_, err = js.UpdateStream(b.ctx, config)
+		b.must(err)
+		unstarted, naks := b.listUnstarted(), b.countRequests("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.catga_test_WORK.>")
+		left := make(chan error, 1)
+		go func() { left <- b.worker.Leave(b.ctx) }()
+		pass(300 * time.Millisecond)
+		if held := b.countDelivered(b.path); naks.Load() > 0 || held != backlogSlots {
+			t.Errorf("%d messages have got a nak, and %d are unacknowledged", naks.Load(), held)
+		}
+		close(b.release)
+		b.must(<-left)
+		b.start(second, b.path, succeed)
+		b.expectFirstAttempts(time.Minute, unstarted)
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -148,7 +149,6 @@ func TestPoisonSparesOtherPaths(t *testing.T) {
 	})
 }
 
-// A message that a node has pulled, and that waits there for a slot of its pool, has not started.
 func TestPurgeReachesMessagesThatWaitForASharedLimit(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		l, busy, purged := newLab(t), mixedPath(), paths[0]
@@ -169,7 +169,7 @@ func TestPurgeReachesMessagesThatWaitForASharedLimit(t *testing.T) {
 	})
 }
 
-func TestFullPoolsDoNotPassAMessageAround(t *testing.T) {
+func TestFullPoolsPullNothing(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		l, busy, waiting := newLab(t), mixedPath(), paths[0]
 		for _, id := range []string{first, second} {
@@ -183,6 +183,15 @@ func TestFullPoolsDoNotPassAMessageAround(t *testing.T) {
 		pass(15 * time.Second)
 		if moves := stored.Load() - 1; moves != 0 || len(l.runsOf()) != 2 {
 			t.Errorf("the message has moved %d times beside %d handlers", moves, len(l.runsOf()))
+		}
+		if n := l.countDelivered(waiting); n > 0 {
+			t.Errorf("the nodes hold %d messages", n)
+		}
+		state, err := dashboard.Inspect(l.client()).State(l.ctx)
+		l.must(err)
+		state.Complete(0)
+		if len(state.Findings) != 1 || state.Findings[0].Cause != "shared-limit" {
+			t.Errorf("the findings are %+v", state.Findings)
 		}
 	})
 }

@@ -47,6 +47,7 @@ var behaviors = []behavior{
 	{name: "cluster limit", check: checkClusterLimit},
 	{name: "conflicting limits", check: checkConflictingLimits},
 	{name: "full shared limit", check: checkFullPool},
+	{name: "weight", check: checkWeight},
 	{name: "rate limit", check: checkRateLimit},
 	{name: "limits and crash", check: checkLimitsAfterCrash},
 	{name: "bypassed limit", check: checkBypassedLimit},

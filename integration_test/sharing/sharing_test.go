@@ -194,6 +194,7 @@ func TestSharedLimitMustAgree(t *testing.T) {
 			cluster.Handle(n, func(context.Context, *cluster.Msg[email]) error { return nil }, cluster.SharedLimit("db", 4))
 			for want, option := range map[string]cluster.HandleOption{
 				"same number": cluster.SharedLimit("db", 5), "1 or more": cluster.SharedLimit("api", 0), "a name": cluster.SharedLimit("", 1),
+				"no SharedLimit": cluster.Weight(2), "weight of report is -1": cluster.Weight(-1),
 			} {
 				func() {
 					defer func() {

@@ -22,7 +22,7 @@ type rule struct {
 }
 
 func listRules() []rule {
-	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules,
+	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules, shareRules,
 		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, incidentRules, replicaRules, backupRules,
 		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules)
 }

@@ -12,6 +12,7 @@ import (
 // coreHistory is what has happened to members, calls, locks, state and topics. Each of these has a file core_*_test.go
 // with its operations and its rules.
 type coreHistory struct {
+	shareHistory
 	lives    []*process // all incarnations
 	deaths   []death
 	views    []finalView
@@ -36,6 +37,7 @@ func (w *world) registerCore(p *process) {
 	if w.Does(program.PushOrStart) {
 		w.registerCarts(p)
 	}
+	w.registerShares(p)
 	if w.Does(program.Resign) {
 		cluster.Lead(p.node, election, func(ctx context.Context, t cluster.Term) error {
 			return w.holdTerm(ctx, p, t, program.Op{Name: election, Value: 1, For: forever})
@@ -67,6 +69,8 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		w.runTwin(op)
 	case program.PushOrStart:
 		w.pushToCart(ctx, p, op)
+	case program.WeighKinds, program.WeighLanes, program.FillPool, program.PauseLane:
+		w.performShares(p, op)
 	case program.Retire:
 		w.retireMember(p, op)
 	case program.Resign:

@@ -84,9 +84,9 @@ func (w *world) awaitRest() {
 		pause = min(2*pause, 30*second)
 		var isActive, isCalm bool
 		w.inspect(func(k *checker) {
-			isActive = len(k.runs)+len(k.replays) != runs || k.anyRunOrReplay(func(r *run) bool { return r.end == never })
+			isActive = len(k.runs)+len(k.replays)+len(k.shareRuns) != runs || k.anyRunOrReplay(func(r *run) bool { return r.end == never })
 			isCalm = !slices.ContainsFunc(k.faults, func(f fault) bool { return s.begin <= f.to+aftermath })
-			runs = len(k.runs) + len(k.replays)
+			runs = len(k.runs) + len(k.replays) + len(k.shareRuns)
 		})
 		if w.signalWaitingJobs(s, signaled) || isActive {
 			quietSince = s.begin

@@ -113,6 +113,10 @@ func (c *counts) tallyLists() tally {
 	for _, letter := range c.dead {
 		t.addKind(letter.Kind, 0, 0, 1)
 	}
+	for _, f := range c.overview.Flows { // The messages of paused lanes are listed, but are no backlog.
+		t.addKind(f.Kind, -f.Paused, 0, 0)
+	}
+	maps.DeleteFunc(t, func(_ string, n int) bool { return n == 0 })
 	return t
 }
 
@@ -227,7 +231,7 @@ func (k *checker) checkFindingsAreTrue() {
 // isTrue reports whether the history or the lists bear out a finding of a probe at a standstill.
 func (k *checker) isTrue(p probe, f dashboard.Finding) bool {
 	isOld := func(m cluster.QueuedMessage) bool {
-		isSubject := m.Node == f.Node && (f.Kind == "" || m.Kind == f.Kind)
+		isSubject := m.Node == f.Node && (f.Kind == "" || m.Kind == f.Kind) && !k.isLanePausedAt(m.Lane, p.begin)
 		return isSubject && m.State == cluster.QueuedReady && p.end-sinceEpoch(m.Sent) >= behindAge
 	}
 	if slices.Contains(incidentCodes, f.Code) {

@@ -22,6 +22,7 @@ type Flow struct {
 	Per                time.Duration
 	Waiting            waiting.Backlog
 	Running, Lanes     int
+	Paused             int `json:",omitempty"`
 	Held               waiting.Hold
 	Largest            []Lane
 	Unlimited          []string
@@ -164,4 +165,30 @@ func countActiveSlots(kind string, answers map[string]Answer) (slots int) {
 		}
 	}
 	return slots
+}
+
+// addFullPools names the SharedLimit as the bottleneck of each backlog for which no node has a slot, unless another limit
+// holds that backlog back. The flows stay sorted by kind.
+func addFullPools(flows []Flow, kinds []Kind, answers map[string]Answer) []Flow {
+	fullNodes := map[string]int{}
+	for _, a := range answers {
+		for _, kind := range a.FullPools {
+			fullNodes[kind]++
+		}
+	}
+	for _, k := range kinds {
+		if k.Waiting == 0 || k.Paused > 0 || fullNodes[k.Kind] < max(k.Nodes, 1) {
+			continue
+		}
+		at, isListed := slices.BinarySearchFunc(flows, k.Kind, func(f Flow, kind string) int { return cmp.Compare(f.Kind, kind) })
+		if !isListed {
+			backlog := waiting.Backlog{Messages: k.Waiting, Oldest: k.Oldest}
+			flows = slices.Insert(flows, at, Flow{Kind: k.Kind, Waiting: backlog, Running: k.Running})
+		}
+		f := &flows[at]
+		if by := f.Held.By; by == "" || by == waiting.Slots || by == waiting.ClusterLimit && f.Running < f.ClusterLimit {
+			f.Held = f.Held.Next(waiting.SharedLimit, k.Oldest)
+		}
+	}
+	return flows
 }

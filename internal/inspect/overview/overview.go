@@ -83,6 +83,8 @@ type Answer struct {
 	// each kind with a ClusterLimit or a SharedLimit.
 	ClusterLimits map[string]int `json:",omitempty"`
 	WorkRuns      map[string]int `json:",omitempty"`
+	// FullPools lists the kinds whose SharedLimit has no free slot on this node.
+	FullPools []string `json:",omitempty"`
 	// Holds has the limit that holds back each kind with keyed messages for which this node is the arbiter.
 	Holds map[string]waiting.Hold `json:",omitempty"`
 	// Retries has the failed messages that this node dispatches or holds, by kind. It is nil only for an older release.
@@ -242,6 +244,7 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error, now 
 		}
 	}
 	slices.SortFunc(o.Kinds, func(a, b Kind) int { return cmp.Compare(a.Kind, b.Kind) })
+	o.Flows = addFullPools(o.Flows, o.Kinds, answers)
 	o.retries = retries
 	o.Failures = findFailures(o.Kinds, retries, answers, now)
 	return o

@@ -33,6 +33,7 @@ type LaneLimit struct {
 	Burst       int
 	Weight      int
 	MaxBacklog  int
+	Paused      bool
 }
 
 // Check returns an error if a field is negative.

@@ -30,6 +30,11 @@ type State struct {
 	Seen    uint64    `json:"seen,omitempty"`
 	Waiting int       `json:"waiting,omitempty"`
 	Oldest  time.Time `json:"oldest,omitzero"`
+	// PausedMessages is how many unfinished messages wait in paused lanes, and Paused holds that number for as many of those
+	// lanes as fit. PausedUntil is the last time at which there was such a message, by the server's clock.
+	PausedMessages int       `json:"paused_messages,omitempty"`
+	Paused         Table     `json:"paused,omitempty"`
+	PausedUntil    time.Time `json:"paused_until,omitzero"`
 }
 
 // Table is a compact list of numbers by lane. Each row is a big-endian [Hash] followed by an unsigned varint.
@@ -54,14 +59,18 @@ func (t Table) All(yield func(Hash, uint64) bool) {
 // Progress tells the finished messages of a kind's lanes from the unfinished ones, according to a checkpoint.
 type Progress struct {
 	State
-	read  uint64
-	open  map[uint64]bool
-	heads map[Hash]uint64
+	read   uint64
+	open   map[uint64]bool
+	heads  map[Hash]uint64
+	paused map[Hash]bool
 }
 
 // NewProgress decodes the fields of a checkpoint. open holds the differences between ascending sequences.
 func NewProgress(read uint64, open []uint64, s State) Progress {
-	p := Progress{State: s, read: read, open: map[uint64]bool{}, heads: map[Hash]uint64{}}
+	p := Progress{State: s, read: read, open: map[uint64]bool{}, heads: map[Hash]uint64{}, paused: map[Hash]bool{}}
+	for lane := range s.Paused.All {
+		p.paused[lane] = true
+	}
 	seq := uint64(0)
 	for _, delta := range open {
 		seq += delta
@@ -97,6 +106,9 @@ func (p *Progress) IsWaiting(seq uint64, lane Hash) bool {
 	head := p.heads[lane]
 	return seq > p.read || head > 0 && seq >= head && !p.open[seq]
 }
+
+// IsPaused reports whether a lane is known to be paused.
+func (p *Progress) IsPaused(lane Hash) bool { return p.paused[lane] }
 
 // IsUnfinished reports whether a message of a lane is waiting or has started without finishing.
 func (p *Progress) IsUnfinished(seq uint64, lane Hash) bool {

@@ -13,9 +13,6 @@ import (
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
-// slotWait is how long a message waits for a handler slot before the worker refuses it.
-const slotWait = 100 * time.Millisecond
-
 // Status says what happened to a message at a worker.
 type Status int
 
@@ -101,7 +98,8 @@ func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 		defer x.Quarantine.Leave()
 	}
 	permit, ok := x.Limiter.Acquire(ctx, r, a.Source)
-	if !ok || !acquireSlot(ctx, r, a.Source) {
+	isLimited := permit.IsLimited() || r.ClusterLimit > 0 || r.Lanes != nil && r.Lanes.PerLane != nil
+	if !ok || !r.AcquireSlotSoon(ctx, a.Source, isLimited) {
 		permit.Release(false)
 		return
 	}
@@ -122,16 +120,6 @@ func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 		*out = x.conclude(a, e, in, err, ctx.Err() != nil)
 		out.Skipped = skipped
 	})
-}
-
-// acquireSlot waits up to slotWait for a handler slot. One is usually free, and then it needs no timer.
-func acquireSlot(ctx context.Context, r *handler.Runner, source handler.Source) bool {
-	if r.TryAcquireSlot(source) {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, slotWait)
-	defer cancel()
-	return r.AcquireSlot(ctx, source) == nil
 }
 
 // load returns a message and the input of its handler. If it cannot run, the input is nil and out says why.

@@ -9,7 +9,7 @@
 //   - How many handlers of a kind run concurrently, and what does Pause stop? slots.go.
 //   - What does a job tell its runner, and when does it free its slot early? context.go.
 //   - Which messages do the cluster-wide limits not cover? limits.go.
-//   - How do several kinds share one limit? pool.go.
+//   - How do several kinds share one limit? pool.go. Which of them gets the next slot? share.go.
 //   - In which order do waiting messages get a handler slot? turn.go.
 //   - How is a handler invoked? runner.go, with its deadline in timeout.go and its goroutine in stack.go.
 package handler

@@ -7,36 +7,51 @@ import (
 	"time"
 )
 
-// turnLifetime is how long a claim keeps its turn after refusing a message. Every dispatcher offers one again sooner.
-const turnLifetime = time.Second
+const (
+	// turnLifetime is how long a claim keeps its turn after refusing a message. Every dispatcher offers one again sooner.
+	turnLifetime = time.Second
+	// A slot waits for the successor of a message for at most 1/lingerDivisor of that message's run, and for maxLinger.
+	lingerDivisor, maxLinger = 8, 100 * time.Millisecond
+)
 
 // Pool limits how many handlers of several kinds run at the same time on one node. A handler needs a slot of the pool in
 // addition to one of its kind. It is safe for concurrent use.
 //
-// The slots are shared by max-min fairness between claims, of which there is one for each kind and source. A free slot
-// goes to the waiting claim that has the fewest, and among those to the one that has not had one for longest. A backlog
-// therefore starves nothing, and a single claim can use the whole pool.
-//
-// The messages of a dispatcher do not wait on a node, because another node may be free first. Their claim waits in
-// their place: see keepTurn.
+// Each kind and source has a claim, and share.go decides which claim gets a free slot. A message that another node could
+// run does not wait here. Its claim competes in its place, and the slot is set aside until the message arrives: see
+// reserve for a work queue, and keepTurn for a dispatcher.
 type Pool struct {
 	size int
 
-	mu     sync.Mutex
-	free   int // It is 0 while any claim has waiters.
-	claims []*claim
-	grants uint64 // The number of slots that have been granted.
+	mu        sync.Mutex
+	free      int // It is 0 while any claim is waiting.
+	claims    []*claim
+	rivals    []*claim  // The buffer of distribute.
+	grants    uint64    // The number of slots that have been granted.
+	grantedAt time.Time // When the last of them was granted.
 }
 
 // claim is the share of one kind and source in a Pool, which guards its fields. A nil claim has no limit.
 type claim struct {
 	pool      *Pool
-	running   int
+	weight    int
+	held      int     // The slots that are in use, reserved or kept.
+	credit    float64 // How many more slots the claim should have been granted, given its weight.
 	lastGrant uint64
 	waiters   []chan struct{} // In FIFO order. Closing one grants it a slot.
 
-	turnEnds time.Time   // Until then, the claim competes for a slot without a waiter.
-	reserved *time.Timer // If not nil, one of the running slots is kept for the next message until the timer fires.
+	demand   Demand
+	reserved int // The slots that have been granted for the demand.
+
+	turnEnds time.Time     // Until then, the claim competes for a slot without a waiter.
+	kept     []*time.Timer // Each keeps a slot for the next message until it fires.
+}
+
+// Demand describes the messages that wait in a work queue for the slots of a Pool.
+type Demand struct {
+	Messages  int
+	MaxSlots  int    // It bounds the reserved slots and those in use together.
+	OnReserve func() // It is called when a slot has been reserved, and must not block.
 }
 
 // NewPool returns a Pool with size slots.
@@ -45,22 +60,28 @@ func NewPool(size int) *Pool { return &Pool{size: size, free: size} }
 // Size returns the number of slots.
 func (p *Pool) Size() int { return p.size }
 
-// IsFull reports whether no slot is free.
-func (p *Pool) IsFull() bool {
+// IsFull reports whether no slot is free. It is false if p is nil.
+func (p *Pool) IsFull() bool { return p.hasBeenFullFor(0) }
+
+// hasBeenFullFor reports whether no slot has been free or has changed hands for a period. It is false if p is nil.
+func (p *Pool) hasBeenFullFor(period time.Duration) bool {
+	if p == nil {
+		return false
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.free == 0
+	return p.free == 0 && time.Since(p.grantedAt) >= period
 }
 
 // addKind returns the claims of another kind. They are nil if p is.
-func (p *Pool) addKind() (claims [numSources]*claim) {
+func (p *Pool) addKind(weight int) (claims [numSources]*claim) {
 	if p == nil {
 		return claims
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for s := range claims {
-		claims[s] = &claim{pool: p}
+		claims[s] = &claim{pool: p, weight: weight}
 	}
 	p.claims = append(p.claims, claims[:]...)
 	return claims
@@ -73,7 +94,7 @@ func (c *claim) tryAcquire() bool {
 	}
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
-	return c.takeFree()
+	return c.takeAvailable()
 }
 
 // acquire waits for a slot. It returns false if ctx is canceled first.
@@ -83,7 +104,7 @@ func (c *claim) acquire(ctx context.Context) bool {
 	}
 	p := c.pool
 	p.mu.Lock()
-	if c.takeFree() {
+	if c.takeAvailable() {
 		p.mu.Unlock()
 		return true
 	}
@@ -97,19 +118,12 @@ func (c *claim) acquire(ctx context.Context) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if i := slices.Index(c.waiters, granted); i >= 0 {
-		c.waiters = slices.Delete(c.waiters, i, i+1)
-	} else { // The slot was granted at the same moment.
-		c.passOn()
+	i := slices.Index(c.waiters, granted)
+	if i < 0 { // The slot was granted at the same moment, and returning it would cost the claim its turn.
+		return true
 	}
+	c.waiters = slices.Delete(c.waiters, i, i+1)
 	return false
-}
-
-// keepTurn lets the claim compete for one slot on behalf of a refused message that will be offered again.
-func (c *claim) keepTurn() {
-	c.pool.mu.Lock()
-	defer c.pool.mu.Unlock()
-	c.turnEnds = time.Now().Add(turnLifetime)
 }
 
 // release returns a slot.
@@ -119,82 +133,137 @@ func (c *claim) release() {
 	}
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
-	c.passOn()
+	c.passOn(1)
 }
 
-// demand returns how many messages of the claim its node should hold: those that run, and the kind's part of the free
-// slots. Without a free slot, one message may wait, so that the claim competes for the next one.
-func (c *claim) demand(mayWait bool) int {
-	p := c.pool
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.free == 0 && !mayWait {
-		return c.running
-	}
-	kinds := len(p.claims) / int(numSources)
-	return c.running + max(p.free/kinds, 1)
+// reserve replaces the demand, passes on the reserved slots that exceed it, and returns how many are reserved now.
+func (c *claim) reserve(d Demand) int {
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	c.demand = d
+	surplus := max(c.reserved-d.Messages, 0)
+	c.reserved -= surplus
+	c.passOn(surplus)
+	return c.reserved
 }
 
-// takeFree takes a slot if one is free or reserved for c. The caller must hold the lock of the pool.
-func (c *claim) takeFree() bool {
-	p := c.pool
-	if c.reserved != nil {
-		c.reserved.Stop()
-		c.reserved = nil
-		return true
+// takeReserved takes a reserved slot, or else a free one, for a message of the demand.
+func (c *claim) takeReserved() bool {
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	if c.reserved == 0 {
+		return c.takeAvailable()
 	}
-	if p.free == 0 {
-		return false
-	}
-	p.free--
-	p.grants++
-	c.running++
-	c.lastGrant = p.grants
-	c.turnEnds = time.Time{}
+	c.reserved--
+	c.demand.Messages--
 	return true
 }
 
-// passOn gives a slot of c to the claim whose turn it is, or leaves it free. The caller must hold the lock of the pool.
-func (c *claim) passOn() {
-	c.running--
-	c.pool.free++
-	var next *claim
-	for _, other := range c.pool.claims {
-		if other.isWaiting() && (next == nil || other.precedes(next)) {
-			next = other
-		}
+// keepTurn lets the claim compete for one slot on behalf of a refused message that will be offered again.
+func (c *claim) keepTurn() {
+	if c == nil {
+		return
 	}
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	c.turnEnds = time.Now().Add(turnLifetime)
+}
+
+// anticipate lets the claim compete for the slot that it is about to release, if it outweighs a waiting claim. A
+// dispatcher sends the next message only after the result of the last, so without anticipatory scheduling its claim
+// would get at most every second turn, whatever its weight.
+func (c *claim) anticipate(lastRun time.Duration) {
+	if c == nil || c.weight == 1 {
+		return
+	}
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	isLighter := func(other *claim) bool { return other.weight < c.weight && other.isWaiting() }
+	if !c.isWaiting() && slices.ContainsFunc(c.pool.claims, isLighter) {
+		c.turnEnds = time.Now().Add(min(lastRun/lingerDivisor, maxLinger))
+	}
+}
+
+// The callers of the remaining methods must hold the lock of the pool.
+
+// takeAvailable takes a slot if one is free or kept for c.
+func (c *claim) takeAvailable() bool {
 	switch {
-	case next == nil:
-	case len(next.waiters) == 0:
-		next.reserve()
-	case next.takeFree():
-		close(next.waiters[0])
-		next.waiters = next.waiters[1:]
+	case len(c.kept) > 0:
+		c.kept[0].Stop()
+		c.kept = c.kept[1:]
+	case c.pool.free > 0:
+		c.takeFree()
+	default:
+		return false
+	}
+	return true
+}
+
+func (c *claim) takeFree() {
+	p := c.pool
+	p.free--
+	p.grants++
+	p.grantedAt = time.Now()
+	c.held++
+	c.lastGrant = p.grants
+	c.turnEnds = time.Time{}
+}
+
+// passOn frees n slots of c.
+func (c *claim) passOn(n int) {
+	c.held -= n
+	c.pool.free += n
+	c.pool.distribute()
+}
+
+// distribute grants the free slots to the waiting claims.
+func (p *Pool) distribute() {
+	for p.free > 0 {
+		p.rivals = p.rivals[:0]
+		for _, c := range p.claims {
+			if c.isWaiting() {
+				p.rivals = append(p.rivals, c)
+			}
+		}
+		if len(p.rivals) == 0 {
+			return
+		}
+		awardSlot(p.rivals, p.free).grant()
 	}
 }
 
 func (c *claim) isWaiting() bool {
-	return len(c.waiters) > 0 || c.reserved == nil && !c.turnEnds.IsZero() && time.Now().Before(c.turnEnds)
+	return len(c.waiters) > 0 || c.hasDemand() || !c.turnEnds.IsZero() && time.Now().Before(c.turnEnds)
 }
 
-// reserve takes a free slot for the claim's next message, and passes it on if none has come by the end of the turn. The
-// caller must hold the lock of the pool.
-func (c *claim) reserve() {
-	left := time.Until(c.turnEnds)
+func (c *claim) hasDemand() bool { return c.reserved < c.demand.Messages && c.held < c.demand.MaxSlots }
+
+// grant gives a free slot to a waiting claim.
+func (c *claim) grant() {
+	switch {
+	case len(c.waiters) > 0:
+		close(c.waiters[0])
+		c.waiters = c.waiters[1:]
+	case c.hasDemand():
+		c.reserved++
+		c.demand.OnReserve()
+	default:
+		c.keepUntilTurnEnds()
+	}
 	c.takeFree()
+}
+
+// keepUntilTurnEnds keeps a slot for the claim's next message, and passes it on if none has come by the end of the turn.
+func (c *claim) keepUntilTurnEnds() {
 	var timer *time.Timer
-	timer = time.AfterFunc(left, func() {
+	timer = time.AfterFunc(time.Until(c.turnEnds), func() {
 		c.pool.mu.Lock()
 		defer c.pool.mu.Unlock()
-		if c.reserved == timer {
-			c.reserved = nil
-			c.passOn()
+		if i := slices.Index(c.kept, timer); i >= 0 {
+			c.kept = slices.Delete(c.kept, i, i+1)
+			c.passOn(1)
 		}
 	})
-	c.reserved = timer
-}
-
-func (c *claim) precedes(other *claim) bool {
-	return c.running < other.running || c.running == other.running && c.lastGrant < other.lastGrant
+	c.kept = append(c.kept, timer)
 }

@@ -22,6 +22,9 @@ const (
 
 const durableSlots, callSlots = 16, 256
 
+// slotWait is how long a message waits for a handler slot before the worker refuses it.
+const slotWait = 100 * time.Millisecond
+
 var defaultSlots = [numSources]int{Work: durableSlots, Mail: durableSlots, Call: callSlots, Keyed: durableSlots}
 
 // defaultSlotsOf returns the number of slots of a source. A kind may use all of a pool that it shares.
@@ -55,15 +58,16 @@ func (r *Runner) AcquireSlot(ctx context.Context, s Source) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if claim := r.claimOf(s); !claim.acquire(ctx) {
+		if !r.claimOf(s).acquire(ctx) {
 			<-r.slots[s]
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) { // The message goes back to its dispatcher.
-				claim.keepTurn()
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) && !r.isPulled(s) { // The message goes back to its dispatcher.
+				r.claimOf(s).keepTurn()
 			}
 			return context.Cause(ctx)
 		}
 		resumed := r.pause.gateOf(s)
-		if resumed == nil && ctx.Err() == nil { // The select may acquire a slot even if ctx is done.
+		// The select may acquire a slot even if ctx is done. One that comes just at the deadline is still good.
+		if resumed == nil && !errors.Is(ctx.Err(), context.Canceled) {
 			return nil
 		}
 		r.ReleaseSlot(s)
@@ -88,8 +92,29 @@ func (r *Runner) TryAcquireSlot(s Source) bool {
 	return true
 }
 
+// AcquireSlotSoon is AcquireSlot for a message that can go to another node instead. It waits for at most slotWait, which
+// bridges the gap between two short handlers. A message that counts toward a cluster-wide limit does not wait at all for
+// a Pool whose handlers take longer.
+func (r *Runner) AcquireSlotSoon(ctx context.Context, s Source, isLimited bool) bool {
+	if r.TryAcquireSlot(s) { // One is usually free, and then it needs no timer.
+		return true
+	}
+	if isLimited && r.Pool.hasBeenFullFor(slotWait) {
+		if !r.isPulled(s) {
+			r.claimOf(s).keepTurn()
+		}
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, slotWait)
+	defer cancel()
+	return r.AcquireSlot(ctx, s) == nil
+}
+
+// isPulled reports whether the messages of a source come straight from the work queue.
+func (r *Runner) isPulled(s Source) bool { return s == Work && r.Lanes == nil }
+
 // AcquirePulledSlot is AcquireSlot for a message from the work queue, except that it fails if the kind is paused. It waits
-// only for the Pool, or for a message that has yielded its slot and then had to be retried on this node.
+// only for a message that has to be retried on this node.
 func (r *Runner) AcquirePulledSlot(ctx context.Context) bool {
 	if r.Paused() {
 		return false
@@ -113,9 +138,21 @@ func (r *Runner) AcquirePulledSlot(ctx context.Context) bool {
 	return true
 }
 
-// PoolDemand returns how many messages from the work queue the node should hold for a kind with a Pool, including those
-// that run. Any more would wait here while other nodes could run them. With mayWait, one does wait if the Pool is full.
-func (r *Runner) PoolDemand(mayWait bool) int { return r.claims[Work].demand(mayWait) }
+// ReserveSlots lets the work queue of a kind with a Pool compete for slots until the next call, and returns how many are
+// reserved for it now. The zero Demand returns all of them to the Pool.
+func (r *Runner) ReserveSlots(d Demand) int { return r.claims[Work].reserve(d) }
+
+// TakeReservedSlot is TryAcquireSlot for a message that was pulled after ReserveSlots.
+func (r *Runner) TakeReservedSlot() bool {
+	if !r.tryOwnSlot(Work) {
+		return false
+	}
+	if !r.claims[Work].takeReserved() {
+		<-r.slots[Work]
+		return false
+	}
+	return true
+}
 
 // tryOwnSlot is TryAcquireSlot without regard to the Pool.
 func (r *Runner) tryOwnSlot(s Source) bool {

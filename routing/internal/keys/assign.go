@@ -31,6 +31,7 @@ func (d *dispatcher) assignReady() {
 			Failures: m.failures, Crashes: m.crashes, Next: encodeDeltas(next),
 		}
 		o.Limits, o.worker = d.limits, m.worker
+		o.Pauses = d.lanes != nil
 		d.fence += uint64(len(o.Next))
 		for _, other := range m.others {
 			o.otherHeads = append(o.otherHeads, other.seq)

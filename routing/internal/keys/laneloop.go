@@ -45,6 +45,9 @@ type laneDispatch struct {
 	view     *members.View          // the last one that was checked for nodes without limits
 	warned   map[string]bool        // the incarnations of those nodes
 
+	wasPaused   bool      // whether the latest checkpoint has a paused lane
+	pausedUntil time.Time // see flow.State
+
 	writingIndex bool
 	writingFull  bool
 	nextFull     time.Time
@@ -92,6 +95,8 @@ func (d *dispatcher) resumeLanes() error {
 		progress:   d.previous.progress(), wake: time.NewTimer(0), loads: map[string]*workerLoad{}, warned: map[string]bool{},
 	}
 	d.lanes, s.index.obsolete, s.fullChanged = s, malformed, true
+	s.wasPaused = s.progress.PausedMessages > 0
+	s.pausedUntil = s.progress.PausedUntil
 	if s.progress.Waiting > 0 {
 		s.nextFull = time.Now().Add(fullListGrace)
 	}

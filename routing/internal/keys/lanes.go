@@ -148,6 +148,8 @@ func (q *laneQueues) place(l *lane, now time.Time) {
 		if by = waiting.PerLane; !l.asked {
 			l.asked, q.unresolved = true, append(q.unresolved, l)
 		}
+	case l.limit.Paused:
+		by, l.bucket.Awaited = waiting.LanePaused, false
 	case l.limit.Concurrency > 0 && l.running >= l.limit.Concurrency:
 		by, l.bucket.Awaited = waiting.LaneConcurrency, false
 	case l.rate.IsLimited() && due.After(now):
@@ -309,6 +311,9 @@ func (q *laneQueues) setLimit(l *lane, limit flow.LaneLimit, now time.Time) {
 	}
 	if limit.Weight != l.limit.Weight {
 		l.tag = 0
+	}
+	if limit.Paused != l.limit.Paused { // The time of a pause is not that of a limit.
+		l.held = waiting.Hold{}
 	}
 	for ; l.owed > 0; l.owed-- {
 		l.bucket.Take(rate, now)

@@ -113,6 +113,7 @@ func (d *dispatcher) applyLimits(lanes []*lane, results []limitResult) {
 		if r.err != nil {
 			d.logLimitError(lanes[i], r.err)
 		} else {
+			d.dirty = d.dirty || r.limit.Paused != lanes[i].limit.Paused
 			d.lanes.setLimit(lanes[i], r.limit, now)
 		}
 	}

@@ -97,7 +97,7 @@ func (d *dispatcher) describeLanes() overview.Flow {
 	largestFirst := func(a, b overview.Lane) int {
 		return cmp.Or(b.Waiting.Messages-a.Waiting.Messages, b.Running-a.Running, cmp.Compare(a.Lane, b.Lane))
 	}
-	var largestHeld overview.Lane
+	var largestHeld, largestPaused overview.Lane
 	for _, l := range q.lanes {
 		if l.open+len(l.waiting) == 0 {
 			continue
@@ -112,16 +112,23 @@ func (d *dispatcher) describeLanes() overview.Flow {
 		if l.heap == &q.ready {
 			is.Held = l.held.Next(q.held.By, q.held.Since)
 		}
-		if is.Held.By != "" && (largestHeld.Held.By == "" || largestFirst(is, largestHeld) < 0) {
-			largestHeld = is
+		largest := &largestHeld
+		if l.limit.Paused {
+			largest = &largestPaused
+			f.Paused += is.Waiting.Messages
+		} else {
+			f.Waiting = f.Waiting.Plus(is.Waiting)
 		}
-		f.Lanes, f.Waiting = f.Lanes+1, f.Waiting.Plus(is.Waiting)
+		if is.Held.By != "" && (largest.Held.By == "" || largestFirst(is, *largest) < 0) {
+			*largest = is
+		}
+		f.Lanes++
 		if at, _ := slices.BinarySearchFunc(f.Largest, is, largestFirst); at < overview.Listed {
 			f.Largest = slices.Insert(f.Largest[:min(len(f.Largest), overview.Listed-1)], at, is)
 		}
 	}
 	if f.Held.By == "" {
-		f.Held = largestHeld.Held
+		f.Held = cmp.Or(largestHeld.Held, largestPaused.Held)
 	} else if largestHeld.Held.By != "" && largestHeld.Held.Since.Before(f.Held.Since) {
 		f.Held.Since = largestHeld.Held.Since
 	}

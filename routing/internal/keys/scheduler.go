@@ -87,6 +87,7 @@ func (s laneScheduler) snapshot(_ time.Time, limit, _ int) checkpoint {
 	p := s.d.lanes.snapshot(s.d.laneTime(), limit)
 	p.Lanes.At = s.d.clock.FromLocal(time.UnixMilli(p.Lanes.At)).UnixMilli()
 	p.Lanes.Seen = s.d.cursor
+	s.d.lanes.recordPauses(&p.Lanes, s.d.clock.Now(), limit/8)
 	return p
 }
 

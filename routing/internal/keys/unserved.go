@@ -122,7 +122,7 @@ func (k *Keys) drainWhileUnserved(ctx context.Context, kind string, expiry time.
 }
 
 // drainLanes moves the unfinished messages of a kind to its work queue or, if no node knows the kind, dead-letters those
-// that were stored before expiry.
+// that were stored before expiry. It removes messages only from the front, so the pause of one lane keeps all from expiring.
 func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (err error) {
 	progress, err := flow.ReadProgress(ctx, k.nc, k.names, kind)
 	if err != nil {
@@ -169,7 +169,7 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 					return err
 				}
 			}
-		case !m.Time.Before(expiry):
+		case !m.Time.Before(expiry), progress.PausedMessages > 0, !progress.PausedUntil.Before(expiry):
 			return nil
 		case !k.Queue.StoreDeadLetter(k.Queue.Entry(m, stream), 0, delivery.ErrExpired):
 			return fmt.Errorf("store message %d as a dead letter", m.Seq)

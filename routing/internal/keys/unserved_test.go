@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/policy/flow"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
@@ -27,8 +29,16 @@ func TestLanesOfAnUnknownKindExpire(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := n.drainLanes(t.Context(), "gone", time.Now().Add(-time.Second/2)); err != nil {
-			t.Fatal(err)
+		expiry, longAgo := time.Now().Add(-time.Second/2), time.Now().Add(-time.Hour)
+		// Only the last of these pauses is over for long enough.
+		for _, s := range []flow.State{{PausedMessages: 2, PausedUntil: longAgo}, {PausedUntil: time.Now()}, {PausedUntil: longAgo}} {
+			if left, err := n.countLanes(t.Context(), nil); left["gone"].Messages != 2 || err != nil {
+				t.Fatalf("despite a pause, only %v are left: %v", left, err)
+			}
+			_, err := n.nc.Request(n.lanesOf("gone").checkpointSubject(0), encodeJSON(checkpoint{Lanes: s}), time.Second)
+			if err := errors.Join(err, n.drainLanes(t.Context(), "gone", expiry)); err != nil {
+				t.Fatal(err)
+			}
 		}
 		var dead []string
 		for letter, err := range sender.DeadLetters().Find(t.Context(), deadletters.Filter{}) {

@@ -24,7 +24,8 @@
 //     fire it, or is full? watchdog.go. What if the destination is full? blocked.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go and extend.go. How many messages does it request? window.go.
 //   - When does it prefetch? prefetch.go and pace.go. Where do those messages wait? workers.go.
-//   - When does a message that waits for a slot move to another node? handover.go.
+//   - When does a prefetched message move to another node? handover.go.
+//   - How does a kind with a shared limit pull only what it can start? pooled.go.
 //   - How are the records of many jobs read together? records.go.
 //   - How is a handler started, and what happens when it returns? handle.go. For other engines: sink.go.
 //   - Which ClusterLimit applies to a work queue? limit.go.

@@ -7,17 +7,15 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// A work-queue message can be on a node without a slot: because it was prefetched, or because a shared limit is full. Its
-// node then offers it, and returns it if another node answers that it has a free slot. While all are busy, the message
-// stays and keeps its position. A pending pull request would prove nothing, because a node with a full pool has one too.
+// A prefetched message can be stuck behind handlers that have turned slow. Its node then offers it, and returns it if
+// another node answers that it has a free slot. While all are busy, the message stays and keeps its position. A pending pull
+// request would prove nothing, because a node that prefetches or watches its queue has one too.
 
 const (
 	// stallTime is how long a message waits for a slot before each tick offers it.
 	stallTime = 200 * time.Millisecond
 	// maxHoldTime is when prefetched messages are requeued even without an answer, because this node's handlers may hang.
 	maxHoldTime = 10 * time.Second
-	// yieldTime is how long a node that has handed a message over pulls none while its shared limit is full.
-	yieldTime = 5 * time.Second
 
 	offerPayload, wantPayload = "offer", "want"
 )
@@ -31,7 +29,7 @@ func (c *consumer) handoverSubject() string {
 func (p *puller) returnStalled() {
 	switch waited := p.measureStall(); {
 	case waited <= stallTime || p.q.IsPaused(p.runner.Name):
-	case waited > maxHoldTime && p.demand == nil:
+	case waited > maxHoldTime:
 		p.returnPrefetched()
 	default:
 		_ = p.q.NC.Publish(p.handoverSubject(), []byte(offerPayload)) // The next tick repeats it.
@@ -43,51 +41,25 @@ func (p *puller) handleHandover(payload string) {
 	switch {
 	case payload == offerPayload && p.wantsWork():
 		_ = p.q.NC.Publish(p.handoverSubject(), []byte(wantPayload))
-	case payload != wantPayload || p.measureStall() <= stallTime:
-	case p.demand == nil:
+	case payload == wantPayload && p.measureStall() > stallTime:
 		p.returnPrefetched()
-	default:
-		p.returnPoolWaiters()
 	}
 }
 
 // wantsWork reports whether the node is waiting for a message that it could start immediately.
 func (p *puller) wantsWork() bool {
-	isPoolFull := p.demand != nil && p.runner.Pool.IsFull()
+	isPoolFull := p.isPooled && p.runner.Pool.IsFull()
 	return p.window.outstanding > 0 && p.busySlots() < p.slots && !isPoolFull && p.resumed() == nil
 }
 
 // measureStall returns how long the oldest message has waited that could be handed over, or 0 if there is none.
-func (p *puller) measureStall() (longest time.Duration) {
-	if p.demand != nil {
-		if p.runner.Pool.IsFull() {
-			for _, h := range p.inFlight {
-				if h.awaitsSlot() {
-					longest = max(longest, time.Since(h.readySince))
-				}
-			}
-		}
-		return longest
-	}
+func (p *puller) measureStall() time.Duration {
 	p.runs.mu.Lock()
 	defer p.runs.mu.Unlock()
 	if i := slices.IndexFunc(p.runs.waiting, func(m *message) bool { return m.isPrefetched && !m.readySince.IsZero() }); i >= 0 {
 		return time.Since(p.runs.waiting[i].readySince)
 	}
 	return 0
-}
-
-// returnPoolWaiters returns the messages that wait for a slot of a shared limit, along with their cluster-wide permits.
-func (p *puller) returnPoolWaiters() {
-	p.yieldUntil = time.Now().Add(yieldTime)
-	if p.window.outstanding > 0 {
-		p.stopPulling() // Otherwise this node would receive them again.
-	}
-	for _, h := range p.inFlight {
-		if h.awaitsSlot() {
-			h.wait.cancel()
-		}
-	}
 }
 
 // returnPrefetched requeues the prefetched messages that have not started.
@@ -105,9 +77,16 @@ func (p *puller) returnMessages(ms ...*message) {
 	}
 }
 
+// isSurplus reports whether m is returned because the node has no slot for it. A message that a pause or a shutdown has
+// merely caught in transit keeps its position instead.
+func (m *message) isSurplus() bool {
+	p := m.puller
+	return m.isPrefetched || p.isPooled && p.resumed() == nil && p.leaveCtx.Err() == nil
+}
+
 // mayRequeue reports whether m is returned as a copy at the end of its queue. A nak would count as a crash, and hide
 // hundreds of messages from operators, because the server does not reveal which ones it has yet to redeliver. The copy
 // of a replayed dead letter would not reopen its job.
 func (q *Queue) mayRequeue(m *message) bool {
-	return m.isPrefetched && q.NC.IsConnected() && !wire.IsReplayID(m.Header.Get(wire.HeaderMsgID))
+	return m.isSurplus() && q.NC.IsConnected() && !wire.IsReplayID(m.Header.Get(wire.HeaderMsgID))
 }

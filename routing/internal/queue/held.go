@@ -52,13 +52,19 @@ func (m *message) waitContext() context.Context {
 }
 
 // acquireSlot acquires a handler slot for m. It returns false if the message is dropped or the node starts to leave first.
-// A work-queue message waits only for a shared limit, and fails if its kind has been paused.
+// For a work-queue message, it also fails if the kind has been paused, or if its shared limit has filled up.
 func (m *message) acquireSlot(r *handler.Runner, source handler.Source) (ok bool) {
-	if source == handler.Work {
-		defer m.puller.noteStart()
-		ok = r.AcquirePulledSlot(m.waitContext())
-	} else {
+	switch {
+	case source != handler.Work:
 		ok = m.turn.AcquireSlot(m.wait.ctx, r, source) == nil
+	case r.Pool == nil || m.isRetriedHere:
+		ok = r.AcquirePulledSlot(m.waitContext())
+	case r.Paused():
+	case m.hasSlot:
+		m.hasSlot = false
+		ok = true
+	default:
+		ok = r.AcquireSlotSoon(m.waitContext(), source, true)
 	}
 	if ok && !m.wait.claim() {
 		r.ReleaseSlot(source)

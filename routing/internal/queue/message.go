@@ -34,6 +34,12 @@ type message struct {
 	hasYielded bool
 	// isPrefetched says that the message has arrived without a free slot.
 	isPrefetched bool
+	// hasSlot says that the message holds the slot that a shared limit has reserved for it. It keeps that slot for at most
+	// permitGrace while it waits for a permit.
+	hasSlot     bool
+	permitGrace time.Duration
+	// isRetriedHere says that LATER had no space for the retry, so that the message cannot leave this node.
+	isRetriedHere bool
 
 	// The lock of the run queue guards these fields until the message has started.
 	awaitsRecord bool
@@ -73,6 +79,7 @@ func (m *message) Backlog() uint64 {
 
 // finish reports the verdict for m to the puller. It must be called exactly once, when processing is over.
 func (m *message) finish(a ackVerdict) {
+	m.releaseSlot()
 	if m.turn != nil {
 		m.turn.Pass()
 	}

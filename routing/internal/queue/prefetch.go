@@ -28,12 +28,9 @@ func (c *consumer) isUnlimited() bool {
 	return c.maxYields > 0 && c.runner.Limit().IsZero() && c.q.Limit(c.runner.Name).IsZero()
 }
 
-// chooseCapacity returns how many messages the node should hold now, apart from those that have yielded their slots. It is
-// the only place that decides how much is pulled: less than the slots under a shared limit, and more in a backlog.
+// chooseCapacity returns how many messages the node should hold now, apart from those that have yielded their slots. In a
+// backlog, that is more than it has slots.
 func (p *puller) chooseCapacity() int {
-	if p.demand != nil {
-		return min(p.slots, p.demand(!time.Now().Before(p.yieldUntil)))
-	}
 	if p.prefetch.backlog == 0 || !p.isUnlimited() || time.Now().Before(p.prefetch.pausedUntil) {
 		return p.slots
 	}

@@ -38,6 +38,7 @@ func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 	release()
 	if due {
 		m.Failures = failures
+		m.isRetriedHere = true
 		m.Deliveries = 1 // Only consecutive crashes count.
 		q.handleMessage(m)
 	}

@@ -17,6 +17,7 @@ const maxSuspectWait = time.Minute
 // with its count of crashes unchanged or, if LATER is full, on this node. Every path finishes m.
 func (q *Queue) runSuspect(m *message, r *handler.Runner) {
 	for r.Paused() || !q.quarantine.Enter(m.puller.leaveCtx) {
+		m.releaseSlot()
 		if m.turn != nil {
 			m.turn.Pass()
 		}

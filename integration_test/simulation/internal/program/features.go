@@ -73,6 +73,7 @@ func listChances() map[string]int {
 		useBroadcasts:       25,
 		useQueuedEvents:     70,
 		usePool:             15,
+		useShares:           15,
 		useLax:              20,
 		useLate:             8,
 		string(Advance):     3,

@@ -43,6 +43,7 @@ func Generate(seed uint64, features Features) Program {
 	g.addFailingUndos()
 	g.addBackup()
 	g.addIncidents()
+	g.addShares()
 	return g.program
 }
 
