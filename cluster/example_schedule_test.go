@@ -107,3 +107,21 @@ func ExampleClusterLimit() {
 	fmt.Println(<-alone, <-alone, <-alone, <-alone)
 	// Output: true true true true
 }
+
+// The first tick does not wait for midnight.
+func ExampleRunOnStart() {
+	d := newDemo()
+	defer d.end()
+	heard := make(chan string, 10)
+	n := d.join("n1", func(n *cluster.Node) {
+		cluster.Handle(n, func(_ context.Context, m *cluster.Msg[greeting]) error {
+			heard <- m.Body.Text
+			return nil
+		})
+	})
+	if err := n.Schedule(d.ctx, "refresh", "@daily", greeting{"hello"}, cluster.RunOnStart()); err != nil {
+		panic(err)
+	}
+	fmt.Println(<-heard)
+	// Output: hello
+}

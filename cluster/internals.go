@@ -18,6 +18,7 @@ import (
 type routerInternals interface {
 	Inspector() (*queued.Inspector, error)
 	JobMeter() *jobmeter.Meter
+	SetScheduleAndTick(ctx context.Context, s Schedule) error
 	PrepareSend(ctx context.Context, to Target, m Raw, o routing.SendOptions) (jobrecord.Message, error)
 	SendPrepared(ctx context.Context, m jobrecord.Message) error
 	SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/policy/cron"
@@ -44,6 +45,17 @@ func SendTo(to Target) ScheduleOption {
 	return scheduleOption(func(s *routing.Schedule) { s.To = to })
 }
 
+// RunOnStart makes [Node.Schedule] also send a tick immediately, unless the schedule has sent one in the last minute. Nodes
+// that start together therefore cause one tick. The regular ticks do not move.
+//
+// The option applies to the call and is not stored with the schedule. After an error, call Schedule again. It fails with
+// [ErrSchedule] for an @at schedule, which has only one tick.
+func RunOnStart() ScheduleOption { return runOnStartOption{} }
+
+type runOnStartOption struct{}
+
+func (runOnStartOption) schedule(*routing.Schedule) {}
+
 // Schedule creates or updates a cron schedule. On every tick, m is sent once in the whole cluster to a node that
 // handles its kind, with the usual retries and dead letters. The NATS server keeps the time, so the schedule does not
 // depend on any particular node. spec has one of these forms:
@@ -79,6 +91,9 @@ func (n *Node) Schedule(ctx context.Context, name, spec string, m Message, opts 
 		if opt != nil {
 			opt.schedule(&s)
 		}
+	}
+	if slices.Contains(opts, RunOnStart()) {
+		return prefixError(n.routerInternals().SetScheduleAndTick(ctx, s))
 	}
 	return prefixError(n.router.SetSchedule(ctx, s))
 }

@@ -155,6 +155,12 @@ func (c *Cluster) deliverDue(d *dueMessage) error {
 		out.Header.Set(wire.HeaderMsgID, d.Subject+"-"+out.Header.Get(wire.HeaderDelay)+d.nextTick)
 		schedule := strings.TrimPrefix(d.Subject, names.ScheduleSubject(""))
 		out.Header.Set(wire.HeaderID, wire.TickID(schedule, out.Header.Get(wire.HeaderDelay), d.nextTick))
+		// No node forwards this tick, so none would record it for cluster.RunOnStart.
+		record := nats.NewMsg(names.ScheduleRecordSubject(schedule, wire.StartupRecord))
+		record.Header.Set(jetstream.MsgRollup, jetstream.MsgRollupSubject)
+		if _, err := c.js.PublishMsg(c.t.Context(), record); err != nil {
+			return err
+		}
 	}
 	_, err := c.js.PublishMsg(c.t.Context(), out)
 	return err

@@ -54,6 +54,11 @@ func (c *clock) simulate(t time.Time) time.Time { return t.Add(c.offsetAt(t)) }
 // Now implements testhook.Harness.
 func (c *clock) Now() time.Time { return c.simulate(time.Now()) }
 
+// SkippedSince implements testhook.Harness.
+func (c *clock) SkippedSince(t time.Time) time.Duration {
+	return c.offsetAt(time.Now()) - c.offsetAt(t)
+}
+
 // DeduplicationID implements testhook.Harness by appending the number of the ID's current window.
 func (c *clock) DeduplicationID(id string) string {
 	now := c.Now()

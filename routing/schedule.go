@@ -29,7 +29,16 @@ type Schedule struct {
 }
 
 // SetSchedule creates a schedule or replaces the one with the same name. Setting an identical schedule has no effect.
-func (r *Router) SetSchedule(ctx context.Context, s Schedule) (err error) {
+func (r *Router) SetSchedule(ctx context.Context, s Schedule) error {
+	return r.setSchedule(ctx, s, false)
+}
+
+// SetScheduleAndTick is SetSchedule with the option RunOnStart of package cluster.
+func (r internals) SetScheduleAndTick(ctx context.Context, s Schedule) error {
+	return r.setSchedule(ctx, s, true)
+}
+
+func (r *Router) setSchedule(ctx context.Context, s Schedule, runOnStart bool) (err error) {
 	defer func() { err = opError("schedule", err) }()
 	parts, err := r.openComponents()
 	if err == nil {
@@ -42,14 +51,21 @@ func (r *Router) SetSchedule(ctx context.Context, s Schedule) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w %s: %w", outcome.ErrSchedule, s.Name, err)
 	}
+	if _, oneShot := cron.At(spec); oneShot && runOnStart {
+		return outcome.Invalid(fmt.Errorf("%w %s: RunOnStart does not apply to @at, which has only one tick", outcome.ErrSchedule, s.Name))
+	}
 	dest, header, err := r.resolveTicks(ctx, parts.store, s)
 	if err != nil {
 		return err
 	}
-	return parts.store.SetSchedule(ctx, msgstore.Schedule{
+	err = parts.store.SetSchedule(ctx, msgstore.Schedule{
 		Name: s.Name, Spec: spec, Zone: zone, Kind: s.Message.Name, To: dest,
 		Header: header, Data: s.Message.Data, Skip: s.SkipIfBusy,
 	})
+	if err != nil || !runOnStart {
+		return err
+	}
+	return parts.store.SendStartupTick(ctx, s.Name)
 }
 
 // resolveTicks returns the destination and the headers of a schedule's ticks. It fails if no node would handle them.

@@ -17,8 +17,10 @@ const (
 	NextTickRecord = "next"
 	// OneShotRecord holds the HeaderSchedule of an @at schedule, and outlives the schedule itself.
 	OneShotRecord = "at"
-	// TriggerRecord holds the ID of the latest run that was triggered by hand.
+	// TriggerRecord holds the ID of the latest run that was triggered by hand or at startup.
 	TriggerRecord = "triggered"
+	// StartupRecord holds the ID under which starting nodes send their tick. If it is empty, they need not send one.
+	StartupRecord = "started"
 )
 
 // ScheduleRecordSubject returns the subject of a record about a schedule. The record "*" matches all of them, including

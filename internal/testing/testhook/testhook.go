@@ -17,6 +17,9 @@ type Harness interface {
 	// Now returns the simulated time, which includes the periods that the test has skipped.
 	Now() time.Time
 
+	// SkippedSince returns how much time the test has skipped since a real time, such as the timestamp of a message.
+	SkippedSince(time.Time) time.Duration
+
 	// DeduplicationID returns the ID under which the server deduplicates a message. The server measures its window in
 	// real time, so the result for an id changes whenever the window has passed in simulated time.
 	DeduplicationID(id string) string
@@ -70,6 +73,7 @@ func ReportInput(ctx context.Context, contentType string, data []byte) {
 type production struct{}
 
 func (production) Now() time.Time                                { return time.Now() }
+func (production) SkippedSince(time.Time) time.Duration          { return 0 }
 func (production) DeduplicationID(id string) string              { return id }
 func (production) ExpireMessage(context.Context, string, string) {}
 func (production) TrackDatabase(Database)                        {}

@@ -192,6 +192,11 @@ func sameSchedule(old read.Message, m *nats.Msg) bool {
 // TriggerSchedule sends the message of a schedule once, without changing its ticks. It returns outcome.ErrNoSchedule if
 // there is no schedule with that name.
 func (s *Store) TriggerSchedule(ctx context.Context, name string) error {
+	return s.sendExtraTick(ctx, name, name+" triggered "+newID())
+}
+
+// sendExtraTick sends the message of a schedule under an ID, by which the server deduplicates it.
+func (s *Store) sendExtraTick(ctx context.Context, name, id string) error {
 	schedule, ok, err := s.readLater(ctx, s.names.ScheduleSubject(name))
 	if err != nil {
 		return outcome.NotDelivered(err)
@@ -200,14 +205,13 @@ func (s *Store) TriggerSchedule(ctx context.Context, name string) error {
 		return outcome.ErrNoSchedule
 	}
 	// As a delayed message that is already due, the run takes the same path to its destination as a tick.
-	id := name + " triggered " + newID()
 	m := (&Entry{Message: schedule, ID: id}).newCopy("", id)
 	delete(m.Header, wire.HeaderSent)
 	destination := s.names.Destination(schedule.Header.Get(wire.HeaderScheduleTarget))
 	if err := s.setDueTime(ctx, hashToken(id)+"."+hashToken(name), destination, time.Time{}, 0, shareForNew, m); err != nil {
 		return err
 	}
-	if err := s.putMessage(ctx, m); err != nil {
+	if err := outcome.Ignore(s.putMessage(ctx, m), outcome.ErrDuplicate); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)

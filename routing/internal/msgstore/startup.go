@@ -1,0 +1,63 @@
+package msgstore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/testing/testhook"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// Nodes that start together agree on the ID of a startup tick with a compare-and-swap. Each of them then sends the tick
+// unless it is recorded as sent, and the server deduplicates it. A crash between the two writes therefore suppresses nothing.
+
+// startupWindow is for how long a tick makes a startup tick unnecessary. It is shorter than the deduplication window.
+const startupWindow = time.Minute
+
+// SendStartupTick sends the message of a schedule, unless that has happened within startupWindow.
+func (s *Store) SendStartupTick(ctx context.Context, name string) error {
+	var id string
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
+		id, err = s.claimStartupTick(ctx, name)
+		return err
+	})
+	if err == nil && id != "" {
+		err = outcome.Ignore(s.sendExtraTick(ctx, name, id), outcome.ErrNoSchedule) // Another node has just removed it.
+	}
+	if err != nil {
+		return fmt.Errorf("schedule %s is stored, but its tick for RunOnStart may not be: %w", name, err)
+	}
+	return nil
+}
+
+// claimStartupTick returns the ID of the tick to send, or "" if none is needed.
+func (s *Store) claimStartupTick(ctx context.Context, name string) (string, error) {
+	for _, record := range []string{wire.TriggerRecord, wire.NextTickRecord} {
+		if _, isRecent, err := s.readTickRecord(ctx, name, record); isRecent || err != nil {
+			return "", err
+		}
+	}
+	claim, isRecent, err := s.readTickRecord(ctx, name, wire.StartupRecord)
+	if isRecent || err != nil {
+		return string(claim.Data), err
+	}
+	id := name + " started " + newID()
+	_, err = write.Publish(ctx, s.JS, s.newScheduleRecord(name, wire.StartupRecord, id), jetstream.WithExpectLastSequencePerSubject(claim.Seq))
+	if natsio.IsRevisionConflict(err) {
+		return "", errScheduleChanged
+	}
+	return id, err
+}
+
+// readTickRecord returns a record about a schedule, and whether it was written within startupWindow.
+func (s *Store) readTickRecord(ctx context.Context, name, record string) (_ read.Message, isRecent bool, _ error) {
+	m, found, err := read.Get(ctx, s.NC, s.Stream(Later), read.Query{LastBySubj: s.names.ScheduleRecordSubject(name, record)})
+	return m, found && s.Clock.Since(m.Time)+testhook.Of(s.NC).SkippedSince(m.Time) < startupWindow, err
+}
