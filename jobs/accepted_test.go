@@ -20,23 +20,27 @@ func TestLateAndUnreceivedSignals(t *testing.T) {
 			if _, err := jobs.AwaitAny(ctx, "payment", time.Second, jobs.OnSignal("paid", nil)); !errors.Is(err, jobs.ErrTimeout) {
 				return err
 			}
-			if _, err := jobs.AwaitAny(ctx, "pause", 9*time.Second, jobs.OnSignal("other", nil)); !errors.Is(err, jobs.ErrTimeout) {
-				return err
-			}
 			if m.ID == "gives up" {
+				time.Sleep(9 * time.Second) // Meanwhile, nobody knows whether the handler waits again.
 				return nil
+			}
+			if err := jobs.Sleep(ctx, "pause", time.Hour); err != nil {
+				return err
 			}
 			_, err := jobs.AwaitAny(ctx, "again", time.Second, jobs.OnSignal("paid", nil))
 			return err
 		})
 		ctx := t.Context()
-		startFlows(t, n, r.to, "gives up", "waits again")
+		startFlows(t, n, r.to, "waits again")
+		time.Sleep(500 * time.Millisecond) // It resumes before the other job blocks its key.
+		startFlows(t, n, r.to, "gives up")
 		wantError(t, jobs.Signal(ctx, n, "waits again", "payment", 1), nil)
 		time.Sleep(2 * time.Second) // The first wait times out.
-		wantError(t, jobs.Signal(ctx, n, "gives up", "paid", 1), cluster.ErrUnknown)
 		wantError(t, jobs.Signal(ctx, n, "waits again", "paid", 1), nil)
+		wantFlow(t, n, "waits again", jobs.Waiting, "sleep pause") // Signal has not waited for the next round.
+		wantError(t, jobs.Signal(ctx, n, "gives up", "paid", 1), cluster.ErrUnknown)
 		wantError(t, jobs.Signal(ctx, n, "gives up", "paid", 1), jobs.ErrTimeout)
-		r.Settle()
+		r.Advance(time.Hour)
 		wantInTimeline(t, n, "gives up", "dropped paid this signal came after the deadline")
 		wantInTimeline(t, n, "waits again", "received signal paid; dropped payment no wait has received this signal; done")
 		if r.logs.count("signals=payment ") != 1 || r.logs.count("signals=paid ") != 1 {

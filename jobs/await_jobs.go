@@ -56,8 +56,14 @@ func AwaitJobs(ctx context.Context, ids ...string) error {
 func (r *run) awaitJobs(ctx context.Context, ids []string) error {
 	for {
 		pending, err := r.collectOutcomes(ctx, ids)
-		if len(pending) == 0 || err != nil {
+		if err != nil {
 			return err
+		}
+		if len(pending) == 0 {
+			for _, id := range ids {
+				r.passedJobs.Store(id, true)
+			}
+			return nil
 		}
 		if err := r.suspendForJob(ctx, pending); !errors.Is(err, ErrEnded) {
 			return err
@@ -240,8 +246,8 @@ func (s *store) outcomeIfStopped(ctx context.Context, j *record) jobOutcome {
 var errAwaitsSeries = errors.New("was started with Coalesce or Reusable: await the ID of a run, which Get returns, " +
 	"and store it in the step that starts the job")
 
-// readAwaited returns the record of a job that must exist.
-func (s *store) readAwaited(ctx context.Context, id string) (found record, err error) {
+// readExisting returns the record of a job that must exist.
+func (s *store) readExisting(ctx context.Context, id string) (found record, err error) {
 	exists := func(j *record) bool { return j.State != "" && !j.IsPointer() }
 	read := func(id string) (err error) {
 		if found, err = s.records.ReadConfirmed(ctx, id, exists); err != nil || exists(&found) {

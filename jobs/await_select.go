@@ -239,7 +239,7 @@ func (s *selection) checkQueue(ctx context.Context, j *record, c Case) (*candida
 		switch {
 		case head.Revision == 0:
 			problem = "it has expired"
-		case head.Run != 0 && head.Run != j.Life.Renewals+1:
+		case j.HasOutlived(head.Run): // Only an earlier release counts such a value.
 			problem = "it was pushed to an earlier run, which had ended"
 		default:
 			problem = describeMismatch(c.decode(head.Value, false))

@@ -26,7 +26,8 @@ const inputShare = 4
 // signals that it has not received. [Result] and [AwaitJobs] see only its final outcome. The timeline begins anew, and
 // lists only the latest 32 children of earlier continuations, as does [Family].
 //
-// The ID stays the same, so put a counter into the input, and add it to idempotency keys and to the IDs of children.
+// The ID stays the same, so put a counter into the input, and add it to idempotency keys. [Start] replaces a finished child of
+// an earlier continuation, and returns an error while that child is unfinished.
 // A [Signal] that is repeated after a continuation is received again, so use [Push] with [cluster.Unique] to deduplicate.
 // Middleware still sees the body of the first message.
 //

@@ -203,7 +203,6 @@ func TestPushOrStartFailsLoudly(t *testing.T) {
 		wantError(t, jobs.PushOrStart(ctx, n, "x", "itme", "a", r.to, flow{}), nil)
 		r.Settle()
 		wantFlow(t, n, "x", jobs.Failed, "in the queue itme")
-		wantError(t, jobs.PushOrStart(ctx, n, "x", "item", "b", r.to, flow{}), jobs.ErrEnded)
 		for reason, err := range map[string]error{
 			"of kind flow":   jobs.PushOrStart(ctx, n, "x", "item", "c", r.to, encode{}),
 			"only for Start": jobs.PushOrStart(ctx, n, "y", "item", "c", r.to, flow{}, jobs.Coalesce()),
@@ -216,10 +215,13 @@ func TestPushOrStartFailsLoudly(t *testing.T) {
 			}
 		}
 		is(t, n, "y", "not found 0")
-		wantError(t, jobs.Delete(ctx, n, "x"), nil)
 		wantError(t, jobs.PushOrStart(ctx, n, "x", "item", "d", r.to, flow{}), nil)
 		r.Settle()
 		r.ran.want(t, "d")
+		wantInTimeline(t, n, "x", "dropped itme the job has not received the last 1 of 1 values")
+		if letters := deadLetters(t, n); len(letters) != 0 || r.logs.count("has replaced a failed job") != 1 {
+			t.Errorf("the failed run was replaced without a warning, or has left %v", letters)
+		}
 	})
 }
 
@@ -240,4 +242,58 @@ func TestSkippedValueStaysInTheTimeline(t *testing.T) {
 			wantInTimeline(t, n, id, "dropped item a value was skipped")
 		}
 	})
+}
+
+func TestChildIDIsUsedAgainAfterContinue(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := &route{Cluster: clustertest.New(t)}
+		n := r.join(func(ctx context.Context, n *cluster.Node, m *cluster.Msg[flow]) error {
+			if strings.HasSuffix(m.ID, "/child") {
+				return jobs.Sleep(ctx, "nap", time.Minute)
+			}
+			child, round := m.ID+"/child", m.Body.Data+"i"
+			if m.ID == "awaits first" && round == "ii" {
+				if err := jobs.AwaitJobs(ctx, child); err != nil {
+					return err
+				}
+			}
+			if err := jobs.Start(ctx, n, child, cluster.Any(), flow{round}); err != nil {
+				return err
+			}
+			if m.ID == "awaits" {
+				if err := jobs.AwaitJobs(ctx, child); err != nil {
+					return err
+				}
+				result, err := jobs.Result[string](ctx, n, child)
+				if r.ran.add(result); round == "iii" {
+					return err
+				}
+			}
+			return jobs.Continue(ctx, flow{round})
+		})
+		startFlows(t, n, cluster.Any(), "awaits", "awaits first", "hurries")
+		r.Advance(time.Hour)
+		r.ran.want(t, "i", "ii", "iii")
+		wantFlow(t, n, "awaits first", jobs.Failed, "already awaited")
+		wantFlow(t, n, "hurries", jobs.Failed, "unfinished child")
+	})
+}
+
+// The sender stores its value, and the job ends before the value is counted.
+func TestUniqueKeepsAValueWhosePushMissedTheJob(t *testing.T) {
+	for _, items := range [][]string{{"a", "b"}, {"b", "a"}} {
+		natstest.Bubble(t, func(t *testing.T) {
+			r := &route{Cluster: clustertest.New(t), to: cluster.Any()}
+			ctx, n, web := t.Context(), r.join(r.takeOneItem), r.Node("web", nil)
+			start(t, web, "x", flow{}, cluster.After(time.Hour))
+			r.KillAtWrite("web", 3)
+			wantError(t, jobs.Push(ctx, web, "x", "item", "a", cluster.Unique("a")), cluster.ErrUnknown)
+			r.Advance(2 * time.Hour)
+			for _, item := range slices.Concat(items, items) {
+				wantError(t, jobs.PushOrStart(ctx, n, "x", "item", item, r.to, flow{}, cluster.Unique(item)), nil)
+				r.Advance(time.Minute)
+			}
+			r.ran.want(t, items...)
+		})
+	}
 }

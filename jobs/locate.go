@@ -26,6 +26,9 @@ const (
 
 	minRelayPoll, maxRelayPoll = 10 * time.Millisecond, time.Second
 
+	// replacementTimeout is how long the lookup of a failed job waits for the outboxes.
+	replacementTimeout = time.Second
+
 	// maxOutboxLookups keeps a crowd of callers from exhausting the handler slots of a node that serves lookups.
 	maxOutboxLookups = 64
 )
@@ -46,6 +49,9 @@ func (s *store) findJob(ctx context.Context, id string) (record, error) {
 // before the call. The record can be empty or a pointer.
 func (s *store) locateRecord(ctx context.Context, id string) (record, error) {
 	j, err := s.records.Read(ctx, id)
+	if err == nil && s.applyReplacement(ctx, &j) {
+		return s.records.Read(ctx, id)
+	}
 	if err != nil || j.State != "" && !j.IsPointer() {
 		return j, err
 	}
@@ -61,6 +67,21 @@ func (s *store) locateRecord(ctx context.Context, id string) (record, error) {
 		}
 	}
 	return s.records.Read(ctx, id) // Even if no row was found, the relay may have moved one since the first read.
+}
+
+// applyReplacement applies a start with ReplaceFailed that is still in an outbox, and reports whether j may be outdated. It
+// ignores an outbox that does not answer, because failed jobs must stay readable while a database is down.
+func (s *store) applyReplacement(ctx context.Context, j *record) bool {
+	if !j.IsUnsuccessful() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, replacementTimeout)
+	defer cancel()
+	kinds := s.outboxKinds(cluster.View{Members: s.node.View().Members})
+	for _, kind := range kinds {
+		_ = s.applyOutbox(ctx, kind, j.ID)
+	}
+	return len(kinds) > 0
 }
 
 // outboxKinds returns the lookup kind of each database in which jobs can be started.
@@ -124,6 +145,13 @@ func (s *store) searchOutbox(ctx context.Context, kind, id string) (reply packed
 // applyToJob calls op with the ID of a job that may still be in an outbox. op must return ErrNotFound for a missing
 // record and for a pointer. If the ID names a series, applyToJob calls onSeries instead.
 func (s *store) applyToJob(ctx context.Context, id string, op func(id string) error, onSeries func(jobrecord.Series) error) error {
+	if len(s.outboxKinds(s.node.View())) > 0 { // op must not act on a job whose replacement is committed.
+		j, err := s.records.Read(ctx, id)
+		if err != nil {
+			return err
+		}
+		s.applyReplacement(ctx, &j)
+	}
 	missing := op(id)
 	if !errors.Is(missing, ErrNotFound) {
 		return missing

@@ -86,5 +86,6 @@ func (s *store) dropDeadLetter(ctx context.Context, j *record) error {
 	if seq == 0 || err != nil {
 		return err
 	}
-	return outcome.Ignore(s.node.DeadLetters().Drop(ctx, seq), cluster.ErrNoDeadLetter)
+	drop := func() error { return s.node.DeadLetters().Drop(ctx, seq) }
+	return outcome.Ignore(s.unlessReplaced(ctx, j, drop), cluster.ErrNoDeadLetter)
 }

@@ -98,6 +98,9 @@ func (v *queueView) ReplaceMessage(ctx context.Context, j *record) error {
 	if err := v.records.Confirm(ctx, j); err != nil {
 		return err
 	}
+	if err := v.records.LoadInput(ctx, j); err != nil {
+		return err
+	}
 	var e jobrecord.Event = jobrecord.Lose{}
 	// An earlier release may have made the message a dead letter, or failed to replay it, without saying so.
 	switch l, err := v.searchDeadLetters(ctx, j, fromMillis(j.Created), time.Time{}); {

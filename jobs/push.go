@@ -21,6 +21,7 @@ import (
 // The values of a queue are entries of the bucket, called slots, and the record only counts them. A sender fills the first
 // slot that is not counted, and then counts it. If that slot is taken, it counts it for whoever has filled it, and tries
 // the next one. A value exists once it is counted, so the compare-and-swap on the record orders it with the job's end.
+// If PushOrStart renews the job first, a value of Push is never counted, and the next sender overwrites it.
 //
 // A push with an ID first writes the number of the slot that it is about to try to a marker, which is another entry. A
 // repeated push finds the marker, and is a duplicate if that slot has its ID. Such a slot therefore outlives its value.
@@ -136,10 +137,13 @@ func (p *push) tryAppend(ctx context.Context, j *record) error {
 		switch stored, err := p.records.ReadSlot(ctx, j, p.key, marked.N); {
 		case err != nil:
 			return err
+		case marked.N > n: // j is outdated.
+			return jobstore.ErrConflict
+		case marked.N == n && j.HasOutlived(stored.Run): // The slot is free.
 		case stored.ID == p.slot.ID:
 			return cmp.Or(p.countSlot(ctx, j, marked.N, stored), cluster.ErrDuplicate)
-		case marked.N > n, marked.N == n && stored.Revision != 0:
-			return cmp.Or(p.countSlot(ctx, j, n, jobstore.Slot{}), jobstore.ErrConflict)
+		case marked.N == n && stored.Revision != 0:
+			return cmp.Or(p.countSlot(ctx, j, n, stored), jobstore.ErrConflict)
 		}
 	}
 	if _, refusal := jobrecord.Apply(j, p.countEvent(j, n), p.now()); refusal != nil {
@@ -155,9 +159,7 @@ func (p *push) tryAppend(ctx context.Context, j *record) error {
 	if !p.mayStart {
 		own.Run = j.Life.Renewals + 1
 	}
-	err = p.records.Space.Admit(ctx, len(own.Value), false, func(ctx context.Context) error {
-		return p.records.WriteJSON(ctx, p.records.SlotSubject(j, p.key, n), own, &own.Revision, p.records.SlotTTL(j))
-	})
+	stored, err := p.fillSlot(ctx, j, n, &own)
 	if !errors.Is(err, jobstore.ErrConflict) {
 		if err != nil {
 			return err
@@ -167,11 +169,7 @@ func (p *push) tryAppend(ctx context.Context, j *record) error {
 		}
 		return p.countSlot(ctx, j, n, own)
 	}
-	stored, err := p.records.ReadSlot(ctx, j, p.key, n)
-	if err == nil {
-		err = p.countSlot(ctx, j, n, stored)
-	}
-	switch {
+	switch err := p.countSlot(ctx, j, n, stored); {
 	case err != nil:
 		return err
 	case stored.ID != own.ID:
@@ -182,6 +180,24 @@ func (p *push) tryAppend(ctx context.Context, j *record) error {
 	return nil // The reply to the write was lost.
 }
 
+// fillSlot stores a value in the first slot that j has not counted. If that is taken, it returns its content and
+// jobstore.ErrConflict.
+func (p *push) fillSlot(ctx context.Context, j *record, n int, own *jobstore.Slot) (jobstore.Slot, error) {
+	for {
+		err := p.records.Space.Admit(ctx, len(own.Value), false, func(ctx context.Context) error {
+			return p.records.WriteJSON(ctx, p.records.SlotSubject(j, p.key, n), own, &own.Revision, p.records.SlotTTL(j))
+		})
+		if !errors.Is(err, jobstore.ErrConflict) {
+			return jobstore.Slot{}, err
+		}
+		stored, err := p.records.ReadSlot(ctx, j, p.key, n)
+		if err != nil || !j.HasOutlived(stored.Run) {
+			return stored, cmp.Or(err, jobstore.ErrConflict)
+		}
+		own.Revision = stored.Revision
+	}
+}
+
 func (p *push) countEvent(j *record, n int) jobrecord.Push {
 	return jobrecord.Push{
 		Incarnation: j.Notes.Incarnation, Key: p.key, N: n, Expires: p.now().Add(p.records.SlotTTL(j)).UTC(), NeedsRun: p.mayStart,
@@ -190,10 +206,12 @@ func (p *push) countEvent(j *record, n int) jobrecord.Push {
 
 // countSlot makes a filled slot a part of its queue, and wakes the job if it waits for that.
 func (p *push) countSlot(ctx context.Context, j *record, n int, filled jobstore.Slot) error {
-	c, err := p.records.UpdateFrom(ctx, j, p.countEvent(j, n))
+	e := p.countEvent(j, n)
+	e.Run = filled.Run
+	c, err := p.records.UpdateFrom(ctx, j, e)
 	switch {
-	case errors.Is(err, ErrEnded) && filled.ID == p.slot.ID:
-		p.uncounted = new(p.countEvent(j, n))
+	case errors.Is(err, ErrEnded) && filled.ID == p.slot.ID && filled.Run == 0:
+		p.uncounted = &e
 		return err
 	case errors.Is(err, ErrEnded), errors.Is(err, ErrNotFound):
 		return err
@@ -201,7 +219,7 @@ func (p *push) countSlot(ctx context.Context, j *record, n int, filled jobstore.
 		return outcome.Unknown(err)
 	case c.After.IsFinal() && filled.Value != nil && filled.Revision > c.After.Revision:
 		return ErrEnded // The job has counted and removed another value, and a slow sender has filled the slot again.
-	case filled.ID == p.slot.ID && !p.mayStart && c.After.Life.Renewals != j.Life.Renewals:
+	case filled.ID == p.slot.ID && filled.Run != 0 && c.After.Life.Renewals != j.Life.Renewals:
 		return outcome.Unknown(errors.New("the job has ended and was started again during the push"))
 	}
 	return nil

@@ -9,11 +9,11 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
-	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/risk"
 )
 
-// PushOrStart is like [Push], but starts the job with the message m if the ID has none, or if its job is done, rejected or
+// PushOrStart is like [Push], but starts the job with the message m if the ID has none, or if its job is done, failed or
 // canceled. That gives one job per customer or resource, which exists only while it has work.
 //
 // After PushOrStart has returned nil, a run of the ID receives the value, once and in order. If the handler succeeds while
@@ -21,16 +21,16 @@ import (
 // does so three times in a row without receiving any value fails. If the job fails or is canceled, the timeline of the ID
 // says how many values were left.
 //
-// Each run starts without steps and children, and replaces the result of the previous one. All runs have the same Msg.ID,
-// so store a random idempotency key in a [Step]. The job is never a child. Every node that handles its kind must have a
-// release with PushOrStart.
+// Each run starts without steps and children, and replaces the result of the previous one, except for those that were
+// already waiting for it. All runs have the same Msg.ID, so store a random idempotency key in a [Step]. The job is never a
+// child. Every node that handles its kind must have a release with PushOrStart.
 //
 // [cluster.Unique] and [cluster.ID] deduplicate the value across runs, for 24 hours or until the job expires or is deleted.
-// The target and the other options are those of [Start], without [Coalesce], [Reusable] and [FailIfExists]. m can have a
-// quarter of the size of a NATS message.
+// The target and the other options are those of [Start], without [Coalesce], [Reusable], [ReplaceFailed] and
+// [FailIfExists]. m can have a quarter of the size of a NATS message.
 //
-// PushOrStart waits while the previous run is canceled and has not stopped, or runs its undos. The error wraps [ErrEnded] if
-// the job has failed with a dead letter: resume it and its values with [Retry], or discard them with [Delete]. After
+// PushOrStart waits while the previous run is canceled and has not stopped, or runs its undos. It returns an error while an
+// undo has failed for good. Any other failed run loses its dead letter, with a warning, so it can no longer be retried. After
 // [cluster.ErrUnknown], repeat the call with the same Unique.
 func PushOrStart(
 	ctx context.Context, n *cluster.Node, id, name string, value any, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
@@ -73,8 +73,8 @@ func (s *store) newStartingPush(
 	if p.start, err = newStartRequest(id, to, m, append(ofJob, cluster.ID(id))); err != nil {
 		return nil, err
 	}
-	if p.start.mode != "" || p.start.event.Expected {
-		return nil, outcome.Invalid(errors.New("the options Coalesce, Reusable and FailIfExists are only for Start"))
+	if p.start.mode != "" || p.start.event.Expected || p.start.event.ReplacesFailed {
+		return nil, outcome.Invalid(errors.New("the options Coalesce, Reusable, ReplaceFailed and FailIfExists are only for Start"))
 	}
 	p.mayStart = true
 	p.enlist = jobrecord.Enlist{Kind: m.Kind(), Key: p.key}
@@ -162,9 +162,9 @@ func (p *startingPush) prepareStart(ctx context.Context, use func(context.Contex
 
 // startRun stores a new run and the value, and only then sends the message, so that the handler finds the value.
 func (p *startingPush) startRun(ctx context.Context) error {
-	last, err := p.awaitLastRun(ctx)
-	if err != nil {
-		return err
+	last, err := p.awaitLastRun(ctx, p.id)
+	if err != nil || last.IsActive() {
+		return cmp.Or(err, jobstore.ErrConflict)
 	}
 	return p.prepareStart(ctx, func(ctx context.Context, e jobrecord.Start) error {
 		created, err := p.replaceRun(ctx, last, e)
@@ -183,35 +183,21 @@ func (p *startingPush) startRun(ctx context.Context) error {
 	})
 }
 
-// awaitLastRun returns the record under the ID once its job is neither stopping nor undoing.
-func (p *startingPush) awaitLastRun(ctx context.Context) (record, error) {
-	for pause := minPollPause; ; pause = min(2*pause, maxPollPause) {
-		j, err := p.records.Read(ctx, p.id)
-		switch {
-		case err != nil, p.hasStopped(ctx, &j):
-			return j, err
-		case j.IsActive() && !j.IsUndoing():
-			return j, jobstore.ErrConflict
-		case !natsio.Sleep(ctx, pause):
-			return j, outcome.NotDelivered(fmt.Errorf("the previous run is still %s: %w", j.Phase(p.now()), outcome.Ended(ctx)))
-		}
-	}
-}
-
 // replaceRun stores the record of a new run in place of last, which may be empty.
 func (p *startingPush) replaceRun(ctx context.Context, last record, e jobrecord.Start) (record, error) {
 	if !last.IsJob() {
 		return p.createRecord(ctx, e)
 	}
 	pages, err := p.records.ReadPages(ctx, &last)
-	if err == nil {
-		err = p.records.Perform(ctx, &last, last.Effects()) // The reconciler will not see this record again.
-	}
 	if err != nil {
 		return record{}, err
 	}
-	c, err := p.records.TryUpdate(ctx, last, jobrecord.Renew{Start: e, Pages: len(pages), Skipped: listSkipped(&last, pages)})
-	return c.After, err
+	j, err := p.replaceJob(ctx, &last, jobrecord.Renew{Start: e, Pages: len(pages), Skipped: listSkipped(&last, pages)}, "")
+	if err == nil && last.IsRetryable() {
+		p.node.Config().Log.Warn("PushOrStart has replaced a failed job, which can no longer be retried",
+			"id", last.ID, "kind", last.Kind, "unreceived", last.Flow.CountPending(), "err", last.Error, risk.Attr())
+	}
+	return j, err
 }
 
 // explainUnsent describes the failure to send the message of a job that has the value. err may be nil.

@@ -94,7 +94,7 @@ func TestJobWhoseMessageIsLostGetsANewOneOrFails(t *testing.T) {
 	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx, n := t.Context(), clustertest.New(t).Node("n", handleByID(nil))
-		large := flow{strings.Repeat("x", 5000)}
+		large := flow{strings.Repeat("x", 40_000)}
 		startFlows(t, n, cluster.Any(), "sleeper")
 		time.Sleep(time.Second)
 		wantError(t, n.PauseKind(ctx, "flow"), nil)
@@ -134,7 +134,7 @@ func TestReconcilerLeavesQueuedJobsAlone(t *testing.T) {
 		wantError(t, n.PauseKind(ctx, "flow"), nil)
 		startFlows(t, n, cluster.To("n"), "mail")
 		start(t, n, "paused", flow{})
-		start(t, n, "large", flow{strings.Repeat("x", 5000)})
+		start(t, n, "large", flow{strings.Repeat("x", 40_000)})
 		start(t, n, "delayed", flow{}, cluster.After(time.Second))
 		time.Sleep(4 * time.Minute)
 		page, err := jobs.List(ctx, n, jobs.Filter{State: jobs.Waiting})
@@ -193,7 +193,7 @@ func TestReconcilerLeavesJobsAloneThatMiddlewareHolds(t *testing.T) {
 			return true, nil
 		}, cluster.Concurrency(8)))
 		startFlows(t, n, cluster.Any(), "snoozed", "outlasts")
-		start(t, n, "blocked", flow{strings.Repeat("x", 5000)})
+		start(t, n, "blocked", flow{strings.Repeat("x", 40_000)})
 		_, err := jobs.Result[bool](t.Context(), n, "blocked")
 		wantError(t, err, nil)
 		time.Sleep(2 * time.Minute)
@@ -222,13 +222,13 @@ func TestTwoMessagesRunAJobOnce(t *testing.T) {
 		if count, err := n.Queued().Count(ctx, cluster.QueuedFilter{ID: "run now"}); count != 1 {
 			t.Errorf("the job that was run now has %d messages, %v", count, err)
 		}
-		start(t, n, "large", flow{strings.Repeat("x", 5000)}, cluster.After(time.Second))
+		start(t, n, "large", flow{strings.Repeat("x", 40_000)}, cluster.After(time.Second))
 		time.Sleep(2 * time.Second)
 		work := openStream(t, n, wire.Work)
 		first, err := work.GetMsg(ctx, work.CachedInfo().State.LastSeq)
 		wantError(t, err, nil)
 		wantError(t, work.DeleteMsg(ctx, first.Sequence), nil)
-		start(t, n, "large", flow{strings.Repeat("x", 5000)}, cluster.After(time.Second))
+		start(t, n, "large", flow{strings.Repeat("x", 40_000)}, cluster.After(time.Second))
 		maps.DeleteFunc(first.Header, func(name string, _ []string) bool { return wire.IsNATSHeader(name) })
 		_, err = n.Conn().RequestMsg(&nats.Msg{Subject: first.Subject, Header: first.Header, Data: first.Data}, time.Second)
 		wantError(t, err, nil)

@@ -81,6 +81,7 @@ func (s *store) awaitEnd(ctx context.Context, id string) (j record, err error) {
 		err = access.SubscribeDenied(s.node.Conn(), w.sub.Subject) // A refusal arrives before the reply to the read.
 	}
 	for err == nil && !j.State.Ended() {
+		awaited := j.OutcomeName()
 		w.revision.Store(j.Revision)
 		select {
 		case <-seen.changed:
@@ -95,6 +96,7 @@ func (s *store) awaitEnd(ctx context.Context, id string) (j record, err error) {
 			if errors.Is(err, ErrNotFound) && isNewer(&seen.unsynced, &j) { // The job has ended, and was deleted since.
 				j, err = seen.unsynced, nil
 			}
+			j, err = s.preferAwaited(ctx, id, awaited, j, err)
 		case <-s.node.Done():
 			err = cluster.ErrClosed
 		case <-ctx.Done():

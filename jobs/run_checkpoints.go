@@ -189,7 +189,7 @@ func (r *run) preparePages(ctx context.Context, next *record, save *jobrecord.Sa
 // deferredWrites holds the checkpoints that need no write of their own, until they are stored with the run's next one.
 type deferredWrites struct {
 	mu       sync.Mutex
-	known    map[string]bool        // the children of this and earlier runs
+	known    map[string]bool        // the children that this round has started
 	earlier  []jobrecord.Checkpoint // the children of earlier runs
 	children []jobrecord.Checkpoint // the new children of this run
 	stored   int                    // how many of those have been stored
@@ -220,7 +220,7 @@ func (d *deferredWrites) addEarlierChildren(children []jobrecord.Checkpoint) {
 		d.known = make(map[string]bool, len(children))
 	}
 	for _, c := range children {
-		d.known[c.Name] = true
+		d.known[c.Name] = c.Type != jobrecord.TypeContinue // The children of earlier rounds come first.
 	}
 }
 

@@ -75,7 +75,11 @@ func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.Encoded
 
 // findOwnBody returns the body with which the run has executed, if that was not the body of its message.
 func (r *run) findOwnBody(ctx context.Context) (*jobrecord.EncodedBody, error) {
-	if kept := r.loaded.Input.Body; kept != nil {
+	j := r.loaded
+	if err := r.records.LoadInput(ctx, &j); err != nil {
+		return nil, err
+	}
+	if kept := j.Input.Body; kept != nil {
 		return &jobrecord.EncodedBody{ContentType: kept.ContentType, Data: kept.Bytes()}, nil
 	}
 	p, err := r.readPointer(ctx, r.id, r.begin.Kind)

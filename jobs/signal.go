@@ -116,8 +116,9 @@ func (r *run) warnOfMismatch(key, mismatch string) {
 // If the job ends without receiving the signal, its timeline says so, and so does a warning unless the job was canceled.
 //
 // A signal that misses the deadline of an [AwaitAny] is kept, because the handler may wait for it again. Signal then returns
-// nil only once the job has received it, and [ErrTimeout] once the job has ended without it. If neither happens within 5
-// seconds, the error wraps [cluster.ErrUnknown], and a later call with the same value reports the outcome.
+// nil once the job has received it or is suspended in a later wait, such as the [Sleep] of a loop, and [ErrTimeout] once the
+// job has ended without it. If none of that happens within 5 seconds, the error wraps [cluster.ErrUnknown]. After the end
+// of the job, a call with the same value reports whether it was received. AwaitSignal refuses every late signal.
 //
 // A job receives one signal per name, which can have up to 1 KiB. The value is stored as JSON (see [Handle]), in the
 // job's record, so all signals of a job together must fit in one NATS message (1 MiB by default).

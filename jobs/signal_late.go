@@ -27,7 +27,7 @@ func (s *store) awaitReceipt(ctx context.Context, j record, e jobrecord.Signal) 
 	deadline := time.Now().Add(lateSignalWait)
 	for pause := minPollPause; ; pause = min(2*pause, maxPollPause) {
 		switch signal := j.Notes.Signals[e.Key]; { // A continuation removes only the signals that were received.
-		case !signal.Late, !signal.Unread, signal.Digest != e.Digest, signal.Mismatch != "":
+		case !signal.Late, !signal.Unread, signal.Digest != e.Digest, signal.Mismatch != "", j.IsInLaterWait():
 			return nil
 		case j.IsFinal():
 			return ErrTimeout

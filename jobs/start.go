@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -33,17 +34,18 @@ const (
 // Start is idempotent: if a job with this ID exists, it changes nothing and returns nil, so it is safe to call again
 // after an error. It logs a warning to [cluster.Config.Log] if that job has ended or has another message or key, and
 // returns an error if it has another kind. To get an error for any existing job, pass [FailIfExists]. To rerun a failed
-// job, call [Retry]. For an ID that can be started again, pass [Coalesce] or [Reusable].
+// job, call [Retry] or pass [ReplaceFailed]. For an ID that can always be started again, pass [Coalesce] or [Reusable].
 //
 // The target and options are those of [cluster.Node.Send], except that a job runs on one node: the target must be
 // [cluster.Any], [cluster.Lane], [cluster.Key] or [cluster.To].
 //
 // If ctx belongs to a job handler, the new job is a child of that job: see [AwaitJobs] and [CancelWithChildren]. It
-// replaces a finished child that an earlier job with the parent's ID has left behind.
+// replaces a finished child that an earlier job with the parent's ID, or an earlier continuation, has left behind.
 //
 // The error wraps [cluster.ErrNotDelivered] if the call has created no job, or [cluster.ErrUnknown] if the job may exist,
 // along with the reason, such as [cluster.ErrFull]. After ErrUnknown, call Start again with the same ID and message.
-// Without that, a job that exists still runs if its [Input] was kept, and otherwise may fail with an error that says so.
+// Without that, a job that exists still runs if m is an [InputKeeper], or has at most 32 KiB while the bucket of jobs is
+// mostly empty. Otherwise it may fail with an error that says so.
 func Start(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) error {
@@ -119,6 +121,7 @@ func newStartRequest(id string, to cluster.Target, m cluster.Message, opts []clu
 		to:      to,
 		message: m,
 	}
+	req.event.KeepsInput = isInputKeeper(reflect.TypeOf(m))
 	for _, o := range opts {
 		if err := req.addOption(o); err != nil {
 			return nil, err
@@ -126,6 +129,9 @@ func newStartRequest(id string, to cluster.Target, m cluster.Message, opts []clu
 	}
 	if req.event.Expected && req.mode == modeCoalesce {
 		return nil, outcome.Invalid(errors.New("FailIfExists cannot be combined with Coalesce, which accepts every start: use Reusable"))
+	}
+	if req.event.ReplacesFailed && req.mode != "" {
+		return nil, outcome.Invalid(errors.New("ReplaceFailed cannot be combined with Coalesce or Reusable, which also rerun a successful job"))
 	}
 	return req, nil
 }
@@ -137,6 +143,9 @@ func (req *startRequest) addOption(option cluster.SendOption) (err error) {
 		return nil
 	case failIfExistsOption:
 		req.event.Expected = true
+		return nil
+	case replaceFailedOption:
+		req.event.ReplacesFailed = true
 		return nil
 	case labelOption:
 		req.event.Labels, err = addLabel(req.event.Labels, o.name, o.value)
@@ -179,8 +188,8 @@ type preparedStart struct {
 func (s *store) prepareStart(ctx context.Context, req *startRequest) (*preparedStart, error) {
 	e := req.event
 	parent := currentRun(ctx, s.node)
-	if _, awaited, _ := parent.findOutcome(e.ID); awaited {
-		return nil, jobrecord.ErrExists // The child may have expired, and must not run again whenever its parent resumes.
+	if o, awaited, _ := parent.findOutcome(e.ID); awaited {
+		return nil, parent.checkAwaitedID(e, o)
 	}
 	switch {
 	case parent == nil:
@@ -228,7 +237,7 @@ func (s *store) findRepeated(ctx context.Context, e jobrecord.Start) (record, er
 		return record{}, nil
 	}
 	if _, refusal := jobrecord.Apply(&j, e, s.now()); !errors.Is(refusal, jobrecord.ErrExists) {
-		return record{}, refusal
+		return record{}, outcome.Ignore(refusal, jobrecord.ErrNotStopped)
 	}
 	switch err := s.repeatStart(ctx, &j, e); {
 	case err == nil:
@@ -244,6 +253,11 @@ func (s *store) findRepeated(ctx context.Context, e jobrecord.Start) (record, er
 func (s *store) createAndSend(ctx context.Context, e jobrecord.Start, m jobrecord.Message) (record, error) {
 	for {
 		j, err := s.createRecord(ctx, e)
+		if errors.Is(err, jobrecord.ErrNotStopped) {
+			if _, err = s.awaitLastRun(ctx, e.ID); err == nil {
+				continue
+			}
+		}
 		if errors.Is(err, jobrecord.ErrExists) {
 			switch err := s.repeatStart(ctx, &j, e); {
 			case errors.Is(err, ErrNotFound):
@@ -276,27 +290,37 @@ func (s *store) settleSend(ctx context.Context, j record, err error) (record, er
 // createRecord stores the first record of a job. If the ID is taken, it returns the stored record and the refusal.
 func (s *store) createRecord(ctx context.Context, e jobrecord.Start) (record, error) {
 	s.expireInTest(ctx, e.ID)
-	stored := record{ID: e.ID} // Most IDs are new, so the first attempt saves the read.
-	for isGuess := true; ; isGuess = false {
-		c, err := s.records.TryUpdate(ctx, stored, e)
-		// A full account refuses a write before it compares revisions.
-		if !errors.Is(err, jobstore.ErrConflict) && (!isGuess || !errors.Is(err, cluster.ErrFull)) {
-			return c.After, err
-		}
-		if stored, err = s.records.Read(ctx, e.ID); err != nil {
-			return record{}, outcome.Unknown(err) // The conflict may be with this start's own write.
-		}
-		if stored.State != "" && stored.Notes.Incarnation == e.Incarnation && !e.Outbox {
-			return stored, nil // The reply to the write was lost.
-		}
-		if _, err := jobrecord.Apply(&stored, e, s.now()); errors.Is(err, jobrecord.ErrExists) {
-			return stored, err
-		} else if err == nil && stored.IsRetryable() { // The job replaces a child, whose letter must not pass for its own.
-			if err := s.dropDeadLetter(ctx, new(stored)); err != nil { // The copy keeps stored off the heap.
-				return record{}, err
-			}
-		}
+	c, err := s.records.TryUpdate(ctx, record{ID: e.ID}, e) // Most IDs are new, so the first attempt saves the read.
+	// A full account refuses a write before it compares revisions.
+	if !errors.Is(err, jobstore.ErrConflict) && !errors.Is(err, cluster.ErrFull) {
+		return c.After, err
 	}
+	for {
+		j, err := s.tryUsedID(ctx, e)
+		if errors.Is(err, jobstore.ErrConflict) {
+			continue
+		}
+		if e.KeepsInput && j.State != "" && j.Notes.Incarnation != e.Incarnation && !errors.Is(err, cluster.ErrUnknown) {
+			s.records.RemoveUnusedInput(ctx, e)
+		}
+		return j, err
+	}
+}
+
+// tryUsedID is one attempt of createRecord for an ID that may have a record.
+func (s *store) tryUsedID(ctx context.Context, e jobrecord.Start) (record, error) {
+	stored, err := s.records.Read(ctx, e.ID)
+	if err != nil {
+		return record{}, outcome.Unknown(err) // The conflict may be with this start's own write.
+	}
+	if stored.State != "" && stored.Notes.Incarnation == e.Incarnation && !e.Outbox {
+		return stored, nil // The reply to the write was lost.
+	}
+	_, refusal := jobrecord.Apply(&stored, e, s.now())
+	if errors.Is(refusal, jobrecord.ErrExists) || errors.Is(refusal, jobrecord.ErrNotStopped) && !s.hasStopped(ctx, &stored) {
+		return stored, refusal
+	}
+	return s.replaceJob(ctx, &stored, e, e.Parent)
 }
 
 // withdrawJob removes a job whose message was refused, and returns the outcome of its start.
@@ -348,14 +372,4 @@ func (s *store) warnIfReused(j *record, digest string) bool {
 		"job ID is reused for a different message, which does not become a second job: use a new ID for new work",
 		"id", j.ID, "kind", j.Kind, risk.Attr())
 	return true
-}
-
-// warnOfEndedID logs that a start or a send runs nothing.
-func (s *store) warnOfEndedID(j *record) {
-	attrs := []any{"id", j.ID, "kind", j.Kind, "state", string(j.State)}
-	if j.State != jobrecord.Done {
-		attrs = append(attrs, risk.Attr())
-	}
-	s.node.Config().Log.Warn("nothing runs, because the job with this ID has ended: "+
-		"use a new ID for new work, jobs.Retry for a failed job, or start the ID with jobs.Coalesce or jobs.Reusable", attrs...)
 }

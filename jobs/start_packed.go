@@ -69,9 +69,10 @@ type packedJob struct {
 
 // packedHead is the part of a packed job that precedes its message. It is stored in users' outbox tables.
 type packedHead struct {
-	Record json.RawMessage `json:"record"` // the first record, without the input
-	Digest string          `json:"digest,omitempty"`
-	Mode   seriesMode      `json:"mode,omitempty"`
+	Record         json.RawMessage `json:"record"` // the first record, without the input
+	Digest         string          `json:"digest,omitempty"`
+	Mode           seriesMode      `json:"mode,omitempty"`
+	ReplacesFailed bool            `json:"replace_failed,omitempty"`
 }
 
 func (s *store) packJob(ctx context.Context, req *startRequest) (*packedJob, error) {
@@ -124,7 +125,7 @@ func (job *packedJob) encodeHead(now time.Time) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(packedHead{Record: encoded, Digest: e.Digest, Mode: job.mode})
+	return json.Marshal(packedHead{Record: encoded, Digest: e.Digest, Mode: job.mode, ReplacesFailed: e.ReplacesFailed})
 }
 
 // decodeHead returns a packed job without its message.
@@ -141,13 +142,15 @@ func (s *store) decodeHead(data []byte) (*packedJob, error) {
 		ID:   first.ID,
 		Kind: first.Kind,
 		// An earlier release packs no incarnation, but another random string.
-		Incarnation: cmp.Or(first.Notes.Incarnation, first.Starter),
-		Labels:      first.Labels,
-		Key:         first.Key,
-		Digest:      head.Digest,
-		Delay:       max(first.Due.Sub(clock.Of(s.node.Conn()).Now()), 0),
-		Created:     first.Created,
-		Outbox:      true,
+		Incarnation:    cmp.Or(first.Notes.Incarnation, first.Starter),
+		Labels:         first.Labels,
+		Key:            first.Key,
+		Digest:         head.Digest,
+		Delay:          max(first.Due.Sub(clock.Of(s.node.Conn()).Now()), 0),
+		Created:        first.Created,
+		Outbox:         true,
+		ReplacesFailed: head.ReplacesFailed,
+		KeepsInput:     first.Life.KeepsInput,
 	}}, err
 }
 
@@ -217,7 +220,7 @@ func SendPacked(ctx context.Context, n *cluster.Node, ms []cluster.Packed) error
 		}
 		rest = rest[size:]
 	}
-	if len(failed) == 0 {
+	if !slices.ContainsFunc(entries, func(e *batchEntry) bool { return e.err != nil }) {
 		return nil
 	}
 	errs := make([]error, len(ms))
@@ -245,6 +248,7 @@ func (s *store) planBatch(ms []cluster.Packed) ([]*batchEntry, error) {
 	type identity struct {
 		key, kind string
 		mode      seriesMode
+		replaces  bool
 	}
 	entries, starts := make([]*batchEntry, len(ms)), map[identity]*batchEntry{}
 	for i, m := range ms {
@@ -257,7 +261,7 @@ func (s *store) planBatch(ms []cluster.Packed) ([]*batchEntry, error) {
 		if e.job, err = s.decodePackedJob(m); err != nil {
 			return nil, fmt.Errorf("message %d for %.200s: %w", i, m.Subject, err)
 		}
-		id := identity{string(m.Data[:packedjob.PrefixLen]), e.job.event.Kind, e.job.mode}
+		id := identity{string(m.Data[:packedjob.PrefixLen]), e.job.event.Kind, e.job.mode, e.job.event.ReplacesFailed}
 		switch earlier := starts[id]; {
 		case earlier == nil:
 			starts[id] = e
@@ -289,6 +293,7 @@ func (s *store) sendRound(ctx context.Context, entries []*batchEntry, failed map
 	var messages []cluster.Packed
 	for _, e := range entries {
 		switch {
+		case errors.Is(e.err, jobrecord.ErrNotStopped) && e.job.event.Key == "": // The messages behind it need not wait.
 		case e.err != nil || failed[e.message.Subject]:
 			e.err, failed[e.message.Subject] = cmp.Or(e.err, errEarlierFailed), true
 		case e.send:
@@ -333,7 +338,7 @@ func (s *store) prepareEntry(ctx context.Context, e *batchEntry) (err error) {
 	case errors.Is(err, jobrecord.ErrIDInUse):
 		e.send = true
 		e.job.event.Incarnation = "" // The handler makes the message a dead letter, instead of dropping it as a leftover.
-	case errors.Is(err, jobrecord.ErrIDReserved):
+	case errors.Is(err, jobrecord.ErrIDReserved), errors.Is(err, jobrecord.ErrUndoFailed):
 		s.node.Config().Log.Warn("a committed job is not started", "kind", e.job.event.Kind, "err", err, risk.Attr())
 	case err != nil:
 		return err
@@ -352,7 +357,8 @@ func (s *store) prepareJob(ctx context.Context, job *packedJob) (send bool, err 
 		// A lookup or an interrupted call has created the record from this very start.
 		if j.Notes.Incarnation == job.event.Incarnation || j.Notes.Incarnation == "" && j.Starter == job.event.Incarnation {
 			job.event.Incarnation = j.Notes.Incarnation
-			return j.IsUntouched() || j.Lost, nil
+			_, err = s.records.UpdateFrom(ctx, &j, jobrecord.SupplyInput{Incarnation: job.event.Incarnation, Input: job.event.Input})
+			return j.IsUntouched() || j.Lost, err
 		}
 		if err := s.repeatStart(ctx, &j, job.event); !errors.Is(err, ErrNotFound) {
 			return false, err

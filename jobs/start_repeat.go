@@ -58,7 +58,9 @@ func (s *store) confirmJob(ctx context.Context, j *record) error {
 // reportRepeat logs a repeated start that is likely to be a mistake.
 func (s *store) reportRepeat(j *record, e jobrecord.Start) {
 	isOwn := j.Notes.Incarnation == e.Incarnation || e.Parent != "" && j.IsChildOf(e.Parent, e.ParentIncarnation)
-	if !s.warnIfReused(j, e.Digest) && j.State.Ended() && !j.Lost && !isOwn && !e.Expected {
+	isReused := s.warnIfReused(j, e.Digest)
+	hasFailed := j.IsUnsuccessful() && !e.ReplacesFailed && (isReused || !j.Lost) // The same message resumes a lost job.
+	if (hasFailed || j.State == jobrecord.Done && !isReused) && !isOwn && !e.Expected {
 		s.warnOfEndedID(j)
 	}
 }

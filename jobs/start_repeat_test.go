@@ -20,7 +20,7 @@ import (
 // A starter crashes between the record and the message, or does not, and another one repeats the call.
 func TestRepeatedStartLeavesExactlyOneMessage(t *testing.T) {
 	natstest.Heavy(t)
-	large := flow{strings.Repeat("x", 5000)}
+	large := flow{strings.Repeat("x", 40_000)}
 	for name, c := range map[string]struct {
 		to         cluster.Target
 		body       flow
@@ -74,7 +74,7 @@ func TestStartThatIsRepeatedAsTheJobBeginsRunsItOnce(t *testing.T) {
 			time.Sleep(time.Second)
 			return true, nil
 		}, cluster.Concurrency(2)))
-		large := flow{strings.Repeat("x", 5000)}
+		large := flow{strings.Repeat("x", 40_000)}
 		start(t, n, "x", large, cluster.After(time.Second))
 		<-began
 		start(t, n, "x", large, cluster.After(time.Second))

@@ -108,7 +108,7 @@ func Inspect(ctx context.Context, n *cluster.Node, id string) (Detail, error) {
 }
 
 func (s *store) inspectJob(ctx context.Context, id string) (d Detail, err error) {
-	j, err := s.findJob(ctx, id)
+	j, err := s.findJobWithInput(ctx, id)
 	if err != nil {
 		return d, err
 	}

@@ -19,6 +19,10 @@ type cart struct{ Items string }
 
 func (cart) Kind() string { return "cart" }
 
+type keptCart struct{ cart }
+
+func (keptCart) KeepInput() {}
+
 // fillCart continues after each value, until it gets a signal. The job "waiter" awaits two others instead.
 func fillCart(ctx context.Context, m *cluster.Msg[cart]) (string, error) {
 	if m.ID == "waiter" {
@@ -97,6 +101,25 @@ func TestLongLivedJobsBesideTheFourthRelease(t *testing.T) {
 	if check(err); slices.ContainsFunc(d.Timeline, func(e jobs.Event) bool { return e.Type == jobs.EventDropped }) {
 		t.Errorf("the timeline is %v", d.Timeline)
 	}
+
+	// It runs the replacement of a job that an old client has canceled, beside a large input.
+	large := keptCart{cart{strings.Repeat("x", 50_000)}}
+	check(jobs.Start(bounded(t), n, "again", cluster.Any(), cart{}, cluster.After(time.Hour)))
+	client.run(t, "cancel", "again")
+	check(jobs.Start(bounded(t), n, "again", cluster.Any(), large, jobs.ReplaceFailed()))
+	client.run(t, "push", "again", "ignored")
+	if input, err := jobs.Input[keptCart](bounded(t), n, "again"); input != large {
+		t.Errorf("an old node has lost the input of an unfinished job: %v", err)
+	}
+	client.run(t, "signal", "again", "g")
+	wantResult("again", "g")
+
+	// It runs a startup tick.
+	check(n.Schedule(bounded(t), "boot", "@yearly", cart{}, cluster.RunOnStart()))
+	natstest.Eventually(t, "the old worker has run the tick", func() bool {
+		page, err := jobs.List(bounded(t), n, jobs.Filter{})
+		return err == nil && slices.ContainsFunc(page.Jobs, func(j jobs.Job) bool { return strings.HasPrefix(j.ID, "boot started") })
+	})
 
 	// It notices a cancellation that has a lease, and the lease ends without its help.
 	check(jobs.Start(bounded(t), n, "slow", cluster.Any(), cart{}))

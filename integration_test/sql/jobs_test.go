@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -133,6 +134,14 @@ func TestJobIsFoundInTheOutbox(t *testing.T) {
 		observer := s.observe(t)
 		if err := jobs.Cancel(ctx, observer, "0"); err != nil {
 			t.Fatal(err)
+		}
+		err = jobs.Start(ctx, n, "replaced", cluster.Any(), placed{}, cluster.After(time.Hour))
+		if err := errors.Join(err, jobs.Cancel(ctx, n, "replaced")); err != nil {
+			t.Fatal(err)
+		}
+		s.startJob(t, n, "replaced", 0, jobs.ReplaceFailed(), cluster.After(time.Hour))
+		if err := jobs.Signal(ctx, observer, "replaced", "go", true); err != nil {
+			t.Errorf("the committed replacement of a canceled job is not found: %v", err)
 		}
 		var lookups sync.WaitGroup
 		for order := 1; order < count; order += 2 {

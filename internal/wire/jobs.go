@@ -55,6 +55,19 @@ func IsJobKey(key string) bool {
 	return err == nil && len(decoded) == jobKeyBytes
 }
 
+// JobInputKey returns the key in [Jobs] of part n of a large input. It has the form of a page's key.
+func JobInputKey(record, name string, n int) string { return JobPageKey(record, "i"+name, n) }
+
+// JobReplacedKey returns the key in [Jobs] of the outcome of a job that another one has replaced. It has the form of a
+// page's key.
+func JobReplacedKey(record, name string) string { return JobPageKey(record, "r"+name, 0) }
+
+// IsJobReplacedKey reports whether a key of [Jobs] is a result of [JobReplacedKey].
+func IsJobReplacedKey(key string) bool {
+	record, _, found := strings.Cut(key, "-r")
+	return found && IsJobKey(record)
+}
+
 // JobIndexSpan is the number of sequences of [Jobs] per segment of its index. It is prime, so that two nodes that write
 // in turns both get to publish segments.
 const JobIndexSpan = 251

@@ -24,6 +24,10 @@ var (
 	ErrExists = errors.New("the job exists")
 	// ErrIDInUse means that the ID belongs to a job of another kind.
 	ErrIDInUse = errors.New("is already used")
+	// ErrNotStopped means that a start has to wait until the work of the job that it replaces has stopped.
+	ErrNotStopped = errors.New("the previous job with this ID has not stopped")
+	// ErrUndoFailed means that a job cannot be replaced, because it would lose its remaining undos.
+	ErrUndoFailed = errors.New("an undo of the previous job has failed")
 	// ErrIDReserved means that the ID cannot be used yet.
 	ErrIDReserved = errors.New("reserved by a job that was canceled and deleted")
 	// ErrLeftover means that a message belongs to a job that is gone.
@@ -55,6 +59,9 @@ func Apply(r *Record, e Event, now time.Time) (*Record, error) {
 	}
 	if next.IsFinal() {
 		next.dropWorkingData()
+	}
+	if !next.IsUntouched() {
+		next.DropSpareInput()
 	}
 	return next, nil
 }
@@ -119,7 +126,7 @@ func (r *Record) Effects() (e Effects) {
 func EffectsOf(event Event, before, after *Record) Effects {
 	e := after.Effects()
 	switch event.(type) {
-	case Await, Confirm, EndDelay, Enlist, Explain, ForgetInput, Identify, Linger, Sequence, Touch:
+	case Await, Confirm, EndDelay, Enlist, Explain, ForgetInput, Identify, Linger, Sequence, SupplyInput, Touch:
 		return Effects{} // These neither end nor wake a job.
 	case Acknowledge, Release:
 		if before.StopsBy.Equal(after.StopsBy) {
@@ -209,7 +216,7 @@ func (r *Record) dropWorkingData() {
 	r.Flow = Flow{Queues: r.Flow.Queues, Undo: r.Flow.Undo}
 	r.Input.Route = nil
 	if body := r.Life.Body; body != nil {
-		r.Input.Body = KeepBody(body.ContentType, body.Bytes())
+		r.Input.Body = body
 	}
 	r.Life.Body = nil
 	r.Life.Standby.Body = nil

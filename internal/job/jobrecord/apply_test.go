@@ -64,6 +64,8 @@ func listFlowVariants() []variant {
 	wait := Wait{Type: TypeAny, Name: "w", Timer: own + "-t", Until: now.Add(time.Hour)}
 	suspend := Suspend{Run: "run", Wait: wait, Any: &AnyWait{Name: "w", Deadline: wait.Until, Signals: []string{"s"}, Queues: []string{"q"}}}
 	flow := []variant{
+		constant("replace", Start{ID: "x", Kind: "k", Incarnation: other, ReplacesFailed: true}),
+		constant("repeated replace", Start{ID: "x", Kind: "k", Incarnation: own, ReplacesFailed: true}),
 		constant("arm", Arm{"run"}),
 		conclude("finish", Finish{Run: "run", Result: []byte("1")}, false),
 		conclude("reject", Reject{"run", 409, "no"}, false),
@@ -100,6 +102,7 @@ func listRoundVariants() []variant {
 		inFirstRound("continue", Continue{Run: "run", Body: body}),
 		inFirstRound("finish", Finish{Run: "run", Result: []byte("1")}),
 		inFirstRound("renew", Renew{Start: Start{ID: "x", Kind: "k", Incarnation: other, Input: Input{Body: body}}}),
+		constant("replace", Start{ID: "x", Kind: "k", Incarnation: other, ReplacesFailed: true}),
 		constant("enlist", Enlist{Kind: "k", Key: "q", Body: body}),
 		constant("push", Push{Incarnation: own, Key: "q"}),
 		constant("linger", Linger{Run: "run", Incarnation: own, For: StopLease}),
@@ -229,7 +232,8 @@ func checkTransition(tr *transition) string {
 		}
 		return ""
 	}
-	replaces := tr.variant == "start by a later parent" && from.State.Ended()
+	replaces := tr.variant == "start by a later parent" && from.State.Ended() ||
+		tr.variant == "replace" && (from.State == Failed || from.State == Canceled) && from.Phase(now) != PhaseUndoFailed
 	firstSignal, hadSignal := from.Notes.Signals["s"]
 	_, owesValues := to.FindOwedQueue()
 	switch {
@@ -312,6 +316,9 @@ func TestEveryEventInEveryState(t *testing.T) {
 	exploreTransitions(t, Record{ID: "x"}, listRoundVariants(), visit)
 	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Failed, Flow: Flow{Undo: Undo{Done: true}}}, listRoundVariants(), visit)
 	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Waiting}, []variant{constant("identify", Identify{own})}, visit)
+	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Failed}, listRoundVariants(), visit)
+	supply := constant("supply", SupplyInput{own, Input{Body: NewBody("", []byte("{}"))}})
+	exploreTransitions(t, Record{ID: "x", Kind: "k", State: Waiting, Life: Life{KeepsInput: true}}, []variant{supply}, visit)
 	t.Logf("%d transitions", count)
 	for _, name := range listEventTypes(t) {
 		if !applied[name] && name != "Sequence" {

@@ -168,7 +168,7 @@ func (e EndDelay) apply(r *Record, now time.Time) error {
 type ForgetInput struct{}
 
 func (ForgetInput) apply(r *Record, _ time.Time) error {
-	if !r.IsFinal() || r.Input.Body == nil {
+	if !r.IsFinal() || !r.HasBody() {
 		return ErrNoChange
 	}
 	r.DiscardInput = true

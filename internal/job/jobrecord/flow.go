@@ -120,7 +120,13 @@ type Push struct {
 	Expires time.Time
 	// NeedsRun refuses a job that has failed, which would receive the value only after a retry.
 	NeedsRun bool
+	// Run restricts the value to one renewal of the job: see [Record.HasOutlived].
+	Run int
 }
+
+// HasOutlived reports whether the job was renewed since a value was pushed. run is 1 plus [Life.Renewals] at that time, or 0
+// for a value that any run may receive.
+func (r *Record) HasOutlived(run int) bool { return run != 0 && run <= r.Life.Renewals }
 
 func (e Push) apply(r *Record, now time.Time) error {
 	q, exists := r.Flow.Queues[e.Key]
@@ -132,6 +138,8 @@ func (e Push) apply(r *Record, now time.Time) error {
 		return ErrNoChange
 	case !r.Allows(ActionSignal, now), e.NeedsRun && !r.IsActive():
 		return r.Refuse(ActionSignal, now)
+	case r.HasOutlived(e.Run):
+		return ErrEnded
 	case pending >= MaxPending:
 		return fmt.Errorf("%w: the job has not received its last %d values", outcome.ErrFull, pending)
 	case !exists && len(r.Flow.Queues) >= MaxQueues:

@@ -16,6 +16,10 @@ import (
 // MaxInputBytes is the size up to which a record keeps the body of its message, and also its headers.
 const MaxInputBytes = 4 << 10
 
+// MaxSpareBytes is the size up to which a record can hold a larger body until its first run, so that the reconciler can
+// complete an interrupted start.
+const MaxSpareBytes = 32 << 10
+
 // Message is a durable message that is ready to be stored. It has the fields of the message of package routing, and
 // the same JSON encoding.
 type Message struct {
@@ -53,12 +57,49 @@ type Route struct {
 	From   string      `json:"from,omitempty"`
 }
 
-// KeepBody returns the form in which a record keeps a body, or nil if it is too large.
-func KeepBody(contentType string, data []byte) *Body {
-	if len(data) > MaxInputBytes {
-		return nil
+// LargeInput describes a body that is stored in entries of its own, so that the writes of the record do not repeat it.
+type LargeInput struct {
+	Name        string    `json:"name"`
+	ContentType string    `json:"type,omitempty"`
+	Parts       int       `json:"parts"`
+	Expires     time.Time `json:"expires"`
+}
+
+// Size returns the length of the encoded body. b may be nil.
+func (b *Body) Size() int {
+	if b == nil {
+		return 0
 	}
-	return NewBody(contentType, data)
+	return len(b.Text) + len(b.Data)
+}
+
+// HasBody reports whether the body of the job's message is stored, in the record or beside it.
+func (r *Record) HasBody() bool { return r.Input.Body != nil || r.Life.LargeInput.Parts > 0 }
+
+// HasSpareInput reports whether the record holds a body only in case its first message was not stored.
+func (r *Record) HasSpareInput() bool {
+	return r.Input.Body.Size() > MaxInputBytes && !r.Life.KeepsInput
+}
+
+// DropSpareInput removes such a body.
+func (r *Record) DropSpareInput() {
+	if r.HasSpareInput() {
+		r.Input.Body = nil
+	}
+}
+
+// SupplyInput completes a record that a lookup has created for a job in an outbox, if the job has to keep its input.
+type SupplyInput struct {
+	Incarnation string
+	Input       Input
+}
+
+func (e SupplyInput) apply(r *Record, _ time.Time) error {
+	if !r.Life.KeepsInput || r.HasBody() || r.IsOtherIncarnation(e.Incarnation) {
+		return ErrNoChange
+	}
+	r.keepInput(e.Input)
+	return nil
 }
 
 // NewBody returns the form in which a record holds a body of any size.
@@ -92,15 +133,15 @@ func InputOf(m Message) Input {
 	return Input{Body: NewBody(m.Header.Get(wire.HeaderContentType), m.Data), Route: route}
 }
 
-// Kept returns the parts of the input that a record can keep.
-func (in Input) Kept() Input {
-	if in.Body != nil && len(in.Body.Text)+len(in.Body.Data) > MaxInputBytes {
+// keepInput gives a new record the parts of an input that it can keep.
+func (r *Record) keepInput(in Input) {
+	if in.Body.Size() > MaxSpareBytes && !r.Life.KeepsInput {
 		in.Body = nil
 	}
 	if in.Route != nil && !in.Route.isStorable() {
 		in.Route = nil
 	}
-	return in
+	r.Input = in
 }
 
 // isStorable reports whether the route is small, and JSON leaves it unchanged.

@@ -8,13 +8,20 @@ import (
 
 // The life of a job consists of rounds, each with its own input and checkpoints. Most jobs have one. Another begins when
 // the handler continues the job, when it succeeds without a value of PushOrStart (a restart), and when PushOrStart finds the
-// job final (a renewal). All rounds share the incarnation and the counters of the queues, so one compare-and-swap orders
+// job ended (a renewal). All rounds share the incarnation and the counters of the queues, so one compare-and-swap orders
 // a pushed value with the change of rounds.
 
 // Life is the part of a record that outlasts a round. Like [Notes], it is stored as an entry of the steps.
 type Life struct {
 	// Ancestors holds the identities of the jobs above the parent, from the root down and at most [MaxAncestors].
 	Ancestors []string `json:"ancestors,omitempty"`
+	// ParentRound is how often the parent had continued when it started the job.
+	ParentRound int `json:"parent_round,omitempty"`
+	// Replaced holds the incarnations of the latest failed or canceled jobs that have had the ID.
+	Replaced []string `json:"replaced,omitempty"`
+	// KeepsInput reports that the input is kept whatever its size and the free space are. LargeInput locates a large one.
+	KeepsInput bool       `json:"keeps_input,omitempty"`
+	LargeInput LargeInput `json:"large_input,omitzero"`
 	// Unlisted reports that the checkpoints may not list all children.
 	Unlisted bool `json:"unlisted,omitempty"`
 	// Uncollected reports that the job has continued without the outcome of a job that it had started or awaited.
@@ -44,7 +51,8 @@ type Life struct {
 }
 
 func (l *Life) isEmpty() bool {
-	return l.Ancestors == nil && !l.Unlisted && l.Round == "" && l.Standby.Queues == nil
+	return l.Ancestors == nil && !l.Unlisted && l.Round == "" && l.Standby.Queues == nil &&
+		l.ParentRound == 0 && l.Replaced == nil && !l.KeepsInput
 }
 
 // StaleRound locates the pages of a round that is over.
@@ -88,5 +96,5 @@ func (r *Record) CollectedUntil() time.Time {
 // PageGeneration distinguishes the pages of this round from all others under the job's ID.
 func (r *Record) PageGeneration() string { return cmp.Or(r.Life.Round, r.Notes.Incarnation) }
 
-// CurrentBody returns the input of this round, or nil if it was not kept.
+// CurrentBody returns the input of this round, or nil if the record does not hold it.
 func (r *Record) CurrentBody() *Body { return cmp.Or(r.Life.Body, r.Input.Body) }

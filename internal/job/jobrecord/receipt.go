@@ -11,6 +11,7 @@ import (
 //
 // Only the handler knows whether it waits again after a timeout of AwaitAny. A signal that misses such a wait is therefore
 // stored like any other, but is marked as late, and its sender waits to learn whether the job receives it.
+// If the job is in another wait by then, the signal counts as early for a later one, as in a loop that sleeps between rounds.
 
 const (
 	// deadlineMargin covers a timer that ends its wait slightly early.
@@ -29,6 +30,10 @@ func (r *Record) isLate(key string, now time.Time) bool {
 	}
 	return slices.Contains(r.Flow.Missed, key)
 }
+
+// IsInLaterWait reports whether the handler has chosen to wait again since the wait that a late signal has missed. The
+// missed wait itself does not count, because the signal has ended it.
+func (r *Record) IsInLaterWait() bool { return r.IsSuspended() && r.Notes.Wait.Type != TypeRetry }
 
 // mayHaveTimedOut reports whether the deadline of [Flow.Any] has passed, and no case is known to have won it.
 func (r *Record) mayHaveTimedOut(now time.Time) bool {

@@ -42,8 +42,9 @@ func (e Continue) apply(r *Record, now time.Time) error {
 		return err
 	}
 	r.beginRound(e.Body, e.Usage, now)
-	omitted := max(len(e.Children)-MaxCarriedChildren, 0)
-	r.Children = slices.Clone(e.Children[omitted:])
+	children := dropReusedChildren(e.Children)
+	omitted := max(len(children)-MaxCarriedChildren, 0)
+	r.Children = children[omitted:]
 	for i := range r.Children {
 		r.Children[i].Type = TypeContinue // This tells them from the children of the new round.
 	}
@@ -52,6 +53,19 @@ func (e Continue) apply(r *Record, now time.Time) error {
 	r.Life.Continuations++
 	r.Life.Began = Checkpoint{Type: TypeContinue, At: now.UnixMilli()}
 	return nil
+}
+
+// dropReusedChildren returns a copy of a list of children that has only the last entry of each ID.
+func dropReusedChildren(all []Checkpoint) (latest []Checkpoint) {
+	seen := make(map[string]bool, len(all))
+	for _, c := range slices.Backward(all) {
+		if !seen[c.Name] {
+			seen[c.Name] = true
+			latest = append(latest, c)
+		}
+	}
+	slices.Reverse(latest)
+	return latest
 }
 
 // beginRound replaces the round of the run that owns the job.
@@ -150,7 +164,7 @@ func (r *Record) restart(used Usage, now time.Time) {
 	r.Life.Began = Checkpoint{Type: TypeRestart, Name: string(Done), At: now.UnixMilli()}
 }
 
-// Renew is the start of PushOrStart for an ID whose job is final. The caller must have performed the effects of that
+// Renew is the start of PushOrStart for an ID whose job has ended. The caller must have performed the effects of that
 // record, and then sends the [Record.FirstMessage].
 type Renew struct {
 	Start   Start        // Its incarnation only names the round.
@@ -159,15 +173,14 @@ type Renew struct {
 }
 
 func (e Renew) apply(r *Record, now time.Time) error {
-	switch phase := r.Phase(now); {
+	switch {
 	case !r.IsJob():
 		return ErrNotFound
 	case r.Kind != e.Start.Kind:
 		return r.refuseOtherKind()
-	case !phase.HasStopped():
-		return ErrExists
-	case !r.IsFinal(): // A retry still needs the steps and the values.
-		return fmt.Errorf("%w: it has failed (%.200s): call Retry to resume it with its values, or Delete to discard them", ErrEnded, r.Error)
+	}
+	if err := r.checkReplaceable(now); err != nil {
+		return err
 	}
 	last := *r
 	*r = Record{}
@@ -175,10 +188,7 @@ func (e Renew) apply(r *Record, now time.Time) error {
 		return err
 	}
 	r.Starter = "" // The start cannot be withdrawn.
-	r.Keep = last.Keep
-	if last.State == Canceled && !last.Acknowledged { // Its message may still be queued.
-		r.Keep = now.Add(last.TTL(now)).UTC()
-	}
+	r.Keep = last.keepForMessage(now)
 	r.Notes.Incarnation = cmp.Or(last.Notes.Incarnation, r.Notes.Incarnation)
 	for key, q := range last.Flow.Queues {
 		r.Flow.Queues = WithEntry(r.Flow.Queues, key, Queue{Pushed: q.Pushed, Received: q.Pushed})
@@ -186,6 +196,7 @@ func (e Renew) apply(r *Record, now time.Time) error {
 	r.Life = Life{
 		Round:      e.Start.Incarnation,
 		Identity:   e.Start.Incarnation,
+		KeepsInput: e.Start.KeepsInput,
 		Renewals:   last.Life.Renewals + 1,
 		Body:       e.Start.Input.Body,
 		Began:      Checkpoint{Type: TypeRestart, Name: string(last.State), At: now.UnixMilli(), Note: Truncate(last.Error, maxAttemptError)},

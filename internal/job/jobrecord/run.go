@@ -38,8 +38,9 @@ func (d Delivery) isLeftover(r *Record) bool {
 		// The first releases drop the incarnation of a final job, and a job without a record gets a new one.
 		return !strings.HasPrefix(d.Timer, r.Notes.Incarnation+"-") && !slices.Contains(r.Digests, d.Digest)
 	}
-	// An earlier release has repeated the start with another body, although the job has a message.
-	return d.Repeated && d.Incarnation == "" && r.IsUntouched() && r.Notes.Incarnation != "" && !r.HasDigest(d.Digest)
+	// An earlier release has repeated the start with another body, although the job has a message. Or the job has replaced
+	// one that was sent as a plain message.
+	return (d.Repeated || r.Life.Replaced != nil) && d.Incarnation == "" && r.IsUntouched() && r.Notes.Incarnation != "" && !r.HasDigest(d.Digest)
 }
 
 // IsOnlyMessage reports whether the job is known to have no other message.
@@ -84,6 +85,7 @@ type Begin struct {
 	Body            *Body
 	Retention       time.Duration
 	DiscardInput    bool
+	KeepsInput      bool
 }
 
 func (e Begin) apply(r *Record, now time.Time) error {
@@ -128,6 +130,7 @@ func (e Begin) apply(r *Record, now time.Time) error {
 		r.Life.Stale = nil
 		r.Life.Removed = r.Flow.ListReceived()
 	}
+	r.Life.KeepsInput = r.Life.KeepsInput || e.KeepsInput
 	r.Flow.Undo.InLetter = false
 	if r.IsUndoing() && e.Attempt == 1 {
 		r.Flow.Undo.Begun = true
@@ -236,7 +239,7 @@ func (e Save) apply(r *Record, _ time.Time) error {
 		r.Checkpoints = Merge(r.Checkpoints, e.Add)
 	}
 	if e.Body != nil {
-		r.Input.Body = KeepBody(e.Body.ContentType, e.Body.Data)
+		r.Input.Body = NewBody(e.Body.ContentType, e.Body.Data)
 	}
 	r.Flow.setReceived(e.Received)
 	r.markTaken(e.Taken)

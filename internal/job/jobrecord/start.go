@@ -3,6 +3,7 @@ package jobrecord
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/outcome"
@@ -28,42 +29,41 @@ type Start struct {
 	Expected bool
 	// Admitted says that the job's message is stored already, so that a full bucket must not refuse the record.
 	Admitted bool
+	// ReplacesFailed says that a job which has failed or was canceled does not keep its ID.
+	ReplacesFailed bool
+	// IsListed says that the parent has started this child before in its current round.
+	IsListed bool
+	// ParentRound and KeepsInput are the fields of [Life].
+	ParentRound int
+	KeepsInput  bool
 }
 
 func (e Start) apply(r *Record, now time.Time) error {
-	var keep time.Time
-	switch {
-	case r.State == "" && r.Notes.Incarnation != "" && r.Notes.Incarnation == e.Incarnation:
-		return ErrExists // An outbox has repeated the start of a job that was deleted since.
-	case r.State == "":
-	case r.Kind == e.Kind && e.isSuccessorOf(r):
-		if !r.Phase(now).HasStopped() {
-			return outcome.Conflict(fmt.Errorf("ID %.200s %w by an unfinished child of an earlier job with the ID %.200s: "+
-				"let that child finish, or cancel it", e.ID, ErrIDInUse, e.Parent))
-		}
-		if r.State != Done {
-			keep = now.Add(r.TTL(now)).UTC()
-		}
-	case r.Deleted:
-		return outcome.Conflict(fmt.Errorf("ID %.200s is %w: use a new ID", e.ID, ErrIDReserved))
-	case r.Kind != e.Kind:
-		return r.refuseOtherKind()
-	default:
-		return ErrExists
+	if err := e.check(r, now); err != nil {
+		return err
+	}
+	keep := r.keepForMessage(now)
+	if e.isSuccessorOf(r) && r.IsRetryable() { // Its dead letter may not have been stored yet.
+		keep = now.Add(r.TTL(now)).UTC()
+	}
+	life := Life{Ancestors: e.Ancestors, ParentRound: e.ParentRound, KeepsInput: e.KeepsInput}
+	if e.ReplacesFailed && r.State != "" {
+		recent := r.Life.Replaced[max(len(r.Life.Replaced)+1-maxReplaced, 0):]
+		life.Replaced = append(slices.Clip(recent), r.Notes.Incarnation)
 	}
 	*r = Record{
 		ID:      e.ID,
 		Kind:    e.Kind,
 		Labels:  e.Labels,
 		Key:     e.Key,
-		Input:   e.Input.Kept(),
 		Starter: tentative,
 		Outbox:  e.Outbox,
 		Keep:    keep,
 		Created: e.Created,
 		Notes:   Notes{Incarnation: e.Incarnation, Parent: e.Parent, ParentIncarnation: e.ParentIncarnation},
-		Life:    Life{Ancestors: e.Ancestors},
+		Life:    life,
 	}
+	r.keepInput(e.Input)
 	if r.Created == 0 {
 		r.Created = now.UnixMilli()
 	}
@@ -72,9 +72,35 @@ func (e Start) apply(r *Record, now time.Time) error {
 	return nil
 }
 
-// isSuccessorOf reports whether r is the child of an earlier incarnation of the same parent.
+// check decides whether the start may take the ID.
+func (e Start) check(r *Record, now time.Time) error {
+	// An outbox can repeat the start of a job that has failed, was deleted or was replaced since.
+	isRepeat := e.Incarnation != "" && (r.Notes.Incarnation == e.Incarnation || slices.Contains(r.Life.Replaced, e.Incarnation))
+	switch {
+	case r.State == "" && isRepeat:
+		return ErrExists
+	case r.State == "":
+		return nil
+	case r.Kind == e.Kind && e.ReplacesFailed && !isRepeat && r.IsUnsuccessful():
+		return r.checkReplaceable(now)
+	case r.Kind == e.Kind && e.isSuccessorOf(r):
+		if !r.Phase(now).HasStopped() {
+			return outcome.Conflict(fmt.Errorf("ID %.200s %w by an unfinished child of an earlier job or continuation with the "+
+				"ID %.200s: let that child finish, or cancel it", e.ID, ErrIDInUse, e.Parent))
+		}
+		return nil
+	case r.Deleted:
+		return outcome.Conflict(fmt.Errorf("ID %.200s is %w: use a new ID", e.ID, ErrIDReserved))
+	case r.Kind != e.Kind:
+		return r.refuseOtherKind()
+	}
+	return ErrExists
+}
+
+// isSuccessorOf reports whether r is the child of an earlier incarnation or round of the same parent.
 func (e Start) isSuccessorOf(r *Record) bool {
-	return e.Parent != "" && r.Notes.Parent == e.Parent && differ(r.Notes.ParentIncarnation, e.ParentIncarnation)
+	return e.Parent != "" && r.Notes.Parent == e.Parent &&
+		(differ(r.Notes.ParentIncarnation, e.ParentIncarnation) || r.Life.ParentRound < e.ParentRound && !e.IsListed)
 }
 
 // isTentative reports whether the first start of the job may still withdraw it.

@@ -166,7 +166,9 @@ func (e Signal) apply(r *Record, now time.Time) error {
 	if r.IsActive() && (r.isAwaiting(e.Key) || r.isAwaitingAny() && slices.Contains(r.Flow.Any.Signals, e.Key)) {
 		r.wake()
 	}
-	encoded, err := Encode(r)
+	running := *r
+	running.DropSpareInput()
+	encoded, err := Encode(&running)
 	if err == nil && len(encoded)+min(Reserve, e.MaxBytes/4) > e.MaxBytes {
 		return fmt.Errorf("%w: the signals of a job share %d bytes with its first steps: send a reference to the data",
 			outcome.ErrTooLarge, e.MaxBytes)

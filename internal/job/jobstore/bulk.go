@@ -61,6 +61,9 @@ func (s *Store) CreateAll(ctx context.Context, records []*jobrecord.Record) []wr
 	written := make([]func(uint64), len(records))
 	size := 0
 	for i, r := range records {
+		if size > maxSpareBatchBytes {
+			r.DropSpareInput()
+		}
 		m, err := s.newEntry(r)
 		if err != nil {
 			return attempts
@@ -85,6 +88,9 @@ func (s *Store) CreateAll(ctx context.Context, records []*jobrecord.Record) []wr
 
 // newEntry returns the conditional write of a record.
 func (s *Store) newEntry(r *jobrecord.Record) (*nats.Msg, error) {
+	if usesParts(r) {
+		return nil, errUsesParts
+	}
 	data, err := s.encode(r)
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@
 //
 //   - store.go reads and writes entries, and bulk.go the records of a backlog or a batch.
 //   - pages.go stores the checkpoints that outgrow a record, and slots.go the values that are pushed to a job.
+//   - input.go stores large inputs, and replaced.go the outcomes of jobs whose IDs were started again.
 //   - update.go applies events, and effects.go performs what follows from them.
 //   - reporter.go is for package routing, which decides the fate of messages that may be jobs.
 package jobstore
@@ -189,6 +190,13 @@ func (s *Store) Write(ctx context.Context, r *jobrecord.Record) error {
 
 // WriteWithTTL is Write with another retention than the record's own.
 func (s *Store) WriteWithTTL(ctx context.Context, r *jobrecord.Record, ttl time.Duration) error {
+	if usesParts(r) {
+		return s.writeWithParts(ctx, r, ttl)
+	}
+	return s.writeRecord(ctx, r, ttl)
+}
+
+func (s *Store) writeRecord(ctx context.Context, r *jobrecord.Record, ttl time.Duration) error {
 	data, err := s.encode(r)
 	if err != nil {
 		return err
@@ -205,6 +213,9 @@ func (s *Store) create(ctx context.Context, r *jobrecord.Record) error {
 		return err
 	}
 	return s.Space.Admit(ctx, len(data), r.Notes.Parent != "", func(ctx context.Context) (err error) {
+		if usesParts(r) {
+			return s.Write(ctx, r)
+		}
 		if r.Input.Body != nil && !s.Space.KeepsInput(r) { // Admit has measured the bucket.
 			if data, err = s.encode(r); err != nil {
 				return err
@@ -216,6 +227,9 @@ func (s *Store) create(ctx context.Context, r *jobrecord.Record) error {
 
 // encode returns the stored form of a record, after removing from r what there is no space for.
 func (s *Store) encode(r *jobrecord.Record) ([]byte, error) {
+	if r.HasSpareInput() && (!s.Space.KeepsInput(r) || int64(r.Input.Body.Size()) > s.cfg.NC.MaxPayload()/spareShare) {
+		r.DropSpareInput()
+	}
 	if !s.Space.KeepsInput(r) {
 		r.Input = jobrecord.Input{}
 	}

@@ -66,6 +66,9 @@ func (s *Store) TryUpdate(ctx context.Context, r jobrecord.Record, e jobrecord.E
 		return unchanged, err
 	}
 	s.cfg.Meter.Observe(&r, next)
+	if r.Life.LargeInput.Name != next.Life.LargeInput.Name {
+		s.removeParts(ctx, r.ID, r.Life.LargeInput)
+	}
 	return Change{Before: r, After: *next}, s.completeEvent(ctx, e, &r, next)
 }
 

@@ -46,7 +46,11 @@ type entry struct {
 func classify(m read.Message, now time.Time) entry {
 	key := m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]
 	e := entry{key: key, seq: m.Seq, size: int64(len(m.Data)) + entryOverhead, stored: m.Time}
-	if owner, ok := wire.ParseJobPageKey(key); ok {
+	if wire.IsJobReplacedKey(key) {
+		if r, err := jobrecord.Decode(m.Data); err == nil {
+			e.class, e.related = classifyOutcome(&r)
+		}
+	} else if owner, ok := wire.ParseJobPageKey(key); ok {
 		e.class, e.related = attachment, []string{owner}
 	} else if wire.IsJobIndexKey(key) {
 		e.class = indexSegment
@@ -68,7 +72,12 @@ func classifyRecord(r *jobrecord.Record) (class, []string) {
 		return attachment, keysOf(r.Series.Current.ID, r.Series.Next.ID)
 	case !r.IsFinal(), r.State == jobrecord.Canceled && !r.Acknowledged: // Without the record, its message would run.
 		return needed, nil
-	case r.Notes.Awaited: // The record does not say which job needs it.
+	}
+	return classifyOutcome(r)
+}
+
+func classifyOutcome(r *jobrecord.Record) (class, []string) {
+	if r.Notes.Awaited { // The record does not say which job needs it.
 		return needed, nil
 	}
 	return finishedJob, slices.AppendSeq(keysOf(r.Notes.Parent), maps.Keys(r.Notes.Waiters))

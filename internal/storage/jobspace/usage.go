@@ -169,6 +169,10 @@ func (l *ledger) admit(size int64, isChild, fresh bool, now time.Time) admission
 // understand one that has failed, but must not reduce by much how many jobs the bucket holds.
 func (l *ledger) keepsInput(r *jobrecord.Record) bool {
 	switch {
+	case r.Life.KeepsInput:
+		return true
+	case r.HasSpareInput(): // It must not displace the inputs that callers can read later.
+		return l.usage.bytes+l.admitted-l.included < l.usage.roomyBytes()/2
 	case l.usage.isRoomy():
 		return true
 	case r.IsActive():

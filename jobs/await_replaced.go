@@ -1,0 +1,69 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// ReplaceFailed and PushOrStart can give an ID to a new job before a waiter has read the outcome of the old one. So they first
+// copy that outcome to an entry of its own, and a waiter remembers the name of the outcome that it waits for.
+
+// awaitedPrefix precedes the key of an awaited job in the name of the step that holds its jobrecord.Record.OutcomeName.
+const awaitedPrefix = outcomePrefix + "awaited "
+
+// preserveOutcome stores the copies for a job that is about to be replaced. newParent is the job that does so, if any.
+func (s *store) preserveOutcome(ctx context.Context, j *record, newParent string) error {
+	last := *j
+	if last.Notes.Parent == newParent { // The parent is done with this child.
+		last.Notes.Parent = ""
+	}
+	if err := s.records.PreserveOutcome(ctx, &last, last.OutcomeName()); err != nil || last.Notes.Parent == "" {
+		return err
+	}
+	return s.records.PreserveOutcome(ctx, &last, jobrecord.ChildOutcomeName(last.Notes.ParentIncarnation, last.Life.ParentRound))
+}
+
+// readAwaited returns the record of the job that had an ID when this job started it or began to wait for it.
+func (r *run) readAwaited(ctx context.Context, id string) (record, error) {
+	j, err := r.readExisting(ctx, id)
+	if outcome.Ignore(err, ErrNotFound) != nil {
+		return j, err
+	}
+	return r.preferAwaited(ctx, id, r.nameAwaited(&j), j, err)
+}
+
+// nameAwaited returns the name of the outcome that the run waits for, given the current record under an ID.
+func (r *run) nameAwaited(j *record) string {
+	name, round := j.OutcomeName(), r.loaded.Life.Continuations
+	key := awaitedPrefix + wire.JobKey(j.ID)
+	stored, isKnown := r.steps.lookUp(key)
+	switch earlier, _ := r.lookUpOutcome(j.ID); {
+	case earlier != nil: // After a retry, a replacement counts as a repair.
+	case j.IsChildOf(r.id, r.identity()) && j.Life.ParentRound == round:
+	case r.deferred.hasChild(j.ID):
+		return jobrecord.ChildOutcomeName(r.identity(), round)
+	case isKnown:
+		_ = json.Unmarshal(stored, &name) // The step holds a string.
+	case !j.Phase(r.now()).HasStopped():
+		stored, _ = json.Marshal(name) // A string cannot fail to encode.
+		r.steps.addResults(map[string]json.RawMessage{key: stored})
+		r.deferred.addStep(key, stored)
+	}
+	return name
+}
+
+// preferAwaited takes the result of reading an ID, and returns the named outcome instead if its job has been replaced. The
+// replacement may be gone too, because its start has failed.
+func (s *store) preferAwaited(ctx context.Context, id, name string, j record, readErr error) (record, error) {
+	if errors.Is(readErr, ErrNotFound) || readErr == nil && j.OutcomeName() != name {
+		if earlier, err := s.records.ReadOutcome(ctx, id, name); err != nil || earlier.IsJob() {
+			return earlier, err
+		}
+	}
+	return j, readErr
+}

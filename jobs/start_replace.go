@@ -1,0 +1,91 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// ReplaceFailed is an option for [Start], [StartBatch] and [Pack] under which a failure frees the ID. A job that has failed
+// or was canceled is replaced by a new one, while an unfinished or successful job stays. Of several concurrent calls, one
+// replaces the job, and [FailIfExists] tells which. The option cannot be combined with [Coalesce] or [Reusable].
+//
+// The new job has the message, target and options of this call. The steps, signals and dead letter of the old job are
+// removed, even if the start then fails; to resume that job instead, call [Retry]. Those that were already waiting for it
+// still get its outcome. The replacement of a canceled job can inherit its retention of 30 days.
+//
+// Start waits until a canceled handler has returned and any undos have run, for 30 seconds if ctx has no deadline, and then
+// returns [cluster.ErrNotDelivered]. A packed job stays in its outbox meanwhile. If an undo has failed for good, Start
+// returns an error until that job is repaired or deleted, and a packed job is dropped with a warning.
+//
+// A job handler replaces its own child only inside a [Step], because the code outside of steps runs again after every wait.
+// Once it has awaited the child, it needs a new ID or [Continue].
+func ReplaceFailed() cluster.SendOption {
+	return replaceFailedOption{cluster.Header(wire.HeaderStartOnly, "replace failed")}
+}
+
+type replaceFailedOption struct{ cluster.SendOption }
+
+// awaitLastRun returns the record under an ID once its job is neither stopping nor undoing.
+func (s *store) awaitLastRun(ctx context.Context, id string) (record, error) {
+	ctx, cancel := jobstore.WithTimeout(ctx)
+	defer cancel()
+	for pause := minPollPause; ; pause = min(2*pause, maxPollPause) {
+		j, err := s.records.Read(ctx, id)
+		if err != nil || !j.IsUnsuccessful() || s.hasStopped(ctx, &j) {
+			return j, err
+		}
+		if !natsio.Sleep(ctx, pause) {
+			return j, outcome.NotDelivered(fmt.Errorf("the previous run is still %s: %w", j.Phase(s.now()), outcome.Ended(ctx)))
+		}
+	}
+}
+
+// replaceJob makes one attempt to apply a Start or a Renew to the record under an ID, which may be empty. parent is the
+// job that starts the new one, if any.
+func (s *store) replaceJob(ctx context.Context, last *record, e jobrecord.Event, parent string) (record, error) {
+	if last.IsJob() {
+		if _, refusal := jobrecord.Apply(last, e, s.now()); refusal == nil {
+			if err := s.retireJob(ctx, last, parent); err != nil {
+				return record{}, fmt.Errorf("replace the previous job: %w", err)
+			}
+		}
+	}
+	c, err := s.records.TryUpdate(ctx, *last, e)
+	if err == nil && last.IsRetryable() { // Until now, a retry could have needed its steps and values.
+		s.records.PerformOrWarn(ctx, last, last.DeletionEffects())
+	}
+	return c.After, err
+}
+
+// retireJob completes what an ended job still has to do, because the reconciler will not see its record again.
+func (s *store) retireJob(ctx context.Context, last *record, parent string) error {
+	if err := s.preserveOutcome(ctx, last, parent); err != nil {
+		return err
+	}
+	effects := last.Effects()
+	effects.CancelChildren = last.Notes.CancelChildren
+	if err := s.records.Perform(ctx, last, effects); err != nil || !last.IsRetryable() {
+		return err
+	}
+	return s.dropDeadLetter(ctx, last) // The letter must not pass for that of the new job.
+}
+
+// checkAwaitedID returns the result of starting an ID whose outcome the handler has stored. Such a start never runs anything:
+// the child may have expired, and must not run again whenever its parent resumes.
+func (r *run) checkAwaitedID(e jobrecord.Start, o jobOutcome) error {
+	isNewRound := r.loaded.Life.Continuations > 0 && !r.deferred.hasChild(e.ID)
+	wantsNewJob := isNewRound || e.ReplacesFailed && o.State != jobrecord.Done
+	if _, followsWait := r.passedJobs.Load(e.ID); followsWait && wantsNewJob {
+		return cluster.Permanent(outcome.Conflict(errors.New(
+			"the handler has already awaited a job with this ID, and would see its outcome again: use a new ID, or call Continue first")))
+	}
+	return jobrecord.ErrExists
+}
