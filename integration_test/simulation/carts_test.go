@@ -167,7 +167,7 @@ func (k *checker) checkCartsReceive() {
 		// A crash or a cancellation can come between the checkpoint of a wait and its return.
 		mayBeUnseen := k.allows(redelivery, anyMember, since, forever) || k.final.end > 24*hour
 		_, dropped := countInTimeline(k.final.timelines[c.Name], "item")
-		hasCrashedOut := j.State == jobs.Failed && mayBeUnseen
+		hasCrashedOut := (j.State == jobs.Failed || dropped > 0) && mayBeUnseen // A later run may have replaced it.
 		if !mayBeCanceled && !hasCrashedOut || dropped == 0 && !mayBeUnseen {
 			k.fail("PushOrStart of %s to %s returned nil at %v, but no run has received it", c.ID, c.Name, c.end)
 		}
@@ -203,13 +203,15 @@ func (k *checker) checkContinuations() {
 	}
 }
 
-func (k *checker) checkCartOverlaps() {
-	for i, r := range k.cartRuns {
+func (k *checker) checkCartOverlaps() { k.checkOverlapsByID(k.cartRuns) }
+
+func (k *checker) checkOverlapsByID(runs []*run) {
+	for i, r := range runs {
 		isRival := func(other *run) bool {
 			isRunning := r.begin.before(other.end) && r.begin.at < min(other.process.died, r.process.died)
 			return other.messageID == r.messageID && isRunning && !k.allows(overlap, scopeOf(other, r), other.begin.at, r.begin.at)
 		}
-		if k.finds(slices.ContainsFunc(k.cartRuns[:i], isRival)) {
+		if k.finds(slices.ContainsFunc(runs[:i], isRival)) {
 			k.fail("%s starts at %v while another handler of its ID runs", r.messageID, r.begin)
 		}
 	}

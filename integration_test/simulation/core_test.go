@@ -22,6 +22,8 @@ type coreHistory struct {
 	applied  []entry
 	receipts []receipt
 	cartRuns []*run
+	invoices []*run              // Spec.ID is the operation that has started the job.
+	startups []*run              // Spec.ID is the schedule.
 	logs     map[string][]string // the final values of package state by key, and the final topic under topicName
 	logsErr  error
 	coreRead duration // when the views and the logs were read
@@ -38,6 +40,7 @@ func (w *world) registerCore(p *process) {
 		w.registerCarts(p)
 	}
 	w.registerShares(p)
+	w.registerReruns(p)
 	if w.Does(program.Resign) {
 		cluster.Lead(p.node, election, func(ctx context.Context, t cluster.Term) error {
 			return w.holdTerm(ctx, p, t, program.Op{Name: election, Value: 1, For: forever})
@@ -95,7 +98,11 @@ func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error)
 		}, cluster.Places(c.Value))
 	case program.Update, program.Decline:
 		return updateValue(ctx, p, c)
-	case program.CancelCart:
+	case program.Replace:
+		return replaceInvoice(ctx, p.node, c)
+	case program.RunOnStart:
+		return p.node.Schedule(ctx, c.Name, "0 0 1 7 *", startupTick{c.Name}, cluster.RunOnStart())
+	case program.CancelCart, program.CancelInvoice:
 		return jobs.Cancel(ctx, p.node, c.Name)
 	case program.Post:
 		return p.node.Send(ctx, cluster.Topic(topicName), post{c.ID})

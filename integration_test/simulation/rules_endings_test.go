@@ -27,7 +27,8 @@ var endingRules = []rule{
 	},
 	{
 		"signal-vanishes", jobsSource,
-		"If Signal returns nil, the job receives the value, or it was in time and the timeline says that no wait has taken it.",
+		"If Signal returns nil, the job receives the value, or its timeline says that no wait has taken it. " +
+			"In that case the signal was in time, or the job was in a later wait.",
 		(*checker).checkSignalsAreAccountedFor,
 	},
 }
@@ -112,6 +113,13 @@ func (k *checker) checkSuccessorsFollow() {
 	}
 }
 
+// hasWaitedAgain reports whether a job was suspended between one of its marks and a later moment.
+func (k *checker) hasWaitedAgain(m mark, by stamp) bool {
+	return k.anyRun(func(r *run) bool {
+		return r.messageID == m.run.messageID && r.outcome == suspended && m.before(r.end) && r.end.before(by)
+	})
+}
+
 func (k *checker) checkSignalsAreAccountedFor() {
 	for _, c := range k.findAccepted(is(program.Signal)) {
 		timeline, wasRead := k.final.timelines[c.ID]
@@ -125,7 +133,7 @@ func (k *checker) checkSignalsAreAccountedFor() {
 			}
 			isReceived = isReceived || m.value == c.value && (m.what == waitEnds || m.winner == caseOf(c))
 			if _, isRepeated := k.findEarlierMark(m, anyEnds); m.what == anyEnds && !isRepeated {
-				isLate = m.winner == timedOut && m.before(c.begin)
+				isLate = m.winner == timedOut && m.before(c.begin) && !k.hasWaitedAgain(m, c.end)
 			}
 		}
 		isReported := slices.ContainsFunc(timeline, func(e jobs.Event) bool { return e.Type == jobs.EventDropped && e.Name == c.Name })

@@ -266,6 +266,9 @@ func (k *checker) mayBePaused(kind string, p probe) bool {
 
 // mayBeFailing reports whether a kind has failed several times, and either recently or with work left to do.
 func (k *checker) mayBeFailing(kind string, p probe) bool {
+	if kind == (invoice{}).Kind() {
+		return k.mayHappen(0, p.end, is(program.Replace), func(c *call) bool { return c.Value != program.InvoiceSucceeds })
+	}
 	if kind == (request{}).Kind() {
 		return len(k.findCalls(is(program.Call, program.Gather), func(c *call) bool { return !c.isOK() })) > 0
 	}

@@ -23,7 +23,7 @@ var endingBugs = []bug{
 		new: "if $on { return nil }",
 	},
 	{
-		name: "late-signal-accepted", feature: "endings", features: "only,start,any,sleep,signal,await-any",
+		name: "late-signal-accepted", feature: "endings", features: "only,start,any,work,signal,await-any",
 		under: "internal/job/jobrecord", function: "Record.isLate",
 		new: "if $on { return false }",
 	},
