@@ -59,6 +59,15 @@ func (c *clock) SkippedSince(t time.Time) time.Duration {
 	return c.offsetAt(time.Now()) - c.offsetAt(t)
 }
 
+// closeWindows ends the deduplication of all IDs.
+func (c *clock) closeWindows() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, w := range c.windows {
+		c.windows[id] = window{number: w.number}
+	}
+}
+
 // DeduplicationID implements testhook.Harness by appending the number of the ID's current window.
 func (c *clock) DeduplicationID(id string) string {
 	now := c.Now()

@@ -26,6 +26,9 @@
 // [Cluster.KillAtWrite] and [Cluster.LoseReply] strike between two writes of a handler, which reveals whether it is
 // idempotent. [Cluster.SetLatency] slows the network down, and [Cluster.RestartServer] restarts NATS.
 //
+// [RequireSent] and [RequireNotSent] assert in one line what was enqueued, and [RequireSentTx] does so before a SQL
+// transaction commits. [Cluster.Reset] gives the next test case a clean slate.
+//
 // [Sent], [Handled], [Failed] and [Cluster.DeadLetters] return what has happened so far. A failed test logs every
 // message with its sender, target and outcome. Use [FakeTime] if the code under test sleeps or has timeouts.
 //
@@ -36,5 +39,6 @@
 // cluster.go starts the server and the nodes. settle.go detects that they are idle. advance.go skips time, which clock.go
 // keeps. harness.go tracks the followers and SQL outboxes of a node, and events.go
 // the consumer groups. faults.go injects faults. recorder.go records
-// messages and handler runs, messages.go queries the record, and history.go formats it.
+// messages and handler runs, messages.go queries the record, and history.go formats it. require.go has the assertions,
+// and reset.go empties the cluster.
 package clustertest

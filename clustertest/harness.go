@@ -96,18 +96,28 @@ func (h *harness) listTracked() ([]*follower, []testhook.Database) {
 	return slices.Collect(maps.Keys(h.followers)), h.databases
 }
 
-// pendingOutboxOrFollower describes an outbox that is not empty or a follower that is behind, or returns "".
-func (h *harness) pendingOutboxOrFollower(ctx context.Context) (string, error) {
-	followers, databases := h.listTracked()
+// pendingOutbox describes an outbox that is not empty, or returns "".
+func (h *harness) pendingOutbox(ctx context.Context) string {
+	_, databases := h.listTracked()
 	for _, db := range databases {
 		ctx, cancel := context.WithTimeout(ctx, blockedAfter)
 		// If the outbox cannot be read, the relay cannot drain it either, and logs why.
 		rows, _ := db.CountOutbox(ctx)
+		db.ReportRival(ctx) // The outbox may be empty because another test has taken the rows.
 		cancel()
 		if rows > 0 {
-			return fmt.Sprintf("%d unsent messages in its SQL outbox", rows), nil
+			return fmt.Sprintf("%d unsent messages in its SQL outbox", rows)
 		}
 	}
+	return ""
+}
+
+// pendingOutboxOrFollower describes an outbox that is not empty or a follower that is behind, or returns "".
+func (h *harness) pendingOutboxOrFollower(ctx context.Context) (string, error) {
+	if found := h.pendingOutbox(ctx); found != "" {
+		return found, nil
+	}
+	followers, _ := h.listTracked()
 	latest := map[string]uint64{}
 	for _, f := range followers {
 		if _, known := latest[f.topic]; !known {
@@ -167,4 +177,25 @@ func (h *harness) pruneInboxes(ctx context.Context) {
 			cancel()
 		}
 	}
+}
+
+// listDatabases returns the databases of the nodes that are running.
+func (c *Cluster) listDatabases() (all []testhook.Database) {
+	for _, n := range c.latestNodes() {
+		if !n.hasStopped() {
+			_, databases := n.listTracked()
+			all = append(all, databases...)
+		}
+	}
+	return all
+}
+
+// pendingOutboxes describes a connected node whose outbox is not empty, or returns "".
+func (c *Cluster) pendingOutboxes(ctx context.Context) (string, uint64, error) {
+	for _, n := range c.liveNodes() {
+		if found := n.pendingOutbox(ctx); found != "" {
+			return n.ID() + " has " + found, 0, nil
+		}
+	}
+	return "", 0, nil
 }

@@ -129,6 +129,20 @@ func (l *recorder) recordMessage(m *nats.Msg) {
 	}
 }
 
+// forgetMessages removes the messages and the finished runs, and reports whether there were any. Faults and warnings stay,
+// because they can explain a later failure.
+func (l *recorder) forgetMessages() (hadAny bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	hadAny = len(l.sent)+len(l.runs) > 0
+	l.sent = nil
+	l.runs = nil
+	clear(l.dead)
+	clear(l.keyed)
+	clear(l.keyedSends)
+	return hadAny
+}
+
 func (l *recorder) countMessages() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

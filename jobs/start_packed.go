@@ -199,6 +199,9 @@ const jobsPerRound = 64
 // After an error, call SendPacked again with the messages that failed. Repeating a start with [Coalesce] or [Reusable]
 // can add a run.
 func SendPacked(ctx context.Context, n *cluster.Node, ms []cluster.Packed) error {
+	if last := len(ms) - 1; last >= 0 && packedjob.IsCancel(ms[last].Data) { // from packedjob.ApplyCancels
+		return storeOf(n).cancelPacked(ctx, ms[:last], ms[last])
+	}
 	if !slices.ContainsFunc(ms, func(m cluster.Packed) bool { return packedjob.Is(m.Data) }) {
 		return n.SendPacked(ctx, ms)
 	}

@@ -2,7 +2,11 @@ package sqltx
 
 import (
 	"fmt"
+	"math/bits"
+	"strconv"
 	"strings"
+
+	"github.com/catga/catga-go/cluster"
 )
 
 // Dialect selects the SQL variant of a database.
@@ -69,10 +73,45 @@ func (d Dialect) Schema() string { return strings.Join(dialects[d].createTables,
 
 // bindPlaceholders replaces the question marks in s with the dialect's placeholders.
 func (d Dialect) bindPlaceholders(s string) string {
-	for n := 1; d == Postgres && strings.Contains(s, "?"); n++ {
-		s = strings.Replace(s, "?", fmt.Sprint("$", n), 1)
+	if d != Postgres {
+		return s
 	}
-	return s
+	parts := strings.Split(s, "?")
+	for n := 1; n < len(parts); n++ {
+		parts[n] = "$" + strconv.Itoa(n) + parts[n]
+	}
+	return strings.Join(parts, "")
+}
+
+// buildInsert returns a statement that adds rows to the outbox in order, and its arguments. If database is not nil and
+// differs from the dialect's currentDatabase, the statement inserts nothing.
+func (d Dialect) buildInsert(rows []cluster.Packed, database *string) (string, []any) {
+	var args []any
+	for _, p := range rows {
+		args = append(args, p.Subject, p.Data)
+	}
+	if d == MySQL { // INSERT ... SELECT would lock the table's counter on MariaDB.
+		return insertOutbox + strings.Repeat(", (?, ?)", len(rows)-1), args
+	}
+	format := "(%d, ?, ?)"
+	if d == Postgres {
+		format = "(%d, ?::text, ?::bytea)"
+	}
+	// The list is padded to a power of two for the reason given at expandList.
+	values := make([]string, 1<<bits.Len(uint(len(rows)-1)))
+	for i := range values {
+		values[i] = fmt.Sprintf(format, i)
+		if i >= len(rows) {
+			args = append(args, "", []byte{})
+		}
+	}
+	statement := "INSERT INTO catga_outbox (subject, message) SELECT column2, column3 FROM (VALUES " +
+		strings.Join(values, ", ") + ") AS v WHERE column2 <> ''"
+	if database != nil {
+		statement += " AND " + dialects[d].currentDatabase + " = ?"
+		args = append(args, *database)
+	}
+	return d.bindPlaceholders(statement + " ORDER BY column1"), args
 }
 
 // buildDelete returns a statement that deletes rows by ID, and its arguments. MySQL and MariaDB get a join, because for

@@ -25,9 +25,11 @@
 //
 // # Where things are
 //
-// outbox.go writes messages to the table catga_outbox (Send), relay.go moves them from there to NATS, and monitor.go
-// reports an outbox that nobody drains. inbox.go records handled messages in catga_inbox (Once, OnceAs). db.go creates
-// the tables, dialect.go contains the SQL that differs between databases, and session.go runs the relay's statements.
-// transaction.go adapts the transactions of database/sql, pgx and GORM. jobs.go starts jobs and finds them in the
-// outbox (StartJob, EnableJobs).
+//   - outbox.go writes messages to the table catga_outbox (Send), and monitor.go reports an outbox that nobody drains.
+//   - jobs.go starts jobs and finds them in the outbox (StartJob, StartJobs, EnableJobs), and cancel.go cancels them.
+//   - relay.go moves the rows to NATS: poll.go decides when, page.go sends them, and claim.go detects a second relay.
+//   - inbox.go records handled messages in catga_inbox (Once, OnceAs).
+//   - db.go creates the tables, dialect.go has the SQL that differs between databases, and session.go runs the relay's
+//     statements.
+//   - transaction.go adapts the transactions of database/sql, pgx and GORM, and testkit.go serves package clustertest.
 package sqltx

@@ -10,6 +10,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/testing/fakesql"
 	"github.com/catga/catga-go/sqltx"
 )
 
@@ -20,7 +21,7 @@ type orderPlaced struct{ ID int }
 func (orderPlaced) Kind() string { return "order.placed" }
 
 // open opens the database, as sql.Open("pgx", os.Getenv("DATABASE_URL")) does.
-func open() *sql.DB { return sql.OpenDB(&memory{handled: map[string]bool{}}) }
+func open() *sql.DB { return sql.OpenDB(fakesql.New()) }
 
 // newNode returns a node on a NATS in this process, and a function that ends both.
 func newNode(ctx context.Context) (*cluster.Node, func()) {

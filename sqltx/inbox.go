@@ -170,12 +170,16 @@ func (e inboxEntry) record(ctx context.Context, tx transaction) (first, identica
 	return first, identical, err
 }
 
-// pruneInbox deletes one page of expired inbox rows and reports whether more may remain. It selects their IDs first,
-// because deleting by time would block on the rows of running handlers.
+// pruneInbox deletes one page of expired inbox rows and reports whether more may remain.
 func (db *DB) pruneInbox(ctx context.Context) (more bool, err error) {
+	return db.pruneInboxBefore(ctx, db.now().Add(-inboxRetention).UnixMilli())
+}
+
+// pruneInboxBefore selects the IDs first, because deleting by time would block on the rows of running handlers.
+func (db *DB) pruneInboxBefore(ctx context.Context, millis int64) (more bool, err error) {
 	var ids []any
 	query := db.dialect.bindPlaceholders(fmt.Sprint("SELECT id FROM catga_inbox WHERE handled_at < ? LIMIT ", pageRows))
-	args := []any{db.now().Add(-inboxRetention).UnixMilli()}
+	args := []any{millis}
 	err = db.queryCommitted(ctx, query, args, func(rows *sql.Rows) (bool, error) {
 		var id []byte
 		err := rows.Scan(&id)

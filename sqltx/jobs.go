@@ -1,6 +1,7 @@
 package sqltx
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -14,11 +15,15 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-// keysPerQuery limits the placeholders of a lookup. It is a power of two, so expandList adds none.
-const keysPerQuery = 512
+const (
+	// keysPerQuery limits the placeholders of a lookup, of which each key has two.
+	keysPerQuery = 256
+	// undecodableLookup is a part of the error with which every release answers a lookup that is not a string.
+	undecodableLookup = "decode the key of a job"
+)
 
-// EnableJobs lets the cluster start jobs in this database's transactions, with [DB.StartJob]. Call it once before Join,
-// on the members that call [New] for the database.
+// EnableJobs lets the cluster start jobs in this database's transactions, with [DB.StartJob], and cancel them. Call it
+// once before Join, on the members that call [New] for the database.
 //
 // It registers a call handler of the kind "catga.outbox.<name>". Before any node reports that a job does not exist, it
 // calls that handler to search the outbox. The handler runs within Config.Middleware like any other.
@@ -37,41 +42,79 @@ func (db *DB) EnableJobs() {
 // commit. If it belongs to a job of another kind, the message becomes a dead letter. Jobs and messages with the same
 // [cluster.Key] are ordered as described for [DB.Send].
 //
+// StartJob therefore cannot report a duplicate, and rejects [jobs.FailIfExists]. If the transaction has to know, let a
+// unique constraint on one of your own tables decide, and start the job only if the row is new.
+//
 // StartJob returns an error if no member of the cluster has called [DB.EnableJobs] for the database.
 func (db *DB) StartJob(
 	ctx context.Context, tx any, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) error {
-	fail := func(err error) error { return fmt.Errorf("sqltx: start job: %w", err) }
+	err := db.insertJobRows(ctx, tx, func() ([]cluster.Packed, error) {
+		packed, err := jobs.Pack(ctx, db.node, id, to, m, opts...)
+		return []cluster.Packed{packed}, err
+	})
+	if err != nil {
+		return fmt.Errorf("sqltx: start job: %w", err)
+	}
+	return nil
+}
+
+// StartJobs is like calling [DB.StartJob] for each item in order, but needs only one SQL statement for every 4,096 jobs
+// or 4 MiB. opts apply to all items. Unlike [jobs.StartBatch], it is atomic: all the jobs exist if tx commits.
+//
+// If an item is invalid, nothing is written and the error has its index. Roll back tx if StartJobs returns an error.
+func (db *DB) StartJobs(ctx context.Context, tx any, items []jobs.BatchItem, opts ...cluster.SendOption) error {
+	err := db.insertJobRows(ctx, tx, func() (rows []cluster.Packed, _ error) {
+		for i, item := range items {
+			if item.To == nil {
+				item.To = cluster.Any()
+			}
+			packed, err := jobs.Pack(ctx, db.node, item.ID, item.To, item.Message, slices.Concat(opts, item.Options)...)
+			if err != nil {
+				return nil, fmt.Errorf("item %d: %w", i, err)
+			}
+			rows = append(rows, packed)
+		}
+		return rows, nil
+	})
+	if err != nil {
+		return fmt.Errorf("sqltx: start jobs: %w", err)
+	}
+	return nil
+}
+
+// insertJobRows writes the starts or cancellations that pack returns to the outbox.
+func (db *DB) insertJobRows(ctx context.Context, tx any, pack func() ([]cluster.Packed, error)) error {
 	adapted, err := adaptTransaction(tx)
 	if err != nil {
-		return fail(err)
+		return err
 	}
-	packed, err := jobs.Pack(ctx, db.node, id, to, m, opts...)
+	rows, err := pack()
 	if err != nil {
-		return fail(err)
+		return err
 	}
 	view, servesLookups := db.node.View(), func(m cluster.Member) bool { return m.Handles(db.lookupKind) }
 	if !slices.ContainsFunc(view.Members, servesLookups) && !slices.ContainsFunc(view.Offline, servesLookups) {
-		return fail(errors.New("jobs are not enabled for this database: call EnableJobs before Join, on a member"))
+		return errors.New("jobs are not enabled for this database: call EnableJobs before Join, on a member")
 	}
-	if err := db.insertMessages(ctx, adapted, packed); err != nil {
-		return fail(err)
-	}
-	return nil
+	return db.insertMessages(ctx, adapted, rows...)
 }
 
 // jobFinder searches the outbox for jobs. The table has no index for that, because it is normally almost empty. So that
 // a backlog is not scanned once per caller, one search runs at a time and serves all lookups that were waiting.
 type jobFinder struct {
 	db       *DB
-	prefixes flight.Registry[string, []byte] // of the waiting lookups, by key
-	searches flight.Group[struct{}, map[string]packedjob.Reply]
+	keys     flight.Registry[string, string] // of the waiting lookups
+	searches flight.Group[struct{}, map[string]jobRows]
 }
 
 func (f *jobFinder) handleLookup(call context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+	if string(m.Body.Data) == cancelProbe {
+		return m.Body, nil
+	}
 	var key string
 	if err := json.Unmarshal(m.Body.Data, &key); err != nil {
-		return cluster.Raw{}, cluster.Permanent(fmt.Errorf("sqltx: decode the key of a job: %w", err))
+		return cluster.Raw{}, cluster.Permanent(fmt.Errorf("sqltx: %s: %w", undecodableLookup, err))
 	}
 	// The queries get none of the call's values, because connection hooks may use them to select a tenant's schema.
 	ctx, cancel := context.WithCancel(context.Background())
@@ -86,14 +129,15 @@ func (f *jobFinder) handleLookup(call context.Context, m *cluster.Msg[cluster.Ra
 }
 
 func (f *jobFinder) findJob(ctx context.Context, key string) (packedjob.Reply, error) {
-	prefix, release := f.prefixes.Acquire(key, func() []byte { return packedjob.Prefix(key) })
+	_, release := f.keys.Acquire(key, func() string { return key })
 	defer release()
 	table, _ := f.db.locateOutbox(ctx)
-	found, err := f.searches.Do(ctx, struct{}{}, func() (map[string]packedjob.Reply, error) {
+	found, err := f.searches.Do(ctx, struct{}{}, func() (map[string]jobRows, error) {
 		return f.searchOutbox(ctx, table)
 	})
-	reply := found[string(prefix)]
-	if err != nil || reply.First == 0 {
+	reply := found[key].starts
+	// A record that the caller creates from a start would fall victim to a cancellation that precedes that start.
+	if err != nil || reply.First == 0 || found[key].hasCancel {
 		return reply, err
 	}
 	query := table.qualify(f.db.dialect.bindPlaceholders("SELECT message FROM catga_outbox WHERE id = ?"))
@@ -112,28 +156,56 @@ func (f *jobFinder) findJob(ctx context.Context, key string) (packedjob.Reply, e
 	return reply, err
 }
 
-// searchOutbox returns the range of committed rows for each waiting lookup that has any, by prefix.
-func (f *jobFinder) searchOutbox(ctx context.Context, table outboxTable) (map[string]packedjob.Reply, error) {
-	search := fmt.Sprintf("SELECT substr(message, 1, %[1]d), min(id), max(id) FROM catga_outbox "+
-		"WHERE substr(message, 1, %[1]d) IN (...) AND subject NOT LIKE '%[2]s%%' GROUP BY 1",
-		packedjob.PrefixLen, unsendablePrefix)
-	found := map[string]packedjob.Reply{}
-	for chunk := range slices.Chunk(f.prefixes.Values(), keysPerQuery) {
-		values := make([]any, len(chunk))
-		for i, prefix := range chunk {
-			values[i] = prefix
+// jobRows describes the committed rows of one job.
+type jobRows struct {
+	starts    packedjob.Reply
+	hasCancel bool
+}
+
+// searchOutbox returns the rows for each waiting lookup that has any, by key.
+func (f *jobFinder) searchOutbox(ctx context.Context, table outboxTable) (map[string]jobRows, error) {
+	found := map[string]jobRows{}
+	for keys := range slices.Chunk(f.keys.Values(), keysPerQuery) {
+		var prefixes []any
+		for _, key := range keys {
+			prefixes = append(prefixes, packedjob.Prefix(key), packedjob.CancelPrefix(key))
 		}
-		query, args := f.db.dialect.expandList(search, ", ?", values)
-		err := f.db.queryCommitted(ctx, table.qualify(query), args, func(rows *sql.Rows) (bool, error) {
-			var prefix []byte
-			var reply packedjob.Reply
-			err := rows.Scan(&prefix, &reply.First, &reply.Last)
-			found[string(prefix)] = reply
-			return true, err
-		})
+		ranges, err := f.db.findRows(ctx, table, prefixes)
 		if err != nil {
 			return nil, err
 		}
+		for _, r := range ranges {
+			key := packedjob.KeyOf([]byte(r.prefix))
+			job := found[key]
+			if packedjob.IsCancel([]byte(r.prefix)) {
+				job.hasCancel = true
+			} else {
+				job.starts.First = min(cmp.Or(job.starts.First, r.first), r.first)
+				job.starts.Last = max(job.starts.Last, r.last)
+			}
+			found[key] = job
+		}
 	}
 	return found, nil
+}
+
+// rowRange has the lowest and the highest ID of the rows with one prefix and one subject.
+type rowRange struct {
+	prefix, subject string
+	first, last     int64
+}
+
+// findRows searches the committed rows for the prefixes of package packedjob.
+func (db *DB) findRows(ctx context.Context, table outboxTable, prefixes []any) (found []rowRange, err error) {
+	search := fmt.Sprintf("SELECT substr(message, 1, %[1]d), subject, min(id), max(id) FROM catga_outbox "+
+		"WHERE substr(message, 1, %[1]d) IN (...) AND subject NOT LIKE '%[2]s%%' GROUP BY 1, 2",
+		packedjob.PrefixLen, unsendablePrefix)
+	query, args := db.dialect.expandList(search, ", ?", prefixes)
+	err = db.queryCommitted(ctx, table.qualify(query), args, func(rows *sql.Rows) (bool, error) {
+		var r rowRange
+		err := rows.Scan(&r.prefix, &r.subject, &r.first, &r.last)
+		found = append(found, r)
+		return true, err
+	})
+	return found, err
 }

@@ -13,8 +13,8 @@ const (
 	stalledChecks   = 3 // consecutive checks without progress that trigger a warning
 )
 
-// startMonitor starts monitoring an outbox that Send has written to, unless that is already happening. The monitor runs
-// until the node is closed.
+// startMonitor starts monitoring an outbox that Send has written to, unless that is already happening. The monitor and
+// the announcements run until the node is closed.
 //
 // The relay cannot report an outbox that it does not read, such as the second of two databases that were given the same
 // name, or one whose name only observers use. Only the sender knows that those messages exist.
@@ -27,6 +27,7 @@ func (db *DB) startMonitor(table outboxTable) {
 		<-db.node.Done()
 		cancel()
 	}()
+	db.announcing.Do(func() { go db.announceRows(ctx) })
 	go db.monitorOutbox(ctx, table)
 }
 

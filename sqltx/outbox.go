@@ -3,6 +3,7 @@ package sqltx
 import (
 	"context"
 	"database/sql"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"strings"
@@ -14,6 +15,10 @@ import (
 
 const (
 	insertOutbox = "INSERT INTO catga_outbox (subject, message) VALUES (?, ?)"
+
+	// The limits of one INSERT are well below the placeholders of SQLite and the max_allowed_packet of MariaDB.
+	insertRows  = 4096
+	insertBytes = 4 << 20
 
 	// locateTimeout limits how long Send waits for a second connection while its transaction holds one.
 	locateTimeout = 2 * time.Second
@@ -27,6 +32,9 @@ const (
 // Messages with the same [cluster.Key] or [cluster.Topic] keep their order within a transaction, and across
 // transactions that do not overlap. To order concurrent transactions, have each one update or lock the same row before
 // it calls Send; their messages are then stored in commit order.
+//
+// The relay normally finds the message within 10 ms of the commit. If tx stays open for over 100 ms after its last Send,
+// that can take a third of the excess, up to a second.
 //
 // Send writes to the outbox in the pool's default schema, even if tx has switched to another one. The node logs a
 // warning if committed messages do not leave the outbox.
@@ -59,50 +67,81 @@ func (db *DB) SendTx(ctx context.Context, tx any, to cluster.Target, m cluster.M
 	return nil
 }
 
-// insertMessages writes messages to the outbox and wakes the relay.
+// insertMessages writes messages to the outbox and announces them to the relay.
 func (db *DB) insertMessages(ctx context.Context, tx transaction, packed ...cluster.Packed) (err error) {
 	table, known := db.locateOutboxForSend(ctx, tx)
-	for _, p := range packed {
+	for rest := packed; len(rest) > 0; {
+		n := countForInsert(rest)
 		if known {
-			err = db.insertChecked(ctx, tx, table, p)
+			err = db.insertChecked(ctx, tx, table, rest[:n])
 		} else {
-			err = db.insertUnqualified(ctx, tx, p)
+			err = db.insertUnqualified(ctx, tx, rest[:n])
 		}
 		if err != nil {
 			return db.addSchemaAdvice(err)
 		}
+		rest = rest[n:]
 	}
 	db.startMonitor(table)
-	if now := time.Now().UnixMilli(); now-db.lastWake.Load() > wakeInterval.Milliseconds() {
-		db.lastWake.Store(now)
-		_ = db.node.Conn().Publish(db.wakeSubject, nil) // If this is lost, the relay polls within a second.
+	for _, p := range packed {
+		select {
+		case db.inserted <- checksumOf(p.Data):
+		default: // The relay polls within a second anyway.
+		}
 	}
 	return nil
 }
 
-// insertUnqualified inserts a message into whichever outbox tx sees.
-func (db *DB) insertUnqualified(ctx context.Context, tx transaction, p cluster.Packed) error {
-	_, err := tx.exec(ctx, db.dialect.bindPlaceholders(insertOutbox), p.Subject, p.Data)
+// announceRows tells the relay about inserted rows. Send leaves this to a goroutine, because a publish can block.
+func (db *DB) announceRows(ctx context.Context) {
+	for {
+		select {
+		case checksum := <-db.inserted:
+			body := binary.BigEndian.AppendUint32(nil, checksum)
+			for range len(db.inserted) {
+				body = binary.BigEndian.AppendUint32(body, <-db.inserted)
+			}
+			if nc := db.node.Conn(); nc.IsConnected() { // Announcements must not fill the reconnect buffer.
+				_ = nc.Publish(db.wakeSubject, body)
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// countForInsert returns how many of the first rows go into one statement.
+func countForInsert(rows []cluster.Packed) int {
+	size := 0
+	for n, p := range rows {
+		size += len(p.Subject) + len(p.Data)
+		if n == insertRows || n > 0 && size > insertBytes {
+			return n
+		}
+	}
+	return len(rows)
+}
+
+// insertUnqualified inserts messages into whichever outbox tx sees.
+func (db *DB) insertUnqualified(ctx context.Context, tx transaction, rows []cluster.Packed) error {
+	statement, args := db.dialect.buildInsert(rows, nil)
+	_, err := tx.exec(ctx, statement, args...)
 	return err
 }
 
-// insertChecked inserts a message into the given table. If tx turns out to belong to a different database, it uses the
-// outbox there and warns, because only the relay of another DB can send the message.
-func (db *DB) insertChecked(ctx context.Context, tx transaction, table outboxTable, p cluster.Packed) error {
-	statement, args := insertOutbox, []any{p.Subject, p.Data}
-	if current := dialects[db.dialect].currentDatabase; current != "" {
-		statement = "INSERT INTO catga_outbox (subject, message) SELECT ?, ? WHERE " + current + " = ?"
-		args = append(args, table.database)
-	}
-	rows, err := tx.exec(ctx, table.qualify(db.dialect.bindPlaceholders(statement)), args...)
-	if err != nil || rows > 0 || len(args) == 2 {
+// insertChecked inserts messages into the given table. If tx turns out to belong to a different database, it uses the
+// outbox there and warns, because only the relay of another DB can send the messages.
+func (db *DB) insertChecked(ctx context.Context, tx transaction, table outboxTable, rows []cluster.Packed) error {
+	statement, args := db.dialect.buildInsert(rows, &table.database)
+	inserted, err := tx.exec(ctx, table.qualify(statement), args...)
+	if err != nil || inserted > 0 || dialects[db.dialect].currentDatabase == "" {
 		return err
 	}
 	db.foreignTxWarning.Do(func() {
 		db.log.Warn("Send was given a transaction of another database; the message is sent only if another sqltx.DB "+
 			"relays the catga_outbox there", "expected", table.database, risk.Attr())
 	})
-	return db.insertUnqualified(ctx, tx, p)
+	return db.insertUnqualified(ctx, tx, rows)
 }
 
 // outboxTable is the location of an outbox. The zero value is whichever outbox the session sees.

@@ -24,7 +24,8 @@ type rule struct {
 func listRules() []rule {
 	return slices.Concat(deliveryRules, retryRules, jobRules, workflowRules, selectionRules, recoveryRules, limitRules, shareRules,
 		operatorRules, eventRules, scheduleRules, progressRules, advanceRules, monitoringRules, incidentRules, replicaRules, backupRules,
-		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules, rerunRules)
+		backlogRules, membershipRules, retirementRules, callRules, lockRules, logRules, endingRules, cartRules, rerunRules,
+		outboxRules)
 }
 
 // checker applies the rules to a history.
@@ -194,11 +195,11 @@ func (k *checker) findRun(matches func(*run) bool) *run {
 	return nil
 }
 
-// listFinalJobs returns the jobs of the final snapshot, sorted by the ID that was passed to Get. Carts and invoices
-// have their own rules.
+// listFinalJobs returns the jobs of the final snapshot, sorted by the ID that was passed to Get. Carts, invoices
+// and packed jobs have their own rules.
 func (k *checker) listFinalJobs() (all []jobs.Job) {
 	for _, id := range slices.Sorted(maps.Keys(k.final.jobs)) {
-		if !isCart(id) && !isInvoice(id) {
+		if !isCart(id) && !isInvoice(id) && !isPacked(id) {
 			all = append(all, k.final.jobs[id])
 		}
 	}

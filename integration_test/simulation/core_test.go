@@ -27,6 +27,9 @@ type coreHistory struct {
 	logs     map[string][]string // the final values of package state by key, and the final topic under topicName
 	logsErr  error
 	coreRead duration // when the views and the logs were read
+
+	relayed    []relayedJob
+	packedRuns []string // the IDs of the jobs
 }
 
 // registerCore adds the handler for calls and the campaign of a member.
@@ -41,6 +44,9 @@ func (w *world) registerCore(p *process) {
 	}
 	w.registerShares(p)
 	w.registerReruns(p)
+	if w.Does(program.Relay) {
+		w.registerPacked(p)
+	}
 	if w.Does(program.Resign) {
 		cluster.Lead(p.node, election, func(ctx context.Context, t cluster.Term) error {
 			return w.holdTerm(ctx, p, t, program.Op{Name: election, Value: 1, For: forever})
@@ -74,6 +80,8 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		w.pushToCart(ctx, p, op)
 	case program.WeighKinds, program.WeighLanes, program.FillPool, program.PauseLane:
 		w.performShares(p, op)
+	case program.Relay:
+		w.relayJob(ctx, p, op)
 	case program.Retire:
 		w.retireMember(p, op)
 	case program.Resign:

@@ -3,6 +3,8 @@ package sql_test
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/jobs"
 	"github.com/catga/catga-go/sqltx"
 )
 
@@ -57,4 +60,76 @@ func TestClustertestCoversTheTables(t *testing.T) {
 	sendAndSettle(rounds+1, cluster.ID("weekly"))
 	c.Advance(2 * day)
 	sendAndSettle(rounds+2, cluster.ID("weekly"))
+	c.Reset()
+	sendAndSettle(rounds+3, cluster.ID("weekly"))
+}
+
+func TestAssertionsSeeTransactions(t *testing.T) {
+	onEach(t, func(t *testing.T, db *database) { testJobsInTestKit(t, db.dialect(), db.DB, db.transact) })
+}
+
+func joinTestKit(t *testing.T, c *clustertest.Cluster, d sqltx.Dialect, pool *sql.DB) (n *cluster.Node, db *sqltx.DB) {
+	t.Helper()
+	n = c.Node("n", func(n *cluster.Node) {
+		db = sqltx.New(n, "main", pool, d)
+		handleOrderJobs(func(int) {})(n, db)
+		if err := db.CreateTables(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	})
+	return n, db
+}
+
+// testJobsInTestKit starts a batch and cancels a job with the transactions of one library.
+func testJobsInTestKit[Tx any](t *testing.T, d sqltx.Dialect, pool *sql.DB, transact func(context.Context, func(Tx) error) error) {
+	ctx, c := t.Context(), clustertest.New(t)
+	n, db := joinTestKit(t, c, d, pool)
+	items := listOrders(3, nil)
+	items[1].To = cluster.Key("k")
+	items[2].Options = []cluster.SendOption{cluster.After(time.Hour)}
+	checkSent := func(sent []clustertest.Sending[placed]) {
+		if sent[0].ID != "order 0" || sent[1].To != "Key(k)" || time.Until(sent[2].Sent).Round(time.Hour) != time.Hour {
+			t.Errorf("sent %#v", sent)
+		}
+	}
+	for _, outcome := range []error{errRollBack, nil} {
+		clustertest.RequireNotSent[placed](c)
+		err := transact(ctx, func(tx Tx) error {
+			clustertest.RequireNotSentTx[placed](c, tx)
+			if err := errors.Join(db.CancelJob(ctx, tx, "unknown"), db.StartJobs(ctx, tx, items)); err != nil {
+				return err
+			}
+			checkSent(clustertest.RequireSentTx(c, tx, placed{0}, placed{1}, placed{2}))
+			return outcome
+		})
+		if !errors.Is(err, outcome) {
+			t.Fatal(err)
+		}
+	}
+	checkSent(clustertest.RequireSent(c, placed{0}, placed{1}, placed{2}))
+	if err := transact(ctx, func(tx Tx) error { return db.CancelJob(ctx, tx, "order 2") }); err != nil {
+		t.Fatal(err)
+	}
+	c.Advance(2 * time.Hour)
+	expectState(t, n, "order 1", jobs.Done)
+	expectState(t, n, "order 2", jobs.Canceled)
+}
+
+// A test ends long before the periodic check of its relay, so Settle looks for a rival.
+func TestHistoryNamesARival(t *testing.T) {
+	natstest.Scenario(t)
+	db, clusters := newSQLite(t), []*clustertest.Cluster{clustertest.New(t), clustertest.New(t)}
+	const claims = "SELECT coalesce(max(hex(id)), '') FROM catga_inbox"
+	var previous, current string
+	for _, c := range clusters {
+		joinTestKit(t, c, sqltx.SQLite, db.DB)
+		natstest.Eventually(t, "the relay has begun", func() bool {
+			return db.QueryRowContext(t.Context(), claims).Scan(&current) == nil && current != previous
+		})
+		previous = current
+	}
+	clusters[0].Settle()
+	if history := clusters[0].History(); !strings.Contains(history, rivalWarning) {
+		t.Error(history)
+	}
 }

@@ -152,6 +152,7 @@ var errRollBack = errors.New("roll back")
 
 // testLibrary checks the outbox and the inbox with the transactions of one library.
 func testLibrary[Tx any](t *testing.T, admin *database, lib library[Tx]) {
+	t.Run("jobs", func(t *testing.T) { testJobsInTestKit(t, sqltx.Postgres, lib.relayPool, lib.transact) })
 	ctx, got := t.Context(), make(chan *cluster.Msg[placed], 10)
 	admin.exec(t, "CREATE TABLE effects (id BIGINT)")
 	s := newShop(t, &database{source: admin.source, DB: lib.relayPool}, natstest.Start(t).URL())

@@ -129,7 +129,7 @@ func TestManyOldMessages(t *testing.T) {
 	got := make(chan *cluster.Msg[placed], 1)
 	s := newShop(t, db, natstest.Start(t).URL())
 	n := s.join(t, "n", handlePlaced(got))
-	for i, begin := 0, time.Now(); db.number(t, "SELECT count(*) FROM catga_inbox") > 0; i++ {
+	for i, begin := 0, time.Now(); db.number(t, "SELECT count(*) FROM catga_inbox WHERE handled_at <= 3000") > 0; i++ {
 		s.send(t, n, true, cluster.Any(), placed{i})
 		<-got
 		if time.Since(begin) > 2*time.Minute {

@@ -1,7 +1,6 @@
 package sql_test
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
 	"fmt"
@@ -25,7 +24,7 @@ type server struct {
 	args                      []string
 	kill                      syscall.Signal // ends it like a crash
 	cmd                       *exec.Cmd
-	log                       bytes.Buffer
+	log                       logBuffer
 }
 
 // shared has the servers that tests share, one for each kind. endServers ends them.
@@ -53,7 +52,7 @@ func newPostgres() (*server, error) {
 		return nil, err
 	}
 	s.program, s.kill = filepath.Join(filepath.Dir(initdb), "postgres"), syscall.SIGQUIT // at once, with its children
-	s.args = []string{"-D", "DIR/data", "-k", "DIR", "-c", "listen_addresses=", "-c", "max_connections=300"}
+	s.args = []string{"-D", "DIR/data", "-k", "DIR", "-c", "listen_addresses=", "-c", "max_connections=300", "-c", "log_line_prefix=[%d] "}
 	s.admin, s.other = "host="+s.dir+" user=test dbname=postgres", "host="+s.dir+" user=test dbname=%s"
 	return s, s.start()
 }

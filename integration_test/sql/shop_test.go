@@ -113,11 +113,13 @@ func (l *logBuffer) Write(p []byte) (int, error) {
 	return l.text.Write(p)
 }
 
-func (l *logBuffer) count(text string) int {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return strings.Count(l.text.String(), text)
+	return l.text.String()
 }
+
+func (l *logBuffer) count(text string) int { return strings.Count(l.String(), text) }
 
 func (l *logBuffer) await(t *testing.T, text string) {
 	t.Helper()

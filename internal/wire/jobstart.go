@@ -10,3 +10,10 @@ const (
 	// sets it, with an error that quotes the name.
 	HeaderStartOnly = "Catga-Option-Is-Only-For-jobs.Start"
 )
+
+// CancelJobSubject returns the subject of the outbox rows that cancel a job. Nothing is published there.
+func (c Cluster) CancelJobSubject() string { return c.Absolute("cancel-job") }
+
+// CancelReceiptID returns the ID of the record that names the jobs to which a cancellation from an outbox applies. No
+// job has an ID that begins with a space.
+func CancelReceiptID(token string) string { return " cancel " + token }

@@ -1,4 +1,5 @@
-// Package packedjob defines how a job is stored in an outbox, and how package jobs asks package sqltx about it.
+// Package packedjob defines how the starts and cancellations of jobs are stored in an outbox, in which order they leave
+// it, and how package jobs asks package sqltx about them.
 //
 // A packed job is the JSON of a packed message with two more fields at its beginning:
 //
@@ -38,6 +39,7 @@ type Reply struct {
 	// First and Last are the lowest and the highest ID of the committed rows that start the job, or 0 if there are none.
 	First int64 `json:"first,omitempty"`
 	Last  int64 `json:"last,omitempty"`
-	// Job is the field "job" of the first row. It is empty if the row was relayed during the lookup.
+	// Job is the field "job" of the first row. It is empty if the row was relayed during the lookup, or if a
+	// cancellation of the job is waiting too. The caller then has to wait for the relay.
 	Job json.RawMessage `json:"job,omitempty"`
 }

@@ -41,6 +41,15 @@ type Database struct {
 	CountOutbox func(context.Context) (int64, error)
 	// PruneInbox deletes a page of the inbox rows that have expired by Harness.Now, and reports whether more may remain.
 	PruneInbox func(context.Context) (more bool, err error)
+	// ClearInbox is PruneInbox for all handled messages.
+	ClearInbox func(context.Context) (more bool, err error)
+	// ReadOutbox returns the packed messages that a transaction sees. Unless the transaction is known to be one of this
+	// database, it reads the outbox in the transaction's current schema.
+	ReadOutbox func(ctx context.Context, tx any, isOwn bool) ([][]byte, error)
+	// ReportRival logs a warning if the node is the relay, and another cluster has relayed the same outbox.
+	ReportRival func(context.Context)
+	// Name is the same on all nodes that use the database.
+	Name string
 }
 
 // Of returns the harness of a connection. Outside of clustertest, it uses real time and has no effect.

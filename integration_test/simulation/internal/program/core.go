@@ -42,7 +42,7 @@ const (
 func listCoreChances() map[string]int {
 	return map[string]int{
 		useMembership: 20, useCalls: 30, useLocks: 30, useState: 25, useTopics: 25, useSelectors: 25, string(List): 15,
-		useCarts: 25, string(Retire): 20, string(Replace): 20, string(RunOnStart): 10,
+		useCarts: 25, string(Retire): 20, string(Replace): 20, string(RunOnStart): 10, useOutbox: 20,
 	}
 }
 
@@ -51,7 +51,7 @@ func (v Verb) IsCore() bool {
 	return slices.Contains([]Verb{
 		Relabel, JoinTwin, Retire, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic, PushOrStart, CancelCart,
 		WeighKinds, WeighLanes, FillPool, PauseLane,
-		Replace, CancelInvoice, RunOnStart,
+		Replace, CancelInvoice, RunOnStart, Relay,
 	}, v)
 }
 
@@ -89,7 +89,7 @@ func (g *generator) addCore() {
 // chooseBurst returns operations that compete with each other. Some always precede a fault, so that it interrupts them.
 func (g *generator) chooseBurst(next Op) (ops []Op) {
 	feature := pickEnabled(g, "", useMembership, useCalls, useLocks, useState, useTopics, string(List), useCarts,
-		string(Replace), string(RunOnStart))
+		string(Replace), string(RunOnStart), useOutbox)
 	if feature == "" || next.Batch != 0 || !next.Do.IsFault() && !g.oneIn(5) {
 		return nil
 	}
@@ -126,6 +126,8 @@ func (g *generator) chooseCoreOp(feature string) Op {
 		return g.chooseInvoiceOp()
 	case string(RunOnStart):
 		return Op{Do: RunOnStart, Name: pick(g, "boot-a", "boot-b")}
+	case useOutbox:
+		return g.chooseRelay()
 	case useCalls:
 		return g.chooseCall()
 	case useLocks:

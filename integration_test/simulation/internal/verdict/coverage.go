@@ -55,6 +55,8 @@ func ListProofs() []Proof {
 		{"only with `Idempotent`", "call-repeats", "every-call-idempotent"},
 		{"are serialized", "update-lost", "conflict-ignored"},
 		{"With `state.By`", "message-applied-twice", "writer-forgotten"},
+		{"take effect in order", "outbox-cancel-missed", "cancel-overtakes-start"},
+		{"take effect in order", "outbox-start-lost", "repeated-cancel-hits-successor"},
 		{"One node at a time leads", "terms-overlap", "term-outlives-trust"},
 		{"the fencing token increases", "term-fence-decreases", "fence-wraps"},
 		{"All nodes converge", "views-differ", "view-misses-update"},

@@ -1,17 +1,21 @@
-package sqltx_test
+// Package fakesql is a database for examples, so that they need no other module. It knows only the statements of package
+// sqltx and accepts all others. The tests in integration_test/sql use real databases.
+package fakesql
 
 import (
 	"bytes"
 	"context"
 	"database/sql/driver"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"sync"
 )
 
-// memory is a database for the examples, so that they need no other module. It knows only the statements of package sqltx
-// and accepts all others. The tests in integration_test/sql use real databases.
+// New returns an empty database for sql.OpenDB.
+func New() driver.Connector { return &memory{handled: map[string]bool{}} }
+
 type memory struct {
 	mu      sync.Mutex
 	ids     int64
@@ -61,8 +65,10 @@ func (s *statement) Exec(args []driver.Value) (driver.Result, error) {
 	defer s.mu.Unlock()
 	switch {
 	case strings.Contains(s.text, "INTO catga_outbox"):
-		s.ids++
-		s.outbox = append(s.outbox, []driver.Value{s.ids, args[0], args[1]})
+		for ; len(args) >= 2 && args[0] != ""; args = args[2:] {
+			s.ids++
+			s.outbox = append(s.outbox, []driver.Value{s.ids, args[0], args[1]})
+		}
 	case strings.Contains(s.text, "INTO catga_inbox"):
 		id := string(args[0].([]byte))
 		if s.memory.handled[id] {
@@ -78,18 +84,32 @@ func (s *statement) Exec(args []driver.Value) (driver.Result, error) {
 func (s *statement) Query(args []driver.Value) (driver.Rows, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if _, rest, ok := strings.Cut(s.text, "WHERE id > "); ok {
+		return s.findNext(rest)
+	}
 	result := &rows{}
 	for _, row := range s.memory.outbox {
 		switch {
 		case strings.HasPrefix(s.text, "SELECT id, subject, message FROM catga_outbox"):
 			result.left = append(result.left, row)
 		case strings.HasPrefix(s.text, "SELECT substr(message") && bytes.HasPrefix(row[2].([]byte), args[0].([]byte)):
-			result.left = append(result.left, []driver.Value{args[0], row[0], row[0]})
+			result.left = append(result.left, []driver.Value{args[0], row[1], row[0], row[0]})
 		case strings.HasPrefix(s.text, "SELECT message FROM catga_outbox") && row[0] == args[0]:
 			result.left = append(result.left, row[2:])
 		}
 	}
 	return result, nil
+}
+
+// findNext returns the transaction's first row after the ID with which text begins.
+func (s *statement) findNext(text string) (driver.Rows, error) {
+	var after int64
+	_, err := fmt.Sscan(text, &after)
+	next := []driver.Value{int64(0), nil}
+	if i := slices.IndexFunc(s.outbox, func(row []driver.Value) bool { return row[0].(int64) > after }); i >= 0 {
+		next = []driver.Value{s.outbox[i][0], s.outbox[i][2]}
+	}
+	return &rows{[][]driver.Value{next}}, err
 }
 
 type rows struct{ left [][]driver.Value }

@@ -1,0 +1,94 @@
+package sqltx
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
+	"time"
+)
+
+// This file decides when the relay reads the outbox. It has no clock and does no I/O.
+//
+// A sender cannot tell when or whether its transaction commits, so it announces the checksum of each row that it has
+// inserted. The relay polls with exponential backoff until it has found those rows.
+
+const (
+	minPollInterval  = 2 * time.Millisecond
+	busyPollInterval = 10 * time.Millisecond  // also the shortest average interval
+	busyPeriod       = 100 * time.Millisecond // most transactions commit within this time after a Send
+	idlePollInterval = time.Second
+	pollBurst        = 5 // polls that can exceed the average rate
+
+	announcementTTL  = 4 * time.Second // by then, the backoff has reached idlePollInterval
+	maxAnnouncements = 2 * pageRows
+	checksumBytes    = 4
+
+	// legacyWakeInterval is how long a sender of an earlier release stays silent after its announcement, which is empty.
+	legacyWakeInterval = time.Second
+)
+
+func checksumOf(row []byte) uint32 { return crc32.ChecksumIEEE(row) }
+
+type announcement struct {
+	checksum uint32
+	at       time.Time
+}
+
+// pollSchedule is the state of one relay.
+type pollSchedule struct {
+	expected []announcement // the rows that have not been found, oldest first
+	unknown  time.Time      // when rows may last have been inserted without an announcement
+	lastPoll time.Time
+	allowed  time.Time // the earliest time for a poll, according to a token bucket
+}
+
+// recordAnnouncement takes the body of a sender's message.
+func (s *pollSchedule) recordAnnouncement(body []byte, now time.Time) {
+	if len(body) == 0 {
+		s.unknown = now.Add(legacyWakeInterval)
+	}
+	for ; len(body) >= checksumBytes; body = body[checksumBytes:] {
+		s.expected = append(s.expected, announcement{binary.BigEndian.Uint32(body), now})
+	}
+	if surplus := len(s.expected) - maxAnnouncements; surplus > 0 {
+		s.unknown = laterOf(s.unknown, s.expected[surplus-1].at)
+		s.expected = s.expected[surplus:]
+	}
+}
+
+// recordPoll takes the checksums of the rows that a poll has found, and reports whether any was not announced.
+func (s *pollSchedule) recordPoll(found map[uint32]bool, now time.Time) (unannounced bool) {
+	matches := 0
+	s.expected = slices.DeleteFunc(s.expected, func(a announcement) bool {
+		if found[a.checksum] {
+			matches++
+		}
+		return found[a.checksum] || now.Sub(a.at) > announcementTTL
+	})
+	s.lastPoll = now
+	s.allowed = laterOf(s.allowed, now.Add(-pollBurst*busyPollInterval)).Add(busyPollInterval)
+	return matches < len(found)
+}
+
+// hasOverdue reports whether an announced row has taken unusually long to appear.
+func (s *pollSchedule) hasOverdue() bool {
+	return len(s.expected) > 0 && s.lastPoll.Sub(s.expected[0].at) > busyPeriod
+}
+
+// nextPoll returns when to read the outbox again.
+func (s *pollSchedule) nextPoll() time.Time {
+	latest := s.unknown
+	if n := len(s.expected); n > 0 {
+		latest = laterOf(latest, s.expected[n-1].at)
+	}
+	age := s.lastPoll.Sub(latest)
+	pause := max(minPollInterval, min(age/2, busyPollInterval), (age-busyPeriod)/3)
+	return laterOf(s.allowed, s.lastPoll.Add(min(pause, idlePollInterval)))
+}
+
+func laterOf(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
