@@ -44,12 +44,20 @@ type jobOption interface {
 // isUnfinishedJob reports whether skipping a tick would leave a job waiting forever. The attempt number cannot tell,
 // because it is still 1 after a snooze, a shutdown, a crash or a replay.
 func isUnfinishedJob(ctx context.Context, id string, opts []HandleOption) (bool, error) {
-	for _, o := range opts {
-		if job, ok := o.(jobOption); ok {
-			return job.IsUnfinishedJob(ctx, id)
-		}
+	if job := findJobOption(opts); job != nil {
+		return job.IsUnfinishedJob(ctx, id)
 	}
 	return false, nil
+}
+
+// findJobOption returns nil unless opts are those of a job's handler.
+func findJobOption(opts []HandleOption) jobOption {
+	for _, o := range opts {
+		if job, ok := o.(jobOption); ok {
+			return job
+		}
+	}
+	return nil
 }
 
 // runUnlessBusy calls run for m, a tick of a schedule with SkipIfBusy, or skips it. opts are those of its handler.
@@ -66,6 +74,11 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 		}
 		skipped = false
 		done()
+		// The kind can have been paused during the wait for the lock. A job checks that after it has read its record.
+		if joblink.RunOf(ctx).IsKindPaused() && findJobOption(opts) == nil {
+			joblink.RunOf(ctx).ReportSkip()
+			return Snooze(0)
+		}
 		defer n.storeEndMarker(ctx, m)
 		return run()
 	}
