@@ -20,29 +20,36 @@ var ErrNoSubscription = outcome.WithStatus(http.StatusNotFound, "no such subscri
 // selects subscriptions as [Store.Remove] does; without names, all are rewound.
 func (s Store) Rewind(ctx context.Context, group string, to time.Time, names []string) error {
 	first := func(b Bounds) uint64 { return b.Gone + 1 }
-	return s.seek(ctx, group, to, names, first, func(p *Position, seq uint64, b Bounds) {
+	_, err := s.seek(ctx, group, to, names, first, func(p *Position, seq uint64, b Bounds) {
 		p.Repeat(seq, b)
 		p.ID, p.Active, p.Rewound = newID(), false, true
 	})
+	return err
 }
 
 // Skip makes a group drop the events that were stored before a time, or all of them if it is zero.
 func (s Store) Skip(ctx context.Context, group string, to time.Time, names []string) error {
 	end := func(b Bounds) uint64 { return b.Last + 1 }
-	return s.seek(ctx, group, to, names, end, func(p *Position, seq uint64, b Bounds) {
+	edited, err := s.seek(ctx, group, to, names, end, func(p *Position, seq uint64, b Bounds) {
 		p.Skip(seq)
 		p.Newest = max(p.Newest, b.Newest)
 	})
+	for r, c := range edited {
+		s.awaitTakeover(ctx, r, c)
+	}
+	return err
 }
 
+// seek moves the selected positions, and returns their checkpoints.
 func (s Store) seek(
 	ctx context.Context, group string, to time.Time, names []string,
 	seqWithoutTime func(Bounds) uint64, move func(*Position, uint64, Bounds),
-) error {
+) (map[wire.Reader]*Checkpoint, error) {
 	selected, err := s.selectSubscriptions(ctx, group, names)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	edited := map[wire.Reader]*Checkpoint{}
 	for r, kinds := range selected {
 		var b Bounds
 		var seq uint64
@@ -56,9 +63,10 @@ func (s Store) seek(
 			return err
 		})
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if err := s.Edit(ctx, r, func(c *Checkpoint) bool {
+			edited[r] = c
 			for _, kind := range kinds {
 				if p := c.Positions[kind]; p != nil {
 					move(p, seq, b)
@@ -66,10 +74,22 @@ func (s Store) seek(
 			}
 			return c.Revision > 0
 		}); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return edited, nil
+}
+
+// awaitTakeover waits until the dispatcher of an edited checkpoint has been fenced off, so that the caller can resume a
+// paused subscription without running an event that it has skipped. It gives up soon, because that dispatcher may be dead.
+func (s Store) awaitTakeover(ctx context.Context, r wire.Reader, edited *Checkpoint) {
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	for edited.Node != "" && natsio.Sleep(ctx, natsio.RetryDelay) {
+		if c, err := s.Load(ctx, r); err == nil && c.Term != edited.Term {
+			return
+		}
+	}
 }
 
 // firstSeqAt returns the sequence of the first event that was stored at or after t, or that of the next event.
