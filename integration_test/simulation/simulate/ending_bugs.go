@@ -23,7 +23,7 @@ var endingBugs = []bug{
 		new: "if $on { return nil }",
 	},
 	{
-		name: "late-signal-accepted", feature: "endings", features: "only,start,any,work,signal,await-any",
+		name: "late-signal-accepted", feature: "endings", program: "late-signal",
 		under: "internal/job/jobrecord", function: "Record.isLate",
 		new: "if $on { return false }",
 	},
