@@ -44,6 +44,7 @@ test("an operator's tasks", async t => {
     await visit("#/jobs?label=customer%3D15");
     await rows(12);
     await page.click("th.pick input");
+    await picture("selection");
     await click("Delete 12…");
     await confirm("Delete 12 jobs");
     await shows("No job matches.");
@@ -148,12 +149,13 @@ test("an operator's tasks", async t => {
         const q = new URLSearchParams(url.split("?")[1]), state = q.get("state") ?? "done";
         window.counts++;
         await new Promise(resolve => setTimeout(resolve, 100));
-        if (state === "done") return Response.json({ states: { done: 6000 }, waits: [], next: "more" });
-        return Response.json(q.has("cursor") ? { states: state === "failed" ? { failed: 3 } : {}, waits: [] } : { states: {}, waits: [], next: "more" });
+        const slice = (states, next) => Response.json({ states, statuses: states, waits: [], next });
+        if (state === "done") return slice({ done: 6000 }, "more");
+        return q.has("cursor") ? slice(state === "failed" ? { failed: 3 } : {}) : slice({}, "more");
       };
     });
     await visit("#/jobs?kind=huge");
-    await shows("All12,003+Waiting0Running0Done12,000+Failed3Canceled0", ".choice");
+    await shows("All12,003+Queued0Delayed0Running0Retrying0Sleeping0Awaiting0Undoing0Done12,000+Failed3Canceled0", ".choice");
     await shows("a number with + is a lower bound");
     await picture("partial");
     await page.patches(3);

@@ -9,13 +9,13 @@ import { outcomeCharts } from "./outcomes.js";
 const view = { url: "", selected: new Set(), pointed: false };
 
 const icons = {
-  queued: "left", delayed: "clock", running: "online", retrying: "again", sleeping: "moon", awaiting: "paused", undoing: "back",
+  queued: "left", delayed: "clock", running: "online", retrying: "again", sleeping: "moon", awaiting: "paused", undoing: "reverse",
   done: "ok", failed: "bad", canceled: "close",
 };
 export const jobState = j => html`<span class="state ${j.status}">${icon(icons[j.status] ?? "left")}${j.status}</span>`;
 export const hasEnded = j => ["done", "failed", "canceled"].includes(j.state);
 
-const obstacles = { pause: "its kind is paused", failover: "its node is gone" };
+const obstacles = { pause: "its kind or lane is paused", failover: "its node is gone" };
 
 // jobNote says what has gone wrong, or what a job is waiting for.
 export function jobNote(j) {
@@ -73,17 +73,17 @@ export function Jobs(doc) {
     ${searchForm("jobs", ["state", "status"], kindField(doc, q), bodies && field(q, "label", "Label", { hint: "name=value" }),
       bodies && field(q, "waits_for", "Waits for", { hint: "approval" }),
       field(q, "since", "Updated since", { type: "datetime-local" }), field(q, "until", "Until", { type: "datetime-local" }), bodies && field(q, "id", "Job ID"))}
-    <div class="tools">${stateTabs("jobs", new URLSearchParams({ status }), tabs, tab => countOf(counts.value, tab), "status")}
-      ${selected.length > 0 && html`<div class="actions"><span class="dim">${num(selected.length)} selected</span>
-        ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && bulkButton(name, a, selected.filter(j => offers(j, name))))}</div>`}</div>
+    <div class="tools">${stateTabs("jobs", new URLSearchParams({ status }), tabs, tab => countOf(counts.value, tab), "status")}</div>
     ${!bodies && html`<p class="note">You do not have permission to see the IDs, labels, errors and details of jobs.</p>`}
     ${!q.has("waits_for") && !q.has("cursor") && suspendedJobs(doc, waitsOf(counts.value, status), counted)}
     ${s.items.length > 0 && html`<table class="list jobs" onpointerenter=${() => { view.pointed = true; }} onpointerleave=${() => { view.pointed = false; }}>
       <thead><tr>${selectable && html`<th class="pick"><label><input type="checkbox" checked=${selected.length === s.items.length} onchange=${selectAll}/>
         <span class="unseen">Select all</span></label></th>`}
         <th class="name">Job</th><th class="status">Status</th><th class="kind lesser">Kind</th><th class="lesser">Details</th>
-        <th class="n tries lesser">Attempt</th><th class="n time lesser">Next run</th><th class="n time">Updated</th></tr></thead>
+        <th class="n tries lesser">Attempt</th><th class="n time due lesser">Next run</th><th class="n time">Updated</th></tr></thead>
       <tbody>${s.items.map((j, i) => jobRow(j, i, filter, selectable))}</tbody></table>`}
+    ${selected.length > 0 && html`<div class="actions selection"><span class="dim">${num(selected.length)} selected</span>
+      ${Object.entries(actions).map(([name, a]) => doc.may.includes(a.needs) && bulkButton(name, a, selected.filter(j => offers(j, name))))}</div>`}
     ${searchStatus(s, String(filter) ? "No job matches." : "There are no jobs. Finished jobs are kept for 24 hours by default.")}
     ${s.loaded && !s.items.length && !s.next && !String(filter) && html`<div class="empty">
       ${command(`jobs.Start(ctx, node, "export-17", cluster.Any(), Export{}, jobs.Label("customer", "17"))`)}</div>`}
@@ -106,7 +106,7 @@ function jobRow(j, i, filter, selectable) {
       ${details && html`<small class="narrow">${details}</small>`}</td>
     <td class="status">${jobState(j)}</td><td class="kind lesser">${link("work", j.kind)}</td>
     <td class="details lesser"><div>${details && html`<p class=${j.error ? "" : "dim"}>${details}</p>`}${labels(j, filter)}</div></td>
-    <td class="n tries lesser">${attemptOf(j)}</td><td class="n time lesser">${j.next_run && until(j.next_run)}</td>
+    <td class="n tries lesser">${attemptOf(j)}</td><td class="n time due lesser">${j.next_run && until(j.next_run)}</td>
     <td class="n time dim">${ago(j.changed)}</td></tr>`;
 }
 
