@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/natsio/clock"
+	"github.com/catga/catga-go/internal/natsio/read"
 )
 
 const (
@@ -55,11 +56,13 @@ func Inspect(node *cluster.Node) *Inspector {
 
 // toProblem converts an error into the Problem that the viewer sees.
 func (i *Inspector) toProblem(err error) error {
-	switch {
+	switch frozen, _ := errors.AsType[*read.FrozenError](err); {
 	case err == nil:
 		return nil
 	case !i.node.Status().Connected:
 		return errStale
+	case frozen != nil:
+		return &Problem{errNoAnswer.Status, errNoAnswer.Code, frozen.Error() + "."}
 	case errors.Is(err, cluster.ErrDenied):
 		return &Problem{
 			http.StatusServiceUnavailable, "denied", i.node.ID() + " lacks a NATS permission: " + err.Error() + ".",

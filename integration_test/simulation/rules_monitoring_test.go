@@ -396,7 +396,9 @@ func (k *checker) checkServersAreFound() {
 			want = "server_stalled"
 		}
 		isNamed := func(f dashboard.Finding) bool { return f.Code == want && f.Server == nameServer(p.failing) }
-		if k.finds(!slices.ContainsFunc(p.findings, isNamed)) {
+		// An observer that cannot read beside a full server has to name it in its error.
+		isBlamed := faults[0].verb == program.FillServer && strings.Contains(fmt.Sprint(p.err), "NATS server "+nameServer(p.failing))
+		if k.finds(!slices.ContainsFunc(p.findings, isNamed) && !isBlamed) {
 			k.fail("server %d has had %s since %v, but at %v status reports %q, %v",
 				p.failing, faults[0].verb, faults[0].from, p.begin, p.listTitles(), p.err)
 		}

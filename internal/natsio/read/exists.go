@@ -72,9 +72,14 @@ func (r reader) askMetaLeader(ctx context.Context) error {
 // that there is no such stream, or no leader. An attempt that is repeated may have taken effect at the leader.
 func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request func() error) error {
 	return awaitAgreement(ctx, func() error {
+		asked := time.Now()
 		err := request()
-		if natsio.Code(err) == codeNoLeader && evadeFrozenServer(nc) {
-			return fmt.Errorf("%w (%w)", errNotApplied, err)
+		if natsio.Code(err) == codeNoLeader {
+			r := readerOf(nc, stream)
+			r.searchFrozen(ctx, time.Since(asked))
+			if evadeFrozenServer(nc) {
+				return r.nameFrozen(fmt.Errorf("%w (%w)", errNotApplied, err))
+			}
 		}
 		if !isNotFound(err) || isSingleServer(nc) {
 			return err

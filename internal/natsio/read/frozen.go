@@ -3,8 +3,10 @@ package read
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
 )
 
 // A server that has reached its storage limit ignores the leaders of all streams and consumers, so its replicas are frozen.
@@ -84,6 +87,50 @@ func findFrozen(group *jetstream.ClusterInfo, now time.Time) (servers []string) 
 		}
 	}
 	return servers
+}
+
+// FrozenError is the error of a read that has not reached the leader, while some replicas were frozen.
+type FrozenError struct {
+	Servers []string
+	Err     error
+}
+
+func (e *FrozenError) Error() string {
+	return fmt.Sprintf("NATS server %s has stopped replicating, so check its storage limit: %v", strings.Join(e.Servers, ", "), e.Err)
+}
+
+func (e *FrozenError) Unwrap() error { return e.Err }
+
+// nameFrozen turns an error into a [FrozenError] if a frozen server is its likely cause.
+func (r reader) nameFrozen(err error) error {
+	_, isNamed := errors.AsType[*FrozenError](err)
+	mayBeCause := errors.Is(err, context.DeadlineExceeded) || natsio.Code(err) == codeNoLeader
+	if o := r.facts(); mayBeCause && !isNamed && len(o.frozen) > 0 && time.Now().Before(o.surveyedUntil) {
+		return &FrozenError{Servers: o.frozen, Err: err}
+	}
+	return err
+}
+
+// searchFrozen finds out whether "no leader" means an election or a frozen server. It asks at most once per second.
+func (r reader) searchFrozen(ctx context.Context, roundTrip time.Duration) {
+	isDue := false
+	r.updateFacts(func(o *streamFacts) {
+		if isDue = time.Since(o.searchedAt) > time.Second; isDue {
+			o.searchedAt = time.Now()
+		}
+	})
+	if !isDue {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, leasePollInterval+4*roundTrip)
+	defer cancel()
+	var known jetstream.StreamInfo
+	if !access.Allows(ctx, r.nc, r.infoSubject()) || natsio.RequestAPI(ctx, r.nc, r.infoSubject(), nil, &known) != nil {
+		return
+	}
+	if info := r.listLeaderInfo(ctx, known.Config.Subjects, roundTrip); info != nil && info.Cluster.Leader != "" {
+		r.recordFrozen(info)
+	}
 }
 
 // sightings holds when one connection has last seen each server frozen, in any stream.

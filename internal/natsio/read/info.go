@@ -42,14 +42,18 @@ func (r reader) confirmInfo(
 		if info, err = requestInfo(ctx, js, r.stream, opts); err != nil {
 			return nil, err
 		}
-		if _, isLeader := QuorumAge(info.Cluster); !isLeader && len(opts) == 0 {
+		switch _, isLeader := QuorumAge(info.Cluster); {
+		case isLeader:
+		case len(opts) > 0: // A list has no such details.
+			r.searchFrozen(ctx, time.Since(asked))
+		default:
 			evadeFrozenServer(r.nc)
-			info = cmp.Or(r.listLeaderInfo(ctx, info.Config.Subjects, leasePollInterval+3*time.Since(asked)), info)
+			info = cmp.Or(r.listLeaderInfo(ctx, info.Config.Subjects, time.Since(asked)), info)
 		}
 		return info.Cluster, nil
 	})
 	if err != nil {
-		return nil, err
+		return nil, r.nameFrozen(err)
 	}
 	r.updateFacts(func(o *streamFacts) {
 		o.leaseUntil = until
@@ -62,13 +66,13 @@ func (r reader) confirmInfo(
 
 // listLeaderInfo finds the stream in the list of those with one of its subjects. A frozen replica can win the race for a
 // request about the stream every time, but it lets the leader answer first for a list. The result is nil if the NATS user
-// may not list streams, or if there is no answer within the timeout.
-func (r reader) listLeaderInfo(ctx context.Context, subjects []string, timeout time.Duration) *jetstream.StreamInfo {
+// may not list streams, or if there is no answer within a few round trips.
+func (r reader) listLeaderInfo(ctx context.Context, subjects []string, roundTrip time.Duration) *jetstream.StreamInfo {
 	const subject = "$JS.API.STREAM.LIST"
 	if len(subjects) == 0 || !access.Allows(ctx, r.nc, subject) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, leasePollInterval+3*roundTrip)
 	defer cancel()
 	var page struct{ Streams []*jetstream.StreamInfo }
 	if natsio.RequestAPI(ctx, r.nc, subject, fmt.Appendf(nil, `{"subject":%q}`, subjects[0]), &page) != nil {
@@ -116,7 +120,7 @@ func CountSubjects(ctx context.Context, nc *nats.Conn, stream, filter string) (*
 		})
 		return info.Cluster, err
 	})
-	return &info.StreamInfo, info.Total, err
+	return &info.StreamInfo, info.Total, readerOf(nc, stream).nameFrozen(err)
 }
 
 func (r reader) infoSubject() string { return "$JS.API.STREAM.INFO." + r.stream }

@@ -48,6 +48,7 @@ type streamFacts struct {
 
 	surveyedUntil time.Time // The next field is known.
 	frozen        []string  // See listFrozenServers.
+	searchedAt    time.Time // The last request of searchFrozen.
 
 	shapeUntil                time.Time // The next two fields are known.
 	oneReplica, onePerSubject bool
