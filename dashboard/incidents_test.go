@@ -190,11 +190,11 @@ func TestStatusSeesAMissedSignal(t *testing.T) {
 		s.start("wait")
 		s.must(jobs.Signal(s.t.Context(), s.sender, "secret-1", "paid", true))
 		s.start("wait")
-		s.must(jobs.Signal(s.t.Context(), s.sender, "secret-2", "secret-payed", true))
+		s.must(jobs.Signal(s.t.Context(), s.sender, "secret-2", "secret-piad", true))
 		s.wantCodes()
 		s.wait(5 * time.Second)
 		check, _, _ := s.diagnose("signals_missed")
-		s.wantText(check.Found, "1 job ended", `The job "secret-2" has missed "secret-payed"`, "timed out")
+		s.wantText(check.Found, "1 job ended", `The job "secret-2" has missed "secret-piad"`, "timed out")
 		s.wantText(scrape(s.worker), `catga_jobs_missed_signals_total{kind="job"} 1`)
 
 		allowAll := func(*http.Request, Action) error { return nil }

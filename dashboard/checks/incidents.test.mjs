@@ -29,9 +29,9 @@ test("incidents of jobs and events are found and repaired", async t => {
     .some(key => key.textContent.startsWith(l) && key.querySelector("b").textContent !== "0"), line);
 
   await t.test("jobs miss their signals", async () => {
-    await follow("Jobs of dunning miss their signals", `has missed "payed"`);
+    await follow("Jobs of dunning miss their signals", `has missed "piad"`);
     await shows("dunning-", "h1");
-    await shows("payed");
+    await shows("piad");
     await repair("webhook");
   });
 

@@ -51,11 +51,11 @@ test("jobs say what they are doing", async t => {
     await click("Send signal…");
     await fill("name", "");
     await fill("value", "true");
-    await page.type("[name=name]", "payed");
-    await shows("not waiting for “payed”, but for “paid” or “abort”", "dialog");
+    await page.type("[name=name]", "piad");
+    await shows("not waiting for “piad”, but for “paid” or “abort”", "dialog");
     await picture("misnamed");
     await confirm("Send");
-    await shows("Signal payed arrived, but no wait has taken it");
+    await shows("Signal piad arrived, but no wait has taken it");
   });
 
   await t.test("an undoing job offers only what works", async () => {

@@ -73,7 +73,7 @@ func (in *incidents) startJobs(ctx context.Context, n *cluster.Node) {
 	for i, tick := 0, time.Tick(time.Second); ctx.Err() == nil; i++ {
 		signal := "paid"
 		if in.isBroken("webhook") {
-			signal = "payed"
+			signal = "piad"
 		}
 		_ = jobs.Start(ctx, n, fmt.Sprint("delivery-", i), cluster.Any(), Delivery{i})
 		_ = jobs.Start(ctx, n, fmt.Sprint("dunning-", i), cluster.Any(), Dunning{})

@@ -32,7 +32,7 @@ type phase struct {
 
 func (f *fleet) play(p phase) {
 	unread := func(late bool) jobrecord.Notes {
-		return jobrecord.Notes{Signals: map[string]jobrecord.SignalOutcome{"payed": {Unread: true, Late: late}}}
+		return jobrecord.Notes{Signals: map[string]jobrecord.SignalOutcome{"piad": {Unread: true, Late: late}}}
 	}
 	records := map[byte]jobrecord.Record{
 		'd': {State: jobrecord.Done},
