@@ -102,12 +102,16 @@ func TestLimitsNameTheLaneAndTheFailingKey(t *testing.T) {
 				return cluster.RetryAfter(time.Hour, errors.New("endpoint is gone"))
 			}
 			return nil
-		}, cluster.PerLane(func(string) cluster.LaneLimit { return cluster.LaneLimit{Rate: 1, Per: time.Hour} }))
+		}, cluster.PerLane(func(lane string) cluster.LaneLimit {
+			return cluster.LaneLimit{Rate: 1, Per: time.Hour, Paused: lane == "org-18"}
+		}))
 	})
 	for range 4 {
 		s.want(t, 0, "Stored", "send", "webhook", "{}", "--lane", "org-17")
 	}
 	s.eventually(t, `org-17 +3 +1 per 1h0m0s +the lane's Rate for`, "limits")
+	s.want(t, 0, "Stored", "send", "webhook", "{}", "--lane", "org-18")
+	s.eventually(t, `(?s)webhook +3 .* 1 in paused lanes\n.*org-18 +1 .*the lane's pause for`, "limits")
 	s.want(t, 0, "Stored", "send", "webhook", `{"Fail":true}`, "--key", "order-1", "--id", "bad")
 	s.eventually(t, `order-1 +webhook .* bad, 1 attempt in .*endpoint is gone`, "limits", "webhook")
 	s.want(t, 0, "No limits", "limits", "job")

@@ -82,5 +82,12 @@ test("jobs say what they are doing", async t => {
     await shows("Continuations2", "aside");
     await shows(`"Rounds": 0`);
   });
+
+  await t.test("a paused lane is shown apart from the backlog", async () => {
+    await visit("#/work/webhook.deliver");
+    await shows("Paused lanes hold 1 message, which the backlog does not include.", ".flow");
+    await shows("paused 1", ".lanes");
+    await shows("the pause of the lane", ".lanes");
+  });
   assert.deepEqual(page.problems, []);
 });

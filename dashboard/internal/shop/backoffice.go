@@ -62,7 +62,9 @@ func handleBackOffice(n *cluster.Node) {
 	})
 	jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[Refund]) (int64, error) { return runRefund(ctx, n, m) })
 	cluster.Handle(n, func(context.Context, *cluster.Msg[Webhook]) error { return nil }, cluster.RateLimit(50, time.Second),
-		cluster.PerLane(func(string) cluster.LaneLimit { return cluster.LaneLimit{Concurrency: 2, Rate: 1, Per: time.Hour} }))
+		cluster.PerLane(func(lane string) cluster.LaneLimit {
+			return cluster.LaneLimit{Concurrency: 2, Rate: 1, Per: time.Hour, Paused: lane == "org-unpaid"}
+		}))
 	cluster.Handle(n, func(_ context.Context, m *cluster.Msg[Sync]) error {
 		return cluster.RetryAfter(time.Hour, errors.New("the CRM does not know "+m.Body.Account))
 	})

@@ -46,7 +46,7 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|office|trouble|sagas]")
+	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|statuses|office|trouble|sagas]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
 		err = runNATS(ctx, embedded.Config{Addr: args[1], Dir: args[2]})

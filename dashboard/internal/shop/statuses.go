@@ -45,6 +45,7 @@ func runBooking(ctx context.Context, m *cluster.Msg[Booking]) (bool, error) {
 func seedBookings(ctx context.Context, n *cluster.Node) error {
 	errs := []error{
 		n.PauseKind(ctx, Export{}.Kind()),
+		n.Send(ctx, cluster.Lane("org-unpaid"), Webhook{}),
 		jobs.Start(ctx, n, "trip-delayed", cluster.Any(), Booking{}, cluster.After(time.Hour)),
 		jobs.Start(ctx, n, "trip-continued", cluster.Any(), Booking{Rounds: 2}),
 		jobs.Start(ctx, n, "export-queued", cluster.Any(), Export{}),
