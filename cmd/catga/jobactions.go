@@ -93,10 +93,12 @@ func resolveJobID(ctx context.Context, n *cluster.Node, id string) string {
 	return id
 }
 
+const undoingWarning = "job %s and its message remain until its undos have run; catga jobs skip-undo gives up on one"
+
 // warnIfUndoing says that a canceled job has not ended yet.
 func warnIfUndoing(c *cobra.Command, n *cluster.Node, id string) {
 	if j, err := jobs.Get(c.Context(), n, id); err == nil && j.Undoing {
-		printWarning(c, "job %s and its message remain until its undos have run; catga jobs skip-undo gives up on one", id)
+		printWarning(c, undoingWarning, id)
 	}
 }
 

@@ -20,7 +20,7 @@ type report struct {
 	Error    string
 	Approval bool
 	Rounds   int    // how often the report continues
-	Undo     bool   // whether it is rejected, with an undo that keeps failing
+	Undo     bool   // whether it has an undo that keeps failing; it is then rejected, or retried if it has an Error
 	Child    string // the Error of a child that the report waits for
 }
 
@@ -38,6 +38,9 @@ func (s *shop) joinReports(t *testing.T, fixed *atomic.Bool) (start func(id stri
 			jobs.Undo(ctx, "refund", func(context.Context) error {
 				return cluster.RetryAfter(time.Duration(m.Attempt/3)*time.Hour, errors.New("the account is closed"))
 			})
+			if m.Body.Error != "" {
+				return 0, cluster.RetryAfter(time.Hour, errors.New(m.Body.Error))
+			}
 			return 0, &cluster.HandlerError{Code: 409, Message: "declined"}
 		case m.Body.Approval:
 			return jobs.AwaitSignal[int64](ctx, "approval", time.Hour)
@@ -156,6 +159,19 @@ func TestJobsSkipsAFailingUndo(t *testing.T) {
 	s.want(t, 0, `^Skipped the undo refund of job r.\n$`, "jobs", "skip-undo", "r ", "--yes")
 	s.eventually(t, `(?s)^r  report  failed.*error +declined.*skipped +refund`, "jobs", "show", "r")
 	s.want(t, 2, `has no failing undo`, "jobs", "skip-undo", "r", "--yes")
+}
+
+func TestDropSaysThatAJobKeepsItsMessage(t *testing.T) {
+	s := newShop(t)
+	start := s.joinReports(t, new(atomic.Bool))
+	start("r", report{Undo: true, Error: "the disk is full"})
+	start("later", report{}, cluster.After(time.Hour))
+	s.eventually(t, `retrying`, "queue", "--id", "r")
+	refOf := func(state string) string {
+		return document[queuedPage](t, s, 0, "queue", "--kind", "report", "--state", state).Messages[0].Ref
+	}
+	s.want(t, 0, `^1 job canceled, with undos still to run. 1 other message deleted.\n`,
+		"queue", "drop", refOf("retrying"), refOf("delayed"), "--yes")
 }
 
 func TestJobsShowsContinuations(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natsio/clock"
+	"github.com/catga/catga-go/jobs"
 )
 
 func newQueueRun(t *target) *cobra.Command {
@@ -48,8 +49,7 @@ A job keeps its message until its undos have run. To give up on an undo, use "ca
 					return err
 				}
 				sortNewestFirst(refs)
-				done, err := forEachRef(c.Context(), refs, func(_ context.Context, ref string) error { return dropMessage(c, n, ref) })
-				return t.printOutcome(c, done, "deleted", err)
+				return t.dropMessages(c, n, refs)
 			})
 		},
 	}
@@ -57,16 +57,31 @@ A job keeps its message until its undos have run. To give up on an undo, use "ca
 	return c
 }
 
-// dropMessage drops a message, and warns if its job keeps it for its undos.
-func dropMessage(c *cobra.Command, n *cluster.Node, ref string) error {
-	m, err := n.Queued().Get(c.Context(), ref)
-	if err == nil {
-		err = n.Queued().Drop(c.Context(), ref)
+// dropMessages drops messages, and reports separately the canceled jobs that keep their messages to run their undos.
+func (t *target) dropMessages(c *cobra.Command, n *cluster.Node, refs []string) error {
+	kept := 0
+	done, err := forEachRef(c.Context(), refs, func(ctx context.Context, ref string) error {
+		m, err := n.Queued().Get(ctx, ref)
+		if err == nil {
+			err = n.Queued().Drop(ctx, ref)
+		}
+		if err != nil || m.ID == "" || m.Group != "" {
+			return err
+		}
+		if j, err := jobs.Get(ctx, n, m.ID); err == nil && j.Kind == m.Kind && j.Undoing {
+			printWarning(c, undoingWarning, m.ID)
+			kept++
+		}
+		return nil
+	})
+	if kept == 0 || t.json {
+		return t.printOutcome(c, done, "deleted", err)
 	}
-	if err == nil && m.ID != "" && m.Group == "" {
-		warnIfUndoing(c, n, m.ID)
+	text := formatPlural(kept, "job") + " canceled, with undos still to run."
+	if done > kept {
+		text += " " + formatPlural(done-kept, "other message") + " deleted."
 	}
-	return err
+	return errors.Join(t.printSuccess(c, "%s", text), err)
 }
 
 func newQueueDeadLetter(t *target) *cobra.Command {
