@@ -197,12 +197,17 @@ func TestStatusSeesAMissedSignal(t *testing.T) {
 		s.wantText(check.Found, "1 job ended", `The job "secret-2" has missed "secret-piad"`, "timed out")
 		s.wantText(scrape(s.worker), `catga_jobs_missed_signals_total{kind="job"} 1`)
 
-		allowAll := func(*http.Request, Action) error { return nil }
-		for want, cfg := range map[bool]Config{false: {}, true: {Authorize: allowAll}} {
+		for denied, want := range map[Action]bool{Read: false, Bodies: false, Drop: true} {
+			cfg := Config{Authorize: func(_ *http.Request, a Action) error {
+				if a == denied {
+					return errors.New("denied")
+				}
+				return nil
+			}}
 			w := httptest.NewRecorder()
 			Handler(s.sender, cfg).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/findings", nil))
 			if strings.Contains(w.Body.String(), secret) != want {
-				s.t.Errorf("with Bodies = %v, the response is %s", want, w.Body)
+				s.t.Errorf("without %s, the response is %s", denied, w.Body)
 			}
 		}
 	})
