@@ -70,10 +70,14 @@ func describeFailingMessage(s *State, f cluster.FailureOverview) Finding {
 	if n := s.Kinds[f.Kind].Retrying; n > 1 {
 		detail += " In total, " + formatCount(n, "message") + " are waiting for a retry."
 	}
+	fix := "# Fix the cause and skip the backoff with catga queue run REF, or give up with catga queue drop REF:\n" + list + selector
+	if f.JobID != "" { // An incident names only one of the jobs whose undos fail.
+		fix += "\n# The message of an undoing job cannot be dropped: use catga jobs skip-undo ID."
+	}
 	return Finding{
 		Level: "warn", Code: "message_failing", Title: title + f.Kind + " keeps failing", Since: f.Since.UTC(), Lasts: true,
 		Kind: f.Kind, Cause: "handler-error", JobID: s.reveal(f.JobID), Detail: detail + " Fix the cause, or drop it.",
-		fix: "# Fix the cause and skip the backoff with catga queue run REF, or give up with catga queue drop REF:\n" + list + selector,
+		fix: fix,
 	}
 }
 

@@ -104,6 +104,7 @@ func pauseFindings(s *State) (out []Finding) {
 				Level: "warn", Code: "pause_ignored", Title: p.Kind + " may be running despite its pause", Kind: p.Kind,
 				Since: p.Since.UTC(), Lasts: true,
 				Detail: joinWithAnd(truncateList(p.Unconfirmed, maxNamedNodes, "more")) + " did not confirm the persistent pause. " +
+					"A node that is not responding applies it when it reaches NATS again. " +
 					"A node of an older release ignores it: upgrade that node, or pause the kind on it.",
 				fix: "# Upgrade these nodes. This pauses them until they restart:\ncatga pause " + p.Kind,
 			})
