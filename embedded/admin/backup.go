@@ -2,7 +2,10 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/embedded/internal/backup"
@@ -75,7 +78,21 @@ func explainBackupError(err error) error {
 // The error wraps [ErrBackup] and names the stream. It also wraps the error of ctx if that is done.
 func Restore(ctx context.Context, srv *embedded.Server, dir string) error {
 	if err := backup.Restore(ctx, srv.Conn(), dir); err != nil {
-		return wrapError("restore", fmt.Errorf("%w: %w", ErrBackup, err))
+		return wrapError("restore", explainRestoreError(err))
 	}
 	return nil
+}
+
+// restoreError wraps ErrBackup without its text, which would suggest that the backup is damaged.
+type restoreError struct{ error }
+
+func (e restoreError) Unwrap() []error { return []error{ErrBackup, e.error} }
+
+// explainRestoreError wraps err in ErrBackup, with advice if a stream already exists.
+func explainRestoreError(err error) error {
+	const streamExists = 10130 // JSStreamNameExistRestoreFailedErr in nats-server
+	if refusal, ok := errors.AsType[*jetstream.APIError](err); ok && refusal.ErrorCode == streamExists {
+		err = fmt.Errorf("%w: restore into empty servers, before any node has started", err)
+	}
+	return restoreError{err}
 }

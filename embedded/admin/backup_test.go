@@ -71,7 +71,7 @@ func TestBackupRestoreReplicate(t *testing.T) {
 	if err := Backup(t.Context(), single, dir); !errors.Is(err, ErrBackup) {
 		t.Errorf("overwrote a backup: %v", err)
 	}
-	if err := Restore(within(t, 20*time.Second), single, dir); !errors.Is(err, ErrBackup) {
+	if err := Restore(within(t, 20*time.Second), single, dir); !errors.Is(err, ErrBackup) || !strings.Contains(err.Error(), "empty servers") {
 		t.Errorf("overwrote a stream: %v", err)
 	}
 
