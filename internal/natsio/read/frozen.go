@@ -95,10 +95,12 @@ type FrozenError struct {
 	Err     error
 }
 
+// Error names the servers and the remedy.
 func (e *FrozenError) Error() string {
 	return fmt.Sprintf("NATS server %s has stopped replicating, so check its storage limit: %v", strings.Join(e.Servers, ", "), e.Err)
 }
 
+// Unwrap returns the error of the read.
 func (e *FrozenError) Unwrap() error { return e.Err }
 
 // nameFrozen turns an error into a [FrozenError] if a frozen server is its likely cause.
