@@ -14,6 +14,9 @@ var backlogRules = []rule{
 	},
 }
 
+// abandonedPullDelay is the lifetime of a pull request, and the time to release a delivery that it has swallowed.
+const abandonedPullDelay = 4*second + 2*second
+
 // checkIdleNodesGetWork looks at the time before the first run of each message in a work queue without limits.
 func (k *checker) checkIdleNodesGetWork() {
 	holds := k.listHolds()
@@ -26,8 +29,12 @@ func (k *checker) checkIdleNodesGetWork() {
 			continue
 		}
 		since := r.begin.at - second - k.grace()
+		resumedBy := since
+		if k.Subscriber != "" { // A message that goes to the abandoned pull request of a paused node is held by no node.
+			resumedBy -= abandonedPullDelay
+		}
 		isPaused := slices.ContainsFunc(holds, func(h hold) bool {
-			return h.handler+h.key+h.group == "" && h.from <= r.begin.at && h.to >= since
+			return h.handler+h.key+h.group == "" && h.from <= r.begin.at && h.to >= resumedBy
 		})
 		if since < c.end.at || isPaused || k.mayBeDelayed(r, c.begin.at) {
 			continue

@@ -178,7 +178,7 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 	followsThrottled := func(c *call) bool {
 		return r.Key != "" && c.Key == r.Key && c.Do != program.Publish && isThrottled(c.Kind)
 	}
-	isUnthrottled := !isThrottled(r.handler) && k.Pool == 0 && len(k.findCalls(creates, followsThrottled)) == 0
+	isUnthrottled := !isThrottled(r.handler) && k.Pool == 0 && len(k.findCalls(creates, followsThrottled)) == 0 && !k.isSuspect(r)
 	k.countCase()
 	free := due
 	for _, h := range holds { // The run itself is the last hold that counts.
@@ -192,6 +192,18 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 		}
 		free = max(free, h.to)
 	}
+}
+
+// isSuspect reports whether the message of a run has to wait for other suspects, of any kind. According to limits.md, "a
+// node runs messages with 3 or more crashes one at a time".
+func (k *checker) isSuspect(r *run) bool {
+	crashes := 0
+	for _, earlier := range k.runs {
+		if earlier.messageID == r.messageID && earlier.outcome == crashed && earlier.begin.before(r.begin) {
+			crashes++
+		}
+	}
+	return crashes >= 3
 }
 
 // listFirstCreations returns the calls that have stored one message.
