@@ -77,3 +77,19 @@ func TestJobResumesOnlyAfterThePauseOfItsLane(t *testing.T) {
 		}
 	})
 }
+
+func TestPauseThatEndsWithItsLastWorkerIsReported(t *testing.T) {
+	natstest.Heavy(t)
+	inFakeTime(t, func(t *testing.T, w *world) {
+		n := w.join("a", pauseUntil(new(atomic.Bool)))
+		w.send(n, cluster.Lane("unpaid"), 3, task{})
+		w.Settle()
+		if err := n.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		w.join("b")
+		time.Sleep(70 * time.Second) // Two scans find the lanes unserved.
+		w.wantHandled(3)
+		w.wantLogged("a paused lane is running, because no node has PerLane")
+	})
+}

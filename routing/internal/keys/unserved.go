@@ -121,6 +121,16 @@ func (k *Keys) drainWhileUnserved(ctx context.Context, kind string, expiry time.
 	})
 }
 
+// reportMoved logs that messages have escaped the limits of their lanes. Overriding a pause is an error.
+func (k *Keys) reportMoved(kind string, moved int, progress *flow.Progress) {
+	k.Log.Warn("no node has RateLimit or PerLane for the kind, so the messages in its lanes have moved to the work queue",
+		"kind", kind, "messages", moved, risk.Attr())
+	if progress.PausedMessages > 0 {
+		k.Log.Error("a paused lane is running, because no node has PerLane for its kind: restore PerLane, or stop the kind with PauseKind",
+			"kind", kind, "paused_messages", progress.PausedMessages, risk.Attr())
+	}
+}
+
 // drainLanes moves the unfinished messages of a kind to its work queue or, if no node knows the kind, dead-letters those
 // that were stored before expiry. It removes messages only from the front, so the pause of one lane keeps all from expiring.
 func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (err error) {
@@ -148,8 +158,7 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 	}
 	defer func() {
 		if err = errors.Join(err, purge(context.WithoutCancel(ctx))); moved > 0 {
-			k.Log.Warn("no node has RateLimit or PerLane for the kind, so the messages in its lanes have moved to the work queue",
-				"kind", kind, "messages", moved, risk.Attr())
+			k.reportMoved(kind, moved, &progress)
 		}
 	}()
 	query := read.Query{Seq: progress.Floor(), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
