@@ -162,7 +162,7 @@ func (s *store) guessCursor(ctx context.Context, j *record) (string, error) {
 	}
 	subject := s.names().DestinationSubject(route.To.Destination(j.Kind))
 	stored := j.Changed
-	if j.Starter == "" && j.Created != 0 { // A repeated start has rewritten the record.
+	if (j.Starter == "" || j.Extended != 0) && j.Created != 0 { // A repeated start or the reconciler has rewritten the record.
 		stored = fromMillis(j.Created)
 	}
 	if !j.Due.IsZero() {

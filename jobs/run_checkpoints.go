@@ -151,15 +151,29 @@ func (r *run) replacePage(ctx context.Context, j *record, n int, p jobstore.Page
 		case errors.Is(err, cluster.ErrTooLarge):
 			return cluster.Permanent(err)
 		case errors.Is(err, jobstore.ErrConflict):
-			if err := r.writeEvents(ctx); err != nil { // This reveals a cancellation or a takeover.
-				return err
+			if p.Revision, err = r.resolvePageConflict(ctx, n); err == nil {
+				continue
 			}
-			// This run owns the job, but an earlier one has stored a step late. The next run reads it.
-			return r.stop(cluster.Snooze(0))
 		}
 		return err
 	}
 	return r.lost
+}
+
+// resolvePageConflict returns the current revision of a page if the reconciler has only extended its retention. Otherwise
+// it returns the error that stops the run.
+func (r *run) resolvePageConflict(ctx context.Context, n int) (revision uint64, _ error) {
+	// The read precedes the proof of ownership, so the run never adopts a revision with which a successor has fenced it off.
+	current, readErr := r.records.ReadPage(ctx, r.job, n)
+	if err := r.writeEvents(ctx); err != nil { // This reveals a cancellation or a takeover.
+		return 0, err
+	}
+	if readErr != nil || current.Revision <= r.pages[n].Revision || !current.HasSameContent(&r.pages[n]) {
+		// This run owns the job, but an earlier one may have stored a step late. The next run reads it.
+		return 0, r.stop(cluster.Snooze(0))
+	}
+	r.pages[n] = current
+	return current.Revision, nil
 }
 
 // preparePages readies the pages for a period without a run, and adds the matching change of the record to save. next is

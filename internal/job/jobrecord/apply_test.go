@@ -133,6 +133,7 @@ func listVariants() []variant {
 		constant("foreign withdraw", Withdraw{"THIRD"}),
 		constant("confirm", Confirm{Incarnation: own}),
 		constant("touch", Touch{own}),
+		constant("extend", Extend{}),
 		constant("end delay", EndDelay{"k", own}),
 		constant("foreign confirm", Confirm{"THIRD", true}),
 		begin("message", func(*Begin) {}),
@@ -201,6 +202,7 @@ func exploreTransitions(t *testing.T, first Record, variants []variant, visit fu
 			to.Changed = now
 			key := to
 			key.Life.Unlisted = false
+			key.Extended = 0
 			key.Error = fmt.Sprint(key.Error != "")
 			key.Sent, key.Reopened, key.Doubled = 0, 0, false
 			key.Due = DueAfter(now, key.Due.Sub(now))

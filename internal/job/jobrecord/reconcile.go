@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 )
@@ -17,6 +18,9 @@ const (
 	lostAfterDoubt = time.Hour
 	// maxResends is how many messages a job gets that disappear without running it.
 	maxResends = 3
+	// extendInterval is how often the retention of an overdue job is extended. The rest of LongRetention is the margin
+	// for a period without a reconciler.
+	extendInterval = 7 * 24 * time.Hour
 )
 
 // IsUnsettled reports whether the reconciler has to look at the record if it stays unchanged.
@@ -45,6 +49,25 @@ func (r *Record) TimeUntilOverdue(age time.Duration, now time.Time) time.Duratio
 		return limit - age
 	}
 	return max(limit-age, r.Due.Add(limit).Sub(now))
+}
+
+// NeedsExtension reports whether it is time to extend the retention of an overdue job. The age of the record cannot decide
+// that, because a signal or a push rewrites the record without its pages and earlier slots.
+func (r *Record) NeedsExtension(now time.Time) bool {
+	// All entries of the job last for at least LongRetention after each of these times.
+	latest := max(r.Created, r.Life.Began.At, r.Notes.Wait.Since.UnixMilli(), r.Due.UnixMilli(), r.Extended)
+	return now.Sub(time.UnixMilli(cmp.Or(latest, r.Changed.UnixMilli()))) > extendInterval
+}
+
+// Extend rewrites the record of a job whose message is still queued, for example during a pause, so that it does not expire.
+type Extend struct{}
+
+func (Extend) apply(r *Record, now time.Time) error {
+	if !r.IsActive() {
+		return ErrNoChange
+	}
+	r.Extended = now.UnixMilli()
+	return nil
 }
 
 // Touch rewrites the record of a job whose message is on a node, but has not reached the handler.

@@ -79,6 +79,8 @@ type Record struct {
 	Outbox bool `json:"outbox,omitempty"`
 	// Resends counts the messages that the reconciler has sent since the last run.
 	Resends int `json:"resends,omitempty"`
+	// Extended is when the reconciler has last extended the retention, in Unix milliseconds. A run resets it.
+	Extended int64 `json:"extended,omitempty"`
 	// Doubled reports that the job may have two messages: see MayHaveTwoMessages.
 	Doubled bool `json:"doubled,omitempty"`
 	// Lost reports that the job has failed only because its message could not be found.

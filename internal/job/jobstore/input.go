@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -72,7 +73,7 @@ func (s *Store) writeWithParts(ctx context.Context, r *jobrecord.Record, ttl tim
 		return err
 	}
 	if shortens {
-		s.warnOfParts(r.ID, s.writeParts(ctx, r.ID, in, nil, ttl+partMargin))
+		s.warnOfParts(r.ID, s.shortenParts(ctx, r.ID, in, ttl+partMargin))
 	}
 	if old.Name != in.Name {
 		s.removeParts(ctx, r.ID, old)
@@ -80,12 +81,12 @@ func (s *Store) writeWithParts(ctx context.Context, r *jobrecord.Record, ttl tim
 	return nil
 }
 
-// writeParts stores a body. If that is nil, it gives the stored parts a new TTL.
+// writeParts stores a body. If that is nil, it makes the stored parts last for at least ttl.
 func (s *Store) writeParts(ctx context.Context, id string, in jobrecord.LargeInput, body *jobrecord.Body, ttl time.Duration) error {
 	for n := range in.Parts {
-		err := s.rewriteEntry(ctx, s.partSubject(id, in, n), ttl, func(stored []byte) ([]byte, bool) {
+		err := s.rewriteEntry(ctx, s.partSubject(id, in, n), ttl, func(stored read.Message) ([]byte, bool) {
 			if body == nil {
-				return stored, len(stored) > 0
+				return stored.Data, s.expiresWithin(stored, ttl)
 			}
 			return body.Bytes()[n*body.Size()/in.Parts : (n+1)*body.Size()/in.Parts], true
 		})
@@ -96,8 +97,18 @@ func (s *Store) writeParts(ctx context.Context, id string, in jobrecord.LargeInp
 	return nil
 }
 
+func (s *Store) shortenParts(ctx context.Context, id string, in jobrecord.LargeInput, ttl time.Duration) error {
+	keep := func(stored read.Message) ([]byte, bool) { return stored.Data, len(stored.Data) > 0 }
+	for n := range in.Parts {
+		if err := s.rewriteEntry(ctx, s.partSubject(id, in, n), ttl, keep); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (s *Store) removeParts(ctx context.Context, id string, in jobrecord.LargeInput) {
-	empty := func(stored []byte) ([]byte, bool) { return nil, len(stored) > 0 }
+	empty := func(stored read.Message) ([]byte, bool) { return nil, len(stored.Data) > 0 }
 	for n := range in.Parts {
 		s.warnOfParts(id, s.rewriteEntry(ctx, s.partSubject(id, in, n), time.Second, empty))
 	}
@@ -149,13 +160,13 @@ func (s *Store) partSubject(id string, in jobrecord.LargeInput, n int) string {
 }
 
 // rewriteEntry replaces the data of an entry with a compare-and-swap, unless change returns false.
-func (s *Store) rewriteEntry(ctx context.Context, subject string, ttl time.Duration, change func(stored []byte) ([]byte, bool)) error {
+func (s *Store) rewriteEntry(ctx context.Context, subject string, ttl time.Duration, change func(read.Message) ([]byte, bool)) error {
 	for {
 		stored, err := s.ReadEntry(ctx, subject)
 		if err != nil {
 			return err
 		}
-		data, isNeeded := change(stored.Data)
+		data, isNeeded := change(stored)
 		if !isNeeded {
 			return nil
 		}

@@ -1,6 +1,7 @@
 package jobstore
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio/flight"
@@ -31,6 +31,13 @@ type Page struct {
 	Expires  time.Time `json:"-"`
 }
 
+// HasSameContent reports whether two revisions of a page differ only in their retention.
+func (p *Page) HasSameContent(other *Page) bool {
+	a, errA := json.Marshal(p)
+	b, errB := json.Marshal(other)
+	return errA == nil && errB == nil && bytes.Equal(a, b)
+}
+
 func (s *Store) pageSubject(j *jobrecord.Record, n int) string {
 	return s.cfg.Cluster.KeySubject(wire.Jobs, wire.JobPageKey(wire.JobKey(j.ID), j.PageGeneration(), n))
 }
@@ -42,14 +49,14 @@ func (s *Store) ReadPages(ctx context.Context, j *jobrecord.Record) ([]Page, err
 	}
 	pages := make([]Page, max(j.Notes.Pages, 1))
 	err := flight.ForEach(RequestsPerJob, len(pages), func(n int) (err error) {
-		if pages[n], err = s.readPage(ctx, j, n); err == nil && pages[n].Revision == 0 && n < j.Notes.Pages && !j.IsFinal() {
+		if pages[n], err = s.ReadPage(ctx, j, n); err == nil && pages[n].Revision == 0 && n < j.Notes.Pages && !j.IsFinal() {
 			return s.explainMissingPage(ctx, j)
 		}
 		return err
 	})
 	for err == nil && pages[len(pages)-1].Full {
 		var p Page
-		p, err = s.readPage(ctx, j, len(pages))
+		p, err = s.ReadPage(ctx, j, len(pages))
 		pages = append(pages, p)
 	}
 	return pages, err
@@ -63,13 +70,13 @@ func (s *Store) explainMissingPage(ctx context.Context, j *jobrecord.Record) err
 	return backoff.Permanent(errors.New("some of its stored steps are missing from the bucket, so resuming would repeat them"))
 }
 
-func (s *Store) readPage(ctx context.Context, j *jobrecord.Record, n int) (p Page, err error) {
+// ReadPage returns page n of a job.
+func (s *Store) ReadPage(ctx context.Context, j *jobrecord.Record, n int) (p Page, err error) {
 	m, err := s.ReadEntry(ctx, s.pageSubject(j, n))
 	if err == nil && len(m.Data) > 0 {
 		err = json.Unmarshal(m.Data, &p)
 	}
-	ttl, _ := time.ParseDuration(m.Header.Get(jetstream.MsgTTLHeader))
-	p.Revision, p.Expires = m.Seq, m.Time.Add(ttl)
+	p.Revision, p.Expires = m.Seq, expiryOf(m)
 	return p, err
 }
 
@@ -98,12 +105,17 @@ func CollectCheckpoints(j *jobrecord.Record, pages []Page) jobrecord.Checkpoints
 	return all
 }
 
-// WritePage stores page n of a job. It returns ErrConflict if the page has changed since it was read.
-func (s *Store) WritePage(ctx context.Context, j *jobrecord.Record, n int, p *Page) error {
+func (s *Store) pageTTL(j *jobrecord.Record) time.Duration {
 	ttl := j.TTL(s.Now())
 	if !j.IsFinal() {
 		ttl += jobrecord.LongRetention // Heartbeats and signals renew the record, but not the pages.
 	}
+	return ttl
+}
+
+// WritePage stores page n of a job. It returns ErrConflict if the page has changed since it was read.
+func (s *Store) WritePage(ctx context.Context, j *jobrecord.Record, n int, p *Page) error {
+	ttl := s.pageTTL(j)
 	p.Expires = time.Now().Add(ttl)
 	return s.WriteJSON(ctx, s.pageSubject(j, n), p, &p.Revision, ttl)
 }

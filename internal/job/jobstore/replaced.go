@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -18,8 +19,8 @@ func (s *Store) PreserveOutcome(ctx context.Context, j *jobrecord.Record, name s
 	if j.IsAwaited() {
 		ttl = max(j.Retention, jobrecord.FinalRetention)
 	}
-	return s.rewriteEntry(ctx, s.replacedSubject(j.ID, name), ttl, func(stored []byte) ([]byte, bool) {
-		earlier, err := jobrecord.Decode(stored) // A job that is retried ends more than once.
+	return s.rewriteEntry(ctx, s.replacedSubject(j.ID, name), ttl, func(stored read.Message) ([]byte, bool) {
+		earlier, err := jobrecord.Decode(stored.Data) // A job that is retried ends more than once.
 		return data, err != nil || earlier.Ended <= summary.Ended
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -57,7 +58,6 @@ type slotRange func(q jobrecord.Queue, removed int) (first, end int)
 
 func allSlots(q jobrecord.Queue, removed int) (first, end int)      { return removed, q.Pushed }
 func receivedSlots(q jobrecord.Queue, removed int) (first, end int) { return removed, q.Received }
-func pendingSlots(q jobrecord.Queue, _ int) (first, end int)        { return q.Received, q.Pushed }
 
 // forEachSlot calls f for the stored slots of a job in a range.
 func (s *Store) forEachSlot(
@@ -79,12 +79,26 @@ func (s *Store) forEachSlot(
 	return nil
 }
 
-// RenewSlots gives the values that a job has not received a new TTL.
+// RenewSlots makes the values that a job has not received last for at least ttl.
 func (s *Store) RenewSlots(ctx context.Context, j *jobrecord.Record, ttl time.Duration) error {
-	return s.forEachSlot(ctx, j, pendingSlots, func(ctx context.Context, subject string, stored Slot) error {
-		stored.Order = cmp.Or(stored.Order, stored.Revision)
-		return s.WriteJSON(ctx, subject, stored, &stored.Revision, ttl)
-	})
+	renew := func(m read.Message) ([]byte, bool) {
+		var stored Slot
+		if json.Unmarshal(m.Data, &stored) != nil || stored.Value == nil || !s.expiresWithin(m, ttl) {
+			return nil, false
+		}
+		stored.Order = cmp.Or(stored.Order, m.Seq)
+		data, err := json.Marshal(stored)
+		return data, err == nil
+	}
+	for key, q := range j.Flow.Queues {
+		err := flight.ForEach(RequestsPerJob, q.Pushed-q.Received, func(i int) error {
+			return s.rewriteEntry(ctx, s.SlotSubject(j, key, q.Received+i), ttl, renew)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // emptySlot removes the value of a slot. Its ID stays for as long as a marker may name it.

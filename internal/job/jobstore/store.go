@@ -5,6 +5,7 @@
 //   - pages.go stores the checkpoints that outgrow a record, and slots.go the values that are pushed to a job.
 //   - input.go stores large inputs, and replaced.go the outcomes of jobs whose IDs were started again.
 //   - update.go applies events, and effects.go performs what follows from them.
+//   - retention.go keeps the entries of a queued job from expiring.
 //   - reporter.go is for package routing, which decides the fate of messages that may be jobs.
 package jobstore
 

@@ -275,6 +275,9 @@ func (x *examiner) repair(ctx context.Context, j *jobrecord.Record, age time.Dur
 		return wait, nil
 	}
 	has, err := x.queues.MayHaveMessage(ctx, j)
+	if has && err == nil {
+		x.extendRetention(ctx, j)
+	}
 	if has || err != nil {
 		delete(x.suspects, j.Revision)
 		return recheckDelay(age), err
@@ -288,4 +291,14 @@ func (x *examiner) repair(ctx context.Context, j *jobrecord.Record, age time.Dur
 	}
 	delete(x.suspects, j.Revision)
 	return 0, x.queues.ReplaceMessage(ctx, j)
+}
+
+// extendRetention keeps a job from expiring while its message is queued.
+func (x *examiner) extendRetention(ctx context.Context, j *jobrecord.Record) {
+	if !j.NeedsExtension(x.Records.Now()) {
+		return
+	}
+	if err := outcome.Ignore(x.Records.ExtendRetention(ctx, j), jobstore.ErrConflict, context.Canceled); err != nil {
+		x.Log.Warn("cannot extend the retention of a queued job; retrying", "id", j.ID, "kind", j.Kind, "err", err)
+	}
 }
