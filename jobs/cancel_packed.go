@@ -62,11 +62,19 @@ func (s *store) tryCancelPacked(ctx context.Context, starts []cluster.Packed, c 
 			return err
 		}
 	}
+	return s.cancelListedRuns(ctx, runs, &receipt)
+}
+
+// cancelListedRuns cancels the runs that a receipt names. The write checks that again, because runs may be outdated.
+func (s *store) cancelListedRuns(ctx context.Context, runs []record, receipt *record) error {
+	isListed := func(j *record) bool {
+		return slices.Contains(receipt.Digests, identifyRun(j)) || slices.Contains(receipt.Digests, identifyByCreation(j))
+	}
 	for _, j := range runs {
-		if !slices.Contains(receipt.Digests, identifyRun(&j)) && !slices.Contains(receipt.Digests, "") {
+		if !isListed(&j) {
 			continue
 		}
-		_, err := s.cancelJob(ctx, j.ID, jobrecord.Cancel{Incarnation: j.Notes.Incarnation})
+		_, err := s.cancelJob(ctx, j.ID, jobrecord.Cancel{Matches: isListed})
 		if outcome.Ignore(err, ErrEnded) != nil {
 			return err
 		}
@@ -83,14 +91,19 @@ func (s *store) newCancelReceipt(token string, runs []record) record {
 	return receipt
 }
 
-// identifyRun distinguishes a job from the others that have had its ID or belong to its series. The result is empty, and
-// matches any job, if the job has yet to get an incarnation.
+// identifyRun distinguishes a job from the others that have had its ID or belong to its series.
 func identifyRun(j *record) string {
-	if jobrecord.SeriesIDOf(j.ID) != "" {
+	switch {
+	case jobrecord.SeriesIDOf(j.ID) != "":
 		return digestBytes([]byte(j.ID))
+	case j.Notes.Incarnation == "":
+		return identifyByCreation(j)
 	}
-	return j.Identity()
+	return j.OutcomeName()
 }
+
+// identifyByCreation names a job that has yet to get an incarnation, and still matches it afterwards.
+func identifyByCreation(j *record) string { return fmt.Sprint("created ", j.Created) }
 
 // startWithoutMessages creates the records of jobs that are about to be canceled, so that they exist but do not run.
 func (s *store) startWithoutMessages(ctx context.Context, starts []cluster.Packed) error {

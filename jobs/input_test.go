@@ -9,6 +9,8 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
@@ -131,5 +133,27 @@ func TestInterruptedStartOfALargeJobRuns(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		wantFlow(t, n, "spare", jobs.Done, "true")
 		wantFlow(t, n, "kept", jobs.Done, "xxx")
+	})
+}
+
+func TestLostJobResumesWithItsLargeInput(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx, n := t.Context(), clustertest.New(t).Node("n", handleNewsletters())
+		text := strings.Repeat("x", 5000)
+		records := jobstore.New(jobstore.Config{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())})
+		wantError(t, n.PauseKind(ctx, newsletter{}.Kind()), nil)
+		for _, id := range []string{"retried", "pushed"} {
+			start(t, n, id, newsletter{text})
+			_, err := records.Update(ctx, id, jobrecord.Lose{})
+			wantError(t, err, nil)
+			wantFlow(t, n, id, jobs.Failed, "lost")
+		}
+		wantError(t, jobs.Retry(ctx, n, "retried"), nil)
+		wantError(t, jobs.PushOrStart(ctx, n, "pushed", "item", 1, cluster.Any(), newsletter{"other"}), nil)
+		for _, id := range []string{"retried", "pushed"} {
+			wantFlow(t, n, id, jobs.Waiting, "")
+			wantNewsletter(t, n, id, text)
+		}
 	})
 }

@@ -28,6 +28,9 @@ const (
 
 	// replacementTimeout is how long the lookup of a failed job waits for the outboxes.
 	replacementTimeout = time.Second
+	// Once that has expired, lookups wait only for stalledTimeout, until one succeeds or stallPeriod has passed. They still
+	// ask, because the database can recover and commit a replacement at any time.
+	stalledTimeout, stallPeriod = 100 * time.Millisecond, 10 * time.Second
 
 	// maxOutboxLookups keeps a crowd of callers from exhausting the handler slots of a node that serves lookups.
 	maxOutboxLookups = 64
@@ -75,11 +78,22 @@ func (s *store) applyReplacement(ctx context.Context, j *record) bool {
 	if !j.IsUnsuccessful() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, replacementTimeout)
+	timeout := replacementTimeout
+	if since := s.outboxStalled.Load(); since != nil && time.Since(*since) < stallPeriod {
+		timeout = stalledTimeout
+	}
+	lookup, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	kinds := s.outboxKinds(cluster.View{Members: s.node.View().Members})
+	begin := time.Now()
 	for _, kind := range kinds {
-		_ = s.applyOutbox(ctx, kind, j.ID)
+		_ = s.applyOutbox(lookup, kind, j.ID)
+	}
+	switch {
+	case lookup.Err() == nil:
+		s.outboxStalled.Store(nil)
+	case ctx.Err() == nil && timeout == replacementTimeout:
+		s.outboxStalled.Store(&begin)
 	}
 	return len(kinds) > 0
 }

@@ -57,7 +57,8 @@ func (s *store) findDeadLetter(ctx context.Context, j *record) (uint64, error) {
 
 func (s *store) searchDeadLetters(ctx context.Context, j *record, since, until time.Time) (cluster.DeadLetter, error) {
 	for l, err := range s.node.DeadLetters().Find(ctx, cluster.DeadFilter{Kind: j.Kind, Since: since}) {
-		if err != nil || l.ID == j.ID {
+		isObsolete := l.Seq == j.Letter && !j.Replaying
+		if err != nil || l.ID == j.ID && !isObsolete {
 			return l, err
 		}
 		if !until.IsZero() && l.Died.After(until) {

@@ -44,3 +44,32 @@ func TestUnconfirmedEndDropsOnlyOlderMessages(t *testing.T) {
 		}
 	})
 }
+
+func TestStalledCancellationAffectsOnlyItsOwnJob(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		ctx, s := t.Context(), storeOf(clustertest.New(t).Join(cluster.Config{Node: "n"}, nil))
+		notes := jobrecord.Notes{Incarnation: newIncarnation()}
+		for id, c := range map[string]struct {
+			read, stored record
+			canceled     bool
+		}{
+			"renewed":    {record{Notes: notes}, record{Notes: notes, Life: jobrecord.Life{Round: "R", Identity: "R", Renewals: 1}}, false},
+			"restarted":  {record{Notes: notes}, record{Notes: notes, Life: jobrecord.Life{Round: "R", Identity: "R"}}, true},
+			"replaced":   {record{Created: 1}, record{Created: 2, Notes: notes}, false},
+			"identified": {record{Created: 1}, record{Created: 1, Notes: notes}, true},
+		} {
+			c.read.ID = id
+			c.stored.ID = id
+			c.stored.Kind = "k"
+			c.stored.State = jobrecord.Waiting
+			if err := s.records.Write(ctx, &c.stored); err != nil {
+				t.Fatal(err)
+			}
+			runs := []record{c.read}
+			refusal := s.cancelListedRuns(ctx, runs, new(s.newCancelReceipt(id, runs)))
+			if j, err := s.records.Read(ctx, id); err != nil || (j.State == jobrecord.Canceled) != c.canceled {
+				t.Errorf("the %s job is %s (%v, %v)", id, j.State, refusal, err)
+			}
+		}
+	})
+}

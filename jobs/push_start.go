@@ -107,7 +107,11 @@ func (p *startingPush) tryDeliver(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	switch err := p.appendEnlisted(ctx, &j); {
+	err = p.appendEnlisted(ctx, &j)
+	if errors.Is(err, ErrEnded) && j.Lost {
+		err = cmp.Or(p.records.LoadInput(ctx, &j), err)
+	}
+	switch {
 	case errors.Is(err, ErrEnded) && j.Lost && (j.Input.IsComplete() || j.HasDigest(p.start.event.Digest)):
 		return cmp.Or(p.completeStart(ctx, &j), jobstore.ErrConflict)
 	case errors.Is(err, ErrEnded), errors.Is(err, ErrNotFound):

@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
@@ -98,13 +99,23 @@ func needsDeadLetter(j *record) bool { return j.IsRetryable() && !j.Lost }
 
 func refuseRetry(reason string) error { return fmt.Errorf("%w: %s", ErrNotRetryable, reason) }
 
+func (s *store) retryLostJob(ctx context.Context, j *record) error {
+	if err := outcome.Ignore(s.records.LoadInput(ctx, j), jobstore.ErrConflict); err != nil {
+		return err
+	}
+	if !j.Input.IsComplete() {
+		return refuseRetry("its message is lost, and its input has been removed")
+	}
+	return s.restartLostJob(ctx, j, j.Input)
+}
+
 func (s *store) retryJob(ctx context.Context, j *record) error {
 	switch {
 	case j.State == jobrecord.Running && !s.isRunnerAlive(j): // Only the queues know what has become of its message.
 	case !j.Allows(jobrecord.ActionRetry, s.now()):
 		return j.Refuse(jobrecord.ActionRetry, s.now())
 	case j.Lost:
-		return s.restartLostJob(ctx, j, j.Input)
+		return s.retryLostJob(ctx, j)
 	case j.CanBeWoken():
 		_, err := s.records.Update(ctx, j.ID, jobrecord.Wake{})
 		return err

@@ -212,12 +212,7 @@ func SendPacked(ctx context.Context, n *cluster.Node, ms []cluster.Packed) error
 	}
 	failed := map[string]bool{} // by subject
 	for rest := entries; len(rest) > 0; {
-		size := 0
-		for count := 0; size < len(rest) && count < jobsPerRound; size++ {
-			if rest[size].job != nil {
-				count++
-			}
-		}
+		size := measureRound(rest)
 		if err := s.sendRound(ctx, rest[:size], failed); err != nil {
 			return fmt.Errorf("jobs: send packed: %w", err)
 		}
@@ -235,11 +230,27 @@ func SendPacked(ctx context.Context, n *cluster.Node, ms []cluster.Packed) error
 	return fmt.Errorf("jobs: send packed: %w", &cluster.BatchError{Errors: errs})
 }
 
+// measureRound returns how many of the entries the next round takes. A round prepares its jobs concurrently, so it has at
+// most one entry per ID.
+func measureRound(entries []*batchEntry) int {
+	starts := map[*batchEntry]bool{}
+	for i, e := range entries {
+		if len(starts) == jobsPerRound || starts[e.previous] {
+			return i
+		}
+		if e.job != nil {
+			starts[e] = true
+		}
+	}
+	return len(entries)
+}
+
 // batchEntry is a plain message, or all the starts of one job in a batch.
 type batchEntry struct {
-	indexes []int // in the batch
-	message cluster.Packed
-	job     *packedJob // nil for a plain message
+	indexes  []int // in the batch
+	message  cluster.Packed
+	job      *packedJob  // nil for a plain message
+	previous *batchEntry // the preceding start of the same ID, which has another kind or other options
 
 	send    bool
 	pointer record // of the job's series, if the entry adds a run; see enterRun
@@ -277,7 +288,20 @@ func (s *store) planBatch(ms []cluster.Packed) ([]*batchEntry, error) {
 			entries[i], earlier.indexes = nil, append(earlier.indexes, i)
 		}
 	}
-	return slices.DeleteFunc(entries, func(e *batchEntry) bool { return e == nil }), nil
+	entries = slices.DeleteFunc(entries, func(e *batchEntry) bool { return e == nil })
+	linkStarts(entries)
+	return entries, nil
+}
+
+// linkStarts sets the previous entry of each start.
+func linkStarts(entries []*batchEntry) {
+	latest := map[string]*batchEntry{}
+	for _, e := range entries {
+		if key := packedjob.KeyOf(e.message.Data); key != "" {
+			e.previous = latest[key]
+			latest[key] = e
+		}
+	}
 }
 
 var errEarlierFailed = outcome.NotDelivered(errors.New("an earlier message for the same subject has failed"))
@@ -296,7 +320,7 @@ func (s *store) sendRound(ctx context.Context, entries []*batchEntry, failed map
 	var messages []cluster.Packed
 	for _, e := range entries {
 		switch {
-		case errors.Is(e.err, jobrecord.ErrNotStopped) && e.job.event.Key == "": // The messages behind it need not wait.
+		case errors.Is(e.err, jobrecord.ErrNotStopped) && e.job.event.Key == "": // Only the starts of its ID wait for it.
 		case e.err != nil || failed[e.message.Subject]:
 			e.err, failed[e.message.Subject] = cmp.Or(e.err, errEarlierFailed), true
 		case e.send:
@@ -332,6 +356,9 @@ func (s *store) sendRound(ctx context.Context, entries []*batchEntry, failed map
 
 // prepareEntry does the part of a start that precedes its message, and decides whether to send the message.
 func (s *store) prepareEntry(ctx context.Context, e *batchEntry) (err error) {
+	if e.previous != nil && errors.Is(e.previous.err, jobrecord.ErrNotStopped) {
+		return e.previous.err
+	}
 	if e.job.mode == "" {
 		e.send, err = s.prepareJob(ctx, e.job)
 	} else {

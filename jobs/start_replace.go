@@ -50,32 +50,38 @@ func (s *store) awaitLastRun(ctx context.Context, id string) (record, error) {
 
 // replaceJob makes one attempt to apply a Start or a Renew to the record under an ID, which may be empty. parent is the
 // job that starts the new one, if any.
-func (s *store) replaceJob(ctx context.Context, last *record, e jobrecord.Event, parent string) (record, error) {
+func (s *store) replaceJob(ctx context.Context, last *record, e jobrecord.Replacement, parent string) (record, error) {
 	if last.IsJob() {
 		if _, refusal := jobrecord.Apply(last, e, s.now()); refusal == nil {
-			if err := s.retireJob(ctx, last, parent); err != nil {
+			letter, err := s.retireJob(ctx, last, parent)
+			if err != nil {
 				return record{}, fmt.Errorf("replace the previous job: %w", err)
 			}
+			e = e.WithLetter(letter)
 		}
 	}
 	c, err := s.records.TryUpdate(ctx, *last, e)
-	if err == nil && last.IsRetryable() { // Until now, a retry could have needed its steps and values.
-		s.records.PerformOrWarn(ctx, last, last.DeletionEffects())
+	if err == nil && last.IsRetryable() { // Until now, a retry could have needed its dead letter, steps and values.
+		effects := last.DeletionEffects()
+		effects.DropLetter = c.After.Letter
+		s.records.PerformOrWarn(ctx, last, effects)
 	}
 	return c.After, err
 }
 
 // retireJob completes what an ended job still has to do, because the reconciler will not see its record again.
-func (s *store) retireJob(ctx context.Context, last *record, parent string) error {
+// It returns the sequence of the job's dead letter, or 0.
+func (s *store) retireJob(ctx context.Context, last *record, parent string) (letter uint64, err error) {
 	if err := s.preserveOutcome(ctx, last, parent); err != nil {
-		return err
+		return 0, err
 	}
 	effects := last.Effects()
 	effects.CancelChildren = last.Notes.CancelChildren
+	effects.DropLetter = last.Letter
 	if err := s.records.Perform(ctx, last, effects); err != nil || !last.IsRetryable() {
-		return err
+		return 0, err
 	}
-	return s.dropDeadLetter(ctx, last) // The letter must not pass for that of the new job.
+	return s.findDeadLetter(ctx, last)
 }
 
 // checkAwaitedID returns the result of starting an ID whose outcome the handler has stored. Such a start never runs anything:

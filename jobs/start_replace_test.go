@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -217,4 +219,74 @@ func TestWaiterGetsTheOutcomeOfAReplacedJob(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPackedStartsOfOneIDKeepTheirOrder(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := &route{Cluster: clustertest.New(t), to: cluster.Any()}
+		ctx, n := t.Context(), r.join(r.endAsTold)
+		packPlain := func(id, data string) cluster.Packed {
+			p, err := jobs.Pack(ctx, n, id, r.to, flow{data})
+			wantError(t, err, nil)
+			return p
+		}
+		start(t, n, "x", flow{"linger"})
+		time.Sleep(500 * time.Millisecond) // The handler begins.
+		wantError(t, jobs.Cancel(ctx, n, "x"), nil)
+		rows := []cluster.Packed{r.pack(t, n, "x", "first"), packPlain("x", "second"), packPlain("y", "first"), r.pack(t, n, "y", "second")}
+		errs := batchErrors(t, jobs.SendPacked(ctx, n, rows))
+		for i, want := range []error{cluster.ErrNotDelivered, cluster.ErrNotDelivered, nil, nil} {
+			wantError(t, errs[i], want)
+		}
+		time.Sleep(5 * time.Second) // The handler returns.
+		wantError(t, jobs.SendPacked(ctx, n, rows[:2]), nil)
+		r.Settle()
+		wantFlow(t, n, "x", jobs.Done, "first")
+		wantFlow(t, n, "y", jobs.Done, "first")
+	})
+}
+
+func TestInterruptedReplacementLeavesOneWholeJob(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := &route{Cluster: clustertest.New(t), to: cluster.Any()}
+		ctx, n := t.Context(), r.join(r.endAsTold)
+		for write, crashed := 1, true; crashed; write++ {
+			id := fmt.Sprint("x", write)
+			web := r.Node(id, nil)
+			start(t, web, id, flow{"fail"})
+			r.Settle()
+			killed := r.KillAtWrite(id, write)
+			_ = jobs.Start(ctx, web, id, r.to, flow{"new"}, jobs.ReplaceFailed())
+			crashed = killed()
+			time.Sleep(time.Minute) // The reconciler completes the start.
+			hasLetter := slices.ContainsFunc(deadLetters(t, n), func(l cluster.DeadLetter) bool { return l.ID == id })
+			if state := get(t, n, id).State; hasLetter != (state == jobs.Failed) {
+				t.Errorf("after a crash at write %d, the job is %s, and has a dead letter: %v", write, state, hasLetter)
+			}
+		}
+	})
+}
+
+func TestStalledOutboxDelaysFewLookupsOfAFailedJob(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		r := &route{Cluster: clustertest.New(t), to: cluster.Any()}
+		r.Node("database", func(n *cluster.Node) {
+			n.HandleRaw(wire.OutboxKindPrefix+"main", func(ctx context.Context, _ *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+				<-ctx.Done()
+				return cluster.Raw{}, ctx.Err()
+			})
+		})
+		n := r.join(r.endAsTold)
+		start(t, n, "x", flow{"fail"})
+		r.Settle()
+		begin := time.Now()
+		for range 10 {
+			if state := get(t, n, "x").State; state != jobs.Failed {
+				t.Errorf("the job is %s", state)
+			}
+		}
+		if took := time.Since(begin); took > 5*time.Second {
+			t.Errorf("ten lookups took %v", took)
+		}
+	})
 }

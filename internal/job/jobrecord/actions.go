@@ -84,7 +84,7 @@ func (r *Record) judgeRunNow(now time.Time) verdict {
 }
 
 func (r *Record) judgeReplay() verdict {
-	if r.Lost && !r.Input.IsComplete() {
+	if r.Lost && !r.canResend() {
 		return refused
 	}
 	return offered

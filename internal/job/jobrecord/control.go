@@ -13,6 +13,8 @@ type Cancel struct {
 	Parent, ParentIncarnation string
 	// Untouched selects a job that has not run, and Delayed one that is also not due yet.
 	Untouched, Delayed bool
+	// Matches selects the jobs for which it returns true.
+	Matches func(*Record) bool
 
 	WithChildren bool
 	Reason       string
@@ -43,6 +45,7 @@ func (e Cancel) selects(r *Record, now time.Time) bool {
 	return (e.Kind == "" || r.Kind == e.Kind) &&
 		!r.IsOtherIncarnation(e.Incarnation) &&
 		(e.Parent == "" || r.IsChildOf(e.Parent, e.ParentIncarnation)) &&
+		(e.Matches == nil || e.Matches(r)) &&
 		(!e.Untouched || r.IsUntouched()) &&
 		(!e.Delayed || r.IsUntouched() && r.Due.After(now))
 }

@@ -76,6 +76,9 @@ func (b *Body) Size() int {
 // HasBody reports whether the body of the job's message is stored, in the record or beside it.
 func (r *Record) HasBody() bool { return r.Input.Body != nil || r.Life.LargeInput.Parts > 0 }
 
+// canResend reports whether all of the job's message is stored.
+func (r *Record) canResend() bool { return r.HasBody() && r.Input.Route != nil }
+
 // HasSpareInput reports whether the record holds a body only in case its first message was not stored.
 func (r *Record) HasSpareInput() bool {
 	return r.Input.Body.Size() > MaxInputBytes && !r.Life.KeepsInput

@@ -42,7 +42,7 @@ func (r *Record) CanRepeatFirstMessage(age time.Duration, now time.Time) bool {
 func (r *Record) TimeUntilOverdue(age time.Duration, now time.Time) time.Duration {
 	limit := lostAfter
 	// A relay may be stalled. A backoff can pass on a node, and a wrong guess would fail a job that cannot be sent again.
-	if r.Outbox || (!r.HasBody() || r.Input.Route == nil) && r.Attempt > 0 {
+	if r.Outbox || !r.canResend() && r.Attempt > 0 {
 		limit = lostAfterDoubt
 	}
 	if r.Due.IsZero() {

@@ -87,7 +87,8 @@ type Record struct {
 	Lost bool `json:"lost,omitempty"`
 	// Reopened is when the job was last retried after it had failed, in Unix milliseconds.
 	Reopened int64 `json:"reopened,omitempty"`
-	// Letter is the sequence of the dead letter that was last replayed. Replaying is set until a run begins.
+	// Letter is the sequence of the dead letter that was last replayed, or that the previous job with this ID has left.
+	// Replaying is set from a replay until a run begins. Without it, the letter is obsolete.
 	Letter    uint64 `json:"letter,omitempty"`
 	Replaying bool   `json:"replaying,omitempty"`
 

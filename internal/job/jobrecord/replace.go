@@ -13,6 +13,25 @@ import (
 // maxReplaced bounds [Life.Replaced].
 const maxReplaced = 8
 
+// Replacement is a [Start] or a [Renew].
+type Replacement interface {
+	Event
+	// WithLetter makes the new record name the dead letter of the old job, so that the reconciler can drop it.
+	WithLetter(seq uint64) Replacement
+}
+
+// WithLetter implements [Replacement].
+func (e Start) WithLetter(seq uint64) Replacement {
+	e.letter = seq
+	return e
+}
+
+// WithLetter implements [Replacement].
+func (e Renew) WithLetter(seq uint64) Replacement {
+	e.Start.letter = seq
+	return e
+}
+
 // IsUnsuccessful reports whether the job has failed or was canceled, even if its work has not stopped yet.
 func (r *Record) IsUnsuccessful() bool {
 	return r.State == Failed || r.State == Canceled || r.IsUndoing()

@@ -36,6 +36,8 @@ type Start struct {
 	// ParentRound and KeepsInput are the fields of [Life].
 	ParentRound int
 	KeepsInput  bool
+
+	letter uint64 // see [Replacement]
 }
 
 func (e Start) apply(r *Record, now time.Time) error {
@@ -59,6 +61,7 @@ func (e Start) apply(r *Record, now time.Time) error {
 		Starter: tentative,
 		Outbox:  e.Outbox,
 		Keep:    keep,
+		Letter:  e.letter,
 		Created: e.Created,
 		Notes:   Notes{Incarnation: e.Incarnation, Parent: e.Parent, ParentIncarnation: e.ParentIncarnation},
 		Life:    life,
