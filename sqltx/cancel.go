@@ -19,6 +19,8 @@ const (
 	// decode it.
 	cancelProbe        = `{"supports":"cancel"}`
 	cancelProbeTimeout = time.Second
+	// cancelProbeBackoff keeps a member that hangs from delaying every transaction.
+	cancelProbeBackoff = 10 * time.Second
 )
 
 // CancelJob cancels a job as part of tx, which is any transaction that [DB.SendTx] accepts. If tx commits, the relay does
@@ -49,28 +51,40 @@ func (db *DB) CancelJob(ctx context.Context, tx any, id string) error {
 
 func (db *DB) cancelSubject() string { return wire.Cluster(db.node.Cluster()).CancelJobSubject() }
 
+func (db *DB) needsCancelProbe(m cluster.Member) bool {
+	if _, ok := db.canCancel.Load(m.Incarnation); ok || !m.Handles(db.lookupKind) || m.ID == db.node.ID() {
+		return false
+	}
+	stored, _ := db.probeTimeouts.Load(m.Incarnation)
+	timedOut, ok := stored.(time.Time)
+	return !ok || time.Since(timedOut) > cancelProbeBackoff
+}
+
 // checkRelaysCanCancel returns an error if a member that can become the relay would let later starts overtake a
 // cancellation. A member that cannot be reached passes, so that transactions commit during an outage.
 func (db *DB) checkRelaysCanCancel(ctx context.Context) error {
 	var unchecked []cluster.Member
 	for _, m := range db.node.View().Members {
-		if _, ok := db.canCancel.Load(m.Incarnation); !ok && m.Handles(db.lookupKind) && m.ID != db.node.ID() {
+		if db.needsCancelProbe(m) {
 			unchecked = append(unchecked, m)
 		}
 	}
 	if len(unchecked) == 0 || !db.node.Conn().IsConnected() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, cancelProbeTimeout)
+	probing, cancel := context.WithTimeout(ctx, cancelProbeTimeout)
 	defer cancel()
 	return flight.ForEach(len(unchecked), len(unchecked), func(i int) error {
 		m := unchecked[i]
-		_, err := db.node.CallRaw(ctx, cluster.To(m.ID), cluster.Raw{Name: db.lookupKind, Data: []byte(cancelProbe)})
-		if err == nil {
+		_, err := db.node.CallRaw(probing, cluster.To(m.ID), cluster.Raw{Name: db.lookupKind, Data: []byte(cancelProbe)})
+		switch {
+		case err == nil:
 			db.canCancel.Store(m.Incarnation, true)
-		} else if strings.Contains(err.Error(), undecodableLookup) {
+		case strings.Contains(err.Error(), undecodableLookup):
 			return fmt.Errorf("node %s runs an earlier release of Catga, which cannot relay a cancellation: "+
 				"upgrade it, or call jobs.Cancel after the commit", m.ID)
+		case probing.Err() != nil && ctx.Err() == nil:
+			db.probeTimeouts.Store(m.Incarnation, time.Now())
 		}
 		return nil
 	})

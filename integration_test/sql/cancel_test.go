@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -150,5 +151,27 @@ func TestCancelJobMistakes(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
+	}
+}
+
+func TestHungMemberIsNotProbedByEveryCancel(t *testing.T) {
+	s := newShop(t, newSQLite(t), natstest.Start(t).URL())
+	var probes atomic.Int32
+	release := make(chan struct{})
+	defer close(release)
+	s.join(t, "hung", func(n *cluster.Node, _ *sqltx.DB) {
+		n.HandleRaw("catga.outbox.main", func(_ context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+			probes.Add(1)
+			<-release
+			return m.Body, nil
+		})
+	})
+	n := s.join(t, "n", nil)
+	s.createTables(t)
+	s.db.commit(t, func(tx *sql.Tx) error {
+		return errors.Join(s.dbs[n].CancelJob(t.Context(), tx, "a"), s.dbs[n].CancelJob(t.Context(), tx, "b"))
+	})
+	if got := probes.Load(); got > 1 {
+		t.Errorf("the member was probed %d times", got)
 	}
 }
