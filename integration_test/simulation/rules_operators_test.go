@@ -156,7 +156,7 @@ func (k *checker) checkDropped(drop, c *call, handler string) {
 func (k *checker) mayReturn(r *run, drop *call) bool {
 	mayBeReplayed := k.mayHappen(0, r.begin.at, is(program.Replay), withKind(r.handler))
 	if r.group == "" {
-		return mayBeReplayed && k.mayBeMadeDeadLetter(r.handler, r.ID, r.begin.at)
+		return mayBeReplayed && (k.mayBeMadeDeadLetter(r.handler, r.ID, r.begin.at) || k.countCrashesBefore(r) >= maxCrashes)
 	}
 	return mayBeReplayed || k.mayHappen(drop.begin.at, r.begin.at, is(program.Rewind), withGroup(r.group))
 }

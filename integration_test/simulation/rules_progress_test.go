@@ -196,14 +196,15 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 
 // isSuspect reports whether the message of a run has to wait for other suspects, of any kind. According to limits.md, "a
 // node runs messages with 3 or more crashes one at a time".
-func (k *checker) isSuspect(r *run) bool {
-	crashes := 0
+func (k *checker) isSuspect(r *run) bool { return k.countCrashesBefore(r) >= 3 }
+
+func (k *checker) countCrashesBefore(r *run) (crashes int) {
 	for _, earlier := range k.runs {
 		if earlier.messageID == r.messageID && earlier.outcome == crashed && earlier.begin.before(r.begin) {
 			crashes++
 		}
 	}
-	return crashes >= 3
+	return crashes
 }
 
 // listFirstCreations returns the calls that have stored one message.
