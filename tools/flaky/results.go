@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -213,12 +214,21 @@ func (r *results) addPackageEvent(p *packageRun, e event, out io.Writer) {
 	}
 }
 
-// shorten keeps the beginning and the end of a long log.
+var failureLine = regexp.MustCompile(`_test\.go:\d+: |--- FAIL|^panic: `)
+
+// shorten keeps the beginning and the end of a long log, and the first failures in between.
 func shorten(log string) string {
 	lines := strings.SplitAfter(log, "\n")
 	if len(lines) <= maxLogLines {
 		return log
 	}
 	head, tail := lines[:maxLogLines*2/3], lines[len(lines)-maxLogLines/3:]
-	return fmt.Sprintf("%s... %d lines omitted ...\n%s", strings.Join(head, ""), len(lines)-maxLogLines, strings.Join(tail, ""))
+	var failures []string
+	for _, line := range lines[len(head) : len(lines)-len(tail)] {
+		if len(failures) < maxLogLines/10 && failureLine.MatchString(line) {
+			failures = append(failures, line)
+		}
+	}
+	gap := fmt.Sprintf("... %d lines omitted ...\n", len(lines)-maxLogLines-len(failures))
+	return strings.Join(slices.Concat(head, failures, []string{gap}, tail), "")
 }
