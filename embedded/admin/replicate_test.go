@@ -67,6 +67,9 @@ func TestReplicateOnSlowServers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if err := nc.Flush(); err != nil {
+		t.Fatal(err)
+	}
 	srv, err := embedded.DialOrStart(t.Context(), slow.ClientURL(), embedded.Config{})
 	if err != nil {
 		t.Fatal(err)
