@@ -278,8 +278,12 @@ func (k *checker) mayBeSkipped(event *call, group string, from, to duration) boo
 
 // mayBeMadeDeadLetter reports whether an operator may have moved a message to the dead letters before a time.
 func (k *checker) mayBeMadeDeadLetter(handler, id string, before duration) bool {
+	to := k.findSpec(id).To
+	if id == program.CartMailbox {
+		to = nameMember(1)
+	}
 	return k.mayHappen(0, before, is(program.DeadLetter), withKind(handler), withID(id)) ||
-		k.mayBeRetired(k.findSpec(id).To, before, cluster.MailDeadLetter)
+		k.mayBeRetired(to, before, cluster.MailDeadLetter)
 }
 
 // mayBeRepeatedEvent reports whether a run is that of an event which a rewind or a replay may have sent again.

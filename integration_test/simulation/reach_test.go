@@ -167,7 +167,7 @@ func (k *checker) mayHaveCrashedOut(id string, by duration) bool {
 func (k *checker) mayNeedRepair(id, kind string, from, to duration) bool {
 	root := findRoot(id)
 	isInterrupted := func(c *call) bool {
-		if c.begin.at > to || findRoot(c.ID) != root && !concerns(id, kind)(c) {
+		if c.begin.at > to || findRoot(nameJobOf(c)) != root && !concerns(id, kind)(c) {
 			return false
 		}
 		completes := func(again *call) bool {
@@ -182,6 +182,17 @@ func (k *checker) mayNeedRepair(id, kind string, from, to duration) bool {
 	}
 	isTouched := func(r *run) bool { return findRoot(r.ID) == root && r.begin.at <= to && k.touches(redelivery, r) }
 	return slices.ContainsFunc(k.calls, isInterrupted) || k.allows(jobRepair, anyMember, from, to) && k.anyRunOrReplay(isTouched)
+}
+
+// nameJobOf returns the ID of the job that a call acts on.
+func nameJobOf(c *call) string {
+	switch {
+	case isCart(c.Name), isInvoice(c.Name):
+		return c.Name
+	case c.Do == program.Relay:
+		return packedPrefix + c.ID
+	}
+	return c.ID
 }
 
 // findRoot returns the ID that was passed to Start for the oldest ancestor of a job.
