@@ -221,7 +221,7 @@ func (k *checker) checkJoins() {
 func (k *checker) checkShutdowns() {
 	for _, r := range k.runs {
 		p := r.process
-		if !p.hasLeft || r.end.at < p.stopping || k.touches(redelivery, r) || !k.isStillWanted(r, r.end.at) {
+		if !p.hasLeft || r.end.at < p.stopping || k.touches(redelivery, r) || k.mayBeWithdrawn(r.Spec, r.begin.at-second, r.end.at) {
 			continue
 		}
 		if k.finds(r.outcome == crashed || r.outcome == interrupted && r.canceled.at <= r.end.at) {

@@ -30,7 +30,8 @@ func (k *checker) checkIdleNodesGetWork() {
 		}
 		since := r.begin.at - second - k.grace()
 		resumedBy := since
-		if k.Subscriber != "" { // A message that goes to the abandoned pull request of a paused node is held by no node.
+		// A message that goes to the abandoned pull request of a paused node is held by no node.
+		if k.Subscriber != "" || k.Servers > 0 {
 			resumedBy -= abandonedPullDelay
 		}
 		isPaused := slices.ContainsFunc(holds, func(h hold) bool {
