@@ -35,7 +35,8 @@ const (
 // FindFrozenLeader returns the Raft group of a consumer if its leader has stopped replicating the stream, and otherwise nil.
 func FindFrozenLeader(ctx context.Context, js jetstream.JetStream, stream, consumer string) (*jetstream.ClusterInfo, error) {
 	frozen, err := listFrozenServers(ctx, js.Conn(), stream)
-	isLeaderHidden := errors.Is(err, ErrNoQuorum)
+	// For a NATS user that may list streams, this error means that there really is no leader.
+	isLeaderHidden := errors.Is(err, ErrNoQuorum) && !access.Allows(ctx, js.Conn(), streamListSubject)
 	if !isLeaderHidden && (err != nil || len(frozen) == 0) {
 		return nil, err
 	}

@@ -64,18 +64,19 @@ func (r reader) confirmInfo(
 	return info, nil
 }
 
+const streamListSubject = "$JS.API.STREAM.LIST"
+
 // listLeaderInfo finds the stream in the list of those with one of its subjects. A frozen replica can win the race for a
 // request about the stream every time, but it lets the leader answer first for a list. The result is nil if the NATS user
 // may not list streams, or if there is no answer within a few round trips.
 func (r reader) listLeaderInfo(ctx context.Context, subjects []string, roundTrip time.Duration) *jetstream.StreamInfo {
-	const subject = "$JS.API.STREAM.LIST"
-	if len(subjects) == 0 || !access.Allows(ctx, r.nc, subject) {
+	if len(subjects) == 0 || !access.Allows(ctx, r.nc, streamListSubject) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leasePollInterval+3*roundTrip)
 	defer cancel()
 	var page struct{ Streams []*jetstream.StreamInfo }
-	if natsio.RequestAPI(ctx, r.nc, subject, fmt.Appendf(nil, `{"subject":%q}`, subjects[0]), &page) != nil {
+	if natsio.RequestAPI(ctx, r.nc, streamListSubject, fmt.Appendf(nil, `{"subject":%q}`, subjects[0]), &page) != nil {
 		return nil // The caller asks again.
 	}
 	for _, info := range page.Streams {
