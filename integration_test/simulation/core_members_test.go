@@ -237,8 +237,10 @@ func (k *checker) checkTargets() {
 		}
 	}
 	for _, r := range k.runs {
-		// The dead letter of a retired node is replayed on another one too.
-		if !k.mayBeRetired(r.To, r.begin.at, cluster.MailReroute, cluster.MailDeadLetter) {
+		// The dead letter of a node that is gone or retired is replayed on another one.
+		findsNodeGone := func(c *call) bool { return r.To != "" && k.allows(delay, onNodes(r.To), c.begin.at, c.end.at) }
+		mayBeRedirected := k.mayHappen(0, r.begin.at, is(program.Replay), withKind(r.handler), findsNodeGone)
+		if !mayBeRedirected && !k.mayBeRetired(r.To, r.begin.at, cluster.MailReroute, cluster.MailDeadLetter) {
 			check(r.Spec, r.process, r.begin)
 		}
 	}
