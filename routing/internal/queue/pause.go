@@ -15,7 +15,7 @@ import (
 const pausePollInterval = 10 * time.Second
 
 // pauseFollower applies the cluster-wide pauses to the node's runners. It reads them when the node joins, when they
-// change and after a reconnect, so it sends nothing while no kind is paused.
+// change, and after a reconnect or a rejoin, so it sends nothing while no kind is paused.
 type pauseFollower struct {
 	mu      sync.Mutex
 	started uint64               // counts the reads
@@ -126,18 +126,29 @@ func (q *Queue) startPauseFollower() error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(q.ctx)
-	done, reconnects := make(chan struct{}), q.NC.Stats().Reconnects
+	done, loadedIn := make(chan struct{}), q.currentSession()
 	q.pauses.stop = func() { cancel(); <-done }
 	go func() {
 		defer close(done)
 		defer unsubscribe()
-		q.reloadPauses(ctx, changed, reconnects)
+		q.reloadPauses(ctx, changed, loadedIn)
 	}()
 	return nil
 }
 
+// session changes whenever the node may have missed a notice. If its server is cut off from the others, it is declared dead
+// without losing its connection.
+type session struct {
+	reconnects  uint64
+	incarnation string
+}
+
+func (q *Queue) currentSession() session {
+	return session{reconnects: q.NC.Stats().Reconnects, incarnation: q.Incarnation()}
+}
+
 // reloadPauses loads the pauses whenever they may have changed, until ctx is canceled.
-func (q *Queue) reloadPauses(ctx context.Context, changed <-chan *nats.Msg, reconnects uint64) {
+func (q *Queue) reloadPauses(ctx context.Context, changed <-chan *nats.Msg, loadedIn session) {
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
 	for stale, loadedAt := false, time.Now(); ; {
@@ -151,8 +162,8 @@ func (q *Queue) reloadPauses(ctx context.Context, changed <-chan *nats.Msg, reco
 		q.pauses.mu.Lock()
 		poll := len(q.pauses.kinds) > 0 && time.Since(loadedAt) > pausePollInterval
 		q.pauses.mu.Unlock()
-		if now := q.NC.Stats().Reconnects; (stale || poll || now != reconnects) && q.NC.IsConnected() {
-			stale, loadedAt, reconnects = q.LoadPauses(ctx) != nil, time.Now(), now
+		if now := q.currentSession(); (stale || poll || now != loadedIn) && q.NC.IsConnected() {
+			stale, loadedAt, loadedIn = q.LoadPauses(ctx) != nil, time.Now(), now
 		}
 	}
 }
