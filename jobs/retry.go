@@ -111,7 +111,7 @@ func (s *store) retryLostJob(ctx context.Context, j *record) error {
 
 func (s *store) retryJob(ctx context.Context, j *record) error {
 	switch {
-	case j.State == jobrecord.Running && !s.isRunnerAlive(j): // Only the queues know what has become of its message.
+	case j.State == jobrecord.Running && !s.isRunnerAlive(j): // Only the queues know whether its message still exists.
 	case !j.Allows(jobrecord.ActionRetry, s.now()):
 		return j.Refuse(jobrecord.ActionRetry, s.now())
 	case j.Lost:
