@@ -52,13 +52,13 @@ func TestMessageThatIsSetAsideKeepsItsLastError(t *testing.T) {
 				for m, failure := range n.Queued().Find(ctx, cluster.QueuedFilter{Kind: kind}) {
 					err = errors.Join(err, failure, n.Queued().DeadLetter(ctx, m.Ref))
 				}
-				reason := ""
+				var reason strings.Builder
 				for l, failure := range n.DeadLetters().List(ctx, kind) {
-					reason += l.Reason
+					reason.WriteString(l.Reason)
 					err = errors.Join(err, failure)
 				}
-				if !strings.HasSuffix(reason, "after this error: no rate for € in attempt 2") || err != nil {
-					t.Errorf("the reason is %q: %v", reason, err)
+				if !strings.HasSuffix(reason.String(), "after this error: no rate for € in attempt 2") || err != nil {
+					t.Errorf("the reason is %q: %v", &reason, err)
 				}
 			})
 		})

@@ -240,12 +240,12 @@ func TestFiltersAsPeopleTypeThem(t *testing.T) {
 		} {
 			for _, f := range filters {
 				page, err := jobs.List(ctx, n, f)
-				got := ""
+				var got strings.Builder
 				for _, j := range page.Jobs {
-					got += j.ID
+					got.WriteString(j.ID)
 				}
-				if got != want || err != nil {
-					t.Errorf("%+v finds %q, %v", f, got, err)
+				if got.String() != want || err != nil {
+					t.Errorf("%+v finds %q, %v", f, &got, err)
 				}
 			}
 		}
