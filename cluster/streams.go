@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -93,6 +94,9 @@ func (s Streams) Get(ctx context.Context, name string) (Stream, error) {
 // new limits when they restart. If NATS would have to discard stored messages, Update changes nothing and the error
 // wraps [ErrWouldDiscard]. A stream grows only if every NATS server can reserve the new size. If NATS cannot tell because
 // a server is down, the error wraps ErrWouldDiscard too.
+//
+// After setting MaxBytes on a NATS cluster, Update waits about a second to hear from each replica. If it logs a warning that
+// one did not respond, repeat the call when that server is back.
 func (s Streams) Update(ctx context.Context, name string, l StreamLimits) (Stream, error) {
 	return s.update(ctx, name, l, false)
 }
@@ -115,7 +119,17 @@ func (s Streams) update(ctx context.Context, name string, l StreamLimits, force 
 	if err != nil {
 		return Stream{}, fmt.Errorf("cluster: update stream: %w", err)
 	}
+	if l.MaxBytes != 0 {
+		s.warnOfAbsentServers(ctx, named, info)
+	}
 	return convertStream(named, info), nil
+}
+
+func (s Streams) warnOfAbsentServers(ctx context.Context, named wire.NamedStream, updated *jetstream.StreamInfo) {
+	if absent := provision.ListAbsentServers(ctx, s.jetStream(), updated); len(absent) > 0 {
+		s.n.cfg.Log.Warn("a NATS server did not respond and may keep the old size of a stream; set the size again when it is back",
+			"stream", named.Short, "max_bytes", updated.Config.MaxBytes, "servers", absent, risk.Attr())
+	}
 }
 
 // Upgrade enables the optional JetStream features that streams lack if an earlier release or an operator created them:

@@ -36,6 +36,12 @@ func (w *world) heal() {
 			w.insist(undo)
 		}
 	}
+	w.mu.Lock()
+	resizes := w.resizeAgain
+	w.mu.Unlock()
+	for _, op := range resizes {
+		w.insist(op)
+	}
 }
 
 // insist repeats an operation until its outcome is known. The observer may still be reconnecting.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,7 @@ type world struct {
 	failedJoins int
 	exclusive   map[string]bool // the faults in progress that cannot overlap with themselves
 	actCounts   map[string]int
+	resizeAgain []program.Op // as warnings have advised
 }
 
 func newWorld(t *testing.T, p program.Program) *world {
@@ -138,15 +140,24 @@ func logf(format string, args ...any) {
 	fmt.Printf("%9.4f %s\n", now().Std().Seconds(), fmt.Sprintf(format, args...))
 }
 
-// nodeLog prints the warnings of a node, and records those of the reconciler.
+// nodeLog prints the warnings of a node, and records those about repairs and sizes.
 type nodeLog struct{ *world }
 
-var repairWarning = regexp.MustCompile(`a job ha[ds] lost its message.*? id=(\S+)`)
+var (
+	repairWarning = regexp.MustCompile(`a job ha[ds] lost its message.*? id=(\S+)`)
+	resizeWarning = regexp.MustCompile(`set the size again.*? stream=(\S+) max_bytes=(\d+)`)
+)
 
 func (w nodeLog) Write(line []byte) (int, error) {
 	if match := repairWarning.FindSubmatch(line); match != nil {
 		w.mu.Lock()
 		w.repairs = append(w.repairs, repair{id: string(match[1]), at: now()})
+		w.mu.Unlock()
+	}
+	if match := resizeWarning.FindSubmatch(line); match != nil {
+		size, _ := strconv.Atoi(string(match[2])) // It has only digits.
+		w.mu.Lock()
+		w.resizeAgain = append(w.resizeAgain, program.Op{Do: program.Resize, Name: string(match[1]), Value: size >> 20})
 		w.mu.Unlock()
 	}
 	logf("    log: %.300s", strings.TrimSpace(string(line)))

@@ -17,6 +17,11 @@ var storageBugs = []bug{
 		old: "err := checkGrowth(", new: "if $on { reply, err := requestUpdate(ctx, js, c); return reply.StreamInfo, err }; $0",
 	},
 	{
+		name: "absent-server-unreported", feature: "storage of servers", program: "absent-server-keeps-size",
+		under: "internal/natsio/provision", function: "ListAbsentServers",
+		new: "if $on { return nil }",
+	},
+	{
 		name: "grown-without-data", feature: "storage of servers", features: "only,send,any,after,cluster,faults,grow",
 		under: "embedded", function: "growth.copyFrom",
 		new: "if $on { return nil }",
