@@ -31,7 +31,8 @@ type PausedKind struct {
 // applies.
 //
 // If the error wraps [ErrUnconfirmed], the pause is stored, but the nodes that the error names may still be handling the
-// kind, because they run an older release or did not respond.
+// kind, because they run an older release or did not respond. A node that did not respond applies the pause within a
+// minute after it can reach NATS again.
 func (n *Node) PauseKind(ctx context.Context, kind string) error {
 	if err := n.routerInternals().SetClusterPause(ctx, kind, true); err != nil {
 		return fmt.Errorf("cluster: pause kind: %w", err)

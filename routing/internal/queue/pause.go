@@ -11,11 +11,14 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// pausePollInterval is how often a node checks for a resume that it has missed, while a kind is paused.
-const pausePollInterval = 10 * time.Second
+// A node cannot tell that it has missed a notice while its server was briefly cut off from the others, so it also polls.
+const (
+	pausePollInterval  = time.Minute
+	resumePollInterval = 10 * time.Second // It applies while a kind is paused.
+)
 
 // pauseFollower applies the cluster-wide pauses to the node's runners. It reads them when the node joins, when they
-// change, and after a reconnect or a rejoin, so it sends nothing while no kind is paused.
+// change, after a reconnect or a rejoin, and periodically.
 type pauseFollower struct {
 	mu      sync.Mutex
 	started uint64               // counts the reads
@@ -159,13 +162,20 @@ func (q *Queue) reloadPauses(ctx context.Context, changed <-chan *nats.Msg, load
 		case <-ctx.Done():
 			return
 		}
-		q.pauses.mu.Lock()
-		poll := len(q.pauses.kinds) > 0 && time.Since(loadedAt) > pausePollInterval
-		q.pauses.mu.Unlock()
+		poll := time.Since(loadedAt) > q.pauses.pollInterval()
 		if now := q.currentSession(); (stale || poll || now != loadedIn) && q.NC.IsConnected() {
 			stale, loadedAt, loadedIn = q.LoadPauses(ctx) != nil, time.Now(), now
 		}
 	}
+}
+
+func (f *pauseFollower) pollInterval() time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.kinds) > 0 {
+		return resumePollInterval
+	}
+	return pausePollInterval
 }
 
 // stopFollowingPauses must be called after q.stopped is set.
