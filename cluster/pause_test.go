@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry"
 )
 
@@ -146,5 +147,21 @@ func testUnconfirmedPause(t *testing.T, muteKind string) {
 		if p, err := l.operator.PausedKinds(ctx); err != nil || !slices.Equal(p[0].Unconfirmed, []string{"mute"}) {
 			l.Errorf("got %+v, %v", p, err)
 		}
+	})
+}
+
+// A node misses the notice of a pause if its server has no routes at that moment.
+func TestPauseAppliesWithoutItsNotice(t *testing.T) {
+	withQueueLab(t, func(l *queueLab) {
+		l.startWorker("a")
+		js, err := jetstream.New(l.operator.Conn())
+		noError(l.T, err)
+		_, err = js.Publish(l.Context(), wire.Cluster(l.operator.Cluster()).PauseSubject("chore"), nil)
+		noError(l.T, err)
+		time.Sleep(65 * time.Second) // The node polls every minute.
+		l.send(cluster.Any(), "work")
+		l.expectDone("")
+		noError(l.T, l.operator.ResumeKind(l.Context(), "chore"))
+		l.expectDone("work")
 	})
 }
