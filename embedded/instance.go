@@ -322,9 +322,10 @@ func (p *inProcessConn) Close() error {
 	return p.Conn.Close()
 }
 
-// stop shuts the server down and waits for its goroutines. The wait is bounded, because nats-server can block for
+// stop shuts the server down and waits for its goroutines. That wait is bounded, because nats-server can block for
 // minutes if its peers are gone.
 func (i *instance) stop() error {
+	i.awaitRecovery()
 	stopped := make(chan error, 1)
 	go func() {
 		if i.url != "" {

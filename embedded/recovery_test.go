@@ -1,0 +1,73 @@
+package embedded
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+func TestInterruptedStartKeepsConsumers(t *testing.T) {
+	t.Parallel()
+	const streams = 4
+	cfgs := configs(t, 3)
+	servers := startAll(t, cfgs)
+	js := jetStream(t, servers[0].Conn())
+	ctx := within(t, 2*time.Minute)
+	for i := range streams {
+		s := must(js.CreateStream(ctx, jetstream.StreamConfig{Name: fmt.Sprint("S", i), Replicas: 3}))
+		must(s.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "C"}))
+	}
+	natstest.Eventually(t, "the server has all replicas", func() bool {
+		return servers[2].inst.countRaftGroups() == 2*streams && servers[2].inst.notReadyReason() == ""
+	})
+
+	// A copy of a running server's directory is what a crash leaves behind.
+	crashed := cfgs[2]
+	natstest.Eventually(t, "no file vanishes during the copy", func() bool {
+		crashed.Dir = filepath.Join(t.TempDir(), "copy")
+		return os.CopyFS(crashed.Dir, os.DirFS(cfgs[2].Dir)) == nil
+	})
+	must(0, servers[2].Close())
+	interruptRecovery(ctx, t, crashed)
+
+	var restarted *Server
+	var err error
+	natstest.Eventually(t, "the interrupted server has stopped", func() bool {
+		restarted, err = Start(ctx, crashed)
+		return !errors.Is(err, ErrDirLocked)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer restarted.Close()
+	if groups := restarted.inst.countRaftGroups(); groups != 2*streams {
+		natstest.Violationf(t, "the server replicates %d of %d streams and consumers", groups, 2*streams)
+	}
+}
+
+// interruptRecovery starts a server, and cancels that when the server starts its first replica.
+func interruptRecovery(ctx context.Context, t *testing.T, cfg Config) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	cfg.Log = slog.New(slog.NewTextHandler(logFunc(func(line string) {
+		if strings.Contains(line, "creating raft group") {
+			cancel()
+			time.Sleep(100 * time.Millisecond) // A slow disk lets the shutdown overtake the recovery.
+		}
+	}), &slog.HandlerOptions{Level: slog.LevelDebug}))
+	if s, err := Start(ctx, cfg); err == nil {
+		_ = s.Close()
+		t.Fatal("the start was not interrupted")
+	}
+}
