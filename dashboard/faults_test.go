@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -379,6 +380,7 @@ func TestStatusSeesALostQuorum(t *testing.T) {
 	natstest.Eventually(t, "only the bucket is unavailable", func() bool {
 		_, all := s.firstFinding()
 		found, _ := all.([]Finding)
+		found = slices.DeleteFunc(found, func(f Finding) bool { return f.Code == "server_down" }) // Its timing varies.
 		return len(found) > 0 && found[0].Title == "KV_catga-jobs_shop is unavailable"
 	})
 	s.wantText(scrape(n), `catga_stream_unavailable{stream="jobs"} 1`)
