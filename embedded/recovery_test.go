@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -60,10 +61,16 @@ func interruptRecovery(ctx context.Context, t *testing.T, cfg Config) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	var hasRecovered atomic.Bool
 	cfg.Log = slog.New(slog.NewTextHandler(logFunc(func(line string) {
-		if strings.Contains(line, "creating raft group") {
+		switch {
+		case strings.Contains(line, "creating raft group"):
 			cancel()
 			time.Sleep(100 * time.Millisecond) // A slow disk lets the shutdown overtake the recovery.
+		case strings.Contains(line, "Recovered JetStream cluster metadata"):
+			hasRecovered.Store(true)
+		case strings.Contains(line, "Initiating JetStream Shutdown") && !hasRecovered.Load():
+			t.Error("the shutdown has begun during the recovery") // Only some interleavings then lose consumers.
 		}
 	}), &slog.HandlerOptions{Level: slog.LevelDebug}))
 	if s, err := Start(ctx, cfg); err == nil {
