@@ -18,8 +18,7 @@ type reader struct {
 	*streamCache
 }
 
-// streamCache holds what the earlier reads of a stream through a connection have found out. All of it expires, and losing
-// it costs only time.
+// streamCache holds what the earlier reads of a stream through a connection have found out. Losing it costs only time.
 type streamCache struct {
 	renewals         flight.Group[struct{}, struct{}] // of the lease
 	lookups, samples flight.Group[struct{}, bool]
@@ -32,6 +31,8 @@ type streamCache struct {
 
 // streamFacts is a snapshot of a streamCache.
 type streamFacts struct {
+	hasHadLeader bool // A leader has answered a read.
+
 	leaseUntil  time.Time // No other leader can be elected before then.
 	leaseServer string    // The lease says nothing about the leader that another server reaches.
 
