@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// absentAfter covers two heartbeats of a stream's leader.
-	absentAfter        = 2500 * time.Millisecond
+	// absentAfter covers one heartbeat of a stream's leader. A server that misses it may have missed the update too.
+	absentAfter        = 1250 * time.Millisecond
 	absentPollInterval = 250 * time.Millisecond
 )
 
@@ -22,8 +22,9 @@ const (
 func ListAbsentServers(ctx context.Context, js jetstream.JetStream, updated *jetstream.StreamInfo) []string {
 	begin := time.Now()
 	absent := listSilentFollowers(updated.Cluster, 0)
-	for len(absent) > 0 && time.Since(begin) < absentAfter && natsio.Sleep(ctx, absentPollInterval) {
-		elapsed := time.Since(begin)
+	var elapsed time.Duration
+	for len(absent) > 0 && elapsed < absentAfter && natsio.Sleep(ctx, absentPollInterval) {
+		elapsed = time.Since(begin)
 		attempt, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 		info, err := read.CurrentInfo(attempt, js, updated.Config.Name)
 		cancel()
