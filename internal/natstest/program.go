@@ -21,7 +21,8 @@ func AsProgram(main func()) {
 // if the test is killed.
 func Command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, os.Args[0], args...)
-	cmd.Env = append(os.Environ(), programEnv+"=1")
+	// With the race detector, each process would otherwise sleep for a second before it exits.
+	cmd.Env = append(os.Environ(), programEnv+"=1", "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	EndWithTest(cmd)
 	return cmd
 }
