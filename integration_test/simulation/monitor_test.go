@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -120,7 +121,7 @@ func (w *world) readStatus(withCounts bool) probe {
 		s.RevealCustomerData()
 		s.Complete(0)
 		p.findings = s.Findings
-		if c := (counts{kinds: s.Kinds}); withCounts && c.read(ctx, n) == nil {
+		if c := (counts{kinds: s.Kinds}); withCounts && c.read(ctx, n) == nil && !c.isOvertaken(ctx, n) {
 			p.counts = &c
 		}
 		return nil
@@ -172,6 +173,15 @@ func (c *counts) read(ctx context.Context, n *cluster.Node) (err error) {
 	if c.overview, err = n.Overview(ctx); err != nil {
 		return err
 	}
+	scrape := httptest.NewRecorder()
+	dashboard.Metrics(n).ServeHTTP(scrape, httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil))
+	c.metrics = scrape.Body.String()
+	page, err := jobs.List(ctx, n, jobs.Filter{State: jobs.Waiting, Limit: 1000})
+	if err != nil {
+		return err
+	}
+	c.waiting = page.Jobs
+	// The queues come after the counts, because only they reveal a tick that has become due meanwhile.
 	filters := []cluster.QueuedFilter{{}}
 	if len(c.overview.Subscriptions) > 0 {
 		filters = append(filters, cluster.QueuedFilter{Group: program.PlainGroup}, cluster.QueuedFilter{Group: program.ThrottledGroup})
@@ -190,12 +200,19 @@ func (c *counts) read(ctx context.Context, n *cluster.Node) (err error) {
 		}
 		c.dead = append(c.dead, letter)
 	}
-	page, err := jobs.List(ctx, n, jobs.Filter{State: jobs.Waiting, Limit: 1000})
-	c.waiting = page.Jobs
-	scrape := httptest.NewRecorder()
-	dashboard.Metrics(n).ServeHTTP(scrape, httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil))
-	c.metrics = scrape.Body.String()
-	return err
+	return nil
+}
+
+// isOvertaken reports whether the overview differs from the lists only because it is older. The history does not show when
+// the timer of a job fires, and the job can then wait for a busy key or slot.
+func (c *counts) isOvertaken(ctx context.Context, n *cluster.Node) bool {
+	if maps.Equal(c.tallyOverview(), c.tallyLists()) {
+		return false
+	}
+	later := *c
+	var err error
+	later.overview, err = n.Overview(ctx)
+	return err == nil && maps.Equal(later.tallyOverview(), later.tallyLists())
 }
 
 // spareMonitor keeps the replies to the monitor from using up a trap.
