@@ -173,6 +173,13 @@ func (r *run) interruptWith(e jobrecord.Event) error {
 	return r.stop(errSuspended)
 }
 
+// carriesWaitOutcome reports whether only this delivery knows that the job's wait has run out, even after completeWait. It
+// must not snooze then.
+func (r *run) carriesWaitOutcome() bool {
+	waitType := r.loaded.Notes.Wait.Type
+	return r.waitOver && waitType != jobrecord.TypeSleep && waitType != jobrecord.TypeSignal
+}
+
 // completeWait records that the job's wait has run out. It does so before the handler starts, because a new version of
 // the handler may suspend the job again before it gets to this wait.
 func (r *run) completeWait(ctx context.Context) error {

@@ -2,6 +2,7 @@ package jobs_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,5 +37,40 @@ func TestPauseStopsAJobThatHasNotReadItsRecord(t *testing.T) {
 		_, err := jobs.Result[int](t.Context(), n, "j")
 		wantError(t, err, nil)
 		is(t, n, "j", "done 1 7")
+	})
+}
+
+// A worker on a slow link records that the sleep is over, and the pause begins during that write.
+func TestPauseStopsAJobThatIsWakingUp(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		var runs atomic.Int32
+		deliveries := make(chan struct{}, 100)
+		announce := func(next cluster.Handler) cluster.Handler {
+			return func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
+				deliveries <- struct{}{}
+				return next(ctx, m)
+			}
+		}
+		cfg := cluster.Config{Node: "n", Middleware: []func(cluster.Handler) cluster.Handler{announce}}
+		n := c.Join(cfg, func(n *cluster.Node) {
+			jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[reindex]) (int32, error) {
+				return runs.Add(1), jobs.Sleep(ctx, "nap", 10*time.Second)
+			})
+		})
+		wantError(t, jobs.Start(t.Context(), n, "j", cluster.Any(), reindex{}), nil)
+		<-deliveries
+		c.SetLatency(100*time.Millisecond)
+		<-deliveries
+		time.Sleep(300 * time.Millisecond) // The record has been read.
+		wantError(t, n.Pause(reindex{}.Kind()), nil)
+		time.Sleep(5 * time.Second) // The handler would start.
+		if runs.Load() != 1 {
+			t.Error("the job has resumed during the pause")
+		}
+		wantError(t, n.Resume(reindex{}.Kind()), nil)
+		if got, err := jobs.Result[int](t.Context(), n, "j"); got != 2 || err != nil {
+			t.Errorf("the job has finished in run %d: %v", got, err)
+		}
 	})
 }
