@@ -189,6 +189,8 @@ func (p *prober) probeWithGrace(
 		// In a NATS cluster, only a reply through another server proves that this node's server is not isolated.
 		if server := p.observePayload(reply.Data); p.nc.ConnectedClusterName() == "" || server != p.nc.ConnectedServerId() {
 			p.trust.update(func(t *trust.Trust, now time.Time) { t.Answered(asked, now) })
+		} else {
+			p.trust.update(func(t *trust.Trust, _ time.Time) { t.AnsweredLocally() })
 		}
 		return detector.Alive, timedOut
 	case errors.Is(err, nats.ErrNoResponders):

@@ -22,6 +22,8 @@ const (
 
 	// Three random members probably include one on another server.
 	renewalProbes = 3
+	// After this many consecutive replies from its own server, a node no longer expects its probes to keep it trusted.
+	maxLocalReplies = 2
 )
 
 // Renewal is one attempt to renew the trust. The zero value means that there is nothing to do.
@@ -38,9 +40,12 @@ type congestion struct {
 	restUntil time.Time // while they do, no confirmation starts before this time
 	probed    time.Time // when the latest probe was sent
 	confirmed time.Time // when the latest confirmation began
+
+	localReplies int // since the latest reply from beyond this node's server
 }
 
 func (c *congestion) recordReply(asked, now time.Time) {
+	c.localReplies = 0
 	c.slowUntil = time.Time{}
 	if now.Sub(asked) > slowReply {
 		c.slowUntil = now.Add(congestionMemory)
@@ -49,6 +54,9 @@ func (c *congestion) recordReply(asked, now time.Time) {
 
 // Probed records that a probe was sent.
 func (t *Trust) Probed(now time.Time) { t.probed = now }
+
+// AnsweredLocally records a reply from a member on this node's own server, which does not extend the trust.
+func (t *Trust) AnsweredLocally() { t.localReplies++ }
 
 // BeginRenewal returns the requests that the node should send now.
 func (t *Trust) BeginRenewal(now time.Time) (r Renewal) {
@@ -72,9 +80,10 @@ func (t *Trust) BeginRenewal(now time.Time) (r Renewal) {
 }
 
 // dependsOnBucket reports whether only a new confirmation can keep the node trusted, because no member is left to
-// probe. Overdue replies are no such reason: all nodes would then add to an overload.
+// probe on another server. Overdue replies are no such reason: all nodes would then add to an overload.
 func (t *Trust) dependsOnBucket(now time.Time) bool {
-	return now.Before(t.Until()) && now.Sub(t.probed) > renewAfter && !t.confirmed.After(t.answered)
+	isAlone := now.Sub(t.probed) > renewAfter || t.localReplies >= maxLocalReplies
+	return now.Before(t.Until()) && isAlone && !t.confirmed.After(t.answered)
 }
 
 // ConfirmationEnded records that a confirmation that began at the given time has succeeded or failed.

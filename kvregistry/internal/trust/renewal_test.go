@@ -44,3 +44,20 @@ func TestBeginRenewal(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowNodeAsksTheBucketIfItsPeersShareItsServer(t *testing.T) {
+	at := func(ms time.Duration) time.Time { return time.Unix(1000, 0).Add(ms * time.Millisecond) }
+	for localReplies, want := range []bool{false, false, true} {
+		var node Trust
+		node.Confirmed(at(0))
+		node.Answered(at(0), at(500))
+		node.ConfirmationEnded(at(0), at(900))
+		for range localReplies {
+			node.AnsweredLocally()
+		}
+		node.Probed(at(1000))
+		if got := node.BeginRenewal(at(1300)).Confirm; got != want {
+			t.Errorf("after %d local replies, Confirm is %v", localReplies, got)
+		}
+	}
+}
