@@ -114,12 +114,18 @@ func startNode(t testing.TB, url, id string, work time.Duration) *node {
 	cmd.Env = append(os.Environ(), fmt.Sprintf("NODE=%s %s %v", url, id, work))
 	cmd.Stderr = os.Stderr
 	must(cmd.StdinPipe()) // it ends with this process
-	out := must(cmd.StdoutPipe())
-	if err := cmd.Start(); err != nil {
+	// With StdoutPipe, Wait would discard the last lines of a killed node, and their messages would seem lost.
+	out, in, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd.Stdout = in
+	if err := errors.Join(cmd.Start(), in.Close()); err != nil {
 		t.Fatal(err)
 	}
 	p := &node{cmd, make(chan string, 1<<18)}
 	go func() {
+		defer out.Close()
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			p.lines <- lines.Text()
 		}

@@ -13,8 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
 )
@@ -176,6 +178,7 @@ func (l *ledger) compare(t *testing.T, q *queue.Queue) {
 	}
 	if ids := missing(); len(ids) > 0 {
 		natstest.Violationf(t, "%d were stored and not handled, such as %v", len(ids), ids[:min(len(ids), 10)])
+		logRemains(t, q, ids)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,4 +192,16 @@ func (l *ledger) compare(t *testing.T, q *queue.Queue) {
 	if slices.Sort(l.moved); len(l.moved) > 0 {
 		t.Logf("%d messages of lost nodes ran elsewhere after a median of %v, %v at most", len(l.moved), l.moved[len(l.moved)/2], l.moved[len(l.moved)-1])
 	}
+}
+
+// logRemains tells a lost message from one that is stuck in the work queue.
+func logRemains(t *testing.T, q *queue.Queue, ids []string) {
+	stream := q.Stream(msgstore.Work)
+	for m, err := range read.All(t.Context(), q.NC, stream, read.Query{Seq: 1, NextBySubj: ">"}) {
+		if err != nil || slices.Contains(ids, m.Header.Get(wire.HeaderID)) {
+			t.Logf("sequence %d of %v: %v, %v", m.Seq, m.Time, m.Header, err)
+		}
+	}
+	info, err := read.Consumer(t.Context(), q.JS, stream, "w:k")
+	t.Logf("consumer: %+v, %v", info, err)
 }
