@@ -93,14 +93,15 @@ func (w *world) readOrder() int {
 }
 
 // watchServerFault probes a fault that begins now, if it lasts for a minute. The monitor can connect to the failing server
-// and get no answer. Like an operator, it then tries the next one.
+// and get no answer. Like an operator, it then tries the next one. The attempts outlast one election, which a consumer needs
+// if it is created during the fault.
 func (w *world) watchServerFault(op program.Op) {
 	if !op.Do.StopsReplication() || op.For < minute {
 		return
 	}
 	w.spawnAfter(serverProbeDelay, func() {
 		p := w.readStatus(false)
-		if p.err != nil {
+		for attempts := 1; p.err != nil && attempts < 4; attempts++ {
 			p = w.readStatus(false)
 		}
 		p.failing = op.Server
@@ -203,16 +204,20 @@ func (c *counts) read(ctx context.Context, n *cluster.Node) (err error) {
 	return nil
 }
 
-// isOvertaken reports whether the overview differs from the lists only because it is older. The history does not show when
+// isOvertaken reports whether the counts differ from the lists only because they are older. The history does not show when
 // the timer of a job fires, and the job can then wait for a busy key or slot.
 func (c *counts) isOvertaken(ctx context.Context, n *cluster.Node) bool {
-	if maps.Equal(c.tallyOverview(), c.tallyLists()) {
+	listed := c.tallyLists()
+	if maps.Equal(c.tallyPages(), listed) { // The pages were read first.
+		return false
+	}
+	s, err := dashboard.Inspect(n).State(ctx)
+	if err != nil {
 		return false
 	}
 	later := *c
-	var err error
-	later.overview, err = n.Overview(ctx)
-	return err == nil && maps.Equal(later.tallyOverview(), later.tallyLists())
+	later.kinds = s.Kinds
+	return maps.Equal(later.tallyPages(), listed)
 }
 
 // spareMonitor keeps the replies to the monitor from using up a trap.
