@@ -60,7 +60,7 @@ func TestPauseStopsAJobThatIsWakingUp(t *testing.T) {
 		})
 		wantError(t, jobs.Start(t.Context(), n, "j", cluster.Any(), reindex{}), nil)
 		<-deliveries
-		c.SetLatency(100*time.Millisecond)
+		c.SetLatency(100 * time.Millisecond)
 		<-deliveries
 		time.Sleep(300 * time.Millisecond) // The record has been read.
 		wantError(t, n.Pause(reindex{}.Kind()), nil)
