@@ -42,7 +42,8 @@ type JobIncident struct {
 	// Problem is one of the following, and is also the code of the finding in catga status:
 	//
 	//   - "jobs_failing": over 75 % of the jobs in Window have failed or were undone, or over 90 % with rejections and
-	//     timeouts. It is not reported while far more jobs begin to wait than fail.
+	//     timeouts. A kind with few jobs is also reported for 15 minutes after 3 such jobs in a row, or 10 with rejections
+	//     and timeouts, if the first is 30 s ago. Nothing is reported while far more jobs begin to wait than fail.
 	//   - "signals_missed": a job in Window has ended with a signal that it never received.
 	//   - "step_failing": a step of jobs.TryStep has failed 3 times and for 45 s, or 5 times and for 20 s.
 	//   - "undo_failing": an undo has done so, or has used up its retries.
@@ -50,8 +51,8 @@ type JobIncident struct {
 	// Since is when the problem began.
 	Since time.Time
 	// Window and Recent are set for the first two problems. Window is the shortest of several periods, from 30 s to 15
-	// minutes, in which 10 jobs have ended; a job that has failed or was undone counts twice. Recent has the outcomes on
-	// all members during that period.
+	// minutes, in which 10 jobs have ended; a job that has failed or was undone counts twice. For failures in a row, it
+	// begins with the first of them. Recent has the outcomes on all members during that period.
 	Window time.Duration `json:",omitzero"`
 	Recent JobStats      `json:",omitzero"`
 	// Attempts counts the failures of the step or the undo. Exhausted reports that no retry follows.

@@ -15,6 +15,11 @@ var incidentRules = []rule{
 		(*checker).checkFailingJobsAreFound,
 	},
 	{
+		"status-misses-streak", findingsSource,
+		"Status names a quiet kind whose last jobs have all failed.",
+		(*checker).checkStreaksAreFound,
+	},
+	{
 		"status-misses-undo", findingsSource,
 		"Status names an undo that keeps failing.",
 		(*checker).checkFailingUndosAreFound,
@@ -34,6 +39,8 @@ var incidentRules = []rule{
 // These are the documented thresholds of the findings about jobs.
 const (
 	failingJobs    = 10
+	failingStreak  = 3
+	longestWindow  = 15 * minute
 	shortestWindow = 30 * second
 	windowStep     = 5 * second // by which a window can be longer
 )
@@ -82,6 +89,42 @@ func (k *checker) checkFailingJobsAreFound() {
 			}
 		}
 	}
+}
+
+// checkStreaksAreFound checks the kinds that have had few successes, and whose jobs have never waited.
+func (k *checker) checkStreaksAreFound() {
+	for _, p := range k.probes {
+		for _, kind := range scriptedJobKinds {
+			from, isQuiet := k.findLastSuccess(kind, p.end)
+			from = max(from+k.grace(), p.end-longestWindow+second)
+			streak := slices.DeleteFunc(k.listJobsEndedBetween(jobs.Failed, from, p.begin-shortestWindow-k.grace()), func(j jobs.Job) bool {
+				isLeftAlone := len(k.findCalls(withID(j.ID))) == 1
+				return j.Kind != kind || !isLeftAlone || !k.anyRun(func(r *run) bool { return r.messageID == j.ID && r.outcome == permanent })
+			})
+			if !isQuiet || len(streak) < failingStreak || k.allows(delay, anyMember, from-k.grace(), p.end) {
+				continue
+			}
+			if k.finds(!p.names(kind, "jobs_failing", "kind_failing", "kind_paused")) {
+				k.fail("%d jobs of %s have failed in a row, but at %v status reports %q", len(streak), kind, p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
+// findLastSuccess returns the end of the last successful run of a kind that began before a time.
+func (k *checker) findLastSuccess(kind string, before duration) (last duration, isQuiet bool) {
+	successes := 0
+	for _, r := range slices.Concat(k.runs, k.replays) {
+		switch {
+		case r.handler != kind || r.begin.at > before:
+		case r.outcome == suspended:
+			return 0, false
+		case r.outcome == done:
+			successes++
+			last = max(last, r.end.at)
+		}
+	}
+	return last, successes < failingJobs
 }
 
 // checkFailingUndosAreFound checks the undos that are in their backoff during a probe.

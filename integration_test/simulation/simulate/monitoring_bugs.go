@@ -7,6 +7,11 @@ var monitoringBugs = []bug{
 		new: "if $on && after.Flow.Undo.Done { return Canceled }",
 	},
 	{
+		name: "streak-ignored", feature: "monitoring", features: "only,start,any,nodes,incidents",
+		under: "internal/job/jobmeter", function: "Reports.findStreak",
+		new: "if $on { return Incident{}, false }",
+	},
+	{
 		name: "failing-undo-ignored", feature: "monitoring", features: "only,start,any,nodes,incidents",
 		under: "internal/job/jobmeter", function: "describeUndo",
 		new: "if $on { return Stuck{} }",

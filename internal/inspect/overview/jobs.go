@@ -109,7 +109,7 @@ func refreshSuspects(ctx context.Context, nc *nats.Conn, names wire.Cluster, sus
 
 // findIncidents returns at most one incident for each problem.
 func findIncidents(reports jobmeter.Reports, stuck []jobmeter.Stuck, now time.Time) (all []jobmeter.Incident) {
-	if in, ok := reports.FindFailing(); ok {
+	if in, ok := reports.FindFailing(now); ok {
 		all = append(all, in)
 	}
 	for _, problem := range []jobmeter.Problem{jobmeter.UndoFailing, jobmeter.StepFailing} {

@@ -19,8 +19,15 @@ const (
 	SignalsMissed Problem = "signals_missed"
 )
 
-// minSample is how many outcomes a window needs before their shares mean anything. A fault counts twice.
-const minSample = 10
+const (
+	// minSample is how many outcomes a window needs before their shares mean anything. A fault counts twice.
+	minSample = 10
+	// minStreakFaults is how many faults in a row are an incident, however far apart they are.
+	minStreakFaults = 3
+	// minBusySuccesses is more than the first window with a sample holds in a steady flow. It takes a batch, whose few
+	// failures come last and in a row, because they were retried.
+	minBusySuccesses = 3 * minSample
+)
 
 // Incident is a problem of a kind. Those that are about one job leave Counts and Window zero.
 type Incident struct {
@@ -49,21 +56,54 @@ func (all Reports) selectWindow(shortest time.Duration) (index int, in Incident,
 }
 
 // FindFailing reports whether nearly all jobs of the kind end with a failure.
-func (all Reports) FindFailing() (Incident, bool) {
+func (all Reports) FindFailing(now time.Time) (Incident, bool) {
 	window, in, isEnough := all.selectWindow(0)
+	// In a workflow that takes days to succeed, the first jobs to end are the few that fail.
+	if areMostUnderWay := 2*in.Counts[suspended] > 3*in.Counts.failures(); areMostUnderWay {
+		return Incident{}, false
+	}
+	if !isEnough || in.Counts.deficit() <= 0 {
+		streak, isFailing := all.findStreak(now)
+		return streak, isFailing && in.Counts.successes() < minBusySuccesses
+	}
 	in.Problem = JobsFailing
-	// The example must not be one of the declined cards that go on during an outage.
-	typical := slices.MaxFunc([]Counter{Failed, Undone, TimedOut, Rejected}, func(a, b Counter) int {
-		return cmp.Compare(in.Counts[a], in.Counts[b])
-	})
 	for _, r := range all {
 		if r.Windows[window].failures() > 0 {
-			in.addNode(r.FailingSince, r.LastFailures[typical])
+			in.addNode(r.FailingSince, r.LastFailures[in.Counts.typicalFailure()])
 		}
 	}
-	// In a workflow that takes days to succeed, the first jobs to end are the few that fail.
-	areMostUnderWay := 2*in.Counts[suspended] > 3*in.Counts.failures()
-	return in, isEnough && in.Counts.deficit() > 0 && !areMostUnderWay
+	return in, true
+}
+
+// findStreak judges a kind by the failures since its last success on any node. The windows of a quiet kind would take
+// many minutes to fill with failures, or never do.
+func (all Reports) findStreak(now time.Time) (Incident, bool) {
+	lastSuccess := all.findLastSuccess()
+	in := Incident{Stuck: Stuck{Problem: JobsFailing}}
+	for _, r := range all {
+		for _, f := range r.Streak {
+			if f.At.After(lastSuccess) {
+				in.Counts[f.Outcome]++
+				in.addNode(f.At, Example{})
+			}
+		}
+	}
+	for _, r := range all {
+		in.Example = latest(in.Example, r.LastFailures[in.Counts.typicalFailure()])
+	}
+	in.Window = now.Sub(in.Since).Round(time.Second)
+	isLong := in.Counts.faults() >= minStreakFaults || in.Counts.failures() >= minSample
+	isCurrent := now.Sub(in.At) <= Steps*Step
+	return in, isLong && isCurrent && in.Window >= listWindows()[0]
+}
+
+func (all Reports) findLastSuccess() (last time.Time) {
+	for _, r := range all {
+		if r.LastSuccess.After(last) {
+			last = r.LastSuccess
+		}
+	}
+	return last
 }
 
 // FindMissedSignals reports whether a job has recently ended with a signal that it never received.

@@ -36,6 +36,9 @@ type Report struct {
 	// after a longest window without any.
 	FailingSince time.Time `json:",omitzero"`
 	MissingSince time.Time `json:",omitzero"`
+	// Streak lists the last failures since LastSuccess, oldest first.
+	Streak      []Failure `json:",omitempty"`
+	LastSuccess time.Time `json:",omitzero"`
 	// LastFailures has the last job with each outcome that is a failure.
 	LastFailures map[Counter]Example `json:",omitempty"`
 	// These are the last jobs that have failed an attempt, and have missed a signal.
@@ -44,6 +47,12 @@ type Report struct {
 	// Stuck lists jobs as this node has last written them, oldest write first. Only their records tell whether they still
 	// are stuck.
 	Stuck []Stuck `json:",omitempty"`
+}
+
+// Failure says how and when a job has failed.
+type Failure struct {
+	Outcome Counter
+	At      time.Time
 }
 
 // Meter counts what one node has done to jobs. It is safe for concurrent use.
@@ -155,6 +164,11 @@ func (k *kindMeter) trackFailures(c Counter, j *jobrecord.Record, now time.Time)
 		}
 		k.lastFailure = now
 		k.LastFailures[c] = newExample(j.ID, "", j.Error, now)
+		k.Streak = append(k.Streak[max(len(k.Streak)+1-minSample, 0):], Failure{c, now})
+	}
+	if one.successes() > 0 {
+		k.Streak = nil
+		k.LastSuccess = now
 	}
 	k.deficit = min(max(k.deficit+one.deficit(), 0), maxDeficit)
 }
@@ -188,6 +202,7 @@ func (m *Meter) Reports() map[string]Report {
 		k.Stuck = slices.DeleteFunc(k.Stuck, func(s Stuck) bool { return s.isOutdated(now) })
 		r := k.Report
 		r.LastFailures = maps.Clone(r.LastFailures)
+		r.Streak = slices.Clone(r.Streak)
 		r.Stuck = slices.Clone(r.Stuck)
 		for i, length := range listWindows() {
 			for age := range int(length/Step) + 1 { // The current interval is incomplete.

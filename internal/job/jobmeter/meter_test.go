@@ -68,7 +68,13 @@ func TestIncidents(t *testing.T) {
 		failing, missed bool
 	}{
 		"a busy kind breaks":             {phases: []phase{{"d", s / 10, 20 * m}, {"f", s / 10, 35 * s}}, failing: true},
-		"a quiet kind breaks":            {phases: []phase{{"d", m, 20 * m}, {"f", m, 5 * m}}, failing: true},
+		"a quiet kind breaks":            {phases: []phase{{"d", m, 20 * m}, {"f", m, 3 * m}}, failing: true},
+		"a kind with few jobs breaks":    {phases: []phase{{"f", 10 * m, 30 * m}}, failing: true},
+		"its jobs all time out":          {phases: []phase{{"t", 10 * m, 100 * m}}, failing: true},
+		"a few of its jobs time out":     {phases: []phase{{"t", 10 * m, 90 * m}}},
+		"its job succeeds on one node":   {phases: []phase{{"f", 10 * m, 90 * m}, {"d", m, m}}},
+		"two of its jobs fail in a row":  {phases: []phase{{"dff", 10 * m, 90 * m}}},
+		"the last jobs of a batch fail":  {phases: []phase{{"d", s / 10, m}, {"c", m, 5 * m}, {"f", 20 * s, m}}},
 		"a few jobs succeed":             {phases: []phase{{"ffffffffd", s, m}}, failing: true},
 		"all are rejected":               {phases: []phase{{"r", s, m}}, failing: true},
 		"all wait and time out":          {phases: []phase{{"st", s, m}}, failing: true},
@@ -89,7 +95,7 @@ func TestIncidents(t *testing.T) {
 		for _, p := range c.phases {
 			f.play(p)
 		}
-		_, failing := f.reports().FindFailing()
+		_, failing := f.reports().FindFailing(f.now)
 		_, missed := f.reports().FindMissedSignals()
 		if failing != c.failing || missed != c.missed {
 			t.Errorf("%s: failing = %v and missed = %v, want %v and %v", name, failing, missed, c.failing, c.missed)
@@ -100,7 +106,7 @@ func TestIncidents(t *testing.T) {
 func TestExampleHasTheMostCommonOutcome(t *testing.T) {
 	f := newFleet()
 	f.play(phase{"fffr", time.Second, 20 * time.Second})
-	if in, _ := f.reports().FindFailing(); in.ID != "18" {
+	if in, _ := f.reports().FindFailing(f.now); in.ID != "18" {
 		t.Errorf("the example is job %s, want 18, the last one that was not rejected", in.ID)
 	}
 }

@@ -1,6 +1,7 @@
 package jobmeter
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -44,6 +45,11 @@ func (c *Counts) faults() uint64 { return c[Failed] + c[Undone] }
 
 // failures adds those of which some are normal, such as declined cards and abandoned carts.
 func (c *Counts) failures() uint64 { return c.faults() + c[Rejected] + c[TimedOut] }
+
+// typicalFailure returns the most common failure, so that the example of an outage is not a declined card.
+func (c *Counts) typicalFailure() Counter {
+	return slices.MaxFunc([]Counter{Failed, Undone, TimedOut, Rejected}, func(a, b Counter) int { return cmp.Compare(c[a], c[b]) })
+}
 
 // One success makes up for three faults, or for nine other failures.
 const successWeight, faultWeight = 9, 3
