@@ -56,6 +56,13 @@ func applyAction(ctx context.Context, n *cluster.Node, id, action string) error 
 		return jobs.Cancel(ctx, n, id)
 	case "delete":
 		return jobs.Delete(ctx, n, id)
+	case "replay":
+		for l, err := range n.DeadLetters().Find(ctx, cluster.DeadFilter{Kind: "flow"}) {
+			if err != nil || l.ID == id {
+				return errors.Join(err, n.DeadLetters().Replay(ctx, l.Seq))
+			}
+		}
+		return cluster.ErrNotQueued
 	}
 	q := n.Queued()
 	change := map[string]func(context.Context, string) error{"drop": q.Drop, "set-aside": q.DeadLetter, "run-now": q.RunNow}[action]
@@ -65,21 +72,21 @@ func applyAction(ctx context.Context, n *cluster.Node, id, action string) error 
 	return cluster.ErrNotQueued
 }
 
-// A cell has the status after the action. "no" is a refusal, "=" a repetition, and "-" means that nothing is queued.
+// A cell has the status after the action. "no" is a refusal, "=" a repetition, and "-" means that there is no such message.
 const actionTable = `
-	phase       signal   retry    skip-undo cancel   delete drop     set-aside run-now
-	queued      delayed  done     no        canceled no     canceled failed    done
-	retrying    retrying retrying no        canceled no     canceled failed    retrying
-	suspended   done     no       no        canceled no     -        -         -
-	running     running  no       no        canceled no     -        -         -
-	undoing     no       undoing  failed    no       no     no       failed    undoing
-	stopping    no       no       no        =        gone   -        -         -
-	done        no       no       no        no       gone   -        -         -
-	failed      failed   failed   no        no       gone   -        -         -
-	undo_failed no       failed   failed    no       gone   -        -         -
-	rejected    no       no       no        no       gone   -        -         -
-	undone      no       no       no        no       gone   -        -         -
-	canceled    no       no       no        =        gone   -        -         -`
+	phase       signal   retry    skip-undo cancel   delete drop     set-aside run-now  replay
+	queued      delayed  done     no        canceled no     canceled failed    done     -
+	retrying    retrying retrying no        canceled no     canceled failed    retrying -
+	suspended   done     no       no        canceled no     -        -         -        -
+	running     running  no       no        canceled no     -        -         -        -
+	undoing     no       undoing  failed    no       no     no       failed    undoing  -
+	stopping    no       no       no        =        gone   -        -         -        -
+	done        no       no       no        no       gone   -        -         -        -
+	failed      failed   failed   no        no       gone   -        -         -        failed
+	undo_failed no       failed   failed    no       gone   -        -         -        failed
+	rejected    no       no       no        no       gone   -        -         -        -
+	undone      no       no       no        no       gone   -        -         -        -
+	canceled    no       no       no        =        gone   -        -         -        -`
 
 func TestEveryActionInEveryPhase(t *testing.T) {
 	natstest.Heavy(t)
@@ -133,7 +140,7 @@ func checkAction(t *testing.T, n *cluster.Node, phase, action, want string) {
 		t.Errorf("%s: %s (%v), want %s", id, got, refusal, want)
 	}
 	// A failed job keeps a signal for its retry, which is not worth suggesting.
-	isListed := !slices.Contains([]string{"drop", "set-aside", "run-now"}, action) && id != "failed/signal"
+	isListed := !slices.Contains([]string{"drop", "set-aside", "run-now", "replay"}, action) && id != "failed/signal"
 	if slices.Contains(before.Actions, action) != (isChanged && isListed) {
 		t.Errorf("%s: the result is %s, but the job offers %q", id, got, before.Actions)
 	}
@@ -221,6 +228,10 @@ func TestJobWithoutItsDeadLetterCanOnlyBeDeleted(t *testing.T) {
 		}
 		checkRefusal(t, d.Job, jobs.SkipUndo(ctx, n, d.ID, "refund"))
 		checkRefusal(t, d.Job, jobs.Retry(ctx, n, d.ID))
+		if err := jobs.Cancel(ctx, n, d.ID); !strings.HasSuffix(fmt.Sprint(err), "was dropped, you can only delete it") {
+			t.Errorf("Cancel returns %v", err)
+		}
+		wantError(t, jobs.Delete(ctx, n, d.ID), nil)
 	})
 }
 

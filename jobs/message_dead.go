@@ -33,7 +33,7 @@ func (s *store) mayHaveDeadLetter(j *record) bool {
 	case jobrecord.Canceled:
 		return s.since(j.Changed) > unhandledRetention || j.Created != 0 && s.since(fromMillis(j.Created)) > unhandledRetention
 	default:
-		return needsDeadLetter(j)
+		return j.NeedsDeadLetter()
 	}
 }
 

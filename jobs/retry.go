@@ -94,9 +94,6 @@ func (s *store) listFailedDescendants(ctx context.Context, root *record) (failed
 
 const noDeadLetter = "it has no dead letter, so its message is gone; you can delete it, or start a job with a new ID"
 
-// needsDeadLetter reports whether only the replay of a dead letter can resume a job.
-func needsDeadLetter(j *record) bool { return j.IsRetryable() && !j.Lost }
-
 func refuseRetry(reason string) error { return fmt.Errorf("%w: %s", ErrNotRetryable, reason) }
 
 func (s *store) retryLostJob(ctx context.Context, j *record) error {

@@ -149,7 +149,7 @@ func (s *store) isBlocked(ctx context.Context, j *record, d *Detail, a jobrecord
 	if a == jobrecord.ActionDelete {
 		return errors.Is(s.checkParent(ctx, j), ErrNotEnded)
 	}
-	return needsDeadLetter(j) && d.DeadLetter == 0 || a == jobrecord.ActionSkipUndo && len(d.Undos) == 0
+	return j.NeedsDeadLetter() && d.DeadLetter == 0 || a == jobrecord.ActionSkipUndo && len(d.Undos) == 0
 }
 
 func listCases(w jobrecord.AnyWait) (cases []string) {

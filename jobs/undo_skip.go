@@ -79,7 +79,7 @@ func (s *store) checkSkippable(ctx context.Context, j *record, key string) error
 			jobrecord.ErrNotSkippable, key, strings.Join(pending, ", "))
 	}
 	seq, err := s.findDeadLetter(ctx, j)
-	if err == nil && seq == 0 && needsDeadLetter(j) {
+	if err == nil && seq == 0 && j.NeedsDeadLetter() {
 		// The letter is also missing if somebody has just replayed it.
 		return cmp.Or(s.records.Confirm(ctx, j), fmt.Errorf("%w: %s", jobrecord.ErrNotSkippable, noDeadLetter))
 	}

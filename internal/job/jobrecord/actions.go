@@ -83,6 +83,9 @@ func (r *Record) judgeRunNow(now time.Time) verdict {
 	return allowed
 }
 
+// NeedsDeadLetter reports whether only the replay of a dead letter can resume the job.
+func (r *Record) NeedsDeadLetter() bool { return r.IsRetryable() && !r.Lost }
+
 func (r *Record) judgeReplay() verdict {
 	if r.Lost && !r.canResend() {
 		return refused
@@ -201,5 +204,9 @@ func (r *Record) advise(now time.Time) string {
 	if r.IsFinal() {
 		options = append(options, "start a job with a new ID")
 	}
-	return "you can " + strings.Join(options, ", or ")
+	advice := "you can " + strings.Join(options, ", or ")
+	if r.NeedsDeadLetter() { // The record does not tell whether the letter still exists.
+		advice += "; if its dead letter was dropped, you can only delete it"
+	}
+	return advice
 }
