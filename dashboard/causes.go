@@ -366,9 +366,16 @@ func (b backlog) explainFailingKeys(keys []cluster.KeyOverview) cause {
 			"# Fix the cause of the error, or make the handler return it as Permanent.\n" + b.suggestListingKey(k),
 		}
 	}
-	return cause{
-		"failing-key", text + " Fix the cause, or drop that message to unblock the key.",
-		"# Fix the cause and skip the backoff with catga queue run REF, or unblock the key with catga queue drop REF:\n" +
-			b.suggestListingKey(k),
+	if b.state.evidence.hasFailingUndo(k.MessageID) {
+		return cause{
+			"failing-key", text + " Its job is undoing. Fix the cause, or skip the undo to unblock the key.",
+			suggestRepairingUndo(b.state, k.Kind, k.MessageID),
+		}
 	}
+	fix := "# Fix the cause and skip the backoff with catga queue run REF, or unblock the key with catga queue drop REF:\n" +
+		b.suggestListingKey(k)
+	if b.state.evidence.of(k.Kind).hasJobs {
+		fix += undoingNote
+	}
+	return cause{"failing-key", text + " Fix the cause, or drop that message to unblock the key.", fix}
 }

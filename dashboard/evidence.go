@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -26,6 +27,7 @@ type kindEvidence struct {
 	pause          *cluster.PausedKind   // the persistent pause that applies to it, which may be that of its event kind
 	subscription   *cluster.SubscriptionOverview
 	isFailing      bool // most of its attempts fail
+	hasJobs        bool // some node handles it with package jobs
 	hasFailingJobs bool
 }
 
@@ -41,6 +43,11 @@ func newEvidence(o cluster.Overview, conditions map[string]time.Time) *evidence 
 	}
 	for _, key := range o.Keys {
 		update(key.Kind, func(k *kindEvidence) { k.keys = append(k.keys, key) })
+	}
+	for _, r := range o.Reports {
+		for _, s := range r.Jobs {
+			update(s.Kind, func(k *kindEvidence) { k.hasJobs = true })
+		}
 	}
 	for _, f := range o.Failures {
 		update(f.Kind, func(k *kindEvidence) { k.isFailing = f.Widespread })
@@ -78,6 +85,13 @@ func (e *evidence) of(kind string) kindEvidence {
 }
 
 func (e *evidence) pauseOf(kind string) *cluster.PausedKind { return e.of(kind).pause }
+
+// hasFailingUndo reports whether an incident says that an undo of a job keeps failing.
+func (e *evidence) hasFailingUndo(jobID string) bool {
+	return slices.ContainsFunc(e.all().JobIncidents, func(in cluster.JobIncident) bool {
+		return in.Problem == string(jobmeter.UndoFailing) && in.JobID == jobID
+	})
+}
 
 // stream returns the zero value for a stream that does not exist or could not be read.
 func (e *evidence) stream(s wire.Stream) streamInfo {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/job/jobmeter"
 )
 
 // This file words the findings about work that keeps failing. Node.Overview decides which failures those are, so that
@@ -15,14 +14,11 @@ import (
 func failureFindings(s *State, backlogs []Finding) (out []Finding) {
 	for _, f := range s.evidence.all().Failures {
 		blocksKey := slices.ContainsFunc(backlogs, func(b Finding) bool { return b.Kind == f.Kind && b.Cause == "failing-key" })
-		isUndo := slices.ContainsFunc(s.evidence.all().JobIncidents, func(in cluster.JobIncident) bool {
-			return in.Problem == string(jobmeter.UndoFailing) && in.JobID == f.JobID
-		})
 		switch {
 		case s.Kinds[f.Kind].Status == "paused":
 		case f.Widespread:
 			out = append(out, describeFailingKind(s, f))
-		case !blocksKey && !isUndo:
+		case !blocksKey && !s.evidence.hasFailingUndo(f.JobID):
 			out = append(out, describeFailingMessage(s, f))
 		}
 	}
@@ -71,8 +67,8 @@ func describeFailingMessage(s *State, f cluster.FailureOverview) Finding {
 		detail += " In total, " + formatCount(n, "message") + " are waiting for a retry."
 	}
 	fix := "# Fix the cause and skip the backoff with catga queue run REF, or give up with catga queue drop REF:\n" + list + selector
-	if f.JobID != "" { // An incident names only one of the jobs whose undos fail.
-		fix += "\n# The message of an undoing job cannot be dropped: use catga jobs skip-undo ID."
+	if f.JobID != "" {
+		fix += undoingNote
 	}
 	return Finding{
 		Level: "warn", Code: "message_failing", Title: title + f.Kind + " keeps failing", Since: f.Since.UTC(), Lasts: true,

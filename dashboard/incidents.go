@@ -60,16 +60,25 @@ func describeFailingUndo(s *State, in cluster.JobIncident) Finding {
 		Level:  "warn",
 		Title:  "An undo of " + in.Kind + " keeps failing",
 		Detail: nameJob(s, in.JobID) + " is not fully undone after " + formatCount(in.Attempts, "attempt"),
-		fix: "# Fix the cause and run catga jobs retry ID, or reverse the effect yourself and run catga jobs skip-undo ID.\n" +
-			suggestShowingJob(s, in.Kind, in.JobID),
+		fix:    suggestRepairingUndo(s, in.Kind, in.JobID),
 	}
 	if in.Exhausted {
 		f.Title = "An undo of " + in.Kind + " has failed"
 		f.Detail += ", and has no retries left"
+		f.fix += "\n# Both need the job's dead letter. If that was dropped, reverse the effects yourself and run catga jobs delete ID." +
+			"\n# This lists the dead letters of other jobs that may have undos left:\ncatga dead" + formatFlag("kind", in.Kind)
 	}
 	f.Detail += "." + describeLastError(s, in.LastError) + " Fix the cause and retry the job, or skip the undo."
 	return f
 }
+
+func suggestRepairingUndo(s *State, kind, id string) string {
+	return "# Fix the cause and run catga jobs retry ID, or reverse the effect yourself and run catga jobs skip-undo ID.\n" +
+		suggestShowingJob(s, kind, id)
+}
+
+// undoingNote follows the advice to drop a job's message, because an incident names only one of the jobs whose undos fail.
+const undoingNote = "\n# The message of an undoing job cannot be dropped: use catga jobs skip-undo ID."
 
 func describeFailingStep(s *State, in cluster.JobIncident) Finding {
 	step := "one step"

@@ -184,6 +184,38 @@ func TestFailingUndoIsFoundAfterARestart(t *testing.T) {
 	})
 }
 
+func TestKeyBehindAFailingUndoIsNotToBeDropped(t *testing.T) {
+	natstest.Heavy(t)
+	runSagaScene(t, func(s *sagaScene) {
+		for i, text := range []string{"undo fails", "ok"} {
+			s.must(jobs.Start(s.t.Context(), s.sender, fmt.Sprint("secret-", i), cluster.Key("secret-key"), job{Text: text}))
+		}
+		s.wait(30 * time.Second)
+		check, _, _ := s.diagnose("kind_behind")
+		s.wantText(check.Found+check.Fix, "skip the undo to unblock the key", "catga jobs skip-undo")
+		if strings.Contains(check.Found+check.Fix, "drop") {
+			t.Errorf("the advice is a drop, which the job refuses: %s\n%s", check.Found, check.Fix)
+		}
+	})
+}
+
+func TestStatusSeesAQuietKindFail(t *testing.T) {
+	natstest.Heavy(t)
+	runSagaScene(t, func(s *sagaScene) {
+		s.start("ok")
+		for range 3 {
+			s.wantCodes()
+			s.start("step gives up")
+			s.wait(20 * time.Second)
+		}
+		check, _, _ := s.diagnose("jobs_failing")
+		s.wantText(check.Found, "3 undone and 0 done", `"secret-4"`, "carrier is down")
+		s.start("ok")
+		s.wait(5 * time.Second)
+		s.wantCodes()
+	})
+}
+
 func TestStatusSeesAMissedSignal(t *testing.T) {
 	natstest.Heavy(t)
 	runSagaScene(t, func(s *sagaScene) {
