@@ -174,6 +174,14 @@ func TestDropSaysThatAJobKeepsItsMessage(t *testing.T) {
 		"queue", "drop", refOf("retrying"), refOf("delayed"), "--yes")
 }
 
+func TestPurgeSaysThatAJobKeepsItsMessage(t *testing.T) {
+	s := newShop(t)
+	s.joinReports(t, new(atomic.Bool))("r", report{Undo: true, Error: "the disk is full"})
+	s.eventually(t, `retrying`, "queue", "--kind", " report ", "--state", " RETRYING ")
+	s.want(t, 0, ``, "pause", "report", "--persistent")
+	s.want(t, 0, `^1 message dropped.\n.*1 matching message still queued`, "queue", "purge", "--kind", "report", "--yes")
+}
+
 func TestJobsShowsContinuations(t *testing.T) {
 	s := newShop(t)
 	s.joinReports(t, new(atomic.Bool))("r", report{Rounds: 2})

@@ -148,10 +148,10 @@ Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 				}
 				done, err := n.Queued().DropAll(c.Context(), filter)
 				clearLine()
-				if err == nil && done < count {
-					printWarning(c, "not all counted messages were deleted: some have started, or run the undos of a job (catga jobs --status undoing)")
+				if err != nil {
+					return t.printOutcome(c, done, "deleted", err)
 				}
-				return t.printOutcome(c, done, "deleted", err)
+				return t.printPurge(c, n, filter, count, done)
 			})
 		},
 	}
@@ -160,6 +160,21 @@ Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only count the messages")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return c
+}
+
+// printPurge reports a finished purge. It counts again, because a job that a drop cancels keeps its message for its undos.
+func (t *target) printPurge(c *cobra.Command, n *cluster.Node, filter cluster.QueuedFilter, counted, dropped int) error {
+	const listUndoing = "(catga jobs --status undoing)"
+	filter.Progress = nil
+	switch left, err := n.Queued().Count(c.Context(), filter); {
+	case err == nil && left > 0:
+		printWarning(c, "%s still queued: a job keeps its message until its undos have run "+listUndoing+
+			", and a handler that was running can fail again", formatPlural(left, "matching message"))
+		return t.printOutcome(c, dropped, "dropped", nil)
+	case dropped < counted:
+		printWarning(c, "not all counted messages were deleted: some have started, or run the undos of a job "+listUndoing)
+	}
+	return t.printOutcome(c, dropped, "deleted", nil)
 }
 
 // resolveRefs removes repeated arguments and checks the rest, so that a mistyped one fails the command before it changes

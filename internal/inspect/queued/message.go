@@ -1,6 +1,7 @@
 package queued
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -59,6 +60,13 @@ type Filter struct {
 type Progress struct {
 	Scanned, Matched int
 	Cursor           string
+}
+
+// normalize accepts a state and a kind as people type them. A blank value stays, so that it is refused instead of matching
+// everything. IDs, keys and lanes stay too, because their spaces count, and a purge must not guess.
+func (f *Filter) normalize() {
+	f.State = cmp.Or(waiting.State(strings.ToLower(strings.TrimSpace(string(f.State)))), f.State)
+	f.Kind = cmp.Or(strings.TrimSpace(f.Kind), f.Kind)
 }
 
 // check reports all problems of the filter.

@@ -68,6 +68,7 @@ type scan struct {
 // A purge and its count visit the queues downstream, in the direction in which messages move, and look at each family
 // only when they reach it. A message that moves meanwhile is then met again instead of being missed.
 func (s *scan) run(ctx context.Context, visit func(queue, batch) (bool, error)) error {
+	s.filter.normalize()
 	if err := s.filter.check(); err != nil {
 		return err
 	}
