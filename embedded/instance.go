@@ -325,9 +325,9 @@ func (p *inProcessConn) Close() error {
 // stop shuts the server down and waits for its goroutines. That wait is bounded, because nats-server can block for
 // minutes if its peers are gone.
 func (i *instance) stop() error {
-	i.awaitRecovery()
 	stopped := make(chan error, 1)
 	go func() {
+		i.awaitRecovery()
 		if i.url != "" {
 			i.srv.LameDuckShutdown()
 		}
