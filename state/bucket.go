@@ -68,6 +68,15 @@ func (b *bucket) readLatest(ctx context.Context, subject string) (read.Message, 
 	})
 }
 
+// readCurrent is readLatest for a caller that makes no conditional write, whose conflict would reveal a deposed leader.
+func (b *bucket) readCurrent(ctx context.Context, subject string) (read.Message, error) {
+	err := natsio.RetryTransient(ctx, func(ctx context.Context) error { return read.ConfirmLeader(ctx, b.nc, b.stream) })
+	if err != nil {
+		return read.Message{}, err
+	}
+	return b.readLatest(ctx, subject)
+}
+
 // editFunc returns the new value of a key, or nil to delete it. If applied is set, the message given to By has already
 // changed the value, and the result is ignored.
 type editFunc func(old read.Message, applied bool) ([]byte, error)

@@ -16,8 +16,7 @@
 //  1. If [Store.Update] or [Store.Delete] returns nil, the change is stored. Changes to one key are serialized across
 //     all nodes, so no update is lost.
 //  2. [Store.Get] and [Store.All] see every write that completed before the call, because they consult the bucket's
-//     leader. The exception is a leader that was just partitioned from its peers, from which Get can return an old
-//     value for a few seconds. It never reports a key as missing.
+//     leader. They fail if that leader has lost contact with its peers.
 //  3. A call fails after 10 s if NATS does not respond. [Store.All] continues as long as values arrive, and
 //     [Store.Watch] waits for NATS to return.
 //  4. With [By], a message changes a value exactly once, however often it is redelivered.

@@ -60,6 +60,14 @@ func (h *history) saw(key string, j journal, before int) {
 	h.known[key] = max(h.known[key], len(j))
 }
 
+// watched notes a journal that a watcher got. Its write may not have completed, because a replica can apply it before the
+// leader does.
+func (h *history) watched(key string, j journal) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.seen = append(h.seen, seen{key: key, lines: len(j), sum: sumOf(j)})
+}
+
 var seed = maphash.MakeSeed()
 
 func sumOf(j journal) uint64 { return maphash.String(seed, strings.Join(j, "\n")) }
@@ -68,7 +76,7 @@ func sumOf(j journal) uint64 { return maphash.String(seed, strings.Join(j, "\n")
 //
 //   - A line that is stored for sure is there once. One that is refused is not there, and nothing is there twice.
 //   - The lines of an author are in order.
-//   - What a user saw was never taken back, and nobody saw less than what others had seen before.
+//   - What a user saw was never taken back, and no call returned less than an earlier one had.
 func (h *history) check(final map[string]journal) (complaints []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -94,6 +94,27 @@ func TestDecisionNeedsAQuorum(t *testing.T) {
 	}
 }
 
+func TestGetNeedsAQuorum(t *testing.T) {
+	t.Parallel()
+	c := natstest.StartCluster(t, 3)
+	s := accounts(t, natstest.Dial(t, c.URL()))
+	if _, err := s.Update(t.Context(), "ann", pay(1)); err != nil {
+		t.Fatal(err)
+	}
+	isolateLeader(t, c, "KV_"+bucket, func(n *cluster.Node) {
+		var err error
+		if s, err = state.Open[account](t.Context(), n, "accounts"); err != nil {
+			t.Fatal(err)
+		}
+	})
+	time.Sleep(4 * time.Second) // From now on, the peers could have a leader of their own, and another value.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if a, err := s.Get(ctx, "ann"); err == nil || errors.Is(err, state.ErrNotFound) {
+		t.Errorf("Get without a quorum: %+v, %v", a, err)
+	}
+}
+
 func TestFullBucketStillConfirmsADecision(t *testing.T) {
 	t.Parallel()
 	c := natstest.StartCluster(t, 3)

@@ -100,7 +100,7 @@ func TestRandomFaults(t *testing.T) {
 					return
 				}
 				copies[i][c.Key] = c.Value
-				h.saw(c.Key, c.Value, 0)
+				h.watched(c.Key, c.Value)
 				if i > 3 && rand.IntN(100) == 0 {
 					time.Sleep(time.Duration(rand.IntN(2000)) * time.Millisecond) // This simulates a slow watcher.
 				}

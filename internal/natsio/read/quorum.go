@@ -150,6 +150,12 @@ func (r reader) renewLease(ctx context.Context) error {
 	return err
 }
 
+// ConfirmLeader fails unless the leader of a stream has every write that was acknowledged before the call. A message that
+// [Get] returns afterwards had not been replaced by then.
+func ConfirmLeader(ctx context.Context, nc *nats.Conn, stream string) error {
+	return readerOf(nc, stream).renewLease(ctx)
+}
+
 // ConfirmCluster fails if the server of nc is cut off from the quorum of a cluster. It confirms an answer about which
 // streams exist. That comes from the leader of the JetStream cluster, whose lease only the system account can see, so the
 // lease of the bucket that every cluster has stands in for it.
