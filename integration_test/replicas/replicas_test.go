@@ -280,6 +280,9 @@ func (s *shop) measure(t *testing.T) map[string]time.Duration {
 		for name, path := range s.paths(t.Context()) {
 			run(name, func() { s.awaitHandled(t, s.send(t, path)) })
 		}
+	}
+	time.Sleep(4 * time.Second) // Searches are throttled until the queues have been idle for a while.
+	for range 3 {
 		for name, search := range s.searches(t.Context()) {
 			run(name, func() { expectComplete(t, name, search) })
 		}
