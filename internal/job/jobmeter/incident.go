@@ -58,8 +58,9 @@ func (all Reports) selectWindow(shortest time.Duration) (index int, in Incident,
 // FindFailing reports whether nearly all jobs of the kind end with a failure.
 func (all Reports) FindFailing(now time.Time) (Incident, bool) {
 	window, in, isEnough := all.selectWindow(0)
-	// In a workflow that takes days to succeed, the first jobs to end are the few that fail.
-	if areMostUnderWay := 2*in.Counts[suspended] > 3*in.Counts.failures(); areMostUnderWay {
+	// In a workflow that takes days to succeed, the first jobs to end are the few that fail. One waiting job is no
+	// sign of that, or each new job of a quiet kind would interrupt the incident.
+	if areMostUnderWay := in.Counts[suspended] > 1+in.Counts.failures()*3/2; areMostUnderWay {
 		return Incident{}, false
 	}
 	if !isEnough || in.Counts.deficit() <= 0 {
@@ -80,20 +81,25 @@ func (all Reports) FindFailing(now time.Time) (Incident, bool) {
 func (all Reports) findStreak(now time.Time) (Incident, bool) {
 	lastSuccess := all.findLastSuccess()
 	in := Incident{Stuck: Stuck{Problem: JobsFailing}}
+	isCurrent := false
 	for _, r := range all {
 		for _, f := range r.Streak {
 			if f.At.After(lastSuccess) {
 				in.Counts[f.Outcome]++
 				in.addNode(f.At, Example{})
+				isCurrent = isCurrent || now.Sub(f.At) <= Steps*Step
 			}
 		}
 	}
+	decisive := in.Counts
+	if decisive.faults() >= minStreakFaults {
+		decisive = Counts{Failed: in.Counts[Failed], Undone: in.Counts[Undone]}
+	}
 	for _, r := range all {
-		in.Example = latest(in.Example, r.LastFailures[in.Counts.typicalFailure()])
+		in.Example = latest(in.Example, r.LastFailures[decisive.typicalFailure()])
 	}
 	in.Window = now.Sub(in.Since).Round(time.Second)
 	isLong := in.Counts.faults() >= minStreakFaults || in.Counts.failures() >= minSample
-	isCurrent := now.Sub(in.At) <= Steps*Step
 	return in, isLong && isCurrent && in.Window >= listWindows()[0]
 }
 

@@ -71,6 +71,7 @@ func TestIncidents(t *testing.T) {
 		"a quiet kind breaks":            {phases: []phase{{"d", m, 20 * m}, {"f", m, 3 * m}}, failing: true},
 		"a kind with few jobs breaks":    {phases: []phase{{"f", 10 * m, 30 * m}}, failing: true},
 		"its jobs all time out":          {phases: []phase{{"t", 10 * m, 100 * m}}, failing: true},
+		"its next job is still waiting":  {phases: []phase{{"sf", 5 * m, 35 * m}}, failing: true},
 		"a few of its jobs time out":     {phases: []phase{{"t", 10 * m, 90 * m}}},
 		"its job succeeds on one node":   {phases: []phase{{"f", 10 * m, 90 * m}, {"d", m, m}}},
 		"two of its jobs fail in a row":  {phases: []phase{{"dff", 10 * m, 90 * m}}},
@@ -108,6 +109,14 @@ func TestExampleHasTheMostCommonOutcome(t *testing.T) {
 	f.play(phase{"fffr", time.Second, 20 * time.Second})
 	if in, _ := f.reports().FindFailing(f.now); in.ID != "18" {
 		t.Errorf("the example is job %s, want 18, the last one that was not rejected", in.ID)
+	}
+}
+
+func TestEarlierRejectionsDoNotHideAStreak(t *testing.T) {
+	f := newFleet()
+	f.play(phase{"rrrrfff", 10 * time.Minute, 70 * time.Minute})
+	if in, failing := f.reports().FindFailing(f.now); !failing || in.ID != "6" {
+		t.Errorf("failing = %v with job %s, want an incident with the last job", failing, in.ID)
 	}
 }
 
