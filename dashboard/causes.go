@@ -360,10 +360,11 @@ func (b backlog) explainFailingKeys(keys []cluster.KeyOverview) cause {
 	if len(keys) > 1 {
 		text += " The same applies to at least " + formatCount(len(keys)-1, "more key") + "."
 	}
-	if b.subscription != nil { // A single event cannot be dropped, because other groups need it.
+	if b.subscription != nil {
 		return cause{
-			"failing-key", text + " Fix the cause. The key also continues once the event has become a dead letter.",
-			"# Fix the cause of the error, or make the handler return it as Permanent.\n" + b.suggestListingKey(k),
+			"failing-key", text + " Fix the cause, or make that event a dead letter to unblock the key.",
+			"# Fix the cause and skip the backoff with catga queue run REF, or unblock the key with catga queue dead-letter REF:\n" +
+				"catga queue" + formatFlag("kind", k.Kind) + " --state retrying",
 		}
 	}
 	if b.state.evidence.hasFailingUndo(k.MessageID) {

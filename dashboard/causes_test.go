@@ -212,7 +212,10 @@ func TestCausesOfBacklogs(t *testing.T) {
 			s.subscribe()
 			s.must(s.sender.Publish(s.t.Context(), job{"fail"}, cluster.OrderingKey("secret-17"), cluster.ID("secret-id")))
 			s.send(5, cluster.Subscribers(), cluster.OrderingKey("secret-17"))
-		}, []string{`(ID "secret-id") of the key "secret-17"`, "in 15 s and blocks 5 messages", "secret@example.com"}},
+		}, []string{
+			`(ID "secret-id") of the key "secret-17"`, "in 15 s and blocks 5 messages", "secret@example.com",
+			"catga queue dead-letter", "catga queue --kind billing.on.job --state retrying",
+		}},
 		{"too many snoozed events", "kind_behind", "backoff", func(s *scene) {
 			s.Node("billing-1", func(n *cluster.Node) {
 				cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[job]) error { return cluster.Snooze(time.Hour) })
