@@ -159,7 +159,10 @@ func newEntry(subject string, data []byte, by writer) *nats.Msg {
 	return m
 }
 
-var errConflict = errors.New("too many concurrent changes of this key")
+var (
+	errConflict    = errors.New("too many concurrent changes of this key")
+	errStaleLeader = errors.New("a NATS server with an outdated copy of the bucket has answered")
+)
 
 // replaceEntry is compareAndSwap in a store that may be full. Only a value that grows needs admission, which leaves space
 // for deletes and for the other updates.
@@ -203,11 +206,14 @@ func (b *bucket) eraseEntry(ctx context.Context, revision uint64, tombstone *nat
 }
 
 // compareAndSwap stores m if its subject is still at revision, and otherwise returns errConflict. If answered is false,
-// an attempt got no reply, so m may be stored despite an error.
+// an attempt got no conclusive reply, so m may be stored despite an error.
 func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint64) (answered bool, err error) {
 	answered = true
 	err = b.requestWithRetry(ctx, func(ctx context.Context) error {
 		_, err := write.Publish(ctx, b.js, m, jetstream.WithExpectLastSequencePerSubject(revision))
+		if b.isStaleConflict(ctx, err, m.Subject, revision) {
+			err = errStaleLeader // The retry has the same ID, so the real leader acknowledges it if it has stored m.
+		}
 		if natsio.MayBeStored(err) {
 			answered = false
 		}
@@ -216,7 +222,17 @@ func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint6
 	if errors.Is(err, nats.ErrMaxPayload) {
 		return answered, b.explainTooLarge(m)
 	}
+	if natsio.IsReplicating(err) { // A deposed leader says that too, while its successor stores m.
+		return false, err
+	}
 	return answered || natsio.FullnessOf(err) == natsio.StreamFull, b.explainWriteError(err)
+}
+
+// isStaleConflict reports whether err is a conflict that may come from a deposed leader, because it names an older revision
+// than the one that was read. The real leader does that only if the value was removed without a tombstone.
+func (b *bucket) isStaleConflict(ctx context.Context, err error, subject string, expected uint64) bool {
+	found, ok := natsio.ConflictingRevision(err)
+	return ok && found < expected && write.ConfirmRevision(ctx, b.js, b.name, subject, found) != nil
 }
 
 func (b *bucket) explainTooLarge(m *nats.Msg) error {

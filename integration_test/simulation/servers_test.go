@@ -120,6 +120,7 @@ func applyServerFault(peer *testbed.Peer, op program.Op) (err error) {
 		end, err = peer.Fill()
 	case program.CutRoutes:
 		peer.CutRoutes()
+		peer.DelayRaft((op.For + op.After).Std())
 	case program.IsolateServer:
 		peer.Isolate()
 	case program.LagServer:

@@ -3,6 +3,7 @@ package state_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -15,8 +16,8 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
-// isolateLeader suspends all servers except the leader of a stream. It calls connect with a node at that leader first.
-func isolateLeader(t *testing.T, c *natstest.Cluster, stream string, connect func(*cluster.Node)) {
+// findLeader returns the index of the server that leads a stream.
+func findLeader(t *testing.T, c *natstest.Cluster, stream string) int {
 	t.Helper()
 	js, err := jetstream.New(natstest.Dial(t, c.URL()))
 	if err != nil {
@@ -26,14 +27,16 @@ func isolateLeader(t *testing.T, c *natstest.Cluster, stream string, connect fun
 	if err != nil {
 		t.Fatal(err)
 	}
-	leader := s.CachedInfo().Cluster.Leader
+	return slices.IndexFunc(c.Servers, func(srv *natstest.Server) bool { return srv.Name() == s.CachedInfo().Cluster.Leader })
+}
+
+// isolateLeader suspends all servers except the leader of a stream. It calls connect with a node at that leader first.
+func isolateLeader(t *testing.T, c *natstest.Cluster, stream string, connect func(*cluster.Node)) {
+	t.Helper()
+	leader := c.Servers[findLeader(t, c, stream)]
+	connect(newNode(t, leader.URL()))
 	for _, srv := range c.Servers {
-		if srv.Name() == leader {
-			connect(newNode(t, srv.URL()))
-		}
-	}
-	for _, srv := range c.Servers {
-		if srv.Name() != leader {
+		if srv != leader {
 			srv.Pause()
 			t.Cleanup(srv.Resume)
 		}
@@ -112,6 +115,47 @@ func TestGetNeedsAQuorum(t *testing.T) {
 	defer cancel()
 	if a, err := s.Get(ctx, "ann"); err == nil || errors.Is(err, state.ErrNotFound) {
 		t.Errorf("Get without a quorum: %+v, %v", a, err)
+	}
+}
+
+// A deposed leader refuses a write faster than its successor can commit it.
+func TestUpdateIsAppliedOnceBesideADeposedLeader(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	c := natstest.StartPartitionable(t, 3)
+	first := accounts(t, natstest.Dial(t, c.URL()))
+	if _, err := first.Update(t.Context(), "ann", pay(1)); err != nil {
+		t.Fatal(err)
+	}
+	leader := findLeader(t, c, "KV_"+bucket)
+	s := accounts(t, natstest.Dial(t, c.Servers[(leader+1)%3].URL()))
+
+	// The old leader misses a change of one key and the creation of another.
+	defer c.Partition(c.Servers[leader], false)()
+	keys := []string{"ann", "bob"}
+	for _, key := range keys {
+		natstest.Eventually(t, "the new leader accepts a write", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			defer cancel()
+			_, err := s.Update(ctx, key, func(a *account) error { a.Cents = 0; return nil })
+			return err == nil
+		})
+	}
+	c.HealExceptRaft(c.Servers[leader])
+	for want, end := 1, time.Now().Add(3*time.Second); time.Now().Before(end); want++ {
+		for _, key := range keys {
+			a, err := s.Update(t.Context(), key, pay(1))
+			if errors.Is(err, cluster.ErrUnknown) { // The old leader has answered first in every attempt.
+				a, err = s.Get(t.Context(), key)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			if a.Cents != want {
+				natstest.Violationf(t, "%s has %d cents after %d updates", key, a.Cents, want)
+				return
+			}
+		}
 	}
 }
 

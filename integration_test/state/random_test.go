@@ -129,7 +129,7 @@ func TestRandomFaults(t *testing.T) {
 	}
 	final, complaints := check()
 	for _, c := range complaints[:min(len(complaints), 20)] {
-		t.Error(c)
+		natstest.Violationf(t, "%s", c)
 	}
 	if _, err := stores[0].Update(ctx, "end", add("")); err != nil {
 		t.Error(err)

@@ -2,6 +2,7 @@ package natsio
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -49,9 +50,22 @@ func Code(err error) jetstream.ErrorCode {
 
 // IsRevisionConflict reports whether a conditional write failed because the subject's revision had changed.
 //
+// The write may be stored nevertheless. A deposed leader that has not heard of its successor yet receives it too, and
+// refuses it before the successor has committed it.
+//
 // The ErrKeyExists and ErrKeyRevisionMismatch of nats.go are no substitute, because they include [IsReplicating].
 func IsRevisionConflict(err error) bool {
 	return Code(err) == jetstream.JSErrCodeStreamWrongLastSequence
+}
+
+// ConflictingRevision returns the revision that a server has found instead of the expected one, where 0 means no message.
+func ConflictingRevision(err error) (revision uint64, ok bool) {
+	api, ok := errors.AsType[*jetstream.APIError](err)
+	if !ok || !IsRevisionConflict(api) {
+		return 0, false
+	}
+	_, err = fmt.Sscanf(api.Description, "wrong last sequence: %d", &revision)
+	return revision, err == nil
 }
 
 // IsReplicating reports whether a conditional write was refused because another write to its subject is not committed

@@ -47,22 +47,39 @@ func StartPartitionable(t testing.TB, n int, opts ...Option) *Cluster {
 // routes stay open and carry nothing, as if every packet were lost; otherwise they are closed. The cluster must come
 // from StartPartitionable.
 func (c *Cluster) Partition(s *Server, silent bool) (heal func()) {
+	return c.cutRoutes(s, func(p *Proxy) {
+		if silent {
+			p.Hold()
+		} else {
+			p.Refuse()
+		}
+	})
+}
+
+// HealExceptRaft lets published messages reach s again after Partition has closed its routes. That happens while the
+// connections of a route come back one by one, and s does not yet know that its streams have new leaders.
+func (c *Cluster) HealExceptRaft(s *Server) {
+	c.cutRoutes(s, func(p *Proxy) {
+		p.holdsOnlyRaft.Store(true)
+		p.Hold()
+		p.Accept()
+	})
+}
+
+func (c *Cluster) cutRoutes(s *Server, cutRoute func(*Proxy)) (heal func()) {
 	i := slices.Index(c.Servers, s)
 	cut := slices.DeleteFunc(slices.Clone(c.routes), func(r routeProxy) bool { return r.from != i && r.to != i })
 	if len(cut) == 0 {
 		panic("natstest: Partition needs a server of a cluster from StartPartitionable")
 	}
 	for _, r := range cut {
-		if silent {
-			r.Hold()
-		} else {
-			r.Refuse()
-		}
+		cutRoute(r.Proxy)
 	}
 	return func() {
 		for _, r := range cut {
 			r.Accept()
 			r.Release()
+			r.holdsOnlyRaft.Store(false)
 		}
 	}
 }

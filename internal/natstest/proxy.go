@@ -1,9 +1,11 @@
 package natstest
 
 import (
+	"bytes"
 	"net"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"testing"
 )
 
@@ -17,6 +19,8 @@ type Proxy struct {
 	conns map[net.Conn]bool
 	shut  bool          // refuses new connections
 	flow  chan struct{} // closed while data passes
+
+	holdsOnlyRaft atomic.Bool // Hold spares all connections but the route of the system account.
 }
 
 // NewProxy starts a proxy for the server at a nats:// URL. It ends with the test.
@@ -122,8 +126,9 @@ func (p *Proxy) accept() {
 			_, _ = client.Close(), server.Close()
 			continue
 		}
-		p.wg.Go(func() { p.pipe(client, server) })
-		p.wg.Go(func() { p.pipe(server, client) })
+		var carriesRaft atomic.Bool
+		p.wg.Go(func() { p.pipe(client, server, &carriesRaft) })
+		p.wg.Go(func() { p.pipe(server, client, &carriesRaft) })
 	}
 }
 
@@ -139,11 +144,16 @@ func (p *Proxy) add(conns ...net.Conn) bool {
 	return true
 }
 
-func (p *Proxy) pipe(dst, src net.Conn) {
+func (p *Proxy) pipe(dst, src net.Conn, carriesRaft *atomic.Bool) {
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := src.Read(buf)
-		p.pass()
+		if bytes.Contains(buf[:n], []byte(`"route_account":"$SYS"`)) {
+			carriesRaft.Store(true)
+		}
+		if carriesRaft.Load() || !p.holdsOnlyRaft.Load() {
+			p.pass()
+		}
 		if n > 0 {
 			if _, err := dst.Write(buf[:n]); err != nil {
 				break

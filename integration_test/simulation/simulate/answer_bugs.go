@@ -9,6 +9,11 @@ var answerBugs = []bug{
 		new: "if $on && natsio.IsReplicating(err) { return nil, jetstream.ErrKeyExists.APIError() }; $0",
 	},
 	{
+		name: "stale-conflict-trusted", feature: "answers", program: "update-beside-deposed-leader",
+		under: "state", function: "bucket.isStaleConflict",
+		new: "if $on { return false }",
+	},
+	{
 		name: "info-not-confirmed", feature: "answers", program: "list-at-cut-server",
 		under: "internal/natsio/provision", function: "Describe",
 		old: "info, err = read.CurrentInfo(ctx, js, stream)",

@@ -35,6 +35,7 @@ type Peer struct {
 	isCut     bool          // It gets no new routes.
 	reachable chan struct{} // closed unless the server is isolated
 	lag       time.Duration
+	raftFrom  time.Time // when new routes begin to carry Raft
 }
 
 func newPeer(c *Cluster, number int) *Peer {

@@ -16,6 +16,20 @@ func (p *Peer) CutRoutes() {
 	closeAll(&p.routes)
 }
 
+// DelayRaft keeps new routes of the server from carrying Raft for d. They carry published messages meanwhile, so a
+// deposed leader answers writes beside its successor.
+func (p *Peer) DelayRaft(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.raftFrom = time.Now().Add(d)
+}
+
+func (p *Peer) raftDelay() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(time.Until(p.raftFrom), 0)
+}
+
 // Isolate is like [Peer.CutRoutes], but no server notices until its timeouts expire. As with TCP, a route that survives
 // delivers everything afterwards.
 func (p *Peer) Isolate() {

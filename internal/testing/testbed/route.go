@@ -162,9 +162,16 @@ func (r *route) Write(b []byte) (int, error) {
 	r.remote.mu.Lock()
 	delay := r.latency + r.remote.lag
 	r.remote.mu.Unlock()
+	if isRaftHandshake(b) {
+		delay += max(r.local.raftDelay(), r.remote.raftDelay())
+	}
 	r.out.push(parcel{data: bytes.Clone(b), due: time.Now().Add(delay)})
 	return len(b), nil
 }
+
+// isRaftHandshake reports whether data opens the route of the system account. That is a connection of its own between two
+// servers, which carries Raft and the JetStream API but no published messages.
+func isRaftHandshake(data []byte) bool { return bytes.Contains(data, []byte(`"route_account":"$SYS"`)) }
 
 func (r *route) Close() error {
 	r.close()

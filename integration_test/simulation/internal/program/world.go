@@ -29,7 +29,7 @@ const (
 	CrashServer   Verb = "crash-server"
 	RestartServer Verb = "restart-server" // a graceful shutdown
 	ReplaceServer Verb = "replace-server" // It crashes, and returns without its data.
-	CutRoutes     Verb = "cut-routes"     // Its routes break, and its clients stay.
+	CutRoutes     Verb = "cut-routes"     // Its routes break, and its clients stay. Raft resumes Op.After later than messages.
 	IsolateServer Verb = "isolate-server" // Its routes fall silent, and its clients stay.
 	LagServer     Verb = "lag-server"     // It hears the other servers Op.After late.
 	FillServer    Verb = "fill-server"    // It reaches its own storage limit.
@@ -166,6 +166,10 @@ func (g *generator) chooseServerFault(verb Verb, wait Duration) Op {
 	switch verb {
 	case CrashServer, RestartServer, ReplaceServer:
 		g.program.Disk = true
+	case CutRoutes:
+		if g.program.Seed%2 == 0 {
+			op.After = 3 * Second
+		}
 	case LagServer:
 		op.After = pick[Duration](g, 50, 300, 1500) * Millisecond
 	case FillServer:
