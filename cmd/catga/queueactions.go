@@ -167,7 +167,10 @@ func (t *target) printPurge(c *cobra.Command, n *cluster.Node, filter cluster.Qu
 	const listUndoing = "(catga jobs --status undoing)"
 	filter.Progress = nil
 	switch left, err := n.Queued().Count(c.Context(), filter); {
-	case err == nil && left > 0:
+	case err != nil:
+		printWarning(c, "cannot check whether matching messages are still queued: %v", err)
+		return t.printOutcome(c, dropped, "dropped", nil)
+	case left > 0:
 		printWarning(c, "%s still queued: a job keeps its message until its undos have run "+listUndoing+
 			", and a handler that was running can fail again", formatPlural(left, "matching message"))
 		return t.printOutcome(c, dropped, "dropped", nil)
