@@ -43,7 +43,7 @@ type JobIncident struct {
 	//
 	//   - "jobs_failing": over 75 % of the jobs in Window have failed or were undone, or over 90 % with rejections and
 	//     timeouts. A kind with few jobs is also reported for 15 minutes after 3 such jobs in a row, or 10 with rejections
-	//     and timeouts, if the first is 30 s ago. Nothing is reported while far more jobs begin to wait than fail.
+	//     and timeouts, once the first is 30 s old. Nothing is reported while far more jobs begin to wait than fail.
 	//   - "signals_missed": a job in Window has ended with a signal that it never received.
 	//   - "step_failing": a step of jobs.TryStep has failed 3 times and for 45 s, or 5 times and for 20 s.
 	//   - "undo_failing": an undo has done so, or has used up its retries.

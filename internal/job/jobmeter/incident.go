@@ -24,8 +24,8 @@ const (
 	minSample = 10
 	// minStreakFaults is how many faults in a row are an incident, however far apart they are.
 	minStreakFaults = 3
-	// minBusySuccesses is more than the first window with a sample holds in a steady flow. It takes a batch, whose few
-	// failures come last and in a row, because they were retried.
+	// minBusySuccesses is how many successes in the selected window indicate a batch. A streak is then ignored, because
+	// retries make the few failures of a batch end last and in a row.
 	minBusySuccesses = 3 * minSample
 )
 
