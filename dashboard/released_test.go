@@ -41,7 +41,7 @@ func TestReleasedRoutes(t *testing.T) {
 func serveReleasedRoutes(t *testing.T, source dashboard.Source, node *cluster.Node) *httptest.Server {
 	t.Helper()
 	allowAll := func(*http.Request, dashboard.Action) error { return nil }
-	optIn := []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure}
+	optIn := []dashboard.Action{dashboard.Run, dashboard.Signal, dashboard.Discard, dashboard.Seek, dashboard.Configure, dashboard.Retire}
 	mux := http.NewServeMux()
 	mux.Handle("/", dashboard.Serve(source, dashboard.Config{Authorize: allowAll, Enable: optIn}))
 	mux.Handle("/readonly/", http.StripPrefix("/readonly", dashboard.Handler(node, dashboard.Config{})))
@@ -112,6 +112,7 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 		"GET /api/v1/queued?kind=ledger&key=k&header=Tenant=t&limit=1", "GET /api/v1/queued?node=a&id=mail&state=delayed",
 		"GET /api/v1/queued/count?lane=org", "GET /api/v1/queued?group=billing", "GET /api/v1/jobs/count",
 		"GET /api/v1/jobs?waits_for=any", "GET /api/v1/job?id=booked", "GET /api/v1/job?id=undoing", "GET /api/v1/job?id=undone",
+		"GET /api/v1/findings", "GET /api/v1/jobs?status=undoing",
 
 		"GET /api/v1/job?id=nothing", "GET /readonly/api/v1/job?id=done", "GET /api/v1/jobs?nonsense=1",
 		"GET /readonly/api/v1/queued?key=k", "GET /api/v1/dead/999", `POST /api/v1/job/retry {"id":"done"}`,
@@ -120,7 +121,9 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 		`POST /api/v1/schedules/trigger {"name":"nothing"}`, `POST /api/v1/streams/events {"max_age_ms":1}`,
 		`POST /readonly/api/v1/queued/drop {"ref":"READY"}`, `POST /api/v1/job/retry {"id":"done","children":true}`,
 		`POST /api/v1/job/signal {"id":"booked","name":"paid","value":17,"check":true}`,
+		"GET /readonly/api/v1/findings", `POST /api/v1/nodes/a/retire {"mail":"reroute"}`,
 
+		`POST /api/v1/job/skip-undo {"id":"undoing","name":"release"}`,
 		`POST /api/v1/queued/dead-letter {"ref":"EVENT"}`,
 		`POST /api/v1/queued/run {"ref":"RETRYING"}`, `POST /api/v1/queued/drop {"ref":"READY"}`,
 		"POST /api/v1/queued/purge?lane=org&before=2100-01-01T00:00:00Z {}", `POST /api/v1/job/retry {"id":"failed"}`,

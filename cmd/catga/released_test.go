@@ -36,7 +36,7 @@ func TestReleasedCommandsAndFlags(t *testing.T) {
 		"limits,topics,topics ls,topics read,state,state ls,state get,queue,queue ls,queue show,queue run,queue drop,"+
 		"queue purge,groups,groups ls,groups rewind,groups skip,schedules,schedules ls,schedules trigger,streams,"+
 		"streams ls,streams set,streams upgrade,jobs,jobs ls,jobs show,jobs retry,jobs cancel,jobs delete,jobs signal,"+
-		"publish,version,jobs count,jobs push,queue dead-letter", ",") {
+		"publish,version,jobs count,jobs push,queue dead-letter,jobs skip-undo,retire,servers", ",") {
 		help, _ := runToEnd(t, natstest.Command(t.Context(), append(strings.Fields(command), "--help")...))
 		if _, usage, _ := strings.Cut(string(help), "Usage:\n"); strings.HasPrefix(usage, "  catga "+command) {
 			facts.Add("%s", command)
@@ -151,6 +151,9 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 		"groups rewind nobody --to beginning --yes", "groups skip billing --to end", "schedules trigger nothing",
 		"streams set nothing --max-age 1h", "jobs push nothing bag 1", "jobs signal booked paid 17 --check",
 		"jobs retry done --children", "queue dead-letter nonsense")
+	record("inspecting", "servers", "jobs --status undoing")
+	record("refused", "jobs skip-undo done --yes", "jobs --status nonsense", "retire a --mail reroute --yes")
+	record("managing", "jobs skip-undo undoing --yes")
 	record("managing", "jobs push booked bag 2 --unique two", "queue dead-letter EVENT")
 	record("managing", "queue run RETRYING", "queue drop READY --yes", "queue purge --lane org --yes", "jobs retry failed",
 		"jobs cancel delayed --children --yes", "jobs delete done --yes", "jobs signal suspended approval true",

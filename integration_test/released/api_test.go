@@ -27,6 +27,7 @@ func TestProgramsCompile(t *testing.T) {
 		releasetest.Second: second,
 		releasetest.Third:  third,
 		releasetest.Fourth: third,
+		releasetest.Fifth:  third,
 	}
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		dirs := public[release.commit]

@@ -37,7 +37,7 @@ func fillCart(ctx context.Context, m *cluster.Msg[cart]) (string, error) {
 }
 
 func TestLongLivedJobsBesideTheFourthRelease(t *testing.T) {
-	natstest.Scenario(t)
+	natstest.Slow(t)
 	t.Parallel()
 	check := func(err error) {
 		t.Helper()

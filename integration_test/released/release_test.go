@@ -27,15 +27,17 @@ const (
 	secondAPI                // jobs, state, topics and printed permissions
 	thirdAPI                 // events, lanes, workflows and coalesced jobs
 	fourthAPI                // undos, AwaitAny, Push, TryStep and batches of jobs
+	fifthAPI                 // continued and replaced jobs, large inputs and skipped undos
 )
 
 var (
-	current  = newVersion("", fourthAPI, currentDeps)
+	current  = newVersion("", fifthAPI, currentDeps)
 	first    = newVersion(releasetest.First, firstAPI, currentDeps)
 	second   = newVersion(releasetest.Second, secondAPI, currentDeps)
 	third    = newVersion(releasetest.Third, thirdAPI, currentDeps)
 	fourth   = newVersion(releasetest.Fourth, fourthAPI, currentDeps)
-	releases = []*version{first, second, third, fourth}
+	fifth    = newVersion(releasetest.Fifth, fifthAPI, currentDeps)
+	releases = []*version{first, second, third, fourth, fifth}
 )
 
 // forEachRelease runs f as a parallel subtest for each release that has at least the given API. All but the latest
@@ -88,7 +90,7 @@ func newVersion(commit string, api api, deps dependencies) *version {
 		if err != nil {
 			return "", err
 		}
-		return w.Build("testdata/service", []string{"first", "second", "third", "fourth"}[:api]...)
+		return w.Build("testdata/service", []string{"first", "second", "third", "fourth", "fifth"}[:api]...)
 	})
 	return v
 }

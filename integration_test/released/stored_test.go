@@ -65,17 +65,33 @@ func TestStoredDataIsHandled(t *testing.T) {
 		for _, servers := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%d servers", servers), func(t *testing.T) {
 				t.Parallel()
-				restartOnStoredData(t, release, servers)
+				restartOnStoredData(t, servers, release, current)
 			})
 		}
 	})
 }
 
-func restartOnStoredData(t *testing.T, release *version, servers int) {
+// TestStoredDataSurvivesARollback lets the latest release finish the work in the directories of current nodes.
+func TestStoredDataSurvivesARollback(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	for _, servers := range []int{1, 3} {
+		t.Run(fmt.Sprintf("%d servers", servers), func(t *testing.T) {
+			if servers > 1 {
+				natstest.Slow(t)
+			}
+			t.Parallel()
+			restartOnStoredData(t, servers, current, releases[len(releases)-1])
+		})
+	}
+}
+
+func restartOnStoredData(t *testing.T, servers int, from, to *version) {
+	api := min(from.api, to.api)
 	dir, addrs := t.TempDir(), natstest.Addrs(t, 6)
 	startAll := func(bin string, hold bool) (nodes []*process) {
 		for i := range 3 {
-			s := spec{ID: fmt.Sprint("n", i+1), Hold: hold, API: release.api}
+			s := spec{ID: fmt.Sprint("n", i+1), Hold: hold, API: api}
 			if i < servers {
 				s.Dir, s.Addr = filepath.Join(dir, s.ID), addrs[i]
 			} else {
@@ -91,14 +107,14 @@ func restartOnStoredData(t *testing.T, release *version, servers int) {
 		}
 		return nodes
 	}
-	old, today := must(t, release.program), must(t, current.program)
-	before := startAll(old, true)
+	writer, reader := must(t, from.program), must(t, to.program)
+	before := startAll(writer, true)
 	fence := store(t, before...)
 	time.Sleep(2 * time.Second) // A server persists consumer acknowledgments about 100 ms after it receives them.
 	for _, p := range before {
 		p.kill()
 	}
-	nodes := startAll(today, false)
+	nodes := startAll(reader, false)
 	open(t, nodes[0], fence)
-	handled(t, stored(release.api, "n1", "n2", "n3"), nodes...)
+	handled(t, stored(api, "n1", "n2", "n3"), nodes...)
 }

@@ -41,14 +41,15 @@ func TestTablesOfTheReleaseAreUsed(t *testing.T) {
 		}
 		return bin
 	}
-	current := build(t, "", "third")
+	current := build(t, "", "fifth")
 	for commit, features := range map[string]string{
 		releasetest.Second: "second",
 		releasetest.Third:  "third",
 		releasetest.Fourth: "third", // It has added nothing to the tables.
+		releasetest.Fifth:  "fifth",
 	} {
 		t.Run(commit, func(t *testing.T) {
-			if commit != releasetest.Fourth {
+			if commit != releasetest.Fifth {
 				natstest.Slow(t)
 			}
 			released := build(t, commit, features)

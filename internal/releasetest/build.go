@@ -12,10 +12,11 @@ import (
 
 // The commits of the releases.
 const (
-	First  = "a1237d8" // has the packages cluster, embedded, embedded/admin, kvregistry and routing
-	Second = "bf67d1d" // adds all other public packages and the catga command
-	Third  = "0cb1e6f" // adds events, lanes, workflows, coalesced jobs and the package embedded/failover
-	Fourth = "019a070" // adds undos, AwaitAny, Push, TryStep, batches of jobs and shared limits
+	First  = "a1237d8"  // has the packages cluster, embedded, embedded/admin, kvregistry and routing
+	Second = "bf67d1d"  // adds all other public packages and the catga command
+	Third  = "0cb1e6f"  // adds events, lanes, workflows, coalesced jobs and the package embedded/failover
+	Fourth = "019a070"  // adds undos, AwaitAny, Push, TryStep, batches of jobs and shared limits
+	Fifth  = "ec644bba" // adds continued and replaced jobs, large inputs, outbox cancellations and weights
 )
 
 // Module is the path of the root module.

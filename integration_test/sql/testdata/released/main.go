@@ -2,7 +2,7 @@
 //
 //	released before|after|relay NATS_URL SQLITE_DSN RELEASE
 //
-// RELEASE is "second" or "third", and says whose features the node uses.
+// RELEASE is "second", "third" or "fifth", and says whose features the node uses.
 package main
 
 import (
@@ -26,8 +26,8 @@ type placed struct{ Order int }
 
 func (placed) Kind() string { return "order.placed" }
 
-// addThirdRelease is set by third.go.
-var addThirdRelease func(context.Context, *cluster.Node, *sqltx.DB) (enqueue func(*sql.Tx), verify func())
+// The other files add the features of their releases.
+var features = map[string]func(context.Context, *cluster.Node, *sqltx.DB) (enqueue func(*sql.Tx), verify func()){}
 
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -53,8 +53,8 @@ func main() {
 		return nil
 	})
 	enqueue, verify := func(*sql.Tx) {}, func() {}
-	if os.Args[4] == "third" {
-		enqueue, verify = addThirdRelease(ctx, node, txdb)
+	if add := features[os.Args[4]]; add != nil {
+		enqueue, verify = add(ctx, node, txdb)
 	}
 	await := func(order int) {
 		for {

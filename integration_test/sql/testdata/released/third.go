@@ -1,4 +1,4 @@
-//go:build third
+//go:build third || fifth
 
 package main
 
@@ -14,7 +14,7 @@ import (
 
 // This file puts what the third release has added into the outbox: jobs, events and messages for a lane.
 
-func init() { addThirdRelease = newThirdRelease }
+func init() { features["third"] = newThirdRelease }
 
 type (
 	invoice struct{ Version int }
