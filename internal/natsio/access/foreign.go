@@ -9,5 +9,5 @@ func ForeignStream(stream, consumer string) []string {
 	return append(apiSubjects(stream, wire.Get),
 		"$JS.API.CONSUMER.CREATE."+name, "$JS.API.CONSUMER.CREATE."+name+".>", "$JS.API.CONSUMER.INFO."+name,
 		"$JS.API.CONSUMER.RESET."+name, "$JS.API.CONSUMER.DELETE."+name, "$JS.API.CONSUMER.MSG.NEXT."+name,
-		StepDown(stream, consumer), "$JS.ACK."+name+".>")
+		StepDown(stream, consumer), ackV2Pattern(stream, consumer), "$JS.ACK."+name+".>")
 }

@@ -71,7 +71,7 @@ func apiSubjects(stream string, access wire.Access) []string {
 	allow(wire.Delete, "$JS.API.STREAM.MSG.DELETE."+stream)
 	allow(wire.Purge, "$JS.API.STREAM.PURGE."+stream)
 	allow(wire.Consume, "$JS.API.CONSUMER.*."+stream+".>", "$JS.API.CONSUMER.MSG.NEXT."+stream+".*", "$JS.ACK."+stream+".>")
-	allow(wire.Consume, StepDown(stream, "*"))
+	allow(wire.Consume, ackV2Pattern(stream, "*"), StepDown(stream, "*"))
 	allow(wire.ListConsumers, "$JS.API.CONSUMER.LIST."+stream)
 	return subjects
 }

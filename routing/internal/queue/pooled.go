@@ -59,7 +59,7 @@ func (p *puller) pullIntoPool(mayPull bool) {
 	}
 	switch {
 	case reserved > 0:
-		f.awaited = min(reserved, capacity)
+		f.awaited = p.window.limitBatchSize(min(reserved, capacity), int(p.maxBatch.Load()))
 		f.attempts++
 		p.window.abandonRequests() // A late status of the previous request must not end this one.
 		p.sendPull(f.awaited, f.chooseExpiry(), 0)

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/outcome"
@@ -63,6 +64,7 @@ type Queue struct {
 	hub        *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
 	armedPurges  atomic.Int32 // see purgeTimer.armed
+	needsAckV1   atomic.Bool  // see access.NeedsAckV1
 	limitsAtJoin sync.Map     // by consumer name, the MaxAckPending that createAtJoin has left
 
 	ctx            context.Context // the lifetime of all background work
@@ -123,6 +125,9 @@ func (q *Queue) Prepare(ctx context.Context) error {
 	if err := q.followPauses(ctx); err != nil {
 		return err
 	}
+	if len(q.Kinds) > 0 {
+		q.needsAckV1.Store(access.NeedsAckV1(ctx, q.NC, q.Stream(msgstore.Work), "*"))
+	}
 	return forEachConcurrently(q.allConsumers(), func(c *consumer) error {
 		return natsio.RetryTransient(ctx, c.createAtJoin)
 	})
@@ -165,7 +170,7 @@ func (q *Queue) startPullers() error {
 	return q.startLookingForTimers()
 }
 
-// Check returns an error if one of the node's consumers is missing or the server does not answer its pull requests.
+// Check returns an error if one of the node's consumers is missing or the server ignores or refuses its pull requests.
 func (q *Queue) Check(ctx context.Context) error {
 	q.mu.Lock()
 	pullers := slices.Clone(q.pullers)
@@ -175,7 +180,7 @@ func (q *Queue) Check(ctx context.Context) error {
 		if err == nil && p.unanswered.Load() > 1 {
 			err = fmt.Errorf("consumer %s of %s: NATS does not answer pull requests", p.name(), p.stream)
 		}
-		return err
+		return cmp.Or(err, p.refusals.check())
 	})
 }
 

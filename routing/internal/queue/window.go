@@ -28,6 +28,18 @@ func (w *pullWindow) nextBatchSize(busy int) int {
 	return free
 }
 
+// limitBatchSize reduces a request for n messages to the consumer's limit, where 0 means none. It returns 0 while more than
+// one such batch is outstanding, so that an idle puller does not keep a request pending for every few slots.
+func (w *pullWindow) limitBatchSize(n, limit int) int {
+	switch {
+	case limit <= 0:
+		return n
+	case w.outstanding > limit:
+		return 0
+	}
+	return min(n, limit)
+}
+
 // addRequest records a request for n messages and returns its reply subject. Each request gets its own, because the
 // server sends only one status for requests that share a subject and expire together.
 func (w *pullWindow) addRequest(n int, now time.Time) (reply string) {

@@ -1,0 +1,40 @@
+package queue
+
+import (
+	"context"
+	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
+)
+
+// checkConsumer looks the consumer up after an unanswered pull request, because a subscriber to a wildcard suppresses the
+// status that it is missing.
+func (p *puller) checkConsumer() {
+	p.startJob(func(context.Context) error {
+		_, err := p.fetchInfo(p.leaveCtx)
+		return err
+	}, func(err error) {
+		if isLost(err) && !p.leaving && !p.pullsSuspended {
+			p.repairConsumer()
+		}
+	})
+}
+
+// repairConsumer suspends pulling for a backoff, and recreates the consumer if it was deleted.
+func (p *puller) repairConsumer() {
+	p.window.abandonRequests()
+	p.suspendPullsDuring(func(ctx context.Context) error {
+		// Only the next pull shows whether the consumer works: a full server can keep reporting that it has no leader.
+		_ = p.recreateIfLost(ctx)
+		// The cause may persist, so do not pull again immediately.
+		natsio.Sleep(ctx, jittered(repairDelay(int(p.repairs.Add(1)), len(p.q.Kinds))))
+		return nil
+	})
+}
+
+// repairDelay returns the exponential backoff after the given number of repair attempts. Its cap grows with the number
+// of kinds, because each has a puller, and together they must not flood a server that is electing a leader.
+func repairDelay(attempts, kinds int) time.Duration {
+	limit := min(4*minRepairDelay+time.Duration(kinds)*10*time.Millisecond, pullExpiry/2)
+	return min(minRepairDelay<<min(attempts-1, 10), limit)
+}
