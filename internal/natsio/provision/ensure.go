@@ -112,6 +112,9 @@ type provisioner struct {
 	maxBytes        int64         // The largest size that the servers may still accept.
 	created         []jetstream.StreamConfig
 	existing        map[string]jetstream.StreamConfig // The streams that have been looked up or created, by name.
+
+	isShort           bool // The account cannot afford the size that the user has asked for.
+	hasWarnedOfWindow bool
 }
 
 func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.StreamConfig) error {
@@ -130,6 +133,7 @@ func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.Stream
 				return err
 			}
 			a.warnIfLimitsDiffer(have)
+			a.warnIfWindowIsShort(have)
 		}
 	}
 	server, connected := ConnectedServer(a.nc)
@@ -154,8 +158,8 @@ func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.Stream
 		return err
 	}
 	a.Replicas = cmp.Or(a.Replicas, usual)
-	for i, c := range missing {
-		if err := a.createStream(ctx, c, len(missing)-i); err != nil {
+	for i := range missing {
+		if err := a.createStream(ctx, missing[i:]); err != nil {
 			return err
 		}
 	}
@@ -184,22 +188,28 @@ func (a *provisioner) warnIfLimitsDiffer(have jetstream.StreamConfig) {
 	}
 }
 
-// createStream creates one of the missing streams.
-func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig, missing int) error {
-	var account *jetstream.AccountInfo // Nil if the user may not read it.
-	err := a.sendRequest(ctx, "$JS.API.INFO", func(ctx context.Context) (err error) {
-		account, err = a.js.AccountInfo(ctx)
-		return err
-	})
-	if err != nil && !errors.Is(err, natsio.ErrDenied) {
+// warnIfWindowIsShort warns once if a stream of the cluster deduplicates for less time than Catga documents. A server
+// lowers the window of a new stream to its duplicate_window without an error.
+func (a *provisioner) warnIfWindowIsShort(have jetstream.StreamConfig) {
+	_, isOurs := a.Cluster.LookupStream(have.Name)
+	if !isOurs || have.Duplicates >= minAge || a.hasWarnedOfWindow {
+		return
+	}
+	a.hasWarnedOfWindow = true
+	a.Log.Warn("the deduplication window is short, so a repeated send can be handled twice; "+
+		"raise duplicate_window in the limits of the NATS server, and run `nats stream edit --dupe-window` for each stream",
+		"stream", have.Name, "window", have.Duplicates, "want", minAge)
+}
+
+// createStream creates the first of the missing streams.
+func (a *provisioner) createStream(ctx context.Context, missing []jetstream.StreamConfig) error {
+	c := missing[0]
+	c.Replicas = a.Replicas
+	wanted := cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
+	planned, storage, err := a.planStream(ctx, wanted, missing)
+	if err != nil {
 		return explainStreamError(err, c)
 	}
-	if account != nil {
-		countReplicas(&account.Tier, a.existing)
-	}
-	given, wanted := c, cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
-	c.Replicas = a.Replicas
-	planned, storage := planStorage(min(wanted, a.maxBytes), account, c.Replicas, missing)
 	c.MaxBytes, c.Storage = 0, storage
 	a.Configure(&c)
 	chosen := c.MaxBytes > 0
@@ -212,6 +222,7 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 			s, err := a.js.CreateStream(ctx, c)
 			if err == nil {
 				a.existing[c.Name] = c
+				a.warnIfWindowIsShort(s.CachedInfo().Config)
 				err = natsio.CheckVersion(s.CachedInfo().Config.Metadata[versionKey])
 			}
 			return err
@@ -219,7 +230,7 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 		switch {
 		case natsio.Code(err) == codeReplicasNotSupported && a.defaultReplicas && a.Replicas > 1:
 			a.Replicas = 1 // A single server with a leaf node reports a cluster name.
-			return a.createStream(ctx, given, missing)
+			return a.createStream(ctx, missing)
 		case err == nil && chosen:
 			return nil
 		case err == nil:
@@ -231,9 +242,11 @@ func (a *provisioner) createStream(ctx context.Context, c jetstream.StreamConfig
 		case !cannotReserve(err), chosen, c.MaxBytes <= minStreamBytes:
 			return explainStreamError(err, c)
 		}
-		// The servers have less free storage than that, and do not say how much. The other missing streams need a share
-		// of it.
-		a.maxBytes = max(c.MaxBytes/int64(2*missing), minStreamBytes)
+		shares, err := a.countShares(ctx, missing)
+		if err != nil {
+			return explainStreamError(err, c)
+		}
+		a.maxBytes = planAfterRefusal(c.MaxBytes, a.created, max(shares, 2*len(missing)))
 		c.MaxBytes = a.maxBytes
 		if err := a.shrinkCreated(ctx); err != nil {
 			return explainStreamError(err, c)

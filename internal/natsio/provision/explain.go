@@ -9,12 +9,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/wire"
 )
+
+// This file interprets the errors of the JetStream API. It has no clock and does no I/O.
 
 // Error codes of the JetStream API that nats.go does not name.
 const (
 	codeNoPeers              jetstream.ErrorCode = 10005
 	codeUnavailable          jetstream.ErrorCode = 10008
+	codeServerResources      jetstream.ErrorCode = 10023
 	codeMaxConsumers         jetstream.ErrorCode = 10026
 	codeMaxStreams           jetstream.ErrorCode = 10027
 	codeCreateFailed         jetstream.ErrorCode = 10049
@@ -45,10 +49,37 @@ func cannotReserve(err error) bool {
 
 // ExplainConsumer adds advice to an error from creating a consumer.
 func ExplainConsumer(err error) error {
-	if natsio.Code(err) == codeMaxConsumers {
-		return fmt.Errorf("the stream has as many consumers as the account allows: raise max_consumers, or delete one that `nats consumer report` shows (%w)", err)
+	switch {
+	case natsio.Code(err) == codeMaxConsumers:
+		return fmt.Errorf("the stream has as many consumers as NATS allows, and needs one per kind or per node: "+
+			"raise max_consumers of the account or default_max_consumers of the server, "+
+			"or delete one that `nats consumer report` shows (%w)", err)
+	case natsio.Code(err) == codeServerResources, mayExceedAssets(err):
+		return fmt.Errorf("a NATS server is full, or has reached max_ha_assets: %s (%w)", describeAssets(), err)
 	}
 	return err
+}
+
+// mayExceedAssets reports whether max_ha_assets can have caused an error. A starting cluster gives the same reason.
+func mayExceedAssets(err error) bool {
+	return natsio.Code(err) == codeNoPeers && strings.Contains(err.Error(), "miscellaneous issue")
+}
+
+// describeStreams says how many streams a cluster needs.
+func describeStreams() string {
+	var required, all int
+	for l := range wire.Layout() {
+		all++
+		if !l.OnDemand {
+			required++
+		}
+	}
+	return fmt.Sprintf("a cluster needs %d streams, or %d with all features, and 1 more per state store", required, all)
+}
+
+// describeAssets says how many replicated streams and consumers a cluster needs.
+func describeAssets() string {
+	return describeStreams() + ", as well as 2 consumers plus 2 per node and 1 per kind"
 }
 
 // explainStreamError adds advice to an error from looking up or creating a stream.
@@ -60,15 +91,21 @@ func explainStreamError(err error, c jetstream.StreamConfig) error {
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		return fmt.Errorf("%w for the account: add \"jetstream: enabled\" to it (%w)", natsio.ErrNoJetStream, err)
 	case cannotReserve(err):
-		advice = "NATS does not have enough storage: shrink other streams with `catga streams set`, raise the limits that `nats account info` shows, or set lower sizes in Config.MaxBytes and Config.Streams"
-	case natsio.Code(err) == codeNoPeers, natsio.Code(err) == codeReplicasNotSupported, natsio.Code(err) == codeNoTier:
+		advice = "NATS does not have enough storage: shrink other streams with `catga streams set`, raise the limits that `nats account info` shows (max_file, max_mem) or those of the server (max_file_store, max_memory_store), or set lower sizes in Config.MaxBytes and Config.Streams"
+	case mayExceedAssets(err):
+		advice = "the NATS servers are starting, or have reached max_ha_assets: " + describeAssets()
+	case natsio.Code(err) == codeNoPeers && strings.Contains(err.Error(), "tag not unique"):
+		advice = fmt.Sprintf("fewer than %d NATS servers differ in their unique_tag: change their server_tags, or set Config.Replicas", c.Replicas)
+	case natsio.Code(err) == codeNoTier:
+		advice = fmt.Sprintf("the account has no tier R%d: add it, or set Config.Replicas to a tier that `nats account info` shows", c.Replicas)
+	case natsio.Code(err) == codeNoPeers, natsio.Code(err) == codeReplicasNotSupported:
 		advice = fmt.Sprintf("NATS cannot keep %d replicas: set Config.Replicas", c.Replicas)
 	case natsio.Code(err) == codeSubjectsOverlap:
 		advice = "another stream has its subjects: find it with `nats stream find --subject='" + strings.Join(c.Subjects, "'` or `nats stream find --subject='") + "'`"
 	case natsio.Code(err) == jetstream.JSErrCodeStreamNameInUse:
 		advice = "NATS has begun to create it and has not finished: its servers are busy or elect a leader, so try again or wait longer"
 	case natsio.Code(err) == codeMaxStreams:
-		advice = "the account has too many streams: delete one that `nats stream ls` shows, or raise max_streams"
+		advice = "the account has too many streams: delete one that `nats stream ls` shows, or raise max_streams: " + describeStreams()
 	default:
 		return fmt.Errorf("stream %s: %w", c.Name, err)
 	}

@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -13,18 +14,32 @@ const (
 	memoryBytes    = 128 << 20 // The default size of an in-memory stream.
 )
 
-// planStorage returns the size limit and the storage type of a new stream. The stream gets the wanted size if the account can
-// afford that for every missing stream plus one, since some streams, such as the one for topics, are created later.
-// Every stream has a limit, even in an unlimited account, because due messages could not be stored if the account were
-// full.
-func planStorage(want int64, a *jetstream.AccountInfo, replicas, missing int) (int64, jetstream.StorageType) {
+// selectTier returns the limits for streams with that many replicas, and how often the size of such a stream counts
+// toward them.
+func selectTier(a *jetstream.AccountInfo, replicas int) (_ jetstream.Tier, copies int) {
+	if tier, ok := a.Tiers[fmt.Sprintf("R%d", replicas)]; ok {
+		return tier, 1
+	}
+	return a.Tier, replicas
+}
+
+// hasStorageLimit reports whether an account is known to limit the total size of the streams that planStorage plans.
+func hasStorageLimit(a *jetstream.AccountInfo, replicas int) bool {
+	if a == nil {
+		return false
+	}
+	tier, _ := selectTier(a, replicas)
+	return cmp.Or(tier.Limits.MaxStore, tier.Limits.MaxMemory) > 0
+}
+
+// planStorage returns the size limit and the storage type of a new stream. The stream gets the wanted size, but at most
+// one of the equal shares of the account's free storage. Every stream has a limit, even in an unlimited account, because
+// due messages could not be stored if the account were full.
+func planStorage(want int64, a *jetstream.AccountInfo, replicas, shares int) (int64, jetstream.StorageType) {
 	if a == nil {
 		return want, jetstream.FileStorage
 	}
-	tier := a.Tier
-	if t, ok := a.Tiers[fmt.Sprintf("R%d", replicas)]; ok {
-		tier, replicas = t, 1 // The limits of a tier apply per replica.
-	}
+	tier, copies := selectTier(a, replicas)
 	storage := jetstream.FileStorage
 	perStream, all, used := tier.Limits.StoreMaxStreamBytes, tier.Limits.MaxStore, max(tier.Store, tier.ReservedStore)
 	if all == 0 { // File storage is disabled, as on an embedded server without Dir.
@@ -35,9 +50,20 @@ func planStorage(want int64, a *jetstream.AccountInfo, replicas, missing int) (i
 		want = min(want, perStream)
 	}
 	if all > 0 {
-		want = min(want, (all-int64(used))/int64(replicas*(missing+1)))
+		want = min(want, (all-int64(used))/int64(copies*shares))
 	}
 	return max(want, minStreamBytes), storage
+}
+
+// planAfterRefusal returns the size to try after the servers have refused one. They do not say how much they have free,
+// but the space of the streams that were just created is certain, and can be divided again.
+func planAfterRefusal(refused int64, created []jetstream.StreamConfig, shares int) int64 {
+	var reserved int64
+	for _, c := range created {
+		reserved += c.MaxBytes
+	}
+	certain := min(reserved/int64(len(created)+shares), refused/2)
+	return max(certain, refused/int64(shares), minStreamBytes)
 }
 
 // countReplicas corrects the reservations of an account without tiers for the given streams. The server reports the size

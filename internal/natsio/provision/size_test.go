@@ -32,7 +32,7 @@ func TestSize(t *testing.T) {
 		"memory only": {&jetstream.AccountInfo{Tier: limits(jetstream.AccountLimits{MaxMemory: 600 * mb})}, 1, 5, 100 * mb, jetstream.MemoryStorage},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got, storage := planStorage(1024*mb, c.account, c.replicas, c.missing); got != c.want || storage != c.storage {
+			if got, storage := planStorage(1024*mb, c.account, c.replicas, c.missing+1); got != c.want || storage != c.storage {
 				t.Errorf("%d bytes in %v, want %d in %v", got, storage, c.want, c.storage)
 			}
 		})
