@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/natsconn"
 )
 
 // CheckPermissions returns ErrDenied, listing every given subject that the user of nc may not use. A wildcard subject
@@ -128,6 +129,9 @@ func ExplainTimeout(nc *nats.Conn, err error, subject string) error {
 // error, so flush the connection after subscribing.
 func SubscribeDenied(nc *nats.Conn, subject string) error {
 	if last := nc.LastError(); isViolation(last, "subscription", subject) && strings.Contains(strings.ToLower(last.Error()), strings.ToLower(subject)+`"`) {
+		if limit := natsconn.ExplainLimit(last); limit != nil {
+			return fmt.Errorf("%w: %w", natsio.ErrDenied, limit)
+		}
 		return fmt.Errorf("%w: allow this NATS user to subscribe to %s", natsio.ErrDenied, subject)
 	}
 	return nil

@@ -111,7 +111,7 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 		case errors.Is(err, nats.ErrSecureConnWanted):
 			return nil, fmt.Errorf("connect to NATS at %s: %w: the server has no TLS: use nats:// instead of tls://", public, err)
 		case !isTransient(err):
-			return nil, fmt.Errorf("connect to NATS at %s: %w", public, err)
+			return nil, fmt.Errorf("connect to NATS at %s: %w", public, cmp.Or(ExplainLimit(err), err))
 		default:
 			if last = err; errors.Is(err, nats.ErrNoServers) {
 				last = errors.New("connection refused") // nats.go hides the cause.

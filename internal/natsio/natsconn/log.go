@@ -1,6 +1,7 @@
 package natsconn
 
 import (
+	"cmp"
 	"log/slog"
 
 	"github.com/nats-io/nats.go"
@@ -25,6 +26,7 @@ func LogTo(log *slog.Logger) nats.Option {
 				return
 			}
 			last = err.Error()
+			err = cmp.Or(ExplainLimit(err), err)
 			if sub == nil {
 				log.Warn("NATS reports an error", "err", err)
 				return
