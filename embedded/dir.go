@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -206,6 +207,9 @@ func (d *dataDir) removeIncompleteStreams() (removed []string) {
 
 // holdsData reports whether the directory of a stream may contain messages or consumers. If in doubt, it reports true.
 func holdsData(stream string) bool {
+	if hasUnknownEntries(stream, "msgs", "obs", server.JetStreamMetaFile, server.JetStreamMetaFileSum, server.JetStreamMetaFileKey) {
+		return true
+	}
 	for _, sub := range []string{"msgs", "obs"} {
 		files, err := os.ReadDir(filepath.Join(stream, sub))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -218,6 +222,18 @@ func holdsData(stream string) bool {
 		}
 	}
 	return false
+}
+
+// hasUnknownEntries reports whether a directory cannot be listed, or has anything but the known entries, their temporary
+// copies and hidden files. A program can link a newer nats-server, which may keep its data under other names.
+func hasUnknownEntries(dir string, known ...string) bool {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return !strings.HasPrefix(e.Name(), ".") && !slices.Contains(known, strings.TrimSuffix(e.Name(), ".tmp"))
+	})
 }
 
 // globIn returns the paths in dir that match a pattern. Unlike with filepath.Glob, dir may contain special characters.
@@ -240,9 +256,14 @@ func listConsumerDirs(stream string) (consumers []string) {
 	return consumers
 }
 
-// hasStreams reports whether a data directory has streams. If a part of it cannot be listed, it reports true.
+// hasStreams reports whether a data directory has streams. If a part of it cannot be listed or is not recognized, it
+// reports true.
 func hasStreams(dir string) bool {
-	_, err := os.ReadDir(filepath.Join(dir, storeDir, server.DEFAULT_GLOBAL_ACCOUNT, "streams"))
+	account := filepath.Join(dir, storeDir, server.DEFAULT_GLOBAL_ACCOUNT)
+	if hasUnknownEntries(account, "streams", "__snapshots__") {
+		return true
+	}
+	_, err := os.ReadDir(filepath.Join(account, "streams"))
 	return err != nil && !errors.Is(err, fs.ErrNotExist) || len(listStreamDirs(dir)) > 0
 }
 
