@@ -52,8 +52,10 @@ func (s *session) buildWorker(ctx context.Context, bugs ...bug) (verdict.Worker,
 	}
 	files := overlay{}
 	var tags string
+	var env []string
+	program := "go"
 	if !s.stock {
-		goroot, err := runGo(ctx, s.root, "env", "GOROOT")
+		goroot, err := findToolchain(ctx, s.root)
 		if err != nil {
 			return verdict.Worker{}, err
 		}
@@ -62,6 +64,8 @@ func (s *session) buildWorker(ctx context.Context, bugs ...bug) (verdict.Worker,
 				"adapt overlay.go, or pass -stock -features no-cluster,no-clock", err)
 		}
 		tags = "machines"
+		program = filepath.Join(goroot, "bin", "go")
+		env = []string{"GOROOT=" + goroot, "GOTOOLCHAIN=local"}
 	}
 	for _, b := range bugs {
 		if err := b.plant(files, s.root); err != nil {
@@ -72,16 +76,22 @@ func (s *session) buildWorker(ctx context.Context, bugs ...bug) (verdict.Worker,
 	if err != nil {
 		return verdict.Worker{}, err
 	}
-	_, err = runGo(ctx, s.root, "test", "-c", "-vet=off", "-ldflags=-w", "-tags="+tags, "-overlay", path, "-o", binary,
-		"./integration_test/simulation")
+	_, err = runGoWith(ctx, s.root, program, env, "test", "-c", "-vet=off", "-ldflags=-w", "-tags="+tags,
+		"-overlay", path, "-o", binary, "./integration_test/simulation")
 	return verdict.Worker{Binary: binary}, err
 }
 
 // runGo runs the go command and returns its output.
 func runGo(ctx context.Context, dir string, args ...string) (string, error) {
+	return runGoWith(ctx, dir, "go", nil, args...)
+}
+
+// runGoWith is like runGo for a particular go command, with additional environment variables.
+func runGoWith(ctx context.Context, dir, program string, env []string, args ...string) (string, error) {
 	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), env...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
