@@ -33,6 +33,11 @@ jobs:
             ~/.cache/golangci-lint
           key: go-${{ hashFiles('**/go.sum') }}
           restore-keys: go-
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/catga-flaky
+          key: flaky-${{ github.run_id }} # A cache is immutable, so each run saves a new one.
+          restore-keys: flaky-
       - uses: actions/setup-node@v4
         with:
           node-version: 20

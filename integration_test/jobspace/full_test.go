@@ -1,3 +1,5 @@
+//go:build long
+
 // Package jobspace_test runs jobs on real servers whose bucket, account or storage is full.
 package jobspace_test
 

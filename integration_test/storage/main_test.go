@@ -1,7 +1,9 @@
+//go:build long
+
 // Package storage_test runs clusters whose streams, account or server are full, or whose max_payload is small.
 //
-//	go test ./integration_test/storage -run . # on one server
-//	go test ./integration_test/storage -long  # also on three, and with a foreign stream that fills the account
+//	go test -tags long ./integration_test/storage        # on one server
+//	go test -tags long ./integration_test/storage -long  # also on three, and with a foreign stream that fills the account
 package storage_test
 
 import (

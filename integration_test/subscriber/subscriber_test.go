@@ -1,3 +1,5 @@
+//go:build long
+
 // Package subscriber_test runs nodes beside a client that subscribes to a wildcard and never replies, as `nats sub '>'`
 // does. NATS then reports "no responders" to nobody. The tests use fake time, and log the recovery times with -v.
 package subscriber_test

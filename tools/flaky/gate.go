@@ -43,7 +43,7 @@ func runGate(args []string, out, report io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(quick.definiteFailure(), checkBudgets(binaries, out)); err != nil {
+	if err := errors.Join(quick.definiteFailure(), quick.checkPackagesRan(), checkBudgets(binaries, out)); err != nil {
 		return err
 	}
 	batches, err := planBatches(binaries, quick.deferred)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ func TestMain(m *testing.M) {
 		main() // The gate has passed this binary to go test -exec.
 		return
 	}
+	_ = os.Unsetenv("FLAKY_HISTORY") // The scripted failures must not count as flaky tests.
 	m.Run()
 }
 
@@ -64,6 +66,30 @@ func TestBudgets(t *testing.T) {
 	} {
 		if err := checkBudgets(binaries, io.Discard); err == nil || !strings.Contains(err.Error(), culprit) {
 			t.Errorf("got the error %v, want one about %s", err, culprit)
+		}
+	}
+}
+
+func TestPackageMustRunACase(t *testing.T) {
+	for script, wantErr := range map[string]bool{
+		"run:A skip:A pass:":                                       true,
+		"run:A run:A/x skip:A/x pass:A pass:":                      true,
+		"run:A run:A/x skip:A/x run:A/y pass:A/y pass:A pass:":     false,
+		"run:A skip:A run:B pass:B pass:":                          false,
+		"run:A run:A/x run:A/x/y skip:A/x/y pass:A/x pass:A pass:": true,
+		"skip:": false, // The package has no test files.
+	} {
+		var events strings.Builder
+		for e := range strings.FieldsSeq(script) {
+			action, test, _ := strings.Cut(e, ":")
+			fmt.Fprintf(&events, `{"Action": %q, "Package": "p", "Test": %q}`, action, test)
+		}
+		r, err := readResults(strings.NewReader(events.String()), io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := r.checkPackagesRan(); (err != nil) != wantErr {
+			t.Errorf("%s: got the error %v", script, err)
 		}
 	}
 }

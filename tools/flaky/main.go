@@ -10,9 +10,11 @@
 // too.
 //
 // The gate command runs the quick tier and checks its CPU time. It then runs the tests that the quick tier has skipped:
-// first the heavy ones (natstest.Heavy), and then the scenarios and examples. Its flags should be build flags.
+// first the heavy ones (natstest.Heavy), and then the scenarios and examples. Its flags should be build flags. It fails
+// for a package whose quick tier skips every case, because go test prints "ok" for that.
 //
-// If FLAKY_REPORT names a file, the flaky tests and their logs are appended to it.
+// If FLAKY_REPORT names a file, the flaky tests and their logs are appended to it. If FLAKY_HISTORY names one, it
+// keeps their names between runs, and the report says which were flaky before.
 package main
 
 import (
@@ -92,6 +94,7 @@ func rerunFailures(first *results, flags []string, out, report io.Writer) error 
 		}
 		fmt.Fprintf(out, "FLAKY %s %s\n", f.pkg, f.test)
 		fmt.Fprintf(report, "\n=== FLAKY, failed in %d of %d runs: go test %s\n%s", reruns, reruns+1, strings.Join(rerun, " "), f.log)
+		fmt.Fprint(report, describeRepetition(f))
 	}
 	return nil
 }

@@ -51,6 +51,7 @@ type results struct {
 	passed, skipped int
 	failures        []failure
 	deferred        []deferral
+	allSkipped      []string // the packages that passed after skipping every case
 }
 
 func (r *results) String() string {
@@ -75,6 +76,15 @@ func (r *results) definiteFailure() error {
 		errs = append(errs, errors.New("no test ran"))
 	}
 	return errors.Join(errs...)
+}
+
+// checkPackagesRan returns an error if a package has passed without running any of its cases.
+func (r *results) checkPackagesRan() error {
+	if len(r.allSkipped) == 0 {
+		return nil
+	}
+	return fmt.Errorf("every case of %s was skipped: add a quick case, or a build tag and a step in .ci/steps",
+		strings.Join(r.allSkipped, ", "))
 }
 
 // testRun collects the events of a top-level test and its subtests.
@@ -115,9 +125,21 @@ func (t *testRun) definite() string {
 
 // packageRun collects the events of a package.
 type packageRun struct {
-	log      strings.Builder // output that belongs to no test
-	running  map[string]*testRun
-	failures int
+	log        strings.Builder // output that belongs to no test
+	running    map[string]*testRun
+	failures   int
+	skipped    []string // tests and subtests
+	hasRunCase bool     // whether a test has passed that is more than the parent of skipped ones
+}
+
+// recordOutcome notes whether a test or a subtest has run. Subtests end before their parent.
+func (p *packageRun) recordOutcome(e event) {
+	switch {
+	case e.Action == "skip":
+		p.skipped = append(p.skipped, e.Test)
+	case e.Action == "pass" && !p.hasRunCase:
+		p.hasRunCase = !slices.ContainsFunc(p.skipped, func(name string) bool { return isBelow(name, e.Test) })
+	}
 }
 
 // readResults consumes the output of go test -json and prints roughly what go test prints without -json.
@@ -169,6 +191,7 @@ func (r *results) addTestEvent(p *packageRun, e event, out io.Writer) {
 	case e.Action == "fail":
 		t.failed = append(t.failed, e.Test)
 	}
+	p.recordOutcome(e)
 	if isSubtest {
 		return
 	}
@@ -197,6 +220,10 @@ func (r *results) addPackageEvent(p *packageRun, e event, out io.Writer) {
 		p.log.WriteString(e.Output)
 		if strings.HasPrefix(e.Output, "ok  ") {
 			fmt.Fprint(out, e.Output)
+		}
+	case "pass":
+		if len(p.skipped) > 0 && !p.hasRunCase {
+			r.allSkipped = append(r.allSkipped, e.Package)
 		}
 	case "fail":
 		reason := ""

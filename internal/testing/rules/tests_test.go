@@ -72,6 +72,11 @@ var behindTag = map[string]string{
 	"integration_test/hosts":   "they need root and network namespaces; .ci/run full runs them",
 	"integration_test/windows": "they need Wine and mingw; .ci/run full runs them",
 
+	"integration_test/jobspace":   "no case is quick; the gate runs them",
+	"integration_test/limits":     "no case is quick; the gate runs them",
+	"integration_test/storage":    "no case is quick; the gate runs them",
+	"integration_test/subscriber": "no case is quick; the gate runs them",
+
 	"integration_test/events":   "the fault test takes minutes; .ci/run full runs it",
 	"integration_test/faults":   "they take minutes; .ci/run full runs them",
 	"integration_test/jobs":     "they take minutes; .ci/run full runs them",
