@@ -125,6 +125,7 @@ var limitSources = map[string][]string{
 	"Lock name":                                {"internal/wire:maxDottedName"},
 	"The context of a lock holder is canceled": {"kvregistry/internal/trust:Disconnected", "kvregistry/internal/trust:Unanswered"},
 	"A leader campaigns again":                 {"cluster:minCampaignDelay", "cluster:maxCampaignDelay"},
+	"Consumers per stream":                     {inServer + "JSDefaultMaxConsumersPerStream"},
 	"NATS subscriptions": {
 		"cluster:observerSubscriptions + spareSubscriptions + memberSubscriptions + workerSubscriptions",
 		"cluster:kindSubscriptions",
