@@ -58,7 +58,14 @@ type Config struct {
 	// Default: none.
 	Sending func(ctx context.Context, verb, kind string) (context.Context, func(error))
 	// Ready reports whether the application itself is ready, for example whether a cache has been loaded. While it
-	// returns an error, Status.Ready is false and /ready reports that error. It must not block. Default: always ready.
+	// returns an error, Status.Ready is false and /ready reports that error. Default: always ready.
+	//
+	// The node also calls it during Join and then twice a second, and publishes the result as Member.Unready, so that calls,
+	// View.Owner and Spread prefer other nodes. The first success counts immediately. After that, a failure must last 2 s
+	// and a recovery 5 s. Durable messages, dispatchers and Lead ignore readiness.
+	//
+	// Ready must be safe for concurrent use and must not block. It must not wait for the tasks of a Spread, because an
+	// unready node gets none while another node is ready.
 	Ready func() error
 	// Log receives the node's log messages. By default they are discarded, except for warnings about skipped, stranded
 	// or lost data. Those have the attribute data_at_risk=true and are written to standard error.

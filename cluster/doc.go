@@ -18,7 +18,7 @@
 //   - Tell other services about an event: [Node.Publish], [Subscribe].
 //   - Make a request and get a reply: [Call], [HandleCall], [HandlerError].
 //   - Run a cron job once per cluster: [Node.Schedule].
-//   - Coordinate nodes: [Node.Members], [Lead], [Node.Lock].
+//   - Coordinate nodes: [Node.Members], [Lead], [Node.Lock], [Spread], [View.Owner].
 //   - Serve HTTP and health probes: [ListenAndServe], [Node.Health], [HTTPStatus].
 //
 // Where there are several ways to pause, cancel, retry, deduplicate or check health, the manual says [which to use].
@@ -115,6 +115,12 @@
 // choose or renew. Every [Term] has a fencing token, with which a database can reject writes from a stalled former
 // holder.
 //
+// # Sharding and key ownership
+//
+// [View.Owner] maps a key to a member by consistent hashing, without I/O. [Spread] keeps one long-running task per key
+// running on that member, with the mutual exclusion and the fencing tokens of a lock. Both prefer the members whose
+// Config.Ready succeeds.
+//
 // # Membership and failure detection
 //
 // [Node.Members] and [Node.View] return the current members, and [Node.Watch] streams changes. Each incarnation of a
@@ -156,6 +162,8 @@
 //   - send.go, call.go, gather.go, topic.go, schedule.go, pack.go: one file per way of sending.
 //   - handle.go, register.go, option.go: handler registration and options.
 //   - lead.go: leader election and locks. skip.go builds SkipIfBusy on them.
+//   - spread.go: Spread, which shares campaign.go with Lead. owner.go assigns the keys, and readiness.go publishes
+//     whether this node should get any.
 //   - queued.go, pause.go, streams.go, deadletters.go, overview.go: what operators inspect and manage.
 //   - members.go, view.go: membership.
 //   - status.go, health.go, monitor.go, limits.go: readiness, and the checks of what NATS permits.

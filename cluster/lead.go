@@ -6,19 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
 	"math"
-	"runtime/debug"
-	"sync"
 	"time"
 
-	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// Term is one uninterrupted period during which a node is the leader or holds a lock.
+// Term is one uninterrupted period during which a node is the leader, holds a lock or runs a task.
 type Term interface {
 	// Fence returns the fencing token of the term. Tokens of a name increase with every term, even if NATS loses all
 	// its data, and fit in an int64. A database that rejects tokens lower than the highest it has seen is safe from a
@@ -54,21 +50,6 @@ type election struct {
 	run  func(context.Context, Term) error
 }
 
-// elections holds the elections in which a node is a candidate, and tracks their goroutines.
-type elections struct {
-	all     []election
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	running sync.WaitGroup
-}
-
-// The backoff before a node campaigns again after its leader function has returned. Other nodes take over immediately.
-const (
-	minCampaignDelay = time.Second
-	maxCampaignDelay = time.Minute // The backoff resets after this long without an error.
-	leaderCloseWait  = time.Second // Close waits this long for canceled leader functions.
-)
-
 // Lead enters the node into the leader election called name. Among all nodes that registered the name, one at a time
 // runs f. If the leader crashes, another node normally takes over within a second.
 //
@@ -79,12 +60,12 @@ const (
 // or panics, that delay grows exponentially up to one minute. f must not call [Node.Leave] or [Node.Close], because
 // they wait for it.
 //
-// A name consists of dot-separated tokens of A-Z a-z 0-9 _ -. Lead panics if it is called after [Node.Join], if the
-// name is invalid, or if the name is already registered.
+// The name is any text, as for [Node.Lock]. Lead panics if it is called after [Node.Join], if the name is empty or too
+// long, or if it is already registered. The first node to start wins all elections, so use [Spread] to balance many tasks.
 func Lead(n *Node, name string, f func(ctx context.Context, t Term) error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	err := wire.CheckLock(name)
+	_, err := wire.EscapeLock(name)
 	switch {
 	case err != nil:
 	case f == nil:
@@ -92,7 +73,7 @@ func Lead(n *Node, name string, f func(ctx context.Context, t Term) error) {
 	case n.phase != phaseNew:
 		err = fmt.Errorf("%s is registered too late: call Lead before Join", name)
 	}
-	for _, l := range n.elections.all {
+	for _, l := range n.elections {
 		if l.name == name {
 			err = fmt.Errorf("%s is registered twice", name)
 		}
@@ -100,105 +81,31 @@ func Lead(n *Node, name string, f func(ctx context.Context, t Term) error) {
 	if err != nil {
 		panic("cluster: Lead: " + err.Error())
 	}
-	n.elections.all = append(n.elections.all, election{name, f})
+	n.elections = append(n.elections, election{name, f})
 }
 
-// names returns the names of all elections. They do not change after Join.
-func (l *elections) names() (all []string) {
-	for _, one := range l.all {
-		all = append(all, one.name)
+// listElections returns the names of the node's elections. They do not change after Join.
+func (n *Node) listElections() (names []string) {
+	for _, e := range n.elections {
+		names = append(names, e.name)
 	}
-	return all
+	return names
 }
 
-// start begins campaigning in all elections. It uses the values of ctx, but not its cancellation.
-func (l *elections) start(ctx context.Context, n *Node, reg *kvregistry.Registry) {
-	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-	for _, one := range l.all {
-		l.running.Go(func() { n.runCampaign(l.ctx, reg, one) })
-	}
-}
-
-// stop cancels all terms and waits for the leader functions until ctx is done. It is idempotent.
-func (l *elections) stop(ctx context.Context, why error) error {
-	if l.cancel == nil {
-		return nil
-	}
-	l.cancel(why)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		l.running.Wait()
-	}()
-	select {
-	case <-ended:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("a leader function is still running: %w", context.Cause(ctx))
-	}
-}
-
-// close is stop with a timeout of leaderCloseWait.
-func (l *elections) close(why error) error {
-	if l.cancel == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.ctx), leaderCloseWait)
-	defer cancel()
-	return l.stop(ctx, why)
-}
-
-// runCampaign competes for one election until ctx is done, and runs its function during every term that it wins.
-func (n *Node) runCampaign(ctx context.Context, reg *kvregistry.Registry, l election) {
-	log := n.cfg.Log.With("cluster", n.cfg.Cluster, "node", n.id, "name", l.name)
-	for delay := minCampaignDelay; ctx.Err() == nil; {
-		begin := time.Now()
-		err := reg.Lock(ctx, l.name, 1, func(ctx context.Context, t *kvregistry.Term) error {
+// runElection competes for one election until ctx is done, and runs its function during every term that it wins.
+func (n *Node) runElection(ctx context.Context, reg *kvregistry.Registry, e election) {
+	log := n.cfg.Log.With("cluster", n.cfg.Cluster, "node", n.id, "name", e.name)
+	runCampaign(ctx, func() error {
+		return reg.Lock(ctx, e.name, 1, func(ctx context.Context, t *kvregistry.Term) error {
 			log.Info("this node is the leader", "fence", t.Fence())
-			err := l.runTerm(ctx, t, log)
+			err := runTerm(ctx, "leader function", log, func() error { return e.run(ctx, t) })
 			log.Info("this node is no longer the leader",
 				"fence", t.Fence(), "why", cmp.Or(err, errors.New("the leader function returned")))
 			return err
 		})
-		if ctx.Err() != nil {
-			return
-		}
-		failed := err != nil && !errors.Is(err, ErrTermEnded)
-		// Even without a failure the node waits, because an operator may have ended the term to move the leadership.
-		if !failed || time.Since(begin) > maxCampaignDelay {
-			delay = minCampaignDelay
-		}
-		if failed {
-			log.Warn("leader function failed", "pause", delay, "err", err)
-		}
-		natsio.Sleep(ctx, delay)
-		if failed {
-			delay = min(2*delay, maxCampaignDelay)
-		}
-	}
-}
-
-// runTerm runs the leader function once. It uses a separate goroutine, so that runtime.Goexit cannot end the campaign.
-func (l election) runTerm(ctx context.Context, t *kvregistry.Term, log *slog.Logger) error {
-	ended, err := make(chan struct{}), errors.New("the leader function called runtime.Goexit")
-	go func() {
-		defer close(ended)
-		defer func() {
-			if v := recover(); v != nil {
-				log.Error("leader function panicked", "panic", v, "stack", string(debug.Stack()))
-				err = fmt.Errorf("the leader function panicked: %v", v)
-			}
-		}()
-		err = l.run(ctx, t)
-	}()
-	<-ended
-	switch cause := context.Cause(ctx); {
-	case cause != nil:
-		return cause // The function's own error is only a consequence of the cancellation.
-	case err == nil && !t.Held():
-		return ErrTermEnded
-	}
-	return err
+	}, func(err error, delay time.Duration) {
+		log.Warn("leader function failed", "pause", delay, "err", err)
+	})
 }
 
 // LockOption is an option for [Node.Lock].
@@ -231,8 +138,12 @@ func WaitAtMost(d time.Duration) LockOption {
 // context passed to f is canceled before another node can acquire the lock. A stalled process can miss that moment, so
 // pass the fencing token from [Term] along with writes to external systems.
 //
-// Lock returns the error of f, which also wraps [ErrTermEnded] if the lock was lost before f returned. If f did not
-// run, the error wraps [ErrLocked], [ErrNotJoined], [ErrClosed] or the cause of ctx.
+// The name is any text of 1 to 3,000 bytes, where a byte other than A-Z a-z 0-9 _ - / and a single inner dot counts as
+// three. A node can hold thousands of locks, so with [Node.Holder] they also serve as a directory of sessions or devices.
+//
+// Lock returns the error of f. If the lock was lost before f returned, the error wraps [ErrTermEnded], even if f returned
+// nil. A cancellation by ctx, [Node.Leave] or [Node.Close] is no loss, so f should return an error for unfinished work.
+// If f did not run, the error wraps [ErrLocked], [ErrNotJoined], [ErrClosed] or the cause of ctx.
 func (n *Node) Lock(
 	ctx context.Context, name string, f func(ctx context.Context, t Term) error, opts ...LockOption,
 ) error {
@@ -259,14 +170,14 @@ func (n *Node) Lock(
 
 // lockError is prefixError for an operation on a lock. It marks the error as invalid input if the name is at fault.
 func lockError(name string, err error) error {
-	if wire.CheckLock(name) != nil {
+	if _, invalid := wire.EscapeLock(name); invalid != nil {
 		err = outcome.Invalid(err)
 	}
 	return prefixError(err)
 }
 
 // Holder returns the current leader or lock holder for name, or the zero Holder if there is none. For a semaphore, it
-// returns the holder of the first permit. A crashed node is reported as the holder until another node takes over.
+// returns the holder of the first permit. The locks of a node that was declared dead disappear within a few seconds.
 func (n *Node) Holder(ctx context.Context, name string) (Holder, error) {
 	reg, err := n.activeRegistry()
 	if err != nil {
@@ -278,7 +189,7 @@ func (n *Node) Holder(ctx context.Context, name string) (Holder, error) {
 
 // Holders returns all current leaders and lock holders, sorted by name. A semaphore has one entry per holder. Names
 // that begin with "catga." are internal: they belong to the dispatchers of keyed messages and to running schedules with
-// [SkipIfBusy].
+// [SkipIfBusy]. The tasks of a [Spread] are not listed; see Overview.Spreads.
 func (n *Node) Holders(ctx context.Context) ([]Holder, error) {
 	reg, err := n.activeRegistry()
 	if err != nil {

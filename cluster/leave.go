@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/policy/offer"
+	"github.com/catga/catga-go/kvregistry"
 )
 
 const (
@@ -33,9 +36,13 @@ var (
 // attempt does not count.
 func (n *Node) Leaving() <-chan struct{} { return n.leaving }
 
-// Leave shuts the node down gracefully. The node resigns its leaderships, stops taking new work, waits for running
-// handlers, hands unstarted messages to other nodes, and then leaves the cluster. While it waits, it logs which
+// Leave shuts the node down gracefully. The node resigns its leaderships, stops taking new work, hands over the tasks of
+// each [Spread], waits for running handlers, and hands unstarted messages to other nodes. While it waits, it logs which
 // handlers are still running; see [Node.Leaving] for interrupting them.
+//
+// It then cancels the functions that still run under [Node.Lock], waits for them for at most 10 s or half the time until
+// the deadline of ctx, and leaves the cluster. Such a function may call Leave itself, and is not waited for if it passes
+// its own context.
 //
 // If ctx is done first, Leave closes the node and returns an error that says what it was waiting for. It also gives up
 // if the connection is lost and no handler is running. During [Node.Join], Leave behaves like [Node.Close].
@@ -70,14 +77,21 @@ func (n *Node) Leave(ctx context.Context) error {
 	}
 	var step atomic.Value // It describes what Leave is waiting for when no handler is running.
 	step.Store("a leader function is still running")
-	go n.superviseLeave(ctx, leave, abort, &step)
 	reg := n.registry.Load()
-	err := n.elections.stop(leave, ErrLeaving) // Resign first, so that a successor can take over during the drain.
+	ctx, cancel := registryInternals(reg).OutliveTerm(ctx)
+	defer cancel()
+	go n.superviseLeave(ctx, leave, abort, &step)
+	var err error
+	n.leaders.cancel(ErrLeaving) // Resign first, so that a successor can take over during the drain.
+	if !n.leaders.wait(leave.Done()) {
+		err = context.Cause(leave)
+	}
 	if err == nil {
 		step.Store("NATS has not yet recorded that this node is leaving")
 		err = n.recordLeaveStep(leave, reg.Drain) // Other nodes stop sending and poll for their outstanding replies.
 	}
 	if err == nil || errors.Is(err, errNotRecorded) { // Handlers may finish even if NATS is unavailable.
+		n.tasks.cancel(ErrLeaving) // Any earlier, their keys would have no other owner yet.
 		step.Store("other nodes may not have received their replies yet")
 		// Any earlier, the messages that handlers release could be redelivered to this node.
 		n.leavingOnce.Do(func() { close(n.leaving) })
@@ -85,6 +99,12 @@ func (n *Node) Leave(ctx context.Context) error {
 		if leave.Err() != nil || !n.isLastOnline() { // For the last node, stop reports the same error below.
 			err = cmp.Or(err, drainErr)
 		}
+		step.Store("a task of a Spread is still running")
+		if n.tasks.wait(leave.Done()) && leave.Err() == nil {
+			step.Store("a function that holds a lock is still running")
+			registryInternals(reg).StopTerms(ctx)
+		}
+		err = cmp.Or(err, context.Cause(leave))
 	}
 	if err == nil {
 		step.Store("NATS has not yet recorded that this node has left")
@@ -125,7 +145,10 @@ func (n *Node) recordLeaveStep(ctx context.Context, step func(context.Context) e
 // isLastOnline reports whether no other node is online. When all nodes stop together, their embedded NATS servers stop
 // too, and the last node cannot write anything. That is harmless, because no node is left to inform.
 func (n *Node) isLastOnline() bool {
-	return !slices.ContainsFunc(n.Members(), func(m Member) bool { return m.ID != n.id && m.State == Online })
+	return !slices.ContainsFunc(n.registry.Load().View().Members, func(m kvregistry.Member) bool {
+		isServing := m.State == Online || offer.Of(m).Stopping
+		return m.ID != n.id && isServing
+	})
 }
 
 // superviseLeave runs for the duration of a Leave and logs the handlers that are still running. It aborts the Leave

@@ -40,6 +40,8 @@ type Overview struct {
 	PausedKinds []PausedKind
 	// Subscriptions has an entry for every subscription of every consumer group, sorted by kind.
 	Subscriptions []SubscriptionOverview `json:",omitempty"`
+	// Spreads has an entry for every Spread in which a member takes part, sorted by name.
+	Spreads []SpreadOverview `json:",omitempty"`
 }
 
 // FailureOverview describes failures of durable messages that are more than ordinary retries. It has one of two forms.
@@ -161,6 +163,9 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	o.JobIncidents = convertJobIncidents(sum.JobIncidents)
 	for _, f := range sum.Failures {
 		o.Failures = append(o.Failures, FailureOverview(f))
+	}
+	for _, s := range sum.Spreads {
+		o.Spreads = append(o.Spreads, SpreadOverview(s))
 	}
 	for _, r := range sum.Reports {
 		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads, Jobs: convertJobReports(sum.Jobs[r.Node])}

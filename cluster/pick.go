@@ -36,7 +36,8 @@ type PickFunc func(kind string, candidates []Member) string
 func (f PickFunc) applyStrategy(o *callOptions) { o.pick = f }
 
 // Pick sets the load-balancing strategy of a call to [Any]. The default is [RoundRobin]. A call never returns to a node
-// that it has already tried while an untried one remains.
+// that it has already tried while an untried one remains. Every strategy chooses among the ready nodes if there are any;
+// see Config.Ready.
 func Pick(s Strategy) CallOption {
 	return callOption(func(o *callOptions) {
 		if s != nil {

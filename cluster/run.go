@@ -20,36 +20,62 @@ const defaultShutdownTimeout = 25 * time.Second
 // servers and return. After that, running handlers get Config.ShutdownTimeout (25 s by default) to finish, and
 // unfinished messages are redelivered to other nodes.
 //
+// When ctx is canceled, the node first becomes [Leaving] in all views, so that clients stop choosing its Endpoint before
+// the port closes, and its tasks move. That delays the cancellation of f by one write to NATS, and at most a second. Its
+// handlers keep running until f has returned.
+//
 // Run returns nil after a clean shutdown, including one caused by canceling ctx. Otherwise it returns the error of f,
 // or the reason why the node could not join, stopped unexpectedly or could not leave cleanly.
 func (n *Node) Run(ctx context.Context, f func(context.Context) error) error {
 	if err := n.Join(ctx); err != nil {
 		return ignoreCancellation(ctx, err)
 	}
-	if f == nil {
-		f = func(ctx context.Context) error {
-			<-ctx.Done()
-			return nil
+	var err error
+	if f != nil {
+		err = n.runService(ctx, f)
+	} else {
+		select {
+		case <-ctx.Done():
+		case <-n.done:
 		}
 	}
-	work, end := context.WithCancel(ctx)
-	var watch sync.WaitGroup
-	watch.Go(func() {
-		defer end()
-		select {
-		case <-n.done:
-		case <-work.Done():
-		}
-	})
-	err := ignoreCancellation(work, f(work))
-	end()
-	watch.Wait()
 	if n.Err() != nil {
 		return errors.Join(fmt.Errorf("cluster: run: the node stopped unexpectedly: %w", n.Err()), err)
 	}
 	leave, cancel := withOptionalTimeout(context.WithoutCancel(ctx), cmp.Or(n.cfg.ShutdownTimeout, defaultShutdownTimeout))
 	defer cancel()
 	return errors.Join(err, n.Leave(leave))
+}
+
+// runService calls f with a context that is canceled once the shutdown has been announced, or the node has stopped.
+func (n *Node) runService(ctx context.Context, f func(context.Context) error) error {
+	running, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	work := running
+	deadline, hasDeadline := ctx.Deadline()
+	if hasDeadline {
+		var stopTimer context.CancelFunc
+		work, stopTimer = context.WithDeadline(running, deadline)
+		defer stopTimer()
+	}
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		select {
+		case <-ctx.Done():
+			n.announceStopping(running)
+			if hasDeadline && !time.Now().Before(deadline) {
+				<-work.Done() // It reports DeadlineExceeded, like ctx.
+			}
+			cancel(context.Cause(ctx))
+		case <-n.done:
+			cancel(nil)
+		case <-running.Done():
+		}
+	})
+	err := ignoreCancellation(ctx, ignoreCancellation(work, f(work)))
+	cancel(nil)
+	watch.Wait()
+	return err
 }
 
 // withOptionalTimeout is like context.WithTimeout, but a negative timeout means none.

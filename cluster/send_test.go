@@ -112,7 +112,7 @@ func TestInvalidInputIsAClientError(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		ctx := t.Context()
 		n, _ := joinEcho(t, natstest.Memory(t), cluster.Config{})
-		_, holderErr := n.Holder(ctx, "order 17")
+		_, holderErr := n.Holder(ctx, "")
 		for what, err := range map[string]error{
 			"empty key":        n.Send(ctx, cluster.Key(""), anyValue{}),
 			"padded key":       n.Send(ctx, cluster.Key("k "), anyValue{}),
@@ -126,7 +126,7 @@ func TestInvalidInputIsAClientError(t *testing.T) {
 			"nil message":      n.Send(ctx, cluster.Any(), nil),
 			"NaN":              n.Send(ctx, cluster.Any(), anyValue{math.NaN()}),
 			"delayed topic":    n.Send(ctx, cluster.Topic("t"), anyValue{}, cluster.After(time.Hour)),
-			"lock name":        n.Lock(ctx, "order 17", func(context.Context, cluster.Term) error { return nil }),
+			"lock name":        n.Lock(ctx, "", func(context.Context, cluster.Term) error { return nil }),
 			"holder name":      holderErr,
 			"schedule name":    n.Schedule(ctx, "a b", "@daily", anyValue{}),
 			"schedule spec":    n.Schedule(ctx, "report", "daily", anyValue{}),

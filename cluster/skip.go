@@ -65,7 +65,8 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
 	skipped, mustRun := true, m.Attempt > 1
-	// The term's context is ignored, so that the run survives a NATS outage like any other handler.
+	var result error
+	// The term's context and its loss are ignored, so that the run survives a NATS outage like any other handler.
 	locked := func(context.Context, Term) error {
 		if !mustRun {
 			if late, err := n.isOvertaken(ctx, m); late || err != nil {
@@ -80,12 +81,15 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 			return Snooze(0)
 		}
 		defer n.storeEndMarker(ctx, m)
-		return run()
+		result = run()
+		return nil
 	}
 	for {
 		err := n.Lock(ctx, wire.ScheduleLock(m.Skippable), locked, WaitAtMost(skipLockWait))
 		switch {
-		case !skipped || natsio.IsPermanent(err):
+		case !skipped:
+			return result
+		case natsio.IsPermanent(err):
 			return err
 		case err == nil || errors.Is(err, ErrLocked) && !mustRun:
 			if mustRun, err = isUnfinishedJob(ctx, m.ID, opts); err != nil {

@@ -32,13 +32,15 @@
 // [Sent], [Handled], [Failed] and [Cluster.DeadLetters] return what has happened so far. A failed test logs every
 // message with its sender, target and outcome. Use [FakeTime] if the code under test sleeps or has timeouts.
 //
+// [Cluster.RunningTasks] shows where the tasks of a Spread run.
+//
 // Streams and buckets that you create with nats.go need jetstream.MemoryStorage.
 //
 // # Where things are
 //
 // cluster.go starts the server and the nodes. settle.go detects that they are idle. advance.go skips time, which clock.go
 // keeps. harness.go tracks the followers and SQL outboxes of a node, and events.go
-// the consumer groups. faults.go injects faults. recorder.go records
+// the consumer groups. tasks.go tracks spreads and readiness. faults.go injects faults. recorder.go records
 // messages and handler runs, messages.go queries the record, and history.go formats it. require.go has the assertions,
 // and reset.go empties the cluster.
 package clustertest

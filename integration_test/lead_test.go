@@ -103,8 +103,8 @@ func TestLockErrors(t *testing.T) {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		t.Error(err)
 	}
-	if err := n.Lock(bounded(t), "no name", none); err == nil {
-		t.Error("it takes any name")
+	if err := n.Lock(bounded(t), "", none); err == nil {
+		t.Error("it accepts an empty name")
 	}
 }
 

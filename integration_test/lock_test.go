@@ -138,7 +138,7 @@ func TestLostLockIsTakenUnheard(t *testing.T) {
 			return nil
 		})
 	})
-	if err != nil {
+	if !errors.Is(err, cluster.ErrTermEnded) {
 		t.Error(err)
 	}
 }

@@ -80,7 +80,12 @@
 //	view.go              derives each view from the previous one
 //	watch.go, event.go   deliver views and events to callers
 //	status.go            Status and the health check
-//	lock.go              acquires, monitors and releases locks
+//	lock.go              acquires locks
+//	term.go              runs the function of a holder; stops all holders for Leave
+//	audit.go             finds terms whose records have changed without a notification
+//	release.go           releases locks, also after a lost reply
+//	purge.go             removes the locks of dead nodes
+//	internals.go         the operations that only package cluster uses
 //	holder.go            reports who holds a lock
 //	sharing.go           lets the callers that use one lock share their requests
 //	overload.go          measures CPU starvation; computes retry delays

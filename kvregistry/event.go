@@ -11,7 +11,8 @@ const (
 	Joined EventKind = iota + 1
 	// Synced reports that Watch has yielded all members that were present when it started. The event has no Member.
 	Synced
-	// Updated reports a change to a member's state, endpoint, metadata, kinds or mailbox policy.
+	// Updated reports a change to a member's state, endpoint, metadata, kinds or mailbox policy, or to the readiness or
+	// the spreads that package cluster publishes.
 	Updated
 	// Left reports that a member has shut down gracefully.
 	Left

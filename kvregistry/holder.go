@@ -5,13 +5,14 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	record "github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
@@ -30,21 +31,21 @@ type Holder struct {
 }
 
 // Holder reads the current holder of the named lock from NATS. It returns the zero Holder if the lock is free. For a
-// lock with several permits, it reports only the first; see [Registry.Holders]. A crashed node remains the holder until
-// another node acquires the lock.
+// lock with several permits, it reports only the first; see [Registry.Holders]. The locks of a node that was declared
+// dead are purged within a few seconds.
 //
 // The result can be out of date by the time it is returned, so do not use it for mutual exclusion. Holder requires a
 // successful Join or Observe and returns [ErrNotJoined] otherwise.
 func (r *Registry) Holder(ctx context.Context, name string) (Holder, error) {
 	ctx, cancel := r.callContext(ctx)
 	defer cancel()
-	err := wire.CheckLock(name)
+	stored, err := wire.EscapeLock(name)
 	if err == nil && !r.isOpen.Load() {
 		err = ErrNotJoined
 	}
 	var h record.Holder
 	if err == nil {
-		h, _, err = r.locks.reads.do(ctx, name, func() (record.Holder, error) { return r.store.Holder(ctx, name+".0") })
+		h, _, err = r.locks.reads.do(ctx, name, func() (record.Holder, error) { return r.store.Holder(ctx, stored+".0") })
 	}
 	switch {
 	case err != nil:
@@ -63,13 +64,14 @@ func (r *Registry) WatchHolder(ctx context.Context, name string) iter.Seq[Holder
 	return func(yield func(Holder) bool) {
 		ctx, cancel := r.callContext(ctx)
 		defer cancel()
-		if err := wire.CheckLock(name); err != nil {
+		stored, err := wire.EscapeLock(name)
+		if err != nil {
 			r.log.Error("cannot watch the holder of a lock", "lock", fmt.Sprintf("%.200s", name), "err", err)
 			return
 		}
-		users, done := r.locks.users.use(name)
+		users, done := r.locks.users.use(stored)
 		defer done()
-		w, reading, leave := r.joinHolderWatch(users, name)
+		w, reading, leave := r.joinHolderWatch(users, stored)
 		defer leave()
 		for first, last := true, (Holder{}); ; {
 			select {
@@ -112,7 +114,7 @@ type holderReading struct {
 
 // joinHolderWatch adds a watcher to the watch of a lock, which it starts if necessary. The returned reading starts after
 // the call, so a new watcher never sees an outdated holder.
-func (r *Registry) joinHolderWatch(u *lockUsers, name string) (w *holderWatch, first *holderReading, leave func()) {
+func (r *Registry) joinHolderWatch(u *lockUsers, stored string) (w *holderWatch, first *holderReading, leave func()) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if w = u.watch; w == nil {
@@ -122,7 +124,7 @@ func (r *Registry) joinHolderWatch(u *lockUsers, name string) (w *holderWatch, f
 			refresh:  make(chan struct{}, 1), cancel: cancel, stopped: make(chan struct{}),
 		}
 		u.watch = w
-		go r.runHolderWatch(ctx, u, w, name)
+		go r.runHolderWatch(ctx, u, w, stored)
 	}
 	w.watchers++
 	select {
@@ -145,10 +147,11 @@ func (r *Registry) joinHolderWatch(u *lockUsers, name string) (w *holderWatch, f
 }
 
 // runHolderWatch reads the holder of a lock whenever it may have changed, until ctx is canceled.
-func (r *Registry) runHolderWatch(ctx context.Context, u *lockUsers, w *holderWatch, name string) {
+func (r *Registry) runHolderWatch(ctx context.Context, u *lockUsers, w *holderWatch, stored string) {
 	defer close(w.stopped)
+	name := wire.Unescape(stored)
 	feed := make(chan *nats.Msg, 16)
-	stop, err := r.store.FollowLocks(name+".0", feed)
+	stop, err := r.store.FollowLock(stored, buckets.SendTo(feed))
 	if err != nil {
 		r.log.Error("cannot watch the holder of a lock", "lock", name, "err", err)
 		return
@@ -177,7 +180,7 @@ func (r *Registry) runHolderWatch(ctx context.Context, u *lockUsers, w *holderWa
 		w.latest = reading
 		u.mu.Unlock()
 		close(reading.done)
-		r.waitForLockChange(ctx, feed, w.refresh, connection, r.locks.users.nextPoll())
+		r.waitForLockChange(ctx, feed, w.refresh, connection, time.After(jittered(r.locks.users.pollInterval())))
 	}
 }
 
@@ -211,18 +214,22 @@ func (r *Registry) Holders(ctx context.Context) ([]Holder, error) {
 	if !r.isOpen.Load() {
 		return nil, fmt.Errorf("holders: %w", ErrNotJoined)
 	}
-	var all []Holder
+	byKey := map[string]Holder{} // A replica that lags can list a key twice.
 	for m, err := range r.store.Locks(ctx) {
 		if err != nil {
 			return nil, fmt.Errorf("holders: %w", err)
+		}
+		if wire.IsTaskLock(m.Subject) {
+			continue
 		}
 		h := record.Change{Data: m.Data}.Holder()
 		if h.Node == "" {
 			continue // a delete marker left by an operator
 		}
-		name := m.Subject[:strings.LastIndexByte(m.Subject, '.')] // strip the permit number
-		all = append(all, Holder{Node: h.Node, Incarnation: h.Incarnation, Fence: m.Seq, Name: name, Since: m.Time})
+		name := wire.Unescape(wire.LockOfKey(m.Subject))
+		byKey[m.Subject] = Holder{Node: h.Node, Incarnation: h.Incarnation, Fence: m.Seq, Name: name, Since: m.Time}
 	}
+	all := slices.Collect(maps.Values(byKey))
 	slices.SortFunc(all, func(a, b Holder) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Fence, b.Fence))
 	})

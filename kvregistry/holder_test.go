@@ -110,7 +110,7 @@ func TestWatchHolderReportsInvalidName(t *testing.T) {
 		r := joinRegistry(t, natstest.Memory(t), Config{Node: "a", Log: slog.New(errorsOnly)})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		for h := range r.WatchHolder(ctx, "billing/eu") {
+		for h := range r.WatchHolder(ctx, strings.Repeat("billing/eu", 301)) {
 			t.Errorf("yielded %+v", h)
 		}
 		if !strings.Contains(log.String(), "billing/eu") {

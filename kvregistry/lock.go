@@ -37,32 +37,12 @@ var errNoAnswer = fmt.Errorf("no answer from NATS (%w)", context.DeadlineExceede
 var errPending = errors.New("an earlier write is not committed yet")
 
 const (
-	// Change notifications can be lost, so holders and waiters also read the lock at this interval; see nextPoll.
+	// Change notifications can be lost, so holders and waiters also read the lock at this interval; see pollInterval.
 	lockPollInterval  = 10 * time.Second
 	lockRetryDelay    = 100 * time.Millisecond
 	maxLockRetryDelay = time.Second
-	unlockTimeout     = time.Second
 	lockReplyTimeout  = time.Second // time allowed for NATS to reply, on top of TryLock's wait
 )
-
-// Term is one uninterrupted period during which a node holds a lock. [Registry.Lock] passes it to the function that it
-// runs.
-type Term struct {
-	fence uint64
-	key   string
-	ctx   context.Context
-	trust *trustMonitor
-}
-
-// Fence returns the term's fencing token. It is greater than the token of every earlier term of the same lock, even if
-// NATS has lost the bucket, and it fits in an int64. If a lock has several permits, their tokens are independent and
-// must not be compared.
-func (t *Term) Fence() uint64 { return t.fence }
-
-// Held reports whether this node still holds the lock. It consults the clock, so after a process pause it returns false
-// even before the term's context is canceled. The process can still be paused right after the check; only the fencing
-// token protects against that.
-func (t *Term) Held() bool { return t.ctx.Err() == nil && t.trust.isTrusted() }
 
 // localLocks tracks, by key, the locks that this node holds or is acquiring. A key identifies one permit of a lock.
 type localLocks struct {
@@ -126,7 +106,7 @@ func (l *localLocks) endAttempt(key string, err error) {
 	delete(l.held, key)
 	close(l.released)
 	l.released = make(chan struct{})
-	l.users.signalRelease(key[:strings.LastIndexByte(key, '.')])
+	l.users.signalRelease(wire.LockOfKey(key))
 }
 
 func (l *localLocks) releasedSignal() <-chan struct{} {
@@ -157,8 +137,11 @@ func (l *localLocks) uncertainKeys() (keys []string) {
 // and do must then return promptly. A paused process cannot react in time, so protect external writes with
 // [Term.Fence].
 //
-// Lock returns the error from do, which also wraps ErrTermEnded if the term ended first. If do was not called, Lock
-// returns [ErrNotJoined], [ErrClosed], the cause of ctx, or an error for an invalid name.
+// The name is any text of 1 to 3,000 bytes, where a byte other than A-Z a-z 0-9 _ - / and a single inner dot counts as
+// three.
+//
+// Lock returns the error from do. If the lock was lost first, the error wraps ErrTermEnded, even if do returned nil. If do
+// was not called, Lock returns [ErrNotJoined], [ErrClosed], the cause of ctx, or an error for an invalid name.
 func (r *Registry) Lock(ctx context.Context, name string, places int, do func(context.Context, *Term) error) error {
 	return r.TryLock(ctx, name, places, math.MaxInt64, do)
 }
@@ -169,92 +152,68 @@ func (r *Registry) Lock(ctx context.Context, name string, places int, do func(co
 func (r *Registry) TryLock(
 	ctx context.Context, name string, places int, wait time.Duration, do func(context.Context, *Term) error,
 ) error {
+	stored, err := wire.EscapeLock(name)
+	if err != nil {
+		return fmt.Errorf("lock %.200s: %w", name, err)
+	}
+	return r.runLocked(ctx, stored, max(places, 1), wait, do)
+}
+
+// runLocked is TryLock for the stored name of a lock.
+func (r *Registry) runLocked(
+	ctx context.Context, name string, permits int, wait time.Duration, do func(context.Context, *Term) error,
+) error {
 	ctx, cancel := mergeCancel(ctx, r.terms)
 	defer cancel()
-	err := wire.CheckLock(name)
+	t, unfollow, err := r.beginTerm(ctx, name, permits, wait)
+	if err != nil {
+		return describeLockError(name, err)
+	}
+	defer unfollow()
+	return r.runTerm(t, do)
+}
+
+func describeLockError(stored string, err error) error {
+	return fmt.Errorf("lock %.200s: %w", wire.Unescape(stored), err)
+}
+
+// beginTerm waits for a permit, and returns a term that follows the changes of its record until unfollow is called.
+func (r *Registry) beginTerm(
+	ctx context.Context, name string, permits int, wait time.Duration,
+) (t *Term, unfollow func(), err error) {
 	switch {
-	case err != nil:
 	case ctx.Err() != nil:
-		err = context.Cause(ctx)
+		return nil, nil, context.Cause(ctx)
 	case !r.isOpen.Load() || r.keeper.Own().Ended():
-		err = ErrNotJoined
+		return nil, nil, ErrNotJoined
 	}
 	users, done := r.locks.users.use(name)
 	defer done()
-	begin, endTurn := time.Now(), func() {}
-	if err == nil {
-		endTurn, err = users.awaitTurn(ctx, wait)
-	}
+	begin := time.Now()
+	endTurn, err := users.awaitTurn(ctx, wait)
 	if err != nil {
-		return fmt.Errorf("lock %.200s: %w", name, err)
+		return nil, nil, err
 	}
-	feed, connection := make(chan *nats.Msg, 256), r.nc.Stats().Reconnects
-	keys := name + ".0"
-	if places > 1 {
-		keys = name + ".*"
-	}
-	var t *Term
+	defer endTurn()
 	queued := time.Since(begin)
-	stop, err := r.store.FollowLocks(keys, feed)
-	if err == nil {
-		defer stop()
-		t, err = r.acquirePermit(ctx, name, max(places, 1), max(wait, queued)-queued, feed)
-	}
-	endTurn()
+	feed, connection := make(chan *nats.Msg, 256), r.nc.Stats().Reconnects
+	stopFeed, err := r.store.FollowLock(name, buckets.SendTo(feed))
 	if err != nil {
-		return fmt.Errorf("lock %.200s: %w", name, err)
+		return nil, nil, err
 	}
-	trusted := t.ctx
-	ctx, end := context.WithCancelCause(ctx)
-	defer context.AfterFunc(trusted, func() { end(ErrTermEnded) })()
-	t.ctx = ctx
-	watching := make(chan struct{})
-	go func() {
-		defer close(watching)
-		r.waitUntilLost(ctx, t, feed, connection)
-		end(ErrTermEnded)
-	}()
-	defer func() {
-		end(nil)
-		<-watching
-		r.releaseLock(t)
-	}()
-	err = do(ctx, t)
-	if err != nil && !errors.Is(err, ErrTermEnded) && errors.Is(context.Cause(ctx), ErrTermEnded) {
-		err = fmt.Errorf("%w (%w)", ErrTermEnded, err)
+	defer stopFeed()
+	if t, err = r.acquirePermit(ctx, name, permits, max(wait, queued)-queued, feed); err != nil {
+		return nil, nil, err
 	}
-	return err
-}
-
-// waitUntilLost blocks until the lock's record is replaced or deleted, or ctx is canceled.
-func (r *Registry) waitUntilLost(ctx context.Context, t *Term, feed <-chan *nats.Msg, connection uint64) {
-	poll, retries := r.locks.users.nextPoll(), lockRetry{}
-	for missed := false; ; {
-		current, retry := r.snapshot.Load(), (<-chan time.Time)(nil)
-		if c := r.nc.Stats().Reconnects; missed || c != connection { // a notification may have been lost
-			switch h, err := r.store.Holder(ctx, t.key); {
-			case err != nil:
-				missed, retry = true, retries.next()
-			case h.Revision != t.fence:
-				return
-			default:
-				missed, connection, retries = false, c, lockRetry{}
-			}
-		}
-		select {
-		case m := <-feed:
-			// A newer revision means that another node took the lock or an operator deleted it.
-			if h := buckets.Change(m).Holder(); strings.HasSuffix(t.key, "."+h.Place) && h.Revision > t.fence {
-				return
-			}
-		case <-current.superseded: // every reconnect also publishes a view
-		case <-poll:
-			missed, poll = true, r.locks.users.nextPoll()
-		case <-retry:
-		case <-ctx.Done():
-			return
-		}
+	t.outer = r.enclosingTerm(ctx)
+	t.ctx, t.cancel = context.WithCancelCause(context.WithValue(ctx, termKey{r}, t))
+	t.released = make(chan struct{})
+	t.audit = auditState{connection: connection, verified: time.Now()}
+	unfollow, _ = r.store.FollowLock(name, t.handleChange) // It cannot fail, because it shares the feed's subscription.
+	for range len(feed) {
+		t.handleChange(<-feed)
 	}
+	return t, unfollow, nil
 }
 
 // acquirePermit waits for a permit of the lock. The returned Term has this node's trust context.
@@ -269,7 +228,7 @@ func (r *Registry) acquirePermit(
 	var failed error // error of the last attempt
 	users, done := r.locks.users.use(name)
 	defer done()
-	poll, retries := r.locks.users.nextPoll(), lockRetry{}
+	polled, poll, retries := begin, time.After(jittered(lockPollInterval)), lockRetry{}
 	for connection := r.nc.Stats().Reconnects; ; {
 		current, released := r.snapshot.Load(), users.releasedSignal()
 		if c := r.nc.Stats().Reconnects; c != connection { // the notification of a release may have been lost
@@ -286,7 +245,7 @@ func (r *Registry) acquirePermit(
 				permit := (first + i) % permits
 				t, h, err := r.tryAcquire(ctx, name+"."+strconv.Itoa(permit), known[permit])
 				if t != nil && trusted.Err() == nil {
-					t.ctx = trusted
+					t.trusted = trusted
 					return t, nil
 				}
 				if t != nil {
@@ -312,7 +271,7 @@ func (r *Registry) acquirePermit(
 		select {
 		case m := <-feed:
 			h := buckets.Change(m).Holder()
-			if permit, err := strconv.Atoi(h.Place); err == nil && permit < permits {
+			if permit, err := strconv.Atoi(h.Place); err == nil && 0 <= permit && permit < permits {
 				known[permit] = h
 			}
 		case <-current.superseded: // every reconnect also publishes a view
@@ -322,8 +281,12 @@ func (r *Registry) acquirePermit(
 		case <-retry:
 			clear(known)
 		case <-poll:
-			poll = r.locks.users.nextPoll()
-			clear(known)
+			// The interval is computed now, because most waiters of a mass failover are gone within seconds.
+			poll = time.After(jittered(lockPollInterval))
+			if time.Since(polled) >= r.locks.users.pollInterval()*3/4 {
+				polled = time.Now()
+				clear(known)
+			}
 		case <-waitOver:
 			clear(known)
 		case <-ctx.Done():
@@ -420,37 +383,4 @@ func canAcquire(h, me record.Holder, v View) (ok bool, wait time.Duration) {
 		return true, trust.Disconnected
 	}
 	return true, 0
-}
-
-// releaseLock releases the lock of a term. If that fails, releaseUncertainLocks retries.
-func (r *Registry) releaseLock(t *Term) {
-	ctx, cancel := context.WithTimeout(r.ctx, unlockTimeout)
-	defer cancel()
-	err := r.store.Unlock(ctx, t.key, t.fence)
-	r.locks.endAttempt(t.key, err)
-}
-
-// releaseUncertainLocks releases locks that the bucket may wrongly attribute to this node, until the registry stops. It
-// acquires each lock first, which rules out an earlier write still in flight and makes the release notify waiters.
-func (r *Registry) releaseUncertainLocks() {
-	for retries := (lockRetry{}); r.ctx.Err() == nil; {
-		changed, retry := r.locks.releasedSignal(), (<-chan time.Time)(nil)
-		for _, key := range r.locks.uncertainKeys() {
-			changed, retry = nil, retries.next()                  // our own attempts would wake this loop
-			if _, err := r.store.Holder(r.ctx, key); err != nil { // this recreates a missing bucket
-				continue
-			}
-			if t, _, _ := r.tryAcquire(r.ctx, key, record.Holder{}); t != nil {
-				r.releaseLock(t)
-			}
-		}
-		if retry == nil {
-			retries = lockRetry{}
-		}
-		select {
-		case <-changed:
-		case <-retry:
-		case <-r.ctx.Done():
-		}
-	}
 }

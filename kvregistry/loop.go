@@ -161,6 +161,7 @@ func (l *loop) handleConnectionChange(connection uint64, now time.Time) {
 	l.connection, l.changed = connection, true
 	if connection != 0 {
 		l.detector.Restart(now)
+		l.requestAudit()
 		l.catchUp.missed, l.nextHeartbeat, l.nextRenewal = true, now, now
 		if l.cfg.Node != "" {
 			l.wg.Go(func() { _ = l.prober.subscribe("on", l.prober.cluster.ServerProbe(l.nc.ConnectedServerId())) })
@@ -210,7 +211,11 @@ func (l *loop) publishView() {
 		View:       view,
 		synced:     !l.catchUp.nextReload.IsZero(), // set by the first full read
 		err:        l.catchUp.err,
+		departures: old.departures,
 		superseded: make(chan struct{}),
+	}
+	if hasDeparture(old.View, view, events) {
+		next.departures++
 	}
 	if view.Stale {
 		next.staleSince = cmp.Or(old.staleSince, time.Now())

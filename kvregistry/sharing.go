@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// pollIntervalPerLock stretches lockPollInterval when a node holds or awaits many locks, which limits it to 20 polls per
+// pollIntervalPerLock stretches lockPollInterval when a node awaits or watches many locks, which limits it to 20 polls per
 // second.
 const pollIntervalPerLock = 50 * time.Millisecond
 
@@ -72,7 +72,7 @@ func (c *coalescer[T]) joinFlight(key string, previous *flight[T]) (f *flight[T]
 	return f, isNew
 }
 
-// lockUsers is the state shared by this node's callers that hold, await or watch one lock.
+// lockUsers is the state shared by this node's callers that await or watch one lock.
 type lockUsers struct {
 	count int // guarded by lockTable.mu
 
@@ -112,11 +112,11 @@ func (t *lockTable) use(name string) (u *lockUsers, done func()) {
 	}
 }
 
-// nextPoll returns a channel that fires when a lock should be read again in case a notification was lost.
-func (t *lockTable) nextPoll() <-chan time.Time {
+// pollInterval returns how often a lock should be read again in case a notification was lost.
+func (t *lockTable) pollInterval() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.After(jittered(max(lockPollInterval, time.Duration(len(t.byName))*pollIntervalPerLock)))
+	return max(lockPollInterval, time.Duration(len(t.byName))*pollIntervalPerLock)
 }
 
 // signalRelease wakes the callers that are trying to acquire the named lock.

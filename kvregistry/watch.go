@@ -12,6 +12,7 @@ type snapshot struct {
 	synced     bool // the whole bucket has been read at least once
 	staleSince time.Time
 	err        error // why the last read of the bucket failed
+	departures int   // counts the views in which an incarnation has ended
 	superseded chan struct{}
 }
 

@@ -13,12 +13,14 @@ const maxEscapedLength = 1000
 // Escape encodes arbitrary text for use in a subject. As in quoted-printable encoding, an unsafe byte becomes "=" and two
 // hexadecimal digits: "ann@example.com" becomes "ann=40example.com". Escape returns an error if text is empty or too
 // long; what describes the text in that error.
-func Escape(what, text string) (string, error) {
+func Escape(what, text string) (string, error) { return escapeUpTo(maxEscapedLength, what, text) }
+
+func escapeUpTo(limit int, what, text string) (string, error) {
 	if text == "" {
 		return "", fmt.Errorf("%s is empty", what)
 	}
 	var b strings.Builder
-	for i := 0; i < len(text) && b.Len() <= maxEscapedLength; i++ {
+	for i := 0; i < len(text) && b.Len() <= limit; i++ {
 		c := text[i]
 		// A subject cannot have an empty token, so a leading, trailing or repeated dot is escaped.
 		separates := c == '.' && i > 0 && i < len(text)-1 && text[i-1] != '.'
@@ -28,9 +30,9 @@ func Escape(what, text string) (string, error) {
 			fmt.Fprintf(&b, "=%02X", c)
 		}
 	}
-	if b.Len() > maxEscapedLength {
+	if b.Len() > limit {
 		return "", fmt.Errorf("%s is too long: use at most %d bytes, or %d if they are neither letters nor digits",
-			what, maxEscapedLength, maxEscapedLength/3)
+			what, limit, limit/3)
 	}
 	return b.String(), nil
 }

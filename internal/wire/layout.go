@@ -81,7 +81,7 @@ const ownID = "<node>"
 var layout = [...]StreamLayout{
 	{Stream: Members, keys: memberKey + "*", republishTo: MemberFeed, Access: Get | DirectGet},
 	{Stream: Heartbeats, keys: heartbeatKey + ownID, Access: Get, Transient: true},
-	{Stream: Locks, keys: ">", republishTo: LockFeed, Access: Get | Delete, Transient: true},
+	{Stream: Locks, keys: ">", republishTo: LockFeed, Access: Get | DirectGet | Delete, Transient: true},
 	{Stream: Work, families: []Family{WorkQueue}, Access: Get | DirectGet | Delete | Purge | Consume, Backlog: true},
 	{
 		Stream: Mail, families: []Family{Mailbox}, Access: Get | DirectGet | Delete | Purge | Consume, Backlog: true,

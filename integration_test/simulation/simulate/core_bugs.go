@@ -63,8 +63,8 @@ var coreBugs = []bug{
 	},
 	{
 		name: "term-outlives-trust", feature: "locks", features: "only,send,any,nodes,faults,storm,cut,locks",
-		under: "kvregistry", function: "Registry.TryLock",
-		old: "trusted := t.ctx", new: `$0; if $on && name == "leader" { trusted = ctx }`,
+		under: "kvregistry", function: "Registry.runTerm",
+		new: `if $on && t.key == "leader.0" { t.trusted = t.ctx }`,
 	},
 	{
 		name: "fence-wraps", feature: "locks", features: "only,send,any,locks",

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/spreads"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/natsio/clock"
@@ -60,7 +61,7 @@ type Node interface {
 // Answers returns the handlers of the internal calls, by kind. leads returns the elections in which the node is a
 // candidate.
 func Answers(
-	node func() Node, leads func() []string, jobs func() *jobmeter.Meter,
+	node func() Node, leads func() []string, jobs func() *jobmeter.Meter, tasks func() map[string]spreads.Report,
 ) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
 		reportKind: func(ctx context.Context, question []byte) ([]byte, error) {
@@ -70,7 +71,7 @@ func Answers(
 				a.KeyedPast = nil
 			}
 			a.Leads = leads()
-			return json.Marshal(reply{a, jobs().Reports()})
+			return json.Marshal(reply{a, jobs().Reports(), tasks()})
 		},
 		historyKind: func(context.Context, []byte) ([]byte, error) {
 			return json.Marshal(addJobOutcomes(node().Past(time.Now()), jobs().Past()))
@@ -125,6 +126,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 		return Overview{}, fmt.Errorf("count keyed messages and the messages in lanes: %w", err)
 	}
 	o := New(waits, answers, silent, clock.Of(nc).Now()).withSubscriptions(lags)
+	o.Spreads = summarizeSpreads(replies)
 	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies), nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/spreads"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio/access"
@@ -27,7 +28,8 @@ const (
 // reply is an Answer together with the fields that are not part of the public API.
 type reply struct {
 	Answer
-	Jobs map[string]jobmeter.Report `json:",omitempty"` // by kind
+	Jobs    map[string]jobmeter.Report `json:",omitempty"` // by kind
+	Spreads map[string]spreads.Report  `json:",omitempty"` // by name
 }
 
 // JobIncident is a problem with the jobs of a kind.

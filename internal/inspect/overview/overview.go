@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/inspect/meter"
+	"github.com/catga/catga-go/internal/inspect/spreads"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/wire"
@@ -41,6 +42,8 @@ type Overview struct {
 	Jobs map[string]map[string]jobmeter.Report
 	// JobIncidents lists the problems with jobs, sorted by kind.
 	JobIncidents []JobIncident
+	// Spreads lists the spreads, sorted by name.
+	Spreads []spreads.Summary
 
 	retries map[string]Retries // for withSubscriptions
 }

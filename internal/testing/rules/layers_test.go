@@ -14,7 +14,7 @@ var layers = [][]string{
 	{"wire", "outcome", "risk", "setting", "trace", "nodelocal", "testing/testhook"},
 	{"natsio", "encoding", "job/jobrecord"},
 	{"storage", "policy"},
-	{"job", "pubsub"},
+	{"job", "pubsub", "registrylink"},
 	{"inspect", "capacity"},
 	{"testing", "natstest", "releasetest"},
 }

@@ -6,13 +6,11 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
-	protocol "github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
@@ -22,6 +20,10 @@ import (
 // maxLockRequests bounds the reads and acquisitions of locks that are in flight. Without it, thousands of callers that
 // start together would all time out in the server's queue and retry. Releases are exempt, because others wait for them.
 const maxLockRequests = 64
+
+// unpagedLocks is how many records a listing reads from the leader, one at a time. The rest come in pages from any
+// replica, which may still have a record that was just released.
+const unpagedLocks = 100
 
 // admitLockRequest waits until another lock request may be sent. The request's timeout starts only afterwards.
 func (s *Store) admitLockRequest(ctx context.Context) (done func(), err error) {
@@ -76,9 +78,21 @@ func (s *Store) Locks(ctx context.Context) iter.Seq2[read.Message, error] {
 		if !ok {
 			return
 		}
-		for m, err := range read.All(ctx, s.nc, stream, read.Query{Seq: 1, NextBySubj: wire.Key(s.locks, "*.>")}) {
-			m.Subject = strings.TrimPrefix(m.Subject, wire.Key(s.locks, ""))
-			if m.Seq > last.Seq || !yield(m, err) {
+		q := read.Query{Seq: 1, NextBySubj: wire.Key(s.locks, "*.>")}
+		listed := 0
+		for _, q.Batch = range []int{0, pageSize} {
+			for m, err := range read.All(ctx, s.nc, stream, q) {
+				m.Subject = strings.TrimPrefix(m.Subject, wire.Key(s.locks, ""))
+				if m.Seq > last.Seq || !yield(m, err) || err != nil {
+					return
+				}
+				q.Seq = m.Seq + 1
+				listed++
+				if listed == unpagedLocks {
+					break
+				}
+			}
+			if listed < unpagedLocks {
 				return
 			}
 		}
@@ -94,15 +108,4 @@ func (s *Store) Unlock(ctx context.Context, key string, revision uint64) error {
 		return err
 	}
 	return s.nc.Publish(s.cluster.LockFeed(key), nil)
-}
-
-// FollowLocks sends changes of the keys that match a subject pattern to feed until stop is called. Delivery is at most
-// once. No flush is needed, because the server processes the subscription before later requests on the connection.
-func (s *Store) FollowLocks(keys string, feed chan *nats.Msg) (stop func(), err error) {
-	// The library's own locks are few, so they share one subscription.
-	if strings.HasPrefix(keys, protocol.InternalLockPrefix) {
-		return s.hub.Subscribe(s.cluster.LockFeed(protocol.InternalLockPrefix+">"), s.cluster.LockFeed(keys), feed)
-	}
-	sub, err := s.nc.ChanSubscribe(s.cluster.LockFeed(keys), feed)
-	return func() { _ = sub.Unsubscribe() }, err
 }

@@ -18,7 +18,6 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
-	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -48,7 +47,7 @@ type Store struct {
 
 	nc                    *nats.Conn
 	js                    jetstream.JetStream
-	hub                   *natsconn.Hub
+	feed                  lockFeed
 	cluster               wire.Cluster
 	records, beats, locks string // bucket names
 	replicas              int
@@ -62,7 +61,7 @@ type Store struct {
 func New(nc *nats.Conn, cluster wire.Cluster, replicas int, mustExist bool) *Store {
 	js, _ := jetstream.New(nc) // only options can make it fail
 	return &Store{
-		nc: nc, js: js, hub: natsconn.NewHub(nc), cluster: cluster, replicas: replicas, mustExist: mustExist,
+		nc: nc, js: js, cluster: cluster, replicas: replicas, mustExist: mustExist,
 		records: cluster.Records(), beats: cluster.Heartbeats(), locks: cluster.Locks(),
 		ballast:       ballastState{Ballast: ballast.Ballast{NC: nc, Cluster: protocol.Cluster(cluster)}},
 		lockRequests:  make(chan struct{}, maxLockRequests),
@@ -221,7 +220,7 @@ func (s *Store) Follow(ctx context.Context, feed chan *nats.Msg) (*nats.Subscrip
 	return sub, err
 }
 
-// Change decodes a message from Follow or FollowLocks.
+// Change decodes a message from Follow or FollowLock.
 func Change(msg *nats.Msg) wire.Change {
 	m := read.DecodeDirect(msg)
 	m.Subject = msg.Subject // a release is published by the node and has no subject header

@@ -142,6 +142,9 @@ func (t *Table) Replace(changes []wire.Change) (consistent bool) {
 func (t *Table) apply(c wire.Change) {
 	t.last = c
 	if m, ok := c.Member(); ok {
+		if old := t.Member(m.ID); old.Token == m.Token && m.Level == 0 {
+			m.Offer = old.Offer // A node that does not know these fields has rewritten the record.
+		}
 		t.set(m)
 		return
 	}

@@ -29,6 +29,8 @@ const askWorkersTimeout = time.Second
 // inspection is a request to the dispatcher of a partition or, if Started or Abandon is set, to any worker.
 type inspection struct {
 	Partition int `json:"p"`
+	// Level is the protocol level with which the sender has chosen the dispatcher.
+	Level wire.Level `json:"level,omitempty"`
 	// Through is a message that the dispatcher must have read, so that a sender finds what it has just sent.
 	Through    uint64         `json:"through,omitempty"`
 	List       *waiting.Query `json:"list,omitempty"`
@@ -121,6 +123,7 @@ func (k *Keys) newRequest(in inspection) request.Request {
 
 // askDispatcher makes one attempt to reach the owner of a partition.
 func (k *Keys) askDispatcher(ctx context.Context, in inspection) (r inspectionResult, err error) {
+	in.Level = wire.CurrentLevel
 	view := k.View()
 	owner, ok := view.Member(members.Owner(k.lockName(in.Partition), k.candidates(view)))
 	if !ok {
@@ -180,6 +183,9 @@ func (k *Keys) handleInspection(ctx context.Context, m *handler.Message) (handle
 		r.Started = k.worker.filterStarted(in.Partition, in.Started)
 	case len(in.Abandon) > 0:
 		k.worker.abandonUnstarted(in.Partition, in.Abandon)
+	case in.Level < wire.LevelOwnership && members.Owner(k.lockName(in.Partition), k.candidates(k.View())) != k.Node:
+		// A sender that is no candidate, such as an observer, may lack the hash on which the candidates agree.
+		r, _ = k.askDispatcher(ctx, in) // After an error, r is not ready and the sender retries.
 	default:
 		k.visitDispatchers(ctx, func(d *dispatcher) {
 			if d.partition == in.Partition {

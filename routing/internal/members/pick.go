@@ -2,10 +2,13 @@ package members
 
 import (
 	"iter"
+	"math"
 	"math/rand/v2"
 	"slices"
 
+	"github.com/catga/catga-go/internal/policy/rendezvous"
 	"github.com/catga/catga-go/internal/policy/selector"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // Policy is a load-balancing policy.
@@ -25,6 +28,8 @@ type Criteria struct {
 	Where  *selector.Selector
 	Policy Policy
 	Self   string // this node's ID
+	// PreferReady is set for calls. Durable messages ignore readiness, because a node may need them to become ready.
+	PreferReady bool
 }
 
 // Pick selects the node for the next attempt, skipping the incarnation tokens in tried. It returns false if no other
@@ -54,15 +59,12 @@ func (v *View) Pick(c Criteria, tried ...string) (*Member, bool) {
 // Candidates appends to candidates, which must be empty, the most preferred nodes that have not been tried, sorted by
 // ID. Pick selects among these. A leaving node is a last resort.
 func (v *View) Candidates(c Criteria, tried []string, candidates []*Member) []*Member {
-	best := 4
+	best := math.MaxInt
 	for _, m := range v.Handlers(c.Kind) {
 		if slices.Contains(tried, m.Token) || !c.Where.Matches(m.Metadata) {
 			continue
 		}
-		rank := 0
-		if m.State == Leaving {
-			rank = 2
-		}
+		rank := 2 * c.rankAvailability(m)
 		if c.Policy != RoundRobinAll && (m.ID == c.Self) != (c.Policy == LocalFirst) {
 			rank++
 		}
@@ -76,25 +78,45 @@ func (v *View) Candidates(c Criteria, tried []string, candidates []*Member) []*M
 	return candidates
 }
 
-// Owner returns the ID of the member that owns the named task, or "" if there are no members. It uses rendezvous
-// hashing, so nodes with the same view agree, and a membership change moves few tasks.
-func Owner(task string, all iter.Seq[*Member]) (chosen string) {
-	var highest uint64
-	prefix := extendHash(extendHash(fnvOffset, task), " ")
-	for m := range all {
-		if weight := extendHash(prefix, m.ID); chosen == "" || weight > highest {
-			chosen, highest = m.ID, weight
-		}
+// rankAvailability returns a lower number for a member that is more likely to serve a request.
+func (c Criteria) rankAvailability(m *Member) int {
+	switch {
+	case m.State == Leaving:
+		return 3
+	case c.PreferReady && m.Unready:
+		return 2
+	case c.PreferReady && m.Stopping:
+		return 1
 	}
-	return chosen
+	return 0
 }
 
-const fnvOffset, fnvPrime = 14695981039346656037, 1099511628211
-
-// extendHash continues the 64-bit FNV-1a hash h with s. Unlike hash/fnv, it can resume from a common prefix.
-func extendHash(h uint64, s string) uint64 {
-	for i := range len(s) {
-		h = (h ^ uint64(s[i])) * fnvPrime
+// Owner returns the ID of the member that owns the named task, or "" if there are no members. It uses rendezvous
+// hashing, so nodes with the same view agree, and a membership change moves few tasks. It ignores readiness.
+//
+// The fair hash applies only if all members have it. Otherwise two of them could each take the other for the owner.
+func Owner(task string, all iter.Seq[*Member]) string {
+	var fair, unmixed heaviest
+	key, level := rendezvous.HashKey(task), wire.CurrentLevel
+	for m := range all {
+		level = min(level, m.Level)
+		fair.consider(m.ID, key.Weight(m.ID))
+		unmixed.consider(m.ID, key.UnmixedWeight(m.ID))
 	}
-	return h
+	if level < wire.LevelOwnership {
+		return unmixed.id
+	}
+	return fair.id
+}
+
+// heaviest is the member with the highest weight so far.
+type heaviest struct {
+	id     string
+	weight uint64
+}
+
+func (h *heaviest) consider(id string, weight uint64) {
+	if h.id == "" || weight > h.weight {
+		*h = heaviest{id, weight}
+	}
 }

@@ -1,0 +1,66 @@
+package cluster_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/catga/catga-go/cluster"
+)
+
+func viewOfPods(n int) (v cluster.View) {
+	for i := range n {
+		v.Members = append(v.Members, cluster.Member{ID: fmt.Sprint("app-", i), State: cluster.Online})
+	}
+	return v
+}
+
+func TestOwnerIsFairAndMovesFewKeys(t *testing.T) {
+	const perPod = 2000
+	for _, pods := range []int{2, 5, 9} {
+		before, after, shares := viewOfPods(pods-1), viewOfPods(pods), map[string]int{}
+		for i := range perPod * pods {
+			key := fmt.Sprint("k", i)
+			was, _ := before.Owner("", key)
+			is, _ := after.Owner("", key)
+			if is.ID != was.ID && is.ID != after.Members[pods-1].ID {
+				t.Fatalf("%s has moved from %s to %s, which is not new", key, was.ID, is.ID)
+			}
+			shares[is.ID]++
+		}
+		for id, share := range shares {
+			if share > perPod*1.1 {
+				t.Errorf("%s of %d pods owns %d keys, want about %d", id, pods, share, perPod)
+			}
+		}
+	}
+}
+
+func TestOwnerRanksCandidates(t *testing.T) {
+	group := []string{"scrape"}
+	v := cluster.View{Members: []cluster.Member{
+		{ID: "a", State: cluster.Online, Spreads: group},
+		{ID: "b", State: cluster.Online, Spreads: group, Unready: true},
+		{ID: "c", State: cluster.Online, Kinds: group},
+		{ID: "d", State: cluster.Online, Kinds: group, Unready: true},
+		{ID: "e", State: cluster.Leaving, Spreads: group},
+		{ID: "f", State: cluster.Online},
+	}}
+	if allocs := testing.AllocsPerRun(100, func() { v.Owner("scrape", "key") }); allocs != 0 {
+		t.Errorf("Owner allocates %v times", allocs)
+	}
+	for _, want := range []string{"a", "b", "c", "d", ""} {
+		for i := range 50 {
+			if m, ok := v.Owner("scrape", fmt.Sprint(i)); m.ID != want || ok != (want != "") {
+				t.Fatalf("the owner is %q, %v; want %q", m.ID, ok, want)
+			}
+		}
+		v.Members = v.Members[1:]
+	}
+}
+
+func BenchmarkOwner(b *testing.B) {
+	v := viewOfPods(5)
+	for b.Loop() {
+		v.Owner("", "tenant-12345")
+	}
+}

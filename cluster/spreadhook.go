@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/catga/catga-go/internal/testing/testhook"
+)
+
+var _ testhook.Owner = nodeInternals{}
+
+// PendingOwnership implements testhook.Owner.
+func (in nodeInternals) PendingOwnership(ctx context.Context) string {
+	self, _ := in.n.View().Member(in.n.id)
+	if self.State == Online && self.Unready == in.n.checkReady(ctx) {
+		return "has not published its readiness"
+	}
+	for _, s := range in.n.spreads {
+		if pending := s.describePending(self); pending != "" {
+			return pending + " of the spread " + s.name
+		}
+	}
+	return ""
+}
+
+// describePending compares the tasks that exist with those that the list and the view call for.
+func (s *Tasks) describePending(self Member) string {
+	keys, version := s.loadKeys()
+	if version > 0 && !slices.Contains(self.Spreads, s.name) {
+		return "is not yet known as a participant"
+	}
+	view := filterParticipants(s.node.View(), s.name)
+	running, backingOff, waiting := s.meter.ListKeys()
+	if len(waiting) > 0 {
+		return fmt.Sprintf("is waiting for the lock of the task %q", waiting[0])
+	}
+	started := map[string]bool{}
+	for _, key := range slices.Concat(running, backingOff) {
+		if s.findStopCause(view, keys, key) != nil {
+			return fmt.Sprintf("is still running the canceled task %q", key)
+		}
+		started[key] = true
+	}
+	for _, key := range keys {
+		if !started[key] && s.ownsKey(view, key) {
+			return fmt.Sprintf("has not started the task %q", key)
+		}
+	}
+	return ""
+}
+
+// RunningTasks implements testhook.Owner.
+func (in nodeInternals) RunningTasks(spread string) (keys []string, ok bool) {
+	for _, s := range in.n.spreads {
+		if s.name == spread {
+			keys, _, _ = s.meter.ListKeys()
+			return keys, true
+		}
+	}
+	return nil, false
+}

@@ -1,0 +1,25 @@
+package overview
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/catga/catga-go/internal/inspect/spreads"
+)
+
+// summarizeSpreads returns the spreads that the members have reported, sorted by name.
+func summarizeSpreads(replies map[string]reply) (all []spreads.Summary) {
+	byName := map[string]map[string]spreads.Report{}
+	for node, r := range replies {
+		for name, report := range r.Spreads {
+			if byName[name] == nil {
+				byName[name] = map[string]spreads.Report{}
+			}
+			byName[name][node] = report
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		all = append(all, spreads.Summarize(name, byName[name]))
+	}
+	return all
+}

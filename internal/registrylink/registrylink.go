@@ -1,0 +1,22 @@
+// Package registrylink declares the operations of a kvregistry.Registry that only package cluster uses. As methods of
+// that type, they would be permanent.
+package registrylink
+
+import (
+	"context"
+
+	"github.com/catga/catga-go/internal/policy/offer"
+)
+
+// Registry is the result of nodelocal.Internals for a registry. Term is *kvregistry.Term.
+type Registry[Term any] interface {
+	// SetOffer replaces the node's offer without blocking. The registry stores it when it joins, or as soon as NATS
+	// allows.
+	SetOffer(o offer.Offer)
+	// LockTask is like Lock for a name from wire.TaskLock, which no name of an application can produce.
+	LockTask(ctx context.Context, stored string, do func(context.Context, Term) error) error
+	// StopTerms is the first step of Leave. It cancels all terms, and waits a bounded time for their functions.
+	StopTerms(ctx context.Context)
+	// OutliveTerm returns a context like ctx that StopTerms does not cancel, even if ctx belongs to a term.
+	OutliveTerm(ctx context.Context) (context.Context, context.CancelFunc)
+}

@@ -1,0 +1,15 @@
+package wire
+
+// Level is the protocol level in a member's record. It tells other nodes which behavior they can rely on. Each level
+// includes the lower ones, and a record without the field has level 0.
+type Level int
+
+// The protocol levels, with what each adds. docs/wire.md lists them too.
+const (
+	// LevelOwnership means that the node publishes its readiness and its spreads, assigns dispatchers with the mixed
+	// rendezvous hash if all candidates do, and purges the locks of dead nodes.
+	LevelOwnership Level = 1
+
+	// CurrentLevel is the level that this release publishes.
+	CurrentLevel = LevelOwnership
+)

@@ -1,0 +1,110 @@
+package buckets
+
+import (
+	"strings"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+
+	protocol "github.com/catga/catga-go/internal/wire"
+)
+
+// maxLockSubscriptions is how many locks of the application get a subscription of their own, which spares the node the
+// notifications of all other locks. Further locks share a wildcard, because NATS may limit the subscriptions.
+const maxLockSubscriptions = 16
+
+// lockFeed routes the notifications of locks to their followers. The zero value is ready to use.
+type lockFeed struct {
+	mu    sync.Mutex
+	subs  map[string]*lockSubscription // by key pattern
+	locks map[string]*followedLock     // by stored name
+}
+
+type lockSubscription struct {
+	*nats.Subscription
+	locks int // how many followed locks use it
+}
+
+// followedLock keeps its subscription for as long as it has followers, so that they all see the same sequence.
+type followedLock struct {
+	pattern   string
+	followers map[*func(*nats.Msg)]bool
+}
+
+// FollowLock calls notify, which must not block, with the changes of all permits of a lock until stop is called.
+// Delivery is at most once. No flush is needed, because the server processes the subscription before later requests on
+// the connection.
+func (s *Store) FollowLock(name string, notify func(*nats.Msg)) (stop func(), err error) {
+	f := &s.feed
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.locks == nil {
+		f.locks = map[string]*followedLock{}
+		f.subs = map[string]*lockSubscription{}
+	}
+	if f.locks[name] == nil {
+		pattern := f.choosePattern(name)
+		if f.subs[pattern] == nil {
+			prefix := strings.TrimSuffix(s.cluster.LockFeed(pattern), pattern)
+			sub, err := s.nc.Subscribe(prefix+pattern, func(m *nats.Msg) {
+				f.routeChange(pattern, strings.TrimPrefix(m.Subject, prefix), m)
+			})
+			if err != nil {
+				return nil, err
+			}
+			f.subs[pattern] = &lockSubscription{Subscription: sub}
+		}
+		f.subs[pattern].locks++
+		f.locks[name] = &followedLock{pattern: pattern, followers: map[*func(*nats.Msg)]bool{}}
+	}
+	f.locks[name].followers[&notify] = true
+	return func() { f.removeFollower(name, &notify) }, nil
+}
+
+func (f *lockFeed) choosePattern(name string) string {
+	switch {
+	case strings.HasPrefix(name, protocol.InternalLockPrefix):
+		return protocol.InternalLockPrefix + ">"
+	case len(f.subs) < maxLockSubscriptions:
+		return name + ".*"
+	}
+	return ">"
+}
+
+// routeChange ignores the copies that overlapping patterns deliver.
+func (f *lockFeed) routeChange(pattern, key string, m *nats.Msg) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if l := f.locks[protocol.LockOfKey(key)]; l != nil && l.pattern == pattern {
+		for notify := range l.followers {
+			(*notify)(m)
+		}
+	}
+}
+
+func (f *lockFeed) removeFollower(name string, notify *func(*nats.Msg)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	l := f.locks[name]
+	delete(l.followers, notify)
+	if len(l.followers) > 0 {
+		return
+	}
+	delete(f.locks, name)
+	sub := f.subs[l.pattern]
+	sub.locks--
+	if sub.locks == 0 {
+		delete(f.subs, l.pattern)
+		_ = sub.Unsubscribe() // It fails only if the connection is closed.
+	}
+}
+
+// SendTo returns a function for FollowLock that sends to feed, and drops changes while feed is full.
+func SendTo(feed chan<- *nats.Msg) func(*nats.Msg) {
+	return func(m *nats.Msg) {
+		select {
+		case feed <- m:
+		default:
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package kvregistry
+
+import (
+	"context"
+	"math"
+
+	"github.com/catga/catga-go/internal/nodelocal"
+	"github.com/catga/catga-go/internal/policy/offer"
+	"github.com/catga/catga-go/internal/registrylink"
+	"github.com/catga/catga-go/kvregistry/internal/wire"
+)
+
+// These aliases keep embedded fields unexported.
+type (
+	localStorage = nodelocal.Storage //nolint:unused // package nodelocal uses its promoted method
+	offerField   = offer.Field       //nolint:unused // package offer uses its promoted methods
+)
+
+// internals has the operations that package cluster needs beyond the public API.
+type internals struct{ *Registry }
+
+var _ registrylink.Registry[*Term] = internals{}
+
+func (r internals) SetOffer(o offer.Offer) {
+	r.offer.Store(&o)
+	r.requestReconcile()
+}
+
+func (r internals) LockTask(ctx context.Context, stored string, do func(context.Context, *Term) error) error {
+	return r.runLocked(ctx, stored, 1, math.MaxInt64, do)
+}
+
+func (r internals) StopTerms(ctx context.Context) { r.stopTerms(ctx) }
+
+func (r internals) OutliveTerm(ctx context.Context) (context.Context, context.CancelFunc) {
+	return r.outliveTerm(ctx)
+}
+
+// applyOffer copies the latest offer into this node's record.
+func (r *Registry) applyOffer(own *wire.Record) { own.Offer = *r.offer.Load() }

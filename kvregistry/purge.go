@@ -1,0 +1,87 @@
+package kvregistry
+
+import (
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/policy/offer"
+	"github.com/catga/catga-go/internal/wire"
+	record "github.com/catga/catga-go/kvregistry/internal/wire"
+)
+
+// purgeDelay lets waiters take over first, and exceeds the longest wait that canAcquire demands.
+const purgeDelay = 3 * time.Second
+
+// hasDeparture reports whether an incarnation has ended between two views. One that has also begun between them causes
+// no event.
+func hasDeparture(old, next View, events []Event) bool {
+	return len(next.Offline) > len(old.Offline) ||
+		slices.ContainsFunc(events, func(e Event) bool { return e.Kind == Left || e.Kind == Lost })
+}
+
+// choosePurger returns the ID of the member that purges the locks of dead nodes: the oldest one that is known to do so,
+// or else the oldest. Two purgers at a time are harmless.
+func choosePurger(v View) string {
+	var chosen Member
+	purges := func(m Member) bool { return offer.Of(m).Level >= wire.LevelOwnership }
+	for _, m := range v.Members {
+		switch {
+		case chosen.ID == "", purges(m) && !purges(chosen):
+			chosen = m
+		case purges(m) == purges(chosen) && m.Incarnation < chosen.Incarnation:
+			chosen = m
+		}
+	}
+	return chosen.ID
+}
+
+// purgeDeadHolders removes the lock records of ended incarnations, until the registry stops. The purger scans the bucket
+// whenever an incarnation has ended, and once when it takes up the role, which covers nodes that are already forgotten.
+func (r *Registry) purgeDeadHolders() {
+	// If NATS has lost the member records, a new node does not know the live holders until their next heartbeat.
+	if r.cfg.Node == "" || !natsio.Sleep(r.ctx, record.HeartbeatInterval) {
+		return
+	}
+	for purged := -1; ; {
+		current := r.snapshot.Load()
+		if current.Stale || current.departures == purged || choosePurger(current.View) != r.cfg.Node {
+			if r.waitForNextView(r.ctx, current) != nil {
+				return
+			}
+			continue
+		}
+		if !natsio.Sleep(r.ctx, purgeDelay) {
+			return
+		}
+		if err := r.purgeLocks(current.View); err != nil {
+			r.log.Debug("cannot purge the locks of dead nodes; retrying", "err", err)
+			continue
+		}
+		purged = current.departures
+	}
+}
+
+// purgeLocks removes the records that a waiter could have taken in an earlier view, and still could. It deletes by
+// revision, which cannot remove the record of a later holder.
+func (r *Registry) purgeLocks(earlier View) error {
+	var abandoned []read.Message
+	for m, err := range r.store.Locks(r.ctx) {
+		if err != nil {
+			return err
+		}
+		if isAbandoned(m, earlier) {
+			abandoned = append(abandoned, m)
+		}
+	}
+	abandoned = slices.DeleteFunc(abandoned, func(m read.Message) bool { return !isAbandoned(m, r.View()) })
+	return forEachLock(abandoned, func(m read.Message) error { return r.store.Unlock(r.ctx, m.Subject, m.Seq) })
+}
+
+// isAbandoned reports whether a lock record names an incarnation that has ended.
+func isAbandoned(m read.Message, v View) bool {
+	h := record.Change{Data: m.Data}.Holder()
+	available, _ := canAcquire(h, record.Holder{}, v)
+	return available && h.Node != ""
+}

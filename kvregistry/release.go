@@ -1,0 +1,96 @@
+package kvregistry
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	record "github.com/catga/catga-go/kvregistry/internal/wire"
+)
+
+const (
+	unlockTimeout = time.Second
+	// maxReleases bounds the releases in flight. Thousands at a time would time out in the server's API queue.
+	maxReleases = 128
+	// bulkRequests is the concurrency of background work on many locks. It leaves request slots for the application.
+	bulkRequests = 32
+)
+
+// releaseLock releases the lock of a term. If that fails, releaseUncertainLocks retries.
+func (r *Registry) releaseLock(t *Term) {
+	err := r.admitRelease()
+	if err == nil {
+		ctx, cancel := context.WithTimeout(r.ctx, unlockTimeout)
+		err = r.store.Unlock(ctx, t.key, t.fence)
+		cancel()
+		<-r.releases
+	}
+	r.locks.endAttempt(t.key, err)
+}
+
+// admitRelease takes a slot of r.releases. It does not queue during an outage, in which each release would time out.
+func (r *Registry) admitRelease() error {
+	select {
+	case r.releases <- struct{}{}:
+		return nil
+	default:
+	}
+	select {
+	case r.releases <- struct{}{}:
+		return nil
+	case <-r.Trusted().Done():
+		return ErrNotTrusted
+	}
+}
+
+// releaseUncertainLocks releases locks that the bucket may wrongly attribute to this node, until the registry stops.
+func (r *Registry) releaseUncertainLocks() {
+	for retries := (lockRetry{}); r.ctx.Err() == nil; {
+		changed, retry := r.locks.releasedSignal(), (<-chan time.Time)(nil)
+		if keys := r.locks.uncertainKeys(); len(keys) > 0 {
+			changed, retry = nil, retries.next()          // These attempts would wake the loop themselves.
+			_ = forEachLock(keys, r.releaseUncertainLock) // A key that fails stays uncertain.
+		} else {
+			retries = lockRetry{}
+		}
+		select {
+		case <-changed:
+		case <-retry:
+		case <-r.ctx.Done():
+		}
+	}
+}
+
+// releaseUncertainLock acquires the lock first, which rules out an earlier write still in flight and makes the release
+// notify waiters.
+func (r *Registry) releaseUncertainLock(key string) error {
+	if _, err := r.store.Holder(r.ctx, key); err != nil { // This recreates a missing bucket.
+		return err
+	}
+	if t, _, _ := r.tryAcquire(r.ctx, key, record.Holder{}); t != nil {
+		r.releaseLock(t)
+	}
+	return nil
+}
+
+// forEachLock calls request for bulkRequests locks at a time. A worker stops at its first error, so a round during an
+// outage costs only that many requests. forEachLock returns one of the errors.
+func forEachLock[T any](locks []T, request func(T) error) error {
+	var workers sync.WaitGroup
+	var taken atomic.Int64
+	var failure error
+	var failed sync.Once
+	for range min(len(locks), bulkRequests) {
+		workers.Go(func() {
+			for n := taken.Add(1); n <= int64(len(locks)); n = taken.Add(1) {
+				if err := request(locks[n-1]); err != nil {
+					failed.Do(func() { failure = err })
+					return
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return failure
+}

@@ -1,0 +1,181 @@
+package kvregistry
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/kvregistry/internal/buckets"
+)
+
+// holderStopTimeout is how long Leave waits for the functions whose terms it has canceled.
+const holderStopTimeout = 10 * time.Second
+
+// Term is one uninterrupted period during which a node holds a lock. [Registry.Lock] passes it to the function that it
+// runs.
+type Term struct {
+	fence   uint64
+	key     string
+	trust   *trustMonitor
+	trusted context.Context // the period of trust in which the lock was acquired
+
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	outer    *Term         // the term inside which this one was acquired, if any
+	released chan struct{} // closed when the function has returned and the release has been attempted
+
+	audit auditState
+}
+
+// Fence returns the term's fencing token. It is greater than the token of every earlier term of the same lock, even if
+// NATS has lost the bucket, and it fits in an int64. If a lock has several permits, their tokens are independent and
+// must not be compared.
+func (t *Term) Fence() uint64 { return t.fence }
+
+// Held reports whether this node still holds the lock. It consults the clock, so after a process pause it returns false
+// even before the term's context is canceled. The process can still be paused right after the check; only the fencing
+// token protects against that.
+func (t *Term) Held() bool { return t.ctx.Err() == nil && t.isTrusted() }
+
+func (t *Term) isTrusted() bool { return t.trusted.Err() == nil && t.trust.isTrusted() }
+
+// handleChange ends the term if its record has a newer revision: another node took the lock, or an operator deleted it.
+func (t *Term) handleChange(m *nats.Msg) {
+	if c := buckets.Change(m); strings.HasSuffix(t.key, "."+c.ID) && c.Revision > t.fence {
+		t.cancel(ErrTermEnded)
+	}
+}
+
+// termKey is the context key of the innermost term of a registry.
+type termKey struct{ registry *Registry }
+
+func (r *Registry) enclosingTerm(ctx context.Context) *Term {
+	t, _ := ctx.Value(termKey{r}).(*Term)
+	return t
+}
+
+// runningTerms holds the terms whose functions are running. The zero value is ready to use.
+type runningTerms struct {
+	mu  sync.Mutex
+	all map[*Term]bool
+}
+
+func (s *runningTerms) add(t *Term) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all == nil {
+		s.all = map[*Term]bool{}
+	}
+	s.all[t] = true
+}
+
+func (s *runningTerms) remove(t *Term) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, t)
+}
+
+// list returns the terms, oldest first.
+func (s *runningTerms) list() []*Term {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(s.all), func(a, b *Term) int { return cmp.Compare(a.fence, b.fence) })
+}
+
+// runTerm calls do and then releases the lock. A term has no goroutine or timer of its own: the loss of trust, a
+// notification or auditTerms cancels it.
+func (r *Registry) runTerm(t *Term, do func(context.Context, *Term) error) error {
+	connection := t.audit.connection
+	r.running.add(t)
+	defer func() {
+		t.cancel(nil)
+		r.releaseLock(t)
+		r.running.remove(t)
+		close(t.released)
+	}()
+	if r.terms.Err() != nil { // stopTerms may have missed this term.
+		return describeLockError(wire.LockOfKey(t.key), context.Cause(r.terms))
+	}
+	if connection != r.nc.Stats().Reconnects { // The audit after the reconnect may have missed it too.
+		r.requestAudit()
+	}
+	defer context.AfterFunc(t.trusted, func() { t.cancel(ErrTermEnded) })()
+	err := do(t.ctx, t)
+	switch {
+	case !r.wasLost(t), errors.Is(err, ErrTermEnded):
+		return err
+	case err == nil:
+		return describeLockError(wire.LockOfKey(t.key), ErrTermEnded)
+	}
+	return fmt.Errorf("%w (%w)", ErrTermEnded, err)
+}
+
+// wasLost reports whether a term has ended for a reason other than a request of the application.
+func (r *Registry) wasLost(t *Term) bool {
+	if errors.Is(context.Cause(t.ctx), ErrTermEnded) {
+		return true
+	}
+	return !t.isTrusted() && !errors.Is(context.Cause(r.terms), ErrClosed)
+}
+
+// stopTerms cancels all terms and waits until their locks are released. It does not wait for the terms that enclose ctx.
+// A holder can also call Leave with an unrelated context, so the wait leaves time for the remaining steps.
+func (r *Registry) stopTerms(ctx context.Context) {
+	if r.terms.Err() != nil {
+		return
+	}
+	r.cancelTerms(ErrClosed)
+	timeout := holderStopTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := r.callContext(ctx)
+	defer cancel()
+	terms := r.running.list()
+	for own := r.enclosingTerm(ctx); own != nil; own = own.outer {
+		terms = slices.DeleteFunc(terms, func(t *Term) bool { return t == own })
+	}
+	expired := time.After(timeout)
+	for _, t := range terms {
+		select {
+		case <-t.released:
+		case <-expired:
+			r.log.Warn("a lock holder has not returned after its context was canceled, and may overlap with the next one",
+				"lock", wire.Unescape(wire.LockOfKey(t.key)), "waited", timeout)
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// outliveTerm returns a context like ctx that stopTerms does not cancel, so that a holder can pass its own to Leave.
+func (r *Registry) outliveTerm(ctx context.Context) (context.Context, context.CancelFunc) {
+	if r.enclosingTerm(ctx) == nil {
+		return ctx, func() {}
+	}
+	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		if cause := context.Cause(ctx); !errors.Is(cause, ErrClosed) {
+			cancel(cause)
+		}
+	})
+	stopTimer := func() {}
+	if deadline, ok := ctx.Deadline(); ok {
+		detached, stopTimer = context.WithDeadline(detached, deadline)
+	}
+	return detached, func() {
+		stop()
+		stopTimer()
+		cancel(nil)
+	}
+}
