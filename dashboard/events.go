@@ -31,7 +31,7 @@ func (e *eventLog) collectEvents(
 ) []Event {
 	if now.Sub(e.leadersReadAt) > leaderRefreshInterval {
 		if all, err := node.Holders(ctx); err == nil { // an observer may lack the permission
-			e.leaders = all
+			e.leaders = selectNotableHolders(all, o)
 		}
 		e.leadersReadAt = now
 	}
@@ -59,7 +59,7 @@ func (e *eventLog) collectEvents(
 		}
 	}
 	for _, h := range e.leaders {
-		if _, shown := nodes[h.Node]; shown && !strings.HasPrefix(h.Name, wire.InternalLockPrefix) {
+		if _, shown := nodes[h.Node]; shown {
 			all = append(all, Event{At: h.Since.UTC(), What: "leader", Node: h.Node, Text: "acquired " + h.Name})
 		}
 	}
@@ -125,4 +125,21 @@ func (e *eventLog) assignNumbers(all []Event) []Event {
 	e.numbers = known
 	slices.Reverse(all)
 	return all
+}
+
+// selectNotableHolders returns the application's leaders, and its lock holders unless they are so many that they would
+// displace the events of the nodes.
+func selectNotableHolders(all []cluster.Holder, o cluster.Overview) []cluster.Holder {
+	const maxLocks = 20
+	all = slices.DeleteFunc(all, func(h cluster.Holder) bool { return strings.HasPrefix(h.Name, wire.InternalLockPrefix) })
+	isElection := map[string]bool{}
+	for _, r := range o.Reports {
+		for _, name := range r.Leads {
+			isElection[name] = true
+		}
+	}
+	if len(all) <= len(isElection)+maxLocks {
+		return all
+	}
+	return slices.DeleteFunc(all, func(h cluster.Holder) bool { return !isElection[h.Name] })
 }

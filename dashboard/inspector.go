@@ -205,6 +205,7 @@ func (i *Inspector) nodeOf(m cluster.Member, now time.Time, o cluster.Overview) 
 	silent := i.trackCondition("silent "+m.ID, why != nil && m.State != cluster.Offline &&
 		!errors.Is(why, cluster.ErrNoHandler), now)
 	if m.State != cluster.Offline {
+		n.Unready = m.Unready
 		f := i.rates.ratesOfNode(m.ID)
 		n.Running, n.PerS, n.FailedPerS = f.running, f.perS, f.failedPerS
 		if !silent.IsZero() {

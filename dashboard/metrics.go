@@ -41,6 +41,7 @@ func Metrics(node *cluster.Node) http.Handler {
 				m.writeIncidentMetrics(o.JobIncidents, now)
 				m.writeMailMetrics(o, now)
 				m.writeFlowMetrics(o)
+				m.writeSpreadMetrics(o.Spreads)
 				m.writePauseMetrics(o, now)
 				m.writeGroupMetrics(o.Subscriptions, now)
 				m.writeStorageMetrics(inspector.capacity().Read(ctx), o)

@@ -13,7 +13,7 @@ import (
 
 const keyPartitions = wire.Partitions
 
-// Owners returns the current leaders and lock holders, the schedules, and the dispatchers of the key partitions.
+// Owners returns the current leaders, lock holders, spreads and schedules, and the dispatchers of the key partitions.
 func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 	if err := i.checkConnected(); err != nil {
 		return nil, err
@@ -38,6 +38,7 @@ func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 	}
 	view := i.node.View()
 	o := &Owners{Leaders: []Leader{}, Schedules: []Schedule{}, Keys: Keys{Owners: []KeyShare{}}}
+	o.Spreads = convertSpreads(overview.Spreads)
 	slots := map[string]int{}
 	for _, h := range holders {
 		m, ok := view.Member(h.Node)

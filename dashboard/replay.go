@@ -49,7 +49,7 @@ func (i *Inspector) explainIndexError(err error, scanned uint64) error {
 	return i.toProblem(err)
 }
 
-func notNil(list []string) []string { return slices.Concat([]string{}, list) }
+func notNil(list []string) []string { return append([]string{}, list...) }
 
 // selectEntries returns the selected dead letters, without their contents. They are oldest first unless the selection
 // lists them.

@@ -40,6 +40,11 @@
 //	catga.queue.unconfirmed_handlers  nodes that have not confirmed a persistent pause
 //	catga.mailbox.waiting             unstarted messages in the mailbox of a node
 //	catga.mailbox.oldest              age of the oldest of them, in seconds
+//	catga.spread.keys                 keys in the longest list of a spread
+//	catga.spread.running              tasks of a spread that run on a node
+//	catga.spread.failing              tasks that keep failing
+//	catga.spread.blocked              tasks that keep waiting for their lock
+//	catga.spread.lists_differ         1 if the nodes keep listing different keys
 //	catga.lanes.active                lanes with waiting or running messages
 //	catga.lanes.largest_backlog       waiting messages in the largest lane
 //	catga.lanes.paused_backlog        waiting messages in paused lanes

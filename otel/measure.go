@@ -51,6 +51,7 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 	dead := gauge("catga.dead_letters", "{message}", "Dead letters: messages that failed permanently.")
 	observeFlows, observePauses, observeGroups := newFlowGauges(gauge), newPauseGauges(gauge), newGroupGauges(gauge)
 	observeMail := newMailGauges(gauge)
+	observeSpreads := newSpreadGauges(gauge)
 	observeJobs := newJobCounters(counter)
 	observeIncidents := newIncidentGauge(gauge)
 	observeStorage, storage := newStorageGauges(gauge), capacity.NewMonitor(node.Conn(), node.Cluster())
@@ -98,6 +99,7 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		observeFlows(o, work)
 		observePauses(o, work)
 		observeMail(o, work)
+		observeSpreads(o, work)
 		observeGroups(o, work)
 		observeStorage(o, storage.Read(ctx), work)
 		return nil

@@ -1,19 +1,27 @@
 package main
 
 import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
 )
 
 func newOwners(t *target) *cobra.Command {
-	key := ""
+	var key, spread string
 	c := &cobra.Command{
-		Use: "owners", Short: "List leaders, lock holders, key partitions and schedules", Args: cobra.NoArgs,
+		Use: "owners", Short: "List spreads, leaders, lock holders, key partitions and schedules", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if spread != "" {
+				return t.showTaskOwner(c, spread, key)
+			}
 			return t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
 				p := newPrinter(c.OutOrStdout())
 				if key != "" {
@@ -40,13 +48,58 @@ func newOwners(t *target) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&key, "key", "", "show the partition and the dispatcher of this key")
+	c.Flags().StringVar(&spread, "spread", "", "with --key, show the owner of the key in this spread instead")
 	return c
 }
 
+// showTaskOwner prints the result of View.Owner.
+func (t *target) showTaskOwner(c *cobra.Command, spread, key string) error {
+	if key == "" {
+		return errors.New("--spread needs --key; catga owners without flags lists the spreads")
+	}
+	return t.withObserver(c.Context(), func(n *cluster.Node) error {
+		owner, _ := n.View().Owner(spread, key)
+		if !slices.Contains(owner.Spreads, spread) {
+			return fmt.Errorf("no running node takes part in the spread %q: catga owners lists the spreads", spread)
+		}
+		p := newPrinter(c.OutOrStdout())
+		if t.json {
+			return p.printJSON(map[string]string{"spread": spread, "key": key, "node": owner.ID})
+		}
+		p.printLine("%s owns the key %s of %s.", owner.ID, sanitize(key), sanitize(spread))
+		return nil
+	})
+}
+
+func (p printer) printSpreads(all []dashboard.Spread) {
+	var rows [][]string
+	for _, s := range all {
+		var shares, problems []string
+		for _, id := range slices.Sorted(maps.Keys(s.Nodes)) {
+			shares = append(shares, fmt.Sprintf("%s (%d)", id, s.Nodes[id]))
+		}
+		if s.Failing > 0 {
+			problems = append(problems, p.warn(formatCount(s.Failing)+" failing"))
+		}
+		if s.Blocked > 0 {
+			problems = append(problems, p.warn(formatCount(s.Blocked)+" blocked"))
+		}
+		if s.ListsDiffer {
+			problems = append(problems, p.warn("lists differ"))
+		}
+		running := fmt.Sprintf("%d of %d", s.Running, s.Keys)
+		rows = append(rows, []string{sanitize(s.Name), running, strings.Join(problems, ", "), strings.Join(shares, ", ")})
+	}
+	p.printTable([]string{"<SPREAD", "RUNNING", "<PROBLEMS", "<NODES"}, rows)
+}
+
 func (p printer) printOwners(o *dashboard.Owners) {
-	if len(o.Leaders)+len(o.Schedules)+len(o.Keys.Owners) == 0 {
-		p.printLine("%s", "No leaders, locks, partitions or schedules.")
+	if len(o.Spreads)+len(o.Leaders)+len(o.Schedules)+len(o.Keys.Owners) == 0 {
+		p.printLine("%s", "No spreads, leaders, locks, partitions or schedules.")
 		return
+	}
+	if len(o.Spreads) > 0 {
+		p.printSpreads(o.Spreads)
 	}
 	if len(o.Leaders) > 0 {
 		var rows [][]string

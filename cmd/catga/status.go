@@ -116,6 +116,8 @@ func (p printer) nodeStatus(n dashboard.Node) string {
 	switch {
 	case n.State != "offline" && n.SilentMS > 1500:
 		return p.warn("unresponsive")
+	case n.State == "online" && n.Unready:
+		return p.warn("unready")
 	case n.State == "online":
 		return "up"
 	case n.State == "draining":

@@ -21,6 +21,12 @@ groups:
         annotations:
           summary: "The mailbox of {{ $labels.node }} is behind: its oldest message has waited for {{ $value | humanizeDuration }}."
           description: "Start the node, or run catga nodes {{ $labels.node }} to see why its handlers are slow."
+      - alert: CatgaSpreadUnhealthy
+        expr: max by (spread) (catga_spread_failing + catga_spread_blocked + catga_spread_lists_differ) > 0
+        for: 5m
+        annotations:
+          summary: "Tasks of {{ $labels.spread }} keep failing, cannot start, or are not listed on every node."
+          description: "Run catga doctor for the cause and its remedy."
       - alert: CatgaNoHandler
         expr: max by (kind) (catga_queue_waiting) > 0 and max by (kind) (catga_queue_handlers) == 0
         for: 1m

@@ -69,6 +69,16 @@ tests:
     promql_expr_test:
       - {eval_time: 5m, expr: *firing}
       - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaMailboxBehind",node="a"}', value: 1}, {labels: '{alertname="CatgaMailboxBehind",node="b"}', value: 1}]}
+  - name: a task keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_spread_failing{spread="scrape"}', values: 1x10}
+      - {series: 'catga_spread_blocked{spread="scrape"}', values: 0x10}
+      - {series: 'catga_spread_lists_differ{spread="scrape"}', values: 0x10}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaSpreadUnhealthy",spread="scrape"}', value: 1}]}
   - name: a kind fails and recovers
     interval: 1m
     input_series:
