@@ -22,6 +22,7 @@ var errSilent = errors.New("timed out waiting for an event from a node")
 type fleet struct {
 	*run
 	leads   bool // whether the nodes campaign for leadName instead of handling messages
+	tasks   int  // if positive, they spread this many tasks instead
 	nodes   []*node
 	events  chan event
 	hear    func(event) // receives each event that next returns; may be nil
@@ -87,7 +88,11 @@ func (f *fleet) start(server int) (*node, error) {
 			f.events <- e
 		}
 	}()
-	return n, proc.Tell(nodeConfig{URL: f.servers.All()[server].URL(), ID: n.id, Leads: f.leads})
+	url := f.servers.All()[server].URL()
+	if f.tasks > 0 { // These nodes must survive the loss of their server.
+		url += "," + f.servers.URL()
+	}
+	return n, proc.Tell(nodeConfig{URL: url, ID: n.id, Leads: f.leads, Tasks: f.tasks})
 }
 
 // kill sends SIGKILL to a node, reads its remaining events, and returns the time of the kill.

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/cluster"
 )
@@ -16,6 +18,8 @@ const (
 	clusterName = "bench"
 	// leadName is the name of the leader election.
 	leadName = "bench"
+	// spreadName is the name of the spread.
+	spreadName = "scrape"
 	// tallyEvery is how often a node reports the number of tasks that it has handled.
 	tallyEvery = 10 * time.Millisecond
 )
@@ -38,17 +42,20 @@ type nodeConfig struct {
 	URL, ID string
 	// Leads makes the node campaign for leadName instead of handling steps and tasks.
 	Leads bool
+	// Tasks makes the node take part in a spread with this many keys instead.
+	Tasks int
 }
 
 // The events that a node reports.
 const (
 	hasJoined = "joined"
 	leads     = "leads"   // Its leader function has started.
-	begins    = "begins"  // The handler of step ID has started.
-	ends      = "ends"    // The handler of step ID is returning.
+	begins    = "begins"  // The handler of step ID, or the task ID of the spread, has started.
+	ends      = "ends"    // That function is returning.
 	handled   = "handled" // It has handled N tasks.
 	leaves    = "leaves"  // It is calling Leave.
 	hasLeft   = "left"    // Leave has returned.
+	hasSent   = "sent"    // It has sent N messages to NATS. The parent asks for this event with the same word.
 	killed    = "killed"  // The parent reports this event on the node's behalf.
 )
 
@@ -65,7 +72,7 @@ type event struct {
 
 var roleNode = bench.AddRole("ownership-node", runNode)
 
-// runNode is the main function of a node process. Any command after the configuration makes it leave the cluster.
+// runNode is the main function of a node process. Any command other than hasSent makes it leave the cluster.
 func runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	var cfg nodeConfig
 	if err := in.Decode(&cfg); err != nil {
@@ -77,7 +84,7 @@ func runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 		defer mu.Unlock()
 		_ = out.Encode(e) // If the event is lost, the parent times out.
 	}
-	nc, err := cluster.Dial(ctx, cfg.URL)
+	nc, err := cluster.Dial(ctx, cfg.URL, nats.DontRandomize())
 	if err != nil {
 		return err
 	}
@@ -87,22 +94,33 @@ func runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 		return err
 	}
 	defer n.Close()
-	if cfg.Leads {
+	switch {
+	case cfg.Tasks > 0:
+		if err := spreadTasks(n, cfg.Tasks, tell); err != nil {
+			return err
+		}
+	case cfg.Leads:
 		cluster.Lead(n, leadName, func(ctx context.Context, _ cluster.Term) error {
 			tell(event{Is: leads, At: time.Now()})
 			<-ctx.Done()
 			return nil
 		})
-	} else {
+	default:
 		handleAll(n, tell)
 	}
 	if err := n.Join(ctx); err != nil {
 		return fmt.Errorf("%s: %w", cfg.ID, err)
 	}
 	tell(event{Is: hasJoined, At: time.Now()})
-	var order string
-	if err := in.Decode(&order); err != nil {
-		return err
+	for {
+		var order string
+		if err := in.Decode(&order); err != nil {
+			return err
+		}
+		if order != hasSent {
+			break
+		}
+		tell(event{Is: hasSent, At: time.Now(), N: int64(nc.Stats().OutMsgs)})
 	}
 	tell(event{Is: leaves, At: time.Now()})
 	if err := n.Leave(ctx); err != nil {
@@ -135,4 +153,21 @@ func handleAll(n *cluster.Node, tell func(event)) {
 			}
 		}
 	}()
+}
+
+func nameTask(id int) string { return fmt.Sprintf("host-%d:9100", id) }
+
+// spreadTasks registers a spread whose tasks only report when they start and return.
+func spreadTasks(n *cluster.Node, tasks int, tell func(event)) error {
+	keys, ids := make([]string, tasks), map[string]int{}
+	for id := range keys {
+		keys[id] = nameTask(id)
+		ids[keys[id]] = id
+	}
+	return cluster.Spread(n, spreadName, func(ctx context.Context, key string, _ cluster.Term) error {
+		tell(event{Is: begins, At: time.Now(), ID: ids[key]})
+		<-ctx.Done()
+		tell(event{Is: ends, At: time.Now(), ID: ids[key]})
+		return nil
+	}).Set(keys)
 }

@@ -22,6 +22,8 @@ const (
 	caseWorker       = "key_wait_worker_killed_ms"
 	caseConductor    = "key_wait_conductor_killed_ms"
 	caseRate         = "keys_per_s"
+	caseSpread1k     = "spread_1k"
+	caseSpread10k    = "spread_10k"
 )
 
 // Suite is the suite "ownership".
@@ -32,7 +34,9 @@ func (s *Suite) Flags(flags *flag.FlagSet) { s.servers = bench.ServersFlag(flags
 
 // Cases implements bench.Suite.
 func (s *Suite) Cases() []string {
-	return []string{caseLeaderKilled, caseLeaderLeft, caseLock, caseJoin, caseWorker, caseConductor, caseRate}
+	return []string{
+		caseLeaderKilled, caseLeaderLeft, caseLock, caseJoin, caseWorker, caseConductor, caseRate, caseSpread1k, caseSpread10k,
+	}
 }
 
 // Targets implements bench.Suite.
@@ -42,7 +46,7 @@ func (s *Suite) Targets() []bench.Target {
 	}
 	one := func(r bench.Result) bool { return r.Servers == 1 }
 	several := func(r bench.Result) bool { return r.Servers > 1 }
-	return []bench.Target{
+	return append([]bench.Target{
 		{Case: caseLeaderKilled, Says: "under 900 ms", Applies: one, Met: under(900)},
 		{Case: caseLeaderKilled, Says: "under 1 s", Applies: several, Met: under(1000)},
 		{Case: caseLeaderLeft, Says: "under 50 ms", Applies: one, Met: under(50)},
@@ -52,7 +56,7 @@ func (s *Suite) Targets() []bench.Target {
 		{Case: caseWorker, Says: "under 1 s", Met: under(1000)},
 		{Case: caseConductor, Says: "under 1.2 s", Met: under(1200)},
 		{Case: caseRate, Says: "more than 8,000/s", Applies: one, Met: func(r bench.Result) bool { return r.Ours > 8000 }},
-	}
+	}, listSpreadTargets()...)
 }
 
 // Run implements bench.Suite.
@@ -61,7 +65,26 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 	if n != 1 && n != 3 {
 		return fmt.Errorf("-servers %d: use 1, or 3 for a cluster", n)
 	}
-	servers, err := bench.StartServers(n)
+	r := &run{out: out, opts: opts}
+	unsynced := func() (*bench.Servers, error) { return bench.StartServers(n) }
+	if err := r.measureOn(ctx, unsynced, r.measureLead, r.measureLock, r.measureKeys); err != nil {
+		return err
+	}
+	synced := func() (*bench.Servers, error) { return bench.StartSyncedServers(n, 0) }
+	for _, c := range spreadCases {
+		if !opts.Wants(c.name) {
+			continue
+		}
+		if err := r.measureOn(ctx, synced, func(ctx context.Context) error { return r.measureSpread(ctx, c) }); err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+	}
+	return nil
+}
+
+// measureOn runs measurements on new servers.
+func (r *run) measureOn(ctx context.Context, start func() (*bench.Servers, error), measures ...func(context.Context) error) error {
+	servers, err := start()
 	if err != nil {
 		return err
 	}
@@ -79,8 +102,8 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 	if err := caller.Join(ctx); err != nil {
 		return err
 	}
-	r := &run{servers: servers, nc: nc, caller: caller, out: out, opts: opts}
-	for _, measure := range []func(context.Context) error{r.measureLead, r.measureLock, r.measureKeys} {
+	r.servers, r.nc, r.caller = servers, nc, caller
+	for _, measure := range measures {
 		if err := measure(ctx); err != nil {
 			return err
 		}

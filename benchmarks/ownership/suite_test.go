@@ -19,7 +19,8 @@ func TestEveryCasePrintsItsLine(t *testing.T) {
 	natstest.Scenario(t)
 	s := &Suite{servers: func() int { return 1 }}
 	out := bench.NewPrinter(&bytes.Buffer{}, true)
-	if err := s.Run(t.Context(), out, bench.Options{Rounds: 1}); err != nil {
+	cases := slices.DeleteFunc(s.Cases(), func(name string) bool { return name == caseSpread1k || name == caseSpread10k })
+	if err := s.Run(t.Context(), out, bench.Options{Rounds: 1, Cases: cases}); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
@@ -30,8 +31,20 @@ func TestEveryCasePrintsItsLine(t *testing.T) {
 			t.Errorf("incomplete: %+v", r)
 		}
 	}
-	if !slices.Equal(got, s.Cases()) {
-		t.Errorf("lines for %v, want %v", got, s.Cases())
+	if !slices.Equal(got, cases) {
+		t.Errorf("lines for %v, want %v", got, cases)
+	}
+}
+
+func TestSpreadPrintsItsLines(t *testing.T) {
+	natstest.Slow(t)
+	s := &Suite{servers: func() int { return 1 }}
+	out := bench.NewPrinter(&bytes.Buffer{}, true)
+	if err := s.Run(t.Context(), out, bench.Options{Rounds: 1, Cases: []string{caseSpread1k}}); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := len(out.Results()), len(spreadCases[0].listFigures())-1; got != want { // No server is lost.
+		t.Errorf("got %d lines, want %d", got, want)
 	}
 }
 
@@ -51,6 +64,8 @@ func TestTargetsJudge(t *testing.T) {
 		{caseWorker, 3, 990, 1010},
 		{caseConductor, 3, 1190, 1210},
 		{caseRate, 1, 8100, 7900},
+		{"spread_1k_killed_ms", 1, 1490, 1510},
+		{"spread_10k_overlaps", 3, 0, 1},
 	} {
 		check := func(figure float64) error {
 			r := bench.Result{Case: c.name, Servers: c.servers}.Of([]float64{figure}).Beside(peerWrite, []float64{100})
