@@ -35,7 +35,7 @@ func is(t *testing.T, n *cluster.Node, id, want string) {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	got := strings.TrimSpace(fmt.Sprintf("%s %d %s%s", j.State, j.Attempt, j.Result, j.Error))
+	got := strings.TrimSpace(fmt.Sprintf("%s %d %s%s", j.State, j.Attempt, string(j.Result), j.Error))
 	if j.Code != 0 {
 		got += fmt.Sprintf(" (%d)", j.Code)
 	}
