@@ -63,6 +63,9 @@ type Queue struct {
 	timers     timerState
 	hub        *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
+	serverRecovered time.Time                 // see natsio.RecoveredAt
+	firstRecovered  atomic.Pointer[time.Time] // when the first message from before that was delivered
+
 	armedPurges  atomic.Int32 // see purgeTimer.armed
 	needsAckV1   atomic.Bool  // see access.NeedsAckV1
 	limitsAtJoin sync.Map     // by consumer name, the MaxAckPending that createAtJoin has left
@@ -98,7 +101,7 @@ func New(s *msgstore.Store, c Config) *Queue {
 		c.OnFailover = func() {}
 	}
 	c.LongAfter = cmp.Or(c.LongAfter, defaultLongAfter)
-	q := &Queue{Store: s, Config: c, hub: natsconn.NewHub(s.NC)}
+	q := &Queue{Store: s, Config: c, hub: natsconn.NewHub(s.NC), serverRecovered: natsio.RecoveredAt(s.NC)}
 	q.pauses.resumed = map[string]time.Time{}
 	q.ctx, q.cancel = context.WithCancel(context.Background())
 	q.handlerCtx, q.cancelHandlers = context.WithCancelCause(context.Background())
