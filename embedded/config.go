@@ -42,8 +42,8 @@ type Config struct {
 	Name string
 
 	// Log receives the log of nats-server, and reports disconnects and reconnects. Debug messages are logged only if
-	// that level is enabled when the server starts. If Log is nil, only warnings about unsafe settings and about what
-	// Start is waiting for are written, to standard error.
+	// that level is enabled when the server starts. If Log is nil, only warnings about unsafe settings, damaged data,
+	// refused servers and what Start is waiting for are written, to standard error.
 	Log *slog.Logger
 
 	// SyncEvery trades durability for throughput. With the default of 0, every write is synced to disk (fsync) before
@@ -91,6 +91,11 @@ type Config struct {
 	// OldEncryptionKey is the previous EncryptionKey. To rotate the key, set it for the first start with the new one.
 	OldEncryptionKey string
 
+	// AcceptLoss lets the server start although data is damaged that no other server can replace. Set it to the code in the
+	// [ErrDamaged] of the previous Start, such as "loss-3f9a1c07be". The code names that one loss, so it has no effect on a
+	// later one. Intact messages stay, a damaged consumer is removed, and the original files are kept in Dir/catga.damaged.
+	AcceptLoss string
+
 	// Required makes [DialOrStart] fail if its URL is empty, instead of starting a private server. Set it for a service
 	// that must never run in isolation.
 	Required bool
@@ -120,8 +125,10 @@ type settings struct {
 	monitorHost string
 	monitorPort int
 
-	role     role     // roleMember, except for the servers that grow starts
-	warnings []string // settings that are valid but probably unintended
+	role      role         // roleMember, except for scouts and the servers that grow starts
+	isScratch bool         // The server only converts files.
+	restart   restartError // what the previous attempt to start has found
+	warnings  []string     // settings that are valid but probably unintended
 }
 
 // validate returns the settings for c, or an error that lists all problems.
@@ -240,6 +247,7 @@ func (c Config) validate() (settings, error) {
 func (c Config) trimValues() Config {
 	c.Name, c.Addr, c.Monitor = setting.Clean(c.Name), setting.Clean(c.Addr), setting.Clean(c.Monitor)
 	c.Cluster.Name, c.Cluster.Addr = setting.Clean(c.Cluster.Name), setting.Clean(c.Cluster.Addr)
+	c.AcceptLoss = setting.Clean(c.AcceptLoss)
 	c.Cluster.Peers = setting.List(c.Cluster.Peers...)
 	if _, err := os.Stat(c.Dir); err != nil {
 		c.Dir = setting.Clean(c.Dir)

@@ -13,9 +13,12 @@ import (
 	"strings"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/durable"
 )
 
-// A data directory contains catga.lock and catga.pid (see lock.go), the marker file, and the store of nats-server.
+// A data directory contains catga.lock and catga.pid (see lock.go), the marker file, and the store of nats-server. That of
+// a clustered server also has its identity (see identity.go).
 const (
 	markerFile = "catga.json"
 	storeDir   = "jetstream"
@@ -66,6 +69,9 @@ func openDir(path string, want marker) (_ *dataDir, err error) {
 		}
 	}()
 	d := &dataDir{path: path, lock: lock}
+	if _, ok := readIdentity(path); !ok { // A new store must not revive it.
+		_ = os.Remove(filepath.Join(path, identityFile))
+	}
 	if d.marker, err = identifyDir(path); err != nil {
 		return nil, err
 	}
@@ -82,6 +88,9 @@ func openDir(path string, want marker) (_ *dataDir, err error) {
 // the zero marker.
 func identifyDir(path string) (marker, error) {
 	m, err := readMarker(path)
+	if id, ok := readIdentity(path); ok && m.Mode != modeGrowing { // It has a checksum, unlike the marker.
+		return marker{Version: 1, Mode: modeCluster, Server: id.Server, Cluster: id.Cluster}, nil
+	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return m, err
 	}
@@ -107,6 +116,9 @@ func (d *dataDir) prepare(want marker) error {
 		want.Version = 1
 		want.Server = cmp.Or(want.Server, have.Server, randomServerName())
 		return d.writeMarker(want)
+	}
+	if stored, _ := readMarker(d.path); have.Server != "" && stored != have { // The identity restores a damaged marker.
+		return d.writeMarker(have)
 	}
 	return nil
 }
@@ -150,7 +162,7 @@ func (d *dataDir) writeMarker(m marker) error {
 	if err != nil {
 		return err
 	}
-	if err := writeSynced(filepath.Join(d.path, markerFile), append(text, '\n')); err != nil {
+	if err := durable.WriteFile(filepath.Join(d.path, markerFile), append(text, '\n')); err != nil {
 		return unusableDirError(d.path, err)
 	}
 	d.marker = m
@@ -172,22 +184,6 @@ func wrongModeError(path, mode, want string) error {
 }
 
 func randomServerName() string { return "catga-" + strings.ToLower(rand.Text()[:10]) }
-
-// writeSynced replaces a file atomically: after a power loss it has either the old or the new content.
-func writeSynced(file string, content []byte) error {
-	tmp := file + ".tmp"
-	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err != nil {
-		return err
-	}
-	defer syncDir(filepath.Dir(file))
-	return os.Rename(tmp, file)
-}
 
 // removeIncompleteStreams removes streams whose creation was interrupted by a crash, and returns their directories.
 // nats-server cannot recover them and would stay unhealthy. No client has seen such a stream, because meta.sum, the

@@ -38,12 +38,13 @@
 // An acknowledged message survives a crash of the process. It also survives a power loss unless SyncEvery is set.
 //
 // A server that has reached Config.MaxStore or Config.MaxMemory rejects writes until space is freed. If the disk fills
-// up before MaxStore is reached, or fails, the stream that was being written stalls: writes time out, reads still work,
-// and the log gives the cause. Free some space and restart the program. Leave MaxStore at its default if other programs
-// share the disk.
+// up before MaxStore is reached, or fails, nats-server stops writing until it restarts. Done is closed as soon as the disk
+// accepts writes again. Leave MaxStore at its default if other programs share the disk.
 //
-// If a stream on disk cannot be recovered, Start returns ErrNotReady and names the stream. Starting without it would
-// make the cluster look empty.
+// Start verifies the stored data. A clustered server sets a damaged stream aside and copies it from its peers. If no
+// other server can replace it, Start changes nothing and returns ErrDamaged: see Config.AcceptLoss.
+//
+// A cluster has a random identity, and its servers refuse those of another cluster with the same name and secret.
 //
 // # Profiler
 //
@@ -61,5 +62,7 @@
 // start.go and server.go hold the API. config.go, cluster.go and users.go validate the configuration. instance.go
 // starts and stops nats-server, and ready.go waits until it accepts writes. dir.go and lock.go manage the data
 // directory, maxstore.go its size limit and encryption.go its keys. grow.go turns a standalone server into a cluster.
-// env.go reads the environment, and log.go adapts the server's log to slog.
+// damage.go checks and repairs the store, disk.go watches it while the server runs, and identity.go keeps clusters apart.
+// stalemate.go recovers from a power failure of all servers. env.go reads the environment, and
+// log.go adapts the server's log to slog.
 package embedded

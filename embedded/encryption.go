@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/durable"
 )
 
 // nats-server rotates only the keys of streams, so it would lose its consumers, and in a cluster fail to start. Before it
@@ -69,10 +71,10 @@ func (r keyRotation) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := syncTree(r.scratchPath("results")); err != nil {
+	if err := durable.SyncTree(r.scratchPath("results")); err != nil {
 		return err
 	}
-	defer syncDir(r.Dir)
+	defer durable.SyncDir(r.Dir)
 	return os.Rename(r.scratchPath("results"), filepath.Join(r.Dir, rotatedDir))
 }
 
@@ -87,7 +89,7 @@ func (r keyRotation) finish() error {
 		if err := os.Rename(result, original); err != nil {
 			return err
 		}
-		syncDir(filepath.Dir(original))
+		durable.SyncDir(filepath.Dir(original))
 	}
 	return errors.Join(os.RemoveAll(committed), os.RemoveAll(r.scratchPath("")))
 }
@@ -157,7 +159,7 @@ type scratchServer struct {
 func withScratchServer(ctx context.Context, cfg Config, use func(scratchServer) error) error {
 	cfg.SyncEvery = time.Hour // The results are synced together.
 	// A canceled start would continue in the background, while its directory is removed.
-	i, err := launchInstance(context.WithoutCancel(ctx), settings{Config: cfg})
+	i, err := launchInstance(context.WithoutCancel(ctx), settings{Config: cfg, isScratch: true})
 	if err != nil {
 		return err
 	}

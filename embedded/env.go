@@ -28,6 +28,7 @@ import (
 //	CATGA_MONITOR             Monitor
 //	CATGA_SYNC_EVERY          SyncEvery         such as 1s
 //	CATGA_MAX_STORE           MaxStore          such as 10GB, which like 10GiB means 10 << 30 bytes
+//	CATGA_ACCEPT_LOSS         AcceptLoss        the code in ErrDamaged
 //	CATGA_PEERS               Cluster.Peers     such as a:6222,b:6222,c:6222
 //	CATGA_PEER_ADDR           Cluster.Addr      :6222
 //	CATGA_CLUSTER             Cluster.Name      catga
@@ -80,6 +81,7 @@ func (e *environment) readConfig() Config {
 		Monitor:          e.read("CATGA_MONITOR", ""),
 		SyncEvery:        parseVariable(e, "CATGA_SYNC_EVERY", parseDuration),
 		MaxStore:         parseVariable(e, "CATGA_MAX_STORE", setting.ParseLimit),
+		AcceptLoss:       e.read("CATGA_ACCEPT_LOSS", ""),
 		Cluster: Cluster{
 			Name:   e.read("CATGA_CLUSTER", "catga"),
 			Addr:   e.read("CATGA_PEER_ADDR", setting.DefaultPeerAddr),

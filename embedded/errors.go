@@ -14,6 +14,9 @@ var (
 	// ErrDirMode means that Config.Dir belongs to another server or cluster, or was created in the other mode
 	// (standalone or clustered). Cluster.Grow turns a standalone directory into a clustered one.
 	ErrDirMode = errors.New("the directory belongs to another server or mode")
+	// ErrDamaged means that Config.Dir has damaged data that no other server can replace. The message names the streams,
+	// and the code for Config.AcceptLoss. Such an error also wraps [ErrNotReady].
+	ErrDamaged = errors.New("the stored data is damaged")
 	// ErrNotReady means that JetStream did not accept writes in time.
 	ErrNotReady = errors.New("JetStream is not ready")
 	// ErrFailed means that the server could not start, or failed later.

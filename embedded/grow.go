@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/embedded/internal/durable"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -58,7 +59,7 @@ func growAsSource(ctx context.Context, set settings) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, original.stop()) }() // It holds the lock of the directory.
-	staged := set.forGrowth(roleSource)
+	staged := set.forRole(roleSource)
 	staged.Dir = filepath.Join(set.Dir, stagingDir)
 	staged.Name = cmp.Or(set.Name, original.dir.marker.Server)
 	if earlier, err := readMarker(staged.Dir); err != nil || earlier.Server != staged.Name || earlier.Cluster != set.Cluster.Name {
@@ -82,7 +83,7 @@ func growAsSource(ctx context.Context, set settings) (err error) {
 }
 
 func growAsReceiver(ctx context.Context, set settings) (err error) {
-	g, err := joinGrowth(ctx, set.forGrowth(roleReceiver))
+	g, err := joinGrowth(ctx, set.forRole(roleReceiver))
 	if err != nil {
 		return err
 	}
@@ -106,14 +107,15 @@ func (s settings) forOriginal() settings {
 		MaxMemory:        s.MaxMemory,
 		EncryptionKey:    s.EncryptionKey,
 		OldEncryptionKey: s.OldEncryptionKey,
+		AcceptLoss:       s.AcceptLoss,
 		// A full server stores nothing. Otherwise a delayed message that became due during a snapshot would move past its
 		// end and be lost. There is no Log, because the server would report that it is full.
 		MaxStore: 1,
 	}}
 }
 
-// forGrowth returns the settings of a clustered server that no other process can use. Routes need a client listener.
-func (s settings) forGrowth(r role) settings {
+// forRole returns the settings of a clustered server that no other process can use. Routes need a client listener.
+func (s settings) forRole(r role) settings {
 	s.role = r
 	s.host = "127.0.0.1"
 	s.port = 0
@@ -160,7 +162,7 @@ func (g *growth) close() error {
 func (g *growth) handleSync(request *nats.Msg) {
 	g.log.Info("syncing the replicas to disk")
 	var response []byte
-	if err := syncTree(filepath.Join(g.inst.dir.path, storeDir)); err != nil {
+	if err := durable.SyncTree(filepath.Join(g.inst.dir.path, storeDir)); err != nil {
 		response = []byte(err.Error())
 	}
 	_ = request.Respond(response) // The source times out.

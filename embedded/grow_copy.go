@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/embedded/internal/monitor"
 	"github.com/catga/catga-go/embedded/internal/snapshot"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
@@ -174,7 +175,7 @@ func (c *copier) removeLeftovers(ctx context.Context) error {
 // removeFormerPeers removes the servers of earlier attempts whose directories have been emptied, and which have returned
 // with new names. They would count toward the quorum forever. It fails until the leader reports none.
 func (c *copier) removeFormerPeers(ctx context.Context, peers survey) error {
-	leaders := collectReports[server.JSInfo](ctx, c.sys, 1, "JSZ", server.JSzOptions{LeaderOnly: true})
+	leaders := monitor.Collect[server.JSInfo](ctx, c.sys, monitor.Ping("JSZ"), server.JSzOptions{LeaderOnly: true}, 1)
 	if len(leaders) == 0 || leaders[0].Data.Meta == nil {
 		return errNoLeader
 	}

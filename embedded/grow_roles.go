@@ -15,6 +15,7 @@ const (
 	roleMember   role = "" // The server has started as usual.
 	roleSource   role = "source"
 	roleReceiver role = "receiver"
+	roleScout    role = "scout" // It has no part in a growth: see damage.go.
 )
 
 // chooseRole returns the role of a server with Cluster.Grow from the state of its directory. A directory without streams

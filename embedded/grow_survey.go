@@ -2,7 +2,6 @@ package embedded
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,44 +9,16 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/embedded/internal/monitor"
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// report is a server's response to a monitoring request.
-type report[T any] struct {
-	Server server.ServerInfo
-	Data   T
-}
-
-// collectReports sends a monitoring request to all servers, and waits for count responses. It returns fewer if the
-// request fails or times out.
-func collectReports[T any](ctx context.Context, sys *nats.Conn, count int, endpoint string, options any) (all []report[T]) {
-	body, _ := json.Marshal(options) // The options are plain structs.
-	sub, err := sys.SubscribeSync(sys.NewInbox())
-	if err != nil {
-		return nil
-	}
-	defer func() { _ = sub.Unsubscribe() }()
-	if sys.PublishRequest("$SYS.REQ.SERVER.PING."+endpoint, sub.Subject, body) != nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
-	defer cancel()
-	for len(all) < count {
-		var r report[T]
-		msg, err := sub.NextMsgWithContext(ctx)
-		if err != nil || json.Unmarshal(msg.Data, &r) != nil {
-			break
-		}
-		all = append(all, r)
-	}
-	return all
-}
-
 // surveyPeers asks the connected servers for their roles.
 func (i *instance) surveyPeers(ctx context.Context, sys *nats.Conn) (peers survey) {
-	for _, r := range collectReports[server.JSInfo](ctx, sys, i.srv.NumRemotes()+1, "JSZ", server.JSzOptions{}) {
+	for _, r := range monitor.Collect[server.JSInfo](ctx, sys, monitor.Ping("JSZ"), server.JSzOptions{}, i.srv.NumRemotes()+1) {
+		if _, isScout := r.Server.Metadata[wire.MetadataIntactCopies]; isScout { // It has not started yet.
+			continue
+		}
 		peers = append(peers, peerState{
 			name:    r.Server.Name,
 			role:    role(r.Server.Metadata[wire.MetadataGrowthRole]),
@@ -67,7 +38,7 @@ func (g *growth) compareWith(ctx context.Context, original *instance) string {
 		return err.Error()
 	}
 	replicas := map[string][]server.StreamDetail{}
-	for _, r := range collectReports[server.JSInfo](ctx, g.sys, servers, "JSZ", details) {
+	for _, r := range monitor.Collect[server.JSInfo](ctx, g.sys, monitor.Ping("JSZ"), details, servers) {
 		for name, stream := range indexStreams(&r.Data) {
 			replicas[name] = append(replicas[name], stream)
 		}
@@ -78,7 +49,7 @@ func (g *growth) compareWith(ctx context.Context, original *instance) string {
 			return fmt.Sprintf("stream %s: %s", name, lack)
 		}
 	}
-	health := collectReports[server.HealthStatus](ctx, g.sys, servers, "HEALTHZ", server.HealthzOptions{Details: true})
+	health := monitor.Collect[server.HealthStatus](ctx, g.sys, monitor.Ping("HEALTHZ"), server.HealthzOptions{Details: true}, servers)
 	if len(health) < servers {
 		return "a server does not respond"
 	}

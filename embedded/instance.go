@@ -12,13 +12,17 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/embedded/internal/filestore"
 	"github.com/catga/catga-go/embedded/internal/process"
+	"github.com/catga/catga-go/embedded/internal/routegate"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -52,10 +56,34 @@ type instance struct {
 	set  settings
 	base *server.Options // without users, so that SetUsers can add others
 
+	store        *filestore.Store     // nil for a server that keeps no data of its own
+	report       *filestore.Report    // of the check before the start; the copies leave it as they are repaired
+	recovered    time.Time            // when a standalone server has started after a crash
+	doubtedSince map[string]time.Time // see hasDoubtLasted
+
+	// These fields are set on a clustered server.
+	identity   routegate.Identity // at the start
+	gate       *routegate.Gate
+	identified chan struct{} // closed when the identity of the cluster is known
+
+	watchers     sync.WaitGroup
+	stopWatchers context.CancelFunc
+
 	startedEmpty bool            // The directory had no streams.
 	started      chan struct{}   // closed when nats-server has recovered the directory
 	stopped      context.Context // canceled when the server has stopped
 	markStopped  context.CancelFunc
+}
+
+var _ natsio.SharedFate = (*instance)(nil)
+
+func newInstance(ctx context.Context, set settings) *instance {
+	i := &instance{
+		set: set, token: set.Token, report: &filestore.Report{}, doubtedSince: map[string]time.Time{},
+		started: make(chan struct{}), identified: make(chan struct{}), stopWatchers: func() {},
+	}
+	i.stopped, i.markStopped = context.WithCancel(context.WithoutCancel(ctx))
+	return i
 }
 
 // startInstance starts a server and waits until JetStream accepts writes.
@@ -65,16 +93,43 @@ func startInstance(ctx context.Context, set settings) (*instance, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(i.tempDir)
-	if err := i.awaitReady(ctx, set); err != nil {
+	i.startWatchers()
+	err = i.awaitReady(ctx, set)
+	if restart, ok := errors.AsType[*restartError](err); ok {
+		set.restart = *restart
+		select {
+		case err := <-i.beginStop():
+			if err != nil {
+				return nil, err
+			}
+			return startInstance(ctx, set)
+		case <-ctx.Done():
+			return nil, notReadyError(ctx, restart.Error())
+		}
+	}
+	if err != nil {
 		return nil, errors.Join(err, i.abortStart())
 	}
 	return i, nil
 }
 
+// startWatchers starts the background work of a server that has a directory.
+func (i *instance) startWatchers() {
+	if i.store == nil || i.set.role != roleMember {
+		return
+	}
+	var ctx context.Context
+	ctx, i.stopWatchers = context.WithCancel(i.stopped)
+	i.watchers.Go(func() { i.watchWrites(ctx) })
+	i.watchers.Go(func() { i.recordMarks(ctx) })
+	if i.gate != nil {
+		i.watchers.Go(func() { i.serveIdentity(ctx) })
+	}
+}
+
 // launchInstance starts a server and waits until it has recovered its directory.
 func launchInstance(ctx context.Context, set settings) (_ *instance, err error) {
-	i := &instance{token: set.Token, started: make(chan struct{})}
-	i.stopped, i.markStopped = context.WithCancel(context.WithoutCancel(ctx))
+	i := newInstance(ctx, set)
 	name, store := cmp.Or(set.Name, randomServerName()), ""
 	if set.Dir != "" {
 		if i.dir, err = openDir(set.Dir, set.wantedMarker()); err != nil {
@@ -103,28 +158,44 @@ func launchInstance(ctx context.Context, set settings) (_ *instance, err error) 
 	if err := i.prepareStore(ctx, set); err != nil {
 		return nil, errors.Join(err, i.unlockDir())
 	}
-	o := set.serverOptions(name, store)
+	if err := i.launchServer(ctx, set.serverOptions(name, store)); err != nil {
+		return nil, err
+	}
+	return i, nil
+}
+
+// launchServer completes the options and starts nats-server. After an error, the directory is unlocked.
+func (i *instance) launchServer(ctx context.Context, o *server.Options) (err error) {
+	set := i.set
 	if set.Cluster.isEnabled() {
 		routes, err := set.resolveRoutes(ctx)
 		if err != nil {
-			return nil, errors.Join(err, i.unlockDir())
+			return errors.Join(err, i.unlockDir())
 		}
 		set.applyClusterOptions(o, routes)
+		i.guardRoutes(ctx, o)
 	}
 	process.MarkStarted()
-	o.Metadata = map[string]string{}
 	if set.role != roleMember {
 		o.Metadata[wire.MetadataGrowthRole] = string(set.role)
 	}
 	if timeout := process.ElectionTimeout(); timeout > 0 { // Readers derive the lease of a stream's leader from it.
 		o.Metadata[wire.MetadataElectionTimeout] = timeout.String()
 	}
-	i.set, i.base, i.logins = set, o.Clone(), newLogins()
+	i.base, i.logins = o.Clone(), newLogins()
 	i.logins = set.applyUserOptions(o, i.logins)
 	i.srv, err = server.NewServer(o)
 	if err != nil {
 		err = &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}
-		return nil, errors.Join(err, i.unlockDir())
+		return errors.Join(err, i.unlockDir())
+	}
+	// NewServer has decided what the server announces, and Start decides what it runs. A scout must announce JetStream: peers
+	// without a leader would otherwise shrink the cluster, and its quorum, to the servers that do.
+	if set.role == roleScout {
+		o.JetStream = false
+	}
+	if i.gate != nil {
+		i.gate.Attach(i.srv)
 	}
 	i.srv.SetLoggerV2(i.log, i.log.isDebugEnabled(), false, false)
 	if set.Dir == "" && (set.SyncEvery > 0 || set.MaxStore > 0) {
@@ -150,15 +221,28 @@ func launchInstance(ctx context.Context, set settings) (_ *instance, err error) 
 		err = notReadyError(ctx, "the server is still recovering its streams")
 	}
 	if err != nil {
-		return nil, errors.Join(err, i.abortStart())
+		return errors.Join(err, i.abortStart())
 	}
-	return i, nil
+	return nil
 }
 
 // prepareStore makes the changes to the directory that must precede its recovery.
-func (i *instance) prepareStore(ctx context.Context, set settings) error {
+func (i *instance) prepareStore(ctx context.Context, set settings) (err error) {
 	if i.dir == nil {
 		return nil
+	}
+	if set.Cluster.isEnabled() {
+		if i.identity, err = i.dir.ensureIdentity(); err != nil {
+			return err
+		}
+	}
+	if !set.isScratch {
+		i.store = filestore.New(filepath.Join(i.dir.path, storeDir), set.EncryptionKey, set.OldEncryptionKey)
+	}
+	if i.store != nil && i.dir.marker.Mode != modeGrowing { // An interrupted growth is repeated from the original.
+		if err := i.checkStore(ctx); err != nil {
+			return err
+		}
 	}
 	for _, s := range i.dir.removeIncompleteStreams() {
 		i.log.warn("removed a stream whose creation was interrupted by a crash", slog.String("folder", s))
@@ -207,6 +291,7 @@ func (s settings) serverOptions(name, store string) *server.Options {
 		TLSTimeout:             2, // seconds; 0 would mean no TLS
 		Authorization:          s.Token,
 		JetStreamKey:           s.EncryptionKey,
+		Metadata:               map[string]string{},
 		JetStreamOldKey:        s.OldEncryptionKey,
 	}
 	if s.Monitor != "" {
@@ -322,23 +407,36 @@ func (p *inProcessConn) Close() error {
 	return p.Conn.Close()
 }
 
-// stop shuts the server down and waits for its goroutines. That wait is bounded, because nats-server can block for
-// minutes if its peers are gone.
-func (i *instance) stop() error {
+// beginStop shuts the server down, seals its store and unlocks its directory in the background.
+func (i *instance) beginStop() <-chan error {
 	stopped := make(chan error, 1)
 	go func() {
+		i.stopWatchers()
+		i.watchers.Wait()
 		i.awaitRecovery()
+		seal := i.prepareSeal()
 		if i.url != "" {
 			i.srv.LameDuckShutdown()
+		}
+		if i.gate != nil {
+			i.gate.Close()
 		}
 		i.srv.Shutdown()
 		i.srv.WaitForShutdown()
 		i.markStopped()
+		seal()
 		stopped <- i.unlockDir()
 	}()
+	return stopped
+}
+
+// stop shuts the server down and waits for its goroutines. That wait is bounded, because nats-server can block for
+// minutes if its peers are gone.
+func (i *instance) stop() error {
+	stopped := i.beginStop()
 	select {
-	case err := <-stopped:
-		return err
+	case <-i.stopped.Done(): // Sealing a large store takes as long as its disk needs.
+		return <-stopped
 	case <-time.After(stopTimeout):
 		i.markStopped()
 		return &detailedError{sentinel: ErrFailed, text: fmt.Sprintf(

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -15,7 +16,12 @@ import (
 // serverLog adapts the log of nats-server to slog. It also captures fatal errors, on which the default logger would
 // exit the process.
 type serverLog struct {
-	log            *slog.Logger           // nil discards the log
+	log            *slog.Logger                    // nil discards the log
+	loud           *slog.Logger                    // for warnings that must not be discarded
+	onNotice       func(format string, args []any) // nil on a standalone server
+	hasNewError    atomic.Bool
+	refusals       sync.Map // when each reason for a refused route was last logged
+	lastRefusal    atomic.Pointer[string]
 	plaintext      bool                   // Config.Users contains a password that is not hashed
 	fatal          chan error             // the first fatal error
 	lastPeerError  atomic.Pointer[string] // the latest error that concerns a peer
@@ -23,7 +29,7 @@ type serverLog struct {
 }
 
 func newServerLog(log *slog.Logger, name string, users []User) *serverLog {
-	l := &serverLog{fatal: make(chan error, 1)}
+	l := &serverLog{fatal: make(chan error, 1), loud: logOrStderr(log).With("server", name)}
 	l.plaintext = slices.ContainsFunc(users, func(u User) bool {
 		return u.Password != "" && !strings.HasPrefix(u.Password, "$2")
 	})
@@ -60,7 +66,12 @@ func (l *serverLog) logAtLevel(level slog.Level, format string, args []any) {
 }
 
 // Noticef and the other exported methods implement server.Logger.
-func (l *serverLog) Noticef(format string, args ...any) { l.logAtLevel(slog.LevelInfo, format, args) }
+func (l *serverLog) Noticef(format string, args ...any) {
+	if l.onNotice != nil {
+		l.onNotice(format, args)
+	}
+	l.logAtLevel(slog.LevelInfo, format, args)
+}
 
 func (l *serverLog) Tracef(format string, args ...any) { l.logAtLevel(slog.LevelDebug, format, args) }
 
@@ -103,6 +114,7 @@ type routeError struct {
 
 // Errorf also remembers the latest error that concerns a peer, for describePeerError.
 func (l *serverLog) Errorf(format string, args ...any) {
+	l.hasNewError.Store(true)
 	text := fmt.Sprintf(format, args...)
 	if !l.isRepeatedRouteError(text) {
 		l.logAtLevel(slog.LevelError, format, args)
@@ -118,16 +130,30 @@ func (l *serverLog) Errorf(format string, args ...any) {
 // peerErrorTexts identify the errors about peers that an operator can fix.
 var peerErrorTexts = []string{"duplicate name", "route:", "Authorization", "cluster name", "TLS route"}
 
-// describePeerError returns the latest error that concerns a peer as a suffix for another message, or "".
-func (l *serverLog) describePeerError() string {
-	if text := l.lastPeerError.Load(); text != nil {
-		hint := ""
-		if strings.Contains(*text, "duplicate name") {
-			hint = ": give each server a Name and an empty Dir of its own"
-		}
-		return "; the last error of nats-server: " + *text + hint
+// reportRefusal logs why a route was refused, at most once a minute. nats-server only reports a failed authentication.
+func (l *serverLog) reportRefusal(addr, reason string) {
+	l.lastRefusal.Store(&reason)
+	if last, ok := l.refusals.Load(reason); !ok || time.Since(last.(time.Time)) > time.Minute {
+		l.refusals.Store(reason, time.Now())
+		l.loud.Error("a route to another server was refused", "addr", addr, "why", reason)
 	}
-	return ""
+}
+
+// describePeerError returns the latest errors that concern a peer as a suffix for another message, or "".
+func (l *serverLog) describePeerError() string {
+	return describeCause("the last error of nats-server", l.lastPeerError.Load()) +
+		describeCause("a route was refused", l.lastRefusal.Load())
+}
+
+func describeCause(label string, text *string) string {
+	if text == nil {
+		return ""
+	}
+	hint := ""
+	if strings.Contains(*text, "duplicate name") {
+		hint = ": give each server a Name and an empty Dir of its own"
+	}
+	return "; " + label + ": " + *text + hint
 }
 
 // Fatalf records the first fatal error, which wraps the errors among args.
@@ -143,6 +169,10 @@ func (l *serverLog) Fatalf(format string, args ...any) {
 	if len(errs) == 0 {
 		err.causes = nil
 	}
+	l.recordFatalError(err)
+}
+
+func (l *serverLog) recordFatalError(err error) {
 	select {
 	case l.fatal <- err:
 	default:

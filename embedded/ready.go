@@ -23,7 +23,7 @@ const (
 
 // awaitReady waits until JetStream accepts writes.
 func (i *instance) awaitReady(ctx context.Context, set settings) error {
-	if err := i.restrictToMemory(); err != nil {
+	if err := errors.Join(i.restrictToMemory(), i.importReplicaReports()); err != nil {
 		return err
 	}
 	wait := i.awaitHealthy
@@ -32,6 +32,9 @@ func (i *instance) awaitReady(ctx context.Context, set settings) error {
 	}
 	if err := wait(ctx, set); err != nil {
 		return err
+	}
+	if set.Cluster.isEnabled() && i.startedEmpty {
+		i.awaitIdentity(ctx)
 	}
 	if set.listen {
 		i.url = i.clientURL(set)
@@ -98,7 +101,10 @@ func (i *instance) awaitCluster(ctx context.Context, set settings) error {
 // checkCluster returns why Start cannot return yet, or "".
 func (i *instance) checkCluster(ctx context.Context) (reason string, _ error) {
 	if reason := i.notReadyReason(); reason != "" {
-		return reason, nil
+		return reason, i.checkStalemate()
+	}
+	if reason, err := i.confirmAfterStart(ctx); err != nil || reason != "" {
+		return reason, err
 	}
 	if reason, err := i.checkGrowingPeers(ctx); err != nil || reason != "" {
 		return reason, err

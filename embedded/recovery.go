@@ -13,7 +13,7 @@ import (
 func (i *instance) awaitRecovery() {
 	tick := time.NewTicker(readyTick)
 	defer tick.Stop()
-	for i.set.Cluster.isEnabled() && i.isApplyingMetadata() {
+	for i.srv.JetStreamIsClustered() && i.isApplyingMetadata() {
 		<-tick.C
 	}
 }

@@ -21,8 +21,10 @@ import (
 // opts apply to the connections from [Server.Conn] and [Server.Dial]. Credentials and TLS settings among them are
 // ignored, because in-process connections need neither.
 //
-// The error wraps [ErrConfig], [ErrDirUnusable], [ErrDirLocked], [ErrDirMode], [ErrAddrInUse], [ErrFailed] or
-// [ErrNotReady], the last one together with the error of ctx if that is done. Recovery cannot be interrupted: if ctx is
+// Start first verifies the files in Config.Dir. A clustered server replaces a damaged stream with a copy from its peers.
+//
+// The error wraps [ErrConfig], [ErrDirUnusable], [ErrDirLocked], [ErrDirMode], [ErrDamaged], [ErrAddrInUse], [ErrFailed]
+// or [ErrNotReady], the last one together with the error of ctx if that is done. Recovery cannot be interrupted: if ctx is
 // canceled while the server reads a large directory, the directory stays locked until it has finished.
 func Start(ctx context.Context, cfg Config, opts ...nats.Option) (*Server, error) {
 	s, err := startServer(ctx, cfg, opts)

@@ -6,16 +6,20 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/setting"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
 	// operatorUser is the user name that goes with Cluster.OperatorPassword.
 	operatorUser = "operator"
+	// replicaReportsSubject is where each server reports its replicas to the system account.
+	replicaReportsSubject = "$SYS.REQ.ACCOUNT." + server.DEFAULT_GLOBAL_ACCOUNT + ".JSZ"
 	// systemProbeTimeout ends the request of hasSystemAccess if a wildcard subscriber suppresses "no responders".
 	systemProbeTimeout = 3 * time.Second
 )
@@ -75,4 +79,16 @@ func hasSystemAccess(ctx context.Context, nc *nats.Conn) bool {
 	}
 	_, err := nc.RequestWithContext(ctx, subject, nil)
 	return err == nil
+}
+
+// importReplicaReports lets the clients of a clustered server compare the replicas on all servers.
+func (i *instance) importReplicaReports() error {
+	if !i.set.Cluster.isEnabled() {
+		return nil
+	}
+	err := i.srv.GlobalAccount().AddServiceImport(i.srv.SystemAccount(), wire.PingReplicasSubject, replicaReportsSubject)
+	if err != nil {
+		return &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}
+	}
+	return nil
 }

@@ -120,6 +120,7 @@ func (s settings) applyUserOptions(o *server.Options, own logins) (l logins) {
 		return l
 	}
 	system := server.NewAccount(server.DEFAULT_SYSTEM_ACCOUNT)
+	_ = system.AddServiceExportWithResponse(replicaReportsSubject, server.Streamed, nil) // The subject is valid.
 	l.system = own.system
 	o.Accounts, o.SystemAccount = []*server.Account{system}, system.Name
 	o.Users = append(o.Users, &server.User{Username: l.system.user, Password: l.system.password, Account: system})

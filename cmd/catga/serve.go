@@ -72,6 +72,7 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.Duration("sync-every", 0,
 		"fsync at this interval instead of before each ack: faster, but a power failure loses messages")
 	f.String("max-store", "", "disk limit: an `int` in bytes, or a size such as 10GB (default: 75% of the free space)")
+	f.String("accept-loss", "", "start without damaged data, once: the `code` from the error of the previous start")
 	f.StringSlice("peers", nil, "host:port of all three or five servers, or one DNS name for all")
 	f.String("peer-addr", setting.DefaultPeerAddr, "host:port for connections from the other servers")
 	f.String("secret", "", "shared secret with which the servers authenticate each other")
@@ -172,6 +173,7 @@ func addFlagHint(err error) error {
 	}{
 		{embedded.ErrAddrInUse, "set the addresses with --addr, --peer-addr and --monitor"},
 		{embedded.ErrDirUnusable, "set the directory with --dir"},
+		{embedded.ErrDamaged, "see catga restore and --accept-loss"},
 		{embedded.ErrDirLocked, "set the directory with --dir"},
 		{embedded.ErrDirMode, "see --dir, --name, --peers and --grow"},
 	} {

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/internal/monitor"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -105,7 +106,7 @@ func stored(t testing.TB, srv *embedded.Server, names ...string) (counts []uint6
 		t.Fatal(err)
 	}
 	defer sys.Close()
-	kept, err := requestAll[server.JSInfo](t.Context(), sys, "JSZ", server.JSzOptions{Streams: true}, names)
+	kept, err := monitor.CollectFrom[server.JSInfo](t.Context(), sys, monitor.Ping("JSZ"), server.JSzOptions{Streams: true}, names)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/embedded/internal/monitor"
 	"github.com/catga/catga-go/internal/natsio"
 )
 
@@ -49,7 +49,7 @@ func checkReplicas(ctx context.Context, sys *nats.Conn) string {
 			online = append(online, p.Name)
 		}
 	}
-	kept, err := requestAll[server.JSInfo](ctx, sys, "JSZ",
+	kept, err := monitor.CollectFrom[server.JSInfo](ctx, sys, monitor.Ping("JSZ"),
 		server.JSzOptions{Streams: true, Consumer: true, Config: true}, online)
 	if err != nil {
 		return err.Error()
@@ -57,7 +57,7 @@ func checkReplicas(ctx context.Context, sys *nats.Conn) string {
 	if missing := describeIncomplete(kept); missing != "" {
 		return missing
 	}
-	health, err := requestAll[server.HealthStatus](ctx, sys, "HEALTHZ", server.HealthzOptions{Details: true}, online)
+	health, err := monitor.CollectFrom[server.HealthStatus](ctx, sys, monitor.Ping("HEALTHZ"), server.HealthzOptions{Details: true}, online)
 	if err != nil {
 		return err.Error()
 	}
@@ -67,43 +67,6 @@ func checkReplicas(ctx context.Context, sys *nats.Conn) string {
 		}
 	}
 	return ""
-}
-
-// requestAll sends a monitoring request to all servers, and returns the responses of the named ones.
-func requestAll[T any](ctx context.Context, sys *nats.Conn, what string, request any, names []string) (map[string]T, error) {
-	body, err := json.Marshal(request)
-	if err != nil {
-		return nil, err
-	}
-	sub, err := sys.SubscribeSync(sys.NewInbox())
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = sub.Unsubscribe() }()
-	if err := sys.PublishRequest("$SYS.REQ.SERVER.PING."+what, sub.Subject, body); err != nil {
-		return nil, err
-	}
-	limited, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	answers := map[string]T{}
-	for len(answers) < len(names) {
-		msg, err := sub.NextMsgWithContext(limited)
-		if err != nil {
-			silent := slices.DeleteFunc(slices.Clone(names), func(n string) bool { _, ok := answers[n]; return ok })
-			return nil, fmt.Errorf("no answer from %s: %w", strings.Join(silent, ", "), explainTimeout(ctx, what, err))
-		}
-		var a struct {
-			Server struct{ Name string }
-			Data   T
-		}
-		if err := decodeResponse(msg.Data, &a); err != nil {
-			return nil, err
-		}
-		if slices.Contains(names, a.Server.Name) {
-			answers[a.Server.Name] = a.Data
-		}
-	}
-	return answers, nil
 }
 
 // raftGroup is a replicated stream or consumer, as reported by each server that stores it.

@@ -77,6 +77,7 @@ var behindTag = map[string]string{
 	"integration_test/storage":    "no case is quick; the gate runs them",
 	"integration_test/subscriber": "no case is quick; the gate runs them",
 
+	"integration_test/disks":    "they take minutes, and some need root; .ci/run full runs them",
 	"integration_test/events":   "the fault test takes minutes; .ci/run full runs it",
 	"integration_test/faults":   "they take minutes; .ci/run full runs them",
 	"integration_test/jobs":     "they take minutes; .ci/run full runs them",

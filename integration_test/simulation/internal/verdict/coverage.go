@@ -74,5 +74,8 @@ func ListProofs() []Proof {
 func ListUnsimulated() []string {
 	return []string{
 		"written in a SQL transaction", // A database does not run in fake time.
+		// The simulator restarts nats-server without package embedded. Package disks tests damage with real processes.
+		"files of one of three embedded servers",
+		"Two embedded clusters",
 	}
 }

@@ -1,0 +1,119 @@
+package embedded
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/catga/catga-go/embedded/internal/monitor"
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+// awaitClusterID returns the identity that the servers share.
+func awaitClusterID(t *testing.T, servers ...*Server) (id string) {
+	t.Helper()
+	for _, s := range servers {
+		natstest.Eventually(t, "the servers have the same identity", func() bool {
+			id = servers[0].inst.gate.Identity().ClusterID
+			return id != "" && s.inst.gate.Identity().ClusterID == id
+		})
+	}
+	return id
+}
+
+func TestClustersOfOneNameStayApart(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"with its directory", "with an empty directory", "with TLS"} {
+		t.Run(name, func(t *testing.T) {
+			if name != "with its directory" {
+				natstest.Slow(t)
+			}
+			t.Parallel()
+			cfgs := append(configs(t, 3), configs(t, 3)...)
+			ca := newAuthority(t)
+			for n := range cfgs {
+				cfgs[n].Cluster.Secret = "shared"
+				if name == "with TLS" {
+					cfgs[n].Cluster.TLS = ca.both(t)
+				}
+			}
+			dialerLog := captureLog(&cfgs[0])
+			prod, stage := startAll(t, cfgs[:3]), startAll(t, cfgs[3:])
+			stageID := awaitClusterID(t, stage...)
+			if awaitClusterID(t, prod...) == stageID {
+				t.Fatal("both clusters have the same identity")
+			}
+			closeAll(prod[2], stage[2])
+			moved := cfgs[5]
+			moved.Name = stage[2].Name()
+			moved.Cluster.Addr = cfgs[2].Cluster.Addr
+			moved.Cluster.Peers = []string{cfgs[3].Cluster.Addr, cfgs[4].Cluster.Addr, moved.Cluster.Addr}
+			if name == "with an empty directory" {
+				moved.Dir = t.TempDir()
+			}
+			log := captureLog(&moved)
+			s := start(t, moved)
+			natstest.Eventually(t, "both sides say why", func() bool {
+				return strings.Contains(log(), "belongs to another cluster") && strings.Contains(dialerLog(), "belongs to another cluster")
+			})
+			if awaitClusterID(t, s) != stageID {
+				natstest.Violationf(t, "the server has changed clusters")
+			}
+			for _, s := range []*Server{prod[0], stage[0], s} {
+				if voters := must(s.inst.srv.Jsz(nil)).Meta.Size; voters != 3 {
+					natstest.Violationf(t, "%s has %d voters", s.Name(), voters)
+				}
+			}
+			closeAll(s)
+			moved.Cluster.Peers = cfgs[2].Cluster.Peers
+			err := startUntilLogged(t, moved, "belongs to another cluster")
+			wantError(t, err, ErrNotReady, "belongs to another cluster")
+		})
+	}
+}
+
+func TestServerKeepsItsIdentity(t *testing.T) {
+	t.Parallel()
+	cfgs := configs(t, 3)
+	servers := startAll(t, cfgs)
+	awaitClusterID(t, servers...)
+	name := servers[0].Name()
+	closeAll(servers[0])
+	must(0, os.Remove(filepath.Join(cfgs[0].Dir, markerFile)))
+	renamed := cfgs[0]
+	renamed.Name = "other"
+	_, err := Start(t.Context(), renamed)
+	wantError(t, err, ErrDirMode, name)
+	if got := start(t, cfgs[0]).Name(); got != name {
+		t.Errorf("the server is now %s", got)
+	}
+
+	twin := Config{Name: name, Dir: t.TempDir(), Cluster: Cluster{Name: "test", Addr: natstest.Addrs(t, 1)[0]}}
+	twin.Cluster.Peers = []string{twin.Cluster.Addr, cfgs[1].Cluster.Addr, cfgs[2].Cluster.Addr}
+	err = startUntilLogged(t, twin, "another server named")
+	wantError(t, err, ErrNotReady, "another server named")
+}
+
+func TestJudgeIdentity(t *testing.T) {
+	choosing, a, b := identityReport{IsChoosing: true}, identityReport{ClusterID: "a"}, identityReport{ClusterID: "b"}
+	for name, c := range map[string]struct {
+		reports   []identityReport
+		id        string
+		mayChoose bool
+	}{
+		"new cluster":       {[]identityReport{choosing, {}, {}}, "", true},
+		"a voter is silent": {[]identityReport{choosing, {}}, "", false},
+		"two leaders":       {[]identityReport{choosing, choosing, {}}, "", false},
+		"one knows it":      {[]identityReport{choosing, a}, "a", false},
+		"two clusters":      {[]identityReport{choosing, a, b}, "", false},
+	} {
+		var reports []monitor.Report[identityReport]
+		for _, r := range c.reports {
+			reports = append(reports, monitor.Report[identityReport]{Data: r})
+		}
+		if id, mayChoose := judgeIdentity(reports, 3); id != c.id || mayChoose != c.mayChoose {
+			t.Errorf("%s: %q, %v", name, id, mayChoose)
+		}
+	}
+}

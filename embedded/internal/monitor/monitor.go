@@ -1,0 +1,73 @@
+// Package monitor sends the monitoring requests of the system account to all servers of a cluster.
+package monitor
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
+)
+
+// Report is the response of one server.
+type Report[T any] struct {
+	Server server.ServerInfo
+	Data   T
+}
+
+// Ping returns the subject of an endpoint such as JSZ.
+func Ping(endpoint string) string { return "$SYS.REQ.SERVER.PING." + endpoint }
+
+// Collect waits for count responses. It returns fewer if the request fails or times out.
+func Collect[T any](ctx context.Context, sys *nats.Conn, subject string, options any, count int) (all []Report[T]) {
+	_ = request(ctx, sys, subject, options, func(r Report[T]) bool { // The caller counts the responses.
+		all = append(all, r)
+		return len(all) < count
+	})
+	return all
+}
+
+// CollectFrom returns the responses of the named servers, or an error that names those that have not responded.
+func CollectFrom[T any](ctx context.Context, sys *nats.Conn, subject string, options any, names []string) (map[string]T, error) {
+	all := map[string]T{}
+	silent := slices.Clone(names)
+	err := request(ctx, sys, subject, options, func(r Report[T]) bool {
+		if at := slices.Index(silent, r.Server.Name); at >= 0 {
+			all[r.Server.Name] = r.Data
+			silent = slices.Delete(silent, at, at+1)
+		}
+		return len(silent) > 0
+	})
+	if err != nil {
+		return nil, fmt.Errorf("no answer from %s to %s: %w", strings.Join(silent, ", "), subject, err)
+	}
+	return all, nil
+}
+
+func request[T any](ctx context.Context, sys *nats.Conn, subject string, options any, more func(Report[T]) bool) error {
+	body, err := json.Marshal(options)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	var responseErr error
+	err = natsio.CollectReplies(ctx, sys, &nats.Msg{Subject: subject, Data: body}, func(m *nats.Msg) bool {
+		var response struct {
+			Report[T]
+			Error *server.ApiError
+		}
+		responseErr = json.Unmarshal(m.Data, &response)
+		if response.Error != nil {
+			responseErr = response.Error
+		}
+		return responseErr == nil && more(response.Report)
+	})
+	return errors.Join(err, responseErr)
+}
