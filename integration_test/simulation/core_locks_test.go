@@ -33,7 +33,7 @@ var lockRules = []rule{
 
 const election = "leader"
 
-// term is one run of the function of a lock or a leader, which returns as soon as its context is canceled.
+// term is one run of the function of a lock, a leader or a task. It ends as soon as its context is canceled.
 type term struct {
 	program.Op
 	process    *process
@@ -41,9 +41,17 @@ type term struct {
 	begin, end duration
 	cause      error
 	dismiss    context.CancelFunc
+
+	cleanup      duration // how long after end the function of a task or a session returns
+	hasSucceeded bool     // Lock has returned nil for a session.
 }
 
 func (w *world) holdTerm(ctx context.Context, p *process, held cluster.Term, op program.Op) error {
+	w.recordTerm(ctx, p, held, op)
+	return nil
+}
+
+func (w *world) recordTerm(ctx context.Context, p *process, held cluster.Term, op program.Op) *term {
 	ctx, dismiss := context.WithCancel(ctx)
 	defer dismiss()
 	t := &term{Op: op, process: p, fence: held.Fence(), begin: now(), end: never.at, dismiss: dismiss}
@@ -61,7 +69,7 @@ func (w *world) holdTerm(ctx context.Context, p *process, held cluster.Term, op 
 		t.cause = cause
 		logf("%s: releases %s: %v", p.id, t.Name, cause)
 	}
-	return nil
+	return t
 }
 
 func (w *world) dismissLeader() {

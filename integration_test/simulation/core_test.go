@@ -13,6 +13,7 @@ import (
 // with its operations and its rules.
 type coreHistory struct {
 	shareHistory
+	ownerHistory
 	lives    []*process // all incarnations
 	deaths   []death
 	views    []finalView
@@ -43,6 +44,7 @@ func (w *world) registerCore(p *process) {
 		w.registerCarts(p)
 	}
 	w.registerShares(p)
+	w.registerSpread(p)
 	w.registerReruns(p)
 	if w.Does(program.Relay) {
 		w.registerPacked(p)
@@ -80,6 +82,9 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		w.pushToCart(ctx, p, op)
 	case program.WeighKinds, program.WeighLanes, program.FillPool, program.PauseLane:
 		w.performShares(p, op)
+	case program.SetTasks, program.FailTask, program.FailReady, program.OpenSession:
+		w.performOwnerOp(p, op)
+		sleep(op.For) // The cluster is not at rest until then.
 	case program.Relay:
 		w.relayJob(ctx, p, op)
 	case program.Retire:
@@ -124,6 +129,7 @@ func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error)
 
 // recordCore reads the views, the store and the topic of a cluster that is at rest.
 func (w *world) recordCore() {
+	w.recordOwners()
 	logs, err := w.readLogs()
 	w.mu.Lock()
 	defer w.mu.Unlock()

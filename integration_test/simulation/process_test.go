@@ -23,13 +23,15 @@ const (
 
 // process is one incarnation of a process. world.mu guards the fields after link.
 type process struct {
-	index   int
-	id      string
-	store   atomic.Pointer[state.Store[[]string]]
-	machine machine.Machine
-	link    *testbed.Link // nil in package clustertest
+	index    int
+	id       string
+	store    atomic.Pointer[state.Store[[]string]]
+	machine  machine.Machine
+	shutDown func(context.Context) error // replaces Leave under Node.Run
+	link     *testbed.Link               // nil in package clustertest
 
 	node     *cluster.Node
+	tasks    *cluster.Tasks
 	isReady  bool // It has joined, and is not leaving.
 	isDead   bool
 	hasLeft  bool // Leave has returned nil.
@@ -149,6 +151,9 @@ func (w *world) connect(p *process) error {
 		w.register(p)
 		w.registerCore(p)
 	}
+	if w.Does(program.FailReady) {
+		return w.joinUnderRun(ctx, p)
+	}
 	return n.Join(ctx)
 }
 
@@ -157,6 +162,9 @@ func (w *world) configure(p *process) cluster.Config {
 	cfg := cluster.Config{Cluster: string(clusterName), Node: p.id, Log: log, Metadata: describeMember(p.index, "")}
 	if w.Late > 0 {
 		cfg.Sends = []cluster.Message{jobPlain{}, jobLimit{}, jobLanes{}, msgPlain{}, msgLimit{}, msgLanes{}}
+	}
+	if w.Does(program.FailReady) {
+		cfg.Ready = func() error { return w.checkReady(p) }
 	}
 	return cfg
 }
@@ -222,7 +230,11 @@ func (w *world) leave(p *process) {
 	defer cancel()
 	logf("%s: leaves", p.id)
 	w.recordNodeFault(program.Leave, p.id, forever)
-	err := p.node.Leave(ctx)
+	shutDown := p.node.Leave
+	if p.shutDown != nil {
+		shutDown = p.shutDown
+	}
+	err := shutDown(ctx)
 	if err != nil { // It has abandoned its handlers.
 		logf("%s: cannot leave: %v", p.id, err)
 		w.recordNodeFault(program.Cut, p.id, 0)

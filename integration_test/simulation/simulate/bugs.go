@@ -6,7 +6,7 @@ import (
 
 // bugs are the planted bugs. Each feature has at least two. Prefer a change at the start of a function, which needs
 // nothing but its signature to stay the same.
-var bugs = slices.Concat(answerBugs, backlogBugs, coreBugs, deliveryBugs, endingBugs, rerunBugs, limitBugs, shareBugs, operatorBugs, outboxBugs, testKitBugs, jobBugs, interruptionBugs, flowBugs, monitoringBugs, storageBugs, timeBugs)
+var bugs = slices.Concat(answerBugs, backlogBugs, coreBugs, deliveryBugs, endingBugs, rerunBugs, limitBugs, shareBugs, operatorBugs, outboxBugs, ownerBugs, testKitBugs, jobBugs, interruptionBugs, flowBugs, monitoringBugs, storageBugs, timeBugs)
 
 var deliveryBugs = []bug{
 	{

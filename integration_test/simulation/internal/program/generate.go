@@ -44,6 +44,7 @@ func Generate(seed uint64, features Features) Program {
 	g.addBackup()
 	g.addIncidents()
 	g.addShares()
+	g.addOwners()
 	return g.program
 }
 
