@@ -74,7 +74,7 @@ var coreBugs = []bug{
 	{
 		name: "lock-not-released", feature: "locks", features: "only,send,any,nodes,locks",
 		under: "kvregistry", function: "Registry.releaseLock",
-		new: `if $on && strings.HasPrefix(t.key, "lock") { r.locks.endAttempt(t.key, nil); return }`,
+		new: `if $on && len(t.key) > 4 && t.key[:4] == "lock" { r.locks.endAttempt(t.key, nil); return }`,
 	},
 	{
 		name: "conflict-ignored", feature: "state", features: "only,send,any,nodes,latency,state",
