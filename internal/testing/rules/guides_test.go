@@ -15,7 +15,7 @@ import (
 var guides = []string{
 	"README.md", "docs/membership.md", "docs/events.md", "docs/flow-control.md", "docs/jobs.md", "docs/leader-election.md",
 	"docs/messaging.md", "docs/ordering.md", "docs/retries.md", "docs/rpc.md", "docs/scheduling.md", "docs/state.md",
-	"docs/topics.md", "docs/workflows.md",
+	"docs/topics.md", "docs/workflows.md", "docs/ownership.md",
 }
 
 // TestGuidesCompile checks the Go blocks of the guides against the current API. A block holds either declarations or

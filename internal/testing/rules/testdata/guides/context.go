@@ -89,6 +89,8 @@ var (
 	markUndeliverable        func(context.Context, string, error) error
 	migrate                  func(context.Context) error
 	resize                   func(context.Context, string) error
+	scrapeUntilCanceled      func(context.Context, string) error
+	serveClient              func(context.Context) error
 	runExport                func(context.Context, cluster.Term) error
 	sendDueInvoices          func(context.Context, uint64) error
 	sendEmail                func(context.Context, *cluster.Msg[SendEmail]) error
