@@ -12,6 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing"
 )
@@ -135,7 +136,7 @@ func (n *Node) storeEndMarker(ctx context.Context, m *routing.Msg) {
 	_, subject := n.endMarkerLocation(m.Skippable)
 	js, err := jetstream.New(n.nc)
 	if err == nil {
-		_, err = js.PublishMsg(ctx, &nats.Msg{
+		_, err = write.Publish(ctx, js, &nats.Msg{
 			Subject: subject, Data: []byte(m.ID), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
 		})
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
 // This file has no clock and does no I/O.
@@ -39,7 +40,7 @@ func (i *Inspector) addServers(s *State) {
 			Name: one.Name, State: string(one.State), Version: one.Version,
 			Leads: one.Leads, Replicas: one.Replicas, Current: one.Current, Bytes: one.Bytes, ReservedBytes: one.Reserved,
 		})
-		since := i.trackCondition("server "+one.Name, one.State != capacity.Up, i.outlook.at.Add(-one.Silence))
+		since := i.trackCondition("server "+one.Name, one.State != replicas.Up, i.outlook.at.Add(-one.Silence))
 		degradedSince = earliest(degradedSince, since)
 	}
 	underreplicated, _ := findUnderreplicated(r)
@@ -57,18 +58,18 @@ func serverFindings(s *State) (out []Finding) {
 	for _, server := range r.Servers {
 		f := Finding{Level: "bad", Server: server.Name, Since: s.evidence.since("server " + server.Name), Lasts: true}
 		switch server.State {
-		case capacity.Up:
+		case replicas.Up:
 			continue
-		case capacity.Down:
+		case replicas.Down:
 			f.Code, f.Title = "server_down", "is down"
 			f.Detail = "The other servers get no response from it."
 			f.fix = "# Start it, or check its network and storage. If it is lost forever, start a replacement, and then:\n" +
 				"catga remove " + server.Name
-		case capacity.Stalled:
+		case replicas.Stalled:
 			f.Code, f.Title = "server_stalled", "is full or stalled"
 			f.Detail = "It is running but has stopped replicating, which a server does when it is out of storage."
 			f.fix = "# Check its log. Free some disk space or raise its storage limit, and restart it.\ncatga servers"
-		case capacity.Lagging:
+		case replicas.Lagging:
 			f.Level = "warn"
 			f.Code, f.Title = "server_lagging", "is lagging"
 			f.Detail = fmt.Sprintf("It is behind in %d of %s.", server.Replicas-server.Current, formatCount(server.Replicas, "stream"))

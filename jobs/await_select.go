@@ -237,6 +237,8 @@ func (s *selection) checkQueue(ctx context.Context, j *record, c Case) (*candida
 		taken := decision{Case: c.id(), Received: n + 1, Value: head.Value}
 		var problem string
 		switch {
+		case head.Revision == 0 && s.now().Before(j.Flow.PushesExpire):
+			return nil, fmt.Errorf("value %d of queue %.200q is missing, although it has not expired", n, c.key())
 		case head.Revision == 0:
 			problem = "it has expired"
 		case j.HasOutlived(head.Run): // Only an earlier release counts such a value.

@@ -175,7 +175,7 @@ func (b *batch) createAndSendAll(ctx context.Context, starts []*batchedStart) {
 	var messages []jobrecord.Message
 	for n, attempt := range b.records.CreateAll(ctx, records) {
 		s := starts[n]
-		s.lost = attempt.Lost
+		s.lost = attempt.Lost()
 		if attempt.Seq != 0 {
 			s.record.Stamp(&s.message)
 			s.record.ShortenDelay(&s.message, b.now())

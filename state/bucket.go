@@ -68,15 +68,6 @@ func (b *bucket) readLatest(ctx context.Context, subject string) (read.Message, 
 	})
 }
 
-// readCurrent is readLatest for a caller that makes no conditional write, whose conflict would reveal a deposed leader.
-func (b *bucket) readCurrent(ctx context.Context, subject string) (read.Message, error) {
-	err := natsio.RetryTransient(ctx, func(ctx context.Context) error { return read.ConfirmLeader(ctx, b.nc, b.stream) })
-	if err != nil {
-		return read.Message{}, err
-	}
-	return b.readLatest(ctx, subject)
-}
-
 // editFunc returns the new value of a key, or nil to delete it. If applied is set, the message given to By has already
 // changed the value, and the result is ignored.
 type editFunc func(old read.Message, applied bool) ([]byte, error)
@@ -159,10 +150,7 @@ func newEntry(subject string, data []byte, by writer) *nats.Msg {
 	return m
 }
 
-var (
-	errConflict    = errors.New("too many concurrent changes of this key")
-	errStaleLeader = errors.New("a NATS server with an outdated copy of the bucket has answered")
-)
+var errConflict = errors.New("too many concurrent changes of this key")
 
 // replaceEntry is compareAndSwap in a store that may be full. Only a value that grows needs admission, which leaves space
 // for deletes and for the other updates.
@@ -178,8 +166,9 @@ func (b *bucket) replaceEntry(ctx context.Context, old read.Message, m *nats.Msg
 		defer done()
 	}
 	answered, err = b.compareAndSwap(ctx, m, old.Seq)
-	if answered && natsio.IsFull(err) && m.Data == nil && m.Header.Get(headerBy) == "" {
-		return b.eraseEntry(ctx, old.Seq, m, err)
+	if natsio.IsFull(err) && m.Data == nil && m.Header.Get(headerBy) == "" {
+		isSettled, err := b.eraseEntry(ctx, old.Seq, m, err)
+		return answered && isSettled, err
 	}
 	return answered, err
 }
@@ -210,10 +199,7 @@ func (b *bucket) eraseEntry(ctx context.Context, revision uint64, tombstone *nat
 func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint64) (answered bool, err error) {
 	answered = true
 	err = b.requestWithRetry(ctx, func(ctx context.Context) error {
-		_, err := write.Publish(ctx, b.js, m, jetstream.WithExpectLastSequencePerSubject(revision))
-		if b.isStaleConflict(ctx, err, m.Subject, revision) {
-			err = errStaleLeader // The retry has the same ID, so the real leader acknowledges it if it has stored m.
-		}
+		_, err := write.Publish(ctx, b.js, m, write.IfRevision(revision))
 		if natsio.MayBeStored(err) {
 			answered = false
 		}
@@ -222,17 +208,7 @@ func (b *bucket) compareAndSwap(ctx context.Context, m *nats.Msg, revision uint6
 	if errors.Is(err, nats.ErrMaxPayload) {
 		return answered, b.explainTooLarge(m)
 	}
-	if natsio.IsReplicating(err) { // A deposed leader says that too, while its successor stores m.
-		return false, err
-	}
 	return answered || natsio.FullnessOf(err) == natsio.StreamFull, b.explainWriteError(err)
-}
-
-// isStaleConflict reports whether err is a conflict that may come from a deposed leader, because it names an older revision
-// than the one that was read. The real leader does that only if the value was removed without a tombstone.
-func (b *bucket) isStaleConflict(ctx context.Context, err error, subject string, expected uint64) bool {
-	found, ok := natsio.ConflictingRevision(err)
-	return ok && found < expected && write.ConfirmRevision(ctx, b.js, b.name, subject, found) != nil
 }
 
 func (b *bucket) explainTooLarge(m *nats.Msg) error {

@@ -69,7 +69,7 @@ func (s *Store[T]) Get(ctx context.Context, key string) (value T, err error) {
 	if err != nil {
 		return value, s.wrapError("get", key, err)
 	}
-	m, err := s.bucket.readCurrent(ctx, subject)
+	m, err := s.bucket.readLatest(ctx, subject)
 	if err == nil && statestores.IsAbsent(m) {
 		err = ErrNotFound
 	}

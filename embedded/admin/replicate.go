@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
 // streamPollInterval is the delay between two requests about the same stream.
@@ -92,24 +93,19 @@ func updateStream(ctx context.Context, js jetstream.JetStream, cfg jetstream.Str
 }
 
 // awaitCurrentReplicas waits until the leader of a stream reports that many replicas as current.
-func awaitCurrentReplicas(ctx context.Context, js jetstream.JetStream, name string, replicas int) error {
+func awaitCurrentReplicas(ctx context.Context, js jetstream.JetStream, name string, wanted int) error {
 	for {
 		current := 0
 		if s, err := js.Stream(ctx, name); err == nil {
 			if c := s.CachedInfo().Cluster; c != nil && c.Leader != "" && c.Desired == nil {
-				current++
-				for _, r := range c.Replicas {
-					if r.Current && !r.Offline {
-						current++
-					}
-				}
+				current = 1 + len(replicas.OfStream(s.CachedInfo()).Names(replicas.Follower.IsCurrent))
 			}
 		}
-		if current >= replicas {
+		if current >= wanted {
 			return nil
 		}
 		if !natsio.Sleep(ctx, streamPollInterval) {
-			return fmt.Errorf("%w: stream %s has %d of %d (%w)", ErrIncomplete, name, current, replicas, context.Cause(ctx))
+			return fmt.Errorf("%w: stream %s has %d of %d (%w)", ErrIncomplete, name, current, wanted, context.Cause(ctx))
 		}
 	}
 }

@@ -31,6 +31,11 @@ var logRules = []rule{
 		func(k *checker) { k.checkReads(program.Update, program.Update, program.Decline) },
 	},
 	{
+		"get-sees-outdated", stateSource,
+		"Get sees every change that was accepted before the call, or fails.",
+		func(k *checker) { k.checkReads(program.Update, program.GetValue) },
+	},
+	{
 		"message-applied-twice", stateSource,
 		"With state.By, a message changes a value once.",
 		(*checker).checkAppliedMessages,
@@ -99,6 +104,18 @@ func updateValue(ctx context.Context, p *process, c *call) error {
 		return nil
 	})
 	if errors.Is(err, errScripted) {
+		return nil
+	}
+	return err
+}
+
+func getValue(ctx context.Context, p *process, c *call) error {
+	store, err := openStore(ctx, p)
+	if err != nil {
+		return err
+	}
+	c.seen, err = store.Get(ctx, c.Name)
+	if errors.Is(err, state.ErrNotFound) {
 		return nil
 	}
 	return err

@@ -111,6 +111,8 @@ func (w *world) invokeCore(ctx context.Context, p *process, c *call) (err error)
 		}, cluster.Places(c.Value))
 	case program.Update, program.Decline:
 		return updateValue(ctx, p, c)
+	case program.GetValue:
+		return getValue(ctx, p, c)
 	case program.Replace:
 		return replaceInvoice(ctx, p.node, c)
 	case program.RunOnStart:

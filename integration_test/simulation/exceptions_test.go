@@ -63,7 +63,7 @@ var (
 	spaceFaults = []program.Verb{program.FillStream, program.FillAccount}
 	// serverFaults can cause an election.
 	serverFaults = append([]program.Verb{
-		program.CrashServer, program.RestartServer, program.ReplaceServer, program.StepDown, program.FillServer,
+		program.CrashServer, program.RestartServer, program.ReplaceServer, program.StepDown, program.FillServer, program.HangDisk,
 	}, routeFaults...)
 	// lossyFaults can lose a request, a reply or a delivery.
 	lossyFaults = slices.Concat(linkFaults, serverFaults, []program.Verb{program.Restart})

@@ -69,6 +69,9 @@ func (w *world) configureCluster(base testbed.Config) testbed.ClusterConfig {
 			}
 		},
 	}
+	if w.Does(program.HangDisk) { // A request that waits for the disk must not silence the server.
+		cfg.Cores = 16
+	}
 	if os.Getenv(verdict.EnvFrames) != "" {
 		cfg.Log = func(number int, line string) { logf("server %d:     %s", number, line) }
 	}
@@ -118,6 +121,8 @@ func applyServerFault(peer *testbed.Peer, op program.Op) (err error) {
 		end, err = restart, peer.Destroy()
 	case program.FillServer:
 		end, err = peer.Fill()
+	case program.HangDisk:
+		end, err = peer.HangDisk()
 	case program.CutRoutes:
 		peer.CutRoutes()
 		peer.DelayRaft((op.For + op.After).Std())

@@ -5,7 +5,6 @@ package capacity
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
@@ -164,7 +164,7 @@ func (m *Monitor) readStream(ctx context.Context, name string) reading {
 	if info.Cluster == nil || !provision.BelongsTo(m.cluster, c) {
 		return reading{Stream: s}
 	}
-	if slices.ContainsFunc(info.Cluster.Replicas, mayBeMomentary) && natsio.Sleep(ctx, recheckDelay) {
+	if replicas.OfStream(info).Any(replicas.Follower.MayRecoverMomentarily) && natsio.Sleep(ctx, recheckDelay) {
 		if later, err := read.CurrentInfo(ctx, js, name); err == nil && later.Cluster != nil {
 			info = later
 		}

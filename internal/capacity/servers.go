@@ -4,41 +4,20 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
-// This file judges the NATS servers. Only the system account can ask a server about its health, so the verdict rests on
+// This file surveys the NATS servers. Only the system account can ask a server about its health, so the verdict rests on
 // what the leaders of the streams say about their followers. It needs no earlier sample, because the catga command has
 // none. The file has no clock and does no I/O.
-
-const (
-	// silentAfter is how long a replica may ignore its leader, which sends it a heartbeat every second.
-	silentAfter = 10 * time.Second
-	// heardWithin is how recent a reply of a replica must be to prove that its server is running.
-	heardWithin = 2 * time.Second
-	// maxLag is how many writes a current replica may lack. Under load, the slowest one always lacks a few.
-	maxLag = 1000
-)
-
-// ServerState is the health of a server.
-type ServerState string
-
-// The states of a server.
-const (
-	Up      ServerState = "up"
-	Lagging ServerState = "lagging" // Some of its replicas are not current.
-	Stalled ServerState = "stalled" // It is running but ignores the leaders, as a server does at its storage limit.
-	Down    ServerState = "down"    // It has stopped, or the other servers cannot reach it.
-)
 
 // Server describes a NATS server. Its figures cover the streams of one cluster.
 type Server struct {
 	Name     string
 	Version  string // empty if the server has not identified itself
-	State    ServerState
+	State    replicas.ServerState
 	Silence  time.Duration // for how long its replicas have been silent, if it is down or stalled
 	Leads    int           // the streams that it leads
 	Replicas int           // the streams that are assigned to it
@@ -46,8 +25,7 @@ type Server struct {
 	Bytes    int64         // the size of those streams at their leaders
 	Reserved int64         // the sum of their size limits
 
-	silent  int // replicas
-	isHeard bool
+	evidence replicas.Evidence
 }
 
 // ReplicaSet counts the replicas of one stream.
@@ -66,43 +44,15 @@ type Replication struct {
 	Tolerates int
 }
 
-// nameOf returns the name of a follower. If the leader has not seen that server since its own start, the name is a
-// sentence, and nameOf returns the peer ID in it.
-func nameOf(peer *jetstream.PeerInfo) string {
-	if _, id, ok := strings.Cut(peer.Name, "(peerID: "); ok {
-		return strings.TrimSuffix(id, ")")
-	}
-	return peer.Name
-}
-
 // listHosts returns the names of the servers that should have a replica, with repetitions.
 func listHosts(streams []reading) (names []string) {
 	for _, s := range streams {
 		names = append(names, s.info.Cluster.Leader)
-		for _, peer := range s.info.Cluster.Replicas {
-			names = append(names, nameOf(peer))
+		for _, f := range replicas.OfStream(s.info).Followers {
+			names = append(names, f.Name)
 		}
 	}
 	return names
-}
-
-// measureSilence returns for how long a follower has not answered the current leader of its stream.
-func measureSilence(info *jetstream.StreamInfo, peer *jetstream.PeerInfo) time.Duration {
-	since := info.Cluster.LeaderSince
-	if since == nil || peer.Pending {
-		return peer.Active
-	}
-	term := info.TimeStamp.Sub(*since)
-	if peer.Active == 0 && !peer.Current { // It has never answered.
-		return term
-	}
-	return min(peer.Active, term)
-}
-
-// mayBeMomentary reports whether a follower looks unhealthy in a way that a burst of writes can explain: it lacks many
-// of them, or has answered so recently that a coarse clock cannot tell that from never.
-func mayBeMomentary(peer *jetstream.PeerInfo) bool {
-	return !peer.Current && !peer.Offline && (peer.Active == 0 || peer.Lag > maxLag && peer.Active < heardWithin)
 }
 
 // survey collects the evidence about each server, by name.
@@ -120,8 +70,8 @@ func judgeReplication(streams []reading, running map[string]identity) (r Replica
 	up := 0
 	for _, name := range slices.Sorted(maps.Keys(v.servers)) {
 		s := v.servers[name]
-		s.State = s.judge()
-		if s.State != Down {
+		s.State = s.evidence.Judge()
+		if s.State != replicas.Down {
 			up++
 		}
 		r.Servers = append(r.Servers, *s)
@@ -147,22 +97,23 @@ func (v survey) addStream(s reading) ReplicaSet {
 	leader := v.addReplica(group.Leader, s.Stream)
 	leader.Leads++
 	leader.Current++
-	leader.isHeard = true
-	for _, peer := range group.Replicas {
-		server := v.addReplica(nameOf(peer), s.Stream)
+	leader.evidence.IsHeard = true
+	for _, f := range replicas.OfStream(s.info).Followers {
+		server := v.addReplica(f.Name, s.Stream)
+		server.evidence.Followers++
 		_, isRunning := v.running[server.Name]
-		silence := measureSilence(s.info, peer)
-		if !peer.Pending {
+		if f.Voting {
 			set.voters++
 		}
-		if !peer.Offline && peer.Active > 0 && peer.Active < heardWithin {
-			server.isHeard = true
+		if f.IsHeard() {
+			server.evidence.IsHeard = true
 		}
 		switch {
-		case silence > silentAfter, peer.Offline && !isRunning:
-			server.silent++
-			server.Silence = max(server.Silence, silence)
-		case !peer.Pending && peer.Lag <= maxLag:
+		case f.IsLost(isRunning):
+			server.evidence.Lost++
+			server.Silence = max(server.Silence, f.Silence)
+		case f.KeepsUp():
+			server.evidence.KeepingUp++
 			server.Current++
 			set.Current++
 		}
@@ -172,7 +123,7 @@ func (v survey) addStream(s reading) ReplicaSet {
 
 func (v survey) addServer(name string) *Server {
 	id, isRunning := v.running[name]
-	v.servers[name] = cmp.Or(v.servers[name], &Server{Name: name, Version: id.Version, isHeard: isRunning})
+	v.servers[name] = cmp.Or(v.servers[name], &Server{Name: name, Version: id.Version, evidence: replicas.Evidence{IsHeard: isRunning}})
 	return v.servers[name]
 }
 
@@ -182,16 +133,4 @@ func (v survey) addReplica(server string, of Stream) *Server {
 	s.Bytes += of.Bytes
 	s.Reserved += max(of.MaxBytes, 0)
 	return s
-}
-
-func (s *Server) judge() ServerState {
-	switch {
-	case s.silent > 0 && !s.isHeard:
-		return Down
-	case 2*s.silent > s.Replicas-s.Leads:
-		return Stalled
-	case s.Current < s.Replicas:
-		return Lagging
-	}
-	return Up
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
 // describeStream returns a stream with three replicas that the server a has led for a term.
@@ -24,19 +26,19 @@ func TestStateOfAServer(t *testing.T) {
 		follower  peer
 		term      time.Duration
 		isRunning bool
-		want      ServerState
+		want      replicas.ServerState
 	}{
-		{"idle", peer{Current: true, Active: time.Second}, time.Hour, true, Up},
-		{"may not be pinged", peer{Current: true, Active: time.Second}, time.Hour, false, Up},
-		{"slowest under load", peer{Active: time.Millisecond, Lag: 40}, time.Hour, true, Up},
-		{"just after an election", peer{Active: time.Minute}, time.Millisecond, true, Up},
-		{"just restarted", peer{Offline: true, Active: time.Second}, time.Hour, true, Up},
-		{"catching up", peer{Active: time.Millisecond, Lag: 50_000}, time.Hour, true, Lagging},
-		{"being added", peer{Pending: true}, time.Hour, true, Lagging},
-		{"full", peer{Active: 11 * time.Second}, time.Hour, true, Stalled},
-		{"crashed", peer{Active: 11 * time.Second}, time.Hour, false, Down},
-		{"crashed before the election", peer{}, 11 * time.Second, false, Down},
-		{"shut down", peer{Offline: true, Current: true, Active: time.Second}, time.Hour, false, Down},
+		{"idle", peer{Current: true, Active: time.Second}, time.Hour, true, replicas.Up},
+		{"may not be pinged", peer{Current: true, Active: time.Second}, time.Hour, false, replicas.Up},
+		{"slowest under load", peer{Active: time.Millisecond, Lag: 40}, time.Hour, true, replicas.Up},
+		{"just after an election", peer{Active: time.Minute}, time.Millisecond, true, replicas.Up},
+		{"just restarted", peer{Offline: true, Active: time.Second}, time.Hour, true, replicas.Up},
+		{"catching up", peer{Active: time.Millisecond, Lag: 50_000}, time.Hour, true, replicas.Lagging},
+		{"being added", peer{Pending: true}, time.Hour, true, replicas.Lagging},
+		{"full", peer{Active: 11 * time.Second}, time.Hour, true, replicas.Stalled},
+		{"crashed", peer{Active: 11 * time.Second}, time.Hour, false, replicas.Down},
+		{"crashed before the election", peer{}, 11 * time.Second, false, replicas.Down},
+		{"shut down", peer{Offline: true, Current: true, Active: time.Second}, time.Hour, false, replicas.Down},
 	} {
 		c.follower.Name = "c"
 		running := map[string]identity{}
@@ -44,7 +46,7 @@ func TestStateOfAServer(t *testing.T) {
 			running["c"] = identity{Name: "c"}
 		}
 		spare := 0
-		if c.want == Up {
+		if c.want == replicas.Up {
 			spare = 1
 		}
 		r := judgeReplication([]reading{describeStream(c.term, &c.follower)}, running)
@@ -56,7 +58,7 @@ func TestStateOfAServer(t *testing.T) {
 
 func TestServerWithAnUnknownNameHasItsPeerID(t *testing.T) {
 	lost := &jetstream.PeerInfo{Name: "Server name unknown at this time (peerID: yrzKKRBu)", Offline: true}
-	if s := judgeReplication([]reading{describeStream(time.Hour, lost)}, nil).Servers[2]; s.Name != "yrzKKRBu" || s.State != Down {
+	if s := judgeReplication([]reading{describeStream(time.Hour, lost)}, nil).Servers[2]; s.Name != "yrzKKRBu" || s.State != replicas.Down {
 		t.Errorf("got %+v", s)
 	}
 }

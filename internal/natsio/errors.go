@@ -2,7 +2,6 @@ package natsio
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -20,6 +19,8 @@ var (
 	ErrDiffers = errors.New("stream has the wrong settings")
 	// ErrNoAnswer means that a request has timed out.
 	ErrNoAnswer = errors.New("no answer from NATS")
+	// ErrUnconfirmed means that a write was refused by a server that may no longer lead the stream, so it may be stored.
+	ErrUnconfirmed = errors.New("the refusal may come from a NATS server that no longer leads the stream")
 )
 
 // Error codes of the JetStream API that nats.go does not name.
@@ -50,22 +51,9 @@ func Code(err error) jetstream.ErrorCode {
 
 // IsRevisionConflict reports whether a conditional write failed because the subject's revision had changed.
 //
-// The write may be stored nevertheless. A deposed leader that has not heard of its successor yet receives it too, and
-// refuses it before the successor has committed it.
-//
 // The ErrKeyExists and ErrKeyRevisionMismatch of nats.go are no substitute, because they include [IsReplicating].
 func IsRevisionConflict(err error) bool {
 	return Code(err) == jetstream.JSErrCodeStreamWrongLastSequence
-}
-
-// ConflictingRevision returns the revision that a server has found instead of the expected one, where 0 means no message.
-func ConflictingRevision(err error) (revision uint64, ok bool) {
-	api, ok := errors.AsType[*jetstream.APIError](err)
-	if !ok || !IsRevisionConflict(api) {
-		return 0, false
-	}
-	_, err = fmt.Sscanf(api.Description, "wrong last sequence: %d", &revision)
-	return revision, err == nil
 }
 
 // IsReplicating reports whether a conditional write was refused because another write to its subject is not committed

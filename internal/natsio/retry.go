@@ -112,6 +112,9 @@ func IsPermanent(err error) bool {
 
 // MayBeStored reports whether a message may have been stored although publishing it returned err.
 func MayBeStored(err error) bool {
+	if errors.Is(err, ErrUnconfirmed) {
+		return true
+	}
 	if _, ok := errors.AsType[*jetstream.APIError](err); ok || err == nil {
 		return false
 	}

@@ -80,7 +80,7 @@ const ownID = "<node>"
 // derived from it. Its order is the order of the generated permissions.
 var layout = [...]StreamLayout{
 	{Stream: Members, keys: memberKey + "*", republishTo: MemberFeed, Access: Get | DirectGet},
-	{Stream: Heartbeats, keys: heartbeatKey + ownID, Access: Get, Transient: true},
+	{Stream: Heartbeats, keys: heartbeatKey + ownID, Access: Get | DirectGet, Transient: true},
 	{Stream: Locks, keys: ">", republishTo: LockFeed, Access: Get | DirectGet | Delete, Transient: true},
 	{Stream: Work, families: []Family{WorkQueue}, Access: Get | DirectGet | Delete | Purge | Consume, Backlog: true},
 	{
@@ -197,6 +197,15 @@ func (c Cluster) StreamOf(subject string) string {
 		}
 	}
 	return ""
+}
+
+// StreamOfSubject returns the name of the stream or bucket of any cluster that stores a subject, or "" if none does.
+func StreamOfSubject(subject string) string {
+	if bucket, ok := BucketOf(subject); ok {
+		return bucket.Stream()
+	}
+	cluster, _, _ := strings.Cut(strings.TrimPrefix(subject, subjectPrefix), ".")
+	return Cluster(cluster).StreamOf(subject)
 }
 
 // Bucket is the name of a KV bucket on the server.

@@ -4,14 +4,18 @@ package main
 var answerBugs = []bug{
 	{
 		name: "replicating-is-conflict", feature: "answers", program: "push-at-cut-leader",
-		under: "internal/natsio/write", function: "Publish",
-		old: "if !natsio.IsReplicating(err) {",
-		new: "if $on && natsio.IsReplicating(err) { return nil, jetstream.ErrKeyExists.APIError() }; $0",
+		under: "internal/natsio/write", function: "judge.rule",
+		new: "if $on && natsio.IsReplicating(refusal) { return ruling{err: newConflict()} }",
 	},
 	{
-		name: "stale-conflict-trusted", feature: "answers", program: "update-beside-deposed-leader",
-		under: "state", function: "bucket.isStaleConflict",
-		new: "if $on { return false }",
+		name: "stale-conflict-trusted", feature: "answers", program: "state-beside-hung-disk",
+		under: "internal/natsio/write", function: "dependsOnServer",
+		new: "if $on && natsio.IsRevisionConflict(err) { return false }",
+	},
+	{
+		name: "rival-read-trusted", feature: "answers", program: "state-beside-hung-disk",
+		under: "internal/natsio/replicas", function: "Group.UnanimityAge",
+		new: "if $on { return g.QuorumAge() }",
 	},
 	{
 		name: "info-not-confirmed", feature: "answers", program: "list-at-cut-server",

@@ -100,6 +100,8 @@ var machinePatches = []patch{
 	{"runtime/time.go", "type timer struct {", `type SimMachine struct {
 	Network     any
 	ClockOffset int64
+	Cores       int
+	AwaitDisk   func()
 }
 
 func CurrentSimMachine() *SimMachine { return &getg().machine }
@@ -135,6 +137,15 @@ func (d *Dialer) _(ctx context.Context, network, address string) (Conn, error) {
 }
 
 func (lc *ListenConfig) _(ctx context.Context, network, address string) (Listener, error) {`},
+	{"runtime/debug.go", "func GOMAXPROCS(n int) int {", `$0
+	if cores := getg().machine.Cores; cores > 0 {
+		return cores
+	}`},
+	// nats-server appends to its streams and Raft logs with WriteAt.
+	{"os/file.go", "func (f *File) WriteAt(b []byte, off int64) (n int, err error) {", `$0
+	if await := runtime.CurrentSimMachine().AwaitDisk; await != nil {
+		await()
+	}`},
 	// No machine loses power, so waiting for the disk would only cost time.
 	{"os/file_posix.go", "if e := f.pfd.Fsync(); e != nil {", "if e := error(nil); e != nil {"},
 	{"os/file.go", "f, err := openFileNolog(name, flag, perm)", "flag &^= O_SYNC\n\t$0"},

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -177,7 +178,7 @@ func (x *Index) BeginWrite(j *jobrecord.Record, now time.Time) (written func(seq
 		if full.data == nil {
 			return
 		}
-		_ = x.NC.PublishMsg(&nats.Msg{ // Without the segment, searches read its records.
+		write.PublishHint(x.NC, &nats.Msg{ // Without the segment, searches read its records.
 			Subject: x.indexSubject(seq / segmentSpan), Data: full.data,
 			Header: nats.Header{jetstream.MsgTTLHeader: {full.ttl().String()}},
 		})

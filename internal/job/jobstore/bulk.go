@@ -73,7 +73,9 @@ func (s *Store) CreateAll(ctx context.Context, records []*jobrecord.Record) []wr
 		size += len(m.Data)
 	}
 	_ = s.Space.AdmitAll(ctx, len(records), size, func(ctx context.Context) error {
-		attempts = s.groupWrites.WriteAll(ctx, s.js, entries)
+		for begin, end := range write.SplitBatch(entries) {
+			copy(attempts[begin:], s.groupWrites.WriteAll(ctx, s.js, entries[begin:end]))
+		}
 		return nil
 	})
 	for i, a := range attempts {

@@ -49,7 +49,7 @@ func confirmMissing(ctx context.Context, js jetstream.JetStream, c wire.Cluster,
 	barrier := &nats.Msg{
 		Subject: c.Subject(wire.Timer, wire.BarrierKey), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
 	}
-	_, err := write.Publish(ctx, js, barrier, jetstream.WithExpectLastSequenceForSubject(0, subject))
+	_, err := write.Publish(ctx, js, barrier, write.IfRevisionOf(0, subject))
 	return err
 }
 
@@ -66,7 +66,7 @@ func FireMessage(ctx context.Context, js jetstream.JetStream, m read.Message) er
 			due.Header[name] = values
 		}
 	}
-	_, err := write.Publish(ctx, js, due, jetstream.WithExpectLastSequenceForSubject(m.Seq, m.Subject))
+	_, err := write.Publish(ctx, js, due, write.IfRevisionOf(m.Seq, m.Subject))
 	return err
 }
 

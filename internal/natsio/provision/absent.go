@@ -8,12 +8,13 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
 const (
-	// absentAfter covers one heartbeat of a stream's leader. A server that misses it may have missed the update too.
-	absentAfter        = 1250 * time.Millisecond
 	absentPollInterval = 250 * time.Millisecond
+	// longestHeartbeatGap allows for the reply to a heartbeat that follows a skipped one.
+	longestHeartbeatGap = replicas.HeardWithin + absentPollInterval
 )
 
 // ListAbsentServers returns the servers that have not answered the leader of a stream since the update that returned
@@ -21,30 +22,26 @@ const (
 // even if it is smaller. NATS neither reports that nor retries.
 func ListAbsentServers(ctx context.Context, js jetstream.JetStream, updated *jetstream.StreamInfo) []string {
 	begin := time.Now()
-	absent := listSilentFollowers(updated.Cluster, 0)
-	var elapsed time.Duration
-	for len(absent) > 0 && elapsed < absentAfter && natsio.Sleep(ctx, absentPollInterval) {
+	group := replicas.OfStream(updated)
+	var age time.Duration // of the update, when group was described
+	isSilent := func(f replicas.Follower) bool { return !f.HasAnsweredWithin(age) }
+	isAway := func(f replicas.Follower) bool { return !f.HasAnsweredWithin(longestHeartbeatGap) }
+	for elapsed := age; group.Any(isSilent) && elapsed < longestHeartbeatGap; {
+		// A server that is restarting would soon answer, before it has caught up with the configuration.
+		if elapsed >= replicas.AbsentAfter && group.Any(isAway) {
+			return group.Names(isAway)
+		}
+		if !natsio.Sleep(ctx, absentPollInterval) {
+			break
+		}
 		elapsed = time.Since(begin)
 		attempt, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 		info, err := read.CurrentInfo(attempt, js, updated.Config.Name)
 		cancel()
 		if err == nil {
-			absent = listSilentFollowers(info.Cluster, elapsed)
+			group = replicas.OfStream(info)
+			age = elapsed
 		}
 	}
-	return absent
-}
-
-// listSilentFollowers returns the followers from which a leader has not heard within a period.
-func listSilentFollowers(group *jetstream.ClusterInfo, period time.Duration) (servers []string) {
-	if group == nil {
-		return nil
-	}
-	for _, peer := range group.Replicas {
-		hasNeverAnswered := peer.Active == 0 && !peer.Current
-		if hasNeverAnswered || peer.Offline || peer.Active >= period {
-			servers = append(servers, peer.Name)
-		}
-	}
-	return servers
+	return group.Names(isSilent)
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -65,7 +65,7 @@ func checkGrowth(
 		return nil
 	}
 	err := natsio.RetryTransient(ctx, func(ctx context.Context) error { return placeProbe(ctx, js, probe) })
-	return judgePlacement(err, have.Cluster, want)
+	return judgePlacement(err, replicas.OfStream(have), want)
 }
 
 // placeProbe asks NATS to create a stream, and deletes it if it exists afterwards.
@@ -85,8 +85,7 @@ func placeProbe(ctx context.Context, js jetstream.JetStream, probe jetstream.Str
 }
 
 // judgePlacement turns the result of placeProbe into that of checkGrowth.
-func judgePlacement(err error, group *jetstream.ClusterInfo, want jetstream.StreamConfig) error {
-	isDown := func(peer *jetstream.PeerInfo) bool { return peer.Offline || !peer.Current }
+func judgePlacement(err error, group replicas.Group, want jetstream.StreamConfig) error {
 	switch {
 	case err == nil || !natsio.IsPermanent(err):
 		return err
@@ -94,7 +93,7 @@ func judgePlacement(err error, group *jetstream.ClusterInfo, want jetstream.Stre
 		return nil
 	case cannotReserve(err):
 		return explainNoSpace(err, want)
-	case strings.Contains(err.Error(), "peer offline") && slices.ContainsFunc(group.Replicas, isDown):
+	case strings.Contains(err.Error(), "peer offline") && !group.All(replicas.Follower.IsCurrent):
 		return fmt.Errorf("%w: a NATS server of %s is down, and may not have %d bytes for it: start the server, "+
 			"or force the change", outcome.ErrWouldDiscard, want.Name, want.MaxBytes)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/outcome"
 )
@@ -37,7 +38,7 @@ func TestJudgePlacement(t *testing.T) {
 		"no answer":                {err: natsio.ErrNoAnswer, want: natsio.ErrNoAnswer},
 	} {
 		group := &jetstream.ClusterInfo{Replicas: []*jetstream.PeerInfo{{Current: !c.isDown}}}
-		if got := judgePlacement(c.err, group, jetstream.StreamConfig{}); !errors.Is(got, c.want) {
+		if got := judgePlacement(c.err, replicas.OfStream(&jetstream.StreamInfo{Cluster: group}), jetstream.StreamConfig{}); !errors.Is(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}

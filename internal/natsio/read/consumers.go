@@ -15,12 +15,13 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
 // Consumers returns all consumers of a stream, sorted by name. Unlike the listing of nats.go, which omits a consumer
 // that does not respond, it returns an error.
 func Consumers(ctx context.Context, nc *nats.Conn, stream string) (all []*jetstream.ConsumerInfo, err error) {
-	if isSingleServer(nc) {
+	if IsSingleServer(nc) {
 		return listConsumers(ctx, nc, stream)
 	}
 	err = awaitAgreement(ctx, func() error {
@@ -77,21 +78,24 @@ func listConsumers(ctx context.Context, nc *nats.Conn, stream string) (all []*je
 	}
 }
 
-// Consumer returns the state of a consumer. The state is confirmed, and so is the error that there is no such consumer.
+// Consumer returns the state of a consumer, waiting at most RequestTimeout for each reply. The state is confirmed, and so
+// is the error that there is no such consumer.
 func Consumer(ctx context.Context, js jetstream.JetStream, stream, name string) (info *jetstream.ConsumerInfo, err error) {
 	r := readerOf(js.Conn(), stream)
 	request := func() error {
+		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+		defer cancel()
 		is, err := js.Consumer(ctx, stream, name)
 		if err == nil {
 			info = is.CachedInfo()
 		}
 		return access.ExplainTimeout(r.nc, err, "$JS.API.CONSUMER.INFO."+stream+"."+name)
 	}
-	_, err = awaitLease(ctx, r.nc, func() (*jetstream.ClusterInfo, error) {
+	_, err = awaitLease(ctx, r.nc, func() (replicas.Group, error) {
 		if err := ConfirmMissing(ctx, r.nc, stream, func() error { return r.confirmMissingConsumer(ctx, request) }); err != nil {
-			return nil, err
+			return replicas.Group{}, err
 		}
-		return info.Cluster, nil
+		return replicas.OfConsumer(info), nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("look up consumer %s of %s: %w", name, stream, err)
@@ -107,7 +111,7 @@ const unappliedDelay = 500 * time.Millisecond
 func (r reader) confirmMissingConsumer(ctx context.Context, request func() error) error {
 	asked := time.Now()
 	err := request()
-	if !errors.Is(err, jetstream.ErrConsumerNotFound) || isSingleServer(r.nc) {
+	if !errors.Is(err, jetstream.ErrConsumerNotFound) || IsSingleServer(r.nc) {
 		return err
 	}
 	if time.Since(asked) >= unappliedDelay {

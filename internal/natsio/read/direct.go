@@ -25,7 +25,7 @@ const (
 	// minPatience is the least time that a direct get may take before it is hedged, and minLossyPatience the same while
 	// requests are known to get lost. The patience grows by patienceGrowth while nothing arrives.
 	minPatience, minLossyPatience, patienceGrowth = 20 * time.Millisecond, 500 * time.Microsecond, 4
-	// minBulkPatience is that of a MultiLast query, which is expensive to repeat and often waits for an atomic batch.
+	// minBulkPatience is that of a query for many subjects, which is expensive to repeat and often waits for a batch.
 	minBulkPatience = 200 * time.Millisecond
 
 	// maxMirrorAnswers limits how often a request is repeated because a mirror has answered. Three replicas of a mirror
@@ -91,7 +91,7 @@ func (r reader) findAtReplica(ctx context.Context, seq uint64) (Message, bool) {
 	}
 	// This is the hot path of keys and events. A plain request spares it the subscription that askReplicas needs.
 	patience := natsio.RequestTimeout
-	if !isSingleServer(r.nc) {
+	if !IsSingleServer(r.nc) {
 		patience = o.hedgeDelay(now, false)
 	}
 	limited, cancel := context.WithTimeout(ctx, patience)
@@ -196,10 +196,10 @@ func newExchange(r reader, queries []Query) *exchange {
 	o, now, page := r.facts(), time.Now(), queries[0].Batch > 0
 	x := &exchange{
 		reader: r, inbox: r.nc.NewInbox() + ".", requests: make([]directRequest, len(queries)), outstanding: len(queries),
-		page: page, hedges: !isSingleServer(r.nc), lossy: now.Before(o.lossyUntil), mirrored: now.Before(o.mirroredUntil),
+		page: page, hedges: !IsSingleServer(r.nc), lossy: now.Before(o.lossyUntil), mirrored: now.Before(o.mirroredUntil),
 		firstPatience: min(o.hedgeDelay(now, page), natsio.RequestTimeout), errorBefore: r.nc.LastError(),
 	}
-	if len(queries[0].MultiLast) > 0 && !x.lossy {
+	if len(queries[0].MultiLast) > 1 && !x.lossy {
 		x.firstPatience = max(x.firstPatience, minBulkPatience)
 	}
 	x.replies = make(chan *nats.Msg, x.copies()*len(queries)*(queries[0].Batch+1))

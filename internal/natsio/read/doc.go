@@ -6,7 +6,9 @@
 //     header.go searches by a header, without the bodies.
 //   - direct.go asks any replica, leader.go the leader, and leaf.go the leader across a leaf node. reader.go caches
 //     what earlier reads have found out, and groupread.go merges concurrent reads.
-//   - quorum.go confirms that a leader is still in office, and stale.go detects a replica that has stopped replicating.
-//     frozen.go names its server, and moves the connection away from it.
+//   - quorum.go and lease.go confirm that a leader is still in office, and witness.go that it has no rival. rival.go
+//     reads while it may have one.
+//   - stale.go detects a replica that has stopped replicating. frozen.go names its server, and moves the connection
+//     away from it.
 //   - exists.go decides whether a stream exists. list.go lists streams, and consumers.go describes and lists consumers.
 package read

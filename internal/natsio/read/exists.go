@@ -58,7 +58,7 @@ func (r reader) lookUp(ctx context.Context) (exists bool, err error) {
 func (r reader) askMetaLeader(ctx context.Context) error {
 	subject := "$JS.API.CONSUMER.INFO." + r.stream + "." + wire.NoConsumer
 	// The permissions of a leaf node are unknown to its clients.
-	if isSingleServer(r.nc) || MayCrossLeafNode(r.nc) || !access.MayPublish(ctx, r.nc, subject) {
+	if IsSingleServer(r.nc) || MayCrossLeafNode(r.nc) || !access.MayPublish(ctx, r.nc, subject) {
 		subject = r.infoSubject()
 	}
 	err := natsio.RequestAPI(ctx, r.nc, subject, nil, nil)
@@ -81,7 +81,7 @@ func ConfirmMissing(ctx context.Context, nc *nats.Conn, stream string, request f
 				return r.nameFrozen(fmt.Errorf("%w (%w)", errNotApplied, err))
 			}
 		}
-		if !isNotFound(err) || isSingleServer(nc) {
+		if !isNotFound(err) || IsSingleServer(nc) {
 			return err
 		}
 		switch exists, lookupErr := readerOf(nc, stream).lookUp(ctx); {
@@ -109,7 +109,7 @@ func awaitAgreement(ctx context.Context, ask func() error) error {
 
 // Exists reports whether a stream that allows direct gets exists. Without a quorum, it fails rather than return false.
 func Exists(ctx context.Context, nc *nats.Conn, stream string) (bool, error) {
-	if exists, err := PeekExists(ctx, nc, stream); exists || err != nil || isSingleServer(nc) {
+	if exists, err := PeekExists(ctx, nc, stream); exists || err != nil || IsSingleServer(nc) {
 		return exists, err
 	}
 	return readerOf(nc, stream).lookUp(ctx)

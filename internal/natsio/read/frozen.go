@@ -15,6 +15,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
 // A server that has reached its storage limit ignores the leaders of all streams and consumers, so its replicas are frozen.
@@ -22,8 +23,6 @@ import (
 // the first reply, even to a subscription, and a client's own server is nearly always faster than the leader.
 
 const (
-	// frozenAfter is how long a replica may ignore its leader, which sends it a heartbeat every second.
-	frozenAfter = 4 * time.Second
 	// surveyPeriod is how long listFrozenServers relies on a description of the stream.
 	surveyPeriod = 5 * time.Second
 	// sightingPeriod is how long a server that was seen frozen gets the blame for "no leader".
@@ -44,7 +43,9 @@ func FindFrozenLeader(ctx context.Context, js jetstream.JetStream, stream, consu
 	if err != nil || info.Cluster == nil {
 		return nil, err
 	}
-	if isLeaderHidden && hasOnlyActiveFollowers(info.Cluster) { // Some replica knows no leader, and it is none of these.
+	group := replicas.OfConsumer(info)
+	areFollowersActive := len(group.Followers) > 0 && group.All(replicas.Follower.IsActive)
+	if isLeaderHidden && areFollowersActive { // Some replica knows no leader, and it is none of these.
 		return info.Cluster, nil
 	}
 	if !isLeaderHidden && slices.Contains(frozen, info.Cluster.Leader) {
@@ -53,15 +54,9 @@ func FindFrozenLeader(ctx context.Context, js jetstream.JetStream, stream, consu
 	return nil, nil
 }
 
-// hasOnlyActiveFollowers reports whether a leader has followers, and has just heard from all of them.
-func hasOnlyActiveFollowers(group *jetstream.ClusterInfo) bool {
-	isSilent := func(p *jetstream.PeerInfo) bool { return !p.Current || p.Offline || p.Active > frozenAfter/2 }
-	return len(group.Replicas) > 0 && !slices.ContainsFunc(group.Replicas, isSilent)
-}
-
 // listFrozenServers returns the names of the servers that are up, but have stopped replicating a stream.
 func listFrozenServers(ctx context.Context, nc *nats.Conn, stream string) ([]string, error) {
-	if isSingleServer(nc) {
+	if IsSingleServer(nc) {
 		return nil, nil
 	}
 	r := readerOf(nc, stream)
@@ -71,23 +66,6 @@ func listFrozenServers(ctx context.Context, nc *nats.Conn, stream string) ([]str
 		}
 		return r.facts().frozen, err
 	})
-}
-
-// findFrozen returns the servers that are up, but ignore the leader that has described its group at the time now.
-func findFrozen(group *jetstream.ClusterInfo, now time.Time) (servers []string) {
-	if group == nil {
-		return nil
-	}
-	for _, peer := range group.Replicas {
-		silence := peer.Active
-		if silence == 0 && !peer.Current && group.LeaderSince != nil { // It has never answered this leader.
-			silence = now.Sub(*group.LeaderSince)
-		}
-		if silence > frozenAfter && !peer.Offline && !peer.Pending {
-			servers = append(servers, peer.Name)
-		}
-	}
-	return servers
 }
 
 // FrozenError is the error of a read that has not reached the leader, while some replicas were frozen.
@@ -146,7 +124,7 @@ type sightings struct {
 
 // recordFrozen remembers the frozen servers in a confirmed description of the stream.
 func (r reader) recordFrozen(info *jetstream.StreamInfo) {
-	frozen := findFrozen(info.Cluster, info.TimeStamp)
+	frozen := replicas.OfStream(info).Names(replicas.Follower.IsFrozen)
 	r.updateFacts(func(o *streamFacts) {
 		o.frozen = frozen
 		o.surveyedUntil = time.Now().Add(surveyPeriod)

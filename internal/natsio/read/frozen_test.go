@@ -3,32 +3,7 @@ package read
 import (
 	"testing"
 	"time"
-
-	"github.com/nats-io/nats.go/jetstream"
 )
-
-func TestFindFrozen(t *testing.T) {
-	now := time.Now()
-	for name, c := range map[string]struct {
-		peer   jetstream.PeerInfo
-		tenure time.Duration
-		want   bool
-	}{
-		"healthy":                   {jetstream.PeerInfo{Current: true, Active: time.Second}, time.Hour, false},
-		"just heard":                {jetstream.PeerInfo{Current: true}, time.Hour, false},
-		"catching up":               {jetstream.PeerInfo{Lag: 5000, Active: time.Second}, time.Hour, false},
-		"silent in an idle stream":  {jetstream.PeerInfo{Current: true, Active: 5 * time.Second}, time.Hour, true},
-		"silent since the election": {jetstream.PeerInfo{}, time.Hour, true},
-		"just after the election":   {jetstream.PeerInfo{}, time.Second, false},
-		"being added":               {jetstream.PeerInfo{Pending: true}, time.Hour, false},
-		"down":                      {jetstream.PeerInfo{Offline: true, Active: time.Minute}, time.Hour, false},
-	} {
-		group := &jetstream.ClusterInfo{LeaderSince: new(now.Add(-c.tenure)), Replicas: []*jetstream.PeerInfo{&c.peer}}
-		if got := len(findFrozen(group, now)) > 0; got != c.want {
-			t.Errorf("%s: got %t", name, got)
-		}
-	}
-}
 
 func TestFrozenServerIsBlamedForAWhile(t *testing.T) {
 	seen := time.Now()

@@ -26,7 +26,7 @@ type groupedRead = flight.GroupedRequest[string, Message]
 func (g *GroupRead) ReadLast(
 	ctx context.Context, nc *nats.Conn, stream, subject string, get func() (Message, error),
 ) (Message, error) {
-	if !isSingleServer(nc) {
+	if !IsSingleServer(nc) {
 		return get()
 	}
 	return g.reads.Send(ctx, flight.GroupPolicy{Busy: busyReads, MinSize: minGroupedReads}, subject,

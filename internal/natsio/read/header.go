@@ -1,6 +1,7 @@
 package read
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"time"
@@ -80,8 +81,9 @@ func (r reader) locateWithoutBodies(ctx context.Context, q HeaderQuery, from uin
 		return 0
 	}
 	defer func() { _ = js.DeleteConsumer(ctx, r.stream, name) }()
-	for left := min(q.Limit, int(consumer.CachedInfo().NumPending)); left > 0; left -= headerPageSize {
-		page, err := consumer.Fetch(min(left, headerPageSize), jetstream.FetchContext(ctx))
+	batch := min(headerPageSize, cmp.Or(consumer.CachedInfo().Config.MaxRequestBatch, headerPageSize))
+	for left := min(q.Limit, int(consumer.CachedInfo().NumPending)); left > 0; left -= batch {
+		page, err := consumer.Fetch(min(left, batch), jetstream.FetchContext(ctx))
 		if err != nil {
 			return 0
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
 // Info is like CurrentInfo, and includes the subjects that match a filter.
@@ -35,14 +36,14 @@ func PeekInfo(ctx context.Context, js jetstream.JetStream, stream string) (*jets
 
 func (r reader) confirmInfo(
 	ctx context.Context, js jetstream.JetStream, opts []jetstream.StreamInfoOpt,
-) (info *jetstream.StreamInfo, err error) {
-	server := r.nc.ConnectedServerId()
-	until, err := awaitLease(ctx, r.nc, func() (_ *jetstream.ClusterInfo, err error) {
+) (*jetstream.StreamInfo, error) {
+	return r.awaitReport(ctx, func() (*jetstream.StreamInfo, error) {
 		asked := time.Now()
-		if info, err = requestInfo(ctx, js, r.stream, opts); err != nil {
+		info, err := requestInfo(ctx, js, r.stream, opts)
+		if err != nil {
 			return nil, err
 		}
-		switch _, isLeader := QuorumAge(info.Cluster); {
+		switch _, isLeader := replicas.OfStream(info).QuorumAge(); {
 		case isLeader:
 		case len(opts) > 0: // A list has no such details.
 			r.searchFrozen(ctx, time.Since(asked))
@@ -50,18 +51,31 @@ func (r reader) confirmInfo(
 			evadeFrozenServer(r.nc)
 			info = cmp.Or(r.listLeaderInfo(ctx, info.Config.Subjects, time.Since(asked)), info)
 		}
-		return info.Cluster, nil
+		return info, nil
+	})
+}
+
+// awaitReport calls describe until a leader with a lease has answered, and remembers what it says about its group.
+func (r reader) awaitReport(ctx context.Context, describe func() (*jetstream.StreamInfo, error)) (_ *jetstream.StreamInfo, err error) {
+	report := leaderReport{server: r.nc.ConnectedServerId()}
+	report.asked, err = awaitLease(ctx, r.nc, func() (_ replicas.Group, err error) {
+		report.info, err = describe()
+		if err != nil {
+			return replicas.Group{}, err
+		}
+		return replicas.OfStream(report.info), nil
 	})
 	if err != nil {
 		return nil, r.nameFrozen(err)
 	}
+	report.answered = time.Now()
+	report.length = leaseLength(ctx, r.nc, replicas.OfStream(report.info))
 	r.updateFacts(func(o *streamFacts) {
-		o.leaseUntil = until
-		o.leaseServer = server
-		o.recordFollowers(info, time.Now())
+		o.lease = o.lease.extend(report)
+		o.recordFollowers(report.info, report.answered)
 	})
-	r.recordFrozen(info)
-	return info, nil
+	r.recordFrozen(report.info)
+	return report.info, nil
 }
 
 const streamListSubject = "$JS.API.STREAM.LIST"
@@ -112,16 +126,21 @@ func CountSubjects(ctx context.Context, nc *nats.Conn, stream, filter string) (*
 		Total int `json:"total"`
 	}
 	var info countedInfo
-	subject := readerOf(nc, stream).infoSubject()
+	r := readerOf(nc, stream)
+	subject := r.infoSubject()
 	request := fmt.Appendf(nil, `{"subjects_filter":%q,"offset":%d}`, filter, math.MaxInt32)
-	_, err := awaitLease(ctx, nc, func() (*jetstream.ClusterInfo, error) {
+	_, err := r.awaitReport(ctx, func() (*jetstream.StreamInfo, error) {
+		asked := time.Now()
 		info = countedInfo{}
 		err := ConfirmMissing(ctx, nc, stream, func() error {
 			return access.ExplainTimeout(nc, natsio.RequestAPI(ctx, nc, subject, request, &info), subject)
 		})
-		return info.Cluster, err
+		if err == nil && !replicas.OfStream(&info.StreamInfo).FromLeader {
+			r.searchFrozen(ctx, time.Since(asked))
+		}
+		return &info.StreamInfo, err
 	})
-	return &info.StreamInfo, info.Total, readerOf(nc, stream).nameFrozen(err)
+	return &info.StreamInfo, info.Total, err
 }
 
 func (r reader) infoSubject() string { return "$JS.API.STREAM.INFO." + r.stream }

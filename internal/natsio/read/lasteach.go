@@ -60,7 +60,7 @@ func LastEach(ctx context.Context, nc *nats.Conn, stream string, subjects []stri
 
 // readCommitted returns the sequence that a replica needs in order to have every acknowledged write, or 0 if none can lag.
 func (r reader) readCommitted(ctx context.Context) (uint64, error) {
-	if isSingleServer(r.nc) {
+	if IsSingleServer(r.nc) {
 		return 0, nil
 	}
 	if !access.Allows(ctx, r.nc, r.infoSubject()) {

@@ -37,7 +37,7 @@ func (r reader) requestMessage(ctx context.Context, q Query) (m Message, ok bool
 // abortIfCreating calls request, which only the leader answers. It returns errNotApplied if the request has fallen into the
 // first election of a new stream, during which no server responds.
 func (r reader) abortIfCreating(ctx context.Context, request func(context.Context) error) error {
-	if r.facts().hasHadLeader || isSingleServer(r.nc) {
+	if r.facts().hasHadLeader || IsSingleServer(r.nc) {
 		return request(ctx)
 	}
 	asked := time.Now()

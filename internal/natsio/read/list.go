@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -38,7 +39,7 @@ func AccountStreams(ctx context.Context, nc *nats.Conn, match func(name string) 
 			return nil, access.ExplainTimeout(nc, err, subject)
 		}
 		for _, info := range page.Streams {
-			if leaseLeft(ctx, nc, info.Cluster) <= 0 {
+			if leaseLeft(ctx, nc, replicas.OfStream(info)) <= 0 {
 				page.Missing = append(page.Missing, info.Config.Name)
 			} else if match(info.Config.Name) {
 				all = append(all, info)

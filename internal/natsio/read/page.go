@@ -74,7 +74,7 @@ func PeekPage(ctx context.Context, nc *nats.Conn, stream string, q Query) ([]Mes
 	if len(q.MultiLast) > 0 {
 		return r.lastFromLeader(ctx, q)
 	}
-	return pageFromLeader(q, func(q Query) (Message, bool, error) { return peek(ctx, nc, stream, q) })
+	return pageFromLeader(q, func(q Query) (Message, bool, error) { return Peek(ctx, nc, stream, q) })
 }
 
 // lastFromLeader assembles the page for a MultiLast query from single messages. Like a replica's, the page is complete up
@@ -85,7 +85,7 @@ func (r reader) lastFromLeader(ctx context.Context, q Query) (page []Message, er
 		return nil, err
 	}
 	for _, subject := range q.MultiLast {
-		m, ok, err := peek(ctx, r.nc, r.stream, Query{LastBySubj: subject})
+		m, ok, err := Peek(ctx, r.nc, r.stream, Query{LastBySubj: subject})
 		if err != nil {
 			return nil, err
 		}

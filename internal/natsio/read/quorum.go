@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -20,6 +19,9 @@ import (
 // in Raft's lease reads: the leader reports when it last heard from each follower, and a follower does not campaign
 // within the election timeout after that. This needs no write, so it also works on a full stream, on a foreign one, and
 // for a NATS user that may only read.
+//
+// The lease proves the description that carries it. It vouches for other replies only while the leader has no rival: see
+// rival.go.
 
 // ErrNoQuorum means that an answer cannot be confirmed, because the server that gave it has no contact with a majority
 // of the replicas. It is transient.
@@ -32,52 +34,18 @@ const (
 	leasePollInterval      = 50 * time.Millisecond
 )
 
-// QuorumAge returns how long ago the leader that has described a Raft group last had contact with a majority of it. It
-// returns false if it never had, or if the description does not come from the leader.
-func QuorumAge(group *jetstream.ClusterInfo) (age time.Duration, ok bool) {
-	if group == nil {
-		return 0, true
-	}
-	if group.Leader == "" {
-		return 0, false
-	}
-	var ages []time.Duration
-	followers := 0
-	for _, peer := range group.Replicas {
-		if peer.Name == group.Leader { // A server lists all members but itself.
-			return 0, false
-		}
-		if peer.Pending { // It is being added, and has no vote yet.
-			continue
-		}
-		followers++
-		if peer.Active > 0 || peer.Current { // The age is also 0 for a follower that has never answered.
-			ages = append(ages, peer.Active)
-		}
-	}
-	needed := (followers + 1) / 2
-	if needed == 0 {
-		return 0, true
-	}
-	if len(ages) < needed {
-		return 0, false
-	}
-	slices.Sort(ages)
-	return ages[needed-1], true
-}
-
-// awaitLease calls describe until a leader with a lease has answered, for up to RequestTimeout. It returns when the
-// lease ends.
-func awaitLease(ctx context.Context, nc *nats.Conn, describe func() (*jetstream.ClusterInfo, error)) (time.Time, error) {
+// awaitLease calls describe until a leader with a lease has answered, for up to RequestTimeout. It returns when that
+// leader was asked.
+func awaitLease(ctx context.Context, nc *nats.Conn, describe func() (replicas.Group, error)) (time.Time, error) {
 	for start := time.Now(); ; {
 		asked := time.Now()
 		group, err := describe()
 		if err != nil {
 			return time.Time{}, err
 		}
-		if left := leaseLeft(ctx, nc, group); left > 0 {
+		if leaseLeft(ctx, nc, group) > 0 {
 			natsio.RecordReply(ctx)
-			return asked.Add(left), nil
+			return asked, nil
 		}
 		evadeFrozenServer(nc)
 		if time.Since(start) >= natsio.RequestTimeout || !natsio.Sleep(ctx, leasePollInterval) {
@@ -95,17 +63,21 @@ func giveUp(ctx context.Context, reason error) error {
 }
 
 // leaseLeft returns how much longer the server that has described a Raft group was certain to remain its leader.
-func leaseLeft(ctx context.Context, nc *nats.Conn, group *jetstream.ClusterInfo) time.Duration {
-	age, ok := QuorumAge(group)
+func leaseLeft(ctx context.Context, nc *nats.Conn, group replicas.Group) time.Duration {
+	age, ok := group.QuorumAge()
 	if !ok {
 		return 0
 	}
+	return leaseLength(ctx, nc, group) - age
+}
+
+// leaseLength returns how long a follower is certain not to campaign after its leader has heard from it.
+func leaseLength(ctx context.Context, nc *nats.Conn, group replicas.Group) time.Duration {
 	timeout := defaultElectionTimeout
-	if group != nil && len(group.Replicas) > 0 {
+	if len(group.Followers) > 0 {
 		timeout = ElectionTimeout(ctx, nc)
 	}
-	// The rest of the timeout allows for the time that the replies of the followers have taken.
-	return timeout*3/4 - age
+	return timeout * 3 / 4 // The rest allows for the time that the reply of the follower has taken.
 }
 
 // ElectionTimeout returns the election timeout of the servers of nc. An embedded server with fast failover announces
@@ -127,33 +99,35 @@ func ElectionTimeout(ctx context.Context, nc *nats.Conn) time.Duration {
 	return timeout
 }
 
-// holdsLease reports whether the leader that the connection reaches is known to have every acknowledged write.
-func (r reader) holdsLease() bool {
-	if isSingleServer(r.nc) {
-		return true
+// currentLease returns what is known about the leader that the connection reaches.
+func (r reader) currentLease() lease {
+	if l := r.facts().lease; l.server == r.nc.ConnectedServerId() {
+		return l
 	}
-	o := r.facts()
-	return time.Now().Before(o.leaseUntil) && o.leaseServer == r.nc.ConnectedServerId()
+	return lease{}
 }
 
 // renewLease returns nil if the leader that the connection reaches has held a lease at some point during the call.
 func (r reader) renewLease(ctx context.Context) error {
-	if r.holdsLease() {
+	now := time.Now()
+	if IsSingleServer(r.nc) || now.Before(r.currentLease().until) {
+		return nil
+	}
+	return r.surveyLeader(ctx, now)
+}
+
+// surveyLeader renews the lease, unless it already tells whether the leader has a rival at a time.
+func (r reader) surveyLeader(ctx context.Context, at time.Time) error {
+	if r.currentLease().covers(at) {
 		return nil
 	}
 	_, err := r.renewals.Do(ctx, struct{}{}, func() (none struct{}, err error) {
-		if !r.holdsLease() {
+		if l := r.currentLease(); !l.covers(at) || !l.covers(time.Now()) { // Later callers share the result.
 			_, err = r.readInfo(ctx)
 		}
 		return none, err
 	})
 	return err
-}
-
-// ConfirmLeader fails unless the leader of a stream has every write that was acknowledged before the call. A message that
-// [Get] returns afterwards had not been replaced by then.
-func ConfirmLeader(ctx context.Context, nc *nats.Conn, stream string) error {
-	return readerOf(nc, stream).renewLease(ctx)
 }
 
 // ConfirmCluster fails if the server of nc is cut off from the quorum of a cluster. It confirms an answer about which

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -14,31 +13,6 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
 )
-
-func TestQuorumAge(t *testing.T) {
-	type peers = []*jetstream.PeerInfo
-	const none = -1
-	for name, c := range map[string]struct {
-		leader string
-		peers  peers
-		want   time.Duration
-	}{
-		"unreplicated":             {"a", nil, 0},
-		"one of two followers":     {"a", peers{{Active: 90}, {Active: 5}}, 5},
-		"two of four followers":    {"a", peers{{Active: 90}, {Active: 5}, {}, {Active: 70}}, 70},
-		"the only follower":        {"a", peers{{Active: 90}}, 90},
-		"a coarse clock":           {"a", peers{{Current: true}, {}}, 0},
-		"replicas being added":     {"a", peers{{Pending: true}, {Pending: true}}, 0},
-		"no follower has answered": {"a", peers{{}, {}}, none},
-		"no leader":                {"", peers{{Active: 1}, {Active: 1}, {Current: true}}, none},
-		"a follower's view":        {"a", peers{{Name: "a", Active: 1}, {Active: 1}}, none},
-	} {
-		age, ok := QuorumAge(&jetstream.ClusterInfo{Leader: c.leader, Replicas: c.peers})
-		if ok != (c.want != none) || ok && age != c.want {
-			t.Errorf("%s: got %d, %t, want %d", name, age, ok, c.want)
-		}
-	}
-}
 
 // The leader is cut off, and its successor stores a message. The old one must not say that there is none.
 func TestDeposedLeaderConfirmsNothing(t *testing.T) {

@@ -19,14 +19,14 @@ import (
 //
 //   - A direct get goes to one random member of a queue group. That may be a replica that lags or has lost its leader,
 //     a mirror that holds only some subjects, or a machine that is dead. See direct.go and stale.go.
-//   - A request to the leader may be answered by one that its peers have already replaced. See quorum.go.
+//   - A request to the leader may be answered by one that its peers have already replaced. See quorum.go and rival.go.
 //   - "Stream not found" and "no responders" have other causes too. See exists.go.
 //   - A search by time may pass over messages. See search.go.
 //
 // A message that a read returns was therefore stored in the stream that was asked, and nothing that matches the query
-// precedes it. It may have been replaced or removed since. That there is no message is confirmed, or the read fails.
-// Only the functions whose names begin with Peek return an unconfirmed absence, for callers that conclude nothing
-// from it.
+// precedes it. It may have been replaced or removed since. That there is no message, or no later one, is confirmed, or
+// the read fails. Only the functions whose names begin with Peek return an unconfirmed absence, for callers that
+// conclude nothing from it.
 
 // Message is a message read from a stream.
 type Message struct {
@@ -86,7 +86,7 @@ type Query struct {
 }
 
 // Get reads one message from the stream leader, waiting at most RequestTimeout for each reply. It returns false if there is
-// no such message. That answer is confirmed, as is the tombstone of a key: without a quorum, Get fails.
+// no such message. That answer is confirmed, and so is the last message of a subject: without a quorum, Get fails.
 func Get(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
 	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
@@ -102,33 +102,45 @@ func GetLarge(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Mes
 	return r.getConfirmed(ctx, q)
 }
 
-// peek is like Get, but takes the word of whichever server believes that it leads the stream.
-func peek(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
+// Peek is like Get, but takes the word of whichever server believes that it leads the stream.
+func Peek(ctx context.Context, nc *nats.Conn, stream string, q Query) (m Message, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
 	return readerOf(nc, stream).askLeader(ctx, q)
 }
 
+// getConfirmed asks the leader, and believes the answer if it proves itself or if no rival can have sent it.
 func (r reader) getConfirmed(ctx context.Context, q Query) (m Message, ok bool, err error) {
-	confirmed := r.holdsLease()
-	m, ok, err = r.askLeader(ctx, q)
-	if err == nil && !confirmed && (!ok || q.LastBySubj != "" && isTombstone(m)) {
-		// The question is repeated, because the leader that holds the lease may not be the one that has answered.
-		if err = r.renewLease(ctx); err != nil {
-			return Message{}, false, err
+	for {
+		if r.currentLease().isContested {
+			return r.getBesideRival(ctx, q)
+		}
+		w := r.newWitness()
+		if q.LastBySubj != "" {
+			w.Prepare(ctx)
 		}
 		m, ok, err = r.askLeader(ctx, q)
+		if err != nil || provesItself(q, ok) {
+			w.Close()
+			return m, ok, err
+		}
+		isSole, err := w.vouchUntil(ctx, w.since)
+		w.Close()
+		if err != nil {
+			return Message{}, false, err
+		}
+		if isSole {
+			return m, ok, nil
+		}
 	}
-	return m, ok, err
 }
+
+// provesItself reports whether an answer holds whichever replica has given it. One that has a message has also received all
+// earlier ones, but knows nothing about later ones.
+func provesItself(q Query, isFound bool) bool { return isFound && q.LastBySubj == "" }
 
 // HeaderOperation marks the tombstone of a key in a KV bucket.
 const HeaderOperation = "KV-Operation"
-
-// isTombstone reports whether a message of a KV bucket says that its key does not exist.
-func isTombstone(m Message) bool {
-	return m.Header.Get(HeaderOperation) != "" || m.Header.Get(jetstream.MarkerReasonHeader) != ""
-}
 
 // errBehind means that the leader has not yet applied a message that another replica has.
 var errBehind = errors.New("the leader of the stream is behind")
@@ -158,7 +170,7 @@ func FindAtLeader(ctx context.Context, nc *nats.Conn, stream string, seq uint64)
 	if info.State.LastSeq < seq {
 		return Message{}, false, fmt.Errorf("read message %d of %s: %w", seq, stream, errBehind)
 	}
-	return r.askLeader(ctx, Query{Seq: seq})
+	return r.getConfirmed(ctx, Query{Seq: seq})
 }
 
 // DecodeDirect decodes a direct get reply or a republished message. The sequence is 0 for a status message or malformed

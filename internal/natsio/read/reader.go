@@ -33,8 +33,7 @@ type streamCache struct {
 type streamFacts struct {
 	hasHadLeader bool // A leader has answered a read.
 
-	leaseUntil  time.Time // No other leader can be elected before then.
-	leaseServer string    // The lease says nothing about the leader that another server reaches.
+	lease lease
 
 	lossyUntil    time.Time // Some direct gets go unanswered.
 	mirroredUntil time.Time // A mirror answers some direct gets.
@@ -84,8 +83,8 @@ func readerOf(nc *nats.Conn, stream string) reader {
 	return reader{nc: nc, stream: stream, streamCache: c.(*streamCache)}
 }
 
-// isSingleServer reports whether the server of nc holds the only copy of every stream, so that no replica can lag, fall
+// IsSingleServer reports whether the server of nc holds the only copy of every stream, so that no replica can lag, fall
 // silent or be deposed.
-func isSingleServer(nc *nats.Conn) bool {
+func IsSingleServer(nc *nats.Conn) bool {
 	return nc.ConnectedClusterName() == "" && !MayCrossLeafNode(nc)
 }

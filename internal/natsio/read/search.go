@@ -23,9 +23,6 @@ func Last(ctx context.Context, nc *nats.Conn, stream, filter string) (m Message,
 	ctx, cancel := natsio.WithIdleTimeout(ctx)
 	defer cancel()
 	r := readerOf(nc, stream)
-	if err := r.renewLease(ctx); err != nil {
-		return Message{}, false, err
-	}
 	return findLast(filter, func(q Query) (Message, bool, error) { return r.getConfirmed(ctx, q) })
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 )
 
 // A server that has reached its storage limit stops replicating, but keeps answering direct gets: with messages that were
@@ -16,8 +17,6 @@ import (
 // and is no reason to give up direct gets. Replies do not name their server, so only a sample of them tells the two apart.
 
 const (
-	// A follower lags if its leader has not heard from it for maxSilence, or is maxLag entries of the log ahead.
-	maxSilence, maxLag = 2 * time.Second, 1000
 	// sampleSize direct gets all miss one of three replicas in about one case out of 17,000.
 	sampleSize = 24
 	// maxSampleBytes makes a sample of large messages smaller.
@@ -30,11 +29,8 @@ const (
 
 // recordFollowers notes whether the leader that has described a stream has a follower that lags.
 func (o *streamFacts) recordFollowers(info *jetstream.StreamInfo, now time.Time) {
-	lags := func(p *jetstream.PeerInfo) bool {
-		return !p.Offline && (p.Active > maxSilence || p.Lag > maxLag || p.Active == 0 && !p.Current)
-	}
 	o.laggingUntil = time.Time{}
-	if info.Cluster != nil && slices.ContainsFunc(info.Cluster.Replicas, lags) {
+	if replicas.OfStream(info).Any(replicas.Follower.MayServeStaleReads) {
 		o.laggingUntil = now.Add(laggingPeriod)
 		o.firstSeq = info.State.FirstSeq
 		o.lastSeq = info.State.LastSeq

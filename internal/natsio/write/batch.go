@@ -3,57 +3,163 @@ package write
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"iter"
 	"maps"
-	"slices"
 	"strconv"
-	"sync/atomic"
-	"time"
+	"sync"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 )
 
-// batchLimit is the server's limit on the messages in an atomic batch.
-const batchLimit = 1000
+const (
+	// batchLimit is the server's limit on the messages in an atomic batch.
+	batchLimit = 1000
+	// maxInFlightBytes bounds the unacknowledged bytes of one sender. A stream refuses more than 128 MiB from all senders
+	// together.
+	maxInFlightBytes = 8 << 20
 
-// maxInFlightBytes bounds the unacknowledged bytes of one sender. A stream refuses more than 128 MiB from all senders
-// together.
-const maxInFlightBytes = 8 << 20
+	headerBatchID = "Nats-Batch-Id"
+	// codeDuplicateInBatch rejects a batch in which a message has the ID of a stored one.
+	codeDuplicateInBatch jetstream.ErrorCode = 10201
+)
 
-// SplitBatch splits the indexes all, which point into ms, into groups that can be published without waiting for acks.
-func SplitBatch(ms []*nats.Msg, all []int) iter.Seq[[]int] {
-	return func(yield func([]int) bool) {
+// Attempt is the outcome of one attempt to store a message. The zero value means that it was not sent.
+type Attempt struct {
+	Seq uint64 // 0 unless this attempt is known to have stored the message
+	Err error  // It is [outcome.ErrDuplicate] if the server has dropped the message as a duplicate.
+}
+
+// Lost returns why it is unknown whether the attempt has stored the message, or nil.
+func (a Attempt) Lost() error {
+	if !natsio.MayBeStored(a.Err) || errors.Is(a.Err, natsio.ErrDenied) || errors.Is(a.Err, outcome.ErrDuplicate) {
+		return nil
+	}
+	return a.Err
+}
+
+// SplitBatch yields the bounds of the parts of ms that can be published without waiting for acks.
+func SplitBatch(ms []*nats.Msg) iter.Seq2[int, int] {
+	return func(yield func(begin, end int) bool) {
 		begin, size := 0, 0
-		for end, i := range all {
-			size += len(ms[i].Data)
-			if end-begin == batchLimit || size > maxInFlightBytes && end > begin {
-				if !yield(all[begin:end]) {
+		for end, m := range ms {
+			size += len(m.Data)
+			isTooLarge := size > maxInFlightBytes && end > begin
+			if isTooLarge || end-begin == batchLimit {
+				if !yield(begin, end) {
 					return
 				}
-				begin, size = end, len(ms[i].Data)
+				begin, size = end, len(m.Data)
 			}
 		}
-		if begin < len(all) {
-			yield(all[begin:])
+		if begin < len(ms) {
+			yield(begin, len(ms))
 		}
 	}
 }
 
-const headerBatchID = "Nats-Batch-Id"
-
-// publishAtomicBatch stores ms in one atomic batch, and returns the sequence of the last message. After an error, either
-// all or none are stored. Messages that have deduplication IDs can then be resent individually.
-func publishAtomicBatch(ctx context.Context, js jetstream.JetStream, ms []*nats.Msg) (last uint64, err error) {
-	if err := awaitHolds(ctx, js.Conn(), ms[0].Subject); err != nil {
-		return 0, err
+// storePipelined publishes messages of one stream in order, without waiting in between, and then collects the replies.
+func storePipelined(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) []Attempt {
+	attempts := make([]Attempt, len(ms))
+	if awaitHolds(ctx, nc, ms[0].Subject) != nil || ctx.Err() != nil {
+		return attempts
 	}
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
-	defer cancel()
+	x, err := openExchange(nc, len(ms))
+	if err != nil {
+		return attempts // The individual writes report the reason.
+	}
+	defer x.close()
+	witness := read.NewWitness(nc, wire.StreamOfSubject(ms[0].Subject))
+	defer witness.Close()
+	outstanding := 0
+	for i, m := range ms {
+		attempts[i].Err = x.send(ctx, i, m)
+		if attempts[i].Err == nil {
+			outstanding++
+		}
+	}
+	silence := x.collectAttempts(ctx, attempts, outstanding)
+	isSole := sync.OnceValue(func() bool {
+		isSole, _ := witness.Vouch(ctx)
+		return isSole
+	})
+	for i, a := range attempts {
+		switch {
+		case a.isUnanswered():
+			attempts[i].Err = access.ExplainTimeout(nc, silence, ms[i].Subject)
+		case dependsOnServer(a.Err) && !isSole():
+			attempts[i].Err = doubt(a.Err)
+		}
+	}
+	return attempts
+}
+
+func (a Attempt) isUnanswered() bool { return a.Seq == 0 && a.Err == nil }
+
+// collectAttempts records replies until each outstanding write has one. An ack replaces a refusal.
+func (x *exchange) collectAttempts(ctx context.Context, attempts []Attempt, outstanding int) error {
+	for outstanding > 0 {
+		r, err := x.receive(ctx)
+		if err != nil {
+			return err
+		}
+		if r.index < 0 || r.index >= len(attempts) {
+			continue
+		}
+		a := &attempts[r.index]
+		if a.isUnanswered() {
+			outstanding--
+			a.Err = r.err
+		}
+		switch {
+		case r.err != nil, a.Seq != 0:
+		case r.ack.Duplicate:
+			a.Err = outcome.ErrDuplicate
+		default:
+			*a = Attempt{Seq: r.ack.Sequence}
+		}
+	}
+	return nil
+}
+
+// storeAtomically stores all messages or none. They belong to one stream.
+func storeAtomically(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) []Attempt {
+	attempts := make([]Attempt, len(ms))
+	if awaitHolds(ctx, nc, ms[0].Subject) != nil || ctx.Err() != nil {
+		return attempts
+	}
+	witness := read.NewWitness(nc, wire.StreamOfSubject(ms[0].Subject))
+	defer witness.Close()
+	ack, err := publishAtomicBatch(ctx, nc, ms)
+	// Even an incomplete batch depends on the server, whereas a duplicate has been committed.
+	if code := natsio.Code(err); code != 0 && code != codeDuplicateInBatch {
+		if isSole, _ := witness.Vouch(ctx); !isSole {
+			err = doubt(err)
+		}
+	}
+	for i := range attempts {
+		attempts[i].Err = err
+		if err == nil { // The messages of a batch have consecutive sequences.
+			attempts[i].Seq = ack.Sequence - uint64(len(ms)-1-i)
+		}
+	}
+	return attempts
+}
+
+// publishAtomicBatch returns the first reply to the commit of a batch.
+func publishAtomicBatch(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) (*jetstream.PubAck, error) {
+	x, err := openExchange(nc, 1)
+	if err != nil {
+		return nil, err
+	}
+	defer x.close()
 	batch := []string{rand.Text()}
 	position := []string{""}
 	m := &nats.Msg{Header: nats.Header{}} // Publishing copies the message, so one serves the whole batch.
@@ -67,58 +173,15 @@ func publishAtomicBatch(ctx context.Context, js jetstream.JetStream, ms []*nats.
 		if i == len(ms)-1 {
 			break
 		}
-		if err := js.Conn().PublishMsg(m); err != nil {
-			return 0, err
+		if err := nc.PublishMsg(m); err != nil {
+			return nil, err
 		}
 	}
 	m.Header["Nats-Batch-Commit"] = []string{"1"}
-	ack, err := js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
-	if err != nil {
-		return 0, access.ExplainTimeout(js.Conn(), err, m.Subject)
-	}
-	return ack.Sequence, nil
+	ack, err := x.roundTrip(ctx, 0, m)
+	return ack, access.ExplainTimeout(nc, err, m.Subject)
 }
 
-// A server that syncs every write needs at least 0.3 ms per message, but only one sync per atomic batch. Any other
-// server needs 15 µs per message and 5 ms extra per atomic batch. Servers do not reveal their sync setting, so the
-// sender measures it periodically.
-const (
-	resampleInterval = time.Minute
-	sampleSize       = 32 // Smaller batches are never atomic.
-	slowWrite        = 150 * time.Microsecond
-)
-
-// Batches stores messages in atomic batches if individual writes are slow. The zero value is ready to use.
-type Batches struct {
-	at   atomic.Int64 // The time of the last measurement, in Unix nanoseconds.
-	slow atomic.Bool
-}
-
-// Store stores the messages of ms at the indexes all, which belong to one stream. It calls store for the messages that
-// no atomic batch has stored, with the error of their batch if there was one. Once store returns false, Store sends no
-// more atomic batches.
-func (b *Batches) Store(ctx context.Context, js jetstream.JetStream, ms []*nats.Msg, all []int, store func(part []int, lost error) bool) {
-	start, last := time.Now(), b.at.Load()
-	more := len(all) > sampleSize
-	if more && start.UnixNano()-last > int64(resampleInterval) && b.at.CompareAndSwap(last, start.UnixNano()) {
-		more = store(all[:sampleSize], nil)
-		all = all[sampleSize:]
-		b.slow.Store(time.Since(start) > sampleSize*slowWrite)
-	}
-	more = more && b.slow.Load()
-	for part := range slices.Chunk(all, batchLimit) {
-		var lost error
-		if more && len(part) >= sampleSize && ctx.Err() == nil {
-			batch := make([]*nats.Msg, len(part))
-			for n, i := range part {
-				batch[n] = ms[i]
-			}
-			_, err := publishAtomicBatch(ctx, js, batch)
-			if err == nil {
-				continue
-			}
-			lost = outcome.Unknown(err)
-		}
-		more = store(part, lost) && more
-	}
-}
+// IsFromBatch reports whether a message was stored in an atomic batch. A single server republishes such a message
+// before it has synced it, but answers reads only afterwards.
+func IsFromBatch(h nats.Header) bool { return h.Get(headerBatchID) != "" }

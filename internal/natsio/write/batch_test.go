@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 // newStream returns an empty stream that takes atomic batches.
@@ -40,7 +41,7 @@ func TestPublishTogether(t *testing.T) {
 		ok    bool
 		total uint64
 	}{{1, true, 3}, {3, false, 3}, {4, true, 6}} {
-		_, err := publishAtomicBatch(t.Context(), js, batch(c.first))
+		_, err := publishAtomicBatch(t.Context(), js.Conn(), batch(c.first))
 		i, infoErr := stream.Info(t.Context())
 		if infoErr != nil {
 			t.Fatal(infoErr)
@@ -51,39 +52,30 @@ func TestPublishTogether(t *testing.T) {
 	}
 }
 
-// If the first messages show that each one takes long, the others go together. After store has returned false, none does.
-func TestBatches(t *testing.T) {
+func TestWriteAllKeepsOrderAndReportsDuplicates(t *testing.T) {
 	t.Parallel()
-	js, stream := newStream(t)
-	const size = 3 * sampleSize
-	all := make([]int, size)
-	ms := make([]*nats.Msg, size)
-	for i := range ms {
-		all[i], ms[i] = i, &nats.Msg{Subject: "s", Header: nats.Header{}}
-	}
-	for _, c := range []struct{ ok, slow bool }{{true, true}, {false, true}, {true, false}} {
-		var b Batches
-		if !c.slow {
-			b.at.Store(time.Now().UnixNano()) // it has measured that nothing is slow
-		}
-		before := stream.CachedInfo().State.Msgs
-		single := 0
-		b.Store(t.Context(), js, ms, all, func(part []int, lost error) bool {
-			if single += len(part); c.slow {
-				time.Sleep(2 * sampleSize * slowWrite) // This simulates a server that syncs each write.
+	js, _ := newStream(t)
+	var last uint64
+	for _, isAtomic := range []bool{false, true} {
+		var g GroupCommit
+		g.verdict.Store(&verdict{isAtomic, time.Now().Add(time.Hour)})
+		for round := range 2 { // In the second round, every tenth ID repeats one of the first.
+			var ms []*nats.Msg
+			for i := range 3 * sampleSize {
+				m := nats.NewMsg("s")
+				WithID(fmt.Sprint(isAtomic, i, min(round, i%10)))(m.Header)
+				ms = append(ms, m)
 			}
-			return c.ok && lost == nil
-		})
-		i, err := stream.Info(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		want := size
-		if c.ok && c.slow {
-			want = sampleSize
-		}
-		if together := int(i.State.Msgs - before); single != want || together != size-want {
-			t.Errorf("ok %v, slow %v: %d one by one and %d together, want %d one by one", c.ok, c.slow, single, together, want)
+			for i, got := range g.WriteAll(t.Context(), js, ms) {
+				want := Attempt{Err: outcome.ErrDuplicate}
+				if round == 0 || i%10 != 0 {
+					last++
+					want = Attempt{Seq: last}
+				}
+				if got != want {
+					t.Fatalf("atomic %t, round %d, message %d: got %+v, want %+v", isAtomic, round, i, got, want)
+				}
+			}
 		}
 	}
 }

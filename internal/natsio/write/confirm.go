@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -27,7 +28,7 @@ func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket,
 		return err
 	}
 	barrier := &nats.Msg{Subject: b.KeySubject(wire.BarrierKey), Header: nats.Header{read.HeaderOperation: {"DEL"}}}
-	_, err = Publish(ctx, js, barrier, jetstream.WithExpectLastSequenceForSubject(revision, subject))
+	_, err = Publish(ctx, js, barrier, IfRevisionOf(revision, subject))
 	if natsio.FullnessOf(err) == natsio.StreamFull && info.Cluster != nil { // The leader compares the revision before it checks the space.
 		return awaitQuorum(ctx, js, b.Stream(), info.Cluster.Leader)
 	}
@@ -37,7 +38,7 @@ func ConfirmRevision(ctx context.Context, js jetstream.JetStream, b wire.Bucket,
 		}
 		m, _, err := read.Get(ctx, js.Conn(), b.Stream(), read.Query{LastBySubj: subject})
 		if err == nil && m.Seq != revision {
-			return &jetstream.APIError{Code: 400, ErrorCode: jetstream.JSErrCodeStreamWrongLastSequence, Description: "wrong last sequence"}
+			return newConflict()
 		}
 		return err
 	}
@@ -56,7 +57,7 @@ func awaitQuorum(ctx context.Context, js jetstream.JetStream, stream, leader str
 		if info.Cluster == nil || info.Cluster.Leader != leader {
 			break
 		}
-		if age, ok := read.QuorumAge(info.Cluster); ok && age < waited {
+		if age, ok := replicas.OfStream(info).QuorumAge(); ok && age < waited {
 			return nil
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/outcome"
 )
 
 const (
@@ -21,26 +21,33 @@ const (
 	busyWrites = 16
 	// maxGroupedBytes is the size limit for a message in a group, because the server buffers a batch in memory.
 	maxGroupedBytes = 8 << 10
-	// maxPipelinedWrites limits the writes of a group that are in flight without an atomic batch.
-	maxPipelinedWrites = 128
 	// conflictPause limits the time that is wasted on batches while conflicts are frequent.
 	conflictPause = 100 * time.Millisecond
 	// oldestGroupingServer is known to sync a batch once. Version 2.14 syncs each of its messages.
 	oldestGroupingServer = "2.15.0"
-	// codeDuplicateInBatch rejects a batch in which a message has the ID of a stored one.
-	codeDuplicateInBatch jetstream.ErrorCode = 10201
 )
 
-// GroupCommit is the committer of one stream. It lets writes share a disk sync, by storing them in an atomic batch.
+// A server that syncs every write needs at least 0.3 ms per message, but only one sync per atomic batch. Any other
+// server needs 15 µs per message and 5 ms extra per atomic batch. Servers do not reveal their sync setting, so the
+// sender measures it periodically.
+const (
+	sampleSize = 32 // Smaller batches are never atomic.
+	slowWrite  = 150 * time.Microsecond
+)
+
+// GroupCommit is the batch writer of one stream. It lets writes share a disk sync, by storing them in an atomic batch.
 //
 // A single server stages each batch in files of its own, which takes as long as about 20 synced writes. It therefore gets a
 // batch only if sampleSize writes are waiting and it syncs every write. A replicated stream stages a batch in memory, and
-// replicates it in one round. Any other group is pipelined.
+// replicates it in one round. Any other group is pipelined. Both ways keep the order of the messages.
 //
 // A batch fails as a whole. Each of its writes is then repeated individually, and so gets its own outcome.
 //
 // The zero value is ready to use.
 type GroupCommit struct {
+	// Pipelined rules out atomic batches, for a stream that does not allow them.
+	Pipelined bool
+
 	writes  flight.Grouper[*nats.Msg, uint64]
 	verdict atomic.Pointer[verdict] // nil before the first one
 }
@@ -49,12 +56,6 @@ type GroupCommit struct {
 type verdict struct {
 	isAtomic bool
 	expires  time.Time
-}
-
-// Attempt is the outcome of one attempt to store a message.
-type Attempt struct {
-	Seq  uint64 // 0 unless the message is known to be stored
-	Lost error  // why it is unknown whether the message is stored, or nil
 }
 
 type groupedWrite = flight.GroupedRequest[*nats.Msg, uint64]
@@ -83,25 +84,36 @@ func (g *GroupCommit) Submit(ctx context.Context, js jetstream.JetStream, m *nat
 	g.writes.Submit(ctx, g.choosePolicy(js.Conn(), true), m, g.newSender(js), done)
 }
 
-// WriteAll makes one attempt to store up to 1,000 messages as a group of their own. The caller has to repeat individually
-// those that it has not stored, which include large ones, and all of a group that is too small to be worthwhile.
+// WriteAll makes one attempt to store a part from [SplitBatch] as a group of its own, in order. The caller has to repeat
+// individually the messages that it has not stored.
 func (g *GroupCommit) WriteAll(ctx context.Context, js jetstream.JetStream, ms []*nats.Msg) []Attempt {
-	all := make([]groupedWrite, len(ms))
-	var group []*groupedWrite
-	for i, m := range ms {
-		all[i].In = m
-		if len(m.Data) <= maxGroupedBytes {
-			group = append(group, &all[i])
-		}
-	}
-	if IsWorthGrouping(len(group)) && ctx.Err() == nil {
-		_ = g.commit(ctx, js, group) // The individual writes report the reason.
-	}
-	attempts := make([]Attempt, len(ms))
-	for i, w := range all {
-		attempts[i] = Attempt{Seq: w.Out, Lost: w.Lost}
+	attempts, refused := g.commit(ctx, js.Conn(), ms)
+	if refused > 0 { // One duplicate or conflict must not cost the others their order.
+		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+		defer cancel()
+		first := len(ms) - refused
+		copy(attempts[first:], storePipelined(ctx, js.Conn(), ms[first:]))
 	}
 	return attempts
+}
+
+// AllOrNone is like WriteAll for messages none of which may be stored without its predecessors. It returns the attempt
+// of the last one, and sends nothing if they do not suit an atomic batch.
+func AllOrNone(ctx context.Context, js jetstream.JetStream, ms []*nats.Msg) Attempt {
+	if !fitsAtomicBatch(ms) {
+		return Attempt{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	defer cancel()
+	return storeAtomically(ctx, js.Conn(), ms)[len(ms)-1]
+}
+
+func fitsAtomicBatch(ms []*nats.Msg) bool {
+	size := 0
+	for _, m := range ms {
+		size += len(m.Data)
+	}
+	return IsWorthGrouping(len(ms)) && size <= len(ms)*maxGroupedBytes
 }
 
 // IsWorthGrouping reports whether so many writes are cheaper as a group.
@@ -119,7 +131,19 @@ func (g *GroupCommit) choosePolicy(nc *nats.Conn, mayLinger bool) flight.GroupPo
 
 func (g *GroupCommit) newSender(js jetstream.JetStream) flight.GroupSender[*nats.Msg, uint64] {
 	return func(ctx context.Context, group []*groupedWrite) time.Duration {
-		return pauseAfter(g.commit(ctx, js, group))
+		ms := make([]*nats.Msg, len(group))
+		for i, w := range group {
+			ms[i] = w.In
+		}
+		attempts, _ := g.commit(ctx, js.Conn(), ms)
+		var pause time.Duration
+		for i, a := range attempts {
+			group[i].Out = a.Seq
+			group[i].Answered = a.Seq != 0 // The caller finds out about a duplicate with its own write.
+			group[i].Lost = a.Lost()
+			pause = max(pause, pauseAfter(a.Err))
+		}
+		return pause
 	}
 }
 
@@ -130,94 +154,60 @@ func (g *GroupCommit) recallVerdict() (isAtomic, known bool) {
 	return false, false
 }
 
-// commit makes one attempt to store a group. If it is unknown whether individual writes are slow, the first writes
-// serve as the sample.
-func (g *GroupCommit) commit(ctx context.Context, js jetstream.JetStream, group []*groupedWrite) error {
+// commit makes one attempt to store a group. It also returns how many messages at its end the server has refused together,
+// as an atomic batch.
+func (g *GroupCommit) commit(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) (attempts []Attempt, refused int) {
+	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
+	if g.Pipelined || !fitsAtomicBatch(ms) {
+		return storePipelined(ctx, nc, ms), 0
+	}
+	isAtomic, sample := g.reachVerdict(ctx, nc, ms[:sampleSize])
+	rest := ms[len(sample):]
+	switch {
+	case len(rest) == 0, time.Since(start) > natsio.RequestTimeout/2: // The replies would come too late.
+		return append(sample, make([]Attempt, len(rest))...), 0
+	case !isAtomic || !fitsAtomicBatch(rest):
+		return append(sample, storePipelined(ctx, nc, rest)...), 0
+	}
+	batch := storeAtomically(ctx, nc, rest)
+	if batch[0].Err != nil && batch[0].Lost() == nil {
+		refused = len(rest)
+	}
+	return append(sample, batch...), refused
+}
+
+// reachVerdict reports whether the stream gains from atomic batches. If that depends on how slow individual writes are, it
+// stores the sample, and returns those attempts.
+func (g *GroupCommit) reachVerdict(ctx context.Context, nc *nats.Conn, sample []*nats.Msg) (isAtomic bool, attempts []Attempt) {
+	if isAtomic, known := g.recallVerdict(); known {
+		return isAtomic, nil
+	}
 	start := time.Now()
-	isAtomic, known := g.recallVerdict()
-	if !known {
-		version := natsio.ParseVersion(js.Conn().ConnectedServerVersion())
-		isAtomic = slices.Compare(version, natsio.ParseVersion(oldestGroupingServer)) >= 0
-		if isAtomic && js.Conn().ConnectedClusterName() == "" {
-			if err := storeConcurrently(ctx, js, group[:sampleSize]); err != nil {
-				return err
-			}
-			isAtomic = time.Since(start) > sampleSize*slowWrite
-			group = group[sampleSize:]
-		}
+	version := natsio.ParseVersion(nc.ConnectedServerVersion())
+	isAtomic = slices.Compare(version, natsio.ParseVersion(oldestGroupingServer)) >= 0
+	if isAtomic && nc.ConnectedClusterName() == "" {
+		attempts = storePipelined(ctx, nc, sample)
+		isAtomic = time.Since(start) > sampleSize*slowWrite
+	}
+	if !slices.ContainsFunc(attempts, func(a Attempt) bool { return a.Seq == 0 }) { // A refusal needs no sync.
 		g.verdict.Store(&verdict{isAtomic, start.Add(flight.VerdictLifetime)})
 	}
-	switch deadline, _ := ctx.Deadline(); {
-	case len(group) == 0:
-		return nil
-	case time.Until(deadline) < natsio.RequestTimeout/2:
-		return nil // A batch that is cut off would count against the server's limit for 10 s, so none begins late.
-	case isAtomic && len(group) >= sampleSize:
-		return storeAtomically(ctx, js, group)
-	}
-	return storeConcurrently(ctx, js, group)
+	return isAtomic, attempts
 }
 
 // pauseAfter returns how long to write individually after a group has ended with err.
 func pauseAfter(err error) time.Duration {
 	switch {
-	case err == nil:
+	case err == nil, errors.Is(err, outcome.ErrDuplicate):
 		return 0
 	case natsio.IsRevisionConflict(err), natsio.IsReplicating(err), natsio.Code(err) == codeDuplicateInBatch:
+		return conflictPause
+	case errors.Is(err, natsio.ErrUnconfirmed): // It is usually a conflict too.
 		return conflictPause
 	case errors.Is(err, jetstream.ErrNoStreamResponse): // The stream is created on first use.
 		return conflictPause
 	}
 	return flight.VerdictLifetime
 }
-
-func storeAtomically(ctx context.Context, js jetstream.JetStream, group []*groupedWrite) error {
-	ms := make([]*nats.Msg, len(group))
-	for i, w := range group {
-		ms[i] = w.In
-	}
-	seq, err := publishAtomicBatch(ctx, js, ms)
-	if err != nil {
-		for _, w := range group {
-			w.Lost = unconfirmed(err)
-		}
-		return err
-	}
-	for _, w := range slices.Backward(group) { // The messages of a batch have consecutive sequences.
-		w.Out, w.Answered = seq, true
-		seq--
-	}
-	return nil
-}
-
-func storeConcurrently(ctx context.Context, js jetstream.JetStream, group []*groupedWrite) error {
-	if err := awaitHolds(ctx, js.Conn(), group[0].In.Subject); err != nil {
-		return err
-	}
-	errs := make([]error, len(group))
-	_ = flight.ForEach(maxPipelinedWrites, len(group), func(i int) error {
-		w := group[i]
-		ack, err := js.PublishMsg(ctx, w.In, jetstream.WithRetryAttempts(0))
-		errs[i] = access.ExplainTimeout(js.Conn(), err, w.In.Subject)
-		w.Lost = unconfirmed(errs[i])
-		if err == nil && !ack.Duplicate { // The caller finds out about a duplicate with its own write.
-			w.Out, w.Answered = ack.Sequence, true
-		}
-		return ctx.Err() // After a timeout, the remaining writes are not sent.
-	})
-	return errors.Join(errs...)
-}
-
-// unconfirmed returns the error of a write if that may have been stored, and otherwise nil.
-func unconfirmed(err error) error {
-	if natsio.MayBeStored(err) && !errors.Is(err, natsio.ErrDenied) {
-		return err
-	}
-	return nil
-}
-
-// IsFromBatch reports whether a message was stored in an atomic batch. A single server republishes such a message
-// before it has synced it, but answers reads only afterwards.
-func IsFromBatch(h nats.Header) bool { return h.Get(headerBatchID) != "" }

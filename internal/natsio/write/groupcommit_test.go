@@ -1,8 +1,10 @@
 package write
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"net"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -17,26 +19,38 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// faultyPublisher delays the replies to writes, and can lose the reply to a batch.
-type faultyPublisher struct {
-	jetstream.JetStream
-	delay     time.Duration
-	loseReply bool
+// faultyLink delays writes as a slow disk would, and can lose the reply to a batch.
+type faultyLink struct {
+	nats.InProcessConnProvider
+	isFast, losesReply atomic.Bool
 }
 
-func (p faultyPublisher) PublishMsg(ctx context.Context, m *nats.Msg, opts ...jetstream.PublishOpt) (*jetstream.PubAck, error) {
-	ack, err := p.JetStream.PublishMsg(ctx, m, opts...)
-	time.Sleep(p.delay) // A slow disk, in fake time.
-	if p.loseReply && IsFromBatch(m.Header) {
-		return nil, context.DeadlineExceeded
+func (l *faultyLink) InProcessConn() (net.Conn, error) {
+	conn, err := l.InProcessConnProvider.InProcessConn()
+	return faultyConn{conn, l}, err
+}
+
+type faultyConn struct {
+	net.Conn
+	link *faultyLink
+}
+
+func (c faultyConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.link.losesReply.Load() && bytes.Contains(b[:n], []byte(`"batch":`)) {
+		return c.Read(b)
 	}
-	return ack, err
+	if !c.link.isFast.Load() {
+		time.Sleep(time.Duration(bytes.Count(b[:n], []byte(`"seq":`))) * time.Millisecond) // A sync per ack, in fake time.
+	}
+	return n, err
 }
 
 // groupFixture is a GroupCommit whose stream is so busy that writes queue up.
 type groupFixture struct {
 	GroupCommit
-	js       faultyPublisher
+	link     faultyLink
+	js       jetstream.JetStream
 	stream   jetstream.Stream
 	complete chan struct{} // lets one of the writes in flight return
 	fallback atomic.Int32  // the number of individual writes
@@ -45,11 +59,17 @@ type groupFixture struct {
 
 func newGroupFixture(t *testing.T, allowBatches bool) *groupFixture {
 	t.Helper()
-	js, err := jetstream.New(natstest.Memory(t).Dial(t))
+	f := &groupFixture{}
+	server := natstest.Memory(t)
+	f.link.InProcessConnProvider = server.Dial(t).Opts.InProcessServer
+	nc, err := nats.Connect("", nats.InProcessServer(&f.link))
+	must(t, err)
+	t.Cleanup(nc.Close)
+	js, err := jetstream.New(nc)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &groupFixture{js: faultyPublisher{JetStream: js, delay: 10 * time.Millisecond}}
+	f.js = js
 	f.complete = make(chan struct{})
 	t.Cleanup(func() { close(f.complete) })
 	for range busyWrites {
@@ -134,9 +154,8 @@ func TestGroupCommit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				f := newGroupFixture(t, !c.oldStream)
-				if f.js.loseReply = c.loseReply; c.fastDisk {
-					f.js.delay = 0
-				}
+				f.link.losesReply.Store(c.loseReply)
+				f.link.isFast.Store(c.fastDisk)
 				if got := f.writeGroup(t, "sample"); got != (groupOutcome{}) {
 					t.Errorf("the sample: %+v", got)
 				}
@@ -161,7 +180,7 @@ func TestGroupCommit(t *testing.T) {
 func TestGroupCommitDoesNotWaitForAGroup(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		f := newGroupFixture(t, true)
-		f.js.delay = 0
+		f.link.isFast.Store(true)
 		ctx, cancel := context.WithCancel(t.Context())
 		canceled, queued := make(chan error), make(chan error)
 		go func() { _, err := f.write(ctx, "s.canceled"); canceled <- err }()

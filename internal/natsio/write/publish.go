@@ -1,9 +1,10 @@
 package write
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -13,24 +14,101 @@ import (
 	"github.com/catga/catga-go/internal/natsio/access"
 )
 
-// Publish makes one attempt to store m. Every conditional write goes through it.
-//
-// A leader cannot compare revisions while it replicates another write to the subject. That write is usually committed
-// within milliseconds, but an election can also discard it, so Publish asks again with exponential backoff until the
-// leader can decide. After RequestTimeout, or when ctx is done, it returns a transient error.
-func Publish(ctx context.Context, js jetstream.JetStream, m *nats.Msg, opts ...jetstream.PublishOpt) (*jetstream.PubAck, error) {
-	if err := awaitHolds(ctx, js.Conn(), m.Subject); err != nil {
-		return nil, err
+// defaultTimeout applies to a write whose context has no deadline.
+const defaultTimeout = 5 * time.Second
+
+// Option sets a header of a message that is published.
+type Option func(nats.Header)
+
+// IfRevision makes a write conditional on the sequence of the last message of its subject, where 0 means none.
+func IfRevision(revision uint64) Option {
+	return func(h nats.Header) { h.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(revision, 10)) }
+}
+
+// IfRevisionOf is like IfRevision for another subject of the same stream.
+func IfRevisionOf(revision uint64, subject string) Option {
+	return func(h nats.Header) {
+		IfRevision(revision)(h)
+		h.Set(jetstream.ExpectedLastSubjSeqSubjHeader, subject)
 	}
-	opts = append([]jetstream.PublishOpt{jetstream.WithRetryAttempts(0)}, opts...)
-	start := time.Now()
-	for backoff := time.Millisecond; ; backoff = min(2*backoff, natsio.RetryDelay) {
-		ack, err := js.PublishMsg(ctx, m, opts...)
-		if !natsio.IsReplicating(err) {
-			return ack, access.ExplainTimeout(js.Conn(), err, m.Subject)
-		}
-		if time.Since(start) >= natsio.RequestTimeout || !natsio.Sleep(ctx, backoff/2+rand.N(backoff)) {
-			return nil, fmt.Errorf("an earlier write to %s is still being replicated: NATS may have no quorum (%w)", m.Subject, err)
+}
+
+// IfStream makes a write fail if another stream stores its subject.
+func IfStream(name string) Option {
+	return func(h nats.Header) { h.Set(jetstream.ExpectedStreamHeader, name) }
+}
+
+// WithID sets the deduplication ID.
+func WithID(id string) Option {
+	return func(h nats.Header) { h.Set(jetstream.MsgIDHeader, id) }
+}
+
+// WithTTL makes the message expire, if ttl is positive.
+func WithTTL(ttl time.Duration) Option {
+	return func(h nats.Header) {
+		if ttl > 0 {
+			h.Set(jetstream.MsgTTLHeader, ttl.String())
 		}
 	}
 }
+
+// Publish makes one attempt to store m. Unless [natsio.MayBeStored] reports true for the error, m was not stored.
+//
+// A leader cannot compare revisions while it replicates another write to the subject. That write is usually committed
+// within milliseconds, but an election can also discard it, so Publish asks again with exponential backoff until the
+// leader can decide. It does the same after a refusal that the state of the stream does not bear out. After
+// RequestTimeout, or when ctx is done, it returns a transient error.
+func Publish(ctx context.Context, js jetstream.JetStream, m *nats.Msg, opts ...Option) (*jetstream.PubAck, error) {
+	nc := js.Conn()
+	if err := awaitHolds(ctx, nc, m.Subject); err != nil {
+		return nil, err
+	}
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
+		defer cancel()
+	}
+	for _, set := range opts {
+		if m.Header == nil {
+			m.Header = nats.Header{}
+		}
+		set(m.Header)
+	}
+	if ctx.Err() != nil {
+		return nil, access.ExplainTimeout(nc, ctx.Err(), m.Subject)
+	}
+	x, err := openExchange(nc, 1)
+	if err != nil {
+		return nil, err
+	}
+	defer x.close()
+	j := newJudge(ctx, js, m)
+	defer j.witness.Close()
+	return x.publishUntilDecided(ctx, &j)
+}
+
+func (x *exchange) publishUntilDecided(ctx context.Context, j *judge) (*jetstream.PubAck, error) {
+	start := time.Now()
+	backoff := time.Millisecond
+	for attempt := 0; ; attempt++ {
+		ack, err := x.roundTrip(ctx, attempt, j.m)
+		if err == nil {
+			return ack, nil
+		}
+		r := j.rule(ctx, access.ExplainTimeout(x.nc, err, j.m.Subject))
+		var patience time.Duration
+		if r.isOpen {
+			patience = backoff/2 + rand.N(backoff)
+			backoff = min(2*backoff, natsio.RetryDelay)
+		}
+		if ack := cmp.Or(x.awaitAck(ctx, patience), r.ack); ack != nil {
+			return ack, nil
+		}
+		if !r.isOpen || ctx.Err() != nil || time.Since(start) >= natsio.RequestTimeout {
+			return nil, r.err
+		}
+	}
+}
+
+// PublishHint sends m without waiting for anything, not even a backup. It suits data whose loss costs only time.
+func PublishHint(nc *nats.Conn, m *nats.Msg) { _ = nc.PublishMsg(m) }

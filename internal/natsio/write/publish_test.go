@@ -43,7 +43,7 @@ func TestPublishWaitsForAnEarlierWrite(t *testing.T) {
 					_ = m.Respond([]byte(reply))
 				})
 				must(t, err)
-				_, err = Publish(t.Context(), js, nats.NewMsg("key"), jetstream.WithExpectLastSequencePerSubject(0))
+				_, err = Publish(t.Context(), js, nats.NewMsg("key"), IfRevision(0))
 				requests, _ := leader.Delivered()
 				if !c.isRight(err) || time.Since(start) > c.within || requests > 100 {
 					t.Errorf("got %v after %v and %d requests", err, time.Since(start), requests)
@@ -73,7 +73,7 @@ func TestUncommittedWriteIsNoConflict(t *testing.T) {
 	defer c.Partition(leader, true)()
 	for range 2 { // The second write meets the first.
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		_, err := Publish(ctx, js, nats.NewMsg("key"), jetstream.WithExpectLastSequencePerSubject(0))
+		_, err := Publish(ctx, js, nats.NewMsg("key"), IfRevision(0))
 		cancel()
 		if !isUndecided(err) {
 			t.Errorf("a leader without a quorum returned %v, want a transient error", err)

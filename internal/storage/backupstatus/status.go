@@ -82,7 +82,7 @@ func (s *Status) Store(ctx context.Context, nc *nats.Conn, c wire.Cluster) error
 	}
 	m := &nats.Msg{Subject: c.BackupStatusSubject(), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}, Data: data}
 	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
-		ack, err := write.Publish(ctx, js, m, jetstream.WithExpectLastSequencePerSubject(s.Revision))
+		ack, err := write.Publish(ctx, js, m, write.IfRevision(s.Revision))
 		if err == nil {
 			s.Revision = ack.Sequence
 		}

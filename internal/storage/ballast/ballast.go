@@ -56,7 +56,7 @@ func (b *Ballast) Restore(ctx context.Context) error {
 			continue
 		}
 		m := &nats.Msg{Subject: b.subject(n), Data: make([]byte, partBytes(info.Config, b.NC.MaxPayload()))}
-		_, err := write.Publish(ctx, js, m, jetstream.WithExpectLastSequencePerSubject(0))
+		_, err := write.Publish(ctx, js, m, write.IfRevision(0))
 		if storage.NoteShortage(b.NC, err) {
 			return err
 		}

@@ -98,7 +98,7 @@ func (b *bucket) replace(ctx context.Context, m *nats.Msg, revision *uint64, ttl
 	}
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
-	ack, err := write.Publish(ctx, js, m, jetstream.WithExpectLastSequencePerSubject(*revision), jetstream.WithMsgTTL(ttl))
+	ack, err := write.Publish(ctx, js, m, write.IfRevision(*revision), write.WithTTL(ttl))
 	if err == nil {
 		*revision = ack.Sequence
 	}

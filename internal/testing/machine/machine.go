@@ -21,6 +21,10 @@ type Machine struct {
 	Network Network
 	// ClockOffset is how far the wall clock is ahead. Timers and the monotonic clock are not affected.
 	ClockOffset time.Duration
+	// Cores, if set, is what runtime.GOMAXPROCS reports. All goroutines still run on one thread.
+	Cores int
+	// AwaitDisk, if set, is called before each os.File.WriteAt, and blocks while the disk hangs.
+	AwaitDisk func()
 }
 
 // Enter moves the calling goroutine to m until it calls leave.

@@ -23,6 +23,8 @@ type ClusterConfig struct {
 	Config
 	// Servers is the number of servers, which are numbered from 1.
 	Servers int
+	// Cores is how many API requests each server handles concurrently. The default is one.
+	Cores int
 	// Standalone runs only the first server, and without clustering, until [Cluster.Grow].
 	Standalone bool
 	// Configure changes the options of a server whenever it starts.

@@ -25,7 +25,8 @@ type Peer struct {
 	clientAddr *net.TCPAddr
 	routeAddr  *net.TCPAddr
 
-	lifecycle sync.Mutex // It makes starts and stops take turns.
+	lifecycle sync.Mutex   // It makes starts and stops take turns.
+	disk      sync.RWMutex // It is locked while the disk hangs.
 
 	mu        sync.Mutex
 	running   *server.Server // nil while the server is stopped
@@ -64,7 +65,7 @@ func (p *Peer) Running() *server.Server {
 
 // enterMachine gives the goroutines that the caller starts the server's network and a correct clock.
 func (p *Peer) enterMachine() (leave func()) {
-	return machine.Enter(machine.Machine{Network: routeNetwork{p}})
+	return machine.Enter(machine.Machine{Network: routeNetwork{p}, Cores: p.cluster.cfg.Cores, AwaitDisk: p.awaitDisk})
 }
 
 // Start starts the server unless it is running. Like any nats-server, it accepts clients before it has caught up.

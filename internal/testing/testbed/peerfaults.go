@@ -48,6 +48,21 @@ func (p *Peer) Lag(d time.Duration) {
 	p.lag = d
 }
 
+// HangDisk blocks the server's writes to its streams and Raft logs until resume is called. A leader then keeps answering
+// from its old copy, while the others elect a successor. It returns [ErrInMemory] unless Config.Dir is set.
+func (p *Peer) HangDisk() (resume func(), err error) {
+	if p.cluster.cfg.Dir == "" {
+		return nil, ErrInMemory
+	}
+	p.disk.Lock()
+	return p.disk.Unlock, nil
+}
+
+func (p *Peer) awaitDisk() {
+	p.disk.RLock()
+	defer p.disk.RUnlock()
+}
+
 // Heal ends the faults of the server's routes.
 func (p *Peer) Heal() {
 	p.mu.Lock()

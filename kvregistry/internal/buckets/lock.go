@@ -6,8 +6,6 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -47,7 +45,7 @@ func (s *Store) Lock(
 	defer done()
 	id := fmt.Sprintf("%s.%d.%d.%d", h.Node, h.Incarnation, attempt, expected)
 	revision, err = s.writeKey(ctx, s.locks, key, h.Encode(), 0,
-		jetstream.WithExpectLastSequencePerSubject(expected), jetstream.WithMsgID(id))
+		write.IfRevision(expected), write.WithID(id))
 	if natsio.IsRevisionConflict(err) {
 		return 0, nil
 	}

@@ -113,7 +113,7 @@ func (s *Store) requestContext(ctx context.Context, d time.Duration) (context.Co
 // the record expire.
 func (s *Store) Put(ctx context.Context, id string, data []byte, ttl time.Duration, expected uint64) error {
 	_, err := s.writeKey(ctx, s.records, wire.RecordKey(id), data, ttl,
-		jetstream.WithExpectLastSequencePerSubject(expected))
+		write.IfRevision(expected))
 	return err
 }
 
@@ -128,7 +128,7 @@ func (s *Store) Beat(ctx context.Context, id string, h wire.Heartbeat) error {
 
 // writeKey writes a key and returns its revision, or 0 if the write was a duplicate.
 func (s *Store) writeKey(
-	ctx context.Context, bucket, key string, data []byte, ttl time.Duration, opts ...jetstream.PublishOpt,
+	ctx context.Context, bucket, key string, data []byte, ttl time.Duration, opts ...write.Option,
 ) (uint64, error) {
 	ctx, cancel := s.requestContext(ctx, requestTimeout)
 	defer cancel()
@@ -136,7 +136,7 @@ func (s *Store) writeKey(
 	if ttl > 0 {
 		msg.Header.Set(jetstream.MsgTTLHeader, strconv.Itoa(int(ttl/time.Second)))
 	}
-	opts = append(opts, jetstream.WithExpectStream(wire.Stream(bucket)))
+	opts = append(opts, write.IfStream(wire.Stream(bucket)))
 	var ack *jetstream.PubAck
 	err := s.writeWithBallast(ctx, func() (err error) {
 		if !natsio.FitsWhenRead(s.nc, msg) && s.nc.IsConnected() {

@@ -281,7 +281,7 @@ func (d *dispatcher) publishSegment(m *nats.Msg) (uint64, error) {
 }
 
 // publishRecord makes one attempt to store a record, and returns its sequence.
-func (d *dispatcher) publishRecord(m *nats.Msg, opts ...jetstream.PublishOpt) (uint64, error) {
+func (d *dispatcher) publishRecord(m *nats.Msg, opts ...write.Option) (uint64, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 	defer cancel()
 	ack, err := write.Publish(ctx, d.js, m, opts...)
@@ -323,7 +323,7 @@ func (d *dispatcher) storeFullLanes(full flow.Table) error {
 		return err
 	}
 	m := &nats.Msg{Subject: subject, Data: full, Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}}
-	_, err = d.publishRecord(m, jetstream.WithExpectLastSequencePerSubject(last.Seq))
+	_, err = d.publishRecord(m, write.IfRevision(last.Seq))
 	return err
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/internal/wire"
@@ -16,13 +15,12 @@ import (
 type admission struct {
 	prefix string
 	*storage.Admission
-	writes *write.GroupCommit // see putGrouped
 }
 
 // newAdmissions returns the admission control of the streams that retries return to, or that hold checkpoints.
 func (s *Store) newAdmissions() []admission {
 	of := func(stream wire.Stream, family wire.Family) admission {
-		return admission{s.names.Subject(family, ""), storage.NewAdmission(s.JS, s.names.Stream(stream)), &write.GroupCommit{}}
+		return admission{s.names.Subject(family, ""), storage.NewAdmission(s.JS, s.names.Stream(stream))}
 	}
 	lanes := of(wire.Lanes, wire.LaneQueue)
 	laneStates := lanes

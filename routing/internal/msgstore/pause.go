@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -45,15 +44,11 @@ func (s *Store) ReadPauses(ctx context.Context) (map[string]time.Time, error) {
 	return since, nil
 }
 
-// publishIfAbsent makes one attempt to store m, and also returns nil if its subject already has a message. A deposed leader
-// can still hold a message that the quorum has removed, so its refusal is confirmed with a read.
+// publishIfAbsent makes one attempt to store m, and also returns nil if its subject already has a message.
 func (s *Store) publishIfAbsent(ctx context.Context, m *nats.Msg) error {
-	_, err := write.Publish(ctx, s.JS, m, jetstream.WithExpectLastSequencePerSubject(0))
-	if !natsio.IsRevisionConflict(err) {
-		return err
+	_, err := write.Publish(ctx, s.JS, m, write.IfRevision(0))
+	if natsio.IsRevisionConflict(err) {
+		return nil
 	}
-	if _, ok, err := read.Last(ctx, s.NC, s.names.StreamOf(m.Subject), m.Subject); ok || err != nil {
-		return err
-	}
-	return fmt.Errorf("the message on %s was removed concurrently", m.Subject)
+	return err
 }

@@ -110,7 +110,7 @@ func (s *Store) putSchedule(ctx context.Context, c Schedule, m *nats.Msg) (*late
 		s.setRetention(ctx, info, m)
 		// Another node may declare the same schedule meanwhile, and storing it again could drop or postpone a tick.
 		_, err := write.Publish(ctx, s.JS, &nats.Msg{Subject: m.Subject, Header: maps.Clone(m.Header), Data: m.Data},
-			jetstream.WithExpectLastSequencePerSubject(old.Seq))
+			write.IfRevision(old.Seq))
 		if natsio.IsRevisionConflict(err) {
 			return nil, errScheduleChanged
 		} else if err != nil {

@@ -94,8 +94,7 @@ func (s *Store) SendGrouped(ctx context.Context, m Message) error {
 // putGrouped is putAtDestination with a [write.GroupCommit]. The message should rarely be a duplicate, because one
 // duplicate fails a whole group.
 func (s *Store) putGrouped(ctx context.Context, out *nats.Msg) error {
-	a := s.findAdmission(out.Subject)
-	if a == nil || !s.atomicBatches {
+	if s.findAdmission(out.Subject) == nil || !s.atomicBatches {
 		return s.putAtDestination(ctx, out)
 	}
 	done, err := s.Admit(ctx, out)
@@ -103,7 +102,9 @@ func (s *Store) putGrouped(ctx context.Context, out *nats.Msg) error {
 		return err
 	}
 	defer done()
-	_, err = a.writes.Write(ctx, s.JS, out, func(lost error) (uint64, error) { return 0, s.putAfterFailure(ctx, out, lost) })
+	_, err = s.writerOf(out.Subject).Write(ctx, s.JS, out, func(lost error) (uint64, error) {
+		return 0, s.putAfterFailure(ctx, out, lost)
+	})
 	if err != nil {
 		return outcome.NotDelivered(err)
 	}
@@ -190,7 +191,8 @@ func (s *Store) putAfterFailure(ctx context.Context, m *nats.Msg, err error) err
 		return err
 	})
 	if unconfirmed != nil && err != nil && natsio.FullnessOf(err) != natsio.StreamFull {
-		return outcome.Unknown(err)
+		storage.NoteShortage(s.NC, err)
+		return outcome.Unknown(natsio.ExplainFull(err, s.names.StreamOf(m.Subject)))
 	}
 	return s.explainPutError(m.Subject, err)
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
@@ -49,7 +47,7 @@ func (s *Store) claimStartupTick(ctx context.Context, name string) (string, erro
 		return string(claim.Data), err
 	}
 	id := name + " started " + newID()
-	_, err = write.Publish(ctx, s.JS, s.newScheduleRecord(name, wire.StartupRecord, id), jetstream.WithExpectLastSequencePerSubject(claim.Seq))
+	_, err = write.Publish(ctx, s.JS, s.newScheduleRecord(name, wire.StartupRecord, id), write.IfRevision(claim.Seq))
 	if natsio.IsRevisionConflict(err) {
 		return "", errScheduleChanged
 	}

@@ -50,16 +50,15 @@ type Store struct {
 	Naming wire.Naming       // the scheme for consumer names
 	Jobs   jobstore.Reporter // for the messages that are jobs
 	names  wire.Cluster
-	// atomicBatches is set if WORK allows atomic batches and has a single replica. With more replicas, atomic batches
-	// are slower than pipelined publishes.
-	atomicBatches    bool
-	unorderedBatches write.Batches // for messages that could otherwise be pipelined
-	orderedBatches   write.Batches // for messages that would otherwise cost one round trip each
-	admissions       []admission
-	laterUsage       laterUsage
-	waitsUsage       laterUsage
-	dead             *deadletters.Letters
-	resender         *write.Resender // nil if the streams are not replicated
+	// atomicBatches is set if WORK allows atomic batches and has a single replica. With more replicas, concurrent
+	// writes share the syncs of the Raft log anyway.
+	atomicBatches bool
+	writers       sync.Map // per stream, a *write.GroupCommit
+	admissions    []admission
+	laterUsage    laterUsage
+	waitsUsage    laterUsage
+	dead          *deadletters.Letters
+	resender      *write.Resender // nil if the streams are not replicated
 
 	usesEvents    atomic.Bool  // whether OpenEvents has succeeded
 	balancedShare atomic.Int64 // the tickShare for which balanceRetention last ran, or 0
@@ -76,7 +75,7 @@ type Store struct {
 // Open creates the cluster's missing streams, validates the existing ones and returns a Store. The caller keeps
 // ownership of nc.
 func Open(ctx context.Context, nc *nats.Conn, c Config) (*Store, error) {
-	js, err := jetstream.New(nc, jetstream.WithPublishAsyncTimeout(natsio.RequestTimeout))
+	js, err := jetstream.New(nc)
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func (s *Store) PutTimer(ctx context.Context, e *Entry, name string, delay time.
 		if _, err := s.publishOnce(ctx, m); !natsio.IsRevisionConflict(err) {
 			return err
 		}
-		other, exists, err := read.Last(ctx, s.NC, s.Stream(Waits), m.Subject) // The refusal may be a deposed leader's.
+		other, exists, err := read.Get(ctx, s.NC, s.Stream(Waits), read.Query{LastBySubj: m.Subject})
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ const (
 	Resign    Verb = "resign"     // The leader returns. The members campaign only in a program with this operation.
 	Update    Verb = "update"     // It appends its ID to the value Op.Name of package state.
 	Decline   Verb = "decline"    // an update whose function returns an error
+	GetValue  Verb = "get-value"  // state.Store.Get
 	Post      Verb = "post"       // It sends its ID to the topic, which all processes follow.
 	ReadTopic Verb = "read-topic" // cluster.Read
 )
@@ -52,7 +53,7 @@ func (v Verb) IsCore() bool {
 	return slices.Contains([]Verb{
 		Relabel, JoinTwin, Retire, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic, PushOrStart, CancelCart,
 		WeighKinds, WeighLanes, FillPool, PauseLane,
-		Replace, CancelInvoice, RunOnStart, Relay,
+		Replace, CancelInvoice, RunOnStart, Relay, GetValue,
 		SetTasks, FailTask, FailReady, OpenSession,
 	}, v)
 }
@@ -139,7 +140,7 @@ func (g *generator) chooseCoreOp(feature string) Op {
 		permits := pick(g, 1, 1, 2)
 		return Op{Do: Lock, Name: fmt.Sprint("lock", permits), Value: permits, For: pick(g, 0, 50*Millisecond, Second, 8*Second)}
 	case useState:
-		return Op{Do: pick(g, Update, Update, Decline), Name: pick(g, "x", "x", "y")}
+		return Op{Do: pick(g, Update, Update, Decline, GetValue), Name: pick(g, "x", "x", "y")}
 	default:
 		return Op{Do: pick(g, Post, Post, Post, ReadTopic)}
 	}

@@ -33,6 +33,7 @@ const (
 	IsolateServer Verb = "isolate-server" // Its routes fall silent, and its clients stay.
 	LagServer     Verb = "lag-server"     // It hears the other servers Op.After late.
 	FillServer    Verb = "fill-server"    // It reaches its own storage limit.
+	HangDisk      Verb = "hang-disk"      // Its writes block, and it keeps answering.
 	StepDown      Verb = "step-down"      // It hands over everything that it leads.
 )
 
@@ -46,7 +47,7 @@ const (
 )
 
 func listServerFaults() []Verb {
-	return []Verb{CrashServer, RestartServer, ReplaceServer, CutRoutes, IsolateServer, LagServer, FillServer, StepDown}
+	return []Verb{CrashServer, RestartServer, ReplaceServer, CutRoutes, IsolateServer, LagServer, FillServer, StepDown, HangDisk}
 }
 
 // IsServerFault reports whether v strikes one server of a cluster.
@@ -164,7 +165,7 @@ func (g *generator) varyFault(op Op) Op {
 func (g *generator) chooseServerFault(verb Verb, wait Duration) Op {
 	op := Op{Wait: wait, Do: verb, Server: 1 + g.IntN(g.program.Servers), For: pick(g, Second, 3*Second, 8*Second, 20*Second)}
 	switch verb {
-	case CrashServer, RestartServer, ReplaceServer:
+	case CrashServer, RestartServer, ReplaceServer, HangDisk:
 		g.program.Disk = true
 	case CutRoutes:
 		if g.program.Seed%2 == 0 {

@@ -1,0 +1,86 @@
+package read
+
+import (
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio/replicas"
+)
+
+// This file has no clock and does no I/O.
+
+// lease is what the latest description of a stream proves about its leader. Its times are local.
+type lease struct {
+	server string // The lease says nothing about the leader that another server reaches.
+	term   term
+
+	asked     time.Time     // when the description was requested
+	roundTrip time.Duration // how long the reply has taken
+	until     time.Time     // No other leader can be elected before then.
+
+	// No other server acts as the leader between these times.
+	soleFrom, soleUntil time.Time
+	isContested         bool // Some replica has not answered the leader recently.
+}
+
+// term identifies a leader's time in office.
+type term struct {
+	leader  string
+	elected int64 // in Unix nanoseconds, by the leader's clock
+}
+
+// leaderReport is a description of a stream by a leader that has a quorum.
+type leaderReport struct {
+	info            *jetstream.StreamInfo
+	server          string // the ID of the server through which it was requested
+	asked, answered time.Time
+	length          time.Duration // see leaseLength
+}
+
+// extend returns the lease that follows from another report.
+func (l lease) extend(r leaderReport) lease {
+	if r.asked.Before(l.asked) {
+		return l
+	}
+	group := replicas.OfStream(r.info)
+	if t := termOf(r.info); t != l.term || r.server != l.server {
+		l = lease{server: r.server, term: t}
+	}
+	age, _ := group.QuorumAge()
+	l.asked = r.asked
+	l.roundTrip = r.answered.Sub(r.asked)
+	l.until = r.asked.Add(r.length - age)
+
+	age, isUnanimous := group.UnanimityAge()
+	l.isContested = !isUnanimous || age >= r.length
+	if l.isContested {
+		return l
+	}
+	// A replica that has accepted a leader can become its rival only in a later term, from which it never returns. The time
+	// between two unanimous reports of one term is therefore covered too.
+	if l.soleUntil.IsZero() && len(group.Followers) > 0 {
+		l.soleFrom = r.answered
+	}
+	l.soleUntil = r.asked.Add(r.length - age)
+	return l
+}
+
+func termOf(info *jetstream.StreamInfo) (t term) {
+	if info.Cluster == nil {
+		return t
+	}
+	t.leader = info.Cluster.Leader
+	if since := info.Cluster.LeaderSince; since != nil {
+		t.elected = since.UnixNano()
+	}
+	return t
+}
+
+// wasSole reports whether the leader is known to have had no rival during a period.
+func (l lease) wasSole(from, to time.Time) bool {
+	return !from.Before(l.soleFrom) && to.Before(l.soleUntil)
+}
+
+// covers reports whether another report would tell no more about a time.
+func (l lease) covers(at time.Time) bool { return at.Before(l.soleUntil) || at.Before(l.asked) }
