@@ -25,7 +25,7 @@ func listNamedChecks(s *State) []namedCheck {
 	return []namedCheck{
 		{"Streams", "", []string{"stream_unavailable"}, describeStreams(s)},
 		{"Servers", "", []string{"server_down", "server_stalled", "server_lagging"}, describeServers(s)},
-		{"Copies", "Replicas", []string{"stream_degraded", "stream_underreplicated"}, describeReplicas(s)},
+		{"Copies", "Replicas", []string{"replica_differs", "stream_degraded", "stream_underreplicated"}, describeReplicas(s)},
 		{"Room", "Capacity", []string{"storage_full", "stream_full", "stream_filling", "stream_full_soon"}, describeCapacity(s)},
 		{"Job retention", "", []string{"job_retention"}, describeJobRetention(s)},
 		{"Backups", "", []string{"backup_overdue"}, describeBackups(s)},

@@ -26,6 +26,7 @@ type outlook struct {
 	at          time.Time
 	retention   jobspace.Retention
 	replication capacity.Replication
+	divergent   []capacity.Divergence
 	backups     backupstatus.Status
 	filling     []fillingStream            // replaced and never modified
 	unavailable []string                   // the names of streams; likewise
@@ -47,6 +48,9 @@ func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *eviden
 	for _, s := range i.outlook.filling {
 		i.trackCondition("full soon "+s.NATSName, true, now)
 	}
+	for _, d := range i.outlook.divergent {
+		i.trackCondition(nameDivergence(d), true, now)
+	}
 	i.trackCondition("unavailable", len(i.outlook.unavailable) > 0, now)
 	i.trackCondition("short retention", i.outlook.retention.Shortened && i.outlook.retention.Effective < minJobRetention, now)
 	e.outlook = i.outlook
@@ -55,6 +59,7 @@ func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *eviden
 func (o outlook) next(r capacity.Report, now time.Time) outlook {
 	next := outlook{at: now, retention: r.JobRetention, replication: r.Replication, trends: map[string]*capacity.Trend{}}
 	maps.Copy(next.trends, o.trends) // A stream that cannot be read for a moment keeps its history.
+	next.divergent = r.Divergent
 	next.backups = *cmp.Or(r.Backups, &o.backups)
 	for _, s := range r.Streams {
 		if next.trends[s.Name] == nil {

@@ -20,7 +20,7 @@ func TestRandomDamageLosesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			random := newRand(t, n)
-			all := newMachines(t, []string{"CATGA_ENCRYPTION_KEY=secret"}[:n]...)
+			all := newMachines(t, 3, []string{"CATGA_ENCRYPTION_KEY=secret"}[:n]...)
 			start(all...)
 			l := openLedger(t, all)
 			for _, m := range all { // A clean stop compacts the Raft logs.
@@ -83,5 +83,10 @@ func damageFile(random *rand.Rand, dir string) string {
 
 func TestKillsRaiseNoAlarm(t *testing.T) {
 	natstest.Slow(t)
-	crashUnderLoad(t, newMachines(t), func(*machine) {})
+	for name, all := range map[string]struct {
+		count int
+		env   []string
+	}{"clustered": {3, nil}, "standalone": {1, nil}, "encrypted": {1, []string{"CATGA_ENCRYPTION_KEY=secret"}}} {
+		t.Run(name, func(t *testing.T) { crashUnderLoad(t, newMachines(t, all.count, all.env...), func(*machine) {}) })
+	}
 }

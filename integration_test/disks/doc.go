@@ -1,4 +1,4 @@
-// Package disks damages the files of three embedded servers, kills them, cuts their power and fills their disks:
+// Package disks damages the files of embedded servers, kills them, cuts their power and fills their disks:
 //
 //	go test -tags long ./integration_test/disks -long -rounds 100 -timeout 2h
 //

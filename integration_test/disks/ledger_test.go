@@ -38,10 +38,10 @@ func openLedger(t *testing.T, all []*machine) *ledger {
 	l := &ledger{t: t, js: must(jetstream.New(nc)), values: map[string]string{}, tasks: map[string]bool{}}
 	retry(t, "create the streams", func(ctx context.Context) error {
 		_, valuesErr := l.js.CreateStream(ctx, jetstream.StreamConfig{
-			Name: "values", Subjects: []string{"values.*"}, Replicas: 3, MaxBytes: 127_000, MaxMsgsPerSubject: 1, Discard: jetstream.DiscardNew,
+			Name: "values", Subjects: []string{"values.*"}, Replicas: len(all), MaxBytes: 127_000, MaxMsgsPerSubject: 1, Discard: jetstream.DiscardNew,
 		})
 		_, tasksErr := l.js.CreateStream(ctx, jetstream.StreamConfig{
-			Name: "tasks", Replicas: 3, MaxBytes: 127_000, Retention: jetstream.WorkQueuePolicy, Discard: jetstream.DiscardNew,
+			Name: "tasks", Replicas: len(all), MaxBytes: 127_000, Retention: jetstream.WorkQueuePolicy, Discard: jetstream.DiscardNew,
 		})
 		_, err := l.js.CreateConsumer(ctx, "tasks", jetstream.ConsumerConfig{Durable: "worker", AckWait: time.Second})
 		return errors.Join(valuesErr, tasksErr, err)

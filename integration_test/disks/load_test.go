@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/state"
 )
@@ -42,7 +43,7 @@ func startLoad(t *testing.T, all []*machine) (_ *atomic.Int64, audit func()) {
 	must(0, node.Join(t.Context()))
 	counters := must(state.Open[int](t.Context(), node, "counters"))
 	js, scan := must(jetstream.New(nc)), strings.Repeat("x", 1000)
-	must(js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "ring", Replicas: 3, MaxBytes: 100_000, MaxAge: 10 * time.Second}))
+	must(js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "ring", Replicas: len(all), MaxBytes: 100_000, MaxAge: 10 * time.Second}))
 	var writes atomic.Int64
 	var bills int
 	var lastSeq uint64
@@ -100,7 +101,7 @@ func startLoad(t *testing.T, all []*machine) (_ *atomic.Int64, audit func()) {
 	}
 }
 
-// crashUnderLoad kills one server in each round, and all three in every fourth.
+// crashUnderLoad kills one server in each round, and all of them in every fourth.
 func crashUnderLoad(t *testing.T, all []*machine, afterKill func(*machine)) {
 	t.Helper()
 	random := newRand(t, 0)
@@ -108,7 +109,7 @@ func crashUnderLoad(t *testing.T, all []*machine, afterKill func(*machine)) {
 	l := openLedger(t, all)
 	writes, auditLoad := startLoad(t, all)
 	for round := range *rounds {
-		victims := []*machine{all[random.IntN(3)]}
+		victims := []*machine{all[random.IntN(len(all))]}
 		if round%5 == 0 { // A clean stop takes snapshots, and only the messages before them are compared.
 			victims[0].stop(os.Interrupt)
 			start(victims...)
@@ -137,8 +138,13 @@ func crashUnderLoad(t *testing.T, all []*machine, afterKill func(*machine)) {
 		}
 		start(victims...)
 		reportAlarms(victims)
-		l.elect(victims[0])
+		if len(all) > 1 {
+			l.elect(victims[0])
+		}
 		l.audit()
+		if divergent := capacity.NewMonitor(l.js.Conn(), "shop").Read(t.Context()).Divergent; len(divergent) > 0 {
+			t.Errorf("replicas differ: %v", divergent)
+		}
 	}
 	auditLoad()
 }

@@ -115,15 +115,17 @@ type machine struct {
 	cmd                      *exec.Cmd
 }
 
-func newMachines(t *testing.T, env ...string) (all []*machine) {
+func newMachines(t *testing.T, count int, env ...string) (all []*machine) {
 	t.Helper()
 	addrs := natstest.Addrs(t, 6)
-	for n := range 3 {
+	for n := range count {
 		m := &machine{t: t, name: fmt.Sprint("m", n+1), addr: addrs[3+n], dir: t.TempDir(), logFile: filepath.Join(t.TempDir(), "log")}
 		m.env = append([]string{
 			"CATGA_NAME=" + m.name, "CATGA_DIR=" + m.dir, "CATGA_ADDR=" + m.addr, "CATGA_MAX_STORE=20GB",
-			"CATGA_PEER_ADDR=" + addrs[n], "CATGA_PEERS=" + strings.Join(addrs[:3], ","),
 		}, env...)
+		if count > 1 {
+			m.env = append(m.env, "CATGA_PEER_ADDR="+addrs[n], "CATGA_PEERS="+strings.Join(addrs[:3], ","))
+		}
 		t.Cleanup(func() {
 			m.stop(os.Kill)
 			if log := m.readLog(); t.Failed() {
@@ -135,7 +137,13 @@ func newMachines(t *testing.T, env ...string) (all []*machine) {
 	return all
 }
 
-func joinAddrs(all []*machine) string { return all[0].addr + "," + all[1].addr + "," + all[2].addr }
+func joinAddrs(all []*machine) string {
+	var addrs []string
+	for _, m := range all {
+		addrs = append(addrs, m.addr)
+	}
+	return strings.Join(addrs, ",")
+}
 
 func start(machines ...*machine) {
 	for _, m := range machines {

@@ -44,15 +44,23 @@ func measureDir(dir string) (size int64) {
 // Each server has an ext4 file system in an image. A copy of a mounted image has only what has reached the device.
 func TestPowerCutsRaiseNoAlarm(t *testing.T) {
 	natstest.Scenario(t)
+	t.Run("standalone", func(t *testing.T) { cutPowerUnderLoad(t, newMachines(t, 1)) })
+	t.Run("clustered", func(t *testing.T) {
+		if cutPowerUnderLoad(t, newMachines(t, 3)) == 0 {
+			t.Error("no write was discarded")
+		}
+	})
+}
+
+func cutPowerUnderLoad(t *testing.T, all []*machine) (discarded int64) {
+	t.Helper()
 	images := t.TempDir()
-	all := newMachines(t)
 	mount := func(m *machine) { run(t, "mount", "-o", "loop,commit=300", filepath.Join(images, m.name), m.dir) }
 	for _, m := range all {
 		run(t, "mkfs.ext4", "-q", "-b", "4096", filepath.Join(images, m.name), "256M")
 		mount(m)
 		m.unmountWithTest()
 	}
-	var discarded int64
 	crashUnderLoad(t, all, func(m *machine) {
 		image := filepath.Join(images, m.name)
 		for copied := (time.Time{}); !must(os.Stat(image)).ModTime().Equal(copied); { // The kernel may write meanwhile.
@@ -66,14 +74,12 @@ func TestPowerCutsRaiseNoAlarm(t *testing.T) {
 		discarded += max(before-measureDir(m.dir), 0)
 	})
 	t.Logf("the power cuts have discarded %d bytes", discarded)
-	if discarded == 0 {
-		t.Error("no write was discarded")
-	}
+	return discarded
 }
 
 func TestServersStopOnceTheirDisksHaveSpaceAgain(t *testing.T) {
 	natstest.Scenario(t)
-	all := newMachines(t)
+	all := newMachines(t, 3)
 	for _, m := range all {
 		run(t, "mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", m.dir)
 		m.unmountWithTest()

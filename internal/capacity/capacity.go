@@ -49,6 +49,8 @@ type Report struct {
 	// JobRetention is zero if the cluster has no jobs.
 	JobRetention jobspace.Retention
 	Replication  Replication
+	// Divergent lists the replicas that differ from their peers. One that lacks messages does not count as current.
+	Divergent []Divergence
 	// Backups is nil if the status of the periodic backups could not be read.
 	Backups *backupstatus.Status
 	// Time is when the report was made, by the server's clock.
@@ -74,6 +76,8 @@ type Monitor struct {
 	nc      *nats.Conn
 	cluster wire.Cluster
 	jobs    *jobspace.Space
+
+	divergent lastDivergent
 }
 
 // NewMonitor returns a Monitor. It makes no request.
@@ -117,6 +121,8 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 		}
 	}
 	r.Replication = judgeReplication(placed, collectServers(listHosts(placed)))
+	r.Divergent = m.findDivergent(ctx, r.Replication)
+	r.Replication.discount(r.Divergent)
 	if len(r.Unavailable) > 0 {
 		r.Replication.Tolerates = 0
 	}
