@@ -85,11 +85,15 @@ func Consumer(ctx context.Context, js jetstream.JetStream, stream, name string) 
 	request := func() error {
 		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 		defer cancel()
-		is, err := js.Consumer(ctx, stream, name)
-		if err == nil {
-			info = is.CachedInfo()
-		}
-		return access.ExplainTimeout(r.nc, err, "$JS.API.CONSUMER.INFO."+stream+"."+name)
+		subject := "$JS.API.CONSUMER.INFO." + stream + "." + name
+		err := repeatIfLost(ctx, r.nc, subject, func(ctx context.Context) error {
+			is, err := js.Consumer(ctx, stream, name)
+			if err == nil {
+				info = is.CachedInfo()
+			}
+			return err
+		})
+		return access.ExplainTimeout(r.nc, err, subject)
 	}
 	_, err = awaitLease(ctx, r.nc, func() (replicas.Group, error) {
 		if err := ConfirmMissing(ctx, r.nc, stream, func() error { return r.confirmMissingConsumer(ctx, request) }); err != nil {

@@ -8,6 +8,7 @@
 //     what earlier reads have found out, and groupread.go merges concurrent reads.
 //   - quorum.go and lease.go confirm that a leader is still in office, and witness.go that it has no rival. rival.go
 //     reads while it may have one.
+//   - lost.go detects the reads and writes that an election has dropped.
 //   - stale.go detects a replica that has stopped replicating. frozen.go names its server, and moves the connection
 //     away from it.
 //   - exists.go decides whether a stream exists. list.go lists streams, and consumers.go describes and lists consumers.

@@ -104,7 +104,7 @@ func (r reader) listLeaderInfo(ctx context.Context, subjects []string, roundTrip
 func requestInfo(
 	ctx context.Context, js jetstream.JetStream, stream string, opts []jetstream.StreamInfoOpt,
 ) (info *jetstream.StreamInfo, err error) {
-	err = ConfirmMissing(ctx, js.Conn(), stream, func() error {
+	err = readerOf(js.Conn(), stream).requestDescription(ctx, func(ctx context.Context) error {
 		s, err := js.Stream(ctx, stream)
 		switch {
 		case err != nil:
@@ -113,9 +113,17 @@ func requestInfo(
 		default:
 			info, err = s.Info(ctx, opts...)
 		}
-		return access.ExplainTimeout(js.Conn(), err, "$JS.API.STREAM.INFO."+stream)
+		return err
 	})
 	return info, err
+}
+
+// requestDescription calls request, which asks for the stream's info, and repeats it if it is lost or wrongly refused.
+func (r reader) requestDescription(ctx context.Context, request func(context.Context) error) error {
+	subject := r.infoSubject()
+	return ConfirmMissing(ctx, r.nc, r.stream, func() error {
+		return access.ExplainTimeout(r.nc, repeatIfLost(ctx, r.nc, subject, request), subject)
+	})
 }
 
 // CountSubjects is like CurrentInfo, and also returns the number of subjects that match a filter. Info would download their
@@ -132,8 +140,8 @@ func CountSubjects(ctx context.Context, nc *nats.Conn, stream, filter string) (*
 	_, err := r.awaitReport(ctx, func() (*jetstream.StreamInfo, error) {
 		asked := time.Now()
 		info = countedInfo{}
-		err := ConfirmMissing(ctx, nc, stream, func() error {
-			return access.ExplainTimeout(nc, natsio.RequestAPI(ctx, nc, subject, request, &info), subject)
+		err := r.requestDescription(ctx, func(ctx context.Context) error {
+			return natsio.RequestAPI(ctx, nc, subject, request, &info)
 		})
 		if err == nil && !replicas.OfStream(&info.StreamInfo).FromLeader {
 			r.searchFrozen(ctx, time.Since(asked))

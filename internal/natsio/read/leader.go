@@ -67,7 +67,11 @@ func wasInFirstElection(info *jetstream.StreamInfo, ago time.Duration) bool {
 func (r reader) requestMessageOnce(ctx context.Context, q Query) (m Message, ok bool, err error) {
 	request, _ := json.Marshal(q) // A Query always encodes.
 	subject := "$JS.API.STREAM.MSG.GET." + r.stream
-	reply, err := r.nc.RequestWithContext(ctx, subject, request)
+	var reply *nats.Msg
+	err = repeatIfLost(ctx, r.nc, r.infoSubject(), func(ctx context.Context) (err error) {
+		reply, err = r.nc.RequestWithContext(ctx, subject, request)
+		return err
+	})
 	if err != nil {
 		return m, false, access.ExplainTimeout(r.nc, err, subject)
 	}

@@ -95,6 +95,7 @@ func ElectionTimeout(ctx context.Context, nc *nats.Conn) time.Duration {
 	if ctx.Err() == nil {
 		known.Clear()
 		known.Store(server, timeout)
+		LossDetectorOf(nc).setElectionTimeout(timeout)
 	}
 	return timeout
 }

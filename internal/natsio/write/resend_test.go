@@ -15,6 +15,8 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
+const stallTime = 200 * time.Millisecond
+
 // newTestResender returns a Resender for the stream S, whose leader is elected at the given time and does not reply
 // before then. The leader's clock is an hour ahead. requests counts the requests for the stream's info.
 func newTestResender(t *testing.T, elected time.Time) (_ *Resender, requests *atomic.Int64) {
@@ -30,11 +32,13 @@ func newTestResender(t *testing.T, elected time.Time) (_ *Resender, requests *at
 		})
 		_ = m.Respond(reply)
 	})
-	js, jsErr := jetstream.NewWithAPIPrefix(nc, "fake")
+	js, jsErr := jetstream.New(nc)
 	if err := errors.Join(err, jsErr); err != nil {
 		t.Fatal(err)
 	}
-	return NewResender(js, func(string) string { return "S" }), requests
+	r := NewResender(js, nil)
+	r.infoSubjectOf = func(string) string { return "fake.STREAM.INFO.S" }
+	return r, requests
 }
 
 // timeResend loses the first attempt of a write, and returns how long the second one takes to begin.
@@ -74,7 +78,7 @@ func TestResendFollowsElection(t *testing.T) {
 func TestResendFollowsReconnect(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		r, _ := newTestResender(t, time.Now().Add(-time.Minute))
-		time.AfterFunc(300*time.Millisecond, func() { _ = r.js.Conn().ForceReconnect() })
+		time.AfterFunc(300*time.Millisecond, func() { _ = r.nc.ForceReconnect() })
 		if got := timeResend(t, r); got < 300*time.Millisecond || got > time.Second {
 			t.Errorf("resent after %v", got)
 		}

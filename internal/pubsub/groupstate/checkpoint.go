@@ -99,7 +99,7 @@ func (s Store) Save(ctx context.Context, r wire.Reader, c *Checkpoint) (uint64, 
 		Subject: s.Names.GroupCheckpointSubject(r), Data: data,
 		Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}},
 	}
-	ack, err := write.Publish(ctx, s.JS, m, write.IfRevision(c.Revision))
+	ack, err := write.PublishWatched(ctx, s.JS, m, write.IfRevision(c.Revision))
 	switch {
 	case natsio.IsRevisionConflict(err):
 		return 0, ErrChanged

@@ -142,7 +142,7 @@ func (s *Store) writeKey(
 		if !natsio.FitsWhenRead(s.nc, msg) && s.nc.IsConnected() {
 			return nats.ErrMaxPayload
 		}
-		ack, err = write.Publish(ctx, s.js, msg, opts...)
+		ack, err = write.PublishWatched(ctx, s.js, msg, opts...)
 		return err
 	})
 	switch {

@@ -156,7 +156,7 @@ func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision 
 	m := &nats.Msg{Subject: d.checkpointSubject(), Header: nats.Header{"Nats-Rollup": {"sub"}}, Data: encodeJSON(p)}
 	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	ack, err := write.Publish(limited, d.js, m, write.IfRevision(revision))
+	ack, err := write.PublishWatched(limited, d.js, m, write.IfRevision(revision))
 	if err == nil {
 		return ack.Sequence, nil
 	}

@@ -284,7 +284,7 @@ func (d *dispatcher) publishSegment(m *nats.Msg) (uint64, error) {
 func (d *dispatcher) publishRecord(m *nats.Msg, opts ...write.Option) (uint64, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 	defer cancel()
-	ack, err := write.Publish(ctx, d.js, m, opts...)
+	ack, err := write.PublishWatched(ctx, d.js, m, opts...)
 	if err != nil {
 		return 0, err
 	}

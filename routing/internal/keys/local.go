@@ -59,7 +59,7 @@ func (d *dispatcher) writeLocalRuns(at request.Node) {
 		ctx, cancel := context.WithTimeout(d.ctx, requestTimeout)
 		defer cancel()
 		m := &nats.Msg{Subject: d.localRunsSubject(d.partition), Header: nats.Header{"Nats-Rollup": {"sub"}}, Data: encodeJSON(record)}
-		return write.Publish(ctx, d.js, m)
+		return write.PublishWatched(ctx, d.js, m)
 	})
 }
 

@@ -1,0 +1,196 @@
+package read
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+)
+
+// No server answers a request for a leader that has died, and its successor never sees the request. Waiting for
+// RequestTimeout would outlast the election, so a request that stalls makes the connection poll for the leader's tenure.
+// The server's advisory of an election would need a subscription and a permission that existing NATS users lack, and a
+// client that is reconnecting would miss it.
+
+const (
+	// pollsPerElection is how often a stalled request causes a poll within one election timeout.
+	pollsPerElection = 5
+	// maxWritePatience is the longest time that a write is pending before it causes a poll.
+	maxWritePatience = 200 * time.Millisecond
+	// maxPollsPerCheck limits the load that is added to a server that is merely slow.
+	maxPollsPerCheck = 8
+	// startupMargin is how long after its election the subscriptions of a leader may take to reach all servers.
+	startupMargin = 200 * time.Millisecond
+)
+
+// Request is a pending request to the leader of a stream or a consumer.
+type Request struct {
+	Conn    *nats.Conn
+	Context context.Context
+	Abort   context.CancelFunc // cancels Context
+	IsWrite bool
+	// InfoSubjectOf maps Name to the subject that describes the stream or consumer. It is called only after a stall.
+	InfoSubjectOf func(name string) string
+	Name          string
+
+	sent, polled time.Time
+}
+
+// LossDetector aborts the requests of a connection that a failover has lost. A request counts as lost if a leader was
+// elected, or the client has reconnected, since it was sent. It may have taken effect nevertheless.
+//
+// It is safe for concurrent use, and needs no Close, because its polls are canceled with the requests.
+type LossDetector struct {
+	mu              sync.Mutex
+	pending         map[uint64]Request
+	lastID          uint64
+	electionTimeout time.Duration // 0 until a read has needed it
+	isScheduled     bool          // whether a call of checkStalled is scheduled
+	reconnects      uint64        // the connection's count at the last check
+	reconnected     time.Time     // when a check last saw that count change
+}
+
+// LossDetectorOf returns the LossDetector of a connection.
+func LossDetectorOf(nc *nats.Conn) *LossDetector { return natsio.StateOf[LossDetector](nc) }
+
+// Add tracks a request. It is on the path of every send, so all requests share one timer.
+func (d *LossDetector) Add(r Request) (id uint64) {
+	r.sent = time.Now()
+	r.polled = r.sent
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.pending == nil {
+		d.pending = map[uint64]Request{}
+	}
+	d.lastID++
+	d.pending[d.lastID] = r
+	if !d.isScheduled {
+		d.scheduleCheck(r.Conn)
+	}
+	return d.lastID
+}
+
+// Remove stops tracking a request.
+func (d *LossDetector) Remove(id uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.pending, id)
+}
+
+func (d *LossDetector) setElectionTimeout(timeout time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.electionTimeout = timeout
+}
+
+// patience returns the time between two polls for a request. The caller must hold the lock.
+func (d *LossDetector) patience(isWrite bool) time.Duration {
+	patience := cmp.Or(d.electionTimeout, defaultElectionTimeout) / pollsPerElection
+	if isWrite {
+		return min(patience, maxWritePatience)
+	}
+	return patience
+}
+
+// scheduleCheck requires the lock.
+func (d *LossDetector) scheduleCheck(nc *nats.Conn) {
+	d.isScheduled = true
+	time.AfterFunc(d.patience(true), func() { d.checkStalled(nc) })
+}
+
+// checkStalled aborts the stalled requests that are lost. Its calls overlap, because a poll gets no reply while there is no
+// leader, and the next one must not wait for that timeout.
+func (d *LossDetector) checkStalled(nc *nats.Conn) {
+	stalled, reconnected := d.collectStalled(nc)
+	bySubject := map[string][]Request{}
+	for _, r := range stalled {
+		if r.sent.Before(reconnected) {
+			r.Abort()
+			continue
+		}
+		subject := r.InfoSubjectOf(r.Name)
+		if bySubject[subject] != nil || len(bySubject) < maxPollsPerCheck {
+			bySubject[subject] = append(bySubject[subject], r)
+		}
+	}
+	var polls sync.WaitGroup
+	for subject, requests := range bySubject {
+		polls.Go(func() { abortIfNewLeader(nc, subject, requests) })
+	}
+	polls.Wait()
+}
+
+// collectStalled returns the requests that are due for a poll, in random order, and the time of the last reconnect. It
+// schedules the next check.
+func (d *LossDetector) collectStalled(nc *nats.Conn) (stalled []Request, reconnected time.Time) {
+	reconnects := nc.Stats().Reconnects
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	if reconnects > d.reconnects {
+		d.reconnects, d.reconnected = reconnects, now
+	}
+	for id, r := range d.pending {
+		if now.Sub(r.polled) >= d.patience(r.IsWrite) && r.Context.Err() == nil {
+			r.polled = now
+			d.pending[id] = r
+			stalled = append(stalled, r)
+		}
+	}
+	d.isScheduled = false
+	if len(d.pending) > 0 {
+		d.scheduleCheck(nc)
+	}
+	return stalled, d.reconnected
+}
+
+// abortIfNewLeader aborts the requests that were sent before the current leader was ready.
+func abortIfNewLeader(nc *nats.Conn, infoSubject string, requests []Request) {
+	if access.WasDenied(nc, infoSubject) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(requests[0].Context, natsio.RequestTimeout)
+	defer cancel()
+	var info struct {
+		Cluster jetstream.ClusterInfo
+		Now     time.Time `json:"ts"`
+	}
+	if natsio.RequestAPI(ctx, nc, infoSubject, nil, &info) != nil || info.Cluster.LeaderSince == nil {
+		return
+	}
+	tenure := info.Now.Sub(*info.Cluster.LeaderSince) // Both times are from the leader's clock.
+	ready := time.Now().Add(startupMargin - tenure)
+	for _, r := range requests {
+		if r.sent.Before(ready) {
+			r.Abort()
+		}
+	}
+}
+
+// repeatIfLost calls request, which reads from the leader that infoSubject describes, again as soon as it is lost.
+func repeatIfLost(ctx context.Context, nc *nats.Conn, infoSubject string, request func(context.Context) error) error {
+	if IsSingleServer(nc) {
+		return request(ctx)
+	}
+	d := LossDetectorOf(nc)
+	for {
+		attempt, abort := context.WithCancel(ctx)
+		id := d.Add(Request{Conn: nc, Context: attempt, Abort: abort, Name: infoSubject, InfoSubjectOf: identity})
+		err := request(attempt)
+		d.Remove(id)
+		isLost := errors.Is(err, context.Canceled) && attempt.Err() != nil
+		abort()
+		if !isLost || errors.Is(ctx.Err(), context.Canceled) {
+			return err
+		}
+	}
+}
+
+func identity(subject string) string { return subject }
