@@ -20,9 +20,9 @@ func (l *loop) startActions(actions []detector.Action) {
 			case detector.CheckServer:
 				a.Server = l.checkServer(a.Member)
 			case detector.Suspect:
-				l.suspectMember(a)
+				a.Failed = l.suspectMember(a) != nil
 			case detector.DeclareDead:
-				l.declareDead(a)
+				a.Failed = l.declareDead(a) != nil
 			}
 			sendOrCancel(l.ctx, l.done, a)
 		})
@@ -68,16 +68,17 @@ func (l *loop) checkServer(m wire.Member) detector.ServerStatus {
 }
 
 // suspectMember writes a suspicion into a member's record.
-func (l *loop) suspectMember(a detector.Action) {
+func (l *loop) suspectMember(a detector.Action) error {
 	m := a.Member
 	suspected := m.With(map[string]any{"suspect": l.cfg.Node, "seen_ms": clock.Of(l.nc).FromLocal(a.Since).UnixMilli()})
 	err := l.store.Put(l.ctx, m.ID, suspected, 0, m.Revision)
 	logRecordWrite(l.memberLog(m), err, "member is unresponsive and suspected")
+	return err
 }
 
 // declareDead ends a member's incarnation by writing the state "lost" into its record. The write expects the revision
 // of the suspicion, so it fails if the member has refuted it in the meantime.
-func (l *loop) declareDead(a detector.Action) {
+func (l *loop) declareDead(a detector.Action) error {
 	m := a.Member
 	reason := wire.Crashed
 	if a.Answer == detector.Silent {
@@ -92,6 +93,7 @@ func (l *loop) declareDead(a detector.Action) {
 	})
 	err := l.store.Put(l.ctx, m.ID, dead, time.Duration(m.Forget)*time.Second, m.Revision)
 	logRecordWrite(l.memberLog(m).With("reason", reason), err, "member declared dead")
+	return err
 }
 
 func (l *loop) memberLog(m wire.Member) *slog.Logger {

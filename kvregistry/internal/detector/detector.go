@@ -20,6 +20,8 @@ const (
 	// probeInterval.
 	monitorCount  = 3
 	probeInterval = time.Second
+	// retryInterval replaces probeInterval while a crash cannot be recorded. It grows to a tenth of the outage.
+	retryInterval = 100 * time.Millisecond
 	// A member is suspected after this many consecutive probe timeouts.
 	silentProbes = 3
 	// A longer gap between ticks means that this process was paused, so its probe results are unreliable.
@@ -99,6 +101,8 @@ type Action struct {
 	Answer Answer
 	// Server is set by the caller after a CheckServer action.
 	Server ServerStatus
+	// Failed is set by the caller if the write of a Suspect or DeclareDead action has failed.
+	Failed bool
 }
 
 // target is a member that this node monitors.
@@ -280,7 +284,20 @@ func (d *Detector) Done(a Action, now time.Time) []Action {
 		return w.handleServerStatus(a.Server, now)
 	}
 	w.writing = false
+	if a.Failed && w.Revision == a.Member.Revision { // A newer record may have started a grace period.
+		w.retrySoon(now)
+	}
 	return nil
+}
+
+// retrySoon brings the next probe of a crashed member forward, because its server may have led the bucket that has just
+// failed to respond. Timeouts are counted, so the probes of a silent member keep their pace.
+func (w *target) retrySoon(now time.Time) {
+	failing := now.Sub(w.since)
+	retry := now.Add(max(retryInterval, failing/10))
+	if w.answer == Absent && retry.Before(w.nextProbe) {
+		w.nextProbe = retry
+	}
 }
 
 // handleProbeResult counts a missed probe or ends the streak. The server is checked after every miss, because a short
@@ -326,6 +343,9 @@ func (w *target) handleServerStatus(status ServerStatus, now time.Time) []Action
 	w.checking = false
 	if w.state != missing {
 		return nil
+	}
+	if status == ServerUnknown {
+		w.retrySoon(now)
 	}
 	down := status == ServerDown || status == ServerUnknown
 	if w.serverDown && !down {

@@ -50,6 +50,8 @@ type fault struct {
 	outage  time.Duration // a server check returns during for this long, and then after
 	during  ServerStatus
 	after   ServerStatus
+
+	readOnly time.Duration // writes fail for this long
 }
 
 // TestDetector checks how long it takes until a member with a given fault is declared dead.
@@ -80,6 +82,16 @@ func TestDetector(t *testing.T) {
 			"died with its in-process server, which led the bucket",
 			fault{answer: Absent, outage: 5 * s, during: ServerUnknown, after: ServerShared},
 			5500 * ms, 7 * s,
+		},
+		{
+			"died with its in-process server, which is quickly replaced as the leader of the heartbeats",
+			fault{answer: Absent, outage: 700 * ms, during: ServerUnknown, after: ServerShared},
+			1200 * ms, 1350 * ms,
+		},
+		{
+			"died with its in-process server, which is quickly replaced as the leader of the records",
+			fault{answer: Absent, readOnly: 700 * ms, after: ServerShared},
+			1200 * ms, 1350 * ms,
 		},
 		{
 			"hangs after its server stalled",
@@ -157,6 +169,8 @@ func simulate(f fault, begin time.Time) time.Duration {
 				a.Server, blocks = f.during, f.answer == Silent
 			case a.Kind == CheckServer:
 				a.Server, blocks = f.after, f.answer == Silent && f.after == ServerIsolated
+			case at < f.readOnly:
+				a.Failed = true
 			case a.Kind == Suspect && current:
 				c.write(a.Member.ID, a.d.self)
 			case a.Kind == DeclareDead && current:
