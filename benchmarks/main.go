@@ -22,6 +22,7 @@ import (
 
 	"github.com/catga/catga-go/benchmarks/embedded"
 	"github.com/catga/catga-go/benchmarks/events"
+	"github.com/catga/catga-go/benchmarks/failover"
 	"github.com/catga/catga-go/benchmarks/growth"
 	"github.com/catga/catga-go/benchmarks/inspect"
 	"github.com/catga/catga-go/benchmarks/internal/bench"
@@ -39,6 +40,7 @@ import (
 var suites = map[string]bench.Suite{
 	"embedded":   &embedded.Suite{Progress: os.Stderr},
 	"events":     &events.Suite{},
+	"failover":   &failover.Suite{Progress: os.Stderr},
 	"growth":     &growth.Suite{Progress: os.Stderr},
 	"inspect":    &inspect.Suite{},
 	"jobs":       &jobs.Suite{Progress: os.Stderr},
