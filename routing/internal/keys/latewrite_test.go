@@ -1,7 +1,7 @@
 package keys
 
 import (
-	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -68,22 +68,22 @@ func TestLateDrainKeepsTheRecordsOfTheNextDispatcher(t *testing.T) {
 	})
 }
 
-// overtakenJetStream calls overtake before each publish.
+// overtakenJetStream calls overtake when a write asks for the connection.
 type overtakenJetStream struct {
 	jetstream.JetStream
 	overtake func()
 }
 
-func (j overtakenJetStream) PublishMsg(ctx context.Context, m *nats.Msg, opts ...jetstream.PublishOpt) (*jetstream.PubAck, error) {
+func (j overtakenJetStream) Conn() *nats.Conn {
 	j.overtake()
-	return j.JetStream.PublishMsg(ctx, m, opts...)
+	return j.JetStream.Conn()
 }
 
 func TestLateListOfFullLanesDoesNotReplaceTheNextOne(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		k := joinWithLanes(t)
 		store, check := planSuccessor(t, k, k.names.LaneRecordSubject(k.kind, wire.LaneFull))
-		k.js = overtakenJetStream{k.js, store}
+		k.js = overtakenJetStream{k.js, sync.OnceFunc(store)}
 		loop := dispatch.NewLoop(t.Context(), 0)
 		defer loop.Wait()
 		d := &dispatcher{Keys: k, loop: loop, ctx: loop.Context(), lanes: &laneDispatch{laneQueues: &laneQueues{fullChanged: true}}}
