@@ -12,6 +12,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/embedded/failover"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
@@ -95,18 +96,20 @@ func (s *service) reportNow(step step, feature, id string) {
 }
 
 func (s *service) registerHandlers() {
-	handle := func(feature, id string) error {
+	handle := func(ctx context.Context, feature, id string) error {
 		started := time.Now()
-		time.Sleep(handlerTime) // This stands for the work.
+		if !natsio.Sleep(ctx, handlerTime) {
+			return ctx.Err()
+		}
 		s.report(event{Step: served, Item: item{feature, id}, At: started})
 		return nil
 	}
-	cluster.Handle(s.node, func(_ context.Context, m *cluster.Msg[work]) error { return handle(queues, m.Body.ID) })
-	cluster.Handle(s.node, func(_ context.Context, m *cluster.Msg[keyed]) error { return handle(keys, m.Body.ID) })
-	cluster.Subscribe(s.node, "bench", func(_ context.Context, m *cluster.Msg[fact]) error { return handle(events, m.Body.ID) })
-	cluster.HandleCall(s.node, func(_ context.Context, m *cluster.Msg[request]) (string, error) {
-		time.Sleep(handlerTime) // This stands for the work.
-		return m.Body.ID, nil
+	cluster.Handle(s.node, func(ctx context.Context, m *cluster.Msg[work]) error { return handle(ctx, queues, m.Body.ID) })
+	cluster.Handle(s.node, func(ctx context.Context, m *cluster.Msg[keyed]) error { return handle(ctx, keys, m.Body.ID) })
+	cluster.Subscribe(s.node, "bench", func(ctx context.Context, m *cluster.Msg[fact]) error { return handle(ctx, events, m.Body.ID) })
+	cluster.HandleCall(s.node, func(ctx context.Context, m *cluster.Msg[request]) (string, error) {
+		natsio.Sleep(ctx, handlerTime)
+		return m.Body.ID, ctx.Err()
 	})
 }
 
@@ -143,10 +146,10 @@ func (s *service) generateLoad(ctx context.Context) {
 		n++
 		id := fmt.Sprint(s.node.ID(), "-", now.UnixNano())
 		key := fmt.Sprint(s.node.ID(), "-", n%keyCount)
-		go s.store(queues, id, func() error { return s.node.Send(ctx, cluster.Any(), work{id}) })
-		go s.store(keys, id, func() error { return s.node.Send(ctx, cluster.Key(key), keyed{id}) })
-		go s.store(events, id, func() error { return s.node.Publish(ctx, fact{id}) })
-		go s.retry(calls, id, func() error {
+		go s.store(ctx, queues, id, func() error { return s.node.Send(ctx, cluster.Any(), work{id}) })
+		go s.store(ctx, keys, id, func() error { return s.node.Send(ctx, cluster.Key(key), keyed{id}) })
+		go s.store(ctx, events, id, func() error { return s.node.Publish(ctx, fact{id}) })
+		go s.retry(ctx, calls, id, func() error {
 			_, err := cluster.Call(ctx, s.node, cluster.Any(), request{id})
 			return err
 		})
@@ -154,17 +157,19 @@ func (s *service) generateLoad(ctx context.Context) {
 }
 
 // store sends a durable message, which some copy must then handle even if this one is killed.
-func (s *service) store(feature, id string, send func() error) {
+func (s *service) store(ctx context.Context, feature, id string, send func() error) {
 	s.reportNow(begun, feature, id)
-	s.retry(sends, feature+id, send)
+	s.retry(ctx, sends, feature+id, send)
 	s.reportNow(stored, feature, id)
 }
 
 // retry repeats an operation until it succeeds, so that an error counts as a delay.
-func (s *service) retry(feature, id string, attempt func() error) {
+func (s *service) retry(ctx context.Context, feature, id string, attempt func() error) {
 	s.reportNow(begun, feature, id)
 	for attempt() != nil {
-		time.Sleep(sendInterval) // A caller backs off before it retries.
+		if !natsio.Sleep(ctx, sendInterval) {
+			return
+		}
 	}
 	s.reportNow(served, feature, id)
 }
