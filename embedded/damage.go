@@ -77,7 +77,7 @@ func (i *instance) explainScoutError(ctx context.Context, err error) error {
 	if ctx.Err() == nil || len(damaged) == 0 {
 		return err
 	}
-	err = notReadyError(ctx, i.explainDamage(damaged, witnesses{}.chooseRemedies(damaged, i.set.Cluster.Servers)))
+	err = notReadyError(ctx, i.explainDamage(damaged, witnesses{}.chooseRemedies(damaged, i.set.Cluster.Servers, 0)))
 	return &detailedError{sentinel: ErrDamaged, causes: []error{err}, text: err.Error()}
 }
 

@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -95,16 +96,16 @@ func (ws witnesses) isDeleted(c *filestore.Copy, servers int) bool {
 	return ws.hasMetadataLeader() && ws.countRunning() >= servers-1 && len(ws.listReplicas(c.Name)) == 0
 }
 
-func (ws witnesses) chooseRemedies(damaged []*filestore.Copy, servers int) map[string]remedy {
+func (ws witnesses) chooseRemedies(damaged []*filestore.Copy, servers int, waited time.Duration) map[string]remedy {
 	remedies := map[string]remedy{}
 	for _, c := range damaged {
-		remedies[c.Name] = ws.chooseRemedy(c, servers)
+		remedies[c.Name] = ws.chooseRemedy(c, servers, waited)
 	}
 	return remedies
 }
 
 // chooseRemedy relies on Raft: a leader has every committed write, and so have all the other replicas together.
-func (ws witnesses) chooseRemedy(c *filestore.Copy, servers int) remedy {
+func (ws witnesses) chooseRemedy(c *filestore.Copy, servers int, waited time.Duration) remedy {
 	replicas := c.Replicas
 	if replicas == 0 {
 		replicas = servers
@@ -112,14 +113,17 @@ func (ws witnesses) chooseRemedy(c *filestore.Copy, servers int) remedy {
 	intact := ws.countWhere(func(w witness) bool { return w.hasIntact(c.Name) })
 	intactScouts := ws.countWhere(func(w witness) bool { return w.isScout && w.hasIntact(c.Name) })
 	areAllPresent := len(ws) >= servers-1
+	_, hasLeader := ws.findLeader(c.Name)
 	// Running servers elect a leader by themselves, but a scout waits for this server, and of two replicas none can lead.
-	cannotElect := intactScouts > 0 || replicas == 2
+	// A server that has set its metadata aside starts no stream until all servers have voted, including this one.
+	lacksMetadata := waited > scoutElectionTimeout && !ws.hasMetadataLeader()
+	cannotElect := intactScouts > 0 || replicas == 2 || lacksMetadata
 	switch {
 	case ws.hasIntactLeader(c.Name), c.Name == filestore.Metadata && ws.hasMetadataLeader():
 		return remedy{isSafe: true}
 	case !c.IsReplicated():
 		return remedy{isFinal: intact == 0, obstacle: "it has no other replica"}
-	case ws.isDeleted(c, servers), cannotElect && intact >= replicas-1:
+	case ws.isDeleted(c, servers), cannotElect && !hasLeader && intact >= replicas-1:
 		return remedy{isSafe: true}
 	case areAllPresent && ws.countRunning()+intactScouts < replicas-1 && !c.IsGroup():
 		return remedy{hasSource: intact > 0, isFinal: true, obstacle: "another server has lost its copy too"}

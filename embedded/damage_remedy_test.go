@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -28,6 +29,8 @@ func TestChooseRemedy(t *testing.T) {
 		"a leader":                     {3, witnesses{leader, follower}, remedy{isSafe: true}},
 		"a leader that lacks messages": {3, witnesses{running("leader", 5), follower}, remedy{hasSource: true}},
 		"a server without Raft so far": {3, witnesses{starting}, remedy{hasSource: true}},
+		"no leader of the metadata":    {3, witnesses{follower, follower}, remedy{isSafe: true}},
+		"an election is under way":     {3, witnesses{follower, {leadsMetadata: true, streams: follower.streams}}, remedy{hasSource: true}},
 		"no peers":                     {3, nil, remedy{}},
 		"one peer, which may lag":      {3, witnesses{follower}, remedy{hasSource: true}},
 		"all others are intact":        {3, witnesses{follower, intact}, remedy{isSafe: true}},
@@ -37,7 +40,7 @@ func TestChooseRemedy(t *testing.T) {
 		"deleted meanwhile":            {3, witnesses{{leadsMetadata: true}, {}}, remedy{isSafe: true}},
 		"unreplicated":                 {1, witnesses{{leadsMetadata: true}, {}}, remedy{isFinal: true}},
 	} {
-		got := c.peers.chooseRemedy(&filestore.Copy{Name: "S", Replicas: c.replicas}, 3)
+		got := c.peers.chooseRemedy(&filestore.Copy{Name: "S", Replicas: c.replicas}, 3, time.Minute)
 		if got.obstacle = ""; got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}

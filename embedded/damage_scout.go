@@ -42,7 +42,7 @@ func (i *instance) consultPeers(ctx context.Context) (_ map[string]remedy, err e
 		}
 		peers := c.surveyWitnesses(ctx)
 		c.confirmCopies(ctx, peers)
-		remedies := peers.chooseRemedies(i.report.Damaged(), i.set.Cluster.Servers)
+		remedies := peers.chooseRemedies(i.report.Damaged(), i.set.Cluster.Servers, time.Since(began))
 		blocked := slices.DeleteFunc(i.report.Damaged(), func(c *filestore.Copy) bool { return remedies[c.Name].isSafe })
 		if i.isScoutDone(peers, blocked, remedies, time.Since(began)) {
 			return remedies, nil
