@@ -90,7 +90,7 @@ func (f *fleet) start(server int) (*node, error) {
 	}()
 	url := f.servers.All()[server].URL()
 	if f.tasks > 0 { // These nodes must survive the loss of their server.
-		url += "," + f.servers.URL()
+		url = f.servers.URL()
 	}
 	return n, proc.Tell(nodeConfig{URL: url, ID: n.id, Leads: f.leads, Tasks: f.tasks})
 }

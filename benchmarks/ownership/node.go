@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/cluster"
 )
@@ -61,13 +59,14 @@ const (
 
 // event is a report from a node. All processes run on one machine, so their times are comparable.
 type event struct {
-	Is   string
-	At   time.Time
-	ID   int           `json:",omitzero"`
-	Sent time.Time     `json:",omitzero"` // when the step was stored
-	N    int64         `json:",omitzero"`
-	CPU  time.Duration `json:",omitzero"` // CPU time of the process so far
-	node string        // the node that reported the event
+	Is     string
+	At     time.Time
+	ID     int           `json:",omitzero"`
+	Sent   time.Time     `json:",omitzero"` // when the step was stored
+	N      int64         `json:",omitzero"`
+	CPU    time.Duration `json:",omitzero"` // CPU time of the process so far
+	Server string        `json:",omitzero"` // the NATS server of the node
+	node   string        // the node that reported the event
 }
 
 var roleNode = bench.AddRole("ownership-node", runNode)
@@ -84,7 +83,7 @@ func runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 		defer mu.Unlock()
 		_ = out.Encode(e) // If the event is lost, the parent times out.
 	}
-	nc, err := cluster.Dial(ctx, cfg.URL, nats.DontRandomize())
+	nc, err := cluster.Dial(ctx, cfg.URL)
 	if err != nil {
 		return err
 	}
@@ -120,7 +119,7 @@ func runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 		if order != hasSent {
 			break
 		}
-		tell(event{Is: hasSent, At: time.Now(), N: int64(nc.Stats().OutMsgs)})
+		tell(event{Is: hasSent, At: time.Now(), N: int64(nc.Stats().OutMsgs), Server: nc.ConnectedServerName()})
 	}
 	tell(event{Is: leaves, At: time.Now()})
 	if err := n.Leave(ctx); err != nil {

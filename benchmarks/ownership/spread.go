@@ -67,11 +67,12 @@ type spreadRun struct {
 	*fleet
 	history taskHistory
 	samples map[string][]float64 // by the name of a figure
+	notes   map[string]string    // likewise
 }
 
 func (r *run) startSpread(ctx context.Context, tasks int) (*spreadRun, error) {
 	f := &fleet{run: r, tasks: tasks, events: make(chan event, 1<<17)}
-	s := &spreadRun{fleet: f, history: make(taskHistory, tasks), samples: map[string][]float64{}}
+	s := &spreadRun{fleet: f, history: make(taskHistory, tasks), samples: map[string][]float64{}, notes: map[string]string{}}
 	f.hear = s.history.add
 	for i := range spreadNodes {
 		if _, err := f.start(i % len(r.servers.All())); err != nil {
@@ -112,7 +113,9 @@ func (r *run) measureSpread(ctx context.Context, c spreadCase) error {
 	s.addSample("overlaps", float64(s.history.summarize(time.Time{}, "").overlaps))
 	for _, f := range c.listFigures() {
 		if samples := s.samples[f.name]; len(samples) > 0 {
-			r.print(bench.Result{Case: c.name + "_" + f.name, Nodes: spreadNodes, Unit: f.unit, LowerIsBetter: true, Note: f.note}.Of(samples))
+			r.print(bench.Result{
+				Case: c.name + "_" + f.name, Nodes: spreadNodes, Unit: f.unit, LowerIsBetter: true, Note: f.note + s.notes[f.name],
+			}.Of(samples))
 		}
 	}
 	return nil
@@ -138,23 +141,34 @@ func (s *spreadRun) measureIdleTraffic(ctx context.Context) (float64, error) {
 		if err := pause(ctx, idleWindow); err != nil {
 			return 0, err
 		}
-		for _, n := range s.nodes {
-			if err := n.proc.Tell(hasSent); err != nil {
-				return 0, err
-			}
+		reports, err := s.queryConnections(ctx)
+		if err != nil {
+			return 0, err
 		}
-		for replies := 0; replies < len(s.nodes); {
-			e, err := s.next(ctx)
-			if err != nil {
-				return 0, err
-			}
-			if e.Is == hasSent {
-				sent[i] += e.N
-				replies++
-			}
+		for _, e := range reports {
+			sent[i] += e.N
 		}
 	}
 	return float64(sent[1]-sent[0]) / idleWindow.Seconds(), nil
+}
+
+// queryConnections returns a hasSent event of each node.
+func (s *spreadRun) queryConnections(ctx context.Context) (reports []event, _ error) {
+	for _, n := range s.nodes {
+		if err := n.proc.Tell(hasSent); err != nil {
+			return nil, err
+		}
+	}
+	for len(reports) < len(s.nodes) {
+		e, err := s.next(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if e.Is == hasSent {
+			reports = append(reports, e)
+		}
+	}
+	return reports, nil
 }
 
 // replaceNode stops the oldest node, and starts another one when its tasks have moved.
@@ -202,7 +216,18 @@ func (s *spreadRun) loseEachServer(ctx context.Context) error {
 		if err := s.awaitPlacement(ctx); err != nil {
 			return err
 		}
-		s.addSample("server_lost", float64(s.history.summarize(begin, "").needless))
+		reports, err := s.queryConnections(ctx)
+		if err != nil {
+			return err
+		}
+		// A node keeps its locks through an election only if it reaches a member on another server.
+		members := map[string]int{s.nc.ConnectedServerName(): 1}
+		for _, e := range reports {
+			members[e.Server]++
+		}
+		stopped := s.history.summarize(begin, "").needless
+		s.addSample("server_lost", float64(stopped))
+		s.notes["server_lost"] += fmt.Sprintf("; %d with the members on %v", stopped, members)
 	}
 	return nil
 }
