@@ -41,7 +41,8 @@ type loop struct {
 	trusted        bool      // whether this node was trusted at the last tick
 	trustChanged   time.Time // when trusted last changed
 	nextRenewal    time.Time // earliest time of the next attempt to renew the trust
-	changed        bool      // the table has changed since the last view
+	renewalPeers   peerRotation
+	changed        bool // the table has changed since the last view
 	nextView       time.Time
 }
 
@@ -57,6 +58,7 @@ func newLoop(ctx context.Context, r *Registry) (*loop, error) {
 	l := &loop{
 		Registry: r, detector: detector.New(r.cfg.Node), catchUp: catchUp{needsReload: true},
 		feed: make(chan *nats.Msg, 8192), reads: make(chan readResult), done: make(chan detector.Action),
+		renewalPeers: peerRotation{wire.RingPosition(r.cfg.Node)}, // Nodes must not all begin with the same members.
 	}
 	var err error
 	l.sub, err = r.store.Follow(ctx, l.feed)

@@ -3,7 +3,6 @@ package kvregistry
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,7 +127,10 @@ func (l *loop) renewTrust(now time.Time, connected bool) {
 	if renewal.Confirm {
 		l.wg.Go(func() { l.confirmMembership(own, now) })
 	}
-	l.probeRandomMembers(renewal.Probes)
+	// The replies extend the trust, even late ones.
+	for _, token := range l.renewalPeers.chooseNext(l.table.Members(), l.cfg.Node, renewal.Probes) {
+		l.wg.Go(func() { l.prober.probeWithGrace(l.ctx, token, func(detector.Answer) {}) })
+	}
 }
 
 // confirmMembership renews the trust, as of the given time, if the bucket lists this incarnation as a live member.
@@ -146,15 +148,17 @@ func (l *loop) confirmMembership(own wire.Record, began time.Time) {
 	}
 }
 
-// probeRandomMembers probes up to n other members in the background. Their replies extend the trust, even late ones.
-func (l *loop) probeRandomMembers(n int) {
-	const draws = 3
-	all := l.table.Members()
-	for i := 0; i < draws && n > 0 && len(all) > 1; i++ {
-		if m := &all[rand.IntN(len(all))]; m.ID != l.cfg.Node && m.State == wire.Alive {
-			token := m.Token
-			l.wg.Go(func() { l.prober.probeWithGrace(l.ctx, token, func(detector.Answer) {}) })
-			n--
+// peerRotation chooses the members that a renewal probes. Only a reply from another server counts, and random draws could
+// miss the one member there until the trust has expired.
+type peerRotation struct{ position uint32 }
+
+// chooseNext returns the tokens of up to n live members other than self, continuing where the previous call stopped.
+func (p *peerRotation) chooseNext(all []wire.Member, self string, n int) (tokens []string) {
+	for i := 0; i < len(all) && len(tokens) < n; i++ {
+		p.position = (p.position + 1) % uint32(len(all))
+		if m := &all[p.position]; m.ID != self && m.State == wire.Alive {
+			tokens = append(tokens, m.Token)
 		}
 	}
+	return tokens
 }

@@ -20,7 +20,7 @@ const (
 	restFactor = 4
 	maxRest    = 4 * time.Second
 
-	// Three random members probably include one on another server.
+	// Three members probably include one on another server.
 	renewalProbes = 3
 	// After this many consecutive replies from its own server, a node no longer expects its probes to keep it trusted.
 	maxLocalReplies = 2
@@ -30,7 +30,7 @@ const (
 type Renewal struct {
 	// Confirm asks the bucket whether this node is still a member. The caller reports the end to ConfirmationEnded.
 	Confirm bool
-	// Probes is the number of random members to probe. Their replies extend the trust while the bucket has no leader.
+	// Probes is the number of other members to probe. Their replies extend the trust while the bucket has no leader.
 	Probes int
 }
 
