@@ -67,6 +67,11 @@ type Config struct {
 	// Ready must be safe for concurrent use and must not block. It must not wait for the tasks of a Spread, because an
 	// unready node gets none while another node is ready.
 	Ready func() error
+	// OnMissedBroadcasts is called when the node receives broadcasts again after it may have missed some, because it was away
+	// or behind for longer than they are kept. Use it to empty a cache that broadcasts invalidate. It can be called although
+	// nothing was missed, such as after the first Join of a named node. It runs concurrently with handlers, but not with
+	// itself, and must return promptly. Default: none.
+	OnMissedBroadcasts func()
 	// Log receives the node's log messages. By default they are discarded, except for warnings about skipped, stranded
 	// or lost data. Those have the attribute data_at_risk=true and are written to standard error.
 	Log *slog.Logger

@@ -28,6 +28,8 @@ type Overview struct {
 	Mail map[string]int
 	// OldestMail is when the oldest of those messages was stored, by node ID.
 	OldestMail map[string]time.Time `json:",omitempty"`
+	// Broadcasts is the number of broadcasts that a node has received and not started, by node ID.
+	Broadcasts map[string]int `json:",omitempty"`
 	// StorageFullSince is since when NATS has been refusing the writes of a member because the account or the server has
 	// no storage left. It is zero again 45 s after the last refusal.
 	StorageFullSince time.Time `json:",omitzero"`
@@ -156,7 +158,8 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	}
 	o := Overview{
 		Kinds: sum.Kinds, Mail: sum.Mail, OldestMail: sum.OldestMail, StorageFullSince: sum.StorageFullSince,
-		Silent: sum.Silent, PausedKinds: paused,
+		Broadcasts: sum.Broadcasts,
+		Silent:     sum.Silent, PausedKinds: paused,
 	}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	o.Subscriptions = convertSubscriptions(sum.Subscriptions)

@@ -27,7 +27,7 @@ type One = routing.One
 type Many = routing.Many
 
 // To targets the node with the given ID. If that node has crashed, durable messages wait in its mailbox as its
-// [MailPolicy] specifies. If it has left the cluster, sending fails with [ErrNoMember].
+// [MailPolicy] specifies. If it has left the cluster, sending fails with [ErrNoMember] without [AllowOffline].
 func To(id string) One { return routing.To(id) }
 
 // Key targets one of the nodes that handle the kind, with per-key ordering. Messages with the same key are handled
@@ -46,11 +46,12 @@ func Key(key string) Target { return routing.Key(key) }
 func Any(where ...Selector) One { return routing.Any(where...) }
 
 // All targets every node that handles the kind and matches all selectors, including the sender. A node with a fixed
-// Config.Node that is offline receives durable messages when it returns within 24 hours; an anonymous node does not.
-// Sending fails only if there is no recipient of either sort, and Config.Sends does not list the kind.
+// Config.Node that is offline receives durable messages when it returns within 24 hours; an anonymous node does if it
+// reconnects within 10 minutes. Config.OnMissedBroadcasts tells a node that was away for longer. Sending fails if there is
+// no recipient, unless you pass [AllowOffline], or the message can wait for the first handler of a kind in Config.Sends.
 func All(where ...Selector) Many { return routing.All(where...) }
 
-// Others is like [All], but excludes the sender.
+// Others is like [All], but excludes the sender. Pass [AllowOffline] if the sender may be the only node.
 func Others(where ...Selector) Many { return routing.Others(where...) }
 
 // Nodes targets each of the nodes with the given IDs. Every one of them must be a member that handles the kind.

@@ -24,7 +24,8 @@ func Topic(name string) Target { return routing.Topic(name) }
 // Start is the position in a topic at which [Follow] or [Read] begins. [Last] and [Since] return one.
 type Start struct{ start topics.Start }
 
-// Last starts with the last n messages of the kind that [Follow] or [Read] yields. Last(0) yields only new messages.
+// Last starts with the last n messages of the kind that [Follow] or [Read] yields. Last(0) yields only the messages that are
+// stored once the loop is under way. To fix the start earlier, use [Since], as its example shows.
 func Last(n int) Start { return Start{topics.Start{Last: max(n, 0)}} }
 
 // Since starts after the message whose Msg.Seq is seq, so that a follower can resume without a gap. seq must come from

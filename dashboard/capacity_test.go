@@ -74,6 +74,14 @@ func TestFullMailboxIsAFinding(t *testing.T) {
 	}
 }
 
+func TestWaitingBroadcastsAreAFinding(t *testing.T) {
+	s := &State{Nodes: map[string]Node{"n1": {State: "online"}, "n2": {State: "online"}}, evidence: &evidence{}}
+	s.evidence.overview.Broadcasts = map[string]int{"n1": 10_000, "n2": 9999}
+	if got := mailboxFindings(s); len(got) != 1 || got[0].Code != "broadcasts_behind" || got[0].Node != "n1" {
+		t.Errorf("the findings are %+v", got)
+	}
+}
+
 func TestGrowingStreamIsReportedWithAnEstimate(t *testing.T) {
 	natstest.Heavy(t)
 	runScene(t, func(s *scene) {

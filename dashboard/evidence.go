@@ -150,6 +150,9 @@ func (i *Inspector) trackUntimedConditions(o cluster.Overview, now time.Time) {
 	for id, n := range o.Mail {
 		i.trackCondition("mailbox full "+id, n >= mailboxLimit, now)
 	}
+	for id, n := range o.Broadcasts {
+		i.trackCondition("broadcasts behind "+id, n >= broadcastWarning, now)
+	}
 	for _, s := range o.Spreads {
 		for _, problem := range listSpreadProblems(o, s) {
 			i.trackCondition(problem.code+" "+s.Name, problem.applies, now)

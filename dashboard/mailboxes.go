@@ -13,13 +13,24 @@ import (
 // mailboxLimit is how many messages of one kind a mailbox holds.
 const mailboxLimit = 10_000
 
-// mailboxFindings reports the mailboxes that are full or do not drain. That of a dead node is part of the node's finding.
+// broadcastWarning is half of the broadcasts that can wait on a node before they hold up other kinds.
+const broadcastWarning = 10_000
+
+// mailboxFindings reports the nodes whose mail or broadcasts pile up. The mailbox of a dead node is part of its finding.
 func mailboxFindings(s *State) (out []Finding) {
 	for _, id := range slices.Sorted(maps.Keys(s.Nodes)) {
 		n, oldest := s.Nodes[id], s.evidence.all().OldestMail[id].UTC()
 		f := Finding{
 			Level: "warn", Node: id, Lasts: true, Cause: "slots",
 			fix: "# Find out why its handlers are slow, or raise their Concurrency:\ncatga nodes " + id,
+		}
+		if waiting := s.evidence.all().Broadcasts[id]; waiting >= broadcastWarning {
+			behind := f
+			behind.Code, behind.Title = "broadcasts_behind", "Broadcasts are piling up on "+id
+			behind.Since = earliest(s.Time, s.evidence.since("broadcasts behind "+id))
+			behind.Detail = fmt.Sprintf("%s wait for a slow or paused handler. At %s, they hold up the broadcasts of all other kinds.",
+				formatCount(waiting, "broadcast"), formatThousands(2*broadcastWarning))
+			out = append(out, behind)
 		}
 		remedy := "Only that node can handle them, so check whether its handlers hang."
 		if n.State == "offline" {

@@ -59,6 +59,8 @@ type Config struct {
 	// Metadata returns the current metadata of this node, for matching selectors. Default: the metadata from the last
 	// Update.
 	Metadata func() map[string]string
+	// OnMissedBroadcasts is called when the node receives broadcasts again after it may have missed some. Default: none.
+	OnMissedBroadcasts func()
 	// Answers holds the functions that reply to Router.Ask, by kind. These kinds begin with a dash, so they cannot
 	// collide with message kinds. Default: none.
 	Answers map[string]func(ctx context.Context, question []byte) ([]byte, error)

@@ -33,7 +33,7 @@ func (r *Router) earlyDestinations(to target, kind string) (dests []msgstore.Tar
 			if wire.CheckNode(id) != nil {
 				return nil
 			}
-			_, err := lookupRecipient(v, id, kind, to.packed)
+			_, err := lookupRecipient(v, id, kind, r.mayHaveLeft(to, id))
 			routable, dests = routable && err == nil, append(dests, msgstore.Node(id))
 		}
 		if routable {

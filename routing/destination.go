@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,14 +17,11 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
+	"github.com/catga/catga-go/routing/internal/queue"
 )
 
-const (
-	// broadcastRetention is how long NATS keeps the broadcast consumer of an offline node; see package queue.
-	broadcastRetention = 24 * time.Hour
-	// packedTopicWait bounds the time for which Pack holds up a transaction while NATS does not respond.
-	packedTopicWait = time.Second
-)
+// packedTopicWait bounds the time for which Pack holds up a transaction while NATS does not respond.
+const packedTopicWait = time.Second
 
 // scopeHeaders returns the name-value pairs with which a durable message records its target. isBroadcastForSelf and
 // reselectNode read them.
@@ -99,11 +97,13 @@ func (r *Router) destinations(
 		}
 		dest, err := r.workQueueDestination(ctx, s, to, kind)
 		return []msgstore.Target{dest}, err
+	case to.isBroadcast() && to.allowsOffline:
+		return []msgstore.Target{msgstore.All}, cmp.Or(to.where.Err(), r.checkKindKnown(ctx, s, kind))
 	}
-	err = r.awaitView(ctx, func(v *members.View) error {
+	err = r.awaitRecipients(ctx, to, func(v *members.View) error {
 		dests = nil
 		for _, id := range to.ids {
-			if _, err := lookupRecipient(v, id, kind, to.packed); err != nil {
+			if _, err := lookupRecipient(v, id, kind, r.mayHaveLeft(to, id)); err != nil {
 				return err
 			}
 			dests = append(dests, msgstore.Node(id))
@@ -135,14 +135,17 @@ func (r *Router) offlineDestination(v *members.View, to target, kind string, non
 	matches := func(id string, kinds []string, metadata map[string]string) bool {
 		return slices.Contains(kinds, kind) && to.where.Matches(metadata) && (!to.others || id != r.cfg.Node)
 	}
-	if to.many && r.awaitsAbsent(func(m Member) bool { return matches(m.ID, m.Kinds, m.Metadata) }) {
+	// An anonymous node has probably crashed, so a message that can wait for the next handler does not count on it.
+	awaitsHandler := r.isDeclared(kind) && len(v.Handlers(kind)) == 0
+	isRecipient := func(m Member) bool { return matches(m.ID, m.Kinds, m.Metadata) && (!m.Anonymous || !awaitsHandler) }
+	if to.many && r.awaitsAbsent(isRecipient) {
 		return []msgstore.Target{msgstore.All}, nil
 	}
 	i := slices.IndexFunc(v.Members, func(m *members.Member) bool { return !m.Retired && matches(m.ID, m.Kinds, m.Metadata) })
 	switch {
 	case i >= 0 && to.many:
-		return nil, fmt.Errorf("%w (%s is offline, and a broadcast waits only for a node that sets Config.Node "+
-			"and has been offline for less than 24 hours)", noneLive, v.Members[i].ID)
+		return nil, fmt.Errorf("%w (%s is offline, and a broadcast waits 24 hours for a node that sets Config.Node, "+
+			"and 10 minutes for an anonymous one that has not left)", noneLive, v.Members[i].ID)
 	case i >= 0 && to.packed: // Failover moves the message as soon as any matching node is online.
 		return []msgstore.Target{msgstore.Chosen(v.Members[i].ID)}, nil
 	}
@@ -152,8 +155,19 @@ func (r *Router) offlineDestination(v *members.View, to target, kind string, non
 // awaitsAbsent reports whether broadcasts wait for an offline node that matches.
 func (r *Router) awaitsAbsent(matches func(Member) bool) bool {
 	return slices.ContainsFunc(*r.absent.Load(), func(m Member) bool {
-		return matches(m) && clock.Of(r.nc).Since(m.LastSeen) < broadcastRetention
+		return matches(m) && r.retainsBroadcasts(m)
 	})
+}
+
+func (r *Router) retainsBroadcasts(absent Member) bool {
+	return clock.Of(r.nc).Since(absent.LastSeen) < queue.BroadcastRetention(absent.Anonymous)
+}
+
+// mayHaveLeft reports whether a message for a target can wait for a node that has shut down.
+func (r *Router) mayHaveLeft(to target, id string) bool {
+	mayRestart := func(m Member) bool { return m.ID == id && !m.Anonymous }
+	isAwaited := to.allowsOffline && slices.ContainsFunc(*r.absent.Load(), mayRestart)
+	return isAwaited || to.packed
 }
 
 // openTopic returns the escaped name of a topic, and creates the stream for topics on first use. A packed message does

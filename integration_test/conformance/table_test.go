@@ -33,6 +33,8 @@ var behaviors = []behavior{
 	{name: "dead letter", check: checkDeadLetter, quick: true},
 	{name: "snooze", check: checkSnooze, quick: true},
 	{name: "pause", check: checkPause, quick: true},
+	{name: "paused neighbor", check: checkPausedNeighbor},
+	{name: "slow neighbor", check: checkSlowNeighbor},
 	{name: "busy slot", check: checkBusySlot},
 	{name: "crash and restart", check: checkRestart, quick: true},
 	{name: "crash and failover", check: checkFailover, quick: true},

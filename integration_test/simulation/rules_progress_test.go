@@ -55,10 +55,12 @@ var progressRules = []rule{
 const stall = 8 * second
 
 // hold is a period in which work may have to wait. The rules do not model slots and limits, so a handler that runs
-// anywhere in the cluster holds everything back, and so does any pause. But a throttled kind delays no other.
+// anywhere in the cluster holds everything back, and so does any pause. But a throttled kind delays no other, and a
+// pause delays no mail or broadcast of another kind.
 type hold struct {
 	key      string // the key and the group that it applies to, or "" for all work
 	group    string // if the cause is the pause of a subscription, which delays no other group
+	paused   string // the kind, if the cause is a pause
 	handler  string // if the cause is a running handler
 	from, to duration
 }
@@ -82,7 +84,7 @@ func (k *checker) listHolds() (holds []hold) {
 		holds = append(holds, hold{from: m.at, to: m.at + m.timeout + k.Backoff})
 	}
 	for _, c := range k.findCalls(is(program.PauseNode)) {
-		holds = append(holds, hold{group: findGroup(c.Kind), from: c.begin.at, to: c.begin.at + c.For})
+		holds = append(holds, hold{paused: c.Kind, group: findGroup(c.Kind), from: c.begin.at, to: c.begin.at + c.For})
 	}
 	for _, c := range k.findCalls(is(program.Pause)) {
 		end := forever
@@ -91,7 +93,7 @@ func (k *checker) listHolds() (holds []hold) {
 				end = min(end, resume.end.at)
 			}
 		}
-		holds = append(holds, hold{group: findGroup(c.Kind), from: c.begin.at, to: end})
+		holds = append(holds, hold{paused: c.Kind, group: findGroup(c.Kind), from: c.begin.at, to: end})
 	}
 	return sortHolds(holds)
 }
@@ -183,7 +185,8 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 	free := due
 	for _, h := range holds { // The run itself is the last hold that counts.
 		isForOthers := h.key != "" && h.key != r.Key+r.group || h.group != "" && h.group != r.group
-		if isForOthers || h.from > r.begin.at || isUnthrottled && h.handler != "" && isThrottled(h.handler) {
+		isMailOfOtherKind := r.To != "" && r.Key == "" && h.paused != "" && h.paused != r.handler
+		if isForOthers || isMailOfOtherKind || h.from > r.begin.at || isUnthrottled && h.handler != "" && isThrottled(h.handler) {
 			continue
 		}
 		if h.from-free > max(stall, 50*k.Latency) { // A dispatch takes a dozen round trips, also for a canceled job.

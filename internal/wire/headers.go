@@ -51,9 +51,10 @@ const (
 
 // Headers of calls.
 const (
-	HeaderEncoding = "Catga-Encoding" // The compression that a caller accepts, or that a reply uses.
-	HeaderCall     = "Catga-Call"     // A status query about a call, or a reply that is not the handler's answer.
-	HeaderMemory   = "Catga-Memory"   // How far back a node remembers calls, when it reports one as never seen.
+	HeaderEncoding  = "Catga-Encoding"  // The compression that a caller accepts, or that a reply uses.
+	HeaderCall      = "Catga-Call"      // A status query about a call, or a reply that is not the handler's answer.
+	HeaderAbandoned = "Catga-Abandoned" // With a status query: the caller has given up.
+	HeaderMemory    = "Catga-Memory"    // How far back a node remembers calls, when it reports one as never seen.
 )
 
 // HeaderBy identifies the last keyed message that changed a value in a state store.

@@ -88,7 +88,7 @@ var layout = [...]StreamLayout{
 		SubjectLimit: true,
 	},
 	{Stream: Later, families: []Family{Delayed, Due}, Access: Get | DirectGet | Delete | Purge | Consume},
-	{Stream: Fanout, families: []Family{Broadcast}, Access: Purge | Consume | ListConsumers, AgeLimit: true},
+	{Stream: Fanout, families: []Family{Broadcast}, Access: Get | DirectGet | Purge | Consume | ListConsumers, AgeLimit: true},
 	{
 		Stream: Keys, families: []Family{Keyed, Checkpoint}, republishTo: KeyedFeed, headersOnly: true,
 		Access: Get | DirectGet | Delete | Purge,

@@ -13,6 +13,11 @@ var backlogBugs = []bug{
 		old: "if stored {", new: "if stored || $on {",
 	},
 	{
+		name: "kinds-share-mailbox", feature: "work queues", features: "only,send,any,paused-mail",
+		under: "routing/internal/queue", function: "puller.lineOf",
+		new: "if $on { return nil }",
+	},
+	{
 		name: "batch-omits-message", feature: "jobs", features: "only,start,any,backlog",
 		under: "routing/internal/msgstore", function: "Store.SendGroup",
 		new: "if $on && len(ms) > 1 { ms = ms[:len(ms)-1] }",

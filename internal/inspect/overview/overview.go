@@ -30,6 +30,8 @@ type Overview struct {
 	Mail map[string]int
 	// OldestMail holds when the oldest of those messages was stored.
 	OldestMail map[string]time.Time
+	// Broadcasts counts the broadcasts that wait for a handler slot, by node.
+	Broadcasts map[string]int
 	// StorageFullSince is since when NATS has refused a member's writes because the account or the server is full.
 	StorageFullSince time.Time
 	// Reports holds the report of each member that replied, sorted by node ID.
@@ -223,6 +225,7 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error, now 
 		o.Mail[node] = w.Messages
 		o.OldestMail[node] = w.Oldest
 	}
+	o.Broadcasts = countBroadcasts(answers)
 	o.Flows, o.Keys = combineFlows(backlogs, answers), SelectKeys(o.Keys)
 	for _, f := range o.Flows {
 		if f.Dispatcher != "" {
@@ -279,6 +282,16 @@ func combineBroadcasts(answers map[string]Answer) waiting.Backlogs {
 		}
 	}
 	return all
+}
+
+func countBroadcasts(answers map[string]Answer) map[string]int {
+	byNode := map[string]int{}
+	for node, a := range answers {
+		for _, w := range a.Broadcasts {
+			byNode[node] += w.Messages
+		}
+	}
+	return byNode
 }
 
 // hasWorker reports whether a node has a handler, and therefore forwards due messages.

@@ -53,6 +53,9 @@ func StorageProbe(c wire.Cluster) []string {
 	return []string{"$JS.API.STREAM.CREATE." + c.StorageProbe(), "$JS.API.STREAM.DELETE." + c.StorageProbe()}
 }
 
+// GetMessage returns the subject that reads a message from the leader of a stream.
+func GetMessage(stream string) string { return "$JS.API.STREAM.MSG.GET." + stream }
+
 // StepDown returns the subject that makes the leader of a consumer step down.
 func StepDown(stream, consumer string) string {
 	return "$JS.API.CONSUMER.LEADER.STEPDOWN." + stream + "." + consumer
@@ -66,7 +69,7 @@ func apiSubjects(stream string, access wire.Access) []string {
 			subjects = append(subjects, more...)
 		}
 	}
-	allow(wire.Get, "$JS.API.STREAM.MSG.GET."+stream)
+	allow(wire.Get, GetMessage(stream))
 	allow(wire.DirectGet, "$JS.API.DIRECT.GET."+stream)
 	allow(wire.Delete, "$JS.API.STREAM.MSG.DELETE."+stream)
 	allow(wire.Purge, "$JS.API.STREAM.PURGE."+stream)

@@ -32,7 +32,7 @@ var unconfirmedUsers = map[string]string{
 	"provision.requestUpdate":             "it is a write, and checkGrowth has asked about the other servers",
 	"provision.streamExists":              "it polls",
 	"queue.Queue.lookForTimers":           "it polls",
-	"queue.consumer.releaseInFlight":      "an old first sequence only widens the range",
+	"queue.consumer.shortenDeadlines":     "an old first sequence only widens the range",
 	"queue.puller.backUpIfBlocking":       "it polls",
 	"snapshot.request":                    "it creates a stream, or starts a snapshot that the backup compares with a confirmed state",
 	"storage.Admission.measure":           "it estimates free space for a write, which needs a quorum",

@@ -30,9 +30,11 @@ var limitSources = map[string][]string{
 		"routing/internal/queue:prefetchTime", "routing/internal/queue:maxPrefetch", "routing/internal/queue:maxPrefetchBytes",
 		"routing/internal/queue:maxShortRun",
 	},
-	"Running messages per work queue":                     {inQueue + "maxWorkInFlight"},
-	"Mailbox messages or broadcasts in progress per node": {inQueue + "mailSlots"},
-	"Buffered at-most-once messages per kind and node":    {inRequest + "maxQueuedCasts"},
+	"Running messages per work queue": {inQueue + "maxWorkInFlight"},
+	"Mailbox messages or broadcasts that wait without delaying other kinds": {
+		inQueue + "maxOverflow", inQueue + "maxOverflowBytes",
+	},
+	"Buffered at-most-once messages per kind and node": {inRequest + "maxQueuedCasts"},
 	"Broadcasts wait for a disconnected node": {
 		inQueue + "broadcastConsumerTTL", inQueue + "anonymousConsumerTTL",
 	},

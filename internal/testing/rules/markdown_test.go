@@ -173,7 +173,8 @@ func TestReadmeCommands(t *testing.T) {
 // TestPatternsAreTested: the code of docs/patterns.md is in a test, to the letter.
 func TestPatternsAreTested(t *testing.T) {
 	text := read(t, "docs/patterns.md")
-	tested := unindented(read(t, "examples/patterns/patterns_test.go") + read(t, "examples/patterns/unique_test.go"))
+	tested := unindented(read(t, "examples/patterns/patterns_test.go") + read(t, "examples/patterns/unique_test.go") +
+		read(t, "examples/patterns/cache_test.go"))
 	blocks := regexp.MustCompile("(?s)\n```go\n(.*?)\n```").FindAllStringSubmatch(text, -1)
 	if len(blocks) == 0 {
 		t.Error("no code")

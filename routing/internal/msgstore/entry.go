@@ -44,17 +44,18 @@ const (
 // Entry is a durable message as read from a stream, with its protocol headers parsed.
 type Entry struct {
 	read.Message
-	Stream      string
-	Destination string // work.<kind>, node.<id>.<kind>, all.<kind> or key.<partition>.<kind>
-	Target      Target // Destination without the kind
-	Kind        string
-	ID          string
-	Version     string
-	Sent        time.Time
-	Deliveries  int    // deliveries since the handler last returned, including this one
-	Failures    int    // failed attempts so far
-	Behind      uint64 // the consumer's backlog behind this message
-	LastError   error  // of an attempt that has just failed, for its retry
+	Stream       string
+	Destination  string // work.<kind>, node.<id>.<kind>, all.<kind> or key.<partition>.<kind>
+	Target       Target // Destination without the kind
+	Kind         string
+	ID           string
+	Version      string
+	Sent         time.Time
+	Deliveries   int    // deliveries since the handler last returned, including this one
+	Redeliveries int    // those of them that its consumer has repeated
+	Failures     int    // failed attempts so far
+	Behind       uint64 // the consumer's backlog behind this message
+	LastError    error  // of an attempt that has just failed, for its retry
 }
 
 // ParseDelivery parses a message that a JetStream consumer delivered. It fails if m has no JetStream metadata.
@@ -67,6 +68,7 @@ func (s *Store) ParseDelivery(m *nats.Msg) (*Entry, error) {
 		Subject: m.Subject, Seq: meta.Sequence.Stream, Header: m.Header, Data: m.Data, Time: meta.Timestamp,
 	}, meta.Stream)
 	e.Deliveries += int(meta.NumDelivered)
+	e.Redeliveries = int(meta.NumDelivered) - 1
 	e.Behind = meta.NumPending
 	return e, nil
 }

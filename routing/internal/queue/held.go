@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/inspect/waiting"
@@ -116,17 +117,24 @@ func (q *Queue) Unstarted(ctx context.Context) (mail waiting.Backlog, broadcasts
 		if p.base != msgstore.Mail && p.base != msgstore.Fanout && p.base != msgstore.Work {
 			continue
 		}
+		add := func(kind string, stored time.Time) {
+			switch one := (waiting.Backlog{Messages: 1, Oldest: stored}); p.base {
+			case msgstore.Mail:
+				mail = mail.Plus(one)
+			case msgstore.Work:
+				work.Add(kind, one)
+			default:
+				broadcasts.Add(kind, one)
+			}
+		}
 		_ = p.callOnLoop(ctx, func() { // After an error, nobody waits for the result.
 			for _, h := range p.inFlight {
-				switch one := (waiting.Backlog{Messages: 1, Oldest: h.Time}); {
-				case !h.awaitsSlot():
-				case p.base == msgstore.Mail:
-					mail = mail.Plus(one)
-				case p.base == msgstore.Work:
-					work.Add(h.Kind, one)
-				default:
-					broadcasts.Add(h.Kind, one)
+				if h.awaitsSlot() {
+					add(h.Kind, h.Time)
 				}
+			}
+			for _, m := range p.overflow.bySeq {
+				add(m.line.runner.Name, m.stored)
 			}
 		})
 	}
@@ -139,6 +147,7 @@ func (h *inFlightMessage) awaitsSlot() bool {
 
 func (p *puller) describeHeld(drop []uint64) map[uint64]queued.Held {
 	for _, seq := range drop {
+		p.dropFromOverflow(seq)
 		if h := p.inFlight[seq]; h != nil && h.wait != nil && h.wait.state.CompareAndSwap(stillWaiting, dropped) {
 			h.wait.cancel()
 		}
@@ -151,6 +160,9 @@ func (p *puller) describeHeld(drop []uint64) map[uint64]queued.Held {
 			TooLate:  h.wait != nil && h.wait.state.Load() == claimed && slices.Contains(drop, seq),
 			BackedUp: h.running && h.verdict == ack,
 		}
+	}
+	for seq := range p.overflow.bySeq {
+		held[seq] = queued.Held{Waiting: true}
 	}
 	return held
 }

@@ -26,6 +26,7 @@ type inFlightMessage struct {
 type message struct {
 	*msgstore.Entry
 	puller *puller
+	line   *kindLine // set if it counts toward the quota of its kind
 	// admitted is set once the message waits for a slot or runs, from when on it may be backed up.
 	admitted atomic.Bool
 	turn     *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles

@@ -47,6 +47,8 @@ type Config struct {
 	Incarnation func() string
 	// OnFailover, if not nil, is called when a redelivered work-queue message starts on this node.
 	OnFailover func()
+	// OnMissedBroadcasts, if not nil, is called after the node may have missed broadcasts.
+	OnMissedBroadcasts func()
 	// Limit, if not nil, returns the strictest limits that the live nodes have for a kind.
 	Limit func(kind string) flow.KindLimit
 	// Limiter, if not nil, applies the limits that a kind's work queue shares with its keyed messages.
@@ -61,6 +63,7 @@ type Queue struct {
 	pauses     pauseFollower
 	quarantine delivery.Quarantine // shared with the other engines
 	timers     timerState
+	missed     missedState
 	hub        *natsconn.Hub // shares the subscriptions to touch requests and leader elections
 
 	serverRecovered time.Time                 // see natsio.RecoveredAt
@@ -68,6 +71,7 @@ type Queue struct {
 
 	armedPurges  atomic.Int32 // see purgeTimer.armed
 	needsAckV1   atomic.Bool  // see access.NeedsAckV1
+	mayReread    atomic.Bool  // see overflow.mayShed
 	limitsAtJoin sync.Map     // by consumer name, the MaxAckPending that createAtJoin has left
 
 	ctx            context.Context // the lifetime of all background work
@@ -130,6 +134,7 @@ func (q *Queue) Prepare(ctx context.Context) error {
 	}
 	if len(q.Kinds) > 0 {
 		q.needsAckV1.Store(access.NeedsAckV1(ctx, q.NC, q.Stream(msgstore.Work), "*"))
+		q.mayReread.Store(access.Allows(ctx, q.NC, access.GetMessage(q.Stream(msgstore.Mail)), access.GetMessage(q.Stream(msgstore.Fanout))))
 	}
 	return forEachConcurrently(q.allConsumers(), func(c *consumer) error {
 		return natsio.RetryTransient(ctx, c.createAtJoin)
@@ -138,19 +143,18 @@ func (q *Queue) Prepare(ctx context.Context) error {
 
 // Start begins pulling messages. It must be called once, after Prepare.
 func (q *Queue) Start(ctx context.Context) error {
-	if err := q.startPullers(); err != nil {
-		return err
-	}
-	// Release the messages that a previous process with this node ID left in flight.
-	return forEachConcurrently(q.allConsumers(), func(c *consumer) error {
-		if !c.exclusive {
-			return nil
+	all := q.allConsumers()
+	// Release the messages that a previous process with this node ID left in flight. Newer ones must not overtake them.
+	err := forEachConcurrently(all, func(c *consumer) (err error) {
+		if c.exclusive {
+			c.firstPull, err = c.shortenDeadlines(ctx, releaseDelay)
 		}
-		return c.releaseInFlight(ctx, releaseDelay)
+		return err
 	})
+	return cmp.Or(q.startPullers(all), err)
 }
 
-func (q *Queue) startPullers() error {
+func (q *Queue) startPullers(all []*consumer) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -160,7 +164,7 @@ func (q *Queue) startPullers() error {
 		return outcome.ErrJoined
 	}
 	q.started = true
-	for _, c := range q.allConsumers() {
+	for _, c := range all {
 		p, err := c.startPuller()
 		if err != nil {
 			return err

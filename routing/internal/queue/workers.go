@@ -25,13 +25,16 @@ type runQueue struct {
 
 // freeSlots returns how many more messages can start. A message that has yielded its slot beyond maxYields still takes
 // one, which bounds the messages on this node. The caller must hold the lock of the run queue.
-func (p *puller) freeSlots() int { return p.slots - p.runs.started + min(p.runs.yielded, p.maxYields) }
+func (p *puller) freeSlots() int {
+	return p.slots + p.quotas - p.runs.started + min(p.runs.yielded, p.maxYields)
+}
 
-// busySlots returns how many messages on this node take a slot, wait for one, or are being returned.
+// busySlots returns how many messages on this node take a slot, wait for one, or are being returned. Those within the
+// quota of their kind do not count.
 func (p *puller) busySlots() int {
 	p.runs.mu.Lock()
 	defer p.runs.mu.Unlock()
-	return p.running - min(p.runs.yielded, p.maxYields)
+	return p.running - p.overflow.active - min(p.runs.yielded, p.maxYields)
 }
 
 // enqueue adds a message that has arrived to the run queue.

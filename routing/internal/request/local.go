@@ -38,8 +38,14 @@ func (c *Caller) callLocal(
 	done := make(chan handler.Answer, 1)
 	// Copy the request and the reply so that the caller and the handler share no memory.
 	header, data := maps.Clone(headers.OfUser(r.Header)), bytes.Clone(r.Data)
+	parent := s.ctx
+	if k.CancelWithCaller {
+		var cancel context.CancelCauseFunc
+		parent, cancel = context.WithCancelCause(parent)
+		defer cancel(errAbandoned)
+	}
 	handler.Go(func() {
-		s.invokeHandler(k, s.id, header, data, timeout, func(a handler.Answer, _ error) {
+		s.invokeHandler(parent, k, s.id, header, data, timeout, func(a handler.Answer, _ error) {
 			a = fitReply(a, int(s.nc.MaxPayload()), false)
 			done <- handler.Answer{Header: maps.Clone(a.Header), Data: bytes.Clone(a.Data)}
 		})

@@ -67,6 +67,7 @@ func listChances() map[string]int {
 		useSeveral:          75,
 		useIncidents:        10,
 		useBacklog:          12,
+		usePausedMail:       10,
 		useBatches:          20,
 		useOutcomes:         20,
 		useMixed:            30,

@@ -37,6 +37,7 @@ func Generate(seed uint64, features Features) Program {
 		g.addCancellation(op)
 	}
 	g.addBacklog()
+	g.addPausedMail()
 	g.addWorld()
 	g.addCore()
 	g.addRepairs()

@@ -20,6 +20,7 @@ func ListProofs() []Proof {
 		{"own wait for NATS", "dead-without-cause", "wait-uses-timeout"},
 		{"A message is not redelivered", "runs-twice-at-once", "deadline-not-extended"},
 		{"If handlers turn slow", "held-beside-idle-node", "surplus-kept"},
+		{"A slow or paused kind", "stalls-after-send", "kinds-share-mailbox"},
 		{"A poison message becomes", "poison-takes-neighbor", "no-quarantine"},
 		{"`Leave` waits for running handlers", "leave-interrupts", "leave-skips-drain"},
 		{"fails no call", "call-fails", "leave-drops-calls"},
