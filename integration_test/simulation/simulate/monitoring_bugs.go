@@ -38,13 +38,13 @@ var monitoringBugs = []bug{
 	},
 	{
 		name: "silent-server-is-up", feature: "monitoring", features: "only,send,any,cluster,faults,crash-server,long-fault",
-		under: "internal/capacity", function: "measureSilence",
-		new: "if $on { return 0 }",
+		under: "internal/natsio/replicas", function: "Follower.IsLost",
+		new: "if $on { f.Silence = 0 }",
 	},
 	{
 		name: "idle-server-is-silent", feature: "monitoring", features: "only,send,any,cluster",
-		under: "internal/capacity", function: "survey.addStream",
-		old: "silence > silentAfter", new: "$0 || $on && silence > 0",
+		under: "internal/natsio/replicas", function: "Follower.IsLost",
+		old: "f.Silence > silentAfter", new: "$0 || $on && f.Silence > 0",
 	},
 	{
 		name: "retries-counted-twice", feature: "monitoring", features: "only,send,any,retry-after",
