@@ -207,7 +207,7 @@ func TestRestoreAgain(t *testing.T) {
 		ctx, cancel := context.WithCancel(within(t, time.Minute))
 		var ctrlC sync.WaitGroup
 		ctrlC.Go(func() {
-			for fresh.Conn().Stats().OutBytes < 1<<20 { // a part is sent
+			for fresh.Conn().Stats().OutBytes < 1<<20 && ctx.Err() == nil { // a part is sent
 				runtime.Gosched()
 			}
 			cancel()
@@ -215,6 +215,7 @@ func TestRestoreAgain(t *testing.T) {
 		if err := Restore(ctx, fresh, dir); !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: %v", name, err)
 		}
+		cancel()
 		ctrlC.Wait()
 		js := jetStream(t, fresh.Conn())
 		if st, err := js.Stream(t.Context(), "S"); err == nil {
