@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
@@ -42,7 +41,7 @@ func (c *Cache) Invalidate(ctx context.Context, node *cluster.Node, key string) 
 
 func TestCacheInvalidation(t *testing.T) {
 	for _, size := range []int{1, 2, 10} {
-		synctest.Test(t, func(t *testing.T) {
+		clustertest.FakeTime(t, func(t *testing.T) {
 			c := clustertest.New(t)
 			caches := make([]Cache, size)
 			var last *cluster.Node
