@@ -349,7 +349,7 @@ func (r *Registry) runAttempt(ctx context.Context, key string, h, me record.Hold
 		revision, err = r.store.Lock(ctx, key, me, expected, attempt)
 		if revision > 0 {
 			r.locks.markHeld(key)
-			return &Term{fence: revision, key: key, trust: r.trust}, h, nil
+			return &Term{fence: revision, key: key, trust: r.trust, termState: new(termState)}, h, nil
 		}
 		if err == nil {
 			h, err = r.store.Holder(ctx, key)

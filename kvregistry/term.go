@@ -23,11 +23,16 @@ const holderStopTimeout = 10 * time.Second
 // Term is one uninterrupted period during which a node holds a lock. [Registry.Lock] passes it to the function that it
 // runs.
 type Term struct {
-	fence   uint64
-	key     string
-	trust   *trustMonitor
-	trusted context.Context // the period of trust in which the lock was acquired
+	fence uint64
+	key   string
+	trust *trustMonitor
 
+	*termState // The pointer keeps Term comparable.
+}
+
+// termState is the part of a Term that exists while its function runs.
+type termState struct {
+	trusted  context.Context // the period of trust in which the lock was acquired
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	outer    *Term         // the term inside which this one was acquired, if any
