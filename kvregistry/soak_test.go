@@ -59,9 +59,11 @@ func soak(t *testing.T, servers []*natstest.Server) {
 	end := time.Now().Add(*soakFor)
 	random := func(limit time.Duration) { pause(rand.N(limit)) }
 	wg.Go(func() { // connections
-		for time.Now().Before(end) {
+		for i := 0; time.Now().Before(end); {
 			random(time.Second)
-			p := proxies[rand.IntN(len(proxies))]
+			// A second fault during its reconnect would cut a node off for longer than its grace period.
+			i = (i + 1 + rand.IntN(len(proxies)-1)) % len(proxies)
+			p := proxies[i]
 			p.Hold()
 			random(500 * time.Millisecond)
 			p.Drop()
