@@ -33,6 +33,7 @@ func (s *Store) PutDeadLetter(
 		wire.HeaderDeadReason, outcome.OneLine(reason), wire.HeaderDeadNode, s.Node,
 		wire.HeaderDeadAttempts, strconv.Itoa(attempts), wire.HeaderDeadSubject, s.names.Absolute(e.Destination))
 	delete(letter.Header, wire.HeaderLastError)
+	wire.NoteDeadLetter(letter.Header, e.Sent, s.handlerSeq(e))
 	if p, ok := errors.AsType[*handler.PanicError](reason); ok {
 		letter.Header[wire.HeaderDeadStack] = []string{strconv.Quote(p.Stack[:min(len(p.Stack), stackLimit)])}
 	}
@@ -45,6 +46,15 @@ func (s *Store) PutDeadLetter(
 		return errors.Join(err, failed)
 	}
 	return s.putMessage(ctx, letter)
+}
+
+// handlerSeq returns the sequence that a handler sees in e, or 0 unless e is an event or in the queue of its key.
+func (s *Store) handlerSeq(e *Entry) uint64 {
+	isEvent := strings.HasPrefix(e.Stream, e.Kind+".") && e.Header.Get(wire.HeaderEvent) != "" // See EventEntry.
+	if family, _ := s.names.ParseSubject(e.Subject); isEvent || family == wire.Keyed {
+		return e.Seq
+	}
+	return 0
 }
 
 // putCopy stores a copy of a message that was stored before. The copy has additional headers, so if it exceeds the size
@@ -66,7 +76,8 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 	}
 	for _, name := range [...]string{
 		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent,
-		wire.HeaderOriginal, wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID, wire.HeaderDeadSubject,
+		wire.HeaderOriginal, wire.HeaderReplay, wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID,
+		wire.HeaderDeadSubject,
 	} {
 		if excess() > 0 {
 			delete(m.Header, name)
@@ -97,6 +108,7 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 			slices.Contains([]string{HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent, wire.HeaderAccepted, wire.HeaderJobAgain}, name)
 	})
 	header[HeaderID] = []string{l.ID}
+	wire.NoteDeadLetter(header, l.Sent, 0) // The dead letter of an earlier release lacks this header.
 	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
 	header[wire.HeaderMsgID] = []string{fmt.Sprintf("%s%d.%d", wire.ReplayIDPrefix, l.Seq, l.Died.UnixNano())}
 	m := &nats.Msg{Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data}
