@@ -1,16 +1,44 @@
-// Package cluster provides durable job queues, RPC, pub/sub, per-key ordering, cron schedules, leader election,
-// distributed locks and cluster membership for Go services, on top of NATS JetStream.
+// Package cluster turns the processes of a Go service into a cluster on NATS JetStream. Each process runs a [Node]. The
+// nodes know who the members are, send messages to one node or to all, divide keys and tasks among themselves, and take
+// over the work of a node that crashes. On that, the package offers durable queues, events, RPC, per-key ordering, cron
+// schedules, leader election and locks.
 //
-// Each process runs a [Node]. Nodes discover each other, advertise the kinds of message that they handle, and take over
-// the work of a node that crashes, usually within a second. NATS is the only infrastructure, and package embedded can
-// run it inside your own process.
+// NATS is the only infrastructure, and package [github.com/catga/catga-go/embedded] can run it inside your own process,
+// so that three copies of one binary form a replicated cluster.
+//
+// # Getting started
+//
+// A message is any type with a Kind method. [Handle] registers a handler for it, [Node.Join] adds the node to the
+// cluster, and [Node.Send] stores a message for its recipients:
+//
+//	type Revoke struct{ Session string }
+//
+//	func (Revoke) Kind() string { return "session.revoke" }
+//
+//	nc, err := cluster.Dial(ctx, "nats://127.0.0.1:4222")
+//	node, err := cluster.New(nc, cluster.Config{Cluster: "shop", Node: "web-1"})
+//	cluster.Handle(node, func(ctx context.Context, m *cluster.Msg[Revoke]) error {
+//		return sessions.Drop(ctx, m.Body.Session) // an error schedules a retry
+//	})
+//	err = node.Join(ctx)
+//
+//	members := node.Members()
+//	err = node.Send(ctx, cluster.To("web-2"), Revoke{"s-17"}) // to one node
+//	err = node.Send(ctx, cluster.All(), Revoke{"s-17"})       // to every node
+//	err = node.Send(ctx, cluster.Any(), Revoke{"s-17"})       // to any one node, as in a job queue
+//
+// Register all handlers before Join. A program that only sends, such as a command-line tool, calls [Node.Observe]
+// instead of Join. All methods of Node are safe for concurrent use.
 //
 // # Common tasks
 //
 // A typical service needs only these names, and those at the top of package [github.com/catga/catga-go/jobs]:
 //
 //   - Connect and run a node: [Dial], [New], [Config], [Node.Run].
+//   - See the members: [Node.Members], [Node.Watch].
 //   - Handle messages: [Handle], [Msg].
+//   - Send to one node or to all: [Node.Send] with [To], [All] or [Others].
+//   - Divide work among the nodes: [Spread], [View.Owner], [Lead], [Node.Lock].
 //   - Enqueue a message: [Node.Send] to [Any] node, to a [Key] for ordering, or to a tenant's [Lane].
 //   - Deduplicate or delay it: [Unique], [After].
 //   - Control retries and timeouts: [Retry], [RetryPolicy], [Permanent], [TimeLimit].
@@ -18,30 +46,36 @@
 //   - Tell other services about an event: [Node.Publish], [Subscribe].
 //   - Make a request and get a reply: [Call], [HandleCall], [HandlerError].
 //   - Run a cron job once per cluster: [Node.Schedule].
-//   - Coordinate nodes: [Node.Members], [Lead], [Node.Lock], [Spread], [View.Owner].
 //   - Serve HTTP and health probes: [ListenAndServe], [Node.Health], [HTTPStatus].
 //
 // Where there are several ways to pause, cancel, retry, deduplicate or check health, the manual says [which to use].
 //
-// # Getting started
+// # Membership and failure detection
 //
-// A message is any type with a Kind method. [Handle] registers a handler for it, [Node.Join] adds the node to the
-// cluster, and [Node.Send] enqueues a message:
+// [Node.Members] and [Node.View] return the current members, and [Node.Watch] streams changes. Each incarnation of a
+// node produces [Joined], any number of [Updated] events, and then exactly one of [Left] and [Lost]. A crash is
+// normally detected in under a second and a hung process within 6 s. A NATS outage does not cause any node to be
+// declared dead: the view is kept and marked stale. A live node that was declared dead receives [Evicted] and rejoins
+// automatically as a new incarnation.
 //
-//	type SendEmail struct{ To string }
+// # Routing to one node or to all
 //
-//	func (SendEmail) Kind() string { return "email.send" }
+// A message for [To] or [Nodes] waits in the mailbox of each recipient, and one for [All] or [Others] is a broadcast.
+// Both are durable, so a node with a fixed Config.Node receives them after a crash. [AllowOffline] lets a message wait for
+// a node that is being deployed, and [Where] selects the recipients by their metadata.
 //
-//	nc, err := cluster.Dial(ctx, "nats://127.0.0.1:4222")
-//	node, err := cluster.New(nc, cluster.Config{Cluster: "shop"})
-//	cluster.Handle(node, func(ctx context.Context, m *cluster.Msg[SendEmail]) error {
-//		return mailer.Send(ctx, m.Body.To) // an error schedules a retry
-//	})
-//	err = node.Join(ctx)
-//	err = node.Send(ctx, cluster.Any(), SendEmail{To: "ann@example.com"})
+// # Sharding and key ownership
 //
-// Register all handlers before Join. A program that only sends, such as a command-line tool, calls [Node.Observe]
-// instead of Join. All methods of Node are safe for concurrent use.
+// [View.Owner] maps a key to a member by consistent hashing, without I/O. [Spread] keeps one long-running task per key
+// running on that member, with the mutual exclusion and the fencing tokens of a lock. Both prefer the members whose
+// Config.Ready succeeds.
+//
+// # Leader election, locks and fencing tokens
+//
+// [Lead] runs a function on one node at a time and fails over when that node is lost. [Node.Lock] is a distributed
+// lock, or a semaphore with [Places]. Locks are tied to cluster membership and are not leases, so there is no TTL to
+// choose or renew. Every [Term] has a fencing token, with which a database can reject writes from a stalled former
+// holder.
 //
 // # Job queues and at-least-once delivery
 //
@@ -58,9 +92,9 @@
 //	Subscribers()  one node of each consumer group
 //	Topic(name)  pub/sub with history, read with Follow or Read
 //
-// [Where] restricts a target by node metadata. [Node.SendBatch] enqueues many messages at once, and [AtMostOnce] skips
-// storage. A kind has one work queue per cluster: if two different services handle the same kind, they split its
-// messages. When each service needs every message, use events.
+// [Node.SendBatch] enqueues many messages together, and [AtMostOnce] skips storage. A kind has one work queue per
+// cluster: if two different services handle the same kind, they split its messages. When each service needs every
+// message, use events.
 //
 // # Events and consumer groups
 //
@@ -108,27 +142,6 @@
 // failover. A call moves to another node only if no handler has run, unless it is marked [Idempotent]. [Gather] calls
 // many nodes concurrently (scatter-gather) and yields a reply or an error for each of them.
 //
-// # Leader election, locks and fencing tokens
-//
-// [Lead] runs a function on one node at a time and fails over when that node is lost. [Node.Lock] is a distributed
-// lock, or a semaphore with [Places]. Locks are tied to cluster membership and are not leases, so there is no TTL to
-// choose or renew. Every [Term] has a fencing token, with which a database can reject writes from a stalled former
-// holder.
-//
-// # Sharding and key ownership
-//
-// [View.Owner] maps a key to a member by consistent hashing, without I/O. [Spread] keeps one long-running task per key
-// running on that member, with the mutual exclusion and the fencing tokens of a lock. Both prefer the members whose
-// Config.Ready succeeds.
-//
-// # Membership and failure detection
-//
-// [Node.Members] and [Node.View] return the current members, and [Node.Watch] streams changes. Each incarnation of a
-// node produces [Joined], any number of [Updated] events, and then exactly one of [Left] and [Lost]. A crash is
-// normally detected in under a second and a hung process within 6 s. A NATS outage does not cause any node to be
-// declared dead: the view is kept and marked stale. A live node that was declared dead receives [Evicted] and rejoins
-// automatically as a new incarnation.
-//
 // # Graceful shutdown and health checks
 //
 // [Node.Run] joins the cluster, runs your service and shuts down gracefully when its context is canceled. [Node.Leave]
@@ -152,10 +165,13 @@
 // Package jobs adds status, results and checkpointed steps to messages. Package state is a typed key-value store,
 // package sqltx a transactional outbox and inbox, and package clustertest runs clusters in tests.
 //
-// # Source layout
+// [which to use]: https://github.com/catga/catga-go/blob/main/docs/concepts.md#choose-between-similar-operations
+package cluster
+
+// Source layout
 //
 // This package joins two lower layers: package kvregistry (membership, failure detection and locks) and package routing
-// (message delivery). Their package docs map their own files.
+// (message delivery). Their doc.go files map their own files.
 //
 //   - node.go, run.go, leave.go: the lifecycle of a node, from New to graceful shutdown.
 //   - event.go: Publish and Subscribe. groups.go: the lag of consumer groups, and rewinding them.
@@ -167,6 +183,3 @@
 //   - queued.go, pause.go, streams.go, deadletters.go, overview.go: what operators inspect and manage.
 //   - members.go, view.go: membership.
 //   - status.go, health.go, monitor.go, limits.go: readiness, and the checks of what NATS permits.
-//
-// [which to use]: https://github.com/catga/catga-go/blob/main/docs/concepts.md#choose-between-similar-operations
-package cluster

@@ -10,6 +10,7 @@ require (
 	golang.org/x/image v0.49.0
 	golang.org/x/sync v0.24.0
 	golang.org/x/term v0.48.0
+	google.golang.org/protobuf v1.36.12
 )
 
 require (

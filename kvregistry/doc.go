@@ -62,8 +62,9 @@
 //     server loses all routes at once. The fencing tokens of a lock always increase.
 //
 // All methods are safe for concurrent use. The registry sets no callbacks on the NATS connection.
-//
-// # Where to look
+package kvregistry
+
+// Where to look
 //
 // A node is declared dead in failure.go: declareDead writes the record when Detector.Done in internal/detector decides
 // so.
@@ -93,4 +94,3 @@
 //	internal/trust       computes that deadline, and decides how to renew it (no I/O)
 //	internal/buckets     reads and writes the buckets
 //	internal/wire        the stored formats, described in docs/wire.md
-package kvregistry

@@ -1,22 +1,54 @@
-// Package routing delivers messages to the handlers of a cluster: RPC calls and at-most-once messages over core NATS,
-// and durable messages over JetStream. It has no membership of its own. Most programs should import package cluster
-// instead, which combines this package with the membership of package kvregistry and adds typed messages.
+// Package routing delivers messages between the nodes of a cluster: calls and at-most-once messages over core NATS, and
+// durable messages over JetStream. It has no membership of its own, and its message bodies are bytes.
 //
-// A [Router] belongs to one node and learns about the other nodes only through [Router.Update]:
+// Most programs should import package [github.com/catga/catga-go/cluster] instead, which combines this package with the
+// membership of package kvregistry and adds typed messages. Use routing directly only if another system already decides
+// who the members are.
+//
+// # Running a Router
+//
+// A [Router] belongs to one node. Register its handlers, and then take it through these steps:
 //
 //	r, err := routing.New(nc, routing.Config{Cluster: "shop", Node: "orders-1"})
 //	r.Handle("order.place", placeOrder, routing.HandleOptions{})
-//	err = r.Open(ctx)           // the node can send and call
-//	err = r.Prepare(ctx, token) // other nodes can send to it; durable messages wait
-//	r.Update(members, true)
-//	err = r.Start(ctx)          // handlers for durable messages run
+//	err = r.Open(ctx)           // The node can send and call.
+//	err = r.Prepare(ctx, token) // Other nodes can reach it, so announce it after this.
+//	r.Update(members, true)     // It knows the members, including itself.
+//	err = r.Start(ctx)          // The handlers of durable messages run.
+//
+// The token is a random string that identifies this lifetime of the node. The other nodes need it as Member.Token, along
+// with [Router.Kinds] as Member.Kinds. A node that only sends skips Prepare and Start.
+//
+// # Supplying the members
+//
+// A Router learns about other nodes only through [Router.Update]. Call it with the whole list after every change, and
+// keep listing a node for a while after it has [Left] or is [Lost]: that state is what makes the others take over its
+// messages.
+//
+// To shut down gracefully, announce the node as [Leaving], call [Router.Drain], announce it as Left, and call
+// [Router.Close].
+//
+// # Sending
+//
+// A [Target] selects the recipients of a message:
+//
+//	To(id), Nodes(ids)   the mailbox of each listed node
+//	All(), Others()      a broadcast to every node that handles the kind
+//	Any()                one node that handles the kind (a work queue)
+//	Key(k), Lane(name)   the same, in order per key or with fairness per lane
+//	Topic(name)          the followers of a topic
+//
+// [Router.Send] stores a message, which is then handled at least once or becomes a dead letter. [Router.Call] waits for
+// the reply of one node, and [Router.Gather] for those of many. [Router.Encode] and [Router.Decode] convert between Go
+// values and the [Raw] messages that these methods take.
 //
 // # Errors
 //
 // The error of a failed send or call is a [*HandlerError], or wraps [ErrNotDelivered] or [ErrUnknown] together with the
 // cause. A canceled context is one such cause.
-//
-// # Source layout
+package routing
+
+// Source layout
 //
 //   - router.go: the lifecycle of a Router. view.go: its view of the members. internals.go: what only package cluster
 //     may call.
@@ -40,4 +72,3 @@
 //   - internal/limiter: limits that span keyed and other messages. limits.go connects it to the Router.
 //   - internal/dispatch: the plumbing that keys, groups and limiter share.
 //   - internal/recovery: failover of the messages of a lost node.
-package routing

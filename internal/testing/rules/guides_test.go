@@ -15,7 +15,7 @@ import (
 var guides = []string{
 	"README.md", "docs/membership.md", "docs/events.md", "docs/flow-control.md", "docs/jobs.md", "docs/leader-election.md",
 	"docs/messaging.md", "docs/ordering.md", "docs/retries.md", "docs/rpc.md", "docs/scheduling.md", "docs/state.md",
-	"docs/topics.md", "docs/workflows.md", "docs/ownership.md",
+	"docs/topics.md", "docs/workflows.md", "docs/ownership.md", "docs/routing.md",
 }
 
 // TestGuidesCompile checks the Go blocks of the guides against the current API. A block holds either declarations or
@@ -24,6 +24,7 @@ func TestGuidesCompile(t *testing.T) {
 	imports := []string{
 		"context", "errors", "fmt", "log", "net/http", "os", "os/signal", "strconv", "strings", "syscall", "time",
 		"github.com/nats-io/nats.go", module + "/cluster", module + "/embedded", module + "/jobs", module + "/state",
+		"slices", module + "/kvregistry",
 	}
 	header := `package guides; import ("` + strings.Join(imports, `"; "`) + `");`
 	shared, err := parser.ParseFile(fset, "testdata/guides/context.go", nil, parser.SkipObjectResolution)
@@ -61,6 +62,23 @@ func TestGuidesCompile(t *testing.T) {
 		},
 	}
 	_, _ = conf.Check("guides", fset, syntax, nil) // The errors went to conf.Error.
+}
+
+// TestGuideExamplesRun checks that examples/guides runs the example of each guide to the cluster, with the same output.
+func TestGuideExamplesRun(t *testing.T) {
+	tested := unindented(read(t, "examples/guides/guides_test.go"))
+	example := regexp.MustCompile("(?s)\n## Example\n.*?\n```go\n(.*?)\n```\n\n```text\n(.*?)\n```")
+	for _, page := range []string{"docs/membership.md", "docs/routing.md", "docs/ownership.md"} {
+		m := example.FindStringSubmatch(read(t, page))
+		if m == nil {
+			t.Errorf("%s has no example with output", page)
+			continue
+		}
+		output := "// Output:\n// " + strings.ReplaceAll(m[2], "\n", "\n// ") + "\n}"
+		if !strings.Contains(tested, unindented(m[1])) || !strings.Contains(tested, output) {
+			t.Errorf("the example of %s differs from the one in examples/guides", page)
+		}
+	}
 }
 
 // TestManualIndexIsComplete checks that docs/README.md links to every page of the manual.

@@ -144,14 +144,16 @@ func TestDecisionsListDependencies(t *testing.T) {
 	}
 }
 
-// TestGettingStartedShowsTheQuickstart: the program of the first page is the one in examples, to the letter, and short.
-func TestGettingStartedShowsTheQuickstart(t *testing.T) {
-	want := read(t, "examples/quickstart/main.go")
-	if !strings.Contains(read(t, "docs/getting-started.md"), "\n```go\n"+want+"```") {
-		t.Error("the program in docs/getting-started.md is not examples/quickstart/main.go")
-	}
-	if n := strings.Count(want, "\n"); n >= 100 {
-		t.Errorf("the quickstart has %d lines, under 100 wanted", n)
+// TestGettingStartedShowsItsPrograms checks that the programs of the first page are short, and tested verbatim.
+func TestGettingStartedShowsItsPrograms(t *testing.T) {
+	for _, program := range []string{"examples/hello/main.go", "examples/quickstart/main.go"} {
+		want := read(t, program)
+		if !strings.Contains(read(t, "docs/getting-started.md"), "\n```go\n"+want+"```") {
+			t.Errorf("docs/getting-started.md does not show %s", program)
+		}
+		if n := strings.Count(want, "\n"); n >= 100 {
+			t.Errorf("%s has %d lines, under 100 wanted", program, n)
+		}
 	}
 }
 
@@ -174,7 +176,7 @@ func TestReadmeCommands(t *testing.T) {
 func TestPatternsAreTested(t *testing.T) {
 	text := read(t, "docs/patterns.md")
 	tested := unindented(read(t, "examples/patterns/patterns_test.go") + read(t, "examples/patterns/unique_test.go") +
-		read(t, "examples/patterns/cache_test.go"))
+		read(t, "examples/patterns/cache_test.go") + read(t, "examples/patterns/adapters_test.go"))
 	blocks := regexp.MustCompile("(?s)\n```go\n(.*?)\n```").FindAllStringSubmatch(text, -1)
 	if len(blocks) == 0 {
 		t.Error("no code")

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/state"
 )
@@ -106,4 +108,13 @@ func (Basket) Kind() string { return "basket" }
 var (
 	orderAll      func(context.Context, []Item) error
 	refundPayment func(context.Context, string) error
+)
+
+type Revoke struct{ Session string }
+
+func (Revoke) Kind() string { return "session.revoke" }
+
+var (
+	join func(cluster.Config, ...func(*cluster.Node)) *cluster.Node
+	nc   *nats.Conn
 )
