@@ -22,8 +22,9 @@
 //	}))
 //
 // See docs/sql.md for the guarantees and their limits.
-//
-// # Where things are
+package sqltx
+
+// Where to look:
 //
 //   - outbox.go writes messages to the table catga_outbox (Send), and monitor.go reports an outbox that nobody drains.
 //   - jobs.go starts jobs and finds them in the outbox (StartJob, StartJobs, EnableJobs), and cancel.go cancels them.
@@ -32,4 +33,3 @@
 //   - db.go creates the tables, dialect.go has the SQL that differs between databases, and session.go runs the relay's
 //     statements.
 //   - transaction.go adapts the transactions of database/sql, pgx and GORM, and testkit.go serves package clustertest.
-package sqltx

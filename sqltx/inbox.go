@@ -16,6 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/testing/testhook"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // inboxRetention is how long the inbox remembers a handled message.
@@ -31,7 +32,8 @@ const inboxRetention = 7 * 24 * time.Hour
 // different key or body.
 //
 // With [cluster.Subscribe], the consumer group is part of the identity, so groups can share a database. If two
-// subscriptions of one group match the same event and both must handle it, use [OnceAs].
+// subscriptions of one group match the same event and both must handle it, use [OnceAs]. A message of a foreign stream
+// is also identified by its timestamp, because a recreated stream reuses its IDs.
 //
 // A message without an ID, such as a call or an at-most-once message, fails permanently.
 func Once[T cluster.Message](
@@ -94,7 +96,7 @@ func newInboxHandler[T cluster.Message, Tx any](
 		}
 		body, _ := json.Marshal(m.Body) // A body that is not JSON is left out of the fingerprint.
 		entry := inboxEntry{
-			db: db, message: m.Body.Kind() + " " + m.ID, consumer: consumer,
+			db: db, message: m.Body.Kind() + " " + m.ID, consumer: consumer, stored: findStoredTime(m),
 			fingerprint: fmt.Sprintf("%q %q %q %x", handler, db.node.Self().Kinds, m.Key, sha256.Sum256(body)),
 		}
 		if m.Group != "" { // All groups see the same ID. A kind has no colon, so this cannot collide with a message.
@@ -131,15 +133,33 @@ func newInboxHandler[T cluster.Message, Tx any](
 	}
 }
 
+// findStoredTime returns when a foreign stream has stored a message, whose ID is only that stream's name and a sequence. It
+// is zero for any other message, and for a dead letter that an earlier release has replayed.
+func findStoredTime[T any](m *cluster.Msg[T]) time.Time {
+	_, reader, _ := wire.ParseSubscriptionKind(m.Subscription)
+	switch _, stream := reader.Split(); {
+	case stream == "":
+		return time.Time{}
+	case m.Replay != nil:
+		return m.Replay.Sent
+	case m.Seq == 0: // The retry of such a replay no longer says that it is one.
+		return time.Time{}
+	}
+	return m.Sent
+}
+
 // inboxEntry is the record of one handled message. The inbox is a set of hashes, and an entry consists of these:
 //
 //   - The message: its kind and ID. Every handler of every release writes it, so its format must never change.
 //   - For OnceAs, a marker that the message was recorded by named consumers, and the message with the consumer's name.
+//   - If another message can get the same ID, all of the above again with the stored time, and a marker that the consumer
+//     has recorded a time. Without that marker, an earlier release has handled the ID, and the time is unknown.
 //   - The message with a fingerprint of the handler and the content. It only decides whether a skip is worth a warning,
 //     because a refactoring changes it.
 type inboxEntry struct {
 	db                             *DB
 	message, consumer, fingerprint string
+	stored                         time.Time // see findStoredTime
 }
 
 // record adds the entry to the inbox. It reports whether the handler should run and, if not, whether the earlier entry
@@ -159,15 +179,26 @@ func (e inboxEntry) record(ctx context.Context, tx transaction) (first, identica
 		return rows > 0
 	}
 	// No kind contains a NUL byte, so the prefixed rows cannot collide with the row of another message.
-	first = insert("")
-	if e.consumer != "" {
-		// A known message without the marker was recorded by Once, possibly in an earlier version of this service.
-		if marked := !insert("\x00named\x00"); first || marked {
-			first = insert(fmt.Sprintf("\x00consumer %q\x00", e.consumer))
+	first = e.claim("", insert)
+	if !e.stored.IsZero() {
+		hasTimes := !insert(fmt.Sprintf("\x00timed %q\x00", e.consumer))
+		if first || hasTimes {
+			first = e.claim(fmt.Sprintf("\x00stored %d\x00", e.stored.UnixMilli()), insert)
 		}
 	}
 	identical = !insert("\x00fingerprint " + e.fingerprint + "\x00")
 	return first, identical, err
+}
+
+// claim inserts the rows of the message under a prefix, and reports whether it is new to the consumer.
+func (e inboxEntry) claim(prefix string, insert func(prefix string) bool) bool {
+	first := insert(prefix)
+	if e.consumer == "" {
+		return first
+	}
+	// A known message without the marker was recorded by Once, possibly in an earlier version of this service.
+	isMarked := !insert(prefix + "\x00named\x00")
+	return (first || isMarked) && insert(fmt.Sprintf("%s\x00consumer %q\x00", prefix, e.consumer))
 }
 
 // pruneInbox deletes one page of expired inbox rows and reports whether more may remain.

@@ -107,11 +107,12 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 		retrying := unackedID != ""
 		unackedID = "" // If the write was stored, the By header reveals it.
 		stored := lastWriter(old.Header)
-		last, applied := stored, false
+		last, applied, mayRepeat := stored, false, false
 		for _, o := range by {
 			if applied, err = o.by.checkAgainst(last); err != nil {
 				return err
 			}
+			mayRepeat = o.by.mayHaveBeenApplied(last)
 			last = o.by.succeeding(last)
 		}
 		data, err := edit(old, applied)
@@ -130,6 +131,10 @@ func (b *bucket) readModifyWrite(ctx context.Context, subject string, by []Optio
 			var answered bool
 			if answered, err = b.replaceEntry(ctx, old, m); !answered {
 				unackedID = m.Header.Get(jetstream.MsgIDHeader)
+			}
+			if mayRepeat && (err == nil || !answered) {
+				b.log.Warn("a replayed dead letter may change a value twice, because later messages have changed it since "+
+					"and state.By remembers only the last one: check the value", "key", b.keyOf(subject), risk.Attr())
 			}
 		}
 		if !errors.Is(err, errConflict) || !natsio.Sleep(ctx, mathrand.N(backoff)) {

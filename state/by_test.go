@@ -44,6 +44,36 @@ func TestWhoMayChangeAValue(t *testing.T) {
 	}
 }
 
+func TestWhatAReplayedDeadLetterChanges(t *testing.T) {
+	for name, is := range map[string]struct {
+		earlier          []uint64
+		mark             uint64
+		applied, mayHave bool
+	}{
+		"the value is new":                    {earlier: []uint64{5}},
+		"only older messages have changed it": {earlier: []uint64{5}, mark: 4},
+		"the original has changed it last":    {earlier: []uint64{5, 7}, mark: 5, applied: true},
+		"an earlier replay has":               {earlier: []uint64{5, 7}, mark: 7, applied: true},
+		"this replay has":                     {earlier: []uint64{5}, mark: 9, applied: true},
+		"a later message has":                 {earlier: []uint64{5, 7}, mark: 6, mayHave: true},
+		"the original sequence is unknown":    {mark: 4, mayHave: true},
+	} {
+		keyed := func(seq uint64) writer { return writer{key: "ann", seq: seq} }
+		event := func(seq uint64) writer { return byEvent("billing.on.paid", "paid", "ann", seq) }
+		for _, newWriter := range []func(uint64) writer{keyed, event} {
+			w, last := newWriter(9), writer{}
+			w.replay = &cluster.Replay{Seqs: is.earlier}
+			if is.mark > 0 {
+				last = newWriter(is.mark).succeeding(last)
+			}
+			applied, err := w.checkAgainst(last)
+			if mayHave := !applied && w.mayHaveBeenApplied(last); err != nil || applied != is.applied || mayHave != is.mayHave {
+				t.Errorf("%s, for %+v: applied is %v, may have been is %v: %v", name, w, applied, mayHave, err)
+			}
+		}
+	}
+}
+
 func byEvent(subscription, kind, key string, seq uint64) writer {
 	group, _, _ := strings.Cut(subscription, ".")
 	return By(&cluster.Msg[cluster.Raw]{

@@ -19,7 +19,8 @@
 //     leader. They fail if that leader has lost contact with its peers.
 //  3. A call fails after 10 s if NATS does not respond. [Store.All] continues as long as values arrive, and
 //     [Store.Watch] waits for NATS to return.
-//  4. With [By], a message changes a value exactly once, however often it is redelivered.
+//  4. With [By], a message changes a value exactly once, however often it is redelivered. The exception is a dead
+//     letter that is replayed after later messages have changed the value, for which a warning is logged.
 //
 // # Actors
 //
@@ -33,8 +34,9 @@
 //		}, state.By(m))
 //		return err
 //	})
-//
-// # Source files
+package state
+
+// Where to look:
 //
 //   - store.go has Open, Get, Update and Delete, and watch.go has All and Watch. They encode and decode values.
 //   - list.go lists the stores of a cluster.
@@ -43,4 +45,3 @@
 //   - share.go coalesces and bounds the requests of concurrent callers, and feed.go is what watchers share.
 //   - by.go deduplicates and fences the changes that messages make.
 //   - key.go maps keys to NATS subjects.
-package state

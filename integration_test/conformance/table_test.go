@@ -26,11 +26,16 @@ type behavior struct {
 	// checkAll runs all paths in one cluster and returns the results by path. It is for rules that take an hour of fake
 	// time, which costs seconds.
 	checkAll func(*lab, []path) map[string]error
+	// only replaces the columns of a rule about a feature that most paths do not have.
+	only []path
 }
 
 var behaviors = []behavior{
 	{name: "retry", check: checkRetry, quick: true},
 	{name: "dead letter", check: checkDeadLetter, quick: true},
+	{name: "replay and state.By", check: checkReplayedChange, only: pathsNamed("Key", "Event", "JobKey")},
+	{name: "replay and sqltx.Once", check: checkReplayedTransaction, only: append(pathsNamed("Any", "Key", "Event"), foreignPath)},
+	{name: "recreated stream and sqltx.Once", check: checkRecreatedStream, only: []path{foreignPath}},
 	{name: "snooze", check: checkSnooze, quick: true},
 	{name: "pause", check: checkPause, quick: true},
 	{name: "paused neighbor", check: checkPausedNeighbor},
@@ -71,6 +76,10 @@ func TestConformance(t *testing.T) {
 		t.Run(b.name, func(t *testing.T) {
 			if !b.quick {
 				natstest.Heavy(t)
+			}
+			paths := paths
+			if b.only != nil {
+				paths = b.only
 			}
 			var results map[string]error
 			if b.checkAll != nil {

@@ -10,12 +10,14 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 )
 
-// Origin is what the handler of a job needs to know about its message beyond what other handlers see.
+// Origin is what a handler needs to know about its message beyond the API of package routing.
 type Origin struct {
-	Incarnation string // of the job, or empty for a plain message
-	Replayed    bool   // whether the message has just been a dead letter
+	Incarnation string       // of the job, or empty for a plain message
+	Replayed    bool         // whether the message has just been a dead letter
+	Replay      *wire.Replay // nil unless it has ever been one
 }
 
 // Run is routing's side of one call of a handler.

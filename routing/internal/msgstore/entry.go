@@ -104,6 +104,7 @@ func (e *Entry) ForHandler() *handler.Message {
 		Job: joblink.Origin{
 			Incarnation: e.Header.Get(wire.HeaderJob),
 			Replayed:    wire.IsReplayID(e.Header.Get(wire.HeaderMsgID)),
+			Replay:      wire.ParseReplay(e.Header),
 		},
 	}
 }
