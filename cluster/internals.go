@@ -5,33 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"time"
 
-	"github.com/catga/catga-go/internal/inspect/overview"
-	"github.com/catga/catga-go/internal/inspect/queued"
-	"github.com/catga/catga-go/internal/job/jobmeter"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/routerlink"
 	"github.com/catga/catga-go/routing"
 )
 
 // routerInternals is what this package needs from package routing beyond its public API.
-type routerInternals interface {
-	Inspector() (*queued.Inspector, error)
-	JobMeter() *jobmeter.Meter
-	SetScheduleAndTick(ctx context.Context, s Schedule) error
-	PrepareSend(ctx context.Context, to Target, m Raw, o routing.SendOptions) (jobrecord.Message, error)
-	SendPrepared(ctx context.Context, m jobrecord.Message) error
-	SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error
-	SetClusterPause(ctx context.Context, kind string, paused bool) error
-	ClusterPauses(ctx context.Context) ([]overview.PausedKind, error)
-	RewindGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error
-	SkipGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error
-}
+type routerInternals = routerlink.Router[Target, Raw, routing.SendOptions, Schedule]
 
 func (n *Node) routerInternals() routerInternals { return n.router.Internal().(routerInternals) }
 
 // nodeInternals gives package jobs the two halves of [Node.Send], between which it stores the record of a job.
 type nodeInternals struct{ n *Node }
+
+var _ joblink.Sender[Target, Message, SendOption, Raw] = nodeInternals{}
 
 // PrepareSend validates and encodes a message for one node, and returns the context of its send. Unless it fails, the
 // caller must call end with the result of that send.

@@ -34,13 +34,7 @@ func SkipIfBusy() ScheduleOption {
 	return scheduleOption(func(s *routing.Schedule) { s.SkipIfBusy = true })
 }
 
-// jobOption is the HandleOption with which package jobs identifies its handlers.
-type jobOption interface {
-	// IsUnfinishedJob reports whether the message with this ID is a job that has a record and can still run.
-	IsUnfinishedJob(ctx context.Context, id string) (bool, error)
-	// WrapJobHandler returns the handler of a kind as package jobs needs it, given that handler inside all middleware.
-	WrapJobHandler(kind string, policy RetryPolicy, h Handler) Handler
-}
+type jobOption = joblink.HandleOption[RetryPolicy, Handler]
 
 // isUnfinishedJob reports whether skipping a tick would leave a job waiting forever. The attempt number cannot tell,
 // because it is still 1 after a snooze, a shutdown, a crash or a replay.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
@@ -341,7 +342,7 @@ func (s *store) withdrawJob(ctx context.Context, j record, refusal error) (recor
 
 // orderingKey returns the key of a [cluster.Key], and "" for other targets.
 func orderingKey(to cluster.Target) string {
-	if keyed, ok := to.(interface{ OrderingKey() string }); ok {
+	if keyed, ok := to.(joblink.KeyTarget); ok {
 		return keyed.OrderingKey()
 	}
 	return ""

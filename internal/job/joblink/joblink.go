@@ -1,4 +1,4 @@
-// Package joblink is what the handler of a job and package routing know about each other, beyond the public API that lies
+// Package joblink is what packages jobs, cluster and routing know about each other, beyond the public APIs that lie
 // between them. What happens to a message outside of its handler goes through jobstore.Reporter.
 package joblink
 

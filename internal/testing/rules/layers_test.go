@@ -16,6 +16,7 @@ var layers = [][]string{
 	{"storage", "policy"},
 	{"job", "pubsub", "registrylink"},
 	{"inspect", "capacity"},
+	{"routerlink"},
 	{"testing", "natstest", "releasetest"},
 }
 

@@ -1,0 +1,28 @@
+// Package routerlink declares the operations of a routing.Router that only package cluster uses. As methods of that type,
+// they would be permanent, and would expose internal types in their signatures.
+package routerlink
+
+import (
+	"context"
+	"time"
+
+	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/inspect/queued"
+	"github.com/catga/catga-go/internal/job/jobmeter"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+)
+
+// Router is the result of routing.Router.Internal. Its parameters are the types of package routing with those names, and
+// that package documents the methods.
+type Router[Target, Raw, SendOptions, Schedule any] interface {
+	Inspector() (*queued.Inspector, error)
+	JobMeter() *jobmeter.Meter
+	SetScheduleAndTick(ctx context.Context, s Schedule) error
+	PrepareSend(ctx context.Context, to Target, m Raw, o SendOptions) (jobrecord.Message, error)
+	SendPrepared(ctx context.Context, m jobrecord.Message) error
+	SendAllPrepared(ctx context.Context, ms []jobrecord.Message) []error
+	SetClusterPause(ctx context.Context, kind string, paused bool) error
+	ClusterPauses(ctx context.Context) ([]overview.PausedKind, error)
+	RewindGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error
+	SkipGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error
+}
