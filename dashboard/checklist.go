@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -24,7 +25,7 @@ type namedCheck struct {
 func listNamedChecks(s *State) []namedCheck {
 	return []namedCheck{
 		{"Streams", "", []string{"stream_unavailable"}, describeStreams(s)},
-		{"Servers", "", []string{"server_down", "server_stalled", "server_lagging"}, describeServers(s)},
+		{"Servers", "", []string{capacity.QuorumLost, capacity.JetStreamStopped, "server_down", "server_stalled", "server_lagging"}, describeServers(s)},
 		{"Copies", "Replicas", []string{"replica_differs", "stream_degraded", "stream_underreplicated"}, describeReplicas(s)},
 		{"Room", "Capacity", []string{"storage_full", "stream_full", "stream_filling", "stream_full_soon"}, describeCapacity(s)},
 		{"Job retention", "", []string{"job_retention"}, describeJobRetention(s)},
@@ -58,8 +59,21 @@ func describeStreams(s *State) Check {
 	return Check{Found: fmt.Sprintf("all %d exist and have a leader", len(s.evidence.storage().replication.Streams))}
 }
 
+// describeServers returns a hint if the cluster could survive more failures with the servers that it has, or with one more.
 func describeServers(s *State) Check {
-	return Check{Found: fmt.Sprintf("%s up, of which %d can fail", formatCount(len(s.Servers), "NATS server"), s.ToleratedFailures)}
+	c := Check{Found: fmt.Sprintf("%s up, of which %d can fail", formatCount(len(s.Servers), "NATS server"), s.ToleratedFailures)}
+	r := s.evidence.storage().replication
+	hasFewer := slices.ContainsFunc(r.Streams, func(set capacity.ReplicaSet) bool { return set.Wanted < maxReplicas })
+	switch {
+	case len(s.Servers) == maxReplicas-1:
+		c.Why = "Four servers survive no more failures than three."
+		c.Fix = "# Start a fifth server, and run catga doctor again.\ncatga servers"
+	case len(s.Servers) >= maxReplicas && hasFewer:
+		c.Why = "A stream keeps its number of replicas when servers are added, and needs five to survive the failure of two."
+		c.Fix = fmt.Sprint("# This copies every stream to five servers. Afterwards, list all servers in the Peers of each, and in the URL\n",
+			"# of the nodes, so that any of them can restart while two are down.\ncatga replicate ", maxReplicas)
+	}
+	return c
 }
 
 func describeReplicas(s *State) Check {

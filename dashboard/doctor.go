@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/natsio/provision"
 )
 
@@ -39,10 +40,13 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	check("Versions", func(c *Check) { c.checkVersions(i.node.View().Members) })
 	s, err := i.State(ctx)
 	if err != nil {
-		r.Checks = append(r.Checks, Check{
+		c := Check{
 			Name: "Cluster state", Level: "bad", Found: err.Error(), Why: "Servers, streams, backlogs, dead nodes and dead letters were not checked.",
-		})
-		r.Checks = sortChecks(r.Checks)
+		}
+		if o := capacity.Diagnose(ctx, i.node.Conn(), i.node.Cluster()); o != nil {
+			c.Code, c.Title, c.Found, c.Fix = o.Code, o.Title, o.Detail, o.Fix
+		}
+		r.Checks = sortChecks(append([]Check{c}, r.Checks...))
 		return r, nil
 	}
 	behind, _ := ctx.Value(behindKey{}).(time.Duration)

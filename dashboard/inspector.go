@@ -103,9 +103,15 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	if st.Connected {
 		err = i.refreshState(limited)
 	}
+	var outage *capacity.Outage
+	if err != nil {
+		outage = capacity.Diagnose(ctx, i.node.Conn(), i.node.Cluster())
+	}
 	switch {
 	case ctx.Err() != nil: // the caller gave up, which says nothing about NATS
 		return nil, i.toProblem(ctx.Err())
+	case outage != nil && i.last == nil:
+		return nil, &Problem{errNoAnswer.Status, errNoAnswer.Code, outage.Error()}
 	case err != nil && i.last == nil:
 		return nil, i.toProblem(err)
 	case err != nil && i.last.StaleSince.IsZero():
@@ -113,6 +119,7 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	case err == nil && st.Stale:
 		i.last.StaleSince = st.StaleSince.UTC()
 	}
+	i.last.outage = outage
 	i.lastAt = time.Now()
 	return i.copyState(), nil
 }

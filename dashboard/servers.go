@@ -30,6 +30,9 @@ type Server struct {
 // recommendedReplicas is the smallest number of replicas that survives the failure of a server.
 const recommendedReplicas = 3
 
+// maxReplicas is the most that JetStream supports. They survive the failure of two servers.
+const maxReplicas = 5
+
 // addServers adds the servers of the latest outlook to s.
 func (i *Inspector) addServers(s *State) {
 	r := i.outlook.replication
@@ -64,7 +67,7 @@ func serverFindings(s *State) (out []Finding) {
 			f.Code, f.Title = "server_down", "is down"
 			f.Detail = "The other servers get no response from it."
 			f.fix = "# Start it, or check its network and storage. If it is lost forever, start a replacement, and then:\n" +
-				"catga remove " + server.Name
+				capacity.SuggestRemoval(r.NeedsOperator, server.Name)
 		case replicas.Stalled:
 			f.Code, f.Title = "server_stalled", "is full or stalled"
 			f.Detail = "It is running but has stopped replicating, which a server does when it is out of storage."

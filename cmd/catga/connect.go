@@ -16,6 +16,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
+	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/setting"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -136,7 +137,8 @@ func (t *target) resolveCluster(ctx context.Context, nc *nats.Conn) (string, err
 	return "", fmt.Errorf("found several clusters; choose one with --cluster: %s", strings.Join(names, ", "))
 }
 
-// withObserver calls do with a node that observes the cluster without joining it.
+// withObserver calls do with a node that observes the cluster without joining it. If NATS is reachable but does not serve
+// the cluster, the error wraps the *capacity.Outage that explains why.
 func (t *target) withObserver(ctx context.Context, do func(*cluster.Node) error) error {
 	nc, err := t.dial(ctx)
 	if err != nil {
@@ -144,9 +146,19 @@ func (t *target) withObserver(ctx context.Context, do func(*cluster.Node) error)
 	}
 	defer nc.Close()
 	name, err := t.resolveCluster(ctx, nc)
-	if err != nil {
+	if err == nil {
+		err = t.observe(ctx, nc, name, do)
+	}
+	if e, ok := errors.AsType[*exitError](err); !ok || e.code != exitOffline {
 		return err
 	}
+	if outage := capacity.Diagnose(ctx, nc, name); outage != nil {
+		return &exitError{exitOffline, fmt.Errorf("%w For the way out, run: catga doctor", outage)}
+	}
+	return err
+}
+
+func (t *target) observe(ctx context.Context, nc *nats.Conn, name string, do func(*cluster.Node) error) error {
 	n, err := cluster.New(nc, cluster.Config{Cluster: name, NoProvision: true})
 	if err != nil {
 		return err

@@ -2,47 +2,60 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/dashboard"
+	"github.com/catga/catga-go/internal/capacity"
 )
 
 func newDoctor(t *target) *cobra.Command {
 	return &cobra.Command{
 		Use: "doctor", Short: "Diagnose NATS and the cluster, and suggest fixes", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
+			p := newPrinter(c.OutOrStdout())
+			err := t.withInspector(c.Context(), func(i *dashboard.Inspector) error {
 				r, err := i.Doctor(c.Context())
 				if err != nil {
 					return err
 				}
 				r.RevealCustomerData()
-				wrong := 0
-				for _, check := range r.Checks {
-					if check.Level != "ok" {
-						wrong++
-					}
+				if err := t.printReport(p, r); err != nil || countProblems(r.Checks) == 0 {
+					return err
 				}
-				p := newPrinter(c.OutOrStdout())
-				if t.json {
-					if err := p.printJSON(r); err != nil {
-						return err
-					}
-				} else {
-					p.printChecks(r.Checks, wrong)
-				}
-				if wrong > 0 {
-					return errFound
-				}
-				return nil
+				return errFound
 			})
+			o, isOutage := errors.AsType[*capacity.Outage](err)
+			if !isOutage {
+				return err
+			}
+			check := dashboard.Check{Name: "Cluster state", Level: "bad", Code: o.Code, Title: o.Title, Found: o.Detail, Fix: o.Fix}
+			return cmp.Or(t.printReport(p, &dashboard.Report{Time: time.Now().UTC(), Checks: []dashboard.Check{check}}), error(errOutage))
 		},
 	}
 }
 
-func (p printer) printChecks(all []dashboard.Check, wrong int) {
+func countProblems(checks []dashboard.Check) (n int) {
+	for _, c := range checks {
+		if c.Level != "ok" {
+			n++
+		}
+	}
+	return n
+}
+
+func (t *target) printReport(p printer, r *dashboard.Report) error {
+	if t.json {
+		return p.printJSON(r)
+	}
+	p.printChecks(r.Checks)
+	return nil
+}
+
+func (p printer) printChecks(all []dashboard.Check) {
 	for _, c := range all {
 		if c.Level == "ok" && c.Fix == "" {
 			continue
@@ -63,7 +76,7 @@ func (p printer) printChecks(all []dashboard.Check, wrong int) {
 			p.printLine("%s %-15s %s", p.good("ok"), cmp.Or(c.Title, c.Name), p.dim(sanitize(c.Found)))
 		}
 	}
-	if wrong > 0 {
+	if wrong := countProblems(all); wrong > 0 {
 		p.printLine("\n%s found, %s passed", formatPlural(wrong, "problem"), formatPlural(passed, "check"))
 	}
 }

@@ -21,7 +21,7 @@ import (
 const (
 	exitFound   = 1 // status or doctor found a problem, or the demo lost a message
 	exitFailed  = 2 // invalid usage, or the operation failed
-	exitOffline = 3 // NATS is unreachable, or the cluster does not exist
+	exitOffline = 3 // NATS is unreachable or has no quorum, or the cluster does not exist
 )
 
 // exitError sets the exit code. If reason is nil, the command has already printed everything.
@@ -35,6 +35,9 @@ func (e *exitError) Unwrap() error { return e.reason }
 
 // errFound is returned by a command that has reported a problem with the cluster.
 var errFound = &exitError{code: exitFound}
+
+// errOutage is returned by a command that has reported why NATS does not serve the cluster.
+var errOutage = &exitError{code: exitOffline}
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -105,7 +108,7 @@ These flags and variables also work as they do for the nats command:
   --no-context              --timeout ($NATS_TIMEOUT)
 
 Exit codes: 0 success; 1 status or doctor found a problem; 2 invalid usage, or the operation failed; 3 NATS is
-unreachable, or the cluster does not exist.`,
+unreachable or has no quorum, or the cluster does not exist.`,
 		Example: `  catga status                       # check the health of the cluster
   catga doctor                       # diagnose problems and suggest fixes
   catga work -o json                 # print JSON for scripts

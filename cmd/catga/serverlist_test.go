@@ -17,17 +17,32 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// startEmbeddedServers starts m1, m2 and m3 with a token for clients and a password for the operator.
-func startEmbeddedServers(t *testing.T) []*embedded.Server {
+// configureServers describes m1, m2 and so on, with a token for clients and a password for the operator.
+func configureServers(t *testing.T, n int) (all []embedded.Config) {
 	t.Helper()
-	peers := natstest.Addrs(t, 3)
-	servers, errs := make([]*embedded.Server, 3), make([]error, 3)
+	addrs := natstest.Addrs(t, 2*n)
+	for i := range n {
+		all = append(all, embedded.Config{
+			Name: fmt.Sprint("m", i+1), Dir: t.TempDir(), Addr: addrs[n+i], Token: "for-clients",
+			Cluster: embedded.Cluster{Name: "shop", Addr: addrs[i], Peers: addrs[:n], OperatorPassword: "for-operators"},
+		})
+	}
+	return all
+}
+
+// newClient returns a shop without nodes that reaches srv with the token for clients.
+func newClient(srv *embedded.Server) *shop {
+	return &shop{
+		url: strings.Replace(srv.ClientURL(), "//", "//for-clients@", 1), srv: srv,
+		nodes: map[string]*cluster.Node{}, conns: map[string]*nats.Conn{},
+	}
+}
+
+func startEmbeddedServers(t *testing.T, configs []embedded.Config) []*embedded.Server {
+	t.Helper()
+	servers, errs := make([]*embedded.Server, len(configs)), make([]error, len(configs))
 	var starting sync.WaitGroup
-	for i := range servers {
-		cfg := embedded.Config{
-			Name: fmt.Sprint("m", i+1), Dir: t.TempDir(), Token: "for-clients",
-			Cluster: embedded.Cluster{Name: "shop", Addr: peers[i], Peers: peers, OperatorPassword: "for-operators"},
-		}
+	for i, cfg := range configs {
 		starting.Go(func() {
 			if servers[i], errs[i] = embedded.Start(t.Context(), cfg); errs[i] == nil {
 				t.Cleanup(func() { _ = servers[i].Close() })
@@ -43,12 +58,9 @@ func startEmbeddedServers(t *testing.T) []*embedded.Server {
 
 func TestOperatorSeesAndRemovesALostEmbeddedServer(t *testing.T) {
 	natstest.Scenario(t)
-	servers := startEmbeddedServers(t)
+	servers := startEmbeddedServers(t, configureServers(t, 3))
 	operator := &shop{url: servers[0].ClientURL()}
-	client := &shop{
-		url: strings.Replace(operator.url, "//", "//for-clients@", 1), srv: servers[0],
-		nodes: map[string]*cluster.Node{}, conns: map[string]*nats.Conn{},
-	}
+	client := newClient(servers[0])
 	client.join(t, "orders-1", nil)
 	client.eventually(t, `(?s)m1 +up +2\..*m2 +up +2\..*m3 +up +2\..*would survive 1 server failure`, "servers")
 	client.eventually(t, `Everything is fine`, "status")
@@ -57,7 +69,7 @@ func TestOperatorSeesAndRemovesALostEmbeddedServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	client.eventually(t, `x NATS server m3 is down`, "status")
-	client.eventually(t, `(?s)x NATS server m3 is down.*catga remove m3\n`, "doctor")
+	client.eventually(t, `(?s)x NATS server m3 is down.*catga remove m3 --user operator`, "doctor")
 	client.eventually(t, `(?s)m3 +down.*would not survive`, "servers")
 	natstest.Eventually(t, "the metrics name the server", func() bool {
 		w := httptest.NewRecorder()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/dashboard"
+	"github.com/catga/catga-go/internal/capacity"
 )
 
 func newStatus(t *target) *cobra.Command {
@@ -18,30 +20,41 @@ func newStatus(t *target) *cobra.Command {
 		Use: "status", Short: "Check the health of the cluster", Args: cobra.NoArgs,
 		Long: "Prints the problems that need attention. The exit code is 1 if there are any, so it can serve as a monitor.",
 		RunE: func(c *cobra.Command, _ []string) error {
-			return t.withState(c.Context(), func(s *dashboard.State) error {
+			p := newPrinter(c.OutOrStdout())
+			err := t.withState(c.Context(), func(s *dashboard.State) error {
 				s.RevealCustomerData()
-				p := newPrinter(c.OutOrStdout())
-				if t.json {
-					if err := p.printJSON(struct {
-						Totals   dashboard.Totals    `json:"totals"`
-						Findings []dashboard.Finding `json:"findings"`
-					}{s.Totals, s.Findings}); err != nil {
-						return err
-					}
-				} else {
-					p.printFindings(s)
-					p.printLine("%s", formatTotals(s))
-					if len(s.Findings) > 0 {
-						p.printLine("%s", p.dim("For suggested fixes, run: catga doctor"))
-					}
+				if err := t.printStatus(p, s, &s.Totals); err != nil || len(s.Findings) == 0 {
+					return err
 				}
-				if len(s.Findings) > 0 {
-					return errFound
-				}
-				return nil
+				return errFound
 			})
+			o, isOutage := errors.AsType[*capacity.Outage](err)
+			if !isOutage {
+				return err
+			}
+			s := &dashboard.State{Time: time.Now().UTC()}
+			s.Findings = []dashboard.Finding{{Level: "bad", Code: o.Code, Title: o.Title, Detail: o.Detail, Since: s.Time, Lasts: true}}
+			return cmp.Or(t.printStatus(p, s, nil), error(errOutage))
 		},
 	}
+}
+
+// printStatus prints the findings of s. totals is nil if they are unknown.
+func (t *target) printStatus(p printer, s *dashboard.State, totals *dashboard.Totals) error {
+	if t.json {
+		return p.printJSON(struct {
+			Totals   *dashboard.Totals   `json:"totals,omitempty"`
+			Findings []dashboard.Finding `json:"findings"`
+		}{totals, s.Findings})
+	}
+	p.printFindings(s)
+	if totals != nil {
+		p.printLine("%s", formatTotals(s))
+	}
+	if len(s.Findings) > 0 {
+		p.printLine("%s", p.dim("For suggested fixes, run: catga doctor"))
+	}
+	return nil
 }
 
 func (p printer) printFindings(s *dashboard.State) {

@@ -5,6 +5,7 @@ package capacity
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -121,6 +122,9 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 		}
 	}
 	r.Replication = judgeReplication(placed, collectServers(listHosts(placed)))
+	if slices.ContainsFunc(r.Replication.Servers, func(s Server) bool { return s.State == replicas.Down }) {
+		r.Replication.NeedsOperator = needsOperator(ctx, m.nc)
+	}
 	r.Divergent = m.findDivergent(ctx, r.Replication)
 	r.Replication.discount(r.Divergent)
 	if len(r.Unavailable) > 0 {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
@@ -75,7 +76,7 @@ func (m *Monitor) readReplicas(ctx context.Context, r Replication) replicaStates
 	if len(states) == 0 || len(awaited) < 2 || !access.Allows(ctx, m.nc, wire.PingReplicasSubject) {
 		return nil
 	}
-	request := &nats.Msg{Subject: wire.PingReplicasSubject, Data: []byte(`{"streams":true}`)}
+	request := &nats.Msg{Subject: wire.PingReplicasSubject, Data: []byte(replicasRequest)}
 	_ = natsio.CollectReplies(ctx, m.nc, request, func(msg *nats.Msg) bool { // A silent server is not compared.
 		var reply replicasReply
 		if json.Unmarshal(msg.Data, &reply) != nil { // The account has not imported the subject.
@@ -93,13 +94,16 @@ func (m *Monitor) readReplicas(ctx context.Context, r Replication) replicaStates
 	return states
 }
 
+const replicasRequest = `{"streams":true}`
+
 // replicasReply is a server's reply on wire.PingReplicasSubject.
 type replicasReply struct {
 	Server struct{ Name string }
 	Data   struct {
 		Streams []struct {
-			Name  string
-			State replicaState
+			Name    string
+			State   replicaState
+			Cluster *jetstream.ClusterInfo
 		} `json:"stream_detail"`
 	}
 }

@@ -42,6 +42,8 @@ type Replication struct {
 	Streams []ReplicaSet
 	// Tolerates is how many more servers can fail without making a stream unavailable.
 	Tolerates int
+	// NeedsOperator is the argument of SuggestRemoval. It is set only while a server is down.
+	NeedsOperator bool
 }
 
 // listHosts returns the names of the servers that should have a replica, with repetitions.

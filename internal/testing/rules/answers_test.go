@@ -16,6 +16,7 @@ import (
 var unconfirmedUsers = map[string]string{
 	"admin.awaitCurrentReplicas":          "it examines the Raft group itself",
 	"admin.replicateAll":                  "it lists a whole account, and its updates fail without a quorum",
+	"capacity.diagnosis.request":          "it explains why no answer can be confirmed",
 	"clock.Sync":                          "it uses only the timestamp of the answer",
 	"dashboard.Inspector.readStream":      "it reads sizes for a warning, and package capacity confirms the stream",
 	"embedded.copier.removeLeftovers":     "a half-restored stream cannot be confirmed, and the restores that follow need a quorum",

@@ -1,0 +1,147 @@
+package capacity
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// This file explains why JetStream does not serve a cluster although a NATS server is reachable. It has no clock and does no
+// I/O.
+
+// These are the codes of the findings that an Outage can have.
+const (
+	QuorumLost       = "quorum_lost"
+	JetStreamStopped = "jetstream_stopped"
+)
+
+// Outage says why the state of a cluster cannot be read. Its texts are those of a finding.
+type Outage struct {
+	Code, Title, Detail, Fix string
+}
+
+// Error returns the title and the detail.
+func (o *Outage) Error() string { return o.Title + ". " + o.Detail }
+
+// symptoms is what the reachable servers know without a leader.
+type symptoms struct {
+	running map[string]bool // the servers that respond
+	stopped map[string]bool // those of them on which JetStream is off
+	// groups has the servers that have a replica of each stream. A server that nobody has seen since a restart has its
+	// peer ID instead of a name.
+	groups        map[string]map[string]bool
+	hasNoLeader   bool // JetStream as a whole says so.
+	needsOperator bool // Removing a server takes the credentials of an operator.
+}
+
+// listMissing returns those of some servers that do not respond, sorted.
+func (s symptoms) listMissing(servers map[string]bool) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(servers)), func(name string) bool { return s.running[name] })
+}
+
+// judge returns nil if the symptoms explain nothing, as during an election.
+func (s symptoms) judge() *Outage {
+	all := maps.Clone(s.running)
+	for _, group := range s.groups {
+		maps.Copy(all, group)
+	}
+	missing := s.listMissing(all)
+	switch {
+	case len(s.stopped) > 0:
+		return s.describeStopped()
+	case len(missing) > 0 && 2*len(missing) >= len(all):
+		return s.describeLostCluster(missing)
+	}
+	for _, stream := range slices.Sorted(maps.Keys(s.groups)) {
+		if lost := s.listMissing(s.groups[stream]); len(lost) > 0 && 2*len(lost) >= len(s.groups[stream]) {
+			return s.describeLostStream(stream, lost)
+		}
+	}
+	if s.hasNoLeader {
+		return s.describeMissingLeader(missing)
+	}
+	return nil
+}
+
+func (s symptoms) describeStopped() *Outage {
+	return &Outage{
+		Code:  JetStreamStopped,
+		Title: "JetStream is not running on " + nameServers(slices.Sorted(maps.Keys(s.stopped))),
+		Detail: "A server turns JetStream off when its disk is full or fails, and when it is removed from its cluster. " +
+			"JetStream may also be disabled in its configuration.",
+		Fix: "# Check the log and the disk of the server. Free some space, and restart it with JetStream enabled.\n" +
+			"# An embedded server stops by itself once its disk has space, so that its supervisor restarts it.",
+	}
+}
+
+const (
+	quorumEffect = "No message can be stored or read until more than half are back."
+	wayOut       = "# Start a missing server that still has its data, or repair the network. Nothing is lost that way.\n" +
+		"# If their disks are gone, start servers with the same names and empty directories. Or remove them by force, but\n" +
+		"# only if they are certainly dead. Either way, the latest messages can be missing.\n"
+)
+
+func (s symptoms) describeLostCluster(missing []string) *Outage {
+	running := slices.Sorted(maps.Keys(s.running))
+	return &Outage{
+		Code:  QuorumLost,
+		Title: "NATS has lost its quorum",
+		Detail: fmt.Sprintf("%d of %d servers are down or cut off from %s: %s. %s",
+			len(missing), len(missing)+len(running), joinNames(running), joinNames(missing), quorumEffect),
+		Fix: wayOut + SuggestRemoval(s.needsOperator, append([]string{"--force"}, missing...)...),
+	}
+}
+
+func (s symptoms) describeLostStream(stream string, lost []string) *Outage {
+	return &Outage{
+		Code:  QuorumLost,
+		Title: stream + " has lost its quorum",
+		Detail: fmt.Sprintf("%d of its %d replicas are on servers that are down or cut off: %s. %s",
+			len(lost), len(s.groups[stream]), joinNames(lost), quorumEffect),
+		Fix: "# Start a missing server that still has its data, or repair the network.\n" +
+			"# If their disks are gone, start servers with the same names and empty directories.",
+	}
+}
+
+// describeMissingLeader covers the servers that do not know their peers, as after a restart without a quorum.
+func (s symptoms) describeMissingLeader(missing []string) *Outage {
+	running := nameServers(slices.Sorted(maps.Keys(s.running)))
+	detail := "JetStream has no leader, and only " + running + " is known to be up."
+	if len(s.running) > 1 {
+		detail = "JetStream has no leader, although " + running + " respond."
+	}
+	if len(missing) > 0 {
+		detail += " There is no response from " + joinNames(missing) + "."
+	}
+	return &Outage{
+		Code:   QuorumLost,
+		Title:  "NATS has no quorum",
+		Detail: detail + " An election takes up to 10 s. Beyond that, at least half of the servers are down, cut off or out of storage.",
+		Fix:    wayOut + "# This lists the servers. To remove the lost ones, add --force and their names.\n" + SuggestRemoval(s.needsOperator),
+	}
+}
+
+// SuggestRemoval returns the command catga remove with some arguments.
+func SuggestRemoval(needsOperator bool, args ...string) string {
+	command := strings.Join(append([]string{"catga remove"}, args...), " ")
+	if !needsOperator {
+		return command
+	}
+	return "# NATS_PASSWORD must hold Cluster.OperatorPassword. For nats-server, name a user of the system account instead.\n" +
+		command + " --user operator"
+}
+
+func nameServers(names []string) string {
+	if len(names) == 1 {
+		return "NATS server " + names[0]
+	}
+	return "NATS servers " + joinNames(names)
+}
+
+func joinNames(names []string) string {
+	if len(names) < 2 {
+		return strings.Join(names, "")
+	}
+	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+}
