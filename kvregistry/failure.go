@@ -72,7 +72,7 @@ func (l *loop) suspectMember(a detector.Action) error {
 	m := a.Member
 	suspected := m.With(map[string]any{"suspect": l.cfg.Node, "seen_ms": clock.Of(l.nc).FromLocal(a.Since).UnixMilli()})
 	err := l.store.Put(l.ctx, m.ID, suspected, 0, m.Revision)
-	logRecordWrite(l.memberLog(m), err, "member is unresponsive and suspected")
+	l.logRecordWrite(l.memberLog(m), err, slog.LevelInfo, "member is unresponsive and suspected")
 	return err
 }
 
@@ -92,7 +92,7 @@ func (l *loop) declareDead(a detector.Action) error {
 		"state": wire.Lost, "reason": reason, "seen_ms": seen, "marked_ms": clock.Of(l.nc).Now().UnixMilli(),
 	})
 	err := l.store.Put(l.ctx, m.ID, dead, time.Duration(m.Forget)*time.Second, m.Revision)
-	logRecordWrite(l.memberLog(m).With("reason", reason), err, "member declared dead")
+	l.logRecordWrite(l.memberLog(m).With("reason", reason), err, slog.LevelWarn, "member declared dead")
 	return err
 }
 
@@ -101,10 +101,10 @@ func (l *loop) memberLog(m wire.Member) *slog.Logger {
 }
 
 // logRecordWrite logs msg if the write to a member's record succeeded, and the error otherwise.
-func logRecordWrite(log *slog.Logger, err error, msg string) {
+func (l *loop) logRecordWrite(log *slog.Logger, err error, level slog.Level, msg string) {
 	if err != nil {
 		log.Info("cannot update the record of an unresponsive member", "err", err)
 		return
 	}
-	log.Info(msg)
+	log.Log(l.ctx, level, msg)
 }

@@ -16,6 +16,8 @@ import (
 
 const (
 	tickInterval = 25 * time.Millisecond
+	// outageAfter is how long a disconnect lasts before it is a warning. A move to another server takes less.
+	outageAfter = 3 * time.Second
 	// Each view is a copy of the member list. Above largeCluster members, the loop waits viewDelayPerMember for each
 	// member between views, so that a burst of changes is coalesced.
 	largeCluster       = 100
@@ -37,6 +39,7 @@ type loop struct {
 
 	connection     uint64    // number of the current connection, or 0 while disconnected
 	disconnectedAt time.Time // when the connection was lost, or zero
+	isOutage       bool      // the disconnect has been logged as a warning
 	nextHeartbeat  time.Time
 	trusted        bool      // whether this node was trusted at the last tick
 	trustChanged   time.Time // when trusted last changed
@@ -132,6 +135,7 @@ func (l *loop) onTick(now time.Time) {
 	}
 	l.renewTrust(now, connection != 0)
 	if connection == 0 {
+		l.warnOfOutage(now)
 		return
 	}
 	l.startActions(l.detector.Tick(now))
@@ -153,7 +157,8 @@ func (l *loop) handleConnectionChange(connection uint64, now time.Time) {
 	switch {
 	case connection == 0:
 		l.disconnectedAt = now
-		l.log.Warn("the connection to NATS is lost; the membership view may be stale")
+		l.isOutage = false
+		l.log.Info("the connection to NATS is lost; reconnecting")
 	case !l.disconnectedAt.IsZero():
 		l.log.Info("the connection to NATS is back",
 			"after", now.Sub(l.disconnectedAt), "server", l.nc.ConnectedServerName())
@@ -169,6 +174,15 @@ func (l *loop) handleConnectionChange(connection uint64, now time.Time) {
 			l.wg.Go(func() { _ = l.prober.subscribe("on", l.prober.cluster.ServerProbe(l.nc.ConnectedServerId())) })
 		}
 	}
+}
+
+// warnOfOutage logs one warning for a disconnect that lasts.
+func (l *loop) warnOfOutage(now time.Time) {
+	if l.isOutage || l.disconnectedAt.IsZero() || now.Sub(l.disconnectedAt) < outageAfter {
+		return
+	}
+	l.isOutage = true
+	l.log.Warn("the connection to NATS is lost; the membership view may be stale", "since", l.disconnectedAt)
 }
 
 // startRead reads the bucket in the background if a read is due.

@@ -7,15 +7,29 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// LogTo returns an option that logs disconnects, reconnects and asynchronous errors. A repeated error is logged once.
-// Handlers set by later options replace these.
+// LogTo returns an option that logs disconnects, reconnects and asynchronous errors. A repeated error is logged once,
+// and a disconnect that the server has announced is no warning. Handlers set by later options replace these.
 func LogTo(log *slog.Logger) nats.Option {
 	return func(o *nats.Options) error {
-		last := "" // nats.go calls the handlers of a connection sequentially.
+		// nats.go calls the handlers of a connection sequentially.
+		last := ""
+		isAnnounced := false
+		onLameDuck := o.LameDuckModeHandler
+		o.LameDuckModeHandler = func(nc *nats.Conn) {
+			isAnnounced = true
+			if onLameDuck != nil {
+				onLameDuck(nc)
+			}
+		}
 		o.DisconnectedErrCB = func(_ *nats.Conn, err error) {
-			if err != nil { // The error is nil if the user closed the connection.
+			switch {
+			case err == nil: // The user has closed the connection.
+			case isAnnounced:
+				log.Info("the NATS server is shutting down; reconnecting")
+			default:
 				log.Warn("the connection to NATS is lost", "err", err)
 			}
+			isAnnounced = false
 		}
 		o.ReconnectedCB = func(nc *nats.Conn) {
 			last = ""

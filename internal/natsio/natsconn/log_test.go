@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -36,6 +37,17 @@ func TestLogTo(t *testing.T) {
 		if got := <-lines; !strings.Contains(got, want) {
 			t.Errorf("the log says %s, want %s", got, want)
 		}
+	}
+}
+
+func TestAnnouncedShutdownIsNoWarning(t *testing.T) {
+	natstest.Scenario(t)
+	s := listen(t, server.Options{LameDuckDuration: time.Second, LameDuckGracePeriod: -100 * time.Millisecond})
+	lines := make(logLines, 10)
+	connect(t, s.ClientURL(), LogTo(slog.New(slog.NewTextHandler(lines, nil))))
+	s.LameDuckShutdown()
+	if got := <-lines; !strings.Contains(got, `level=INFO msg="the NATS server is shutting down`) {
+		t.Error("the log says", got)
 	}
 }
 
