@@ -48,10 +48,10 @@ func Sleep(ctx context.Context, name string, d time.Duration) error {
 			return nil
 		}
 		if w := r.loaded.Notes.Wait; d <= 0 && (w.Type != jobrecord.TypeSleep || w.Name != key) {
-			r.deferred.addStep(sleepPrefix+key, sleptValue()) // A later run may compute another duration.
+			r.deferred.addStep(sleepPrefix+key, trueValue()) // A later run may compute another duration.
 			return nil
 		}
-		return r.suspend(r.planWait(jobrecord.TypeSleep, key, d))
+		return r.suspend(jobrecord.Suspend{Wait: r.planWait(jobrecord.TypeSleep, key, d)})
 	})
 }
 
@@ -121,8 +121,8 @@ func describeWait(t jobrecord.CheckpointType, name string, err error) error {
 // callHandler calls h. It exists to mark the handler's goroutine for isHandlerGoroutine.
 //
 //go:noinline
-func callHandler(ctx context.Context, h func(context.Context) (any, error)) (any, error) {
-	return h(ctx)
+func callHandler(ctx context.Context, h handlerFunc, body *jobrecord.Body) (any, error) {
+	return h(ctx, body)
 }
 
 // isHandlerGoroutine reports whether callHandler is on the caller's stack. Unlike a goroutine ID, this costs nothing for
@@ -141,8 +141,8 @@ func isHandlerGoroutine() bool {
 	}
 }
 
-// sleptValue returns the result of the step that stands for a finished sleep.
-func sleptValue() json.RawMessage { return json.RawMessage("true") }
+// trueValue returns the result of a step that only says that something has happened.
+func trueValue() json.RawMessage { return json.RawMessage("true") }
 
 // planWait returns a wait that ends after d. If an earlier run has begun the same wait, it keeps its timer and deadline.
 func (r *run) planWait(t jobrecord.CheckpointType, name string, d time.Duration) jobrecord.Wait {
@@ -155,29 +155,19 @@ func (r *run) planWait(t jobrecord.CheckpointType, name string, d time.Duration)
 
 func (r *run) newTimerName() string { return r.incarnation + "-" + newIncarnation() }
 
-// suspend ends the run, and returns the error for the handler.
-func (r *run) suspend(w jobrecord.Wait) error { return r.suspendWith(jobrecord.Suspend{Wait: w}) }
+// suspension is errSuspended, together with the Suspend or the Continue that ends the run.
+type suspension struct{ event jobrecord.RunEvent }
 
-func (r *run) suspendWith(e jobrecord.Suspend) error {
-	e.Run = r.token
-	return r.interruptWith(e)
-}
+func (*suspension) Error() string { return errSuspended.Error() }
+func (*suspension) Unwrap() error { return errSuspended }
 
-// interruptWith ends the run with an event after which the job waits for its timer.
-func (r *run) interruptWith(e jobrecord.Event) error {
+// suspend ends the run with an event after which the job waits for its timer, and returns the error for the handler.
+func (r *run) suspend(e jobrecord.RunEvent) error {
 	if err := r.undo.refuseForward(); err != nil {
 		return err
 	}
 	r.catchUp()
-	r.suspension.CompareAndSwap(nil, &e)
-	return r.stop(errSuspended)
-}
-
-// carriesWaitOutcome reports whether only this delivery knows that the job's wait has run out, even after completeWait. It
-// must not snooze then.
-func (r *run) carriesWaitOutcome() bool {
-	waitType := r.loaded.Notes.Wait.Type
-	return r.waitOver && waitType != jobrecord.TypeSleep && waitType != jobrecord.TypeSignal
+	return r.stop(&suspension{e})
 }
 
 // completeWait records that the job's wait has run out. It does so before the handler starts, because a new version of
@@ -188,7 +178,7 @@ func (r *run) completeWait(ctx context.Context) error {
 	case w.Type == jobrecord.TypeSleep:
 		if _, done := r.steps.lookUp(sleepPrefix + w.Name); !done {
 			return r.saveCheckpoints(ctx, jobrecord.Checkpoints{
-				Steps:    map[string]json.RawMessage{sleepPrefix + w.Name: sleptValue()},
+				Steps:    map[string]json.RawMessage{sleepPrefix + w.Name: trueValue()},
 				Finished: []jobrecord.Checkpoint{{Type: jobrecord.TypeSleep, Name: w.Name, At: r.now().UnixMilli(), Since: w.Since.UnixMilli()}},
 			})
 		}
@@ -196,7 +186,7 @@ func (r *run) completeWait(ctx context.Context) error {
 		if _, hasOutcome := r.loaded.Notes.Signals[w.Name]; !hasOutcome {
 			ctx, done := joblink.WaitForNATS(ctx)
 			defer done()
-			return r.saveEvents(ctx, jobrecord.TimeOut{Run: r.token, Key: w.Name})
+			return r.save(ctx, jobrecord.Save{Then: jobrecord.TimeOut{Key: w.Name}})
 		}
 	}
 	return nil

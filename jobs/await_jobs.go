@@ -77,7 +77,7 @@ func (r *run) suspendForJob(ctx context.Context, pending []string) error {
 	if err != nil {
 		return err
 	}
-	return r.suspend(w)
+	return r.suspend(jobrecord.Suspend{Wait: w})
 }
 
 // enterJobWait returns the wait for suspendForJob, whose timer the awaited job then knows.

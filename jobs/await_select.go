@@ -125,7 +125,7 @@ func (s *selection) findFirstCase(ctx context.Context, isOver bool) (*candidate,
 		return job, nil
 	}
 	if job != nil || isOver {
-		if err := s.saveEvents(ctx); err != nil { // This catches up with the record.
+		if err := s.save(ctx, jobrecord.Save{}); err != nil { // This catches up with the record.
 			return nil, err
 		}
 	}
@@ -185,9 +185,9 @@ func (s *selection) findFirstArrival(ctx context.Context) (first *candidate, err
 		var ready *candidate
 		switch c.source {
 		case sourceSignal:
-			ready, err = s.checkSignal(ctx, &j, c)
+			ready, err = s.checkSignal(ctx, j, c)
 		case sourcePush:
-			ready, err = s.checkQueue(ctx, &j, c)
+			ready, err = s.checkQueue(ctx, j, c)
 		}
 		if err != nil {
 			return nil, err
@@ -214,7 +214,7 @@ func (s *selection) checkSignal(ctx context.Context, j *record, c Case) (*candid
 	mismatch := describeMismatch(c.decode(signal.Value, false))
 	if mismatch != signal.Mismatch {
 		s.warnOfMismatch(c.key(), mismatch)
-		if err := s.saveEvents(ctx, jobrecord.Judge{Run: s.token, Key: c.key(), Digest: signal.Digest, Mismatch: mismatch}); err != nil {
+		if err := s.save(ctx, jobrecord.Save{Then: jobrecord.Judge{Key: c.key(), Digest: signal.Digest, Mismatch: mismatch}}); err != nil {
 			return nil, err
 		}
 		if s.currentRecord().Notes.Signals[c.key()].Digest != signal.Digest {
@@ -326,5 +326,5 @@ func (s *selection) suspendForCases(ctx context.Context) error {
 	if size := len(fmt.Sprint(s.wait)); int64(size) > s.node.Conn().MaxPayload()/2 {
 		return cluster.Permanent(fmt.Errorf("%w: the names of the cases have %d bytes", cluster.ErrTooLarge, size))
 	}
-	return s.suspendWith(jobrecord.Suspend{Wait: w, Any: &s.wait, Error: s.mismatch})
+	return s.suspend(jobrecord.Suspend{Wait: w, Any: &s.wait, Error: s.mismatch})
 }

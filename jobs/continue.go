@@ -9,7 +9,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
-	"github.com/catga/catga-go/internal/testing/testhook"
 )
 
 // inputShare is the inverse of the share of max_payload that the input of a later round may take. A record holds up to two.
@@ -42,10 +41,12 @@ func Continue(ctx context.Context, m cluster.Message) error {
 		if err != nil {
 			return r.stop(cluster.Permanent(describeWait(jobrecord.TypeContinue, "", err)))
 		}
-		return r.interruptWith(jobrecord.Continue{
-			Run:         r.token,
+		r.recordLock <- struct{}{}
+		usage := r.measureUsage()
+		r.unlockRecord()
+		return r.suspend(jobrecord.Continue{
 			Body:        body,
-			Usage:       r.measureUsage(),
+			Usage:       usage,
 			Children:    r.deferred.listAllChildren(),
 			Uncollected: r.lacksOutcomes(),
 		})
@@ -76,9 +77,8 @@ func (s *store) encodeInput(m cluster.Message) (*jobrecord.Body, error) {
 	return jobrecord.NewBody(raw.ContentType, raw.Data), nil
 }
 
+// measureUsage describes the round that the run may end. The caller must hold the record's lock.
 func (r *run) measureUsage() jobrecord.Usage {
-	r.recordLock <- struct{}{}
-	defer r.unlockRecord()
 	return jobrecord.Usage{Pages: len(r.pages), Taken: r.taken, Skipped: listSkipped(r.job, r.pages)}
 }
 
@@ -94,21 +94,4 @@ func listSkipped(j *record, pages []jobstore.Page) (skipped []jobrecord.Checkpoi
 		}
 	}
 	return skipped
-}
-
-// withCurrentInput returns a handler that calls h with the input of the job's current round.
-func withCurrentInput[T, R any](h func(context.Context, *cluster.Msg[T]) (R, error)) func(context.Context, *cluster.Msg[T]) (R, error) {
-	return func(ctx context.Context, m *cluster.Msg[T]) (result R, err error) {
-		r, _ := ctx.Value(runKey{}).(*run)
-		if r == nil || r.loaded.Life.Body == nil {
-			return h(ctx, m)
-		}
-		raw := cluster.Raw{Name: r.begin.Kind, ContentType: r.loaded.Life.Body.ContentType, Data: r.loaded.Life.Body.Bytes()}
-		if m.Body, err = decodeBody[T](r.store, raw); err != nil {
-			return result, cluster.Permanent(fmt.Errorf("jobs: decode the input of Continue or PushOrStart: %w", err))
-		}
-		testhook.ReportInput(ctx, raw.ContentType, raw.Data)
-		traceContinuation(ctx, r.loaded.Life.Continuations)
-		return h(ctx, m)
-	}
 }

@@ -132,7 +132,7 @@ func TestParentResumesAfterALostReply(t *testing.T) {
 			}
 			time.Sleep(time.Second) // The parent suspends itself meanwhile.
 			s := jobstore.New(jobstore.Config{NC: n.Conn(), Cluster: wire.Cluster(n.Cluster())})
-			_, err := s.UpdateFunc(ctx, id, func(r *jobrecord.Record) jobrecord.Event { return jobrecord.Finish{Run: r.Run} })
+			_, err := s.UpdateFunc(ctx, id, func(r *jobrecord.Record) jobrecord.Event { return jobrecord.Save{Run: r.Run, Then: jobrecord.Finish{}} })
 			return true, err
 		}, cluster.Concurrency(2)))
 		startFlows(t, n, cluster.Any(), "child", "parent")

@@ -68,7 +68,7 @@ func addLabel(labels map[string]string, name, value string) (map[string]string, 
 
 // parseLabelHeaders returns the labels of a message. The record lacks them if Start did not create it, or if a release
 // without labels has rewritten it.
-func (s *store) parseLabelHeaders(d delivery) (labels map[string]string) {
+func (s *store) parseLabelHeaders(d *delivery) (labels map[string]string) {
 	for _, header := range d.labels {
 		name, value, _ := strings.Cut(header, "=")
 		var err error

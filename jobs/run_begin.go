@@ -11,32 +11,27 @@ import (
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/testing/testhook"
 )
 
 // busyDelay is how long a message waits while another run has its job. It cannot be dropped, because that run may be
 // working on an earlier delivery of the same message.
 const busyDelay = time.Second
 
+// errPostponed ends a run whose handler may not start yet.
+var errPostponed = cluster.Snooze(0)
+
 // handleMessage looks at the record of a message's job, and runs h if the record allows it.
-func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.Context) (any, error)) error {
+func (w *worker) handleMessage(ctx context.Context, d *delivery, h handlerFunc) error {
 	p := passageOf(ctx)
 	p.verdict.Store(nil)
 	p.inside.Store(true)
 	defer p.inside.Store(false)
 	r, err := w.beginRun(ctx, d, p)
-	switch {
-	case r == nil:
+	if r == nil {
 		joblink.RunOf(ctx).ReportSkip()
-	case p.yielded.Load(): // A middleware has called the handler again, and another job has its slot by now.
-		err = cluster.Snooze(0)
-	case joblink.RunOf(ctx).IsKindPaused() && r.loaded.State != jobrecord.Failed:
-		// During an election, reading the record takes seconds. A replay reopens its job first, because the snoozed copy
-		// would not.
-		joblink.RunOf(ctx).ReportSkip()
-		err = cluster.Snooze(0)
-	default:
-		err = r.runHandler(ctx, h)
-		p.yielded.Store(r.hasYielded)
+	} else {
+		err = r.execute(ctx, h)
 	}
 	if errors.Is(err, joblink.ErrWaitedTooLong) {
 		w.node.Config().Log.Warn("the bucket of jobs is unavailable; a job is postponed", "id", d.ID, "kind", d.Kind, "err", err)
@@ -46,11 +41,65 @@ func (w *worker) handleMessage(ctx context.Context, d delivery, h func(context.C
 	} else if err != nil && r != nil {
 		p.verdict.Store(&verdict{err: err, mark: r.ended.Mark()})
 	}
+	if d.series != "" {
+		w.alignRetention(ctx, d.ID, d.Kind)
+	}
 	return err
 }
 
+// runHandler is the only way to the user's handler, for first runs, resumes and undos alike. Every request precedes the
+// decision whether it may start, because an election can hold up a request for seconds.
+func (r *run) runHandler(ctx context.Context, h handlerFunc) (result any, err error) {
+	body, err := r.prepareHandler(ctx)
+	switch phase := r.undo.currentPhase(); {
+	case err != nil:
+		return nil, err
+	case phase == phaseCanceled: // The message has used up attempts, so the undos get a new one.
+		return nil, ErrCanceled
+	// The slot is gone if a middleware has called the handler again.
+	case joblink.RunOf(ctx).IsKindPaused(), r.passage.yielded.Load():
+		joblink.RunOf(ctx).ReportSkip()
+		return nil, errPostponed
+	case phase == phaseReplay:
+		return nil, r.runUndos(ctx, h, body)
+	}
+	if result, err = callHandler(ctx, h, body); err != nil {
+		return nil, err
+	}
+	r.catchUp()
+	return result, r.refuseFutileRestart()
+}
+
+// prepareHandler makes the requests that precede the handler, and returns the body that replaces that of the message.
+func (r *run) prepareHandler(ctx context.Context) (body *jobrecord.Body, err error) {
+	if r.begin.Repeated || r.loaded.MayHaveTwoMessages() { // Another message may be about to run the job.
+		if err := r.claimJob(ctx); err != nil {
+			return nil, err
+		}
+	}
+	switch r.undo.currentPhase() {
+	case phaseCanceled:
+		return nil, nil
+	case phaseReplay:
+		err = r.awaitDescendants(ctx)
+	default:
+		if err = r.completeWait(ctx); err == nil && r.loaded.NeedsClaim() {
+			err = r.claimJob(ctx)
+		}
+	}
+	if err == nil && r.series != "" {
+		body, err = r.takeTurn(ctx)
+	}
+	if round := r.loaded.Life; round.Body != nil {
+		body = round.Body
+		testhook.ReportInput(ctx, body.ContentType, body.Bytes())
+		traceContinuation(ctx, round.Continuations)
+	}
+	return body, err
+}
+
 // beginRun returns the run for a message. If the message runs nothing, it returns the error that settles the message.
-func (w *worker) beginRun(ctx context.Context, d delivery, p *passage) (*run, error) {
+func (w *worker) beginRun(ctx context.Context, d *delivery, p *passage) (*run, error) {
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
 	w.expireInTest(ctx, d.ID)
@@ -59,24 +108,35 @@ func (w *worker) beginRun(ctx context.Context, d delivery, p *passage) (*run, er
 		if err != nil {
 			return nil, fmt.Errorf("jobs: read job %.200s: %w", d.ID, err)
 		}
-		r, refusal := w.newRun(j, d, p.body)
+		r, refusal := w.newRun(&j, d, p)
 		if refusal == nil {
 			return w.loadRun(ctx, r)
 		}
-		if err := w.confirmAndSettle(ctx, j, d, refusal); !errors.Is(err, errOutdated) {
+		if err := w.confirmAndSettle(ctx, &j, d, refusal); !errors.Is(err, errOutdated) {
 			return nil, err
 		}
 	}
+}
+
+// readRecord returns the record of the job whose message has arrived. In a backlog, it was read in advance. That counts
+// only for the first run, because nothing but a cancellation is likely to change it before that.
+func (w *worker) readRecord(ctx context.Context, id string) (record, error) {
+	if entry, ok := joblink.RunOf(ctx).TakeRecord(); ok {
+		if j, err := jobstore.Decode(entry); err == nil && j.ID == id && j.IsUntouched() {
+			return j, nil
+		}
+	}
+	return w.records.Read(ctx, id)
 }
 
 var errOutdated = errors.New("the record has changed since it was read")
 
 // confirmAndSettle is settleRefused, except that it returns errOutdated if j is not current. A deposed leader of the
 // bucket can return an old record, and the message must not be dropped because of that.
-func (w *worker) confirmAndSettle(ctx context.Context, j record, d delivery, refusal error) (err error) {
+func (w *worker) confirmAndSettle(ctx context.Context, j *record, d *delivery, refusal error) (err error) {
 	mayBeRenewed := d.Sent.After(j.Changed.Add(-cursorMargin)) // The next run of PushOrStart has the same incarnation.
 	if !j.IsFinal() || mayBeRenewed || errors.Is(refusal, jobrecord.ErrLeftover) {
-		err = w.records.Confirm(ctx, &j)
+		err = w.records.Confirm(ctx, j)
 	}
 	if errors.Is(err, jobstore.ErrConflict) {
 		return errOutdated
@@ -85,27 +145,27 @@ func (w *worker) confirmAndSettle(ctx context.Context, j record, d delivery, ref
 		w.node.Config().Log.Warn("cannot confirm the state of a job; its message is postponed", "id", d.ID, "err", err)
 		return cluster.Snooze(busyDelay)
 	}
-	return w.settleRefused(ctx, &j, d, refusal)
+	return w.settleRefused(ctx, j, d, refusal)
 }
 
 // loadRun completes a run that may begin, or settles its message if the job's parent forbids that.
 func (w *worker) loadRun(ctx context.Context, r *run) (*run, error) {
-	switch canceled, err := w.inheritCancellation(ctx, &r.loaded); {
+	switch canceled, err := w.inheritCancellation(ctx, r.loaded); {
 	case err != nil:
 		return nil, fmt.Errorf("jobs: read the parent of job %.200s: %w", r.id, err)
 	case canceled && r.loaded.IsUndoing():
 		return nil, cluster.Snooze(0) // The next delivery runs the undos.
 	case canceled:
 		if r.begin.IsOnlyMessage() {
-			w.acknowledgeCanceled(ctx, &r.loaded)
+			w.acknowledgeCanceled(ctx, r.loaded)
 		}
 		return nil, nil
 	}
 	if r.loaded.Attempt > 0 && r.begin.Attempt == 1 && r.begin.Timer == "" { // The job has run, but not as this message.
-		w.warnIfReused(&r.loaded, r.begin.Digest)
+		w.warnIfReused(r.loaded, r.begin.Digest)
 	}
 	if r.loaded.Life.Stale != nil {
-		w.records.PerformOrWarn(ctx, &r.loaded, jobrecord.Effects{RemoveStale: true}) // Whatever remains expires.
+		w.records.PerformOrWarn(ctx, r.loaded, jobrecord.Effects{RemoveStale: true}) // Whatever remains expires.
 	}
 	if err := r.loadCheckpoints(ctx); err != nil {
 		return nil, fmt.Errorf("jobs: read job %.200s: %w", r.id, err)
@@ -114,7 +174,7 @@ func (w *worker) loadRun(ctx context.Context, r *run) (*run, error) {
 }
 
 // settleRefused returns the error for a message that may not run the job j, or nil if the message is acknowledged.
-func (w *worker) settleRefused(ctx context.Context, j *record, d delivery, refusal error) error {
+func (w *worker) settleRefused(ctx context.Context, j *record, d *delivery, refusal error) error {
 	switch {
 	case errors.Is(refusal, jobrecord.ErrLeftover):
 		if j.State == "" {
@@ -143,7 +203,7 @@ func (w *worker) settleRefused(ctx context.Context, j *record, d delivery, refus
 
 // settleFailed drops a message of a failed job if the job has its dead letter. Otherwise the message becomes that dead
 // letter, because the node that failed the job has crashed before it stored one. So does a new message with the job's ID.
-func (w *worker) settleFailed(ctx context.Context, j *record, d delivery) error {
+func (w *worker) settleFailed(ctx context.Context, j *record, d *delivery) error {
 	if d.IsNewWork(j) && !d.Replayed {
 		w.warnOfEndedID(j)
 	}

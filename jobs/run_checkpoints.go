@@ -32,15 +32,15 @@ func (r *run) loadCheckpoints(ctx context.Context) (err error) {
 	if r.loaded.IsEmpty() && !r.loaded.Notes.Paged && r.loaded.Notes.Wait.Timer == "" && r.loaded.Flow.Queues == nil {
 		return nil
 	}
-	if r.pages, err = r.records.ReadPages(ctx, &r.loaded); err != nil {
+	if r.pages, err = r.records.ReadPages(ctx, r.loaded); err != nil {
 		return err
 	}
-	all := jobstore.CollectCheckpoints(&r.loaded, r.pages)
+	all := jobstore.CollectCheckpoints(r.loaded, r.pages)
 	r.steps.results = all.Steps
 	r.failures.load(all.Steps)
-	r.replay.load(&r.loaded, all.Finished)
+	r.replay.load(r.loaded, all.Finished)
 	if r.loaded.Flow.Queues != nil {
-		r.received = countReceived(&r.loaded, all.Steps)
+		r.received = countReceived(r.loaded, all.Steps)
 	}
 	r.deferred.addEarlierChildren(all.Children)
 	for key, data := range r.loaded.Steps {
@@ -89,7 +89,7 @@ func (r *run) spillDeferred(ctx context.Context) (jobrecord.Checkpoints, error) 
 func (r *run) appendCheckpoints(ctx context.Context, c jobrecord.Checkpoints) (err error) {
 	inline := r.staysInRecord(c)
 	if inline {
-		err = r.writeEvents(ctx, jobrecord.Save{Run: r.token, Add: c})
+		err = r.write(ctx, jobrecord.Save{Add: c})
 	}
 	if !inline || errors.Is(err, cluster.ErrTooLarge) && int64(c.EstimateSize()) < r.node.Conn().MaxPayload() {
 		err = r.appendToPage(ctx, c)
@@ -113,12 +113,12 @@ func (r *run) staysInRecord(c jobrecord.Checkpoints) bool {
 }
 
 func (r *run) appendToPage(ctx context.Context, c jobrecord.Checkpoints) error {
-	paging := jobrecord.Save{Run: r.token, Paged: true}
+	paging := jobrecord.Save{Paged: true}
 	if keys := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Steps)), isReservedKey); len(keys) > 0 && !r.hasPlaceholder {
 		paging.Add.Steps = map[string]json.RawMessage{keys[0]: json.RawMessage(jobrecord.Placeholder)}
 	}
 	if r.pages == nil || paging.Add.Steps != nil {
-		if err := r.writeEvents(ctx, paging); err != nil {
+		if err := r.write(ctx, paging); err != nil {
 			return err
 		}
 		r.hasPlaceholder = r.hasPlaceholder || paging.Add.Steps != nil
@@ -165,7 +165,7 @@ func (r *run) replacePage(ctx context.Context, j *record, n int, p jobstore.Page
 func (r *run) resolvePageConflict(ctx context.Context, n int) (revision uint64, _ error) {
 	// The read precedes the proof of ownership, so the run never adopts a revision with which a successor has fenced it off.
 	current, readErr := r.records.ReadPage(ctx, r.job, n)
-	if err := r.writeEvents(ctx); err != nil { // This reveals a cancellation or a takeover.
+	if err := r.write(ctx, jobrecord.Save{}); err != nil { // This reveals a cancellation or a takeover.
 		return 0, err
 	}
 	if readErr != nil || current.Revision <= r.pages[n].Revision || !current.HasSameContent(&r.pages[n]) {

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -57,7 +56,9 @@ func (w *worker) passMiddleware(ctx context.Context, m *cluster.Msg[cluster.Raw]
 		err = v.err
 	}()
 	if w.middlewares > 0 {
-		defer w.touchWhileHeld(ctx, id, p)()
+		var toucher delayedTask
+		toucher.start(ctx, touchDelay, func(ctx context.Context) { w.touchWhileHeld(ctx, id, p) })
+		defer toucher.stop()
 	}
 	reply, err = next(context.WithValue(ctx, passageKey{}, p), m)
 	if v := p.verdict.Load(); err == nil && v != nil && outcome.AsSnoozed(v.err) == nil {
@@ -69,24 +70,12 @@ func (w *worker) passMiddleware(ctx context.Context, m *cluster.Msg[cluster.Raw]
 // touchDelay is how long a middleware can hold a message before the job's record shows that.
 const touchDelay = 10 * time.Second
 
-// touchWhileHeld keeps the reconciler from taking a message for lost while a middleware blocks, until stop is called.
-func (w *worker) touchWhileHeld(ctx context.Context, id string, p *passage) (stop func()) {
+// touchWhileHeld keeps the reconciler from taking a message for lost while a middleware blocks, until ctx is done.
+func (w *worker) touchWhileHeld(ctx context.Context, id string, p *passage) {
 	touch := jobrecord.Touch{Incarnation: joblink.RunOf(ctx).Origin().Incarnation}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	var touching sync.WaitGroup
-	touching.Add(1)
-	pending := time.AfterFunc(touchDelay, func() {
-		defer touching.Done()
-		for again := true; again; again = natsio.Sleep(ctx, heartbeatInterval) {
-			if !p.inside.Load() {
-				_, _ = w.records.Update(ctx, id, touch) // Without it, the job gets a second message, which is harmless.
-			}
-		}
-	})
-	return func() {
-		cancel()
-		if !pending.Stop() {
-			touching.Wait()
+	for again := true; again; again = natsio.Sleep(ctx, heartbeatInterval) {
+		if !p.inside.Load() {
+			_, _ = w.records.Update(ctx, id, touch) // Without it, the job gets a second message, which is harmless.
 		}
 	}
 }

@@ -39,20 +39,20 @@ func (r *run) lockRecord(ctx context.Context) error {
 
 func (r *run) unlockRecord() { <-r.recordLock }
 
-// currentRecord returns the record as the run has last written it.
-func (r *run) currentRecord() record {
+// currentRecord returns the record as the run has last written it. The caller must not modify it.
+func (r *run) currentRecord() *record {
 	r.recordLock <- struct{}{}
 	defer r.unlockRecord()
-	return *r.job
+	return r.job
 }
 
-// saveEvents is writeEvents for a caller that does not hold the record's lock.
-func (r *run) saveEvents(ctx context.Context, events ...jobrecord.Event) error {
+// save is write for a caller that does not hold the record's lock.
+func (r *run) save(ctx context.Context, e jobrecord.Save) error {
 	if err := r.lockRecord(ctx); err != nil {
 		return err
 	}
 	defer r.unlockRecord()
-	return r.writeEvents(ctx, events...)
+	return r.write(ctx, e)
 }
 
 // claimJob stores that this run owns the job, unless it has done so.
@@ -66,43 +66,59 @@ func (r *run) claimJob(ctx context.Context) error {
 	if r.claimed {
 		return r.lost
 	}
-	return r.writeEvents(ctx)
+	return r.write(ctx, jobrecord.Save{})
 }
 
-// writeEvents stores the run's progress and the events. If the job was canceled or belongs to another run, it cancels
-// this run and returns the reason. The caller must hold the record's lock.
-func (r *run) writeEvents(ctx context.Context, events ...jobrecord.Event) error {
-	alive := jobrecord.Save{Run: r.token, Received: r.received, Taken: r.taken}
-	if p := r.progress.Swap(nil); p != nil {
-		alive.Progress = *p
+// completeSave adds what every write of the run stores. The caller must hold the record's lock.
+func (r *run) completeSave(e jobrecord.Save) jobrecord.Save {
+	e.Run = r.token
+	e.Received = r.received
+	e.Taken = r.taken
+	e.Step = r.steps.currentName()
+	if p := r.progress.Load(); p != nil {
+		e.Progress = *p
 	}
+	return e
+}
+
+// reportWrite is called after each write of the run's record.
+func (r *run) reportWrite(before, after *record) {
+	r.meter.Observe(before, after)
+	r.warnOfUnreceived(after)
+}
+
+// write stores e, which may be empty to show that the run is alive. If the job was canceled or belongs to another run, it
+// cancels this run and returns the reason. The caller must hold the record's lock.
+func (r *run) write(ctx context.Context, e jobrecord.Save) error {
+	progress, isHeartbeat := r.progress.Load(), e.Then == nil && e.Body == nil && e.Add.IsEmpty()
+	e = r.completeSave(e)
 	var lastHeartbeat time.Time
 	for r.lost == nil {
-		next, refusal := jobrecord.Apply(r.job, append(jobrecord.Sequence{alive}, events...), r.now())
+		next, refusal := jobrecord.Apply(r.job, e, r.now())
 		if refusal != nil {
 			r.lost = refusal
 			break
 		}
 		switch err := r.records.Write(ctx, next); {
 		case err == nil:
-			r.meter.Observe(r.job, next)
+			r.reportWrite(r.job, next)
+			r.progress.CompareAndSwap(progress, nil)
 			r.job = next
 			r.claimed = true
 			r.noticeCancellation(next)
 			return nil
 		case errors.Is(err, cluster.ErrFull) && natsio.Sleep(ctx, time.Second): // Finished jobs become removable.
-			// A heartbeat may fit where the events do not. Without it, the job would look abandoned and run again.
-			if len(events) > 0 && time.Since(lastHeartbeat) > heartbeatInterval {
-				_ = r.writeEvents(ctx) // The next attempt meets the same problem.
+			// A heartbeat may fit where more does not. Without it, the job would look abandoned and run again.
+			if !isHeartbeat && time.Since(lastHeartbeat) > heartbeatInterval {
+				_ = r.write(ctx, jobrecord.Save{}) // The next attempt meets the same problem.
 				lastHeartbeat = time.Now()
 			}
 		case errors.Is(err, cluster.ErrTooLarge) && len(next.Progress) > 0:
-			alive.Progress = json.RawMessage{} // Progress is expendable, unlike a step or the result.
+			e.Progress = json.RawMessage{} // Progress is expendable, unlike a step or the result.
 			r.warnProgressDropped(err)
 		case errors.Is(err, cluster.ErrTooLarge):
 			return cluster.Permanent(err)
 		case !errors.Is(err, jobstore.ErrConflict):
-			r.job.Progress = next.Progress // The next write tries again.
 			return err
 		default:
 			if err := r.reloadRecord(ctx); err != nil {
@@ -124,6 +140,7 @@ func (r *run) reloadRecord(ctx context.Context) error {
 	case err != nil:
 		return err
 	case current.State == "" && !current.Tombstone: // The bucket has lost the record, so this run restores it.
+		r.job = new(*r.job)
 		r.job.Revision = current.Revision
 	case current.State == "", current.IsOtherIncarnation(r.incarnation) && r.claimed:
 		r.lost = jobrecord.ErrLeftover
@@ -138,22 +155,17 @@ func (r *run) reloadRecord(ctx context.Context) error {
 }
 
 // saveLastEvent stores the event that ends the run. It also brings the pages and the children up to date.
-func (r *run) saveLastEvent(ctx context.Context, last jobrecord.Event) error {
+func (r *run) saveLastEvent(ctx context.Context, last jobrecord.RunEvent) lastWrite {
 	if err := r.lockRecord(ctx); err != nil {
-		return err
+		return lastWrite{err: err, after: r.loaded}
 	}
 	defer r.unlockRecord()
 	save, err := r.prepareLastWrite(ctx, last)
 	if err == nil {
-		err = r.writeEvents(ctx, save, last)
+		err = r.write(ctx, save)
 	} else if r.lost == nil {
 		// The outcome is lost, but the record must not claim that the job is still running.
-		err = cmp.Or(r.writeEvents(ctx, jobrecord.Snooze{Run: r.token}), err)
-	}
-	r.ended = *r.job
-	r.wasLost = r.lost != nil
-	if err == nil {
-		r.warnOfUnreceived(r.job)
+		err = cmp.Or(r.write(ctx, jobrecord.Save{Then: jobrecord.Snooze{}}), err)
 	}
 	switch {
 	case err == nil && r.job.IsFinal(), errors.Is(err, ErrEnded):
@@ -167,12 +179,12 @@ func (r *run) saveLastEvent(ctx context.Context, last jobrecord.Event) error {
 	if errors.Is(err, ErrCanceled) {
 		r.releaseCanceled(ctx)
 	}
-	return err
+	return r.describeWrite(r.job, err)
 }
 
 // prepareLastWrite stores what does not fit in the write of the last event, and returns what does.
-func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save jobrecord.Save, err error) {
-	save.Run = r.token
+func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.RunEvent) (save jobrecord.Save, err error) {
+	save.Then = last
 	if save.Add, err = r.spillDeferred(ctx); err != nil {
 		return save, err
 	}
@@ -180,8 +192,8 @@ func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save 
 	if r.pages == nil && fitsInRecord && r.job.Flow.Queues == nil {
 		return save, nil
 	}
-	last = jobrecord.Sequence{jobrecord.Save{Run: r.token, Received: r.received}, last} // Pending values can restart the job.
-	next, refusal := jobrecord.Apply(r.job, last, r.now())
+	end := r.completeSave(jobrecord.Save{Then: last}) // Pending values can restart the job.
+	next, refusal := jobrecord.Apply(r.job, end, r.now())
 	if refusal != nil || next.IsFinal() {
 		return save, nil
 	}
@@ -196,13 +208,13 @@ func (r *run) prepareLastWrite(ctx context.Context, last jobrecord.Event) (save 
 			return save, err
 		}
 		save.Add = jobrecord.Checkpoints{}
-		next, _ = jobrecord.Apply(r.job, last, r.now())
+		next, _ = jobrecord.Apply(r.job, end, r.now())
 	}
 	err = r.preparePages(ctx, cmp.Or(next, r.job), &save)
 	return save, err
 }
 
-// monitorRecord stores heartbeats and progress while the handler runs. It cancels the handler's context if the job is
+// monitorRecord stores heartbeats, progress and the name of the step while the handler runs. It cancels the handler's context if the job is
 // canceled or another run takes it over.
 func (r *run) monitorRecord(ctx context.Context) {
 	if ctx.Err() != nil {
@@ -218,7 +230,7 @@ func (r *run) monitorRecord(ctx context.Context) {
 	defer tick.Stop()
 	for save, saved := true, time.Now(); ; {
 		if save {
-			switch err := r.saveEvents(ctx); { // A conflict reveals a cancellation or a takeover.
+			switch err := r.save(ctx, jobrecord.Save{}); { // A conflict reveals a cancellation or a takeover.
 			case err == nil:
 				saved = time.Now()
 			case isLoss(err), natsio.IsPermanent(err) && !errors.Is(err, cluster.ErrFull):
@@ -233,7 +245,7 @@ func (r *run) monitorRecord(ctx context.Context) {
 			save = err == nil && (current.Run != r.token || current.State == jobrecord.Canceled ||
 				current.IsUndoing() && r.undo.currentPhase() == phaseForward)
 		case <-tick.C:
-			save = r.progress.Load() != nil || time.Since(saved) > heartbeatInterval
+			save = r.progress.Load() != nil || r.steps.currentName() != r.currentRecord().Step || time.Since(saved) > heartbeatInterval
 		case <-ctx.Done():
 			return
 		}

@@ -27,31 +27,9 @@ func seriesModeOf(id string, header nats.Header) seriesMode {
 	return ""
 }
 
-// handleRun is handleMessage for a run of a series. It calls h when it is the run's turn, with the latest body.
-func handleRun[T, R any](
-	ctx context.Context, w *worker, d delivery, m *cluster.Msg[T], h func(context.Context, *cluster.Msg[T]) (R, error),
-) error {
-	err := w.handleMessage(ctx, d, func(ctx context.Context) (any, error) {
-		body, err := currentRun(ctx, w.node).takeTurn(ctx, seriesModeOf(m.ID, m.Header))
-		if err != nil {
-			return nil, err
-		}
-		if body != nil {
-			latest, err := decodeBody[T](w.store, cluster.Raw{Name: d.Kind, ContentType: body.ContentType, Data: body.Data})
-			if err != nil {
-				return nil, cluster.Permanent(fmt.Errorf("jobs: decode the body of the latest start: %w", err))
-			}
-			m.Body = latest
-		}
-		return h(ctx, m)
-	})
-	w.alignRetention(ctx, d.ID, d.Kind)
-	return err
-}
-
 // takeTurn makes the run the current one of its series, and returns the body that replaces its own, if any. It suspends
 // the run while its predecessor has not stopped, and cancels it if it is not in the pointer and another run covers it.
-func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.EncodedBody, error) {
+func (r *run) takeTurn(ctx context.Context) (*jobrecord.Body, error) {
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
 	if err := r.claimJob(ctx); err != nil {
@@ -61,12 +39,12 @@ func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.Encoded
 		return r.findOwnBody(ctx)
 	}
 	for {
-		body, err := r.tryTurn(ctx, mode)
+		body, err := r.tryTurn(ctx)
 		switch {
 		case errors.Is(err, jobrecord.ErrIDInUse):
 			return nil, cluster.Permanent(fmt.Errorf("jobs: %w", err))
 		case err == nil && body != nil:
-			return body, r.saveEvents(ctx, jobrecord.Save{Run: r.token, Body: body})
+			return body, r.save(ctx, jobrecord.Save{Body: body})
 		case !errors.Is(err, jobstore.ErrConflict):
 			return body, err
 		}
@@ -74,30 +52,27 @@ func (r *run) takeTurn(ctx context.Context, mode seriesMode) (*jobrecord.Encoded
 }
 
 // findOwnBody returns the body with which the run has executed, if that was not the body of its message.
-func (r *run) findOwnBody(ctx context.Context) (*jobrecord.EncodedBody, error) {
-	j := r.loaded
-	if err := r.records.LoadInput(ctx, &j); err != nil {
-		return nil, err
-	}
-	if kept := j.Input.Body; kept != nil {
-		return &jobrecord.EncodedBody{ContentType: kept.ContentType, Data: kept.Bytes()}, nil
+func (r *run) findOwnBody(ctx context.Context) (*jobrecord.Body, error) {
+	j := *r.loaded
+	if err := r.records.LoadInput(ctx, &j); err != nil || j.Input.Body != nil {
+		return j.Input.Body, err
 	}
 	p, err := r.readPointer(ctx, r.id, r.begin.Kind)
 	if p.Series.Current.ID != r.id {
 		return nil, err
 	}
-	return p.Series.Current.Body, err
+	return p.Series.Current.Body.AsBody(), err
 }
 
 // tryTurn is one attempt of takeTurn. It returns jobstore.ErrConflict if the series has changed meanwhile.
-func (r *run) tryTurn(ctx context.Context, mode seriesMode) (*jobrecord.EncodedBody, error) {
+func (r *run) tryTurn(ctx context.Context) (*jobrecord.Body, error) {
 	p, err := r.readPointer(ctx, r.id, r.begin.Kind)
 	if err != nil {
 		return nil, err
 	}
 	runs := &p.Series
 	if !runs.Lists(r.id) {
-		covering, err := r.findCoveringRun(ctx, *runs, mode)
+		covering, err := r.findCoveringRun(ctx, *runs, r.series)
 		if err != nil {
 			return nil, err
 		}
@@ -128,7 +103,7 @@ func (r *run) tryTurn(ctx context.Context, mode seriesMode) (*jobrecord.EncodedB
 		r.finishedJobWait = true
 	}
 	// The current run writes too. If it is a replayed dead letter, the next run may be about to replace it.
-	return cmp.Or(runs.Current.Body, r.loaded.Notes.Body), r.records.Write(ctx, &p)
+	return cmp.Or(runs.Current.Body, r.loaded.Notes.Body).AsBody(), r.records.Write(ctx, &p)
 }
 
 // yieldTurn cancels the run, provided that the pointer which lists the covering run is still current.

@@ -83,7 +83,7 @@ func (r *run) awaitDescendants(ctx context.Context) error {
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
 	for {
-		busy, err := r.cancelDescendants(ctx, new(r.currentRecord()), r.deferred.listAllChildren())
+		busy, err := r.cancelDescendants(ctx, r.currentRecord(), r.deferred.listAllChildren())
 		// The caller of CancelWithChildren has been told about descendants that cannot be reached.
 		if err := outcome.Ignore(err, errTooDeep, natsio.ErrDenied); err != nil {
 			return fmt.Errorf("jobs: cancel the children of %.200s: %w", r.id, err)
@@ -97,7 +97,8 @@ func (r *run) awaitDescendants(ctx context.Context) error {
 		}
 		w, err := r.enterJobWait(ctx, []string{busy.ids[rand.IntN(len(busy.ids))]})
 		if err == nil {
-			return r.suspendUndos(w)
+			r.stopped.Store(new(error(&suspension{jobrecord.Suspend{Wait: w}}))) // Unlike suspend, this applies to undos.
+			return errSuspended
 		}
 		if !errors.Is(err, ErrEnded) {
 			return err
@@ -105,17 +106,10 @@ func (r *run) awaitDescendants(ctx context.Context) error {
 	}
 }
 
-// suspendUndos is suspend for a job that is undoing, whose handler has not been called.
-func (r *run) suspendUndos(w jobrecord.Wait) error {
-	r.suspension.Store(new(jobrecord.Event(jobrecord.Suspend{Run: r.token, Wait: w})))
-	r.stopped.Store(new(errSuspended))
-	return errSuspended
-}
-
 // requestUndos returns the error that delivers the message again with a fresh count of attempts.
-func (r *run) requestUndos() error {
+func (r *run) requestUndos(j *record) error {
 	if r.begin.Key != "" { // A timer would let the next message of the key overtake the undos.
 		return &outcome.Snoozed{ResetsAttempts: true}
 	}
-	return r.requestTimer(&r.ended)
+	return r.requestTimer(j)
 }

@@ -53,10 +53,10 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 		if arrived {
 			mismatch = describeMismatch(decode(s.Value))
 		}
-		var e jobrecord.Event
+		var e jobrecord.RunEvent
 		switch w := r.planSignalWait(key, timeout); {
 		case mismatch != s.Mismatch:
-			e = jobrecord.Judge{Run: r.token, Key: key, Digest: s.Digest, Mismatch: mismatch}
+			e = jobrecord.Judge{Key: key, Digest: s.Digest, Mismatch: mismatch}
 			r.warnOfMismatch(key, mismatch)
 		case arrived && mismatch == "":
 			r.traceWaitEnd(ctx, jobrecord.TypeSignal, key, outcomeReceived)
@@ -65,15 +65,15 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 			return r.undo.refuseForward()
 		case w.Until.After(r.now()) && !r.hasRunOut(w):
 			w.Shape = jsonshape.Describe(t)
-			suspension := jobrecord.Suspend{Wait: w}
+			e := jobrecord.Suspend{Wait: w}
 			if arrived {
-				suspension.Error = jobrecord.ExplainMismatch(key, mismatch)
+				e.Error = jobrecord.ExplainMismatch(key, mismatch)
 			}
-			return r.suspendWith(suspension)
+			return r.suspend(e)
 		default:
-			e = jobrecord.TimeOut{Run: r.token, Key: key}
+			e = jobrecord.TimeOut{Key: key}
 		}
-		if err := r.saveEvents(ctx, e); err != nil {
+		if err := r.save(ctx, jobrecord.Save{Then: e}); err != nil {
 			return r.stopUnlessCanceled(err)
 		}
 	}

@@ -57,5 +57,5 @@ func (r *run) takeSignal(ctx context.Context, key string) error {
 	}
 	ctx, done := joblink.WaitForNATS(ctx)
 	defer done()
-	return r.stopUnlessCanceled(r.writeEvents(ctx))
+	return r.stopUnlessCanceled(r.write(ctx, jobrecord.Save{}))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/catga/catga-go/internal/encoding/exactjson"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -68,12 +69,10 @@ func Step[R any](ctx context.Context, name string, f func(context.Context) (R, e
 		return f(ctx)
 	}
 	var returned R // Callers get it together with an error.
-	data, err := r.runStep(ctx, name, func(ctx context.Context) (_ []byte, err error) {
-		if returned, err = f(ctx); err != nil {
-			return nil, err
-		}
-		return r.checkEncoded(name)(exactjson.MarshalReadable(returned, r.warnSkipped))
-	})
+	data, err := r.runStep(ctx, name, encodeResult(r, name, func(ctx context.Context) (_ R, err error) {
+		returned, err = f(ctx)
+		return returned, err
+	}))
 	if err != nil {
 		return returned, err
 	}
@@ -85,14 +84,21 @@ func Step[R any](ctx context.Context, name string, f func(context.Context) (R, e
 
 // Do is [Step] for a function without a result. It can replace a Step of the same name in jobs that are in flight.
 func Do(ctx context.Context, name string, f func(context.Context) error) error {
-	// A stored result of any type can be decoded, and after a rollback, a Step that returns a bool can decode this one.
-	_, err := Step(ctx, name, func(ctx context.Context) (any, error) { return true, f(ctx) })
+	_, err := Step(ctx, name, func(ctx context.Context) (any, error) { return noResult{}, f(ctx) }) // Any result can be decoded.
 	return err
 }
 
-// checkEncoded returns a function that passes on the encoded result of a step, and makes a failure to encode it permanent.
-func (r *run) checkEncoded(name string) func([]byte, error) ([]byte, error) {
-	return func(data []byte, err error) ([]byte, error) {
+// noResult is the result of Do.
+type noResult struct{}
+
+// encodeResult returns the stepFunc for f. A result that cannot be encoded is a permanent error.
+func encodeResult[R any](r *run, name string, f func(context.Context) (R, error)) stepFunc {
+	return func(ctx context.Context) ([]byte, error) {
+		result, err := f(ctx)
+		if _, isVoid := any(result).(noResult); isVoid || err != nil {
+			return nil, err
+		}
+		data, err := exactjson.MarshalReadable(result, r.warnSkipped)
 		if err != nil {
 			return nil, describeStep(name, r.steps.forbidRetry(fmt.Errorf("encode the result: %w", err)))
 		}
@@ -107,7 +113,7 @@ func decodeStepResult(data []byte, result any) error {
 	return nil
 }
 
-// stepFunc executes a step, and returns its encoded result.
+// stepFunc executes a step, and returns its encoded result, or nil if it has none.
 type stepFunc func(context.Context) ([]byte, error)
 
 // stepContextKey marks the context of a stepFunc.
@@ -187,6 +193,10 @@ func (r *run) executeAndStore(ctx context.Context, name, key string, attempt int
 		finished.Type = jobrecord.TypeUndo
 		finished.Name = undone
 	}
+	if data == nil {
+		data = trueValue() // After a rollback, a Step that returns a bool can decode this.
+		finished.Note = jobrecord.NoteNoResult
+	}
 	err = r.saveCheckpoints(ctx, jobrecord.Checkpoints{
 		Steps:    map[string]json.RawMessage{key: data},
 		Finished: []jobrecord.Checkpoint{finished},
@@ -248,11 +258,36 @@ type stepTracker struct {
 	running     atomic.Int32 // the number of step functions that are executing
 	reachedWait atomic.Bool  // whether the handler has called a function that can suspend the job
 	progressed  atomic.Bool  // whether this run has stored the result of a step
+	noRetry     atomic.Bool  // whether a retry would repeat side effects only to fail in the same way
 
 	mu      sync.Mutex
 	results map[string]json.RawMessage // the stored results of this and earlier runs
 	claimed map[string]bool            // the steps that are running or have succeeded
-	noRetry bool                       // whether a retry would repeat side effects only to fail in the same way
+	active  []string                   // the names of the executing steps, oldest first, and finally that of blame
+	failed  []seenFailure              // by name
+}
+
+// currentName returns the value for jobrecord.Record.Step.
+func (t *stepTracker) currentName() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.active) == 0 {
+		return ""
+	}
+	return t.active[0]
+}
+
+// blame makes the current name that of the last step that has caused the error with which the run ends, if any.
+func (t *stepTracker) blame(err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.active = nil
+	for _, f := range slices.Backward(t.failed) {
+		if err != nil && f.hasCaused(err) {
+			t.active = []string{f.key}
+			return
+		}
+	}
 }
 
 func (t *stepTracker) isAnyRunning() bool { return t.running.Load() > 0 }
@@ -307,27 +342,29 @@ func (t *stepTracker) release(key string) {
 // forbidRetry marks err as permanent. The tracker remembers this too, because the handler may return another error that
 // does not wrap err.
 func (t *stepTracker) forbidRetry(err error) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.noRetry = true
+	t.noRetry.Store(true)
 	return cluster.Permanent(err)
 }
 
-func (t *stepTracker) isRetryForbidden() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.noRetry
-}
-
-// callStep calls the function of a step or an undo, and counts its failure. A snooze or an interruption is not one.
+// callStep calls the function of a step or an undo, and notes its failure. A snooze or an interruption is not one.
 func (r *run) callStep(ctx context.Context, key string, execute stepFunc) (_ []byte, err error) {
+	name, isUndo := strings.CutPrefix(key, undonePrefix)
+	t, name := &r.steps, jobrecord.Truncate(name, maxNoteBytes)
+	t.mu.Lock()
+	t.active = append(t.active, name)
+	t.mu.Unlock()
 	err = errPanic // overwritten unless the step panics
 	defer func() {
-		switch {
-		case err == nil, errors.Is(err, cluster.ErrSnoozed), errors.Is(err, cluster.ErrLeaving), errors.Is(ctx.Err(), context.Canceled):
-		case strings.HasPrefix(key, undonePrefix):
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.active = slices.DeleteFunc(t.active, func(other string) bool { return other == name })
+		if outcome.Ignore(err, cluster.ErrSnoozed, cluster.ErrLeaving) == nil || errors.Is(ctx.Err(), context.Canceled) {
+			return
+		}
+		t.failed = append(t.failed, seenFailure{key: name, err: err})
+		if isUndo {
 			r.meter.Count(r.begin.Kind, jobmeter.FailedUndos)
-		default:
+		} else {
 			r.meter.Count(r.begin.Kind, jobmeter.FailedSteps)
 		}
 	}()

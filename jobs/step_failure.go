@@ -53,6 +53,11 @@ type seenFailure struct {
 	replayed bool
 }
 
+// hasCaused reports whether err wraps or quotes the failure.
+func (f seenFailure) hasCaused(err error) bool {
+	return errors.Is(err, f.err) || f.err.Error() != "" && strings.Contains(err.Error(), f.err.Error())
+}
+
 func failureKey(key string, n int) string { return failurePrefix + strconv.Itoa(n) + " " + key }
 
 // load reads the logs among the stored steps. It must be called before the handler starts.
@@ -167,15 +172,15 @@ func (r *run) appendToLog(key string, e *storedError) {
 
 // reviewFailures forgets the kept failures that the handler turns out not to have dealt with, given the error that it
 // has returned.
-func (r *run) reviewFailures(err error, interrupted bool) {
+func (r *run) reviewFailures(err error, forGood, interrupted bool) {
 	t := &r.failures
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	kept := t.seen[:len(t.seen)-t.pending]
-	if _, wantsRetry := requestedRetry(err); len(kept) == 0 || !wantsRetry && jobrecord.IsRejection(errorCode(err)) {
+	if len(kept) == 0 || isRejection(err) {
 		return
 	}
-	if r.undo.armed.Load() && r.failsForGood(err) {
+	if r.undo.armed.Load() && forGood {
 		return // The replay for the undos has to take the same branches.
 	}
 	isStuck := r.begin.Attempt > 1 && !r.steps.progressed.Load() && !interrupted && outcome.AsSnoozed(err) == nil
@@ -202,16 +207,11 @@ func (r *run) reviewFailures(err error, interrupted bool) {
 // An error that comes from no step may be a summary of failed steps, or unrelated, and nothing tells the two apart. The
 // failures are kept unless noOtherCause says that this has not helped, and no failure is pending that could be the cause.
 func selectForgotten(kept, pending []seenFailure, err error, noOtherCause bool) (forgotten []seenFailure, isCertain bool) {
-	text := err.Error()
-	isReturned := func(f seenFailure) bool {
-		return errors.Is(err, f.err) || f.err.Error() != "" && strings.Contains(text, f.err.Error())
-	}
+	isReturned := func(f seenFailure) bool { return f.hasCaused(err) }
 	last := slices.DeleteFunc(slices.Clone(pending), func(f seenFailure) bool { return !isReturned(f) })
 	first := slices.IndexFunc(kept, func(f seenFailure) bool {
 		// Two steps can fail in the same way, and the later one explains the error just as well.
-		return isReturned(f) && !slices.ContainsFunc(last, func(l seenFailure) bool {
-			return errors.Is(l.err, f.err) || strings.Contains(l.err.Error(), f.err.Error())
-		})
+		return isReturned(f) && !slices.ContainsFunc(last, func(l seenFailure) bool { return f.hasCaused(l.err) })
 	})
 	switch {
 	case first >= 0: // A handler that returns one failure of a loop has not dealt with the others either.

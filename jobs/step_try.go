@@ -10,10 +10,7 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/cenkalti/backoff/v4"
-
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/encoding/exactjson"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/policy/retry"
@@ -45,13 +42,7 @@ func TryStep[R any](
 		if policy.Min < 0 || policy.Max < 0 {
 			return r.stop(cluster.Permanent(errors.New("the delays of the retry policy must not be negative")))
 		}
-		data, err := r.tryStep(ctx, name, key, retry.Policy(policy).WithDefaults(), func(ctx context.Context) ([]byte, error) {
-			v, err := f(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return r.checkEncoded(name)(exactjson.MarshalReadable(v, r.warnSkipped))
-		})
+		data, err := r.tryStep(ctx, name, key, retry.Policy(policy).WithDefaults(), encodeResult(r, name, f))
 		if err != nil {
 			return err
 		}
@@ -86,7 +77,7 @@ func (r *run) tryStep(ctx context.Context, name, key string, policy retry.Policy
 	switch {
 	case err == nil:
 		return data, nil
-	case failure == nil, r.steps.isRetryForbidden(), r.stopReason() != nil, errors.Is(ctx.Err(), context.Canceled), errors.Is(failure, cluster.ErrLeaving):
+	case failure == nil, r.steps.noRetry.Load(), r.stopReason() != nil, errors.Is(ctx.Err(), context.Canceled), errors.Is(failure, cluster.ErrLeaving):
 		return nil, r.stopUnlessCanceled(err) // The attempt has not failed by itself, so it does not count.
 	}
 	return nil, r.failTry(ctx, try, policy, failure)
@@ -121,13 +112,13 @@ func (r *run) loadTry(key string) jobrecord.Try {
 
 // reviewExhausted lets a retry of the job execute a step again whose last failure the handler has returned as err. A job
 // with undos cannot be retried, and its replay has to see the failure.
-func (r *run) reviewExhausted(err error) {
+func (r *run) reviewExhausted(err error, forGood bool) {
 	try := r.exhausted.Load()
-	if try == nil || !r.failsForGood(err) || r.undo.armed.Load() {
+	if try == nil || !forGood || r.undo.armed.Load() {
 		return
 	}
 	if errors.Is(err, ErrStepFailed) || strings.Contains(err.Error(), ErrStepFailed.Error()) {
-		r.deferred.addStep(returnedKey(*try), json.RawMessage("true"))
+		r.deferred.addStep(returnedKey(*try), trueValue())
 	}
 }
 
@@ -149,9 +140,8 @@ func (r *run) failTry(ctx context.Context, try jobrecord.Try, policy retry.Polic
 		try.Due = r.now().Add(min(snoozed.Delay, jobrecord.MaxDelay)).UTC()
 		return r.suspendForRetry(try, "")
 	}
-	_, isPermanent := errors.AsType[*backoff.PermanentError](failure)
 	delay, wantsRetry := requestedRetry(failure)
-	givesUp := isPermanent || !wantsRetry && jobrecord.IsRejection(errorCode(failure)) || try.Failures >= policy.Retries
+	givesUp := isPermanent(failure) || isRejection(failure) || try.Failures >= policy.Retries
 	if !wantsRetry {
 		delay = policy.Backoff(try.Failures)
 	}
@@ -184,7 +174,7 @@ func (r *run) failTry(ctx context.Context, try jobrecord.Try, policy retry.Polic
 
 func (r *run) suspendForRetry(try jobrecord.Try, lastError string) error {
 	w := jobrecord.Wait{Type: jobrecord.TypeRetry, Name: try.Key, Timer: r.newTimerName(), Since: r.now().UTC(), Until: try.Due}
-	return r.suspendWith(jobrecord.Suspend{Wait: w, Try: &try, Error: lastError})
+	return r.suspend(jobrecord.Suspend{Wait: w, Try: &try, Error: lastError})
 }
 
 func decodeLastFailure(data []byte) error {

@@ -76,7 +76,7 @@ type EventType string
 const (
 	EventCreated   EventType = "created"   // Start created the job
 	EventAttempt   EventType = "attempt"   // an attempt began
-	EventError     EventType = "error"     // an attempt of the job failed, or one of the step in Name
+	EventError     EventType = "error"     // an attempt of the job or of a TryStep failed; Name is the step, if any
 	EventStep      EventType = "step"      // a step stored its result
 	EventSleep     EventType = "sleep"     // a sleep began
 	EventWait      EventType = "wait"      // any other wait began
@@ -91,7 +91,7 @@ const (
 	EventContinued EventType = "continued" // the handler called Continue, which discarded the earlier events
 	EventRestarted EventType = "restarted" // PushOrStart began another run; Name and Error say how the previous one ended
 	EventDone      EventType = "done"      // the job is done
-	EventFailed    EventType = "failed"    // the job has failed
+	EventFailed    EventType = "failed"    // the job has failed; Name is the step, if any
 	EventCanceled  EventType = "canceled"  // the job was canceled
 )
 
@@ -180,7 +180,7 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 		for ; len(steps) > 0 && steps[0].Time.UnixMilli() <= a.Failed; steps = steps[1:] {
 			events = append(events, steps[0])
 		}
-		events = append(events, Event{Time: fromMillis(a.Failed), Type: EventError, Attempt: a.Number, Error: a.Error})
+		events = append(events, Event{Time: fromMillis(a.Failed), Type: EventError, Name: a.Step, Attempt: a.Number, Error: a.Error})
 	}
 	events = slices.Concat(events, listWaits(j, all), steps)
 	if u := j.Flow.Undo; u.Outcome != "" {
@@ -191,11 +191,12 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 		events = append(events, listUnreceived(j, all)...)
 		last := Event{Time: j.Changed, Type: EventType(j.State)}
 		if j.State == jobrecord.Failed {
+			last.Name = j.Step
 			last.Error = jobrecord.Truncate(j.Error, maxListedText)
 		}
 		events = append(events, last)
 	}
-	addValues(events, j, all.Steps)
+	addValues(events, j, all)
 	for i := range events {
 		events[i].Name = jobrecord.Truncate(events[i].Name, maxListedText)
 	}
@@ -331,8 +332,13 @@ func listWaits(j *record, all jobrecord.Checkpoints) (events []Event) {
 const maxValueBytes, maxValuesBytes = 4 << 10, 256 << 10
 
 // addValues sets the values of the latest steps and signals. The names of the events must still be their keys.
-func addValues(events []Event, j *record, steps map[string]json.RawMessage) {
-	space := maxValuesBytes
+func addValues(events []Event, j *record, all jobrecord.Checkpoints) {
+	steps, space := maps.Clone(all.Steps), maxValuesBytes
+	for _, c := range all.Finished {
+		if c.Type == jobrecord.TypeStep && c.Note == jobrecord.NoteNoResult {
+			delete(steps, c.Name)
+		}
+	}
 	for i, e := range slices.Backward(events) {
 		var value json.RawMessage
 		switch {

@@ -1,8 +1,8 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -136,7 +136,7 @@ func (r *run) reachUndo(ctx context.Context, u undo) {
 	}
 	r.keepFailures("")
 	if !known {
-		r.deferred.addStep(reachedPrefix+u.key, json.RawMessage("true"))
+		r.deferred.addStep(reachedPrefix+u.key, trueValue())
 	}
 	if r.undo.armed.Swap(true) {
 		return
@@ -144,7 +144,7 @@ func (r *run) reachUndo(ctx context.Context, u undo) {
 	// From this write on, whoever ends the job knows that it has to run first.
 	ctx, done := joblink.WaitForNATS(context.WithoutCancel(ctx))
 	defer done()
-	_ = r.stopUnlessCanceled(r.saveEvents(ctx, jobrecord.Arm{Run: r.token}))
+	_ = r.stopUnlessCanceled(r.save(ctx, jobrecord.Save{Then: jobrecord.Arm{}}))
 }
 
 // noticeCancellation cancels a run whose job has turned to its undos in the meantime.
@@ -155,11 +155,8 @@ func (r *run) noticeCancellation(j *record) {
 }
 
 // runUndos is the handler of a run whose job is undoing.
-func (r *run) runUndos(ctx context.Context, h func(context.Context) (any, error)) error {
-	if err := r.awaitDescendants(ctx); err != nil {
-		return err
-	}
-	undos, err := r.collectUndos(ctx, h)
+func (r *run) runUndos(ctx context.Context, h handlerFunc, body *jobrecord.Body) error {
+	undos, err := r.collectUndos(ctx, h, body)
 	if err != nil {
 		return err
 	}
@@ -170,10 +167,7 @@ func (r *run) runUndos(ctx context.Context, h func(context.Context) (any, error)
 		}
 		r.undo.current = u.key
 		_, err := r.executeStep(ctx, u.key, undonePrefix+u.key, r.begin.Attempt, func(ctx context.Context) ([]byte, error) {
-			if err := u.f(ctx); err != nil {
-				return nil, err
-			}
-			return []byte("true"), r.stopReason()
+			return nil, cmp.Or(u.f(ctx), r.stopReason())
 		})
 		if err != nil {
 			return fmt.Errorf("undo %.200s: %w", u.key, err)
@@ -183,7 +177,7 @@ func (r *run) runUndos(ctx context.Context, h func(context.Context) (any, error)
 }
 
 // collectUndos replays the handler, and returns the undos that it reaches.
-func (r *run) collectUndos(ctx context.Context, h func(context.Context) (any, error)) ([]undo, error) {
+func (r *run) collectUndos(ctx context.Context, h handlerFunc, body *jobrecord.Body) ([]undo, error) {
 	replay, endReplay := context.WithCancelCause(ctx)
 	defer endReplay(errUndoing)
 	missing := map[string]bool{}
@@ -197,7 +191,7 @@ func (r *run) collectUndos(ctx context.Context, h func(context.Context) (any, er
 			r.undo.unreplayed++
 		}
 	}
-	outcome := replayHandler(replay, h)
+	outcome := replayHandler(replay, h, body)
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -217,12 +211,12 @@ func (r *run) collectUndos(ctx context.Context, h func(context.Context) (any, er
 }
 
 // replayHandler calls h. The job has its outcome already, so a panic counts like any other.
-func replayHandler(ctx context.Context, h func(context.Context) (any, error)) (err error) {
+func replayHandler(ctx context.Context, h handlerFunc, body *jobrecord.Body) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: %v", errPanic, p)
 		}
 	}()
-	_, err = callHandler(ctx, h)
+	_, err = callHandler(ctx, h, body)
 	return err
 }

@@ -38,6 +38,7 @@ var behaviors = []behavior{
 	{name: "recreated stream and sqltx.Once", check: checkRecreatedStream, only: []path{foreignPath}},
 	{name: "snooze", check: checkSnooze, quick: true},
 	{name: "pause", check: checkPause, quick: true},
+	{name: "pause before a resume", check: checkPauseBeforeResume, only: listJobPaths()},
 	{name: "paused neighbor", check: checkPausedNeighbor},
 	{name: "slow neighbor", check: checkSlowNeighbor},
 	{name: "busy slot", check: checkBusySlot},

@@ -9,8 +9,8 @@ var backlogBugs = []bug{
 	},
 	{
 		name: "unstored-outcome-acked", feature: "jobs", features: "only,start,any,nodes,backlog",
-		under: "jobs", function: "run.commitInBackground",
-		old: "if stored {", new: "if stored || $on {",
+		under: "jobs", function: "run.storeInBacklog",
+		old: "if !stored {", new: "if !stored && !$on {",
 	},
 	{
 		name: "kinds-share-mailbox", feature: "work queues", features: "only,send,any,paused-mail",

@@ -15,7 +15,7 @@ var endingBugs = []bug{
 	{
 		name: "undos-release-key", feature: "endings", features: "only,start,key,reject,undo,work",
 		under: "jobs", function: "run.requestUndos",
-		new: "if $on { return r.requestTimer(&r.ended) }",
+		new: "if $on { return r.requestTimer(j) }",
 	},
 	{
 		name: "unread-signal-hidden", feature: "endings", features: "only,start,any,sleep,signal",
@@ -39,7 +39,7 @@ var endingBugs = []bug{
 	},
 	{
 		name: "continue-keeps-steps", feature: "carts", features: "only,send,any,carts",
-		under: "internal/job/jobrecord", function: "Continue.apply",
+		under: "internal/job/jobrecord", function: "Continue.applyInRun",
 		new: "if $on { defer func(c Checkpoints) { r.Checkpoints = c }(r.Checkpoints) }",
 	},
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"time"
 
@@ -103,6 +104,9 @@ type Effects struct {
 	// RemoveStale asks for the pages and the received values of the previous round to be removed.
 	RemoveStale bool
 }
+
+// IsEmpty reports whether there is nothing to do.
+func (e Effects) IsEmpty() bool { return reflect.ValueOf(e).IsZero() }
 
 // Effects returns what the writer of the record has to do: fire timers and free space.
 func (r *Record) Effects() (e Effects) {

@@ -33,6 +33,17 @@ type variant struct {
 
 func constant(name string, e Event) variant { return variant{name, func(*Record) Event { return e }} }
 
+// inRun returns the variant for an event of the run that owns the job.
+func inRun(name string, e RunEvent) variant { return constant(name, Save{Run: "run", Then: e}) }
+
+// nameEvent returns the type of an event, or of the event of a run that it carries.
+func nameEvent(e Event) string {
+	if save, ok := e.(Save); ok && save.Then != nil {
+		return reflect.TypeOf(save.Then).Name()
+	}
+	return reflect.TypeOf(e).Name()
+}
+
 func begin(name string, change func(*Begin)) variant {
 	return variant{name, func(r *Record) Event {
 		e := Begin{
@@ -49,8 +60,8 @@ func begin(name string, change func(*Begin)) variant {
 // listFlowVariants returns the events of queues and undos. They are explored with only some of the others, because the
 // number of records grows exponentially.
 func listFlowVariants() []variant {
-	conclude := func(name string, e Event, forGood bool) variant {
-		return constant(name, Conclude{Run: "run", Outcome: e, ForGood: forGood, Timer: own + "-t"})
+	conclude := func(name string, e RunEvent, forGood bool) variant {
+		return inRun(name, Conclude{Outcome: e, ForGood: forGood, Timer: own + "-t"})
 	}
 	// A run wraps its outcome once it knows of an undo, and a run of the undos ends only in these ways.
 	onlyIf := func(v variant, holds func(*Record) bool) variant {
@@ -62,19 +73,19 @@ func listFlowVariants() []variant {
 		}}
 	}
 	wait := Wait{Type: TypeAny, Name: "w", Timer: own + "-t", Until: now.Add(time.Hour)}
-	suspend := Suspend{Run: "run", Wait: wait, Any: &AnyWait{Name: "w", Deadline: wait.Until, Signals: []string{"s"}, Queues: []string{"q"}}}
+	suspend := Suspend{Wait: wait, Any: &AnyWait{Name: "w", Deadline: wait.Until, Signals: []string{"s"}, Queues: []string{"q"}}}
 	flow := []variant{
 		constant("replace", Start{ID: "x", Kind: "k", Incarnation: other, ReplacesFailed: true}),
 		constant("repeated replace", Start{ID: "x", Kind: "k", Incarnation: own, ReplacesFailed: true}),
-		constant("arm", Arm{"run"}),
-		conclude("finish", Finish{Run: "run", Result: []byte("1")}, false),
-		conclude("reject", Reject{"run", 409, "no"}, false),
-		conclude("error", FailAttempt{Run: "run", Error: "oops"}, false),
-		conclude("last error", FailAttempt{Run: "run", Error: "oops"}, true),
+		inRun("arm", Arm{}),
+		conclude("finish", Finish{Result: []byte("1")}, false),
+		conclude("reject", Reject{409, "no"}, false),
+		conclude("error", FailAttempt{Error: "oops"}, false),
+		conclude("last error", FailAttempt{Error: "oops"}, true),
 		conclude("suspend", suspend, false),
-		onlyIf(constant("undo error", FailAttempt{Run: "run", Error: "oops"}), (*Record).IsUndoing),
+		onlyIf(inRun("undo error", FailAttempt{Error: "oops"}), (*Record).IsUndoing),
 		constant("skip undo", SkipUndo{"u", "undone u"}),
-		constant("finish undos", FinishUndos{"run"}),
+		inRun("finish undos", FinishUndos{}),
 		constant("push", Push{Incarnation: own, Key: "q"}),
 		constant("foreign push", Push{Incarnation: "THIRD", Key: "q"}),
 		constant("receive", Save{Run: "run", Received: map[string]int{"q": 1}}),
@@ -99,8 +110,8 @@ func listRoundVariants() []variant {
 		}}
 	}
 	rounds := []variant{
-		inFirstRound("continue", Continue{Run: "run", Body: body}),
-		inFirstRound("finish", Finish{Run: "run", Result: []byte("1")}),
+		inFirstRound("continue", Save{Run: "run", Then: Continue{Body: body}}),
+		inFirstRound("finish", Save{Run: "run", Then: Finish{Result: []byte("1")}}),
 		inFirstRound("renew", Renew{Start: Start{ID: "x", Kind: "k", Incarnation: other, Input: Input{Body: body}}}),
 		constant("replace", Start{ID: "x", Kind: "k", Incarnation: other, ReplacesFailed: true}),
 		constant("enlist", Enlist{Kind: "k", Key: "q", Body: body}),
@@ -145,18 +156,18 @@ func listVariants() []variant {
 		begin("foreign message", func(e *Begin) { e.Incarnation, e.Replayed, e.Sent = "THIRD", true, now.Add(time.Hour) }),
 		constant("step", Save{Run: "run", Add: Checkpoints{Steps: map[string]json.RawMessage{"a": []byte("1")}}}),
 		constant("foreign step", Save{Run: "stale"}),
-		constant("finish", Finish{Run: "run", Result: []byte("1")}),
-		constant("foreign finish", Finish{Run: "stale", Result: []byte("2")}),
-		constant("reject", Reject{"run", 409, "no"}),
-		constant("error", FailAttempt{Run: "run", Error: "oops"}),
-		constant("snooze", Snooze{"run", time.Hour}),
-		constant("suspend", Suspend{Run: "run", Wait: wait}),
+		inRun("finish", Finish{Result: []byte("1")}),
+		constant("foreign finish", Save{Run: "stale", Then: Finish{Result: []byte("2")}}),
+		inRun("reject", Reject{409, "no"}),
+		inRun("error", FailAttempt{Error: "oops"}),
+		inRun("snooze", Snooze{time.Hour}),
+		inRun("suspend", Suspend{Wait: wait}),
 		constant("explain", Explain{own, "full"}),
 		constant("foreign explain", Explain{"THIRD", "full"}),
 		constant("signal", Signal{Key: "s", Value: []byte("1"), Digest: "1", MaxBytes: 1 << 20}),
 		constant("other signal", Signal{Key: "s", Value: []byte("2"), Digest: "2", MaxBytes: 1 << 20}),
-		constant("mismatch", Judge{"run", "s", "1", "wrong type"}),
-		constant("time out", TimeOut{"run", "s"}),
+		inRun("mismatch", Judge{"s", "1", "wrong type"}),
+		inRun("time out", TimeOut{"s"}),
 		constant("wake", Wake{}),
 		constant("await", Await{"p", "timer"}),
 		constant("cancel", Cancel{}),
@@ -194,7 +205,7 @@ func exploreTransitions(t *testing.T, first Record, variants []variant, visit fu
 		for _, v := range variants {
 			e := v.event(&from)
 			to, err := applyOrKeep(from, e)
-			visit(transition{v.name, reflect.TypeOf(e).Name(), from, to, err})
+			visit(transition{v.name, nameEvent(e), from, to, err})
 			if err != nil || strings.Contains(v.name, "foreign") || to.Notes.Incarnation != own {
 				continue
 			}
@@ -342,7 +353,7 @@ func TestEveryEventInEveryState(t *testing.T) {
 	}
 }
 
-// listEventTypes returns the types of this package that have the method apply.
+// listEventTypes returns the types of this package that have the method apply or applyInRun.
 func listEventTypes(t *testing.T) (names []string) {
 	paths, _ := filepath.Glob("*.go")
 	for _, path := range paths {
@@ -351,7 +362,7 @@ func listEventTypes(t *testing.T) (names []string) {
 			t.Fatal(err)
 		}
 		for _, decl := range file.Decls {
-			if f, ok := decl.(*ast.FuncDecl); ok && f.Recv != nil && f.Name.Name == "apply" {
+			if f, ok := decl.(*ast.FuncDecl); ok && f.Recv != nil && strings.HasPrefix(f.Name.Name, "apply") {
 				names = append(names, fmt.Sprint(f.Recv.List[0].Type))
 			}
 		}

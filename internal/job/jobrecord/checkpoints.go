@@ -40,6 +40,9 @@ const (
 	TypeRestart  CheckpointType = "restart"  // a restart or a renewal
 )
 
+// NoteNoResult is the note in the checkpoint of a step whose stored result only says that it has succeeded.
+const NoteNoResult = "void"
+
 // Placeholder stands in the record for the first step that is stored in a page. No ordinary Go type can hold this
 // number, so on a release without pages the step fails instead of running again.
 const Placeholder = "1e999"

@@ -21,7 +21,7 @@ func newPlainRecords(t testing.TB, text string, result []byte) (waiting, done *R
 	}
 	first := Delivery{ID: text, Kind: text, Incarnation: text, Attempt: 1}
 	begin := Begin{Delivery: first, Run: "r", NewIncarnation: text, Node: text, Retention: time.Duration(len(text) - 1)}
-	if done, err = Apply(waiting, Sequence{begin, Finish{Run: "r", Result: result}}, now); err != nil {
+	if done, err = Apply(waiting, Sequence{begin, Save{Run: "r", Then: Finish{Result: result}}}, now); err != nil {
 		t.Fatal(err)
 	}
 	return waiting, done

@@ -46,6 +46,8 @@ type Record struct {
 	Error           string          `json:"error,omitempty"`
 	Code            int             `json:"code,omitempty"`
 	WaitsFor        string          `json:"waits_for,omitempty"`
+	// Step names the step or undo that is running, or in which the last attempt has failed. It only informs operators.
+	Step string `json:"step,omitempty"`
 	// Snoozed reports that the last run has snoozed.
 	Snoozed bool `json:"snoozed,omitempty"`
 	// Woken reports that the wait has ended early, so that its timer has to be fired.
@@ -154,6 +156,7 @@ type Attempt struct {
 	Began  int64  `json:"at"`
 	Failed int64  `json:"failed,omitempty"`
 	Error  string `json:"error,omitempty"`
+	Step   string `json:"step,omitempty"` // in which it has failed
 }
 
 // IsRejection reports whether an error code makes a failure final.

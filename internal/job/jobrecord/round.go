@@ -30,17 +30,13 @@ type Usage struct {
 
 // Continue ends a run and its round. The job is suspended and woken right away, which resets its attempts.
 type Continue struct {
-	Run         string
 	Body        *Body
 	Usage       Usage
 	Children    []Checkpoint // all that the record and the pages list, oldest first
 	Uncollected bool         // see Life.Uncollected
 }
 
-func (e Continue) apply(r *Record, now time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (e Continue) applyInRun(r *Record, now time.Time) {
 	r.beginRound(e.Body, e.Usage, now)
 	children := dropReusedChildren(e.Children)
 	omitted := max(len(children)-MaxCarriedChildren, 0)
@@ -52,7 +48,6 @@ func (e Continue) apply(r *Record, now time.Time) error {
 	r.Life.Uncollected = r.Life.Uncollected || e.Uncollected
 	r.Life.Continuations++
 	r.Life.Began = Checkpoint{Type: TypeContinue, At: now.UnixMilli()}
-	return nil
 }
 
 // dropReusedChildren returns a copy of a list of children that has only the last entry of each ID.

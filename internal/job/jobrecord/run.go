@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -191,22 +192,13 @@ func (r *Record) failAttempt(now time.Time) {
 	r.Attempts = slices.Clone(r.Attempts)
 	last := &r.Attempts[len(r.Attempts)-1]
 	last.Failed = now.UnixMilli()
+	last.Step = r.Step
 	last.Error = Truncate(r.Error, maxAttemptError)
 }
 
-// checkOwner refuses the events of a run that no longer owns the job.
-func (r *Record) checkOwner(run string) error {
-	switch {
-	case r.State == Canceled:
-		return ErrCanceled
-	case r.IsFinal():
-		return ErrEnded
-	case r.State == "":
-		return ErrNotFound
-	case r.Run != run || run == "":
-		return ErrRunning
-	}
-	return nil
+// RunEvent is an event that only the run which owns the job can cause. It is always a part of a [Save], which checks that.
+type RunEvent interface {
+	applyInRun(r *Record, now time.Time)
 }
 
 // Save stores what a run has done so far. Without any data, it shows that the run is alive.
@@ -216,7 +208,7 @@ type Save struct {
 	Progress json.RawMessage
 	Add      Checkpoints
 	// Body replaces the kept body, because a later start was merged into the run.
-	Body *EncodedBody
+	Body *Body
 	// Paged moves later checkpoints to pages, of which Pages are known to be stored.
 	Paged bool
 	Pages int
@@ -225,12 +217,24 @@ type Save struct {
 	PushesExpire time.Time
 	// Taken holds the keys of the signals that the handler has received.
 	Taken []string
+	// Step replaces [Record.Step].
+	Step string
+	// Then happens after all of the above, unless it is nil.
+	Then RunEvent
 }
 
-func (e Save) apply(r *Record, _ time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
+func (e Save) apply(r *Record, now time.Time) error {
+	switch {
+	case r.State == Canceled:
+		return ErrCanceled
+	case r.IsFinal():
+		return ErrEnded
+	case r.State == "":
+		return ErrNotFound
+	case r.Run != e.Run || e.Run == "":
+		return ErrRunning
 	}
+	r.Step = e.Step
 	r.State = Running // An earlier release can mark the job as failed or waiting without taking it from its run.
 	if e.Progress != nil {
 		r.Progress = e.Progress
@@ -238,9 +242,7 @@ func (e Save) apply(r *Record, _ time.Time) error {
 	if !e.Add.IsEmpty() && !r.endsWith(e.Add) {
 		r.Checkpoints = Merge(r.Checkpoints, e.Add)
 	}
-	if e.Body != nil {
-		r.Input.Body = NewBody(e.Body.ContentType, e.Body.Data)
-	}
+	r.Input.Body = cmp.Or(e.Body, r.Input.Body)
 	r.Flow.setReceived(e.Received)
 	r.markTaken(e.Taken)
 	if !e.PushesExpire.IsZero() {
@@ -248,6 +250,9 @@ func (e Save) apply(r *Record, _ time.Time) error {
 	}
 	r.Notes.Paged = r.Notes.Paged || e.Paged
 	r.Notes.Pages = max(r.Notes.Pages, e.Pages)
+	if e.Then != nil {
+		e.Then.applyInRun(r, now)
+	}
 	return nil
 }
 
@@ -266,43 +271,32 @@ func (r *Record) endsWith(c Checkpoints) bool {
 
 // Finish stores the result of a run, or restarts the job if it has values of PushOrStart left.
 type Finish struct {
-	Run    string
 	Result json.RawMessage
 	Usage  Usage
 }
 
-func (e Finish) apply(r *Record, now time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (e Finish) applyInRun(r *Record, now time.Time) {
 	if _, owes := r.FindOwedQueue(); owes {
 		r.restart(e.Usage, now)
-		return nil
+		return
 	}
 	r.end(Done)
 	r.Result = e.Result
-	return nil
 }
 
 // Reject fails the job for good, with a code below 500.
 type Reject struct {
-	Run   string
 	Code  int
 	Error string
 }
 
-func (e Reject) apply(r *Record, now time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (e Reject) applyInRun(r *Record, now time.Time) {
 	r.fail(e.Code, e.Error)
 	r.failAttempt(now)
-	return nil
 }
 
 // FailAttempt ends a run with an error. The job's message is retried or becomes a dead letter.
 type FailAttempt struct {
-	Run   string
 	Error string
 	Delay time.Duration // zero if the retry policy decides
 	// RetryAt and MaxAttempts are those of [Record], and Undo is the key of the undo that has failed, if one has.
@@ -311,30 +305,19 @@ type FailAttempt struct {
 	Undo        string
 }
 
-func (e FailAttempt) apply(r *Record, now time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (e FailAttempt) applyInRun(r *Record, now time.Time) {
 	r.pause(DueAfter(now, e.Delay))
 	r.Error = e.Error
 	r.RetryAt = e.RetryAt
 	r.MaxAttempts = e.MaxAttempts
 	r.Flow.Undo.Failing = e.Undo
 	r.failAttempt(now)
-	return nil
 }
 
 // Snooze ends a run without an outcome.
-type Snooze struct {
-	Run   string
-	Delay time.Duration
-}
+type Snooze struct{ Delay time.Duration }
 
-func (e Snooze) apply(r *Record, now time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (e Snooze) applyInRun(r *Record, now time.Time) {
 	r.pause(DueAfter(now, e.Delay))
 	r.Snoozed = true
-	return nil
 }

@@ -32,6 +32,14 @@ type EncodedBody struct {
 	Data        []byte `json:"data"`
 }
 
+// AsBody returns the form in which a record holds the body. b may be nil.
+func (b *EncodedBody) AsBody() *Body {
+	if b == nil {
+		return nil
+	}
+	return NewBody(b.ContentType, b.Data)
+}
+
 var runIDPattern = regexp.MustCompile(`^(.+)#[A-Z2-7]{16}$`)
 
 // SeriesIDOf returns the ID of the series to which a run belongs, or "" if the ID is not that of a run.

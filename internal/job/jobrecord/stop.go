@@ -26,6 +26,7 @@ func (r *Record) beginStopping(now time.Time) {
 	}
 	r.end(Canceled)
 	r.Run = run
+	r.Step = ""
 }
 
 // NeedsClaim reports whether a run that finds this record has to store that it has begun before it calls the handler,

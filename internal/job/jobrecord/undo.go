@@ -14,10 +14,11 @@ import (
 type Undo struct {
 	// Armed reports that the handler has reached an undo.
 	Armed bool `json:"armed,omitempty"`
-	// Outcome, Code and Error are what the job ends with. Outcome is empty unless the job has stopped running forward.
+	// Outcome, Code, Error and Step are what the job ends with. Outcome is empty unless the job has stopped running forward.
 	Outcome State  `json:"outcome,omitempty"`
 	Code    int    `json:"code,omitempty"`
 	Error   string `json:"error,omitempty"`
+	Step    string `json:"step,omitempty"`
 	Since   int64  `json:"since,omitempty"` // in Unix milliseconds
 	// Begun reports that the job's message has been given a fresh count of attempts for the undos.
 	Begun bool `json:"begun,omitempty"`
@@ -35,9 +36,15 @@ func (r *Record) IsUndoing() bool { return r.Flow.Undo.Outcome != "" && !r.Flow.
 // owesUndos reports whether an end other than success has to wait for undos that have not begun.
 func (r *Record) owesUndos() bool { return r.Flow.Undo.Armed && r.Flow.Undo.Outcome == "" }
 
+// HasTurnedBack reports whether [Conclude] has just suspended the job until its undos run.
+func (r *Record) HasTurnedBack() bool { return r.Woken && r.Notes.Wait.Type == TypeUndo }
+
 // turnBack makes a job stop running forward.
 func (r *Record) turnBack(outcome State, code int, reason string, now time.Time) {
 	r.Flow.Undo = Undo{Armed: true, Outcome: outcome, Code: code, Error: reason, Since: now.UnixMilli()}
+	if outcome == Failed {
+		r.Flow.Undo.Step = r.Step
+	}
 	if r.IsSuspended() {
 		r.wake()
 	}
@@ -46,21 +53,16 @@ func (r *Record) turnBack(outcome State, code int, reason string, now time.Time)
 }
 
 // Arm stores that a run has reached an undo.
-type Arm struct{ Run string }
+type Arm struct{}
 
-func (e Arm) apply(r *Record, _ time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (Arm) applyInRun(r *Record, _ time.Time) {
 	r.Flow.Undo.Armed = true
-	return nil
 }
 
 // Conclude ends a run of a job that has undos. It applies Outcome, unless the undos have to run instead. The job is then
 // suspended and woken right away, which gives the undos their own timeout and attempts.
 type Conclude struct {
-	Run     string
-	Outcome Event
+	Outcome RunEvent
 	// ForGood says that no retry would follow a [FailAttempt], and Code is that of its error.
 	ForGood bool
 	Code    int
@@ -68,10 +70,7 @@ type Conclude struct {
 	Timer string
 }
 
-func (e Conclude) apply(r *Record, now time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (e Conclude) applyInRun(r *Record, now time.Time) {
 	if r.owesUndos() {
 		switch outcome := e.Outcome.(type) {
 		case Reject:
@@ -87,13 +86,13 @@ func (e Conclude) apply(r *Record, now time.Time) error {
 		}
 	}
 	if !r.IsUndoing() {
-		return e.Outcome.apply(r, now)
+		e.Outcome.applyInRun(r, now)
+		return
 	}
 	r.pause(time.Time{})
 	r.Notes.Wait = Wait{Type: TypeUndo, Timer: e.Timer, Since: now.UTC(), Until: now.UTC()}
 	r.Flow.Undo.Begun = true
 	r.wake()
-	return nil
 }
 
 // SkipUndo gives up on an undo. It stores the checkpoint of a success with a note, so that nodes of every release pass
@@ -136,19 +135,16 @@ func (r *Record) HasSkipped(key string) bool {
 }
 
 // FinishUndos ends a job whose undos have all run.
-type FinishUndos struct{ Run string }
+type FinishUndos struct{}
 
-func (e FinishUndos) apply(r *Record, _ time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (FinishUndos) applyInRun(r *Record, _ time.Time) {
 	if !r.IsUndoing() {
-		return ErrNoChange
+		return
 	}
 	r.end(r.Flow.Undo.Outcome)
 	r.Code = r.Flow.Undo.Code
 	r.Error = r.Flow.Undo.Error
+	r.Step = r.Flow.Undo.Step
 	r.Flow.Undo.Error = ""
 	r.Flow.Undo.Done = true
-	return nil
 }

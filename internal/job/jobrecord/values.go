@@ -26,6 +26,9 @@ func (r *Record) FindValue(t CheckpointType, key string, steps map[string]json.R
 
 // keepValues copies what fits of the signals, and then of the steps in the record, to [Input.Values].
 func (r *Record) keepValues() {
+	if len(r.Notes.Signals)+len(r.Finished) == 0 {
+		return
+	}
 	kept := map[string]json.RawMessage{}
 	space := MaxKeptBytes
 	keep := func(key string, value json.RawMessage) {
@@ -38,7 +41,7 @@ func (r *Record) keepValues() {
 		keep(ValueKey(TypeSignal, key), r.Notes.Signals[key].Value)
 	}
 	for _, c := range r.Finished {
-		if c.Type == TypeStep {
+		if c.Type == TypeStep && c.Note != NoteNoResult {
 			keep(ValueKey(TypeStep, c.Name), r.Steps[c.Name])
 		}
 	}

@@ -63,7 +63,6 @@ func (r *Record) wake() {
 
 // Suspend ends a run until a wait is over.
 type Suspend struct {
-	Run  string
 	Wait Wait
 	// Any and Try are set for the waits of their type.
 	Any *AnyWait
@@ -72,10 +71,7 @@ type Suspend struct {
 	Error string
 }
 
-func (e Suspend) apply(r *Record, now time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
-	}
+func (e Suspend) applyInRun(r *Record, now time.Time) {
 	r.pause(DueAfter(now, e.Wait.Until.Sub(now)))
 	r.Notes.Wait = e.Wait
 	r.WaitsFor = string(e.Wait.Type) + " " + e.Wait.Name
@@ -86,11 +82,11 @@ func (e Suspend) apply(r *Record, now time.Time) error {
 	}
 	if e.Try != nil {
 		r.Flow.Try = *e.Try
+		r.Step = e.Try.Key
 	}
 	if r.isWoken() { // Something has arrived since the run looked.
 		r.wake()
 	}
-	return nil
 }
 
 // ExplainMismatch returns the error of a job that is suspended although a signal has arrived.
@@ -185,33 +181,22 @@ func (r *Record) setSignal(key string, s SignalOutcome) {
 
 // TimeOut stores that a run has stopped waiting for a signal, unless a usable value has arrived. The compare-and-swap on
 // the record decides between the two.
-type TimeOut struct{ Run, Key string }
+type TimeOut struct{ Key string }
 
-func (e TimeOut) apply(r *Record, now time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
+func (e TimeOut) applyInRun(r *Record, now time.Time) {
+	if s, arrived := r.Notes.Signals[e.Key]; !arrived || s.Mismatch != "" {
+		r.setSignal(e.Key, SignalOutcome{TimedOut: true, At: now.UnixMilli()})
 	}
-	if s, arrived := r.Notes.Signals[e.Key]; arrived && s.Mismatch == "" {
-		return ErrNoChange
-	}
-	r.setSignal(e.Key, SignalOutcome{TimedOut: true, At: now.UnixMilli()})
-	return nil
 }
 
 // Judge stores whether a handler can decode the value of a signal. Mismatch is empty if it can.
-type Judge struct{ Run, Key, Digest, Mismatch string }
+type Judge struct{ Key, Digest, Mismatch string }
 
-func (e Judge) apply(r *Record, _ time.Time) error {
-	if err := r.checkOwner(e.Run); err != nil {
-		return err
+func (e Judge) applyInRun(r *Record, _ time.Time) {
+	if s := r.Notes.Signals[e.Key]; s.Digest == e.Digest {
+		s.Mismatch = e.Mismatch
+		r.Notes.Signals = WithEntry(r.Notes.Signals, e.Key, s)
 	}
-	s := r.Notes.Signals[e.Key]
-	if s.Digest != e.Digest || s.Mismatch == e.Mismatch {
-		return ErrNoChange
-	}
-	s.Mismatch = e.Mismatch
-	r.Notes.Signals = WithEntry(r.Notes.Signals, e.Key, s)
-	return nil
 }
 
 // Await tells a job that another one needs its outcome. If Timer is set, the end of the job fires it.

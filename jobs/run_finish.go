@@ -1,0 +1,154 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/encoding/exactjson"
+	"github.com/catga/catga-go/internal/job/joblink"
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/policy/retry"
+	"github.com/catga/catga-go/internal/trace"
+)
+
+// This file carries out the decisions of run_end.go.
+
+// end stores what the handler has returned, and returns the error for the message.
+func (r *run) end(ctx context.Context, result any, err error) error {
+	e := r.collectEnding(ctx, result, err)
+	c := e.conclude()
+	switch c.outcome.(type) {
+	case nil:
+		return c.err
+	case jobrecord.Finish, jobrecord.Suspend: // A job that has failed keeps its slot, because a middleware may call it again.
+		if !joblink.RunOf(ctx).Yield(len(r.loaded.Progress) + r.steps.countBytes() + len(e.result)) {
+			break
+		}
+		r.passage.yielded.Store(true)
+		if joblink.RunOf(ctx).HasBacklog() {
+			return r.storeInBacklog(ctx, c)
+		}
+	}
+	return r.storeConclusion(ctx, c)
+}
+
+// collectEnding gathers the facts of the run. It also settles which failures of steps the next run sees again.
+func (r *run) collectEnding(ctx context.Context, result any, err error) ending {
+	stopped, phase := r.stopReason(), r.undo.currentPhase()
+	isInterrupted := errors.Is(ctx.Err(), context.Canceled) || errors.Is(err, cluster.ErrLeaving)
+	e := ending{
+		err:          cmp.Or(stopped, err),
+		forbidsRetry: stopped == nil && r.steps.noRetry.Load(),
+		isLast:       r.isLast && !isInterrupted,
+		maxAttempts:  retry.Policy{Retries: r.retries}.WithDefaults().MaxAttempts(),
+		isUndoing:    phase >= phaseReplay,
+		undo:         r.undo.current,
+	}
+	if s, ok := errors.AsType[*suspension](stopped); ok {
+		e.suspension = s.event
+	}
+	if r.undo.armed.Load() {
+		e.undoTimer = r.newTimerName()
+	}
+	if err != nil && stopped == nil && phase == phaseForward {
+		forGood := e.isLast || isPermanent(err)
+		r.reviewFailures(err, forGood, ctx.Err() != nil)
+		r.reviewExhausted(err, forGood)
+	}
+	r.steps.blame(e.err)
+	if e.err == nil && !e.isUndoing {
+		if e.result, err = exactjson.Marshal(result, r.warnSkipped); err != nil {
+			e.err = cluster.Permanent(fmt.Errorf("jobs: encode the result of %.200s: %w", r.id, err))
+		}
+	}
+	if delay, ok := joblink.RunOf(ctx).PlanRetry(e.err); ok && !isInterrupted {
+		e.retryAt = jobrecord.DueAfter(r.now(), delay)
+	}
+	r.recordLock <- struct{}{}
+	defer r.unlockRecord()
+	e.usage = r.measureUsage()
+	e.mustWrite = r.claimed || r.loaded.State == jobrecord.Failed
+	return e
+}
+
+// storeConclusion waits for the write of a conclusion, and returns the error that gives the message its fate.
+func (r *run) storeConclusion(ctx context.Context, c conclusion) error {
+	ctx, done := joblink.WaitForNATS(context.WithoutCancel(ctx))
+	defer done()
+	w := r.saveLastEvent(ctx, c.event)
+	r.ended = w.after
+	switch c.chooseFate(w) {
+	case fateAcknowledge:
+		return nil
+	case fateReject:
+		outcome.ReportRejection(ctx, c.err)
+		return nil
+	case fateReturnError:
+		return c.err
+	case fateAwaitTimer:
+		traceSuspension(ctx, w.after.Notes.Wait)
+		return r.requestTimer(w.after)
+	case fateUndo:
+		traceSuspension(ctx, w.after.Notes.Wait)
+		return r.requestUndos(w.after)
+	case fateFailAndUndo:
+		r.node.Config().Log.Warn("a job has failed, and its undos run", "id", r.id, "kind", r.begin.Kind, "err", c.err)
+		outcome.ReportRejection(ctx, c.err)
+		return r.requestUndos(w.after)
+	case fateAskAgain:
+		return cluster.Snooze(busyDelay)
+	case fateStoreFailure: // Otherwise, the job would appear to be running.
+		e := r.collectEnding(ctx, nil, nil)
+		e.err = cluster.Permanent(fmt.Errorf("jobs: store the result of %.200s: %w", r.id, w.err))
+		e.suspension = nil
+		return r.storeConclusion(ctx, e.conclude())
+	}
+	return fmt.Errorf("jobs: store the result of %.200s: %w", r.id, w.err)
+}
+
+// storeInBacklog is storeConclusion for a write that may wait for others to share its disk sync. If nothing but an
+// acknowledgment follows that write, the handler returns first, and the committer of the bucket settles the message.
+func (r *run) storeInBacklog(ctx context.Context, c conclusion) error {
+	// A middleware may rely on the outcome being stored, for example to announce it. Only that of tracing is known not to.
+	isAwaited := r.middlewares > 1 || r.middlewares == 1 && trace.WorkflowOf(ctx) == nil
+	before, next := r.planOnlyWrite(c)
+	isDeferred := next != nil && !isAwaited && joblink.RunOf(ctx).Defer(func(complete func(error)) {
+		r.records.Submit(ctx, next, func(stored bool) {
+			if !stored {
+				go func() { complete(r.storeConclusion(ctx, c)) }()
+				return
+			}
+			r.reportWrite(before, next)
+			complete(nil)
+		})
+	})
+	if isDeferred {
+		return nil
+	}
+	return r.storeConclusion(flight.WithLinger(ctx), c)
+}
+
+// planOnlyWrite returns the record that saveLastEvent would store, or nil if that would make any other request, or the
+// message has another fate than an acknowledgment.
+func (r *run) planOnlyWrite(c conclusion) (before, next *record) {
+	r.recordLock <- struct{}{}
+	defer r.unlockRecord()
+	deferred, needsMoreWrites := r.deferred.nextBatch()
+	next, refusal := jobrecord.Apply(r.job, r.completeSave(jobrecord.Save{Add: deferred, Then: c.event}), r.now())
+	if r.lost != nil || refusal != nil || needsMoreWrites {
+		return nil, nil
+	}
+	if c.chooseFate(r.describeWrite(next, nil)) != fateAcknowledge || !next.Effects().IsEmpty() {
+		return nil, nil
+	}
+	return r.job, next
+}
+
+func (r *run) describeWrite(after *record, err error) lastWrite {
+	return lastWrite{err: err, isLost: r.lost != nil, after: after, isNewRound: after.Life.Round != r.loaded.Life.Round}
+}
