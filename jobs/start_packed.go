@@ -210,10 +210,10 @@ func SendPacked(ctx context.Context, n *cluster.Node, ms []cluster.Packed) error
 	if err != nil {
 		return fmt.Errorf("jobs: send packed: %w", outcome.NotDelivered(err))
 	}
-	failed := map[string]bool{} // by subject
+	barriers := packedjob.Barriers{}
 	for rest := entries; len(rest) > 0; {
 		size := measureRound(rest)
-		if err := s.sendRound(ctx, rest[:size], failed); err != nil {
+		if err := s.sendRound(ctx, rest[:size], barriers); err != nil {
 			return fmt.Errorf("jobs: send packed: %w", err)
 		}
 		rest = rest[size:]
@@ -304,14 +304,12 @@ func linkStarts(entries []*batchEntry) {
 	}
 }
 
-var errEarlierFailed = outcome.NotDelivered(errors.New("an earlier message for the same subject has failed"))
-
-// sendRound sends the entries in order, and records the outcome in each. To preserve the order, it sends nothing to a
-// subject after a failure. It returns an error only if the messages are rejected as a whole.
-func (s *store) sendRound(ctx context.Context, entries []*batchEntry, failed map[string]bool) error {
+// sendRound sends the entries in order, and records the outcome in each. To preserve the order, it sends nothing that is
+// behind a barrier. It returns an error only if the messages are rejected as a whole.
+func (s *store) sendRound(ctx context.Context, entries []*batchEntry, barriers packedjob.Barriers) error {
 	var requests sync.WaitGroup
 	for _, e := range entries {
-		if e.send = e.job == nil; !e.send && !failed[e.message.Subject] {
+		if e.send = e.job == nil; !e.send && barriers.Check(e.message.Subject, e.message.Data) == nil {
 			requests.Go(func() { e.err = withOutcome(outcome.NotDelivered, s.prepareEntry(ctx, e)) })
 		}
 	}
@@ -319,11 +317,9 @@ func (s *store) sendRound(ctx context.Context, entries []*batchEntry, failed map
 	var sent []*batchEntry
 	var messages []cluster.Packed
 	for _, e := range entries {
-		switch {
-		case errors.Is(e.err, jobrecord.ErrNotStopped) && e.job.event.Key == "": // Only the starts of its ID wait for it.
-		case e.err != nil || failed[e.message.Subject]:
-			e.err, failed[e.message.Subject] = cmp.Or(e.err, errEarlierFailed), true
-		case e.send:
+		e.err = cmp.Or(e.err, barriers.Check(e.message.Subject, e.message.Data))
+		barriers.Add(e.message.Subject, e.message.Data, e.err)
+		if e.err == nil && e.send {
 			sent, messages = append(sent, e), append(messages, e.message)
 		}
 	}
@@ -347,16 +343,14 @@ func (s *store) sendRound(ctx context.Context, entries []*batchEntry, failed map
 	}
 	requests.Wait()
 	for _, e := range sent {
-		if e.err != nil {
-			failed[e.message.Subject] = true
-		}
+		barriers.Add(e.message.Subject, e.message.Data, e.err)
 	}
 	return nil
 }
 
 // prepareEntry does the part of a start that precedes its message, and decides whether to send the message.
 func (s *store) prepareEntry(ctx context.Context, e *batchEntry) (err error) {
-	if e.previous != nil && errors.Is(e.previous.err, jobrecord.ErrNotStopped) {
+	if e.previous != nil && packedjob.IsWaiting(e.previous.err) {
 		return e.previous.err
 	}
 	if e.job.mode == "" {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/packedjob"
 	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/wire"
@@ -25,6 +24,8 @@ type page struct {
 	table   outboxTable
 	rows    []*packedjob.Row
 	full    bool
+	// The rows that wait for a replaced job do not count toward the limits of the next page, or they could fill every page.
+	waitingRows, waitingBytes int
 }
 
 // errCorrupt is the error of a row that does not contain a packed message.
@@ -45,8 +46,9 @@ func (p *page) read(ctx context.Context) error {
 			waiting = append(waiting, subject)
 		}
 	}
+	maxRows, maxBytes := pageRows+min(p.waitingRows, maxWaitingRows), pageBytes+min(p.waitingBytes, maxWaitingBytes)
 	query := fmt.Sprintf("SELECT id, subject, message FROM catga_outbox WHERE subject NOT IN (...) "+
-		"AND subject NOT LIKE '%s%%' ORDER BY id LIMIT %d", unsendablePrefix, pageRows)
+		"AND subject NOT LIKE '%s%%' ORDER BY id LIMIT %d", unsendablePrefix, maxRows)
 	query, args := p.db.dialect.expandList(query, ", ?", waiting)
 	p.table, _ = p.db.locateOutbox(ctx)
 	p.rows = nil
@@ -62,7 +64,7 @@ func (p *page) read(ctx context.Context) error {
 		}
 		p.rows = append(p.rows, r)
 		size += len(r.Data)
-		p.full = len(p.rows) == pageRows || size > pageBytes
+		p.full = len(p.rows) == maxRows || size > maxBytes
 		return !p.full, nil
 	})
 	if err == nil && len(p.refused) > 0 {
@@ -116,14 +118,22 @@ func (p *page) send(ctx context.Context) {
 // backOffRefused makes the next pages skip the subjects that are blocked, and returns one of the reasons.
 func (p *page) backOffRefused() (reason error) {
 	seen := map[string]bool{}
+	p.waitingRows, p.waitingBytes = 0, 0
 	for _, r := range p.rows {
+		if packedjob.IsWaiting(r.Err) {
+			p.waitingRows++
+			p.waitingBytes += len(r.Data)
+			if p.waitingRows <= maxWaitingRows && p.waitingBytes <= maxWaitingBytes {
+				continue
+			}
+		}
 		// Only the first message counts. A later one either ran out of time, or comes first in the next page.
 		isFirst := !seen[r.Subject]
 		seen[r.Subject] = true
 		if !isFirst || r.Err == nil || isUnsendable(r.Err) {
 			continue
 		}
-		isHeld := errors.Is(r.Err, packedjob.ErrHeld) || errors.Is(r.Err, jobrecord.ErrNotStopped) // Neither is a failure.
+		isHeld := errors.Is(r.Err, packedjob.ErrHeld) // That is not a failure.
 		if !isHeld {
 			reason = r.Err
 		}

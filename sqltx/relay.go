@@ -15,6 +15,8 @@ import (
 const (
 	pageRows  = 500     // maximum number of rows in a page
 	pageBytes = 8 << 20 // a page ends with the row that exceeds this size
+	// Beyond these limits, the rows that wait for replaced jobs block their subjects, so that a page has bounded memory.
+	maxWaitingRows, maxWaitingBytes = 10_000, 64 << 20
 
 	errorBackoff   = 100 * time.Millisecond
 	sendTimeout    = 3 * time.Second // per page; an unresponsive subject delays the others for this long

@@ -175,3 +175,48 @@ func TestHungMemberIsNotProbedByEveryCancel(t *testing.T) {
 		t.Errorf("the member was probed %d times", got)
 	}
 }
+
+// More rows wait behind a replacement than a page holds. They keep their order, and the other keys pass them.
+func TestRowsBehindAReplacementDelayNoOtherKey(t *testing.T) {
+	natstest.Scenario(t)
+	const backlog, others = 1200, 40
+	ctx, db := t.Context(), newSQLite(t)
+	s := newShop(t, db, natstest.Start(t).URL())
+	release := make(chan struct{})
+	var undoing atomic.Bool
+	var next, passed atomic.Int64
+	n := s.join(t, "worker", func(n *cluster.Node, tx *sqltx.DB) {
+		tx.EnableJobs()
+		jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[placed]) (bool, error) {
+			switch order := int64(m.Body.Order); {
+			case order < 0:
+				jobs.Undo(ctx, "refund", func(context.Context) error { undoing.Store(true); <-release; return nil })
+				return false, &cluster.HandlerError{Code: 409}
+			case m.Key != "ann":
+				passed.Add(1)
+			case !next.CompareAndSwap(order, order+1):
+				natstest.Violationf(t, "order %d runs in place of %d", order, next.Load())
+			}
+			return true, nil
+		})
+	})
+	s.createTables(t)
+	defer close(release)
+	if err := jobs.Start(ctx, n, "0", cluster.Key("ann"), placed{-1}); err != nil {
+		t.Fatal(err)
+	}
+	natstest.Eventually(t, "the undo runs", undoing.Load)
+	var items []jobs.BatchItem
+	for i := range backlog + others {
+		key := "ann"
+		if i >= backlog {
+			key = fmt.Sprint("customer ", i)
+		}
+		items = append(items, jobs.BatchItem{ID: fmt.Sprint(i), To: cluster.Key(key), Message: placed{i}})
+	}
+	db.commit(t, func(tx *sql.Tx) error { return s.dbs[n].StartJobs(ctx, tx, items, jobs.ReplaceFailed()) })
+	natstest.Eventually(t, "the other keys run", func() bool { return passed.Load() == others })
+	release <- struct{}{}
+	db.awaitRelayed(t)
+	natstest.Eventually(t, "the backlog begins to run", func() bool { return next.Load() > 100 })
+}
