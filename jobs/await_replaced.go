@@ -13,9 +13,6 @@ import (
 // ReplaceFailed and PushOrStart can give an ID to a new job before a waiter has read the outcome of the old one. So they first
 // copy that outcome to an entry of its own, and a waiter remembers the name of the outcome that it waits for.
 
-// awaitedPrefix precedes the key of an awaited job in the name of the step that holds its jobrecord.Record.OutcomeName.
-const awaitedPrefix = outcomePrefix + "awaited "
-
 // preserveOutcome stores the copies for a job that is about to be replaced. newParent is the job that does so, if any.
 func (s *store) preserveOutcome(ctx context.Context, j *record, newParent string) error {
 	last := *j
@@ -40,7 +37,7 @@ func (r *run) readAwaited(ctx context.Context, id string) (record, error) {
 // nameAwaited returns the name of the outcome that the run waits for, given the current record under an ID.
 func (r *run) nameAwaited(j *record) string {
 	name, round := j.OutcomeName(), r.loaded.Life.Continuations
-	key := awaitedPrefix + wire.JobKey(j.ID)
+	key := jobrecord.AwaitedPrefix + wire.JobKey(j.ID)
 	stored, isKnown := r.steps.lookUp(key)
 	switch earlier, _ := r.lookUpOutcome(j.ID); {
 	case earlier != nil: // After a retry, a replacement counts as a repair.

@@ -154,7 +154,7 @@ func (s *selection) refreshJobs(ctx context.Context, all bool) error {
 		}
 		j, err := s.readAwaited(ctx, ids[i])
 		o := s.outcomeIfStopped(ctx, &j)
-		found[i] = awaitedJob{o, j.EndedAt(), j.Revision, j.StopsBy, j.Notes.Waiters[wire.JobKey(s.id)]}
+		found[i] = awaitedJob{o, j.EndedAt(), cmp.Or(j.EndRevision, j.Revision), j.StopsBy, j.Notes.Waiters[wire.JobKey(s.id)]}
 		return err
 	})
 	if err != nil {

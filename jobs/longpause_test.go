@@ -3,6 +3,7 @@ package jobs_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -139,5 +140,51 @@ func TestLateExtensionDoesNotDisturbARun(t *testing.T) {
 		if runs.Load() != 1 {
 			t.Errorf("the step has run %d times", runs.Load())
 		}
+	})
+}
+
+// The awaited jobs are no children, and end in the reverse order of their cases. One is replaced after it has failed.
+func TestAwaitedJobsOutliveAPauseOfTheirWaiter(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		ctx, c, ids := t.Context(), clustertest.New(t), []string{"a", "b", "c", "rejected"}
+		n := c.Node("n", func(n *cluster.Node) {
+			jobs.Handle(n, func(_ context.Context, m *cluster.Msg[reindex]) (int, error) {
+				if m.Body.Version < 0 {
+					return 0, &cluster.HandlerError{Code: 409}
+				}
+				return m.Body.Version, nil
+			})
+			handleFlows(func(ctx context.Context, n *cluster.Node, _ string) (got []string, _ error) {
+				for round := range 3 {
+					i, err := jobs.AwaitAny(ctx, fmt.Sprint(round), 365*day, jobs.OnJob("a"), jobs.OnJob("b"), jobs.OnJob("c"), jobs.OnJob("rejected"))
+					if err != nil {
+						return nil, err
+					}
+					got = append(got, ids[i])
+				}
+				if err := jobs.AwaitJobs(ctx, "rejected"); err != nil {
+					return nil, err
+				}
+				_, err := jobs.Result[int](ctx, n, "rejected")
+				return append(got, fmt.Sprint(cluster.HTTPStatus(err))), nil
+			})(n)
+		})
+		for i, id := range ids[:3] {
+			start(t, n, id, reindex{Version: i}, cluster.After(time.Duration(30-10*i)*time.Second))
+		}
+		start(t, n, "rejected", reindex{Version: -1}, cluster.After(40*time.Second))
+		startFlows(t, n, cluster.Any(), "x")
+		c.Settle()
+		wantError(t, n.PauseKind(ctx, "flow"), nil)
+		time.Sleep(time.Minute) // The awaited jobs end.
+		start(t, n, "rejected", reindex{}, jobs.ReplaceFailed())
+		for _, skipped := range []time.Duration{13 * time.Hour, 20 * day, 20 * day} {
+			advanceAndExpire(t, c, n, skipped)
+			time.Sleep(150 * time.Second) // The reconciler finds the waiter overdue.
+		}
+		wantError(t, n.ResumeKind(ctx, "flow"), nil)
+		time.Sleep(5 * time.Second) // The pause ends.
+		wantFlow(t, n, "x", jobs.Done, `["c","b","a","409"]`)
 	})
 }

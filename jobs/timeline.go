@@ -189,7 +189,7 @@ func buildTimeline(j *record, all jobrecord.Checkpoints) (events []Event) {
 	slices.SortStableFunc(events, func(a, b Event) int { return a.Time.Compare(b.Time) })
 	if j.State.Ended() {
 		events = append(events, listUnreceived(j, all)...)
-		last := Event{Time: j.Changed, Type: EventType(j.State)}
+		last := Event{Time: j.EndedAt(), Type: EventType(j.State)}
 		if j.State == jobrecord.Failed {
 			last.Name = j.Step
 			last.Error = jobrecord.Truncate(j.Error, maxListedText)

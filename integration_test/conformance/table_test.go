@@ -39,6 +39,8 @@ var behaviors = []behavior{
 	{name: "snooze", check: checkSnooze, quick: true},
 	{name: "pause", check: checkPause, quick: true},
 	{name: "pause before a resume", check: checkPauseBeforeResume, only: listJobPaths()},
+	{name: "long pause of a workflow", checkAll: checkLongPause, only: listJobPaths()},
+	{name: "replacement in an outbox", check: checkReplacementInOutbox, only: pathsNamed("JobAny", "JobKey")},
 	{name: "paused neighbor", check: checkPausedNeighbor},
 	{name: "slow neighbor", check: checkSlowNeighbor},
 	{name: "busy slot", check: checkBusySlot},

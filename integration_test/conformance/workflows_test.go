@@ -1,15 +1,20 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/joblink"
+	"github.com/catga/catga-go/internal/testing/fakesql"
 	"github.com/catga/catga-go/jobs"
+	"github.com/catga/catga-go/sqltx"
 )
 
 // The rules in this file are about jobs that wait.
@@ -84,6 +89,105 @@ func checkPauseBeforeResume(l *lab, p path) error {
 		if err := l.expectAttempts(name, 1, 1); err != nil {
 			return fmt.Errorf("after the pause: %w", err)
 		}
+	}
+	return nil
+}
+
+// A workflow that is paused, or has no worker, for longer than its children are retained still gets their outcomes.
+func checkLongPause(l *lab, all []path) map[string]error {
+	type child struct{}
+	children := jobPath[child]("Child", toAny)
+	withChildren := append([]path{children}, all...)
+	script := func(ctx context.Context, r *run) error {
+		id := "child of " + r.name
+		if strings.HasPrefix(r.name, "child") {
+			return nil
+		}
+		// Outside of a step, this would run a child again that has expired.
+		err := jobs.Start(ctx, r.node.Node, id, cluster.Any(), task[child]{Name: id}, cluster.After(20*time.Second))
+		return cmp.Or(err, jobs.AwaitJobs(ctx, id))
+	}
+	worker := l.startAll(first, withChildren, script)
+	for _, p := range all {
+		l.send(p, p.name)
+	}
+	pass(5 * time.Second)
+	for _, p := range all {
+		l.must(l.client().PauseKind(l.ctx, p.kind))
+	}
+	// An idle node makes fake time slow, so one is running only now and then.
+	for _, handled := range [][]path{{children}, withChildren} {
+		pass(30 * time.Second)
+		l.must(worker.Leave(l.ctx))
+		worker.stop()
+		l.sender.stop()
+		pass(13 * time.Hour)
+		worker = l.startAll(first, handled, script)
+	}
+	results := map[string]error{}
+	for _, p := range all {
+		l.must(l.client().ResumeKind(l.ctx, p.kind))
+		results[p.name] = cmp.Or(l.expectHandled(p, 10*time.Second, p.name), l.expectAttempts("child of "+p.name, 1))
+	}
+	return results
+}
+
+// While a start in an outbox waits for the undos of the job that it replaces, only its own key waits with it.
+func checkReplacementInOutbox(l *lab, p path) error {
+	pool := sql.OpenDB(fakesql.New())
+	defer pool.Close()
+	var undoWorks atomic.Bool
+	n := l.newNode(first)
+	db := sqltx.New(n.Node, "shop", pool, sqltx.SQLite)
+	db.EnableJobs()
+	p.register(n.Node, l.record(n, func(ctx context.Context, r *run) error {
+		if r.name != "old" {
+			return nil
+		}
+		jobs.Undo(ctx, "refund", func(context.Context) error {
+			if !undoWorks.Load() {
+				return errFailed
+			}
+			return nil
+		})
+		return jobs.Sleep(ctx, "wait", time.Hour)
+	}), []cluster.HandleOption{retries(1000)})
+	l.must(n.Join(l.ctx))
+	to := map[string]func(string) cluster.Target{"JobAny": toAny, "JobKey": cluster.Key}[p.name]
+	start := func(tx *sql.Tx, id, key, name string) error {
+		m := cluster.Raw{Name: p.kind, Data: fmt.Appendf(nil, `{"Name":%q}`, name)}
+		return db.StartJob(l.ctx, tx, id, to(key), m, jobs.ReplaceFailed())
+	}
+	commit := func(write func(*sql.Tx) error) {
+		tx, err := pool.Begin()
+		l.must(err)
+		l.must(cmp.Or(write(tx), tx.Commit()))
+		pass(time.Second)
+	}
+	commit(func(tx *sql.Tx) error { return start(tx, "order", "ann", "old") })
+	// The second replacement also makes a cancellation wait.
+	for i, name := range []string{"superseded", "order"} {
+		commit(func(tx *sql.Tx) error {
+			return cmp.Or(db.CancelJob(l.ctx, tx, "order"), start(tx, "order", "ann", name))
+		})
+		others := numbered(60)[30*i : 30*(i+1)]
+		commit(func(tx *sql.Tx) (err error) {
+			for _, name := range others {
+				err = cmp.Or(err, start(tx, name, name, name))
+			}
+			return err
+		})
+		if err := l.expectHandled(p, 2*time.Second, others...); err != nil {
+			return err
+		}
+	}
+	commit(func(tx *sql.Tx) error { return start(tx, "later", "ann", "later") })
+	undoWorks.Store(true)
+	if err := cmp.Or(l.expectHandled(p, 10*time.Second, "order", "later"), l.expectAttempts("superseded")); err != nil {
+		return err
+	}
+	if runs := l.runsOf("order", "later"); p.name == "JobKey" && runs[0].name != "order" {
+		return errors.New("a later job of the key has overtaken the replacement")
 	}
 	return nil
 }

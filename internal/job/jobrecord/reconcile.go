@@ -21,6 +21,8 @@ const (
 	// extendInterval is how often the retention of an overdue job is extended. The rest of LongRetention is the margin
 	// for a period without a reconciler.
 	extendInterval = 7 * 24 * time.Hour
+	// outcomeInterval replaces it for a job that may need the outcomes of others, which last for only FinalRetention.
+	outcomeInterval = FinalRetention / 4
 )
 
 // IsUnsettled reports whether the reconciler has to look at the record if it stays unchanged.
@@ -51,20 +53,38 @@ func (r *Record) TimeUntilOverdue(age time.Duration, now time.Time) time.Duratio
 	return max(limit-age, r.Due.Add(limit).Sub(now))
 }
 
+// MayNeedOutcomes reports whether an active job may have started or awaited other jobs.
+func (r *Record) MayNeedOutcomes() bool {
+	hasAwaited := r.Notes.Wait.Type == TypeJob || len(r.Flow.Any.Jobs) > 0
+	return r.IsActive() && (hasAwaited || len(r.Children) > 0 || r.Notes.Paged)
+}
+
+// IsOutcomeAging reports whether a job has ended, and a quarter of its retention has passed.
+func (r *Record) IsOutcomeAging(now time.Time) bool {
+	return r.IsJob() && r.State.Ended() && now.Sub(r.Changed) > r.TTL(now)/4
+}
+
 // NeedsExtension reports whether it is time to extend the retention of an overdue job. The age of the record cannot decide
 // that, because a signal or a push rewrites the record without its pages and earlier slots.
 func (r *Record) NeedsExtension(now time.Time) bool {
+	if r.MayNeedOutcomes() {
+		return now.Sub(time.UnixMilli(max(r.Created, r.Extended))) > outcomeInterval
+	}
 	// All entries of the job last for at least LongRetention after each of these times.
 	latest := max(r.Created, r.Life.Began.At, r.Notes.Wait.Since.UnixMilli(), r.Due.UnixMilli(), r.Extended)
 	return now.Sub(time.UnixMilli(cmp.Or(latest, r.Changed.UnixMilli()))) > extendInterval
 }
 
-// Extend rewrites the record of a job whose message is still queued, for example during a pause, so that it does not expire.
+// Extend rewrites a record so that it does not expire. That job's message is still queued, for example during a pause, or
+// such a job has yet to collect its outcome.
 type Extend struct{}
 
 func (Extend) apply(r *Record, now time.Time) error {
-	if !r.IsActive() {
+	if !r.IsJob() {
 		return ErrNoChange
+	}
+	if r.State.Ended() {
+		r.EndRevision = cmp.Or(r.EndRevision, r.Revision)
 	}
 	r.Extended = now.UnixMilli()
 	return nil

@@ -107,6 +107,8 @@ type Record struct {
 	Attempts []Attempt `json:"attempts,omitempty"`
 	// Ended is when an awaited job has ended, in Unix microseconds.
 	Ended int64 `json:"ended,omitempty"`
+	// EndRevision is the revision with which the job has ended, if it is retained for longer because of [Extend].
+	EndRevision uint64 `json:"end_revision,omitempty"`
 
 	// Series is set if the record is not a job, but the pointer of a series.
 	Series Series `json:"series,omitzero"`
@@ -191,7 +193,7 @@ func (r *Record) IsAwaited() bool {
 // EndedAt returns when a job has ended.
 func (r *Record) EndedAt() time.Time {
 	if r.Ended != 0 {
-		return time.UnixMicro(r.Ended)
+		return time.UnixMicro(r.Ended).UTC()
 	}
 	return r.Changed
 }
@@ -227,7 +229,7 @@ func (r *Record) TTL(now time.Time) time.Duration {
 	switch {
 	case r.State == "": // A tombstone outlasts the deduplication window of the job's first message.
 		ttl = max(r.Retention, MinRetention+time.Minute)
-	case !r.IsFinal() || r.State == Canceled: // The message of a canceled job may still be queued.
+	case !r.IsFinal(), r.State == Canceled, r.EndRevision != 0: // The message of a canceled job may still be queued.
 		ttl = max(r.Retention, LongRetention+max(r.Due.Sub(now), 0))
 	case r.IsAwaited():
 		ttl = max(r.Retention, FinalRetention)

@@ -2,10 +2,13 @@ package jobrecord
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // This file has what [Start] and [Renew] share when they give the ID of a job that has ended to another one.
@@ -55,6 +58,24 @@ func (r *Record) keepForMessage(now time.Time) time.Time {
 		return now.Add(r.TTL(now)).UTC()
 	}
 	return r.Keep
+}
+
+// AwaitedPrefix precedes the key of an awaited job in the name of the step that holds its [Record.OutcomeName].
+const AwaitedPrefix = wire.JobOutcomePrefix + "awaited "
+
+// NameUncollected returns the names of the outcomes that the job may need and has not stored, by the key of their job.
+func (r *Record) NameUncollected(all Checkpoints) map[string]string {
+	names := map[string]string{}
+	for _, c := range all.Children {
+		names[wire.JobKey(c.Name)] = ChildOutcomeName(r.Identity(), r.Life.Continuations)
+	}
+	for step, data := range all.Steps {
+		if key, ok := strings.CutPrefix(step, AwaitedPrefix); ok {
+			names[key] = strings.Trim(string(data), `"`)
+		}
+	}
+	maps.DeleteFunc(names, func(key, _ string) bool { return all.Steps[wire.JobOutcomePrefix+key] != nil })
+	return names
 }
 
 // OutcomeName distinguishes the outcome of this job from those of earlier and later jobs with its ID.

@@ -19,7 +19,7 @@ func (s *Store) PreserveOutcome(ctx context.Context, j *jobrecord.Record, name s
 	if j.IsAwaited() {
 		ttl = max(j.Retention, jobrecord.FinalRetention)
 	}
-	return s.rewriteEntry(ctx, s.replacedSubject(j.ID, name), ttl, func(stored read.Message) ([]byte, bool) {
+	return s.rewriteEntry(ctx, s.replacedSubject(wire.JobKey(j.ID), name), ttl, func(stored read.Message) ([]byte, bool) {
 		earlier, err := jobrecord.Decode(stored.Data) // A job that is retried ends more than once.
 		return data, err != nil || earlier.Ended <= summary.Ended
 	})
@@ -27,7 +27,7 @@ func (s *Store) PreserveOutcome(ctx context.Context, j *jobrecord.Record, name s
 
 // ReadOutcome returns what PreserveOutcome has stored under a name. Its State is empty if there is nothing.
 func (s *Store) ReadOutcome(ctx context.Context, id, name string) (jobrecord.Record, error) {
-	m, err := s.ReadEntry(ctx, s.replacedSubject(id, name))
+	m, err := s.ReadEntry(ctx, s.replacedSubject(wire.JobKey(id), name))
 	if err != nil {
 		return jobrecord.Record{}, err
 	}
@@ -36,6 +36,6 @@ func (s *Store) ReadOutcome(ctx context.Context, id, name string) (jobrecord.Rec
 	return j, err
 }
 
-func (s *Store) replacedSubject(id, name string) string {
-	return s.cfg.Cluster.KeySubject(wire.Jobs, wire.JobReplacedKey(wire.JobKey(id), name))
+func (s *Store) replacedSubject(key, name string) string {
+	return s.cfg.Cluster.KeySubject(wire.Jobs, wire.JobReplacedKey(key, name))
 }

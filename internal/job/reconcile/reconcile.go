@@ -162,9 +162,10 @@ func (r *reconciler) searchNew(ctx context.Context, x *examiner, state *jetstrea
 	return nil
 }
 
+// isUnsettled selects the records to examine. A job of any kind can need outcomes, even while no node handles that kind.
 func (r *reconciler) isUnsettled(j *jobrecord.Record) bool {
 	_, handled := r.Kinds[j.Kind]
-	return handled && j.IsUnsettled()
+	return j.IsUnsettled() && (handled || j.MayNeedOutcomes())
 }
 
 // runDueChecks examines the records of the agenda whose time has come, as far as its budget allows.
@@ -256,6 +257,12 @@ func (x *examiner) examine(ctx context.Context, j *jobrecord.Record) time.Durati
 func recheckDelay(age time.Duration) time.Duration { return min(max(age/8, minRecheck), maxRecheck) }
 
 func (x *examiner) repair(ctx context.Context, j *jobrecord.Record, age time.Duration) (wait time.Duration, err error) {
+	if _, handled := x.Kinds[j.Kind]; !handled {
+		if wait = j.TimeUntilOverdue(age, x.Records.Now()); wait <= 0 {
+			x.extendRetention(ctx, j)
+		}
+		return max(wait, maxRecheck), nil
+	}
 	canSend := x.repeats < maxRepeats && j.CanRepeatFirstMessage(age, x.Records.Now())
 	if canSend {
 		x.repeats++
