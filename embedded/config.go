@@ -18,8 +18,8 @@ import (
 // Config configures an embedded server. The zero value is an in-memory server that only this process can connect to.
 //
 // Because values often come from files and environment variables, surrounding whitespace and quotes are removed.
-// Secrets are the exception: another machine may present them verbatim, so they are used unchanged and a warning is
-// logged.
+// Secrets are never changed, because another machine may present them verbatim. Start refuses a Token or Cluster.Secret
+// that contains whitespace, and logs a warning if any other secret seems to be mistyped.
 type Config struct {
 	// Dir is the directory in which the server stores its streams. If it does not exist, it is created with access for
 	// the current user only.
@@ -41,9 +41,12 @@ type Config struct {
 	// must not change for the lifetime of Dir. The default is a random name, which is stored in Dir.
 	Name string
 
-	// Log receives the log of nats-server, and reports disconnects and reconnects. Debug messages are logged only if
-	// that level is enabled when the server starts. If Log is nil, only warnings about unsafe settings, damaged data,
-	// refused servers and what Start is waiting for are written, to standard error.
+	// Log receives the start and the stop of the server, disconnects and reconnects, and the warnings and errors of
+	// nats-server. Its notices, and the warnings that accompany every healthy start or stop, have the level Debug. Its own
+	// debug messages are logged only if that level is enabled when the server starts.
+	//
+	// If Log is nil, only warnings about unsafe settings, damaged data, restores, refused servers and what Start is waiting
+	// for are written, to standard error.
 	Log *slog.Logger
 
 	// SyncEvery trades durability for throughput. With the default of 0, every write is synced to disk (fsync) before
@@ -96,6 +99,19 @@ type Config struct {
 	// later one. Intact messages stay, a damaged consumer is removed, and the original files are kept in Dir/catga.damaged.
 	AcceptLoss string
 
+	// RestoreFrom is the path of a backup, or of a directory of backups such as that of admin.BackupEvery. Start restores it
+	// if the cluster has no data, so it can stay set: a service that has lost all its disks then recovers by itself. It needs
+	// Dir. In a cluster, set it on all servers. It is enough that one of them has a backup, and the newest one wins.
+	//
+	// Surviving data is never rolled back. A server that has data, or joins a cluster that has, does not read the path.
+	// Otherwise Start waits until all servers are up, and none has streams or a catga.damaged directory. No Start returns
+	// until the data is replicated and synced. After a crash, start the servers again.
+	//
+	// A restore is logged as a warning with the age of the backup. If the directories of all servers are empty, the cluster
+	// starts empty, also with a warning. Start returns [ErrRestore] if the path does not exist, if the newest backup is
+	// damaged, or if there are backups of several lineages: name one backup then.
+	RestoreFrom string
+
 	// Required makes [DialOrStart] fail if its URL is empty, instead of starting a private server. Set it for a service
 	// that must never run in isolation.
 	Required bool
@@ -125,7 +141,7 @@ type settings struct {
 	monitorHost string
 	monitorPort int
 
-	role      role         // roleMember, except for scouts and the servers that grow starts
+	role      role         // roleMember, except for scouts and the servers of a growth or a restore
 	isScratch bool         // The server only converts files.
 	restart   restartError // what the previous attempt to start has found
 	warnings  []string     // settings that are valid but probably unintended
@@ -148,6 +164,16 @@ func (c Config) validate() (settings, error) {
 			problem("Dir %.200q: %v", c.Dir, err)
 		}
 		s.Dir = dir
+	}
+	if c.RestoreFrom != "" {
+		path, err := filepath.Abs(c.RestoreFrom)
+		if err != nil {
+			problem("RestoreFrom %.200q: %v", c.RestoreFrom, err)
+		}
+		if c.Dir == "" {
+			problem("RestoreFrom needs Dir: for a server in memory, use admin.Restore")
+		}
+		s.RestoreFrom = path
 	}
 	if c.Addr != "" {
 		s.listen = true
@@ -251,6 +277,9 @@ func (c Config) trimValues() Config {
 	c.Cluster.Peers = setting.List(c.Cluster.Peers...)
 	if _, err := os.Stat(c.Dir); err != nil {
 		c.Dir = setting.Clean(c.Dir)
+	}
+	if _, err := os.Stat(c.RestoreFrom); err != nil {
+		c.RestoreFrom = setting.Clean(c.RestoreFrom)
 	}
 	return c
 }

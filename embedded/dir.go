@@ -18,18 +18,21 @@ import (
 )
 
 // A data directory contains catga.lock and catga.pid (see lock.go), the marker file, and the store of nats-server. That of
-// a clustered server also has its identity (see identity.go).
+// a clustered server also has its identity (see identity.go) and the names of its peers (see peers.go).
 const (
 	markerFile = "catga.json"
 	storeDir   = "jetstream"
-	stagingDir = "catga.grow" // the data directory of the clustered server, while a standalone one grows
+	stagingDir = "catga.grow" // the data directory of the store that will replace a standalone one
+	// restoredFile is empty. In modeGrowing it says that the streams are from an unfinished restore, and in modeCluster that
+	// the restore is complete.
+	restoredFile = "catga.restored"
 )
 
 // These are the values of marker.Mode.
 const (
 	modeStandalone = "alone"
 	modeCluster    = "cluster"
-	modeGrowing    = "growing" // The store is clustered, and may hold an incomplete copy of a standalone server.
+	modeGrowing    = "growing" // The store is clustered, and may hold an incomplete copy of a standalone server or a backup.
 	modeGrown      = "grown"   // The staged store is complete, and must replace the standalone one.
 )
 
@@ -69,11 +72,17 @@ func openDir(path string, want marker) (_ *dataDir, err error) {
 		}
 	}()
 	d := &dataDir{path: path, lock: lock}
-	if _, ok := readIdentity(path); !ok { // A new store must not revive it.
+	if _, ok := readIdentity(path); !ok { // A new store must not revive these.
 		_ = os.Remove(filepath.Join(path, identityFile))
+		_ = os.Remove(filepath.Join(path, restoredFile))
 	}
 	if d.marker, err = identifyDir(path); err != nil {
 		return nil, err
+	}
+	if want.Mode == modeGrowing && d.marker.Mode != modeGrowing { // An earlier restore says nothing about what follows.
+		if err := d.markRestored(false); err != nil {
+			return nil, err
+		}
 	}
 	if err := d.prepare(want); err != nil {
 		return nil, err
@@ -170,14 +179,14 @@ func (d *dataDir) writeMarker(m marker) error {
 }
 
 func wrongModeError(path, mode, want string) error {
-	advice := "start it as before and call admin.Backup, then start with an empty directory and call admin.Restore"
+	advice := "start it as before and take a backup, then start with an empty directory and RestoreFrom"
 	switch mode {
 	case modeStandalone:
 		advice = "set Cluster.Grow (CATGA_GROW=true) on all servers to bring them into the cluster"
 	case modeGrowing:
 		return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
-			"directory %s belongs to a cluster that has not finished growing: "+
-				"set Cluster.Grow (CATGA_GROW=true) on all servers, or empty the directory to abandon the growth", path)}
+			"directory %s belongs to a cluster that has not finished growing or restoring: "+
+				"set Cluster.Grow (CATGA_GROW=true) or RestoreFrom on all servers again, or empty the directory to abandon that", path)}
 	}
 	return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
 		"directory %s was created in mode %q and would lose its streams in mode %q: %s", path, mode, want, advice)}

@@ -44,6 +44,8 @@
 // Start verifies the stored data. A clustered server sets a damaged stream aside and copies it from its peers. If no
 // other server can replace it, Start changes nothing and returns ErrDamaged: see Config.AcceptLoss.
 //
+// With Config.RestoreFrom, a server or cluster that has lost all its data restores the newest backup by itself.
+//
 // A cluster has a random identity, and its servers refuse those of another cluster with the same name and secret.
 //
 // # Profiler
@@ -56,13 +58,17 @@
 //
 // A server without Dir and Addr works in a testing/synctest bubble. Call ats.Register (from nats-server's package
 // server/ats) in TestMain. Otherwise the server's clock goroutine starts in the first bubble and stops with it.
-//
-// # Where things are
-//
-// start.go and server.go hold the API. config.go, cluster.go and users.go validate the configuration. instance.go
-// starts and stops nats-server, and ready.go waits until it accepts writes. dir.go and lock.go manage the data
-// directory, maxstore.go its size limit and encryption.go its keys. grow.go turns a standalone server into a cluster.
-// damage.go checks and repairs the store, disk.go watches it while the server runs, and identity.go keeps clusters apart.
-// stalemate.go recovers from a power failure of all servers. env.go reads the environment, and
-// log.go adapts the server's log to slog.
 package embedded
+
+// Where things are:
+//
+//   - start.go and server.go hold the API. config.go, cluster.go and users.go validate the configuration, and env.go reads it
+//     from the environment.
+//   - instance.go starts and stops nats-server with the options of options.go, and ready.go waits until it accepts writes.
+//     log.go adapts its log to slog.
+//   - dir.go and lock.go manage the data directory, maxstore.go its size limit and encryption.go its keys.
+//   - staging.go fills a cluster before its start, with the data of a standalone server (grow.go) or of a backup (restore.go).
+//     sync.go makes restored data durable.
+//   - damage.go checks and repairs the store, and disk.go watches it while the server runs.
+//   - identity.go keeps clusters apart, and peers.go remembers the names of the other servers.
+//   - stalemate.go recovers from a power failure of all servers.

@@ -29,6 +29,7 @@ import (
 //	CATGA_SYNC_EVERY          SyncEvery         such as 1s
 //	CATGA_MAX_STORE           MaxStore          such as 10GB, which like 10GiB means 10 << 30 bytes
 //	CATGA_ACCEPT_LOSS         AcceptLoss        the code in ErrDamaged
+//	CATGA_RESTORE_FROM        RestoreFrom       such as /backups
 //	CATGA_PEERS               Cluster.Peers     such as a:6222,b:6222,c:6222
 //	CATGA_PEER_ADDR           Cluster.Addr      :6222
 //	CATGA_CLUSTER             Cluster.Name      catga
@@ -82,6 +83,7 @@ func (e *environment) readConfig() Config {
 		SyncEvery:        parseVariable(e, "CATGA_SYNC_EVERY", parseDuration),
 		MaxStore:         parseVariable(e, "CATGA_MAX_STORE", setting.ParseLimit),
 		AcceptLoss:       e.read("CATGA_ACCEPT_LOSS", ""),
+		RestoreFrom:      e.read("CATGA_RESTORE_FROM", ""),
 		Cluster: Cluster{
 			Name:   e.read("CATGA_CLUSTER", "catga"),
 			Addr:   e.read("CATGA_PEER_ADDR", setting.DefaultPeerAddr),
@@ -98,17 +100,23 @@ func (e *environment) readConfig() Config {
 		}
 		cfg.Cluster = Cluster{}
 	}
-	// An existing directory of that name may hold streams.
-	if _, err := os.Stat(cfg.Dir); err != nil && strings.HasPrefix(cfg.Dir, "~") {
-		e.problems = append(e.problems, fmt.Sprintf("CATGA_DIR is %.200q, and only a shell expands ~: use the full path", cfg.Dir))
-	}
-	if strings.Contains(cfg.Dir, " #") {
-		e.warnings = append(e.warnings, "CATGA_DIR seems to end in a comment: put that on a line of its own in the env file")
-	}
+	e.checkPath("CATGA_DIR", cfg.Dir)
+	e.checkPath("CATGA_RESTORE_FROM", cfg.RestoreFrom)
 	if parseVariable(e, "CATGA_ELECTION_TIMEOUT", parseDuration) != 0 && process.ElectionTimeout() == 0 {
 		e.warnings = append(e.warnings, "CATGA_ELECTION_TIMEOUT has no effect: call failover.SetElectionTimeout first")
 	}
 	return cfg
+}
+
+// checkPath reports what a shell would have handled, and an env file does not.
+func (e *environment) checkPath(name, path string) {
+	// An existing directory of that name may hold streams.
+	if _, err := os.Stat(path); err != nil && strings.HasPrefix(path, "~") {
+		e.problems = append(e.problems, fmt.Sprintf("%s is %.200q, and only a shell expands ~: use the full path", name, path))
+	}
+	if strings.Contains(path, " #") {
+		e.warnings = append(e.warnings, name+" seems to end in a comment: put that on a line of its own in the env file")
+	}
 }
 
 // read returns a variable verbatim, or fallback if it is blank.

@@ -12,12 +12,14 @@ import (
 func TestConfigFromEnvFiles(t *testing.T) {
 	want := Config{
 		Dir: "data", Addr: "127.0.0.1:4222", Name: "a", Token: " verbatim", SyncEvery: time.Second, MaxStore: 10 << 30,
-		Cluster: Cluster{Name: "catga", Addr: ":6222", Peers: []string{"a:1", "b:1", "c:1"}, Grow: true},
+		RestoreFrom: "backups",
+		Cluster:     Cluster{Name: "catga", Addr: ":6222", Peers: []string{"a:1", "b:1", "c:1"}, Grow: true},
 	}
 	t.Setenv("CATGA_TOKEN", want.Token)
 	for _, form := range []string{"%s", "%s\r", `"%s"`, " '%s'\n"} {
 		for name, value := range map[string]string{
 			"DIR": "data", "ADDR": "", "NAME": "a", "SYNC_EVERY": "1s", "MAX_STORE": "10GB", "PEERS": "a:1, b:1,c:1,", "GROW": "true",
+			"RESTORE_FROM": "backups",
 		} {
 			t.Setenv("CATGA_"+name, fmt.Sprintf(form, value))
 		}

@@ -17,6 +17,8 @@ var (
 	// ErrDamaged means that Config.Dir has damaged data that no other server can replace. The message names the streams,
 	// and the code for Config.AcceptLoss. Such an error also wraps [ErrNotReady].
 	ErrDamaged = errors.New("the stored data is damaged")
+	// ErrRestore means that the backup at Config.RestoreFrom is missing, damaged or ambiguous, or could not be loaded.
+	ErrRestore = errors.New("the backup cannot be restored")
 	// ErrNotReady means that JetStream did not accept writes in time.
 	ErrNotReady = errors.New("JetStream is not ready")
 	// ErrFailed means that the server could not start, or failed later.

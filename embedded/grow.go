@@ -3,19 +3,21 @@ package embedded
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
+	"io"
+	"maps"
 	"path/filepath"
-	"time"
+	"slices"
+	"sync"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/embedded/internal/durable"
-	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/embedded/internal/backup"
+	"github.com/catga/catga-go/embedded/internal/restore"
+	"github.com/catga/catga-go/embedded/internal/snapshot"
 )
 
 // A clustered nats-server deletes the streams of a standalone one, so Cluster.Grow copies them before the usual start:
@@ -29,30 +31,6 @@ import (
 // Until the commit, the standalone store is the only valid copy, and the next start discards whatever the cluster holds.
 // After the commit, openDir completes the replacement.
 
-const (
-	// growPollInterval is the delay between two surveys of the servers.
-	growPollInterval = 200 * time.Millisecond
-	// headerAllowance lets a restore accept a message of the maximum size to which the server has added headers.
-	headerAllowance = 64 << 10
-	// refusalDelay is how long a server stays after it has found a conflict, so that the others find it too.
-	refusalDelay = 2 * time.Second
-)
-
-// grow returns once the directory can start as a clustered server.
-func grow(ctx context.Context, set settings) error {
-	found, err := identifyDir(set.Dir)
-	if err != nil {
-		return err
-	}
-	switch chooseRole(found.Mode, hasStreams(set.Dir)) {
-	case roleSource:
-		return growAsSource(ctx, set)
-	case roleReceiver:
-		return growAsReceiver(ctx, set)
-	}
-	return nil
-}
-
 func growAsSource(ctx context.Context, set settings) (err error) {
 	original, err := startInstance(ctx, set.forOriginal())
 	if err != nil {
@@ -65,7 +43,7 @@ func growAsSource(ctx context.Context, set settings) (err error) {
 	if earlier, err := readMarker(staged.Dir); err != nil || earlier.Server != staged.Name || earlier.Cluster != set.Cluster.Name {
 		original.dir.removeStaging() // An attempt with a mistyped name must not bind the directory to it.
 	}
-	g, err := joinGrowth(ctx, staged)
+	g, err := joinStaging(ctx, staged)
 	if err != nil {
 		return err
 	}
@@ -82,24 +60,6 @@ func growAsSource(ctx context.Context, set settings) (err error) {
 	return nil
 }
 
-func growAsReceiver(ctx context.Context, set settings) (err error) {
-	g, err := joinGrowth(ctx, set.forRole(roleReceiver))
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, g.close()) }()
-	peers, err := g.awaitPeers(ctx, judgeAsReceiver)
-	if err != nil {
-		return err
-	}
-	if peers.haveData() {
-		g.log.Info("the cluster has its data")
-	} else {
-		g.log.Warn("Cluster.Grow is set, but no server has data, so the cluster starts empty: check Dir if you expected data")
-	}
-	return g.inst.dir.writeMarker(g.inst.dir.marker.withMode(modeCluster))
-}
-
 // forOriginal returns the settings of the standalone server that the source copies from.
 func (s settings) forOriginal() settings {
 	return settings{role: roleSource, Config: Config{
@@ -114,68 +74,45 @@ func (s settings) forOriginal() settings {
 	}}
 }
 
-// forRole returns the settings of a clustered server that no other process can use. Routes need a client listener.
-func (s settings) forRole(r role) settings {
-	s.role = r
-	s.host = "127.0.0.1"
-	s.port = 0
-	s.Token = rand.Text()
-	s.Users = nil
-	s.TLS = nil
-	s.Monitor = "" // A probe must not find the server healthy yet.
-	s.MaxPayload = min(max(s.MaxPayload, server.MAX_PAYLOAD_SIZE)+headerAllowance, maxMaxPayload)
-	s.warnings = nil // The usual start logs them.
-	return s
-}
-
-// growth is a server's part in a cluster that is growing.
-type growth struct {
-	inst       *instance
-	sys        *nats.Conn // to the system account
-	log        *slog.Logger
-	lastLogged time.Time
-}
-
-// joinGrowth starts the server. It does not wait for JetStream, which an interrupted copy can leave unhealthy.
-func joinGrowth(ctx context.Context, set settings) (*growth, error) {
-	inst, err := launchInstance(ctx, set)
+// copyFrom returns once all streams of the original are replicated and on disk. It waits for absent servers indefinitely.
+func (g *staging) copyFrom(ctx context.Context, original *instance) error {
+	from, err := nats.Connect("", original.inProcessOption())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	g := &growth{inst: inst, log: logOrStderr(set.Log).With("server", inst.srv.Name()), lastLogged: time.Now()}
-	if g.sys, err = inst.connectSystem(ctx); err == nil {
-		_, err = g.sys.Subscribe(wire.GrowthSync(inst.srv.Name()), g.handleSync)
-	}
+	defer from.Close()
+	source, err := original.describeSource(from)
 	if err != nil {
-		return nil, errors.Join(explainConnectError(ctx, err), g.close())
+		return err
 	}
-	return g, nil
-}
-
-func (g *growth) close() error {
-	g.sys.Close()
-	return g.inst.stop()
-}
-
-// handleSync syncs the store to disk, and responds with the error if there is one. Restored messages bypass the Raft
-// log, which is what makes other writes durable.
-func (g *growth) handleSync(request *nats.Msg) {
-	g.log.Info("syncing the replicas to disk")
-	var response []byte
-	if err := durable.SyncTree(filepath.Join(g.inst.dir.path, storeDir)); err != nil {
-		response = []byte(err.Error())
+	c, err := g.newCopier(source)
+	if err != nil {
+		return err
 	}
-	_ = request.Respond(response) // The source times out.
+	defer c.close()
+	for {
+		peers, err := g.awaitTurnAsSource(ctx)
+		if err != nil {
+			return err
+		}
+		isDone, err := c.attempt(ctx, peers)
+		if failure, ok := errors.AsType[*copyError](err); ok {
+			return &detailedError{sentinel: ErrFailed, causes: []error{err}, text: fmt.Sprintf(
+				"cannot grow %v; the standalone data is intact, and to start over, delete %s and the directories of the other servers",
+				failure, g.inst.dir.path)}
+		}
+		if isDone || err != nil {
+			return err
+		}
+	}
 }
 
-// awaitPeers surveys the servers until judge gives no reason to wait.
-func (g *growth) awaitPeers(ctx context.Context, judge func(survey, int) (string, error)) (survey, error) {
+func (g *staging) awaitTurnAsSource(ctx context.Context) (survey, error) {
 	for {
 		peers := g.inst.surveyPeers(ctx, g.sys)
-		reason, err := judge(peers, g.inst.set.Cluster.Servers)
+		reason, err := judgeAsSource(peers, g.inst.set.Cluster.Servers)
 		if err != nil {
-			natsio.Sleep(ctx, refusalDelay)
-			return nil, err
+			return nil, g.refuse(ctx, err)
 		}
 		if reason == "" {
 			return peers, nil
@@ -186,44 +123,80 @@ func (g *growth) awaitPeers(ctx context.Context, judge func(survey, int) (string
 	}
 }
 
-// pause waits for one poll interval, and periodically logs the reason.
-func (g *growth) pause(ctx context.Context, reason string) error {
-	if err := g.inst.log.takeFatalError(); err != nil {
-		return g.inst.set.explainStartError(err)
+// describeSource returns the streams of a standalone server, whose snapshots are read through nc.
+func (i *instance) describeSource(nc *nats.Conn) (source restore.Source, _ error) {
+	streams, err := i.listAllStreams()
+	if err != nil {
+		return source, err
 	}
-	if !natsio.Sleep(ctx, growPollInterval) {
-		return notReadyError(ctx, g.explainWait(reason))
+	var lineage backup.Lineage
+	for _, name := range slices.Sorted(maps.Keys(streams)) {
+		detail := streams[name]
+		lineage.Add(name, detail.Created, detail.Config.Metadata)
+		var info snapshot.Info
+		if info.Config, err = json.Marshal(detail.Config); err != nil {
+			return source, err
+		}
+		if info.State, err = json.Marshal(detail.State); err != nil {
+			return source, err
+		}
+		s, err := restore.NewStream(info, func(ctx context.Context) (io.ReadCloser, error) { return pipeSnapshot(ctx, nc, name), nil })
+		if err != nil {
+			return source, err
+		}
+		source.Streams = append(source.Streams, s)
 	}
-	if time.Since(g.lastLogged) >= waitLogInterval {
-		g.lastLogged = time.Now()
-		g.log.Warn("the cluster is still growing", "why", g.explainWait(reason))
-	}
-	return nil
+	source.Lineage = string(lineage)
+	return source, nil
 }
 
-// explainWait adds the servers that are missing to a reason.
-func (g *growth) explainWait(reason string) string {
-	routed := g.inst.srv.NumRemotes()
-	if routed+1 >= g.inst.set.Cluster.Servers {
-		return reason
-	}
-	return fmt.Sprintf("%s: %s%s", reason, g.inst.set.diagnosePeers(routed), g.inst.log.describePeerError())
+// snapshotPipe streams a snapshot. A temporary file would expose the content of an encrypted directory.
+type snapshotPipe struct {
+	*io.PipeReader
+	cancel  context.CancelFunc
+	sending sync.WaitGroup
 }
 
-// checkGrowingPeers returns why a server that is starting as usual must wait for a growth, or "".
-func (i *instance) checkGrowingPeers(ctx context.Context) (reason string, _ error) {
-	if !i.startedEmpty && !i.set.Cluster.Grow {
-		return "", nil
-	}
-	sys, err := i.connectSystem(ctx)
+func pipeSnapshot(ctx context.Context, nc *nats.Conn, stream string) *snapshotPipe {
+	ctx, cancel := context.WithCancel(ctx)
+	r, w := io.Pipe()
+	p := &snapshotPipe{PipeReader: r, cancel: cancel}
+	p.sending.Go(func() {
+		_, err := snapshot.Receive(ctx, nc, stream, w)
+		_ = w.CloseWithError(err)
+	})
+	return p
+}
+
+func (p *snapshotPipe) Close() error {
+	defer p.sending.Wait()
+	p.cancel()
+	return p.PipeReader.Close()
+}
+
+// listAllStreams fails if the directory has a stream or consumer that the server has not loaded, and so cannot copy.
+func (i *instance) listAllStreams() (map[string]server.StreamDetail, error) {
+	info, err := i.srv.Jsz(&server.JSzOptions{Streams: true, Consumer: true, Config: true})
 	if err != nil {
-		return err.Error(), nil
+		return nil, err
 	}
-	defer sys.Close()
-	reason, err = judgeAsMember(i.surveyPeers(ctx, sys), i.startedEmpty)
-	if err != nil {
-		// The cluster may have formed. Without the marker, a restart while the source is down would serve it empty.
-		err = errors.Join(err, i.dir.writeMarker(i.dir.marker.withMode(modeGrowing)))
+	streams := indexStreams(info)
+	for _, dir := range listStreamDirs(i.dir.path) {
+		stream, ok := streams[filepath.Base(dir)]
+		if !ok {
+			return nil, notLoadedError(dir)
+		}
+		for _, dir := range listConsumerDirs(dir) {
+			isLoaded := func(c *server.ConsumerInfo) bool { return c.Name == filepath.Base(dir) }
+			if !slices.ContainsFunc(stream.Consumer, isLoaded) {
+				return nil, notLoadedError(dir)
+			}
+		}
 	}
-	return reason, err
+	return streams, nil
+}
+
+func notLoadedError(dir string) error {
+	return &detailedError{sentinel: ErrNotReady, text: fmt.Sprintf(
+		"nats-server cannot load %s: start standalone with a Log to see why, or move it away to grow without it", dir)}
 }

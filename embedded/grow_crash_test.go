@@ -17,14 +17,14 @@ import (
 func serveUntilCrash() {
 	cfg := must(ConfigFromEnv())
 	cfg.Log = slog.New(slog.NewTextHandler(logFunc(func(line string) {
-		if !strings.Contains(line, "INFO msg=\"nats-server") {
+		if !strings.Contains(line, "DEBUG msg=\"nats-server") {
 			fmt.Fprint(os.Stderr, line)
 		}
 		if strings.Contains(line, os.Args[1]) {
 			fmt.Println("crash")
 			_ = must(os.FindProcess(os.Getpid())).Kill()
 		}
-	}), nil))
+	}), &slog.HandlerOptions{Level: slog.LevelDebug}))
 	s := must(Start(context.Background(), cfg))
 	cfg.Log.Info("Start has returned")
 	fmt.Println(s.ClientURL())
@@ -68,7 +68,7 @@ func TestGrowSurvivesCrashes(t *testing.T) {
 		"copying the standalone",
 		"Starting restore for stream '$G > S'",
 		"for stream '$G > S' in", // The restore is complete, and its consumer is not assigned yet.
-		"done=2",
+		"restoring TIMERS",
 		"syncing the replicas",
 		"all streams are replicated",
 		"has replaced the standalone",

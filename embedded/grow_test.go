@@ -121,7 +121,7 @@ func TestGrowWithEncryptionUsersAndTLS(t *testing.T) {
 	}
 	cfgs[0].OldEncryptionKey = "old key"
 	cfgs[0].Log = slog.New(slog.NewTextHandler(logFunc(func(line string) {
-		if !strings.Contains(line, "copied a stream") {
+		if !strings.Contains(line, "loading the data") {
 			return
 		}
 		for _, addr := range addrs {
@@ -130,7 +130,7 @@ func TestGrowWithEncryptionUsersAndTLS(t *testing.T) {
 				_ = conn.Close()
 			}
 		}
-	}), nil))
+	}), &slog.HandlerOptions{Level: slog.LevelDebug}))
 	servers := startAll(t, cfgs)
 	for _, s := range servers {
 		if local := indexStreams(must(s.inst.srv.Jsz(&server.JSzOptions{Streams: true})))["S"]; local.State.Msgs != seededMessages {
@@ -268,7 +268,9 @@ func TestGrowthDecisions(t *testing.T) {
 		case roleSource:
 			reason, err = judgeAsSource(peers, 3)
 		case roleReceiver:
-			reason, err = judgeAsReceiver(peers, 3)
+			var v verdict
+			v, err = judgeAsReceiver(peers, 3, false)
+			reason = v.reason
 		}
 		if errors.Is(err, ErrDirMode) != (want == "fail") || (reason != "") != (want == "wait") {
 			t.Errorf("%s: %q, %v, want %s", letters, reason, err, want)

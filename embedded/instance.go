@@ -23,19 +23,9 @@ import (
 	"github.com/catga/catga-go/embedded/internal/process"
 	"github.com/catga/catga-go/embedded/internal/routegate"
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
-	// During Close, the server is in lame duck mode: it tells its clients to move to another server, and disconnects
-	// them between lameDuckGrace and lameDuck.
-	lameDuck      = 200 * time.Millisecond
-	lameDuckGrace = 20 * time.Millisecond
-
-	// These values detect a vanished client after 20 to 30 s. The defaults of nats-server take 4 to 6 minutes.
-	pingInterval = 10 * time.Second
-	maxPings     = 2
-
 	// stopTimeout is how long Close waits for nats-server to shut down.
 	stopTimeout = 10 * time.Second
 
@@ -113,6 +103,18 @@ func startInstance(ctx context.Context, set settings) (*instance, error) {
 	return i, nil
 }
 
+// logStart summarizes what the notices of nats-server say about a start.
+func (i *instance) logStart() {
+	attrs := []any{"version", server.VERSION, "dir", cmp.Or(i.set.Dir, "none, in memory"), "url", cmp.Or(i.url, "none, in process")}
+	if i.set.Cluster.isEnabled() {
+		attrs = append(attrs, "cluster", i.set.Cluster.Name, "servers_up", i.srv.NumRemotes()+1)
+	}
+	if url := i.monitorURL(); url != "" {
+		attrs = append(attrs, "monitor", url)
+	}
+	i.log.info("the NATS server is ready", attrs...)
+}
+
 // startWatchers starts the background work of a server that has a directory.
 func (i *instance) startWatchers() {
 	if i.store == nil || i.set.role != roleMember {
@@ -124,6 +126,8 @@ func (i *instance) startWatchers() {
 	i.watchers.Go(func() { i.recordMarks(ctx) })
 	if i.gate != nil {
 		i.watchers.Go(func() { i.serveIdentity(ctx) })
+		i.watchers.Go(func() { i.serveSyncs(ctx) })
+		i.watchers.Go(func() { i.recordPeers(ctx) })
 	}
 }
 
@@ -176,12 +180,7 @@ func (i *instance) launchServer(ctx context.Context, o *server.Options) (err err
 		i.guardRoutes(ctx, o)
 	}
 	process.MarkStarted()
-	if set.role != roleMember {
-		o.Metadata[wire.MetadataGrowthRole] = string(set.role)
-	}
-	if timeout := process.ElectionTimeout(); timeout > 0 { // Readers derive the lease of a stream's leader from it.
-		o.Metadata[wire.MetadataElectionTimeout] = timeout.String()
-	}
+	i.addMetadata(o.Metadata)
 	i.base, i.logins = o.Clone(), newLogins()
 	i.logins = set.applyUserOptions(o, i.logins)
 	i.srv, err = server.NewServer(o)
@@ -270,56 +269,6 @@ func (i *instance) abortStart() error {
 	case <-grace.C:
 		return nil
 	}
-}
-
-// serverOptions translates the settings into options for nats-server, except for the cluster and the users.
-func (s settings) serverOptions(name, store string) *server.Options {
-	o := &server.Options{
-		ServerName:             name,
-		NoSigs:                 true, // Otherwise nats-server exits the process on SIGINT.
-		DontListen:             !s.listen,
-		JetStream:              true,
-		DisableJetStreamBanner: true,
-		StoreDir:               store,
-		JetStreamMaxMemory:     s.MaxMemory,
-		MaxPayload:             int32(s.MaxPayload), //nolint:gosec // validated to be at most 64 MiB
-		PingInterval:           pingInterval,
-		MaxPingsOut:            maxPings,
-		LameDuckDuration:       lameDuck,
-		LameDuckGracePeriod:    lameDuckGrace,
-		TLSConfig:              s.TLS,
-		TLSTimeout:             2, // seconds; 0 would mean no TLS
-		Authorization:          s.Token,
-		JetStreamKey:           s.EncryptionKey,
-		Metadata:               map[string]string{},
-		JetStreamOldKey:        s.OldEncryptionKey,
-	}
-	if s.Monitor != "" {
-		o.HTTPHost, o.HTTPPort = s.monitorHost, s.monitorPort
-		if s.monitorPort == 0 {
-			o.HTTPPort = server.RANDOM_PORT
-		}
-	}
-	switch {
-	case s.Dir == "":
-		o.JetStreamMaxStore = 1 // Zero would mean the free space on the disk.
-	case s.MaxStore > 0:
-		o.JetStreamMaxStore = s.MaxStore
-	default:
-		o.JetStreamMaxStore = s.defaultMaxStore()
-	}
-	if s.SyncEvery > 0 {
-		o.SyncInterval = s.SyncEvery
-	} else {
-		o.SyncAlways = true
-	}
-	if s.listen {
-		o.Host, o.Port = s.host, s.port
-		if s.port == 0 {
-			o.Port = server.RANDOM_PORT
-		}
-	}
-	return o
 }
 
 // wantedMarker returns the marker that the directory must have.

@@ -16,16 +16,16 @@ import (
 // serverLog adapts the log of nats-server to slog. It also captures fatal errors, on which the default logger would
 // exit the process.
 type serverLog struct {
-	log            *slog.Logger                    // nil discards the log
-	loud           *slog.Logger                    // for warnings that must not be discarded
-	onNotice       func(format string, args []any) // nil on a standalone server
-	hasNewError    atomic.Bool
-	refusals       sync.Map // when each reason for a refused route was last logged
-	lastRefusal    atomic.Pointer[string]
-	plaintext      bool                   // Config.Users contains a password that is not hashed
-	fatal          chan error             // the first fatal error
-	lastPeerError  atomic.Pointer[string] // the latest error that concerns a peer
-	lastRouteError atomic.Pointer[routeError]
+	log           *slog.Logger                    // nil discards the log
+	loud          *slog.Logger                    // for warnings that must not be discarded
+	onNotice      func(format string, args []any) // nil on a standalone server
+	hasNewError   atomic.Bool
+	refusals      sync.Map // when each reason for a refused route was last logged
+	lastRefusal   atomic.Pointer[string]
+	plaintext     bool                   // Config.Users contains a password that is not hashed
+	fatal         chan error             // the first fatal error
+	lastPeerError atomic.Pointer[string] // the latest error that concerns a peer
+	routeErrors   sync.Map               // when each failure to connect to a peer last occurred
 }
 
 func newServerLog(log *slog.Logger, name string, users []User) *serverLog {
@@ -58,6 +58,12 @@ func (l *serverLog) warn(msg string, attrs ...slog.Attr) {
 	}
 }
 
+func (l *serverLog) info(msg string, args ...any) {
+	if l.log != nil {
+		l.log.Info(msg, args...)
+	}
+}
+
 func (l *serverLog) logAtLevel(level slog.Level, format string, args []any) {
 	if l.log == nil || !l.log.Enabled(context.Background(), level) {
 		return
@@ -65,12 +71,13 @@ func (l *serverLog) logAtLevel(level slog.Level, format string, args []any) {
 	l.log.Log(context.Background(), level, "nats-server: "+strings.TrimSpace(fmt.Sprintf(format, args...)))
 }
 
-// Noticef and the other exported methods implement server.Logger.
+// Noticef and the other exported methods implement server.Logger. nats-server has dozens of notices for each start, and
+// several for each election, so they count as debug messages.
 func (l *serverLog) Noticef(format string, args ...any) {
 	if l.onNotice != nil {
 		l.onNotice(format, args)
 	}
-	l.logAtLevel(slog.LevelInfo, format, args)
+	l.logAtLevel(slog.LevelDebug, format, args)
 }
 
 func (l *serverLog) Tracef(format string, args ...any) { l.logAtLevel(slog.LevelDebug, format, args) }
@@ -81,7 +88,7 @@ func (l *serverLog) Warnf(format string, args ...any) {
 	if strings.HasPrefix(format, "Plaintext passwords") && !l.plaintext {
 		return
 	}
-	l.logAtLevel(slog.LevelWarn, format, args)
+	l.logAtLevel(chooseLevel(fmt.Sprintf(format, args...), slog.LevelWarn), format, args)
 }
 
 // Debugf drops the attempts to connect to an unreachable peer, of which there are four per second.
@@ -95,21 +102,20 @@ func (l *serverLog) Debugf(format string, args ...any) {
 // trying".
 const routeAttemptText = "rying to connect to route"
 
-// isRepeatedRouteError reports whether text repeats the previous failure to connect to a peer. nats-server keeps four
+// isRepeatedRouteError reports whether text repeats a recent failure to connect to a peer. nats-server keeps four
 // connections to each peer, and each one reports the same failure.
 func (l *serverLog) isRepeatedRouteError(text string) bool {
 	if !strings.Contains(text, routeAttemptText) {
 		return false
 	}
-	now := &routeError{text, time.Now()}
-	before := l.lastRouteError.Swap(now)
-	return before != nil && before.text == text && now.at.Sub(before.at) < time.Minute
-}
-
-// routeError is a failed attempt to connect to a peer.
-type routeError struct {
-	text string
-	at   time.Time
+	before, ok := l.routeErrors.Swap(text, time.Now())
+	l.routeErrors.Range(func(text, at any) bool { // The texts count the attempts.
+		if time.Since(at.(time.Time)) > time.Minute {
+			l.routeErrors.Delete(text)
+		}
+		return true
+	})
+	return ok && time.Since(before.(time.Time)) < time.Minute
 }
 
 // Errorf also remembers the latest error that concerns a peer, for describePeerError.
@@ -117,7 +123,7 @@ func (l *serverLog) Errorf(format string, args ...any) {
 	l.hasNewError.Store(true)
 	text := fmt.Sprintf(format, args...)
 	if !l.isRepeatedRouteError(text) {
-		l.logAtLevel(slog.LevelError, format, args)
+		l.logAtLevel(chooseLevel(text, slog.LevelError), format, args)
 	}
 	if strings.HasSuffix(text, "handshake error: EOF") { // This is a port probe, such as that of diagnosePeers.
 		return

@@ -2,10 +2,16 @@ package embedded
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
@@ -51,14 +57,29 @@ func TestLogKeepsWhatDiffers(t *testing.T) {
 	for _, host := range []string{"b", "b", "c", "b"} {
 		l.Errorf(format, 1, errors.New(host))
 	}
-	if n := r.count(routeAttemptText); n != 3 {
-		t.Errorf("%d lines about connections, want 3", n)
+	if n := r.count(routeAttemptText); n != 2 {
+		t.Errorf("%d lines about connections, want 2", n)
 	}
 	for range 2 {
 		l.Errorf("disk failed")
 	}
 	if n := r.count("disk failed"); n != 2 {
 		t.Errorf("%d lines about the disk, want 2", n)
+	}
+}
+
+func TestLevelsOfServerMessages(t *testing.T) {
+	for text, want := range map[string]slog.Level{
+		"Metalayer blocking snapshot starting":                               slog.LevelDebug,
+		"Failed to install snapshot for '$G > S' [S-R3F-x]: store is closed": slog.LevelDebug,
+		"Failed to install snapshot for '$G > S' [S-R3F-x]: no space left":   slog.LevelError,
+		"Error trying to connect to route (attempt 1): connection refused":   slog.LevelInfo,
+		"Error trying to connect to route (attempt 600): connection refused": slog.LevelError,
+		"JetStream cluster stream '$G > S' has NO quorum, stalled":           slog.LevelError,
+	} {
+		if got := chooseLevel(text, slog.LevelError); got != want {
+			t.Errorf("%q has level %v, want %v", text, got, want)
+		}
 	}
 }
 
@@ -72,4 +93,67 @@ func TestPlaintextPasswordsOfUsersAreLogged(t *testing.T) {
 			t.Errorf("password %s: %d warnings, want %d", password, n, want)
 		}
 	}
+}
+
+// lineLog collects the lines of a log at the default level.
+type lineLog struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (l *lineLog) newLogger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(logFunc(func(line string) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.lines = append(l.lines, line)
+	}), nil))
+}
+
+// find returns the lines that contain a text.
+func (l *lineLog) find(text string) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(l.lines), func(line string) bool { return !strings.Contains(line, text) })
+}
+
+func (l *lineLog) wantQuiet(t *testing.T, maxLines int) {
+	t.Helper()
+	if all := l.find(""); len(all) > maxLines || len(l.find("level=INFO")) < len(all) {
+		t.Errorf("want at most %d lines and no warning, got:\n%s", maxLines, strings.Join(all, ""))
+	}
+}
+
+func TestStandaloneStartAndStopAreQuiet(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	var log lineLog
+	cfg := Config{Dir: t.TempDir(), Addr: "127.0.0.1:0", Log: log.newLogger()}
+	for range 2 {
+		s := start(t, cfg)
+		stream(t, natstest.Dial(t, s.ClientURL(), nats.NoReconnect()), jetstream.FileStorage)
+		if len(log.find(s.ClientURL())) == 0 {
+			t.Error("the log does not say where the server listens")
+		}
+		must(0, s.Close())
+	}
+	log.wantQuiet(t, 4)
+}
+
+func TestRollingRestartIsQuiet(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	var log lineLog
+	cfgs := configs(t, 3)
+	for i := range cfgs {
+		cfgs[i].Log = log.newLogger()
+	}
+	servers := startAll(t, cfgs)
+	must(replicated(t, servers[0].Conn()).CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "C"}))
+	for i := range servers {
+		must(0, servers[i].Close())
+		must(0, put(within(t, time.Minute), jetStream(t, servers[(i+1)%3].Conn()), fmt.Sprint(i)))
+		servers[i] = startAll(t, cfgs[i:i+1])[0]
+	}
+	closeAll(servers...)
+	log.wantQuiet(t, 3*12)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,11 +20,13 @@ const (
 	// unhealthyTimeout is how long a standalone server may be unhealthy after it has started. Recovery is complete by
 	// then, so waiting longer would not help.
 	unhealthyTimeout = time.Second
+	// routesTimeout keeps a peer that is failing from delaying the start. nats-server dials a route once per second.
+	routesTimeout = 10 * time.Second
 )
 
 // awaitReady waits until JetStream accepts writes.
 func (i *instance) awaitReady(ctx context.Context, set settings) error {
-	if err := errors.Join(i.restrictToMemory(), i.importReplicaReports()); err != nil {
+	if err := errors.Join(i.restrictToMemory(), i.importServices()); err != nil {
 		return err
 	}
 	wait := i.awaitHealthy
@@ -74,6 +77,7 @@ func (i *instance) awaitCluster(ctx context.Context, set settings) error {
 	defer tick.Stop()
 	logTick := time.NewTicker(waitLogInterval)
 	defer logTick.Stop()
+	began := time.Now()
 	wasShort := false // of storage, at the last log tick
 	for {
 		reason, err := i.checkCluster(ctx)
@@ -91,7 +95,10 @@ func (i *instance) awaitCluster(ctx context.Context, set settings) error {
 				return i.explainInsufficientStorage(reason)
 			}
 			wasShort = isShort
-			logOrStderr(set.Log).Warn("JetStream is not ready", "server", i.srv.Name(), "why", i.explainNotReady(set, reason))
+			arePeersUp := i.srv.NumRemotes()+1 >= set.Cluster.Servers
+			if !arePeersUp || time.Since(began) > usualStartTime {
+				logOrStderr(set.Log).Warn("JetStream is not ready", "server", i.srv.Name(), "why", i.explainNotReady(set, reason))
+			}
 		case <-ctx.Done():
 			return notReadyError(ctx, i.explainNotReady(set, reason))
 		}
@@ -103,13 +110,22 @@ func (i *instance) checkCluster(ctx context.Context) (reason string, _ error) {
 	if reason := i.notReadyReason(); reason != "" {
 		return reason, i.checkStalemate()
 	}
+	if i.lacksRoutes() && !i.hasDoubtLasted("routes", routesTimeout) {
+		return "the routes for the messages of clients are not connected yet", nil
+	}
 	if reason, err := i.confirmAfterStart(ctx); err != nil || reason != "" {
 		return reason, err
 	}
-	if reason, err := i.checkGrowingPeers(ctx); err != nil || reason != "" {
+	if reason, err := i.checkStagedPeers(ctx); err != nil || reason != "" {
 		return reason, err
 	}
 	return i.probeWrite(ctx), nil
+}
+
+// lacksRoutes reports whether a peer is connected only in part. Raft and the JetStream API have a route of their own, so they
+// can work while the messages of clients do not reach that peer yet.
+func (i *instance) lacksRoutes() bool {
+	return i.srv.NumRoutes() < i.srv.NumRemotes()*(server.DEFAULT_ROUTE_POOL_SIZE+1)
 }
 
 // notReadyReason returns why this server cannot accept writes yet, or "" if it can.
@@ -165,20 +181,24 @@ var errNoLeader = fmt.Errorf("the leader of the cluster has not answered for %v"
 
 // explainNotReady adds the state of the peers to a reason, unless the cluster already has a leader.
 func (i *instance) explainNotReady(set settings, reason string) string {
-	routed := map[string]bool{}
+	var routed []string
 	if routes, err := i.srv.Routez(nil); err == nil {
 		for _, r := range routes.Routes {
-			routed[r.RemoteID] = true
+			routed = append(routed, r.RemoteName)
 		}
 	}
+	routed = slices.Compact(slices.Sorted(slices.Values(routed)))
 	if info, err := i.srv.Jsz(nil); err == nil && info.Meta != nil && info.Meta.Leader != "" {
 		return reason
 	}
-	return reason + ": " + set.diagnosePeers(len(routed)) + i.log.describePeerError()
+	return reason + ": " + set.diagnosePeers(len(routed)) + i.log.describePeerError() + i.describeLostQuorum(routed)
 }
 
 // waitLogInterval is how often a server logs that it is waiting for its peers.
 const waitLogInterval = 5 * time.Second
+
+// usualStartTime is how long a start in a complete cluster may take without a warning. It allows for two elections.
+const usualStartTime = 19 * time.Second
 
 // healthProblems returns the errors of a health check, or "" if there are none.
 func healthProblems(h *server.HealthStatus) string {

@@ -65,6 +65,7 @@ func (s *Server) run() {
 	s.closeConns()
 	if s.inst != nil {
 		s.closeErr = s.inst.stop()
+		s.inst.log.info("the NATS server has stopped")
 	}
 }
 

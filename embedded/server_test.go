@@ -461,7 +461,7 @@ func TestLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := strings.Join(*r.texts, "\n")
-	for _, want := range []string{"INFO nats-server: Server is ready", "WARN other machines can read and write everything"} {
+	for _, want := range []string{"INFO the NATS server is ready", "WARN other machines can read and write everything"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("the log lacks %q:\n%s", want, all)
 		}

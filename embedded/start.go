@@ -23,9 +23,9 @@ import (
 //
 // Start first verifies the files in Config.Dir. A clustered server replaces a damaged stream with a copy from its peers.
 //
-// The error wraps [ErrConfig], [ErrDirUnusable], [ErrDirLocked], [ErrDirMode], [ErrDamaged], [ErrAddrInUse], [ErrFailed]
-// or [ErrNotReady], the last one together with the error of ctx if that is done. Recovery cannot be interrupted: if ctx is
-// canceled while the server reads a large directory, the directory stays locked until it has finished.
+// The error wraps [ErrConfig], [ErrDirUnusable], [ErrDirLocked], [ErrDirMode], [ErrDamaged], [ErrRestore], [ErrAddrInUse],
+// [ErrFailed] or [ErrNotReady], the last one together with the error of ctx if that is done. Recovery cannot be interrupted:
+// if ctx is canceled while the server reads a large directory, the directory stays locked until it has finished.
 func Start(ctx context.Context, cfg Config, opts ...nats.Option) (*Server, error) {
 	s, err := startServer(ctx, cfg, opts)
 	if err != nil {
@@ -42,10 +42,8 @@ func startServer(ctx context.Context, cfg Config, opts []nats.Option) (*Server, 
 	if ctx.Err() != nil {
 		return nil, notReadyError(ctx, "the context was already done when Start was called")
 	}
-	if set.Cluster.Grow {
-		if err := grow(ctx, set); err != nil {
-			return nil, err
-		}
+	if err := fillDir(ctx, set); err != nil {
+		return nil, err
 	}
 	inst, err := startInstance(ctx, set)
 	if err != nil {
@@ -56,6 +54,7 @@ func startServer(ctx context.Context, cfg Config, opts []nats.Option) (*Server, 
 	if err != nil {
 		return nil, errors.Join(explainConnectError(ctx, err), inst.stop())
 	}
+	inst.logStart()
 	go s.run()
 	return s, nil
 }

@@ -2,13 +2,14 @@ package embedded
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/embedded/internal/restore"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/setting"
@@ -18,8 +19,6 @@ import (
 const (
 	// operatorUser is the user name that goes with Cluster.OperatorPassword.
 	operatorUser = "operator"
-	// replicaReportsSubject is where each server reports its replicas to the system account.
-	replicaReportsSubject = "$SYS.REQ.ACCOUNT." + server.DEFAULT_GLOBAL_ACCOUNT + ".JSZ"
 	// systemProbeTimeout ends the request of hasSystemAccess if a wildcard subscriber suppresses "no responders".
 	systemProbeTimeout = 3 * time.Second
 )
@@ -81,12 +80,18 @@ func hasSystemAccess(ctx context.Context, nc *nats.Conn) bool {
 	return err == nil
 }
 
-// importReplicaReports lets the clients of a clustered server compare the replicas on all servers.
-func (i *instance) importReplicaReports() error {
+// importServices lets the clients of a clustered server compare the replicas on all servers, and have them synced after a
+// restore.
+func (i *instance) importServices() error {
 	if !i.set.Cluster.isEnabled() {
 		return nil
 	}
-	err := i.srv.GlobalAccount().AddServiceImport(i.srv.SystemAccount(), wire.PingReplicasSubject, replicaReportsSubject)
+	clients, system := i.srv.GlobalAccount(), i.srv.SystemAccount()
+	syncs := wire.SyncServer("*")
+	err := errors.Join(
+		clients.AddServiceImport(system, wire.PingReplicasSubject, restore.ReportsSubject),
+		clients.AddServiceImport(system, syncs, syncs),
+	)
 	if err != nil {
 		return &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}
 	}

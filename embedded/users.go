@@ -12,7 +12,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nkeys"
 
+	"github.com/catga/catga-go/embedded/internal/restore"
 	"github.com/catga/catga-go/internal/setting"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // User holds the credentials and permissions of a client that connects to Config.Addr.
@@ -120,7 +122,8 @@ func (s settings) applyUserOptions(o *server.Options, own logins) (l logins) {
 		return l
 	}
 	system := server.NewAccount(server.DEFAULT_SYSTEM_ACCOUNT)
-	_ = system.AddServiceExportWithResponse(replicaReportsSubject, server.Streamed, nil) // The subject is valid.
+	_ = system.AddServiceExportWithResponse(restore.ReportsSubject, server.Streamed, nil) // The subjects are valid.
+	_ = system.AddServiceExport(wire.SyncServer("*"), nil)
 	l.system = own.system
 	o.Accounts, o.SystemAccount = []*server.Account{system}, system.Name
 	o.Users = append(o.Users, &server.User{Username: l.system.user, Password: l.system.password, Account: system})

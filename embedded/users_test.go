@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // keyUser returns a user with an NKey, and the option to log in.
@@ -298,6 +299,11 @@ func TestSetUsers(t *testing.T) {
 		}
 	}
 	checkControl(t, servers, nats.UserInfo("a", "new"))
+	for _, subject := range []string{wire.PingReplicasSubject, wire.SyncServer(servers[1].Name())} {
+		if _, err := servers[0].Conn().RequestWithContext(within(t, 20*time.Second), subject, nil); err != nil {
+			t.Errorf("%s after the reload: %v", subject, err)
+		}
+	}
 	if err := alone.SetUsers(nil); !errors.Is(err, ErrConfig) {
 		t.Error(err)
 	}

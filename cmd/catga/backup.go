@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ func newBackup(t *target) *cobra.Command {
 		Use: "backup DIR", Short: "Back up all streams and buckets to a directory",
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
 		Long: `Writes all streams and buckets with their messages into an empty directory, in the format of "nats stream backup".
+A manifest lists them with their checksums, which "catga restore --check" verifies.
 
 The nodes can keep running: they delay their writes for a moment, so that the backup is consistent. The command fails
 if that is not possible, for example beside busy nodes of an older release. Progress goes to standard error.`,
@@ -23,10 +25,17 @@ if that is not possible, for example beside busy nodes of an older release. Prog
 		RunE: func(c *cobra.Command, args []string) error {
 			return t.withAdmin(c, func(srv *embedded.Server) error {
 				progress := newBackupProgress(c.ErrOrStderr(), time.Now())
-				err := admin.BackupWithProgress(c.Context(), srv, args[0], func(p admin.BackupProgress) { progress.show(p, time.Now()) })
+				hasStreams := false
+				err := admin.BackupWithProgress(c.Context(), srv, args[0], func(p admin.BackupProgress) {
+					hasStreams = hasStreams || strings.HasPrefix(p.Step, "copying")
+					progress.show(p, time.Now())
+				})
 				progress.clearLine()
 				if err != nil {
 					return err
+				}
+				if !hasStreams {
+					fmt.Fprintln(c.ErrOrStderr(), "Warning: the server has no streams, so the backup is empty. Check --server.")
 				}
 				return t.printSuccess(c, "Backup written to %s.", args[0])
 			})
@@ -69,23 +78,80 @@ func (b *backupProgress) clearLine() {
 	}
 }
 
-func newRestore(t *target) *cobra.Command {
-	return &cobra.Command{
-		Use: "restore DIR", Short: "Restore streams and buckets from a backup",
-		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
-		Long: `Recreates the streams and buckets of a backup, with their messages. Run it against new servers that have a data
-directory, before you start the nodes: it fails if a stream already exists. To check the result first, use
-"catga status", "catga jobs" and "catga streams".
+// backupSummary is the JSON form of an admin.BackupInfo.
+type backupSummary struct {
+	Dir         string    `json:"dir"`
+	Began       time.Time `json:"began"`
+	Lineage     string    `json:"lineage"`
+	HasManifest bool      `json:"has_manifest"`
+	Streams     []string  `json:"streams"`
+	Messages    uint64    `json:"messages"`
+	Bytes       uint64    `json:"bytes"`
+}
 
-After moving from one server to three, run "catga replicate 3".`,
-		Example: "  catga restore /backup/monday",
+func newRestore(t *target) *cobra.Command {
+	onlyCheck := false
+	c := &cobra.Command{
+		Use: "restore DIR", Short: "Restore streams and buckets from a backup, or check one",
+		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
+		Long: `Checks a backup, recreates its streams and buckets with their messages, and returns when they are replicated. If DIR
+is a directory of backups, the command takes the newest. Progress goes to standard error.
+
+Run it against new servers that have a data directory, before you start the nodes: it fails if a stream already
+exists. To inspect the result first, use "catga status", "catga jobs" and "catga streams".
+
+Embedded servers and "catga serve" can restore by themselves when they start, which is faster: see --restore-from.`,
+		Example: `  catga restore /backup/monday
+  catga restore /backups --check   # verify the newest backup, without a server`,
 		RunE: func(c *cobra.Command, args []string) error {
-			return t.withAdmin(c, func(srv *embedded.Server) error {
-				if err := admin.Restore(c.Context(), srv, args[0]); err != nil {
-					return err
-				}
-				return t.printSuccess(c, "Restored %s. You can start the nodes.", args[0])
-			})
+			if onlyCheck {
+				return t.checkBackup(c, args[0])
+			}
+			return t.withAdmin(c, func(srv *embedded.Server) error { return t.restoreBackup(c, srv, args[0]) })
 		},
+	}
+	c.Flags().BoolVar(&onlyCheck, "check", false, "only verify the backup, which needs no server")
+	return c
+}
+
+func (t *target) checkBackup(c *cobra.Command, dir string) error {
+	info, err := admin.CheckBackup(c.Context(), dir)
+	if err != nil {
+		return err
+	}
+	printBackupWarnings(c, info)
+	if t.json {
+		info.Streams = append([]string{}, info.Streams...)
+		return newPrinter(c.OutOrStdout()).printJSON(backupSummary(info))
+	}
+	return t.printSuccess(c, "The backup in %s is intact: %s.", info.Dir, describeBackup(info))
+}
+
+func (t *target) restoreBackup(c *cobra.Command, srv *embedded.Server, dir string) error {
+	progress := newBackupProgress(c.ErrOrStderr(), time.Now())
+	info, err := admin.RestoreWithProgress(c.Context(), srv, dir, func(p admin.BackupProgress) { progress.show(p, time.Now()) })
+	progress.clearLine()
+	if err != nil {
+		return err
+	}
+	printBackupWarnings(c, info)
+	return t.printSuccess(c, "Restored %s: %s. You can start the nodes.", info.Dir, describeBackup(info))
+}
+
+func describeBackup(info admin.BackupInfo) string {
+	text := fmt.Sprintf("%d streams with %d messages (%s) from %s",
+		len(info.Streams), info.Messages, formatBytes(int64(info.Bytes)), info.Began.UTC().Format(time.RFC3339))
+	if info.Lineage != "" {
+		text += ", lineage " + info.Lineage
+	}
+	return text
+}
+
+func printBackupWarnings(c *cobra.Command, info admin.BackupInfo) {
+	switch {
+	case !info.HasManifest:
+		fmt.Fprintln(c.ErrOrStderr(), "Warning: the backup has no manifest, so a missing stream cannot be detected.")
+	case len(info.Streams) == 0:
+		fmt.Fprintln(c.ErrOrStderr(), "Warning: the backup has no streams, because its server had none.")
 	}
 }

@@ -2,6 +2,8 @@ package main
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -33,7 +35,7 @@ func TestRestoredClusterCanBeCheckedWithoutNodes(t *testing.T) {
 	serve := func() *shop {
 		return &shop{url: begin(t, "serve", "--addr", "127.0.0.1:0", "--dir", t.TempDir()).until(t, ready)}
 	}
-	old, fresh, dir := serve(), serve(), t.TempDir()
+	old, fresh, dir := serve(), serve(), filepath.Join(t.TempDir(), "monday")
 	export := cluster.Raw{Name: "export", Data: []byte("{}")}
 	n, err := cluster.New(natstest.Dial(t, old.url), cluster.Config{Cluster: "shop", Node: "web-1", Sends: []cluster.Message{export}})
 	if err != nil {
@@ -44,8 +46,16 @@ func TestRestoredClusterCanBeCheckedWithoutNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	old.want(t, 0, `^Backup written`, "backup", dir)
-	fresh.want(t, 0, `^Restored`, "restore", dir)
+	(&shop{url: "nats://" + natstest.Addrs(t, 1)[0]}).want(t, 0, `is intact: \d+ streams .* lineage`, "restore", "--check", dir)
+	fresh.want(t, 0, `^Restored`, "restore", filepath.Dir(dir))
 	fresh.want(t, 0, `export-1`, "jobs")
 	fresh.want(t, 0, `work`, "streams")
 	fresh.want(t, 1, `web-1`, "status") // It was running during the backup, and does not respond now.
+
+	restored := &shop{url: begin(t, "serve", "--addr", "127.0.0.1:0", "--dir", t.TempDir(), "--restore-from", dir).until(t, ready)}
+	restored.want(t, 0, `export-1`, "jobs")
+	if err := os.RemoveAll(filepath.Join(dir, "catga_shop_WORK")); err != nil {
+		t.Fatal(err)
+	}
+	fresh.want(t, 2, `stream catga_shop_WORK is missing`, "restore", "--check", dir)
 }

@@ -28,6 +28,9 @@ With --peers, the server is one of three or five that replicate all data. A clus
 but all servers must be up for the first start. Use the same --peers, --secret and --cluster on every machine, and a
 different --name on each. To turn a standalone server into a cluster, add --grow on all of them.
 
+With --restore-from, servers that have no data restore the newest backup at that path before they accept clients.
+Existing data is never replaced.
+
 When a server crashes, writes to the streams that it led stall for 4 to 9 s. With --election-timeout 500ms on all
 servers they stall for about a second, but a server that pauses for longer than the timeout causes an election.
 
@@ -73,6 +76,7 @@ Every flag can also be set with an environment variable, which keeps secrets out
 		"fsync at this interval instead of before each ack: faster, but a power failure loses messages")
 	f.String("max-store", "", "disk limit: an `int` in bytes, or a size such as 10GB (default: 75% of the free space)")
 	f.String("accept-loss", "", "start without damaged data, once: the `code` from the error of the previous start")
+	f.String("restore-from", "", "backup, or directory of backups, to restore if the cluster has no data; it can stay set")
 	f.StringSlice("peers", nil, "host:port of all three or five servers, or one DNS name for all")
 	f.String("peer-addr", setting.DefaultPeerAddr, "host:port for connections from the other servers")
 	f.String("secret", "", "shared secret with which the servers authenticate each other")
@@ -173,7 +177,8 @@ func addFlagHint(err error) error {
 	}{
 		{embedded.ErrAddrInUse, "set the addresses with --addr, --peer-addr and --monitor"},
 		{embedded.ErrDirUnusable, "set the directory with --dir"},
-		{embedded.ErrDamaged, "see catga restore and --accept-loss"},
+		{embedded.ErrDamaged, "see --restore-from and --accept-loss"},
+		{embedded.ErrRestore, "set the path with --restore-from"},
 		{embedded.ErrDirLocked, "set the directory with --dir"},
 		{embedded.ErrDirMode, "see --dir, --name, --peers and --grow"},
 	} {

@@ -124,6 +124,9 @@ First start a replacement under a new name, then remove the lost server. The com
 re-replicated; do not replace another machine before then. If the replacement has the lost server's name, there is
 nothing to remove. Never restart a removed server with its old data directory.
 
+If half of the servers or more are lost, start a server with an empty directory under the name of each. That restores
+the quorum without this command, also if the remaining servers have restarted. Use --force only for new names.
+
 If your program embeds the servers, set Cluster.OperatorPassword in it, and connect as the user "operator" with that
 password. For nats-server, connect as a user of the system account. "catga serve" without an operator password accepts
 the command from any client.`,
@@ -168,7 +171,7 @@ func removeServers(c *cobra.Command, srv *embedded.Server, ask removeRequest) (r
 	}
 	if lost := r.countLost(); !ask.Force && 2*lost >= len(r.Servers) {
 		fmt.Fprintf(c.ErrOrStderr(), "%d of %d servers are lost. Waiting for a quorum: "+
-			"start a server, or use --force if they are permanently lost.\n", lost, len(r.Servers))
+			"start them again, if necessary with their names and empty directories, or use --force.\n", lost, len(r.Servers))
 	}
 	return submit(ctx, srv, ask)
 }
@@ -188,7 +191,8 @@ func sendRemoveRequest(ctx context.Context, srv *embedded.Server, ask removeRequ
 	m, err := srv.Conn().RequestWithContext(ctx, removeSubject, data)
 	if errors.Is(err, nats.ErrNoResponders) || isListing && errors.Is(err, context.DeadlineExceeded) {
 		return r, errors.New("servers that are not run by catga serve, or that have an operator password, must be clustered " +
-			"and need an operator's credentials: use --user operator and a URL without a token; see catga remove --help")
+			"and need an operator's credentials: use --user operator and a URL without a token; " +
+			"catga serve also does not respond while it waits for a quorum after a restart; see catga remove --help")
 	}
 	if err != nil {
 		return r, fmt.Errorf("no response from the servers: %w", err)

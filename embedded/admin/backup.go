@@ -2,10 +2,7 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
-
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/embedded/internal/backup"
@@ -14,7 +11,8 @@ import (
 
 // Backup writes all streams of the NATS account, with their messages and consumers, into dir. The directory must be empty
 // or not exist; system files such as lost+found are ignored, so it can be the root of a volume. Each stream gets a
-// subdirectory in the format of "nats stream backup". The largest stream temporarily takes twice its space.
+// subdirectory in the format of "nats stream backup", and manifest.json lists them with their checksums. The largest stream
+// temporarily takes twice its space.
 //
 // The nodes can keep running. The backup holds what a crash of all nodes would have left at one moment during the call:
 // everything that was accepted before the call is either finished or still there, and recently finished work can run
@@ -34,9 +32,9 @@ func Backup(ctx context.Context, srv *embedded.Server, dir string) error {
 	return BackupWithProgress(ctx, srv, dir, nil)
 }
 
-// BackupProgress describes a running backup.
+// BackupProgress describes a running backup or restore.
 type BackupProgress struct {
-	// Step says what the backup is doing, such as "copying catga_shop_WORK". It is meant for people.
+	// Step says what is being done, such as "copying catga_shop_WORK". It is meant for people.
 	Step string
 	// Bytes is how much of Total has been copied, before compression. Total can grow.
 	Bytes, Total uint64
@@ -47,15 +45,18 @@ type BackupProgress struct {
 // BackupWithProgress is like [Backup], and calls report at each step and every few megabytes. report may be nil. It runs
 // on the calling goroutine, and should return promptly.
 func BackupWithProgress(ctx context.Context, srv *embedded.Server, dir string, report func(BackupProgress)) error {
-	err := backup.Write(ctx, srv.Conn(), dir, func(p backup.Progress) {
-		if report != nil {
-			report(BackupProgress(p))
-		}
-	})
-	if err != nil {
+	if err := backup.Write(ctx, srv.Conn(), dir, adaptReport(report)); err != nil {
 		return wrapError("backup", explainBackupError(err))
 	}
 	return nil
+}
+
+func adaptReport(report func(BackupProgress)) func(backup.Progress) {
+	return func(p backup.Progress) {
+		if report != nil {
+			report(BackupProgress(p))
+		}
+	}
 }
 
 // explainBackupError wraps err in ErrBackup, with advice if it comes from the file system.
@@ -64,35 +65,4 @@ func explainBackupError(err error) error {
 		return fmt.Errorf("%w: %w: %s, or choose another directory", ErrBackup, err, advice)
 	}
 	return fmt.Errorf("%w: %w", ErrBackup, err)
-}
-
-// Restore recreates the streams in a backup, with their messages and consumers. The backup can come from [Backup] or
-// from "nats stream backup". Call Restore before you start the nodes.
-//
-// The buckets for locks and heartbeats are created empty, so that fencing tokens do not repeat. The nodes that were
-// running during the backup count as crashed.
-//
-// Restore fails at the first stream that already exists, and keeps the streams that it has restored until then. Streams
-// get one replica on a standalone server, and in a cluster as many as they had in the backup (see [Replicate]).
-//
-// The error wraps [ErrBackup] and names the stream. It also wraps the error of ctx if that is done.
-func Restore(ctx context.Context, srv *embedded.Server, dir string) error {
-	if err := backup.Restore(ctx, srv.Conn(), dir); err != nil {
-		return wrapError("restore", explainRestoreError(err))
-	}
-	return nil
-}
-
-// restoreError wraps ErrBackup without its text, which would suggest that the backup is damaged.
-type restoreError struct{ error }
-
-func (e restoreError) Unwrap() []error { return []error{ErrBackup, e.error} }
-
-// explainRestoreError wraps err in ErrBackup, with advice if a stream already exists.
-func explainRestoreError(err error) error {
-	const streamExists = 10130 // JSStreamNameExistRestoreFailedErr in nats-server
-	if refusal, ok := errors.AsType[*jetstream.APIError](err); ok && refusal.ErrorCode == streamExists {
-		err = fmt.Errorf("%w: restore into empty servers, before any node has started", err)
-	}
-	return restoreError{err}
 }

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -23,6 +21,8 @@ import (
 
 // The nats command expects these names.
 const infoFile, dataFile = "backup.json", "stream.tar.s2"
+
+const manifestFile = "manifest.json"
 
 // A single server moves into a cluster, while its stream is used.
 func TestBackupRestoreReplicate(t *testing.T) {
@@ -153,13 +153,23 @@ func TestRestoreRefusesADamagedBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	put(t, js, "1")
+	_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "A"}) // It stays intact, and would be restored first.
+	must(t, err)
+	fresh := start(t, embedded.Config{Dir: t.TempDir()})
 	for name, damage := range map[string]func(dir string) error{
-		"empty":         func(dir string) error { return os.RemoveAll(filepath.Join(dir, "S")) },
-		"incomplete":    func(dir string) error { return os.Rename(filepath.Join(dir, "S"), filepath.Join(dir, "S.part")) },
-		"no info":       func(dir string) error { return os.Remove(filepath.Join(dir, "S", infoFile)) },
-		"damaged info":  func(dir string) error { return os.WriteFile(filepath.Join(dir, "S", infoFile), []byte("{"), 0o600) },
-		"damaged data":  func(dir string) error { return os.WriteFile(filepath.Join(dir, "S", dataFile), []byte("x"), 0o600) },
-		"data is short": func(dir string) error { return os.Truncate(filepath.Join(dir, "S", dataFile), 100) },
+		"empty":            func(dir string) error { return os.RemoveAll(filepath.Join(dir, "S")) },
+		"incomplete":       func(dir string) error { return os.Rename(filepath.Join(dir, "S"), filepath.Join(dir, "S.part")) },
+		"no info":          func(dir string) error { return os.Remove(filepath.Join(dir, "S", infoFile)) },
+		"damaged info":     func(dir string) error { return os.WriteFile(filepath.Join(dir, "S", infoFile), []byte("{"), 0o600) },
+		"damaged data":     func(dir string) error { return os.WriteFile(filepath.Join(dir, "S", dataFile), []byte("x"), 0o600) },
+		"data is short":    func(dir string) error { return os.Truncate(filepath.Join(dir, "S", dataFile), 100) },
+		"no manifest":      func(dir string) error { return os.Remove(filepath.Join(dir, manifestFile)) },
+		"damaged manifest": func(dir string) error { return os.Truncate(filepath.Join(dir, manifestFile), 50) },
+		"another folder":   func(dir string) error { return os.CopyFS(filepath.Join(dir, "T"), os.DirFS(filepath.Join(dir, "S"))) },
+		"short, and of an earlier release": func(dir string) error {
+			removeManifest(t, dir)
+			return os.Truncate(filepath.Join(dir, "S", dataFile), 100)
+		},
 		"data is empty": func(dir string) error { return os.Truncate(filepath.Join(dir, "S", dataFile), 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -170,18 +180,20 @@ func TestRestoreRefusesADamagedBackup(t *testing.T) {
 			if err := damage(dir); err != nil {
 				t.Fatal(err)
 			}
-			fresh := start(t, embedded.Config{Dir: t.TempDir()})
+			if _, err := CheckBackup(t.Context(), dir); !errors.Is(err, ErrBackup) {
+				t.Errorf("the check returns %v", err)
+			}
 			if err := Restore(within(t, 20*time.Second), fresh, dir); !errors.Is(err, ErrBackup) {
 				t.Errorf("got %v", err)
 			}
-			if st, err := jetStream(t, fresh.Conn()).Stream(t.Context(), "S"); !errors.Is(err, jetstream.ErrStreamNotFound) {
+			if st, err := jetStream(t, fresh.Conn()).Stream(t.Context(), "A"); !errors.Is(err, jetstream.ErrStreamNotFound) {
 				t.Errorf("it has left %+v, %v", st, err)
 			}
 		})
 	}
 }
 
-// Who ends a restore can repeat it, on one server and on three.
+// A restore that was canceled can be repeated, on one server and on three.
 func TestRestoreAgain(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
@@ -190,9 +202,11 @@ func TestRestoreAgain(t *testing.T) {
 	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}}); err != nil {
 		t.Fatal(err)
 	}
-	const total = 200
+	_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "A"}) // It is complete when the restore is canceled.
+	must(t, err)
+	const total = 600
 	for range total {
-		noise := make([]byte, 64<<10) // it fills many chunks
+		noise := make([]byte, 8<<10) // it fills many chunks
 		_, _ = rand.Read(noise)
 		if _, err := js.Publish(t.Context(), "s.x", noise); err != nil {
 			t.Fatal(err)
@@ -205,18 +219,15 @@ func TestRestoreAgain(t *testing.T) {
 	_, three := startCluster(t)
 	for name, fresh := range map[string]*embedded.Server{"one": start(t, embedded.Config{Dir: t.TempDir()}), "three": three[0]} {
 		ctx, cancel := context.WithCancel(within(t, time.Minute))
-		var ctrlC sync.WaitGroup
-		ctrlC.Go(func() {
-			for fresh.Conn().Stats().OutBytes < 1<<20 && ctx.Err() == nil { // a part is sent
-				runtime.Gosched()
+		_, err := RestoreWithProgress(ctx, fresh, dir, func(p BackupProgress) {
+			if p.Step == "restoring S" && p.Bytes > p.Total/4 {
+				cancel()
 			}
-			cancel()
 		})
-		if err := Restore(ctx, fresh, dir); !errors.Is(err, context.Canceled) {
+		cancel()
+		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: %v", name, err)
 		}
-		cancel()
-		ctrlC.Wait()
 		js := jetStream(t, fresh.Conn())
 		if st, err := js.Stream(t.Context(), "S"); err == nil {
 			t.Errorf("%s: there is a stream with %d of %d messages", name, st.CachedInfo().State.Msgs, total)

@@ -147,7 +147,7 @@ func removePeer(ctx context.Context, sys *nats.Conn, name string) error {
 			return fmt.Errorf("%w: %s: %w", ErrPeer, name, err)
 		}
 		if !natsio.Sleep(ctx, retryDelay) {
-			return fmt.Errorf("%w: %s: more than half of the servers must be online; otherwise use ForceQuorum (%w, %w)",
+			return fmt.Errorf("%w: %s: more than half of the servers must be online; if they are lost forever, use --force or admin.ForceQuorum (%w, %w)",
 				ErrPeer, name, err, context.Cause(ctx))
 		}
 	}
@@ -203,6 +203,9 @@ func awaitOffline(ctx context.Context, sys *nats.Conn, name string) (Peer, error
 // the lost ones. Streams that had most of their replicas on lost servers return within a minute with the data of the
 // survivors, so the latest messages can be missing. Afterwards, start new servers under new names.
 //
+// If the names of the lost servers can be reused, it is simpler to start an empty server under each of them, which needs no
+// call. A server that has restarted since the loss can be forced only after another server, even a new one, has connected.
+//
 // Use ForceQuorum only if the lost servers are certainly dead. If one is merely partitioned from the network, the
 // result is a split brain, and the writes of one side are lost.
 //
@@ -226,8 +229,13 @@ func forceQuorum(ctx context.Context, sys *nats.Conn, lost []string) error {
 	if len(offline) == 0 {
 		return fmt.Errorf("%w: %s: %w, and all servers are online", ErrPeer, strings.Join(lost, ", "), errUnknownPeer)
 	}
+	if isAloneSinceStart(ctx, sys) {
+		return fmt.Errorf("%w: this server has reached no other since its start, and cannot elect itself until it has: "+
+			"start a server with an empty directory under the name of each lost one, which restores the quorum, "+
+			"or start one under a new name and try again", ErrPeer)
+	}
 	for online <= len(offline) { // NATS refuses a rescue while there is a quorum.
-		err := requestJSON(ctx, sys, "$JS.API.META.RESCUE", map[string]int{"quorum_needed": online}, nil)
+		err := requestRescue(ctx, sys, online)
 		if err == nil {
 			break
 		}
@@ -245,6 +253,32 @@ func forceQuorum(ctx context.Context, sys *nats.Conn, lost []string) error {
 			return err
 		}
 	}
+}
+
+// isAloneSinceStart reports whether the server of sys has not started Raft, which waits for the first route.
+func isAloneSinceStart(ctx context.Context, sys *nats.Conn) bool {
+	var stats struct{ Data server.Varz }
+	var health struct{ Data server.HealthStatus }
+	subject := "$SYS.REQ.SERVER." + sys.ConnectedServerId()
+	err := errors.Join(
+		requestJSON(ctx, sys, subject+".VARZ", nil, &stats),
+		requestJSON(ctx, sys, subject+".HEALTHZ", server.HealthzOptions{JSMetaOnly: true}, &health),
+	)
+	return err == nil && stats.Data.Routes == 0 && strings.Contains(health.Data.Error, "still recovering")
+}
+
+// requestRescue lowers the quorum. Every server responds, and those that are not voters yet refuse.
+func requestRescue(ctx context.Context, sys *nats.Conn, quorum int) error {
+	const subject = "$JS.API.META.RESCUE"
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var refusal error
+	request := &nats.Msg{Subject: subject, Data: fmt.Appendf(nil, `{"quorum_needed":%d}`, quorum)}
+	err := natsio.CollectReplies(limited, sys, request, func(m *nats.Msg) bool {
+		refusal = decodeResponse(m.Data, nil)
+		return refusal != nil
+	})
+	return cmp.Or(refusal, explainTimeout(ctx, subject, err))
 }
 
 // classifyPeers returns the number of online servers and the IDs of the offline ones. It fails if one of those is not

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -250,5 +251,59 @@ func TestForceQuorumEndsWithItsServer(t *testing.T) {
 		}
 	case <-within(t, 20*time.Second).Done():
 		t.Error("ForceQuorum goes on after the end of its server")
+	}
+}
+
+// The survivor has restarted, so its Start does not return, and only an operator's connection reaches it.
+func TestForceQuorumAfterARestart(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	cfgs, servers := startCluster(t)
+	js := connect(t, servers[0])
+	natstest.Eventually(t, "all servers take streams", func() bool {
+		_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3})
+		return err == nil
+	})
+	put(t, js, "1")
+	natstest.Eventually(t, "the survivor has the message", func() bool { return stored(t, servers[0], "m1")[0] == 1 })
+	for _, s := range slices.Backward(servers) {
+		must(t, s.Close())
+	}
+	ctx := within(t, 2*time.Minute)
+	started := make(chan *embedded.Server, len(cfgs))
+	launch := func(cfg embedded.Config) {
+		go func() {
+			s, _ := embedded.Start(ctx, cfg)
+			started <- s
+		}()
+	}
+	cfgs[0].Addr, cfgs[0].Cluster.OperatorPassword = natstest.Addrs(t, 1)[0], "secret"
+	launch(cfgs[0])
+	operator, err := embedded.DialOrStart(ctx, "nats://operator:secret@"+cfgs[0].Addr, embedded.Config{})
+	must(t, err)
+	defer operator.Close()
+	if err := ForceQuorum(within(t, 20*time.Second), operator, "m2", "m3"); !strings.Contains(fmt.Sprint(err), "start a server with an empty") {
+		t.Errorf("a lone server is forced: %v", err)
+	}
+	for i, name := range []string{"m4", "m5"} {
+		cfg := cfgs[i+1]
+		cfg.Name, cfg.Dir = name, t.TempDir()
+		launch(cfg)
+	}
+	natstest.Eventually(t, "the quorum is forced", func() bool { return ForceQuorum(ctx, operator, "m2", "m3") == nil })
+	var last *embedded.Server
+	for range cfgs {
+		if s := <-started; s != nil {
+			last = s
+			defer s.Close()
+		} else {
+			t.Error("a server has not started")
+		}
+	}
+	if !t.Failed() {
+		must(t, Remove(ctx, last))
+		if counts := stored(t, last, "m1", "m4", "m5"); !slices.Equal(counts, []uint64{1, 1, 1}) {
+			natstest.Violationf(t, "the servers have %v messages", counts)
+		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/catga/catga-go/embedded/internal/backup"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
+	"github.com/catga/catga-go/internal/risk"
 	"github.com/catga/catga-go/internal/setting"
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 	"github.com/catga/catga-go/internal/wire"
@@ -25,18 +26,23 @@ import (
 const (
 	defaultBackupInterval = 24 * time.Hour
 	defaultKeptBackups    = 7
+	// foreignCheckInterval is how soon the finding about another lineage ends when its backups have been moved away.
+	foreignCheckInterval = time.Minute
 )
 
 // BackupConfig configures [BackupEvery].
 type BackupConfig struct {
-	// Dir receives a subdirectory for each backup, such as shop-20270131T040000Z, which [Restore] accepts. It is
-	// required, and is created if necessary. Use a volume that all copies of the service share, or collect the backups
-	// from every machine: any of them can take the next one.
+	// Dir receives a subdirectory for each backup, such as shop-20270131T040000Z, and is itself accepted by
+	// [Restore] and [embedded.Config.RestoreFrom]. It is required, and is created if necessary. Use a volume that all copies
+	// of the service share, or collect the backups from every machine: any of them can take the next one.
 	Dir string
 	// Every is the time between the starts of two backups, at least a second. Default: 24 hours.
 	Every time.Duration
 	// Keep is how many backups stay in Dir. A further one is removed after a successful backup, once it is Keep times
 	// Every old. Default: 7.
+	//
+	// Backups of another lineage are never removed, and cause the finding backup_other_lineage. They mean that the service
+	// has started on an empty disk, or that two services share Dir.
 	Keep int
 	// Conn is the connection that reads the streams. Set it if the node's user has only cluster.Permissions, which do
 	// not allow a backup. Default: the node's connection.
@@ -112,13 +118,41 @@ func (p periodicBackups) runTerm(ctx context.Context, _ cluster.Term) error {
 		<-ctx.Done()
 		return nil
 	}
-	// The upper bound matters if the server's clock was once ahead.
-	for natsio.Sleep(ctx, min(status.NextAttempt().Sub(p.now()), status.Every)) {
-		if err := p.takeBackup(ctx, &status); err != nil {
-			return err
+	for err == nil {
+		// The upper bound matters if the server's clock was once ahead.
+		wait := min(status.NextAttempt().Sub(p.now()), status.Every)
+		step := p.takeBackup
+		if status.Foreign > 0 && wait > foreignCheckInterval {
+			wait, step = foreignCheckInterval, p.recheckForeign
 		}
+		if !natsio.Sleep(ctx, wait) {
+			return nil
+		}
+		err = step(ctx, &status)
 	}
-	return nil
+	return err
+}
+
+// countForeign updates the backups of other lineages in status. It leaves them if the latest backup is on another machine.
+func (p periodicBackups) countForeign(status *backupstatus.Status) {
+	foreign, err := p.rotation.ListForeign(status.Dir)
+	if err != nil {
+		return
+	}
+	status.Foreign = len(foreign)
+	status.ForeignDir = ""
+	if len(foreign) > 0 {
+		status.ForeignDir = foreign[len(foreign)-1]
+	}
+}
+
+func (p periodicBackups) recheckForeign(ctx context.Context, status *backupstatus.Status) error {
+	before := status.Foreign
+	p.countForeign(status)
+	if status.Foreign == before {
+		return nil
+	}
+	return status.Store(ctx, p.node.Conn(), p.cluster)
 }
 
 func (p periodicBackups) now() time.Time { return clock.Of(p.node.Conn()).Now().UTC() }
@@ -152,8 +186,13 @@ func (p periodicBackups) takeBackup(ctx context.Context, status *backupstatus.St
 	}
 	log := p.node.Config().Log.With("cluster", p.node.Cluster(), "node", p.node.ID())
 	log.Info("wrote a backup", "dir", dir, "took", status.Took)
-	if err := p.rotation.Prune(p.now()); err != nil {
+	if err := p.rotation.Prune(dir, p.now()); err != nil {
 		log.Warn("cannot remove old backups", "err", err)
+	}
+	p.countForeign(status)
+	if status.Foreign > 0 {
+		log.Warn("there are backups of another lineage, so the service has probably started on an empty disk: "+
+			"restore the newest, or move them away", "newest", status.ForeignDir, "backups", status.Foreign, risk.Attr())
 	}
 	// Ending the term would make the next leader repeat the backup immediately, for as long as NATS is full.
 	err = status.Store(ctx, p.node.Conn(), p.cluster)

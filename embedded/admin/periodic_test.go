@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/internal/backup"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 )
@@ -64,16 +65,50 @@ func TestPeriodicBackupsKeepTheirScheduleAndRetention(t *testing.T) {
 		wantFiles(t, 10, cfg.Dir, "0010Z 0020Z"+foreign)
 		must(t, second.Close())
 
-		// A cluster that has lost its data does not displace a backup before its time.
+		// A cluster that has lost its data rotates only its own backups.
 		empty := joinWithBackups(t, natstest.Memory(t), "a", cfg)
-		wantFiles(t, 2, cfg.Dir, "0010Z 0020Z 0024Z"+foreign)
+		wantFiles(t, 32, cfg.Dir, "0010Z 0020Z 0044Z 0054Z"+foreign)
 		must(t, empty.Close())
 
 		off := joinWithBackups(t, server, "a", BackupConfig{Off: true})
-		wantFiles(t, 12, cfg.Dir, "0010Z 0020Z 0024Z"+foreign)
+		wantFiles(t, 12, cfg.Dir, "0010Z 0020Z 0044Z 0054Z"+foreign)
 		if status, err := backupstatus.Read(t.Context(), off.Conn(), "shop"); err != nil || status.IsOverdue(time.Now().Add(time.Hour)) {
 			t.Errorf("backups that are off become overdue: %+v, %v", status, err)
 		}
+	})
+}
+
+func TestRotationFollowsTheLineage(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		cfg := BackupConfig{Dir: t.TempDir(), Every: 5 * time.Minute, Keep: 1}
+		wantForeign := func(n *cluster.Node, want int) {
+			t.Helper()
+			if status, err := backupstatus.Read(t.Context(), n.Conn(), "shop"); err != nil || status.Foreign != want {
+				t.Errorf("the status is %+v, %v, want %d backups of other lineages", status, err, want)
+			}
+		}
+		first := joinWithBackups(t, natstest.Memory(t), "a", cfg)
+		wantFiles(t, 10, cfg.Dir, "0000Z")
+		must(t, first.Close())
+
+		server := natstest.Memory(t)
+		stored, err := backup.Find(cfg.Dir)
+		must(t, err)
+		must(t, stored.Restore(t.Context(), server.Dial(t), adaptReport(nil)))
+		restored := joinWithBackups(t, server, "a", cfg)
+		wantFiles(t, 305, cfg.Dir, "0510Z")
+		wantForeign(restored, 0)
+		must(t, restored.Close())
+
+		// The backup of an earlier release is recognized too.
+		removeManifest(t, filepath.Join(cfg.Dir, "shop-20000101T000510Z"))
+		empty := joinWithBackups(t, natstest.Memory(t), "a", cfg)
+		wantFiles(t, 305, cfg.Dir, "0510Z 1015Z")
+		wantForeign(empty, 1)
+		must(t, os.RemoveAll(filepath.Join(cfg.Dir, "shop-20000101T000510Z")))
+		wantFiles(t, 65, cfg.Dir, "1015Z")
+		wantForeign(empty, 0)
 	})
 }
 

@@ -6,7 +6,8 @@
 //	NATS_URL=nats://nats:4222 orders          any number of processes on an existing NATS
 //
 // To bring the data of one process to three machines, add CATGA_GROW=true. embedded.ConfigFromEnv lists all variables.
-// With BACKUP_DIR, one of the processes writes a daily backup there.
+// With BACKUP_DIR, one of the processes writes a daily backup there. With CATGA_RESTORE_FROM set to the same directory, a
+// shop that has lost all its disks restores the newest one.
 //
 // Then:
 //

@@ -99,7 +99,7 @@ func (w *world) resumeFrom(ctx context.Context, srv *embedded.Server, b *backup)
 
 var backupRules = []rule{
 	{
-		"backup-fails", "embedded.md#backup",
+		"backup-fails", "backups.md#back-up",
 		"A backup works while the cluster runs, and can be restored.",
 		(*checker).checkBackupResults,
 	},

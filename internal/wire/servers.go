@@ -8,8 +8,28 @@ const MetadataElectionTimeout = "catga.election-timeout"
 const PingServersSubject = "$SYS.REQ.ACCOUNT.PING.STATZ"
 
 // MetadataGrowthRole is the key of the server metadata in which an embedded server announces that it is the "source" or a
-// "receiver" while a standalone server grows into a cluster.
+// "receiver" while a standalone server grows into a cluster. A server that waits for a restore is a receiver too.
 const MetadataGrowthRole = "catga.growth-role"
 
-// GrowthSync returns the subject in the system account on which a growing server is asked to sync its store to disk.
-func GrowthSync(server string) string { return subjectPrefix + "grow.sync." + server }
+// These keys of the server metadata have the value "true" if they are present.
+const (
+	// MetadataSyncs marks an embedded server that answers [SyncServer] for its clients.
+	MetadataSyncs = "catga.syncs"
+	// MetadataRestoreFrom marks an embedded server that has a path to restore from.
+	MetadataRestoreFrom = "catga.restore-from"
+	// MetadataRestored marks an embedded server whose directory a restore has filled, or has begun to fill.
+	MetadataRestored = "catga.restored"
+)
+
+// MetadataLineage is the key in the metadata of a members bucket under which a restore records the lineage of the data.
+const MetadataLineage = "catga.lineage"
+
+// SyncServer returns the subject in the system account on which an embedded server is asked to sync its store to disk. The
+// response is empty, or the text of an error.
+func SyncServer(server string) string { return subjectPrefix + "grow.sync." + server }
+
+// CompactRequest is the body of a request to [SyncServer] that also makes the cluster compact its metadata log.
+const CompactRequest = "compact"
+
+// RestoreInventory is the subject in the system account on which the servers of an empty cluster list their backups.
+const RestoreInventory = subjectPrefix + "servers.backups"

@@ -14,7 +14,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/embedded/internal/restore"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -29,16 +31,13 @@ const (
 	parallelStreams = 16
 )
 
-// Progress describes a running backup. It has the fields of admin.BackupProgress.
-type Progress struct {
-	Step         string
-	Bytes, Total uint64
-	Retrying     error
-}
+// Progress describes a running backup or restore.
+type Progress = restore.Progress
 
 // backup is the state of one call of Write.
 type backup struct {
 	nc       *nats.Conn
+	began    time.Time
 	dir      string                 // the workDir
 	copies   map[string]*streamCopy // by the name of the stream
 	caughtUp bool                   // whether the changes during the snapshots have been read
@@ -49,6 +48,10 @@ type backup struct {
 // Write backs up all streams of the account into dir, which must be empty or not exist. It calls report, which may be
 // nil, on the calling goroutine. After an error, dir contains nothing that Restore would accept.
 func Write(ctx context.Context, nc *nats.Conn, dir string, report func(Progress)) error {
+	return writeAt(ctx, nc, dir, clock.Of(nc).Now(), report)
+}
+
+func writeAt(ctx context.Context, nc *nats.Conn, dir string, began time.Time, report func(Progress)) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -62,15 +65,15 @@ func Write(ctx context.Context, nc *nats.Conn, dir string, report func(Progress)
 	if report == nil {
 		report = func(Progress) {}
 	}
-	b := &backup{nc: nc, dir: filepath.Join(dir, workDir), copies: map[string]*streamCopy{}, report: report}
+	b := &backup{nc: nc, began: began, dir: filepath.Join(dir, workDir), copies: map[string]*streamCopy{}, report: report}
 	if err := os.Mkdir(b.dir, 0o700); err != nil {
 		return err
 	}
 	if err := b.copyAndMerge(ctx); err != nil {
 		return errors.Join(err, os.RemoveAll(b.dir))
 	}
-	for name, c := range b.copies {
-		if err := os.Rename(c.dir, filepath.Join(dir, name)); err != nil {
+	for _, name := range append(slices.Collect(maps.Keys(b.copies)), manifestFile) {
+		if err := os.Rename(filepath.Join(b.dir, name), filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
@@ -97,7 +100,7 @@ func (b *backup) copyAndMerge(ctx context.Context) error {
 			return fmt.Errorf("stream %s: %w", name, err)
 		}
 	}
-	return nil
+	return b.writeManifest(ctx)
 }
 
 // copyWithRetries makes attempts until the copies are consistent. Each continues where the previous one has stopped.

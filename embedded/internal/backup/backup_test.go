@@ -105,7 +105,7 @@ func afterSnapshots(f func()) func(Progress) {
 
 func restoreLab(t *testing.T, dir string) lab {
 	l := newLab(t)
-	must(Restore(t.Context(), l.Conn(), dir))
+	must(get(Find(dir)).Restore(t.Context(), l.Conn(), func(Progress) {}))
 	return l
 }
 
@@ -158,13 +158,13 @@ func TestChangesAfterTheSnapshotsAreCopiedExactly(t *testing.T) {
 
 func TestUnfinishedBackupIsRefused(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
-		l, fresh, dir := newLab(t), newLab(t), t.TempDir()
+		l, dir := newLab(t), t.TempDir()
 		l.createStream("A", -1)
 		l.createStream("B", -1)
 		ctx, cancel := context.WithCancel(t.Context())
 		interrupt := afterSnapshots(cancel)
 		err := Write(ctx, l.Conn(), dir, func(p Progress) {
-			if err := Restore(t.Context(), fresh.Conn(), dir); !strings.Contains(fmt.Sprint(err), "is incomplete") {
+			if _, err := Find(dir); !strings.Contains(fmt.Sprint(err), "is incomplete") {
 				t.Errorf("a restore after a crash while %s: %v", p.Step, err)
 			}
 			interrupt(p)

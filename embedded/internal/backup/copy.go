@@ -117,7 +117,7 @@ func (c *streamCopy) indexSnapshot(r io.Reader, report func(bytes uint64)) error
 		if needsIndex {
 			c.index = append(c.index, indexEntry{e.Seq, maphash.String(c.seed, e.Name)})
 		}
-		size += uint64(len(e.Name) + len(e.Header) + len(e.Data))
+		size += e.Size()
 		if size-reported >= progressBytes {
 			reported = size
 			report(size)

@@ -32,6 +32,17 @@ func listBackupDir(dir string) ([]os.DirEntry, error) {
 	return slices.DeleteFunc(files, func(f os.DirEntry) bool { return systemFileName.MatchString(f.Name()) }), err
 }
 
+// isDir follows symbolic links.
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
 // writeSynced creates a file, fills it and syncs it to disk.
 func writeSynced(path string, fill func(io.Writer) error) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_EXCL, 0o600)

@@ -26,7 +26,8 @@ func (c *streamCopy) finish(ctx context.Context) (err error) {
 		return err
 	}
 	defer syncDir(c.dir)
-	return writeSynced(c.path(infoFile), func(w io.Writer) error { return json.NewEncoder(w).Encode(c.info) })
+	info := storedInfo{Info: c.info, HasManifest: true}
+	return writeSynced(c.path(infoFile), func(w io.Writer) error { return json.NewEncoder(w).Encode(info) })
 }
 
 // mergeFiles replaces the snapshot and the tail with one snapshot of the messages in the index.

@@ -6,10 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/embedded/internal/restore"
 )
 
 // timeLayout sorts by time, and is a valid file name on Windows.
@@ -28,7 +31,7 @@ func (r Rotation) Add(ctx context.Context, nc *nats.Conn, now time.Time) (string
 		return "", err
 	}
 	dir := r.path(now)
-	if err := Write(ctx, nc, dir+partialSuffix, nil); err != nil {
+	if err := writeAt(ctx, nc, dir+partialSuffix, now, nil); err != nil {
 		_ = os.Remove(dir + partialSuffix) // Otherwise the next backup removes it.
 		return "", err
 	}
@@ -36,10 +39,10 @@ func (r Rotation) Add(ctx context.Context, nc *nats.Conn, now time.Time) (string
 	return dir, os.Rename(dir+partialSuffix, dir)
 }
 
-// Prune removes all but the latest Keep backups. It spares those that the schedule would still keep, so a cluster that
-// restarts without its data cannot displace them in quick succession.
-func (r Rotation) Prune(now time.Time) error {
-	all, err := r.list("")
+// Prune removes all but the latest Keep backups that have the lineage of the one in latest. It spares those that the schedule
+// would still keep, so that backups in quick succession displace none.
+func (r Rotation) Prune(latest string, now time.Time) error {
+	all, _, err := r.splitByLineage(latest)
 	if err != nil {
 		return err
 	}
@@ -55,6 +58,44 @@ func (r Rotation) Prune(now time.Time) error {
 	return r.removePartial()
 }
 
+// ListForeign returns the directories of the backups that have another lineage than the one in latest, oldest first.
+func (r Rotation) ListForeign(latest string) ([]string, error) {
+	_, foreign, err := r.splitByLineage(latest)
+	return foreign, err
+}
+
+// splitByLineage omits the backups that are too damaged to tell.
+func (r Rotation) splitByLineage(latest string) (own []time.Time, foreign []string, _ error) {
+	reference, err := Open(latest)
+	if err != nil {
+		return nil, nil, err
+	}
+	all, err := r.list("")
+	for _, began := range all {
+		switch b, err := Open(r.path(began)); {
+		case err != nil && !b.HasManifest():
+		case b.sharesLineage(reference):
+			own = append(own, began)
+		default:
+			foreign = append(foreign, b.Dir)
+		}
+	}
+	return own, foreign, err
+}
+
+// sharesLineage compares b with a backup that has a manifest. If b is from an earlier release, the first sequence of a
+// members bucket stands in for the lineage: it is the time of the bucket's creation, and every restore has kept it.
+func (b *Stored) sharesLineage(reference *Stored) bool {
+	if b.HasManifest() {
+		return b.Lineage() == reference.Lineage()
+	}
+	return slices.ContainsFunc(b.Streams, func(old restore.Stream) bool {
+		return isMembersBucket(old.Name) && slices.ContainsFunc(reference.Streams, func(s restore.Stream) bool {
+			return s.Name == old.Name && s.Config.FirstSeq == old.Config.FirstSeq
+		})
+	})
+}
+
 func (r Rotation) removePartial() error {
 	all, err := r.list(partialSuffix)
 	for _, began := range all {
@@ -65,6 +106,12 @@ func (r Rotation) removePartial() error {
 
 func (r Rotation) path(began time.Time) string {
 	return filepath.Join(r.Dir, r.Prefix+began.UTC().Format(timeLayout))
+}
+
+// parseNameTime returns the time at the end of the name of a periodic backup.
+func parseNameTime(name string) (_ time.Time, ok bool) {
+	began, err := time.Parse(timeLayout, name[max(len(name)-len(timeLayout), 0):])
+	return began, err == nil
 }
 
 // list returns the times of the backups whose names have a suffix, oldest first.

@@ -26,7 +26,7 @@ func Ping(endpoint string) string { return "$SYS.REQ.SERVER.PING." + endpoint }
 
 // Collect waits for count responses. It returns fewer if the request fails or times out.
 func Collect[T any](ctx context.Context, sys *nats.Conn, subject string, options any, count int) (all []Report[T]) {
-	_ = request(ctx, sys, subject, options, func(r Report[T]) bool { // The caller counts the responses.
+	_ = Gather(ctx, sys, subject, options, func(r Report[T]) bool { // The caller counts the responses.
 		all = append(all, r)
 		return len(all) < count
 	})
@@ -37,7 +37,7 @@ func Collect[T any](ctx context.Context, sys *nats.Conn, subject string, options
 func CollectFrom[T any](ctx context.Context, sys *nats.Conn, subject string, options any, names []string) (map[string]T, error) {
 	all := map[string]T{}
 	silent := slices.Clone(names)
-	err := request(ctx, sys, subject, options, func(r Report[T]) bool {
+	err := Gather(ctx, sys, subject, options, func(r Report[T]) bool {
 		if at := slices.Index(silent, r.Server.Name); at >= 0 {
 			all[r.Server.Name] = r.Data
 			silent = slices.Delete(silent, at, at+1)
@@ -50,7 +50,8 @@ func CollectFrom[T any](ctx context.Context, sys *nats.Conn, subject string, opt
 	return all, nil
 }
 
-func request[T any](ctx context.Context, sys *nats.Conn, subject string, options any, more func(Report[T]) bool) error {
+// Gather passes each response to more until that returns false. It fails if that takes longer than a request may.
+func Gather[T any](ctx context.Context, sys *nats.Conn, subject string, options any, more func(Report[T]) bool) error {
 	body, err := json.Marshal(options)
 	if err != nil {
 		return err

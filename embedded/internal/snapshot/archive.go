@@ -36,6 +36,9 @@ type Entry struct {
 	Header, Data []byte
 }
 
+// Size returns the bytes of the entry before compression.
+func (e Entry) Size() uint64 { return uint64(len(e.Name) + len(e.Header) + len(e.Data)) }
+
 // Scan calls visit for each entry of a snapshot, and fails if it is damaged or incomplete. The slices of an entry are
 // valid only during the call.
 func Scan(r io.Reader, visit func(Entry) error) error {
@@ -114,6 +117,9 @@ func (w *Writer) Add(e Entry) error {
 	_, err := w.out.Write(b)
 	return err
 }
+
+// Flush ends the current block, so that a reader can decode the entries that were added.
+func (w *Writer) Flush() error { return w.out.Flush() }
 
 // Close completes the snapshot. It does not close the underlying writer.
 func (w *Writer) Close() error { return errors.Join(w.Add(Entry{}), w.out.Close()) }

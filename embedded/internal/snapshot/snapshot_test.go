@@ -2,7 +2,9 @@ package snapshot
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"io"
 	"reflect"
 	"strings"
 	"testing"
@@ -68,8 +70,26 @@ func TestRestoreWaitsForALateAnswer(t *testing.T) {
 	if err := errors.Join(err, chunks); err != nil {
 		t.Fatal(err)
 	}
-	if err := Restore(t.Context(), nc, Info{Config: []byte(`{"name": "s"}`)}, strings.NewReader("messages")); err != nil {
+	open := func(context.Context) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("messages")), nil }
+	if err := Restore(t.Context(), nc, Upload{Name: "s", Open: open}); err != nil {
 		t.Error(err)
+	}
+}
+
+// The server needs a fixed time for each message, and aborts the restore if a block takes it 5 s.
+func TestBlocksAdaptToTheDisk(t *testing.T) {
+	for _, perMessage := range []time.Duration{time.Microsecond, 2 * time.Millisecond, 40 * time.Millisecond, 200 * time.Millisecond} {
+		stored, sent := 0, firstBlockEntries
+		for range 100 {
+			took := time.Duration(stored) * perMessage
+			if took > 4*time.Second {
+				t.Fatalf("with %v per message, a block takes %v", perMessage, took)
+			}
+			stored, sent = sent, nextBlockEntries(sent, took)
+		}
+		if perMessage == time.Microsecond && sent != maxBlockEntries {
+			t.Errorf("a fast disk gets blocks of %d messages", sent)
+		}
 	}
 }
 
@@ -77,7 +97,7 @@ func TestScanRejectsEveryTruncation(t *testing.T) {
 	want := Entry{Name: "s.x", Time: -5, Seq: 7, Header: []byte("header"), Data: []byte("data")}
 	var file bytes.Buffer
 	w := NewWriter(&file)
-	if err := errors.Join(w.Add(want), w.out.Flush(), w.Close()); err != nil {
+	if err := errors.Join(w.Add(want), w.Flush(), w.Close()); err != nil {
 		t.Fatal(err)
 	}
 	for size := range file.Len() + 1 {

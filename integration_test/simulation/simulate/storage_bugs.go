@@ -8,8 +8,8 @@ var storageBugs = []bug{
 	},
 	{
 		name: "restore-empties-keys", feature: "backups", program: "backup-loses",
-		under: "embedded/internal/backup", function: "restoreStream",
-		old: "if isTransient(filepath.Base(folder))", new: `$0 || $on && filepath.Base(folder) == "catga_test_KEYS"`,
+		under: "embedded/internal/backup", function: "Stored.Source",
+		old: "if isTransient(s.Name)", new: `$0 || $on && s.Name == "catga_test_KEYS"`,
 	},
 	{
 		name: "growth-unchecked", feature: "storage of servers", program: "replicas-disagree",
@@ -23,7 +23,7 @@ var storageBugs = []bug{
 	},
 	{
 		name: "grown-without-data", feature: "storage of servers", features: "only,send,any,after,cluster,faults,grow",
-		under: "embedded", function: "growth.copyFrom",
+		under: "embedded", function: "staging.copyFrom",
 		new: "if $on { return nil }",
 	},
 	{

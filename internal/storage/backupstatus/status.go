@@ -32,6 +32,10 @@ type Status struct {
 	Node  string        `json:"node,omitzero"`
 	Dir   string        `json:"dir,omitzero"`
 
+	// These describe the backups of other lineages that are next to it.
+	Foreign    int    `json:"foreign,omitzero"`
+	ForeignDir string `json:"foreign_dir,omitzero"` // the newest
+
 	// These describe a later attempt.
 	Attempted time.Time `json:"attempted,omitzero"`
 	Error     string    `json:"error,omitzero"`

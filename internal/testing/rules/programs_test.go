@@ -96,8 +96,8 @@ func undefined(t *testing.T, imp types.Importer, dir string) (names []string, ot
 	return slices.Compact(names), others
 }
 
-// TestOperatingPagesCompile checks the Go blocks of docs/operations.md, docs/embedded.md and docs/security.md against
-// the current API.
+// TestOperatingPagesCompile checks the Go blocks of docs/operations.md, docs/embedded.md, docs/backups.md and
+// docs/security.md against the current API.
 func TestOperatingPagesCompile(t *testing.T) {
 	const (
 		head = `package p
@@ -115,7 +115,7 @@ func _(ctx context.Context) error {
 	imp := exportData(t, "context", "crypto/tls", "crypto/x509", "net/http", "os", "os/signal", "syscall", "time", "github.com/nats-io/nats.go",
 		module+"/cluster", module+"/embedded", module+"/embedded/admin", module+"/embedded/failover")
 	block := regexp.MustCompile("(?s)\n```go\n(.*?)\n```")
-	found := block.FindAllStringSubmatch(read(t, "docs/operations.md")+read(t, "docs/embedded.md")+read(t, "docs/security.md"), -1)
+	found := block.FindAllStringSubmatch(read(t, "docs/operations.md")+read(t, "docs/embedded.md")+read(t, "docs/backups.md")+read(t, "docs/security.md"), -1)
 	if len(found) < least {
 		t.Errorf("%d programs, want %d at least", len(found), least)
 	}

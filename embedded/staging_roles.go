@@ -4,21 +4,23 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/catga/catga-go/embedded/internal/backup"
 )
 
-// This file decides what each server does in a growth. It has no clock and does no I/O.
+// This file decides what each server does in a growth or a restore. It has no clock and does no I/O.
 
-// role is a server's part in a growth, which it announces in its metadata.
+// role is a server's part in filling a cluster, which it announces in its metadata.
 type role string
 
 const (
 	roleMember   role = "" // The server has started as usual.
 	roleSource   role = "source"
 	roleReceiver role = "receiver"
-	roleScout    role = "scout" // It has no part in a growth: see damage.go.
+	roleScout    role = "scout" // It has no part in that: see damage.go.
 )
 
-// chooseRole returns the role of a server with Cluster.Grow from the state of its directory. A directory without streams
+// chooseRole returns the role of a server that may be filled from the state of its directory. A directory without streams
 // counts as new in any mode, because an attempt without Grow often comes first.
 func chooseRole(mode string, hasStreams bool) role {
 	switch {
@@ -37,13 +39,21 @@ type peerState struct {
 	name    string
 	role    role
 	hasData bool // Its clustered store has streams.
+
+	hasRestoreFrom bool
+	wasRestored    bool       // Its directory had the restoredFile at the start.
+	inventory      *inventory // nil unless the server is a receiver, and has been asked
 }
 
 // survey holds the servers that have responded, including this one.
 type survey []peerState
 
+func (s survey) where(match func(peerState) bool) survey {
+	return slices.DeleteFunc(slices.Clone(s), func(p peerState) bool { return !match(p) })
+}
+
 func (s survey) withRole(r role) survey {
-	return slices.DeleteFunc(slices.Clone(s), func(p peerState) bool { return p.role != r })
+	return s.where(func(p peerState) bool { return p.role == r })
 }
 
 func (s survey) haveData() bool {
@@ -79,24 +89,59 @@ func judgeAsSource(peers survey, servers int) (reason string, _ error) {
 	return "", nil
 }
 
-// judgeAsReceiver returns why a receiver cannot start as usual yet, or "".
-func judgeAsReceiver(peers survey, servers int) (reason string, _ error) {
+// action is what a receiver does next.
+type action int
+
+const (
+	actionWait        action = iota
+	actionAwaitSource        // like actionWait, but a growth overwrites an unfinished restore
+	actionJoin               // The cluster has its data.
+	actionStartEmpty
+	actionListBackups // The inventories decide: see planRestore.
+	actionRestore
+)
+
+// verdict is a receiver's conclusion from a survey.
+type verdict struct {
+	action action
+	reason string         // why it waits
+	backup backup.Summary // for actionRestore
+}
+
+func waitFor(format string, args ...any) verdict {
+	return verdict{action: actionWait, reason: fmt.Sprintf(format, args...)}
+}
+
+// judgeAsReceiver decides for a receiver. isRestoring means that its streams, if any, are from an unfinished restore.
+func judgeAsReceiver(peers survey, servers int, isRestoring bool) (verdict, error) {
 	sources := peers.withRole(roleSource)
 	members := peers.withRole(roleMember)
+	isFilled := members.haveData() // The source has committed, or this server replaces a lost one.
+	if isRestoring {               // A member without RestoreFrom can have received a part of the backup.
+		isFilled = len(members.where(func(p peerState) bool { return p.wasRestored })) > 0
+	}
 	switch {
 	case len(sources) > 1:
-		return "", twoSourcesError(sources)
+		return verdict{}, twoSourcesError(sources)
 	case len(sources) == 1:
-		return fmt.Sprintf("waiting for the data of server %s", sources), nil
-	case members.haveData(): // The source has committed, or this server replaces a lost one.
-		return "", nil
+		return verdict{action: actionAwaitSource, reason: fmt.Sprintf("waiting for the data of server %s", sources)}, nil
+	case isFilled:
+		return verdict{action: actionJoin}, nil
 	case len(peers) < servers:
-		return describeAbsence(peers, servers), nil
-	case len(members) == 0 && peers.haveData():
-		return "", &detailedError{sentinel: ErrDirMode, text: "the cluster has an incomplete copy of a standalone server, " +
-			"and no server has the original: correct the Dir of that server, or empty all directories and restore a backup"}
+		return waitFor("%s", describeAbsence(peers, servers)), nil
+	case !isRestoring && len(members) > 0 && peers.haveData(): // The source has committed, and has no replica itself.
+		return verdict{action: actionJoin}, nil
+	case isRestoring, len(peers.where(func(p peerState) bool { return p.hasRestoreFrom })) > 0:
+		return verdict{action: actionListBackups}, nil
+	case peers.haveData():
+		return verdict{}, incompleteCopyError()
 	}
-	return "", nil
+	return verdict{action: actionStartEmpty}, nil
+}
+
+func incompleteCopyError() error {
+	return &detailedError{sentinel: ErrDirMode, text: "the cluster has an incomplete copy of a standalone server, " +
+		"and no server has the original: correct the Dir of that server, or empty all directories and restore a backup"}
 }
 
 // judgeAsMember returns why a server that starts as usual is not ready yet, or "". Receivers are about to restart.
@@ -108,7 +153,7 @@ func judgeAsMember(peers survey, startedEmpty bool) (reason string, _ error) {
 		return "", &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
 			"server %s is growing into this cluster: set Cluster.Grow (CATGA_GROW=true) on all servers", sources)}
 	case len(receivers) > 0:
-		return fmt.Sprintf("waiting for %s to finish growing", receivers), nil
+		return fmt.Sprintf("waiting for %s to finish growing or restoring", receivers), nil
 	}
 	return "", nil
 }

@@ -35,5 +35,26 @@ func moveStagedStore(dir string) error {
 	return os.Rename(staged, store)
 }
 
-// removeStaging removes the staging directory, if a growth has created it.
+// isRestored reports whether the directory has the restoredFile.
+func (d *dataDir) isRestored() bool {
+	_, err := os.Stat(filepath.Join(d.path, restoredFile))
+	return err == nil
+}
+
+func (d *dataDir) markRestored(isRestored bool) (err error) {
+	file := filepath.Join(d.path, restoredFile)
+	switch {
+	case isRestored == d.isRestored():
+	case isRestored:
+		err = durable.WriteFile(file, nil)
+	default:
+		err = durable.Remove(file)
+	}
+	if err != nil {
+		return unusableDirError(d.path, err)
+	}
+	return nil
+}
+
+// removeStaging removes the staging directory, if there is one.
 func (d *dataDir) removeStaging() { _ = os.RemoveAll(filepath.Join(d.path, stagingDir)) }
