@@ -3,6 +3,7 @@ package flight
 import (
 	"context"
 	"math"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -12,14 +13,17 @@ import (
 )
 
 const (
-	// maxGroupSize keeps a group well within RequestTimeout and the server's limits.
-	maxGroupSize = 500
+	// MaxGroupSize keeps a group well within RequestTimeout and the server's limits.
+	MaxGroupSize = 500
+	// maxYields bounds how long a steady stream of requests can put off the next group.
+	maxYields = 4
 	// VerdictLifetime is how long a finding counts that groups are faster than individual requests, slower, or refused.
 	VerdictLifetime = 5 * time.Second
 )
 
 // Grouper merges concurrent requests into groups. A request waits only while others are in flight, unless the queue
-// lingers. At most one group is in flight, on a goroutine of its own. The zero value is ready to use.
+// lingers, and for individual ones at most RequestTimeout. At most one group is in flight, on a goroutine of its own. The
+// zero value is ready to use.
 type Grouper[In, Out any] struct {
 	mu         sync.Mutex
 	queue      []*GroupedRequest[In, Out]
@@ -30,7 +34,7 @@ type Grouper[In, Out any] struct {
 	wakeUp     *time.Timer // fires when the queue has stopped lingering
 }
 
-// GroupPolicy says when a Grouper merges requests.
+// GroupPolicy says when a Grouper merges requests. A queue follows the policy of its oldest request.
 type GroupPolicy struct {
 	Busy      int  // the number of individual requests in flight from which further ones queue up
 	MinSize   int  // the size from which a group is worth its cost
@@ -42,6 +46,8 @@ type GroupedRequest[In, Out any] struct {
 	In In
 
 	ctx       context.Context
+	policy    GroupPolicy
+	queuedAt  time.Time
 	sendGroup GroupSender[In, Out]
 	release   func() // called once the caller may read the fields below
 	isAwaited bool   // whether the caller is in Send
@@ -68,9 +74,10 @@ func (g *Grouper[In, Out]) Send(
 		return sendAlone(nil)
 	}
 	ready := make(chan struct{})
-	r := &GroupedRequest[In, Out]{In: in, ctx: ctx, sendGroup: sendGroup, release: func() { close(ready) }, isAwaited: true}
-	g.update(p, func() { g.enqueue(p, r) })
-	if !awaitClose(ctx, ready, patience) {
+	r := &GroupedRequest[In, Out]{In: in, ctx: ctx, policy: p, sendGroup: sendGroup, isAwaited: true}
+	r.release = func() { close(ready) }
+	g.update(func() { g.enqueue(r) })
+	if !g.awaitRelease(ctx, ready, patience) {
 		switch {
 		case !g.withdraw(r):
 			<-ready // A write must not be sent after its caller has given up.
@@ -83,7 +90,7 @@ func (g *Grouper[In, Out]) Send(
 	if r.Answered {
 		return r.Out, nil
 	}
-	defer g.update(p, func() { g.individual-- })
+	defer g.update(func() { g.individual-- })
 	return sendAlone(r.Lost)
 }
 
@@ -92,23 +99,36 @@ func (g *Grouper[In, Out]) Send(
 func (g *Grouper[In, Out]) Submit(
 	ctx context.Context, p GroupPolicy, in In, sendGroup GroupSender[In, Out], done func(out Out, answered bool),
 ) {
-	r := &GroupedRequest[In, Out]{In: in, ctx: ctx, sendGroup: sendGroup}
+	r := &GroupedRequest[In, Out]{In: in, ctx: ctx, policy: p, sendGroup: sendGroup}
 	r.release = func() { done(r.Out, r.Answered) }
-	g.update(p, func() { g.enqueue(p, r) })
+	g.update(func() { g.enqueue(r) })
 }
 
 // enqueue adds a request to the queue. The caller must hold the lock.
-func (g *Grouper[In, Out]) enqueue(p GroupPolicy, r *GroupedRequest[In, Out]) {
+func (g *Grouper[In, Out]) enqueue(r *GroupedRequest[In, Out]) {
 	now := time.Now()
+	r.queuedAt = now
 	g.queue = append(g.queue, r)
-	if !g.linger.add(len(g.queue), p.MayLinger && !now.Before(g.offUntil), now) {
+	if !g.linger.add(len(g.queue), r.policy.MayLinger && !now.Before(g.offUntil), now) {
 		return
 	}
 	if g.wakeUp == nil {
-		g.wakeUp = time.AfterFunc(lingerGap, func() { g.update(p, func() {}) })
+		g.wakeUp = time.AfterFunc(lingerGap, func() { g.update(func() {}) })
 	} else {
 		g.wakeUp.Reset(lingerGap)
 	}
+}
+
+// awaitRelease is awaitClose for a queued request.
+func (g *Grouper[In, Out]) awaitRelease(ctx context.Context, ready <-chan struct{}, patience time.Duration) bool {
+	if patience > natsio.RequestTimeout {
+		if awaitClose(ctx, ready, natsio.RequestTimeout) {
+			return true
+		}
+		patience -= natsio.RequestTimeout
+		g.update(func() {}) // The requests ahead may be retried for as long as NATS is down.
+	}
+	return awaitClose(ctx, ready, patience)
 }
 
 // awaitClose reports whether c is closed before ctx is done and the timeout has passed.
@@ -130,10 +150,10 @@ func awaitClose(ctx context.Context, c <-chan struct{}, timeout time.Duration) b
 }
 
 // update applies change under the lock, and then dispatches the queued requests that can proceed.
-func (g *Grouper[In, Out]) update(p GroupPolicy, change func()) {
+func (g *Grouper[In, Out]) update(change func()) {
 	g.mu.Lock()
 	change()
-	alone := g.dispatchQueue(p)
+	alone := g.dispatchQueue()
 	g.mu.Unlock()
 	for _, r := range alone {
 		r.release()
@@ -141,17 +161,18 @@ func (g *Grouper[In, Out]) update(p GroupPolicy, change func()) {
 }
 
 // dispatchQueue starts the next group, or returns the requests that proceed without one. The caller must hold the lock.
-func (g *Grouper[In, Out]) dispatchQueue(p GroupPolicy) (alone []*GroupedRequest[In, Out]) {
+func (g *Grouper[In, Out]) dispatchQueue() (alone []*GroupedRequest[In, Out]) {
 	if g.sending || len(g.queue) == 0 || g.linger.holds(time.Now()) {
 		return nil
 	}
+	p := g.queue[0].policy
 	switch off := time.Until(g.offUntil) > 0; {
 	case len(g.queue) >= p.MinSize && !off:
-		size := min(len(g.queue), maxGroupSize)
-		go g.runGroup(p, g.queue[:size])
+		size := min(len(g.queue), MaxGroupSize)
+		go g.runGroup(g.queue[:size])
 		g.queue = slices.Clone(g.queue[size:])
 		g.sending = true
-	case g.individual < p.Busy, off:
+	case g.individual < p.Busy, off, time.Since(g.queue[0].queuedAt) >= natsio.RequestTimeout:
 		alone, g.queue = g.queue, nil
 		g.countIndividual(alone)
 	}
@@ -178,14 +199,33 @@ func (g *Grouper[In, Out]) withdraw(r *GroupedRequest[In, Out]) bool {
 	return i >= 0
 }
 
-func (g *Grouper[In, Out]) runGroup(p GroupPolicy, group []*GroupedRequest[In, Out]) {
+func (g *Grouper[In, Out]) runGroup(group []*GroupedRequest[In, Out]) {
 	pause := group[0].sendGroup(context.WithoutCancel(group[0].ctx), group)
-	g.update(p, func() {
-		g.sending = false
+	g.update(func() {
 		g.offUntil = time.Now().Add(pause)
 		g.countIndividual(group)
 	})
 	for _, r := range group {
 		r.release()
 	}
+	g.yieldToCallers()
+	g.update(func() { g.sending = false })
+}
+
+// yieldToCallers lets the callers of a finished group queue their next requests. They would otherwise just miss the next
+// group, and form two alternating ones of half the size.
+func (g *Grouper[In, Out]) yieldToCallers() {
+	for range maxYields {
+		before := g.countQueued()
+		runtime.Gosched()
+		if g.countQueued() == before {
+			return
+		}
+	}
+}
+
+func (g *Grouper[In, Out]) countQueued() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.queue)
 }

@@ -11,19 +11,25 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 )
 
-// A request leaves the queue as soon as a group could no longer finish before its deadline.
-func TestGrouperMeetsTheDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := Grouper[int, time.Duration]{individual: 1}
-		ctx, cancel := context.WithTimeout(t.Context(), natsio.RequestTimeout+time.Second)
-		defer cancel()
-		begin := time.Now()
-		waited, err := g.Send(ctx, GroupPolicy{Busy: 1, MinSize: 2}, 0,
-			func(error) (time.Duration, error) { return time.Since(begin), nil }, nil)
-		if err != nil || waited != time.Second || len(g.queue) > 0 {
-			t.Errorf("the request was sent after %v, %v, and %d are queued", waited, err, len(g.queue))
-		}
-	})
+func TestRequestLeavesAStalledQueue(t *testing.T) {
+	for name, test := range map[string]struct{ timeout, want time.Duration }{
+		"when a group could miss its deadline": {natsio.RequestTimeout + time.Second, time.Second},
+		"when those ahead have timed out":      {time.Hour, natsio.RequestTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := Grouper[int, time.Duration]{individual: 1}
+				ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
+				defer cancel()
+				begin := time.Now()
+				waited, err := g.Send(ctx, GroupPolicy{Busy: 1, MinSize: 2}, 0,
+					func(error) (time.Duration, error) { return time.Since(begin), nil }, nil)
+				if err != nil || waited != test.want || len(g.queue) > 0 {
+					t.Errorf("the request was sent after %v, %v, and %d are queued", waited, err, len(g.queue))
+				}
+			})
+		})
+	}
 }
 
 func TestRequestsLinger(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -67,17 +68,24 @@ func SplitBatch(ms []*nats.Msg) iter.Seq2[int, int] {
 
 // storePipelined publishes messages of one stream in order, without waiting in between, and then collects the replies.
 func storePipelined(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) []Attempt {
+	attempts, _ := storeAndTime(ctx, nc, ms)
+	return attempts
+}
+
+// storeAndTime is storePipelined, and also returns how long the replies have taken.
+func storeAndTime(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) ([]Attempt, replyTimes) {
 	attempts := make([]Attempt, len(ms))
 	if awaitHolds(ctx, nc, ms[0].Subject) != nil || ctx.Err() != nil {
-		return attempts
+		return attempts, replyTimes{}
 	}
 	x, err := openExchange(nc, len(ms))
 	if err != nil {
-		return attempts // The individual writes report the reason.
+		return attempts, replyTimes{} // The individual writes report the reason.
 	}
 	defer x.close()
 	witness := read.NewWitness(nc, wire.StreamOfSubject(ms[0].Subject))
 	defer witness.Close()
+	start := time.Now()
 	outstanding := 0
 	for i, m := range ms {
 		attempts[i].Err = x.send(ctx, i, m)
@@ -85,7 +93,8 @@ func storePipelined(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) []Attemp
 			outstanding++
 		}
 	}
-	silence := x.collectAttempts(ctx, attempts, outstanding)
+	firstReply, silence := x.collectAttempts(ctx, attempts, outstanding)
+	times := replyTimes{first: firstReply.Sub(start), last: time.Since(start)}
 	isSole := sync.OnceValue(func() bool {
 		isSole, _ := witness.Vouch(ctx)
 		return isSole
@@ -98,17 +107,20 @@ func storePipelined(ctx context.Context, nc *nats.Conn, ms []*nats.Msg) []Attemp
 			attempts[i].Err = doubt(a.Err)
 		}
 	}
-	return attempts
+	return attempts, times
 }
 
 func (a Attempt) isUnanswered() bool { return a.Seq == 0 && a.Err == nil }
 
 // collectAttempts records replies until each outstanding write has one. An ack replaces a refusal.
-func (x *exchange) collectAttempts(ctx context.Context, attempts []Attempt, outstanding int) error {
+func (x *exchange) collectAttempts(ctx context.Context, attempts []Attempt, outstanding int) (firstReply time.Time, _ error) {
 	for outstanding > 0 {
 		r, err := x.receive(ctx)
 		if err != nil {
-			return err
+			return firstReply, err
+		}
+		if firstReply.IsZero() {
+			firstReply = time.Now()
 		}
 		if r.index < 0 || r.index >= len(attempts) {
 			continue
@@ -126,7 +138,7 @@ func (x *exchange) collectAttempts(ctx context.Context, attempts []Attempt, outs
 			*a = Attempt{Seq: r.ack.Sequence}
 		}
 	}
-	return nil
+	return firstReply, nil
 }
 
 // storeAtomically stores all messages or none. They belong to one stream.

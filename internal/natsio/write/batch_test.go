@@ -58,7 +58,7 @@ func TestWriteAllKeepsOrderAndReportsDuplicates(t *testing.T) {
 	var last uint64
 	for _, isAtomic := range []bool{false, true} {
 		var g GroupCommit
-		g.verdict.Store(&verdict{isAtomic, time.Now().Add(time.Hour)})
+		g.verdict.Store(&verdict{isAtomic: isAtomic, expires: time.Now().Add(time.Hour)})
 		for round := range 2 { // In the second round, every tenth ID repeats one of the first.
 			var ms []*nats.Msg
 			for i := range 3 * sampleSize {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -17,29 +16,17 @@ import (
 )
 
 const (
-	// busyWrites are enough to keep the server's disk busy, so further writes would wait anyway.
-	busyWrites = 16
 	// maxGroupedBytes is the size limit for a message in a group, because the server buffers a batch in memory.
 	maxGroupedBytes = 8 << 10
 	// conflictPause limits the time that is wasted on batches while conflicts are frequent.
 	conflictPause = 100 * time.Millisecond
-	// oldestGroupingServer is known to sync a batch once. Version 2.14 syncs each of its messages.
-	oldestGroupingServer = "2.15.0"
-)
-
-// A server that syncs every write needs at least 0.3 ms per message, but only one sync per atomic batch. Any other
-// server needs 15 µs per message and 5 ms extra per atomic batch. Servers do not reveal their sync setting, so the
-// sender measures it periodically.
-const (
-	sampleSize = 32 // Smaller batches are never atomic.
-	slowWrite  = 150 * time.Microsecond
 )
 
 // GroupCommit is the batch writer of one stream. It lets writes share a disk sync, by storing them in an atomic batch.
 //
 // A single server stages each batch in files of its own, which takes as long as about 20 synced writes. It therefore gets a
-// batch only if sampleSize writes are waiting and it syncs every write. A replicated stream stages a batch in memory, and
-// replicates it in one round. Any other group is pipelined. Both ways keep the order of the messages.
+// batch only if it syncs every write, and enough writes are waiting: see verdict.go. A replicated stream stages a batch in
+// memory, and replicates it in one round. Any other group is pipelined. Both ways keep the order of the messages.
 //
 // A batch fails as a whole. Each of its writes is then repeated individually, and so gets its own outcome.
 //
@@ -50,12 +37,9 @@ type GroupCommit struct {
 
 	writes  flight.Grouper[*nats.Msg, uint64]
 	verdict atomic.Pointer[verdict] // nil before the first one
-}
 
-// verdict is a finding whether the stream gains from atomic batches.
-type verdict struct {
-	isAtomic bool
-	expires  time.Time
+	begun, ended atomic.Int64 // These count individual writes.
+	isTiming     atomic.Bool  // whether one of them is being timed
 }
 
 type groupedWrite = flight.GroupedRequest[*nats.Msg, uint64]
@@ -71,7 +55,12 @@ func (g *GroupCommit) Write(
 	if len(m.Data) > maxGroupedBytes {
 		return publish(nil)
 	}
-	return g.writes.Send(ctx, g.choosePolicy(js.Conn(), flight.AllowsLinger(ctx)), m, publish, g.newSender(js))
+	policy, mayQueue := g.choosePolicy(js.Conn(), flight.AllowsLinger(ctx))
+	if !mayQueue {
+		return g.publishAlone(ctx, js.Conn(), publish, nil)
+	}
+	alone := func(lost error) (uint64, error) { return g.publishAlone(ctx, js.Conn(), publish, lost) }
+	return g.writes.Send(ctx, policy, m, alone, g.newSender(js))
 }
 
 // Submit is Write for a message that may linger, and whose caller does not wait. It calls done exactly once, which must
@@ -81,7 +70,8 @@ func (g *GroupCommit) Submit(ctx context.Context, js jetstream.JetStream, m *nat
 		done(0, false)
 		return
 	}
-	g.writes.Submit(ctx, g.choosePolicy(js.Conn(), true), m, g.newSender(js), done)
+	policy, _ := g.choosePolicy(js.Conn(), true)
+	g.writes.Submit(ctx, policy, m, g.newSender(js), done)
 }
 
 // WriteAll makes one attempt to store a part from [SplitBatch] as a group of its own, in order. The caller has to repeat
@@ -119,14 +109,20 @@ func fitsAtomicBatch(ms []*nats.Msg) bool {
 // IsWorthGrouping reports whether so many writes are cheaper as a group.
 func IsWorthGrouping(writes int) bool { return writes >= sampleSize }
 
-// choosePolicy lets an urgent write queue up behind others only where it would otherwise wait for their syncs. On a
-// cluster, concurrent writes share the syncs of the Raft log.
-func (g *GroupCommit) choosePolicy(nc *nats.Conn, mayLinger bool) flight.GroupPolicy {
-	p := flight.GroupPolicy{Busy: busyWrites, MinSize: sampleSize, MayLinger: mayLinger}
-	if isAtomic, known := g.recallVerdict(); known && !isAtomic || nc.ConnectedClusterName() != "" {
+// choosePolicy returns false if the write gains nothing from waiting for others. That is so on a cluster, where concurrent
+// writes share the syncs of the Raft log.
+func (g *GroupCommit) choosePolicy(nc *nats.Conn, mayLinger bool) (p flight.GroupPolicy, mayQueue bool) {
+	if !g.Pipelined && isStandalone(nc) {
+		p, mayQueue = g.verdict.Load().policy()
+	}
+	if !mayQueue {
 		p.Busy = math.MaxInt
 	}
-	return p
+	if mayLinger { // Nobody waits for such a group, so it need not make up for its round trip.
+		p.MayLinger = true
+		p.MinSize = sampleSize
+	}
+	return p, mayQueue || mayLinger
 }
 
 func (g *GroupCommit) newSender(js jetstream.JetStream) flight.GroupSender[*nats.Msg, uint64] {
@@ -145,13 +141,6 @@ func (g *GroupCommit) newSender(js jetstream.JetStream) flight.GroupSender[*nats
 		}
 		return pause
 	}
-}
-
-func (g *GroupCommit) recallVerdict() (isAtomic, known bool) {
-	if v := g.verdict.Load(); v != nil && time.Now().Before(v.expires) {
-		return v.isAtomic, true
-	}
-	return false, false
 }
 
 // commit makes one attempt to store a group. It also returns how many messages at its end the server has refused together,
@@ -176,25 +165,6 @@ func (g *GroupCommit) commit(ctx context.Context, nc *nats.Conn, ms []*nats.Msg)
 		refused = len(rest)
 	}
 	return append(sample, batch...), refused
-}
-
-// reachVerdict reports whether the stream gains from atomic batches. If that depends on how slow individual writes are, it
-// stores the sample, and returns those attempts.
-func (g *GroupCommit) reachVerdict(ctx context.Context, nc *nats.Conn, sample []*nats.Msg) (isAtomic bool, attempts []Attempt) {
-	if isAtomic, known := g.recallVerdict(); known {
-		return isAtomic, nil
-	}
-	start := time.Now()
-	version := natsio.ParseVersion(nc.ConnectedServerVersion())
-	isAtomic = slices.Compare(version, natsio.ParseVersion(oldestGroupingServer)) >= 0
-	if isAtomic && nc.ConnectedClusterName() == "" {
-		attempts = storePipelined(ctx, nc, sample)
-		isAtomic = time.Since(start) > sampleSize*slowWrite
-	}
-	if !slices.ContainsFunc(attempts, func(a Attempt) bool { return a.Seq == 0 }) { // A refusal needs no sync.
-		g.verdict.Store(&verdict{isAtomic, start.Add(flight.VerdictLifetime)})
-	}
-	return isAtomic, attempts
 }
 
 // pauseAfter returns how long to write individually after a group has ended with err.

@@ -1,10 +1,8 @@
 package write
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"net"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -17,39 +15,29 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/testing/testbed"
 )
 
-// faultyLink delays writes as a slow disk would, and can lose the reply to a batch.
-type faultyLink struct {
-	nats.InProcessConnProvider
-	isFast, losesReply atomic.Bool
-}
-
-func (l *faultyLink) InProcessConn() (net.Conn, error) {
-	conn, err := l.InProcessConnProvider.InProcessConn()
-	return faultyConn{conn, l}, err
-}
-
-type faultyConn struct {
-	net.Conn
-	link *faultyLink
-}
-
-func (c faultyConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if c.link.losesReply.Load() && bytes.Contains(b[:n], []byte(`"batch":`)) {
-		return c.Read(b)
-	}
-	if !c.link.isFast.Load() {
-		time.Sleep(time.Duration(bytes.Count(b[:n], []byte(`"seq":`))) * time.Millisecond) // A sync per ack, in fake time.
-	}
-	return n, err
+// dialTestbed connects to a new server through a link that can imitate a network and a disk.
+func dialTestbed(t *testing.T) (*testbed.Server, *testbed.Link, jetstream.JetStream) {
+	t.Helper()
+	server, err := testbed.Start(t.Context(), testbed.Config{})
+	must(t, err)
+	t.Cleanup(server.Close)
+	link := server.NewLink("writer")
+	nc, err := nats.Connect("", nats.InProcessServer(link))
+	must(t, err)
+	t.Cleanup(nc.Close)
+	js, err := jetstream.New(nc)
+	must(t, err)
+	return server, link, js
 }
 
 // groupFixture is a GroupCommit whose stream is so busy that writes queue up.
 type groupFixture struct {
 	GroupCommit
-	link     faultyLink
+	server   *testbed.Server
+	link     *testbed.Link
 	js       jetstream.JetStream
 	stream   jetstream.Stream
 	complete chan struct{} // lets one of the writes in flight return
@@ -60,16 +48,10 @@ type groupFixture struct {
 func newGroupFixture(t *testing.T, allowBatches bool) *groupFixture {
 	t.Helper()
 	f := &groupFixture{}
-	server := natstest.Memory(t)
-	f.link.InProcessConnProvider = server.Dial(t).Opts.InProcessServer
-	nc, err := nats.Connect("", nats.InProcessServer(&f.link))
-	must(t, err)
-	t.Cleanup(nc.Close)
-	js, err := jetstream.New(nc)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.js = js
+	f.server, f.link, f.js = dialTestbed(t)
+	f.link.SetSyncTime(time.Millisecond)
+	f.verdict.Store(&verdict{isAtomic: true, isTentative: true})
+	f.isTiming.Store(true) // Only samples reach a verdict.
 	f.complete = make(chan struct{})
 	t.Cleanup(func() { close(f.complete) })
 	for range busyWrites {
@@ -81,7 +63,8 @@ func newGroupFixture(t *testing.T, allowBatches bool) *groupFixture {
 		}()
 	}
 	synctest.Wait()
-	f.stream, err = js.CreateStream(t.Context(), jetstream.StreamConfig{
+	var err error
+	f.stream, err = f.js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: "S", Subjects: []string{"s.>"}, Storage: jetstream.MemoryStorage, AllowAtomicPublish: allowBatches,
 	})
 	if err != nil {
@@ -154,8 +137,12 @@ func TestGroupCommit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				f := newGroupFixture(t, !c.oldStream)
-				f.link.losesReply.Store(c.loseReply)
-				f.link.isFast.Store(c.fastDisk)
+				if c.fastDisk {
+					f.link.SetSyncTime(0)
+				}
+				if c.loseReply {
+					f.server.SetTrap(testbed.Trap{Match: testbed.IsCommit, Effect: testbed.LoseReply})
+				}
 				if got := f.writeGroup(t, "sample"); got != (groupOutcome{}) {
 					t.Errorf("the sample: %+v", got)
 				}
@@ -180,7 +167,7 @@ func TestGroupCommit(t *testing.T) {
 func TestGroupCommitDoesNotWaitForAGroup(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		f := newGroupFixture(t, true)
-		f.link.isFast.Store(true)
+		f.link.SetSyncTime(0)
 		ctx, cancel := context.WithCancel(t.Context())
 		canceled, queued := make(chan error), make(chan error)
 		go func() { _, err := f.write(ctx, "s.canceled"); canceled <- err }()

@@ -78,8 +78,14 @@ func (c *connection) read(from net.Conn, to *queue, admit func(frame) bool) {
 		if trace := c.link.network.trace; trace != nil && f.Subject != "" {
 			trace(c.link, f.data, !admitted)
 		}
-		if admitted {
-			to.push(parcel{data: f.data, due: c.chooseArrival(to)})
+		if !admitted {
+			continue
+		}
+		send := func() { to.push(parcel{data: f.data, due: c.chooseArrival(to)}) }
+		if wait := c.link.reserveDisk(f); wait > 0 {
+			time.AfterFunc(wait, send)
+		} else {
+			send()
 		}
 	}
 }

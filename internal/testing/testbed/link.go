@@ -24,10 +24,12 @@ type Link struct {
 	connections []*connection // those whose server end is open
 	latency     func() time.Duration
 	heldUntil   time.Time // No frame reaches the server earlier.
+	syncTime    time.Duration
+	syncedAt    map[string]time.Time // by stream, when the disk has caught up
 }
 
 func (n *network) addLink(name string, dial dialFunc) *Link {
-	l := &Link{name: name, network: n, dial: dial, thawed: make(chan struct{})}
+	l := &Link{name: name, network: n, dial: dial, thawed: make(chan struct{}), syncedAt: map[string]time.Time{}}
 	close(l.thawed)
 	n.mu.Lock()
 	defer n.mu.Unlock()

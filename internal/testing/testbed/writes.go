@@ -41,3 +41,6 @@ func MatchWrites(c wire.Cluster) func(Publish) bool {
 		return c.StreamOf(p.Subject) != "" || IsAck(p) || isReply(p)
 	}
 }
+
+// IsCommit reports whether a publish is the last one of an atomic batch.
+func IsCommit(p Publish) bool { return bytes.Contains(p.Payload, []byte("Nats-Batch-Commit")) }

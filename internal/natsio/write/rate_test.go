@@ -1,0 +1,112 @@
+package write
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/testing/testbed"
+)
+
+// load is a number of senders, each of which writes again as soon as it has its ack.
+type load struct {
+	senders             int
+	roundTrip, syncTime time.Duration
+}
+
+func (l load) String() string {
+	return fmt.Sprintf("%d senders, round trip %v, sync %v", l.senders, l.roundTrip, l.syncTime)
+}
+
+// measureRate returns the writes per second in fake time.
+func (l load) measureRate(t *testing.T, link *testbed.Link, js jetstream.JetStream, g *GroupCommit) float64 {
+	t.Helper()
+	link.SetLatency(func() time.Duration { return l.roundTrip / 2 })
+	link.SetSyncTime(l.syncTime)
+	const rounds = 6
+	var left atomic.Int64
+	var senders sync.WaitGroup
+	left.Store(int64(rounds * l.senders))
+	start := time.Now()
+	for range l.senders {
+		senders.Go(func() {
+			for left.Add(-1) >= 0 {
+				m := nats.NewMsg("s")
+				_, err := g.Write(t.Context(), js, m, func(error) (uint64, error) {
+					_, err := Publish(t.Context(), js, m)
+					return 0, err
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	senders.Wait()
+	return float64(rounds*l.senders) / time.Since(start).Seconds()
+}
+
+func newRateStream(t *testing.T) (*testbed.Link, jetstream.JetStream) {
+	t.Helper()
+	_, link, js := dialTestbed(t)
+	_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
+		Name: "S", Subjects: []string{"s"}, Storage: jetstream.MemoryStorage, AllowAtomicPublish: true,
+	})
+	must(t, err)
+	return link, js
+}
+
+func TestGroupCommitSlowsNoSenders(t *testing.T) {
+	natstest.Heavy(t)
+	const ms, us = time.Millisecond, time.Microsecond
+	for _, test := range []struct {
+		load
+		gain float64
+	}{
+		{load{64, 20 * ms, 0}, 1},
+		{load{200, 20 * ms, 0}, 1},
+		{load{24, 200 * us, 250 * us}, 1},
+		{load{64, 5 * ms, 250 * us}, 1},
+		{load{64, 20 * ms, 250 * us}, 1},
+		{load{150, 20 * ms, 250 * us}, 1},
+		{load{64, 100 * ms, ms}, 1},
+		{load{64, 200 * us, 250 * us}, 1.2},
+		{load{300, 20 * ms, 250 * us}, 1.2},
+	} {
+		t.Run(test.String(), func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				link, js := newRateStream(t)
+				individual := test.measureRate(t, link, js, &GroupCommit{Pipelined: true})
+				var g GroupCommit
+				test.measureRate(t, link, js, &g) // The first verdict can cost a round trip.
+				if gain := test.measureRate(t, link, js, &g) / individual; gain < test.gain*0.99 {
+					t.Errorf("group commit changes the rate by a factor of %.2f, want at least %.1f", gain, test.gain)
+				}
+			})
+		})
+	}
+}
+
+func TestGroupCommitNoticesALongerRoundTrip(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		link, js := newRateStream(t)
+		var g GroupCommit
+		load{64, 0, time.Millisecond}.measureRate(t, link, js, &g)
+		far := load{64, 200 * time.Millisecond, time.Millisecond}
+		individual := far.measureRate(t, link, js, &GroupCommit{Pipelined: true})
+		for start := time.Now(); time.Since(start) < 2*flight.VerdictLifetime; {
+			far.measureRate(t, link, js, &g)
+		}
+		if gain := far.measureRate(t, link, js, &g) / individual; gain < 0.99 {
+			t.Errorf("group commit changes the rate by a factor of %.2f", gain)
+		}
+	})
+}
