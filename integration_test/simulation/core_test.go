@@ -13,6 +13,7 @@ import (
 // with its operations and its rules.
 type coreHistory struct {
 	shareHistory
+	rushHistory
 	ownerHistory
 	lives    []*process // all incarnations
 	deaths   []death
@@ -44,6 +45,7 @@ func (w *world) registerCore(p *process) {
 		w.registerCarts(p)
 	}
 	w.registerShares(p)
+	w.registerRush(p)
 	w.registerSpread(p)
 	w.registerReruns(p)
 	if w.Does(program.Relay) {
@@ -82,6 +84,8 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		w.pushToCart(ctx, p, op)
 	case program.WeighKinds, program.WeighLanes, program.FillPool, program.PauseLane:
 		w.performShares(p, op)
+	case program.Rush:
+		w.performRush(ctx, p, op)
 	case program.SetTasks, program.FailTask, program.FailReady, program.OpenSession:
 		w.performOwnerOp(p, op)
 		sleep(op.For) // The cluster is not at rest until then.

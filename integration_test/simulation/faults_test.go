@@ -157,6 +157,7 @@ var trapEffects = map[program.Effect]testbed.Effect{
 
 var trapSubjects = map[program.Subjects]func(testbed.Publish) bool{
 	program.JobRecords:  testbed.MatchBucket(clusterName, wire.Jobs),
+	program.Commits:     testbed.IsCommit,
 	program.Outcomes:    isOutcome,
 	program.WorkQueues:  matchFamilies(wire.WorkQueue, wire.Mailbox),
 	program.Keyed:       matchFamilies(wire.Keyed),

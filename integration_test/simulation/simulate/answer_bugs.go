@@ -1,5 +1,7 @@
 package main
 
+const rushFeatures = "only,send,any,rush,faults,trap"
+
 // answerBugs take an answer of NATS, or the lack of one, for more than it proves.
 var answerBugs = []bug{
 	{
@@ -27,5 +29,15 @@ var answerBugs = []bug{
 		name: "needs-no-responders", feature: "answers", program: "start-beside-subscriber",
 		under: "internal/natsio/read", function: "reader.explainSilence",
 		new: "if $on { return request(ctx) }",
+	},
+	{
+		name: "lost-commit-is-stored", feature: "answers", features: rushFeatures,
+		under: "internal/natsio/write", function: "GroupCommit.newSender",
+		old: "a.Seq != 0", new: "(a.Seq != 0 || $on && a.Err != nil)",
+	},
+	{
+		name: "lost-commit-is-refused", feature: "answers", features: rushFeatures,
+		under: "internal/natsio/write", function: "GroupCommit.newSender",
+		old: "group[i].Lost = a.Lost()", new: "if !$on { $0 }",
 	},
 }

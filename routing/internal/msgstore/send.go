@@ -79,10 +79,13 @@ func (s *Store) Send(ctx context.Context, m Message) error {
 	if err != nil {
 		return err
 	}
+	if m.ID == "" { // A random ID is never a duplicate.
+		return s.putGrouped(ctx, out)
+	}
 	return s.putAtDestination(ctx, out)
 }
 
-// SendGrouped is Send for a message that may share a disk sync with concurrent ones: see putGrouped.
+// SendGrouped is Send for a message whose ID is almost certainly new, so that it may share a disk sync too.
 func (s *Store) SendGrouped(ctx context.Context, m Message) error {
 	out, err := s.encodeMessage(ctx, m)
 	if err != nil {
@@ -93,6 +96,9 @@ func (s *Store) SendGrouped(ctx context.Context, m Message) error {
 
 // putGrouped is putAtDestination with a [write.GroupCommit]. The message should rarely be a duplicate, because one
 // duplicate fails a whole group.
+//
+// Only the streams with admission control take part. A server republishes a batch before it has synced it, and the feeds
+// of events and topics carry whole messages, so a power failure could remove one that has been handled.
 func (s *Store) putGrouped(ctx context.Context, out *nats.Msg) error {
 	if s.findAdmission(out.Subject) == nil || !s.atomicBatches {
 		return s.putAtDestination(ctx, out)

@@ -74,6 +74,7 @@ func listChances() map[string]int {
 		useBroadcasts:       25,
 		useQueuedEvents:     70,
 		usePool:             15,
+		string(Rush):        25,
 		useShares:           15,
 		useLax:              20,
 		useLate:             8,

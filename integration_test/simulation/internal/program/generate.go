@@ -46,6 +46,7 @@ func Generate(seed uint64, features Features) Program {
 	g.addIncidents()
 	g.addShares()
 	g.addOwners()
+	g.addRush()
 	return g.program
 }
 
