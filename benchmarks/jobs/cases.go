@@ -89,8 +89,11 @@ var cases = []jobCase{
 	{name: caseJobsLatency, costUnit: "ms", sample: latency, peers: []string{peerJobs, peerRiver, peerRiverTuned}},
 }
 
-// Targets implements bench.Suite.
+// Targets implements bench.Suite. None applies with -rtt.
 func (s *Suite) Targets() []bench.Target {
+	if s.roundTrip > 0 {
+		return nil
+	}
 	target := func(name string, servers int, peer, says string, met func(ratio float64) bool) bench.Target {
 		return bench.Target{
 			Case: name, Says: says,

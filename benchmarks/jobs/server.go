@@ -2,16 +2,25 @@ package jobs
 
 import (
 	"context"
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"sync"
 	"time"
+
+	"github.com/catga/catga-go/benchmarks/internal/bench"
 )
 
-// environment is the durability that all servers of a run provide.
+// environment is the durability and the distance of all servers of a run.
 type environment struct {
 	// servers is the number of NATS servers. If it is above 1, PostgreSQL and Redis have one replica each, which is as
 	// many as must confirm a write in a NATS cluster of three.
 	servers int
 	// synced makes the servers sync each job to disk before they acknowledge it.
 	synced bool
+	// roundTrip is added between clients and their server, but not between the servers that replicate a job.
+	roundTrip time.Duration
 }
 
 func (e environment) caseName(c jobCase) string {
@@ -46,6 +55,45 @@ const (
 // servers holds the functions that start the peers' servers.
 var servers = map[string]func(context.Context, environment) (*server, error){
 	serverCatga: startCatga, serverNATS: startNATS, serverPostgres: startRiver, serverRedis: startRedis,
+}
+
+// startServer starts the server with a name, at the distance that the environment asks for.
+func startServer(ctx context.Context, name string, env environment) (*server, error) {
+	srv, err := servers[name](ctx, env)
+	if err != nil || env.roundTrip == 0 {
+		return srv, err
+	}
+	if err := srv.delayClients(ctx, env.roundTrip); err != nil {
+		srv.stop()
+		return nil, fmt.Errorf("delay the clients: %w", err)
+	}
+	return srv, nil
+}
+
+// portInURL finds the port in a NATS URL, a Redis address and a PostgreSQL connection string.
+var portInURL = regexp.MustCompile(`(127\.0\.0\.1(?::| port=))(\d+)`)
+
+// delayClients points the URL to a proxy in this process, so its CPU time counts for no peer.
+func (s *server) delayClients(ctx context.Context, roundTrip time.Duration) error {
+	match := portInURL.FindStringSubmatch(s.url)
+	if match == nil {
+		return fmt.Errorf("%q has no loopback port", s.url)
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var proxy sync.WaitGroup
+	proxy.Go(func() { bench.ServeDelayed(ctx, listener, "127.0.0.1:"+match[2], roundTrip/2) })
+	s.url = strings.Replace(s.url, match[0], fmt.Sprint(match[1], listener.Addr().(*net.TCPAddr).Port), 1)
+	endServer := s.end
+	s.end = func() {
+		cancel()
+		proxy.Wait()
+		endServer()
+	}
+	return nil
 }
 
 func (s *server) endpoint() endpoint { return endpoint{URL: s.url, Replicated: len(s.others) > 0} }

@@ -27,9 +27,10 @@ type Suite struct {
 	// Progress receives a line for each peer that is skipped. It may be nil.
 	Progress io.Writer
 
-	servers func() int // the value of -servers; nil means 1
-	beside  string     // the value of -beside
-	size    size       // zero values select the defaults
+	servers   func() int    // the value of -servers; nil means 1
+	beside    string        // the value of -beside
+	roundTrip time.Duration // the value of -rtt
+	size      size          // zero values select the defaults
 }
 
 // size is the amount of work in one sample.
@@ -45,6 +46,7 @@ type size struct {
 func (s *Suite) Flags(flags *flag.FlagSet) {
 	s.servers = bench.ServersFlag(flags)
 	flags.StringVar(&s.beside, "beside", "", "jobs: comma-separated peers to compare with, such as 'river tuned'; empty selects all")
+	flags.DurationVar(&s.roundTrip, "rtt", 0, "jobs: round trip to add between the clients of every peer and their server, such as 2ms")
 }
 
 // Cases implements bench.Suite.
@@ -67,12 +69,15 @@ func (s *Suite) Run(ctx context.Context, out *bench.Printer, opts bench.Options)
 	if count != 1 && count != 3 {
 		return fmt.Errorf("-servers %d: use 1 or 3", count)
 	}
+	if s.roundTrip < 0 {
+		return fmt.Errorf("-rtt %v: use a positive duration, or 0 for no delay", s.roundTrip)
+	}
 	selected, err := s.selectPeers()
 	if err != nil {
 		return err
 	}
 	for _, synced := range []bool{false, true} {
-		env := environment{servers: count, synced: synced}
+		env := environment{servers: count, synced: synced, roundTrip: s.roundTrip}
 		var wanted []jobCase
 		for _, c := range cases {
 			if opts.Wants(env.caseName(c)) {
@@ -119,7 +124,7 @@ func (s *Suite) runAll(ctx context.Context, out *bench.Printer, wanted []jobCase
 			if _, ok := running[kind]; ok {
 				continue
 			}
-			srv, err := servers[kind](ctx, env)
+			srv, err := startServer(ctx, kind, env)
 			if missing, ok := errors.AsType[*missingError](err); ok {
 				s.leaveOut(kind, missing)
 			} else if err != nil {
@@ -191,6 +196,9 @@ func (s *Suite) compare(
 	result := bench.Result{
 		Suite: suiteName, Case: env.caseName(c), Servers: env.servers, Unit: "jobs/s", OursUsed: sides[0].used(),
 	}.Of(sides[0].figures)
+	if env.roundTrip > 0 {
+		result.Note = fmt.Sprintf("with a round trip of %v", env.roundTrip)
+	}
 	if c.costUnit != "" {
 		result.Unit, result.LowerIsBetter = c.costUnit, true
 	}

@@ -136,6 +136,31 @@ func expectReplicas(t *testing.T, url string) {
 	}
 }
 
+func TestRoundTripAppliesToEveryPeer(t *testing.T) {
+	natstest.Scenario(t)
+	const roundTrip = 50 * time.Millisecond
+	for _, name := range []string{peerMessages, peerJetStream, peerRiver, peerAsynq} {
+		t.Run(name, func(t *testing.T) {
+			srv, err := startServer(t.Context(), peers[name].server, environment{servers: 1, roundTrip: roundTrip})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer srv.stop()
+			q, err := peers[name].open(t.Context(), srv.endpoint())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer q.close()
+			for range 3 {
+				start := time.Now()
+				if err := q.send(t.Context(), newJob()); err != nil || time.Since(start) < roundTrip {
+					t.Errorf("a send has returned %v after %v", err, time.Since(start))
+				}
+			}
+		})
+	}
+}
+
 func TestBesideSelectsPeers(t *testing.T) {
 	got := run(t, &Suite{beside: peerJetStreamTuned}, caseBacklog)[caseBacklog]
 	if !slices.Equal(got, []string{peerJetStreamTuned}) {
@@ -146,6 +171,7 @@ func TestBesideSelectsPeers(t *testing.T) {
 func TestInvalidFlagsAreRejected(t *testing.T) {
 	for want, s := range map[string]*Suite{
 		`unknown peer "rivers"`: {beside: "asynq,rivers"},
+		"-rtt -1ms":             {roundTrip: -time.Millisecond},
 		"use 1 or 3":            {servers: func() int { return 2 }},
 	} {
 		err := s.Run(t.Context(), bench.NewPrinter(io.Discard, true), bench.Options{})
