@@ -40,6 +40,9 @@ var _ testhook.Harness = (*harness)(nil)
 // InProcessConn implements nats.InProcessConnProvider.
 func (h *harness) InProcessConn() (net.Conn, error) { return h.link.InProcessConn() }
 
+// SetSyncTime imitates a slow disk for the tests of this module: see [testbed.Link.SetSyncTime].
+func (h *harness) SetSyncTime(d time.Duration) { h.link.SetSyncTime(d) }
+
 // follower is a loop over cluster.Follow or cluster.Read. harness.mu guards its fields, except for topic.
 type follower struct {
 	topic       string

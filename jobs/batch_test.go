@@ -65,7 +65,11 @@ func batchErrors(t *testing.T, err error) []error {
 	return batch.Errors
 }
 
-// Latency makes single writes look slow, so the writes of the batch are grouped.
+// slowDownDisk makes the server appear to sync every write of a node, so that its batches are atomic.
+func slowDownDisk(n *cluster.Node) {
+	n.Conn().Opts.InProcessServer.(interface{ SetSyncTime(time.Duration) }).SetSyncTime(time.Millisecond)
+}
+
 func TestBatchSharesWritesAndCanBeRepeated(t *testing.T) {
 	const count = 200
 	natstest.Bubble(t, func(t *testing.T) {
@@ -74,10 +78,9 @@ func TestBatchSharesWritesAndCanBeRepeated(t *testing.T) {
 		n := c.Node("n", log.register)
 		is(t, n, "x", "not found 0") // This creates the bucket.
 		wantError(t, n.Pause("reindex"), nil)
-		c.SetLatency(5 * time.Millisecond)
+		slowDownDisk(n)
 		items := newItems(count)
 		wantError(t, jobs.StartBatch(t.Context(), n, items), nil)
-		c.SetLatency(0)
 		js, _ := jetstream.New(n.Conn())
 		for _, name := range []string{"catga_test_WORK", "KV_catga-jobs_test"} {
 			stream, err := js.Stream(t.Context(), name)
@@ -112,7 +115,7 @@ func TestBatchWhoseRepliesAreLostRunsEachJobOnce(t *testing.T) {
 			c.Node("worker", log.register)
 			n := c.Node("n", nil)
 			is(t, n, "x", "not found 0")
-			c.SetLatency(5 * time.Millisecond)
+			slowDownDisk(n)
 			c.LoseReply("n", write)
 			wantError(t, jobs.StartBatch(t.Context(), n, newItems(count), jobs.FailIfExists()), nil)
 			c.Settle()
