@@ -22,7 +22,8 @@ type Dispatchers interface {
 	ListWaiting(ctx context.Context, subject string, q waiting.Query) (waiting.Listing, error)
 	// Withdraw takes messages out of their queue. The caller removes them from the stream.
 	Withdraw(ctx context.Context, subject string, seqs []uint64) (Withdrawal, error)
-	// Abandon tells the workers that messages have left the stream, so that they stop waiting for a permit to run them.
+	// Abandon tells the workers that messages have left the stream, so that they neither wait for a permit to run them
+	// nor run a copy that they have read ahead.
 	Abandon(ctx context.Context, subject string, seqs []uint64)
 	// EndBackoff makes a message eligible, and returns false if it is not in a backoff.
 	EndBackoff(ctx context.Context, subject string, seq uint64) (bool, error)

@@ -82,27 +82,41 @@ func copiesFor(outstanding int, page bool) int {
 	return 3
 }
 
-// findAtReplica returns the message with a sequence if a replica supplies it without delay.
-func (r reader) findAtReplica(ctx context.Context, seq uint64) (Message, bool) {
+// plainPatience returns how long to wait for the reply to requestPlainly. It returns false while direct gets are lost,
+// outdated or denied.
+func (r reader) plainPatience() (time.Duration, bool) {
 	o, now := r.facts(), time.Now()
-	if now.Before(o.lossyUntil) || now.Before(o.unusableUntil) || o.stale && now.Before(o.laggingUntil) ||
-		access.WasDenied(r.nc, r.directSubject()) {
+	isStale := o.stale && now.Before(o.laggingUntil)
+	switch {
+	case isStale, now.Before(o.lossyUntil), now.Before(o.unusableUntil), access.WasDenied(r.nc, r.directSubject()):
+		return 0, false
+	case IsSingleServer(r.nc):
+		return natsio.RequestTimeout, true
+	}
+	return o.hedgeDelay(now, false), true
+}
+
+// requestPlainly asks any replica once for the message with a sequence. This is the hot path of keys and events, and a
+// plain request spares it the subscription that askReplicas needs.
+func (r reader) requestPlainly(ctx context.Context, seq uint64) (Message, bool) {
+	reply, err := r.nc.RequestWithContext(ctx, r.directSubject(), fmt.Appendf(nil, `{"seq":%d}`, seq))
+	if err != nil {
 		return Message{}, false
 	}
-	// This is the hot path of keys and events. A plain request spares it the subscription that askReplicas needs.
-	patience := natsio.RequestTimeout
-	if !IsSingleServer(r.nc) {
-		patience = o.hedgeDelay(now, false)
+	m := DecodeDirect(reply)
+	return m, m.Seq == seq && r.isOwn(m)
+}
+
+// findAtReplica returns the message with a sequence if a replica supplies it without delay.
+func (r reader) findAtReplica(ctx context.Context, seq uint64) (Message, bool) {
+	patience, ok := r.plainPatience()
+	if !ok {
+		return Message{}, false
 	}
 	limited, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	reply, err := r.nc.RequestWithContext(limited, r.directSubject(), fmt.Appendf(nil, `{"seq":%d}`, seq))
-	if err == nil {
-		m := DecodeDirect(reply)
-		return m, m.Seq == seq && r.isOwn(m)
-	}
-	if limited.Err() == nil || ctx.Err() != nil {
-		return Message{}, false
+	if m, ok := r.requestPlainly(limited, seq); ok || limited.Err() == nil || ctx.Err() != nil {
+		return m, ok
 	}
 	found, err := r.askReplicas(ctx, Query{Seq: seq})
 	if err != nil || len(found[0]) == 0 {

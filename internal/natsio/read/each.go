@@ -2,6 +2,7 @@ package read
 
 import (
 	"context"
+	"sync"
 
 	"github.com/nats-io/nats.go"
 )
@@ -70,6 +71,33 @@ func GetRange(ctx context.Context, nc *nats.Conn, stream string, first uint64, n
 		}
 	}
 	return all, nil
+}
+
+// PeekEach returns those of the messages with the given sequences that a replica supplies without delay. A sequence that
+// the result omits proves nothing, and has to be read with [Find]. No request is hedged, because that would multiply the
+// load of a server that is merely busy.
+func PeekEach(ctx context.Context, nc *nats.Conn, stream string, seqs []uint64) map[uint64]Message {
+	r := readerOf(nc, stream)
+	patience, ok := r.plainPatience()
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	found := make(map[uint64]Message, len(seqs))
+	var mu sync.Mutex
+	var requests sync.WaitGroup
+	for _, seq := range seqs {
+		requests.Go(func() {
+			if m, ok := r.requestPlainly(ctx, seq); ok {
+				mu.Lock()
+				defer mu.Unlock()
+				found[seq] = m
+			}
+		})
+	}
+	requests.Wait()
+	return found
 }
 
 // askEach returns the message that a replica has supplied for each query, or a zero Message.

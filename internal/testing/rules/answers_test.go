@@ -23,6 +23,7 @@ var unconfirmedUsers = map[string]string{
 	"jobs.poller.pollBatch":               "it polls",
 	"jobsearch.Search.openWindow":         "the records are read where the index is missing",
 	"keys.Keys.superviseUnserved":         "it polls",
+	"keys.batchReader.readAhead":          "a message that it misses is read again",
 	"keys.dispatcher.isHalfFull":          "it only sets a pace",
 	"msgstore.Store.reserveLaterShare":    "it estimates free space and the server's clock for a write, which needs a quorum",
 	"pace.probeLoad":                      "it only sets a pace",

@@ -104,7 +104,8 @@ func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 		return
 	}
 	e, in := x.load(ctx, a, out)
-	if in == nil || x.Trusted().Err() != nil { // An untrusted node may be declared dead, and its messages run elsewhere.
+	// A pause or a drop can arrive during the read. An untrusted node may be declared dead, and its messages run elsewhere.
+	if in == nil || r.Paused() || ctx.Err() != nil || x.Trusted().Err() != nil {
 		r.ReleaseSlot(a.Source)
 		permit.Release(false)
 		return

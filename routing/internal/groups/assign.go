@@ -29,6 +29,7 @@ type flowControl struct {
 	running  int
 	rate     flow.Rate
 	bucket   flow.Bucket
+	affinity affinity
 
 	held waiting.Hold
 }
@@ -130,9 +131,14 @@ func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 				retry, heldBy = earliest(retry, at), by
 				break
 			}
-			if k := d.startNext(s); k != nil {
-				d.assign(k, w, now)
+			k := d.startNext(s)
+			if k == nil {
+				continue
 			}
+			if !now.Before(d.cautiousUntil) {
+				w = s.preferLocal(k.head(), w, d.token, now)
+			}
+			d.assign(k, w, now)
 		}
 		if s.isStalled() {
 			heldBy = waiting.Backoff
@@ -206,11 +212,13 @@ func (d *dispatcher) sendBatch(attempts []*attempt) {
 	for _, a := range attempts {
 		b.assignments = append(b.assignments, a.assignment)
 	}
+	sent := time.Now()
 	d.runAsync(func() func() error {
 		reply, err := d.callWorker(w.Node, runKind, b.encode())
 		results := decodeJSON[batchResult](reply)
 		return func() (stop error) {
 			s.recordOffer(w, results.offer)
+			s.affinity.record(w.Token == d.token, sent, time.Now())
 			for i, a := range attempts {
 				switch r := results.at(i); {
 				case errors.Is(err, outcome.ErrNotDelivered):

@@ -10,6 +10,7 @@ import (
 
 	backlog "github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/inspect/waiting"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -85,14 +86,16 @@ func (k *Keys) Withdraw(ctx context.Context, subject string, seqs []uint64) (bac
 }
 
 // Abandon implements [queued.Dispatchers]. A worker that misses the request notices at the end of its wait that the
-// message has left the stream.
+// message has left the stream, unless it has read it ahead. Abandon then waits until that copy has expired.
 func (k *Keys) Abandon(ctx context.Context, subject string, seqs []uint64) {
 	k, partition := k.forSubject(subject)
+	copiesExpire := time.Now().Add(readAheadLifetime)
 	ctx, cancel := context.WithTimeout(ctx, askWorkersTimeout)
 	defer cancel()
 	for _, err := range k.Caller.Gather(ctx, k.workerNodes(), k.newRequest(inspection{Partition: partition, Abandon: seqs})) {
 		if err != nil {
 			k.Log.Debug("cannot tell a worker about dropped messages", "partition", partition, "err", err)
+			natsio.Sleep(context.WithoutCancel(ctx), time.Until(copiesExpire))
 		}
 	}
 }
@@ -239,8 +242,10 @@ func (w *worker) filterStarted(partition int, seqs []uint64) (started []uint64) 
 	return started
 }
 
-// abandonUnstarted cancels the runs of the given messages whose handler has not started.
+// abandonUnstarted cancels the runs of the given messages whose handler has not started, and invalidates all
+// messages that were read ahead.
 func (w *worker) abandonUnstarted(partition int, seqs []uint64) {
+	w.drops.Add(1)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, seq := range seqs {

@@ -343,6 +343,7 @@ func (d *dispatcher) startSweep(now time.Time) {
 				s.swept = s.sweepTo
 			}
 			for _, m := range page {
+				d.queues.recordSize(m)
 				if s.swept = m.Seq; m.Seq <= s.sweepTo && !s.isUnfinished(m.Seq, flow.LaneOf(m.Header)) {
 					d.queues.addFinished(d.kind, m.Seq)
 				}

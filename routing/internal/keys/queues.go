@@ -2,6 +2,7 @@ package keys
 
 import (
 	"container/heap"
+	"maps"
 	"slices"
 	"time"
 
@@ -64,6 +65,7 @@ type keyQueues struct {
 	horizon uint64
 	// finished is in the order of completion, so the messages of a key are in stream order.
 	finished []finishedMessage
+	large    map[uint64]bool // the messages that must not be read ahead; see readahead.go
 }
 
 // kindQueue holds the eligible heads of one kind. Each kind has its own concurrency limit, so a saturated kind does not
@@ -277,11 +279,13 @@ func (l *keyQueues) forgetRemoved(before uint64, deleted []uint64) {
 		if left > 0 {
 			if _, found := slices.BinarySearch(deleted, m.seq); found {
 				left--
+				delete(l.large, m.seq)
 				return true
 			}
 		}
 		return m.seq < before
 	})
+	maps.DeleteFunc(l.large, func(seq uint64, _ bool) bool { return seq < before })
 	if len(l.finished) == 0 {
 		l.finished = nil // release the array after a large backlog
 	}

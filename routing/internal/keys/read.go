@@ -31,6 +31,7 @@ func (d *dispatcher) addMessage(m read.Message) {
 		return
 	}
 	d.cursor = m.Seq
+	d.queues.recordSize(m)
 	d.scheduler.add(m)
 }
 

@@ -1,13 +1,11 @@
 package keys
 
 import (
-	"strconv"
 	"time"
 
 	backlog "github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 // scheduler is the part of a dispatcher in which keys and lanes differ: which message starts next, and what a checkpoint
@@ -73,11 +71,7 @@ func (s laneScheduler) resume() error                       { return s.d.resumeL
 func (s laneScheduler) next(time.Time) (*message, []uint64) { return s.d.startNextInLane() }
 func (s laneScheduler) tick(now time.Time)                  { s.d.tickLanes(now) }
 func (s laneScheduler) wake() <-chan time.Time              { return s.d.lanes.wake.C }
-
-func (s laneScheduler) add(m read.Message) {
-	omitted, _ := strconv.Atoi(m.Header.Get(wire.HeaderMsgSize))
-	s.d.readLaneMessage(m, len(m.Data)+omitted)
-}
+func (s laneScheduler) add(m read.Message)                  { s.d.readLaneMessage(m, bodySize(m)) }
 
 func (s laneScheduler) record(m *message, result runResult, err error) error {
 	return s.d.recordLaneResult(m, result, err)

@@ -19,6 +19,7 @@ type window struct {
 	// mixedBatchLimit caps the messages of an assignment with several keys. It follows the speed of the handler, so that
 	// keys do not wait behind each other in a batch of slow messages.
 	mixedBatchLimit int
+	readAhead       int            // how many followers of an assignment's first message will probably run
 	bestBatch       int            // the most messages that a worker has finished in one assignment; see recordBatch
 	slots           map[string]int // the slots that each worker last offered, by incarnation token
 	capacity        int            // the limit that those offers justify; 0 until a worker has made one
@@ -85,6 +86,7 @@ const minCongestedLimit = 4
 // NATS. More concurrency would only shorten the batches and add RPCs, so the limit falls, as in delay-based congestion
 // control. A delay that remains at the lowest limit is not congestion, and becomes the baseline.
 func (w *window) recordBatch(finished, assigned int, quick bool) {
+	w.adaptReadAhead(finished, assigned, quick)
 	if !quick {
 		w.mixedBatchLimit = max(finished, 1)
 		return
@@ -97,6 +99,19 @@ func (w *window) recordBatch(finished, assigned int, quick bool) {
 		w.limit--
 	case w.running <= w.limit:
 		w.bestBatch = finished
+	}
+}
+
+// adaptReadAhead keeps workers from reading messages that their assignment has no time for. If the time went into reads
+// instead of handlers, the next assignment tries one more.
+func (w *window) adaptReadAhead(finished, assigned int, quick bool) {
+	switch followers := max(finished-1, 0); {
+	case finished == assigned:
+		w.readAhead = max(w.readAhead, followers)
+	case quick:
+		w.readAhead = followers + 1
+	default:
+		w.readAhead = followers
 	}
 }
 
