@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // Position records which events a subscription has handled. An event whose key has a mark is done if it precedes the
@@ -60,6 +62,8 @@ type Attempts struct {
 	RetryAt  int64 `json:"r,omitempty"` // in Unix milliseconds; 0 without a backoff
 	// Snoozed is the fencing token of the last attempt if it has snoozed. It orders the results between two failures.
 	Snoozed uint64 `json:"s,omitempty"`
+	// Final is set if the event only lacks its dead letter. Older releases ignore it, and drop it.
+	Final *wire.FinalFailure `json:"final,omitempty"`
 }
 
 // Compare orders two retry states of an event by their age.
@@ -154,6 +158,8 @@ func (p *Position) Rewind(seq uint64) {
 	for name, m := range p.Marks {
 		if m.From > seq {
 			m = Mark{From: seq}
+		} else if m.From == seq {
+			m.Final = nil
 		}
 		p.setMark(name, m)
 	}
@@ -170,6 +176,26 @@ func (p *Position) Skip(seq uint64) {
 			m = Mark{From: seq, Count: m.Count}
 		}
 		p.setMark(name, m)
+	}
+}
+
+// ShortenFailures gives the texts of the final failures in some positions equal shares of maxBytes.
+func ShortenFailures(positions map[string]*Position, maxBytes int) {
+	n := 0
+	for _, p := range positions {
+		for _, m := range p.Marks {
+			if m.Final != nil {
+				n++
+			}
+		}
+	}
+	for _, p := range positions {
+		for name, m := range p.Marks {
+			if m.Final != nil {
+				m.Final = m.Final.Shorten(maxBytes / n)
+				p.Marks[name] = m
+			}
+		}
 	}
 }
 

@@ -1,10 +1,12 @@
 package delivery
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/handler"
 )
 
 const (
@@ -24,13 +26,30 @@ var (
 )
 
 // Admit returns nil if a message may run, and otherwise the reason why it must become a dead letter. version is its
-// protocol version, and crashes is the number of its consecutive deliveries that ended without a result.
-func Admit(version string, crashes int) error {
+// protocol version, crashes is the number of its consecutive deliveries that ended without a result, and final is set if
+// it has already failed for good.
+func Admit(version string, crashes int, final *wire.FinalFailure) error {
 	switch {
+	case final != nil:
+		return restoredError{final}
 	case version != "" && version != wire.Version:
 		return errVersion
 	case crashes >= maxCrashes:
 		return errPoison
 	}
 	return nil
+}
+
+// restoredError is the reason of a final failure. Only its text and the stack of a panic have survived.
+type restoredError struct{ *wire.FinalFailure }
+
+func (e restoredError) Error() string {
+	return cmp.Or(e.Reason, "it has failed for good, but there was no space to keep the error")
+}
+
+func (e restoredError) Unwrap() error {
+	if e.Stack == "" {
+		return nil
+	}
+	return &handler.PanicError{Value: e.Reason, Stack: e.Stack}
 }

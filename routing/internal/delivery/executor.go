@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/limiter"
 	"github.com/catga/catga-go/routing/internal/msgstore"
@@ -37,10 +39,13 @@ type Result struct {
 	// ID and Err describe a message whose failure counts.
 	ID  string
 	Err error
+	// Final is set for Failed if only the dead letter is missing. The dispatcher must pass it to the next attempt.
+	Final *wire.FinalFailure
 }
 
 // Sink stores what remains of a message after an attempt. Each method reports whether it succeeded.
 type Sink interface {
+	// StoreDeadLetter sets e.Final if it fails.
 	StoreDeadLetter(e *msgstore.Entry, attempts int, reason error) bool
 	StoreRetry(e *msgstore.Entry, delay time.Duration, failures int) bool
 	StoreTimer(e *msgstore.Entry, s *joblink.Suspension) bool
@@ -62,6 +67,8 @@ type Attempt struct {
 	Source handler.Source
 	// Failures and Crashes are what the dispatcher has counted.
 	Failures, Crashes int
+	// Final is that of the last Result.
+	Final *wire.FinalFailure
 	// Load reads the message. It is called only with a slot, or a saturated worker would fetch it on every refusal.
 	Load func(context.Context) Loaded
 	// Stopwatch, if not nil, times the handler.
@@ -132,12 +139,13 @@ func (x *Executor) load(ctx context.Context, a Attempt, out *Result) (*msgstore.
 	if m.Entry == nil {
 		return nil, nil
 	}
-	reason := Admit(m.Entry.Version, a.Crashes)
+	m.Entry.Final = cmp.Or(a.Final, m.Entry.Final)
+	reason := Admit(m.Entry.Version, a.Crashes, m.Entry.Final)
 	if reason == nil {
 		reason = m.Invalid
 	}
 	if reason != nil {
-		*out = x.deadLetter(m.Entry, a.Failures+a.Crashes, reason)
+		*out = x.deadLetter(a, m.Entry, a.Failures+a.Crashes, reason)
 		return nil, nil
 	}
 	in := m.Entry.ForHandler()
@@ -171,7 +179,7 @@ func (x *Executor) conclude(a Attempt, e *msgstore.Entry, in *handler.Message, e
 	case handler.Release:
 		return Result{Status: Stopped}
 	case handler.Dead:
-		return x.deadLetter(e, in.Attempt, err)
+		return x.deadLetter(a, e, in.Attempt, err)
 	}
 	return Result{Status: Done}
 }
@@ -184,12 +192,15 @@ func (x *Executor) logFailure(source handler.Source, in *handler.Message, delay 
 	x.Log.Info("a handler failed", "kind", in.Kind, "id", in.ID, attr, "attempt", in.Attempt, "pause", delay, "err", err)
 }
 
-// deadLetter stores e as a dead letter, or requests a retry if that fails.
-func (x *Executor) deadLetter(e *msgstore.Entry, attempts int, reason error) Result {
+// deadLetter stores e as a dead letter, or arranges for that alone to be retried.
+func (x *Executor) deadLetter(a Attempt, e *msgstore.Entry, attempts int, reason error) Result {
 	if x.Sink.StoreDeadLetter(e, attempts, reason) {
 		return Result{Status: Done}
 	}
-	return Result{Status: Failed, Backoff: DeadLetterRetryDelay, ID: e.ID, Err: reason}
+	if a.Source == handler.Work && x.Sink.StoreRetry(e, DeadLetterRetryDelay, e.Failures+a.Failures) {
+		return Result{Status: Done}
+	}
+	return Result{Status: Failed, Backoff: DeadLetterRetryDelay, ID: e.ID, Err: reason, Final: e.Final}
 }
 
 // Stopwatch times a handler. Other goroutines may read it while the handler runs.

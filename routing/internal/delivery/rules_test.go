@@ -7,6 +7,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
+	"github.com/catga/catga-go/routing/internal/handler"
 )
 
 func TestMain(m *testing.M) { natstest.Main(m) }
@@ -22,9 +23,19 @@ func TestAdmit(t *testing.T) {
 		{wire.Version, maxCrashes, errPoison},
 		{"99", 0, errVersion},
 	} {
-		if err := Admit(c.version, c.crashes); !errors.Is(err, c.want) {
+		if err := Admit(c.version, c.crashes, nil); !errors.Is(err, c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}
+	}
+}
+
+func TestAdmitRestoresAFinalFailure(t *testing.T) {
+	err := Admit("", maxCrashes, &wire.FinalFailure{Reason: "the handler panicked: no", Stack: "main.go:1"})
+	if p, ok := errors.AsType[*handler.PanicError](err); !ok || p.Stack != "main.go:1" || err.Error() != "the handler panicked: no" {
+		t.Errorf("the reason is %#v", err)
+	}
+	if err := Admit("", 0, &wire.FinalFailure{}); err == nil || err.Error() == "" {
+		t.Errorf("without its text, the reason is %v", err)
 	}
 }
 

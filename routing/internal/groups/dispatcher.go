@@ -26,6 +26,7 @@ const (
 	reservedFences     = 1 << 20                // fencing tokens that a checkpoint reserves
 	maxMarkBytes       = 100                    // an upper bound for the encoded size of a mark
 	maxMarks           = 10_000
+	finalShare         = 4 // the texts of final failures get this fraction of the space that the marks leave
 )
 
 // errRestart ends a term in the normal course of events, so that the next takeover picks up a change.
@@ -204,12 +205,14 @@ func (d *dispatcher) buildCheckpoint() (c *groupstate.Checkpoint, marks int) {
 			limit -= min(len(p.Marks), limit/2)
 		}
 	}
-	for kind, p := range d.snapshot(d.cursor, limit) {
+	active := d.snapshot(d.cursor, limit)
+	for kind, p := range active {
 		if p.FullAt > 0 {
 			p.FullAt = d.clock.FromLocal(time.UnixMilli(p.FullAt)).UnixMilli()
 		}
 		c.Positions[kind], marks = p, marks+len(p.Marks)
 	}
+	groupstate.ShortenFailures(active, (limit-marks)*maxMarkBytes/finalShare)
 	for _, s := range d.subs {
 		if c.Positions[s.kind].At < s.horizon && d.mayLog("marks", s.kind) {
 			d.Store.Log.Warn("a subscription has too many blocked keys to store its progress; a restart would repeat events: "+

@@ -140,6 +140,7 @@ func (d *dispatcher) applyReports(c *groupstate.Checkpoint) {
 		}
 	}
 	applyRuns(c, runs)
+	groupstate.ShortenFailures(c.Positions, d.maxPayload/finalShare)
 }
 
 // applyRuns adds runs to a checkpoint and reports whether that changed it. It sorts runs.

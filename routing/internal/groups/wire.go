@@ -40,6 +40,8 @@ type batch struct {
 	Position string      `json:"position"`
 	Behind   uint64      `json:"behind,omitempty"` // the estimated backlog behind the batch, for the history
 	Large    []uint64    `json:"large,omitempty"`  // the sequences of the large assignments; set by encode
+	// Final holds the Attempts.Final of the assignments by sequence, and is set by encode. Older nodes ignore it.
+	Final map[uint64]*wire.FinalFailure `json:"final,omitempty"`
 
 	assignments []assignment
 }
@@ -86,11 +88,13 @@ type result struct {
 	Backoff time.Duration `json:"backoff,omitempty"`
 	Snoozed bool          `json:"snoozed,omitempty"` // the attempt does not count as a failure
 	Error   string        `json:"error,omitempty"`   // of a failed attempt, for the overview
+	// Final is set if the event has failed for good, and only lacks its dead letter.
+	Final *wire.FinalFailure `json:"final,omitempty"`
 }
 
 // encodeResult returns the result of an attempt as a dispatcher expects it.
 func encodeResult(r delivery.Result) result {
-	out := result{Backoff: r.Backoff, Snoozed: r.Snoozed}
+	out := result{Backoff: r.Backoff, Snoozed: r.Snoozed, Final: r.Final}
 	switch r.Status {
 	case delivery.Refused:
 		out.Is = statusRefused
@@ -127,7 +131,7 @@ func (b batchResult) at(i int) result {
 // attemptsAfter returns the retry state after a run whose result has statusFailed. Only consecutive crashes count, as in
 // a work queue.
 func (r result) attemptsAfter(run groupstate.Run, now time.Time) groupstate.Attempts {
-	after := groupstate.Attempts{Failures: run.Failures, RetryAt: now.Add(r.Backoff).UnixMilli()}
+	after := groupstate.Attempts{Failures: run.Failures, RetryAt: now.Add(r.Backoff).UnixMilli(), Final: r.Final}
 	if r.Snoozed {
 		after.Snoozed = run.Fence
 	} else {
@@ -166,10 +170,14 @@ type report struct {
 // a value for each header.
 func (b batch) encode() []byte {
 	size := 0
+	b.Final = map[uint64]*wire.FinalFailure{}
 	for _, a := range b.assignments {
 		size += a.size()
 		if a.large {
 			b.Large = append(b.Large, a.Seq)
+		}
+		if a.Final != nil {
+			b.Final[a.Seq] = a.Final
 		}
 	}
 	out := append(slices.Grow(encodeJSON(b), size), '\n')
@@ -202,9 +210,9 @@ func (b batch) encode() []byte {
 // size estimates the encoded size of a.
 func (a assignment) size() int {
 	if a.event == nil {
-		return 64
+		return 64 + a.Final.Size()
 	}
-	return sizeOf(a.event) + len(a.event.Subject)
+	return sizeOf(a.event) + len(a.event.Subject) + a.Final.Size()
 }
 
 func appendText[T string | []byte](out []byte, text T) []byte {
@@ -220,6 +228,7 @@ func decodeBatch(data []byte) batch {
 		a.Seq, a.Time, a.Fence = in.readNumber(), int64(in.readNumber()), in.readNumber()
 		a.Failures, a.Crashes, a.Key = int(in.readNumber()), int(in.readNumber()), string(in.readText())
 		a.large = slices.Contains(b.Large, a.Seq)
+		a.Final = b.Final[a.Seq]
 		if texts := in.readNumber(); texts > 0 {
 			a.event = &read.Message{Seq: a.Seq, Time: time.Unix(0, a.Time), Header: nats.Header{}}
 			a.event.Subject, a.event.Data = string(in.readText()), in.readText()

@@ -84,7 +84,7 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 				finished <- struct{}{}
 			}()
 			g.executor.Run(ctx, delivery.Attempt{
-				Runner: g.Kinds[a.Kind], Source: handler.Keyed, Failures: a.Failures, Crashes: a.Crashes,
+				Runner: g.Kinds[a.Kind], Source: handler.Keyed, Failures: a.Failures, Crashes: a.Crashes, Final: a.Final,
 				Load: func(ctx context.Context) delivery.Loaded {
 					run.started.Store(true)
 					return g.loadEvent(ctx, s, a)
@@ -95,19 +95,28 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 	awaitBatch(finished)
 	reply := batchResult{Size: len(runs), NotDone: map[int]result{}, offer: g.offerFor(b.Kind)}
 	for i, run := range runs {
-		select {
-		case <-run.done:
-			if r := run.result; r.Is != statusDone {
-				if len(reply.NotDone) >= maxErrorsPerReply {
-					r.Error = ""
-				}
-				reply.NotDone[i] = r
-			}
-		default:
-			reply.NotDone[i] = result{Is: statusRunning}
+		r := run.resultForBatch()
+		if len(reply.NotDone) >= maxErrorsPerReply {
+			r.Error = ""
+		}
+		if r.Is != statusDone {
+			reply.NotDone[i] = r
 		}
 	}
 	return handler.Answer{Data: encodeJSON(reply)}, nil
+}
+
+// resultForBatch returns the result of a run, or asks the dispatcher to await it. The final failures of a whole batch
+// might not fit into one reply, so those are awaited too.
+func (run *workerRun) resultForBatch() result {
+	select {
+	case <-run.done:
+		if run.result.Final == nil {
+			return run.result
+		}
+	default:
+	}
+	return result{Is: statusRunning}
 }
 
 // awaitBatch waits until finished has yielded as many values as it can hold, but at most batchWait after the first.

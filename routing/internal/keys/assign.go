@@ -28,7 +28,7 @@ func (d *dispatcher) assignReady() {
 		d.fence++
 		o := assignment{
 			Partition: d.partition, Term: d.term.Fence(), Kind: m.kind, Seq: m.seq, Fence: d.fence,
-			Failures: m.failures, Crashes: m.crashes, Next: encodeDeltas(next),
+			Failures: m.failures, Crashes: m.crashes, Final: d.queues.final[m.seq], Next: encodeDeltas(next),
 		}
 		o.Limits, o.worker = d.limits, m.worker
 		o.Pauses = d.lanes != nil
@@ -178,6 +178,7 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 			m.failure = cmp.Or(m.failure, &waiting.Failure{Since: now.UTC()})
 			m.failure.ID, m.failure.LastError = result.ID, result.Error
 		}
+		d.queues.final.set(m.seq, result.Final)
 		if result.Reset {
 			m.failures = 0
 			m.failure = nil

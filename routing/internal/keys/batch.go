@@ -22,7 +22,8 @@ func (l *keyQueues) extendBatch(m *message) (next []uint64) {
 		if other == nil {
 			break
 		}
-		if other.failures+other.crashes > 0 { // an assignment carries the retry state of its first message only
+		// An assignment carries the retry state of its first message only.
+		if other.failures+other.crashes > 0 || l.final[other.seq] != nil {
 			k.putBack(other)
 			break
 		}
@@ -39,7 +40,7 @@ func (l *keyQueues) appendFollowers(batch []uint64, head *message, length int) [
 	k := l.forKind(head.kind)
 	head.batched = 0
 	for _, q := range head.rest {
-		if len(batch) >= length || q.kind != k.index || q.crashes > 0 {
+		if len(batch) >= length || q.kind != k.index || q.crashes > 0 || l.final[q.seq] != nil {
 			break
 		}
 		batch = append(batch, q.seq)

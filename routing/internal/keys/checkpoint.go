@@ -29,6 +29,8 @@ type checkpoint struct {
 	Open seqDeltas `json:"open,omitempty"`
 	// Tries holds the retry state of open messages, keyed by index into Open.
 	Tries map[int]retryState `json:"tries,omitempty"`
+	// Final holds the open messages that only lack their dead letter. Older releases ignore it, and drop it like Marks.
+	Final finalFailures `json:"final,omitempty"`
 	// Marks describes the messages after Read. Older releases ignore it, and drop it when they store the checkpoint.
 	Marks marks `json:"marks,omitzero"`
 	// Lanes is set if the partition is the lanes of a kind. Its heads are further exceptions to Read.
@@ -126,6 +128,7 @@ func (d *dispatcher) buildCheckpoint(now time.Time) checkpoint {
 			"raise max_payload to 1 MiB", "max_payload", d.nc.MaxPayload())
 	}
 	p.Version, p.Term, p.Fence = 1, d.term.Fence(), d.fence+reservedFences
+	p.setFinal(d.queues.final, maxBytes)
 	if d.unlistedAfter = 0; p.Read < d.queues.horizon {
 		d.unlistedAfter = p.Read
 	}

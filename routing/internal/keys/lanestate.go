@@ -127,6 +127,7 @@ func (d *dispatcher) addToLane(name []byte, w waitingMessage, now time.Time) (un
 		crashes = 0
 		fallthrough
 	case open || tries.failures() > 0:
+		d.queues.final.set(w.seq, d.final[w.seq])
 		q.open(&message{
 			seq: w.seq, stored: time.Unix(0, w.stored), lane: l, pending: pending,
 			failures: tries.failures(), crashes: max(tries.crashes(), crashes), retryAt: tries.retryAt(d.loadedAt),

@@ -66,6 +66,7 @@ type keyQueues struct {
 	// finished is in the order of completion, so the messages of a key are in stream order.
 	finished []finishedMessage
 	large    map[uint64]bool // the messages that must not be read ahead; see readahead.go
+	final    finalFailures
 }
 
 // kindQueue holds the eligible heads of one kind. Each kind has its own concurrency limit, so a saturated kind does not
@@ -145,6 +146,7 @@ func (l *keyQueues) extendHorizon(k *kindQueue, seq uint64) {
 // addFinished records a finished message that may still be in the stream.
 func (l *keyQueues) addFinished(kind string, seq uint64) {
 	l.extendHorizon(l.forKind(kind), seq)
+	delete(l.final, seq)
 	l.finished = append(l.finished, finishedMessage{seq, l.now.UnixNano()})
 }
 

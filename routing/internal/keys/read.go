@@ -57,6 +57,7 @@ func (d *dispatcher) addToKey(m read.Message) {
 		return
 	}
 	d.queues.add(msg)
+	d.queues.final.set(m.Seq, d.final[m.Seq])
 	d.dirty = true // a checkpoint after the message is what reveals a rollback that loses it
 }
 
@@ -117,6 +118,7 @@ func (d *dispatcher) handleRead(all []read.Message, err error) error {
 		d.lastStarted = 0
 		clear(d.done) // sequences are reused if the server loses messages
 		clear(d.failed)
+		clear(d.final)
 		clear(d.runs)
 		clear(d.crashes)
 	}

@@ -83,6 +83,7 @@ func (l *keyQueues) withdraw(seqs []uint64) (w backlog.Withdrawal) {
 			q := head.rest[i]
 			if wanted(q.seq) && i >= head.assignedFollowers() {
 				w.Withdrawn, l.size = append(w.Withdrawn, q.seq), l.size-1
+				delete(l.final, q.seq)
 				l.finished = append(l.finished, finishedMessage{q.seq, l.now.UnixNano()})
 				continue
 			}

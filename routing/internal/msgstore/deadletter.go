@@ -2,6 +2,7 @@ package msgstore
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"maps"
@@ -22,6 +23,27 @@ import (
 
 const stackLimit = 4 << 10 // bytes
 
+// NewFinalFailure returns what a dead letter keeps of the reason for giving up on a message.
+func NewFinalFailure(attempts int, reason error) *wire.FinalFailure {
+	f := &wire.FinalFailure{Attempts: attempts, Reason: outcome.OneLine(reason)}
+	if p, ok := errors.AsType[*handler.PanicError](reason); ok {
+		f.Stack = p.Stack[:min(len(p.Stack), stackLimit)]
+	}
+	return f
+}
+
+// addFinalFailure lets a delayed copy carry f, which may be nil, with as much text as the size limits allow.
+func (s *Store) addFinalFailure(m *nats.Msg, f *wire.FinalFailure) {
+	const margin = 2 << 10 // for the headers of later copies
+	delete(m.Header, wire.HeaderDeadPending)
+	if f == nil {
+		return
+	}
+	size := m.Size() + margin
+	space := min(int(s.NC.MaxPayload())-size, HeaderLimit-(size-len(m.Data)))
+	m.Header.Set(wire.HeaderDeadPending, f.Shorten(base64.StdEncoding.DecodedLen(space)).Header())
+}
+
 // PutDeadLetter stores e as a dead letter, with the number of attempts and the reason for giving up.
 //
 // If DEAD is full, the finished dead letter waits in LATER for the time that blockedDelay returns, and is then forwarded
@@ -29,13 +51,15 @@ const stackLimit = 4 << 10 // bytes
 func (s *Store) PutDeadLetter(
 	ctx context.Context, e *Entry, attempts int, reason error, blockedDelay func() time.Duration,
 ) error {
+	failure := NewFinalFailure(attempts, reason)
 	letter := e.newCopy(s.names.Subject(wire.DeadLetter, e.Kind), s.UniqueName(e)+".dead",
-		wire.HeaderDeadReason, outcome.OneLine(reason), wire.HeaderDeadNode, s.Node,
+		wire.HeaderDeadReason, failure.Reason, wire.HeaderDeadNode, s.Node,
 		wire.HeaderDeadAttempts, strconv.Itoa(attempts), wire.HeaderDeadSubject, s.names.Absolute(e.Destination))
 	delete(letter.Header, wire.HeaderLastError)
+	delete(letter.Header, wire.HeaderDeadPending)
 	wire.NoteDeadLetter(letter.Header, e.Sent, s.handlerSeq(e))
-	if p, ok := errors.AsType[*handler.PanicError](reason); ok {
-		letter.Header[wire.HeaderDeadStack] = []string{strconv.Quote(p.Stack[:min(len(p.Stack), stackLimit)])}
+	if failure.Stack != "" {
+		letter.Header[wire.HeaderDeadStack] = []string{strconv.Quote(failure.Stack)}
 	}
 	err := s.putCopy(ctx, letter)
 	if !errors.Is(err, outcome.ErrFull) {

@@ -56,6 +56,8 @@ type Entry struct {
 	Failures     int    // failed attempts so far
 	Behind       uint64 // the consumer's backlog behind this message
 	LastError    error  // of an attempt that has just failed, for its retry
+
+	Final *wire.FinalFailure // nil unless the message has failed for good
 }
 
 // ParseDelivery parses a message that a JetStream consumer delivered. It fails if m has no JetStream metadata.
@@ -81,6 +83,7 @@ func (s *Store) Entry(m read.Message, stream string) *Entry {
 		ID:          idOf(m.Header), Version: m.Header.Get(wire.HeaderVersion), Sent: sentAt(m.Header, m.Time),
 	}
 	e.Target, e.Kind = wire.ParseDestination(e.Destination)
+	e.Final = wire.ParseFinalFailure(m.Header)
 	e.Failures, e.Deliveries = parseCount(m.Header, HeaderFailures), parseCount(m.Header, HeaderDeliveries)
 	return e
 }

@@ -143,6 +143,7 @@ func (s *Store) setDueTimeIn(
 func (s *Store) PutLater(ctx context.Context, e *Entry, delay time.Duration, id string, extraHeaders ...string) error {
 	m := e.newCopy("", id, extraHeaders...)
 	s.addLastError(m, e.LastError)
+	s.addFinalFailure(m, e.Final)
 	if err := s.setDueTime(ctx, s.UniqueName(e), s.returnDestination(e), time.Time{}, delay, shareForStarted, m); err != nil {
 		return err
 	}

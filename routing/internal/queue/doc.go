@@ -19,7 +19,7 @@
 //
 //   - Where is a retry scheduled? scheduleRetry in retry.go. Whether to retry, and with what backoff, is decided by
 //     [handler.Runner.NextStep].
-//   - How does a message become a dead letter? deadletter.go.
+//   - How does a message become a dead letter, and what if its hook fails? deadletter.go.
 //   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
 //     fire it, or is full? watchdog.go. What if the destination is full? blocked.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go, inflight.go and extend.go.

@@ -21,11 +21,6 @@ func (q *Queue) NewExecutor(trusted func() context.Context, onFailover func()) *
 	}
 }
 
-// StoreDeadLetter dead-letters a message after the given number of attempts. It returns false if that failed.
-func (q *Queue) StoreDeadLetter(e *msgstore.Entry, attempts int, reason error) bool {
-	return q.moveToDeadLetters(q.ctx, &message{Entry: e}, attempts, reason) == ack
-}
-
 // StoreRetry schedules the next attempt of a message that has failed the given number of times. It returns false if
 // LATER cannot take the message.
 func (q *Queue) StoreRetry(e *msgstore.Entry, delay time.Duration, failures int) bool {
