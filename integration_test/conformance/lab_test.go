@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -26,6 +27,8 @@ type lab struct {
 	server *natstest.Mem
 	config cluster.Config // for the nodes that start from now on
 	sender *node          // nil until first used
+	// route, if set, is how the nodes that start from now on reach the server.
+	route nats.InProcessConnProvider
 
 	mu   sync.Mutex
 	runs []*run
@@ -71,7 +74,7 @@ func (l *lab) must(err error) {
 
 func (l *lab) newNode(id string) *node {
 	l.t.Helper()
-	nc, err := cluster.Dial(l.ctx, "", nats.InProcessServer(l.server.Server))
+	nc, err := cluster.Dial(l.ctx, "", nats.InProcessServer(cmp.Or[nats.InProcessConnProvider](l.route, l.server.Server)))
 	l.must(err)
 	cfg := l.config
 	cfg.Node = id

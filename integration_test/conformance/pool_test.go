@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,6 +58,35 @@ func checkWeight(l *lab, p path) error {
 	}
 	if turns < 14 || turns > 16 {
 		return fmt.Errorf("it has got %d of 20 turns, want 15", turns)
+	}
+	return nil
+}
+
+// A kind with short handlers keeps its share against one with long handlers, although NATS is often late. Each slot that
+// it loses for a moment is gone for a whole run of the rival.
+func checkWeightWhenBusy(l *lab, p path) error {
+	const slots, count = 10, 500
+	rival, weighted := mixedPath(), p
+	weighted.register = func(n *cluster.Node, h handler, opts []cluster.HandleOption) {
+		p.register(n, h, append(opts, cluster.Weight(slots-1)))
+	}
+	isRival := func(r run) bool { return strings.HasPrefix(r.name, "rival/") }
+	l.delayWorkers(5 * time.Millisecond).missesFetches = true
+	l.startAll(first, []path{rival, weighted}, func(ctx context.Context, r *run) error {
+		if isRival(*r) {
+			return busyFor(ctx, 3*time.Second)
+		}
+		return busyFor(ctx, 20*time.Millisecond)
+	}, cluster.SharedLimit("db", slots))
+	l.whilePaused(p, func() { l.send(p, numbered(count)...) })
+	waitFor(5*time.Second, func() bool { return len(l.runsOf()) >= count/2 }) // Dispatchers start slowly.
+	for i := range slots {
+		l.send(rival, fmt.Sprint("rival/", i))
+	}
+	pass(400 * time.Millisecond)
+	runs := l.runsOf()
+	if n := len(slices.DeleteFunc(runs, func(r run) bool { return !isRival(r) })); n < 1 || n > 2 {
+		return fmt.Errorf("the kind with the weight 1 holds %d of %d slots after %d runs", n, slots, len(runs))
 	}
 	return nil
 }

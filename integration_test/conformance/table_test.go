@@ -63,6 +63,7 @@ var behaviors = []behavior{
 	{name: "conflicting limits", check: checkConflictingLimits},
 	{name: "full shared limit", check: checkFullPool},
 	{name: "weight", check: checkWeight},
+	{name: "weight on a busy machine", check: checkWeightWhenBusy},
 	{name: "rate limit", check: checkRateLimit},
 	{name: "limits and crash", check: checkLimitsAfterCrash},
 	{name: "bypassed limit", check: checkBypassedLimit},

@@ -69,6 +69,8 @@ type Attempt struct {
 	Failures, Crashes int
 	// Final is that of the last Result.
 	Final *wire.FinalFailure
+	// HasSuccessor says that the dispatcher has more messages that lack only a slot.
+	HasSuccessor bool
 	// Load reads the message. It is called only with a slot, or a saturated worker would fetch it on every refusal.
 	Load func(context.Context) Loaded
 	// Stopwatch, if not nil, times the handler.
@@ -151,6 +153,7 @@ func (x *Executor) load(ctx context.Context, a Attempt, out *Result) (*msgstore.
 	in := m.Entry.ForHandler()
 	in.Attempt += a.Failures
 	in.Seq, in.Fence = m.Seq, m.Fence
+	in.HasSuccessor = a.HasSuccessor && a.Runner.Limit().Rate == 0 // With a rate, it also lacks a token.
 	return m.Entry, in
 }
 

@@ -31,7 +31,8 @@ type flowControl struct {
 	bucket   flow.Bucket
 	affinity affinity
 
-	held waiting.Hold
+	held       waiting.Hold
+	lacksSlots bool // an event could start if another one finished
 }
 
 // workerState is what the dispatcher knows about a node that has a subscription.
@@ -140,6 +141,7 @@ func (d *dispatcher) assignReady(now time.Time) (retry time.Time) {
 			}
 			d.assign(k, w, now)
 		}
+		s.lacksSlots = heldBy == waiting.Slots || heldBy == waiting.ClusterLimit
 		if s.isStalled() {
 			heldBy = waiting.Backoff
 		} else if !s.isLimited() {
@@ -207,7 +209,7 @@ func (d *dispatcher) sendOutgoing() {
 // sendBatch sends assignments to their common worker in the background.
 func (d *dispatcher) sendBatch(attempts []*attempt) {
 	s, w := attempts[0].line.sub, attempts[0].worker
-	b := batch{Reader: d.reader, Term: d.term.Fence(), Kind: s.kind, Position: s.start.ID}
+	b := batch{Reader: d.reader, Term: d.term.Fence(), Kind: s.kind, Position: s.start.ID, More: s.lacksSlots}
 	b.Behind = d.estimateBacklog(s, attempts[len(attempts)-1].Seq)
 	for _, a := range attempts {
 		b.assignments = append(b.assignments, a.assignment)

@@ -39,6 +39,7 @@ type batch struct {
 	Kind     string      `json:"kind"`
 	Position string      `json:"position"`
 	Behind   uint64      `json:"behind,omitempty"` // the estimated backlog behind the batch, for the history
+	More     bool        `json:"more,omitempty"`   // further events lack only a slot
 	Large    []uint64    `json:"large,omitempty"`  // the sequences of the large assignments; set by encode
 	// Final holds the Attempts.Final of the assignments by sequence, and is set by encode. Older nodes ignore it.
 	Final map[uint64]*wire.FinalFailure `json:"final,omitempty"`

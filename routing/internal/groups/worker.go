@@ -85,6 +85,7 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 			}()
 			g.executor.Run(ctx, delivery.Attempt{
 				Runner: g.Kinds[a.Kind], Source: handler.Keyed, Failures: a.Failures, Crashes: a.Crashes, Final: a.Final,
+				HasSuccessor: b.More,
 				Load: func(ctx context.Context) delivery.Loaded {
 					run.started.Store(true)
 					return g.loadEvent(ctx, s, a)

@@ -10,7 +10,8 @@ import (
 const (
 	// turnLifetime is how long a claim keeps its turn after refusing a message. Every dispatcher offers one again sooner.
 	turnLifetime = time.Second
-	// A slot waits for the successor of a message for at most 1/lingerDivisor of that message's run, and for maxLinger.
+	// A slot waits for the successor of a message for at most maxLinger. Unless one is known to exist, it also waits for at
+	// most 1/lingerDivisor of that message's run.
 	lingerDivisor, maxLinger = 8, 100 * time.Millisecond
 )
 
@@ -169,19 +170,24 @@ func (c *claim) keepTurn() {
 	c.turnEnds = time.Now().Add(turnLifetime)
 }
 
-// anticipate lets the claim compete for the slot that it is about to release, if it outweighs a waiting claim. A
-// dispatcher sends the next message only after the result of the last, so without anticipatory scheduling its claim
-// would get at most every second turn, whatever its weight.
-func (c *claim) anticipate(lastRun time.Duration) {
-	if c == nil || c.weight == 1 {
+// releaseAfterRun is release, except that the claim competes for the slot if its message has a successor, or if it
+// outweighs a waiting claim. A dispatcher sends the next message only after the result of the last, so without anticipatory
+// scheduling its claim would get at most every second turn, whatever its weight.
+func (c *claim) releaseAfterRun(lastRun time.Duration, hasSuccessor bool) {
+	if c == nil {
 		return
 	}
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
 	isLighter := func(other *claim) bool { return other.weight < c.weight && other.isWaiting() }
-	if !c.isWaiting() && slices.ContainsFunc(c.pool.claims, isLighter) {
+	switch {
+	case c.isWaiting():
+	case hasSuccessor: // A rival that arrives in the meantime must not find the slot free either.
+		c.turnEnds = time.Now().Add(maxLinger)
+	case slices.ContainsFunc(c.pool.claims, isLighter):
 		c.turnEnds = time.Now().Add(min(lastRun/lingerDivisor, maxLinger))
 	}
+	c.passOn(1)
 }
 
 // The callers of the remaining methods must hold the lock of the pool.

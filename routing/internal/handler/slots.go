@@ -173,6 +173,16 @@ func (r *Runner) ReleaseSlot(s Source) {
 	<-r.slots[s]
 }
 
+// releaseUsedSlot is ReleaseSlot after a run. A work queue needs no anticipation, because its Demand competes for the Pool.
+func (r *Runner) releaseUsedSlot(s Source, lastRun time.Duration, hasSuccessor bool) {
+	if r.isPulled(s) {
+		r.ReleaseSlot(s)
+		return
+	}
+	r.claimOf(s).releaseAfterRun(lastRun, hasSuccessor)
+	<-r.slots[s]
+}
+
 // Slots returns the number of handler slots of a source, which is its concurrency limit.
 func (r *Runner) Slots(s Source) int { return cap(r.slots[s]) }
 

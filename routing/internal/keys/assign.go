@@ -32,6 +32,7 @@ func (d *dispatcher) assignReady() {
 		}
 		o.Limits, o.worker = d.limits, m.worker
 		o.Pauses = d.lanes != nil
+		o.More = d.scheduler.hasMore(m.kind)
 		o.ReadAhead = d.countReadAhead(m, next)
 		d.fence += uint64(len(o.Next))
 		for _, other := range m.others {

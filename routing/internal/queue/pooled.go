@@ -17,13 +17,19 @@ import (
 //  2. It competes for the pool, which reserves slots for it.
 //  3. It fetches one message per reserved slot, with a request that expires almost immediately. Each delivery says how many
 //     messages remain, so a backlog needs no further watch.
+//
+// A busy server lets such a request expire before it has looked at the queue. The slots would then go to another kind for
+// the whole run of its handlers, so in a backlog, the puller keeps them for a slower fetch.
 
 const (
 	// fetchExpiry is how long reserved slots are idle if another node was faster. A request with no_wait would stay open
 	// for as long as the ClusterLimit is reached.
 	fetchExpiry = 2 * time.Millisecond
-	// An overloaded server can miss that expiry, so one in slowFetchInterval consecutive empty fetches gets more time.
+	// slowFetchExpiry is that of a fetch which follows an empty one in a backlog. Otherwise, one in slowFetchInterval
+	// consecutive empty fetches gets it.
 	slowFetchExpiry, slowFetchInterval = 50 * time.Millisecond, 4
+	// maxEmptyFetches is how many consecutive fetches must be empty for a backlog to count as gone.
+	maxEmptyFetches = 3
 	// slotGrace is how long a slot may stay idle, beyond the round trips that it waits for, before it returns to the pool.
 	slotGrace = 50 * time.Millisecond
 )
@@ -43,7 +49,9 @@ func (p *puller) pullIntoPool(mayPull bool) {
 	isOverdue := time.Since(p.window.lastRequest) > tickInterval+2*f.roundTrip
 	if f.awaited > 0 && (p.window.outstanding == 0 || isOverdue) {
 		f.awaited = 0
-		f.backlog = 0
+		if isOverdue || !f.mayHaveMissed(p.slots, p.clusterLimit() > 0) {
+			f.backlog = 0
+		}
 	}
 	if !mayPull || !f.blockedSince.IsZero() && time.Since(f.blockedSince) >= slotGrace {
 		f.backlog = 0
@@ -62,14 +70,24 @@ func (p *puller) pullIntoPool(mayPull bool) {
 		f.awaited = p.window.limitBatchSize(min(reserved, capacity), int(p.maxBatch.Load()))
 		f.attempts++
 		p.window.abandonRequests() // A late status of the previous request must not end this one.
-		p.sendPull(f.awaited, f.chooseExpiry(), 0)
+		p.sendPull(f.awaited, f.chooseExpiry(p.slots), 0)
 	case f.backlog == 0:
 		p.sendPull(1, pullExpiry, 1)
 	}
 }
 
-func (f *fetchState) chooseExpiry() time.Duration {
-	if f.attempts%slowFetchInterval == 0 {
+// mayHaveMissed reports whether a fetch that has expired should be repeated. Other nodes can quickly take a few messages,
+// but hardly a backlog. With a ClusterLimit, an empty fetch is normal, so it is repeated only once.
+func (f *fetchState) mayHaveMissed(slots int, isLimited bool) bool {
+	if isLimited {
+		return f.backlog > slots && f.attempts <= 1
+	}
+	return f.backlog > slots && f.attempts < maxEmptyFetches
+}
+
+func (f *fetchState) chooseExpiry(slots int) time.Duration {
+	isRepeated := f.backlog > slots && f.attempts > 1
+	if isRepeated || f.attempts%slowFetchInterval == 0 {
 		return slowFetchExpiry
 	}
 	return fetchExpiry
