@@ -77,6 +77,10 @@ func (n *Node) RewindGroup(ctx context.Context, group string, to time.Time, subs
 // SkipGroup makes a consumer group drop its unhandled events that were stored before to, including those that are
 // waiting for a retry. The zero time means all events so far. No event is repeated, and none becomes a dead letter.
 // [Node.RewindGroup] brings them back while they are retained, and describes the other arguments and the errors.
+//
+// After a nil result, no handler starts for a skipped event. Running handlers finish. SkipGroup waits up to 15 s for the
+// nodes of the group to confirm that. If the error wraps [ErrUnconfirmed], the skip is stored, but the nodes that the
+// error names can still start such events.
 func (n *Node) SkipGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error {
 	return prefixError(n.routerInternals().SkipGroup(ctx, group, to, subscriptions...))
 }

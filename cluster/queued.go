@@ -139,7 +139,8 @@ func (q QueuedMessages) RunNow(ctx context.Context, ref string) error {
 
 // Drop deletes a message without making it a dead letter. If it is the message of a job, the job is canceled. If it is
 // the first message of its key, the next one starts immediately. An event is dropped for one subscription only, and
-// [Node.RewindGroup] brings it back. The error wraps [ErrNotQueued] like that of Get.
+// [Node.RewindGroup] brings it back. The error wraps [ErrNotQueued] like that of Get or, for an event, [ErrUnconfirmed]
+// like that of [Node.SkipGroup].
 //
 // If the job has undos, its message stays until they have run. If the job is undoing already, Drop changes nothing and
 // returns an error with the [HTTPStatus] 409: use jobs.SkipUndo to give up on an undo.

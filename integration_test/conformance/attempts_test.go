@@ -156,3 +156,37 @@ func checkOperatorDeadLetter(l *lab, p path) error {
 	l.must(l.client().DeadLetters().Replay(l.ctx, l.deadLetters(p)[0].Seq))
 	return l.expectHandled(p, 5*time.Second, "a", "b", "c")
 }
+
+// A skipped event does not start, even if it is already waiting for a slot on its worker.
+func checkSkip(l *lab, p path) error {
+	blocker := mixedPath()
+	release := make(chan struct{})
+	l.startAll(first, []path{blocker, p}, func(_ context.Context, r *run) error {
+		if r.name == "blocker" {
+			<-release
+		}
+		return nil
+	}, cluster.SharedLimit("db", 1))
+	l.send(blocker, "blocker")
+	pass(time.Second)
+	l.send(p, "skipped")
+	pass(10 * time.Millisecond)
+	err := l.client().SkipGroup(l.ctx, "group", time.Time{})
+	close(release)
+	l.send(p, "later")
+	return cmp.Or(err, l.expectHandled(p, 2*time.Second, "later"), l.expectAttempts("skipped"))
+}
+
+// A skip succeeds although no member is left to declare the last node of the group dead.
+func checkSkipAfterCrash(l *lab, p path) error {
+	n := l.start(first, p, hang)
+	l.send(p, "skipped")
+	pass(time.Second)
+	n.kill()
+	if err := l.client().SkipGroup(l.ctx, "group", time.Time{}); err != nil {
+		return err
+	}
+	l.start(first, p, succeed)
+	l.send(p, "later")
+	return cmp.Or(l.expectHandled(p, 20*time.Second, "later"), l.expectAttempts("skipped", 1))
+}

@@ -68,6 +68,8 @@ var behaviors = []behavior{
 	{name: "limits and crash", check: checkLimitsAfterCrash},
 	{name: "bypassed limit", check: checkBypassedLimit},
 	{name: "list and drop", check: checkListAndDrop},
+	{name: "skip", check: checkSkip, only: pathsNamed("Event")},
+	{name: "skip after a crash", check: checkSkipAfterCrash, only: pathsNamed("Event")},
 	{name: "dead letter by an operator", check: checkOperatorDeadLetter},
 }
 

@@ -76,7 +76,7 @@ func (k *checker) checkSkips() {
 				continue
 			}
 			late := k.findRun(func(r *run) bool {
-				return r.ID == event.ID && r.handler == handler && r.begin.at > skip.end.at+k.noticeDelay() && !k.mayBeStale(r)
+				return r.ID == event.ID && r.handler == handler && r.begin.at > skip.end.at && !k.mayBeStale(r)
 			})
 			if k.finds(late != nil) {
 				k.fail("SkipGroup returned nil at %v, but %s handles %s at %v", skip.end, handler, event.ID, late.begin)

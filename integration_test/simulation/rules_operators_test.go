@@ -27,6 +27,11 @@ var operatorRules = []rule{
 		(*checker).checkDrops,
 	},
 	{
+		"dropped-message-starts", queuedSource,
+		"After Drop has returned nil, a keyed message or an event does not start, even if a worker already has it.",
+		(*checker).checkDropsAreImmediate,
+	},
+	{
 		"leftover-message", queuedSource,
 		"Queued lists messages that are waiting, and none that is done.",
 		(*checker).checkLeftovers,
@@ -112,6 +117,24 @@ func (k *checker) checkDrops() {
 			if drop.Selects(c.Spec) && c.end.at < drop.begin.at && c.Mode == "" && !isBroadcast(c) {
 				k.checkDropped(drop, c, c.Kind)
 			}
+		}
+	}
+}
+
+// checkDropsAreImmediate is checkDrops without a grace period, for the messages that a dispatcher assigns.
+func (k *checker) checkDropsAreImmediate() {
+	for _, drop := range k.findAccepted(is(program.Drop)) {
+		first := k.findRun(func(r *run) bool { return r.ID == drop.ID && r.handler == drop.Kind })
+		if first == nil {
+			k.countCase()
+			continue
+		}
+		isDispatched := !isJobKind(first.handler) && (first.Key != "" || first.group != "")
+		if !isDispatched || first.After > 0 || k.mayReturn(first, drop) || k.mayBeStale(first) {
+			continue
+		}
+		if k.finds(first.begin.at > drop.end.at && first.begin.at <= drop.end.at+k.grace()) {
+			k.fail("Drop returned nil at %v, but %s starts %s at %v", drop.end, first.handler, drop.ID, first.begin)
 		}
 	}
 }

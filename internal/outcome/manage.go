@@ -8,7 +8,7 @@ var (
 	ErrNotQueued = WithStatus(http.StatusNotFound, "the message is not queued")
 	// ErrNotOffline means that a node cannot be retired, because it has neither left nor been declared dead.
 	ErrNotOffline = WithStatus(http.StatusConflict, "the node is not offline")
-	// ErrUnconfirmed means that a pause or its end was stored, but some nodes have not confirmed it.
+	// ErrUnconfirmed means that a pause, its end or the removal of events was stored, but some nodes have not confirmed it.
 	ErrUnconfirmed = WithStatus(http.StatusBadGateway, "the change is stored, but not every node has confirmed it")
 	// ErrWouldDiscard means that a stream holds messages that exceed the requested limits.
 	ErrWouldDiscard = WithStatus(http.StatusConflict, "the new limits would discard messages")

@@ -23,6 +23,8 @@ const surveyLifetime = time.Second
 type Subscriptions interface {
 	// Survey returns the current progress of a subscription.
 	Survey(ctx context.Context, kind string) (Survey, error)
+	// FenceOff returns nil once no node can start an event that an edit has removed.
+	FenceOff(ctx context.Context, e groupstate.Edited) error
 	// KeysOf returns the ordering keys of messages of a foreign stream, or nil if no node is running that can compute them.
 	KeysOf(ctx context.Context, kind string, ms []read.Message) ([]string, error)
 	// Decode parses an event. key is needed only for a foreign stream.
@@ -242,10 +244,23 @@ func (q *eventQueue) remove(ctx context.Context, ms []Message) (int, error) {
 		gaps = append(gaps, groupstate.Gap{From: m.gapFrom, Through: m.Seq, Events: 1})
 		newest = max(newest, m.Time.UnixNano())
 	}
-	if err := q.groups().Drop(ctx, q.kind, q.position, gaps, newest); err != nil {
+	edited, err := q.groups().Drop(ctx, q.kind, q.position, gaps, newest)
+	if err != nil {
 		return 0, err
 	}
+	q.edited = slices.DeleteFunc(q.edited, func(e groupstate.Edited) bool { return e.Reader == edited.Reader })
+	q.edited = append(q.edited, edited)
 	return len(ms), nil
+}
+
+// fenceDispatchers makes sure that no dispatcher still starts the dropped events.
+func (s *scan) fenceDispatchers(ctx context.Context) error {
+	for _, e := range s.edited {
+		if err := s.Subscriptions.FenceOff(ctx, e); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (q *eventQueue) makeDue(ctx context.Context, m Message) (bool, error) {

@@ -104,7 +104,7 @@ func (s *scan) finishDrops(caller context.Context) error {
 		cancel()
 	})()
 	defer s.expediteUndos(ctx)
-	return errors.Join(s.releaseHeld(ctx), s.removeWithdrawn(ctx))
+	return errors.Join(s.releaseHeld(ctx), s.removeWithdrawn(ctx), s.fenceDispatchers(ctx))
 }
 
 // timedMessage is a message that waits for a time.

@@ -13,6 +13,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/pubsub/groupstate"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -60,6 +61,7 @@ type scan struct {
 	tooLate     int                                   // the dropped messages that a node had started
 	blockers    []Message                             // see dropBatch
 	withdrawing []*dispatchedQueue                    // see removeWithdrawn
+	edited      []groupstate.Edited                   // see fenceDispatchers
 	undoing     []timedMessage                        // see expediteUndos
 }
 

@@ -46,6 +46,12 @@ type Notice struct {
 	RetryAt int64  `json:"retry_at,omitempty"`
 }
 
+// Edited identifies the last dispatcher of a reader that does not know of an edit.
+type Edited struct {
+	Reader wire.Reader
+	Term   uint64
+}
+
 // Store gives access to the consumer groups of a cluster.
 type Store struct {
 	JS    jetstream.JetStream

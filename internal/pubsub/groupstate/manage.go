@@ -1,6 +1,7 @@
 package groupstate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ func (s Store) Kinds(ctx context.Context, group string) ([]string, error) {
 }
 
 // Drop applies [Position.Drop] to the position with an ID.
-func (s Store) Drop(ctx context.Context, kind, id string, gaps []Gap, newest int64) error {
+func (s Store) Drop(ctx context.Context, kind, id string, gaps []Gap, newest int64) (Edited, error) {
 	return s.editPosition(ctx, kind, id, func(p *Position) error {
 		if p.Drop(gaps, newest); len(p.Gaps) > MaxGaps {
 			return errScattered
@@ -50,7 +51,7 @@ func (s Store) EndBackoff(ctx context.Context, kind, id, name string, seq uint64
 	const checkpointWait = 2 * time.Second
 	for deadline := time.Now().Add(checkpointWait); ; {
 		passed := false
-		err = s.editPosition(ctx, kind, id, func(p *Position) error {
+		_, err = s.editPosition(ctx, kind, id, func(p *Position) error {
 			m := p.MarkOf(name)
 			passed = m.From > seq
 			if m.From != seq || m.RetryAt == 0 {
@@ -72,20 +73,19 @@ func (s Store) EndBackoff(ctx context.Context, kind, id, name string, seq uint64
 
 // editPosition is [Store.Edit] for the position of a subscription, which must still have the given ID. Nothing is stored
 // if change fails.
-func (s Store) editPosition(ctx context.Context, kind, id string, change func(*Position) error) error {
+func (s Store) editPosition(ctx context.Context, kind, id string, change func(*Position) error) (Edited, error) {
 	_, r, _ := wire.ParseSubscriptionKind(kind)
+	edited := Edited{Reader: r}
 	var refusal error
 	err := s.Edit(ctx, r, func(c *Checkpoint) bool {
+		edited.Term = c.Term
 		refusal = errRewound
 		if p := c.Positions[kind]; p != nil && p.ID == id {
 			refusal = change(p)
 		}
 		return refusal == nil
 	})
-	if err != nil {
-		return err
-	}
-	return refusal
+	return edited, cmp.Or(err, refusal)
 }
 
 // Stranded describes the backlog of a subscription without nodes, which another subscription of its group would have

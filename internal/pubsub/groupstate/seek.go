@@ -28,28 +28,24 @@ func (s Store) Rewind(ctx context.Context, group string, to time.Time, names []s
 }
 
 // Skip makes a group drop the events that were stored before a time, or all of them if it is zero.
-func (s Store) Skip(ctx context.Context, group string, to time.Time, names []string) error {
+func (s Store) Skip(ctx context.Context, group string, to time.Time, names []string) ([]Edited, error) {
 	end := func(b Bounds) uint64 { return b.Last + 1 }
-	edited, err := s.seek(ctx, group, to, names, end, func(p *Position, seq uint64, b Bounds) {
+	return s.seek(ctx, group, to, names, end, func(p *Position, seq uint64, b Bounds) {
 		p.Skip(seq)
 		p.Newest = max(p.Newest, b.Newest)
 	})
-	for r, c := range edited {
-		s.awaitTakeover(ctx, r, c)
-	}
-	return err
 }
 
-// seek moves the selected positions, and returns their checkpoints.
+// seek moves the selected positions.
 func (s Store) seek(
 	ctx context.Context, group string, to time.Time, names []string,
 	seqWithoutTime func(Bounds) uint64, move func(*Position, uint64, Bounds),
-) (map[wire.Reader]*Checkpoint, error) {
+) ([]Edited, error) {
 	selected, err := s.selectSubscriptions(ctx, group, names)
 	if err != nil {
 		return nil, err
 	}
-	edited := map[wire.Reader]*Checkpoint{}
+	var edited []Edited
 	for r, kinds := range selected {
 		var b Bounds
 		var seq uint64
@@ -65,8 +61,9 @@ func (s Store) seek(
 		if err != nil {
 			return nil, err
 		}
+		e := Edited{Reader: r}
 		if err := s.Edit(ctx, r, func(c *Checkpoint) bool {
-			edited[r] = c
+			e.Term = c.Term
 			for _, kind := range kinds {
 				if p := c.Positions[kind]; p != nil {
 					move(p, seq, b)
@@ -76,20 +73,9 @@ func (s Store) seek(
 		}); err != nil {
 			return nil, err
 		}
+		edited = append(edited, e)
 	}
 	return edited, nil
-}
-
-// awaitTakeover waits until the dispatcher of an edited checkpoint has been fenced off, so that the caller can resume a
-// paused subscription without running an event that it has skipped. It gives up soon, because that dispatcher may be dead.
-func (s Store) awaitTakeover(ctx context.Context, r wire.Reader, edited *Checkpoint) {
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
-	defer cancel()
-	for edited.Node != "" && natsio.Sleep(ctx, natsio.RetryDelay) {
-		if c, err := s.Load(ctx, r); err == nil && c.Term != edited.Term {
-			return
-		}
-	}
 }
 
 // firstSeqAt returns the sequence of the first event that was stored at or after t, or that of the next event.

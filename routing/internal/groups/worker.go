@@ -58,6 +58,12 @@ func (w *worker) acceptTerm(term uint64) bool {
 	return term == w.term
 }
 
+func (w *worker) isCurrent(term uint64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return term == w.term
+}
+
 // handleRun handles runKind. It replies when all events have finished, or shortly after the first one has.
 func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answer, error) {
 	b := decodeBatch(m.Data)
@@ -88,7 +94,11 @@ func (g *Groups) handleRun(_ context.Context, m *handler.Message) (handler.Answe
 				HasSuccessor: b.More,
 				Load: func(ctx context.Context) delivery.Loaded {
 					run.started.Store(true)
-					return g.loadEvent(ctx, s, a)
+					m := g.loadEvent(ctx, s, a)
+					if !w.isCurrent(a.Term) { // The event may have been skipped while it waited for its slot.
+						return delivery.Loaded{}
+					}
+					return m
 				},
 			}, &out)
 		})
