@@ -102,6 +102,7 @@ func TestWaitingThroughRestartsMakesNoDeadLetter(t *testing.T) {
 			pass(4 * time.Second)
 			l.must(n.Leave(l.ctx))
 			if restart == 10 {
+				pass(time.Millisecond) // The client learns that the node has left.
 				l.must(l.client().ResumeKind(l.ctx, p.kind))
 			}
 			n = l.startWithNeighbors(p, succeed)
