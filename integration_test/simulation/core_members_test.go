@@ -97,7 +97,7 @@ func (w *world) watchMembers(ctx context.Context, p *process) {
 func (w *world) recordDeathLocked(witness *process, m cluster.Member) {
 	logf("%s: sees %s lost: %s", witness.id, m.ID, m.Reason)
 	for _, p := range w.processes {
-		isOwnIncarnation := p.id == m.ID && sinceEpoch(m.Started)-w.Clocks[p.index] >= p.started-rounding
+		isOwnIncarnation := p.id == m.ID && sinceEpoch(m.Started) >= p.started-rounding
 		if isOwnIncarnation && !p.isDead && !witness.isDead {
 			w.deaths = append(w.deaths, death{p, witness, now()})
 		}

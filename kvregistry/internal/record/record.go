@@ -73,15 +73,18 @@ type Keeper struct {
 	store   *buckets.Store
 	prober  Prober
 	prepare func(ctx context.Context, token string) error
-	lock    chan struct{} // semaphore that serializes Reconcile
-	ready   string        // the token for which prepare has succeeded
+	now     func() time.Time // the server's time
+	lock    chan struct{}    // semaphore that serializes Reconcile
+	ready   string           // the token for which prepare has succeeded
 	own     atomic.Pointer[wire.Record]
 }
 
 // New returns a Keeper for a node that is not registered yet. The Keeper calls prepare, possibly more than once, before
 // it writes the record of a new incarnation. An error from prepare aborts Reconcile.
-func New(s *buckets.Store, p Prober, prepare func(ctx context.Context, token string) error, own wire.Record) *Keeper {
-	k := &Keeper{store: s, prober: p, prepare: prepare, lock: make(chan struct{}, 1)}
+func New(
+	s *buckets.Store, p Prober, prepare func(ctx context.Context, token string) error, now func() time.Time, own wire.Record,
+) *Keeper {
+	k := &Keeper{store: s, prober: p, prepare: prepare, now: now, lock: make(chan struct{}, 1)}
 	k.own.Store(&own)
 	return k
 }
@@ -151,11 +154,11 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 		k.ready = ""
 		// Keep the token after a write without a reply, because that write may have succeeded.
 		if own.Token == "" || own.Incarnation != 0 {
-			own.Token, own.Incarnation, own.Started = rand.Text(), 0, time.Now().UnixMilli()
+			own.Token, own.Incarnation, own.Started = rand.Text(), 0, 0
 		}
-		own.Previous = nil
+		own.Previous, own.Earlier = nil, nil
 		if found.State != wire.Left && found.Token != "" {
-			own.Previous = &found.End
+			own.Previous, own.Earlier = &found.End, found.ListLosses()
 		}
 	}
 	// Prepare regardless of the action: a delayed write may have registered the node before it was ready.
@@ -170,6 +173,9 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 	}
 	if act == actionNone {
 		return true, nil
+	}
+	if own.Started == 0 { // The clock is synchronized by prepare.
+		own.Started = k.now().UnixMilli()
 	}
 	ttl := time.Duration(0)
 	if own.Ended() {
