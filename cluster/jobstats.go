@@ -34,8 +34,9 @@ type JobStats struct {
 	MissedSignals uint64
 }
 
-// JobIncident is a problem with the jobs of one kind. Nodes keep the evidence in memory, so an incident can vanish when
-// they restart, until jobs fail again.
+// JobIncident is a problem with the jobs of one kind. "jobs_failing" and "signals_missed" describe what the running nodes
+// have seen. The other problems come from the records of the jobs, so they outlast a restart of all nodes. Each call of
+// [Node.Overview] searches those records for up to a second, newest first, and the next one continues the search.
 type JobIncident struct {
 	// Kind is the name of the kind.
 	Kind string
@@ -47,6 +48,8 @@ type JobIncident struct {
 	//   - "signals_missed": a job in Window has ended with a signal that it never received.
 	//   - "step_failing": a step of jobs.TryStep has failed 3 times and for 45 s, or 5 times and for 20 s.
 	//   - "undo_failing": an undo has done so, or has used up its retries.
+	//   - "signals_unread": for 20 s, at least 3 jobs that wait for a signal have held another one, for which no recent job
+	//     of the kind has waited. Its sender probably uses the wrong name.
 	Problem string
 	// Since is when the problem began.
 	Since time.Time
@@ -58,8 +61,12 @@ type JobIncident struct {
 	// Attempts counts the failures of the step or the undo. Exhausted reports that no retry follows.
 	Attempts  int  `json:",omitzero"`
 	Exhausted bool `json:",omitzero"`
-	// JobID identifies one affected job, and Name its failing step or undo, or the signals that it has missed.
+	// Jobs counts the jobs that hold the unread signal, or whose undo has used up its retries. It is 0 otherwise.
+	Jobs int `json:",omitzero"`
+	// JobID identifies one affected job, and Name its failing step or undo, or the signals that it has missed or holds.
 	JobID, Name string
+	// WaitsFor names the signals for which that job waits instead of the one that it holds.
+	WaitsFor string `json:",omitempty"`
 	// LastError is the latest error of that job, truncated to 512 bytes. It may quote the job's input, so it is omitted
 	// from JSON.
 	LastError string `json:"-"`
@@ -104,6 +111,8 @@ func convertJobIncidents(incidents []overview.JobIncident) (all []JobIncident) {
 			Window:    in.Window,
 			Attempts:  in.Attempts,
 			Exhausted: in.Exhausted,
+			Jobs:      in.Jobs,
+			WaitsFor:  in.WaitsFor,
 			JobID:     in.ID,
 			Name:      in.Name,
 			LastError: in.Error,

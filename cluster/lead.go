@@ -9,6 +9,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/spreads"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry"
@@ -46,8 +47,9 @@ type Holder = kvregistry.Holder
 
 // election is a function registered with Lead, which runs on one node at a time.
 type election struct {
-	name string
-	run  func(context.Context, Term) error
+	name  string
+	run   func(context.Context, Term) error
+	meter *spreads.Meter // A campaign fails in the same ways as that of a task.
 }
 
 // Lead enters the node into the leader election called name. Among all nodes that registered the name, one at a time
@@ -81,29 +83,40 @@ func Lead(n *Node, name string, f func(ctx context.Context, t Term) error) {
 	if err != nil {
 		panic("cluster: Lead: " + err.Error())
 	}
-	n.elections = append(n.elections, election{name, f})
+	n.elections = append(n.elections, election{name, f, &spreads.Meter{}})
 }
 
-// listElections returns the names of the node's elections. They do not change after Join.
-func (n *Node) listElections() (names []string) {
+// listElections returns the names of the node's elections, which do not change after Join, and the last error of those
+// that keep failing.
+func (n *Node) listElections() (names []string, failing map[string]string) {
+	failing = map[string]string{}
 	for _, e := range n.elections {
 		names = append(names, e.name)
+		if r, _ := e.meter.Report(time.Now()); r.Failing > 0 {
+			failing[e.name] = r.LastError
+		}
 	}
-	return names
+	return names, failing
 }
 
 // runElection competes for one election until ctx is done, and runs its function during every term that it wins.
 func (n *Node) runElection(ctx context.Context, reg *kvregistry.Registry, e election) {
 	log := n.cfg.Log.With("cluster", n.cfg.Cluster, "node", n.id, "name", e.name)
+	task := e.meter.AddTask(e.name, time.Now())
+	defer task.Remove()
 	runCampaign(ctx, func() error {
+		task.RecordWait(time.Now())
 		return reg.Lock(ctx, e.name, 1, func(ctx context.Context, t *kvregistry.Term) error {
 			log.Info("this node is the leader", "fence", t.Fence())
+			task.RecordStart(time.Now())
 			err := runTerm(ctx, "leader function", log, func() error { return e.run(ctx, t) })
+			task.RecordReturn(err, ctx.Err() != nil, time.Now())
 			log.Info("this node is no longer the leader",
 				"fence", t.Fence(), "why", cmp.Or(err, errors.New("the leader function returned")))
 			return err
 		})
 	}, func(err error, delay time.Duration) {
+		task.RecordFailure(err, time.Now())
 		log.Warn("leader function failed", "pause", delay, "err", err)
 	})
 }

@@ -30,8 +30,8 @@ type Overview struct {
 	OldestMail map[string]time.Time `json:",omitempty"`
 	// Broadcasts is the number of broadcasts that a node has received and not started, by node ID.
 	Broadcasts map[string]int `json:",omitempty"`
-	// StorageFullSince is since when NATS has been refusing the writes of a member because the account or the server has
-	// no storage left. It is zero again 45 s after the last refusal.
+	// StorageFullSince is since when NATS has been refusing the writes of a member because the account, the server or its
+	// disk has no storage left. It is zero again 45 s after the last refusal.
 	StorageFullSince time.Time `json:",omitzero"`
 	// Reports holds the reports of the members that responded, sorted by node ID.
 	Reports []Report
@@ -44,12 +44,24 @@ type Overview struct {
 	Subscriptions []SubscriptionOverview `json:",omitempty"`
 	// Spreads has an entry for every Spread in which a member takes part, sorted by name.
 	Spreads []SpreadOverview `json:",omitempty"`
+	// FailingElections lists the elections whose leader function keeps failing, sorted by name.
+	FailingElections []FailingElection `json:",omitempty"`
 }
 
-// FailureOverview describes failures of durable messages that are more than ordinary retries. It has one of two forms.
+// FailingElection is an election whose function of [Lead] has failed 3 times in a row on a node, and has neither run nor
+// waited for 30 s since.
+type FailingElection struct {
+	// Name is the name of the election, and Node is one of the nodes on which it fails.
+	Name, Node string
+	// LastError is the latest error there, truncated to 512 bytes. It may quote customer data, so it is omitted from JSON.
+	LastError string `json:"-"`
+}
+
+// FailureOverview describes failures that are more than ordinary retries. It has one of two forms.
 //
 // If Widespread is true, over 75 % of the attempts on one or more nodes have failed for at least 30 s, with at least 10
-// failures of several messages. Otherwise it describes the message, event or job that has been failing for the longest
+// failures of several messages. For calls, only errors with a code of 500 or more count, which is the default.
+// Otherwise it describes the message, event or job that has been failing for the longest
 // time, once that has failed 3 times and for 45 s, or 5 times and for 20 s.
 type FailureOverview struct {
 	// Kind is the name of the kind, which may be that of a subscription.
@@ -169,6 +181,9 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	}
 	for _, s := range sum.Spreads {
 		o.Spreads = append(o.Spreads, SpreadOverview(s))
+	}
+	for _, e := range sum.FailingElections {
+		o.FailingElections = append(o.FailingElections, FailingElection(e))
 	}
 	for _, r := range sum.Reports {
 		report := Report{Node: r.Node, TookOver: r.TookOver, Leads: r.Leads, Jobs: convertJobReports(sum.Jobs[r.Node])}

@@ -50,6 +50,8 @@ type Failures struct {
 	Streak      Streak         `json:",omitzero"`
 	LastSuccess time.Time      `json:",omitzero"`
 	Errors      []MessageError `json:",omitempty"` // Oldest first.
+	// Calls is the streak of calls and at-most-once messages. An error with a code below 500 is an ordinary answer.
+	Calls Streak `json:",omitzero"`
 }
 
 // failureTracker detects streaks with a cumulative sum (CUSUM) of the outcomes.

@@ -1,6 +1,7 @@
 package meter
 
 import (
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -35,7 +36,7 @@ type Meter struct {
 	past  past        // Earlier values of total.
 	due   []time.Time // When each pending retry is due.
 
-	failures failureTracker
+	failures, callFailures failureTracker
 }
 
 // Stats returns the current counters. The caller fills in Kind, Places, Paused and PausedAt.
@@ -87,7 +88,10 @@ func (m *Meter) EndRun(now time.Time, took time.Duration, a Attempt, err error) 
 		m.stats.LastError = outcome.OneLine(err)
 	}
 	switch {
-	case a.Number == 0: // The error of a call goes to its caller, and is often an ordinary answer.
+	case a.Number == 0 && failed && outcome.HTTPStatus(err) >= http.StatusInternalServerError:
+		m.callFailures.recordFailure(now, Attempt{Number: 1}, m.stats.LastError)
+	case a.Number == 0:
+		m.callFailures.recordSuccess(now)
 	case failed:
 		m.failures.recordFailure(now, a, m.stats.LastError)
 	default:
@@ -95,11 +99,13 @@ func (m *Meter) EndRun(now time.Time, took time.Duration, a Attempt, err error) 
 	}
 }
 
-// Failures returns the recent failures of durable messages.
+// Failures returns the recent failures.
 func (m *Meter) Failures(now time.Time) Failures {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.failures.snapshot(now)
+	f := m.failures.snapshot(now)
+	f.Calls = m.callFailures.Streak
+	return f
 }
 
 // CountRetry records a retry that is due after the given backoff.

@@ -59,9 +59,10 @@ type Node interface {
 }
 
 // Answers returns the handlers of the internal calls, by kind. leads returns the elections in which the node is a
-// candidate.
+// candidate, and the last error of those whose function keeps failing.
 func Answers(
-	node func() Node, leads func() []string, jobs func() *jobmeter.Meter, tasks func() map[string]spreads.Report,
+	node func() Node, leads func() (names []string, failing map[string]string),
+	jobs func() *jobmeter.Meter, tasks func() map[string]spreads.Report,
 ) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
 		reportKind: func(ctx context.Context, question []byte) ([]byte, error) {
@@ -70,8 +71,9 @@ func Answers(
 			if err := json.Unmarshal(question, &q); err != nil || !q.KeyedPast {
 				a.KeyedPast = nil
 			}
-			a.Leads = leads()
-			return json.Marshal(reply{a, jobs().Reports(), tasks()})
+			r := reply{Answer: a, Jobs: jobs().Reports(), Spreads: tasks()}
+			r.Leads, r.FailingLeads = leads()
+			return json.Marshal(r)
 		},
 		historyKind: func(context.Context, []byte) ([]byte, error) {
 			return json.Marshal(addJobOutcomes(node().Past(time.Now()), jobs().Past()))
@@ -108,6 +110,8 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	var retries map[string]Retries
 	var hasMoreRetries bool
 	both.Go(func() { retries, hasMoreRetries = later.readRetries(ctx) })
+	var audited auditResult
+	both.Go(func() { audited = auditOf(nc, wire.Cluster(cluster)).advance(ctx) })
 	replies, silent, err := queryNodes[reply](ctx, n, nil, reportKind, nil)
 	if err != nil { // The node has not joined, or is closed.
 		cancel()
@@ -127,7 +131,8 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	}
 	o := New(waits, answers, silent, clock.Of(nc).Now()).withSubscriptions(lags)
 	o.Spreads = summarizeSpreads(replies)
-	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies), nil
+	o.FailingElections = listFailingElections(replies)
+	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies, audited), nil
 }
 
 // countUndispatched returns the backlogs of keys and lanes that no dispatcher has reported.

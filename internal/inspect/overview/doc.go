@@ -8,5 +8,6 @@
 //   - stored.go reads the backlogs of work queues and mailboxes, and later.go the retries and the due messages.
 //   - flow.go covers limits, lanes and keys, subscriptions.go consumer groups, and paused.go persistent pauses.
 //   - failures.go finds the kinds and messages that keep failing, and jobs.go the incidents of jobs.
+//   - audit.go searches the records of jobs, and census.go finds the incidents in them.
 //   - tookover.go attributes redelivered messages to dead nodes.
 package overview

@@ -128,6 +128,9 @@ func findStreak(k Kind, answers map[string]Answer, now time.Time) (Failure, bool
 		s := own.Streak
 		// A node ends its streak only by succeeding, which it cannot do once the messages are gone or run elsewhere.
 		isUnresolved := k.Retrying+k.Running > 0 && !lastSuccess.After(s.Last)
+		if s.Failed == 0 { // A call that has failed is over.
+			s, isUnresolved = own.Calls, false
+		}
 		isRecent := now.Sub(s.Last) < minStreakAge
 		if s.Failed == 0 || !isUnresolved && !isRecent {
 			continue

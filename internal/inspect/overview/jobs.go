@@ -2,6 +2,7 @@ package overview
 
 import (
 	"context"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -30,16 +31,22 @@ type reply struct {
 	Answer
 	Jobs    map[string]jobmeter.Report `json:",omitempty"` // by kind
 	Spreads map[string]spreads.Report  `json:",omitempty"` // by name
+	// FailingLeads has the last error of each leader function that keeps failing on the node, by election.
+	FailingLeads map[string]string `json:",omitempty"`
 }
 
 // JobIncident is a problem with the jobs of a kind.
 type JobIncident struct {
 	Kind string
 	jobmeter.Incident
+	Jobs     int
+	WaitsFor string
 }
 
-// withJobs adds the outcomes of jobs and their incidents to an overview. It reads nothing unless a job keeps failing.
-func (o Overview) withJobs(ctx context.Context, nc *nats.Conn, names wire.Cluster, replies map[string]reply) Overview {
+// withJobs adds the outcomes of jobs and their incidents to an overview.
+func (o Overview) withJobs(
+	ctx context.Context, nc *nats.Conn, names wire.Cluster, replies map[string]reply, stored auditResult,
+) Overview {
 	o.Jobs = map[string]map[string]jobmeter.Report{}
 	reports := map[string]jobmeter.Reports{}
 	for _, node := range slices.Sorted(maps.Keys(replies)) {
@@ -57,22 +64,39 @@ func (o Overview) withJobs(ctx context.Context, nc *nats.Conn, names wire.Cluste
 	}
 	now := clock.Of(nc).Now()
 	suspects := map[string][]jobmeter.Stuck{}
-	for kind, all := range reports {
-		suspects[kind] = listSuspects(all, o.retries[kind], now)
+	for _, kinds := range []iter.Seq[string]{maps.Keys(reports), maps.Keys(stored.failed), maps.Keys(stored.waiting)} {
+		for kind := range kinds {
+			audited := slices.Concat(stored.failed.of(kind).stuck, stored.waiting.of(kind).stuck)
+			suspects[kind] = listSuspects(reports[kind], audited, o.retries[kind], now)
+		}
 	}
 	refreshSuspects(ctx, nc, names, suspects, now)
-	for _, kind := range slices.Sorted(maps.Keys(reports)) {
-		for _, in := range findIncidents(reports[kind], suspects[kind], now) {
-			o.JobIncidents = append(o.JobIncidents, JobIncident{kind, in})
+	for _, kind := range slices.Sorted(maps.Keys(suspects)) {
+		for _, found := range findIncidents(reports[kind], suspects[kind], now) {
+			in := JobIncident{Kind: kind, Incident: found}
+			if in.Exhausted {
+				in.Jobs = max(stored.failed.of(kind).exhausted, 1)
+			}
+			o.JobIncidents = append(o.JobIncidents, in)
+		}
+		waiting := stored.waiting.of(kind)
+		if in, ok := waiting.findUnreadSignals(now); ok {
+			in.Kind = kind
+			o.JobIncidents = append(o.JobIncidents, in)
 		}
 	}
 	return o
 }
 
 // listSuspects returns the jobs that may be stuck, the best example first. That is the message which has been failing for
-// the longest time, because it is known even after all nodes have restarted.
-func listSuspects(reports jobmeter.Reports, retries Retries, now time.Time) []jobmeter.Stuck {
+// the longest time. The nodes know the latest suspects sooner than the audit does.
+func listSuspects(reports jobmeter.Reports, audited []jobmeter.Stuck, retries Retries, now time.Time) []jobmeter.Stuck {
 	suspects := reports.ListSuspects(now)
+	for _, s := range audited {
+		if s.IsPersistent(now) && !slices.ContainsFunc(suspects, func(known jobmeter.Stuck) bool { return known.ID == s.ID }) {
+			suspects = append(suspects, s)
+		}
+	}
 	slices.SortStableFunc(suspects, func(a, b jobmeter.Stuck) int { return a.Since.Compare(b.Since) })
 	if m := retries.Longest; m.ID != "" && retry.IsPersistent(m.Attempts, now.Sub(m.Since)) {
 		suspects = slices.Insert(suspects, 0, jobmeter.Stuck{Example: jobmeter.Example{ID: m.ID}})

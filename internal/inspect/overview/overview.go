@@ -46,6 +46,8 @@ type Overview struct {
 	JobIncidents []JobIncident
 	// Spreads lists the spreads, sorted by name.
 	Spreads []spreads.Summary
+	// FailingElections lists the leader functions that keep failing, sorted by name.
+	FailingElections []FailingElection
 
 	retries map[string]Retries // for withSubscriptions
 }
@@ -139,7 +141,7 @@ func ConvertTimes(a *Answer, toServer func(time.Time) time.Time) {
 		a.Retries[kind] = r
 	}
 	for kind, f := range a.Failures {
-		convert(&f.Streak.Since, &f.Streak.Last, &f.LastSuccess)
+		convert(&f.Streak.Since, &f.Streak.Last, &f.LastSuccess, &f.Calls.Since, &f.Calls.Last)
 		for i := range f.Errors {
 			convert(&f.Errors[i].At)
 		}

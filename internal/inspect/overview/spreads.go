@@ -23,3 +23,20 @@ func summarizeSpreads(replies map[string]reply) (all []spreads.Summary) {
 	}
 	return all
 }
+
+// FailingElection has the fields of cluster.FailingElection, which describes them.
+type FailingElection struct{ Name, Node, LastError string }
+
+// listFailingElections returns one entry for each election, sorted by name.
+func listFailingElections(replies map[string]reply) (all []FailingElection) {
+	byName := map[string]FailingElection{}
+	for _, node := range slices.Sorted(maps.Keys(replies)) {
+		for name, text := range replies[node].FailingLeads {
+			byName[name] = FailingElection{name, node, text}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		all = append(all, byName[name])
+	}
+	return all
+}

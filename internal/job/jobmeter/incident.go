@@ -17,6 +17,7 @@ const (
 	StepFailing   Problem = "step_failing"
 	UndoFailing   Problem = "undo_failing"
 	SignalsMissed Problem = "signals_missed"
+	SignalsUnread Problem = "signals_unread"
 )
 
 const (
