@@ -12,24 +12,16 @@
 //
 // An unwatched dashboard puts no load on the cluster. The first viewer starts a single polling loop in this process,
 // which all viewers share and which stops ten seconds after the last one has disconnected.
-//
-// # Where things are
-//
-//   - handler.go, deadletters.go: the API routes and authorization. proxy.go: mount points, proxies and CSRF.
-//   - manage.go: the routes that need an [Inspector], and their query parameters. They are implemented in jobs.go,
-//     queued.go, pause.go, retire.go, subscriptions.go and streams.go. flow.go: the lanes and keys of a kind.
-//   - live.go: the event stream.
-//   - documents.go: the [Source] interface and the JSON documents.
-//   - inspector.go, details.go, owners.go, replay.go: [Inspector], the Source for a real cluster.
-//   - rates.go, events.go, deadnews.go: rates from counters, membership events, and recent dead letters.
-//   - findings.go: pure functions that derive totals and findings from a [State]; format.go formats their texts.
-//   - causes.go: why a backlog waits, and the remedy. evidence.go: the data behind it that a State does not encode.
-//   - failures.go, incidents.go: findings about failing messages and jobs. outcomes.go: the rates and metrics of jobs.
-//   - warnings.go: findings and hints about consumer groups, limits, pauses and shared kinds.
-//   - backlogs.go: completes the history of a backlog for the periods in which no node received a message.
-//   - capacity.go: detects and reports full streams and mailboxes.
-//   - servers.go: the NATS servers and the replicas of the streams, with their findings and metrics.
-//   - doctor.go: suggested fixes and hints. checklist.go: presents the findings as health checks.
-//   - metrics.go: the Prometheus endpoint. Directory prometheus has alert rules and a Grafana dashboard.
-//   - files.go, web: the static files, which need no build step. Directory checks tests them in a browser.
 package dashboard
+
+// Where things are:
+//
+//   - documents.go: the Source interface and the JSON documents.
+//   - http_*.go: the routes. http_handler.go has the authorization, http_manage.go the routes that need an Inspector,
+//     http_live.go the event stream, and http_metrics.go the Prometheus endpoint, whose metrics internal/gauges defines.
+//   - inspect*.go: Inspector, the Source for a real cluster. inspect_evidence.go has the data that a State does not encode.
+//   - finding*.go: pure functions that derive totals and findings from a State. finding_codes.go declares each finding with
+//     its check and its causes, and finding_causes.go explains why a backlog waits. format.go formats their texts.
+//   - doctor*.go: presents the findings as health checks, and adds hints.
+//   - web: the static files, which need no build step. Directory checks tests them in a browser.
+//   - prometheus: alert rules and a Grafana dashboard.

@@ -22,7 +22,7 @@ type behindKey struct{}
 // read, or if the Inspector's own node is a member and fails [cluster.Node.Check]. The report contains no customer data
 // until [Report.RevealCustomerData] is called.
 func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
-	r := &Report{Time: time.Now().UTC(), SeenBy: i.node.ID(), Checks: []Check{}}
+	r := &Report{Time: i.clock().Now().UTC(), SeenBy: i.node.ID(), Checks: []Check{}}
 	check := func(name string, look func(*Check)) {
 		c := Check{Name: name, Level: "ok"}
 		begin := time.Now()
@@ -52,7 +52,7 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	behind, _ := ctx.Value(behindKey{}).(time.Duration)
 	s.Complete(behind)
 	groups := i.groupsForFix(ctx, s.Findings)
-	health := append(r.Checks, hintAtSharedKinds(s, i.node.View())...)
+	health := slices.Concat(r.Checks, hintAtSharedKinds(s, i.node.View()), hintAtUnsearchedJobs(s), hintAtOldDeadLetters(s))
 	r.Checks = sortChecks(slices.Concat(health, checksOfFindings(s, groups)))
 	s.RevealCustomerData()
 	r.revealed = sortChecks(slices.Concat(health, checksOfFindings(s, groups)))
@@ -75,7 +75,7 @@ func sortChecks(checks []Check) []Check {
 // groupsForFix returns the groups of dead letters if a finding needs them and they can be read quickly. Without them,
 // the suggested fix is only less specific.
 func (i *Inspector) groupsForFix(ctx context.Context, findings []Finding) []Group {
-	if !slices.ContainsFunc(findings, func(f Finding) bool { return f.Code == "dead_new" }) {
+	if !slices.ContainsFunc(findings, func(f Finding) bool { return f.Code == codeDeadNew }) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, stateTimeout)
@@ -85,24 +85,8 @@ func (i *Inspector) groupsForFix(ctx context.Context, findings []Finding) []Grou
 }
 
 // suggestFix returns shell commands that address a finding, preceded by a comment for any manual step.
-func suggestFix(f Finding, s *State, groups []Group) string {
-	switch f.Code {
-	case "nats_away":
-		return "nats server check connection\nnats stream report"
-	case "node_lost":
-		todo := "# Restart the node"
-		if s.Nodes[f.Node].Reason == "hung" {
-			todo = "# The process is hung: kill and restart it"
-		}
-		return todo + ". Its metadata may show where it ran:\ncatga nodes " + f.Node + suggestRetiring(f.Node)
-	case "nodes_lost", "no_nodes":
-		return "# Restart the nodes.\ncatga nodes"
-	case "node_silent":
-		return "# The process is hung or overloaded: restart it. Its metadata may show where it runs:\n" +
-			"catga nodes " + f.Node
-	case "stream_full":
-		return suggestCapacityFix(s.FullStreams)
-	case "dead_new":
+func suggestFix(f Finding, groups []Group) string {
+	if f.Code == codeDeadNew {
 		return suggestDeadLetterFix(f.Since, groups)
 	}
 	return f.fix
@@ -129,7 +113,7 @@ func (i *Inspector) checkConnection(c *Check) {
 	rtt, err := nc.RTT()
 	if err != nil {
 		c.Level, c.Found = "bad", "NATS is unreachable: "+err.Error()+"."
-		c.Why, c.Fix = "No messages can be stored, and the other checks cannot run.", "nats server check connection"
+		c.Why, c.Fix = "No messages can be stored, and the other checks cannot run.", checkConnection
 		return
 	}
 	c.Found = fmt.Sprintf("nats-server %s; round trip %s", nc.ConnectedServerVersion(), formatDuration(rtt))

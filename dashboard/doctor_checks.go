@@ -14,23 +14,21 @@ import (
 // This file presents the findings of a State as the doctor's checks, and makes no judgment of its own. It has no clock
 // and does no I/O.
 
-// namedCheck is a check with a stable name, which scripts match on. It passes unless there is a finding with one of its
-// codes.
+// namedCheck is a check with a stable name. It passes unless there is a finding whose type names it.
 type namedCheck struct {
 	name, title string
-	codes       []string
 	passed      Check // its texts if it passes; without any, it does not apply
 }
 
 func listNamedChecks(s *State) []namedCheck {
 	return []namedCheck{
-		{"Streams", "", []string{"stream_unavailable"}, describeStreams(s)},
-		{"Servers", "", []string{capacity.QuorumLost, capacity.JetStreamStopped, "server_down", "server_stalled", "server_lagging"}, describeServers(s)},
-		{"Copies", "Replicas", []string{"replica_differs", "stream_degraded", "stream_underreplicated"}, describeReplicas(s)},
-		{"Room", "Capacity", []string{"storage_full", "stream_full", "stream_filling", "stream_full_soon"}, describeCapacity(s)},
-		{"Job retention", "", []string{"job_retention"}, describeJobRetention(s)},
-		{"Backups", "", []string{"backup_overdue"}, describeBackups(s)},
-		{"Nodes answer", "Node responses", []string{"node_silent"}, describeResponses(s)},
+		{checkStreams, "", describeStreams(s)},
+		{checkServers, "", describeServers(s)},
+		{checkReplicas, "Replicas", describeReplicas(s)},
+		{checkCapacity, "Capacity", describeCapacity(s)},
+		{checkRetention, "", describeJobRetention(s)},
+		{checkBackups, "", describeBackups(s)},
+		{checkResponses, "Node responses", describeResponses(s)},
 	}
 }
 
@@ -38,12 +36,12 @@ func listNamedChecks(s *State) []namedCheck {
 func checksOfFindings(s *State, groups []Group) (checks []Check) {
 	for _, f := range s.Findings {
 		checks = append(checks, Check{
-			Name: f.Title, Level: f.Level, Found: f.Detail, Fix: suggestFix(f, s, groups),
-			Code: f.Code, Node: f.Node, Kind: f.Kind, Cause: f.Cause, Server: f.Server,
+			Name: f.Title, Level: f.Level, Found: f.Detail, Fix: suggestFix(f, groups),
+			Code: f.Code, Node: f.Node, Kind: f.Kind, Cause: f.Cause, Server: f.Server, EffectOf: f.EffectOf,
 		})
 	}
 	for _, named := range listNamedChecks(s) {
-		at := slices.IndexFunc(s.Findings, func(f Finding) bool { return slices.Contains(named.codes, f.Code) })
+		at := slices.IndexFunc(s.Findings, func(f Finding) bool { return lookUpType(f.Code).check == named.name })
 		if at >= 0 {
 			checks[at].Name, checks[at].Title = named.name, s.Findings[at].Title
 		} else if c := named.passed; c.Found != "" && s.StaleSince.IsZero() {
@@ -105,4 +103,32 @@ func describeResponses(s *State) Check {
 		Why:   "Their work is missing from rates and latencies.",
 		Fix:   "# Upgrade these nodes.\ncatga nodes",
 	}
+}
+
+// hintAtUnsearchedJobs admits that the findings may lack a stuck job.
+func hintAtUnsearchedJobs(s *State) []Check {
+	if s.evidence.stream(wire.Jobs).State.Messages == 0 || s.evidence.audited == 1 {
+		return nil
+	}
+	return []Check{{
+		Name: "Job records", Level: "ok",
+		Found: fmt.Sprintf("Only the newest %.0f %% of the jobs have been searched for failed undos and unread signals.", 100*s.evidence.audited),
+		Why:   "The bucket is large or slow, or this NATS user may not read it. A dashboard or a metrics endpoint continues the search.",
+		Fix:   "# This lists the failed jobs, however long that takes:\ncatga jobs --state failed",
+	}}
+}
+
+// hintAtOldDeadLetters points at the dead letters that are no finding any more.
+func hintAtOldDeadLetters(s *State) []Check {
+	old := 0
+	for _, k := range s.Kinds {
+		old += k.Dead - k.DeadNew
+	}
+	if old == 0 {
+		return nil
+	}
+	return []Check{{
+		Name: "Dead letters", Level: "ok", Found: formatCount(old, "dead letter") + " from more than 15 minutes ago.",
+		Why: "Their work has not been done.", Fix: "# Replay or drop them.\ncatga dead",
+	}}
 }

@@ -196,7 +196,7 @@ func listHandlerFaults() []fault {
 	}
 	return []fault{
 		{name: "dead letter", first: "dead_new", inject: submit(1, "permanent")},
-		{name: "poison message", first: "dead_new", inject: submit(1, "poison")},
+		{name: "poison message", first: "dead_new", except: map[string]string{"work queue": "node_crashing"}, inject: submit(1, "poison")},
 		{name: "hanging handlers", first: "kind_failing", inject: submit(60, "hang")},
 		{name: "busy slots", first: "kind_behind", except: map[string]string{"mailbox": "mailbox_behind"}, inject: func(r *rig) func() {
 			r.submit(300, "slow")
@@ -322,7 +322,7 @@ func TestFullAccountIsDatedAndMeasured(t *testing.T) {
 		r.wait(2 * time.Minute)
 		check, f, _ := r.diagnose("storage_full")
 		r.wantSince(f, began)
-		r.wantText(check.Fix+scrape(r.sender), "nats stream report", "\ncatga_storage_full 1\n")
+		r.wantText(check.Fix+scrape(r.sender), "catga streams", "\ncatga_storage_full 1\n")
 	})
 }
 

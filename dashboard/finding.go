@@ -2,13 +2,12 @@ package dashboard
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/gauges"
 )
 
 // This file derives totals, the status of each kind and findings from a State. The dashboard and the catga command
@@ -16,7 +15,7 @@ import (
 // I/O.
 
 // recentPeriod is how long a dead node or a new dead letter remains a finding.
-const recentPeriod = 15 * time.Minute
+const recentPeriod = gauges.RecentPeriod
 
 // maxNamedNodes is the most nodes that a finding lists by name; beyond that, it gives a count.
 const maxNamedNodes = 3
@@ -26,7 +25,7 @@ const defaultBehind = 10 * time.Second
 // Totals aggregates the fields of [Node] and [Kind] over the whole cluster.
 type Totals struct {
 	Nodes      int     `json:"nodes"`  // including dead nodes, but not those that shut down
-	Online     int     `json:"online"` // including nodes that are draining
+	Online     int     `json:"online"` // including nodes that are draining, but not those that do not respond
 	PerS       float64 `json:"per_s"`
 	FailedPerS float64 `json:"failed_per_s"`
 	Running    int     `json:"running"`
@@ -49,8 +48,10 @@ type Finding struct {
 	Cause  string    `json:"cause,omitempty"`  // why a backlog waits; docs/observability.md lists the values
 	Server string    `json:"server,omitempty"` // the name of a NATS server
 	JobID  string    `json:"job_id,omitempty"` // a job to look at; set only after State.RevealCustomerData
+	// EffectOf is the Title of the finding that has caused this one, if any. That finding is not an effect itself.
+	EffectOf string `json:"effect_of,omitempty"`
 
-	fix string // the suggested fix, if it depends on the cause
+	fix string // shell commands, each on its own line and preceded by a comment for any manual step
 }
 
 // Complete derives PeriodMS, Totals, Findings and the status of each kind from the other fields of s. A kind is behind
@@ -61,7 +62,7 @@ func (s *State) Complete(behind time.Duration) {
 	s.Totals = Totals{}
 	t := &s.Totals
 	for id, n := range s.Nodes {
-		if n.State != "offline" {
+		if n.State != "offline" && !isSilent(n) {
 			t.Online++
 		}
 		if n.State != "offline" || isDead(n) {
@@ -111,127 +112,37 @@ func classifyKind(k Kind, e kindEvidence, behind time.Duration) string {
 	return "ok"
 }
 
+// collectFindings lists causes before their effects: the failures of NATS, then those of nodes, and then those of the work.
 func collectFindings(s *State) []Finding {
-	out := []Finding{}
+	backlogs := kindFindings(s)
+	out := slices.Concat(
+		connectionFindings(s), serverFindings(s), outageFindings(s), recreationFindings(s), divergenceFindings(s), replicaFindings(s),
+		crashFindings(s), nodeFindings(s), absenceFindings(s), readinessFindings(s),
+		capacityFindings(s), backupFindings(s), groupFindings(s), incidentFindings(s), electionFindings(s), spreadFindings(s),
+		failureFindings(s, backlogs), backlogs, pauseFindings(s), flowFindings(s), deadLetterFindings(s),
+	)
+	slices.SortStableFunc(out, func(a, b Finding) int { return strings.Compare(a.Level, b.Level) })
+	linkEffects(s, out)
+	return append([]Finding{}, out...)
+}
+
+// connectionFindings reports a State that is stale, and the reason if the NATS servers know it.
+func connectionFindings(s *State) (out []Finding) {
+	if s.StaleSince.IsZero() {
+		return nil
+	}
 	if o := s.outage; o != nil {
 		out = append(out, Finding{Level: "bad", Code: o.Code, Title: o.Title, Detail: o.Detail, Since: s.StaleSince, Lasts: true, fix: o.Fix})
 	}
-	if !s.StaleSince.IsZero() {
-		out = append(out, Finding{
-			Level: "bad", Code: "nats_away", Title: "NATS is unreachable", Since: s.StaleSince, Lasts: true,
-			Detail: s.SeenBy + " cannot reach NATS, or JetStream has no quorum, so no messages can be stored. " +
-				"The data shown is stale, and no node is declared dead during the outage.",
-		})
-	}
-	// Causes come before their effects: the failures of NATS, and then those of nodes.
-	out = append(out, serverFindings(s)...)
-	out = append(out, outageFindings(s)...)
-	out = append(out, divergenceFindings(s)...)
-	out = append(out, replicaFindings(s)...)
-	out = append(out, nodeFindings(s)...)
-	if s.Totals.Online == 0 {
-		since := s.evidence.lastDeparture(func(cluster.Member) bool { return true })
-		out = append(out, Finding{
-			Level: "bad", Code: "no_nodes", Title: "No node is up", Since: cmp.Or(since, s.Time), Lasts: !since.IsZero(),
-			Detail: "Messages wait until a node joins.",
-		})
-	}
-	out = append(out, capacityFindings(s)...)
-	out = append(out, backupFindings(s)...)
-	out = append(out, groupFindings(s)...)
-	out = append(out, incidentFindings(s)...)
-	out = append(out, spreadFindings(s)...)
-	backlogs := kindFindings(s)
-	out = append(out, failureFindings(s, backlogs)...)
-	out = append(out, backlogs...)
-	out = append(out, pauseFindings(s)...)
-	out = append(out, flowFindings(s)...)
-	out = append(out, deadLetterFindings(s)...)
-	slices.SortStableFunc(out, func(a, b Finding) int { return strings.Compare(a.Level, b.Level) })
-	return out
+	return append(out, Finding{
+		Level: "bad", Code: codeNATSAway, Title: "NATS is unreachable", Since: s.StaleSince, Lasts: true,
+		Detail: s.SeenBy + " cannot reach NATS, or JetStream has no quorum, so no messages can be stored. " +
+			"The data shown is stale, and no node is declared dead during the outage.",
+		fix: checkConnection,
+	})
 }
 
-// describeFailure turns the reason for which a node was declared dead into a phrase that follows its ID.
-func describeFailure(reason string) string {
-	switch reason {
-	case "crashed":
-		return "crashed"
-	case "hung":
-		return "stopped responding"
-	case "replaced":
-		return "restarted without a graceful shutdown"
-	}
-	return "was declared dead"
-}
-
-func nodeFindings(s *State) (out []Finding) {
-	ids := []string{}
-	for _, id := range slices.Sorted(maps.Keys(s.Nodes)) {
-		n := s.Nodes[id]
-		if n.State != "offline" && n.SilentMS > 0 {
-			out = append(out, Finding{
-				Level: "warn", Code: "node_silent", Title: id + " is not responding",
-				Since: s.Time.Add(-time.Duration(n.SilentMS) * time.Millisecond), Lasts: true,
-				Detail: "It will be declared dead after 5 seconds without a response.", Node: id,
-			})
-		}
-		if isDead(n) && (s.Time.Sub(n.Ended) < recentPeriod || n.Mail > 0) {
-			ids = append(ids, id)
-		}
-	}
-	slices.SortStableFunc(ids, func(a, b string) int { return s.Nodes[b].Ended.Compare(s.Nodes[a].Ended) })
-	if len(ids) > 2 {
-		return append(out, summarizeDeadNodes(s, ids))
-	}
-	for _, id := range ids {
-		n := s.Nodes[id]
-		var detail []string
-		if n.NoticedMS > 0 {
-			detail = append(detail, "Detected after "+formatDuration(time.Duration(n.NoticedMS)*time.Millisecond)+".")
-		}
-		if total := sumCounts(n.Moved); total > 0 {
-			detail = append(detail, formatCount(total, "message")+" failed over to "+formatDestinations(n.Moved)+".")
-		}
-		if n.Mail > 0 {
-			detail = append(detail, fmt.Sprintf("Its mailbox holds %s until it rejoins or is retired.", formatCount(n.Mail, "message")))
-		}
-		out = append(out, Finding{
-			Level: levelOfLoss(s, id), Code: "node_lost", Title: id + " " + describeFailure(n.Reason),
-			Detail: strings.Join(detail, " "), Since: n.Ended, Node: id,
-		})
-	}
-	return out
-}
-
-// levelOfLoss returns the level of the finding about dead nodes. If they have left the cluster without a node or a
-// backlog without a handler, it is as severe as those findings, and is therefore listed before them.
-func levelOfLoss(s *State, ids ...string) string {
-	if s.Totals.Online == 0 {
-		return "bad"
-	}
-	for _, m := range s.evidence.offlineMembers() {
-		isStuck := func(kind string) bool { return s.Kinds[kind].Status == "stuck" }
-		if slices.Contains(ids, m.ID) && slices.ContainsFunc(m.Kinds, isStuck) {
-			return "bad"
-		}
-	}
-	return "warn"
-}
-
-func summarizeDeadNodes(s *State, ids []string) Finding {
-	moved := 0
-	for _, id := range ids {
-		moved += sumCounts(s.Nodes[id].Moved)
-	}
-	detail := joinWithAnd(truncateList(ids, 3, "more")) + "."
-	if moved > 0 {
-		detail += " " + formatCount(moved, "message") + " failed over to other nodes."
-	}
-	return Finding{
-		Level: levelOfLoss(s, ids...), Code: "nodes_lost", Title: fmt.Sprintf("%d nodes were declared dead", len(ids)),
-		Detail: detail, Since: s.Nodes[ids[0]].Ended,
-	}
-}
+const checkConnection = "# Check that the NATS servers are running, and that this machine can reach them.\ncatga servers"
 
 func kindFindings(s *State) (out []Finding) {
 	names := slices.SortedFunc(maps.Keys(s.Kinds), func(a, b string) int {
@@ -263,7 +174,7 @@ func deadLetterFindings(s *State) []Finding {
 		return nil
 	}
 	return []Finding{{
-		Level: "warn", Code: "dead_new", Title: formatCount(total, "new dead letter"),
+		Level: "warn", Code: codeDeadNew, Title: formatCount(total, "new dead letter"),
 		Detail: "Failed permanently: " + joinWithAnd(truncateList(parts, 3, "other kind")) + ".", Since: newest,
 	}}
 }

@@ -7,18 +7,23 @@ import (
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 )
 
-// backupFindings reports periodic backups that have stopped.
+// backupFindings reports periodic backups that have stopped, or whose latest attempt has failed.
 func backupFindings(s *State) []Finding {
 	sample := s.evidence.storage()
 	status := sample.backups
-	if !status.IsOverdue(sample.at) {
+	hasFailed := status.Every > 0 && status.Error != ""
+	if !status.IsOverdue(sample.at) && !hasFailed {
 		return nil
 	}
 	f := Finding{
-		Level: "warn", Code: "backup_overdue", Title: "Periodic backups have stopped", Since: status.Deadline().UTC(), Lasts: true,
+		Level: "warn", Code: codeBackupOverdue, Title: "Periodic backups have stopped", Since: status.Deadline().UTC(), Lasts: true,
 		Detail: fmt.Sprintf("A backup is due every %s, but %s.", formatDuration(status.Every), describeLatestBackup(status, sample.at)),
 		fix: "# Check the logs of the nodes that call admin.BackupEvery. To end the backups, set BackupConfig.Off.\n" +
-			"catga backup DIR",
+			"# This takes one on this machine:\ncatga backup catga-backup-" + s.Time.Format("20060102-150405"),
+	}
+	if !status.IsOverdue(sample.at) {
+		f.Code, f.Title, f.Since, f.Lasts = codeBackupFailed, "A periodic backup failed", status.Attempted.UTC(), false
+		f.Detail = "It will be retried, and " + describeLatestBackup(status, sample.at) + "."
 	}
 	if status.Error != "" {
 		f.Detail += " " + status.Error
@@ -38,17 +43,5 @@ func describeLatestBackup(status backupstatus.Status, now time.Time) string {
 	if status.Began.IsZero() {
 		return "none has succeeded yet"
 	}
-	return fmt.Sprintf("the latest is %s old, in %s on %s", formatDuration(now.Sub(status.Began)), status.Dir, status.Node)
-}
-
-func (m *metrics) writeBackupMetrics(status *backupstatus.Status, now time.Time) {
-	isOn := status != nil && status.Every > 0
-	m.writeFamily("catga_backup_overdue", "gauge", "1 if the periodic backups have stopped; absent without them.")
-	if isOn {
-		m.writeSample("catga_backup_overdue", boolToFloat(status.IsOverdue(now)))
-	}
-	m.writeFamily("catga_backup_age_seconds", "gauge", "Age of the latest periodic backup.")
-	if isOn && !status.Began.IsZero() {
-		m.writeSample("catga_backup_age_seconds", now.Sub(status.Began).Seconds())
-	}
+	return fmt.Sprintf("the latest backup is %s old, in %s on %s", formatDuration(now.Sub(status.Began)), status.Dir, status.Node)
 }

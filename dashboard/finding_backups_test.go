@@ -16,8 +16,11 @@ func TestStoppedBackupsAreReported(t *testing.T) {
 		store()
 		s.wantText(scrape(s.sender), "catga_backup_overdue 0", "catga_backup_age_seconds 3600")
 
+		status.Attempted, status.Error = time.Now(), "the disk is full"
+		store()
+		s.wantCodes("backup_failed")
+
 		status.Began = status.Began.Add(-time.Hour)
-		status.Error = "the disk is full"
 		store()
 		check, _, _ := s.diagnose("backup_overdue")
 		s.wantText(check.Found+scrape(s.sender), "/backups/1 on web-1", "the disk is full", "\ncatga_backup_overdue 1")

@@ -41,14 +41,14 @@ type backlog struct {
 // diagnoseKind returns the finding for a kind that is stuck, paused or behind.
 func diagnoseKind(s *State, name string) (Finding, bool) {
 	b := backlog{s.Kinds[name], s.evidence.of(name), name, s}
-	f := Finding{Level: "warn", Code: "kind_paused", Since: b.PausedSince, Lasts: true, Kind: name}
+	f := Finding{Level: "warn", Code: codeKindPaused, Since: b.PausedSince, Lasts: true, Kind: name}
 	var c cause
 	switch {
 	case b.Status == "stuck" && b.subscription != nil:
-		f.Level, f.Code, f.Title, f.Since = "bad", "group_down", "No node subscribes to "+name, b.unhandledSince()
+		f.Level, f.Code, f.Title, f.Since = "bad", codeGroupDown, "No node subscribes to "+name, b.unhandledSince()
 		c = b.explainDownGroup()
 	case b.Status == "stuck":
-		f.Level, f.Code, f.Title, f.Since = "bad", "kind_stuck", "No node handles "+name, b.unhandledSince()
+		f.Level, f.Code, f.Title, f.Since = "bad", codeKindStuck, "No node handles "+name, b.unhandledSince()
 		c = cause{
 			"no-handler", "Start a node that handles this kind.",
 			"# Start a node that handles " + name + ". To list the nodes that were declared dead:\ncatga nodes",
@@ -59,7 +59,7 @@ func diagnoseKind(s *State, name string) (Finding, bool) {
 		f.Title = name + " is paused"
 		c = cause{"node-pause", "No node starts new messages of this kind until you resume it.", "catga resume " + name}
 	case b.Status == "behind":
-		f.Code, f.Title, f.Since, c = "kind_behind", name+" is behind", b.WaitingSince, b.explain()
+		f.Code, f.Title, f.Since, c = codeKindBehind, name+" is behind", b.WaitingSince, b.explain()
 	case b.Paused > 0:
 		f.Title = name + " is paused on " + b.describePausedNodes()
 		c = cause{"node-pause", "The other nodes handle its messages until you resume it.", "catga resume " + name}

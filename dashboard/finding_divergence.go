@@ -14,7 +14,7 @@ func nameDivergence(d capacity.Divergence) string { return "divergent " + d.Serv
 func divergenceFindings(s *State) (out []Finding) {
 	for _, d := range s.evidence.storage().divergent {
 		f := Finding{
-			Level: "bad", Code: "replica_differs", Server: d.Server, Since: s.evidence.since(nameDivergence(d)), Lasts: true,
+			Level: "bad", Code: codeReplicaDiffers, Server: d.Server, Since: s.evidence.since(nameDivergence(d)), Lasts: true,
 			Title: fmt.Sprintf("The replica of %s on NATS server %s differs from the others", d.Stream, d.Server),
 			Detail: fmt.Sprintf("It lacks %s, although it is current. They are lost if it leads the stream.",
 				formatCount(int(-d.Surplus), "message")),

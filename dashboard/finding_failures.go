@@ -38,15 +38,20 @@ func describeFailingKind(s *State, f cluster.FailureOverview) Finding {
 	if k.Retrying > 0 {
 		detail += ", which leaves " + formatCount(k.Retrying, "message") + " waiting for a retry"
 	}
-	list := "catga queue" + formatFlag("kind", f.Kind) + " --state retrying"
-	if k.Retrying == 0 && k.DeadNew > 0 {
-		list = "catga dead"
+	fix := "# Fix the cause of the error. Meanwhile, catga pause " + f.Kind + " --persistent saves the remaining retries.\n"
+	switch {
+	case k.Call:
+		fix = "# Fix the cause of the error, which the callers receive.\ncatga work " + f.Kind
+	case k.Retrying == 0 && k.DeadNew > 0:
+		fix += "catga dead"
+	default:
+		fix += "catga queue" + formatFlag("kind", f.Kind) + " --state retrying"
 	}
 	return Finding{
-		Level: "bad", Code: "kind_failing", Title: f.Kind + " is failing", Since: f.Since.UTC(), Lasts: true, Kind: f.Kind,
+		Level: "bad", Code: codeKindFailing, Title: f.Kind + " is failing", Since: f.Since.UTC(), Lasts: true, Kind: f.Kind,
 		Cause: "handler-error", JobID: s.reveal(f.JobID),
 		Detail: detail + "." + describeExample(s, f.JobID) + describeLastError(s, f.LastError) + " Fix the handler or what it depends on.",
-		fix:    "# Fix the cause of the error. Meanwhile, catga pause " + f.Kind + " --persistent saves the remaining retries.\n" + list,
+		fix:    fix,
 	}
 }
 
@@ -71,7 +76,7 @@ func describeFailingMessage(s *State, f cluster.FailureOverview) Finding {
 		fix += undoingNote
 	}
 	return Finding{
-		Level: "warn", Code: "message_failing", Title: title + f.Kind + " keeps failing", Since: f.Since.UTC(), Lasts: true,
+		Level: "warn", Code: codeMessageFailing, Title: title + f.Kind + " keeps failing", Since: f.Since.UTC(), Lasts: true,
 		Kind: f.Kind, Cause: "handler-error", JobID: s.reveal(f.JobID), Detail: detail + " Fix the cause, or drop it.",
 		fix: fix,
 	}

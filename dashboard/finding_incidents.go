@@ -1,10 +1,12 @@
 package dashboard
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/gauges"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 )
 
@@ -27,6 +29,8 @@ func incidentFindings(s *State) (out []Finding) {
 			f = describeFailingStep(s, in)
 		case jobmeter.SignalsMissed:
 			f = describeMissedSignals(s, in)
+		case jobmeter.SignalsUnread:
+			f = describeUnreadSignals(s, in)
 		}
 		f.Code = in.Problem
 		f.Kind = in.Kind
@@ -40,9 +44,9 @@ func incidentFindings(s *State) (out []Finding) {
 
 func describeFailingJobs(s *State, in cluster.JobIncident) Finding {
 	var parts []string
-	for _, o := range listOutcomes(in.Recent) {
-		if o.count > 0 || o.name == "done" {
-			parts = append(parts, formatThousands(int(o.count))+" "+strings.ReplaceAll(o.name, "_", " "))
+	for name, count := range gauges.Outcomes(in.Recent) {
+		if count > 0 || name == "done" {
+			parts = append(parts, formatThousands(int(count))+" "+strings.ReplaceAll(name, "_", " "))
 		}
 	}
 	return Finding{
@@ -65,16 +69,20 @@ func describeFailingUndo(s *State, in cluster.JobIncident) Finding {
 	if in.Exhausted {
 		f.Title = "An undo of " + in.Kind + " has failed"
 		f.Detail += ", and has no retries left"
-		f.fix += "\n# Both need the job's dead letter. If that was dropped, reverse the effects yourself and run catga jobs delete ID." +
-			"\n# This lists the dead letters of other jobs that may have undos left:\ncatga dead" + formatFlag("kind", in.Kind)
+		f.fix += "\n# Both need the job's dead letter. If that was dropped, reverse the effects yourself and delete the job."
 	}
-	f.Detail += "." + describeLastError(s, in.LastError) + " Fix the cause and retry the job, or skip the undo."
+	f.Detail += "." + describeLastError(s, in.LastError)
+	if in.Jobs > 1 {
+		f.Detail += " The same applies to " + formatCount(in.Jobs-1, "more job") + "."
+		f.fix += "\n# This lists the others:\ncatga jobs --state failed" + formatFlag("kind", in.Kind)
+	}
+	f.Detail += " Fix the cause and retry the job, or skip the undo."
 	return f
 }
 
 func suggestRepairingUndo(s *State, kind, id string) string {
-	return "# Fix the cause and run catga jobs retry ID, or reverse the effect yourself and run catga jobs skip-undo ID.\n" +
-		suggestShowingJob(s, kind, id)
+	return suggestShowingJob(s, kind, id) + suggestForJob(s, "Once you have fixed the cause", "retry", id) +
+		suggestForJob(s, "Or reverse the effect yourself, and give up on the undo", "skip-undo", id)
 }
 
 // undoingNote follows the advice to drop a job's message, because an incident names only one of the jobs whose undos fail.
@@ -90,13 +98,30 @@ func describeFailingStep(s *State, in cluster.JobIncident) Finding {
 		Title: "A step of " + in.Kind + " keeps failing",
 		Detail: nameJob(s, in.JobID) + " has failed " + formatCount(in.Attempts, "time") + " in " + step + "." +
 			describeLastError(s, in.LastError) + " Fix the cause, or cancel the job.",
-		fix: "# Fix the cause and skip the backoff with catga jobs retry ID, or give up with catga jobs cancel ID.\n" +
-			suggestShowingJob(s, in.Kind, in.JobID),
+		fix: suggestShowingJob(s, in.Kind, in.JobID) +
+			suggestForJob(s, "Once you have fixed the cause, skip the backoff", "retry", in.JobID) +
+			suggestForJob(s, "Or give up", "cancel", in.JobID),
+	}
+}
+
+const signalRemedy = "Make the sender use the name that the handler waits for."
+
+func describeUnreadSignals(s *State, in cluster.JobIncident) Finding {
+	detail := "wait for a signal and hold another one"
+	if s.revealed {
+		detail = fmt.Sprintf("wait for %.200q and hold the signal %.200q", in.WaitsFor, in.Name)
+	}
+	return Finding{
+		Level: "warn",
+		Title: "Jobs of " + in.Kind + " get a signal that none waits for",
+		Detail: formatCount(in.Jobs, "job") + " " + detail + ", for which no recent job has waited." + describeExample(s, in.JobID) +
+			" " + signalRemedy,
+		fix: "# " + signalRemedy + " Then send that signal to the waiting jobs before they time out.\n" +
+			suggestShowingJob(s, in.Kind, in.JobID) + "\ncatga jobs --status awaiting" + formatFlag("kind", in.Kind),
 	}
 }
 
 func describeMissedSignals(s *State, in cluster.JobIncident) Finding {
-	const remedy = "Make the sender use the name that the handler waits for."
 	detail := "In the last " + formatDuration(in.Window) + ", " + formatCount(int(in.Recent.MissedSignals), "job") +
 		" ended with a signal that no wait had received."
 	if s.revealed {
@@ -105,8 +130,8 @@ func describeMissedSignals(s *State, in cluster.JobIncident) Finding {
 	return Finding{
 		Level:  "warn",
 		Title:  "Jobs of " + in.Kind + " miss their signals",
-		Detail: detail + describeLastError(s, in.LastError) + " " + remedy,
-		fix:    "# " + remedy + " The timeline of the job shows both.\n" + suggestShowingJob(s, in.Kind, in.JobID),
+		Detail: detail + describeLastError(s, in.LastError) + " " + signalRemedy,
+		fix:    "# " + signalRemedy + " The timeline of the job shows both.\n" + suggestShowingJob(s, in.Kind, in.JobID),
 	}
 }
 
@@ -136,12 +161,25 @@ func describeExample(s *State, id string) string {
 
 // suggestShowingJob returns the command that shows a job, or else the one that lists the jobs of its kind.
 func suggestShowingJob(s *State, kind, id string) string {
+	return cmp.Or(formatJobCommand(s, "show", id), "catga jobs"+formatFlag("kind", kind))
+}
+
+// suggestForJob returns a step of a fix, which begins with a line break. Without a printable ID, it is only a comment.
+func suggestForJob(s *State, comment, verb, id string) string {
+	if command := formatJobCommand(s, verb, id); command != "" {
+		return "\n# " + comment + ":\n" + command
+	}
+	return "\n# " + comment + ": catga jobs " + verb + ", with the ID of the job."
+}
+
+// formatJobCommand returns "" if the viewer may not see the ID, or could not copy it.
+func formatJobCommand(s *State, verb, id string) string {
 	switch argument := quoteForShell(s.reveal(id)); {
 	case argument == "":
-		return "catga jobs" + formatFlag("kind", kind)
+		return ""
 	case strings.HasPrefix(id, "-"):
-		return "catga jobs show -- " + argument
+		return "catga jobs " + verb + " -- " + argument
 	default:
-		return "catga jobs show " + argument
+		return "catga jobs " + verb + " " + argument
 	}
 }

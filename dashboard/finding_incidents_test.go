@@ -254,3 +254,54 @@ func TestStatusSeesALoneFailingEventEarly(t *testing.T) {
 		s.wantCodes("message_failing")
 	})
 }
+
+func TestFailedUndoOutlastsADeployment(t *testing.T) {
+	natstest.Heavy(t)
+	runSagaScene(t, func(s *sagaScene) {
+		s.start("undo gives up", "ok", "undo gives up", "decline")
+		s.must(s.worker.Leave(s.t.Context()))
+		s.addWorker("worker-1")
+		s.wait(20 * time.Minute)
+		s.wantCodes("undo_failing")
+		check, _, _ := s.diagnose("undo_failing")
+		s.wantText(check.Found+check.Fix, `"secret-1"`, "1 more job", "\ncatga jobs retry secret-1", "\ncatga jobs skip-undo secret-1")
+		s.wantText(scrape(s.sender), `catga_jobs_incident_seconds{kind="job",problem="undo_failing"} 12`)
+
+		s.repaired.Store(true)
+		s.must(errors.Join(jobs.Retry(s.t.Context(), s.sender, "secret-1"), jobs.Retry(s.t.Context(), s.sender, "secret-3")))
+		s.wait(time.Second)
+		s.wantCodes()
+	})
+}
+
+func TestStatusSeesAMisnamedSignalBeforeTheTimeout(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		s.Node("worker-1", func(n *cluster.Node) {
+			jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[job]) (bool, error) {
+				if _, err := jobs.AwaitSignal[bool](ctx, "secret-paid", time.Hour); err != nil {
+					return false, err
+				}
+				return jobs.AwaitSignal[bool](ctx, "shipped", time.Hour)
+			})
+		})
+		signal := func(from, to int, names ...string) {
+			for i := from; i < to; i++ {
+				s.must(jobs.Start(s.t.Context(), s.sender, fmt.Sprint("secret-", i), cluster.Any(), job{}))
+				for _, name := range names {
+					s.must(jobs.Signal(s.t.Context(), s.sender, fmt.Sprint("secret-", i), name, true))
+				}
+				s.wait(time.Second)
+			}
+			s.wait(25 * time.Second)
+		}
+		signal(0, 1, "secret-paid", "shipped")
+		signal(1, 5, "shipped") // It is only early.
+		s.wantCodes()
+		signal(5, 9, "secret-piad")
+		check, _, _ := s.diagnose("signals_unread")
+		s.wantText(check.Found, `4 jobs wait for "secret-paid" and hold the signal "secret-piad"`, `"secret-5"`)
+		signal(5, 9, "secret-paid", "shipped")
+		s.wantText(listEntries(s.status()), "signals_missed")
+	})
+}

@@ -26,7 +26,7 @@ func mailboxFindings(s *State) (out []Finding) {
 		}
 		if waiting := s.evidence.all().Broadcasts[id]; waiting >= broadcastWarning {
 			behind := f
-			behind.Code, behind.Title = "broadcasts_behind", "Broadcasts are piling up on "+id
+			behind.Code, behind.Title = codeBroadcastsBehind, "Broadcasts are piling up on "+id
 			behind.Since = earliest(s.Time, s.evidence.since("broadcasts behind "+id))
 			behind.Detail = fmt.Sprintf("%s wait for a slow or paused handler. At %s, they hold up the broadcasts of all other kinds.",
 				formatCount(waiting, "broadcast"), formatThousands(2*broadcastWarning))
@@ -47,12 +47,12 @@ func mailboxFindings(s *State) (out []Finding) {
 		case n.Mail == 0, isDead(n):
 			continue
 		case n.Mail >= mailboxLimit:
-			f.Code, f.Title = "mailbox_full", "The mailbox of "+id+" is full"
+			f.Code, f.Title = codeMailboxFull, "The mailbox of "+id+" is full"
 			f.Since = earliest(s.Time, s.evidence.since("mailbox full "+id))
 			f.Detail = fmt.Sprintf("It holds %s, and rejects new ones beyond %s per kind. %s",
 				formatCount(n.Mail, "message"), formatThousands(mailboxLimit), remedy)
 		case !oldest.IsZero() && s.Time.Sub(oldest) > s.behind && !hasPausedKind(s, id):
-			f.Code, f.Title, f.Since = "mailbox_behind", "The mailbox of "+id+" is behind", oldest
+			f.Code, f.Title, f.Since = codeMailboxBehind, "The mailbox of "+id+" is behind", oldest
 			f.Detail = fmt.Sprintf("It holds %s; the oldest has waited for %s. %s",
 				formatCount(n.Mail, "message"), formatDuration(s.Time.Sub(oldest)), remedy)
 		default:

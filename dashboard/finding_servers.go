@@ -64,17 +64,18 @@ func serverFindings(s *State) (out []Finding) {
 		case replicas.Up:
 			continue
 		case replicas.Down:
-			f.Code, f.Title = "server_down", "is down"
+			f.Code, f.Title = codeServerDown, "is down"
 			f.Detail = "The other servers get no response from it."
-			f.fix = "# Start it, or check its network and storage. If it is lost forever, start a replacement, and then:\n" +
+			f.fix = "# Start it, or check its network and storage. If its disk is lost, start a server with the same name and an\n" +
+				"# empty directory. Only if the replacement has another name, remove the lost server afterwards.\n" +
 				capacity.SuggestRemoval(r.NeedsOperator, server.Name)
 		case replicas.Stalled:
-			f.Code, f.Title = "server_stalled", "is full or stalled"
+			f.Code, f.Title = codeServerStalled, "is full or stalled"
 			f.Detail = "It is running but has stopped replicating, which a server does when it is out of storage."
 			f.fix = "# Check its log. Free some disk space or raise its storage limit, and restart it.\ncatga servers"
 		case replicas.Lagging:
 			f.Level = "warn"
-			f.Code, f.Title = "server_lagging", "is lagging"
+			f.Code, f.Title = codeServerLagging, "is lagging"
 			f.Detail = fmt.Sprintf("It is behind in %d of %s.", server.Replicas-server.Current, formatCount(server.Replicas, "stream"))
 			f.fix = "# Stop no other server until it has caught up. If it does not, check its disk, CPU and network.\ncatga servers"
 		}
@@ -90,15 +91,16 @@ func replicaFindings(s *State) (out []Finding) {
 	r := s.evidence.storage().replication
 	if degraded := describeDegraded(r); len(degraded) > 0 {
 		out = append(out, Finding{
-			Level: "warn", Code: "stream_degraded", Since: s.evidence.since("degraded"), Lasts: true,
-			Title:  "Too few current replicas in " + formatCount(len(degraded), "stream"),
-			Detail: joinWithAnd(truncateList(degraded, 2, "more")) + ". A stream needs more than half of its replicas.",
-			fix:    "# Repair the servers that are not up, or add a server if one was removed:\ncatga servers",
+			Level: "warn", Code: codeStreamDegraded, Since: s.evidence.since("degraded"), Lasts: true,
+			Title: "Replicas are missing or behind in " + formatCount(len(degraded), "stream"),
+			Detail: "Up-to-date replicas: " + joinWithAnd(truncateList(degraded, 2, "more")) +
+				". A stream keeps working while most of its replicas are up to date.",
+			fix: "# Repair the servers that are not up, or add a server if one was removed:\ncatga servers",
 		})
 	}
 	if names, wanted := findUnderreplicated(r); len(names) > 0 {
 		out = append(out, Finding{
-			Level: "warn", Code: "stream_underreplicated", Since: s.evidence.since("underreplicated"), Lasts: true,
+			Level: "warn", Code: codeStreamUnderreplicated, Since: s.evidence.since("underreplicated"), Lasts: true,
 			Title: fmt.Sprintf("Fewer than %d replicas configured in %s", wanted, formatCount(len(names), "stream")),
 			Detail: joinWithAnd(truncateList(names, 3, "more")) +
 				" can become unavailable, or lose data, in a failure that more replicas would survive.",
@@ -135,19 +137,4 @@ func findUnderreplicated(r capacity.Replication) (names []string, wanted int) {
 		}
 	}
 	return names, wanted
-}
-
-func (m *metrics) writeServerMetrics(r capacity.Replication) {
-	m.writeFamily("catga_server_state", "gauge", "1 for the state of a NATS server: up, lagging, stalled (usually full) or down.")
-	for _, s := range r.Servers {
-		m.writeSample("catga_server_state", 1, "server", s.Name, "state", string(s.State))
-	}
-	m.writeFamily("catga_stream_replicas", "gauge", "Replicas that a stream is configured with.")
-	for _, s := range r.Streams {
-		m.writeSample("catga_stream_replicas", float64(s.Wanted), "stream", s.Name)
-	}
-	m.writeFamily("catga_stream_current_replicas", "gauge", "Replicas of a stream that are up to date.")
-	for _, s := range r.Streams {
-		m.writeSample("catga_stream_current_replicas", float64(s.Current), "stream", s.Name)
-	}
 }

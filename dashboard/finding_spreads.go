@@ -10,7 +10,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 )
 
-// This file presents the spreads of Node.Overview as documents and findings. It has no clock and does no I/O.
+// This file presents the spreads and elections of Node.Overview as documents and findings. It has no clock and does no I/O.
 
 // Spread describes how the tasks of a [cluster.Spread] are distributed. It omits their keys, which are customer data.
 type Spread struct {
@@ -44,10 +44,10 @@ type spreadProblem struct {
 func listSpreadProblems(o cluster.Overview, spread cluster.SpreadOverview) []spreadProblem {
 	isKind := slices.ContainsFunc(o.Kinds, func(k cluster.KindOverview) bool { return k.Kind == spread.Name && k.Nodes > 0 })
 	return []spreadProblem{
-		{"spread_lists_differ", spread.ListsDiffer, describeDifferentLists},
-		{"spread_task_failing", spread.Failing > 0, describeFailingTasks},
-		{"spread_task_blocked", spread.Blocked > 0, describeBlockedTasks},
-		{"spread_named_like_kind", isKind, describeAmbiguousName},
+		{codeSpreadListsDiffer, spread.ListsDiffer, describeDifferentLists},
+		{codeSpreadTaskFailing, spread.Failing > 0, describeFailingTasks},
+		{codeSpreadTaskBlocked, spread.Blocked > 0, describeBlockedTasks},
+		{codeSpreadNamedLikeKind, isKind, describeAmbiguousName},
 	}
 }
 
@@ -61,7 +61,7 @@ func spreadFindings(s *State) (out []Finding) {
 			f.Level = "warn"
 			f.Code = problem.code
 			f.Since = cmp.Or(s.evidence.conditions[problem.code+" "+spread.Name], s.Time)
-			f.Lasts = f.Since.Before(s.Time)
+			f.Lasts = true
 			out = append(out, f)
 		}
 	}
@@ -118,4 +118,18 @@ func describeTaskExample(s *State, key string) string {
 		return ""
 	}
 	return fmt.Sprintf(" One example is the key %.200q.", key)
+}
+
+// electionFindings reports the leader functions that keep failing.
+func electionFindings(s *State) (out []Finding) {
+	for _, e := range s.evidence.all().FailingElections {
+		out = append(out, Finding{
+			Level: "warn", Code: codeLeaderFailing, Title: "The leader of " + e.Name + " keeps failing",
+			Since: s.evidence.since("leader " + e.Name), Lasts: true,
+			Detail: "Its function has failed several times in a row on " + e.Node + "." + describeLastError(s, e.LastError) +
+				" It is restarted with backoff.",
+			fix: "# Fix the cause. Search the log of " + e.Node + " for \"leader function failed\".\ncatga owners",
+		})
+	}
+	return out
 }

@@ -38,7 +38,7 @@ func TestProblemsOfASpreadAreFindings(t *testing.T) {
 			n.HandleRaw("poll", func(context.Context, *cluster.Msg[cluster.Raw]) (cluster.Raw, error) { return cluster.Raw{}, nil })
 		})
 		s.wait(35 * time.Second)
-		s.wantCodes("spread_lists_differ", "spread_task_failing", "spread_task_blocked", "spread_named_like_kind")
+		s.wantCodes("node_unready", "spread_lists_differ", "spread_task_failing", "spread_task_blocked", "spread_named_like_kind")
 
 		state, err := Inspect(s.sender).State(s.t.Context())
 		s.must(err)

@@ -73,7 +73,7 @@ func TestFindings(t *testing.T) {
 		var got strings.Builder
 		for _, f := range s.Findings {
 			got.WriteString(f.Code + ": " + f.Title + ". " + f.Detail)
-			if fix := suggestFix(f, s, nil); !strings.Contains(fix, "catga ") && f.Code != "nats_away" {
+			if fix := suggestFix(f, nil); !strings.Contains(fix, "catga ") {
 				t.Errorf("%s: no command mends it: %q", name, fix)
 			}
 		}

@@ -22,7 +22,7 @@ func groupFindings(s *State) (out []Finding) {
 	for _, sub := range s.evidence.all().Subscriptions {
 		if sub.Err != nil {
 			out = append(out, Finding{
-				Level: "warn", Code: "group_unreadable", Title: "The lag of " + sub.Kind + " is unknown", Kind: sub.Kind,
+				Level: "warn", Code: codeGroupUnreadable, Title: "The lag of " + sub.Kind + " is unknown", Kind: sub.Kind,
 				Since: s.evidence.since("unreadable " + sub.Kind), Lasts: true,
 				Detail: "Its position or its stream cannot be read, so a loss of events would go unnoticed: " + sub.Err.Error() + ".",
 				fix:    "# Check that the stream exists, and that this NATS user may read it.\ncatga groups",
@@ -30,7 +30,7 @@ func groupFindings(s *State) (out []Finding) {
 		}
 		if sub.Lost > 0 && s.Time.Sub(sub.LostAt) < recentPeriod {
 			out = append(out, Finding{
-				Level: "bad", Code: "group_lost", Title: sub.Kind + " lost events", Kind: sub.Kind,
+				Level: "bad", Code: codeGroupLost, Title: sub.Kind + " lost events", Kind: sub.Kind,
 				Since: earliest(sub.LostAt.UTC(), s.Time),
 				Detail: "In total, retention has removed up to " + formatCount(sub.Lost, "event") + " before the group " + sub.Group +
 					" handled them. Publish them again, or rebuild the group's data from another source.",
@@ -47,7 +47,7 @@ func groupFindings(s *State) (out []Finding) {
 
 func describeRetentionRisk(s *State, sub cluster.SubscriptionOverview) Finding {
 	f := Finding{
-		Level: "warn", Code: "group_at_risk", Title: sub.Kind + " is at risk of losing events", Kind: sub.Kind,
+		Level: "warn", Code: codeGroupAtRisk, Title: sub.Kind + " is at risk of losing events", Kind: sub.Kind,
 		Since: s.evidence.since("at risk " + sub.Kind), Lasts: true,
 		fix: "# Let the group catch up, or raise the retention to gain time:\n" + suggestLongerRetention(s, sub),
 	}
@@ -95,13 +95,13 @@ func pauseFindings(s *State) (out []Finding) {
 	for _, p := range s.evidence.all().PausedKinds {
 		if c := explainPersistentPause(p.Kind); !shown[p.Kind] {
 			out = append(out, Finding{
-				Level: "warn", Code: "kind_paused", Title: p.Kind + " is paused in the whole cluster", Kind: p.Kind,
+				Level: "warn", Code: codeKindPaused, Title: p.Kind + " is paused in the whole cluster", Kind: p.Kind,
 				Since: p.Since.UTC(), Lasts: true, Cause: c.code, Detail: c.text, fix: c.fix,
 			})
 		}
 		if len(p.Unconfirmed) > 0 {
 			out = append(out, Finding{
-				Level: "warn", Code: "pause_ignored", Title: p.Kind + " may be running despite its pause", Kind: p.Kind,
+				Level: "warn", Code: codePauseIgnored, Title: p.Kind + " may be running despite its pause", Kind: p.Kind,
 				Since: p.Since.UTC(), Lasts: true,
 				Detail: joinWithAnd(truncateList(p.Unconfirmed, maxNamedNodes, "more")) + " did not confirm the persistent pause. " +
 					"A node that is not responding applies it when it reaches NATS again. " +
@@ -118,7 +118,7 @@ func flowFindings(s *State) (out []Finding) {
 	for _, f := range s.evidence.all().Flows {
 		if len(f.Unlimited) > 0 {
 			out = append(out, Finding{
-				Level: "warn", Code: "limits_bypassed", Title: "The limits of " + f.Kind + " are bypassed", Kind: f.Kind,
+				Level: "warn", Code: codeLimitsBypassed, Title: "The limits of " + f.Kind + " are bypassed", Kind: f.Kind,
 				Since: s.evidence.since("unlimited " + f.Kind), Lasts: true,
 				Detail: "RateLimit and PerLane are missing on " + joinWithAnd(truncateList(f.Unlimited, maxNamedNodes, "more")) +
 					", so the messages that run there bypass the lanes and their limits. Give all nodes the same options.",
@@ -138,7 +138,7 @@ func flowFindings(s *State) (out []Finding) {
 			fix += "\ncatga queue --kind " + f.Kind + flag + " --limit 10"
 		}
 		out = append(out, Finding{
-			Level: "warn", Code: "lane_full", Title: f.Kind + " has " + formatCount(len(full), "full lane"), Kind: f.Kind,
+			Level: "warn", Code: codeLaneFull, Title: f.Kind + " has " + formatCount(len(full), "full lane"), Kind: f.Kind,
 			Since: s.evidence.since("lane full " + f.Kind), Lasts: true,
 			Detail: "Sends to " + joinWithAnd(truncateList(lanes, 3, "other lane")) + " fail with ErrFull. " +
 				"Raise LaneLimit.MaxBacklog or the limit that holds the lane back, or purge the lane.",

@@ -287,7 +287,7 @@ func TestCrashComesBeforeItsEffects(t *testing.T) {
 		s.Kill("mail-1")
 		crashed := time.Now()
 		s.wait(20 * time.Second)
-		s.wantCodes("node_lost", "kind_stuck")
+		s.wantText(listEntries(s.status()), "node_lost kind_stuck<node_lost")
 		_, f, _ := s.diagnose("kind_stuck")
 		s.wantSince(f, crashed)
 		r, err := Inspect(s.sender).Doctor(s.t.Context())

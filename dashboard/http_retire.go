@@ -24,8 +24,3 @@ func (h *handler) retireNode(r *http.Request) (any, error) {
 	}
 	return struct{}{}, err
 }
-
-// suggestRetiring returns the last lines of the fix for an offline node.
-func suggestRetiring(id string) string {
-	return "\n# If it will not return, pass its mailbox to the other nodes:\ncatga retire " + id + " --mail reroute"
-}

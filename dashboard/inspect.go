@@ -14,6 +14,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/inspect/deadletters"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 )
@@ -53,6 +54,9 @@ func Inspect(node *cluster.Node) *Inspector {
 		dead:     sync.OnceValue(func() *deadletters.Letters { return deadletters.Inspect(node.Conn(), node.Cluster()) }),
 	}
 }
+
+// clock returns the clock of the NATS server, by which all times in the documents are measured.
+func (i *Inspector) clock() *clock.Clock { return clock.Of(i.node.Conn()) }
 
 // toProblem converts an error into the Problem that the viewer sees.
 func (i *Inspector) toProblem(err error) error {
@@ -115,9 +119,9 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	case err != nil && i.last == nil:
 		return nil, i.toProblem(err)
 	case err != nil && i.last.StaleSince.IsZero():
-		i.last.StaleSince = cmp.Or(st.StaleSince, began).UTC() // The last state can be much older than the outage.
+		i.last.StaleSince = i.clock().FromLocal(cmp.Or(st.StaleSince, began)).UTC() // The last state can be much older than the outage.
 	case err == nil && st.Stale:
-		i.last.StaleSince = st.StaleSince.UTC()
+		i.last.StaleSince = i.clock().FromLocal(st.StaleSince).UTC()
 	}
 	i.last.outage = outage
 	i.lastAt = time.Now()
@@ -127,7 +131,7 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 // copyState returns a copy of the last state that the caller may modify.
 func (i *Inspector) copyState() *State {
 	s := *i.last
-	s.Time = i.lastAt.UTC() // even if the data is stale
+	s.Time = i.clock().FromLocal(i.lastAt).UTC() // even if the data is stale
 	s.Nodes, s.Kinds, s.Events = maps.Clone(s.Nodes), maps.Clone(s.Kinds), slices.Clone(s.Events)
 	s.FullStreams = slices.Clone(s.FullStreams)
 	s.Servers = slices.Clone(s.Servers)
@@ -151,7 +155,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 			return why
 		}
 	}
-	now, v := clock.Of(i.node.Conn()).Now().UTC(), i.node.View()
+	now, v := i.clock().Now().UTC(), i.node.View()
 	if err := i.rates.addSample(ctx, i, now, v, o); err != nil {
 		return err
 	}
@@ -178,7 +182,8 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 		}
 	}
 	s.evidence = newEvidence(o, i.conditions)
-	s.evidence.offline = v.Offline
+	s.evidence.members = slices.Concat(v.Members, v.Offline)
+	s.evidence.audited = overview.AuditedShare(i.node.Conn(), i.node.Cluster())
 	for _, k := range o.Kinds {
 		s.Kinds[k.Kind] = i.kindOf(k, now, handlers[k.Kind], s.evidence, news[k.Kind])
 	}

@@ -1,13 +1,10 @@
 package dashboard
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,7 +12,6 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/read"
-	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -28,8 +24,9 @@ const (
 
 // streamInfo is the part of a STREAM.INFO response that the findings use.
 type streamInfo struct {
-	name   string
-	Config struct {
+	name    string
+	Created time.Time
+	Config  struct {
 		MaxBytes int64 `json:"max_bytes"`
 		MaxMsgs  int64 `json:"max_msgs"`
 		Discard  string
@@ -131,84 +128,4 @@ func (s streamInfo) isOutOfSpace(stream wire.Stream, maxPayload int64) bool {
 // usableBytes returns the size at which a stream rejects messages. It is not positive if there is none.
 func (s streamInfo) usableBytes(stream wire.Stream) int64 {
 	return capacity.Usable(stream, s.Config.Discard == "new", s.Config.MaxBytes, s.Config.Metadata)
-}
-
-// fillingFindings warns before a stream is full.
-func fillingFindings(s *State) (out []Finding) {
-	effects := map[wire.Stream]string{
-		wire.Jobs: "From 90 %, the oldest finished jobs are removed early. If none can be removed, new jobs are rejected. " +
-			"Raise the limit, or shorten jobs.Retention.",
-		wire.Waits: "At 50 %, jobs that sleep or wait keep their handler slots. Raise the limit.",
-		wire.Later: "At 50 %, it rejects new delayed messages.",
-	}
-	for l := range wire.Layout() {
-		info := s.evidence.stream(l.Stream)
-		effect := cmp.Or(effects[l.Stream], "A full stream rejects new messages.")
-		since := s.evidence.since("filling " + info.name)
-		if since.IsZero() || len(findFullStreams(s, l.Stream)) > 0 || s.evidence.storage().isSelfLimiting(info.name) {
-			continue
-		}
-		limit := jobspace.Limit(info.Config.MaxBytes, info.Config.Metadata)
-		out = append(out, Finding{
-			Level: "warn", Code: "stream_filling", Title: info.name + " is nearly full", Since: since, Lasts: true,
-			Detail: fmt.Sprintf("It uses %d %% of its size limit. %s", 100*info.State.Bytes/limit, effect),
-			fix:    suggestDoubling(info.name, info.Config.MaxBytes),
-		})
-	}
-	return out
-}
-
-// findFullStreams returns those of the given streams that are full.
-func findFullStreams(s *State, among ...wire.Stream) []FullStream {
-	return slices.DeleteFunc(slices.Clone(s.FullStreams), func(f FullStream) bool {
-		_, l, _ := wire.ParseStream(f.Name)
-		return !slices.Contains(among, l.Stream)
-	})
-}
-
-func suggestDoubling(stream string, maxBytes int64) string {
-	return fmt.Sprintf("catga streams set %s --max-bytes %d", stream, max(2*maxBytes, 1<<20))
-}
-
-// capacityFindings reports full streams and mailboxes.
-func capacityFindings(s *State) (out []Finding) {
-	if len(s.FullStreams) > 0 {
-		out = append(out, summarizeFullStreams(s.FullStreams))
-	}
-	out = append(out, fillingFindings(s)...)
-	out = append(out, retentionFindings(s)...)
-	out = append(out, forecastFindings(s)...)
-	return append(out, mailboxFindings(s)...)
-}
-
-func summarizeFullStreams(full []FullStream) Finding {
-	f := Finding{Level: "bad", Code: "stream_full", Since: full[0].Since, Lasts: true}
-	var names, detail []string
-	for _, s := range full {
-		names = append(names, s.Name)
-		if s.MaxBytes > 0 {
-			detail = append(detail, fmt.Sprintf("%s uses %d %% of its size limit.", s.Name, 100*s.Bytes/s.MaxBytes))
-		}
-		if s.Blocking {
-			detail = append(detail, "Messages that "+s.Name+" has rejected are waiting for their next attempt.")
-		}
-		if s.Since.Before(f.Since) {
-			f.Since = s.Since
-		}
-	}
-	f.Title = joinWithAnd(names) + " ran out of space"
-	f.Detail = strings.Join(append(detail,
-		"A full stream rejects new messages, and holds up the retries and delayed messages that need it."), " ")
-	return f
-}
-
-// suggestCapacityFix returns the commands that find the backlog and enlarge the streams.
-func suggestCapacityFix(full []FullStream) string {
-	lines := []string{"# Drain the backlog or the dead letters, or raise the limit:", "catga work", "catga nodes"}
-	for _, s := range full {
-		if s.Bytes > s.MaxBytes/3 && s.MaxBytes > 0 { // Otherwise another limit was reached, such as a mailbox's.
-			lines = append(lines, suggestDoubling(s.Name, s.MaxBytes))
-		}
-	}
-	return strings.Join(lines, "\n")
 }

@@ -69,7 +69,7 @@ func TestIsOutOfSpace(t *testing.T) {
 func TestFullMailboxIsAFinding(t *testing.T) {
 	s := &State{Nodes: map[string]Node{"n1": {State: "online", Mail: 10_000}, "n2": {State: "online", Mail: 9999}}}
 	s.Complete(0)
-	if codes(s) != "mailbox_full" || !strings.Contains(suggestFix(s.Findings[0], s, nil), "catga nodes n1") {
+	if codes(s) != "mailbox_full" || !strings.Contains(suggestFix(s.Findings[0], nil), "catga nodes n1") {
 		t.Errorf("the findings are %+v", s.Findings)
 	}
 }

@@ -128,13 +128,14 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 	if err != nil {
 		return nil, i.toProblem(err)
 	}
-	end := time.Now().Truncate(cluster.HistoryStep)
+	end := i.clock().Now().Truncate(cluster.HistoryStep)
 	h := &History{
 		End: end.UTC(), StepMS: cluster.HistoryStep.Milliseconds(),
 		Services: map[string]Series{}, Nodes: map[string]Series{}, Kinds: map[string]KindHistory{},
 	}
 	const steps = cluster.HistorySteps - 1 // the newest step is incomplete
 	per := func(n uint64) float64 { return float64(n) / cluster.HistoryStep.Seconds() }
+	kindSince, serviceSince := map[string]time.Time{}, map[string]time.Time{} // A restart clears the history of a node.
 	for _, m := range members {
 		kinds, ok := all[m.ID]
 		if !ok {
@@ -159,18 +160,16 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 				k.addOutcomes(s, p)
 			}
 			h.Kinds[name] = k
+			kindSince[name] = earliest(kindSince[name], m.Started)
 		}
-		for s := range node {
-			if end.Add(-time.Duration(steps-s-1) * cluster.HistoryStep).Before(m.Started) {
-				node[s] = math.NaN()
-			}
-		}
+		blankBefore(m.Started, end, node)
+		serviceSince[is] = earliest(serviceSince[is], m.Started)
 		if service == is || service == "" && len(members) <= maxNodeHistories {
 			h.Nodes[m.ID] = node
 		}
 	}
 	i.addBacklogs(ctx, h, all)
-	for _, k := range h.Kinds {
+	for name, k := range h.Kinds {
 		for s := range k.PerS {
 			grown := k.Waiting[s]
 			if s > 0 {
@@ -178,8 +177,30 @@ func (i *Inspector) History(ctx context.Context, service string) (*History, erro
 			}
 			k.ArrivingPerS[s] = max(k.PerS[s]+grown/cluster.HistoryStep.Seconds(), 0)
 		}
+		k.blankBefore(kindSince[name], end)
+	}
+	for name, series := range h.Services {
+		blankBefore(serviceSince[name], end, series)
 	}
 	return h, nil
+}
+
+// blankBefore marks the steps before a time as unknown, so that a chart does not show them as zero. It keeps other values.
+func blankBefore(since, end time.Time, all ...Series) {
+	for _, series := range all {
+		for s, v := range series {
+			if v == 0 && end.Add(-time.Duration(len(series)-s-1)*cluster.HistoryStep).Before(since) {
+				series[s] = math.NaN()
+			}
+		}
+	}
+}
+
+func (k KindHistory) blankBefore(since, end time.Time) {
+	blankBefore(since, end, k.Waiting, k.PerS, k.ArrivingPerS, k.FailedPerS)
+	if j := k.Jobs; j != nil {
+		blankBefore(since, end, j.DonePerS, j.FailedPerS, j.RejectedPerS, j.FailedStepsPerS)
+	}
 }
 
 // Pause pauses a kind on the given nodes, or on all nodes if the list is empty. See [cluster.Node.PauseOn].

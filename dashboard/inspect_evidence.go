@@ -17,7 +17,8 @@ type evidence struct {
 	streams    map[wire.Stream]streamInfo
 	conditions map[string]time.Time // see Inspector.trackCondition
 	outlook    outlook
-	offline    []cluster.Member
+	members    []cluster.Member // including the offline ones
+	audited    float64          // see overview.AuditedShare
 }
 
 // kindEvidence holds the parts of an overview that concern one kind.
@@ -108,17 +109,17 @@ func (e *evidence) storage() outlook {
 	return e.outlook
 }
 
-func (e *evidence) offlineMembers() []cluster.Member {
+func (e *evidence) allMembers() []cluster.Member {
 	if e == nil {
 		return nil
 	}
-	return e.offline
+	return e.members
 }
 
 // lastDeparture returns when the last of the matching offline members was seen, or zero if there is none.
 func (e *evidence) lastDeparture(matches func(cluster.Member) bool) (last time.Time) {
-	for _, m := range e.offlineMembers() {
-		if matches(m) && m.LastSeen.After(last) {
+	for _, m := range e.allMembers() {
+		if m.State == cluster.Offline && matches(m) && m.LastSeen.After(last) {
 			last = m.LastSeen.UTC()
 		}
 	}
@@ -152,6 +153,10 @@ func (i *Inspector) trackUntimedConditions(o cluster.Overview, now time.Time) {
 	}
 	for id, n := range o.Broadcasts {
 		i.trackCondition("broadcasts behind "+id, n >= broadcastWarning, now)
+	}
+	i.trackCondition("unready", slices.ContainsFunc(i.node.Members(), func(m cluster.Member) bool { return m.Unready }), now)
+	for _, e := range o.FailingElections {
+		i.trackCondition("leader "+e.Name, true, now)
 	}
 	for _, s := range o.Spreads {
 		for _, problem := range listSpreadProblems(o, s) {

@@ -1,12 +1,8 @@
 package dashboard
 
-import (
-	"time"
+import "github.com/catga/catga-go/cluster"
 
-	"github.com/catga/catga-go/cluster"
-)
-
-// This file turns the outcomes of jobs into rates, time series and metrics.
+// This file turns the outcomes of jobs into rates and time series.
 
 // JobRates says how many jobs of a kind end per second. [cluster.JobStats] defines the outcomes.
 type JobRates struct {
@@ -79,45 +75,4 @@ func (k *KindHistory) addOutcomes(step int, p cluster.Point) {
 	k.Jobs.FailedPerS[step] += float64(p.JobsFailed) / seconds
 	k.Jobs.RejectedPerS[step] += float64(p.JobsRejected) / seconds
 	k.Jobs.FailedStepsPerS[step] += float64(p.FailedSteps) / seconds
-}
-
-type outcomeCount struct {
-	name  string
-	count uint64
-}
-
-func listOutcomes(s cluster.JobStats) []outcomeCount {
-	return []outcomeCount{
-		{"failed", s.Failed},
-		{"undone", s.Undone},
-		{"timed_out", s.TimedOut},
-		{"rejected", s.Rejected},
-		{"canceled", s.Canceled},
-		{"done", s.Done},
-	}
-}
-
-func (m *metrics) writeOutcomeMetrics(stats []cluster.JobStats) {
-	m.writeFamily("catga_jobs_ended_total", "counter", "Jobs that ended on this node, by outcome.")
-	for _, s := range stats {
-		for _, o := range listOutcomes(s) {
-			m.writeSample("catga_jobs_ended_total", float64(o.count), "kind", s.Kind, "outcome", o.name)
-		}
-	}
-	m.writeFamily("catga_jobs_step_failures_total", "counter", "Attempts of steps and undos that failed on this node.")
-	for _, s := range stats {
-		m.writeSample("catga_jobs_step_failures_total", float64(s.FailedSteps), "kind", s.Kind, "type", "step")
-		m.writeSample("catga_jobs_step_failures_total", float64(s.FailedUndos), "kind", s.Kind, "type", "undo")
-	}
-	m.writeFamily("catga_jobs_missed_signals_total", "counter", "Jobs that ended on this node with a signal that they never received.")
-	for _, s := range stats {
-		m.writeSample("catga_jobs_missed_signals_total", float64(s.MissedSignals), "kind", s.Kind)
-	}
-}
-
-func (m *metrics) writeIncidentMetrics(all []cluster.JobIncident, now time.Time) {
-	m.writeFamily("catga_jobs_incident_seconds", "gauge", "How long the jobs of a kind have had a problem; absent otherwise.")
-	for _, in := range all {
-		m.writeSample("catga_jobs_incident_seconds", max(now.Sub(in.Since), 0).Seconds(), "kind", in.Kind, "problem", in.Problem)
-	}
 }

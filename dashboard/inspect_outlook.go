@@ -3,13 +3,10 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/capacity"
-	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
@@ -79,85 +76,4 @@ func (o outlook) next(r capacity.Report, now time.Time) outlook {
 func (o outlook) isSelfLimiting(name string) bool {
 	_, l, _ := wire.ParseStream(name)
 	return l.Stream == wire.Jobs && o.retention.Shortened
-}
-
-// outageFindings reports what makes NATS refuse writes although it is reachable and the streams have space.
-func outageFindings(s *State) (out []Finding) {
-	if names := s.evidence.storage().unavailable; len(names) > 0 {
-		verb := " is"
-		if len(names) > 1 {
-			verb = " are"
-		}
-		out = append(out, Finding{
-			Level: "bad", Code: "stream_unavailable", Since: s.evidence.since("unavailable"), Lasts: true,
-			Title: joinWithAnd(truncateList(names, 3, "other stream")) + verb + " unavailable",
-			Detail: "A stream can be neither read nor written if it was deleted, or unless more than half of its replicas are up. " +
-				"The work that needs it waits.",
-			fix: "# Start the NATS servers that have its replicas:\nnats stream report",
-		})
-	}
-	if since := s.evidence.all().StorageFullSince; !since.IsZero() {
-		out = append(out, Finding{
-			Level: "bad", Code: "storage_full", Title: "NATS is out of storage", Since: since.UTC(), Lasts: true,
-			Detail: "The account or the server has reached its limit, possibly through streams of other applications. " +
-				"Sends fail, and retries and the results of jobs wait.",
-			fix: "# Shrink the largest stream, or raise the limit of the account or the server's max_file_store:\n" +
-				"nats account info\nnats stream report",
-		})
-	}
-	return out
-}
-
-// forecastFindings reports the streams that will be full soon, unless they are full already.
-func forecastFindings(s *State) (out []Finding) {
-	for _, f := range s.evidence.storage().filling {
-		if slices.ContainsFunc(s.FullStreams, func(full FullStream) bool { return full.Name == f.NATSName }) {
-			continue
-		}
-		effect := "A full stream rejects new messages."
-		if f.Name == wire.Jobs.ShortName() {
-			effect = "Shortly before that, the oldest finished jobs are removed early. If none can be removed, new jobs are rejected."
-		}
-		out = append(out, Finding{
-			Level: "warn", Code: "stream_full_soon", Since: s.evidence.since("full soon " + f.NATSName), Lasts: true,
-			Title:  f.NATSName + " will be full in about " + formatDuration(max(f.left.Round(time.Minute), time.Minute)),
-			Detail: fmt.Sprintf("It uses %d %% of its capacity, and keeps growing. %s", 100*f.Bytes/f.Usable, effect),
-			fix:    suggestDoubling(f.NATSName, f.MaxBytes),
-		})
-	}
-	return out
-}
-
-// retentionFindings reports a bucket of jobs that is much too small for the default retention.
-func retentionFindings(s *State) []Finding {
-	since := s.evidence.since("short retention")
-	if since.IsZero() {
-		return nil
-	}
-	c := describeJobRetention(s)
-	return []Finding{{
-		Level: "warn", Code: c.Code, Title: "Finished jobs are removed early", Since: since, Lasts: true,
-		Detail: c.Found + " " + c.Why, fix: c.Fix,
-	}}
-}
-
-// describeJobRetention returns a hint if the bucket of jobs is too small for the default retention.
-func describeJobRetention(s *State) Check {
-	retention, bucket := s.evidence.storage().retention, s.evidence.stream(wire.Jobs)
-	if retention.Effective <= 0 {
-		return Check{}
-	}
-	c := Check{Code: "job_retention", Found: "finished jobs are kept for " + formatDuration(retention.Effective)}
-	if !retention.Shortened {
-		return c
-	}
-	c.Found = fmt.Sprintf("The effective retention of finished jobs is %s instead of 24 hours, because %s is nearly full.",
-		formatDuration(retention.Effective), wire.Cluster(s.Cluster).Stream(wire.Jobs))
-	c.Why = "The result of an older job is gone, and starting its ID again runs it again."
-	if usable := bucket.usableBytes(wire.Jobs); usable > 0 {
-		needed := float64(usable) * float64(jobrecord.FinalRetention) / float64(retention.Effective)
-		c.Fix = fmt.Sprintf("# At the current rate, 24 hours need about %.1f GiB. This doubles the limit:\n%s",
-			needed/(1<<30), suggestDoubling(wire.Jobs.ShortName(), bucket.Config.MaxBytes))
-	}
-	return c
 }

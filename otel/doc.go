@@ -20,47 +20,8 @@
 //	messaging.client.operation.duration  duration of Send, Call and Gather, in seconds
 //	messaging.process.duration           duration of handlers, in seconds
 //
-// [Measure] reports:
-//
-//	catga.handlers.active             handlers running on this node
-//	catga.jobs.ended                  jobs that ended on this node, by outcome: see [cluster.JobStats]
-//	catga.jobs.step_failures          failed attempts on this node, by type: step or undo
-//	catga.jobs.missed_signals         jobs that ended on this node with a signal that they never received
-//	catga.members                     nodes by state: up, leaving or lost
-//	catga.queue.waiting               durable messages waiting for a handler
-//	catga.queue.oldest                age of the oldest waiting message, in seconds
-//	catga.queue.retrying              failed messages waiting for a retry
-//	catga.queue.failing               how long a kind or one of its messages has kept failing, by scope
-//	catga.queue.handlers              nodes that handle the kind
-//	catga.dead_letters                dead letters
-//	catga.queue.held                  1 for the limit that holds the kind back, by the attribute limit
-//	catga.queue.unlimited_handlers    nodes that handle a limited kind without its limits
-//	catga.queue.paused                duration of a persistent pause, in seconds
-//	catga.queue.paused_handlers       nodes that have paused the kind for themselves
-//	catga.queue.unconfirmed_handlers  nodes that have not confirmed a persistent pause
-//	catga.mailbox.waiting             unstarted messages in the mailbox of a node
-//	catga.mailbox.oldest              age of the oldest of them, in seconds
-//	catga.spread.keys                 keys in the longest list of a spread
-//	catga.spread.running              tasks of a spread that run on a node
-//	catga.spread.failing              tasks that keep failing
-//	catga.spread.blocked              tasks that keep waiting for their lock
-//	catga.spread.lists_differ         1 if the nodes keep listing different keys
-//	catga.lanes.active                lanes with waiting or running messages
-//	catga.lanes.largest_backlog       waiting messages in the largest lane
-//	catga.lanes.paused_backlog        waiting messages in paused lanes
-//	catga.lanes.full                  how many of the 10 largest lanes reject sends
-//	catga.queue.largest_key           unfinished messages of the longest key
-//	catga.group.lag                   events that a subscription has not handled
-//	catga.group.oldest                age of the oldest of them, in seconds
-//	catga.group.retention_used        share of the retention that it has used up, from 0 to 1
-//	catga.group.lost_events           events that retention removed before they were handled
-//	catga.group.readable              0 if the figures of a subscription cannot be read
-//	catga.stream.size                 bytes in a stream that rejects writes when it is full
-//	catga.stream.limit                the size at which it is full
-//	catga.stream.unavailable          1 for a stream that is missing or has no quorum
-//	catga.storage.full                1 if the NATS account or server is full
-//	catga.jobs.retention              effective retention of finished jobs, in seconds
-//	catga.jobs.incident               how long the jobs of a kind have had a problem: see [cluster.JobIncident]
-//
-// All of these except the first four describe the whole cluster, so only its oldest member and observers report them.
+// [Measure] reports the running handlers and the outcomes of jobs on each node. The oldest member and observers also
+// report the whole cluster: its members, backlogs, failures, dead letters, consumer groups, spreads, streams, servers and
+// backups. All of these names begin with "catga.", and https://github.com/catga/catga-go/blob/main/docs/observability.md#metrics
+// lists them.
 package catgaotel

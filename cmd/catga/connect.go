@@ -17,11 +17,14 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/setting"
 	"github.com/catga/catga-go/internal/wire"
 )
 
 const connectTimeout = 5 * time.Second
+
+var errNoCluster = errors.New("there is no cluster")
 
 // target holds the global flags, which select the cluster and the output format.
 type target struct {
@@ -29,7 +32,11 @@ type target struct {
 	cluster string
 	timeout time.Duration // 0 if not set
 	json    bool
+	clock   *clock.Clock // of the NATS server; nil until the command observes the cluster
 }
+
+// now returns the time of the NATS server, to which all stored times refer.
+func (t *target) now() time.Time { return t.clock.Now() }
 
 func (t *target) addFlags(root *cobra.Command) {
 	t.root = root
@@ -131,8 +138,8 @@ func (t *target) resolveCluster(ctx context.Context, nc *nats.Conn) (string, err
 		return "", &exitError{exitOffline, fmt.Errorf("cannot list clusters: %w: specify one with --cluster", list.Err())}
 	case len(names) == 0:
 		return "", &exitError{exitOffline, fmt.Errorf(
-			"there is no cluster on %s: start a node, or choose another server with --server",
-			nc.ConnectedUrlRedacted())}
+			"%w on %s: start a node, or choose another server with --server",
+			errNoCluster, nc.ConnectedUrlRedacted())}
 	}
 	return "", fmt.Errorf("found several clusters; choose one with --cluster: %s", strings.Join(names, ", "))
 }
@@ -150,6 +157,9 @@ func (t *target) withObserver(ctx context.Context, do func(*cluster.Node) error)
 		err = t.observe(ctx, nc, name, do)
 	}
 	if e, ok := errors.AsType[*exitError](err); !ok || e.code != exitOffline {
+		return err
+	}
+	if errors.Is(err, cluster.ErrMissing) || errors.Is(err, errNoCluster) { // JetStream has answered.
 		return err
 	}
 	if outage := capacity.Diagnose(ctx, nc, name); outage != nil {
@@ -172,7 +182,8 @@ func (t *target) observe(ctx context.Context, nc *nats.Conn, name string, do fun
 		}
 		return &exitError{exitOffline, err}
 	}
-	return do(n)
+	t.clock = clock.Of(nc)
+	return confineLines(do(n))
 }
 
 // printSuccess confirms that a command succeeded. With JSON output, only the exit code does. A write error is ignored,

@@ -49,7 +49,7 @@ func newDeadLs(t *target) *cobra.Command {
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				groups, err := n.DeadLetters().Groups(c.Context(), f.toDeadFilter(time.Now()))
+				groups, err := n.DeadLetters().Groups(c.Context(), f.toDeadFilter(t.now()))
 				if err != nil {
 					return err
 				}
@@ -65,7 +65,7 @@ func newDeadLs(t *target) *cobra.Command {
 				for _, g := range groups {
 					rows = append(rows, []string{
 						g.ID[:shortID], sanitize(g.Kind), formatCount(g.Count),
-						formatAge(g.Last, time.Now()) + " ago", sanitize(g.Reason),
+						formatAge(g.Last, t.now()) + " ago", sanitize(g.Reason),
 					})
 				}
 				p.printTable([]string{"<GROUP", "<KIND", "COUNT", "LATEST", "<ERROR"}, rows)
@@ -160,7 +160,7 @@ func newDeadShow(t *target) *cobra.Command {
 				p.printLine("%d  %s  %s", l.Seq, sanitize(l.Kind), sanitize(l.ID))
 				p.printLine("  %s", p.bad(sanitize(l.Reason)))
 				p.printLine("  from %s, failed on %s after %s, %s ago", sanitize(l.From), sanitize(l.Node),
-					formatPlural(l.Attempts, "attempt"), formatAge(l.Died, time.Now()))
+					formatPlural(l.Attempts, "attempt"), formatAge(l.Died, t.now()))
 				if to := describeTarget(l.Key, l.Lane, ""); to != "" {
 					p.printLine("  %s", to)
 				}

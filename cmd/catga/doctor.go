@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,9 +39,10 @@ func newDoctor(t *target) *cobra.Command {
 	}
 }
 
+// countProblems counts the failed checks that are not the effect of another.
 func countProblems(checks []dashboard.Check) (n int) {
 	for _, c := range checks {
-		if c.Level != "ok" {
+		if c.Level != "ok" && c.EffectOf == "" {
 			n++
 		}
 	}
@@ -51,23 +53,30 @@ func (t *target) printReport(p printer, r *dashboard.Report) error {
 	if t.json {
 		return p.printJSON(r)
 	}
-	p.printChecks(r.Checks)
+	p.printChecks(r.Checks, t.newCommandCompleter())
 	return nil
 }
 
-func (p printer) printChecks(all []dashboard.Check) {
-	for _, c := range all {
-		if c.Level == "ok" && c.Fix == "" {
-			continue
+func (p printer) printChecks(all []dashboard.Check, commands commandCompleter) {
+	notable := slices.DeleteFunc(slices.Clone(all), func(c dashboard.Check) bool { return c.Level == "ok" && c.Fix == "" })
+	for _, entry := range groupByCause(notable, func(c dashboard.Check) (string, string) { return cmp.Or(c.Title, c.Name), c.EffectOf }) {
+		mark, indent := map[string]string{"warn": p.warn("!"), "ok": p.dim("hint:")}[entry[0].Level], "  "
+		if slices.ContainsFunc(entry, func(c dashboard.Check) bool { return c.Level == "bad" }) {
+			mark = p.bad("x")
 		}
-		mark := map[string]string{"bad": p.bad("x"), "warn": p.warn("!"), "ok": p.dim("hint:")}[c.Level]
-		p.printLine("%s %s", mark, sanitize(cmp.Or(c.Title, c.Name)))
-		p.printWrapped(c.Found, "  ")
-		p.printWrapped(c.Why, "  ")
-		for line := range strings.Lines(c.Fix) {
-			p.printLine("    %s", sanitize(strings.TrimRight(line, "\n")))
+		for _, c := range entry {
+			p.printLine("%s %s", mark, sanitize(cmp.Or(c.Title, c.Name)))
+			p.printWrapped(c.Found, indent)
+			p.printWrapped(c.Why, indent)
+			for line := range strings.Lines(c.Fix) {
+				p.printLine("%s  %s", indent, sanitize(commands.complete(strings.TrimRight(line, "\n"))))
+			}
+			mark, indent = effectMark, "    "
 		}
 		p.printLine("%s", "")
+	}
+	if len(notable) > 0 && len(commands.secrets) > 0 {
+		p.printLine("%s\n", p.dim("These commands omit the login that you have passed. They read it from "+strings.Join(commands.secrets, " and ")+"."))
 	}
 	passed := 0
 	for _, c := range all {

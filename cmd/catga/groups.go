@@ -79,7 +79,7 @@ func newGroupsLs(t *target) *cobra.Command {
 				if t.json {
 					return p.printJSON(all)
 				}
-				p.printSubscriptions(all, time.Now())
+				p.printSubscriptions(all, t.now())
 				return nil
 			})
 		},
@@ -135,18 +135,21 @@ func newGroupMove(t *target, m groupMove) *cobra.Command {
 time with its zone such as 2026-03-01T09:00:00Z. By default, all subscriptions of the group move.`,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noEmptyArgs), ValidArgsFunction: t.completeArgs(false, consumerGroupCompletions),
 		RunE: func(c *cobra.Command, args []string) error {
-			at, err := parsePosition(to, m.limit, time.Now())
+			locate, err := parsePosition(to, m.limit)
 			if err != nil {
 				return err
 			}
-			position, which := "the "+m.limit, "all subscriptions"
-			if !at.IsZero() {
-				position = at.Format(time.RFC3339)
-			}
-			if len(args) > 1 {
-				which = sanitize(strings.Join(args[1:], ", "))
-			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
+				at, position, which := locate(t.now()), "the "+m.limit, "all subscriptions"
+				if at.After(t.now()) {
+					return errors.New("--to is in the future")
+				}
+				if !at.IsZero() {
+					position = at.Format(time.RFC3339)
+				}
+				if len(args) > 1 {
+					which = sanitize(strings.Join(args[1:], ", "))
+				}
 				if !yes {
 					if err := confirm(c, fmt.Sprintf(m.question, sanitize(args[0]), which, position, n.Cluster())); err != nil {
 						return err
@@ -164,23 +167,20 @@ time with its zone such as 2026-03-01T09:00:00Z. By default, all subscriptions o
 	return c
 }
 
-// parsePosition returns the time that --to names, or the zero time for the word limit.
-func parsePosition(to, limit string, now time.Time) (time.Time, error) {
+// parsePosition returns a function that yields the time that --to names, or the zero time for the word limit.
+func parsePosition(to, limit string) (locate func(now time.Time) time.Time, err error) {
 	if to = setting.Clean(to); to == limit {
-		return time.Time{}, nil
+		return func(time.Time) time.Time { return time.Time{} }, nil
 	}
 	var ago durationValue
 	if ago.Set(to) == nil && ago > 0 {
-		return now.Add(-time.Duration(ago)), nil
+		return func(now time.Time) time.Time { return now.Add(-time.Duration(ago)) }, nil
 	}
 	at, err := time.Parse(time.RFC3339, to)
-	switch {
-	case err != nil || at.IsZero():
-		return at, fmt.Errorf(`--to must be %q, a positive duration such as 2h, or a time with its zone such as 2026-03-01T09:00:00Z`, limit)
-	case at.After(now):
-		return at, errors.New("--to is in the future")
+	if err != nil || at.IsZero() {
+		return nil, fmt.Errorf(`--to must be %q, a positive duration such as 2h, or a time with its zone such as 2026-03-01T09:00:00Z`, limit)
 	}
-	return at, nil
+	return func(time.Time) time.Time { return at }, nil
 }
 
 func consumerGroupCompletions(ctx context.Context, n *cluster.Node) (names []string) {

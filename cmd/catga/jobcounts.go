@@ -20,14 +20,14 @@ func newJobsCount(t *target) *cobra.Command {
 With --state waiting, it skips the finished jobs.`,
 		Example: "  catga jobs count\n  catga jobs count --kind checkout --state waiting",
 		RunE: func(c *cobra.Command, _ []string) error {
-			filter, err := f.parse(c, time.Now())
+			filter, err := f.parse(c)
 			if err != nil {
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				showProgress := newProgressLine(c)
 				showProgress("Counting…")
-				counts, err := jobs.Count(c.Context(), n, filter)
+				counts, err := jobs.Count(c.Context(), n, f.withPeriod(filter, t.now()))
 				showProgress("")
 				if err != nil {
 					return err
@@ -36,7 +36,7 @@ With --state waiting, it skips the finished jobs.`,
 				if t.json {
 					return p.printJSON(counts)
 				}
-				p.printJobCounts(counts, time.Now())
+				p.printJobCounts(counts, t.now())
 				return nil
 			})
 		},

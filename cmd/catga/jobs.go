@@ -77,7 +77,7 @@ func (f *jobFilter) addFlags(t *target, c *cobra.Command) {
 }
 
 // parse rejects empty flags, because scripts pass the list on to commands that change the jobs.
-func (f *jobFilter) parse(c *cobra.Command, now time.Time) (jobs.Filter, error) {
+func (f *jobFilter) parse(c *cobra.Command) (jobs.Filter, error) {
 	filter := jobs.Filter{
 		Kind: f.kind, State: jobs.State(f.state), Status: f.status, WaitsFor: f.waitsFor, Cursor: f.cursor, Labels: map[string]string{},
 	}
@@ -101,13 +101,18 @@ func (f *jobFilter) parse(c *cobra.Command, now time.Time) (jobs.Filter, error) 
 		}
 		filter.Labels[name] = value
 	}
+	return filter, nil
+}
+
+// withPeriod adds --since and --until to a filter.
+func (f *jobFilter) withPeriod(filter jobs.Filter, now time.Time) jobs.Filter {
 	if f.since > 0 {
 		filter.Since = now.Add(-f.since)
 	}
 	if f.until > 0 {
 		filter.Until = now.Add(-f.until)
 	}
-	return filter, nil
+	return filter
 }
 
 func newJobsLs(t *target) *cobra.Command {
@@ -118,12 +123,12 @@ func newJobsLs(t *target) *cobra.Command {
 terminal. Ctrl-C stops it, and prints the jobs found so far with a cursor to continue from.`,
 		Example: "  catga jobs ls --state failed --label customer=17\n  catga jobs ls --kind export --since 1h -o json",
 		RunE: func(c *cobra.Command, _ []string) error {
-			filter, err := f.parse(c, time.Now())
+			filter, err := f.parse(c)
 			if err != nil {
 				return err
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				page, err := searchJobs(c, n, filter, f.limit)
+				page, err := searchJobs(c, n, f.withPeriod(filter, t.now()), f.limit)
 				if err != nil && page.Searched == 0 {
 					return err
 				}
@@ -131,7 +136,7 @@ terminal. Ctrl-C stops it, and prints the jobs found so far with a cursor to con
 				if t.json {
 					return errors.Join(p.printJSON(page), err)
 				}
-				p.printJobs(page, time.Now())
+				p.printJobs(page, t.now())
 				return err
 			})
 		},
@@ -197,7 +202,12 @@ func formatJobNote(j jobs.Job, now time.Time) string {
 	if j.WaitsFor != "" {
 		parts = append(parts, "waits for "+j.WaitsFor)
 	}
-	if j.Error != "" {
+	switch {
+	case j.Step != "" && j.State == jobs.Running:
+		parts = append(parts, "in step "+j.Step)
+	case j.Step != "" && j.Error != "" && j.WaitsFor == "" && !j.Undoing: // Otherwise the wait or the error names it.
+		parts = append(parts, "step "+j.Step+": "+j.Error)
+	case j.Error != "":
 		parts = append(parts, j.Error)
 	}
 	return shortenTo(sanitize(strings.Join(parts, "; ")), maxNoteRunes)
@@ -256,7 +266,7 @@ func newJobsShow(t *target) *cobra.Command {
 						Family []jobs.Relative `json:"family"`
 					}{d, family})
 				}
-				p.printJob(d, family, time.Now())
+				p.printJob(d, family, t.now())
 				return nil
 			})
 		},
@@ -279,6 +289,11 @@ func (p printer) printJob(d jobs.Detail, family []jobs.Relative, now time.Time) 
 	}
 	if d.Continuations > 0 {
 		field("continued", formatPlural(d.Continuations, "time"))
+	}
+	if d.State == jobs.Running {
+		field("in step", d.Step)
+	} else {
+		field("failed in", d.Step)
 	}
 	field("reason", d.Reason)
 	field("waits for", d.WaitsFor)
@@ -369,7 +384,7 @@ func formatTimeline(events []jobs.Event) (rows [][]string) {
 func countRepeats(events []jobs.Event) (n int) {
 	for i := 1; i < len(events) && events[0].Type == jobs.EventError; i++ {
 		switch e, last := events[i], events[n]; {
-		case e.Type == jobs.EventAttempt && i == n+1 && last.Name == "":
+		case e.Type == jobs.EventAttempt && i == n+1:
 		case e.Type == jobs.EventError && e.Error == last.Error && e.Name == last.Name && e.Attempt > last.Attempt:
 			n = i
 		default:
@@ -391,7 +406,14 @@ func describeEvent(e jobs.Event) string {
 	if e.Type == jobs.EventAttempt {
 		parts = append(parts, fmt.Sprintf("%d on %s", e.Attempt, e.Node))
 	}
-	for _, text := range []string{e.Name, e.Error} {
+	name := e.Name
+	switch {
+	case e.Type == jobs.EventUndoing:
+		name += "; its undos run before the job ends"
+	case name != "" && (e.Type == jobs.EventError || e.Type == jobs.EventFailed):
+		name = "in " + name
+	}
+	for _, text := range []string{name, e.Error} {
 		if text != "" {
 			parts = append(parts, text)
 		}

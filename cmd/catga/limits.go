@@ -28,7 +28,7 @@ func newLimits(t *target) *cobra.Command {
 				if t.json {
 					return p.printJSON(d)
 				}
-				p.printLimits(d, time.Now())
+				p.printLimits(d, t.now())
 				return nil
 			})
 		},

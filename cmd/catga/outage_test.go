@@ -48,7 +48,7 @@ func TestLostQuorumIsNamed(t *testing.T) {
 			_ = srv.Close()
 		}
 	})
-	s.eventually(t, `(?s)^x NATS has (no|lost its) quorum\n.* m1.*empty directories.*catga remove .*--user operator`, "doctor")
+	s.eventually(t, `(?s)^x NATS has (no|lost its) quorum\n.* m1.*empty directory.*catga remove .*--user operator`, "doctor")
 	status := document[struct {
 		Totals   *dashboard.Totals
 		Findings []dashboard.Finding
@@ -79,10 +79,10 @@ func TestLostQuorumOfExternalServersIsNamed(t *testing.T) {
 
 func TestDoctorLeadsFromThreeServersToFive(t *testing.T) {
 	natstest.Slow(t)
-	t.Parallel()
 	s := newClient(startEmbeddedServers(t, configureServers(t, 5))[0])
 	s.join(t, "orders-1", nil)
 	s.eventually(t, `(?s)hint: Servers\n  5 NATS servers up, of which 1 can fail.*catga replicate 5`, "doctor")
-	s.want(t, 0, `at least 5 replicas`, "replicate", "5")
+	t.Setenv("NATS_TOKEN", "for-clients")
+	runSuggestions(t, s.want(t, 0, `They read it from NATS_TOKEN`, "doctor").out)
 	s.eventually(t, `ok Servers +5 NATS servers up, of which 2 can fail`, "doctor")
 }

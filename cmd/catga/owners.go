@@ -42,7 +42,7 @@ func newOwners(t *target) *cobra.Command {
 				if t.json {
 					return p.printJSON(o)
 				}
-				p.printOwners(o)
+				p.printOwners(o, t.now())
 				return nil
 			})
 		},
@@ -93,7 +93,7 @@ func (p printer) printSpreads(all []dashboard.Spread) {
 	p.printTable([]string{"<SPREAD", "RUNNING", "<PROBLEMS", "<NODES"}, rows)
 }
 
-func (p printer) printOwners(o *dashboard.Owners) {
+func (p printer) printOwners(o *dashboard.Owners, now time.Time) {
 	if len(o.Spreads)+len(o.Leaders)+len(o.Schedules)+len(o.Keys.Owners) == 0 {
 		p.printLine("%s", "No spreads, leaders, locks, partitions or schedules.")
 		return
@@ -116,7 +116,7 @@ func (p printer) printOwners(o *dashboard.Owners) {
 					next = p.warn("none")
 				}
 			}
-			rows = append(rows, []string{sanitize(l.Name), l.Node, formatAge(l.Since, time.Now()), next})
+			rows = append(rows, []string{sanitize(l.Name), l.Node, formatAge(l.Since, now), next})
 		}
 		p.printTable([]string{"<LEADER OR LOCK", "<HOLDER", "FOR", "<STANDBY"}, rows)
 	}

@@ -106,7 +106,7 @@ terminal. Ctrl-C stops it, and prints the messages found so far with a cursor to
 				if t.json {
 					return errors.Join(p.printJSON(page), err)
 				}
-				p.printQueued(page, time.Now())
+				p.printQueued(page, t.now())
 				return err
 			})
 		},
@@ -211,7 +211,7 @@ func newQueueShow(t *target) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				p, d, now := newPrinter(c.OutOrStdout()), toQueuedDocument(m), time.Now()
+				p, d, now := newPrinter(c.OutOrStdout()), toQueuedDocument(m), t.now()
 				if t.json {
 					d.Body = toReplyDocument(m.Message.Data)
 					return p.printJSON(d)

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -128,7 +127,7 @@ Suspended jobs are not affected: cancel them with "catga jobs cancel".`,
 				return errors.New("select messages with --kind, --group, --key, --lane, --node, --id or --header, or pass --all")
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
-				filter.SentBefore = clock.Of(n.Conn()).Now()
+				filter.SentBefore = t.now()
 				clearLine := reportProgress(c, &filter, new(string))
 				count, err := n.Queued().Count(c.Context(), filter)
 				clearLine()

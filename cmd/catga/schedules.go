@@ -49,7 +49,7 @@ func newSchedulesLs(t *target) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				all, now := []scheduleDocument{}, time.Now()
+				all, now := []scheduleDocument{}, t.now()
 				var rows [][]string
 				for _, s := range schedules {
 					d := scheduleDocument{s.Name, s.Spec, cmp.Or(s.Zone, "UTC"), s.Message.Name, "", s.Last.UTC(), s.Next.UTC()}

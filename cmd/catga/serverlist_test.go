@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -68,25 +69,27 @@ func TestOperatorSeesAndRemovesALostEmbeddedServer(t *testing.T) {
 	if err := servers[2].Close(); err != nil {
 		t.Fatal(err)
 	}
-	client.eventually(t, `x NATS server m3 is down`, "status")
+	client.eventually(t, `^x NATS server m3 is down.*\n(  .*\n)*  - Replicas are missing.*\n(  .*\n)*1 of 1 nodes`, "status")
 	client.eventually(t, `(?s)x NATS server m3 is down.*catga remove m3 --user operator`, "doctor")
 	client.eventually(t, `(?s)m3 +down.*would not survive`, "servers")
 	natstest.Eventually(t, "the metrics name the server", func() bool {
 		w := httptest.NewRecorder()
 		dashboard.Metrics(client.nodes["orders-1"]).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-		return matches(`(?s)server_state{server="m3",state="down"} 1\n.*current_replicas{stream="work"} 2\n`, w.Body.String())
+		return matches(`(?s)current_replicas{stream="work"} 2\n.*server_state{server="m3",state="down"} 1\n`, w.Body.String())
 	})
 
 	client.want(t, 2, `operator's credentials`, "remove", "m3", "--yes")
 	operator.want(t, 3, `(?i)authorization`, "remove", "m3", "--yes", "--user", "operator", "--password", "for-clients")
+	advice := client.run(t, "doctor").out
 	t.Setenv("NATS_USER", "operator")
 	t.Setenv("NATS_PASSWORD", "for-operators")
 	operator.want(t, 0, `m3 +lost`, "remove")
 	operator.want(t, 2, `m2 is connected`, "remove", "m2", "--yes")
-	operator.want(t, 0, `m2 +up.*\n$`, "remove", "m3", "--yes")
+	runSuggestions(t, regexp.MustCompile(`catga remove m3.*`).FindString(advice))
+	operator.want(t, 0, `m2 +up.*\n$`, "remove")
 	t.Setenv("NATS_USER", "")
 	t.Setenv("NATS_PASSWORD", "")
-	client.eventually(t, `^! Too few current replicas`, "status")
+	client.eventually(t, `^! Replicas are missing or behind`, "status")
 }
 
 func TestOperatorSeesAndRemovesACrashedExternalServer(t *testing.T) {

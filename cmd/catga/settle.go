@@ -49,7 +49,7 @@ If you do both, the flags narrow the groups and numbers.`,
 			}
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				ctx, letters := c.Context(), n.DeadLetters()
-				seqs, err := selectLetters(ctx, letters, args, f.toDeadFilter(time.Now()))
+				seqs, err := selectLetters(ctx, letters, args, f.toDeadFilter(t.now()))
 				if err != nil {
 					return err
 				}

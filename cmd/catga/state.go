@@ -82,7 +82,7 @@ func (t *target) listStores(c *cobra.Command, n *cluster.Node) error {
 	if err != nil {
 		return err
 	}
-	all, now := []storeDocument{}, time.Now()
+	all, now := []storeDocument{}, t.now()
 	var rows [][]string
 	for _, s := range found {
 		all = append(all, storeDocument{s.Name, s.Entries, s.Bytes, s.MaxBytes, s.Changed.UTC()})
@@ -108,7 +108,7 @@ func (t *target) listEntries(c *cobra.Command, n *cluster.Node, store string, cu
 			break
 		}
 		page.Entries = append(page.Entries, toEntryDocument(e))
-		rows = append(rows, []string{sanitize(e.Key), formatRelative(e.Changed, time.Now()), shortenCell(sanitize(string(e.Value)))})
+		rows = append(rows, []string{sanitize(e.Key), formatRelative(e.Changed, t.now()), shortenCell(sanitize(string(e.Value)))})
 	}
 	if err := t.printList(c, page, "No keys.", []string{"<KEY", "CHANGED", "<VALUE"}, rows); err != nil || page.Next == 0 {
 		return err

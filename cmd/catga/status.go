@@ -62,21 +62,50 @@ func (p printer) printFindings(s *dashboard.State) {
 		p.printLine("%s", "Everything is fine.")
 		return
 	}
-	for _, f := range s.Findings {
-		mark := p.warn("!")
-		if f.Level == "bad" {
+	for _, entry := range groupByCause(s.Findings, func(f dashboard.Finding) (string, string) { return f.Title, f.EffectOf }) {
+		mark, indent := p.warn("!"), "  "
+		if slices.ContainsFunc(entry, func(f dashboard.Finding) bool { return f.Level == "bad" }) {
 			mark = p.bad("x")
 		}
-		when := " " + formatAge(f.Since, s.Time) + " ago"
-		if f.Lasts {
-			when = " for " + formatAge(f.Since, s.Time)
-			if s.Time.Sub(f.Since) < time.Second { // first seen just now, so the duration is unknown
-				when = ""
-			}
+		for _, f := range entry {
+			p.printLine("%s %s%s", mark, sanitize(f.Title), describeWhen(f, s.Time))
+			p.printWrapped(f.Detail, indent)
+			mark, indent = effectMark, "    "
 		}
-		p.printLine("%s %s%s", mark, sanitize(f.Title), when)
-		p.printWrapped(f.Detail, "  ")
 	}
+}
+
+// effectMark precedes a finding that is listed below its cause.
+const effectMark = "  -"
+
+// groupByCause returns one entry for each cause, followed by its effects. The entries are in the order of their first items.
+func groupByCause[T any](all []T, identify func(T) (title, effectOf string)) (entries [][]T) {
+	positions := map[string]int{}
+	for _, item := range all {
+		title, effectOf := identify(item)
+		root := cmp.Or(effectOf, title)
+		if _, known := positions[root]; !known {
+			positions[root] = len(entries)
+			entries = append(entries, nil)
+		}
+		entry := &entries[positions[root]]
+		if effectOf == "" {
+			*entry = slices.Insert(*entry, 0, item)
+		} else {
+			*entry = append(*entry, item)
+		}
+	}
+	return entries
+}
+
+func describeWhen(f dashboard.Finding, now time.Time) string {
+	switch {
+	case !f.Lasts:
+		return " " + formatAge(f.Since, now) + " ago"
+	case now.Sub(f.Since) < 2*time.Second: // It was first seen by this command, so its duration is unknown.
+		return ""
+	}
+	return " for " + formatAge(f.Since, now)
 }
 
 func formatTotals(s *dashboard.State) string {
@@ -127,7 +156,7 @@ func newNodes(t *target) *cobra.Command {
 // nodeStatus returns a one-word description of a node's state.
 func (p printer) nodeStatus(n dashboard.Node) string {
 	switch {
-	case n.State != "offline" && n.SilentMS > 1500:
+	case n.State != "offline" && n.SilentMS > 0:
 		return p.warn("unresponsive")
 	case n.State == "online" && n.Unready:
 		return p.warn("unready")

@@ -25,7 +25,7 @@ func newTop(t *target) *cobra.Command {
 				if h, err := i.History(c.Context(), ""); err == nil {
 					for name, k := range h.Kinds {
 						for part := range slices.Chunk(k.Waiting, len(k.Waiting)/sparklineWidth+1) {
-							past[name] = append(past[name], slices.Max(part))
+							past[name] = append(past[name], findHighest(part))
 						}
 					}
 				}
@@ -81,6 +81,16 @@ func (p printer) printTop(s *dashboard.State, past map[string][]float64) {
 		})
 	}
 	p.printTable([]string{"<KIND", "WAITING", "OLDEST", "<LAST 15 MIN", "PER SECOND", "RUNNING", "FAILED", "P99"}, rows)
+}
+
+// findHighest ignores the steps without data, and returns 0 if there are no others.
+func findHighest(steps dashboard.Series) (highest float64) {
+	for _, v := range steps {
+		if v > highest { // This is false for NaN.
+			highest = v
+		}
+	}
+	return highest
 }
 
 // drawSparkline draws values as a row of block characters. It returns "" if all values are below 1.

@@ -9,6 +9,17 @@ groups:
         annotations:
           summary: "No node of the Catga cluster is reporting as up."
           description: "All nodes or NATS are down, or Prometheus cannot scrape the oldest node. Run catga status."
+      - alert: CatgaCrashLoop
+        expr: max by (node) (catga_member_crashes) >= 3
+        annotations:
+          summary: "{{ $labels.node }} has been lost at least {{ $value }} times in a row."
+          description: "Check its log for a panic, and its supervisor for kills, as by the OOM killer."
+      - alert: CatgaLeaderFailing
+        expr: max by (election) (catga_leader_failing) > 0
+        for: 5m
+        annotations:
+          summary: "The leader function of {{ $labels.election }} keeps failing."
+          description: "Run catga status to see the latest error."
       - alert: CatgaBehind
         expr: max by (kind) (catga_queue_oldest_seconds) > 300
         for: 1m
@@ -65,6 +76,11 @@ groups:
         annotations:
           summary: "Jobs of {{ $labels.kind }} have ended with signals that they never received."
           description: "Run catga status, or search the logs for 'without receiving signals', to see a job and the name of its signal."
+      - alert: CatgaSignalsUnread
+        expr: max by (kind) (catga_jobs_incident_seconds{problem="signals_unread"}) > 120
+        annotations:
+          summary: "Waiting jobs of {{ $labels.kind }} hold a signal for which no job waits."
+          description: "Run catga status to see both names, and correct the sender before the jobs time out."
       - alert: CatgaDeadLetters
         expr: max by (kind) (catga_dead_letters) > (max by (kind) (catga_dead_letters offset 15m) or 0 * max by (kind) (catga_dead_letters))
         annotations:

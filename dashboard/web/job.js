@@ -39,6 +39,7 @@ const namesOf = (j, matches) => j.timeline.filter(matches).map(e => e.name).join
 
 const facts = j => pairs([
   ["Status", [jobState(j), j.status === "queued" && !j.error && jobNote(j) && `: ${jobNote(j)}`]],
+  [j.state === "running" ? "Running step" : "Failed in step", j.step !== j.failing_undo && j.step],
   ["Waits for", j.waits_for?.startsWith("job ") ? ["job ", link("jobs", j.waits_for.slice(4))] : j.waits_for],
   ["First of", j.cases && j.cases.map(c => html`<div key=${c}>${c.startsWith("job ") ? ["job ", link("jobs", c.slice(4))] : html`<bdi>${c}</bdi>`}</div>`)],
   ["Expects", j.shapes && Object.entries(j.shapes).map(([name, shape]) => shape && html`<div key=${name}><bdi>${name}</bdi>: <code>${shape}</code></div>`)],
@@ -88,11 +89,11 @@ const hasFailedDescendant = j => j.family.some(r => r.child_states?.failed > 0);
 // ---- The timeline ----------------------------------------------------------------------
 
 // collapseRepeats replaces consecutive attempts that have failed with the same error by the last failure, which then has
-// the number of the first attempt in from. The events of a step have no "attempt" event between them.
+// the number of the first attempt in from. The events of a TryStep have no "attempt" event between them.
 function collapseRepeats(all) {
   const events = [];
   for (const e of all) {
-    const between = !e.name && events.at(-1)?.type === "attempt" ? 1 : 0, last = events.at(-1 - between);
+    const between = events.at(-1)?.type === "attempt" ? 1 : 0, last = events.at(-1 - between);
     if (e.type === "error" && last?.type === "error" && last.error === e.error && last.name === e.name && last.attempt < e.attempt) {
       events.splice(-1 - between, 2, { ...e, from: last.from ?? last.attempt, began: last.began ?? last.time });
     } else {
@@ -136,8 +137,7 @@ function describeEvent(e, j) {
   switch (e.type) {
     case "created": return ["left", "Created"];
     case "attempt": return ["online", `Attempt ${e.attempt} started`, e.node && [" on ", link("node", e.node)]];
-    case "error": return e.name ? ["warn", "Step ", name, " failed", e.from && ` in attempts ${e.from} to ${e.attempt}`]
-      : ["warn", e.from ? `Attempts ${e.from} to ${e.attempt} failed` : `Attempt ${e.attempt} failed`];
+    case "error": return ["warn", e.from ? `Attempts ${e.from} to ${e.attempt} failed` : `Attempt ${e.attempt} failed`, e.name && [" in ", name]];
     case "step": return ["ok", "Step ", name, " finished", took];
     case "sleep": return waiting ? ["paused", "Sleeping in ", name, deadline && [", wakes ", deadline]] : ["left", `Slept ${lasted}in `, name];
     case "wait": return waiting ? ["paused", "Waiting for ", name, deadline && [j.reason === "retry" ? ", due " : ", times out ", deadline]] : ["left", `Waited ${lasted}for `, name];
@@ -145,14 +145,14 @@ function describeEvent(e, j) {
     case "timeout": return ["warn", "The wait for ", name, " timed out"];
     case "received": return ["leader", "Received ", name];
     case "dropped": return ["warn", "Did not receive ", name];
-    case "undoing": return ["warn", `Stopped to run its undos, and then ends ${e.name}`];
+    case "undoing": return ["warn", `${e.name === "canceled" ? "Canceled" : "Failed"}; its undos run before the job ends`];
     case "undo": return ["ok", "Undo ", name, " finished", took];
     case "skipped": return ["warn", "Undo ", name, " was skipped"];
     case "child": return ["next", "Started child ", link("jobs", e.name), child && [html`<span class="dim"> ${child.kind} </span>`, jobState(child)]];
     case "continued": return ["next", "Continued with a new input"];
     case "restarted": return ["next", `Started again for a pushed value, after a run that ended ${e.name}`];
     case "done": return ["ok", "Done"];
-    case "failed": return ["bad", "Failed"];
+    case "failed": return ["bad", "Failed", e.name && [" in ", name]];
     case "canceled": return ["close", "Canceled"];
     default: return ["left", e.type, " ", e.name];
   }

@@ -20,6 +20,8 @@ const obstacles = { pause: "its kind or lane is paused", failover: "its node is 
 // jobNote says what has gone wrong, or what a job is waiting for.
 export function jobNote(j) {
   if (j.step_attempt && j.error) return `step ${j.waits_for.slice(6)}: ${j.error}`;
+  if (j.step && j.state === "running") return `step ${j.step} on ${j.node}`;
+  if (j.step && j.error && !j.undoing) return `step ${j.step}: ${j.error}`;
   return j.error ?? (j.waits_for ? "waits for " + j.waits_for : obstacles[j.reason] ?? (j.state === "running" && `on ${j.node}`));
 }
 

@@ -5,9 +5,15 @@ import { chart, sum } from "./parts.js";
 // jobKinds returns the kinds that nodes handle as jobs: all of them, or only the given one.
 export const jobKinds = (doc, kind) => Object.keys(doc.kinds).filter(name => doc.kinds[name].jobs && (!kind || name === kind));
 
-// total adds up the last n values of one rate over several kinds.
-const total = (kinds, what, n) => kinds.map(name => last(store.kinds, `${name} jobs ${what}`, n))
-  .reduce((all, values) => all.map((v, i) => v + (values[i] ?? 0)), new Array(n).fill(0));
+// rates returns the last n values of one rate of a kind. The history omits a rate that is zero throughout.
+function rates(kind, what, n) {
+  const runs = last(store.kinds, `${kind} per_s`, n);
+  return last(store.kinds, `${kind} jobs ${what}`, n).map((v, i) => v ?? (runs[i] === null ? null : 0));
+}
+
+// total adds up one rate over several kinds. A step is null if nothing is known about it.
+const total = (kinds, what, n) => kinds.map(name => rates(name, what, n))
+  .reduce((all, values) => all.map((v, i) => values[i] === null ? v : v + values[i]), new Array(n).fill(null));
 
 // failedShare returns the fraction of the jobs of the last minute that failed, were undone or timed out.
 export function failedShare(kinds) {

@@ -1,7 +1,7 @@
 // The Servers page: the NATS servers, and whether the cluster would survive the failure of one.
 import { html } from "./render.js";
 import { icon, num, plural } from "./parts.js";
-import { finding, pageOf } from "./cluster.js";
+import { finding, groupByCause, pageOf } from "./cluster.js";
 import { size } from "./streams.js";
 
 const icons = { up: "online", lagging: "warn", stalled: "bad", down: "lost" };
@@ -32,7 +32,7 @@ export function Servers(doc) {
   const findings = doc.findings.filter(f => pageOf(f) === "#/servers");
   return html`<div>
     <header class="bar page"><h1>Servers</h1><span class="note" role="status">${outlook(doc, servers)}</span></header>
-    ${findings.length > 0 && html`<div class="findings">${findings.map(f => finding(f, "#/doctor"))}</div>`}
+    ${findings.length > 0 && html`<div class="findings">${groupByCause(findings).flatMap(entry => entry.map((f, i) => finding(f, "#/doctor", i > 0)))}</div>`}
     <table class="list servers figures"><thead><tr><th class="name">NATS server</th><th class="status">State</th>
       <th class="lesser">Role</th><th class="lesser">Version</th><th class="n">Current replicas</th>
       <th class="n lesser">Stored</th><th class="n lesser">Reserved</th></tr></thead>

@@ -12,6 +12,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -33,13 +34,14 @@ func Diagnose(ctx context.Context, nc *nats.Conn, cluster string) *Outage {
 	}
 	ctx, cancel := context.WithTimeout(ctx, diagnosisTimeout)
 	defer cancel()
-	d := &diagnosis{nc: nc, cluster: wire.Cluster(cluster), own: nc.ConnectedServerName()}
+	d := &diagnosis{nc: nc, cluster: wire.Cluster(cluster)}
+	d.own = nc.ConnectedServerName()
 	d.running = map[string]bool{d.own: true}
 	d.stopped = map[string]bool{}
 	d.groups = map[string]map[string]bool{}
 	d.mayPing = access.Allows(ctx, nc, wire.PingServersSubject)
 	var asking sync.WaitGroup
-	for _, ask := range []func(context.Context){d.askServers, d.askReplicas, d.askAccount, d.askRegistry} {
+	for _, ask := range []func(context.Context){d.askServers, d.askReplicas, d.askAccount, d.askRegistry, d.confirmRegistry} {
 		asking.Go(func() { ask(ctx) })
 	}
 	needsOperator := needsOperator(ctx, nc)
@@ -55,7 +57,6 @@ func Diagnose(ctx context.Context, nc *nats.Conn, cluster string) *Outage {
 type diagnosis struct {
 	nc      *nats.Conn
 	cluster wire.Cluster
-	own     string // the name of the connected server
 	mayPing bool
 
 	mu sync.Mutex
@@ -115,6 +116,19 @@ func (d *diagnosis) askRegistry(ctx context.Context) {
 		defer d.mu.Unlock()
 		d.addGroup(name, &info)
 	}
+}
+
+// confirmRegistry tells a missing leader from a full server, which says "no leader" although the others have one.
+func (d *diagnosis) confirmRegistry(ctx context.Context) {
+	js, err := jetstream.New(d.nc)
+	if err != nil || d.cluster == "" {
+		return
+	}
+	_, err = read.CurrentInfo(ctx, js, d.cluster.Stream(wire.Members))
+	_, isFrozen := errors.AsType[*read.FrozenError](err)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.hasLeaderElsewhere = err == nil || isFrozen
 }
 
 // request reports whether a request to the JetStream API has succeeded, and otherwise records what its error reveals.

@@ -26,13 +26,15 @@ func (o *Outage) Error() string { return o.Title + ". " + o.Detail }
 
 // symptoms is what the reachable servers know without a leader.
 type symptoms struct {
+	own     string          // the connected server
 	running map[string]bool // the servers that respond
 	stopped map[string]bool // those of them on which JetStream is off
 	// groups has the servers that have a replica of each stream. A server that nobody has seen since a restart has its
 	// peer ID instead of a name.
-	groups        map[string]map[string]bool
-	hasNoLeader   bool // JetStream as a whole says so.
-	needsOperator bool // Removing a server takes the credentials of an operator.
+	groups             map[string]map[string]bool
+	hasNoLeader        bool // JetStream as a whole says so.
+	hasLeaderElsewhere bool // The bucket of members has one all the same.
+	needsOperator      bool // Removing a server takes the credentials of an operator.
 }
 
 // listMissing returns those of some servers that do not respond, sorted.
@@ -58,7 +60,7 @@ func (s symptoms) judge() *Outage {
 			return s.describeLostStream(stream, lost)
 		}
 	}
-	if s.hasNoLeader {
+	if s.hasNoLeader && !s.hasLeaderElsewhere {
 		return s.describeMissingLeader(missing)
 	}
 	return nil
@@ -77,9 +79,9 @@ func (s symptoms) describeStopped() *Outage {
 
 const (
 	quorumEffect = "No message can be stored or read until more than half are back."
-	wayOut       = "# Start a missing server that still has its data, or repair the network. Nothing is lost that way.\n" +
-		"# If their disks are gone, start servers with the same names and empty directories. Or remove them by force, but\n" +
-		"# only if they are certainly dead. Either way, the latest messages can be missing.\n"
+	wayOut       = "# Start the missing servers again, or repair the network. Nothing is lost that way.\n" +
+		"# If their disks are gone, start a server with the same name and an empty directory for each of them.\n" +
+		"# The cluster resumes once all are up, but the latest messages can be missing. See docs/embedded.md#lost-quorum."
 )
 
 func (s symptoms) describeLostCluster(missing []string) *Outage {
@@ -89,7 +91,8 @@ func (s symptoms) describeLostCluster(missing []string) *Outage {
 		Title: "NATS has lost its quorum",
 		Detail: fmt.Sprintf("%d of %d servers are down or cut off from %s: %s. %s",
 			len(missing), len(missing)+len(running), joinNames(running), joinNames(missing), quorumEffect),
-		Fix: wayOut + SuggestRemoval(s.needsOperator, append([]string{"--force"}, missing...)...),
+		Fix: wayOut + "\n# Only if their names cannot be reused, and they are certainly dead, continue without them:\n" +
+			SuggestRemoval(s.needsOperator, append([]string{"--force"}, missing...)...),
 	}
 }
 
@@ -99,17 +102,17 @@ func (s symptoms) describeLostStream(stream string, lost []string) *Outage {
 		Title: stream + " has lost its quorum",
 		Detail: fmt.Sprintf("%d of its %d replicas are on servers that are down or cut off: %s. %s",
 			len(lost), len(s.groups[stream]), joinNames(lost), quorumEffect),
-		Fix: "# Start a missing server that still has its data, or repair the network.\n" +
-			"# If their disks are gone, start servers with the same names and empty directories.",
+		Fix: wayOut,
 	}
 }
 
 // describeMissingLeader covers the servers that do not know their peers, as after a restart without a quorum.
 func (s symptoms) describeMissingLeader(missing []string) *Outage {
-	running := nameServers(slices.Sorted(maps.Keys(s.running)))
-	detail := "JetStream has no leader, and only " + running + " is known to be up."
+	detail := "NATS server " + s.own + " knows no leader, and no other server is known to be up."
+	cause := "at least half of the servers are down or cut off from it"
 	if len(s.running) > 1 {
-		detail = "JetStream has no leader, although " + running + " respond."
+		detail = "NATS server " + s.own + " knows no leader, although " + joinNames(slices.Sorted(maps.Keys(s.running))) + " respond."
+		cause = "it is out of storage, or at least half of the servers are down, cut off or out of storage"
 	}
 	if len(missing) > 0 {
 		detail += " There is no response from " + joinNames(missing) + "."
@@ -117,8 +120,8 @@ func (s symptoms) describeMissingLeader(missing []string) *Outage {
 	return &Outage{
 		Code:   QuorumLost,
 		Title:  "NATS has no quorum",
-		Detail: detail + " An election takes up to 10 s. Beyond that, at least half of the servers are down, cut off or out of storage.",
-		Fix:    wayOut + "# This lists the servers. To remove the lost ones, add --force and their names.\n" + SuggestRemoval(s.needsOperator),
+		Detail: detail + " An election takes up to 10 s. Beyond that, " + cause + ".",
+		Fix:    wayOut + "\n# This lists the servers. A restarted embedded server also logs the names of those that it waits for.\n" + SuggestRemoval(s.needsOperator),
 	}
 }
 

@@ -23,11 +23,11 @@ func TestOutages(t *testing.T) {
 		"two of three are down":      {"a", "", "a b c", false, "2 of 3 servers are down or cut off from a: b and c."},
 		"half of four are down":      {"a d", "", "a b c", true, "2 of 4 servers"},
 		"two of five had one stream": {"a d e", "", "a b c", false, "2 of its 3 replicas"},
-		"the others are unknown":     {"a", "", "", true, "only NATS server a is known to be up."},
-		"nobody wins the election":   {"a b", "", "a b c", true, "although NATS servers a and b respond. There is no response from c."},
+		"the others are unknown":     {"a", "", "", true, "no other server is known to be up."},
+		"nobody wins the election":   {"a b", "", "a b c", true, "although a and b respond. There is no response from c."},
 		"JetStream is off":           {"a", "a", "", false, "JetStream is not running on NATS server a."},
 	} {
-		s := symptoms{running: set(c.running), stopped: set(c.stopped), hasNoLeader: c.hasNoLeader}
+		s := symptoms{own: "a", running: set(c.running), stopped: set(c.stopped), hasNoLeader: c.hasNoLeader}
 		s.groups = map[string]map[string]bool{"work": set(c.group)}
 		got := ""
 		if o := s.judge(); o != nil {

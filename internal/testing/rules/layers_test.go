@@ -17,6 +17,7 @@ var layers = [][]string{
 	{"job", "pubsub", "registrylink"},
 	{"inspect", "capacity"},
 	{"routerlink"},
+	{"gauges"},
 	{"testing", "natstest", "releasetest"},
 }
 

@@ -1,0 +1,177 @@
+package dashboard
+
+import (
+	"slices"
+
+	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/job/jobmeter"
+)
+
+// This file declares the findings. It has no clock and does no I/O.
+
+// These are the values of Finding.Code. Scripts match on them, and docs/observability.md explains each.
+const (
+	codeNATSAway         = "nats_away"
+	codeQuorumLost       = capacity.QuorumLost
+	codeJetStreamStopped = capacity.JetStreamStopped
+	codeServerDown       = "server_down"
+	codeServerStalled    = "server_stalled"
+	codeServerLagging    = "server_lagging"
+	codeReplicaDiffers   = "replica_differs"
+
+	codeStreamDegraded        = "stream_degraded"
+	codeStreamUnderreplicated = "stream_underreplicated"
+	codeStreamUnavailable     = "stream_unavailable"
+	codeStreamRecreated       = "stream_recreated"
+	codeStorageFull           = "storage_full"
+	codeStreamFull            = "stream_full"
+	codeStreamFilling         = "stream_filling"
+	codeStreamFullSoon        = "stream_full_soon"
+	codeJobRetention          = "job_retention"
+	codeBackupOverdue         = "backup_overdue"
+	codeBackupFailed          = "backup_failed"
+
+	codeNoNodes          = "no_nodes"
+	codeNodeSilent       = "node_silent"
+	codeNodeLost         = "node_lost"
+	codeNodesLost        = "nodes_lost"
+	codeNodeCrashing     = "node_crashing"
+	codeNodeUnready      = "node_unready"
+	codeMailboxFull      = "mailbox_full"
+	codeMailboxBehind    = "mailbox_behind"
+	codeBroadcastsBehind = "broadcasts_behind"
+
+	codeLeaderFailing       = "leader_failing"
+	codeSpreadListsDiffer   = "spread_lists_differ"
+	codeSpreadTaskFailing   = "spread_task_failing"
+	codeSpreadTaskBlocked   = "spread_task_blocked"
+	codeSpreadNamedLikeKind = "spread_named_like_kind"
+
+	codeKindStuck      = "kind_stuck"
+	codeKindBehind     = "kind_behind"
+	codeKindFailing    = "kind_failing"
+	codeKindPaused     = "kind_paused"
+	codeMessageFailing = "message_failing"
+	codePauseIgnored   = "pause_ignored"
+	codeLaneFull       = "lane_full"
+	codeLimitsBypassed = "limits_bypassed"
+	codeDeadNew        = "dead_new"
+
+	codeJobsFailing   = string(jobmeter.JobsFailing)
+	codeStepFailing   = string(jobmeter.StepFailing)
+	codeUndoFailing   = string(jobmeter.UndoFailing)
+	codeSignalsMissed = string(jobmeter.SignalsMissed)
+	codeSignalsUnread = string(jobmeter.SignalsUnread)
+
+	codeGroupDown       = "group_down"
+	codeGroupAtRisk     = "group_at_risk"
+	codeGroupLost       = "group_lost"
+	codeGroupUnreadable = "group_unreadable"
+)
+
+// These are the values of Check.Name for the checks that findings can fail. Scripts match on them too.
+const (
+	checkStreams   = "Streams"
+	checkServers   = "Servers"
+	checkReplicas  = "Copies"
+	checkCapacity  = "Room"
+	checkRetention = "Job retention"
+	checkBackups   = "Backups"
+	checkResponses = "Nodes answer"
+)
+
+// findingType declares a code.
+type findingType struct {
+	code   string
+	check  string        // the named check that it fails, if any
+	causes []explanation // the findings of which it can be an effect, the closest first
+}
+
+// explanation says that a finding with one of the codes causes another one, provided that the two are related.
+type explanation struct {
+	areRelated func(s *State, cause, effect Finding) bool
+	codes      []string
+}
+
+func when(areRelated func(s *State, cause, effect Finding) bool, codes ...string) explanation {
+	return explanation{areRelated, codes}
+}
+
+func listFindingTypes() []findingType {
+	of := func(all ...explanation) []explanation { return all }
+	serverFault := when(always, codeServerDown, codeServerStalled, codeServerLagging)
+	lostMachine := when(isSameMachine, codeServerDown)
+	lostHandler := of(when(hasHandledKind, codeNodeLost, codeNodesLost), when(always, codeNoNodes))
+	haltedKind := when(isSameKind, codeGroupDown, codeKindPaused, codeKindBehind, codeKindFailing)
+	return []findingType{
+		{code: codeQuorumLost, check: checkServers},
+		{code: codeJetStreamStopped, check: checkServers},
+		{code: codeNATSAway, causes: of(when(always, codeQuorumLost, codeJetStreamStopped))},
+		{code: codeServerDown, check: checkServers},
+		{code: codeServerStalled, check: checkServers},
+		{code: codeServerLagging, check: checkServers},
+		{code: codeReplicaDiffers, check: checkReplicas},
+
+		{code: codeStreamDegraded, check: checkReplicas, causes: of(serverFault, when(always, codeReplicaDiffers))},
+		{code: codeStreamUnderreplicated, check: checkReplicas},
+		{code: codeStreamUnavailable, check: checkStreams, causes: of(serverFault)},
+		{code: codeStreamRecreated, check: checkStreams},
+		{code: codeStorageFull, check: checkCapacity, causes: of(when(always, codeServerStalled))},
+		{code: codeStreamFull, check: checkCapacity},
+		{code: codeStreamFilling, check: checkCapacity},
+		{code: codeStreamFullSoon, check: checkCapacity},
+		{code: codeJobRetention, check: checkRetention},
+		{code: codeBackupOverdue, check: checkBackups},
+		{code: codeBackupFailed, check: checkBackups},
+
+		{code: codeNoNodes, causes: of(when(always, codeNodeLost, codeNodesLost))},
+		{code: codeNodeSilent, check: checkResponses, causes: of(when(isSameNode, codeNodeCrashing), lostMachine, when(always, codeNoNodes))},
+		{code: codeNodeLost, causes: of(when(isSameNode, codeNodeCrashing), lostMachine)},
+		{code: codeNodesLost},
+		{code: codeNodeCrashing},
+		{code: codeNodeUnready},
+		{code: codeMailboxFull},
+		{code: codeMailboxBehind, causes: of(when(isSameNode, codeNodeCrashing, codeNodeSilent))},
+		{code: codeBroadcastsBehind},
+
+		{code: codeLeaderFailing},
+		{code: codeSpreadListsDiffer},
+		{code: codeSpreadTaskFailing},
+		{code: codeSpreadTaskBlocked},
+		{code: codeSpreadNamedLikeKind},
+
+		{code: codeKindStuck, causes: lostHandler},
+		{code: codeKindBehind, causes: of(
+			when(always, codeNoNodes, codeStorageFull), when(isBlockedByStream, codeStreamFull),
+			when(isSameKind, codeKindFailing), when(isBlockedByJob, codeUndoFailing, codeStepFailing),
+			when(hasHandledKind, codeNodeCrashing),
+		)},
+		{code: codeKindFailing},
+		{code: codeKindPaused},
+		{code: codeMessageFailing},
+		{code: codePauseIgnored},
+		{code: codeLaneFull, causes: of(haltedKind)},
+		{code: codeLimitsBypassed},
+		{code: codeDeadNew, causes: of(when(hasAllNewDeadLetters, codeKindFailing, codeJobsFailing, codeUndoFailing))},
+
+		{code: codeJobsFailing, causes: of(when(isSameKind, codeSignalsUnread))},
+		{code: codeStepFailing, causes: of(when(isSameKind, codeJobsFailing))},
+		{code: codeUndoFailing},
+		{code: codeSignalsMissed, causes: of(when(isSameKind, codeSignalsUnread))},
+		{code: codeSignalsUnread},
+
+		{code: codeGroupDown, causes: lostHandler},
+		{code: codeGroupAtRisk, causes: of(haltedKind)},
+		{code: codeGroupLost, causes: of(haltedKind)},
+		{code: codeGroupUnreadable},
+	}
+}
+
+// lookUpType returns the zero value for an unknown code.
+func lookUpType(code string) findingType {
+	all := listFindingTypes()
+	if at := slices.IndexFunc(all, func(t findingType) bool { return t.code == code }); at >= 0 {
+		return all[at]
+	}
+	return findingType{}
+}

@@ -1,0 +1,202 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/storage/jobspace"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// This file reports the streams that are full, unavailable or lost. It has no clock and does no I/O.
+
+// outageFindings reports what makes NATS refuse writes although it is reachable and the streams have space.
+func outageFindings(s *State) (out []Finding) {
+	if names := s.evidence.storage().unavailable; len(names) > 0 {
+		verb := " is"
+		if len(names) > 1 {
+			verb = " are"
+		}
+		out = append(out, Finding{
+			Level: "bad", Code: codeStreamUnavailable, Since: s.evidence.since("unavailable"), Lasts: true,
+			Title: joinWithAnd(truncateList(names, 3, "other stream")) + verb + " unavailable",
+			Detail: "A stream can be neither read nor written if it was deleted, or unless more than half of its replicas are up. " +
+				"The work that needs it waits.",
+			fix: "# Start the NATS servers that have its replicas:\ncatga servers",
+		})
+	}
+	if since := s.evidence.all().StorageFullSince; !since.IsZero() {
+		out = append(out, Finding{
+			Level: "bad", Code: codeStorageFull, Title: "NATS is out of storage", Since: since.UTC(), Lasts: true,
+			Detail: "The disk is full, or the account or the server has reached its limit, possibly through other applications. " +
+				"Sends fail, and retries and the results of jobs wait.",
+			fix: "# Check the disk and the log of the server. If the disk is full, free some space and restart the server.\n" +
+				"# Otherwise shrink the largest stream, or raise the limit of the account or the server's max_file_store.\ncatga streams",
+		})
+	}
+	return out
+}
+
+// forecastFindings reports the streams that will be full soon, unless they are full already.
+func forecastFindings(s *State) (out []Finding) {
+	for _, f := range s.evidence.storage().filling {
+		if slices.ContainsFunc(s.FullStreams, func(full FullStream) bool { return full.Name == f.NATSName }) {
+			continue
+		}
+		effect := "A full stream rejects new messages."
+		if f.Name == wire.Jobs.ShortName() {
+			effect = "Shortly before that, the oldest finished jobs are removed early. If none can be removed, new jobs are rejected."
+		}
+		out = append(out, Finding{
+			Level: "warn", Code: codeStreamFullSoon, Since: s.evidence.since("full soon " + f.NATSName), Lasts: true,
+			Title:  f.NATSName + " will be full in about " + formatDuration(max(f.left.Round(time.Minute), time.Minute)),
+			Detail: fmt.Sprintf("It uses %d %% of its capacity, and keeps growing. %s", 100*f.Bytes/f.Usable, effect),
+			fix:    suggestDoubling(f.NATSName, f.MaxBytes),
+		})
+	}
+	return out
+}
+
+// retentionFindings reports a bucket of jobs that is much too small for the default retention.
+func retentionFindings(s *State) []Finding {
+	since := s.evidence.since("short retention")
+	if since.IsZero() {
+		return nil
+	}
+	c := describeJobRetention(s)
+	return []Finding{{
+		Level: "warn", Code: codeJobRetention, Title: "Finished jobs are removed early", Since: since, Lasts: true,
+		Detail: c.Found + " " + c.Why, fix: c.Fix,
+	}}
+}
+
+// describeJobRetention returns a hint if the bucket of jobs is too small for the default retention.
+func describeJobRetention(s *State) Check {
+	retention, bucket := s.evidence.storage().retention, s.evidence.stream(wire.Jobs)
+	if retention.Effective <= 0 {
+		return Check{}
+	}
+	c := Check{Code: codeJobRetention, Found: "finished jobs are kept for " + formatDuration(retention.Effective)}
+	if !retention.Shortened {
+		return c
+	}
+	c.Found = fmt.Sprintf("The effective retention of finished jobs is %s instead of 24 hours, because %s is nearly full.",
+		formatDuration(retention.Effective), wire.Cluster(s.Cluster).Stream(wire.Jobs))
+	c.Why = "The result of an older job is gone, and starting its ID again runs it again."
+	if usable := bucket.usableBytes(wire.Jobs); usable > 0 {
+		needed := float64(usable) * float64(jobrecord.FinalRetention) / float64(retention.Effective)
+		c.Fix = fmt.Sprintf("# At the current rate, 24 hours need about %.1f GiB. This doubles the limit:\n%s",
+			needed/(1<<30), suggestDoubling(wire.Jobs.ShortName(), bucket.Config.MaxBytes))
+	}
+	return c
+}
+
+// recreationFindings reports the streams that are younger than a running node. A node creates them before it joins, so it
+// has found them missing since. If the bucket of members is as young, all data was moved or restored instead.
+func recreationFindings(s *State) (out []Finding) {
+	var firstStart time.Time
+	for _, r := range s.evidence.all().Reports {
+		firstStart = earliest(firstStart, s.Nodes[r.Node].Started)
+	}
+	isYounger := func(created time.Time) bool { return !firstStart.IsZero() && created.Sub(firstStart) > clockError }
+	if registry := s.evidence.stream(wire.Members).Created; registry.IsZero() || isYounger(registry) {
+		return nil
+	}
+	for _, stream := range []wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Later, wire.Dead} {
+		if info := s.evidence.stream(stream); isYounger(info.Created) && s.Time.Sub(info.Created) < recentPeriod {
+			out = append(out, Finding{
+				Level: "bad", Code: codeStreamRecreated, Title: info.name + " was deleted or lost", Since: info.Created.UTC(),
+				Detail: "It has been created again, but the messages that it held are gone.",
+				fix:    "# Find out who has deleted it, and send the lost messages again or restore a backup.\ncatga streams",
+			})
+		}
+	}
+	return out
+}
+
+// clockError exceeds the error with which a node estimates the server's time.
+const clockError = 2 * time.Second
+
+// fillingFindings warns before a stream is full.
+func fillingFindings(s *State) (out []Finding) {
+	effects := map[wire.Stream]string{
+		wire.Jobs: "From 90 %, the oldest finished jobs are removed early. If none can be removed, new jobs are rejected. " +
+			"Raise the limit, or shorten jobs.Retention.",
+		wire.Waits: "At 50 %, jobs that sleep or wait keep their handler slots. Raise the limit.",
+		wire.Later: "At 50 %, it rejects new delayed messages.",
+	}
+	for l := range wire.Layout() {
+		info := s.evidence.stream(l.Stream)
+		effect := cmp.Or(effects[l.Stream], "A full stream rejects new messages.")
+		since := s.evidence.since("filling " + info.name)
+		if since.IsZero() || len(findFullStreams(s, l.Stream)) > 0 || s.evidence.storage().isSelfLimiting(info.name) {
+			continue
+		}
+		limit := jobspace.Limit(info.Config.MaxBytes, info.Config.Metadata)
+		out = append(out, Finding{
+			Level: "warn", Code: codeStreamFilling, Title: info.name + " is nearly full", Since: since, Lasts: true,
+			Detail: fmt.Sprintf("It uses %d %% of its size limit. %s", 100*info.State.Bytes/limit, effect),
+			fix:    suggestDoubling(info.name, info.Config.MaxBytes),
+		})
+	}
+	return out
+}
+
+// findFullStreams returns those of the given streams that are full.
+func findFullStreams(s *State, among ...wire.Stream) []FullStream {
+	return slices.DeleteFunc(slices.Clone(s.FullStreams), func(f FullStream) bool {
+		_, l, _ := wire.ParseStream(f.Name)
+		return !slices.Contains(among, l.Stream)
+	})
+}
+
+func suggestDoubling(stream string, maxBytes int64) string {
+	return fmt.Sprintf("catga streams set %s --max-bytes %d", stream, max(2*maxBytes, 1<<20))
+}
+
+// capacityFindings reports full streams and mailboxes.
+func capacityFindings(s *State) (out []Finding) {
+	if len(s.FullStreams) > 0 {
+		out = append(out, summarizeFullStreams(s.FullStreams))
+	}
+	out = append(out, fillingFindings(s)...)
+	out = append(out, retentionFindings(s)...)
+	out = append(out, forecastFindings(s)...)
+	return append(out, mailboxFindings(s)...)
+}
+
+func summarizeFullStreams(full []FullStream) Finding {
+	f := Finding{Level: "bad", Code: codeStreamFull, Since: full[0].Since, Lasts: true, fix: suggestCapacityFix(full)}
+	var names, detail []string
+	for _, s := range full {
+		names = append(names, s.Name)
+		if s.MaxBytes > 0 {
+			detail = append(detail, fmt.Sprintf("%s uses %d %% of its size limit.", s.Name, 100*s.Bytes/s.MaxBytes))
+		}
+		if s.Blocking {
+			detail = append(detail, "Messages that "+s.Name+" has rejected are waiting for their next attempt.")
+		}
+		if s.Since.Before(f.Since) {
+			f.Since = s.Since
+		}
+	}
+	f.Title = joinWithAnd(names) + " ran out of space"
+	f.Detail = strings.Join(append(detail,
+		"A full stream rejects new messages, and holds up the retries and delayed messages that need it."), " ")
+	return f
+}
+
+// suggestCapacityFix returns the commands that find the backlog and enlarge the streams.
+func suggestCapacityFix(full []FullStream) string {
+	lines := []string{"# Drain the backlog or the dead letters, or raise the limit:", "catga work", "catga nodes"}
+	for _, s := range full {
+		if s.Bytes > s.MaxBytes/3 && s.MaxBytes > 0 { // Otherwise another limit was reached, such as a mailbox's.
+			lines = append(lines, suggestDoubling(s.Name, s.MaxBytes))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
