@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/internal/testing/machine"
 	"github.com/catga/catga-go/internal/testing/testbed"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
@@ -38,7 +40,8 @@ const (
 // probe is one look of the monitor.
 type probe struct {
 	begin, end duration
-	err        error // of catga status
+	err        error    // of catga status
+	date       duration // the State.Time
 	findings   []dashboard.Finding
 	counts     *counts // nil unless the history has stood still around the probe
 	failing    int     // a server that has not been replicating for serverProbeDelay, or 0
@@ -51,6 +54,7 @@ type counts struct {
 	queued   []cluster.QueuedMessage
 	dead     []cluster.DeadLetter
 	waiting  []jobs.Job
+	failed   []jobs.Job
 	metrics  string
 }
 
@@ -122,6 +126,7 @@ func (w *world) readStatus(withCounts bool) probe {
 		s.RevealCustomerData()
 		s.Complete(0)
 		p.findings = s.Findings
+		p.date = sinceEpoch(s.Time)
 		if c := (counts{kinds: s.Kinds}); withCounts && c.read(ctx, n) == nil && !c.isOvertaken(ctx, n) {
 			p.counts = &c
 		}
@@ -148,8 +153,11 @@ func (p probe) listTitles() (titles []string) {
 	return titles
 }
 
-// observe calls f with a new observer.
+// observe calls f with a new observer. If a member has a wrong clock, so does the observer.
 func (w *world) observe(f func(context.Context, *cluster.Node) error) error {
+	if offsets := slices.Sorted(maps.Values(w.Clocks)); len(offsets) > 0 {
+		defer machine.Enter(machine.Machine{ClockOffset: offsets[0].Std()})()
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	nc, err := cluster.Dial(ctx, "", nats.InProcessServer(w.server.Conn().Opts.InProcessServer))
@@ -182,6 +190,10 @@ func (c *counts) read(ctx context.Context, n *cluster.Node) (err error) {
 		return err
 	}
 	c.waiting = page.Jobs
+	if page, err = jobs.List(ctx, n, jobs.Filter{State: jobs.Failed, Limit: 1000}); err != nil {
+		return err
+	}
+	c.failed = page.Jobs
 	// The queues come after the counts, because only they reveal a tick that has become due meanwhile.
 	filters := []cluster.QueuedFilter{{}}
 	if len(c.overview.Subscriptions) > 0 {

@@ -25,6 +25,16 @@ var incidentRules = []rule{
 		(*checker).checkFailingUndosAreFound,
 	},
 	{
+		"status-forgets-undo", findingsSource,
+		"Status names an undo without retries for as long as its job is stored, even after all nodes have restarted.",
+		(*checker).checkFailedUndosAreFound,
+	},
+	{
+		"status-misses-typo", findingsSource,
+		"Status names a signal that several waiting jobs hold, and for which none waits.",
+		(*checker).checkUnreadSignalsAreFound,
+	},
+	{
 		"status-misses-signal", findingsSource,
 		"Status names a job that has ended with a signal that it never received.",
 		(*checker).checkMissedSignalsAreFound,
@@ -42,12 +52,14 @@ const (
 	failingStreak  = 3
 	longestWindow  = 15 * minute
 	shortestWindow = 30 * second
+	unreadHolders  = 3
+	unreadAge      = 20 * second
 	windowStep     = 5 * second // by which a window can be longer
 )
 
 var (
 	scriptedJobKinds = []string{program.JobPlain, program.JobLimit, program.JobLanes}
-	incidentCodes    = []string{"jobs_failing", "step_failing", "undo_failing", "signals_missed"}
+	incidentCodes    = []string{"jobs_failing", "step_failing", "undo_failing", "signals_missed", "signals_unread"}
 )
 
 // isPersistent reports whether work that has been failing for a time must be a finding.
@@ -154,6 +166,40 @@ func (k *checker) checkFailingUndosAreFound() {
 	}
 }
 
+// listUndisturbedProbes returns the probes with counts during which NATS has worked.
+func (k *checker) listUndisturbedProbes() []probe {
+	return slices.DeleteFunc(slices.Clone(k.probes), func(p probe) bool {
+		return p.counts == nil || len(k.findWindows(delay, onlyNATS, p.begin, p.end)) > 0
+	})
+}
+
+func (k *checker) checkFailedUndosAreFound() {
+	for _, p := range k.listUndisturbedProbes() {
+		for _, j := range p.counts.failed {
+			if j.Undoing && sinceEpoch(j.Changed) < p.begin && k.finds(!p.names(j.Kind, "undo_failing")) {
+				k.fail("an undo of %s has no retries left, but at %v status reports %q", j.ID, p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
+func (k *checker) checkUnreadSignalsAreFound() {
+	for _, p := range k.listUndisturbedProbes() {
+		holders := map[string]int{} // by kind
+		for _, j := range p.counts.waiting {
+			isOldTypo := func(c *call) bool { return c.Name == program.MisnamedSignal && c.end.at+unreadAge < p.begin }
+			if j.Reason == "signal" && len(k.findAccepted(is(program.Signal), withID(j.ID), isOldTypo)) > 0 {
+				holders[j.Kind]++
+			}
+		}
+		for kind, n := range holders {
+			if n >= unreadHolders && k.finds(!p.names(kind, "signals_unread")) {
+				k.fail("%d jobs of %s hold a misnamed signal, but at %v status reports %q", n, kind, p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
 func (k *checker) checkMissedSignalsAreFound() {
 	for _, p := range k.probes {
 		from := p.end - minute + second
@@ -212,7 +258,7 @@ func (k *checker) isTrueIncident(p probe, f dashboard.Finding) bool {
 		return !isOver && k.anyRunOrReplay(func(r *run) bool { return r.messageID == f.JobID && r.Performs(program.Undo) })
 	case "step_failing":
 		return !isOver && has(tryFails)
-	case "signals_missed":
+	case "signals_missed", "signals_unread":
 		return isCart(f.JobID) || k.mayHappen(0, p.end, is(program.Signal), withID(trimRun(f.JobID)))
 	}
 	hasFailed := func(r *run) bool { return r.messageID == f.JobID && (r.isReplay || r.outcome != done) }

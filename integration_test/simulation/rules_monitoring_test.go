@@ -31,6 +31,16 @@ var monitoringRules = []rule{
 		(*checker).checkTroubleIsFound,
 	},
 	{
+		"status-misses-crash-loop", findingsSource,
+		"Status names a node that has crashed three times in a row, even while it is up.",
+		(*checker).checkCrashLoopsAreFound,
+	},
+	{
+		"status-misdates", findingsSource,
+		"Status takes its ages from the clock of the server.",
+		(*checker).checkStatusDates,
+	},
+	{
 		"status-misses-server", findingsSource,
 		"Status names a server that is down, cut off or full within a minute.",
 		(*checker).checkServersAreFound,
@@ -49,6 +59,8 @@ const (
 	failingAttempts  = 3
 	failingKindAfter = 30 * second // how long a failing kind is reported after its last failure
 	deadNewsAge      = 15 * minute
+	crashLoopLength  = 3
+	crashLoopAge     = 15 * minute
 )
 
 // listStillProbes returns the probes around which nothing has moved, not even a message that no handler has seen.
@@ -248,6 +260,11 @@ func (k *checker) isTrue(p probe, f dashboard.Finding) bool {
 		return len(p.counts.dead) > 0
 	case "job_retention":
 		return k.mayBeRemovedEarly(0, 0, p.end)
+	case "node_crashing":
+		unrelated := func(one fault) bool { return one.from > p.end || one.node != "" && one.node != f.Node }
+		return f.Node == program.Twin || len(slices.DeleteFunc(slices.Clone(k.faults), unrelated)) >= crashLoopLength
+	case "node_unready":
+		return k.mayHappen(0, p.end, is(program.FailReady))
 	default:
 		return f.Node == program.Twin // It does not restart after a crash.
 	}
@@ -377,6 +394,36 @@ func (k *checker) checkDelaysAreFound(p probe) {
 	for _, r := range k.runs {
 		if !r.dies() && (r.outcome == failed || r.outcome == snoozed) && r.Mode == "" && !r.Performs(program.Undo) {
 			check(r.messageID, r.handler, r.end, r.end.at+2*cmp.Or(r.delay, k.Backoff)) // A backoff has jitter.
+		}
+	}
+}
+
+func (k *checker) checkCrashLoopsAreFound() {
+	for _, p := range k.probes {
+		crashes := map[string]int{} // in a row, by node
+		for _, f := range k.faults {
+			switch {
+			case f.from > p.end:
+			case f.verb == program.Leave:
+				crashes[f.node] = 0
+			case f.verb == program.Kill && f.to+k.grace() < p.begin && p.end-f.from < crashLoopAge:
+				crashes[f.node]++
+			}
+		}
+		for node, n := range crashes {
+			isNamed := func(f dashboard.Finding) bool { return f.Code == "node_crashing" && f.Node == node }
+			if n >= crashLoopLength && node != program.Twin && k.finds(!p.reports(isNamed)) {
+				k.fail("%s has crashed %d times in a row, but at %v status reports %q", node, n, p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
+func (k *checker) checkStatusDates() {
+	const tolerance = 3 * second // half of the longest round trip through a lagging server
+	for _, p := range k.probes {
+		if p.err == nil && k.finds(p.date < p.begin-tolerance || p.date > p.end+tolerance) {
+			k.fail("the status from %v to %v is dated %v", p.begin, p.end, p.date)
 		}
 	}
 }

@@ -22,6 +22,26 @@ var monitoringBugs = []bug{
 		new: "if $on { return nil }",
 	},
 	{
+		name: "failed-undo-forgotten", feature: "monitoring", features: "only,start,any,nodes,incidents,faults",
+		under: "internal/inspect/overview", function: "listSuspects",
+		new: "if $on { audited = nil }",
+	},
+	{
+		name: "unread-signal-ignored", feature: "monitoring", features: "only,start,any,nodes,incidents,faults",
+		under: "internal/inspect/overview", function: "kindCensus.addHeldSignals",
+		new: "if $on { return }",
+	},
+	{
+		name: "crashes-forgotten", feature: "monitoring", features: "only,start,any,nodes,incidents,faults",
+		under: "kvregistry/internal/wire", function: "Record.ListLosses",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "status-by-local-clock", feature: "monitoring", features: "only,send,any,clock",
+		under: "dashboard", function: "Inspector.clock",
+		new: "if $on { return nil }",
+	},
+	{
 		name: "outcome-counted-twice", feature: "monitoring", features: "only,start,any,nodes,incidents",
 		under: "internal/job/jobmeter", function: "kindMeter.count",
 		new: "if $on { k.Total[c]++ }",

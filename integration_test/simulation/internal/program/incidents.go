@@ -8,6 +8,9 @@ import (
 // Status makes the monitor look at the cluster now.
 const Status Verb = "status"
 
+// MisnamedSignal is a signal for which no script waits.
+const MisnamedSignal = "typo"
+
 // useIncidents is the feature that makes work fail long and widely enough to be a finding, which random scripts rarely do.
 const useIncidents = "incidents"
 
@@ -39,4 +42,27 @@ func (g *generator) addIncidents() {
 		wait = 0
 	}
 	p.Ops = append(p.Ops, Op{Wait: 19 * Second, Do: Status})
+	if g.on[useFaults] {
+		g.addLastingIncidents()
+	}
+}
+
+// addLastingIncidents appends an undo that uses up its retries and a misnamed signal. All nodes then restart, and one of
+// them keeps crashing, so that only the stored facts are left.
+func (g *generator) addLastingIncidents() {
+	p := &g.program
+	p.Ops = append(p.Ops, Op{Do: Start, Spec: Spec{ID: "jix", Kind: JobPlain, Script: []Act{{Do: Undo, Times: 6}, {Do: Reject}}}})
+	for i := range 3 {
+		job := Spec{ID: fmt.Sprint("jit", i), Kind: JobLanes, Script: []Act{{Do: AwaitSignal, Name: "a", For: 150 * Second}}}
+		p.Ops = append(p.Ops, Op{Do: Start, Spec: job}, Op{Wait: Second, Do: Signal, Spec: Spec{ID: job.ID}, Name: MisnamedSignal})
+	}
+	wait := 80 * Second
+	for node := 1; node <= p.Nodes; node++ {
+		p.Ops = append(p.Ops, Op{Wait: wait, Do: Leave, Node: node, For: Second})
+		wait = 4 * Second
+	}
+	for range 3 {
+		p.Ops = append(p.Ops, Op{Wait: 6 * Second, Do: Kill, Node: 1, For: pick(g, 100*Millisecond, 3*Second)})
+	}
+	p.Ops = append(p.Ops, Op{Wait: 15 * Second, Do: Status})
 }
