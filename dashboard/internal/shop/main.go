@@ -7,6 +7,7 @@
 //	shop node NAME URL ADDR read     a node that serves a read-only dashboard
 //	shop node NAME URL ADDR statuses like the first, with a job in each status
 //	shop node NAME URL ADDR office   like the first, with jobs, backlogs and consumer groups to manage
+//	shop node NAME URL ADDR features like the first, with every feature and no fault
 //	shop node NAME URL ADDR trouble  like the first, with faults to find and repair
 //	shop node NAME URL ADDR sagas    the same, with faults that cause neither a backlog nor a dead letter
 package main
@@ -46,7 +47,7 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|statuses|office|trouble|sagas]")
+	err := errors.New("usage: shop nats ADDR DIR | shop peer N DIR PEERS | shop node NAME URL ADDR [read|statuses|office|features|trouble|sagas]")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "nats":
 		err = runNATS(ctx, embedded.Config{Addr: args[1], Dir: args[2]})
@@ -117,6 +118,10 @@ func runNode(ctx context.Context, name, url, addr, mode string) error {
 	case "office":
 		handleBackOffice(n)
 		seed = seedBackOffice
+	case "features":
+		handleBackOffice(n)
+		tasks := handleFeatures(n)
+		seed = func(ctx context.Context, n *cluster.Node) error { return seedFeatures(ctx, n, tasks) }
 	case "trouble":
 		t := &trouble{}
 		t.handle(n)
