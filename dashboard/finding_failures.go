@@ -8,7 +8,7 @@ import (
 )
 
 // This file words the findings about work that keeps failing. Node.Overview decides which failures those are, so that
-// the findings and the metrics agree.
+// the findings and the metrics agree. The file has no clock and does no I/O.
 
 // failureFindings omits a failure that the finding about a backlog or an undo already explains, and that of a paused kind.
 func failureFindings(s *State, backlogs []Finding) (out []Finding) {

@@ -19,7 +19,7 @@ func TestDead(t *testing.T) {
 	s.want(t, 1, `! 3 new dead letters`, "status")
 	all := document[[]groupDocument](t, s, 0, "dead", "ls")
 	users, disk := all[0].ID[:shortID], all[1].ID[:shortID]
-	s.want(t, 1, `(?s)\n    catga dead show `+users+`\n.*    catga dead replay `+disk+`\n`, "doctor")
+	s.want(t, 1, `(?s)\n    catga dead show `+users+` --server .*    catga dead replay `+disk+` --server `, "doctor")
 
 	s.want(t, 0, `(?s)^\d+  job .*no user \d.*from orders-1, failed on orders-.*"Text":"fail: no user \d"`, "dead", "show", users)
 	letter := document[struct {

@@ -409,7 +409,9 @@ func describeEvent(e jobs.Event) string {
 	name := e.Name
 	switch {
 	case e.Type == jobs.EventUndoing:
-		name += "; its undos run before the job ends"
+		name += " (its undos run before the job ends)"
+	case name != "" && strings.HasPrefix(e.Error, "undo "+name+":"):
+		name = ""
 	case name != "" && (e.Type == jobs.EventError || e.Type == jobs.EventFailed):
 		name = "in " + name
 	}

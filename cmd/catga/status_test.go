@@ -53,14 +53,14 @@ func TestTroubleIsFound(t *testing.T) {
 	s := newShop(t)
 	s.eventually(t, `^job is paused on all nodes that handle it.\n$`, "pause", "job") // again, if a node was late to answer
 	s.want(t, 1, `! job is paused(.*\n)+.*catga doctor`, "status")
-	s.want(t, 1, `\n    catga resume job\n`, "doctor")
+	s.want(t, 1, `\n    catga resume job --server `, "doctor")
 	s.want(t, 0, `orders-2 .*paused`, "work", "job")
 	s.eventually(t, `^job is resumed on orders-1, orders-2.\n$`, "resume", "job", "--node", "orders-1,orders-2")
 	s.want(t, 0, `Everything is fine`, "status")
 
 	s.conns["orders-2"].Close()
 	s.eventually(t, `! orders-2 crashed .* ago\n`, "status")
-	s.want(t, 1, `\n    catga nodes orders-2\n`, "doctor")
+	s.want(t, 1, `\n    catga nodes orders-2 --server `, "doctor")
 	s.want(t, 0, `orders-2  crashed .* ago`, "nodes")
 	s.want(t, 0, `^orders-2  crashed  .* ago`, "nodes", "orders-2")
 	if d := document[struct{ Findings []dashboard.Finding }](t, s, 1, "status"); len(d.Findings) != 1 || d.Findings[0].Node != "orders-2" {

@@ -13,7 +13,7 @@ import (
 var rooms = map[string][]string{
 	"cluster":          {"kvregistry", "routing", "internal"},
 	"clustertest":      {"cluster", "internal"},
-	"dashboard":        {"cluster", "jobs", "internal/capacity", "internal/natsio/replicas", "internal/inspect/deadletters", "internal/policy/flow", "internal/job/jobmeter", "internal/job/jobrecord", "internal/storage/backupstatus", "internal/storage/jobspace", "internal/encoding/jsonshape", "internal/inspect/services", "internal/natsio", "internal/natsio/clock", "internal/natsio/provision", "internal/natsio/read", "internal/natsio/access", "internal/storage"}, // for reads that are not public API
+	"dashboard":        {"cluster", "jobs", "internal/capacity", "internal/gauges", "internal/inspect/overview", "internal/natsio/replicas", "internal/inspect/deadletters", "internal/policy/flow", "internal/job/jobmeter", "internal/job/jobrecord", "internal/storage/backupstatus", "internal/storage/jobspace", "internal/encoding/jsonshape", "internal/inspect/services", "internal/natsio", "internal/natsio/clock", "internal/natsio/provision", "internal/natsio/read", "internal/natsio/access", "internal/storage"}, // for reads that are not public API
 	"jobs":             {"cluster", "internal"},
 	"kvregistry":       {"internal"},
 	"routing":          {"internal"},
@@ -76,7 +76,8 @@ func TestRooms(t *testing.T) {
 		if !ok {
 			t.Errorf("%s is not in the list of rooms", room)
 		}
-		if p.path() == "embedded/admin" { // The nodes elect one of them for periodic backups.
+		// The nodes elect one of them for periodic backups, and the metrics describe the public overview.
+		if p.path() == "embedded/admin" || p.path() == "internal/gauges" {
 			below = append(slices.Clone(below), "cluster")
 		}
 		for _, im := range p.Imports {
