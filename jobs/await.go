@@ -212,7 +212,7 @@ func (s *store) requestTimer(j *record) error {
 			_, err := s.records.Update(ctx, id, jobrecord.Explain{Incarnation: incarnation, Error: explanation})
 			return cmp.Or(err, refusal)
 		}
-		over, err := s.hasWaitEndedEarly(ctx, w, awaited)
+		over, err := s.hasWaitEndedEarly(ctx, j, awaited)
 		if over && err == nil {
 			err = s.records.FireTimers(ctx, w.Timer)
 		}
@@ -223,7 +223,8 @@ func (s *store) requestTimer(j *record) error {
 
 // hasWaitEndedEarly looks in the records of some jobs for a reason to fire a timer that has just been stored. A negative
 // answer is confirmed with the quorum, because a deposed leader could otherwise hide the only reason to wake a job.
-func (s *store) hasWaitEndedEarly(ctx context.Context, w jobrecord.Wait, ids []string) (bool, error) {
+func (s *store) hasWaitEndedEarly(ctx context.Context, suspended *record, ids []string) (bool, error) {
+	w := suspended.Notes.Wait
 	isOver := func(j *record) bool {
 		if now := s.now(); j.Phase(now) == jobrecord.PhaseStopping { // A wait that began before the cancellation polls too late.
 			return w.Until.Sub(now) > 2*stopPollInterval
@@ -231,7 +232,7 @@ func (s *store) hasWaitEndedEarly(ctx context.Context, w jobrecord.Wait, ids []s
 		return slices.Contains(j.Effects().Timers, w.Timer) || !j.IsActive()
 	}
 	err := flight.ForEach(jobstore.RequestsPerJob, len(ids), func(i int) error {
-		j, err := s.records.ReadConfirmed(ctx, ids[i], isOver)
+		j, err := s.records.ReadConfirmed(ctx, ids[i], suspended, isOver)
 		if err == nil && isOver(&j) {
 			return ErrEnded
 		}

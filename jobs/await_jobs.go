@@ -250,7 +250,7 @@ var errAwaitsSeries = errors.New("was started with Coalesce or Reusable: await t
 func (s *store) readExisting(ctx context.Context, id string) (found record, err error) {
 	exists := func(j *record) bool { return j.State != "" && !j.IsPointer() }
 	read := func(id string) (err error) {
-		if found, err = s.records.ReadConfirmed(ctx, id, exists); err != nil || exists(&found) {
+		if found, err = s.records.ReadConfirmed(ctx, id, nil, exists); err != nil || exists(&found) {
 			return err
 		}
 		return cluster.Permanent(fmt.Errorf("%.200s: %w: start it first, and await it before its retention expires "+

@@ -46,7 +46,9 @@ const (
 // from a client.
 func JobKey(id string) string {
 	sum := sha256.Sum256([]byte(id[:min(len(id), maxJobIDBytes)]))
-	return hex.EncodeToString(sum[:jobKeyBytes])
+	var key [2 * jobKeyBytes]byte
+	hex.Encode(key[:], sum[:jobKeyBytes])
+	return string(key[:])
 }
 
 // IsJobKey reports whether a key of [Jobs] is that of a job's record.

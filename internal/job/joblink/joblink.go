@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
@@ -83,17 +84,12 @@ var ErrWaitedTooLong = fmt.Errorf("gave up waiting for NATS, so the message is %
 // handler's timeout is paused until the first call of done.
 func WaitForNATS(ctx context.Context) (_ context.Context, done func()) {
 	resume := RunOf(ctx).PauseTimeout()
-	ctx, cancel := context.WithTimeoutCause(withoutDeadline{ctx}, maxWait, ErrWaitedTooLong)
+	ctx, cancel := natsio.WithLazyTimeout(ctx, maxWait, ErrWaitedTooLong)
 	return ctx, func() {
-		cancel()
+		cancel(nil)
 		resume()
 	}
 }
-
-// withoutDeadline hides a paused deadline. A request with a later one would rely on it, and never time out.
-type withoutDeadline struct{ context.Context }
-
-func (withoutDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 // Suspension is the error of a handler whose job is suspended. The message is stored as a timer, unless that exists. It
 // releases its ordering key, and returns with its attempt count reset.

@@ -1,19 +1,23 @@
 package jobrecord
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
+	"maps"
+	"reflect"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// storedRecord overrides the fields of a record that are stored differently. It spares Encode a copy of the record.
+// storedRecord overrides the fields of a record that are stored differently. Encode appends the steps itself.
 type storedRecord struct {
 	*Record
-	RawID []byte                     `json:"raw_id,omitempty"`
-	Steps map[string]json.RawMessage `json:"steps,omitempty"`
+	RawID []byte `json:"raw_id,omitempty"`
+	Steps []byte `json:"steps,omitempty"`
 }
 
 // storedLife is the stored form of [Life]. A release without rounds would run a later one with the input of the first.
@@ -24,22 +28,7 @@ type storedLife struct {
 	Pages int  `json:"pages,omitempty"`
 }
 
-// withStoredLife returns a copy of the record that has its life among the steps.
-func (r *Record) withStoredLife() (*Record, error) {
-	stored := new(*r)
-	life := storedLife{Life: r.Life}
-	if r.Life.Round != "" {
-		life.Paged = r.Notes.Paged
-		life.Pages = r.Notes.Pages
-		stored.Notes.Paged = !r.IsFinal()
-		stored.Notes.Pages = r.Life.FalsePages
-	}
-	data, err := json.Marshal(&life)
-	stored.Steps = WithEntry(r.Steps, wire.JobLifeKey, json.RawMessage(data))
-	return stored, err
-}
-
-// extractLife is the inverse of withStoredLife.
+// extractLife reads a [storedLife].
 func (r *Record) extractLife() error {
 	if r.Steps[wire.JobLifeKey] == nil {
 		return nil
@@ -62,31 +51,40 @@ func Encode(record *Record) ([]byte, error) {
 	return encodeAny(record)
 }
 
-func encodeAny(record *Record) (_ []byte, err error) {
-	if !record.Life.isEmpty() {
-		if record, err = record.withStoredLife(); err != nil {
-			return nil, err
-		}
+func encodeAny(r *Record) ([]byte, error) {
+	stored, notes, life := storedRecord{Record: r}, r.Notes, storedLife{Life: r.Life}
+	if !utf8.ValidString(r.ID) {
+		stored.RawID = []byte(r.ID)
 	}
-	r := storedRecord{Record: record, Steps: record.Steps}
-	notes, err := json.Marshal(&r.Notes)
-	if err != nil {
-		return nil, err
+	if r.Life.Round != "" {
+		life.Paged, life.Pages = notes.Paged, notes.Pages
+		notes.Paged, notes.Pages = !r.IsFinal(), r.Life.FalsePages
 	}
-	if string(notes) != "{}" {
-		r.Steps = WithEntry(r.Steps, wire.JobNotesKey, json.RawMessage(notes))
+	data, err := json.Marshal(&stored)
+	w, separator, end := jsonWriter{slices.Grow(bytes.TrimSuffix(data, []byte("}")), r.EstimateSize()+512), err}, `,"steps":{`, "}"
+	beginEntry := func(key string) {
+		w.writeString(separator, key)
+		separator, end = ",", "}}"
+	}
+	keys := slices.AppendSeq(make([]string, 0, len(r.Steps)), maps.Keys(r.Steps))
+	slices.Sort(keys)
+	for _, key := range keys {
+		beginEntry(key)
+		w.data = append(append(w.data, ':'), r.Steps[key]...)
 	}
 	if !r.Flow.isEmpty() {
-		flow, err := json.Marshal(&r.Flow)
-		if err != nil {
-			return nil, err
-		}
-		r.Steps = WithEntry(r.Steps, wire.JobFlowKey, json.RawMessage(flow))
+		beginEntry(wire.JobFlowKey)
+		w.writeValue(":", &r.Flow)
 	}
-	if !utf8.ValidString(r.ID) {
-		r.RawID = []byte(r.ID)
+	if !r.Life.isEmpty() {
+		beginEntry(wire.JobLifeKey)
+		w.writeValue(":", new(life))
 	}
-	return json.Marshal(&r)
+	if !reflect.ValueOf(&notes).Elem().IsZero() {
+		beginEntry(wire.JobNotesKey)
+		w.writeValue(":", &notes)
+	}
+	return append(w.data, end...), w.err
 }
 
 // Decode parses the stored form of a record. A deleted entry has no data, and yields the zero record.

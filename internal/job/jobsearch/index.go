@@ -43,7 +43,14 @@ const (
 // tag is a hash of one property of a job. A collision only makes a search read a record in vain.
 type tag uint16
 
-func tagOf(property string) tag { return tag(crc32.ChecksumIEEE([]byte(property))) } //nolint:gosec // The truncation is intended.
+// tagOf returns the low half of the CRC-32. Package crc32 would allocate a copy of the text.
+func tagOf(property string) tag {
+	sum := ^uint32(0)
+	for i := range len(property) {
+		sum = crc32.IEEETable[byte(sum)^property[i]] ^ sum>>8 //nolint:gosec // The truncations are intended.
+	}
+	return tag(^sum) //nolint:gosec // See above.
+}
 
 func kindTag(kind string) tag            { return tagOf("kind:" + kind) }
 func rootTag(identity string) tag        { return tagOf("root:" + identity) }

@@ -166,9 +166,17 @@ func (s *Store) ReadEntry(ctx context.Context, subject string) (read.Message, er
 
 // Read returns a job's record. Its State is empty if there is none.
 func (s *Store) Read(ctx context.Context, id string) (jobrecord.Record, error) {
+	return s.reread(ctx, id, nil)
+}
+
+// reread is Read for a caller that may know the record, which then need not be decoded.
+func (s *Store) reread(ctx context.Context, id string, known *jobrecord.Record) (jobrecord.Record, error) {
 	m, err := s.ReadEntry(ctx, s.Subject(id))
 	if err != nil {
 		return jobrecord.Record{}, err
+	}
+	if known != nil && known.ID == id && known.Revision == m.Seq {
+		return *known, nil
 	}
 	r, err := Decode(m)
 	r.ID = id

@@ -86,10 +86,12 @@ func (s *Store) completeEvent(ctx context.Context, e jobrecord.Event, before, af
 }
 
 // ReadConfirmed returns a record that is known to have been current during the call, or that meets a condition which
-// makes this unnecessary.
-func (s *Store) ReadConfirmed(ctx context.Context, id string, suffices func(*jobrecord.Record) bool) (jobrecord.Record, error) {
+// makes this unnecessary. known is a record that the caller has, or nil.
+func (s *Store) ReadConfirmed(
+	ctx context.Context, id string, known *jobrecord.Record, suffices func(*jobrecord.Record) bool,
+) (jobrecord.Record, error) {
 	for {
-		r, err := s.Read(ctx, id)
+		r, err := s.reread(ctx, id, known)
 		if err != nil || suffices(&r) || r.IsFinal() {
 			return r, err
 		}

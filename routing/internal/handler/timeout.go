@@ -4,10 +4,12 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
 )
 
-// lazyDeadlineContext is a context with a timeout that can be paused. It creates its timer only when Done, Err or Value is
-// first called. Most handlers return without calling any of them.
+// lazyDeadlineContext is a context with a timeout that can be paused. It creates its timer only when something waits for
+// its end. Most handlers return before that.
 type lazyDeadlineContext struct {
 	parent context.Context
 
@@ -25,8 +27,23 @@ type lazyDeadlineContext struct {
 }
 
 func (t *lazyDeadlineContext) Done() <-chan struct{} { return t.innerContext().Done() }
-func (t *lazyDeadlineContext) Err() error            { return t.innerContext().Err() }
-func (t *lazyDeadlineContext) Value(key any) any     { return t.innerContext().Value(key) }
+
+func (t *lazyDeadlineContext) Err() error {
+	t.mu.Lock()
+	isLive := t.inner == nil && !t.stopped && !t.hasExpired() && t.parent.Err() == nil
+	t.mu.Unlock()
+	if isLive {
+		return nil
+	}
+	return t.innerContext().Err()
+}
+
+func (t *lazyDeadlineContext) Value(key any) any {
+	if natsio.IsCancellationKey(key) {
+		return t.innerContext().Value(key)
+	}
+	return t.parent.Value(key)
+}
 
 func (t *lazyDeadlineContext) Deadline() (time.Time, bool) {
 	t.mu.Lock()
