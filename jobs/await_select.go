@@ -213,8 +213,7 @@ func (s *selection) checkSignal(ctx context.Context, j *record, c Case) (*candid
 	}
 	mismatch := describeMismatch(c.decode(signal.Value, false))
 	if mismatch != signal.Mismatch {
-		s.warnOfMismatch(c.key(), mismatch)
-		if err := s.save(ctx, jobrecord.Save{Then: jobrecord.Judge{Key: c.key(), Digest: signal.Digest, Mismatch: mismatch}}); err != nil {
+		if err := s.judgeSignal(ctx, c.key(), signal, mismatch); err != nil {
 			return nil, err
 		}
 		if s.currentRecord().Notes.Signals[c.key()].Digest != signal.Digest {

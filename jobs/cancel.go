@@ -3,7 +3,6 @@ package jobs
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 
 	"github.com/catga/catga-go/cluster"
@@ -29,10 +28,7 @@ func Cancel(ctx context.Context, n *cluster.Node, id string) error {
 		_, err := s.cancelJob(ctx, id, jobrecord.Cancel{})
 		return err
 	})
-	if err != nil {
-		return fmt.Errorf("jobs: cancel: %w", err)
-	}
-	return nil
+	return opError("cancel", err)
 }
 
 // CancelWithChildren is like [Cancel], but also cancels the job's children, their children, and so on. A child is a job
@@ -47,10 +43,7 @@ func Cancel(ctx context.Context, n *cluster.Node, id string) error {
 // job with the given ID has 32 or more ancestors.
 func CancelWithChildren(ctx context.Context, n *cluster.Node, id string) error {
 	s := storeOf(n)
-	if err := s.applyToRuns(ctx, id, func(id string) error { return s.cancelTree(ctx, id) }); err != nil {
-		return fmt.Errorf("jobs: cancel: %w", err)
-	}
-	return nil
+	return opError("cancel", s.applyToRuns(ctx, id, func(id string) error { return s.cancelTree(ctx, id) }))
 }
 
 // cancelJob cancels one job and returns its record.

@@ -54,9 +54,9 @@ func Count(ctx context.Context, n *cluster.Node, f Filter) (Counts, error) {
 	f.Limit = 0
 	var err error
 	counts.Next, counts.Searched, err = s.visitMatches(ctx, f, &s.countPacer, func(j *record) bool {
-		job := s.describeState(j)
+		job := s.describe(j)
 		counts.States[job.State]++
-		counts.Statuses[classifyStatus(&job)]++
+		counts.Statuses[job.Status]++
 		if job.WaitsFor != "" {
 			waits.add(job, j.Notes.Wait.Since)
 		}

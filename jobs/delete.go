@@ -2,12 +2,10 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/job/jobstore"
 )
 
 // ErrNotEnded means that a job cannot be deleted because it, or the parent that needs its outcome, is unfinished.
@@ -21,19 +19,7 @@ var ErrNotEnded = jobrecord.ErrNotEnded
 // its parent is and has not yet collected the outcome with [AwaitJobs]. After any other error, call Delete again.
 func Delete(ctx context.Context, n *cluster.Node, id string) error {
 	s := storeOf(n)
-	for {
-		j, err := s.findJob(ctx, id)
-		if err == nil {
-			id = j.ID // After a conflict, the ID of a series could refer to a later run.
-			err = s.deleteJob(ctx, j)
-		}
-		if err == nil {
-			return nil
-		}
-		if !errors.Is(err, jobstore.ErrConflict) {
-			return fmt.Errorf("jobs: delete: %w", err)
-		}
-	}
+	return opError("delete", withJob(ctx, id, s.findJob, func(j record) error { return s.deleteJob(ctx, j) }))
 }
 
 // deleteJob removes the record last, so that a call that is interrupted can be repeated.

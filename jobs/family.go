@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/catga/catga-go/cluster"
@@ -43,10 +42,7 @@ const (
 // begins with those that the parent has not seen succeed.
 func Family(ctx context.Context, n *cluster.Node, id string) ([]Relative, error) {
 	family, err := storeOf(n).readFamily(ctx, id)
-	if err != nil {
-		return nil, fmt.Errorf("jobs: family: %w", err)
-	}
-	return family, nil
+	return family, opError("family", err)
 }
 
 // branch is a job with the children that the tree lists.
@@ -139,12 +135,12 @@ func (w *familyWalk) addChildren(ctx context.Context, b *branch, parent *record)
 	w.reads -= 1 + parent.Notes.Pages + len(refs)
 	found := make([]*branch, len(refs))
 	err = flight.ForEach(jobstore.RequestsPerJob, len(refs), func(i int) error {
-		j, err := w.readChild(ctx, refs[i].childRef)
+		j, err := w.readChild(ctx, refs[i])
 		if errors.Is(err, ErrNotFound) {
 			return nil
 		}
 		found[i] = w.newBranch(j, b.Depth+1)
-		found[i].ref = refs[i].childRef
+		found[i].ref = refs[i]
 		return err
 	})
 	if err != nil {
@@ -167,26 +163,21 @@ func rankState(s State) int {
 	return slices.Index([]State{Failed, Running, Waiting, Canceled, Done}, s)
 }
 
-type rankedChild struct {
-	childRef
-	rank int
-}
-
 // orderChildren returns each child once, ranked by what the parent knows about it and then in the order of their starts.
-func orderChildren(parent *record, all jobrecord.Checkpoints) (children []rankedChild) {
-	seen := map[string]bool{}
+func orderChildren(parent *record, all jobrecord.Checkpoints) (children []childRef) {
+	ranks := map[string]int{}
 	for _, ref := range listChildRefs(parent, all.Children) {
-		if seen[ref.id] {
+		if _, seen := ranks[ref.id]; seen {
 			continue
 		}
-		seen[ref.id] = true
 		known := jobOutcome{State: jobrecord.Waiting}
 		_ = json.Unmarshal(all.Steps[outcomeKey(ref.id)], &known) // A child without an outcome counts as waiting.
 		if parent.IsSuspended() && parent.Notes.Wait.Name == ref.id {
 			known.State = jobrecord.Running
 		}
-		children = append(children, rankedChild{ref, rankState(State(known.State))})
+		ranks[ref.id] = rankState(State(known.State))
+		children = append(children, ref)
 	}
-	slices.SortStableFunc(children, func(a, b rankedChild) int { return cmp.Compare(a.rank, b.rank) })
+	slices.SortStableFunc(children, func(a, b childRef) int { return cmp.Compare(ranks[a.id], ranks[b.id]) })
 	return children
 }

@@ -2,11 +2,9 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"reflect"
 
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/internal/job/jobstore"
 )
 
 // InputKeeper is a message whose jobs always keep their [Input], up to the size limit of a message and however full the
@@ -31,14 +29,10 @@ func isInputKeeper(t reflect.Type) bool {
 }
 
 // findJobWithInput is findJob for a caller that needs the input, even if that is large.
-func (s *store) findJobWithInput(ctx context.Context, id string) (record, error) {
-	for {
-		j, err := s.findJob(ctx, id)
-		if err == nil {
-			err = s.records.LoadInput(ctx, &j)
-		}
-		if !errors.Is(err, jobstore.ErrConflict) {
-			return j, err
-		}
-	}
+func (s *store) findJobWithInput(ctx context.Context, id string) (found record, err error) {
+	err = withJob(ctx, id, s.findJob, func(j record) error {
+		found = j
+		return s.records.LoadInput(ctx, &found)
+	})
+	return found, err
 }

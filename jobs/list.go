@@ -69,22 +69,17 @@ const defaultLimit, maxLimit, maxListedText = 50, 1000, 1 << 10
 func List(ctx context.Context, n *cluster.Node, f Filter) (page Page, err error) {
 	s := storeOf(n)
 	page.Jobs = []Job{}
-	lanes := laneCheckpoints{}
+	pauses := s.newPauseView(ctx)
 	page.Next, page.Searched, err = s.visitMatches(ctx, f, &s.pacer, func(j *record) bool {
 		// A replica that lags can return an earlier revision of a job that is already on the page.
 		if !slices.ContainsFunc(page.Jobs, func(listed Job) bool { return listed.ID == j.ID }) {
-			page.Jobs = append(page.Jobs, s.explainLanePause(ctx, s.describe(j), j, lanes))
+			page.Jobs = append(page.Jobs, pauses.explain(ctx, s.describe(j), j))
 		}
 		return len(page.Jobs) < cmp.Or(f.Limit, defaultLimit)
 	})
 	if err != nil {
 		return Page{}, fmt.Errorf("jobs: list: %w", err)
 	}
-	listed := make([]*Job, len(page.Jobs))
-	for i := range listed {
-		listed[i] = &page.Jobs[i]
-	}
-	s.explainPause(ctx, listed...)
 	return page, nil
 }
 
@@ -164,10 +159,9 @@ func (s *store) matchForList(j *record, f *Filter) bool {
 	if f.Kind != "" && j.Kind != f.Kind || j.Changed.Before(f.Since) || !f.Until.IsZero() && !j.Changed.Before(f.Until) {
 		return false
 	}
-	job := s.describeState(j)
-	status := classifyStatus(&job)
-	hasState := f.State == "" || f.State == job.State || string(f.State) == status
-	hasStatus := f.Status == "" || f.Status == status || State(f.Status) == Waiting && job.State == Waiting
+	job := s.describe(j)
+	hasState := f.State == "" || f.State == job.State || string(f.State) == job.Status
+	hasStatus := f.Status == "" || f.Status == job.Status || State(f.Status) == Waiting && job.State == Waiting
 	if !hasState || !hasStatus || f.WaitsFor != "" && !matchesWait(&job, j, f.WaitsFor) {
 		return false
 	}
@@ -184,7 +178,7 @@ func (s *store) matchForList(j *record, f *Filter) bool {
 func trimForList(j *record) {
 	j.Result = nil
 	j.Checkpoints = jobrecord.Checkpoints{}
-	j.Input = keepOnlyLane(j.Input)
+	j.Input = jobrecord.Input{Route: j.Input.Route} // The route has the lane.
 	j.Life.Body = nil
 	j.Life.Standby.Body = nil
 	signals := j.Notes.Signals

@@ -48,6 +48,20 @@ func (s *store) findJob(ctx context.Context, id string) (record, error) {
 	return j, err
 }
 
+// withJob calls use with the job that find returns for an ID, and starts over if the job has changed meanwhile.
+func withJob(ctx context.Context, id string, find func(context.Context, string) (record, error), use func(record) error) error {
+	for {
+		j, err := find(ctx, id)
+		if err == nil {
+			id = j.ID // After a conflict, the ID of a series could refer to a later run.
+			err = use(j)
+		}
+		if !errors.Is(err, jobstore.ErrConflict) {
+			return err
+		}
+	}
+}
+
 // locateRecord returns the record under a caller's ID, which reflects every start that was committed to an outbox
 // before the call. The record can be empty or a pointer.
 func (s *store) locateRecord(ctx context.Context, id string) (record, error) {

@@ -61,10 +61,7 @@ func Result[R any](ctx context.Context, n *cluster.Node, id string) (result R, e
 	default:
 		err = exactjson.Unmarshal(o.Result, &result)
 	}
-	if err != nil {
-		return result, fmt.Errorf("jobs: result: %w", err)
-	}
-	return result, nil
+	return result, opError("result", err)
 }
 
 // awaitEnd blocks until the job is done, failed or canceled, and returns its record.

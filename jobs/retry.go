@@ -28,20 +28,14 @@ func Retry(ctx context.Context, n *cluster.Node, id string) error {
 	if err == nil {
 		err = s.retryJob(ctx, &j)
 	}
-	if err != nil {
-		return fmt.Errorf("jobs: retry: %w", err)
-	}
-	return nil
+	return opError("retry", err)
 }
 
 // RetryWithChildren is like [Retry], but first retries the job's failed descendants, deepest first. A parent that has
 // failed because of a child then waits for that child again. The job itself need not have failed: the error wraps
 // [ErrNotRetryable] only if nothing could be retried. After any other error, call it again.
 func RetryWithChildren(ctx context.Context, n *cluster.Node, id string) error {
-	if err := storeOf(n).retryTree(ctx, id); err != nil {
-		return fmt.Errorf("jobs: retry: %w", err)
-	}
-	return nil
+	return opError("retry", storeOf(n).retryTree(ctx, id))
 }
 
 func (s *store) retryTree(ctx context.Context, id string) error {

@@ -53,11 +53,10 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 		if arrived {
 			mismatch = describeMismatch(decode(s.Value))
 		}
-		var e jobrecord.RunEvent
+		var err error
 		switch w := r.planSignalWait(key, timeout); {
 		case mismatch != s.Mismatch:
-			e = jobrecord.Judge{Key: key, Digest: s.Digest, Mismatch: mismatch}
-			r.warnOfMismatch(key, mismatch)
+			err = r.judgeSignal(ctx, key, s, mismatch)
 		case arrived && mismatch == "":
 			r.traceWaitEnd(ctx, jobrecord.TypeSignal, key, outcomeReceived)
 			return r.takeSignal(ctx, key)
@@ -71,9 +70,9 @@ func (r *run) awaitSignal(ctx context.Context, key string, timeout time.Duration
 			}
 			return r.suspend(e)
 		default:
-			e = jobrecord.TimeOut{Key: key}
+			err = r.save(ctx, jobrecord.Save{Then: jobrecord.TimeOut{Key: key}})
 		}
-		if err := r.save(ctx, jobrecord.Save{Then: e}); err != nil {
+		if err != nil {
 			return r.stopUnlessCanceled(err)
 		}
 	}
@@ -102,11 +101,13 @@ func (r *run) hasRunOut(w jobrecord.Wait) bool {
 	return r.waitOver && r.loaded.IsSuspended() && begun.Type == w.Type && begun.Name == w.Name
 }
 
-func (r *run) warnOfMismatch(key, mismatch string) {
+// judgeSignal stores whether the handler can decode the value of a signal. mismatch is empty if it can.
+func (r *run) judgeSignal(ctx context.Context, key string, s jobrecord.SignalOutcome, mismatch string) error {
 	if mismatch != "" {
 		r.node.Config().Log.Warn("the value of a signal does not match the type that the handler expects; the job waits for another one",
 			"id", r.id, "kind", r.begin.Kind, "signal", key, "err", mismatch)
 	}
+	return r.save(ctx, jobrecord.Save{Then: jobrecord.Judge{Key: key, Digest: s.Digest, Mismatch: mismatch}})
 }
 
 // Signal sends a value to a job, from any node. If it returns nil, [AwaitSignal] with the same name returns that value,

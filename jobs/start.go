@@ -54,10 +54,7 @@ func Start(
 	if err == nil {
 		err = storeOf(n).start(ctx, req)
 	}
-	if err != nil {
-		return fmt.Errorf("jobs: start: %w", outcome.NotDelivered(err))
-	}
-	return nil
+	return opError("start", withOutcome(outcome.NotDelivered, err))
 }
 
 // start starts one job for Start or StartBatch.

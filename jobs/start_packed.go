@@ -30,10 +30,7 @@ func Pack(
 	ctx context.Context, n *cluster.Node, id string, to cluster.Target, m cluster.Message, opts ...cluster.SendOption,
 ) (cluster.Packed, error) {
 	p, err := storeOf(n).packForOutbox(ctx, id, to, m, opts)
-	if err != nil {
-		return cluster.Packed{}, fmt.Errorf("jobs: pack: %w", outcome.NotDelivered(err))
-	}
-	return p, nil
+	return p, opError("pack", withOutcome(outcome.NotDelivered, err))
 }
 
 func (s *store) packForOutbox(
@@ -289,12 +286,6 @@ func (s *store) planBatch(ms []cluster.Packed) ([]*batchEntry, error) {
 		}
 	}
 	entries = slices.DeleteFunc(entries, func(e *batchEntry) bool { return e == nil })
-	linkStarts(entries)
-	return entries, nil
-}
-
-// linkStarts sets the previous entry of each start.
-func linkStarts(entries []*batchEntry) {
 	latest := map[string]*batchEntry{}
 	for _, e := range entries {
 		if key := packedjob.KeyOf(e.message.Data); key != "" {
@@ -302,6 +293,7 @@ func linkStarts(entries []*batchEntry) {
 			latest[key] = e
 		}
 	}
+	return entries, nil
 }
 
 // sendRound sends the entries in order, and records the outcome in each. To preserve the order, it sends nothing that is

@@ -243,7 +243,7 @@ func (s *store) enterRun(ctx context.Context, job *packedJob, p record) error {
 			return err
 		}
 		if !vacant { // A run whose handler has begun makes this decision itself.
-			_, err = s.records.Update(ctx, own.ID, jobrecord.Cancel{Untouched: true, Reason: mergedReason})
+			_, err = s.records.Update(ctx, own.ID, jobrecord.Cancel{Matches: (*record).IsUntouched, Reason: mergedReason})
 			if err = outcome.Ignore(err, ErrNotFound); err != nil || !job.event.Expected {
 				return cmp.Or(err, jobrecord.ErrExists)
 			}

@@ -140,16 +140,16 @@ func (s *store) inspectJob(ctx context.Context, id string) (d Detail, err error)
 	if d.DeadLetter, err = s.findDeadLetter(ctx, &j); err != nil {
 		return d, err
 	}
-	d.Actions = slices.DeleteFunc(d.Actions, func(a string) bool { return s.isBlocked(ctx, &j, &d, jobrecord.Action(a)) })
+	d.Actions = slices.DeleteFunc(d.Actions, func(a string) bool { return s.isBlocked(ctx, &j, &d, a) })
 	return d, nil
 }
 
 // isBlocked reports whether something outside of a job's record prevents an action.
-func (s *store) isBlocked(ctx context.Context, j *record, d *Detail, a jobrecord.Action) bool {
-	if a == jobrecord.ActionDelete {
+func (s *store) isBlocked(ctx context.Context, j *record, d *Detail, action string) bool {
+	if action == jobrecord.ActionDelete.String() {
 		return errors.Is(s.checkParent(ctx, j), ErrNotEnded)
 	}
-	return j.NeedsDeadLetter() && d.DeadLetter == 0 || a == jobrecord.ActionSkipUndo && len(d.Undos) == 0
+	return j.NeedsDeadLetter() && d.DeadLetter == 0 || action == jobrecord.ActionSkipUndo.String() && len(d.Undos) == 0
 }
 
 func listCases(w jobrecord.AnyWait) (cases []string) {

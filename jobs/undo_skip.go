@@ -10,7 +10,6 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
-	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/outcome"
 )
 
@@ -25,19 +24,7 @@ import (
 // if its undos have not begun, or if its dead letter was dropped. SkipUndo is idempotent: after any other error, call it again.
 func SkipUndo(ctx context.Context, n *cluster.Node, id, name string) error {
 	s := storeOf(n)
-	for {
-		j, err := s.findUndoingJob(ctx, id)
-		if err == nil {
-			id = j.ID // After a conflict, the ID of a series could refer to a later run.
-			err = s.skipUndo(ctx, j, stepKey(name))
-		}
-		if err == nil {
-			return nil
-		}
-		if !errors.Is(err, jobstore.ErrConflict) {
-			return fmt.Errorf("jobs: skip undo: %w", err)
-		}
-	}
+	return opError("skip undo", withJob(ctx, id, s.findUndoingJob, func(j record) error { return s.skipUndo(ctx, j, stepKey(name)) }))
 }
 
 // findUndoingJob is findJob, but prefers the run of a series whose undos keep the next one waiting.

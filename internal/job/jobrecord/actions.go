@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strings"
@@ -12,17 +13,22 @@ import (
 // This file decides what an operator can do to a job, and explains each refusal.
 
 // Action is something that an operator does to a job.
-type Action string
+type Action int
 
-// The actions. Their values are those of jobs.Job.Actions.
+// The actions, in the order of jobs.Job.Actions.
 const (
-	ActionSignal   Action = "signal" // Pushing a value counts as one too.
-	ActionRetry    Action = "retry"
-	ActionSkipUndo Action = "skip-undo"
-	ActionCancel   Action = "cancel"
-	ActionDelete   Action = "delete"
-	ActionDrop     Action = "drop" // applies to the job's queued message
+	ActionSignal Action = iota // Pushing a value counts as one too.
+	ActionRetry
+	ActionSkipUndo
+	ActionCancel
+	ActionDelete
+	ActionDrop // applies to the job's queued message, and is never offered
 )
+
+// String returns the name in jobs.Job.Actions.
+func (a Action) String() string {
+	return [...]string{"signal", "retry", "skip-undo", "cancel", "delete", "drop"}[a]
+}
 
 // The errors of the actions that have their own. Package jobs exports the first.
 var (
@@ -43,7 +49,7 @@ const (
 )
 
 // verdicts is a row of the table of actions.
-type verdicts struct{ signal, retry, skipUndo, cancel, delete, drop verdict }
+type verdicts [ActionDrop + 1]verdict
 
 // judgeActions is the table of actions. A row refuses the actions that it does not name.
 func (r *Record) judgeActions(now time.Time) verdicts {
@@ -53,21 +59,22 @@ func (r *Record) judgeActions(now time.Time) verdicts {
 	}
 	switch r.Phase(now) {
 	case PhaseQueued, PhaseRetrying, PhaseSuspended, PhaseRunning:
-		return verdicts{signal: offered, retry: r.judgeRunNow(now), cancel: offered, drop: allowed}
+		return verdicts{ActionSignal: offered, ActionRetry: r.judgeRunNow(now), ActionCancel: offered, ActionDrop: allowed}
 	case PhaseUndoing:
-		return verdicts{retry: r.judgeRunNow(now), skipUndo: r.judgeSkip(), cancel: cancelAgain}
+		return verdicts{ActionRetry: r.judgeRunNow(now), ActionSkipUndo: r.judgeSkip(), ActionCancel: cancelAgain}
 	case PhaseFailed:
-		return verdicts{signal: allowed, retry: r.judgeReplay(), delete: offered, drop: allowed}
+		return verdicts{ActionSignal: allowed, ActionRetry: r.judgeReplay(), ActionDelete: offered, ActionDrop: allowed}
 	case PhaseUndoFailed:
 		return verdicts{
-			retry: r.judgeReplay(), skipUndo: min(r.judgeSkip(), r.judgeReplay()), cancel: cancelAgain, delete: offered, drop: allowed,
+			ActionRetry: r.judgeReplay(), ActionSkipUndo: min(r.judgeSkip(), r.judgeReplay()),
+			ActionCancel: cancelAgain, ActionDelete: offered, ActionDrop: allowed,
 		}
 	case PhaseStopping, PhaseCanceled:
-		return verdicts{cancel: allowed, delete: offered, drop: allowed}
+		return verdicts{ActionCancel: allowed, ActionDelete: offered, ActionDrop: allowed}
 	case PhaseDone, PhaseRejected, PhaseUndone:
-		return verdicts{cancel: cancelAgain, delete: offered, drop: allowed}
+		return verdicts{ActionCancel: cancelAgain, ActionDelete: offered, ActionDrop: allowed}
 	}
-	return verdicts{drop: allowed}
+	return verdicts{ActionDrop: allowed}
 }
 
 // judgeRunNow decides about the retry of an active job, which ends a delay or a backoff.
@@ -100,50 +107,26 @@ func (r *Record) judgeSkip() verdict {
 	return offered
 }
 
-func (v verdicts) of(a Action) verdict {
-	switch a {
-	case ActionSignal:
-		return v.signal
-	case ActionRetry:
-		return v.retry
-	case ActionSkipUndo:
-		return v.skipUndo
-	case ActionCancel:
-		return v.cancel
-	case ActionDelete:
-		return v.delete
-	}
-	return v.drop
-}
-
 // ListActions returns the actions that would change the job.
 func (r *Record) ListActions(now time.Time) (actions []string) {
-	row := r.judgeActions(now)
-	for _, a := range [...]Action{ActionSignal, ActionRetry, ActionSkipUndo, ActionCancel, ActionDelete} {
-		if row.of(a) == offered {
-			actions = append(actions, string(a))
+	for a, v := range r.judgeActions(now) {
+		if v == offered {
+			actions = append(actions, Action(a).String())
 		}
 	}
 	return actions
 }
 
 // Allows reports whether the job's phase permits an action.
-func (r *Record) Allows(a Action, now time.Time) bool { return r.judgeActions(now).of(a) != refused }
+func (r *Record) Allows(a Action, now time.Time) bool { return r.judgeActions(now)[a] != refused }
 
 // Refuse returns the error for an action that the job does not allow. It says what the job is doing, and which actions
 // work instead.
 func (r *Record) Refuse(a Action, now time.Time) error {
-	e := &refusal{sentinel: ErrEnded}
-	switch a {
-	case ActionRetry:
-		e.sentinel = ErrNotRetryable
-	case ActionSkipUndo:
-		e.sentinel = ErrNotSkippable
-	case ActionDelete:
-		e.sentinel = ErrNotEnded
-	case ActionDrop:
-		e.sentinel = ErrNotDroppable
+	sentinels := map[Action]error{
+		ActionRetry: ErrNotRetryable, ActionSkipUndo: ErrNotSkippable, ActionDelete: ErrNotEnded, ActionDrop: ErrNotDroppable,
 	}
+	e := &refusal{sentinel: cmp.Or(sentinels[a], ErrEnded)}
 	summary := e.sentinel.Error()
 	if (a == ActionCancel || a == ActionSignal) && r.IsUndoing() && !r.IsFinal() {
 		summary = "the job no longer runs forward"
@@ -194,10 +177,10 @@ func (r *Record) advise(now time.Time) string {
 		options = append(options, "let it finish")
 	}
 	for _, name := range r.ListActions(now) {
-		switch a, wait := Action(name), r.Notes.Wait.Type; {
-		case a == ActionSkipUndo:
+		switch wait := r.Notes.Wait.Type; {
+		case name == ActionSkipUndo.String():
 			options = append(options, "give up on an undo with jobs.SkipUndo or catga jobs skip-undo")
-		case a != ActionSignal, r.IsSuspended() && (wait == TypeSignal || wait == TypeAny):
+		case name != ActionSignal.String(), r.IsSuspended() && (wait == TypeSignal || wait == TypeAny):
 			options = append(options, name+" it")
 		}
 	}

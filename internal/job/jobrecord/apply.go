@@ -181,7 +181,7 @@ func (r *Record) needsMessageForUndos() bool {
 func (r *Record) end(state State) {
 	r.State = state
 	r.RetryAt = time.Time{}
-	r.release()
+	r.Run = ""
 	r.WaitsFor = ""
 	r.Starter = ""
 	r.Snoozed = false
@@ -203,10 +203,8 @@ func (r *Record) pause(due time.Time) {
 	r.State = Waiting
 	r.Due = due
 	r.RetryAt = time.Time{}
-	r.release()
+	r.Run = ""
 }
-
-func (r *Record) release() { r.Run = "" }
 
 // dropWorkingData removes the data that only a handler or a resend needs from a record that has become final.
 func (r *Record) dropWorkingData() {

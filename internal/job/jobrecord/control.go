@@ -11,8 +11,6 @@ type Cancel struct {
 	Kind, Incarnation string
 	// Parent selects a child, which is also canceled if it has failed and could be retried.
 	Parent, ParentIncarnation string
-	// Untouched selects a job that has not run, and Delayed one that is also not due yet.
-	Untouched, Delayed bool
 	// Matches selects the jobs for which it returns true.
 	Matches func(*Record) bool
 
@@ -22,7 +20,7 @@ type Cancel struct {
 
 func (e Cancel) apply(r *Record, now time.Time) error {
 	switch {
-	case !r.IsJob(), !e.selects(r, now):
+	case !r.IsJob(), !e.selects(r):
 		return ErrNotFound
 	case !r.Allows(ActionCancel, now) && (e.Parent == "" || r.Phase(now) != PhaseFailed):
 		return r.Refuse(ActionCancel, now)
@@ -41,13 +39,11 @@ func (e Cancel) apply(r *Record, now time.Time) error {
 	return nil
 }
 
-func (e Cancel) selects(r *Record, now time.Time) bool {
+func (e Cancel) selects(r *Record) bool {
 	return (e.Kind == "" || r.Kind == e.Kind) &&
 		!r.IsOtherIncarnation(e.Incarnation) &&
 		(e.Parent == "" || r.IsChildOf(e.Parent, e.ParentIncarnation)) &&
-		(e.Matches == nil || e.Matches(r)) &&
-		(!e.Untouched || r.IsUntouched()) &&
-		(!e.Delayed || r.IsUntouched() && r.Due.After(now))
+		(e.Matches == nil || e.Matches(r))
 }
 
 // DeadLetter fails a job because its message becomes a dead letter. If it is refused with [ErrLeftover], nobody could

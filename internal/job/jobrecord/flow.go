@@ -2,7 +2,6 @@ package jobrecord
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -174,17 +173,9 @@ func (e Identify) apply(r *Record, _ time.Time) error {
 
 // setReceived brings the counters of the queues up to date.
 func (f *Flow) setReceived(received map[string]int) {
-	cloned := false
 	for key, n := range received {
-		q, exists := f.Queues[key]
-		if !exists || q.Received >= n {
-			continue
+		if q, exists := f.Queues[key]; exists && q.Received < n {
+			f.Queues = WithEntry(f.Queues, key, Queue{Pushed: q.Pushed, Received: n})
 		}
-		if !cloned {
-			f.Queues = maps.Clone(f.Queues)
-			cloned = true
-		}
-		q.Received = n
-		f.Queues[key] = q
 	}
 }

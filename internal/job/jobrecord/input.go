@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -166,13 +167,7 @@ func (in Input) IsComplete() bool { return in.Body != nil && in.Route != nil }
 
 // Or fills in the missing parts of the input from another one.
 func (in Input) Or(other Input) Input {
-	if in.Body == nil {
-		in.Body = other.Body
-	}
-	if in.Route == nil {
-		in.Route = other.Route
-	}
-	return in
+	return Input{Body: cmp.Or(in.Body, other.Body), Route: cmp.Or(in.Route, other.Route), Values: in.Values}
 }
 
 // FirstMessage returns the message that starts the job, given its complete input. The server deduplicates it within

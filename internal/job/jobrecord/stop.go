@@ -80,5 +80,5 @@ func (r *Record) finishStopping(now time.Time) {
 		r.Ended = now.UnixMicro()
 	}
 	r.StopsBy = time.Time{}
-	r.release()
+	r.Run = ""
 }

@@ -37,7 +37,7 @@ func (s *Store) Submit(ctx context.Context, r *jobrecord.Record, done func(store
 		done(false)
 		return
 	}
-	written := s.beginWrite(r)
+	written := s.cfg.BeginWrite(r, s.Now())
 	s.groupWrites.Submit(ctx, s.js, m, func(seq uint64, stored bool) {
 		if stored {
 			r.Revision = seq
@@ -69,7 +69,7 @@ func (s *Store) CreateAll(ctx context.Context, records []*jobrecord.Record) []wr
 			return attempts
 		}
 		entries[i] = m
-		written[i] = s.beginWrite(r)
+		written[i] = s.cfg.BeginWrite(r, s.Now())
 		size += len(m.Data)
 	}
 	_ = s.Space.AdmitAll(ctx, len(records), size, func(ctx context.Context) error {

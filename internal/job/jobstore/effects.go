@@ -34,10 +34,10 @@ func (s *Store) Perform(ctx context.Context, j *jobrecord.Record, e jobrecord.Ef
 		err = errors.Join(err, s.removePages(ctx, j))
 	}
 	if e.RemoveStale {
-		err = errors.Join(err, s.removeStalePages(ctx, j), s.forEachSlot(ctx, j, receivedSlots, s.emptySlot))
+		err = errors.Join(err, s.removeStalePages(ctx, j))
 	}
-	if e.RemoveSlots {
-		err = errors.Join(err, s.forEachSlot(ctx, j, allSlots, s.emptySlot))
+	if e.RemoveSlots || e.RemoveStale {
+		err = errors.Join(err, s.emptySlots(ctx, j, e.RemoveSlots))
 	}
 	if s.cfg.Messages == nil {
 		return err

@@ -53,7 +53,8 @@ func (r Reporter) ReportDrop(ctx context.Context, id, kind string, h nats.Header
 
 // ReportCancel cancels the job whose delayed message is about to be canceled, and reports whether there was one.
 func (r Reporter) ReportCancel(ctx context.Context, id string) (canceled bool, err error) {
-	c, err := r.store.updateIfJob(ctx, id, jobrecord.Cancel{Delayed: true})
+	isDelayed := func(j *jobrecord.Record) bool { return j.IsUntouched() && j.Due.After(r.Now()) }
+	c, err := r.store.updateIfJob(ctx, id, jobrecord.Cancel{Matches: isDelayed})
 	return c.Stored(), err
 }
 

@@ -53,24 +53,25 @@ func (s *Store) ReadSlot(ctx context.Context, j *jobrecord.Record, key string, n
 	return stored, err
 }
 
-// slotRange selects some slots of a queue, of which the first ones have been removed.
-type slotRange func(q jobrecord.Queue, removed int) (first, end int)
-
-func allSlots(q jobrecord.Queue, removed int) (first, end int)      { return removed, q.Pushed }
-func receivedSlots(q jobrecord.Queue, removed int) (first, end int) { return removed, q.Received }
-
-// forEachSlot calls f for the stored slots of a job in a range.
-func (s *Store) forEachSlot(
-	ctx context.Context, j *jobrecord.Record, selected slotRange, f func(ctx context.Context, subject string, stored Slot) error,
-) error {
+// emptySlots removes the values that a job has received or, if all is set, all values. The ID in a slot stays for as long
+// as a marker may name it.
+func (s *Store) emptySlots(ctx context.Context, j *jobrecord.Record, all bool) error {
 	for key, q := range j.Flow.Queues {
-		first, end := selected(q, j.Life.Removed[key])
+		first, end := j.Life.Removed[key], q.Received
+		if all {
+			end = q.Pushed
+		}
 		err := flight.ForEach(RequestsPerJob, end-first, func(i int) error {
 			stored, err := s.ReadSlot(ctx, j, key, first+i)
-			if err != nil || stored.Revision == 0 {
+			if err != nil || stored.Revision == 0 || stored.Value == nil {
 				return err
 			}
-			return outcome.Ignore(f(ctx, s.SlotSubject(j, key, first+i), stored), ErrConflict)
+			ttl := EmptySlotRetention
+			if stored.HasMarker {
+				ttl = PushIDRetention
+			}
+			stored.Value = nil
+			return outcome.Ignore(s.WriteJSON(ctx, s.SlotSubject(j, key, first+i), stored, &stored.Revision, ttl), ErrConflict)
 		})
 		if err != nil {
 			return err
@@ -99,17 +100,4 @@ func (s *Store) RenewSlots(ctx context.Context, j *jobrecord.Record, ttl time.Du
 		}
 	}
 	return nil
-}
-
-// emptySlot removes the value of a slot. Its ID stays for as long as a marker may name it.
-func (s *Store) emptySlot(ctx context.Context, subject string, stored Slot) error {
-	if stored.Value == nil {
-		return nil
-	}
-	ttl := EmptySlotRetention
-	if stored.HasMarker {
-		ttl = PushIDRetention
-	}
-	stored.Value = nil
-	return s.WriteJSON(ctx, subject, stored, &stored.Revision, ttl)
 }

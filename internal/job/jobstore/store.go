@@ -93,6 +93,9 @@ type Store struct {
 // New returns a Store. It performs no I/O.
 func New(cfg Config) *Store {
 	js, _ := jetstream.New(cfg.NC) // This fails only for an invalid option.
+	if cfg.BeginWrite == nil {
+		cfg.BeginWrite = func(*jobrecord.Record, time.Time) func(uint64) { return func(uint64) {} }
+	}
 	return &Store{
 		Space: jobspace.New(jobspace.Config{
 			NC: cfg.NC, Cluster: cfg.Cluster, Node: cfg.Node, Log: cfg.Log, NoProvision: cfg.NoProvision,
@@ -254,20 +257,13 @@ func (s *Store) encode(r *jobrecord.Record) ([]byte, error) {
 }
 
 func (s *Store) writeEncoded(ctx context.Context, r *jobrecord.Record, data []byte, ttl time.Duration) error {
-	written := s.beginWrite(r)
+	written := s.cfg.BeginWrite(r, s.Now())
 	m := &nats.Msg{Subject: s.Subject(r.ID), Header: nats.Header{}, Data: data}
 	if err := s.WriteEntry(ctx, m, &r.Revision, ttl); err != nil {
 		return err
 	}
 	written(r.Revision)
 	return nil
-}
-
-func (s *Store) beginWrite(r *jobrecord.Record) (written func(revision uint64)) {
-	if s.cfg.BeginWrite == nil {
-		return func(uint64) {}
-	}
-	return s.cfg.BeginWrite(r, s.Now())
 }
 
 // prepareEntry makes m the replacement of the given revision of its entry.

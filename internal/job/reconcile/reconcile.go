@@ -110,10 +110,7 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 func (r *reconciler) runRound(ctx context.Context) error {
-	js, err := jetstream.New(r.Index.NC)
-	if err != nil {
-		return err
-	}
+	js, _ := jetstream.New(r.Index.NC) // This fails only for an invalid option.
 	info, err := provision.Describe(ctx, js, r.Index.Cluster.Stream(wire.Jobs))
 	if err != nil {
 		return err
@@ -174,12 +171,6 @@ func (r *reconciler) runDueChecks(ctx context.Context, x *examiner) error {
 	q := r.Index.NewSearch(jobsearch.Query{Matches: r.isUnsettled})
 	r.sortAgenda()
 	due, _ := slices.BinarySearchFunc(r.agenda, begin, func(c check, t time.Time) int { return cmp.Or(c.at.Compare(t), -1) })
-	var again []check
-	defer func() {
-		for _, c := range again {
-			r.schedule(c.seq, time.Until(c.at))
-		}
-	}()
 	for due > 0 && time.Since(begin) < reconcileBudget {
 		seqs := make([]uint64, min(due, q.ReadsPerRound()))
 		for i := range seqs {
@@ -189,18 +180,16 @@ func (r *reconciler) runDueChecks(ctx context.Context, x *examiner) error {
 		if err != nil {
 			return err
 		}
-		for i, m := range found {
+		r.agenda = r.agenda[len(seqs):]
+		due -= len(seqs)
+		for i, m := range found { // Each check schedules at most one, so the agenda does not grow to its limit.
 			if m.Seq != seqs[i] {
 				continue
 			}
 			if j := q.MatchMessage(m); j != nil {
-				if wait := x.examine(ctx, j); wait > 0 {
-					again = append(again, check{m.Seq, time.Now().Add(max(wait, time.Second))})
-				}
+				r.schedule(m.Seq, x.examine(ctx, j))
 			}
 		}
-		r.agenda = r.agenda[len(seqs):]
-		due -= len(seqs)
 	}
 	return nil
 }

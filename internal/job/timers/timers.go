@@ -19,10 +19,7 @@ var errChanged = errors.New("the timer has changed since it was read")
 
 // Fire makes the named timer due now, if it exists. It retries while NATS is unavailable.
 func Fire(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) error {
-	js, err := jetstream.New(nc)
-	if err != nil {
-		return err
-	}
+	js, _ := jetstream.New(nc) // This fails only for an invalid option.
 	subject := c.Subject(wire.Timer, name)
 	return natsio.RetryTransient(ctx, func(ctx context.Context) error {
 		m, ok, err := read.Get(ctx, nc, c.Stream(wire.Waits), read.Query{LastBySubj: subject})
@@ -90,10 +87,7 @@ func IsPending(ctx context.Context, nc *nats.Conn, c wire.Cluster, name string) 
 	if exists || err != nil {
 		return exists, err
 	}
-	js, err := jetstream.New(nc)
-	if err != nil {
-		return false, err
-	}
+	js, _ := jetstream.New(nc) // This fails only for an invalid option.
 	due, err := read.Consumer(ctx, js, c.Stream(wire.Waits), wire.DueConsumer)
 	if err != nil {
 		return false, err
