@@ -56,6 +56,7 @@ var limitSources = map[string][]string{
 	"Unfinished keys per partition, or backlogged lanes per kind": {inKeys + "maxListed"},
 	"Backlog of a key that logs a warning":                        {inKeys + "hotKeyBacklog"},
 	"Lane name":                                                   {"internal/policy/flow:MaxLane"},
+	"Largest message that a worker reads ahead":                   {"routing/internal/keys:maxReadAheadBytes"},
 	"`PerLane` is called again":                                   {inKeys + "limitRefreshInterval"},
 
 	// Scheduling
@@ -93,6 +94,7 @@ var limitSources = map[string][]string{
 	// Events
 	"Events in backoff or snoozed per subscription":        {inGroups + "maxRetrying"},
 	"Blocked keys per group":                               {inGroups + "maxMarks"},
+	"Wait of `SkipGroup` for the nodes of its group":       {inGroups + "fenceTimeout"},
 	"Lag at which a group is reported as at risk":          {"internal/pubsub/groupstate:100 * RiskThreshold"},
 	"Ranges of dropped events in a subscription's backlog": {"internal/pubsub/groupstate:MaxGaps"},
 
