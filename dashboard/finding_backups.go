@@ -7,8 +7,26 @@ import (
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 )
 
-// backupFindings reports periodic backups that have stopped, or whose latest attempt has failed.
 func backupFindings(s *State) []Finding {
+	return append(lineageFindings(s.evidence.storage().backups), failedBackupFindings(s)...)
+}
+
+// lineageFindings reports backups of other data next to those of the cluster.
+func lineageFindings(status backupstatus.Status) []Finding {
+	if status.Every == 0 || status.Foreign == 0 {
+		return nil
+	}
+	return []Finding{{
+		Level: "warn", Code: codeBackupOtherLineage, Title: "There are backups of other data", Since: status.Since.UTC(), Lasts: true,
+		Detail: fmt.Sprintf("The service has probably started on an empty disk: the backup %s on %s has another lineage than the cluster. "+
+			"Such backups are never removed, and there are %d.", status.ForeignDir, status.Node, status.Foreign),
+		fix: "# To get that data back, stop the service, give each server an empty directory, and set CATGA_RESTORE_FROM to that backup.\n" +
+			"# That discards what was written since. Otherwise, move the backups of the other lineage away.",
+	}}
+}
+
+// failedBackupFindings reports periodic backups that have stopped, or whose latest attempt has failed.
+func failedBackupFindings(s *State) []Finding {
 	sample := s.evidence.storage()
 	status := sample.backups
 	hasFailed := status.Every > 0 && status.Error != ""

@@ -16,6 +16,12 @@ func TestStoppedBackupsAreReported(t *testing.T) {
 		store()
 		s.wantText(scrape(s.sender), "catga_backup_overdue 0", "catga_backup_age_seconds 3600")
 
+		status.Foreign, status.ForeignDir = 3, "/backups/0"
+		store()
+		lineage, _, _ := s.diagnose("backup_other_lineage")
+		s.wantText(lineage.Found, "empty disk", "/backups/0 on web-1")
+
+		status.Foreign = 0
 		status.Attempted, status.Error = time.Now(), "the disk is full"
 		store()
 		s.wantCodes("backup_failed")

@@ -30,6 +30,7 @@ const (
 	codeJobRetention          = "job_retention"
 	codeBackupOverdue         = "backup_overdue"
 	codeBackupFailed          = "backup_failed"
+	codeBackupOtherLineage    = "backup_other_lineage"
 
 	codeNoNodes          = "no_nodes"
 	codeNodeSilent       = "node_silent"
@@ -123,6 +124,7 @@ func listFindingTypes() []findingType {
 		{code: codeJobRetention, check: checkRetention},
 		{code: codeBackupOverdue, check: checkBackups},
 		{code: codeBackupFailed, check: checkBackups},
+		{code: codeBackupOtherLineage, check: checkBackups},
 
 		{code: codeNoNodes, causes: of(when(always, codeNodeLost, codeNodesLost))},
 		{code: codeNodeSilent, check: checkResponses, causes: of(when(isSameNode, codeNodeCrashing), lostMachine, when(always, codeNoNodes))},
