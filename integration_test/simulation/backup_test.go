@@ -28,6 +28,10 @@ type backup struct {
 	restoreErr error
 	restored   history
 	schedules  []string // right after the restore
+
+	// These are set if a cluster has restored the backup by itself, and has then lost two of its disks.
+	hasLostDisks bool
+	rollbackErr  error
 }
 
 // withAdmin calls do with the connection of an operator.
@@ -62,6 +66,7 @@ func (w *world) takeBackup(op program.Op) {
 }
 
 // restoreBackups gives each backup a world of its own, with the same handlers and without faults, until that is at rest.
+// The backup of a cluster with disks goes to three servers, and any other to a standalone one.
 func (w *world) restoreBackups() {
 	for _, b := range w.copyHistory().backups {
 		if b.err != nil {
@@ -71,21 +76,33 @@ func (w *world) restoreBackups() {
 		p := w.Program
 		p.World = program.World{}
 		p.Latency = 0
+		if w.Servers > 0 && w.Disk {
+			p.Servers = 3
+		}
 		next := newWorld(w.t, p)
 		next.actCounts = maps.Clone(w.actCounts) // Scripted failures would only cost time.
 		next.startServers()
-		b.restoreErr = next.withAdmin(func(ctx context.Context, srv *embedded.Server) error { return next.resumeFrom(ctx, srv, b) })
+		if p.Servers > 0 {
+			b.restoreErr = next.restoreAtStart(b)
+		} else {
+			b.restoreErr = next.withAdmin(func(ctx context.Context, srv *embedded.Server) error { return admin.Restore(ctx, srv, b.dir) })
+		}
+		if b.restoreErr == nil {
+			b.restoreErr = next.resumeFrom(b)
+		}
 		next.leaveAll()
 		next.awaitPending()
+		if b.hasLostDisks = p.Servers > 0 && b.restoreErr == nil; b.hasLostDisks {
+			b.rollbackErr = next.loseTwoDisks(b)
+		}
 		next.server.Close()
 		b.restored = next.copyHistory()
 	}
 }
 
-func (w *world) resumeFrom(ctx context.Context, srv *embedded.Server, b *backup) error {
-	if err := admin.Restore(ctx, srv, b.dir); err != nil {
-		return err
-	}
+func (w *world) resumeFrom(b *backup) error {
+	ctx, cancel := context.WithTimeout(context.Background(), catchUpLimit)
+	defer cancel()
 	w.join(observer)
 	schedules, err := w.findLive(observer).node.Schedules(ctx)
 	for _, s := range schedules {
@@ -109,6 +126,11 @@ var backupRules = []rule{
 		func(k *checker) { k.checkRestored(k.checkSurvival) },
 	},
 	{
+		"restore-rolls-back", "backups.md#restore-embedded-servers",
+		"RestoreFrom leaves the data of a surviving server, even if that starts last.",
+		(*checker).checkRollbacks,
+	},
+	{
 		"backup-reorders", "guarantees.md#backups",
 		"Keys keep their order after a restore.",
 		func(k *checker) { k.checkRestored(k.checkRestoredOrder) },
@@ -125,6 +147,14 @@ func (k *checker) checkBackupResults() {
 		}
 		if b.err == nil && (b.restoreErr != nil || !b.restored.rested) {
 			k.fail("the backup of %v gives no cluster that comes to rest: %v", b.begin, b.restoreErr)
+		}
+	}
+}
+
+func (k *checker) checkRollbacks() {
+	for _, b := range k.backups {
+		if b.hasLostDisks && k.finds(b.rollbackErr != nil) {
+			k.fail("the cluster that has restored the backup of %v loses two disks: %v", b.begin, b.rollbackErr)
 		}
 	}
 }

@@ -35,16 +35,23 @@ func (w *world) grow(op program.Op) {
 }
 
 func (w *world) startGrowing(ctx context.Context, options *server.Options) (io.Closer, error) {
-	cluster := embedded.Cluster{Name: options.Cluster.Name, Addr: options.Cluster.Advertise, Grow: true}
+	cfg := w.configureEmbedded(options)
+	cfg.Cluster.Grow = true
+	return embedded.Start(ctx, cfg)
+}
+
+// configureEmbedded returns the configuration of an embedded server that takes the place of one of the testbed.
+func (w *world) configureEmbedded(options *server.Options) embedded.Config {
+	cluster := embedded.Cluster{Name: options.Cluster.Name, Addr: options.Cluster.Advertise}
 	for _, route := range options.Routes {
 		cluster.Peers = append(cluster.Peers, route.Host)
 	}
-	return embedded.Start(ctx, embedded.Config{
+	return embedded.Config{
 		Name:      options.ServerName,
 		Dir:       options.StoreDir,
 		MaxStore:  options.JetStreamMaxStore,
 		SyncEvery: time.Hour,
 		Cluster:   cluster,
 		Log:       slog.New(slog.NewTextHandler(nodeLog{w}, &slog.HandlerOptions{Level: slog.LevelWarn})),
-	})
+	}
 }

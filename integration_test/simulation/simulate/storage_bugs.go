@@ -12,6 +12,16 @@ var storageBugs = []bug{
 		old: "if isTransient(s.Name)", new: `$0 || $on && s.Name == "catga_test_KEYS"`,
 	},
 	{
+		name: "restore-ignores-survivor", feature: "backups", features: "only,send,any,cluster,disk,backup",
+		under: "embedded", function: "judgeAsReceiver",
+		old: "case len(peers) < servers", new: "$0 && !$on",
+	},
+	{
+		name: "restore-commits-early", feature: "backups", features: "only,send,any,after,cluster,disk,backup",
+		under: "embedded", function: "receiver.loadBackup",
+		new: "if $on { return true, nil }",
+	},
+	{
 		name: "growth-unchecked", feature: "storage of servers", program: "replicas-disagree",
 		under: "internal/natsio/provision", function: "Update",
 		old: "err := checkGrowth(", new: "if $on { reply, err := requestUpdate(ctx, js, c); return reply.StreamInfo, err }; $0",

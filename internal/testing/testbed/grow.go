@@ -26,6 +26,11 @@ func (c *Cluster) Grow(ctx context.Context, start func(context.Context, *server.
 		return err
 	}
 	c.isGrown.Store(true)
+	return c.Prepare(ctx, start)
+}
+
+// Prepare is like [Cluster.Grow] for a cluster whose servers are stopped. It can fill their directories, for example.
+func (c *Cluster) Prepare(ctx context.Context, start func(context.Context, *server.Options) (io.Closer, error)) error {
 	started := make([]io.Closer, len(c.peers))
 	errs := make([]error, len(c.peers))
 	var starting sync.WaitGroup
