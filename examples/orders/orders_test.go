@@ -27,35 +27,52 @@ func TestMain(m *testing.M) {
 	natstest.Main(m)
 }
 
-// shop is three processes, each with an embedded NATS server.
+// maxMachines is the number of machines of a shop, of which it usually uses the first three.
+const maxMachines = 5
+
+// shop is some processes, each with an embedded NATS server.
 type shop struct {
-	t     *testing.T
-	addrs []string   // three each for HTTP, peers and NATS clients
+	t *testing.T
+	// These are the addresses of each machine.
+	httpAddrs, peerAddrs, natsAddrs []string
+
 	envs  [][]string // by machine; a later entry overrides an earlier one
 	nodes []*exec.Cmd
 }
 
-// newShop returns three standalone machines on which nothing runs yet.
+// newShop returns standalone machines on which nothing runs yet.
 func newShop(t *testing.T) *shop {
 	t.Helper()
-	s := &shop{t: t, addrs: natstest.Addrs(t, 9), nodes: make([]*exec.Cmd, 3)}
+	addrs := slices.Collect(slices.Chunk(natstest.Addrs(t, 3*maxMachines), maxMachines))
+	s := &shop{t: t, httpAddrs: addrs[0], peerAddrs: addrs[1], natsAddrs: addrs[2], nodes: make([]*exec.Cmd, maxMachines)}
 	for i := range s.nodes {
 		s.envs = append(s.envs, []string{
 			fmt.Sprint("CATGA_NAME=orders-", i+1), "CATGA_DIR=" + t.TempDir(), "PASSWORD=secret", "NATS_URL=",
-			"HTTP_ADDR=" + s.addrs[i], "CATGA_PEER_ADDR=" + s.addrs[3+i], "CATGA_ADDR=" + s.addrs[6+i],
+			"HTTP_ADDR=" + s.httpAddrs[i], "CATGA_PEER_ADDR=" + s.peerAddrs[i], "CATGA_ADDR=" + s.natsAddrs[i],
 		})
 	}
 	return s
 }
 
-// startCluster starts all machines as a cluster, with further variables.
+// listPeers returns the variable that makes the first machines a cluster.
+func (s *shop) listPeers(machines int) string {
+	return "CATGA_PEERS=" + strings.Join(s.peerAddrs[:machines], ",")
+}
+
+// startCluster starts three machines as a cluster, with further variables.
 func (s *shop) startCluster(env ...string) {
 	s.t.Helper()
-	for i := range s.nodes {
-		s.envs[i] = slices.Concat(s.envs[i], env, []string{"CATGA_PEERS=" + strings.Join(s.addrs[3:6], ",")})
+	s.startMachines(append(env, s.listPeers(3)), 0, 1, 2)
+}
+
+// startMachines starts machines with further variables, and waits until they are ready.
+func (s *shop) startMachines(env []string, machines ...int) {
+	s.t.Helper()
+	for _, i := range machines {
+		s.envs[i] = slices.Concat(s.envs[i], env)
 		s.start(i)
 	}
-	for i := range s.nodes {
+	for _, i := range machines {
 		s.ready(i)
 	}
 }
@@ -98,7 +115,7 @@ func (s *shop) end(i int, sig syscall.Signal) error {
 func (s *shop) request(ctx context.Context, i int, method, path, key, body string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, method, "http://"+s.addrs[i%3]+path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+s.httpAddrs[i]+path, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +137,7 @@ func (s *shop) request(ctx context.Context, i int, method, path, key, body strin
 // requestWithRetries repeats a request like a real client, trying each process in turn.
 func (s *shop) requestWithRetries(ctx context.Context, i int, method, path, key, body string) (data []byte, err error) {
 	for ; ctx.Err() == nil; i++ {
-		if data, err = s.request(ctx, i, method, path, key, body); err == nil {
+		if data, err = s.request(ctx, i%3, method, path, key, body); err == nil {
 			return data, nil
 		}
 		select {
