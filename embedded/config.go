@@ -42,8 +42,8 @@ type Config struct {
 	Name string
 
 	// Log receives the start and the stop of the server, disconnects and reconnects, and the warnings and errors of
-	// nats-server. Its notices, and the warnings that accompany every healthy start or stop, have the level Debug. Its own
-	// debug messages are logged only if that level is enabled when the server starts.
+	// nats-server. Its notices, and the warnings that accompany every healthy start or stop, have the level slog.LevelInfo-1.
+	// Its debug messages are logged only if slog.LevelDebug is enabled when the server starts.
 	//
 	// If Log is nil, only warnings about unsafe settings, damaged data, restores, refused servers and what Start is waiting
 	// for are written, to standard error.

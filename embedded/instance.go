@@ -196,6 +196,7 @@ func (i *instance) launchServer(ctx context.Context, o *server.Options) (err err
 	if i.gate != nil {
 		i.gate.Attach(i.srv)
 	}
+	i.log.countPeers = i.srv.NumRemotes
 	i.srv.SetLoggerV2(i.log, i.log.isDebugEnabled(), false, false)
 	if set.Dir == "" && (set.SyncEvery > 0 || set.MaxStore > 0) {
 		logOrStderr(set.Log).Warn("SyncEvery or MaxStore is set but Dir is empty, so all data is in memory and " +
@@ -360,6 +361,7 @@ func (p *inProcessConn) Close() error {
 func (i *instance) beginStop() <-chan error {
 	stopped := make(chan error, 1)
 	go func() {
+		i.log.isStopping.Store(true)
 		i.stopWatchers()
 		i.watchers.Wait()
 		i.awaitRecovery()

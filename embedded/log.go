@@ -19,6 +19,8 @@ type serverLog struct {
 	log           *slog.Logger                    // nil discards the log
 	loud          *slog.Logger                    // for warnings that must not be discarded
 	onNotice      func(format string, args []any) // nil on a standalone server
+	countPeers    func() int                      // those that are connected
+	isStopping    atomic.Bool
 	hasNewError   atomic.Bool
 	refusals      sync.Map // when each reason for a refused route was last logged
 	lastRefusal   atomic.Pointer[string]
@@ -30,6 +32,7 @@ type serverLog struct {
 
 func newServerLog(log *slog.Logger, name string, users []User) *serverLog {
 	l := &serverLog{fatal: make(chan error, 1), loud: logOrStderr(log).With("server", name)}
+	l.countPeers = func() int { return 0 }
 	l.plaintext = slices.ContainsFunc(users, func(u User) bool {
 		return u.Password != "" && !strings.HasPrefix(u.Password, "$2")
 	})
@@ -71,13 +74,12 @@ func (l *serverLog) logAtLevel(level slog.Level, format string, args []any) {
 	l.log.Log(context.Background(), level, "nats-server: "+strings.TrimSpace(fmt.Sprintf(format, args...)))
 }
 
-// Noticef and the other exported methods implement server.Logger. nats-server has dozens of notices for each start, and
-// several for each election, so they count as debug messages.
+// Noticef and the other exported methods implement server.Logger.
 func (l *serverLog) Noticef(format string, args ...any) {
 	if l.onNotice != nil {
 		l.onNotice(format, args)
 	}
-	l.logAtLevel(slog.LevelDebug, format, args)
+	l.logAtLevel(noticeLevel, format, args)
 }
 
 func (l *serverLog) Tracef(format string, args ...any) { l.logAtLevel(slog.LevelDebug, format, args) }
@@ -88,7 +90,11 @@ func (l *serverLog) Warnf(format string, args ...any) {
 	if strings.HasPrefix(format, "Plaintext passwords") && !l.plaintext {
 		return
 	}
-	l.logAtLevel(chooseLevel(fmt.Sprintf(format, args...), slog.LevelWarn), format, args)
+	level := chooseLevel(fmt.Sprintf(format, args...), slog.LevelWarn)
+	if l.isHandover(format) {
+		level = noticeLevel
+	}
+	l.logAtLevel(level, format, args)
 }
 
 // Debugf drops the attempts to connect to an unreachable peer, of which there are four per second.

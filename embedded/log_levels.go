@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// noticeLevel hides the dozens of notices that nats-server has for each start. They can be enabled without its debug messages.
+const noticeLevel = slog.LevelInfo - 1
+
 // routineTexts occur in the warnings and errors that nats-server logs during every healthy start or stop. If a start does not
 // finish, Start itself says why.
 var routineTexts = []string{
@@ -13,14 +16,24 @@ var routineTexts = []string{
 	"JetStream is not current with the meta leader",
 	"Falling behind in health check",
 	"Health check OK",
+	"is not current: ", // A health check has found a replica that is catching up.
 	"Metalayer blocking snapshot",
+	"resetting first sequence", // An empty replica begins to catch up.
+	"system account not setup", // A Raft group starts during the shutdown.
+}
+
+// isHandover reports whether a warning of a lost quorum comes from a mere change of leaders. Followers hear only from their
+// leader, so in a group of five they report a lost quorum whenever it steps down.
+func (l *serverLog) isHandover(format string) bool {
+	const peersOfFive = 3 // One server may be restarting.
+	return strings.Contains(format, "has NO quorum") && (l.isStopping.Load() || l.countPeers() >= peersOfFive)
 }
 
 // chooseLevel returns the level for a warning or an error of nats-server.
 func chooseLevel(text string, given slog.Level) slog.Level {
 	for _, routine := range routineTexts {
 		if strings.Contains(text, routine) {
-			return slog.LevelDebug
+			return noticeLevel
 		}
 	}
 	isFinalSnapshot := strings.HasPrefix(text, "Failed to install snapshot") && strings.HasSuffix(text, "store is closed")
@@ -28,7 +41,7 @@ func chooseLevel(text string, given slog.Level) slog.Level {
 		(strings.HasSuffix(text, "broken pipe") || strings.HasSuffix(text, "connection reset by peer"))
 	switch {
 	case isFinalSnapshot, isClosedByPeer:
-		return slog.LevelDebug
+		return noticeLevel
 	case strings.Contains(text, routeAttemptText+" (attempt 1)"): // A peer that stays away is reported again, as an error.
 		return slog.LevelInfo
 	}

@@ -70,8 +70,8 @@ func TestLogKeepsWhatDiffers(t *testing.T) {
 
 func TestLevelsOfServerMessages(t *testing.T) {
 	for text, want := range map[string]slog.Level{
-		"Metalayer blocking snapshot starting":                               slog.LevelDebug,
-		"Failed to install snapshot for '$G > S' [S-R3F-x]: store is closed": slog.LevelDebug,
+		"Metalayer blocking snapshot starting":                               noticeLevel,
+		"Failed to install snapshot for '$G > S' [S-R3F-x]: store is closed": noticeLevel,
 		"Failed to install snapshot for '$G > S' [S-R3F-x]: no space left":   slog.LevelError,
 		"Error trying to connect to route (attempt 1): connection refused":   slog.LevelInfo,
 		"Error trying to connect to route (attempt 600): connection refused": slog.LevelError,
@@ -142,18 +142,28 @@ func TestStandaloneStartAndStopAreQuiet(t *testing.T) {
 func TestRollingRestartIsQuiet(t *testing.T) {
 	natstest.Slow(t)
 	t.Parallel()
-	var log lineLog
-	cfgs := configs(t, 3)
-	for i := range cfgs {
-		cfgs[i].Log = log.newLogger()
+	for _, size := range []int{3, 5} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			t.Parallel()
+			var log lineLog
+			cfgs := configs(t, size)
+			for i := range cfgs {
+				cfgs[i].Log = log.newLogger()
+			}
+			servers := startAll(t, cfgs)
+			js := jetStream(t, servers[0].Conn())
+			natstest.Eventually(t, "all servers take the stream", func() bool {
+				_, err := js.CreateStream(within(t, 3*time.Second), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: size})
+				return err == nil
+			})
+			must(js.CreateConsumer(within(t, time.Minute), "S", jetstream.ConsumerConfig{Durable: "C"}))
+			for i := range servers {
+				must(0, servers[i].Close())
+				must(0, put(within(t, time.Minute), jetStream(t, servers[(i+1)%size].Conn()), fmt.Sprint(i)))
+				servers[i] = startAll(t, cfgs[i:i+1])[0]
+			}
+			closeAll(servers...)
+			log.wantQuiet(t, size*(4+2*(size-1))) // two starts and stops, and each peer is unreachable twice
+		})
 	}
-	servers := startAll(t, cfgs)
-	must(replicated(t, servers[0].Conn()).CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "C"}))
-	for i := range servers {
-		must(0, servers[i].Close())
-		must(0, put(within(t, time.Minute), jetStream(t, servers[(i+1)%3].Conn()), fmt.Sprint(i)))
-		servers[i] = startAll(t, cfgs[i:i+1])[0]
-	}
-	closeAll(servers...)
-	log.wantQuiet(t, 3*12)
 }

@@ -52,7 +52,7 @@ func (w *waitLog) logProgress(p restore.Progress) {
 		w.step = p.Step
 		w.log.Debug("loading the data", "step", p.Step, "percent", percent)
 	}
-	w.logPeriodically(func() string { return fmt.Sprintf("%d%% of %d MiB, %s", percent, p.Total>>20, p.Step) })
+	w.logPeriodically(func() string { return fmt.Sprintf("%d%% of %d MiB, %s", percent, (p.Total+1<<20-1)>>20, p.Step) })
 }
 
 // copyError means that the copy keeps failing although all servers are up.

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"strings"
@@ -55,11 +56,7 @@ Every flag can also be set with an environment variable, which keeps secrets out
 			if err != nil {
 				return err
 			}
-			level := slog.LevelWarn
-			if verbose {
-				level = slog.LevelInfo
-			}
-			cfg.Log = slog.New(slog.NewTextHandler(c.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
+			cfg.Log = newServerLogger(c.ErrOrStderr(), verbose)
 			return runServer(c, cfg)
 		},
 	}
@@ -88,6 +85,20 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.BoolVar(&verbose, "verbose", false, "also log informational messages")
 	f.VisitAll(func(f *pflag.Flag) { f.Usage += " ($" + envName(f.Name) + ")" })
 	return c
+}
+
+// newServerLogger returns a logger for warnings. If verbose, it also shows the notices of nats-server, as INFO.
+func newServerLogger(out io.Writer, verbose bool) *slog.Logger {
+	if !verbose {
+		return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	}
+	raiseLevel := func(_ []string, a slog.Attr) slog.Attr {
+		if level, ok := a.Value.Any().(slog.Level); ok {
+			return slog.Any(a.Key, max(level, slog.LevelInfo))
+		}
+		return a
+	}
+	return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelInfo - 1, ReplaceAttr: raiseLevel}))
 }
 
 // envName returns the name of the environment variable for a flag.

@@ -17,7 +17,7 @@ import (
 func serveUntilCrash() {
 	cfg := must(ConfigFromEnv())
 	cfg.Log = slog.New(slog.NewTextHandler(logFunc(func(line string) {
-		if !strings.Contains(line, "DEBUG msg=\"nats-server") {
+		if !strings.Contains(line, "level=DEBUG") {
 			fmt.Fprint(os.Stderr, line)
 		}
 		if strings.Contains(line, os.Args[1]) {
@@ -42,7 +42,8 @@ func spawnServer(t *testing.T, cfgs []Config, server int, crashAt string, output
 	t.Helper()
 	cfg := cfgs[server]
 	cmd := natstest.Command(within(t, 3*time.Minute), crashAt)
-	cmd.Env = append(cmd.Env, "CATGA_GROW=true", "CATGA_ADDR=127.0.0.1:0", "CATGA_DIR="+cfg.Dir,
+	cmd.Env = append(cmd.Env, fmt.Sprint("CATGA_GROW=", cfg.Cluster.Grow), "CATGA_RESTORE_FROM="+cfg.RestoreFrom,
+		"CATGA_ADDR=127.0.0.1:0", "CATGA_DIR="+cfg.Dir,
 		"CATGA_ENCRYPTION_KEY="+cfg.EncryptionKey, "CATGA_PEER_ADDR="+cfg.Cluster.Addr,
 		"CATGA_PEERS="+strings.Join(cfg.Cluster.Peers, ","))
 	cmd.Stderr = t.Output()
@@ -78,15 +79,39 @@ func TestGrowSurvivesCrashes(t *testing.T) {
 		for _, all := range []bool{false, true} {
 			t.Run(fmt.Sprint(point, ", all=", all), func(t *testing.T) {
 				t.Parallel()
-				growWithCrash(t, point, all)
+				fillWithCrash(t, growingConfigs(t, "key"), point, all)
 			})
 		}
 	}
 }
 
-func growWithCrash(t *testing.T, point string, crashAll bool) {
+// The first server has the only backup.
+func TestRestoreFromSurvivesCrashes(t *testing.T) {
+	natstest.Slow(t)
+	for _, point := range []string{
+		"checking and restoring a backup",
+		"Starting restore for stream '$G > S'",
+		"for stream '$G > S' in",
+		"syncing the replicas",
+		"a backup was restored",
+		"Start has returned",
+	} {
+		for _, all := range []bool{false, true} {
+			t.Run(fmt.Sprint(point, ", all=", all), func(t *testing.T) {
+				t.Parallel()
+				cfgs := restoringConfigs(t, 3, new(lineLog))
+				for i := range cfgs {
+					cfgs[i].EncryptionKey = "key"
+				}
+				backUp(t, seedWithLineage(t).Conn(), cfgs[0].RestoreFrom, "backup")
+				fillWithCrash(t, cfgs, point, all)
+			})
+		}
+	}
+}
+
+func fillWithCrash(t *testing.T, cfgs []Config, point string, crashAll bool) {
 	const never = "a line that is never logged"
-	cfgs := growingConfigs(t, "key")
 	var outputs chan serverOutput
 	var kills [3]func()
 	spawnAll := func(crashAt string) {
