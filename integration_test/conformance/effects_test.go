@@ -101,11 +101,11 @@ func checkReplayedChange(l *lab, p path) error {
 		return err
 	}, retries(-1))
 	expect := func(when string, wantDeposits, wantWarnings int) error {
-		if got, err := deposits.Get(l.ctx, "ann"); got != wantDeposits || int(warnings.Load()) != wantWarnings {
-			return fmt.Errorf("%s, there are %d deposits (%v) and %d warnings, want %d and %d",
-				when, got, err, warnings.Load(), wantDeposits, wantWarnings)
+		got, err := deposits.Get(l.ctx, "ann")
+		if err == nil && (got != wantDeposits || int(warnings.Load()) != wantWarnings) {
+			err = fmt.Errorf("%s, there are %d deposits and %d warnings, want %d and %d", when, got, warnings.Load(), wantDeposits, wantWarnings)
 		}
-		return nil
+		return err
 	}
 	failsBefore.Store(true)
 	l.send(p, "ann")

@@ -83,8 +83,10 @@ func checkPauseBeforeResume(l *lab, p path) error {
 		}
 		l.must(l.client().ResumeKind(l.ctx, p.kind))
 		pass(2 * time.Second)
-		if job, err := jobs.Get(l.ctx, l.client(), name); job.State != jobs.Done && (job.State != jobs.Canceled || undos.Load() != 1) {
-			return fmt.Errorf("after the pause, %s is %s: %s (%v)", name, job.Status, job.Error, err)
+		job, err := jobs.Get(l.ctx, l.client(), name)
+		l.must(err)
+		if job.State != jobs.Done && (job.State != jobs.Canceled || undos.Load() != 1) {
+			return fmt.Errorf("after the pause, %s is %s: %s", name, job.Status, job.Error)
 		}
 		if err := l.expectAttempts(name, 1, 1); err != nil {
 			return fmt.Errorf("after the pause: %w", err)

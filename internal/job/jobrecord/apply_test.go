@@ -338,18 +338,29 @@ func TestEveryEventInEveryState(t *testing.T) {
 			t.Errorf("the event %s was never applied: add it to the variants", name)
 		}
 	}
-	var want []string
-	for edge, events := range edges {
-		want = append(want, edge+": "+strings.Join(slices.Sorted(maps.Keys(events)), ", "))
+	checkManual(t, edges)
+}
+
+// checkManual compares the table of transitions with the events of each edge. The diagram shows only some of the edges.
+func checkManual(t *testing.T, edges map[string]map[string]bool) {
+	cells := map[string][]string{}
+	for _, edge := range slices.Sorted(maps.Keys(edges)) {
+		from, to, _ := strings.Cut(edge, " --> ")
+		cells[from] = append(cells[from], fmt.Sprintf("`%s` (%s)", to, strings.Join(slices.Sorted(maps.Keys(edges[edge])), ", ")))
 	}
 	page, err := os.ReadFile("../../../docs/job-states.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := regexp.MustCompile(`\w+ --> [^\r\n]*`).FindAllString(string(page), -1)
-	if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
-		slices.Sort(want)
-		t.Errorf("the diagram in docs/job-states.md should have these edges:\n%s", strings.Join(want, "\n"))
+	for from, all := range cells {
+		if row := fmt.Sprintf("| `%s` | %s |", from, strings.Join(all, "; ")); !strings.Contains(string(page), row) {
+			t.Errorf("the table of transitions in docs/job-states.md should have this row:\n%s", row)
+		}
+	}
+	for _, edge := range regexp.MustCompile(`\w+ --> \w+`).FindAllString(string(page), -1) {
+		if edges[edge] == nil {
+			t.Errorf("the diagram in docs/job-states.md has the edge %s, which no event causes", edge)
+		}
 	}
 }
 

@@ -10,6 +10,17 @@
 //
 // Nodes of earlier releases drop the fields that they do not know, so the zero value of each newer field is safe.
 //
+// # Running an ID again
+//
+// There are five ways, and each changes other identifiers. Add no sixth.
+//
+//	way           cause                                           what changes
+//	series        Start with Coalesce or Reusable                 the job's ID, because each run has its own record
+//	replacement   Start with ReplaceFailed, or by a later parent  Notes.Incarnation, so earlier messages are leftovers
+//	continuation  the handler calls Continue                      Life.Round, which names the pages
+//	restart       the handler succeeds without a pushed value     Life.Identity too, so the IDs of children are free
+//	renewal       PushOrStart finds the job ended                 Life.Renewals too, which names the outcome
+//
 // # Source files
 //
 //   - record.go has the record, encoding.go its stored form, input.go the kept message, checkpoints.go the steps and

@@ -6,10 +6,8 @@ import (
 	"time"
 )
 
-// The life of a job consists of rounds, each with its own input and checkpoints. Most jobs have one. Another begins when
-// the handler continues the job, when it succeeds without a value of PushOrStart (a restart), and when PushOrStart finds the
-// job ended (a renewal). All rounds share the incarnation and the counters of the queues, so one compare-and-swap orders
-// a pushed value with the change of rounds.
+// The life of a job consists of rounds, each with its own input and checkpoints. All rounds share the incarnation and the
+// counters of the queues, so one compare-and-swap orders a pushed value with a continuation, a restart or a renewal.
 
 // Life is the part of a record that outlasts a round. Like [Notes], it is stored as an entry of the steps.
 type Life struct {

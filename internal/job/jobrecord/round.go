@@ -10,7 +10,7 @@ import (
 	"github.com/catga/catga-go/internal/outcome"
 )
 
-// This file has the events that begin a round. See life.go for the terms.
+// This file has the events that begin a round. See doc.go for the terms.
 
 const (
 	// MaxCarriedChildren is how many children stay listed after a continuation. A search finds the others.

@@ -130,7 +130,7 @@ var (
 		`github\.com/(nats-io|cenkalti)/|golang\.org/x/sys/|fmt\.Print|` +
 		`time\.(Now|Since|Until|Sleep|After|AfterFunc|NewTimer|NewTicker|Tick|Timer\).*|Ticker\).*)$)`)
 	// harmless matches those among them that only compute.
-	harmless = regexp.MustCompile(`nats\.go\.(Header\)|NewMsg$)|^net\.(SplitHostPort|JoinHostPort|ParseIP)$|^net/http\.StatusText$`)
+	harmless = regexp.MustCompile(`nats\.go\.(Header\)|NewMsg$)|^net\.(SplitHostPort|JoinHostPort|ParseIP)$|^net/http\.StatusText$|backoff/v4\.Permanent$`)
 )
 
 func hasEffect(f *types.Func) bool {
