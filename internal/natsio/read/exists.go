@@ -126,9 +126,18 @@ func PeekExists(ctx context.Context, nc *nats.Conn, stream string) (bool, error)
 }
 
 // AbortIfMissing calls publish, which writes to a stream. If there is no such stream, it returns
-// [jetstream.ErrNoStreamResponse] even where NATS does not report that the write has no responders.
-func AbortIfMissing(ctx context.Context, nc *nats.Conn, stream string, publish func(context.Context) error) error {
+// [jetstream.ErrNoStreamResponse] even where NATS does not report that the write has no responders. While writes
+// succeed, it does not prepare for that, so the first one that goes unanswered has to time out and be retried.
+func AbortIfMissing(ctx context.Context, nc *nats.Conn, stream string, publish func(context.Context) error) (err error) {
 	r := readerOf(nc, stream)
+	if time.Now().Before(r.facts().writableUntil) {
+		return publish(ctx)
+	}
+	defer func() {
+		if err == nil {
+			r.updateFacts(func(o *streamFacts) { o.writableUntil = time.Now().Add(lookupDelay) })
+		}
+	}()
 	return r.explainSilence(ctx, publish, func(ctx context.Context) error {
 		// Most late writes are merely slow, and a lookup would count as an API error of the account.
 		if _, err := r.peekConfig(ctx); !isNotFound(err) {

@@ -39,6 +39,7 @@ type streamFacts struct {
 	mirroredUntil time.Time // A mirror answers some direct gets.
 	unusableUntil time.Time // No direct get reaches a replica.
 	disabledUntil time.Time // The stream does not allow direct gets.
+	writableUntil time.Time // A write has just succeeded, so a late one causes no lookup.
 	slowUntil     time.Time // Late replies do arrive, so they cause no lookup.
 
 	laggingUntil      time.Time // A follower lags behind a leader that had the next two sequences.
