@@ -65,6 +65,16 @@ var operatorBugs = []bug{
 		new: "if $on { return }",
 	},
 	{
+		name: "skip-not-fenced", feature: "groups", features: "only,publish,hot-key,latency",
+		under: "routing/internal/groups", function: "Groups.FenceOff",
+		new: "if $on { return nil }",
+	},
+	{
+		name: "copy-outlives-drop", feature: "keys", features: "only,send,key,hot-key",
+		under: "routing/internal/keys", function: "batchReader.hasCopy",
+		new: "if $on { r.drops = r.worker.drops.Load() }",
+	},
+	{
 		name: "dead-letter-not-stored", feature: "dead letters", features: "only,send,any,permanent",
 		under: "routing", function: "Store.PutDeadLetter",
 		new: "if $on { return nil }",

@@ -68,6 +68,7 @@ func listChances() map[string]int {
 		useIncidents:        10,
 		useBacklog:          12,
 		usePausedMail:       10,
+		useHotKey:           10,
 		useBatches:          20,
 		useOutcomes:         20,
 		useMixed:            30,

@@ -38,6 +38,7 @@ func Generate(seed uint64, features Features) Program {
 	}
 	g.addBacklog()
 	g.addPausedMail()
+	g.addHotKey()
 	g.addWorld()
 	g.addCore()
 	g.addRepairs()

@@ -35,6 +35,7 @@ func ListProofs() []Proof {
 		{"Each consumer group handles", "lost-event", "failed-event-finished"},
 		{"A group that is down", "stalls-after-send", "pause-reaches-all-groups"},
 		{"A rewind delivers", "rewind-misses", "rewind-skips-one"},
+		{"a skip repeats none", "skipped-event-runs", "skip-not-fenced"},
 		{"All followers of a topic", "follower-differs", "follower-ignores-gap"},
 		{"If `Start` returns nil", "job-stuck", "reconciler-idles"},
 		{"the job runs until it is done", "reconciler-hides-loss", "job-retry-lost"},
@@ -77,6 +78,7 @@ func ListProofs() []Proof {
 		{"accepted before the backup began", "backup-loses", "backup-omits-changes"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
 		{"`Drop` removes no message", "lost-event", "drop-takes-neighbors"},
+		{"`Drop` removes no message", "dropped-message-starts", "copy-outlives-drop"},
 		{"After `PauseKind`", "runs-while-paused", "pause-ignored"},
 	}
 }

@@ -1,0 +1,46 @@
+package program
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+)
+
+const (
+	// useHotKey is the feature that removes messages from a long queue of one key while it drains.
+	useHotKey  = "hot-key"
+	hotKeySize = 90
+	hotKeyWork = 5 * Millisecond
+)
+
+// addHotKey inserts a backlog of short messages or events with one key. Halfway through it, when workers read ahead, an
+// operator drops some of them or skips the rest. It has a random source of its own, so that the rest of the program stays
+// the same.
+func (g *generator) addHotKey() {
+	p := &g.program
+	if !g.on[useHotKey] || g.on[useLate] || p.Omitted != nil {
+		return
+	}
+	g.Rand = rand.New(rand.NewPCG(p.Seed, 77))
+	verb, kind, handler := Send, MsgPlain, MsgPlain
+	if g.on[string(Publish)] && (!g.on[string(Send)] || g.oneIn(2)) {
+		verb, kind, handler = Publish, EventB, Subscription(PlainGroup, EventB)
+	}
+	ops := []Op{{Do: Pause, Spec: Spec{Kind: handler}}}
+	for i := range hotKeySize {
+		s := Spec{ID: fmt.Sprint("hot", i), Kind: kind, Key: "hot", Script: []Act{{Do: Work, For: hotKeyWork}}}
+		ops = append(ops, Op{Wait: Millisecond, Do: verb, Spec: s})
+	}
+	ops[1].Wait = Second
+	ops = append(ops, Op{Wait: 2 * Second, Do: Resume, Spec: Spec{Kind: handler}})
+	removals := len(ops)
+	if verb == Publish && g.oneIn(2) {
+		ops = append(ops, Op{Do: Skip, Node: g.IntN(p.Nodes + 1), Name: PlainGroup, Spec: Spec{Kind: EventB}})
+	} else {
+		for i := hotKeySize / 2; i < hotKeySize; i += 5 {
+			ops = append(ops, Op{Do: Drop, Spec: Spec{ID: fmt.Sprint("hot", i), Kind: handler}})
+		}
+	}
+	ops[removals].Wait = hotKeySize*hotKeyWork/2 + Duration(g.IntN(200))*Millisecond
+	p.Ops = slices.Insert(p.Ops, pick(g, 0, len(p.Ops)), ops...)
+}
