@@ -112,8 +112,9 @@ var limitSources = map[string][]string{
 	"Timeout of `Get`, `Update` and `Delete`": {"state:callTimeout"},
 
 	// SQL
-	"The inbox remembers a message": {"sqltx:inboxRetention"},
-	"The relay polls the outbox":    {"sqltx:busyPollInterval", "sqltx:busyPeriod", "sqltx:idlePollInterval"},
+	"The inbox remembers a message":                                                 {"sqltx:inboxRetention"},
+	"Rows that can wait behind replaced jobs without delaying other keys":           {"sqltx:maxWaitingRows", "sqltx:maxWaitingBytes"},
+	"The relay polls the outbox":                                                    {"sqltx:busyPollInterval", "sqltx:busyPeriod", "sqltx:idlePollInterval"},
 	"Lookups of unknown jobs fail while all members that use an outbox are offline": {"jobs:outboxGrace"},
 
 	// Membership and locks
