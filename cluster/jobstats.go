@@ -49,7 +49,9 @@ type JobIncident struct {
 	//   - "step_failing": a step of jobs.TryStep has failed 3 times and for 45 s, or 5 times and for 20 s.
 	//   - "undo_failing": an undo has done so, or has used up its retries.
 	//   - "signals_unread": for 20 s, at least 3 jobs that wait for a signal have held another one, for which no recent job
-	//     of the kind has waited. Its sender probably uses the wrong name.
+	//     of the kind has waited. Its sender probably uses the wrong name. Or a job has held a value of its signal that the
+	//     handler cannot decode, and LastError says why.
+	//   - "jobs_unhandled": jobs have not run for 30 s, and nodes handle their messages without jobs.Handle.
 	Problem string
 	// Since is when the problem began.
 	Since time.Time
@@ -61,7 +63,7 @@ type JobIncident struct {
 	// Attempts counts the failures of the step or the undo. Exhausted reports that no retry follows.
 	Attempts  int  `json:",omitzero"`
 	Exhausted bool `json:",omitzero"`
-	// Jobs counts the jobs that hold the unread signal, or whose undo has used up its retries. It is 0 otherwise.
+	// Jobs counts the jobs with one of the last two problems, or whose undo has used up its retries. It is 0 otherwise.
 	Jobs int `json:",omitzero"`
 	// JobID identifies one affected job, and Name its failing step or undo, or the signals that it has missed or holds.
 	JobID, Name string

@@ -196,7 +196,7 @@ func listHandlerFaults() []fault {
 	}
 	return []fault{
 		{name: "dead letter", first: "dead_new", inject: submit(1, "permanent")},
-		{name: "poison message", first: "dead_new", except: map[string]string{"work queue": "node_crashing"}, inject: submit(1, "poison")},
+		{name: "poison message", first: "node_crashing", inject: submit(1, "poison")},
 		{name: "hanging handlers", first: "kind_failing", inject: submit(60, "hang")},
 		{name: "busy slots", first: "kind_behind", except: map[string]string{"mailbox": "mailbox_behind"}, inject: func(r *rig) func() {
 			r.submit(300, "slow")
@@ -323,6 +323,34 @@ func TestFullAccountIsDatedAndMeasured(t *testing.T) {
 		check, f, _ := r.diagnose("storage_full")
 		r.wantSince(f, began)
 		r.wantText(check.Fix+scrape(r.sender), "catga streams", "\ncatga_storage_full 1\n")
+	})
+}
+
+// After a write to its disk has failed, a stream ignores all publishes, and answers everything else.
+func TestStatusSeesAStreamThatIgnoresWrites(t *testing.T) {
+	natstest.Heavy(t)
+	runRig(t, listPaths()[0], false, func(r *rig) {
+		isWork := func(p testbed.Publish) bool { return rigCluster.StreamOf(p.Subject) == rigCluster.Stream(wire.Work) }
+		send := func(seconds int) {
+			for range seconds {
+				ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
+				_ = r.sender.Send(ctx, cluster.Any(), job{})
+				<-ctx.Done()
+				cancel()
+			}
+		}
+		for i := range 200 {
+			r.server.SetTrap(testbed.Trap{Match: isWork, Skip: i, Effect: testbed.LoseRequest})
+		}
+		began := time.Now()
+		send(5)
+		r.wantCodes()
+		send(10)
+		_, f, _ := r.diagnose("storage_full")
+		r.wantSince(f, began)
+		r.server.ClearTraps()
+		send(1)
+		r.wantCodes()
 	})
 }
 

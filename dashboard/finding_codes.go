@@ -63,6 +63,7 @@ const (
 	codeUndoFailing   = string(jobmeter.UndoFailing)
 	codeSignalsMissed = string(jobmeter.SignalsMissed)
 	codeSignalsUnread = string(jobmeter.SignalsUnread)
+	codeJobsUnhandled = string(jobmeter.JobsUnhandled)
 
 	codeGroupDown       = "group_down"
 	codeGroupAtRisk     = "group_at_risk"
@@ -161,6 +162,7 @@ func listFindingTypes() []findingType {
 		{code: codeUndoFailing},
 		{code: codeSignalsMissed, causes: of(when(isSameKind, codeSignalsUnread))},
 		{code: codeSignalsUnread},
+		{code: codeJobsUnhandled},
 
 		{code: codeGroupDown, causes: lostHandler},
 		{code: codeGroupAtRisk, causes: of(haltedKind)},

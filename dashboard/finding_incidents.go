@@ -31,6 +31,8 @@ func incidentFindings(s *State) (out []Finding) {
 			f = describeMissedSignals(s, in)
 		case jobmeter.SignalsUnread:
 			f = describeUnreadSignals(s, in)
+		case jobmeter.JobsUnhandled:
+			f = describeUnhandledJobs(s, in)
 		}
 		f.Code = in.Problem
 		f.Kind = in.Kind
@@ -106,7 +108,35 @@ func describeFailingStep(s *State, in cluster.JobIncident) Finding {
 
 const signalRemedy = "Make the sender use the name that the handler waits for."
 
+func describeUnhandledJobs(s *State, in cluster.JobIncident) Finding {
+	return Finding{
+		Level: "bad",
+		Title: "No node runs " + in.Kind + " as jobs",
+		Detail: "Its messages are handled without jobs.Handle, so no outcome is stored for " + formatCount(in.Jobs, "job") + "." +
+			describeExample(s, in.JobID) + " Register the handler with jobs.Handle on all nodes.",
+		fix: "# Replace cluster.Handle by jobs.Handle. The plain handler may have done the work of these jobs:\n" +
+			"catga jobs --status queued" + formatFlag("kind", in.Kind),
+	}
+}
+
+func describeUndecodableSignals(s *State, in cluster.JobIncident) Finding {
+	signal := "a signal"
+	if s.revealed {
+		signal = fmt.Sprintf("the signal %.200q", in.Name)
+	}
+	return Finding{
+		Level: "warn",
+		Title: "Jobs of " + in.Kind + " cannot decode a signal",
+		Detail: "The value of " + signal + " has the wrong type in " + formatCount(in.Jobs, "waiting job") + "." +
+			describeExample(s, in.JobID) + describeLastError(s, in.LastError) + " Correct the sender, and send the signal again.",
+		fix: "# The job shows the value that it expects.\n" + suggestShowingJob(s, in.Kind, in.JobID),
+	}
+}
+
 func describeUnreadSignals(s *State, in cluster.JobIncident) Finding {
+	if in.LastError != "" {
+		return describeUndecodableSignals(s, in)
+	}
 	detail := "wait for a signal and hold another one"
 	if s.revealed {
 		detail = fmt.Sprintf("wait for %.200q and hold the signal %.200q", in.WaitsFor, in.Name)

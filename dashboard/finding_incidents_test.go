@@ -305,3 +305,32 @@ func TestStatusSeesAMisnamedSignalBeforeTheTimeout(t *testing.T) {
 		s.wantText(listEntries(s.status()), "signals_missed")
 	})
 }
+
+func TestStatusSeesASignalOfTheWrongType(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		s.Node("worker-1", handleApprovals)
+		s.must(jobs.Start(s.t.Context(), s.sender, secret, cluster.Any(), export{"secret-ok"}))
+		s.must(jobs.Signal(s.t.Context(), s.sender, secret, "secret-ok", "yes"))
+		s.wait(25 * time.Second)
+		check, _, _ := s.diagnose("signals_unread")
+		s.wantText(check.Found, `"secret-ok" has the wrong type in 1 waiting job`, "bool")
+		s.must(jobs.Signal(s.t.Context(), s.sender, secret, "secret-ok", true))
+		s.wait(2 * time.Second)
+		s.wantCodes()
+	})
+}
+
+func TestStatusSeesJobsWithAPlainHandler(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		s.handle("mail-1", cluster.Concurrency(1))
+		s.must(jobs.Start(s.t.Context(), s.sender, "later", cluster.Any(), job{}, cluster.After(time.Hour)))
+		s.wait(time.Minute)
+		s.wantCodes()
+		s.must(jobs.Start(s.t.Context(), s.sender, secret, cluster.Any(), job{}))
+		s.wait(35 * time.Second)
+		check, _, _ := s.diagnose("jobs_unhandled")
+		s.wantText(check.Found, "no outcome is stored for 1 job", `"secret"`)
+	})
+}

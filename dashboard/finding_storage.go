@@ -32,7 +32,8 @@ func outageFindings(s *State) (out []Finding) {
 	if since := s.evidence.all().StorageFullSince; !since.IsZero() {
 		out = append(out, Finding{
 			Level: "bad", Code: codeStorageFull, Title: "NATS is out of storage", Since: since.UTC(), Lasts: true,
-			Detail: "The disk is full, or the account or the server has reached its limit, possibly through other applications. " +
+			Detail: "The disk is or was full or failing, or the account or the server has reached its limit, " +
+				"possibly through other applications. " +
 				"Sends fail, and retries and the results of jobs wait.",
 			fix: "# Check the disk and the log of the server. If the disk is full, free some space and restart the server.\n" +
 				"# Otherwise shrink the largest stream, or raise the limit of the account or the server's max_file_store.\ncatga streams",

@@ -178,7 +178,7 @@ func (t *target) observe(ctx context.Context, nc *nats.Conn, name string, do fun
 	defer cancel()
 	if err := n.Observe(joining); err != nil {
 		if errors.Is(err, cluster.ErrMissing) {
-			err = fmt.Errorf("there is no cluster %s: %w", name, err)
+			err = fmt.Errorf("there is no cluster %s, or it lacks a stream that only a starting node creates: %w", name, err)
 		}
 		return &exitError{exitOffline, err}
 	}

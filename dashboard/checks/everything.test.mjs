@@ -20,13 +20,14 @@ test("a cluster that uses every feature", async t => {
   const page = await open(first.url);
   const { harmless, picture, shows, visit } = controls(page);
   page.patience = 90_000;
+  const linked = await page.evaluate(() => [...document.querySelectorAll("nav[aria-label=Pages] a")].map(a => a.hash));
 
   // While streams elect leaders, the API may answer with an error, which the page shows and the browser logs.
   const scriptErrors = () => page.problems.filter(p => !p.startsWith("Failed to load resource"));
-  async function walk(all, hasData = true) {
+  async function walk(all) {
     for (const [hash, text] of Object.entries(all)) {
       await visit(hash);
-      if (hasData) await shows(text);
+      await shows(text);
       await page.patches(1);
       await harmless();
       assert.deepEqual({ hash, errors: scriptErrors() }, { hash, errors: [] });
@@ -35,7 +36,6 @@ test("a cluster that uses every feature", async t => {
   }
 
   await t.test("healthy", async () => {
-    const linked = await page.evaluate(() => [...document.querySelectorAll("nav[aria-label=Pages] a")].map(a => a.hash));
     assert.deepEqual(linked.filter(hash => !(hash in pages)), []);
     await shows("Everything is fine");
     await walk(pages);
@@ -52,7 +52,10 @@ test("a cluster that uses every feature", async t => {
         effects.some(e => e.textContent.includes("shop-3 "));
     });
     await picture("machine");
-    await walk({ ...pages, "#/jobs": "refund-1042", "#/dead": "is read-only", "#/node/shop-3": "declared it dead", "#/work/account.sync": "account-7" });
+    await walk({
+      ...pages, "#/jobs": "refund-1042", "#/queued": "webhook.deliver", "#/dead": "is read-only",
+      "#/node/shop-3": "declared it dead", "#/work/account.sync": "account-7",
+    });
   });
 
   await t.test("a lost quorum is named", async () => {
@@ -62,6 +65,6 @@ test("a cluster that uses every feature", async t => {
     await picture("quorum");
     await visit("#/doctor");
     await shows("an empty directory");
-    await walk(pages, false);
+    await walk(Object.fromEntries(linked.map(hash => [hash, ""])));
   });
 });

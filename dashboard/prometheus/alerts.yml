@@ -79,8 +79,13 @@ groups:
       - alert: CatgaSignalsUnread
         expr: max by (kind) (catga_jobs_incident_seconds{problem="signals_unread"}) > 120
         annotations:
-          summary: "Waiting jobs of {{ $labels.kind }} hold a signal for which no job waits."
-          description: "Run catga status to see both names, and correct the sender before the jobs time out."
+          summary: "Waiting jobs of {{ $labels.kind }} hold a signal that has the wrong name or type."
+          description: "Run catga status to see the signal, and correct the sender before the jobs time out."
+      - alert: CatgaJobsUnhandled
+        expr: max by (kind) (catga_jobs_incident_seconds{problem="jobs_unhandled"}) > 120
+        annotations:
+          summary: "No node runs {{ $labels.kind }} as jobs."
+          description: "Register its handler with jobs.Handle instead of cluster.Handle."
       - alert: CatgaDeadLetters
         expr: max by (kind) (catga_dead_letters) > (max by (kind) (catga_dead_letters offset 15m) or 0 * max by (kind) (catga_dead_letters))
         annotations:

@@ -166,15 +166,16 @@ func (k *checker) checkFailingUndosAreFound() {
 	}
 }
 
-// listUndisturbedProbes returns the probes with counts during which NATS has worked.
+// listUndisturbedProbes returns the probes during which NATS has worked.
 func (k *checker) listUndisturbedProbes() []probe {
-	return slices.DeleteFunc(slices.Clone(k.probes), func(p probe) bool {
-		return p.counts == nil || len(k.findWindows(delay, onlyNATS, p.begin, p.end)) > 0
-	})
+	return slices.DeleteFunc(slices.Clone(k.probes), func(p probe) bool { return len(k.findWindows(delay, onlyNATS, p.begin, p.end)) > 0 })
 }
 
 func (k *checker) checkFailedUndosAreFound() {
 	for _, p := range k.listUndisturbedProbes() {
+		if p.counts == nil {
+			continue
+		}
 		for _, j := range p.counts.failed {
 			if j.Undoing && sinceEpoch(j.Changed) < p.begin && k.finds(!p.names(j.Kind, "undo_failing")) {
 				k.fail("an undo of %s has no retries left, but at %v status reports %q", j.ID, p.begin, p.listTitles())
@@ -184,12 +185,17 @@ func (k *checker) checkFailedUndosAreFound() {
 }
 
 func (k *checker) checkUnreadSignalsAreFound() {
+	typos := k.findAccepted(is(program.Signal), func(c *call) bool { return c.Name == program.MisnamedSignal })
 	for _, p := range k.listUndisturbedProbes() {
 		holders := map[string]int{} // by kind
-		for _, j := range p.counts.waiting {
-			isOldTypo := func(c *call) bool { return c.Name == program.MisnamedSignal && c.end.at+unreadAge < p.begin }
-			if j.Reason == "signal" && len(k.findAccepted(is(program.Signal), withID(j.ID), isOldTypo)) > 0 {
-				holders[j.Kind]++
+		for _, c := range typos {
+			isWaiting := k.anyRun(func(r *run) bool {
+				return r.messageID == c.ID && r.outcome == suspended && r.end.at+unreadAge < p.begin
+			})
+			hasRunSince := k.anyRunOrReplay(func(r *run) bool { return r.messageID == c.ID && r.begin.at <= p.end && r.end.at+unreadAge >= p.begin })
+			hasEnded := k.anyRun(func(r *run) bool { return r.messageID == c.ID && r.outcome != suspended && r.begin.at <= p.end })
+			if c.end.at+unreadAge < p.begin && isWaiting && !hasRunSince && !hasEnded && !k.mayHappen(c.end.at+second, p.end, withID(c.ID)) {
+				holders[k.findSpec(c.ID).Kind]++
 			}
 		}
 		for kind, n := range holders {

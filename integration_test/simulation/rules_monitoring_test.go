@@ -412,7 +412,8 @@ func (k *checker) checkCrashLoopsAreFound() {
 		}
 		for node, n := range crashes {
 			isNamed := func(f dashboard.Finding) bool { return f.Code == "node_crashing" && f.Node == node }
-			if n >= crashLoopLength && node != program.Twin && k.finds(!p.reports(isNamed)) {
+			isMember := node != program.Twin && node != nameMember(0) // The first process only observes.
+			if n >= crashLoopLength && isMember && k.finds(!p.reports(isNamed)) {
 				k.fail("%s has crashed %d times in a row, but at %v status reports %q", node, n, p.begin, p.listTitles())
 			}
 		}

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"strings"
 	"sync"
 	"time"
 
@@ -26,15 +25,14 @@ type shortage struct {
 	until time.Time // when it ends, unless another write is refused
 }
 
-// NoteShortage remembers the error of a write if it means that the account, the server or its disk is full. It reports
-// whether removing other messages can help, which is false for the disk: the stream has then stopped until a restart.
+// NoteShortage remembers the error of a write if it means that the account or the server is full, and reports whether
+// it does.
 func NoteShortage(nc *nats.Conn, err error) bool {
-	isAtLimit := natsio.IsAccountOrServerFull(err)
-	if !isAtLimit && !isDiskFull(err) {
+	if !natsio.IsAccountOrServerFull(err) {
 		return false
 	}
 	memory := shortageMemory
-	if natsio.FullnessOf(err) != natsio.AccountFull && nc.ConnectedClusterName() != "" {
+	if natsio.FullnessOf(err) == natsio.ServerFull && nc.ConnectedClusterName() != "" {
 		memory = clusteredServerMemory
 	}
 	s, now := natsio.StateOf[shortage](nc), time.Now()
@@ -46,16 +44,7 @@ func NoteShortage(nc *nats.Conn, err error) bool {
 	if until := now.Add(memory); until.After(s.until) {
 		s.until = until
 	}
-	return isAtLimit
-}
-
-// isDiskFull goes by the texts of Unix and Windows, because nats-server passes on only the text of the error.
-func isDiskFull(err error) bool {
-	if natsio.Code(err) == 0 {
-		return false
-	}
-	text := strings.ToLower(err.Error())
-	return strings.Contains(text, "no space left") || strings.Contains(text, "quota exceeded") || strings.Contains(text, "not enough space")
+	return true
 }
 
 // ShortageSince returns since when the account or the server has been refusing the writes of a connection, or zero.

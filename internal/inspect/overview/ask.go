@@ -130,6 +130,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 		return Overview{}, fmt.Errorf("count keyed messages and the messages in lanes: %w", err)
 	}
 	o := New(waits, answers, silent, clock.Of(nc).Now()).withSubscriptions(lags)
+	o.StorageFullSince = cmp.Or(o.StorageFullSince, findStoppedStream(ctx, js, answers))
 	o.Spreads = summarizeSpreads(replies)
 	o.FailingElections = listFailingElections(replies)
 	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies, audited), nil

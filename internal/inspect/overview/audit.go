@@ -157,7 +157,7 @@ func (s *sweep) coverage() float64 {
 // signal for a later wait looks the same in a waiting job.
 func (a *audit) compareSignals(ctx context.Context, waiting census) {
 	for kind, k := range waiting {
-		if _, _, found := k.findUnknownSignal(); !found {
+		if _, found := k.findUnknownSignal(); !found {
 			continue
 		}
 		q, compared := a.newSearch(kind, jobrecord.Done), 0

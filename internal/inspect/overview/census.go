@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobrecord"
 )
@@ -20,30 +21,49 @@ const (
 	// A signal is an incident once minHolders jobs hold it, and the first has done so for minHoldingAge.
 	minHolders    = 3
 	minHoldingAge = 20 * time.Second
+	// minUnhandledAge leaves time for the message of a job that is being started.
+	minUnhandledAge = 30 * time.Second
 )
 
 // census sums up records, by kind.
 type census map[string]*kindCensus
 
 type kindCensus struct {
-	stuck     []jobmeter.Stuck
-	exhausted int                   // the jobs whose undo has no retries left
-	held      map[string]heldSignal // the signals that jobs hold while they wait for others, by name
-	known     map[string]bool       // the signals that some job waits for or has received
+	stuck       []jobmeter.Stuck
+	exhausted   int                 // the jobs whose undo has no retries left
+	held        map[string]jobGroup // the jobs that hold a signal while they wait for others, by its name
+	known       map[string]bool     // the signals that some job waits for or has received
+	undecodable jobGroup            // the jobs that hold a value of their signal which the handler cannot decode
+	unstarted   jobGroup            // the jobs that have no delay and have never run
 }
 
-// heldSignal describes the jobs that hold one signal, with the first of them as the example.
-type heldSignal struct {
+// jobGroup counts jobs, and keeps the one that has been in the group for the longest time as the example.
+type jobGroup struct {
 	jobs     int
 	since    time.Time
-	id       string
+	example  jobmeter.Example
 	waitsFor string
+}
+
+func (g jobGroup) plus(one jobGroup) jobGroup {
+	one.jobs = g.jobs + 1
+	if g.jobs == 0 || one.since.Before(g.since) {
+		return one
+	}
+	g.jobs++
+	return g
+}
+
+func (g jobGroup) toIncident(problem jobmeter.Problem) JobIncident {
+	in := JobIncident{Jobs: g.jobs, WaitsFor: g.waitsFor}
+	in.Stuck = jobmeter.Stuck{Problem: problem, Example: g.example, Since: g.since}
+	return in
 }
 
 func (c census) add(r *jobrecord.Record) {
 	k := c[r.Kind]
 	if k == nil {
-		k = &kindCensus{held: map[string]heldSignal{}, known: map[string]bool{}}
+		k = &kindCensus{held: map[string]jobGroup{}, known: map[string]bool{}}
 		c[r.Kind] = k
 	}
 	if s, isStuck := jobmeter.FindStuck(r); isStuck {
@@ -58,12 +78,19 @@ func (c census) add(r *jobrecord.Record) {
 		k.addKnownSignals(r)
 		k.addHeldSignals(r)
 	}
+	if r.IsUntouched() && r.NextRun().IsZero() {
+		k.unstarted = k.unstarted.plus(jobGroup{since: r.Changed, example: jobmeter.Example{ID: r.ID}})
+	}
 }
 
 func (c census) clone() census {
 	all := census{}
 	for kind, k := range c {
-		all[kind] = &kindCensus{slices.Clone(k.stuck), k.exhausted, maps.Clone(k.held), maps.Clone(k.known)}
+		copied := *k
+		copied.stuck = slices.Clone(k.stuck)
+		copied.held = maps.Clone(k.held)
+		copied.known = maps.Clone(k.known)
+		all[kind] = &copied
 	}
 	return all
 }
@@ -107,35 +134,41 @@ func (k *kindCensus) addHeldSignals(r *jobrecord.Record) {
 	if len(awaited) == 0 {
 		return
 	}
-	for _, name := range r.ListUnreadSignals() {
-		h, isHeld := k.held[name]
-		if !isHeld && len(k.held) == maxSignalNames {
-			continue
+	for name, s := range r.Notes.Signals {
+		one := jobGroup{since: s.ArrivedAt(), example: jobmeter.Example{ID: r.ID, Name: name}, waitsFor: strings.Join(awaited, ", ")}
+		_, isHeld := k.held[name]
+		switch {
+		case s.Mismatch != "" && slices.Contains(awaited, name):
+			one.example.Error = meter.TruncateText(s.Mismatch)
+			k.undecodable = k.undecodable.plus(one)
+		case s.Unread && (isHeld || len(k.held) < maxSignalNames):
+			k.held[name] = k.held[name].plus(one)
 		}
-		if at := r.Notes.Signals[name].ArrivedAt(); !isHeld || at.Before(h.since) {
-			h = heldSignal{jobs: h.jobs, since: at, id: r.ID, waitsFor: strings.Join(awaited, ", ")}
-		}
-		h.jobs++
-		k.held[name] = h
 	}
 }
 
-// findUnknownSignal returns the signal that the most jobs hold although none is known to wait for it.
-func (k *kindCensus) findUnknownSignal() (name string, most heldSignal, found bool) {
-	for _, candidate := range slices.Sorted(maps.Keys(k.held)) {
-		if h := k.held[candidate]; !k.known[candidate] && h.jobs > most.jobs {
-			name, most = candidate, h
+// findUnknownSignal returns the largest group of jobs that hold a signal although none is known to wait for it.
+func (k *kindCensus) findUnknownSignal() (most jobGroup, found bool) {
+	for _, name := range slices.Sorted(maps.Keys(k.held)) {
+		if g := k.held[name]; !k.known[name] && g.jobs > most.jobs {
+			most = g
 		}
 	}
-	return name, most, most.jobs >= minHolders
+	return most, most.jobs >= minHolders
 }
 
-// findUnreadSignals reports whether waiting jobs hold a signal that is probably misnamed.
+// findUnreadSignals reports whether waiting jobs hold a signal that is probably misnamed, or that has the wrong type.
 func (k *kindCensus) findUnreadSignals(now time.Time) (JobIncident, bool) {
-	name, h, found := k.findUnknownSignal()
-	in := JobIncident{Jobs: h.jobs, WaitsFor: h.waitsFor}
-	in.Problem = jobmeter.SignalsUnread
-	in.Example = jobmeter.Example{ID: h.id, Name: name}
-	in.Since = h.since
-	return in, found && now.Sub(h.since) >= minHoldingAge
+	g, found := k.findUnknownSignal()
+	if !found {
+		g = k.undecodable
+	}
+	return g.toIncident(jobmeter.SignalsUnread), g.jobs > 0 && now.Sub(g.since) >= minHoldingAge
+}
+
+// findUnhandled reports whether jobs have never run although their messages are gone. The caller has found that no node
+// handles the kind as jobs.
+func (k *kindCensus) findUnhandled(work Kind, now time.Time) (JobIncident, bool) {
+	areMessagesGone := work.Nodes > 0 && work.Waiting+work.Running+work.Retrying < k.unstarted.jobs
+	return k.unstarted.toIncident(jobmeter.JobsUnhandled), areMessagesGone && now.Sub(k.unstarted.since) >= minUnhandledAge
 }

@@ -9,5 +9,6 @@
 //   - flow.go covers limits, lanes and keys, subscriptions.go consumer groups, and paused.go persistent pauses.
 //   - failures.go finds the kinds and messages that keep failing, and jobs.go the incidents of jobs.
 //   - audit.go searches the records of jobs, and census.go finds the incidents in them.
+//   - stopped.go recognizes a full disk.
 //   - tookover.go attributes redelivered messages to dead nodes.
 package overview

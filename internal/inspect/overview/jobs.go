@@ -79,13 +79,24 @@ func (o Overview) withJobs(
 			}
 			o.JobIncidents = append(o.JobIncidents, in)
 		}
-		waiting := stored.waiting.of(kind)
-		if in, ok := waiting.findUnreadSignals(now); ok {
-			in.Kind = kind
-			o.JobIncidents = append(o.JobIncidents, in)
-		}
+		o.JobIncidents = append(o.JobIncidents, o.findWaitingIncidents(kind, stored.waiting.of(kind), reports[kind], now)...)
 	}
 	return o
+}
+
+func (o Overview) findWaitingIncidents(kind string, waiting kindCensus, reports jobmeter.Reports, now time.Time) (all []JobIncident) {
+	if in, ok := waiting.findUnreadSignals(now); ok {
+		all = append(all, in)
+	}
+	if at := slices.IndexFunc(o.Kinds, func(k Kind) bool { return k.Kind == kind }); at >= 0 && len(reports)+len(o.Silent) == 0 {
+		if in, ok := waiting.findUnhandled(o.Kinds[at], now); ok {
+			all = append(all, in)
+		}
+	}
+	for i := range all {
+		all[i].Kind = kind
+	}
+	return all
 }
 
 // listSuspects returns the jobs that may be stuck, the best example first. That is the message which has been failing for

@@ -104,6 +104,8 @@ type Answer struct {
 	Work       map[string]waiting.Backlog `json:",omitempty"`
 	// StorageFullSince is the result of storage.ShortageSince.
 	StorageFullSince time.Time `json:",omitzero"`
+	// SilentStreams is the result of access.ListSilentStreams.
+	SilentStreams map[string]time.Duration `json:",omitempty"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
 	KeyedPast map[string][]meter.Point `json:",omitempty"`
 	// Undispatched counts the keyed messages of the whole cluster while it has no worker, and UndispatchedLanes those in

@@ -18,6 +18,7 @@ const (
 	UndoFailing   Problem = "undo_failing"
 	SignalsMissed Problem = "signals_missed"
 	SignalsUnread Problem = "signals_unread"
+	JobsUnhandled Problem = "jobs_unhandled"
 )
 
 const (

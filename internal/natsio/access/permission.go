@@ -118,7 +118,11 @@ func PublishDenied(nc *nats.Conn, subject string) error {
 func ExplainTimeout(nc *nats.Conn, err error, subject string) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return cmp.Or(PublishDenied(nc, subject), fmt.Errorf("%w on %s (%w)", natsio.ErrNoAnswer, subject, err))
+		if denied := PublishDenied(nc, subject); denied != nil {
+			return denied
+		}
+		noteTimeout(nc, subject)
+		return fmt.Errorf("%w on %s (%w)", natsio.ErrNoAnswer, subject, err)
 	case errors.Is(err, nats.ErrReconnectBufExceeded): // The reconnect buffer is disabled.
 		return fmt.Errorf("%w (%w)", nats.ErrDisconnected, err)
 	}
