@@ -168,8 +168,8 @@ groups:
         expr: max(catga_storage_full) > 0
         for: 1m
         annotations:
-          summary: "The NATS account or server is out of storage, so sends fail."
-          description: "Run nats stream report and shrink the largest stream, or raise the limit."
+          summary: "The NATS account, the server or its disk is out of storage, so sends fail."
+          description: "Check the disk of the server. Otherwise shrink the largest stream in nats stream report, or raise the limit."
       # The value is the time that is left. The jobs bucket stays at about 90 % once it removes finished jobs early.
       - alert: CatgaStreamFullSoon
         expr: max by (stream) (catga_stream_limit_bytes - catga_stream_bytes) / (max by (stream) (deriv(catga_stream_bytes[15m])) > 0) < 3600 unless on (stream) (catga_stream_bytes{stream="jobs"} and on () catga_jobs_retention_seconds < 86400) or 0 * (max by (stream) (catga_stream_bytes / catga_stream_limit_bytes) > 0.95)

@@ -269,3 +269,25 @@ tests:
       - {eval_time: 3m, expr: *firing}
       - {eval_time: 4m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaSignalsMissed",kind="checkout"}', value: 1}]}
       - {eval_time: 20m, expr: *firing}
+  - name: a node crashes again and again, and a leader keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_member_crashes{node="a"}', values: 1 2 3 stale}
+      - {series: 'catga_leader_failing{election="payouts"}', values: 1x6 stale}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing}
+      - {eval_time: 2m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaCrashLoop",node="a"}', value: 1}]}
+      - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaLeaderFailing",election="payouts"}', value: 1}]}
+      - {eval_time: 7m, expr: *firing}
+  - name: jobs hold a misnamed signal, and others have no job handler
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_jobs_incident_seconds{kind="checkout",problem="signals_unread"}', values: 30+60x2 stale}
+      - {series: 'catga_jobs_incident_seconds{kind="export",problem="jobs_unhandled"}', values: _ 30+60x2 stale}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing}
+      - {eval_time: 2m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaSignalsUnread",kind="checkout"}', value: 1}]}
+      - {eval_time: 3m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaJobsUnhandled",kind="export"}', value: 1}]}
+      - {eval_time: 4m, expr: *firing}
