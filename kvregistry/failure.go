@@ -32,7 +32,7 @@ func (l *loop) startActions(actions []detector.Action) {
 // probeMember reports the result of a probe to the loop, and after a timeout also a reply that still arrives.
 func (l *loop) probeMember(a detector.Action) {
 	sent := time.Now()
-	answer, timedOut := l.prober.probeWithGrace(l.ctx, a.Member.Token, func(answer detector.Answer) {
+	answer, timedOut := l.prober.probeWithGrace(l.ctx, a.Member.Token, a.BusyUntil, func(answer detector.Answer) {
 		missed := a
 		missed.Answer = answer
 		sendOrCancel(l.ctx, l.done, missed)

@@ -113,7 +113,7 @@ func TestSlowRepliesAddLittleTraffic(t *testing.T) {
 		for _, roundTrip := range []time.Duration{800 * time.Millisecond, 1200 * time.Millisecond, 2400 * time.Millisecond} {
 			ratio := traffic(roundTrip) / idle
 			t.Logf("probes that take %v cause %.2f times the idle traffic", roundTrip, ratio)
-			if ratio > 2.5 {
+			if ratio > 1.5 {
 				t.Errorf("the traffic grows too much when probes take %v", roundTrip)
 			}
 		}

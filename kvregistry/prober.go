@@ -86,7 +86,12 @@ func (p *prober) Listen(ctx context.Context, token string) error {
 func (p *prober) answersOwnProbe(ctx context.Context, token string) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.lag.extend(probeTimeout+probeTimeout/4))
 	defer cancel()
-	answer, _ := p.probeWithGrace(ctx, token, func(detector.Answer) {})
+	return p.awaitReply(ctx, token)
+}
+
+// awaitReply sends a probe from whose timeout nothing follows, and reports whether it is answered.
+func (p *prober) awaitReply(ctx context.Context, token string) bool {
+	answer, _ := p.probeWithGrace(ctx, token, time.Now().Add(lateReplyLimit), func(detector.Answer) {})
 	return answer == detector.Alive
 }
 
@@ -149,7 +154,7 @@ func (p *prober) probe(ctx context.Context, token string) detector.Answer {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var missed detector.Answer
-	answer, timedOut := p.probeWithGrace(ctx, token, func(answer detector.Answer) {
+	answer, timedOut := p.probeWithGrace(ctx, token, time.Time{}, func(answer detector.Answer) {
 		missed = answer
 		cancel()
 	})
@@ -161,9 +166,10 @@ func (p *prober) probe(ctx context.Context, token string) detector.Answer {
 
 // probeWithGrace sends a probe and waits up to lateReplyLimit for the reply. If there is none after probeTimeout, it
 // calls onTimeout. The fault may lie with this node or its NATS server, so the node first probes itself, and the member
-// counts as silent only if that reply arrives first.
+// counts as silent only if that reply arrives first. A timeout before busyUntil is unclear in any case, and a self-probe
+// would only sustain the overload that has caused it.
 func (p *prober) probeWithGrace(
-	ctx context.Context, token string, onTimeout func(detector.Answer),
+	ctx context.Context, token string, busyUntil time.Time, onTimeout func(detector.Answer),
 ) (answer detector.Answer, timedOut bool) {
 	ctx, cancel := context.WithTimeout(ctx, p.lag.extend(lateReplyLimit))
 	defer cancel()
@@ -171,7 +177,7 @@ func (p *prober) probeWithGrace(
 	p.trust.update(func(t *trust.Trust, _ time.Time) { t.Probed(asked) })
 	timeout := time.AfterFunc(probeTimeout, func() {
 		missed := detector.Unclear
-		if p.probeSelf(ctx) && p.nc.Stats().Reconnects == connection {
+		if time.Now().After(busyUntil) && p.probeSelf(ctx) && p.nc.Stats().Reconnects == connection {
 			missed = detector.Silent
 		}
 		pending := ctx.Err() == nil
@@ -247,7 +253,7 @@ func (p *prober) IsAlive(ctx context.Context, token string) (bool, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var last detector.Answer
-	first, timedOut := p.probeWithGrace(ctx, token, func(missed detector.Answer) {
+	first, timedOut := p.probeWithGrace(ctx, token, time.Time{}, func(missed detector.Answer) {
 		defer cancel()
 		if last = missed; last == detector.Silent {
 			p.log.Info("an unresponsive process has this node's ID; waiting to confirm that it is hung")

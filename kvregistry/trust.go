@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/catga/catga-go/kvregistry/internal/detector"
 	"github.com/catga/catga-go/kvregistry/internal/trust"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
@@ -129,7 +128,7 @@ func (l *loop) renewTrust(now time.Time, connected bool) {
 	}
 	// The replies extend the trust, even late ones.
 	for _, token := range l.renewalPeers.chooseNext(l.table.Members(), l.cfg.Node, renewal.Probes) {
-		l.wg.Go(func() { l.prober.probeWithGrace(l.ctx, token, func(detector.Answer) {}) })
+		l.wg.Go(func() { l.prober.awaitReply(l.ctx, token) })
 	}
 }
 

@@ -97,6 +97,8 @@ type Action struct {
 	Kind   Kind
 	Member wire.Member
 	Since  time.Time // when the member first missed a probe
+	// BusyUntil is set for a Probe action. Before this time, Silent counts as Unclear, so the caller need not tell them apart.
+	BusyUntil time.Time
 	// Answer is the result of the last probe. The caller sets it after a Probe action.
 	Answer Answer
 	// Server is set by the caller after a CheckServer action.
@@ -205,7 +207,7 @@ func (d *Detector) Tick(now time.Time) (actions []Action) {
 	for i, w := range d.refreshTargets(now) {
 		if !w.probing && !w.writing && !now.Before(w.nextProbe) {
 			w.probing, w.nextProbe = true, nextProbeTime(w.RingPosition, i, now)
-			actions = append(actions, Action{Kind: Probe, Member: w.Member})
+			actions = append(actions, Action{Kind: Probe, Member: w.Member, BusyUntil: w.busyUntil})
 		}
 	}
 	return actions
