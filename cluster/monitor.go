@@ -115,7 +115,7 @@ func (n *Node) findRefusal(ctx context.Context, reconnected bool) error {
 		return err
 	}
 	if n.Status().State != "" {
-		if err := n.checkSingleJetStream(ctx, leafReplyWait); err != nil {
+		if err := n.checkSingleJetStream(ctx, leafReplyWait, func() error { return nil }); err != nil {
 			return err
 		}
 	}

@@ -71,7 +71,7 @@ func (l *loop) checkServer(m wire.Member) detector.ServerStatus {
 func (l *loop) suspectMember(a detector.Action) error {
 	m := a.Member
 	suspected := m.With(map[string]any{"suspect": l.cfg.Node, "seen_ms": clock.Of(l.nc).FromLocal(a.Since).UnixMilli()})
-	err := l.store.Put(l.ctx, m.ID, suspected, 0, m.Revision)
+	_, err := l.store.Put(l.ctx, m.ID, suspected, 0, m.Revision)
 	l.logRecordWrite(l.memberLog(m), err, slog.LevelInfo, "member is unresponsive and suspected")
 	return err
 }
@@ -91,7 +91,7 @@ func (l *loop) declareDead(a detector.Action) error {
 	dead := m.With(map[string]any{
 		"state": wire.Lost, "reason": reason, "seen_ms": seen, "marked_ms": clock.Of(l.nc).Now().UnixMilli(),
 	})
-	err := l.store.Put(l.ctx, m.ID, dead, time.Duration(m.Forget)*time.Second, m.Revision)
+	_, err := l.store.Put(l.ctx, m.ID, dead, time.Duration(m.Forget)*time.Second, m.Revision)
 	l.logRecordWrite(l.memberLog(m).With("reason", reason), err, slog.LevelWarn, "member declared dead")
 	return err
 }

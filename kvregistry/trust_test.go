@@ -33,7 +33,7 @@ func TestTrustEndsWhenDeclaredDead(t *testing.T) {
 			t.Fatal(err)
 		}
 		record, _ := c.Member()
-		if err := b.store.Put(t.Context(), "a", record.With(map[string]any{"state": wire.Lost}), 0, c.Revision); err != nil {
+		if _, err := b.store.Put(t.Context(), "a", record.With(map[string]any{"state": wire.Lost}), 0, c.Revision); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * tickInterval)

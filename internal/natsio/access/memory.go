@@ -66,6 +66,13 @@ func RememberDenial(nc *nats.Conn, subject string) {
 	m.denied[subject] = time.Now()
 }
 
+func (m *memory) rememberGranted(granted UserPermissions) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.granted = granted
+	m.askedAt = time.Now()
+}
+
 // recallPermissions asks the server unless it has been asked recently. With needsAnswer, only an answer counts.
 func recallPermissions(ctx context.Context, nc *nats.Conn, needsAnswer bool) UserPermissions {
 	m := natsio.StateOf[memory](nc)

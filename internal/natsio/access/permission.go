@@ -26,6 +26,7 @@ func CheckPermissions(ctx context.Context, nc *nats.Conn, publish, subscribe []s
 	if err != nil {
 		return inboxDenied(nc)
 	}
+	natsio.StateOf[memory](nc).rememberGranted(granted)
 	var lacks []string
 	if missing := granted.Publish.missingSubjects(publish); len(missing) > 0 {
 		lacks = append(lacks, "publish to "+strings.Join(missing, ", "))

@@ -6,6 +6,7 @@
 package flight
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -132,9 +133,27 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, request func() (V, error)) 
 	return value, err
 }
 
+// All runs independent steps concurrently, so that they share their round trips. It waits for all of them, and returns the
+// error that running them in order would have returned.
+func All(steps ...func() error) error {
+	errs := make([]error, len(steps))
+	_ = ForEach(len(steps), len(steps), func(i int) error {
+		errs[i] = steps[i]()
+		return nil
+	})
+	return cmp.Or(errs...)
+}
+
 // ForEach calls f for 0 to n-1, up to limit at a time. It stops at the first error and returns it. If f panics, so does
 // the caller, whose handler then fails instead of the process.
 func ForEach(limit, n int, f func(i int) error) error {
+	if n == 1 { // A new goroutine would first have to grow its stack.
+		return f(0)
+	}
+	return forEachConcurrently(limit, n, f)
+}
+
+func forEachConcurrently(limit, n int, f func(i int) error) error {
 	var (
 		next     atomic.Int64
 		failure  atomic.Pointer[error]

@@ -3,6 +3,7 @@ package flight
 import (
 	"context"
 	"errors"
+	"io"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -76,6 +77,22 @@ func TestLimiterBoundsEachKey(t *testing.T) {
 		callers.Wait()
 		if took := time.Since(start); took != 10*time.Second {
 			t.Errorf("50 callers per key with 5 permits took %v, want 10s", took)
+		}
+	})
+}
+
+func TestAllOverlapsItsStepsAndKeepsTheirOrderOfErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		step := func(d time.Duration, err error) func() error {
+			return func() error {
+				time.Sleep(d)
+				return err
+			}
+		}
+		start := time.Now()
+		err := All(step(3*time.Second, nil), step(2*time.Second, io.EOF), step(time.Second, io.ErrClosedPipe))
+		if took := time.Since(start); !errors.Is(err, io.EOF) || took != 3*time.Second {
+			t.Errorf("got %v after %v, want EOF after 3s", err, took)
 		}
 	})
 }

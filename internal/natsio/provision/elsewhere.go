@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
 )
 
 // ErrSecondJetStream means that a second JetStream also stores the cluster's messages.
@@ -20,13 +21,25 @@ var ErrSecondJetStream = errors.New("another JetStream behind a leaf node also s
 // That happens when nodes connect to both sides of a leaf node link and each side runs JetStream: messages reach both
 // sides, but the nodes on each side see only each other.
 //
-// If this node's JetStream has the stream, CheckSingleJetStream waits up to wait for a second reply. Otherwise it
-// returns sooner.
-func CheckSingleJetStream(ctx context.Context, nc *nats.Conn, stream, subject string, wait time.Duration) error {
+// If this node's JetStream has the stream, CheckSingleJetStream waits up to wait for a second reply, and meanwhile calls
+// open. Otherwise it returns sooner, and calls open only if that may create the stream.
+func CheckSingleJetStream(ctx context.Context, nc *nats.Conn, stream, subject string, wait time.Duration, open func() error) error {
 	own, err := streamExists(ctx, nc, stream)
-	if err != nil {
-		return nil //nolint:nilerr // Ensure reports the problem.
+	check := func() error { return findSecondJetStream(ctx, nc, stream, subject, wait, own) }
+	switch {
+	case err != nil: // Ensure reports the problem.
+	case own:
+		return flight.All(check, open)
+	default:
+		if err := check(); err != nil {
+			return err
+		}
 	}
+	return open()
+}
+
+// findSecondJetStream counts the streams that store a subject. own says whether this node's JetStream has one.
+func findSecondJetStream(ctx context.Context, nc *nats.Conn, stream, subject string, wait time.Duration, own bool) error {
 	limit := wait
 	if !own {
 		limit = time.Second // This applies only if a subscriber does not reply.
@@ -36,7 +49,7 @@ func CheckSingleJetStream(ctx context.Context, nc *nats.Conn, stream, subject st
 	stored := 0
 	// Every stream that listens on the subject rejects this message, and includes its name in the rejection.
 	question := &nats.Msg{Subject: subject, Header: nats.Header{jetstream.ExpectedStreamHeader: {"?"}}}
-	err = natsio.CollectReplies(limited, nc, question, func(m *nats.Msg) bool {
+	err := natsio.CollectReplies(limited, nc, question, func(m *nats.Msg) bool {
 		var is struct{ Stream string }
 		if json.Unmarshal(m.Data, &is) == nil && is.Stream == stream {
 			stored++

@@ -26,12 +26,12 @@ func TestStreamThatIsBeingCreatedIsNotElsewhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := CheckSingleJetStream(t.Context(), nc, "S", "s", 0); !errors.Is(err, ErrSecondJetStream) {
+	if err := CheckSingleJetStream(t.Context(), nc, "S", "s", 0, openNothing); !errors.Is(err, ErrSecondJetStream) {
 		t.Errorf("a stream that never appears: %v", err)
 	}
 	<-asked
 	found := make(chan error)
-	go func() { found <- CheckSingleJetStream(t.Context(), nc, "S", "s", 0) }()
+	go func() { found <- CheckSingleJetStream(t.Context(), nc, "S", "s", 0, openNothing) }()
 	<-asked
 	natsio.Sleep(t.Context(), natsio.RequestTimeout/10)
 	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: jetstream.MemoryStorage}); err != nil {
@@ -41,3 +41,5 @@ func TestStreamThatIsBeingCreatedIsNotElsewhere(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func openNothing() error { return nil }

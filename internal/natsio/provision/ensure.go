@@ -14,7 +14,9 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -26,6 +28,8 @@ const (
 	// times out quickly. Both the timeout and the backoff double with each attempt.
 	firstTimeout, maxTimeout = 300 * time.Millisecond, 5 * time.Second
 	firstBackoff, maxBackoff = 20 * time.Millisecond, 250 * time.Millisecond
+
+	maxLookups = 16 // How many streams the first attempt looks up concurrently.
 
 	warnInterval = 5 * time.Second // How often to log why NATS is not ready.
 )
@@ -118,29 +122,15 @@ type provisioner struct {
 }
 
 func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.StreamConfig) error {
-	var missing []jetstream.StreamConfig
-	known := Replication{}
-	for _, c := range want {
-		have, err := a.readConfig(ctx, c.Name)
-		known[c.Name] = have.Replicas
-		switch {
-		case errors.Is(err, jetstream.ErrStreamNotFound):
-			missing = append(missing, c)
-		case err != nil:
-			return explainStreamError(err, c)
-		default:
-			if err := cmp.Or(natsio.CheckVersion(have.Metadata[versionKey]), checkConfig(have, c)); err != nil {
-				return err
-			}
-			a.warnIfLimitsDiffer(have)
-			a.warnIfWindowIsShort(have)
-		}
+	missing, known, err := a.checkExisting(ctx, want)
+	if err != nil {
+		return err
 	}
 	server, connected := ConnectedServer(a.nc)
 	if !connected {
 		return fmt.Errorf("%w: %w", natsio.ErrNoAnswer, nats.ErrDisconnected)
 	}
-	err := natsio.CheckVersion(server.Version)
+	err = natsio.CheckVersion(server.Version)
 	if err != nil || len(missing) == 0 {
 		return err
 	}
@@ -166,13 +156,55 @@ func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.Stream
 	return nil
 }
 
-// readConfig returns the configuration of an existing stream.
-func (a *provisioner) readConfig(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
+// checkExisting validates the wanted streams that exist, and returns the others.
+func (a *provisioner) checkExisting(
+	ctx context.Context, want []jetstream.StreamConfig,
+) (missing []jetstream.StreamConfig, known Replication, err error) {
+	found, errs := make([]jetstream.StreamConfig, len(want)), make([]error, len(want))
+	lookups := maxLookups
+	if a.timeout > firstTimeout { // NATS may be overloaded. Or it denies the requests, which only the last one would reveal.
+		lookups = 1
+	}
+	_ = flight.ForEach(lookups, len(want), func(i int) error {
+		found[i], errs[i] = a.lookUp(ctx, want[i].Name)
+		return outcome.Ignore(errs[i], jetstream.ErrStreamNotFound)
+	})
+	known = Replication{}
+	for i, c := range want {
+		have := found[i]
+		known[c.Name] = have.Replicas
+		switch {
+		case errors.Is(errs[i], jetstream.ErrStreamNotFound):
+			missing = append(missing, c)
+		case errs[i] != nil:
+			return nil, nil, explainStreamError(errs[i], c)
+		default:
+			if err := cmp.Or(natsio.CheckVersion(have.Metadata[versionKey]), checkConfig(have, c)); err != nil {
+				return nil, nil, err
+			}
+			a.existing[c.Name] = have
+			a.warnIfLimitsDiffer(have)
+			a.warnIfWindowIsShort(have)
+		}
+	}
+	return missing, known, nil
+}
+
+// readConfig is lookUp, and remembers the result.
+func (a *provisioner) readConfig(ctx context.Context, name string) (jetstream.StreamConfig, error) {
+	config, err := a.lookUp(ctx, name)
+	if err == nil {
+		a.existing[name] = config
+	}
+	return config, err
+}
+
+// lookUp returns the configuration of an existing stream. It is safe for concurrent use.
+func (a *provisioner) lookUp(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
 	err = a.sendRequest(ctx, "$JS.API.STREAM.INFO."+name, func(ctx context.Context) error {
 		s, err := a.js.Stream(ctx, name)
 		if err == nil {
 			config = s.CachedInfo().Config
-			a.existing[name] = config
 		}
 		return err
 	})

@@ -16,10 +16,10 @@ func TestElsewhere(t *testing.T) {
 	hub, leaf := natstest.StartLeaf(t)
 	a, b := natstest.Dial(t, hub.URL()), natstest.Dial(t, leaf.URL())
 	look := func(nc *nats.Conn) error {
-		return CheckSingleJetStream(t.Context(), nc, "shop", "shop.work.x", 10*time.Second)
+		return CheckSingleJetStream(t.Context(), nc, "shop", "shop.work.x", 10*time.Second, openNothing)
 	}
 	soon := func(nc *nats.Conn) error {
-		return CheckSingleJetStream(t.Context(), nc, "shop", "shop.work.x", 50*time.Millisecond)
+		return CheckSingleJetStream(t.Context(), nc, "shop", "shop.work.x", 50*time.Millisecond, openNothing)
 	}
 	want := jetstream.StreamConfig{Name: "shop", Subjects: []string{"shop.work.>"}}
 	if err := errors.Join(look(a), look(b)); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -35,10 +36,10 @@ func ChooseNaming(
 	for _, kind := range kinds {
 		consumers = append(consumers, naming.WorkConsumer(kind))
 	}
-	if err := checkConsumerCase(ctx, js, c.Stream(wire.Work), node, consumers...); err != nil {
-		return naming, err
-	}
-	return naming, checkConsumerCase(ctx, js, c.Stream(wire.Mail), node, naming.NodeConsumer(node))
+	return naming, flight.All(
+		func() error { return checkConsumerCase(ctx, js, c.Stream(wire.Work), node, consumers...) },
+		func() error { return checkConsumerCase(ctx, js, c.Stream(wire.Mail), node, naming.NodeConsumer(node)) },
+	)
 }
 
 // recordNaming adds a scheme to the metadata of a stream.

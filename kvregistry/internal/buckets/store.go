@@ -110,11 +110,9 @@ func (s *Store) requestContext(ctx context.Context, d time.Duration) (context.Co
 }
 
 // Put writes a node's record if it has the expected revision, where 0 means that no record exists. A positive ttl makes
-// the record expire.
-func (s *Store) Put(ctx context.Context, id string, data []byte, ttl time.Duration, expected uint64) error {
-	_, err := s.writeKey(ctx, s.records, wire.RecordKey(id), data, ttl,
-		write.IfRevision(expected))
-	return err
+// the record expire. Put returns the new revision, or 0 if the write was a duplicate.
+func (s *Store) Put(ctx context.Context, id string, data []byte, ttl time.Duration, expected uint64) (uint64, error) {
+	return s.writeKey(ctx, s.records, wire.RecordKey(id), data, ttl, write.IfRevision(expected))
 }
 
 // Beat writes a heartbeat.

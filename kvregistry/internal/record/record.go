@@ -4,6 +4,7 @@ package record
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
@@ -77,6 +79,8 @@ type Keeper struct {
 	lock    chan struct{}    // semaphore that serializes Reconcile
 	ready   string           // the token for which prepare has succeeded
 	own     atomic.Pointer[wire.Record]
+
+	listenFailed bool // whether the latest call of Prober.Listen has failed
 }
 
 // New returns a Keeper for a node that is not registered yet. The Keeper calls prepare, possibly more than once, before
@@ -163,11 +167,8 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 	}
 	// Prepare regardless of the action: a delayed write may have registered the node before it was ready.
 	if !own.Ended() && k.ready != own.Token {
-		if err := k.prober.Listen(ctx, own.Token); err != nil {
-			return IsPermanent(err), err
-		}
-		if err := k.prepare(ctx, own.Token); err != nil {
-			return true, err
+		if isPermanent, err := k.becomeReachable(ctx, own.Token); err != nil {
+			return isPermanent, err
 		}
 		k.ready = own.Token
 	}
@@ -181,8 +182,31 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 	if own.Ended() {
 		ttl = time.Duration(own.Forget) * time.Second
 	}
-	err = k.store.Put(ctx, own.ID, own.Encode(), ttl, c.Revision)
-	return IsPermanent(err), err
+	written, err := k.store.Put(ctx, own.ID, own.Encode(), ttl, c.Revision)
+	if written == 0 {
+		return IsPermanent(err), err
+	}
+	*revision = written
+	own.Incarnation = cmp.Or(own.Incarnation, written) // The first revision numbers an incarnation.
+	return true, nil
+}
+
+// becomeReachable makes an incarnation answer probes, and meanwhile prepares it. After Listen has failed, NATS may be
+// overloaded, so the two steps run sequentially.
+func (k *Keeper) becomeReachable(ctx context.Context, token string) (isPermanent bool, err error) {
+	var listenErr error
+	listen := func() error {
+		listenErr = k.prober.Listen(ctx, token)
+		return listenErr
+	}
+	prepare := func() error { return k.prepare(ctx, token) }
+	if !k.listenFailed {
+		err = flight.All(listen, prepare)
+	} else if err = listen(); err == nil {
+		err = prepare()
+	}
+	k.listenFailed = listenErr != nil
+	return listenErr == nil || IsPermanent(listenErr), err
 }
 
 // IsPermanent reports whether retrying cannot fix err.

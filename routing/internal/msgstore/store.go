@@ -16,6 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
+	"github.com/catga/catga-go/internal/natsio/flight"
 	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/pubsub/topics"
@@ -104,27 +105,32 @@ func Open(ctx context.Context, nc *nats.Conn, c Config) (*Store, error) {
 	if err := s.Provision(ctx); err != nil {
 		return nil, err
 	}
-	if err := natsio.RetryTransient(ctx, func(ctx context.Context) error { return clock.Sync(ctx, nc, s.names) }); err != nil {
-		return nil, err
-	}
-	work, err := provision.Describe(ctx, js, s.Stream(Work))
-	if err != nil {
-		return nil, fmt.Errorf("look up stream %s: %w", s.Stream(Work), err)
-	}
-	workConfig := work.Config
-	s.atomicBatches = workConfig.AllowAtomicPublish && workConfig.Replicas == 1
-	if workConfig.Replicas > 1 {
-		s.resender = write.NewResender(js, s.names.StreamOf)
-	}
-	if len(c.Kinds) > 0 {
-		s.Naming, err = provision.ChooseNaming(ctx, js, c.Streams, s.names, work, c.Node, c.Kinds)
-	} else {
-		s.Naming, err = wire.ParseNaming(workConfig.Metadata) // A pure sender may lack the permissions for a probe.
-	}
-	if err != nil {
+	syncClock := func(ctx context.Context) error { return clock.Sync(ctx, nc, s.names) }
+	if err := flight.All(
+		func() error { return natsio.RetryTransient(ctx, syncClock) },
+		func() error { return s.adaptToWork(ctx) },
+	); err != nil {
 		return nil, err
 	}
 	return s, nil
+}
+
+// adaptToWork makes the choices that depend on the configuration of WORK.
+func (s *Store) adaptToWork(ctx context.Context) error {
+	work, err := provision.Describe(ctx, s.JS, s.Stream(Work))
+	if err != nil {
+		return fmt.Errorf("look up stream %s: %w", s.Stream(Work), err)
+	}
+	s.atomicBatches = work.Config.AllowAtomicPublish && work.Config.Replicas == 1
+	if work.Config.Replicas > 1 {
+		s.resender = write.NewResender(s.JS, s.names.StreamOf)
+	}
+	if len(s.Kinds) > 0 {
+		s.Naming, err = provision.ChooseNaming(ctx, s.JS, s.Streams, s.names, work, s.Node, s.Kinds)
+	} else {
+		s.Naming, err = wire.ParseNaming(work.Config.Metadata) // A pure sender may lack the permissions for a probe.
+	}
+	return err
 }
 
 // DeadLetters returns the cluster's dead letters.

@@ -129,9 +129,10 @@ func (q *Queue) allConsumers() []*consumer {
 // Prepare creates the node's consumers, so that messages sent to the node are retained until Start, and applies the
 // cluster-wide pauses, because keyed messages can arrive before Start. It is idempotent.
 func (q *Queue) Prepare(ctx context.Context) error {
-	if err := q.followPauses(ctx); err != nil {
-		return err
-	}
+	return flight.All(func() error { return q.followPauses(ctx) }, func() error { return q.createConsumers(ctx) })
+}
+
+func (q *Queue) createConsumers(ctx context.Context) error {
 	if len(q.Kinds) > 0 {
 		q.needsAckV1.Store(access.NeedsAckV1(ctx, q.NC, q.Stream(msgstore.Work), "*"))
 		q.mayReread.Store(access.Allows(ctx, q.NC, access.GetMessage(q.Stream(msgstore.Mail)), access.GetMessage(q.Stream(msgstore.Fanout))))
