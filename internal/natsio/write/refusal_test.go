@@ -178,14 +178,20 @@ func TestRoundTripsOfReadsAndConflicts(t *testing.T) {
 		for name, operation := range operations {
 			natstest.Eventually(t, name+" is answered", operation)
 			var trips []int
+			surplus := roundTrip // the least time beyond whole round trips, which a fixed wait would raise
 			for range 5 {
 				start := time.Now()
 				if !operation() {
 					t.Errorf("%s, %s: the result is wrong", state, name)
 				}
-				trips = append(trips, int(time.Since(start)/roundTrip))
+				took := time.Since(start)
+				trips = append(trips, int(took/roundTrip))
+				surplus = min(surplus, took%roundTrip)
 			}
-			t.Logf("%s, %s: %v round trips", state, name, trips)
+			t.Logf("%s, %s: %v round trips and %v", state, name, trips, surplus)
+			if surplus >= natsio.RetryDelay/2 {
+				t.Errorf("%s, %s: want no fixed wait", state, name)
+			}
 			if slices.Sort(trips); trips[2] > limit {
 				t.Errorf("%s, %s: want at most %d", state, name, limit)
 			}
