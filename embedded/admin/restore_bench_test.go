@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"crypto/rand"
 	"flag"
 	"fmt"
@@ -72,6 +73,8 @@ func writeQueueBackup(b *testing.B, messages, size int) (dir string) {
 func startRestoring(b *testing.B, servers int, restoreFrom string) *embedded.Server {
 	peers := natstest.Addrs(b, servers)
 	started := make([]*embedded.Server, servers)
+	ctx, cancel := context.WithTimeout(b.Context(), time.Hour)
+	defer cancel()
 	var starting sync.WaitGroup
 	for i, addr := range peers {
 		cfg := embedded.Config{Dir: b.TempDir(), RestoreFrom: restoreFrom, Log: slog.New(slog.DiscardHandler)}
@@ -79,9 +82,10 @@ func startRestoring(b *testing.B, servers int, restoreFrom string) *embedded.Ser
 			cfg.Cluster = embedded.Cluster{Name: "test", Addr: addr, Peers: peers}
 		}
 		starting.Go(func() {
-			s, err := embedded.Start(within(b, time.Hour), cfg)
+			s, err := embedded.Start(ctx, cfg)
 			if err != nil {
 				b.Error(err)
+				cancel()
 				return
 			}
 			b.Cleanup(func() { _ = s.Close() })
