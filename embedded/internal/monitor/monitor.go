@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -26,7 +27,7 @@ func Ping(endpoint string) string { return "$SYS.REQ.SERVER.PING." + endpoint }
 
 // Collect waits for count responses. It returns fewer if the request fails or times out.
 func Collect[T any](ctx context.Context, sys *nats.Conn, subject string, options any, count int) (all []Report[T]) {
-	_ = Gather(ctx, sys, subject, options, func(r Report[T]) bool { // The caller counts the responses.
+	_ = Gather(ctx, sys, natsio.RequestTimeout, subject, options, func(r Report[T]) bool { // The caller counts the responses.
 		all = append(all, r)
 		return len(all) < count
 	})
@@ -37,7 +38,7 @@ func Collect[T any](ctx context.Context, sys *nats.Conn, subject string, options
 func CollectFrom[T any](ctx context.Context, sys *nats.Conn, subject string, options any, names []string) (map[string]T, error) {
 	all := map[string]T{}
 	silent := slices.Clone(names)
-	err := Gather(ctx, sys, subject, options, func(r Report[T]) bool {
+	err := Gather(ctx, sys, natsio.RequestTimeout, subject, options, func(r Report[T]) bool {
 		if at := slices.Index(silent, r.Server.Name); at >= 0 {
 			all[r.Server.Name] = r.Data
 			silent = slices.Delete(silent, at, at+1)
@@ -50,13 +51,15 @@ func CollectFrom[T any](ctx context.Context, sys *nats.Conn, subject string, opt
 	return all, nil
 }
 
-// Gather passes each response to more until that returns false. It fails if that takes longer than a request may.
-func Gather[T any](ctx context.Context, sys *nats.Conn, subject string, options any, more func(Report[T]) bool) error {
+// Gather passes each response to more until that returns false. It fails if that takes longer than timeout.
+func Gather[T any](
+	ctx context.Context, sys *nats.Conn, timeout time.Duration, subject string, options any, more func(Report[T]) bool,
+) error {
 	body, err := json.Marshal(options)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var responseErr error
 	err = natsio.CollectReplies(ctx, sys, &nats.Msg{Subject: subject, Data: body}, func(m *nats.Msg) bool {

@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/embedded/internal/monitor"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/wire"
@@ -37,22 +38,28 @@ var ErrIncomplete = errors.New("the streams are restored, but not all of their r
 
 // replicaSurvey is what the servers report about their own replicas.
 type replicaSurvey struct {
-	servers  []server.ServerInfo
-	replicas map[string][]server.StreamDetail // by stream
+	servers    []server.ServerInfo
+	replicas   map[string][]server.StreamDetail // by stream
+	isComplete bool                             // All replicas have reported.
 }
 
 // replicate returns once the loaded streams are on all of their servers, and on the disks of those that sync on request.
 func (l *Loader) replicate(ctx context.Context) error {
-	if l.target.Conn.ConnectedClusterName() == "" && l.target.Conn.IsConnected() || len(l.loaded) == 0 {
+	connected, ok := provision.ConnectedServer(l.target.Conn)
+	if isStandalone := ok && !connected.Clustered; isStandalone || len(l.loaded) == 0 {
 		return nil
 	}
 	l.beginStep("replicating")
-	survey := l.surveyReplicas(ctx)
+	timeout := natsio.RequestTimeout
+	survey := l.surveyReplicas(ctx, timeout)
 	if len(survey.servers) == 0 && l.target.System == nil {
 		return l.awaitLeaders(ctx)
 	}
 	err := l.awaitProgress(ctx, func() string {
-		survey = l.surveyReplicas(ctx)
+		survey = l.surveyReplicas(ctx, timeout)
+		if !survey.isComplete { // The responses of a leader queue up behind the messages that its followers are fetching.
+			timeout = min(2*timeout, StallTimeout/2)
+		}
 		lack := l.findLack(func(name string, want *loadedStream) string {
 			return compareReplicas(want, survey.replicas[name], time.Since(want.at))
 		})
@@ -108,26 +115,27 @@ func (l *Loader) chooseAdminConn() (_ *nats.Conn, reportsSubject string) {
 }
 
 // surveyReplicas asks every server, because the leader of a stream does not know what its followers have stored.
-func (l *Loader) surveyReplicas(ctx context.Context) replicaSurvey {
+func (l *Loader) surveyReplicas(ctx context.Context, timeout time.Duration) replicaSurvey {
 	survey := replicaSurvey{replicas: map[string][]server.StreamDetail{}}
 	nc, subject := l.chooseAdminConn()
 	if l.target.System == nil && !access.Allows(ctx, nc, subject) {
 		return survey
 	}
 	details := server.JSzOptions{Streams: true, Consumer: true}
-	_ = monitor.Gather(ctx, nc, subject, details, func(r monitor.Report[server.AccountDetail]) bool { // The survey shows who is missing.
+	err := monitor.Gather(ctx, nc, timeout, subject, details, func(r monitor.Report[server.AccountDetail]) bool {
 		survey.servers = append(survey.servers, r.Server)
 		for _, stream := range r.Data.Streams {
 			survey.replicas[stream.Name] = append(survey.replicas[stream.Name], stream)
 		}
 		return l.findLack(func(name string, want *loadedStream) string { return countReplicas(want, survey.replicas[name]) }) != ""
 	})
+	survey.isComplete = err == nil
 	return survey
 }
 
 func countReplicas(want *loadedStream, found []server.StreamDetail) string {
 	if len(found) < want.replicas {
-		return fmt.Sprintf("%d of %d replicas exist", len(found), want.replicas)
+		return fmt.Sprintf("%d of %d replicas have reported", len(found), want.replicas)
 	}
 	return ""
 }
@@ -135,15 +143,15 @@ func countReplicas(want *loadedStream, found []server.StreamDetail) string {
 // compareReplicas describes what the replicas lack of a stream and its consumers, or returns "". The text changes only if
 // they make progress. They need not equal the original, because messages expire and become due in the cluster.
 func compareReplicas(want *loadedStream, found []server.StreamDetail, age time.Duration) string {
-	if lack := countReplicas(want, found); lack != "" {
-		return lack
-	}
 	var behind uint64
 	for _, r := range found {
 		behind += want.lastSeq - min(r.State.LastSeq, want.lastSeq)
 	}
 	if behind > 0 {
 		return fmt.Sprintf("its replicas lack %d sequence numbers", behind)
+	}
+	if lack := countReplicas(want, found); lack != "" {
+		return lack
 	}
 	for _, consumer := range want.consumers {
 		copies := 0
