@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -246,4 +247,34 @@ func TestAnAdoptedConsumerLosesItsDeliveryLimit(t *testing.T) {
 	if err != nil || info.Config.MaxDeliver != -1 || info.Config.FilterSubject != "orders.17" {
 		t.Errorf("the consumer is %+v: %v", info, err)
 	}
+}
+
+// The stream of a cluster's events also holds the dead letters that its own groups replay.
+func TestAForeignGroupIgnoresTheReplaysOfACluster(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		var billed, booked atomic.Int32
+		n := c.Node("shop", func(n *cluster.Node) {
+			cluster.Subscribe(n, "billing", func(context.Context, *cluster.Msg[placed]) error {
+				if billed.Add(1) == 1 {
+					return cluster.Permanent(errors.New("no invoice"))
+				}
+				return nil
+			})
+		})
+		c.Node("books", func(n *cluster.Node) {
+			from := cluster.Source{Stream: "catga_test_EVENTS", Subject: "catga.test.event.order.placed"}
+			cluster.SubscribeStream(n, "accounting", from, func(context.Context, *cluster.Msg[placed]) error {
+				booked.Add(1)
+				return nil
+			})
+		})
+		check(t, n.Publish(t.Context(), placed{N: 1}, cluster.OrderingKey("a")))
+		c.Settle()
+		_, err := n.DeadLetters().ReplayAll(t.Context(), cluster.DeadFilter{Kind: "billing.on.order.placed"})
+		check(t, err)
+		if c.Settle(); billed.Load() != 2 || booked.Load() != 1 {
+			t.Errorf("the event was billed %d times and booked %d times, want 2 and 1", billed.Load(), booked.Load())
+		}
+	})
 }

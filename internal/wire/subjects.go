@@ -86,6 +86,13 @@ func (c Cluster) ParseSubject(subject string) (f Family, rest string) {
 	return Family(family), rest
 }
 
+// IsEventSubject reports whether a subject is that of a stored event of any cluster.
+func IsEventSubject(subject string) bool {
+	rest, ok := strings.CutPrefix(subject, subjectPrefix)
+	_, relative, _ := strings.Cut(rest, ".")
+	return ok && strings.HasPrefix(relative, EventLog.Relative(""))
+}
+
 // Destination returns the relative subject of a stored message without the [Due] or [Woken] family that a delayed
 // message passes through. [ParseDestination] splits the result.
 func (c Cluster) Destination(subject string) string {

@@ -222,7 +222,7 @@ func (q *eventQueue) wants(event *read.Message) bool {
 		return !q.survey.Position.Ignores(q.kind, event)
 	}
 	matches := func(pattern string) bool { return groupstate.Matches(pattern, event.Subject) }
-	return !q.survey.Position.IsDropped(event) && (len(q.patterns) == 0 || slices.ContainsFunc(q.patterns, matches))
+	return !q.survey.Position.IgnoresForeign(event) && (len(q.patterns) == 0 || slices.ContainsFunc(q.patterns, matches))
 }
 
 // checkRemovable fails while a node of the group does not know about dropped events.

@@ -109,6 +109,13 @@ func (p *Position) Ignores(kind string, m *read.Message) bool {
 	})
 }
 
+// IgnoresForeign is [Position.Ignores] for a message of a foreign stream. If that holds the events of another cluster, the
+// replayed dead letters among them are meant for a subscription of that cluster.
+func (p *Position) IgnoresForeign(m *read.Message) bool {
+	isReplay := m.Header.Get(wire.HeaderSubscription) != "" && wire.IsEventSubject(m.Subject)
+	return isReplay || p.IsDropped(m)
+}
+
 // countDroppedAfter returns how many events the gaps after a sequence hold.
 func (p *Position) countDroppedAfter(seq uint64) (n int) {
 	for _, g := range p.Gaps {

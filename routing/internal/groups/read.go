@@ -137,7 +137,7 @@ func (d *dispatcher) addEvent(m read.Message) (queued bool) {
 // wants reports whether an event of a kind is meant for a subscription.
 func (d *dispatcher) wants(s *subscription, kind string, m *read.Message) bool {
 	if d.foreign != nil { // The consumer has applied the pattern.
-		return !s.start.IsDropped(m)
+		return !s.start.IgnoresForeign(m)
 	}
 	return groupstate.Matches(s.start.Pattern, kind) && !s.start.Ignores(s.kind, m)
 }
