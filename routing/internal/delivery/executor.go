@@ -107,7 +107,8 @@ func (x *Executor) Run(ctx context.Context, a Attempt, out *Result) {
 		defer x.Quarantine.Leave()
 	}
 	permit, ok := x.Limiter.Acquire(ctx, r, a.Source)
-	isLimited := permit.IsLimited() || r.ClusterLimit > 0 || r.Lanes != nil && r.Lanes.PerLane != nil
+	hasLaneLimits := r.Lanes != nil && r.Lanes.PerLane != nil
+	isLimited := permit.IsLimited() || r.ClusterLimit > 0 || hasLaneLimits
 	if !ok || !r.AcquireSlotSoon(ctx, a.Source, isLimited) {
 		permit.Release(false)
 		return

@@ -80,7 +80,8 @@ func (f *fencing) askWorkers(ctx context.Context) []string {
 func (f *fencing) isFenced(a request.Answer, err error) bool {
 	if !errors.Is(err, nats.ErrNoResponders) {
 		delete(f.absentSince, a.Node)
-		return errors.Is(err, outcome.ErrNoHandler) || err == nil && !decodeJSON[report](a.Data).Superseded
+		hasAccepted := err == nil && !decodeJSON[report](a.Data).Superseded
+		return hasAccepted || errors.Is(err, outcome.ErrNoHandler)
 	}
 	if f.absentSince[a.Node].IsZero() {
 		f.absentSince[a.Node] = time.Now()

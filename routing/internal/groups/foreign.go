@@ -287,7 +287,8 @@ func (d *dispatcher) addDelivery(m read.Message, reply string) {
 	_, unfinished := d.foreign.acks[m.Seq]
 	d.foreign.acks[m.Seq] = reply
 	// The cursor passes messages that the consumer has not seen yet if the consumer's server lags behind the stream.
-	if m.Seq > d.cursor || !unfinished && m.Time.UnixNano() > d.subs[0].newest {
+	isUnseen := !unfinished && m.Time.UnixNano() > d.subs[0].newest
+	if m.Seq > d.cursor || isUnseen {
 		unfinished = d.addEvent(m)
 	}
 	if !unfinished {

@@ -58,12 +58,18 @@ type key struct {
 // head returns the line with the oldest event, or nil. Subscriptions that share an event go in the order of their kinds.
 func (k *key) head() (first *line) {
 	for _, l := range k.lines {
-		if first == nil || l.entries[0].seq < first.entries[0].seq ||
-			l.entries[0].seq == first.entries[0].seq && l.sub.kind < first.sub.kind {
+		if first == nil || l.precedes(first) {
 			first = l
 		}
 	}
 	return first
+}
+
+func (l *line) precedes(other *line) bool {
+	if seq, otherSeq := l.entries[0].seq, other.entries[0].seq; seq != otherSeq {
+		return seq < otherSeq
+	}
+	return l.sub.kind < other.sub.kind
 }
 
 // subscription is the dispatcher's state for one subscription.

@@ -98,7 +98,8 @@ func (d *dispatcher) handleFeedMessage(republished *nats.Msg) error {
 		d.behind = true
 	}
 	// The server names the previous event of the same kind, which settles the matter if the group wants only one kind.
-	follows := m.Seq == d.cursor+1 || m.Before <= d.cursor && d.lastSeen <= d.cursor && !strings.ContainsAny(d.filter, "*>")
+	followsInKind := m.Before <= d.cursor && d.lastSeen <= d.cursor && !strings.ContainsAny(d.filter, "*>")
+	follows := m.Seq == d.cursor+1 || followsInKind
 	if follows && m.Seq > d.cursor && !d.behind && d.wantsMore() {
 		d.addEvent(m)
 	}
@@ -144,8 +145,9 @@ func (d *dispatcher) wants(s *subscription, kind string, m *read.Message) bool {
 
 // startRead reads the next page in the background if there is reason to. It returns when a failed read is retried.
 func (d *dispatcher) startRead(now time.Time) (retry time.Time) {
+	isAtEnd := d.foreign == nil && d.cursor >= d.lastSeen && !d.behind && d.caughtUp
 	switch {
-	case len(d.subs) == 0 || d.readInFlight || d.foreign == nil && d.cursor >= d.lastSeen && !d.behind && d.caughtUp:
+	case len(d.subs) == 0, d.readInFlight, isAtEnd:
 		return retry
 	case !d.wantsMore():
 		d.behind = true
@@ -158,7 +160,9 @@ func (d *dispatcher) startRead(now time.Time) (retry time.Time) {
 	d.runAsync(func() func() error {
 		p, err := d.readPage(d.ctx, from)
 		var b groupstate.Bounds
-		if err == nil && (behind || p.more) && (len(p.events) == 0 || p.events[0].Seq > from) {
+		isBacklog := behind || p.more
+		hasGap := len(p.events) == 0 || p.events[0].Seq > from
+		if err == nil && isBacklog && hasGap {
 			b, err = d.stored.Bounds(d.ctx, d.reader) // The gap before the page may be a loss.
 		}
 		return func() error {

@@ -240,8 +240,10 @@ func (p *Pool) distribute() {
 }
 
 func (c *claim) isWaiting() bool {
-	return len(c.waiters) > 0 || c.hasDemand() || !c.turnEnds.IsZero() && time.Now().Before(c.turnEnds)
+	return len(c.waiters) > 0 || c.hasDemand() || c.hasTurn()
 }
+
+func (c *claim) hasTurn() bool { return !c.turnEnds.IsZero() && time.Now().Before(c.turnEnds) }
 
 func (c *claim) hasDemand() bool { return c.reserved < c.demand.Messages && c.held < c.demand.MaxSlots }
 

@@ -107,12 +107,9 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 			return node, err
 		}, request.Request{Kind: d.callKind(RunKind), Data: encodeJSON(o)})
 		d.local.remove(o)
-		if result = decodeJSON[runResult](a.Data); errors.Is(err, outcome.ErrNoHandler) {
-			m, ok, findErr := read.Find(d.ctx, d.nc, d.stream, o.Seq)
-			if findErr == nil && (!ok || deadReason != nil &&
-				d.Queue.StoreDeadLetter(d.Queue.Entry(m, d.stream), o.Failures+o.Crashes, deadReason)) {
-				result.Is = statusDone
-			}
+		result = decodeJSON[runResult](a.Data)
+		if errors.Is(err, outcome.ErrNoHandler) && d.finishUnhandled(o, deadReason) {
+			result.Is = statusDone
 		}
 		if result.worker = node.Token; result.Is == statusRunning {
 			result.pending = d.awaitRun(node.Token, result.Seq)
@@ -131,6 +128,15 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 		}
 		busy = append(busy, node)
 	}
+}
+
+// finishUnhandled reports whether a message that no node handles has left the stream, or has become a dead letter.
+func (d *dispatcher) finishUnhandled(o assignment, deadReason error) bool {
+	m, ok, err := read.Find(d.ctx, d.nc, d.stream, o.Seq)
+	if err != nil || !ok {
+		return err == nil
+	}
+	return deadReason != nil && d.Queue.StoreDeadLetter(d.Queue.Entry(m, d.stream), o.Failures+o.Crashes, deadReason)
 }
 
 // recordResult applies the result of an assignment: it finishes the message, schedules its retry or requeues it.

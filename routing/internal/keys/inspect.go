@@ -176,7 +176,8 @@ func (k *Keys) findStarted(ctx context.Context, partition int, entries []waiting
 // handleInspection handles InspectKind.
 func (k *Keys) handleInspection(ctx context.Context, m *handler.Message) (handler.Answer, error) {
 	in := decodeJSON[inspection](m.Data)
-	if in.Partition < 0 || in.Partition >= msgstore.Partitions || in.List != nil && in.List.Limit < 1 {
+	lacksLimit := in.List != nil && in.List.Limit < 1
+	if in.Partition < 0 || in.Partition >= msgstore.Partitions || lacksLimit {
 		return handler.Answer{}, errors.New("the partition or the limit is invalid")
 	}
 	slices.Sort(in.Withdraw)

@@ -55,7 +55,9 @@ func (s *laneDispatch) recordPauses(state *flow.State, now time.Time, limit int)
 	isPaused := false
 	for _, l := range s.lanes {
 		// A new dispatcher must not drop the pauses of its predecessor before it has called PerLane.
-		if l.backlog() == 0 || !l.limit.Paused && (l.resolved || !s.progress.IsPaused(l.hash)) {
+		inheritsPause := !l.resolved && s.progress.IsPaused(l.hash)
+		counts := l.limit.Paused || inheritsPause
+		if l.backlog() == 0 || !counts {
 			continue
 		}
 		isPaused = true

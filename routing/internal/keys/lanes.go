@@ -264,19 +264,26 @@ func (q *laneQueues) extendBatch(m *message, now time.Time, c capacity) (next []
 	k := q.queues.forKind(q.kind)
 	for size := min(k.mixedBatchLimit, k.batchLimit); len(next)+1 < size && q.queues.size < maxOpen; {
 		l := q.peek(now)
-		if l == nil || l.rate.IsLimited() || q.waiting <= c.free+k.running ||
-			l.limit.Concurrency > 0 && q.ready.Len() <= c.free+k.running {
+		slots := c.free + k.running
+		if l == nil || l.rate.IsLimited() || q.waiting <= slots {
 			break
 		}
-		// An assignment carries the retry state of its first message only.
-		if len(l.again) > 0 && l.again[0].failures+l.again[0].crashes > 0 ||
-			len(l.again) == 0 && q.crashes[l.waiting[0].seq] > 0 {
+		wouldIdleSlot := l.limit.Concurrency > 0 && q.ready.Len() <= slots
+		if wouldIdleSlot || q.hasRetryState(l) { // An assignment carries the retry state of its first message only.
 			break
 		}
 		other := q.take(l, now)
 		m.others, next = append(m.others, other), append(next, other.seq)
 	}
 	return next
+}
+
+// hasRetryState reports whether the next message of a ready lane has failed or crashed before.
+func (q *laneQueues) hasRetryState(l *lane) bool {
+	if len(l.again) > 0 {
+		return l.again[0].failures+l.again[0].crashes > 0
+	}
+	return q.crashes[l.waiting[0].seq] > 0
 }
 
 // release records that a message is no longer part of an assignment. If its handler did not start, its tokens are

@@ -119,8 +119,9 @@ func (d *dispatcher) addToLane(name []byte, w waitingMessage, now time.Time) (un
 		q.bucket.Take(q.rate, now)
 		q.bucket.Convert(q.rate, q.rate, now)
 	}
+	isUnfinished := open || waiting || pending != nil
 	switch {
-	case done || !open && !waiting && pending == nil:
+	case done || !isUnfinished:
 		d.queues.extendHorizon(d.queues.forKind(q.kind), w.seq)
 		return false
 	case pending != nil:

@@ -63,7 +63,9 @@ func (d *dispatcher) addToKey(m read.Message) {
 
 // startRead reads the next page in the background if the dispatcher is behind or a periodic read is due.
 func (d *dispatcher) startRead() {
-	if d.reading || d.cursor >= d.lastSeen && time.Now().Before(d.nextPoll) || time.Now().Before(d.retryReadAt) {
+	now := time.Now()
+	isDue := d.cursor < d.lastSeen || !now.Before(d.nextPoll)
+	if d.reading || !isDue || now.Before(d.retryReadAt) {
 		return
 	}
 	d.reading = true

@@ -73,7 +73,8 @@ func fitSnapshot(maxBytes int, take func(limit int) checkpoint) checkpoint {
 // fits reports whether the encoded checkpoint has at most maxBytes. Only a large one is encoded to find out.
 func (p *checkpoint) fits(maxBytes int) bool {
 	bound := fixedBytes + maxDeltaBytes*len(p.Open) + maxTriesBytes*len(p.Tries) + (len(p.Lanes.Heads)+len(p.Lanes.Buckets))/3*4
-	return bound <= maxBytes && len(p.Marks.Kinds) == 0 || len(encodeJSON(p)) <= maxBytes
+	isSmall := bound <= maxBytes && len(p.Marks.Kinds) == 0
+	return isSmall || len(encodeJSON(p)) <= maxBytes
 }
 
 // snapshot returns a checkpoint of the queues that lists at most limit messages and marks at most limit keys and kinds.

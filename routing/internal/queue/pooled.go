@@ -53,7 +53,8 @@ func (p *puller) pullIntoPool(mayPull bool) {
 			f.backlog = 0
 		}
 	}
-	if !mayPull || !f.blockedSince.IsZero() && time.Since(f.blockedSince) >= slotGrace {
+	isBlocked := !f.blockedSince.IsZero() && time.Since(f.blockedSince) >= slotGrace
+	if !mayPull || isBlocked {
 		f.backlog = 0
 	}
 	slots := min(p.slots, cmp.Or(p.clusterLimit(), p.slots))

@@ -68,7 +68,9 @@ func (s *purgeTimer) noteRelease(now time.Time) {
 
 // isDue reports whether a purge should start now.
 func (s *purgeTimer) isDue(now time.Time) bool {
-	return !s.running && !s.dueAt.IsZero() && (s.handled >= purgeThreshold || now.After(s.dueAt) && now.After(s.holdUntil))
+	isTime := now.After(s.dueAt) && now.After(s.holdUntil)
+	isNeeded := isTime || s.handled >= purgeThreshold
+	return !s.running && !s.dueAt.IsZero() && isNeeded
 }
 
 // beginPurge records the start of a purge, and reports whether it must go ahead even without a free slot.

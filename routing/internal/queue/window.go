@@ -22,7 +22,8 @@ type pullWindow struct {
 // message.
 func (w *pullWindow) nextBatchSize(busy int) int {
 	free := w.slots - busy - w.outstanding
-	if free < 1 || w.outstanding > 0 && free < w.slots/2 {
+	isPremature := w.outstanding > 0 && free < w.slots/2
+	if free < 1 || isPremature {
 		return 0
 	}
 	return free
