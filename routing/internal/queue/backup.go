@@ -88,7 +88,7 @@ func (p *puller) backUpLongRunning() {
 // backUpIfBlocking asks the server what the other nodes have finished behind long-running messages.
 func (p *puller) backUpIfBlocking(long []*inFlightMessage) {
 	var f footprint
-	p.startJob(func(ctx context.Context) error {
+	p.runInBackground(func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 		defer cancel()
 		consumer, err := p.fetchInfo(ctx)
@@ -115,7 +115,7 @@ func (p *puller) storeBackup(h *inFlightMessage) {
 	former := b.owner
 	copied := msgstore.Backup{Entry: h.Entry, Owner: p.q.Incarnation(), Replaces: b.stored}
 	b.ticksLeft, b.weightAtStart, b.writing = p.q.ticksPerRefresh(), p.ackedWeight, true
-	p.startJob(func(ctx context.Context) error {
+	p.runInBackground(func(ctx context.Context) error {
 		err := p.q.PutBackup(ctx, copied, p.q.LongAfter)
 		if err == nil && former != "" && former != copied.Owner { // The node was declared dead, and has rejoined.
 			_ = p.q.RemoveBackup(ctx, msgstore.Backup{Entry: h.Entry, Owner: former}) // At worst, it is delivered.
@@ -153,7 +153,7 @@ func (p *puller) finishBackup(h *inFlightMessage, verdict ackVerdict) {
 // disposeOfBackup removes the backup of a finished message, or lets it stand in for a redelivery.
 func (p *puller) disposeOfBackup(h *inFlightMessage) {
 	copied, outcome := msgstore.Backup{Entry: h.Entry, Owner: h.backup.owner, Replaces: true}, h.backup.outcome
-	p.startJob(func(ctx context.Context) error {
+	p.runInBackground(func(ctx context.Context) error {
 		if outcome == ack {
 			return p.q.RemoveBackup(ctx, copied)
 		}

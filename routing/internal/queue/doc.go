@@ -25,7 +25,7 @@
 //   - When does a node pull, acknowledge and extend deadlines? puller.go, inflight.go and extend.go.
 //     How many messages does it request? window.go.
 //   - Why does a slow kind not block a mailbox? overflow.go. How does a node notice missed broadcasts? missed.go.
-//   - When does it prefetch? prefetch.go and pace.go. Where do those messages wait? workers.go.
+//   - When does it prefetch? prefetch.go and speed.go. Where do those messages wait? workers.go.
 //   - When does a prefetched message move to another node? handover.go.
 //   - How does a kind with a shared limit pull only what it can start? pooled.go.
 //   - How are the records of many jobs read together? records.go.

@@ -63,7 +63,7 @@ func (p *puller) followClusterLimit() {
 		return
 	}
 	p.limit.updating = true
-	p.startJob(func(ctx context.Context) error {
+	p.runInBackground(func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 		defer cancel()
 		info, err := p.fetchInfo(ctx)

@@ -62,7 +62,7 @@ func (m *message) NoteYield() {
 	m.hasYielded = true
 	m.puller.updateRunQueue(func(q *runQueue) {
 		q.yielded++
-		q.pace.endRun(time.Now())
+		q.speed.endRun(time.Now())
 	})
 	m.puller.signalSlotsChanged()
 }
@@ -90,7 +90,7 @@ func (m *message) finish(a ackVerdict) {
 	if !m.started.IsZero() && !m.hasYielded { // A message that has yielded is counted until the event loop has its result.
 		m.puller.updateRunQueue(func(q *runQueue) {
 			q.started--
-			q.pace.endRun(time.Now())
+			q.speed.endRun(time.Now())
 		})
 	}
 	m.puller.results <- result{m.Seq, a}

@@ -84,7 +84,7 @@ func (p *puller) reportMissed() {
 	}
 	s.lag = 0
 	s.isChecking = true
-	p.startJob(func(context.Context) error {
+	p.runInBackground(func(context.Context) error {
 		ctx, cancel := natsio.WithIdleTimeout(p.leaveCtx)
 		defer cancel()
 		if _, err := p.fetchInfo(ctx); err != nil { // Until the consumer is back, more broadcasts are missed.

@@ -100,7 +100,7 @@ func (p *puller) loadLine(l *kindLine) {
 	l.isLoading = true
 	next := slices.Clone(l.waiting[:min(len(l.waiting), quotaOf(l.runner))])
 	found := make([]read.Message, len(next))
-	p.startJob(func(context.Context) error {
+	p.runInBackground(func(context.Context) error {
 		return flight.ForEach(overflowRequests, len(next), func(i int) (err error) {
 			found[i], _, err = read.FindAtLeader(p.leaveCtx, p.q.NC, p.stream, next[i].seq)
 			return err
@@ -178,7 +178,7 @@ func (p *puller) deleteOvertakers() {
 	seqs := slices.DeleteFunc(p.overtakers, func(seq uint64) bool { return seq < oldest })
 	p.overtakers = nil
 	p.isDeleting = true
-	p.startJob(func(context.Context) error {
+	p.runInBackground(func(context.Context) error {
 		return flight.ForEach(overflowRequests, len(seqs), func(i int) error {
 			return natsio.RetryTransient(p.leaveCtx, func(ctx context.Context) error {
 				_, err := write.Delete(ctx, p.q.NC, p.stream, seqs[i])

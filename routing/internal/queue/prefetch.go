@@ -5,7 +5,7 @@ import (
 )
 
 // With short handlers, a slot would spend most of its time waiting for a pull. In a backlog, a puller therefore prefetches:
-// it pulls more messages than it has slots for, and keeps the surplus in its run queue. pace.go decides how many, and
+// it pulls more messages than it has slots for, and keeps the surplus in its run queue. speed.go decides how many, and
 // handover.go when they go to another node.
 
 const (
@@ -36,7 +36,7 @@ func (p *puller) chooseCapacity() int {
 	}
 	p.runs.mu.Lock()
 	defer p.runs.mu.Unlock()
-	return min(p.slots+p.runs.pace.choosePrefetch(time.Now(), p.prefetch.backlog, p.prefetch.size), p.maxCapacity())
+	return min(p.slots+p.runs.speed.choosePrefetch(time.Now(), p.prefetch.backlog, p.prefetch.size), p.maxCapacity())
 }
 
 // maxCapacity bounds chooseCapacity. A kind with very many slots needs no prefetching.

@@ -33,7 +33,7 @@ func (p *puller) purgeIfDue() {
 	force, acked := p.purgeTimer.beginPurge(), p.unconfirmedAck
 	force = force || p.purgeTimer.deferrals >= maxDeferralsWhenFull && p.isDestinationFull()
 	p.unconfirmedAck = "" // Confirm it only once, because a recreated consumer would never reply.
-	p.startJob(func(ctx context.Context) error {
+	p.runInBackground(func(ctx context.Context) error {
 		if err := p.confirmAck(ctx, acked); err != nil {
 			return err
 		}

@@ -83,7 +83,7 @@ func (p *puller) readRecords() {
 	group := r.unread[:min(len(r.unread), read.MaxLastEach)]
 	r.unread = append([]*message(nil), r.unread[len(group):]...)
 	r.reading = true
-	p.startJob(func(context.Context) error {
+	p.runInBackground(func(context.Context) error {
 		ids := make([]string, len(group))
 		for i, m := range group {
 			ids[i] = m.ID

@@ -10,7 +10,7 @@ import (
 // checkConsumer looks the consumer up after an unanswered pull request, because a subscriber to a wildcard suppresses the
 // status that it is missing.
 func (p *puller) checkConsumer() {
-	p.startJob(func(context.Context) error {
+	p.runInBackground(func(context.Context) error {
 		_, err := p.fetchInfo(p.leaveCtx)
 		return err
 	}, func(err error) {

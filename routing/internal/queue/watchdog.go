@@ -34,7 +34,7 @@ func (p *puller) runWatchdogIfDue() {
 	}
 	w.running = true
 	checkOverdue := w.checkOverdue
-	p.startJob(func(context.Context) error {
+	p.runInBackground(func(context.Context) error {
 		storage.ReplaceFrozenLeader(p.leaveCtx, p.q.JS, p.q.Log, p.stream, p.name())
 		if checkOverdue == nil {
 			return nil

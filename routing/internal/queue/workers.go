@@ -16,7 +16,7 @@ type runQueue struct {
 	waiting []*message
 	started int // messages that have left waiting for a worker, and are not finished
 	yielded int // those of them that have yielded their slots
-	pace    pace
+	speed   speedometer
 
 	idle   []chan bool // one for each parked worker; false makes it exit
 	waking bool        // whether a worker is on its way to the queue
@@ -133,7 +133,7 @@ func (p *puller) takeNext(wake chan bool, wasWoken bool) *message {
 		m.record = nil
 	}
 	q.started++
-	q.pace.beginRun(m.started)
+	q.speed.beginRun(m.started)
 	p.wakeWorker()
 	return m
 }

@@ -24,7 +24,7 @@ func TestPaceChoosesThePrefetch(t *testing.T) {
 		"many slow handlers":       {slots: 400, rounds: 50, run: 20 * ms, backlog: 1e6},
 		"a handler hangs":          {slots: 4, rounds: 50, run: ms, hang: 2 * time.Second, backlog: 1e6},
 	} {
-		var p pace
+		var p speedometer
 		now := time.Unix(1, 0)
 		for range c.rounds {
 			for range c.slots {

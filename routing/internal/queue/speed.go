@@ -13,15 +13,15 @@ const (
 	minPrefetch = 16
 	// maxShortRun is the longest mean time in a slot for which handlers count as short.
 	maxShortRun = 10 * time.Millisecond
-	// paceMemory and paceSamples limit how much of the past a pace reflects.
-	paceMemory, paceSamples = 100 * time.Millisecond, 2048
+	// speedMemory and speedSamples limit how much of the past a speedometer reflects.
+	speedMemory, speedSamples = 100 * time.Millisecond, 2048
 	// prefetchPerSample lets the prefetch grow exponentially, like TCP's slow start.
 	prefetchPerSample = 4
 )
 
-// pace measures how fast the handlers of a kind have recently been on this node. It ignores the time in which none runs,
+// speedometer measures how fast the handlers of a kind have recently been on this node. It ignores the time in which none runs,
 // because that is spent on the very round trips that prefetching hides. A handler that hangs counts while it hangs.
-type pace struct {
+type speedometer struct {
 	running int
 	updated time.Time
 
@@ -30,41 +30,41 @@ type pace struct {
 	busyTime, slotTime time.Duration // with at least one running handler, and of all handlers together
 }
 
-func (p *pace) beginRun(now time.Time) {
-	p.advance(now)
-	p.running++
+func (s *speedometer) beginRun(now time.Time) {
+	s.advance(now)
+	s.running++
 }
 
 // endRun records that a message has freed its slot.
-func (p *pace) endRun(now time.Time) {
-	p.advance(now)
-	p.running--
-	p.runs++
+func (s *speedometer) endRun(now time.Time) {
+	s.advance(now)
+	s.running--
+	s.runs++
 }
 
-func (p *pace) advance(now time.Time) {
-	if p.running > 0 {
-		elapsed := now.Sub(p.updated)
-		p.busyTime += elapsed
-		p.slotTime += elapsed * time.Duration(p.running)
+func (s *speedometer) advance(now time.Time) {
+	if s.running > 0 {
+		elapsed := now.Sub(s.updated)
+		s.busyTime += elapsed
+		s.slotTime += elapsed * time.Duration(s.running)
 	}
-	p.updated = now
-	for p.busyTime > paceMemory || p.runs > paceSamples {
-		p.runs /= 2
-		p.busyTime /= 2
-		p.slotTime /= 2
+	s.updated = now
+	for s.busyTime > speedMemory || s.runs > speedSamples {
+		s.runs /= 2
+		s.busyTime /= 2
+		s.slotTime /= 2
 	}
 }
 
 // choosePrefetch returns how many messages of a size to hold beyond the slots. It leaves half of a backlog to other nodes.
-func (p *pace) choosePrefetch(now time.Time, backlog uint64, size int) int {
-	p.advance(now)
-	if p.runs < minPrefetch || float64(p.slotTime) > p.runs*float64(maxShortRun) {
+func (s *speedometer) choosePrefetch(now time.Time, backlog uint64, size int) int {
+	s.advance(now)
+	if s.runs < minPrefetch || float64(s.slotTime) > s.runs*float64(maxShortRun) {
 		return 0
 	}
-	byTime := p.runs * float64(prefetchTime) / float64(p.busyTime+1)
+	byTime := s.runs * float64(prefetchTime) / float64(s.busyTime+1)
 	bySize := maxPrefetchBytes / float64(size+1)
-	n := int(min(byTime, bySize, p.runs*prefetchPerSample, float64(backlog/2), maxPrefetch))
+	n := int(min(byTime, bySize, s.runs*prefetchPerSample, float64(backlog/2), maxPrefetch))
 	if n < minPrefetch {
 		return 0
 	}
