@@ -36,7 +36,7 @@ var jobBugs = []bug{
 		under: "routing/internal/queue", function: "message.NoteYield",
 		new: `if p, acked := m.puller, make(chan bool, 1); $on {
 			select {
-			case p.jobDone <- func() { h := p.inFlight[m.Seq]; h.verdict = ack; p.sendAck(h); acked <- true }:
+			case p.callbacks <- func() { h := p.inFlight[m.Seq]; h.verdict = ack; p.sendAck(h); acked <- true }:
 				<-acked
 			case <-p.done:
 			}

@@ -14,7 +14,7 @@ import (
 const sparseBatchSize = 8
 
 // laterQueue holds the messages that wait in LATER for their due time. The name of a delayed message has two tokens.
-// Longer names belong to copies of messages that were delivered before: retries, blocked messages and backups.
+// Longer names belong to copies of messages that were delivered before: retries, blocked messages and standbys.
 type laterQueue struct {
 	*scan
 	span
@@ -86,7 +86,7 @@ func (q *laterQueue) originalOf(m Message) uint64 {
 	return seq
 }
 
-// isHeld reports whether m is the backup of a mailbox message whose handler has not started.
+// isHeld reports whether m is the standby of a mailbox message whose handler has not started.
 func (q *laterQueue) isHeld(ctx context.Context, m Message) (bool, error) {
 	seq := q.originalOf(m)
 	if seq == 0 || m.Node == "" {
@@ -106,7 +106,7 @@ func (q *laterQueue) remove(ctx context.Context, ms []Message) (int, error) {
 	var seqs []uint64
 	for _, m := range ms {
 		if seq := q.originalOf(m); m.State == waiting.Ready && seq > 0 {
-			q.releaseLater(queueName{wire.Mailbox, m.Node}, seq) // The node removes the backup, which it would otherwise store again.
+			q.releaseLater(queueName{wire.Mailbox, m.Node}, seq) // The node removes the standby, which it would otherwise store again.
 		} else {
 			seqs = append(seqs, m.Seq)
 		}

@@ -35,7 +35,7 @@ var unconfirmedUsers = map[string]string{
 	"provision.streamExists":              "it polls",
 	"queue.Queue.lookForTimers":           "it polls",
 	"queue.consumer.shortenDeadlines":     "an old first sequence only widens the range",
-	"queue.puller.backUpIfBlocking":       "it polls",
+	"queue.puller.storeIfBlocking":        "it polls",
 	"snapshot.request":                    "it creates a stream, or starts a snapshot that the backup compares with a confirmed state",
 	"storage.Admission.measure":           "it estimates free space for a write, which needs a quorum",
 	"storage.requestStepDown":             "it is repeated until another server leads",

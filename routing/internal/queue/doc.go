@@ -32,7 +32,7 @@
 //   - How is a handler started, and what happens when it returns? handle.go. For other engines: sink.go.
 //   - Which ClusterLimit applies to a work queue? limit.go.
 //   - What happens to a message that may crash its node? suspect.go.
-//   - What if a handler runs for more than a minute? backup.go.
+//   - What if a handler runs for more than a minute? standby.go.
 //   - How does a node learn of a cluster-wide pause? pause.go. How does an operator reach its messages? held.go.
 //   - How does graceful shutdown work? leave.go.
 //   - Which JetStream consumers exist? consumer.go. What if one is lost? repair.go. What if it refuses a pull? refusal.go.

@@ -97,7 +97,7 @@ func (q *Queue) Held(ctx context.Context, request queued.HeldRequest) (map[uint6
 func (p *puller) callOnLoop(ctx context.Context, f func()) error {
 	returned := make(chan struct{})
 	select {
-	case p.jobDone <- func() { f(); close(returned) }: // The event loop calls it immediately.
+	case p.callbacks <- func() { f(); close(returned) }: // The event loop calls it immediately.
 		<-returned
 	case <-p.done:
 	case <-ctx.Done():

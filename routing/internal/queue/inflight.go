@@ -58,7 +58,7 @@ func (p *puller) register(msg *message, reply string) *message {
 	}
 	p.inFlight[msg.Seq] = &inFlightMessage{
 		message: msg, reply: reply, verdict: inProgress, running: true,
-		backup: backup{ticksLeft: int(p.q.LongAfter / tickInterval), weightAtStart: p.ackedWeight},
+		standby: standby{ticksLeft: int(p.q.LongAfter / tickInterval), weightAtStart: p.ackedWeight},
 	}
 	p.planEarlyExtension(p.inFlight[msg.Seq])
 	return msg
@@ -75,8 +75,8 @@ func (p *puller) recordResult(r result) {
 		})
 	}
 	h.running = false
-	p.finishBackup(h, r.verdict)
-	if !h.backup.stored {
+	p.finishStandby(h, r.verdict)
+	if !h.standby.stored {
 		h.verdict = r.verdict
 		p.sendAck(h)
 	}

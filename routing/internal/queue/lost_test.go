@@ -389,7 +389,7 @@ func longHandler(t *testing.T) {
 	send(t, q, msgstore.Any, "long")
 	fillHalfOfWork(t, q)
 	holds(t, url, "WORK", 0)
-	time.Sleep(2 * time.Second) // A backup that is not replaced would come due by then.
+	time.Sleep(2 * time.Second) // A standby that is not replaced would come due by then.
 	if ran.of("long") != 1 {
 		t.Error("the copy ran although the node lives")
 	}

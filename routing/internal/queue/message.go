@@ -17,7 +17,7 @@ type inFlightMessage struct {
 	verdict ackVerdict
 	running bool
 	settled bool // whether a final verdict has been published
-	backup  backup
+	standby standby
 	// extendFrom is when the message needs its early extension, or zero.
 	extendFrom time.Time
 }
@@ -27,7 +27,7 @@ type message struct {
 	*msgstore.Entry
 	puller *puller
 	line   *kindLine // set if it counts toward the quota of its kind
-	// admitted is set once the message waits for a slot or runs, from when on it may be backed up.
+	// admitted is set once the message waits for a slot or runs, from when on it may get a standby.
 	admitted atomic.Bool
 	turn     *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
 	wait     *slotWait     // set together with turn, if mayWaitOnNode, and if it waits for a slot or its record in the run queue

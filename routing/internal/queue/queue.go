@@ -41,7 +41,7 @@ type Config struct {
 	Share func(kind string) (nodes int, mine bool)
 	// MatchesBroadcast reports whether this node matches the selector of a broadcast. If Meant is nil, it always does.
 	MatchesBroadcast func(h nats.Header) bool
-	// LongAfter is how long a handler runs before its message may be backed up. The default is a minute.
+	// LongAfter is how long a handler runs before its message may get a standby. The default is a minute.
 	LongAfter time.Duration
 	// Incarnation returns the token of the node's current incarnation. If it is nil, the node's ID is used.
 	Incarnation func() string

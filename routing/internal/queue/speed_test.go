@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestPaceChoosesThePrefetch(t *testing.T) {
+func TestSpeedometerChoosesThePrefetch(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
 		slots, rounds, size int

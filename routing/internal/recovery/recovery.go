@@ -89,7 +89,7 @@ func (r *Recovery) superviseTasks(ctx context.Context) {
 		if now.Fresh && members.Owner("", now.Workers("")) == r.self {
 			if due {
 				scanTicker.Reset(scanTimeout)
-				r.wg.Go(func() { r.releaseBackups(ctx) })
+				r.wg.Go(func() { r.releaseStandbys(ctx) })
 				if contents, ok := r.scanStreams(ctx, scanTimeout); ok {
 					stored, due, scanTimeout = contents, false, minScanTimeout
 					scanTicker.Reset(scanInterval)
@@ -124,14 +124,14 @@ func (r *Recovery) superviseTasks(ctx context.Context) {
 	}
 }
 
-// releaseBackups delivers the messages that nodes which are gone had moved out of their streams while they ran.
-func (r *Recovery) releaseBackups(ctx context.Context) {
+// releaseStandbys delivers the messages that nodes which are gone had moved out of their streams while they ran.
+func (r *Recovery) releaseStandbys(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, scanInterval/2)
 	defer cancel()
 	for backoff := minTaskBackoff / 4; ; backoff = min(2*backoff, maxTaskBackoff) {
-		// The view is read after the listing, so that it includes the owner of every backup.
+		// The view is read after the listing, so that it includes the owner of every standby.
 		live := sync.OnceValue(func() map[string]bool { return liveIncarnations(r.view()) })
-		err := r.q.ReleaseBackups(limited, func(token string) bool { return !live()[token] })
+		err := r.q.ReleaseStandbys(limited, func(token string) bool { return !live()[token] })
 		if err == nil || natsio.IsPermanent(err) || !natsio.Sleep(limited, backoff) {
 			r.warnOnError(ctx, err, "cannot release the long-running messages of a dead node; they will be redelivered within a minute")
 			return

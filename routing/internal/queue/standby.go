@@ -13,24 +13,24 @@ import (
 
 // A message normally stays unacknowledged for as long as its handler runs, so that it is redelivered ahead of the backlog
 // if its node dies. But a stream can be purged only up to its oldest unacknowledged message. When that starts to matter,
-// the puller stores a backup in LATER and acknowledges the original.
+// the puller stores a copy in LATER, called a standby, and acknowledges the original.
 //
-// A backup is named after the incarnation that holds it, and ReleaseBackups delivers it as soon as that is gone. In case
+// A standby is named after the incarnation that holds it, and ReleaseStandbys delivers it as soon as that is gone. In case
 // nobody does, it is also due after LongAfter, and is replaced three times per period. Only the puller's event loop
-// decides about a backup: a worker finishes a message in the same way whether it has one or not.
+// decides about a standby: a worker finishes a message in the same way whether it has one or not.
 
 const defaultLongAfter = time.Minute
 
 func (q *Queue) ticksPerRefresh() int { return int(q.LongAfter / tickInterval / 3) }
 
-// backup is the puller's state for the backup of one message.
-type backup struct {
-	ticksLeft     int    // until the backup is considered or replaced
+// standby is the puller's state for the standby of one message.
+type standby struct {
+	ticksLeft     int    // until the standby is considered or replaced
 	weightAtStart int    // the puller's ackedWeight at the delivery or the last write
-	owner         string // the incarnation under whose name a backup may exist; empty if none does
+	owner         string // the incarnation under whose name a standby may exist; empty if none does
 	stored        bool   // whether one is known to exist
 	writing       bool
-	// outcome is the verdict of the finished message if the backup has replaced the original, and an ack otherwise.
+	// outcome is the verdict of the finished message if the standby has replaced the original, and an ack otherwise.
 	outcome ackVerdict
 }
 
@@ -58,35 +58,35 @@ func (f footprint) isBlockedBy(seq uint64) bool {
 	return needed && f.delivered >= seq+uint64(f.running)
 }
 
-// backUpLongRunning backs up the messages that hold up a purge, and replaces the backups that exist. Under a ClusterLimit
+// storeStandbys stores standbys for the messages that hold up a purge, and replaces the standbys that exist. Under a ClusterLimit
 // it does nothing, because the early ack would let another message start.
-func (p *puller) backUpLongRunning() {
+func (p *puller) storeStandbys() {
 	if p.clusterLimit() > 0 || p.q.ctx.Err() != nil {
 		return
 	}
 	var long []*inFlightMessage
 	for _, h := range p.inFlight {
-		b := &h.backup
+		b := &h.standby
 		if b.ticksLeft--; !h.running || b.writing || !h.admitted.Load() {
 			continue
 		}
 		switch due := b.ticksLeft <= 0; {
 		case !h.settled && p.ackedWeight-b.weightAtStart > purgeThreshold/2:
-			p.storeBackup(h)
+			p.storeStandby(h)
 		case due && (b.owner != "" || p.exclusive): // A mailbox is small, and no other node could take its message.
-			p.storeBackup(h)
+			p.storeStandby(h)
 		case due:
 			long = append(long, h)
 		}
 	}
 	if len(long) > 0 && p.ticks >= p.nextFootprint {
 		p.nextFootprint = p.ticks + p.q.ticksPerRefresh()
-		p.backUpIfBlocking(long)
+		p.storeIfBlocking(long)
 	}
 }
 
-// backUpIfBlocking asks the server what the other nodes have finished behind long-running messages.
-func (p *puller) backUpIfBlocking(long []*inFlightMessage) {
+// storeIfBlocking asks the server what the other nodes have finished behind long-running messages.
+func (p *puller) storeIfBlocking(long []*inFlightMessage) {
 	var f footprint
 	p.runInBackground(func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
@@ -102,23 +102,23 @@ func (p *puller) backUpIfBlocking(long []*inFlightMessage) {
 		return err
 	}, func(error) { // After an error, f is zero and the next round asks again.
 		for _, h := range long {
-			if h.running && !h.backup.writing && f.isBlockedBy(h.Seq) {
-				p.storeBackup(h)
+			if h.running && !h.standby.writing && f.isBlockedBy(h.Seq) {
+				p.storeStandby(h)
 			}
 		}
 	})
 }
 
-// storeBackup stores or replaces the backup of a running message, and then acknowledges the original.
-func (p *puller) storeBackup(h *inFlightMessage) {
-	b := &h.backup
+// storeStandby stores or replaces the standby of a running message, and then acknowledges the original.
+func (p *puller) storeStandby(h *inFlightMessage) {
+	b := &h.standby
 	former := b.owner
-	copied := msgstore.Backup{Entry: h.Entry, Owner: p.q.Incarnation(), Replaces: b.stored}
+	copied := msgstore.Standby{Entry: h.Entry, Owner: p.q.Incarnation(), Replaces: b.stored}
 	b.ticksLeft, b.weightAtStart, b.writing = p.q.ticksPerRefresh(), p.ackedWeight, true
 	p.runInBackground(func(ctx context.Context) error {
-		err := p.q.PutBackup(ctx, copied, p.q.LongAfter)
+		err := p.q.PutStandby(ctx, copied, p.q.LongAfter)
 		if err == nil && former != "" && former != copied.Owner { // The node was declared dead, and has rejoined.
-			_ = p.q.RemoveBackup(ctx, msgstore.Backup{Entry: h.Entry, Owner: former}) // At worst, it is delivered.
+			_ = p.q.RemoveStandby(ctx, msgstore.Standby{Entry: h.Entry, Owner: former}) // At worst, it is delivered.
 		}
 		return err
 	}, func(err error) {
@@ -128,9 +128,9 @@ func (p *puller) storeBackup(h *inFlightMessage) {
 		}
 		switch {
 		case !h.running:
-			p.disposeOfBackup(h)
+			p.disposeOfStandby(h)
 		case err != nil:
-			p.q.Log.Warn("cannot back up the message of a long-running handler; its stream cannot be purged meanwhile",
+			p.q.Log.Warn("cannot store a standby for the message of a long-running handler; its stream cannot be purged meanwhile",
 				"kind", h.Kind, "id", h.ID, "err", err)
 		case !b.stored:
 			p.q.Log.Info("handler is running for a long time", "kind", h.Kind, "id", h.ID)
@@ -140,37 +140,37 @@ func (p *puller) storeBackup(h *inFlightMessage) {
 	})
 }
 
-// finishBackup applies the verdict of a finished message to its backup, once no write of it is under way.
-func (p *puller) finishBackup(h *inFlightMessage, verdict ackVerdict) {
-	if h.backup.outcome = ack; h.backup.stored {
-		h.backup.outcome = verdict
+// finishStandby applies the verdict of a finished message to its standby, once no write of it is under way.
+func (p *puller) finishStandby(h *inFlightMessage, verdict ackVerdict) {
+	if h.standby.outcome = ack; h.standby.stored {
+		h.standby.outcome = verdict
 	}
-	if h.backup.owner != "" && !h.backup.writing {
-		p.disposeOfBackup(h)
+	if h.standby.owner != "" && !h.standby.writing {
+		p.disposeOfStandby(h)
 	}
 }
 
-// disposeOfBackup removes the backup of a finished message, or lets it stand in for a redelivery.
-func (p *puller) disposeOfBackup(h *inFlightMessage) {
-	copied, outcome := msgstore.Backup{Entry: h.Entry, Owner: h.backup.owner, Replaces: true}, h.backup.outcome
+// disposeOfStandby removes the standby of a finished message, or lets it stand in for a redelivery.
+func (p *puller) disposeOfStandby(h *inFlightMessage) {
+	copied, outcome := msgstore.Standby{Entry: h.Entry, Owner: h.standby.owner, Replaces: true}, h.standby.outcome
 	p.runInBackground(func(ctx context.Context) error {
 		if outcome == ack {
-			return p.q.RemoveBackup(ctx, copied)
+			return p.q.RemoveStandby(ctx, copied)
 		}
-		return p.q.PutBackup(ctx, copied, outcome.delay())
+		return p.q.PutStandby(ctx, copied, outcome.delay())
 	}, func(err error) {
 		if err != nil {
-			p.q.Log.Warn("cannot remove or release the backup of a message; it will be redelivered",
+			p.q.Log.Warn("cannot remove or release the standby of a message; it will be redelivered",
 				"kind", h.Kind, "id", h.ID, "err", err)
 		}
 	})
 }
 
-// ReleaseBackups delivers the backups whose incarnation is gone. It is safe to call on several nodes.
-func (q *Queue) ReleaseBackups(ctx context.Context, isGone func(incarnation string) bool) error {
-	orphans, err := q.FindBackups(ctx, isGone)
+// ReleaseStandbys delivers the standbys whose incarnation is gone. It is safe to call on several nodes.
+func (q *Queue) ReleaseStandbys(ctx context.Context, isGone func(incarnation string) bool) error {
+	orphans, err := q.FindStandbys(ctx, isGone)
 	if err != nil {
 		return err
 	}
-	return forEachConcurrently(orphans, func(subject string) error { return q.DeliverBackup(ctx, subject) })
+	return forEachConcurrently(orphans, func(subject string) error { return q.DeliverStandby(ctx, subject) })
 }
