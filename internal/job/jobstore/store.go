@@ -268,9 +268,11 @@ func (s *Store) writeEncoded(ctx context.Context, r *jobrecord.Record, data []by
 
 // prepareEntry makes m the replacement of the given revision of its entry.
 func (s *Store) prepareEntry(m *nats.Msg, revision uint64, ttl time.Duration) error {
-	m.Header.Set(jetstream.MsgIDHeader, rand.Text()[:msgIDLength]) // This deduplicates a retry after a lost reply.
-	m.Header.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(revision, 10))
-	m.Header.Set(jetstream.MsgTTLHeader, ttl.String())
+	// The ID deduplicates a retry after a lost reply. The three values share one allocation.
+	values := []string{rand.Text()[:msgIDLength], strconv.FormatUint(revision, 10), ttl.String()}
+	for i, name := range [...]string{jetstream.MsgIDHeader, jetstream.ExpectedLastSubjSeqHeader, jetstream.MsgTTLHeader} {
+		m.Header[name] = values[i : i+1 : i+1]
+	}
 	// The server would accept such an entry, but a leaf node closes its connection over the copy.
 	limit := int(s.cfg.NC.MaxPayload()) - len(s.stream) - addedHeaderBytes
 	if limit > 0 && len(m.Data)+maxEnvelopeBytes > limit && m.Size() > limit { // Size has to encode the headers.
