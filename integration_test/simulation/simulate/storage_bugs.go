@@ -13,8 +13,8 @@ var storageBugs = []bug{
 	},
 	{
 		name: "restore-ignores-survivor", feature: "backups", features: "only,send,any,cluster,disk,backup",
-		under: "embedded", function: "judgeAsReceiver",
-		old: "case len(peers) < servers", new: "$0 && !$on",
+		under: "embedded", function: "survey.haveData",
+		new: "if $on { return false }",
 	},
 	{
 		name: "restore-commits-early", feature: "backups", features: "only,send,any,after,cluster,disk,backup",
