@@ -96,6 +96,34 @@ func TestRestoreReturnsWithCompleteReplicas(t *testing.T) {
 	}
 }
 
+// A clustered nats-server deletes the consumers of an upload that is running 30 s after its start.
+func TestLongRestoreKeepsItsConsumers(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	single := start(t, embedded.Config{Dir: t.TempDir(), SyncEvery: time.Hour})
+	js := jetStream(t, single.Conn())
+	fillWorkQueue(t, js, 1, 0)
+	for range 20_000 {
+		_, err := js.Publish(t.Context(), "s.x", make([]byte, 1<<10))
+		must(t, err)
+	}
+	original := takeBackup(t, single)
+	_, servers := startCluster(t)
+	slowUntil := time.Now().Add(33 * time.Second)
+	_, err := RestoreWithProgress(within(t, 3*time.Minute), servers[0], original.Dir, func(p BackupProgress) {
+		if p.Retrying != nil {
+			t.Log("retrying:", p.Retrying)
+		}
+		if p.Step == "restoring S" && time.Now().Before(slowUntil) {
+			time.Sleep(500 * time.Millisecond) // This stands for a large stream.
+		}
+	})
+	must(t, err)
+	if _, err := jetStream(t, servers[1].Conn()).Consumer(within(t, time.Minute), "S", "C"); err != nil {
+		natstest.Violationf(t, "the consumer: %v", err)
+	}
+}
+
 // These servers report their replicas to no client, and are fewer than the replicas in the backup.
 func TestRestoreIntoFewerExternalServers(t *testing.T) {
 	natstest.Slow(t)

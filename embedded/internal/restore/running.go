@@ -61,10 +61,10 @@ func (l *Loader) Run(ctx context.Context) error {
 	}
 }
 
-// isTransient reports whether an election, a new route or a pause of the server can explain a failed upload.
+// isTransient reports whether an election, a recent start or a pause of the server can explain a failed upload.
 func isTransient(err error) bool {
 	code := natsio.Code(err)
-	return code == codeAssignment || code == codeRestoreFailed ||
+	return code == codeAssignment || code == codeRestoreFailed || errors.Is(err, snapshot.ErrLostConsumers) ||
 		errors.Is(err, nats.ErrNoResponders) || errors.Is(err, context.DeadlineExceeded)
 }
 

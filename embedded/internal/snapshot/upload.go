@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/klauspost/compress/s2"
@@ -30,6 +31,10 @@ const (
 
 // CodeExists is the JetStream error code for a stream to restore that already exists.
 const CodeExists jetstream.ErrorCode = 10130
+
+// ErrLostConsumers means that the server has deleted consumers during the upload. A clustered nats-server looks for orphans
+// once, 30 s after its start, and takes the consumers of a running restore for some.
+var ErrLostConsumers = errors.New("the server has deleted the consumers during the upload")
 
 // Upload describes the restore of one stream.
 type Upload struct {
@@ -90,7 +95,7 @@ func (s chunkSender) discardPartialStream(ctx context.Context, name string, why 
 	case CodeExists: // Another program has just created the stream.
 		return
 	case 0: // The server is still waiting for more chunks.
-		_ = s.sendChunk(ctx, nil, electionTimeout/2)
+		_, _ = s.sendChunk(ctx, nil, electionTimeout/2)
 	}
 	_ = Delete(ctx, s.nc, name) // The stream may not exist yet.
 }
@@ -120,7 +125,8 @@ func (s chunkSender) sendRaw(ctx context.Context, data io.Reader) error {
 			return err
 		}
 		if errors.Is(readErr, io.EOF) || errors.Is(readErr, io.ErrUnexpectedEOF) {
-			return s.sendChunk(ctx, nil, rawLoadTimeout)
+			_, err := s.sendChunk(ctx, nil, rawLoadTimeout)
+			return err
 		}
 		if readErr != nil {
 			return readErr
@@ -132,12 +138,16 @@ func (s chunkSender) sendEntries(ctx context.Context, data io.Reader, edit func(
 	var block bytes.Buffer
 	w := NewWriter(&block)
 	entries, limit := 0, firstBlockEntries
+	consumers := 0
 	err := Scan(data, func(e Entry) error {
 		if err := edit(&e); err != nil {
 			return err
 		}
 		if err := w.Add(e); err != nil {
 			return err
+		}
+		if e.Seq == 0 && strings.HasPrefix(e.Name, ConsumerPrefix) {
+			consumers++
 		}
 		entries++
 		if entries < limit && block.Len() == 0 { // The writer ends a full block by itself.
@@ -162,7 +172,11 @@ func (s chunkSender) sendEntries(ctx context.Context, data io.Reader, edit func(
 	if err := s.sendData(ctx, block.Bytes()); err != nil {
 		return err
 	}
-	return s.sendChunk(ctx, nil, chunkTimeout)
+	restored, err := s.sendChunk(ctx, nil, chunkTimeout)
+	if restored != nil && restored.Consumers < consumers {
+		return ErrLostConsumers
+	}
+	return err
 }
 
 // nextBlockEntries returns the size of the next block. It grows slowly, because the server accepts a block when it has
@@ -176,16 +190,16 @@ func nextBlockEntries(entries int, took time.Duration) int {
 
 func (s chunkSender) sendData(ctx context.Context, data []byte) error {
 	for chunk := range slices.Chunk(data, chunkSize(s.nc)) {
-		if err := s.sendChunk(ctx, chunk, chunkTimeout); err != nil {
+		if _, err := s.sendChunk(ctx, chunk, chunkTimeout); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sendChunk sends one chunk and waits for the response, which is empty or an error. It retries while there are no
-// responders, because the subscription takes a moment to propagate through a cluster.
-func (s chunkSender) sendChunk(ctx context.Context, data []byte, timeout time.Duration) error {
+// sendChunk sends one chunk and waits for the response, which for the last one has the state of the stream. It retries while
+// there are no responders, because the subscription takes a moment to propagate through a cluster.
+func (s chunkSender) sendChunk(ctx context.Context, data []byte, timeout time.Duration) (*jetstream.StreamState, error) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for end := time.Now().Add(natsio.RequestTimeout); ; {
@@ -194,15 +208,18 @@ func (s chunkSender) sendChunk(ctx context.Context, data []byte, timeout time.Du
 			continue
 		}
 		if err != nil {
-			return explainTimeout(ctx, s.nc, s.subject, err)
+			return nil, explainTimeout(ctx, s.nc, s.subject, err)
 		}
 		if len(msg.Data) == 0 {
-			return nil
+			return nil, nil //nolint:nilnil // Only the last response has a state.
 		}
-		var response struct{ Error *jetstream.APIError }
+		var response struct {
+			Error *jetstream.APIError
+			State *jetstream.StreamState
+		}
 		if err := json.Unmarshal(msg.Data, &response); response.Error == nil {
-			return err
+			return response.State, err
 		}
-		return response.Error
+		return nil, response.Error
 	}
 }
