@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -17,6 +18,7 @@ type watchdogState struct {
 	checkOverdue func(context.Context) error // nil unless this node is responsible for LATER or WAITS
 	running      bool                        // whether a check is under way
 	nextCheck    time.Time                   // counted from the end of the previous one
+	failures     natsio.Failures
 }
 
 // runWatchdogIfDue starts a background check if this node is responsible for the consumer.
@@ -43,8 +45,9 @@ func (p *puller) runWatchdogIfDue() {
 	}, func(err error) {
 		w.running = false
 		w.nextCheck = time.Now().Add(watchdogInterval)
+		level := w.failures.Record(err)
 		if err != nil && p.leaveCtx.Err() == nil && p.q.NC.IsConnected() {
-			p.q.Log.Warn("cannot check for overdue delayed messages and schedules; retrying", "err", err)
+			p.q.Log.Log(p.leaveCtx, level, "cannot check for overdue delayed messages and schedules; retrying", "err", err)
 		}
 	})
 }

@@ -37,6 +37,9 @@ type Recovery struct {
 	wg     sync.WaitGroup
 
 	purging atomic.Bool // whether a purge of broadcasts is under way
+
+	scanFailures  natsio.Failures
+	purgeFailures natsio.Failures
 }
 
 // Start starts recovery on the node with the ID self. view returns the current membership view. log may be nil.
@@ -60,7 +63,7 @@ func (r *Recovery) releaseLostWork(ctx context.Context) {
 		now := r.view()
 		for _, kind := range kindsToRelease(before, now, r.self) {
 			r.wg.Go(func() {
-				r.warnOnError(ctx, r.q.Release(ctx, kind),
+				r.logError(ctx, slog.LevelWarn, r.q.Release(ctx, kind),
 					"cannot release the messages of a dead node; they will be redelivered after 15s", "kind", kind)
 			})
 		}
@@ -133,7 +136,7 @@ func (r *Recovery) releaseStandbys(ctx context.Context) {
 		live := sync.OnceValue(func() map[string]bool { return liveIncarnations(r.view()) })
 		err := r.q.ReleaseStandbys(limited, func(token string) bool { return !live()[token] })
 		if err == nil || natsio.IsPermanent(err) || !natsio.Sleep(limited, backoff) {
-			r.warnOnError(ctx, err, "cannot release the long-running messages of a dead node; they will be redelivered within a minute")
+			r.logError(ctx, slog.LevelWarn, err, "cannot release the long-running messages of a dead node; they will be redelivered within a minute")
 			return
 		}
 	}
@@ -145,8 +148,8 @@ func (r *Recovery) scanStreams(ctx context.Context, timeout time.Duration) (stor
 	scanCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stored, err := r.q.Contents(scanCtx)
+	r.logError(ctx, r.scanFailures.Record(err), err, "cannot scan for orphaned messages; retrying")
 	if err != nil {
-		r.warnOnError(ctx, err, "cannot scan for orphaned messages; retrying")
 		return stored, false
 	}
 	// The purge takes a request per kind, so it must not delay the failover that the scan prepares.
@@ -156,16 +159,16 @@ func (r *Recovery) scanStreams(ctx context.Context, timeout time.Duration) (stor
 			purgeCtx, cancel := context.WithTimeout(ctx, scanInterval/2)
 			defer cancel()
 			_, err := r.q.PurgeBroadcasts(purgeCtx)
-			r.warnOnError(ctx, err, "cannot purge handled broadcasts; retrying at the next scan")
+			r.logError(ctx, r.purgeFailures.Record(err), err, "cannot purge handled broadcasts; retrying at the next scan")
 		})
 	}
 	return stored, true
 }
 
-// warnOnError logs err unless it is nil or caused by this node's shutdown.
-func (r *Recovery) warnOnError(ctx context.Context, err error, msg string, attrs ...any) {
+// logError logs err unless it is nil or caused by this node's shutdown.
+func (r *Recovery) logError(ctx context.Context, level slog.Level, err error, msg string, attrs ...any) {
 	if err != nil && ctx.Err() == nil && !errors.Is(err, nats.ErrConnectionClosed) {
-		r.log.Warn(msg, append(attrs, "err", err)...)
+		r.log.Log(ctx, level, msg, append(attrs, "err", err)...)
 	}
 }
 
@@ -175,6 +178,7 @@ func (r *Recovery) runTask(ctx context.Context, t task) {
 	if t.expired && !natsio.Sleep(ctx, scanInterval) {
 		return
 	}
+	var failures natsio.Failures
 	var lastWarning time.Time
 	var expiry delivery.Expiry
 	for backoff := minTaskBackoff; ; {
@@ -184,8 +188,8 @@ func (r *Recovery) runTask(ctx context.Context, t task) {
 		} else {
 			err = r.q.Expire(ctx, t.kind, expiry.Cutoff(r.q.Clock.Now(), r.view().KnowsKind(t.kind), r.q.PausedUntil(t.kind)))
 		}
-		if err != nil && time.Since(lastWarning) >= scanInterval {
-			r.warnOnError(ctx, err, "cannot move orphaned messages; retrying", "node", t.node, "kind", t.kind)
+		if failures.Record(err) == slog.LevelWarn && time.Since(lastWarning) >= scanInterval {
+			r.logError(ctx, slog.LevelWarn, err, "cannot move orphaned messages; retrying", "node", t.node, "kind", t.kind)
 			lastWarning = time.Now()
 		}
 		delay := scanInterval
