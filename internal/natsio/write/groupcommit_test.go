@@ -50,7 +50,7 @@ func newGroupFixture(t *testing.T, allowBatches bool) *groupFixture {
 	f := &groupFixture{}
 	f.server, f.link, f.js = dialTestbed(t)
 	f.link.SetSyncTime(time.Millisecond)
-	f.verdict.Store(&verdict{isAtomic: true, isTentative: true})
+	f.verdict.Store(&verdict{isAtomic: true, isTentative: true, expires: time.Now()})
 	f.isTiming.Store(true) // Only samples reach a verdict.
 	f.complete = make(chan struct{})
 	t.Cleanup(func() { close(f.complete) })

@@ -55,11 +55,13 @@ func (g *GroupCommit) publishAlone(
 		return publish(lost)
 	}
 	defer g.isTiming.Store(false)
-	start := time.Now()
+	w := timedWrite{start: time.Now(), begun: g.begun.Load()}
 	stopPing := startPing(ctx, nc)
 	seq, err := publish(lost)
-	ahead = max(ahead, g.ended.Load()-endedBefore) // Writes that began later can have been sent earlier.
-	next := last.afterWrite(time.Since(start), int(ahead), stopPing(), time.Now())
+	w.ended = g.ended.Load()
+	w.end = time.Now()
+	w.ahead = max(ahead, w.ended-endedBefore) // Writes that began later can have been sent earlier.
+	next := last.afterWrite(w, stopPing())
 	next.isAtomic = next.isAtomic && syncsBatchOnce(nc)
 	if err == nil {
 		g.verdict.CompareAndSwap(last, next) // A sample that was taken meanwhile is more reliable.

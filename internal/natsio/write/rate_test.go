@@ -110,3 +110,28 @@ func TestGroupCommitNoticesALongerRoundTrip(t *testing.T) {
 		}
 	})
 }
+
+// A machine that is starved of CPU delays acks as a disk would, but a batch would only add to its load.
+func TestGroupCommitRemembersAFastServer(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		link, js := newRateStream(t)
+		var g GroupCommit
+		fast := load{64, 4 * time.Millisecond, 0}
+		for start := time.Now(); time.Since(start) < 2*tentativeLifetime; {
+			fast.measureRate(t, link, js, &g)
+		}
+		slow := load{64, 0, time.Millisecond}
+		isGrouped := func() bool {
+			slow.measureRate(t, link, js, &g)
+			return slow.measureRate(t, link, js, &g) > 1.01/slow.syncTime.Seconds()
+		}
+		if isGrouped() {
+			t.Error("writes are grouped although the server has just been fast")
+		}
+		time.Sleep(fastMemory) // The server may have been restarted with another setting since.
+		if !isGrouped() {
+			t.Error("writes are still not grouped")
+		}
+	})
+}

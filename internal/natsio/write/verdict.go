@@ -22,6 +22,10 @@ const (
 	unmeasuredWrites = 128
 	// tentativeLifetime is how long a verdict counts that rests on a single write.
 	tentativeLifetime = 100 * time.Millisecond
+	// A server that has once needed less than fastWrite is not suspected of syncing for fastMemory. A busy machine can make
+	// any server look slow, but nothing makes a slow one that fast.
+	fastWrite  = 100 * time.Microsecond
+	fastMemory = 5 * time.Minute
 )
 
 // verdict is a finding whether the stream gains from atomic batches. After it has expired, individual writes still follow
@@ -34,7 +38,17 @@ type verdict struct {
 	// group is stored.
 	isTentative bool
 	ping        time.Duration // 0 if there was none
+	timed       timedWrite    // zero unless the verdict is tentative
+	fastAt      time.Time     // when the server has last proved that it does not sync
 	expires     time.Time
+}
+
+// timedWrite describes an individual write.
+type timedWrite struct {
+	start, end time.Time
+	ahead      int64 // how many others it has waited for at most
+	// These count all individual writes: those that had begun at its start, and those that had ended at its end.
+	begun, ended int64
 }
 
 // replyTimes says how long after pipelined writes were sent their first and their last reply have arrived.
@@ -48,20 +62,38 @@ func (v *verdict) afterSample(replies replyTimes, ping time.Duration, now time.T
 		isAtomic:  replies.last-roundTrip > sampleSize*slowWrite,
 		inTransit: int(roundTrip / max(perWrite, slowWrite)),
 		ping:      ping,
+		fastAt:    v.findProof(sampleSize, replies.last, now),
 		expires:   now.Add(flight.VerdictLifetime),
 	}
 }
 
 // afterWrite returns the verdict on an individual write that had others ahead of it. v is the previous one, or nil.
-func (v *verdict) afterWrite(took time.Duration, ahead int, ping time.Duration, now time.Time) *verdict {
-	perWrite := (took - ping) / time.Duration(ahead+1) // This is too low if some of the others were on their way back.
+func (v *verdict) afterWrite(w timedWrite, ping time.Duration) *verdict {
+	perWrite := (w.end.Sub(w.start) - ping) / time.Duration(w.ahead+1) // This is too low if some were on their way back.
+	earlier := w
+	if v != nil && v.isTentative {
+		earlier = v.timed
+	}
 	return &verdict{
 		isAtomic:    perWrite > slowWrite,
 		inTransit:   int(v.estimateRoundTrip(ping) / max(perWrite, slowWrite)),
 		isTentative: true,
 		ping:        ping,
-		expires:     now.Add(tentativeLifetime),
+		timed:       w,
+		fastAt:      v.findProof(w.ended-earlier.begun, w.end.Sub(earlier.start), w.end),
+		expires:     w.end.Add(tentativeLifetime),
 	}
+}
+
+// findProof returns the next value of fastAt, given how many writes have both begun and ended within a period.
+func (v *verdict) findProof(writes int64, period time.Duration, now time.Time) time.Time {
+	switch {
+	case writes >= sampleSize && period < time.Duration(writes)*fastWrite:
+		return now
+	case v == nil:
+		return time.Time{}
+	}
+	return v.fastAt
 }
 
 // estimateRoundTrip disregards a single ping that a busy process has been slow to notice.
@@ -86,5 +118,6 @@ func (v *verdict) policy() (p flight.GroupPolicy, mayQueue bool) {
 	inTransit := v.inTransit * 5 / 4 // The margin covers jitter, and the time that a batch takes per message.
 	p.Busy = max(busyWrites, inTransit)
 	p.MinSize = max(sampleSize, batchCost+inTransit)
-	return p, v.isAtomic && p.MinSize <= flight.MaxGroupSize
+	isKnownFast := v.fastAt.Add(fastMemory).After(v.expires)
+	return p, v.isAtomic && !isKnownFast && p.MinSize <= flight.MaxGroupSize
 }
