@@ -98,7 +98,8 @@ const replicasRequest = `{"streams":true}`
 
 // replicasReply is a server's reply on wire.PingReplicasSubject.
 type replicasReply struct {
-	Server struct{ Name string }
+	Server identity
+	Error  struct{ Description string }
 	Data   struct {
 		Streams []struct {
 			Name    string

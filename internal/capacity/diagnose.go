@@ -93,6 +93,9 @@ func (d *diagnosis) askReplicas(ctx context.Context) {
 		if json.Unmarshal(data, &reply) != nil {
 			return
 		}
+		if reply.Error.Description == "jetstream not enabled" && reply.Server.JetStream { // It was enabled at the start.
+			d.stopped[reply.Server.Name] = true
+		}
 		for _, s := range reply.Data.Streams {
 			if owner, _, ok := wire.ParseStream(s.Name); ok && (d.cluster == "" || owner == d.cluster) {
 				d.addGroup(s.Name, &jetstream.StreamInfo{Cluster: s.Cluster})
@@ -144,7 +147,10 @@ func (d *diagnosis) request(ctx context.Context, subject string, result any) boo
 		d.stopped[d.own] = true
 	case natsio.Code(err) == codeNoLeader:
 		d.hasNoLeader = true
+	case errors.Is(err, natsio.ErrNoAnswer):
+		d.timeouts++
 	}
+	d.requests++
 	return err == nil
 }
 

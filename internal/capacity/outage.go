@@ -34,6 +34,7 @@ type symptoms struct {
 	groups             map[string]map[string]bool
 	hasNoLeader        bool // JetStream as a whole says so.
 	hasLeaderElsewhere bool // The bucket of members has one all the same.
+	requests, timeouts int  // to the JetStream API
 	needsOperator      bool // Removing a server takes the credentials of an operator.
 }
 
@@ -51,7 +52,7 @@ func (s symptoms) judge() *Outage {
 	missing := s.listMissing(all)
 	switch {
 	case len(s.stopped) > 0:
-		return s.describeStopped()
+		return s.describeStopped(missing)
 	case len(missing) > 0 && 2*len(missing) >= len(all):
 		return s.describeLostCluster(missing)
 	}
@@ -60,21 +61,46 @@ func (s symptoms) judge() *Outage {
 			return s.describeLostStream(stream, lost)
 		}
 	}
-	if s.hasNoLeader && !s.hasLeaderElsewhere {
+	switch {
+	case s.hasLeaderElsewhere:
+	case s.hasNoLeader:
 		return s.describeMissingLeader(missing)
+	case s.requests > 0 && s.timeouts == s.requests:
+		return s.describeSilence(missing)
 	}
 	return nil
 }
 
-func (s symptoms) describeStopped() *Outage {
+const checkDisks = "# Check the log and the disk of each server. Free some space, and restart it with JetStream enabled.\n" +
+	"# An embedded server stops by itself once its disk has space, so that its supervisor restarts it."
+
+func (s symptoms) describeStopped(missing []string) *Outage {
 	return &Outage{
 		Code:  JetStreamStopped,
 		Title: "JetStream is not running on " + nameServers(slices.Sorted(maps.Keys(s.stopped))),
 		Detail: "A server turns JetStream off when its disk is full or fails, and when it is removed from its cluster. " +
-			"JetStream may also be disabled in its configuration.",
-		Fix: "# Check the log and the disk of the server. Free some space, and restart it with JetStream enabled.\n" +
-			"# An embedded server stops by itself once its disk has space, so that its supervisor restarts it.",
+			"JetStream may also be disabled in its configuration." + mentionMissing(missing),
+		Fix: checkDisks,
 	}
+}
+
+// describeSilence covers the servers that have turned JetStream off, if they tell that only to the system account.
+func (s symptoms) describeSilence(missing []string) *Outage {
+	return &Outage{
+		Code:  JetStreamStopped,
+		Title: "JetStream does not respond",
+		Detail: "Other requests reach " + nameServers(slices.Sorted(maps.Keys(s.running))) + "." + mentionMissing(missing) +
+			" An election takes up to 10 s. Beyond that, the disks are probably full, which turns JetStream off, or they hang.",
+		Fix: checkDisks,
+	}
+}
+
+// mentionMissing returns a sentence with a leading space, or nothing.
+func mentionMissing(servers []string) string {
+	if len(servers) == 0 {
+		return ""
+	}
+	return " There is no response from " + joinNames(servers) + "."
 }
 
 const (
@@ -114,13 +140,10 @@ func (s symptoms) describeMissingLeader(missing []string) *Outage {
 		detail = "NATS server " + s.own + " knows no leader, although " + joinNames(slices.Sorted(maps.Keys(s.running))) + " respond."
 		cause = "it is out of storage, or at least half of the servers are down, cut off or out of storage"
 	}
-	if len(missing) > 0 {
-		detail += " There is no response from " + joinNames(missing) + "."
-	}
 	return &Outage{
 		Code:   QuorumLost,
 		Title:  "NATS has no quorum",
-		Detail: detail + " An election takes up to 10 s. Beyond that, " + cause + ".",
+		Detail: detail + mentionMissing(missing) + " An election takes up to 10 s. Beyond that, " + cause + ".",
 		Fix:    wayOut + "\n# This lists the servers. A restarted embedded server also logs the names of those that it waits for.\n" + SuggestRemoval(s.needsOperator),
 	}
 }

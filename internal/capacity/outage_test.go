@@ -38,3 +38,12 @@ func TestOutages(t *testing.T) {
 		}
 	}
 }
+
+func TestSilenceIsAnOutageOnlyIfNothingIsAnswered(t *testing.T) {
+	for timeouts, want := range []bool{false, false, true} {
+		s := symptoms{running: map[string]bool{"a": true}, requests: 2, timeouts: timeouts}
+		if o := s.judge(); (o != nil) != want {
+			t.Errorf("after %d timeouts, got %v", timeouts, o)
+		}
+	}
+}
