@@ -49,7 +49,7 @@ func ListProofs() []Proof {
 		{"`Continue` keeps", "continuation-differs", "continue-keeps-steps"},
 		{"Whatever follows a job", "waiter-overtakes", "canceled-means-stopped"},
 		{"the next message of a key that it holds", "successor-overtakes-undo", "undos-release-key"},
-		{"undos after `CancelWithChildren`", "undo-overtakes-child", "undos-ignore-children"},
+		{"its ancestors after `CancelWithChildren`", "undo-overtakes-child", "undos-ignore-children"},
 		{"If `Cancel` returns nil", "cancel-undone", "canceled-job-begins"},
 		{"runs the undos", "undo-missed", "cancel-skips-undos"},
 		{"With `Coalesce` or `Reusable`", "series-overlaps", "series-skips-turn"},
@@ -76,6 +76,8 @@ func ListProofs() []Proof {
 		{"A NATS outage gets no live node", "false-death", "outage-kills-peers"},
 		{"rejoins by itself", "member-missing", "dead-stays-dead"},
 		{"accepted before the backup began", "backup-loses", "backup-omits-changes"},
+		{"returns only when all replicas are complete", "backup-loses", "restore-commits-early"},
+		{"never replaces surviving data", "restore-rolls-back", "restore-ignores-survivor"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
 		{"`Drop` removes no message", "lost-event", "drop-takes-neighbors"},
 		{"`Drop` removes no message", "dropped-message-starts", "copy-outlives-drop"},
@@ -90,5 +92,6 @@ func ListUnsimulated() []string {
 		// The simulator restarts nats-server without package embedded. Package disks tests damage with real processes.
 		"files of one of three embedded servers",
 		"Two embedded clusters",
+		"a backup of another lineage", // No simulated cluster takes periodic backups. Package admin tests them in fake time.
 	}
 }
