@@ -176,7 +176,7 @@ func checkLevels(t *testing.T, env func(i int) []string) {
 
 	const verdict = "member declared dead"
 	all[0].stop(t, &j, syscall.SIGKILL)
-	for deadline := time.Now().Add(20*time.Second); !j.contains(verdict) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(20 * time.Second); !j.contains(verdict) && time.Now().Before(deadline); {
 		time.Sleep(100 * time.Millisecond) // This polls the log.
 	}
 	time.Sleep(10 * time.Second) // Further warnings would follow during the failover.
