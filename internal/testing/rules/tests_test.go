@@ -82,6 +82,7 @@ var behindTag = map[string]string{
 	"integration_test/faults":   "they take minutes; .ci/run full runs them",
 	"integration_test/jobs":     "they take minutes; .ci/run full runs them",
 	"integration_test/lanes":    "the fault test takes minutes; .ci/run full runs it",
+	"integration_test/logs":     "they take a minute; .ci/run full runs them",
 	"integration_test/loss":     "they take minutes; .ci/run runs a short version",
 	"integration_test/machines": "they take minutes; .ci/run full runs them",
 	"integration_test/released": "they build the releases from the git history; .ci/run runs them",

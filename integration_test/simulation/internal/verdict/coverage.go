@@ -48,7 +48,7 @@ func ListProofs() []Proof {
 		{"If `PushOrStart` returns nil", "cart-loses-value", "success-drops-values"},
 		{"`Continue` keeps", "continuation-differs", "continue-keeps-steps"},
 		{"Whatever follows a job", "waiter-overtakes", "canceled-means-stopped"},
-		{"the next message of a key that it holds", "successor-overtakes-undo", "undos-release-key"},
+		{"the next message with its key", "successor-overtakes-undo", "undos-release-key"},
 		{"its ancestors after `CancelWithChildren`", "undo-overtakes-child", "undos-ignore-children"},
 		{"If `Cancel` returns nil", "cancel-undone", "canceled-job-begins"},
 		{"runs the undos", "undo-missed", "cancel-skips-undos"},
