@@ -33,6 +33,9 @@ type Overview struct {
 	// StorageFullSince is since when NATS has been refusing the writes of a member because the account, the server or its
 	// disk has no storage left. It is zero again 45 s after the last refusal.
 	StorageFullSince time.Time `json:",omitzero"`
+	// FailingServers holds the error of each embedded NATS server that has stopped writing, by the server's name. A member
+	// knows that only of the server in its own process.
+	FailingServers map[string]string `json:",omitempty"`
 	// Reports holds the reports of the members that responded, sorted by node ID.
 	Reports []Report
 	// Silent holds the error for each member that did not respond, by node ID. Such a member is hung or runs an older
@@ -170,8 +173,8 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	}
 	o := Overview{
 		Kinds: sum.Kinds, Mail: sum.Mail, OldestMail: sum.OldestMail, StorageFullSince: sum.StorageFullSince,
-		Broadcasts: sum.Broadcasts,
-		Silent:     sum.Silent, PausedKinds: paused,
+		Broadcasts: sum.Broadcasts, FailingServers: sum.FailingServers,
+		Silent: sum.Silent, PausedKinds: paused,
 	}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	o.Subscriptions = convertSubscriptions(sum.Subscriptions)

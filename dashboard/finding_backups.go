@@ -2,13 +2,33 @@ package dashboard
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 )
 
 func backupFindings(s *State) []Finding {
-	return append(lineageFindings(s.evidence.storage().backups), failedBackupFindings(s)...)
+	return slices.Concat(lineageFindings(s.evidence.storage().backups), failedBackupFindings(s), missingBackupFindings(s))
+}
+
+// missingBackupFindings reports that the latest backup was removed, in whole or in part.
+func missingBackupFindings(s *State) []Finding {
+	status := s.evidence.storage().backups
+	if status.Every == 0 || status.Missing == "" {
+		return nil
+	}
+	return []Finding{{
+		Level: "warn", Code: codeBackupMissing, Title: "The latest backup is missing or incomplete",
+		Detail: fmt.Sprintf("%s wrote %s, and cannot open it any more: %s.", status.Node, status.Dir, status.Missing),
+		fix: "# Check that its volume is mounted, and that nothing moves or deletes it. This lasts until it is back, or until\n" +
+			"# the next periodic backup. Meanwhile, this takes one on this machine:\n" + suggestBackup(s.Time),
+	}}
+}
+
+// suggestBackup returns the command that takes a backup into a directory whose name has a time.
+func suggestBackup(at time.Time) string {
+	return "catga backup catga-backup-" + at.Format("20060102-150405")
 }
 
 // lineageFindings reports backups of other data next to those of the cluster.
@@ -37,7 +57,7 @@ func failedBackupFindings(s *State) []Finding {
 		Level: "warn", Code: codeBackupOverdue, Title: "Periodic backups have stopped", Since: status.Deadline().UTC(), Lasts: true,
 		Detail: fmt.Sprintf("A backup is due every %s, but %s.", formatDuration(status.Every), describeLatestBackup(status, sample.at)),
 		fix: "# Check the logs of the nodes that call admin.BackupEvery. To end the backups, set BackupConfig.Off.\n" +
-			"# This takes one on this machine:\ncatga backup catga-backup-" + s.Time.Format("20060102-150405"),
+			"# This takes one on this machine:\n" + suggestBackup(s.Time),
 	}
 	if !status.IsOverdue(sample.at) {
 		f.Code, f.Title, f.Since, f.Lasts = codeBackupFailed, "A periodic backup failed", status.Attempted.UTC(), false

@@ -22,6 +22,12 @@ func TestStoppedBackupsAreReported(t *testing.T) {
 		s.wantText(lineage.Found, "empty disk", "/backups/0 on web-1")
 
 		status.Foreign = 0
+		status.Missing = "the folder of stream S is missing"
+		store()
+		missing, _, _ := s.diagnose("backup_missing")
+		s.wantText(missing.Found, "web-1 wrote /backups/1", status.Missing)
+
+		status.Missing = ""
 		status.Attempted, status.Error = time.Now(), "the disk is full"
 		store()
 		s.wantCodes("backup_failed")

@@ -30,6 +30,7 @@ const (
 	codeJobRetention          = "job_retention"
 	codeBackupOverdue         = "backup_overdue"
 	codeBackupFailed          = "backup_failed"
+	codeBackupMissing         = "backup_missing"
 	codeBackupOtherLineage    = "backup_other_lineage"
 
 	codeNoNodes          = "no_nodes"
@@ -125,13 +126,14 @@ func listFindingTypes() []findingType {
 		{code: codeJobRetention, check: checkRetention},
 		{code: codeBackupOverdue, check: checkBackups},
 		{code: codeBackupFailed, check: checkBackups},
+		{code: codeBackupMissing, check: checkBackups},
 		{code: codeBackupOtherLineage, check: checkBackups},
 
 		{code: codeNoNodes, causes: of(when(always, codeNodeLost, codeNodesLost))},
 		{code: codeNodeSilent, check: checkResponses, causes: of(when(isSameNode, codeNodeCrashing), lostMachine, when(always, codeNoNodes))},
 		{code: codeNodeLost, causes: of(when(isSameNode, codeNodeCrashing), lostMachine)},
 		{code: codeNodesLost},
-		{code: codeNodeCrashing},
+		{code: codeNodeCrashing, causes: of(lostMachine)},
 		{code: codeNodeUnready},
 		{code: codeMailboxFull},
 		{code: codeMailboxBehind, causes: of(when(isSameNode, codeNodeCrashing, codeNodeSilent))},

@@ -2,6 +2,8 @@ package dashboard
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/natsio/provision"
@@ -58,7 +60,14 @@ func serverFindings(s *State) (out []Finding) {
 	if r.Tolerates > 0 {
 		risk = "The cluster would survive " + formatCount(r.Tolerates, "more server failure") + "."
 	}
+	failing := s.evidence.all().FailingServers
+	for _, name := range slices.Sorted(maps.Keys(failing)) {
+		out = append(out, describeFailingServer(s, name, failing[name]))
+	}
 	for _, server := range r.Servers {
+		if failing[server.Name] != "" {
+			continue
+		}
 		f := Finding{Level: "bad", Server: server.Name, Since: s.evidence.since("server " + server.Name), Lasts: true}
 		switch server.State {
 		case replicas.Up:
@@ -77,13 +86,23 @@ func serverFindings(s *State) (out []Finding) {
 			f.Level = "warn"
 			f.Code, f.Title = codeServerLagging, "is lagging"
 			f.Detail = fmt.Sprintf("It is behind in %d of %s.", server.Replicas-server.Current, formatCount(server.Replicas, "stream"))
-			f.fix = "# Stop no other server until it has caught up. If it does not, check its disk, CPU and network.\ncatga servers"
+			f.fix = "# Stop no other server until it has caught up. If it does not, check its log, disk, CPU and network.\ncatga servers"
 		}
 		f.Title = "NATS server " + server.Name + " " + f.Title
 		f.Detail += " " + risk
 		out = append(out, f)
 	}
 	return out
+}
+
+// describeFailingServer reports an embedded server whose own process knows why it has stopped writing.
+func describeFailingServer(s *State, name, failure string) Finding {
+	return Finding{
+		Level: "bad", Code: codeServerStalled, Server: name, Since: s.evidence.since("server " + name), Lasts: true,
+		Title:  "NATS server " + name + " cannot write",
+		Detail: "Its process reports: " + failure + ".",
+		fix:    "# Remove the cause. The server then stops by itself, so that its supervisor restarts it.\ncatga servers",
+	}
 }
 
 // replicaFindings reports the streams that have, or are configured with, too few replicas.

@@ -139,8 +139,8 @@ func (d *dataDir) checkMarker(want marker) error {
 		return wrongModeError(d.path, d.marker.Mode, want.Mode)
 	case d.marker.Cluster != want.Cluster:
 		return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
-			"directory %s belongs to the cluster %q, not to %q: correct Cluster.Name, "+
-				"or choose another directory", d.path, d.marker.Cluster, want.Cluster)}
+			"directory %s belongs to the cluster %q, not to %q: correct Cluster.Name (CATGA_CLUSTER), "+
+				"which names the cluster of NATS servers, or choose another directory", d.path, d.marker.Cluster, want.Cluster)}
 	case want.Server != "" && d.marker.Server != want.Server:
 		return &detailedError{sentinel: ErrDirMode, text: fmt.Sprintf(
 			"directory %s belongs to the server %q, not to %q: correct Name or leave it empty, "+

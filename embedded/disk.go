@@ -3,7 +3,9 @@ package embedded
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -33,9 +35,15 @@ const (
 // watchWrites fails the server if nats-server has stopped writing, which only a restart resumes. It first waits until the
 // disk accepts writes again, so that a supervisor does not restart the process in a loop.
 func (i *instance) watchWrites(ctx context.Context) {
+	isStoreGone, release := watchDir(filepath.Join(i.dir.path, storeDir))
+	defer release()
 	var failure string
 	for failure == "" {
 		if !natsio.Sleep(ctx, diskTick) {
+			return
+		}
+		if isStoreGone() {
+			i.failWithoutStore()
 			return
 		}
 		failure = i.findWriteFailure()
@@ -48,10 +56,12 @@ func (i *instance) watchWrites(ctx context.Context) {
 		}
 		err := i.dir.probeDisk()
 		if err == nil {
+			i.writeFailure.Store(&failure)
 			passed++
 			continue
 		}
 		passed = 0
+		i.writeFailure.Store(new(unusableDirError(i.dir.path, err).Error()))
 		if !hasWarned {
 			i.log.loud.Error("the server cannot write, and will stop for a restart once its disk accepts writes",
 				"err", unusableDirError(i.dir.path, err), risk.Attr())
@@ -60,6 +70,41 @@ func (i *instance) watchWrites(ctx context.Context) {
 	}
 	i.log.recordFatalError(&detailedError{sentinel: ErrFailed, text: fmt.Sprintf(
 		"the server has stopped writing to %s (%s), and the disk accepts writes now: restart the process", i.dir.path, failure)})
+}
+
+// watchDir returns a function that reports whether a directory has been deleted or replaced since this call. The directory
+// stays open until release, so that a new one cannot get its inode.
+func watchDir(path string) (isGone func() bool, release func()) {
+	dir, err := os.Open(path)
+	if err != nil {
+		return func() bool { return false }, func() {}
+	}
+	isGone = func() bool {
+		current, err := os.Stat(path)
+		if err != nil {
+			return errors.Is(err, fs.ErrNotExist)
+		}
+		original, err := dir.Stat()
+		return err == nil && !os.SameFile(original, current)
+	}
+	return isGone, func() { _ = dir.Close() }
+}
+
+// failWithoutStore stops a server whose store is gone, because nats-server would keep acknowledging writes to its open files.
+func (i *instance) failWithoutStore() {
+	failure := fmt.Sprintf("the files in %s were deleted or moved while the server was running", i.dir.path)
+	i.writeFailure.Store(&failure)
+	i.log.loud.Error("the server has lost its files, and stops", "dir", i.dir.path, risk.Attr())
+	i.log.recordFatalError(&detailedError{sentinel: ErrFailed, text: failure +
+		": restart the process, which copies the data from its peers; without peers, restore a backup"})
+}
+
+// WriteFailure implements natsio.SharedFate.
+func (i *instance) WriteFailure() (server, failure string) {
+	if text := i.writeFailure.Load(); text != nil {
+		failure = *text
+	}
+	return i.srv.Name(), failure
 }
 
 func (i *instance) wasRemoved() bool { return i.set.Cluster.isEnabled() && !i.set.hasMetaLog() }
@@ -127,7 +172,8 @@ func (i *instance) readMarks() map[string]filestore.Mark {
 // prepareSeal returns the function that seals the store after the shutdown. A store that is in doubt gets no seal, so that the
 // next start checks it as after a crash.
 func (i *instance) prepareSeal() (seal func()) {
-	if i.store == nil || len(i.report.Damaged())+len(i.listUnconfirmed()) > 0 || i.findWriteFailure() != "" {
+	if i.store == nil || len(i.report.Damaged())+len(i.listUnconfirmed()) > 0 || i.writeFailure.Load() != nil ||
+		i.findWriteFailure() != "" {
 		return func() {}
 	}
 	marks := i.readMarks()

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -46,10 +47,11 @@ type instance struct {
 	set  settings
 	base *server.Options // without users, so that SetUsers can add others
 
-	store        *filestore.Store     // nil for a server that keeps no data of its own
-	report       *filestore.Report    // of the check before the start; the copies leave it as they are repaired
-	recovered    time.Time            // when a standalone server has started after a crash
-	doubtedSince map[string]time.Time // see hasDoubtLasted
+	store        *filestore.Store       // nil for a server that keeps no data of its own
+	report       *filestore.Report      // of the check before the start; the copies leave it as they are repaired
+	recovered    time.Time              // when a standalone server has started after a crash
+	doubtedSince map[string]time.Time   // see hasDoubtLasted
+	writeFailure atomic.Pointer[string] // why the server has stopped writing
 
 	// These fields are set on a clustered server.
 	identity   routegate.Identity // at the start

@@ -6,6 +6,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/storage"
@@ -20,6 +21,7 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 		KeyedRuns: map[string]int{}, ClusterLimits: map[string]int{}, WorkRuns: map[string]int{},
 		Retries: map[string]overview.Retries{}, Failures: map[string]meter.Failures{},
 		StorageFullSince: storage.ShortageSince(r.nc), SilentStreams: access.ListSilentStreams(r.nc),
+		FailingServers: natsio.ListFailingServers(r.nc),
 	}
 	for _, s := range r.Stats() {
 		s.LastError = ""

@@ -26,15 +26,16 @@ import (
 const (
 	defaultBackupInterval = 24 * time.Hour
 	defaultKeptBackups    = 7
-	// foreignCheckInterval is how soon the finding about another lineage ends when its backups have been moved away.
-	foreignCheckInterval = time.Minute
+	// dirCheckInterval is how soon the findings follow a change of the directory between two backups.
+	dirCheckInterval = 15 * time.Second
 )
 
 // BackupConfig configures [BackupEvery].
 type BackupConfig struct {
 	// Dir receives a subdirectory for each backup, such as shop-20270131T040000Z, and is itself accepted by
 	// [Restore] and [embedded.Config.RestoreFrom]. It is required, and is created if necessary. Use a volume that all copies
-	// of the service share, or collect the backups from every machine: any of them can take the next one.
+	// of the service share, or collect the backups from every machine: any of them can take the next one. Leave the latest
+	// backup in Dir, because its absence causes the finding backup_missing.
 	Dir string
 	// Every is the time between the starts of two backups, at least a second. Default: 24 hours.
 	Every time.Duration
@@ -122,8 +123,8 @@ func (p periodicBackups) runTerm(ctx context.Context, _ cluster.Term) error {
 		// The upper bound matters if the server's clock was once ahead.
 		wait := min(status.NextAttempt().Sub(p.now()), status.Every)
 		step := p.takeBackup
-		if status.Foreign > 0 && wait > foreignCheckInterval {
-			wait, step = foreignCheckInterval, p.recheckForeign
+		if wait > dirCheckInterval {
+			wait, step = dirCheckInterval, p.checkDir
 		}
 		if !natsio.Sleep(ctx, wait) {
 			return nil
@@ -146,12 +147,25 @@ func (p periodicBackups) countForeign(status *backupstatus.Status) {
 	}
 }
 
-func (p periodicBackups) recheckForeign(ctx context.Context, status *backupstatus.Status) error {
-	before := status.Foreign
-	p.countForeign(status)
-	if status.Foreign == before {
+// checkDir records what has happened to the backups since the latest one was written. Only the node that wrote it can tell
+// that it is missing, because the others may have directories of their own.
+func (p periodicBackups) checkDir(ctx context.Context, status *backupstatus.Status) error {
+	if status.Dir == "" {
 		return nil
 	}
+	checked := *status
+	if checked.Foreign > 0 {
+		p.countForeign(&checked)
+	}
+	if _, err := backup.Open(checked.Dir); err == nil {
+		checked.Missing = ""
+	} else if checked.Node == p.node.ID() {
+		checked.Missing = fmt.Sprintf("%.1000s", err)
+	}
+	if checked == *status {
+		return nil
+	}
+	*status = checked
 	return status.Store(ctx, p.node.Conn(), p.cluster)
 }
 

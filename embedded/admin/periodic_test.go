@@ -112,6 +112,29 @@ func TestRotationFollowsTheLineage(t *testing.T) {
 	})
 }
 
+func TestRemovedBackupIsRecorded(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		cfg := BackupConfig{Dir: t.TempDir(), Every: time.Hour}
+		node := joinWithBackups(t, natstest.Memory(t), "a", cfg)
+		wantMissing := func(want bool) {
+			t.Helper()
+			if status, err := backupstatus.Read(t.Context(), node.Conn(), "shop"); err != nil || (status.Missing != "") != want {
+				t.Errorf("the status is %+v, %v, want missing to be %v", status, err, want)
+			}
+		}
+		wantFiles(t, 20, cfg.Dir, "0000Z")
+		wantMissing(false)
+		latest, away := filepath.Join(cfg.Dir, "shop-20000101T000000Z"), filepath.Join(t.TempDir(), "away")
+		must(t, os.Rename(latest, away))
+		wantFiles(t, 20, cfg.Dir, "")
+		wantMissing(true)
+		must(t, os.Rename(away, latest))
+		wantFiles(t, 20, cfg.Dir, "0000Z")
+		wantMissing(false)
+	})
+}
+
 func TestAnotherNodeRetriesAFailedBackup(t *testing.T) {
 	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {

@@ -34,6 +34,8 @@ type Overview struct {
 	Broadcasts map[string]int
 	// StorageFullSince is since when NATS has refused a member's writes because the account or the server is full.
 	StorageFullSince time.Time
+	// FailingServers holds why embedded servers have stopped writing, by name.
+	FailingServers map[string]string
 	// Reports holds the report of each member that replied, sorted by node ID.
 	Reports []Report
 	// Silent holds the error of each member that did not reply, because it is stalled or runs an older version.
@@ -104,6 +106,8 @@ type Answer struct {
 	Work       map[string]waiting.Backlog `json:",omitempty"`
 	// StorageFullSince is the result of storage.ShortageSince.
 	StorageFullSince time.Time `json:",omitzero"`
+	// FailingServers is the result of natsio.ListFailingServers.
+	FailingServers map[string]string `json:",omitempty"`
 	// SilentStreams is the result of access.ListSilentStreams.
 	SilentStreams map[string]time.Duration `json:",omitempty"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
@@ -172,7 +176,7 @@ type Stored struct {
 // New combines the state of the streams with the members' answers. silent holds the errors of the members that did not
 // reply.
 func New(stored Stored, answers map[string]Answer, silent map[string]error, now time.Time) Overview {
-	o := Overview{Mail: map[string]int{}, OldestMail: map[string]time.Time{}, Silent: silent}
+	o := Overview{Mail: map[string]int{}, OldestMail: map[string]time.Time{}, FailingServers: map[string]string{}, Silent: silent}
 	all := map[string]*Kind{}
 	kind := func(name string) *Kind {
 		if all[name] == nil {
@@ -189,6 +193,7 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error, now 
 		if since := a.StorageFullSince; !since.IsZero() && (o.StorageFullSince.IsZero() || since.Before(o.StorageFullSince)) {
 			o.StorageFullSince = since
 		}
+		maps.Copy(o.FailingServers, a.FailingServers)
 		for _, s := range a.Kinds {
 			k := kind(s.Kind)
 			k.Nodes++

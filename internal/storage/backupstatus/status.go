@@ -31,6 +31,8 @@ type Status struct {
 	Took  time.Duration `json:"took,omitzero"`
 	Node  string        `json:"node,omitzero"`
 	Dir   string        `json:"dir,omitzero"`
+	// Missing is why that backup cannot be opened any more.
+	Missing string `json:"missing,omitzero"`
 
 	// These describe the backups of other lineages that are next to it.
 	Foreign    int    `json:"foreign,omitzero"`

@@ -22,6 +22,7 @@ func Advice(err error) string {
 		{"free space on its disk", []error{syscall.ENOSPC, errorHandleDiskFull, errorDiskFull}},
 		{"raise the quota of this user", []error{syscall.EDQUOT}},
 		{"its disk is read-only, so mount it with write access", []error{syscall.EROFS}},
+		{"raise the limit of open files, or find their leak", []error{syscall.EMFILE, syscall.ENFILE}},
 		{"move the file away", []error{syscall.ENOTDIR}},
 		{"give this user write access", []error{fs.ErrPermission}},
 	} {
