@@ -23,6 +23,11 @@ func (c *Caller) callLocal(
 	if s == nil || ctx.Err() != nil || s.token.Load() != to.Token || int64(len(r.Data)) > s.nc.MaxPayload() {
 		return answer, false, nil
 	}
+	select {
+	case <-c.closed: // Nobody would wait for the handler, and a dispatcher would count each such call as a crash.
+		return answer, false, nil
+	default:
+	}
 	k := s.kinds[r.Kind]
 	if k == nil || !k.TryAcquireSlot(handler.Call) {
 		return answer, false, nil

@@ -19,6 +19,16 @@ import (
 	"github.com/catga/catga-go/routing/internal/handler"
 )
 
+func TestClosedCallerStartsNoLocalHandler(t *testing.T) {
+	nc := dial(t, natstest.Start(t).URL())
+	c := caller(t, nc, viewOf(a1))
+	c.Local = serve(t, nc, a1, 1, func(string) error { return nil })
+	c.Close()
+	if _, err := c.Call(t.Context(), to(a1), Request{Kind: "k"}); !errors.Is(err, outcome.ErrNotDelivered) {
+		t.Errorf("got %v, want ErrNotDelivered", err)
+	}
+}
+
 // A call to the own process ends like one over NATS, whatever happens to it.
 func TestCallHereIsLikeAnyOther(t *testing.T) {
 	srv := natstest.Start(t, natstest.ConfigText("max_payload: 1000"))
