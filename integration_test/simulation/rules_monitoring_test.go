@@ -406,7 +406,7 @@ func (k *checker) checkCrashLoopsAreFound() {
 			case f.from > p.end:
 			case f.verb == program.Leave:
 				crashes[f.node] = 0
-			case f.verb == program.Kill && f.to+k.grace() < p.begin && p.end-f.from < crashLoopAge:
+			case f.verb == program.Kill && f.to+k.grace() < p.begin && p.end-f.from < crashLoopAge && k.hadJoined(f):
 				crashes[f.node]++
 			}
 		}
@@ -418,6 +418,13 @@ func (k *checker) checkCrashLoopsAreFound() {
 			}
 		}
 	}
+}
+
+// hadJoined reports whether a fault has ended a member. A process that fails to join leaves no record.
+func (k *checker) hadJoined(f fault) bool {
+	return slices.ContainsFunc(k.lives, func(p *process) bool {
+		return p.id == f.node && p.died == f.from && p.joinErr == nil && p.joined <= f.from
+	})
 }
 
 func (k *checker) checkStatusDates() {
