@@ -36,6 +36,9 @@ type Overview struct {
 	// FailingServers holds the error of each embedded NATS server that has stopped writing, by the server's name. A member
 	// knows that only of the server in its own process.
 	FailingServers map[string]string `json:",omitempty"`
+	// MissingStreams lists the streams of the state stores that a member has tried to use in the last 45 s, and that did not
+	// exist any more. It is sorted.
+	MissingStreams []string `json:",omitempty"`
 	// Reports holds the reports of the members that responded, sorted by node ID.
 	Reports []Report
 	// Silent holds the error for each member that did not respond, by node ID. Such a member is hung or runs an older
@@ -173,7 +176,7 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	}
 	o := Overview{
 		Kinds: sum.Kinds, Mail: sum.Mail, OldestMail: sum.OldestMail, StorageFullSince: sum.StorageFullSince,
-		Broadcasts: sum.Broadcasts, FailingServers: sum.FailingServers,
+		Broadcasts: sum.Broadcasts, FailingServers: sum.FailingServers, MissingStreams: sum.MissingStreams,
 		Silent: sum.Silent, PausedKinds: paused,
 	}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)

@@ -80,7 +80,7 @@ func serverFindings(s *State) (out []Finding) {
 				capacity.SuggestRemoval(r.NeedsOperator, server.Name)
 		case replicas.Stalled:
 			f.Code, f.Title = codeServerStalled, "is full or stalled"
-			f.Detail = "It is running but has stopped replicating, which a server does when it is out of storage."
+			f.Detail = "It is running but not replicating. Unless it has only just started, it is probably out of storage."
 			f.fix = "# Check its log. Free some disk space or raise its storage limit, and restart it.\ncatga servers"
 		case replicas.Lagging:
 			f.Level = "warn"

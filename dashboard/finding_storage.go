@@ -29,6 +29,14 @@ func outageFindings(s *State) (out []Finding) {
 			fix: "# Start the NATS servers that have its replicas:\ncatga servers",
 		})
 	}
+	for _, name := range s.evidence.all().MissingStreams {
+		out = append(out, Finding{
+			Level: "bad", Code: codeStreamUnavailable, Title: name + " was deleted or lost",
+			Detail: "Nodes use this state store, and their reads and updates fail. The next node that opens it creates it empty.",
+			fix: "# Before a node restarts, and before the backups that have it are rotated away, restore its folder with\n" +
+				"# nats stream restore. See docs/backups.md#restore-one-state-store.",
+		})
+	}
 	if since := s.evidence.all().StorageFullSince; !since.IsZero() {
 		out = append(out, Finding{
 			Level: "bad", Code: codeStorageFull, Title: "NATS is out of storage", Since: since.UTC(), Lasts: true,

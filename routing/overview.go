@@ -21,7 +21,7 @@ func (r *Router) Report(ctx context.Context) overview.Answer {
 		KeyedRuns: map[string]int{}, ClusterLimits: map[string]int{}, WorkRuns: map[string]int{},
 		Retries: map[string]overview.Retries{}, Failures: map[string]meter.Failures{},
 		StorageFullSince: storage.ShortageSince(r.nc), SilentStreams: access.ListSilentStreams(r.nc),
-		FailingServers: natsio.ListFailingServers(r.nc),
+		FailingServers: natsio.ListFailingServers(r.nc), MissingStreams: storage.ListMissing(r.nc),
 	}
 	for _, s := range r.Stats() {
 		s.LastError = ""

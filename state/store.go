@@ -145,5 +145,6 @@ func (s *Store[T]) wrapError(operation, key string, err error) error {
 	if err == nil {
 		return nil
 	}
+	storage.NoteMissing(s.bucket.nc, s.bucket.stream, err)
 	return fmt.Errorf("state: %s %.200q in bucket %s: %w", operation, key, s.bucket.name, err)
 }

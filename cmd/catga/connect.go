@@ -106,7 +106,7 @@ func (t *target) dial(ctx context.Context) (*nats.Conn, error) {
 	if err != nil {
 		return nil, &exitError{exitOffline, fmt.Errorf("%w (%s)", err, hint)}
 	}
-	return nc, nil
+	return preferQuorum(ctx, nc, s.URL, opts), nil
 }
 
 // resolveCluster returns the configured cluster name, or else the name of the only cluster on the server.

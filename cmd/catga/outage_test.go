@@ -77,6 +77,40 @@ func TestLostQuorumOfExternalServersIsNamed(t *testing.T) {
 	s.eventually(t, `^x NATS has no quorum\n.*`+servers[0].Name(), "status")
 }
 
+func TestServerWithAQuorumIsPreferred(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	configs := configureServers(t, 3)
+	for i := range configs {
+		configs[i].Cluster.Secret = "the-secret-of-the-cluster"
+	}
+	servers := startEmbeddedServers(t, configs)
+	s := newClient(servers[0])
+	s.join(t, "orders-1", nil)
+	insiderURL, outsiderURL := s.url, newClient(servers[2]).url
+	outsider := configs[2]
+	outsider.Cluster.Secret = "a-secret-that-was-rotated"
+	_ = servers[2].Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	defer cancel()
+	starting.Go(func() {
+		srv, err := embedded.Start(ctx, outsider)
+		if err == nil {
+			_ = srv.Close()
+		} else if ctx.Err() == nil {
+			t.Error(err)
+		}
+	})
+	s.url = outsiderURL
+	s.eventually(t, `^x NATS has (no|lost its) quorum`, "status")
+	s.url = insiderURL + "," + outsiderURL
+	for range 6 { // The command connects to a random one.
+		s.want(t, exitFound, `NATS server m3 is down`, "status")
+	}
+}
+
 func TestDoctorLeadsFromThreeServersToFive(t *testing.T) {
 	natstest.Slow(t)
 	s := newClient(startEmbeddedServers(t, configureServers(t, 5))[0])

@@ -135,6 +135,21 @@ func TestRemovedBackupIsRecorded(t *testing.T) {
 	})
 }
 
+func TestBackupsSurviveAPurgeOfTheirStatus(t *testing.T) {
+	natstest.Heavy(t)
+	natstest.Bubble(t, func(t *testing.T) {
+		cfg := BackupConfig{Dir: t.TempDir(), Every: 10 * time.Second}
+		node := joinWithBackups(t, natstest.Memory(t), "a", cfg)
+		wantFiles(t, 5, cfg.Dir, "0000Z")
+		_, err := node.Conn().Request("$JS.API.STREAM.PURGE.catga_shop_LATER", nil, time.Second)
+		must(t, err)
+		wantFiles(t, 10, cfg.Dir, "0000Z 0010Z")
+		if status, err := backupstatus.Read(t.Context(), node.Conn(), "shop"); err != nil || status.Error != "" || status.Dir == "" {
+			t.Errorf("the status is %+v, %v", status, err)
+		}
+	})
+}
+
 func TestAnotherNodeRetriesAFailedBackup(t *testing.T) {
 	natstest.Heavy(t)
 	natstest.Bubble(t, func(t *testing.T) {

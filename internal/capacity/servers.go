@@ -104,6 +104,7 @@ func (v survey) addStream(s reading) ReplicaSet {
 		server := v.addReplica(f.Name, s.Stream)
 		server.evidence.Followers++
 		_, isRunning := v.running[server.Name]
+		ignoresPings := !isRunning && len(v.running) > 1 // The connected server is known without a ping.
 		if f.Voting {
 			set.voters++
 		}
@@ -111,7 +112,7 @@ func (v survey) addStream(s reading) ReplicaSet {
 			server.evidence.IsHeard = true
 		}
 		switch {
-		case f.IsLost(isRunning):
+		case f.IsLost(isRunning), ignoresPings && f.IsUnreachable():
 			server.evidence.Lost++
 			server.Silence = max(server.Silence, f.Silence)
 		case f.KeepsUp():

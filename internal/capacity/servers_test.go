@@ -19,6 +19,18 @@ func describeStream(term time.Duration, followers ...*jetstream.PeerInfo) readin
 	}}
 }
 
+func TestServerThatIgnoresAPingIsDownSooner(t *testing.T) {
+	streams := []reading{describeStream(time.Hour, &jetstream.PeerInfo{Name: "c", Current: true, Active: 5 * time.Second})}
+	for want, running := range map[replicas.ServerState]map[string]identity{
+		replicas.Down: {"a": {}, "b": {}},
+		replicas.Up:   {"a": {}}, // The user may not send pings.
+	} {
+		if got := judgeReplication(streams, running).Servers[2].State; got != want {
+			t.Errorf("with replies from %v, the server is %s, want %s", running, got, want)
+		}
+	}
+}
+
 func TestStateOfAServer(t *testing.T) {
 	type peer = jetstream.PeerInfo
 	for _, c := range []struct {

@@ -30,6 +30,9 @@ func (r Rotation) Add(ctx context.Context, nc *nats.Conn, now time.Time) (string
 	if err := r.removePartial(); err != nil {
 		return "", err
 	}
+	for isDir(r.path(now)) { // Another node has written one in this second.
+		now = now.Add(time.Second)
+	}
 	dir := r.path(now)
 	if err := writeAt(ctx, nc, dir+partialSuffix, now, nil); err != nil {
 		_ = os.Remove(dir + partialSuffix) // Otherwise the next backup removes it.

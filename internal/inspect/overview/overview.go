@@ -36,6 +36,8 @@ type Overview struct {
 	StorageFullSince time.Time
 	// FailingServers holds why embedded servers have stopped writing, by name.
 	FailingServers map[string]string
+	// MissingStreams lists the state stores that members use and do not find, sorted.
+	MissingStreams []string
 	// Reports holds the report of each member that replied, sorted by node ID.
 	Reports []Report
 	// Silent holds the error of each member that did not reply, because it is stalled or runs an older version.
@@ -108,6 +110,8 @@ type Answer struct {
 	StorageFullSince time.Time `json:",omitzero"`
 	// FailingServers is the result of natsio.ListFailingServers.
 	FailingServers map[string]string `json:",omitempty"`
+	// MissingStreams is the result of storage.ListMissing.
+	MissingStreams []string `json:",omitempty"`
 	// SilentStreams is the result of access.ListSilentStreams.
 	SilentStreams map[string]time.Duration `json:",omitempty"`
 	// KeyedPast is the recent backlog of this node's partitions, by kind. It is sent only on request.
@@ -194,6 +198,7 @@ func New(stored Stored, answers map[string]Answer, silent map[string]error, now 
 			o.StorageFullSince = since
 		}
 		maps.Copy(o.FailingServers, a.FailingServers)
+		o.MissingStreams = slices.Compact(slices.Sorted(slices.Values(append(o.MissingStreams, a.MissingStreams...))))
 		for _, s := range a.Kinds {
 			k := kind(s.Kind)
 			k.Nodes++

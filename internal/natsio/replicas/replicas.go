@@ -186,6 +186,10 @@ func (f Follower) IsLost(isRunning bool) bool {
 	return hasStopped || f.Silence > silentAfter
 }
 
+// IsUnreachable is like IsLost for a server that has ignored a ping which others have answered. A server answers pings during
+// an election, so its silence need not outlast one.
+func (f Follower) IsUnreachable() bool { return f.Silence > frozenAfter }
+
 // MayRecoverMomentarily reports whether f looks unhealthy in a way that a burst of writes can explain: it lacks many of
 // them, or has answered so recently that a coarse clock cannot tell that from never.
 func (f Follower) MayRecoverMomentarily() bool {

@@ -76,8 +76,20 @@ func Read(ctx context.Context, nc *nats.Conn, c wire.Cluster) (s Status, err err
 	return s, err
 }
 
-// Store writes s unless the status has changed since it was read, and updates its revision.
+// Store writes s unless another status was stored since it was read, and updates its revision.
 func (s *Status) Store(ctx context.Context, nc *nats.Conn, c wire.Cluster) error {
+	err := s.replace(ctx, nc, c)
+	if !natsio.IsRevisionConflict(err) {
+		return err
+	}
+	if current, readErr := Read(ctx, nc, c); readErr != nil || current.Revision != 0 {
+		return err
+	}
+	s.Revision = 0 // Its stream was purged or recreated.
+	return s.replace(ctx, nc, c)
+}
+
+func (s *Status) replace(ctx context.Context, nc *nats.Conn, c wire.Cluster) error {
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return err
