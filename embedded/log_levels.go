@@ -19,6 +19,7 @@ var routineTexts = []string{
 	"is not current: ", // A health check has found a replica that is catching up.
 	"Metalayer blocking snapshot",
 	"resetting first sequence", // An empty replica begins to catch up.
+	"Did not receive all ",     // A list of streams or consumers lacks those that a restarting server has led.
 	"system account not setup", // A Raft group starts during the shutdown.
 }
 

@@ -180,7 +180,10 @@ func checkLevels(t *testing.T, env func(i int) []string) {
 		time.Sleep(100 * time.Millisecond) // This polls the log.
 	}
 	time.Sleep(10 * time.Second) // Further warnings would follow during the failover.
-	if _, warnings := j.take(); len(warnings) != 1 || !strings.Contains(warnings[0], verdict) {
+	_, warnings := j.take()
+	// On a busy machine, an election can take so long that nats-server rightly warns of it.
+	warnings = slices.DeleteFunc(warnings, func(line string) bool { return strings.Contains(line, "has NO quorum") })
+	if len(warnings) != 1 || !strings.Contains(warnings[0], verdict) {
 		t.Errorf("a crash logs %d warnings, want only %q:\n%s", len(warnings), verdict, strings.Join(warnings, "\n"))
 	}
 }

@@ -446,6 +446,9 @@ func (k *checker) checkServersAreFound() {
 		if p.failing == 0 || len(faults) != 1 { // A second fault can take the quorum away, or end the first.
 			continue
 		}
+		if faults[0].to < p.end { // The server has recovered while the status was being read.
+			continue
+		}
 		want := "server_down"
 		if faults[0].verb == program.FillServer {
 			want = "server_stalled"
