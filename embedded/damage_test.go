@@ -182,6 +182,21 @@ func TestTruncationAfterACrashIsNoTornWrite(t *testing.T) {
 	}
 }
 
+func TestCrashBetweenABlockAndItsKey(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	cfg := Config{Dir: t.TempDir(), EncryptionKey: "key"}
+	s := start(t, cfg)
+	fillStream(t, s, "S", 1)
+	closeAll(s)
+	removeSeal(cfg)
+	must(0, os.Remove(streamFile(cfg, "S", "msgs/index.db")))
+	must(0, os.WriteFile(streamFile(cfg, "S", "msgs/99.blk"), nil, 0o600))
+	if got := countLocal(start(t, cfg), "S"); got != storedMessages {
+		t.Errorf("the stream has %d messages", got)
+	}
+}
+
 // stopFilledCluster returns three stopped servers with the streams S and T.
 func stopFilledCluster(t *testing.T) []Config {
 	t.Helper()

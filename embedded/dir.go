@@ -210,6 +210,19 @@ func (d *dataDir) removeIncompleteStreams() (removed []string) {
 	return removed
 }
 
+// removeKeylessBlocks removes the empty blocks of encrypted streams and Raft logs whose key a crash has kept from being
+// written. nats-server would try to encrypt them, and fail to recover the stream.
+func (d *dataDir) removeKeylessBlocks() {
+	for _, key := range globIn(d.path, storeDir+"/*/*/*/"+server.JetStreamMetaFileKey) {
+		for _, block := range globIn(filepath.Dir(key), "msgs/*.blk") {
+			_, keyErr := os.Stat(strings.TrimSuffix(block, ".blk") + ".key")
+			if info, err := os.Stat(block); err == nil && info.Size() == 0 && errors.Is(keyErr, fs.ErrNotExist) {
+				_ = os.Remove(block) // Otherwise Start reports the stream.
+			}
+		}
+	}
+}
+
 // holdsData reports whether the directory of a stream may contain messages or consumers. If in doubt, it reports true.
 func holdsData(stream string) bool {
 	if hasUnknownEntries(stream, "msgs", "obs", server.JetStreamMetaFile, server.JetStreamMetaFileSum, server.JetStreamMetaFileKey) {

@@ -91,7 +91,16 @@ func checkGrown(t *testing.T, nc *nats.Conn, messages uint64) {
 	if last := read("EMPTY").State.LastSeq; last != 1<<50-1 {
 		natstest.Violationf(t, "the empty stream continues after sequence %d", last)
 	}
-	natstest.Eventually(t, "all timers are due", func() bool { return read("TIMERS").State.Subjects["t.due"] == seededTimers })
+	var timers jetstream.StreamState
+	defer func() {
+		if t.Failed() {
+			t.Logf("%d of %d timers are due, in %d messages", timers.Subjects["t.due"], seededTimers, timers.Msgs)
+		}
+	}()
+	natstest.Eventually(t, "all timers are due", func() bool {
+		timers = read("TIMERS").State
+		return timers.Subjects["t.due"] == seededTimers
+	})
 	natstest.Eventually(t, "the consumer has its position", func() bool {
 		c, err := js.Consumer(within(t, time.Second), "S", "C")
 		return err == nil && c.CachedInfo().NumAckPending == 1 && c.CachedInfo().NumPending == messages-2

@@ -249,6 +249,7 @@ func (i *instance) prepareStore(ctx context.Context, set settings) (err error) {
 	for _, s := range i.dir.removeIncompleteStreams() {
 		i.log.warn("removed a stream whose creation was interrupted by a crash", slog.String("folder", s))
 	}
+	i.dir.removeKeylessBlocks()
 	if set.role == roleMember { // A growth has finished, or was abandoned.
 		i.dir.removeStaging()
 	}

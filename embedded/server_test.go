@@ -294,7 +294,7 @@ func TestCloseDoesNotWaitForever(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
 	until := make(chan struct{})
-	s, err := Start(t.Context(), Config{Log: slog.New(stuckLog{slog.NewTextHandler(io.Discard, nil), until})})
+	s, err := Start(t.Context(), Config{Log: slog.New(stuckLog{slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: noticeLevel}), until})})
 	if err != nil {
 		t.Fatal(err)
 	}
