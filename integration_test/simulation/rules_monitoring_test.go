@@ -263,8 +263,11 @@ func (k *checker) isTrue(p probe, f dashboard.Finding) bool {
 	case "node_crashing":
 		unrelated := func(one fault) bool { return one.from > p.end || one.node != "" && one.node != f.Node }
 		return f.Node == program.Twin || len(slices.DeleteFunc(slices.Clone(k.faults), unrelated)) >= crashLoopLength
+	case "spread_task_failing":
+		const failuresInARow = 3
+		return len(k.taskFaults) >= failuresInARow && k.taskFaults[failuresInARow-1].at <= p.end
 	case "node_unready":
-		return k.mayHappen(0, p.end, is(program.FailReady))
+		return slices.ContainsFunc(k.unready, func(u unreadiness) bool { return u.node == f.Node && u.from <= p.end })
 	default:
 		return f.Node == program.Twin // It does not restart after a crash.
 	}

@@ -114,7 +114,7 @@ func (k *checker) checkArrivalOrder() {
 		if sent := k.findCalls(carries(m)); len(sent) > 0 {
 			earliest = sent[0].begin.at
 		} else if began, found := k.findEarlierMark(m, anyBegins); found && m.winner == timedOut {
-			earliest = began.at + m.timeout - earlyTimer
+			earliest = min(began.at+m.timeout-earlyTimer, m.at) // After a deletion, the mark can be that of a replay.
 		}
 		for _, c := range k.listPending(m) {
 			if k.finds(c.end.at < earliest && !carries(m)(c)) {
