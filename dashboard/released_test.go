@@ -183,16 +183,23 @@ func TestReleasedMetrics(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
 	facts := releasetest.Facts{}
-	recordMetrics(facts, startNodeWithDeadLetters(t))
-	recordMetrics(facts, startNodeWithWorkload(t))
+	recordMetrics(t, facts, startNodeWithDeadLetters(t), "catga_ready")
+	recordMetrics(t, facts, startNodeWithWorkload(t), "catga_jobs_suspended{")
 	if err := facts.Check(releasetest.Goldens("metrics")...); err != nil {
 		t.Error(err)
 	}
 }
 
-func recordMetrics(facts releasetest.Facts, node *cluster.Node) {
-	w := httptest.NewRecorder()
-	dashboard.Metrics(node).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+// recordMetrics records the first scrape that contains a text. On a busy machine, counting jobs takes several.
+func recordMetrics(t *testing.T, facts releasetest.Facts, node *cluster.Node, awaited string) {
+	t.Helper()
+	var w *httptest.ResponseRecorder
+	metrics := dashboard.Metrics(node)
+	natstest.Eventually(t, "a scrape has "+awaited, func() bool {
+		w = httptest.NewRecorder()
+		metrics.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+		return strings.Contains(w.Body.String(), awaited)
+	})
 	bucketBound := regexp.MustCompile(`le="[^+"]+"`)
 	for line := range strings.SplitSeq(strings.TrimSpace(w.Body.String()), "\n") {
 		if family, ok := strings.CutPrefix(line, "# TYPE "); ok {
