@@ -24,7 +24,9 @@ import (
 const (
 	seededMessages = 100
 	seededTimers   = 200
-	seededText     = "a text that must stay confidential"
+	// Only in a stream of Catga does a backup follow the messages that become due while it is being read.
+	timersStream = "catga_shop_LATER"
+	seededText   = "a text that must stay confidential"
 )
 
 func must[T any](value T, err error) T {
@@ -56,7 +58,9 @@ func seedStandalone(t *testing.T, cfg Config) {
 	defer s.Close()
 	js, st := stream(t, s.Conn(), jetstream.FileStorage)
 	must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "EMPTY", FirstSeq: 1 << 50, MaxBytes: 1 << 20}))
-	must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "TIMERS", Subjects: []string{"t.>"}, AllowMsgSchedules: true}))
+	must(js.CreateStream(ctx, jetstream.StreamConfig{
+		Name: timersStream, Subjects: []string{"t.>"}, AllowMsgSchedules: true, AllowDirect: true,
+	}))
 	for range seededMessages {
 		must(js.Publish(ctx, "s.x", []byte(seededText)))
 	}
@@ -98,7 +102,7 @@ func checkGrown(t *testing.T, nc *nats.Conn, messages uint64) {
 		}
 	}()
 	natstest.Eventually(t, "all timers are due", func() bool {
-		timers = read("TIMERS").State
+		timers = read(timersStream).State
 		return timers.Subjects["t.due"] == seededTimers
 	})
 	natstest.Eventually(t, "the consumer has its position", func() bool {

@@ -69,7 +69,7 @@ func TestGrowSurvivesCrashes(t *testing.T) {
 		"copying the standalone",
 		"Starting restore for stream '$G > S'",
 		"for stream '$G > S' in", // The restore is complete, and its consumer is not assigned yet.
-		"restoring TIMERS",
+		"restoring " + timersStream,
 		"syncing the replicas",
 		"all streams are replicated",
 		"has replaced the standalone",

@@ -17,7 +17,8 @@ import (
 // The nodes can keep running. The backup holds what a crash of all nodes would have left at one moment during the call:
 // everything that was accepted before the call is either finished or still there, and recently finished work can run
 // again. For that moment, the nodes delay their writes, usually by some milliseconds and by 1.5 s at most. No write waits
-// until its deadline. The streams of other programs are each copied at a moment of their own.
+// until its deadline. The streams of other programs are each copied at a moment of their own, as by "nats stream backup",
+// which can omit a scheduled message that becomes due during the copy.
 //
 // Backup retries for a minute, for example while a server or a node fails over. It fails if it cannot get a consistent
 // copy, as when the streams keep changing beside a node of an older release or on nats-server 2.14. After an error or a
