@@ -10,14 +10,19 @@ var answerBugs = []bug{
 		new: "if $on && natsio.IsReplicating(refusal) { return ruling{err: newConflict()} }",
 	},
 	{
-		name: "stale-conflict-trusted", feature: "answers", program: "state-beside-hung-disk",
+		name: "stale-conflict-trusted", feature: "answers", program: "update-beside-deposed-leader",
 		under: "internal/natsio/write", function: "dependsOnServer",
 		new: "if $on && natsio.IsRevisionConflict(err) { return false }",
 	},
 	{
-		name: "rival-read-trusted", feature: "answers", program: "state-beside-hung-disk",
+		name: "rival-read-trusted", feature: "answers", program: "update-beside-deposed-leader",
 		under: "internal/natsio/replicas", function: "Group.UnanimityAge",
 		new: "if $on { return g.QuorumAge() }",
+	},
+	{
+		name: "get-not-confirmed", feature: "answers", program: "get-beside-deposed-leader",
+		under: "internal/natsio/read", function: "reader.getConfirmed",
+		new: "if $on { return r.askLeader(ctx, q) }",
 	},
 	{
 		name: "info-not-confirmed", feature: "answers", program: "list-at-cut-server",

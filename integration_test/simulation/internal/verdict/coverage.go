@@ -56,7 +56,7 @@ func ListProofs() []Proof {
 		{"A call returns one node's reply", "call-misreports", "lost-call-not-delivered"},
 		{"only with `Idempotent`", "call-repeats", "every-call-idempotent"},
 		{"are serialized", "update-lost", "conflict-ignored"},
-		{"`Get` sees every change", "get-sees-outdated", "rival-read-trusted"},
+		{"`Get` sees every change", "get-sees-outdated", "get-not-confirmed"},
 		{"With `state.By`", "message-applied-twice", "writer-forgotten"},
 		{"take effect in order", "outbox-cancel-missed", "cancel-overtakes-start"},
 		{"take effect in order", "outbox-start-lost", "repeated-cancel-hits-successor"},
