@@ -267,7 +267,9 @@ func (k *checker) isTrue(p probe, f dashboard.Finding) bool {
 		const failuresInARow = 3
 		return len(k.taskFaults) >= failuresInARow && k.taskFaults[failuresInARow-1].at <= p.end
 	case "node_unready":
-		return slices.ContainsFunc(k.unready, func(u unreadiness) bool { return u.node == f.Node && u.from <= p.end })
+		return slices.ContainsFunc(k.unready, func(u unreadiness) bool {
+			return (f.Node == "" || u.node == f.Node) && u.from <= p.end // Several nodes share one finding.
+		})
 	default:
 		return f.Node == program.Twin // It does not restart after a crash.
 	}
