@@ -58,13 +58,14 @@ func isUndecided(err error) bool {
 }
 
 func TestUncommittedWriteIsNoConflict(t *testing.T) {
+	const stream, key = "KV_b", "$KV.b.key" // A refusal is confirmed in the stream that its subject implies.
 	c := natstest.StartPartitionable(t, 3)
 	js, err := jetstream.New(natstest.Dial(t, c.URL()))
 	must(t, err)
 	var info *jetstream.StreamInfo
 	natstest.Eventually(t, "the stream has a leader", func() bool {
-		_, _ = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"key"}, Replicas: 3})
-		info, err = read.CurrentInfo(t.Context(), js, "S")
+		_, _ = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: stream, Subjects: []string{key}, Replicas: 3})
+		info, err = read.CurrentInfo(t.Context(), js, stream)
 		return err == nil
 	})
 	leader := c.Servers[slices.IndexFunc(c.Servers, func(s *natstest.Server) bool { return s.Name() == info.Cluster.Leader })]
@@ -73,7 +74,7 @@ func TestUncommittedWriteIsNoConflict(t *testing.T) {
 	defer c.Partition(leader, true)()
 	for range 2 { // The second write meets the first.
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		_, err := Publish(ctx, js, nats.NewMsg("key"), IfRevision(0))
+		_, err := Publish(ctx, js, nats.NewMsg(key), IfRevision(0))
 		cancel()
 		if !isUndecided(err) {
 			t.Errorf("a leader without a quorum returned %v, want a transient error", err)
