@@ -11,7 +11,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/waiting"
 )
 
-// What waits is what the streams have of shared work, and what the nodes hand out of messages with keys and do not run.
+// The backlog consists of the messages in the work queues, and the keyed messages that are not running.
 func TestOverviewAddsUp(t *testing.T) {
 	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	later := first.Add(time.Hour)
