@@ -82,16 +82,7 @@ func TestReplicationIsSynchronous(t *testing.T) {
 	for _, name := range []string{peerMessages, peerJetStream, peerRiver, peerAsynq} {
 		for _, synced := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s,synced=%t", name, synced), func(t *testing.T) {
-				srv, err := servers[peers[name].server](t.Context(), environment{servers: 3, synced: synced})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer srv.stop()
-				q, err := peers[name].open(t.Context(), srv.endpoint())
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer q.close()
+				srv, q := startPeer(t, name, environment{servers: 3, synced: synced})
 				if peers[name].server == serverCatga || peers[name].server == serverNATS {
 					// The surviving server must be the leader, or the send would fail for lack of one.
 					if err := moveLeaders(t.Context(), srv.url); err != nil {
@@ -141,16 +132,7 @@ func TestRoundTripAppliesToEveryPeer(t *testing.T) {
 	const roundTrip = 50 * time.Millisecond
 	for _, name := range []string{peerMessages, peerJetStream, peerRiver, peerAsynq} {
 		t.Run(name, func(t *testing.T) {
-			srv, err := startServer(t.Context(), peers[name].server, environment{servers: 1, roundTrip: roundTrip})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer srv.stop()
-			q, err := peers[name].open(t.Context(), srv.endpoint())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer q.close()
+			_, q := startPeer(t, name, environment{servers: 1, roundTrip: roundTrip})
 			for range 3 {
 				start := time.Now()
 				if err := q.send(t.Context(), newJob()); err != nil || time.Since(start) < roundTrip {
@@ -249,4 +231,20 @@ func TestProcessorTimeIsMeasured(t *testing.T) {
 	if err != nil || after-before < 30*time.Millisecond || memory < 1<<20 {
 		t.Errorf("%v of processor time and %d bytes, %v", after-before, memory, err)
 	}
+}
+
+// startPeer starts the server of a peer and opens its queue. Both are closed when the test ends.
+func startPeer(t *testing.T, name string, env environment) (*server, queue) {
+	t.Helper()
+	srv, err := startServer(t.Context(), peers[name].server, env)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(srv.stop)
+	q, err := peers[name].open(t.Context(), srv.endpoint())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(q.close)
+	return srv, q
 }
