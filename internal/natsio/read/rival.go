@@ -127,27 +127,51 @@ func (r reader) findOverlooked(ctx context.Context, info *jetstream.StreamInfo, 
 	if isOutOfRange || !r.allowsDirectGets(ctx) {
 		return Message{}, false, nil
 	}
+	// The silent replica also has messages that were removed long ago. A message that has only just been removed may have
+	// hidden another match, so the search ends with a sample that shows nothing new.
+	removed := map[uint64]bool{}
+	for {
+		found, err := r.collectAnswers(ctx, q)
+		found = slices.DeleteFunc(found, func(m Message) bool { return removed[m.Seq] })
+		if err != nil || len(found) == 0 {
+			return Message{}, false, err
+		}
+		if q.LastBySubj != "" {
+			slices.Reverse(found)
+		}
+		for _, m := range found {
+			isGone, err := r.proveRemoved(ctx, m)
+			if err != nil {
+				return Message{}, false, err
+			}
+			if !isGone {
+				return m.asStored(), true, nil
+			}
+			removed[m.Seq] = true
+		}
+	}
+}
+
+// proveRemoved reports whether a message that some replica has is no longer in the stream. A replica that passes over it to a
+// later one proves that, because it has received both.
+func (r reader) proveRemoved(ctx context.Context, m Message) (bool, error) {
+	last, _, err := r.proveLast(ctx, m.Subject)
+	if err != nil || last.Seq <= m.Seq {
+		return last.Seq < m.Seq, err
+	}
+	found, err := r.collectAnswers(ctx, Query{Seq: m.Seq, NextBySubj: m.Subject})
+	return slices.ContainsFunc(found, func(next Message) bool { return next.Seq > m.Seq }), err
+}
+
+// collectAnswers returns the distinct messages with which the replicas answer a query, in the order of the stream.
+func (r reader) collectAnswers(ctx context.Context, q Query) ([]Message, error) {
 	answers, err := r.askReplicas(ctx, slices.Repeat([]Query{q}, sampleSize)...)
 	if err != nil && !isUnusable(err) {
-		return Message{}, false, err
+		return nil, err
 	}
 	found := slices.Concat(answers...)
 	slices.SortFunc(found, func(a, b Message) int { return cmp.Compare(a.Seq, b.Seq) })
-	found = slices.CompactFunc(found, func(a, b Message) bool { return a.Seq == b.Seq })
-	if q.LastBySubj != "" {
-		slices.Reverse(found)
-	}
-	for _, m := range found { // The silent replica also has messages that were removed long ago.
-		last, _, err := r.proveLast(ctx, m.Subject)
-		if err != nil {
-			return Message{}, false, err
-		}
-		isReplaced := last.Seq > m.Seq && info.Config.MaxMsgsPerSubject == 1
-		if m.Seq >= info.State.FirstSeq && m.Seq <= last.Seq && !isReplaced {
-			return m.asStored(), true, nil
-		}
-	}
-	return Message{}, false, nil
+	return slices.CompactFunc(found, func(a, b Message) bool { return a.Seq == b.Seq }), nil
 }
 
 // asStored returns the answer to a direct get in the form in which the leader returns a message.
