@@ -165,10 +165,14 @@ func (g *generator) varySend(op Op) Op {
 	case op.Key != "" && g.on[useState]:
 		op.Script = slices.Concat([]Act{{Do: Apply}}, op.Script)
 	case op.Key == "" && op.Kind == MsgPlain && g.on[useSelectors] && g.oneIn(2):
-		op.Zone = ZoneOf(1 + g.IntN(g.program.Nodes))
+		node := 1 + g.IntN(g.program.Nodes)
 		if op.To != Everyone {
 			op.To = Chosen
+			for !g.program.Handles(node, op.Kind) { // A message whose selector matches no handler outwaits every program.
+				node = node%g.program.Nodes + 1
+			}
 		}
+		op.Zone = ZoneOf(node)
 	}
 	return op
 }
