@@ -55,3 +55,38 @@ func TestRetireLosesNothingIfTheNodeReturns(t *testing.T) {
 		}
 	})
 }
+
+func TestRetireDoesNotRerouteTheRetryOfABroadcast(t *testing.T) {
+	natstest.Heavy(t)
+	clustertest.FakeTime(t, func(t *testing.T) {
+		var runs atomic.Int32
+		failed := make(chan struct{})
+		c := clustertest.New(t)
+		a := c.Node("a", func(n *cluster.Node) {
+			cluster.Handle(n, func(context.Context, *cluster.Msg[postcard]) error {
+				runs.Add(1)
+				return nil
+			})
+		})
+		c.Node("b", func(n *cluster.Node) {
+			cluster.Handle(n, func(context.Context, *cluster.Msg[postcard]) error {
+				close(failed)
+				return cluster.RetryAfter(time.Minute, errors.New("try again"))
+			})
+		})
+		if err := a.Send(t.Context(), cluster.All(), postcard{}); err != nil {
+			t.Fatal(err)
+		}
+		<-failed
+		time.Sleep(time.Second) // The retry is stored.
+		c.Kill("b")
+		time.Sleep(10 * time.Second) // The node is declared dead.
+		if err := a.Retire(t.Context(), "b", cluster.MailReroute); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Minute) // The retry falls due, and is moved.
+		if dead := c.DeadLetters(); runs.Load() != 1 || len(dead) != 1 {
+			t.Errorf("the other node has run the broadcast %d times, and the dead letters are %+v", runs.Load(), dead)
+		}
+	})
+}

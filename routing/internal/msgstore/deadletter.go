@@ -128,7 +128,7 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	header := nats.Header{}
 	maps.Copy(header, l.Header)
 	maps.DeleteFunc(header, func(name string, _ []string) bool {
-		return wire.IsNATSHeader(name) || strings.HasPrefix(name, wire.DeadHeaderPrefix) ||
+		return wire.IsNATSHeader(name) || strings.HasPrefix(name, wire.DeadHeaderPrefix) || name == wire.HeaderBroadcast ||
 			slices.Contains([]string{HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent, wire.HeaderAccepted, wire.HeaderJobAgain}, name)
 	})
 	header[HeaderID] = []string{l.ID}

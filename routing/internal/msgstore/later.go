@@ -144,7 +144,7 @@ func (s *Store) PutLater(ctx context.Context, e *Entry, delay time.Duration, id 
 	m := e.newCopy("", id, extraHeaders...)
 	s.addLastError(m, e.LastError)
 	s.addFinalFailure(m, e.Final)
-	if err := s.setDueTime(ctx, s.UniqueName(e), s.returnDestination(e), time.Time{}, delay, shareForStarted, m); err != nil {
+	if err := s.setDueTime(ctx, s.UniqueName(e), s.addressCopy(m, e), time.Time{}, delay, shareForStarted, m); err != nil {
 		return err
 	}
 	return s.putMessage(ctx, m)
@@ -162,12 +162,14 @@ func (s *Store) addLastError(m *nats.Msg, err error) {
 	}
 }
 
-// returnDestination returns where a delayed copy of e goes when it is due.
-func (s *Store) returnDestination(e *Entry) string {
-	if e.Target == All { // Only this node repeats a broadcast, so the copy goes to its mailbox.
-		return Node(s.Node).Destination(e.Kind)
+// addressCopy returns where m, a delayed copy of e, goes when it is due. Only this node repeats a broadcast, so that copy
+// goes to its mailbox, and is marked so that it stays there.
+func (s *Store) addressCopy(m *nats.Msg, e *Entry) string {
+	if e.Target != All {
+		return e.Destination
 	}
-	return e.Destination
+	m.Header.Set(wire.HeaderBroadcast, "1")
+	return Node(s.Node).Destination(e.Kind)
 }
 
 // PutBlocked returns the due message e to its stream because its destination is full. It is due again after delay, for

@@ -29,7 +29,7 @@ func (s *Store) PutStandby(ctx context.Context, b Standby, delay time.Duration) 
 	if b.Replaces {
 		share = shareForReplacement
 	}
-	if err := s.setDueTime(ctx, s.standbyName(b), s.returnDestination(b.Entry), time.Time{}, delay, share, m); err != nil {
+	if err := s.setDueTime(ctx, s.standbyName(b), s.addressCopy(m, b.Entry), time.Time{}, delay, share, m); err != nil {
 		return err
 	}
 	return s.putMessage(ctx, m)

@@ -42,7 +42,7 @@ func (s *Store) PutTimer(ctx context.Context, e *Entry, name string, delay time.
 	} {
 		delete(m.Header, header)
 	}
-	if err := s.setDueTimeIn(ctx, &s.waitsUsage, name, s.returnDestination(e), time.Time{}, delay, shareForNew, m); err != nil {
+	if err := s.setDueTimeIn(ctx, &s.waitsUsage, name, s.addressCopy(m, e), time.Time{}, delay, shareForNew, m); err != nil {
 		return err
 	}
 	// A retransmission must not bring back a timer that has fired, because Forward would drop it as a duplicate.
