@@ -283,7 +283,7 @@ func (k *checker) mayBeMadeDeadLetter(handler, id string, before duration) bool 
 		to = nameMember(1)
 	}
 	return k.mayHappen(0, before, is(program.DeadLetter), withKind(handler), withID(id)) ||
-		k.mayBeRetired(to, before, cluster.MailDeadLetter)
+		k.mayBeDeadByRetirement(to, before)
 }
 
 // mayBeRepeatedEvent reports whether a run is that of an event which a rewind or a replay may have sent again.

@@ -67,6 +67,15 @@ func (k *checker) mayBeRetired(member string, by duration, policies ...cluster.M
 	})
 }
 
+// mayBeDeadByRetirement reports whether a retirement may have made a message for a target a dead letter by a time. Either
+// policy does that with the retry of a broadcast.
+func (k *checker) mayBeDeadByRetirement(to string, by duration) bool {
+	if to == program.Everyone {
+		return k.mayHappen(0, by, is(program.Retire))
+	}
+	return k.mayBeRetired(to, by, cluster.MailDeadLetter)
+}
+
 func (k *checker) checkRetiredWereOffline() {
 	for _, c := range k.findCalls(is(program.Retire)) {
 		isUp := func(p *process) bool { return p.id == c.To && p.isUp(c.begin.at, c.end.at) }

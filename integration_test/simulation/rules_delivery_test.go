@@ -3,9 +3,11 @@ package simulation
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 var deliveryRules = []rule{
@@ -93,14 +95,23 @@ func (k *checker) isAccountedFor(c *call, to receiver) bool {
 		return r.messageID == to.messageID && r.handler == to.handler && (r.finishes() || r.dies() && deadLetterMayBeGone(r))
 	})
 	// Crashes or a retirement can make a message a dead letter, which can then be dropped like any other.
-	mayBeDropped := (isPoison(c.Spec) || k.mayBeRetired(c.To, forever, cluster.MailDeadLetter)) &&
+	mayBeDropped := (isPoison(c.Spec) || k.mayBeDeadByRetirement(c.To, forever)) &&
 		k.mayHappen(c.begin.at, forever, is(program.DropDead), withKind(to.handler))
 	isDead := slices.ContainsFunc(k.final.dead, func(letter cluster.DeadLetter) bool {
-		return letter.Kind == to.handler && letter.ID == c.ID && (to.node == "" || letter.Node == to.node)
+		return letter.Kind == to.handler && letter.ID == c.ID && (to.node == "" || findRecipient(letter) == to.node)
 	})
 	return hasEnded || mayBeDropped || isDead ||
 		k.mayBeWithdrawn(c.Spec, c.begin.at, forever) ||
 		k.mayBeSkipped(c, to.group, c.begin.at, forever)
+}
+
+// findRecipient returns the member whose copy of a broadcast a dead letter is. Another member empties a retired one's mailbox.
+func findRecipient(letter cluster.DeadLetter) string {
+	if family, name := clusterName.ParseSubject(letter.Subject); family == wire.Mailbox {
+		member, _, _ := strings.Cut(name, ".")
+		return member
+	}
+	return letter.Node
 }
 
 func (k *checker) checkRefusals() {

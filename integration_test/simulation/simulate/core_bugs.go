@@ -12,6 +12,11 @@ var coreBugs = []bug{
 		new: `if $on { mail = "keep" }`,
 	},
 	{
+		name: "broadcast-retry-moves", feature: "membership", program: "broadcast-retry-rerouted",
+		under: "routing/internal/queue", function: "Queue.applyMailPolicy",
+		old: `m.Header.Get(wire.HeaderBroadcast) != ""`, new: "!$on && $0",
+	},
+	{
 		name: "view-misses-update", feature: "membership", features: "only,send,any,nodes,membership",
 		under: "kvregistry", function: "loop.publishView",
 		new: `if $on && l.cfg.Node == "n0" && len(l.View().Members) > 1 { return }`,
