@@ -44,6 +44,9 @@ type Overview struct {
 	// Silent holds the error for each member that did not respond, by node ID. Such a member is hung or runs an older
 	// version.
 	Silent map[string]error
+	// Starved holds for how much of the last 30 s a member's process was paused or got no CPU, by node ID. It has only the
+	// members for which that was at least 6 s, in at least three pauses.
+	Starved map[string]time.Duration `json:",omitempty"`
 	// PausedKinds lists the kinds that Node.PauseKind has paused, sorted by name.
 	PausedKinds []PausedKind
 	// Subscriptions has an entry for every subscription of every consumer group, sorted by kind.
@@ -66,9 +69,11 @@ type FailingElection struct {
 // FailureOverview describes failures that are more than ordinary retries. It has one of two forms.
 //
 // If Widespread is true, over 75 % of the attempts on one or more nodes have failed for at least 30 s, with at least 10
-// failures of several messages. For calls, only errors with a code of 500 or more count, which is the default.
-// Otherwise it describes the message, event or job that has been failing for the longest
-// time, once that has failed 3 times and for 45 s, or 5 times and for 20 s.
+// failures of several messages. For calls, a handler's error counts only with a code of 500 or more, which is the default,
+// and it is enough that over 10 % of the requests cannot be decoded.
+//
+// Otherwise it describes the message, event or job that has been failing for the longest time, once that has failed 3 times
+// and for 45 s, or 5 times and for 20 s.
 type FailureOverview struct {
 	// Kind is the name of the kind, which may be that of a subscription.
 	Kind string
@@ -177,7 +182,7 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	o := Overview{
 		Kinds: sum.Kinds, Mail: sum.Mail, OldestMail: sum.OldestMail, StorageFullSince: sum.StorageFullSince,
 		Broadcasts: sum.Broadcasts, FailingServers: sum.FailingServers, MissingStreams: sum.MissingStreams,
-		Silent: sum.Silent, PausedKinds: paused,
+		Silent: sum.Silent, Starved: sum.Starved, PausedKinds: paused,
 	}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	o.Subscriptions = convertSubscriptions(sum.Subscriptions)
@@ -199,6 +204,14 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 		o.Reports = append(o.Reports, report)
 	}
 	return o, nil
+}
+
+func (n *Node) measureStarvation() time.Duration {
+	reg := n.registry.Load()
+	if reg == nil {
+		return 0
+	}
+	return registryInternals(reg).Starvation()
 }
 
 // History returns the last 15 minutes of activity of the given nodes, or of all members if ids is empty. The result is

@@ -117,7 +117,7 @@ func collectFindings(s *State) []Finding {
 	backlogs := kindFindings(s)
 	out := slices.Concat(
 		connectionFindings(s), serverFindings(s), outageFindings(s), recreationFindings(s), divergenceFindings(s), replicaFindings(s),
-		crashFindings(s), nodeFindings(s), absenceFindings(s), readinessFindings(s),
+		starvationFindings(s), crashFindings(s), nodeFindings(s), absenceFindings(s), readinessFindings(s),
 		capacityFindings(s), backupFindings(s), groupFindings(s), incidentFindings(s), electionFindings(s), spreadFindings(s),
 		failureFindings(s, backlogs), backlogs, pauseFindings(s), flowFindings(s), deadLetterFindings(s),
 	)

@@ -39,6 +39,7 @@ const (
 	codeNodesLost        = "nodes_lost"
 	codeNodeCrashing     = "node_crashing"
 	codeNodeUnready      = "node_unready"
+	codeNodeStarved      = "node_starved"
 	codeMailboxFull      = "mailbox_full"
 	codeMailboxBehind    = "mailbox_behind"
 	codeBroadcastsBehind = "broadcasts_behind"
@@ -133,10 +134,11 @@ func listFindingTypes() []findingType {
 		{code: codeNodeSilent, check: checkResponses, causes: of(when(isSameNode, codeNodeCrashing), lostMachine, when(always, codeNoNodes))},
 		{code: codeNodeLost, causes: of(when(isSameNode, codeNodeCrashing), lostMachine)},
 		{code: codeNodesLost},
-		{code: codeNodeCrashing, causes: of(lostMachine)},
+		{code: codeNodeCrashing, causes: of(when(isSameNode, codeNodeStarved), lostMachine)},
 		{code: codeNodeUnready},
+		{code: codeNodeStarved, check: checkResponses},
 		{code: codeMailboxFull},
-		{code: codeMailboxBehind, causes: of(when(isSameNode, codeNodeCrashing, codeNodeSilent))},
+		{code: codeMailboxBehind, causes: of(when(isSameNode, codeNodeCrashing, codeNodeSilent, codeNodeStarved))},
 		{code: codeBroadcastsBehind},
 
 		{code: codeLeaderFailing},

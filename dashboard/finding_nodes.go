@@ -12,7 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/gauges"
 )
 
-// This file reports the nodes that are lost, silent or unready. It has no clock and does no I/O.
+// This file reports the nodes that are lost, silent, starved or unready. It has no clock and does no I/O.
 
 const (
 	// minCrashes is how many recent losses in a row are a crash loop.
@@ -131,6 +131,22 @@ func crashFindings(s *State) (out []Finding) {
 	return out
 }
 
+// starvationFindings reports the nodes whose processes keep being paused.
+func starvationFindings(s *State) (out []Finding) {
+	starved := s.evidence.all().Starved
+	for _, id := range slices.Sorted(maps.Keys(starved)) {
+		out = append(out, Finding{
+			Level: "warn", Code: codeNodeStarved, Title: id + " is starved of CPU", Node: id,
+			Since: s.evidence.since("starved " + id), Lasts: true,
+			Detail: "Its process was paused for " + formatDuration(starved[id]) + " of the last 30 s. " +
+				"It can lose its locks and tasks, or be declared dead.",
+			fix: "# Check its CPU limit and throttling, and whether its machine swaps. Or lower the Concurrency of its handlers.\n" +
+				"catga nodes " + id,
+		})
+	}
+	return out
+}
+
 // absenceFindings reports a cluster without a working node.
 func absenceFindings(s *State) []Finding {
 	if s.Totals.Online > 0 {
@@ -155,8 +171,9 @@ func describeSilentNode(s *State, id string) Finding {
 	f := Finding{
 		Level: "warn", Code: codeNodeSilent, Title: id + " is not responding", Node: id,
 		Since: s.Time.Add(-time.Duration(s.Nodes[id].SilentMS) * time.Millisecond), Lasts: true,
-		Detail: "It will be declared dead after 5 seconds without a response.",
-		fix:    "# The process is gone, hung or overloaded: restart it. Its metadata may show where it runs:\ncatga nodes " + id,
+		Detail: "Unless the other nodes can reach it, it will be declared dead after 5 seconds.",
+		fix: "# If it responds through another NATS server, repair the network between the servers. Otherwise the process is\n" +
+			"# gone, hung or overloaded: restart it. Its metadata may show where it runs:\ncatga nodes " + id,
 	}
 	if s.Totals.Online == 0 {
 		f.Detail = "It is still listed as a member, because only a running node can declare it dead."

@@ -142,6 +142,37 @@ func TestFailingCallsAreAFindingUnlessTheyAreAnswers(t *testing.T) {
 	}
 }
 
+func TestUndecodableCallsAreAFindingAmongOthers(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		s.Node("prices-1", func(n *cluster.Node) {
+			cluster.HandleCall(n, func(context.Context, *cluster.Msg[priceQuery]) (int, error) { return 1, nil })
+		})
+		for range 35 {
+			for _, body := range []string{`{"SKU":7}`, `{"SKU":8}`, `{"SKU":"9"}`} {
+				_, _ = s.sender.CallRaw(s.t.Context(), cluster.Any(), cluster.Raw{Name: "price", Data: []byte(body)})
+			}
+			s.wait(time.Second)
+		}
+		check, _, _ := s.diagnose("kind_failing")
+		s.wantText(check.Found, "35 of 103 attempts", "cannot unmarshal")
+	})
+}
+
+type priceQuery struct{ SKU int }
+
+func (priceQuery) Kind() string { return "price" }
+func (priceQuery) Returns(int)  {}
+
+func TestFindingsThatOnlyNodesReportHaveAnAge(t *testing.T) {
+	o := cluster.Overview{FailingServers: map[string]string{"s1": "no space left on device"}, MissingStreams: []string{"KV_stock"}}
+	s := &State{Time: time.Now(), evidence: newEvidence(o, nil)}
+	findings := append(serverFindings(s), outageFindings(s)...)
+	if len(findings) != 2 || !findings[0].Since.Equal(s.Time) || !findings[1].Since.Equal(s.Time) {
+		t.Errorf("got %+v", findings)
+	}
+}
+
 func TestDeletedStreamIsAFindingAfterItWasRecreated(t *testing.T) {
 	natstest.Heavy(t)
 	runScene(t, func(s *scene) {

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -98,7 +99,8 @@ func serverFindings(s *State) (out []Finding) {
 // describeFailingServer reports an embedded server whose own process knows why it has stopped writing.
 func describeFailingServer(s *State, name, failure string) Finding {
 	return Finding{
-		Level: "bad", Code: codeServerStalled, Server: name, Since: s.evidence.since("server " + name), Lasts: true,
+		Level: "bad", Code: codeServerStalled, Server: name,
+		Since: cmp.Or(s.evidence.since("server "+name), s.Time), Lasts: true,
 		Title:  "NATS server " + name + " cannot write",
 		Detail: "Its process reports: " + failure + ".",
 		fix:    "# Remove the cause. The server then stops by itself, so that its supervisor restarts it.\ncatga servers",

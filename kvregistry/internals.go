@@ -3,6 +3,7 @@ package kvregistry
 import (
 	"context"
 	"math"
+	"time"
 
 	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/policy/offer"
@@ -35,6 +36,8 @@ func (r internals) StopTerms(ctx context.Context) { r.stopTerms(ctx) }
 func (r internals) OutliveTerm(ctx context.Context) (context.Context, context.CancelFunc) {
 	return r.outliveTerm(ctx)
 }
+
+func (r internals) Starvation() time.Duration { return time.Duration(r.lag.chronic.Load()) }
 
 // applyOffer copies the latest offer into this node's record.
 func (r *Registry) applyOffer(own *wire.Record) { own.Offer = *r.offer.Load() }

@@ -2,6 +2,7 @@ package kvregistry
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -12,14 +13,25 @@ const (
 	// lagMemory is how long the worst lag is remembered, and maxLagAllowance caps what it adds to a timeout.
 	lagMemory       = 30 * time.Second
 	maxLagAllowance = 20 * time.Second
+	// Starvation is chronic once that many pauses within lagMemory add up to that long.
+	minChronicPauses = 3
+	minChronicLag    = 6 * time.Second
 )
 
 // lagMeter tracks how long this process's goroutines wait for a CPU. When handlers saturate every processor, each step of
 // a request waits that long, and fixed timeouts would keep the node from refuting a suspicion or rejoining.
 type lagMeter struct {
 	worst    atomic.Int64 // the highest recent lag, or 0 if there was none above starvedLag
-	lastTick time.Time    // owned by the event loop, like worstAt
+	chronic  atomic.Int64 // the sum of the recent pauses, or 0 unless the starvation is chronic
+	lastTick time.Time    // owned by the event loop, like the following fields
 	worstAt  time.Time
+	pauses   []lateTick
+}
+
+// lateTick is a tick that came at least starvedLag after the previous one.
+type lateTick struct {
+	end time.Time
+	lag time.Duration
 }
 
 // recordTick measures the time since the previous tick. It reports whether a period of starvation has begun.
@@ -33,8 +45,25 @@ func (m *lagMeter) recordTick(now time.Time) (began bool) {
 	case now.Sub(m.worstAt) > lagMemory:
 		m.worst.Store(0)
 	}
+	if !m.lastTick.IsZero() && lag >= starvedLag {
+		m.pauses = append(m.pauses, lateTick{now, lag})
+	}
+	m.sumPauses(now)
 	m.lastTick = now
 	return began
+}
+
+// sumPauses forgets the old pauses, and decides whether the others are chronic.
+func (m *lagMeter) sumPauses(now time.Time) {
+	m.pauses = slices.DeleteFunc(m.pauses, func(p lateTick) bool { return now.Sub(p.end) > lagMemory })
+	var sum time.Duration
+	for _, p := range m.pauses {
+		sum += p.lag
+	}
+	if len(m.pauses) < minChronicPauses || sum < minChronicLag {
+		sum = 0
+	}
+	m.chronic.Store(int64(min(sum, lagMemory)))
 }
 
 // recent returns the highest lag of the last 30 s, or 0 if the process was not starved.

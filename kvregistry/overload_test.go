@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -194,4 +195,29 @@ func TestStarvationIsLoggedAndExtendsTimeouts(t *testing.T) {
 			t.Errorf("the timeout is still %v", got)
 		}
 	})
+}
+
+func TestOnlyRepeatedLongPausesAreChronic(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		lags []time.Duration
+		want time.Duration
+	}{
+		"one long pause":    {[]time.Duration{20 * s}, 0},
+		"short pauses":      {[]time.Duration{s, s, s, s, s}, 0},
+		"repeated pauses":   {[]time.Duration{2 * s, s / 10, 2 * s, 3 * s}, 7 * s},
+		"nothing but these": {[]time.Duration{20 * s, 12 * s, 12 * s}, lagMemory},
+		"forgotten pauses":  {append([]time.Duration{3 * s, 3 * s, 3 * s}, slices.Repeat([]time.Duration{s / 4}, 121)...), 0},
+	} {
+		var m lagMeter
+		now := time.Unix(1, 0)
+		m.recordTick(now)
+		for _, lag := range c.lags {
+			now = now.Add(lag)
+			m.recordTick(now)
+		}
+		if got := time.Duration(m.chronic.Load()); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
 }

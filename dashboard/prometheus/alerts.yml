@@ -14,6 +14,12 @@ groups:
         annotations:
           summary: "{{ $labels.node }} has been lost at least {{ $value }} times in a row."
           description: "Check its log for a panic, and its supervisor for kills, as by the OOM killer."
+      - alert: CatgaNodeStarved
+        expr: max by (node) (max_over_time(catga_member_starved_seconds[2m])) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.node }} keeps being paused or starved of CPU."
+          description: "Check its CPU limit and throttling, or lower the Concurrency of its handlers."
       - alert: CatgaLeaderFailing
         expr: max by (election) (catga_leader_failing) > 0
         for: 5m

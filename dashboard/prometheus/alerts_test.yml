@@ -280,6 +280,15 @@ tests:
       - {eval_time: 2m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaCrashLoop",node="a"}', value: 1}]}
       - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaLeaderFailing",election="payouts"}', value: 1}]}
       - {eval_time: 7m, expr: *firing}
+  - name: a node is starved of CPU, and misses some scrapes
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 2x60}
+      - {series: 'catga_member_starved_seconds{node="a"}', values: 20 20 stale 20 20 20 20 stale}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaNodeStarved",node="a"}', value: 1}]}
+      - {eval_time: 10m, expr: *firing}
   - name: jobs hold a misnamed signal, and others have no job handler
     interval: 1m
     input_series:

@@ -77,6 +77,9 @@ func (r reading) addMembers(v cluster.View, o cluster.Overview) {
 			r.add("catga.member.crashes", float64(crashes), "node", m.ID)
 		}
 	}
+	for _, id := range slices.Sorted(maps.Keys(o.Starved)) {
+		r.add("catga.member.starved", o.Starved[id].Seconds(), "node", id)
+	}
 	for _, id := range slices.Sorted(maps.Keys(o.Mail)) {
 		r.add("catga.mailbox.waiting", float64(o.Mail[id]), "node", id)
 		r.add("catga.mailbox.oldest", r.age(o.OldestMail[id]), "node", id)

@@ -23,6 +23,22 @@ func Invalid(err error) error { return markStatus(http.StatusBadRequest, err) }
 // Conflict is like Invalid for input that contradicts stored data, such as an ID that is in use. The status is 409.
 func Conflict(err error) error { return markStatus(http.StatusConflict, err) }
 
+// undecodable is the error for a body that does not fit the type of its handler.
+type undecodable struct{ error }
+
+func (e undecodable) Unwrap() error { return e.error }
+
+// Undecodable returns the HandlerError for a body that cannot be decoded.
+func Undecodable(err error) error {
+	return undecodable{&HandlerError{Code: http.StatusBadRequest, Message: err.Error()}}
+}
+
+// IsUndecodable reports whether err comes from Undecodable in this process, rather than from a handler.
+func IsUndecodable(err error) bool {
+	_, ok := errors.AsType[undecodable](err)
+	return ok
+}
+
 func markStatus(status int, err error) error {
 	if err == nil {
 		return nil

@@ -4,6 +4,7 @@ package registrylink
 
 import (
 	"context"
+	"time"
 
 	"github.com/catga/catga-go/internal/policy/offer"
 )
@@ -19,4 +20,6 @@ type Registry[Term any] interface {
 	StopTerms(ctx context.Context)
 	// OutliveTerm returns a context like ctx that StopTerms does not cancel, even if ctx belongs to a term.
 	OutliveTerm(ctx context.Context) (context.Context, context.CancelFunc)
+	// Starvation returns for how much of the last 30 s the process has not run, or 0 unless that has happened repeatedly.
+	Starvation() time.Duration
 }

@@ -34,10 +34,10 @@ func ReplaceFrozenLeader(ctx context.Context, js jetstream.JetStream, log *slog.
 	}
 	log = log.With("server", group.Leader, "stream", stream, "consumer", consumer)
 	if err != nil {
-		log.Warn("cannot move a consumer off a NATS server that has stopped replicating; check its storage limit", "err", err)
+		log.Warn("cannot move a consumer off a NATS server that has stopped replicating; check its storage limit and its network", "err", err)
 		return
 	}
-	log.Warn("moved a consumer off a NATS server that has stopped replicating; check its storage limit")
+	log.Warn("moved a consumer off a NATS server that has stopped replicating; check its storage limit and its network")
 }
 
 func requestStepDown(ctx context.Context, nc *nats.Conn, subject string) error {

@@ -16,6 +16,9 @@ const RepeatedAttempts = retry.RepeatedAttempts
 const (
 	// successWeight is how many failures one success makes up for, so a streak lasts while over 75 % of the attempts fail.
 	successWeight = 3
+	// undecodableWeight lets a streak last while over 10 % of the calls cannot be decoded. If one of several nodes has a
+	// different type, only the calls between the versions fail.
+	undecodableWeight = 9 * successWeight
 	// maxDeficit lets 10 successes in a row end a streak of any length.
 	maxDeficit = 10 * successWeight
 
@@ -50,7 +53,7 @@ type Failures struct {
 	Streak      Streak         `json:",omitzero"`
 	LastSuccess time.Time      `json:",omitzero"`
 	Errors      []MessageError `json:",omitempty"` // Oldest first.
-	// Calls is the streak of calls and at-most-once messages. An error with a code below 500 is an ordinary answer.
+	// Calls is the streak of calls and at-most-once messages. A handler's error with a code below 500 is an ordinary answer.
 	Calls Streak `json:",omitzero"`
 }
 
@@ -90,6 +93,11 @@ func (t *failureTracker) recordFailure(now time.Time, a Attempt, text string) {
 		t.Errors = slices.Delete(t.Errors, 0, 1)
 	}
 	t.Errors = append(t.Errors, latest)
+}
+
+func (t *failureTracker) recordUndecodable(now time.Time, text string) {
+	t.recordFailure(now, Attempt{Number: 1}, text)
+	t.deficit = min(t.deficit+undecodableWeight-1, maxDeficit)
 }
 
 func (t *failureTracker) snapshot(now time.Time) Failures {

@@ -88,6 +88,8 @@ func (m *Meter) EndRun(now time.Time, took time.Duration, a Attempt, err error) 
 		m.stats.LastError = outcome.OneLine(err)
 	}
 	switch {
+	case a.Number == 0 && failed && outcome.IsUndecodable(err):
+		m.callFailures.recordUndecodable(now, m.stats.LastError)
 	case a.Number == 0 && failed && outcome.HTTPStatus(err) >= http.StatusInternalServerError:
 		m.callFailures.recordFailure(now, Attempt{Number: 1}, m.stats.LastError)
 	case a.Number == 0:

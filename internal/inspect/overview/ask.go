@@ -62,7 +62,7 @@ type Node interface {
 // candidate, and the last error of those whose function keeps failing.
 func Answers(
 	node func() Node, leads func() (names []string, failing map[string]string),
-	jobs func() *jobmeter.Meter, tasks func() map[string]spreads.Report,
+	jobs func() *jobmeter.Meter, tasks func() map[string]spreads.Report, starved func() time.Duration,
 ) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
 		reportKind: func(ctx context.Context, question []byte) ([]byte, error) {
@@ -71,7 +71,7 @@ func Answers(
 			if err := json.Unmarshal(question, &q); err != nil || !q.KeyedPast {
 				a.KeyedPast = nil
 			}
-			r := reply{Answer: a, Jobs: jobs().Reports(), Spreads: tasks()}
+			r := reply{Answer: a, Jobs: jobs().Reports(), Spreads: tasks(), Starved: starved()}
 			r.Leads, r.FailingLeads = leads()
 			return json.Marshal(r)
 		},
@@ -133,7 +133,18 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	o.StorageFullSince = cmp.Or(o.StorageFullSince, findStoppedStream(ctx, js, answers))
 	o.Spreads = summarizeSpreads(replies)
 	o.FailingElections = listFailingElections(replies)
+	o.Starved = collectStarved(replies)
 	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies, audited), nil
+}
+
+func collectStarved(replies map[string]reply) map[string]time.Duration {
+	starved := map[string]time.Duration{}
+	for node, r := range replies {
+		if r.Starved > 0 {
+			starved[node] = r.Starved
+		}
+	}
+	return starved
 }
 
 // countUndispatched returns the backlogs of keys and lanes that no dispatcher has reported.

@@ -33,6 +33,8 @@ type reply struct {
 	Spreads map[string]spreads.Report  `json:",omitempty"` // by name
 	// FailingLeads has the last error of each leader function that keeps failing on the node, by election.
 	FailingLeads map[string]string `json:",omitempty"`
+	// Starved is the result of registrylink.Registry.Starvation.
+	Starved time.Duration `json:",omitempty"`
 }
 
 // JobIncident is a problem with the jobs of a kind.

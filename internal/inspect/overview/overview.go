@@ -42,6 +42,8 @@ type Overview struct {
 	Reports []Report
 	// Silent holds the error of each member that did not reply, because it is stalled or runs an older version.
 	Silent map[string]error
+	// Starved holds the recent pauses of each member whose process keeps being paused, by node ID.
+	Starved map[string]time.Duration
 	// Subscriptions lists the subscriptions of all consumer groups, sorted by kind.
 	Subscriptions []Subscription
 	// Jobs holds the outcomes of jobs, by node and kind.
