@@ -33,6 +33,7 @@ const (
 	codeStorageResources jetstream.ErrorCode = 10047
 	codeNotClustered     jetstream.ErrorCode = 10074
 	codeNoTier           jetstream.ErrorCode = 10120
+	codeConsumerReplicas jetstream.ErrorCode = 10134
 )
 
 // Progress describes a running backup or restore. It has the fields of admin.BackupProgress.
@@ -168,6 +169,10 @@ func lowerPlacement(p placement, s Stream, refusal error) placement {
 		}
 	case codeAccountResources, codeStorageResources, codeNoTier:
 		p.mayRaise = false
+	case codeRestoreFailed: // The consumers in a snapshot of nats-server 2.14 keep their number of replicas.
+		if strings.Contains(refusal.Error(), fmt.Sprintf("(%d)", codeConsumerReplicas)) {
+			p.mayRaise = false
+		}
 	}
 	return p
 }
@@ -202,7 +207,11 @@ func (l *Loader) uploadStream(ctx context.Context, s Stream, info snapshot.Info,
 		}
 		return loaded.adaptConsumer(s, e)
 	}
-	err := snapshot.Restore(ctx, l.target.Conn, snapshot.Upload{Name: s.Name, Info: info, Open: s.open, Edit: edit})
+	sentRaw := func(bytes int) {
+		l.progress.Bytes = min(l.progress.Bytes+uint64(bytes), before+s.State.Bytes)
+		l.report(l.progress)
+	}
+	err := snapshot.Restore(ctx, l.target.Conn, snapshot.Upload{Name: s.Name, Info: info, Open: s.open, Edit: edit, SentRaw: sentRaw})
 	l.progress.Bytes = before
 	return explainOldServer(l.target.Conn, err)
 }

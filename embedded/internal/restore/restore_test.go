@@ -51,6 +51,7 @@ func TestReplicasAfterARefusal(t *testing.T) {
 		{1, codeNoTier, "", 1},
 		{1, codeNoPeers, noPeers + ", insufficient storage", 1},
 		{1, codeRestoreFailed, "", 3},
+		{1, codeRestoreFailed, "consumer config replicas must match interest retention stream's replicas (10134)", 1},
 	} {
 		s := Stream{Config: server.StreamConfig{Replicas: c.stored}}
 		refusal := &jetstream.APIError{ErrorCode: c.code, Description: c.text}

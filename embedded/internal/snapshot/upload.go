@@ -44,6 +44,8 @@ type Upload struct {
 	Open func(context.Context) (io.ReadCloser, error)
 	// Edit gets each entry before it is sent, unless the snapshot has another format.
 	Edit func(*Entry) error
+	// SentRaw gets the size of each chunk of a snapshot in another format. It may be nil.
+	SentRaw func(bytes int)
 }
 
 // Restore creates a stream from its snapshot, and removes it again if the transfer fails.
@@ -112,17 +114,20 @@ func (s chunkSender) sendSnapshot(ctx context.Context, u Upload) error {
 	_, _ = io.ReadFull(s2.NewReader(io.TeeReader(source, &head)), format) // The next read reports the error again.
 	data := io.MultiReader(&head, source)
 	if string(format) != magic {
-		return s.sendRaw(ctx, data)
+		return s.sendRaw(ctx, data, u.SentRaw)
 	}
 	return s.sendEntries(ctx, data, u.Edit)
 }
 
-func (s chunkSender) sendRaw(ctx context.Context, data io.Reader) error {
+func (s chunkSender) sendRaw(ctx context.Context, data io.Reader, sent func(bytes int)) error {
 	buf := make([]byte, chunkSize(s.nc))
 	for {
 		n, readErr := io.ReadFull(data, buf)
 		if err := s.sendData(ctx, buf[:n]); err != nil {
 			return err
+		}
+		if sent != nil {
+			sent(n)
 		}
 		if errors.Is(readErr, io.EOF) || errors.Is(readErr, io.ErrUnexpectedEOF) {
 			_, err := s.sendChunk(ctx, nil, rawLoadTimeout)
