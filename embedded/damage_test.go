@@ -60,7 +60,7 @@ func truncateHalf(file string) error { return os.Truncate(file, must(os.Stat(fil
 
 // removeSeal makes a stop look like a crash.
 func removeSeal(cfg Config) {
-	must(0, os.Remove(filepath.Join(cfg.Dir, storeDir, ".snap-staging", "catga.ledger")))
+	must(0, os.RemoveAll(filepath.Join(cfg.Dir, storeDir, ".snap-staging", "catga.ledger")))
 }
 
 func findLossCode(err error) string { return regexp.MustCompile(`loss-\w+`).FindString(err.Error()) }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/catga/catga-go/embedded/internal/durable"
@@ -25,6 +26,9 @@ const (
 	diskTick = time.Second
 	// lazySyncAllowance is how late the periodic sync of Config.SyncEvery may finish.
 	lazySyncAllowance = 30 * time.Second
+
+	sealRetries    = 2
+	sealRetryDelay = 100 * time.Millisecond
 
 	// A restart helps once the disk has accepted a file of the size of the largest block in several consecutive ticks.
 	probeFile    = "catga.probe"
@@ -178,7 +182,9 @@ func (i *instance) prepareSeal() (seal func()) {
 	}
 	marks := i.readMarks()
 	return func() {
-		if err := i.store.Seal(marks); err != nil {
+		// The shutdown of nats-server does not wait for the last write of a consumer, which makes an attempt fail.
+		retries := backoff.WithMaxRetries(backoff.NewConstantBackOff(sealRetryDelay), sealRetries)
+		if err := backoff.Retry(func() error { return i.store.Seal(marks) }, retries); err != nil {
 			i.log.warn("cannot record the files of the store: the next start checks them as after a crash", slog.Any("err", err))
 		}
 	}

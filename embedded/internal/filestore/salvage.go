@@ -63,6 +63,9 @@ type salvage struct {
 }
 
 func (v salvage) salvageStream(lastSeq uint64) error {
+	if !v.exists(v.dir) {
+		return nil
+	}
 	if !v.knowsFormat { // The recovery of nats-server decides what remains.
 		return os.CopyFS(filepath.Join(v.aside, v.dir), os.DirFS(v.resolve(v.dir)))
 	}
