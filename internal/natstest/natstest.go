@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,12 +35,23 @@ func Main(m *testing.M, after ...func()) {
 	}
 	ats.Unregister()
 	if code == 0 {
-		if err := goleak.Find(); err != nil {
+		if err := goleak.Find(listServerLeaks()...); err != nil {
 			fmt.Fprintln(os.Stderr, "natstest: goroutines are left after the tests:", err)
 			code = 1
 		}
 	}
 	os.Exit(code)
+}
+
+// listServerLeaks returns the goroutines that nats-server 2.14 leaves behind if a clustered server is stopped while it starts.
+func listServerLeaks() []goleak.Option {
+	if !strings.HasPrefix(server.VERSION, "2.14.") {
+		return nil
+	}
+	return []goleak.Option{
+		goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server.(*fileStore).flushStreamStateLoop"),
+		goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server/ats.Register.func1"),
+	}
 }
 
 // Mem is a server in this process and in memory, without a listener.
