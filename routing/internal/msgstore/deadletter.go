@@ -101,7 +101,7 @@ func (s *Store) putCopy(ctx context.Context, m *nats.Msg) error {
 	for _, name := range [...]string{
 		wire.HeaderDeadReason, wire.HeaderDeadAttempts, HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent,
 		wire.HeaderOriginal, wire.HeaderReplay, wire.HeaderFrom, wire.HeaderDeadNode, HeaderID, wire.HeaderMsgID,
-		wire.HeaderDeadSubject,
+		wire.HeaderBroadcast, wire.HeaderDeadSubject,
 	} {
 		if excess() > 0 {
 			delete(m.Header, name)
