@@ -75,6 +75,7 @@ func (w *world) restoreBackups() {
 		logf("the backup of %v is restored", b.begin)
 		p := w.Program
 		p.World = program.World{}
+		p.Ops = slices.DeleteFunc(slices.Clone(p.Ops), func(op program.Op) bool { return op.Do == program.Grow })
 		p.Latency = 0
 		if w.Servers > 0 && w.Disk {
 			p.Servers = 3
