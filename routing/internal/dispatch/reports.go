@@ -11,7 +11,13 @@ import (
 	"github.com/catga/catga-go/routing/internal/request"
 )
 
-const reportRetryDelay = 10 * time.Millisecond
+// The delay between two rounds stays short while a crashed worker is being declared dead. It then grows, because a running
+// worker can be out of reach for long.
+const (
+	minReportRetryDelay = 10 * time.Millisecond
+	maxReportRetryDelay = 250 * time.Millisecond
+	promptReportRounds  = 200
+)
 
 // CollectReports begins a takeover. It sends q, which carries the new term, to every node that workers returns, until each
 // has replied or is no longer among them. From then on, no worker accepts an assignment of an earlier term.
@@ -27,7 +33,8 @@ func CollectReports(
 		if len(silent) == 0 {
 			return nil
 		}
-		if round > 0 && !natsio.Sleep(ctx, reportRetryDelay) {
+		delay := min(minReportRetryDelay*time.Duration(max(round-promptReportRounds, 1)), maxReportRetryDelay)
+		if round > 0 && !natsio.Sleep(ctx, delay) {
 			return context.Cause(ctx)
 		}
 		for _, a := range gatherReplies(ctx, caller, silent, q) {
