@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/registrylink"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -47,6 +48,10 @@ type Overview struct {
 	// Starved holds for how much of the last 30 s a member's process was paused or got no CPU, by node ID. It has only the
 	// members for which that was at least 6 s, in at least three pauses.
 	Starved map[string]time.Duration `json:",omitempty"`
+	// Unreachable holds the sorted IDs of the members that are running and that a member has been unable to reach for several
+	// seconds, by the ID of the latter. The usual cause is a broken route between their NATS servers. A member knows that only
+	// of the three that it monitors.
+	Unreachable map[string][]string `json:",omitempty"`
 	// PausedKinds lists the kinds that Node.PauseKind has paused, sorted by name.
 	PausedKinds []PausedKind
 	// Subscriptions has an entry for every subscription of every consumer group, sorted by kind.
@@ -182,7 +187,7 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	o := Overview{
 		Kinds: sum.Kinds, Mail: sum.Mail, OldestMail: sum.OldestMail, StorageFullSince: sum.StorageFullSince,
 		Broadcasts: sum.Broadcasts, FailingServers: sum.FailingServers, MissingStreams: sum.MissingStreams,
-		Silent: sum.Silent, Starved: sum.Starved, PausedKinds: paused,
+		Silent: sum.Silent, Starved: sum.Starved, Unreachable: sum.Unreachable, PausedKinds: paused,
 	}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	o.Subscriptions = convertSubscriptions(sum.Subscriptions)
@@ -206,12 +211,12 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 	return o, nil
 }
 
-func (n *Node) measureStarvation() time.Duration {
+func (n *Node) reportSymptoms() registrylink.Symptoms {
 	reg := n.registry.Load()
 	if reg == nil {
-		return 0
+		return registrylink.Symptoms{}
 	}
-	return registryInternals(reg).Starvation()
+	return registryInternals(reg).Symptoms()
 }
 
 // History returns the last 15 minutes of activity of the given nodes, or of all members if ids is empty. The result is

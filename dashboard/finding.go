@@ -116,7 +116,8 @@ func classifyKind(k Kind, e kindEvidence, behind time.Duration) string {
 func collectFindings(s *State) []Finding {
 	backlogs := kindFindings(s)
 	out := slices.Concat(
-		connectionFindings(s), serverFindings(s), outageFindings(s), recreationFindings(s), divergenceFindings(s), replicaFindings(s),
+		connectionFindings(s), partitionFindings(s), serverFindings(s),
+		outageFindings(s), recreationFindings(s), divergenceFindings(s), replicaFindings(s),
 		starvationFindings(s), crashFindings(s), nodeFindings(s), absenceFindings(s), readinessFindings(s),
 		capacityFindings(s), backupFindings(s), groupFindings(s), incidentFindings(s), electionFindings(s), spreadFindings(s),
 		failureFindings(s, backlogs), backlogs, pauseFindings(s), flowFindings(s), deadLetterFindings(s),

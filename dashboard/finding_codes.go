@@ -39,6 +39,7 @@ const (
 	codeNodesLost        = "nodes_lost"
 	codeNodeCrashing     = "node_crashing"
 	codeNodeUnready      = "node_unready"
+	codeNodeUnreachable  = "node_unreachable"
 	codeNodeStarved      = "node_starved"
 	codeMailboxFull      = "mailbox_full"
 	codeMailboxBehind    = "mailbox_behind"
@@ -104,6 +105,7 @@ func when(areRelated func(s *State, cause, effect Finding) bool, codes ...string
 func listFindingTypes() []findingType {
 	of := func(all ...explanation) []explanation { return all }
 	serverFault := when(always, codeServerDown, codeServerStalled, codeServerLagging)
+	brokenRoute := when(always, codeNodeUnreachable)
 	lostMachine := when(isSameMachine, codeServerDown)
 	lostHandler := of(when(hasHandledKind, codeNodeLost, codeNodesLost), when(always, codeNoNodes))
 	haltedKind := when(isSameKind, codeGroupDown, codeKindPaused, codeKindBehind, codeKindFailing)
@@ -113,10 +115,10 @@ func listFindingTypes() []findingType {
 		{code: codeNATSAway, causes: of(when(always, codeQuorumLost, codeJetStreamStopped))},
 		{code: codeServerDown, check: checkServers},
 		{code: codeServerStalled, check: checkServers},
-		{code: codeServerLagging, check: checkServers},
+		{code: codeServerLagging, check: checkServers, causes: of(brokenRoute)},
 		{code: codeReplicaDiffers, check: checkReplicas},
 
-		{code: codeStreamDegraded, check: checkReplicas, causes: of(serverFault, when(always, codeReplicaDiffers))},
+		{code: codeStreamDegraded, check: checkReplicas, causes: of(serverFault, brokenRoute, when(always, codeReplicaDiffers))},
 		{code: codeStreamUnderreplicated, check: checkReplicas},
 		{code: codeStreamUnavailable, check: checkStreams, causes: of(serverFault)},
 		{code: codeStreamRecreated, check: checkStreams},
@@ -131,12 +133,15 @@ func listFindingTypes() []findingType {
 		{code: codeBackupOtherLineage, check: checkBackups},
 
 		{code: codeNoNodes, causes: of(when(always, codeNodeLost, codeNodesLost))},
-		{code: codeNodeSilent, check: checkResponses, causes: of(when(isSameNode, codeNodeCrashing), lostMachine, when(always, codeNoNodes))},
+		{code: codeNodeSilent, check: checkResponses, causes: of(
+			when(isSameNode, codeNodeCrashing), when(isUnreachable, codeNodeUnreachable), lostMachine, when(always, codeNoNodes),
+		)},
 		{code: codeNodeLost, causes: of(when(isSameNode, codeNodeCrashing), lostMachine)},
 		{code: codeNodesLost},
 		{code: codeNodeCrashing, causes: of(when(isSameNode, codeNodeStarved), lostMachine)},
 		{code: codeNodeUnready},
 		{code: codeNodeStarved, check: checkResponses},
+		{code: codeNodeUnreachable, check: checkServers},
 		{code: codeMailboxFull},
 		{code: codeMailboxBehind, causes: of(when(isSameNode, codeNodeCrashing, codeNodeSilent, codeNodeStarved))},
 		{code: codeBroadcastsBehind},

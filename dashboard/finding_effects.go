@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -38,6 +39,12 @@ func always(*State, Finding, Finding) bool { return true }
 func isSameKind(_ *State, cause, effect Finding) bool { return cause.Kind == effect.Kind }
 
 func isSameNode(_ *State, cause, effect Finding) bool { return cause.Node == effect.Node }
+
+func isUnreachable(s *State, _, node Finding) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.evidence.all().Unreachable)), func(ids []string) bool {
+		return slices.Contains(ids, node.Node)
+	})
+}
 
 // isSameMachine goes by names and times, because the record of a member does not say which server it embeds.
 func isSameMachine(_ *State, server, node Finding) bool {

@@ -12,7 +12,7 @@ import (
 	"github.com/catga/catga-go/internal/gauges"
 )
 
-// This file reports the nodes that are lost, silent, starved or unready. It has no clock and does no I/O.
+// This file reports the nodes that are lost, silent, unreachable, starved or unready. It has no clock and does no I/O.
 
 const (
 	// minCrashes is how many recent losses in a row are a crash loop.
@@ -145,6 +145,27 @@ func starvationFindings(s *State) (out []Finding) {
 		})
 	}
 	return out
+}
+
+// partitionFindings reports the running nodes that cannot reach each other, in one finding, because they share a cause.
+func partitionFindings(s *State) []Finding {
+	unreachable := s.evidence.all().Unreachable
+	if len(unreachable) == 0 {
+		return nil
+	}
+	var pairs []string
+	for _, id := range slices.Sorted(maps.Keys(unreachable)) {
+		for _, other := range unreachable[id] {
+			pairs = append(pairs, id+" cannot reach "+other)
+		}
+	}
+	return []Finding{{
+		Level: "bad", Code: codeNodeUnreachable, Title: "Running nodes cannot reach each other",
+		Since: cmp.Or(s.evidence.since("unreachable"), s.Time), Lasts: true,
+		Detail: joinWithAnd(truncateList(pairs, maxNamedNodes, "more")) + ", so calls between them fail. " +
+			"The usual cause is a broken route between two NATS servers that both still reach a third.",
+		fix: "# Repair the network, DNS or firewall between the NATS servers of these nodes. Stop no server until then.\ncatga servers",
+	}}
 }
 
 // absenceFindings reports a cluster without a working node.

@@ -38,7 +38,7 @@ const maxReplicas = 5
 
 // addServers adds the servers of the latest outlook to s.
 func (i *Inspector) addServers(s *State) {
-	r := i.outlook.replication
+	r := s.evidence.storage().replication
 	s.ToleratedFailures = r.Tolerates
 	degradedSince := s.Time
 	for _, one := range r.Servers {

@@ -155,6 +155,7 @@ func (i *Inspector) trackUntimedConditions(o cluster.Overview, now time.Time) {
 		i.trackCondition("broadcasts behind "+id, n >= broadcastWarning, now)
 	}
 	i.trackCondition("unready", slices.ContainsFunc(i.node.Members(), func(m cluster.Member) bool { return m.Unready }), now)
+	i.trackCondition("unreachable", len(o.Unreachable) > 0, now)
 	for id := range o.Starved {
 		i.trackCondition("starved "+id, true, now)
 	}

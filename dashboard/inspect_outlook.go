@@ -51,6 +51,10 @@ func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *eviden
 	i.trackCondition("unavailable", len(i.outlook.unavailable) > 0, now)
 	i.trackCondition("short retention", i.outlook.retention.Shortened && i.outlook.retention.Effective < minJobRetention, now)
 	e.outlook = i.outlook
+	if r := &e.outlook.replication; len(e.overview.Unreachable) > 0 {
+		// The leaders move to a server that reaches both ends of a broken route, and from there all replicas look healthy.
+		r.Tolerates = max(r.Tolerates-1, 0)
+	}
 }
 
 func (o outlook) next(r capacity.Report, now time.Time) outlook {

@@ -37,16 +37,16 @@ type catchUp struct {
 // beginRead returns the revision from which to read now: 1 for a full reload, or 0 if no read is due. known is this
 // node's revision, and peer is the highest revision that other nodes have reported.
 func (c *catchUp) beginRead(known, peer uint64, now time.Time) (from uint64) {
-	if peer <= max(known, c.checkedPeer) {
+	if !c.isBehind(known, peer) {
 		c.behindSince = time.Time{}
 	} else if c.behindSince.IsZero() || known != c.known {
 		c.behindSince = now
 	}
 	c.known = known
-	isBehind := !c.behindSince.IsZero() && now.Sub(c.behindSince) > maxLag
+	isStuck := !c.behindSince.IsZero() && now.Sub(c.behindSince) > maxLag
 	c.needsReload = c.needsReload || now.Sub(c.nextPoll) > maxReadGap
 	reload := c.needsReload && now.After(c.nextReload)
-	if c.busy || now.Before(c.nextRead) || !reload && !c.missed && !isBehind && now.Before(c.nextPoll) {
+	if c.busy || now.Before(c.nextRead) || !reload && !c.missed && !isStuck && now.Before(c.nextPoll) {
 		return 0
 	}
 	c.busy, c.missed = true, false
@@ -55,6 +55,9 @@ func (c *catchUp) beginRead(known, peer uint64, now time.Time) (from uint64) {
 	}
 	return max(known, 1)
 }
+
+// isBehind reports whether a peer has seen a change that this node has neither received nor looked for.
+func (c *catchUp) isBehind(known, peer uint64) bool { return peer > max(known, c.checkedPeer) }
 
 // finishRead records the result of a read. backoff returns the delay after a failure, as retryDelay does.
 func (c *catchUp) finishRead(

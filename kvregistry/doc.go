@@ -28,9 +28,10 @@
 //     that server may have lost its routes. When the server comes back, the member is suspected only after it has
 //     missed three more probes. A reply that arrives after its probe has timed out also proves that the member is
 //     alive, so a node whose handlers saturate its CPU is not suspected as long as it answers within about 3 s.
-//  3. A live member sees the suspicion and refutes it by rewriting its record. After a grace period of at least 500 ms,
-//     the monitors send a final probe. If it fails, they declare the member dead with a compare-and-swap on the record.
-//     No member is therefore declared dead after it has refuted the suspicion, or while the bucket cannot be written.
+//  3. A live member sees the suspicion and refutes it by rewriting its record. If it does not, another monitor that still
+//     gets a reply from it does so. After a grace period of at least 500 ms, the monitors send a final probe. If it fails,
+//     they declare the member dead with a compare-and-swap on the record. No member is therefore declared dead after the
+//     suspicion has been refuted, or while the bucket cannot be written.
 //
 // A crashed process is typically declared dead within a second, and a hung one after about 5 s. The member becomes
 // [Offline], and [Registry.Watch] yields [Lost]. A member that shuts down gracefully also becomes Offline, with the

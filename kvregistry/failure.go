@@ -1,7 +1,9 @@
 package kvregistry
 
 import (
+	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio/clock"
@@ -21,6 +23,8 @@ func (l *loop) startActions(actions []detector.Action) {
 				a.Server = l.checkServer(a.Member)
 			case detector.Suspect:
 				a.Failed = l.suspectMember(a) != nil
+			case detector.Vouch:
+				l.vouchFor(a.Member)
 			case detector.DeclareDead:
 				a.Failed = l.declareDead(a) != nil
 			}
@@ -76,6 +80,17 @@ func (l *loop) suspectMember(a detector.Action) error {
 	return err
 }
 
+// vouchFor clears the suspicion in the record of a member that answers a probe within its grace period.
+func (l *loop) vouchFor(m wire.Member) {
+	ctx, cancel := context.WithTimeout(l.ctx, time.Duration(m.Grace)*time.Millisecond)
+	defer cancel()
+	if !l.prober.awaitReply(ctx, m.Token) {
+		return
+	}
+	_, err := l.store.Put(l.ctx, m.ID, m.With(map[string]any{"suspect": "", "seen_ms": 0}), 0, m.Revision)
+	l.logRecordWrite(l.memberLog(m).With("suspected_by", m.Suspect), err, slog.LevelInfo, "member is suspected, but responds to this node")
+}
+
 // declareDead ends a member's incarnation by writing the state "lost" into its record. The write expects the revision
 // of the suspicion, so it fails if the member has refuted it in the meantime.
 func (l *loop) declareDead(a detector.Action) error {
@@ -94,6 +109,21 @@ func (l *loop) declareDead(a detector.Action) error {
 	_, err := l.store.Put(l.ctx, m.ID, dead, time.Duration(m.Forget)*time.Second, m.Revision)
 	l.logRecordWrite(l.memberLog(m).With("reason", reason), err, slog.LevelWarn, "member declared dead")
 	return err
+}
+
+// publishUnreachable passes on which members this node cannot reach, and warns of each once.
+func (l *loop) publishUnreachable() {
+	ids := l.detector.ListUnreachable()
+	known, _ := l.unreachable.Load().([]string)
+	if slices.Equal(ids, known) {
+		return
+	}
+	l.unreachable.Store(ids)
+	for _, id := range ids {
+		if !slices.Contains(known, id) {
+			l.log.Warn("member is running, but this node cannot reach it: check the routes between the NATS servers", "member", id)
+		}
+	}
 }
 
 func (l *loop) memberLog(m wire.Member) *slog.Logger {

@@ -37,7 +37,10 @@ func (r internals) OutliveTerm(ctx context.Context) (context.Context, context.Ca
 	return r.outliveTerm(ctx)
 }
 
-func (r internals) Starvation() time.Duration { return time.Duration(r.lag.chronic.Load()) }
+func (r internals) Symptoms() registrylink.Symptoms {
+	unreachable, _ := r.unreachable.Load().([]string)
+	return registrylink.Symptoms{Starved: time.Duration(r.lag.chronic.Load()), Unreachable: unreachable}
+}
 
 // applyOffer copies the latest offer into this node's record.
 func (r *Registry) applyOffer(own *wire.Record) { own.Offer = *r.offer.Load() }

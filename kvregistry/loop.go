@@ -139,6 +139,7 @@ func (l *loop) onTick(now time.Time) {
 		return
 	}
 	l.startActions(l.detector.Tick(now))
+	l.publishUnreachable()
 	if own := l.keeper.Own(); own.Token != "" && !now.Before(l.nextHeartbeat) {
 		l.nextHeartbeat = now.Add(wire.HeartbeatInterval)
 		l.requestReconcile()

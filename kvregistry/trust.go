@@ -61,7 +61,8 @@ func (s *trustMonitor) trustContext() (context.Context, <-chan struct{}) {
 
 // Trusted returns a context that is canceled, with the cause [ErrNotTrusted], before other nodes can declare this node
 // dead. Use it to stop work that another node would take over. It is canceled 350 ms after the connection is lost, or
-// 2.25 s after the last reply from beyond this node's NATS server.
+// 2.25 s after the last reply from beyond this node's NATS server. A reply counts only once this node has caught up with
+// the view of the member that has sent it.
 //
 // If the node may already have been declared dead, the returned context is already canceled. Call Trusted again later
 // to get a new one.
@@ -105,6 +106,7 @@ func (l *loop) renewTrust(now time.Time, connected bool) {
 	var renewal trust.Renewal
 	l.trust.update(func(t *trust.Trust, now time.Time) {
 		t.Connected(connected, now)
+		t.Followed(len(l.feed) > 0 || !l.catchUp.isBehind(l.table.Last(), l.prober.peerRevision.Load()))
 		if ended {
 			t.End()
 		}
@@ -140,7 +142,11 @@ func (l *loop) confirmMembership(own wire.Record, began time.Time) {
 		return
 	}
 	// On a slow link, the trust would expire during a second round trip.
-	l.trust.update(func(t *trust.Trust, now time.Time) { t.Committed(began, now) })
+	record := (*trust.Trust).Replicated
+	if l.nc.ConnectedClusterName() == "" {
+		record = (*trust.Trust).Committed
+	}
+	l.trust.update(func(t *trust.Trust, now time.Time) { record(t, began, now) })
 	c, err := l.store.Get(l.ctx, own.ID)
 	if m, _ := c.Member(); err == nil && m.Token == own.Token && !m.Ended() && m.Suspect == "" {
 		l.trust.update(func(t *trust.Trust, _ time.Time) { t.Confirmed(began) })

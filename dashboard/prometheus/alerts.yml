@@ -20,6 +20,12 @@ groups:
         annotations:
           summary: "{{ $labels.node }} keeps being paused or starved of CPU."
           description: "Check its CPU limit and throttling, or lower the Concurrency of its handlers."
+      - alert: CatgaNodeUnreachable
+        expr: max by (node) (max_over_time(catga_member_unreachable_peers[1m])) > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.node }} cannot reach some nodes that are running."
+          description: "Repair the routes between the NATS servers, and stop no server until then. Run catga status."
       - alert: CatgaLeaderFailing
         expr: max by (election) (catga_leader_failing) > 0
         for: 5m

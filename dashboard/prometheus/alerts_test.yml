@@ -289,6 +289,15 @@ tests:
       - {eval_time: 4m, expr: *firing}
       - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaNodeStarved",node="a"}', value: 1}]}
       - {eval_time: 10m, expr: *firing}
+  - name: the route between two servers is broken
+    interval: 1m
+    input_series:
+      - {series: 'catga_members{state="up"}', values: 3x60}
+      - {series: 'catga_member_unreachable_peers{node="a"}', values: 1 1 1 1 stale}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing}
+      - {eval_time: 3m, expr: *firing, exp_samples: [{labels: '{alertname="CatgaNodeUnreachable",node="a"}', value: 1}]}
+      - {eval_time: 6m, expr: *firing}
   - name: jobs hold a misnamed signal, and others have no job handler
     interval: 1m
     input_series:

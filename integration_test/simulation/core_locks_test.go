@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
@@ -97,7 +98,17 @@ func (k *checker) checkTermOverlaps() {
 // maySplit reports whether lost routes allow two terms to overlap between two times.
 func (k *checker) maySplit(from, to duration) bool {
 	const maxOverlap = 2250 * millisecond // A holder ends its term after this long without replies.
-	return to-from <= maxOverlap && k.allows(splitBrain, onlyNATS, from, from)
+	return to-from <= maxOverlap && (k.allows(splitBrain, onlyNATS, from, from) || k.excuses(noWitness, k.lacksWitness(from)))
+}
+
+// lacksWitness reports whether a broken route may have cut a member with an embedded server off from all other members.
+func (k *checker) lacksWitness(at duration) bool {
+	if !k.Embedded || !k.Does(program.CutPair) {
+		return false
+	}
+	windows := k.findWindows(delay, anyMember, at, at)
+	return slices.ContainsFunc(windows, func(w window) bool { return w.verb == program.CutPair }) &&
+		(k.Nodes < 3 || slices.ContainsFunc(windows, func(w window) bool { return w.node != "" }))
 }
 
 func (k *checker) checkTermFences() {

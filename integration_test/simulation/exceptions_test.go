@@ -46,6 +46,7 @@ const (
 	movedMail       excuse = "moved-mail"
 	movingMessage   excuse = "moving-message"
 	noSubscriber    excuse = "no-subscriber"
+	noWitness       excuse = "no-witness"
 	lostInput       excuse = "lost-input"
 )
 
@@ -64,6 +65,7 @@ var (
 	// serverFaults can cause an election.
 	serverFaults = append([]program.Verb{
 		program.CrashServer, program.RestartServer, program.ReplaceServer, program.StepDown, program.FillServer, program.HangDisk,
+		program.CutPair,
 	}, routeFaults...)
 	// lossyFaults can lose a request, a reply or a delivery.
 	lossyFaults = slices.Concat(linkFaults, serverFaults, []program.Verb{program.Restart})
@@ -89,7 +91,8 @@ var exceptions = []exception{
 	{
 		name: "cut-off", page: "guarantees.md",
 		sentence: "| A process hangs, or is cut off from NATS. | It is declared dead, and rejoins when it can. | 4 to 6 s",
-		faults:   slices.Concat(linkFaults, routeFaults), effects: delay | redelivery | eviction, recovery: 6 * second,
+		faults:   slices.Concat(linkFaults, routeFaults, []program.Verb{program.CutPair}),
+		effects:  delay | redelivery | eviction, recovery: 6 * second,
 	},
 	{
 		name: "cut-off-overlaps", page: "guarantees.md",
@@ -166,6 +169,10 @@ var exceptions = []exception{
 		name: noSubscriber, page: "events.md",
 		sentence: "each group handles the events of a key sequentially, even across kinds, " +
 			"as long as each of its subscriptions has a live node.",
+	},
+	{
+		name: noWitness, page: "guarantees.md",
+		sentence: "A process that stalls or is cut off from NATS can overlap with its successor.",
 	},
 	{
 		name: lostInput, page: "job-states.md",

@@ -46,6 +46,11 @@ var monitoringRules = []rule{
 		(*checker).checkServersAreFound,
 	},
 	{
+		"status-misses-route", findingsSource,
+		"Status names members that cannot reach each other within a minute.",
+		(*checker).checkCutPairsAreFound,
+	},
+	{
 		"status-blames-server", findingsSource,
 		"Status reports no healthy server, even under load or while another one fails.",
 		(*checker).checkServersAreAtFault,
@@ -454,6 +459,9 @@ func (k *checker) checkServersAreFound() {
 		if faults[0].to < p.end { // The server has recovered while the status was being read.
 			continue
 		}
+		if faults[0].verb == program.CutPair { // checkCutPairsAreFound covers it.
+			continue
+		}
 		want := "server_down"
 		if faults[0].verb == program.FillServer {
 			want = "server_stalled"
@@ -468,6 +476,23 @@ func (k *checker) checkServersAreFound() {
 	}
 }
 
+// checkCutPairsAreFound needs embedded servers, because the history does not say which server any other node uses.
+func (k *checker) checkCutPairsAreFound() {
+	for _, p := range k.probes {
+		faults := slices.DeleteFunc(slices.Clone(k.faults), func(f fault) bool { return f.from > p.end || f.to < p.begin-minute })
+		if p.failing == 0 || len(faults) != 1 || faults[0].verb != program.CutPair || faults[0].to < p.end {
+			continue
+		}
+		if !k.Embedded || max(p.failing, k.NextServer(p.failing)) > k.Nodes {
+			continue
+		}
+		if k.finds(!slices.ContainsFunc(p.findings, func(f dashboard.Finding) bool { return f.Code == "node_unreachable" })) {
+			k.fail("server %d has lacked a route since %v, but at %v status reports %q, %v",
+				p.failing, faults[0].from, p.begin, p.listTitles(), p.err)
+		}
+	}
+}
+
 func (k *checker) checkServersAreAtFault() {
 	for _, p := range k.probes {
 		k.countCase()
@@ -475,7 +500,8 @@ func (k *checker) checkServersAreAtFault() {
 			explains := func(w window) bool {
 				// A finding has a peer ID instead if the leader has restarted since it saw the server.
 				hasName := len(f.Server) == len(nameServer(w.server))
-				return w.verb == program.Restart || w.server != 0 && (!hasName || f.Server == nameServer(w.server))
+				isOtherEnd := w.verb == program.CutPair && f.Server == nameServer(k.NextServer(w.server))
+				return w.verb == program.Restart || w.server != 0 && (!hasName || f.Server == nameServer(w.server)) || isOtherEnd
 			}
 			isAboutServers := f.Server != "" || f.Code == "stream_degraded"
 			if isAboutServers && !slices.ContainsFunc(k.findWindows(delay, onlyNATS, p.begin, p.end), explains) {

@@ -97,7 +97,7 @@ func (w *world) disturbServer(op program.Op) {
 		defer w.beginServerFault(op.Do, op.Server)()
 		logf("server %d: %s for %v", op.Server, op.Do, op.For)
 		w.watchServerFault(op)
-		if err := applyServerFault(w.peers.Peer(op.Server), op); err != nil {
+		if err := w.applyServerFault(op); err != nil {
 			logf("server %d: cannot inject %s: %v", op.Server, op.Do, err)
 			return
 		}
@@ -109,7 +109,8 @@ func (w *world) disturbServer(op program.Op) {
 var embeddedFaults = map[program.Verb]program.Verb{program.CrashServer: program.Kill, program.RestartServer: program.Leave}
 
 // applyServerFault begins a fault, waits for op.For, and ends it.
-func applyServerFault(peer *testbed.Peer, op program.Op) (err error) {
+func (w *world) applyServerFault(op program.Op) (err error) {
+	peer := w.peers.Peer(op.Server)
 	end := peer.Heal
 	restart := func() { mustStart(peer) }
 	switch op.Do {
@@ -126,6 +127,8 @@ func applyServerFault(peer *testbed.Peer, op program.Op) (err error) {
 	case program.CutRoutes:
 		peer.CutRoutes()
 		peer.DelayRaft((op.For + op.After).Std())
+	case program.CutPair:
+		peer.CutRouteTo(w.peers.Peer(w.NextServer(op.Server)))
 	case program.IsolateServer:
 		peer.Isolate()
 	case program.LagServer:
@@ -168,8 +171,9 @@ func (w *world) restartProcess(p *process, serverFault program.Verb, downtime du
 	w.setExclusive(p.id, true)
 	w.spawn(func() {
 		end := w.beginServerFault(serverFault, p.index)
-		w.watchServerFault(program.Op{Do: serverFault, Server: p.index, For: downtime})
-		if err := applyServerFault(w.peers.Peer(p.index), program.Op{Do: serverFault, For: downtime}); err != nil {
+		op := program.Op{Do: serverFault, Server: p.index, For: downtime}
+		w.watchServerFault(op)
+		if err := w.applyServerFault(op); err != nil {
 			panic(err)
 		}
 		w.awaitServer(p.index)

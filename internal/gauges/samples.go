@@ -77,6 +77,9 @@ func (r reading) addMembers(v cluster.View, o cluster.Overview) {
 			r.add("catga.member.crashes", float64(crashes), "node", m.ID)
 		}
 	}
+	for _, id := range slices.Sorted(maps.Keys(o.Unreachable)) {
+		r.add("catga.member.unreachable_peers", float64(len(o.Unreachable[id])), "node", id)
+	}
 	for _, id := range slices.Sorted(maps.Keys(o.Starved)) {
 		r.add("catga.member.starved", o.Starved[id].Seconds(), "node", id)
 	}

@@ -98,6 +98,8 @@ func listClusterMetrics() []Metric {
 			"How often a node was lost in a row in the last 15 minutes, up to 6; absent if never."),
 		gauge("catga_member_starved_seconds", "catga.member.starved", "s",
 			"For how much of the last 30 s a node was paused or got no CPU; absent unless that keeps happening."),
+		gauge("catga_member_unreachable_peers", "catga.member.unreachable_peers", "{node}",
+			"Running members that a node monitors and cannot reach; absent if there are none."),
 		gauge("catga_spread_keys", "catga.spread.keys", "{key}", "Keys in the longest list of a spread."),
 		gauge("catga_spread_running", "catga.spread.running", "{task}", "Tasks running on a node."),
 		gauge("catga_spread_failing", "catga.spread.failing", "{task}", "Tasks that keep failing."),

@@ -47,28 +47,33 @@ func StartPartitionable(t testing.TB, n int, opts ...Option) *Cluster {
 // routes stay open and carry nothing, as if every packet were lost; otherwise they are closed. The cluster must come
 // from StartPartitionable.
 func (c *Cluster) Partition(s *Server, silent bool) (heal func()) {
-	return c.cutRoutes(s, func(p *Proxy) {
-		if silent {
-			p.Hold()
-		} else {
-			p.Refuse()
-		}
-	})
+	if silent {
+		return c.cutRoutes((*Proxy).Hold, s)
+	}
+	return c.cutRoutes((*Proxy).Refuse, s)
+}
+
+// CutRoute closes only the routes between two servers, until heal is called. Both still reach the others.
+func (c *Cluster) CutRoute(a, b *Server) (heal func()) {
+	return c.cutRoutes((*Proxy).Refuse, a, b)
 }
 
 // HealExceptRaft lets published messages reach s again after Partition has closed its routes. That happens while the
 // connections of a route come back one by one, and s does not yet know that its streams have new leaders.
 func (c *Cluster) HealExceptRaft(s *Server) {
-	c.cutRoutes(s, func(p *Proxy) {
+	c.cutRoutes(func(p *Proxy) {
 		p.holdsOnlyRaft.Store(true)
 		p.Hold()
 		p.Accept()
-	})
+	}, s)
 }
 
-func (c *Cluster) cutRoutes(s *Server, cutRoute func(*Proxy)) (heal func()) {
-	i := slices.Index(c.Servers, s)
-	cut := slices.DeleteFunc(slices.Clone(c.routes), func(r routeProxy) bool { return r.from != i && r.to != i })
+// cutRoutes calls cutRoute for the routes that have all the given ends.
+func (c *Cluster) cutRoutes(cutRoute func(*Proxy), ends ...*Server) (heal func()) {
+	cut := slices.Clone(c.routes)
+	for _, s := range ends {
+		cut = slices.DeleteFunc(cut, func(r routeProxy) bool { return c.Servers[r.from] != s && c.Servers[r.to] != s })
+	}
 	if len(cut) == 0 {
 		panic("natstest: Partition needs a server of a cluster from StartPartitionable")
 	}

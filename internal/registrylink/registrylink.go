@@ -20,6 +20,14 @@ type Registry[Term any] interface {
 	StopTerms(ctx context.Context)
 	// OutliveTerm returns a context like ctx that StopTerms does not cancel, even if ctx belongs to a term.
 	OutliveTerm(ctx context.Context) (context.Context, context.CancelFunc)
-	// Starvation returns for how much of the last 30 s the process has not run, or 0 unless that has happened repeatedly.
-	Starvation() time.Duration
+	// Symptoms returns the lasting problems that the registry has noticed.
+	Symptoms() Symptoms
+}
+
+// Symptoms are the problems that only a node itself can notice. They are part of its JSON report.
+type Symptoms struct {
+	// Starved is for how much of the last 30 s the process has not run, or 0 unless that has happened repeatedly.
+	Starved time.Duration `json:",omitempty"`
+	// Unreachable lists the monitored members that are alive and do not answer this node's probes, sorted by ID.
+	Unreachable []string `json:",omitempty"`
 }

@@ -72,6 +72,11 @@ var coreBugs = []bug{
 		new: `if $on && t.key == "leader.0" { t.trusted = t.ctx }`,
 	},
 	{
+		name: "nobody-vouches", feature: "locks", program: "terms-overlap-across-cut-pair",
+		under: "kvregistry", function: "loop.vouchFor",
+		new: "if $on { return }",
+	},
+	{
 		name: "fence-wraps", feature: "locks", features: "only,send,any,locks",
 		under: "kvregistry", function: "Term.Fence",
 		new: `if $on && strings.HasPrefix(t.key, "lock") { return t.fence % 8 }`,

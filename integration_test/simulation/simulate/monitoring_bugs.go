@@ -37,6 +37,11 @@ var monitoringBugs = []bug{
 		new: "if $on { return nil }",
 	},
 	{
+		name: "cut-pair-unnoticed", feature: "monitoring", program: "status-misses-route",
+		under: "kvregistry", function: "Detector.ListUnreachable",
+		new: "if $on { return nil }",
+	},
+	{
 		name: "status-by-local-clock", feature: "monitoring", features: "only,send,any,clock",
 		under: "dashboard", function: "Inspector.clock",
 		new: "if $on { return nil }",

@@ -20,6 +20,7 @@ import (
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/outcome"
+	"github.com/catga/catga-go/internal/registrylink"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -62,7 +63,7 @@ type Node interface {
 // candidate, and the last error of those whose function keeps failing.
 func Answers(
 	node func() Node, leads func() (names []string, failing map[string]string),
-	jobs func() *jobmeter.Meter, tasks func() map[string]spreads.Report, starved func() time.Duration,
+	jobs func() *jobmeter.Meter, tasks func() map[string]spreads.Report, symptoms func() registrylink.Symptoms,
 ) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
 		reportKind: func(ctx context.Context, question []byte) ([]byte, error) {
@@ -71,7 +72,7 @@ func Answers(
 			if err := json.Unmarshal(question, &q); err != nil || !q.KeyedPast {
 				a.KeyedPast = nil
 			}
-			r := reply{Answer: a, Jobs: jobs().Reports(), Spreads: tasks(), Starved: starved()}
+			r := reply{Answer: a, Symptoms: symptoms(), Jobs: jobs().Reports(), Spreads: tasks()}
 			r.Leads, r.FailingLeads = leads()
 			return json.Marshal(r)
 		},
@@ -133,18 +134,22 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	o.StorageFullSince = cmp.Or(o.StorageFullSince, findStoppedStream(ctx, js, answers))
 	o.Spreads = summarizeSpreads(replies)
 	o.FailingElections = listFailingElections(replies)
-	o.Starved = collectStarved(replies)
+	o.Starved, o.Unreachable = collectSymptoms(replies)
 	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies, audited), nil
 }
 
-func collectStarved(replies map[string]reply) map[string]time.Duration {
-	starved := map[string]time.Duration{}
+func collectSymptoms(replies map[string]reply) (starved map[string]time.Duration, unreachable map[string][]string) {
+	starved = map[string]time.Duration{}
+	unreachable = map[string][]string{}
 	for node, r := range replies {
 		if r.Starved > 0 {
 			starved[node] = r.Starved
 		}
+		if len(r.Unreachable) > 0 {
+			unreachable[node] = r.Unreachable
+		}
 	}
-	return starved
+	return starved, unreachable
 }
 
 // countUndispatched returns the backlogs of keys and lanes that no dispatcher has reported.

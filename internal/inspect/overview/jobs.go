@@ -17,6 +17,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/policy/retry"
+	"github.com/catga/catga-go/internal/registrylink"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -29,12 +30,11 @@ const (
 // reply is an Answer together with the fields that are not part of the public API.
 type reply struct {
 	Answer
+	registrylink.Symptoms
 	Jobs    map[string]jobmeter.Report `json:",omitempty"` // by kind
 	Spreads map[string]spreads.Report  `json:",omitempty"` // by name
 	// FailingLeads has the last error of each leader function that keeps failing on the node, by election.
 	FailingLeads map[string]string `json:",omitempty"`
-	// Starved is the result of registrylink.Registry.Starvation.
-	Starved time.Duration `json:",omitempty"`
 }
 
 // JobIncident is a problem with the jobs of a kind.

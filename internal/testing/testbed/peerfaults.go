@@ -16,6 +16,24 @@ func (p *Peer) CutRoutes() {
 	closeAll(&p.routes)
 }
 
+// CutRouteTo is like [Peer.CutRoutes] for the routes to one other server. Both still reach the rest.
+func (p *Peer) CutRouteTo(other *Peer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cutFrom = other
+	for _, conn := range p.routes {
+		if conn.RemoteAddr() == other.routeAddr {
+			_ = conn.Close()
+		}
+	}
+}
+
+func (p *Peer) isCutFrom(other *Peer) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.cutFrom == other
+}
+
 // DelayRaft keeps new routes of the server from carrying Raft for d. They carry published messages meanwhile, so a
 // deposed leader answers writes beside its successor.
 func (p *Peer) DelayRaft(d time.Duration) {
@@ -68,6 +86,7 @@ func (p *Peer) Heal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.isCut = false
+	p.cutFrom = nil
 	p.lag = 0
 	select {
 	case <-p.reachable:

@@ -31,7 +31,7 @@ func (n routeNetwork) Dial(address string) (net.Conn, error) {
 		return nil, err
 	}
 	l := target.findListener()
-	if l == nil || n.peer.findListener() == nil {
+	if l == nil || n.peer.findListener() == nil || n.peer.isCutFrom(target) || target.isCutFrom(n.peer) {
 		return nil, errNoRoute
 	}
 	forth := newQueue()

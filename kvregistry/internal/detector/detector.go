@@ -4,7 +4,8 @@
 //
 // A suspicion is written into the suspect's record, where the suspect sees it and can refute it. A member is declared
 // dead only if it fails to do so within its grace period and then misses a final probe. [Detector.Done] makes that
-// decision.
+// decision. The other monitors refute the suspicion on the member's behalf if it answers their probes, as in the indirect
+// probe of SWIM, because a broken route can hide the member from one monitor and its record from the member.
 package detector
 
 import (
@@ -35,6 +36,8 @@ const (
 	// A member that refutes suspicions but does not answer probes is alive and unreachable from this node. It is probed
 	// with a linear backoff of up to this many probe intervals.
 	maxBackoffIntervals = 10
+	// Such a member is reported as unreachable once this node has missed it before so many refutations in a row.
+	unreachableAfter = 3
 	// maxTargets limits how many members a node monitors when many are unresponsive.
 	maxTargets = 30
 )
@@ -87,6 +90,7 @@ const (
 	CheckServer             // find out whether the member's NATS server is at fault
 	Suspect                 // write a suspicion into the member's record
 	DeclareDead             // declare the member dead unless its record has changed
+	Vouch                   // probe a suspected member, and clear the suspicion if it answers
 	// LateReply is never requested. The caller reports it when a probe that has timed out is answered after all, with
 	// Since set to the time at which the probe was sent.
 	LateReply
@@ -116,7 +120,10 @@ type target struct {
 	probing   bool          // a probe is in flight
 	checking  bool          // a server check is in flight; it does not delay probes
 	writing   bool          // a Suspect or DeclareDead action is in flight
+	accused   bool          // this node has written a suspicion since the last version of the record
+	vouchAt   time.Time     // when a Vouch action is due, or zero
 	refuted   time.Duration // number of suspicions refuted since it last answered a probe
+	unheard   int           // how many of those followed a probe that it missed; other monitors cause the rest
 	busyUntil time.Time     // the member answers late, so timeouts before this time do not count
 }
 
@@ -205,6 +212,10 @@ func (d *Detector) Tick(now time.Time) (actions []Action) {
 	}
 	d.lastTick = now
 	for i, w := range d.refreshTargets(now) {
+		if !w.vouchAt.IsZero() && !now.Before(w.vouchAt) {
+			w.vouchAt = time.Time{}
+			actions = append(actions, Action{Kind: Vouch, Member: w.Member})
+		}
 		if !w.probing && !w.writing && !now.Before(w.nextProbe) {
 			w.probing, w.nextProbe = true, nextProbeTime(w.RingPosition, i, now)
 			actions = append(actions, Action{Kind: Probe, Member: w.Member, BusyUntil: w.busyUntil})
@@ -238,6 +249,17 @@ func (d *Detector) refreshTargets(now time.Time) []*target {
 	return all
 }
 
+// ListUnreachable returns the IDs of the members that keep proving to be alive, and whose probes fail all the same.
+func (d *Detector) ListUnreachable() (ids []string) {
+	for _, w := range d.targets {
+		if w.unheard >= unreachableAfter {
+			ids = append(ids, w.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // findTarget returns the monitored incarnation with the given ID and token, or nil.
 func (d *Detector) findTarget(id, token string) *target {
 	for _, w := range d.targets {
@@ -250,11 +272,22 @@ func (d *Detector) findTarget(id, token string) *target {
 
 // applyRecord updates a target from a new version of its record.
 func (w *target) applyRecord(m wire.Member, now time.Time) {
+	// A prompt refutation can replace this node's suspicion between two ticks.
+	wasSuspected := w.state == suspected || w.accused
 	w.Member = m
+	w.accused = false
+	w.vouchAt = time.Time{}
 	if m.Suspect != "" {
-		w.state, w.nextProbe = suspected, now.Add(time.Duration(m.Grace)*time.Millisecond)
-	} else if w.state == suspected { // the member has refuted the suspicion
+		grace := time.Duration(m.Grace) * time.Millisecond
+		w.state, w.nextProbe = suspected, now.Add(grace)
+		if w.missed == 0 {
+			w.vouchAt = now.Add(grace / 4) // The member has normally refuted the suspicion by then.
+		}
+	} else if wasSuspected {
 		w.refuted++
+		if w.missed > 0 {
+			w.unheard++
+		}
 		w.state, w.streak, w.nextProbe = healthy, streak{}, now.Add(min(w.refuted, maxBackoffIntervals)*probeInterval)
 	}
 }
@@ -284,6 +317,10 @@ func (d *Detector) Done(a Action, now time.Time) []Action {
 		return nil
 	case CheckServer:
 		return w.handleServerStatus(a.Server, now)
+	case Vouch:
+		return nil
+	case Suspect:
+		w.accused = !a.Failed && w.Revision == a.Member.Revision
 	}
 	w.writing = false
 	if a.Failed && w.Revision == a.Member.Revision { // A newer record may have started a grace period.
@@ -337,7 +374,9 @@ func (w *target) recordReply() {
 	if w.state == missing {
 		w.state = healthy
 	}
-	w.streak, w.refuted = streak{}, 0
+	w.streak = streak{}
+	w.refuted = 0
+	w.unheard = 0
 }
 
 // handleServerStatus suspects the member unless its NATS server explains the missed probes.

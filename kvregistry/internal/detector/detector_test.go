@@ -3,6 +3,7 @@ package detector
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -238,5 +239,80 @@ func TestPause(t *testing.T) {
 		if next := d.Done(check, now.Add(time.Minute)); len(next) > 0 {
 			t.Errorf("after a pause: %v", next)
 		}
+	}
+}
+
+// monitorOf returns one of the detectors that probe n0, after its first tick.
+func (c *cluster) monitorOf(t *testing.T, now time.Time) (*Detector, Action) {
+	t.Helper()
+	for _, d := range c.detectors {
+		d.Update(c.members)
+		if a, ok := findAction(d.Tick(now), Probe); ok {
+			return d, a
+		}
+	}
+	t.Fatal("nobody monitors n0")
+	return nil, Action{}
+}
+
+func findAction(all []Action, kind Kind) (Action, bool) {
+	at := slices.IndexFunc(all, func(a Action) bool { return a.Kind == kind && a.Member.ID == "n0" })
+	if at < 0 {
+		return Action{}, false
+	}
+	return all[at], true
+}
+
+func TestMonitorVouchesForASuspectThatItReaches(t *testing.T) {
+	for answer, want := range map[Answer]int{Alive: 1, Absent: 0} {
+		c, now := newCluster(), time.Unix(1e9, 0)
+		d, probe := c.monitorOf(t, now)
+		probe.Answer = answer
+		d.Done(probe, now)
+		c.write("n0", "another")
+		got := 0
+		for range 12 { // This leaves 200 ms of the grace period for the probe and the write.
+			now = now.Add(25 * time.Millisecond)
+			if _, ok := findAction(d.Tick(now), Vouch); ok {
+				got++
+			}
+		}
+		if got != want {
+			t.Errorf("after the answer %d, it vouches %d times, want %d", answer, got, want)
+		}
+	}
+}
+
+// Each suspicion is refuted before the next tick, as on a fast network.
+func TestMemberThatOnlyRefutesIsUnreachableUntilItAnswers(t *testing.T) {
+	c, now := newCluster(), time.Unix(1e9, 0)
+	d, first := c.monitorOf(t, now)
+	pending := []Action{first}
+	run := func(period time.Duration, answer Answer) (suspicions int) {
+		for end := now.Add(period); now.Before(end); now = now.Add(25 * time.Millisecond) {
+			for pending = append(pending, d.Tick(now)...); len(pending) > 0; pending = pending[1:] {
+				a := pending[0]
+				a.Answer, a.Server = Alive, ServerShared
+				if a.Member.ID == "n0" {
+					a.Answer = answer
+				}
+				if a.Kind == Suspect {
+					suspicions++
+					c.write("n0", d.self)
+					c.write("n0", "")
+				}
+				pending = append(pending, d.Done(a, now)...)
+			}
+		}
+		return suspicions
+	}
+	if run(2*time.Second, Absent); d.ListUnreachable() != nil {
+		t.Error("a brief fault makes the member unreachable")
+	}
+	if n := run(time.Minute, Absent); n > 12 || !slices.Equal(d.ListUnreachable(), []string{"n0"}) {
+		t.Errorf("after %d suspicions in a minute, %v are unreachable", n, d.ListUnreachable())
+	}
+	if run(11*time.Second, Alive); d.ListUnreachable() != nil {
+		t.Error("the member stays unreachable although it answers")
 	}
 }

@@ -19,14 +19,20 @@ const (
 
 // Trust holds a node's evidence that it is still a member. The zero value is untrusted.
 type Trust struct {
-	answered time.Time // send time of the latest request that got a reply
-	lost     time.Time // when the connection was lost, or zero
+	answered time.Time     // send time of the latest request that got a reply
+	vetted   time.Time     // the value of answered when the view was last known to be current
+	isBehind bool          // see Followed
+	extra    time.Duration // see Replicated
+	lost     time.Time     // when the connection was lost, or zero
 	congestion
 }
 
 // Until returns when the trust expires.
 func (t *Trust) Until() time.Time {
-	end := t.answered.Add(Unanswered)
+	end := t.answered.Add(Unanswered + t.extra)
+	if t.isBehind && t.vetted.Before(t.answered) {
+		end = t.vetted.Add(Unanswered)
+	}
 	if lost := t.lost.Add(Disconnected); !t.lost.IsZero() && lost.Before(end) {
 		return lost
 	}
@@ -40,16 +46,43 @@ func (t *Trust) Answered(asked, now time.Time) {
 	t.Committed(asked, now)
 }
 
-// Committed is like Answered for a write that NATS has committed, whose duration says nothing about that of probes.
+// Committed is like Answered for a write that a standalone server has committed, whose duration says nothing about that of
+// probes.
 func (t *Trust) Committed(asked, now time.Time) {
-	if now.Before(t.Until()) && asked.After(t.answered) {
-		t.answered = asked
+	if now.Before(t.Until()) {
+		t.advance(asked)
+	}
+}
+
+// Replicated is like Committed for a cluster of servers. There, the heartbeats can have a leader that this node reaches, and
+// the members one that it does not. The trust is therefore extended only by the time that a slow link needs to read the record.
+func (t *Trust) Replicated(asked, now time.Time) {
+	if now.Before(t.Until()) {
+		t.extra = max(t.extra, min(2*now.Sub(asked), asked.Sub(t.answered)))
+	}
+}
+
+// Followed records whether this node receives the changes of members that its peers have seen. If it does not, their replies
+// stop counting: a peer can reach both this node and the bucket's leader while the route between those two is broken, and
+// the missing change can be a suspicion of this node.
+func (t *Trust) Followed(isCurrent bool) {
+	t.isBehind = !isCurrent
+	if isCurrent {
+		t.vetted = t.answered
 	}
 }
 
 // Confirmed records that the bucket listed this node as a live member at the given time. It restores expired trust.
 func (t *Trust) Confirmed(asked time.Time) {
+	t.advance(asked)
+	if asked.After(t.vetted) {
+		t.vetted = asked
+	}
+}
+
+func (t *Trust) advance(asked time.Time) {
 	if asked.After(t.answered) {
+		t.extra = max(t.extra-asked.Sub(t.answered), 0)
 		t.answered = asked
 	}
 }
@@ -61,11 +94,14 @@ func (t *Trust) Connected(is bool, now time.Time) {
 		t.lost = now
 	case is && !t.lost.IsZero():
 		if !now.Before(t.Until()) {
-			t.answered = time.Time{}
+			t.End()
 		}
 		t.lost = time.Time{}
 	}
 }
 
 // End revokes the trust, because the node was declared dead or has left.
-func (t *Trust) End() { t.answered = time.Time{} }
+func (t *Trust) End() {
+	t.answered = time.Time{}
+	t.extra = 0
+}

@@ -24,12 +24,16 @@ type World struct {
 // NeedsMachines reports whether the program runs only on the patched runtime.
 func (w World) NeedsMachines() bool { return w.Servers > 0 || len(w.Clocks) > 0 }
 
+// NextServer returns the server from which [CutPair] separates a server.
+func (w World) NextServer(number int) int { return number%w.Servers + 1 }
+
 // The faults of the server Op.Server in a cluster. Only one of them is in progress at a time.
 const (
 	CrashServer   Verb = "crash-server"
 	RestartServer Verb = "restart-server" // a graceful shutdown
 	ReplaceServer Verb = "replace-server" // It crashes, and returns without its data.
 	CutRoutes     Verb = "cut-routes"     // Its routes break, and its clients stay. Raft resumes Op.After later than messages.
+	CutPair       Verb = "cut-pair"       // Only its route to the next server breaks.
 	IsolateServer Verb = "isolate-server" // Its routes fall silent, and its clients stay.
 	LagServer     Verb = "lag-server"     // It hears the other servers Op.After late.
 	FillServer    Verb = "fill-server"    // It reaches its own storage limit.
@@ -51,7 +55,7 @@ func listServerFaults() []Verb {
 }
 
 // IsServerFault reports whether v strikes one server of a cluster.
-func (v Verb) IsServerFault() bool { return slices.Contains(listServerFaults(), v) }
+func (v Verb) IsServerFault() bool { return v == CutPair || slices.Contains(listServerFaults(), v) }
 
 // The features of the world. Each of its verbs is a feature too.
 const (
@@ -67,18 +71,19 @@ const (
 
 func listWorldChances() map[string]int {
 	chances := map[string]int{
-		useCluster:     64,
-		useFive:        7,
-		useEmbedded:    15,
-		useSmall:       40,
-		useSlowLink:    20,
-		useClocks:      15,
-		useSubscriber:  15,
-		useContention:  35,
-		string(Grow):   25,
-		useLongFault:   15,
-		string(Hold):   40,
-		string(Resize): 25,
+		useCluster:      64,
+		useFive:         7,
+		useEmbedded:     15,
+		useSmall:        40,
+		useSlowLink:     20,
+		useClocks:       15,
+		useSubscriber:   15,
+		useContention:   35,
+		string(Grow):    25,
+		useLongFault:    15,
+		string(CutPair): 30,
+		string(Hold):    40,
+		string(Resize):  25,
 	}
 	for _, verb := range listServerFaults() {
 		chances[string(verb)] = 45
@@ -168,7 +173,9 @@ func (g *generator) chooseServerFault(verb Verb, wait Duration) Op {
 	case CrashServer, RestartServer, ReplaceServer, HangDisk:
 		g.program.Disk = true
 	case CutRoutes:
-		if g.program.Seed%2 == 0 {
+		if g.on[string(CutPair)] {
+			op.Do = CutPair
+		} else if g.program.Seed%2 == 0 {
 			op.After = 3 * Second
 		}
 	case LagServer:
