@@ -137,6 +137,17 @@ func measureRaftLogs(dir string) (size int64) {
 	return size
 }
 
+// pullReplicated returns the next message of a consumer whose leader may not be known to every server yet.
+func pullReplicated(t *testing.T, c jetstream.Consumer) (m jetstream.Msg) {
+	t.Helper()
+	natstest.Eventually(t, "the consumer delivers a message", func() bool {
+		var err error
+		m, err = c.Next()
+		return err == nil
+	})
+	return m
+}
+
 // Three servers start to encrypt and then rotate their keys in rolling restarts, and lose nothing.
 func TestEncryptionOfACluster(t *testing.T) {
 	natstest.Slow(t)
@@ -149,7 +160,7 @@ func TestEncryptionOfACluster(t *testing.T) {
 	}
 	must(jetStream(t, servers[0].Conn()).CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "C"}))
 	explicit := jetstream.ConsumerConfig{Durable: "R", Replicas: 3}
-	must(must(jetStream(t, servers[0].Conn()).CreateConsumer(t.Context(), "S", explicit)).Next())
+	pullReplicated(t, must(jetStream(t, servers[0].Conn()).CreateConsumer(t.Context(), "S", explicit)))
 	for step := range 2 * len(cfgs) {
 		i := step % len(cfgs)
 		if err := servers[i].Close(); err != nil {
@@ -199,7 +210,7 @@ func TestEncryptionOfACluster(t *testing.T) {
 		t.Errorf("the consumer has changed: %+v", info)
 	}
 	consumer := must(jetStream(t, servers[0].Conn()).Consumer(within(t, time.Minute), "S", "C"))
-	if m := must(consumer.Next()); string(m.Data()) != plain {
+	if m := pullReplicated(t, consumer); string(m.Data()) != plain {
 		t.Errorf("got %q without the old keys", m.Data())
 	}
 	for _, s := range servers {

@@ -61,8 +61,12 @@ func soak(t *testing.T, servers []*natstest.Server) {
 	wg.Go(func() { // connections
 		for i := 0; time.Now().Before(end); {
 			random(time.Second)
-			// A second fault during its reconnect would cut a node off for longer than its grace period.
+			// A second fault during its reconnect, which lasts as long as its server is stopped, would cut a node off for
+			// longer than its grace period.
 			i = (i + 1 + rand.IntN(len(proxies)-1)) % len(proxies)
+			if !all[i].nc.IsConnected() {
+				continue
+			}
 			p := proxies[i]
 			p.Hold()
 			random(500 * time.Millisecond)

@@ -112,7 +112,9 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 		}
 		placeholders["SEQ"] = fmt.Sprint(letter.Seq)
 	}
-	record("failing", "status", "doctor", "work", "work job", "dead", "dead ls --kind job --since 1h", "dead show SEQ",
+	record("failing", "status", "doctor")
+	record("failing", "call price {}", "work") // A kind is idle a few seconds after its last call.
+	record("failing", "work job", "dead", "dead ls --kind job --since 1h", "dead show SEQ",
 		"dead drop SEQ", "dead drop SEQ --yes", "pause job", "dead replay --kind job --per-second 100 -y",
 		"resume job --node a")
 
