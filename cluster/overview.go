@@ -48,9 +48,8 @@ type Overview struct {
 	// Starved holds for how much of the last 30 s a member's process was paused or got no CPU, by node ID. It has only the
 	// members for which that was at least 6 s, in at least three pauses.
 	Starved map[string]time.Duration `json:",omitempty"`
-	// Unreachable holds the sorted IDs of the members that are running and that a member has been unable to reach for several
-	// seconds, by the ID of the latter. The usual cause is a broken route between their NATS servers. A member knows that only
-	// of the three that it monitors.
+	// Unreachable maps the ID of a member to the sorted IDs of the running members that it has been unable to reach for several
+	// seconds. The usual cause is a broken route between their NATS servers. Each member checks only the three that it monitors.
 	Unreachable map[string][]string `json:",omitempty"`
 	// PausedKinds lists the kinds that Node.PauseKind has paused, sorted by name.
 	PausedKinds []PausedKind

@@ -44,7 +44,7 @@ type Overview struct {
 	Silent map[string]error
 	// Starved holds the recent pauses of each member whose process keeps being paused, by node ID.
 	Starved map[string]time.Duration
-	// Unreachable holds the running members that a member cannot reach, by the ID of the latter.
+	// Unreachable maps the ID of a member to the running members that it cannot reach.
 	Unreachable map[string][]string
 	// Subscriptions lists the subscriptions of all consumer groups, sorted by kind.
 	Subscriptions []Subscription
