@@ -111,22 +111,24 @@ func (b *smallBucket) exists(id string) bool {
 	return err == nil
 }
 
-func (b *smallBucket) limit() int64 {
+func (b *smallBucket) stream() cluster.Stream {
 	s, err := b.web.Streams().Get(b.t.Context(), "jobs")
 	b.must(err)
-	return s.Limits.MaxBytes
+	return s
 }
+
+func (b *smallBucket) limit() int64 { return b.stream().Limits.MaxBytes }
 
 func TestBacklogThatFillsTheBucketFinishes(t *testing.T) {
 	natstest.Heavy(t)
 	// Storage format 2 could finish about 2,300 jobs with a tiny result in this bucket, whatever their bodies were.
 	for name, c := range map[string]struct {
 		body, result, least int
-		raised              bool
+		grows               bool
 	}{
 		"small jobs":    {result: 2, least: 2200},
 		"large bodies":  {body: 2000, result: 2, least: 1950},
-		"large results": {result: 200, least: 2200, raised: true},
+		"large results": {result: 200, least: 2200, grows: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.result > 2 || c.body > 0 {
@@ -148,10 +150,13 @@ func TestBacklogThatFillsTheBucketFinishes(t *testing.T) {
 					_, err := jobs.Result[string](ctx, b.web, id)
 					b.must(err)
 				}
-				if limit := b.limit(); limit > 1<<20 != c.raised {
-					b.t.Errorf("the limit is %d", limit)
+				// Small outcomes take about as much as the reserve, so the order of the writes decides whether the limit is
+				// raised for them. Without padding, they would exceed it by a quarter.
+				const roughlyTheLimit = 1<<20 + 1<<16
+				if size := b.stream().Bytes; size > roughlyTheLimit != c.grows {
+					b.t.Errorf("the bucket holds %d bytes", size)
 				}
-				if err := jobs.Start(ctx, b.web, "new", cluster.Any(), row{Text: "x"}); c.raised && !errors.Is(err, cluster.ErrFull) {
+				if err := jobs.Start(ctx, b.web, "new", cluster.Any(), row{Text: "x"}); c.grows && !errors.Is(err, cluster.ErrFull) {
 					b.t.Errorf("a new job has taken the space of accepted ones: %v", err)
 				}
 			})
