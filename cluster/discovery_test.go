@@ -139,13 +139,14 @@ func TestNodesAreNATSServices(t *testing.T) {
 		t.Errorf("%d calls", calls)
 	}
 
-	if err := a.Leave(t.Context()); err != nil {
+	// NATS reports "no responders" only after it has read that a node unsubscribed.
+	if err := errors.Join(a.Leave(t.Context()), a.Conn().Flush()); err != nil {
 		t.Fatal(err)
 	}
 	if got := services(t, other, 1, pingID, micro.PingVerb, "test", "a"); got != nil {
 		t.Errorf("after Leave: %+v", got)
 	}
-	if err := b.Close(); err != nil {
+	if err := errors.Join(b.Close(), b.Conn().Flush()); err != nil {
 		t.Fatal(err)
 	}
 	if got := services(t, other, 1, pingID, micro.PingVerb); got != nil {
