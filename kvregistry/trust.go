@@ -106,7 +106,7 @@ func (l *loop) renewTrust(now time.Time, connected bool) {
 	var renewal trust.Renewal
 	l.trust.update(func(t *trust.Trust, now time.Time) {
 		t.Connected(connected, now)
-		t.Followed(len(l.feed) > 0 || !l.catchUp.isBehind(l.table.Last(), l.prober.peerRevision.Load()))
+		t.SetViewCurrent(len(l.feed) > 0 || !l.catchUp.isBehind(l.table.Last(), l.prober.peerRevision.Load()))
 		if ended {
 			t.End()
 		}
@@ -142,7 +142,7 @@ func (l *loop) confirmMembership(own wire.Record, began time.Time) {
 		return
 	}
 	// On a slow link, the trust would expire during a second round trip.
-	record := (*trust.Trust).Replicated
+	record := (*trust.Trust).CommittedByCluster
 	if l.nc.ConnectedClusterName() == "" {
 		record = (*trust.Trust).Committed
 	}

@@ -115,16 +115,16 @@ type Action struct {
 type target struct {
 	wire.Member
 	streak
-	state     state
-	nextProbe time.Time
-	probing   bool          // a probe is in flight
-	checking  bool          // a server check is in flight; it does not delay probes
-	writing   bool          // a Suspect or DeclareDead action is in flight
-	accused   bool          // this node has written a suspicion since the last version of the record
-	vouchAt   time.Time     // when a Vouch action is due, or zero
-	refuted   time.Duration // number of suspicions refuted since it last answered a probe
-	unheard   int           // how many of those followed a probe that it missed; other monitors cause the rest
-	busyUntil time.Time     // the member answers late, so timeouts before this time do not count
+	state         state
+	nextProbe     time.Time
+	probing       bool          // a probe is in flight
+	checking      bool          // a server check is in flight; it does not delay probes
+	writing       bool          // a Suspect or DeclareDead action is in flight
+	accused       bool          // this node has written a suspicion since the last version of the record
+	vouchAt       time.Time     // when a Vouch action is due, or zero
+	refuted       time.Duration // number of suspicions refuted since it last answered a probe
+	ownSuspicions int           // how many of those followed a probe that it missed; other monitors cause the rest
+	busyUntil     time.Time     // the member answers late, so timeouts before this time do not count
 }
 
 // streak is a run of consecutive missed probes.
@@ -252,7 +252,7 @@ func (d *Detector) refreshTargets(now time.Time) []*target {
 // ListUnreachable returns the IDs of the members that keep proving to be alive, and whose probes fail all the same.
 func (d *Detector) ListUnreachable() (ids []string) {
 	for _, w := range d.targets {
-		if w.unheard >= unreachableAfter {
+		if w.ownSuspicions >= unreachableAfter {
 			ids = append(ids, w.ID)
 		}
 	}
@@ -286,7 +286,7 @@ func (w *target) applyRecord(m wire.Member, now time.Time) {
 	} else if wasSuspected {
 		w.refuted++
 		if w.missed > 0 {
-			w.unheard++
+			w.ownSuspicions++
 		}
 		w.state, w.streak, w.nextProbe = healthy, streak{}, now.Add(min(w.refuted, maxBackoffIntervals)*probeInterval)
 	}
@@ -376,7 +376,7 @@ func (w *target) recordReply() {
 	}
 	w.streak = streak{}
 	w.refuted = 0
-	w.unheard = 0
+	w.ownSuspicions = 0
 }
 
 // handleServerStatus suspects the member unless its NATS server explains the missed probes.

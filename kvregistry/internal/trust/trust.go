@@ -19,19 +19,19 @@ const (
 
 // Trust holds a node's evidence that it is still a member. The zero value is untrusted.
 type Trust struct {
-	answered time.Time     // send time of the latest request that got a reply
-	vetted   time.Time     // the value of answered when the view was last known to be current
-	isBehind bool          // see Followed
-	extra    time.Duration // see Replicated
-	lost     time.Time     // when the connection was lost, or zero
+	answered       time.Time     // send time of the latest request that got a reply
+	answeredInSync time.Time     // the value of answered when the view was last known to be current
+	isBehind       bool          // see SetViewCurrent
+	extra          time.Duration // see CommittedByCluster
+	lost           time.Time     // when the connection was lost, or zero
 	congestion
 }
 
 // Until returns when the trust expires.
 func (t *Trust) Until() time.Time {
 	end := t.answered.Add(Unanswered + t.extra)
-	if t.isBehind && t.vetted.Before(t.answered) {
-		end = t.vetted.Add(Unanswered)
+	if t.isBehind && t.answeredInSync.Before(t.answered) {
+		end = t.answeredInSync.Add(Unanswered)
 	}
 	if lost := t.lost.Add(Disconnected); !t.lost.IsZero() && lost.Before(end) {
 		return lost
@@ -54,29 +54,30 @@ func (t *Trust) Committed(asked, now time.Time) {
 	}
 }
 
-// Replicated is like Committed for a cluster of servers. There, the heartbeats can have a leader that this node reaches, and
-// the members one that it does not. The trust is therefore extended only by the time that a slow link needs to read the record.
-func (t *Trust) Replicated(asked, now time.Time) {
+// CommittedByCluster is like Committed for a cluster of servers. There, this node may reach the leader of the heartbeat
+// bucket but not that of the member bucket. The trust is therefore extended only by the time that a slow link needs to read
+// the record.
+func (t *Trust) CommittedByCluster(asked, now time.Time) {
 	if now.Before(t.Until()) {
 		t.extra = max(t.extra, min(2*now.Sub(asked), asked.Sub(t.answered)))
 	}
 }
 
-// Followed records whether this node receives the changes of members that its peers have seen. If it does not, their replies
-// stop counting: a peer can reach both this node and the bucket's leader while the route between those two is broken, and
-// the missing change can be a suspicion of this node.
-func (t *Trust) Followed(isCurrent bool) {
+// SetViewCurrent records whether this node receives the changes of members that its peers have seen. If it does not, their
+// replies stop counting: a peer can reach both this node and the bucket's leader while the route between those two is broken,
+// and the missing change can be a suspicion of this node.
+func (t *Trust) SetViewCurrent(isCurrent bool) {
 	t.isBehind = !isCurrent
 	if isCurrent {
-		t.vetted = t.answered
+		t.answeredInSync = t.answered
 	}
 }
 
 // Confirmed records that the bucket listed this node as a live member at the given time. It restores expired trust.
 func (t *Trust) Confirmed(asked time.Time) {
 	t.advance(asked)
-	if asked.After(t.vetted) {
-		t.vetted = asked
+	if asked.After(t.answeredInSync) {
+		t.answeredInSync = asked
 	}
 }
 

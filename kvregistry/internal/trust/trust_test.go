@@ -31,19 +31,27 @@ func TestTrust(t *testing.T) {
 			t.Answered(at(510), at(520))
 			t.Confirmed(at(600))
 		}, 2850},
-		{"a quick write adds little", func(t *Trust) { t.Confirmed(at(0)); t.Replicated(at(1200), at(1205)); t.Replicated(at(1700), at(1705)) }, 2260},
-		{"a slow write leaves time for the read", func(t *Trust) { t.Confirmed(at(0)); t.Replicated(at(1200), at(1900)) }, 3450},
-		{"and that time is used once", func(t *Trust) { t.Confirmed(at(0)); t.Replicated(at(1200), at(1900)); t.Confirmed(at(1200)) }, 3450},
-		{"an answer from a peer that is ahead", func(t *Trust) { t.Confirmed(at(0)); t.Answered(at(1000), at(1001)); t.Followed(false) }, 2250},
+		{"a quick write adds little", func(t *Trust) {
+			t.Confirmed(at(0))
+			t.CommittedByCluster(at(1200), at(1205))
+			t.CommittedByCluster(at(1700), at(1705))
+		}, 2260},
+		{"a slow write leaves time for the read", func(t *Trust) { t.Confirmed(at(0)); t.CommittedByCluster(at(1200), at(1900)) }, 3450},
+		{"and that time is used once", func(t *Trust) {
+			t.Confirmed(at(0))
+			t.CommittedByCluster(at(1200), at(1900))
+			t.Confirmed(at(1200))
+		}, 3450},
+		{"an answer from a peer that is ahead", func(t *Trust) { t.Confirmed(at(0)); t.Answered(at(1000), at(1001)); t.SetViewCurrent(false) }, 2250},
 		{"counts once the view has caught up", func(t *Trust) {
 			t.Confirmed(at(0))
 			t.Answered(at(1000), at(1001))
-			t.Followed(false)
-			t.Followed(true)
+			t.SetViewCurrent(false)
+			t.SetViewCurrent(true)
 			t.Answered(at(2000), at(2001))
-			t.Followed(false)
+			t.SetViewCurrent(false)
 		}, 3250},
-		{"the store counts in any case", func(t *Trust) { t.Followed(false); t.Confirmed(at(500)) }, 2750},
+		{"the store counts in any case", func(t *Trust) { t.SetViewCurrent(false); t.Confirmed(at(500)) }, 2750},
 		{"marked as dead", func(t *Trust) { t.Confirmed(at(0)); t.End(); t.Answered(at(10), at(20)) }, never},
 	} {
 		var trust Trust
