@@ -116,9 +116,6 @@ func newServer(t testing.TB, name string, opts ...Option) *Server {
 		"-js", "-sd", filepath.Join(s.dir, "store"), "-n", name, "-a", "127.0.0.1",
 		"-p", fmt.Sprint(s.port), "-m", fmt.Sprint(s.mon),
 	}, o.args...)
-	if !strings.Contains(o.config, "jetstream") {
-		o.config += "\njetstream { max_file_store: 1TB }" // or a small disk has no room for the streams of many tests
-	}
 	s.Configure(t, o.config)
 	s.args = append(s.args, "-c", s.config())
 	t.Cleanup(func() {
@@ -137,6 +134,8 @@ func (s *Server) config() string { return filepath.Join(s.dir, "nats.conf") }
 // or Restart.
 func (s *Server) Configure(t testing.TB, text string) {
 	t.Helper()
+	// By default, the free disk space limits the sizes of streams. A block of the same name in text replaces this one.
+	text = "jetstream { max_file_store: 1TB }\n" + text
 	if err := os.WriteFile(s.config(), []byte(text), 0o600); err != nil {
 		t.Fatal("natstest:", err)
 	}
