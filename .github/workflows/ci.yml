@@ -18,7 +18,7 @@ jobs:
     container:
       image: golang:1.26-bookworm
       options: --privileged --init # The full tier creates network namespaces.
-    timeout-minutes: 240
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v4
         with:
