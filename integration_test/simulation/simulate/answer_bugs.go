@@ -5,7 +5,7 @@ const rushFeatures = "only,send,any,rush,faults,trap"
 // answerBugs take an answer of NATS, or the lack of one, for more than it proves.
 var answerBugs = []bug{
 	{
-		name: "replicating-is-conflict", feature: "answers", program: "push-at-cut-leader",
+		name: "replicating-is-conflict", feature: "answers", program: "state-beside-hung-disk",
 		under: "internal/natsio/write", function: "judge.rule",
 		new: "if $on && natsio.IsReplicating(refusal) { return ruling{err: newConflict()} }",
 	},

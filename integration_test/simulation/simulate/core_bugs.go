@@ -77,6 +77,11 @@ var coreBugs = []bug{
 		new: "if $on { return }",
 	},
 	{
+		name: "stale-view-trusted", feature: "locks", program: "terms-overlap-with-stale-view",
+		under: "kvregistry", function: "Trust.SetViewCurrent",
+		new: "if $on { isCurrent = true }",
+	},
+	{
 		name: "fence-wraps", feature: "locks", features: "only,send,any,locks",
 		under: "kvregistry", function: "Term.Fence",
 		new: `if $on && strings.HasPrefix(t.key, "lock") { return t.fence % 8 }`,

@@ -63,8 +63,8 @@ var monitoringBugs = []bug{
 	},
 	{
 		name: "silent-server-is-up", feature: "monitoring", features: "only,send,any,cluster,faults,crash-server,long-fault",
-		under: "internal/natsio/replicas", function: "Follower.IsLost",
-		new: "if $on { f.Silence = 0 }",
+		under: "internal/capacity", function: "survey.addStream",
+		old: "server.evidence.Followers++", new: "$0; if $on { f.Silence = 0 }",
 	},
 	{
 		name: "idle-server-is-silent", feature: "monitoring", features: "only,send,any,cluster",
