@@ -117,8 +117,8 @@ func TestLimitsNameTheLaneAndTheFailingKey(t *testing.T) {
 	s.want(t, 0, "No limits", "limits", "job")
 }
 
+// This test is not parallel, because the nodes have little time to confirm a pause.
 func TestPersistentPause(t *testing.T) {
-	t.Parallel()
 	s := newShop(t)
 	s.want(t, 0, "job is paused in the whole cluster", "pause", "job", "--persistent")
 	s.want(t, 0, "still has a persistent pause", "resume", "job")
