@@ -151,7 +151,7 @@ func TestBacklogThatFillsTheBucketFinishes(t *testing.T) {
 					b.must(err)
 				}
 				// Small outcomes take about as much as the reserve, so the order of the writes decides whether the limit is
-				// raised for them. Without padding, they would exceed it by a quarter.
+				// raised for them. Without padding, they would exceed it by a fifth.
 				const roughlyTheLimit = 1<<20 + 1<<16
 				if size := b.stream().Bytes; size > roughlyTheLimit != c.grows {
 					b.t.Errorf("the bucket holds %d bytes", size)
