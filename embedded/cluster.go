@@ -1,24 +1,12 @@
 package embedded
 
 import (
-	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
-	"io/fs"
 	"net"
-	"net/netip"
-	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
-
-	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/setting"
 )
 
@@ -66,16 +54,7 @@ type Cluster struct {
 	Grow bool
 }
 
-const (
-	minServers = 3
-	// routeUser is the user name that goes with Cluster.Secret, because nats-server requires one.
-	routeUser = "catga"
-	// resolveInterval is the delay between two lookups of the DNS name in Peers.
-	resolveInterval = 250 * time.Millisecond
-	// routeErrorInterval is the number of failed connection attempts to a peer per logged error. nats-server makes one
-	// attempt per second.
-	routeErrorInterval = 600
-)
+const minServers = 3
 
 // isEnabled reports whether the server is clustered.
 func (c Cluster) isEnabled() bool { return c.Name != "" }
@@ -137,149 +116,6 @@ func hostOf(addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	return host
 }
-
-// applyClusterOptions adds the cluster settings to the options of nats-server.
-func (s settings) applyClusterOptions(o *server.Options, routes []string) {
-	o.Cluster = server.ClusterOpts{
-		Name: s.Cluster.Name, Host: s.clusterHost, Port: s.clusterPort,
-		NoAdvertise: s.hidesClientAddr() || s.role != roleMember,
-		TLSConfig:   s.Cluster.TLS, TLSTimeout: 2,
-		AuthTimeout: 2, // Both timeouts are in seconds.
-	}
-	o.ReconnectErrorReports = routeErrorInterval
-	for _, r := range routes {
-		u := &url.URL{Scheme: "nats-route", Host: r}
-		if s.Cluster.Secret != "" {
-			u.User = url.UserPassword(routeUser, s.Cluster.Secret)
-		}
-		o.Routes = append(o.Routes, u)
-	}
-	if s.Cluster.Secret != "" {
-		o.Cluster.Username, o.Cluster.Password = routeUser, s.Cluster.Secret
-	}
-}
-
-// hidesClientAddr reports whether the server must not advertise its client address to the clients of its peers. A
-// loopback address is useless on another machine.
-func (s settings) hidesClientAddr() bool {
-	if s.isExposed() {
-		return false
-	}
-	return slices.ContainsFunc(s.Cluster.Peers, func(p string) bool {
-		ip := net.ParseIP(hostOf(p))
-		return ip == nil || !ip.IsLoopback()
-	})
-}
-
-// resolveRoutes returns the addresses of the peers. If Peers is a DNS name, it waits until the name resolves to enough
-// addresses.
-//
-// A new cluster derives its size from the number of routes, so waiting for all of them prevents a split brain. A
-// returning server waits only for enough peers to form a quorum. The name alone is not enough as a route, because
-// nats-server stops dialing it after the first connection, or if it resolves only to the server itself. Five restarted
-// servers could then stay split into groups of two and three.
-func (s settings) resolveRoutes(ctx context.Context) ([]string, error) {
-	c := s.Cluster
-	if len(c.Peers) > 1 {
-		return c.Peers, nil
-	}
-	known := s.hasMetaLog()
-	host, port, _ := net.SplitHostPort(c.Peers[0])
-	why := "no response from the DNS server"
-	for {
-		found, err := lookupHost(ctx, host)
-		if err != nil && ctx.Err() == nil {
-			why = err.Error()
-		}
-		if err == nil {
-			others := withoutLocalAddrs(found)
-			switch {
-			case known && len(others) >= c.Servers/2:
-				return buildRoutes(c.Peers[0], others, port), nil
-			case !known && len(found) >= c.Servers:
-				if len(others) == len(found) {
-					others = others[1:] // One of the addresses must be this server's, although no interface has it.
-				}
-				return buildRoutes(c.Peers[0], others, port), nil
-			}
-			why = fmt.Sprintf("%s resolves to %d addresses (%s), and there should be %d servers",
-				host, len(found), strings.Join(found, ", "), c.Servers)
-		}
-		if !natsio.Sleep(ctx, resolveInterval) {
-			return nil, notReadyError(ctx, why+": start them all; on Kubernetes set publishNotReadyAddresses")
-		}
-	}
-}
-
-// lookupHost returns the addresses of host. It prefers IPv4, so that dual-stack servers are counted once.
-func lookupHost(ctx context.Context, host string) (found []string, err error) {
-	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	four := slices.ContainsFunc(all, func(ip netip.Addr) bool { return ip.Unmap().Is4() })
-	for _, ip := range all {
-		if ip.Unmap().Is4() == four {
-			found = append(found, ip.Unmap().String())
-		}
-	}
-	return found, err
-}
-
-// withoutLocalAddrs returns the addresses that do not belong to an interface of this machine.
-func withoutLocalAddrs(found []string) []string {
-	local, _ := net.InterfaceAddrs()
-	return slices.DeleteFunc(slices.Clone(found), func(addr string) bool {
-		ip := net.ParseIP(addr)
-		return slices.ContainsFunc(local, func(a net.Addr) bool {
-			n, ok := a.(*net.IPNet)
-			return ok && n.IP.Equal(ip)
-		})
-	})
-}
-
-// buildRoutes returns the DNS name followed by the addresses. nats-server resolves the name on every attempt, which
-// finds servers whose address has changed.
-func buildRoutes(name string, addrs []string, port string) []string {
-	routes := []string{name}
-	for _, addr := range addrs {
-		routes = append(routes, net.JoinHostPort(addr, port))
-	}
-	return routes
-}
-
-// metaDir returns the directory of the Raft log that holds the cluster's metadata.
-func metaDir(dir string) string { return filepath.Join(dir, storeDir, "$SYS", "_js_", "_meta_") }
-
-func (s settings) hasMetaLog() bool {
-	_, err := os.Stat(metaDir(s.Dir))
-	return !errors.Is(err, fs.ErrNotExist)
-}
-
-// diagnosePeers explains why the cluster has not formed. routed is the number of peers that are connected.
-func (s settings) diagnosePeers(routed int) string {
-	var missing []string
-	for _, p := range s.Cluster.Peers {
-		conn, err := net.DialTimeout("tcp", p, peerDialTimeout)
-		if err != nil {
-			if op, ok := errors.AsType[*net.OpError](err); ok {
-				err = op.Err
-			}
-			missing = append(missing, fmt.Sprintf("%s (%v)", p, err))
-			continue
-		}
-		_ = conn.Close()
-	}
-	switch {
-	case len(missing) > 0:
-		return fmt.Sprintf("waiting for the servers %s: start them, or correct Cluster.Peers", strings.Join(missing, ", "))
-	case routed+1 < s.Cluster.Servers:
-		return fmt.Sprintf("all peers accept connections and %d of %d are in the cluster %.200q: "+
-			"compare Cluster.Name, Secret and TLS on all servers",
-			routed+1, s.Cluster.Servers, s.Cluster.Name)
-	}
-	return "all servers are connected and are electing a leader"
-}
-
-// peerDialTimeout bounds each connection attempt of diagnosePeers.
-const peerDialTimeout = 300 * time.Millisecond
 
 const maxNameLen = 64
 

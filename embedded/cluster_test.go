@@ -311,7 +311,7 @@ func stopWithLargeReservation(t *testing.T, key string) Config {
 	if _, err := replicated(t, servers[0].Conn()).UpdateStream(within(t, time.Minute), grown); err != nil {
 		t.Fatal(err)
 	}
-	natstest.Eventually(t, "the stream has grown", func() bool { return must(servers[2].inst.srv.Jsz(nil)).ReservedStore >= 1<<50 })
+	natstest.Eventually(t, "the stream has grown", func() bool { return must(servers[2].inst.NATS.Jsz(nil)).ReservedStore >= 1<<50 })
 	if err := servers[2].Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/catga/catga-go/embedded/internal/failure"
+	"github.com/catga/catga-go/embedded/internal/instance"
 	"github.com/catga/catga-go/internal/setting"
 )
 
@@ -141,10 +143,7 @@ type settings struct {
 	monitorHost string
 	monitorPort int
 
-	role      role         // roleMember, except for scouts and the servers of a growth or a restore
-	isScratch bool         // The server only converts files.
-	restart   restartError // what the previous attempt to start has found
-	warnings  []string     // settings that are valid but probably unintended
+	warnings []string // settings that are valid but probably unintended
 }
 
 // validate returns the settings for c, or an error that lists all problems.
@@ -259,7 +258,7 @@ func (c Config) validate() (settings, error) {
 		problem("MaxPayload is %d: use 0 for the default, or up to %d bytes", c.MaxPayload, maxMaxPayload)
 	}
 	if len(problems) > 0 {
-		return settings{}, &detailedError{sentinel: ErrConfig, text: strings.Join(problems, "; ")}
+		return settings{}, failure.Errorf(ErrConfig, "%s", strings.Join(problems, "; "))
 	}
 	s.MaxMemory = cmp.Or(s.MaxMemory, defaultMaxMemory)
 	if s.TLS != nil {
@@ -296,4 +295,19 @@ func isLoopback(host string) bool {
 func (s settings) requiresAuth() bool {
 	return s.Token != "" || len(s.Users) > 0 ||
 		s.TLS != nil && s.TLS.ClientAuth == tls.RequireAndVerifyClientCert && s.TLS.ClientCAs != nil
+}
+
+// logWarnings logs the settings that are valid, but unsafe or probably unintended.
+func (s settings) logWarnings(spec instance.Spec) {
+	for _, warning := range s.warnings {
+		spec.Log.Warn(warning)
+	}
+	if s.Dir == "" && (s.SyncEvery > 0 || s.MaxStore > 0) {
+		spec.Loud.Warn("SyncEvery or MaxStore is set but Dir is empty, so all data is in memory and " +
+			"is lost when the server stops: set Dir")
+	}
+	if s.isExposed() && !s.requiresAuth() {
+		spec.Loud.Warn("other machines can read and write everything on this NATS server: "+
+			"set Token or Users, or listen on 127.0.0.1", "addr", s.Addr)
+	}
 }

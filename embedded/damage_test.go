@@ -16,8 +16,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/catga/catga-go/embedded/internal/filestore"
+	"github.com/catga/catga-go/embedded/internal/datadir"
+	"github.com/catga/catga-go/embedded/internal/integrity"
 	"github.com/catga/catga-go/embedded/internal/monitor"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -147,7 +149,7 @@ func TestDamagedStandaloneStoreIsRefusedUntilTheLossIsAccepted(t *testing.T) {
 				if seq := must(jetStream(t, s.Conn()).Publish(t.Context(), "S", nil)).Sequence; seq != storedMessages+1 {
 					t.Errorf("the stream continues at %d", seq)
 				}
-				if !strings.Contains(log(), "data_at_risk=true") || dirSize(filepath.Join(cfg.Dir, filestore.AsideDir)) == 0 {
+				if !strings.Contains(log(), "data_at_risk=true") || len(filestore.Glob(cfg.Dir, filestore.AsideDir+"/*/*/streams/S/*")) == 0 {
 					t.Errorf("the loss was not logged, or nothing was kept:\n%s", log())
 				}
 				closeAll(s)
@@ -218,7 +220,7 @@ func awaitComplete(t *testing.T, stream string, servers ...*Server) {
 }
 
 func countLocal(s *Server, stream string) uint64 {
-	return indexStreams(must(s.inst.srv.Jsz(&server.JSzOptions{Streams: true})))[stream].State.Msgs
+	return localStream(s, stream).State.Msgs
 }
 
 func TestDamagedReplicaIsCopiedFromItsPeers(t *testing.T) {
@@ -235,7 +237,7 @@ func TestDamagedReplicaIsCopiedFromItsPeers(t *testing.T) {
 	if got := countLocal(start(t, cfgs[0]), "S"); got != storedMessages {
 		natstest.Violationf(t, "Start has returned with %d messages", got)
 	}
-	kept := globIn(cfgs[0].Dir, filestore.AsideDir+"/*/*/streams/*")
+	kept := filestore.Glob(cfgs[0].Dir, filestore.AsideDir+"/*/*/streams/*")
 	if len(kept) != 1 || filepath.Base(kept[0]) != "S" || !strings.Contains(log(), "set a damaged copy aside") {
 		t.Errorf("set aside: %v\n%s", kept, log())
 	}
@@ -248,7 +250,7 @@ func TestDamageIsRepairedWhenAllServersStart(t *testing.T) {
 		"different copies on each server": func(cfgs []Config) {
 			must(0, flipBit(streamFile(cfgs[0], "S", "msgs/1.blk")))
 			must(0, flipBit(streamFile(cfgs[1], "T", "msgs/1.blk")))
-			must(0, flipBit(globIn(metaDir(cfgs[2].Dir), "snapshots/*")[0]))
+			must(0, flipBit(filestore.Glob(storeOf(cfgs[2]), "$SYS/_js_/_meta_/snapshots/*")[0]))
 		},
 		"a missing block on two crashed servers": func(cfgs []Config) {
 			for n, stream := range []string{"S", "T"} {
@@ -286,7 +288,7 @@ func TestDamagedCopyStaysUnlessAnotherIsIntactAndCurrent(t *testing.T) {
 	starting.Wait()
 	for n := range cfgs[:2] {
 		wantError(t, errs[n], ErrDamaged, "stream $G > S")
-		if kept := globIn(cfgs[n].Dir, filestore.AsideDir); len(kept) > 0 {
+		if kept := filestore.Glob(cfgs[n].Dir, filestore.AsideDir); len(kept) > 0 {
 			t.Errorf("set aside: %v", kept)
 		}
 		cfgs[n].AcceptLoss = findLossCode(errs[n])
@@ -294,17 +296,18 @@ func TestDamagedCopyStaysUnlessAnotherIsIntactAndCurrent(t *testing.T) {
 	awaitComplete(t, "S", startAll(t, cfgs)...)
 }
 
-// See launchServer for what the peers of a scout would otherwise do.
+// See instance.Spec for what the peers of a scout would otherwise do.
 func TestScoutAnnouncesJetStreamWithoutRunningIt(t *testing.T) {
 	t.Parallel()
-	i := newInstance(t.Context(), must(configs(t, 3)[0].validate()))
-	i.dir, i.identity.Server = &dataDir{path: t.TempDir()}, "scout"
-	scout := must(i.launchScout(t.Context()))
-	defer func() { must(0, scout.stop()) }()
-	sys := must(scout.connectSystem(t.Context()))
+	cfg := configs(t, 3)[0]
+	dir := must(datadir.Open(cfg.Dir))
+	defer dir.Close()
+	scout := must(integrity.NewStore(dir, must(cfg.validate()).describeServer().Named("scout"), "").LaunchScout(t.Context()))
+	defer func() { must(0, scout.Stop()) }()
+	sys := must(scout.ConnectSystem(t.Context()))
 	defer sys.Close()
 	reports := monitor.Collect[server.JSInfo](t.Context(), sys, monitor.Ping("JSZ"), nil, 1)
-	if len(reports) != 1 || !reports[0].Server.JetStreamEnabled() || !reports[0].Data.Disabled || len(globIn(i.dir.path, "*")) > 0 {
+	if len(reports) != 1 || !reports[0].Server.JetStreamEnabled() || !reports[0].Data.Disabled || len(filestore.Glob(cfg.Dir, storeDir)) > 0 {
 		t.Errorf("%+v", reports)
 	}
 }

@@ -5,16 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
@@ -89,20 +86,6 @@ func TestDirUnusable(t *testing.T) {
 	}
 }
 
-// The advice for a full disk differs from that for a missing permission.
-func TestFullDiskAdvice(t *testing.T) {
-	for err, want := range map[error]string{
-		&os.PathError{Op: "write", Path: "d/x", Err: syscall.ENOSPC}: "free space on its disk",
-		&os.PathError{Op: "open", Path: "d/x", Err: syscall.EACCES}:  "give this user write access",
-		&os.PathError{Op: "open", Path: "d/x", Err: syscall.ENOTDIR}: "move the file away",
-		&os.PathError{Op: "open", Path: "d/x", Err: syscall.EROFS}:   "mount it with write access",
-	} {
-		if got := unusableDirError("d", err); !errors.Is(got, ErrDirUnusable) || !strings.Contains(got.Error(), want) {
-			t.Errorf("%v: %v", err, got)
-		}
-	}
-}
-
 func TestDirOfAnotherMode(t *testing.T) {
 	natstest.Scenario(t)
 	t.Run("marked", func(t *testing.T) {
@@ -160,35 +143,6 @@ func TestHalfCreatedStreamIsRemoved(t *testing.T) {
 	}
 	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
 		t.Error(err)
-	}
-}
-
-// What the streams of a cluster have on a disk that gets full does not count against them after a restart.
-func TestDiskThatGetsFull(t *testing.T) {
-	dir := t.TempDir()
-	f, err := os.Create(filepath.Join(dir, "1.blk"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if err := f.Truncate(15 << 30); err != nil { // takes no room
-		t.Fatal(err)
-	}
-	if held := dirSize(dir); held != 15<<30 || isSmallDisk(5<<30, held, 6<<30) || !isSmallDisk(5<<30, 0, 6<<30) || isSmallDisk(math.MaxInt64, held, 6<<30) {
-		t.Errorf("holds %d", held)
-	}
-}
-
-func TestHalfDeletedStreamIsIgnored(t *testing.T) {
-	h := &server.HealthStatus{Errors: []server.HealthzError{
-		{Type: server.HealthzErrorStream, Stream: ".S", Error: "deleted"},
-	}}
-	if got := healthProblems(h); got != "" {
-		t.Error(got)
-	}
-	h.Errors = append(h.Errors, server.HealthzError{Type: server.HealthzErrorStream, Stream: "S", Error: "lost"})
-	if got := healthProblems(h); got != "lost" {
-		t.Error(got)
 	}
 }
 

@@ -185,7 +185,7 @@ func TestPeersWithTwoAddressesEach(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if routes, err := set.resolveRoutes(within(t, 10*time.Second)); err != nil || len(routes) != 3 {
+	if routes, err := set.describeServer().ResolveRoutes(within(t, 10*time.Second), false); err != nil || len(routes) != 3 {
 		t.Errorf("%v, %v", routes, err)
 	}
 }

@@ -62,13 +62,12 @@ package embedded
 
 // Where things are:
 //
-//   - start.go and server.go hold the API. config.go, cluster.go and users.go validate the configuration, and env.go reads it
-//     from the environment.
-//   - instance.go starts and stops nats-server with the options of options.go, and ready.go waits until it accepts writes.
-//     log.go adapts its log to slog.
-//   - dir.go and lock.go manage the data directory, maxstore.go its size limit and encryption.go its keys.
-//   - staging.go fills a cluster before its start, with the data of a standalone server (grow.go) or of a backup (restore.go).
-//     sync.go makes restored data durable.
-//   - damage.go checks and repairs the store, and disk.go watches it while the server runs.
-//   - identity.go keeps clusters apart, and peers.go remembers the names of the other servers.
-//   - stalemate.go recovers from a power failure of all servers.
+//   - phases.go says what Start does, in which order, and when it gives up. start.go runs those phases, and member.go
+//     observes the server that they launch.
+//   - server.go, dial.go and system.go hold the rest of the API. config.go, cluster.go and users.go validate the
+//     configuration, env.go reads it from the environment, and options.go translates it for nats-server.
+//   - internal/instance runs one nats-server, and internal/datadir manages its directory.
+//   - internal/integrity checks and repairs the store, and watches it while the server runs.
+//   - internal/staging fills a directory with the data of a standalone server or of a backup.
+//   - internal/peering keeps the identity of the cluster and the names of its servers, and explains why one is missing.
+//   - internal/natsimpl holds everything that knows the private files, texts or variables of nats-server.

@@ -3,9 +3,11 @@ package embedded
 import (
 	"context"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -67,4 +69,20 @@ func messages(t testing.TB, nc *nats.Conn) uint64 {
 		t.Fatal(err)
 	}
 	return st.CachedInfo().State.Msgs
+}
+
+// The names of these files are part of the storage format.
+const (
+	markerFile = "catga.json"
+	lockFile   = "catga.lock"
+	probeFile  = "catga.probe"
+	stagingDir = "catga.grow"
+	storeDir   = "jetstream"
+)
+
+func storeOf(cfg Config) string { return filepath.Join(cfg.Dir, storeDir) }
+
+// localStream returns what a server says about its own replica of a stream.
+func localStream(s *Server, name string) server.StreamDetail {
+	return must(s.inst.ListStreams(server.JSzOptions{}))[name]
 }

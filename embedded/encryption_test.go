@@ -14,6 +14,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/rekey"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -116,8 +118,9 @@ func TestInterruptedRotationKeepsConsumers(t *testing.T) {
 	}
 	want := must(c.Info(t.Context()))
 	cfg = Config{Dir: cfg.Dir, EncryptionKey: "second", OldEncryptionKey: "first"}
+	rotation := rekey.Rotation{Dir: cfg.Dir, Key: "second", OldKey: "first"}
 	// The crash comes after the commit, when the original is gone and its copy is not in place yet.
-	err := errors.Join(s.Close(), keyRotation{settings{Config: cfg}}.prepare(t.Context()), os.RemoveAll(globIn(cfg.Dir, consumerDirs)[0]))
+	err := errors.Join(s.Close(), rotation.Prepare(t.Context()), os.RemoveAll(streamFile(cfg, "S", "obs/C")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,14 +128,14 @@ func TestInterruptedRotationKeepsConsumers(t *testing.T) {
 	if !reflect.DeepEqual(got.Config, want.Config) || got.Delivered.Stream != 2 || got.NumAckPending != 1 || got.NumPending != 1 {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if left := globIn(cfg.Dir, "catga.rotat*"); len(left) > 0 {
+	if left := filestore.Glob(cfg.Dir, "catga.rotat*"); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
 }
 
 func measureRaftLogs(dir string) (size int64) {
-	for _, block := range globIn(dir, raftLogDirs+"/msgs/*.blk") {
-		size += dirSize(block)
+	for _, block := range filestore.Glob(dir, storeDir+"/$SYS/_js_/*/msgs/*.blk") {
+		size += must(os.Stat(block)).Size()
 	}
 	return size
 }
@@ -192,7 +195,8 @@ func TestEncryptionOfACluster(t *testing.T) {
 		cfgs[i].EncryptionKey = "last key"
 		for _, old := range []string{"mistyped", previous, previous} {
 			cfgs[i].OldEncryptionKey = old
-			if err := (settings{Config: cfgs[i]}).rotateKeys(t.Context()); err != nil {
+			rotation := rekey.Rotation{Dir: cfgs[i].Dir, Key: cfgs[i].EncryptionKey, OldKey: old, IsClustered: true}
+			if err := rotation.Run(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,7 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/catga/catga-go/embedded/internal/process"
+	"github.com/catga/catga-go/embedded/internal/failure"
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
 	"github.com/catga/catga-go/internal/setting"
 )
 
@@ -59,7 +60,7 @@ func ConfigFromEnv(overrides ...string) (Config, error) {
 		logOrStderr(nil).Warn(warning)
 	}
 	if len(env.problems) > 0 {
-		return Config{}, &detailedError{sentinel: ErrConfig, text: "embedded: " + strings.Join(env.problems, "; ")}
+		return Config{}, failure.Errorf(ErrConfig, "embedded: %s", strings.Join(env.problems, "; "))
 	}
 	return cfg, nil
 }
@@ -102,7 +103,7 @@ func (e *environment) readConfig() Config {
 	}
 	e.checkPath("CATGA_DIR", cfg.Dir)
 	e.checkPath("CATGA_RESTORE_FROM", cfg.RestoreFrom)
-	if parseVariable(e, "CATGA_ELECTION_TIMEOUT", parseDuration) != 0 && process.ElectionTimeout() == 0 {
+	if parseVariable(e, "CATGA_ELECTION_TIMEOUT", parseDuration) != 0 && natsimpl.ElectionTimeout() == 0 {
 		e.warnings = append(e.warnings, "CATGA_ELECTION_TIMEOUT has no effect: call failover.SetElectionTimeout first")
 	}
 	return cfg

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -146,7 +145,7 @@ func TestGrowWithEncryptionUsersAndTLS(t *testing.T) {
 	}), &slog.HandlerOptions{Level: slog.LevelDebug}))
 	servers := startAll(t, cfgs)
 	for _, s := range servers {
-		if local := indexStreams(must(s.inst.srv.Jsz(&server.JSzOptions{Streams: true})))["S"]; local.State.Msgs != seededMessages {
+		if local := localStream(s, "S"); local.State.Msgs != seededMessages {
 			natstest.Violationf(t, "%s has started with %d messages", s.Name(), local.State.Msgs)
 		}
 	}
@@ -218,7 +217,7 @@ func TestGrowAfterMistakes(t *testing.T) {
 	cfgs[2].Dir = t.TempDir()
 	servers := startAll(t, cfgs)
 	checkGrown(t, servers[2].Conn(), seededMessages)
-	if size := must(servers[0].inst.srv.Jsz(nil)).Meta.Size; size != 3 {
+	if size := must(servers[0].inst.NATS.Jsz(nil)).Meta.Size; size != 3 {
 		t.Errorf("the cluster has %d voting members", size)
 	}
 }
@@ -244,49 +243,4 @@ func TestGrowWithoutDataStartsAnEmptyCluster(t *testing.T) {
 		cfgs[i].Cluster.Grow = true
 	}
 	replicated(t, startAll(t, cfgs)[0].Conn())
-}
-
-// Each case is what a crash leaves after one more step of replaceStore.
-func TestStoreIsReplacedAfterACrash(t *testing.T) {
-	staged := stagingDir + "/jetstream/new"
-	for _, files := range [][]string{{"jetstream/a", "jetstream/b", staged}, {"jetstream/b", staged}, {staged}, {"jetstream/new"}} {
-		crashed := dataDir{path: t.TempDir()}
-		for _, name := range files {
-			must(0, os.MkdirAll(filepath.Join(crashed.path, name), 0o700))
-		}
-		want := marker{Mode: modeCluster, Cluster: "test", Server: "a"}
-		must(0, crashed.writeMarker(want.withMode(modeGrown)))
-		must(0, must(openDir(crashed.path, want)).close())
-		if left := must(os.ReadDir(filepath.Join(crashed.path, storeDir))); len(left) != 1 || left[0].Name() != "new" {
-			t.Errorf("%v became %v", files, left)
-		}
-	}
-}
-
-func TestGrowthDecisions(t *testing.T) {
-	roles := map[rune]peerState{ // An uppercase letter has data.
-		's': {role: roleSource}, 'r': {role: roleReceiver}, 'R': {role: roleReceiver, hasData: true}, 'm': {}, 'M': {hasData: true},
-	}
-	for letters, want := range map[string]string{ // The first server decides.
-		"srr": "go", "sRR": "go", "sr": "wait", "srm": "wait", "ss": "fail", "sM": "fail",
-		"RsR": "wait", "RR": "wait", "RM": "go", "rM": "go", "rrr": "go", "rmm": "go", "rm": "wait", "rRR": "fail", "rss": "fail",
-		"mmm": "go", "MM": "go", "MMR": "wait", "msm": "fail", "MMs": "go",
-	} {
-		var peers survey
-		for _, letter := range letters {
-			peers = append(peers, roles[letter])
-		}
-		reason, err := judgeAsMember(peers, !peers[0].hasData)
-		switch peers[0].role {
-		case roleSource:
-			reason, err = judgeAsSource(peers, 3)
-		case roleReceiver:
-			var v verdict
-			v, err = judgeAsReceiver(peers, 3, false)
-			reason = v.reason
-		}
-		if errors.Is(err, ErrDirMode) != (want == "fail") || (reason != "") != (want == "wait") {
-			t.Errorf("%s: %q, %v, want %s", letters, reason, err, want)
-		}
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/catga/catga-go/embedded/internal/monitor"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -15,8 +14,8 @@ func awaitClusterID(t *testing.T, servers ...*Server) (id string) {
 	t.Helper()
 	for _, s := range servers {
 		natstest.Eventually(t, "the servers have the same identity", func() bool {
-			id = servers[0].inst.gate.Identity().ClusterID
-			return id != "" && s.inst.gate.Identity().ClusterID == id
+			id = servers[0].inst.Gate.Identity().ClusterID
+			return id != "" && s.inst.Gate.Identity().ClusterID == id
 		})
 	}
 	return id
@@ -61,7 +60,7 @@ func TestClustersOfOneNameStayApart(t *testing.T) {
 				natstest.Violationf(t, "the server has changed clusters")
 			}
 			for _, s := range []*Server{prod[0], stage[0], s} {
-				if voters := must(s.inst.srv.Jsz(nil)).Meta.Size; voters != 3 {
+				if voters := must(s.inst.NATS.Jsz(nil)).Meta.Size; voters != 3 {
 					natstest.Violationf(t, "%s has %d voters", s.Name(), voters)
 				}
 			}
@@ -93,27 +92,4 @@ func TestServerKeepsItsIdentity(t *testing.T) {
 	twin.Cluster.Peers = []string{twin.Cluster.Addr, cfgs[1].Cluster.Addr, cfgs[2].Cluster.Addr}
 	err = startUntilLogged(t, twin, "another server named")
 	wantError(t, err, ErrNotReady, "another server named")
-}
-
-func TestJudgeIdentity(t *testing.T) {
-	choosing, a, b := identityReport{IsChoosing: true}, identityReport{ClusterID: "a"}, identityReport{ClusterID: "b"}
-	for name, c := range map[string]struct {
-		reports   []identityReport
-		id        string
-		mayChoose bool
-	}{
-		"new cluster":       {[]identityReport{choosing, {}, {}}, "", true},
-		"a voter is silent": {[]identityReport{choosing, {}}, "", false},
-		"two leaders":       {[]identityReport{choosing, choosing, {}}, "", false},
-		"one knows it":      {[]identityReport{choosing, a}, "a", false},
-		"two clusters":      {[]identityReport{choosing, a, b}, "", false},
-	} {
-		var reports []monitor.Report[identityReport]
-		for _, r := range c.reports {
-			reports = append(reports, monitor.Report[identityReport]{Data: r})
-		}
-		if id, mayChoose := judgeIdentity(reports, 3); id != c.id || mayChoose != c.mayChoose {
-			t.Errorf("%s: %q, %v", name, id, mayChoose)
-		}
-	}
 }

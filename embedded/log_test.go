@@ -1,7 +1,6 @@
 package embedded
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -35,6 +34,7 @@ func TestLogOfALostServer(t *testing.T) {
 	log := records{mu: new(sync.Mutex), texts: new([]string)}
 	cfgs[0].Log = slog.New(log)
 	servers := startAll(t, cfgs)
+	const routeAttemptText = "trying to connect to route"
 	lost, before := "dial tcp "+cfgs[2].Cluster.Addr, log.count(routeAttemptText)
 	if err := servers[2].Close(); err != nil {
 		t.Fatal(err)
@@ -47,39 +47,6 @@ func TestLogOfALostServer(t *testing.T) {
 	}
 	if n := log.count("Plaintext passwords"); n > 0 {
 		t.Error("a warning about passwords that nobody has set")
-	}
-}
-
-func TestLogKeepsWhatDiffers(t *testing.T) {
-	r := records{mu: new(sync.Mutex), texts: new([]string)}
-	l := newServerLog(slog.New(r), "a", nil)
-	const format = "Error trying to connect to route (attempt %v): %v"
-	for _, host := range []string{"b", "b", "c", "b"} {
-		l.Errorf(format, 1, errors.New(host))
-	}
-	if n := r.count(routeAttemptText); n != 2 {
-		t.Errorf("%d lines about connections, want 2", n)
-	}
-	for range 2 {
-		l.Errorf("disk failed")
-	}
-	if n := r.count("disk failed"); n != 2 {
-		t.Errorf("%d lines about the disk, want 2", n)
-	}
-}
-
-func TestLevelsOfServerMessages(t *testing.T) {
-	for text, want := range map[string]slog.Level{
-		"Metalayer blocking snapshot starting":                               noticeLevel,
-		"Failed to install snapshot for '$G > S' [S-R3F-x]: store is closed": noticeLevel,
-		"Failed to install snapshot for '$G > S' [S-R3F-x]: no space left":   slog.LevelError,
-		"Error trying to connect to route (attempt 1): connection refused":   slog.LevelInfo,
-		"Error trying to connect to route (attempt 600): connection refused": slog.LevelError,
-		"JetStream cluster stream '$G > S' has NO quorum, stalled":           slog.LevelError,
-	} {
-		if got := chooseLevel(text, slog.LevelError); got != want {
-			t.Errorf("%q has level %v, want %v", text, got, want)
-		}
 	}
 }
 

@@ -1,11 +1,16 @@
 package embedded
 
 import (
+	"cmp"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/catga/catga-go/embedded/internal/process"
+	"github.com/catga/catga-go/embedded/internal/instance"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -18,17 +23,37 @@ const (
 	// These values detect a vanished client after 20 to 30 s. The defaults of nats-server take 4 to 6 minutes.
 	pingInterval = 10 * time.Second
 	maxPings     = 2
+
+	// routeErrorInterval is the number of failed connection attempts to a peer per logged error. nats-server makes one
+	// attempt per second.
+	routeErrorInterval = 600
 )
 
-// serverOptions translates the settings into options for nats-server, except for the cluster and the users.
-func (s settings) serverOptions(name, store string) *server.Options {
+// describeServer translates the settings into those of the server that serves the program.
+func (s settings) describeServer() instance.Spec {
+	return instance.Spec{
+		Options: s.serverOptions(),
+		Peers:   s.Cluster.Peers, Servers: s.Cluster.Servers, OperatorPassword: s.Cluster.OperatorPassword,
+		Log: cmp.Or(s.Log, slog.New(slog.DiscardHandler)), Loud: logOrStderr(s.Log),
+	}
+}
+
+// logOrStderr returns log, or a logger for standard error if log is nil. It is for warnings that must not be discarded.
+func logOrStderr(log *slog.Logger) *slog.Logger {
+	if log == nil {
+		return slog.New(slog.NewTextHandler(os.Stderr, nil))
+	}
+	return log
+}
+
+func (s settings) serverOptions() *server.Options {
 	o := &server.Options{
-		ServerName:             name,
+		ServerName:             s.Name,
 		NoSigs:                 true, // Otherwise nats-server exits the process on SIGINT.
 		DontListen:             !s.listen,
 		JetStream:              true,
 		DisableJetStreamBanner: true,
-		StoreDir:               store,
+		JetStreamMaxStore:      s.MaxStore,
 		JetStreamMaxMemory:     s.MaxMemory,
 		MaxPayload:             int32(s.MaxPayload), //nolint:gosec // validated to be at most 64 MiB
 		PingInterval:           pingInterval,
@@ -39,53 +64,45 @@ func (s settings) serverOptions(name, store string) *server.Options {
 		TLSTimeout:             2, // seconds; 0 would mean no TLS
 		Authorization:          s.Token,
 		JetStreamKey:           s.EncryptionKey,
-		Metadata:               map[string]string{},
 		JetStreamOldKey:        s.OldEncryptionKey,
 	}
-	if s.Monitor != "" {
-		o.HTTPHost, o.HTTPPort = s.monitorHost, s.monitorPort
-		if s.monitorPort == 0 {
-			o.HTTPPort = server.RANDOM_PORT
-		}
-	}
-	switch {
-	case s.Dir == "":
-		o.JetStreamMaxStore = 1 // Zero would mean the free space on the disk.
-	case s.MaxStore > 0:
-		o.JetStreamMaxStore = s.MaxStore
-	default:
-		o.JetStreamMaxStore = s.defaultMaxStore()
-	}
-	if s.SyncEvery > 0 {
-		o.SyncInterval = s.SyncEvery
-	} else {
-		o.SyncAlways = true
-	}
+	o.Users, o.Nkeys = translateUsers(s.Users)
+	o.SyncAlways, o.SyncInterval = s.SyncEvery == 0, s.SyncEvery
 	if s.listen {
-		o.Host, o.Port = s.host, s.port
-		if s.port == 0 {
-			o.Port = server.RANDOM_PORT
-		}
+		o.Host, o.Port = s.host, cmp.Or(s.port, server.RANDOM_PORT)
+	}
+	if s.Monitor != "" {
+		o.HTTPHost, o.HTTPPort = s.monitorHost, cmp.Or(s.monitorPort, server.RANDOM_PORT)
+	}
+	if s.Cluster.isEnabled() {
+		s.addClusterOptions(o)
 	}
 	return o
 }
 
-// addMetadata adds what the server announces to its peers and clients.
-func (i *instance) addMetadata(metadata map[string]string) {
-	if i.set.role != roleMember {
-		metadata[wire.MetadataGrowthRole] = string(i.set.role)
+func (s settings) addClusterOptions(o *server.Options) {
+	o.Cluster = server.ClusterOpts{
+		Name: s.Cluster.Name, Host: s.clusterHost, Port: s.clusterPort, NoAdvertise: s.hidesClientAddr(),
+		TLSConfig: s.Cluster.TLS, TLSTimeout: 2,
+		AuthTimeout: 2, // Both timeouts are in seconds.
 	}
-	if timeout := process.ElectionTimeout(); timeout > 0 { // Readers derive the lease of a stream's leader from it.
-		metadata[wire.MetadataElectionTimeout] = timeout.String()
+	o.ReconnectErrorReports = routeErrorInterval
+	if s.Cluster.Secret != "" {
+		o.Cluster.Username, o.Cluster.Password = instance.RouteUser, s.Cluster.Secret
 	}
-	if !i.set.Cluster.isEnabled() || i.dir == nil {
-		return
+	if s.RestoreFrom != "" {
+		o.Metadata = map[string]string{wire.MetadataRestoreFrom: "true"}
 	}
-	metadata[wire.MetadataSyncs] = "true"
-	if i.set.RestoreFrom != "" {
-		metadata[wire.MetadataRestoreFrom] = "true"
+}
+
+// hidesClientAddr reports whether the server must not advertise its client address to the clients of its peers. A
+// loopback address is useless on another machine.
+func (s settings) hidesClientAddr() bool {
+	if s.isExposed() {
+		return false
 	}
-	if i.dir.isRestored() {
-		metadata[wire.MetadataRestored] = "true"
-	}
+	return slices.ContainsFunc(s.Cluster.Peers, func(p string) bool {
+		ip := net.ParseIP(hostOf(p))
+		return ip == nil || !ip.IsLoopback()
+	})
 }

@@ -29,7 +29,7 @@ func TestInterruptedStartKeepsConsumers(t *testing.T) {
 		must(s.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "C"}))
 	}
 	natstest.Eventually(t, "the server has all replicas", func() bool {
-		return servers[2].inst.countRaftGroups() == 2*streams && servers[2].inst.notReadyReason() == ""
+		return servers[2].inst.CountRaftGroups() == 2*streams && servers[2].inst.CheckHealth().Problems == ""
 	})
 
 	// A copy of a running server's directory is what a crash leaves behind.
@@ -51,7 +51,7 @@ func TestInterruptedStartKeepsConsumers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer restarted.Close()
-	if groups := restarted.inst.countRaftGroups(); groups != 2*streams {
+	if groups := restarted.inst.CountRaftGroups(); groups != 2*streams {
 		natstest.Violationf(t, "the server replicates %d of %d streams and consumers", groups, 2*streams)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded/internal/backup"
-	"github.com/catga/catga-go/embedded/internal/filestore"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -70,7 +70,7 @@ func TestRestoreFromOnAStandaloneServer(t *testing.T) {
 	if first := must(js.Stream(t.Context(), shop.Stream(wire.Locks))).CachedInfo().State.FirstSeq; first < began {
 		natstest.Violationf(t, "fencing tokens continue at %d", first)
 	}
-	if !s.inst.srv.JetStreamConfig().SyncAlways || onDisk(t, cfg.Dir, seededText) {
+	if !s.inst.NATS.JetStreamConfig().SyncAlways || onDisk(t, cfg.Dir, seededText) {
 		t.Error("the server does not sync every write, or has left plaintext behind")
 	}
 
@@ -102,7 +102,7 @@ func TestRestoreFromRefusesToGuess(t *testing.T) {
 		}
 		_, err := Start(within(t, timeout), cfg)
 		wantError(t, err, sentinel, text)
-		if hasStreams(cfg.Dir) {
+		if filestore.HasStreams(storeOf(cfg)) {
 			t.Fatal("something was written")
 		}
 	}
@@ -162,7 +162,7 @@ func TestRestoreFromOnThreeServers(t *testing.T) {
 	backUp(t, old.Conn(), cfgs[2].RestoreFrom, "newer")
 	servers := startAll(t, cfgs)
 	for _, s := range servers {
-		if local := indexStreams(must(s.inst.srv.Jsz(&server.JSzOptions{Streams: true})))["S"]; local.State.Msgs != seededMessages+1 {
+		if local := localStream(s, "S"); local.State.Msgs != seededMessages+1 {
 			natstest.Violationf(t, "%s has started with %d messages", s.Name(), local.State.Msgs)
 		}
 	}
@@ -184,11 +184,11 @@ func TestRestoreFromNeverRollsBack(t *testing.T) {
 	backups := cfgs[1].RestoreFrom
 	backUp(t, seedWithLineage(t).Conn(), backups, "backup")
 	servers := startAll(t, cfgs)
-	identity := servers[0].inst.gate.Identity().ClusterID
+	identity := servers[0].inst.Gate.Identity().ClusterID
 	must(0, put(within(t, time.Minute), jetStream(t, servers[0].Conn()), "after the backup"))
 	natstest.Eventually(t, "the first server has the message and the names", func() bool {
-		local := indexStreams(must(servers[0].inst.srv.Jsz(&server.JSzOptions{Streams: true})))["S"]
-		return local.State.Msgs == seededMessages+1 && len(servers[0].inst.dir.readPeers()) == 2
+		local := localStream(servers[0], "S")
+		return local.State.Msgs == seededMessages+1 && len(servers[0].inst.Dir.ReadPeers()) == 2
 	})
 	closeAll(servers...)
 
@@ -220,7 +220,7 @@ func TestRestoreFromNeverRollsBack(t *testing.T) {
 	// Only the streams are gone, so the servers still know the former identity.
 	cfgs[1].RestoreFrom = backups
 	for _, cfg := range cfgs {
-		for _, stream := range listStreamDirs(cfg.Dir) {
+		for _, stream := range filestore.ListStreamDirs(storeOf(cfg)) {
 			must(0, os.RemoveAll(stream))
 		}
 		must(0, os.RemoveAll(filepath.Join(cfg.Dir, storeDir, server.DEFAULT_SYSTEM_ACCOUNT)))
@@ -228,7 +228,7 @@ func TestRestoreFromNeverRollsBack(t *testing.T) {
 	servers = startAll(t, cfgs)
 	checkGrown(t, servers[0].Conn(), seededMessages)
 	for _, s := range servers {
-		if id := s.inst.gate.Identity().ClusterID; id == identity || id == "" || id != servers[0].inst.gate.Identity().ClusterID {
+		if id := s.inst.Gate.Identity().ClusterID; id == identity || id == "" || id != servers[0].inst.Gate.Identity().ClusterID {
 			t.Errorf("%s has the identity %q, which was %q before the restore", s.Name(), id, identity)
 		}
 	}
@@ -262,49 +262,4 @@ func TestRestoreFromOnFiveServers(t *testing.T) {
 	cfgs := restoringConfigs(t, 5, &log)
 	backUp(t, seedWithLineage(t).Conn(), cfgs[3].RestoreFrom, "backup")
 	checkGrown(t, startAll(t, cfgs)[0].Conn(), seededMessages)
-}
-
-func TestRestorePlans(t *testing.T) {
-	at := func(day int, lineage backup.Lineage) []backup.Summary {
-		return []backup.Summary{{Dir: fmt.Sprint(lineage, day), Began: time.Unix(int64(day)*86400, 0), Lineage: lineage}}
-	}
-	receiver := func(own inventory) peerState {
-		return peerState{role: roleReceiver, hasRestoreFrom: true, inventory: &own}
-	}
-	withData := func(p peerState) peerState { p.hasData = true; return p }
-	empty, offering := receiver(inventory{}), receiver(inventory{Backups: at(1, "a")})
-	restoring := withData(receiver(inventory{IsRestoring: true}))
-	for name, c := range map[string]struct {
-		peers survey // The first one decides.
-		want  string
-	}{
-		"one has a backup":             {survey{empty, empty, offering}, "restore a1"},
-		"the newest wins":              {survey{offering, receiver(inventory{Backups: at(2, "a")}), empty}, "restore a2"},
-		"an earlier release's wins":    {survey{offering, receiver(inventory{Backups: at(2, "")}), empty}, "restore 2"},
-		"two lineages":                 {survey{offering, receiver(inventory{Backups: at(2, "b")}), empty}, "2 lineages"},
-		"no backup":                    {survey{empty, empty, empty}, "start empty"},
-		"an empty cluster is running":  {survey{empty, {}, {}}, "start empty"},
-		"a server is absent":           {survey{offering, empty}, "2 of 3"},
-		"a server has data":            {survey{offering, empty, {hasData: true}}, "join"},
-		"a server lacks the setting":   {survey{offering, empty, {}}, "with RestoreFrom"},
-		"a server does not answer":     {survey{offering, empty, {role: roleReceiver}}, "to list its backups"},
-		"a copy was set aside":         {survey{offering, empty, receiver(inventory{SetAside: "aside"})}, "damaged copies in aside"},
-		"a path is missing":            {survey{offering, empty, receiver(inventory{Problem: "no path"})}, "no path"},
-		"a growth was interrupted":     {survey{offering, withData(empty), withData(empty)}, "incomplete copy"},
-		"a growth is running":          {survey{offering, empty, {role: roleSource}}, "waiting for the data"},
-		"a restore was interrupted":    {survey{restoring, restoring, offering}, "restore a1"},
-		"its backup is gone":           {survey{restoring, restoring, empty}, "unfinished restore"},
-		"it has committed":             {survey{restoring, {wasRestored: true}}, "join"},
-		"a member has a part of it":    {survey{restoring, offering, {hasData: true}}, "with RestoreFrom"},
-		"a newer backup appears later": {survey{receiver(inventory{Backups: at(2, "a")}), restoring, receiver(inventory{Loading: &at(1, "a")[0]})}, "restore a1"},
-	} {
-		v, err := judgeAsReceiver(c.peers, 3, c.peers[0].inventory.IsRestoring)
-		if v.action == actionListBackups {
-			v, err = planRestore(c.peers)
-		}
-		done := map[action]string{actionJoin: "join", actionStartEmpty: "start empty", actionRestore: "restore " + v.backup.Dir}
-		if got := fmt.Sprint(done[v.action], v.reason, err); !strings.Contains(got, c.want) {
-			t.Errorf("%s: got %q, want %q", name, got, c.want)
-		}
-	}
 }

@@ -10,13 +10,14 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/embedded/internal/failure"
 	"github.com/catga/catga-go/internal/natsio/natsconn"
 )
 
 // Server is a nats-server embedded in this process or, if [DialOrStart] was given a URL, a connection to an external
 // one. Its methods are safe for concurrent use.
 type Server struct {
-	inst *instance     // nil for an external server
+	inst *member       //  nil for an external server
 	url  string        // of the external server
 	opts []nats.Option // apply to every connection
 	conn *nats.Conn
@@ -32,7 +33,7 @@ type Server struct {
 	closed bool
 }
 
-func newServer(inst *instance, url string, opts []nats.Option) *Server {
+func newServer(inst *member, url string, opts []nats.Option) *Server {
 	s := &Server{inst: inst, url: url, opts: slices.Clone(opts), done: make(chan struct{})}
 	s.lifetime, s.cancel = context.WithCancelCause(context.Background())
 	return s
@@ -44,7 +45,7 @@ func (s *Server) run() {
 	if s.inst != nil {
 		select {
 		case <-s.lifetime.Done():
-		case err := <-s.inst.log.fatal:
+		case err := <-s.inst.Log.Fatal:
 			s.cancel(err)
 		}
 	} else {
@@ -64,8 +65,8 @@ func (s *Server) run() {
 	}
 	s.closeConns()
 	if s.inst != nil {
-		s.closeErr = s.inst.stop()
-		s.inst.log.info("the NATS server has stopped")
+		s.closeErr = s.inst.Stop()
+		s.inst.Spec.Log.Info("the NATS server has stopped")
 	}
 }
 
@@ -73,9 +74,9 @@ func (s *Server) run() {
 func (s *Server) connClosedError() error {
 	text := "the connection to " + s.ClientURL() + " was closed"
 	if err := s.conn.LastError(); err != nil {
-		return &detailedError{sentinel: nats.ErrConnectionClosed, text: text + ": " + err.Error(), causes: []error{err}}
+		return failure.Errorf(nats.ErrConnectionClosed, "%s: %w", text, err)
 	}
-	return &detailedError{sentinel: nats.ErrConnectionClosed, text: text}
+	return failure.Errorf(nats.ErrConnectionClosed, "%s", text)
 }
 
 // Conn returns the default connection to the server, which [Server.Close] closes. Several nodes can share it, but with
@@ -100,7 +101,7 @@ func (s *Server) MonitorURL() string {
 	if s.inst == nil {
 		return ""
 	}
-	return s.inst.monitorURL()
+	return s.inst.MonitorURL()
 }
 
 // Name returns the name of the server that Conn is connected to.
@@ -108,7 +109,7 @@ func (s *Server) Name() string {
 	if s.inst == nil {
 		return s.conn.ConnectedServerName()
 	}
-	return s.inst.srv.Name()
+	return s.inst.NATS.Name()
 }
 
 // Done returns a channel that is closed once the server has stopped: after Close, after a failure, or when the

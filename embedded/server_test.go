@@ -20,6 +20,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/serverlog"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -294,16 +296,16 @@ func TestCloseDoesNotWaitForever(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
 	until := make(chan struct{})
-	s, err := Start(t.Context(), Config{Log: slog.New(stuckLog{slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: noticeLevel}), until})})
+	s, err := Start(t.Context(), Config{Log: slog.New(stuckLog{slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: serverlog.NoticeLevel}), until})})
 	if err != nil {
 		t.Fatal(err)
 	}
 	begin := time.Now()
-	if err := s.Close(); !errors.Is(err, ErrFailed) || time.Since(begin) > 2*stopTimeout {
+	if err := s.Close(); !errors.Is(err, ErrFailed) || time.Since(begin) > 2*instance.StopTimeout {
 		t.Errorf("Close returned %v after %v", err, time.Since(begin))
 	}
 	close(until)
-	<-s.inst.stopped.Done()
+	s.inst.NATS.WaitForShutdown()
 }
 
 func TestCloseTwiceAndConcurrently(t *testing.T) {
@@ -427,7 +429,7 @@ func TestCancelStartWhileItReadsItsDirectory(t *testing.T) {
 func TestFatalErrorEndsTheServer(t *testing.T) {
 	natstest.Scenario(t)
 	s := start(t, Config{Dir: t.TempDir()})
-	s.inst.log.Fatalf("cannot go on: %v", os.ErrInvalid)
+	s.inst.Log.Fatalf("cannot go on: %v", os.ErrInvalid)
 	<-s.Done()
 	if err := s.Err(); !errors.Is(err, ErrFailed) || !errors.Is(err, os.ErrInvalid) || err.Error() != "embedded: cannot go on: invalid argument" {
 		t.Errorf("err %v", err)

@@ -5,13 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/catga/catga-go/internal/natsio/natsconn"
-	"github.com/catga/catga-go/internal/setting"
+	"github.com/catga/catga-go/embedded/internal/datadir"
+	"github.com/catga/catga-go/embedded/internal/failure"
+	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/embedded/internal/integrity"
+	"github.com/catga/catga-go/embedded/internal/peering"
+	"github.com/catga/catga-go/embedded/internal/staging"
 )
 
 // Start starts a server and returns once JetStream accepts writes. ctx bounds only the startup, not the lifetime of the
@@ -34,83 +37,248 @@ func Start(ctx context.Context, cfg Config, opts ...nats.Option) (*Server, error
 	return s, nil
 }
 
-func startServer(ctx context.Context, cfg Config, opts []nats.Option) (*Server, error) {
+// pollInterval is the delay before a phase is repeated.
+const pollInterval = 50 * time.Millisecond
+
+// startServer runs the phases in the order that phases.go decides.
+func startServer(ctx context.Context, cfg Config, opts []nats.Option) (_ *Server, err error) {
 	set, err := cfg.validate()
 	if err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {
-		return nil, notReadyError(ctx, "the context was already done when Start was called")
+		return nil, failure.NotReady(ctx, "the context was already done when Start was called")
 	}
-	if err := fillDir(ctx, set); err != nil {
-		return nil, err
-	}
-	inst, err := startInstance(ctx, set)
-	if err != nil {
-		return nil, err
-	}
-	s := newServer(inst, "", withLogOption(cfg.Log, opts))
-	s.conn, err = s.openConn(ctx, nil)
-	if err != nil {
-		return nil, errors.Join(explainConnectError(ctx, err), inst.stop())
-	}
-	inst.logStart()
-	go s.run()
-	return s, nil
-}
-
-// DialOrStart connects to the NATS servers at url, a comma-separated list. If url is empty, it calls [Start] instead,
-// or fails if Config.Required is set. It logs a warning if no other process can connect to the server that it starts.
-//
-// With a URL, only the Log field of cfg is used. DialOrStart retries until ctx is done, or for 10 s if ctx has no
-// deadline. The connection reconnects indefinitely, every 50 to 100 ms, and does not buffer messages while it is
-// disconnected.
-//
-// The error is one of those of Start, or wraps nats.ErrNoServers and the error of ctx if no server responded in time.
-// Permanent failures, such as nats.ErrAuthorization and TLS errors, are returned immediately.
-func DialOrStart(ctx context.Context, url string, cfg Config, opts ...nats.Option) (*Server, error) {
-	if setting.Clean(url) == "" {
-		if cfg.Required {
-			return nil, fmt.Errorf("embedded: start: %w: the URL of the NATS server is empty and Config.Required "+
-				"is set: set the URL", ErrConfig)
+	s := newStarter(set, opts)
+	defer func() { err = s.finish(err) }()
+	for p := firstPhase(s.facts); p != phaseReady; {
+		if err := s.runPhase(ctx, p); err != nil {
+			return nil, err
 		}
-		if cfg.Addr == "" && !cfg.Cluster.isEnabled() {
-			logOrStderr(cfg.Log).Warn("the URL of the NATS server is empty: "+
-				"starting a private server that other processes cannot reach", "dir", cmp.Or(cfg.Dir, "none, in memory"))
+		next := nextStep(p, s.facts)
+		if next.refusal != nil {
+			return nil, next.refusal
 		}
-		return Start(ctx, cfg, opts...)
+		if next.reason != "" {
+			if err := s.pause(ctx, next); err != nil {
+				return nil, err
+			}
+		}
+		p = next.phase
 	}
-	opts = withLogOption(cfg.Log, opts)
-	nc, err := natsconn.Connect(ctx, url, opts...)
-	if err != nil {
-		return nil, fmt.Errorf("embedded: dial: %w", err)
-	}
-	s := newServer(nil, url, opts)
-	s.conn = nc
-	go s.run()
-	return s, nil
+	return s.server, nil
 }
 
-// withLogOption prepends an option that logs connection events, so that opts can override it.
-func withLogOption(log *slog.Logger, opts []nats.Option) []nats.Option {
-	if log == nil {
-		return opts
-	}
-	return slices.Concat([]nats.Option{natsconn.LogTo(log)}, opts)
+// starter holds what the phases of one start have acquired.
+type starter struct {
+	set    settings
+	opts   []nats.Option
+	spec   instance.Spec // It gets its name from the directory.
+	waiter *failure.Waiter
+	facts  facts
+
+	dir          *datadir.Dir
+	store        *integrity.Store
+	scout        *instance.Instance
+	consultation *integrity.Consultation // through the scout or the member
+	member       *member
+	server       *Server
 }
 
-// explainConnectError returns the error of Start for an in-process connection that has failed.
-func explainConnectError(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return notReadyError(ctx, "this process was not connected to the server yet")
+func newStarter(set settings, opts []nats.Option) *starter {
+	s := &starter{set: set, opts: withLogOption(set.Log, opts)}
+	s.facts = facts{dir: set.Dir, mayGrow: set.Cluster.Grow, mayRestore: set.RestoreFrom != ""}
+	if set.Cluster.isEnabled() {
+		s.facts.servers = set.Cluster.Servers
+	}
+	s.adoptName(cmp.Or(set.Name, datadir.RandomServerName()))
+	return s
+}
+
+func (s *starter) adoptName(name string) {
+	s.spec = s.set.describeServer().Named(name)
+	s.waiter = failure.NewWaiter(s.spec.Loud, ErrNotReady.Error())
+}
+
+// runPhase performs a phase once, and updates the facts.
+func (s *starter) runPhase(ctx context.Context, p phase) (err error) {
+	defer s.collectFacts()
+	switch p {
+	case phaseOpen:
+		s.dir, err = datadir.Open(s.set.Dir)
+	case phaseReceive:
+		err = staging.Receive(ctx, s.describeStaging())
+	case phaseClaim:
+		err = s.claimDir()
+	case phaseRestore:
+		err = staging.RestoreStandalone(ctx, s.describeStaging())
+	case phaseCheck:
+		err = s.store.Check(ctx)
+	case phaseConsult:
+		err = s.consultAsScout(ctx)
+	case phaseRepair:
+		if err = s.stopScout(); err == nil {
+			err = s.store.Repair()
+		}
+	case phaseGrow:
+		err = staging.Grow(ctx, s.describeStaging(), s.store)
+	case phaseLaunch:
+		err = s.launchMember(ctx)
+	case phaseRecover:
+		s.member.observeHealth()
+	case phaseCatchUp:
+		s.member.observeCluster()
+	case phaseConfirm:
+		err = s.consult(ctx, s.member.Instance)
+		s.member.facts.unconfirmed = s.member.unconfirmed.observe(true)
+	case phaseMeet:
+		s.member.facts.obstacle, err = staging.CheckPeers(ctx, s.member.Instance, !s.facts.hasStreams)
+	case phaseProbe:
+		s.member.facts.obstacle = s.member.ProbeWrite(ctx)
+	case phaseIdentify:
+		s.member.observeIdentity()
+	case phaseRestart:
+		err = s.stopMember(ctx)
+	case phaseConnect:
+		err = s.connect(ctx)
 	}
 	return err
 }
 
-// notReadyError returns the error for a ctx that is done, with the reason why the server was not ready.
-func notReadyError(ctx context.Context, missing string) error {
-	return &detailedError{
-		sentinel: ErrNotReady, causes: []error{ctx.Err(), context.Cause(ctx)},
-		text: fmt.Sprintf("JetStream is not ready: %v: %s", context.Cause(ctx), missing),
+func (s *starter) collectFacts() {
+	if s.store != nil {
+		s.facts.store = s.store.Status()
 	}
+	if s.member != nil {
+		s.facts.member = s.member.facts
+	} else if s.dir != nil {
+		s.facts.mode, s.facts.hasStreams = s.dir.Marker.Mode, s.dir.HasStreams()
+	}
+}
+
+// pause waits before a step. It adds to the reason why peers are missing, unless the cluster has a leader without them.
+func (s *starter) pause(ctx context.Context, next step) error {
+	running := s.scout
+	if s.member != nil {
+		running = s.member.Instance
+	}
+	if err := running.Err(); err != nil {
+		return err
+	}
+	if next.isUsual {
+		s.waiter.Postpone()
+	}
+	return s.waiter.Pause(ctx, pollInterval, func() string {
+		if !s.facts.isClustered() || s.member != nil && s.facts.member.hasLeader {
+			return next.reason
+		}
+		return next.reason + peering.Diagnose(running)
+	})
+}
+
+// finish releases whatever the started server does not need, and completes the error of a start that has failed.
+func (s *starter) finish(err error) error {
+	if s.facts.store.Obstacles != "" && errors.Is(err, ErrNotReady) { // The peers have not come in time to repair the store.
+		err = failure.Wrap(ErrDamaged, err)
+	}
+	stopErr := s.stopScout()
+	if err != nil && s.member != nil {
+		stopErr = s.member.Abort()
+	}
+	if s.dir != nil { // A server that is still running has retained it.
+		stopErr = errors.Join(stopErr, s.dir.Close())
+	}
+	return errors.Join(err, stopErr)
+}
+
+func (s *starter) describeStaging() staging.Config {
+	return staging.Config{Dir: s.dir, Spec: s.set.describeServer(), RestoreFrom: s.set.RestoreFrom}
+}
+
+func (s *starter) claimDir() error {
+	want := datadir.Marker{Mode: datadir.ModeStandalone, Server: s.set.Name}
+	switch {
+	case s.facts.isSource(): // It may get another name when it has grown.
+		want.Server = ""
+	case s.facts.isClustered():
+		want.Mode, want.Cluster = datadir.ModeCluster, s.set.Cluster.Name
+	}
+	if err := s.dir.Claim(want); err != nil {
+		return err
+	}
+	s.adoptName(s.dir.Marker.Server)
+	s.store = integrity.NewStore(s.dir, s.spec, s.set.AcceptLoss)
+	return nil
+}
+
+func (s *starter) consultAsScout(ctx context.Context) (err error) {
+	if s.scout == nil {
+		if s.scout, err = s.store.LaunchScout(ctx); err != nil {
+			return err
+		}
+	}
+	return s.consult(ctx, s.scout)
+}
+
+func (s *starter) consult(ctx context.Context, through *instance.Instance) (err error) {
+	if s.consultation == nil {
+		if s.consultation, err = s.store.Consult(ctx, through); err != nil {
+			return err
+		}
+	}
+	s.facts.round = s.consultation.Ask(ctx)
+	return nil
+}
+
+func (s *starter) closeConsultation() {
+	if s.consultation != nil {
+		s.consultation.Close()
+		s.consultation = nil
+	}
+}
+
+func (s *starter) stopScout() error {
+	s.closeConsultation()
+	scout := s.scout
+	if scout == nil {
+		return nil
+	}
+	s.scout = nil
+	return scout.Stop()
+}
+
+func (s *starter) launchMember(ctx context.Context) (err error) {
+	s.set.logWarnings(s.spec)
+	if s.dir == nil {
+		s.member, err = launchInMemory(ctx, s.spec)
+		return err
+	}
+	s.dir.RemoveStaging() // A growth has finished, or was abandoned.
+	s.member, err = launchInStore(ctx, s.spec, s.store)
+	return err
+}
+
+func (s *starter) stopMember(ctx context.Context) error {
+	s.closeConsultation()
+	stopped := s.member.BeginStop()
+	s.member = nil
+	select {
+	case err := <-stopped:
+		return err
+	case <-ctx.Done():
+		return failure.NotReady(ctx, "the server must restart to repair its store")
+	}
+}
+
+func (s *starter) connect(ctx context.Context) (err error) {
+	if s.store != nil {
+		s.store.WaiveConfirmations()
+	}
+	s.server = newServer(s.member, "", s.opts)
+	if s.server.conn, err = s.server.openConn(ctx, nil); err != nil {
+		return instance.ExplainConnectError(ctx, err)
+	}
+	s.member.beginServing(s.set)
+	go s.server.run()
+	return nil
 }

@@ -2,9 +2,7 @@ package embedded
 
 import (
 	"cmp"
-	"crypto/rand"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -12,9 +10,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nkeys"
 
-	"github.com/catga/catga-go/embedded/internal/restore"
+	"github.com/catga/catga-go/embedded/internal/failure"
+	"github.com/catga/catga-go/embedded/internal/instance"
 	"github.com/catga/catga-go/internal/setting"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 // User holds the credentials and permissions of a client that connects to Config.Addr.
@@ -62,8 +60,8 @@ func validateUsers(users []User, problem, warn func(format string, args ...any))
 			problem("Users[%d] has the NKey %.200q, which is not the public key of a user", i, u.NKey)
 		case seen[id]:
 			problem("Users[%d] %.200q is listed twice", i, id)
-		case strings.HasPrefix(u.Name, internalUserPrefix):
-			problem("Users[%d] %.200q begins with %s, which is reserved for the server", i, u.Name, internalUserPrefix)
+		case strings.HasPrefix(u.Name, instance.InternalUserPrefix):
+			problem("Users[%d] %.200q begins with %s, which is reserved for the server", i, u.Name, instance.InternalUserPrefix)
 		}
 		seen[id] = true
 	}
@@ -87,67 +85,16 @@ func trimSubjects(subjects []string) []string {
 // responseWindow is how long after a request User.Responses allows replies.
 const responseWindow = time.Minute
 
-// internalUserPrefix starts the names of the users that a server creates for itself.
-const internalUserPrefix = "catga."
-
-type login struct{ user, password string }
-
-// newLogin returns credentials that only this process knows.
-func newLogin(name string) login { return login{internalUserPrefix + name, rand.Text()} }
-
-// logins holds the credentials of in-process connections. They are regenerated on every start.
-type logins struct {
-	client login // for Conn and Dial; empty if they need none
-	system login // for System; empty on a standalone server
-}
-
-func newLogins() logins { return logins{client: newLogin("own"), system: newLogin("system")} }
-
-// applyUserOptions adds the configured and the internal users to the options of nats-server. It returns the subset of
-// own that this configuration uses.
-func (s settings) applyUserOptions(o *server.Options, own logins) (l logins) {
-	for _, u := range s.Users {
-		perms := u.serverPermissions()
+// translateUsers returns the users as nats-server takes them.
+func translateUsers(users []User) (passwords []*server.User, keys []*server.NkeyUser) {
+	for _, u := range users {
 		if u.NKey != "" {
-			o.Nkeys = append(o.Nkeys, &server.NkeyUser{Nkey: u.NKey, Permissions: perms})
-			continue
+			keys = append(keys, &server.NkeyUser{Nkey: u.NKey, Permissions: u.serverPermissions()})
+		} else {
+			passwords = append(passwords, &server.User{Username: u.Name, Password: u.Password, Permissions: u.serverPermissions()})
 		}
-		o.Users = append(o.Users, &server.User{Username: u.Name, Password: u.Password, Permissions: perms})
 	}
-	if len(s.Users) > 0 {
-		l.client = own.client
-		o.Users = append(o.Users, &server.User{Username: l.client.user, Password: l.client.password})
-	}
-	if !s.Cluster.isEnabled() {
-		return l
-	}
-	system := server.NewAccount(server.DEFAULT_SYSTEM_ACCOUNT)
-	_ = system.AddServiceExportWithResponse(restore.ReportsSubject, server.Streamed, nil) // The subjects are valid.
-	_ = system.AddServiceExport(wire.SyncServer("*"), nil)
-	l.system = own.system
-	o.Accounts, o.SystemAccount = []*server.Account{system}, system.Name
-	o.Users = append(o.Users, &server.User{Username: l.system.user, Password: l.system.password, Account: system})
-	if password := s.Cluster.OperatorPassword; password != "" {
-		o.Users = append(o.Users, &server.User{Username: operatorUser, Password: password, Account: system})
-	}
-	if len(s.Users) > 0 || s.Token != "" {
-		refuseAnonymous(o)
-	} else {
-		anyone := newLogin("anyone")
-		o.Users = append(o.Users, &server.User{Username: anyone.user, Password: anyone.password})
-		o.NoAuthUser = anyone.user
-	}
-	return l
-}
-
-// refuseAnonymous makes the server reject clients without credentials. If the system account is the only configured
-// account, nats-server accepts them unless its configuration has an authorization block.
-func refuseAnonymous(o *server.Options) {
-	token := o.Authorization
-	if err := o.ProcessConfigString("authorization {}"); err != nil {
-		panic(err) // The input is a constant.
-	}
-	o.Authorization = token
+	return passwords, keys
 }
 
 func (u User) serverPermissions() *server.Permissions {
@@ -195,9 +142,9 @@ func (s *Server) setUsers(users []User) error {
 	case s.lifetime.Err() != nil:
 		return ErrClosed
 	case s.inst == nil || len(s.inst.set.Users) == 0:
-		return &detailedError{sentinel: ErrConfig, text: "the server has no Config.Users: set them when you call Start"}
+		return failure.Errorf(ErrConfig, "the server has no Config.Users: set them when you call Start")
 	case len(users) == 0:
-		return &detailedError{sentinel: ErrConfig, text: "the list of users is empty, which would let anyone connect"}
+		return failure.Errorf(ErrConfig, "the list of users is empty, which would let anyone connect")
 	}
 	cfg := s.inst.set.Config
 	cfg.Users = users
@@ -205,14 +152,5 @@ func (s *Server) setUsers(users []User) error {
 	if err != nil {
 		return err
 	}
-	o := s.inst.base.Clone()
-	set.applyUserOptions(o, s.inst.logins)
-	err = s.inst.srv.ReloadOptions(o)
-	if s.inst.dir == nil {
-		_ = os.RemoveAll(o.StoreDir) // The reload has recreated it.
-	}
-	if err != nil {
-		return &detailedError{sentinel: ErrFailed, text: err.Error(), causes: []error{err}}
-	}
-	return s.inst.restrictToMemory()
+	return s.inst.SetUsers(translateUsers(set.Users))
 }

@@ -314,7 +314,7 @@ func TestSetUsers(t *testing.T) {
 	if _, err := jetStream(t, memory.Conn()).CreateStream(t.Context(), jetstream.StreamConfig{Name: "F"}); err == nil {
 		t.Error("a server in memory accepts a stream on disk")
 	}
-	if _, err := os.Stat(memory.inst.base.StoreDir); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Dir(memory.inst.NATS.JetStreamConfig().StoreDir)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a server in memory leaves a folder: %v", err)
 	}
 	if err := start(t, Config{}).SetUsers(after); !errors.Is(err, ErrConfig) {

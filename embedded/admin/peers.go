@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
 	"github.com/catga/catga-go/internal/natsio"
 )
 
@@ -264,7 +265,7 @@ func isAloneSinceStart(ctx context.Context, sys *nats.Conn) bool {
 		requestJSON(ctx, sys, subject+".VARZ", nil, &stats),
 		requestJSON(ctx, sys, subject+".HEALTHZ", server.HealthzOptions{JSMetaOnly: true}, &health),
 	)
-	return err == nil && stats.Data.Routes == 0 && strings.Contains(health.Data.Error, "still recovering")
+	return err == nil && stats.Data.Routes == 0 && natsimpl.IsRecovering(&health.Data)
 }
 
 // requestRescue lowers the quorum. Every server responds, and those that are not voters yet refuse.

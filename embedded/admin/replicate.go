@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/replicas"
 )
@@ -82,7 +82,7 @@ func updateStream(ctx context.Context, js jetstream.JetStream, cfg jetstream.Str
 			return nil
 		}
 		api, refused := errors.AsType[*jetstream.APIError](err)
-		if refused && strings.Contains(api.Description, "peer offline") {
+		if refused && natsimpl.IsPeerOffline(api) {
 			refused = time.Since(begin) > peerReportTimeout
 		}
 		if refused && api.Code != codeUnavailable || !natsio.Sleep(ctx, streamPollInterval) {

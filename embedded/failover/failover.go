@@ -26,17 +26,12 @@
 package failover
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"runtime/pprof"
-	"strings"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
-
 	"github.com/catga/catga-go/embedded"
-	"github.com/catga/catga-go/embedded/internal/process"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/timers"
 )
 
 // RecommendedElectionTimeout usually limits the stall after a crash to a second. It suits servers that are at most
@@ -59,50 +54,16 @@ const shortestTimeout = 500 * time.Millisecond
 // not have the expected variables and defaults.
 // After an error nothing has changed, so a program may log it and continue with the slower failover.
 func SetElectionTimeout(timeout time.Duration) error {
-	if timeout < shortestTimeout || timeout > defaultTimers().minElection {
+	if timeout < shortestTimeout || timeout > timers.DefaultElectionTimeout {
 		return fmt.Errorf("failover: %w: the election timeout is %v: use %v to %v, such as %v", embedded.ErrConfig,
-			timeout, shortestTimeout, defaultTimers().minElection, RecommendedElectionTimeout)
+			timeout, shortestTimeout, timers.DefaultElectionTimeout, RecommendedElectionTimeout)
 	}
-	if err := checkVersion(server.VERSION); err != nil {
-		return err
+	err := timers.SetElectionTimeout(timeout)
+	switch {
+	case errors.Is(err, timers.ErrStarted):
+		return fmt.Errorf("failover: %w: %w: set the election timeout before the first one", embedded.ErrConfig, err)
+	case err != nil:
+		return fmt.Errorf("failover: %w: update Catga, or use the version of nats-server that it requires", err)
 	}
-	// An idle leader can skip every other heartbeat, so followers hear from it at least twice per timeout.
-	want := timers{minElection: timeout, maxElection: 2 * timeout, heartbeat: timeout / 4}
-	return process.Configure(func(started bool) error {
-		switch have := readTimers(); {
-		case have != expected:
-			return fmt.Errorf("failover: %w: nats-server %s has %v instead of %v: "+
-				"update Catga, or use the version of nats-server that it requires",
-				errors.ErrUnsupported, server.VERSION, have, expected)
-		case have == want:
-			return nil
-		case started || isServerRunning():
-			return fmt.Errorf("failover: %w: this process has already started a NATS server: "+
-				"set the election timeout before the first one", embedded.ErrConfig)
-		}
-		writeTimers(want)
-		process.RecordElectionTimeout(timeout)
-		expected = want
-		return nil
-	})
-}
-
-// testedServer is the minor version of nats-server whose uses of the timers have been reviewed.
-const testedServer = "2.15"
-
-// checkVersion refuses every other minor version, because the values of the timers cannot reveal a new use of them.
-func checkVersion(version string) error {
-	if strings.HasPrefix(version, testedServer+".") {
-		return nil
-	}
-	return fmt.Errorf("failover: %w: fast failover was tested with nats-server %s, and this program has %s: "+
-		"update Catga, or use the version of nats-server that it requires", errors.ErrUnsupported, testedServer, version)
-}
-
-// isServerRunning finds the servers that a program has started without package embedded. nats-server keeps no list of
-// them, but each has goroutines.
-func isServerRunning() bool {
-	var stacks bytes.Buffer
-	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // Writing to a buffer cannot fail.
-	return bytes.Contains(stacks.Bytes(), []byte("nats-server/v2/server.(*Server)."))
+	return nil
 }

@@ -75,3 +75,14 @@ func Gather[T any](
 	})
 	return errors.Join(err, responseErr)
 }
+
+// IndexStreams returns the streams in a report by name.
+func IndexStreams(info *server.JSInfo) map[string]server.StreamDetail {
+	streams := map[string]server.StreamDetail{}
+	for _, account := range info.AccountDetails {
+		for _, stream := range account.Streams {
+			streams[stream.Name] = stream
+		}
+	}
+	return streams
+}

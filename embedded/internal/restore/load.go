@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
 	"github.com/catga/catga-go/embedded/internal/snapshot"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
@@ -150,7 +151,7 @@ func choosePlacementTimeout(err error) time.Duration {
 	switch {
 	case natsio.Code(err) != codeNoPeers:
 		return 0
-	case strings.Contains(err.Error(), "peer offline"), strings.Contains(err.Error(), "miscellaneous"):
+	case natsimpl.IsPeerOffline(err), natsimpl.IsPeerUnreported(err):
 		return reportTimeout
 	}
 	return membershipTimeout
@@ -162,7 +163,7 @@ func lowerPlacement(p placement, s Stream, refusal error) placement {
 	case codeNotClustered: // A single server with a leaf node reports a cluster name.
 		p.maxReplicas = 1
 	case codeNoPeers:
-		if hasReason := strings.Contains(refusal.Error(), "placement,"); hasReason {
+		if natsimpl.HasPlacementReason(refusal) {
 			p.mayRaise = false
 		} else {
 			p.maxReplicas = max(p.countReplicas(s)-1, 1)

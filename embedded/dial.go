@@ -1,0 +1,54 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio/natsconn"
+	"github.com/catga/catga-go/internal/setting"
+)
+
+// DialOrStart connects to the NATS servers at url, a comma-separated list. If url is empty, it calls [Start] instead,
+// or fails if Config.Required is set. It logs a warning if no other process can connect to the server that it starts.
+//
+// With a URL, only the Log field of cfg is used. DialOrStart retries until ctx is done, or for 10 s if ctx has no
+// deadline. The connection reconnects indefinitely, every 50 to 100 ms, and does not buffer messages while it is
+// disconnected.
+//
+// The error is one of those of Start, or wraps nats.ErrNoServers and the error of ctx if no server responded in time.
+// Permanent failures, such as nats.ErrAuthorization and TLS errors, are returned immediately.
+func DialOrStart(ctx context.Context, url string, cfg Config, opts ...nats.Option) (*Server, error) {
+	if setting.Clean(url) == "" {
+		if cfg.Required {
+			return nil, fmt.Errorf("embedded: start: %w: the URL of the NATS server is empty and Config.Required "+
+				"is set: set the URL", ErrConfig)
+		}
+		if cfg.Addr == "" && !cfg.Cluster.isEnabled() {
+			logOrStderr(cfg.Log).Warn("the URL of the NATS server is empty: "+
+				"starting a private server that other processes cannot reach", "dir", cmp.Or(cfg.Dir, "none, in memory"))
+		}
+		return Start(ctx, cfg, opts...)
+	}
+	opts = withLogOption(cfg.Log, opts)
+	nc, err := natsconn.Connect(ctx, url, opts...)
+	if err != nil {
+		return nil, fmt.Errorf("embedded: dial: %w", err)
+	}
+	s := newServer(nil, url, opts)
+	s.conn = nc
+	go s.run()
+	return s, nil
+}
+
+// withLogOption prepends an option that logs connection events, so that opts can override it.
+func withLogOption(log *slog.Logger, opts []nats.Option) []nats.Option {
+	if log == nil {
+		return opts
+	}
+	return slices.Concat([]nats.Option{natsconn.LogTo(log)}, opts)
+}

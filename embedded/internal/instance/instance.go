@@ -1,0 +1,305 @@
+// Package instance runs one nats-server in this process. An Instance can launch, connect and stop, and has no role: the
+// member of a cluster, its scout, and the servers of a growth, a restore or a key rotation each use one.
+package instance
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/datadir"
+	"github.com/catga/catga-go/embedded/internal/failure"
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/routegate"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/serverlog"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	// StopTimeout is how long Stop waits for nats-server to shut down.
+	StopTimeout = 10 * time.Second
+	// abortTimeout is how long Abort waits for a server that is still recovering its directory.
+	abortTimeout = 2 * time.Second
+	// recoveryPollInterval is the delay between two checks of a server that is about to stop.
+	recoveryPollInterval = 5 * time.Millisecond
+)
+
+// Instance is a running nats-server.
+type Instance struct {
+	NATS *server.Server
+	Spec Spec
+	Dir  *datadir.Dir    // nil for an in-memory server
+	Gate *routegate.Gate // nil for a standalone server
+	Log  *serverlog.Log
+
+	base      *server.Options // without the internal users
+	client    login           // empty if in-process connections need none
+	system    login
+	isServing bool
+
+	tasks       sync.WaitGroup
+	running     context.Context // canceled when the server begins to stop
+	cancelTasks context.CancelFunc
+	started     chan struct{}   // closed when nats-server has recovered the directory
+	stopped     context.Context // canceled when nats-server has stopped
+	markStopped context.CancelFunc
+}
+
+// Launch starts a server, and waits until it has recovered its directory. The server retains dir, which is nil if it keeps
+// its streams in memory.
+func Launch(ctx context.Context, spec Spec, dir *datadir.Dir) (*Instance, error) {
+	i := &Instance{
+		Spec: spec, Dir: dir, Log: serverlog.New(spec.Log, spec.Loud, spec.Options.Users),
+		system: newLogin("system"), started: make(chan struct{}),
+	}
+	if len(spec.Options.Users)+len(spec.Options.Nkeys) > 0 {
+		i.client = newLogin("own")
+	}
+	if err := i.createServer(ctx); err != nil {
+		return nil, err
+	}
+	if dir != nil {
+		dir.Retain()
+	}
+	i.stopped, i.markStopped = context.WithCancel(context.WithoutCancel(ctx))
+	i.running, i.cancelTasks = context.WithCancel(i.stopped)
+	go func() {
+		defer close(i.started)
+		i.NATS.Start() // It blocks until the streams are recovered and the listener is open.
+	}()
+	var err error
+	select {
+	case <-i.started:
+		if err = i.Err(); err == nil {
+			err = errors.Join(i.restrictToMemory(), i.importServices())
+		}
+	case <-ctx.Done():
+		err = failure.NotReady(ctx, "the server is still recovering its streams")
+	}
+	if err != nil {
+		return nil, errors.Join(err, i.Abort())
+	}
+	return i, nil
+}
+
+// createServer completes the options, and creates a server that has not started yet.
+func (i *Instance) createServer(ctx context.Context) (err error) {
+	o := i.Spec.clone().Options
+	if err := i.addStore(o); err != nil {
+		return err
+	}
+	if i.Spec.IsClustered() {
+		if err := i.addRoutes(ctx, o); err != nil {
+			return err
+		}
+	}
+	natsimpl.MarkStarted()
+	i.addMetadata(o.Metadata)
+	i.base = o.Clone()
+	i.addInternalUsers(o)
+	if i.NATS, err = server.NewServer(o); err != nil {
+		i.removeTempDir()
+		return failure.Wrap(failure.ErrFailed, err)
+	}
+	if i.Spec.IsScout { // NewServer has decided what the server announces, and Start decides what it runs.
+		o.JetStream = false
+	}
+	if i.Gate != nil {
+		i.Gate.Attach(i.NATS)
+	}
+	i.Log.Attach(i.NATS)
+	return nil
+}
+
+func (i *Instance) addStore(o *server.Options) (err error) {
+	if i.Dir != nil {
+		o.StoreDir = i.Dir.Path
+		if o.JetStreamMaxStore == 0 {
+			o.JetStreamMaxStore = i.defaultMaxStore()
+		}
+		return nil
+	}
+	o.JetStreamMaxStore = 1 // Zero would mean the free space on the disk.
+	// nats-server needs a store directory even for in-memory streams, and its default is shared by all servers on the machine.
+	if o.StoreDir, err = os.MkdirTemp("", "catga-memory-"); err != nil {
+		return failure.Errorf(failure.ErrDirUnusable,
+			"temporary directory %s cannot be used: %w: an in-memory server needs one while it starts; "+
+				"set TMPDIR (TMP on Windows) to a writable directory, or mount one there", os.TempDir(), err)
+	}
+	return nil
+}
+
+func (i *Instance) removeTempDir() {
+	if i.Dir == nil {
+		_ = os.RemoveAll(i.base.StoreDir)
+	}
+}
+
+// addMetadata adds what the server announces to its peers and clients.
+func (i *Instance) addMetadata(metadata map[string]string) {
+	if timeout := natsimpl.ElectionTimeout(); timeout > 0 { // Readers derive the lease of a stream's leader from it.
+		metadata[wire.MetadataElectionTimeout] = timeout.String()
+	}
+	if !i.Spec.IsClustered() || i.Spec.IsScout {
+		return
+	}
+	metadata[wire.MetadataSyncs] = "true"
+	if i.Dir.IsRestored() {
+		metadata[wire.MetadataRestored] = "true"
+	}
+}
+
+// Err returns a fatal error of a server that is starting, or nil. It returns each error only once.
+func (i *Instance) Err() error {
+	if err := i.Log.TakeFatalError(); err != nil {
+		return i.explainStartError(err)
+	}
+	return nil
+}
+
+// explainStartError turns a fatal startup error of nats-server into one with a sentinel and advice. Some of those
+// errors carry no cause, so the failed operation is repeated to find it.
+func (i *Instance) explainStartError(err error) error {
+	o := i.base
+	switch {
+	case natsimpl.IsStoreDirError(err):
+		store := filepath.Join(o.StoreDir, filestore.DirName)
+		f, cause := os.CreateTemp(store, "")
+		if cause != nil {
+			return failure.UnusableDir(store, cause)
+		}
+		_ = f.Close()
+		_ = os.Remove(f.Name())
+		return failure.UnusableDir(store, err)
+	case natsimpl.IsMonitorPortError(err):
+		l, cause := net.Listen("tcp", net.JoinHostPort(o.HTTPHost, strconv.Itoa(max(o.HTTPPort, 0))))
+		if cause == nil {
+			_ = l.Close()
+			return err
+		}
+		err = cause
+	}
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok || op.Op != "listen" {
+		return err
+	}
+	addr, advice := net.JoinHostPort(o.Host, strconv.Itoa(max(o.Port, 0))), "use an address of this machine, or :4222 for all of them"
+	if op.Addr != nil {
+		addr = op.Addr.String()
+	}
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, syscall.Errno(10048)): // WSAEADDRINUSE on Windows
+		return failure.Wrap(err, failure.Errorf(failure.ErrAddrInUse,
+			"another program listens on %s: stop it, choose another address, or connect to it", addr))
+	case errors.Is(err, fs.ErrPermission):
+		advice = "use a port above 1023"
+	}
+	return failure.Wrap(err, failure.Errorf(failure.ErrFailed,
+		"cannot listen on %s: %v: %s", addr, op.Err, advice))
+}
+
+// Go runs a task in the background. The server cancels it, and waits for it, before it shuts down.
+func (i *Instance) Go(task func(context.Context)) { i.tasks.Go(func() { task(i.running) }) }
+
+// MarkServing says that the start is complete, and that other processes may know the server's URL.
+func (i *Instance) MarkServing() {
+	i.isServing = true
+	i.removeTempDir()
+}
+
+// Stop shuts the server down and waits for its goroutines. That wait is bounded, because nats-server can block for
+// minutes if its peers are gone.
+func (i *Instance) Stop() error {
+	done := i.BeginStop()
+	select {
+	case <-i.stopped.Done(): // Sealing a large store takes as long as its disk needs.
+		return <-done
+	case <-time.After(StopTimeout):
+		i.markStopped()
+		return failure.Errorf(failure.ErrFailed,
+			"close: nats-server has not stopped after %v: exit the process; no data will be lost", StopTimeout)
+	}
+}
+
+// Abort stops a server that may still be starting. nats-server cannot be interrupted while it recovers a large
+// directory; in that case it is stopped in the background.
+func (i *Instance) Abort() error {
+	select {
+	case err := <-i.BeginStop():
+		return err
+	case <-time.After(abortTimeout):
+		i.removeTempDir()
+		return nil
+	}
+}
+
+// BeginStop shuts the server down and releases its directory in the background. Call only one of Stop, Abort and BeginStop,
+// and only once.
+func (i *Instance) BeginStop() <-chan error {
+	done := make(chan error, 1)
+	go func() {
+		<-i.started // A Shutdown during Start would leak goroutines.
+		i.Log.IsStopping.Store(true)
+		i.cancelTasks()
+		i.tasks.Wait()
+		i.awaitRecovery()
+		afterStop := func() {}
+		if i.Spec.BeforeStop != nil {
+			afterStop = i.Spec.BeforeStop(i)
+		}
+		if i.isServing {
+			i.NATS.LameDuckShutdown()
+		}
+		if i.Gate != nil {
+			i.Gate.Close()
+		}
+		i.NATS.Shutdown()
+		i.NATS.WaitForShutdown()
+		i.markStopped()
+		afterStop()
+		done <- i.releaseDir()
+	}()
+	return done
+}
+
+func (i *Instance) releaseDir() error {
+	if i.Dir == nil {
+		i.removeTempDir()
+		return nil
+	}
+	return i.Dir.Close()
+}
+
+// awaitRecovery waits until a clustered server can shut down safely. While nats-server applies the metadata that it has
+// recovered, a shutdown makes it skip the remaining consumers, and then store a snapshot without them. That server never
+// replicates them again, although it passes its health check. A crash at that moment is harmless.
+func (i *Instance) awaitRecovery() {
+	tick := time.NewTicker(recoveryPollInterval)
+	defer tick.Stop()
+	for i.NATS.JetStreamIsClustered() && i.isApplyingMetadata() {
+		<-tick.C
+	}
+}
+
+// isApplyingMetadata reports whether the recovery of the metadata has begun and not finished. It begins with the first
+// route, and then needs no other server.
+func (i *Instance) isApplyingMetadata() bool {
+	hasBegun := i.NATS.NumRemotes() > 0 || i.CountRaftGroups() > 0
+	return hasBegun && natsimpl.IsRecovering(i.NATS.Healthz(&server.HealthzOptions{JSMetaOnly: true}))
+}
+
+// CountRaftGroups counts the replicas of streams and consumers that the server has started.
+func (i *Instance) CountRaftGroups() int {
+	account := i.NATS.GlobalAccount().Name
+	return len((*i.NATS.Raftz(&server.RaftzOptions{AccountFilter: account}))[account])
+}

@@ -1,0 +1,125 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/failure"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/routegate"
+)
+
+const (
+	// RouteUser is the user name that goes with the secret of a cluster, because nats-server requires one.
+	RouteUser = "catga"
+	// resolveInterval is the delay between two lookups of the DNS name of the peers.
+	resolveInterval = 250 * time.Millisecond
+)
+
+// addRoutes adds the routes to the options, and a gate that refuses those of other clusters.
+func (i *Instance) addRoutes(ctx context.Context, o *server.Options) error {
+	identity, err := i.Dir.EnsureIdentity()
+	if err != nil {
+		return err
+	}
+	routes, err := i.Spec.ResolveRoutes(ctx, filestore.HasMetadata(i.Dir.Store()))
+	if err != nil {
+		return err
+	}
+	for _, addr := range routes {
+		u := &url.URL{Scheme: "nats-route", Host: addr}
+		if o.Cluster.Password != "" {
+			u.User = url.UserPassword(RouteUser, o.Cluster.Password)
+		}
+		o.Routes = append(o.Routes, u)
+	}
+	i.Gate = routegate.New(ctx, routegate.Config{
+		Identity: identity, User: RouteUser, Secret: o.Cluster.Password, TLS: o.Cluster.TLSConfig, Peers: i.Spec.Peers,
+		OnRefusal: i.Log.ReportRefusal,
+	})
+	i.Log.OnNotice = i.Gate.HandleNotice
+	o.CustomRouterAuthentication = i.Gate
+	return nil
+}
+
+// ResolveRoutes returns the addresses of the peers. If Peers is a DNS name, it waits until the name resolves to enough
+// addresses. isReturning says that the server has been a member before.
+//
+// A new cluster derives its size from the number of routes, so waiting for all of them prevents a split brain. A
+// returning server waits only for enough peers to form a quorum. The name alone is not enough as a route, because
+// nats-server stops dialing it after the first connection, or if it resolves only to the server itself. Five restarted
+// servers could then stay split into groups of two and three.
+func (s Spec) ResolveRoutes(ctx context.Context, isReturning bool) ([]string, error) {
+	if len(s.Peers) > 1 {
+		return s.Peers, nil
+	}
+	waiter := failure.NewWaiter(s.Loud, failure.ErrNotReady.Error())
+	host, port, _ := net.SplitHostPort(s.Peers[0])
+	why := "no response from the DNS server"
+	for {
+		found, err := lookupHost(ctx, host)
+		if err != nil && ctx.Err() == nil {
+			why = err.Error()
+		}
+		if err == nil {
+			others := withoutLocalAddrs(found)
+			switch {
+			case isReturning && len(others) >= s.Servers/2:
+				return buildRoutes(s.Peers[0], others, port), nil
+			case !isReturning && len(found) >= s.Servers:
+				if len(others) == len(found) {
+					others = others[1:] // One of the addresses must be this server's, although no interface has it.
+				}
+				return buildRoutes(s.Peers[0], others, port), nil
+			}
+			why = fmt.Sprintf("%s resolves to %d addresses (%s), and there should be %d servers",
+				host, len(found), strings.Join(found, ", "), s.Servers)
+		}
+		explain := func() string { return why + ": start them all; on Kubernetes set publishNotReadyAddresses" }
+		if err := waiter.Pause(ctx, resolveInterval, explain); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// lookupHost returns the addresses of host. It prefers IPv4, so that dual-stack servers are counted once.
+func lookupHost(ctx context.Context, host string) (found []string, err error) {
+	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	four := slices.ContainsFunc(all, func(ip netip.Addr) bool { return ip.Unmap().Is4() })
+	for _, ip := range all {
+		if ip.Unmap().Is4() == four {
+			found = append(found, ip.Unmap().String())
+		}
+	}
+	return found, err
+}
+
+// withoutLocalAddrs returns the addresses that do not belong to an interface of this machine.
+func withoutLocalAddrs(found []string) []string {
+	local, _ := net.InterfaceAddrs()
+	return slices.DeleteFunc(slices.Clone(found), func(addr string) bool {
+		ip := net.ParseIP(addr)
+		return slices.ContainsFunc(local, func(a net.Addr) bool {
+			n, ok := a.(*net.IPNet)
+			return ok && n.IP.Equal(ip)
+		})
+	})
+}
+
+// buildRoutes returns the DNS name followed by the addresses. nats-server resolves the name on every attempt, which
+// finds servers whose address has changed.
+func buildRoutes(name string, addrs []string, port string) []string {
+	routes := []string{name}
+	for _, addr := range addrs {
+		routes = append(routes, net.JoinHostPort(addr, port))
+	}
+	return routes
+}

@@ -1,0 +1,26 @@
+package integrity
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// ElectionTimeout is how long a scout waits for leaders before it continues without their word.
+const ElectionTimeout = 12 * time.Second
+
+// LaunchScout starts a server that has the name, the identity and the routes of the store, but no JetStream and no clients.
+func (s *Store) LaunchScout(ctx context.Context) (*instance.Instance, error) {
+	var intact []string
+	for _, c := range s.report.Select(func(c *filestore.Copy) bool { return len(c.Damage) == 0 && len(c.Groups) > 0 }) {
+		intact = append(intact, c.Name)
+	}
+	spec := s.spec.Closed("scout")
+	spec.IsScout = true
+	spec.Options.Metadata[wire.MetadataIntactCopies] = strings.Join(intact, " ")
+	return instance.Launch(ctx, spec, s.dir)
+}

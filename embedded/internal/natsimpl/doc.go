@@ -1,0 +1,9 @@
+// Package natsimpl and the packages below it hold everything that depends on implementation details of nats-server: its
+// private files, the texts of its log and errors, and its unexported variables. Review this tree for each new version,
+// and then add the version to the table in versions.go.
+//
+//   - texts.go recognizes the errors and health problems that have no code, and serverlog the messages of the log.
+//   - filestore checks and repairs the files of a store, and rekey rotates their encryption key.
+//   - routegate extends the handshake of routes.
+//   - timers sets the Raft timers, and process.go keeps that from racing with a server.
+package natsimpl

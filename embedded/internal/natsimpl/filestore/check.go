@@ -1,0 +1,145 @@
+package filestore
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"os"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
+)
+
+// Check reads the whole store, one block at a time, and changes nothing. syncsAlways says that the server syncs every
+// write. It then rebuilds the part of a replicated stream that follows its snapshot from the Raft log.
+func (s *Store) Check(ctx context.Context, syncsAlways bool) (*Report, error) {
+	s.ledger = s.readLedger()
+	s.isCanceled = func() bool { return ctx.Err() != nil }
+	r := &Report{IsSealed: s.ledger.isSeal(), Copies: map[string]*Copy{}}
+	if !s.knowsFormat {
+		r.Skipped = natsimpl.DescribeMismatch()
+	}
+	for _, group := range s.listNames(groupsDir) {
+		s.checkGroup(r, group)
+	}
+	for _, stream := range s.listNames(streamsDir) {
+		c := r.ensureCopy(stream)
+		d := s.streamDir(stream)
+		switch {
+		case !s.knowsFormat:
+		case d.hasOtherKey():
+			r.Skipped = "the encryption key does not open stream " + stream
+		default:
+			d.checkStream(c, syncsAlways)
+		}
+	}
+	s.compareWithSeal(r)
+	for _, c := range r.Copies {
+		c.IsPresent = c.IsGroup() || s.exists(streamsDir+"/"+c.Name)
+		if r.IsSealed || !c.IsReplicated() {
+			c.Gaps, c.Positions = nil, nil
+		}
+	}
+	return r, cmp.Or(ctx.Err(), s.accessErr)
+}
+
+func (s *Store) streamDir(name string) blockDir {
+	return blockDir{s, streamsDir + "/" + name, server.DEFAULT_GLOBAL_ACCOUNT}
+}
+
+func (d blockDir) checkStream(c *Copy, syncsAlways bool) {
+	config := d.checkConfig(c)
+	c.Replicas = config.Replicas
+	if d.isBeingPurged() {
+		return
+	}
+	mark := d.ledger.Marks[c.Name]
+	if !mark.Created.Equal(config.Created) {
+		mark = Mark{}
+	}
+	c.lastSeq = mark.LastSeq
+	if c.IsReplicated() { // It is synced only before a snapshot, so its other replicas judge what it lacks.
+		mark = Mark{}
+	}
+	scan := d.scanBlocks(mark)
+	// Without a mark, the server may have crashed while it fetched the messages of its snapshot.
+	scan.addGapBefore(max(scan.lastSeq, min(c.lastSeq, c.snapshot.Last)) + 1)
+	c.Damage = append(c.Damage, scan.damage...)
+	if scan.lastSeq < c.snapshot.Last {
+		c.Unfetched = Range{scan.lastSeq + 1, c.snapshot.Last}
+	}
+	for _, gap := range scan.gaps {
+		gap.First = max(gap.First, c.snapshot.First, config.FirstSeq)
+		if syncsAlways {
+			gap.Last = min(gap.Last, c.snapshot.Last)
+		}
+		if gap.First <= gap.Last {
+			c.Gaps = append(c.Gaps, gap)
+		}
+	}
+	c.Positions = map[string]uint64{}
+	for _, consumer := range d.listNames(d.dir + "/obs") {
+		position, err := d.readPosition(consumer)
+		if err != nil {
+			c.addDamage(d.dir+"/obs/"+consumer+"/"+consumerStateName, d.describeReadError(err))
+		}
+		if position > 0 {
+			c.Positions[consumer] = position
+		}
+	}
+}
+
+// checkConfig returns the configuration of a stream, or the zero value if it cannot be trusted.
+func (d blockDir) checkConfig(c *Copy) server.FileStreamInfo {
+	config, err := d.readConfig()
+	if err == nil && d.isConfigIntact() {
+		return config
+	}
+	// A crash can come between the writes of the configuration and its checksum. A cluster then has it in its metadata.
+	isInterruptedUpdate := err == nil && d.exists(groupsDir)
+	isInterruptedCreation := !d.exists(d.checksumFile()) && !d.hasMessages()
+	if !isInterruptedUpdate && !isInterruptedCreation {
+		c.addDamage(d.configFile(), d.describeReadError(cmp.Or(err, errChecksum)))
+	}
+	return server.FileStreamInfo{}
+}
+
+// hasMessages reports whether the blocks hold more than the tombstone that sets the first sequence number.
+func (d blockDir) hasMessages() bool {
+	for _, index := range d.listBlocks() {
+		if info, err := os.Stat(d.resolve(d.blockFile(index))); err != nil || info.Size() > minRecordSize {
+			return true
+		}
+	}
+	return false
+}
+
+func (d blockDir) configFile() string   { return d.dir + "/" + server.JetStreamMetaFile }
+func (d blockDir) checksumFile() string { return d.dir + "/" + server.JetStreamMetaFileSum }
+
+func (d blockDir) readConfig() (config server.FileStreamInfo, _ error) {
+	text, err := d.readDecrypted(d.dir, server.JetStreamMetaFile, d.name())
+	if err != nil {
+		return config, err
+	}
+	if json.Unmarshal(text, &config) != nil || config.Name != d.name() {
+		return server.FileStreamInfo{}, errors.New("it is not the configuration of this stream")
+	}
+	return config, nil
+}
+
+// sumConfig returns what the checksum file of the configuration should contain.
+func (d blockDir) sumConfig() string {
+	stored, _ := d.readFile(d.configFile()) // readConfig reports the error.
+	return hex.EncodeToString(binary.LittleEndian.AppendUint64(nil, newHasher(d.name()).sumParts(stored)))
+}
+
+func (d blockDir) isConfigIntact() bool {
+	sum, err := d.readFile(d.checksumFile())
+	d.recordAccessError(err)
+	return string(sum) == d.sumConfig()
+}

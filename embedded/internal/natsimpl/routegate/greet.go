@@ -1,0 +1,144 @@
+package routegate
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+)
+
+const (
+	// greeterName replaces the ID of the server in the handshake of a greeting.
+	greeterName = "greeting"
+	// greetTimeout bounds one handshake.
+	greetTimeout = 2 * time.Second
+	// dialNotice ends the format of the message that nats-server logs when it has dialed a route. It has no other hook, and
+	// it also dials addresses that it has learned from its peers.
+	dialNotice = " - Route connection created (%s)"
+)
+
+// greeting is the payload of a greeting. Its JSON form is part of the protocol.
+type greeting struct {
+	Process string `json:"process"`
+	Identity
+}
+
+// HandleNotice must get the notices that the server logs. It does not block.
+func (g *Gate) HandleNotice(format string, args []any) {
+	if !strings.HasSuffix(format, dialNotice) || len(args) != 1 {
+		return
+	}
+	configured := fmt.Sprint(args[0])
+	addr, _, _ := strings.Cut(strings.ReplaceAll(format, "%%", "%"), " - ") // A name can resolve to several addresses.
+	if hostOf(addr) == "" {
+		addr = configured
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, isRunning := g.greeting[addr]
+	g.greeting[addr] = isRunning
+	if !isRunning && g.lifetime.Err() == nil {
+		g.greeters.Go(func() { g.runGreeter(addr, hostOf(configured)) })
+	}
+}
+
+// runGreeter greets an address until no route to it is newer than the last greeting.
+func (g *Gate) runGreeter(addr, host string) {
+	for isDue := true; isDue; {
+		g.greetServer(addr, host)
+		g.mu.Lock()
+		isDue = g.greeting[addr]
+		g.greeting[addr] = false
+		if !isDue {
+			delete(g.greeting, addr)
+		}
+		g.mu.Unlock()
+	}
+}
+
+func (g *Gate) greetServer(addr, host string) {
+	hello, _ := json.Marshal(greeting{g.srv.ID(), g.Identity()}) // It has only strings.
+	remote, verdict := g.shakeHands(addr, host, string(hello))
+	if verdict == unanswered { // The route has the same problem, and nats-server reports it.
+		return
+	}
+	g.updatePeer(remote.ID, func(p *peer) { p.answer = verdict })
+	if verdict == accepted {
+		return
+	}
+	if _, verdict := g.shakeHands(addr, host, ""); verdict == accepted { // The secret is right.
+		g.cfg.OnRefusal(addr, fmt.Sprintf("server %q belongs to another cluster named %q, or is connected to another server named %q: "+
+			"correct Cluster.Peers and Name, or empty the Dir of a server that should change clusters",
+			remote.Name, g.cfg.Identity.Cluster, g.cfg.Identity.Server))
+	}
+}
+
+// remoteInfo is what a server says about itself on its route port.
+type remoteInfo struct {
+	ID   string `json:"server_id"`
+	Name string `json:"server_name"`
+}
+
+// shakeHands performs the first half of the handshake of a route. Without an INFO from this side, no route results.
+func (g *Gate) shakeHands(addr, host, payload string) (remote remoteInfo, _ answer) {
+	ctx, cancel := context.WithTimeout(g.lifetime, greetTimeout)
+	defer cancel()
+	conn, err := g.dialPeer(ctx, addr, host)
+	if err != nil {
+		return remote, unanswered
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	connect, _ := json.Marshal(map[string]string{ // It has only strings.
+		"name": greeterName, "cluster": g.cfg.Identity.Cluster, "user": g.cfg.User, "pass": g.cfg.Secret, "sig": payload,
+	})
+	for lines := bufio.NewScanner(conn); lines.Scan(); {
+		switch verb, rest, _ := strings.Cut(lines.Text(), " "); {
+		case verb == "INFO" && json.Unmarshal([]byte(rest), &remote) == nil:
+			_, _ = fmt.Fprintf(conn, "CONNECT %s\r\nPING\r\n", connect) // After an error, the next read fails too.
+		case verb == "PONG":
+			return remote, accepted
+		case verb == "-ERR" && strings.Contains(rest, "Authorization"):
+			return remote, refused
+		}
+	}
+	return remote, unanswered
+}
+
+// dialPeer connects to a route port. Like nats-server, it lets a server that it knows only by its IP address present the
+// certificate of a configured host.
+func (g *Gate) dialPeer(ctx context.Context, addr, host string) (conn net.Conn, err error) {
+	if g.cfg.TLS == nil {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
+	dial := func(name string) (net.Conn, error) {
+		dialer := tls.Dialer{Config: g.cfg.TLS.Clone()}
+		dialer.Config.ServerName = cmp.Or(dialer.Config.ServerName, name)
+		return dialer.DialContext(ctx, "tcp", addr)
+	}
+	if net.ParseIP(host) == nil {
+		return dial(host)
+	}
+	for _, peer := range g.cfg.Peers {
+		name := hostOf(peer)
+		if net.ParseIP(name) != nil {
+			continue
+		}
+		conn, err := dial(name)
+		if _, isOtherHost := errors.AsType[*tls.CertificateVerificationError](err); !isOtherHost {
+			return conn, err
+		}
+	}
+	return dial(host)
+}
+
+func hostOf(addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
+	return host
+}

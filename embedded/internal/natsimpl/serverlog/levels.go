@@ -1,0 +1,50 @@
+package serverlog
+
+import (
+	"log/slog"
+	"strings"
+)
+
+// NoticeLevel hides the dozens of notices that nats-server has for each start. They can be enabled without its debug messages.
+const NoticeLevel = slog.LevelInfo - 1
+
+// routineTexts occur in the warnings and errors that nats-server logs during every healthy start or stop. If a start does not
+// finish, Start itself says why.
+var routineTexts = []string{
+	"Waiting for routing to be established",
+	"JetStream has not established contact with a meta leader",
+	"JetStream is not current with the meta leader",
+	"Falling behind in health check",
+	"Health check OK",
+	"is not current: ", // A health check has found a replica that is catching up.
+	"Metalayer blocking snapshot",
+	"resetting first sequence", // An empty replica begins to catch up.
+	"Did not receive all ",     // A list of streams or consumers lacks those that a restarting server has led.
+	"system account not setup", // A Raft group starts during the shutdown.
+}
+
+// isHandover reports whether a warning of a lost quorum comes from a mere change of leaders. Followers hear only from their
+// leader, so in a group of five they report a lost quorum whenever it steps down.
+func (l *Log) isHandover(format string) bool {
+	const peersOfFive = 3 // One server may be restarting.
+	return strings.Contains(format, "has NO quorum") && (l.IsStopping.Load() || l.countPeers() >= peersOfFive)
+}
+
+// chooseLevel returns the level for a warning or an error of nats-server.
+func chooseLevel(text string, given slog.Level) slog.Level {
+	for _, routine := range routineTexts {
+		if strings.Contains(text, routine) {
+			return NoticeLevel
+		}
+	}
+	isFinalSnapshot := strings.HasPrefix(text, "Failed to install snapshot") && strings.HasSuffix(text, "store is closed")
+	isClosedByPeer := strings.Contains(text, "Error flushing") &&
+		(strings.HasSuffix(text, "broken pipe") || strings.HasSuffix(text, "connection reset by peer"))
+	switch {
+	case isFinalSnapshot, isClosedByPeer:
+		return NoticeLevel
+	case strings.Contains(text, routeAttemptText+" (attempt 1)"): // A peer that stays away is reported again, as an error.
+		return slog.LevelInfo
+	}
+	return given
+}

@@ -1,0 +1,46 @@
+package serverlog
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func TestLogKeepsWhatDiffers(t *testing.T) {
+	var text strings.Builder
+	log := slog.New(slog.NewTextHandler(&text, nil))
+	l := New(log, log, nil)
+	const format = "Error trying to connect to route (attempt %v): %v"
+	for _, host := range []string{"b", "b", "c", "b"} {
+		l.Errorf(format, 1, errors.New(host))
+	}
+	if n := strings.Count(text.String(), routeAttemptText); n != 2 {
+		t.Errorf("%d lines about connections, want 2", n)
+	}
+	for range 2 {
+		l.Errorf("disk failed")
+	}
+	if n := strings.Count(text.String(), "disk failed"); n != 2 {
+		t.Errorf("%d lines about the disk, want 2", n)
+	}
+}
+
+func TestLevelsOfServerMessages(t *testing.T) {
+	for text, want := range map[string]slog.Level{
+		"Metalayer blocking snapshot starting":                               NoticeLevel,
+		"Failed to install snapshot for '$G > S' [S-R3F-x]: store is closed": NoticeLevel,
+		"Failed to install snapshot for '$G > S' [S-R3F-x]: no space left":   slog.LevelError,
+		"Error trying to connect to route (attempt 1): connection refused":   slog.LevelInfo,
+		"Error trying to connect to route (attempt 600): connection refused": slog.LevelError,
+		"JetStream cluster stream '$G > S' has NO quorum, stalled":           slog.LevelError,
+	} {
+		if got := chooseLevel(text, slog.LevelError); got != want {
+			t.Errorf("%q has level %v, want %v", text, got, want)
+		}
+	}
+}

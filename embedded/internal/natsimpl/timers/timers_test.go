@@ -1,0 +1,134 @@
+package timers
+
+import (
+	"errors"
+	"os"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+func TestMain(m *testing.M) { natstest.Main(m) }
+
+// inOwnProcess runs the test in a new process, because the timers and the first start of a server are process-wide.
+func inOwnProcess(t *testing.T, test func()) {
+	t.Helper()
+	const variable = "CATGA_TEST_OWN_PROCESS"
+	if os.Getenv(variable) != "" {
+		test()
+		return
+	}
+	natstest.Scenario(t)
+	t.Parallel()
+	cmd := natstest.Command(t.Context(), "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(cmd.Env, variable+"=1")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+func wantRefusal(t *testing.T, timeout time.Duration, want error) {
+	t.Helper()
+	before := readTimers()
+	if err := SetElectionTimeout(timeout); !errors.Is(err, want) {
+		t.Errorf("SetElectionTimeout(%v) = %v, want %v", timeout, err, want)
+	}
+	if after := readTimers(); after != before {
+		t.Errorf("SetElectionTimeout(%v) left %v", timeout, after)
+	}
+}
+
+// This test fails if an update of nats-server has renamed the variables or changed their defaults.
+func TestSetsTheTimers(t *testing.T) {
+	inOwnProcess(t, func() {
+		for _, want := range []timers{
+			{4 * time.Second, 8 * time.Second, time.Second},
+			{500 * time.Millisecond, time.Second, 125 * time.Millisecond},
+		} {
+			if err := SetElectionTimeout(want.minElection); err != nil || readTimers() != want {
+				t.Errorf("got %v and error %v, want %v", readTimers(), err, want)
+			}
+		}
+	})
+}
+
+func TestRefusesChangedServer(t *testing.T) {
+	inOwnProcess(t, func() {
+		for _, variable := range []*time.Duration{&minElectionTimeout, &maxElectionTimeout, &heartbeatInterval} {
+			for _, value := range []time.Duration{0, 3 * time.Second} { // A renamed variable reads as zero.
+				*variable = value
+				wantRefusal(t, time.Second, errors.ErrUnsupported)
+			}
+			writeTimers(defaultTimers())
+		}
+	})
+}
+
+func TestRefusesAfterStart(t *testing.T) {
+	inOwnProcess(t, func() {
+		if err := SetElectionTimeout(time.Second); err != nil {
+			t.Fatal(err)
+		}
+		srv, err := embedded.Start(t.Context(), embedded.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantRefusal(t, 2*time.Second, ErrStarted)
+		if err := errors.Join(SetElectionTimeout(time.Second), srv.Close()); err != nil {
+			t.Error(err)
+		}
+		wantRefusal(t, 2*time.Second, ErrStarted)
+	})
+}
+
+func TestRefusesBesideForeignServer(t *testing.T) {
+	inOwnProcess(t, func() {
+		natstest.Memory(t)
+		wantRefusal(t, time.Second, ErrStarted)
+	})
+}
+
+// Either order is correct. The race detector checks that the calls are synchronized.
+func TestConcurrentWithStart(t *testing.T) {
+	inOwnProcess(t, func() {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		for _, timeout := range []time.Duration{time.Second, 2 * time.Second} {
+			wg.Go(func() {
+				if err := SetElectionTimeout(timeout); err != nil && !errors.Is(err, ErrStarted) {
+					t.Error(err)
+				}
+			})
+		}
+		srv, err := embedded.Start(t.Context(), embedded.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer srv.Close()
+		atStart := readTimers()
+		if wg.Wait(); readTimers() != atStart {
+			t.Errorf("a running server changed from %v to %v", atStart, readTimers())
+		}
+	})
+}
+
+// Readers take a leader's word for less than the election timeout, so they have to know it.
+func TestServersAnnounceTheTimeout(t *testing.T) {
+	inOwnProcess(t, func() {
+		if err := SetElectionTimeout(time.Second); err != nil {
+			t.Fatal(err)
+		}
+		srv, err := embedded.Start(t.Context(), embedded.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer srv.Close()
+		if got := read.ElectionTimeout(t.Context(), srv.Conn()); got != time.Second {
+			t.Errorf("a reader assumes an election timeout of %v", got)
+		}
+	})
+}

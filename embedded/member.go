@@ -1,0 +1,135 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/embedded/internal/integrity"
+	"github.com/catga/catga-go/embedded/internal/peering"
+	"github.com/catga/catga-go/internal/natsio"
+)
+
+// member is the nats-server that serves the program, as opposed to the private ones that a start may need first. Its methods
+// perform the phases from phaseLaunch on.
+type member struct {
+	*instance.Instance
+	store *integrity.Store // nil for an in-memory server
+
+	// beginServing sets these fields.
+	set settings
+	url string // empty without a listener
+
+	launchedAt time.Time
+	facts      memberFacts
+	// These measure the durations in the facts.
+	inStalemate, lackingStorage, lackingRoutes, unconfirmed, unidentified stopwatch
+}
+
+var _ natsio.SharedFate = (*member)(nil)
+
+func launchInMemory(ctx context.Context, spec instance.Spec) (*member, error) {
+	i, err := instance.Launch(ctx, spec, nil)
+	if err != nil {
+		return nil, err
+	}
+	return &member{Instance: i, launchedAt: time.Now()}, nil
+}
+
+func launchInStore(ctx context.Context, spec instance.Spec, store *integrity.Store) (*member, error) {
+	i, err := store.Launch(ctx, spec)
+	if err != nil {
+		return nil, err
+	}
+	store.Watch(i)
+	if spec.IsClustered() {
+		i.Go(func(ctx context.Context) { peering.ServeIdentity(ctx, i) })
+		i.Go(func(ctx context.Context) { peering.ServeSyncs(ctx, i) })
+		i.Go(func(ctx context.Context) { peering.RecordNames(ctx, i) })
+	}
+	return &member{Instance: i, store: store, launchedAt: time.Now()}, nil
+}
+
+func (m *member) observeHealth() {
+	health := m.CheckHealth()
+	m.facts.uptime = time.Since(m.launchedAt)
+	m.facts.problems = health.Problems
+	if m.facts.lackingStorage = m.lackingStorage.observe(health.LacksStorage); health.LacksStorage {
+		m.facts.storageAdvice = m.AdviseOnStorage()
+	}
+}
+
+func (m *member) observeCluster() {
+	meta := m.Metadata()
+	m.facts.uptime = time.Since(m.launchedAt)
+	m.facts.hasAllPeers = m.CountServers() >= m.Spec.Servers
+	m.facts.hasLeader = meta.Leader != ""
+	m.facts.isVoter = meta.Size > len(meta.Replicas) // Replicas excludes this server.
+	m.facts.lackingRoutes = m.lackingRoutes.observe(m.LacksRoutes())
+	m.facts.inStalemate = m.inStalemate.observe(m.store.FindStalemate(m.Instance))
+	if m.facts.hasLeader {
+		m.observeHealth()
+	}
+}
+
+func (m *member) observeIdentity() {
+	m.facts.unidentified = m.unidentified.observe(m.Gate.Identity().ClusterID == "")
+}
+
+// inProcessOption is like the option of the instance, and lets a node find the methods of natsio.SharedFate.
+func (m *member) inProcessOption() nats.Option {
+	return func(o *nats.Options) error {
+		err := m.InProcess()(o)
+		o.InProcessServer = m
+		return err
+	}
+}
+
+// RecoveredAt implements natsio.SharedFate.
+func (m *member) RecoveredAt() time.Time {
+	if m.store == nil {
+		return time.Time{}
+	}
+	return m.store.RecoveredAt()
+}
+
+// WriteFailure implements natsio.SharedFate.
+func (m *member) WriteFailure() (name, cause string) {
+	if m.store != nil {
+		cause = m.store.WriteFailure()
+	}
+	return m.NATS.Name(), cause
+}
+
+// beginServing completes the start, and summarizes what the notices of nats-server say about it.
+func (m *member) beginServing(set settings) {
+	m.set, m.url = set, m.ClientURL()
+	m.MarkServing()
+	attrs := []any{"version", server.VERSION, "dir", cmp.Or(set.Dir, "none, in memory"), "url", cmp.Or(m.url, "none, in process")}
+	if m.Spec.IsClustered() {
+		attrs = append(attrs, "cluster", m.Spec.Options.Cluster.Name, "servers_up", m.CountServers())
+	}
+	if url := m.MonitorURL(); url != "" {
+		attrs = append(attrs, "monitor", url)
+	}
+	m.Spec.Log.Info("the NATS server is ready", attrs...)
+}
+
+// stopwatch measures for how long a condition has held in every observation.
+type stopwatch struct{ since time.Time }
+
+// observe returns a positive duration if the condition holds, and otherwise 0.
+func (w *stopwatch) observe(holds bool) time.Duration {
+	if !holds {
+		w.since = time.Time{}
+		return 0
+	}
+	if w.since.IsZero() {
+		w.since = time.Now()
+	}
+	return max(time.Since(w.since), time.Nanosecond)
+}
