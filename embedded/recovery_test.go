@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -32,19 +30,13 @@ func TestInterruptedStartKeepsConsumers(t *testing.T) {
 		return servers[2].inst.CountRaftGroups() == 2*streams && servers[2].inst.CheckHealth().Problems == ""
 	})
 
-	// A copy of a running server's directory is what a crash leaves behind.
-	crashed := cfgs[2]
-	natstest.Eventually(t, "no file vanishes during the copy", func() bool {
-		crashed.Dir = filepath.Join(t.TempDir(), "copy")
-		return os.CopyFS(crashed.Dir, os.DirFS(cfgs[2].Dir)) == nil
-	})
-	must(0, servers[2].Close())
-	interruptRecovery(ctx, t, crashed)
+	crash(t, servers[2], cfgs[2])
+	interruptRecovery(ctx, t, cfgs[2])
 
 	var restarted *Server
 	var err error
 	natstest.Eventually(t, "the interrupted server has stopped", func() bool {
-		restarted, err = Start(ctx, crashed)
+		restarted, err = Start(ctx, cfgs[2])
 		return !errors.Is(err, ErrDirLocked)
 	})
 	if err != nil {

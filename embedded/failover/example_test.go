@@ -11,7 +11,7 @@ import (
 
 func ExampleSetElectionTimeout() {
 	if err := failover.SetElectionTimeout(failover.RecommendedElectionTimeout); err != nil {
-		log.Fatal(err)
+		log.Print(err) // With errors.ErrUnsupported, the servers work, and fail over more slowly.
 	}
 	srv, err := embedded.Start(context.Background(), embedded.Config{}) // In production, set Dir and Cluster.
 	if err != nil {

@@ -4,7 +4,7 @@
 // meantime. With [RecommendedElectionTimeout], they stall for about a second:
 //
 //	if err := failover.SetElectionTimeout(failover.RecommendedElectionTimeout); err != nil {
-//		log.Fatal(err)
+//		log.Print(err) // With errors.ErrUnsupported, the servers work, and fail over more slowly.
 //	}
 //	srv, err := embedded.Start(ctx, cfg)
 //

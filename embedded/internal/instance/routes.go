@@ -42,8 +42,12 @@ func (i *Instance) addRoutes(ctx context.Context, o *server.Options) error {
 		o.Routes = append(o.Routes, u)
 	}
 	i.Gate = routegate.New(ctx, routegate.Config{
-		Identity: identity, User: RouteUser, Secret: o.Cluster.Password, TLS: o.Cluster.TLSConfig, Peers: i.Spec.Peers,
+		Identity: identity, User: RouteUser, Secret: o.Cluster.Password, TLS: o.Cluster.TLSConfig, Peers: routes,
 		OnRefusal: i.Log.ReportRefusal,
+		OnUnchecked: func(addr string) {
+			i.Spec.Loud.Warn("admitted a server without checking which cluster it belongs to: "+
+				"it runs an earlier release, or an unverified version of nats-server", "addr", addr)
+		},
 	})
 	i.Log.OnNotice = i.Gate.HandleNotice
 	o.CustomRouterAuthentication = i.Gate

@@ -20,8 +20,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// After a crash, a truncated or missing block looks like deleted messages. But a deleted message never returns, so the copy
-// is damaged exactly if the leader still has one of them. Unlike a comparison of counts, that holds under any load.
+// After a crash, a truncated or missing block looks like deleted messages. The copy is damaged if the leader has one of them
+// that is live: it has not expired, and is still there a moment later. Unlike a comparison of counts, that holds under any load.
 
 // expiryAllowance is how much later than this server the leader may remove a message.
 const expiryAllowance = time.Second
@@ -222,12 +222,21 @@ func listFilters(c *server.ConsumerConfig) []string {
 	return []string{cmp.Or(c.FilterSubject, ">")}
 }
 
+// hasExpired reports whether a message is past its own TTL or the limit of its stream. A crash can revive it on a replica.
+func hasExpired(age time.Duration, ttl string, maxAge time.Duration) bool {
+	limit, err := time.ParseDuration(ttl)
+	if err != nil {
+		limit, _ = time.ParseDuration(ttl + "s") // Anything but a number of seconds gives 0.
+	}
+	isPast := func(limit time.Duration) bool { return limit > 0 && age > limit+expiryAllowance }
+	return ttl != "never" && (isPast(limit) || isPast(maxAge))
+}
+
 // leaderKeeps reports whether the leader of a stream has a message in a range, and is not about to remove it.
 func (c *Consultation) leaderKeeps(ctx context.Context, leader server.StreamDetail, filter string, seqs filestore.Range) (bool, error) {
 	hasMessage := func() (bool, error) {
 		m, ok, err := read.Get(ctx, c.nc, leader.Name, read.Query{Seq: seqs.First, NextBySubj: filter})
-		hasExpiredHere := leader.Config.MaxAge > 0 && time.Since(m.Time) > leader.Config.MaxAge+expiryAllowance
-		return ok && m.Seq <= seqs.Last && !hasExpiredHere, err
+		return ok && m.Seq <= seqs.Last && !hasExpired(time.Since(m.Time), m.Header.Get(wire.HeaderTTL), leader.Config.MaxAge), err
 	}
 	if has, err := hasMessage(); !has || err != nil {
 		return false, err

@@ -1,5 +1,8 @@
 // Package integrity checks the store of an embedded server before nats-server opens it, and watches it afterwards.
 //
+// It refuses a store, or sets a copy aside, only on proof: its own seal or marks, a failed checksum, or a peer that has a live
+// message which the copy lacks.
+//
 //  1. Package filestore finds the damage that the files themselves reveal.
 //  2. A clustered server that has damage, or has crashed, joins its peers as a scout: a server without JetStream, which can
 //     neither vote nor lead. The leaders tell it whether its copies lack messages, and which copies they can replace.
@@ -61,9 +64,7 @@ func (s *Store) Check(ctx context.Context) error {
 	if !report.IsSealed && len(report.Copies) > 0 && s.dir.Marker.Mode == datadir.ModeStandalone {
 		s.recoveredAt = time.Now()
 	}
-	if report.Skipped != "" && len(report.Copies) > 0 {
-		s.spec.Loud.Warn("the checksums of the stored messages were not verified", "why", report.Skipped)
-	}
+	s.logDoubts(report)
 	for _, late := range s.report.Damaged() {
 		if c := report.Copies[late.Name]; c != nil {
 			c.Damage = late.Damage
@@ -71,6 +72,17 @@ func (s *Store) Check(ctx context.Context) error {
 	}
 	s.report, s.remedies = report, nil
 	return nil
+}
+
+// logDoubts logs what the check could neither prove nor rule out.
+func (s *Store) logDoubts(report *filestore.Report) {
+	if report.Skipped != "" && len(report.Copies) > 0 {
+		s.spec.Loud.Warn("the checksums of the stored messages were not verified", "why", report.Skipped)
+	}
+	for _, c := range report.Select(func(c *filestore.Copy) bool { return len(c.Doubts) > 0 && len(c.Damage) == 0 }) {
+		s.spec.Loud.Warn("a file looks wrong, but that proves no damage: leaving it to nats-server",
+			"copy", c.Title(), "file", c.Doubts[0].File, "problem", c.Doubts[0].Problem)
+	}
 }
 
 // Status is what is known about a store.

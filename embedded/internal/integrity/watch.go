@@ -154,7 +154,7 @@ func (s *Store) recordMarks(ctx context.Context, i *instance.Instance) {
 	}
 	var written map[string]filestore.Mark
 	for {
-		marks := readMarks(i)
+		marks := s.locateMarks(readMarks(i), written)
 		if !natsio.Sleep(ctx, interval) {
 			return
 		}
@@ -163,6 +163,17 @@ func (s *Store) recordMarks(ctx context.Context, i *instance.Instance) {
 			written = marks
 		}
 	}
+}
+
+// locateMarks adds the end of its blocks to each mark. Listing them takes time, so an unchanged mark keeps the end that it had.
+func (s *Store) locateMarks(marks, earlier map[string]filestore.Mark) map[string]filestore.Mark {
+	for name, mark := range marks {
+		if mark.End = earlier[name].End; mark != earlier[name] || mark.End == (filestore.Position{}) {
+			mark.End = s.files.FindEnd(name)
+		}
+		marks[name] = mark
+	}
+	return marks
 }
 
 func readMarks(i *instance.Instance) map[string]filestore.Mark {

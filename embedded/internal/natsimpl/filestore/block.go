@@ -64,6 +64,16 @@ type block struct {
 	key     dataKey
 }
 
+func (b block) isCompressed() bool { return b.stored == nil && len(b.records) > 0 }
+
+// encode returns the content of a file that replaces b, and holds records without compression.
+func (b block) encode(records []byte) []byte {
+	if b.key.seed == nil {
+		return records
+	}
+	return b.key.applyKeystream(nil, records)
+}
+
 func (d blockDir) loadBlock(index int) (b block, err error) {
 	b.hasher = d.blockHasher(index)
 	f, err := os.Open(d.resolve(d.blockFile(index)))
@@ -135,8 +145,32 @@ func (d blockDir) isBeingPurged() bool { return d.exists(d.dir + "/__new_msgs__"
 type blockScan struct {
 	damage      []Damage
 	lastMessage uint64
-	lastSeq     uint64  // of a message or a tombstone
-	gaps        []Range // before and between the blocks
+	lastSeq     uint64       // of a message or a tombstone
+	gaps        []Range      // before and between the blocks
+	starts      []blockStart // of the blocks that have messages
+
+	end              Position // after the last intact record of the latest block
+	endsWithMessages bool     // That block holds more than tombstones.
+}
+
+type blockStart struct {
+	index        int
+	seq          uint64
+	isCompressed bool
+}
+
+// findCompressed returns the last block that begins at or before seq if that is compressed, and otherwise 0.
+func (s blockScan) findCompressed(seq uint64) int {
+	for _, start := range slices.Backward(s.starts) {
+		if start.seq > seq {
+			continue
+		}
+		if start.isCompressed {
+			return start.index
+		}
+		break
+	}
+	return 0
 }
 
 // scanBlocks verifies every record. No write up to the mark can be torn.
@@ -149,43 +183,41 @@ func (d blockDir) scanBlocks(synced Mark) (scan blockScan) {
 		if d.isCanceled() {
 			break
 		}
-		before := scan.lastMessage
 		problem, isTorn := d.scanBlock(index, &scan)
-		mayBeNewBlock := synced.IsLazy && scan.lastMessage == before
-		mayBeUnsynced := scan.lastSeq >= synced.LastSeq || mayBeNewBlock
+		mayBeNewBlock := synced.IsLazy && !scan.endsWithMessages
+		mayBeUnsynced := scan.lastSeq >= synced.LastSeq || !synced.covers(scan.end) || mayBeNewBlock
 		wasSealed := d.ledger.isSeal() && n < len(indexes)-1 // The seal has a checksum of the last block.
 		isNormal := isTorn && !wasSealed && mayBeUnsynced
 		if problem != "" && !isNormal {
 			scan.damage = append(scan.damage, Damage{d.blockFile(index), problem})
 		}
 	}
-	if scan.lastSeq < synced.LastSeq && !synced.IsLazy && len(scan.damage) == 0 {
-		scan.damage = []Damage{{d.dir + "/msgs", fmt.Sprintf("ends at sequence %d instead of %d", scan.lastSeq, synced.LastSeq)}}
-	}
 	return scan
 }
 
 // scanBlock adds the records of a block to scan, up to the first bad one.
 func (d blockDir) scanBlock(index int, scan *blockScan) (problem string, isTorn bool) {
+	scan.end, scan.endsWithMessages = Position{Block: index}, false
 	b, err := d.loadBlock(index)
 	if err != nil {
 		return d.describeReadError(err), errors.Is(err, errEmptyKey)
 	}
-	hasMessage := false
 	for at := 0; at < len(b.records); {
 		r, ok := b.parseRecord(b.records[at:])
 		if !ok {
 			return fmt.Sprintf("has a corrupt or incomplete record at byte %d", at), b.isTornAt(at)
 		}
 		at += r.size
+		scan.end.Offset = int64(at)
 		scan.lastSeq = max(scan.lastSeq, r.seq)
 		if r.isTombstone || r.seq == 0 {
 			continue
 		}
-		if !hasMessage {
+		if !scan.endsWithMessages {
 			scan.addGapBefore(r.seq)
+			scan.starts = append(scan.starts, blockStart{index, r.seq, b.isCompressed()})
 		}
-		hasMessage = true
+		scan.endsWithMessages = true
 		scan.lastMessage = max(scan.lastMessage, r.seq)
 	}
 	return "", false

@@ -7,7 +7,9 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
+	"path"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -20,7 +22,7 @@ func (s *Store) Check(ctx context.Context, syncsAlways bool) (*Report, error) {
 	s.ledger = s.readLedger()
 	s.isCanceled = func() bool { return ctx.Err() != nil }
 	r := &Report{IsSealed: s.ledger.isSeal(), Copies: map[string]*Copy{}}
-	if !s.knowsFormat {
+	if !s.knowsFormat() {
 		r.Skipped = natsimpl.DescribeMismatch()
 	}
 	for _, group := range s.listNames(groupsDir) {
@@ -30,7 +32,7 @@ func (s *Store) Check(ctx context.Context, syncsAlways bool) (*Report, error) {
 		c := r.ensureCopy(stream)
 		d := s.streamDir(stream)
 		switch {
-		case !s.knowsFormat:
+		case !s.knowsFormat():
 		case d.hasOtherKey():
 			r.Skipped = "the encryption key does not open stream " + stream
 		default:
@@ -62,13 +64,20 @@ func (d blockDir) checkStream(c *Copy, syncsAlways bool) {
 		mark = Mark{}
 	}
 	c.lastSeq = mark.LastSeq
-	if c.IsReplicated() { // It is synced only before a snapshot, so its other replicas judge what it lacks.
+	// A seal says more than a mark. A replicated stream is synced only before a snapshot, so its peers judge what it lacks.
+	if d.ledger.isSeal() || c.IsReplicated() {
 		mark = Mark{}
 	}
 	scan := d.scanBlocks(mark)
+	c.Damage = append(c.Damage, scan.damage...)
+	if len(scan.damage) == 0 {
+		d.compareWithMark(c, scan, mark)
+	}
+	if syncsAlways && scan.lastSeq > c.snapshot.Last {
+		c.truncatedBlock = scan.findCompressed(c.snapshot.Last)
+	}
 	// Without a mark, the server may have crashed while it fetched the messages of its snapshot.
 	scan.addGapBefore(max(scan.lastSeq, min(c.lastSeq, c.snapshot.Last)) + 1)
-	c.Damage = append(c.Damage, scan.damage...)
 	if scan.lastSeq < c.snapshot.Last {
 		c.Unfetched = Range{scan.lastSeq + 1, c.snapshot.Last}
 	}
@@ -85,11 +94,29 @@ func (d blockDir) checkStream(c *Copy, syncsAlways bool) {
 	for _, consumer := range d.listNames(d.dir + "/obs") {
 		position, err := d.readPosition(consumer)
 		if err != nil {
-			c.addDamage(d.dir+"/obs/"+consumer+"/"+consumerStateName, d.describeReadError(err))
+			d.reportUnreadable(c, d.dir+"/obs/"+consumer+"/"+consumerStateName, err)
 		}
 		if position > 0 {
 			c.Positions[consumer] = position
 		}
+	}
+}
+
+// compareWithMark checks intact blocks that have no record of the marked sequence number. That alone proves nothing, because
+// compaction drops the records of deleted messages. But it never touches the last block, so the end of the blocks only advances.
+func (d blockDir) compareWithMark(c *Copy, scan blockScan, mark Mark) {
+	if scan.lastSeq >= mark.LastSeq || mark.IsLazy {
+		return
+	}
+	shortfall := Damage{d.dir + "/msgs", fmt.Sprintf("ends at sequence %d instead of %d", scan.lastSeq, mark.LastSeq)}
+	switch {
+	case !mark.covers(scan.end):
+		c.lacksLastSeq = true
+	case mark.End == (Position{}) && !scan.endsWithMessages: // An earlier release has written the mark.
+		c.lacksLastSeq = true
+		c.Doubts = append(c.Doubts, shortfall)
+	default:
+		c.Damage = append(c.Damage, shortfall)
 	}
 }
 
@@ -103,7 +130,7 @@ func (d blockDir) checkConfig(c *Copy) server.FileStreamInfo {
 	isInterruptedUpdate := err == nil && d.exists(groupsDir)
 	isInterruptedCreation := !d.exists(d.checksumFile()) && !d.hasMessages()
 	if !isInterruptedUpdate && !isInterruptedCreation {
-		c.addDamage(d.configFile(), d.describeReadError(cmp.Or(err, errChecksum)))
+		d.reportUnreadable(c, d.configFile(), cmp.Or(err, errChecksum))
 	}
 	return server.FileStreamInfo{}
 }
@@ -118,11 +145,20 @@ func (d blockDir) hasMessages() bool {
 	return false
 }
 
-func (d blockDir) configFile() string   { return d.dir + "/" + server.JetStreamMetaFile }
 func (d blockDir) checksumFile() string { return d.dir + "/" + server.JetStreamMetaFileSum }
 
+// configFile returns the file with the configuration. That is the staged one if a crash has come between the write of its
+// checksum and its rename.
+func (d blockDir) configFile() string {
+	file := d.dir + "/" + server.JetStreamMetaFile
+	if d.exists(file+stagedSuffix) && d.matchesChecksum(file+stagedSuffix) {
+		return file + stagedSuffix
+	}
+	return file
+}
+
 func (d blockDir) readConfig() (config server.FileStreamInfo, _ error) {
-	text, err := d.readDecrypted(d.dir, server.JetStreamMetaFile, d.name())
+	text, err := d.readDecrypted(d.dir, path.Base(d.configFile()), d.name())
 	if err != nil {
 		return config, err
 	}
@@ -132,14 +168,16 @@ func (d blockDir) readConfig() (config server.FileStreamInfo, _ error) {
 	return config, nil
 }
 
-// sumConfig returns what the checksum file of the configuration should contain.
-func (d blockDir) sumConfig() string {
-	stored, _ := d.readFile(d.configFile()) // readConfig reports the error.
+// sumConfig returns what the checksum file should contain for a configuration.
+func (d blockDir) sumConfig(file string) string {
+	stored, _ := d.readFile(file) // readConfig reports the error.
 	return hex.EncodeToString(binary.LittleEndian.AppendUint64(nil, newHasher(d.name()).sumParts(stored)))
 }
 
-func (d blockDir) isConfigIntact() bool {
+func (d blockDir) isConfigIntact() bool { return d.matchesChecksum(d.configFile()) }
+
+func (d blockDir) matchesChecksum(file string) bool {
 	sum, err := d.readFile(d.checksumFile())
 	d.recordAccessError(err)
-	return string(sum) == d.sumConfig()
+	return string(sum) == d.sumConfig(file)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/embedded/internal/durable"
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -113,7 +114,7 @@ func TestAnotherServerInvalidatesTheSeal(t *testing.T) {
 func TestSealProtectsAnUnknownFormat(t *testing.T) {
 	natstest.Scenario(t)
 	s := fillStore(t, t.TempDir(), "", jetstream.StreamConfig{MaxBytes: 120_000}, 100, 1000)
-	s.knowsFormat = false
+	s.support = natsimpl.Unknown
 	must(0, s.Seal(nil))
 	file := s.resolve(s.streamDir("S").blockFile(1))
 	must(0, os.WriteFile(file, bytes.Replace(must(os.ReadFile(file)), []byte("x"), []byte("y"), 1), 0o600))

@@ -1,9 +1,11 @@
 // Package filestore checks the files of a stopped nats-server. Its own recovery truncates a block at the first bad
 // checksum and takes missing records for deleted messages, so damage must be found before it opens the store.
 //
-// The check has two sources of evidence. The ledger, which this package writes, needs no knowledge of any format. The
-// checksums that nats-server writes have a private format, and are read only with the version that was reviewed.
+// Damage needs proof: the seal or the marks in the ledger, which this package writes, or a failed checksum. With a verified
+// version of nats-server, a file that it replaces atomically and that cannot be parsed counts as a failed checksum. Whatever
+// is merely inferred from the layout of the files is a gap, which the peers can confirm, or a doubt, which is logged.
 package filestore
 
-// check.go holds the check and its result, and ledger.go the ledger. record.go, block.go, keys.go, consumer.go and
-// raft.go read the formats of nats-server. aside.go and salvage.go change a damaged store.
+// check.go holds the check, report.go its result and ledger.go the ledger. layout.go, record.go, block.go, keys.go,
+// consumer.go and raft.go read the formats of nats-server. release.go prepares an intact store for its recovery, and
+// aside.go and salvage.go change a damaged one.

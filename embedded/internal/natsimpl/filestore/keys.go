@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"golang.org/x/crypto/chacha20"
@@ -59,7 +60,11 @@ func (d blockDir) hasOtherKey() bool {
 
 // readDecrypted reads a small file in the directory of a stream, a Raft log or a consumer.
 func (d blockDir) readDecrypted(dir, name, purpose string) ([]byte, error) {
-	key, err := d.openKey(dir+"/"+server.JetStreamMetaFileKey, purpose)
+	keyFile := dir + "/" + server.JetStreamMetaFileKey
+	if strings.HasSuffix(name, stagedSuffix) && d.exists(keyFile+stagedSuffix) {
+		keyFile += stagedSuffix
+	}
+	key, err := d.openKey(keyFile, purpose)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

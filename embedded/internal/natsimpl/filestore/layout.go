@@ -80,7 +80,8 @@ func hasUnknownEntries(dir string, known ...string) bool {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return !strings.HasPrefix(e.Name(), ".") && !slices.Contains(known, strings.TrimSuffix(e.Name(), ".tmp"))
+		name := strings.TrimSuffix(strings.TrimSuffix(e.Name(), ".tmp"), stagedSuffix)
+		return !strings.HasPrefix(name, ".") && !slices.Contains(known, name)
 	})
 }
 

@@ -1,6 +1,7 @@
 package filestore
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -44,6 +45,31 @@ type Mark struct {
 	// IsLazy says that later writes are not synced immediately. A power failure can then keep the removal of the block that
 	// had LastSeq, and lose the next one.
 	IsLazy bool `json:"is_lazy,omitempty"`
+	// End is where the blocks ended after LastSeq was written. It is the zero value if that is unknown.
+	End Position `json:"end,omitzero"`
+}
+
+// Position is a place in the blocks of a stream.
+type Position struct {
+	Block  int   `json:"block"`
+	Offset int64 `json:"offset"`
+}
+
+// covers reports whether a record at p may have been written before the mark.
+func (m Mark) covers(p Position) bool {
+	isBefore := cmp.Or(cmp.Compare(p.Block, m.End.Block), cmp.Compare(p.Offset, m.End.Offset)) < 0
+	return isBefore || m.End == Position{}
+}
+
+// FindEnd returns where the blocks of a running stream end, or the zero value if they have changed meanwhile.
+func (s *Store) FindEnd(stream string) Position {
+	d := New(s.root).streamDir(stream) // Listing the blocks can change a Store, and the caller is a background task.
+	last := slices.Max(append(d.listBlocks(), 0))
+	info, err := os.Stat(d.resolve(d.blockFile(last)))
+	if err != nil {
+		return Position{}
+	}
+	return Position{last, info.Size()}
 }
 
 type sealedFile struct {
@@ -72,19 +98,6 @@ func (s *Store) writeLedger(l ledger) error {
 // WriteMarks records how far the streams of a running server have been written.
 func (s *Store) WriteMarks(marks map[string]Mark) error { return s.writeLedger(ledger{Marks: marks}) }
 
-// Release hands a checked store over to a server, which makes the ledger obsolete.
-func (s *Store) Release(r *Report) error {
-	for _, c := range r.Copies {
-		// With an index that is ahead of the blocks, nats-server would take the rest for deleted instead of fetching it.
-		if c.Unfetched.Last > 0 {
-			if err := durable.Remove(s.resolve(s.streamDir(c.Name).indexFile())); err != nil {
-				return err
-			}
-		}
-	}
-	return durable.Remove(s.resolve(ledgerFile))
-}
-
 // Seal syncs the files of a stopped server and records them, so that the next check finds any change.
 func (s *Store) Seal(marks map[string]Mark) error {
 	before, err := s.listFiles()
@@ -107,7 +120,7 @@ func (s *Store) Seal(marks map[string]Mark) error {
 			continue
 		}
 		index, isBlock := parseBlockName(path.Base(file))
-		if isBlock && s.knowsFormat && index < lastBlocks[path.Dir(file)] {
+		if isBlock && s.knowsFormat() && index < lastBlocks[path.Dir(file)] {
 			files[file] = sealedFile{Size: stat.size}
 			continue
 		}

@@ -19,15 +19,15 @@ func (s *Store) checkGroup(r *Report, group string) {
 	}
 	c := r.ensureCopy(name)
 	c.Groups = append(c.Groups, group)
-	if !s.knowsFormat || d.hasOtherKey() {
+	if !s.knowsFormat() || d.hasOtherKey() {
 		return
 	}
 	if configErr != nil {
-		c.addDamage(d.configFile(), s.describeReadError(configErr))
+		s.reportUnreadable(c, d.configFile(), configErr)
 	}
 	c.Damage = append(c.Damage, d.scanBlocks(Mark{}).damage...)
 	if peers, err := s.readFile(d.dir + "/peers.idx"); err == nil && electsItself(peers) {
-		c.addDamage(d.dir+"/peers.idx", "is corrupt")
+		s.reportUnreadable(c, d.dir+"/peers.idx", errors.New("it contradicts itself"))
 	}
 	file := d.findSnapshot()
 	data, err := d.readSnapshot(file)
@@ -47,7 +47,7 @@ func (d blockDir) readGroupConfig() (server.FileStreamInfo, error) {
 	switch {
 	case len(stored) == 0:
 		return server.FileStreamInfo{}, nil
-	case len(sum) > 0 && d.knowsFormat && !d.isConfigIntact():
+	case len(sum) > 0 && d.knowsFormat() && !d.isConfigIntact():
 		return server.FileStreamInfo{}, errChecksum
 	}
 	return d.readConfig()

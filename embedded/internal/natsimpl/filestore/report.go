@@ -31,7 +31,8 @@ type Copy struct {
 	IsPresent bool // The directory of the stream exists.
 	Replicas  int  // as configured; 0 if that is unknown
 	Groups    []string
-	Damage    []Damage
+	Damage    []Damage // proven
+	Doubts    []Damage // suspected, but not proven
 	// Unfetched is the end of the Raft snapshot that the blocks lack, if any. nats-server fetches it from the leader.
 	Unfetched Range
 
@@ -44,6 +45,10 @@ type Copy struct {
 
 	snapshot Range  // the messages of the stream at its last Raft snapshot
 	lastSeq  uint64 // according to the ledger
+
+	// These fields tell Release what the recovery of nats-server would get wrong.
+	lacksLastSeq   bool // The record of lastSeq was deleted, and compaction has dropped it.
+	truncatedBlock int  // the compressed block in which the replay of the Raft log begins, or 0
 }
 
 // Range is an inclusive range of sequence numbers.

@@ -66,14 +66,14 @@ func (v salvage) salvageStream(lastSeq uint64) error {
 	if !v.exists(v.dir) {
 		return nil
 	}
-	if !v.knowsFormat { // The recovery of nats-server decides what remains.
+	if !v.knowsFormat() { // The recovery of nats-server decides what remains.
 		return os.CopyFS(filepath.Join(v.aside, v.dir), os.DirFS(v.resolve(v.dir)))
 	}
 	if _, err := v.readConfig(); err != nil {
 		return v.moveAside(v.dir)
 	}
 	if !v.isConfigIntact() {
-		if err := v.replaceFile(v.checksumFile(), []byte(v.sumConfig())); err != nil {
+		if err := v.replaceFile(v.checksumFile(), []byte(v.sumConfig(v.configFile()))); err != nil {
 			return err
 		}
 	}
@@ -140,10 +140,7 @@ func (v salvage) salvageBlock(index int) (lastSeq uint64, lostTail bool, _ error
 	if len(intact) == len(b.records) {
 		return lastSeq, false, nil
 	}
-	if b.key.seed != nil {
-		intact = b.key.applyKeystream(nil, intact)
-	}
-	return lastSeq, lostTail, v.replaceFile(v.blockFile(index), intact)
+	return lastSeq, lostTail, v.replaceFile(v.blockFile(index), b.encode(intact))
 }
 
 func (v salvage) moveAside(file string) error {

@@ -20,13 +20,17 @@ const (
 	groupsDir  = server.DEFAULT_SYSTEM_ACCOUNT + "/_js_"
 	// indexName is a cache with a checksum, which nats-server rebuilds from the blocks.
 	indexName = "index.db"
+	// expiryName is a cache of the times at which messages expire, which nats-server also rebuilds.
+	expiryName = "thw.db"
+	// stagedSuffix marks a configuration or its key that nats-server has written, and renames once it has written the checksum.
+	stagedSuffix = ".new"
 )
 
 // Store is the directory in which a nats-server keeps its streams. It is not safe for concurrent use.
 type Store struct {
-	root        string
-	keys        []string
-	knowsFormat bool
+	root    string
+	keys    []string
+	support natsimpl.Support
 
 	// Check sets these fields.
 	ledger     ledger
@@ -40,8 +44,10 @@ type Store struct {
 
 // New returns the store in a directory. Its files may be encrypted with any of the keys.
 func New(root string, keys ...string) *Store {
-	return &Store{root: root, keys: keys, knowsFormat: natsimpl.LinkedSupport() != natsimpl.Unknown}
+	return &Store{root: root, keys: keys, support: natsimpl.LinkedSupport()}
 }
+
+func (s *Store) knowsFormat() bool { return s.support != natsimpl.Unknown }
 
 // resolve returns the full path of a file in the store.
 func (s *Store) resolve(file string) string { return filepath.Join(s.root, filepath.FromSlash(file)) }
@@ -78,4 +84,14 @@ func (s *Store) describeReadError(err error) string {
 		return "is missing"
 	}
 	return "cannot be read: " + err.Error()
+}
+
+// reportUnreadable reports a small file that cannot be read, parsed or verified. An unverified version of nats-server may
+// have another way to recover it.
+func (s *Store) reportUnreadable(c *Copy, file string, err error) {
+	if problem := s.describeReadError(err); s.support == natsimpl.Verified {
+		c.addDamage(file, problem)
+	} else {
+		c.Doubts = append(c.Doubts, Damage{file, problem})
+	}
 }

@@ -27,6 +27,8 @@ type peer struct {
 	isAdmitted  bool
 }
 
+func (p peer) isUnchecked() bool { return p.identity == nil && p.answer == unanswered }
+
 type answer int
 
 const (

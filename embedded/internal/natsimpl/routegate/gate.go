@@ -11,6 +11,8 @@ import (
 	"crypto/subtle"
 	"crypto/tls"
 	"encoding/json"
+	"fmt"
+	"net"
 	"sync"
 	"time"
 
@@ -25,9 +27,11 @@ type Config struct {
 	Identity     Identity    // at the start
 	User, Secret string      // Without a Secret, any credentials are accepted.
 	TLS          *tls.Config // nil for plaintext
-	Peers        []string    // as configured, with the hosts for which their certificates are valid
+	Peers        []string    // the addresses of the routes, with the hosts for which their certificates are valid
 	// OnRefusal is called with the reason whenever this server or another one refuses a greeting.
 	OnRefusal func(addr, reason string)
+	// OnUnchecked is called when a server is admitted although neither side has judged the identity of the other.
+	OnUnchecked func(addr string)
 }
 
 // Gate implements server.Authentication for routes. Its methods are safe for concurrent use.
@@ -99,7 +103,7 @@ func (g *Gate) Check(c server.ClientAuthentication) bool {
 	case opts.Name == g.srv.ID(): // nats-server closes a route to itself.
 		return true
 	}
-	return g.admitRoute(opts.Name)
+	return g.admitRoute(opts.Name, c.RemoteAddress())
 }
 
 func (g *Gate) acceptGreeting(c server.ClientAuthentication) bool {
@@ -115,7 +119,7 @@ func (g *Gate) acceptGreeting(c server.ClientAuthentication) bool {
 	return conflict == ""
 }
 
-func (g *Gate) admitRoute(process string) bool {
+func (g *Gate) admitRoute(process string, addr net.Addr) bool {
 	// A slow greeting must not turn its own route into that of an earlier release, so the wait does not count.
 	dialed := time.Now()
 	g.updatePeer(process, func(p *peer) {
@@ -130,12 +134,19 @@ func (g *Gate) admitRoute(process string) bool {
 		own, p, changed := g.identity, g.peers[process], g.changed
 		g.mu.Unlock()
 		if verdict := judgeRoute(own, p, g.listRouted(), dialed); verdict != unanswered {
-			g.updatePeer(process, func(p *peer) { p.isAdmitted = verdict == accepted })
+			var wasAdmitted bool
+			g.updatePeer(process, func(p *peer) { wasAdmitted, p.isAdmitted = p.isAdmitted, verdict == accepted })
+			if verdict == accepted && p.isUnchecked() && !wasAdmitted {
+				g.cfg.OnUnchecked(fmt.Sprint(addr))
+			}
 			return verdict == accepted
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
+			if p.isUnchecked() { // The other server may not recognize the notices of its nats-server, and then neither may this one.
+				g.greetPeers()
+			}
 			return false
 		}
 	}

@@ -39,12 +39,23 @@ func (g *Gate) HandleNotice(format string, args []any) {
 	if hostOf(addr) == "" {
 		addr = configured
 	}
+	g.scheduleGreeting(addr, hostOf(configured))
+}
+
+// greetPeers greets all configured peers. It does not block.
+func (g *Gate) greetPeers() {
+	for _, addr := range g.cfg.Peers {
+		g.scheduleGreeting(addr, hostOf(addr))
+	}
+}
+
+func (g *Gate) scheduleGreeting(addr, host string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	_, isRunning := g.greeting[addr]
 	g.greeting[addr] = isRunning
 	if !isRunning && g.lifetime.Err() == nil {
-		g.greeters.Go(func() { g.runGreeter(addr, hostOf(configured)) })
+		g.greeters.Go(func() { g.runGreeter(addr, host) })
 	}
 }
 
