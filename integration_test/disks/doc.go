@@ -2,5 +2,9 @@
 //
 //	go test -tags long ./integration_test/disks -long -rounds 100 -timeout 2h
 //
+// The differential test compares the check of the files with a plain nats-server. Run it for each new version of that:
+//
+//	tools/with-nats latest go test -tags long ./integration_test/disks -long -run PlainServer -rounds 500 -timeout 1h
+//
 // The tests that mount file systems also need the tag hosts, Linux, root and mkfs.ext4.
 package disks
