@@ -181,7 +181,7 @@ func TestServersOfAnotherCluster(t *testing.T) {
 	cfgs := configs(t, 3)
 	cfgs[1].Cluster.Name, cfgs[2].Cluster.Name = "other", "other"
 	cfgs[1].Cluster.Secret, cfgs[2].Cluster.Secret = "s", "s"
-	startFails(t, cfgs, "compare Cluster.Name, Secret and TLS")
+	startFails(t, cfgs, "use the same Cluster.Name")
 }
 
 // startFails starts servers that do not become a cluster. The error of one of them must say why.

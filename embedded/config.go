@@ -47,8 +47,8 @@ type Config struct {
 	// nats-server. Its notices, and the warnings that accompany every healthy start or stop, have the level slog.LevelInfo-1.
 	// Its debug messages are logged only if slog.LevelDebug is enabled when the server starts.
 	//
-	// If Log is nil, only warnings about unsafe settings, damaged data, restores, refused servers and what Start is waiting
-	// for are written, to standard error.
+	// If Log is nil, only messages about unsafe settings, a new directory, damaged data, restores, refused servers and what
+	// Start is waiting for are written, to standard error.
 	Log *slog.Logger
 
 	// SyncEvery trades durability for throughput. With the default of 0, every write is synced to disk (fsync) before
@@ -96,9 +96,9 @@ type Config struct {
 	// OldEncryptionKey is the previous EncryptionKey. To rotate the key, set it for the first start with the new one.
 	OldEncryptionKey string
 
-	// AcceptLoss lets the server start although data is damaged that no other server can replace. Set it to the code in the
-	// [ErrDamaged] of the previous Start, such as "loss-3f9a1c07be". The code names that one loss, so it has no effect on a
-	// later one. Intact messages stay, a damaged consumer is removed, and the original files are kept in Dir/catga.damaged.
+	// AcceptLoss lets the server start although data is damaged or gone that no other server can replace. Set it to the code
+	// in the [ErrDamaged] of the previous Start, such as "loss-3f9a1c07be". The code names that one loss, so it has no effect
+	// on a later one. Intact messages stay, a damaged consumer is removed, and the original files are kept in Dir/catga.damaged.
 	AcceptLoss string
 
 	// RestoreFrom is the path of a backup, or of a directory of backups such as that of admin.BackupEvery. Start restores it

@@ -2,14 +2,17 @@ package embedded
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 	"github.com/catga/catga-go/internal/natstest"
 )
@@ -110,4 +113,27 @@ func TestExpiredMessagesStayGoneAfterTwoCrashes(t *testing.T) {
 		r.restartAfterCrash()
 	}
 	r.wantIntact(38)
+}
+
+func TestStartAfterACrashLogsOneWarning(t *testing.T) {
+	natstest.Scenario(t)
+	t.Parallel()
+	for _, cfgs := range [][]Config{{{Dir: t.TempDir()}}, configs(t, 3)} {
+		servers := startAll(t, cfgs)
+		use := func() {
+			node := must(cluster.New(servers[len(cfgs)-1].Conn(), cluster.Config{Cluster: "shop", Log: slog.New(slog.DiscardHandler)}))
+			must(0, node.Join(within(t, time.Minute)))
+			must(0, node.Leave(within(t, time.Minute)))
+		}
+		use()
+		closeAll(servers[0]) // A clean stop writes the caches that the crash outdates.
+		servers[0] = startAll(t, cfgs[:1])[0]
+		use()
+		crash(t, servers[0], cfgs[0])
+		log := captureLog(&cfgs[0])
+		startAll(t, cfgs[:1])
+		if text := log(); !strings.Contains(text, "did not stop cleanly") || strings.Contains(text, "nats-server: ") {
+			t.Errorf("%d servers:\n%s", len(cfgs), text)
+		}
+	}
 }

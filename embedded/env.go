@@ -39,7 +39,8 @@ import (
 //	CATGA_GROW                Cluster.Grow      false
 //
 // An empty variable counts as unset. If that turns off authentication, encryption or replication, a warning is written
-// to standard error. CATGA_ELECTION_TIMEOUT applies to a whole process and is not part of a Config: pass it to
+// to standard error. So is one for a variable that looks like a misspelling of these, and for the settings of a cluster
+// without CATGA_PEERS. CATGA_ELECTION_TIMEOUT applies to a whole process and is not part of a Config: pass it to
 // failover.SetElectionTimeout first.
 //
 // Each override has the form "NAME=value" and replaces a variable, as a command-line flag would. An empty override also
@@ -47,12 +48,13 @@ import (
 //
 // The error wraps [ErrConfig] and names every variable that cannot be parsed. [Start] validates the result.
 func ConfigFromEnv(overrides ...string) (Config, error) {
-	env := environment{overrides: map[string]string{}}
+	env := environment{overrides: map[string]string{}, isGiven: map[string]bool{}}
 	for _, override := range overrides {
 		name, value, _ := strings.Cut(override, "=")
 		env.overrides[name] = value
 	}
 	cfg := env.readConfig()
+	env.findMisspellings()
 	for _, name := range slices.Sorted(maps.Keys(env.overrides)) {
 		env.problems = append(env.problems, fmt.Sprintf("the override %.200q names no variable", name))
 	}
@@ -68,6 +70,7 @@ func ConfigFromEnv(overrides ...string) (Config, error) {
 // environment reads variables, and collects their problems.
 type environment struct {
 	overrides map[string]string // those that have not been read yet
+	isGiven   map[string]bool   // whether each variable that has been read has a value
 	problems  []string
 	warnings  []string
 }
@@ -99,6 +102,7 @@ func (e *environment) readConfig() Config {
 		if cfg.Cluster.Grow {
 			e.problems = append(e.problems, "CATGA_GROW needs CATGA_PEERS: list all three or five servers")
 		}
+		e.warnOfClusterSettings()
 		cfg.Cluster = Cluster{}
 	}
 	e.checkPath("CATGA_DIR", cfg.Dir)
@@ -107,6 +111,56 @@ func (e *environment) readConfig() Config {
 		e.warnings = append(e.warnings, "CATGA_ELECTION_TIMEOUT has no effect: call failover.SetElectionTimeout first")
 	}
 	return cfg
+}
+
+// warnOfClusterSettings names the variables that a standalone server ignores. CATGA_CLUSTER is not among them, because the catga
+// command has another use for it.
+func (e *environment) warnOfClusterSettings() {
+	ignored := slices.DeleteFunc([]string{"CATGA_PEER_ADDR", "CATGA_SECRET", "CATGA_OPERATOR_PASSWORD"},
+		func(name string) bool { return !e.isGiven[name] })
+	if len(ignored) > 0 {
+		e.warnings = append(e.warnings, "CATGA_PEERS is not set, so the server runs standalone and ignores "+strings.Join(ignored, ", "))
+	}
+}
+
+// findMisspellings warns of each unknown variable that resembles one without a value. It never logs a value.
+func (e *environment) findMisspellings() {
+	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
+		name, _, _ := strings.Cut(entry, "=")
+		if _, isKnown := e.isGiven[name]; isKnown {
+			continue
+		}
+		for _, known := range slices.Sorted(maps.Keys(e.isGiven)) {
+			if !e.isGiven[known] && resembles(name, known) {
+				e.warnings = append(e.warnings, fmt.Sprintf("the variable %.200q has no effect: did you mean %s?", name, known))
+				break
+			}
+		}
+	}
+}
+
+// resembles reports whether name differs from known by its case, and by at most one typo or, if that is long, two.
+func resembles(name, known string) bool {
+	typos := 1
+	if len(known) > len("CATGA_NAME") { // With two, CATGA_NODE would resemble it.
+		typos = 2
+	}
+	return isWithinEdits(strings.ToUpper(name), known, typos)
+}
+
+// isWithinEdits reports whether a few insertions, deletions, substitutions or swaps of adjacent bytes turn a into b.
+func isWithinEdits(a, b string, edits int) bool {
+	for a != "" && b != "" && a[0] == b[0] {
+		a, b = a[1:], b[1:]
+	}
+	if a == "" || b == "" || edits == 0 {
+		return len(a)+len(b) <= edits
+	}
+	isSwapped := len(a) > 1 && len(b) > 1 && a[0] == b[1] && a[1] == b[0]
+	if isSwapped && isWithinEdits(a[2:], b[2:], edits-1) {
+		return true
+	}
+	return isWithinEdits(a[1:], b, edits-1) || isWithinEdits(a, b[1:], edits-1) || isWithinEdits(a[1:], b[1:], edits-1)
 }
 
 // checkPath reports what a shell would have handled, and an env file does not.
@@ -122,11 +176,13 @@ func (e *environment) checkPath(name, path string) {
 
 // read returns a variable verbatim, or fallback if it is blank.
 func (e *environment) read(name, fallback string) string {
-	if value, ok := e.overrides[name]; ok {
-		delete(e.overrides, name)
-		return value
+	value, isOverridden := e.overrides[name]
+	delete(e.overrides, name)
+	if !isOverridden {
+		value = os.Getenv(name)
 	}
-	if value := os.Getenv(name); setting.Clean(value) != "" {
+	e.isGiven[name] = setting.Clean(value) != ""
+	if isOverridden || e.isGiven[name] {
 		return value
 	}
 	return fallback

@@ -55,3 +55,33 @@ func TestConfigFromEnvWarns(t *testing.T) {
 		}
 	}
 }
+
+func TestConfigFromEnvFindsMisspellings(t *testing.T) {
+	for name, want := range map[string]string{
+		"CATGA_PEER": "CATGA_PEERS", "CAGTA_PEERS": "CATGA_PEERS", "catga_token": "CATGA_TOKEN", "CATGA_DRI": "CATGA_DIR",
+		"CATGA_RESTOREFROM": "CATGA_RESTORE_FROM", "CATGA_ENCRYPTON_KEYS": "CATGA_ENCRYPTION_KEY",
+		"CATGA_NODE": "", "CATGA_PORT": "", "CATGA_SERVICE_HOST": "", "CATGA_URL": "", "CATGA_VERBOSE": "", "CATGA_NAMES": "",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("CATGA_NAME", "a")
+			t.Setenv(name, "confidential")
+			if os.Getenv(want) != "" { // Windows ignores the case.
+				return
+			}
+			text := printed(t, func() { must(ConfigFromEnv()) })
+			if !strings.Contains(text, want) || want == "" && text != "" || strings.Contains(text, "confidential") {
+				t.Errorf("got %q, want %q", text, want)
+			}
+		})
+	}
+}
+
+func TestConfigFromEnvWarnsOfAClusterWithoutPeers(t *testing.T) {
+	t.Setenv("CATGA_SECRET", "secret")
+	if text := printed(t, func() { must(ConfigFromEnv()) }); !strings.Contains(text, "standalone and ignores CATGA_SECRET") {
+		t.Errorf("without peers: %q", text)
+	}
+	if text := printed(t, func() { must(ConfigFromEnv("CATGA_PEERS=a:1,b:1,c:1")) }); text != "" {
+		t.Errorf("with peers: %q", text)
+	}
+}

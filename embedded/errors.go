@@ -16,10 +16,11 @@ var (
 	// ErrDirUnusable means that Config.Dir cannot be created, read or written.
 	ErrDirUnusable = failure.ErrDirUnusable
 	// ErrDirMode means that Config.Dir belongs to another server or cluster, or was created in the other mode
-	// (standalone or clustered). Cluster.Grow turns a standalone directory into a clustered one.
+	// (standalone or clustered), or is a copy of the directory of a running peer. Cluster.Grow turns a standalone
+	// directory into a clustered one.
 	ErrDirMode = failure.ErrDirMode
-	// ErrDamaged means that Config.Dir has damaged data that no other server can replace. The message names the streams,
-	// and the code for Config.AcceptLoss. Such an error also wraps [ErrNotReady].
+	// ErrDamaged means that Config.Dir has damaged or missing data that no other server can replace. The message names the
+	// streams, and the code for Config.AcceptLoss. Such an error also wraps [ErrNotReady].
 	ErrDamaged = failure.ErrDamaged
 	// ErrRestore means that the backup at Config.RestoreFrom is missing, damaged or ambiguous, or could not be loaded.
 	ErrRestore = failure.ErrRestore

@@ -1,11 +1,15 @@
 package embedded
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/catga/catga-go/embedded/internal/datadir"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -92,4 +96,53 @@ func TestServerKeepsItsIdentity(t *testing.T) {
 	twin.Cluster.Peers = []string{twin.Cluster.Addr, cfgs[1].Cluster.Addr, cfgs[2].Cluster.Addr}
 	err = startUntilLogged(t, twin, "another server named")
 	wantError(t, err, ErrNotReady, "another server named")
+}
+
+func TestCopyOfARunningPeerIsRefused(t *testing.T) {
+	t.Parallel()
+	cfgs := configs(t, 3)
+	servers := startAll(t, cfgs)
+	awaitClusterID(t, servers...)
+	closeAll(servers[1:]...)
+	must(0, os.RemoveAll(cfgs[2].Dir))
+	must(0, os.CopyFS(cfgs[2].Dir, os.DirFS(cfgs[1].Dir)))
+	original := startAll(t, cfgs[1:2])[0]
+	_, err := Start(within(t, time.Minute), cfgs[2])
+	wantError(t, err, ErrDirMode, fmt.Sprintf("%q, which is running at %s", original.Name(), cfgs[1].Cluster.Addr))
+}
+
+func TestRefusedServerLogsOneCause(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	for want, change := range map[string]func(*Config){
+		"different secrets": func(cfg *Config) { cfg.Cluster.Secret = "mistyped" },
+		"another cluster": func(cfg *Config) {
+			dir := must(datadir.Open(cfg.Dir))
+			id := must(dir.EnsureIdentity())
+			id.ClusterID = "from before a restore"
+			must(0, errors.Join(dir.WriteIdentity(id), dir.Close()))
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			cfgs := configs(t, 3)
+			for n := range cfgs {
+				cfgs[n].Cluster.Secret = "secret"
+			}
+			refusedLog, healthyLog := captureLog(&cfgs[0]), captureLog(&cfgs[1])
+			servers := startAll(t, cfgs)
+			replicated(t, servers[0].Conn())
+			awaitClusterID(t, servers...)
+			closeAll(servers[0])
+			change(&cfgs[0])
+			_, err := Start(within(t, 20*time.Second), cfgs[0])
+			wantError(t, err, ErrNotReady, want)
+			for _, text := range []string{err.Error(), refusedLog(), healthyLog()} {
+				if !strings.Contains(text, want) || strings.Contains(text, "empty Dir") || strings.Count(text, "\n") > 4 {
+					t.Errorf("want a few lines about %q, got:\n%s", want, text)
+				}
+				t.Log(text)
+			}
+		})
+	}
 }

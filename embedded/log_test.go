@@ -103,7 +103,10 @@ func TestStandaloneStartAndStopAreQuiet(t *testing.T) {
 		}
 		must(0, s.Close())
 	}
-	log.wantQuiet(t, 4)
+	if n := len(log.find("the data directory is new")); n != 1 {
+		t.Errorf("%d lines announce the new directory", n)
+	}
+	log.wantQuiet(t, 5)
 }
 
 func TestRollingRestartIsQuiet(t *testing.T) {
@@ -130,7 +133,7 @@ func TestRollingRestartIsQuiet(t *testing.T) {
 				servers[i] = startAll(t, cfgs[i:i+1])[0]
 			}
 			closeAll(servers...)
-			log.wantQuiet(t, size*(4+2*(size-1))) // two starts and stops, and each peer is unreachable twice
+			log.wantQuiet(t, size*(5+2*(size-1))) // a new directory, two starts and stops, and each peer is unreachable twice
 		})
 	}
 }

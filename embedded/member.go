@@ -24,10 +24,9 @@ type member struct {
 	set settings
 	url string // empty without a listener
 
-	launchedAt time.Time
-	facts      memberFacts
+	facts memberFacts
 	// These measure the durations in the facts.
-	inStalemate, lackingStorage, lackingRoutes, unconfirmed, unidentified stopwatch
+	stalled, inStalemate, lackingStorage, lackingRoutes, unconfirmed, unidentified stopwatch
 }
 
 var _ natsio.SharedFate = (*member)(nil)
@@ -37,7 +36,7 @@ func launchInMemory(ctx context.Context, spec instance.Spec) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &member{Instance: i, launchedAt: time.Now()}, nil
+	return &member{Instance: i}, nil
 }
 
 func launchInStore(ctx context.Context, spec instance.Spec, store *integrity.Store) (*member, error) {
@@ -51,13 +50,14 @@ func launchInStore(ctx context.Context, spec instance.Spec, store *integrity.Sto
 		i.Go(func(ctx context.Context) { peering.ServeSyncs(ctx, i) })
 		i.Go(func(ctx context.Context) { peering.RecordNames(ctx, i) })
 	}
-	return &member{Instance: i, store: store, launchedAt: time.Now()}, nil
+	return &member{Instance: i, store: store}, nil
 }
 
 func (m *member) observeHealth() {
 	health := m.CheckHealth()
-	m.facts.uptime = time.Since(m.launchedAt)
+	m.facts.uptime = m.Uptime()
 	m.facts.problems = health.Problems
+	m.facts.stalled = m.stalled.observe(health.HasStalled)
 	if m.facts.lackingStorage = m.lackingStorage.observe(health.LacksStorage); health.LacksStorage {
 		m.facts.storageAdvice = m.AdviseOnStorage()
 	}
@@ -65,7 +65,7 @@ func (m *member) observeHealth() {
 
 func (m *member) observeCluster() {
 	meta := m.Metadata()
-	m.facts.uptime = time.Since(m.launchedAt)
+	m.facts.uptime = m.Uptime()
 	m.facts.hasAllPeers = m.CountServers() >= m.Spec.Servers
 	m.facts.hasLeader = meta.Leader != ""
 	m.facts.isVoter = meta.Size > len(meta.Replicas) // Replicas excludes this server.

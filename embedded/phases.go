@@ -23,11 +23,11 @@ const (
 	phaseReceive               // Take part in a growth or a restore, as a clustered server without data.
 	phaseClaim                 // Bind the directory to the name and the mode of the server.
 	phaseRestore               // Restore a backup on a standalone server without data.
-	phaseCheck                 // Verify the files.
+	phaseCheck                 // Verify the files, and that a directory in use still has them.
 	phaseConsult               // Ask the peers about the files, through a scout that can neither vote nor lead.
 	phaseRepair                // Set damaged copies aside, or salvage them.
 	phaseGrow                  // Copy the standalone store to the cluster, and return to phaseClaim.
-	phaseLaunch                // Rotate the encryption key, and start nats-server.
+	phaseLaunch                // Rotate the encryption key, refuse a clone of a running peer, and start nats-server.
 	phaseRecover               // Wait until a standalone server is healthy. The next five phases are for a clustered one.
 	phaseCatchUp               // Wait for a leader and for current replicas.
 	phaseConfirm               // Compare the copies that had no leader during phaseConsult.
@@ -46,6 +46,8 @@ const (
 	unhealthyTimeout = time.Second
 	// stalemateTimeout leaves time for the election of any replica that is complete.
 	stalemateTimeout = 15 * time.Second
+	// stallTimeout is how long a replica may fail to apply its Raft log before the server restarts to check its files again.
+	stallTimeout = 5 * time.Second
 	// storageTimeout lets a server that lacks storage catch up with a later change that resolves that.
 	storageTimeout = 10 * time.Second
 	// routesTimeout keeps a peer that is failing from delaying the start. nats-server dials a route once per second.
@@ -67,13 +69,15 @@ type facts struct {
 	mayRestore bool
 
 	// These fields describe the directory, until nats-server is launched.
-	mode       string
-	hasStreams bool
+	mode         string
+	hasStreams   bool
+	hasLostStore bool // The directory has been in use, and its store is gone.
 
 	store integrity.Status
 	round integrity.Round // the latest of phaseConsult
 
-	member memberFacts
+	member       memberFacts
+	hasRestarted bool
 }
 
 // memberFacts describes the running server. Each duration says for how long its condition has held, or is 0 if it does not.
@@ -86,6 +90,7 @@ type memberFacts struct {
 	storageAdvice string
 	obstacle      string // what phaseMeet or phaseProbe is waiting for
 
+	stalled        time.Duration
 	inStalemate    time.Duration
 	lackingStorage time.Duration
 	lackingRoutes  time.Duration
@@ -103,6 +108,9 @@ func (f facts) isSource() bool { return f.mayGrow && f.mode == datadir.ModeStand
 // isReceiver reports whether the directory waits to be filled. One without streams counts as new in any mode, because an
 // attempt without Grow often comes first.
 func (f facts) isReceiver() bool {
+	if f.hasLostStore && !f.mayRestore { // Grow can stay set, and must not hide the loss.
+		return false
+	}
 	isEmpty := !f.hasStreams && f.mode != datadir.ModeGrown
 	return f.isClustered() && f.mayBeFilled() && (isEmpty || f.mode == datadir.ModeGrowing)
 }
@@ -235,6 +243,8 @@ func afterCatchUp(f facts) step {
 		return catchUpAgain(f, "this server is not a voting member of the cluster yet. "+
 			"If it was removed in the last five minutes, wait, or start it with a new Name and an empty Dir")
 	case m.inStalemate > stalemateTimeout:
+		return proceedTo(phaseRestart)
+	case m.stalled > stallTimeout && !f.hasRestarted: // A failed replay can leave a damaged block, which the peers replace.
 		return proceedTo(phaseRestart)
 	case m.lackingStorage > storageTimeout:
 		return giveUp(ErrNotReady, "%s (%.300s)", m.storageAdvice, m.problems)

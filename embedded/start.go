@@ -25,6 +25,7 @@ import (
 // ignored, because in-process connections need neither.
 //
 // Start first verifies the files in Config.Dir. A clustered server replaces a damaged stream with a copy from its peers.
+// If the directory has been in use and its whole store is gone, Start returns [ErrDamaged] unless a peer can refill it.
 //
 // The error wraps [ErrConfig], [ErrDirUnusable], [ErrDirLocked], [ErrDirMode], [ErrDamaged], [ErrRestore], [ErrAddrInUse],
 // [ErrFailed] or [ErrNotReady], the last one together with the error of ctx if that is done. Recovery cannot be interrupted:
@@ -105,7 +106,7 @@ func (s *starter) runPhase(ctx context.Context, p phase) (err error) {
 	defer s.collectFacts()
 	switch p {
 	case phaseOpen:
-		s.dir, err = datadir.Open(s.set.Dir)
+		err = s.openDir()
 	case phaseReceive:
 		err = staging.Receive(ctx, s.describeStaging())
 	case phaseClaim:
@@ -153,6 +154,7 @@ func (s *starter) collectFacts() {
 		s.facts.member = s.member.facts
 	} else if s.dir != nil {
 		s.facts.mode, s.facts.hasStreams = s.dir.Marker.Mode, s.dir.HasStreams()
+		s.facts.hasLostStore = s.dir.NameLostStore() != ""
 	}
 }
 
@@ -172,7 +174,7 @@ func (s *starter) pause(ctx context.Context, next step) error {
 		if !s.facts.isClustered() || s.member != nil && s.facts.member.hasLeader {
 			return next.reason
 		}
-		return next.reason + peering.Diagnose(running)
+		return next.reason + peering.Diagnose(ctx, running)
 	})
 }
 
@@ -193,6 +195,17 @@ func (s *starter) finish(err error) error {
 
 func (s *starter) describeStaging() staging.Config {
 	return staging.Config{Dir: s.dir, Spec: s.set.describeServer(), RestoreFrom: s.set.RestoreFrom}
+}
+
+func (s *starter) openDir() (err error) {
+	if s.dir, err = datadir.Open(s.set.Dir); err != nil {
+		return err
+	}
+	if !s.dir.HasStreams() && s.dir.NameLostStore() == "" { // A volume that is not mounted leaves no other trace.
+		logOrStderr(s.set.Log).Info("the data directory is new or has no streams: check Dir and its volume if you expected data",
+			"dir", s.set.Dir)
+	}
+	return nil
 }
 
 func (s *starter) claimDir() error {
@@ -261,7 +274,7 @@ func (s *starter) launchMember(ctx context.Context) (err error) {
 func (s *starter) stopMember(ctx context.Context) error {
 	s.closeConsultation()
 	stopped := s.member.BeginStop()
-	s.member = nil
+	s.member, s.facts.hasRestarted = nil, true
 	select {
 	case err := <-stopped:
 		return err
@@ -271,6 +284,9 @@ func (s *starter) stopMember(ctx context.Context) error {
 }
 
 func (s *starter) connect(ctx context.Context) (err error) {
+	if err := s.member.Err(); err != nil {
+		return err
+	}
 	if s.store != nil {
 		s.store.WaiveConfirmations()
 	}

@@ -4,8 +4,11 @@ package datadir
 import (
 	"cmp"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -132,7 +135,7 @@ func (d *Dir) identify() (Marker, error) {
 	}
 	if filestore.HasMetadata(d.Store()) {
 		m.Mode = ModeCluster
-	} else if d.hasStore() {
+	} else if entries, err := os.ReadDir(d.Store()); len(entries) > 0 || err != nil && d.hasStore() {
 		m.Mode = ModeStandalone
 	}
 	return m, nil
@@ -141,6 +144,33 @@ func (d *Dir) identify() (Marker, error) {
 func (d *Dir) hasStore() bool {
 	_, err := os.Stat(d.Store())
 	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// NameLostStore returns a code for Config.AcceptLoss if a server has used the directory and its store is gone, and otherwise "".
+func (d *Dir) NameLostStore() string {
+	wasInUse := d.Marker.Server != "" && (d.Marker.Mode == ModeStandalone || d.Marker.Mode == ModeCluster)
+	info, err := os.Stat(filepath.Join(d.Path, markerFile))
+	if !wasInUse || err != nil || d.hasStore() {
+		return ""
+	}
+	sum := sha256.Sum256(fmt.Append(nil, d.Marker, info.ModTime().UnixNano()))
+	return "loss-" + hex.EncodeToString(sum[:5])
+}
+
+// ReplaceLostStore creates an empty store. It rewrites the marker, so that a later loss gets another code.
+func (d *Dir) ReplaceLostStore() error {
+	if err := d.WriteMarker(d.Marker); err != nil {
+		return err
+	}
+	return d.createStore()
+}
+
+func (d *Dir) createStore() error {
+	defer durable.SyncDir(d.Path)
+	if err := os.Mkdir(d.Store(), 0o700); !errors.Is(err, fs.ErrExist) {
+		return failure.UnusableDir(d.Path, err)
+	}
+	return nil
 }
 
 // prepare gives the directory the wanted mode if that loses nothing.
@@ -154,6 +184,9 @@ func (d *Dir) prepare(want Marker) error {
 	case canReceive && have.Cluster != "": // Its Raft log binds it to its names.
 		return d.WriteMarker(have.WithMode(ModeGrowing))
 	case isUnclaimed, canReceive:
+		if err := d.createStore(); err != nil { // A marker without a store then proves a loss.
+			return err
+		}
 		want.Version = 1
 		want.Server = cmp.Or(want.Server, have.Server, RandomServerName())
 		return d.WriteMarker(want)

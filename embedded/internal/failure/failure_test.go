@@ -43,7 +43,7 @@ func TestWaiterRepeatsAReasonRarely(t *testing.T) {
 			return err
 		}
 		_ = wait(reportInterval/2, "brief")
-		_ = wait(repeatInterval+time.Minute, "first")
+		_ = wait(RepeatInterval+time.Minute, "first")
 		err := wait(time.Minute, "second")
 		for reason, want := range map[string]int{"brief": 0, "first": 2, "second": 1} {
 			if got := strings.Count(log.String(), "why="+reason); got != want {

@@ -11,8 +11,8 @@ import (
 const (
 	// reportInterval is how long a start waits before it says why, and how often it checks whether that has changed.
 	reportInterval = 5 * time.Second
-	// repeatInterval is how often an unchanged reason is logged.
-	repeatInterval = 5 * time.Minute
+	// RepeatInterval is how often an unchanged reason is logged.
+	RepeatInterval = 5 * time.Minute
 
 	// RefusalDelay is how long a server stays connected after it has found a reason to give up, so that its peers find
 	// that reason too.
@@ -51,7 +51,7 @@ func (w *Waiter) Report(explain func() string) {
 	}
 	reason := explain()
 	w.checkedAt = time.Now()
-	if reason != w.logged || time.Since(w.loggedAt) >= repeatInterval {
+	if reason != w.logged || time.Since(w.loggedAt) >= RepeatInterval {
 		w.logged, w.loggedAt = reason, w.checkedAt
 		w.log.Warn(w.message, "why", reason)
 	}

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -42,10 +43,12 @@ type Instance struct {
 	Gate *routegate.Gate // nil for a standalone server
 	Log  *serverlog.Log
 
-	base      *server.Options // without the internal users
-	client    login           // empty if in-process connections need none
-	system    login
-	isServing bool
+	base       *server.Options // without the internal users
+	client     login           // empty if in-process connections need none
+	system     login
+	wasMember  bool // The directory has been in a cluster before.
+	launchedAt time.Time
+	isServing  atomic.Bool
 
 	tasks       sync.WaitGroup
 	running     context.Context // canceled when the server begins to stop
@@ -89,6 +92,7 @@ func Launch(ctx context.Context, spec Spec, dir *datadir.Dir) (*Instance, error)
 	if err != nil {
 		return nil, errors.Join(err, i.Abort())
 	}
+	i.launchedAt = time.Now()
 	return i, nil
 }
 
@@ -159,13 +163,16 @@ func (i *Instance) addMetadata(metadata map[string]string) {
 	}
 }
 
-// Err returns a fatal error of a server that is starting, or nil. It returns each error only once.
+// Err returns a fatal error of a server that is starting, or nil. It may return an error only once.
 func (i *Instance) Err() error {
 	if err := i.Log.TakeFatalError(); err != nil {
 		return i.explainStartError(err)
 	}
-	return nil
+	return i.refuseClone()
 }
+
+// Uptime returns the time since the server has recovered its directory.
+func (i *Instance) Uptime() time.Duration { return time.Since(i.launchedAt) }
 
 // explainStartError turns a fatal startup error of nats-server into one with a sentinel and advice. Some of those
 // errors carry no cause, so the failed operation is repeated to find it.
@@ -213,7 +220,7 @@ func (i *Instance) Go(task func(context.Context)) { i.tasks.Go(func() { task(i.r
 
 // MarkServing says that the start is complete, and that other processes may know the server's URL.
 func (i *Instance) MarkServing() {
-	i.isServing = true
+	i.isServing.Store(true)
 	i.removeTempDir()
 }
 
@@ -257,7 +264,7 @@ func (i *Instance) BeginStop() <-chan error {
 		if i.Spec.BeforeStop != nil {
 			afterStop = i.Spec.BeforeStop(i)
 		}
-		if i.isServing {
+		if i.isServing.Load() {
 			i.NATS.LameDuckShutdown()
 		}
 		if i.Gate != nil {

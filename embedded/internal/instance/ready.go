@@ -50,6 +50,8 @@ func (i *Instance) LacksRoutes() bool {
 
 // ProbeWrite creates and deletes a stream, and returns why that failed, or "". Only a write proves that this server
 // reaches the leader and that there is a quorum. The timeout is short because an election can drop a request.
+//
+// The stream is placed on this server, by a tag. The leader would otherwise also choose a peer that has just crashed.
 func (i *Instance) ProbeWrite(ctx context.Context) string {
 	nc, err := i.Connect()
 	if err != nil {
@@ -65,10 +67,13 @@ func (i *Instance) ProbeWrite(ctx context.Context) string {
 	name, subject := wire.ReadinessProbe(i.NATS.Name())
 	_, err = js.CreateStream(ctx, jetstream.StreamConfig{
 		Name: name, Subjects: []string{subject},
-		Storage: jetstream.MemoryStorage,
+		Storage: jetstream.MemoryStorage, Placement: &jetstream.Placement{Tags: []string{subject}},
 	})
-	if err == nil {
+	switch {
+	case err == nil:
 		err = js.DeleteStream(ctx, name)
+	case errors.Is(err, jetstream.ErrStreamNameAlreadyInUse): // An earlier release has left it, possibly on a lost server.
+		_ = js.DeleteStream(ctx, name)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = context.Cause(ctx)

@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/embedded/internal/failure"
 	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 	"github.com/catga/catga-go/embedded/internal/natsimpl/routegate"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 	RouteUser = "catga"
 	// resolveInterval is the delay between two lookups of the DNS name of the peers.
 	resolveInterval = 250 * time.Millisecond
+	// namesakeTimeout bounds the search for a namesake before the launch. The greetings of the routes continue it.
+	namesakeTimeout = 500 * time.Millisecond
 )
 
 // addRoutes adds the routes to the options, and a gate that refuses those of other clusters.
@@ -43,15 +46,37 @@ func (i *Instance) addRoutes(ctx context.Context, o *server.Options) error {
 	}
 	i.Gate = routegate.New(ctx, routegate.Config{
 		Identity: identity, User: RouteUser, Secret: o.Cluster.Password, TLS: o.Cluster.TLSConfig, Peers: routes,
-		OnRefusal: i.Log.ReportRefusal,
+		OnRefusal: func(addr, reason string) {
+			if i.isServing.Load() { // Until then, the start says why it waits.
+				i.Log.ReportRefusal(addr, reason)
+			}
+		},
 		OnUnchecked: func(addr string) {
 			i.Spec.Loud.Warn("admitted a server without checking which cluster it belongs to: "+
 				"it runs an earlier release, or an unverified version of nats-server", "addr", addr)
 		},
 	})
+	_, tag := wire.ReadinessProbe(o.ServerName)
+	o.Tags = []string{strings.ToLower(tag)} // See ProbeWrite.
 	i.Log.OnNotice = i.Gate.HandleNotice
 	o.CustomRouterAuthentication = i.Gate
-	return nil
+	if i.wasMember = identity.ClusterID != "" || i.Dir.HasStreams(); i.wasMember {
+		ctx, cancel := context.WithTimeout(ctx, namesakeTimeout)
+		defer cancel()
+		i.Gate.ContactPeers(ctx)
+	}
+	return i.refuseClone()
+}
+
+// refuseClone returns an error if a running peer has the name that this server has had in its cluster. The peers cannot tell
+// a copied directory from a restart, and would count two votes as one. A server without data only waits for the name.
+func (i *Instance) refuseClone() error {
+	if !i.wasMember || i.Gate.FindNamesake() == "" {
+		return nil
+	}
+	return failure.Errorf(failure.ErrDirMode,
+		"directory %s belongs to the server %q, which is running at %s: if it is a copy of that server's disk, "+
+			"move it away, and start with an empty Dir and another Name", i.Dir.Path, i.Dir.Marker.Server, i.Gate.FindNamesake())
 }
 
 // ResolveRoutes returns the addresses of the peers. If Peers is a DNS name, it waits until the name resolves to enough

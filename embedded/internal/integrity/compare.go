@@ -70,6 +70,7 @@ func (c *Consultation) Ask(ctx context.Context) Round {
 	c.confirmCopies(ctx, peers)
 	waited := time.Since(c.began)
 	c.store.remedies = peers.chooseRemedies(c.store.report.Damaged(), c.inst.Spec.Servers, waited)
+	c.store.refill = peers.chooseRefill(c.inst.Spec.Servers)
 	return Round{Waited: waited, RunningPeers: peers.countRunning()}
 }
 

@@ -1,12 +1,15 @@
 package integrity
 
 import (
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // This file decides whether other servers can replace a damaged copy. It has no clock and does no I/O.
@@ -129,4 +132,22 @@ func (ws witnesses) chooseRemedy(c *filestore.Copy, servers int, waited time.Dur
 		return remedy{hasSource: intact > 0, isFinal: true, obstacle: "another server has lost its copy too"}
 	}
 	return remedy{hasSource: intact > 0, obstacle: "no other copy is known to be intact and current: start all other servers"}
+}
+
+// chooseRefill decides for a server whose whole store is gone. A leader of the metadata is not enough, because servers that
+// have all lost their stores elect one too.
+func (ws witnesses) chooseRefill(servers int) remedy {
+	isData := func(name string) bool {
+		return !wire.IsProbeStream(name) && !strings.HasPrefix(name, filestore.GroupPrefix)
+	}
+	hasData := func(w witness) bool {
+		return slices.ContainsFunc(slices.AppendSeq(slices.Clone(w.intact), maps.Keys(w.streams)), isData)
+	}
+	switch {
+	case slices.ContainsFunc(ws, hasData):
+		return remedy{isSafe: true}
+	case len(ws) >= servers-1:
+		return remedy{isFinal: true, obstacle: "no other server has streams"}
+	}
+	return remedy{obstacle: "no other server with streams is known: start all of them"}
 }

@@ -38,6 +38,8 @@ type Store struct {
 	report   *filestore.Report // The copies leave it as they are repaired.
 	remedies map[string]remedy // for the damaged copies, by name
 	stuck    []string          // see FindStalemate
+	lostCode string            // names the loss of the whole store, or is "" if that exists
+	refill   remedy            // for that loss
 
 	recoveredAt  time.Time
 	writeFailure atomic.Pointer[string] // why the server has stopped writing
@@ -61,8 +63,11 @@ func (s *Store) Check(ctx context.Context) error {
 	if err != nil {
 		return failure.UnusableDir(s.dir.Path, err)
 	}
-	if !report.IsSealed && len(report.Copies) > 0 && s.dir.Marker.Mode == datadir.ModeStandalone {
-		s.recoveredAt = time.Now()
+	if !report.IsSealed && len(report.Copies) > 0 {
+		s.spec.Log.Warn("the server did not stop cleanly, and recovers its streams")
+		if s.dir.Marker.Mode == datadir.ModeStandalone {
+			s.recoveredAt = time.Now()
+		}
 	}
 	s.logDoubts(report)
 	for _, late := range s.report.Damaged() {
@@ -70,7 +75,7 @@ func (s *Store) Check(ctx context.Context) error {
 			c.Damage = late.Damage
 		}
 	}
-	s.report, s.remedies = report, nil
+	s.report, s.remedies, s.lostCode = report, nil, s.dir.NameLostStore()
 	return nil
 }
 
@@ -87,7 +92,7 @@ func (s *Store) logDoubts(report *filestore.Report) {
 
 // Status is what is known about a store.
 type Status struct {
-	IsDamaged   bool
+	IsDamaged   bool   // A copy is damaged, or the whole store is gone.
 	Unconfirmed string // the title of a copy that awaits the comparison with its other replicas, or ""
 
 	// Obstacles describes the damaged copies that have no safe remedy and the ways on, or is "" if there are none.
@@ -100,6 +105,9 @@ type Status struct {
 
 // Status returns what is known so far.
 func (s *Store) Status() (status Status) {
+	if s.lostCode != "" {
+		return s.describeLostStore()
+	}
 	if unconfirmed := s.listUnconfirmed(); len(unconfirmed) > 0 {
 		status.Unconfirmed = unconfirmed[0].Title()
 	}
@@ -168,6 +176,9 @@ func (s *Store) explainDamage(copies []*filestore.Copy) string {
 
 // Repair applies the remedy of each damaged copy, and hands the store over to nats-server. Its Status must have no Refusal.
 func (s *Store) Repair() error {
+	if s.lostCode != "" {
+		return s.replaceLostStore()
+	}
 	if len(s.report.Damaged()) > 0 {
 		if err := s.applyPlan(s.planRepair()); err != nil {
 			return failure.UnusableDir(s.dir.Path, err)

@@ -17,6 +17,8 @@ type Health struct {
 	// LacksStorage says that the server has stopped a stream because it cannot reserve its size. It does not try again
 	// until it restarts.
 	LacksStorage bool
+	// HasStalled says that a replica does not apply its Raft log: it has not begun yet, or has failed to replay it.
+	HasStalled bool
 }
 
 // ParseHealth interprets the result of a health check with details.
@@ -34,6 +36,7 @@ func ParseHealth(status *server.HealthStatus) (h Health) {
 	}
 	h.Problems = strings.Join(problems, "; ")
 	h.LacksStorage = strings.Contains(h.Problems, "stream assignment error: insufficient storage")
+	h.HasStalled = h.WriteError != "" || strings.Contains(h.Problems, "monitor goroutine not running")
 	return h
 }
 

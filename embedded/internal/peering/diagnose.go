@@ -2,65 +2,46 @@ package peering
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
-	"net"
+	"context"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/catga/catga-go/embedded/internal/instance"
 )
 
-// Diagnose explains why servers are not connected, as a suffix for another message. It returns "" if all are.
-func Diagnose(i *instance.Instance) string {
-	var routed []string
-	if routes, err := i.NATS.Routez(nil); err == nil {
-		for _, r := range routes.Routes {
-			routed = append(routed, r.RemoteName)
-		}
-	}
+// contactTimeout bounds the greetings of a diagnosis.
+const contactTimeout = time.Second
+
+// Diagnose explains why servers are not connected, as a suffix for another message. It returns "" if all are. It greets the
+// peers even if ctx is done, because the error of a canceled start needs the explanation too.
+func Diagnose(ctx context.Context, i *instance.Instance) string {
 	if i.CountServers() >= i.Spec.Servers {
 		return ""
 	}
-	return ": " + dialPeers(i) + i.Log.DescribePeerError() + describeLostQuorum(i, routed)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), contactTimeout)
+	defer cancel()
+	e := evidence{own: i.Gate.Identity(), contacts: i.Gate.ContactPeers(ctx), uptime: i.Uptime()}
+	e.connected, e.servers = i.CountServers(), i.Spec.Servers
+	if !i.Spec.IsScout && i.Dir.HasStreams() && i.Metadata().Leader == "" {
+		e.voters, e.missingVoters = listMissingVoters(i)
+	}
+	return ": " + e.explain()
 }
 
-func dialPeers(i *instance.Instance) string {
-	var missing []string
-	for _, p := range i.Spec.Peers {
-		conn, err := net.DialTimeout("tcp", p, 300*time.Millisecond)
-		if err != nil {
-			if op, ok := errors.AsType[*net.OpError](err); ok {
-				err = op.Err
-			}
-			missing = append(missing, fmt.Sprintf("%s (%v)", p, err))
-			continue
-		}
-		_ = conn.Close()
+// listMissingVoters counts the voting servers, including this one, and names those that are not connected.
+func listMissingVoters(i *instance.Instance) (voters int, missing []string) {
+	routes, err := i.NATS.Routez(nil)
+	if err != nil {
+		return 0, nil
 	}
-	if len(missing) > 0 {
-		return fmt.Sprintf("waiting for the servers %s: start them, or correct Cluster.Peers", strings.Join(missing, ", "))
-	}
-	return fmt.Sprintf("all peers accept connections and %d of %d are in the cluster %.200q: "+
-		"compare Cluster.Name, Secret and TLS on all servers", i.CountServers(), i.Spec.Servers, i.Spec.Options.Cluster.Name)
-}
-
-// describeLostQuorum returns the way out for a server with data that reaches no quorum.
-func describeLostQuorum(i *instance.Instance, routed []string) string {
-	if i.Spec.IsScout || !i.Dir.HasStreams() {
-		return ""
-	}
-	var missing []string
-	for id, name := range nameVoters(i, i.Dir.ReadPeers()) {
-		if !slices.Contains(routed, name) {
+	others := nameVoters(i, i.Dir.ReadPeers())
+	for id, name := range others {
+		if !slices.ContainsFunc(routes.Routes, func(r *server.RouteInfo) bool { return r.RemoteName == name }) {
 			missing = append(missing, cmp.Or(name, "the server with the ID "+id))
 		}
 	}
-	if len(missing) == 0 {
-		return ""
-	}
 	slices.Sort(missing)
-	return fmt.Sprintf("; the quorum is lost: if the disks of %s are gone, start a server with the same Name and an empty Dir for each",
-		strings.Join(missing, " and "))
+	return len(others) + 1, missing
 }

@@ -25,7 +25,7 @@ func RestoreStandalone(ctx context.Context, cfg Config) error {
 	}
 	if v.action == actionStartEmpty {
 		w.warnOfEmptyStart(cfg)
-		return nil
+		return cfg.Dir.ReplaceLostStore() // The warning covers a store that is gone, too.
 	}
 	stored, err := w.verifyBackup(ctx, v.backup)
 	if err != nil {

@@ -77,7 +77,7 @@ func (g *staged) pause(ctx context.Context, reason string) error {
 	if err := g.inst.Err(); err != nil {
 		return err
 	}
-	return g.waiter.Pause(ctx, pollInterval, func() string { return reason + peering.Diagnose(g.inst) })
+	return g.waiter.Pause(ctx, pollInterval, func() string { return reason + peering.Diagnose(ctx, g.inst) })
 }
 
 // waitLog reports the progress of a server that is not filled yet.

@@ -47,6 +47,7 @@ type Gate struct {
 	peers    map[string]peer // by the ID that nats-server gives each process
 	changed  chan struct{}   // closed and replaced on each change
 	greeting map[string]bool // the addresses that are being greeted; true if one was dialed again meanwhile
+	namesake string          // see FindNamesake
 }
 
 // New returns a gate, which the caller must close.
@@ -97,6 +98,7 @@ func (g *Gate) Check(c server.ClientAuthentication) bool {
 	hasSecret := opts.Username == g.cfg.User && subtle.ConstantTimeCompare([]byte(opts.Password), []byte(g.cfg.Secret)) == 1
 	switch {
 	case g.cfg.Secret != "" && !hasSecret:
+		g.reportRefusal(c, WrongSecret.Explain(g.Identity()))
 		return false
 	case opts.Name == greeterName:
 		return g.acceptGreeting(c)
@@ -113,10 +115,16 @@ func (g *Gate) acceptGreeting(c server.ClientAuthentication) bool {
 	}
 	g.updatePeer(hello.Process, func(p *peer) { p.identity = &hello.Identity })
 	conflict := findConflict(g.Identity(), hello.Identity, g.listRouted())
-	if addr := c.RemoteAddress(); conflict != "" && addr != nil {
-		g.cfg.OnRefusal(hostOf(addr.String()), conflict)
+	if conflict != "" {
+		g.reportRefusal(c, conflict)
 	}
 	return conflict == ""
+}
+
+func (g *Gate) reportRefusal(c server.ClientAuthentication, reason string) {
+	if addr := c.RemoteAddress(); addr != nil {
+		g.cfg.OnRefusal(hostOf(addr.String()), reason)
+	}
 }
 
 func (g *Gate) admitRoute(process string, addr net.Addr) bool {

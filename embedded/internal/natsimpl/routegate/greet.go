@@ -23,6 +23,8 @@ const (
 	dialNotice = " - Route connection created (%s)"
 )
 
+var errNoHandshake = errors.New("the handshake has not finished")
+
 // greeting is the payload of a greeting. Its JSON form is part of the protocol.
 type greeting struct {
 	Process string `json:"process"`
@@ -74,35 +76,31 @@ func (g *Gate) runGreeter(addr, host string) {
 }
 
 func (g *Gate) greetServer(addr, host string) {
-	hello, _ := json.Marshal(greeting{g.srv.ID(), g.Identity()}) // It has only strings.
-	remote, verdict := g.shakeHands(addr, host, string(hello))
-	if verdict == unanswered { // The route has the same problem, and nats-server reports it.
-		return
-	}
-	g.updatePeer(remote.ID, func(p *peer) { p.answer = verdict })
-	if verdict == accepted {
-		return
-	}
-	if _, verdict := g.shakeHands(addr, host, ""); verdict == accepted { // The secret is right.
-		g.cfg.OnRefusal(addr, fmt.Sprintf("server %q belongs to another cluster named %q, or is connected to another server named %q: "+
-			"correct Cluster.Peers and Name, or empty the Dir of a server that should change clusters",
-			remote.Name, g.cfg.Identity.Cluster, g.cfg.Identity.Server))
+	c := g.contactPeer(g.lifetime, addr, host)
+	switch c.Outcome {
+	case Accepted, Namesake:
+		g.updatePeer(c.process, func(p *peer) { p.answer = accepted })
+	case WrongSecret, WrongIdentity:
+		g.updatePeer(c.process, func(p *peer) { p.answer = refused })
+		g.cfg.OnRefusal(addr, c.Outcome.Explain(g.Identity()))
+	default: // The route has the same problem, and nats-server reports it.
 	}
 }
 
 // remoteInfo is what a server says about itself on its route port.
 type remoteInfo struct {
-	ID   string `json:"server_id"`
-	Name string `json:"server_name"`
+	ID      string `json:"server_id"`
+	Name    string `json:"server_name"`
+	Cluster string `json:"cluster"`
 }
 
 // shakeHands performs the first half of the handshake of a route. Without an INFO from this side, no route results.
-func (g *Gate) shakeHands(addr, host, payload string) (remote remoteInfo, _ answer) {
-	ctx, cancel := context.WithTimeout(g.lifetime, greetTimeout)
+func (g *Gate) shakeHands(ctx context.Context, addr, host, payload string) (remote remoteInfo, _ answer, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
 	defer cancel()
 	conn, err := g.dialPeer(ctx, addr, host)
 	if err != nil {
-		return remote, unanswered
+		return remote, unanswered, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -114,12 +112,12 @@ func (g *Gate) shakeHands(addr, host, payload string) (remote remoteInfo, _ answ
 		case verb == "INFO" && json.Unmarshal([]byte(rest), &remote) == nil:
 			_, _ = fmt.Fprintf(conn, "CONNECT %s\r\nPING\r\n", connect) // After an error, the next read fails too.
 		case verb == "PONG":
-			return remote, accepted
+			return remote, accepted, nil
 		case verb == "-ERR" && strings.Contains(rest, "Authorization"):
-			return remote, refused
+			return remote, refused, nil
 		}
 	}
-	return remote, unanswered
+	return remote, unanswered, errNoHandshake
 }
 
 // dialPeer connects to a route port. Like nats-server, it lets a server that it knows only by its IP address present the

@@ -21,6 +21,32 @@ var routineTexts = []string{
 	"resetting first sequence", // An empty replica begins to catch up.
 	"Did not receive all ",     // A list of streams or consumers lacks those that a restarting server has led.
 	"system account not setup", // A Raft group starts during the shutdown.
+
+	// After a crash, every stream and Raft log rebuilds its caches. Start logs one line about that.
+	"Stream state outdated",
+	"Stream state detected prior state",
+	"Recovering stream state from index errored: prior state file",
+	"state is outdated; attempting to recover",
+}
+
+// routeMarker separates the address of a route's connection from its number, and is followed by the message.
+const routeMarker = " - rid:"
+
+// findRouteError returns an error about a route, without the parts that differ for each connection.
+func findRouteError(text string) (cause string, ok bool) {
+	if _, rest, ok := strings.Cut(text, routeMarker); ok {
+		_, cause, _ = strings.Cut(rest, " - ")
+		cause, _, _ = strings.Cut(cause, " tcp ") // The addresses of the connection follow.
+		return cause, true
+	}
+	return text, strings.Contains(text, routeAttemptText)
+}
+
+// isRefusedRoute reports whether an error only says that the route gate, of this server or another one, has refused a route.
+// The gate reports why.
+func isRefusedRoute(text string) bool {
+	cause, ok := findRouteError(text)
+	return ok && (strings.HasPrefix(cause, "authentication error") || strings.Contains(cause, "Authorization Violation"))
 }
 
 // isHandover reports whether a warning of a lost quorum comes from a mere change of leaders. Followers hear only from their
@@ -41,7 +67,7 @@ func chooseLevel(text string, given slog.Level) slog.Level {
 	isClosedByPeer := strings.Contains(text, "Error flushing") &&
 		(strings.HasSuffix(text, "broken pipe") || strings.HasSuffix(text, "connection reset by peer"))
 	switch {
-	case isFinalSnapshot, isClosedByPeer:
+	case isFinalSnapshot, isClosedByPeer, isRefusedRoute(text):
 		return NoticeLevel
 	case strings.Contains(text, routeAttemptText+" (attempt 1)"): // A peer that stays away is reported again, as an error.
 		return slog.LevelInfo

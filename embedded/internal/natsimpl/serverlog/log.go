@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -27,14 +28,13 @@ type Log struct {
 	// Fatal receives the first fatal error.
 	Fatal chan error
 
-	log           *slog.Logger
-	loud          *slog.Logger // for warnings that must not be discarded
-	countPeers    func() int   // those that are connected
-	refusals      sync.Map     // when each reason for a refused route was last logged
-	lastRefusal   atomic.Pointer[string]
-	plaintext     bool                   // A configured user has a password that is not hashed.
-	lastPeerError atomic.Pointer[string] // the latest error that concerns a peer
-	routeErrors   sync.Map               // when each failure to connect to a peer last occurred
+	log        *slog.Logger
+	loud       *slog.Logger // for warnings that must not be discarded
+	countPeers func() int   // those that are connected
+	plaintext  bool         // A configured user has a password that is not hashed.
+
+	mu       sync.Mutex
+	loggedAt map[string]time.Time // see isRepeated
 }
 
 // New returns the log of a server that has the given users, apart from its internal ones.
@@ -42,7 +42,8 @@ func New(log, loud *slog.Logger, users []*server.User) *Log {
 	isPlaintext := func(u *server.User) bool { return !strings.HasPrefix(u.Password, "$2") }
 	return &Log{
 		OnNotice: func(string, []any) {}, Fatal: make(chan error, 1),
-		log: log, loud: loud, countPeers: func() int { return 0 }, plaintext: slices.ContainsFunc(users, isPlaintext),
+		log: log, loud: loud, countPeers: func() int { return 0 }, loggedAt: map[string]time.Time{},
+		plaintext: slices.ContainsFunc(users, isPlaintext),
 	}
 }
 
@@ -92,64 +93,36 @@ func (l *Log) Debugf(format string, args ...any) {
 // trying".
 const routeAttemptText = "rying to connect to route"
 
-// isRepeatedRouteError reports whether text repeats a recent failure to connect to a peer. nats-server keeps four
-// connections to each peer, and each one reports the same failure.
-func (l *Log) isRepeatedRouteError(text string) bool {
-	if !strings.Contains(text, routeAttemptText) {
-		return false
-	}
-	before, ok := l.routeErrors.Swap(text, time.Now())
-	l.routeErrors.Range(func(text, at any) bool { // The texts count the attempts.
-		if time.Since(at.(time.Time)) > time.Minute {
-			l.routeErrors.Delete(text)
-		}
-		return true
-	})
-	return ok && time.Since(before.(time.Time)) < time.Minute
-}
-
-// Errorf also remembers the latest error that concerns a peer, for DescribePeerError.
+// Errorf drops the repetitions of an error about a route. nats-server keeps four connections to each peer, and retries each
+// of them every second.
 func (l *Log) Errorf(format string, args ...any) {
 	l.HasNewError.Store(true)
 	text := fmt.Sprintf(format, args...)
-	if !l.isRepeatedRouteError(text) {
-		l.logAtLevel(chooseLevel(text, slog.LevelError), format, args)
-	}
-	if strings.HasSuffix(text, "handshake error: EOF") { // This is a port probe, such as that of diagnosePeers.
+	level := chooseLevel(text, slog.LevelError)
+	if cause, ok := findRouteError(text); ok && level > NoticeLevel && l.isRepeated(cause) {
 		return
 	}
-	if slices.ContainsFunc(peerErrorTexts, func(t string) bool { return strings.Contains(text, t) }) {
-		l.lastPeerError.Store(&text)
-	}
+	l.logAtLevel(level, format, args)
 }
 
-// peerErrorTexts identify the errors about peers that an operator can fix.
-var peerErrorTexts = []string{"duplicate name", "route:", "Authorization", "cluster name", "TLS route"}
-
-// ReportRefusal logs why a route was refused, at most once a minute. nats-server only reports a failed authentication.
+// ReportRefusal logs why a route was refused, unless it has done so recently. nats-server only knows that the authentication
+// has failed.
 func (l *Log) ReportRefusal(addr, reason string) {
-	l.lastRefusal.Store(&reason)
-	if last, ok := l.refusals.Load(reason); !ok || time.Since(last.(time.Time)) > time.Minute {
-		l.refusals.Store(reason, time.Now())
+	if !l.isRepeated(reason) {
 		l.loud.Error("a route to another server was refused", "addr", addr, "why", reason)
 	}
 }
 
-// DescribePeerError returns the latest errors that concern a peer as a suffix for another message, or "".
-func (l *Log) DescribePeerError() string {
-	return describeCause("the last error of nats-server", l.lastPeerError.Load()) +
-		describeCause("a route was refused", l.lastRefusal.Load())
-}
-
-func describeCause(label string, text *string) string {
-	if text == nil {
-		return ""
+// isRepeated reports whether a text was logged within the repeat interval, and otherwise records that it is logged now.
+func (l *Log) isRepeated(text string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.loggedAt, func(_ string, at time.Time) bool { return time.Since(at) >= failure.RepeatInterval })
+	_, isRepeated := l.loggedAt[text]
+	if !isRepeated {
+		l.loggedAt[text] = time.Now()
 	}
-	hint := ""
-	if strings.Contains(*text, "duplicate name") {
-		hint = ": give each server a Name and an empty Dir of its own"
-	}
-	return "; " + label + ": " + *text + hint
+	return isRepeated
 }
 
 // Fatalf records the first fatal error, which wraps the errors among args.
