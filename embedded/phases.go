@@ -206,7 +206,7 @@ func afterConsult(f facts) step {
 	case f.round.RunningPeers > f.servers/2: // They can elect leaders without this server.
 		isDone = waited > integrity.ElectionTimeout
 	default:
-		isDone = waited > scoutRouteTimeout
+		isDone = f.round.Peers >= f.servers-1 || waited > scoutRouteTimeout
 	}
 	switch {
 	case isDone:

@@ -94,6 +94,8 @@ func TestNextStep(t *testing.T) {
 		"an accepted loss":             {phaseConsult, facts{store: accepted, round: round{Waited: long}}, proceedTo(phaseRepair)},
 		"peers are electing":           {phaseConsult, facts{store: unconfirmed, round: round{Waited: time.Second, RunningPeers: 2}}, usualWait(phaseConsult)},
 		"peers need this server first": {phaseConsult, facts{store: unconfirmed, round: round{Waited: time.Second, RunningPeers: 1}}, proceedTo(phaseRepair)},
+		"all peers are scouts":         {phaseConsult, facts{store: unconfirmed, round: round{Peers: 2}}, proceedTo(phaseRepair)},
+		"peers may be connecting":      {phaseConsult, facts{store: unconfirmed, round: round{Peers: 1}}, usualWait(phaseConsult)},
 
 		"briefly unhealthy":  {phaseRecover, facts{member: memberFacts{problems: "S"}}, wait(phaseRecover)},
 		"a stream is absent": {phaseRecover, facts{member: memberFacts{problems: "S", uptime: long}}, notReady},

@@ -26,15 +26,6 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-const (
-	// StopTimeout is how long Stop waits for nats-server to shut down.
-	StopTimeout = 10 * time.Second
-	// abortTimeout is how long Abort waits for a server that is still recovering its directory.
-	abortTimeout = 2 * time.Second
-	// recoveryPollInterval is the delay between two checks of a server that is about to stop.
-	recoveryPollInterval = 5 * time.Millisecond
-)
-
 // Instance is a running nats-server.
 type Instance struct {
 	NATS *server.Server
@@ -222,91 +213,4 @@ func (i *Instance) Go(task func(context.Context)) { i.tasks.Go(func() { task(i.r
 func (i *Instance) MarkServing() {
 	i.isServing.Store(true)
 	i.removeTempDir()
-}
-
-// Stop shuts the server down and waits for its goroutines. That wait is bounded, because nats-server can block for
-// minutes if its peers are gone.
-func (i *Instance) Stop() error {
-	done := i.BeginStop()
-	select {
-	case <-i.stopped.Done(): // Sealing a large store takes as long as its disk needs.
-		return <-done
-	case <-time.After(StopTimeout):
-		i.markStopped()
-		return failure.Errorf(failure.ErrFailed,
-			"close: nats-server has not stopped after %v: exit the process; no data will be lost", StopTimeout)
-	}
-}
-
-// Abort stops a server that may still be starting. nats-server cannot be interrupted while it recovers a large
-// directory; in that case it is stopped in the background.
-func (i *Instance) Abort() error {
-	select {
-	case err := <-i.BeginStop():
-		return err
-	case <-time.After(abortTimeout):
-		i.removeTempDir()
-		return nil
-	}
-}
-
-// BeginStop shuts the server down and releases its directory in the background. Call only one of Stop, Abort and BeginStop,
-// and only once.
-func (i *Instance) BeginStop() <-chan error {
-	done := make(chan error, 1)
-	go func() {
-		<-i.started // A Shutdown during Start would leak goroutines.
-		i.Log.IsStopping.Store(true)
-		i.cancelTasks()
-		i.tasks.Wait()
-		i.awaitRecovery()
-		afterStop := func() {}
-		if i.Spec.BeforeStop != nil {
-			afterStop = i.Spec.BeforeStop(i)
-		}
-		if i.isServing.Load() {
-			i.NATS.LameDuckShutdown()
-		}
-		if i.Gate != nil {
-			i.Gate.Close()
-		}
-		i.NATS.Shutdown()
-		i.NATS.WaitForShutdown()
-		i.markStopped()
-		afterStop()
-		done <- i.releaseDir()
-	}()
-	return done
-}
-
-func (i *Instance) releaseDir() error {
-	if i.Dir == nil {
-		i.removeTempDir()
-		return nil
-	}
-	return i.Dir.Close()
-}
-
-// awaitRecovery waits until a clustered server can shut down safely. While nats-server applies the metadata that it has
-// recovered, a shutdown makes it skip the remaining consumers, and then store a snapshot without them. That server never
-// replicates them again, although it passes its health check. A crash at that moment is harmless.
-func (i *Instance) awaitRecovery() {
-	tick := time.NewTicker(recoveryPollInterval)
-	defer tick.Stop()
-	for i.NATS.JetStreamIsClustered() && i.isApplyingMetadata() {
-		<-tick.C
-	}
-}
-
-// isApplyingMetadata reports whether the recovery of the metadata has begun and not finished. It begins with the first
-// route, and then needs no other server.
-func (i *Instance) isApplyingMetadata() bool {
-	hasBegun := i.NATS.NumRemotes() > 0 || i.CountRaftGroups() > 0
-	return hasBegun && natsimpl.IsRecovering(i.NATS.Healthz(&server.HealthzOptions{JSMetaOnly: true}))
-}
-
-// CountRaftGroups counts the replicas of streams and consumers that the server has started.
-func (i *Instance) CountRaftGroups() int {
-	account := i.NATS.GlobalAccount().Name
-	return len((*i.NATS.Raftz(&server.RaftzOptions{AccountFilter: account}))[account])
 }

@@ -61,7 +61,8 @@ func (c *Consultation) Close() {
 // Round is the result of asking the peers once.
 type Round struct {
 	Waited       time.Duration // since the consultation began
-	RunningPeers int           // those that are no scouts
+	Peers        int
+	RunningPeers int // those that are no scouts
 }
 
 // Ask asks the peers once, and updates the status of the store.
@@ -71,7 +72,7 @@ func (c *Consultation) Ask(ctx context.Context) Round {
 	waited := time.Since(c.began)
 	c.store.remedies = peers.chooseRemedies(c.store.report.Damaged(), c.inst.Spec.Servers, waited)
 	c.store.refill = peers.chooseRefill(c.inst.Spec.Servers)
-	return Round{Waited: waited, RunningPeers: peers.countRunning()}
+	return Round{Waited: waited, Peers: len(peers), RunningPeers: peers.countRunning()}
 }
 
 // surveyWitnesses asks the other servers about their copies.
