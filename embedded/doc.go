@@ -42,7 +42,8 @@
 // accepts writes again. Leave MaxStore at its default if other programs share the disk.
 //
 // Start verifies the stored data. A clustered server sets a damaged stream aside and copies it from its peers. If no
-// other server can replace it, Start changes nothing and returns ErrDamaged: see Config.AcceptLoss.
+// other server can replace it, Start changes nothing and returns ErrDamaged: see Config.AcceptLoss. The same applies
+// if the whole store is gone from a directory that has been in use.
 //
 // With Config.RestoreFrom, a server or cluster that has lost all its data restores the newest backup by itself.
 //

@@ -102,8 +102,8 @@ func (f facts) isClustered() bool { return f.servers > 0 }
 
 func (f facts) mayBeFilled() bool { return f.mayGrow || f.mayRestore }
 
-// isSource reports whether the directory has the standalone data that the cluster grows from.
-func (f facts) isSource() bool { return f.mayGrow && f.mode == datadir.ModeStandalone && f.hasStreams }
+// isSource reports whether a directory that is no receiver has the standalone store that the cluster grows from.
+func (f facts) isSource() bool { return f.mayGrow && f.mode == datadir.ModeStandalone }
 
 // isReceiver reports whether the directory waits to be filled. One without streams counts as new in any mode, because an
 // attempt without Grow often comes first.

@@ -97,6 +97,8 @@ func TestNextStep(t *testing.T) {
 		"all peers are scouts":         {phaseConsult, facts{store: unconfirmed, round: round{Peers: 2}}, proceedTo(phaseRepair)},
 		"peers may be connecting":      {phaseConsult, facts{store: unconfirmed, round: round{Peers: 1}}, usualWait(phaseConsult)},
 
+		"a repair has emptied the source": {phaseRepair, facts{mode: datadir.ModeStandalone, mayGrow: true}, proceedTo(phaseGrow)},
+
 		"briefly unhealthy":  {phaseRecover, facts{member: memberFacts{problems: "S"}}, wait(phaseRecover)},
 		"a stream is absent": {phaseRecover, facts{member: memberFacts{problems: "S", uptime: long}}, notReady},
 

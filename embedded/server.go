@@ -170,9 +170,9 @@ func (s *Server) openConn(ctx context.Context, opts []nats.Option) (*nats.Conn, 
 }
 
 // Close flushes and closes the connections from Conn and Dial, and shuts the embedded server down gracefully. Other
-// clients are told to move to another server, which takes 0.2 s. If nats-server has not stopped after 10 s, Close
-// returns an error and the process should exit. For an external server, Close only closes the connections. It is safe
-// to call Close more than once.
+// clients are told to move to another server, which takes 0.2 s, or 1.2 s if the server leads streams. If nats-server
+// has not stopped after 10 s, Close returns an error and the process should exit. For an external server, Close only
+// closes the connections. It is safe to call Close more than once.
 func (s *Server) Close() error {
 	s.cancel(ErrClosed)
 	<-s.done

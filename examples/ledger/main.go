@@ -12,6 +12,7 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -91,7 +92,7 @@ func (r *report) run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	srv, err := embedded.Start(ctx, embedded.Config{Dir: dir, Addr: "127.0.0.1:0"})
+	srv, err := embedded.Start(ctx, embedded.Config{Dir: dir, Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
