@@ -28,8 +28,8 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// fillStore lets a plain nats-server add messages to the stream S in dir.
-func fillStore(t testing.TB, dir, key string, config jetstream.StreamConfig, count, size int) *Store {
+// useServer runs a plain nats-server in dir until use returns.
+func useServer(t testing.TB, dir, key string, use func(jetstream.JetStream)) {
 	t.Helper()
 	srv := must(server.NewServer(&server.Options{JetStream: true, StoreDir: dir, DontListen: true, NoSigs: true, JetStreamKey: key}))
 	srv.Start()
@@ -37,17 +37,24 @@ func fillStore(t testing.TB, dir, key string, config jetstream.StreamConfig, cou
 	defer srv.Shutdown()
 	nc := must(nats.Connect("", nats.InProcessServer(srv)))
 	defer nc.Close()
-	js := must(jetstream.New(nc))
-	config.Name = "S"
-	must(js.CreateOrUpdateStream(t.Context(), config))
-	for n := range count {
-		m := &nats.Msg{Subject: "S", Header: nats.Header{"A": {"b"}}, Data: bytes.Repeat([]byte("x"), size)}
-		if (count-n)%1000 == 1 { // The acknowledgement paces the others.
-			must(js.PublishMsg(t.Context(), m))
-		} else {
-			must(0, nc.PublishMsg(m))
+	use(must(jetstream.New(nc)))
+}
+
+// fillStore lets a plain nats-server add messages to the stream S in dir.
+func fillStore(t testing.TB, dir, key string, config jetstream.StreamConfig, count, size int) *Store {
+	t.Helper()
+	useServer(t, dir, key, func(js jetstream.JetStream) {
+		config.Name = "S"
+		must(js.CreateOrUpdateStream(t.Context(), config))
+		for n := range count {
+			m := &nats.Msg{Subject: "S", Header: nats.Header{"A": {"b"}}, Data: bytes.Repeat([]byte("x"), size)}
+			if (count-n)%1000 == 1 { // The acknowledgement paces the others.
+				must(js.PublishMsg(t.Context(), m))
+			} else {
+				must(0, js.Conn().PublishMsg(m))
+			}
 		}
-	}
+	})
 	return New(filepath.Join(dir, "jetstream"), key)
 }
 

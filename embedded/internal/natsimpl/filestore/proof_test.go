@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -103,4 +104,28 @@ func TestUnverifiedVersionNeedsProof(t *testing.T) {
 	if !isDamaged(t, s) {
 		t.Error("a failed checksum goes unnoticed")
 	}
+}
+
+func TestRevivedMessagesExpireAgain(t *testing.T) {
+	natstest.Scenario(t)
+	dir := t.TempDir()
+	s := fillStore(t, dir, "", jetstream.StreamConfig{AllowMsgTTL: true}, 1, 5)
+	awaitExpiry := func(js jetstream.JetStream) {
+		natstest.Eventually(t, "the message is gone", func() bool { return must(js.Stream(t.Context(), "S")).CachedInfo().State.Msgs == 2 })
+	}
+	var beforeExpiry Position
+	useServer(t, dir, "", func(js jetstream.JetStream) {
+		must(js.Publish(t.Context(), "S", nil, jetstream.WithMsgTTL(2*time.Second)))
+		must(js.Publish(t.Context(), "S", nil))
+		beforeExpiry = s.FindEnd("S")
+		awaitExpiry(js)
+	})
+	// The replay of a Raft log has truncated the tombstone, and another crash has outdated the index.
+	d := s.streamDir("S")
+	must(0, os.Truncate(d.resolve(d.blockFile(beforeExpiry.Block)), beforeExpiry.Offset))
+	must(0, os.Remove(d.resolve(d.indexFile())))
+	r := must(s.Check(t.Context(), true))
+	r.Copies["S"].Replicas = 3
+	must(0, s.Release(r))
+	useServer(t, dir, "", awaitExpiry)
 }
