@@ -171,7 +171,8 @@ func (s *starter) pause(ctx context.Context, next step) error {
 		s.waiter.Postpone()
 	}
 	return s.waiter.Pause(ctx, pollInterval, func() string {
-		if !s.facts.isClustered() || s.member != nil && s.facts.member.hasLeader {
+		hasLeader := s.member != nil && s.facts.member.hasLeader
+		if hasLeader || !s.facts.isClustered() {
 			return next.reason
 		}
 		return next.reason + peering.Diagnose(ctx, running)

@@ -96,7 +96,6 @@ func TestCheckAgreesWithPlainServer(t *testing.T) {
 	for n := range *rounds {
 		if n%roundsPerDir == 0 || plainErr != nil {
 			r = newRound(t, random, r)
-			plainErr = nil
 		}
 		r.Number, r.Seed = n+1, random.Uint64()
 		if r.KillAt = random.IntN(2 * stepsPerRound); r.KillAt < stepsPerRound {

@@ -56,8 +56,14 @@ func TestExpiredMessageProvesNoDamage(t *testing.T) {
 		maxAge time.Duration
 		want   bool
 	}{
-		{"", 0, false}, {"", time.Hour, false}, {"", time.Second, true},
-		{"25s", 0, true}, {"25", 0, true}, {"1m0s", 0, false}, {"3600", 0, false}, {"never", time.Second, false},
+		{"", 0, false},
+		{"", time.Hour, false},
+		{"", time.Second, true},
+		{"25s", 0, true},
+		{"25", 0, true},
+		{"1m0s", 0, false},
+		{"3600", 0, false},
+		{"never", time.Second, false},
 	} {
 		if got := hasExpired(time.Minute, c.ttl, c.maxAge); got != c.want {
 			t.Errorf("TTL %q and MaxAge %v: %v", c.ttl, c.maxAge, got)

@@ -26,9 +26,9 @@ const pollInterval = 200 * time.Millisecond
 
 // Config describes the server that is filled.
 type Config struct {
-	Dir         *datadir.Dir
+	Dir         *datadir.Dir  // locked by the caller
 	Spec        instance.Spec // as configured, so the name can be empty
-	RestoreFrom string
+	RestoreFrom string        // the path of the backups, or ""
 }
 
 // stagedMarker returns the marker of a directory that is being filled.
