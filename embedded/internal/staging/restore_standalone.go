@@ -10,6 +10,7 @@ import (
 	"github.com/catga/catga-go/embedded/internal/durable"
 	"github.com/catga/catga-go/embedded/internal/failure"
 	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/embedded/internal/integrity"
 	"github.com/catga/catga-go/embedded/internal/restore"
 )
 
@@ -66,7 +67,7 @@ func awaitStandalonePlan(ctx context.Context, cfg Config, w *waitLog) (verdict, 
 }
 
 func loadStandalone(ctx context.Context, spec instance.Spec, dir *datadir.Dir, stored *backup.Stored, w *waitLog) (err error) {
-	inst, err := instance.Launch(ctx, spec, dir)
+	inst, err := integrity.NewStore(dir, spec, "").Launch(ctx, spec) // Without its seal, the usual start would report a crash.
 	if err != nil {
 		return err
 	}
