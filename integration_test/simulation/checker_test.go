@@ -91,7 +91,7 @@ func (k *checker) finds(isBroken bool) bool {
 // fail reports a violation of the current rule.
 func (k *checker) fail(format string, args ...any) { k.failAs("", format, args...) }
 
-// failAs adds a suffix to the name of the rule. A known failure then hides no violation that has another cause.
+// failAs adds a suffix to the name of the rule. A verdict then lists the violations of each cause separately.
 func (k *checker) failAs(suffix, format string, args ...any) {
 	name := k.rule.name + suffix
 	if !slices.ContainsFunc(k.found, func(v verdict.Violation) bool { return v.Rule == name }) {

@@ -13,7 +13,7 @@
 //
 //	What can a program contain?          internal/program/vocabulary.go
 //	Which program does a seed produce?   internal/program/generate.go
-//	Which failures are known?            internal/verdict/known.go
+//	Which failures are known?            testdata/known, simulate/known.go
 //	How does a program run?              worker_test.go, world_test.go, process_test.go
 //	Which servers, links and clocks?     internal/program/world.go, servers_test.go, machines_test.go
 //	What does an operation call?         operations_test.go
@@ -27,5 +27,5 @@
 //	Which guarantees are checked?        rules_*_test.go, internal/verdict/coverage.go
 //	What about locks, calls and state?   core_test.go
 //	How is a run made repeatable?        simulate/overlay.go
-//	Which bugs must the rules catch?     simulate/bugs.go
+//	Which bugs must the rules catch?     simulate/bugs.go, simulate/catches.txt
 package simulation

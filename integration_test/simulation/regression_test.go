@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // TestRegressions replays the programs that once broke a rule. It needs no runtime overlay, so the order of goroutines
-// differs from run to run, and a known failure need not show.
+// differs from run to run.
 func TestRegressions(t *testing.T) {
 	natstest.Heavy(t)
 	paths, err := filepath.Glob("testdata/*.json")
@@ -34,13 +35,11 @@ func TestRegressions(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, violation := range v.ListUnknown() {
+			for _, violation := range v.Violations {
 				t.Errorf("%s: %s\nThe guarantee: %s", violation.Rule, violation.Text, violation.Guarantee)
 			}
 			if t.Failed() {
 				t.Logf("history:\n%s", strings.Join(v.History, "\n"))
-			} else if _, fails := v.Find(p.Breaks); verdict.IsKnown(p.Breaks) {
-				t.Logf("%s is a known failure; it has shown in this run: %v", p.Breaks, fails)
 			}
 		})
 	}
@@ -59,10 +58,10 @@ func readProgram(t *testing.T, path string) program.Program {
 	return p
 }
 
-func TestKnownFailuresHaveACase(t *testing.T) {
-	for _, name := range verdict.ListKnown() {
-		if p := readProgram(t, filepath.Join("testdata", name+".json")); p.Breaks != name {
-			t.Errorf("testdata/%s.json breaks %q", name, p.Breaks)
+func TestCriticalRulesExist(t *testing.T) {
+	for _, name := range verdict.ListCritical() {
+		if !slices.ContainsFunc(listRules(), func(r rule) bool { return r.name == name }) {
+			t.Errorf("the rule %s does not exist: update internal/verdict/critical.go", name)
 		}
 	}
 }

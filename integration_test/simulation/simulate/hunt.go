@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -13,7 +15,10 @@ import (
 )
 
 func huntPlantedBugs(ctx context.Context, s *session, args []string) error {
-	maxSeeds := s.flags.Uint64("n", 40, "how many seeds a bug may survive")
+	h := &hunter{session: s}
+	s.flags.Uint64Var(&h.maxSeeds, "n", 40, "how many seeds a bug may survive, apart from its stored one")
+	s.flags.BoolVar(&h.updates, "update", false, "store the seed and the fingerprint of each catch in catches.txt")
+	onlyChanged := s.flags.Bool("changed", false, "run only the bugs whose definition, function or rule has changed since their stored catch")
 	if err := s.flags.Parse(args); err != nil {
 		return err
 	}
@@ -21,21 +26,74 @@ func huntPlantedBugs(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	worker, err := s.buildWorker(ctx, bugs...) // With all of them, the build cache serves any selection.
+	if h.catches, err = readCatches(locateCatches(s.root)); err != nil {
+		return err
+	}
+	if h.fingerprints, err = newFingerprinter(s.root); err != nil {
+		return err
+	}
+	if *onlyChanged {
+		if hunted, err = h.selectChanged(hunted); err != nil {
+			return err
+		}
+	}
+	if len(hunted) == 0 {
+		fmt.Println("no planted bug has changed since its stored catch")
+		return h.saveCatches() // A bug may have been removed.
+	}
+	return h.huntAll(ctx, hunted)
+}
+
+// hunter looks for the seeds that catch planted bugs.
+type hunter struct {
+	*session
+	maxSeeds     uint64
+	updates      bool
+	fingerprints *fingerprinter
+
+	mu       sync.Mutex
+	catches  catches
+	outdated int // how many catches differ from the stored ones
+}
+
+// selectChanged returns the bugs that have no stored catch with their current fingerprint.
+func (h *hunter) selectChanged(all []bug) (changed []bug, err error) {
+	for _, b := range all {
+		stored := h.catches[b.name]
+		fingerprint, err := h.fingerprints.compute(b, stored.rule)
+		if err != nil {
+			return nil, err
+		}
+		if fingerprint != stored.fingerprint {
+			changed = append(changed, b)
+		}
+	}
+	return changed, nil
+}
+
+func (h *hunter) huntAll(ctx context.Context, hunted []bug) error {
+	worker, err := h.buildWorker(ctx, bugs...) // With all of them, the build cache serves any selection.
 	if err != nil {
 		return fmt.Errorf("cannot build Catga with the planted bugs: %w", err)
 	}
+	stored := maps.Clone(h.catches)
 	errs := make([]error, len(hunted))
-	slots := make(chan struct{}, max(s.parallel, 1))
+	slots := make(chan struct{}, max(h.parallel, 1))
 	var hunters sync.WaitGroup
 	for i, b := range hunted {
 		slots <- struct{}{}
+		if errs[i] = ctx.Err(); errs[i] != nil {
+			break
+		}
 		hunters.Go(func() {
-			errs[i] = s.hunt(ctx, worker, b, *maxSeeds)
+			errs[i] = h.hunt(ctx, worker, b, stored[b.name].seed)
 			<-slots
 		})
 	}
 	hunters.Wait()
+	if h.outdated > 0 && !h.updates {
+		fmt.Printf("%d stored catches are outdated: run `simulate planted -changed -update`, or -update with their names\n", h.outdated)
+	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
@@ -58,45 +116,89 @@ func selectBugs(names []string) (selected []bug, err error) {
 	return selected, nil
 }
 
-// hunt runs seeds until one breaks a rule with the bug that it does not break without it. A run without a verdict
-// catches nothing.
-func (s *session) hunt(ctx context.Context, healthy verdict.Worker, b bug, maxSeeds uint64) error {
+// hunt runs seeds until one catches the bug, beginning with the stored one.
+func (h *hunter) hunt(ctx context.Context, worker verdict.Worker, b bug, stored uint64) error {
+	for _, seed := range orderSeeds(stored, h.maxSeeds) {
+		p, err := b.makeProgram(h.root, seed)
+		if err != nil {
+			return fmt.Errorf("%s: %w", b.name, err)
+		}
+		broken, err := b.listBrokenRules(ctx, worker, p)
+		if err != nil {
+			return err
+		}
+		if len(broken) > 0 {
+			return h.recordCatch(b, seed, broken)
+		}
+	}
+	return fmt.Errorf("the planted bug %s survives %d seeds: add a rule or an operation that reveals it", b.name, h.maxSeeds)
+}
+
+// recordCatch reports a catch, and saves it immediately, so that an interrupted hunt keeps its results.
+func (h *hunter) recordCatch(b bug, seed uint64, broken []string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	stored := h.catches[b.name]
+	c := catch{seed: seed, rule: broken[0]}
+	if slices.Contains(broken, stored.rule) {
+		c.rule = stored.rule
+	}
+	var err error
+	if c.fingerprint, err = h.fingerprints.compute(b, c.rule); err != nil {
+		return err
+	}
+	var remark string
+	if c != stored {
+		h.outdated++
+		remark = " (differs from catches.txt)"
+	}
+	fmt.Printf("%-12s %-28s is caught by seed %-2d %v%s\n", b.feature, b.name, seed, broken, remark)
+	h.catches[b.name] = c
+	return h.saveCatches()
+}
+
+func (h *hunter) saveCatches() error {
+	if !h.updates {
+		return nil
+	}
+	return h.catches.write(locateCatches(h.root))
+}
+
+// makeProgram returns the program with which a seed hunts the bug.
+func (b bug) makeProgram(root string, seed uint64) (program.Program, error) {
+	if b.program != "" {
+		p, err := readProgram(filepath.Join(locateRegressions(root), b.program+".json"))
+		p.Interleaving += seed - 1
+		return p, err
+	}
 	features, err := program.ParseFeatures(b.features)
 	if err != nil {
-		return fmt.Errorf("%s: %w", b.name, err)
+		return program.Program{}, err
 	}
+	return program.Generate(seed, features), nil
+}
+
+// listBrokenRules returns the rules that a program breaks with the bug, but not without it. A run without a verdict
+// catches nothing.
+func (b bug) listBrokenRules(ctx context.Context, healthy verdict.Worker, p program.Program) ([]string, error) {
 	faulty := healthy
 	faulty.Env = []string{envBug + "=" + b.name}
-	for seed := uint64(1); seed <= maxSeeds; seed++ {
-		p := program.Generate(seed, features)
-		if b.program != "" {
-			if p, err = readProgram(s.locateCase(b.program)); err != nil {
-				return err
-			}
-			p.Interleaving += seed - 1
-		}
-		with, err := faulty.Run(ctx, p)
-		if err != nil {
-			return err
-		}
-		broken := slices.DeleteFunc(with.Violations, func(v verdict.Violation) bool { return !b.isCaughtBy(v) })
-		if len(broken) == 0 {
-			continue
-		}
-		without, err := healthy.Run(ctx, p)
-		if err != nil {
-			return err
-		}
-		broken = slices.DeleteFunc(broken, func(v verdict.Violation) bool {
-			_, isBrokenAnyway := without.Find(v.Rule)
-			return isBrokenAnyway
-		})
-		if len(broken) > 0 && !slices.ContainsFunc(without.Violations, verdict.Violation.IsMissingVerdict) {
-			fmt.Printf("%-12s %-28s is caught by seed %-2d %v\n", b.feature, b.name, seed, listRules(broken))
-			return nil
-		}
+	with, err := faulty.Run(ctx, p)
+	if err != nil {
+		return nil, err
 	}
-	return fmt.Errorf("the planted bug %s survives %d seeds: add a rule or an operation that reveals it", b.name, maxSeeds)
+	broken := slices.DeleteFunc(with.Violations, func(v verdict.Violation) bool { return !b.isCaughtBy(v) })
+	if len(broken) == 0 {
+		return nil, nil
+	}
+	without, err := healthy.Run(ctx, p)
+	if err != nil || slices.ContainsFunc(without.Violations, verdict.Violation.IsMissingVerdict) {
+		return nil, err
+	}
+	return listRules(slices.DeleteFunc(broken, func(v verdict.Violation) bool {
+		_, isBrokenAnyway := without.Find(v.Rule)
+		return isBrokenAnyway
+	})), nil
 }
 
 // isCaughtBy reports whether a violation counts. A bug that proves a guarantee must break the rule of that guarantee.

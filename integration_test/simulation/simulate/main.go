@@ -1,13 +1,14 @@
 // Simulate runs the seeded simulator. Run it anywhere in the repository:
 //
 //	simulate seeds [-from 1] [-n 100] [-for 1h]   run seeds, and save the failing programs
-//	simulate regressions                          replay the cases in testdata that go test cannot run
+//	simulate regressions                          replay the known failures, and the cases that go test cannot run
 //	simulate replay SEED|FILE                     print a program, its history and its violations
 //	simulate shrink SEED|FILE                     reduce a failing program to a few operations
-//	simulate planted [NAME...]                    check that the rules catch bugs that are planted on purpose
+//	simulate admit -name NAME -cause TEXT FILE    add a shrunk program to the known failures
+//	simulate planted [-changed] [NAME...]         check that the rules catch bugs that are planted on purpose
 //
-// Each command lists its flags with -h. The exit code is 1 if a rule is broken or a program gets no verdict, except that
-// the known failures do not count for seeds.
+// Each command lists its flags with -h. The exit code is 1 if a rule is broken, a program gets no verdict, a planted bug
+// survives, or a known failure no longer fails.
 package main
 
 import (
@@ -41,10 +42,11 @@ func run(ctx context.Context, args []string) error {
 		"regressions": replayRegressions,
 		"replay":      replay,
 		"shrink":      shrink,
+		"admit":       admit,
 		"planted":     huntPlantedBugs,
 	}
 	if len(args) == 0 || commands[args[0]] == nil {
-		return errors.New("usage: simulate seeds|regressions|replay|shrink|planted [-h] [flags] [arguments]")
+		return errors.New("usage: simulate seeds|regressions|replay|shrink|admit|planted [-h] [flags] [arguments]")
 	}
 	s, err := newSession(ctx, args[0])
 	if err != nil {

@@ -20,7 +20,7 @@ func TestBugsApply(t *testing.T) {
 	perFeature := map[string]int{}
 	for _, b := range bugs {
 		perFeature[b.feature]++
-		if err := b.plant(files, filepath.Join("..", "..", "..")); err != nil {
+		if err := b.plant(files, repository); err != nil {
 			t.Error(err)
 		}
 		if _, err := program.ParseFeatures(b.features); err != nil {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -10,31 +12,49 @@ import (
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 )
 
-// replayRegressions replays the regression cases that go test skips, because they need the patched runtime.
+// replayRegressions replays the regression cases that go test skips because they need the patched runtime, and the known
+// failures.
 func replayRegressions(ctx context.Context, s *session, args []string) error {
 	if err := s.flags.Parse(args); err != nil {
 		return err
 	}
-	paths, err := filepath.Glob(s.locateCase("*"))
+	cases, err := readCases(locateRegressions(s.root))
 	if err != nil {
 		return err
+	}
+	maps.DeleteFunc(cases, func(_ string, p program.Program) bool { return !p.NeedsMachines() })
+	worker, err := s.buildWorker(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.runPrograms(ctx, worker, maps.All(cases), true), s.confirmAllKnown(ctx, worker))
+}
+
+// locateSimulation returns the directory of package simulation.
+func locateSimulation(root string) string {
+	return filepath.Join(root, "integration_test", "simulation")
+}
+
+// locateRegressions returns the directory of the regression cases.
+func locateRegressions(root string) string {
+	return filepath.Join(locateSimulation(root), "testdata")
+}
+
+// readCases returns the programs in a directory by name.
+func readCases(dir string) (map[string]program.Program, error) {
+	paths, err := filepath.Glob(filepath.Join(dir, "*.json"))
+	if err != nil {
+		return nil, err
 	}
 	cases := map[string]program.Program{}
 	for _, path := range paths {
 		p, err := readProgram(path)
 		if err != nil {
-			return err
+			return nil, fmt.Errorf("%s: %w", path, err)
 		}
-		if p.NeedsMachines() {
-			cases[strings.TrimSuffix(filepath.Base(path), ".json")] = p
-		}
+		cases[strings.TrimSuffix(filepath.Base(path), ".json")] = p
 	}
-	return s.runPrograms(ctx, maps.All(cases), true)
-}
-
-// locateCase returns the path of a regression case.
-func (s *session) locateCase(name string) string {
-	return filepath.Join(s.root, "integration_test", "simulation", "testdata", name+".json")
+	return cases, nil
 }
 
 func readProgram(path string) (program.Program, error) {

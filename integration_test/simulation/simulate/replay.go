@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
@@ -63,6 +64,7 @@ func listRules(violations []verdict.Violation) (rules []string) {
 func shrink(ctx context.Context, s *session, args []string) error {
 	rule := s.flags.String("rule", "", "the rule that must stay broken; by default, the one in the file, or the first one")
 	tries := s.flags.Int("tries", 1, "how many interleavings to try for each candidate; raise it for a race")
+	budget := s.flags.Duration("cpu", 5*time.Minute, "start no more runs after this much CPU `time`, and save the smallest program so far")
 	p, err := s.loadProgram(args)
 	if err != nil {
 		return err
@@ -73,12 +75,17 @@ func shrink(ctx context.Context, s *session, args []string) error {
 	}
 	p.Breaks = cmp.Or(*rule, p.Breaks)
 	var last verdict.Verdict
+	var spent time.Duration
 	runs := 0
-	// After an interrupt, every candidate passes, so that the smallest program so far is saved.
+	// After an interrupt or beyond the budget, every candidate passes, so that the smallest program so far is saved.
 	fails := func(candidate *program.Program) bool {
 		for range max(*tries, 1) {
+			if runs > 0 && spent >= *budget {
+				return false
+			}
 			runs++
 			v, _ := worker.Run(ctx, *candidate)
+			spent += v.CPU.Std()
 			if candidate.Breaks == "" && len(v.Violations) > 0 {
 				candidate.Breaks = v.Violations[0].Rule
 			}
@@ -91,7 +98,7 @@ func shrink(ctx context.Context, s *session, args []string) error {
 		return false
 	}
 	if !fails(&p) {
-		return fmt.Errorf("the program does not break %s: check -rule, or raise -tries", cmp.Or(p.Breaks, "any rule"))
+		return fmt.Errorf("the program does not break %s: check -rule, or raise -tries and -cpu", cmp.Or(p.Breaks, "any rule"))
 	}
 	violation, _ := last.Find(p.Breaks)
 	small := program.Shrink(p, violation.Text, fails)
@@ -100,5 +107,8 @@ func shrink(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	fmt.Printf("%v\nfrom %d to %d operations in %d runs: %s, with the history beside it\n", small, len(p.Ops), len(small.Ops), runs, path)
+	if spent >= *budget {
+		fmt.Printf("the CPU budget of %v is used up: pass that file to simulate shrink to continue\n", *budget)
+	}
 	return nil
 }

@@ -22,7 +22,7 @@ func runSeeds(ctx context.Context, s *session, args []string) error {
 	from := s.flags.Uint64("from", 0, "the first `seed`; by default, a random one")
 	count := s.flags.Uint64("n", 0, "how many seeds to run; by default, until the time is up or you interrupt")
 	limit := s.flags.Duration("for", 0, "start no more seeds after this `time`")
-	verbose := s.flags.Bool("v", false, "print every seed, and save those with known failures too")
+	verbose := s.flags.Bool("v", false, "print every seed")
 	if err := s.flags.Parse(args); err != nil {
 		return err
 	}
@@ -32,7 +32,11 @@ func runSeeds(ctx context.Context, s *session, args []string) error {
 	if *from == 0 {
 		*from = 1 + rand.Uint64N(1e12)
 	}
-	return s.runPrograms(ctx, func(yield func(string, program.Program) bool) {
+	worker, err := s.buildWorker(ctx)
+	if err != nil {
+		return err
+	}
+	return s.runPrograms(ctx, worker, func(yield func(string, program.Program) bool) {
 		fmt.Println("running the seeds from", *from)
 		begin := time.Now()
 		for n := uint64(0); (*count == 0 || n < *count) && (*limit == 0 || time.Since(begin) < *limit); n++ {
@@ -44,12 +48,12 @@ func runSeeds(ctx context.Context, s *session, args []string) error {
 }
 
 // runPrograms runs named programs in parallel, and saves those that fail.
-func (s *session) runPrograms(ctx context.Context, programs iter.Seq2[string, program.Program], verbose bool) error {
-	worker, err := s.buildWorker(ctx)
+func (s *session) runPrograms(ctx context.Context, worker runner, programs iter.Seq2[string, program.Program], verbose bool) error {
+	known, err := readCases(locateKnown(s.root))
 	if err != nil {
 		return err
 	}
-	t := &tally{session: s, verbose: verbose, seedsByRule: map[string][]string{}}
+	t := &tally{session: s, verbose: verbose, known: known, seedsByRule: map[string][]string{}}
 	slots := make(chan struct{}, max(s.parallel, 1))
 	var workers sync.WaitGroup
 	for name, p := range programs {
@@ -73,6 +77,7 @@ func (s *session) runPrograms(ctx context.Context, programs iter.Seq2[string, pr
 type tally struct {
 	*session
 	verbose bool
+	known   map[string]program.Program // They excuse no seed, because the same rule can break for another cause.
 
 	mu          sync.Mutex
 	seeds       int
@@ -99,23 +104,23 @@ func (t *tally) add(name string, p program.Program, v verdict.Verdict, err error
 	for _, violation := range v.Violations {
 		t.seedsByRule[violation.Rule] = append(t.seedsByRule[violation.Rule], name)
 	}
-	reported := v.ListUnknown()
-	if len(reported) > 0 {
-		t.failed++
-	}
 	if t.verbose {
 		fmt.Printf("seed %s: %d servers, history %s, %v simulated in %v of CPU\n",
 			name, max(p.Servers, 1), hashHistory(v), v.Simulated.Std().Round(time.Second), v.CPU.Std().Round(time.Millisecond))
-		reported = v.Violations
 	}
-	if len(reported) == 0 {
-		return
+	if len(v.Violations) > 0 {
+		t.failed++
+		t.reportFailure(name, p, v)
 	}
-	for _, violation := range reported {
+}
+
+// reportFailure prints the violations of a verdict, and saves its program.
+func (s *session) reportFailure(name string, p program.Program, v verdict.Verdict) {
+	for _, violation := range v.Violations {
 		fmt.Printf("seed %s: %s: %.300s\n", name, violation.Rule, strings.ReplaceAll(violation.Text, "\n", " "))
 	}
-	p.Breaks = reported[0].Rule
-	if path, err := t.save(name, p, v); err != nil {
+	p.Breaks = v.Violations[0].Rule
+	if path, err := s.save(name, p, v); err != nil {
 		fmt.Println("    cannot save it:", err)
 	} else {
 		fmt.Println("    saved as", path)
@@ -127,12 +132,13 @@ func (t *tally) summarize() error {
 	fmt.Printf("%d seeds in %v of CPU: %d calls, %d handler runs, %d faults\n",
 		t.seeds, t.total.CPU.Std().Round(time.Second), t.total.Calls, t.total.Runs, t.total.Faults)
 	for _, rule := range slices.Sorted(maps.Keys(t.seedsByRule)) {
-		label := "FAILED"
-		if verdict.IsKnown(rule) {
-			label = "known"
-		}
 		seeds := t.seedsByRule[rule]
-		fmt.Printf("%-6s %s in %d seeds, such as %v\n", label, rule, len(seeds), seeds[:min(len(seeds), 8)])
+		fmt.Printf("FAILED %s in %d seeds, such as %v\n", rule, len(seeds), seeds[:min(len(seeds), 8)])
+		for _, name := range slices.Sorted(maps.Keys(t.known)) {
+			if t.known[name].Breaks == rule {
+				fmt.Printf("    compare with the known failure %s: %s\n", name, t.known[name].Cause)
+			}
+		}
 	}
 	if t.failed > 0 || t.seeds == 0 {
 		return fmt.Errorf("%d of %d seeds have failed: pass their files to simulate shrink or replay", t.failed, t.seeds)

@@ -46,8 +46,3 @@ func (v Verdict) Find(rule string) (Violation, bool) {
 	}
 	return v.Violations[i], true
 }
-
-// ListUnknown returns the violations that are not known failures.
-func (v Verdict) ListUnknown() []Violation {
-	return slices.DeleteFunc(slices.Clone(v.Violations), func(v Violation) bool { return IsKnown(v.Rule) })
-}
