@@ -112,7 +112,7 @@ func recordManagementRoutes(t *testing.T, facts releasetest.Facts) {
 		"GET /api/v1/queued?kind=ledger&key=k&header=Tenant=t&limit=1", "GET /api/v1/queued?node=a&id=mail&state=delayed",
 		"GET /api/v1/queued/count?lane=org", "GET /api/v1/queued?group=billing", "GET /api/v1/jobs/count",
 		"GET /api/v1/jobs?waits_for=any", "GET /api/v1/job?id=booked", "GET /api/v1/job?id=undoing", "GET /api/v1/job?id=undone",
-		"GET /api/v1/findings", "GET /api/v1/jobs?status=undoing",
+		"GET /api/v1/findings", "GET /api/v1/jobs?status=undoing", "GET /api/v1/owners",
 
 		"GET /api/v1/job?id=nothing", "GET /readonly/api/v1/job?id=done", "GET /api/v1/jobs?nonsense=1",
 		"GET /readonly/api/v1/queued?key=k", "GET /api/v1/dead/999", `POST /api/v1/job/retry {"id":"done"}`,

@@ -71,6 +71,8 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 	url, node := startReleasedFixture(t, func(*cluster.Node) {})
 	facts := releasetest.Facts{}
 	placeholders := map[string]string{"DIR": filepath.Join(t.TempDir(), "backup"), "CLOSED": natstest.Addrs(t, 1)[0]}
+	placeholders["SECOND"] = filepath.Join(t.TempDir(), "backup")
+	placeholders["MISSING"] = filepath.Join(t.TempDir(), "missing")
 	command := func(line string) *exec.Cmd {
 		args := strings.Fields(line)
 		for i, arg := range args {
@@ -155,6 +157,8 @@ func TestReleasedOutputAndExitCodes(t *testing.T) {
 		"jobs retry done --children", "queue dead-letter nonsense")
 	record("inspecting", "servers", "jobs --status undoing")
 	record("refused", "jobs skip-undo done --yes", "jobs --status nonsense", "retire a --mail reroute --yes")
+	record("inspecting", "owners", "owners --spread scrape --key site", "backup SECOND", "restore SECOND --check")
+	record("refused", "owners --spread scrape", "owners --spread nothing --key site", "restore MISSING --check")
 	record("managing", "jobs skip-undo undoing --yes")
 	record("managing", "jobs push booked bag 2 --unique two", "queue dead-letter EVENT")
 	record("managing", "queue run RETRYING", "queue drop READY --yes", "queue purge --lane org --yes", "jobs retry failed",

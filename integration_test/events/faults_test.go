@@ -39,7 +39,7 @@ const groupCount = 4
 
 func prepareFaults() {
 	natstest.AsProgram(func() { runService(os.Args[1], os.Args[2], os.Args[3]) })
-	natstest.Long(map[string]string{"for": "30s", "servers": "3", "release": "bf67d1d"})
+	natstest.Long(map[string]string{"for": "30s", "servers": "3", "release": releasetest.Previous})
 }
 
 // runService runs a node of the group that its ID starts with. It appends a line to the journal for each event that it
@@ -121,13 +121,7 @@ func startReleasedNodes(t *testing.T, url string) (nodes []*process) {
 	if *release == "" {
 		return nil
 	}
-	tree, err := releasetest.Checkout(*release)
-	check(t, err)
-	root, err := releasetest.Root()
-	check(t, err)
-	workspace, err := releasetest.NewWorkspace(t.TempDir(), tree, root)
-	check(t, err)
-	program, err := workspace.Build("testdata/released")
+	program, err := releasetest.BuildProgram(t.TempDir(), *release, "", "testdata/released")
 	check(t, err)
 	for _, id := range []string{"old-1", "old-2"} {
 		nodes = append(nodes, startProcess(t, func() *exec.Cmd {

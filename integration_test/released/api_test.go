@@ -28,6 +28,7 @@ func TestProgramsCompile(t *testing.T) {
 		releasetest.Third:  third,
 		releasetest.Fourth: third,
 		releasetest.Fifth:  third,
+		releasetest.Sixth:  third,
 	}
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		dirs := public[release.commit]

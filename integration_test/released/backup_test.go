@@ -18,6 +18,9 @@ func TestBackupOfAReleaseIsRestored(t *testing.T) {
 	t.Parallel()
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		backup, fence := backUpWithRelease(t, release)
+		if info, err := admin.CheckBackup(bounded(t), backup); err != nil || info.HasManifest != (release.api >= sixthAPI) {
+			t.Errorf("CheckBackup: %+v, %v", info, err)
+		}
 		addr := natstest.Addrs(t, 1)[0]
 		srv, err := embedded.Start(bounded(t), embedded.Config{Dir: t.TempDir(), Addr: addr})
 		if err != nil {
@@ -42,8 +45,7 @@ func TestBackupOfAReleaseIsRestored(t *testing.T) {
 
 func backUpWithRelease(t *testing.T, release *version) (backup string, fence int) {
 	t.Helper()
-	w := must(t, newVersion(release.commit, release.api, currentDeps).workspace)
-	command := must(t, func() (string, error) { return w.Build("testdata/backup") })
+	command := must(t, func() (string, error) { return release.build("testdata/backup") })
 	must(t, current.program) // Building it later could outlast the stored delays.
 	dir, addr := t.TempDir(), natstest.Addrs(t, 1)[0]
 	var nodes []*process

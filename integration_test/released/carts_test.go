@@ -45,9 +45,7 @@ func TestLongLivedJobsBesideTheFourthRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w, err := newVersion(fourth.commit, fourth.api, currentDeps).workspace()
-	check(err)
-	old, err := w.Build("testdata/carts")
+	old, err := fourth.build("testdata/carts")
 	check(err)
 	url := natstest.Start(t).URL()
 	n, err := cluster.New(natstest.Dial(t, url), cluster.Config{Cluster: "shop", Node: "new"})

@@ -1,11 +1,14 @@
 //go:build long
 
-// Package released_test checks the compatibility guarantees for every release: programs written for it still compile,
-// its nodes work beside current ones, and the data that it stored is processed. The releases are built from the git
-// history.
+// Package released_test checks the compatibility guarantees. Programs written for any release still compile, and the data
+// that it stored is processed. Nodes of the previous release also work beside current ones, in a rolling update and in a
+// rollback. The releases are built from the git history.
 //
-//	go test -tags long ./integration_test/released        # the latest release
-//	go test -tags long ./integration_test/released -long  # every release
+//	go test -tags long ./integration_test/released        # the previous release
+//	go test -tags long ./integration_test/released -long  # also the programs and the data of the older ones
+//
+// A few slow tests run a node of one particular older release. Each covers a special case that Catga has for that release,
+// and is deleted together with it.
 //
 // The files named released_test.go in cmd/catga, dashboard, otel and integration_test/sql cover the command line, the
 // HTTP interfaces, the metric names and the SQL tables.

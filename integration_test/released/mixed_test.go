@@ -10,22 +10,18 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// TestEitherVersionDispatches runs keys, lanes, events, workflows, sagas and coalesced jobs on one node of a release
-// and one of the working tree. The cluster is started twice with the versions swapped, so that each version gets each
-// dispatcher.
+// TestEitherVersionDispatches runs keys, lanes, events, workflows, sagas and coalesced jobs on one node of the previous
+// release and one of the working tree. The cluster is started twice with the versions swapped, so that each version gets
+// each dispatcher.
 func TestEitherVersionDispatches(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
-	forEachRelease(t, thirdAPI, dispatchBeside)
-}
-
-func dispatchBeside(t *testing.T, release *version) {
 	type duty struct{ lock, version string }
 	seen := map[duty]bool{}
-	for _, versions := range []map[string]*version{{"a": release, "b": current}, {"a": current, "b": release}} {
-		url := startServer(t, must(t, versions["a"].program), release.api)
+	for _, versions := range []map[string]*version{{"a": previous, "b": current}, {"a": current, "b": previous}} {
+		url := startServer(t, must(t, versions["a"].program))
 		join := func(id string) *process {
-			p := start(t, must(t, versions[id].program), spec{ID: id, URL: url, API: release.api})
+			p := start(t, must(t, versions[id].program), spec{ID: id, URL: url, API: previous.api})
 			p.await(t, "joined")
 			return p
 		}
@@ -41,7 +37,7 @@ func dispatchBeside(t *testing.T, release *version) {
 		b.kill()
 	}
 	for _, lock := range []string{"catga.keys.", "catga.lanes.render", "catga.group.billing", "catga.group.import.ORDERS"} {
-		if !seen[duty{lock, release.commit}] || !seen[duty{lock, current.commit}] {
+		if !seen[duty{lock, previous.commit}] || !seen[duty{lock, current.commit}] {
 			t.Errorf("the test did not make both versions hold %s: %v", lock, seen)
 		}
 	}

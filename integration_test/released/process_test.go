@@ -78,6 +78,25 @@ func (p *process) kill() {
 	<-p.done
 }
 
+// leave shuts the process down gracefully, and adds its last events to its log.
+func (p *process) leave(t *testing.T) {
+	t.Helper()
+	if err := p.stdin.Close(); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-p.done:
+	case <-bounded(t).Done():
+		t.Fatalf("%s has not left within %v", p.id, limit)
+	}
+	for e := range p.events {
+		p.log = append(p.log, e)
+	}
+	if !p.cmd.ProcessState.Success() {
+		t.Fatalf("%s: %v", p.id, p.cmd.ProcessState)
+	}
+}
+
 // do tells the process to do something. Await its "did".
 func (p *process) do(t *testing.T, what ...string) {
 	t.Helper()

@@ -15,6 +15,7 @@ import (
 type version struct {
 	commit    string // empty for the working tree
 	api       api
+	deps      dependencies
 	workspace func() (releasetest.Workspace, error)
 	program   func() (string, error) // the executable of testdata/service
 }
@@ -28,30 +29,40 @@ const (
 	thirdAPI                 // events, lanes, workflows and coalesced jobs
 	fourthAPI                // undos, AwaitAny, Push, TryStep and batches of jobs
 	fifthAPI                 // continued and replaced jobs, large inputs and skipped undos
+	sixthAPI                 // spreads, readiness, pending dead-letter hooks and manifests of backups
 )
 
 var (
-	current  = newVersion("", fifthAPI, currentDeps)
+	current  = newVersion("", sixthAPI, currentDeps)
 	first    = newVersion(releasetest.First, firstAPI, currentDeps)
 	second   = newVersion(releasetest.Second, secondAPI, currentDeps)
 	third    = newVersion(releasetest.Third, thirdAPI, currentDeps)
 	fourth   = newVersion(releasetest.Fourth, fourthAPI, currentDeps)
 	fifth    = newVersion(releasetest.Fifth, fifthAPI, currentDeps)
-	releases = []*version{first, second, third, fourth, fifth}
+	sixth    = newVersion(releasetest.Sixth, sixthAPI, currentDeps)
+	releases = []*version{first, second, third, fourth, fifth, sixth}
+	// previous is the only release with which a cluster may be mixed.
+	previous = releases[len(releases)-1]
 )
 
-// forEachRelease runs f as a parallel subtest for each release that has at least the given API. All but the latest
-// need -long.
+// forEachRelease runs f as a parallel subtest for each release that has at least the given API. All but the previous
+// one need -long.
 func forEachRelease(t *testing.T, oldest api, f func(t *testing.T, release *version)) {
 	t.Helper()
 	for _, release := range releases[oldest-firstAPI:] {
 		t.Run(release.commit, func(t *testing.T) {
-			if release != releases[len(releases)-1] {
+			if release != previous {
 				natstest.Slow(t)
 			}
 			t.Parallel()
 			f(t, release)
 		})
+	}
+}
+
+func TestPreviousReleaseIsListed(t *testing.T) {
+	if previous.commit != releasetest.Previous {
+		t.Errorf("the last of the releases is %s, but releasetest.Previous is %s", previous.commit, releasetest.Previous)
 	}
 }
 
@@ -64,7 +75,7 @@ const (
 )
 
 func newVersion(commit string, api api, deps dependencies) *version {
-	v := &version{commit: commit, api: api}
+	v := &version{commit: commit, api: api, deps: deps}
 	v.workspace = sync.OnceValues(func() (releasetest.Workspace, error) {
 		root, err := releasetest.Root()
 		if err != nil {
@@ -80,17 +91,25 @@ func newVersion(commit string, api api, deps dependencies) *version {
 		if err != nil {
 			return "", err
 		}
-		if deps == releasedDeps {
-			return releasetest.NewWorkspace(dir, tree, tree)
-		}
 		return releasetest.NewWorkspace(dir, tree, root)
 	})
 	v.program = sync.OnceValues(func() (string, error) {
-		w, err := v.workspace()
-		if err != nil {
-			return "", err
-		}
-		return w.Build("testdata/service", []string{"first", "second", "third", "fourth", "fifth"}[:api]...)
+		return v.build("testdata/service", []string{"first", "second", "third", "fourth", "fifth", "sixth"}[:api]...)
 	})
 	return v
+}
+
+// build builds the program in the directory src against the version, and returns the path of the executable.
+func (v *version) build(src string, tags ...string) (string, error) {
+	dir, err := os.MkdirTemp(buildDir, v.commit)
+	if err != nil {
+		return "", err
+	}
+	var deps string
+	if v.deps == releasedDeps {
+		if deps, err = releasetest.Checkout(v.commit); err != nil {
+			return "", err
+		}
+	}
+	return releasetest.BuildProgram(dir, v.commit, deps, src, tags...)
 }

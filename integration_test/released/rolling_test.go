@@ -11,31 +11,26 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// directions runs f with the programs for an update from each release to the working tree, and for the rollback.
+// directions runs f with the programs for an update from the previous release to the working tree, and for the rollback.
 // api is what both programs have.
 func directions(t *testing.T, f func(t *testing.T, from, to string, api api)) {
 	t.Helper()
 	natstest.Scenario(t)
 	t.Parallel()
-	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
-		t.Run("update", func(t *testing.T) {
-			t.Parallel()
-			f(t, must(t, release.program), must(t, current.program), release.api)
-		})
-		t.Run("rollback", func(t *testing.T) {
-			t.Parallel()
-			f(t, must(t, current.program), must(t, release.program), release.api)
-		})
+	t.Run("update", func(t *testing.T) {
+		t.Parallel()
+		f(t, must(t, previous.program), must(t, current.program), previous.api)
+	})
+	t.Run("rollback", func(t *testing.T) {
+		t.Parallel()
+		f(t, must(t, current.program), must(t, previous.program), previous.api)
 	})
 }
 
 // startServer starts a NATS server and returns the URL for the nodes. They have only the permissions that a program
-// prints, because operators do not change those in step with the nodes. The first release prints none.
-func startServer(t *testing.T, program string, api api) (url string) {
+// prints, because operators do not change those in step with the nodes.
+func startServer(t *testing.T, program string) (url string) {
 	t.Helper()
-	if api == firstAPI {
-		return natstest.Start(t).URL()
-	}
 	permissions, err := exec.CommandContext(bounded(t), program, "permissions").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -47,17 +42,15 @@ func startServer(t *testing.T, program string, api api) (url string) {
 // TestVersionsTalk lets a node of one version use all verbs with one of the other version.
 func TestVersionsTalk(t *testing.T) {
 	directions(t, func(t *testing.T, from, to string, api api) {
-		url := startServer(t, from, api)
+		url := startServer(t, from)
 		a := start(t, from, spec{ID: "a", URL: url, API: api})
 		b := start(t, to, spec{ID: "b", URL: url, API: api})
 		a.await(t, "joined")
 		b.await(t, "joined")
-		if api >= secondAPI {
-			a.do(t, "share", "b")
-			b.do(t, "share", "a")
-			a.await(t, "did")
-			b.await(t, "did")
-		}
+		a.do(t, "share", "b")
+		b.do(t, "share", "a")
+		a.await(t, "did")
+		b.await(t, "did")
 		a.do(t, "verbs", "b")
 		a.await(t, "did")
 		b.do(t, "repeat")
@@ -84,7 +77,7 @@ func TestVersionsTalk(t *testing.T) {
 // with the other version.
 func TestRollingUpdate(t *testing.T) {
 	directions(t, func(t *testing.T, from, to string, api api) {
-		url := startServer(t, from, api)
+		url := startServer(t, from)
 		join := func(bin, id string, hold bool) *process {
 			p := start(t, bin, spec{ID: id, URL: url, Hold: hold, API: api})
 			p.await(t, "joined")
@@ -92,6 +85,8 @@ func TestRollingUpdate(t *testing.T) {
 		}
 		a, b := join(from, "a", true), join(from, "b", true)
 		fence := store(t, a, b)
+		before := []*process{a, b}
+		awaitTasks(t, before)
 		c := join(to, "c", false)
 		b.kill()
 		b = join(to, "b", false)
@@ -99,5 +94,7 @@ func TestRollingUpdate(t *testing.T) {
 		open(t, c, fence) // it takes the lock of a
 		a = join(to, "a", false)
 		handled(t, stored(api, "a", "b"), a, b, c)
+		awaitTasks(t, []*process{a, b, c})
+		checkTaskFences(t, mergeLogs(append(before, a, b, c)...))
 	})
 }

@@ -17,7 +17,6 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/releasetest"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -26,13 +25,7 @@ type rows struct{ Steps int }
 
 func (rows) Kind() string { return "rows" }
 
-var stepsProgram = sync.OnceValues(func() (string, error) {
-	w, err := newVersion(releasetest.Second, secondAPI, currentDeps).workspace()
-	if err != nil {
-		return "", err
-	}
-	return w.Build("testdata/steps")
-})
+var stepsProgram = sync.OnceValues(func() (string, error) { return second.build("testdata/steps") })
 
 // startSteps runs testdata/steps of the second release. count returns how often its ledger contains a text.
 func startSteps(t *testing.T, url string, starts ...string) (kill func(), count func(text string) int) {

@@ -71,7 +71,7 @@ func TestStoredDataIsHandled(t *testing.T) {
 	})
 }
 
-// TestStoredDataSurvivesARollback lets the latest release finish the work in the directories of current nodes.
+// TestStoredDataSurvivesARollback lets the previous release finish the work in the directories of current nodes.
 func TestStoredDataSurvivesARollback(t *testing.T) {
 	natstest.Scenario(t)
 	t.Parallel()
@@ -81,7 +81,7 @@ func TestStoredDataSurvivesARollback(t *testing.T) {
 				natstest.Slow(t)
 			}
 			t.Parallel()
-			restartOnStoredData(t, servers, current, releases[len(releases)-1])
+			restartOnStoredData(t, servers, current, previous)
 		})
 	}
 }
@@ -110,6 +110,9 @@ func restartOnStoredData(t *testing.T, servers int, from, to *version) {
 	writer, reader := must(t, from.program), must(t, to.program)
 	before := startAll(writer, true)
 	fence := store(t, before...)
+	if api >= sixthAPI {
+		awaitTasks(t, before)
+	}
 	time.Sleep(2 * time.Second) // A server persists consumer acknowledgments about 100 ms after it receives them.
 	for _, p := range before {
 		p.kill()
@@ -117,4 +120,8 @@ func restartOnStoredData(t *testing.T, servers int, from, to *version) {
 	nodes := startAll(reader, false)
 	open(t, nodes[0], fence)
 	handled(t, stored(api, "n1", "n2", "n3"), nodes...)
+	if api >= sixthAPI {
+		awaitTasks(t, nodes)
+		checkTaskFences(t, mergeLogs(append(before, nodes...)...))
+	}
 }

@@ -28,6 +28,12 @@ func stored(api api, nodes ...string) (want []task) {
 	if api >= thirdAPI {
 		want = storedForDispatchers()
 	}
+	if api >= sixthAPI {
+		want = append(want, task{"", "bonus", "balance 1"}) // The replay of its dead letter is recognized.
+		for _, id := range nodes {
+			want = append(want, task{id, "notice", "retried"})
+		}
+	}
 	for i := range messages {
 		want = append(want, task{"", "job", fmt.Sprint("any ", i)}, task{"", "line", fmt.Sprint(i)})
 		for _, id := range nodes[1:] {

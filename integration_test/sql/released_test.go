@@ -24,37 +24,29 @@ func TestTablesOfTheReleaseAreUsed(t *testing.T) {
 	natstest.Scenario(t)
 	build := func(t *testing.T, commit string, tags ...string) string {
 		t.Helper()
-		tree, err := releasetest.Root()
-		if commit != "" {
-			tree, err = releasetest.Checkout(commit)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		w, err := releasetest.NewWorkspace(t.TempDir(), tree, ".")
-		if err != nil {
-			t.Fatal(err)
-		}
-		bin, err := w.Build("testdata/released", tags...)
+		bin, err := releasetest.BuildProgram(t.TempDir(), commit, ".", "testdata/released", tags...)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return bin
 	}
-	current := build(t, "", "fifth")
+	current := build(t, "", "sixth")
 	for commit, features := range map[string]string{
 		releasetest.Second: "second",
 		releasetest.Third:  "third",
 		releasetest.Fourth: "third", // It has added nothing to the tables.
 		releasetest.Fifth:  "fifth",
+		releasetest.Sixth:  "sixth",
 	} {
 		t.Run(commit, func(t *testing.T) {
-			if commit != releasetest.Fifth {
+			if commit != releasetest.Previous {
 				natstest.Slow(t)
 			}
 			released := build(t, commit, features)
 			t.Run("update", func(t *testing.T) { replaceNode(t, released, current, features) })
-			t.Run("rollback", func(t *testing.T) { replaceNode(t, current, released, features) })
+			if commit == releasetest.Previous {
+				t.Run("rollback", func(t *testing.T) { replaceNode(t, current, released, features) })
+			}
 			if features == "third" {
 				t.Run("cancel", func(t *testing.T) { cancelBesideRelay(t, released) })
 			}

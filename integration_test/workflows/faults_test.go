@@ -35,7 +35,6 @@ func TestNoSignalIsMissedAndNoStepHasTwoResults(t *testing.T) {
 	workers := startWorkers(t, ns.URL(), ledger)
 	natstest.Eventually(t, "the workers have joined", func() bool { return len(n.Members()) == len(workers) })
 
-	// The limit is generous because a parent notices the end of a child on a node of the release only by polling.
 	ctx, cancel := context.WithTimeout(t.Context(), 2**duration+4*time.Minute)
 	var clients sync.WaitGroup
 	defer clients.Wait()
@@ -88,13 +87,7 @@ func startWorkers(t *testing.T, url, ledger string) (all []*process) {
 		all = append(all, &process{command: func() *exec.Cmd { return natstest.Command(t.Context(), id, url, ledger) }})
 	}
 	if *release {
-		root, err := releasetest.Root()
-		check(t, err)
-		tree, err := releasetest.Checkout(releasetest.Second)
-		check(t, err)
-		w, err := releasetest.NewWorkspace(t.TempDir(), tree, root)
-		check(t, err)
-		program, err := w.Build("../released/testdata/steps")
+		program, err := releasetest.BuildProgram(t.TempDir(), releasetest.Previous, "", "../released/testdata/steps")
 		check(t, err)
 		all = append(all, &process{command: func() *exec.Cmd { return exec.CommandContext(t.Context(), program, "old", url, ledger) }})
 	}

@@ -4,7 +4,7 @@
 // and suspended at random.
 //
 //	go test -tags long ./integration_test/workflows                  # for 5 s
-//	go test -tags long ./integration_test/workflows -long            # for 30 s, beside a node of the second release
+//	go test -tags long ./integration_test/workflows -long            # for 30 s, beside a node of the previous release
 //	go test -tags long ./integration_test/workflows -v -for 5m -release -timeout 0
 package workflows_test
 
@@ -21,7 +21,7 @@ var (
 	duration = flag.Duration("for", 5*time.Second, "how long jobs are started and processes fail")
 	servers  = flag.Int("servers", 3, "the number of NATS servers, 1 or 3")
 	rate     = flag.Int("rate", 30, "jobs to start per second")
-	release  = flag.Bool("release", false, "add a worker of the second release, which runs children and jobs with many steps")
+	release  = flag.Bool("release", false, "add a worker of the previous release, which runs children and jobs with many steps")
 )
 
 func TestMain(m *testing.M) {

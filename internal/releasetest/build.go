@@ -1,6 +1,7 @@
 package releasetest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -17,7 +18,12 @@ const (
 	Third  = "0cb1e6f"  // adds events, lanes, workflows, coalesced jobs and the package embedded/failover
 	Fourth = "019a070"  // adds undos, AwaitAny, Push, TryStep, batches of jobs and shared limits
 	Fifth  = "ec644bba" // adds continued and replaced jobs, large inputs, outbox cancellations and weights
+	Sixth  = "d23e532a" // adds spreads, readiness, manifests of backups and identities of embedded clusters
 )
+
+// Previous is the latest release. Only its nodes must work beside those of the working tree, in a rolling update or a
+// rollback. The programs and the stored data of every release must keep working.
+const Previous = Sixth
 
 // Module is the path of the root module.
 const Module = "github.com/catga/catga-go"
@@ -27,17 +33,13 @@ const Module = "github.com/catga/catga-go"
 // The directory is in the user's cache directory and outlives the test. Paths are part of the keys of the Go build
 // cache, so a temporary directory would compile the release again in every run.
 func Checkout(commit string) (string, error) {
-	cache, err := os.UserCacheDir()
+	parent, err := locateCache("")
 	if err != nil {
 		return "", err
 	}
-	parent := filepath.Join(cache, "catga-releases")
 	dir := filepath.Join(parent, commit)
 	if exists(dir) {
 		return dir, nil
-	}
-	if err := os.MkdirAll(parent, 0o755); err != nil {
-		return "", err
 	}
 	staging, err := os.MkdirTemp(parent, "staging-")
 	if err != nil {
@@ -129,15 +131,35 @@ func (w Workspace) Go(subcommand string, args ...string) ([]byte, error) {
 	return runCommand(string(w), "go", append([]string{subcommand, "-mod=mod"}, args...)...)
 }
 
-// Build copies the main package in the directory src into the workspace, builds it with the given build tags, and
+// build copies the main package in the directory src into the workspace, builds it with the given build tags, and
 // returns the path of the executable. A workspace holds one program.
-func (w Workspace) Build(src string, tags ...string) (string, error) {
+func (w Workspace) build(src string, tags ...string) (string, error) {
 	if err := os.CopyFS(filepath.Join(string(w), "src"), os.DirFS(src)); err != nil {
 		return "", err
 	}
 	bin := filepath.Join(string(w), "program.exe") // Windows needs the extension, and other systems ignore it.
 	_, err := w.Go("build", "-tags="+strings.Join(tags, ","), "-ldflags=-w", "-o", bin, "./src")
 	return bin, err
+}
+
+// BuildProgram builds the main package in the directory src against a release, or against the working tree if commit is
+// empty, and returns the path of the executable. The other dependencies are those of the module in deps, or of the root
+// module if deps is empty. dir is an empty scratch directory. The program of a release is cached, so callers must not
+// modify it.
+func BuildProgram(dir, commit, deps, src string, tags ...string) (string, error) {
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
+	deps = cmp.Or(deps, root)
+	if commit != "" {
+		return buildRelease(commit, deps, src, tags...)
+	}
+	w, err := NewWorkspace(dir, root, deps)
+	if err != nil {
+		return "", err
+	}
+	return w.build(src, tags...)
 }
 
 // runCommand runs a command in dir. The error includes the command's standard error.

@@ -36,6 +36,11 @@ func HandleWorkload(n *cluster.Node) {
 		cluster.PerLane(func(string) cluster.LaneLimit {
 			return cluster.LaneLimit{Concurrency: 2, Rate: 1, Per: time.Hour, Weight: 2, MaxBacklog: 100}
 		}))
+	tasks := cluster.Spread(n, "scrape", func(ctx context.Context, _ string, _ cluster.Term) error {
+		<-ctx.Done()
+		return nil
+	})
+	_ = tasks.Set([]string{"site"}) // StartWorkload fails if the task does not run.
 }
 
 func runExport(ctx context.Context, n *cluster.Node, m *cluster.Msg[export]) (string, error) {
@@ -65,6 +70,7 @@ func runExport(ctx context.Context, n *cluster.Node, m *cluster.Msg[export]) (st
 //   - the sagas "booked", which waits for the signal "paid" or a push to "bag", "undoing" and "undone"
 //   - a key "k" of the kind "ledger", and one of the subscription billing.on.paid, whose first message is in a backoff
 //   - a lane "org" of the kind "render" that is held back by its rate, and a dead letter from it
+//   - the spread "scrape" with the running task "site"
 //   - a persistent pause of the kind "parked", the schedule "daily", the topic "room", and "ann" in the store "accounts"
 func StartWorkload(ctx context.Context, n *cluster.Node) error {
 	if err := startBookings(ctx, n); err != nil {
@@ -123,5 +129,6 @@ func isWorkloadSettled(ctx context.Context, n *cluster.Node) bool {
 		slices.ContainsFunc(overview.Flows, func(f cluster.FlowOverview) bool { return f.Waiting == 2 && f.Running == 0 && f.HeldBy != "" }) &&
 		slices.ContainsFunc(overview.Kinds, func(k cluster.KindOverview) bool { return k.Kind == "render" && k.Dead == 1 }) &&
 		slices.ContainsFunc(overview.Kinds, func(k cluster.KindOverview) bool { return k.Kind == "billing.on.paid" && k.Retrying == 1 }) &&
+		slices.ContainsFunc(overview.Spreads, func(s cluster.SpreadOverview) bool { return s.Running[n.ID()] == 1 }) &&
 		slices.ContainsFunc(overview.Subscriptions, func(s cluster.SubscriptionOverview) bool { return s.Lag == 3 })
 }

@@ -1,4 +1,4 @@
-// Command released is a node of a release without events. It forwards delayed events and takes part in failover.
+// Command released is a node of a release that has no subscription. It forwards delayed events and takes part in failover.
 package main
 
 import (

@@ -1,5 +1,5 @@
 // Command worker handles the messages of the fault test, and prints the ID of each one that succeeds. With the build tag
-// lanes it has limits; without, it also compiles against the releases that predate them.
+// lanes, it has limits.
 package main
 
 import (

@@ -78,6 +78,7 @@ func (s *service) on(name string, f command) { s.commands[name] = append(s.comma
 var (
 	features         = map[int][]func(context.Context, *service) error{} // add handlers and commands, by release
 	printPermissions func() error
+	configure        = func(*cluster.Config) {}
 )
 
 func main() {
@@ -115,7 +116,9 @@ func (s *service) run(ctx context.Context) error {
 		return err
 	}
 	defer srv.Close()
-	s.Node, err = cluster.New(srv.Conn(), cluster.Config{Cluster: "shop", Node: s.spec.ID, Metadata: map[string]string{"name": s.spec.ID}})
+	nodeConfig := cluster.Config{Cluster: "shop", Node: s.spec.ID, Metadata: map[string]string{"name": s.spec.ID}}
+	configure(&nodeConfig)
+	s.Node, err = cluster.New(srv.Conn(), nodeConfig)
 	if err != nil {
 		return err
 	}

@@ -191,7 +191,9 @@ func (s stores) verifyState(ctx context.Context) error {
 	}
 	// The first deposit was applied before the crash, so its redelivery must not count.
 	want := map[string]account{"large ü/1": {math.MaxInt64}, "deposits": {1100}}
-	if got, err := accounts.All(ctx); err != nil || !maps.Equal(got, want) {
+	got, err := accounts.All(ctx)
+	delete(got, "bonus") // failures.go checks it.
+	if err != nil || !maps.Equal(got, want) {
 		return fmt.Errorf("state: got %v, want %v: %w", got, want, err)
 	}
 	return nil

@@ -1,4 +1,4 @@
-//go:build fifth
+//go:build fifth || sixth
 
 package main
 

@@ -2,7 +2,7 @@
 //
 //	released before|after|relay NATS_URL SQLITE_DSN RELEASE
 //
-// RELEASE is "second", "third" or "fifth", and says whose features the node uses.
+// RELEASE is "second", "third", "fifth" or "sixth", and says whose features the node uses.
 package main
 
 import (
@@ -28,6 +28,9 @@ func (placed) Kind() string { return "order.placed" }
 
 // The other files add the features of their releases.
 var features = map[string]func(context.Context, *cluster.Node, *sqltx.DB) (enqueue func(*sql.Tx), verify func()){}
+
+// beforeCrash waits for what a feature must have done before the first node crashes.
+var beforeCrash = func() {}
 
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -92,6 +95,7 @@ func main() {
 	}
 	check(send(1, 1).Commit())
 	await(1)
+	beforeCrash()
 	tx := send(2, orders)
 	enqueue(tx)
 	nc.Close() // The remaining messages stay in the outbox.

@@ -1,4 +1,4 @@
-//go:build third || fifth
+//go:build third || fifth || sixth
 
 package main
 
