@@ -3,6 +3,7 @@
 package released_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -60,6 +61,7 @@ func readIdentities(dir string, servers int) []string {
 			Cluster string `json:"cluster_id"`
 		}
 		data, err := os.ReadFile(filepath.Join(dir, fmt.Sprint("n", i+1), "catga.identity"))
+		data, _, _ = bytes.Cut(data, []byte("\n")) // A checksum follows.
 		if err == nil && json.Unmarshal(data, &id) == nil && id.Cluster != "" {
 			identities[i] = id.Server + " in " + id.Cluster
 		}
