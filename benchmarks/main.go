@@ -24,7 +24,6 @@ import (
 	"github.com/catga/catga-go/benchmarks/events"
 	"github.com/catga/catga-go/benchmarks/failover"
 	"github.com/catga/catga-go/benchmarks/growth"
-	"github.com/catga/catga-go/benchmarks/inspect"
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/benchmarks/jobs"
 	"github.com/catga/catga-go/benchmarks/lanes"
@@ -32,7 +31,6 @@ import (
 	"github.com/catga/catga-go/benchmarks/ownership"
 	"github.com/catga/catga-go/benchmarks/routing"
 	"github.com/catga/catga-go/benchmarks/sizing"
-	"github.com/catga/catga-go/benchmarks/topics"
 	"github.com/catga/catga-go/benchmarks/workflows"
 )
 
@@ -42,14 +40,12 @@ var suites = map[string]bench.Suite{
 	"events":     &events.Suite{},
 	"failover":   &failover.Suite{Progress: os.Stderr},
 	"growth":     &growth.Suite{Progress: os.Stderr},
-	"inspect":    &inspect.Suite{},
 	"jobs":       &jobs.Suite{Progress: os.Stderr},
 	"lanes":      &lanes.Suite{},
 	"membership": &membership.Suite{Progress: os.Stderr},
 	"ownership":  &ownership.Suite{},
 	"routing":    &routing.Suite{},
 	"sizing":     &sizing.Suite{Progress: os.Stderr},
-	"topics":     &topics.Suite{},
 	"workflows":  &workflows.Suite{Progress: os.Stderr},
 }
 

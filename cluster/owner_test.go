@@ -57,10 +57,3 @@ func TestOwnerRanksCandidates(t *testing.T) {
 		v.Members = v.Members[1:]
 	}
 }
-
-func BenchmarkOwner(b *testing.B) {
-	v := viewOfPods(5)
-	for b.Loop() {
-		v.Owner("", "tenant-12345")
-	}
-}

@@ -468,6 +468,11 @@ func TestFullBucket(t *testing.T) {
 	})
 }
 
+// thumbnail is a message that no node handles.
+type thumbnail struct{}
+
+func (thumbnail) Kind() string { return "thumbnail" }
+
 func TestMistakes(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		join := clustertest.New(t).Node

@@ -12,7 +12,7 @@ import (
 	jobsuite "github.com/catga/catga-go/benchmarks/jobs"
 )
 
-const defaultComparisonRounds = 3
+const defaultRounds = 3
 
 // sampleSize is the amount of work in one sample of a comparison.
 type sampleSize struct {
@@ -58,7 +58,7 @@ func (s *Suite) compareEngines(ctx context.Context, out *bench.Printer, opts ben
 		if !opts.Wants(c.name) {
 			continue
 		}
-		if err := c.run(ctx, all, s.sample, cmp.Or(opts.Rounds, defaultComparisonRounds)); err != nil {
+		if err := c.run(ctx, all, s.sample, cmp.Or(opts.Rounds, defaultRounds)); err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
 		c.print(out, all)
@@ -132,5 +132,14 @@ func (c comparison) print(out *bench.Printer, all []*contender) {
 			r.TheirsUsed = peer.usage()
 			out.Print(r.Beside(peer.name(), peer.samples))
 		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
+	"reflect"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
@@ -85,9 +86,13 @@ func startTemporal(ctx context.Context, cli string, tuned bool) (*jobsuite.Serve
 
 // buildPeers compiles the module "peers" into dir and returns the path of the program.
 func buildPeers(ctx context.Context, dir string) (string, error) {
-	_, source, _, _ := runtime.Caller(0)
+	// The go command knows where the source is. A program that was built with -trimpath does not.
+	source, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", reflect.TypeFor[Suite]().PkgPath()).Output()
+	if err != nil {
+		return "", fmt.Errorf("find the module peers: %w: run the suite in the directory benchmarks", err)
+	}
 	program := filepath.Join(dir, "peers.exe") // Windows needs the extension.
-	build := exec.CommandContext(ctx, "go", "-C", filepath.Join(filepath.Dir(source), "peers"), "build", "-o", program, ".")
+	build := exec.CommandContext(ctx, "go", "-C", filepath.Join(strings.TrimSpace(string(source)), "peers"), "build", "-o", program, ".")
 	build.Env = append(os.Environ(), "GOWORK=off")
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the clients of DBOS and Temporal: %w\n%s", err, out)
@@ -163,3 +168,5 @@ func (c *contender) close() {
 		c.server.Close()
 	}
 }
+
+func toMillis(d time.Duration) float64 { return d.Seconds() * 1000 }

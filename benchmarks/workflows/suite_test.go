@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/internal/natstest"
@@ -23,7 +22,6 @@ func runTiny(t *testing.T, temporal string, cases ...string) (results map[string
 	var progress strings.Builder
 	s := &Suite{
 		Progress: &progress, temporal: temporal, sample: sampleSize{workflows: 3, signals: 2},
-		sleepers: 20, steps: 20, children: 20, idle: 200 * time.Millisecond, servers: func() int { return 1 },
 	}
 	out := bench.NewPrinter(io.Discard, true)
 	if err := s.Run(t.Context(), out, bench.Options{Rounds: 1, Cases: cases}); err != nil {
@@ -49,8 +47,7 @@ func TestEveryTargetHasAResult(t *testing.T) {
 				t.Errorf("%s is incomplete: %+v", target.Case, r)
 			}
 		}
-		compared := target.Case == caseThroughput || target.Case == caseResume
-		if len(peers) == 0 || compared && !slices.Equal(peers, []string{"dbos", "temporal", "dbos tuned", "temporal tuned"}) {
+		if !slices.Equal(peers, []string{"dbos", "temporal", "dbos tuned", "temporal tuned"}) {
 			t.Errorf("%s has results for %q", target.Case, peers)
 		}
 	}

@@ -142,11 +142,3 @@ func TestSuspectsAreBounded(t *testing.T) {
 		t.Errorf("a node tracks %d jobs, and the suspects are %v", len(all[0].Stuck), got)
 	}
 }
-
-func BenchmarkObserve(b *testing.B) {
-	m := New(time.Now)
-	before, after := &jobrecord.Record{State: jobrecord.Waiting}, &jobrecord.Record{Kind: "checkout", State: jobrecord.Done}
-	for b.Loop() {
-		m.Observe(before, after)
-	}
-}
