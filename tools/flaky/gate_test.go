@@ -30,6 +30,7 @@ func TestTiers(t *testing.T) {
 		{args: "-run=.", want: "scenario heavy quick example"},
 		{args: "-tags=long", want: "scenario heavy quick example"},
 		{args: "-long", want: "scenario heavy quick slow example"},
+		{args: "slow", want: "slow"},
 		{args: "gate", want: "quick heavy scenario example"},
 		{args: "gate", fail: "scenario", want: "quick heavy scenario example scenario"},
 		{args: "gate", fail: "example", want: "quick heavy scenario example example"},

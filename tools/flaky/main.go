@@ -2,6 +2,7 @@
 //
 //	flaky [-flag=value ...] ./package ...
 //	flaky gate [-flag=value ...] ./package ...
+//	flaky slow [-flag=value ...] ./directory ...
 //
 // Flags go to go test and must be single arguments (-run=X, not -run X). A failed real-time test (natstest.Scenario) or
 // example is rerun alone, with the same flags and seed, at most twice. If it passes, it is reported as flaky and does
@@ -13,8 +14,11 @@
 // first the heavy ones (natstest.Heavy), and then the scenarios and examples. Its flags should be build flags. It fails
 // for a package whose quick tier skips every case, because go test prints "ok" for that.
 //
-// If FLAKY_REPORT names a file, the flaky tests and their logs are appended to it. If FLAKY_HISTORY names one, it
-// keeps their names between runs, and the report says which were flaky before.
+// The slow command runs only the tests that -long adds or changes (natstest.Slow, natstest.Long), one package at a time.
+//
+// If FLAKY_REPORT names a file, the flaky tests and their logs are appended to it. If FLAKY_HISTORY names one, it keeps
+// their names between runs. A test that has needed a rerun three times in 30 days then fails every run that includes it,
+// until a commit declares it fixed with the line "Deflakes: PACKAGE TEST".
 package main
 
 import (
@@ -26,6 +30,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 const (
@@ -52,6 +57,8 @@ func run(args []string, out, report io.Writer) error {
 	switch {
 	case len(args) > 0 && args[0] == "gate":
 		return runGate(args[1:], out, report)
+	case len(args) > 0 && args[0] == "slow":
+		return runSlow(args[1:], out, report)
 	case len(args) > 2 && args[0] == "keep":
 		return keepBinary(args[1], args[2], args[3:])
 	}
@@ -75,7 +82,8 @@ func splitArgs(args []string) (packages, flags []string) {
 	return packages, flags
 }
 
-// rerunFailures returns an error unless every failure of the first run turns out to be flaky.
+// rerunFailures returns an error unless every failure of the first run turns out to be flaky, and no test of
+// that run has been flaky too often.
 func rerunFailures(first *results, flags []string, out, report io.Writer) error {
 	if err := first.definiteFailure(); err != nil {
 		return err
@@ -83,6 +91,8 @@ func rerunFailures(first *results, flags []string, out, report io.Writer) error 
 	if len(first.failures) > maxFlakyTests {
 		return fmt.Errorf("%d tests failed, which is too many to blame on load", len(first.failures))
 	}
+	var flaky []testID
+	var broken error
 	for _, f := range first.failures {
 		rerun := slices.Concat([]string{f.pkg}, flags, []string{"-count=1", "-run=^" + regexp.QuoteMeta(f.test) + "$"})
 		if f.seed != "" {
@@ -90,13 +100,15 @@ func rerunFailures(first *results, flags []string, out, report io.Writer) error 
 		}
 		reruns, err := rerunUntilPass(rerun, out)
 		if err != nil {
-			return fmt.Errorf("%s: %w", f.test, err)
+			broken = fmt.Errorf("%s: %w", f.test, err)
+			break
 		}
 		fmt.Fprintf(out, "FLAKY %s %s\n", f.pkg, f.test)
 		fmt.Fprintf(report, "\n=== FLAKY, failed in %d of %d runs: go test %s\n%s", reruns, reruns+1, strings.Join(rerun, " "), f.log)
-		fmt.Fprint(report, describeRepetition(f))
+		flaky = append(flaky, testID{f.pkg, f.test})
 	}
-	return nil
+	ran := slices.Concat(first.passed, flaky)
+	return errors.Join(broken, updateHistory(os.Getenv("FLAKY_HISTORY"), ran, flaky, time.Now()))
 }
 
 // rerunUntilPass returns the number of runs that it took for a test to pass.

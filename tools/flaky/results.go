@@ -48,18 +48,19 @@ type deferral struct{ pkg, test, kind string }
 
 // results is the outcome of one go test command.
 type results struct {
-	passed, skipped int
-	failures        []failure
-	deferred        []deferral
-	allSkipped      []string // the packages that passed after skipping every case
+	passed     []testID
+	skipped    int
+	failures   []failure
+	deferred   []deferral
+	allSkipped []string // the packages that passed after skipping every case
 }
 
 func (r *results) String() string {
-	return fmt.Sprintf("%d passed, %d failed, %d skipped", r.passed, len(r.failures), r.skipped)
+	return fmt.Sprintf("%d passed, %d failed, %d skipped", len(r.passed), len(r.failures), r.skipped)
 }
 
 func (r *results) add(other *results) {
-	r.passed += other.passed
+	r.passed = append(r.passed, other.passed...)
 	r.skipped += other.skipped
 	r.failures = append(r.failures, other.failures...)
 }
@@ -72,7 +73,7 @@ func (r *results) definiteFailure() error {
 			errs = append(errs, fmt.Errorf("%s: %s", strings.TrimSpace(f.pkg+" "+f.test), f.definite))
 		}
 	}
-	if r.passed == 0 && len(r.failures) == 0 {
+	if len(r.passed) == 0 && len(r.failures) == 0 {
 		errs = append(errs, errors.New("no test ran"))
 	}
 	return errors.Join(errs...)
@@ -197,7 +198,7 @@ func (r *results) addTestEvent(p *packageRun, e event, out io.Writer) {
 	}
 	switch e.Action {
 	case "pass":
-		r.passed++
+		r.passed = append(r.passed, testID{e.Package, top})
 	case "skip":
 		r.skipped++
 	case "fail":
