@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/build/constraint"
 	"go/token"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -69,28 +70,28 @@ func checksLeaks(f *file) bool {
 
 // behindTag are the folders whose scenarios have a build tag, and why.
 var behindTag = map[string]string{
-	"integration_test/hosts":   "they need root and network namespaces; .ci/run full runs them",
-	"integration_test/windows": "they need Wine and mingw; .ci/run full runs them",
+	"integration_test/hosts":   "they need root and network namespaces; the product tier runs them",
+	"integration_test/windows": "they need Wine and mingw; the release tier runs them",
 
 	"integration_test/jobspace":   "no case is quick; the gate runs them",
 	"integration_test/limits":     "no case is quick; the gate runs them",
 	"integration_test/storage":    "no case is quick; the gate runs them",
 	"integration_test/subscriber": "no case is quick; the gate runs them",
 
-	"integration_test/disks":    "they take minutes, and some need root; .ci/run full runs them",
-	"integration_test/events":   "the fault test takes minutes; .ci/run full runs it",
-	"integration_test/faults":   "they take minutes; .ci/run full runs them",
-	"integration_test/jobs":     "they take minutes; .ci/run full runs them",
-	"integration_test/lanes":    "the fault test takes minutes; .ci/run full runs it",
-	"integration_test/logs":     "they take a minute; .ci/run full runs them",
-	"integration_test/loss":     "they take minutes; .ci/run runs a short version",
-	"integration_test/machines": "they take minutes; .ci/run full runs them",
-	"integration_test/released": "they build the releases from the git history; .ci/run runs them",
-	"integration_test/replicas": "they take minutes; .ci/run full runs them",
-	"integration_test/soak":     "they take minutes; .ci/run full runs them",
-	"integration_test/topics":   "they take minutes; .ci/run full runs them",
+	"integration_test/disks":    "they take minutes, and some need root; the product tier runs them",
+	"integration_test/events":   "the fault test takes minutes; the product tier runs it",
+	"integration_test/faults":   "they take minutes; the product tier runs them",
+	"integration_test/jobs":     "they take minutes; the product tier runs them",
+	"integration_test/lanes":    "the fault test takes minutes; the product tier runs it",
+	"integration_test/logs":     "they take a minute; the product tier runs them",
+	"integration_test/loss":     "they take minutes; the gate runs a short version",
+	"integration_test/machines": "they take minutes; the product tier runs them",
+	"integration_test/released": "they build the releases from the git history; the gate runs them",
+	"integration_test/replicas": "they take minutes; the product tier runs them",
+	"integration_test/soak":     "they take minutes; the product tier runs them",
+	"integration_test/topics":   "they take minutes; the product tier runs them",
 
-	"integration_test/workflows": "they take minutes; .ci/run full runs them",
+	"integration_test/workflows": "they take minutes; the product tier runs them",
 }
 
 // TestNothingSkipsSilently checks that some tier runs every test: only the marks of natstest skip a test, and build tags
@@ -191,5 +192,32 @@ func TestFuzzTargetsAreRun(t *testing.T) {
 	}
 	if found == 0 {
 		t.Error("no fuzz target")
+	}
+}
+
+// markdownReaders are the packages that read Markdown files. No step of .ci/steps with the inputs "code" runs their tests.
+var markdownReaders = []string{
+	"dashboard",
+	"integration_test",
+	"integration_test/simulation",
+	"internal/gauges",
+	"internal/job/jobrecord",
+	"internal/testing/rules",
+	"sqltx",
+}
+
+// TestMarkdownReadersAreListed keeps the record of .ci/run true, in which some results survive a change to Markdown.
+func TestMarkdownReadersAreListed(t *testing.T) {
+	found := dirs(func(f *file) bool {
+		for n := range ast.Preorder(f.syntax) {
+			if lit, ok := n.(*ast.BasicLit); ok && strings.HasSuffix(strings.Trim(lit.Value, "\"`"), ".md") {
+				return roomOf(f.name) != "tools" // Those tests write their own files.
+			}
+		}
+		return false
+	})
+	if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, markdownReaders) {
+		t.Errorf("the packages %q name Markdown files: update markdownReaders, and give the steps in .ci/steps that run "+
+			"their tests the inputs \"files\"", got)
 	}
 }
