@@ -1,6 +1,6 @@
 # make, or make help, lists the targets.
 .DEFAULT_GOAL := help
-.PHONY: help test scenarios race lint fmt fix fuzz simulate examples hosts ci full pin tools cover release
+.PHONY: help test scenarios race lint fmt fix fuzz simulate examples hosts ci full pending pin tools cover release
 
 FUZZTIME ?= 50000x
 GOFILES = $(shell git ls-files -co --exclude-standard -- '*.go' ':!:*/testdata/*')
@@ -43,8 +43,11 @@ hosts: ## test clusters over several hosts (Linux, root, ip and nsenter)
 ci: ## run the landing gate
 	bash .ci/run
 
-full: ## run the landing gate and the long suites (Linux, root)
+full: ## run all four tiers (Linux, root)
 	bash .ci/run full
+
+pending: ## run the steps of all tiers that have not passed on this code (Linux, root)
+	bash .ci/run pending
 
 pin: ## make cmd/catga, otel and redis require the root module at HEAD, or at REVISION
 	@.ci/modules pin $(REVISION)

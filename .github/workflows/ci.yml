@@ -13,11 +13,12 @@ permissions:
 
 jobs:
   test:
-    # Pull requests and pushes run the landing gate. The nightly and manual runs add the long suites.
+    # Pull requests and pushes run the landing gate. The nightly run adds the product and checker tiers, and a manual
+    # run has the steps of all tiers that have not passed yet.
     runs-on: ubuntu-latest
     container:
       image: golang:1.26-bookworm
-      options: --privileged --init # The full tier creates network namespaces.
+      options: --privileged --init # The product tier creates network namespaces.
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v4
@@ -28,21 +29,33 @@ jobs:
         with:
           path: |
             /go/pkg/mod
-            ~/.cache/catga-ci
             ~/.cache/go-build
             ~/.cache/golangci-lint
-          key: go-${{ hashFiles('**/go.sum') }}
-          restore-keys: go-
-      - uses: actions/cache@v4
+          key: go-${{ hashFiles('**/go.sum') }}-${{ github.sha }}
+          restore-keys: |
+            go-${{ hashFiles('**/go.sum') }}-
+            go-
+      - uses: actions/cache/restore@v4
+        id: history
         with:
-          path: ~/.cache/catga-flaky
-          key: flaky-${{ github.run_id }} # A cache is immutable, so each run saves a new one.
-          restore-keys: flaky-
+          path: ~/.cache/catga-*
+          key: history-${{ github.run_id }}-${{ github.run_attempt }} # A cache is immutable, so each run saves a new one.
+          restore-keys: history-
       - uses: actions/setup-node@v4
         with:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v2
       - if: github.event_name == 'pull_request' || github.event_name == 'push'
         run: bash .ci/run
-      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: bash .ci/run full
+      - if: github.event_name == 'schedule'
+        run: |
+          status=0
+          for tier in gate product checker; do bash .ci/run $tier || status=1; done
+          exit $status
+      - if: github.event_name == 'workflow_dispatch'
+        run: bash .ci/run pending
+      - if: always() # The record and the history of flaky tests matter most after a failure.
+        uses: actions/cache/save@v4
+        with:
+          path: ~/.cache/catga-*
+          key: ${{ steps.history.outputs.cache-primary-key }}

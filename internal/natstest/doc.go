@@ -10,5 +10,5 @@
 //   - proxy.go has the proxy, and program.go runs the test binary as a child process.
 //   - The signal files suspend and resume processes, and end them with the test.
 //   - tier.go decides what the quick tier, a plain go test, leaves to the gate. scenario.go marks the tests that depend on
-//     real time or chance, and long.go the slow ones, which only the full tier runs.
+//     real time or chance, and long.go the slow ones, which only -long runs.
 package natstest

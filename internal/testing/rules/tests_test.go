@@ -209,9 +209,13 @@ var markdownReaders = []string{
 // TestMarkdownReadersAreListed keeps the record of .ci/run true, in which some results survive a change to Markdown.
 func TestMarkdownReadersAreListed(t *testing.T) {
 	found := dirs(func(f *file) bool {
+		if f.dir() == "tools/citest" {
+			return false // It writes Markdown files of its own.
+		}
 		for n := range ast.Preorder(f.syntax) {
-			if lit, ok := n.(*ast.BasicLit); ok && strings.HasSuffix(strings.Trim(lit.Value, "\"`"), ".md") {
-				return roomOf(f.name) != "tools" // Those tests write their own files.
+			lit, ok := n.(*ast.BasicLit)
+			if ok && strings.HasSuffix(strings.Trim(lit.Value, "\"`"), ".md") && !strings.Contains(lit.Value, "://") {
+				return true
 			}
 		}
 		return false
