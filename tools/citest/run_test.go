@@ -20,7 +20,7 @@ background_steps() {
 	tier=checker
 	step planted 60 code mark planted
 }
-start_background background_steps
+start_background 19 background_steps
 tier=release
 step install 60 commit mark install
 await_background
@@ -150,6 +150,17 @@ func TestInterruptedRunResumes(t *testing.T) {
 	c := newCheckout(t)
 	c.expect(`ON_manual='kill -TERM "${CATGA_CI_RUN%-*}"; sleep 60' bash .ci/run`, false, "compile manual")
 	c.expect("bash .ci/run pending gate", true, "manual")
+}
+
+func TestFailureInTheBackgroundFailsTheRun(t *testing.T) {
+	c := newCheckout(t)
+	if out := c.expect("ON_planted='echo the reason; false' bash .ci/run full", false, all); !strings.Contains(out, "the reason") {
+		t.Errorf("the output of the step is missing:\n%s", out)
+	}
+}
+
+func TestStepMustNotLeaveAProcess(t *testing.T) {
+	newCheckout(t).expect("ON_planted='sleep 600 &' bash .ci/run checker", false, "planted")
 }
 
 // TestRealStepsAreValid plans the steps of this repository, without running them.
