@@ -46,6 +46,3 @@ issues:
   # Report everything: a cut list hides what is still to do.
   max-issues-per-linter: 0
   max-same-issues: 0
-
-run:
-  timeout: 10m

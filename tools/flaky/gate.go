@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -32,6 +33,10 @@ func runGate(args []string, out, report io.Writer) error {
 	if err != nil {
 		return err
 	}
+	skipHeavy, args, err := cutSkipHeavy(args)
+	if err != nil {
+		return err
+	}
 	packages, flags := splitArgs(args)
 	start := time.Now()
 	quick, err := goTest(slices.Concat(packages, flags, []string{fmt.Sprintf("-exec='%s' keep '%s'", self, dir)}), out)
@@ -50,6 +55,12 @@ func runGate(args []string, out, report io.Writer) error {
 	if err != nil {
 		return err
 	}
+	batches[kindHeavy] = slices.DeleteFunc(batches[kindHeavy], func(b batch) bool {
+		if skipHeavy[b.binary.Dir] {
+			fmt.Fprintf(out, "%s: -skip-heavy leaves out %d tests\n", b.binary.Package, len(b.tests))
+		}
+		return skipHeavy[b.binary.Dir]
+	})
 	all := quick
 	for _, kind := range []string{kindHeavy, kindScenario} {
 		start := time.Now()
@@ -61,6 +72,22 @@ func runGate(args []string, out, report io.Writer) error {
 		all.add(r)
 	}
 	return rerunFailures(all, flags, out, report)
+}
+
+// cutSkipHeavy removes the leading -skip-heavy flags from args, and returns the absolute paths of their directories.
+func cutSkipHeavy(args []string) (dirs map[string]bool, rest []string, err error) {
+	dirs = map[string]bool{}
+	for ; len(args) > 0; args = args[1:] {
+		dir, ok := strings.CutPrefix(args[0], "-skip-heavy=")
+		if !ok {
+			break
+		}
+		if dir, err = filepath.Abs(dir); err != nil {
+			return nil, nil, err
+		}
+		dirs[dir] = true
+	}
+	return dirs, args, nil
 }
 
 func checkBudgets(binaries []binary, out io.Writer) error {

@@ -32,6 +32,8 @@ func TestTiers(t *testing.T) {
 		{args: "-long", want: "scenario heavy quick slow example"},
 		{args: "slow", want: "slow"},
 		{args: "gate", want: "quick heavy scenario example"},
+		{args: "gate -skip-heavy=./internal/natstest/testdata/tiered", want: "quick scenario example"},
+		{args: "gate -skip-heavy=./jobs", want: "quick heavy scenario example"},
 		{args: "gate", fail: "scenario", want: "quick heavy scenario example scenario"},
 		{args: "gate", fail: "example", want: "quick heavy scenario example example"},
 		{args: "gate", fail: "quick", want: "quick", wantErr: "does not depend on real time"},

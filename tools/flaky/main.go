@@ -1,7 +1,7 @@
 // Flaky runs go test and tells flaky tests from real failures.
 //
 //	flaky [-flag=value ...] ./package ...
-//	flaky gate [-flag=value ...] ./package ...
+//	flaky gate [-skip-heavy=./directory ...] [-flag=value ...] ./package ...
 //	flaky slow [-flag=value ...] ./directory ...
 //
 // Flags go to go test and must be single arguments (-run=X, not -run X). A failed real-time test (natstest.Scenario) or
@@ -12,7 +12,8 @@
 //
 // The gate command runs the quick tier and checks its CPU time. It then runs the tests that the quick tier has skipped:
 // first the heavy ones (natstest.Heavy), and then the scenarios and examples. Its flags should be build flags. It fails
-// for a package whose quick tier skips every case, because go test prints "ok" for that.
+// for a package whose quick tier skips every case, because go test prints "ok" for that. -skip-heavy leaves out the
+// heavy tests of a package.
 //
 // The slow command runs only the tests that -long adds or changes (natstest.Slow, natstest.Long), one package at a time.
 //
