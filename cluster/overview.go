@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/registrylink"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -166,7 +167,7 @@ const (
 // Overview queries all members and NATS for the backlog, running handlers and failures of every kind. It takes one
 // second if a member does not respond. The data is collected on demand, so there is no background cost.
 func (n *Node) Overview(ctx context.Context) (Overview, error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(read.AllowRecent(ctx))
 	defer cancel()
 	var paused []PausedKind
 	pausedErr := make(chan error, 1)

@@ -97,6 +97,7 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	if i.last != nil && time.Since(i.lastAt) < stateCacheTTL {
 		return i.copyState(), nil
 	}
+	ctx = read.AllowRecent(ctx)
 	st, began := i.node.Status(), time.Now()
 	if !st.Live || !st.Ready && st.State == "" && !st.Connected && i.last == nil {
 		return nil, &Problem{http.StatusServiceUnavailable, "not_ready", "This node is not ready: " + st.Reason + "."}

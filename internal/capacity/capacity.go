@@ -89,6 +89,7 @@ func NewMonitor(nc *nats.Conn, cluster string) *Monitor {
 
 // Read returns the current state.
 func (m *Monitor) Read(ctx context.Context) (r Report) {
+	ctx = read.AllowRecent(ctx)
 	limited, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var all []*reading

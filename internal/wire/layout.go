@@ -167,6 +167,12 @@ func ParseStream(name string) (Cluster, StreamLayout, bool) {
 	return "", StreamLayout{}, false
 }
 
+// IsOwnStream reports whether a stream belongs to some cluster, as part of its layout or as a state store.
+func IsOwnStream(name string) bool {
+	_, _, isInLayout := ParseStream(name)
+	return isInLayout || strings.HasPrefix(name, bucketStreamPrefix+stateBucketPrefix)
+}
+
 // StoredSubjects returns wildcards for the subjects that a stream stores.
 func (c Cluster) StoredSubjects(s Stream) (subjects []string) {
 	if s.layout().IsBucket() {

@@ -95,12 +95,12 @@ func Consumer(ctx context.Context, js jetstream.JetStream, stream, name string) 
 		})
 		return access.ExplainTimeout(r.nc, err, subject)
 	}
-	_, err = awaitLease(ctx, r.nc, func() (replicas.Group, error) {
+	_, err = awaitLeader(AllowRecent(ctx), r.nc, time.Now(), func() (replicas.Group, error) {
 		if err := ConfirmMissing(ctx, r.nc, stream, func() error { return r.confirmMissingConsumer(ctx, request) }); err != nil {
 			return replicas.Group{}, err
 		}
 		return replicas.OfConsumer(info), nil
-	})
+	}, func() bool { return false })
 	if err != nil {
 		return nil, fmt.Errorf("look up consumer %s of %s: %w", name, stream, err)
 	}
@@ -122,7 +122,7 @@ func (r reader) confirmMissingConsumer(ctx context.Context, request func() error
 		err = awaitAgreement(ctx, func() error { return r.rejectDelayedMiss(ctx, request) })
 	}
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		return cmp.Or(r.renewLease(ctx), err) // The lease of the stream stands in, as in ConfirmCluster.
+		return cmp.Or(r.confirmQuorum(ctx), err) // The quorum of the stream stands in, as in ConfirmCluster.
 	}
 	return err
 }

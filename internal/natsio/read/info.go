@@ -55,16 +55,21 @@ func (r reader) confirmInfo(
 	})
 }
 
-// awaitReport calls describe until a leader with a lease has answered, and remembers what it says about its group.
+// awaitReport calls describe until a confirmed leader has answered, and remembers what it says about its group.
 func (r reader) awaitReport(ctx context.Context, describe func() (*jetstream.StreamInfo, error)) (_ *jetstream.StreamInfo, err error) {
 	report := leaderReport{server: r.nc.ConnectedServerId()}
-	report.asked, err = awaitLease(ctx, r.nc, func() (_ replicas.Group, err error) {
+	start := time.Now()
+	prompt := func() bool { return r.promptHeartbeat(ctx) }
+	if r.currentLease().isContested && toleranceOf(ctx) == nil {
+		prompt() // The first description could not be confirmed without it.
+	}
+	report.asked, err = awaitLeader(ctx, r.nc, start, func() (_ replicas.Group, err error) {
 		report.info, err = describe()
 		if err != nil {
 			return replicas.Group{}, err
 		}
 		return replicas.OfStream(report.info), nil
-	})
+	}, prompt)
 	if err != nil {
 		return nil, r.nameFrozen(err)
 	}

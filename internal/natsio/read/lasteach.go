@@ -26,7 +26,7 @@ var ErrLagging = errors.New("the replica is behind its leader")
 // LastEach returns the last messages of subjects with one direct get, waiting at most RequestTimeout. No message is older
 // than the call. A subject that the result omits proves nothing, and has to be read with [Get].
 //
-// On a cluster, any replica may answer. As in Raft's ReadIndex, LastEach asks the leader that holds the lease for its last
+// On a cluster, any replica may answer. As in Raft's ReadIndex, LastEach asks the confirmed leader for its last
 // sequence, and accepts only an answer from a replica that has applied as much.
 func LastEach(ctx context.Context, nc *nats.Conn, stream string, subjects []string) (map[string]Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)

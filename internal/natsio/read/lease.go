@@ -17,7 +17,8 @@ type lease struct {
 
 	asked     time.Time     // when the description was requested
 	roundTrip time.Duration // how long the reply has taken
-	until     time.Time     // No other leader can be elected before then.
+
+	quorumUntil time.Time // The leader's contact with a majority counts as recent until then.
 
 	// No other server acts as the leader between these times.
 	soleFrom, soleUntil time.Time
@@ -38,6 +39,22 @@ type leaderReport struct {
 	length          time.Duration // see leaseLength
 }
 
+// certainUntil returns until when no successor can have replaced the server that has described a Raft group, or the zero
+// time if that server is no leader.
+//
+// A follower does not campaign within the election timeout after it has answered, so contact with all of them is a lease.
+// Contact with a majority is none, because a follower of nats-server votes for a candidate even directly after a
+// heartbeat. As in Raft's ReadIndex, it proves only that there was no successor at the time of that contact.
+func certainUntil(group replicas.Group, asked time.Time, length time.Duration) time.Time {
+	if age, isUnanimous := group.UnanimityAge(); isUnanimous && age < length {
+		return asked.Add(length - age)
+	}
+	if age, hasQuorum := group.QuorumAge(); hasQuorum {
+		return asked.Add(-age)
+	}
+	return time.Time{}
+}
+
 // extend returns the lease that follows from another report.
 func (l lease) extend(r leaderReport) lease {
 	if r.asked.Before(l.asked) {
@@ -50,7 +67,7 @@ func (l lease) extend(r leaderReport) lease {
 	age, _ := group.QuorumAge()
 	l.asked = r.asked
 	l.roundTrip = r.answered.Sub(r.asked)
-	l.until = r.asked.Add(r.length - age)
+	l.quorumUntil = r.asked.Add(r.length - age)
 
 	age, isUnanimous := group.UnanimityAge()
 	l.isContested = !isUnanimous || age >= r.length

@@ -137,7 +137,7 @@ func getter(ctx context.Context, nc *nats.Conn, stream string) getFunc {
 // are unavailable.
 func Count(ctx context.Context, nc *nats.Conn, stream string, q Query) (n int, first Message, err error) {
 	r := readerOf(nc, stream)
-	if err := r.renewLease(ctx); err != nil {
+	if err := r.confirmQuorum(ctx); err != nil {
 		return 0, first, err
 	}
 	for q.Batch = 1; ; {

@@ -1,6 +1,7 @@
 package read
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,12 +16,11 @@ import (
 )
 
 // A leader that is cut off from its peers keeps answering for 10 to 20 s, long after they have elected a successor, and
-// a replica without a leader describes its stream indefinitely. An answer is therefore confirmed with a leader lease, as
-// in Raft's lease reads: the leader reports when it last heard from each follower, and a follower does not campaign
-// within the election timeout after that. This needs no write, so it also works on a full stream, on a foreign one, and
-// for a NATS user that may only read.
+// a replica without a leader describes its stream indefinitely. An answer is therefore confirmed with the leader's report
+// of when it last heard from each follower: see certainUntil in lease.go. This stores nothing, so it also works on a full
+// stream, on a foreign one, and for a NATS user that may only read.
 //
-// The lease proves the description that carries it. It vouches for other replies only while the leader has no rival: see
+// The report proves the description that carries it. It vouches for other replies only while the leader has no rival: see
 // rival.go.
 
 // ErrNoQuorum means that an answer cannot be confirmed, because the server that gave it has no contact with a majority
@@ -34,24 +34,62 @@ const (
 	leasePollInterval      = 50 * time.Millisecond
 )
 
-// awaitLease calls describe until a leader with a lease has answered, for up to RequestTimeout. It returns when that
-// leader was asked.
-func awaitLease(ctx context.Context, nc *nats.Conn, describe func() (replicas.Group, error)) (time.Time, error) {
-	for start := time.Now(); ; {
+// awaitLeader calls describe until a server has answered that was still the leader when the call began, or as long before
+// that as ctx allows. It returns when that server was asked. If only a newer contact with the followers is lacking, it
+// calls prompt to cause one.
+func awaitLeader(
+	ctx context.Context, nc *nats.Conn, start time.Time, describe func() (replicas.Group, error), prompt func() bool,
+) (time.Time, error) {
+	tolerance := toleranceOf(ctx)
+	for {
 		asked := time.Now()
 		group, err := describe()
 		if err != nil {
 			return time.Time{}, err
 		}
-		if leaseLeft(ctx, nc, group) > 0 {
+		length := leaseLength(ctx, nc, group)
+		certain := certainUntil(group, asked, length)
+		if tolerance.accept(certain, start, length) {
 			natsio.RecordReply(ctx)
 			return asked, nil
 		}
-		evadeFrozenServer(nc)
-		if time.Since(start) >= natsio.RequestTimeout || !natsio.Sleep(ctx, leasePollInterval) {
+		limit := natsio.RequestTimeout
+		hasQuorum := asked.Sub(certain) < length
+		if hasQuorum { // An idle leader may not contact its followers for a while.
+			natsio.RecordReply(ctx)
+			limit += replicas.HeardWithin
+		} else {
+			evadeFrozenServer(nc)
+		}
+		if time.Since(start) >= limit {
+			return time.Time{}, giveUp(ctx, ErrNoQuorum)
+		}
+		if hasQuorum && prompt() {
+			continue
+		}
+		if !natsio.Sleep(ctx, leasePollInterval) {
 			return time.Time{}, giveUp(ctx, ErrNoQuorum)
 		}
 	}
+}
+
+// promptHeartbeat makes the leader contact its followers now instead of within two seconds, and reports whether it has
+// answered. It asks to delete sequence 0, which no message has: the leader replicates the request, and it changes nothing.
+func (r reader) promptHeartbeat(ctx context.Context) bool {
+	subject := "$JS.API.STREAM.MSG.DELETE." + r.stream
+	if !wire.IsOwnStream(r.stream) || !access.Allows(ctx, r.nc, subject) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, leasePollInterval+4*r.currentLease().roundTrip)
+	defer cancel()
+	isReplicated, _ := r.prompts.Do(ctx, struct{}{}, func() (bool, error) {
+		reply, err := r.nc.RequestWithContext(ctx, subject, []byte(`{"seq":0,"no_erase":true}`))
+		if err != nil {
+			return false, access.ExplainTimeout(r.nc, err, subject) // That remembers a denial.
+		}
+		return !bytes.Contains(reply.Data, []byte("not permitted")), nil
+	})
+	return isReplicated
 }
 
 // giveUp returns the error of a wait that was canceled, or that has timed out for a reason.
@@ -62,13 +100,10 @@ func giveUp(ctx context.Context, reason error) error {
 	return fmt.Errorf("%w (%w)", reason, context.DeadlineExceeded)
 }
 
-// leaseLeft returns how much longer the server that has described a Raft group was certain to remain its leader.
-func leaseLeft(ctx context.Context, nc *nats.Conn, group replicas.Group) time.Duration {
+// hasRecentQuorum reports whether the server that has described a Raft group was its leader a few seconds before at most.
+func hasRecentQuorum(ctx context.Context, nc *nats.Conn, group replicas.Group) bool {
 	age, ok := group.QuorumAge()
-	if !ok {
-		return 0
-	}
-	return leaseLength(ctx, nc, group) - age
+	return ok && age < leaseLength(ctx, nc, group)
 }
 
 // leaseLength returns how long a follower is certain not to campaign after its leader has heard from it.
@@ -108,10 +143,10 @@ func (r reader) currentLease() lease {
 	return lease{}
 }
 
-// renewLease returns nil if the leader that the connection reaches has held a lease at some point during the call.
-func (r reader) renewLease(ctx context.Context) error {
+// confirmQuorum returns nil if the leader that the connection reaches has recently been in contact with a majority.
+func (r reader) confirmQuorum(ctx context.Context) error {
 	now := time.Now()
-	if IsSingleServer(r.nc) || now.Before(r.currentLease().until) {
+	if IsSingleServer(r.nc) || now.Before(r.currentLease().quorumUntil) {
 		return nil
 	}
 	return r.surveyLeader(ctx, now)
@@ -124,7 +159,7 @@ func (r reader) surveyLeader(ctx context.Context, at time.Time) error {
 	}
 	_, err := r.renewals.Do(ctx, struct{}{}, func() (none struct{}, err error) {
 		if l := r.currentLease(); !l.covers(at) || !l.covers(time.Now()) { // Later callers share the result.
-			_, err = r.readInfo(ctx)
+			_, err = r.readInfo(AllowRecent(ctx))
 		}
 		return none, err
 	})
@@ -137,7 +172,7 @@ func (r reader) surveyLeader(ctx context.Context, at time.Time) error {
 func ConfirmCluster(ctx context.Context, nc *nats.Conn, cluster wire.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
 	defer cancel()
-	if err := readerOf(nc, cluster.Stream(wire.Members)).renewLease(ctx); !natsio.IsPermanent(err) {
+	if err := readerOf(nc, cluster.Stream(wire.Members)).confirmQuorum(ctx); !natsio.IsPermanent(err) {
 		return err
 	}
 	return nil // There is no such cluster, or this user cannot see it.

@@ -22,7 +22,7 @@ import (
 // From outside, a rival cannot be told from a server that is down. While a replica is silent, reads therefore rely on
 // replies that carry their own proof:
 //
-//   - A description of the stream carries the lease. It has the last sequence, and says whether a subject has messages.
+//   - A description of the stream carries its own confirmation. It has the last sequence, and says whether a subject has messages.
 //   - The answer to a MultiLast query says how far its replica has got.
 //
 // Where neither settles a query, a sample of direct gets gives every replica the chance to contradict the answer.

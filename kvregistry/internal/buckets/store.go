@@ -172,7 +172,7 @@ func (s *Store) LastBeat(ctx context.Context, id string) (h wire.Heartbeat, err 
 
 // Read returns the latest change of every record whose revision is at least from, in revision order.
 func (s *Store) Read(ctx context.Context, from uint64) (changes []wire.Change, err error) {
-	ctx, cancel := s.requestContext(ctx, readTimeout)
+	ctx, cancel := s.requestContext(read.AllowRecent(ctx), readTimeout)
 	defer cancel()
 	q := read.Query{Seq: from, NextBySubj: ">", Batch: pageSize}
 	for m, err := range read.All(ctx, s.nc, wire.Stream(s.records), q) {
