@@ -78,7 +78,7 @@ func (n *Node) RewindGroup(ctx context.Context, group string, to time.Time, subs
 // waiting for a retry. The zero time means all events so far. No event is repeated, and none becomes a dead letter.
 // [Node.RewindGroup] brings them back while they are retained, and describes the other arguments and the errors.
 //
-// After a nil result, no handler starts for a skipped event. Running handlers finish. SkipGroup waits up to 15 s for the
+// After a nil result, no handler starts for a skipped event. Running handlers finish. SkipGroup waits up to 20 s for the
 // nodes of the group to confirm that. If the error wraps [ErrUnconfirmed], the skip is stored, but the nodes that the
 // error names can still start such events.
 func (n *Node) SkipGroup(ctx context.Context, group string, to time.Time, subscriptions ...string) error {

@@ -44,6 +44,9 @@ func (in nodeInternals) SendPrepared(ctx context.Context, m jobrecord.Message) e
 	return prefixError(in.n.routerInternals().SendPrepared(ctx, m))
 }
 
+// Trusted returns a context that is canceled when the node's lease ends.
+func (in nodeInternals) Trusted() context.Context { return in.n.registry.Load().Trusted() }
+
 // EncodeMessage encodes a message as a send does.
 func (in nodeInternals) EncodeMessage(m Message) (Raw, error) { return in.n.encodeMessage(m) }
 

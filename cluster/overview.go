@@ -60,7 +60,12 @@ type Overview struct {
 	Spreads []SpreadOverview `json:",omitempty"`
 	// FailingElections lists the elections whose leader function keeps failing, sorted by name.
 	FailingElections []FailingElection `json:",omitempty"`
+
+	privateOverview
 }
+
+// privateOverview keeps the embedded field unexported.
+type privateOverview = overview.Private
 
 // FailingElection is an election whose function of [Lead] has failed 3 times in a row on a node, and has neither run nor
 // waited for 30 s since.
@@ -188,6 +193,7 @@ func (n *Node) Overview(ctx context.Context) (Overview, error) {
 		Kinds: sum.Kinds, Mail: sum.Mail, OldestMail: sum.OldestMail, StorageFullSince: sum.StorageFullSince,
 		Broadcasts: sum.Broadcasts, FailingServers: sum.FailingServers, MissingStreams: sum.MissingStreams,
 		Silent: sum.Silent, Starved: sum.Starved, Unreachable: sum.Unreachable, PausedKinds: paused,
+		privateOverview: overview.PrivateOf(sum),
 	}
 	o.Flows, o.Keys = convertFlows(sum.Flows), convertKeys(sum.Keys)
 	o.Subscriptions = convertSubscriptions(sum.Subscriptions)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/policy/rendezvous"
 )
 
@@ -10,7 +11,8 @@ import (
 
 // Owner returns the member that owns key, or false if there is no candidate. The candidates are the [Online] members
 // that take part in the [Spread] called group or handle the kind called group, or all Online members if group is empty.
-// An Unready member is chosen only if no candidate is ready.
+// An Unready member is chosen only if no candidate is ready. The keys of a Spread ignore that a member is Unready because
+// it does not respond: its tasks move only when it is declared dead.
 //
 // Owner uses rendezvous hashing, a form of consistent hashing: equal views give equal owners in every release, and a
 // member that comes or goes moves only its own keys. It does no I/O and allocates nothing, so it works while NATS is
@@ -44,6 +46,7 @@ type candidateRank int
 // Participants outrank handlers, so that all tasks run even if another service handles a kind with the same name.
 const (
 	notCandidate candidateRank = iota
+	unresponsive
 	unreadyHandler
 	readyHandler
 	unreadyParticipant
@@ -59,11 +62,19 @@ func rankCandidate(m *Member, group string) candidateRank {
 	case m.Handles(group):
 		ready, unready = readyHandler, unreadyHandler
 	}
-	if m.Unready {
+	isSpread := group != "" && ready == readyParticipant
+	switch {
+	case !m.Unready, ready == notCandidate:
+		return ready
+	case !isSpread && offer.Of(m).IsUnresponsive:
+		return unresponsive
+	case failsReadyCheck(m):
 		return unready
 	}
 	return ready
 }
+
+func failsReadyCheck(m *Member) bool { return offer.Of(m).FailsReadyCheck(m.Unready) }
 
 // filterParticipants returns a view with only the Online members that take part in a spread.
 func filterParticipants(v View, name string) (participants View) {
@@ -77,5 +88,7 @@ func filterParticipants(v View, name string) (participants View) {
 
 // haveSameOwners reports whether two results of filterParticipants assign every key alike.
 func haveSameOwners(a, b View) bool {
-	return slices.EqualFunc(a.Members, b.Members, func(a, b Member) bool { return a.ID == b.ID && a.Unready == b.Unready })
+	return slices.EqualFunc(a.Members, b.Members, func(a, b Member) bool {
+		return a.ID == b.ID && failsReadyCheck(&a) == failsReadyCheck(&b)
+	})
 }

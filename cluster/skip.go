@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -13,6 +14,7 @@ import (
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing"
 )
@@ -29,7 +31,8 @@ const skipLockWait = 500 * time.Millisecond
 // queued or running on any node. Ticks therefore do not pile up: after an hour without workers, only one of them runs.
 //
 // A failed run that is waiting for its retry does not block later ticks. Retries are never skipped; they wait until no
-// other run is in progress. A job that has begun is not skipped either, whatever has interrupted it.
+// other run is in progress. So does a tick whose predecessor runs on a node that does not respond. A job that has begun is
+// not skipped either, whatever has interrupted it.
 func SkipIfBusy() ScheduleOption {
 	return scheduleOption(func(s *routing.Schedule) { s.SkipIfBusy = true })
 }
@@ -79,14 +82,14 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 		result = run()
 		return nil
 	}
-	for {
-		err := n.Lock(ctx, wire.ScheduleLock(m.Skippable), locked, WaitAtMost(skipLockWait))
+	for lock := wire.ScheduleLock(m.Skippable); ; {
+		err := n.Lock(ctx, lock, locked, WaitAtMost(skipLockWait))
 		switch {
 		case !skipped:
 			return result
 		case natsio.IsPermanent(err):
 			return err
-		case err == nil || errors.Is(err, ErrLocked) && !mustRun:
+		case err == nil || errors.Is(err, ErrLocked) && !mustRun && n.isHeldByLiveNode(ctx, lock):
 			if mustRun, err = isUnfinishedJob(ctx, m.ID, opts); err != nil {
 				return err
 			} else if mustRun {
@@ -97,8 +100,8 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 			joblink.RunOf(ctx).ReportSkip()
 			return nil
 		}
-		// A retry waits for the lock, and a first attempt waits for NATS. Failing instead would turn the tick into a
-		// retry, which can no longer be skipped.
+		// A retry waits for the lock, and a first attempt waits for NATS or for the lease of a suspected holder. Failing
+		// instead would turn the tick into a retry, which can no longer be skipped.
 		select {
 		case <-n.leaving:
 			return ErrLeaving
@@ -107,6 +110,19 @@ func (n *Node) runUnlessBusy(ctx context.Context, m *routing.Msg, opts []HandleO
 		case <-time.After(skipLockWait / 10):
 		}
 	}
+}
+
+// isHeldByLiveNode reports whether a lock that was found taken stands for a run. The tick that finds it taken by a suspected
+// node may be that node's own, which has failed over.
+func (n *Node) isHeldByLiveNode(ctx context.Context, lock string) bool {
+	view := n.View()
+	isInDoubt := func(m Member) bool { return offer.Of(m).IsInDoubt() }
+	if !slices.ContainsFunc(view.Members, isInDoubt) && !slices.ContainsFunc(view.Offline, isInDoubt) {
+		return true
+	}
+	holder, err := n.Holder(ctx, lock)
+	m, _ := view.Member(holder.Node)
+	return err == nil && m.State != Offline && m.Incarnation == holder.Incarnation && holder.Node != "" && !offer.Of(m).IsSuspected
 }
 
 // isOvertaken reports whether another tick has finished since m was due.

@@ -9,7 +9,7 @@ import (
 )
 
 // FakeTime runs a test with a fake clock, on which waiting takes no real time. That covers time.Sleep, timeouts, and
-// the second that the failure detector needs to notice a crash. It is [synctest.Test] with the additional setup that
+// the lease of a node that hangs or is cut off. It is [synctest.Test] with the additional setup that
 // NATS needs. The test must not call t.Parallel.
 //
 // Use [Cluster.Advance] for long periods. An hour of fake time takes seconds, because idle nodes keep sending

@@ -9,7 +9,8 @@ import (
 	"github.com/catga/catga-go/internal/wire"
 )
 
-// Kill simulates a crash of a node. Go cannot stop its running handlers, but their results are discarded.
+// Kill simulates a crash of a node, whose exit NATS can prove: nothing waits for its lease. Go cannot stop its running
+// handlers, but their results are discarded.
 func (c *Cluster) Kill(id string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes("is killed", id) {
@@ -119,7 +120,7 @@ func (c *Cluster) RestartServer() {
 }
 
 // Hang simulates a frozen process until [Cluster.Heal] is called: the node stops responding, but the server still sees
-// its connection as open.
+// its connection as open. It is declared dead after its Config.Lease.
 func (c *Cluster) Hang(id string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes("hangs", id) {
@@ -128,7 +129,7 @@ func (c *Cluster) Hang(id string) {
 }
 
 // Cut disconnects the given nodes from NATS until [Cluster.Heal] is called. Without IDs it disconnects all nodes, which
-// simulates a NATS outage.
+// simulates a NATS outage. A node keeps its locks and tasks until its Config.Lease is over.
 func (c *Cluster) Cut(ids ...string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes("is disconnected", ids...) {

@@ -52,7 +52,8 @@ func (i *Inspector) Doctor(ctx context.Context) (*Report, error) {
 	behind, _ := ctx.Value(behindKey{}).(time.Duration)
 	s.Complete(behind)
 	groups := i.groupsForFix(ctx, s.Findings)
-	health := slices.Concat(r.Checks, hintAtSharedKinds(s, i.node.View()), hintAtUnsearchedJobs(s), hintAtOldDeadLetters(s))
+	health := slices.Concat(r.Checks, hintAtSharedKinds(s, i.node.View()), hintAtUnsearchedJobs(s), hintAtOldDeadLetters(s),
+		hintAtExitProof(s))
 	r.Checks = sortChecks(slices.Concat(health, checksOfFindings(s, groups)))
 	s.RevealCustomerData()
 	r.revealed = sortChecks(slices.Concat(health, checksOfFindings(s, groups)))

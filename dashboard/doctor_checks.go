@@ -8,6 +8,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -130,5 +131,26 @@ func hintAtOldDeadLetters(s *State) []Check {
 	return []Check{{
 		Name: "Dead letters", Level: "ok", Found: formatCount(old, "dead letter") + " from more than 15 minutes ago.",
 		Why: "Their work has not been done.", Fix: "# Replay or drop them.\ncatga dead",
+	}}
+}
+
+// exitProofFix mentions the backup because an existing cluster would find no streams in a new account.
+const exitProofFix = `# Connect the nodes to NATS directly, as users of a named account that may publish to ` + wire.ConnectionsSubject + `.
+# Streams belong to an account, so move an existing cluster with catga backup and catga restore. In nats.conf:
+#   accounts { app { jetstream: enabled, users: [{user: app, password: $APP_PASSWORD}] } }
+# Servers that are embedded in the nodes need CATGA_ADDR=:4222 instead. Otherwise, you can shorten Config.Lease.`
+
+// hintAtExitProof names the nodes whose locks and tasks wait for their leases even after a crash.
+func hintAtExitProof(s *State) []Check {
+	reasons := overview.NoExitProofOf(s.evidence.all())
+	ids := slices.Sorted(maps.Keys(reasons))
+	if len(ids) == 0 {
+		return nil
+	}
+	return []Check{{
+		Name: "Proof of exit", Level: "ok",
+		Found: "NATS cannot prove an exit of " + joinWithAnd(truncateList(ids, maxNamedNodes, "more")) + ": " + reasons[ids[0]] + ".",
+		Why:   "After a crash, locks, leaders, tasks and keys fail over only when the lease is over, by default after 12 s.",
+		Fix:   exitProofFix,
 	}}
 }

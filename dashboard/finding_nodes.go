@@ -192,7 +192,7 @@ func describeSilentNode(s *State, id string) Finding {
 	f := Finding{
 		Level: "warn", Code: codeNodeSilent, Title: id + " is not responding", Node: id,
 		Since: s.Time.Add(-time.Duration(s.Nodes[id].SilentMS) * time.Millisecond), Lasts: true,
-		Detail: "Unless the other nodes can reach it, it will be declared dead after 5 seconds.",
+		Detail: "Unless the other nodes can reach it, it will be declared dead after its lease, by default 12 seconds.",
 		fix: "# If it responds through another NATS server, repair the network between the servers. Otherwise the process is\n" +
 			"# gone, hung or overloaded: restart it. Its metadata may show where it runs:\ncatga nodes " + id,
 	}
@@ -206,7 +206,10 @@ func describeSilentNode(s *State, id string) Finding {
 func readinessFindings(s *State) []Finding {
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(s.Nodes)), func(id string) bool {
 		n := s.Nodes[id]
-		return !n.Unready || n.State != "online" || isSilent(n) || s.Time.Sub(n.Started) < warmUp
+		isMerelySuspected := slices.ContainsFunc(s.evidence.allMembers(), func(m cluster.Member) bool {
+			return m.ID == id && m.Unready && !failsReadyCheck(m)
+		})
+		return !n.Unready || isMerelySuspected || n.State != "online" || isSilent(n) || s.Time.Sub(n.Started) < warmUp
 	})
 	if len(ids) == 0 {
 		return nil

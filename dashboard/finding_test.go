@@ -29,7 +29,7 @@ func TestFindings(t *testing.T) {
 		"a node left": {func(s *State) { s.Nodes["n2"] = Node{State: "offline", Reason: "left", Ended: now} }, ""},
 		"a node is silent": {
 			func(s *State) { s.Nodes["n2"] = Node{State: "online", SilentMS: 1000} },
-			"node_silent: n2 is not responding. Unless the other nodes can reach it, it will be declared dead after 5 seconds.",
+			"node_silent: n2 is not responding. Unless the other nodes can reach it, it will be declared dead after its lease, by default 12 seconds.",
 		},
 		"all nodes ended an hour ago": {
 			func(s *State) { clear(s.Nodes); clear(s.Kinds) },

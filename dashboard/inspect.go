@@ -232,7 +232,8 @@ func (i *Inspector) nodeOf(m cluster.Member, now time.Time, o cluster.Overview) 
 		n.Reason = reasonRetired
 	}
 	if !m.Marked.IsZero() {
-		n.NoticedMS, n.NoticedBy = m.Marked.Sub(m.LastSeen).Milliseconds(), m.MarkedBy
+		n.NoticedMS = max(m.Marked.Sub(m.LastSeen).Milliseconds(), 1) // JSON omits 0, and a proven exit can take less.
+		n.NoticedBy = m.MarkedBy
 	}
 	n.Moved = movedFrom(m.ID, o)
 	if i.last != nil {

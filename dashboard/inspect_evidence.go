@@ -6,6 +6,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobmeter"
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -154,7 +155,7 @@ func (i *Inspector) trackUntimedConditions(o cluster.Overview, now time.Time) {
 	for id, n := range o.Broadcasts {
 		i.trackCondition("broadcasts behind "+id, n >= broadcastWarning, now)
 	}
-	i.trackCondition("unready", slices.ContainsFunc(i.node.Members(), func(m cluster.Member) bool { return m.Unready }), now)
+	i.trackCondition("unready", slices.ContainsFunc(i.node.Members(), failsReadyCheck), now)
 	i.trackCondition("unreachable", len(o.Unreachable) > 0, now)
 	for id := range o.Starved {
 		i.trackCondition("starved "+id, true, now)
@@ -176,3 +177,6 @@ func (i *Inspector) trackUntimedConditions(o cluster.Overview, now time.Time) {
 		i.trackCondition("unreadable "+s.Kind, s.Err != nil, now)
 	}
 }
+
+// failsReadyCheck reports whether a member's Config.Ready fails. A member that does not respond is unready too.
+func failsReadyCheck(m cluster.Member) bool { return offer.Of(m).FailsReadyCheck(m.Unready) }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -42,8 +43,9 @@ func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 	slots := map[string]int{}
 	for _, h := range holders {
 		m, ok := view.Member(h.Node)
+		isGone := !ok || m.State == cluster.Offline || m.Incarnation != h.Incarnation
 		switch {
-		case !ok || m.State == cluster.Offline || m.Incarnation != h.Incarnation: // the holder is gone
+		case isGone && !offer.Of(m).HasPredecessor(h.Incarnation):
 		case strings.HasPrefix(h.Name, wire.PartitionLockPrefix):
 			slots[h.Node]++
 			o.Keys.Slots = keyPartitions

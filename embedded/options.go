@@ -72,6 +72,7 @@ func (s settings) serverOptions(name, store string) *server.Options {
 
 // addMetadata adds what the server announces to its peers and clients.
 func (i *instance) addMetadata(metadata map[string]string) {
+	metadata[wire.MetadataListsClosed] = "true"
 	if i.set.role != roleMember {
 		metadata[wire.MetadataGrowthRole] = string(i.set.role)
 	}

@@ -54,6 +54,9 @@ func startServer(ctx context.Context, cfg Config, opts []nats.Option) (*Server, 
 	if err != nil {
 		return nil, errors.Join(explainConnectError(ctx, err), inst.stop())
 	}
+	if set.listen {
+		_ = listClosedConnections(inst.srv, s.conn) // It fails only if the connection is closed.
+	}
 	inst.logStart()
 	go s.run()
 	return s, nil

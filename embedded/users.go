@@ -130,6 +130,7 @@ func (s settings) applyUserOptions(o *server.Options, own logins) (l logins) {
 	if password := s.Cluster.OperatorPassword; password != "" {
 		o.Users = append(o.Users, &server.User{Username: operatorUser, Password: password, Account: system})
 	}
+	s.addLifelineUser(o)
 	if len(s.Users) > 0 || s.Token != "" {
 		refuseAnonymous(o)
 	} else {

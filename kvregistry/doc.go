@@ -20,20 +20,17 @@
 // The failure detector uses probes and refutable suspicions, like SWIM, but shares its results through the bucket
 // instead of gossip.
 //
-//  1. Members form a hash ring. Each member is monitored by the next three, and each of these monitors probes it once a
-//     second at a different offset.
-//  2. A monitor marks the member's record as suspected if NATS reports no responders, or if three consecutive probes
-//     time out. A timeout counts only if the monitor can then probe itself within 225 ms, so an overloaded monitor does
-//     not blame others. The suspicion is delayed by 10 s if the member's NATS server is down or stalled, and by 2 s if
-//     that server may have lost its routes. When the server comes back, the member is suspected only after it has
-//     missed three more probes. A reply that arrives after its probe has timed out also proves that the member is
-//     alive, so a node whose handlers saturate its CPU is not suspected as long as it answers within about 3 s.
+//  1. Members form a hash ring. Each member is monitored by the next three, which take turns to probe it.
+//  2. A monitor marks the member's record as suspected after two missed probes, or after one if NATS reports no
+//     responders and the member's NATS server is up. A timeout counts only if the monitor can then probe itself, so an
+//     overloaded monitor does not blame others. An expired heartbeat counts as a missed probe.
 //  3. A live member sees the suspicion and refutes it by rewriting its record. If it does not, another monitor that still
-//     gets a reply from it does so. After a grace period of at least 500 ms, the monitors send a final probe. If it fails,
-//     they declare the member dead with a compare-and-swap on the record. No member is therefore declared dead after the
-//     suspicion has been refuted, or while the bucket cannot be written.
+//     gets a reply from it does so.
+//  4. A monitor declares the member dead with a compare-and-swap on a suspicion that has lasted for the member's
+//     Config.Lease, or as soon as NATS proves that its process has exited.
 //
-// A crashed process is typically declared dead within a second, and a hung one after about 5 s. The member becomes
+// A crashed process is declared dead within a second if there is such proof, which needs an embedded server or a NATS
+// account. Otherwise that takes the lease and up to 3 s, as for a process that hangs or is cut off. The member becomes
 // [Offline], and [Registry.Watch] yields [Lost]. A member that shuts down gracefully also becomes Offline, with the
 // event [Left].
 //
@@ -42,9 +39,9 @@
 // [Registry.Lock] runs a function while this node holds a named lock. For leader election, every candidate calls Lock
 // with the same name and leads until its context is canceled.
 //
-// Locks are tied to membership and are not leases: they have no TTL and are never renewed. A lock names the incarnation
-// that holds it, and becomes available when it is released or that incarnation ends. The holder tracks the earliest
-// time at which it could be declared dead (see [Registry.Trusted]) and cancels its [Term] before then.
+// A lock names the incarnation that holds it, and becomes available when it is released or that incarnation ends. One
+// lease covers all locks of a node. The node renews it by reading its own record, and cancels every [Term] once it has not
+// found that record free of suspicion for 95 % of the lease: see [Registry.Trusted].
 //
 // A process that is paused cannot cancel anything, and may resume after another node has acquired the lock. Every term
 // therefore has a fencing token, [Term.Fence]. Send it with each write, and have the storage system reject tokens lower
@@ -59,23 +56,24 @@
 //     has left.
 //  4. Views converge without intervention, even after the bucket was deleted, edited or rolled back.
 //  5. A node ID belongs to one live process. A second process gets [ErrNodeTaken].
-//  6. The context of a Term is canceled before another node acquires the lock, unless the process is paused or its NATS
-//     server loses all routes at once. The fencing tokens of a lock always increase.
+//  6. The context of a Term is canceled before another node acquires the lock, unless the process is paused. The
+//     fencing tokens of a lock always increase.
 //
 // All methods are safe for concurrent use. The registry sets no callbacks on the NATS connection.
 package kvregistry
 
 // Where to look
 //
-// A node is declared dead in failure.go: declareDead writes the record when Detector.Done in internal/detector decides
-// so.
+// The rule that keeps a node and its successor apart is in internal/lease.
 //
-//	failure.go           checks a member's NATS server, writes suspicions and declares members dead
+//	lease.go             renews this node's lease, and cancels its terms when that ends
+//	exit.go              gives and checks the proof that a process has exited
+//	failure.go           gathers evidence, writes suspicions and declares members dead
 //	internal/detector    decides when to probe, suspect and declare dead (no I/O)
 //	prober.go            sends and answers probes; writes heartbeats
 //	registry.go          Join, Leave and the rest of the life cycle
 //	retire.go            marks an offline member as retired
-//	internal/record      reconciles a node's own record: registers, refutes suspicions, rejoins
+//	internal/record      reconciles a node's own record: registers, refutes suspicions, replaces a previous process
 //	loop.go              the event loop that owns the view and drives the detector
 //	internal/table       applies changes to the member list; detects gaps and rollbacks (no I/O)
 //	catchup.go           decides when to read missed changes from the bucket (no I/O)
@@ -91,7 +89,5 @@ package kvregistry
 //	holder.go            reports who holds a lock
 //	sharing.go           lets the callers that use one lock share their requests
 //	overload.go          measures CPU starvation; computes retry delays
-//	trust.go             cancels this node's terms before it can be declared dead
-//	internal/trust       computes that deadline, and decides how to renew it (no I/O)
 //	internal/buckets     reads and writes the buckets
 //	internal/wire        the stored formats, described in docs/wire.md

@@ -12,7 +12,7 @@ const (
 	// Synced reports that Watch has yielded all members that were present when it started. The event has no Member.
 	Synced
 	// Updated reports a change to a member's state, endpoint, metadata, kinds or mailbox policy, or to the readiness or
-	// the spreads that package cluster publishes.
+	// the spreads that package cluster publishes. It also reports that a member has stopped or resumed responding.
 	Updated
 	// Left reports that a member has shut down gracefully.
 	Left

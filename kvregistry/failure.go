@@ -1,6 +1,7 @@
 package kvregistry
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -19,10 +20,12 @@ func (l *loop) startActions(actions []detector.Action) {
 			case detector.Probe:
 				l.probeMember(a)
 				return
-			case detector.CheckServer:
-				a.Server = l.checkServer(a.Member)
+			case detector.Investigate:
+				a.Evidence = l.gatherEvidence(a)
 			case detector.Suspect:
 				a.Failed = l.suspectMember(a) != nil
+			case detector.Confirm:
+				a.Failed = l.confirmSuspicion(a.Member) != nil
 			case detector.Vouch:
 				l.vouchFor(a.Member)
 			case detector.DeclareDead:
@@ -52,42 +55,64 @@ func (l *loop) probeMember(a detector.Action) {
 	sendOrCancel(l.ctx, l.done, a)
 }
 
-// checkServer returns the condition of the NATS server that an unresponsive member names in its heartbeat.
-func (l *loop) checkServer(m wire.Member) detector.ServerStatus {
-	h, err := l.store.LastBeat(l.ctx, m.ID)
+// gatherEvidence reads a member's heartbeat. If the member has missed a probe, it also looks for proof of an exit, and checks
+// the NATS server that the heartbeat names.
+func (l *loop) gatherEvidence(a detector.Action) detector.Evidence {
+	m := a.Member
+	if a.Answer == detector.Alive {
+		return detector.Evidence{HasExpired: l.hasExpired(m)}
+	}
+	hasExited, h, err := l.prober.checkExit(l.ctx, m.Record)
 	switch {
 	case err != nil:
 		l.memberLog(m).Info("cannot read the heartbeat of an unresponsive member", "err", err)
-		return detector.ServerUnknown
-	case h.Token != m.Token: // a member behind an isolated server cannot write its heartbeat
-		return detector.ServerIsolated
+		return detector.Evidence{Server: detector.ServerUnknown}
+	case hasExited:
+		return detector.Evidence{HasExited: true}
+	case h.Token == "":
+		return detector.Evidence{Server: detector.ServerUp, HasExpired: true}
 	case h.Server == "", h.Server == l.nc.ConnectedServerId():
-		return detector.ServerShared
+		return detector.Evidence{Server: detector.ServerShared}
+	case l.prober.probeServer(l.ctx, h.Server):
+		return detector.Evidence{Server: detector.ServerUp}
 	}
-	status := l.prober.probeServer(l.ctx, h)
-	if status != detector.ServerUp {
-		l.memberLog(m).Info("member is unresponsive, and its NATS server may have failed")
-	}
-	return status
+	l.memberLog(m).Info("member is unresponsive, and its NATS server may have failed")
+	return detector.Evidence{Server: detector.ServerDown}
+}
+
+// hasExpired reports whether a member is known to have no heartbeat.
+func (l *loop) hasExpired(m wire.Member) bool {
+	h, err := l.store.LastBeat(l.ctx, m.ID)
+	return err == nil && h.Token != m.Token
 }
 
 // suspectMember writes a suspicion into a member's record.
 func (l *loop) suspectMember(a detector.Action) error {
 	m := a.Member
-	suspected := m.With(map[string]any{"suspect": l.cfg.Node, "seen_ms": clock.Of(l.nc).FromLocal(a.Since).UnixMilli()})
+	seen := clock.Of(l.nc).FromLocal(a.Since).UnixMilli()
+	suspected := m.With(map[string]any{"suspect": l.cfg.Node, "seen_ms": seen, "confirmed": false})
 	_, err := l.store.Put(l.ctx, m.ID, suspected, 0, m.Revision)
 	l.logRecordWrite(l.memberLog(m), err, slog.LevelInfo, "member is unresponsive and suspected")
 	return err
 }
 
-// vouchFor clears the suspicion in the record of a member that answers a probe within its grace period.
+// confirmSuspicion makes a member unready, so that its work fails over unless it is exclusive.
+func (l *loop) confirmSuspicion(m wire.Member) error {
+	_, err := l.store.Put(l.ctx, m.ID, m.With(map[string]any{"confirmed": true}), 0, m.Revision)
+	l.logRecordWrite(l.memberLog(m).With("lease", m.GracePeriod()), err, slog.LevelWarn,
+		"member is unresponsive; its messages fail over now, and its locks after its lease")
+	return err
+}
+
+// vouchFor clears the suspicion in the record of a member that answers a probe in time, and still writes heartbeats.
 func (l *loop) vouchFor(m wire.Member) {
-	ctx, cancel := context.WithTimeout(l.ctx, time.Duration(m.Grace)*time.Millisecond)
+	ctx, cancel := context.WithTimeout(l.ctx, m.RefutePeriod())
 	defer cancel()
-	if !l.prober.awaitReply(ctx, m.Token) {
+	if !l.prober.awaitReply(ctx, m.Token) || m.HasLease() && l.hasExpired(m) {
 		return
 	}
-	_, err := l.store.Put(l.ctx, m.ID, m.With(map[string]any{"suspect": "", "seen_ms": 0}), 0, m.Revision)
+	cleared := m.With(map[string]any{"suspect": "", "seen_ms": 0, "confirmed": false})
+	_, err := l.store.Put(l.ctx, m.ID, cleared, 0, m.Revision)
 	l.logRecordWrite(l.memberLog(m).With("suspected_by", m.Suspect), err, slog.LevelInfo, "member is suspected, but responds to this node")
 }
 
@@ -96,7 +121,7 @@ func (l *loop) vouchFor(m wire.Member) {
 func (l *loop) declareDead(a detector.Action) error {
 	m := a.Member
 	reason := wire.Crashed
-	if a.Answer == detector.Silent {
+	if a.Answer == detector.Silent && !a.Evidence.HasExited {
 		reason = wire.Hung
 	}
 	seen := clock.Of(l.nc).FromLocal(a.Since).UnixMilli()
@@ -105,8 +130,9 @@ func (l *loop) declareDead(a detector.Action) error {
 	}
 	dead := m.With(map[string]any{
 		"state": wire.Lost, "reason": reason, "seen_ms": seen, "marked_ms": clock.Of(l.nc).Now().UnixMilli(),
+		"suspect": cmp.Or(m.Suspect, l.cfg.Node),
 	})
-	_, err := l.store.Put(l.ctx, m.ID, dead, time.Duration(m.Forget)*time.Second, m.Revision)
+	_, err := l.store.Put(l.ctx, m.ID, dead, m.Retention(), m.Revision)
 	l.logRecordWrite(l.memberLog(m).With("reason", reason), err, slog.LevelWarn, "member declared dead")
 	return err
 }

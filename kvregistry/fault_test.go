@@ -21,8 +21,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/kvregistry"
-	"github.com/catga/catga-go/kvregistry/internal/detector"
 )
 
 func (p *process) signal(s syscall.Signal) { _ = p.cmd.Process.Signal(s) }
@@ -61,7 +61,7 @@ func watch(t *testing.T, all []node) {
 // Ten nodes see that an eleventh one crashes, or hangs and comes back. The benchmarks measure how soon.
 func TestCrashAndHangAreSeen(t *testing.T) {
 	t.Parallel()
-	url := natstest.Start(t).URL()
+	url := natstest.Start(t, natstest.Account()).URL()
 	all := joinAll(t, url, 10)
 	await(t, "all see all", allTrue(all))
 	watch(t, all)
@@ -82,7 +82,7 @@ func TestCrashAndHangAreSeen(t *testing.T) {
 	}
 }
 
-// No other member can vouch for the server of the crashed node, so the server itself has to.
+// No other member can vouch for the server of the crashed node, so the server itself has to. It cannot prove the exit.
 func TestCrashOfTheOnlyNodeOnAServer(t *testing.T) {
 	t.Parallel()
 	servers := natstest.StartCluster(t, 3).Servers
@@ -90,10 +90,13 @@ func TestCrashOfTheOnlyNodeOnAServer(t *testing.T) {
 	p := startNode(t, servers[2].URL(), "p")
 	await(t, "all see it", allSee(all, "p", "online"))
 	p.kill()
-	took := await(t, "all see the crash", allSee(all, "p", "crashed"))
-	if slow := detector.RoutesLostAllowance + 500*time.Millisecond; took >= slow {
-		t.Errorf("the crash was seen after %v, as if the server had lost its routes", took)
+	took := await(t, "all see that it is unresponsive", func() bool {
+		return !slices.ContainsFunc(all, func(n node) bool { m, _ := n.View().Member("p"); return !offer.Of(m).IsUnresponsive })
+	})
+	if took > 5*time.Second {
+		t.Errorf("the crash was seen after %v, as if the server had failed", took)
 	}
+	await(t, "its lease is over", allSee(all, "p", "crashed"))
 }
 
 func TestIdleTraffic(t *testing.T) {
@@ -218,7 +221,7 @@ func TestViewsHeal(t *testing.T) {
 
 func TestOneProcessHasAName(t *testing.T) {
 	t.Parallel()
-	url := natstest.Start(t).URL()
+	url := natstest.Start(t, natstest.Account()).URL()
 	a := []node{join(t, url, "a")}
 	p := startNode(t, url, "p")
 	second := newNode(t, natstest.Dial(t, url), kvregistry.Config{Node: "p"})
@@ -274,7 +277,7 @@ func TestLostConnectionEndsRequests(t *testing.T) {
 // none is left.
 func TestManyCrashAtOnce(t *testing.T) {
 	t.Parallel()
-	url := natstest.Start(t).URL()
+	url := natstest.Start(t, natstest.Account()).URL()
 	a := join(t, url, "a")
 	var processes []*process
 	for i := range 6 {

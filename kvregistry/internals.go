@@ -39,7 +39,11 @@ func (r internals) OutliveTerm(ctx context.Context) (context.Context, context.Ca
 
 func (r internals) Symptoms() registrylink.Symptoms {
 	unreachable, _ := r.unreachable.Load().([]string)
-	return registrylink.Symptoms{Starved: time.Duration(r.lag.chronic.Load()), Unreachable: unreachable}
+	s := registrylink.Symptoms{Starved: time.Duration(r.lag.chronic.Load()), Unreachable: unreachable}
+	if why := r.noExitProof.Load(); why != nil {
+		s.NoExitProof = *why
+	}
+	return s
 }
 
 // applyOffer copies the latest offer into this node's record.

@@ -24,6 +24,9 @@ import (
 // nodeEnv makes the test binary a node in a process of its own: "<url> <id>".
 const nodeEnv = "CATGA_MEMBERS_NODE"
 
+// processLease is short, so that the tests of a hang are.
+const processLease = 5 * time.Second
+
 func TestMain(m *testing.M) {
 	if url, id, ok := strings.Cut(os.Getenv(nodeEnv), " "); ok {
 		playNode(url, id)
@@ -50,7 +53,7 @@ func playNode(url, id string) {
 		fmt.Println(err)
 		return
 	}
-	r, err := kvregistry.New(nc, kvregistry.Config{Cluster: "test", Node: id, Log: logger()})
+	r, err := kvregistry.New(nc, kvregistry.Config{Cluster: "test", Node: id, Lease: processLease, Log: logger()})
 	if err == nil {
 		err = r.Join(context.Background())
 	}

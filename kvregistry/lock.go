@@ -15,9 +15,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry/internal/buckets"
-	"github.com/catga/catga-go/kvregistry/internal/trust"
 	record "github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
@@ -42,6 +42,8 @@ const (
 	lockRetryDelay    = 100 * time.Millisecond
 	maxLockRetryDelay = time.Second
 	lockReplyTimeout  = time.Second // time allowed for NATS to reply, on top of TryLock's wait
+	// noticeDelay lets a holder react if an operator or its own program has ended its term, for which nobody waits a lease.
+	noticeDelay = 350 * time.Millisecond
 )
 
 // localLocks tracks, by key, the locks that this node holds or is acquiring. A key identifies one permit of a lock.
@@ -132,7 +134,7 @@ func (l *localLocks) uncertainKeys() (keys []string) {
 // Locks are neither fair nor reentrant. ctx bounds both the wait and do. Callers on one node that wait for the same lock
 // queue in memory and cost NATS no more than one of them.
 //
-// The lock is tied to this node's membership and is not a lease: do can run for any length of time without renewing it.
+// The lock is covered by this node's lease, which the registry renews, so do can run for any length of time.
 // The context passed to do is canceled, with the cause [ErrTermEnded], before another node can acquire the same permit,
 // and do must then return promptly. A paused process cannot react in time, so protect external writes with
 // [Term.Fence].
@@ -216,7 +218,7 @@ func (r *Registry) beginTerm(
 	return t, unfollow, nil
 }
 
-// acquirePermit waits for a permit of the lock. The returned Term has this node's trust context.
+// acquirePermit waits for a permit of the lock. The returned Term has the context of this node's lease.
 func (r *Registry) acquirePermit(
 	ctx context.Context, name string, permits int, wait time.Duration, feed <-chan *nats.Msg,
 ) (*Term, error) {
@@ -235,7 +237,7 @@ func (r *Registry) acquirePermit(
 			connection = c
 			clear(known)
 		}
-		trusted, restored := r.trust.trustContext()
+		trusted, restored := r.lease.current()
 		var retry <-chan time.Time
 		if cause := context.Cause(trusted); cause != nil {
 			failed = cause
@@ -250,7 +252,7 @@ func (r *Registry) acquirePermit(
 				}
 				if t != nil {
 					r.releaseLock(t)
-					err = context.Cause(trusted) // report the lost trust instead of ErrLocked
+					err = context.Cause(trusted) // report the expired lease instead of ErrLocked
 				}
 				if known[permit] = h; err != nil {
 					retry, released = retries.next(), nil // the failed attempt itself closed this channel
@@ -349,7 +351,7 @@ func (r *Registry) runAttempt(ctx context.Context, key string, h, me record.Hold
 		revision, err = r.store.Lock(ctx, key, me, expected, attempt)
 		if revision > 0 {
 			r.locks.markHeld(key)
-			return &Term{fence: revision, key: key, trust: r.trust, termState: new(termState)}, h, nil
+			return &Term{fence: revision, key: key, lease: r.lease, termState: new(termState)}, h, nil
 		}
 		if err == nil {
 			h, err = r.store.Holder(ctx, key)
@@ -368,19 +370,21 @@ func canAcquire(h, me record.Holder, v View) (ok bool, wait time.Duration) {
 	m, known := v.Member(h.Node)
 	switch {
 	case h.Node == "" && h.Revision > 0: // deleted by an operator; the holder may not have noticed yet
-		return true, trust.Disconnected
+		return true, noticeDelay
 	case h.Node == "":
 		return true, 0
 	case h.Node == me.Node && h.Incarnation == me.Incarnation: // held by this node, or left over after a lost reply
 		return true, 0
 	case !known: // the holder's record has expired, or it joined after this view
 		return v.Revision >= h.Incarnation, 0
-	case m.Incarnation > h.Incarnation: // the replaced process may not have noticed yet
-		return true, trust.Disconnected
+	case offer.Of(m).HasPredecessor(h.Incarnation):
+		return false, 0
+	case m.Incarnation > h.Incarnation: // a replaced process without a lease may not have noticed yet
+		return true, noticeDelay
 	case m.Incarnation < h.Incarnation || m.State != Offline:
 		return false, 0
 	case m.Reason == ReasonLeft: // it left without releasing the lock, so its function may still be running
-		return true, trust.Disconnected
+		return true, noticeDelay
 	}
 	return true, 0
 }

@@ -21,7 +21,7 @@ import (
 // The next node gets the lock of one that has crashed, hangs, leaves, or has lost its connection.
 func TestLockMoves(t *testing.T) {
 	t.Parallel()
-	url := natstest.Start(t).URL()
+	url := natstest.Start(t, natstest.Account()).URL()
 	all := joinAll(t, url, 3)
 	last := uint64(0)
 	for what, end := range map[string]func(*process){
@@ -96,14 +96,17 @@ func TestLateWriteOfALock(t *testing.T) {
 func TestTrustNeedsAQuorum(t *testing.T) {
 	t.Parallel()
 	leader, others := threeServers(t, "KV_catga_test")
-	n := join(t, leader.URL(), "n")
+	n := newNode(t, natstest.Dial(t, leader.URL()), kvregistry.Config{Node: "n", Lease: 3 * time.Second})
+	if err := n.Join(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	natstest.Eventually(t, "the node is trusted", func() bool { return n.Trusted().Err() == nil })
 	for _, o := range others {
 		o.Pause()
 	}
 	select {
 	case <-n.Trusted().Done():
-	case <-time.After(5 * time.Second):
+	case <-time.After(9 * time.Second): // The leader has a lease of 3 s itself, and steps down only after 10 s.
 		t.Error("the node still trusts itself")
 	}
 	for _, o := range others {

@@ -7,24 +7,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/kvregistry/internal/detector"
-	"github.com/catga/catga-go/kvregistry/internal/trust"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
-
-// A node stops what only it may do before the others can mark it as dead.
-func TestTrustEndsBeforeTheOthersAct(t *testing.T) {
-	const noticed = tickInterval // after a lost connection
-	if trust.Disconnected+noticed >= minGrace {
-		t.Error("a node without a connection trusts itself for longer than its grace")
-	}
-	if trust.Unanswered >= detector.RoutesLostAllowance+minGrace {
-		t.Error("a node whose server has lost its routes trusts itself for longer than the others wait")
-	}
-	if trust.Unanswered >= silentProbes*time.Second {
-		t.Error("a node that nobody can reach trusts itself for longer than the others wait")
-	}
-}
 
 func TestAvailable(t *testing.T) {
 	v := View{
@@ -46,8 +30,8 @@ func TestAvailable(t *testing.T) {
 		{"a member", wire.Holder{Node: "alive", Incarnation: 50}, false, 0},
 		{"a member that leaves", wire.Holder{Node: "leaving", Incarnation: 50}, false, 0},
 		{"a dead node", wire.Holder{Node: "dead", Incarnation: 50}, true, 0},
-		{"a node that has left in the middle of its function", wire.Holder{Node: "left", Incarnation: 50}, true, trust.Disconnected},
-		{"a node that has joined again", wire.Holder{Node: "alive", Incarnation: 49}, true, trust.Disconnected},
+		{"a node that has left in the middle of its function", wire.Holder{Node: "left", Incarnation: 50}, true, noticeDelay},
+		{"a node that has joined again", wire.Holder{Node: "alive", Incarnation: 49}, true, noticeDelay},
 		{"a new incarnation that this node does not see yet", wire.Holder{Node: "dead", Incarnation: 51}, false, 0},
 		{"a forgotten node", wire.Holder{Node: "other", Incarnation: 50}, true, 0},
 		{"a new node that this node does not see yet", wire.Holder{Node: "other", Incarnation: 101}, false, 0},

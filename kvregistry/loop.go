@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	"github.com/catga/catga-go/kvregistry/internal/detector"
+	"github.com/catga/catga-go/kvregistry/internal/lease"
 	"github.com/catga/catga-go/kvregistry/internal/table"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
@@ -41,12 +43,15 @@ type loop struct {
 	disconnectedAt time.Time // when the connection was lost, or zero
 	isOutage       bool      // the disconnect has been logged as a warning
 	nextHeartbeat  time.Time
-	trusted        bool      // whether this node was trusted at the last tick
-	trustChanged   time.Time // when trusted last changed
-	nextRenewal    time.Time // earliest time of the next attempt to renew the trust
-	renewalPeers   peerRotation
-	changed        bool // the table has changed since the last view
+	lifeline       *wire.Lifeline // the one in the latest heartbeat
+	changed        bool           // the table has changed since the last view
 	nextView       time.Time
+
+	nextRenewal     time.Time
+	pendingRenewals atomic.Int32
+	renewalFailed   atomic.Bool // whether the latest one to end has failed
+	succession      lease.Succession
+	nextSuccession  time.Time // earliest time of the next attempt to end a replaced incarnation
 }
 
 // readResult is the outcome of reading the bucket.
@@ -61,7 +66,6 @@ func newLoop(ctx context.Context, r *Registry) (*loop, error) {
 	l := &loop{
 		Registry: r, detector: detector.New(r.cfg.Node), catchUp: catchUp{needsReload: true},
 		feed: make(chan *nats.Msg, 8192), reads: make(chan readResult), done: make(chan detector.Action),
-		renewalPeers: peerRotation{wire.RingPosition(r.cfg.Node)}, // Nodes must not all begin with the same members.
 	}
 	var err error
 	l.sub, err = r.store.Follow(ctx, l.feed)
@@ -113,7 +117,7 @@ func (l *loop) run() {
 	}
 }
 
-// onTick checks the connection, renews the trust, drives the failure detector and writes heartbeats.
+// onTick checks the connection, renews the lease, drives the failure detector and writes heartbeats.
 func (l *loop) onTick(now time.Time) {
 	if l.nc.IsClosed() {
 		l.stop(ErrConnectionClosed)
@@ -133,24 +137,33 @@ func (l *loop) onTick(now time.Time) {
 	if connection != l.connection {
 		l.handleConnectionChange(connection, now)
 	}
-	l.renewTrust(now, connection != 0)
+	l.renewLease(now)
 	if connection == 0 {
 		l.warnOfOutage(now)
 		return
 	}
 	l.startActions(l.detector.Tick(now))
 	l.publishUnreachable()
-	if own := l.keeper.Own(); own.Token != "" && !now.Before(l.nextHeartbeat) {
-		l.nextHeartbeat = now.Add(wire.HeartbeatInterval)
-		l.requestReconcile()
-		if !own.Ended() {
-			l.wg.Go(func() {
-				if l.prober.writeHeartbeat(l.ctx, own.Token) == nil {
-					l.store.KeepBallast(l.ctx)
-				}
-			})
-		}
+	l.endReplacedIncarnations(now)
+	l.writeHeartbeatIfDue(now)
+}
+
+// writeHeartbeatIfDue writes a heartbeat periodically, and whenever the lifeline has changed.
+func (l *loop) writeHeartbeatIfDue(now time.Time) {
+	own, lifeline := l.keeper.Own(), l.prober.lifeline.Load()
+	if own.Token == "" || now.Before(l.nextHeartbeat) && lifeline == l.lifeline {
+		return
 	}
+	l.nextHeartbeat, l.lifeline = now.Add(wire.HeartbeatInterval), lifeline
+	if own.Ended() {
+		l.requestReconcile() // The departure may not be recorded yet.
+		return
+	}
+	l.wg.Go(func() {
+		if l.prober.writeHeartbeat(l.ctx, own.Token) == nil {
+			l.store.KeepBallast(l.ctx)
+		}
+	})
 }
 
 // handleConnectionChange is called with the number of a new connection, or with 0 after a disconnect.
@@ -204,7 +217,7 @@ func (l *loop) handleRead(r readResult) {
 	}
 	l.catchUp.finishRead(r.from, r.peerRevision, r.err, time.Now(), retryDelay)
 	l.changed = true
-	l.requestReconcile()
+	before := l.table.Member(l.cfg.Node).Revision
 	switch {
 	case r.err != nil:
 	case r.from == 1:
@@ -213,12 +226,16 @@ func (l *loop) handleRead(r readResult) {
 		l.log.Warn("the membership view conflicts with the bucket; reloading all members")
 		l.catchUp.needsReload = true
 	}
+	if l.table.Member(l.cfg.Node).Revision != before {
+		l.requestReconcile()
+	}
 }
 
 // publishView passes the table's members to the detector and publishes them as a new view.
 func (l *loop) publishView() {
 	l.changed = false
 	l.detector.Update(l.table.Members())
+	l.succession.Observe(l.table.Members(), time.Now())
 	l.prober.revision.Store(l.table.Last())
 
 	old := l.snapshot.Load()

@@ -16,11 +16,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio/access"
-	"github.com/catga/catga-go/internal/natsio/natsconn"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	"github.com/catga/catga-go/kvregistry/internal/detector"
-	"github.com/catga/catga-go/kvregistry/internal/trust"
 	"github.com/catga/catga-go/kvregistry/internal/wire"
 )
 
@@ -34,13 +32,13 @@ const (
 )
 
 // prober sends and answers probes. Requests and replies both carry the sender's view revision, from which a node learns
-// that it has missed a change, and the ID of the sender's NATS server.
+// that it has missed a change. Only releases without leases read the ID of the sender's NATS server that follows it.
 type prober struct {
 	id           string
 	log          *slog.Logger
 	nc           *nats.Conn
 	store        *buckets.Store
-	trust        *trustMonitor
+	lifeline     atomic.Pointer[wire.Lifeline]
 	cluster      wire.Cluster
 	revision     atomic.Uint64 // revision of this node's view
 	peerRevision atomic.Uint64 // highest revision that a peer has reported
@@ -57,14 +55,13 @@ func (p *prober) encodePayload() []byte {
 	return append(strconv.AppendUint(nil, p.revision.Load(), 10), " "+p.nc.ConnectedServerId()...)
 }
 
-// observePayload records the revision in a peer's payload and returns the ID of the peer's NATS server.
-func (p *prober) observePayload(data []byte) (server string) {
-	field, server, _ := strings.Cut(string(data), " ")
+// observePayload records the revision in a peer's payload.
+func (p *prober) observePayload(data []byte) {
+	field, _, _ := strings.Cut(string(data), " ")
 	revision, _ := strconv.ParseUint(field, 10, 64)
 	for highest := p.peerRevision.Load(); revision > highest && !p.peerRevision.CompareAndSwap(highest, revision); {
 		highest = p.peerRevision.Load()
 	}
-	return server
 }
 
 // Listen starts answering probes for the given incarnation instead of the previous one. It verifies that the node can
@@ -95,9 +92,9 @@ func (p *prober) awaitReply(ctx context.Context, token string) bool {
 	return answer == detector.Alive
 }
 
-// writeHeartbeat stores a heartbeat, which tells monitors which NATS server this node uses.
+// writeHeartbeat stores a heartbeat, which tells monitors which NATS server and which lifeline this node uses.
 func (p *prober) writeHeartbeat(ctx context.Context, token string) error {
-	h := wire.Heartbeat{Token: token}
+	h := wire.Heartbeat{Token: token, Lifeline: p.lifeline.Load()}
 	if p.nc.Opts.InProcessServer == nil {
 		h.Server, h.Addr = p.nc.ConnectedServerId(), p.nc.ConnectedAddr()
 	}
@@ -174,7 +171,6 @@ func (p *prober) probeWithGrace(
 	ctx, cancel := context.WithTimeout(ctx, p.lag.extend(lateReplyLimit))
 	defer cancel()
 	asked, connection, reported := time.Now(), p.nc.Stats().Reconnects, make(chan bool, 1)
-	p.trust.update(func(t *trust.Trust, _ time.Time) { t.Probed(asked) })
 	timeout := time.AfterFunc(probeTimeout, func() {
 		missed := detector.Unclear
 		if time.Now().After(busyUntil) && p.probeSelf(ctx) && p.nc.Stats().Reconnects == connection {
@@ -192,12 +188,7 @@ func (p *prober) probeWithGrace(
 	switch {
 	case err == nil:
 		p.recordRoundTrip(time.Since(asked))
-		// In a NATS cluster, only a reply through another server proves that this node's server is not isolated.
-		if server := p.observePayload(reply.Data); p.nc.ConnectedClusterName() == "" || server != p.nc.ConnectedServerId() {
-			p.trust.update(func(t *trust.Trust, now time.Time) { t.Answered(asked, now) })
-		} else {
-			p.trust.update(func(t *trust.Trust, _ time.Time) { t.AnsweredLocally() })
-		}
+		p.observePayload(reply.Data)
 		return detector.Alive, timedOut
 	case errors.Is(err, nats.ErrNoResponders):
 		return detector.Absent, timedOut
@@ -271,39 +262,21 @@ func (p *prober) IsAlive(ctx context.Context, token string) (bool, error) {
 	return last == detector.Alive, nil
 }
 
-// probeServer checks the NATS server named in a heartbeat. The server is up if any member connected to it replies, or
-// if it confirms that the member is no longer its client. Otherwise, a NATS greeting at its address means that it may
-// only have lost its routes (behind a load balancer, the greeting may come from another server), and no greeting means
-// that it is down.
-func (p *prober) probeServer(ctx context.Context, h wire.Heartbeat) detector.ServerStatus {
-	// Start dialing while the request is still pending, or a brief stall would be over before the dial could see it.
-	greeted := make(chan bool, 1)
-	dial := func() { greeted <- natsconn.IsListening(ctx, h.Addr, probeTimeout) }
-	slow := time.AfterFunc(probeTimeout/8, dial)
-	limited, cancel := context.WithTimeout(ctx, probeTimeout)
+// probeServer reports whether this node can reach a NATS server, or any member that is connected to it.
+func (p *prober) probeServer(ctx context.Context, server string) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, err := p.nc.RequestWithContext(limited, p.cluster.ServerProbe(h.Server), p.encodePayload())
-	if slow.Stop() {
-		if err == nil {
-			return detector.ServerUp
-		}
-		dial()
+	// Beside a subscriber to a wildcard, the request gets no answer at all if there is no such member.
+	brief, cancelBrief := context.WithTimeout(ctx, probeTimeout/4+p.estimateRoundTrip())
+	defer cancelBrief()
+	if _, err := p.nc.RequestWithContext(brief, p.cluster.ServerProbe(server), p.encodePayload()); err == nil {
+		return true
 	}
-	switch greets := <-greeted; {
-	case err == nil:
-		return detector.ServerUp
-	case !greets:
-		return detector.ServerDown
-	case p.isDisconnected(ctx, h):
-		return detector.ServerUp
-	}
-	return detector.ServerIsolated
+	return read.PingServer(ctx, p.nc, server)
 }
 
-// isDisconnected reports whether a member's NATS server confirms that the member has lost its connection. The missed
-// probes then have another cause than lost routes of that server.
-func (p *prober) isDisconnected(ctx context.Context, h wire.Heartbeat) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout/4)
-	defer cancel()
-	return read.LacksSubscriber(ctx, p.nc, h.Server, p.cluster.NodeProbe(h.Token))
+func (p *prober) estimateRoundTrip() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.fastestProbe
 }

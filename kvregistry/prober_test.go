@@ -1,7 +1,6 @@
 package kvregistry
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -29,7 +28,7 @@ func TestProbe(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				nc := natstest.Memory(t).Dial(t)
-				p := &prober{nc: nc, trust: newTrustMonitor(t.Context()), cluster: wire.Cluster("test"), subs: map[string]*nats.Subscription{}}
+				p := &prober{nc: nc, cluster: wire.Cluster("test"), subs: map[string]*nats.Subscription{}}
 				for token, after := range map[string]time.Duration{"other": c.other, "self": c.self} {
 					sub, err := nc.Subscribe(p.cluster.NodeProbe(token), func(m *nats.Msg) {
 						if after != never {
@@ -51,52 +50,22 @@ func TestProbe(t *testing.T) {
 	}
 }
 
-// A server is down if no member on it replies and it sends no greeting.
+// A server is up if a member on it replies, or if it replies itself.
 func TestProbeServer(t *testing.T) {
-	t.Parallel()
-	server := natstest.Start(t)
-	stalled := natstest.NewProxy(t, server.URL())
-	stalled.Hold()
-	nc := natstest.Dial(t, server.URL())
-	p := &prober{nc: nc, cluster: wire.Cluster("test")}
-	if _, err := nc.Subscribe(p.cluster.ServerProbe("replies"), func(m *nats.Msg) { _ = m.Respond(nil) }); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := nc.Subscribe(p.cluster.ServerProbe("silent"), func(*nats.Msg) {}); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		members, url string
-		want         detector.ServerStatus
-	}{
-		{"replies", stalled.URL(), detector.ServerUp},
-		{"none", server.URL(), detector.ServerIsolated},
-		{"silent", server.URL(), detector.ServerIsolated},
-		{"none", stalled.URL(), detector.ServerDown},
-		{"silent", stalled.URL(), detector.ServerDown},
-	} {
-		h := wire.Heartbeat{Server: c.members, Addr: strings.TrimPrefix(c.url, "nats://")}
-		if got := p.probeServer(t.Context(), h); got != c.want {
-			t.Errorf("%+v: got status %d, want %d", h, got, c.want)
-		}
-	}
-}
-
-// A server without other members is up if it confirms that the member is gone. That needs a route and a permission.
-func TestProbeServerWithoutOtherMembers(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		nc := natstest.Memory(t).Dial(t)
 		p := &prober{nc: nc, cluster: wire.Cluster("test")}
-		if _, err := nc.QueueSubscribeSync(p.cluster.NodeProbe("connected"), wire.QueueGroup); err != nil {
+		if _, err := nc.Subscribe(p.cluster.ServerProbe("replies"), func(m *nats.Msg) { _ = m.Respond(nil) }); err != nil {
 			t.Fatal(err)
 		}
-		for h, want := range map[wire.Heartbeat]bool{
-			{Token: "gone", Server: nc.ConnectedServerId()}:      true,
-			{Token: "connected", Server: nc.ConnectedServerId()}: false,
-			{Token: "gone", Server: "isolated"}:                  false,
-		} {
-			if got := p.isDisconnected(t.Context(), h); got != want {
-				t.Errorf("%+v: got %v, want %v", h, got, want)
+		for _, silent := range []string{"silent", nc.ConnectedServerId()} {
+			if _, err := nc.Subscribe(p.cluster.ServerProbe(silent), func(*nats.Msg) {}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for server, want := range map[string]bool{"replies": true, nc.ConnectedServerId(): true, "silent": false, "gone": false} {
+			if got := p.probeServer(t.Context(), server); got != want {
+				t.Errorf("%s: got %v, want %v", server, got, want)
 			}
 		}
 	})

@@ -17,8 +17,17 @@ const purgeDelay = 3 * time.Second
 // hasDeparture reports whether an incarnation has ended between two views. One that has also begun between them causes
 // no event.
 func hasDeparture(old, next View, events []Event) bool {
-	return len(next.Offline) > len(old.Offline) ||
+	return len(next.Offline) > len(old.Offline) || countPredecessors(next) < countPredecessors(old) ||
 		slices.ContainsFunc(events, func(e Event) bool { return e.Kind == Left || e.Kind == Lost })
+}
+
+func countPredecessors(v View) (n int) {
+	for _, list := range [][]Member{v.Members, v.Offline} {
+		for i := range list {
+			n += len(offer.Of(&list[i]).Predecessors)
+		}
+	}
+	return n
 }
 
 // choosePurger returns the ID of the member that purges the locks of dead nodes: the oldest one that is known to do so,

@@ -67,7 +67,7 @@ func (r *Registry) storeRetirement(ctx context.Context, id, mail string) error {
 			}
 			token = m.Token
 			retired := m.With(map[string]any{"retired": true, "mail": mail})
-			_, err = r.store.Put(ctx, id, retired, time.Duration(m.Forget)*time.Second, m.Revision)
+			_, err = r.store.Put(ctx, id, retired, m.TTL(), m.Revision)
 		}
 		if err != nil && (record.IsPermanent(err) || !natsio.Sleep(ctx, retireRetryDelay)) {
 			return errors.Join(context.Cause(ctx), err)

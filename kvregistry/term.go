@@ -25,14 +25,14 @@ const holderStopTimeout = 10 * time.Second
 type Term struct {
 	fence uint64
 	key   string
-	trust *trustMonitor
+	lease *ownLease
 
 	*termState // The pointer keeps Term comparable.
 }
 
 // termState is the part of a Term that exists while its function runs.
 type termState struct {
-	trusted  context.Context // the period of trust in which the lock was acquired
+	trusted  context.Context // the lease under which the lock was acquired
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	outer    *Term         // the term inside which this one was acquired, if any
@@ -51,7 +51,7 @@ func (t *Term) Fence() uint64 { return t.fence }
 // token protects against that.
 func (t *Term) Held() bool { return t.ctx.Err() == nil && t.isTrusted() }
 
-func (t *Term) isTrusted() bool { return t.trusted.Err() == nil && t.trust.isTrusted() }
+func (t *Term) isTrusted() bool { return t.trusted.Err() == nil && t.lease.remaining() > 0 }
 
 // handleChange ends the term if its record has a newer revision: another node took the lock, or an operator deleted it.
 func (t *Term) handleChange(m *nats.Msg) {
@@ -96,7 +96,7 @@ func (s *runningTerms) list() []*Term {
 	return slices.SortedFunc(maps.Keys(s.all), func(a, b *Term) int { return cmp.Compare(a.fence, b.fence) })
 }
 
-// runTerm calls do and then releases the lock. A term has no goroutine or timer of its own: the loss of trust, a
+// runTerm calls do and then releases the lock. A term has no goroutine or timer of its own: the end of the lease, a
 // notification or auditTerms cancels it.
 func (r *Registry) runTerm(t *Term, do func(context.Context, *Term) error) error {
 	connection := t.audit.connection
@@ -113,7 +113,11 @@ func (r *Registry) runTerm(t *Term, do func(context.Context, *Term) error) error
 	if connection != r.nc.Stats().Reconnects { // The audit after the reconnect may have missed it too.
 		r.requestAudit()
 	}
-	defer context.AfterFunc(t.trusted, func() { t.cancel(ErrTermEnded) })()
+	defer context.AfterFunc(t.trusted, func() {
+		if !errors.Is(context.Cause(r.terms), ErrClosed) { // Leave and Close cancel the term, and then give up the lease.
+			t.cancel(ErrTermEnded)
+		}
+	})()
 	err := do(t.ctx, t)
 	switch {
 	case !r.wasLost(t), errors.Is(err, ErrTermEnded):
@@ -149,18 +153,24 @@ func (r *Registry) stopTerms(ctx context.Context) {
 	for own := r.enclosingTerm(ctx); own != nil; own = own.outer {
 		terms = slices.DeleteFunc(terms, func(t *Term) bool { return t == own })
 	}
-	expired := time.After(timeout)
+	if t := awaitTerms(terms, time.After(timeout), ctx.Done()); t != nil {
+		r.log.Warn("a lock holder has not returned after its context was canceled, and may overlap with the next one",
+			"lock", wire.Unescape(wire.LockOfKey(t.key)), "waited", timeout)
+	}
+}
+
+// awaitTerms waits until the locks of the terms are released. If the timeout expires first, it returns a term that is late.
+func awaitTerms(terms []*Term, timeout <-chan time.Time, canceled <-chan struct{}) (late *Term) {
 	for _, t := range terms {
 		select {
 		case <-t.released:
-		case <-expired:
-			r.log.Warn("a lock holder has not returned after its context was canceled, and may overlap with the next one",
-				"lock", wire.Unescape(wire.LockOfKey(t.key)), "waited", timeout)
-			return
-		case <-ctx.Done():
-			return
+		case <-timeout:
+			return t
+		case <-canceled:
+			return nil
 		}
 	}
+	return nil
 }
 
 // outliveTerm returns a context like ctx that stopTerms does not cancel, so that a holder can pass its own to Leave.

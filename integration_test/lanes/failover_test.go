@@ -56,7 +56,7 @@ func TestRatesHoldAcrossFailures(t *testing.T) {
 				w.send(sender, cluster.Lane("x"), 240, task{Sleep: 10 * time.Millisecond})
 				time.Sleep(time.Second) // The hourly lane is empty, and so is its bucket.
 				fault(w, w.flow(sender).Dispatcher)
-				time.Sleep(8 * time.Second) // The dispatcher is declared dead.
+				time.Sleep(17 * time.Second) // The dispatcher is declared dead after its lease.
 				if resumed := len(w.startsOf("x")); name != "outage" && resumed < 40 {
 					t.Errorf("only %d messages have started while the dispatcher was gone", resumed)
 				}

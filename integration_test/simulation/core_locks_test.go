@@ -3,7 +3,6 @@ package simulation
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
@@ -24,6 +23,11 @@ var lockRules = []rule{
 		"term-ends-early", "leader-election.md#leader-election-and-locks",
 		"A node holds a lock until its function returns or the node is lost.",
 		(*checker).checkTermsLast,
+	},
+	{
+		"short-outage-ends-term", membershipSource,
+		"A disconnect, a stall, a restart or an election of NATS of up to 8 s ends no term.",
+		(*checker).checkShortOutages,
 	},
 	{
 		"lock-stays-free", "guarantees.md#failures",
@@ -85,7 +89,7 @@ func (k *checker) checkTermOverlaps() {
 	for i, t := range k.terms {
 		var rivals []string
 		for _, other := range k.terms[:i] {
-			if other.Name == t.Name && t.begin < other.end && !k.maySplit(t.begin, min(t.end, other.end)) {
+			if other.Name == t.Name && t.begin < other.end {
 				rivals = append(rivals, other.process.id)
 			}
 		}
@@ -93,22 +97,6 @@ func (k *checker) checkTermOverlaps() {
 			k.fail("%s gets %s at %v, while it is held by %v", t.process.id, t.Name, t.begin, rivals)
 		}
 	}
-}
-
-// maySplit reports whether lost routes allow two terms to overlap between two times.
-func (k *checker) maySplit(from, to duration) bool {
-	const maxOverlap = 2250 * millisecond // A holder ends its term after this long without replies.
-	return to-from <= maxOverlap && (k.allows(splitBrain, onlyNATS, from, from) || k.excuses(noWitness, k.lacksWitness(from)))
-}
-
-// lacksWitness reports whether a broken route may have cut a member with an embedded server off from all other members.
-func (k *checker) lacksWitness(at duration) bool {
-	if !k.Embedded || !k.Does(program.CutPair) {
-		return false
-	}
-	windows := k.findWindows(delay, anyMember, at, at)
-	return slices.ContainsFunc(windows, func(w window) bool { return w.verb == program.CutPair }) &&
-		(k.Nodes < 3 || slices.ContainsFunc(windows, func(w window) bool { return w.node != "" }))
 }
 
 func (k *checker) checkTermFences() {
@@ -127,6 +115,18 @@ func (k *checker) checkTermsLast() {
 		mayBeLost := t.end >= t.process.stopping || k.isDisrupted(onNodes(t.process.id), t.end, t.end)
 		if !mayBeLost && k.finds(errors.Is(t.cause, cluster.ErrTermEnded)) {
 			k.fail("%s loses %s at %v", t.process.id, t.Name, t.end)
+		}
+	}
+}
+
+func (k *checker) checkShortOutages() {
+	for _, t := range k.terms {
+		id := t.process.id
+		if t.end >= t.process.stopping || !k.isDisrupted(onNodes(id), t.begin, t.end) || k.isInLongOutage(id, t.end) {
+			continue
+		}
+		if k.finds(errors.Is(t.cause, cluster.ErrTermEnded)) {
+			k.fail("%s loses %s at %v: %v", id, t.Name, t.end, t.cause)
 		}
 	}
 }
@@ -152,7 +152,8 @@ func (k *checker) checkWasTaken(name string, p *process, from, to duration) {
 		}
 	}
 	for _, w := range k.findWindows(delay, anyMember, from, to) {
-		if w.isAbsence() { // A lock does not wait for its holder to return.
+		// A lock does not wait for its holder to return, unless no member has been there to watch its lease run out.
+		if w.isAbsence() && (w.name != allCrashed || !k.mayLackProof(w.fault)) {
 			w.until -= w.to - w.from
 		}
 		holds = append(holds, hold{from: w.from, to: w.until})

@@ -26,7 +26,7 @@ var membershipRules = []rule{
 	},
 	{
 		"false-death", membershipSource,
-		"Only a node that hangs or is cut off is declared dead while it lives. A NATS outage is no reason.",
+		"Only a node that hangs or is cut off for over 8 s is declared dead while it lives. A NATS outage is no reason.",
 		(*checker).checkDeaths,
 	},
 	{
@@ -176,7 +176,8 @@ func (k *checker) checkDeaths() {
 				earliest = min(earliest, w.from)
 			}
 		}
-		return !k.allows(eviction, onNodes(d.victim.id), earliest, d.at)
+		wasLong := k.isInLongOutage(d.victim.id, d.at) || k.isInLongOutage(d.victim.id, earliest)
+		return !wasLong || !k.allows(eviction, onNodes(d.victim.id), earliest, d.at)
 	}
 	for _, p := range k.lives {
 		i := slices.IndexFunc(k.deaths, func(d death) bool { return d.victim == p && isFalse(d) })

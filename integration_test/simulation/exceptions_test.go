@@ -28,10 +28,9 @@ type effect int
 const (
 	delay      effect = 1 << iota // Work starts late, or a request gets no reply.
 	redelivery                    // The result of a run is not stored, or a message is stored twice.
-	overlap                       // A node acts on outdated knowledge, or beside its successor.
+	overlap                       // A node acts on outdated knowledge, or finishes a run beside its successor.
 	jobRepair                     // A job waits for the reconciler.
 	eviction                      // A node is declared dead.
-	splitBrain                    // A term begins before the context of the previous one is canceled.
 )
 
 // excuse is the name of an exception.
@@ -46,13 +45,17 @@ const (
 	movedMail       excuse = "moved-mail"
 	movingMessage   excuse = "moving-message"
 	noSubscriber    excuse = "no-subscriber"
-	noWitness       excuse = "no-witness"
+	unprovenCrash   excuse = "unproven-crash"
 	lostInput       excuse = "lost-input"
 )
 
 const (
 	maxCrashes      = 8
 	allCrashedDelay = 15 * second
+	// leaseDelay is how long exclusive work waits for a node that has not proven its exit.
+	leaseDelay = 15 * second
+	// shortOutage is the longest one that ends no term.
+	shortOutage = 8 * second
 	// checkpointLag is for how long the result of a run can still be lost.
 	checkpointLag = 500 * millisecond
 )
@@ -60,7 +63,7 @@ const (
 var (
 	crashes     = []program.Verb{program.Kill}
 	linkFaults  = []program.Verb{program.Cut, program.Silence, program.Freeze, program.Hold, program.Trap}
-	routeFaults = []program.Verb{program.CutRoutes, program.IsolateServer, program.LagServer}
+	routeFaults = []program.Verb{program.CutRoutes, program.SplitServers, program.IsolateServer, program.LagServer}
 	spaceFaults = []program.Verb{program.FillStream, program.FillAccount}
 	// serverFaults can cause an election.
 	serverFaults = append([]program.Verb{
@@ -75,7 +78,7 @@ var exceptions = []exception{
 	{
 		name: "crash", page: "guarantees.md",
 		sentence: "Its messages, locks and dispatchers fail over. Its calls fail with `ErrUnknown`. " +
-			"Its suspended jobs are not affected. | About a second, or 3.5 s",
+			"Its suspended jobs are not affected. | About a second",
 		faults: crashes, effects: delay | eviction, recovery: 3500 * millisecond,
 	},
 	{
@@ -90,14 +93,15 @@ var exceptions = []exception{
 	},
 	{
 		name: "cut-off", page: "guarantees.md",
-		sentence: "| A process hangs, or is cut off from NATS. | It is declared dead, and rejoins when it can. | 4 to 6 s",
+		sentence: "After its lease, it is declared dead, and rejoins when it can. | Up to 6 s, and 12 to 15 s",
 		faults:   slices.Concat(linkFaults, routeFaults, []program.Verb{program.CutPair}),
 		effects:  delay | redelivery | eviction, recovery: 6 * second,
 	},
 	{
 		name: "cut-off-overlaps", page: "guarantees.md",
-		sentence: "A process that stalls or is cut off from NATS can overlap with its successor.",
-		faults:   linkFaults, effects: overlap, recovery: 6 * second,
+		sentence: "If the node is cut off, a message of a work queue or an ordinary job can run elsewhere " +
+			"while its first handler continues.",
+		faults: linkFaults, effects: overlap, recovery: 6 * second,
 	},
 	{
 		name: "server-fails", page: "guarantees.md",
@@ -105,13 +109,8 @@ var exceptions = []exception{
 		faults:   serverFaults, effects: delay | redelivery | overlap, recovery: 9 * second,
 	},
 	{
-		name: "routes-lost", page: "guarantees.md",
-		sentence: "**Two lock holders can overlap** for about 2 s if a holder's NATS server loses all its routes at once",
-		faults:   routeFaults, effects: splitBrain, recovery: 2 * second,
-	},
-	{
 		name: "nats-down", page: "guarantees.md",
-		sentence: "Sends wait as long as their contexts allow, and terms end. After 12 s, running messages can be redelivered.",
+		sentence: "After 8 s, terms can end, and after 12 s, running messages can be redelivered.",
 		faults:   []program.Verb{program.Restart}, effects: delay | redelivery | overlap,
 		recovery: second, // to reconnect
 	},
@@ -171,8 +170,8 @@ var exceptions = []exception{
 			"as long as each of its subscriptions has a live node.",
 	},
 	{
-		name: noWitness, page: "guarantees.md",
-		sentence: "A process that stalls or is cut off from NATS can overlap with its successor.",
+		name: unprovenCrash, page: "guarantees.md",
+		sentence: "after its lease. | 1.5 s, and 12 to 15 s |",
 	},
 	{
 		name: lostInput, page: "job-states.md",

@@ -175,6 +175,9 @@ type fault struct {
 // isAbsence reports whether the process has exited. Such a fault lasts until its successor has joined.
 func (f fault) isAbsence() bool { return f.verb == program.Kill || f.verb == program.Leave }
 
+// strikes reports whether the fault is one of NATS or of a given node.
+func (f fault) strikes(node string) bool { return f.node == "" || f.node == node }
+
 // repair is a job that the reconciler has found without a message.
 type repair struct {
 	id string

@@ -207,7 +207,11 @@ func (w *world) crash(p *process, downtime duration) {
 		return
 	}
 	w.recordNodeFault(program.Kill, p.id, forever)
-	p.link.Kill()
+	if w.NoExitProof {
+		p.link.Vanish()
+	} else {
+		p.link.Kill()
+	}
 	if n != nil {
 		w.spawn(func() {
 			n.Conn().Close()

@@ -57,12 +57,50 @@ func (k *checker) listWindows() (all []window) {
 			}
 			all = append(all, window{f, e.name, e.effects, end + e.recovery})
 		}
+		if f.verb == program.Kill && k.mayLackProof(f) {
+			all = append(all, window{f, unprovenCrash, delay | eviction, k.findRecoveryStart(f) + leaseDelay})
+		}
 		if f.verb == program.Kill && anyMember(f.node) && k.lacksMembers(f) {
 			all = append(all, window{f, allCrashed, delay, f.to + allCrashedDelay})
 		}
 	}
 	return all
 }
+
+// mayLackProof reports whether the exit of a crashed process may be unproven. Here, the proof is a notice through the
+// link of the process, which another fault can stop.
+func (k *checker) mayLackProof(crash fault) bool {
+	const noticeTime, election = 1500 * millisecond, 9 * second
+	return k.NoExitProof || slices.ContainsFunc(k.faults, func(f fault) bool {
+		if f.server != 0 {
+			f.to += election
+		}
+		return !f.isAbsence() && f.strikes(crash.node) && f.from <= crash.from+noticeTime && crash.from <= f.to+second
+	})
+}
+
+// isInLongOutage reports whether faults may have kept a node from renewing its lease for longer than shortOutage, up to
+// about a given time. A fault of one of several servers can start an election, whose length the history does not show.
+func (k *checker) isInLongOutage(node string, at duration) bool {
+	const renewalTime = 2 * second // A node may not get through in a shorter gap.
+	from, to := -forever, -forever
+	for _, f := range k.faults {
+		if f.isAbsence() || !f.strikes(node) || f.from > at {
+			continue
+		}
+		if f.from > to+renewalTime+k.grace() {
+			from = f.from
+		}
+		if f.server != 0 && f.verb != program.StepDown {
+			f.to = max(f.to, f.from+shortOutage) + second
+		}
+		to = max(to, f.to)
+	}
+	return min(to, at)-from > shortOutage-k.slowness()
+}
+
+// slowness is how much longer a reconnect and a renewal take on the slowest link.
+func (k *checker) slowness() duration { return 20 * k.Latency }
 
 // findRecoveryStart returns when a fault has ended. A node can recover from it only while NATS works.
 func (k *checker) findRecoveryStart(f fault) duration {
@@ -143,14 +181,10 @@ func (k *checker) mayBeStale(r *run) bool {
 	return k.allows(overlap, scopeOf(r), r.begin.at, r.begin.at)
 }
 
-// mayOverlap reports whether a fault allows a run to begin beside an earlier one. A stale run of the earlier message
-// counts too, because its ack frees the slot.
-func (k *checker) mayOverlap(earlier, r *run) bool {
-	return k.anyRun(func(twin *run) bool {
-		isTwin := twin.messageID == earlier.messageID && twin.handler == earlier.handler
-		return isTwin && earlier.begin.before(twin.end) && twin.begin.before(r.begin) &&
-			k.allows(overlap, scopeOf(twin, r), twin.begin.at, r.begin.at)
-	})
+// mayBeReturning reports whether a fault had canceled an earlier run when another one began. On a node that is cut off or
+// frozen, a handler can continue long after that.
+func (k *checker) mayBeReturning(earlier, r *run) bool {
+	return earlier.canceled.before(r.begin) && k.allows(overlap, scopeOf(earlier, r), earlier.begin.at, r.begin.at)
 }
 
 // mayHaveCrashedOut reports whether a message may have reached the limit of crashes by a time.

@@ -59,9 +59,9 @@ func (k *checker) countConcurrent(index int, matches func(*run) bool) (n int) {
 	return n
 }
 
-// countRivals is like countConcurrent, but omits the runs with which a fault allows an overlap.
+// countRivals is like countConcurrent for runs that exclude each other. It omits those that may still be returning.
 func (k *checker) countRivals(index int, matches func(*run) bool) int {
-	return k.countConcurrent(index, func(other *run) bool { return matches(other) && !k.mayOverlap(other, k.runs[index]) })
+	return k.countConcurrent(index, func(other *run) bool { return matches(other) && !k.mayBeReturning(other, k.runs[index]) })
 }
 
 // isThrottled reports whether a handler has any cluster-wide limit.
@@ -178,15 +178,8 @@ func (k *checker) checkLaneLimits() {
 		if !hasLanes(r) || r.Key != "" {
 			continue
 		}
-		// On a node that is cut off or frozen, a handler can continue long after its context was canceled.
-		sharesLane := func(other *run) bool {
-			isInLane := other.handler == r.handler && other.Lane == r.Lane && other.Key == ""
-			if isInLane && r.begin.before(other.canceled) {
-				return !k.maySplit(r.begin.at, min(other.canceled.at, other.end.at))
-			}
-			return isInLane && !k.mayOverlap(other, r)
-		}
-		if k.finds(k.countConcurrent(i, sharesLane) >= k.Limit) {
+		sharesLane := func(other *run) bool { return other.handler == r.handler && other.Lane == r.Lane && other.Key == "" }
+		if k.finds(k.countRivals(i, sharesLane) >= k.Limit) {
 			k.fail("%s starts at %v beyond the Concurrency of lane %q", r.messageID, r.begin, r.Lane)
 		}
 	}

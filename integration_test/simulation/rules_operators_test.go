@@ -99,9 +99,6 @@ func (k *checker) checkPauses() {
 // resumesAfter reports whether a run begins at the very end of a fault that had isolated its node during a call. The node
 // has then taken the message before the call, or was declared dead and takes it before it learns of either.
 func (k *checker) resumesAfter(c *call, r *run) bool {
-	if k.allows(splitBrain, scopeOf(r), c.end.at, c.end.at) && k.allows(splitBrain, scopeOf(r), r.begin.at, r.begin.at) {
-		return true
-	}
 	lag := k.grace()
 	if isJobKind(r.handler) {
 		lag += 2 * second // The node must first repeat the write that begins the run.

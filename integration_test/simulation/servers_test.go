@@ -129,6 +129,8 @@ func (w *world) applyServerFault(op program.Op) (err error) {
 		peer.DelayRaft((op.For + op.After).Std())
 	case program.CutPair:
 		peer.CutRouteTo(w.peers.Peer(w.NextServer(op.Server)))
+	case program.SplitServers:
+		end = w.splitOff(op.Server, w.NextServer(op.Server))
 	case program.IsolateServer:
 		peer.Isolate()
 	case program.LagServer:
@@ -141,6 +143,20 @@ func (w *world) applyServerFault(op program.Op) (err error) {
 		end()
 	}
 	return err
+}
+
+// splitOff breaks the routes between two servers and all others.
+func (w *world) splitOff(a, b int) (heal func()) {
+	for other := 1; other <= w.Servers; other++ {
+		if other != a && other != b {
+			w.peers.Peer(a).CutRouteTo(w.peers.Peer(other))
+			w.peers.Peer(b).CutRouteTo(w.peers.Peer(other))
+		}
+	}
+	return func() {
+		w.peers.Peer(a).Heal()
+		w.peers.Peer(b).Heal()
+	}
 }
 
 func mustStart(peer *testbed.Peer) {

@@ -78,7 +78,7 @@ func (d *diagnosis) collect(ctx context.Context, subject, request string, add fu
 }
 
 func (d *diagnosis) askServers(ctx context.Context) {
-	d.collect(ctx, wire.PingServersSubject, pingRequest, func(data []byte) {
+	d.collect(ctx, wire.PingServersSubject, wire.PingServersRequest, func(data []byte) {
 		var reply struct{ Server identity }
 		if json.Unmarshal(data, &reply) == nil && reply.Server.JetStream {
 			d.running[reply.Server.Name] = true

@@ -14,9 +14,6 @@ import (
 // pingTimeout is how long a report waits for a server that does not identify itself.
 const pingTimeout = 500 * time.Millisecond
 
-// pingRequest makes even a server that has no client of the account reply.
-const pingRequest = `{"include_unused":true}`
-
 // identity is what a running server says about itself.
 type identity struct {
 	Name      string `json:"name"`
@@ -39,7 +36,7 @@ func pingServers(ctx context.Context, nc *nats.Conn) (collect func(expected []st
 	if err != nil {
 		return onlyOwn
 	}
-	_ = nc.PublishRequest(wire.PingServersSubject, sub.Subject, []byte(pingRequest)) // An error looks like silence.
+	_ = nc.PublishRequest(wire.PingServersSubject, sub.Subject, []byte(wire.PingServersRequest)) // An error looks like silence.
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	add := func(m *nats.Msg) {
 		var reply struct{ Server identity }

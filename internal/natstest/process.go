@@ -91,6 +91,11 @@ func Args(args ...string) Option { return func(o *options) { o.args = append(o.a
 // ConfigText adds text to the configuration file of the server.
 func ConfigText(text string) Option { return func(o *options) { o.config += text + "\n" } }
 
+// Account puts all clients into a named account, for which NATS can prove the exit of a process.
+func Account() Option {
+	return ConfigText("accounts { app { jetstream: enabled, users: [{user: app}] } }\nno_auth_user: app")
+}
+
 // Start starts a nats-server process and waits until it is healthy.
 func Start(t testing.TB, opts ...Option) *Server {
 	t.Helper()

@@ -30,4 +30,6 @@ type Symptoms struct {
 	Starved time.Duration `json:",omitempty"`
 	// Unreachable lists the monitored members that are alive and do not answer this node's probes, sorted by ID.
 	Unreachable []string `json:",omitempty"`
+	// NoExitProof is why NATS could not prove an exit of the process, or empty if it could.
+	NoExitProof string `json:",omitempty"`
 }

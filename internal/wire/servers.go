@@ -7,6 +7,12 @@ const MetadataElectionTimeout = "catga.election-timeout"
 // PingServersSubject is a request that every NATS server answers for an ordinary account, with its name and version.
 const PingServersSubject = "$SYS.REQ.ACCOUNT.PING.STATZ"
 
+// PingServersRequest makes even a server that has no client of the account reply on [PingServersSubject].
+const PingServersRequest = `{"include_unused":true}`
+
+// ConnectionsSubject is a request that every NATS server answers with its connections that belong to the caller's account.
+const ConnectionsSubject = "$SYS.REQ.ACCOUNT.PING.CONNZ"
+
 // MetadataGrowthRole is the key of the server metadata in which an embedded server announces that it is the "source" or a
 // "receiver" while a standalone server grows into a cluster. A server that waits for a restore is a receiver too.
 const MetadataGrowthRole = "catga.growth-role"
@@ -15,6 +21,9 @@ const MetadataGrowthRole = "catga.growth-role"
 const (
 	// MetadataSyncs marks an embedded server that answers [SyncServer] for its clients.
 	MetadataSyncs = "catga.syncs"
+	// MetadataListsClosed marks an embedded server that answers on [ConnectionsSubject] for closed connections of the
+	// default account, which nats-server hides.
+	MetadataListsClosed = "catga.lists-closed"
 	// MetadataRestoreFrom marks an embedded server that has a path to restore from.
 	MetadataRestoreFrom = "catga.restore-from"
 	// MetadataRestored marks an embedded server whose directory a restore has filled, or has begun to fill.

@@ -72,14 +72,14 @@ var coreBugs = []bug{
 		new: `if $on && t.key == "leader.0" { t.trusted = t.ctx }`,
 	},
 	{
-		name: "nobody-vouches", feature: "locks", program: "terms-overlap-across-cut-pair",
-		under: "kvregistry", function: "loop.vouchFor",
-		new: "if $on { return }",
+		name: "verdict-skips-lease", feature: "locks", features: "only,send,any,nodes,faults,storm,cut,locks",
+		under: "kvregistry", function: "Suspicion.HasLasted",
+		new: "if $on { period = min(period, time.Second) }",
 	},
 	{
-		name: "stale-view-trusted", feature: "locks", program: "terms-overlap-with-stale-view",
-		under: "kvregistry", function: "Trust.SetViewCurrent",
-		new: "if $on { isCurrent = true }",
+		name: "lease-too-short", feature: "locks", features: "only,send,any,faults,storm,cut,locks",
+		under: "kvregistry", function: "Deadline",
+		new: "if $on { lease = 3 * time.Second }",
 	},
 	{
 		name: "fence-wraps", feature: "locks", features: "only,send,any,locks",

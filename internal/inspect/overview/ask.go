@@ -134,22 +134,25 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	o.StorageFullSince = cmp.Or(o.StorageFullSince, findStoppedStream(ctx, js, answers))
 	o.Spreads = summarizeSpreads(replies)
 	o.FailingElections = listFailingElections(replies)
-	o.Starved, o.Unreachable = collectSymptoms(replies)
+	o.addSymptoms(replies)
 	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies, audited), nil
 }
 
-func collectSymptoms(replies map[string]reply) (starved map[string]time.Duration, unreachable map[string][]string) {
-	starved = map[string]time.Duration{}
-	unreachable = map[string][]string{}
+func (o *Overview) addSymptoms(replies map[string]reply) {
+	o.Starved = map[string]time.Duration{}
+	o.Unreachable = map[string][]string{}
+	o.NoExitProof = map[string]string{}
 	for node, r := range replies {
 		if r.Starved > 0 {
-			starved[node] = r.Starved
+			o.Starved[node] = r.Starved
 		}
 		if len(r.Unreachable) > 0 {
-			unreachable[node] = r.Unreachable
+			o.Unreachable[node] = r.Unreachable
+		}
+		if r.NoExitProof != "" {
+			o.NoExitProof[node] = r.NoExitProof
 		}
 	}
-	return starved, unreachable
 }
 
 // countUndispatched returns the backlogs of keys and lanes that no dispatcher has reported.

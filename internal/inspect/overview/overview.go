@@ -46,6 +46,8 @@ type Overview struct {
 	Starved map[string]time.Duration
 	// Unreachable maps the ID of a member to the running members that it cannot reach.
 	Unreachable map[string][]string
+	// NoExitProof holds why NATS could not prove the exit of a member, by node ID.
+	NoExitProof map[string]string
 	// Subscriptions lists the subscriptions of all consumer groups, sorted by kind.
 	Subscriptions []Subscription
 	// Jobs holds the outcomes of jobs, by node and kind.

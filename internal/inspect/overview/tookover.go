@@ -18,7 +18,7 @@ type TookOver struct {
 	from map[string]int
 }
 
-// Lost records that a node has just been declared dead.
+// Lost records that a node has just become unresponsive, or been declared dead.
 func (t *TookOver) Lost(node string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

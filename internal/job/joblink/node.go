@@ -26,6 +26,8 @@ type Sender[Target, Message, SendOption, Raw any] interface {
 	ParseID([]SendOption) (id string, unique bool, err error)
 	// JobMeter returns the meter in which the node counts the outcomes of jobs.
 	JobMeter() *jobmeter.Meter
+	// Trusted returns a context that is canceled before other nodes can declare this one dead. The node must have joined.
+	Trusted() context.Context
 }
 
 // HandleOption is the cluster.HandleOption with which package jobs identifies its handlers.

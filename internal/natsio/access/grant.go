@@ -12,7 +12,7 @@ import "github.com/catga/catga-go/internal/wire"
 // that it opens.
 func Grant(cluster, node, inbox string, provisions bool, stores []string) (publish, subscribe []string) {
 	c := wire.Cluster(cluster)
-	publish = []string{c.Absolute(">"), "$SYS.REQ.USER.INFO", wire.PingServersSubject}
+	publish = []string{c.Absolute(">"), "$SYS.REQ.USER.INFO", wire.PingServersSubject, wire.ConnectionsSubject}
 	subscribe = []string{
 		inbox + ".>", c.Subject(wire.Reply, node+".>"),
 		c.Subject(wire.Call, wire.CallToNode+node+".>"), c.CallSubject(">"), c.Subject(wire.Call, wire.CallToAll+">"),

@@ -40,6 +40,12 @@ func MayPublish(ctx context.Context, nc *nats.Conn, subject string) bool {
 	return recallPermissions(ctx, nc, true).told && Allows(ctx, nc, subject)
 }
 
+// DescribeUser returns what the server has revealed about the NATS user, or false if it has revealed nothing.
+func DescribeUser(ctx context.Context, nc *nats.Conn) (UserPermissions, bool) {
+	user := recallPermissions(ctx, nc, true)
+	return user, user.told
+}
+
 // WasDenied reports whether a recent request that matches one of the subjects was denied. It makes no request.
 func WasDenied(nc *nats.Conn, subjects ...string) bool {
 	m := natsio.StateOf[memory](nc)

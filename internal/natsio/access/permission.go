@@ -46,6 +46,7 @@ const userInfoSubject = "$SYS.REQ.USER.INFO"
 type UserPermissions struct {
 	Publish, Subscribe permission
 	told               bool // False if the server does not reveal them. Both lists are empty then.
+	Account            string
 	ServerMetadata     map[string]string
 }
 
@@ -58,7 +59,10 @@ func ReadPermissions(ctx context.Context, nc *nats.Conn) (UserPermissions, error
 			ID       string
 			Metadata map[string]string
 		}
-		Data struct{ Permissions UserPermissions }
+		Data struct {
+			Account     string
+			Permissions UserPermissions
+		}
 	}
 	var user answer
 	err := natsio.CollectReplies(ctx, nc, &nats.Msg{Subject: userInfoSubject}, func(m *nats.Msg) bool {
@@ -68,6 +72,7 @@ func ReadPermissions(ctx context.Context, nc *nats.Conn) (UserPermissions, error
 		return !silent && user.Server.ID != nc.ConnectedServerId()
 	})
 	user.Data.Permissions.told = user.Server.ID != ""
+	user.Data.Permissions.Account = user.Data.Account
 	user.Data.Permissions.ServerMetadata = user.Server.Metadata
 	return user.Data.Permissions, ExplainTimeout(nc, err, userInfoSubject)
 }

@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// An attempt that no server answers costs the servers little, so the delay grows slowly and stays short. Nodes must
-	// return within about a second of each other, or the first ones declare the last ones dead.
+	// An attempt that no server answers costs the servers little, so the delay grows slowly and stays short. Every
+	// delay shortens the outage that a node's lease outlasts.
 	freeRounds       = 4
 	spreadPerRound   = 25 * time.Millisecond
-	maxSpread        = 750 * time.Millisecond
+	maxSpread        = 500 * time.Millisecond
 	maxGreetingLimit = 2 * time.Second
 
 	// A login can be expensive (TLS, bcrypt), and the server completes it even if the client has given up. A server that
@@ -26,7 +26,7 @@ const (
 	maxOverloadBackoff = 30 * time.Second
 
 	// A connection is broken if it receives nothing for silenceLimit, although it sends a ping every 2 s. That is in time
-	// for the failure detector, which declares the clients of a lost NATS server dead after 10 s. A server that falls
+	// for renewing a lease of 12 s through another server. A server that falls
 	// silent again within stallMemory is probably overloaded, and reconnecting adds to its load, so the limit doubles.
 	silenceLimit    = 6 * time.Second
 	maxSilenceLimit = 24 * time.Second

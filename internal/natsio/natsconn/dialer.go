@@ -189,3 +189,11 @@ func (s *socket) Close() error {
 	s.mu.Unlock()
 	return s.Conn.Close()
 }
+
+// HasCustomDialer reports whether the program has its own way of opening the sockets of nc.
+func HasCustomDialer(nc *nats.Conn) bool {
+	if d, ok := nc.Opts.CustomDialer.(*dialer); ok {
+		return d.custom != nil
+	}
+	return nc.Opts.CustomDialer != nil
+}

@@ -4,6 +4,7 @@ package offer
 
 import (
 	"slices"
+	"time"
 
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -16,11 +17,49 @@ type Offer struct {
 	// Stopping means that the application is shutting down, while the handlers and dispatchers still serve its last
 	// requests.
 	Stopping bool `json:"stopping,omitempty"`
+
+	Standing `json:"-"` // Package kvregistry derives it from the rest of the record.
 }
 
-// Equal reports whether two offers are the same.
+// Standing is what the failure detector knows about a member that it has not declared dead.
+type Standing struct {
+	// Lease is how long the member may act without reaching NATS. It is 0 for a member of a release without leases.
+	Lease time.Duration
+	// IsSuspected means that the member has missed probes, and has not refuted that yet.
+	IsSuspected bool
+	// IsUnresponsive means that it has had the time to do so. The work that needs no exclusion then fails over.
+	IsUnresponsive bool
+	// Predecessors may still run exclusive work, even if the member itself has ended.
+	Predecessors []Predecessor
+}
+
+// Predecessor is an incarnation that a new process with the same ID has replaced before its lease was over.
+type Predecessor struct {
+	Incarnation uint64   `json:"inc"`
+	Token       string   `json:"token"`
+	LeaseMillis int64    `json:"lease_ms"`
+	Kinds       []string `json:"kinds,omitempty"`
+}
+
+// Lease returns how long the predecessor may act after it was replaced.
+func (p Predecessor) Lease() time.Duration { return time.Duration(p.LeaseMillis) * time.Millisecond }
+
+// IsInDoubt reports whether some incarnation of the member has been neither heard from nor declared dead.
+func (s Standing) IsInDoubt() bool { return s.IsSuspected || len(s.Predecessors) > 0 }
+
+// HasPredecessor reports whether an earlier incarnation of the member may still be running.
+func (s Standing) HasPredecessor(incarnation uint64) bool {
+	return slices.ContainsFunc(s.Predecessors, func(p Predecessor) bool { return p.Incarnation == incarnation })
+}
+
+// Equal reports whether two offers are the same, apart from their Standing.
 func (o Offer) Equal(p Offer) bool {
 	return o.Level == p.Level && o.Unready == p.Unready && o.Stopping == p.Stopping && slices.Equal(o.Spreads, p.Spreads)
+}
+
+// FailsReadyCheck reports whether a member that is shown as unready is so by its own account, and not merely unresponsive.
+func (o Offer) FailsReadyCheck(isShownUnready bool) bool {
+	return isShownUnready && (o.Unready || !o.IsUnresponsive)
 }
 
 // Field carries an Offer in a public struct. Embedded under an unexported alias, it adds nothing to that struct's API.

@@ -21,7 +21,7 @@ var noLeakCheck = map[string]string{
 	"kvregistry/internal/detector": "pure",
 	"kvregistry/internal/record":   "a table",
 	"kvregistry/internal/table":    "pure",
-	"kvregistry/internal/trust":    "pure",
+	"kvregistry/internal/lease":    "pure",
 	"kvregistry/internal/wire":     "pure",
 	"routing/internal/members":     "pure",
 }

@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/catga/catga-go/internal/natsio/lifeline"
 )
 
 // connection forwards the frames of one NATS connection. Each direction has a reader, which decides the fate of a frame,
@@ -70,6 +72,10 @@ func (c *connection) read(from net.Conn, to *queue, admit func(frame) bool) {
 		if err != nil {
 			return
 		}
+		if c.isRefused(f) {
+			c.closeEnds()
+			return
+		}
 		if c.isHandshake(f, from) {
 			to.push(parcel{data: f.data})
 			continue
@@ -88,6 +94,16 @@ func (c *connection) read(from net.Conn, to *queue, admit func(frame) bool) {
 			send()
 		}
 	}
+}
+
+// isRefused reports whether a frame logs in through a killed link for anything but an exit notice.
+func (c *connection) isRefused(f frame) bool {
+	if !bytes.HasPrefix(f.data, []byte("CONNECT ")) {
+		return false
+	}
+	c.link.mu.Lock()
+	defer c.link.mu.Unlock()
+	return c.link.killed && !bytes.Contains(f.data, []byte(lifeline.NoticeName))
 }
 
 // isHandshake reports whether a frame belongs to the handshake, which ends with the server's first PONG.

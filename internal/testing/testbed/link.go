@@ -20,6 +20,7 @@ type Link struct {
 	mu          sync.Mutex
 	down        bool          // It refuses new connections.
 	killed      bool          // It stays down.
+	takesNotice bool          // It is killed, but lets an exit notice pass.
 	thawed      chan struct{} // closed unless the link is frozen
 	connections []*connection // those whose server end is open
 	latency     func() time.Duration
@@ -50,7 +51,7 @@ func (l *Link) connect(dial dialFunc) (net.Conn, error) {
 	defer machine.Enter(machine.Machine{})() // The server's goroutines must not inherit the clock of the process.
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.down {
+	if l.down && !l.takesNotice { // For a killed link, see isRefused.
 		return nil, errDown
 	}
 	serverEnd, err := dial()
@@ -138,10 +139,17 @@ func (l *Link) Thawed() <-chan struct{} {
 	return l.thawed
 }
 
-// Kill cuts the link for good, as a crash of the process does.
-func (l *Link) Kill() {
+// Kill cuts the link for good, as a crash of the process does. Only the notice with which a node reports that its connection
+// is closed still passes. It stands for the proof of exit that a kernel gives.
+func (l *Link) Kill() { l.kill(true) }
+
+// Vanish is like [Link.Kill], without a proof of exit.
+func (l *Link) Vanish() { l.kill(false) }
+
+func (l *Link) kill(takesNotice bool) {
 	l.mu.Lock()
 	l.killed = true
+	l.takesNotice = takesNotice
 	l.thaw()
 	l.mu.Unlock()
 	l.Cut()

@@ -34,7 +34,7 @@ type Peer struct {
 	clients   []net.Conn
 	routes    []net.Conn
 	isCut     bool          // It gets no new routes.
-	cutFrom   *Peer         // It gets no route to this server.
+	cutFrom   []*Peer       // It gets no route to these servers.
 	reachable chan struct{} // closed unless the server is isolated
 	lag       time.Duration
 	raftFrom  time.Time // when new routes begin to carry Raft

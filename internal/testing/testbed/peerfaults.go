@@ -2,6 +2,7 @@ package testbed
 
 import (
 	"reflect"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +21,7 @@ func (p *Peer) CutRoutes() {
 func (p *Peer) CutRouteTo(other *Peer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.cutFrom = other
+	p.cutFrom = append(p.cutFrom, other)
 	for _, conn := range p.routes {
 		if conn.RemoteAddr() == other.routeAddr {
 			_ = conn.Close()
@@ -31,7 +32,7 @@ func (p *Peer) CutRouteTo(other *Peer) {
 func (p *Peer) isCutFrom(other *Peer) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.cutFrom == other
+	return slices.Contains(p.cutFrom, other)
 }
 
 // DelayRaft keeps new routes of the server from carrying Raft for d. They carry published messages meanwhile, so a

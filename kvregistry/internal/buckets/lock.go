@@ -59,7 +59,7 @@ func (s *Store) Holder(ctx context.Context, key string) (wire.Holder, error) {
 		return wire.Holder{}, err
 	}
 	defer done()
-	c, _, err := s.getFromLeader(ctx, s.locks, read.Query{LastBySubj: wire.Key(s.locks, key)})
+	c, err := s.getFromLeader(ctx, s.locks, key, requestTimeout)
 	return c.Holder(), err
 }
 

@@ -29,6 +29,7 @@ import (
 
 const (
 	requestTimeout = 2 * time.Second
+	renewalTimeout = 4 * time.Second
 	readTimeout    = 10 * time.Minute // for a whole read; each reply has a shorter timeout
 	flushTimeout   = 15 * time.Second // a server is slow when a thousand members connect at once
 	pageSize       = 1000             // changes per read request
@@ -42,6 +43,8 @@ const recordsMaxBytes, beatsMaxBytes, locksMaxBytes = 64 << 20, 16 << 20, 16 << 
 type Store struct {
 	// ExtendTimeout adjusts the timeout of each request. It must be set before the Store is used, if at all.
 	ExtendTimeout func(time.Duration) time.Duration
+	// MaxAge is how outdated the result of Get may be while a replica is silent. The same rule applies.
+	MaxAge time.Duration
 	// ConfigureStream is provision.Options.Configure for the buckets. The same rule applies.
 	ConfigureStream func(*jetstream.StreamConfig)
 
@@ -66,6 +69,7 @@ func New(nc *nats.Conn, cluster wire.Cluster, replicas int, mustExist bool) *Sto
 		ballast:       ballastState{Ballast: ballast.Ballast{NC: nc, Cluster: protocol.Cluster(cluster)}},
 		lockRequests:  make(chan struct{}, maxLockRequests),
 		ExtendTimeout: func(d time.Duration) time.Duration { return d },
+		MaxAge:        requestTimeout,
 	}
 }
 
@@ -158,14 +162,26 @@ func (s *Store) writeKey(
 
 // Get reads a node's record from the bucket's leader. If the bucket is missing, Get recreates it.
 func (s *Store) Get(ctx context.Context, id string) (wire.Change, error) {
-	c, _, err := s.getFromLeader(ctx, s.records, read.Query{LastBySubj: wire.Key(s.records, wire.RecordKey(id))})
-	c.ID = id
+	c, _, err := s.getRecord(ctx, id, requestTimeout)
 	return c, err
+}
+
+// GetRecent is like Get for the renewal of a lease, which even a late answer serves. It also returns a time at which, or
+// after which, the result was current. That is the start of the call unless a replica of the bucket is silent.
+func (s *Store) GetRecent(ctx context.Context, id string) (_ wire.Change, asOf time.Time, _ error) {
+	return s.getRecord(ctx, id, renewalTimeout)
+}
+
+func (s *Store) getRecord(ctx context.Context, id string, timeout time.Duration) (wire.Change, time.Time, error) {
+	ctx, asOf := read.AllowAge(ctx, s.MaxAge)
+	c, err := s.getFromLeader(ctx, s.records, wire.RecordKey(id), timeout)
+	c.ID = id
+	return c, asOf(), err
 }
 
 // LastBeat returns a member's heartbeat, or the zero Heartbeat if there is none.
 func (s *Store) LastBeat(ctx context.Context, id string) (h wire.Heartbeat, err error) {
-	c, _, err := s.getFromLeader(ctx, s.beats, read.Query{LastBySubj: wire.Key(s.beats, wire.HeartbeatKey(id))})
+	c, err := s.getFromLeader(read.AllowRecent(ctx), s.beats, wire.HeartbeatKey(id), requestTimeout)
 	_ = json.Unmarshal(c.Data, &h)
 	return h, err
 }
@@ -187,18 +203,18 @@ func (s *Store) Read(ctx context.Context, from uint64) (changes []wire.Change, e
 	return changes, nil
 }
 
-// getFromLeader reads one message from a bucket's leader. It returns false if there is none.
-func (s *Store) getFromLeader(ctx context.Context, bucket string, q read.Query) (c wire.Change, ok bool, err error) {
-	limited, cancel := s.requestContext(ctx, requestTimeout)
+// getFromLeader reads a key from a bucket's leader. It returns the zero Change if there is none.
+func (s *Store) getFromLeader(ctx context.Context, bucket, key string, timeout time.Duration) (wire.Change, error) {
+	limited, cancel := s.requestContext(ctx, timeout)
 	defer cancel()
-	m, ok, err := read.Get(limited, s.nc, wire.Stream(bucket), q)
+	m, ok, err := read.GetLarge(limited, s.nc, wire.Stream(bucket), read.Query{LastBySubj: wire.Key(bucket, key)})
 	if natsio.Code(err) == jetstream.JSErrCodeStreamNotFound {
-		return c, false, s.Create(ctx)
+		return wire.Change{}, s.Create(ctx)
 	}
 	if err != nil || !ok {
-		return c, false, err
+		return wire.Change{}, err
 	}
-	return toChange(m), true, nil
+	return toChange(m), nil
 }
 
 // Follow sends record changes to feed as the server republishes them. Delivery is at most once.

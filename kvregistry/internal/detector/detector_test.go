@@ -22,7 +22,7 @@ func newCluster() *cluster {
 	for i := range 10 {
 		id := fmt.Sprint("n", i)
 		c.detectors = append(c.detectors, New(id))
-		c.members = append(c.members, wire.Member{Record: wire.Record{ID: id, Token: id, Grace: 500}, RingPosition: wire.RingPosition(id)})
+		c.members = append(c.members, wire.Member{Record: wire.Record{ID: id, Token: id, Grace: 12000, Refute: 500}, RingPosition: wire.RingPosition(id)})
 	}
 	return c
 }
@@ -32,7 +32,12 @@ func (c *cluster) write(id, suspect string) {
 	for i := range c.members {
 		if m := &c.members[i]; m.ID == id {
 			c.revision++
-			m.Revision, m.Suspect = c.revision, suspect
+			previous := *m
+			m.Revision, m.Suspect, m.SuspectedAt = c.revision, suspect, 0
+			if m.Confirmed = m.Confirmed && suspect != ""; suspect != "" {
+				m.SuspectedAt = c.revision
+			}
+			m.ContinueSuspicion(previous)
 		}
 	}
 	for _, d := range c.detectors {
@@ -41,7 +46,7 @@ func (c *cluster) write(id, suspect string) {
 }
 
 // never is the length of a simulation.
-const never = 20 * time.Second
+const never = 31 * time.Second
 
 // fault describes what happens to the member n0. Durations count from the start of the fault.
 type fault struct {
@@ -52,86 +57,103 @@ type fault struct {
 	during  ServerStatus
 	after   ServerStatus
 
-	readOnly time.Duration // writes fail for this long
+	hasExited  bool          // there is proof of that
+	hasExpired bool          // it has no heartbeat
+	isUnleased bool          // it runs a release without leases
+	readOnly   time.Duration // writes fail for this long
 }
 
-// TestDetector checks how long it takes until a member with a given fault is declared dead.
+// span is when something may happen.
+type span struct{ earliest, latest time.Duration }
+
+func (s span) contains(d time.Duration) bool { return s.earliest <= d && d <= s.latest }
+
+// TestDetector checks how long it takes until a member with a given fault is unresponsive, and until it is declared dead.
 func TestDetector(t *testing.T) {
 	const ms, s = time.Millisecond, time.Second
 	const late = 2200 * ms // a delay that is harmless by itself
+	not, lease := span{never, never}, span{12 * s, 15 * s}
 	for _, c := range []struct {
-		what               string
-		fault              fault
-		earliest, atLatest time.Duration
+		what            string
+		fault           fault
+		confirmed, dead span
 	}{
-		{"alive", fault{answer: Alive}, never, never},
-		{"crashed", fault{answer: Absent, after: ServerUp}, 500 * ms, 900 * ms},
-		{"crashed on this node's server", fault{answer: Absent, after: ServerShared}, 500 * ms, 900 * ms},
-		{"crashed as the only member on a server that cannot be asked", fault{answer: Absent, after: ServerIsolated}, 2500 * ms, 4 * s},
-		{"hangs", fault{answer: Silent, after: ServerUp}, 4 * s, 5 * s},
-		{"hangs as the only member on its server", fault{answer: Silent, after: ServerIsolated}, 4 * s, 6 * s},
-		{"is late", fault{answer: Silent, lasts: late, after: ServerUp}, never, never},
-		{"this node's connection does not work", fault{answer: Unclear}, never, never},
-		{"gets no probes but sees its record", fault{answer: Absent, refutes: true, after: ServerUp}, never, never},
-		{"died with its server", fault{answer: Absent, outage: never, during: ServerDown}, 10 * s, 12 * s},
+		{"alive", fault{answer: Alive}, not, not},
+		{"has exited", fault{answer: Absent, hasExited: true}, not, span{0, 450 * ms}},
+		{"has exited beside a subscriber to a wildcard", fault{answer: Silent, hasExited: true}, not, span{900 * ms, 1400 * ms}},
+		{"has exited during an election", fault{answer: Absent, hasExited: true, readOnly: 700 * ms}, not, span{700 * ms, 850 * ms}},
+		{
+			"has exited with its server, which led the heartbeats",
+			fault{answer: Absent, hasExited: true, outage: 700 * ms, during: ServerUnknown},
+			not, span{700 * ms, 850 * ms},
+		},
+		{"crashed without proof", fault{answer: Absent, after: ServerUp}, span{500 * ms, s}, span{12 * s, 12500 * ms}},
+		{"crashed on this node's server", fault{answer: Absent, after: ServerShared}, span{500 * ms, s}, lease},
+		{"crashed long ago", fault{answer: Absent, after: ServerUp, hasExpired: true}, span{2 * s, 4 * s}, lease},
+		{"hangs", fault{answer: Silent, after: ServerUp}, span{4 * s, 5 * s}, lease},
+		{"is late", fault{answer: Silent, lasts: late, after: ServerUp}, not, not},
+		{"is away for less than its lease", fault{answer: Absent, lasts: 11 * s, after: ServerUp}, span{500 * ms, s}, not},
+		{"this node's connection does not work", fault{answer: Unclear}, not, not},
+		{"gets no probes but sees its record", fault{answer: Absent, refutes: true, after: ServerUp}, not, not},
+		{"answers but reaches no bucket", fault{answer: Alive, after: ServerUp, hasExpired: true}, span{13 * s, 20 * s}, span{25 * s, 30 * s}},
+		{"only its heartbeat is missing", fault{answer: Alive, refutes: true, after: ServerUp, hasExpired: true}, not, not},
+		{"died with its server", fault{answer: Absent, outage: never, during: ServerDown}, not, lease},
 		{
 			"died with its server, which is back",
 			fault{answer: Absent, outage: 5 * s, during: ServerDown, after: ServerUp},
-			7500 * ms, 10 * s,
+			span{8 * s, 11 * s}, lease,
 		},
 		{
 			"died with its in-process server, which led the bucket",
 			fault{answer: Absent, outage: 5 * s, during: ServerUnknown, after: ServerShared},
-			5500 * ms, 7 * s,
-		},
-		{
-			"died with its in-process server, which is quickly replaced as the leader of the heartbeats",
-			fault{answer: Absent, outage: 700 * ms, during: ServerUnknown, after: ServerShared},
-			1200 * ms, 1350 * ms,
-		},
-		{
-			"died with its in-process server, which is quickly replaced as the leader of the records",
-			fault{answer: Absent, readOnly: 700 * ms, after: ServerShared},
-			1200 * ms, 1350 * ms,
-		},
-		{
-			"hangs after its server stalled",
-			fault{answer: Silent, outage: 6 * s, during: ServerDown, after: ServerUp},
-			10 * s, 13 * s,
+			span{5 * s, 6 * s}, lease,
 		},
 		{
 			"is late after its server stalled",
 			fault{answer: Silent, lasts: 6*s + late, outage: 6 * s, during: ServerDown, after: ServerUp},
-			never, never,
+			not, not,
 		},
 		{
 			"is late after its server stalled briefly",
 			fault{answer: Silent, lasts: 2600*ms + late, outage: 2600 * ms, during: ServerDown, after: ServerUp},
-			never, never,
+			not, not,
 		},
 		{
 			"is late after its server, which led the bucket, stalled",
 			fault{answer: Silent, lasts: 6*s + late, outage: 6 * s, during: ServerUnknown, after: ServerUp},
-			never, never,
+			not, not,
 		},
 		{
 			"reconnects late after its server restarted",
-			fault{answer: Absent, lasts: 4*s + late, outage: 4 * s, during: ServerDown, after: ServerIsolated},
-			never, never,
+			fault{answer: Absent, lasts: 4*s + late, outage: 4 * s, during: ServerDown, after: ServerUp},
+			not, not,
 		},
+		{
+			"reconnects late after an outage of NATS that outlasts its lease",
+			fault{answer: Absent, lasts: 20*s + late, outage: 20 * s, during: ServerUnknown, after: ServerUp},
+			not, not,
+		},
+		{"has no lease, and crashed", fault{answer: Absent, isUnleased: true, after: ServerUp}, not, span{500 * ms, s}},
+		{"has no lease, and hangs", fault{answer: Silent, isUnleased: true, after: ServerUp}, not, span{4 * s, 7 * s}},
+		{
+			"has no lease, and its server is down",
+			fault{answer: Absent, isUnleased: true, outage: never, during: ServerDown},
+			not, span{10 * s, 12 * s},
+		},
+		{"has no lease and no heartbeat", fault{answer: Alive, isUnleased: true, hasExpired: true}, not, not},
 	} {
-		for i := range 10 {
-			begin := time.Unix(1e9, 0).Add(time.Duration(i) * 123 * ms)
-			if got := simulate(c.fault, begin); got < c.earliest || got > c.atLatest {
-				t.Errorf("%s: declared dead after %v, want %v to %v", c.what, got, c.earliest, c.atLatest)
+		for i := range 3 {
+			begin := time.Unix(1e9, 0).Add(time.Duration(i) * 133 * ms)
+			if confirmed, dead := simulate(c.fault, begin); !c.confirmed.contains(confirmed) || !c.dead.contains(dead) {
+				t.Errorf("%s: unresponsive after %v and dead after %v, want %v and %v", c.what, confirmed, dead, c.confirmed, c.dead)
 				break
 			}
 		}
 	}
 }
 
-// simulate returns how long after the fault began n0 is declared dead, or never.
-func simulate(f fault, begin time.Time) time.Duration {
+// simulate returns how long after the fault began the suspicion of n0 is confirmed and n0 is declared dead, or never.
+func simulate(f fault, begin time.Time) (confirmed, dead time.Duration) {
 	const timeout = 900 * time.Millisecond
 	type call struct {
 		Action
@@ -139,10 +161,14 @@ func simulate(f fault, begin time.Time) time.Duration {
 		sent time.Duration
 	}
 	c := newCluster()
+	if f.isUnleased {
+		c.members[0].Grace, c.members[0].Refute = 500, 0
+	}
 	for _, d := range c.detectors {
 		d.Update(c.members)
 	}
 	var pending []call
+	confirmed = never
 	for at := -2 * time.Second; at < never; at += 25 * time.Millisecond {
 		now := begin.Add(at)
 		failing := at >= 0 && at < cmp.Or(f.lasts, never)
@@ -166,16 +192,20 @@ func simulate(f fault, begin time.Time) time.Duration {
 				a.Answer, blocks = f.answer, f.answer == Silent
 			case a.Kind == Probe:
 				a.Answer = Alive
-			case a.Kind == CheckServer && at < f.outage:
-				a.Server, blocks = f.during, f.answer == Silent
-			case a.Kind == CheckServer:
-				a.Server, blocks = f.after, f.answer == Silent && f.after == ServerIsolated
+			case a.Member.ID != "n0":
+			case a.Kind == Investigate && at < f.outage:
+				a.Evidence, blocks = Evidence{Server: f.during}, f.answer == Silent
+			case a.Kind == Investigate:
+				a.Evidence = Evidence{Server: f.after, HasExited: f.hasExited, HasExpired: f.hasExpired}
 			case at < f.readOnly:
 				a.Failed = true
 			case a.Kind == Suspect && current:
-				c.write(a.Member.ID, a.d.self)
+				c.write("n0", a.d.self)
+			case a.Kind == Confirm && current:
+				c.members[0].Confirmed, confirmed = true, min(confirmed, at)
+				c.write("n0", a.Member.Suspect)
 			case a.Kind == DeclareDead && current:
-				return at
+				return confirmed, at
 			}
 			if blocks && at-a.sent < timeout {
 				pending = append(pending, a)
@@ -184,10 +214,35 @@ func simulate(f fault, begin time.Time) time.Duration {
 			}
 		}
 	}
-	return never
+	return confirmed, never
 }
 
-// Each member has three watchers, and each one probes it once a second at another moment.
+// A monitor that reconnects or pauses every few seconds must still see a lease run out.
+func TestRestartKeepsTheAgeOfASuspicion(t *testing.T) {
+	c, start := newCluster(), time.Unix(1e9, 0)
+	d, _ := c.monitorOf(t, start)
+	c.write("n0", "another")
+	for at := time.Duration(0); at < never; at += 25 * time.Millisecond {
+		now := start.Add(at)
+		if at%(5*time.Second) == 0 {
+			d.Restart(now)
+		}
+		for actions := d.Tick(now); len(actions) > 0; actions = actions[1:] {
+			a := actions[0]
+			if a.Kind == DeclareDead && a.Member.ID == "n0" {
+				if at < 12*time.Second {
+					t.Errorf("declared dead after %v", at)
+				}
+				return
+			}
+			a.Answer, a.Evidence = Absent, Evidence{Server: ServerShared}
+			actions = append(actions, d.Done(a, now)...)
+		}
+	}
+	t.Error("never declared dead")
+}
+
+// Each member has three watchers, and each one probes it at another moment.
 func TestProbesAreSpread(t *testing.T) {
 	c := newCluster()
 	now := time.Unix(1e9, 0)
@@ -207,11 +262,11 @@ func TestProbesAreSpread(t *testing.T) {
 	}
 	for _, m := range c.members {
 		at := probes[m.ID]
-		if len(at) < 29 || len(at) > 31 {
+		if len(at) < 24 || len(at) > 26 {
 			t.Errorf("%s was probed %d times in 10 s", m.ID, len(at))
 		}
 		for i := range at[1:] {
-			if gap := at[i+1] - at[i]; gap > 375*time.Millisecond {
+			if gap := at[i+1] - at[i]; gap > probeSpacing+25*time.Millisecond {
 				t.Errorf("%s was not probed for %v", m.ID, gap)
 			}
 		}
@@ -227,16 +282,16 @@ func TestPause(t *testing.T) {
 	for _, a := range probes {
 		a.Answer = Silent
 		d.Done(a, now)
-		d.Done(a, now)
 	}
 	if actions := d.Tick(now.Add(time.Minute)); len(actions) > 0 {
 		t.Errorf("after a pause: %v", actions)
 	}
 	for _, a := range probes {
 		a.Answer = Silent
-		d.Done(a, now.Add(time.Minute))
-		check := Action{Kind: CheckServer, Member: a.Member, Server: ServerUp}
-		if next := d.Done(check, now.Add(time.Minute)); len(next) > 0 {
+		next := d.Done(a, now.Add(time.Minute))
+		check := Action{Kind: Investigate, Member: a.Member, Answer: Silent, Evidence: Evidence{Server: ServerUp}}
+		next = append(next, d.Done(check, now.Add(time.Minute))...)
+		if slices.ContainsFunc(next, func(a Action) bool { return a.Kind != Investigate }) {
 			t.Errorf("after a pause: %v", next)
 		}
 	}
@@ -292,8 +347,11 @@ func TestMemberThatOnlyRefutesIsUnreachableUntilItAnswers(t *testing.T) {
 		for end := now.Add(period); now.Before(end); now = now.Add(25 * time.Millisecond) {
 			for pending = append(pending, d.Tick(now)...); len(pending) > 0; pending = pending[1:] {
 				a := pending[0]
-				a.Answer, a.Server = Alive, ServerShared
-				if a.Member.ID == "n0" {
+				a.Evidence = Evidence{Server: ServerShared}
+				if a.Kind == Probe {
+					a.Answer = Alive
+				}
+				if a.Kind == Probe && a.Member.ID == "n0" {
 					a.Answer = answer
 				}
 				if a.Kind == Suspect {

@@ -14,7 +14,7 @@ func timeToSuspicion(d *Detector, answer Answer, start time.Time, interval time.
 			if a.Kind == Suspect {
 				return elapsed
 			}
-			a.Answer, a.Server = answer, ServerShared
+			a.Answer, a.Evidence = answer, Evidence{Server: ServerShared}
 			actions = append(actions, d.Done(a, now)...)
 		}
 	}
@@ -35,7 +35,7 @@ func TestMembersGetTimeToReconnectAfterAnOutage(t *testing.T) {
 		c, start := newCluster(), time.Unix(1e9, 0)
 		c.write("n0", "")
 		c.detectors[0].AwaitReconnects(outage, start)
-		if took := timeToSuspicion(c.detectors[0], Absent, start, 25*time.Millisecond); took < want || took > want+probeInterval {
+		if took := timeToSuspicion(c.detectors[0], Absent, start, 25*time.Millisecond); took < want || took > want+monitorCount*probeSpacing {
 			t.Errorf("after an outage of %v, suspected after %v, want %v", outage, took, want)
 		}
 	}
@@ -47,7 +47,7 @@ func TestSilentMembersGetTimeToReconnectToo(t *testing.T) {
 	c.write("n0", "")
 	c.detectors[0].AwaitReconnects(time.Hour, start)
 	took := timeToSuspicion(c.detectors[0], Silent, start, 25*time.Millisecond)
-	if took < maxReconnectWait || took > maxReconnectWait+silentProbes*probeInterval {
+	if took < maxReconnectWait || took > maxReconnectWait+suspectAfter*monitorCount*probeSpacing {
 		t.Errorf("suspected after %v", took)
 	}
 }

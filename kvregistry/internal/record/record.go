@@ -23,6 +23,9 @@ import (
 // ErrTaken means that another live process uses the node ID.
 var ErrTaken = errors.New("another process has this node id: stop that process, or choose another id")
 
+// errLeased makes Reconcile retry.
+var errLeased = errors.New("an unresponsive process has this node id, and its lease is not over")
+
 // The wait after a failed read or write starts at retryDelay and grows by a quarter up to maxRetryDelay. Jitter takes
 // off up to half of it, because many nodes join or fail together.
 const (
@@ -68,29 +71,67 @@ type Prober interface {
 	Listen(ctx context.Context, token string) error
 	// IsAlive reports whether an incarnation answers, waiting about as long as the failure detector would.
 	IsAlive(ctx context.Context, token string) (bool, error)
+	// HasExited reports whether the process of an incarnation is certain to have stopped.
+	HasExited(ctx context.Context, m wire.Record) (bool, error)
+}
+
+// Lease is the time for which the node may act.
+type Lease interface {
+	// Extend records that the node's record was free of suspicion at the given time or later.
+	Extend(asOf time.Time)
+	// End records that the incarnation has ended.
+	End()
+}
+
+// Config connects a Keeper to the rest of the registry.
+type Config struct {
+	Store  *buckets.Store // has the record
+	Prober Prober         // asks about another process with this node's ID
+	Lease  Lease          // of this node
+	// Prepare is called, possibly more than once, before the record of a new incarnation is written. An error aborts
+	// Reconcile.
+	Prepare func(ctx context.Context, token string) error
+	// MustOutlast reports whether some member would not respect the lease of an incarnation that this one replaces.
+	MustOutlast func(ctx context.Context) (bool, error)
+	// Now returns the server's time.
+	Now func() time.Time
 }
 
 // Keeper maintains the record of one node. It is safe for concurrent use.
 type Keeper struct {
-	store   *buckets.Store
-	prober  Prober
-	prepare func(ctx context.Context, token string) error
-	now     func() time.Time // the server's time
-	lock    chan struct{}    // semaphore that serializes Reconcile
-	ready   string           // the token for which prepare has succeeded
+	cfg     Config
+	lock    chan struct{} // semaphore that serializes Reconcile
+	retry   chan struct{} // see RetryNow
 	own     atomic.Pointer[wire.Record]
+	hasLeft atomic.Bool // whether the bucket is known not to list the incarnation as a member
 
-	listenFailed bool // whether the latest call of Prober.Listen has failed
+	// Reconcile owns the remaining fields.
+	ready        string // the token for which Prepare has succeeded
+	listenFailed bool   // whether the latest call of Prober.Listen has failed
+	previous     previousProcess
 }
 
-// New returns a Keeper for a node that is not registered yet. The Keeper calls prepare, possibly more than once, before
-// it writes the record of a new incarnation. An error from prepare aborts Reconcile.
-func New(
-	s *buckets.Store, p Prober, prepare func(ctx context.Context, token string) error, now func() time.Time, own wire.Record,
-) *Keeper {
-	k := &Keeper{store: s, prober: p, prepare: prepare, now: now, lock: make(chan struct{}, 1)}
+// New returns a Keeper for a node that is not registered yet.
+func New(cfg Config, own wire.Record) *Keeper {
+	k := &Keeper{cfg: cfg, lock: make(chan struct{}, 1), retry: make(chan struct{}, 1)}
 	k.own.Store(&own)
 	return k
+}
+
+// IsSatisfiedBy reports whether Reconcile would leave a stored record as it is.
+func (k *Keeper) IsSatisfiedBy(found wire.Record) bool {
+	return chooseAction(found, k.Own()) == actionNone
+}
+
+// MayBeListed reports whether the bucket may list the latest incarnation as a member.
+func (k *Keeper) MayBeListed() bool { return k.Own().Token != "" && !k.hasLeft.Load() }
+
+// RetryNow ends the backoff of a call of Reconcile, because NATS has begun to respond. It never blocks.
+func (k *Keeper) RetryNow() {
+	select {
+	case k.retry <- struct{}{}:
+	default:
+	}
 }
 
 // Own returns the desired record. Its Incarnation is 0 if the node is not registered.
@@ -112,57 +153,70 @@ func (k *Keeper) Reconcile(ctx context.Context, change func(*wire.Record)) (revi
 	now := before
 	now.Metadata = own.Metadata // other nodes may see the write before its reply arrives
 	k.own.Store(&now)
+	if own.Ended() {
+		k.cfg.Lease.End()
+	}
 	for delay := retryDelay; ; {
-		finished, err := k.reconcileOnce(ctx, &own, &revision)
+		var stored storedRecord
+		finished, err := k.reconcileOnce(ctx, &own, &stored)
 		now := own
 		if errors.Is(err, outcome.ErrTooLarge) {
 			now = before // a record that cannot be written could not refute a suspicion
 		}
 		k.own.Store(&now)
+		isStored := finished && err == nil
+		k.hasLeft.Store(isStored && own.Ended())
+		if isStored && !own.Ended() { // Locks are acquired in the name of k.own, so this comes second.
+			k.cfg.Lease.Extend(stored.asOf)
+		}
 		switch {
 		case finished:
-			return revision, err
+			return stored.revision, err
 		case ctx.Err() != nil && err != nil && !errors.Is(err, context.Cause(ctx)):
 			return 0, fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		case ctx.Err() != nil:
 			return 0, context.Cause(ctx)
 		case err != nil:
-			natsio.Sleep(ctx, delay-mathrand.N(delay/2))
+			k.backOff(ctx, delay-mathrand.N(delay/2))
 			delay = min(delay+delay/4, maxRetryDelay)
 		}
 	}
 }
 
+func (k *Keeper) backOff(ctx context.Context, delay time.Duration) {
+	timer := time.NewTimer(delay)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-k.retry:
+	case <-ctx.Done():
+	}
+}
+
+// storedRecord tells when the bucket had the desired record.
+type storedRecord struct {
+	revision uint64
+	asOf     time.Time // zero unless this node has written it; a read extends the lease through a renewal
+}
+
 // reconcileOnce reads the record and performs one action. It returns true if the record is up to date or the error is
 // permanent.
-func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *uint64) (finished bool, err error) {
-	c, err := k.store.Get(ctx, own.ID)
+func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, stored *storedRecord) (finished bool, err error) {
+	c, err := k.cfg.Store.Get(ctx, own.ID)
 	if err != nil {
 		return IsPermanent(err), err
 	}
-	*revision = c.Revision
+	stored.revision = c.Revision
 	found, _ := c.Member() // an unreadable record counts as missing
 	if found.Token == own.Token {
 		own.Incarnation = max(own.Incarnation, found.Incarnation)
+		own.Replaced = found.Replaced // Any member may shorten the list.
 	}
 	act := chooseAction(found.Record, *own)
-	if act == actionProbe {
-		if alive, err := k.prober.IsAlive(ctx, found.Token); err != nil {
-			return false, err
-		} else if alive {
-			own.State = wire.Left // until the next Join
-			return true, ErrTaken
-		}
-	}
 	if act == actionRegister || act == actionProbe {
-		k.ready = ""
-		// Keep the token after a write without a reply, because that write may have succeeded.
-		if own.Token == "" || own.Incarnation != 0 {
-			own.Token, own.Incarnation, own.Started = rand.Text(), 0, 0
-		}
-		own.Previous, own.Earlier = nil, nil
-		if found.State != wire.Left && found.Token != "" {
-			own.Previous, own.Earlier = &found.End, found.ListLosses()
+		k.cfg.Lease.End()
+		if err := k.beginIncarnation(ctx, own, found); err != nil {
+			return errors.Is(err, ErrTaken) || IsPermanent(err), err
 		}
 	}
 	// Prepare regardless of the action: a delayed write may have registered the node before it was ready.
@@ -175,20 +229,38 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 	if act == actionNone {
 		return true, nil
 	}
-	if own.Started == 0 { // The clock is synchronized by prepare.
-		own.Started = k.now().UnixMilli()
+	if own.Started == 0 { // The clock is synchronized by Prepare.
+		own.Started = k.cfg.Now().UnixMilli()
 	}
-	ttl := time.Duration(0)
-	if own.Ended() {
-		ttl = time.Duration(own.Forget) * time.Second
-	}
-	written, err := k.store.Put(ctx, own.ID, own.Encode(), ttl, c.Revision)
+	started := time.Now()
+	written, err := k.cfg.Store.Put(ctx, own.ID, own.Encode(), own.TTL(), c.Revision)
 	if written == 0 {
 		return IsPermanent(err), err
 	}
-	*revision = written
+	*stored = storedRecord{revision: written, asOf: started}
 	own.Incarnation = cmp.Or(own.Incarnation, written) // The first revision numbers an incarnation.
 	return true, nil
+}
+
+// beginIncarnation turns own into the record of an incarnation that replaces found.
+func (k *Keeper) beginIncarnation(ctx context.Context, own *wire.Record, found wire.Member) error {
+	replaced, err := k.succeed(ctx, found)
+	if errors.Is(err, ErrTaken) {
+		own.State = wire.Left // until the next Join
+	}
+	if err != nil {
+		return err
+	}
+	k.ready = ""
+	// Keep the token after a write without a reply, because that write may have succeeded.
+	if own.Token == "" || own.Incarnation != 0 {
+		own.Token, own.Incarnation, own.Started = rand.Text(), 0, 0
+	}
+	own.Previous, own.Earlier, own.Replaced = nil, nil, replaced
+	if found.State != wire.Left && found.Token != "" {
+		own.Previous, own.Earlier = &found.End, found.ListLosses()
+	}
+	return nil
 }
 
 // becomeReachable makes an incarnation answer probes, and meanwhile prepares it. After Listen has failed, NATS may be
@@ -196,10 +268,10 @@ func (k *Keeper) reconcileOnce(ctx context.Context, own *wire.Record, revision *
 func (k *Keeper) becomeReachable(ctx context.Context, token string) (isPermanent bool, err error) {
 	var listenErr error
 	listen := func() error {
-		listenErr = k.prober.Listen(ctx, token)
+		listenErr = k.cfg.Prober.Listen(ctx, token)
 		return listenErr
 	}
-	prepare := func() error { return k.prepare(ctx, token) }
+	prepare := func() error { return k.cfg.Prepare(ctx, token) }
 	if !k.listenFailed {
 		err = flight.All(listen, prepare)
 	} else if err = listen(); err == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/catga/catga-go/routing/internal/request"
 )
 
-// The delay between two rounds stays short while a crashed worker is being declared dead. It then grows, because a running
-// worker can be out of reach for long.
+// The delay between two rounds stays short while the exit of a worker is being proven. It then grows, because a worker
+// can be out of reach for a whole lease, or longer.
 const (
 	minReportRetryDelay = 10 * time.Millisecond
 	maxReportRetryDelay = 250 * time.Millisecond

@@ -44,11 +44,11 @@ type workerState struct {
 	refusedDelay   time.Duration
 }
 
-// setWorkers makes the live nodes that have a subscription the workers.
+// setWorkers makes the responsive nodes that have a subscription the workers.
 func (f *flowControl) setWorkers(v *members.View, kind string) {
 	var all []*workerState
 	for _, m := range v.Handlers(kind) {
-		if m.State == members.Alive {
+		if m.State == members.Alive && !m.IsUnresponsive {
 			all = append(all, f.worker(request.Node{ID: m.ID, Token: m.Token}))
 		}
 	}

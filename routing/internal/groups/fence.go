@@ -22,11 +22,10 @@ import (
 // takeover does. Every successor starts from the edited checkpoint.
 
 const (
-	// fenceTimeout outlasts the detection of a node that hangs.
-	fenceTimeout = 15 * time.Second
-	// disconnectedPeriod outlasts the trust of a node without a connection, and thus its terms and its assignments. After
-	// the last member has crashed, nobody declares it dead.
-	disconnectedPeriod = 3 * time.Second
+	// fenceTimeout outlasts the detection of a node that hangs and has the default lease.
+	fenceTimeout = 20 * time.Second
+	// minDisconnectedPeriod outlasts the terms and the assignments of a node that has neither a connection nor a lease.
+	minDisconnectedPeriod = 3 * time.Second
 )
 
 // FenceOff returns nil once no node can start an event that a dispatcher has assigned without knowing of an edit.
@@ -86,7 +85,9 @@ func (f *fencing) isFenced(a request.Answer, err error) bool {
 	if f.absentSince[a.Node].IsZero() {
 		f.absentSince[a.Node] = time.Now()
 	}
-	return time.Since(f.absentSince[a.Node]) >= disconnectedPeriod
+	// After the last member has crashed, nobody declares it dead.
+	m := f.View().Incarnation(a.Node.ID, a.Node.Token)
+	return m == nil || time.Since(f.absentSince[a.Node]) >= max(m.Lease, minDisconnectedPeriod)
 }
 
 // hasSuccessor reports whether another dispatcher has claimed the checkpoint, which it does after it has fenced all workers.

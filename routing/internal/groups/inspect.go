@@ -74,8 +74,8 @@ func (g *Groups) listReaders(reader wire.Reader) []request.Node {
 
 // listNodes returns the live members that have a matching kind.
 func (g *Groups) listNodes(matches func(kind string) bool) (nodes []request.Node) {
-	for _, m := range g.View().Members {
-		if !m.State.Ended() && slices.ContainsFunc(m.Kinds, matches) {
+	for m := range g.View().Running() {
+		if slices.ContainsFunc(m.Kinds, matches) {
 			nodes = append(nodes, request.Node{ID: m.ID, Token: m.Token})
 		}
 	}

@@ -97,8 +97,8 @@ func (d *dispatcher) collectReports() error {
 // includes a node without subscriptions whose ordinary kind looks like one.
 func (d *dispatcher) refreshWorkerNodes() (nodes []request.Node) {
 	d.view = d.View()
-	for _, m := range d.view.Members {
-		if !m.State.Ended() && slices.ContainsFunc(m.Kinds, d.ownsKind) {
+	for m := range d.view.Running() {
+		if slices.ContainsFunc(m.Kinds, d.ownsKind) {
 			nodes = append(nodes, request.Node{ID: m.ID, Token: m.Token})
 		}
 	}

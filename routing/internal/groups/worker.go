@@ -190,7 +190,7 @@ func (w *worker) recentRuns() (all []groupstate.Run) {
 	return all
 }
 
-// handlerContexts caches the context of the handlers for the current period of trust.
+// handlerContexts caches the context of the handlers for the current lease.
 type handlerContexts struct {
 	mu              sync.Mutex
 	open            context.Context // canceled by CancelHandlers

@@ -167,7 +167,7 @@ func (d *dispatcher) chooseWorker() (chosen request.Node, c capacity) {
 		} else if since < refusalLifetime {
 			slots = min(slots, 1)
 		}
-		if m.State != members.Alive || load.running >= slots {
+		if m.State != members.Alive || m.IsUnresponsive || load.running >= slots {
 			continue
 		}
 		use := float64(load.running+1) / float64(m.Lanes[d.kind])

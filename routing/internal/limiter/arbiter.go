@@ -74,8 +74,8 @@ func (a *arbiter) run() error {
 func (a *arbiter) loadView() *members.View {
 	view := a.View()
 	a.nodes = map[string]request.Node{}
-	for _, m := range view.Handlers(a.kind) {
-		if m.IsWorker() {
+	for m := range view.Running() {
+		if m.IsWorker() && slices.Contains(m.Kinds, a.kind) {
 			a.nodes[m.Token] = request.Node{ID: m.ID, Token: m.Token}
 		}
 	}

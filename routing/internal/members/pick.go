@@ -57,7 +57,7 @@ func (v *View) Pick(c Criteria, tried ...string) (*Member, bool) {
 }
 
 // Candidates appends to candidates, which must be empty, the most preferred nodes that have not been tried, sorted by
-// ID. Pick selects among these. A leaving node is a last resort.
+// ID. Pick selects among these. A leaving or unresponsive node is a last resort.
 func (v *View) Candidates(c Criteria, tried []string, candidates []*Member) []*Member {
 	best := math.MaxInt
 	for _, m := range v.Handlers(c.Kind) {
@@ -81,6 +81,8 @@ func (v *View) Candidates(c Criteria, tried []string, candidates []*Member) []*M
 // rankAvailability returns a lower number for a member that is more likely to serve a request.
 func (c Criteria) rankAvailability(m *Member) int {
 	switch {
+	case m.IsUnresponsive:
+		return 4
 	case m.State == Leaving:
 		return 3
 	case c.PreferReady && m.Unready:

@@ -11,7 +11,7 @@
 //  3. If the handler fails, the node schedules a retry: it stores a delayed copy in the stream LATER and then
 //     acknowledges the original. When the copy is due, a node forwards it to the original destination. After the last
 //     attempt, the copy goes to the stream DEAD instead.
-//  4. When a node is declared dead, another node releases its messages: it shortens the ack deadline of all in-flight
+//  4. When a node is unresponsive or dead, another node releases its messages: it shortens the ack deadline of all in-flight
 //     messages to 300 ms and asks every node to extend the deadlines of its own. The rest are redelivered. A release
 //     with 1.5 seconds follows a leader election in NATS and a reconnect.
 //

@@ -45,6 +45,10 @@ type Config struct {
 	LongAfter time.Duration
 	// Incarnation returns the token of the node's current incarnation. If it is nil, the node's ID is used.
 	Incarnation func() string
+	// HasPredecessor, if not nil, reports whether an earlier process with the node's ID may still be running.
+	HasPredecessor func() bool
+	// Trusted returns a context that is canceled before other nodes can declare this node dead. It is required with a Limiter.
+	Trusted func() context.Context
 	// OnFailover, if not nil, is called when a redelivered work-queue message starts on this node.
 	OnFailover func()
 	// OnMissedBroadcasts, if not nil, is called after the node may have missed broadcasts.
@@ -98,6 +102,9 @@ func New(s *msgstore.Store, c Config) *Queue {
 	if c.Incarnation == nil {
 		c.Incarnation = func() string { return s.Node }
 	}
+	if c.HasPredecessor == nil {
+		c.HasPredecessor = func() bool { return false }
+	}
 	if c.Limit == nil {
 		c.Limit = func(string) flow.KindLimit { return flow.KindLimit{} }
 	}
@@ -145,12 +152,11 @@ func (q *Queue) createConsumers(ctx context.Context) error {
 // Start begins pulling messages. It must be called once, after Prepare.
 func (q *Queue) Start(ctx context.Context) error {
 	all := q.allConsumers()
-	// Release the messages that a previous process with this node ID left in flight. Newer ones must not overtake them.
-	err := forEachConcurrently(all, func(c *consumer) (err error) {
-		if c.exclusive {
-			c.firstPull, err = c.shortenDeadlines(ctx, releaseDelay)
+	err := forEachConcurrently(all, func(c *consumer) error {
+		if !c.exclusive {
+			return nil
 		}
-		return err
+		return c.reclaimMail(ctx)
 	})
 	return cmp.Or(q.startPullers(all), err)
 }

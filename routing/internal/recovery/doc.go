@@ -1,8 +1,9 @@
 // Package recovery fails over the durable messages of nodes that are gone. Keyed messages are the exception: package
 // keys fails them over.
 //
-//   - When a node is declared dead, or a new incarnation of it registers, one other node per kind releases the
-//     work-queue messages that it had in flight. They are redelivered after 300 ms.
+//   - When a node is unresponsive or dead, or a new incarnation of it registers, one other node per kind releases the
+//     work-queue messages that it had in flight. They are redelivered after 300 ms. A kind with a ClusterLimit waits
+//     until the node is declared dead.
 //   - When a node is gone and its mailbox is not empty, the node's mail policy decides whether the messages wait, move
 //     to another node or become dead letters. Messages that a selector routed to the node always move to another node
 //     that matches the selector.

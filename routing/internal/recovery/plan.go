@@ -13,19 +13,25 @@ import (
 // kindsToRelease returns the kinds whose in-flight work-queue messages the node self must release after the view
 // changed from before to now. before is nil for the node's first view.
 func kindsToRelease(before, now *members.View, self string) (kinds []string) {
-	// A node that has just started releases only the kinds that no other node handles, because only its own previous
-	// incarnation can have held those messages.
 	if before == nil {
-		if m, ok := now.Member(self); ok {
-			kinds = slices.Clone(m.Kinds)
-		}
-		others := func(m *members.Member) bool { return m.ID != self }
-		return slices.DeleteFunc(kinds, func(kind string) bool { return pickReleaser(now, kind, others) != "" })
+		return kindsToReleaseAtStart(now, self)
 	}
-	for _, m := range before.Members {
+	for m := range before.Running() {
 		// If a new incarnation has already registered, it is unknown how m exited, so m counts as lost.
-		if !m.State.Ended() && now.State(m.ID, m.Token) == members.Lost {
-			kinds = append(kinds, m.Kinds...)
+		isLost := now.State(m.ID, m.Token) == members.Lost
+		hasJustFailed := !m.IsUnresponsive && now.HasFailed(m.ID, m.Token)
+		if !isLost && !hasJustFailed {
+			continue
+		}
+		for _, kind := range m.Kinds {
+			// Under a ClusterLimit, a message must not start again until its handler is certain to have stopped.
+			isDue := hasJustFailed
+			if isLimited(before, kind) || isLimited(now, kind) {
+				isDue = isLost
+			}
+			if isDue {
+				kinds = append(kinds, kind)
+			}
 		}
 	}
 	slices.Sort(kinds)
@@ -36,21 +42,47 @@ func kindsToRelease(before, now *members.View, self string) (kinds []string) {
 	})
 }
 
-// anyMemberEnded reports whether a member has left, or been declared dead or retired, between the two views.
-func anyMemberEnded(before, now *members.View) bool {
-	return before != nil && slices.ContainsFunc(before.Members, func(m *members.Member) bool {
-		if next, ok := now.Member(m.ID); ok && next.Retired && !m.Retired {
-			return true
+// kindsToReleaseAtStart returns the kinds that no other responsive node handles, because only a failed node, such as the
+// previous incarnation, can hold their messages.
+func kindsToReleaseAtStart(v *members.View, self string) []string {
+	own, ok := v.Member(self)
+	if !ok {
+		return nil
+	}
+	others := func(m *members.Member) bool { return m.ID != self }
+	return slices.DeleteFunc(slices.Clone(own.Kinds), func(kind string) bool {
+		for m := range v.Running() {
+			if m.IsUnresponsive && isLimited(v, kind) && slices.Contains(m.Kinds, kind) {
+				return true
+			}
 		}
-		return !m.State.Ended() && now.State(m.ID, m.Token).Ended()
+		return pickReleaser(v, kind, others) != ""
 	})
 }
 
-// liveIncarnations returns the tokens of the members that may still run handlers.
+func isLimited(v *members.View, kind string) bool { return v.Limit(kind).Concurrency > 0 }
+
+// anyMemberEnded reports whether an incarnation has left, failed or been retired between the two views.
+func anyMemberEnded(before, now *members.View) bool {
+	if before == nil {
+		return false
+	}
+	for m := range before.Running() {
+		if now.State(m.ID, m.Token).Ended() || !m.IsUnresponsive && now.HasFailed(m.ID, m.Token) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(before.Members, func(m *members.Member) bool {
+		next, ok := now.Member(m.ID)
+		return ok && next.Retired && !m.Retired
+	})
+}
+
+// liveIncarnations returns the tokens of the members that keep their long-running messages.
 func liveIncarnations(v *members.View) map[string]bool {
 	live := map[string]bool{}
-	for _, m := range v.Members {
-		live[m.Token] = !m.State.Ended()
+	for m := range v.Running() {
+		live[m.Token] = !m.IsUnresponsive
 	}
 	return live
 }
@@ -71,6 +103,7 @@ func planTasks(v *members.View, stored msgstore.Contents) map[task]bool {
 		switch m, ok := v.Member(node); {
 		case !ok:
 			out[task{node: node, policy: queue.Dead, expired: true}] = true
+		case len(m.Predecessors) > 0: // One of them may still be handling its mail.
 		case m.State.Ended() && (chosen || m.Mail == string(queue.Move) || m.Mail == string(queue.Dead)):
 			out[task{node: node, policy: queue.Mail(m.Mail)}] = true
 		}
@@ -86,7 +119,7 @@ func planTasks(v *members.View, stored msgstore.Contents) map[task]bool {
 // pickReleaser returns the ID of the eligible node that releases a kind, or "" if there is none.
 func pickReleaser(v *members.View, kind string, eligible func(*members.Member) bool) string {
 	return members.Owner(kind, func(yield func(*members.Member) bool) {
-		for m := range v.Workers(kind) {
+		for m := range v.ResponsiveWorkers(kind) {
 			if eligible(m) && !yield(m) {
 				return
 			}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/catga/catga-go/internal/policy/flow"
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/routing/internal/members"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 	"github.com/catga/catga-go/routing/internal/queue"
@@ -26,6 +28,12 @@ func TestReleases(t *testing.T) {
 	lost, left := member("c", 3, members.Lost, "k", "l"), member("c", 3, members.Left, "k", "l")
 	foreign := member("a", 1, members.Alive, "k")
 	foreign.Mail = ""
+	unresponsive := c
+	unresponsive.IsUnresponsive = true
+	limiting := a
+	limiting.Limits = map[string]string{"l": flow.KindLimit{Concurrency: 1}.Encode()}
+	restarted := member("c", 5, members.Alive, "new")
+	restarted.Predecessors = []offer.Predecessor{{Token: c.Token, Kinds: c.Kinds}}
 	for name, test := range map[string]struct {
 		before, now []members.Member
 		want        []string // by all nodes of now together
@@ -33,6 +41,11 @@ func TestReleases(t *testing.T) {
 		"nobody ends":                               {[]members.Member{a, b, c}, []members.Member{a, b, c}, nil},
 		"a node is lost":                            {[]members.Member{a, b, c}, []members.Member{a, b, lost}, []string{"k", "l"}},
 		"a leaving node is lost":                    {[]members.Member{a, b, member("c", 3, members.Leaving, "k")}, []members.Member{a, b, lost}, []string{"k"}},
+		"a node is unresponsive":                    {[]members.Member{a, b, c}, []members.Member{a, b, unresponsive}, []string{"k", "l"}},
+		"and then lost":                             {[]members.Member{a, b, unresponsive}, []members.Member{a, b, lost}, nil},
+		"a limited kind waits":                      {[]members.Member{limiting, c}, []members.Member{limiting, unresponsive}, []string{"k"}},
+		"until the node is lost":                    {[]members.Member{limiting, unresponsive}, []members.Member{limiting, lost}, []string{"l"}},
+		"it waits for a replaced node too":          {[]members.Member{limiting, c}, []members.Member{limiting, restarted}, []string{"k"}},
 		"a node leaves":                             {[]members.Member{a, b, c}, []members.Member{a, b, left}, nil},
 		"it was known before":                       {[]members.Member{a, b, lost}, []members.Member{a, b, lost}, nil},
 		"two are lost with the same kinds":          {[]members.Member{a, b, c, member("d", 4, members.Alive, "k")}, []members.Member{a, b, lost, member("d", 4, members.Lost, "k")}, []string{"k", "l"}},

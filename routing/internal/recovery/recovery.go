@@ -77,7 +77,7 @@ func (r *Recovery) releaseLostWork(ctx context.Context) {
 }
 
 // superviseTasks starts and stops the cleanup tasks while this node is responsible for them. It scans the streams every
-// minute, and whenever a member leaves or is declared dead.
+// minute, and whenever a member leaves or fails.
 func (r *Recovery) superviseTasks(ctx context.Context) {
 	var before *members.View
 	var stored msgstore.Contents
@@ -89,7 +89,7 @@ func (r *Recovery) superviseTasks(ctx context.Context) {
 		now := r.view()
 		due, before = due || anyMemberEnded(before, now), now
 		var wanted map[task]bool
-		if now.Fresh && members.Owner("", now.Workers("")) == r.self {
+		if now.Fresh && members.Owner("", now.ResponsiveWorkers("")) == r.self {
 			if due {
 				scanTicker.Reset(scanTimeout)
 				r.wg.Go(func() { r.releaseStandbys(ctx) })

@@ -148,5 +148,6 @@ func (s *shrinker) simplifyWorld() {
 	s.attempt(func(p *Program) { p.Small = 0 })
 	s.attempt(func(p *Program) { p.Clocks = nil })
 	s.attempt(func(p *Program) { p.Subscriber = "" })
+	s.attempt(func(p *Program) { p.NoExitProof = false })
 	s.attempt(func(p *Program) { p.Links = nil })
 }

@@ -19,6 +19,8 @@ type World struct {
 	Clocks map[int]Duration `json:",omitempty"`
 	// Subscriber is a wildcard to which another client subscribes. It never replies.
 	Subscriber string `json:",omitempty"`
+	// NoExitProof makes a crash look like a lost connection, as it does on NATS without accounts.
+	NoExitProof bool `json:",omitempty"`
 }
 
 // NeedsMachines reports whether the program runs only on the patched runtime.
@@ -34,6 +36,7 @@ const (
 	ReplaceServer Verb = "replace-server" // It crashes, and returns without its data.
 	CutRoutes     Verb = "cut-routes"     // Its routes break, and its clients stay. Raft resumes Op.After later than messages.
 	CutPair       Verb = "cut-pair"       // Only its route to the next server breaks.
+	SplitServers  Verb = "split-servers"  // Of five servers, it and the next one lose their routes to the others.
 	IsolateServer Verb = "isolate-server" // Its routes fall silent, and its clients stay.
 	LagServer     Verb = "lag-server"     // It hears the other servers Op.After late.
 	FillServer    Verb = "fill-server"    // It reaches its own storage limit.
@@ -55,7 +58,9 @@ func listServerFaults() []Verb {
 }
 
 // IsServerFault reports whether v strikes one server of a cluster.
-func (v Verb) IsServerFault() bool { return v == CutPair || slices.Contains(listServerFaults(), v) }
+func (v Verb) IsServerFault() bool {
+	return v == CutPair || v == SplitServers || slices.Contains(listServerFaults(), v)
+}
 
 // The features of the world. Each of its verbs is a feature too.
 const (
@@ -66,24 +71,27 @@ const (
 	useSlowLink   = "slow-link" // up to 300 ms
 	useClocks     = "clock"
 	useSubscriber = "subscriber"
+	useNoProof    = "unproven"
 	useContention = "contend" // All processes act on one job at the same time.
 )
 
 func listWorldChances() map[string]int {
 	chances := map[string]int{
-		useCluster:      64,
-		useFive:         7,
-		useEmbedded:     15,
-		useSmall:        40,
-		useSlowLink:     20,
-		useClocks:       15,
-		useSubscriber:   15,
-		useContention:   35,
-		string(Grow):    25,
-		useLongFault:    15,
-		string(CutPair): 30,
-		string(Hold):    40,
-		string(Resize):  25,
+		useCluster:           64,
+		useFive:              7,
+		useEmbedded:          15,
+		useSmall:             40,
+		useSlowLink:          20,
+		useClocks:            15,
+		useSubscriber:        15,
+		useNoProof:           30,
+		string(SplitServers): 70,
+		useContention:        35,
+		string(Grow):         25,
+		useLongFault:         15,
+		string(CutPair):      30,
+		string(Hold):         40,
+		string(Resize):       25,
 	}
 	for _, verb := range listServerFaults() {
 		chances[string(verb)] = 45
@@ -147,6 +155,7 @@ func (g *generator) chooseMachines() {
 	if g.on[useSubscriber] {
 		p.Subscriber = pick(g, ">", ">", "catga.>")
 	}
+	p.NoExitProof = g.on[useNoProof]
 }
 
 // varyFault turns some of the faults into those of the world.
@@ -173,9 +182,12 @@ func (g *generator) chooseServerFault(verb Verb, wait Duration) Op {
 	case CrashServer, RestartServer, ReplaceServer, HangDisk:
 		g.program.Disk = true
 	case CutRoutes:
-		if g.on[string(CutPair)] {
+		switch {
+		case g.on[string(SplitServers)] && g.program.Servers == 5:
+			op.Do = SplitServers
+		case g.on[string(CutPair)]:
 			op.Do = CutPair
-		} else if g.program.Seed%2 == 0 {
+		case g.program.Seed%2 == 0:
 			op.After = 3 * Second
 		}
 	case LagServer:

@@ -61,6 +61,8 @@ func ListProofs() []Proof {
 		{"take effect in order", "outbox-cancel-missed", "cancel-overtakes-start"},
 		{"take effect in order", "outbox-start-lost", "repeated-cancel-hits-successor"},
 		{"One node at a time leads", "terms-overlap", "term-outlives-trust"},
+		{"One node at a time leads", "terms-overlap", "verdict-skips-lease"},
+		{"ends no term", "short-outage-ends-term", "lease-too-short"},
 		{"the fencing token increases", "term-fence-decreases", "fence-wraps"},
 		{"if the lock was lost", "lost-lock-unreported", "lost-lock-succeeds"},
 		{"locks of a dead node disappear", "directory-wrong", "dead-holder-stays"},

@@ -1,0 +1,81 @@
+package embedded
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/hex"
+	"encoding/json"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio/lifeline"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// This file lets the nodes prove each other's exits: see package lifeline.
+
+var _ lifeline.PeerAccess = (*instance)(nil)
+
+// listClosedConnections answers the queries for a lifeline that nats-server does not, because it hides the closed
+// connections of the default account from that account.
+func listClosedConnections(srv *server.Server, nc *nats.Conn) error {
+	_, err := nc.Subscribe(wire.ConnectionsSubject, func(m *nats.Msg) {
+		var query server.ConnzOptions
+		if json.Unmarshal(m.Data, &query) != nil || query.CID == 0 || query.State != server.ConnAll {
+			return
+		}
+		closed, err := srv.Connz(&server.ConnzOptions{CID: query.CID, State: server.ConnClosed})
+		if err != nil || len(closed.Conns) != 1 || !lifeline.IsLine(closed.Conns[0].Name) {
+			return
+		}
+		reply, _ := json.Marshal(server.ServerAPIResponse{Server: &server.ServerInfo{ID: srv.ID()}, Data: closed})
+		_ = m.Respond(reply) // A lost reply only delays a failover.
+	})
+	return err
+}
+
+// lifelineLogin returns the credentials with which the servers of a cluster open lifelines to each other. They permit
+// nothing else. The result is empty if clients need no credentials, or if the servers share no secret.
+func (s settings) lifelineLogin() login {
+	secret := cmp.Or(s.Cluster.Secret, s.Token)
+	needsLogin := len(s.Users) > 0 || s.Token != ""
+	if !s.Cluster.isEnabled() || !needsLogin || secret == "" {
+		return login{}
+	}
+	const user = internalUserPrefix + "lifeline"
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write([]byte(user))
+	return login{user, hex.EncodeToString(mac.Sum(nil))}
+}
+
+// addLifelineUser lets the peers log in with lifelineLogin.
+func (s settings) addLifelineUser(o *server.Options) {
+	if l := s.lifelineLogin(); l.user != "" {
+		none := User{Publish: []string{}, Subscribe: []string{}}
+		o.Users = append(o.Users, &server.User{Username: l.user, Password: l.password, Permissions: none.serverPermissions()})
+	}
+}
+
+// ConfigureLifeline implements lifeline.PeerAccess.
+func (i *instance) ConfigureLifeline(o *nats.Options) {
+	l := i.set.lifelineLogin()
+	o.Token, o.User, o.Password = "", l.user, l.password
+	if i.set.TLS == nil {
+		return
+	}
+	// A peer advertises an IP address, which its certificate may not name. The connection carries no data, and counts only
+	// once the peer has confirmed it through the routes.
+	o.Secure = true
+	o.TLSConfig = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
+	for _, own := range []*tls.Config{i.set.TLS, i.set.Cluster.TLS} {
+		if own != nil {
+			o.TLSConfig.Certificates = append(o.TLSConfig.Certificates, own.Certificates...)
+		}
+		if own != nil && own.GetClientCertificate != nil {
+			o.TLSConfig.GetClientCertificate = own.GetClientCertificate
+		}
+	}
+}

@@ -1,0 +1,197 @@
+package lifeline
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+func TestMain(m *testing.M) {
+	natstest.AsProgram(holdLifeline)
+	natstest.Main(m)
+}
+
+// holdLifeline prints the ID of a lifeline to the server in its arguments, and waits to be killed.
+func holdLifeline() {
+	var opts []nats.Option
+	if authority := os.Args[2]; authority != "" {
+		opts = append(opts, nats.RootCAs(authority))
+	}
+	nc, err := nats.Connect(os.Args[1], opts...)
+	if err != nil {
+		panic(err)
+	}
+	line, err := Open(context.Background(), nc)
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(line.ID.Server, line.ID.Client)
+	<-line.Broken
+}
+
+// secure returns the configuration of a server with a certificate for loopback, and the path of that certificate.
+func secure(t *testing.T, more string) (_ natstest.Option, certificate string) {
+	t.Helper()
+	source := httptest.NewTLSServer(nil)
+	source.Close()
+	key, err := x509.MarshalPKCS8PrivateKey(source.TLS.Certificates[0].PrivateKey)
+	certificate = filepath.Join(t.TempDir(), "cert.pem")
+	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	if err := errors.Join(err, os.WriteFile(certificate, both, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return natstest.ConfigText(fmt.Sprintf("tls { cert_file: %q, key_file: %[1]q, %s }", certificate, more)), certificate
+}
+
+// awaitEnd returns why a connection has ended.
+func awaitEnd(t *testing.T, nc *nats.Conn, id ID) (reason string) {
+	t.Helper()
+	natstest.Eventually(t, "the server has noticed the end", func() bool {
+		reason = describeClient(t.Context(), nc, id).reason
+		return reason != ""
+	})
+	return reason
+}
+
+func TestOnlyAnExitReleasesALifeline(t *testing.T) {
+	for _, usesTLS := range []bool{false, true} {
+		t.Run(fmt.Sprint("TLS=", usesTLS), func(t *testing.T) {
+			t.Parallel()
+			config := []natstest.Option{natstest.Account(), natstest.ConfigText(`ping_interval: "200ms", ping_max: 10`)}
+			var opts []nats.Option
+			var certificate string
+			if usesTLS {
+				var option natstest.Option
+				option, certificate = secure(t, "")
+				config, opts = append(config, option), append(opts, nats.RootCAs(certificate))
+			}
+			url := natstest.Start(t, config...).URL()
+			nc := natstest.Dial(t, url, opts...)
+			open := func() *Line {
+				line, err := Open(t.Context(), nc)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return line
+			}
+
+			aborted := open()
+			aborted.nc.Close() // as nats.go does after any error
+			if reason := awaitEnd(t, nc, aborted.ID); reason == endOfStream {
+				t.Error("a lifeline that a running process has closed counts as released")
+			}
+
+			released := open()
+			select {
+			case <-released.Broken:
+				t.Error("an idle lifeline does not answer the pings of the server")
+			case <-time.After(3 * time.Second):
+			}
+			if IsReleased(t.Context(), nc, released.ID) {
+				t.Error("an open lifeline counts as released")
+			}
+			released.Release()
+			if reason := awaitEnd(t, nc, released.ID); reason != endOfStream {
+				t.Errorf("a released lifeline has ended with %q", reason)
+			}
+
+			// A ping that is unread at the kill would cause a reset, so this server sends none.
+			url = natstest.Start(t, append(config[:1:1], config[2:]...)...).URL()
+			nc = natstest.Dial(t, url, opts...)
+			killed := killHolder(t, url, certificate)
+			if reason := awaitEnd(t, nc, killed); !IsReleased(t.Context(), nc, killed) {
+				t.Errorf("the lifeline of a killed process has ended with %q", reason)
+			}
+		})
+	}
+}
+
+func killHolder(t *testing.T, url, certificate string) (id ID) {
+	t.Helper()
+	cmd := natstest.Command(t.Context(), url, certificate)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.StdoutPipe()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	_, err = fmt.Fscan(bufio.NewReader(out), &id.Server, &id.Client)
+	_ = cmd.Process.Kill()
+	_ = cmd.Wait() // It reports the kill.
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id
+}
+
+// A lifeline that could be wrong, or that nobody could look up, is not opened.
+func TestLifelineIsAbsentWhereItProvesNothing(t *testing.T) {
+	dial := func(config ...natstest.Option) func(*testing.T) *nats.Conn {
+		return func(t *testing.T) *nats.Conn { return natstest.Dial(t, natstest.Start(t, config...).URL()) }
+	}
+	restricted := `accounts { app { users: [{user: app, permissions: {publish: ["$SYS.REQ.USER.INFO"]}}] } }, no_auth_user: app`
+	for why, connect := range map[string]func(*testing.T) *nats.Conn{
+		"no account":               dial(),
+		"may not publish":          dial(natstest.ConfigText(restricted)),
+		"PROXY protocol":           dial(natstest.Account(), natstest.ConfigText("proxy_protocol: true")),
+		"open a second connection": dial(natstest.Account(), natstest.ConfigText("max_connections: 1")),
+		"a proxy": func(t *testing.T) *nats.Conn {
+			return natstest.Dial(t, natstest.NewProxy(t, natstest.Start(t, natstest.Account()).URL()).URL())
+		},
+		"WebSocket": func(t *testing.T) *nats.Conn {
+			addr := natstest.Addrs(t, 1)[0]
+			natstest.Start(t, natstest.Account(), natstest.ConfigText(fmt.Sprintf("websocket { listen: %q, no_tls: true }", addr)))
+			return natstest.Dial(t, "ws://"+addr)
+		},
+		"TLS handshake": func(t *testing.T) *nats.Conn {
+			config, certificate := secure(t, "handshake_first: true")
+			url := natstest.Start(t, natstest.Account(), config).URL()
+			return natstest.Dial(t, url, nats.Secure(&tls.Config{}), nats.RootCAs(certificate), nats.TLSHandshakeFirst())
+		},
+	} {
+		t.Run(why, func(t *testing.T) {
+			t.Parallel()
+			nc := connect(t)
+			line, err := Open(t.Context(), nc)
+			if err == nil {
+				line.Release()
+			}
+			if err == nil || !strings.Contains(err.Error(), why) {
+				t.Errorf("got the error %v", err)
+			}
+			if err := errors.Join(nc.Flush(), nc.LastError()); err != nil {
+				t.Errorf("the main connection has the error %v", err)
+			}
+		})
+	}
+}
+
+// A program may exit when its connection closes, so it must not learn of the end of a second one.
+func TestSecondConnectionKeepsTheLoginAndCallsNoHandler(t *testing.T) {
+	handler := func(*nats.Conn) {}
+	nc := &nats.Conn{Opts: nats.Options{
+		User: "app", Password: "open", AllowReconnect: true,
+		ConnectedCB: handler, ClosedCB: handler, DisconnectedErrCB: func(*nats.Conn, error) {},
+	}}
+	o := deriveOptions(nc, lineName)
+	if o.User != "app" || o.Password != "open" || o.AllowReconnect {
+		t.Errorf("it logs in as %q with %q, and reconnects: %v", o.User, o.Password, o.AllowReconnect)
+	}
+	if o.ConnectedCB != nil || o.ClosedCB != nil || o.DisconnectedErrCB != nil {
+		t.Error("it has a handler of the program")
+	}
+}

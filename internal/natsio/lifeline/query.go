@@ -1,0 +1,68 @@
+package lifeline
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/access"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+const (
+	queryTimeout = 900 * time.Millisecond
+	// openOrClosed is the state of the connections that a query selects.
+	openOrClosed = 2
+	// endOfStream is the reason that nats-server gives after an orderly close, as opposed to a reset or a timeout.
+	endOfStream = "Client Closed"
+)
+
+// IsReleased reports whether the server of a lifeline confirms that its process has stopped.
+func IsReleased(ctx context.Context, nc *nats.Conn, id ID) bool {
+	return describeClient(ctx, nc, id).reason == endOfStream
+}
+
+// client is what a server knows about one of its present or past connections.
+type client struct {
+	addr   string
+	reason string // why it has ended
+}
+
+// describeClient returns the zero client if the server does not know the connection, or does not reply in time.
+func describeClient(ctx context.Context, nc *nats.Conn, id ID) (c client) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	if !access.MayPublish(ctx, nc, wire.ConnectionsSubject) { // A denied request would be logged as a violation.
+		return c
+	}
+	query := fmt.Appendf(nil, `{"cid":%d,"state":%d}`, id.Client, openOrClosed)
+	request := &nats.Msg{Subject: wire.ConnectionsSubject, Data: query}
+	_ = natsio.CollectReplies(ctx, nc, request, func(m *nats.Msg) bool { // An error confirms nothing.
+		var reply struct {
+			Server struct{ ID string }
+			Data   struct {
+				Connections []struct {
+					CID        uint64
+					IP, Reason string
+					Port       int
+				}
+			}
+		}
+		if json.Unmarshal(m.Data, &reply) != nil {
+			return false // There are no responders.
+		}
+		for _, is := range reply.Data.Connections {
+			if reply.Server.ID == id.Server && is.CID == id.Client {
+				c = client{addr: net.JoinHostPort(is.IP, strconv.Itoa(is.Port)), reason: is.Reason}
+			}
+		}
+		return c == client{} // An embedded server sends a second reply.
+	})
+	return c
+}

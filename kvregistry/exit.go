@@ -1,0 +1,140 @@
+package kvregistry
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/lifeline"
+	"github.com/catga/catga-go/internal/policy/offer"
+	"github.com/catga/catga-go/kvregistry/internal/buckets"
+	"github.com/catga/catga-go/kvregistry/internal/wire"
+)
+
+// A member that has lost its connection looks like one that has crashed, so the others have to wait for its lease. Three
+// witnesses can prove an exit earlier:
+//
+//   - the member's kernel, which closes its lifeline: see package lifeline;
+//   - the directory of a standalone server in the member's process, which only one server at a time can lock;
+//   - the member itself, if its process outlives its connection.
+
+const (
+	// The delay before another lifeline is opened. It lets all main connections return first after the restart of a server,
+	// whose connections may be limited.
+	minLifelineDelay = 2 * time.Second
+	maxLifelineDelay = time.Minute
+	// A lifeline counts as absent once it has failed for this long. An embedded server may start before its peers.
+	lifelinePatience = 10 * time.Second
+	// exitNoticeTimeout bounds the attempt to record an exit through a new connection.
+	exitNoticeTimeout = time.Second
+)
+
+// checkExit reports whether the process of an incarnation is certain to have stopped. Otherwise it returns the heartbeat of
+// the incarnation, which is zero if that has expired.
+func (p *prober) checkExit(ctx context.Context, m wire.Record) (hasExited bool, h wire.Heartbeat, err error) {
+	if m.Exited || m.Host != "" && lifeline.HasReplacedHost(p.nc, m.Host) {
+		return true, h, nil
+	}
+	if h, err = p.store.LastBeat(ctx, m.ID); h.Token != m.Token {
+		return false, wire.Heartbeat{}, err
+	}
+	return h.Lifeline != nil && lifeline.IsReleased(ctx, p.nc, lifeline.ID(*h.Lifeline)), h, nil
+}
+
+// HasExited reports whether the process of an incarnation is certain to have stopped.
+func (p *prober) HasExited(ctx context.Context, m wire.Record) (bool, error) {
+	hasExited, _, err := p.checkExit(ctx, m)
+	return hasExited, err
+}
+
+// proveExit keeps a lifeline open until the registry stops, and then lets the others know that this node has stopped.
+func (r *Registry) proveExit() {
+	line := r.keepLifeline()
+	needsNotice := r.nc.IsClosed() && r.keeper.MayBeListed()
+	if line == nil && !needsNotice {
+		return
+	}
+	awaitTerms(r.running.list(), time.After(noticeDelay), nil)
+	if needsNotice {
+		if err := r.recordExit(); err != nil {
+			r.log.Debug("cannot record that this node has stopped", "err", err)
+		}
+	}
+	if line != nil {
+		line.Release()
+	}
+}
+
+// keepLifeline replaces a lifeline that has broken. When the registry stops, it returns the one that is open, or nil.
+func (r *Registry) keepLifeline() *lifeline.Line {
+	if lifeline.Host(r.nc) != "" {
+		<-r.ctx.Done()
+		return nil
+	}
+	for failingSince := time.Now(); ; {
+		line, err := lifeline.Open(r.ctx, r.nc)
+		failing := time.Since(failingSince)
+		switch {
+		case err == nil:
+			r.noExitProof.Store(nil)
+			r.prober.lifeline.Store(new(wire.Lifeline(line.ID)))
+			select {
+			case <-line.Broken:
+			case <-r.ctx.Done():
+				return line
+			}
+			r.prober.lifeline.Store(nil)
+			failingSince, failing = time.Now(), 0
+		case errors.Is(err, lifeline.ErrImpossible):
+			r.reportNoExitProof(err)
+			failing = maxLifelineDelay
+		case failing >= lifelinePatience && r.nc.IsConnected():
+			r.reportNoExitProof(err)
+		}
+		if !natsio.Sleep(r.ctx, jittered(min(max(failing, minLifelineDelay), maxLifelineDelay))) {
+			return nil
+		}
+	}
+}
+
+// reportNoExitProof logs once why this node has no lifeline.
+func (r *Registry) reportNoExitProof(why error) {
+	if r.ctx.Err() == nil && r.noExitProof.Swap(new(why.Error())) == nil {
+		r.log.Info("NATS cannot prove an exit of this process, so its locks and tasks fail over only after its lease: "+
+			"run catga doctor", "lease", r.cfg.Lease, "why", why)
+	}
+}
+
+// recordExit marks this incarnation as stopped, through a new connection. A monitor then declares it dead.
+func (r *Registry) recordExit() error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), exitNoticeTimeout)
+	defer cancel()
+	nc, err := lifeline.ConnectForNotice(r.nc)
+	if err != nil {
+		return err
+	}
+	defer nc.Close()
+	store, own := buckets.New(nc, wire.Cluster(r.cfg.Cluster), 0, true), r.keeper.Own()
+	for {
+		c, err := store.Get(ctx, own.ID)
+		if err != nil {
+			return err
+		}
+		m, _ := c.Member()
+		others := slices.DeleteFunc(slices.Clone(m.Replaced), func(p offer.Predecessor) bool { return p.Token == own.Token })
+		var change map[string]any
+		switch {
+		case m.Token == own.Token && !m.Ended():
+			change = map[string]any{"exited": true}
+		case len(others) < len(m.Replaced): // Its successor has been quicker.
+			change = map[string]any{"replaced": others}
+		default:
+			return nil
+		}
+		if _, err := store.Put(ctx, own.ID, m.With(change), m.TTL(), m.Revision); !natsio.IsRevisionConflict(err) {
+			return err
+		}
+	}
+}

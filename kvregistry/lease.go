@@ -1,0 +1,188 @@
+package kvregistry
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/policy/offer"
+	"github.com/catga/catga-go/kvregistry/internal/lease"
+	"github.com/catga/catga-go/kvregistry/internal/wire"
+)
+
+// This file applies the rule of package lease to this node, and to the incarnations that a restart has replaced. The
+// failure detector applies it to other members.
+
+// ErrNotTrusted is the cause of a context from [Registry.Trusted] that was canceled because other nodes may declare
+// this node dead.
+var ErrNotTrusted = errors.New("this node may be declared dead")
+
+// ownLease turns the deadline of this node's lease into a context.
+type ownLease struct {
+	parent context.Context // canceled when the registry stops
+	length time.Duration
+	epoch  time.Time
+	// until is the deadline in nanoseconds since epoch. Comparing it with the clock lets a process that was paused see the
+	// expiry before any timer has fired.
+	until atomic.Int64
+
+	mu       sync.Mutex
+	ended    time.Time       // the latest call of End
+	ctx      context.Context // canceled when the lease expires
+	cancel   context.CancelCauseFunc
+	restored chan struct{} // closed when ctx is replaced
+	expiry   *time.Timer   // cancels ctx even if the event loop is blocked
+}
+
+func newOwnLease(parent context.Context, length time.Duration) *ownLease {
+	l := &ownLease{parent: parent, length: length, epoch: time.Now(), restored: make(chan struct{})}
+	l.ctx, l.cancel = context.WithCancelCause(parent)
+	l.cancel(ErrNotTrusted)
+	return l
+}
+
+func (l *ownLease) remaining() time.Duration {
+	return time.Duration(l.until.Load()) - time.Since(l.epoch)
+}
+
+// current returns a context that is canceled when the lease expires, and a channel that is closed when a later one begins.
+func (l *ownLease) current() (context.Context, <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.cancelIfExpired()
+	return l.ctx, l.restored
+}
+
+// cancelIfExpired requires the lock.
+func (l *ownLease) cancelIfExpired() {
+	if l.remaining() <= 0 {
+		l.cancel(ErrNotTrusted)
+	}
+}
+
+// Extend records that this node's record was free of suspicion at the given time or later.
+func (l *ownLease) Extend(asOf time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	until := int64(lease.Deadline(asOf, l.length).Sub(l.epoch))
+	if asOf.Before(l.ended) || until <= l.until.Load() {
+		return
+	}
+	l.cancelIfExpired() // A term does not resume, even if the timer has not fired yet.
+	l.until.Store(until)
+	if l.ctx.Err() != nil && l.remaining() > 0 {
+		l.ctx, l.cancel = context.WithCancelCause(l.parent)
+		close(l.restored)
+		l.restored = make(chan struct{})
+	}
+	if l.expiry == nil {
+		l.expiry = time.AfterFunc(time.Hour, func() { l.current() })
+	}
+	l.expiry.Reset(l.remaining())
+}
+
+// End gives up the lease, because the incarnation has ended. Renewals that are under way do not restore it.
+func (l *ownLease) End() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = time.Now()
+	l.until.Store(0)
+	l.cancelIfExpired()
+}
+
+// Trusted returns a context that is canceled, with the cause [ErrNotTrusted], before other nodes can declare this node
+// dead. Use it to stop work that another node would take over. It is canceled when the node has been unable to renew its
+// lease for 95 % of Config.Lease.
+//
+// If the node may already have been declared dead, the returned context is already canceled. Call Trusted again later
+// to get a new one.
+func (r *Registry) Trusted() context.Context {
+	ctx, _ := r.lease.current()
+	return ctx
+}
+
+// renewLease starts a renewal if one is due.
+func (l *loop) renewLease(now time.Time) {
+	own := l.keeper.Own()
+	if !own.IsRegistered() {
+		return
+	}
+	// An operator or a node of an earlier release can end the incarnation without waiting for its lease.
+	if recorded := l.table.Member(own.ID); recorded.Token == own.Token && recorded.Ended() {
+		l.lease.End()
+	}
+	if l.connection == 0 || now.Before(l.nextRenewal) {
+		return
+	}
+	l.nextRenewal = now.Add(lease.RenewalDelay(l.cfg.Lease, l.lease.remaining()))
+	if l.pendingRenewals.Add(1) > 1 || l.renewalFailed.Load() {
+		l.catchUp.missed = true // A read shows whether the view is stale too.
+	}
+	l.wg.Go(func() {
+		defer l.pendingRenewals.Add(-1)
+		l.renewalFailed.Store(l.readOwnRecord(own) != nil)
+	})
+}
+
+// readOwnRecord extends the lease if the bucket allows that, and has the record repaired if it is not as it should be.
+func (r *Registry) readOwnRecord(own wire.Record) error {
+	c, asOf, err := r.store.GetRecent(r.ctx, own.ID)
+	if err != nil {
+		return err
+	}
+	found, _ := c.Member()
+	if lease.Renews(found.Record, own.Token) {
+		r.lease.Extend(asOf)
+	}
+	if !r.keeper.IsSatisfiedBy(found.Record) {
+		r.keeper.RetryNow()
+		r.requestReconcile()
+	}
+	return nil
+}
+
+const (
+	// Each member tries to end a replaced incarnation, after a random delay of up to successionSpread per member. The
+	// first one succeeds.
+	successionSpread     = 5 * time.Millisecond
+	successionRetryDelay = 500 * time.Millisecond
+)
+
+// endReplacedIncarnations removes the incarnations whose leases are over from the records of their successors.
+func (l *loop) endReplacedIncarnations(now time.Time) {
+	if now.Before(l.nextSuccession) || !l.keeper.Own().IsRegistered() {
+		return
+	}
+	delay := rand.N(time.Duration(len(l.table.Members()))*successionSpread + 1)
+	for _, m := range l.succession.ListDue(now) {
+		l.nextSuccession = now.Add(delay + successionRetryDelay)
+		l.wg.Go(func() {
+			if natsio.Sleep(l.ctx, delay) && l.View().hasRevision(m) {
+				_, err := l.store.Put(l.ctx, m.ID, m.With(map[string]any{"replaced": m.Replaced}), m.TTL(), m.Revision)
+				l.logRecordWrite(l.memberLog(m), err, slog.LevelInfo, "the lease of a member's previous process is over")
+			}
+		})
+	}
+}
+
+// hasRevision reports whether m is still the latest version of its record.
+func (v View) hasRevision(m wire.Member) bool {
+	latest, _ := v.Member(m.ID)
+	return latest.revision == m.Revision
+}
+
+// hasMemberWithoutLease reports whether a member other than this node runs a release that would take the locks of a
+// replaced incarnation immediately.
+func (r *Registry) hasMemberWithoutLease(ctx context.Context) (has bool, err error) {
+	err = r.Wait(ctx, func(v View) bool {
+		has = slices.ContainsFunc(v.Members, func(m Member) bool { return m.ID != r.cfg.Node && offer.Of(m).Lease == 0 })
+		return true
+	})
+	return has, err
+}
