@@ -250,6 +250,16 @@ func (s *Server) ask(order string, answer any) error {
 }
 
 // serve is the main function of a server process.
+// accountConfig puts all clients into a named account, for which NATS proves the exit of a process.
+const accountConfig = "accounts { app { jetstream: enabled, users: [{user: app}] } }, no_auth_user: app"
+
+func newServerWithAccount(opts *server.Options) (*server.Server, error) {
+	if err := opts.ProcessConfigString(accountConfig); err != nil {
+		return nil, err
+	}
+	return server.NewServer(opts)
+}
+
 func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	var cfg serverConfig
 	if err := in.Decode(&cfg); err != nil {
@@ -270,7 +280,7 @@ func serve(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 			opts.Routes = append(opts.Routes, u)
 		}
 	}
-	s, err := server.NewServer(opts)
+	s, err := newServerWithAccount(opts)
 	if err != nil {
 		return err
 	}
