@@ -85,7 +85,8 @@ func TestDetector(t *testing.T) {
 		{
 			"has exited with its server, which led the heartbeats",
 			fault{answer: Absent, hasExited: true, outage: 700 * ms, during: ServerUnknown},
-			not, span{700 * ms, 850 * ms},
+			not,
+			span{700 * ms, 850 * ms},
 		},
 		{"crashed without proof", fault{answer: Absent, after: ServerUp}, span{500 * ms, s}, span{12 * s, 12500 * ms}},
 		{"crashed on this node's server", fault{answer: Absent, after: ServerShared}, span{500 * ms, s}, lease},
@@ -101,12 +102,14 @@ func TestDetector(t *testing.T) {
 		{
 			"died with its server, which is back",
 			fault{answer: Absent, outage: 5 * s, during: ServerDown, after: ServerUp},
-			span{8 * s, 11 * s}, lease,
+			span{8 * s, 11 * s},
+			lease,
 		},
 		{
 			"died with its in-process server, which led the bucket",
 			fault{answer: Absent, outage: 5 * s, during: ServerUnknown, after: ServerShared},
-			span{5 * s, 6 * s}, lease,
+			span{5 * s, 6 * s},
+			lease,
 		},
 		{
 			"is late after its server stalled",
@@ -138,7 +141,8 @@ func TestDetector(t *testing.T) {
 		{
 			"has no lease, and its server is down",
 			fault{answer: Absent, isUnleased: true, outage: never, during: ServerDown},
-			not, span{10 * s, 12 * s},
+			not,
+			span{10 * s, 12 * s},
 		},
 		{"has no lease and no heartbeat", fault{answer: Alive, isUnleased: true, hasExpired: true}, not, not},
 	} {
