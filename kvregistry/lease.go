@@ -126,7 +126,11 @@ func (l *loop) renewLease(now time.Time) {
 	}
 	l.wg.Go(func() {
 		defer l.pendingRenewals.Add(-1)
-		l.renewalFailed.Store(l.readOwnRecord(own) != nil)
+		err := l.readOwnRecord(own)
+		l.renewalFailed.Store(err != nil)
+		if err != nil && l.ctx.Err() == nil {
+			l.log.Debug("cannot renew the lease", "took", time.Since(now), "remaining", l.lease.remaining(), "err", err)
+		}
 	})
 }
 
