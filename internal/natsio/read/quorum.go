@@ -32,6 +32,8 @@ const (
 	// idle leader hears from its followers at least twice in that time.
 	defaultElectionTimeout = 4 * time.Second
 	leasePollInterval      = 50 * time.Millisecond
+	// promptAttempts is how often a read asks again without a delay. A server can answer a prompt without replicating it.
+	promptAttempts = 2
 )
 
 // awaitLeader calls describe until a server has answered that was still the leader when the call began, or as long before
@@ -41,7 +43,7 @@ func awaitLeader(
 	ctx context.Context, nc *nats.Conn, start time.Time, describe func() (replicas.Group, error), prompt func() bool,
 ) (time.Time, error) {
 	tolerance := toleranceOf(ctx)
-	for {
+	for attempt := 0; ; attempt++ {
 		asked := time.Now()
 		group, err := describe()
 		if err != nil {
@@ -64,7 +66,7 @@ func awaitLeader(
 		if time.Since(start) >= limit {
 			return time.Time{}, giveUp(ctx, ErrNoQuorum)
 		}
-		if hasQuorum && prompt() {
+		if hasQuorum && prompt() && attempt < promptAttempts {
 			continue
 		}
 		if !natsio.Sleep(ctx, leasePollInterval) {
