@@ -19,7 +19,6 @@ var differences = []difference{
 	{"crash and failover", "To All JobTo", "not handled", pinned},
 	{"long handler and crash", "To All JobTo", "not handled", pinned},
 	{"full stream", "Event", "it was accepted", "a slow group must not block publishers, so the oldest events are evicted"},
-	{"full account", "JobLane JobKey", "[1 1 2]", "the node loses its locks before it can store the failure, so the attempt was interrupted"},
 	{"expiry", "To JobTo", "within the hour", "a mailbox expires with its node, after Config.Forget"},
 	{"expiry", "All Event", "the dead letters are []", keptByTime},
 	{"expiry and pause", "To JobTo", "the dead letters are", "a mailbox expires with its node, after Config.Forget"},
