@@ -10,6 +10,7 @@ import (
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	jobsuite "github.com/catga/catga-go/benchmarks/jobs"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 const defaultRounds = 3
@@ -103,8 +104,8 @@ func (c comparison) run(ctx context.Context, all []*contender, size sampleSize, 
 				next.measurements = measurements{}
 			}
 			// The pause lets the previous server finish its background work.
-			if err := sleep(ctx, size.duration/10); err != nil {
-				return err
+			if !natsio.Sleep(ctx, size.duration/10) {
+				return ctx.Err()
 			}
 			if err := c.measure(next, size); err != nil {
 				return fmt.Errorf("%s: %w", next.name(), err)
@@ -132,14 +133,5 @@ func (c comparison) print(out *bench.Printer, all []*contender) {
 			r.TheirsUsed = peer.usage()
 			out.Print(r.Beside(peer.name(), peer.samples))
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
