@@ -97,6 +97,7 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	if i.last != nil && time.Since(i.lastAt) < stateCacheTTL {
 		return i.copyState(), nil
 	}
+	ctx = read.AllowRecent(ctx)
 	st, began := i.node.Status(), time.Now()
 	if !st.Live || !st.Ready && st.State == "" && !st.Connected && i.last == nil {
 		return nil, &Problem{http.StatusServiceUnavailable, "not_ready", "This node is not ready: " + st.Reason + "."}
@@ -231,7 +232,8 @@ func (i *Inspector) nodeOf(m cluster.Member, now time.Time, o cluster.Overview) 
 		n.Reason = reasonRetired
 	}
 	if !m.Marked.IsZero() {
-		n.NoticedMS, n.NoticedBy = m.Marked.Sub(m.LastSeen).Milliseconds(), m.MarkedBy
+		n.NoticedMS = max(m.Marked.Sub(m.LastSeen).Milliseconds(), 1) // JSON omits 0, and a proven exit can take less.
+		n.NoticedBy = m.MarkedBy
 	}
 	n.Moved = movedFrom(m.ID, o)
 	if i.last != nil {

@@ -295,6 +295,9 @@ func (s *starter) connect(ctx context.Context) (err error) {
 	if s.server.conn, err = s.server.openConn(ctx, nil); err != nil {
 		return instance.ExplainConnectError(ctx, err)
 	}
+	if s.set.listen {
+		_ = s.member.ListClosedConnections(s.server.conn) // It fails only if the connection is closed.
+	}
 	s.member.beginServing(s.set)
 	go s.server.run()
 	return nil

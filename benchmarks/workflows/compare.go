@@ -10,9 +10,10 @@ import (
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	jobsuite "github.com/catga/catga-go/benchmarks/jobs"
+	"github.com/catga/catga-go/internal/natsio"
 )
 
-const defaultComparisonRounds = 3
+const defaultRounds = 3
 
 // sampleSize is the amount of work in one sample of a comparison.
 type sampleSize struct {
@@ -58,7 +59,7 @@ func (s *Suite) compareEngines(ctx context.Context, out *bench.Printer, opts ben
 		if !opts.Wants(c.name) {
 			continue
 		}
-		if err := c.run(ctx, all, s.sample, cmp.Or(opts.Rounds, defaultComparisonRounds)); err != nil {
+		if err := c.run(ctx, all, s.sample, cmp.Or(opts.Rounds, defaultRounds)); err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
 		c.print(out, all)
@@ -103,8 +104,8 @@ func (c comparison) run(ctx context.Context, all []*contender, size sampleSize, 
 				next.measurements = measurements{}
 			}
 			// The pause lets the previous server finish its background work.
-			if err := sleep(ctx, size.duration/10); err != nil {
-				return err
+			if !natsio.Sleep(ctx, size.duration/10) {
+				return ctx.Err()
 			}
 			if err := c.measure(next, size); err != nil {
 				return fmt.Errorf("%s: %w", next.name(), err)

@@ -142,6 +142,7 @@ func (i *Instance) removeTempDir() {
 
 // addMetadata adds what the server announces to its peers and clients.
 func (i *Instance) addMetadata(metadata map[string]string) {
+	metadata[wire.MetadataListsClosed] = "true"
 	if timeout := natsimpl.ElectionTimeout(); timeout > 0 { // Readers derive the lease of a stream's leader from it.
 		metadata[wire.MetadataElectionTimeout] = timeout.String()
 	}

@@ -49,6 +49,7 @@ func (i *Instance) addInternalUsers(o *server.Options) {
 	if password := i.Spec.OperatorPassword; password != "" {
 		o.Users = append(o.Users, &server.User{Username: OperatorUser, Password: password, Account: system})
 	}
+	i.Spec.addLifelineUser(o)
 	if i.client != (login{}) || o.Authorization != "" {
 		refuseAnonymous(o)
 	} else {

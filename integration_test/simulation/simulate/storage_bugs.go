@@ -13,12 +13,12 @@ var storageBugs = []bug{
 	},
 	{
 		name: "restore-ignores-survivor", feature: "backups", features: "only,send,any,cluster,disk,backup",
-		under: "embedded", function: "survey.haveData",
+		under: "embedded/internal/staging", function: "survey.haveData",
 		new: "if $on { return false }",
 	},
 	{
 		name: "restore-commits-early", feature: "backups", features: "only,send,any,after,cluster,disk,backup",
-		under: "embedded", function: "receiver.loadBackup",
+		under: "embedded/internal/staging", function: "receiver.loadBackup",
 		new: "if $on { return true, nil }",
 	},
 	{
@@ -33,7 +33,7 @@ var storageBugs = []bug{
 	},
 	{
 		name: "grown-without-data", feature: "storage of servers", features: "only,send,any,after,cluster,faults,grow",
-		under: "embedded", function: "staging.copyFrom",
+		under: "embedded/internal/staging", function: "staged.copyFrom",
 		new: "if $on { return nil }",
 	},
 	{

@@ -10,13 +10,13 @@ import (
 
 // lifetimes are the functions that may make a context of their own, and why.
 var lifetimes = map[string]string{
-	"embedded.newServer":                "the life of a server, which Close ends",
-	"embedded.serverLog.isDebugEnabled": "nats-server logs without a context",
-	"embedded.serverLog.logAtLevel":     "nats-server logs without a context",
-	"embedded.serverLog.warn":           "nats-server logs without a context",
-	"embedded.Server.closeConns":        "Close has none, and bounds its flush by a time of its own",
-	"jobs.store.startPoller":            "the life of a poller, which its last waiter ends",
-	"kvregistry.New":                    "the life of a registry, which Close ends",
+	"embedded.newServer":         "the life of a server, which Close ends",
+	"embedded.Server.closeConns": "Close has none, and bounds its flush by a time of its own",
+	"jobs.store.startPoller":     "the life of a poller, which its last waiter ends",
+	"kvregistry.New":             "the life of a registry, which Close ends",
+
+	"embedded/internal/natsimpl/serverlog.Log.Attach":     "nats-server logs without a context",
+	"embedded/internal/natsimpl/serverlog.Log.logAtLevel": "nats-server logs without a context",
 
 	"routing/internal/queue.New":         "the life of a queue, which Close ends",
 	"routing/internal/recovery.Start":    "the life of a recovery, which Close ends",

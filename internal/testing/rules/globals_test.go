@@ -14,15 +14,15 @@ import (
 
 // globals are the package-level variables that may hold state, and why.
 var globals = map[string]string{
-	"embedded/failover.expected":                "it mirrors the timers of nats-server",
-	"embedded/failover.heartbeatInterval":       "it is a variable of nats-server",
-	"embedded/failover.maxElectionTimeout":      "it is a variable of nats-server",
-	"embedded/failover.minElectionTimeout":      "it is a variable of nats-server",
-	"embedded/internal/process.mu":              "it guards the variables of nats-server, which a process has only once",
-	"embedded/internal/process.started":         "it guards the variables of nats-server, which a process has only once",
-	"embedded/internal/process.electionTimeout": "it mirrors a timer of nats-server",
-	"internal/natsio.connections":               "it caches what reads have learned about a connection, which the application owns",
-	"internal/encoding/exactjson.layouts":       "it memoizes a pure function of a type, as encoding/json does",
+	"embedded/internal/natsimpl/timers.expected":           "it mirrors the timers of nats-server",
+	"embedded/internal/natsimpl/timers.heartbeatInterval":  "it is a variable of nats-server",
+	"embedded/internal/natsimpl/timers.maxElectionTimeout": "it is a variable of nats-server",
+	"embedded/internal/natsimpl/timers.minElectionTimeout": "it is a variable of nats-server",
+	"embedded/internal/natsimpl.mu":                        "it guards the variables of nats-server, which a process has only once",
+	"embedded/internal/natsimpl.started":                   "it guards the variables of nats-server, which a process has only once",
+	"embedded/internal/natsimpl.electionTimeout":           "it mirrors a timer of nats-server",
+	"internal/natsio.connections":                          "it caches what reads have learned about a connection, which the application owns",
+	"internal/encoding/exactjson.layouts":                  "it memoizes a pure function of a type, as encoding/json does",
 }
 
 // TestNothingGlobal checks that a library keeps no state in package-level variables, uses none of the globals of the

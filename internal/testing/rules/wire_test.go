@@ -52,7 +52,7 @@ var protocolName = regexp.MustCompile(`^(` + strings.Join([]string{
 // TestOnlyWireSpellsNames: libraries and the command take the names of streams, buckets, subjects, consumers and headers
 // from internal/wire. Tests spell them out on purpose, so that they notice a change.
 func TestOnlyWireSpellsNames(t *testing.T) {
-	const userNames = "embedded/users.go" // The server's own NATS users start with "catga." too.
+	const userNames = "embedded/internal/instance/users.go" // The server's own NATS users start with "catga." too.
 	inWire := 0
 	for _, f := range files() {
 		if f.test() || f.name == userNames || slices.Contains([]string{"benchmarks", "examples", "integration_test"}, roomOf(f.dir())) {
