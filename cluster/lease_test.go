@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/lifeline"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/jobs"
@@ -275,4 +277,50 @@ func TestGeneratedPermissionsAllowAProofOfExit(t *testing.T) {
 	line.Release()
 	monitor := dial()
 	natstest.Eventually(t, "the exit is proven", func() bool { return lifeline.IsReleased(t.Context(), monitor, line.ID) })
+}
+
+// NATS redelivers a message 15 s after its node has fallen silent, and that node acknowledges it when it returns.
+func TestClusterLimitHoldsAcrossARedelivery(t *testing.T) {
+	natstest.Heavy(t)
+	for name, tt := range map[string]struct{ lease, cut time.Duration }{
+		"late ack":   {defaultLease, 20 * time.Second},
+		"long lease": {time.Minute, 30 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			clustertest.FakeTime(t, func(t *testing.T) {
+				var running, runs atomic.Int32
+				started := make(chan string, 100)
+				register := func(n *cluster.Node) {
+					cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[leasedWork]) error {
+						defer running.Add(-1)
+						if running.Add(1) > 1 {
+							t.Errorf("run %d has begun beside another", runs.Load()+1)
+						}
+						runs.Add(1)
+						started <- n.ID()
+						natsio.Sleep(ctx, 40*time.Second)
+						return nil
+					}, cluster.ClusterLimit(1))
+				}
+				c := clustertest.New(t)
+				sender := c.Node("sender", nil)
+				for _, id := range []string{"a", "b", "c"} {
+					c.Join(cluster.Config{Node: id, Lease: tt.lease}, register)
+				}
+				for range 3 {
+					if err := sender.Send(t.Context(), cluster.Any(), leasedWork{}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				victim := <-started
+				c.Cut(victim)
+				time.Sleep(tt.cut)
+				c.Heal(victim)
+				time.Sleep(3 * time.Minute)
+				if runs.Load() < 3 || running.Load() > 0 {
+					t.Errorf("%d runs have begun, and %d have not finished", runs.Load(), running.Load())
+				}
+			})
+		})
+	}
 }

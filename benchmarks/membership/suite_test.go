@@ -59,7 +59,7 @@ func TestSuiteMeasures(t *testing.T) {
 	}{
 		{"beside memberlist", nil, true, map[string]float64{
 			"form": 0.001, "join_seen_by_all": 0.0001, "update_seen_by_all": 0.0001, "leave_seen_by_all": 0.0001,
-			"crash_seen_by_all": 0.5, "false_deaths": 0,
+			"crash_seen_by_all": 0.0001, "false_deaths": 0,
 		}},
 		{"alone", []string{"-peers=false", "-cut", "8s"}, false, map[string]float64{
 			// With memberlist, which takes a minute for a restart and half for a cut,
@@ -67,7 +67,7 @@ func TestSuiteMeasures(t *testing.T) {
 			"restart_same_name": 0.001, "hang_seen_by_all": 3, "rejoin_after_partition": 0.0001,
 		}},
 		{"scale", []string{"-idle", "1s"}, false, map[string]float64{
-			"crash_100_seen_by_all": 0.5, "restart_all_true_again": 0.01, "idle_cpu_cores": 0, "server_mb": 5, "msgs_per_s": 1,
+			"crash_100_seen_by_all": 0.0001, "restart_all_true_again": 0.01, "idle_cpu_cores": 0, "server_mb": 5, "msgs_per_s": 1,
 		}},
 	} {
 		t.Run(part.name, func(t *testing.T) {

@@ -18,9 +18,9 @@ import (
 func TestOperatingPagesCompile(t *testing.T) {
 	const (
 		head = `package p
-import ("context"; "crypto/tls"; "crypto/x509"; "net/http"; "os"; "os/signal"; "syscall"; "time"; "github.com/nats-io/nats.go"
+import ("context"; "crypto/tls"; "crypto/x509"; "log"; "net/http"; "os"; "os/signal"; "syscall"; "time"; "github.com/nats-io/nats.go"
 "` + module + `/cluster"; "` + module + `/embedded"; "` + module + `/embedded/admin"; "` + module + `/embedded/failover")
-var (_ tls.Config; _ x509.CertPool; _ http.Handler; _ = os.Args; _ = signal.Stop; _ syscall.Errno; _ time.Duration; _ nats.Conn; _ admin.Peer; _ = failover.SetElectionTimeout)
+var (_ tls.Config; _ x509.CertPool; _ log.Logger; _ http.Handler; _ = os.Args; _ = signal.Stop; _ syscall.Errno; _ time.Duration; _ nats.Conn; _ admin.Peer; _ = failover.SetElectionTimeout)
 var (node *cluster.Node; srv *embedded.Server; nc *nats.Conn)
 // OpenTelemetry is no dependency of the project.
 type propagator struct { Inject func(context.Context, any); Extract func(context.Context, any) context.Context }
@@ -29,7 +29,7 @@ func _(ctx context.Context) error {
 `
 		least = 4
 	)
-	imp := exportData(t, "context", "crypto/tls", "crypto/x509", "net/http", "os", "os/signal", "syscall", "time", "github.com/nats-io/nats.go",
+	imp := exportData(t, "context", "crypto/tls", "crypto/x509", "log", "net/http", "os", "os/signal", "syscall", "time", "github.com/nats-io/nats.go",
 		module+"/cluster", module+"/embedded", module+"/embedded/admin", module+"/embedded/failover")
 	block := regexp.MustCompile("(?s)\n```go\n(.*?)\n```")
 	found := block.FindAllStringSubmatch(read(t, "docs/operations.md")+read(t, "docs/embedded.md")+read(t, "docs/backups.md")+read(t, "docs/security.md"), -1)

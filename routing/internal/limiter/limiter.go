@@ -170,6 +170,14 @@ func (l *Limiter) probeForArbiter(g *gate) {
 	}
 }
 
+// NoteRedelivery makes the arbiter count the handlers of a kind from now on. The consumer of its work queue no longer can:
+// the node of the earlier delivery may still be running the message, or may acknowledge it while it runs here.
+func (l *Limiter) NoteRedelivery(kind string) {
+	if l != nil && l.gates[kind] != nil {
+		l.share(l.gates[kind])
+	}
+}
+
 // share makes all handlers of a gate wait for permits from now on, and makes sure that there is an arbiter.
 func (l *Limiter) share(g *gate) {
 	if g.shared.Load() || g.shared.Swap(true) {

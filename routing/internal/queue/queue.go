@@ -45,8 +45,9 @@ type Config struct {
 	LongAfter time.Duration
 	// Incarnation returns the token of the node's current incarnation. If it is nil, the node's ID is used.
 	Incarnation func() string
-	// HasPredecessor, if not nil, reports whether an earlier process with the node's ID may still be running.
-	HasPredecessor func() bool
+	// HasPredecessor, if not nil, reports whether an earlier process with the node's ID may still be running. It closes
+	// changed when the answer may have changed.
+	HasPredecessor func() (_ bool, changed <-chan struct{})
 	// Trusted returns a context that is canceled before other nodes can declare this node dead. It is required with a Limiter.
 	Trusted func() context.Context
 	// OnFailover, if not nil, is called when a redelivered work-queue message starts on this node.
@@ -103,7 +104,7 @@ func New(s *msgstore.Store, c Config) *Queue {
 		c.Incarnation = func() string { return s.Node }
 	}
 	if c.HasPredecessor == nil {
-		c.HasPredecessor = func() bool { return false }
+		c.HasPredecessor = func() (bool, <-chan struct{}) { return false, nil }
 	}
 	if c.Limit == nil {
 		c.Limit = func(string) flow.KindLimit { return flow.KindLimit{} }
