@@ -94,10 +94,12 @@ func runCampaign(ctx context.Context, attempt func() error, onFailure func(err e
 		if !failed || time.Since(begin) > maxCampaignDelay {
 			delay = minCampaignDelay
 		}
+		pause := delay
 		if failed {
-			onFailure(err, delay)
+			pause = natsio.Jitter(delay)
+			onFailure(err, pause)
 		}
-		natsio.Sleep(ctx, delay)
+		natsio.Sleep(ctx, pause)
 		if failed {
 			delay = min(2*delay, maxCampaignDelay)
 		}

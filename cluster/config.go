@@ -62,10 +62,11 @@ type Config struct {
 	//
 	// The node also calls it during Join and then twice a second, and publishes the result as Member.Unready, so that calls,
 	// View.Owner and Spread prefer other nodes. The first success counts immediately. After that, a failure must last 2 s
-	// and a recovery 5 s. Durable messages, dispatchers and Lead ignore readiness.
+	// and a recovery 5 s. Tasks move only after 4 s more in which another node is ready, so that a failure that all nodes
+	// share moves nothing. Durable messages, dispatchers and Lead ignore readiness.
 	//
-	// Ready must be safe for concurrent use and must not block. It must not wait for the tasks of a Spread, because an
-	// unready node gets none while another node is ready.
+	// Ready must be safe for concurrent use. A call that takes more than 2 s counts as failed until it returns. It must not
+	// wait for the tasks of a Spread, because an unready node gets none while another node is ready.
 	Ready func() error
 	// OnMissedBroadcasts is called when the node receives broadcasts again after it may have missed some, because it was away
 	// or behind for longer than they are kept. Use it to empty a cache that broadcasts invalidate. It can be called although

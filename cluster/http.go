@@ -71,6 +71,7 @@ func (s HTTPServer) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	announceListening(ctx, listener.Addr())
 	requests, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelRequests()
 	server := &http.Server{

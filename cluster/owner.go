@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/catga/catga-go/internal/policy/offer"
@@ -11,8 +12,9 @@ import (
 
 // Owner returns the member that owns key, or false if there is no candidate. The candidates are the [Online] members
 // that take part in the [Spread] called group or handle the kind called group, or all Online members if group is empty.
-// An Unready member is chosen only if no candidate is ready. The keys of a Spread ignore that a member is Unready because
-// it does not respond: its tasks move only when it is declared dead.
+// An Unready member is chosen only if no candidate is ready. The keys of a Spread stay with their tasks instead: those of a
+// member that does not respond move when it is declared dead, and those of one whose Config.Ready fails move if the other
+// members do not share that failure. Equal keys of different groups with the same candidates have the same owner.
 //
 // Owner uses rendezvous hashing, a form of consistent hashing: equal views give equal owners in every release, and a
 // member that comes or goes moves only its own keys. It does no I/O and allocates nothing, so it works while NATS is
@@ -21,74 +23,116 @@ import (
 // Views differ briefly after a membership change, so two nodes can disagree. Use Owner for routing, with [To] or
 // Member.Endpoint, and Spread for mutual exclusion. It is unrelated to the ordered messages of [Key].
 func (v View) Owner(group, key string) (Member, bool) {
-	var owner *Member
-	var highest uint64
-	best, hash := notCandidate, rendezvous.HashKey(key)
-	for i := range v.Members {
-		m := &v.Members[i]
-		rank := rankCandidate(m, group)
-		if rank == notCandidate || rank < best {
-			continue
-		}
-		if weight := hash.Weight(m.ID); rank > best || weight > highest {
-			owner, best, highest = m, rank, weight
-		}
+	if first := v.findNextOwner(group, rendezvous.HashKey(key), preference{rank: topRank}); first.rank != notCandidate {
+		return v.Members[first.index], true
 	}
-	if owner == nil {
-		return Member{}, false
-	}
-	return *owner, true
+	return Member{}, false
 }
 
-// candidateRank orders the members for Owner. Only those with the highest rank own keys.
+// Owners yields all candidates of [View.Owner], best first. Each would own the key if those before it were gone, so the first
+// is the owner, and unready members come last.
+//
+// Take the first n as the replicas of a key, the first with a label as its owner within a role, or the first of each zone to
+// spread it over zones. In each case, a member that comes or goes moves only its own keys. Each step costs as much as Owner.
+func (v View) Owners(group, key string) iter.Seq[Member] {
+	return func(yield func(Member) bool) {
+		hash := rendezvous.HashKey(key)
+		for p := (preference{rank: topRank}); ; {
+			if p = v.findNextOwner(group, hash, p); p.rank == notCandidate || !yield(v.Members[p.index]) {
+				return
+			}
+		}
+	}
+}
+
+// preference is the position of a member in the order of Owners.
+type preference struct {
+	rank   candidateRank
+	weight uint64
+	index  int // in View.Members
+}
+
+func (p preference) precedes(q preference) bool {
+	switch {
+	case p.rank != q.rank:
+		return p.rank > q.rank
+	case p.weight != q.weight:
+		return p.weight > q.weight
+	}
+	return p.index < q.index
+}
+
+// findNextOwner returns the best candidate after the given one, or the rank notCandidate.
+func (v View) findNextOwner(group string, hash rendezvous.Key, after preference) (next preference) {
+	for i := range v.Members {
+		rank := rankCandidate(&v.Members[i], group)
+		if rank == notCandidate || rank < next.rank {
+			continue
+		}
+		if p := (preference{rank, hash.Weight(v.Members[i].ID), i}); after.precedes(p) && p.precedes(next) {
+			next = p
+		}
+	}
+	return next
+}
+
+// candidateRank is an offer.Rank in which the participants of a spread outrank all others, so that all tasks run even if
+// another service handles a kind with the same name.
 type candidateRank int
 
-// Participants outrank handlers, so that all tasks run even if another service handles a kind with the same name.
 const (
-	notCandidate candidateRank = iota
-	unresponsive
-	unreadyHandler
-	readyHandler
-	unreadyParticipant
-	readyParticipant
+	notCandidate     = candidateRank(offer.Never)
+	participantBonus = candidateRank(offer.Preferred)
+	topRank          = 2*participantBonus + 1 // above that of any member
 )
 
 func rankCandidate(m *Member, group string) candidateRank {
-	var ready, unready candidateRank
+	work := offer.Key
 	switch {
-	case m.State != Online:
-	case group == "", slices.Contains(m.Spreads, group):
-		ready, unready = readyParticipant, unreadyParticipant
-	case m.Handles(group):
-		ready, unready = readyHandler, unreadyHandler
+	case group == "":
+	case slices.Contains(m.Spreads, group):
+		work = offer.Task
+	case !m.Handles(group):
+		return notCandidate
 	}
-	isSpread := group != "" && ready == readyParticipant
-	switch {
-	case !m.Unready, ready == notCandidate:
-		return ready
-	case !isSpread && offer.Of(m).IsUnresponsive:
-		return unresponsive
-	case failsReadyCheck(m):
-		return unready
+	var condition offer.Condition
+	if m.State != Online || m.Unready { // Reading the offer copies it, which most members need not pay for.
+		condition = offer.Of(m).DescribeCondition(m.State == Online, m.Unready, group)
 	}
-	return ready
+	rank := candidateRank(condition.Rank(work))
+	if rank != notCandidate && work == offer.Task {
+		rank += participantBonus
+	}
+	return rank
 }
 
-func failsReadyCheck(m *Member) bool { return offer.Of(m).FailsReadyCheck(m.Unready) }
+// spreadOwners holds the sorted IDs of the members among which View.Owner divides the keys of a spread.
+type spreadOwners []string
 
-// filterParticipants returns a view with only the Online members that take part in a spread.
-func filterParticipants(v View, name string) (participants View) {
+func listSpreadOwners(v View, spread string) (ids spreadOwners) {
+	best := participantBonus + 1
 	for i := range v.Members {
-		if rankCandidate(&v.Members[i], name) >= unreadyParticipant {
-			participants.Members = append(participants.Members, v.Members[i])
+		rank := rankCandidate(&v.Members[i], spread)
+		if rank > best {
+			best, ids = rank, ids[:0]
+		}
+		if rank == best {
+			ids = append(ids, v.Members[i].ID)
 		}
 	}
-	return participants
+	return ids
 }
 
-// haveSameOwners reports whether two results of filterParticipants assign every key alike.
-func haveSameOwners(a, b View) bool {
-	return slices.EqualFunc(a.Members, b.Members, func(a, b Member) bool {
-		return a.ID == b.ID && failsReadyCheck(&a) == failsReadyCheck(&b)
-	})
+// isOwner reports whether View.Owner returns the given node. It stops at the first member that outweighs the node, so it weighs
+// about ln(n) of n members.
+func (ids spreadOwners) isOwner(node, key string) bool {
+	hash := rendezvous.HashKey(key)
+	own, isListed := hash.Weight(node), false
+	for _, id := range ids {
+		if weight := hash.Weight(id); weight > own || weight == own && id < node {
+			return false
+		}
+		isListed = isListed || id == node
+	}
+	return isListed
 }

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
@@ -56,4 +57,38 @@ func TestOwnerRanksCandidates(t *testing.T) {
 		}
 		v.Members = v.Members[1:]
 	}
+}
+
+func TestOwnersContinueWhereOwnerWouldGo(t *testing.T) {
+	v := viewOfPods(9)
+	v.Members[0].Unready, v.Members[4].Unready, v.Members[5].State = true, true, cluster.Leaving
+	for i := range 500 {
+		key, rest := fmt.Sprint("key-", i), cluster.View{Members: slices.Clone(v.Members)}
+		for got := range v.Owners("", key) {
+			if want, _ := rest.Owner("", key); got.ID != want.ID {
+				t.Fatalf("the next owner of %s is %s, want %s", key, got.ID, want.ID)
+			}
+			rest.Members = slices.DeleteFunc(rest.Members, func(m cluster.Member) bool { return m.ID == got.ID })
+		}
+		if len(rest.Members) != 1 || rest.Members[0].State != cluster.Leaving {
+			t.Fatalf("the owners of %s omit %v", key, rest.Members)
+		}
+	}
+}
+
+func ExampleView_Owners() {
+	var view cluster.View // In a service, this is node.View().
+	for i, zone := range []string{"east", "east", "west", "west"} {
+		view.Members = append(view.Members, cluster.Member{
+			ID: fmt.Sprint("cache-", i), State: cluster.Online, Metadata: map[string]string{"zone": zone},
+		})
+	}
+	replicas := map[string]string{} // one in each zone
+	for m := range view.Owners("", "user:17") {
+		if zone := m.Metadata["zone"]; replicas[zone] == "" {
+			replicas[zone] = m.ID
+		}
+	}
+	fmt.Println(replicas)
+	// Output: map[east:cache-0 west:cache-2]
 }

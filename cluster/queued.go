@@ -171,6 +171,9 @@ func (q QueuedMessages) DeadLetter(ctx context.Context, ref string) error {
 // Running handlers continue, and are retried if they fail. Unless the kind is paused, a job that starts meanwhile can be
 // canceled while it runs. Suspended jobs are not queued, so they are neither dropped nor canceled.
 // The messages of jobs that are undoing already stay queued, and are not counted.
+//
+// NATS cannot identify a message that a node has handed back while an earlier one is running. DropAll waits up to 20 s for
+// that handler, and otherwise the error wraps [ErrUnconfirmed]: call it again before you resume the kind.
 func (q QueuedMessages) DropAll(ctx context.Context, f QueuedFilter) (dropped int, err error) {
 	err = q.withInspector("drop queued messages", func(in *queued.Inspector) error {
 		dropped, err = in.DropAll(ctx, f.convert())

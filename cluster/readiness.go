@@ -2,7 +2,13 @@ package cluster
 
 import (
 	"context"
+	"iter"
+	"maps"
+	"net"
+	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catga/catga-go/internal/natsio"
@@ -18,6 +24,13 @@ const (
 	// whose check flaps stays unready instead of moving its keys back and forth.
 	unreadyAfter    = 2 * time.Second
 	readyAgainAfter = 5 * time.Second
+	// readyTimeout is when a call of Config.Ready begins to count as failed, for as long as it runs.
+	readyTimeout = 2 * time.Second
+	// keepTasksFor is how long an unready node must fail beside a ready one before it gives up its tasks. It covers nodes that
+	// notice a shared failure 3 s apart, and the difference between their polls.
+	keepTasksFor = 4 * time.Second
+	// portTimeout is how long a node with an Endpoint waits for ListenAndServe under Run. A program may have its own server.
+	portTimeout = time.Second
 	// firstCheckTimeout bounds the check in Join, whose caller may hold a mutex that Config.Ready needs.
 	firstCheckTimeout = 100 * time.Millisecond
 	// announceTimeout is how long Run delays the cancellation of its function if NATS does not respond.
@@ -28,20 +41,31 @@ const (
 type ownOffer struct {
 	mu    sync.Mutex
 	value offer.Offer
+	// The node is unready while either of these is set.
+	failsCheck, awaitsPort bool
+	isCheckOverdue         atomic.Bool
 }
 
 func registryInternals(reg *kvregistry.Registry) registrylink.Registry[*kvregistry.Term] {
 	return nodelocal.Internals(reg).(registrylink.Registry[*kvregistry.Term])
 }
 
-// updateOffer changes the node's offer, which the registry stores in the background.
+// updateOffer changes the node's offer, which the registry stores in the background. change may use all of n.offer.
 func (n *Node) updateOffer(change func(*offer.Offer)) {
 	n.offer.mu.Lock()
 	defer n.offer.mu.Unlock()
 	change(&n.offer.value)
+	n.offer.value.Unready = n.offer.failsCheck || n.offer.awaitsPort
 	if reg := n.registry.Load(); reg != nil {
 		registryInternals(reg).SetOffer(n.offer.value)
 	}
+}
+
+// loadOffer returns the node's offer, and whether Config.Ready counts as failing.
+func (n *Node) loadOffer() (_ offer.Offer, failsCheck bool) {
+	n.offer.mu.Lock()
+	defer n.offer.mu.Unlock()
+	return n.offer.value, n.offer.failsCheck
 }
 
 // readiness debounces the results of Config.Ready.
@@ -71,12 +95,31 @@ func (r *readiness) recordCheck(ready bool, now time.Time) (changed bool) {
 	return true
 }
 
-// checkReady reports whether Config.Ready succeeds before ctx is done. A panic counts as a failure, because the function
-// may use state that the application sets up only after Join.
-func (n *Node) checkReady(ctx context.Context) bool {
-	if n.cfg.Ready == nil {
-		return true
+// keptTasks holds the spreads whose tasks an unready node keeps, and for how long it has failed beside a ready participant.
+type keptTasks map[string]time.Duration
+
+// recordPoll gives up each spread in which the node has failed alone for long enough. failedFor is 0 if its check succeeds.
+func (k keptTasks) recordPoll(v View, failedFor time.Duration) {
+	for spread := range k {
+		k[spread] += failedFor
+		switch {
+		case !hasReadyParticipant(v, spread):
+			k[spread] = 0
+		case k[spread] >= keepTasksFor:
+			delete(k, spread)
+		}
 	}
+}
+
+func hasReadyParticipant(v View, spread string) bool {
+	return slices.ContainsFunc(v.Members, func(m Member) bool {
+		return m.State == Online && !m.Unready && slices.Contains(m.Spreads, spread)
+	})
+}
+
+// startReadyCheck calls Config.Ready in the background. A panic counts as a failure, because the function may use state that
+// the application sets up only after Join.
+func (n *Node) startReadyCheck() <-chan bool {
 	result := make(chan bool, 1)
 	go func() {
 		defer close(result)
@@ -87,11 +130,44 @@ func (n *Node) checkReady(ctx context.Context) bool {
 		}()
 		result <- n.cfg.Ready() == nil
 	}()
+	return result
+}
+
+// checkReady reports whether Config.Ready succeeds before ctx is done.
+func (n *Node) checkReady(ctx context.Context) bool {
+	if n.cfg.Ready == nil {
+		return true
+	}
 	select {
-	case ready := <-result:
+	case ready := <-n.startReadyCheck():
 		return ready
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// pollReady yields the results of Config.Ready until ctx is done. It makes one call at a time, and one that is overdue counts
+// as a failure in each poll.
+func (n *Node) pollReady(ctx context.Context) iter.Seq[bool] {
+	return func(yield func(bool) bool) {
+		defer n.offer.isCheckOverdue.Store(false)
+		for natsio.Sleep(ctx, readyPollInterval) {
+			result := n.startReadyCheck()
+			for wait, isOverdue := readyTimeout, true; isOverdue; wait = readyPollInterval {
+				var ready bool
+				select {
+				case ready = <-result:
+					isOverdue = false
+				case <-time.After(wait):
+				case <-ctx.Done():
+					return
+				}
+				n.offer.isCheckOverdue.Store(isOverdue)
+				if !yield(ready) {
+					return
+				}
+			}
+		}
 	}
 }
 
@@ -100,19 +176,69 @@ func (n *Node) prepareOffer(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, firstCheckTimeout)
 	defer cancel()
 	ready := n.checkReady(ctx)
-	n.updateOffer(func(o *offer.Offer) { o.Unready = !ready })
+	n.updateOffer(func(*offer.Offer) { n.offer.failsCheck = !ready })
 }
 
-// publishReadiness keeps Member.Unready up to date until ctx is done.
+// publishReadiness keeps Member.Unready, and the spreads that ignore it, up to date until ctx is done.
 func (n *Node) publishReadiness(ctx context.Context) {
+	if n.cfg.Ready == nil {
+		return
+	}
 	var state readiness
-	state.recordCheck(!n.Self().Unready, time.Now())
-	for n.cfg.Ready != nil && natsio.Sleep(ctx, readyPollInterval) {
-		ready := n.checkReady(ctx)
-		if ctx.Err() == nil && state.recordCheck(ready, time.Now()) {
-			n.cfg.Log.Info("the readiness of this node has changed", "cluster", n.cfg.Cluster, "node", n.id, "ready", ready)
-			n.updateOffer(func(o *offer.Offer) { o.Unready = !ready })
+	_, failsCheck := n.loadOffer()
+	state.recordCheck(!failsCheck, time.Now())
+	kept := keptTasks{}
+	for ready := range n.pollReady(ctx) {
+		own, _ := n.loadOffer()
+		hasChanged := state.recordCheck(ready, time.Now())
+		switch {
+		case state.ready, n.hasOlderMembers(): // An older release would disagree on the owners.
+			clear(kept)
+		case hasChanged:
+			for _, spread := range own.Spreads {
+				kept[spread] = 0
+			}
+		case ready:
+			kept.recordPoll(n.View(), 0)
+		default:
+			kept.recordPoll(n.View(), readyPollInterval)
 		}
+		if hasChanged {
+			n.cfg.Log.Info("the readiness of this node has changed", "cluster", n.cfg.Cluster, "node", n.id, "ready", ready)
+		}
+		if spreads := slices.Sorted(maps.Keys(kept)); hasChanged || !slices.Equal(spreads, own.Kept) {
+			n.updateOffer(func(o *offer.Offer) { n.offer.failsCheck, o.Kept = !state.ready, spreads })
+		}
+	}
+}
+
+// hasOlderMembers reports whether a member runs a release without leases, which does not know Offer.Kept either.
+func (n *Node) hasOlderMembers() bool {
+	return slices.ContainsFunc(n.registry.Load().View().Members, func(m kvregistry.Member) bool { return offer.Of(m).Lease == 0 })
+}
+
+// listeningKey is the key of the function in the context of Run that ListenAndServe calls with its port.
+type listeningKey struct{}
+
+func (n *Node) setAwaitsPort(awaits bool) {
+	n.updateOffer(func(*offer.Offer) { n.offer.awaitsPort = awaits })
+}
+
+// awaitPort makes the node ready when ListenAndServe has opened the port of Config.Endpoint, or after portTimeout.
+func (n *Node) awaitPort(ctx context.Context) (_ context.Context, stop func() bool) {
+	timer := time.AfterFunc(portTimeout, func() { n.setAwaitsPort(false) })
+	return context.WithValue(ctx, listeningKey{}, func(port string) {
+		if strings.Contains(n.cfg.Endpoint, ":"+port) {
+			n.setAwaitsPort(false)
+		}
+	}), timer.Stop
+}
+
+// announceListening tells the node whose Run has provided ctx that a port is open.
+func announceListening(ctx context.Context, addr net.Addr) {
+	if announce, ok := ctx.Value(listeningKey{}).(func(string)); ok {
+		_, port, _ := net.SplitHostPort(addr.String())
+		announce(port)
 	}
 }
 

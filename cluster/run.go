@@ -20,15 +20,24 @@ const defaultShutdownTimeout = 25 * time.Second
 // servers and return. After that, running handlers get Config.ShutdownTimeout (25 s by default) to finish, and
 // unfinished messages are redelivered to other nodes.
 //
-// When ctx is canceled, the node first becomes [Leaving] in all views, so that clients stop choosing its Endpoint before
-// the port closes, and its tasks move. That delays the cancellation of f by one write to NATS, and at most a second. Its
+// A node with a Config.Endpoint is Unready until f has opened that port with [ListenAndServe], or for one second if it does not.
+// If the port opens later than that, say so with Config.Ready.
+//
+// When ctx is canceled, the node first becomes [Leaving] in all views, and /ready fails, so that clients stop choosing its
+// Endpoint before the port closes, and its tasks move. That delays the cancellation of f by one write to NATS, and at most a second. Its
 // handlers keep running until f has returned.
 //
 // Run returns nil after a clean shutdown, including one caused by canceling ctx. Otherwise it returns the error of f,
 // or the reason why the node could not join, stopped unexpectedly or could not leave cleanly.
 func (n *Node) Run(ctx context.Context, f func(context.Context) error) error {
-	if err := n.Join(ctx); err != nil {
+	hasPort := f != nil && n.cfg.Endpoint != ""
+	if err := n.join(ctx, hasPort); err != nil {
 		return ignoreCancellation(ctx, err)
+	}
+	if hasPort {
+		var stop func() bool
+		ctx, stop = n.awaitPort(ctx)
+		defer stop()
 	}
 	var err error
 	if f != nil {

@@ -42,12 +42,13 @@ type Tasks struct {
 
 // Spread distributes long-running tasks, such as scrapers or connections to devices, over the nodes that register the
 // same name. It keeps f running once for each key passed to [Tasks.Set], on the node that [View.Owner] returns for name
-// and that key. When a node joins, leaves, crashes or changes its readiness, only its share of the keys moves.
+// and that key. When a node joins, leaves or crashes, or is the only one whose Config.Ready fails, only its share of the
+// keys moves.
 //
 // Each task follows the rules of [Lead]. Its context is canceled when the key moves or is removed, when the node leaves,
 // and before another node can take over, and f must then return. The next owner waits for that unless this node is lost,
-// and gets a higher fencing token. If f returns by itself, it runs again after one second. If it fails or panics, that
-// delay grows exponentially up to one minute. f must not call [Node.Leave] or [Node.Close], because they wait for it.
+// and gets a higher fencing token. If f returns by itself, it runs again after about one second. If it fails or panics,
+// that delay grows exponentially up to one minute. f must not call [Node.Leave] or [Node.Close], because they wait for it.
 //
 // The name has the syntax of a kind, such as "scrape" or "device.poll". Spread panics if it is called after [Node.Join],
 // if the name is invalid, or if it is already registered. Join fails if the node handles a kind with the same name.
@@ -153,26 +154,26 @@ func (s *Tasks) superviseTasks(ctx context.Context, reg *kvregistry.Registry) {
 	var campaigns sync.WaitGroup
 	defer campaigns.Wait()
 	running := map[string]context.CancelCauseFunc{}
-	var appliedView View
+	var appliedOwners spreadOwners
 	for appliedVersion := 0; ctx.Err() == nil; {
 		keys, version := s.loadKeys()
-		view := filterParticipants(s.node.View(), s.name)
-		if version == appliedVersion && haveSameOwners(view, appliedView) {
+		owners := listSpreadOwners(s.node.View(), s.name)
+		if version == appliedVersion && slices.Equal(owners, appliedOwners) {
 			select {
 			case <-s.changed:
 			case <-ctx.Done():
 			}
 			continue
 		}
-		appliedView, appliedVersion = view, version
+		appliedOwners, appliedVersion = owners, version
 		for key, cancel := range running {
-			if cause := s.findStopCause(view, keys, key); cause != nil {
+			if cause := s.findStopCause(owners, keys, key); cause != nil {
 				cancel(cause)
 				delete(running, key)
 			}
 		}
 		for _, key := range keys {
-			if running[key] == nil && s.ownsKey(view, key) {
+			if running[key] == nil && owners.isOwner(s.node.id, key) {
 				ctx, cancel := context.WithCancelCause(ctx)
 				running[key] = cancel
 				campaigns.Go(func() { s.runTask(ctx, reg, key) })
@@ -181,17 +182,12 @@ func (s *Tasks) superviseTasks(ctx context.Context, reg *kvregistry.Registry) {
 	}
 }
 
-func (s *Tasks) ownsKey(v View, key string) bool {
-	owner, _ := v.Owner(s.name, key)
-	return owner.ID == s.node.id
-}
-
 // findStopCause returns why the task of key must stop on this node, or nil if it must not.
-func (s *Tasks) findStopCause(v View, keys []string, key string) error {
+func (s *Tasks) findStopCause(owners spreadOwners, keys []string, key string) error {
 	if _, listed := slices.BinarySearch(keys, key); !listed {
 		return errTaskRemoved
 	}
-	if s.ownsKey(v, key) {
+	if owners.isOwner(s.node.id, key) {
 		return nil
 	}
 	switch self, _ := s.node.View().Member(s.node.id); self.State {

@@ -213,7 +213,7 @@ func TestFailingTaskBacksOff(t *testing.T) {
 				return nil
 			}).Set([]string{"pump"})
 		})
-		time.Sleep(6 * time.Second) // The runs begin after 0, 1, 3 and 7 s.
+		time.Sleep(5 * time.Second) // The runs begin after 0, 1, 3 and 7 s, less up to a quarter.
 		if o := readSpread(t, n); runs.Load() != 3 || o.Failing != 1 || o.FailingKey != "pump" || o.LastError != "refused" {
 			t.Errorf("after %d runs: %+v", runs.Load(), o)
 		}

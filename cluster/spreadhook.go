@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/testing/testhook"
 )
 
@@ -15,6 +16,11 @@ func (in nodeInternals) PendingOwnership(ctx context.Context) string {
 	self, _ := in.n.View().Member(in.n.id)
 	if self.State == Online && self.Unready == in.n.checkReady(ctx) {
 		return "has not published its readiness"
+	}
+	for _, spread := range offer.Of(self).Kept {
+		if hasReadyParticipant(in.n.View(), spread) {
+			return "has not given up the tasks of the spread " + spread
+		}
 	}
 	for _, s := range in.n.spreads {
 		if pending := s.describePending(self); pending != "" {
@@ -30,20 +36,20 @@ func (s *Tasks) describePending(self Member) string {
 	if version > 0 && !slices.Contains(self.Spreads, s.name) {
 		return "is not yet known as a participant"
 	}
-	view := filterParticipants(s.node.View(), s.name)
+	owners := listSpreadOwners(s.node.View(), s.name)
 	running, backingOff, waiting := s.meter.ListKeys()
 	if len(waiting) > 0 {
 		return fmt.Sprintf("is waiting for the lock of the task %q", waiting[0])
 	}
 	started := map[string]bool{}
 	for _, key := range slices.Concat(running, backingOff) {
-		if s.findStopCause(view, keys, key) != nil {
+		if s.findStopCause(owners, keys, key) != nil {
 			return fmt.Sprintf("is still running the canceled task %q", key)
 		}
 		started[key] = true
 	}
 	for _, key := range keys {
-		if !started[key] && s.ownsKey(view, key) {
+		if !started[key] && owners.isOwner(s.node.id, key) {
 			return fmt.Sprintf("has not started the task %q", key)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/kvregistry"
 )
 
@@ -16,8 +17,8 @@ import (
 type Status struct {
 	// Live is false once the node has stopped. A stopped node cannot be restarted.
 	Live bool `json:"live"`
-	// Ready reports whether the node has joined, or is observing, and can work. It is false if NATS rejects something
-	// that the node needs, such as its connection or a subscription. It stays true while NATS is unreachable, because
+	// Ready reports whether the node has joined, or is observing, and can work. It is false once a shutdown has
+	// begun, and if NATS rejects something that the node needs, such as its connection or a subscription. It stays true while NATS is unreachable, because
 	// an outage would otherwise take every node out of service.
 	Ready bool `json:"ready"`
 	// Reason explains why the node is not ready.
@@ -52,15 +53,20 @@ func (n *Node) Status() Status {
 		Live: phase != phaseClosed, Connected: n.nc.IsConnected(), State: st.State, Incarnation: st.Incarnation,
 		Revision: st.Revision, Stale: st.Stale, StaleSince: st.StaleSince, Evicted: st.Evicted,
 	}
+	own, _ := n.loadOffer()
 	switch err := n.Err(); {
 	case err != nil:
 		out.Reason = "ended: " + err.Error()
 	case phase != phaseJoined:
 		out.Reason = string(phase)
+	case own.DescribeCondition(!own.Stopping, false, "").Rank(offer.Probe) == offer.Never:
+		out.Reason = string(phaseLeaving)
 	case st.Evicted:
 		out.Reason = "this node was declared dead and is rejoining"
 	case n.refusal.get() != nil:
 		out.Reason = n.refusal.get().Error()
+	case n.offer.isCheckOverdue.Load():
+		out.Reason = "Config.Ready does not return"
 	case n.cfg.Ready != nil:
 		if err := n.cfg.Ready(); err != nil {
 			out.Reason = err.Error()
@@ -111,14 +117,14 @@ func (n *Node) runChecks(ctx context.Context) []checkResult {
 	if !n.nc.IsConnected() {
 		return []checkResult{{"connection", fmt.Errorf("%w (%v)", nats.ErrDisconnected, n.nc.Status())}}
 	}
-	return append([]checkResult{{"connection", n.refusal.get()}}, n.checkJetStream(ctx, reg)...)
+	return append([]checkResult{{"connection", n.refusal.get()}}, n.checkJetStream(ctx, reg.Check)...)
 }
 
 // checkJetStream checks the node's member record, its consumers and the replicas of the streams concurrently.
-func (n *Node) checkJetStream(ctx context.Context, reg *kvregistry.Registry) []checkResult {
+func (n *Node) checkJetStream(ctx context.Context, checkRegistry func(context.Context) error) []checkResult {
 	parts := []checkResult{{"registry", nil}, {"consumers", nil}}
 	var both sync.WaitGroup
-	both.Go(func() { parts[0].err = reg.Check(ctx) })
+	both.Go(func() { parts[0].err = checkRegistry(ctx) })
 	both.Go(func() { parts[1].err = n.router.Check(ctx) })
 	replicas := n.checkReplicas(ctx)
 	both.Wait()

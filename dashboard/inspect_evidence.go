@@ -179,4 +179,6 @@ func (i *Inspector) trackUntimedConditions(o cluster.Overview, now time.Time) {
 }
 
 // failsReadyCheck reports whether a member's Config.Ready fails. A member that does not respond is unready too.
-func failsReadyCheck(m cluster.Member) bool { return offer.Of(m).FailsReadyCheck(m.Unready) }
+func failsReadyCheck(m cluster.Member) bool {
+	return offer.Of(m).DescribeCondition(true, m.Unready, "").Rank(offer.Probe) == offer.Never
+}

@@ -146,7 +146,7 @@ func (r *run) replacePage(ctx context.Context, j *record, n int, p jobstore.Page
 		switch {
 		case err == nil:
 			r.pages[n] = p
-		case errors.Is(err, cluster.ErrFull) && natsio.Sleep(ctx, time.Second):
+		case errors.Is(err, cluster.ErrFull) && natsio.Backoff(ctx, time.Second):
 			continue // Space frees up as old records expire.
 		case errors.Is(err, cluster.ErrTooLarge):
 			return cluster.Permanent(err)

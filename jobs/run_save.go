@@ -107,7 +107,7 @@ func (r *run) write(ctx context.Context, e jobrecord.Save) error {
 			r.claimed = true
 			r.noticeCancellation(next)
 			return nil
-		case errors.Is(err, cluster.ErrFull) && natsio.Sleep(ctx, time.Second): // Finished jobs become removable.
+		case errors.Is(err, cluster.ErrFull) && natsio.Backoff(ctx, time.Second): // Finished jobs become removable.
 			// A heartbeat may fit where more does not. Without it, the job would look abandoned and run again.
 			if !isHeartbeat && time.Since(lastHeartbeat) > heartbeatInterval {
 				_ = r.write(ctx, jobrecord.Save{}) // The next attempt meets the same problem.

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -33,7 +34,7 @@ func (r *Registry) requestAudit() {
 // auditTerms ends the terms whose records were replaced or removed without a notification, until the registry stops. It
 // reads a sample periodically, and all records after a reconnect or after it has found a loss.
 func (r *Registry) auditTerms() {
-	poll := time.After(jittered(lockPollInterval))
+	poll := time.After(natsio.Jitter(lockPollInterval))
 	var retries lockRetry
 	var retry <-chan time.Time
 	for {
@@ -41,7 +42,7 @@ func (r *Registry) auditTerms() {
 		select {
 		case <-poll:
 			isPeriodic = true
-			poll = time.After(jittered(lockPollInterval))
+			poll = time.After(natsio.Jitter(lockPollInterval))
 		case <-retry:
 		case <-r.auditNeeded:
 		case <-r.ctx.Done():

@@ -93,7 +93,7 @@ func (r *Registry) keepLifeline() *lifeline.Line {
 		case failing >= lifelinePatience && r.nc.IsConnected():
 			r.reportNoExitProof(err)
 		}
-		if !natsio.Sleep(r.ctx, jittered(min(max(failing, minLifelineDelay), maxLifelineDelay))) {
+		if !natsio.Backoff(r.ctx, min(max(failing, minLifelineDelay), maxLifelineDelay)) {
 			return nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/kvregistry/internal/buckets"
 	record "github.com/catga/catga-go/kvregistry/internal/wire"
@@ -180,7 +181,7 @@ func (r *Registry) runHolderWatch(ctx context.Context, u *lockUsers, w *holderWa
 		w.latest = reading
 		u.mu.Unlock()
 		close(reading.done)
-		r.waitForLockChange(ctx, feed, w.refresh, connection, time.After(jittered(r.locks.users.pollInterval())))
+		r.waitForLockChange(ctx, feed, w.refresh, connection, time.After(natsio.Jitter(r.locks.users.pollInterval())))
 	}
 }
 

@@ -31,6 +31,10 @@ func (r internals) LockTask(ctx context.Context, stored string, do func(context.
 	return r.runLocked(ctx, stored, 1, math.MaxInt64, do)
 }
 
+func (r internals) Recheck(ctx context.Context) error {
+	return r.check(ctx, !r.prober.hasHeartbeat.Load())
+}
+
 func (r internals) StopTerms(ctx context.Context) { r.stopTerms(ctx) }
 
 func (r internals) OutliveTerm(ctx context.Context) (context.Context, context.CancelFunc) {

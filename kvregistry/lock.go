@@ -230,7 +230,7 @@ func (r *Registry) acquirePermit(
 	var failed error // error of the last attempt
 	users, done := r.locks.users.use(name)
 	defer done()
-	polled, poll, retries := begin, time.After(jittered(lockPollInterval)), lockRetry{}
+	polled, poll, retries := begin, time.After(natsio.Jitter(lockPollInterval)), lockRetry{}
 	for connection := r.nc.Stats().Reconnects; ; {
 		current, released := r.snapshot.Load(), users.releasedSignal()
 		if c := r.nc.Stats().Reconnects; c != connection { // the notification of a release may have been lost
@@ -284,7 +284,7 @@ func (r *Registry) acquirePermit(
 			clear(known)
 		case <-poll:
 			// The interval is computed now, because most waiters of a mass failover are gone within seconds.
-			poll = time.After(jittered(lockPollInterval))
+			poll = time.After(natsio.Jitter(lockPollInterval))
 			if time.Since(polled) >= r.locks.users.pollInterval()*3/4 {
 				polled = time.Now()
 				clear(known)

@@ -1,10 +1,11 @@
 package kvregistry
 
 import (
-	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/catga/catga-go/internal/natsio"
 )
 
 const (
@@ -74,16 +75,13 @@ func (m *lagMeter) extend(timeout time.Duration) time.Duration {
 	return timeout + min(4*m.recent(), maxLagAllowance)
 }
 
-// jittered returns a random duration between 3/4 of d and d, so that nodes that fail together do not retry together.
-func jittered(d time.Duration) time.Duration { return d - rand.N(d/4+1) }
-
 // retryDelay returns the delay before the next try of something that has been failing for the given time: a quarter of
 // that time within the given bounds, with jitter. The delays thus grow exponentially.
 func retryDelay(failing, least, most time.Duration) time.Duration {
 	if failing/4 <= least {
 		return least
 	}
-	return jittered(min(failing/4, most))
+	return natsio.Jitter(min(failing/4, most))
 }
 
 // lockRetry times the retries of a lock request. The zero value is ready to use.

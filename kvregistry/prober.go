@@ -39,6 +39,7 @@ type prober struct {
 	nc           *nats.Conn
 	store        *buckets.Store
 	lifeline     atomic.Pointer[wire.Lifeline]
+	hasHeartbeat atomic.Bool // The latest write of the heartbeat has succeeded.
 	cluster      wire.Cluster
 	revision     atomic.Uint64 // revision of this node's view
 	peerRevision atomic.Uint64 // highest revision that a peer has reported
@@ -99,6 +100,7 @@ func (p *prober) writeHeartbeat(ctx context.Context, token string) error {
 		h.Server, h.Addr = p.nc.ConnectedServerId(), p.nc.ConnectedAddr()
 	}
 	err := p.store.Beat(ctx, p.id, h)
+	p.hasHeartbeat.Store(err == nil)
 	if errors.Is(err, jetstream.ErrNoStreamResponse) {
 		err = errors.Join(err, p.store.Create(ctx)) // the bucket may have been deleted
 	}

@@ -69,7 +69,7 @@ func (r *Registry) storeRetirement(ctx context.Context, id, mail string) error {
 			retired := m.With(map[string]any{"retired": true, "mail": mail})
 			_, err = r.store.Put(ctx, id, retired, m.TTL(), m.Revision)
 		}
-		if err != nil && (record.IsPermanent(err) || !natsio.Sleep(ctx, retireRetryDelay)) {
+		if err != nil && (record.IsPermanent(err) || !natsio.Backoff(ctx, retireRetryDelay)) {
 			return errors.Join(context.Cause(ctx), err)
 		}
 	}

@@ -50,7 +50,9 @@ func (r *Registry) Status() Status {
 //
 // It returns [ErrNotJoined], [ErrClosed], [ErrEvicted] if the record is missing or shows that this incarnation has
 // ended, or the error from NATS.
-func (r *Registry) Check(ctx context.Context) error {
+func (r *Registry) Check(ctx context.Context) error { return r.check(ctx, true) }
+
+func (r *Registry) check(ctx context.Context, mustWrite bool) error {
 	ctx, cancel := r.callContext(ctx)
 	defer cancel()
 	own := r.keeper.Own()
@@ -59,7 +61,7 @@ func (r *Registry) Check(ctx context.Context) error {
 		return fmt.Errorf("check: %w", context.Cause(ctx))
 	case !r.isOpen.Load():
 		return fmt.Errorf("check: %w", ErrNotJoined)
-	case !own.Ended():
+	case mustWrite && !own.Ended():
 		if err := r.prober.writeHeartbeat(ctx, own.Token); err != nil {
 			return fmt.Errorf("check: cannot write heartbeat: %w", err)
 		}

@@ -59,7 +59,7 @@ func (db *DB) runRelay(ctx context.Context, term cluster.Term) error {
 		case time.Since(lastSuccess) > resignAfter:
 			return nil
 		case err != nil:
-			natsio.Sleep(ctx, errorBackoff)
+			natsio.Backoff(ctx, errorBackoff)
 		case !more:
 			r.awaitPoll(ctx)
 		}

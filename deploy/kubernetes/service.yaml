@@ -37,6 +37,7 @@ spec:
           env:
             - { name: NATS_URL, valueFrom: { secretKeyRef: { name: orders, key: url } } }
             - { name: HTTP_ADDR, value: ":8080" }
+            - { name: GOMEMLIMIT, value: 200MiB } # The garbage collector does not know the limit below.
             - { name: SSL_CERT_DIR, value: "/etc/nats:/etc/ssl/certs" } # Go trusts the CAs in these directories.
           ports:
             - { name: http, containerPort: 8080 }

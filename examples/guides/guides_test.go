@@ -57,22 +57,20 @@ func Example_membership() {
 			if e.Member.Metadata["role"] != "api" {
 				continue
 			}
-			switch e.Kind {
-			case cluster.Joined:
-				fmt.Println("add backend", e.Member.Endpoint)
-				if err := api.Leave(ctx); err != nil { // as on SIGTERM
-					return err
-				}
-			case cluster.Left, cluster.Lost:
-				fmt.Println("remove backend", e.Member.Endpoint, "because it", e.Member.Reason)
+			if e.Member.State != cluster.Online || e.Member.Unready { // Updated reports both, before the port closes.
+				fmt.Println("remove backend", e.Member.Endpoint)
 				return nil
+			}
+			fmt.Println("use backend", e.Member.Endpoint)
+			if err := api.Leave(ctx); err != nil { // as on SIGTERM
+				return err
 			}
 		}
 		return ctx.Err()
 	})
 	// Output:
-	// add backend api-1:8080
-	// remove backend api-1:8080 because it left
+	// use backend api-1:8080
+	// remove backend api-1:8080
 }
 
 type Revoke struct{ Session string }

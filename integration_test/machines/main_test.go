@@ -20,6 +20,8 @@ import (
 var (
 	kills = flag.Int("kills", 1, "how often one of three servers is killed")
 	moves = flag.Int("moves", 1, "how many of the three servers are replaced, 1 to 3")
+
+	deployments = flag.Int("deployments", 1, "how often three copies are restarted one after the other")
 )
 
 func TestMain(m *testing.M) {
@@ -28,6 +30,9 @@ func TestMain(m *testing.M) {
 	}
 	if spec := os.Getenv(serviceEnv); spec != "" {
 		os.Exit(serviceMain(spec))
+	}
+	if spec := os.Getenv(shopEnv); spec != "" {
+		os.Exit(shopMain(spec))
 	}
 	_ = flag.Set("test.parallel", "3") // they wait most of the time
 	natstest.Long(map[string]string{"kills": "5", "moves": "3"})

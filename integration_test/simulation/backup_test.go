@@ -32,6 +32,9 @@ type backup struct {
 	// These are set if a cluster has restored the backup by itself, and has then lost two of its disks.
 	hasLostDisks bool
 	rollbackErr  error
+	// These are set if a standalone server was restored once more, under running nodes.
+	hasBystanders bool
+	bystanderErr  error
 }
 
 // withAdmin calls do with the connection of an operator.
@@ -96,6 +99,9 @@ func (w *world) restoreBackups() {
 		if b.hasLostDisks = p.Servers > 0 && b.restoreErr == nil; b.hasLostDisks {
 			b.rollbackErr = next.loseTwoDisks(b)
 		}
+		if b.hasBystanders = p.Servers == 0 && b.restoreErr == nil; b.hasBystanders {
+			b.bystanderErr = next.restoreUnderNodes()
+		}
 		next.server.Close()
 		b.restored = next.copyHistory()
 	}
@@ -130,6 +136,11 @@ var backupRules = []rule{
 		"restore-rolls-back", "backups.md#restore-embedded-servers",
 		"RestoreFrom leaves the data of a surviving server, even if that starts last.",
 		(*checker).checkRollbacks,
+	},
+	{
+		"restore-loses-new-messages", "guarantees.md#backups",
+		"Nodes that keep running during a restore handle every message that is accepted afterwards.",
+		(*checker).checkRestoresUnderNodes,
 	},
 	{
 		"backup-reorders", "guarantees.md#backups",

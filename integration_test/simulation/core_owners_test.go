@@ -55,6 +55,7 @@ type taskFault struct {
 type unreadiness struct {
 	node     string
 	from, to duration
+	isShared bool
 }
 
 // stop is the cancellation of the function of Node.Run, with the node's state in its own view.
@@ -130,7 +131,13 @@ func (w *world) performOwnerOp(p *process, op program.Op) {
 			}
 		}
 	case program.FailReady:
-		w.unready = append(w.unready, unreadiness{nameMember(op.Node), now(), now() + op.For})
+		w.unready = append(w.unready, unreadiness{nameMember(op.Node), now(), now() + op.For, false})
+	case program.FailAllReady:
+		const maxSkew = 3 * second
+		for i := range w.Nodes {
+			from := now() + maxSkew*duration((i+op.Node)%w.Nodes)/duration(max(w.Nodes-1, 1))
+			w.unready = append(w.unready, unreadiness{nameMember(i + 1), from, from + op.For, true})
+		}
 	case program.OpenSession:
 		go w.holdSession(p, op.Name)
 	}

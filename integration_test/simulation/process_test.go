@@ -151,7 +151,7 @@ func (w *world) connect(p *process) error {
 		w.register(p)
 		w.registerCore(p)
 	}
-	if w.Does(program.FailReady) {
+	if w.Does(program.FailReady) || w.Does(program.FailAllReady) {
 		return w.joinUnderRun(ctx, p)
 	}
 	return n.Join(ctx)
@@ -163,7 +163,7 @@ func (w *world) configure(p *process) cluster.Config {
 	if w.Late > 0 {
 		cfg.Sends = []cluster.Message{jobPlain{}, jobLimit{}, jobLanes{}, msgPlain{}, msgLimit{}, msgLanes{}}
 	}
-	if w.Does(program.FailReady) {
+	if w.Does(program.FailReady) || w.Does(program.FailAllReady) {
 		cfg.Ready = func() error { return w.checkReady(p) }
 	}
 	return cfg

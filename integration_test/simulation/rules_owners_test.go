@@ -30,13 +30,18 @@ var ownerRules = []rule{
 		(*checker).checkTasksLast,
 	},
 	{
+		"needless-move", ownershipSource,
+		"A failure of Ready that all nodes share moves no task.",
+		(*checker).checkSharedFailures,
+	},
+	{
 		"handover-too-early", ownershipSource,
 		"Unless a node is lost, its successor and Leave wait until a task or a lock holder has returned.",
 		(*checker).checkCleanups,
 	},
 	{
 		"unready-node-chosen", ownershipSource,
-		"Calls and tasks go to an unready node only if no other one is ready.",
+		"Calls go to an unready node only if no other one is ready, and its tasks move if it stays the only one.",
 		(*checker).checkUnreadyNodes,
 	},
 	{
@@ -61,6 +66,7 @@ const (
 	readyPoll       = 500 * millisecond
 	unreadyAfter    = 2 * second
 	readyAgainAfter = 5 * second
+	keepTasksFor    = 4 * second
 )
 
 func (k *checker) checkTaskPlacement() {
@@ -104,6 +110,33 @@ func (k *checker) checkTaskGaps() {
 }
 
 func (k *checker) checkTasksLast() {
+	for _, t := range k.listMovedTasks() {
+		if k.finds(!k.mayGainOwner(t.end, k.mayAppearUnready)) {
+			k.fail("%s is canceled on %s at %v: %v", t.Name, t.process.id, t.end, t.cause)
+		}
+	}
+}
+
+func (k *checker) checkSharedFailures() {
+	// A node that joins during a shared failure has no tasks to keep, and gets its share when it recovers.
+	hasOwnReason := func(p *process, at duration) bool {
+		return k.mayAppearUnready(p, at) && slices.ContainsFunc(k.unready, func(u unreadiness) bool {
+			failsAtJoin := u.from <= p.joined+readyPoll && p.started <= u.to
+			return u.node == p.id && u.from <= at && (!u.isShared || failsAtJoin)
+		})
+	}
+	for _, t := range k.listMovedTasks() {
+		isInSharedFailure := slices.ContainsFunc(k.unready, func(u unreadiness) bool {
+			return u.isShared && u.from <= t.end && t.end <= u.to+readyAgainAfter+2*readyPoll
+		})
+		if isInSharedFailure && k.finds(!k.mayGainOwner(t.end, hasOwnReason)) {
+			k.fail("%s is canceled on %s at %v, while all nodes are unready: %v", t.Name, t.process.id, t.end, t.cause)
+		}
+	}
+}
+
+// listMovedTasks returns the terms of tasks that were canceled on a running node although their keys stayed listed.
+func (k *checker) listMovedTasks() (moved []*term) {
 	for _, t := range k.terms {
 		key, isTask := strings.CutPrefix(t.Name, taskPrefix)
 		if !isTask || t.end >= t.process.stopping || k.isDisrupted(anyMember, t.end, t.end) {
@@ -111,18 +144,19 @@ func (k *checker) checkTasksLast() {
 		}
 		isRemoved := slices.ContainsFunc(k.lists, func(l taskList) bool { return l.since == t.end && !slices.Contains(l.keys, key) })
 		hasFailed := key == failingKey && slices.ContainsFunc(k.taskFaults, func(f taskFault) bool { return f.at == t.end })
-		if k.finds(!isRemoved && !hasFailed && !k.mayGainOwner(t.end)) {
-			k.fail("%s is canceled on %s at %v: %v", t.Name, t.process.id, t.end, t.cause)
+		if !isRemoved && !hasFailed {
+			moved = append(moved, t)
 		}
 	}
+	return moved
 }
 
 // mayGainOwner reports whether a key of a running node may move at a time, because a node has just begun to take part
 // or its readiness matters. The departure of another node is no reason.
-func (k *checker) mayGainOwner(at duration) bool {
+func (k *checker) mayGainOwner(at duration, readinessMatters func(*process, duration) bool) bool {
 	return slices.ContainsFunc(k.lives, func(p *process) bool {
 		isNew := p.started <= at && at <= max(min(p.joined, p.died), k.lists[0].since)+k.grace()
-		return anyMember(p.id) && (isNew || k.mayAppearUnready(p, at))
+		return anyMember(p.id) && (isNew || readinessMatters(p, at))
 	})
 }
 
@@ -188,7 +222,7 @@ func (k *checker) checkUnreadyNodes() {
 		at := u.to - millisecond
 		for _, t := range k.terms {
 			isRunning := strings.HasPrefix(t.Name, taskPrefix) && t.begin+k.grace() <= at && at < t.end
-			if isRunning && k.finds(k.mustBeAvoided(t.process, at, at)) {
+			if isRunning && k.finds(k.mustBeAvoided(t.process, at-keepTasksFor-readyPoll, at)) {
 				k.fail("%s runs %s at %v, although it is not ready", t.process.id, t.Name, at)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -80,7 +81,7 @@ func retryWithTimeouts(ctx context.Context, growth time.Duration, r WriteWatcher
 		}
 		if aborted { // The caller has canceled nothing, so it must not see context.Canceled.
 			err = fmt.Errorf("%w on %s (%w)", ErrNoAnswer, subject, context.DeadlineExceeded)
-		} else if err == nil || permanent || !Sleep(ctx, RetryDelay) {
+		} else if err == nil || permanent || !Backoff(ctx, RetryDelay) {
 			return err
 		}
 		if _, ok := ctx.Deadline(); !ok && time.Now().After(end) {
@@ -98,6 +99,12 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// Jitter returns a random duration between three quarters of d and d, so that those who fail together do not retry together.
+func Jitter(d time.Duration) time.Duration { return d - rand.N(d/4+1) }
+
+// Backoff is Sleep for the delay before a retry, which it shortens with Jitter.
+func Backoff(ctx context.Context, d time.Duration) bool { return Sleep(ctx, Jitter(d)) }
 
 // IsPermanent reports whether retrying a request cannot help. A full stream needs a special case, because it has the same
 // status as a server that is not ready.

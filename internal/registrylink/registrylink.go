@@ -16,6 +16,8 @@ type Registry[Term any] interface {
 	SetOffer(o offer.Offer)
 	// LockTask is like Lock for a name from wire.TaskLock, which no name of an application can produce.
 	LockTask(ctx context.Context, stored string, do func(context.Context, Term) error) error
+	// Recheck is Check for periodic use. It writes only if the latest heartbeat has failed.
+	Recheck(ctx context.Context) error
 	// StopTerms is the first step of Leave. It cancels all terms, and waits a bounded time for their functions.
 	StopTerms(ctx context.Context)
 	// OutliveTerm returns a context like ctx that StopTerms does not cancel, even if ctx belongs to a term.

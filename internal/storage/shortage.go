@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
 )
 
 // shortageMemory is how long a shortage outlasts its latest refusal. While one lasts, a member is refused at least every
@@ -32,7 +33,7 @@ func NoteShortage(nc *nats.Conn, err error) bool {
 		return false
 	}
 	memory := shortageMemory
-	if natsio.FullnessOf(err) == natsio.ServerFull && nc.ConnectedClusterName() != "" {
+	if natsio.FullnessOf(err) == natsio.ServerFull && !read.IsSingleServer(nc) {
 		memory = clusteredServerMemory
 	}
 	s, now := natsio.StateOf[shortage](nc), time.Now()

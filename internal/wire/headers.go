@@ -26,7 +26,7 @@ const (
 	HeaderKey        = "Catga-Key"        // The ordering key.
 	HeaderLane       = "Catga-Lane"       // The lane. It stays with the message in every stream.
 	HeaderRoute      = "Catga-Route"      // The target of a message that waits in the work queue for its kind's first handler.
-	HeaderBroadcast  = "Catga-Broadcast"  // Marks the retry of a broadcast, which is meant for one node alone.
+	HeaderBroadcast  = "Catga-Broadcast"  // Marks the retry or the replay of a broadcast, which is meant for one node alone.
 	HeaderKind       = "Catga-Kind"       // The kind, where the subject does not contain it.
 	HeaderSent       = "Catga-Sent"       // When the original of a copy was stored, in Unix milliseconds.
 	HeaderAccepted   = "Catga-Accepted"   // When a delayed message was sent, in Unix nanoseconds.

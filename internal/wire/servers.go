@@ -4,6 +4,15 @@ package wire
 // other than that of nats-server. The value is a Go duration.
 const MetadataElectionTimeout = "catga.election-timeout"
 
+// An embedded server announces its capacity under these keys of the server metadata, in bytes.
+const (
+	// MetadataDisk is the space for streams. Only a clustered server has it, because a standalone one refuses a stream that
+	// does not fit.
+	MetadataDisk = "catga.disk"
+	// MetadataMemory is the memory of its process.
+	MetadataMemory = "catga.memory"
+)
+
 // PingServersSubject is a request that every NATS server answers for an ordinary account, with its name and version.
 const PingServersSubject = "$SYS.REQ.ACCOUNT.PING.STATZ"
 

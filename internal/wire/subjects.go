@@ -129,6 +129,9 @@ func (c Cluster) TouchSubject(s Stream, consumer string) string {
 	return subjectPrefix + string(c) + "." + string(Touch) + "." + string(s) + "." + consumer
 }
 
+// StoppedSubject returns where a leaving node names the shared consumers whose pull requests it has given up.
+func (c Cluster) StoppedSubject() string { return c.Subject(Touch, "stopped") }
+
 // OutboxSubject returns where package sqltx announces new rows in the outbox of a database.
 func (c Cluster) OutboxSubject(database string) string { return c.Subject(Touch, "sqltx."+database) }
 

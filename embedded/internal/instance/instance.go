@@ -23,7 +23,14 @@ import (
 	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 	"github.com/catga/catga-go/embedded/internal/natsimpl/routegate"
 	"github.com/catga/catga-go/embedded/internal/natsimpl/serverlog"
+	"github.com/catga/catga-go/internal/memory"
 	"github.com/catga/catga-go/internal/wire"
+)
+
+// A leader keeps what it has sent to a replica that is catching up in memory, several times over, until that has stored it.
+const (
+	defaultCatchUp    = 64 << 20 // of nats-server
+	catchUpsPerMemory = 64
 )
 
 // Instance is a running nats-server.
@@ -98,6 +105,7 @@ func (i *Instance) createServer(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	o.JetStreamMaxCatchup = min(memory.Budget()/catchUpsPerMemory, defaultCatchUp)
 	natsimpl.MarkStarted()
 	i.addMetadata(o.Metadata)
 	i.base = o.Clone()
@@ -146,9 +154,11 @@ func (i *Instance) addMetadata(metadata map[string]string) {
 	if timeout := natsimpl.ElectionTimeout(); timeout > 0 { // Readers derive the lease of a stream's leader from it.
 		metadata[wire.MetadataElectionTimeout] = timeout.String()
 	}
+	metadata[wire.MetadataMemory] = strconv.FormatInt(memory.Budget(), 10)
 	if !i.Spec.IsClustered() || i.Spec.IsScout {
 		return
 	}
+	metadata[wire.MetadataDisk] = strconv.FormatInt(i.measureDisk(), 10)
 	metadata[wire.MetadataSyncs] = "true"
 	if i.Dir.IsRestored() {
 		metadata[wire.MetadataRestored] = "true"

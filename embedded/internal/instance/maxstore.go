@@ -8,10 +8,22 @@ import (
 	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 )
 
-// minClusterStore is the lower bound of the default MaxStore for a clustered server. A cluster accounts for new streams
-// with a delay of seconds, so it accepts more reservations than a small disk can hold, and nats-server would reject all
-// those streams after a restart. One Catga cluster reserves 5.4 GiB.
-const minClusterStore = 6 << 30
+const (
+	// minClusterStore is the lower bound of the default MaxStore for a clustered server. An empty one must accept the streams
+	// that its cluster has, and a cluster of an earlier release has reserved 5.4 GiB whatever its disks.
+	minClusterStore = 6 << 30
+	// storeHeadroom is added to the reservations, because a server that has reached its limit even refuses to shrink a stream.
+	storeHeadroom = 1 << 30
+)
+
+// measureDisk returns the space for streams: Config.MaxStore, or three quarters of the free and the held bytes. The rest is for
+// Raft logs and for blocks that are partly deleted.
+func (i *Instance) measureDisk() int64 {
+	if limit := i.Spec.Options.JetStreamMaxStore; limit > 0 {
+		return limit
+	}
+	return freeSpace(i.Dir.Path)/4*3 + dirSize(i.Dir.Path)/4*3
+}
 
 // isSmallDisk reports whether the default limit of nats-server, three quarters of the free and the held bytes, is below
 // the needed one.
@@ -23,7 +35,7 @@ func (i *Instance) defaultMaxStore() int64 {
 	if !i.Spec.IsClustered() {
 		return -1
 	}
-	needed := max(minClusterStore, filestore.SumReservations(i.Dir.Store()))
+	needed := max(minClusterStore, filestore.SumReservations(i.Dir.Store())+storeHeadroom)
 	if isSmallDisk(freeSpace(i.Dir.Path), dirSize(i.Dir.Path), needed) {
 		return needed
 	}

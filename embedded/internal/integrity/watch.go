@@ -20,6 +20,7 @@ import (
 	"github.com/catga/catga-go/embedded/internal/natsimpl/filestore"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/risk"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -154,7 +155,12 @@ func (s *Store) recordMarks(ctx context.Context, i *instance.Instance) {
 	}
 	var written map[string]filestore.Mark
 	for {
-		marks := s.locateMarks(readMarks(i), written)
+		marks := readMarks(i)
+		maps.DeleteFunc(marks, func(name string, _ filestore.Mark) bool { // They expire anyway, and change while all else is idle.
+			_, l, _ := wire.ParseStream(name)
+			return l.Stream == wire.Heartbeats
+		})
+		marks = s.locateMarks(marks, written)
 		if !natsio.Sleep(ctx, interval) {
 			return
 		}

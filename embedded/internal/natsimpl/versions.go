@@ -9,7 +9,7 @@ import (
 
 // verifiedVersions lists the releases of nats-server whose source was reviewed for this tree, and with which the tests of
 // package embedded and the differential test in integration_test/disks have passed.
-const verifiedVersions = "2.15.3"
+const verifiedVersions = "2.15.3 2.15.4"
 
 // Support says how far this tree relies on a version of nats-server:
 //

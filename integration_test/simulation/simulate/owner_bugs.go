@@ -4,7 +4,7 @@ var ownerBugs = []bug{
 	{
 		name: "removed-task-runs", feature: "spreads", features: "only,send,any,nodes,spread",
 		under: "cluster", function: "Tasks.findStopCause",
-		new: "if $on && s.ownsKey(v, key) { return nil }",
+		new: "if $on && owners.isOwner(s.node.id, key) { return nil }",
 	},
 	{
 		name: "set-restarts-tasks", feature: "spreads", features: "only,send,any,nodes,spread",
@@ -13,8 +13,8 @@ var ownerBugs = []bug{
 	},
 	{
 		name: "task-not-adopted", feature: "spreads", features: "only,send,any,nodes,faults,storm,kill,spread",
-		under: "cluster", function: "haveSameOwners",
-		new: "if $on && len(a.Members) < len(b.Members) { return true }",
+		under: "cluster", function: "Tasks.superviseTasks",
+		old: "slices.Equal(owners, appliedOwners)", new: "($0 || $on && len(owners) < len(appliedOwners))",
 	},
 	{
 		name: "task-lock-per-node", feature: "spreads", features: "only,send,any,nodes,faults,storm,leave,spread",
@@ -23,12 +23,18 @@ var ownerBugs = []bug{
 	},
 	{
 		name: "readiness-not-debounced", feature: "readiness", features: "only,send,any,nodes,spread,readiness",
-		under: "cluster", function: "readiness.recordCheck",
-		new: "if $on { r.wasReady = false }",
+		under: "cluster", function: "Node.publishReadiness",
+		old: "hasChanged := state.recordCheck(ready, time.Now())",
+		new: "if $on { state.wasReady = false }; $0; if $on && hasChanged { own.Spreads = nil }",
+	},
+	{
+		name: "shared-failure-moves-tasks", feature: "readiness", features: "only,send,any,nodes,spread,readiness",
+		under: "cluster", function: "keptTasks.recordPoll",
+		new: "if $on { clear(k) }",
 	},
 	{
 		name: "calls-ignore-readiness", feature: "readiness", features: "only,send,any,nodes,calls,readiness",
-		under: "routing/internal/members", function: "Criteria.rankAvailability",
+		under: "routing/internal/members", function: "Criteria.describeWork",
 		new: "if $on { c.PreferReady = false }",
 	},
 	{

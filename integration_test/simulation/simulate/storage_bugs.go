@@ -12,6 +12,16 @@ var storageBugs = []bug{
 		old: "if isTransient(s.Name)", new: `$0 || $on && s.Name == "catga_test_KEYS"`,
 	},
 	{
+		name: "worker-ignores-epoch", feature: "backups", features: "only,send,any,key,backup",
+		under: "routing/internal/keys", function: "worker.observeTerm",
+		new: "if $on { o.Epoch = 0 }",
+	},
+	{
+		name: "drop-all-guesses", feature: "inspection", program: "drop-all-misses-job",
+		under: "internal/inspect/queued", function: "consumerQueue.readDelivered",
+		old: "q.isUnsure = q.isUnsure || !isSure", new: "if !$on { $0 }",
+	},
+	{
 		name: "restore-ignores-survivor", feature: "backups", features: "only,send,any,cluster,disk,backup",
 		under: "embedded/internal/staging", function: "survey.haveData",
 		new: "if $on { return false }",

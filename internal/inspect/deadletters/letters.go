@@ -1,6 +1,7 @@
 package deadletters
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,8 @@ type Letters struct {
 	Read func(read.Message) Letter
 	// Again resends the message of a dead letter. Repeated calls for one letter are deduplicated.
 	Again func(context.Context, Letter) error
+	// CheckDrop, if not nil, returns an error if a dead letter must stay.
+	CheckDrop func(context.Context, Letter) error
 
 	index index
 }
@@ -248,7 +251,7 @@ func (d *Letters) Replay(ctx context.Context, seq uint64) error {
 	if err := d.Again(ctx, l); err != nil && !errors.Is(err, outcome.ErrDuplicate) {
 		return err
 	}
-	if err := d.Drop(ctx, seq); !errors.Is(err, outcome.ErrNoDeadLetter) {
+	if err := d.remove(ctx, seq); !errors.Is(err, outcome.ErrNoDeadLetter) {
 		return err
 	}
 	return nil
@@ -256,6 +259,23 @@ func (d *Letters) Replay(ctx context.Context, seq uint64) error {
 
 // Drop removes a dead letter. If it does not exist, the error wraps outcome.ErrNoDeadLetter.
 func (d *Letters) Drop(ctx context.Context, seq uint64) error {
+	m, err := d.readFromLeader(ctx, read.Query{Seq: seq})
+	if err != nil {
+		return fmt.Errorf("drop dead letter %d: %w", seq, err)
+	}
+	return d.dropLetter(ctx, d.Read(m))
+}
+
+func (d *Letters) dropLetter(ctx context.Context, l Letter) error {
+	if d.CheckDrop != nil {
+		if err := d.CheckDrop(ctx, l); err != nil {
+			return fmt.Errorf("drop dead letter %d: %w", l.Seq, err)
+		}
+	}
+	return d.remove(ctx, l.Seq)
+}
+
+func (d *Letters) remove(ctx context.Context, seq uint64) error {
 	removed := false
 	err := natsio.RetryTransient(ctx, func(ctx context.Context) (err error) {
 		removed, err = write.Delete(ctx, d.NC, d.Stream, seq)
@@ -280,18 +300,22 @@ func (d *Letters) ReplayAll(ctx context.Context, f Filter) (int, error) {
 	if f.PerSecond > 0 {
 		pause = time.Duration(float64(time.Second) / f.PerSecond)
 	}
-	return d.forEachMatch(ctx, f, pause, d.Replay)
+	return d.forEachMatch(ctx, f, pause, func(ctx context.Context, l Letter) error { return d.Replay(ctx, l.Seq) })
 }
 
 // DropAll drops the dead letters that match f and returns their number.
 func (d *Letters) DropAll(ctx context.Context, f Filter) (int, error) {
-	return d.forEachMatch(ctx, f, 0, d.Drop)
+	return d.forEachMatch(ctx, f, 0, d.dropLetter)
 }
 
-func (d *Letters) forEachMatch(ctx context.Context, f Filter, pause time.Duration, do func(context.Context, uint64) error) (done int, err error) {
+// forEachMatch passes over the dead letters for which do returns a [MustStay] error, and returns the first of those at the end.
+func (d *Letters) forEachMatch(
+	ctx context.Context, f Filter, pause time.Duration, do func(context.Context, Letter) error,
+) (done int, err error) {
 	if f.Limit < 0 { // Find would take it for no limit
 		return 0, outcome.Invalid(fmt.Errorf("DeadFilter.Limit is %d: it must be positive, or 0 for no limit", f.Limit))
 	}
+	var refusal error
 	begin := time.Now()
 	for l, err := range d.Find(ctx, f) {
 		if err != nil {
@@ -300,7 +324,11 @@ func (d *Letters) forEachMatch(ctx context.Context, f Filter, pause time.Duratio
 		if !natsio.Sleep(ctx, time.Until(begin.Add(time.Duration(done)*pause))) {
 			return done, outcome.Ended(ctx)
 		}
-		err := do(ctx, l.Seq)
+		err := do(ctx, l)
+		if _, mustStay := errors.AsType[*stayError](err); mustStay {
+			refusal = cmp.Or(refusal, err)
+			continue
+		}
 		if errors.Is(err, outcome.ErrNoDeadLetter) { // Another caller was faster.
 			continue
 		}
@@ -309,5 +337,12 @@ func (d *Letters) forEachMatch(ctx context.Context, f Filter, pause time.Duratio
 		}
 		done++
 	}
-	return done, nil
+	return done, refusal
 }
+
+// MustStay marks the reason why one dead letter is neither replayed nor dropped, so that it does not hold up the others.
+func MustStay(reason error) error { return &stayError{reason} }
+
+type stayError struct{ error }
+
+func (e *stayError) Unwrap() error { return e.error }

@@ -29,6 +29,8 @@ type consumerQueue struct {
 	// These fields decide whether one purge can replace the deletes of a batch.
 	delivered uint64 // the last delivery when the scan began; unknown messages before it may be running
 	undropped int    // waiting messages that were read and not dropped
+
+	hasExtendedEnd bool // see extendEnd
 }
 
 func (s *scan) openConsumer(ctx context.Context, name queueName) (queue, error) {
@@ -85,6 +87,9 @@ func (q *consumerQueue) read(ctx context.Context, after uint64, size int) (batch
 			return b, err
 		}
 	}
+	if err := q.extendEnd(ctx); err != nil {
+		return batch{}, err
+	}
 	if after <= last && q.countsWithoutReading() {
 		return batch{counted: int(q.state.NumPending), scanned: int(q.state.NumPending), last: q.end}, nil
 	}
@@ -105,6 +110,16 @@ func (q *consumerQueue) read(ctx context.Context, after uint64, size int) (batch
 	return b, nil
 }
 
+// extendEnd makes a purge cover the messages that nodes have handed back as copies before they were asked what they hold.
+func (q *consumerQueue) extendEnd(ctx context.Context) error {
+	if !q.dropping || q.base != wire.Work || q.hasExtendedEnd {
+		return nil
+	}
+	last, _, err := read.Last(ctx, q.NC, q.stream, q.subject)
+	q.end, q.hasExtendedEnd = max(q.end, last.Seq), err == nil
+	return err
+}
+
 // countsWithoutReading reports whether the consumer's own count of undelivered messages answers the scan. The
 // count lags behind the latest sends, so a short queue is read.
 func (q *consumerQueue) countsWithoutReading() bool {
@@ -117,7 +132,7 @@ func (q *consumerQueue) countsWithoutReading() bool {
 //
 // The latter are unacknowledged and on no node. The first message after the ack floor is unacknowledged, and so are all
 // of them if their number is the one that the server reports. Otherwise the rest cannot be told from finished messages,
-// and is omitted until the first one has left.
+// and is omitted until the first one has left. A purge then has to look again.
 func (q *consumerQueue) readDelivered(ctx context.Context, after uint64, size int) (batch, error) {
 	before := q.state
 	held, complete, err := q.askHeld(ctx, q.name)
@@ -125,26 +140,43 @@ func (q *consumerQueue) readDelivered(ctx context.Context, after uint64, size in
 		return batch{}, err
 	}
 	var unstarted, returned []uint64
+	isSure := complete
 	for seq, h := range held {
 		if h.Waiting && !h.BackedUp {
 			unstarted = append(unstarted, seq)
 		}
+		isSure = isSure && !h.Returning
 	}
-	last := before.Delivered.Stream
-	if complete && before.NumAckPending > countUnacknowledged(held) {
-		if returned, err = q.listReturned(ctx); err != nil {
+	last, hasUnheld := before.Delivered.Stream, before.NumAckPending > countUnacknowledged(held)
+	isPaused := false
+	if q.base == wire.Work && (hasUnheld || q.dropping && !isSure) {
+		pauses, err := q.ReadPauses(ctx)
+		if err != nil {
 			return batch{}, err
 		}
-		if len(returned) < before.NumAckPending && len(returned) > 0 && len(unstarted) == 0 {
+		_, isPaused = pauses[q.name.part]
+	}
+	isSure = isSure || !isPaused // Unless the kind is paused, a message that is on the move may start anyway.
+	// A node with a free slot receives any returned message. The pull requests of a paused kind do not count: their nodes have
+	// withdrawn them, and a subscriber to ">" keeps them alive.
+	isBeingDelivered := q.base == wire.Work && before.NumWaiting > 0 && !isPaused
+	if complete && hasUnheld && !isBeingDelivered {
+		if returned, err = q.listUnacknowledged(ctx); err != nil {
+			return batch{}, err
+		}
+		hasAll := len(returned) >= before.NumAckPending
+		if !hasAll && len(returned) > 0 && len(unstarted) == 0 {
 			last = returned[0] // If the caller drops it, the next read identifies the next one.
 		}
 		if err := q.refresh(ctx); err != nil {
 			return batch{}, err
 		}
 		if q.state.Delivered.Consumer != before.Delivered.Consumer || q.state.NumAckPending != before.NumAckPending {
-			returned = nil // The answers of the nodes describe another moment.
+			returned, hasAll = nil, !isPaused // The answers of the nodes describe another moment.
 		}
+		isSure = isSure && hasAll
 	}
+	q.isUnsure = q.isUnsure || !isSure
 	unstarted = append(unstarted, slices.DeleteFunc(returned, func(seq uint64) bool { _, ok := held[seq]; return ok })...)
 	unstarted = slices.DeleteFunc(unstarted, func(seq uint64) bool { return seq <= after || seq > last })
 	slices.Sort(unstarted)
@@ -160,18 +192,6 @@ func (q *consumerQueue) readDelivered(ctx context.Context, after uint64, size in
 		b.waiting = append(b.waiting, q.Decode(m, m.Subject))
 	}
 	return b, err
-}
-
-// listReturned is listUnacknowledged, but returns nothing while a node has a free slot and so receives any returned message.
-// The pull requests of a paused kind do not count: their nodes have withdrawn them, and a subscriber to ">" keeps them alive.
-func (q *consumerQueue) listReturned(ctx context.Context) ([]uint64, error) {
-	if q.base == wire.Work && q.state.NumWaiting > 0 {
-		pauses, err := q.ReadPauses(ctx)
-		if _, isPaused := pauses[q.name.part]; !isPaused {
-			return nil, err
-		}
-	}
-	return q.listUnacknowledged(ctx)
 }
 
 // listUnacknowledged returns all unacknowledged messages if it can identify them, and otherwise the first one.

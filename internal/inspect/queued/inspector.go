@@ -13,6 +13,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobstore"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/pace"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -70,18 +71,41 @@ func (in *Inspector) Count(ctx context.Context, f Filter) (int, error) {
 	return s.progress.Matched, err
 }
 
+// A purge that could not identify all delivered messages is repeated, until the handlers in front of them have returned.
+const (
+	dropAgainDelay = 250 * time.Millisecond
+	dropAgainFor   = 20 * time.Second
+)
+
+var errUnidentified = fmt.Errorf("%w: some messages were delivered and have come back, and NATS cannot tell them from finished "+
+	"ones while an earlier one is running or does not match: repeat the drop later, or with only the kind", outcome.ErrUnconfirmed)
+
 // DropAll removes the messages that match f and returns their number, also after an error.
 func (in *Inspector) DropAll(ctx context.Context, f Filter) (dropped int, err error) {
 	if !f.isSelective() && !f.All {
 		return 0, outcome.Invalid(errUnselective)
 	}
-	s := &scan{Inspector: in, filter: f, dropping: true}
-	err = s.run(ctx, func(q queue, b batch) (bool, error) {
-		n, err := s.dropBatch(ctx, q, b)
-		dropped += n
-		return true, err
-	})
-	return dropped, errors.Join(err, s.finishDrops(ctx))
+	for giveUp := (time.Time{}); ; f.Progress = nil {
+		s := &scan{Inspector: in, filter: f, dropping: true}
+		err = s.run(ctx, func(q queue, b batch) (bool, error) {
+			n, err := s.dropBatch(ctx, q, b)
+			dropped += n
+			return true, err
+		})
+		isAtLimit := f.Limit > 0 && s.progress.Matched >= f.Limit
+		if err = errors.Join(err, s.finishDrops(ctx)); err != nil || !s.isUnsure || isAtLimit {
+			return dropped, err
+		}
+		if f.Limit = max(f.Limit-s.progress.Matched, 0); giveUp.IsZero() {
+			giveUp = time.Now().Add(dropAgainFor)
+		}
+		if f.SentBefore.IsZero() { // Otherwise a busy sender would keep the purge going.
+			f.SentBefore = in.Jobs.Now()
+		}
+		if time.Now().After(giveUp) || !natsio.Sleep(ctx, dropAgainDelay) {
+			return dropped, errUnidentified
+		}
+	}
 }
 
 // Get returns the message with a reference.

@@ -58,6 +58,7 @@ type scan struct {
 	release     map[queueName][]uint64                // see releaseHeld
 	hasCanceled bool                                  // whether a drop has canceled a job
 	refusal     error                                 // why a job has kept its message from being dropped
+	isUnsure    bool                                  // whether a purge has met delivered messages that it could not tell from finished ones
 	tooLate     int                                   // the dropped messages that a node had started
 	blockers    []Message                             // see dropBatch
 	withdrawing []*dispatchedQueue                    // see removeWithdrawn

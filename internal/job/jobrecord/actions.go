@@ -93,6 +93,14 @@ func (r *Record) judgeRunNow(now time.Time) verdict {
 // NeedsDeadLetter reports whether only the replay of a dead letter can resume the job.
 func (r *Record) NeedsDeadLetter() bool { return r.IsRetryable() && !r.Lost }
 
+// RefuseDeadLetterDrop returns an error if the job's undos could never run without its dead letter.
+func (r *Record) RefuseDeadLetterDrop(now time.Time) error {
+	if r.Phase(now) != PhaseUndoFailed || !r.NeedsDeadLetter() {
+		return nil
+	}
+	return r.Refuse(ActionDrop, now)
+}
+
 func (r *Record) judgeReplay() verdict {
 	if r.Lost && !r.canResend() {
 		return refused

@@ -70,6 +70,15 @@ func (r Reporter) ReportDeadLetter(ctx context.Context, id, kind string, h nats.
 	return err
 }
 
+// CheckDeadLetterDrop returns an error that wraps jobrecord.ErrNotDroppable if a job needs the dead letter with a sequence.
+func (r Reporter) CheckDeadLetterDrop(ctx context.Context, id, kind string, h nats.Header, letter uint64) error {
+	c, err := r.store.updateIfJob(ctx, id, jobrecord.Sequence{})
+	if j := &c.After; err == nil && j.Kind == kind && !j.IsOtherIncarnation(h.Get(wire.HeaderJob)) && letter > j.Letter {
+		return j.RefuseDeadLetterDrop(r.Now())
+	}
+	return err
+}
+
 // ReportReplay reopens the job of a dead letter and calls resend. If that is refused, the job has failed again.
 //
 // A record that cannot be updated does not prevent the replay, because a replayed message also reopens its job.

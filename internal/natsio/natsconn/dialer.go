@@ -3,6 +3,9 @@ package natsconn
 import (
 	"cmp"
 	"net"
+	"net/url"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +23,7 @@ type dialer struct {
 	custom       nats.CustomDialer // the caller's dialer, or nil
 	standard     net.Dialer
 	watchSilence bool
+	wasDropped   atomic.Bool // The other end has closed the last connection, and no attempt has followed yet.
 }
 
 // installDialer makes o use growing timeouts and delays. It builds on the dialer, timeout and delay that o already has,
@@ -48,7 +52,36 @@ func installDialer(o *nats.Options) *dialer {
 		}
 		return wait + jitter(spread) + extra
 	}
+	if o.ReconnectToServerCB == nil && o.InProcessServer == nil {
+		configured := slices.Clone(o.Servers)
+		o.ReconnectToServerCB = func(pool []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
+			return d.chooseFirstServer(pool, configured), 0
+		}
+	}
 	return d
+}
+
+// chooseFirstServer returns a configured server for the first attempt after a drop, and otherwise nil, which leaves the choice
+// to nats.go. That would begin with the addresses that the servers advertise, which are out of reach behind a load balancer.
+func (d *dialer) chooseFirstServer(pool []nats.Server, configured []string) *nats.Server {
+	if !d.wasDropped.Swap(false) || len(pool) <= len(configured) {
+		return nil
+	}
+	for i, s := range pool {
+		if slices.ContainsFunc(configured, func(text string) bool { return isSameServer(text, s.URL) }) {
+			return &pool[i]
+		}
+	}
+	return nil
+}
+
+// isSameServer reports whether a configured URL is an entry of the pool, to which nats.go adds a missing port.
+func isSameServer(configured string, entry *url.URL) bool {
+	if !strings.Contains(configured, "://") {
+		configured = "nats://" + configured
+	}
+	u, err := url.Parse(configured)
+	return err == nil && u.Hostname() == entry.Hostname() && cmp.Or(u.Port(), entry.Port()) == entry.Port()
 }
 
 // Dial implements nats.CustomDialer.
@@ -150,6 +183,8 @@ func (s *socket) Read(p []byte) (int, error) {
 	switch {
 	case err != nil && s.stale:
 		err = nats.ErrStaleConnection
+	case err != nil && s.phase >= handshakeEnded && !s.closed:
+		s.dialer.wasDropped.Store(true)
 	case s.phase == awaitingGreeting && n > 0:
 		s.phase, s.greeted = loggingIn, time.Now()
 		_ = s.Conn.SetDeadline(time.Now().Add(s.dialer.beginLogin())) // If this fails, so does the next read.

@@ -100,7 +100,7 @@ func Ensure(ctx context.Context, nc *nats.Conn, o Options, want ...jetstream.Str
 			a.Log.Warn("NATS is not ready; retrying", "err", reason)
 			said = time.Now()
 		}
-		if !natsio.Sleep(ctx, pause) {
+		if !natsio.Backoff(ctx, pause) {
 			return fmt.Errorf("%w (%w)", reason, context.Cause(ctx))
 		}
 	}
@@ -114,6 +114,7 @@ type provisioner struct {
 	timeout         time.Duration // The timeout of each request.
 	defaultReplicas bool          // Replicas was not set explicitly.
 	maxBytes        int64         // The largest size that the servers may still accept.
+	capacity        read.ServerCapacity
 	created         []jetstream.StreamConfig
 	existing        map[string]jetstream.StreamConfig // The streams that have been looked up or created, by name.
 
@@ -147,7 +148,7 @@ func (a *provisioner) provisionOnce(ctx context.Context, want []jetstream.Stream
 	if err != nil {
 		return err
 	}
-	a.Replicas = cmp.Or(a.Replicas, usual)
+	a.Replicas, a.capacity = cmp.Or(a.Replicas, usual), read.Capacity(ctx, a.nc)
 	for i := range missing {
 		if err := a.createStream(ctx, missing[i:]); err != nil {
 			return err
@@ -238,6 +239,10 @@ func (a *provisioner) createStream(ctx context.Context, missing []jetstream.Stre
 	c := missing[0]
 	c.Replicas = a.Replicas
 	wanted := cmp.Or(max(c.MaxBytes, 0), a.MaxBytes, defaultBytes)
+	if !a.hasRequestedSize(c) {
+		s, _ := a.Cluster.LookupStream(c.Name)
+		wanted = fitServers(wanted, s, a.capacity)
+	}
 	planned, storage, err := a.planStream(ctx, wanted, missing)
 	if err != nil {
 		return explainStreamError(err, c)
@@ -261,7 +266,7 @@ func (a *provisioner) createStream(ctx context.Context, missing []jetstream.Stre
 		})
 		switch {
 		case natsio.Code(err) == codeReplicasNotSupported && a.defaultReplicas && a.Replicas > 1:
-			a.Replicas = 1 // A single server with a leaf node reports a cluster name.
+			a.Replicas = 1 // JetStream is a single server behind a leaf node, or has one.
 			return a.createStream(ctx, missing)
 		case err == nil && chosen:
 			return nil

@@ -84,6 +84,12 @@ func (a *provisioner) countShares(ctx context.Context, missing []jetstream.Strea
 			others = append(others, name)
 		}
 	}
+	stores, _ := StateStreams(ctx, a.nc, a.Cluster) // They only make countReplicas more exact.
+	for _, name := range readableStreams(ctx, a.nc, stores) {
+		if _, isKnown := a.existing[name]; !isKnown {
+			_, _ = a.readConfig(ctx, name)
+		}
+	}
 	shares := len(missing) + spareStreams
 	for _, name := range readableStreams(ctx, a.nc, others) {
 		_, err := a.readConfig(ctx, name)

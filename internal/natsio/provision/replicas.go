@@ -26,14 +26,16 @@ var ErrFewerReplicas = errors.New("a stream has fewer replicas than the cluster'
 
 // Server describes the server at the other end of a connection.
 type Server struct {
-	Version   string
-	Clustered bool // A single server with a leaf node reports a cluster too.
+	Version string
+	// Clustered means that JetStream may have several servers, which a client behind a leaf node cannot see. It says so when
+	// it refuses a replicated stream.
+	Clustered bool
 }
 
 // ConnectedServer returns false while nc is not connected, when nats.go reports every property as empty.
 func ConnectedServer(nc *nats.Conn) (Server, bool) {
 	reconnects, connected := nc.Stats().Reconnects, nc.IsConnected()
-	s := Server{Version: nc.ConnectedServerVersion(), Clustered: nc.ConnectedClusterName() != ""}
+	s := Server{Version: nc.ConnectedServerVersion(), Clustered: !read.IsSingleServer(nc)}
 	return s, connected && nc.IsConnected() && nc.Stats().Reconnects == reconnects
 }
 
@@ -122,7 +124,7 @@ func readableStreams(ctx context.Context, nc *nats.Conn, names []string) []strin
 func (a *provisioner) chooseReplicas(ctx context.Context, server Server, known Replication) (int, error) {
 	var names []string
 	for l := range wire.Layout() {
-		if a.Cluster != "" && !l.OnDemand && (server.Clustered || read.MayCrossLeafNode(a.nc)) {
+		if a.Cluster != "" && !l.OnDemand && server.Clustered {
 			names = append(names, a.Cluster.Stream(l.Stream))
 		}
 	}

@@ -5,6 +5,9 @@ import (
 	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 const (
@@ -13,6 +16,28 @@ const (
 	minStreamBytes = 1 << 20
 	memoryBytes    = 128 << 20 // The default size of an in-memory stream.
 )
+
+// fitServers lowers the default size of a stream to what the smallest embedded server can hold. A cluster accounts for its
+// reservations seconds late, so it would accept streams that its disks cannot hold.
+func fitServers(want int64, s wire.NamedStream, c read.ServerCapacity) int64 {
+	// All streams of the layout and three state stores fit, because those of the registry are small.
+	const streamsPerDisk = 16
+	// nats-server keeps every subject in memory, which takes up to as many bytes as a small message on disk.
+	const indexedStreamsPerMemory = 4
+	limits := []int64{c.Disk / streamsPerDisk}
+	switch is := func(other wire.Stream) bool { return s.Short == other.ShortName() }; {
+	case s.Store != "", is(wire.Jobs), is(wire.Later), is(wire.Waits): // They have a subject for each message.
+		limits = append(limits, c.Memory/indexedStreamsPerMemory)
+	case is(wire.Keys), is(wire.Lanes): // Their dispatchers need about an eighth of the size of a small message.
+		limits = append(limits, c.Memory)
+	}
+	for _, limit := range limits {
+		if limit > 0 {
+			want = min(want, max(limit&^(minStreamBytes-1), minStreamBytes))
+		}
+	}
+	return want
+}
 
 // selectTier returns the limits for streams with that many replicas, and how often the size of such a stream counts
 // toward them.
@@ -66,15 +91,13 @@ func planAfterRefusal(refused int64, created []jetstream.StreamConfig, shares in
 	return max(certain, refused/int64(shares), minStreamBytes)
 }
 
-// countReplicas corrects the reservations of an account without tiers for the given streams. The server reports the size
-// of each stream once, but reserves it for each replica.
+// countReplicas raises the reservations of an account without tiers to at least those of the given streams. A server reserves
+// the size of a stream for each replica, but before nats-server 2.15.4 it reports that size only once.
 func countReplicas(account *jetstream.Tier, streams map[string]jetstream.StreamConfig) {
+	reserved := map[jetstream.StorageType]uint64{}
 	for _, c := range streams {
-		more := uint64(max(c.MaxBytes, 0) * int64(max(c.Replicas-1, 0)))
-		if c.Storage == jetstream.MemoryStorage {
-			account.ReservedMemory += more
-		} else {
-			account.ReservedStore += more
-		}
+		reserved[c.Storage] += uint64(max(c.MaxBytes, 0) * int64(max(c.Replicas, 1)))
 	}
+	account.ReservedMemory = max(account.ReservedMemory, reserved[jetstream.MemoryStorage])
+	account.ReservedStore = max(account.ReservedStore, reserved[jetstream.FileStorage])
 }

@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 func TestSize(t *testing.T) {
@@ -36,5 +39,39 @@ func TestSize(t *testing.T) {
 				t.Errorf("%d bytes in %v, want %d in %v", got, storage, c.want, c.storage)
 			}
 		})
+	}
+}
+
+func TestDefaultSizesFitTheSmallestServer(t *testing.T) {
+	const mb, c = 1 << 20, wire.Cluster("shop")
+	small := read.ServerCapacity{Disk: 768 * mb, Memory: 128 * mb}
+	for _, tt := range []struct {
+		stream   string
+		capacity read.ServerCapacity
+		want     int64
+	}{
+		{"work", read.ServerCapacity{}, 1024 * mb},
+		{"jobs", read.ServerCapacity{Disk: 100 << 30, Memory: 8 << 30}, 1024 * mb},
+		{"work", small, 48 * mb},
+		{"jobs", small, 32 * mb},
+		{"state.accounts", small, 32 * mb},
+		{"work", read.ServerCapacity{Memory: 128 * mb}, 1024 * mb},
+		{"keys", read.ServerCapacity{Memory: 128 * mb}, 128 * mb},
+		{"work", read.ServerCapacity{Disk: mb}, minStreamBytes},
+	} {
+		s, _ := c.LookupStream(tt.stream)
+		if got := fitServers(1024*mb, s, tt.capacity); got != tt.want {
+			t.Errorf("%s on %+v gets %d MiB, want %d", tt.stream, tt.capacity, got/mb, tt.want/mb)
+		}
+	}
+}
+
+func TestReplicasCountOnceWithEveryServer(t *testing.T) {
+	streams := map[string]jetstream.StreamConfig{"a": {MaxBytes: 100, Replicas: 3}, "b": {MaxBytes: 10, Replicas: 1}}
+	for _, reported := range []uint64{110, 310} {
+		account := jetstream.Tier{ReservedStore: reported}
+		if countReplicas(&account, streams); account.ReservedStore != 310 {
+			t.Errorf("a report of %d bytes counts as %d", reported, account.ReservedStore)
+		}
 	}
 }

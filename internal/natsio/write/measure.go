@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/flight"
+	"github.com/catga/catga-go/internal/natsio/read"
 )
 
 // oldestGroupingServer is known to sync a batch once. Version 2.14 syncs each of its messages.
@@ -19,7 +20,7 @@ func syncsBatchOnce(nc *nats.Conn) bool {
 }
 
 // isStandalone reports whether nc is connected to a server that is neither part of a cluster nor a leaf node.
-func isStandalone(nc *nats.Conn) bool { return nc.ConnectedClusterName() == "" && nc.IsConnected() }
+func isStandalone(nc *nats.Conn) bool { return read.IsSingleServer(nc) && nc.IsConnected() }
 
 // reachVerdict reports whether the stream gains from atomic batches. If that depends on how slow individual writes are, it
 // stores the sample, and returns those attempts.

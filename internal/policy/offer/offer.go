@@ -14,6 +14,8 @@ type Offer struct {
 	Level   wire.Level `json:"level,omitempty"`
 	Spreads []string   `json:"spreads,omitempty"` // sorted names of the spreads in which it takes part
 	Unready bool       `json:"unready,omitempty"` // its readiness check fails
+	// Kept lists the spreads whose tasks it keeps although it is unready, because their other members may share its failure.
+	Kept []string `json:"kept,omitempty"`
 	// Stopping means that the application is shutting down, while the handlers and dispatchers still serve its last
 	// requests.
 	Stopping bool `json:"stopping,omitempty"`
@@ -54,12 +56,21 @@ func (s Standing) HasPredecessor(incarnation uint64) bool {
 
 // Equal reports whether two offers are the same, apart from their Standing.
 func (o Offer) Equal(p Offer) bool {
-	return o.Level == p.Level && o.Unready == p.Unready && o.Stopping == p.Stopping && slices.Equal(o.Spreads, p.Spreads)
+	return o.Level == p.Level && o.Unready == p.Unready && o.Stopping == p.Stopping &&
+		slices.Equal(o.Spreads, p.Spreads) && slices.Equal(o.Kept, p.Kept)
 }
 
-// FailsReadyCheck reports whether a member that is shown as unready is so by its own account, and not merely unresponsive.
-func (o Offer) FailsReadyCheck(isShownUnready bool) bool {
-	return isShownUnready && (o.Unready || !o.IsUnresponsive)
+// DescribeCondition returns the condition of a member in package cluster, whose Unready includes that it is unresponsive.
+// spread may be empty.
+func (o Offer) DescribeCondition(isOnline, isShownUnready bool, spread string) Condition {
+	c := Condition{
+		IsUnready: isShownUnready && (o.Unready || !o.IsUnresponsive), IsUnresponsive: isShownUnready && o.IsUnresponsive,
+		KeepsTasks: slices.Contains(o.Kept, spread),
+	}
+	if !isOnline {
+		c.Stage = Stopping // That package ranks only work that ends with the first stage.
+	}
+	return c
 }
 
 // Field carries an Offer in a public struct. Embedded under an unexported alias, it adds nothing to that struct's API.

@@ -69,7 +69,7 @@ func (b *Ballast) Restore(ctx context.Context) error {
 
 // Release deletes one part, and reports whether a refused write is worth another attempt.
 func (b *Ballast) Release(ctx context.Context) bool {
-	return b.deletePart(ctx) && (b.NC.ConnectedClusterName() == "" || natsio.Sleep(ctx, usageDelay))
+	return b.deletePart(ctx) && (read.IsSingleServer(b.NC) || natsio.Sleep(ctx, usageDelay))
 }
 
 // deletePart reports whether there was a part to delete.

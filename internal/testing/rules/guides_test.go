@@ -108,3 +108,17 @@ func TestArchitectureNamesFunctions(t *testing.T) {
 		}
 	}
 }
+
+// TestRecipesRun checks that examples/guides has the code of each recipe.
+func TestRecipesRun(t *testing.T) {
+	tested := read(t, "examples/guides/recipes_test.go")
+	blocks := regexp.MustCompile("(?s)\n```go\n(.*?)\n```").FindAllStringSubmatch(read(t, "docs/recipes.md"), -1)
+	if len(blocks) == 0 {
+		t.Error("docs/recipes.md has no Go block")
+	}
+	for _, m := range blocks {
+		if !strings.Contains(tested, m[1]) {
+			t.Errorf("examples/guides lacks this recipe:\n%s", m[1])
+		}
+	}
+}

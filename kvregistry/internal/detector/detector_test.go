@@ -96,7 +96,7 @@ func TestDetector(t *testing.T) {
 		{"is away for less than its lease", fault{answer: Absent, lasts: 11 * s, after: ServerUp}, span{500 * ms, s}, not},
 		{"this node's connection does not work", fault{answer: Unclear}, not, not},
 		{"gets no probes but sees its record", fault{answer: Absent, refutes: true, after: ServerUp}, not, not},
-		{"answers but reaches no bucket", fault{answer: Alive, after: ServerUp, hasExpired: true}, span{13 * s, 20 * s}, span{25 * s, 30 * s}},
+		{"answers but reaches no bucket", fault{answer: Alive, after: ServerUp, hasExpired: true}, span{10 * s, 15 * s}, span{21 * s, 25 * s}},
 		{"only its heartbeat is missing", fault{answer: Alive, refutes: true, after: ServerUp, hasExpired: true}, not, not},
 		{"died with its server", fault{answer: Absent, outage: never, during: ServerDown}, not, lease},
 		{

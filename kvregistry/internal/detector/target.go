@@ -57,7 +57,7 @@ type streak struct {
 }
 
 func newTarget(now time.Time) *target {
-	return &target{nextProbe: now, nextHeartbeatCheck: now.Add(wire.HeartbeatTTL)}
+	return &target{nextProbe: now, nextHeartbeatCheck: now.Add(wire.HeartbeatInterval)}
 }
 
 // restart forgets the results of probes. The age of a suspicion holds whatever has happened to this node.
@@ -149,7 +149,7 @@ func (w *target) beginHeartbeatCheck(now time.Time) []Action {
 	if !w.HasLease() || !w.isHealthy() || w.investigating || now.Before(w.nextHeartbeatCheck) {
 		return nil
 	}
-	w.investigating, w.nextHeartbeatCheck = true, now.Add(wire.HeartbeatTTL)
+	w.investigating, w.nextHeartbeatCheck = true, now.Add(wire.HeartbeatInterval)
 	return []Action{{Kind: Investigate, Member: w.Member, Answer: Alive}}
 }
 

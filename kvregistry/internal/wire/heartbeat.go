@@ -19,8 +19,8 @@ type Lifeline struct {
 	Client uint64 `json:"cid"`    // the ID of the connection on that server
 }
 
-// How often heartbeats are written, and when they expire.
+// How often heartbeats are written, and when they expire. They are the only writes of an idle cluster.
 const (
-	HeartbeatInterval = 5 * time.Second
-	HeartbeatTTL      = 15 * time.Second // outlasts a leader election of the bucket, which takes 4 to 9 s
+	HeartbeatInterval = 10 * time.Second
+	HeartbeatTTL      = 20 * time.Second // outlasts a leader election of the bucket, which takes 4 to 9 s
 )

@@ -34,7 +34,7 @@ func CollectReports(
 			return nil
 		}
 		delay := min(minReportRetryDelay*time.Duration(max(round-promptReportRounds, 1)), maxReportRetryDelay)
-		if round > 0 && !natsio.Sleep(ctx, delay) {
+		if round > 0 && !natsio.Backoff(ctx, delay) {
 			return context.Cause(ctx)
 		}
 		for _, a := range gatherReplies(ctx, caller, silent, q) {

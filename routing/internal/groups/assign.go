@@ -260,7 +260,7 @@ func (d *dispatcher) awaitResult(n request.Node, fence uint64, position string, 
 				r = decodeJSON[result](reply)
 				break
 			}
-			if !natsio.Sleep(d.ctx, retryDelay) {
+			if !natsio.Backoff(d.ctx, retryDelay) {
 				break
 			}
 		}

@@ -42,7 +42,7 @@ func (g *Groups) FenceOff(ctx context.Context, e groupstate.Edited) error {
 		if len(open) == 0 || f.hasSuccessor(ctx) {
 			return nil
 		}
-		if !natsio.Sleep(ctx, retryDelay) {
+		if !natsio.Backoff(ctx, retryDelay) {
 			return fmt.Errorf("%w: nodes that did not answer can start the removed events until they reach NATS again: %.1000s",
 				outcome.ErrUnconfirmed, strings.Join(open, ", "))
 		}

@@ -27,7 +27,7 @@ func (d *dispatcher) assignReady() {
 		}
 		d.fence++
 		o := assignment{
-			Partition: d.partition, Term: d.term.Fence(), Kind: m.kind, Seq: m.seq, Fence: d.fence,
+			Partition: d.partition, Term: d.term.Fence(), Epoch: d.epoch, Kind: m.kind, Seq: m.seq, Fence: d.fence,
 			Failures: m.failures, Crashes: m.crashes, Final: d.queues.final[m.seq], Next: encodeDeltas(next),
 		}
 		o.Limits, o.worker = d.limits, m.worker

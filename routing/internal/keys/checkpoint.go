@@ -138,18 +138,22 @@ func (d *dispatcher) buildCheckpoint(now time.Time) checkpoint {
 // startCheckpoint stores a checkpoint in the background if the state has changed and a write is due.
 func (d *dispatcher) startCheckpoint(now time.Time) {
 	if c := d.nc.Stats().Reconnects; c != d.reconnects { // a write detects whether the stream was rolled back
-		d.reconnects, d.dirty = c, true
+		d.reconnects, d.dirty, d.mayBeRestored = c, true, true
 	}
 	if !d.dirty || d.writing || now.Before(d.nextCheckpoint) || d.cursor < d.previous.horizon() {
 		return
 	}
-	p, revision := d.buildCheckpoint(now), d.revision
+	p, revision, reconnects := d.buildCheckpoint(now), d.revision, d.reconnects
 	cost := time.Duration(10*(len(p.Open)+len(p.Marks.Keys))+2*len(d.queues.keys)) * time.Microsecond
 	cost += d.scheduler.snapshotCost(p)
 	d.dirty, d.writing, d.writeStarted, d.nextCheckpoint = false, true, now, now.Add(checkpointInterval+cost)
 	d.loop.Go(func() func() error {
 		revision, err := d.saveCheckpoint(d.ctx, p, revision)
-		return func() error { return d.handleCheckpointResult(revision, err) }
+		return func() error {
+			isAnswered := err == nil || isRefused(err)
+			d.mayBeRestored = !isAnswered || reconnects != d.reconnects
+			return d.handleCheckpointResult(revision, err)
+		}
 	})
 }
 

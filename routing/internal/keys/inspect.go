@@ -49,6 +49,8 @@ type inspectionResult struct {
 	Ready   bool     `json:"ready,omitempty"` // false if the node does not dispatch the partition, or is behind
 	Ended   bool     `json:"ended,omitempty"` // the backoff
 	Started []uint64 `json:"started,omitempty"`
+
+	unreadAfter uint64 // the cursor of a dispatcher that is full, and otherwise 0
 }
 
 var (
@@ -196,17 +198,36 @@ func (k *Keys) handleInspection(ctx context.Context, m *handler.Message) (handle
 				r = d.inspect(in)
 			}
 		})
+		if r.unreadAfter > 0 && in.List != nil && r.Last == 0 {
+			r = k.listUnread(ctx, in, r)
+		}
 	}
 	return handler.Answer{Data: encodeJSON(r)}, nil
+}
+
+// listUnread continues the listing of a full dispatcher with the messages that it has left in the stream.
+func (k *Keys) listUnread(ctx context.Context, in inspection, r inspectionResult) inspectionResult {
+	if len(r.Entries) > 0 {
+		r.Last = r.unreadAfter
+		return r
+	}
+	q := *in.List
+	q.After = max(q.After, r.unreadAfter)
+	listing, err := k.listCheckpointed(ctx, in.Partition, q)
+	return inspectionResult{Listing: listing, Ready: err == nil}
 }
 
 // inspect runs in the event loop.
 func (d *dispatcher) inspect(in inspection) (r inspectionResult) {
 	d.lastSeen = max(d.lastSeen, in.Through)
-	if r.Ready = d.cursor >= max(in.Through, d.lastStarted) && d.term.Held(); !r.Ready {
+	isFull := d.isFull()
+	if r.Ready = (isFull || d.cursor >= max(in.Through, d.lastStarted)) && d.term.Held(); !r.Ready {
 		return r
 	}
-	if n := len(in.Withdraw); n > 0 && d.cursor < in.Withdraw[n-1] && d.cursor < d.lastSeen {
+	var unread []uint64
+	if known, _ := slices.BinarySearch(in.Withdraw, d.cursor+1); isFull {
+		r.unreadAfter, in.Withdraw, unread = d.cursor, in.Withdraw[:known], in.Withdraw[known:]
+	} else if known < len(in.Withdraw) && d.cursor < d.lastSeen {
 		return inspectionResult{} // A takeover has happened since the messages were listed.
 	}
 	switch {
@@ -219,6 +240,7 @@ func (d *dispatcher) inspect(in inspection) (r inspectionResult) {
 		r.Ended = d.queues.endBackoff(in.EndBackoff)
 	default:
 		r.Withdrawal = d.scheduler.withdraw(in.Withdraw)
+		r.Remaining = append(r.Remaining, unread...)
 		r.Keep = d.scheduler.floor()
 	}
 	d.dirty = d.dirty || r.Ended || len(r.Withdrawn) > 0

@@ -31,6 +31,7 @@ func TestMain(m *testing.M) { natstest.Main(m) }
 type lab struct {
 	*natstest.Mem
 	options provision.Options
+	memory  int64  // of each node
 	onPick  func() // if set, it is called whenever a worker is chosen
 
 	mu    sync.Mutex
@@ -44,7 +45,7 @@ func newLab(t testing.TB) *lab {
 	var none *members.View
 	return &lab{
 		Mem: natstest.Memory(t), options: provision.Options{MaxBytes: 64 << 20}, // the server has 1 GiB of memory
-		all: map[string]members.Member{}, now: none.Next(nil, true), locks: map[string]chan struct{}{},
+		all: map[string]members.Member{}, memory: 4 << 30, now: none.Next(nil, true), locks: map[string]chan struct{}{},
 	}
 }
 
@@ -126,6 +127,7 @@ func (l *lab) join(t testing.TB, id string, handle func(context.Context, *handle
 	q := queue.New(stored, queue.Config{Kinds: kinds})
 	n.Keys, err = New(n.nc, Config{
 		Cluster: "test", Node: id, Kinds: kinds, Queue: q, Caller: caller, Log: log, View: l.view, Pick: l.pick, OnFailover: func() {},
+		Memory: l.memory,
 		Lock: func(ctx context.Context, name string, do func(context.Context, dispatch.Term) error) error {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()

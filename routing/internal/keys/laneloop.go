@@ -78,7 +78,7 @@ func (d *dispatcher) resumeLanes() error {
 	var stored []storedSegment
 	var malformed []uint64
 	subject := d.names.LaneRecordSubject(d.kind, wire.LaneIndex)
-	query := read.Query{Seq: 1, NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
+	query := read.Query{Seq: 1, NextBySubj: subject, Batch: pageSize, MaxBytes: d.pageBytes}
 	for m, err := range read.All(d.ctx, d.nc, d.stream, query) {
 		if err != nil {
 			return fmt.Errorf("read the index of the lanes of %s: %w", d.kind, err)
@@ -256,7 +256,7 @@ func (d *dispatcher) startIndexWrite() {
 	d.loop.Go(func() func() error {
 		m := &nats.Msg{Subject: d.names.LaneRecordSubject(d.kind, wire.LaneIndex), Data: data}
 		seq, err := d.publishSegment(m)
-		for ; err != nil && natsio.Sleep(d.ctx, purgeInterval); seq, err = d.publishSegment(m) {
+		for ; err != nil && natsio.Backoff(d.ctx, purgeInterval); seq, err = d.publishSegment(m) {
 			d.Log.Debug("cannot store the index of the lanes; retrying", "kind", d.kind, "err", err)
 		}
 		for some := range slices.Chunk(obsolete, urgentDeletes) {
@@ -335,7 +335,7 @@ func (d *dispatcher) startSweep(now time.Time) {
 		return
 	}
 	s.sweeping = true
-	query := read.Query{Seq: max(s.swept+1, d.purgedBelow), NextBySubj: d.subject(), Batch: pageSize, MaxBytes: pageBytes}
+	query := read.Query{Seq: max(s.swept+1, d.purgedBelow), NextBySubj: d.subject(), Batch: pageSize, MaxBytes: d.pageBytes}
 	d.loop.Go(func() func() error {
 		page, err := read.Page(d.ctx, d.nc, d.stream, query)
 		return func() error {

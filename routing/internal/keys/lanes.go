@@ -39,6 +39,7 @@ type lane struct {
 	again   []*message       // started before, and eligible again
 	open    int              // started and not finished, including again
 	running int              // in an assignment
+	isBusy  bool             // It had unfinished messages when it was last placed.
 
 	tag   float64 // the virtual finish time of the next message
 	held  waiting.Hold
@@ -75,6 +76,7 @@ type laneQueues struct {
 	throttled   laneHeap // lanes that wait for a token, ranked by when it is due
 	virtualTime float64  // advances by one when every ready lane has had as many turns as its weight
 	waiting     int      // messages that have never started
+	busy        int      // lanes that have unfinished messages
 
 	unresolved  []*lane        // lanes for which PerLane has yet to be called
 	full        map[*lane]bool // lanes that have reached their MaxBacklog
@@ -129,8 +131,18 @@ func (q *laneQueues) isUnfinished(seq uint64, name string) (found bool) {
 	return found || q.queues.keys[keyOfSeq(seq)] != nil
 }
 
+func (q *laneQueues) countBusy(l *lane) {
+	if l.isBusy {
+		q.busy--
+	}
+	if l.isBusy = l.open+len(l.waiting) > 0; l.isBusy {
+		q.busy++
+	}
+}
+
 // place puts a lane where its state says that it belongs. It must follow every change of the lane.
 func (q *laneQueues) place(l *lane, now time.Time) {
+	q.countBusy(l)
 	wasReady := l.heap == &q.ready
 	if l.heap != nil {
 		heap.Remove(l.heap, l.index)

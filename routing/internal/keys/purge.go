@@ -25,8 +25,11 @@ const (
 
 // cleanup is a dispatcher's state for removing finished messages from the stream.
 type cleanup struct {
-	purgedBelow    uint64 // the last purge covered all sequences below this one
-	purging        bool
+	purgedBelow uint64 // the last purge covered all sequences below this one
+	purging     bool
+	// mayBeRestored is set from an outage until a checkpoint has found the stream as it was. In a restored stream, the
+	// sequences of finished messages name new ones.
+	mayBeRestored  bool
 	nextPurge      time.Time
 	halfFull       bool // the stream was more than half full at the last check
 	nextUsageCheck time.Time
@@ -37,7 +40,7 @@ type cleanup struct {
 
 // startPurge removes finished messages from the stream in the background, if a round is due.
 func (d *dispatcher) startPurge(now time.Time) {
-	if d.purging || now.Before(d.nextPurge) {
+	if d.purging || d.mayBeRestored || now.Before(d.nextPurge) {
 		return
 	}
 	d.nextPurge = now.Add(purgeInterval)
@@ -64,6 +67,9 @@ func (d *dispatcher) startPurge(now time.Time) {
 		deleted := d.deleteMessages(d.ctx, seqs, urgent)
 		return func() error {
 			d.purging, d.purgedBelow, d.halfFull = false, purged, halfFull
+			if keep > purged {
+				d.mayBeRestored, d.dirty = true, true
+			}
 			d.queues.forgetRemoved(purged, deleted)
 			return nil
 		}

@@ -20,7 +20,7 @@ func (d *dispatcher) handleFeedMessage(m *nats.Msg) {
 	// An old sequence means that the message was already read or that the stream was rolled back. The next checkpoint
 	// write detects a rollback.
 	d.dirty = d.dirty || stored.Seq <= d.cursor
-	if stored.Before <= d.cursor && !d.reading {
+	if stored.Before <= d.cursor && !d.reading && !d.isFull() {
 		d.addMessage(stored)
 	}
 }
@@ -61,11 +61,17 @@ func (d *dispatcher) addToKey(m read.Message) {
 	d.dirty = true // a checkpoint after the message is what reveals a rollback that loses it
 }
 
+// isFull reports whether the dispatcher leaves later messages in the stream for now. A takeover reads on regardless, up to the
+// last message that its predecessor may have started.
+func (d *dispatcher) isFull() bool {
+	return d.scheduler.countKeys() >= d.maxKeys && d.cursor >= d.lastStarted
+}
+
 // startRead reads the next page in the background if the dispatcher is behind or a periodic read is due.
 func (d *dispatcher) startRead() {
 	now := time.Now()
 	isDue := d.cursor < d.lastSeen || !now.Before(d.nextPoll)
-	if d.reading || !isDue || now.Before(d.retryReadAt) {
+	if d.reading || !isDue || now.Before(d.retryReadAt) || d.isFull() {
 		return
 	}
 	d.reading = true
@@ -78,7 +84,7 @@ func (d *dispatcher) startRead() {
 		// There is usually nothing to read, and a single get is cheaper than the subscription that a page needs.
 		_, ok, err := read.Get(d.ctx, d.nc, d.stream, q)
 		if ok {
-			q.Batch, q.MaxBytes = pageSize, pageBytes
+			q.Batch, q.MaxBytes = min(pageSize, d.maxKeys), d.pageBytes
 			all, err = read.Page(d.ctx, d.nc, d.stream, q)
 		}
 		if len(all) == 0 && err == nil && confirm {

@@ -10,6 +10,8 @@ import (
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 const (
@@ -62,6 +64,7 @@ func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
 			keys = overview.AppendKey(keys, m.key, d.describeInDetail(m), len(m.rest)+1)
 		}
 	})
+	k.addUnread(ctx, a.Keyed)
 	keys = overview.SelectKeys(keys)
 	slices.SortStableFunc(keys, func(a, b overview.Key) int {
 		return cmp.Or(min(b.Attempts, 1)-min(a.Attempts, 1), b.Waiting.Messages-a.Waiting.Messages)
@@ -71,14 +74,35 @@ func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
 		a.Keys = append(a.Keys, key)
 	}
 	for _, lanes := range k.laneSets {
+		unread := waiting.Backlogs{}
+		lanes.addUnread(ctx, unread)
 		lanes.visitDispatchers(ctx, func(d *dispatcher) {
 			f := d.describeLanes()
+			f.Waiting = f.Waiting.Plus(unread[d.kind])
 			for _, t := range d.tally() { // There is one kind.
 				f.NewestAssigned = t.NewestAssigned
 				overview.AddRetries(a, d.kind, overview.RetriesOf(t))
 			}
 			a.Flows = append(a.Flows, f)
 		})
+	}
+}
+
+// addUnread adds the messages that full dispatchers have left in the stream. The kind is in a header, so all of a partition's
+// count toward the kind of the first.
+func (k *Keys) addUnread(ctx context.Context, all waiting.Backlogs) {
+	var queries []read.Query
+	k.visitDispatchers(ctx, func(d *dispatcher) {
+		if d.isFull() {
+			queries = append(queries, read.Query{Seq: d.cursor + 1, NextBySubj: d.subject()})
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, scanTimeLimit)
+	defer cancel()
+	for _, q := range queries {
+		if n, first, _ := read.Count(ctx, k.nc, k.stream, q); n > 0 { // After an error, n is a lower bound.
+			all.Add(cmp.Or(k.kind, msgstore.KindOf(first.Header)), waiting.Backlog{Messages: n, Oldest: first.Time.UTC()})
+		}
 	}
 }
 
@@ -151,14 +175,20 @@ func (k *Keys) sampleBacklog(ctx context.Context) {
 		all := waiting.Backlogs{}
 		k.visitDispatchers(ctx, func(d *dispatcher) {
 			d.warnOfHotKey(now)
+			d.warnIfStuckFull(now)
 			for i, t := range d.tally() {
 				b := keyedBacklog(t)
 				b.Messages -= d.queues.kinds[i].running
 				all.Add(d.queues.kinds[i].name, b)
 			}
 		})
+		k.addUnread(ctx, all)
 		for _, lanes := range k.laneSets {
-			lanes.visitDispatchers(ctx, func(d *dispatcher) { all.Add(d.kind, d.describeLanes().Waiting) })
+			lanes.visitDispatchers(ctx, func(d *dispatcher) {
+				d.warnIfStuckFull(now)
+				all.Add(d.kind, d.describeLanes().Waiting)
+			})
+			lanes.addUnread(ctx, all)
 		}
 		points := map[string]meter.Point{}
 		for kind, b := range all {
@@ -183,5 +213,17 @@ func (d *dispatcher) warnOfHotKey(now time.Time) {
 		d.nextHotKeyLog = now.Add(hotKeyLogInterval)
 		d.Log.Warn("one key has a large backlog; its messages run sequentially, so check its handler or use finer keys",
 			"key", hot.key, "messages", n, "kind", hot.kind, "failures", hot.failures, "age", d.clock.Since(hot.stored))
+	}
+}
+
+// warnIfStuckFull logs a full dispatcher that has not read since the last sample, because its keys then block all later ones.
+func (d *dispatcher) warnIfStuckFull(now time.Time) {
+	isStuck := d.isFull() && d.cursor == d.sampledCursor && d.cursor < d.lastSeen
+	d.sampledCursor = d.cursor
+	if isStuck && !now.Before(d.nextFullLog) {
+		d.nextFullLog = now.Add(hotKeyLogInterval)
+		d.Log.Warn("more keys or lanes are unfinished than fit in memory, so later messages wait for them: "+
+			"check for a failing, paused or slow kind, or give the process more memory",
+			"partition", d.partitionName(d.partition), "limit", d.maxKeys)
 	}
 }

@@ -43,7 +43,7 @@ func (k *Keys) loadPartition(ctx context.Context, partition int) (storedPartitio
 
 // scan passes the messages from a sequence on to visit, until that returns false. No message may be scanned twice.
 func (p *storedPartition) scan(ctx context.Context, from uint64, batch int, visit func(storedMessage) bool) error {
-	q := read.Query{Seq: from, NextBySubj: p.subject, Batch: batch, MaxBytes: pageBytes}
+	q := read.Query{Seq: from, NextBySubj: p.subject, Batch: batch, MaxBytes: p.keys.pageBytes}
 	for m, err := range read.All(ctx, p.keys.nc, p.keys.stream, q) {
 		if err != nil {
 			return err

@@ -161,7 +161,7 @@ func (k *Keys) drainLanes(ctx context.Context, kind string, expiry time.Time) (e
 			k.reportMoved(kind, moved, &progress)
 		}
 	}()
-	query := read.Query{Seq: progress.Floor(), NextBySubj: subject, Batch: pageSize, MaxBytes: pageBytes}
+	query := read.Query{Seq: progress.Floor(), NextBySubj: subject, Batch: pageSize, MaxBytes: k.pageBytes}
 	drained = query.Seq - 1
 	for m, err := range read.All(ctx, k.nc, stream, query) {
 		switch {

@@ -96,7 +96,7 @@ func (a *arbiter) startGrant(view *members.View, to *account, now time.Time) {
 		reply, err := a.call(a.loop.Context(), node, grantKind, out)
 		exempt := a.isExempt(node, err)
 		if err != nil && !exempt {
-			natsio.Sleep(a.loop.Context(), retryDelay)
+			natsio.Backoff(a.loop.Context(), retryDelay)
 		}
 		return func() error {
 			to.sentAt = time.Time{}

@@ -197,7 +197,7 @@ func (l *Limiter) lead(g *gate) {
 		err := l.Lock(l.active, wire.LimitLock(g.kind), func(ctx context.Context, t dispatch.Term) error {
 			return l.arbitrate(ctx, t, g)
 		})
-		if natsio.Sleep(l.active, retryDelay) {
+		if natsio.Backoff(l.active, retryDelay) {
 			l.Log.Debug("the arbiter of a kind's limits stopped; retrying unless another node takes over", "kind", g.kind, "err", err)
 		}
 	}
@@ -215,7 +215,7 @@ func (l *Limiter) sendReports(g *gate) {
 		if r.Term == 0 {
 			continue // The first grant fetches the report.
 		}
-		if _, err := l.call(l.open, arbiter, reportKind, r); err != nil && natsio.Sleep(l.open, retryDelay) {
+		if _, err := l.call(l.open, arbiter, reportKind, r); err != nil && natsio.Backoff(l.open, retryDelay) {
 			g.signalChange()
 		}
 	}

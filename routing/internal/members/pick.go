@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/policy/rendezvous"
 	"github.com/catga/catga-go/internal/policy/selector"
 	"github.com/catga/catga-go/internal/wire"
@@ -64,7 +65,7 @@ func (v *View) Candidates(c Criteria, tried []string, candidates []*Member) []*M
 		if slices.Contains(tried, m.Token) || !c.Where.Matches(m.Metadata) {
 			continue
 		}
-		rank := 2 * c.rankAvailability(m)
+		rank := 2 * int(offer.Preferred-m.Rank(c.describeWork()))
 		if c.Policy != RoundRobinAll && (m.ID == c.Self) != (c.Policy == LocalFirst) {
 			rank++
 		}
@@ -78,19 +79,20 @@ func (v *View) Candidates(c Criteria, tried []string, candidates []*Member) []*M
 	return candidates
 }
 
-// rankAvailability returns a lower number for a member that is more likely to serve a request.
-func (c Criteria) rankAvailability(m *Member) int {
-	switch {
-	case m.IsUnresponsive:
-		return 4
-	case m.State == Leaving:
-		return 3
-	case c.PreferReady && m.Unready:
-		return 2
-	case c.PreferReady && m.Stopping:
-		return 1
+func (c Criteria) describeWork() offer.Work {
+	if c.PreferReady {
+		return offer.Call
 	}
-	return 0
+	return offer.Mail
+}
+
+// KeepBest returns those of the members that have the highest rank for some work.
+func KeepBest(all []*Member, w offer.Work) []*Member {
+	best := offer.Never
+	for _, m := range all {
+		best = max(best, m.Rank(w))
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(m *Member) bool { return m.Rank(w) < best })
 }
 
 // Owner returns the ID of the member that owns the named task, or "" if there are no members. It uses rendezvous

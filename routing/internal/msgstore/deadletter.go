@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/inspect/deadletters"
+	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
@@ -125,17 +126,24 @@ func (s *Store) parseDeadLetter(m read.Message) deadletters.Letter {
 
 // replayDeadLetter sends a dead letter's message again, with its attempt count reset.
 func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) error {
+	to, isBroadcast, err := s.replayTarget(l)
+	if err != nil {
+		return err
+	}
 	header := nats.Header{}
 	maps.Copy(header, l.Header)
 	maps.DeleteFunc(header, func(name string, _ []string) bool {
-		return wire.IsNATSHeader(name) || strings.HasPrefix(name, wire.DeadHeaderPrefix) || name == wire.HeaderBroadcast ||
+		return wire.IsNATSHeader(name) || strings.HasPrefix(name, wire.DeadHeaderPrefix) ||
 			slices.Contains([]string{HeaderFailures, wire.HeaderFailing, HeaderDeliveries, wire.HeaderSent, wire.HeaderAccepted, wire.HeaderJobAgain}, name)
 	})
 	header[HeaderID] = []string{l.ID}
+	if isBroadcast {
+		header.Set(wire.HeaderBroadcast, "1")
+	}
 	wire.NoteDeadLetter(header, l.Sent, 0) // The dead letter of an earlier release lacks this header.
 	// The ID is deterministic, so that a second replay is deduplicated if the dead letter could not be removed.
 	header[wire.HeaderMsgID] = []string{fmt.Sprintf("%s%d.%d", wire.ReplayIDPrefix, l.Seq, l.Died.UnixNano())}
-	m := &nats.Msg{Subject: s.Subject(s.replayTarget(l).Destination(l.Kind)), Header: header, Data: l.Data}
+	m := &nats.Msg{Subject: s.Subject(to.Destination(l.Kind)), Header: header, Data: l.Data}
 	// An event returns to the end of the events, where the order of its key, the limits and rewinds apply to it.
 	if kind := header.Get(wire.HeaderEvent); kind != "" {
 		if subscribed, err := s.hasSubscription(ctx, l.Kind); subscribed {
@@ -147,31 +155,38 @@ func (s *Store) replayDeadLetter(ctx context.Context, l deadletters.Letter) erro
 	return s.Jobs.ReportReplay(ctx, l.ID, l.Kind, header, l.Seq, func() error { return s.putCopy(ctx, m) })
 }
 
-// replayTarget returns where a dead letter is replayed: at its original target or, if that is a node that is gone, at
-// another node that handles the kind.
-func (s *Store) replayTarget(l deadletters.Letter) Target {
-	to, _ := wire.ParseDestination(s.names.Relative(l.Subject))
-	if to.IsKeyed() {
-		return to
+// checkDeadLetterDrop returns an error if the undos of a job depend on a dead letter.
+func (s *Store) checkDeadLetterDrop(ctx context.Context, l deadletters.Letter) error {
+	if l.Header.Get(wire.HeaderID) == "" || l.Header.Get(wire.HeaderEvent) != "" { // Only a sender that chose the ID starts a job.
+		return nil
 	}
-	switch {
-	case to != All:
-	case l.Header.Get(HeaderSelect) != "":
-		to = Chosen(l.Node)
-	case s.MayReturn(l.Node): // No other node can handle a broadcast in its place.
-		return Node(l.Node)
-	default: // Only the node on which the broadcast failed needs it again.
+	err := s.Jobs.CheckDeadLetterDrop(ctx, l.ID, l.Kind, l.Header, l.Seq)
+	if errors.Is(err, jobrecord.ErrNotDroppable) {
+		return deadletters.MustStay(err)
+	}
+	return err
+}
+
+// replayTarget returns where a dead letter is replayed: at its original target or, if that is a node that is gone, at
+// another node that handles the kind. A node's copy of a broadcast goes only to that node, because the others have theirs.
+func (s *Store) replayTarget(l deadletters.Letter) (to Target, isBroadcast bool, err error) {
+	to, _ = wire.ParseDestination(s.names.Relative(l.Subject))
+	isBroadcast = to == All || l.Header.Get(wire.HeaderBroadcast) != ""
+	if to == All {
 		to = Node(l.Node)
 	}
-	node, ok := to.ToNode()
+	node, isForNode := to.ToNode()
 	switch {
-	case ok && !s.Gone(node):
-		return to
+	case to.IsKeyed(), isForNode && !s.Gone(node), isBroadcast && s.MayReturn(node):
+		return to, isBroadcast, nil
+	case isBroadcast:
+		return to, true, deadletters.MustStay(outcome.NotDelivered(fmt.Errorf(
+			"replay dead letter %d: %w: it is the copy of a broadcast for %s, which is gone: drop it", l.Seq, outcome.ErrNoMember, node)))
 	case to.IsChosen():
 		if id, ok := s.Choose(l.Kind, l.Header); ok {
-			return Chosen(id)
+			return Chosen(id), false, nil
 		}
-		return to // The message waits there until a node matches the selector.
+		return to, false, nil // The message waits there until a node matches the selector.
 	}
-	return Any
+	return Any, false, nil
 }

@@ -2,10 +2,10 @@ package queue
 
 import (
 	"maps"
-	"math/rand/v2"
 	"sync"
 	"time"
 
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )
@@ -40,7 +40,7 @@ func (b *blockedPacer) nextDelay(to msgstore.Target, size, nodes int, now time.T
 	spacing := blockedSpacing * time.Duration(max(nodes, 1)*(1+size/blockedUnit))
 	delay := min(max(b.booked[to].Sub(now), 0)+spacing, maxBlockedDelay)
 	b.booked[to] = now.Add(delay)
-	return max(delay, jittered(minBlockedDelay))
+	return max(delay, natsio.Jitter(minBlockedDelay))
 }
 
 // isBlocked reports whether this node has recently found a destination full.
@@ -55,6 +55,3 @@ func (q *Queue) blockedDelay(to msgstore.Target, m *message) time.Duration {
 	nodes, _ := q.Share("")
 	return q.blocked.nextDelay(to, len(m.Data), nodes, time.Now())
 }
-
-// jittered returns a random duration between three quarters of d and d.
-func jittered(d time.Duration) time.Duration { return d - rand.N(d/4+1) }

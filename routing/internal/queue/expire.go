@@ -61,7 +61,7 @@ func (c *consumer) drainOrphaned(
 	c.slots, c.process = slots, func(m *message) {
 		verdict := process(workCtx, m)
 		// Retry here instead of sending a nak, because each delivery counts as a crash.
-		for verdict != ack && natsio.Sleep(ctx, jittered(min(max(verdict.delay(), moveRetryDelay), delivery.DeadLetterRetryDelay))) {
+		for verdict != ack && natsio.Backoff(ctx, min(max(verdict.delay(), moveRetryDelay), delivery.DeadLetterRetryDelay)) {
 			verdict = process(workCtx, m)
 		}
 		m.finish(verdict)

@@ -156,9 +156,10 @@ func (p *puller) describeHeld(drop []uint64) map[uint64]queued.Held {
 	held := make(map[uint64]queued.Held, len(p.inFlight))
 	for seq, h := range p.inFlight {
 		held[seq] = queued.Held{
-			Waiting:  h.awaitsSlot(),
-			TooLate:  h.wait != nil && h.wait.state.Load() == claimed && slices.Contains(drop, seq),
-			BackedUp: h.running && h.verdict == ack,
+			Waiting:   h.awaitsSlot(),
+			TooLate:   h.wait != nil && h.wait.state.Load() == claimed && slices.Contains(drop, seq),
+			Returning: h.isReturning.Load(),
+			BackedUp:  h.running && h.verdict == ack,
 		}
 	}
 	for seq := range p.overflow.bySeq {

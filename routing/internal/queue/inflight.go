@@ -1,6 +1,9 @@
 package queue
 
 import (
+	"context"
+	"time"
+
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/internal/natsio/access"
@@ -11,6 +14,7 @@ import (
 // acceptDelivery registers a delivered message and adds it to the run queue.
 func (p *puller) acceptDelivery(m *nats.Msg) {
 	p.window.markReceived(1)
+	p.idleness = idleState{lastDelivery: time.Now()}
 	p.recordServedPull()
 	p.unanswered.Store(0)
 	e, err := p.q.ParseDelivery(m)
@@ -20,7 +24,12 @@ func (p *puller) acceptDelivery(m *nats.Msg) {
 	if p.q.needsAckV1.Load() {
 		m.Reply = access.ToAckV1(m.Reply)
 	}
-	if h := p.inFlight[e.Seq]; h != nil { // The server redelivered a message that is still here.
+	if h := p.inFlight[e.Seq]; h != nil && !h.Time.Equal(e.Time) { // A restored stream has reused the sequence.
+		p.runInBackground(func(context.Context) error {
+			return p.q.NC.Publish(m.Reply, []byte(p.q.returnUnstarted(&message{Entry: e, puller: p})))
+		}, func(error) {})
+		return
+	} else if h != nil { // The server redelivered a message that is still here.
 		h.reply, h.settled = m.Reply, false
 		p.sendAck(h)
 		return

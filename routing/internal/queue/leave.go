@@ -59,6 +59,7 @@ func (q *Queue) shutDown() error {
 	pullers := q.stopPullers()
 	q.stopFollowingPauses()
 	defer q.timers.looking.Wait()
+	q.announceStop(pullers)
 	for _, p := range pullers {
 		<-p.idle
 	}

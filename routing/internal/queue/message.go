@@ -28,9 +28,10 @@ type message struct {
 	puller *puller
 	line   *kindLine // set if it counts toward the quota of its kind
 	// admitted is set once the message waits for a slot or runs, from when on it may get a standby.
-	admitted atomic.Bool
-	turn     *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
-	wait     *slotWait     // set together with turn, if mayWaitOnNode, and if it waits for a slot or its record in the run queue
+	admitted    atomic.Bool
+	isReturning atomic.Bool   // see returnUnstarted
+	turn        *handler.Turn // set for a mailbox message or broadcast of a kind that this node handles
+	wait        *slotWait     // set together with turn, if mayWaitOnNode, and if it waits for a slot or its record in the run queue
 	// hasYielded is set before finish if a run has yielded its slot. The event loop reads it only with the result.
 	hasYielded bool
 	// isPrefetched says that the message has arrived without a free slot.

@@ -114,7 +114,7 @@ func (p *puller) loadLine(l *kindLine) {
 		for i, m := range next {
 			switch {
 			case m.entry != nil:
-			case found[i].Seq == 0:
+			case found[i].Seq == 0, !found[i].Time.Equal(m.stored): // A restored stream reuses sequences.
 				p.dropFromOverflow(m.seq)
 				p.noteMissed()
 			default:
@@ -178,12 +178,12 @@ func (p *puller) deleteOvertakers() {
 	seqs := slices.DeleteFunc(p.overtakers, func(seq uint64) bool { return seq < oldest })
 	p.overtakers = nil
 	p.isDeleting = true
-	p.runInBackground(func(context.Context) error {
+	p.runInBackground(func(context.Context) error { // A retry after an outage could hit a restored stream.
 		return flight.ForEach(overflowRequests, len(seqs), func(i int) error {
-			return natsio.RetryTransient(p.leaveCtx, func(ctx context.Context) error {
-				_, err := write.Delete(ctx, p.q.NC, p.stream, seqs[i])
-				return err
-			})
+			ctx, cancel := context.WithTimeout(p.leaveCtx, natsio.RequestTimeout)
+			defer cancel()
+			_, err := write.Delete(ctx, p.q.NC, p.stream, seqs[i])
+			return err
 		})
 	}, func(error) { p.isDeleting = false }) // The purge after the wait removes what is left.
 }

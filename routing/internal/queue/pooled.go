@@ -12,8 +12,7 @@ import (
 // message arrives. That message would wait behind a full node, and use up the ClusterLimit of its kind. The puller
 // therefore gets the slots first:
 //
-//  1. It watches the queue with a pull request for one byte. No message fits, so the server ends the request as soon as it
-//     could deliver one, and keeps the message.
+//  1. It watches the queue: see watch.go.
 //  2. It competes for the pool, which reserves slots for it.
 //  3. It fetches one message per reserved slot, with a request that expires almost immediately. Each delivery says how many
 //     messages remain, so a backlog needs no further watch.
@@ -73,7 +72,7 @@ func (p *puller) pullIntoPool(mayPull bool) {
 		p.window.abandonRequests() // A late status of the previous request must not end this one.
 		p.sendPull(f.awaited, f.chooseExpiry(p.slots), 0)
 	case f.backlog == 0:
-		p.sendPull(1, pullExpiry, 1)
+		p.sendWatch()
 	}
 }
 

@@ -27,7 +27,7 @@ func (p *puller) repairConsumer() {
 		// Only the next pull shows whether the consumer works: a full server can keep reporting that it has no leader.
 		_ = p.recreateIfLost(ctx)
 		// The cause may persist, so do not pull again immediately.
-		natsio.Sleep(ctx, jittered(repairDelay(int(p.repairs.Add(1)), len(p.q.Kinds))))
+		natsio.Backoff(ctx, repairDelay(int(p.repairs.Add(1)), len(p.q.Kinds)))
 		return nil
 	})
 }

@@ -49,7 +49,7 @@ func (q *Queue) retryInPlace(m *message, failures int, delay time.Duration) {
 func (q *Queue) awaitRetry(m *message, failures int, delay time.Duration) bool {
 	due := time.Now().Add(delay)
 	for time.Until(due) > minBlockedDelay+natsio.RequestTimeout &&
-		natsio.Sleep(m.puller.leaveCtx, jittered(minBlockedDelay)) {
+		natsio.Backoff(m.puller.leaveCtx, minBlockedDelay) {
 		ctx, cancel := context.WithTimeout(q.ctx, natsio.RequestTimeout)
 		err := q.storeRetry(ctx, m, time.Until(due), failures)
 		cancel()

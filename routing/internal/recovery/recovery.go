@@ -135,7 +135,7 @@ func (r *Recovery) releaseStandbys(ctx context.Context) {
 		// The view is read after the listing, so that it includes the owner of every standby.
 		live := sync.OnceValue(func() map[string]bool { return liveIncarnations(r.view()) })
 		err := r.q.ReleaseStandbys(limited, func(token string) bool { return !live()[token] })
-		if err == nil || natsio.IsPermanent(err) || !natsio.Sleep(limited, backoff) {
+		if err == nil || natsio.IsPermanent(err) || !natsio.Backoff(limited, backoff) {
 			r.logError(ctx, slog.LevelWarn, err, "cannot release the long-running messages of a dead node; they will be redelivered within a minute")
 			return
 		}

@@ -19,14 +19,20 @@ const (
 	// after maxQuietPeriods in which no handler was running.
 	quietPeriod     = 250 * time.Millisecond
 	maxQuietPeriods = 12
+	// callGrace is how long a draining node still serves the calls of the application. Their callers have chosen it before they
+	// saw it leave, and one that has named it cannot try another node. It must be shorter than quietPeriod.
+	callGrace = 200 * time.Millisecond
 	// closeTimeout is how long Close waits for handlers.
 	closeTimeout = time.Second
 )
 
-// Drain refuses new calls, which callers then send to other nodes, and returns when the running calls have been
-// answered. Call it after the node's state has become Leaving. Callers that still lack a reply then query every 100 ms,
+// Drain refuses new calls after callGrace, so that callers send them to other nodes, and returns when the running calls have
+// been answered. Call it after the node's state has become Leaving. Callers that still lack a reply then query every 100 ms,
 // so a quiet period shows that all replies have arrived.
 func (s *Server) Drain(ctx context.Context) error {
+	s.isInGrace.Store(true)
+	defer s.isInGrace.Store(false)
+	defer time.AfterFunc(callGrace, func() { s.isInGrace.Store(false) }).Stop()
 	s.leaving.Store(true)
 	err := s.drainSubscriptions(func(subject string) bool { return !strings.HasPrefix(subject, s.prefix+s.self) })
 	for n, quiet := 0, false; !quiet && n < maxQuietPeriods; {
@@ -42,6 +48,14 @@ func (s *Server) Drain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	return errors.Join(err, s.drainSubscriptions(anySubject), s.flushReplies(ctx))
+}
+
+// refusesWhileLeaving reports whether a call is refused because the node is draining. Dispatchers try another node themselves.
+func (s *Server) refusesWhileLeaving(k *kind) bool {
+	if !s.leaving.Load() || k.ServeWhileLeaving {
+		return false
+	}
+	return strings.HasPrefix(k.Name, "-") || !s.isInGrace.Load()
 }
 
 // flushReplies waits until the NATS server has received all replies.

@@ -54,7 +54,7 @@ func (v Verb) IsCore() bool {
 		Relabel, JoinTwin, Retire, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic, PushOrStart, CancelCart,
 		WeighKinds, WeighLanes, FillPool, PauseLane, Rush,
 		Replace, CancelInvoice, RunOnStart, Relay, GetValue,
-		SetTasks, FailTask, FailReady, OpenSession,
+		SetTasks, FailTask, FailReady, FailAllReady, OpenSession,
 	}, v)
 }
 

@@ -7,10 +7,11 @@ import (
 
 // The operations on spreads, readiness and locks that serve as a directory.
 const (
-	SetTasks    Verb = "set-tasks"    // All members list the keys that the bits of Op.Value select.
-	FailTask    Verb = "fail-task"    // The running task of one key returns an error, or panics unless Op.Fails is set.
-	FailReady   Verb = "fail-ready"   // Config.Ready of a member fails for Op.For. With this operation, members use Run.
-	OpenSession Verb = "open-session" // A member holds the lock Op.Name until it loses it or stops.
+	SetTasks     Verb = "set-tasks"      // All members list the keys that the bits of Op.Value select.
+	FailTask     Verb = "fail-task"      // The running task of one key returns an error, or panics unless Op.Fails is set.
+	FailReady    Verb = "fail-ready"     // Config.Ready of a member fails for Op.For. With this operation, members use Run.
+	FailAllReady Verb = "fail-all-ready" // The same for all members, which notice it up to 3 s apart.
+	OpenSession  Verb = "open-session"   // A member holds the lock Op.Name until it loses it or stops.
 )
 
 const (
@@ -44,6 +45,8 @@ func (g *generator) addOwners() {
 
 func (g *generator) chooseOwnerOp(feature string) Op {
 	switch {
+	case feature == useReadiness && g.oneIn(3):
+		return Op{Do: FailAllReady, For: pick(g, 4*Second, 20*Second)}
 	case feature == useReadiness:
 		return Op{Do: FailReady, For: pick(g, Second, Second, 4*Second, 20*Second)}
 	case feature == useSessions: // One name is the escaped form of another.

@@ -89,7 +89,7 @@ var (
 	pay                      func(context.Context, Pay) (Receipt, error)
 	ship                     func(context.Context, string, Payment) (string, error)
 	markUndeliverable        func(context.Context, string, error) error
-	migrate                  func(context.Context) error
+	reindex                  func(context.Context) error
 	resize                   func(context.Context, string) error
 	scrapeUntilCanceled      func(context.Context, string) error
 	serveClient              func(context.Context) error

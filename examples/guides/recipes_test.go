@@ -1,0 +1,239 @@
+package guides_test
+
+// This file contains the code of docs/recipes.md verbatim, and runs it.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/state"
+)
+
+// campaign leads whenever it can, until resign is called.
+func campaign(ctx context.Context, node *cluster.Node, name string, lead func(context.Context, cluster.Term) error) (resign func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for ctx.Err() == nil && node.Status().Live {
+			if err := node.Lock(ctx, name, lead); err != nil && ctx.Err() == nil {
+				log.Println("the term has ended:", err)
+			}
+			select {
+			case <-time.After(time.Second):
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// migrateFirst runs migrate in one process at a time. It must skip the steps that are done.
+func migrateFirst(ctx context.Context, nc *nats.Conn, migrate func(context.Context, cluster.Term) error) error {
+	node, err := cluster.New(nc, cluster.Config{Cluster: "shop"})
+	if err != nil {
+		return err
+	}
+	err = node.Run(ctx, func(ctx context.Context) error { return node.Lock(ctx, "migration", migrate) })
+	return errors.Join(err, ctx.Err())
+}
+
+// setWhenComplete waits up to 10 s for a number of nodes to take part in the spread "scrape". Call it after Join.
+func setWhenComplete(ctx context.Context, node *cluster.Node, tasks *cluster.Tasks, keys []string, nodes int) error {
+	if err := tasks.Set(nil); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if node.Wait(ctx, func(v cluster.View) bool { return len(slices.Collect(v.Owners("scrape", ""))) >= nodes }) != nil {
+		log.Println("starting without some nodes")
+	}
+	return tasks.Set(keys)
+}
+
+type Entry struct {
+	Value string
+	Fence uint64
+}
+
+// announce lists a value until ctx is done or the node is lost.
+func announce(ctx context.Context, node *cluster.Node, entries *state.Store[Entry], name, value string) error {
+	return node.Lock(ctx, name, func(ctx context.Context, term cluster.Term) error {
+		_, err := entries.Update(ctx, name, func(e *Entry) error {
+			if e.Fence > term.Fence() {
+				return cluster.ErrTermEnded
+			}
+			*e = Entry{value, term.Fence()}
+			return nil
+		})
+		if err == nil {
+			<-ctx.Done()
+		}
+		return err
+	})
+}
+
+// lookUp returns "" unless the node that has announced the name still holds it.
+func lookUp(ctx context.Context, node *cluster.Node, entries *state.Store[Entry], name string) (string, error) {
+	holder, err := node.Holder(ctx, name)
+	if err != nil || holder.Node == "" {
+		return "", err
+	}
+	e, err := entries.Get(ctx, name)
+	if errors.Is(err, state.ErrNotFound) || err == nil && e.Fence != holder.Fence {
+		return "", nil
+	}
+	return e.Value, err
+}
+
+// spreadWithCleanup returns the function that sets the keys. forget is called for a running task whose key is removed.
+func spreadWithCleanup(node *cluster.Node, run func(context.Context, string), forget func(string)) func([]string) error {
+	var listed atomic.Pointer[[]string]
+	tasks := cluster.Spread(node, "scrape", func(ctx context.Context, key string, _ cluster.Term) error {
+		run(ctx, key)
+		if !slices.Contains(*listed.Load(), key) {
+			forget(key)
+		}
+		return nil
+	})
+	return func(keys []string) error {
+		listed.Store(&keys)
+		return tasks.Set(keys)
+	}
+}
+
+func Example_campaign() {
+	run(func(ctx context.Context, join joinFunc) error {
+		leaders := make(chan string)
+		enter := func(id string) func() {
+			return campaign(ctx, join(cluster.Config{Node: id}), "billing", func(ctx context.Context, _ cluster.Term) error {
+				leaders <- id
+				<-ctx.Done()
+				return nil
+			})
+		}
+		resignA := enter("a")
+		fmt.Println(<-leaders, "leads")
+		resignB := enter("b")
+		defer resignB()
+		resignA()
+		fmt.Println(<-leaders, "leads")
+		return nil
+	})
+	// Output:
+	// a leads
+	// b leads
+}
+
+func Example_migration() {
+	run(func(ctx context.Context, join joinFunc) error {
+		nc := join(cluster.Config{Node: "running"}).Conn()
+		var version atomic.Int32
+		var starts sync.WaitGroup
+		errs := make([]error, 3)
+		for i := range errs {
+			starts.Go(func() {
+				errs[i] = migrateFirst(ctx, nc, func(context.Context, cluster.Term) error {
+					if version.Load() == 0 {
+						fmt.Println("migrating")
+						time.Sleep(100 * time.Millisecond) // The others must wait for this.
+						version.Store(1)
+					}
+					return nil
+				})
+			})
+		}
+		starts.Wait()
+		return errors.Join(errs...)
+	})
+	// Output: migrating
+}
+
+func Example_coldStart() {
+	run(func(ctx context.Context, join joinFunc) error {
+		keys, started := []string{"a", "b", "c", "d", "e", "f"}, make(chan string, 100)
+		errs := make(chan error, 3)
+		for i := range cap(errs) {
+			var tasks *cluster.Tasks
+			node := join(cluster.Config{Node: fmt.Sprint("n", i)}, func(node *cluster.Node) {
+				tasks = cluster.Spread(node, "scrape", func(ctx context.Context, key string, _ cluster.Term) error {
+					started <- key
+					<-ctx.Done()
+					return nil
+				})
+			})
+			go func() { errs <- setWhenComplete(ctx, node, tasks, keys, cap(errs)) }()
+		}
+		var all []string
+		for range keys {
+			all = append(all, <-started)
+		}
+		slices.Sort(all)
+		fmt.Println("each key has started once:", all)
+		return errors.Join(<-errs, <-errs, <-errs)
+	})
+	// Output: each key has started once: [a b c d e f]
+}
+
+func Example_directory() {
+	run(func(ctx context.Context, join joinFunc) error {
+		node := join(cluster.Config{Node: "a"})
+		entries, err := state.Open[Entry](ctx, node, "sessions")
+		if err != nil {
+			return err
+		}
+		session, disconnect := context.WithCancel(ctx)
+		defer disconnect()
+		ended := make(chan error, 1)
+		go func() { ended <- announce(session, node, entries, "alice", "room 7") }()
+		value := ""
+		for ; value == "" && err == nil; time.Sleep(10 * time.Millisecond) { // The announcement runs in the background.
+			value, err = lookUp(ctx, node, entries, "alice")
+		}
+		fmt.Printf("%q %v\n", value, err)
+		disconnect()
+		<-ended
+		value, err = lookUp(ctx, node, entries, "alice")
+		fmt.Printf("%q %v\n", value, err)
+		return nil
+	})
+	// Output:
+	// "room 7" <nil>
+	// "" <nil>
+}
+
+func Example_cleanup() {
+	run(func(ctx context.Context, join joinFunc) error {
+		events := make(chan string, 10)
+		var set func([]string) error
+		node := join(cluster.Config{Node: "a"}, func(node *cluster.Node) {
+			set = spreadWithCleanup(node, func(ctx context.Context, _ string) {
+				events <- "started"
+				<-ctx.Done()
+			}, func(key string) { events <- "forgot " + key })
+		})
+		err := set([]string{"old", "current"})
+		fmt.Println(<-events, <-events)
+		err = errors.Join(err, set([]string{"current"}))
+		fmt.Println(<-events)
+		err = errors.Join(err, node.Leave(ctx))
+		fmt.Println(len(events), "more")
+		return err
+	})
+	// Output:
+	// started started
+	// forgot old
+	// 0 more
+}
