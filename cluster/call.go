@@ -49,7 +49,7 @@ func (n *Node) CallRaw(ctx context.Context, to One, r Raw, opts ...CallOption) (
 	if len(opts) > 0 {
 		o = n.buildCallOptions(opts)
 	}
-	ctx, endSend := n.cfg.beginSend(ctx, "call", r.Name)
+	ctx, endSend := n.beginSend(ctx, "call", r.Name)
 	answer, err := n.router.Call(ctx, to, r, o)
 	err = prefixError(err)
 	endSend(err)

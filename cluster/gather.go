@@ -60,7 +60,7 @@ func (n *Node) GatherRaw(ctx context.Context, to Many, r Raw, opts ...GatherOpti
 		}
 	}
 	return func(yield func(Answer[Raw], error) bool) {
-		ctx, endSend := n.cfg.beginSend(ctx, "gather", r.Name)
+		ctx, endSend := n.beginSend(ctx, "gather", r.Name)
 		var last error
 		defer func() { endSend(last) }()
 		for a, err := range n.router.Gather(ctx, to, r, o) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"time"
 
 	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/job/jobrecord"
@@ -31,7 +32,7 @@ func (in nodeInternals) PrepareSend(
 	if err != nil {
 		return ctx, jobrecord.Message{}, nil, fmt.Errorf("cluster: send: %w", err)
 	}
-	ctx, end = in.n.cfg.beginSend(ctx, "send", raw.Name)
+	ctx, end = in.n.beginSend(ctx, "send", raw.Name)
 	prepared, err := in.n.routerInternals().PrepareSend(ctx, to, raw, buildSendOptions(opts))
 	if err = prefixError(err); err != nil {
 		end(err)
@@ -66,4 +67,9 @@ func (nodeInternals) ParseID(opts []SendOption) (id string, unique bool, err err
 		err = errors.New("the only options are ID and Unique")
 	}
 	return o.ID, o.Unique, err
+}
+
+// StoppedSchedules is for package dashboard; see [routerlink.Router].
+func (in nodeInternals) StoppedSchedules(ctx context.Context) (map[string]time.Time, error) {
+	return in.n.routerInternals().StoppedSchedules(ctx)
 }

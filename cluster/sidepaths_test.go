@@ -53,7 +53,7 @@ func TestReplayedBroadcastRunsOnlyOnItsOwnNode(t *testing.T) {
 	}{
 		"first attempt": {cluster.All(), -1},
 		"retry":         {cluster.All(), 1},
-		"selector":      {cluster.All().Where("role=cache"), -1},
+		"selector":      {cluster.All(cluster.Where("role=cache")), -1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			clustertest.FakeTime(t, func(t *testing.T) {

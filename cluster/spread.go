@@ -153,6 +153,8 @@ func (s *Tasks) signalChange() {
 func (s *Tasks) superviseTasks(ctx context.Context, reg *kvregistry.Registry) {
 	var campaigns sync.WaitGroup
 	defer campaigns.Wait()
+	s.meter.RecordJoin(time.Now())
+	campaigns.Go(func() { s.keepBaseline(ctx) })
 	running := map[string]context.CancelCauseFunc{}
 	var appliedOwners spreadOwners
 	for appliedVersion := 0; ctx.Err() == nil; {

@@ -38,7 +38,7 @@ func checksOfFindings(s *State, groups []Group) (checks []Check) {
 	for _, f := range s.Findings {
 		checks = append(checks, Check{
 			Name: f.Title, Level: f.Level, Found: f.Detail, Fix: suggestFix(f, groups),
-			Code: f.Code, Node: f.Node, Kind: f.Kind, Cause: f.Cause, Server: f.Server, EffectOf: f.EffectOf,
+			Code: f.Code, Role: f.Role, Node: f.Node, Kind: f.Kind, Cause: f.Cause, Server: f.Server, EffectOf: f.EffectOf,
 		})
 	}
 	for _, named := range listNamedChecks(s) {

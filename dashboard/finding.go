@@ -37,8 +37,10 @@ type Totals struct {
 // Finding is a problem that needs attention. A state without findings is healthy, so any condition that makes the data
 // unreliable, such as a lost connection to NATS, is itself a finding.
 type Finding struct {
-	Level  string    `json:"level"` // bad or warn
-	Code   string    `json:"code"`  // stable identifier; docs/observability.md lists the values
+	Level string `json:"level"` // bad or warn
+	Code  string `json:"code"`  // stable identifier; docs/observability.md lists the values
+	// Role is symptom if the application suffers from it, cause if it explains a symptom, and otherwise risk.
+	Role   string    `json:"role"`
 	Title  string    `json:"title"`
 	Detail string    `json:"detail"`
 	Since  time.Time `json:"since"`
@@ -121,9 +123,17 @@ func collectFindings(s *State) []Finding {
 		starvationFindings(s), crashFindings(s), nodeFindings(s), absenceFindings(s), readinessFindings(s),
 		capacityFindings(s), backupFindings(s), groupFindings(s), incidentFindings(s), electionFindings(s), spreadFindings(s),
 		failureFindings(s, backlogs), backlogs, pauseFindings(s), flowFindings(s), deadLetterFindings(s),
+		symptomFindings(s),
 	)
+	for n, f := range out {
+		if f.Since.IsZero() { // All that is known is that it holds now.
+			out[n].Since, out[n].Lasts = s.Time, true
+		}
+	}
+	out = dropRestartEffects(s, out)
 	slices.SortStableFunc(out, func(a, b Finding) int { return strings.Compare(a.Level, b.Level) })
 	linkEffects(s, out)
+	assignRoles(out)
 	return append([]Finding{}, out...)
 }
 

@@ -11,6 +11,14 @@ import (
 
 // These are the values of Finding.Code. Scripts match on them, and docs/observability.md explains each.
 const (
+	codeCallersFailing  = "callers_failing"
+	codeHandlerOverdue  = "handler_overdue"
+	codeScheduleStopped = "schedule_stopped"
+	codeSpreadStopped   = "spread_stopped"
+	codeNodeAbsent      = "node_absent"
+	codeNodeDiffers     = "node_differs"
+
+	codeTimedOut         = capacity.TimedOut
 	codeNATSAway         = "nats_away"
 	codeQuorumLost       = capacity.QuorumLost
 	codeJetStreamStopped = capacity.JetStreamStopped
@@ -27,6 +35,7 @@ const (
 	codeStreamFull            = "stream_full"
 	codeStreamFilling         = "stream_filling"
 	codeStreamFullSoon        = "stream_full_soon"
+	codeDiskOverbooked        = "disk_overbooked"
 	codeJobRetention          = "job_retention"
 	codeBackupOverdue         = "backup_overdue"
 	codeBackupFailed          = "backup_failed"
@@ -74,6 +83,13 @@ const (
 	codeGroupUnreadable = "group_unreadable"
 )
 
+// These are the values of Finding.Role.
+const (
+	roleSymptom = "symptom"
+	roleCause   = "cause"
+	roleRisk    = "risk"
+)
+
 // These are the values of Check.Name for the checks that findings can fail. Scripts match on them too.
 const (
 	checkStreams   = "Streams"
@@ -87,9 +103,11 @@ const (
 
 // findingType declares a code.
 type findingType struct {
-	code   string
-	check  string        // the named check that it fails, if any
-	causes []explanation // the findings of which it can be an effect, the closest first
+	code        string
+	isSymptom   bool                        // The application suffers from it.
+	isOfRestart func(restart, Finding) bool // nil if no graceful restart can explain it
+	check       string                      // the named check that it fails, if any
+	causes      []explanation               // the findings of which it can be an effect, the closest first
 }
 
 // explanation says that a finding with one of the codes causes another one, provided that the two are related.
@@ -109,73 +127,87 @@ func listFindingTypes() []findingType {
 	lostMachine := when(isSameMachine, codeServerDown)
 	lostHandler := of(when(hasHandledKind, codeNodeLost, codeNodesLost), when(always, codeNoNodes))
 	haltedKind := when(isSameKind, codeGroupDown, codeKindPaused, codeKindBehind, codeKindFailing)
+	oddNode := when(isOnlyOnNode, codeNodeDiffers)
+	outage := when(always, codeQuorumLost, codeJetStreamStopped, codeNATSAway, codeStorageFull, codeStreamUnavailable)
 	return []findingType{
+		{code: codeCallersFailing, isSymptom: true, causes: of(
+			oddNode, when(isSameKind, codeKindFailing, codeHandlerOverdue, codeLaneFull), outage,
+			when(isRefusedForSpace, codeStreamFull, codeMailboxFull), when(hasHandledKind, codeNodeLost, codeNodesLost),
+		)},
+		{code: codeHandlerOverdue, isSymptom: true, causes: of(oddNode)},
+		{code: codeScheduleStopped, isSymptom: true, causes: of(outage, when(always, codeNoNodes))},
+		{code: codeSpreadStopped, isSymptom: true},
+		{code: codeNodeAbsent, isSymptom: true, causes: of(lostMachine)},
+		{code: codeNodeDiffers, isSymptom: true, causes: of(when(isSameNode, codeNodeStarved))},
+
+		{code: codeTimedOut, check: checkStreams, isOfRestart: anyRestart, causes: of(serverFault)},
 		{code: codeQuorumLost, check: checkServers},
 		{code: codeJetStreamStopped, check: checkServers},
-		{code: codeNATSAway, causes: of(when(always, codeQuorumLost, codeJetStreamStopped))},
-		{code: codeServerDown, check: checkServers},
-		{code: codeServerStalled, check: checkServers},
-		{code: codeServerLagging, check: checkServers, causes: of(brokenRoute)},
+		{code: codeNATSAway, causes: of(when(always, codeQuorumLost, codeJetStreamStopped, codeTimedOut))},
+		{code: codeServerDown, isOfRestart: isServerStopping, check: checkServers},
+		{code: codeServerStalled, isOfRestart: isServerCatchingUp, check: checkServers},
+		{code: codeServerLagging, isOfRestart: isServerCatchingUp, check: checkServers, causes: of(brokenRoute)},
 		{code: codeReplicaDiffers, check: checkReplicas},
 
-		{code: codeStreamDegraded, check: checkReplicas, causes: of(serverFault, brokenRoute, when(always, codeReplicaDiffers))},
+		{code: codeStreamDegraded, isOfRestart: anyRestart, check: checkReplicas, causes: of(serverFault, brokenRoute, when(always, codeReplicaDiffers))},
 		{code: codeStreamUnderreplicated, check: checkReplicas},
 		{code: codeStreamUnavailable, check: checkStreams, causes: of(serverFault)},
-		{code: codeStreamRecreated, check: checkStreams},
+		{code: codeStreamRecreated, isSymptom: true, check: checkStreams},
 		{code: codeStorageFull, check: checkCapacity, causes: of(when(always, codeServerStalled))},
 		{code: codeStreamFull, check: checkCapacity},
 		{code: codeStreamFilling, check: checkCapacity},
 		{code: codeStreamFullSoon, check: checkCapacity},
+		{code: codeDiskOverbooked, check: checkCapacity},
 		{code: codeJobRetention, check: checkRetention},
 		{code: codeBackupOverdue, check: checkBackups},
 		{code: codeBackupFailed, check: checkBackups},
 		{code: codeBackupMissing, check: checkBackups},
 		{code: codeBackupOtherLineage, check: checkBackups},
 
-		{code: codeNoNodes, causes: of(when(always, codeNodeLost, codeNodesLost))},
-		{code: codeNodeSilent, check: checkResponses, causes: of(
+		{code: codeNoNodes, isSymptom: true, causes: of(when(always, codeNodeLost, codeNodesLost))},
+		{code: codeNodeSilent, isOfRestart: isOwnRestart, check: checkResponses, causes: of(
 			when(isSameNode, codeNodeCrashing), when(isUnreachable, codeNodeUnreachable), lostMachine, when(always, codeNoNodes),
 		)},
 		{code: codeNodeLost, causes: of(when(isSameNode, codeNodeCrashing), lostMachine)},
 		{code: codeNodesLost},
-		{code: codeNodeCrashing, causes: of(when(isSameNode, codeNodeStarved), lostMachine)},
-		{code: codeNodeUnready},
+		{code: codeNodeCrashing, isSymptom: true, causes: of(when(isSameNode, codeNodeStarved), lostMachine)},
+		{code: codeNodeUnready, isOfRestart: isOwnRestart, isSymptom: true},
 		{code: codeNodeStarved, check: checkResponses},
-		{code: codeNodeUnreachable, check: checkServers},
-		{code: codeMailboxFull},
-		{code: codeMailboxBehind, causes: of(when(isSameNode, codeNodeCrashing, codeNodeSilent, codeNodeStarved))},
-		{code: codeBroadcastsBehind},
+		{code: codeNodeUnreachable, isSymptom: true, check: checkServers},
+		{code: codeMailboxFull, isSymptom: true},
+		{code: codeMailboxBehind, isOfRestart: isOwnRestart, isSymptom: true, causes: of(when(isSameNode, codeNodeCrashing, codeNodeSilent, codeNodeStarved))},
+		{code: codeBroadcastsBehind, isSymptom: true},
 
-		{code: codeLeaderFailing},
-		{code: codeSpreadListsDiffer},
-		{code: codeSpreadTaskFailing},
-		{code: codeSpreadTaskBlocked},
+		{code: codeLeaderFailing, isSymptom: true},
+		{code: codeSpreadListsDiffer, isOfRestart: anyRestart, isSymptom: true},
+		{code: codeSpreadTaskFailing, isSymptom: true},
+		{code: codeSpreadTaskBlocked, isSymptom: true},
 		{code: codeSpreadNamedLikeKind},
 
-		{code: codeKindStuck, causes: lostHandler},
-		{code: codeKindBehind, causes: of(
+		{code: codeKindStuck, isOfRestart: isHandlerGone, isSymptom: true, causes: lostHandler},
+		{code: codeKindBehind, isSymptom: true, causes: of(
 			when(always, codeNoNodes, codeStorageFull), when(isBlockedByStream, codeStreamFull),
-			when(isSameKind, codeKindFailing), when(isBlockedByJob, codeUndoFailing, codeStepFailing),
+			when(isSameKind, codeKindFailing, codeHandlerOverdue), when(isBlockedByJob, codeUndoFailing, codeStepFailing),
 			when(hasHandledKind, codeNodeCrashing),
 		)},
-		{code: codeKindFailing},
+		{code: codeKindFailing, isSymptom: true, causes: of(oddNode)},
 		{code: codeKindPaused},
-		{code: codeMessageFailing},
+		{code: codeMessageFailing, isSymptom: true, causes: of(when(differsInKind, codeNodeDiffers))},
 		{code: codePauseIgnored},
-		{code: codeLaneFull, causes: of(haltedKind)},
-		{code: codeLimitsBypassed},
-		{code: codeDeadNew, causes: of(when(hasAllNewDeadLetters, codeKindFailing, codeJobsFailing, codeUndoFailing))},
+		{code: codeLaneFull, isSymptom: true, causes: of(haltedKind)},
+		{code: codeLimitsBypassed, isOfRestart: anyRestart},
+		{code: codeDeadNew, isSymptom: true, causes: of(when(hasAllNewDeadLetters, codeKindFailing, codeJobsFailing, codeUndoFailing))},
 
-		{code: codeJobsFailing, causes: of(when(isSameKind, codeSignalsUnread))},
-		{code: codeStepFailing, causes: of(when(isSameKind, codeJobsFailing))},
-		{code: codeUndoFailing},
-		{code: codeSignalsMissed, causes: of(when(isSameKind, codeSignalsUnread))},
-		{code: codeSignalsUnread},
-		{code: codeJobsUnhandled},
+		{code: codeJobsFailing, isSymptom: true, causes: of(when(isSameKind, codeSignalsUnread))},
+		{code: codeStepFailing, isSymptom: true, causes: of(when(isSameKind, codeJobsFailing))},
+		{code: codeUndoFailing, isSymptom: true},
+		{code: codeSignalsMissed, isSymptom: true, causes: of(when(isSameKind, codeSignalsUnread))},
+		{code: codeSignalsUnread, isSymptom: true},
+		{code: codeJobsUnhandled, isSymptom: true},
 
-		{code: codeGroupDown, causes: lostHandler},
+		{code: codeGroupDown, isOfRestart: isHandlerGone, isSymptom: true, causes: lostHandler},
 		{code: codeGroupAtRisk, causes: of(haltedKind)},
-		{code: codeGroupLost, causes: of(haltedKind)},
+		{code: codeGroupLost, isSymptom: true, causes: of(haltedKind)},
 		{code: codeGroupUnreadable},
 	}
 }

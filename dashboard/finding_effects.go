@@ -1,11 +1,14 @@
 package dashboard
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/inspect/vitals"
 )
 
 // This file links each finding to its cause, so that one incident is one entry. It has no clock and does no I/O.
@@ -19,6 +22,26 @@ func linkEffects(s *State, all []Finding) {
 	for n, f := range all {
 		for cause, ok := findCause(s, all, f); ok; cause, ok = findCause(s, all, cause) {
 			all[n].EffectOf = cause.Title
+		}
+	}
+}
+
+// assignRoles marks the symptoms, and the findings that share an entry with one as its causes.
+func assignRoles(all []Finding) {
+	hasSymptom := map[string]bool{}
+	for _, f := range all {
+		if lookUpType(f.Code).isSymptom {
+			hasSymptom[cmp.Or(f.EffectOf, f.Title)] = true
+		}
+	}
+	for n, f := range all {
+		switch {
+		case lookUpType(f.Code).isSymptom:
+			all[n].Role = roleSymptom
+		case hasSymptom[cmp.Or(f.EffectOf, f.Title)]:
+			all[n].Role = roleCause
+		default:
+			all[n].Role = roleRisk
 		}
 	}
 }
@@ -39,6 +62,24 @@ func always(*State, Finding, Finding) bool { return true }
 func isSameKind(_ *State, cause, effect Finding) bool { return cause.Kind == effect.Kind }
 
 func isSameNode(_ *State, cause, effect Finding) bool { return cause.Node == effect.Node }
+
+// isOnlyOnNode reports whether a failure occurs only on a node that differs from its peers, or in a kind in which it does.
+func isOnlyOnNode(s *State, node, effect Finding) bool {
+	return effect.Node == node.Node || differsInKind(s, node, effect)
+}
+
+func differsInKind(s *State, node, effect Finding) bool {
+	return slices.ContainsFunc(s.symptoms.Differences, func(d vitals.Difference) bool {
+		return d.Node == node.Node && d.Of == effect.Kind && d.Of != ""
+	})
+}
+
+// isRefusedForSpace goes by the text of the callers' last error, because a report has nothing else of it.
+func isRefusedForSpace(s *State, _, callers Finding) bool {
+	return slices.ContainsFunc(s.symptoms.FailingCallers, func(c vitals.FailingCallers) bool {
+		return c.Of == callers.Kind && strings.Contains(c.LastError, cluster.ErrFull.Error())
+	})
+}
 
 func isUnreachable(s *State, _, node Finding) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(s.evidence.all().Unreachable)), func(ids []string) bool {

@@ -29,6 +29,14 @@ func outageFindings(s *State) (out []Finding) {
 			fix: "# Start the NATS servers that have its replicas:\ncatga servers",
 		})
 	}
+	if names := s.evidence.storage().unanswered; len(names) > 0 {
+		out = append(out, Finding{
+			Level: "warn", Code: codeTimedOut, Since: s.evidence.since("unanswered"), Lasts: true,
+			Title:  "Some streams could not be checked in time",
+			Detail: "NATS has twice taken over a second to answer about " + joinWithAnd(truncateList(names, 3, "other stream")) + ".",
+			fix:    "# Try again. If it persists, check the servers and the link to them:\ncatga servers",
+		})
+	}
 	for _, name := range s.evidence.all().MissingStreams {
 		out = append(out, Finding{
 			Level: "bad", Code: codeStreamUnavailable, Title: name + " was deleted or lost", Since: s.Time, Lasts: true,
@@ -155,6 +163,29 @@ func fillingFindings(s *State) (out []Finding) {
 	return out
 }
 
+// overbookingFindings reports streams that would fill the smallest disk of the embedded servers before they reach their limits.
+func overbookingFindings(s *State) []Finding {
+	disk, streams := s.evidence.storage().disk, s.evidence.storage().limited
+	var reserved int64
+	for _, one := range streams {
+		reserved += one.MaxBytes
+	}
+	if disk == 0 || reserved <= disk {
+		return nil
+	}
+	fix := []string{"# Enlarge the disks, or lower the limits. A stream that holds more than its new limit must drain first."}
+	for _, one := range streams {
+		if share := max(disk/int64(len(streams)+2)>>20, 1); one.MaxBytes > share<<20 {
+			fix = append(fix, fmt.Sprintf("catga streams set %s --max-bytes %d", one.Name, share<<20))
+		}
+	}
+	return []Finding{{
+		Level: "warn", Code: codeDiskOverbooked, Title: "The streams can outgrow a disk", fix: strings.Join(fix, "\n"),
+		Detail: fmt.Sprintf("Their limits add up to %s MiB, and the smallest server has space for %s MiB. "+
+			"A backlog would fill its disk before sends fail with ErrFull.", formatThousands(int(reserved>>20)), formatThousands(int(disk>>20))),
+	}}
+}
+
 // findFullStreams returns those of the given streams that are full.
 func findFullStreams(s *State, among ...wire.Stream) []FullStream {
 	return slices.DeleteFunc(slices.Clone(s.FullStreams), func(f FullStream) bool {
@@ -173,6 +204,7 @@ func capacityFindings(s *State) (out []Finding) {
 		out = append(out, summarizeFullStreams(s.FullStreams))
 	}
 	out = append(out, fillingFindings(s)...)
+	out = append(out, overbookingFindings(s)...)
 	out = append(out, retentionFindings(s)...)
 	out = append(out, forecastFindings(s)...)
 	return append(out, mailboxFindings(s)...)

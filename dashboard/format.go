@@ -91,6 +91,8 @@ func formatRate(v float64) string {
 // formatDuration formats d with a single unit.
 func formatDuration(d time.Duration) string {
 	switch {
+	case d == math.MaxInt64: // Time.Sub returns it for the age of the zero time.
+		return "an unknown time"
 	case d < 10*time.Millisecond:
 		return fmt.Sprintf("%.1f ms", float64(d)/1e6)
 	case d < time.Second:

@@ -12,8 +12,6 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/gauges"
-	"github.com/catga/catga-go/internal/natsio/clock"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 const metricsTimeout = 9 * time.Second // Prometheus's default scrape timeout is 10 s
@@ -32,9 +30,10 @@ func Metrics(node *cluster.Node) http.Handler {
 		m := &metrics{}
 		m.writeNodeMetrics(node)
 		m.writeFamilies(reader.ReadNode())
-		if families, _ := reader.ReadCluster(ctx); families != nil { // catga_nats_connected reports an outage
-			m.writeFamilies(families)
-			m.writeJobMetrics(inspector.readSuspended(ctx), clock.Of(node.Conn()).Now())
+		families, err := reader.ReadCluster(ctx) // catga_nats_connected reports an outage.
+		m.writeFamilies(families)
+		if isReporter := families != nil || err != nil; isReporter {
+			m.writeState(ctx, inspector)
 		}
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 		_, _ = w.Write(m.Bytes())
@@ -106,35 +105,34 @@ func (m *metrics) writeNodeMetrics(node *cluster.Node) {
 	}
 }
 
-func (m *metrics) writeJobMetrics(kinds map[string]Kind, now time.Time) {
-	names := slices.Sorted(maps.Keys(kinds))
-	m.writeFamily("catga_jobs_suspended", "gauge", "Jobs that sleep or wait; absent for a kind without any.")
-	for _, name := range names {
-		m.writeSample("catga_jobs_suspended", float64(kinds[name].Suspended), "kind", name)
+// writeState writes the metrics that come from a State.
+func (m *metrics) writeState(ctx context.Context, inspector *Inspector) {
+	s, err := inspector.State(ctx)
+	if err != nil {
+		return
 	}
-	m.writeFamily("catga_jobs_suspended_oldest_seconds", "gauge", "Duration of the longest of those waits.")
-	for _, name := range names {
-		m.writeSample("catga_jobs_suspended_oldest_seconds", max(now.Sub(kinds[name].SuspendedSince), 0).Seconds(), "kind", name)
+	s.Complete(0)
+	var findings []gauges.Finding
+	for _, f := range s.Findings {
+		findings = append(findings, gauges.Finding{Code: f.Code, Level: f.Level, Role: f.Role, Kind: f.Kind, Node: f.Node, Server: f.Server})
+	}
+	m.writeFamilies([]gauges.Family{gauges.CountFindings(findings)})
+	if s.StaleSince.IsZero() {
+		m.writeJobMetrics(s)
 	}
 }
 
-// readSuspended returns the kinds that have suspended jobs, without the rest of a State. It returns none until they have
-// all been counted once, which takes several scrapes for a large bucket.
-func (i *Inspector) readSuspended(ctx context.Context) map[string]Kind {
-	select {
-	case i.lock <- struct{}{}:
-		defer func() { <-i.lock }()
-	case <-ctx.Done():
-		return nil
+// writeJobMetrics writes no samples until all suspended jobs have been counted once, which takes several scrapes for a large bucket.
+func (m *metrics) writeJobMetrics(s *State) {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(s.Kinds)), func(name string) bool {
+		return s.SuspendedPartial || s.Kinds[name].Suspended == 0
+	})
+	m.writeFamily("catga_jobs_suspended", "gauge", "Jobs that sleep or wait; absent for a kind without any.")
+	for _, name := range names {
+		m.writeSample("catga_jobs_suspended", float64(s.Kinds[name].Suspended), "kind", name)
 	}
-	timers, err := i.readStream(ctx, wire.Waits)
-	if err != nil {
-		return nil
+	m.writeFamily("catga_jobs_suspended_oldest_seconds", "gauge", "Duration of the longest of those waits.")
+	for _, name := range names {
+		m.writeSample("catga_jobs_suspended_oldest_seconds", max(s.Time.Sub(s.Kinds[name].SuspendedSince), 0).Seconds(), "kind", name)
 	}
-	s := &State{Kinds: map[string]Kind{}, evidence: &evidence{streams: map[wire.Stream]streamInfo{wire.Waits: timers}}}
-	i.addSuspended(ctx, s)
-	if s.SuspendedPartial {
-		return nil
-	}
-	return s.Kinds
 }

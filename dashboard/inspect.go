@@ -110,7 +110,7 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	}
 	var outage *capacity.Outage
 	if err != nil {
-		outage = capacity.Diagnose(ctx, i.node.Conn(), i.node.Cluster())
+		outage = i.diagnoseOutage(ctx)
 	}
 	switch {
 	case ctx.Err() != nil: // the caller gave up, which says nothing about NATS
@@ -127,6 +127,16 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	i.last.outage = outage
 	i.lastAt = time.Now()
 	return i.copyState(), nil
+}
+
+// diagnoseOutage asks the servers and the nodes what they know without JetStream, and updates the symptoms of the last state.
+func (i *Inspector) diagnoseOutage(ctx context.Context) *capacity.Outage {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	if i.last != nil && i.node.Conn().IsConnected() {
+		asking.Go(func() { _, i.last.symptoms = overview.AskDirectly(ctx, i.node.Conn(), i.node.Cluster()) })
+	}
+	return capacity.Diagnose(ctx, i.node.Conn(), i.node.Cluster())
 }
 
 // copyState returns a copy of the last state that the caller may modify.
@@ -182,7 +192,7 @@ func (i *Inspector) refreshState(ctx context.Context) error {
 			}
 		}
 	}
-	s.evidence = newEvidence(o, i.conditions)
+	s.evidence, s.symptoms = newEvidence(o, i.conditions), overview.SymptomsOf(o)
 	s.evidence.members = slices.Concat(v.Members, v.Offline)
 	s.evidence.audited = overview.AuditedShare(i.node.Conn(), i.node.Cluster())
 	for _, k := range o.Kinds {
@@ -279,9 +289,9 @@ func (i *Inspector) kindOf(k cluster.KindOverview, now time.Time, nodes int, e *
 		ArrivingPerS: f.arrivingPerS, PerS: f.perS, FailedPerS: f.failedPerS,
 		P50MS: toMillis(f.times.Quantile(0.5)), P99MS: toMillis(f.times.Quantile(0.99)),
 		Nodes: nodes, Dead: k.Dead, DeadNew: min(news.Count, k.Dead), DeadLast: news.Last.UTC(),
-		Jobs: i.rates.ratesOfJobs(k.Kind),
+		Jobs: i.rates.ratesOfJobs(k.Kind), RunningMS: overview.SymptomsOf(e.overview).Work[k.Kind].Oldest.Milliseconds(),
 	}
-	if k.Waiting > 0 {
+	if k.Waiting > 0 && !k.Oldest.IsZero() {
 		r.OldestMS = max(now.Sub(k.Oldest), 0).Milliseconds()
 	}
 	oldest := now.Add(-time.Duration(r.OldestMS) * time.Millisecond)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
@@ -157,6 +158,9 @@ func (i *Inspector) trackUntimedConditions(o cluster.Overview, now time.Time) {
 	}
 	i.trackCondition("unready", slices.ContainsFunc(i.node.Members(), failsReadyCheck), now)
 	i.trackCondition("unreachable", len(o.Unreachable) > 0, now)
+	for _, d := range overview.SymptomsOf(o).Differences {
+		i.trackCondition("differs "+d.Node, true, now)
+	}
 	for id := range o.Starved {
 		i.trackCondition("starved "+id, true, now)
 	}

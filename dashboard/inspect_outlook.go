@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/inspect/baseline"
+	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 	"github.com/catga/catga-go/internal/storage/jobspace"
 	"github.com/catga/catga-go/internal/wire"
@@ -15,7 +17,7 @@ import (
 // outlookInterval is how often the servers and the sizes of the streams are sampled.
 const outlookInterval = 10 * time.Second
 
-// minJobRetention is the effective retention of finished jobs below which a full bucket is a finding, as in alerts.yml.
+// minJobRetention is the effective retention of finished jobs below which a full bucket is a finding.
 const minJobRetention = time.Hour
 
 // outlook is where the storage of the cluster is heading.
@@ -27,7 +29,14 @@ type outlook struct {
 	backups     backupstatus.Status
 	filling     []fillingStream            // replaced and never modified
 	unavailable []string                   // the names of streams; likewise
+	unanswered  []string                   // likewise
 	trends      map[string]*capacity.Trend // by stream; for the Inspector only
+
+	disk    int64 // see capacity.Report
+	limited []capacity.Stream
+
+	baseline         map[string]int       // see baseline.Read
+	stoppedSchedules map[string]time.Time // when their ticks were due
 }
 
 // fillingStream is a stream that will be full soon.
@@ -41,6 +50,7 @@ func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *eviden
 	if now.Sub(i.outlook.at) >= outlookInterval {
 		// Read has a short timeout of its own. A sample that ctx had cut short would look healthy.
 		i.outlook = i.outlook.next(i.capacity().Read(context.WithoutCancel(ctx)), now)
+		i.readDeclarations(context.WithoutCancel(ctx))
 	}
 	for _, s := range i.outlook.filling {
 		i.trackCondition("full soon "+s.NATSName, true, now)
@@ -49,6 +59,7 @@ func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *eviden
 		i.trackCondition(nameDivergence(d), true, now)
 	}
 	i.trackCondition("unavailable", len(i.outlook.unavailable) > 0, now)
+	i.trackCondition("unanswered", len(i.outlook.unanswered) > 0, now)
 	i.trackCondition("short retention", i.outlook.retention.Shortened && i.outlook.retention.Effective < minJobRetention, now)
 	e.outlook = i.outlook
 	if r := &e.outlook.replication; len(e.overview.Unreachable) > 0 {
@@ -57,10 +68,24 @@ func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *eviden
 	}
 }
 
+// readDeclarations adds to the outlook what the spreads and the schedules should be doing, as far as NATS answers in time.
+func (i *Inspector) readDeclarations(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, capacityTimeout)
+	defer cancel()
+	i.outlook.baseline, _ = baseline.Read(ctx, i.node.Conn(), wire.Cluster(i.node.Cluster()))
+	i.outlook.stoppedSchedules, _ = nodelocal.Internals(i.node).(scheduleReader).StoppedSchedules(ctx)
+}
+
+// scheduleReader is the part of a node's internals that an outlook needs.
+type scheduleReader interface {
+	StoppedSchedules(context.Context) (map[string]time.Time, error)
+}
+
 func (o outlook) next(r capacity.Report, now time.Time) outlook {
 	next := outlook{at: now, retention: r.JobRetention, replication: r.Replication, trends: map[string]*capacity.Trend{}}
 	maps.Copy(next.trends, o.trends) // A stream that cannot be read for a moment keeps its history.
 	next.divergent = r.Divergent
+	next.disk, next.limited = r.Disk, r.Limited
 	next.backups = *cmp.Or(r.Backups, &o.backups)
 	for _, s := range r.Streams {
 		if next.trends[s.Name] == nil {
@@ -72,6 +97,9 @@ func (o outlook) next(r capacity.Report, now time.Time) outlook {
 	}
 	for _, s := range r.Unavailable {
 		next.unavailable = append(next.unavailable, s.NATSName)
+	}
+	for _, s := range r.Unanswered {
+		next.unanswered = append(next.unanswered, s.NATSName)
 	}
 	return next
 }

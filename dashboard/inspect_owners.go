@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/policy/offer"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -27,19 +28,19 @@ func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 	if err != nil {
 		return nil, i.toProblem(err)
 	}
-	overview, err := i.node.Overview(ctx)
+	all, err := i.node.Overview(ctx)
 	if err != nil {
 		return nil, i.toProblem(err)
 	}
 	candidates := map[string][]string{}
-	for _, r := range overview.Reports {
+	for _, r := range all.Reports {
 		for _, name := range r.Leads {
 			candidates[name] = append(candidates[name], r.Node)
 		}
 	}
 	view := i.node.View()
 	o := &Owners{Leaders: []Leader{}, Schedules: []Schedule{}, Keys: Keys{Owners: []KeyShare{}}}
-	o.Spreads = convertSpreads(overview.Spreads)
+	o.Spreads = convertSpreads(all.Spreads)
 	slots := map[string]int{}
 	for _, h := range holders {
 		m, ok := view.Member(h.Node)
@@ -62,8 +63,12 @@ func (i *Inspector) Owners(ctx context.Context) (*Owners, error) {
 		return cmp.Or(b.Slots-a.Slots, strings.Compare(a.Node, b.Node))
 	})
 	for _, s := range schedules {
+		if w := overview.SymptomsOf(all).Work[s.Message.Kind()]; w.HasSucceeded && !s.SkipIfBusy && !s.Last.IsZero() {
+			s.Finished = i.clock().Now().Add(-w.SinceSuccess)
+		}
 		o.Schedules = append(o.Schedules, Schedule{
 			Name: s.Name, Spec: s.Spec, Zone: s.Zone, Kind: s.Message.Kind(), Last: s.Last.UTC(), Next: s.Next.UTC(),
+			Finished: s.Finished.UTC(),
 		})
 	}
 	return o, nil

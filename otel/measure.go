@@ -3,12 +3,14 @@ package catgaotel
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/internal/gauges"
 )
 
@@ -29,11 +31,14 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		all = append(all, instrument)
 		byName[m.Name] = instrument
 	}
-	reader := gauges.NewReader(node)
+	reader, inspector := gauges.NewReader(node), dashboard.Inspect(node)
 	registration, err := meter.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		families, err := reader.ReadCluster(ctx)
 		if err != nil { // Returning the error would make the SDK discard the whole collection.
 			otel.Handle(fmt.Errorf("catgaotel: cluster metrics are unavailable: %w", err))
+		}
+		if families != nil {
+			families = append(families, readFindings(ctx, inspector))
 		}
 		for _, f := range append(families, reader.ReadNode()...) {
 			for _, s := range f.Samples {
@@ -46,6 +51,23 @@ func Measure(node *cluster.Node) (stop func() error, err error) {
 		return nil, fmt.Errorf("measure: %w", err)
 	}
 	return registration.Unregister, nil
+}
+
+// readFindings returns no samples if the state cannot be read within half of the remaining time.
+func readFindings(ctx context.Context, inspector *dashboard.Inspector) gauges.Family {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	var all []gauges.Finding
+	if s, err := inspector.State(ctx); err == nil {
+		s.Complete(0)
+		for _, f := range s.Findings {
+			all = append(all, gauges.Finding{Code: f.Code, Level: f.Level, Role: f.Role, Kind: f.Kind, Node: f.Node, Server: f.Server})
+		}
+	}
+	return gauges.CountFindings(all)
 }
 
 func newInstrument(meter metric.Meter, m gauges.Metric) (metric.Observable, error) {

@@ -63,3 +63,12 @@ func (r *Router) Past(now time.Time) map[string][]meter.Point {
 	}
 	return past
 }
+
+// Runs describes the running and the recent handlers, by kind.
+func (r internals) Runs(now time.Time) map[string]meter.Runs {
+	all := map[string]meter.Runs{}
+	for kind, k := range r.currentRunners() {
+		all[kind] = k.Runs(now)
+	}
+	return all
+}

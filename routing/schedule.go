@@ -24,6 +24,9 @@ type Schedule struct {
 
 	Last time.Time // latest recorded run, scheduled or triggered, or zero; ignored by SetSchedule
 	Next time.Time // next tick; ignored by SetSchedule
+	// Finished is when the latest run that was not skipped has returned. It is zero without SkipIfBusy, and is ignored by
+	// SetSchedule.
+	Finished time.Time `json:",omitzero"`
 	// To is the target of the ticks: a Lane, a Key or Subscribers, which print as in Go code. Nil means Any.
 	To Target `json:"-"`
 }
@@ -122,10 +125,19 @@ func (r *Router) Schedules(ctx context.Context) ([]Schedule, error) {
 	for i, s := range stored {
 		all[i] = Schedule{
 			Name: s.Name, Spec: s.Spec, Zone: s.Zone, Message: newRaw(s.Kind, s.Header, s.Data), SkipIfBusy: s.Skip,
-			Last: s.Last, Next: s.Next, To: targetOfTicks(s),
+			Last: s.Last, Next: s.Next, Finished: s.Finished, To: targetOfTicks(s),
 		}
 	}
 	return all, opError("list schedules", err)
+}
+
+// StoppedSchedules returns when the missing tick of each schedule that has stopped was due.
+func (r internals) StoppedSchedules(ctx context.Context) (map[string]time.Time, error) {
+	parts, err := r.openComponents()
+	if err != nil {
+		return nil, err
+	}
+	return parts.store.StoppedSchedules(ctx)
 }
 
 // TriggerSchedule sends the message of a schedule once, without changing its ticks. The error wraps [ErrNoSchedule] if

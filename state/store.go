@@ -11,7 +11,9 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/encoding/exactjson"
 	"github.com/catga/catga-go/internal/inspect/statestores"
+	"github.com/catga/catga-go/internal/inspect/vitals"
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/storage"
 	"github.com/catga/catga-go/internal/wire"
@@ -30,6 +32,7 @@ var ErrNotFound = statestores.ErrNoKey
 // interface is read back as a float64 if that is exact, and otherwise as an int64, a uint64 or a [json.Number].
 type Store[T any] struct {
 	bucket                   bucket
+	recordResult             func(error)
 	warnSkipped, warnDropped func(field string) // for exactjson
 }
 
@@ -55,6 +58,7 @@ func Open[T any](ctx context.Context, n *cluster.Node, name string) (*Store[T], 
 		feed: names.StateFeedSubject(name, ""), requests: sharedBucketOf(n, kv.Stream()),
 		admission: storage.NewAdmission(js, kv.Stream()),
 	}}
+	s.recordResult = nodelocal.Get(n, vitals.NewCallers).Recorder(vitals.Operation{Verb: vitals.Update, Of: name})
 	if err := n.Provision(ctx, s.bucket.streamConfig()); err != nil {
 		return nil, fmt.Errorf("state: open %s: %w", name, err)
 	}
@@ -130,7 +134,11 @@ func (s *Store[T]) editKey(ctx context.Context, key string, opts []Option, edit 
 	if err != nil {
 		return err
 	}
-	return s.bucket.readModifyWrite(ctx, subject, opts, edit)
+	err = s.bucket.readModifyWrite(ctx, subject, opts, edit)
+	if _, isRefused := errors.AsType[*refusal](err); !isRefused {
+		s.recordResult(err)
+	}
+	return err
 }
 
 // decodeValue returns the value in m, or the zero value if the key has none.

@@ -17,6 +17,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/dashboard"
 	"github.com/catga/catga-go/internal/capacity"
+	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/setting"
 	"github.com/catga/catga-go/internal/wire"
@@ -93,6 +94,9 @@ func (t *target) dial(ctx context.Context) (*nats.Conn, error) {
 	if err != nil {
 		return nil, &exitError{exitOffline, err}
 	}
+	if s.URL == "" && s.context == "" {
+		s.useServiceVariables()
+	}
 	opts, hint := []nats.Option{nats.Name("catga"), s.apply}, "--server, --context and --creds choose the server and login"
 	if s.context != "" || t.timeout > 0 { // the default for one attempt suits only nearby servers
 		opts = append(opts, nats.Timeout(cmp.Or(t.timeout, connectTimeout)))
@@ -109,33 +113,43 @@ func (t *target) dial(ctx context.Context) (*nats.Conn, error) {
 	return preferQuorum(ctx, nc, s.URL, opts), nil
 }
 
-// resolveCluster returns the configured cluster name, or else the name of the only cluster on the server.
-func (t *target) resolveCluster(ctx context.Context, nc *nats.Conn) (string, error) {
-	for _, name := range []string{t.cluster, os.Getenv("CATGA_CLUSTER")} {
-		if name = setting.Clean(name); name != "" {
-			return name, nil
-		}
-	}
+// listClusters returns the sorted names of the clusters on the server.
+func (t *target) listClusters(ctx context.Context, nc *nats.Conn) (names []string, err error) {
 	ctx, cancel := t.withTimeout(ctx)
 	defer cancel()
 	js, err := jetstream.New(nc)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	var names []string
 	list := js.StreamNames(ctx)
 	for name := range list.Name() {
 		if owner, l, ok := wire.ParseStream(name); ok && l.Stream == wire.Members {
-			name := string(owner)
-			names = append(names, name)
+			names = append(names, string(owner))
 		}
 	}
 	slices.Sort(names)
+	return names, list.Err()
+}
+
+// resolveCluster returns the configured cluster name, or else the name of the only cluster on the server.
+func (t *target) resolveCluster(ctx context.Context, nc *nats.Conn) (string, error) {
+	if name := setting.Clean(t.cluster); name != "" {
+		return name, nil
+	}
+	fromEnv := setting.Clean(os.Getenv("CATGA_CLUSTER"))
+	isOfServers := setting.Clean(os.Getenv("CATGA_PEERS")) != "" // The variable then names the cluster of the NATS servers.
+	if fromEnv != "" && !isOfServers {
+		return fromEnv, nil
+	}
+	names, err := t.listClusters(ctx, nc)
+	if fromEnv != "" && (err != nil || len(names) != 1) {
+		return fromEnv, nil
+	}
 	switch {
 	case len(names) == 1:
 		return names[0], nil
-	case list.Err() != nil:
-		return "", &exitError{exitOffline, fmt.Errorf("cannot list clusters: %w: specify one with --cluster", list.Err())}
+	case err != nil:
+		return "", &exitError{exitOffline, fmt.Errorf("cannot list clusters: %w: specify one with --cluster", err)}
 	case len(names) == 0:
 		return "", &exitError{exitOffline, fmt.Errorf(
 			"%w on %s: start a node, or choose another server with --server",
@@ -163,6 +177,7 @@ func (t *target) withObserver(ctx context.Context, do func(*cluster.Node) error)
 		return err
 	}
 	if outage := capacity.Diagnose(ctx, nc, name); outage != nil {
+		outage.Detail += describeNodes(ctx, nc, name)
 		return &exitError{exitOffline, fmt.Errorf("%w For the way out, run: catga doctor", outage)}
 	}
 	return err
@@ -178,12 +193,35 @@ func (t *target) observe(ctx context.Context, nc *nats.Conn, name string, do fun
 	defer cancel()
 	if err := n.Observe(joining); err != nil {
 		if errors.Is(err, cluster.ErrMissing) {
-			err = fmt.Errorf("there is no cluster %s, or it lacks a stream that only a starting node creates: %w", name, err)
+			err = t.explainMissing(ctx, nc, name, err)
 		}
 		return &exitError{exitOffline, err}
 	}
 	t.clock = clock.Of(nc)
 	return confineLines(do(n))
+}
+
+func (t *target) explainMissing(ctx context.Context, nc *nats.Conn, name string, missing error) error {
+	if names, err := t.listClusters(ctx, nc); err == nil && len(names) > 0 && !slices.Contains(names, name) {
+		return fmt.Errorf("%w %s: this server has %s", errNoCluster, name, strings.Join(names, ", "))
+	}
+	return fmt.Errorf("there is no cluster %s, or it lacks a stream that only a starting node creates: %w", name, missing)
+}
+
+// describeNodes returns what the nodes report without JetStream, as sentences with a leading space.
+func describeNodes(ctx context.Context, nc *nats.Conn, name string) (text string) {
+	const most = 3
+	if name == "" {
+		return ""
+	}
+	nodes, symptoms := overview.AskDirectly(ctx, nc, name)
+	if len(nodes) > 0 {
+		text = " There is a response from " + formatPlural(len(nodes), "node") + "."
+	}
+	for _, c := range symptoms.FailingCallers[:min(len(symptoms.FailingCallers), most)] {
+		text += fmt.Sprintf(" %s of %s have failed in %s.", formatPlural(c.Failed, c.Verb), c.Of, c.Age.Round(time.Second))
+	}
+	return text
 }
 
 // printSuccess confirms that a command succeeded. With JSON output, only the exit code does. A write error is ignored,

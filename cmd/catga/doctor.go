@@ -59,13 +59,14 @@ func (t *target) printReport(p printer, r *dashboard.Report) error {
 
 func (p printer) printChecks(all []dashboard.Check, commands commandCompleter) {
 	notable := slices.DeleteFunc(slices.Clone(all), func(c dashboard.Check) bool { return c.Level == "ok" && c.Fix == "" })
-	for _, entry := range groupByCause(notable, func(c dashboard.Check) (string, string) { return cmp.Or(c.Title, c.Name), c.EffectOf }) {
+	identify := func(c dashboard.Check) link { return link{cmp.Or(c.Title, c.Name), c.EffectOf, c.Role} }
+	for _, entry := range groupByCause(notable, identify) {
 		mark, indent := map[string]string{"warn": p.warn("!"), "ok": p.dim("hint:")}[entry[0].Level], "  "
 		if slices.ContainsFunc(entry, func(c dashboard.Check) bool { return c.Level == "bad" }) {
 			mark = p.bad("x")
 		}
 		for _, c := range entry {
-			p.printLine("%s %s", mark, sanitize(cmp.Or(c.Title, c.Name)))
+			p.printLine("%s %s%s", mark, labelCause(c.Role, c.EffectOf), sanitize(cmp.Or(c.Title, c.Name)))
 			p.printWrapped(c.Found, indent)
 			p.printWrapped(c.Why, indent)
 			for line := range strings.Lines(c.Fix) {

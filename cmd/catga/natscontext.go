@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -241,4 +242,19 @@ func loadContext(name string, dirs []string) (s natsSettings, err error) {
 func fileExists(path string) bool {
 	_, err := os.Lstat(path) // a dangling link counts, so that reading it reports the problem
 	return err == nil
+}
+
+// useServiceVariables selects the server that a service on this machine embeds, if its variables are in the environment. Its
+// token goes to no other server.
+func (s *natsSettings) useServiceVariables() {
+	host, port, err := net.SplitHostPort(setting.Clean(os.Getenv("CATGA_ADDR")))
+	if err == nil {
+		if ip := net.ParseIP(host); host == "" || ip.IsUnspecified() {
+			host = "127.0.0.1"
+		}
+		s.URL = "nats://" + net.JoinHostPort(host, port)
+	}
+	if cmp.Or(s.User, s.Token, s.Creds, s.NKey, s.JWT) == "" {
+		s.Token = setting.Clean(os.Getenv("CATGA_TOKEN"))
+	}
 }

@@ -26,7 +26,7 @@ func TestLostQuorumIsNamed(t *testing.T) {
 
 	const named = `^x NATS has lost its quorum\n  2 of 3 servers are down or cut off from m1: m2 and m3\.`
 	s.eventually(t, named, "status")
-	s.want(t, exitOffline, named+`(?s).*catga remove --force m2 m3 --user operator`, "doctor", "--cluster", "shop")
+	s.want(t, exitOffline, named+`(?s).*Start the missing servers again`, "doctor", "--cluster", "shop")
 	s.want(t, exitOffline, `^catga: NATS has lost its quorum.* run: catga doctor`, "nodes")
 	natstest.Eventually(t, "the dashboard names the cause", func() bool {
 		state, err := page.State(t.Context())

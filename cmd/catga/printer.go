@@ -204,6 +204,9 @@ func formatMillis(ms float64) string {
 }
 
 func formatAge(t, now time.Time) string {
+	if t.IsZero() {
+		return "an unknown time"
+	}
 	return cmp.Or(formatMillis(float64(max(now.Sub(t), 0).Milliseconds())), "0 s")
 }
 

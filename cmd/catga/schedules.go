@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/dashboard"
 )
 
 func newSchedules(t *target) *cobra.Command {
@@ -38,34 +39,48 @@ type scheduleDocument struct {
 	To   string    `json:"to,omitempty"`
 	Last time.Time `json:"last,omitzero"`
 	Next time.Time `json:"next,omitzero"`
+	// Finished is dashboard.Schedule.Finished.
+	Finished time.Time `json:"finished,omitzero"`
 }
 
 func newSchedulesLs(t *target) *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Short: "List the schedules with their last and next run", Args: cobra.NoArgs,
+		Use: "ls", Short: "List the schedules with their last and next tick, and their last finished run", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return t.withObserver(c.Context(), func(n *cluster.Node) error {
 				schedules, err := n.Schedules(c.Context())
 				if err != nil {
 					return err
 				}
+				finished := readFinishedRuns(c.Context(), n)
 				all, now := []scheduleDocument{}, t.now()
 				var rows [][]string
 				for _, s := range schedules {
-					d := scheduleDocument{s.Name, s.Spec, cmp.Or(s.Zone, "UTC"), s.Message.Name, "", s.Last.UTC(), s.Next.UTC()}
+					d := scheduleDocument{s.Name, s.Spec, cmp.Or(s.Zone, "UTC"), s.Message.Name, "", s.Last.UTC(), s.Next.UTC(), finished[s.Name]}
 					if s.To != nil {
 						d.To = fmt.Sprint(s.To)
 					}
 					all = append(all, d)
 					rows = append(rows, []string{
 						sanitize(d.Name), sanitize(d.Spec + " " + d.Zone), sanitize(d.Kind), shortenCell(sanitize(d.To)),
-						formatRelative(d.Last, now), formatRelative(d.Next, now),
+						formatRelative(d.Last, now), formatRelative(d.Next, now), formatRelative(d.Finished, now),
 					})
 				}
-				return t.printList(c, all, "No schedules.", []string{"<SCHEDULE", "<WHEN", "<SENDS", "<TO", "LAST", "NEXT"}, rows)
+				return t.printList(c, all, "No schedules.", []string{"<SCHEDULE", "<WHEN", "<SENDS", "<TO", "LAST", "NEXT", "FINISHED"}, rows)
 			})
 		},
 	}
+}
+
+// readFinishedRuns returns when each schedule has last finished a run, or nothing if the nodes cannot be asked.
+func readFinishedRuns(ctx context.Context, n *cluster.Node) map[string]time.Time {
+	finished := map[string]time.Time{}
+	if owners, err := dashboard.Inspect(n).Owners(ctx); err == nil {
+		for _, s := range owners.Schedules {
+			finished[s.Name] = s.Finished
+		}
+	}
+	return finished
 }
 
 func scheduleCompletions(ctx context.Context, n *cluster.Node) (names []string) {

@@ -33,7 +33,9 @@ func newStatus(t *target) *cobra.Command {
 				return err
 			}
 			s := &dashboard.State{Time: time.Now().UTC()}
-			s.Findings = []dashboard.Finding{{Level: "bad", Code: o.Code, Title: o.Title, Detail: o.Detail, Since: s.Time, Lasts: true}}
+			s.Findings = []dashboard.Finding{{
+				Level: "bad", Code: o.Code, Role: roleSymptom, Title: o.Title, Detail: o.Detail, Since: s.Time, Lasts: true,
+			}}
 			return cmp.Or(t.printStatus(p, s, nil), error(errOutage))
 		},
 	}
@@ -62,39 +64,69 @@ func (p printer) printFindings(s *dashboard.State) {
 		p.printLine("%s", "Everything is fine.")
 		return
 	}
-	for _, entry := range groupByCause(s.Findings, func(f dashboard.Finding) (string, string) { return f.Title, f.EffectOf }) {
+	hasHeading := false
+	for _, entry := range groupByCause(s.Findings, func(f dashboard.Finding) link { return link{f.Title, f.EffectOf, f.Role} }) {
+		if entry[0].Role == roleRisk && !hasHeading {
+			p.printLine("%s", p.dim("Risks, without a symptom so far:"))
+			hasHeading = true
+		}
 		mark, indent := p.warn("!"), "  "
 		if slices.ContainsFunc(entry, func(f dashboard.Finding) bool { return f.Level == "bad" }) {
 			mark = p.bad("x")
 		}
 		for _, f := range entry {
-			p.printLine("%s %s%s", mark, sanitize(f.Title), describeWhen(f, s.Time))
+			p.printLine("%s %s%s%s", mark, labelCause(f.Role, f.EffectOf), sanitize(f.Title), describeWhen(f, s.Time))
 			p.printWrapped(f.Detail, indent)
 			mark, indent = effectMark, "    "
 		}
 	}
 }
 
-// effectMark precedes a finding that is listed below its cause.
+// effectMark precedes the findings of an entry after its first.
 const effectMark = "  -"
 
-// groupByCause returns one entry for each cause, followed by its effects. The entries are in the order of their first items.
-func groupByCause[T any](all []T, identify func(T) (title, effectOf string)) (entries [][]T) {
+// These are values of dashboard.Finding.Role.
+const (
+	roleSymptom = "symptom"
+	roleCause   = "cause"
+	roleRisk    = "risk"
+)
+
+// labelCause returns the prefix for the finding that explains the others of its entry.
+func labelCause(role, effectOf string) string {
+	if role == roleCause && effectOf == "" {
+		return "Cause: "
+	}
+	return ""
+}
+
+// link holds the fields of a finding or a check that place it in an entry.
+type link struct{ title, effectOf, role string }
+
+// groupByCause returns one entry for each root cause. Symptoms come first, both among the entries and within each, and apart from
+// that a cause precedes its effects.
+func groupByCause[T any](all []T, identify func(T) link) (entries [][]T) {
 	positions := map[string]int{}
 	for _, item := range all {
-		title, effectOf := identify(item)
-		root := cmp.Or(effectOf, title)
+		l := identify(item)
+		root := cmp.Or(l.effectOf, l.title)
 		if _, known := positions[root]; !known {
 			positions[root] = len(entries)
 			entries = append(entries, nil)
 		}
 		entry := &entries[positions[root]]
-		if effectOf == "" {
+		if l.effectOf == "" {
 			*entry = slices.Insert(*entry, 0, item)
 		} else {
 			*entry = append(*entry, item)
 		}
 	}
+	rank := map[string]int{roleSymptom: -1}
+	symptomsFirst := func(a, b T) int { return rank[identify(a).role] - rank[identify(b).role] }
+	for _, entry := range entries {
+		slices.SortStableFunc(entry, symptomsFirst)
+	}
+	slices.SortStableFunc(entries, func(a, b []T) int { return symptomsFirst(a[0], b[0]) })
 	return entries
 }
 
@@ -278,6 +310,9 @@ func sortBySeverity(kinds map[string]dashboard.Kind) []string {
 	})
 }
 
+// longRun is the age from which the oldest running handler of a kind is shown.
+const longRun = 10 * time.Second
+
 func (p printer) printWork(s *dashboard.State, idle bool) {
 	var rows [][]string
 	hidden, causes := 0, map[string]string{}
@@ -293,6 +328,9 @@ func (p printer) printWork(s *dashboard.State, idle bool) {
 		running := formatCount(k.Running)
 		if k.Running > 0 && !k.Call {
 			running += " of " + formatCount(k.Places)
+		}
+		if k.RunningMS >= longRun.Milliseconds() {
+			running += ", for " + formatMillis(float64(k.RunningMS))
 		}
 		if k.Running >= k.Places && k.Running > 0 {
 			running = p.warn(running)

@@ -13,10 +13,11 @@ export function Schedules(doc) {
     <header class="bar page"><h1>Schedules</h1><span class="note" role="status">${announcement()}</span></header>
     ${(!list || d.error) && pending(d, () => { view.again++; })}
     ${list && html`<table class="list schedules figures"><thead><tr><th class="name">Name</th><th class="lesser">When</th><th class="lesser">Sends</th>
-      <th class="n time">Last run</th><th class="n time">Next run</th>${run && html`<th class="act"><span class="unseen">Actions</span></th>`}</tr></thead>
+      <th class="n time">Last tick</th><th class="n time lesser">Last finished run</th><th class="n time">Next tick</th>${run && html`<th class="act"><span class="unseen">Actions</span></th>`}</tr></thead>
       <tbody>${list.map(s => html`<tr key=${s.name}><td class="name">${s.name}</td>
         <td class="dim lesser">${s.spec}${!s.spec.startsWith("@every") && ` ${s.zone ?? "UTC"}`}</td><td class="lesser">${link("work", s.kind)}</td>
-        <td class="n time">${s.last ? ago(s.last) : html`<span class="dim" title="No run is recorded">none</span>`}</td>
+        <td class="n time">${s.last ? ago(s.last) : html`<span class="dim" title="No tick is recorded">none</span>`}</td>
+        <td class="n time lesser">${s.finished ? ago(s.finished) : html`<span class="dim">unknown</span>`}</td>
         <td class="n time">${s.next && until(s.next)}</td>
         ${run && html`<td class="act"><span class="actions"><button aria-label="Run now: ${s.name}" onclick=${() => askTrigger(s)}>Run now…</button></span></td>`}</tr>`)}</tbody></table>`}
   </div>`;

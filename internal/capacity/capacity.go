@@ -44,9 +44,13 @@ type Stream struct {
 type Report struct {
 	// Streams lists the streams in the order of the layout, followed by the state stores.
 	Streams []Stream
-	// Unavailable lists the streams that should exist and that NATS could not confirm, for example for lack of a quorum.
-	// Only their names are set.
-	Unavailable []Stream
+	// Unavailable lists the streams that should exist and that NATS reports as missing or without a leader, and Unanswered those
+	// about which it has said nothing in time. Only their names are set.
+	Unavailable, Unanswered []Stream
+	// Limited lists all streams on disk that have a size limit, and Disk is the space for them on the smallest server. It is
+	// zero unless those are embedded and clustered.
+	Limited []Stream
+	Disk    int64
 	// JobRetention is zero if the cluster has no jobs.
 	JobRetention jobspace.Retention
 	Replication  Replication
@@ -87,13 +91,21 @@ func NewMonitor(nc *nats.Conn, cluster string) *Monitor {
 	return &Monitor{nc: nc, cluster: c, jobs: jobspace.New(jobspace.Config{NC: nc, Cluster: c})}
 }
 
-// Read returns the current state.
-func (m *Monitor) Read(ctx context.Context) (r Report) {
+// Read returns the current state. It asks a second time if a stream has not answered.
+func (m *Monitor) Read(ctx context.Context) Report {
+	if r := m.readOnce(ctx); len(r.Unanswered) == 0 {
+		return r
+	}
+	return m.readOnce(ctx)
+}
+
+func (m *Monitor) readOnce(ctx context.Context) (r Report) {
 	ctx = read.AllowRecent(ctx)
 	limited, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var all []*reading
 	var pending sync.WaitGroup
+	pending.Go(func() { r.Disk = read.Capacity(limited, m.nc).Disk })
 	read := func(name string) {
 		one := &reading{}
 		all = append(all, one)
@@ -116,10 +128,15 @@ func (m *Monitor) Read(ctx context.Context) (r Report) {
 		if one.info != nil {
 			placed = append(placed, *one)
 		}
+		if one.MaxBytes > 0 && one.info != nil && one.info.Config.Storage == jetstream.FileStorage {
+			r.Limited = append(r.Limited, one.Stream)
+		}
 		if one.Usable > 0 {
 			r.Streams = append(r.Streams, one.Stream)
 		} else if one.isUnavailable && ctx.Err() == nil { // A caller that gives up says nothing about the stream.
 			r.Unavailable = append(r.Unavailable, one.Stream)
+		} else if one.isUnanswered && ctx.Err() == nil {
+			r.Unanswered = append(r.Unanswered, one.Stream)
 		}
 	}
 	r.Replication = judgeReplication(placed, collectServers(listHosts(placed)))
@@ -149,7 +166,14 @@ func (m *Monitor) readBackups(ctx context.Context) *backupstatus.Status {
 type reading struct {
 	Stream
 	isUnavailable bool
+	isUnanswered  bool
 	info          *jetstream.StreamInfo // with a Cluster; nil unless the stream was read and belongs to this cluster
+}
+
+// isUnanswered reports whether an error is a timeout and nothing more.
+func isUnanswered(err error) bool {
+	return natsio.Code(err) == 0 && !errors.Is(err, natsio.ErrDenied) &&
+		(errors.Is(err, context.DeadlineExceeded) || errors.Is(err, natsio.ErrNoAnswer))
 }
 
 func (m *Monitor) readStream(ctx context.Context, name string) reading {
@@ -163,6 +187,9 @@ func (m *Monitor) readStream(ctx context.Context, name string) reading {
 	s := Stream{Name: named.Short, NATSName: name}
 	info, err := read.CurrentInfo(ctx, js, name)
 	if err != nil {
+		if isUnanswered(err) {
+			return reading{Stream: s, isUnanswered: true}
+		}
 		isUnused := errors.Is(err, jetstream.ErrStreamNotFound) && (layout.OnDemand || named.Store != "")
 		return reading{Stream: s, isUnavailable: !isUnused && !errors.Is(err, natsio.ErrDenied)}
 	}

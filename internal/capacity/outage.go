@@ -14,6 +14,7 @@ import (
 const (
 	QuorumLost       = "quorum_lost"
 	JetStreamStopped = "jetstream_stopped"
+	TimedOut         = "timed_out"
 )
 
 // Outage says why the state of a cluster cannot be read. Its texts are those of a finding.
@@ -84,14 +85,13 @@ func (s symptoms) describeStopped(missing []string) *Outage {
 	}
 }
 
-// describeSilence covers the servers that have turned JetStream off, if they tell that only to the system account.
+// describeSilence names no cause, because a slow link, an election and a stopped JetStream look the same.
 func (s symptoms) describeSilence(missing []string) *Outage {
 	return &Outage{
-		Code:  JetStreamStopped,
-		Title: "JetStream does not respond",
-		Detail: "Other requests reach " + nameServers(slices.Sorted(maps.Keys(s.running))) + "." + mentionMissing(missing) +
-			" An election takes up to 10 s. Beyond that, the disks are probably full, which turns JetStream off, or they hang.",
-		Fix: checkDisks,
+		Code:   TimedOut,
+		Title:  "JetStream has not answered in time",
+		Detail: "Its state is unknown. The connection to NATS server " + s.own + " is up." + mentionMissing(missing),
+		Fix:    "# Try again, with --timeout 30s if the link is slow. If that fails too, read the logs of the NATS servers.",
 	}
 }
 
@@ -117,8 +117,7 @@ func (s symptoms) describeLostCluster(missing []string) *Outage {
 		Title: "NATS has lost its quorum",
 		Detail: fmt.Sprintf("%d of %d servers are down or cut off from %s: %s. %s",
 			len(missing), len(missing)+len(running), joinNames(running), joinNames(missing), quorumEffect),
-		Fix: wayOut + "\n# Only if their names cannot be reused, and they are certainly dead, continue without them:\n" +
-			SuggestRemoval(s.needsOperator, append([]string{"--force"}, missing...)...),
+		Fix: wayOut,
 	}
 }
 

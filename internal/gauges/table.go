@@ -12,7 +12,9 @@ type Metric struct {
 }
 
 // All returns all metrics.
-func All() []Metric { return append(listNodeMetrics(), listClusterMetrics()...) }
+func All() []Metric {
+	return append(append(listNodeMetrics(), listClusterMetrics()...), describeFindings())
+}
 
 func gauge(prometheus, name, unit, help string) Metric {
 	return Metric{Prometheus: prometheus, Name: name, Unit: unit, Help: help}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/queued"
 	"github.com/catga/catga-go/internal/job/jobmeter"
@@ -17,6 +18,8 @@ import (
 type Router[Target, Raw, SendOptions, Schedule any] interface {
 	Inspector() (*queued.Inspector, error)
 	JobMeter() *jobmeter.Meter
+	Runs(now time.Time) map[string]meter.Runs
+	StoppedSchedules(ctx context.Context) (map[string]time.Time, error)
 	SetScheduleAndTick(ctx context.Context, s Schedule) error
 	PrepareSend(ctx context.Context, to Target, m Raw, o SendOptions) (jobrecord.Message, error)
 	SendPrepared(ctx context.Context, m jobrecord.Message) error

@@ -11,6 +11,9 @@ func (c Cluster) HoldReplySubject(random string) string { return c.Subject(Touch
 // BackupStatusSubject returns where the outcome of the periodic backups is stored.
 func (c Cluster) BackupStatusSubject() string { return c.Subject(Delayed, "backups") }
 
+// BaselineSubject returns where the length of a spread's list is stored. spread may be a wildcard, or empty for the prefix.
+func (c Cluster) BaselineSubject(spread string) string { return c.Subject(Delayed, "baseline."+spread) }
+
 // IsStateStream reports whether a stream backs a state store of any cluster.
 func IsStateStream(name string) bool {
 	return strings.HasPrefix(name, bucketStreamPrefix+stateBucketPrefix)

@@ -14,12 +14,15 @@ import (
 	"github.com/catga/catga-go/embedded/internal/snapshot"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/provision"
+	"github.com/catga/catga-go/internal/natsio/read"
 )
 
 const (
 	maxReplicas = 5
 	// progressEntries is the number of messages between two reports.
 	progressEntries = 256
+	// nats-server caches the writes of the last 10 s. They stay within a third of its memory if filling that takes this long.
+	secondsPerMemory = 30
 
 	// A cluster refuses to place a stream on a server until its leader has had a report from that server.
 	reportTimeout     = 15 * time.Second
@@ -64,6 +67,7 @@ type Loader struct {
 	placement placement
 	loaded    map[string]*loadedStream
 	progress  Progress
+	memory    int64 // of the smallest server, or 0 if unknown
 }
 
 // NewLoader returns a Loader that has not loaded anything.
@@ -112,6 +116,7 @@ func (l *Loader) loadAll(ctx context.Context) error {
 	if !connected.Clustered {
 		l.placement.maxReplicas = 1
 	}
+	l.memory = read.Capacity(ctx, l.target.Conn).Memory
 	var done uint64
 	for _, s := range l.source.Streams {
 		l.progress.Bytes = done
@@ -212,7 +217,14 @@ func (l *Loader) uploadStream(ctx context.Context, s Stream, info snapshot.Info,
 		l.progress.Bytes = min(l.progress.Bytes+uint64(bytes), before+s.State.Bytes)
 		l.report(l.progress)
 	}
-	err := snapshot.Restore(ctx, l.target.Conn, snapshot.Upload{Name: s.Name, Info: info, Open: s.open, Edit: edit, SentRaw: sentRaw})
+	err := snapshot.Restore(ctx, l.target.Conn, snapshot.Upload{
+		Name:           s.Name,
+		Info:           info,
+		Open:           s.open,
+		Edit:           edit,
+		SentRaw:        sentRaw,
+		BytesPerSecond: l.memory / secondsPerMemory,
+	})
 	l.progress.Bytes = before
 	return explainOldServer(l.target.Conn, err)
 }

@@ -111,3 +111,20 @@ func TestScanRejectsEveryTruncation(t *testing.T) {
 		}
 	}
 }
+
+func TestUploadKeepsItsRate(t *testing.T) {
+	for _, tt := range []struct {
+		rate, bytes int64
+		took, want  time.Duration
+	}{
+		{0, 1 << 30, 0, 0},
+		{1000, 500, 0, 500 * time.Millisecond},
+		{1000, 1500, time.Second, 500 * time.Millisecond},
+		{1000, 1500, time.Minute, 0},
+		{1000, 1 << 30, 0, maxPause}, // The server gives up after 5 s.
+	} {
+		if got := (Upload{BytesPerSecond: tt.rate}).choosePause(tt.bytes, tt.took); got != tt.want {
+			t.Errorf("%d bytes in %v at %d a second: a pause of %v, want %v", tt.bytes, tt.took, tt.rate, got, tt.want)
+		}
+	}
+}

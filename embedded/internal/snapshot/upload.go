@@ -24,6 +24,7 @@ const (
 	firstBlockEntries = 8
 	maxBlockEntries   = 1024
 	blockTime         = 200 * time.Millisecond
+	maxPause          = 2 * time.Second
 
 	// rawLoadTimeout is how long the server may take to load a stream from raw files, which it does after the last chunk.
 	rawLoadTimeout = 15 * time.Minute
@@ -46,6 +47,17 @@ type Upload struct {
 	Edit func(*Entry) error
 	// SentRaw gets the size of each chunk of a snapshot in another format. It may be nil.
 	SentRaw func(bytes int)
+	// BytesPerSecond limits the rate of the entries. Zero means no limit.
+	BytesPerSecond int64
+}
+
+// choosePause returns how long to wait after the given bytes of entries, which have taken the given time.
+func (u Upload) choosePause(bytes int64, took time.Duration) time.Duration {
+	if u.BytesPerSecond <= 0 {
+		return 0
+	}
+	due := time.Duration(float64(bytes) / float64(u.BytesPerSecond) * float64(time.Second))
+	return min(max(due-took, 0), maxPause)
 }
 
 // Restore creates a stream from its snapshot, and removes it again if the transfer fails.
@@ -116,7 +128,7 @@ func (s chunkSender) sendSnapshot(ctx context.Context, u Upload) error {
 	if string(format) != magic {
 		return s.sendRaw(ctx, data, u.SentRaw)
 	}
-	return s.sendEntries(ctx, data, u.Edit)
+	return s.sendEntries(ctx, data, u)
 }
 
 func (s chunkSender) sendRaw(ctx context.Context, data io.Reader, sent func(bytes int)) error {
@@ -139,13 +151,15 @@ func (s chunkSender) sendRaw(ctx context.Context, data io.Reader, sent func(byte
 	}
 }
 
-func (s chunkSender) sendEntries(ctx context.Context, data io.Reader, edit func(*Entry) error) error {
+func (s chunkSender) sendEntries(ctx context.Context, data io.Reader, u Upload) error {
 	var block bytes.Buffer
 	w := NewWriter(&block)
 	entries, limit := 0, firstBlockEntries
 	consumers := 0
+	var added int64
+	start := time.Now()
 	err := Scan(data, func(e Entry) error {
-		if err := edit(&e); err != nil {
+		if err := u.Edit(&e); err != nil {
 			return err
 		}
 		if err := w.Add(e); err != nil {
@@ -155,11 +169,15 @@ func (s chunkSender) sendEntries(ctx context.Context, data io.Reader, edit func(
 			consumers++
 		}
 		entries++
+		added += int64(len(e.Data))
 		if entries < limit && block.Len() == 0 { // The writer ends a full block by itself.
 			return nil
 		}
 		if err := w.Flush(); err != nil {
 			return err
+		}
+		if !natsio.Sleep(ctx, u.choosePause(added, time.Since(start))) {
+			return ctx.Err()
 		}
 		began := time.Now()
 		err := s.sendData(ctx, block.Bytes())

@@ -32,6 +32,7 @@ type Attempt struct {
 	ID      string
 	Number  int  // The first attempt is 1.
 	Yielded bool // whether YieldRun was called for it
+	Skipped bool // whether it has ended without calling the user's function
 }
 
 // Streak is a period in which most attempts on a node have failed. The zero value means that there is none.

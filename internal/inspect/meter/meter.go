@@ -37,6 +37,7 @@ type Meter struct {
 	due   []time.Time // When each pending retry is due.
 
 	failures, callFailures failureTracker
+	runs                   runTracker
 }
 
 // Stats returns the current counters. The caller fills in Kind, Places, Paused and PausedAt.
@@ -51,9 +52,10 @@ func (m *Meter) Stats() Stats {
 }
 
 // BeginRun records the start of a handler run, for a call or for a durable message.
-func (m *Meter) BeginRun(now time.Time, call bool) {
+func (m *Meter) BeginRun(now time.Time, r *Run, call bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.runs.add(r, now)
 	m.past.snapshotStep(now, m.total)
 	m.stats.InFlight++
 	if call {
@@ -64,22 +66,25 @@ func (m *Meter) BeginRun(now time.Time, call bool) {
 }
 
 // YieldRun records that a run has given up its slot, and no longer counts as running.
-func (m *Meter) YieldRun() {
+func (m *Meter) YieldRun(r *Run) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.runs.remove(r)
 	m.stats.InFlight--
 }
 
 // EndRun records the outcome of a handler run, and for how long it has held its slot.
-func (m *Meter) EndRun(now time.Time, took time.Duration, a Attempt, err error) {
+func (m *Meter) EndRun(now time.Time, r *Run, took time.Duration, a Attempt, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.runs.remove(r)
 	m.past.snapshotStep(now, m.total)
 	if !a.Yielded {
 		m.stats.InFlight--
 	}
 	m.stats.Total += took
-	m.stats.Times[bucketIndex(took)]++
+	bucket := bucketIndex(took)
+	m.stats.Times[bucket]++
 	m.total.Done++
 	failed := err != nil && outcome.AsSnoozed(err) == nil
 	if failed {
@@ -87,10 +92,18 @@ func (m *Meter) EndRun(now time.Time, took time.Duration, a Attempt, err error) 
 		m.total.Failed++
 		m.stats.LastError = outcome.OneLine(err)
 	}
+	if a.Skipped && !failed { // It says nothing about the handler.
+		return
+	}
+	if err == nil {
+		m.runs.lastSuccess = now
+	}
+	isFault := failed && (a.Number > 0 || outcome.HTTPStatus(err) >= http.StatusInternalServerError)
+	m.runs.count(now, bucket, isFault)
 	switch {
 	case a.Number == 0 && failed && outcome.IsUndecodable(err):
 		m.callFailures.recordUndecodable(now, m.stats.LastError)
-	case a.Number == 0 && failed && outcome.HTTPStatus(err) >= http.StatusInternalServerError:
+	case a.Number == 0 && isFault:
 		m.callFailures.recordFailure(now, Attempt{Number: 1}, m.stats.LastError)
 	case a.Number == 0:
 		m.callFailures.recordSuccess(now)
@@ -108,6 +121,13 @@ func (m *Meter) Failures(now time.Time) Failures {
 	f := m.failures.snapshot(now)
 	f.Calls = m.callFailures.Streak
 	return f
+}
+
+// Runs describes the running handlers and the recent ones.
+func (m *Meter) Runs(now time.Time) Runs {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.runs.report(now)
 }
 
 // CountRetry records a retry that is due after the given backoff.

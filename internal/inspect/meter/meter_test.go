@@ -52,8 +52,9 @@ func TestPast(t *testing.T) {
 		run := func(times int, err error) {
 			for range times {
 				m.RecordBacklog(7, time.Second)
-				m.BeginRun(time.Now(), false)
-				m.EndRun(time.Now(), time.Millisecond, Attempt{}, err)
+				var r Run
+				m.BeginRun(time.Now(), &r, false)
+				m.EndRun(time.Now(), &r, time.Millisecond, Attempt{}, err)
 			}
 		}
 		time.Sleep(time.Until(time.Now().Truncate(PastStep).Add(PastStep)))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/spreads"
+	"github.com/catga/catga-go/internal/inspect/vitals"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/natsio/clock"
@@ -59,25 +60,32 @@ type Node interface {
 	Resume(kind string) error
 }
 
-// Answers returns the handlers of the internal calls, by kind. leads returns the elections in which the node is a
-// candidate, and the last error of those whose function keeps failing.
-func Answers(
-	node func() Node, leads func() (names []string, failing map[string]string),
-	jobs func() *jobmeter.Meter, tasks func() map[string]spreads.Report, symptoms func() registrylink.Symptoms,
-) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
+// Sources are the parts of a node that contribute to its report.
+type Sources struct {
+	Node func() Node
+	// Leads returns the elections in which the node is a candidate, and the last error of those whose function keeps failing.
+	Leads    func() (names []string, failing map[string]string)
+	Jobs     func() *jobmeter.Meter
+	Spreads  func() map[string]spreads.Report
+	Registry func() registrylink.Symptoms
+	Vitals   func() *vitals.Report
+}
+
+// Answers returns the handlers of the internal calls, by kind.
+func Answers(from Sources) map[string]func(ctx context.Context, question []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
 		reportKind: func(ctx context.Context, question []byte) ([]byte, error) {
-			a := node().Report(ctx)
+			a := from.Node().Report(ctx)
 			var q reportQuestion
 			if err := json.Unmarshal(question, &q); err != nil || !q.KeyedPast {
 				a.KeyedPast = nil
 			}
-			r := reply{Answer: a, Symptoms: symptoms(), Jobs: jobs().Reports(), Spreads: tasks()}
-			r.Leads, r.FailingLeads = leads()
+			r := reply{Answer: a, Symptoms: from.Registry(), Jobs: from.Jobs().Reports(), Spreads: from.Spreads(), Vitals: from.Vitals()}
+			r.Leads, r.FailingLeads = from.Leads()
 			return json.Marshal(r)
 		},
 		historyKind: func(context.Context, []byte) ([]byte, error) {
-			return json.Marshal(addJobOutcomes(node().Past(time.Now()), jobs().Past()))
+			return json.Marshal(addJobOutcomes(from.Node().Past(time.Now()), from.Jobs().Past()))
 		},
 		pauseKind: func(_ context.Context, question []byte) ([]byte, error) {
 			var q pauseRequest
@@ -85,9 +93,9 @@ func Answers(
 				return nil, err
 			}
 			if q.Resume {
-				return []byte("null"), node().Resume(q.Kind)
+				return []byte("null"), from.Node().Resume(q.Kind)
 			}
-			return []byte("null"), node().Pause(q.Kind)
+			return []byte("null"), from.Node().Pause(q.Kind)
 		},
 	}
 }
@@ -113,6 +121,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	both.Go(func() { retries, hasMoreRetries = later.readRetries(ctx) })
 	var audited auditResult
 	both.Go(func() { audited = auditOf(nc, wire.Cluster(cluster)).advance(ctx) })
+	asked := clock.Of(nc).Now()
 	replies, silent, err := queryNodes[reply](ctx, n, nil, reportKind, nil)
 	if err != nil { // The node has not joined, or is closed.
 		cancel()
@@ -135,6 +144,7 @@ func Of(ctx context.Context, nc *nats.Conn, cluster string, n Node) (Overview, e
 	o.Spreads = summarizeSpreads(replies)
 	o.FailingElections = listFailingElections(replies)
 	o.addSymptoms(replies)
+	o.Symptoms = judgeVitals(replies, asked)
 	return o.withJobs(ctx, nc, wire.Cluster(cluster), replies, audited), nil
 }
 

@@ -4,7 +4,7 @@
 // # Source files
 //
 //   - overview.go has the result, and combines its sources.
-//   - ask.go asks the nodes for their reports, and answers for this node.
+//   - ask.go asks the nodes for their reports, and answers for this node. direct.go asks them without JetStream.
 //   - stored.go reads the backlogs of work queues and mailboxes, and later.go the retries and the due messages.
 //   - flow.go covers limits, lanes and keys, subscriptions.go consumer groups, and paused.go persistent pauses.
 //   - failures.go finds the kinds and messages that keep failing, and jobs.go the incidents of jobs.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/spreads"
+	"github.com/catga/catga-go/internal/inspect/vitals"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/job/jobstore"
 	"github.com/catga/catga-go/internal/natsio/access"
@@ -33,6 +34,7 @@ type reply struct {
 	registrylink.Symptoms
 	Jobs    map[string]jobmeter.Report `json:",omitempty"` // by kind
 	Spreads map[string]spreads.Report  `json:",omitempty"` // by name
+	Vitals  *vitals.Report             `json:",omitempty"`
 	// FailingLeads has the last error of each leader function that keeps failing on the node, by election.
 	FailingLeads map[string]string `json:",omitempty"`
 }

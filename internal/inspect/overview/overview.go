@@ -9,6 +9,7 @@ import (
 
 	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/inspect/spreads"
+	"github.com/catga/catga-go/internal/inspect/vitals"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/job/jobmeter"
 	"github.com/catga/catga-go/internal/wire"
@@ -48,6 +49,8 @@ type Overview struct {
 	Unreachable map[string][]string
 	// NoExitProof holds why NATS could not prove the exit of a member, by node ID.
 	NoExitProof map[string]string
+	// Symptoms is what the application experiences.
+	Symptoms vitals.Symptoms
 	// Subscriptions lists the subscriptions of all consumer groups, sorted by kind.
 	Subscriptions []Subscription
 	// Jobs holds the outcomes of jobs, by node and kind.

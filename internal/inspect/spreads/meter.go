@@ -25,6 +25,8 @@ const (
 type Meter struct {
 	mu       sync.Mutex
 	keys     int
+	lastKeys int       // the length of the latest list that was not empty
+	emptied  time.Time // since when the node has run without keys
 	firstSet time.Time
 	lists    []list // oldest first
 	tasks    map[*Task]bool
@@ -68,8 +70,30 @@ func (m *Meter) RecordList(keys []string, now time.Time) {
 	if len(m.lists) == maxRecentLists {
 		m.lists = m.lists[1:]
 	}
+	if len(keys) > 0 {
+		m.lastKeys = len(keys)
+	} else if m.keys > 0 {
+		m.emptied = now
+	}
 	m.keys = len(keys)
 	m.lists = append(m.lists, list{hash.Sum64(), now})
+}
+
+// RecordJoin records that the node has joined.
+func (m *Meter) RecordJoin(now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.emptied = now
+}
+
+// DescribeList returns the length of the latest list that was not empty, and whether and for how long the node has had no keys.
+func (m *Meter) DescribeList(now time.Time) (lastKeys int, emptyFor time.Duration, isEmpty bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.keys == 0 && !m.emptied.IsZero() {
+		emptyFor = now.Sub(m.emptied)
+	}
+	return m.lastKeys, emptyFor, m.keys == 0
 }
 
 // AddTask adds a task that is waiting for its lock.

@@ -11,7 +11,7 @@ import (
 // layers lists the directories of internal from the bottom up, as docs/architecture.md shows them. A package belongs to
 // its own entry if it has one, and otherwise to that of its directory.
 var layers = [][]string{
-	{"wire", "outcome", "risk", "setting", "trace", "nodelocal", "testing/testhook"},
+	{"wire", "outcome", "risk", "setting", "trace", "nodelocal", "memory", "testing/testhook"},
 	{"natsio", "encoding", "job/jobrecord"},
 	{"storage", "policy"},
 	{"job", "pubsub", "registrylink"},

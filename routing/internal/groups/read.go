@@ -315,6 +315,6 @@ func (d *dispatcher) recordLoss(s *subscription, n int) {
 func (d *dispatcher) warnOfUnsavedProgress(err error) {
 	if !d.Store.NC.IsClosed() && d.mayLog("save", string(d.reader)) {
 		d.Store.Log.Warn("cannot store the progress of a consumer group; a restart would repeat events",
-			"group", d.reader, "err", err, risk.Attr())
+			"group", d.reader, "err", err, markRisk(err))
 	}
 }

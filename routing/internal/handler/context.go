@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/catga/catga-go/internal/inspect/meter"
 	"github.com/catga/catga-go/internal/job/joblink"
 	"github.com/catga/catga-go/internal/natsio/read"
 )
@@ -50,6 +51,8 @@ type runContext struct {
 	runner  *Runner
 	message *Message
 	timeout lazyDeadlineContext // the embedded context, unless there is no timeout
+	slack   time.Duration       // by how much the kind's time limit exceeds the caller's
+	listed  meter.Run
 
 	mu      sync.Mutex // A middleware can leave the rest of the handler running on another goroutine.
 	ended   bool
@@ -65,6 +68,12 @@ func (s *runContext) Value(key any) any {
 	return s.Context.Value(key)
 }
 
+// LimitEnd returns when the time limit of the kind ends, which a pause moves.
+func (s *runContext) LimitEnd() time.Time {
+	deadline, _ := s.timeout.Deadline()
+	return deadline.Add(s.slack)
+}
+
 // Yield implements [joblink.Run].
 func (s *runContext) Yield(size int) bool {
 	s.mu.Lock()
@@ -73,7 +82,7 @@ func (s *runContext) Yield(size int) bool {
 		return false
 	}
 	s.yielded = time.Now()
-	s.runner.YieldRun()
+	s.runner.YieldRun(&s.listed)
 	s.runner.running[Work].Add(-1)
 	s.runner.ReleaseSlot(Work)
 	s.message.Yielder.NoteYield()

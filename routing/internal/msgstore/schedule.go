@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/outcome"
@@ -37,8 +38,9 @@ type Schedule struct {
 	// Header and Data are the content of the message.
 	Header nats.Header
 	Data   []byte
-	// Last and Next are the latest recorded run and the next tick. Only Schedules sets them.
-	Last, Next time.Time
+	// Last and Next are the latest recorded run and the next tick, and Finished is the end of the latest run with Skip. Only
+	// Schedules sets them.
+	Last, Next, Finished time.Time
 }
 
 // SetSchedule creates a schedule or replaces the one with the same name. An identical schedule is left untouched,
@@ -256,14 +258,50 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 		if err != nil {
 			return nil, err
 		}
+		var ended read.Message
+		if marker := s.names.LastTickSubject(name); info.State.Subjects[marker] > 0 {
+			if ended, _, err = s.readLater(ctx, marker); err != nil {
+				return nil, err
+			}
+		}
 		to, kind := wire.ParseDestination(s.names.Destination(m.Header.Get(wire.HeaderScheduleTarget)))
 		all = append(all, Schedule{
 			Name: name, Spec: m.Header.Get(wire.HeaderSchedule), Zone: m.Header.Get(wire.HeaderScheduleZone),
 			Kind: kind, Header: m.Header, Data: m.Data, Skip: m.Header.Get(wire.HeaderSkip) != "", Last: last, Next: next,
-			To: to,
+			To: to, Finished: ended.Time,
 		})
 	}
 	return all, nil
+}
+
+// StoppedSchedules returns when the next tick of a schedule was due, if that was more than tickGrace ago. The record of its
+// latest tick names that time. The record outlives a schedule that vanishes, but not RemoveSchedule.
+func (s *Store) StoppedSchedules(ctx context.Context) (map[string]time.Time, error) {
+	const tickGrace = 45 * time.Second
+	stopped, now := map[string]time.Time{}, clock.Of(s.NC).Now()
+	for query := (read.Query{Seq: 1, NextBySubj: s.names.ScheduleRecordSubject("*", wire.NextTickRecord)}); ; {
+		record, ok, err := read.Get(ctx, s.NC, s.Stream(Later), query)
+		if !ok || err != nil {
+			return stopped, err
+		}
+		query.Seq = record.Seq + 1
+		_, text, _ := strings.Cut(string(record.Data), " ")
+		due, err := time.Parse(time.RFC3339Nano, text)
+		if err != nil || now.Sub(due) < tickGrace {
+			continue
+		}
+		name, _, _ := strings.Cut(s.scheduleName(record.Subject), ".")
+		schedule, exists, err := s.readLater(ctx, s.names.ScheduleSubject(name))
+		if err != nil {
+			return stopped, err
+		}
+		if exists && schedule.Seq > record.Seq { // It was replaced after that tick.
+			due = watchSchedule(schedule).next
+		}
+		if !due.IsZero() && now.Sub(due) >= tickGrace && (exists || now.Sub(due) < time.Hour) {
+			stopped[name] = due
+		}
+	}
 }
 
 // findRuns returns the latest recorded run of a schedule and its next tick. info tells which records exist.

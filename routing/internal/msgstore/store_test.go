@@ -123,9 +123,9 @@ func TestReplayFindsANode(t *testing.T) {
 		"node.gone.-.x": "node.gone.-.k", // no node matches its selector: it waits for one
 		"all.k":         "node.n.k",      // the other nodes have handled it
 		"all.away":      "node.away.k",   // its node may return
-		"all.gone":      "work.k",        // its node will not
-		"all.red":       "node.b.-.red",  // its node is gone, and it was for nodes that match a selector
-		"":              "work.k",        // another program has stored the letter
+		"all.gone":      "",              // its node will not, and the others have handled it
+		"all.red":       "",
+		"":              "work.k", // another program has stored the letter
 	} {
 		letter := &nats.Msg{Subject: "catga.test.dead.k", Header: nats.Header{"Catga-Dead-Node": {"n"}, "Nats-Msg-Id": {was}}}
 		if was == "all.red" {
@@ -144,10 +144,13 @@ func TestReplayFindsANode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := q.DeadLetters().Replay(t.Context(), stored.Sequence); err != nil {
-			t.Fatal(err)
+		err = q.DeadLetters().Replay(t.Context(), stored.Sequence)
+		if (err != nil) != (is == "") {
+			t.Fatalf("the replay of a message of %q returned %v", was, err)
 		}
-		_ = must(sent.NextMsg(time.Second)) // the letter
+		if _ = must(sent.NextMsg(time.Second)); is == "" { // That was the letter.
+			continue
+		}
 		if m := must(sent.NextMsg(time.Second)); m.Subject != "catga.test."+is {
 			t.Errorf("a message of %q went to %s, want %s", was, m.Subject, is)
 		}

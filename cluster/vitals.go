@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/catga/catga-go/internal/inspect/baseline"
+	"github.com/catga/catga-go/internal/inspect/vitals"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+// baselineInterval is how often a node checks, without I/O, whether the baseline of a spread is outdated.
+const baselineInterval = 10 * time.Second
+
+// beginSend calls the Sending hook, if there is one. The caller must pass its result to end.
+func (n *Node) beginSend(ctx context.Context, verb, kind string) (_ context.Context, end func(error)) {
+	record := n.callers.Recorder(vitals.Operation{Verb: verb, Of: kind})
+	if n.cfg.Sending == nil {
+		return ctx, record
+	}
+	ctx, endHook := n.cfg.Sending(ctx, verb, kind)
+	return ctx, func(err error) {
+		record(err)
+		endHook(err)
+	}
+}
+
+func (n *Node) reportVitals() *vitals.Report {
+	now := time.Now()
+	r := &vitals.Report{
+		Time:         now,
+		Callers:      n.callers.Report(now),
+		Runs:         n.routerInternals().Runs(now),
+		EmptySpreads: map[string]time.Duration{},
+	}
+	for _, s := range n.spreads {
+		if _, age, isEmpty := s.meter.DescribeList(now); isEmpty {
+			r.EmptySpreads[s.name] = age
+		}
+	}
+	return r
+}
+
+// keepBaseline stores the baseline of the spread while this node would own the empty key, so that one node writes it.
+func (s *Tasks) keepBaseline(ctx context.Context) {
+	var stored baseline.Record
+	for natsio.Sleep(ctx, baselineInterval) {
+		if !listSpreadOwners(s.node.View(), s.name).isOwner(s.node.id, "") {
+			stored = baseline.Record{}
+			continue
+		}
+		keys, _, isEmpty := s.meter.DescribeList(time.Now())
+		if !stored.IsOutdated(keys, isEmpty, time.Now()) {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
+		if baseline.Store(limited, s.node.nc, wire.Cluster(s.node.cfg.Cluster), s.name, keys) == nil {
+			stored = baseline.Record{Keys: keys, At: time.Now()}
+		}
+		cancel()
+	}
+}
