@@ -82,6 +82,9 @@ func (d blockDir) loadBlock(index int) (b block, err error) {
 	}
 	defer f.Close()
 	d.stored.Reset()
+	if info, err := f.Stat(); err == nil { // Doubling would take twice the size of the block.
+		d.stored.Grow(int(info.Size()) + bytes.MinRead)
+	}
 	if _, err := d.stored.ReadFrom(f); err != nil || d.stored.Len() == 0 {
 		return b, err
 	}

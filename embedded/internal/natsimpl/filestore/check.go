@@ -19,6 +19,7 @@ import (
 // Check reads the whole store, one block at a time, and changes nothing. syncsAlways says that the server syncs every
 // write. It then rebuilds the part of a replicated stream that follows its snapshot from the Raft log.
 func (s *Store) Check(ctx context.Context, syncsAlways bool) (*Report, error) {
+	defer s.dropBuffers()
 	s.ledger = s.readLedger()
 	s.isCanceled = func() bool { return ctx.Err() != nil }
 	r := &Report{IsSealed: s.ledger.isSeal(), Copies: map[string]*Copy{}}

@@ -64,7 +64,8 @@ func holdsData(stream string) bool {
 			return true
 		}
 		for _, f := range files {
-			if i, err := f.Info(); err != nil || i.IsDir() || i.Size() > 0 {
+			isKey := strings.HasSuffix(f.Name(), ".key") // An encrypted stream writes that of its first block before its metadata.
+			if i, err := f.Info(); err != nil || i.IsDir() || i.Size() > 0 && !isKey {
 				return true
 			}
 		}

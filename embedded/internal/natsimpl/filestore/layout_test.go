@@ -12,10 +12,11 @@ func TestUnknownFilesCountAsData(t *testing.T) {
 	for files, isData := range map[string]bool{
 		"streams/S/meta.inf": false,
 		"streams/S/meta.key streams/S/meta.inf streams/S/meta.sum.tmp": false,
-		"streams/S/meta.inf streams/S/msgs/1.blk":                      true,
-		"streams/S/meta.inf streams/S/segments/1":                      true,
-		"streams/S/stream.db":                                          true,
-		"streams2/S/meta.inf":                                          true,
+		"streams/S/msgs/1.key":                    false,
+		"streams/S/meta.inf streams/S/msgs/1.blk": true,
+		"streams/S/meta.inf streams/S/segments/1": true,
+		"streams/S/stream.db":                     true,
+		"streams2/S/meta.inf":                     true,
 	} {
 		tree := fstest.MapFS{}
 		for name := range strings.FieldsSeq(files) {

@@ -9,6 +9,7 @@ import (
 // Release hands a checked store over to a server, which makes the ledger obsolete. It first makes up for what the recovery of
 // nats-server would get wrong. None of those changes loses a message, so a crash can come between any two.
 func (s *Store) Release(r *Report) error {
+	defer s.dropBuffers()
 	if r.IsSealed { // A change would otherwise look like damage. Marks stay valid, and a crash must not lose them yet.
 		if err := durable.Remove(s.resolve(ledgerFile)); err != nil {
 			return err

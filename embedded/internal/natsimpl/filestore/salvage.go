@@ -16,6 +16,7 @@ import (
 // WasRemoved reports whether the only damage of c is that whole streams or consumers are gone, as when an operator moves
 // their directories away.
 func (s *Store) WasRemoved(c *Copy) bool {
+	defer s.dropBuffers()
 	return !slices.ContainsFunc(c.Damage, func(d Damage) bool { return s.exists(findUnit(d.File)) })
 }
 
@@ -34,6 +35,7 @@ func findUnit(file string) string {
 // Salvage makes a damaged copy usable, and keeps the original of each file that it changes. A stream keeps all its intact
 // records. A consumer or Raft group with damage is removed, and so is a stream whose configuration is unreadable.
 func (s *Store) Salvage(incident string, c *Copy) error {
+	defer s.dropBuffers()
 	v := salvage{s.streamDir(c.Name), s.IncidentDir(incident)}
 	hasStreamDamage := false
 	for _, d := range c.Damage {
@@ -103,6 +105,7 @@ func (v salvage) salvageStream(lastSeq uint64) error {
 
 // SkipUnfetched marks the unfetched messages of a copy as deleted, which its other replicas must then confirm.
 func (s *Store) SkipUnfetched(c *Copy) error {
+	defer s.dropBuffers()
 	c.Gaps = append(c.Gaps, c.Unfetched)
 	return s.streamDir(c.Name).advanceTo(c.Unfetched.Last)
 }

@@ -95,3 +95,6 @@ func (s *Store) reportUnreadable(c *Copy, file string, err error) {
 		c.Doubts = append(c.Doubts, Damage{file, problem})
 	}
 }
+
+// dropBuffers frees the memory of the largest block, because a Store lives as long as its server.
+func (s *Store) dropBuffers() { s.stored, s.decrypted = bytes.Buffer{}, nil }
