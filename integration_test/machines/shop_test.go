@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -251,16 +252,18 @@ func (s *shop) checkLimits(phase string) {
 	s.peak = 0
 }
 
+// awaitLines fails if the copies make no progress, however slow the machine is.
 func (s *shop) awaitLines(lines []string) {
 	s.t.Helper()
-	s.await("all accepted messages are handled", func() bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for len(lines) > 0 && s.printed[lines[0]] > 0 {
-			lines = lines[1:]
-		}
-		return len(lines) == 0
-	})
+	for left := len(lines); left > 0; left = len(lines) {
+		s.await(fmt.Sprint("one more of ", left, " accepted messages is handled"), func() bool {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			lines = slices.DeleteFunc(lines, func(line string) bool { return s.printed[line] > 0 })
+			return len(lines) < left
+		})
+		time.Sleep(100 * time.Millisecond) // Each round reads the whole list.
+	}
 }
 
 func (s *shop) listURLs() string {

@@ -17,19 +17,22 @@ const (
 	memoryBytes    = 128 << 20 // The default size of an in-memory stream.
 )
 
+const (
+	// All streams of the layout and three state stores fit, because those of the registry are small.
+	streamsPerDisk = 16
+	// nats-server keeps every subject in memory, which takes up to as many bytes as a small message on disk.
+	indexedStreamsPerMemory = 4
+)
+
 // fitServers lowers the default size of a stream to what the smallest embedded server can hold. A cluster accounts for its
 // reservations seconds late, so it would accept streams that its disks cannot hold.
 func fitServers(want int64, s wire.NamedStream, c read.ServerCapacity) int64 {
-	// All streams of the layout and three state stores fit, because those of the registry are small.
-	const streamsPerDisk = 16
-	// nats-server keeps every subject in memory, which takes up to as many bytes as a small message on disk.
-	const indexedStreamsPerMemory = 4
 	limits := []int64{c.Disk / streamsPerDisk}
 	switch is := func(other wire.Stream) bool { return s.Short == other.ShortName() }; {
 	case s.Store != "", is(wire.Jobs), is(wire.Later), is(wire.Waits): // They have a subject for each message.
 		limits = append(limits, c.Memory/indexedStreamsPerMemory)
-	case is(wire.Keys), is(wire.Lanes): // Their dispatchers need about an eighth of the size of a small message.
-		limits = append(limits, c.Memory)
+	case is(wire.Keys), is(wire.Lanes): // Deduplication and dispatching take most of the size of a small message.
+		limits = append(limits, c.Memory/2)
 	}
 	for _, limit := range limits {
 		if limit > 0 {

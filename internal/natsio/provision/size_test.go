@@ -56,7 +56,7 @@ func TestDefaultSizesFitTheSmallestServer(t *testing.T) {
 		{"jobs", small, 32 * mb},
 		{"state.accounts", small, 32 * mb},
 		{"work", read.ServerCapacity{Memory: 128 * mb}, 1024 * mb},
-		{"keys", read.ServerCapacity{Memory: 128 * mb}, 128 * mb},
+		{"keys", read.ServerCapacity{Memory: 128 * mb}, 64 * mb},
 		{"work", read.ServerCapacity{Disk: mb}, minStreamBytes},
 	} {
 		s, _ := c.LookupStream(tt.stream)

@@ -87,7 +87,7 @@ func (d *dispatcher) pickWorkers(kind string, o assignment) (next request.Pick, 
 // offers would keep NATS busy for as long as the pause lasts.
 func (d *dispatcher) holdPausedKinds(now time.Time) {
 	for _, k := range d.queues.kinds {
-		if k.eligible() > 0 && d.Queue.IsPaused(k.name) {
+		if d.Queue.IsPaused(k.name) {
 			k.pausedUntil = now.Add(2 * tickInterval)
 		}
 	}

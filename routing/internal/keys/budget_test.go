@@ -12,14 +12,13 @@ import (
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/handler"
-	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 const smallMaxKeys = 10
 
 func newSmallLab(t *testing.T) *lab {
 	l := newLab(t)
-	l.memory = 4 * msgstore.Partitions * bytesPerKey * smallMaxKeys
+	l.memory = sharesPerMemory * bytesPerKey * smallMaxKeys
 	return l
 }
 

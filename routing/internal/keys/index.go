@@ -125,7 +125,7 @@ func (l *lane) findWaiting(seq uint64) (int, bool) {
 	return slices.BinarySearchFunc(l.waiting, seq, func(w waitingMessage, seq uint64) int { return cmp.Compare(w.seq, seq) })
 }
 
-// encodeSegment returns the stored form of a segment, which docs/wire.md specifies.
+// encodeSegment returns the stored form of a segment, which docs/internals/wire.md specifies.
 func encodeSegment(s *segment, entries []sequenced[indexEntry]) []byte {
 	data := binary.AppendUvarint(binary.AppendUvarint([]byte{indexVersion}, s.after), s.through)
 	seq, ms := s.after, int64(0)

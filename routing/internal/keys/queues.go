@@ -180,7 +180,9 @@ func (l *keyQueues) tick(now time.Time) {
 		l.scheduleHead(m)
 	}
 	for _, k := range l.kinds {
-		k.widen(k.eligible() > 0)
+		if !now.Before(k.pausedUntil) { // No worker has shown meanwhile that it takes more.
+			k.widen(k.eligible() > 0)
+		}
 	}
 }
 

@@ -2,7 +2,9 @@ package keys
 
 import (
 	"errors"
+	"strings"
 	"time"
+	"unique"
 
 	"github.com/nats-io/nats.go"
 
@@ -37,7 +39,8 @@ func (d *dispatcher) addMessage(m read.Message) {
 
 // addToKey is scheduler.add for a keyed message.
 func (d *dispatcher) addToKey(m read.Message) {
-	key, kind := m.Header.Get(msgstore.HeaderKey), msgstore.KindOf(m.Header)
+	// The value of a header would keep all other headers of its message in memory.
+	key, kind := strings.Clone(m.Header.Get(msgstore.HeaderKey)), unique.Make(msgstore.KindOf(m.Header)).Value()
 	tries, checkpointed := d.recoverMessage(m.Seq, kind, key)
 	tries = d.latestTries(m.Seq, tries)
 	msg := &message{
@@ -84,7 +87,7 @@ func (d *dispatcher) startRead() {
 		// There is usually nothing to read, and a single get is cheaper than the subscription that a page needs.
 		_, ok, err := read.Get(d.ctx, d.nc, d.stream, q)
 		if ok {
-			q.Batch, q.MaxBytes = min(pageSize, d.maxKeys), d.pageBytes
+			q.Batch, q.MaxBytes = d.pageSize, d.pageBytes
 			all, err = read.Page(d.ctx, d.nc, d.stream, q)
 		}
 		if len(all) == 0 && err == nil && confirm {
