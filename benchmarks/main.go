@@ -20,6 +20,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/catga/catga-go/benchmarks/coordination"
 	"github.com/catga/catga-go/benchmarks/embedded"
 	"github.com/catga/catga-go/benchmarks/events"
 	"github.com/catga/catga-go/benchmarks/failover"
@@ -36,17 +37,18 @@ import (
 
 // suites maps the values of -suite to their implementations. Each suite adds its own flags.
 var suites = map[string]bench.Suite{
-	"embedded":   &embedded.Suite{Progress: os.Stderr},
-	"events":     &events.Suite{},
-	"failover":   &failover.Suite{Progress: os.Stderr},
-	"growth":     &growth.Suite{Progress: os.Stderr},
-	"jobs":       &jobs.Suite{Progress: os.Stderr},
-	"lanes":      &lanes.Suite{},
-	"membership": &membership.Suite{Progress: os.Stderr},
-	"ownership":  &ownership.Suite{},
-	"routing":    &routing.Suite{},
-	"sizing":     &sizing.Suite{Progress: os.Stderr},
-	"workflows":  &workflows.Suite{Progress: os.Stderr},
+	"coordination": &coordination.Suite{},
+	"embedded":     &embedded.Suite{Progress: os.Stderr},
+	"events":       &events.Suite{},
+	"failover":     &failover.Suite{Progress: os.Stderr},
+	"growth":       &growth.Suite{Progress: os.Stderr},
+	"jobs":         &jobs.Suite{Progress: os.Stderr},
+	"lanes":        &lanes.Suite{},
+	"membership":   &membership.Suite{Progress: os.Stderr},
+	"ownership":    &ownership.Suite{},
+	"routing":      &routing.Suite{},
+	"sizing":       &sizing.Suite{Progress: os.Stderr},
+	"workflows":    &workflows.Suite{Progress: os.Stderr},
 }
 
 func main() {

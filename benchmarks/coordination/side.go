@@ -1,0 +1,160 @@
+package coordination
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/catga/catga-go/benchmarks/internal/bench"
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/state"
+)
+
+const (
+	ourName   = "catga"
+	theirName = "etcd"
+)
+
+// client is one connection with its own membership or session.
+type client interface {
+	// lock calls do with a context that ends if the lock is lost.
+	lock(ctx context.Context, name string, do func(context.Context)) error
+	// increment reads a counter, and writes it conditionally.
+	increment(ctx context.Context, key string) error
+	read(ctx context.Context, key string) error
+	// watch reports the keys that change, until ctx ends.
+	watch(ctx context.Context, changed func(key string))
+	close()
+}
+
+// side is the servers of one contender.
+type side struct {
+	name    string
+	urls    []string
+	pids    func() []int
+	kill    func()
+	restart func() error
+	stop    func()
+
+	clients []client
+	dialed  int
+}
+
+func dial(ctx context.Context, name, url, id string) (client, error) {
+	if name == theirName {
+		return dialEtcd(url)
+	}
+	return dialCatga(ctx, url, id)
+}
+
+// connect returns n clients, which are spread over the servers.
+func (s *side) connect(ctx context.Context, n int) ([]client, error) {
+	for len(s.clients) < n {
+		s.dialed++
+		c, err := dial(ctx, s.name, s.urls[s.dialed%len(s.urls)], fmt.Sprint("n", s.dialed))
+		if err != nil {
+			return nil, err
+		}
+		s.clients = append(s.clients, c)
+	}
+	return s.clients[:n], nil
+}
+
+func (s *side) dropClients() {
+	for _, c := range s.clients {
+		c.close()
+	}
+	s.clients = nil
+}
+
+func (s *side) close() {
+	s.dropClients()
+	s.stop()
+}
+
+func startNATS(n int) (*side, error) {
+	servers, err := bench.StartSyncedServers(n, 0)
+	if err != nil {
+		return nil, err
+	}
+	return &side{
+		name: ourName,
+		urls: strings.Split(servers.URL(), ","),
+		pids: func() (pids []int) {
+			for _, s := range servers.All() {
+				pids = append(pids, s.PID())
+			}
+			return pids
+		},
+		kill: func() {
+			for _, s := range servers.All() {
+				s.Kill()
+			}
+		},
+		restart: servers.Restart,
+		stop:    servers.Close,
+	}, nil
+}
+
+type catgaClient struct {
+	node  *cluster.Node
+	store *state.Store[int]
+}
+
+func dialCatga(ctx context.Context, url, id string) (client, error) {
+	nc, err := cluster.Dial(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	var c catgaClient
+	if c.node, err = cluster.New(nc, cluster.Config{Cluster: "bench", Node: id}); err != nil {
+		nc.Close()
+		return nil, err
+	}
+	if err = c.node.Join(ctx); err == nil {
+		c.store, err = state.Open[int](ctx, c.node, "counters")
+	}
+	if err != nil {
+		c.close()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c catgaClient) lock(ctx context.Context, name string, do func(context.Context)) error {
+	err := c.node.Lock(ctx, name, func(ctx context.Context, _ cluster.Term) error {
+		do(ctx)
+		return nil
+	})
+	if errors.Is(err, cluster.ErrTermEnded) { // do has seen that.
+		return nil
+	}
+	return err
+}
+
+func (c catgaClient) increment(ctx context.Context, key string) error {
+	_, err := c.store.Update(ctx, key, func(n *int) error {
+		*n++
+		return nil
+	})
+	return err
+}
+
+func (c catgaClient) read(ctx context.Context, key string) error {
+	_, err := c.store.Get(ctx, key)
+	return err
+}
+
+func (c catgaClient) watch(ctx context.Context, changed func(string)) {
+	for change, err := range c.store.Watch(ctx) {
+		if err == nil { // Otherwise the case runs into its timeout.
+			changed(change.Key)
+		}
+	}
+}
+
+func (c catgaClient) close() {
+	_ = c.node.Close()
+	c.node.Conn().Close()
+}
