@@ -21,7 +21,9 @@ import (
 //
 //		Last time.Time // latest recorded run, scheduled or triggered, or zero
 //		Next time.Time // next tick
-//		To   Target    // argument of SendTo, which prints as in Go code; nil means Any
+//
+//		Finished time.Time // with SkipIfBusy, when the latest run that was not skipped has returned
+//		To       Target    // argument of SendTo, which prints as in Go code; nil means Any
 //	}
 type Schedule = routing.Schedule
 

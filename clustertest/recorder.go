@@ -62,7 +62,7 @@ const names = wire.Cluster(clusterName)
 // barrier is the subject of the request with which flush waits for the subscriptions.
 var barrier = names.Absolute(string(wire.TestBarrier))
 
-// subscribe starts recording the durable messages (see docs/wire.md). It must not subscribe to the subjects of calls,
+// subscribe starts recording the durable messages (see docs/internals/wire.md). It must not subscribe to the subjects of calls,
 // because callers rely on the "no responders" error.
 func (l *recorder) subscribe(nc *nats.Conn) error {
 	l.nc, l.in, l.begin = nc, make(chan *nats.Msg, 1<<16), time.Now()

@@ -171,6 +171,7 @@ func listNodeFaults() []fault {
 			inject: func(r *rig) func() {
 				r.submit(2, "ok", cluster.After(5*time.Second))
 				r.must(r.worker.Leave(r.t.Context()))
+				r.wait(10 * time.Second) // A restart gets a minute.
 				return r.startWorker
 			},
 		},

@@ -188,10 +188,12 @@ func TestCausesOfBacklogs(t *testing.T) {
 		{"no handler", "kind_stuck", "no-handler", func(s *scene) {
 			n := s.handle("mail-1")
 			s.must(n.Leave(s.t.Context()))
+			s.wait(restartGrace)
 			s.send(5, cluster.Any())
 		}, []string{"Start a node that handles"}},
 		{"group down", "group_down", "group-down", func(s *scene) {
 			s.must(s.subscribe().Leave(s.t.Context()))
+			s.wait(restartGrace)
 			s.send(5, cluster.Subscribers())
 		}, []string{"consumer group billing", `catga_group_lag{group="billing",kind="billing.on.job"} 5`}},
 		{"paused event kind", "kind_paused", "persistent-pause", func(s *scene) {

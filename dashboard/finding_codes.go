@@ -125,7 +125,7 @@ func listFindingTypes() []findingType {
 	serverFault := when(always, codeServerDown, codeServerStalled, codeServerLagging)
 	brokenRoute := when(always, codeNodeUnreachable)
 	lostMachine := when(isSameMachine, codeServerDown)
-	lostHandler := of(when(hasHandledKind, codeNodeLost, codeNodesLost), when(always, codeNoNodes))
+	lostHandler := of(when(hasHandledKind, codeNodeLost, codeNodesLost, codeNodeAbsent), when(always, codeNoNodes))
 	haltedKind := when(isSameKind, codeGroupDown, codeKindPaused, codeKindBehind, codeKindFailing)
 	oddNode := when(isOnlyOnNode, codeNodeDiffers)
 	outage := when(always, codeQuorumLost, codeJetStreamStopped, codeNATSAway, codeStorageFull, codeStreamUnavailable)

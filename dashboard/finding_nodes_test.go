@@ -120,7 +120,7 @@ func TestFailingLeaderIsAFinding(t *testing.T) {
 
 func TestFailingCallsAreAFindingUnlessTheyAreAnswers(t *testing.T) {
 	natstest.Heavy(t)
-	for code, want := range map[int][]string{http.StatusNotFound: nil, http.StatusBadGateway: {"kind_failing"}} {
+	for code, want := range map[int][]string{http.StatusNotFound: nil, http.StatusBadGateway: {"kind_failing", "callers_failing"}} {
 		runScene(t, func(s *scene) {
 			s.Node("prices-1", func(n *cluster.Node) {
 				n.HandleRaw("price", func(context.Context, *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {

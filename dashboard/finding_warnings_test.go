@@ -22,10 +22,11 @@ func TestGroupIsWarnedBeforeItLosesEventsBySize(t *testing.T) {
 			}
 		}
 		publish(6)
+		s.wait(restartGrace)
 		check, _, state := s.diagnose("group_at_risk")
 		s.wantText(check.Found+check.Fix+scrape(s.sender), "lags by 6 events", "after about 0.4 MiB",
 			"catga streams set events --max-bytes 3145728", `catga_group_retention_used_ratio{group="billing",kind="billing.on.job"} 0.5`)
-		if got := codes(state); got != "group_down group_at_risk" {
+		if got := codes(state); got != "group_down group_at_risk node_absent" {
 			s.t.Errorf("before the loss, the findings are %s", got)
 		}
 

@@ -200,9 +200,9 @@ func TestStatusSeesDueMessagesWithoutAWorker(t *testing.T) {
 		s.submit(3, "ok", cluster.After(20*time.Second))
 		due := time.Now().Add(20 * time.Second)
 		s.must(s.worker.Leave(s.t.Context()))
-		s.wait(10 * time.Second)
+		s.wait(30 * time.Second)
 		s.wantCodes()
-		s.wait(20 * time.Second)
+		s.wait(restartGrace - 20*time.Second)
 		_, f, state := s.diagnose("kind_stuck")
 		s.wantSince(f, due)
 		if state.Totals.Waiting != 3 {
@@ -336,13 +336,13 @@ func TestMailForANodeThatHasLeftIsAFinding(t *testing.T) {
 		sent := time.Now()
 		s.send(2, cluster.To("mail-1"))
 		s.must(worker.Leave(s.t.Context()))
-		s.wait(5 * time.Second)
+		s.wait(restartGrace - 5*time.Second)
 		s.wantCodes()
-		s.wait(25 * time.Second)
+		s.wait(15 * time.Second)
 		check, f, _ := s.diagnose("mailbox_behind")
 		s.wantText(check.Found+check.Fix, "It holds 2 messages", "has shut down", "catga queue --node mail-1")
 		s.wantSince(f, sent)
-		s.wantText(scrape(s.sender), `catga_mailbox_waiting{node="mail-1"} 2`, `catga_mailbox_oldest_seconds{node="mail-1"} 30`)
+		s.wantText(scrape(s.sender), `catga_mailbox_waiting{node="mail-1"} 2`, `catga_mailbox_oldest_seconds{node="mail-1"} 70`)
 	})
 }
 

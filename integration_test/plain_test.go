@@ -27,7 +27,7 @@ const plainProgram = "testdata/plain/main.go"
 
 // TestPlainProgramNeedsOnlyTheWireDocument: a program that imports nothing of
 // this module sends durable work, calls, gathers, reads records and dead
-// letters, by docs/wire.md alone.
+// letters, by docs/internals/wire.md alone.
 func TestPlainProgramNeedsOnlyTheWireDocument(t *testing.T) {
 	natstest.Scenario(t)
 	onlyImportsNATS(t)

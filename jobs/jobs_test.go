@@ -217,7 +217,7 @@ func TestMessageOfAJobThatRuns(t *testing.T) {
 	})
 }
 
-// A process crashes in Start, after it has stored the record of docs/wire.md and before it has sent the message. The
+// A process crashes in Start, after it has stored the record of docs/internals/wire.md and before it has sent the message. The
 // process that starts the job again sends it.
 func TestStartAfterACrash(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {

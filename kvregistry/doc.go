@@ -56,8 +56,8 @@
 //     has left.
 //  4. Views converge without intervention, even after the bucket was deleted, edited or rolled back.
 //  5. A node ID belongs to one live process. A second process gets [ErrNodeTaken].
-//  6. The context of a Term is canceled before another node acquires the lock, unless the process is paused. The
-//     fencing tokens of a lock always increase.
+//  6. The context of a Term is canceled before another node acquires the lock, unless the process is paused, an operator
+//     deletes the lock, or NATS loses its data. The fencing tokens of a lock always increase.
 //
 // All methods are safe for concurrent use. The registry sets no callbacks on the NATS connection.
 package kvregistry
@@ -90,4 +90,4 @@ package kvregistry
 //	sharing.go           lets the callers that use one lock share their requests
 //	overload.go          measures CPU starvation; computes retry delays
 //	internal/buckets     reads and writes the buckets
-//	internal/wire        the stored formats, described in docs/wire.md
+//	internal/wire        the stored formats, described in docs/internals/wire.md

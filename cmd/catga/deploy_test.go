@@ -31,7 +31,7 @@ func TestVariablesOfDeploymentsExist(t *testing.T) {
 				if !strings.Contains(known, "($"+name+")") {
 					t.Errorf("%s sets %s, which is no variable of catga serve", path, name)
 				}
-			case name == "SSL_CERT_DIR": // of Go
+			case name == "SSL_CERT_DIR", name == "GOMEMLIMIT": // of Go
 			case !strings.Contains(string(orders), `os.Getenv("`+name+`")`):
 				t.Errorf("%s sets %s, which examples/orders does not read", path, name)
 			}

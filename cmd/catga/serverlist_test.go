@@ -69,7 +69,7 @@ func TestOperatorSeesAndRemovesALostEmbeddedServer(t *testing.T) {
 	if err := servers[2].Close(); err != nil {
 		t.Fatal(err)
 	}
-	client.eventually(t, `^x NATS server m3 is down.*\n(  .*\n)*  - Replicas are missing.*\n(  .*\n)*1 of 1 nodes`, "status")
+	client.eventually(t, `^Risks.*\nx NATS server m3 is down.*\n(  .*\n)*  - Replicas are missing.*\n(  .*\n)*1 of 1 nodes`, "status")
 	client.eventually(t, `(?s)x NATS server m3 is down.*catga remove m3 --user operator`, "doctor")
 	client.eventually(t, `(?s)m3 +down.*would not survive`, "servers")
 	natstest.Eventually(t, "the metrics name the server", func() bool {

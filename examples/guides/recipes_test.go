@@ -204,7 +204,7 @@ func Example_directory() {
 		}
 		fmt.Printf("%q %v\n", value, err)
 		disconnect()
-		<-ended
+		_ = <-ended // It is the cancellation.
 		value, err = lookUp(ctx, node, entries, "alice")
 		fmt.Printf("%q %v\n", value, err)
 		return nil

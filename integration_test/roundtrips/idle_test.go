@@ -47,9 +47,9 @@ func TestIdleClusterWritesOnlyHeartbeats(t *testing.T) {
 			s.check(n.Join(s.ctx))
 			js, _ = jetstream.New(n.Conn()) // Only options can make it fail.
 		}
-		time.Sleep(15 * time.Second)
+		time.Sleep(15 * time.Second) // The time is fake, and the start is over by then.
 		before := s.readLastSequences(js)
-		time.Sleep(period)
+		time.Sleep(period) // The time is fake.
 		for stream, last := range s.readLastSequences(js) {
 			var limit uint64
 			if stream == wire.Cluster("test").Stream(wire.Heartbeats) {

@@ -132,7 +132,7 @@ var exceptions = []exception{
 	},
 	{
 		name: "job-repair", page: "guarantees.md",
-		sentence: "After a crash between any two writes, it [continues within two minutes](job-states.md)",
+		sentence: "After a crash between any two writes, it [continues within two minutes](internals/job-states.md)",
 		faults:   slices.Concat(crashes, lossyFaults, spaceFaults), effects: jobRepair, recovery: 2 * minute,
 	},
 	{
@@ -174,7 +174,7 @@ var exceptions = []exception{
 		sentence: "after its lease. | 1.5 s, and 12 to 15 s |",
 	},
 	{
-		name: lostInput, page: "job-states.md",
+		name: lostInput, page: "internals/job-states.md",
 		sentence: "If its input was not kept, a repeated `Start` resumes it.",
 	},
 }

@@ -24,7 +24,7 @@ var jobRules = []rule{
 		(*checker).checkJobsEnd,
 	},
 	{
-		"reconciler-hides-loss", "job-states.md#the-reconciler",
+		"reconciler-hides-loss", "internals/job-states.md#the-reconciler",
 		"The reconciler replaces the message of a job only after a fault or an interrupted call. A slow link is no fault.",
 		(*checker).checkRepairs,
 	},

@@ -43,7 +43,7 @@ var recoveryRules = []rule{
 		(*checker).checkSkippedUndos,
 	},
 	{
-		"drop-ignores-undo", "job-states.md#actions",
+		"drop-ignores-undo", "internals/job-states.md#actions",
 		"Drop refuses the message of a job that is running its undos.",
 		(*checker).checkDropsDuringUndos,
 	},

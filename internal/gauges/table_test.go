@@ -22,7 +22,7 @@ func readFile(t *testing.T, path string) string {
 
 // A sample with a misspelled name would silently be left out.
 func TestEachMetricIsComputedAndDocumented(t *testing.T) {
-	computed := map[string]bool{}
+	computed := map[string]bool{CountFindings(nil).Name: true}
 	for _, call := range regexp.MustCompile(`r\.add\("([^"]+)"`).FindAllStringSubmatch(readFile(t, "samples.go"), -1) {
 		computed[call[1]] = true
 	}

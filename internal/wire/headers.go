@@ -79,6 +79,7 @@ const ScheduleAtPrefix = "@at "
 // Keys that a node adds to its metadata in NATS service discovery.
 const (
 	ServiceIncarnation = "catga.incarnation"
+	ServiceToken       = "catga.token"
 	ServiceState       = "catga.state"
 	ServiceEndpoint    = "catga.endpoint"
 )

@@ -4,7 +4,7 @@ package wire
 // includes the lower ones, and a record without the field has level 0.
 type Level int
 
-// The protocol levels, with what each adds. docs/wire.md lists them too.
+// The protocol levels, with what each adds. docs/internals/wire.md lists them too.
 const (
 	// LevelOwnership means that the node publishes its readiness and its spreads, assigns dispatchers with the mixed
 	// rendezvous hash if all candidates do, and purges the locks of dead nodes.

@@ -38,6 +38,7 @@ func TestNamesNeverChange(t *testing.T) {
 		{HeaderMemory, "Catga-Memory"},
 		{HeaderBy, "Catga-By"},
 		{ServiceIncarnation, "catga.incarnation"},
+		{ServiceToken, "catga.token"},
 		{ServiceState, "catga.state"},
 		{ServiceEndpoint, "catga.endpoint"},
 	} {

@@ -1,4 +1,4 @@
-// Plain takes part in a cluster with docs/wire.md and a NATS client only. It prints one JSON object
+// Plain takes part in a cluster with docs/internals/wire.md and a NATS client only. It prints one JSON object
 // for each thing that it does. Usage: plain <url> <cluster>
 //
 // The nodes a and b handle test.note, and answer test.echo and test.refuse.

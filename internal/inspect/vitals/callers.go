@@ -151,7 +151,9 @@ func (s *streak) isOver(now time.Time, successes int64) bool {
 }
 
 func (s *streak) report(now time.Time, successes int64) Results {
-	if s.isOver(now, successes) {
+	// Callers that have given up get no more errors, but rare ones may just not have tried again.
+	usualGap := s.last.at.Sub(s.first.at) / time.Duration(max(s.errors-s.first.errors-1, 1))
+	if s.isOver(now, successes) || now.Sub(s.last.at) > 2*max(recoverAfter, usualGap) {
 		return Results{Works: successes > s.last.successes}
 	}
 	return Results{

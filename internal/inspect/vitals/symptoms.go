@@ -9,7 +9,7 @@ import (
 	"github.com/catga/catga-go/internal/inspect/meter"
 )
 
-// This file has no clock.
+// This file has no clock and does no I/O.
 
 const (
 	// Errors are a symptom once there have been minErrors over minLasted, which outlasts an election.

@@ -348,18 +348,18 @@ func checkManual(t *testing.T, edges map[string]map[string]bool) {
 		from, to, _ := strings.Cut(edge, " --> ")
 		cells[from] = append(cells[from], fmt.Sprintf("`%s` (%s)", to, strings.Join(slices.Sorted(maps.Keys(edges[edge])), ", ")))
 	}
-	page, err := os.ReadFile("../../../docs/job-states.md")
+	page, err := os.ReadFile("../../../docs/internals/job-states.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for from, all := range cells {
 		if row := fmt.Sprintf("| `%s` | %s |", from, strings.Join(all, "; ")); !strings.Contains(string(page), row) {
-			t.Errorf("the table of transitions in docs/job-states.md should have this row:\n%s", row)
+			t.Errorf("the table of transitions in docs/internals/job-states.md should have this row:\n%s", row)
 		}
 	}
 	for _, edge := range regexp.MustCompile(`\w+ --> \w+`).FindAllString(string(page), -1) {
 		if edges[edge] == nil {
-			t.Errorf("the diagram in docs/job-states.md has the edge %s, which no event causes", edge)
+			t.Errorf("the diagram in docs/internals/job-states.md has the edge %s, which no event causes", edge)
 		}
 	}
 }

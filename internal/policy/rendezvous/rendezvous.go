@@ -1,5 +1,5 @@
 // Package rendezvous computes the weights of rendezvous hashing, in which the member with the highest weight owns a key.
-// All releases must agree on them, so docs/wire.md specifies them. The package has no clock and does no I/O.
+// All releases must agree on them, so docs/internals/wire.md specifies them. The package has no clock and does no I/O.
 package rendezvous
 
 const fnvOffset, fnvPrime = 14695981039346656037, 1099511628211

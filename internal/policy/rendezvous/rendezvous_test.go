@@ -8,7 +8,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// These are the test vectors of docs/wire.md. They must never change.
+// These are the test vectors of docs/internals/wire.md. They must never change.
 func TestWeights(t *testing.T) {
 	for _, c := range []struct {
 		key, id         string

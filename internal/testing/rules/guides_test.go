@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/types"
-	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -40,6 +39,9 @@ func TestGuidesCompile(t *testing.T) {
 			t.Errorf("%s has no Go block", page)
 		}
 		for _, m := range blocks {
+			if strings.HasPrefix(text[m[2]:m[3]], "func main()") { // TestReadmeShowsAWholeProgram covers it.
+				continue
+			}
 			// The line directive makes errors point into the page.
 			code := fmt.Sprintf("\n//line %s:%d\n%s\n", page, 1+strings.Count(text[:m[2]], "\n"), text[m[2]:m[3]])
 			f, err := parser.ParseFile(fset, "", header+code, parser.SkipObjectResolution)
@@ -64,6 +66,14 @@ func TestGuidesCompile(t *testing.T) {
 	_, _ = conf.Check("guides", fset, syntax, nil) // The errors went to conf.Error.
 }
 
+// TestReadmeShowsAWholeProgram checks that the README has all of examples/trio after its imports.
+func TestReadmeShowsAWholeProgram(t *testing.T) {
+	_, program, _ := strings.Cut(read(t, "examples/trio/main.go"), "\n)\n\n")
+	if !strings.Contains(read(t, "README.md"), "```go\n"+program+"```") {
+		t.Error("the program of the README differs from examples/trio")
+	}
+}
+
 // TestGuideExamplesRun checks that examples/guides runs the example of each guide to the cluster, with the same output.
 func TestGuideExamplesRun(t *testing.T) {
 	tested := unindented(read(t, "examples/guides/guides_test.go"))
@@ -86,24 +96,24 @@ func TestManualIndexIsComplete(t *testing.T) {
 	const index = "docs/README.md"
 	text := read(t, index)
 	for _, page := range markdown() {
-		if path.Dir(page) == "docs" && page != index && !strings.Contains(text, "]("+path.Base(page)+")") {
+		if name, isPage := strings.CutPrefix(page, "docs/"); isPage && page != index && !strings.Contains(text, "]("+name+")") {
 			t.Errorf("%s does not list %s", index, page)
 		}
 	}
 }
 
-// TestArchitectureNamesFunctions checks that the functions named in docs/architecture.md are in the linked files.
+// TestArchitectureNamesFunctions checks that the functions named in docs/internals/architecture.md are in the linked files.
 func TestArchitectureNamesFunctions(t *testing.T) {
 	reference := regexp.MustCompile("`(\\w+)`(?: and `(\\w+)`)? in \\[[^]]+\\]\\(\\.\\./([^)]+\\.go)\\)")
-	found := reference.FindAllStringSubmatch(read(t, "docs/architecture.md"), -1)
+	found := reference.FindAllStringSubmatch(read(t, "docs/internals/architecture.md"), -1)
 	if len(found) == 0 {
-		t.Error("docs/architecture.md names no functions")
+		t.Error("docs/internals/architecture.md names no functions")
 	}
 	for _, m := range found {
 		for _, name := range m[1:3] {
 			declaration := regexp.MustCompile(`(?m)^func (\([^)]*\) )?` + name + `\(`)
 			if name != "" && !declaration.MatchString(read(t, m[3])) {
-				t.Errorf("docs/architecture.md names %s, which %s does not declare", name, m[3])
+				t.Errorf("docs/internals/architecture.md names %s, which %s does not declare", name, m[3])
 			}
 		}
 	}

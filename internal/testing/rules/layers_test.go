@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// layers lists the directories of internal from the bottom up, as docs/architecture.md shows them. A package belongs to
+// layers lists the directories of internal from the bottom up, as docs/internals/architecture.md shows them. A package belongs to
 // its own entry if it has one, and otherwise to that of its directory.
 var layers = [][]string{
 	{"wire", "outcome", "risk", "setting", "trace", "nodelocal", "memory", "testing/testhook"},
@@ -54,7 +54,7 @@ func TestInternalPackagesImportOnlyLowerLayers(t *testing.T) {
 }
 
 func TestArchitecturePageShowsEveryInternalPackage(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "architecture.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "internals", "architecture.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,12 +77,12 @@ func TestArchitecturePageShowsEveryInternalPackage(t *testing.T) {
 	}
 	for _, path := range shown {
 		if _, err := os.Stat(filepath.Join(root, "internal", path)); err != nil {
-			t.Errorf("docs/architecture.md shows internal/%s: %v", path, err)
+			t.Errorf("docs/internals/architecture.md shows internal/%s: %v", path, err)
 		}
 	}
 	for _, p := range packages(t) {
 		if path, isInternal := strings.CutPrefix(p.path(), "internal/"); isInternal && !slices.Contains(shown, path) {
-			t.Errorf("docs/architecture.md does not show internal/%s", path)
+			t.Errorf("docs/internals/architecture.md does not show internal/%s", path)
 		}
 	}
 }

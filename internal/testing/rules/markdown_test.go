@@ -105,7 +105,7 @@ func TestNoConflictMarkers(t *testing.T) {
 	}
 }
 
-// TestDecisionsListDependencies: docs/decisions.md says of every direct
+// TestDecisionsListDependencies: docs/internals/decisions.md says of every direct
 // dependency why it is there, and of no other.
 func TestDecisionsListDependencies(t *testing.T) {
 	var mod struct {
@@ -125,7 +125,7 @@ func TestDecisionsListDependencies(t *testing.T) {
 	}
 	listed := map[string]bool{}
 	row := regexp.MustCompile("^\\| `([^`]+)` \\|.*[a-z]")
-	_, section, _ := strings.Cut(read(t, "docs/decisions.md"), "## Dependencies")
+	_, section, _ := strings.Cut(read(t, "docs/internals/decisions.md"), "## Dependencies")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for line := range strings.Lines(section) {
 		if m := row.FindStringSubmatch(line); m != nil {
@@ -134,12 +134,12 @@ func TestDecisionsListDependencies(t *testing.T) {
 	}
 	for _, p := range slices.Sorted(maps.Keys(required)) {
 		if !listed[p] {
-			t.Errorf("docs/decisions.md has no line for %s", p)
+			t.Errorf("docs/internals/decisions.md has no line for %s", p)
 		}
 	}
 	for _, p := range slices.Sorted(maps.Keys(listed)) {
 		if !required[p] {
-			t.Errorf("docs/decisions.md lists %s, which go.mod does not require", p)
+			t.Errorf("docs/internals/decisions.md lists %s, which go.mod does not require", p)
 		}
 	}
 }

@@ -91,7 +91,8 @@ var behindTag = map[string]string{
 	"integration_test/soak":     "they take minutes; the product tier runs them",
 	"integration_test/topics":   "they take minutes; the product tier runs them",
 
-	"integration_test/workflows": "they take minutes; the product tier runs them",
+	"integration_test/topologies": "they take a minute; the product tier runs them",
+	"integration_test/workflows":  "they take minutes; the product tier runs them",
 }
 
 // TestNothingSkipsSilently checks that some tier runs every test: only the marks of natstest skip a test, and build tags

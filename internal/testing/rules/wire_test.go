@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestHeadersAreDocumented: docs/wire.md has every header of the protocol.
+// TestHeadersAreDocumented: docs/internals/wire.md has every header of the protocol.
 func TestHeadersAreDocumented(t *testing.T) {
-	doc := read(t, "docs/wire.md")
+	doc := read(t, "docs/internals/wire.md")
 	headers := 0
 	for _, f := range files() {
 		if !f.library() {
@@ -29,7 +29,7 @@ func TestHeadersAreDocumented(t *testing.T) {
 			}
 			headers++
 			if !strings.Contains(doc, text) {
-				t.Errorf("%s: docs/wire.md does not mention the header %s", at(lit.Pos()), text)
+				t.Errorf("%s: docs/internals/wire.md does not mention the header %s", at(lit.Pos()), text)
 			}
 			return true
 		})

@@ -30,7 +30,7 @@ func startWatcher(t *testing.T, nc *nats.Conn, id string, handled chan<- string)
 	if err := errors.Join(q.Prepare(t.Context()), q.Start(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // The time is fake, and the first pulls are out by then.
 	for _, p := range q.pullers {
 		p.isReplicated.Store(true)
 	}
