@@ -73,6 +73,7 @@ func TestReplayedBroadcastRunsOnlyOnItsOwnNode(t *testing.T) {
 				if err := failing.Leave(t.Context()); err != nil {
 					t.Fatal(err)
 				}
+				time.Sleep(time.Second) // The time is fake, and the sender has seen the departure by then.
 				replayed, err := sender.DeadLetters().ReplayAll(t.Context(), cluster.DeadFilter{})
 				time.Sleep(5 * time.Second)
 				if replayed != 0 || !errors.Is(err, cluster.ErrNoMember) || runs.Load() != 1 || len(c.DeadLetters()) != 1 {

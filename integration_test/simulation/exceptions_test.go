@@ -78,7 +78,7 @@ var exceptions = []exception{
 	{
 		name: "crash", page: "guarantees.md",
 		sentence: "Its messages, locks and dispatchers fail over. Its calls fail with `ErrUnknown`. " +
-			"Its suspended jobs are not affected. | About a second",
+			"Its suspended jobs are not affected.",
 		faults: crashes, effects: delay | eviction, recovery: 3500 * millisecond,
 	},
 	{
@@ -93,7 +93,7 @@ var exceptions = []exception{
 	},
 	{
 		name: "cut-off", page: "guarantees.md",
-		sentence: "After its lease, it is declared dead, and rejoins when it can. | Up to 6 s, and 12 to 15 s",
+		sentence: "| hangs, or is cut off from NATS | up to 6 s | 12 to 15 s |",
 		faults:   slices.Concat(linkFaults, routeFaults, []program.Verb{program.CutPair}),
 		effects:  delay | redelivery | eviction, recovery: 6 * second,
 	},
@@ -171,7 +171,7 @@ var exceptions = []exception{
 	},
 	{
 		name: unprovenCrash, page: "guarantees.md",
-		sentence: "after its lease. | 1.5 s, and 12 to 15 s |",
+		sentence: "| crashes without [proof of exit](leases.md#proof-of-exit) | 1.5 s | 12 to 15 s |",
 	},
 	{
 		name: lostInput, page: "internals/job-states.md",
