@@ -10,6 +10,8 @@ import (
 // This file words the findings about work that keeps failing. Node.Overview decides which failures those are, so that
 // the findings and the metrics agree. The file has no clock and does no I/O.
 
+const manyRetries = 10
+
 // failureFindings omits a failure that the finding about a backlog or an undo already explains, and that of a paused kind.
 func failureFindings(s *State, backlogs []Finding) (out []Finding) {
 	for _, f := range s.evidence.all().Failures {
@@ -68,6 +70,10 @@ func describeFailingMessage(s *State, f cluster.FailureOverview) Finding {
 		}
 	}
 	detail := subject + " has failed " + formatCount(f.Failed, "time") + "." + describeLastError(s, f.LastError)
+	title, advice := title+f.Kind+" keeps failing", " Fix the cause, or drop it."
+	if s.Kinds[f.Kind].Retrying >= manyRetries { // The message is unlikely to be the cause.
+		title, advice = "Messages of "+f.Kind+" keep failing", " Fix the handler or what it depends on."
+	}
 	if n := s.Kinds[f.Kind].Retrying; n > 1 {
 		detail += " In total, " + formatCount(n, "message") + " are waiting for a retry."
 	}
@@ -76,8 +82,8 @@ func describeFailingMessage(s *State, f cluster.FailureOverview) Finding {
 		fix += undoingNote
 	}
 	return Finding{
-		Level: "warn", Code: codeMessageFailing, Title: title + f.Kind + " keeps failing", Since: f.Since.UTC(), Lasts: true,
-		Kind: f.Kind, Cause: "handler-error", JobID: s.reveal(f.JobID), Detail: detail + " Fix the cause, or drop it.",
+		Level: "warn", Code: codeMessageFailing, Title: title, Since: f.Since.UTC(), Lasts: true,
+		Kind: f.Kind, Cause: "handler-error", JobID: s.reveal(f.JobID), Detail: detail + advice,
 		fix: fix,
 	}
 }

@@ -12,7 +12,9 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natsio/write"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 	"github.com/catga/catga-go/jobs"
 )
 
@@ -221,7 +223,9 @@ func TestJobWithoutItsDeadLetterCanOnlyBeDeleted(t *testing.T) {
 		ctx, n := t.Context(), clustertest.New(t).Node("n", handleFlows(enterPhase))
 		start(t, n, "undo_failed", flow{})
 		time.Sleep(3 * time.Second)
-		wantError(t, n.DeadLetters().Drop(ctx, deadLetters(t, n)[0].Seq), nil)
+		// Drop refuses this dead letter, but that of an earlier release did not.
+		_, err := write.Delete(ctx, n.Conn(), wire.Cluster(n.Cluster()).Stream(wire.Dead), deadLetters(t, n)[0].Seq)
+		wantError(t, err, nil)
 		d, err := jobs.Inspect(ctx, n, "undo_failed")
 		if err != nil || !slices.Equal(d.Actions, []string{"delete"}) {
 			t.Fatalf("the job offers %q: %v", d.Actions, err)

@@ -4,14 +4,14 @@ groups:
     rules:
       - alert: CatgaUnhealthy
         expr: max by (code, subject) (catga_findings{role="symptom"})
-        for: 30s
+        for: 20s
         labels: {severity: critical}
         annotations:
           summary: "The cluster has the symptom {{ $labels.code }} {{ $labels.subject }}."
           description: "Run catga status to see it with its causes, and catga doctor for a remedy."
       - alert: CatgaAtRisk
         expr: max by (code, subject) (catga_findings{role!="symptom", level="bad"})
-        for: 30s
+        for: 20s
         labels: {severity: critical}
         annotations:
           summary: "The cluster has the severe finding {{ $labels.code }} {{ $labels.subject }}."

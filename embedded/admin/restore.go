@@ -53,7 +53,7 @@ func CheckBackup(ctx context.Context, dir string) (BackupInfo, error) {
 }
 
 // Restore recreates the streams of a backup in running servers, with their messages and consumers, and returns when their
-// replicas are complete. Call it before you start the nodes. For embedded servers, [embedded.Config.RestoreFrom] is simpler,
+// replicas are complete. No node may be connected meanwhile. For embedded servers, [embedded.Config.RestoreFrom] is simpler,
 // and much faster than Restore on a standalone server that syncs every write.
 //
 // dir is a backup from [Backup], a directory with a subdirectory from "nats stream backup" for each stream, or a directory

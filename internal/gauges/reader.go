@@ -11,6 +11,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/natsio/clock"
+	"github.com/catga/catga-go/internal/policy/offer"
 )
 
 // overviewTimeout is half of the default timeout of a scrape by Prometheus.
@@ -67,11 +68,12 @@ func (r *Reader) ReadCluster(ctx context.Context) ([]Family, error) {
 	return all.listFamilies(listClusterMetrics()), nil
 }
 
+// isReporter passes over suspected members, which would leave a gap for as long as their lease.
 func (r *Reader) isReporter() bool {
 	if isObserver := r.node.Self().State == ""; isObserver {
 		return true
 	}
-	members := r.node.Members()
+	members := slices.DeleteFunc(slices.Clone(r.node.Members()), func(m cluster.Member) bool { return offer.Of(m).IsSuspected })
 	byAge := func(a, b cluster.Member) int { return cmp.Compare(a.Incarnation, b.Incarnation) }
 	return len(members) > 0 && slices.MinFunc(members, byAge).ID == r.node.ID()
 }

@@ -175,8 +175,9 @@ func compareHandlers(kind string, nodes []string, reports map[string]Report) (fo
 		switch {
 		case own.Failed >= minOwnRuns && ownShare >= minErrorShare && ownShare >= errorFactor*peerShare:
 			found = append(found, Difference{node, HandlerErrors, kind, ownShare, peerShare})
-		// Errors can be much quicker than work, so only healthy peers set the pace.
-		case peerShare < minErrorShare && ownTime >= slowFactor*peerTime && ownTime-peerTime >= minSlowness:
+		// Errors can be much quicker than work, and the median lags when all nodes slow down, so only unaffected peers set the pace.
+		case peerShare >= minErrorShare, ownTime < 2*peers.Times.Quantile(0.95):
+		case ownTime >= slowFactor*peerTime && ownTime-peerTime >= minSlowness:
 			found = append(found, Difference{node, Latency, kind, float64(ownTime), float64(peerTime)})
 		}
 	}

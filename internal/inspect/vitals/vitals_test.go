@@ -76,6 +76,9 @@ func TestOneNodeDiffersOnlyFromHealthyPeers(t *testing.T) {
 	now := time.Now()
 	healthy := simulateNode(now, 20*time.Millisecond, 0)
 	slow, failing := simulateNode(now, time.Second, 0), simulateNode(now, time.Millisecond, 1)
+	both := healthy.Runs["k"]
+	both.Recent.Times = both.Recent.Times.Plus(both.Recent.Times).Plus(slow.Runs["k"].Recent.Times)
+	slowing := Report{Time: now, Runs: map[string]meter.Runs{"k": both}}
 	for name, tt := range map[string]struct {
 		reports []Report
 		want    string
@@ -83,6 +86,7 @@ func TestOneNodeDiffersOnlyFromHealthyPeers(t *testing.T) {
 		"all are healthy":       {[]Report{healthy, healthy, healthy}, ""},
 		"one is slow":           {[]Report{healthy, slow, healthy}, fmt.Sprint("1:", Latency)},
 		"all are slow":          {[]Report{slow, slow, slow}, ""},
+		"all are slowing down":  {[]Report{slowing, slow, slowing}, ""},
 		"a bit slower":          {[]Report{simulateNode(now, time.Millisecond, 0), healthy}, ""},
 		"one fails half":        {[]Report{simulateNode(now, time.Millisecond, 2), healthy}, fmt.Sprint("0:", HandlerErrors)},
 		"one fails quickly":     {[]Report{slow, failing}, fmt.Sprint("1:", HandlerErrors)},

@@ -67,7 +67,7 @@ func TestResendFollowsElection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				r, _ := newTestResender(t, time.Now().Add(c.elected))
-				if got := timeResend(t, r); got != c.resent {
+				if got := timeResend(t, r); got > c.resent || got < c.resent-natsio.RetryDelay/4 { // The delay has jitter.
 					t.Errorf("resent after %v, want %v", got, c.resent)
 				}
 			})

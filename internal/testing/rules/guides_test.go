@@ -104,7 +104,7 @@ func TestManualIndexIsComplete(t *testing.T) {
 
 // TestArchitectureNamesFunctions checks that the functions named in docs/internals/architecture.md are in the linked files.
 func TestArchitectureNamesFunctions(t *testing.T) {
-	reference := regexp.MustCompile("`(\\w+)`(?: and `(\\w+)`)? in \\[[^]]+\\]\\(\\.\\./([^)]+\\.go)\\)")
+	reference := regexp.MustCompile("`(\\w+)`(?: and `(\\w+)`)? in \\[[^]]+\\]\\(\\.\\./\\.\\./([^)]+\\.go)\\)")
 	found := reference.FindAllStringSubmatch(read(t, "docs/internals/architecture.md"), -1)
 	if len(found) == 0 {
 		t.Error("docs/internals/architecture.md names no functions")
