@@ -187,7 +187,7 @@ func ExampleNew() {
 	fmt.Println(err)
 	// Output:
 	// cluster: new: cluster name "my shop" contains ' ': use 1 to 64 of A-Z a-z 0-9 _ -
-	// node id "n.1" contains '.': use 1 to 64 of A-Z a-z 0-9 _ -
+	// node id "n.1" contains '.': use 1 to 64 of A-Z a-z 0-9 _ -, such as "n" for a host name
 }
 
 func ExampleNode_Join() {

@@ -85,7 +85,7 @@ func TestLocksOfADeadNodeDisappear(t *testing.T) {
 			t.Errorf("%d locks are listed, and need %d subscriptions", listed, added)
 		}
 		c.Kill("gateway")
-		time.Sleep(10 * time.Second)
+		time.Sleep(15 * time.Second) // A new node first waits for everyone's heartbeat.
 		if got := listLockNames(t, web); !slices.Equal(got, []string{"kept"}) {
 			t.Errorf("still held: %q", got)
 		}

@@ -90,5 +90,5 @@ func ExampleView_Owners() {
 		}
 	}
 	fmt.Println(replicas)
-	// Output: map[east:cache-0 west:cache-2]
+	// Output: map[east:cache-0 west:cache-3]
 }

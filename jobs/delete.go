@@ -6,6 +6,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/job/jobrecord"
+	"github.com/catga/catga-go/internal/job/jobstore"
 )
 
 // ErrNotEnded means that a job cannot be deleted because it, or the parent that needs its outcome, is unfinished.
@@ -30,7 +31,7 @@ func (s *store) deleteJob(ctx context.Context, j record) error {
 	if err := s.checkParent(ctx, &j); err != nil {
 		return err
 	}
-	if err := s.dropMessages(ctx, &j); err != nil {
+	if err := s.dropMessages(jobstore.WithDeletion(ctx, j.ID), &j); err != nil {
 		return err
 	}
 	if !j.IsFinal() && (j.Notes.Paged || j.Flow.Queues != nil) {

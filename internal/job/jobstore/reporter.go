@@ -72,11 +72,21 @@ func (r Reporter) ReportDeadLetter(ctx context.Context, id, kind string, h nats.
 
 // CheckDeadLetterDrop returns an error that wraps jobrecord.ErrNotDroppable if a job needs the dead letter with a sequence.
 func (r Reporter) CheckDeadLetterDrop(ctx context.Context, id, kind string, h nats.Header, letter uint64) error {
+	if ctx.Value(deletionKey{}) == id {
+		return nil
+	}
 	c, err := r.store.updateIfJob(ctx, id, jobrecord.Sequence{})
 	if j := &c.After; err == nil && j.Kind == kind && !j.IsOtherIncarnation(h.Get(wire.HeaderJob)) && letter > j.Letter {
 		return j.RefuseDeadLetterDrop(r.Now())
 	}
 	return err
+}
+
+type deletionKey struct{}
+
+// WithDeletion returns a context under which the dead letter of a job may be dropped, because the job itself is being deleted.
+func WithDeletion(ctx context.Context, id string) context.Context {
+	return context.WithValue(ctx, deletionKey{}, id)
 }
 
 // ReportReplay reopens the job of a dead letter and calls resend. If that is refused, the job has failed again.

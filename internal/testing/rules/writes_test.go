@@ -17,6 +17,8 @@ var corePublishers = map[string]string{
 	"groups.dispatcher.acknowledge":   "an ack",
 	"groupstate.Store.Notify":         "a notice",
 	"msgstore.Store.SetPaused":        "a notice",
+	"queue.Queue.announceStop":        "a notice",
+	"queue.puller.acceptDelivery":     "an ack",
 	"queue.Queue.prepareTimers":       "a notice",
 	"queue.consumer.shortenDeadlines": "negative acks and a notice",
 	"queue.consumer.requestRelease":   "a notice",
