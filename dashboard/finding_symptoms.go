@@ -132,7 +132,7 @@ func stoppedScheduleFindings(s *State) (out []Finding) {
 		out = append(out, Finding{
 			Level: "bad", Code: codeScheduleStopped, Title: "The schedule " + name + " has stopped", Since: stopped[name].UTC(), Lasts: true,
 			Detail: "Its next tick is overdue.",
-			fix:    "# Check that it still exists, that a node with handlers is up, and that the streams have space.\ncatga schedules",
+			fix:    "# Check that a node with handlers is up, and that the streams have space.\ncatga schedules",
 		})
 	}
 	return out

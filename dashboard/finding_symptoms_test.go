@@ -8,11 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/inspect/overview"
-	"github.com/catga/catga-go/internal/wire"
 )
 
 type (
@@ -145,20 +142,17 @@ func TestSpreadThatLosesItsKeysInADeploymentHasStopped(t *testing.T) {
 
 func TestScheduleHasStoppedOnlyIfItWasNotRemoved(t *testing.T) {
 	runScene(t, func(s *scene) {
-		s.handle("shop-1")
-		for _, name := range []string{"removed", "vanished"} {
+		worker := s.handle("shop-1")
+		for _, name := range []string{"removed", "kept"} {
 			s.must(s.sender.Schedule(s.t.Context(), name, "@every 5s", job{}))
 		}
 		s.wait(12 * time.Second)
 		s.must(s.sender.Unschedule(s.t.Context(), "removed"))
-		names := wire.Cluster(s.sender.Cluster())
-		js, err := jetstream.New(s.sender.Conn())
-		s.must(err)
-		later, err := js.Stream(s.t.Context(), names.Stream(wire.Later))
-		s.must(err)
-		s.must(later.Purge(s.t.Context(), jetstream.WithPurgeSubject(names.ScheduleSubject("vanished"))))
+		s.must(worker.Leave(s.t.Context())) // No other node forwards ticks.
 		s.wait(55 * time.Second)
 		s.wantCodes(codeScheduleStopped)
+		_, f, _ := s.diagnose(codeScheduleStopped)
+		s.wantText(f.Title, "kept")
 	})
 }
 

@@ -22,7 +22,7 @@ var monitoringRules = []rule{
 	},
 	{
 		"status-false-alarm", findingsSource,
-		"Status reports nothing but work that waits, fails or is paused, and the faults of nodes and NATS.",
+		"Status reports nothing but work that waits, fails or is paused, wrong clocks, and the faults of nodes and NATS.",
 		(*checker).checkFindingsAreTrue,
 	},
 	{
@@ -263,6 +263,17 @@ func (k *checker) isTrue(p probe, f dashboard.Finding) bool {
 		return k.mayBeFailing(f.Kind, p)
 	case "dead_new":
 		return len(p.counts.dead) > 0
+	case "callers_failing":
+		hasFailed := func(c *call) bool { return !c.isOK() && c.begin.at <= p.end && c.end.at >= p.begin-3*minute }
+		return len(k.findCalls(hasFailed)) > 0
+	case "node_differs":
+		if strings.Contains(f.Detail, "Its clock") {
+			return len(k.Clocks) > 0
+		}
+		return k.anyRun(func(r *run) bool {
+			isSlowOrFailed := r.outcome != done || r.end.at-r.begin.at >= second/5
+			return isSlowOrFailed && r.begin.at <= p.end && r.end.at >= p.begin-minute
+		})
 	case "job_retention":
 		return k.mayBeRemovedEarly(0, 0, p.end)
 	case "node_crashing":

@@ -275,7 +275,7 @@ func (s *Store) Schedules(ctx context.Context) (all []Schedule, err error) {
 }
 
 // StoppedSchedules returns when the next tick of a schedule was due, if that was more than tickGrace ago. The record of its
-// latest tick names that time. The record outlives a schedule that vanishes, but not RemoveSchedule.
+// latest tick names that time. A record without a schedule says nothing, because a late tick stores it after RemoveSchedule.
 func (s *Store) StoppedSchedules(ctx context.Context) (map[string]time.Time, error) {
 	const tickGrace = 45 * time.Second
 	stopped, now := map[string]time.Time{}, clock.Of(s.NC).Now()
@@ -298,7 +298,7 @@ func (s *Store) StoppedSchedules(ctx context.Context) (map[string]time.Time, err
 		if exists && schedule.Seq > record.Seq { // It was replaced after that tick.
 			due = watchSchedule(schedule).next
 		}
-		if !due.IsZero() && now.Sub(due) >= tickGrace && (exists || now.Sub(due) < time.Hour) {
+		if exists && !due.IsZero() && now.Sub(due) >= tickGrace {
 			stopped[name] = due
 		}
 	}
