@@ -204,7 +204,9 @@ func Example_directory() {
 		}
 		fmt.Printf("%q %v\n", value, err)
 		disconnect()
-		_ = <-ended // It is the cancellation.
+		if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
+			return err
+		}
 		value, err = lookUp(ctx, node, entries, "alice")
 		fmt.Printf("%q %v\n", value, err)
 		return nil
