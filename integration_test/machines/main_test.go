@@ -21,7 +21,7 @@ var (
 	kills = flag.Int("kills", 1, "how often one of three servers is killed")
 	moves = flag.Int("moves", 1, "how many of the three servers are replaced, 1 to 3")
 
-	deployments = flag.Int("deployments", 1, "how often three copies are restarted one after the other")
+	deployments = flag.Int("deployments", 1, "number of rolling deployments of the three copies")
 )
 
 func TestMain(m *testing.M) {
