@@ -16,7 +16,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// The keyed backlog has more than ten times the keys that the dispatchers of such a machine hold.
+// The backlog fills the streams of keys and of work, and every keyed message has its own key.
 func TestThreeCopiesLiveOnSmallMachines(t *testing.T) {
 	natstest.Slow(t)
 	s := newShop(t)

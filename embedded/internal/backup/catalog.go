@@ -26,7 +26,7 @@ type Summary struct {
 func List(path string) ([]Summary, error) {
 	files, err := listBackupDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: correct the path, or mount the volume with the backups", err)
+		return nil, fmt.Errorf("%w: correct the path, mount the volume with the backups, or create the directory if there are none yet", err)
 	}
 	if err != nil {
 		return nil, err

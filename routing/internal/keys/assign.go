@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"time"
+	"unique"
 
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio/read"
@@ -87,7 +88,7 @@ func (d *dispatcher) pickWorkers(kind string, o assignment) (next request.Pick, 
 // offers would keep NATS busy for as long as the pause lasts.
 func (d *dispatcher) holdPausedKinds(now time.Time) {
 	for _, k := range d.queues.kinds {
-		if d.Queue.IsPaused(k.name) {
+		if k.isPaused = d.Queue.IsPaused(k.name); k.isPaused {
 			k.pausedUntil = now.Add(2 * tickInterval)
 		}
 	}
@@ -183,7 +184,8 @@ func (d *dispatcher) recordResult(m *message, result runResult, err error) error
 		if m.crashes = 0; !result.Snoozed { // only consecutive crashes count, as in a work queue
 			m.failures++
 			m.failure = cmp.Or(m.failure, &waiting.Failure{Since: now.UTC()})
-			m.failure.ID, m.failure.LastError = result.ID, result.Error
+			m.failure.ID = result.ID
+			m.failure.LastError = unique.Make(result.Error).Value() // An outage fails many keys with one text.
 		}
 		d.queues.final.set(m.seq, result.Final)
 		if result.Reset {

@@ -18,7 +18,7 @@ const smallMaxKeys = 10
 
 func newSmallLab(t *testing.T) *lab {
 	l := newLab(t)
-	l.memory = sharesPerMemory * bytesPerKey * smallMaxKeys
+	l.memory = sharesPerMemory * runnableShares * bytesPerKey * smallMaxKeys
 	return l
 }
 
@@ -48,7 +48,7 @@ func TestFullDispatcherCountsListsAndDrainsItsBacklog(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		first.visitDispatchers(t.Context(), func(d *dispatcher) {
-			if held := d.scheduler.countKeys(); held > 2*smallMaxKeys {
+			if held, _ := d.scheduler.countKeys(); held > 2*smallMaxKeys {
 				t.Errorf("the dispatcher holds %d keys", held)
 			}
 		})
@@ -102,4 +102,39 @@ func TestBacklogOfAFailingKeyFillsNoDispatcher(t *testing.T) {
 			t.Errorf("%s was handled", id)
 		}
 	})
+}
+
+func TestFailingKeysDelayNoOtherKeyUntilMemoryIsFull(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const maxKeys = runnableShares * smallMaxKeys
+		keys, handled := keysOf(0, 3*maxKeys), make(chan string, 1)
+		n := newSmallLab(t).join(t, "n", func(_ context.Context, m *handler.Message) error {
+			if m.ID != "other" {
+				return errors.New("it always fails")
+			}
+			handled <- m.ID
+			return nil
+		})
+		for _, key := range keys[:maxKeys-1] {
+			n.send(t, key, key)
+		}
+		n.send(t, keys[maxKeys], "other")
+		receive(t, handled)
+
+		for _, key := range keys[maxKeys:] {
+			n.send(t, key, key)
+		}
+		time.Sleep(time.Second)
+		n.visitDispatchers(t.Context(), func(d *dispatcher) {
+			if held, _ := d.scheduler.countKeys(); held > maxKeys+smallMaxKeys {
+				t.Errorf("the dispatcher holds %d keys", held)
+			}
+		})
+	})
+}
+
+func TestSmallestMachineHoldsAsManyKeysAsACheckpoint(t *testing.T) {
+	if b := planBudget(256 << 20 / 10 * 8); b.maxKeys < maxListed {
+		t.Errorf("a dispatcher holds %d keys, want %d", b.maxKeys, maxListed)
+	}
 }

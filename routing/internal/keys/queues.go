@@ -79,6 +79,7 @@ type kindQueue struct {
 	returned       []*message // a stack of heads that were assigned but did not start; they go before ready
 	horizon        uint64     // like keyQueues.horizon, for this kind alone
 	pausedUntil    time.Time  // no message starts before this time
+	isPaused       bool       // in the whole cluster, as of the last tick
 	unhandledSince time.Time  // since when no node has handled the kind; zero if one does
 	expiry         delivery.Expiry
 }

@@ -67,7 +67,7 @@ func (d *dispatcher) addToKey(m read.Message) {
 // isFull reports whether the dispatcher leaves later messages in the stream for now. A takeover reads on regardless, up to the
 // last message that its predecessor may have started.
 func (d *dispatcher) isFull() bool {
-	return d.scheduler.countKeys() >= d.maxKeys && d.cursor >= d.lastStarted
+	return d.isExhausted(d.scheduler.countKeys()) && d.cursor >= d.lastStarted
 }
 
 // startRead reads the next page in the background if the dispatcher is behind or a periodic read is due.

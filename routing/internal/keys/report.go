@@ -224,6 +224,6 @@ func (d *dispatcher) warnIfStuckFull(now time.Time) {
 		d.nextFullLog = now.Add(hotKeyLogInterval)
 		d.Log.Warn("more keys or lanes are unfinished than fit in memory, so later messages wait for them: "+
 			"check for a failing, paused or slow kind, or give the process more memory",
-			"partition", d.partitionName(d.partition), "limit", d.maxKeys)
+			"partition", d.partitionName(d.partition), "limit", d.maxKeys, "runnable_limit", d.maxRunnable)
 	}
 }

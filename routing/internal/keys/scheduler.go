@@ -17,8 +17,9 @@ type scheduler interface {
 	add(read.Message)
 	// next returns the message that leads the next assignment, or nil, and the sequences of those that follow.
 	next(now time.Time) (m *message, followers []uint64)
-	// countKeys returns how many keys or lanes have unfinished messages.
-	countKeys() int
+	// countKeys returns how many keys or lanes have unfinished messages, and how many of those are known to be runnable. A limit
+	// can hold back any lane, so none is.
+	countKeys() (all, runnable int)
 	// hasMore reports whether further messages of a kind are eligible.
 	hasMore(kind string) bool
 	// record applies the result of an assignment. An error ends the term.
@@ -43,7 +44,7 @@ type keyScheduler struct{ d *dispatcher }
 func (s keyScheduler) resume() error                         { return nil }
 func (s keyScheduler) add(m read.Message)                    { s.d.addToKey(m) }
 func (s keyScheduler) hasMore(kind string) bool              { return s.d.queues.forKind(kind).eligible() > 0 }
-func (s keyScheduler) countKeys() int                        { return len(s.d.queues.keys) }
+func (s keyScheduler) countKeys() (all, runnable int) { return len(s.d.queues.keys), s.d.queues.countRunnable() }
 func (s keyScheduler) tick(time.Time)                        {}
 func (s keyScheduler) wake() <-chan time.Time                { return nil }
 func (s keyScheduler) snapshotCost(checkpoint) time.Duration { return 0 }
@@ -76,7 +77,7 @@ type laneScheduler struct{ d *dispatcher }
 func (s laneScheduler) resume() error                       { return s.d.resumeLanes() }
 func (s laneScheduler) next(time.Time) (*message, []uint64) { return s.d.startNextInLane() }
 func (s laneScheduler) hasMore(string) bool                 { return s.d.lanes.ready.Len() > 0 }
-func (s laneScheduler) countKeys() int                      { return s.d.lanes.busy }
+func (s laneScheduler) countKeys() (all, runnable int) { return s.d.lanes.busy, 0 }
 func (s laneScheduler) tick(now time.Time)                  { s.d.tickLanes(now) }
 func (s laneScheduler) wake() <-chan time.Time              { return s.d.lanes.wake.C }
 func (s laneScheduler) add(m read.Message)                  { s.d.readLaneMessage(m, bodySize(m)) }
