@@ -13,6 +13,9 @@ import (
 // baselineInterval is how often a node checks, without I/O, whether the baseline of a spread is outdated.
 const baselineInterval = 10 * time.Second
 
+// baselineFailures is how many failed writes in a row are logged once. They outlast an election.
+const baselineFailures = 6
+
 // beginSend calls the Sending hook, if there is one. The caller must pass its result to end.
 func (n *Node) beginSend(ctx context.Context, verb, kind string) (_ context.Context, end func(error)) {
 	record := n.callers.Recorder(vitals.Operation{Verb: verb, Of: kind})
@@ -45,6 +48,7 @@ func (n *Node) reportVitals() *vitals.Report {
 // keepBaseline stores the baseline of the spread while this node would own the empty key, so that one node writes it.
 func (s *Tasks) keepBaseline(ctx context.Context) {
 	var stored baseline.Record
+	failures := 0 // in a row
 	for natsio.Sleep(ctx, baselineInterval) {
 		if !listSpreadOwners(s.node.View(), s.name).isOwner(s.node.id, "") {
 			stored = baseline.Record{}
@@ -55,9 +59,16 @@ func (s *Tasks) keepBaseline(ctx context.Context) {
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, natsio.RequestTimeout)
-		if baseline.Store(limited, s.node.nc, wire.Cluster(s.node.cfg.Cluster), s.name, keys) == nil {
-			stored = baseline.Record{Keys: keys, At: time.Now()}
-		}
+		err := baseline.Store(limited, s.node.nc, wire.Cluster(s.node.cfg.Cluster), s.name, keys)
 		cancel()
+		switch {
+		case err == nil:
+			stored, failures = baseline.Record{Keys: keys, At: time.Now()}, 0
+		case ctx.Err() == nil && s.node.nc.IsConnected():
+			if failures++; failures == baselineFailures {
+				s.node.cfg.Log.Warn("cannot store the number of a spread's keys, so catga status may miss that it stops",
+					"cluster", s.node.cfg.Cluster, "node", s.node.id, "spread", s.name, "err", err)
+			}
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -398,22 +399,25 @@ func TestStatusSeesALostQuorum(t *testing.T) {
 		}
 		return host != ""
 	})
-	var others []*natstest.Server
-	for _, server := range servers.Servers {
-		if server.Name() == host {
-			server.Kill()
-		} else {
-			others = append(others, server)
-		}
+	at := slices.IndexFunc(servers.Servers, func(server *natstest.Server) bool { return server.Name() == host })
+	awaitBucket := func(code string) {
+		t.Helper()
+		natstest.Eventually(t, "the bucket alone has the finding "+code, func() bool {
+			_, all := s.firstFinding()
+			found, _ := all.([]Finding)
+			return slices.ContainsFunc(found, func(f Finding) bool {
+				return f.Code == code && strings.Contains(f.Title+f.Detail, "KV_catga-jobs_shop") && !strings.Contains(f.Title+f.Detail, "catga_shop")
+			})
+		})
 	}
-	natstest.Eventually(t, "only the bucket is unavailable", func() bool {
-		_, all := s.firstFinding()
-		found, _ := all.([]Finding)
-		found = slices.DeleteFunc(found, func(f Finding) bool { return f.Code == "server_down" }) // Its timing varies.
-		return len(found) > 0 && found[0].Title == "KV_catga-jobs_shop is unavailable"
-	})
+	servers.Servers[at].Kill() // NATS takes minutes to confirm that a crashed server is gone.
+	awaitBucket("timed_out")
+	servers.Servers[at].Restart(t)
+	await("stream_underreplicated")
+	servers.Servers[at].Stop(t)
+	awaitBucket("stream_unavailable")
 	s.wantText(scrape(n), `catga_stream_unavailable{stream="jobs"} 1`)
 
-	others[0].Kill()
+	servers.Servers[(at+1)%3].Kill()
 	await("error")
 }

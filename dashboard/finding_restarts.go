@@ -64,7 +64,14 @@ func anyRestart(restart, Finding) bool { return true }
 
 func isOwnRestart(r restart, f Finding) bool { return r.ID == f.Node }
 
-func isHandlerGone(r restart, f Finding) bool { return r.State != cluster.Online && r.Handles(f.Kind) }
+// isHandlerGone includes subscribers, because a delayed event that is due waits under its own kind until a node forwards it.
+func isHandlerGone(r restart, f Finding) bool {
+	subscribes := func(kind string) bool {
+		_, _, ok := wire.ParseSubscriptionKind(kind)
+		return ok
+	}
+	return r.State != cluster.Online && (r.Handles(f.Kind) || slices.ContainsFunc(r.Kinds, subscribes))
+}
 
 // isServerStopping goes by names and times, like isSameMachine.
 func isServerStopping(r restart, f Finding) bool {

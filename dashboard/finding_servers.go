@@ -19,7 +19,7 @@ type Server struct {
 	// Name is the server's name, or its peer ID if it has been down since the other servers started.
 	Name string `json:"name"`
 	// State is up, lagging, stalled or down. A stalled server is running but has stopped replicating, usually because
-	// it is full. Without the permission to publish to $SYS.REQ.ACCOUNT.PING.STATZ, it can appear to be down.
+	// its disk is full or hangs. Without the permission to publish to $SYS.REQ.ACCOUNT.PING.STATZ, it can appear to be down.
 	State string `json:"state"`
 	// Version is the version of nats-server. It is empty if the server is down, and needs the same permission.
 	Version       string `json:"version,omitempty"`
@@ -81,8 +81,8 @@ func serverFindings(s *State) (out []Finding) {
 				capacity.SuggestRemoval(r.NeedsOperator, server.Name)
 		case replicas.Stalled:
 			f.Code, f.Title = codeServerStalled, "is full or stalled"
-			f.Detail = "It is running but not replicating. Unless it has only just started, it is probably out of storage."
-			f.fix = "# Check its log. Free some disk space or raise its storage limit, and restart it.\ncatga servers"
+			f.Detail = "It is running but not replicating. Unless it has only just started, its storage is full or hangs."
+			f.fix = "# Check its log and its disk. If it is full, free some space or raise its storage limit, and restart it.\ncatga servers"
 		case replicas.Lagging:
 			f.Level = "warn"
 			f.Code, f.Title = codeServerLagging, "is lagging"

@@ -33,7 +33,7 @@ func outageFindings(s *State) (out []Finding) {
 		out = append(out, Finding{
 			Level: "warn", Code: codeTimedOut, Since: s.evidence.since("unanswered"), Lasts: true,
 			Title:  "Some streams could not be checked in time",
-			Detail: "NATS has twice taken over a second to answer about " + joinWithAnd(truncateList(names, 3, "other stream")) + ".",
+			Detail: "NATS has not answered within two seconds about " + joinWithAnd(truncateList(names, 3, "other stream")) + ".",
 			fix:    "# Try again. If it persists, check the servers and the link to them:\ncatga servers",
 		})
 	}

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 type (
@@ -180,6 +184,50 @@ func TestDeploymentsAreQuietUntilANodeStaysAway(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Bursts of up to 8 s of work alternate with silences of up to two minutes. One attempt in a hundred fails.
+func TestAnHourOfBurstsRaisesNoAlarm(t *testing.T) {
+	natstest.Slow(t)
+	runScene(t, func(s *scene) {
+		var attempts atomic.Int64
+		try := func() error {
+			n := attempts.Add(1)
+			if s.wait(time.Duration(1+n%7*n%11) * 100 * time.Millisecond); n%100 == 0 {
+				return errors.New("deadlock detected")
+			}
+			return nil
+		}
+		for _, id := range []string{"shop-1", "shop-2", "shop-3"} {
+			s.Node(id, func(n *cluster.Node) {
+				cluster.HandleCall(n, func(context.Context, *cluster.Msg[quote]) (int, error) { return 0, try() })
+				cluster.Handle(n, func(context.Context, *cluster.Msg[receipt]) error { return try() }, cluster.Concurrency(4))
+			})
+		}
+		s.must(s.sender.Schedule(s.t.Context(), "report", "@every 30s", receipt{}, cluster.SkipIfBusy()))
+		random, inspector := rand.New(rand.NewPCG(1, 2)), Inspect(s.sender) //nolint:gosec // The bursts must be repeatable.
+		for end := time.Now().Add(time.Hour); time.Now().Before(end); {
+			var callers sync.WaitGroup
+			for i := range random.IntN(150) {
+				s.must(s.sender.Send(s.t.Context(), []cluster.Target{cluster.Any(), cluster.Key(fmt.Sprint(i / 4))}[i%2], receipt{}))
+				if i%5 == 0 {
+					callers.Go(func() { _, _ = cluster.Call(s.t.Context(), s.sender, cluster.Any(), quote{}) })
+				}
+			}
+			for range 2 + random.IntN(23) {
+				s.wait(5 * time.Second)
+				state, err := inspector.State(s.t.Context())
+				s.must(err)
+				if state.Complete(0); len(state.Findings) > 0 {
+					s.t.Fatalf("%v before the end: %+v", time.Until(end), state.Findings)
+				}
+			}
+			callers.Wait()
+		}
+		if n := attempts.Load(); n < 3000 {
+			s.t.Errorf("there were only %d attempts", n)
+		}
+	})
 }
 
 func TestFindingWithoutAStartHasNoAge(t *testing.T) {

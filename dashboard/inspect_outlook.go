@@ -3,7 +3,9 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/capacity"
@@ -16,6 +18,9 @@ import (
 
 // outlookInterval is how often the servers and the sizes of the streams are sampled.
 const outlookInterval = 10 * time.Second
+
+// declarationsTimeout allows for as long as two attempts at describing a stream.
+const declarationsTimeout = 2 * time.Second
 
 // minJobRetention is the effective retention of finished jobs below which a full bucket is a finding.
 const minJobRetention = time.Hour
@@ -68,12 +73,25 @@ func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *eviden
 	}
 }
 
-// readDeclarations adds to the outlook what the spreads and the schedules should be doing, as far as NATS answers in time.
+// readDeclarations adds to the outlook what the spreads and the schedules should be doing. If NATS does not answer in time, they
+// are unknown, and what was known before still counts.
 func (i *Inspector) readDeclarations(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, capacityTimeout)
+	ctx, cancel := context.WithTimeout(ctx, declarationsTimeout)
 	defer cancel()
-	i.outlook.baseline, _ = baseline.Read(ctx, i.node.Conn(), wire.Cluster(i.node.Cluster()))
-	i.outlook.stoppedSchedules, _ = nodelocal.Internals(i.node).(scheduleReader).StoppedSchedules(ctx)
+	o, names := &i.outlook, wire.Cluster(i.node.Cluster())
+	spreads, spreadsErr := baseline.Read(ctx, i.node.Conn(), names)
+	schedules, schedulesErr := nodelocal.Internals(i.node).(scheduleReader).StoppedSchedules(ctx)
+	if spreadsErr == nil {
+		o.baseline = spreads
+	}
+	if schedulesErr == nil {
+		o.stoppedSchedules = schedules
+	}
+	stream := names.Stream(wire.Later)
+	isReported := slices.Contains(o.unavailable, stream) || slices.Contains(o.unanswered, stream)
+	if errors.Is(errors.Join(spreadsErr, schedulesErr), context.DeadlineExceeded) && !isReported {
+		o.unanswered = append(o.unanswered, stream)
+	}
 }
 
 // scheduleReader is the part of a node's internals that an outlook needs.
@@ -85,6 +103,7 @@ func (o outlook) next(r capacity.Report, now time.Time) outlook {
 	next := outlook{at: now, retention: r.JobRetention, replication: r.Replication, trends: map[string]*capacity.Trend{}}
 	maps.Copy(next.trends, o.trends) // A stream that cannot be read for a moment keeps its history.
 	next.divergent = r.Divergent
+	next.baseline, next.stoppedSchedules = o.baseline, o.stoppedSchedules
 	next.disk, next.limited = r.Disk, r.Limited
 	next.backups = *cmp.Or(r.Backups, &o.backups)
 	for _, s := range r.Streams {

@@ -112,6 +112,32 @@ func TestContextVariableChoosesTheServer(t *testing.T) {
 	}
 }
 
+// The settings are checked before anything connects, so a regression reaches no default address.
+func TestServiceVariablesChooseTheServer(t *testing.T) {
+	t.Setenv("CATGA_TOKEN", "secret\r")
+	for addr, want := range map[string]string{
+		":4300":           "nats://127.0.0.1:4300",
+		`"0.0.0.0:4300"`:  "nats://127.0.0.1:4300",
+		"[::]:4300":       "nats://127.0.0.1:4300",
+		"127.0.0.2:4300 ": "nats://127.0.0.2:4300",
+		"":                "",
+	} {
+		t.Setenv("CATGA_ADDR", addr)
+		var s natsSettings
+		if s.useServiceVariables(); s.URL != want || s.Token != "secret" {
+			t.Errorf("%q: got %q with the token %q, want %q", addr, s.URL, s.Token, want)
+		}
+	}
+	s := natsSettings{User: "operator"}
+	if s.useServiceVariables(); s.Token != "" {
+		t.Error("the token of the service has replaced a login")
+	}
+}
+
+func TestMistypedClusterListsTheOthers(t *testing.T) {
+	newShop(t).want(t, exitOffline, "shpo: this server has shop", "status", "--cluster", "shpo")
+}
+
 // startServer starts a NATS server without JetStream on a free loopback port, and returns its URL.
 func startServer(t *testing.T, opts *natsserver.Options) string {
 	t.Helper()

@@ -40,6 +40,16 @@ var incidentRules = []rule{
 		(*checker).checkMissedSignalsAreFound,
 	},
 	{
+		"status-misses-callers", "observability.md#callers-get-errors",
+		"Status names calls that have all failed for 20 s on a node.",
+		(*checker).checkFailingCallersAreFound,
+	},
+	{
+		"status-misses-clock", "observability.md#one-node-differs-from-its-peers",
+		"Status names a node whose clock is wrong.",
+		(*checker).checkWrongClocksAreFound,
+	},
+	{
 		"outcomes-miscounted", "observability.md#metrics",
 		"A job that is done is counted once.",
 		(*checker).checkOutcomeCounts,
@@ -218,6 +228,41 @@ func (k *checker) checkMissedSignalsAreFound() {
 			}
 			if !k.allows(delay, anyMember, sinceEpoch(j.Changed)-k.grace(), p.end) && k.finds(!p.names(j.Kind, "signals_missed")) {
 				k.fail("%s has ended without its signal, but at %v status reports %q", j.ID, p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
+func (k *checker) checkFailingCallersAreFound() {
+	const minErrors, minLasted, maxGap = 3, 20 * second, 10 * second
+	for _, p := range k.listUndisturbedProbes() {
+		for _, caller := range k.lives {
+			results := k.findCalls(is(program.Call), func(c *call) bool { return c.process == caller && c.begin.at <= p.end })
+			first, failures := p.begin, 0
+			for _, c := range slices.Backward(results) {
+				if !c.Fails || !c.hasReturned() || c.end.at > first || first-c.end.at > maxGap {
+					break
+				}
+				first, failures = c.end.at, failures+1
+			}
+			isDue := failures >= minErrors && results[len(results)-1].end.at-first > minLasted && caller.isUp(first, p.end)
+			if isDue && anyMember(caller.id) && k.finds(!p.names((request{}).Kind(), "callers_failing")) {
+				k.fail("the calls of %s have failed since %v, but at %v status reports %q", caller.id, first, p.begin, p.listTitles())
+			}
+		}
+	}
+}
+
+func (k *checker) checkWrongClocksAreFound() {
+	const wrongBy = 10 * second
+	for _, p := range k.probes {
+		for _, n := range k.lives {
+			isDue := k.Clocks[n.index].Std().Abs() >= wrongBy.Std() && anyMember(n.id) && n.isUp(p.begin-k.grace(), p.end)
+			isNamed := func(f dashboard.Finding) bool {
+				return f.Node == n.id && (f.Code == "node_differs" || f.Code == "node_silent")
+			}
+			if isDue && !k.allows(delay, anyMember, p.begin, p.end) && k.finds(!p.reports(isNamed)) {
+				k.fail("the clock of %s is off by %v, but at %v status reports %q", n.id, k.Clocks[n.index], p.begin, p.listTitles())
 			}
 		}
 	}

@@ -42,7 +42,7 @@ var monitoringRules = []rule{
 	},
 	{
 		"status-misses-server", findingsSource,
-		"Status names a server that is down, cut off or full within a minute.",
+		"Status names a server that is down, cut off, full or has a hung disk within a minute.",
 		(*checker).checkServersAreFound,
 	},
 	{
@@ -474,7 +474,7 @@ func (k *checker) checkServersAreFound() {
 			continue
 		}
 		want := "server_down"
-		if faults[0].verb == program.FillServer {
+		if faults[0].verb == program.FillServer || faults[0].verb == program.HangDisk { // It still answers.
 			want = "server_stalled"
 		}
 		isNamed := func(f dashboard.Finding) bool { return f.Code == want && f.Server == nameServer(p.failing) }

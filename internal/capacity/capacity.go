@@ -140,12 +140,13 @@ func (m *Monitor) readOnce(ctx context.Context) (r Report) {
 		}
 	}
 	r.Replication = judgeReplication(placed, collectServers(listHosts(placed)))
-	if slices.ContainsFunc(r.Replication.Servers, func(s Server) bool { return s.State == replicas.Down }) {
+	isDown := slices.ContainsFunc(r.Replication.Servers, func(s Server) bool { return s.State == replicas.Down })
+	if isDown {
 		r.Replication.NeedsOperator = needsOperator(ctx, m.nc)
 	}
 	r.Divergent = m.findDivergent(ctx, r.Replication)
 	r.Replication.discount(r.Divergent)
-	if len(r.Unavailable) > 0 {
+	if len(r.Unavailable) > 0 || len(r.Unanswered) > 0 && isDown { // NATS takes minutes to call the streams of a crashed server offline.
 		r.Replication.Tolerates = 0
 	}
 	return r

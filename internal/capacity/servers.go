@@ -126,7 +126,8 @@ func (v survey) addStream(s reading) ReplicaSet {
 
 func (v survey) addServer(name string) *Server {
 	id, isRunning := v.running[name]
-	v.servers[name] = cmp.Or(v.servers[name], &Server{Name: name, Version: id.Version, evidence: replicas.Evidence{IsHeard: isRunning}})
+	evidence := replicas.Evidence{IsRunning: isRunning, IsHeard: isRunning}
+	v.servers[name] = cmp.Or(v.servers[name], &Server{Name: name, Version: id.Version, evidence: evidence})
 	return v.servers[name]
 }
 

@@ -68,6 +68,15 @@ func TestStateOfAServer(t *testing.T) {
 	}
 }
 
+func TestRunningServerThatIgnoresOneLeaderIsStalled(t *testing.T) {
+	written := describeStream(time.Hour, &jetstream.PeerInfo{Name: "c", Active: 11 * time.Second})
+	idle := describeStream(time.Hour, &jetstream.PeerInfo{Name: "c", Current: true, Active: time.Second})
+	got := judgeReplication([]reading{written, idle, idle}, map[string]identity{"c": {Name: "c"}}).Servers[2]
+	if got.State != replicas.Stalled {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestServerWithAnUnknownNameHasItsPeerID(t *testing.T) {
 	lost := &jetstream.PeerInfo{Name: "Server name unknown at this time (peerID: yrzKKRBu)", Offline: true}
 	if s := judgeReplication([]reading{describeStream(time.Hour, lost)}, nil).Servers[2]; s.Name != "yrzKKRBu" || s.State != replicas.Down {

@@ -19,7 +19,7 @@ import (
 // nothing but itself: a seed that breaks the same rule still fails. Once it is fixed, it becomes a regression case.
 
 // maxKnown caps the number of known failures. A test compares it with the git history, so it can only be lowered.
-const maxKnown = 4
+const maxKnown = 2
 
 const (
 	// maxSpareKnown is by how much maxKnown may exceed the number of known failures. Any further fix lowers the cap.

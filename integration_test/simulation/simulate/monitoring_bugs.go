@@ -47,6 +47,16 @@ var monitoringBugs = []bug{
 		new: "if $on { return nil }",
 	},
 	{
+		name: "caller-errors-ignored", feature: "monitoring", features: "only,start,any,nodes,incidents",
+		under: "internal/inspect/vitals", function: "judgeCallers",
+		new: "if $on { return nil, nil }",
+	},
+	{
+		name: "wrong-clock-ignored", feature: "monitoring", features: "only,send,any,clock",
+		under: "internal/inspect/vitals", function: "compareClocks",
+		new: "if $on { return nil }",
+	},
+	{
 		name: "outcome-counted-twice", feature: "monitoring", features: "only,start,any,nodes,incidents",
 		under: "internal/job/jobmeter", function: "kindMeter.count",
 		new: "if $on { k.Total[c]++ }",

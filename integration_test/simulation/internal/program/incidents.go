@@ -14,8 +14,8 @@ const MisnamedSignal = "typo"
 // useIncidents is the feature that makes work fail long and widely enough to be a finding, which random scripts rarely do.
 const useIncidents = "incidents"
 
-// addIncidents appends an undo and an event that keep failing, a signal that no wait receives, and a quiet and a busy
-// kind whose jobs all fail. It has a random source of its own, so that the rest of the program stays the same.
+// addIncidents appends an undo and an event that keep failing, a signal that no wait receives, a quiet and a busy
+// kind whose jobs all fail, and calls that do. It has a random source of its own, so that the rest of the program stays the same.
 func (g *generator) addIncidents() {
 	if !g.on[useIncidents] || g.on[useLate] {
 		return
@@ -42,6 +42,10 @@ func (g *generator) addIncidents() {
 		wait = 0
 	}
 	p.Ops = append(p.Ops, Op{Wait: 19 * Second, Do: Status})
+	for i := range 6 {
+		p.Ops = append(p.Ops, Op{Wait: 5 * Second, Do: Call, Node: 1, Spec: Spec{ID: fmt.Sprint("qi", i)}, Fails: true})
+	}
+	p.Ops = append(p.Ops, Op{Wait: 2 * Second, Do: Status})
 	if g.on[useFaults] {
 		g.addLastingIncidents()
 	}
