@@ -50,6 +50,8 @@ type Finding struct {
 	Cause  string    `json:"cause,omitempty"`  // why a backlog waits; docs/observability.md lists the values
 	Server string    `json:"server,omitempty"` // the name of a NATS server
 	JobID  string    `json:"job_id,omitempty"` // a job to look at; set only after State.RevealCustomerData
+	// Subject names the kind, node, server, spread, election, schedule or stream that the finding is about, if there is just one.
+	Subject string `json:"subject,omitempty"`
 	// EffectOf is the Title of the finding that has caused this one, if any. That finding is not an effect itself.
 	EffectOf string `json:"effect_of,omitempty"`
 
@@ -126,6 +128,7 @@ func collectFindings(s *State) []Finding {
 		symptomFindings(s),
 	)
 	for n, f := range out {
+		out[n].Subject = cmp.Or(f.Subject, f.Kind, f.Node, f.Server)
 		if f.Since.IsZero() { // All that is known is that it holds now.
 			out[n].Since, out[n].Lasts = s.Time, true
 		}

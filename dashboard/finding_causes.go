@@ -219,6 +219,15 @@ func (b backlog) describeTrend() string {
 	return fmt.Sprintf(": %s messages arrive and %s are handled per second.", formatRate(b.ArrivingPerS), formatRate(b.PerS))
 }
 
+// describeLongRun returns a sentence with a leading space if a single handler has run for long enough to put the kind behind.
+func (b backlog) describeLongRun() string {
+	w := b.state.symptoms.Work[b.name]
+	if w.Oldest <= b.state.behind {
+		return ""
+	}
+	return " A handler on " + w.OldestOn + " has been running for " + formatDuration(w.Oldest) + "."
+}
+
 func (b backlog) isDraining() bool { return b.PerS-b.ArrivingPerS > 0.02*b.PerS }
 
 func (b backlog) explainSlots() cause {
@@ -231,9 +240,13 @@ func (b backlog) explainSlots() cause {
 	if b.Paused > 0 {
 		return cause{"node-pause", "It is paused on " + b.describePausedNodes() + ". " + text + " Resume it.", "catga resume " + b.name}
 	}
+	if b.PerS > 0 && b.P50MS > 0 {
+		text += " A message takes " + formatDuration(time.Duration(b.P50MS*float64(time.Millisecond))) +
+			". If that is more than usual, check what the handler depends on before you add load."
+	}
 	switch {
 	case b.PerS == 0:
-		text += " No handler has finished recently: check whether they hang. Otherwise add nodes or raise Concurrency."
+		text += b.describeLongRun() + " No handler has finished recently: check whether they hang. Otherwise add nodes or raise Concurrency."
 	case b.isDraining():
 		text += " To drain it sooner, add nodes or raise Concurrency."
 	default:
@@ -335,9 +348,12 @@ func (b backlog) suggestListingKey(k cluster.KeyOverview) string {
 }
 
 func (b backlog) explainHotKey(k cluster.KeyOverview) cause {
-	const remedy = "Use finer keys, or make the handler faster"
+	remedy, end := "Use finer keys, or make the handler faster", b.describeTrend()
+	if run := b.describeLongRun(); run != "" {
+		remedy, end = "If it hangs, restart that node, and set a TimeLimit. Otherwise use finer keys", "."+run
+	}
 	text := fmt.Sprintf("%s belong to %s, whose messages run sequentially%s",
-		formatCount(k.Waiting, "unfinished message"), b.describeKey(k), b.describeTrend())
+		formatCount(k.Waiting, "unfinished message"), b.describeKey(k), end)
 	if k.Kind != b.name {
 		text += " The first of them is a message of " + k.Kind + "."
 	}

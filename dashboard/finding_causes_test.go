@@ -14,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -161,6 +162,15 @@ func TestCausesOfBacklogs(t *testing.T) {
 			s.handle("mail-1", cluster.Concurrency(1)) // All slots are busy, but more would not help.
 			s.send(40, cluster.Key("secret's key"))
 		}, []string{`the key "secret's key"`, "finer keys", `catga queue --key 'secret'\''s key'`, "catga_queue_largest_key{"}},
+		{"hung key", "kind_behind", "hot-key", func(s *scene) {
+			s.Node("mail-1", func(n *cluster.Node) {
+				cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[job]) error {
+					natsio.Sleep(ctx, time.Minute)
+					return nil
+				})
+			})
+			s.send(3, cluster.Key("secret-17"))
+		}, []string{"A handler on mail-1 has been running for 1", "If it hangs"}},
 		{"failing key", "kind_behind", "failing-key", func(s *scene) {
 			s.handle("mail-1")
 			s.must(s.sender.Send(s.t.Context(), cluster.Key("secret-17"), job{"fail"}, cluster.ID("secret-id")))

@@ -60,6 +60,7 @@ func spreadFindings(s *State) (out []Finding) {
 			f := problem.describe(s, spread)
 			f.Level = "warn"
 			f.Code = problem.code
+			f.Subject = spread.Name
 			f.Since = cmp.Or(s.evidence.conditions[problem.code+" "+spread.Name], s.Time)
 			f.Lasts = true
 			out = append(out, f)
@@ -124,7 +125,7 @@ func describeTaskExample(s *State, key string) string {
 func electionFindings(s *State) (out []Finding) {
 	for _, e := range s.evidence.all().FailingElections {
 		out = append(out, Finding{
-			Level: "warn", Code: codeLeaderFailing, Title: "The leader of " + e.Name + " keeps failing",
+			Level: "warn", Code: codeLeaderFailing, Title: "The leader of " + e.Name + " keeps failing", Subject: e.Name,
 			Since: s.evidence.since("leader " + e.Name), Lasts: true,
 			Detail: "Its function has failed several times in a row on " + e.Node + "." + describeLastError(s, e.LastError) +
 				" It is restarted with backoff.",

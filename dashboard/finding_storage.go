@@ -39,7 +39,7 @@ func outageFindings(s *State) (out []Finding) {
 	}
 	for _, name := range s.evidence.all().MissingStreams {
 		out = append(out, Finding{
-			Level: "bad", Code: codeStreamUnavailable, Title: name + " was deleted or lost", Since: s.Time, Lasts: true,
+			Level: "bad", Code: codeStreamUnavailable, Title: name + " was deleted or lost", Subject: name,
 			Detail: "Nodes use this state store, and their reads and updates fail. The next node that opens it creates it empty.",
 			fix: "# Before a node restarts, and before the backups that have it are rotated away, restore its folder with\n" +
 				"# nats stream restore. See docs/backups.md#restore-one-state-store.",
@@ -69,7 +69,7 @@ func forecastFindings(s *State) (out []Finding) {
 			effect = "Shortly before that, the oldest finished jobs are removed early. If none can be removed, new jobs are rejected."
 		}
 		out = append(out, Finding{
-			Level: "warn", Code: codeStreamFullSoon, Since: s.evidence.since("full soon " + f.NATSName), Lasts: true,
+			Level: "warn", Code: codeStreamFullSoon, Since: s.evidence.since("full soon " + f.NATSName), Lasts: true, Subject: f.NATSName,
 			Title:  f.NATSName + " will be full in about " + formatDuration(max(f.left.Round(time.Minute), time.Minute)),
 			Detail: fmt.Sprintf("It uses %d %% of its capacity, and keeps growing. %s", 100*f.Bytes/f.Usable, effect),
 			fix:    suggestDoubling(f.NATSName, f.MaxBytes),
@@ -126,7 +126,8 @@ func recreationFindings(s *State) (out []Finding) {
 	for _, stream := range []wire.Stream{wire.Work, wire.Mail, wire.Keys, wire.Later, wire.Dead} {
 		if info := s.evidence.stream(stream); isYounger(info.Created) && s.Time.Sub(info.Created) < recentPeriod {
 			out = append(out, Finding{
-				Level: "bad", Code: codeStreamRecreated, Title: info.name + " was deleted or lost", Since: info.Created.UTC(),
+				Level: "bad", Code: codeStreamRecreated, Title: info.name + " was deleted or lost", Subject: info.name,
+				Since:  info.Created.UTC(),
 				Detail: "It has been created again, but the messages that it held are gone.",
 				fix:    "# Find out who has deleted it, and send the lost messages again or restore a backup.\ncatga streams",
 			})
@@ -155,7 +156,7 @@ func fillingFindings(s *State) (out []Finding) {
 		}
 		limit := jobspace.Limit(info.Config.MaxBytes, info.Config.Metadata)
 		out = append(out, Finding{
-			Level: "warn", Code: codeStreamFilling, Title: info.name + " is nearly full", Since: since, Lasts: true,
+			Level: "warn", Code: codeStreamFilling, Title: info.name + " is nearly full", Subject: info.name, Since: since, Lasts: true,
 			Detail: fmt.Sprintf("It uses %d %% of its size limit. %s", 100*info.State.Bytes/limit, effect),
 			fix:    suggestDoubling(info.name, info.Config.MaxBytes),
 		})

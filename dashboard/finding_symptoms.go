@@ -35,6 +35,7 @@ func callerFindings(s *State) (out []Finding) {
 			fix: "# Look up the error in docs/troubleshooting.md. This shows the handlers:\ncatga work",
 		}
 		if c.Verb == vitals.Update {
+			f.Subject = c.Of
 			f.Kind, f.Title, f.fix = "", "Updates of the state store "+c.Of+" fail", "# Look up the error in docs/troubleshooting.md.\ncatga streams"
 		}
 		if len(c.Nodes) == 1 {
@@ -118,7 +119,7 @@ func stoppedSpreadFindings(s *State) (out []Finding) {
 		}
 		out = append(out, Finding{
 			Level: "warn", Code: codeSpreadStopped, Title: "The tasks of " + name + " have stopped", Since: s.Time.Add(-age), Lasts: true,
-			Detail: "It had " + formatCount(expected[name], "key") + ", and now " + detail + ".",
+			Subject: name, Detail: "It had " + formatCount(expected[name], "key") + ", and now " + detail + ".",
 			fix: "# Check where the nodes get the list for Tasks.Set. If this is intended, the finding ends within 25 minutes.\n" +
 				"catga owners",
 		})
@@ -131,8 +132,8 @@ func stoppedScheduleFindings(s *State) (out []Finding) {
 	for _, name := range slices.Sorted(maps.Keys(stopped)) {
 		out = append(out, Finding{
 			Level: "bad", Code: codeScheduleStopped, Title: "The schedule " + name + " has stopped", Since: stopped[name].UTC(), Lasts: true,
-			Detail: "Its next tick is overdue.",
-			fix:    "# Check that a node with handlers is up, and that the streams have space.\ncatga schedules",
+			Subject: name, Detail: "Its next tick is overdue.",
+			fix: "# Check that a node with handlers is up, and that the streams have space.\ncatga schedules",
 		})
 	}
 	return out

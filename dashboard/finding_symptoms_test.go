@@ -140,7 +140,7 @@ func TestSpreadThatLosesItsKeysInADeploymentHasStopped(t *testing.T) {
 		s.wantCodes()
 		s.wait(20 * time.Second)
 		_, f, _ := s.diagnose(codeSpreadStopped)
-		s.wantText(f.Detail, "It had 3 keys")
+		s.wantText(f.Detail+scrape(s.sender), "It had 3 keys", `code="spread_stopped",level="warn",role="symptom",subject="poll"`)
 	})
 }
 

@@ -114,7 +114,7 @@ func (m *metrics) writeState(ctx context.Context, inspector *Inspector) {
 	s.Complete(0)
 	var findings []gauges.Finding
 	for _, f := range s.Findings {
-		findings = append(findings, gauges.Finding{Code: f.Code, Level: f.Level, Role: f.Role, Kind: f.Kind, Node: f.Node, Server: f.Server})
+		findings = append(findings, gauges.Finding{Code: f.Code, Level: f.Level, Role: f.Role, Subject: f.Subject})
 	}
 	m.writeFamilies([]gauges.Family{gauges.CountFindings(findings)})
 	if s.StaleSince.IsZero() {

@@ -64,7 +64,7 @@ func readFindings(ctx context.Context, inspector *dashboard.Inspector) gauges.Fa
 	if s, err := inspector.State(ctx); err == nil {
 		s.Complete(0)
 		for _, f := range s.Findings {
-			all = append(all, gauges.Finding{Code: f.Code, Level: f.Level, Role: f.Role, Kind: f.Kind, Node: f.Node, Server: f.Server})
+			all = append(all, gauges.Finding{Code: f.Code, Level: f.Level, Role: f.Role, Subject: f.Subject})
 		}
 	}
 	return gauges.CountFindings(all)

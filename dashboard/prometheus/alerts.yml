@@ -34,7 +34,7 @@ groups:
           description: "All nodes or NATS are down, or Prometheus cannot scrape the oldest node. Run catga status."
       - alert: CatgaNoNATS
         expr: catga_nats_connected == 0
-        for: 1m
+        for: 20s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot reach NATS."

@@ -36,7 +36,11 @@ tests:
     input_series:
       - {series: 'catga_nats_connected{instance="a"}', values: 0x20}
     promql_expr_test:
-      - {eval_time: 45s, expr: *firing}
+      - {eval_time: 15s, expr: *firing}
+      - eval_time: 30s
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="CatgaNoNATS",instance="a"}', value: 1}
       - eval_time: 1m
         expr: *firing
         exp_samples:

@@ -244,7 +244,7 @@ func (l *life) shrinkToOne(ctx context.Context) {
 
 func (l *life) retire(ctx context.Context, nodes ...string) {
 	for _, node := range nodes {
-		l.run(ctx, "retire", node, "--yes", "--mail", "reroute")
+		l.awaitOutput(ctx, "is retired", "retire", node, "--yes", "--mail", "reroute") // One that left after the quorum has a lease.
 	}
 	l.load.awaitOrders(l.t, 3)
 }

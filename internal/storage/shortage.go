@@ -16,7 +16,7 @@ const shortageMemory = 45 * time.Second
 
 // clusteredServerMemory replaces shortageMemory if one server of a NATS cluster is full. That server gives up its streams,
 // so the next write usually succeeds. If not, another heartbeat is refused within this time.
-const clusteredServerMemory = 10 * time.Second
+const clusteredServerMemory = 12 * time.Second
 
 // shortage is a period in which NATS refuses the writes of a connection because the account or the server is full.
 // Nothing else reveals that: the streams are below their limits, and only the system account sees a server's usage.

@@ -50,6 +50,7 @@ type FailingCallers struct {
 // Work describes the handlers of a kind on all nodes.
 type Work struct {
 	Oldest     time.Duration // the age of the oldest running handler
+	OldestOn   string        // its node
 	Overdue    int           // the handlers that run long after their time limit
 	OverdueFor time.Duration // by how much the worst one has exceeded it
 	Nodes      []string      // where they run
@@ -99,7 +100,9 @@ func Judge(reports map[string]Report, now time.Time) Symptoms {
 }
 
 func (w Work) plus(node string, r meter.Runs) Work {
-	w.Oldest = max(w.Oldest, r.Oldest)
+	if r.Oldest > w.Oldest {
+		w.Oldest, w.OldestOn = r.Oldest, node
+	}
 	if r.Overdue > 0 {
 		w.Overdue += r.Overdue
 		w.OverdueFor = max(w.OverdueFor, r.OverdueFor)

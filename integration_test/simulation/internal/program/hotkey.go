@@ -9,11 +9,11 @@ import (
 const (
 	// useHotKey is the feature that removes messages from a long queue of one key while it drains.
 	useHotKey  = "hot-key"
-	hotKeySize = 90
-	hotKeyWork = 5 * Millisecond
+	hotKeySize = 150
+	hotKeyWork = 6 * Millisecond
 )
 
-// addHotKey inserts a backlog of short messages or events with one key. Halfway through it, when workers read ahead, an
+// addHotKey inserts a backlog of short messages or events with one key. Late in it, when workers read far ahead, an
 // operator drops some of them or skips the rest. It has a random source of its own, so that the rest of the program stays
 // the same.
 func (g *generator) addHotKey() {
@@ -37,10 +37,10 @@ func (g *generator) addHotKey() {
 	if verb == Publish && g.oneIn(2) {
 		ops = append(ops, Op{Do: Skip, Node: g.IntN(p.Nodes + 1), Name: PlainGroup, Spec: Spec{Kind: EventB}})
 	} else {
-		for i := hotKeySize / 2; i < hotKeySize; i += 5 {
+		for i := hotKeySize * 2 / 3; i < hotKeySize; i += 5 {
 			ops = append(ops, Op{Do: Drop, Spec: Spec{ID: fmt.Sprint("hot", i), Kind: handler}})
 		}
 	}
-	ops[removals].Wait = hotKeySize*hotKeyWork/2 + Duration(g.IntN(200))*Millisecond
+	ops[removals].Wait = hotKeySize*hotKeyWork*2/3 + Duration(g.IntN(200))*Millisecond
 	p.Ops = slices.Insert(p.Ops, pick(g, 0, len(p.Ops)), ops...)
 }
