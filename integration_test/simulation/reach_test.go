@@ -60,11 +60,18 @@ func (k *checker) listWindows() (all []window) {
 		if f.verb == program.Kill && k.mayLackProof(f) {
 			all = append(all, window{f, unprovenCrash, delay | eviction, k.findRecoveryStart(f) + leaseDelay})
 		}
-		if f.verb == program.Kill && anyMember(f.node) && k.lacksMembers(f) {
+		if (f.verb == program.Kill || k.isFailedLeave(f)) && anyMember(f.node) && k.lacksMembers(f) {
 			all = append(all, window{f, allCrashed, delay, f.to + allCrashedDelay})
 		}
 	}
 	return all
+}
+
+// isFailedLeave reports whether a process has exited beside running handlers, which leaves its locks behind as a crash does.
+func (k *checker) isFailedLeave(f fault) bool {
+	return f.verb == program.Leave && slices.ContainsFunc(k.lives, func(p *process) bool {
+		return p.id == f.node && p.stopping == f.from && !p.hasLeft
+	})
 }
 
 // mayLackProof reports whether the exit of a crashed process may be unproven. Here, the proof is a notice through the

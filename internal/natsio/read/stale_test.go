@@ -38,7 +38,8 @@ func TestReadsAvoidTheReplicaOfAFullServer(t *testing.T) {
 			return err == nil && time.Now().Before(r.facts().laggingUntil)
 		})
 		for range 10 {
-			must(t, readInEveryWay(t.Context(), r.nc, want))
+			// Beside a silent replica, each current read of a foreign stream would wait for a heartbeat.
+			must(t, readInEveryWay(AllowRecent(t.Context()), r.nc, want))
 		}
 		if !r.facts().stale {
 			t.Errorf("the client of %s has seen no stale replica", server.Name())
