@@ -425,7 +425,7 @@ func (k *checker) checkCrashLoopsAreFound() {
 		for _, f := range k.faults {
 			switch {
 			case f.from > p.end:
-			case f.verb == program.Leave:
+			case f.verb == program.Leave, k.hasFailedToJoin(f.node, f.from, p.end):
 				crashes[f.node] = 0
 			case f.verb == program.Kill && f.to+k.grace() < p.begin && p.end-f.from < crashLoopAge && k.hadJoined(f):
 				crashes[f.node]++
@@ -441,7 +441,14 @@ func (k *checker) checkCrashLoopsAreFound() {
 	}
 }
 
-// hadJoined reports whether a fault has ended a member. A process that fails to join leaves no record.
+// hasFailedToJoin reports whether a Join has failed between two times. If it had registered, it then leaves gracefully.
+func (k *checker) hasFailedToJoin(node string, from, to duration) bool {
+	return slices.ContainsFunc(k.lives, func(p *process) bool {
+		return p.id == node && p.joinErr != nil && from <= p.started && p.started <= to
+	})
+}
+
+// hadJoined reports whether a fault has ended a member.
 func (k *checker) hadJoined(f fault) bool {
 	return slices.ContainsFunc(k.lives, func(p *process) bool {
 		return p.id == f.node && p.died == f.from && p.joinErr == nil && p.joined <= f.from
