@@ -158,7 +158,7 @@ func (q QueuedMessages) Drop(ctx context.Context, ref string) error {
 // knows that error, so it is missing between a failover and the next attempt.
 //
 // The error wraps [ErrNotQueued] like that of Get. A delayed event, broadcast or topic message is refused. As with Drop, a
-// message whose handler starts at the same moment can still run.
+// message whose handler starts at the same moment can still run. The error then says whether its dead letter is stored.
 func (q QueuedMessages) DeadLetter(ctx context.Context, ref string) error {
 	return q.withInspector("move queued message to the dead letters", func(in *queued.Inspector) error {
 		return in.DeadLetter(ctx, ref)

@@ -87,8 +87,9 @@ func suggestLongerRetention(s *State, sub cluster.SubscriptionOverview) string {
 // pauseFindings reports the persistent pauses that some nodes may not honor, and those that no kind of the State shows.
 func pauseFindings(s *State) (out []Finding) {
 	shown := map[string]bool{}
-	for name := range s.Kinds {
-		if p := s.evidence.pauseOf(name); p != nil {
+	for name, k := range s.Kinds {
+		mayBeWithheld := k.Status == "stuck" && len(listRestarts(s)) > 0 // See dropRestartEffects.
+		if p := s.evidence.pauseOf(name); p != nil && !mayBeWithheld {
 			shown[p.Kind] = true
 		}
 	}

@@ -116,7 +116,11 @@ func TestNodesThatEndAreSeenByAll(t *testing.T) {
 		}
 		took := time.Since(begin)
 		t.Logf("%s: seen by all after %v", c.id, took.Round(time.Millisecond))
-		if took > soon {
+		bound := soon
+		if c.id == "killed" && *groundName != "memory" { // A nats-server without accounts proves no exit.
+			bound += 12 * time.Second
+		}
+		if took > bound {
 			t.Errorf("%s: seen by all after %v", c.id, took)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/catga/catga-go/internal/job/jobrecord"
 	"github.com/catga/catga-go/internal/job/jobsearch"
 	"github.com/catga/catga-go/internal/natsio/pace"
+	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/outcome"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -69,6 +70,7 @@ const defaultLimit, maxLimit, maxListedText = 50, 1000, 1 << 10
 func List(ctx context.Context, n *cluster.Node, f Filter) (page Page, err error) {
 	s := storeOf(n)
 	page.Jobs = []Job{}
+	ctx = read.AsOfNow(ctx)
 	pauses := s.newPauseView(ctx)
 	page.Next, page.Searched, err = s.visitMatches(ctx, f, &s.pacer, func(j *record) bool {
 		// A replica that lags can return an earlier revision of a job that is already on the page.

@@ -190,11 +190,11 @@ func TestStrayMessagesOnTheFeedOfTheRegistry(t *testing.T) {
 }
 
 // The NATS server that leads the registry stands still for seven seconds. One second
-// after it stopped, a node crashes that was connected to it. The others see the
-// crash within 12 seconds: when the server is back, the node has no excuse any more.
+// after it stopped, a node crashes that was connected to it. Its exit is not proven,
+// so the others declare it dead after an election, its lease and 3 seconds.
 func TestCrashWhileItsServerStandsStill(t *testing.T) {
 	t.Parallel()
-	const most = 12 * time.Second
+	const most = (9 + 12 + 3) * time.Second
 	servers := natstest.StartCluster(t, 3).Servers
 	must(t, join(t, servers[0].URL(), "first", nil).Leave(t.Context())) // makes the registry
 	var took []time.Duration

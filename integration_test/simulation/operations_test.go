@@ -268,7 +268,7 @@ func classify(verb program.Verb, err error) result {
 	switch status := cluster.HTTPStatus(err); {
 	case err == nil:
 		return accepted
-	case errors.Is(err, cluster.ErrUnknown):
+	case errors.Is(err, cluster.ErrUnknown), verb == program.DeadLetter && strings.Contains(err.Error(), "the dead letter is stored"):
 		return unknown
 	case errors.Is(err, cluster.ErrNotDelivered) && verb.Creates(),
 		errors.Is(err, jobs.ErrTimeout),

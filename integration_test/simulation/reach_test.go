@@ -58,13 +58,24 @@ func (k *checker) listWindows() (all []window) {
 			all = append(all, window{f, e.name, e.effects, end + e.recovery})
 		}
 		if f.verb == program.Kill && k.mayLackProof(f) {
-			all = append(all, window{f, unprovenCrash, delay | eviction, k.findRecoveryStart(f) + leaseDelay})
+			all = append(all, window{f, unprovenCrash, delay | eviction, k.findLeaseStart(f) + leaseDelay})
 		}
 		if (f.verb == program.Kill || k.isFailedLeave(f)) && anyMember(f.node) && k.lacksMembers(f) {
 			all = append(all, window{f, allCrashed, delay, f.to + allCrashedDelay})
 		}
 	}
 	return all
+}
+
+// findLeaseStart returns from when the lease of a crashed process counts. It starts over whenever no member is left to watch it.
+func (k *checker) findLeaseStart(crash fault) duration {
+	start := k.findRecoveryStart(crash)
+	for _, f := range k.faults {
+		if f.isAbsence() && anyMember(f.node) && crash.from <= f.from && f.from <= start+leaseDelay && k.lacksMembers(f) {
+			start = max(start, k.findRecoveryStart(f))
+		}
+	}
+	return start
 }
 
 // isFailedLeave reports whether a process has exited beside running handlers, which leaves its locks behind as a crash does.

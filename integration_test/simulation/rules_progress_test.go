@@ -242,7 +242,7 @@ func (k *checker) checkFailovers() {
 		holds := k.listHolds()
 		for _, w := range k.findWindows(delay, anyMember, r.end.at, next.begin.at) {
 			switch isOwn := w.verb == program.Kill && w.from == r.end.at && w.node == r.process.id; {
-			case !isOwn, w.name == allCrashed && k.Nodes > 1:
+			case !isOwn, w.name == allCrashed && k.Nodes > 1, w.name == unprovenCrash && isExclusive(r):
 				holds = append(holds, hold{from: w.from, to: w.until})
 			case needsNode:
 				holds = append(holds, hold{from: w.from, to: w.to})
@@ -250,6 +250,11 @@ func (k *checker) checkFailovers() {
 		}
 		k.checkWasHeld(sortHolds(holds), next, r.end.at)
 	}
+}
+
+// isExclusive reports whether a run fails over only when its node is declared dead.
+func isExclusive(r *run) bool {
+	return r.Key != "" || r.group != "" || r.To != "" || r.Mode != "" || isThrottled(r.handler)
 }
 
 func (k *checker) checkRetriesStart() {

@@ -55,7 +55,7 @@ var errUnselective = errors.New("the filter would drop the messages of every kin
 func (in *Inspector) Find(ctx context.Context, f Filter) iter.Seq2[Message, error] {
 	return func(yield func(Message, error) bool) {
 		s := &scan{Inspector: in, filter: f}
-		err := s.run(ctx, func(_ queue, b batch) (bool, error) {
+		err := s.run(read.AsOfNow(ctx), func(_ queue, b batch) (bool, error) {
 			return !slices.ContainsFunc(b.waiting, func(m Message) bool { return !yield(m, nil) }), nil
 		})
 		if err != nil {
@@ -67,7 +67,7 @@ func (in *Inspector) Find(ctx context.Context, f Filter) iter.Seq2[Message, erro
 // Count returns the number of messages that match f.
 func (in *Inspector) Count(ctx context.Context, f Filter) (int, error) {
 	s := &scan{Inspector: in, filter: f, counting: true}
-	err := s.run(ctx, func(queue, batch) (bool, error) { return true, nil })
+	err := s.run(read.AsOfNow(ctx), func(queue, batch) (bool, error) { return true, nil })
 	return s.progress.Matched, err
 }
 

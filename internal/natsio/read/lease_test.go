@@ -54,3 +54,18 @@ func TestToleranceReportsTheOldestAnswer(t *testing.T) {
 		t.Errorf("the reads are %v old, want 1s", age)
 	}
 }
+
+func TestReadsOfASearchShareOneProof(t *testing.T) {
+	const limit = 3 * time.Second
+	search := toleranceOf(AsOfNow(t.Context()))
+	at := func(d time.Duration) time.Time { return search.since.Add(d) }
+	if search.accept(at(-time.Millisecond), at(0), limit) {
+		t.Error("a proof from before the search was accepted")
+	}
+	if !search.accept(at(0), at(time.Second), limit) {
+		t.Error("a later read needs its own proof")
+	}
+	if search.accept(at(0), at(2*limit), limit) {
+		t.Error("a read was accepted without a recent quorum")
+	}
+}

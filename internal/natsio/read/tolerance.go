@@ -1,6 +1,7 @@
 package read
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync"
@@ -13,6 +14,7 @@ import (
 // tolerance is how outdated the answers to the reads with one context may be. If it is nil, they must be current.
 type tolerance struct {
 	maxAge time.Duration
+	since  time.Time // If it is set, the age counts from then instead of from the start of each read.
 
 	mu   sync.Mutex
 	asOf time.Time
@@ -38,6 +40,15 @@ func AllowAge(ctx context.Context, maxAge time.Duration) (_ context.Context, asO
 	}
 }
 
+// AsOfNow returns a context whose reads see every write that was acknowledged before this call, so that the many reads of a
+// search share one proof. It keeps the tolerance of a context that has one.
+func AsOfNow(ctx context.Context) context.Context {
+	if toleranceOf(ctx) != nil {
+		return ctx
+	}
+	return context.WithValue(ctx, toleranceKey{}, &tolerance{since: time.Now()})
+}
+
 func toleranceOf(ctx context.Context) *tolerance {
 	t, _ := ctx.Value(toleranceKey{}).(*tolerance)
 	return t
@@ -48,7 +59,7 @@ func (t *tolerance) accept(certain, start time.Time, limit time.Duration) bool {
 	if t == nil {
 		return !certain.Before(start)
 	}
-	if start.Sub(certain) > min(t.maxAge, limit) {
+	if start.Sub(certain) > limit || cmp.Or(t.since, start).Sub(certain) > t.maxAge {
 		return false
 	}
 	t.mu.Lock()

@@ -109,6 +109,7 @@ func (b *inheritedBuckets) expire(now time.Time) {
 func (d *dispatcher) addToLane(name []byte, w waitingMessage, now time.Time) (unfinished bool) {
 	q := d.lanes.laneQueues
 	l := q.forName(name)
+	d.forgetIfReused(w.seq, w.stored)
 	tries, open := d.open[w.seq]
 	delete(d.open, w.seq)
 	tries = d.latestTries(w.seq, tries)

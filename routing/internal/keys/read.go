@@ -41,6 +41,7 @@ func (d *dispatcher) addMessage(m read.Message) {
 func (d *dispatcher) addToKey(m read.Message) {
 	// The value of a header would keep all other headers of its message in memory.
 	key, kind := strings.Clone(m.Header.Get(msgstore.HeaderKey)), unique.Make(msgstore.KindOf(m.Header)).Value()
+	d.forgetIfReused(m.Seq, m.Time.UnixNano())
 	tries, checkpointed := d.recoverMessage(m.Seq, kind, key)
 	tries = d.latestTries(m.Seq, tries)
 	msg := &message{
@@ -128,6 +129,7 @@ func (d *dispatcher) handleRead(all []read.Message, err error) error {
 		d.lastSeen, d.nextPoll = d.cursor, now.Add(pollInterval)
 		d.lastStarted = 0
 		clear(d.done) // sequences are reused if the server loses messages
+		clear(d.storedBy)
 		clear(d.failed)
 		clear(d.final)
 		clear(d.runs)

@@ -378,3 +378,23 @@ func TestPauseWhileDispatchersChange(t *testing.T) {
 		}
 	}
 }
+
+func TestReportDoesNotFinishALaterMessageWithTheSameSequence(t *testing.T) {
+	const stored = 1000
+	for name, c := range map[string]struct {
+		newest, stored int64
+		want           bool
+	}{
+		"the same message": {stored, stored, true},
+		"a later message":  {stored, stored + 1, false},
+		"an older node":    {0, stored + 1, true},
+	} {
+		d := &dispatcher{recoveredState: recoveredState{done: map[uint64]bool{}, storedBy: map[uint64]int64{}}}
+		if err := d.applyReport("worker", workerReport{Done: encodeDeltas([]uint64{7}), Newest: c.newest}); err != nil {
+			t.Fatal(err)
+		}
+		if d.forgetIfReused(7, c.stored); d.done[7] != c.want {
+			t.Errorf("%s: done is %t", name, d.done[7])
+		}
+	}
+}

@@ -65,6 +65,7 @@ func (r *Recovery) releaseLostWork(ctx context.Context) {
 			r.wg.Go(func() {
 				r.logError(ctx, slog.LevelWarn, r.q.Release(ctx, kind),
 					"cannot release the messages of a dead node; they will be redelivered after 15s", "kind", kind)
+				r.q.RepeatRelease(ctx, kind)
 			})
 		}
 		before = now
