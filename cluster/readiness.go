@@ -195,8 +195,8 @@ func (n *Node) publishReadiness(ctx context.Context) {
 		case state.ready, n.hasOlderMembers(): // An older release would disagree on the owners.
 			clear(kept)
 		case hasChanged:
-			for _, spread := range own.Spreads {
-				kept[spread] = 0
+			for _, spread := range n.spreads { // One that gets its first list during the failure must stay put too.
+				kept[spread.name] = 0
 			}
 		case ready:
 			kept.recordPoll(n.View(), 0)

@@ -140,21 +140,56 @@ func (d *dispatcher) startCheckpoint(now time.Time) {
 	if c := d.nc.Stats().Reconnects; c != d.reconnects { // a write detects whether the stream was rolled back
 		d.reconnects, d.dirty, d.mayBeRestored = c, true, true
 	}
-	if !d.dirty || d.writing || now.Before(d.nextCheckpoint) || d.cursor < d.previous.horizon() {
+	// A write that is buffered during a disconnect would overtake confirmPosition.
+	if !d.dirty || d.writing || now.Before(d.nextCheckpoint) || d.cursor < d.previous.horizon() || !d.nc.IsConnected() {
 		return
 	}
-	p, revision, reconnects := d.buildCheckpoint(now), d.revision, d.reconnects
+	p, revision, reconnects, doubtful := d.buildCheckpoint(now), d.revision, d.reconnects, d.findDoubtfulPosition()
 	cost := time.Duration(10*(len(p.Open)+len(p.Marks.Keys))+2*len(d.queues.keys)) * time.Microsecond
 	cost += d.scheduler.snapshotCost(p)
 	d.dirty, d.writing, d.writeStarted, d.nextCheckpoint = false, true, now, now.Add(checkpointInterval+cost)
 	d.loop.Go(func() func() error {
-		revision, err := d.saveCheckpoint(d.ctx, p, revision)
+		err := d.confirmPosition(d.ctx, doubtful)
+		if err == nil {
+			revision, err = d.saveCheckpoint(d.ctx, p, revision)
+		}
 		return func() error {
 			isAnswered := err == nil || isRefused(err)
 			d.mayBeRestored = !isAnswered || reconnects != d.reconnects
 			return d.handleCheckpointResult(revision, err)
 		}
 	})
+}
+
+// position identifies a message, even if NATS loses its latest writes and reuses their sequences.
+type position struct {
+	seq    uint64
+	stored time.Time
+}
+
+// findDoubtfulPosition returns the last message that NATS may have lost without losing the checkpoint, or the zero value. The
+// compare-and-swap of the next checkpoint would not reveal that loss.
+func (d *dispatcher) findDoubtfulPosition() position {
+	hasReconnected := d.mayBeRestored || d.nc.Stats().Reconnects != d.reconnects
+	if !hasReconnected || d.lastRead.seq < d.revision {
+		return position{}
+	}
+	return d.lastRead
+}
+
+// confirmPosition returns errRolledBack unless the stream still has a message. If it was merely dropped, the takeover that
+// follows does no harm.
+func (d *dispatcher) confirmPosition(ctx context.Context, p position) error {
+	if p.seq == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	m, ok, err := read.Get(ctx, d.nc, d.stream, read.Query{Seq: p.seq})
+	if err == nil && (!ok || !m.Time.Equal(p.stored)) {
+		return errRolledBack
+	}
+	return err
 }
 
 // saveCheckpoint stores p if the stored checkpoint has the given revision. It returns the revision that the next write

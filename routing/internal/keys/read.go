@@ -32,7 +32,7 @@ func (d *dispatcher) addMessage(m read.Message) {
 	if m.Seq <= d.cursor {
 		return
 	}
-	d.cursor = m.Seq
+	d.cursor, d.lastRead = m.Seq, position{m.Seq, m.Time}
 	d.queues.recordSize(m)
 	d.scheduler.add(m)
 }
