@@ -145,7 +145,7 @@ func listFindingTypes() []findingType {
 		{code: codeJetStreamStopped, check: checkServers},
 		{code: codeNATSAway, causes: of(when(always, codeQuorumLost, codeJetStreamStopped, codeTimedOut))},
 		{code: codeServerDown, isOfRestart: isServerStopping, check: checkServers},
-		{code: codeServerStalled, isOfRestart: isServerCatchingUp, check: checkServers},
+		{code: codeServerStalled, isOfRestart: isServerStarting, check: checkServers},
 		{code: codeServerLagging, isOfRestart: isServerCatchingUp, check: checkServers, causes: of(brokenRoute)},
 		{code: codeReplicaDiffers, check: checkReplicas},
 

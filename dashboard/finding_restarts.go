@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -80,3 +81,8 @@ func isServerStopping(r restart, f Finding) bool {
 
 // isServerCatchingUp ignores a node that is merely leaving, because its server still has all replicas.
 func isServerCatchingUp(r restart, _ Finding) bool { return r.State != cluster.Leaving }
+
+// isServerStarting is isServerCatchingUp for a silent server, which must have fallen silent before a node that is up has joined.
+func isServerStarting(r restart, f Finding) bool {
+	return isServerCatchingUp(r, f) && (r.State != cluster.Online || r.at.Sub(f.Since) > replicas.HeardWithin)
+}
