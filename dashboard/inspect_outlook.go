@@ -8,8 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/inspect/baseline"
+	"github.com/catga/catga-go/internal/natsio/replicas"
 	"github.com/catga/catga-go/internal/nodelocal"
 	"github.com/catga/catga-go/internal/storage/backupstatus"
 	"github.com/catga/catga-go/internal/storage/jobspace"
@@ -52,7 +54,7 @@ type fillingStream struct {
 
 // refreshOutlook samples the streams if that is due, and adds the result to e.
 func (i *Inspector) refreshOutlook(ctx context.Context, now time.Time, e *evidence) {
-	if now.Sub(i.outlook.at) >= outlookInterval {
+	if now.Sub(i.outlook.at) >= outlookInterval || i.outlook.mayMissReturn(e.members) {
 		// Read has a short timeout of its own. A sample that ctx had cut short would look healthy.
 		i.outlook = i.outlook.next(i.capacity().Read(context.WithoutCancel(ctx)), now)
 		i.readDeclarations(context.WithoutCancel(ctx))
@@ -121,6 +123,12 @@ func (o outlook) next(r capacity.Report, now time.Time) outlook {
 		next.unanswered = append(next.unanswered, s.NATSName)
 	}
 	return next
+}
+
+// mayMissReturn reports whether a server was down in the sample, and a node that may embed it has joined since.
+func (o outlook) mayMissReturn(members []cluster.Member) bool {
+	return slices.ContainsFunc(o.replication.Servers, func(s capacity.Server) bool { return s.State == replicas.Down }) &&
+		slices.ContainsFunc(members, func(m cluster.Member) bool { return m.State == cluster.Online && m.Started.After(o.at) })
 }
 
 // isSelfLimiting reports whether a stream is the bucket of jobs and stays nearly full by removing finished ones.

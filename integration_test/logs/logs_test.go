@@ -183,6 +183,9 @@ func checkLevels(t *testing.T, env func(i int) []string) {
 	_, warnings := j.take()
 	// On a busy machine, an election can take so long that nats-server rightly warns of it.
 	warnings = slices.DeleteFunc(warnings, func(line string) bool { return strings.Contains(line, "has NO quorum") })
+	if len(warnings) > 1 && strings.Contains(warnings[0], "member is unresponsive") { // Without proof of exit, that comes first.
+		warnings = warnings[1:]
+	}
 	if len(warnings) != 1 || !strings.Contains(warnings[0], verdict) {
 		t.Errorf("a crash logs %d warnings, want only %q:\n%s", len(warnings), verdict, strings.Join(warnings, "\n"))
 	}

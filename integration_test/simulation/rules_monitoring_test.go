@@ -480,11 +480,15 @@ func (k *checker) checkServersAreFound() {
 		if faults[0].verb == program.CutPair { // checkCutPairsAreFound covers it.
 			continue
 		}
-		want := "server_down"
-		if faults[0].verb == program.FillServer || faults[0].verb == program.HangDisk { // It still answers.
-			want = "server_stalled"
+		want := []string{"server_down"}
+		if faults[0].verb == program.FillServer {
+			want = []string{"server_stalled"}
+		} else if faults[0].verb == program.HangDisk { // It answers pings until all its threads wait for the disk.
+			want = append(want, "server_stalled")
 		}
-		isNamed := func(f dashboard.Finding) bool { return f.Code == want && f.Server == nameServer(p.failing) }
+		isNamed := func(f dashboard.Finding) bool {
+			return slices.Contains(want, f.Code) && f.Server == nameServer(p.failing)
+		}
 		// An observer that cannot read beside a full server has to name it in its error.
 		isBlamed := faults[0].verb == program.FillServer && strings.Contains(fmt.Sprint(p.err), "NATS server "+nameServer(p.failing))
 		if k.finds(!slices.ContainsFunc(p.findings, isNamed) && !isBlamed) {
