@@ -63,9 +63,11 @@ func (r *Recovery) releaseLostWork(ctx context.Context) {
 		now := r.view()
 		for _, kind := range kindsToRelease(before, now, r.self) {
 			r.wg.Go(func() {
-				r.logError(ctx, slog.LevelWarn, r.q.Release(ctx, kind),
-					"cannot release the messages of a dead node; they will be redelivered after 15s", "kind", kind)
-				r.q.RepeatRelease(ctx, kind)
+				err := r.q.Release(ctx, kind)
+				if err == nil { // Under a ClusterLimit, a release could hit the handlers of another node that is disconnected by then.
+					err = r.q.RepeatRelease(ctx, kind, func() bool { return !isLimited(r.view(), kind) })
+				}
+				r.logError(ctx, slog.LevelWarn, err, "cannot release the messages of a dead node; they will be redelivered after 15s", "kind", kind)
 			})
 		}
 		before = now
