@@ -296,7 +296,7 @@ func (s *starter) connect(ctx context.Context) (err error) {
 		return instance.ExplainConnectError(ctx, err)
 	}
 	if s.set.listen {
-		_ = s.member.ListClosedConnections(s.server.conn) // It fails only if the connection is closed.
+		_ = s.member.DescribeLifelines(s.server.conn) // It fails only if the connection is closed.
 	}
 	s.member.beginServing(s.set)
 	go s.server.run()

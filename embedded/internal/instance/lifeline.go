@@ -19,20 +19,20 @@ import (
 
 var _ lifeline.PeerAccess = (*Instance)(nil)
 
-// ListClosedConnections answers the queries for a lifeline that nats-server does not, because it hides the closed
-// connections of the default account from that account.
-func (i *Instance) ListClosedConnections(nc *nats.Conn) error {
+// DescribeLifelines answers the queries for a lifeline in place of nats-server, which hides the closed connections of the
+// default account from that account.
+func (i *Instance) DescribeLifelines(nc *nats.Conn) error {
 	srv := i.NATS
 	_, err := nc.Subscribe(wire.ConnectionsSubject, func(m *nats.Msg) {
 		var query server.ConnzOptions
 		if json.Unmarshal(m.Data, &query) != nil || query.CID == 0 || query.State != server.ConnAll {
 			return
 		}
-		closed, err := srv.Connz(&server.ConnzOptions{CID: query.CID, State: server.ConnClosed})
-		if err != nil || len(closed.Conns) != 1 || !lifeline.IsLine(closed.Conns[0].Name) {
+		found, err := srv.Connz(&server.ConnzOptions{CID: query.CID, State: server.ConnAll})
+		if err != nil || len(found.Conns) != 1 || !lifeline.IsLine(found.Conns[0].Name) {
 			return
 		}
-		reply, _ := json.Marshal(server.ServerAPIResponse{Server: &server.ServerInfo{ID: srv.ID()}, Data: closed})
+		reply, _ := json.Marshal(server.ServerAPIResponse{Server: &server.ServerInfo{ID: srv.ID()}, Data: found})
 		_ = m.Respond(reply) // A lost reply only delays a failover.
 	})
 	return err

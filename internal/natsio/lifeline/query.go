@@ -3,7 +3,6 @@ package lifeline
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"net"
 	"strconv"
 	"time"
@@ -28,6 +27,15 @@ func IsReleased(ctx context.Context, nc *nats.Conn, id ID) bool {
 	return describeClient(ctx, nc, id).reason == endOfStream
 }
 
+// query selects one connection.
+type query struct {
+	CID   uint64 `json:"cid"`
+	State int    `json:"state"`
+	// Tags silences the servers that lack them. For the default account, that leaves the reply to package embedded. The
+	// handler of nats-server would hide closed connections, and has a data race with clients that are connecting.
+	Tags []string `json:"tags,omitempty"`
+}
+
 // client is what a server knows about one of its present or past connections.
 type client struct {
 	addr   string
@@ -41,8 +49,12 @@ func describeClient(ctx context.Context, nc *nats.Conn, id ID) (c client) {
 	if !access.MayPublish(ctx, nc, wire.ConnectionsSubject) { // A denied request would be logged as a violation.
 		return c
 	}
-	query := fmt.Appendf(nil, `{"cid":%d,"state":%d}`, id.Client, openOrClosed)
-	request := &nats.Msg{Subject: wire.ConnectionsSubject, Data: query}
+	q := query{CID: id.Client, State: openOrClosed}
+	if user, _ := access.DescribeUser(ctx, nc); user.Account == defaultAccount {
+		q.Tags = []string{wire.MetadataListsClosed}
+	}
+	data, _ := json.Marshal(q) // It cannot fail for this type.
+	request := &nats.Msg{Subject: wire.ConnectionsSubject, Data: data}
 	_ = natsio.CollectReplies(ctx, nc, request, func(m *nats.Msg) bool { // An error confirms nothing.
 		var reply struct {
 			Server struct{ ID string }
@@ -62,7 +74,7 @@ func describeClient(ctx context.Context, nc *nats.Conn, id ID) (c client) {
 				c = client{addr: net.JoinHostPort(is.IP, strconv.Itoa(is.Port)), reason: is.Reason}
 			}
 		}
-		return c == client{} // An embedded server sends a second reply.
+		return c == client{} // Every server replies.
 	})
 	return c
 }
