@@ -39,7 +39,7 @@ func outageFindings(s *State) (out []Finding) {
 	}
 	for _, name := range s.evidence.all().MissingStreams {
 		out = append(out, Finding{
-			Level: "bad", Code: codeStreamUnavailable, Title: name + " was deleted or lost", Subject: name,
+			Level: "bad", Code: codeStreamUnavailable, Title: name + " was deleted or lost", Subject: name, Since: s.Time, Lasts: true,
 			Detail: "Nodes use this state store, and their reads and updates fail. The next node that opens it creates it empty.",
 			fix: "# Before a node restarts, and before the backups that have it are rotated away, restore its folder with\n" +
 				"# nats stream restore. See docs/backups.md#restore-one-state-store.",

@@ -47,9 +47,10 @@ test("a cluster that uses every feature", async t => {
     await Promise.all([servers[2].stop(), third.stop()]);
     await visit("#/");
     await page.until(() => {
-      const [cause, ...effects] = [...document.querySelectorAll(".finding")].slice(0, 3);
-      return cause.textContent.includes("NATS server nats-3 is down") && effects.every(e => e.matches(".effect")) &&
-        effects.some(e => e.textContent.includes("shop-3 "));
+      const findings = [...document.querySelectorAll(".finding")]; // The symptoms of the backlogs may come first.
+      const cause = findings.findIndex(f => f.matches(":not(.effect)") && f.textContent.includes("NATS server nats-3 is down"));
+      const effects = findings.slice(cause + 1, cause + 3);
+      return cause >= 0 && effects.every(e => e.matches(".effect")) && effects.some(e => e.textContent.includes("shop-3 "));
     });
     await picture("machine");
     await walk({

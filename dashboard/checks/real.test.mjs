@@ -30,7 +30,7 @@ test("the demo: kill, hang and start nodes, and lose nothing", async t => {
   await press(page, "Start n2");
   await page.until(fine);
   const crash = (await page.texts(".events li")).find(e => e.includes("crashed"));
-  assert.match(crash, /^n2 crashed, detected after \d+ m?s; \d+ messages? failed over to n\d/);
+  assert.match(crash, /^n2 crashed, detected after [\d.]+ m?s; \d+ messages? failed over to n\d/);
 
   await press(page, "Hang n3");
   await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "n3 stopped responding"));
