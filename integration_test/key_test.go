@@ -36,6 +36,8 @@ type ledger struct {
 	t    *testing.T
 	work time.Duration
 	fail func(order string, n, attempt int) error
+	// rewinds is how often a key may go back to a finished message, to be redelivered in order from there.
+	rewinds int
 
 	mu     sync.Mutex
 	runs   map[string]bool
@@ -54,6 +56,11 @@ func (l *ledger) run(node, order string, n, attempt int, fence uint64) error {
 	l.mu.Lock()
 	if l.runs[order] {
 		natstest.Violationf(l.t, "two messages of %s run at once", order)
+	}
+	if n < l.next[order] && l.rewinds > 0 {
+		l.rewinds--
+		l.ended -= l.next[order] - n
+		l.next[order] = n
 	}
 	if n != l.next[order] {
 		natstest.Violationf(l.t, "message %d of %s runs, and not %d", n, order, l.next[order])
@@ -391,6 +398,7 @@ func TestKeysAfterNATSHasLostItsData(t *testing.T) {
 	const each = 20
 	w := newWorldAlone(t)
 	l := newLedger(t)
+	l.rewinds = 1 // The node runs new messages until it finds its record missing, which ends its incarnation like a crash.
 	n := w.join(t, "n", l.handle)
 	for i := range 2 * each {
 		if i == each {

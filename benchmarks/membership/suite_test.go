@@ -61,7 +61,7 @@ func TestSuiteMeasures(t *testing.T) {
 			"form": 0.001, "join_seen_by_all": 0.0001, "update_seen_by_all": 0.0001, "leave_seen_by_all": 0.0001,
 			"crash_seen_by_all": 0.0001, "false_deaths": 0,
 		}},
-		{"alone", []string{"-peers=false", "-cut", "8s"}, false, map[string]float64{
+		{"alone", []string{"-peers=false", "-cut", "20s"}, false, map[string]float64{
 			// With memberlist, which takes a minute for a restart and half for a cut,
 			// this would take too long.
 			"restart_same_name": 0.001, "hang_seen_by_all": 3, "rejoin_after_partition": 0.0001,
