@@ -18,6 +18,8 @@ const (
 	// The bucket keeps the marker of an expired record for 10 minutes. A node whose read is overdue by maxReadGap could
 	// miss a marker, so it reloads everything.
 	maxReadGap = 5 * time.Minute
+	// warnAfterFailing outlasts an election of the bucket's leader, during which reads fail.
+	warnAfterFailing = 10 * time.Second
 )
 
 // catchUp decides when a node reads the bucket. It has no clock; callers pass the time.
@@ -27,6 +29,7 @@ type catchUp struct {
 	busy                 bool      // a read is in progress
 	err                  error     // error of the last read
 	failingSince         time.Time // when reads began to fail
+	hasWarned            bool      // of the failures since failingSince
 	nextRead, nextReload time.Time // earliest times of the next read and the next reload
 	nextPoll             time.Time // when the next periodic read is due
 	behindSince          time.Time // since when a peer has been ahead of known, or zero
@@ -64,7 +67,7 @@ func (c *catchUp) finishRead(
 	from, peer uint64, err error, now time.Time, backoff func(failing, least, most time.Duration) time.Duration,
 ) {
 	if c.err == nil {
-		c.failingSince = now
+		c.failingSince, c.hasWarned = now, false
 	}
 	c.busy, c.err = false, err
 	if err != nil {
@@ -75,4 +78,13 @@ func (c *catchUp) finishRead(
 	if from == 1 {
 		c.needsReload, c.nextReload = false, now.Add(minReloadInterval)
 	}
+}
+
+// claimWarning reports, once for each series of failed reads, that the series has lasted long enough for a warning.
+func (c *catchUp) claimWarning(now time.Time) bool {
+	if c.err == nil || c.hasWarned || now.Sub(c.failingSince) < warnAfterFailing {
+		return false
+	}
+	c.hasWarned = true
+	return true
 }

@@ -52,3 +52,26 @@ func TestCatchUp(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyLastingReadFailuresAreAWarning(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	var state catchUp
+	countWarnings := func(err error, period time.Duration) (n int) {
+		for end := now.Add(period); now.Before(end); now = now.Add(time.Second) {
+			state.finishRead(1, 0, err, now, retryDelay)
+			if state.claimWarning(now) {
+				n++
+			}
+		}
+		return n
+	}
+	timeout := errors.New("timeout")
+	for range 2 {
+		if n := countWarnings(timeout, warnAfterFailing) + countWarnings(nil, time.Minute); n != 0 {
+			t.Errorf("%d warnings for an election, want none", n)
+		}
+		if n := countWarnings(timeout, time.Minute) + countWarnings(nil, time.Second); n != 1 {
+			t.Errorf("%d warnings for an outage, want 1", n)
+		}
+	}
+}

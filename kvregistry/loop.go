@@ -212,10 +212,11 @@ func (l *loop) startRead(now time.Time) {
 
 // handleRead merges the result of startRead into the table.
 func (l *loop) handleRead(r readResult) {
-	if r.err != nil && l.catchUp.err == nil {
-		l.log.Warn("cannot read cluster members", "err", r.err)
+	now := time.Now()
+	l.catchUp.finishRead(r.from, r.peerRevision, r.err, now, retryDelay)
+	if l.catchUp.claimWarning(now) {
+		l.log.Warn("cannot read cluster members", "err", r.err, "since", l.catchUp.failingSince)
 	}
-	l.catchUp.finishRead(r.from, r.peerRevision, r.err, time.Now(), retryDelay)
 	l.changed = true
 	before := l.table.Member(l.cfg.Node).Revision
 	switch {
