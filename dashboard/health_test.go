@@ -376,3 +376,20 @@ func TestMessagesThatWaitOnTheirNodeAreCounted(t *testing.T) {
 		})
 	}
 }
+
+func TestBriefDisconnectIsNoOutage(t *testing.T) {
+	runScene(t, func(s *scene) {
+		s.handle("mail-1")
+		inspector := Inspect(s.sender)
+		_, err := inspector.State(s.t.Context())
+		s.must(err)
+		s.wait(time.Second)
+		s.SetLatency(20 * time.Millisecond)
+		s.must(s.sender.Conn().ForceReconnect())
+		state, err := inspector.State(s.t.Context())
+		s.must(err)
+		if !state.StaleSince.IsZero() || len(state.Findings) > 0 {
+			s.t.Errorf("stale since %v, with the findings %+v", state.StaleSince, state.Findings)
+		}
+	})
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/inspect/deadletters"
 	"github.com/catga/catga-go/internal/inspect/overview"
+	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/natsio/read"
 )
@@ -22,6 +23,9 @@ import (
 const (
 	stateTimeout  = 3 * time.Second        // after which NATS is considered unreachable
 	stateCacheTTL = 400 * time.Millisecond // how long a State is cached
+	// moveTimeout is how long a node may be without a current view before that is an outage.
+	moveTimeout      = 2 * time.Second
+	movePollInterval = 50 * time.Millisecond
 )
 
 // Inspector is the [Source] for a real cluster. Programs can use it directly to get what the dashboard shows: call
@@ -102,11 +106,10 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	if !st.Live || !st.Ready && st.State == "" && !st.Connected && i.last == nil {
 		return nil, &Problem{http.StatusServiceUnavailable, "not_ready", "This node is not ready: " + st.Reason + "."}
 	}
-	limited, cancel := context.WithTimeout(ctx, stateTimeout)
-	defer cancel()
-	err := error(errStale)
-	if st.Connected {
-		err = i.refreshState(limited)
+	reconnects := i.node.Conn().Stats().Reconnects
+	err := i.refreshState(ctx)
+	if (err != nil || st.Stale) && i.awaitMove(ctx, st, reconnects) {
+		st, err = i.node.Status(), i.refreshState(ctx)
 	}
 	var outage *capacity.Outage
 	if err != nil {
@@ -127,6 +130,23 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	i.last.outage = outage
 	i.lastAt = time.Now()
 	return i.copyState(), nil
+}
+
+// awaitMove reports whether the node was merely moving to another server, as in every deployment of embedded servers. Its
+// arguments describe the connection before the failed query.
+func (i *Inspector) awaitMove(ctx context.Context, before cluster.Status, reconnects uint64) bool {
+	nc := i.node.Conn()
+	if !before.Stale && nc.IsConnected() && nc.Stats().Reconnects == reconnects {
+		return false
+	}
+	ctx, cancel := context.WithDeadline(ctx, cmp.Or(i.node.Status().StaleSince, time.Now()).Add(moveTimeout))
+	defer cancel()
+	for !nc.IsConnected() || i.node.Status().Stale {
+		if !natsio.Sleep(ctx, movePollInterval) {
+			return false
+		}
+	}
+	return true
 }
 
 // diagnoseOutage asks the servers and the nodes what they know without JetStream, and updates the symptoms of the last state.
@@ -157,6 +177,11 @@ func (i *Inspector) copyState() *State {
 
 // refreshState queries the cluster and replaces the last state.
 func (i *Inspector) refreshState(ctx context.Context) error {
+	if !i.node.Conn().IsConnected() {
+		return errStale
+	}
+	ctx, cancel := context.WithTimeout(ctx, stateTimeout)
+	defer cancel()
 	o, err := i.node.Overview(ctx)
 	if err != nil {
 		return err

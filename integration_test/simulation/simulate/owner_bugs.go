@@ -25,7 +25,8 @@ var ownerBugs = []bug{
 		name: "readiness-not-debounced", feature: "readiness", features: "only,send,any,nodes,spread,readiness",
 		under: "cluster", function: "Node.publishReadiness",
 		old: "hasChanged := state.recordCheck(ready, time.Now())",
-		new: "if $on { state.wasReady = false }; $0; if $on && hasChanged { own.Spreads = nil }",
+		new: "if $on { state.wasReady = false }; $0; " +
+			"if $on && hasChanged { n.updateOffer(func(*offer.Offer) { n.offer.failsCheck = !ready }); continue }",
 	},
 	{
 		name: "shared-failure-moves-tasks", feature: "readiness", features: "only,send,any,nodes,spread,readiness",
