@@ -208,7 +208,7 @@ func listFindingTypes() []findingType {
 		{code: codeGroupDown, isOfRestart: isHandlerGone, isSymptom: true, causes: lostHandler},
 		{code: codeGroupAtRisk, causes: of(haltedKind)},
 		{code: codeGroupLost, isSymptom: true, causes: of(haltedKind)},
-		{code: codeGroupUnreadable},
+		{code: codeGroupUnreadable, isOfRestart: anyRestart},
 	}
 }
 

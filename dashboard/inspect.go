@@ -23,9 +23,9 @@ import (
 const (
 	stateTimeout  = 3 * time.Second        // after which NATS is considered unreachable
 	stateCacheTTL = 400 * time.Millisecond // how long a State is cached
-	// moveTimeout is how long a node may be without a current view before that is an outage.
-	moveTimeout      = 2 * time.Second
-	movePollInterval = 50 * time.Millisecond
+	// settleTimeout is how long queries may fail before that is an outage.
+	settleTimeout    = 2 * time.Second
+	settleRetryDelay = 200 * time.Millisecond
 )
 
 // Inspector is the [Source] for a real cluster. Programs can use it directly to get what the dashboard shows: call
@@ -106,11 +106,7 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	if !st.Live || !st.Ready && st.State == "" && !st.Connected && i.last == nil {
 		return nil, &Problem{http.StatusServiceUnavailable, "not_ready", "This node is not ready: " + st.Reason + "."}
 	}
-	reconnects := i.node.Conn().Stats().Reconnects
-	err := i.refreshState(ctx)
-	if (err != nil || st.Stale) && i.awaitMove(ctx, st, reconnects) {
-		st, err = i.node.Status(), i.refreshState(ctx)
-	}
+	st, err := i.refreshWithRetries(ctx, st)
 	var outage *capacity.Outage
 	if err != nil {
 		outage = i.diagnoseOutage(ctx)
@@ -132,21 +128,18 @@ func (i *Inspector) State(ctx context.Context) (*State, error) {
 	return i.copyState(), nil
 }
 
-// awaitMove reports whether the node was merely moving to another server, as in every deployment of embedded servers. Its
-// arguments describe the connection before the failed query.
-func (i *Inspector) awaitMove(ctx context.Context, before cluster.Status, reconnects uint64) bool {
-	nc := i.node.Conn()
-	if !before.Stale && nc.IsConnected() && nc.Stats().Reconnects == reconnects {
-		return false
-	}
-	ctx, cancel := context.WithDeadline(ctx, cmp.Or(i.node.Status().StaleSince, time.Now()).Add(moveTimeout))
-	defer cancel()
-	for !nc.IsConnected() || i.node.Status().Stale {
-		if !natsio.Sleep(ctx, movePollInterval) {
-			return false
+// refreshWithRetries returns a failure, or the status of a node whose view is stale, only once that has lasted for
+// settleTimeout. While a server stops, its clients move to another one, and JetStream refuses some requests.
+func (i *Inspector) refreshWithRetries(ctx context.Context, st cluster.Status) (cluster.Status, error) {
+	deadline := cmp.Or(st.StaleSince, time.Now()).Add(settleTimeout)
+	isKnownOutage := i.last != nil && !i.last.StaleSince.IsZero()
+	for ; ; st = i.node.Status() {
+		err := i.refreshState(ctx)
+		isSettled := err == nil && !st.Stale || isKnownOutage || errors.Is(err, cluster.ErrDenied)
+		if isSettled || time.Now().After(deadline) || !natsio.Sleep(ctx, settleRetryDelay) {
+			return st, err
 		}
 	}
-	return true
 }
 
 // diagnoseOutage asks the servers and the nodes what they know without JetStream, and updates the symptoms of the last state.

@@ -41,10 +41,12 @@ type scheduler interface {
 // keyScheduler starts the first message of each key.
 type keyScheduler struct{ d *dispatcher }
 
-func (s keyScheduler) resume() error                         { return nil }
-func (s keyScheduler) add(m read.Message)                    { s.d.addToKey(m) }
-func (s keyScheduler) hasMore(kind string) bool              { return s.d.queues.forKind(kind).eligible() > 0 }
-func (s keyScheduler) countKeys() (all, runnable int) { return len(s.d.queues.keys), s.d.queues.countRunnable() }
+func (s keyScheduler) resume() error            { return nil }
+func (s keyScheduler) add(m read.Message)       { s.d.addToKey(m) }
+func (s keyScheduler) hasMore(kind string) bool { return s.d.queues.forKind(kind).eligible() > 0 }
+func (s keyScheduler) countKeys() (all, runnable int) {
+	return len(s.d.queues.keys), s.d.queues.countRunnable()
+}
 func (s keyScheduler) tick(time.Time)                        {}
 func (s keyScheduler) wake() <-chan time.Time                { return nil }
 func (s keyScheduler) snapshotCost(checkpoint) time.Duration { return 0 }
@@ -77,7 +79,7 @@ type laneScheduler struct{ d *dispatcher }
 func (s laneScheduler) resume() error                       { return s.d.resumeLanes() }
 func (s laneScheduler) next(time.Time) (*message, []uint64) { return s.d.startNextInLane() }
 func (s laneScheduler) hasMore(string) bool                 { return s.d.lanes.ready.Len() > 0 }
-func (s laneScheduler) countKeys() (all, runnable int) { return s.d.lanes.busy, 0 }
+func (s laneScheduler) countKeys() (all, runnable int)      { return s.d.lanes.busy, 0 }
 func (s laneScheduler) tick(now time.Time)                  { s.d.tickLanes(now) }
 func (s laneScheduler) wake() <-chan time.Time              { return s.d.lanes.wake.C }
 func (s laneScheduler) add(m read.Message)                  { s.d.readLaneMessage(m, bodySize(m)) }
