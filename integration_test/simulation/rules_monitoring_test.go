@@ -481,9 +481,10 @@ func (k *checker) checkServersAreFound() {
 			continue
 		}
 		want := []string{"server_down"}
-		if faults[0].verb == program.FillServer {
+		switch faults[0].verb {
+		case program.FillServer:
 			want = []string{"server_stalled"}
-		} else if faults[0].verb == program.HangDisk { // It answers pings until all its threads wait for the disk.
+		case program.HangDisk: // It answers pings until all its threads wait for the disk.
 			want = append(want, "server_stalled")
 		}
 		isNamed := func(f dashboard.Finding) bool {
