@@ -398,7 +398,6 @@ func TestKeysAfterNATSHasLostItsData(t *testing.T) {
 	const each = 20
 	w := newWorldAlone(t)
 	l := newLedger(t)
-	l.rewinds = 1 // The node runs new messages until it finds its record missing, which ends its incarnation like a crash.
 	n := w.join(t, "n", l.handle)
 	for i := range 2 * each {
 		if i == each {

@@ -74,7 +74,7 @@ func describeClient(ctx context.Context, nc *nats.Conn, id ID) (c client) {
 				c = client{addr: net.JoinHostPort(is.IP, strconv.Itoa(is.Port)), reason: is.Reason}
 			}
 		}
-		return c == client{} // Every server replies.
+		return c == client{} // Another server may still reply.
 	})
 	return c
 }

@@ -137,9 +137,7 @@ func (d *dispatcher) buildCheckpoint(now time.Time) checkpoint {
 
 // startCheckpoint stores a checkpoint in the background if the state has changed and a write is due.
 func (d *dispatcher) startCheckpoint(now time.Time) {
-	if c := d.nc.Stats().Reconnects; c != d.reconnects { // a write detects whether the stream was rolled back
-		d.reconnects, d.dirty, d.mayBeRestored = c, true, true
-	}
+	d.noticeReconnect()
 	// A write that is buffered during a disconnect would overtake confirmPosition.
 	if !d.dirty || d.writing || now.Before(d.nextCheckpoint) || d.cursor < d.previous.horizon() || !d.nc.IsConnected() {
 		return
@@ -161,37 +159,6 @@ func (d *dispatcher) startCheckpoint(now time.Time) {
 	})
 }
 
-// position identifies a message, even if NATS loses its latest writes and reuses their sequences.
-type position struct {
-	seq    uint64
-	stored time.Time
-}
-
-// findDoubtfulPosition returns the last message that NATS may have lost without losing the checkpoint, or the zero value. The
-// compare-and-swap of the next checkpoint would not reveal that loss.
-func (d *dispatcher) findDoubtfulPosition() position {
-	hasReconnected := d.mayBeRestored || d.nc.Stats().Reconnects != d.reconnects
-	if !hasReconnected || d.lastRead.seq < d.revision {
-		return position{}
-	}
-	return d.lastRead
-}
-
-// confirmPosition returns errRolledBack unless the stream still has a message. If it was merely dropped, the takeover that
-// follows does no harm.
-func (d *dispatcher) confirmPosition(ctx context.Context, p position) error {
-	if p.seq == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	m, ok, err := read.Get(ctx, d.nc, d.stream, read.Query{Seq: p.seq})
-	if err == nil && (!ok || !m.Time.Equal(p.stored)) {
-		return errRolledBack
-	}
-	return err
-}
-
 // saveCheckpoint stores p if the stored checkpoint has the given revision. It returns the revision that the next write
 // must expect, even if this one failed.
 func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision uint64) (uint64, error) {
@@ -210,6 +177,11 @@ func (d *dispatcher) saveCheckpoint(ctx context.Context, p checkpoint, revision 
 		}
 		if ok && stored.Seq < revision {
 			return revision, errRolledBack
+		}
+		if !ok {
+			if err := d.confirmEpoch(ctx); err != nil {
+				return revision, err
+			}
 		}
 		revision = stored.Seq // 0 if the stream was purged
 	}

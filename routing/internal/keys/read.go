@@ -22,7 +22,7 @@ func (d *dispatcher) handleFeedMessage(m *nats.Msg) {
 	// An old sequence means that the message was already read or that the stream was rolled back. The next checkpoint
 	// write detects a rollback.
 	d.dirty = d.dirty || stored.Seq <= d.cursor
-	if stored.Before <= d.cursor && !d.reading && !d.isFull() {
+	if stored.Before <= d.cursor && !d.reading && !d.isFull() && !d.awaitsConfirmation() {
 		d.addMessage(stored)
 	}
 }
@@ -75,7 +75,7 @@ func (d *dispatcher) isFull() bool {
 func (d *dispatcher) startRead() {
 	now := time.Now()
 	isDue := d.cursor < d.lastSeen || !now.Before(d.nextPoll)
-	if d.reading || !isDue || now.Before(d.retryReadAt) || d.isFull() {
+	if d.reading || !isDue || now.Before(d.retryReadAt) || d.isFull() || d.awaitsConfirmation() {
 		return
 	}
 	d.reading = true
@@ -119,6 +119,9 @@ func (d *dispatcher) handleRead(all []read.Message, err error) error {
 	}
 	if err != nil {
 		d.retryReadAt = now.Add(retryDelay)
+		return nil
+	}
+	if d.noticeReconnect(); d.awaitsConfirmation() {
 		return nil
 	}
 	for _, m := range all {
