@@ -229,6 +229,18 @@ func TestStateWithoutNATS(t *testing.T) {
 	}
 }
 
+func TestStateWaitsOutAReconnect(t *testing.T) {
+	runScene(t, func(s *scene) {
+		i := Inspect(s.handle("shop-1"))
+		s.Cut("shop-1")
+		time.AfterFunc(settleTimeout/4, func() { s.Heal("shop-1") })
+		d, err := i.State(s.t.Context())
+		if err != nil || !d.StaleSince.IsZero() || len(d.Findings) > 0 {
+			s.t.Errorf("after a short disconnect, the state is %+v (%v)", d, err)
+		}
+	})
+}
+
 func TestDoctor(t *testing.T) {
 	s := newShop(t)
 	r, err := Inspect(s.a).Doctor(t.Context())
