@@ -229,10 +229,15 @@ func (w *model) takeOver() {
 	for _, c := range w.calls {
 		c.lead, c.seqs, e.runs[c.seqs[0]] = nil, c.seqs[:1], &pendingRun{}
 	}
-	w.d = ofKeys(&dispatcher{recoveredState: e})
+	w.d = newModelDispatcher(e)
 	w.d.cursor = w.d.initPositions()
 	w.d.queues.resumeFrom(p, w.now)
 	w.deleteWaiting()
+}
+
+// newModelDispatcher returns a dispatcher whose connection never reconnects.
+func newModelDispatcher(e recoveredState) *dispatcher {
+	return ofKeys(&dispatcher{Keys: &Keys{nc: &nats.Conn{}}, recoveredState: e})
 }
 
 // Through failures, crashes, takeovers and checkpoints in both formats, the messages of a key run in order and none is
@@ -243,7 +248,7 @@ func TestLines(t *testing.T) {
 	for seed := range uint64(200) {
 		w := &model{
 			T: t, Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed, lossy: seed%2 == 0,
-			unsaved: map[uint64]finishedRun{}, d: ofKeys(&dispatcher{}), now: time.Now(),
+			unsaved: map[uint64]finishedRun{}, d: newModelDispatcher(recoveredState{}), now: time.Now(),
 		}
 		steps := []func(){w.read, w.assign, w.work, w.work, w.work, w.save, w.remove}
 		for step := 0; step < 600 || slices.ContainsFunc(w.stream, func(m *modelMessage) bool { return !m.removed }); step++ {
