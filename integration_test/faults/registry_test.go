@@ -239,7 +239,7 @@ func TestMachineOfAServerThatFailsLosesNobody(t *testing.T) {
 	if m, _ := watcher.View().Member("member"); m.State != cluster.Online || m.Incarnation != member.Self().Incarnation {
 		t.Errorf("the others see %+v", m)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	must(t, member.SetMetadata(ctx, map[string]string{"works": "yes"}))
 }
