@@ -10,6 +10,7 @@ import (
 // They hand it callbacks, which it receives from Results and calls. An error from a callback ends the loop.
 type Loop struct {
 	ctx     context.Context
+	calls   context.Context // see CallContext
 	cancel  context.CancelFunc
 	results chan func() error
 	wg      sync.WaitGroup
@@ -17,13 +18,21 @@ type Loop struct {
 
 // NewLoop returns a Loop that lasts until ctx is canceled or Stop is called, and in which buffer callbacks can wait.
 func NewLoop(ctx context.Context, buffer int) *Loop {
-	// An RPC without a deadline times out after 30 s, but an assignment must last as long as its handler.
-	ctx, cancel := context.WithDeadline(ctx, time.Now().AddDate(10, 0, 0))
-	return &Loop{ctx: ctx, cancel: cancel, results: make(chan func() error, buffer)}
+	ctx, cancel := context.WithCancel(ctx)
+	calls, cancelCalls := context.WithDeadline(ctx, time.Now().AddDate(10, 0, 0))
+	cancelBoth := func() {
+		cancel()
+		cancelCalls()
+	}
+	return &Loop{ctx: ctx, calls: calls, cancel: cancelBoth, results: make(chan func() error, buffer)}
 }
 
-// Context returns the context for all I/O of the loop.
+// Context returns the context for the I/O of the loop. It has no deadline, so a request that NATS loses ends with its own
+// timeout.
 func (l *Loop) Context() context.Context { return l.ctx }
+
+// CallContext returns the context for an RPC that must last as long as its handler, and not time out after 30 s.
+func (l *Loop) CallContext() context.Context { return l.calls }
 
 // Results yields the callbacks that the event loop must call.
 func (l *Loop) Results() <-chan func() error { return l.results }

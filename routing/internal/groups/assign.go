@@ -239,7 +239,7 @@ func (d *dispatcher) sendBatch(attempts []*attempt) {
 // callWorker sends a request to one node and returns its reply.
 func (d *dispatcher) callWorker(to request.Node, kind string, data []byte) ([]byte, error) {
 	picked := false
-	answer, err := d.Caller.Call(d.ctx, func([]request.Node) (request.Node, error) {
+	answer, err := d.Caller.Call(d.loop.CallContext(), func([]request.Node) (request.Node, error) {
 		if picked {
 			return request.Node{}, outcome.ErrGone
 		}

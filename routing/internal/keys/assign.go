@@ -101,7 +101,7 @@ func (d *dispatcher) callWorker(kind string, o assignment, deadReason error) (re
 	defer release()
 	for busy := []request.Node(nil); ; {
 		var node request.Node
-		a, err := d.Caller.Call(d.ctx, func(tried []request.Node) (n request.Node, err error) {
+		a, err := d.Caller.Call(d.loop.CallContext(), func(tried []request.Node) (n request.Node, err error) {
 			if node, err = next(slices.Concat(busy, tried)); err == nil && node.ID == d.Node {
 				d.persistLocalRun(o, node)
 			}

@@ -1,12 +1,14 @@
 package keys
 
 import (
+	"context"
 	"errors"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio/read"
 	"github.com/catga/catga-go/internal/natstest"
@@ -84,4 +86,23 @@ func TestMissingCheckpointStopsADispatcherOnlyInANewStream(t *testing.T) {
 	if _, err := d.saveCheckpoint(t.Context(), checkpoint{}, d.revision); !errors.Is(err, errRolledBack) {
 		t.Errorf("in a new stream, it returns %v, want %v", err, errRolledBack)
 	}
+}
+
+func TestTakeoverGivesUpOnALostRequest(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		k := newLab(t).join(t, "n", nil).lanesOf("k")
+		_, err := k.nc.Subscribe("silent.>", func(*nats.Msg) {})
+		if err == nil {
+			k.js, err = jetstream.NewWithAPIPrefix(k.nc, "silent")
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		loop := dispatch.NewLoop(t.Context(), 0)
+		defer loop.Stop()
+		defer time.AfterFunc(time.Minute, loop.Stop).Stop()
+		if _, err := (&dispatcher{Keys: k}).readEpoch(loop.Context()); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the request returns %v, want a timeout", err)
+		}
+	})
 }
