@@ -186,7 +186,7 @@ func TestRestartWaitsOnlyForTheLocksOfItsPredecessor(t *testing.T) {
 		begin := time.Now()
 		s.join(Config{Node: "a"}).link.Cut()
 		third := s.join(Config{Node: "a", Forget: time.Second})
-		if err := third.Leave(s.t.Context()); err != nil || time.Since(begin) > time.Second {
+		if err := third.Leave(s.t.Context()); err != nil || time.Since(begin) > lease.Default/4 {
 			s.t.Errorf("two restarts have taken %v: %v", time.Since(begin), err)
 		}
 		if took := b.succeed(s.t, term); took > lease.Default+time.Second {
