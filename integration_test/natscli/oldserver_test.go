@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -94,6 +95,10 @@ func TestOldServersBehindANewOne(t *testing.T) {
 	if v := nc.ConnectedServerVersion(); v == refused {
 		t.Fatal("the server is old")
 	}
+	natstest.Eventually(t, "the route to the old servers works", func() bool {
+		_, err := nc.Request("$JS.API.INFO", nil, time.Second)
+		return err == nil
+	})
 	isRefused(t, nc, (*cluster.Node).Join) // which creates a stream
 	isRefused(t, nc, (*cluster.Node).Join) // which finds it
 }
