@@ -3,6 +3,7 @@ package kvregistry
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -182,11 +183,15 @@ func TestRestartWaitsOnlyForTheLocksOfItsPredecessor(t *testing.T) {
 	runSite(t, func(s site) {
 		first, b := s.join(Config{Node: "a"}), s.join(Config{Node: "b"})
 		term := first.hold(s.t)
-		first.link.Cut()
+		cut := func(n linkedNode) {
+			n.link.Cut()
+			synctest.Wait() // A probe that reaches the server before the close is lost, and takes its whole timeout.
+		}
+		cut(first)
 		begin := time.Now()
-		s.join(Config{Node: "a"}).link.Cut()
+		cut(s.join(Config{Node: "a"}))
 		third := s.join(Config{Node: "a", Forget: time.Second})
-		if err := third.Leave(s.t.Context()); err != nil || time.Since(begin) > lease.Default/4 {
+		if err := third.Leave(s.t.Context()); err != nil || time.Since(begin) > time.Second {
 			s.t.Errorf("two restarts have taken %v: %v", time.Since(begin), err)
 		}
 		if took := b.succeed(s.t, term); took > lease.Default+time.Second {
