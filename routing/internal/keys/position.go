@@ -7,8 +7,8 @@ import (
 	"github.com/catga/catga-go/internal/natsio/read"
 )
 
-// During an outage, NATS can lose its latest writes or the whole stream. The dispatcher then neither reads nor purges until a
-// checkpoint has found the stream as it was, and starts over otherwise.
+// During an outage, NATS can lose its latest writes or the whole stream. After a reconnect or a failed write, the dispatcher
+// stops purging, and reads only what its takeover needs, until a checkpoint finds the stream as it was. Otherwise it starts over.
 
 // position identifies a message, even if NATS loses its latest writes and reuses their sequences.
 type position struct {
