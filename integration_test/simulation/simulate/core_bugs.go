@@ -23,8 +23,8 @@ var coreBugs = []bug{
 	},
 	{
 		name: "id-taken-unasked", feature: "membership", features: "only,send,any,membership",
-		under: "kvregistry", function: "chooseAction",
-		old: "return actionProbe", new: "if $on && own.Incarnation == 0 { return actionRegister }; $0",
+		under: "kvregistry", function: "Keeper.succeed",
+		old: "if !hasExited", new: "$0 && !$on",
 	},
 	{
 		name: "outage-kills-peers", feature: "membership", features: "only,send,any,nodes,faults,storm,disk,restart",

@@ -12,9 +12,9 @@ var storageBugs = []bug{
 		old: "if isTransient(s.Name)", new: `$0 || $on && s.Name == "catga_test_KEYS"`,
 	},
 	{
-		name: "worker-ignores-epoch", feature: "backups", features: "only,send,any,key,backup",
-		under: "routing/internal/keys", function: "worker.observeTerm",
-		new: "if $on { o.Epoch = 0 }",
+		name: "takeover-trusts-old-runs", feature: "backups", features: "only,send,any,key,backup",
+		under: "routing/internal/keys", function: "dispatcher.applyReport",
+		new: "if $on { r.Epoch, r.Newest = 0, 0 }",
 	},
 	{
 		name: "drop-all-guesses", feature: "inspection", program: "drop-all-misses-job",

@@ -79,7 +79,7 @@ func ListProofs() []Proof {
 		{"A NATS outage gets no live node", "false-death", "outage-kills-peers"},
 		{"rejoins by itself", "member-missing", "dead-stays-dead"},
 		{"accepted before the backup began", "backup-loses", "backup-omits-changes"},
-		{"Nodes can keep running during a restore", "restore-loses-new-messages", "worker-ignores-epoch"},
+		{"Nodes can keep running during a restore", "restore-loses-new-messages", "takeover-trusts-old-runs"},
 		{"returns only when all replicas are complete", "backup-loses", "restore-commits-early"},
 		{"never replaces surviving data", "restore-rolls-back", "restore-ignores-survivor"},
 		{"Nothing is reported as missing", "false-absence", "timeout-is-not-found"},
