@@ -68,7 +68,7 @@ func TestClustersOfOneNameStayApart(t *testing.T) {
 					natstest.Violationf(t, "%s has %d voters", s.Name(), voters)
 				}
 			}
-			closeAll(s)
+			closeAll(s, stage[0], stage[1]) // Its own cluster has learned the new address, and might dial it.
 			moved.Cluster.Peers = cfgs[2].Cluster.Peers
 			err := startUntilLogged(t, moved, "belongs to another cluster")
 			wantError(t, err, ErrNotReady, "belongs to another cluster")
