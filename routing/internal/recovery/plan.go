@@ -72,9 +72,12 @@ func anyMemberEnded(before, now *members.View) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(before.Members, func(m *members.Member) bool {
-		next, ok := now.Member(m.ID)
-		return ok && next.Retired && !m.Retired
+	return slices.ContainsFunc(now.Members, func(m *members.Member) bool {
+		if was := before.Incarnation(m.ID, m.Token); was != nil {
+			return m.Retired && !was.Retired
+		}
+		// The caller sees no views during a scan, so an incarnation may have joined and ended between the two.
+		return m.State.Ended() || m.IsUnresponsive
 	})
 }
 

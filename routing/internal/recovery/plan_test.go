@@ -22,6 +22,33 @@ func view(all []members.Member) *members.View {
 	return none.Next(all, true)
 }
 
+func TestAnyMemberEnded(t *testing.T) {
+	a, b := member("a", 1, members.Alive), member("b", 2, members.Alive)
+	lost, left := member("b", 2, members.Lost), member("b", 2, members.Left)
+	unresponsive, retired := b, left
+	unresponsive.IsUnresponsive = true
+	retired.Retired = true
+	for name, test := range map[string]struct {
+		before, now []members.Member
+		want        bool
+	}{
+		"a node joins":                     {[]members.Member{a}, []members.Member{a, b}, false},
+		"a node is lost":                   {[]members.Member{a, b}, []members.Member{a, lost}, true},
+		"it was lost before":               {[]members.Member{a, lost}, []members.Member{a, lost}, false},
+		"a node is unresponsive":           {[]members.Member{a, b}, []members.Member{a, unresponsive}, true},
+		"it was unresponsive before":       {[]members.Member{a, unresponsive}, []members.Member{a, unresponsive}, false},
+		"a node is retired":                {[]members.Member{a, left}, []members.Member{a, retired}, true},
+		"it was retired before":            {[]members.Member{a, retired}, []members.Member{a, retired}, false},
+		"a node joins and is lost":         {[]members.Member{a}, []members.Member{a, lost}, true},
+		"a node joins and is unresponsive": {[]members.Member{a}, []members.Member{a, unresponsive}, true},
+		"a node restarts and leaves again": {[]members.Member{a, left}, []members.Member{a, member("b", 3, members.Left)}, true},
+	} {
+		if got := anyMemberEnded(view(test.before), view(test.now)); got != test.want {
+			t.Errorf("%s: %v, want %v", name, got, test.want)
+		}
+	}
+}
+
 func TestReleases(t *testing.T) {
 	a, b := member("a", 1, members.Alive, "k", "l"), member("b", 2, members.Alive, "k")
 	c := member("c", 3, members.Alive, "k", "l")
