@@ -316,6 +316,8 @@ func TestRatesAndHistoryOfBacklogs(t *testing.T) {
 					s.wait(250 * time.Millisecond)
 					s.send(1, c.to)
 				}
+				// The last send coincides with the end of a handler, when the reported backlog can be off by two.
+				s.wait(125 * time.Millisecond)
 				i := Inspect(s.sender)
 				state, err := i.State(s.t.Context())
 				s.must(err)

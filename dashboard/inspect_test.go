@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
@@ -233,6 +234,7 @@ func TestStateWaitsOutAReconnect(t *testing.T) {
 	runScene(t, func(s *scene) {
 		i := Inspect(s.handle("shop-1"))
 		s.Cut("shop-1")
+		synctest.Wait() // A request is lost, and times out, if it is sent before the client has noticed the cut.
 		time.AfterFunc(settleTimeout/4, func() { s.Heal("shop-1") })
 		d, err := i.State(s.t.Context())
 		if err != nil || !d.StaleSince.IsZero() || len(d.Findings) > 0 {
