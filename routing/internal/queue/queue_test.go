@@ -36,9 +36,16 @@ func TestSendToAnyToOneAndToAll(t *testing.T) {
 	if a.len() < 130 || b.len() < 230 {
 		t.Errorf("the work is not shared: %d, %d", a.len(), b.len())
 	}
+	fanout := stream(t, url, "FANOUT")
 	natstest.Eventually(t, "the broadcasts are acknowledged and purged", func() bool {
-		must(qa.PurgeBroadcasts(t.Context()))
-		return must(stream(t, url, "FANOUT").Info(t.Context())).State.Msgs == 0
+		if _, err := qa.PurgeBroadcasts(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		info, err := fanout.Info(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return info.State.Msgs == 0
 	})
 	for _, name := range []string{"WORK", "MAIL"} {
 		holds(t, url, name, 0)
