@@ -7,7 +7,8 @@
 //   - natstest.go has the leak check, the servers in memory and fake time.
 //   - process.go runs servers as processes, leaf.go as a hub with a leaf node, and partition.go as a cluster that can be
 //     partitioned. ports.go finds addresses for them.
-//   - proxy.go has the proxy, and program.go runs the test binary as a child process.
+//   - child.go controls a child process, and program.go lets the test binary play its role.
+//   - proxy.go has the proxy.
 //   - The signal files suspend and resume processes, and end them with the test.
 //   - tier.go decides what the quick tier, a plain go test, leaves to the gate. scenario.go marks the tests that depend on
 //     real time or chance, and long.go the slow ones, which only -long runs.

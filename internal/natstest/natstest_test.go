@@ -10,7 +10,10 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
+func TestMain(m *testing.M) {
+	natstest.AsRole(runEcho)
+	natstest.Main(m)
+}
 
 // put publishes one message; an election of several seconds is waited for.
 func put(t *testing.T, js jetstream.JetStream) (err error) {

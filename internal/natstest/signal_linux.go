@@ -8,5 +8,8 @@ import (
 // EndWithTest makes the system kill the process if the test process is killed. It also kills it if
 // the thread ends that started it, which happens only to threads that a test has locked.
 func EndWithTest(cmd *exec.Cmd) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = &syscall.SysProcAttr{}
+	}
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 }
