@@ -67,6 +67,7 @@ package embedded
 //     observes the server that they launch.
 //   - server.go, dial.go and system.go hold the rest of the API. config.go, cluster.go and users.go validate the
 //     configuration, env.go reads it from the environment, and options.go translates it for nats-server.
+//   - role.go decides whether a copy of the program runs a server, and client.go connects one that does not.
 //   - internal/instance runs one nats-server, and internal/datadir manages its directory.
 //   - internal/integrity checks and repairs the store, and watches it while the server runs.
 //   - internal/staging fills a directory with the data of a standalone server or of a backup.

@@ -126,7 +126,7 @@ func (u User) String() string { return fmt.Sprintf("user %s%s", u.Name, u.NKey) 
 
 // SetUsers replaces Config.Users without a restart. Clients whose user was removed, or whose password or permissions
 // have changed, are disconnected, and reconnect if they are still authorized. Stored messages are not affected. In a
-// cluster, call SetUsers on every server.
+// cluster, call SetUsers on every server. It does nothing in a copy that [DialOrStart] has made a client of Cluster.Peers.
 //
 // The error wraps [ErrConfig] if users is empty or invalid or if the server was started without Config.Users, and
 // [ErrClosed] if the server has stopped.
@@ -141,6 +141,8 @@ func (s *Server) setUsers(users []User) error {
 	switch {
 	case s.lifetime.Err() != nil:
 		return ErrClosed
+	case s.client != nil:
+		return nil
 	case s.inst == nil || len(s.inst.set.Users) == 0:
 		return failure.Errorf(ErrConfig, "the server has no Config.Users: set them when you call Start")
 	case len(users) == 0:

@@ -1,0 +1,130 @@
+package peering
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/routegate"
+)
+
+// This file lets a process that runs no server find those of its cluster, through their route ports.
+
+// Peer is the result of probing one address.
+type Peer struct {
+	routegate.Sighting
+	URLs []string // where it accepts clients
+}
+
+// IsRunning reports whether a server of the cluster has responded.
+func (p Peer) IsRunning() bool { return p.Outcome == routegate.Accepted }
+
+// Discovery holds a Peer for each configured address, in the same order, or for each address of a single DNS name.
+type Discovery []Peer
+
+// Discover probes all peers concurrently.
+func Discover(ctx context.Context, spec instance.Spec) Discovery {
+	o := spec.Options
+	cfg := routegate.Config{
+		Identity: routegate.Identity{Cluster: o.Cluster.Name},
+		User:     instance.RouteUser, Secret: o.Cluster.Password, TLS: o.Cluster.TLSConfig, Peers: spec.Peers,
+	}
+	addrs, hosts := expandPeers(ctx, spec.Peers)
+	found := make(Discovery, len(addrs))
+	var probes sync.WaitGroup
+	for n, addr := range addrs {
+		probes.Go(func() {
+			found[n].Sighting = routegate.Probe(ctx, cfg, addr, hosts[n])
+			if found[n].IsRunning() {
+				found[n].URLs = chooseURLs(found[n].Sighting, hosts[n], net.ParseIP(o.Host).IsUnspecified())
+			}
+		})
+	}
+	probes.Wait()
+	return found
+}
+
+// expandPeers resolves a single DNS name, and returns the configured host of each address too.
+func expandPeers(ctx context.Context, peers []string) (addrs, hosts []string) {
+	for _, peer := range peers {
+		host, port, _ := net.SplitHostPort(peer)
+		targets := []string{host}
+		if len(peers) == 1 {
+			if ips, err := net.DefaultResolver.LookupHost(ctx, host); err == nil { // Otherwise the probe reports the error.
+				targets = ips
+			}
+		}
+		for _, target := range targets {
+			addrs = append(addrs, net.JoinHostPort(target, port))
+			hosts = append(hosts, host)
+		}
+	}
+	return addrs, hosts
+}
+
+// chooseURLs prefers the configured host to the IP addresses that a server advertises, because certificates name that host, and
+// it outlasts a change of address. usesAllInterfaces describes the configuration of this process, which the server usually shares.
+func chooseURLs(s routegate.Sighting, host string, usesAllInterfaces bool) (urls []string) {
+	if len(s.ClientAddrs) == 0 {
+		return nil
+	}
+	_, port, _ := net.SplitHostPort(s.ClientAddrs[0])
+	byHost := "nats://" + net.JoinHostPort(host, port)
+	if slices.Contains(s.ClientAddrs, net.JoinHostPort(s.IP, port)) {
+		return []string{byHost}
+	}
+	if usesAllInterfaces { // A server advertises neither its loopback address nor one that NAT translates.
+		urls = append(urls, byHost)
+	}
+	for _, addr := range s.ClientAddrs {
+		urls = append(urls, "nats://"+addr)
+	}
+	return urls
+}
+
+// ListRunning returns the sorted names of the servers that have responded.
+func (d Discovery) ListRunning() (names []string) {
+	for _, p := range d {
+		if p.IsRunning() {
+			names = append(names, p.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// ListURLs returns the sorted client URLs of the servers that have responded.
+func (d Discovery) ListURLs() (urls []string) {
+	for _, p := range d {
+		urls = append(urls, p.URLs...)
+	}
+	slices.Sort(urls)
+	return slices.Compact(urls)
+}
+
+// IsRefused reports whether most of the peers have another secret or cluster name, which waiting does not fix.
+func (d Discovery) IsRefused() bool {
+	refusals := 0
+	for _, p := range d {
+		if p.Outcome == routegate.WrongSecret || p.Outcome == routegate.WrongCluster {
+			refusals++
+		}
+	}
+	return refusals > len(d)/2
+}
+
+// Explain says why peers have not responded, or returns "" if all have.
+func (d Discovery) Explain(cluster string) string {
+	e := evidence{own: routegate.Identity{Cluster: cluster}}
+	for _, p := range d {
+		if !p.IsRunning() {
+			e.contacts = append(e.contacts, p.Contact)
+		}
+	}
+	if len(e.contacts) == 0 {
+		return ""
+	}
+	return e.explain()
+}
