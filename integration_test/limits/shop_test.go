@@ -20,20 +20,20 @@ import (
 )
 
 type (
-	task    struct{ Name, Padding string }
-	pooled  struct{ task }
-	limited struct{ task }
-	paid    struct{ task }
-	order   struct{}
+	item      struct{ Name, Padding string }
+	pooled    struct{ item }
+	limited   struct{ item }
+	announced struct{ item }
+	order     struct{}
 )
 
-func (task) Kind() string    { return "task" }
-func (pooled) Kind() string  { return "pooled" }
-func (limited) Kind() string { return "limited" }
-func (paid) Kind() string    { return "paid" }
-func (order) Kind() string   { return "order" }
+func (item) Kind() string      { return "task" }
+func (pooled) Kind() string    { return "pooled" }
+func (limited) Kind() string   { return "limited" }
+func (announced) Kind() string { return "paid" }
+func (order) Kind() string     { return "order" }
 
-func (t task) name() string { return t.Name }
+func (t item) name() string { return t.Name }
 
 type named interface {
 	cluster.Message
@@ -80,10 +80,10 @@ func joinShop(t *testing.T, url string, login nats.Option) (*shop, error) {
 			t.Log(&s.log)
 		}
 	})
-	cluster.Handle(s.Node, newHandler[task](s))
+	cluster.Handle(s.Node, newHandler[item](s))
 	cluster.Handle(s.Node, newHandler[pooled](s), cluster.SharedLimit("database", 8))
 	cluster.Handle(s.Node, newHandler[limited](s), cluster.PerLane(nil))
-	cluster.Subscribe(s.Node, "billing", newHandler[paid](s))
+	cluster.Subscribe(s.Node, "billing", newHandler[announced](s))
 	jobs.Handle(s.Node, func(ctx context.Context, _ *cluster.Msg[order]) (bool, error) {
 		return true, jobs.Sleep(ctx, "pause", time.Second)
 	})
@@ -103,9 +103,9 @@ func newHandler[T named](s *shop) func(context.Context, *cluster.Msg[T]) error {
 // useEveryFeature returns when all that it has sent is handled.
 func (s *shop) useEveryFeature(ctx context.Context) error {
 	missing := map[string]bool{}
-	expect := func(name ...any) task {
+	expect := func(name ...any) item {
 		missing[fmt.Sprint(name...)] = true
-		return task{Name: fmt.Sprint(name...), Padding: strings.Repeat("x", 4<<10)}
+		return item{Name: fmt.Sprint(name...), Padding: strings.Repeat("x", 4<<10)}
 	}
 	var backlog, shared, keyed []cluster.Message
 	for i := range 300 {
@@ -122,8 +122,8 @@ func (s *shop) useEveryFeature(ctx context.Context) error {
 		s.Send(ctx, cluster.To("a"), expect("mail")),
 		s.Send(ctx, cluster.All(), expect("broadcast")),
 		s.Send(ctx, cluster.Lane("tenant"), limited{expect("lane")}),
-		s.Send(ctx, cluster.Topic("news"), task{}),
-		s.Publish(ctx, paid{expect("event")}),
+		s.Send(ctx, cluster.Topic("news"), item{}),
+		s.Publish(ctx, announced{expect("event")}),
 		s.SendBatch(ctx, cluster.Any(), backlog),
 		s.SendBatch(ctx, cluster.Any(), shared),
 		s.SendBatch(ctx, cluster.Key("k"), keyed),

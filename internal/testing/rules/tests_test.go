@@ -73,10 +73,7 @@ var behindTag = map[string]string{
 	"integration_test/hosts":   "they need root and network namespaces; the product tier runs them",
 	"integration_test/windows": "they need Wine and mingw; the release tier runs them",
 
-	"integration_test/jobspace":   "no case is quick; the product tier runs them",
-	"integration_test/limits":     "no case is quick; the product tier runs them",
-	"integration_test/storage":    "no case is quick; the product tier runs them",
-	"integration_test/subscriber": "no case is quick; the product tier runs them",
+	"integration_test/limits": "no case is quick; the product tier runs them",
 
 	"integration_test/disks":    "they take minutes, and some need root; the product tier runs them",
 	"integration_test/events":   "the fault test takes minutes; the product tier runs it",

@@ -1,4 +1,4 @@
-package roundtrips
+package cases_test
 
 import (
 	"context"
@@ -17,7 +17,7 @@ func handleKinds(n *cluster.Node, prefix string, options ...cluster.HandleOption
 	}
 }
 
-func TestJoinOnExistingStreams(t *testing.T) {
+func TestRoundTripsOfJoin(t *testing.T) {
 	runSite(t, func(s site) {
 		join := func(id string, register func(*cluster.Node)) float64 {
 			n := s.newNode(id)

@@ -1,16 +1,10 @@
 //go:build long
 
-// Package limits_test runs a node under each limit that a NATS server or an account can have. The node must either work,
-// or name the setting in an error or a warning.
-//
-//	go test -tags long ./integration_test/limits        # on one server
-//	go test -tags long ./integration_test/limits -long  # also on three
 package limits_test
 
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -27,10 +21,8 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "4") // The cases wait most of the time.
-	natstest.Main(m)
-}
+// These tests run a node under each limit that a server or an account can have. The node must either work, or name the
+// setting in an error or a warning.
 
 // limitCase is a configuration of NATS, and what a node does under it. By default, everything works.
 type limitCase struct {
@@ -104,6 +96,7 @@ func listCases() []limitCase {
 }
 
 func TestLimitsOfServersAndAccounts(t *testing.T) {
+	t.Parallel()
 	for _, c := range listCases() {
 		t.Run(cmp.Or(c.name, c.jetStream, c.server, c.account, c.quota), func(t *testing.T) {
 			if c.servers > 1 {

@@ -1,4 +1,4 @@
-package wirenames_test
+package cases_test
 
 import (
 	"context"
@@ -48,13 +48,6 @@ func checkGolden(t *testing.T, name string, got []string) {
 		if !slices.Contains(want, line) {
 			t.Errorf("new (add it with -update): %s", line)
 		}
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

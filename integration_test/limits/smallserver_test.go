@@ -1,6 +1,6 @@
 //go:build long
 
-package storage_test
+package limits_test
 
 import (
 	"context"

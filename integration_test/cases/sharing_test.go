@@ -1,6 +1,4 @@
-// Package sharing_test shows what several kinds and several services share: the slots of a SharedLimit, and a kind that
-// is sent before its first worker has joined.
-package sharing_test
+package cases_test
 
 import (
 	"context"
@@ -19,8 +17,6 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
-
 type (
 	email   struct{ To string }
 	export  struct{}
@@ -35,13 +31,6 @@ func (report) Kind() string  { return "report" }
 func (price) Kind() string   { return "price" }
 func (price) Returns(int)    {}
 func (ordered) Kind() string { return "order.placed" }
-
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // tally records the runs of handlers.
 type tally struct {
@@ -82,14 +71,14 @@ func TestSendBeforeTheFirstWorker(t *testing.T) {
 			"any": cluster.Any(), "key": cluster.Key("k"), "lane": cluster.Lane("l"), "all": cluster.All(),
 			"first": cluster.To("first"), "second": cluster.To("second"), "selector": cluster.Any(cluster.Where("zone=b")),
 		} {
-			must(t, web.Send(ctx, to, email{name}, cluster.ID("1"+name)))
+			check(t, web.Send(ctx, to, email{name}, cluster.ID("1"+name)))
 			if err := web.Send(ctx, to, email{name}, cluster.ID("1"+name)); !errors.Is(err, cluster.ErrDuplicate) {
 				t.Errorf("%s: a repeated send returns %v", name, err)
 			}
-			must(t, web.Send(ctx, to, email{name + " later"}, cluster.After(time.Minute)))
+			check(t, web.Send(ctx, to, email{name + " later"}, cluster.After(time.Minute)))
 		}
-		must(t, web.SendBatch(ctx, cluster.To("first"), []cluster.Message{email{"batch"}}))
-		must(t, jobs.Start(ctx, web, "any", cluster.Any(), export{}), jobs.Start(ctx, web, "second", cluster.To("second"), export{}))
+		check(t, web.SendBatch(ctx, cluster.To("first"), []cluster.Message{email{"batch"}}))
+		check(t, jobs.Start(ctx, web, "any", cluster.Any(), export{}), jobs.Start(ctx, web, "second", cluster.To("second"), export{}))
 
 		err := web.Send(ctx, cluster.Any(), report{})
 		if !errors.Is(err, cluster.ErrNoHandler) || !strings.Contains(err.Error(), "Config.Sends") {
@@ -100,7 +89,7 @@ func TestSendBeforeTheFirstWorker(t *testing.T) {
 		}
 		c.Advance(2 * time.Minute)
 		checks, err := dashboard.Inspect(web).Doctor(ctx)
-		must(t, err)
+		check(t, err)
 		if !slices.ContainsFunc(checks.Checks, func(c dashboard.Check) bool {
 			return c.Level == "bad" && strings.Contains(c.Name+c.Title+c.Found, "No node handles email")
 		}) {
@@ -154,14 +143,14 @@ func TestSharedLimitCoversEveryPath(t *testing.T) {
 			cluster.HandleCall(n, func(context.Context, *cluster.Msg[price]) (int, error) { ran.run("call", time.Second); return 0, nil }, db)
 			cluster.Subscribe(n, "mail", func(context.Context, *cluster.Msg[ordered]) error { ran.run("event", time.Second); return nil }, db)
 		})
-		must(t, n.SendBatch(ctx, cluster.Any(), slices.Repeat([]cluster.Message{email{"backlog"}}, backlog)))
+		check(t, n.SendBatch(ctx, cluster.Any(), slices.Repeat([]cluster.Message{email{"backlog"}}, backlog)))
 		time.Sleep(500 * time.Millisecond) // The backlog starts, and nothing finishes.
 		if got := ran.count("backlog"); got != slots {
 			t.Errorf("one kind alone runs %d handlers, want %d", got, slots)
 		}
 		for i := range each {
 			_, err := cluster.Call(ctx, n, cluster.Any(), price{})
-			must(t, err, n.Send(ctx, cluster.Key(fmt.Sprint(i)), email{"key"}), n.Send(ctx, cluster.To("worker"), email{"mail"}),
+			check(t, err, n.Send(ctx, cluster.Key(fmt.Sprint(i)), email{"key"}), n.Send(ctx, cluster.To("worker"), email{"mail"}),
 				n.Send(ctx, cluster.Any(), email{"cast"}, cluster.AtMostOnce()), n.Send(ctx, cluster.Lane("l"), report{}),
 				n.Publish(ctx, ordered{}), jobs.Start(ctx, n, fmt.Sprint(i), cluster.Any(), export{}))
 		}
@@ -173,7 +162,7 @@ func TestSharedLimitCoversEveryPath(t *testing.T) {
 		}
 
 		// The node holds no more of the backlog than it can start, and hands it over when it leaves.
-		must(t, n.Leave(ctx))
+		check(t, n.Leave(ctx))
 		ran.mu.Lock()
 		peak := ran.peak
 		ran.mu.Unlock()

@@ -1,4 +1,4 @@
-package roundtrips
+package cases_test
 
 import (
 	"context"
@@ -131,9 +131,7 @@ func runConcurrently(f func() error) error {
 	return errors.Join(errs...)
 }
 
-func dropValue[T any](_ T, err error) error { return err }
-
-func TestMessages(t *testing.T) {
+func TestRoundTripsOfMessages(t *testing.T) {
 	runSite(t, func(s site) {
 		p := newPair(s)
 		ctx, n := s.ctx, p.client
@@ -151,7 +149,7 @@ func TestMessages(t *testing.T) {
 			{"the same for a node", 1, deliver(cluster.To("worker"))},
 			{"the same for a key", 3, deliver(cluster.Key("k"))},
 			{"from Publish to the handler", 1, func() error { return p.awaitHandler(n.Publish(ctx, event{Reports: true})) }},
-			{"Call", 2, func() error { return dropValue(cluster.Call(ctx, n, cluster.Any(), query{})) }},
+			{"Call", 2, func() error { return errorOf(cluster.Call(ctx, n, cluster.Any(), query{})) }},
 			{"5 sends from each of 64 goroutines", 6, func() error { return runConcurrently(send) }},
 			{"SendBatch", 1, func() error { return n.SendBatch(ctx, cluster.Any(), batch) }},
 			{"SendBatch to a key, with an ID", 1, func() error { return n.SendBatch(ctx, cluster.Key("k"), batch, cluster.ID(rand.Text())) }},
@@ -159,19 +157,19 @@ func TestMessages(t *testing.T) {
 	})
 }
 
-func TestJobs(t *testing.T) {
+func TestRoundTripsOfJobs(t *testing.T) {
 	runSite(t, func(s site) {
 		p := newPair(s)
 		ctx, n := s.ctx, p.client
 		start := func() error { return jobs.Start(ctx, n, rand.Text(), cluster.Any(), workflow{}) }
 		run := func(id string, w workflow) error {
 			s.check(jobs.Start(ctx, n, id, cluster.Any(), w))
-			return dropValue(jobs.Result[int](ctx, n, id))
+			return errorOf(jobs.Result[int](ctx, n, id))
 		}
 		s.check(run("done", workflow{}))
 		p.pinAll([]operation{
 			{"Start", 2, start},
-			{"Get", 1, func() error { return dropValue(jobs.Get(ctx, n, "done")) }},
+			{"Get", 1, func() error { return errorOf(jobs.Get(ctx, n, "done")) }},
 			{"from Start to Result", 4, func() error { return run(rand.Text(), workflow{}) }},
 			{"the same with 5 steps", 9, func() error { return run(rand.Text(), workflow{Steps: 5}) }},
 			{"5 starts from each of 64 goroutines", 12, func() error { return runConcurrently(start) }},
@@ -184,7 +182,7 @@ func TestJobs(t *testing.T) {
 	})
 }
 
-func TestStateAndLocks(t *testing.T) {
+func TestRoundTripsOfStateAndLocks(t *testing.T) {
 	runSite(t, func(s site) {
 		p := newPair(s)
 		increment := func(v *int) error {
@@ -193,8 +191,8 @@ func TestStateAndLocks(t *testing.T) {
 		}
 		hold := func(context.Context, cluster.Term) error { return nil }
 		p.pinAll([]operation{
-			{"Update", 2, func() error { return dropValue(p.store.Update(s.ctx, "k", increment)) }},
-			{"Get", 1, func() error { return dropValue(p.store.Get(s.ctx, "k")) }},
+			{"Update", 2, func() error { return errorOf(p.store.Update(s.ctx, "k", increment)) }},
+			{"Get", 1, func() error { return errorOf(p.store.Get(s.ctx, "k")) }},
 			{"Lock and release", 2, func() error { return p.client.Lock(s.ctx, "l", hold) }},
 		})
 	})

@@ -1,10 +1,10 @@
 //go:build long
 
-// Package storage_test runs clusters whose streams, account or server are full, or whose max_payload is small.
+// Package limits_test runs clusters on NATS servers that have limits, and whose streams, account or storage are full.
 //
-//	go test -tags long ./integration_test/storage        # on one server
-//	go test -tags long ./integration_test/storage -long  # also on three, and with a foreign stream that fills the account
-package storage_test
+//	go test -tags long ./integration_test/limits        # on one server
+//	go test -tags long ./integration_test/limits -long  # also on three, and with a foreign stream that fills the account
+package limits_test
 
 import (
 	"context"

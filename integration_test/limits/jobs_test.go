@@ -1,7 +1,6 @@
 //go:build long
 
-// Package jobspace_test runs jobs on real servers whose bucket, account or storage is full.
-package jobspace_test
+package limits_test
 
 import (
 	"context"
@@ -20,14 +19,12 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
-
 type row struct{}
 
 func (row) Kind() string { return "row" }
 
-// shop is a cluster with the smallest bucket, whose jobs have one step.
-type shop struct {
+// importer is a cluster with the smallest bucket, whose jobs have one step.
+type importer struct {
 	t     *testing.T
 	ctx   context.Context
 	url   string
@@ -36,11 +33,11 @@ type shop struct {
 	steps atomic.Int32
 }
 
-func newShop(t *testing.T, servers int, opts ...natstest.Option) *shop {
+func newImporter(t *testing.T, servers int, opts ...natstest.Option) *importer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
-	s := &shop{t: t, ctx: ctx}
+	s := &importer{t: t, ctx: ctx}
 	if servers == 1 {
 		s.url = natstest.Start(t, opts...).URL()
 	} else {
@@ -52,14 +49,14 @@ func newShop(t *testing.T, servers int, opts ...natstest.Option) *shop {
 	return s
 }
 
-func (s *shop) must(err error) {
+func (s *importer) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *shop) join(cfg cluster.Config, register func(*cluster.Node)) *cluster.Node {
+func (s *importer) join(cfg cluster.Config, register func(*cluster.Node)) *cluster.Node {
 	s.t.Helper()
 	cfg.Cluster, cfg.MaxBytes = "shop", 1<<20
 	small := cluster.StreamLimits{MaxBytes: 1 << 20}
@@ -72,7 +69,7 @@ func (s *shop) join(cfg cluster.Config, register func(*cluster.Node)) *cluster.N
 	return n
 }
 
-func (s *shop) startWorker(cfg cluster.Config, resultBytes int) *cluster.Node {
+func (s *importer) startWorker(cfg cluster.Config, resultBytes int) *cluster.Node {
 	cfg.Node = "worker"
 	return s.join(cfg, func(n *cluster.Node) {
 		jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[row]) (string, error) {
@@ -84,17 +81,17 @@ func (s *shop) startWorker(cfg cluster.Config, resultBytes int) *cluster.Node {
 	})
 }
 
-func (s *shop) start(n int) error {
+func (s *importer) start(n int) error {
 	return jobs.Start(s.ctx, s.web, fmt.Sprint(n), cluster.Any(), row{})
 }
 
-func (s *shop) startAll(count int) {
+func (s *importer) startAll(count int) {
 	for n := range count {
 		s.must(s.start(n))
 	}
 }
 
-func (s *shop) wantRefusal(n int) {
+func (s *importer) wantRefusal(n int) {
 	s.t.Helper()
 	if err := s.start(n); !errors.Is(err, cluster.ErrFull) || !errors.Is(err, cluster.ErrNotDelivered) {
 		s.t.Errorf("a new job: %v", err)
@@ -104,7 +101,7 @@ func (s *shop) wantRefusal(n int) {
 // startUntilFull starts jobs from n on until one is refused. It returns the number of that job, and the first number
 // that is still unused. The servers of a NATS cluster exchange their usage with a delay, so they can accept a few more
 // jobs, or only the record of one.
-func (s *shop) startUntilFull(n int) (refused, unused int) {
+func (s *importer) startUntilFull(n int) (refused, unused int) {
 	s.t.Helper()
 	var refusal error
 	natstest.Eventually(s.t, "a new job is refused", func() bool {
@@ -124,14 +121,14 @@ func (s *shop) startUntilFull(n int) (refused, unused int) {
 }
 
 // cancelFirst cancels and deletes job 0.
-func (s *shop) cancelFirst(n *cluster.Node) {
+func (s *importer) cancelFirst(n *cluster.Node) {
 	s.t.Helper()
 	s.must(jobs.Cancel(s.ctx, n, "0"))
 	s.must(jobs.Delete(s.ctx, n, "0"))
 }
 
 // awaitOthers checks that the jobs from 1 to count-1 finish, and that no step is repeated.
-func (s *shop) awaitOthers(count int) {
+func (s *importer) awaitOthers(count int) {
 	s.t.Helper()
 	for n := 1; n < count; n++ {
 		_, err := jobs.Result[string](s.ctx, s.web, fmt.Sprint(n))
@@ -143,7 +140,7 @@ func (s *shop) awaitOthers(count int) {
 }
 
 // fill publishes ever smaller messages until not even an empty one is accepted.
-func (s *shop) fill(subject func(n int) string) {
+func (s *importer) fill(subject func(n int) string) {
 	n := 0
 	for size := 64 << 10; size > 0; size /= 4 {
 		for err := error(nil); err == nil; n++ {
@@ -153,12 +150,12 @@ func (s *shop) fill(subject func(n int) string) {
 }
 
 // fillBucket leaves the bucket as full as a release without admission did.
-func (s *shop) fillBucket() {
+func (s *importer) fillBucket() {
 	s.fill(func(n int) string { return fmt.Sprint("$KV.catga-jobs_shop.filler", n) })
 }
 
 // fillAccount fills the account with logs, but not far beyond its limit, as a fast writer to a NATS cluster could.
-func (s *shop) fillAccount(replicas int) {
+func (s *importer) fillAccount(replicas int) {
 	settle := func() {
 		if replicas > 1 {
 			time.Sleep(2 * time.Second) // The servers exchange their usage every 1.5 s.
@@ -177,7 +174,7 @@ func (s *shop) fillAccount(replicas int) {
 	settle()
 }
 
-func (s *shop) limit() int64 {
+func (s *importer) limit() int64 {
 	bucket, err := s.web.Streams().Get(s.ctx, "jobs")
 	s.must(err)
 	return bucket.Limits.MaxBytes
@@ -185,6 +182,7 @@ func (s *shop) limit() int64 {
 
 // onOneAndThreeServers runs a test twice. If it is slow, the run on three servers needs the flag -long.
 func onOneAndThreeServers(t *testing.T, slow bool, test func(t *testing.T, servers int)) {
+	t.Parallel()
 	for _, servers := range []int{1, 3} {
 		t.Run(fmt.Sprint(servers), func(t *testing.T) {
 			if slow && servers > 1 {
@@ -197,7 +195,7 @@ func onOneAndThreeServers(t *testing.T, slow bool, test func(t *testing.T, serve
 
 func TestBucketThatIsFullToTheLastByte(t *testing.T) {
 	onOneAndThreeServers(t, false, func(t *testing.T, servers int) {
-		s := newShop(t, servers)
+		s := newImporter(t, servers)
 		s.startAll(100)
 		s.fillBucket()
 		s.wantRefusal(100)
@@ -210,7 +208,7 @@ func TestBucketThatIsFullToTheLastByte(t *testing.T) {
 
 func TestFullBucketOfAnOperatorIsNotChanged(t *testing.T) {
 	onOneAndThreeServers(t, true, func(t *testing.T, servers int) {
-		s := newShop(t, servers)
+		s := newImporter(t, servers)
 		s.web = s.join(cluster.Config{Node: "restricted", NoProvision: true}, func(*cluster.Node) {})
 		_, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{
 			Name: "KV_catga-jobs_shop", Subjects: []string{"$KV.catga-jobs_shop.>"}, Replicas: servers, MaxBytes: 1 << 20,
@@ -234,7 +232,7 @@ func TestFullBucketOfAnOperatorIsNotChanged(t *testing.T) {
 
 func TestForeignStreamFillsTheAccount(t *testing.T) {
 	onOneAndThreeServers(t, true, func(t *testing.T, servers int) {
-		s := newShop(t, servers, natstest.ConfigText(fmt.Sprintf(`no_auth_user: shop
+		s := newImporter(t, servers, natstest.ConfigText(fmt.Sprintf(`no_auth_user: shop
 jetstream { max_file_store: 1GB }
 accounts { SHOP { jetstream { max_file: %dMB, max_mem: 0 }, users: [{ user: shop, password: shop }] } }`, 14*servers)))
 		s.startAll(50)
@@ -256,7 +254,8 @@ accounts { SHOP { jetstream { max_file: %dMB, max_mem: 0 }, users: [{ user: shop
 }
 
 func TestForeignStreamFillsTheServer(t *testing.T) {
-	s := newShop(t, 1, natstest.ConfigText("jetstream { max_file_store: 14MB }"))
+	t.Parallel()
+	s := newImporter(t, 1, natstest.ConfigText("jetstream { max_file_store: 14MB }"))
 	s.startAll(50)
 	_, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: "LOGS", Subjects: []string{"logs"}})
 	s.must(err)
@@ -270,7 +269,8 @@ func TestForeignStreamFillsTheServer(t *testing.T) {
 // This test waits for the deduplication window in real time.
 func TestFinishedJobsMakeRoomOnThreeServers(t *testing.T) {
 	natstest.Slow(t)
-	s := newShop(t, 3)
+	t.Parallel()
+	s := newImporter(t, 3)
 	s.startWorker(cluster.Config{}, 1000)
 	run := func(from, to int) {
 		for n := from; n < to; n++ {

@@ -1,4 +1,4 @@
-package crowds_test
+package cases_test
 
 import (
 	"context"
@@ -22,8 +22,6 @@ func firstError[T any](all iter.Seq2[T, error]) error {
 	}
 	return nil
 }
-
-func errorOf[T any](_ T, err error) error { return err }
 
 func TestOversizedInputIsRefusedCheaply(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {

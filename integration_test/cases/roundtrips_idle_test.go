@@ -1,4 +1,4 @@
-package roundtrips
+package cases_test
 
 import (
 	"context"

@@ -1,6 +1,4 @@
-// Package roundtrips pins how many sequential round trips the common operations take. It runs in fake time, where computing
-// and storing take no time, so the duration of an operation is a count that does not depend on the machine.
-package roundtrips
+package cases_test
 
 import (
 	"context"
@@ -13,8 +11,6 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/testing/testbed"
 )
-
-func TestMain(m *testing.M) { natstest.Main(m) }
 
 const roundTrip = 20 * time.Millisecond
 

@@ -1,8 +1,4 @@
-//go:build long
-
-// Package subscriber_test runs nodes beside a client that subscribes to a wildcard and never replies, as `nats sub '>'`
-// does. NATS then reports "no responders" to nobody. The tests use fake time, and log the recovery times with -v.
-package subscriber_test
+package cases_test
 
 import (
 	"context"
@@ -20,19 +16,6 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
-
-type task struct{}
-
-func (task) Kind() string { return "task" }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // besideSubscribers runs a test once per wildcard, of which the first matches nothing. Its node has no handlers.
 func besideSubscribers(t *testing.T, test func(*testing.T, *clustertest.Cluster, *cluster.Node)) {
 	natstest.Heavy(t)
@@ -42,8 +25,8 @@ func besideSubscribers(t *testing.T, test func(*testing.T, *clustertest.Cluster,
 				c := clustertest.New(t)
 				n := c.Node("sender", func(*cluster.Node) {})
 				_, err := n.Conn().Subscribe(wildcard, func(*nats.Msg) {})
-				must(t, err)
-				must(t, n.Conn().Flush())
+				check(t, err)
+				check(t, n.Conn().Flush())
 				test(t, c, n)
 			})
 		})
@@ -54,7 +37,7 @@ func besideSubscribers(t *testing.T, test func(*testing.T, *clustertest.Cluster,
 func startWorker(c *clustertest.Cluster, id string, blocks bool) (n *cluster.Node, started chan struct{}) {
 	started = make(chan struct{}, 100)
 	return c.Node(id, func(n *cluster.Node) {
-		cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[task]) error {
+		cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[note]) error {
 			started <- struct{}{}
 			if blocks {
 				<-ctx.Done()
@@ -77,19 +60,19 @@ func expectStart(t *testing.T, started chan struct{}, since time.Time, limit tim
 func TestFirstUseBesideASubscriber(t *testing.T) {
 	besideSubscribers(t, func(t *testing.T, c *clustertest.Cluster, n *cluster.Node) {
 		c.Node("worker", func(n *cluster.Node) {
-			jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[task]) (bool, error) {
+			jobs.Handle(n, func(ctx context.Context, _ *cluster.Msg[note]) (bool, error) {
 				return true, jobs.Sleep(ctx, "nap", time.Second)
 			})
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := n.Overview(ctx)
-		must(t, err)
-		must(t, jobs.Start(ctx, n, "first", cluster.Any(), task{}))
+		check(t, err)
+		check(t, jobs.Start(ctx, n, "first", cluster.Any(), note{}))
 		ctx, cancel = context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		_, err = jobs.Result[bool](ctx, n, "first")
-		must(t, err)
+		check(t, err)
 	})
 }
 
@@ -99,7 +82,7 @@ func TestFailoverBesideASubscriber(t *testing.T) {
 			t.Run(fmt.Sprint(name, "+", phase), func(t *testing.T) {
 				besideSubscribers(t, func(t *testing.T, c *clustertest.Cluster, n *cluster.Node) {
 					_, running := startWorker(c, "a", true)
-					must(t, n.Send(t.Context(), to, task{}))
+					check(t, n.Send(t.Context(), to, note{}))
 					<-running
 					_, started := startWorker(c, "b", false)
 					time.Sleep(5*time.Second + phase) // The time until the next probe varies.
@@ -116,7 +99,7 @@ func TestFailoverOnSlowLinksBesideASubscriber(t *testing.T) {
 	besideSubscribers(t, func(t *testing.T, c *clustertest.Cluster, n *cluster.Node) {
 		c.SetLatency(100 * time.Millisecond)
 		_, running := startWorker(c, "a", true)
-		must(t, n.Send(t.Context(), cluster.Any(), task{}))
+		check(t, n.Send(t.Context(), cluster.Any(), note{}))
 		<-running
 		_, started := startWorker(c, "b", false)
 		crashed := time.Now()
@@ -129,9 +112,9 @@ func TestFailoverOnSlowLinksBesideASubscriber(t *testing.T) {
 func TestOnlyNodeRestartsBesideASubscriber(t *testing.T) {
 	besideSubscribers(t, func(t *testing.T, c *clustertest.Cluster, n *cluster.Node) {
 		_, running := startWorker(c, "a", true)
-		must(t, n.Send(t.Context(), cluster.Any(), task{}))
+		check(t, n.Send(t.Context(), cluster.Any(), note{}))
 		<-running
-		must(t, n.Leave(t.Context())) // Its connection stays open.
+		check(t, n.Leave(t.Context())) // Its connection stays open.
 		crashed := time.Now()
 		c.Kill("a")
 		_, started := startWorker(c, "a", false)
@@ -144,10 +127,10 @@ func TestLeaveBesideASubscriber(t *testing.T) {
 	besideSubscribers(t, func(t *testing.T, c *clustertest.Cluster, n *cluster.Node) {
 		leaver, _ := startWorker(c, "a", false)
 		_, started := startWorker(c, "b", false)
-		must(t, leaver.Leave(t.Context()))
+		check(t, leaver.Leave(t.Context()))
 		left := time.Now()
 		for range 4 {
-			must(t, n.Send(t.Context(), cluster.Any(), task{}))
+			check(t, n.Send(t.Context(), cluster.Any(), note{}))
 			time.Sleep(500 * time.Millisecond) // The messages arrive before and after the release.
 		}
 		for range 4 {
@@ -159,12 +142,12 @@ func TestLeaveBesideASubscriber(t *testing.T) {
 func TestDeletedStreamReturnsBesideASubscriber(t *testing.T) {
 	besideSubscribers(t, func(t *testing.T, c *clustertest.Cluster, n *cluster.Node) {
 		js, err := jetstream.New(n.Conn())
-		must(t, err)
+		check(t, err)
 		_, started := startWorker(c, "a", false)
 		c.Cut("a") // It misses the notice that its consumer is deleted.
-		must(t, js.DeleteStream(t.Context(), wire.Cluster(n.Cluster()).Stream(wire.Work)))
+		check(t, js.DeleteStream(t.Context(), wire.Cluster(n.Cluster()).Stream(wire.Work)))
 		deleted := time.Now()
-		must(t, n.Send(t.Context(), cluster.Any(), task{}))
+		check(t, n.Send(t.Context(), cluster.Any(), note{}))
 		c.Heal("a")
 		expectStart(t, started, deleted, 9*time.Second)
 	})

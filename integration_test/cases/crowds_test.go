@@ -1,6 +1,4 @@
-// Package crowds_test checks that many concurrent callers, many dead letters and oversized input stay cheap. It counts
-// requests and bytes instead of measuring time.
-package crowds_test
+package cases_test
 
 import (
 	"sync"
@@ -13,19 +11,6 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
 )
-
-func TestMain(m *testing.M) { natstest.Main(m) }
-
-type note struct{ Text string }
-
-func (note) Kind() string { return "note" }
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // join starts a node on its own connection. setup may be nil.
 func join(t *testing.T, srv *natstest.Mem, setup func(*cluster.Node)) *cluster.Node {

@@ -1,4 +1,4 @@
-package wirenames_test
+package cases_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package crowds_test
+package cases_test
 
 import (
 	"context"
