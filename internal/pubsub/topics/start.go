@@ -29,7 +29,11 @@ type Start struct {
 // resolveStart returns the position just before a follower's first message. If the position that the follower asks for
 // is lost, it returns the start of the topic and outcome.ErrRemoved.
 func (t *Topics) resolveStart(ctx context.Context, f *topic, s Start) (at position, err error) {
-	if err := t.syncWithLeader(ctx, f, s.Stored); err != nil {
+	need := syncOnce
+	if s.Stored {
+		need = syncCurrent
+	}
+	if err := t.syncWithLeader(ctx, f, need); err != nil {
 		return at, err
 	}
 	at.epoch = f.endPosition().epoch
@@ -39,11 +43,11 @@ func (t *Topics) resolveStart(ctx context.Context, f *topic, s Start) (at positi
 			at.seq = *s.After
 		}
 	default:
-		at.seq, err = t.seeks.Do(ctx, seekKey{f, s.Last, s.Kind}, func() (uint64, error) {
+		at.seq, err = t.seeks.Do(ctx, seekKey{f, s}, func() (uint64, error) {
 			if s.Kind != "" && s.Last > 0 {
-				return t.seekBeforeLastOfKind(ctx, f, s.Last, s.Kind)
+				return t.seekBeforeLastOfKind(ctx, f, s)
 			}
-			return t.seekBeforeLast(ctx, f, s.Last)
+			return t.seekBeforeLast(ctx, f, s.Last, s.Stored)
 		})
 	}
 	return at, err
@@ -52,8 +56,7 @@ func (t *Topics) resolveStart(ctx context.Context, f *topic, s Start) (at positi
 // seekKey identifies the followers that can share the search for their start.
 type seekKey struct {
 	topic *topic
-	last  int
-	kind  string
+	start Start
 }
 
 // checkPosition returns outcome.ErrRemoved if seq lies beyond the topic's last message. Then either that message was
@@ -72,7 +75,7 @@ func (t *Topics) checkPosition(ctx context.Context, f *topic, seq uint64) error 
 			return info, err
 		})
 		if err == nil {
-			err = t.syncWithLeader(ctx, f, true)
+			err = t.syncWithLeader(ctx, f, syncCurrent)
 		}
 		switch {
 		case err != nil || seq <= f.endPosition().seq:
@@ -86,17 +89,28 @@ func (t *Topics) checkPosition(ctx context.Context, f *topic, seq uint64) error 
 	return nil
 }
 
-// syncWithLeader asks the stream leader for the topic's last message. Unless force is set, it asks once per topic,
-// because the feed and the poll report later messages shortly after they are stored.
-func (t *Topics) syncWithLeader(ctx context.Context, f *topic, force bool) error {
+// syncMode says how well a follower needs to know the end of its topic.
+type syncMode int
+
+const (
+	syncOnce    syncMode = iota // One answer per topic suffices, because the feed and the poll report later messages.
+	syncRecent                  // The leader is asked again, but need not prove that it has no successor.
+	syncCurrent                 // The answer includes every message that was stored before the call.
+)
+
+// syncWithLeader asks the stream leader for the topic's last message.
+func (t *Topics) syncWithLeader(ctx context.Context, f *topic, mode syncMode) error {
+	if mode == syncRecent {
+		ctx = read.AllowRecent(ctx)
+	}
 	if err := t.checkDirectGets(ctx, f); err != nil {
 		return err
 	}
-	_, err := t.syncs.Do(ctx, syncKey{f, force}, func() (none struct{}, err error) {
+	_, err := t.syncs.Do(ctx, syncKey{f, mode}, func() (none struct{}, err error) {
 		f.mu.Lock()
 		synced := f.synced
 		f.mu.Unlock()
-		if synced && !force {
+		if synced && mode == syncOnce {
 			return none, nil
 		}
 		return none, t.requestWithRetry(ctx, func(ctx context.Context) error { return t.fetchLatest(ctx, f) })
@@ -107,7 +121,7 @@ func (t *Topics) syncWithLeader(ctx context.Context, f *topic, force bool) error
 // syncKey identifies the followers that can share a call of syncWithLeader.
 type syncKey struct {
 	topic *topic
-	force bool
+	mode  syncMode
 }
 
 // fetchLatest asks the stream leader for the topic's last message and records it.
@@ -146,11 +160,12 @@ func (t *Topics) checkDirectGets(ctx context.Context, f *topic) error {
 
 // seekBeforeLastOfKind returns the sequence number of the message before the last n of a kind. The server cannot filter
 // by a header, so this reads the topic backwards in windows of growing size.
-func (t *Topics) seekBeforeLastOfKind(ctx context.Context, f *topic, n int, kind string) (uint64, error) {
+func (t *Topics) seekBeforeLastOfKind(ctx context.Context, f *topic, s Start) (uint64, error) {
+	n, kind := s.Last, s.Kind
 	var before []uint64 // for each message of the kind so far, the sequence number of its predecessor
 	end := f.endPosition()
 	for window := min(n, math.MaxInt32); ; window = 4 * min(window, math.MaxInt32/4) {
-		from, err := t.seekBeforeLast(ctx, f, window)
+		from, err := t.seekBeforeLast(ctx, f, window, s.Stored)
 		if err != nil {
 			return 0, err
 		}
@@ -189,23 +204,29 @@ func (f *topic) seekInCache(n int) (seq uint64, ok bool) {
 }
 
 // seekBeforeLast returns the sequence number of the message before the last n. The server reports how many messages of
-// a topic follow a given one, so this is an exponential search backwards followed by a binary search.
-func (t *Topics) seekBeforeLast(ctx context.Context, f *topic, n int) (uint64, error) {
+// a topic follow a given one, so this is an exponential search backwards followed by a binary search. isSynced says
+// that the caller has just read the end of the topic.
+func (t *Topics) seekBeforeLast(ctx context.Context, f *topic, n int, isSynced bool) (uint64, error) {
 	if seq, ok := f.seekInCache(n); ok {
 		return seq, nil
 	}
-	var last read.Message
-	err := t.requestWithRetry(ctx, func(ctx context.Context) (err error) {
-		last, _, err = read.Last(ctx, t.nc, t.stream, f.subject)
-		return err
-	})
-	if err != nil || n == 0 {
-		return last.Seq, err
+	last := f.endPosition().seq
+	if !isSynced {
+		if err := t.requestWithRetry(ctx, func(ctx context.Context) error {
+			m, _, err := read.Last(ctx, t.nc, t.stream, f.subject)
+			last = m.Seq
+			return err
+		}); err != nil {
+			return 0, err
+		}
+	}
+	if n == 0 {
+		return last, nil
 	}
 	// The wanted message has exactly n successors. Message low has more, and all messages from high on have fewer.
-	low, high := uint64(0), last.Seq+1
+	low, high := uint64(0), last+1
 	for back := uint64(n) + 1; high > low+1; back *= 4 {
-		from := last.Seq + 1 - min(back, last.Seq)
+		from := last + 1 - min(back, last)
 		if low > 0 {
 			from = low + (high-low)/2
 		}
