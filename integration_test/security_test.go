@@ -3,11 +3,14 @@ package integration_test
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -38,6 +41,59 @@ func TestPermissionsOfTheDocument(t *testing.T) {
 		if !slices.Contains(slices.Concat(node.Publish, node.Subscribe), s[1]) {
 			t.Errorf("docs/security.md lists %s, which no node needs", s[1])
 		}
+	}
+}
+
+// While a server is down, a read has to prove its leader. Without the permission for that, it waits for the next heartbeat.
+func TestRestrictedUserReadsTopicWhileAServerIsDown(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	released, err := os.ReadFile("testdata/permissions-d23e532a.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	servers := natstest.StartCluster(t, 3, natstest.ConfigText(fmt.Sprintf(`no_auth_user: operator
+		authorization { users: [{user: operator}, {user: orders-1, password: pw, %s}, {user: orders-2, password: pw, %s}] }`,
+		released, grants(t, cluster.Config{Cluster: "shop", Node: "orders-2"})))).Servers
+	join := func(id string, wantsWarning bool) *cluster.Node {
+		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
+		nc := natstest.Dial(t, servers[0].URL(), nats.UserInfo(id, "pw"), nats.CustomInboxPrefix("_INBOX_"+id))
+		n, err := cluster.New(nc, cluster.Config{Cluster: "shop", Node: id, Log: slog.New(slog.NewTextHandler(log, nil))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = n.Close() })
+		if err := errors.Join(n.Join(bounded(t)), n.Send(bounded(t), cluster.Topic("room"), note{})); err != nil {
+			t.Fatal(err)
+		}
+		if text, _ := os.ReadFile(log.Name()); strings.Contains(string(text), "MSG.DELETE.catga_shop_TOPICS") != wantsWarning {
+			t.Errorf("the log of %s should name the missing permission: %v\n%s", id, wantsWarning, text)
+		}
+		return n
+	}
+	const heartbeat = time.Second
+	limits := map[*cluster.Node]time.Duration{join("orders-2", false): heartbeat / 2, join("orders-1", true): 2 * heartbeat}
+	servers[2].Stop(t)
+	time.Sleep(4 * time.Second) // Until then, the last answer of the stopped server proves the leader.
+	for n, limit := range limits {
+		var took []time.Duration
+		for range 7 {
+			start := time.Now()
+			for _, err := range cluster.Read[note](bounded(t), n, "room", cluster.Last(50)) {
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			took = append(took, time.Since(start))
+		}
+		if slices.Sort(took); took[len(took)/2] > limit {
+			t.Errorf("the median read of %s should take less than %v", n.ID(), limit)
+		}
+		t.Log(n.ID(), took)
 	}
 }
 
