@@ -1,0 +1,158 @@
+//go:build long
+
+package story
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+// A setup provides the service with three NATS servers.
+type setup struct {
+	// configure returns the flags and the environment of a copy.
+	configure func(index int) (serviceSpec, []string)
+	// monitorURLs are the monitoring endpoints of the servers.
+	monitorURLs []string
+
+	stopServer, startServer func(*fleet)
+
+	// These are the incidents that cannot be avoided.
+	effectsOfCopyStop, effectsOfServerStop, effectsOfServerStart []incidentPattern
+}
+
+// nodeID names the first three copies. Those that an autoscaler adds are anonymous.
+func nodeID(index int) string {
+	if index >= 3 {
+		return ""
+	}
+	return fmt.Sprint("shop-", index)
+}
+
+// embedServersWithTLS makes the first three copies run the servers. All further copies become their clients.
+func embedServersWithTLS(t *testing.T) setup {
+	spec := serviceSpec{Certificate: createCertificate(t)}
+	dir := t.TempDir()
+	clients := natstest.Addrs(t, 3)
+	routes := natstest.Addrs(t, 3)
+	monitors := natstest.Addrs(t, 3)
+	common := []string{
+		fmt.Sprintf("CATGA_PEERS=shop-0=%s,shop-1=%s,shop-2=%s", routes[0], routes[1], routes[2]),
+		"CATGA_TOKEN=a-token",
+	}
+	return setup{
+		configure: func(i int) (serviceSpec, []string) {
+			if nodeID(i) == "" {
+				return spec, common
+			}
+			return spec, slices.Concat(common, []string{ // These differ only because the copies share a machine.
+				"CATGA_DIR=" + filepath.Join(dir, nodeID(i)),
+				"CATGA_ADDR=" + clients[i],
+				"CATGA_MONITOR=" + monitors[i],
+			})
+		},
+		monitorURLs: []string{"http://" + monitors[0], "http://" + monitors[1], "http://" + monitors[2]},
+		// The server takes its copy of the service with it.
+		stopServer:           func(f *fleet) { f.stop(0) },
+		startServer:          func(f *fleet) { f.start(0) },
+		effectsOfCopyStop:    []incidentPattern{newConnection, taskMoved, leaderMoved, reconnect},
+		effectsOfServerStop:  []incidentPattern{newConnection, taskMoved, leaderMoved},
+		effectsOfServerStart: []incidentPattern{newConnection, taskMoved},
+	}
+}
+
+// startServersBehindBalancer starts servers without accounts, which the service reaches through one address.
+func startServersBehindBalancer(t *testing.T) setup {
+	servers := natstest.StartCluster(t, 3)
+	url := startBalancer(t, servers.Servers)
+	return newSeparateSetup(t, servers, func(int) (serviceSpec, []string) {
+		return serviceSpec{}, []string{"NATS_URL=" + url}
+	})
+}
+
+// startServersWithJWT starts servers that require mutual TLS and a JWT with the generated permissions.
+func startServersWithJWT(t *testing.T) setup {
+	certificate := createCertificate(t)
+	secure := fmt.Sprintf("tls { cert_file: %q, key_file: %[1]q, ca_file: %[1]q, verify: true }", certificate)
+	operator, credentials := createOperator(t, nodeID(0), nodeID(1), nodeID(2), "")
+	servers := natstest.StartCluster(t, 3,
+		natstest.ConfigText(operator),
+		natstest.ConfigText(secure),
+		natstest.ConfigText("cluster { "+secure+" }"))
+	return newSeparateSetup(t, servers, func(i int) (serviceSpec, []string) {
+		spec := serviceSpec{Certificate: certificate, Credentials: credentials[nodeID(i)]}
+		return spec, []string{"NATS_URL=" + strings.ReplaceAll(servers.URL(), "nats://", "tls://")}
+	})
+}
+
+// newSeparateSetup maintains the server with the most clients, in the way that docs/operations.md prescribes.
+func newSeparateSetup(t *testing.T, servers *natstest.Cluster, configure func(int) (serviceSpec, []string)) setup {
+	busiest := servers.Servers[0]
+	s := setup{
+		configure: configure,
+		stopServer: func(*fleet) {
+			for _, server := range servers.Servers {
+				if must(readVarz(server.MonitorURL())).Connections > must(readVarz(busiest.MonitorURL())).Connections {
+					busiest = server
+				}
+			}
+			busiest.LameDuck()
+			natstest.Eventually(t, "the server exits", func() bool { return strings.Contains(busiest.Log(), "Server Exiting") })
+		},
+		startServer:         func(*fleet) { busiest.Restart(t) },
+		effectsOfCopyStop:   []incidentPattern{newConnection, taskMoved, leaderMoved},
+		effectsOfServerStop: []incidentPattern{newConnection, reconnect},
+	}
+	for _, server := range servers.Servers {
+		s.monitorURLs = append(s.monitorURLs, server.MonitorURL())
+	}
+	return s
+}
+
+// startBalancer starts a round-robin TCP load balancer that skips the servers that are down, and returns its URL.
+func startBalancer(t *testing.T, servers []*natstest.Server) string {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	var running sync.WaitGroup
+	t.Cleanup(func() {
+		_ = listener.Close()
+		running.Wait()
+	})
+	turn := 0
+	dialNext := func() (conn net.Conn, err error) {
+		for range servers {
+			turn++
+			conn, err = net.Dial("tcp", strings.TrimPrefix(servers[turn%len(servers)].URL(), "nats://"))
+			if err == nil {
+				break
+			}
+		}
+		return conn, err
+	}
+	forward := func(dst, src net.Conn) {
+		_, _ = io.Copy(dst, src)
+		_ = dst.Close()
+	}
+	running.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := dialNext()
+			if err != nil {
+				_ = client.Close()
+				continue
+			}
+			running.Go(func() { forward(client, server) })
+			running.Go(func() { forward(server, client) })
+		}
+	})
+	return "nats://" + listener.Addr().String()
+}

@@ -1,0 +1,108 @@
+//go:build long
+
+package story
+
+import (
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+func TestMain(m *testing.M) {
+	natstest.AsRole(runService)
+	natstest.Main(m)
+}
+
+func TestOrdinaryWeek(t *testing.T) {
+	t.Run("embedded", func(t *testing.T) { runWeek(t, embedServersWithTLS) })
+	t.Run("balancer", func(t *testing.T) { runWeek(t, startServersBehindBalancer) })
+	t.Run("jwt", func(t *testing.T) { runWeek(t, startServersWithJWT) })
+}
+
+// runWeek is the story. A step fails if an operation becomes ten times slower than in the trickle, or if there is an
+// incident that the step does not list: a reconnect, a failed operation, a redelivery, an ended term, a warning, a
+// finding or a critical alert.
+func runWeek(t *testing.T, start func(*testing.T) setup) {
+	natstest.Scenario(t)
+	w := newWeek(t, start(t))
+	defer w.finishStep()
+
+	w.step("three copies start", newConnection, taskMoved)
+	w.start(0, 1, 2)
+	w.useEveryFeature()
+	w.awaitTasks()
+
+	w.step("the service idles")
+	time.Sleep(47 * time.Second) // The longest idle timers under a minute run for 45 s.
+	atStart := w.countResources()
+
+	w.step("a trickle begins, and continues all week")
+	w.startTraffic()
+	w.serveFor(6 * time.Second)
+	w.recordUsualLatencies()
+	w.expectFairShares("call", "queue", "key", "job")
+
+	w.step("a burst of long work arrives")
+	w.sendBurst(12)
+	w.expectFairShares("long message", "long job")
+
+	w.step("a batch has one bad message", deadLetterWarning)
+	w.allowFromNowOn(finding("dead_new"))
+	w.sendBatch(600) // It is still draining during the deployment.
+	w.serveFor(4 * time.Second)
+	w.expectFairShares("batch")
+
+	w.step("a deployment without one cron job and one spread begins with a surge copy", newConnection, taskMoved)
+	w.allowFromNowOn(finding("kind_stuck"), finding("spread_stopped"))
+	w.version = 2
+	w.start(3)
+	w.awaitTasks()
+	for i := range 3 {
+		w.step("a copy is replaced", w.setup.effectsOfCopyStop...)
+		w.stop(i)
+		w.start(i)
+		w.awaitTasks()
+		w.serveFor(2 * time.Second)
+		w.expectAtMostTwoMovesPerTask()
+	}
+
+	w.step("the surge copy stops", newConnection, taskMoved, leaderMoved)
+	w.stop(3)
+	w.awaitTasks()
+
+	scaleOutAndIn := func() {
+		w.step("the service scales out to ten copies", newConnection, taskMoved)
+		w.start(3, 4, 5, 6, 7, 8, 9)
+		w.awaitTasks()
+		w.sendBurst(40)
+		w.serveFor(3 * time.Second)
+		w.expectFairShares("long message", "long job")
+
+		w.step("it scales in", newConnection, taskMoved)
+		w.stop(3, 4, 5, 6, 7, 8, 9)
+		w.awaitTasks()
+		w.serveFor(2 * time.Second)
+	}
+	scaleOutAndIn()
+
+	w.step("a NATS server stops for maintenance", w.setup.effectsOfServerStop...)
+	w.allowFromNowOn(finding("server_down"), finding("stream_degraded"), absentServerWarning)
+	w.setup.stopServer(w.fleet)
+	w.awaitTasks()
+	w.serveFor(2 * time.Second)
+
+	w.step("the server is away")
+	w.serveFor(8 * time.Second)
+	scaleOutAndIn()
+
+	w.step("the server returns", w.setup.effectsOfServerStart...)
+	w.setup.startServer(w.fleet)
+	w.awaitTasks()
+	w.serveFor(3 * time.Second)
+
+	w.step("the week ends")
+	w.stopTraffic()
+	w.expectEverythingHandled()
+	w.expectResources(atStart)
+}
