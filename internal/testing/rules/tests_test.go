@@ -86,6 +86,7 @@ var behindTag = map[string]string{
 	"integration_test/released": "they build the releases from the git history; the gate runs them",
 	"integration_test/replicas": "they take minutes; the product tier runs them",
 	"integration_test/soak":     "they take minutes; the product tier runs them",
+	"integration_test/story":    "it takes three minutes per setup; the gate runs one, and the release tier all",
 	"integration_test/topics":   "they take minutes; the product tier runs them",
 
 	"integration_test/topologies": "they take a minute; the product tier runs them",
