@@ -153,3 +153,42 @@ func TestLatePongsDoNotBreakAWorkingConnection(t *testing.T) {
 		}
 	})
 }
+
+// balancedServers are reachable at one address, and advertise three others at which nothing answers.
+type balancedServers struct {
+	*fakeServer
+	isDown atomic.Bool
+}
+
+func (b *balancedServers) Dial(network, addr string) (net.Conn, error) {
+	switch {
+	case addr != "127.0.0.1:4222":
+		silent, _ := net.Pipe()
+		return silent, nil
+	case b.isDown.Load():
+		return nil, errors.New("connection refused")
+	}
+	return b.fakeServer.Dial(network, addr)
+}
+
+func TestUnreachableAddressesAddLittleToAnOutage(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		b := &balancedServers{fakeServer: newFakeServer(t)}
+		back := make(chan struct{}, 1)
+		nc := connect(t, "nats://127.0.0.1:4222", nats.SetCustomDialer(b), nats.ReconnectHandler(func(*nats.Conn) { back <- struct{}{} }))
+		const info = `INFO {"max_payload":1024,"connect_urls":["127.0.0.1:1","127.0.0.1:2","127.0.0.1:3"]}`
+		_, _ = io.WriteString(b.conns[0], info+"\r\n")
+		natstest.Eventually(t, "the addresses are known", func() bool { return len(nc.DiscoveredServers()) == 3 })
+		for outage := time.Second; outage <= 8*time.Second; outage += time.Second / 2 {
+			b.isDown.Store(true)
+			b.dropAll()
+			time.Sleep(outage) // The balancer restarts.
+			b.isDown.Store(false)
+			begin := time.Now()
+			if <-back; time.Since(begin) > 4*dialTimeout {
+				t.Errorf("an outage of %v has lasted %v longer", outage, time.Since(begin))
+			}
+			time.Sleep(time.Second) // The connection is in use before it drops again.
+		}
+	})
+}
