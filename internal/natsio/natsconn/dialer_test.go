@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -189,6 +190,68 @@ func TestUnreachableAddressesAddLittleToAnOutage(t *testing.T) {
 				t.Errorf("an outage of %v has lasted %v longer", outage, time.Since(begin))
 			}
 			time.Sleep(time.Second) // The connection is in use before it drops again.
+		}
+	})
+}
+
+// deadlineConn remembers its deadline. Reads and writes always succeed.
+type deadlineConn struct {
+	net.Conn
+	deadline time.Time
+}
+
+func (c *deadlineConn) Read(p []byte) (int, error)  { return len(p), nil }
+func (c *deadlineConn) Write(p []byte) (int, error) { return len(p), nil }
+
+func (c *deadlineConn) SetDeadline(t time.Time) error {
+	c.deadline = t
+	return nil
+}
+
+// The order of its calls is private to nats.go, so this tries all sequences of eight.
+func TestNoSequenceOfCallsLeavesADeadline(t *testing.T) {
+	const length = 8
+	for sequence := range 1 << (2 * length) {
+		conn := &deadlineConn{}
+		s := &socket{Conn: conn, dialer: &dialer{}}
+		var calls []string
+		var deadline time.Time
+		for i := range length {
+			call := [...]string{"set", "clear", "read", "write"}[sequence>>(2*i)&3]
+			switch call {
+			case "set":
+				deadline = time.Now()
+				_ = s.SetDeadline(deadline)
+			case "clear":
+				deadline = time.Time{}
+				_ = s.SetDeadline(deadline)
+			case "read":
+				_, _ = s.Read([]byte{0})
+			case "write":
+				_, _ = s.Write([]byte{0})
+			}
+			calls = append(calls, call)
+			if conn.deadline.IsZero() != deadline.IsZero() {
+				t.Fatalf("after %v, the deadline is %v", calls, conn.deadline)
+			}
+		}
+	}
+}
+
+func TestSecondGreetingIsOptional(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		d := &dialer{custom: newFakeServer(t)}
+		d.timeout = dialTimeout
+		s, _ := d.Dial("tcp", "127.0.0.1:4222")
+		for _, want := range []error{nil, os.ErrDeadlineExceeded} {
+			_ = s.SetDeadline(time.Now().Add(time.Second))
+			if _, err := s.Read(make([]byte, 100)); !errors.Is(err, want) {
+				t.Fatalf("got %v, want %v", err, want)
+			}
+		}
+		_ = s.SetDeadline(time.Time{})
+		if _, err := io.WriteString(s, "PONG\r\n"); err != nil {
+			t.Error(err)
 		}
 	})
 }
