@@ -30,11 +30,12 @@ const appAccount = "accounts { app { jetstream: enabled, users: [{user: app, pas
 
 // site is a running topology. Its three servers with JetStream are the core.
 type site struct {
-	core string            // a URL that no fault affects
-	edge string            // a URL through the topology
-	far  string            // the same, behind the links
-	ca   string            // the file of the servers' certificate, if they have TLS first
-	link []*natstest.Proxy // cutting them separates far from core
+	core       string // a URL that no fault affects
+	edge       string // a URL through the topology
+	far        string // the same, behind the links
+	ca         string // the file of the servers' certificate, if they have TLS
+	isTLSFirst bool
+	link       []*natstest.Proxy // cutting them separates far from core
 }
 
 func must[T any](v T, err error) T {
@@ -175,7 +176,7 @@ func listenOn(addr, advertised string) string {
 	return fmt.Sprintf("listen: %q\nclient_advertise: %q\n", addr, advertised)
 }
 
-func startTLSFirst(t *testing.T) site {
+func startTLS(t *testing.T, handshakesFirst bool) site {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
 	file := filepath.Join(t.TempDir(), "server.pem")
@@ -187,9 +188,10 @@ func startTLSFirst(t *testing.T) site {
 		t.Fatal(err)
 	}
 	s := startListeners(t, "tls://", func(addr, advertised string) string {
-		return appAccount + listenOn(addr, advertised) + fmt.Sprintf("tls { cert_file: %q, key_file: %[1]q, handshake_first: true }", file)
+		return appAccount + listenOn(addr, advertised) + fmt.Sprintf("tls { cert_file: %q, key_file: %[1]q, handshake_first: %t }", file, handshakesFirst)
 	})
 	s.ca = file
+	s.isTLSFirst = handshakesFirst
 	return s
 }
 

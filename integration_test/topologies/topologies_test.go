@@ -8,6 +8,7 @@ import (
 	"flag"
 	"os"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -24,7 +25,7 @@ import (
 const lease = 12 * time.Second
 
 func TestMain(m *testing.M) {
-	natstest.AsProgram(func() { holdUntilKilled(os.Args[1], os.Args[2]) })
+	natstest.AsProgram(func() { site{ca: os.Args[2], isTLSFirst: os.Args[3] == "true"}.holdUntilKilled(os.Args[1]) })
 	_ = flag.Set("test.parallel", "4") // They mostly wait for leases.
 	natstest.Main(m)
 }
@@ -43,17 +44,20 @@ func (paid) Kind() string  { return "paid" }
 func (order) Kind() string { return "order" }
 func (order) Returns(int)  {}
 
-func newNode(ctx context.Context, url, ca string, cfg cluster.Config) *cluster.Node {
+func (s site) newNode(ctx context.Context, url string, cfg cluster.Config) *cluster.Node {
 	var opts []nats.Option
-	if ca != "" {
-		opts = append(opts, nats.RootCAs(ca), nats.TLSHandshakeFirst())
+	if s.ca != "" {
+		opts = append(opts, nats.RootCAs(s.ca))
+	}
+	if s.isTLSFirst {
+		opts = append(opts, nats.TLSHandshakeFirst())
 	}
 	return must(cluster.New(must(cluster.Dial(ctx, url, opts...)), cfg))
 }
 
-func holdUntilKilled(url, ca string) {
+func (s site) holdUntilKilled(url string) {
 	ctx := context.Background()
-	n := newNode(ctx, url, ca, cluster.Config{Cluster: "shop", Node: "victim"})
+	n := s.newNode(ctx, url, cluster.Config{Cluster: "shop", Node: "victim"})
 	cluster.Lead(n, "crash", func(ctx context.Context, _ cluster.Term) error {
 		<-ctx.Done()
 		return nil
@@ -65,7 +69,7 @@ func holdUntilKilled(url, ca string) {
 
 func (s site) join(ctx context.Context, t *testing.T, url string, cfg cluster.Config, register func(*cluster.Node)) *cluster.Node {
 	t.Helper()
-	n := newNode(ctx, url, s.ca, cfg)
+	n := s.newNode(ctx, url, cfg)
 	t.Cleanup(func() {
 		_ = n.Close()
 		n.Conn().Close()
@@ -88,7 +92,8 @@ func TestTopologies(t *testing.T) {
 		"supercluster":  {startSupercluster, true},
 		"balancer":      {startBalancer, false},
 		"WebSocket":     {startWebSocket, false},
-		"TLS first":     {startTLSFirst, false},
+		"TLS first":     {func(t *testing.T) site { return startTLS(t, true) }, false},
+		"TLS":           {func(t *testing.T) site { return startTLS(t, false) }, true},
 		"auth callout":  {startAuthCallout, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -99,7 +104,14 @@ func TestTopologies(t *testing.T) {
 			s := tt.start(t)
 			far := s.useFeatures(ctx, t)
 			core := s.join(ctx, t, s.core, cluster.Config{Cluster: "shop", Node: "core"}, func(*cluster.Node) {})
+			joined := time.Now()
 			s.crashHolder(ctx, t, core, tt.provesExits)
+			time.Sleep(15*time.Second - time.Since(joined)) // Any deadline that a handshake has left behind passes.
+			for _, n := range []*cluster.Node{far, core} {
+				if reconnects := n.Conn().Stats().Reconnects; reconnects > 0 {
+					t.Errorf("%s has reconnected %d times without a fault", n.ID(), reconnects)
+				}
+			}
 			s.cutOffHolder(ctx, t, far, core)
 		})
 	}
@@ -146,7 +158,7 @@ func (s site) useFeatures(ctx context.Context, t *testing.T) *cluster.Node {
 }
 
 func (s site) crashHolder(ctx context.Context, t *testing.T, successor *cluster.Node, provesExits bool) {
-	victim := natstest.Command(ctx, s.edge, s.ca)
+	victim := natstest.Command(ctx, s.edge, s.ca, strconv.FormatBool(s.isTLSFirst))
 	victim.Stderr = os.Stderr
 	if err := victim.Start(); err != nil {
 		t.Fatal(err)
