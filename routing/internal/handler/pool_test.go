@@ -124,3 +124,23 @@ func TestRefusedMessageKeepsItsTurn(t *testing.T) {
 		})
 	}
 }
+
+// The light kind is between two messages when the heavy one finishes, so it is not waiting at that moment.
+func TestHeavyKindKeepsItsSlotBesideABusyLightKind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := NewPool(2)
+		heavy := pool.addKind(9)[Keyed]
+		light := pool.addKind(1)[Keyed]
+		if !heavy.tryAcquire() || !light.tryAcquire() {
+			t.Fatal("the pool has too few slots")
+		}
+		heavy.releaseAfterRun(time.Second, false)
+		if light.tryAcquire() {
+			t.Fatal("the light kind has taken the slot")
+		}
+		time.Sleep(2 * maxLinger) // The heavy kind has no further message.
+		if !light.tryAcquire() {
+			t.Error("the slot is still kept")
+		}
+	})
+}
