@@ -3,7 +3,12 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"testing"
+	"time"
+	"weak"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
@@ -67,4 +72,27 @@ func TestPausedNodeLeavesWorkToOthers(t *testing.T) {
 			t.Error(what, err)
 		}
 	}
+}
+
+// The state that packages keep for a connection must not keep it alive, and with it a server in the same process.
+func TestClosedConnectionIsCollected(t *testing.T) {
+	var conn weak.Pointer[nats.Conn]
+	natstest.Bubble(t, func(t *testing.T) {
+		n := newNode(t, natstest.Memory(t), cluster.Config{Node: "a"})
+		cluster.Handle(n, func(context.Context, *cluster.Msg[greeting]) error { return nil })
+		conn = weak.Make(join(t, n).Conn())
+		sendErr := n.Send(t.Context(), cluster.Key("k"), greeting{})
+		_, overviewErr := n.Overview(t.Context())
+		if err := errors.Join(sendErr, overviewErr, n.Leave(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		n.Conn().Close()
+		time.Sleep(time.Minute) // The pending timers fire.
+	})
+	for range 10 {
+		if runtime.GC(); conn.Value() == nil {
+			return
+		}
+	}
+	t.Error("the connection is still in memory")
 }
