@@ -30,3 +30,20 @@ func TestSchedulesWithTheSameTime(t *testing.T) {
 		}
 	}
 }
+
+func TestAdvanceByAnIntervalDeliversOneTick(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		n := c.Node("shop-1", shop(open))
+		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(1700 * time.Millisecond))) // The server rounds this up.
+		if err := n.Schedule(t.Context(), "report", "@every 1h", report{}); err != nil {
+			t.Fatal(err)
+		}
+		for hours := 1; hours <= 2; hours++ {
+			c.Advance(time.Hour)
+			if got := len(clustertest.Handled[report](c)); got != hours {
+				t.Errorf("%d reports after %d hours", got, hours)
+			}
+		}
+	})
+}
