@@ -102,7 +102,11 @@ func (g *Groups) createConsumer(
 		c, err = g.Store.JS.CreateConsumer(ctx, s.Stream, config)
 	}
 	if errors.Is(err, jetstream.ErrConsumerExists) { // Another node was faster.
-		return read.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
+		info, err := read.Consumer(ctx, g.Store.JS, s.Stream, s.Group)
+		if errors.Is(err, jetstream.ErrConsumerNotFound) && natsio.Backoff(ctx, natsio.RetryDelay) {
+			return g.createConsumer(ctx, s, config, from) // A server is still starting its replica.
+		}
+		return info, err
 	} else if err != nil {
 		err = access.ExplainTimeout(g.Store.NC, provision.ExplainConsumer(err), "$JS.API.CONSUMER.CREATE."+s.Stream)
 		return nil, fmt.Errorf("create consumer %s of %s: %w", s.Group, s.Stream, err)

@@ -32,3 +32,17 @@ func TestElectionDoesNotDelayRelease(t *testing.T) {
 		}
 	})
 }
+
+func TestStartOutlastsAConsumerThatIsNotFound(t *testing.T) {
+	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
+		var ran runs
+		k := ran.kind()
+		k.Name = "k"
+		q := queue.New(l.openStore(), queue.Config{Kinds: map[string]*handler.Runner{"k": handler.New(k)}})
+		defer func() { _ = q.Close() }()
+		l.check(q.Prepare(t.Context()))
+		l.check(l.js.DeleteConsumer(t.Context(), q.Stream(msgstore.Mail), q.Naming.NodeConsumer(q.Node)))
+		l.check(q.Start(t.Context()))
+		l.check(q.Check(t.Context()))
+	})
+}
