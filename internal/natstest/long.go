@@ -9,7 +9,7 @@ import (
 
 var long = flag.Bool("long", false, "run the long version of the tests")
 
-// Slow marks a test that takes about ten seconds or longer. It runs only with -long, as in .ci/run product.
+// Slow marks a test that takes about ten seconds or longer. It runs only with -long, as in the release check.
 func Slow(t testing.TB) {
 	t.Helper()
 	if testing.Short() || !*long {

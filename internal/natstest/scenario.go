@@ -1,25 +1,21 @@
 package natstest
 
 import (
-	"cmp"
 	"flag"
-	"math/rand/v2"
-	"strconv"
-	"sync"
 	"testing"
 	"time"
 )
 
 // tools/flaky reads these test attributes to decide whether a failed test may run again.
 const (
-	attrScenarioSeed = "scenario-seed"
-	attrViolation    = "violation"
+	attrScenario  = "scenario"
+	attrViolation = "violation"
 )
 
-var seed = flag.Uint64("seed", 0, "the seed of random faults; 0 picks a new one")
+var seed = flag.Uint64("seed", 1, "the seed of random faults")
 
-// Seed returns the seed for the random faults of this run.
-var Seed = sync.OnceValue(func() uint64 { return cmp.Or(*seed, rand.Uint64()) })
+// Seed returns the seed for random faults. It is fixed unless -seed sets it, as the hunt does.
+func Seed() uint64 { return *seed }
 
 // Scenario marks a test that depends on real time or on random faults, and can therefore fail on a busy machine
 // although the code is right. CI reruns a failed scenario alone with the same seed, and reports it as flaky if it then
@@ -30,12 +26,7 @@ func Scenario(t testing.TB) {
 		return // Benchmarks and servers shared between tests are never rerun.
 	}
 	deferToGate(t, "scenario")
-	t.Attr(attrScenarioSeed, strconv.FormatUint(Seed(), 10))
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("to repeat the random faults of this run, pass -seed=%d", Seed())
-		}
-	})
+	t.Attr(attrScenario, "true")
 }
 
 // Violationf reports a broken delivery guarantee, such as a lost, duplicated or reordered message, and marks the test

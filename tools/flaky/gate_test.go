@@ -16,7 +16,7 @@ func TestMain(m *testing.M) {
 		main() // The gate has passed this binary to go test -exec.
 		return
 	}
-	_ = os.Unsetenv("FLAKY_HISTORY") // The scripted failures must not count as flaky tests.
+	_ = os.Unsetenv("FLAKY_LOGS") // The logs of scripted failures are not worth keeping.
 	m.Run()
 }
 

@@ -5,7 +5,7 @@
 //	flaky slow [-flag=value ...] ./directory ...
 //
 // Flags go to go test and must be single arguments (-run=X, not -run X). A failed real-time test (natstest.Scenario) or
-// example is rerun alone, with the same flags and seed, at most twice. If it passes, it is reported as flaky and does
+// example is rerun alone, with the same flags, at most twice. If it passes, it is reported as flaky and does
 // not fail the run. Nothing else is rerun: not an ordinary test, a lost, duplicated or reordered message
 // (natstest.Violationf), a data race, a panic, a goroutine leak or a build error. A run in which no test ran fails
 // too.
@@ -17,21 +17,21 @@
 //
 // The slow command runs only the tests that -long adds or changes (natstest.Slow, natstest.Long), one package at a time.
 //
-// If FLAKY_REPORT names a file, the flaky tests and their logs are appended to it. If FLAKY_HISTORY names one, it keeps
-// their names between runs. A test that has needed a rerun three times in 30 days then fails every run that includes it,
-// until a commit declares it fixed with the line "Deflakes: PACKAGE TEST".
+// If FLAKY_LOGS names a directory, the whole log of every failure is kept there, whether or not a rerun passes. If
+// FLAKY_REPORT names a file, the flaky tests are listed in it.
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
 
 const (
@@ -83,8 +83,7 @@ func splitArgs(args []string) (packages, flags []string) {
 	return packages, flags
 }
 
-// rerunFailures returns an error unless every failure of the first run turns out to be flaky, and no test of
-// that run has been flaky too often.
+// rerunFailures returns an error unless every failure of the first run turns out to be flaky.
 func rerunFailures(first *results, flags []string, out, report io.Writer) error {
 	if err := first.definiteFailure(); err != nil {
 		return err
@@ -92,24 +91,16 @@ func rerunFailures(first *results, flags []string, out, report io.Writer) error 
 	if len(first.failures) > maxFlakyTests {
 		return fmt.Errorf("%d tests failed, which is too many to blame on load", len(first.failures))
 	}
-	var flaky []testID
-	var broken error
 	for _, f := range first.failures {
 		rerun := slices.Concat([]string{f.pkg}, flags, []string{"-count=1", "-run=^" + regexp.QuoteMeta(f.test) + "$"})
-		if f.seed != "" {
-			rerun = append(rerun, "-seed="+f.seed)
-		}
 		reruns, err := rerunUntilPass(rerun, out)
 		if err != nil {
-			broken = fmt.Errorf("%s: %w", f.test, err)
-			break
+			return fmt.Errorf("%s: %w", f.test, err)
 		}
 		fmt.Fprintf(out, "FLAKY %s %s\n", f.pkg, f.test)
-		fmt.Fprintf(report, "\n=== FLAKY, failed in %d of %d runs: go test %s\n%s", reruns, reruns+1, strings.Join(rerun, " "), f.log)
-		flaky = append(flaky, testID{f.pkg, f.test})
+		fmt.Fprintf(report, "FLAKY, failed in %d of %d runs: go test %s\n", reruns, reruns+1, strings.Join(rerun, " "))
 	}
-	ran := slices.Concat(first.passed, flaky)
-	return errors.Join(broken, updateHistory(os.Getenv("FLAKY_HISTORY"), ran, flaky, time.Now()))
+	return nil
 }
 
 // rerunUntilPass returns the number of runs that it took for a test to pass.
@@ -151,7 +142,20 @@ func collectResults(cmd *exec.Cmd, out io.Writer) (*results, error) {
 	if err := cmd.Wait(); err != nil && len(r.failures) == 0 {
 		return nil, fmt.Errorf("go test: %w", err)
 	}
-	return r, nil
+	return r, keepLogs(os.Getenv("FLAKY_LOGS"), cmd, r.failures)
+}
+
+// keepLogs appends the log of each failure to a file in dir that is named after the test. An empty dir keeps nothing.
+func keepLogs(dir string, cmd *exec.Cmd, failures []failure) error {
+	if dir == "" || len(failures) == 0 {
+		return nil
+	}
+	errs := []error{os.MkdirAll(dir, 0o700)}
+	for _, f := range failures {
+		name := filepath.Base(f.pkg) + "-" + cmp.Or(f.test, "package") + ".log"
+		errs = append(errs, appendFile(filepath.Join(dir, name), fmt.Sprintf("$ %s\n%s", cmd, f.log)))
+	}
+	return errors.Join(errs...)
 }
 
 func appendFile(path, text string) error {

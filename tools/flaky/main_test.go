@@ -3,7 +3,6 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -37,6 +36,8 @@ func TestRun(t *testing.T) {
 			history := filepath.Join(t.TempDir(), "history")
 			t.Setenv("SCRIPT", c.script)
 			t.Setenv("HISTORY", history)
+			logs := t.TempDir()
+			t.Setenv("FLAKY_LOGS", logs)
 			var out, report strings.Builder
 			err := run([]string{"-count=1", "-run=^" + c.test + "$", "./internal/natstest/testdata/scripted"}, &out, &report)
 			if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
@@ -47,7 +48,11 @@ func TestRun(t *testing.T) {
 			if len(seeds) != c.runs || len(slices.Compact(slices.Clone(seeds))) > 1 {
 				t.Errorf("ran with the seeds %v, want %d runs with one seed", seeds, c.runs)
 			}
-			reported := regexp.MustCompile(`(?s)FLAKY.*` + c.test + `.*scripted failure`).MatchString(report.String())
+			log, _ := os.ReadFile(filepath.Join(logs, "scripted-"+c.test+".log")) // The file is missing if no test failed.
+			if got, want := strings.Count(string(log), "a line of a long log"), 10_000*strings.Count(c.script, "fail"); got != want {
+				t.Errorf("%d lines of the logs are kept, want %d", got, want)
+			}
+			reported := strings.Contains(report.String(), c.test)
 			if want := c.wantErr == "" && c.runs > 1; reported != want {
 				t.Errorf("reported as flaky: %v, want %v\n%s", reported, want, &report)
 			}

@@ -13,9 +13,9 @@ import (
 
 // Package natstest sets these test attributes.
 const (
-	attrScenarioSeed = "scenario-seed"
-	attrViolation    = "violation"
-	attrDeferred     = "deferred"
+	attrScenario  = "scenario"
+	attrViolation = "violation"
+	attrDeferred  = "deferred"
 )
 
 // These are the values of attrDeferred.
@@ -38,7 +38,6 @@ type event struct {
 // failure is a failed top-level test, or a package that failed outside its tests.
 type failure struct {
 	pkg, test string
-	seed      string
 	log       string
 	definite  string // why a rerun cannot excuse the failure; empty if it can
 }
@@ -48,7 +47,7 @@ type deferral struct{ pkg, test, kind string }
 
 // results is the outcome of one go test command.
 type results struct {
-	passed     []testID
+	passed     int
 	skipped    int
 	failures   []failure
 	deferred   []deferral
@@ -56,11 +55,11 @@ type results struct {
 }
 
 func (r *results) String() string {
-	return fmt.Sprintf("%d passed, %d failed, %d skipped", len(r.passed), len(r.failures), r.skipped)
+	return fmt.Sprintf("%d passed, %d failed, %d skipped", r.passed, len(r.failures), r.skipped)
 }
 
 func (r *results) add(other *results) {
-	r.passed = append(r.passed, other.passed...)
+	r.passed += other.passed
 	r.skipped += other.skipped
 	r.failures = append(r.failures, other.failures...)
 }
@@ -73,7 +72,7 @@ func (r *results) definiteFailure() error {
 			errs = append(errs, fmt.Errorf("%s: %s", strings.TrimSpace(f.pkg+" "+f.test), f.definite))
 		}
 	}
-	if len(r.passed) == 0 && len(r.failures) == 0 {
+	if r.passed == 0 && len(r.failures) == 0 {
 		errs = append(errs, errors.New("no test ran"))
 	}
 	return errors.Join(errs...)
@@ -91,7 +90,6 @@ func (r *results) checkPackagesRan() error {
 // testRun collects the events of a top-level test and its subtests.
 type testRun struct {
 	log       strings.Builder
-	seed      string
 	scenarios []string // the tests and subtests that are marked as scenarios
 	failed    []string
 	violation bool
@@ -183,8 +181,8 @@ func (r *results) addTestEvent(p *packageRun, e event, out io.Writer) {
 	switch {
 	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
 		t.log.WriteString(e.Output)
-	case e.Action == "attr" && e.Key == attrScenarioSeed:
-		t.seed, t.scenarios = e.Value, append(t.scenarios, e.Test)
+	case e.Action == "attr" && e.Key == attrScenario:
+		t.scenarios = append(t.scenarios, e.Test)
 	case e.Action == "attr" && e.Key == attrViolation:
 		t.violation = true
 	case e.Action == "attr" && e.Key == attrDeferred && t.deferred != kindScenario:
@@ -198,14 +196,14 @@ func (r *results) addTestEvent(p *packageRun, e event, out io.Writer) {
 	}
 	switch e.Action {
 	case "pass":
-		r.passed = append(r.passed, testID{e.Package, top})
+		r.passed++
 	case "skip":
 		r.skipped++
 	case "fail":
-		f := failure{pkg: e.Package, test: top, seed: t.seed, log: shorten(t.log.String()), definite: t.definite()}
+		f := failure{pkg: e.Package, test: top, log: t.log.String(), definite: t.definite()}
 		r.failures = append(r.failures, f)
 		p.failures++
-		fmt.Fprint(out, f.log)
+		fmt.Fprint(out, shorten(f.log))
 	default:
 		return
 	}
@@ -228,16 +226,19 @@ func (r *results) addPackageEvent(p *packageRun, e event, out io.Writer) {
 		}
 	case "fail":
 		reason := ""
+		var unfinished strings.Builder
 		for name, t := range p.running {
 			reason = "the test binary exited while tests were running"
 			fmt.Fprintf(out, "--- UNFINISHED: %s\n%s", name, shorten(t.log.String()))
+			unfinished.WriteString(t.log.String())
 		}
 		fmt.Fprint(out, shorten(p.log.String()))
 		if crash.MatchString(p.log.String()) {
 			reason = "data race or panic"
 		}
 		if reason != "" || p.failures == 0 {
-			r.failures = append(r.failures, failure{pkg: e.Package, definite: cmp.Or(reason, "failed outside its tests")})
+			log := unfinished.String() + p.log.String()
+			r.failures = append(r.failures, failure{pkg: e.Package, log: log, definite: cmp.Or(reason, "failed outside its tests")})
 		}
 	}
 }
