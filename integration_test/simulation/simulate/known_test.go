@@ -78,7 +78,7 @@ func TestFixedFailuresStayFixed(t *testing.T) {
 }
 
 func TestAdmission(t *testing.T) {
-	regressions := map[string]program.Program{"fixed": {Breaks: "job-stuck", Seed: 7}}
+	regressions := map[string]program.Program{"fixed": {Breaks: "counts-disagree", Seed: 7}}
 	for _, test := range []struct {
 		name   string
 		change func(*program.Program)
@@ -95,7 +95,7 @@ func TestAdmission(t *testing.T) {
 		{name: "hang", change: func(p *program.Program) { p.Breaks = verdict.Hang }, want: "cannot be tolerated"},
 		{name: "large", change: func(p *program.Program) { p.Ops = make([]program.Op, maxKnownOps+1) }, want: "shrink it"},
 	} {
-		p := program.Program{Breaks: "job-stuck", Cause: "unknown"}
+		p := program.Program{Breaks: "counts-disagree", Cause: "unknown"}
 		known := map[string]program.Program{}
 		for i := range test.others {
 			known[fmt.Sprint(i)] = p
@@ -134,20 +134,20 @@ func TestReplayOfAKnownFailure(t *testing.T) {
 		runs script
 		want string
 	}{
-		"it shows":                 {script{"job-stuck", "lost-message"}, ""},
-		"it shows in the last run": {script{confirmationRuns - 1: "job-stuck"}, ""},
-		"a run hangs":              {script{verdict.Hang, "job-stuck"}, ""},
-		"another rule breaks once": {script{"job-stuck goroutine-leak", "job-stuck"}, ""},
-		"another rule breaks, too": {script{"job-stuck goroutine-leak"}, "and no other rule"},
-		"a message is lost":        {script{"job-stuck lost-message", "job-stuck"}, "also breaks [lost-message]"},
+		"it shows":                 {script{"counts-disagree", "lost-message"}, ""},
+		"it shows in the last run": {script{confirmationRuns - 1: "counts-disagree"}, ""},
+		"a run hangs":              {script{verdict.Hang, "counts-disagree"}, ""},
+		"another rule breaks once": {script{"counts-disagree goroutine-leak", "counts-disagree"}, ""},
+		"another rule breaks, too": {script{"counts-disagree goroutine-leak"}, "and no other rule"},
+		"a message is lost":        {script{"counts-disagree lost-message", "counts-disagree"}, "also breaks [lost-message]"},
 		"it is fixed":              {nil, "move its file"},
 	} {
-		expectError(t, name, s.confirmKnown(t.Context(), test.runs, "stuck", program.Program{Breaks: "job-stuck"}), test.want)
+		expectError(t, name, s.confirmKnown(t.Context(), test.runs, "stuck", program.Program{Breaks: "counts-disagree"}), test.want)
 	}
 }
 
 func TestOnlyAReliableFailureIsAdmitted(t *testing.T) {
-	s, p := &session{out: t.TempDir()}, program.Program{Breaks: "job-stuck"}
+	s, p := &session{out: t.TempDir()}, program.Program{Breaks: "counts-disagree"}
 	runs := make(script, admissionRuns)
 	for i := range minAdmissionFailures {
 		_, err := s.findReliableInterleaving(t.Context(), runs, "stuck", p)
@@ -161,7 +161,7 @@ func TestOnlyAReliableFailureIsAdmitted(t *testing.T) {
 
 func TestKnownFailureExcusesNoSeed(t *testing.T) {
 	s := &session{root: t.TempDir(), out: t.TempDir()}
-	p := program.Program{Breaks: "job-stuck", Nodes: 1, Limit: 1}
+	p := program.Program{Breaks: "counts-disagree", Nodes: 1, Limit: 1}
 	writeFile(t, filepath.Join(locateKnown(s.root), "stuck.json"), p.String())
 	seeds := func(yield func(string, program.Program) bool) { yield("1", p) }
 	expectError(t, "the same program as a seed", s.runPrograms(t.Context(), script{p.Breaks}, seeds, false), "1 of 1 seeds have failed")

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// ListCritical returns the rules against loss, disorder and overlap. No known failure may break them.
+// ListCritical returns the rules against loss, disorder, overlap and outages. No known failure may break them.
 func ListCritical() []string {
 	loss := []string{
 		"backup-loses", "cart-loses-value", "child-missing", "follower-differs", "job-lost", "lost-broadcast",
@@ -22,7 +22,11 @@ func ListCritical() []string {
 		"cart-overlaps", "handover-too-early", "id-shared", "key-overlaps", "replacement-overlaps",
 		"runs-twice-at-once", "series-overlaps", "terms-overlap", "ticks-overlap",
 	}
-	return slices.Concat(loss, disorder, overlap)
+	outage := []string{
+		"full-server-stalls", "job-stuck", "pool-starves", "stalls-after-backoff", "stalls-after-crash",
+		"stalls-after-send", "stalls-after-wait", "task-stays-stopped",
+	}
+	return slices.Concat(loss, disorder, overlap, outage)
 }
 
 // IsCritical reports whether v breaks a rule of [ListCritical].
