@@ -10,13 +10,12 @@ import (
 )
 
 const catchesHeader = "# The seed that has caught each planted bug. `simulate planted -update` writes this file.\n" +
-	"# bug, seed, broken rule, fingerprint\n"
+	"# bug, seed, broken rule\n"
 
 // catch records a run in which a planted bug has broken a rule.
 type catch struct {
-	seed        uint64 // For a bug with a saved program, it counts the interleavings from 1.
-	rule        string
-	fingerprint string // of the code at that time: see [fingerprinter.compute]
+	seed uint64 // For a bug with a saved program, it counts the interleavings from 1.
+	rule string
 }
 
 // catches maps the name of a planted bug to its catch.
@@ -38,7 +37,7 @@ func readCatches(path string) (catches, error) {
 		}
 		var name string
 		var c catch
-		if _, err := fmt.Sscan(line, &name, &c.seed, &c.rule, &c.fingerprint); err != nil {
+		if _, err := fmt.Sscan(line, &name, &c.seed, &c.rule); err != nil {
 			return nil, fmt.Errorf("%s has the invalid line %q: %w", path, line, err)
 		}
 		all[name] = c
@@ -52,7 +51,7 @@ func (all catches) write(path string) error {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if slices.ContainsFunc(bugs, func(b bug) bool { return b.name == name }) {
 			c := all[name]
-			text = fmt.Appendf(text, "%-34s %2d %-30s %s\n", name, c.seed, c.rule, c.fingerprint)
+			text = fmt.Appendf(text, "%-34s %2d %s\n", name, c.seed, c.rule)
 		}
 	}
 	return os.WriteFile(path, text, 0o644)

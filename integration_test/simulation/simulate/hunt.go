@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
 	"github.com/catga/catga-go/integration_test/simulation/internal/verdict"
@@ -17,8 +19,8 @@ import (
 func huntPlantedBugs(ctx context.Context, s *session, args []string) error {
 	h := &hunter{session: s}
 	s.flags.Uint64Var(&h.maxSeeds, "n", 40, "how many seeds a bug may survive, apart from its stored one")
-	s.flags.BoolVar(&h.updates, "update", false, "store the seed and the fingerprint of each catch in catches.txt")
-	onlyChanged := s.flags.Bool("changed", false, "run only the bugs whose definition, function or rule has changed since their stored catch")
+	s.flags.BoolVar(&h.updates, "update", false, "store the seed of each catch in catches.txt")
+	s.flags.DurationVar(&h.limit, "for", 0, "take the bugs in random order, and start no more after this `time`")
 	if err := s.flags.Parse(args); err != nil {
 		return err
 	}
@@ -29,17 +31,9 @@ func huntPlantedBugs(ctx context.Context, s *session, args []string) error {
 	if h.catches, err = readCatches(locateCatches(s.root)); err != nil {
 		return err
 	}
-	if h.fingerprints, err = newFingerprinter(s.root); err != nil {
-		return err
-	}
-	if *onlyChanged {
-		if hunted, err = h.selectChanged(hunted); err != nil {
-			return err
-		}
-	}
-	if len(hunted) == 0 {
-		fmt.Println("no planted bug has changed since its stored catch")
-		return h.saveCatches() // A bug may have been removed.
+	if h.limit > 0 {
+		hunted = slices.Clone(hunted)
+		rand.Shuffle(len(hunted), func(i, j int) { hunted[i], hunted[j] = hunted[j], hunted[i] })
 	}
 	return h.huntAll(ctx, hunted)
 }
@@ -47,28 +41,13 @@ func huntPlantedBugs(ctx context.Context, s *session, args []string) error {
 // hunter looks for the seeds that catch planted bugs.
 type hunter struct {
 	*session
-	maxSeeds     uint64
-	updates      bool
-	fingerprints *fingerprinter
+	maxSeeds uint64
+	updates  bool
+	limit    time.Duration
 
 	mu       sync.Mutex
 	catches  catches
 	outdated int // how many catches differ from the stored ones
-}
-
-// selectChanged returns the bugs that have no stored catch with their current fingerprint.
-func (h *hunter) selectChanged(all []bug) (changed []bug, err error) {
-	for _, b := range all {
-		stored := h.catches[b.name]
-		fingerprint, err := h.fingerprints.compute(b, stored.rule)
-		if err != nil {
-			return nil, err
-		}
-		if fingerprint != stored.fingerprint {
-			changed = append(changed, b)
-		}
-	}
-	return changed, nil
 }
 
 func (h *hunter) huntAll(ctx context.Context, hunted []bug) error {
@@ -80,9 +59,15 @@ func (h *hunter) huntAll(ctx context.Context, hunted []bug) error {
 	errs := make([]error, len(hunted))
 	slots := make(chan struct{}, max(h.parallel, 1))
 	var hunters sync.WaitGroup
+	begin := time.Now()
 	for i, b := range hunted {
 		slots <- struct{}{}
 		if errs[i] = ctx.Err(); errs[i] != nil {
+			break
+		}
+		if h.limit > 0 && time.Since(begin) > h.limit {
+			fmt.Printf("the time is up: %d planted bugs are not tried\n", len(hunted)-i)
+			hunted = hunted[:i]
 			break
 		}
 		hunters.Go(func() {
@@ -92,12 +77,12 @@ func (h *hunter) huntAll(ctx context.Context, hunted []bug) error {
 	}
 	hunters.Wait()
 	if h.outdated > 0 && !h.updates {
-		fmt.Printf("%d stored catches are outdated: run `simulate planted -changed -update`, or -update with their names\n", h.outdated)
+		fmt.Printf("%d stored catches are outdated: run `simulate planted -update` with their names\n", h.outdated)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	fmt.Printf("all %d planted bugs are caught\n", len(hunted))
+	fmt.Printf("%d planted bugs are caught\n", len(hunted))
 	return nil
 }
 
@@ -143,10 +128,6 @@ func (h *hunter) recordCatch(b bug, seed uint64, broken []string) error {
 	if slices.Contains(broken, stored.rule) {
 		c.rule = stored.rule
 	}
-	var err error
-	if c.fingerprint, err = h.fingerprints.compute(b, c.rule); err != nil {
-		return err
-	}
 	var remark string
 	if c != stored {
 		h.outdated++
@@ -154,10 +135,6 @@ func (h *hunter) recordCatch(b bug, seed uint64, broken []string) error {
 	}
 	fmt.Printf("%-12s %-28s is caught by seed %-2d %v%s\n", b.feature, b.name, seed, broken, remark)
 	h.catches[b.name] = c
-	return h.saveCatches()
-}
-
-func (h *hunter) saveCatches() error {
 	if !h.updates {
 		return nil
 	}
