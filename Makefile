@@ -1,13 +1,13 @@
 # make, or make help, lists the targets.
 .DEFAULT_GOAL := help
-.PHONY: help test scenarios race lint fmt fix fuzz simulate examples hosts ci full pending pin tools cover release
+.PHONY: help test scenarios race lint fmt fix simulate examples hosts ci release-check hunt pin tools cover release
 
-FUZZTIME ?= 50000x
+MINUTES ?= 60
 GOFILES = $(shell git ls-files -co --exclude-standard -- '*.go' ':!:*/testdata/*')
 MODULES = $(shell go list -m -f '{{.Dir}}') # of the workspace
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 test: ## run the quick tier of the root module
 	go test ./...
@@ -18,17 +18,14 @@ scenarios: ## run the quick tier, and then the heavy tests, scenarios and exampl
 race: ## run all tests of all modules with the race detector
 	for m in $(MODULES); do (cd $$m && go test -race -run . -timeout 30m ./...) || exit 1; done
 
-lint: ## check formatting, go.mod files, vet, lint and go fix
-	bash .ci/run full 'format|tidy|^vet$$|lint|go fix'
+lint: ## check formatting, go.mod files, the rules of the repository, vet and lint
+	bash .ci/run 'format|tidy|rules|vet|lint'
 
 fmt: tools ## format all Go files
 	bin/gofumpt -w $(GOFILES)
 
 fix: ## modernize the code with go fix
 	for m in $(MODULES); do (cd $$m && go fix ./...) || exit 1; done
-
-fuzz: ## run each fuzz target FUZZTIME times (50000x)
-	FUZZTIME=$(FUZZTIME) bash .ci/run full '^fuzz'
 
 simulate: ## run new seeds of the simulator until you interrupt, or for SIMTIME (such as 1h)
 	go run ./integration_test/simulation/simulate seeds -for $(or $(SIMTIME),0)
@@ -43,11 +40,11 @@ hosts: ## test clusters over several hosts (Linux, root, ip and nsenter)
 ci: ## run the landing gate
 	bash .ci/run
 
-full: ## run all four tiers (Linux, root)
-	bash .ci/run full
+release-check: ## run the steps of the release check that have not passed on this code (Linux, root)
+	bash .ci/run release
 
-pending: ## run the steps of all tiers that have not passed on this code (Linux, root)
-	bash .ci/run pending
+hunt: ## search for new bugs for MINUTES (60)
+	bash .ci/run hunt $(MINUTES)
 
 pin: ## make cmd/catga, otel and redis require the root module at HEAD, or at REVISION
 	@.ci/modules pin $(REVISION)

@@ -13,12 +13,11 @@ permissions:
 
 jobs:
   test:
-    # Pull requests and pushes run the landing gate. The nightly run adds the product and checker tiers, and a manual
-    # run has the steps of all tiers that have not passed yet.
+    # Pull requests and pushes run the gate, the nightly run is a hunt, and a manual run is the release check.
     runs-on: ubuntu-latest
     container:
       image: golang:1.26-bookworm
-      options: --privileged --init # The product tier creates network namespaces.
+      options: --privileged --init # The release check creates network namespaces.
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v4
@@ -48,13 +47,20 @@ jobs:
       - if: github.event_name == 'pull_request' || github.event_name == 'push'
         run: bash .ci/run
       - if: github.event_name == 'schedule'
-        run: |
-          status=0
-          for tier in gate product checker; do bash .ci/run $tier || status=1; done
-          exit $status
+        run: bash .ci/run hunt 180
       - if: github.event_name == 'workflow_dispatch'
-        run: bash .ci/run pending
-      - if: always() # The record and the history of flaky tests matter most after a failure.
+        run: bash .ci/run release
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failures
+          if-no-files-found: ignore
+          include-hidden-files: true
+          path: |
+            ~/.cache/catga-ci/logs
+            bin/simulation
+            **/testdata/fuzz
+      - if: always() # The record matters most after a failure.
         uses: actions/cache/save@v4
         with:
           path: ~/.cache/catga-*

@@ -12,18 +12,17 @@ import (
 )
 
 const steps = `
-step setup 60 code true
+step setup 60 true
 tier=gate
-step compile 60 code mark compile
-step manual 60 files mark manual
-background_steps() {
-	tier=checker
-	step planted 60 code mark planted
-}
+background_steps() { step lint 60 mark lint; }
 start_background 19 background_steps
-tier=release
-step install 60 commit mark install
 await_background
+tier=release
+step a 60 mark a ./a
+step b 60 mark b ./b/...
+tier=hunt
+step fuzz 60 mark fuzz
+step seeds 60 mark seeds
 `
 
 // A step logs its name, and then evaluates the variable ON_name.
@@ -50,14 +49,15 @@ func newCheckout(t *testing.T) checkout {
 		t.Fatal(err)
 	}
 	c.shell(`git init -q; mkdir .ci; cp "$1/run" "$1/record" .ci; echo "$2" >.ci/steps; echo "$3" >.ci/commands
-		echo /bin >.gitignore; echo 1 >main.go; echo 1 >README.md; git add .; git commit -qm begin`, source, steps, commands)
+		echo /bin >.gitignore; mkdir -p a/sub b/sub; echo 1 >main.go; echo '"README.md"' >b/b_test.go
+		git add .; git commit -qm begin`, source, steps, commands)
 	return c
 }
 
 func (c checkout) try(script string, args ...string) (string, error) {
 	cmd := exec.Command("bash", append([]string{"-ec", script, "test"}, args...)...)
 	cmd.Dir = c.dir
-	cmd.Env = append(cmd.Environ(), "XDG_CACHE_HOME="+c.cache, "CATGA_CI_RECORD=", "MARKS="+filepath.Join(c.cache, "marks"),
+	cmd.Env = append(cmd.Environ(), "XDG_CACHE_HOME="+c.cache, "MARKS="+filepath.Join(c.cache, "marks"),
 		"GIT_AUTHOR_NAME=test", "GIT_AUTHOR_EMAIL=test@example.com", "GIT_COMMITTER_NAME=test", "GIT_COMMITTER_EMAIL=test@example.com")
 	out, err := cmd.CombinedOutput()
 	return string(out), err
@@ -83,84 +83,65 @@ func (c checkout) expect(script string, wantSuccess bool, wantSteps string) stri
 	return out
 }
 
-const all = "compile install manual planted"
-
-func TestTiersAndPatternsSelectSteps(t *testing.T) {
+func TestCommandsAndPatternsSelectSteps(t *testing.T) {
 	c := newCheckout(t)
-	c.expect("bash .ci/run", true, "compile manual")
-	c.expect("CI=true bash .ci/run", true, "compile manual") // The record must not shorten the gate.
-	c.expect("bash .ci/run checker", true, "planted")
-	c.expect("bash .ci/run full 'man|inst'", true, "install manual")
-	c.expect("bash .ci/run install", false, "")
-	c.expect("bash .ci/run full compile manual", false, "")
-}
-
-func TestPendingRunsWhatHasNotPassed(t *testing.T) {
-	c := newCheckout(t)
-	c.expect("ON_manual=false ON_planted=false bash .ci/run full", false, all)
-	c.expect("bash .ci/run status", false, "")
-	c.expect("bash .ci/run pending gate", true, "manual")
-	c.expect("bash .ci/run pending", true, "planted")
-	c.expect("bash .ci/run pending", true, "")
-	if out := c.expect("bash .ci/run status", true, ""); strings.Count(out, "after 1 failed") != 2 {
-		t.Errorf("the status hides the failures:\n%s", out)
+	c.expect("bash .ci/run; bash .ci/run", true, "lint lint") // The record must not shorten the gate.
+	c.expect("bash .ci/run release; bash .ci/run release b", true, "a b b")
+	c.expect("bash .ci/run status", true, "") // The hunt decides nothing.
+	c.expect(`ON_fuzz='((share <= 1801))' ON_seeds='((share > 3000))' bash .ci/run hunt 60`, true, "fuzz seeds")
+	for _, wrong := range []string{"seeds", "release a b", "hunt", "hunt 1h"} {
+		c.expect("bash .ci/run "+wrong, false, "")
 	}
-	c.expect("ON_compile=false bash .ci/run compile", false, "compile")
-	c.expect("bash .ci/run pending", true, "compile")
 }
 
-func TestChangesMakeResultsObsolete(t *testing.T) {
+func TestReleaseCheckResumes(t *testing.T) {
+	c := newCheckout(t)
+	c.expect(`ON_b='kill -TERM "${CATGA_CI_RUN%-*}"; sleep 60' bash .ci/run release`, false, "a b")
+	c.expect("ON_b=false bash .ci/run release", false, "b")
+	c.expect("bash .ci/run status b", false, "")
+	c.expect("bash .ci/run release", true, "b")
+	if out := c.expect("bash .ci/run release", true, ""); !strings.Contains(out, "after 1 failed") {
+		t.Errorf("the status hides the failure:\n%s", out)
+	}
+}
+
+func TestChangeRepeatsOnlyTheStepsThatItTouches(t *testing.T) {
 	for change, want := range map[string]string{
-		"git clone -q . bin/clone; cd bin/clone":  "",
-		"touch bin/ignored main.go":               "",
-		"git commit -q --amend -m reworded":       "install",
-		"echo 2 >README.md":                       "install manual",
-		"mkdir docs; echo 1 >docs/new.md":         "install manual",
-		"echo 2 >main.go":                         all,
-		"echo 1 >untracked.go":                    all,
-		"rm main.go":                              all,
-		"git mv main.go other.go":                 all,
-		"chmod +x main.go":                        all,
-		`export GOFLAGS="$GOFLAGS -tags=unusual"`: all,
+		"git clone -q . bin/clone; cd bin/clone":         "",
+		"git commit -q --amend -m reworded":              "",
+		"echo 2 >a/sub/x_test.go":                        "",
+		"echo 2 >a/x_test.go":                            "a",
+		"mkdir a/testdata; echo 2 >a/testdata/case.json": "a",
+		"sed -i 's/mark a/& -long/' .ci/steps":           "a",
+		"echo 2 >b/sub/x_test.go":                        "b",
+		"echo 2 >README.md":                              "b",
+		"echo 2 >main.go":                                "a b",
+		"echo 1 >a/untracked.go":                         "a b",
+		"rm main.go":                                     "a b",
+		`export GOFLAGS="$GOFLAGS -tags=unusual"`:        "a b",
 	} {
 		t.Run(change, func(t *testing.T) {
 			c := newCheckout(t)
-			c.expect("bash .ci/run pending", true, all)
-			c.expect(change+"; bash .ci/run pending", true, want)
+			c.expect("bash .ci/run release", true, "a b")
+			c.expect(change+"; bash .ci/run release", true, want)
 		})
 	}
 }
 
-func TestDirtyTreeIsNotItsCommit(t *testing.T) {
-	c := newCheckout(t)
-	c.expect("echo 2 >main.go; bash .ci/run full", true, all)
-	c.shell(`test "$(cut -f2 "$XDG_CACHE_HOME/catga-ci/record.tsv" | uniq)" = "$(git rev-parse HEAD)-dirty"`)
-	c.shell(`test "$(git status --porcelain)" = " M main.go"`)
-	c.expect("git stash -q; bash .ci/run pending", true, all)
-	c.expect("git stash pop -q; git commit -qam change; bash .ci/run pending", true, "install")
-}
-
 func TestEditDuringARunIsNotRecorded(t *testing.T) {
 	c := newCheckout(t)
-	c.expect("ON_compile='echo 2 >main.go' ON_manual='echo 1 >main.go' bash .ci/run", true, "compile manual")
-	c.expect("bash .ci/run pending gate", true, "compile manual")
-}
-
-func TestInterruptedRunResumes(t *testing.T) {
-	c := newCheckout(t)
-	c.expect(`ON_manual='kill -TERM "${CATGA_CI_RUN%-*}"; sleep 60' bash .ci/run`, false, "compile manual")
-	c.expect("bash .ci/run pending gate", true, "manual")
+	c.expect("ON_a='echo 2 >main.go' ON_b='echo 1 >main.go' bash .ci/run release", true, "a b")
+	c.expect("bash .ci/run release", true, "a b")
 }
 
 func TestFailureInTheBackgroundFailsTheRun(t *testing.T) {
-	c := newCheckout(t)
-	if out := c.expect("ON_planted='echo the reason; false' bash .ci/run full", false, all); !strings.Contains(out, "the reason") {
+	if out := newCheckout(t).expect("ON_lint='echo the reason; false' bash .ci/run", false, "lint"); !strings.Contains(out, "the reason") {
 		t.Errorf("the output of the step is missing:\n%s", out)
 	}
 }
 
 func TestStepMustNotLeaveAProcess(t *testing.T) {
-	newCheckout(t).expect("ON_planted='sleep 600 &' bash .ci/run checker", false, "planted")
+	newCheckout(t).expect("ON_lint='sleep 600 &' bash .ci/run", false, "lint")
 }
 
 // TestRealStepsAreValid plans the steps of this repository, without running them.

@@ -1,3 +1,5 @@
+//go:build rules
+
 package rules
 
 // The prefixes of the packages that limitSources names most often.

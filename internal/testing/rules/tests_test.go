@@ -1,14 +1,16 @@
+//go:build rules
+
 package rules
 
 import (
 	"go/ast"
 	"go/build/constraint"
 	"go/token"
-	"maps"
 	"path"
 	"slices"
 	"strings"
 	"testing"
+	"unicode"
 )
 
 // noLeakCheck are the packages whose tests need no search for leaked
@@ -68,36 +70,26 @@ func checksLeaks(f *file) bool {
 	})
 }
 
-// behindTag are the folders whose scenarios have a build tag, and why.
-var behindTag = map[string]string{
-	"integration_test/hosts":   "they need root and network namespaces; the product tier runs them",
-	"integration_test/windows": "they need Wine and mingw; the release tier runs them",
-
-	"integration_test/limits": "no case is quick; the product tier runs them",
-
-	"integration_test/disks":    "they take minutes, and some need root; the product tier runs them",
-	"integration_test/events":   "the fault test takes minutes; the product tier runs it",
-	"integration_test/faults":   "they take minutes; the product tier runs them",
-	"integration_test/jobs":     "they take minutes; the product tier runs them",
-	"integration_test/lanes":    "the fault test takes minutes; the product tier runs it",
-	"integration_test/logs":     "they take a minute; the product tier runs them",
-	"integration_test/loss":     "they take minutes; the gate runs a short version",
-	"integration_test/machines": "they take minutes; the product tier runs them",
-	"integration_test/released": "they build the releases from the git history; the gate runs them",
-	"integration_test/replicas": "they take minutes; the product tier runs them",
-	"integration_test/soak":     "they take minutes; the product tier runs them",
-	"integration_test/story":    "it takes three minutes per setup; the gate runs one, and the release tier all",
-	"integration_test/topics":   "they take minutes; the product tier runs them",
-
-	"integration_test/topologies": "they take a minute; the product tier runs them",
-	"integration_test/workflows":  "they take minutes; the product tier runs them",
+// isTagRun reports whether a step of .ci/steps runs a test file that has a build tag.
+func isTagRun(t *testing.T, f *file) bool {
+	expr, _, _ := strings.Cut(strings.TrimPrefix(read(t, f.name), "//go:build "), "\n")
+	tags := strings.FieldsFunc(expr, func(r rune) bool { return !unicode.IsLetter(r) })
+	if path.Dir(f.dir()) == "integration_test" && slices.Contains(tags, "long") {
+		return true
+	}
+	return slices.Contains(tags, map[string]string{
+		"integration_test/disks":   "hosts",
+		"integration_test/hosts":   "hosts",
+		"integration_test/windows": "wine",
+		"internal/testing/rules":   "rules",
+	}[f.dir()])
 }
 
-// TestNothingSkipsSilently checks that some tier runs every test: only the marks of natstest skip a test, and build tags
+// TestNothingSkipsSilently checks that some step runs every test: only the marks of natstest skip a test, and build tags
 // hide only the suites that .ci/steps runs.
 func TestNothingSkipsSilently(t *testing.T) {
 	for _, f := range files() {
-		if f.test() && f.hasBuildTag() && behindTag[f.dir()] == "" {
+		if f.test() && f.hasBuildTag() && !isTagRun(t, f) {
 			t.Errorf("%s: a build tag hides tests", f.name)
 		}
 		if f.dir() == "internal/natstest" && !f.test() {
@@ -191,36 +183,5 @@ func TestFuzzTargetsAreRun(t *testing.T) {
 	}
 	if found == 0 {
 		t.Error("no fuzz target")
-	}
-}
-
-// markdownReaders are the packages that read Markdown files. No step of .ci/steps with the inputs "code" runs their tests.
-var markdownReaders = []string{
-	"dashboard",
-	"integration_test",
-	"integration_test/simulation",
-	"internal/gauges",
-	"internal/job/jobrecord",
-	"internal/testing/rules",
-	"sqltx",
-}
-
-// TestMarkdownReadersAreListed keeps the record of .ci/run true, in which some results survive a change to Markdown.
-func TestMarkdownReadersAreListed(t *testing.T) {
-	found := dirs(func(f *file) bool {
-		if f.dir() == "tools/citest" {
-			return false // It writes Markdown files of its own.
-		}
-		for n := range ast.Preorder(f.syntax) {
-			lit, ok := n.(*ast.BasicLit)
-			if ok && strings.HasSuffix(strings.Trim(lit.Value, "\"`"), ".md") && !strings.Contains(lit.Value, "://") {
-				return true
-			}
-		}
-		return false
-	})
-	if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, markdownReaders) {
-		t.Errorf("the packages %q name Markdown files: update markdownReaders, and give the steps in .ci/steps that run "+
-			"their tests the inputs \"files\"", got)
 	}
 }
