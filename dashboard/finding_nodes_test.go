@@ -111,7 +111,8 @@ func TestFailingLeaderIsAFinding(t *testing.T) {
 		}
 		s.wait(30 * time.Second)
 		check, _, _ := s.diagnose("leader_failing")
-		s.wantText(check.Name+check.Found+scrape(s.sender), "payouts", "bank is down", `catga_leader_failing{election="payouts"} 1`)
+		s.wantText(check.Name+check.Found+scrape(s.sender), "payouts", "bank is down", `catga_leader_failing{election="payouts"} 1`,
+			`code="leader_failing",level="bad"`)
 		isRepaired.Store(true)
 		s.wait(100 * time.Second)
 		s.wantCodes()

@@ -125,7 +125,7 @@ func describeTaskExample(s *State, key string) string {
 func electionFindings(s *State) (out []Finding) {
 	for _, e := range s.evidence.all().FailingElections {
 		out = append(out, Finding{
-			Level: "warn", Code: codeLeaderFailing, Title: "The leader of " + e.Name + " keeps failing", Subject: e.Name,
+			Level: "bad", Code: codeLeaderFailing, Title: "The leader of " + e.Name + " keeps failing", Subject: e.Name,
 			Since: s.evidence.since("leader " + e.Name), Lasts: true,
 			Detail: "Its function has failed several times in a row on " + e.Node + "." + describeLastError(s, e.LastError) +
 				" It is restarted with backoff.",

@@ -1,0 +1,82 @@
+package dashboard
+
+import (
+	"slices"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+)
+
+// This file decides whether a backlog needs a person now. It has no clock and does no I/O.
+
+// urgentAge is how long the oldest message may wait in a backlog that is not shrinking.
+const urgentAge = 5 * time.Minute
+
+const urgentSteps = int(urgentAge / cluster.HistoryStep)
+
+// isUrgent reports whether the backlog is old and is not shrinking. Without a history, the present rates decide.
+func (b backlog) isUrgent() bool {
+	if b.OldestMS <= urgentAge.Milliseconds() {
+		return false
+	}
+	if isShrinking, ok := b.state.evidence.storage().shrinking[b.name]; ok {
+		return !isShrinking
+	}
+	return !b.isDraining()
+}
+
+// isShrinking compares the peaks of a backlog in the two halves of the last urgentAge. Rates would not do, because long
+// handlers finish nothing for minutes, and an overload that arrives in bursts shrinks between them.
+func isShrinking(history []cluster.Point) bool {
+	start, middle := len(history)-urgentSteps, len(history)-urgentSteps/2
+	earlier, later := listSizes(history[start:middle]), listSizes(history[middle:])
+	if before := listSizes(history[:start]); len(before) > 0 { // A size holds until the next one is recorded.
+		earlier = slices.Insert(earlier, 0, before[len(before)-1])
+	}
+	switch {
+	case len(earlier) == 0 && len(later) > 0: // The nodes have restarted, so only growth is evidence.
+		return later[len(later)-1] <= later[0]
+	case !slices.ContainsFunc(history[start:], func(p cluster.Point) bool { return p.Done > 0 }):
+		return false
+	case len(later) == 0: // Handlers are slow, or the messages are broadcasts, whose backlog is not recorded.
+		return len(earlier) < 2 || earlier[len(earlier)-1] < slices.Max(earlier)
+	}
+	return slices.Max(later) < slices.Max(earlier)
+}
+
+// listSizes returns the recorded sizes of a backlog. A node records one only when it starts a message.
+func listSizes(history []cluster.Point) (sizes []uint64) {
+	for _, p := range history {
+		if p.Waiting > 0 {
+			sizes = append(sizes, p.Waiting)
+		}
+	}
+	return sizes
+}
+
+// sizeSeries holds the sizes of a mailbox over the last urgentAge, oldest first.
+type sizeSeries []sizeSample
+
+type sizeSample struct {
+	at   time.Time
+	size int
+}
+
+// add returns a new series, because earlier states share s.
+func (s sizeSeries) add(now time.Time, size int) sizeSeries {
+	for len(s) > 1 && now.Sub(s[1].at) >= urgentAge {
+		s = s[1:]
+	}
+	return append(slices.Clip(s), sizeSample{now, size})
+}
+
+// isStalled reports whether neither the size nor its peak has fallen in a whole urgentAge.
+func (s sizeSeries) isStalled() bool {
+	if len(s) < 2 {
+		return false
+	}
+	bySize := func(a, b sizeSample) int { return a.size - b.size }
+	first, last := s[0], s[len(s)-1]
+	hasPeaked := slices.MaxFunc(s[len(s)/2:], bySize).size < slices.MaxFunc(s, bySize).size
+	return last.at.Sub(first.at) >= urgentAge && last.size >= first.size && !hasPeaked
+}

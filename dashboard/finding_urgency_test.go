@@ -1,0 +1,130 @@
+package dashboard
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natsio"
+	"github.com/catga/catga-go/internal/natstest"
+)
+
+// wantLevel checks a finding as one call of the catga command reports it.
+func (s *scene) wantLevel(code, level string) {
+	s.t.Helper()
+	state, err := Inspect(s.sender).State(s.t.Context())
+	s.must(err)
+	state.Complete(0)
+	if !slices.ContainsFunc(state.Findings, func(f Finding) bool { return f.Code == code && f.Level == level }) {
+		s.t.Fatalf("%s is not %s at %s: %+v", code, level, state.Time.Format(time.TimeOnly), state.Findings)
+	}
+}
+
+func TestOldBacklogIsSevereUnlessItShrinks(t *testing.T) {
+	natstest.Heavy(t)
+	for name, c := range map[string]struct {
+		to       cluster.Target
+		run      time.Duration
+		perRound int
+		want     string
+	}{
+		"batch of long runs": {cluster.Any(), 4 * time.Minute, 0, "warn"},
+		"batch with a key":   {cluster.Key("a"), time.Minute, 0, "warn"},
+		"batch of events":    {cluster.Subscribers(), time.Minute, 0, "warn"},
+		"overload in bursts": {cluster.Any(), 10 * time.Second, 8, "bad"},
+		"overloaded key":     {cluster.Key("a"), 10 * time.Second, 8, "bad"},
+		"hung handler":       {cluster.Any(), time.Hour, 0, "bad"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runScene(t, func(s *scene) {
+				handle := func(ctx context.Context, _ *cluster.Msg[job]) error {
+					natsio.Sleep(ctx, c.run)
+					return nil
+				}
+				s.Node("shop-1", func(n *cluster.Node) {
+					if strings.Contains(name, "events") {
+						cluster.Subscribe(n, "billing", handle, cluster.Concurrency(1))
+					} else {
+						cluster.Handle(n, handle, cluster.Concurrency(1))
+					}
+				})
+				s.send(50, c.to)
+				for start := time.Now(); time.Since(start) < 6*time.Minute; s.send(c.perRound, c.to) {
+					if s.wait(47 * time.Second); time.Since(start) < urgentAge {
+						s.wantLevel(codeKindBehind, "warn")
+					} else {
+						s.wantLevel(codeKindBehind, c.want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestOldMailIsSevereUnlessItShrinks(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		for _, id := range []string{"draining", "overloaded"} {
+			s.Node(id, func(n *cluster.Node) {
+				cluster.Handle(n, func(ctx context.Context, _ *cluster.Msg[job]) error {
+					natsio.Sleep(ctx, 50*time.Second)
+					return nil
+				}, cluster.Concurrency(1))
+			})
+			s.send(20, cluster.To(id))
+		}
+		metrics := Metrics(s.sender)
+		for _, level := range []string{"warn", "warn", "warn", "warn", "warn", "bad"} {
+			s.send(3, cluster.To("overloaded"))
+			s.wait(time.Minute)
+			page := httptest.NewRecorder()
+			metrics.ServeHTTP(page, httptest.NewRequestWithContext(s.t.Context(), http.MethodGet, "/", nil))
+			s.wantText(page.Body.String(), `level="warn",role="symptom",subject="draining"`,
+				`level="`+level+`",role="symptom",subject="overloaded"`)
+		}
+	})
+}
+
+func TestDeploymentKeepsADrainingBatchAWarning(t *testing.T) {
+	natstest.Heavy(t)
+	runScene(t, func(s *scene) {
+		old := s.handle("shop-1", cluster.Concurrency(1))
+		s.send(600, cluster.Any())
+		s.wait(urgentAge)
+		s.must(old.Leave(s.t.Context()))
+		s.handle("shop-1", cluster.Concurrency(1))
+		for range 6 {
+			s.wait(30 * time.Second)
+			s.wantLevel(codeKindBehind, "warn")
+		}
+	})
+}
+
+func TestTicksWithoutAHandlerAreAWarningThatNamesTheirSchedule(t *testing.T) {
+	natstest.Heavy(t)
+	for _, to := range []cluster.Target{cluster.Any(), cluster.Key("a")} {
+		runScene(t, func(s *scene) {
+			ctx, old := s.t.Context(), s.handle("shop-1")
+			s.Node("shop-2", func(n *cluster.Node) {
+				cluster.Handle(n, func(context.Context, *cluster.Msg[receipt]) error { return nil })
+			})
+			s.must(old.Leave(ctx))
+			s.must(s.sender.Schedule(ctx, "newsletter", "@every 5s", job{}, cluster.SendTo(to), cluster.RunOnStart()))
+			s.must(s.sender.TriggerSchedule(ctx, "newsletter"))
+			s.wait(restartGrace + 10*time.Second)
+			check, _, _ := s.diagnose(codeKindStuck)
+			s.wantText(check.Fix, "\ncatga schedules rm newsletter\n", "catga queue purge --kind job")
+			s.wantLevel(codeKindStuck, "warn")
+
+			s.must(s.sender.Unschedule(ctx, "newsletter"))
+			s.wantLevel(codeKindStuck, "warn")
+			s.send(1, cluster.Any())
+			s.wantLevel(codeKindStuck, "bad")
+		})
+	}
+}
