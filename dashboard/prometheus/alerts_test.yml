@@ -31,6 +31,19 @@ tests:
         expr: *firing
         exp_samples:
           - {labels: '{alertname="CatgaNeedsAttention",code="backup_overdue"}', value: 1}
+  - name: routine work, and a server that stays away
+    interval: 15s
+    input_series:
+      - *up
+      - {series: 'catga_findings{code="kind_behind",level="warn",role="symptom",subject="export"}', values: 1x40}
+      - {series: 'catga_findings{code="server_down",level="bad",role="risk",subject="n3"}', values: 1x40}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing}
+      - eval_time: 6m
+        expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="CatgaDegraded",severity="warning"}', value: 1}
+          - {labels: '{alertname="CatgaServerDown",severity="critical"}', value: 1}
   - name: NATS is down
     interval: 15s
     input_series:
