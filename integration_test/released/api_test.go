@@ -23,12 +23,13 @@ func TestProgramsCompile(t *testing.T) {
 	second := append([]string{"clustertest", "dashboard", "jobs", "otel", "redis", "sqltx", "state"}, first...)
 	third := append([]string{"embedded/failover"}, second...)
 	public := map[string][]string{
-		releasetest.First:  first,
-		releasetest.Second: second,
-		releasetest.Third:  third,
-		releasetest.Fourth: third,
-		releasetest.Fifth:  third,
-		releasetest.Sixth:  third,
+		releasetest.First:   first,
+		releasetest.Second:  second,
+		releasetest.Third:   third,
+		releasetest.Fourth:  third,
+		releasetest.Fifth:   third,
+		releasetest.Sixth:   third,
+		releasetest.Seventh: third,
 	}
 	forEachRelease(t, firstAPI, func(t *testing.T, release *version) {
 		dirs := public[release.commit]

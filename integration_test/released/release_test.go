@@ -24,23 +24,25 @@ type version struct {
 type api int
 
 const (
-	firstAPI  api = iota + 1 // messages, keys, calls and locks
-	secondAPI                // jobs, state, topics and printed permissions
-	thirdAPI                 // events, lanes, workflows and coalesced jobs
-	fourthAPI                // undos, AwaitAny, Push, TryStep and batches of jobs
-	fifthAPI                 // continued and replaced jobs, large inputs and skipped undos
-	sixthAPI                 // spreads, readiness, pending dead-letter hooks and manifests of backups
+	firstAPI   api = iota + 1 // messages, keys, calls and locks
+	secondAPI                 // jobs, state, topics and printed permissions
+	thirdAPI                  // events, lanes, workflows and coalesced jobs
+	fourthAPI                 // undos, AwaitAny, Push, TryStep and batches of jobs
+	fifthAPI                  // continued and replaced jobs, large inputs and skipped undos
+	sixthAPI                  // spreads, readiness, pending dead-letter hooks and manifests of backups
+	seventhAPI                // leases
 )
 
 var (
-	current  = newVersion("", sixthAPI, currentDeps)
+	current  = newVersion("", seventhAPI, currentDeps)
 	first    = newVersion(releasetest.First, firstAPI, currentDeps)
 	second   = newVersion(releasetest.Second, secondAPI, currentDeps)
 	third    = newVersion(releasetest.Third, thirdAPI, currentDeps)
 	fourth   = newVersion(releasetest.Fourth, fourthAPI, currentDeps)
 	fifth    = newVersion(releasetest.Fifth, fifthAPI, currentDeps)
 	sixth    = newVersion(releasetest.Sixth, sixthAPI, currentDeps)
-	releases = []*version{first, second, third, fourth, fifth, sixth}
+	seventh  = newVersion(releasetest.Seventh, seventhAPI, currentDeps)
+	releases = []*version{first, second, third, fourth, fifth, sixth, seventh}
 	// previous is the only release with which a cluster may be mixed.
 	previous = releases[len(releases)-1]
 )
@@ -94,7 +96,7 @@ func newVersion(commit string, api api, deps dependencies) *version {
 		return releasetest.NewWorkspace(dir, tree, root)
 	})
 	v.program = sync.OnceValues(func() (string, error) {
-		return v.build("testdata/service", []string{"first", "second", "third", "fourth", "fifth", "sixth"}[:api]...)
+		return v.build("testdata/service", []string{"first", "second", "third", "fourth", "fifth", "sixth", "seventh"}[:api]...)
 	})
 	return v
 }

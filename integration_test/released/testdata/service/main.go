@@ -78,7 +78,7 @@ func (s *service) on(name string, f command) { s.commands[name] = append(s.comma
 var (
 	features         = map[int][]func(context.Context, *service) error{} // add handlers and commands, by release
 	printPermissions func() error
-	configure        = func(*cluster.Config) {}
+	options          []func(*cluster.Config)
 )
 
 func main() {
@@ -117,7 +117,9 @@ func (s *service) run(ctx context.Context) error {
 	}
 	defer srv.Close()
 	nodeConfig := cluster.Config{Cluster: "shop", Node: s.spec.ID, Metadata: map[string]string{"name": s.spec.ID}}
-	configure(&nodeConfig)
+	for _, apply := range options {
+		apply(&nodeConfig)
+	}
 	s.Node, err = cluster.New(srv.Conn(), nodeConfig)
 	if err != nil {
 		return err

@@ -16,14 +16,14 @@ import (
 
 func init() {
 	features[6] = append(features[6], addOwners)
-	configure = func(cfg *cluster.Config) {
+	options = append(options, func(cfg *cluster.Config) {
 		cfg.Ready = func() error {
 			if isUnready.Load() {
 				return errors.New("the database is down")
 			}
 			return nil
 		}
-	}
+	})
 }
 
 var isUnready atomic.Bool
