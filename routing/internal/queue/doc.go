@@ -23,7 +23,7 @@
 //   - How does a due retry, delayed message or tick reach its destination? forward.go. What if the server does not
 //     fire it, or is full? watchdog.go. What if the destination is full? blocked.go.
 //   - When does a node pull, acknowledge and extend deadlines? puller.go, inflight.go and extend.go.
-//     How many messages does it request? window.go. What does it do while idle? watch.go.
+//     How many messages does it request? window.go. What does it do while idle, and how do the shares stay even? watch.go.
 //   - Why does a slow kind not block a mailbox? overflow.go. How does a node notice missed broadcasts? missed.go.
 //   - When does it prefetch? prefetch.go and speed.go. Where do those messages wait? workers.go.
 //   - When does a prefetched message move to another node? handover.go.

@@ -112,6 +112,10 @@ func (p *puller) assignReservedSlot(m *message) bool {
 	f.attempts = 0
 	f.roundTrip = time.Since(p.window.lastRequest)
 	f.backlog = int(min(m.Behind, maxWorkInFlight))
+	if f.backlog > 1 && f.backlog <= p.slots { // One fetch could take everything, and leave the other nodes idle.
+		nodes, _ := p.share()
+		f.backlog = max(f.backlog/max(nodes, 1), 1)
+	}
 	if m.crashes() > 0 { // The server does not count the messages that it has yet to redeliver.
 		f.backlog = max(f.backlog, p.slots)
 	}
