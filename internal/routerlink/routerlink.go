@@ -16,6 +16,7 @@ import (
 // Router is the result of routing.Router.Internal. Its parameters are the types of package routing with those names, and
 // that package documents the methods.
 type Router[Target, Raw, SendOptions, Schedule any] interface {
+	DrainServingCalls(ctx context.Context, awaitCallers func()) error
 	Inspector() (*queued.Inspector, error)
 	JobMeter() *jobmeter.Meter
 	Runs(now time.Time) map[string]meter.Runs

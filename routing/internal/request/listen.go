@@ -29,6 +29,7 @@ func (s *Server) Listen(ctx context.Context, token string) error {
 	}
 	s.token.Store(token)
 	s.leaving.Store(false)
+	s.refusesAssignments.Store(false)
 	return nil
 }
 

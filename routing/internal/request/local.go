@@ -33,7 +33,7 @@ func (c *Caller) callLocal(
 		return answer, false, nil
 	}
 	// Count the handler before checking for shutdown, or Drain and Close could miss it.
-	if k.running.Add(1); s.leaving.Load() || s.ctx.Err() != nil {
+	if k.running.Add(1); s.leaving.Load() || s.refusesWhileLeaving(k) || s.ctx.Err() != nil {
 		k.ReleaseSlot(handler.Call)
 		k.running.Add(-1)
 		return answer, false, nil
