@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"strings"
 	"time"
 
 	"github.com/catga/catga-go/embedded/internal/datadir"
@@ -88,6 +89,7 @@ type memberFacts struct {
 	isVoter       bool
 	problems      string // those of its health check
 	storageAdvice string
+	refill        string // what it is waiting for before it may vote freely
 	obstacle      string // what phaseMeet or phaseProbe is waiting for
 
 	stalled        time.Duration
@@ -248,6 +250,8 @@ func afterCatchUp(f facts) step {
 		return proceedTo(phaseRestart)
 	case m.lackingStorage > storageTimeout:
 		return giveUp(ErrNotReady, "%s (%.300s)", m.storageAdvice, m.problems)
+	case m.refill != "":
+		return catchUpAgain(f, strings.TrimSuffix(m.refill+"; "+m.problems, "; "))
 	case m.problems != "":
 		return catchUpAgain(f, m.problems)
 	case m.lackingRoutes > 0 && m.lackingRoutes < routesTimeout:

@@ -106,6 +106,7 @@ func TestNextStep(t *testing.T) {
 		"an election":            {phaseCatchUp, facts{member: memberFacts{hasAllPeers: true}}, usualWait(phaseCatchUp)},
 		"an endless election":    {phaseCatchUp, facts{member: memberFacts{hasAllPeers: true, uptime: long}}, wait(phaseCatchUp)},
 		"no vote":                {phaseCatchUp, facts{member: memberFacts{hasLeader: true}}, wait(phaseCatchUp)},
+		"a refill":               {phaseCatchUp, facts{member: running(memberFacts{refill: "S"})}, wait(phaseCatchUp)},
 		"a stalemate":            {phaseCatchUp, facts{member: running(memberFacts{problems: "S", inStalemate: long})}, proceedTo(phaseRestart)},
 		"a failed replay":        {phaseCatchUp, facts{member: running(memberFacts{problems: "S", stalled: long})}, proceedTo(phaseRestart)},
 		"a second failed replay": {phaseCatchUp, facts{member: running(memberFacts{problems: "S", stalled: long}), hasRestarted: true}, wait(phaseCatchUp)},

@@ -1,0 +1,118 @@
+package natsraft
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/natsimpl"
+)
+
+// These types have the fields of their namesakes in nats-server. The tests of package embedded use the real ones.
+type (
+	voteRequest  struct{ term, lastTerm, lastIndex uint64 }
+	voteResponse struct{ granted bool }
+)
+
+// follower returns a replica in a group of the servers a, b and me, which has applied its whole log.
+func follower(id string, term, index uint64) server.RaftzGroup {
+	peers := map[string]server.RaftzGroupPeer{"a": {}, "b": {}, "me": {}}
+	delete(peers, id)
+	return server.RaftzGroup{ID: id, PTerm: term, PIndex: index, Committed: index, Applied: index, Peers: peers}
+}
+
+func leader(id string, term, index uint64) server.RaftzGroup {
+	r := follower(id, term, index)
+	r.Leader = id
+	return r
+}
+
+func hearsCandidate(g *VoteGuard, group string, term, index uint64) bool {
+	request := &voteRequest{term: 9, lastTerm: term, lastIndex: index}
+	g.FilterVote("RAFT [me - "+group+requestSuffix, []any{request})
+	return request.term == 9
+}
+
+func countsVotes(g *VoteGuard, group string) bool {
+	response := &voteResponse{granted: true}
+	g.FilterVote("RAFT [me - "+group+responseSuffix, []any{response})
+	return response.granted
+}
+
+func TestGuardOfAStream(t *testing.T) {
+	type replicas = []server.RaftzGroup
+	empty, emptyPeer, survivor := follower("me", 0, 0), follower("b", 0, 0), follower("a", 2, 50)
+	fetching := follower("me", 2, 50)
+	fetching.Applied = 0
+	for name, c := range map[string]struct {
+		own     server.RaftzGroup
+		reports replicas
+		removed string
+
+		missing             []string
+		mayLead, isRefilled bool
+	}{
+		"the survivor is down":     {own: empty, reports: replicas{emptyPeer}, missing: []string{"a"}},
+		"a better log may be down": {own: empty, reports: replicas{survivor}, missing: []string{"b"}},
+		"all have reported":        {own: empty, reports: replicas{survivor, emptyPeer}},
+		"a leader is enough":       {own: empty, reports: replicas{leader("a", 2, 50)}},
+		"the quorum was forced":    {own: empty, reports: replicas{survivor}, removed: "b"},
+		"two partial logs":         {own: follower("me", 2, 49), reports: replicas{survivor, follower("b", 2, 49)}},
+		"a deposed leader":         {own: follower("me", 1, 70), reports: replicas{survivor, leader("b", 1, 70)}},
+		"only the snapshot":        {own: fetching, reports: replicas{leader("a", 2, 50)}, mayLead: true},
+		"a busy group": {
+			own: follower("me", 2, 50), reports: replicas{leader("a", 2, 50), leader("a", 2, 90), follower("b", 2, 90)},
+			mayLead: true, isRefilled: true,
+		},
+		"the survivor is lost too": {
+			own: empty, reports: replicas{leader("a", 2, 50), follower("a", 0, 0), emptyPeer},
+			mayLead: true, isRefilled: true,
+		},
+		"the survivor was removed": {own: empty, reports: replicas{survivor, emptyPeer}, removed: "a", mayLead: true, isRefilled: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := NewVoteGuard(nil)
+			for _, r := range c.reports {
+				g.Report(Groups{"S": r})
+			}
+			meta := leader("me", 1, 5)
+			delete(meta.Peers, c.removed)
+			if got := g.release(Groups{natsimpl.MetaGroup: meta, "S": c.own}, 5); got != c.isRefilled {
+				t.Errorf("refilled: %v", got)
+			}
+			if got := g.ListMissingServers(); !slices.Equal(got, c.missing) {
+				t.Errorf("waits for %v, want %v", got, c.missing)
+			}
+			if got := countsVotes(g, "S"); got != c.mayLead {
+				t.Errorf("may lead: %v", got)
+			}
+			if got := hearsCandidate(g, "S", 2, 50); got != (c.missing == nil) {
+				t.Errorf("votes for the survivor: %v", got)
+			}
+			if got := hearsCandidate(g, "S", 2, 49); got != c.isRefilled {
+				t.Errorf("votes for a shorter log: %v", got)
+			}
+			if !hearsCandidate(g, "later", 0, 0) {
+				t.Error("a group that is created later cannot elect a leader")
+			}
+		})
+	}
+}
+
+func TestGuardWithoutMetadata(t *testing.T) {
+	g := NewVoteGuard([]string{"intact"})
+	if !hearsCandidate(g, natsimpl.MetaGroup, 0, 0) || !countsVotes(g, natsimpl.MetaGroup) {
+		t.Error("a new cluster cannot elect a leader")
+	}
+	g.Report(Groups{natsimpl.MetaGroup: leader("a", 1, 5)})
+	if hearsCandidate(g, natsimpl.MetaGroup, 0, 0) || countsVotes(g, natsimpl.MetaGroup) || !hearsCandidate(g, natsimpl.MetaGroup, 1, 5) {
+		t.Error("the survivor is not the only candidate for the metadata")
+	}
+	if g.release(Groups{natsimpl.MetaGroup: follower("me", 1, 5)}, 4) || hearsCandidate(g, "S", 0, 0) || countsVotes(g, "S") {
+		t.Error("a group counts as new although the last entry of the metadata may create it")
+	}
+	if !hearsCandidate(g, "intact", 0, 0) {
+		t.Error("an intact group is restricted")
+	}
+}
