@@ -25,8 +25,9 @@ const removeSubject = wire.RemoveServerSubject
 
 // removeRequest asks to remove servers. With an empty list, it only asks for the servers and their states.
 type removeRequest struct {
-	Lost  []string `json:"lost"`
-	Force bool     `json:"force,omitempty"` // the quorum is lost
+	Lost       []string `json:"lost"`
+	Force      bool     `json:"force,omitempty"` // the quorum is lost
+	AcceptLoss bool     `json:"accept_loss,omitempty"`
 }
 
 const removeTimeout = 15 * time.Minute // re-replicating a lost server's data can be slow
@@ -95,12 +96,8 @@ func handleRemoveRequest(ctx context.Context, srv *embedded.Server, request []by
 func performRemoveRequest(ctx context.Context, srv *embedded.Server, ask removeRequest) (r removeResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
-	switch {
-	case len(ask.Lost) == 0:
-	case ask.Force:
-		err = admin.ForceQuorum(ctx, srv, ask.Lost...)
-	default:
-		err = admin.Remove(ctx, srv, ask.Lost...)
+	if len(ask.Lost) > 0 {
+		err = admin.RemoveWith(ctx, srv, admin.RemoveOptions{Force: ask.Force, AcceptLoss: ask.AcceptLoss}, ask.Lost...)
 	}
 	var peers []admin.Peer
 	if err == nil {
@@ -113,7 +110,7 @@ func performRemoveRequest(ctx context.Context, srv *embedded.Server, ask removeR
 }
 
 func newRemove(t *target) *cobra.Command {
-	yes, force := false, false
+	var yes, force, acceptLoss bool
 	c := &cobra.Command{
 		Use: "remove [SERVER...]", Args: noEmptyArgs,
 		Short: "List the voting NATS servers, or remove lost ones",
@@ -123,6 +120,9 @@ Without arguments, the command lists the servers.
 First start a replacement under a new name, then remove the lost server. The command returns when its data has been
 re-replicated; do not replace another machine before then. If the replacement has the lost server's name, there is
 nothing to remove. Never restart a removed server with its old data directory.
+
+To shrink a cluster, stop and remove one server at a time. Embedded servers and "catga serve" lower the replicas of
+the streams to fit, and refuse a removal while a stream has no copy on a running server.
 
 If half of the servers or more are lost, start a server with an empty directory under the name of each. That restores
 the quorum without this command, also if the remaining servers have restarted. Use --force only for new names.
@@ -140,7 +140,7 @@ the command from any client.`,
 				}
 			}
 			return t.withAdmin(c, func(srv *embedded.Server) error {
-				r, err := removeServers(c, srv, removeRequest{args, force})
+				r, err := removeServers(c, srv, removeRequest{args, force, acceptLoss})
 				if err != nil {
 					return err
 				}
@@ -154,6 +154,7 @@ the command from any client.`,
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "recover from quorum loss; name all lost servers, and make sure none is running")
+	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "remove servers that have the last copy of a stream, which comes back empty")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return c
 }
@@ -245,7 +246,9 @@ func newReplicate(t *target) *cobra.Command {
 		Use: "replicate N", Short: "Raise all streams and buckets to N replicas",
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noEmptyArgs),
 		Long: `Raises every stream and bucket to at least N replicas, and returns when the replicas have caught up. The nodes can
-keep running. A stream has one replica if it was created on a standalone server or restored from one.`,
+keep running. A stream has one replica if it was created on a standalone server or restored from one.
+
+A stream that wants more replicas than it has servers, because some were removed, is lowered to the number it has.`,
 		Example: "  catga replicate 3",
 		RunE: func(c *cobra.Command, args []string) error {
 			replicas, err := strconv.Atoi(args[0])

@@ -24,9 +24,9 @@ const replicaPollInterval = 200 * time.Millisecond
 // every server what it stores and whether it is healthy.
 func awaitCompleteReplicas(ctx context.Context, sys *nats.Conn) error {
 	for {
-		missing := checkReplicas(ctx, sys)
+		missing, err := checkReplicas(ctx, sys)
 		if missing == "" {
-			return nil
+			return err
 		}
 		if !natsio.Sleep(ctx, replicaPollInterval) {
 			return fmt.Errorf("%w: %s (%w)", ErrIncomplete, missing, context.Cause(ctx))
@@ -37,26 +37,28 @@ func awaitCompleteReplicas(ctx context.Context, sys *nats.Conn) error {
 	}
 }
 
-// checkReplicas describes what is incomplete at the moment, or returns "".
-func checkReplicas(ctx context.Context, sys *nats.Conn) string {
-	all, err := listPeers(ctx, sys)
+// checkReplicas describes what is incomplete at the moment, or returns "". It returns an error instead if waiting cannot help.
+func checkReplicas(ctx context.Context, sys *nats.Conn) (missing string, _ error) {
+	s, err := surveyServers(ctx, sys, server.JSzOptions{Streams: true, Consumer: true, Config: true})
 	if err != nil {
-		return err.Error()
+		return err.Error(), nil
 	}
-	var online []string
-	for _, p := range all {
-		if p.Online {
-			online = append(online, p.Name)
-		}
+	if missing := describeIncomplete(s.kept); missing != "" {
+		return missing, nil
 	}
-	kept, err := monitor.CollectFrom[server.JSInfo](ctx, sys, monitor.Ping("JSZ"),
-		server.JSzOptions{Streams: true, Consumer: true, Config: true}, online)
-	if err != nil {
-		return err.Error()
+	switch misfit := s.describeMisfit(); {
+	case misfit == "":
+		return checkHealth(ctx, sys, s.online), nil
+	case s.managed < len(s.online):
+		return "", fmt.Errorf("%w: after the removal, %s, so no node can join: add a server, or run catga replicate %d as a client",
+			ErrIncomplete, misfit, s.voters)
+	default:
+		return misfit, nil
 	}
-	if missing := describeIncomplete(kept); missing != "" {
-		return missing
-	}
+}
+
+// checkHealth returns a problem of one of the servers, or "".
+func checkHealth(ctx context.Context, sys *nats.Conn, online []string) string {
 	health, err := monitor.CollectFrom[server.HealthStatus](ctx, sys, monitor.Ping("HEALTHZ"), server.HealthzOptions{Details: true}, online)
 	if err != nil {
 		return err.Error()

@@ -1,0 +1,19 @@
+package wire
+
+// A clustered embedded server announces its configuration under these keys of the server metadata.
+const (
+	// MetadataServers is the configured number of servers. A server that has it also maintains [MetadataFittedReplicas], and
+	// answers [StreamCensus].
+	MetadataServers = "catga.servers"
+	// MetadataServerNames holds the names in the list of peers, separated by spaces.
+	MetadataServerNames = "catga.server-names"
+	// MetadataUnlisted is "true" if no address in the list of peers is that of the server itself.
+	MetadataUnlisted = "catga.unlisted"
+)
+
+// MetadataFittedReplicas is the key in the metadata of a stream whose replicas were lowered to the number of servers. The value
+// is "<current>/<original>".
+const MetadataFittedReplicas = "catga.fitted-replicas"
+
+// StreamCensus is the subject in the system account on which an embedded server counts and names the streams of the cluster.
+const StreamCensus = subjectPrefix + "servers.streams"
