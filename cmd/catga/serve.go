@@ -42,7 +42,7 @@ Every flag can also be set with an environment variable, which keeps secrets out
 		Example: `  catga serve                                       # standalone, local clients only
   CATGA_TOKEN=... catga serve --addr :4222          # standalone, remote clients too
   CATGA_TOKEN=... CATGA_SECRET=... catga serve --name nats-1 --addr :4222 \
-    --peers nats-1:6222,nats-2:6222,nats-3:6222     # one server of a cluster of three`,
+    --peers nats-1=host1:6222,nats-2=host2:6222,nats-3=host3:6222  # one of three`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := setFlagsFromEnv(c, "election-timeout", "verbose"); err != nil {
 				return err
@@ -74,8 +74,9 @@ Every flag can also be set with an environment variable, which keeps secrets out
 	f.String("max-store", "", "disk limit: an `int` in bytes, or a size such as 10GB (default: 75% of the free space)")
 	f.String("accept-loss", "", "start without damaged data, once: the `code` from the error of the previous start")
 	f.String("restore-from", "", "backup, or directory of backups, to restore if the cluster has no data; it can stay set")
-	f.StringSlice("peers", nil, "host:port of all three or five servers, or one DNS name for all")
-	f.String("peer-addr", setting.DefaultPeerAddr, "host:port for connections from the other servers")
+	f.StringSlice("peers", nil, "name=host:port or host:port of all three or five servers, or one DNS name for all")
+	f.Int("servers", 0, "number of servers behind the one DNS name in --peers (default 3)")
+	f.String("peer-addr", setting.DefaultPeerAddr, "host:port for connections from the other servers; a named entry in --peers replaces the default")
 	f.String("secret", "", "shared secret with which the servers authenticate each other")
 	f.String("operator-password", "", `password of the user "operator", who alone may then remove servers`)
 	f.Bool("grow", false, "bring the data of a standalone server into the cluster; set it on all servers")
