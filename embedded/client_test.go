@@ -58,6 +58,7 @@ func expectRefusal(t *testing.T, cfg Config, want error, text string) {
 }
 
 func TestNamedPeersAreValidated(t *testing.T) {
+	natstest.Scenario(t)
 	for peers, want := range map[string]string{
 		"a=h:1,h:2,c=h:3":     "names only some servers",
 		"a=h:1,a=h:2,c=h:3":   `the name "a" twice`,
