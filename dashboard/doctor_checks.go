@@ -58,12 +58,19 @@ func describeStreams(s *State) Check {
 	return Check{Found: fmt.Sprintf("all %d exist and have a leader", len(s.evidence.storage().replication.Streams))}
 }
 
-// describeServers returns a hint if the cluster could survive more failures with the servers that it has, or with one more.
+// describeServers returns a hint if the cluster has surplus servers, or could survive more failures with the servers that it
+// has, or with one more.
 func describeServers(s *State) Check {
 	c := Check{Found: fmt.Sprintf("%s up, of which %d can fail", formatCount(len(s.Servers), "NATS server"), s.ToleratedFailures)}
 	r := s.evidence.storage().replication
 	hasFewer := slices.ContainsFunc(r.Streams, func(set capacity.ReplicaSet) bool { return set.Wanted < maxReplicas })
 	switch {
+	case len(r.Size.Surplus) > 0:
+		c.Why = fmt.Sprintf("The cluster is configured for %d servers. Surplus: %s. A server keeps its vote after it has stopped, "+
+			"so scaling in can lose the quorum.", r.Size.Configured, joinWithAnd(r.Size.Surplus))
+		c.Fix = "# To keep them, add them to CATGA_PEERS, or raise CATGA_SERVERS. If one is a replacement, remove the server that it\n" +
+			"# replaces instead. Otherwise stop and remove one at a time, and delete its directory.\n" +
+			capacity.SuggestRemoval(r.NeedsOperator, r.Size.Surplus[len(r.Size.Surplus)-1])
 	case len(s.Servers) == maxReplicas-1:
 		c.Why = "Four servers survive no more failures than three."
 		c.Fix = "# Start a fifth server, and run catga doctor again.\ncatga servers"

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/catga/catga-go/internal/capacity"
 	"github.com/catga/catga-go/internal/natsio/provision"
@@ -49,6 +50,7 @@ func (i *Inspector) addServers(s *State) {
 		since := i.trackCondition("server "+one.Name, one.State != replicas.Up, i.outlook.at.Add(-one.Silence))
 		degradedSince = earliest(degradedSince, since)
 	}
+	i.trackCondition("missing servers", len(r.Servers) < r.Size.Configured, s.Time)
 	underreplicated, _ := findUnderreplicated(r)
 	i.trackCondition("degraded", len(describeDegraded(r)) > 0, degradedSince)
 	i.trackCondition("underreplicated", len(underreplicated) > 0, s.Time)
@@ -93,7 +95,25 @@ func serverFindings(s *State) (out []Finding) {
 		f.Detail += " " + risk
 		out = append(out, f)
 	}
+	if len(r.Servers) < r.Size.Configured {
+		out = append(out, describeMissingServers(r, s.evidence.since("missing servers"), risk))
+	}
 	return out
+}
+
+// describeMissingServers reports the embedded servers that the configuration has, and that neither run nor hold a replica.
+func describeMissingServers(r capacity.Replication, since time.Time, risk string) Finding {
+	f := Finding{
+		Level: "warn", Code: codeServerMissing, Since: since, Lasts: true,
+		Title:  fmt.Sprintf("The cluster has %d of its %d NATS servers", len(r.Servers), r.Size.Configured),
+		Detail: risk,
+		fix: "# Start the missing servers, and check their CATGA_NAME: a copy with a misspelled name runs as a client.\n" +
+			"# If you have shrunk the cluster, update CATGA_PEERS or CATGA_SERVERS on the remaining servers.\ncatga servers",
+	}
+	if len(r.Size.Missing) > 0 {
+		f.Detail = "Listed as peers but not running: " + joinWithAnd(r.Size.Missing) + ". " + risk
+	}
+	return f
 }
 
 // describeFailingServer reports an embedded server whose own process knows why it has stopped writing.

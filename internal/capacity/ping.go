@@ -3,6 +3,8 @@ package capacity
 import (
 	"context"
 	"encoding/json"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -20,6 +22,8 @@ type identity struct {
 	Cluster   string `json:"cluster"`
 	Version   string `json:"ver"`
 	JetStream bool   `json:"jetstream"`
+
+	Metadata map[string]string `json:"metadata"`
 }
 
 // pingServers asks all servers to identify themselves. The caller must call collect, which waits for the expected names
@@ -46,13 +50,11 @@ func pingServers(ctx context.Context, nc *nats.Conn) (collect func(expected []st
 	}
 	return func(expected []string) map[string]identity {
 		defer cancel()
-		for _, name := range expected {
-			for found[name].Name == "" && ctx.Err() == nil {
-				select {
-				case m := <-replies:
-					add(m)
-				case <-ctx.Done():
-				}
+		for !haveAllReplied(found, expected) && ctx.Err() == nil {
+			select {
+			case m := <-replies:
+				add(m)
+			case <-ctx.Done():
 			}
 		}
 		_ = sub.Unsubscribe()                                 // It fails only if the connection is closed.
@@ -62,4 +64,14 @@ func pingServers(ctx context.Context, nc *nats.Conn) (collect func(expected []st
 		}
 		return found
 	}
+}
+
+// haveAllReplied also counts the servers that the configuration of the others announces, because a new one has no replicas yet.
+func haveAllReplied(found map[string]identity, expected []string) bool {
+	for _, id := range found {
+		if configured, _ := strconv.Atoi(id.Metadata[wire.MetadataServers]); len(found) < configured {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(expected, func(name string) bool { return found[name].Name == "" })
 }

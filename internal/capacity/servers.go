@@ -40,9 +40,10 @@ type ReplicaSet struct {
 type Replication struct {
 	Servers []Server // sorted by name
 	Streams []ReplicaSet
+	Size    Size
 	// Tolerates is how many more servers can fail without making a stream unavailable.
 	Tolerates int
-	// NeedsOperator is the argument of SuggestRemoval. It is set only while a server is down.
+	// NeedsOperator is the argument of SuggestRemoval. It is set only while a server is down or surplus.
 	NeedsOperator bool
 }
 
@@ -78,6 +79,7 @@ func judgeReplication(streams []reading, running map[string]identity) (r Replica
 		}
 		r.Servers = append(r.Servers, *s)
 	}
+	r.Size = judgeSize(r.Servers, running)
 	r.Tolerates = countSpare(up, len(r.Servers)) // All servers vote on the creation of streams and consumers.
 	for _, set := range r.Streams {
 		r.Tolerates = min(r.Tolerates, countSpare(set.Current, set.voters))
