@@ -36,7 +36,7 @@ type leaderReport struct {
 	info            *jetstream.StreamInfo
 	server          string // the ID of the server through which it was requested
 	asked, answered time.Time
-	length          time.Duration // see leaseLength
+	trust           trust
 }
 
 // certainUntil returns until when no successor can have replaced the server that has described a Raft group, or the zero
@@ -67,10 +67,10 @@ func (l lease) extend(r leaderReport) lease {
 	age, _ := group.QuorumAge()
 	l.asked = r.asked
 	l.roundTrip = r.answered.Sub(r.asked)
-	l.quorumUntil = r.asked.Add(r.length - age)
+	l.quorumUntil = r.asked.Add(r.trust.recent - age)
 
 	age, isUnanimous := group.UnanimityAge()
-	l.isContested = !isUnanimous || age >= r.length
+	l.isContested = !isUnanimous || age >= r.trust.lease
 	if l.isContested {
 		return l
 	}
@@ -79,7 +79,7 @@ func (l lease) extend(r leaderReport) lease {
 	if l.soleUntil.IsZero() && len(group.Followers) > 0 {
 		l.soleFrom = r.answered
 	}
-	l.soleUntil = r.asked.Add(r.length - age)
+	l.soleUntil = r.asked.Add(r.trust.lease - age)
 	return l
 }
 

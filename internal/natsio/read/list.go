@@ -39,7 +39,7 @@ func AccountStreams(ctx context.Context, nc *nats.Conn, match func(name string) 
 			return nil, access.ExplainTimeout(nc, err, subject)
 		}
 		for _, info := range page.Streams {
-			if !hasRecentQuorum(ctx, nc, replicas.OfStream(info)) {
+			if !hasRecentQuorum(replicas.OfStream(info)) {
 				page.Missing = append(page.Missing, info.Config.Name)
 			} else if match(info.Config.Name) {
 				all = append(all, info)

@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/embedded"
-	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 func TestMain(m *testing.M) { natstest.Main(m) }
@@ -127,7 +128,8 @@ func TestServersAnnounceTheTimeout(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer srv.Close()
-		if got := read.ElectionTimeout(t.Context(), srv.Conn()); got != time.Second {
+		user, _ := access.DescribeUser(t.Context(), srv.Conn())
+		if got := wire.ElectionTimeoutOf(user.ServerMetadata); got != time.Second {
 			t.Errorf("a reader assumes an election timeout of %v", got)
 		}
 	})
