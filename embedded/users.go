@@ -13,6 +13,7 @@ import (
 	"github.com/catga/catga-go/embedded/internal/failure"
 	"github.com/catga/catga-go/embedded/internal/instance"
 	"github.com/catga/catga-go/internal/setting"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // User holds the credentials and permissions of a client that connects to Config.Addr.
@@ -26,7 +27,8 @@ type User struct {
 	NKey string
 
 	// Publish and Subscribe list the subjects that the user may use, and can contain wildcards. A nil slice allows all
-	// subjects and an empty slice allows none. cluster.Permissions returns the subjects that a node needs.
+	// subjects and an empty slice allows none. cluster.Permissions returns the subjects that a node needs. A user who may
+	// publish at all may also ask for its own permissions and the metadata of the server, on $SYS.REQ.USER.INFO.
 	Publish, Subscribe []string
 
 	// Responses is the number of replies that the user may send to each request within a minute, whatever the reply
@@ -103,6 +105,9 @@ func (u User) serverPermissions() *server.Permissions {
 	}
 	p := &server.Permissions{}
 	p.Publish, p.Subscribe = allowSubjects(u.Publish), allowSubjects(u.Subscribe)
+	if len(u.Publish) > 0 { // A reader that cannot ask would assume the stock election timeout, and could return old values.
+		p.Publish.Allow = append(p.Publish.Allow, wire.UserInfoSubject)
+	}
 	if u.Responses > 0 {
 		p.Response = &server.ResponsePermission{MaxMsgs: u.Responses, Expires: responseWindow}
 	}
