@@ -19,6 +19,7 @@ type Router[Target, Raw, SendOptions, Schedule any] interface {
 	DrainServingCalls(ctx context.Context, awaitCallers func()) error
 	Inspector() (*queued.Inspector, error)
 	JobMeter() *jobmeter.Meter
+	CountBlocked() map[string]int
 	Runs(now time.Time) map[string]meter.Runs
 	StoppedSchedules(ctx context.Context) (map[string]time.Time, error)
 	SetScheduleAndTick(ctx context.Context, s Schedule) error

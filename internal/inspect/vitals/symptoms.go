@@ -29,6 +29,8 @@ type Report struct {
 	Time    time.Time             // by the node's own clock
 	Callers []Results             `json:",omitempty"`
 	Runs    map[string]meter.Runs `json:",omitempty"` // by kind
+	// Blocked counts the messages that wait behind full dispatchers, by the kind that fills those.
+	Blocked map[string]int `json:",omitempty"`
 	// EmptySpreads holds for how long each spread without keys has had none.
 	EmptySpreads map[string]time.Duration `json:",omitempty"`
 }
@@ -38,6 +40,7 @@ type Symptoms struct {
 	FailingCallers []FailingCallers
 	Work           map[string]Work // by kind
 	Differences    []Difference    // sorted by node
+	Blocked        map[string]int  // see Report
 	EmptySpreads   map[string]time.Duration
 }
 
@@ -80,11 +83,14 @@ type Difference struct {
 
 // Judge combines the reports, which are indexed by node ID. now is the time of the NATS server.
 func Judge(reports map[string]Report, now time.Time) Symptoms {
-	s := Symptoms{Work: map[string]Work{}, EmptySpreads: map[string]time.Duration{}}
+	s := Symptoms{Work: map[string]Work{}, Blocked: map[string]int{}, EmptySpreads: map[string]time.Duration{}}
 	nodes := slices.Sorted(maps.Keys(reports))
 	for _, node := range nodes {
 		for kind, runs := range reports[node].Runs {
 			s.Work[kind] = s.Work[kind].plus(node, runs)
+		}
+		for kind, n := range reports[node].Blocked {
+			s.Blocked[kind] += n
 		}
 		for name, age := range reports[node].EmptySpreads {
 			s.EmptySpreads[name] = max(s.EmptySpreads[name], age)

@@ -8,10 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/routing/internal/handler"
+	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 const smallMaxKeys = 10
@@ -137,4 +140,51 @@ func TestSmallestMachineHoldsAsManyKeysAsACheckpoint(t *testing.T) {
 	if b := planBudget(256 << 20 / 10 * 8); b.maxKeys < maxListed {
 		t.Errorf("a dispatcher holds %d keys, want %d", b.maxKeys, maxListed)
 	}
+}
+
+func TestBackfillFitsTheMemoryOfASmallService(t *testing.T) {
+	const keys = 130_000 / msgstore.Partitions
+	if b := planBudget(200 << 20); b.isExhausted(keys, keys) {
+		t.Errorf("%d keys exhaust %+v", keys, b)
+	}
+}
+
+func TestUnreadMessagesCountTowardTheirOwnKind(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		const backfill, payments = 60, 3
+		finish := make(chan struct{})
+		n := newSmallLab(t).join(t, "n", func(ctx context.Context, _ *handler.Message) error {
+			select {
+			case <-finish:
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		})
+		keys := keysOf(0, backfill+payments)
+		for _, key := range keys[:backfill] {
+			n.send(t, key, key)
+		}
+		for _, key := range keys[backfill:] {
+			header := nats.Header{msgstore.HeaderKey: {key}, msgstore.HeaderKind: {"payment"}}
+			m := msgstore.Message{To: msgstore.Key(key), Kind: "payment", ID: key, Header: header}
+			if err := n.Queue.Send(t.Context(), m); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(blockedAfter)
+		for left := backfill; left >= 0; left -= backfill / 3 {
+			time.Sleep(time.Second)
+			var report overview.Answer
+			n.Report(t.Context(), &report)
+			if report.Keyed["k"].Messages != left || report.Keyed["payment"].Messages != payments {
+				t.Errorf("with %d messages left, the backlogs are %+v", left, report.Keyed)
+			}
+			if blocked := n.CountBlocked(); (blocked["k"] > 0) != (left > 0) {
+				t.Errorf("with %d messages left, the blocked ones are %v", left, blocked)
+			}
+			for range min(left, backfill/3) {
+				finish <- struct{}{}
+			}
+		}
+	})
 }

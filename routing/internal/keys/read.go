@@ -33,6 +33,7 @@ func (d *dispatcher) addMessage(m read.Message) {
 		return
 	}
 	d.cursor, d.lastRead = m.Seq, position{m.Seq, m.Time}
+	d.unread = d.unread.without(m)
 	d.queues.recordSize(m)
 	d.scheduler.add(m)
 }

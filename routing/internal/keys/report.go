@@ -10,8 +10,6 @@ import (
 	"github.com/catga/catga-go/internal/inspect/overview"
 	"github.com/catga/catga-go/internal/inspect/waiting"
 	"github.com/catga/catga-go/internal/natsio"
-	"github.com/catga/catga-go/internal/natsio/read"
-	"github.com/catga/catga-go/routing/internal/msgstore"
 )
 
 const (
@@ -64,7 +62,7 @@ func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
 			keys = overview.AppendKey(keys, m.key, d.describeInDetail(m), len(m.rest)+1)
 		}
 	})
-	k.addUnread(ctx, a.Keyed)
+	k.addUnread(ctx, a.Keyed, reportScanTime)
 	keys = overview.SelectKeys(keys)
 	slices.SortStableFunc(keys, func(a, b overview.Key) int {
 		return cmp.Or(min(b.Attempts, 1)-min(a.Attempts, 1), b.Waiting.Messages-a.Waiting.Messages)
@@ -75,7 +73,7 @@ func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
 	}
 	for _, lanes := range k.laneSets {
 		unread := waiting.Backlogs{}
-		lanes.addUnread(ctx, unread)
+		lanes.addUnread(ctx, unread, 0)
 		lanes.visitDispatchers(ctx, func(d *dispatcher) {
 			f := d.describeLanes()
 			f.Waiting = f.Waiting.Plus(unread[d.kind])
@@ -85,24 +83,6 @@ func (k *Keys) Report(ctx context.Context, a *overview.Answer) {
 			}
 			a.Flows = append(a.Flows, f)
 		})
-	}
-}
-
-// addUnread adds the messages that full dispatchers have left in the stream. The kind is in a header, so all of a partition's
-// count toward the kind of the first.
-func (k *Keys) addUnread(ctx context.Context, all waiting.Backlogs) {
-	var queries []read.Query
-	k.visitDispatchers(ctx, func(d *dispatcher) {
-		if d.isFull() {
-			queries = append(queries, read.Query{Seq: d.cursor + 1, NextBySubj: d.subject()})
-		}
-	})
-	ctx, cancel := context.WithTimeout(ctx, scanTimeLimit)
-	defer cancel()
-	for _, q := range queries {
-		if n, first, _ := read.Count(ctx, k.nc, k.stream, q); n > 0 { // After an error, n is a lower bound.
-			all.Add(cmp.Or(k.kind, msgstore.KindOf(first.Header)), waiting.Backlog{Messages: n, Oldest: first.Time.UTC()})
-		}
 	}
 }
 
@@ -182,13 +162,13 @@ func (k *Keys) sampleBacklog(ctx context.Context) {
 				all.Add(d.queues.kinds[i].name, b)
 			}
 		})
-		k.addUnread(ctx, all)
+		k.addUnread(ctx, all, scanTimeLimit)
 		for _, lanes := range k.laneSets {
 			lanes.visitDispatchers(ctx, func(d *dispatcher) {
 				d.warnIfStuckFull(now)
 				all.Add(d.kind, d.describeLanes().Waiting)
 			})
-			lanes.addUnread(ctx, all)
+			lanes.addUnread(ctx, all, 0)
 		}
 		points := map[string]meter.Point{}
 		for kind, b := range all {
