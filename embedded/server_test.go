@@ -428,9 +428,15 @@ func TestCancelStartWhileItReadsItsDirectory(t *testing.T) {
 
 func TestFatalErrorEndsTheServer(t *testing.T) {
 	natstest.Scenario(t)
-	s := start(t, Config{Dir: t.TempDir()})
-	s.inst.Log.Fatalf("cannot go on: %v", os.ErrInvalid)
-	<-s.Done()
+	var s *Server
+	stderr := printed(t, func() {
+		s = start(t, Config{Dir: t.TempDir()})
+		s.inst.Log.Fatalf("cannot go on: %v", os.ErrInvalid)
+		<-s.Done()
+	})
+	if !strings.Contains(stderr, "cannot go on") {
+		t.Errorf("a server without a log has printed only %q", stderr)
+	}
 	if err := s.Err(); !errors.Is(err, ErrFailed) || !errors.Is(err, os.ErrInvalid) || err.Error() != "embedded: cannot go on: invalid argument" {
 		t.Errorf("err %v", err)
 	}
