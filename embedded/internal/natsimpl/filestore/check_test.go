@@ -142,6 +142,23 @@ func TestInterruptedSetAsideIsCompleted(t *testing.T) {
 	}
 }
 
+func TestGroupThatWasSetAsideIsNotIntactUntilItsRefillHasFinished(t *testing.T) {
+	s := New(filepath.Join(t.TempDir(), "jetstream"))
+	for _, damaged := range []string{"A", "B"} {
+		for _, group := range []string{"A", "B", "C"} { // In the second round, A has a partial log.
+			must(0, os.MkdirAll(s.resolve(groupsDir+"/"+group), 0o700))
+		}
+		must(0, s.SetAside(damaged, []*Copy{{Name: "S", Groups: []string{damaged}}}))
+	}
+	if intact, isRefilling := s.ReadRefill(); !isRefilling || len(intact) != 1 || intact[0] != "C" {
+		t.Errorf("refilling: %v, intact: %v", isRefilling, intact)
+	}
+	must(0, s.FinishRefill())
+	if _, isRefilling := s.ReadRefill(); isRefilling {
+		t.Error("the refill continues")
+	}
+}
+
 func FuzzDecoders(f *testing.F) {
 	h := newHasher("S-1")
 	f.Add(h.encodeTombstone(7, 1))
