@@ -105,6 +105,8 @@ func hasHandledKind(s *State, cause, effect Finding) bool {
 
 func isBlockedByStream(_ *State, _, backlog Finding) bool { return backlog.Cause == "stream-full" }
 
+func isBlockedByRoute(_ *State, _, backlog Finding) bool { return backlog.Cause == "unreachable" }
+
 func isBlockedByJob(_ *State, job, backlog Finding) bool {
 	return job.Kind == backlog.Kind && backlog.Cause == "failing-key"
 }

@@ -4,6 +4,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/capacity"
 )
 
 // Each trouble is one finding in words. Without trouble there is none.
@@ -20,12 +23,18 @@ func TestFindings(t *testing.T) {
 			func(s *State) { s.StaleSince = now.Add(-time.Minute) },
 			"nats_away: NATS is unreachable. n1 cannot reach NATS,",
 		},
+		"JetStream times out": {
+			func(s *State) {
+				s.StaleSince, s.outage = now, &capacity.Outage{Code: codeTimedOut, Title: "Slow", Fix: "catga doctor"}
+			},
+			"timed_out: Slow. nats_away: The data shown is stale. n1 is connected",
+		},
 		"a node crashed": {func(s *State) {
 			s.Nodes["n2"] = Node{State: "offline", Reason: "crashed", Ended: now, NoticedMS: 548, Moved: map[string]int{"n1": 1}, Mail: 1}
-		}, "node_lost: n2 crashed. Detected after 548 ms. 1 message failed over to n1. Its mailbox holds 1 message until it rejoins or is retired."},
+		}, "node_lost: n2 crashed or was disconnected. Detected after 548 ms. 1 message failed over to n1. Its mailbox holds 1 message until it rejoins or is retired."},
 		"messages wait for a node that crashed an hour ago": {func(s *State) {
 			s.Nodes["n2"] = Node{State: "offline", Reason: "crashed", Ended: now.Add(-time.Hour), Mail: 5}
-		}, "node_lost: n2 crashed. Its mailbox holds 5 messages until it rejoins or is retired."},
+		}, "node_lost: n2 crashed or was disconnected. Its mailbox holds 5 messages until it rejoins or is retired."},
 		"a node left": {func(s *State) { s.Nodes["n2"] = Node{State: "offline", Reason: "left", Ended: now} }, ""},
 		"a node is silent": {
 			func(s *State) { s.Nodes["n2"] = Node{State: "online", SilentMS: 1000} },
@@ -80,5 +89,20 @@ func TestFindings(t *testing.T) {
 		if !strings.HasPrefix(got.String(), c.want) || c.want == "" && got.String() != "" {
 			t.Errorf("%s:\n got %s\nwant %s", name, got.String(), c.want)
 		}
+	}
+}
+
+func TestKeyBehindABrokenRouteIsNotHot(t *testing.T) {
+	s := &State{
+		Time:  time.Now(),
+		Nodes: map[string]Node{"n1": {State: "online"}, "n2": {State: "online"}},
+		Kinds: map[string]Kind{"k": {Nodes: 2, Places: 32, Waiting: 9, OldestMS: 60_000}},
+		evidence: newEvidence(cluster.Overview{
+			Keys: []cluster.KeyOverview{{Kind: "k", Waiting: 10}}, Unreachable: map[string][]string{"n1": {"n2"}},
+		}, nil),
+	}
+	s.Complete(0)
+	if got := listEntries(s); got != "node_unreachable kind_behind<node_unreachable" || strings.Contains(s.Findings[1].Detail, "finer") {
+		t.Errorf("got %s: %+v", got, s.Findings)
 	}
 }

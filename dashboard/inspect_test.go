@@ -175,7 +175,7 @@ func TestEventsKeepTheCrashOfANodeThatIsBack(t *testing.T) {
 			s.state(t, i, who+" knows why orders-2 has restarted", func(d *State) bool {
 				told := 0
 				for _, e := range d.Events {
-					if e.Node == "orders-2" && strings.HasPrefix(e.Text, "crashed, detected after ") {
+					if e.Node == "orders-2" && strings.HasPrefix(e.Text, "crashed or was disconnected, detected after ") {
 						told++
 					}
 				}

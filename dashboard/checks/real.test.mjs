@@ -15,7 +15,7 @@ test("the demo: kill, hang and start nodes, and lose nothing", async t => {
 
   const killed = Date.now();
   await press(page, "Kill n2");
-  await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "n2 crashed"));
+  await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "n2 crashed or was disconnected"));
   const seen = Date.now() - killed;
   // What moved has begun again a moment later. It is what had been delivered to n2. The ledger counts what n2 had begun.
   await page.until(() => /messages? failed over to/.test(document.querySelector(".finding p").textContent));
@@ -30,7 +30,7 @@ test("the demo: kill, hang and start nodes, and lose nothing", async t => {
   await press(page, "Start n2");
   await page.until(fine);
   const crash = (await page.texts(".events li")).find(e => e.includes("crashed"));
-  assert.match(crash, /^n2 crashed, detected after [\d.]+ m?s; \d+ messages? failed over to n\d/);
+  assert.match(crash, /^n2 crashed or was disconnected, detected after [\d.]+ m?s; \d+ messages? failed over to n\d/);
 
   await press(page, "Hang n3");
   await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "n3 stopped responding"));
@@ -114,7 +114,7 @@ test("a cluster of processes", async t => {
 
   await t.test("a killed process is a crashed node", async () => {
     await third.stop();
-    await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "orders-3 crashed"));
+    await page.until(() => [...document.querySelectorAll(".finding h2")].some(e => e.textContent === "orders-3 crashed or was disconnected"));
     third = await node("orders-3", server, "127.0.0.1:0");
     await page.until(() => document.querySelectorAll("tr.online").length === 3);
   });
