@@ -1,11 +1,14 @@
 package provision
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/catga/catga-go/internal/natsio/read"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 )
 
@@ -73,5 +76,18 @@ func TestReplicasCountOnceWithEveryServer(t *testing.T) {
 		if countReplicas(&account, streams); account.ReservedStore != 310 {
 			t.Errorf("a report of %d bytes counts as %d", reported, account.ReservedStore)
 		}
+	}
+}
+
+func TestCappedSizeIsLogged(t *testing.T) {
+	nc := natstest.Dial(t, natstest.Start(t, natstest.ConfigText(`server_metadata { "`+wire.MetadataMemory+`": "209715200" }`)).URL())
+	var log strings.Builder
+	o := Options{Cluster: "shop", Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	store, work := o.Cluster.StateBucket("documents").Stream(), o.Cluster.Stream(wire.Work)
+	if err := Ensure(t.Context(), nc, o, jetstream.StreamConfig{Name: store}, jetstream.StreamConfig{Name: work}); err != nil {
+		t.Fatal(err)
+	}
+	if got := log.String(); !strings.Contains(got, store+" bytes=52428800 server_memory=209715200") || strings.Contains(got, work) {
+		t.Errorf("only the store should be reported: %s", got)
 	}
 }
