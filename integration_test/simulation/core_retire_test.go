@@ -67,6 +67,19 @@ func (k *checker) mayBeRetired(member string, by duration, policies ...cluster.M
 	})
 }
 
+// mayBeRetiredDuring reports whether a member may have been retired before a send, and had not returned.
+func (k *checker) mayBeRetiredDuring(member string, send *call) bool {
+	isConnected := !k.isDisrupted(onNodes(member), send.begin.at, send.end.at)
+	return slices.ContainsFunc(k.findCalls(is(program.Retire)), func(c *call) bool {
+		hasReturned := func(p *process) bool {
+			hasJoinedSince := p.joinErr == nil && c.end.at < p.joined && p.joined < send.begin.at
+			isOnline := isConnected && p.isUp(send.begin.at, send.end.at)
+			return p.id == member && (hasJoinedSince || isOnline)
+		}
+		return c.To == member && c.begin.at <= send.end.at && !slices.ContainsFunc(k.lives, hasReturned)
+	})
+}
+
 // mayBeDeadByRetirement reports whether a retirement may have made a message for a target a dead letter by a time. Either
 // policy does that with the retry of a broadcast.
 func (k *checker) mayBeDeadByRetirement(to string, by duration) bool {

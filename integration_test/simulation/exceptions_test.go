@@ -40,6 +40,7 @@ const (
 	allCrashed      excuse = "all-crashed"
 	crashLimit      excuse = "crash-limit"
 	earlyRemoval    excuse = "early-removal"
+	retiredReceiver excuse = "retired-receiver"
 	missedBroadcast excuse = "missed-broadcast"
 	missedTicks     excuse = "missed-ticks"
 	movedMail       excuse = "moved-mail"
@@ -151,6 +152,10 @@ var exceptions = []exception{
 	{
 		name: missedBroadcast, page: "guarantees.md",
 		sentence: "**A named node misses broadcasts** that expire or are evicted while it is down.",
+	},
+	{
+		name: retiredReceiver, page: "operations.md",
+		sentence: "A retired or forgotten node can miss the broadcasts that are sent until it has rejoined.",
 	},
 	{
 		name: missedTicks, page: "scheduling.md",

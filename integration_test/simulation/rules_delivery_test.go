@@ -102,7 +102,8 @@ func (k *checker) isAccountedFor(c *call, to receiver) bool {
 	})
 	return hasEnded || mayBeDropped || isDead ||
 		k.mayBeWithdrawn(c.Spec, c.begin.at, forever) ||
-		k.mayBeSkipped(c, to.group, c.begin.at, forever)
+		k.mayBeSkipped(c, to.group, c.begin.at, forever) ||
+		k.excuses(retiredReceiver, k.mayBeRetiredDuring(to.node, c))
 }
 
 // findRecipient returns the member whose copy of a broadcast a dead letter is. Another member empties a retired one's mailbox.

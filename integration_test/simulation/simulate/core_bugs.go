@@ -12,6 +12,11 @@ var coreBugs = []bug{
 		new: `if $on { mail = "keep" }`,
 	},
 	{
+		name: "retire-drops-broadcast", feature: "membership", program: "retired-node-returns",
+		under: "routing/internal/queue", function: "consumer.holdsMessages",
+		new: "if $on { return false, nil }",
+	},
+	{
 		name: "broadcast-retry-moves", feature: "membership", program: "broadcast-retry-rerouted",
 		under: "routing/internal/queue", function: "Queue.applyMailPolicy",
 		old: `m.Header.Get(wire.HeaderBroadcast) != ""`, new: "!$on && $0",

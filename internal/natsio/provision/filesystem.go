@@ -96,7 +96,7 @@ func (p *probe) create(name string, start uint64) (*jetstream.ConsumerInfo, erro
 //
 // Existing consumers are considered only if the connection's user may list their names.
 func checkConsumerCase(ctx context.Context, js jetstream.JetStream, stream, id string, wanted ...string) error {
-	existing, _ := listNames(ctx, js.Conn(), "$JS.API.CONSUMER.NAMES."+stream)
+	existing, _ := ConsumerNames(ctx, js.Conn(), stream)
 	name, twin, found := findCaseTwins(wanted, slices.Concat(existing, wanted))
 	if !found || !ignoresCase(ctx, js, stream, id) {
 		return nil
@@ -133,8 +133,13 @@ func findCaseTwins(wanted, others []string) (name, twin string, found bool) {
 	return "", "", false
 }
 
+// ConsumerNames returns the names of a stream's consumers, or none if the user may not list them. Some may be missing.
+func ConsumerNames(ctx context.Context, nc *nats.Conn, stream string) ([]string, error) {
+	return listNames(ctx, nc, "$JS.API.CONSUMER.NAMES."+stream)
+}
+
 // listNames returns the names of streams or consumers from a JetStream API subject, as far as they are available. The
-// permissions that Catga generates do not include these subjects, so it asks only if the server confirms that the user may.
+// permissions that Catga generates omit most of these subjects, so it asks only if the server confirms that the user may.
 func listNames(ctx context.Context, nc *nats.Conn, subject string) (names []string, err error) {
 	if !access.MayPublish(ctx, nc, subject) {
 		return nil, nil
