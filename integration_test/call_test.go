@@ -90,8 +90,8 @@ func TestCallsInProgressAtANodeThatIsLost(t *testing.T) {
 		most time.Duration
 		end  func(*testing.T, *process)
 	}{
-		"killed": {soon, func(_ *testing.T, p *process) { p.kill() }},
-		"hangs":  {2 * soon, func(t *testing.T, p *process) { p.pause(t) }},
+		"killed": {soon, func(_ *testing.T, p *process) { p.Kill() }},
+		"hangs":  {2 * soon, func(_ *testing.T, p *process) { p.hang() }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)

@@ -116,8 +116,8 @@ func TestGatherEndsWithoutTheLost(t *testing.T) {
 			t.Fatalf("%+v", line)
 		}
 	}
-	killed.kill()
-	hangs.pause(t)
+	killed.Kill()
+	hangs.hang()
 	got := receive(t, ends, "the end of the gather")
 	if want := map[string]string{"killed": "unknown", "hangs": "unknown", "answers": "answered"}; !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

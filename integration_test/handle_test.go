@@ -161,7 +161,7 @@ func killProcesses(t *testing.T, to func(i int) cluster.Target) {
 	deaths := 0
 	for len(list(t, sender, "test.poison")) == 0 {
 		select {
-		case <-p.done: // someone restarts it
+		case <-p.Done(): // someone restarts it
 			if deaths++; deaths > most {
 				t.Fatalf("the message has killed %d processes", deaths)
 			}

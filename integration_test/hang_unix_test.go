@@ -3,7 +3,6 @@
 package integration_test
 
 import (
-	"syscall"
 	"testing"
 	"time"
 
@@ -20,20 +19,20 @@ func TestProcessThatHangsIsLostAndComesBack(t *testing.T) {
 	first, _ := watcher.View().Member("hangs")
 	events := watch(t, watcher)
 
-	p.pause(t)
+	p.hang()
 	select {
 	case ev := <-events:
 		t.Errorf("while the process paused: %v %+v", ev.Kind, ev.Member)
 	case <-time.After(2 * time.Second):
 	}
-	p.resume(t)
+	p.Resume()
 	if _, err := cluster.Call(bounded(t), watcher, cluster.To("hangs"), echo{}); err != nil {
 		t.Error(err)
 	}
 	p.next(t)
 
 	begin := time.Now()
-	p.pause(t)
+	p.hang()
 	ev := ending(t, events, "hangs")
 	took := time.Since(begin)
 	t.Logf("lost after %v", took.Round(time.Millisecond))
@@ -43,7 +42,7 @@ func TestProcessThatHangsIsLostAndComesBack(t *testing.T) {
 	if err := watcher.Send(bounded(t), cluster.To("hangs"), note{"waits"}); err != nil {
 		t.Error(err)
 	}
-	p.resume(t)
+	p.Resume()
 	sees(t, watcher, "its next incarnation", func(v cluster.View) bool {
 		m, _ := v.Member("hangs")
 		return m.State == cluster.Online && m.Incarnation > first.Incarnation
@@ -53,13 +52,5 @@ func TestProcessThatHangsIsLostAndComesBack(t *testing.T) {
 	}
 	if got, err := cluster.Call(bounded(t), watcher, cluster.To("hangs"), echo{}); err != nil || got.Node != "hangs" {
 		t.Errorf("%+v, %v", got, err)
-	}
-}
-
-// resume ends pause.
-func (p *process) resume(t *testing.T) {
-	t.Helper()
-	if err := p.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
 	}
 }

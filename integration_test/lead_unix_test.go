@@ -51,9 +51,9 @@ func TestOneNodeLeads(t *testing.T) {
 		case "leaves":
 			p.leave(t)
 		case "crashes":
-			p.kill()
+			p.Kill()
 		case "hangs":
-			p.pause(t)
+			p.hang()
 		default:
 			kv, err := w.jetstream(t).KeyValue(bounded(t), "catga-locks_"+w.cluster)
 			if err == nil {
@@ -66,13 +66,13 @@ func TestOneNodeLeads(t *testing.T) {
 		begin(next)
 		t.Logf("it %s, and the next one leads after %v", what, time.Since(start))
 		if what == "hangs" {
-			p.resume(t)
+			p.Resume()
 			if line := p.next(t); line.Event != "done" {
 				t.Errorf("when it goes on, it says %+v", line)
 			}
 		}
 		if what != "leaves" {
-			p.kill()
+			p.Kill()
 		}
 		p = next
 	}
@@ -116,9 +116,9 @@ func TestFencesStopALeaderThatWasStopped(t *testing.T) {
 	late = 0
 	mu.Unlock()
 	w.spawn(t, "b", acts)
-	a.pause(t)
+	a.hang()
 	natstest.Eventually(t, "b leads", count("b", names))
-	a.resume(t)
+	a.Resume()
 	sees(t, store, "that a is back", online("a"))
 	mu.Lock()
 	defer mu.Unlock()

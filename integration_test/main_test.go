@@ -12,16 +12,13 @@ package integration_test
 
 import (
 	"flag"
-	"os"
 	"testing"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestMain(m *testing.M) {
-	if spec := os.Getenv(nodeEnv); spec != "" {
-		os.Exit(nodeMain(spec)) // this process is a node of a test
-	}
+	natstest.AsRole(runNode)
 	_ = flag.Set("test.parallel", "12") // scenarios wait most of the time; the command line wins
 	natstest.Long(map[string]string{"ground": "cluster", "rolling": "3"})
 	natstest.Main(m, suite.end)

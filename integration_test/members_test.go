@@ -100,7 +100,7 @@ func TestNodesThatEndAreSeenByAll(t *testing.T) {
 				t.Error(err)
 			}
 		}, cluster.Left, ""},
-		{"killed", killed.kill, cluster.Lost, cluster.ReasonCrashed},
+		{"killed", killed.Kill, cluster.Lost, cluster.ReasonCrashed},
 		{"disconnected", disconnect, cluster.Lost, cluster.ReasonCrashed},
 	} {
 		begin := time.Now()
@@ -183,7 +183,7 @@ func TestNodeIDIsRefusedWhileItsProcessLives(t *testing.T) {
 
 	// After a crash the id is free at once, and the others see both incarnations in order.
 	events := watch(t, watcher)
-	p.kill()
+	p.Kill()
 	begin := time.Now()
 	if err := second.Join(bounded(t)); err != nil {
 		t.Fatal(err)

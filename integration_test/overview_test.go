@@ -128,7 +128,7 @@ func TestOverviewOfAKilledNode(t *testing.T) {
 			at[line.Text] = one
 		}
 	}
-	p.kill()
+	p.Kill()
 	moved := 0
 	for _, one := range at {
 		if one == p {

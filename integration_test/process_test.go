@@ -1,24 +1,17 @@
 package integration_test
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"os/signal"
-	"sync"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
-
-// nodeEnv makes the test binary a node process.
-const nodeEnv = "CATGA_INTEGRATION_NODE"
 
 // nodeSpec says what a node process is.
 type nodeSpec struct {
@@ -29,7 +22,7 @@ type nodeSpec struct {
 
 // said is one line that a node process prints.
 type said struct {
-	Event   string // joined, begun, done, left, error
+	Event   string // joined, begun, done, left
 	Kind    string
 	Text    string
 	Attempt int
@@ -115,82 +108,46 @@ var handlers = map[string]func(n *cluster.Node, say func(said)){
 	acts:          leadMany,
 }
 
-// nodeMain is the main of a node process: it joins, says so, and stays until a
-// line on its standard input says "leave" or SIGTERM comes, or the input ends.
-func nodeMain(spec string) int {
-	var s nodeSpec
-	var mu sync.Mutex
-	out := json.NewEncoder(os.Stdout)
-	say := func(line said) {
-		mu.Lock()
-		defer mu.Unlock()
-		_ = out.Encode(line)
-	}
-	err := func() error {
-		if err := json.Unmarshal([]byte(spec), &s); err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), limit)
-		defer cancel()
-		nc, err := cluster.Dial(ctx, s.URL)
-		if err != nil {
-			return err
-		}
-		defer nc.Close()
-		n, err := cluster.New(nc, cluster.Config{Cluster: s.Cluster, Node: s.ID, Metadata: s.Metadata})
-		if err != nil {
-			return err
-		}
-		defer n.Close()
-		for _, kind := range s.Kinds {
-			handlers[kind](n, say)
-		}
-		if err := n.Join(ctx); err != nil {
-			return err
-		}
-		say(said{Event: "joined"})
-		term := make(chan os.Signal, 1)
-		signal.Notify(term, syscall.SIGTERM)
-		lines := make(chan string)
-		go func() { // ends with the process
-			defer close(lines)
-			in := bufio.NewScanner(os.Stdin)
-			for in.Scan() {
-				lines <- in.Text()
-			}
-		}()
-		for {
-			select {
-			case <-term:
-			case line, ok := <-lines:
-				if !ok {
-					return nil
-				}
-				if line != "leave" {
-					continue
-				}
-			}
-			if err := n.Leave(context.Background()); err != nil {
-				return err
-			}
-			say(said{Event: "left"})
-			return nil
-		}
+// runNode is the program of a node process. It joins, and leaves at SIGTERM or at the end of its input.
+func runNode(s nodeSpec) error {
+	running, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	go func() {
+		natstest.AwaitEndOfInput()
+		stop()
 	}()
+	say := func(line said) { natstest.Report(line) }
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	nc, err := cluster.Dial(ctx, s.URL)
 	if err != nil {
-		say(said{Event: "error", Text: err.Error()})
-		return 1
+		return err
 	}
-	return 0
+	defer nc.Close()
+	n, err := cluster.New(nc, cluster.Config{Cluster: s.Cluster, Node: s.ID, Metadata: s.Metadata})
+	if err != nil {
+		return err
+	}
+	defer n.Close()
+	for _, kind := range s.Kinds {
+		handlers[kind](n, say)
+	}
+	if err := n.Join(ctx); err != nil {
+		return err
+	}
+	say(said{Event: "joined"})
+	<-running.Done()
+	if err := n.Leave(context.Background()); err != nil {
+		return err
+	}
+	say(said{Event: "left"})
+	return nil
 }
 
 // process is a node process.
 type process struct {
+	*natstest.Child
 	id    string
-	cmd   *exec.Cmd
-	stdin io.WriteCloser
-	lines chan said // everything that it says; closed at its end
-	done  chan struct{}
+	lines chan said // everything that it says; closed when it has exited
 }
 
 // spawn starts a node process and waits until it has joined.
@@ -201,7 +158,7 @@ func (w *world) spawn(t *testing.T, id string, kinds ...string) *process {
 		switch line := p.next(t); line.Event {
 		case "joined":
 			return p
-		case "error", "ended":
+		case "ended":
 			t.Fatalf("%s: %+v", id, line)
 		default: // a handler may run before Join returns
 			p.lines <- line
@@ -215,42 +172,12 @@ func (w *world) spawnNoWait(t *testing.T, s nodeSpec) *process {
 		s.URL = w.url
 	}
 	s.Cluster = w.cluster
-	spec, err := json.Marshal(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), nodeEnv+"="+string(spec))
-	cmd.Stderr = os.Stderr
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	p := &process{id: s.ID, cmd: cmd, stdin: stdin, lines: make(chan said, 10_000), done: make(chan struct{})}
+	p := &process{id: s.ID, lines: make(chan said, 10_000)}
+	p.Child = natstest.SpawnJSON(t, natstest.Role(s), func(line said) { p.lines <- line })
 	go func() {
-		defer close(p.done)
-		dec := json.NewDecoder(stdout)
-		for {
-			var line said
-			if dec.Decode(&line) != nil {
-				break
-			}
-			p.lines <- line
-		}
+		<-p.Done()
 		close(p.lines)
-		_ = cmd.Wait()
 	}()
-	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill()
-		<-p.done
-	})
 	return p
 }
 
@@ -269,24 +196,24 @@ func (p *process) next(t *testing.T) said {
 	}
 }
 
-// kill ends the process with SIGKILL and waits for its end.
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill()
-	<-p.done
-}
-
-// leave makes the node leave and waits for the end of the process.
+// leave makes the node leave, and waits until the process has exited.
 func (p *process) leave(t *testing.T) {
 	t.Helper()
-	if _, err := fmt.Fprintln(p.stdin, "leave"); err != nil {
-		t.Fatal(err)
+	if runtime.GOOS == "windows" {
+		p.CloseInput()
+	} else {
+		p.Terminate()
 	}
-	select {
-	case <-p.done:
-	case <-bounded(t).Done():
-		t.Fatalf("%s does not leave", p.id)
+	if err := p.Wait(); err != nil {
+		t.Fatalf("%s: %v", p.id, err)
 	}
-	if !p.cmd.ProcessState.Success() {
-		t.Fatalf("%s: %v", p.id, p.cmd.ProcessState)
+}
+
+// hang pauses the process. Windows cannot do that, so a crash takes its place.
+func (p *process) hang() {
+	if runtime.GOOS == "windows" {
+		p.Kill()
+	} else {
+		p.Pause()
 	}
 }

@@ -31,7 +31,7 @@ func TestWorkOfAKilledNodeMoves(t *testing.T) {
 		}
 	}
 	begin := time.Now()
-	p.kill()
+	p.Kill()
 	begun, done := map[string]bool{}, map[string]bool{}
 	for line := range p.lines {
 		begun[line.Text] = true

@@ -157,16 +157,8 @@ func TestRollingRestart(t *testing.T) {
 				break
 			}
 			told := time.Now()
-			processes[id].terminate(t)
-			select {
-			case <-processes[id].done:
-			case <-bounded(t).Done():
-				t.Fatalf("%s does not leave", id)
-			}
+			processes[id].leave(t)
 			leaving = append(leaving, time.Since(told))
-			if state := processes[id].cmd.ProcessState; !state.Success() {
-				t.Errorf("%s: %v", id, state)
-			}
 			processes[id] = start(id)
 		}
 	}

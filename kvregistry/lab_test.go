@@ -1,17 +1,12 @@
 package kvregistry_test
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -21,17 +16,13 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// nodeEnv makes the test binary a node in a process of its own: "<url> <id>".
-const nodeEnv = "CATGA_MEMBERS_NODE"
+type nodeSpec struct{ URL, ID string }
 
 // processLease is short, so that the tests of a hang are.
 const processLease = 5 * time.Second
 
 func TestMain(m *testing.M) {
-	if url, id, ok := strings.Cut(os.Getenv(nodeEnv), " "); ok {
-		playNode(url, id)
-		return
-	}
+	natstest.AsRole(playNode)
 	flag.Parse()
 	_ = flag.Set("test.parallel", "8") // most tests wait for time to pass
 	natstest.Main(m)
@@ -39,27 +30,25 @@ func TestMain(m *testing.M) {
 
 // playNode is a member until its process is killed or loses its parent. Each line that it reads is a lock
 // that it takes and keeps until it is lost.
-func playNode(url, id string) {
+func playNode(s nodeSpec) error {
 	orders := make(chan string)
 	go func() {
-		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-			orders <- lines.Text()
+		for name := range natstest.Input() {
+			orders <- name
 		}
 		os.Exit(1)
 	}()
-	nc, err := nats.Connect(url, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond), nats.ReconnectJitter(50*time.Millisecond, 0),
+	nc, err := nats.Connect(s.URL, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond), nats.ReconnectJitter(50*time.Millisecond, 0),
 		nats.ReconnectBufSize(-1), nats.Timeout(500*time.Millisecond))
 	if err != nil {
-		fmt.Println(err)
-		return
+		return err
 	}
-	r, err := kvregistry.New(nc, kvregistry.Config{Cluster: "test", Node: id, Lease: processLease, Log: logger()})
+	r, err := kvregistry.New(nc, kvregistry.Config{Cluster: "test", Node: s.ID, Lease: processLease, Log: logger()})
 	if err == nil {
 		err = r.Join(context.Background())
 	}
 	if err != nil {
-		fmt.Println(err)
-		return
+		return err
 	}
 	fmt.Println("ready")
 	for {
@@ -77,62 +66,17 @@ func playNode(url, id string) {
 			fmt.Println(err)
 		case <-r.Done():
 			fmt.Println(r.Err())
-			return
+			return nil
 		}
 	}
 }
 
-// process is a node in a process of its own.
-type process struct {
-	cmd   *exec.Cmd
-	in    io.Writer
-	lines chan string // what it prints
-}
-
-func startNode(t testing.TB, url, id string) *process {
+// startNode starts a node in a process of its own.
+func startNode(t testing.TB, url, id string) *natstest.Child {
 	t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), nodeEnv+"="+url+" "+id)
-	cmd.Stderr = os.Stderr
-	in, err1 := cmd.StdinPipe()
-	out, err2 := cmd.StdoutPipe()
-	if err := errors.Join(err1, err2, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
-	p := &process{cmd, in, make(chan string, 100)}
-	read := make(chan struct{})
-	go func() {
-		defer close(read)
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			p.lines <- lines.Text()
-		}
-		close(p.lines)
-	}()
-	t.Cleanup(func() {
-		p.kill()
-		<-read
-		_ = in.Close()
-	})
-	if line := <-p.lines; line != "ready" {
-		t.Fatalf("%s: %q", id, line)
-	}
+	p := natstest.Spawn(t, natstest.Role(nodeSpec{url, id}))
+	p.Await("ready")
 	return p
-}
-
-// lock makes the node take a lock.
-func (p *process) lock(t testing.TB, name string) {
-	t.Helper()
-	if _, err := fmt.Fprintln(p.in, name); err != nil {
-		t.Fatal(err)
-	}
-	if line := <-p.lines; line != "locked" {
-		t.Fatalf("%q", line)
-	}
-}
-
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill()
-	_ = p.cmd.Wait()
 }
 
 // logger prints what registries log, if VERBOSE is set.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -24,12 +23,13 @@ func TestLockMoves(t *testing.T) {
 	url := natstest.Start(t, natstest.Account()).URL()
 	all := joinAll(t, url, 3)
 	last := uint64(0)
-	for what, end := range map[string]func(*process){
-		"crashes": (*process).kill,
-		"hangs":   func(p *process) { p.signal(syscall.SIGSTOP) },
+	for what, end := range map[string]func(*natstest.Child){
+		"crashes": (*natstest.Child).Kill,
+		"hangs":   (*natstest.Child).Pause,
 	} {
 		p := startNode(t, url, what)
-		p.lock(t, "name")
+		p.Send("name")
+		p.Await("locked")
 		h, err := all[0].Holder(t.Context(), "name")
 		if err != nil || h.Node != what || h.Fence <= last {
 			t.Fatalf("the holder is %+v: %v", h, err)
@@ -51,8 +51,8 @@ func TestLockMoves(t *testing.T) {
 			}
 			last = l.Fence()
 			if what == "hangs" {
-				p.signal(syscall.SIGCONT)
-				if first, second := <-p.lines, <-p.lines; first != "not held" || second != kvregistry.ErrTermEnded.Error() {
+				p.Resume()
+				if first, second := p.Next(), p.Next(); first != "not held" || second != kvregistry.ErrTermEnded.Error() {
 					t.Errorf("the node that goes on says %q and %q", first, second)
 				}
 			}

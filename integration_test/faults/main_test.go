@@ -9,7 +9,6 @@ package faults_test
 
 import (
 	"flag"
-	"os"
 	"testing"
 
 	"github.com/catga/catga-go/internal/natstest"
@@ -18,9 +17,7 @@ import (
 var rounds = flag.Int("rounds", 1, "how often a fault is repeated that does not strike each time")
 
 func TestMain(m *testing.M) {
-	if url := os.Getenv(nodeEnv); url != "" {
-		os.Exit(nodeMain(url, os.Getenv(idEnv))) // this process is a node of a test
-	}
+	natstest.AsRole(runNode)
 	_ = flag.Set("test.parallel", "12") // they wait most of the time
 	natstest.Long(map[string]string{"rounds": "3"})
 	natstest.Main(m)

@@ -4,8 +4,6 @@ package faults_test
 
 import (
 	"fmt"
-	"os"
-	"syscall"
 	"testing"
 	"time"
 
@@ -27,13 +25,13 @@ func TestProcessesThatWakeUpRunNothingTwice(t *testing.T) {
 	}
 	names := []string{"payer-a", "payer-b", "payer-c"}
 	var ran runs
-	var old []*os.Process
+	var old []*natstest.Child
 	for _, name := range names {
 		old = append(old, startNode(t, url, name, &ran))
 	}
 	payers(len(names))
 	for _, p := range old {
-		must(t, p.Signal(syscall.SIGSTOP))
+		p.Pause()
 	}
 	payers(0)
 	for _, name := range names {
@@ -53,7 +51,7 @@ func TestProcessesThatWakeUpRunNothingTwice(t *testing.T) {
 	}
 	await(t, "all jobs have run", func() bool { return ran.atLeast(1, "job", jobs) == jobs })
 	for _, p := range old {
-		must(t, p.Signal(syscall.SIGCONT))
+		p.Resume()
 	}
 	within(3*time.Second, func() bool { return ran.atLeast(2, "job", jobs) > 0 })
 	if twice := ran.atLeast(2, "job", jobs); twice > 0 {

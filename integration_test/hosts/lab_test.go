@@ -27,7 +27,6 @@ type lab struct {
 	lan    *lan
 	hosts  []*host
 	random *rand.Rand
-	wg     sync.WaitGroup
 
 	mu      sync.Mutex
 	history []entry
@@ -55,7 +54,6 @@ func newLab(t *testing.T, servers, nodes int) *lab {
 		for _, h := range l.hosts {
 			h.kill()
 		}
-		l.wg.Wait()
 		if t.Failed() {
 			for _, h := range l.hosts {
 				t.Logf("what %s logged at last:\n%s", h.name, l.tail(h.name))

@@ -26,10 +26,6 @@ import (
 	"github.com/catga/catga-go/embedded"
 )
 
-func init() { roles["machine"] = runMachine }
-
-const envMachine = "CATGA_HOSTS_MACHINE"
-
 // machine is what a host runs: a node that sends and handles messages all the
 // time, on three of the hosts beside an embedded server.
 type machine struct {
@@ -75,11 +71,8 @@ func (l *life) say(e entry) {
 	_ = l.out.Encode(e)
 }
 
-func runMachine() error {
-	l := &life{out: json.NewEncoder(os.Stdout)}
-	if err := json.Unmarshal([]byte(os.Getenv(envMachine)), &l.machine); err != nil {
-		return err
-	}
+func runMachine(m machine) error {
+	l := &life{machine: m, out: json.NewEncoder(os.Stdout)}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()

@@ -4,11 +4,7 @@ package soak_test
 
 import (
 	"context"
-	"fmt"
-	"os"
 	"time"
-
-	"github.com/catga/catga-go/internal/natstest"
 )
 
 // do does what a fault of the script says, and puts its end on the agenda.
@@ -36,12 +32,11 @@ func (w *world) doNode(f fault) {
 		p.run.killed = true
 		w.mu.Unlock()
 		w.ended(p, time.Now())
-		p.kill()
-		<-p.done
+		p.Kill()
 		then(func() { w.follow(n, p) })
 	case leave:
 		// One that has just died of something else is started again, too.
-		_, _ = fmt.Fprintln(p.stdin, "leave")
+		p.Send("leave")
 		var again func()
 		again = func() {
 			select {
@@ -54,8 +49,8 @@ func (w *world) doNode(f fault) {
 		then(again)
 	case stop:
 		back := w.away(n.id, false)
-		w.signal(p, natstest.Pause)
-		then(func() { w.signal(p, natstest.Resume); back() })
+		p.Pause()
+		then(func() { p.Resume(); back() })
 	case drop:
 		w.away(n.id, true)() // until it says that it has another connection
 		for _, proxy := range n.proxies {
@@ -91,12 +86,6 @@ func (w *world) doNode(f fault) {
 func (w *world) follow(n *node, p *process) {
 	if n.proc == p {
 		w.spawn(n)
-	}
-}
-
-func (w *world) signal(p *process, send func(*os.Process) error) {
-	if err := send(p.cmd.Process); err != nil {
-		w.t.Errorf("%s: %v", p.run.id, err)
 	}
 }
 

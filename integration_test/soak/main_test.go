@@ -14,7 +14,6 @@ package soak_test
 
 import (
 	"flag"
-	"os"
 	"testing"
 	"time"
 
@@ -31,9 +30,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	if spec := os.Getenv(nodeEnv); spec != "" {
-		os.Exit(nodeMain(spec)) // this process is a node of a soak
-	}
+	natstest.AsRole(runNode)
 	_ = flag.Set("test.parallel", "4") // they wait most of the time
 	natstest.Long(map[string]string{"soak": "1m", "servers": "3", "rounds": "2"})
 	natstest.Main(m)

@@ -3,11 +3,8 @@
 package soak_test
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -20,10 +17,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 )
-
-// nodeEnv makes the test binary a node process.
-const nodeEnv = "CATGA_SOAK_NODE"
 
 // nodeSpec says what a node process is.
 type nodeSpec struct{ URL, Cluster, ID, Log string }
@@ -42,37 +37,18 @@ type said struct {
 	Offline *time.Time `json:",omitempty"`
 	Online  *time.Time `json:",omitempty"`
 	// Left says that Leave has returned nil.
-	Left  bool   `json:",omitempty"`
-	Error string `json:",omitempty"`
+	Left bool `json:",omitempty"`
 }
 
 // period is a time.
 type period struct{ From, To time.Time }
 
-// nodeMain is the main of a node process: it follows the cluster, changes its
+// runNode is the main of a node process: it follows the cluster, changes its
 // metadata now and then, and tells all that it sees, until its input ends or
 // says "leave".
-func nodeMain(spec string) int {
+func runNode(s nodeSpec) error {
 	signal.Ignore(syscall.SIGHUP) // a stopped process gets it if the test runs in the background of a shell that ends
-	var mu sync.Mutex
-	out := json.NewEncoder(os.Stdout)
-	say := func(line said) {
-		mu.Lock()
-		defer mu.Unlock()
-		_ = out.Encode(line)
-	}
-	if err := runNode(spec, say); err != nil {
-		say(said{Error: err.Error()})
-		return 1
-	}
-	return 0
-}
-
-func runNode(spec string, say func(said)) error {
-	var s nodeSpec
-	if err := json.Unmarshal([]byte(spec), &s); err != nil {
-		return err
-	}
+	say := func(line said) { natstest.Report(line) }
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var log *slog.Logger
@@ -98,9 +74,8 @@ func runNode(spec string, say func(said)) error {
 	defer cancel()
 	follow(ctx, &wg, n, say)
 	wg.Go(func() { chat(ctx, n) })
-	in := bufio.NewScanner(os.Stdin)
-	for in.Scan() {
-		switch in.Text() {
+	for order := range natstest.Input() {
+		switch order {
 		case "dump":
 			say(said{Self: n.Self().Incarnation, Whole: tableOf(n.View())})
 		case "leave":
@@ -113,7 +88,7 @@ func runNode(spec string, say func(said)) error {
 			return nil
 		}
 	}
-	return in.Err()
+	return nil
 }
 
 // joined is a node that has joined; NATS may be away for a while.
@@ -213,17 +188,5 @@ func chat(ctx context.Context, n *cluster.Node) {
 		// NATS may be away; the next one will do.
 		_ = n.SetMetadata(limited, map[string]string{"n": strconv.Itoa(i)})
 		cancel()
-	}
-}
-
-// scan passes on each line of a process, until its end.
-func scan(r io.Reader, take func(said)) {
-	dec := json.NewDecoder(r)
-	for {
-		var line said
-		if dec.Decode(&line) != nil {
-			return
-		}
-		take(line)
 	}
 }

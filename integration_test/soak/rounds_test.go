@@ -179,7 +179,7 @@ func (c *crowd) round(t *testing.T, round int, begin func(), lasts time.Duration
 	begin()
 	time.Sleep(time.Second) // The fault lasts for a fixed time.
 	p := victim.proc
-	p.kill()
+	p.Kill()
 	<-p.done
 	crashed := time.Now()
 	if len(c.world.servers) == 1 {

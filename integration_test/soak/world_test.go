@@ -4,13 +4,9 @@ package soak_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -54,11 +50,10 @@ type node struct {
 
 // process is one process of a node.
 type process struct {
-	cmd   *exec.Cmd
-	stdin io.WriteCloser
-	run   *run
-	seer  *seer
-	done  chan struct{}
+	*natstest.Child
+	run  *run
+	seer *seer
+	done chan struct{} // closed when the history has its exit
 }
 
 func newWorld(t *testing.T, name string, servers []*natstest.Server, nodes int) *world {
@@ -119,45 +114,20 @@ func (w *world) spawn(n *node) {
 	if *logs != "" {
 		spec.Log = filepath.Join(*logs, w.name+"-"+n.id+".log")
 	}
-	data, err := json.Marshal(spec)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), nodeEnv+"="+string(data))
-	cmd.Stderr = os.Stderr
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		w.t.Fatal(err)
-	}
 	now := time.Now()
-	if err := cmd.Start(); err != nil {
-		w.t.Fatal(err)
-	}
-	p := &process{
-		cmd: cmd, stdin: stdin, done: make(chan struct{}),
-		run: &run{id: n.id, begin: now}, seer: &seer{id: n.id, begin: now},
-	}
+	p := &process{run: &run{id: n.id, begin: now}, seer: &seer{id: n.id, begin: now}, done: make(chan struct{})}
 	w.mu.Lock()
 	w.history.runs = append(w.history.runs, p.run)
 	w.history.seers = append(w.history.seers, p.seer)
 	w.mu.Unlock()
+	p.Child = natstest.SpawnJSON(w.t, natstest.Role(spec), func(line said) { w.take(p.seer, p.run, line) })
 	go func() {
 		defer close(p.done)
-		scan(stdout, func(line said) { w.take(p.seer, p.run, line) })
-		_ = cmd.Wait()
+		<-p.Done()
 		w.ended(p, time.Now())
 	}()
-	w.t.Cleanup(func() { p.kill(); <-p.done })
 	n.proc = p
 }
-
-// kill is SIGKILL.
-func (p *process) kill() { _ = p.cmd.Process.Kill() }
 
 // ended notes the end of a process, if nothing earlier was noted.
 func (w *world) ended(p *process, at time.Time) {
@@ -198,9 +168,6 @@ func (w *world) take(s *seer, r *run, line said) {
 		r.lives = append(r.lives, line.Self)
 	}
 	r.left = r.left || line.Left
-	if line.Error != "" {
-		w.logf("%s: %s", s.id, line.Error)
-	}
 }
 
 // there tells whether the node has a process that has joined.
@@ -328,7 +295,7 @@ func (w *world) dump(ctx context.Context, observers map[string]*cluster.Node) {
 	w.mu.Unlock()
 	for _, n := range w.nodes {
 		if n.proc != nil {
-			_, _ = fmt.Fprintln(n.proc.stdin, "dump") // one that has just ended answers nothing
+			n.proc.Send("dump") // one that has just ended answers nothing
 		}
 	}
 	for ctx.Err() == nil {

@@ -56,17 +56,13 @@ func testFaults(t *testing.T, db *database) {
 		t.Logf("%5.1f s: %s", time.Since(begin).Seconds(), fault)
 		switch fault {
 		case "kill a worker":
-			w.kill()
+			w.process.Kill()
 			rest(2000)
 			w.start(t)
 		case "stop a worker":
-			if err := natstest.Pause(w.cmd.Process); err != nil {
-				t.Error(err)
-			}
+			w.process.Pause()
 			rest(8000)
-			if err := natstest.Resume(w.cmd.Process); err != nil {
-				t.Error(err)
-			}
+			w.process.Resume()
 		case "kill a NATS server":
 			server.Kill()
 			rest(3000)
@@ -80,7 +76,7 @@ func testFaults(t *testing.T, db *database) {
 			}
 		case "kill all workers":
 			for _, w := range workers {
-				w.kill()
+				w.process.Kill()
 			}
 			for _, w := range workers {
 				w.start(t)
@@ -88,7 +84,7 @@ func testFaults(t *testing.T, db *database) {
 		}
 	}
 	for _, w := range workers { // some of them between a commit and what follows
-		w.kill()
+		w.process.Kill()
 		w.Idle = true
 		w.start(t)
 	}

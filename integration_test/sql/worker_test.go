@@ -3,14 +3,11 @@ package sql_test
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -27,8 +24,8 @@ type worker struct {
 	Relay   string // the name of the database
 	Idle    bool   // it only handles messages
 
-	log *os.File
-	cmd *exec.Cmd
+	log     *os.File
+	process *natstest.Child
 }
 
 // accounts is how many rows the transactions change.
@@ -53,45 +50,22 @@ func (w *worker) start(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			w.kill()
 			if text, _ := os.ReadFile(w.log.Name()); t.Failed() {
 				t.Logf("log of %s:\n%s", w.ID, text[max(0, len(text)-20_000):])
 			}
 			_ = w.log.Close()
 		})
 	}
-	spec, err := json.Marshal(w)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.cmd = natstest.Command(t.Context(), string(spec))
-	w.cmd.Stdout, w.cmd.Stderr = w.log, w.log
-	stdin, err := w.cmd.StdinPipe() // it ends with the test on every system
-	if err == nil {
-		err = w.cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = stdin
-}
-
-func (w *worker) kill() {
-	if w.cmd != nil {
-		_ = w.cmd.Process.Kill()
-		_ = w.cmd.Wait()
-	}
+	cmd := natstest.Role(*w)
+	cmd.Stderr = w.log
+	w.process = natstest.Spawn(t, cmd)
 }
 
 // work is the main of a worker.
-func work(spec string) error {
-	var w worker
-	if err := json.Unmarshal([]byte(spec), &w); err != nil {
-		return err
-	}
+func work(w worker) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin)
+		natstest.AwaitEndOfInput()
 		cancel()
 	}()
 	db, err := w.DB.open()

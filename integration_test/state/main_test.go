@@ -6,10 +6,7 @@
 package state_test
 
 import (
-	"context"
 	"flag"
-	"fmt"
-	"os"
 	"testing"
 	"time"
 
@@ -19,10 +16,7 @@ import (
 var lasts = flag.Duration("for", 5*time.Second, "how long servers and processes fail")
 
 func TestMain(m *testing.M) {
-	if url := os.Getenv(workerEnv); url != "" {
-		fmt.Println(work(context.Background(), url)) // this process is a worker of a test
-		os.Exit(1)
-	}
+	natstest.AsRole(work)
 	natstest.Long(map[string]string{"for": "30s"})
 	natstest.Main(m)
 }

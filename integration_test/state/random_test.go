@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -40,7 +41,7 @@ func TestRandomFaults(t *testing.T) {
 		}
 		stores[i] = s
 	}
-	workers := []*worker{startWorker(t, c.URL()), startWorker(t, c.URL()), startWorker(t, c.URL())}
+	workers := []*natstest.Child{startWorker(t, c.URL()), startWorker(t, c.URL()), startWorker(t, c.URL())}
 	if err := nodes[0].Wait(ctx, func(v cluster.View) bool { return len(v.Handlers(entry{}.Kind())) == len(workers) }); err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +126,7 @@ func TestRandomFaults(t *testing.T) {
 		}
 	}
 	for _, w := range workers {
-		w.kill()
+		w.Kill()
 	}
 	final, complaints := check()
 	for _, c := range complaints[:min(len(complaints), 20)] {
@@ -175,7 +176,7 @@ func join(t *testing.T, c *natstest.Cluster, i int) *cluster.Node {
 }
 
 // fail kills or stops one server or process after the other, partitions the servers, or forces a leader election.
-func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*worker) {
+func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*natstest.Child) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(natstest.Seed(), 0))                                        //nolint:gosec // the same for each seed
 	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
@@ -205,13 +206,14 @@ func fail(ctx context.Context, t *testing.T, c *natstest.Cluster, workers []*wor
 			_, _ = operator.RequestWithContext(limited, "$JS.API.STREAM.LEADER.STEPDOWN.KV_catga-state_test_journals", nil) // there may be none
 			cancel()
 		case "kill a worker":
-			workers[i].kill()
+			workers[i].Kill()
 			upTo(time.Second)
 			workers[i] = startWorker(t, c.URL())
 		case "stop a worker":
-			if natstest.Pause(workers[i].cmd.Process) == nil {
+			if runtime.GOOS != "windows" {
+				workers[i].Pause()
 				upTo(9 * time.Second) // the others take its work after 4 to 6 s
-				_ = natstest.Resume(workers[i].cmd.Process)
+				workers[i].Resume()
 			}
 		}
 	}

@@ -2,18 +2,14 @@ package state_test
 
 import (
 	"context"
-	"fmt"
-	"io"
-	"os"
-	"os/exec"
 	"testing"
 
 	"github.com/catga/catga-go/cluster"
+	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/state"
 )
 
-// workerEnv makes the test binary a worker, with the URL of its NATS.
-const workerEnv = "CATGA_STATE_WORKER"
+type workerSpec struct{ URL string }
 
 // journal is a value that tells everything that has changed it.
 type journal []string
@@ -24,8 +20,9 @@ type entry struct{ Line string }
 func (entry) Kind() string { return "journal.entry" }
 
 // work handles entries until its input ends.
-func work(ctx context.Context, url string) error {
-	nc, err := cluster.Dial(ctx, url)
+func work(spec workerSpec) error {
+	ctx := context.Background()
+	nc, err := cluster.Dial(ctx, spec.URL)
 	if err != nil {
 		return err
 	}
@@ -44,33 +41,14 @@ func work(ctx context.Context, url string) error {
 	if err := n.Join(ctx); err != nil {
 		return err
 	}
-	_, err = io.Copy(io.Discard, os.Stdin)
-	return fmt.Errorf("the test has ended (%w)", err)
+	natstest.AwaitEndOfInput()
+	return nil
 }
 
 func add(line string) func(*journal) error {
 	return func(j *journal) error { *j = append(*j, line); return nil }
 }
 
-// worker is a process that handles entries.
-type worker struct{ cmd *exec.Cmd }
-
-func startWorker(t *testing.T, url string) *worker {
-	t.Helper()
-	w := &worker{exec.Command(os.Args[0])}
-	w.cmd.Env = append(os.Environ(), workerEnv+"="+url)
-	w.cmd.Stderr = os.Stderr
-	if _, err := w.cmd.StdinPipe(); err != nil { // it ends with this process
-		t.Fatal(err)
-	}
-	if err := w.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(w.kill)
-	return w
-}
-
-func (w *worker) kill() {
-	_ = w.cmd.Process.Kill()
-	_ = w.cmd.Wait() // says that it was killed, or that it has ended before
+func startWorker(t *testing.T, url string) *natstest.Child {
+	return natstest.Spawn(t, natstest.Role(workerSpec{url}))
 }

@@ -3,6 +3,7 @@ package natstest
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -153,9 +154,7 @@ func (c *Child) Unread() []string {
 
 // Send writes a line to the child's standard input.
 func (c *Child) Send(line string) {
-	c.t.Helper()
-	_, err := fmt.Fprintln(c.stdin, line)
-	c.reportError("write to", err)
+	_, _ = fmt.Fprintln(c.stdin, line) // If the child has exited, Await and Wait report why.
 }
 
 // CloseInput closes the child's standard input.
@@ -163,10 +162,16 @@ func (c *Child) CloseInput() {
 	_ = c.stdin.Close() // It is already closed if the child has exited.
 }
 
+// Signal sends a signal unless the child has exited, and does not wait. Windows supports only os.Kill.
+func (c *Child) Signal(sig os.Signal) {
+	c.t.Helper()
+	c.reportError("signal", c.cmd.Process.Signal(sig))
+}
+
 // Terminate sends SIGTERM, and does not wait. It fails the test on Windows.
 func (c *Child) Terminate() {
 	c.t.Helper()
-	c.reportError("terminate", c.cmd.Process.Signal(syscall.SIGTERM))
+	c.Signal(syscall.SIGTERM)
 }
 
 // Pause suspends the child: its sockets stay open, and nothing answers. It fails the test on Windows.
@@ -183,7 +188,7 @@ func (c *Child) Resume() {
 
 func (c *Child) reportError(verb string, err error) {
 	c.t.Helper()
-	if err != nil {
+	if err != nil && !errors.Is(err, os.ErrProcessDone) {
 		c.t.Errorf("natstest: %s process %d: %v", verb, c.PID(), err)
 	}
 }

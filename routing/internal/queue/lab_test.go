@@ -1,14 +1,11 @@
 package queue_test
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -32,9 +29,7 @@ const cluster = "test"
 var errNo = errors.New("no")
 
 func TestMain(m *testing.M) {
-	if role := strings.Fields(os.Getenv("NODE")); len(role) > 0 {
-		playNode(role[0], role[1], role[2])
-	}
+	natstest.AsRole(playNode)
 	natstest.Main(m)
 }
 
@@ -101,71 +96,19 @@ func handle(f func(context.Context, *handler.Message) error) handler.Func {
 	}
 }
 
-// node is a node in a process of its own. Its lines are the ids of the messages that it begins
-// and has handled.
-type node struct {
-	cmd   *exec.Cmd
-	lines chan string
-}
+type nodeSpec struct{ URL, ID string }
 
-func startNode(t testing.TB, url, id string, work time.Duration) *node {
+// startNode starts a node in a process of its own, which prints the ID of each message that it begins.
+func startNode(t testing.TB, url, id string) *natstest.Child {
 	t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), fmt.Sprintf("NODE=%s %s %v", url, id, work))
-	cmd.Stderr = os.Stderr
-	must(cmd.StdinPipe()) // it ends with this process
-	// With StdoutPipe, Wait would discard the last lines of a killed node, and their messages would seem lost.
-	out, in, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd.Stdout = in
-	if err := errors.Join(cmd.Start(), in.Close()); err != nil {
-		t.Fatal(err)
-	}
-	p := &node{cmd, make(chan string, 1<<18)}
-	go func() {
-		defer out.Close()
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			p.lines <- lines.Text()
-		}
-		close(p.lines)
-	}()
-	t.Cleanup(p.kill)
-	if line := <-p.lines; line != "ready" {
-		t.Fatalf("node %s: %q", id, line)
-	}
+	p := natstest.Spawn(t, natstest.Role(nodeSpec{url, id}))
+	p.Await("ready")
 	return p
 }
 
-func (p *node) kill() {
-	_ = p.cmd.Process.Kill()
-	_ = p.cmd.Wait()
-}
-
-// await waits until the node has printed n lines with the prefix.
-func (p *node) await(t testing.TB, prefix string, n int) {
-	t.Helper()
-	for end := time.After(20 * time.Second); n > 0; {
-		select {
-		case line := <-p.lines:
-			if strings.HasPrefix(line, prefix) {
-				n--
-			}
-		case <-end:
-			t.Fatalf("%d lines are missing: %s", n, prefix)
-		}
-	}
-}
-
 // playNode is the process. "slow" in an id runs until the end, "poison" kills the node.
-func playNode(url, id, work string) {
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin)
-		os.Exit(1)
-	}()
-	took := must(time.ParseDuration(work))
-	nc := must(nats.Connect(url, nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond), nats.ReconnectBufSize(-1), nats.RetryOnFailedConnect(true)))
+func playNode(spec nodeSpec) error {
+	nc := must(nats.Connect(spec.URL, nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond), nats.ReconnectBufSize(-1), nats.RetryOnFailedConnect(true)))
 	k := handler.New(handler.Kind{Name: "k", Concurrency: 32, Retries: 1, MinBackoff: 200 * time.Millisecond, Handle: handle(func(ctx context.Context, m *handler.Message) error {
 		fmt.Println("run", m.ID)
 		switch {
@@ -173,22 +116,19 @@ func playNode(url, id, work string) {
 			os.Exit(1)
 		case strings.Contains(m.ID, "slow"):
 			<-ctx.Done()
-		case strings.Contains(m.ID, "bad"):
-			return errNo
 		}
-		time.Sleep(took) // Simulate the work.
-		fmt.Println("ran", m.ID)
 		return nil
 	})})
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // a NATS server may be down
 	defer cancel()
-	s := must(msgstore.Open(ctx, nc, config{Node: id}.store()))
+	s := must(msgstore.Open(ctx, nc, config{Node: spec.ID}.store()))
 	q := queue.New(s, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 	fmt.Println("ready")
 	if err := errors.Join(q.Prepare(ctx), q.Start(ctx)); err != nil {
-		panic(err)
+		return err
 	}
-	select {}
+	natstest.AwaitEndOfInput()
+	return nil
 }
 
 // runs counts how often each message was run.

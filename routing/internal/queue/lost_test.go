@@ -23,13 +23,15 @@ import (
 func TestReleaseOfAKilledNode(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
-	lost := startNode(t, url, "lost", 0)
+	lost := startNode(t, url, "lost")
 	q := open(t, url, config{Node: "sender"})
 	for i := range 10 {
 		send(t, q, msgstore.Any, fmt.Sprint("slow", i))
 	}
-	lost.await(t, "run", 10)
-	lost.kill()
+	for range 10 {
+		lost.Await("run")
+	}
+	lost.Kill()
 	finish := make(chan struct{})
 	var ran runs
 	for _, id := range []string{"a", "b"} {
@@ -114,12 +116,12 @@ func TestMailboxOfALostNode(t *testing.T) {
 	for name, mail := range map[string]queue.Mail{"keep": queue.Keep, "move": queue.Move, "dead letter": queue.Dead} {
 		t.Run(name, func(t *testing.T) {
 			url := natstest.Start(t).URL()
-			lost := startNode(t, url, "lost", 0)
+			lost := startNode(t, url, "lost")
 			var ran runs
 			q := join(t, url, "a", ran.kind())
 			send(t, q, msgstore.Node("lost"), "slow")
-			lost.await(t, "run", 1)
-			lost.kill()
+			lost.Await("run")
+			lost.Kill()
 			send(t, q, msgstore.Node("lost"), "x")
 			if mail == queue.Keep {
 				start := time.Now()
@@ -152,14 +154,14 @@ func TestMailboxOfALostNode(t *testing.T) {
 func TestReleaseWhileAllPlacesAreBusy(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
-	lost := startNode(t, url, "lost", 0)
+	lost := startNode(t, url, "lost")
 	q := open(t, url, config{Node: "sender"})
 	send(t, q, msgstore.Any, "slow")
-	lost.await(t, "run slow", 1)
+	lost.Await("run slow")
 	var ran runs
 	finish := make(chan struct{})
 	join(t, url, "a", handler.Kind{Handle: handle(func(_ context.Context, m *handler.Message) error { ran.add(m.ID); <-finish; return nil })})
-	lost.kill()
+	lost.Kill()
 	for i := range 40 {
 		send(t, q, msgstore.Any, fmt.Sprint(i))
 	}
@@ -306,14 +308,14 @@ func TestElectionWhileOldMessagesRun(t *testing.T) {
 func TestReleaseWhileANodeLosesItsConnection(t *testing.T) {
 	t.Parallel()
 	url := natstest.Start(t).URL()
-	lost := startNode(t, url, "lost", 0)
+	lost := startNode(t, url, "lost")
 	send(t, open(t, url, config{Node: "sender"}), msgstore.Any, "slow")
-	lost.await(t, "run slow", 1)
+	lost.Await("run slow")
 	var ran runs
 	join(t, url, "a", ran.kind())
 	proxy := natstest.NewProxy(t, url)
 	join(t, proxy.URL(), "b", ran.kind())
-	lost.kill()
+	lost.Kill()
 	begin := time.Now()
 	for ran.of("slow") == 0 && time.Since(begin) < 12*time.Second {
 		time.Sleep(time.Second) // Disconnect once a second.
@@ -331,9 +333,9 @@ func TestPoison(t *testing.T) {
 	q := open(t, url, config{Node: "sender"})
 	send(t, q, msgstore.Any, "poison")
 	for range 8 {
-		p := startNode(t, url, "n", 0)
-		p.await(t, "run poison", 1)
-		_ = p.cmd.Wait()
+		p := startNode(t, url, "n")
+		p.Await("run poison")
+		_ = p.Wait()
 		if err := q.Release(t.Context(), "k"); err != nil {
 			t.Fatal(err)
 		}

@@ -1,14 +1,8 @@
 package recovery_test
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
-	"os/exec"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,26 +15,21 @@ import (
 	"github.com/catga/catga-go/routing/internal/queue"
 )
 
-const childURL = "RECOVERY_TEST_URL"
+type nodeSpec struct{ URL string }
 
 func TestMain(m *testing.M) {
-	if url := os.Getenv(childURL); url != "" {
-		go playNode(url)
-		_, _ = io.Copy(io.Discard, os.Stdin) // until the test ends
-		return
-	}
+	natstest.AsRole(playNode)
 	natstest.Main(m)
 }
 
-// playNode is the node "lost". It prints a line for each message that it begins to run, and never
-// ends.
-func playNode(url string) {
+// playNode is the node "lost". It prints a line for each message that it begins to run, and finishes none.
+func playNode(spec nodeSpec) error {
 	must := func(err error) {
 		if err != nil {
 			panic(err)
 		}
 	}
-	nc, err := nats.Connect(url)
+	nc, err := nats.Connect(spec.URL)
 	must(err)
 	k := handler.New(handler.Kind{Name: "k", Concurrency: 100, Handle: func(ctx context.Context, m *handler.Message) (handler.Answer, error) {
 		fmt.Println(m.ID)
@@ -52,6 +41,8 @@ func playNode(url string) {
 	q := queue.New(s, queue.Config{Kinds: map[string]*handler.Runner{"k": k}})
 	must(q.Prepare(context.Background()))
 	must(q.Start(context.Background()))
+	natstest.AwaitEndOfInput()
+	return nil
 }
 
 // A process is killed with messages in its handlers, and its NATS server may be killed with it. All
@@ -63,7 +54,9 @@ func TestKilledProcess(t *testing.T) {
 			c := &cluster{view: newView(), dial: func() *nats.Conn { return natstest.Dial(t, server.URL()) }, ran: map[string][]string{}}
 			a := c.join(t, "a", queue.Keep, "k")
 			a.Kinds["k"].Pause()
-			lost := c.startProcess(t, server.URL())
+			process := natstest.Spawn(t, natstest.Role(nodeSpec{server.URL()}))
+			lost := members.Member{ID: "lost", Token: "t", Kinds: []string{"k"}, Mail: string(queue.Move)}
+			c.set(lost)
 			var ids []string
 			for i := range 50 {
 				work, mail := fmt.Sprint("work ", i), fmt.Sprint("mail ", i)
@@ -72,17 +65,15 @@ func TestKilledProcess(t *testing.T) {
 				ids = append(ids, work, mail)
 			}
 			for range ids { // all of them run
-				if !lost.lines.Scan() {
-					t.Fatal("the process ended")
-				}
+				process.Next()
 			}
-			lost.kill()
+			process.Kill()
 			if killServer {
 				server.Kill()
 			}
 			a.Kinds["k"].Resume()
 			lost.State = members.Lost
-			c.set(lost.Member)
+			c.set(lost)
 			if killServer {
 				server.Restart(t)
 			}
@@ -96,29 +87,4 @@ func TestKilledProcess(t *testing.T) {
 			}
 		})
 	}
-}
-
-// process is the node "lost" in a process of its own.
-type process struct {
-	members.Member
-	lines *bufio.Scanner
-	kill  func()
-}
-
-func (c *cluster) startProcess(t *testing.T, url string) *process {
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), childURL+"="+url)
-	cmd.Stderr = os.Stderr
-	_, err := cmd.StdinPipe() // it ends with this process
-	stdout, err2 := cmd.StdoutPipe()
-	if err := errors.Join(err, err2, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
-	p := &process{members.Member{ID: "lost", Token: "t", Kinds: []string{"k"}, Mail: string(queue.Move)}, bufio.NewScanner(stdout), sync.OnceFunc(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})}
-	t.Cleanup(p.kill)
-	c.set(p.Member)
-	return p
 }
