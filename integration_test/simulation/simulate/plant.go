@@ -63,6 +63,7 @@ type location struct {
 
 func findFunction(files overlay, dir, function string) (location, error) {
 	var found []location
+	name := function[strings.IndexByte(function, '.')+1:]
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
 			return err
@@ -70,6 +71,9 @@ func findFunction(files overlay, dir, function string) (location, error) {
 		text, err := files.read(path)
 		if err != nil {
 			return err
+		}
+		if !strings.Contains(text, " "+name+"(") && !strings.Contains(text, " "+name+"[") {
+			return nil // Parsing every file for every bug would take seconds.
 		}
 		positions := token.NewFileSet()
 		file, err := parser.ParseFile(positions, path, text, parser.SkipObjectResolution)
