@@ -26,6 +26,7 @@ func Main(m *testing.M, after ...func()) {
 	}
 	flag.Parse()
 	deferExamples()
+	collectRarely()
 	// Otherwise the clock for access times stops after each server, and the next one would start it
 	// inside a bubble.
 	ats.Register()

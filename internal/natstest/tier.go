@@ -2,6 +2,7 @@ package natstest
 
 import (
 	"flag"
+	"os"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -34,6 +35,14 @@ func deferExamples() {
 	}
 	skip := flag.Lookup("test.skip").Value
 	_ = skip.Set(strings.TrimSuffix("^Example|"+skip.String(), "|")) // Any string is valid.
+}
+
+// collectRarely spends memory to save CPU time in the quick tier. Each bubble begins with an empty heap, which a starting
+// server would otherwise have collected several times. Other runs keep the default, because some tests measure memory.
+func collectRarely() {
+	if inQuickTier() && os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(800)
+	}
 }
 
 var inQuickTier = sync.OnceValue(func() bool {
