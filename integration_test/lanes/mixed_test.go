@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"os/exec"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,7 +27,10 @@ func (l *pauseLog) Write(line []byte) (int, error) {
 // The IDs decide which node is the dispatcher, so swapping them gives each version that role.
 func TestPauseBesideAnOlderNodeHoldsOrIsReported(t *testing.T) {
 	natstest.Scenario(t)
-	older := buildWorker(t, releasetest.Fourth, "lanes")
+	older, err := releasetest.BuildProgram(t.TempDir(), releasetest.Fourth, "", "testdata/worker", "lanes")
+	if err != nil {
+		t.Fatal(err)
+	}
 	if pauseBeside(t, older, "a", "b") == pauseBeside(t, older, "b", "a") {
 		t.Error("the pause must hold under the newer dispatcher, and be reported under the older one")
 	}
@@ -44,12 +48,12 @@ func pauseBeside(t *testing.T, older, olderID, newerID string) (isReported bool)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	url := natstest.Start(t).URL()
-	defer startWorker(t, older, url, olderID, &ledger{handled: map[string]int{}}).kill()
+	defer natstest.Spawn(t, exec.Command(older, url, olderID)).Kill()
 	nc, err := cluster.Dial(ctx, url)
 	must(err)
 	defer nc.Close()
 	var log pauseLog
-	n, err := cluster.New(nc, cluster.Config{Cluster: "faults", Node: newerID, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	n, err := cluster.New(nc, cluster.Config{Cluster: "shop", Node: newerID, Log: slog.New(slog.NewTextHandler(&log, nil))})
 	must(err)
 	defer n.Close()
 	cluster.Handle(n, func(context.Context, *cluster.Msg[task]) error { return nil },

@@ -4,139 +4,128 @@ package loss_test
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// fault does one random thing to the nodes or the servers. At most two nodes
-// and one server are away at a time.
-func (w *world) fault(random *rand.Rand) {
+// injectFaults causes random faults until done reports true, and then waits until all servers and nodes are back.
+func (w *world) injectFaults(limit time.Duration, done func() bool) {
+	random := dice{rand.New(rand.NewPCG(natstest.Seed(), 1))}
+	next := time.Now().Add(time.Second) // The first fault strikes work in progress.
+	w.wait("the load is complete", limit, func() bool {
+		if time.Now().After(next) {
+			// Each fault has its own source, so that skipping it does not change the later ones.
+			if fault := (dice{rand.New(rand.NewPCG(random.Uint64(), 0))}); random.IntN(5) == 0 {
+				w.breakServer(fault)
+			} else {
+				w.breakNode(fault)
+			}
+			next = time.Now().Add(random.seconds(0.1, 1.1))
+		}
+		return done()
+	})
+	w.logf("no more faults after %v", w.faults)
+	w.wait("the servers are back", formed, func() bool { return !w.down })
+	w.awaitNodes("all nodes are back", (*node).isUp)
+}
+
+type dice struct{ *rand.Rand }
+
+func (d dice) seconds(from, to float64) time.Duration {
+	return time.Duration((from + d.Float64()*(to-from)) * float64(time.Second))
+}
+
+// breakNode kills, pauses or restarts a node, unless two are already away. Rarely, it kills all nodes.
+func (w *world) breakNode(random dice) {
 	n := w.nodes[random.IntN(len(w.nodes))]
-	kinds := 12
-	if w.routes != nil {
-		kinds = 14
-	}
-	which := random.IntN(kinds)
-	between := func(a, b time.Duration) time.Duration { return a + time.Duration(random.Int64N(int64(b-a))) }
-	short, long, back := between(300*time.Millisecond, 2*time.Second), between(7*time.Second, 9*time.Second), between(0, time.Second)
-	if which >= 12 {
-		w.partition(w.servers[random.IntN(len(w.servers))], which == 12, between(time.Second, 8*time.Second))
+	running := slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n.busy })
+	if !n.isUp() || len(w.nodes)-len(running) >= 2 {
 		return
 	}
-	if which >= 10 {
-		w.serverFault(random.IntN(len(w.servers)), which == 10, back)
-		return
-	}
-	busy := 0
-	for _, other := range w.nodes {
-		if other.busy {
-			busy++
-		}
-	}
-	if n.busy || busy >= 2 || n.proc == nil || !w.is(&n.proc.joined) {
-		return
-	}
-	n.busy = true
-	p := n.proc
-	switch {
-	case which < 4:
-		w.note("killed", n.id)
-		p.kill(w)
-		w.after(back, func() {
-			<-p.done
-			w.spawn(n)
-			n.busy = false
-		})
-	case which < 6:
-		w.stop(n, "stopped for a moment", short)
-	case which < 7:
-		w.stop(n, "stopped for long", long)
-	default:
+	switch which := random.IntN(21); {
+	case which < 8 || n.Exited():
+		w.killNode(n, random.seconds(0, 1))
+	case which < 12:
+		w.pauseNode(n, "paused briefly", random.seconds(0.3, 2))
+	case which < 14:
+		w.pauseNode(n, "paused for long", random.seconds(7, 9))
+	case which < 20:
 		w.note("left", n.id)
-		w.leave(p)
-		w.comeBack(n)
-	}
-}
-
-// comeBack starts a node again when its process has left.
-func (w *world) comeBack(n *node) {
-	select {
-	case <-n.proc.done:
-		if !w.is(&n.proc.left) {
-			w.t.Errorf("%s has not left", n.id)
-		}
-		w.spawn(n)
-		n.busy = false
+		n.busy = true
+		n.leave(n.Child)
+		w.when(n.Done(), func() {
+			w.checkNodes()
+			n.start()
+		})
 	default:
-		w.after(20*time.Millisecond, func() { w.comeBack(n) })
+		for _, n := range running {
+			w.killNode(n, random.seconds(0, 1))
+		}
 	}
 }
 
-func (w *world) stop(n *node, what string, d time.Duration) {
+func (w *world) killNode(n *node, lasts time.Duration) {
+	w.note("killed", n.id)
+	n.busy = true
+	n.Kill()
+	w.after(lasts, n.start)
+}
+
+func (w *world) pauseNode(n *node, what string, lasts time.Duration) {
 	w.note(what, n.id)
-	if err := natstest.Pause(n.proc.cmd.Process); err != nil {
-		w.t.Error(err)
-	}
-	w.after(d, func() {
-		if err := natstest.Resume(n.proc.cmd.Process); err != nil {
-			w.t.Error(err)
-		}
+	n.busy = true
+	n.Pause()
+	w.after(lasts, func() {
+		n.Resume()
 		n.busy = false
 	})
 }
 
-// serverFault kills or stops a server, which is back after a while.
-func (w *world) serverFault(i int, kill bool, back time.Duration) {
-	if w.down {
+// breakServer kills, stops, pauses or partitions a server, unless the previous one is not healthy yet. Otherwise a
+// cluster of three could lose two servers.
+func (w *world) breakServer(random dice) {
+	if w.down || time.Now().Before(w.calmUntil) {
 		return
 	}
 	w.down = true
-	s := w.servers[i]
-	if kill {
+	s := w.nats.Servers[random.IntN(*servers)]
+	lasts := random.seconds(0, 2)
+	repair := func() { s.RestartNoWait(w.t) }
+	kinds := 5
+	if *servers == 1 {
+		kinds = 3
+	}
+	switch which := random.IntN(kinds); which {
+	case 0:
 		w.note("server killed", s.Name())
 		s.Kill()
-	} else {
+	case 1:
 		w.note("server stopped", s.Name())
 		s.Stop(w.t)
-	}
-	w.after(back, func() {
-		s.RestartNoWait(w.t)
-		w.awaitRecovery(s)
-	})
-}
-
-// partition cuts a server off from the others for the given time, while its clients stay connected.
-func (w *world) partition(s *natstest.Server, silent bool, lasts time.Duration) {
-	if w.down {
-		return
-	}
-	w.down = true
-	w.note("server partitioned", s.Name())
-	heal := w.routes.Partition(s, silent)
-	w.after(lasts, func() {
-		heal()
-		w.awaitRecovery(s)
-	})
-}
-
-// awaitRecovery allows the next server fault once s is healthy. Otherwise a cluster of three could lose two servers.
-func (w *world) awaitRecovery(s *natstest.Server) {
-	healthy := make(chan struct{})
-	go func() {
-		defer close(healthy)
-		s.WaitReady(w.t)
-	}()
-	w.backUp(healthy)
-}
-
-func (w *world) backUp(healthy <-chan struct{}) {
-	select {
-	case <-healthy:
-		w.down = false
+	case 2:
+		w.note("server paused", s.Name())
+		s.Pause()
+		lasts, repair = random.seconds(0, 5), s.Resume
 	default:
-		w.after(20*time.Millisecond, func() { w.backUp(healthy) })
+		// The server keeps its clients. The others elect a leader after 4 to 9 s, and stale reads begin then.
+		w.note("server partitioned", s.Name())
+		lasts, repair = random.seconds(1, 15), w.nats.Partition(s, which == 3)
 	}
+	w.after(lasts, func() {
+		repair()
+		healthy := make(chan struct{})
+		go func() {
+			defer close(healthy)
+			s.WaitReady(w.t)
+		}()
+		w.t.Cleanup(func() { <-healthy })
+		w.when(healthy, func() {
+			w.down = false
+			w.calmUntil = time.Now().Add(random.seconds(0, 4)) // Otherwise, hardly any work could be done.
+		})
+	})
 }
 
 func (w *world) note(what, whom string) {

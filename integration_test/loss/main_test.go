@@ -1,39 +1,57 @@
 //go:build long
 
-// Package loss_test sends durable messages to all kinds of targets from and to
-// real processes that are killed, stopped and restarted, on NATS servers that
-// are killed, restarted and partitioned, and then holds what became of every message against
-// what its sender was told.
+// Package loss_test runs workloads on real processes that are killed, paused and restarted, and on NATS servers that are
+// also partitioned. It then compares what the handlers have done with what the callers were told.
 //
-//	go test -tags long ./integration_test/loss -messages 2000                               # a few seconds
-//	go test -tags long ./integration_test/loss -v -timeout 0 -messages 100000 -servers 3    # many, on three servers
-//	go test -tags long ./integration_test/loss -keyed -messages 1000000 -rate 3000 -timeout 0       # all with keys
-//	go test -tags long ./integration_test/loss -seed 42                                     # the same faults again
+//	go test -tags long ./integration_test/loss           # a few seconds of each test, on one server
+//	go test -tags long ./integration_test/loss -long     # 30 s of each on three servers, beside the previous release
+//	go test -tags long ./integration_test/loss -seed 42  # the same faults again
+//	go test -tags long ./integration_test/loss -v -timeout 0 -run Jobs -for 5m -servers 3
+//	go test -tags long ./integration_test/loss -v -timeout 0 -run NothingIsLost -keyed -messages 1000000 -rate 3000
 //
-// The servers sync their files as nats-server does by default: a process that
-// is killed loses nothing that it has written, only a power cut would.
+// world_test.go starts the servers and the processes, node_test.go is their program, and faults_test.go breaks them. The
+// other files are the workloads.
+//
+// The servers sync their files as nats-server does by default. A killed process loses nothing that it has written; only a
+// power cut would.
 package loss_test
 
 import (
 	"flag"
-	"os"
 	"testing"
+	"time"
 
 	"github.com/catga/catga-go/internal/natstest"
 )
 
 var (
-	messages = flag.Int("messages", 2000, "how many are sent")
-	servers  = flag.Int("servers", 1, "how many NATS servers there are, 1 or 3")
-	rate     = flag.Int("rate", 1000, "how many are sent in a second")
-	keyed    = flag.Bool("keyed", false, "all messages have keys")
-	logs     = flag.String("logs", "", "a folder for the logs of the nodes")
+	servers = flag.Int("servers", 1, "the number of NATS servers, 1 or 3")
+	logs    = flag.String("logs", "", "a directory for the logs of the nodes, and for the journals of a failed test")
+
+	messages = flag.Int("messages", 2000, "how many messages TestNothingIsLost sends")
+	rate     = flag.Int("rate", 1000, "how many messages it sends per second")
+	keyed    = flag.Bool("keyed", false, "whether all its messages have keys")
+
+	duration = flag.Duration("for", 5*time.Second, "how long the other tests inject faults")
+	release  = flag.Bool("release", false, "whether they add workers of the previous release")
 )
 
 func TestMain(m *testing.M) {
-	if spec := os.Getenv(nodeEnv); spec != "" {
-		os.Exit(nodeMain(spec)) // this process is a node of a test
-	}
-	natstest.Long(map[string]string{"messages": "30000", "servers": "3"})
+	natstest.AsRole(runNode)
+	natstest.Long(map[string]string{"messages": "30000", "for": "30s", "servers": "3", "release": "true"})
 	natstest.Main(m)
+}
+
+func TestJobsAndWorkflowsSurviveFaults(t *testing.T) {
+	w := newWorld(t, "jobs", "workflows")
+	w.addReleasedStepWorker()
+	w.runWorkloads(startJobs, startWorkflows)
+	checkSteps(w)
+}
+
+func TestEventsTopicsAndLanesSurviveFaults(t *testing.T) {
+	w := newWorld(t, "events", "lanes")
+	createForeignStream(w)
+	w.addReleasedLaneWorkers() // They have no subscription, but forward delayed events and take part in failover.
+	w.runWorkloads(startEvents, startTopics, startLanes)
 }

@@ -3,95 +3,229 @@
 package loss_test
 
 import (
-	"cmp"
-	"encoding/json"
-	"fmt"
-	"io"
+	"context"
+	"errors"
+	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/releasetest"
 )
 
-// world is one run: servers, nodes, and what is known of them.
+const (
+	clusterName = "shop"
+	// formed bounds the time until all nodes have joined, or are back.
+	formed = 2 * time.Minute
+	// settled bounds the time from then until all work is done.
+	settled = 3 * time.Minute
+)
+
+// zones has the nodes that every world begins with.
+var zones = map[string]string{"n0": "x", "n1": "x", "n2": "y", "n3": "y", "n4": "z"}
+
+// world is the servers and the nodes of one test. Only the test's goroutine changes it.
 type world struct {
-	t       *testing.T
-	dir     string // of the histories
-	servers []*natstest.Server
-	routes  *natstest.Cluster // nil with a single server
-	zones   map[string]string
-	nodes   []*node
-	rate    float64 // of one node
-	begin   time.Time
+	t        *testing.T
+	dir      string // has the journals
+	nats     *natstest.Cluster
+	handlers []string
+	nodes    []*node
+	begin    time.Time
 
-	agenda []appointment
-	down   bool // a server is not back yet
-	faults map[string]int
+	agenda    []appointment
+	down      bool      // a server is not back yet
+	calmUntil time.Time // no server fails before then
+	faults    map[string]int
 
-	mu    sync.Mutex // everything below, and what processes say
-	sent  int
-	there map[string]int64
-	files []string
+	sent    atomic.Int64   // by the nodes
+	clients sync.WaitGroup // the goroutines of the workloads that return after the last fault
 }
 
-// node is a name; its processes come and go.
+// node is a sequence of processes, of which Child is the latest.
 type node struct {
-	id   string
-	life int
-	proc *process
-	busy bool // something is done to it
+	*natstest.Child
+	id    string
+	life  int
+	busy  bool // a fault is in progress
+	spawn func() *natstest.Child
+	leave func(*natstest.Child)
+
+	released      bool // Such a node reports nothing, and may exit with an error while NATS is unavailable.
+	joined, quiet atomic.Bool
+	firstJoin     atomic.Int64 // ns
 }
 
-// process is one process of a node.
-type process struct {
-	id    string
-	cmd   *exec.Cmd
-	stdin io.WriteCloser
-	done  chan struct{}
+// newWorld starts the servers, and prepares nodes with the named handlers.
+func newWorld(t *testing.T, handlers ...string) *world {
+	w := &world{t: t, dir: t.TempDir(), handlers: handlers, begin: time.Now(), faults: map[string]int{}}
+	t.Cleanup(func() {
+		if t.Failed() && *logs != "" {
+			w.must(os.CopyFS(filepath.Join(*logs, t.Name()), os.DirFS(w.dir)))
+		}
+	})
+	if *servers == 1 {
+		w.nats = &natstest.Cluster{Servers: []*natstest.Server{natstest.Start(t)}}
+	} else {
+		w.nats = natstest.StartPartitionable(t, *servers)
+	}
+	for _, id := range slices.Sorted(maps.Keys(zones)) {
+		w.addNode(id)
+	}
+	return w
+}
 
-	// Guarded by the world's mutex.
-	joined, quiet, left, killed bool
+// addNode adds a node of the working tree, and does not start it.
+func (w *world) addNode(id string) *node {
+	n := &node{id: id, leave: (*natstest.Child).CloseInput}
+	n.spawn = func() *natstest.Child {
+		cmd := natstest.Role(nodeSpec{
+			ID: id, Life: n.life, URL: w.nats.URL(), Handlers: w.handlers, Journals: w.dir, Logs: *logs,
+			Seed: natstest.Seed() + uint64(n.life)<<8 + uint64(id[1]), //nolint:gosec // never negative
+			Rate: float64(*rate) / float64(len(zones)), Keyed: *keyed,
+		})
+		cmd.Stderr = w.t.Output()
+		return natstest.SpawnJSON(w.t, cmd, func(r report) {
+			switch {
+			case r.Sent:
+				w.sent.Add(1)
+			case r.Quiet:
+				n.quiet.Store(true)
+			default:
+				n.firstJoin.CompareAndSwap(0, r.Joined)
+				n.joined.Store(true)
+			}
+		})
+	}
+	w.nodes = append(w.nodes, n)
+	return n
+}
+
+// buildReleased builds a program against the previous release.
+func (w *world) buildReleased(src string, tags ...string) string {
+	program, err := releasetest.BuildProgram(w.t.TempDir(), releasetest.Previous, "", src, tags...)
+	w.must(err)
+	return program
+}
+
+// start starts the node's next process, and does not wait for it to join.
+func (n *node) start() {
+	n.life++
+	n.joined.Store(n.released)
+	n.Child = n.spawn()
+	n.busy = false
+}
+
+func (n *node) isUp() bool { return !n.busy && n.joined.Load() }
+
+func (w *world) startNodes() {
+	for _, n := range w.nodes {
+		n.start()
+	}
+	w.awaitNodes("all nodes have joined", (*node).isUp)
+}
+
+func (w *world) awaitNodes(what string, ok func(*node) bool) {
+	w.t.Helper()
+	w.wait(what, formed, func() bool {
+		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !ok(n) })
+	})
+	w.logf("%s", what)
+}
+
+// checkNodes fails the test if a process of the working tree has exited with an error.
+func (w *world) checkNodes() {
+	for _, n := range w.nodes {
+		if !n.released && n.Exited() && n.Wait() != nil {
+			w.t.Fatalf("%s has exited: %v", n.id, n.Wait())
+		}
+	}
+}
+
+// newClient returns a node in this process that prefers server i. enter is Join or Observe.
+func (w *world) newClient(id string, i int, enter func(*cluster.Node, context.Context) error) *cluster.Node {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), formed)
+	defer cancel()
+	urls := strings.Split(w.nats.URL(), ",")
+	i %= len(urls)
+	nc, err := cluster.Dial(ctx, strings.Join(slices.Concat(urls[i:], urls[:i]), ","), nats.DontRandomize())
+	w.must(err)
+	w.t.Cleanup(nc.Close)
+	n, err := cluster.New(nc, cluster.Config{Cluster: clusterName, Node: id})
+	w.must(err)
+	w.t.Cleanup(func() { _ = n.Close() })
+	w.must(enter(n, ctx))
+	return n
+}
+
+// A workload starts clients in w.clients, which begin new work for as long as active reports true. verify is called once
+// they have returned and all faults are repaired.
+type workload func(ctx context.Context, w *world, active func() bool) (verify func())
+
+// runWorkloads starts the nodes, and runs the workloads concurrently under the same faults.
+func (w *world) runWorkloads(workloads ...workload) {
+	w.startNodes()
+	ctx, cancel := context.WithTimeout(w.t.Context(), 2**duration+formed+settled)
+	defer w.clients.Wait()
+	defer cancel()
+	loading, stopLoad := context.WithCancel(ctx)
+	defer stopLoad()
+	var checks []func()
+	for _, start := range workloads {
+		checks = append(checks, start(ctx, w, func() bool { return loading.Err() == nil }))
+	}
+	w.after(*duration, stopLoad)
+	w.injectFaults(*duration+formed, func() bool { return loading.Err() != nil })
+	w.clients.Wait()
+	for _, verify := range checks {
+		verify()
+	}
+	w.checkNodes()
+}
+
+// settle waits until ok holds, or until it should have. The caller reports what is missing.
+func (w *world) settle(ok func() bool) {
+	for end := time.Now().Add(settled); !ok() && time.Now().Before(end); w.checkNodes() {
+		time.Sleep(250 * time.Millisecond) // The backlog drains.
+	}
+}
+
+// readJournal returns the complete lines of a journal.
+func (w *world) readJournal(name string) []string {
+	text, err := os.ReadFile(filepath.Join(w.dir, name))
+	if !errors.Is(err, os.ErrNotExist) {
+		w.must(err)
+	}
+	lines := strings.Split(string(text), "\n")
+	return lines[:len(lines)-1]
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) logf(format string, args ...any) {
+	w.t.Helper()
+	w.t.Logf("%7.2fs "+format, append([]any{time.Since(w.begin).Seconds()}, args...)...)
 }
 
 // appointment is something to do at a time.
 type appointment struct {
 	at time.Time
 	do func()
-}
-
-const clusterName = "loss"
-
-func newWorld(t *testing.T) *world {
-	t.Helper()
-	var nats []*natstest.Server
-	var routes *natstest.Cluster
-	if *servers == 1 {
-		nats = append(nats, natstest.Start(t))
-	} else {
-		routes = natstest.StartPartitionable(t, *servers)
-		nats = routes.Servers
-	}
-	w := &world{
-		t: t, dir: t.TempDir(), servers: nats, routes: routes, begin: time.Now(),
-		zones:  map[string]string{"n0": "x", "n1": "x", "n2": "y", "n3": "y", "n4": "z"},
-		faults: map[string]int{}, there: map[string]int64{},
-	}
-	w.rate = float64(*rate) / float64(len(w.zones))
-	for i := range len(w.zones) {
-		w.nodes = append(w.nodes, &node{id: fmt.Sprintf("n%d", i)})
-	}
-	return w
-}
-
-func (w *world) logf(format string, args ...any) {
-	w.t.Helper()
-	w.t.Logf("%7.2fs "+format, append([]any{time.Since(w.begin).Seconds()}, args...)...)
 }
 
 // after makes an appointment.
@@ -109,174 +243,24 @@ func (w *world) keep() {
 	}
 }
 
-func (w *world) urls() string {
-	var urls []string
-	for _, s := range w.servers {
-		urls = append(urls, s.URL())
-	}
-	return strings.Join(urls, ",")
-}
-
-// spawn starts a process of a node and does not wait for it to join.
-func (w *world) spawn(n *node) {
-	n.life++
-	spec := nodeSpec{
-		URL: w.urls(), Cluster: clusterName, ID: n.id, Life: n.life, Zones: w.zones, Rate: w.rate, Keyed: *keyed,
-		Seed:    natstest.Seed() + uint64(n.life)<<8 + uint64(n.id[1]), //nolint:gosec // never negative
-		History: filepath.Join(w.dir, fmt.Sprintf("%s-%d", n.id, n.life)),
-	}
-	if *logs != "" {
-		spec.Log = filepath.Join(*logs, n.id+".log")
-	}
-	data, err := json.Marshal(spec)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), nodeEnv+"="+string(data))
-	cmd.Stderr = os.Stderr
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		w.t.Fatal(err)
-	}
-	p := &process{id: n.id, cmd: cmd, stdin: stdin, done: make(chan struct{})}
-	n.proc = p
-	w.mu.Lock()
-	w.files = append(w.files, spec.History)
-	w.mu.Unlock()
-	go func() {
-		defer close(p.done)
-		dec := json.NewDecoder(stdout)
-		for {
-			var line said
-			if dec.Decode(&line) != nil {
-				break
-			}
-			w.take(p, line)
-		}
-		err := cmd.Wait()
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if !p.killed && err != nil {
-			w.t.Errorf("%s: the process has ended: %v", p.id, err)
-		}
-	}()
-	w.t.Cleanup(func() {
-		p.kill(w)
-		<-p.done
-	})
-}
-
-// take hears a line of a process.
-func (w *world) take(p *process, line said) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.sent += line.Sent
-	switch {
-	case line.Joined != 0:
-		p.joined = true
-		if _, again := w.there[p.id]; !again {
-			w.there[p.id] = line.Joined
-		}
-	case line.Quiet:
-		p.quiet = true
-	case line.Left:
-		p.left = true
-	case line.Error != "":
-		w.t.Errorf("%s: %s", p.id, line.Error)
-	}
-}
-
-func (p *process) kill(w *world) {
-	w.mu.Lock()
-	p.killed = true
-	w.mu.Unlock()
-	_ = p.cmd.Process.Kill()
-}
-
-// tell writes a line to the process.
-func (w *world) tell(p *process, line string) {
-	if _, err := fmt.Fprintln(p.stdin, line); err != nil {
-		w.t.Errorf("%s: %v", p.id, err)
-	}
-}
-
-// leave makes the node leave, and its process end.
-func (w *world) leave(p *process) {
-	w.tell(p, "leave")
-	_ = p.stdin.Close() // the process ends after it has left
-}
-
-// is reads a flag of the process.
-func (w *world) is(flag *bool) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return *flag
-}
-
 // wait keeps the appointments until ok holds.
 func (w *world) wait(what string, limit time.Duration, ok func() bool) {
 	w.t.Helper()
-	end := time.Now().Add(limit)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		w.keep()
-		if ok() {
-			return
+	for end := time.Now().Add(limit); !ok(); w.keep() {
+		if time.Now().After(end) {
+			w.t.Fatalf("not within %v: %s", limit, what)
 		}
-		select {
-		case now := <-tick.C:
-			if now.After(end) {
-				w.t.Fatalf("not within %v: %s", limit, what)
-			}
-		case <-w.t.Context().Done():
-			return
-		}
+		time.Sleep(20 * time.Millisecond) // This is the resolution of the agenda.
+		w.checkNodes()
 	}
 }
 
-// everybody reports whether ok holds for the process of every node.
-func (w *world) everybody(ok func(*process) bool) bool {
-	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.busy || n.proc == nil || !ok(n.proc) })
-}
-
-// summary says what the run was like.
-func (w *world) summary(h *history) string {
-	outcomes, runs, twice, dead := map[outcome]int{}, 0, 0, 0
-	for id := range h.sends {
-		outcomes[h.outcomeOf(id)]++
-		for _, n := range h.handled[id] {
-			runs += n
-			twice += n - 1
-		}
-		for _, n := range h.dead[id] {
-			dead += n
-		}
+// when makes an appointment for the time when done is closed.
+func (w *world) when(done <-chan struct{}, do func()) {
+	select {
+	case <-done:
+		do()
+	default:
+		w.after(20*time.Millisecond, func() { w.when(done, do) })
 	}
-	reasons := map[string]int{}
-	for _, r := range h.results {
-		if r.Outcome != stored {
-			reasons[cut(r.Reason)]++
-		}
-	}
-	text := fmt.Sprintf("%d sent: %v; handled %d times, %d of them repeats; %d dead letters; faults %v", len(h.sends), outcomes, runs, twice, dead, w.faults)
-	lines := make([]string, 0, len(reasons))
-	for reason, n := range reasons {
-		lines = append(lines, fmt.Sprintf("\n\t%d x %s", n, reason))
-	}
-	slices.SortFunc(lines, cmp.Compare[string])
-	return text + strings.Join(lines, "")
-}
-
-// cut is the part of a reason that many share.
-func cut(reason string) string {
-	return reason[:min(len(reason), 90)]
 }

@@ -1,4 +1,4 @@
-// Command worker handles the messages of the fault test, and prints the ID of each one that succeeds. With the build tag
+// Command worker handles the tasks of the lane tests, and prints the ID of each one that succeeds. With the build tag
 // lanes, it has limits.
 package main
 
@@ -36,7 +36,7 @@ func run(ctx context.Context, url, id string) error {
 		return err
 	}
 	defer nc.Close()
-	node, err := cluster.New(nc, cluster.Config{Cluster: "faults", Node: id})
+	node, err := cluster.New(nc, cluster.Config{Cluster: "shop", Node: id})
 	if err != nil {
 		return err
 	}
@@ -48,8 +48,8 @@ func run(ctx context.Context, url, id string) error {
 		_, err := fmt.Println(m.ID)
 		return err
 	}, options...)
-	if err := node.Join(ctx); err != nil {
-		return err
+	for node.Join(ctx) != nil {
+		time.Sleep(100 * time.Millisecond) // NATS may be unavailable.
 	}
 	_, _ = io.Copy(io.Discard, os.Stdin)
 	return node.Leave(ctx)

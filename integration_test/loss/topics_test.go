@@ -1,6 +1,6 @@
 //go:build long
 
-package topics_test
+package loss_test
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -34,51 +33,49 @@ type seen struct {
 	text string
 }
 
-// Whatever NATS servers do, each follower sees exactly what is stored, in that order. What a sender knows to be stored is
-// there, and nothing is there twice.
-func TestFollowersSeeWhatIsStored(t *testing.T) {
-	c := natstest.StartCluster(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), *lasts+4*time.Minute)
-	defer cancel()
+// startTopics sends to topics, and follows them through each server.
+func startTopics(ctx context.Context, w *world, active func() bool) (verify func()) {
 	nodes := make([]*cluster.Node, 3)
 	for i := range nodes {
-		nodes[i] = join(t, c, i)
+		nodes[i] = w.newClient(fmt.Sprint("chat-", i), i, (*cluster.Node).Join)
 	}
+	keepAll(ctx, w.t, nodes[0])
 
-	keepAll(ctx, t, nodes[0])
-
-	var following, sending sync.WaitGroup
+	var following sync.WaitGroup
+	w.t.Cleanup(following.Wait)
 	followers := make([][]seen, 5*topics)
 	for i := range followers {
 		f := follower{node: nodes[i/topics%len(nodes)], topic: topic(i % topics), slow: i/topics == 3, restless: i/topics == 4}
-		following.Go(func() { followers[i] = f.run(ctx, t) })
+		following.Go(func() { followers[i] = f.run(ctx, w.t) })
 	}
-	stop := make(chan struct{})
 	sent := make([][]string, senders)
 	for i := range senders {
-		sending.Go(func() { sent[i] = send(ctx, t, nodes[i%len(nodes)], fmt.Sprint("sender ", i), stop) })
+		w.clients.Go(func() { sent[i] = sendLines(ctx, w.t, nodes[i%len(nodes)], fmt.Sprint("sender ", i), active) })
 	}
-	fail(t, c)
-	close(stop)
-	sending.Wait()
-	for i := range topics {
-		if err := nodes[0].Send(ctx, cluster.Topic(topic(i)), line{}); err != nil {
-			t.Fatal(err)
+	return func() {
+		for i := range topics {
+			w.must(nodes[0].Send(ctx, cluster.Topic(topic(i)), line{}))
 		}
+		following.Wait()
+		checkTopics(ctx, w, nodes[0].Conn(), slices.Concat(sent...), followers)
 	}
-	following.Wait()
+}
 
+// checkTopics checks that each follower has seen exactly the stored messages in their order, that they include every
+// confirmed send, and that none is stored twice.
+func checkTopics(ctx context.Context, w *world, nc *nats.Conn, sent []string, followers [][]seen) {
+	t := w.t
 	times := map[string]int{}
 	stored := make([][]seen, topics)
 	for i := range stored {
-		stored[i] = readTopic(ctx, t, nodes[0].Conn(), topic(i))
+		stored[i] = readTopic(ctx, t, nc, topic(i))
 		for _, m := range stored[i] {
 			if times[m.text]++; times[m.text] > 1 && m.text != "" {
 				natstest.Violationf(t, "%s is stored %d times", m.text, times[m.text])
 			}
 		}
 	}
-	for _, text := range slices.Concat(sent...) {
+	for _, text := range sent {
 		if times[text] == 0 {
 			natstest.Violationf(t, "%s is not stored", text)
 		}
@@ -92,30 +89,10 @@ func TestFollowersSeeWhatIsStored(t *testing.T) {
 			natstest.Violationf(t, "follower %d has seen %d messages of %d; from number %d on %v, stored are %v", i, len(got), len(want), at, got[at:min(at+3, len(got))], want[at:min(at+3, len(want))])
 		}
 	}
-	t.Logf("%d messages", len(times))
+	w.logf("topics: %d messages", len(times))
 }
 
 func topic(i int) string { return fmt.Sprint("room.", i) }
-
-// join makes a node that prefers one of the servers.
-func join(t *testing.T, c *natstest.Cluster, i int) *cluster.Node {
-	t.Helper()
-	urls := strings.Split(c.URL(), ",")
-	nc, err := cluster.Dial(t.Context(), strings.Join(slices.Concat(urls[i:], urls[:i]), ","), nats.DontRandomize())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(nc.Close)
-	n, err := cluster.New(nc, cluster.Config{Cluster: "test", Node: fmt.Sprint("n", i)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = n.Close() })
-	if err := n.Join(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	return n
-}
 
 // keepAll lets topics keep all messages, so that all can be compared in the end.
 func keepAll(ctx context.Context, t *testing.T, n *cluster.Node) {
@@ -130,7 +107,7 @@ func keepAll(ctx context.Context, t *testing.T, n *cluster.Node) {
 		t.Fatal(err)
 	}
 	natstest.Eventually(t, "the stream is larger", func() bool {
-		s, err := js.Stream(ctx, "catga_test_TOPICS")
+		s, err := js.Stream(ctx, "catga_shop_TOPICS")
 		if err != nil {
 			return false
 		}
@@ -139,29 +116,6 @@ func keepAll(ctx context.Context, t *testing.T, n *cluster.Node) {
 		_, err = js.UpdateStream(ctx, c)
 		return err == nil
 	})
-}
-
-// fail kills or suspends one server after the other.
-func fail(t *testing.T, c *natstest.Cluster) {
-	random := rand.New(rand.NewPCG(natstest.Seed(), 0))
-	upTo := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) } // Faults occur at random times.
-	kills, stops := 0, 0
-	for end := time.Now().Add(*lasts); time.Now().Before(end); {
-		s := c.Servers[random.IntN(len(c.Servers))]
-		if random.IntN(3) == 0 {
-			stops++
-			s.Pause()
-			upTo(4 * time.Second)
-			s.Resume()
-		} else {
-			kills++
-			s.Kill()
-			upTo(3 * time.Second)
-			s.Restart(t)
-		}
-		upTo(5 * time.Second)
-	}
-	t.Logf("%d kills, %d stops", kills, stops)
 }
 
 // follower sees a topic from its beginning to its end. A restless one leaves again and again, and comes back.
@@ -194,14 +148,10 @@ func (f follower) run(ctx context.Context, t *testing.T) (all []seen) {
 	return all
 }
 
-// send sends messages to all topics, and returns those that are stored for sure.
-func send(ctx context.Context, t *testing.T, n *cluster.Node, name string, stop <-chan struct{}) (stored []string) {
-	for i := 0; ; i++ {
-		select {
-		case <-stop:
-			return stored
-		case <-time.After(time.Duration(rand.IntN(20)) * time.Millisecond):
-		}
+// sendLines sends messages to all topics, and returns those that are stored for sure.
+func sendLines(ctx context.Context, t *testing.T, n *cluster.Node, name string, active func() bool) (stored []string) {
+	for i := 0; active(); i++ {
+		time.Sleep(rand.N(20 * time.Millisecond)) // This paces the load.
 		m := line{fmt.Sprint(name, " ", i)}
 		err := n.Send(ctx, cluster.Topic(topic(rand.IntN(topics))), m)
 		switch {
@@ -211,13 +161,14 @@ func send(ctx context.Context, t *testing.T, n *cluster.Node, name string, stop 
 			t.Error(err)
 		}
 	}
+	return stored
 }
 
 // readTopic returns the stored messages of a topic.
 func readTopic(ctx context.Context, t *testing.T, nc *nats.Conn, topic string) (all []seen) {
 	t.Helper()
 	for from := uint64(1); ; {
-		m, ok, err := read.Get(ctx, nc, "catga_test_TOPICS", read.Query{Seq: from, NextBySubj: "catga.test.topic." + topic})
+		m, ok, err := read.Get(ctx, nc, "catga_shop_TOPICS", read.Query{Seq: from, NextBySubj: "catga.shop.topic." + topic})
 		if err != nil {
 			t.Fatal(err)
 		}

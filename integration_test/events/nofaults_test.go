@@ -1,5 +1,0 @@
-//go:build !long
-
-package events_test
-
-func prepareFaults() {}
