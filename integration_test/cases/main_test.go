@@ -2,6 +2,8 @@
 // nats-server takes longer than running them. The prefix of a file names its topic:
 //
 //   - crowds: many concurrent callers, many dead letters and oversized input stay cheap, counted in requests and bytes.
+//   - events: Publish and Subscribe.
+//   - lanes: flow control.
 //   - roundtrips: the sequential round trips of common operations. Computing and storing take no fake time, so the
 //     duration of an operation is a count that does not depend on the machine.
 //   - sharing: the slots of a SharedLimit, and a kind that is sent before its first worker has joined.
@@ -23,7 +25,7 @@ type note struct{ Text string }
 
 func (note) Kind() string { return "note" }
 
-func check(t *testing.T, errs ...error) {
+func check(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)

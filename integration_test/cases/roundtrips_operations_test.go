@@ -16,8 +16,8 @@ import (
 )
 
 type (
-	task     struct{ Reports bool } // With Reports, the handler tells the test that it has started.
-	event    task
+	probe    struct{ Reports bool } // With Reports, the handler tells the test that it has started.
+	event    probe
 	query    struct{}
 	workflow struct {
 		Steps int
@@ -25,7 +25,7 @@ type (
 	}
 )
 
-func (task) Kind() string     { return "task" }
+func (probe) Kind() string    { return "task" }
 func (event) Kind() string    { return "event" }
 func (query) Kind() string    { return "query" }
 func (query) Returns(int)     {}
@@ -42,7 +42,7 @@ type pair struct {
 func newPair(s site) *pair {
 	p := &pair{site: s, client: s.newNode("client"), reached: make(chan struct{}, 1)}
 	worker := s.newNode("worker")
-	cluster.Handle(worker, func(_ context.Context, m *cluster.Msg[task]) error { return p.report(m.Body.Reports) })
+	cluster.Handle(worker, func(_ context.Context, m *cluster.Msg[probe]) error { return p.report(m.Body.Reports) })
 	cluster.Subscribe(worker, "group", func(_ context.Context, m *cluster.Msg[event]) error { return p.report(m.Body.Reports) })
 	cluster.HandleCall(worker, func(context.Context, *cluster.Msg[query]) (int, error) { return 1, nil })
 	jobs.Handle(worker, p.runWorkflow)
@@ -135,15 +135,15 @@ func TestRoundTripsOfMessages(t *testing.T) {
 	runSite(t, func(s site) {
 		p := newPair(s)
 		ctx, n := s.ctx, p.client
-		batch := slices.Repeat([]cluster.Message{task{}}, 32)
-		send := func() error { return n.Send(ctx, cluster.Any(), task{}) }
+		batch := slices.Repeat([]cluster.Message{probe{}}, 32)
+		send := func() error { return n.Send(ctx, cluster.Any(), probe{}) }
 		deliver := func(to cluster.Target) func() error {
-			return func() error { return p.awaitHandler(n.Send(ctx, to, task{Reports: true})) }
+			return func() error { return p.awaitHandler(n.Send(ctx, to, probe{Reports: true})) }
 		}
 		p.pinAll([]operation{
 			{"Send", 1, send},
-			{"Send with Unique", 1, func() error { return n.Send(ctx, cluster.Any(), task{}, cluster.Unique(rand.Text())) }},
-			{"Send with After", 2, func() error { return n.Send(ctx, cluster.Any(), task{}, cluster.After(time.Hour)) }},
+			{"Send with Unique", 1, func() error { return n.Send(ctx, cluster.Any(), probe{}, cluster.Unique(rand.Text())) }},
+			{"Send with After", 2, func() error { return n.Send(ctx, cluster.Any(), probe{}, cluster.After(time.Hour)) }},
 			{"Publish", 1, func() error { return n.Publish(ctx, event{}) }},
 			{"from Send to the handler", 1, deliver(cluster.Any())},
 			{"the same for a node", 1, deliver(cluster.To("worker"))},

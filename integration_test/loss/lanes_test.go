@@ -21,7 +21,7 @@ type task struct {
 
 func (task) Kind() string { return "lane.task" }
 
-// handleLanes does what ../lanes/testdata/worker does. Only two nodes do so, or a released one would seldom dispatch.
+// handleLanes does what testdata/lanes does. Only two nodes do so, or a released one would seldom dispatch.
 func handleLanes(n *cluster.Node, s nodeSpec) {
 	if zones[s.ID] != "x" {
 		return
@@ -49,7 +49,7 @@ func (w *world) addReleasedLaneWorkers() {
 		return
 	}
 	for i, tags := range [][]string{{"lanes"}, nil} {
-		program := w.buildReleased("../lanes/testdata/worker", tags...)
+		program := w.buildReleased("testdata/lanes", tags...)
 		n := &node{id: fmt.Sprint("old", i), released: true, leave: (*natstest.Child).CloseInput}
 		n.spawn = func() *natstest.Child {
 			cmd := exec.Command(program, w.nats.URL(), fmt.Sprint(n.id, "-", n.life))

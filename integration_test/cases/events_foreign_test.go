@@ -1,4 +1,4 @@
-package events_test
+package cases_test
 
 import (
 	"context"
@@ -63,7 +63,7 @@ func (f *foreignStream) publish(bodies ...string) {
 	}
 }
 
-func (f *foreignStream) expect(want ...int) {
+func (f *foreignStream) expectEvents(want ...int) {
 	f.t.Helper()
 	if f.c.Settle(); !slices.Equal(f.seen, want) {
 		f.t.Fatalf("handled %v, want %v", f.seen, want)
@@ -78,14 +78,14 @@ func TestForeignStreams(t *testing.T) {
 			f := newForeignStream(t, retention)
 			n := f.join("billing-1")
 			f.publish(`{"N":1}`, "not JSON", `{"N":2}`, "")
-			f.expect(1, 2)
+			f.expectEvents(1, 2)
 			check(t, n.Leave(t.Context()))
 			f.publish(`{"N":3}`)
 			if s := subscription(t, f.node, "billing.from.ORDERS"); s.Lag != 1 || s.Oldest.IsZero() || s.Lost != 0 {
 				t.Errorf("while the group is down: %+v", s)
 			}
 			f.join("billing-2")
-			f.expect(1, 2, 3)
+			f.expectEvents(1, 2, 3)
 			if dead := f.c.DeadLetters(); len(dead) != 2 || dead[0].ID != "ORDERS/2" && dead[1].ID != "ORDERS/2" {
 				t.Errorf("dead letters: %+v", dead)
 			}
@@ -102,15 +102,15 @@ func TestAForeignStreamIsRewoundAndSkipped(t *testing.T) {
 	f.publish(`{"N":1}`)
 	n := f.join("billing-1")
 	f.publish(`{"N":2}`)
-	f.expect(2)
+	f.expectEvents(2)
 	check(t, f.node.RewindGroup(t.Context(), "billing", time.Time{}, "ORDERS"))
-	f.expect(2, 1, 2)
+	f.expectEvents(2, 1, 2)
 	check(t, n.Leave(t.Context()))
 	f.publish(`{"N":3}`)
 	check(t, f.node.SkipGroup(t.Context(), "billing", time.Time{}))
 	f.publish(`{"N":4}`)
 	f.join("billing-1")
-	f.expect(2, 1, 2, 4)
+	f.expectEvents(2, 1, 2, 4)
 }
 
 func TestAnExistingConsumerKeepsItsPosition(t *testing.T) {
@@ -123,7 +123,7 @@ func TestAnExistingConsumerKeepsItsPosition(t *testing.T) {
 	check(t, err)
 	check(t, m.DoubleAck(t.Context()))
 	f.join("billing-1")
-	f.expect(2, 3, 4, 5)
+	f.expectEvents(2, 3, 4, 5)
 }
 
 func TestADeletedConsumerKeepsItsBacklogAndFilter(t *testing.T) {
@@ -133,14 +133,14 @@ func TestADeletedConsumerKeepsItsBacklogAndFilter(t *testing.T) {
 	check(t, err)
 	n := f.join("billing-1")
 	f.publish(`{"N":1}`)
-	f.expect(1)
+	f.expectEvents(1)
 	check(t, n.Leave(t.Context()))
 	f.publish(`{"N":2}`)
 	_, err = f.js.Publish(t.Context(), "orders.18", []byte(`{"N":-1}`))
 	check(t, errors.Join(err, f.js.DeleteConsumer(t.Context(), "ORDERS", "billing")))
 	f.join("billing-2")
 	f.publish(`{"N":3}`)
-	f.expect(1, 2, 3)
+	f.expectEvents(1, 2, 3)
 }
 
 // The crashed dispatcher had finished message 5, but the consumer now stops after two unfinished messages.
@@ -157,7 +157,7 @@ func TestATakeoverGetsPastMaxAckPending(t *testing.T) {
 		return true
 	}))
 	f.join("billing-2")
-	f.expect(1, 2, 3, 4, 5)
+	f.expectEvents(1, 2, 3, 4, 5)
 }
 
 func TestAConsumerWithoutRedeliveriesFailsJoin(t *testing.T) {
@@ -242,7 +242,7 @@ func TestAnAdoptedConsumerLosesItsDeliveryLimit(t *testing.T) {
 	check(t, err)
 	f.join("billing-1")
 	f.publish(`{"N":1}`)
-	f.expect(1)
+	f.expectEvents(1)
 	info, err := consumer.Info(t.Context())
 	if err != nil || info.Config.MaxDeliver != -1 || info.Config.FilterSubject != "orders.17" {
 		t.Errorf("the consumer is %+v: %v", info, err)

@@ -1,4 +1,4 @@
-package events_test
+package cases_test
 
 import (
 	"context"
@@ -59,7 +59,7 @@ func TestAReplayedEventWaitsForItsSubscription(t *testing.T) {
 		check(t, errors.Join(n.Leave(t.Context()), operator.Unsubscribe(t.Context(), "billing", "order.placed")))
 		check(t, operator.DeadLetters().Replay(t.Context(), letter.Seq))
 		c.Node("n", on[placed]("billing"))
-		expect[placed](t, c, "billing 1")
+		expectEvents[placed](t, c, "billing 1")
 	})
 }
 
@@ -88,7 +88,7 @@ func TestANewSubscriptionRepeatsNoRunningEvent(t *testing.T) {
 			t.Errorf("%d handlers are running with a limit of 1", runs.Load())
 		}
 		close(release)
-		expect[placed](t, c, "billing 1")
-		expect[paid](t, c, "billing 2", "billing 3")
+		expectEvents[placed](t, c, "billing 1")
+		expectEvents[paid](t, c, "billing 2", "billing 3")
 	})
 }

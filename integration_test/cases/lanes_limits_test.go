@@ -1,4 +1,4 @@
-package lanes
+package cases_test
 
 import (
 	"errors"
@@ -14,7 +14,7 @@ import (
 )
 
 func TestRateLimitCoversAnyLanesAndRetries(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.join("a b", cluster.RateLimit(20, time.Second))
 		w.send(n, cluster.Any(), 30, task{})
 		w.send(n, cluster.Lane("x"), 20, task{Fails: 1})
@@ -33,7 +33,7 @@ func TestRateLimitCoversAnyLanesAndRetries(t *testing.T) {
 }
 
 func TestQuietLaneDoesNotWaitForABacklog(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.join("a b", cluster.PerLane(nil), cluster.Concurrency(2))
 		const duration = 100 * time.Millisecond
 		w.send(n, cluster.Lane("noisy"), 1000, task{Sleep: duration})
@@ -58,7 +58,7 @@ func TestWeightsDivideSlotsAndRate(t *testing.T) {
 		"3 slots": cluster.Concurrency(3), "16 slots": nil, "rate": cluster.RateLimit(100, time.Second),
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFakeTime(t, func(t *testing.T, w *world) {
+			inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 				n := w.join("a", limit, cluster.PerLane(func(lane string) cluster.LaneLimit {
 					return cluster.LaneLimit{Weight: len(lane)}
 				}))
@@ -84,7 +84,7 @@ func TestWeightsDivideSlotsAndRate(t *testing.T) {
 }
 
 func TestChangedLimitAppliesToQueuedMessages(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		var upgraded atomic.Bool
 		n := w.join("a", cluster.PerLane(func(string) cluster.LaneLimit {
 			if upgraded.Load() {
@@ -111,7 +111,7 @@ func TestChangedLimitAppliesToQueuedMessages(t *testing.T) {
 }
 
 func TestFailingPerLaneHoldsOnlyNewLanes(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		var fixed atomic.Bool
 		release := make(chan struct{})
 		n := w.join("a", cluster.PerLane(func(lane string) cluster.LaneLimit {
@@ -144,7 +144,7 @@ func TestFailingPerLaneHoldsOnlyNewLanes(t *testing.T) {
 }
 
 func TestAdvanceRefillsTokenBuckets(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n, begin := w.join("a", cluster.RateLimit(1, time.Hour), sameLimit(cluster.LaneLimit{Rate: 1, Per: time.Hour})), time.Now()
 		if err := n.Schedule(t.Context(), "s", "@every 2h", task{}, cluster.SendTo(cluster.Lane("x"))); err != nil {
 			t.Fatal(err)
@@ -157,7 +157,7 @@ func TestAdvanceRefillsTokenBuckets(t *testing.T) {
 }
 
 func TestBypassedLimitsAreLogged(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.join("a", cluster.RateLimit(10, time.Second), sameLimit(cluster.LaneLimit{}))
 		w.join("b", cluster.RateLimit(20, time.Second), sameLimit(cluster.LaneLimit{}))
 		w.send(n, cluster.Lane("x"), 5, task{Sleep: time.Second})
@@ -178,7 +178,7 @@ func TestBypassedLimitsAreLogged(t *testing.T) {
 }
 
 func TestOverviewNamesClusterLimitAndFailingKeys(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.join("a", cluster.ClusterLimit(2))
 		begin := time.Now()
 		if err := n.Send(t.Context(), cluster.Key("stuck"), task{Fails: 99}, cluster.ID("first")); err != nil {
@@ -205,7 +205,7 @@ func TestOverviewNamesClusterLimitAndFailingKeys(t *testing.T) {
 }
 
 func TestOverviewNamesTheLimitOfASubscription(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.Node("a", func(n *cluster.Node) {
 			cluster.Subscribe(n, "billing", w.handle, cluster.RateLimit(1, time.Second), cluster.ClusterLimit(5))
 		})
@@ -221,7 +221,7 @@ func TestOverviewNamesTheLimitOfASubscription(t *testing.T) {
 }
 
 func TestInvalidLanesAndLimitsAreRefused(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.join("a", cluster.PerLane(nil))
 		for _, lane := range []string{strings.Repeat("x", 257), "\xff", " x", "a\r\nb"} {
 			if err := n.Send(t.Context(), cluster.Lane(lane), task{}); !errors.Is(err, cluster.ErrNotDelivered) {

@@ -1,4 +1,4 @@
-package lanes
+package cases_test
 
 import (
 	"fmt"
@@ -10,7 +10,7 @@ import (
 )
 
 func TestConcurrencyHoldsWhileDispatchersLeave(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		sender := w.Node("sender", nil)
 		w.join("a b c", cluster.ClusterLimit(6), cluster.PerLane(func(lane string) cluster.LaneLimit {
 			return cluster.LaneLimit{Concurrency: len(lane)}
@@ -37,14 +37,14 @@ func TestConcurrencyHoldsWhileDispatchersLeave(t *testing.T) {
 
 func TestRatesHoldAcrossFailures(t *testing.T) {
 	natstest.Heavy(t)
-	for name, fault := range map[string]func(w *world, id string){
-		"crash":     func(w *world, id string) { w.Kill(id) },
-		"hang":      func(w *world, id string) { w.Hang(id) },
-		"partition": func(w *world, id string) { w.Cut(id) },
-		"outage":    func(w *world, _ string) { w.Cut() },
+	for name, fault := range map[string]func(w *laneWorld, id string){
+		"crash":     func(w *laneWorld, id string) { w.Kill(id) },
+		"hang":      func(w *laneWorld, id string) { w.Hang(id) },
+		"partition": func(w *laneWorld, id string) { w.Cut(id) },
+		"outage":    func(w *laneWorld, _ string) { w.Cut() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFakeTime(t, func(t *testing.T, w *world) {
+			inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 				sender := w.Node("sender", nil)
 				w.join("a b", cluster.RateLimit(20, time.Second), cluster.PerLane(func(lane string) cluster.LaneLimit {
 					if lane == "hourly" {
@@ -75,7 +75,7 @@ func TestRatesHoldAcrossFailures(t *testing.T) {
 
 func TestSuccessorKnowsTheWholeBacklog(t *testing.T) {
 	natstest.Heavy(t)
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		sender := w.Node("sender", nil)
 		w.join("a b", sameLimit(cluster.LaneLimit{Rate: 1, Per: time.Hour, Burst: 2}))
 		for i := range 20 {

@@ -1,6 +1,6 @@
 //go:build long
 
-package lanes
+package loss_test
 
 import (
 	"bytes"
@@ -27,7 +27,7 @@ func (l *pauseLog) Write(line []byte) (int, error) {
 // The IDs decide which node is the dispatcher, so swapping them gives each version that role.
 func TestPauseBesideAnOlderNodeHoldsOrIsReported(t *testing.T) {
 	natstest.Scenario(t)
-	older, err := releasetest.BuildProgram(t.TempDir(), releasetest.Fourth, "", "testdata/worker", "lanes")
+	older, err := releasetest.BuildProgram(t.TempDir(), releasetest.Fourth, "", "testdata/lanes", "lanes")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,8 +56,9 @@ func pauseBeside(t *testing.T, older, olderID, newerID string) (isReported bool)
 	n, err := cluster.New(nc, cluster.Config{Cluster: "shop", Node: newerID, Log: slog.New(slog.NewTextHandler(&log, nil))})
 	must(err)
 	defer n.Close()
+	pause := cluster.PerLane(func(lane string) cluster.LaneLimit { return cluster.LaneLimit{Paused: lane == "unpaid"} })
 	cluster.Handle(n, func(context.Context, *cluster.Msg[task]) error { return nil },
-		pauseUntil(new(atomic.Bool)), cluster.SharedLimit("db", 16), cluster.Weight(2))
+		pause, cluster.SharedLimit("db", 16), cluster.Weight(2))
 	must(n.Join(ctx))
 	for settled := 0; ; settled++ {
 		time.Sleep(100 * time.Millisecond) // The nodes agree on the dispatcher.

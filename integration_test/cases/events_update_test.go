@@ -1,4 +1,4 @@
-package events_test
+package cases_test
 
 import (
 	"context"
@@ -51,7 +51,7 @@ func TestAPoisonEventOfANewSubscriptionBecomesADeadLetter(t *testing.T) {
 		c := clustertest.New(t)
 		old := c.Node("billing-old", on[paid]("billing"))
 		check(t, old.Publish(t.Context(), paid{N: 1}))
-		expect[paid](t, c, "billing 1")
+		expectEvents[paid](t, c, "billing 1")
 		check(t, old.Publish(t.Context(), placed{}))
 		for i := 0; len(c.DeadLetters()) == 0; i++ {
 			if i > 12 {

@@ -1,5 +1,4 @@
-// Package events_test tests Publish and Subscribe end to end.
-package events_test
+package cases_test
 
 import (
 	"context"
@@ -9,10 +8,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/clustertest"
-	"github.com/catga/catga-go/internal/natstest"
 )
-
-func TestMain(m *testing.M) { natstest.Main(m) }
 
 // change is the body of all events.
 type change struct {
@@ -29,13 +25,6 @@ type (
 func (placed) Kind() string { return "order.placed" }
 func (paid) Kind() string   { return "order.paid" }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func accept[T any](context.Context, *cluster.Msg[T]) error { return nil }
 
 // on returns a function that subscribes a node to one kind.
@@ -43,8 +32,8 @@ func on[T cluster.Message](group string, opts ...cluster.HandleOption) func(*clu
 	return func(n *cluster.Node) { cluster.Subscribe(n, group, accept[T], opts...) }
 }
 
-// expect settles the cluster and compares the events that were handled, such as "billing 1", in sorted order.
-func expect[T interface {
+// expectEvents settles the cluster and compares the events that were handled, such as "billing 1", in sorted order.
+func expectEvents[T interface {
 	placed | paid
 	cluster.Message
 }](t *testing.T, c *clustertest.Cluster, want ...string) {

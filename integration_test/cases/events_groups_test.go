@@ -1,4 +1,4 @@
-package events_test
+package cases_test
 
 import (
 	"context"
@@ -32,14 +32,14 @@ func TestEachGroupGetsEachEventOnce(t *testing.T) {
 	check(t, shop.Publish(t.Context(), placed{N: 2}, cluster.OrderingKey("a"), cluster.Unique("x")))
 	check(t, shop.Publish(t.Context(), placed{N: 2}, cluster.OrderingKey("a"), cluster.Unique("x")))
 	check(t, shop.Publish(t.Context(), placed{N: 3}, cluster.After(24*time.Hour)))
-	expect[placed](t, c, "billing 2", "search 1", "search 2")
+	expectEvents[placed](t, c, "billing 2", "search 1", "search 2")
 	for _, r := range clustertest.Handled[placed](c) {
 		if r.Body.N == 2 && (r.ID != "x" || r.Key != "a" || r.From != "shop-1" || r.Seq == 0 || r.Fence == 0) {
 			t.Errorf("the handler got %+v", r.Msg)
 		}
 	}
 	c.Advance(24 * time.Hour)
-	expect[placed](t, c, "billing 2", "billing 3", "search 1", "search 2", "search 3")
+	expectEvents[placed](t, c, "billing 2", "billing 3", "search 1", "search 2", "search 3")
 	if sent := clustertest.Sent[placed](c); len(sent) != 3 || sent[0].To != "Subscribers()" {
 		t.Errorf("sent: %v", sent)
 	}
@@ -64,14 +64,14 @@ func TestGroupsFailAlone(t *testing.T) {
 		t.Errorf("attempts after one backoff: %v", clustertest.Failed[placed](c))
 	}
 	c.Advance(time.Hour)
-	expect[placed](t, c, "mail 1")
+	expectEvents[placed](t, c, "mail 1")
 	dead := c.DeadLetters()
 	if len(dead) != 1 || dead[0].Kind != "billing.on.order.placed" || dead[0].Attempts != 4 {
 		t.Fatalf("dead letters: %+v", dead)
 	}
 	fixed.Store(true)
 	check(t, n.DeadLetters().Replay(t.Context(), dead[0].Seq))
-	expect[placed](t, c, "billing 1", "mail 1")
+	expectEvents[placed](t, c, "billing 1", "mail 1")
 }
 
 // counter returns a handler that counts the events of each key in a store.
@@ -115,7 +115,7 @@ func TestStateByCountsEachEventOnce(t *testing.T) {
 	fixed.Store(true)
 	check(t, shop.DeadLetters().Replay(t.Context(), c.DeadLetters()[0].Seq))
 	expectTotal("after the replay", 2)
-	expect[placed](t, c, "mail 2", "mail 3", "stats 2", "stats 3")
+	expectEvents[placed](t, c, "mail 2", "mail 3", "stats 2", "stats 3")
 	c.Node("stats-2", func(n *cluster.Node) {
 		v1(n)
 		cluster.Subscribe(n, "stats", counter(totals, func(*cluster.Msg[paid]) error { return nil }), cluster.FromBeginning())
@@ -136,20 +136,20 @@ func TestSubscriptionsCatchUpAlone(t *testing.T) {
 	c.Settle()
 	check(t, v1.Publish(t.Context(), paid{N: 1}, cluster.OrderingKey("a")))
 	check(t, v1.Publish(t.Context(), placed{N: 2}, cluster.OrderingKey("a")))
-	expect[placed](t, c, "billing 2")
+	expectEvents[placed](t, c, "billing 2")
 	v2 := c.Node("v2", both)
-	expect[paid](t, c, "billing 1")
-	expect[placed](t, c, "billing 2")
+	expectEvents[paid](t, c, "billing 1")
+	expectEvents[placed](t, c, "billing 2")
 
 	check(t, v1.Unsubscribe(t.Context(), "billing", "order.paid"))
 	check(t, v1.Unsubscribe(t.Context(), "billing", "order.paid"))
 	check(t, v1.Publish(t.Context(), paid{N: 3}, cluster.OrderingKey("a")))
 	check(t, v1.Publish(t.Context(), placed{N: 4}, cluster.OrderingKey("a")))
-	expect[placed](t, c, "billing 2", "billing 4")
-	expect[paid](t, c, "billing 1")
+	expectEvents[placed](t, c, "billing 2", "billing 4")
+	expectEvents[paid](t, c, "billing 1")
 	check(t, v2.Leave(t.Context()))
 	c.Node("v3", on[paid]("billing", cluster.FromBeginning()))
-	expect[paid](t, c, "billing 1", "billing 1", "billing 3")
+	expectEvents[paid](t, c, "billing 1", "billing 1", "billing 3")
 }
 
 func TestWildcardsOverlap(t *testing.T) {
@@ -188,7 +188,7 @@ func TestPlainClientsPublishEvents(t *testing.T) {
 		_, err = js.PublishMsg(t.Context(), &nats.Msg{Subject: "catga.test.event.order.paid", Header: header, Data: []byte(large)})
 		check(t, err)
 	}
-	expect[paid](t, c, "billing 1", "billing 2")
+	expectEvents[paid](t, c, "billing 1", "billing 2")
 	for _, r := range clustertest.Handled[paid](c) {
 		if r.ID == "" || r.Body.N == 2 && (r.ID != "paid-17" || r.Key != "order-17" || r.Header.Get("Tenant") != "\xff") {
 			t.Errorf("the handler got ID %q, key %q and headers %q", r.ID, r.Key, r.Header)
@@ -210,7 +210,7 @@ func TestPackedEventsOfAKeyShareASubject(t *testing.T) {
 	for range 2 {
 		check(t, n.SendPacked(t.Context(), slices.Concat(first, second)))
 	}
-	expect[paid](t, c, "billing 2")
+	expectEvents[paid](t, c, "billing 2")
 }
 
 func TestMistakesAreRefused(t *testing.T) {
@@ -288,7 +288,7 @@ func TestSchedulesPublishEvents(t *testing.T) {
 	n := c.Node("shop-1", func(n *cluster.Node) { on[paid]("billing")(n); on[paid]("mail")(n) })
 	check(t, n.Schedule(t.Context(), "hourly", "@every 1h", paid{N: 1}, cluster.SendTo(cluster.Subscribers())))
 	c.Advance(90 * time.Minute)
-	expect[paid](t, c, "billing 1", "mail 1")
+	expectEvents[paid](t, c, "billing 1", "mail 1")
 	if all, err := n.Schedules(t.Context()); err != nil || all[0].To != cluster.Subscribers() {
 		t.Errorf("schedules: %+v, %v", all, err)
 	}

@@ -1,4 +1,4 @@
-package lanes
+package cases_test
 
 import (
 	"context"
@@ -17,13 +17,6 @@ import (
 	"github.com/catga/catga-go/embedded/admin"
 	"github.com/catga/catga-go/internal/natstest"
 )
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // newCounter returns a node that counts the tasks that it handles.
 func newCounter(t *testing.T, nc *nats.Conn, cfg cluster.Config, handled *atomic.Int64, opts ...cluster.HandleOption) *cluster.Node {

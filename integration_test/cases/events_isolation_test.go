@@ -1,4 +1,4 @@
-package events_test
+package cases_test
 
 import (
 	"context"
@@ -80,8 +80,8 @@ func TestAPausedSubscriptionDoesNotStallItsGroup(t *testing.T) {
 	check(t, n.PauseKind(t.Context(), "billing.on.order.placed"))
 	check(t, n.SendBatch(t.Context(), cluster.Subscribers(), slices.Repeat([]cluster.Message{placed{}}, 2500)))
 	check(t, n.Publish(t.Context(), paid{N: 1}))
-	expect[paid](t, c, "billing 1")
-	expect[placed](t, c)
+	expectEvents[paid](t, c, "billing 1")
+	expectEvents[placed](t, c)
 	check(t, n.ResumeKind(t.Context(), "billing.on.order.placed"))
 	if c.Settle(); len(clustertest.Handled[placed](c)) != 2500 {
 		natstest.Violationf(t, "%d of 2500 events were handled", len(clustertest.Handled[placed](c)))
@@ -178,7 +178,7 @@ func TestTheLastNodeRecordsItsResults(t *testing.T) {
 		t.Errorf("after the shutdown: %+v", s)
 	}
 	c.Node("billing-1", on[placed]("billing"))
-	expect[placed](t, c, "billing 1")
+	expectEvents[placed](t, c, "billing 1")
 }
 
 // An event crashes the dispatcher's own node before any periodic checkpoint can record it.

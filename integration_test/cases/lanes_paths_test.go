@@ -1,4 +1,4 @@
-package lanes
+package cases_test
 
 import (
 	"context"
@@ -14,16 +14,16 @@ import (
 	"github.com/catga/catga-go/jobs"
 )
 
-type report struct{}
+type laneReport struct{}
 
-func (report) Kind() string { return "lane.report" }
+func (laneReport) Kind() string { return "lane.report" }
 
 func TestEveryWayToSendKeepsTheLane(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		ctx, jobLane := t.Context(), make(chan string, 1)
 		n := w.Node("a", func(n *cluster.Node) {
 			cluster.Handle(n, w.handle, cluster.PerLane(nil), cluster.Retry(cluster.RetryPolicy{Retries: 1}))
-			jobs.Handle(n, func(_ context.Context, m *cluster.Msg[report]) (int, error) {
+			jobs.Handle(n, func(_ context.Context, m *cluster.Msg[laneReport]) (int, error) {
 				jobLane <- m.Lane
 				return 0, nil
 			}, cluster.PerLane(nil))
@@ -36,7 +36,7 @@ func TestEveryWayToSendKeepsTheLane(t *testing.T) {
 			n.Send(ctx, cluster.Lane("dead"), task{Fails: 2}),
 			n.Schedule(ctx, "lane", "@every 50m", task{}, cluster.SendTo(cluster.Lane("tick"))),
 			n.Schedule(ctx, "key", "@every 50m", task{}, cluster.SendTo(cluster.Key("k"))),
-			jobs.Start(ctx, n, "job-1", cluster.Lane("job"), report{}),
+			jobs.Start(ctx, n, "job-1", cluster.Lane("job"), laneReport{}),
 		); err != nil {
 			t.Fatal(err)
 		}
@@ -70,7 +70,7 @@ func TestEveryWayToSendKeepsTheLane(t *testing.T) {
 
 func TestOptionCanBeAddedAndRemovedWithABacklog(t *testing.T) {
 	natstest.Heavy(t)
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		sender := w.Node("sender", nil)
 		leave := func(n *cluster.Node) {
 			if err := n.Leave(t.Context()); err != nil {
@@ -97,7 +97,7 @@ func TestOptionCanBeAddedAndRemovedWithABacklog(t *testing.T) {
 }
 
 func TestWorkerUsesAllSlotsAfterAPause(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.join("a", cluster.PerLane(nil), cluster.Concurrency(4))
 		if err := n.Pause(task{}.Kind()); err != nil {
 			t.Fatal(err)
@@ -115,7 +115,7 @@ func TestWorkerUsesAllSlotsAfterAPause(t *testing.T) {
 }
 
 func TestSkippedTicksUseNoTokens(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.join("a", cluster.RateLimit(1, 3*time.Second))
 		if err := n.Schedule(t.Context(), "sync", "@every 1s", task{}, cluster.SkipIfBusy()); err != nil {
 			t.Fatal(err)
@@ -128,7 +128,7 @@ func TestSkippedTicksUseNoTokens(t *testing.T) {
 }
 
 func TestLaneStaysFullAfterItsWorkersAreForgotten(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		sender := w.Node("sender", nil)
 		worker := w.Join(cluster.Config{Node: "a", Forget: time.Second}, func(n *cluster.Node) {
 			cluster.Handle(n, w.handle, sameLimit(cluster.LaneLimit{Rate: 1, Per: time.Hour, MaxBacklog: 3}))
@@ -149,7 +149,7 @@ func TestLaneStaysFullAfterItsWorkersAreForgotten(t *testing.T) {
 }
 
 func TestFullStreamRefusesSendsAndRecovers(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.Join(cluster.Config{Node: "a", MaxBytes: 1 << 20}, func(n *cluster.Node) {
 			cluster.Handle(n, w.handle, cluster.PerLane(func(lane string) cluster.LaneLimit {
 				if lane == "slow" {

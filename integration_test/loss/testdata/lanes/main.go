@@ -1,4 +1,4 @@
-// Command worker handles the tasks of the lane tests, and prints the ID of each one that succeeds. With the build tag
+// Command lanes handles the tasks of the lane tests, and prints the ID of each one that succeeds. With the build tag
 // lanes, it has limits.
 package main
 

@@ -1,4 +1,4 @@
-package events_test
+package cases_test
 
 import (
 	"context"
@@ -102,7 +102,7 @@ func TestAnObserverRewindsAndSkips(t *testing.T) {
 	publish(paid{N: 3})
 	c.Settle()
 	check(t, operator.RewindGroup(t.Context(), "billing", afterFirst, "order.placed"))
-	expect[placed](t, c, "billing 1", "billing 2", "billing 2")
+	expectEvents[placed](t, c, "billing 1", "billing 2", "billing 2")
 
 	check(t, n.Pause("billing.on.order.placed"))
 	afterFourth := publish(placed{N: 4})
@@ -111,8 +111,8 @@ func TestAnObserverRewindsAndSkips(t *testing.T) {
 	check(t, operator.SkipGroup(t.Context(), "billing", afterFirst))                      // A skip repeats nothing.
 	check(t, operator.SkipGroup(t.Context(), "billing", afterFourth, "billing.on.order.placed"))
 	check(t, n.Resume("billing.on.order.placed"))
-	expect[placed](t, c, "billing 1", "billing 2", "billing 2", "billing 5")
-	expect[paid](t, c, "billing 3")
+	expectEvents[placed](t, c, "billing 1", "billing 2", "billing 2", "billing 5")
+	expectEvents[paid](t, c, "billing 3")
 	if err := operator.SkipGroup(t.Context(), "billing", time.Time{}, "order.lost"); !errors.Is(err, cluster.ErrNoSubscription) {
 		t.Errorf("skip an unknown subscription: %v", err)
 	}
@@ -135,5 +135,5 @@ func TestReusedSequencesAreNotSkipped(t *testing.T) {
 	check(t, err)
 	check(t, shop.SendBatch(t.Context(), cluster.Subscribers(), []cluster.Message{placed{N: 2}, placed{N: 3}}))
 	c.Node("billing-1", on[placed]("billing"))
-	expect[placed](t, c, "billing 1", "billing 2", "billing 3")
+	expectEvents[placed](t, c, "billing 1", "billing 2", "billing 3")
 }

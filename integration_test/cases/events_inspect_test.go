@@ -1,4 +1,4 @@
-package events_test
+package cases_test
 
 import (
 	"context"

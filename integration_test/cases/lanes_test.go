@@ -1,5 +1,4 @@
-// Package lanes tests flow control end to end: in fake time, and with real processes behind the build tag long.
-package lanes
+package cases_test
 
 import (
 	"context"
@@ -15,8 +14,6 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m) }
-
 // task is a message whose handler sleeps, and fails in its first attempts.
 type task struct {
 	Sleep time.Duration
@@ -29,8 +26,8 @@ type taskError struct{}
 
 func (taskError) Error() string { return "the provider is down" }
 
-// world is a cluster in fake time that records when the handlers of each lane start.
-type world struct {
+// laneWorld is a cluster in fake time that records when the handlers of each lane start.
+type laneWorld struct {
 	*clustertest.Cluster
 	t     *testing.T
 	nodes map[string]*cluster.Node
@@ -42,16 +39,16 @@ type world struct {
 
 const allLanes = "*"
 
-func inFakeTime(t *testing.T, test func(t *testing.T, w *world)) {
+func inLaneWorld(t *testing.T, test func(t *testing.T, w *laneWorld)) {
 	clustertest.FakeTime(t, func(t *testing.T) {
-		test(t, &world{
+		test(t, &laneWorld{
 			Cluster: clustertest.New(t), t: t, nodes: map[string]*cluster.Node{},
 			starts: map[string][]time.Time{}, running: map[string]int{}, most: map[string]int{},
 		})
 	})
 }
 
-func (w *world) count(lane string, delta int) {
+func (w *laneWorld) count(lane string, delta int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, name := range []string{lane, allLanes} {
@@ -62,7 +59,7 @@ func (w *world) count(lane string, delta int) {
 	}
 }
 
-func (w *world) handle(ctx context.Context, m *cluster.Msg[task]) error {
+func (w *laneWorld) handle(ctx context.Context, m *cluster.Msg[task]) error {
 	w.count(m.Lane, 1)
 	defer w.count(m.Lane, -1)
 	select {
@@ -77,7 +74,7 @@ func (w *world) handle(ctx context.Context, m *cluster.Msg[task]) error {
 }
 
 // join starts a worker for each of the space-separated IDs, and returns the last one.
-func (w *world) join(ids string, opts ...cluster.HandleOption) (n *cluster.Node) {
+func (w *laneWorld) join(ids string, opts ...cluster.HandleOption) (n *cluster.Node) {
 	for id := range strings.FieldsSeq(ids) {
 		n = w.Node(id, func(n *cluster.Node) { cluster.Handle(n, w.handle, opts...) })
 		w.nodes[id] = n
@@ -85,26 +82,26 @@ func (w *world) join(ids string, opts ...cluster.HandleOption) (n *cluster.Node)
 	return n
 }
 
-func (w *world) send(from *cluster.Node, to cluster.Target, n int, m task) {
+func (w *laneWorld) send(from *cluster.Node, to cluster.Target, n int, m task) {
 	w.t.Helper()
 	if err := from.SendBatch(w.t.Context(), to, slices.Repeat([]cluster.Message{m}, n)); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *world) startsOf(lane string) []time.Time {
+func (w *laneWorld) startsOf(lane string) []time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.starts[lane])
 }
 
-func (w *world) mostRunning() map[string]int {
+func (w *laneWorld) mostRunning() map[string]int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return maps.Clone(w.most)
 }
 
-func (w *world) overview(from *cluster.Node) cluster.Overview {
+func (w *laneWorld) overview(from *cluster.Node) cluster.Overview {
 	w.t.Helper()
 	o, err := from.Overview(w.t.Context())
 	if err != nil {
@@ -113,7 +110,7 @@ func (w *world) overview(from *cluster.Node) cluster.Overview {
 	return o
 }
 
-func (w *world) flow(from *cluster.Node) cluster.FlowOverview {
+func (w *laneWorld) flow(from *cluster.Node) cluster.FlowOverview {
 	w.t.Helper()
 	flows := w.overview(from).Flows
 	if len(flows) != 1 {
@@ -123,7 +120,7 @@ func (w *world) flow(from *cluster.Node) cluster.FlowOverview {
 }
 
 // wantHandled checks that n different messages have succeeded.
-func (w *world) wantHandled(n int) {
+func (w *laneWorld) wantHandled(n int) {
 	w.t.Helper()
 	ids := map[string]bool{}
 	for _, r := range clustertest.Handled[task](w.Cluster) {
@@ -134,7 +131,7 @@ func (w *world) wantHandled(n int) {
 	}
 }
 
-func (w *world) wantLogged(text string) {
+func (w *laneWorld) wantLogged(text string) {
 	w.t.Helper()
 	if !strings.Contains(w.History(), text) {
 		w.t.Errorf("no node has logged %q", text)

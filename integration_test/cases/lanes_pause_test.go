@@ -1,4 +1,4 @@
-package lanes
+package cases_test
 
 import (
 	"context"
@@ -21,7 +21,7 @@ func pauseUntil(hasPaid *atomic.Bool) cluster.HandleOption {
 
 func TestPausedLaneWaitsWithoutAFinding(t *testing.T) {
 	natstest.Heavy(t)
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		var hasPaid atomic.Bool
 		first := w.join("a", pauseUntil(&hasPaid))
 		w.send(first, cluster.Lane("unpaid"), 5, task{})
@@ -50,7 +50,7 @@ func TestPausedLaneWaitsWithoutAFinding(t *testing.T) {
 }
 
 func TestJobResumesOnlyAfterThePauseOfItsLane(t *testing.T) {
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		var hasPaid atomic.Bool
 		hasPaid.Store(true)
 		n := w.Node("a", func(n *cluster.Node) {
@@ -80,7 +80,7 @@ func TestJobResumesOnlyAfterThePauseOfItsLane(t *testing.T) {
 
 func TestPauseThatEndsWithItsLastWorkerIsReported(t *testing.T) {
 	natstest.Heavy(t)
-	inFakeTime(t, func(t *testing.T, w *world) {
+	inLaneWorld(t, func(t *testing.T, w *laneWorld) {
 		n := w.join("a", pauseUntil(new(atomic.Bool)))
 		w.send(n, cluster.Lane("unpaid"), 3, task{})
 		w.Settle()

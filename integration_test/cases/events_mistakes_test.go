@@ -1,4 +1,4 @@
-package events_test
+package cases_test
 
 import (
 	"context"
@@ -51,7 +51,7 @@ func TestARewindDeliversAReplayedEventOnce(t *testing.T) {
 			check(t, operator.DeadLetters().Replay(t.Context(), nodes.DeadLetters()[0].Seq))
 			if c.replayIsHandled {
 				fixed := nodes.Node("search-2", on[placed]("search"))
-				expect[placed](t, nodes, "search 1", "search 2", "search 3")
+				expectEvents[placed](t, nodes, "search 1", "search 2", "search 3")
 				check(t, fixed.Leave(t.Context()))
 			}
 			check(t, operator.RewindGroup(t.Context(), "search", to))
