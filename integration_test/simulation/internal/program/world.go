@@ -109,7 +109,8 @@ func (g *generator) addWorld() {
 	for _, op := range g.program.Ops {
 		ops = append(ops, g.varyFault(op))
 		if op.Batch == 0 {
-			ops = slices.Concat(ops, g.chooseContenders(op), g.chooseResize())
+			ops = append(ops, g.chooseContenders(op)...)
+			ops = append(ops, g.chooseResize()...)
 		}
 	}
 	g.program.Ops = ops
