@@ -225,10 +225,15 @@ func (t *Topics) seekBeforeLast(ctx context.Context, f *topic, n int, isSynced b
 	}
 	// The wanted message has exactly n successors. Message low has more, and all messages from high on have fewer.
 	low, high := uint64(0), last+1
-	for back := uint64(n) + 1; high > low+1; back *= 4 {
-		from := last + 1 - min(back, last)
-		if low > 0 {
-			from = low + (high-low)/2
+	for back := min(uint64(n)+1, last); high > low+1; back = min(4*back, last) {
+		from := last + 1 - back
+		switch {
+		case low > 0:
+			from = max(from, low+(high-low)/2)
+		case high <= last:
+			// The topic may have too few messages. Sequence numbers begin at a timestamp, so the search would take over
+			// 20 steps to find that out.
+			from = 1
 		}
 		first, successors := uint64(0), 0
 		if err := t.requestWithRetry(ctx, func(ctx context.Context) (err error) {
