@@ -99,7 +99,7 @@ func (p *puller) canStartNext() bool {
 	return !m.awaitsRecord
 }
 
-// runWorker processes messages until the puller closes.
+// runWorker processes messages until the puller closes or releases it.
 func (p *puller) runWorker() {
 	wake := make(chan bool, 1)
 	for open := true; open; open = <-wake {
@@ -150,6 +150,18 @@ func (p *puller) removeWaiting(matches func(*message) bool) (removed []*message)
 		})
 	})
 	return removed
+}
+
+// releaseIdleWorkers lets half of the parked workers exit, so that a burst leaves no goroutines behind. The most recently
+// used ones stay.
+func (q *runQueue) releaseIdleWorkers() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	surplus := len(q.idle) / 2
+	for _, wake := range q.idle[:surplus] {
+		close(wake)
+	}
+	q.idle = slices.Delete(q.idle, 0, surplus)
 }
 
 // close lets the workers exit once their messages are finished.
