@@ -23,7 +23,7 @@ import (
 
 const (
 	// trafficInterval is the time between two requests for the same operation.
-	trafficInterval = 250 * time.Millisecond
+	trafficInterval = 400 * time.Millisecond
 	// requestTimeout outlasts one election of NATS.
 	requestTimeout = 15 * time.Second
 )
@@ -150,7 +150,7 @@ func (f *fleet) startTraffic() {
 		operation := names[turn%len(names)]
 		round := turn / len(names)
 		turn++
-		if operation == "topic" && round%8 != 0 {
+		if operation == "topic" && round%5 != 0 {
 			return // The topic is mostly quiet, because each write helps its readers to confirm the leader.
 		}
 		requests.Go(func() { f.perform(f.pickReady(), operation) })

@@ -25,12 +25,15 @@ type incidentPattern string
 const (
 	newConnection       incidentPattern = "new connection"
 	reconnect           incidentPattern = "reconnect"
+	slowdown            incidentPattern = "slowdown"
+	redelivery          incidentPattern = "redelivery"
 	taskMoved           incidentPattern = "ended term of a task"
 	leaderMoved         incidentPattern = "ended term of a leader"
 	deadLetterWarning   incidentPattern = "warning: a message is a dead letter"
 	absentServerWarning incidentPattern = "warning: this copy is a client, and a server in Cluster.Peers is not running"
 )
 
+// finding takes a code, which its subject may follow.
 func finding(code string) incidentPattern { return incidentPattern("finding " + code) }
 
 // An item is one message, or one name for which nodes hold terms.
@@ -140,7 +143,7 @@ func (j *journal) addHandlerRun(r run) {
 	isForAll := r.feature == "broadcast" || r.feature == "topic"
 	for _, earlier := range j.handled[r.item] {
 		if !isForAll || earlier.process == r.process {
-			j.addIncidentLocked("redelivery: "+r.feature, fmt.Sprintf("%s on %s, %v after %s",
+			j.addIncidentLocked(string(redelivery)+": "+r.feature, fmt.Sprintf("%s on %s, %v after %s",
 				r.id, r.process, r.at.Sub(earlier.at), earlier.process))
 		}
 	}
@@ -166,6 +169,18 @@ func (j *journal) listRuns(feature string) []run {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(j.page.runs), func(r run) bool { return r.feature != feature })
+}
+
+// listAllRuns returns the handler runs of a feature on all pages.
+func (j *journal) listAllRuns(feature string) (all []run) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for handled, runs := range j.handled {
+		if handled.feature == feature {
+			all = append(all, runs...)
+		}
+	}
+	return all
 }
 
 // listTerms returns the sorted names for which a process holds a term.
@@ -207,13 +222,9 @@ func (j *journal) listUnhandled(process string, features ...string) (missing []i
 
 // findLongestGap returns the longest time without a run of a feature since its first one, if there was one.
 func (j *journal) findLongestGap(feature string) (longest time.Duration, ok bool) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
 	times := []time.Time{time.Now()}
-	for handled, runs := range j.handled {
-		if handled.feature == feature {
-			times = append(times, runs[0].at)
-		}
+	for _, r := range j.listAllRuns(feature) {
+		times = append(times, r.at)
 	}
 	slices.SortFunc(times, time.Time.Compare)
 	for i, at := range times[1:] {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -39,7 +40,8 @@ func (m *monitor) scrape() {
 	samples := strings.Split(strings.Join(pages, "\n"), "\n")
 	for _, sample := range samples {
 		if strings.HasPrefix(sample, "catga_findings{") {
-			m.fleet.journal.addIncident(string(finding(readLabel(sample, "code"))), sample)
+			title := finding(readLabel(sample, "code") + " " + readLabel(sample, "subject"))
+			m.fleet.journal.addIncident(string(title), sample)
 		}
 	}
 	pending := map[string]time.Time{}
@@ -162,13 +164,23 @@ func (w *week) reportNewConnections() {
 // resources are sums over all servers or all copies.
 type resources struct{ consumers, connections, goroutines int }
 
+// stackSyntax matches the number of goroutines with one stack, and that stack.
+var stackSyntax = regexp.MustCompile(`(?m)^(\d+) @.*\n((?:#.*\n)*)`)
+
 func (w *week) countResources() (sum resources) {
 	for _, url := range w.setup.monitorURLs {
 		sum.connections += must(readVarz(url)).Connections
 		sum.consumers += must(getJSON[struct{ Consumers int }](url + "/jsz")).Consumers
 	}
 	for _, p := range w.listReady() {
-		sum.goroutines += must(getJSON[int](p.url + "/goroutines"))
+		profile := string(must(get(p.url + "/goroutines?debug=1")))
+		w.journal.logf("%s %s", p.name, profile)
+		for _, stack := range stackSyntax.FindAllStringSubmatch(profile, -1) {
+			// An embedded nats-server that has restarted keeps another goroutine per stream.
+			if !strings.Contains(stack[2], "(*msgBlock).flushLoop") {
+				sum.goroutines += must(strconv.Atoi(stack[1]))
+			}
+		}
 	}
 	return sum
 }

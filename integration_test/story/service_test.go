@@ -9,9 +9,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/http/pprof"
 	"os"
 	"os/signal"
-	"runtime"
 	"strconv"
 	"syscall"
 	"time"
@@ -303,6 +303,7 @@ func (s *service) newMux() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("/ready", s.node.Health())
 	mux.Handle("/metrics", dashboard.Metrics(s.node))
+	mux.Handle("/goroutines", pprof.Handler("goroutine"))
 	handle := func(pattern string, f func(*http.Request) (any, error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			result, err := f(r)
@@ -320,7 +321,6 @@ func (s *service) newMux() *http.ServeMux {
 	handle("/batch/{size}", s.sendBatch)
 	handle("/owners", s.listOwners)
 	handle("/totals", s.readTotals)
-	handle("/goroutines", func(*http.Request) (any, error) { return runtime.NumGoroutine(), nil })
 	return mux
 }
 

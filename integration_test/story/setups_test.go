@@ -24,7 +24,7 @@ type setup struct {
 
 	stopServer, startServer func(*fleet)
 
-	// These are the incidents that cannot be avoided.
+	// These are the incidents that cannot be avoided. A server that stops can lose the acknowledgments in transit.
 	effectsOfCopyStop, effectsOfServerStop, effectsOfServerStart []incidentPattern
 }
 
@@ -62,8 +62,8 @@ func embedServersWithTLS(t *testing.T) setup {
 		// The server takes its copy of the service with it.
 		stopServer:           func(f *fleet) { f.stop(0) },
 		startServer:          func(f *fleet) { f.start(0) },
-		effectsOfCopyStop:    []incidentPattern{newConnection, taskMoved, leaderMoved, reconnect},
-		effectsOfServerStop:  []incidentPattern{newConnection, taskMoved, leaderMoved},
+		effectsOfCopyStop:    []incidentPattern{newConnection, taskMoved, leaderMoved, reconnect, redelivery},
+		effectsOfServerStop:  []incidentPattern{newConnection, taskMoved, leaderMoved, redelivery},
 		effectsOfServerStart: []incidentPattern{newConnection, taskMoved},
 	}
 }
@@ -108,7 +108,7 @@ func newSeparateSetup(t *testing.T, servers *natstest.Cluster, configure func(in
 		},
 		startServer:         func(*fleet) { busiest.Restart(t) },
 		effectsOfCopyStop:   []incidentPattern{newConnection, taskMoved, leaderMoved},
-		effectsOfServerStop: []incidentPattern{newConnection, reconnect},
+		effectsOfServerStop: []incidentPattern{newConnection, reconnect, redelivery},
 	}
 	for _, server := range servers.Servers {
 		s.monitorURLs = append(s.monitorURLs, server.MonitorURL())

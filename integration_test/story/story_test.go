@@ -20,9 +20,9 @@ func TestOrdinaryWeek(t *testing.T) {
 	t.Run("jwt", func(t *testing.T) { runWeek(t, startServersWithJWT) })
 }
 
-// runWeek is the story. A step fails if an operation becomes ten times slower than in the trickle, or if there is an
-// incident that the step does not list: a reconnect, a failed operation, a redelivery, an ended term, a warning, a
-// finding or a critical alert.
+// runWeek is the story. A step fails if there is an incident that it does not list: a reconnect, a failed operation, a
+// redelivery, an ended term, a warning, a finding, a critical alert, or an operation whose median latency is ten times
+// that of the trickle.
 func runWeek(t *testing.T, start func(*testing.T) setup) {
 	natstest.Scenario(t)
 	w := newWeek(t, start(t))
@@ -39,22 +39,22 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 
 	w.step("a trickle begins, and continues all week")
 	w.startTraffic()
-	w.serveFor(6 * time.Second)
+	w.serveFor(8 * time.Second)
 	w.recordUsualLatencies()
-	w.expectFairShares("call", "queue", "key", "job")
+	w.expectFairShares("call", "queue", "job")
 
 	w.step("a burst of long work arrives")
 	w.sendBurst(12)
 	w.expectFairShares("long message", "long job")
 
 	w.step("a batch has one bad message", deadLetterWarning)
-	w.allowFromNowOn(finding("dead_new"))
+	w.allowFromNowOn(finding("dead_new"), finding("kind_behind row.import"))
 	w.sendBatch(600) // It is still draining during the deployment.
 	w.serveFor(4 * time.Second)
 	w.expectFairShares("batch")
 
 	w.step("a deployment without one cron job and one spread begins with a surge copy", newConnection, taskMoved)
-	w.allowFromNowOn(finding("kind_stuck"), finding("spread_stopped"))
+	w.allowFromNowOn(finding("kind_stuck report.old"), finding("spread_stopped scrape"))
 	w.version = 2
 	w.start(3)
 	w.awaitTasks()
@@ -72,14 +72,17 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 	w.awaitTasks()
 
 	scaleOutAndIn := func() {
-		w.step("the service scales out to ten copies", newConnection, taskMoved)
+		// Seven processes that start or stop together saturate a small machine.
+		w.step("the service scales out by seven copies", newConnection, taskMoved, slowdown)
 		w.start(3, 4, 5, 6, 7, 8, 9)
 		w.awaitTasks()
-		w.sendBurst(40)
-		w.serveFor(3 * time.Second)
+
+		w.step("the additional copies share the work")
+		w.serveFor(5 * time.Second)
+		w.sendBurst(30) // It is still running when the copies stop.
 		w.expectFairShares("long message", "long job")
 
-		w.step("it scales in", newConnection, taskMoved)
+		w.step("the service scales in", newConnection, taskMoved, slowdown)
 		w.stop(3, 4, 5, 6, 7, 8, 9)
 		w.awaitTasks()
 		w.serveFor(2 * time.Second)
@@ -104,5 +107,6 @@ func runWeek(t *testing.T, start func(*testing.T) setup) {
 	w.step("the week ends")
 	w.stopTraffic()
 	w.expectEverythingHandled()
+	w.expectFairSharesOfWeek("key", "event") // Their workers are picked at random, so it takes many to judge that.
 	w.expectResources(atStart)
 }

@@ -70,18 +70,18 @@ func (w *week) finishStep() {
 	w.reportNewConnections()
 	page := w.journal.turnPage()
 	w.t.Logf("%s (%.1f s)", w.title, time.Since(w.began).Seconds())
-	for _, title := range slices.Sorted(maps.Keys(page.incidents)) {
-		matches := func(p incidentPattern) bool { return strings.HasPrefix(title, string(p)) }
-		if details := page.incidents[title]; !slices.ContainsFunc(slices.Concat(w.allowed, w.alwaysAllowed), matches) {
-			w.errorf("%d × %s\n%s", len(details), title, strings.Join(details[:min(len(details), 3)], "\n"))
-		}
-	}
 	for _, name := range slices.Sorted(maps.Keys(page.latencies)) {
 		latencies := page.latencies[name]
 		w.journal.logf("latency of %s: median %v, maximum %v", name, median(latencies), slices.Max(latencies))
 		usual, isKnown := w.usualLatency[name]
 		if isKnown && len(latencies) >= minSamples && median(latencies) > 10*max(usual, minUsualLatency) {
-			w.errorf("%s takes %v instead of %v", name, median(latencies), usual)
+			page.incidents[string(slowdown)+": "+name] = []string{fmt.Sprint(median(latencies), " instead of ", usual)}
+		}
+	}
+	for _, title := range slices.Sorted(maps.Keys(page.incidents)) {
+		matches := func(p incidentPattern) bool { return strings.HasPrefix(title, string(p)) }
+		if details := page.incidents[title]; !slices.ContainsFunc(slices.Concat(w.allowed, w.alwaysAllowed), matches) {
+			w.errorf("%d × %s\n%s", len(details), title, strings.Join(details[:min(len(details), 3)], "\n"))
 		}
 	}
 }
@@ -132,24 +132,37 @@ func (w *week) awaitTasks() {
 	})
 }
 
-// expectFairShares checks that each copy has handled between a quarter and twice of an even share in this step.
 func (w *week) expectFairShares(features ...string) {
 	w.t.Helper()
 	for _, feature := range features {
-		runs := w.journal.listRuns(feature)
-		counts := map[string]int{}
-		for _, r := range runs {
-			counts[r.process]++
-		}
-		var shares []int
-		for _, p := range w.listReady() {
-			shares = append(shares, counts[p.name])
-		}
-		w.journal.logf("shares of %s: %v", feature, shares)
-		even := len(runs) / len(shares)
-		if slices.Min(shares) < max(even/4, 1) || slices.Max(shares) > 2*even {
-			w.errorf("the shares of %q are %v", feature, shares)
-		}
+		w.checkShares(feature, w.journal.listRuns(feature))
+	}
+}
+
+func (w *week) expectFairSharesOfWeek(features ...string) {
+	w.t.Helper()
+	for _, feature := range features {
+		w.checkShares(feature, w.journal.listAllRuns(feature))
+	}
+}
+
+// checkShares requires that each running copy has between a quarter of an even share and twice that share.
+func (w *week) checkShares(feature string, runs []run) {
+	w.t.Helper()
+	counts := map[string]int{}
+	for _, r := range runs {
+		counts[r.process]++
+	}
+	var shares []int
+	total := 0
+	for _, p := range w.listReady() {
+		shares = append(shares, counts[p.name])
+		total += counts[p.name]
+	}
+	w.journal.logf("shares of %s: %v", feature, shares)
+	even := total / len(shares)
+	if slices.Min(shares) < max(even/4, 1) || slices.Max(shares) > 2*even {
+		w.errorf("the shares of %q are %v", feature, shares)
 	}
 }
 
@@ -195,13 +208,13 @@ func (w *week) expectEverythingHandled() {
 	}
 }
 
-// expectResources allows 5 % more goroutines, because periodic work starts short-lived ones.
+// expectResources allows 2 % more goroutines, because periodic work starts short-lived ones.
 func (w *week) expectResources(atStart resources) {
 	w.t.Helper()
 	w.eventually(func() error {
 		now := w.countResources()
 		w.journal.logf("resources: %+v, and at the start %+v", now, atStart)
-		if now.consumers > atStart.consumers || now.connections != atStart.connections || now.goroutines > atStart.goroutines*105/100 {
+		if now.consumers > atStart.consumers || now.connections != atStart.connections || now.goroutines > atStart.goroutines*102/100 {
 			return fmt.Errorf("the cluster has %+v, and began with %+v", now, atStart)
 		}
 		return nil
