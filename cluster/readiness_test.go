@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -247,6 +248,47 @@ func TestDrainingNodeFailsNoGatherAndNoCallUnderWay(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+		}
+		if err := <-left; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A new dispatcher needs a report from every worker, including one that is finishing a long handler before it leaves.
+func TestKeysMoveBesideDrainingNode(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		const keys = 32
+		c, started := clustertest.New(t), make(chan struct{})
+		var handled atomic.Int32
+		register := func(n *cluster.Node) {
+			cluster.Handle(n, func(_ context.Context, m *cluster.Msg[leasedWork]) error {
+				if m.Key == "" {
+					close(started)
+					time.Sleep(20 * time.Second)
+				}
+				handled.Add(1)
+				return nil
+			})
+		}
+		sender, leaver := c.Node("a", register), c.Node("b", register)
+		if err := sender.Send(t.Context(), cluster.To("b"), leasedWork{}); err != nil {
+			t.Fatal(err)
+		}
+		<-started
+		left := make(chan error, 1)
+		go func() { left <- leaver.Leave(t.Context()) }()
+		time.Sleep(5 * time.Second)
+		c.Node("c", register)
+		time.Sleep(time.Second)
+		for key := range keys {
+			if err := sender.Send(t.Context(), cluster.Key(strconv.Itoa(key)), leasedWork{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(3 * time.Second)
+		if got := handled.Load(); got != keys {
+			t.Errorf("%d of %d keyed messages were handled", got, keys)
 		}
 		if err := <-left; err != nil {
 			t.Error(err)

@@ -118,7 +118,7 @@ func TestLeaveWithAFullStream(t *testing.T) {
 	n.end(members.Leaving)
 	n.Close()
 	close(end)
-	if err := n.server.Drain(t.Context()); err != nil {
+	if err := errors.Join(n.server.Drain(t.Context()), n.server.Unsubscribe(t.Context())); err != nil {
 		t.Error(err)
 	}
 	n.FlushCheckpoints(t.Context())

@@ -235,7 +235,7 @@ func TestTakeover(t *testing.T) {
 		if i%2 == 0 {
 			n.end(members.Leaving)
 			n.Close()
-			if err := n.server.Drain(t.Context()); err != nil {
+			if err := errors.Join(n.server.Drain(t.Context()), n.server.Unsubscribe(t.Context())); err != nil {
 				t.Error(err)
 			}
 			n.FlushCheckpoints(t.Context())

@@ -141,7 +141,7 @@ func TestListenAgain(t *testing.T) {
 	if err := <-result; err != nil {
 		t.Errorf("the call that ran: %v", err)
 	}
-	if err := s.Drain(t.Context()); err != nil {
+	if err := errors.Join(s.Drain(t.Context()), s.Unsubscribe(t.Context())); err != nil {
 		t.Error(err)
 	}
 	if _, err := call(t, c, to(a2), "x", false); !errors.Is(err, outcome.ErrNotDelivered) {
