@@ -296,6 +296,23 @@ func TestKeysMoveBesideDrainingNode(t *testing.T) {
 	})
 }
 
+// The link leaves enough time to confirm the acks, but not to delete the consumers.
+func TestSlowCleanupDoesNotFailLeave(t *testing.T) {
+	clustertest.FakeTime(t, func(t *testing.T) {
+		c := clustertest.New(t)
+		register := func(n *cluster.Node) {
+			cluster.Handle(n, func(context.Context, *cluster.Msg[leasedWork]) error { return nil })
+		}
+		c.Node("stays", register)
+		anonymous := c.Join(cluster.Config{}, register)
+		c.SetLatency(400 * time.Millisecond)
+		defer c.SetLatency(0)
+		if err := anonymous.Leave(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestLeavingNodeTellsEachNodeOnce(t *testing.T) {
 	clustertest.FakeTime(t, func(t *testing.T) {
 		c := clustertest.New(t)
