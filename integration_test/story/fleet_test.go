@@ -120,10 +120,8 @@ func (f *fleet) pickReady() *process {
 
 func (f *fleet) perform(p *process, operation string) {
 	id := f.newID()
-	began := time.Now()
 	f.journal.addSend(operation, id)
-	f.request(p, operation, "/do/"+operation+"/"+id)
-	f.journal.addLatency(operation, time.Since(began))
+	f.journal.timeRequest(operation, id, func() { f.request(p, operation, "/do/"+operation+"/"+id) })
 }
 
 func (f *fleet) request(p *process, operation, path string) {

@@ -63,6 +63,7 @@ type journal struct {
 
 	mu      sync.Mutex
 	page    page
+	pending map[item]time.Time // the requests without a response
 	sent    map[item]time.Time
 	handled map[item][]run
 	terms   map[string][]item // the terms that each process holds
@@ -72,6 +73,7 @@ func newJournal(log io.Writer) *journal {
 	return &journal{
 		log:     log,
 		page:    newPage(),
+		pending: map[item]time.Time{},
 		sent:    map[item]time.Time{},
 		handled: map[item][]run{},
 		terms:   map[string][]item{},
@@ -107,10 +109,23 @@ func (j *journal) addSend(feature, id string) {
 	j.sent[item{feature, id}] = time.Now()
 }
 
-func (j *journal) addLatency(operation string, latency time.Duration) {
+// timeRequest records the latency of a request on the page on which it begins.
+func (j *journal) timeRequest(operation, id string, request func()) {
+	key := item{operation, id}
+	j.mu.Lock()
+	j.pending[key] = time.Now()
+	j.mu.Unlock()
+	request()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.page.latencies[operation] = append(j.page.latencies[operation], latency)
+	j.stopTiming(key)
+}
+
+func (j *journal) stopTiming(request item) {
+	if began, ok := j.pending[request]; ok {
+		j.page.latencies[request.feature] = append(j.page.latencies[request.feature], time.Since(began))
+		delete(j.pending, request)
+	}
 }
 
 func (j *journal) addLogLine(process, text string) {
@@ -159,6 +174,9 @@ func (j *journal) addHandlerRun(r run) {
 func (j *journal) turnPage() page {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	for request := range j.pending { // Otherwise the slowest requests would not count.
+		j.stopTiming(request)
+	}
 	full := j.page
 	j.page = newPage()
 	return full
