@@ -36,8 +36,9 @@ func TestLostQuorumKeepsData(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct{ replacements, removed []string }{
-		"empty servers":         {[]string{"m2", "m3"}, nil},
-		"forced with new names": {[]string{"m4", "m5"}, []string{"m2", "m3"}},
+		"empty servers":            {[]string{"m2", "m3"}, nil},
+		"forced with new names":    {[]string{"m4", "m5"}, []string{"m2", "m3"}},
+		"forced with one old name": {[]string{"m2", "m4"}, []string{"m3"}},
 	} {
 		for range *clusters {
 			t.Run(name, func(t *testing.T) {
