@@ -117,7 +117,7 @@ func (v survey) addStream(s reading) ReplicaSet {
 		case f.IsLost(isRunning), ignoresPings && f.IsUnreachable():
 			server.evidence.Lost++
 			server.Silence = max(server.Silence, f.Silence)
-		case f.KeepsUp():
+		case f.KeepsUp() && !slices.Contains(s.stuck, f.Name):
 			server.evidence.KeepingUp++
 			server.Current++
 			set.Current++

@@ -68,6 +68,32 @@ func TestStateOfAServer(t *testing.T) {
 	}
 }
 
+func TestFollowerWithoutProgressIsLagging(t *testing.T) {
+	for name, c := range map[string]struct {
+		lags   []uint64 // as many as are sampled
+		writes uint64   // between two samples
+		want   replicas.ServerState
+	}{
+		"a few writes are in flight":       {[]uint64{3}, 0, replicas.Up},
+		"the slowest under load":           {[]uint64{40, 60}, 500, replicas.Up},
+		"a short pause":                    {[]uint64{40, 40, 0}, 0, replicas.Up},
+		"a former leader":                  {[]uint64{150, 150, 151}, 0, replicas.Lagging},
+		"a former leader in a busy stream": {[]uint64{150, 155, 161}, 5, replicas.Lagging},
+	} {
+		var samples []*jetstream.StreamInfo
+		for n, lag := range c.lags {
+			info := describeStream(time.Hour, &jetstream.PeerInfo{Name: "c", Active: 2500 * time.Millisecond, Lag: lag}).info
+			info.State.LastSeq = uint64(n) * c.writes
+			if samples = append(samples, info); needsRecheck(samples) != (len(samples) < len(c.lags)) {
+				t.Errorf("%s: the decision after sample %d is wrong", name, n+1)
+			}
+		}
+		if got := judgeReplication([]reading{newReading(Stream{}, samples)}, nil).Servers[2].State; got != c.want {
+			t.Errorf("%s: the server is %s, want %s", name, got, c.want)
+		}
+	}
+}
+
 func TestRunningServerThatIgnoresOneLeaderIsStalled(t *testing.T) {
 	written := describeStream(time.Hour, &jetstream.PeerInfo{Name: "c", Active: 11 * time.Second})
 	idle := describeStream(time.Hour, &jetstream.PeerInfo{Name: "c", Current: true, Active: time.Second})
