@@ -17,7 +17,7 @@
 // [ConfigFromEnv] reads a whole Config from the environment.
 //
 // Package [github.com/catga/catga-go/embedded/admin] backs up embedded servers and replaces lost ones. Package
-// [github.com/catga/catga-go/embedded/failover] shortens the stall after a crash of a clustered server.
+// [github.com/catga/catga-go/embedded/failover] sets the election timeout for a whole process.
 //
 // # Guarantees
 //

@@ -47,7 +47,7 @@ func TestConfigFromEnvNamesEveryProblem(t *testing.T) {
 
 func TestConfigFromEnvWarns(t *testing.T) {
 	t.Setenv("CATGA_TOKEN", `""`)
-	t.Setenv("CATGA_ELECTION_TIMEOUT", "1s")
+	t.Setenv("CATGA_ELECTION_TIMEOUT", "1ms")
 	text := printed(t, func() { must(ConfigFromEnv("CATGA_ENCRYPTION_KEY=", "CATGA_DIR=data # large")) })
 	for name, want := range map[string]bool{"DIR": true, "TOKEN": true, "ENCRYPTION_KEY": true, "ELECTION_TIMEOUT": true, "SECRET": false} {
 		if strings.Contains(text, "CATGA_"+name) != want {

@@ -1,7 +1,8 @@
-// Package failover shortens the time that a cluster of embedded servers takes to replace a crashed server.
+// Package failover sets the election timeout of all NATS servers in a process, and reports whether that has worked. Most
+// programs need only embedded.Cluster.ElectionTimeout, or its default.
 //
-// nats-server waits 4 to 9 s for a stream's leader before it elects a new one, and writes to that stream stall in the
-// meantime. With [RecommendedElectionTimeout], they stall for about a second:
+// When a server crashes, writes to the streams that it led stall for one to two times the timeout. With
+// [RecommendedElectionTimeout], they stall for about a second:
 //
 //	if err := failover.SetElectionTimeout(failover.RecommendedElectionTimeout); err != nil {
 //		log.Print(err) // With errors.ErrUnsupported, the servers work, and fail over more slowly.
@@ -21,8 +22,7 @@
 //
 // nats-server has no option for the timeout, so this package sets three of its unexported variables through
 // the directive go:linkname, which its maintainers do not support. It needs no build flags. It refuses a minor
-// version of nats-server other than 2.15, which might use the variables for other purposes. A program that does not import
-// this package contains none of it.
+// version of nats-server other than 2.15, which might use the variables for other purposes.
 package failover
 
 import (
@@ -38,13 +38,9 @@ import (
 // 50 ms apart. Use a second or more if they often pause for half a second.
 const RecommendedElectionTimeout = 500 * time.Millisecond
 
-// shortestTimeout leaves time for an election, which takes a round trip and several disk syncs. With half of it,
-// elections on an overloaded machine time out and restart for many seconds.
-const shortestTimeout = 500 * time.Millisecond
-
 // SetElectionTimeout makes the NATS servers in this process start an election after they have not heard from a leader
 // for a random time between timeout and twice that. Leaders send a heartbeat every quarter of timeout, which must be
-// between 500 ms and 4 s. Use the same value on all servers of a cluster.
+// between 500 ms and 4 s. Use the same value on all servers of a cluster. It overrides embedded.Cluster.ElectionTimeout.
 //
 // Call it before the process starts its first server, for example at the top of main or TestMain. Repeating a
 // successful call with the same timeout does nothing. It is safe to call concurrently with [embedded.Start].
@@ -54,9 +50,9 @@ const shortestTimeout = 500 * time.Millisecond
 // not have the expected variables and defaults.
 // After an error nothing has changed, so a program may log it and continue with the slower failover.
 func SetElectionTimeout(timeout time.Duration) error {
-	if timeout < shortestTimeout || timeout > timers.DefaultElectionTimeout {
-		return fmt.Errorf("failover: %w: the election timeout is %v: use %v to %v, such as %v", embedded.ErrConfig,
-			timeout, shortestTimeout, timers.DefaultElectionTimeout, RecommendedElectionTimeout)
+	if err := timers.CheckRange(timeout); err != nil {
+		return fmt.Errorf("failover: %w: the election timeout is %v: %w, such as %v", embedded.ErrConfig,
+			timeout, err, RecommendedElectionTimeout)
 	}
 	err := timers.SetElectionTimeout(timeout)
 	switch {

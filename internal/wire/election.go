@@ -2,8 +2,8 @@ package wire
 
 import "time"
 
-// MetadataElectionTimeout is the key of the server metadata in which an embedded server announces a Raft election timeout
-// other than that of nats-server. The value is a Go duration.
+// MetadataElectionTimeout is the key of the server metadata in which an embedded server announces the Raft election timeout
+// that it has set. The value is a Go duration.
 const MetadataElectionTimeout = "catga.election-timeout"
 
 // Readers rely on these bounds of the election timeout for a server that they cannot ask, so no release may widen them.

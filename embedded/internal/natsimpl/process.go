@@ -7,7 +7,7 @@ import (
 )
 
 // The package variables of nats-server are shared by all servers in a process, which read them without a lock, so they may
-// change only before the first server starts.
+// change only while no server can read them.
 var (
 	mu      sync.Mutex
 	started bool

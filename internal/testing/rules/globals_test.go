@@ -20,6 +20,7 @@ var globals = map[string]string{
 	"embedded/internal/natsimpl/timers.heartbeatInterval":  "it is a variable of nats-server",
 	"embedded/internal/natsimpl/timers.maxElectionTimeout": "it is a variable of nats-server",
 	"embedded/internal/natsimpl/timers.minElectionTimeout": "it is a variable of nats-server",
+	"embedded/internal/natsimpl/timers.isPinned":           "it says who has set the timers of nats-server",
 	"embedded/internal/natsimpl.mu":                        "it guards the variables of nats-server, which a process has only once",
 	"embedded/internal/natsimpl.started":                   "it guards the variables of nats-server, which a process has only once",
 	"embedded/internal/natsimpl.electionTimeout":           "it mirrors a timer of nats-server",

@@ -1,4 +1,4 @@
-package timers
+package timers_test
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/internal/natsimpl/timers"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
@@ -32,10 +33,17 @@ func inOwnProcess(t *testing.T, test func()) {
 	}
 }
 
+func readTimers() (values [3]time.Duration) {
+	for i, variable := range timers.Variables() {
+		values[i] = *variable
+	}
+	return values
+}
+
 func wantRefusal(t *testing.T, timeout time.Duration, want error) {
 	t.Helper()
 	before := readTimers()
-	if err := SetElectionTimeout(timeout); !errors.Is(err, want) {
+	if err := timers.SetElectionTimeout(timeout); !errors.Is(err, want) {
 		t.Errorf("SetElectionTimeout(%v) = %v, want %v", timeout, err, want)
 	}
 	if after := readTimers(); after != before {
@@ -46,11 +54,11 @@ func wantRefusal(t *testing.T, timeout time.Duration, want error) {
 // This test fails if an update of nats-server has renamed the variables or changed their defaults.
 func TestSetsTheTimers(t *testing.T) {
 	inOwnProcess(t, func() {
-		for _, want := range []timers{
+		for _, want := range [][3]time.Duration{
 			{4 * time.Second, 8 * time.Second, time.Second},
 			{500 * time.Millisecond, time.Second, 125 * time.Millisecond},
 		} {
-			if err := SetElectionTimeout(want.minElection); err != nil || readTimers() != want {
+			if err := timers.SetElectionTimeout(want[0]); err != nil || readTimers() != want {
 				t.Errorf("got %v and error %v, want %v", readTimers(), err, want)
 			}
 		}
@@ -59,37 +67,38 @@ func TestSetsTheTimers(t *testing.T) {
 
 func TestRefusesChangedServer(t *testing.T) {
 	inOwnProcess(t, func() {
-		for _, variable := range []*time.Duration{&minElectionTimeout, &maxElectionTimeout, &heartbeatInterval} {
+		for _, variable := range timers.Variables() {
+			stock := *variable
 			for _, value := range []time.Duration{0, 3 * time.Second} { // A renamed variable reads as zero.
 				*variable = value
 				wantRefusal(t, time.Second, errors.ErrUnsupported)
 			}
-			writeTimers(defaultTimers())
+			*variable = stock
 		}
 	})
 }
 
 func TestRefusesAfterStart(t *testing.T) {
 	inOwnProcess(t, func() {
-		if err := SetElectionTimeout(time.Second); err != nil {
+		if err := timers.SetElectionTimeout(time.Second); err != nil {
 			t.Fatal(err)
 		}
 		srv, err := embedded.Start(t.Context(), embedded.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantRefusal(t, 2*time.Second, ErrStarted)
-		if err := errors.Join(SetElectionTimeout(time.Second), srv.Close()); err != nil {
+		wantRefusal(t, 2*time.Second, timers.ErrStarted)
+		if err := errors.Join(timers.SetElectionTimeout(time.Second), srv.Close()); err != nil {
 			t.Error(err)
 		}
-		wantRefusal(t, 2*time.Second, ErrStarted)
+		wantRefusal(t, 2*time.Second, timers.ErrStarted)
 	})
 }
 
 func TestRefusesBesideForeignServer(t *testing.T) {
 	inOwnProcess(t, func() {
 		natstest.Memory(t)
-		wantRefusal(t, time.Second, ErrStarted)
+		wantRefusal(t, time.Second, timers.ErrStarted)
 	})
 }
 
@@ -100,7 +109,7 @@ func TestConcurrentWithStart(t *testing.T) {
 		defer wg.Wait()
 		for _, timeout := range []time.Duration{time.Second, 2 * time.Second} {
 			wg.Go(func() {
-				if err := SetElectionTimeout(timeout); err != nil && !errors.Is(err, ErrStarted) {
+				if err := timers.SetElectionTimeout(timeout); err != nil && !errors.Is(err, timers.ErrStarted) {
 					t.Error(err)
 				}
 			})
@@ -120,7 +129,7 @@ func TestConcurrentWithStart(t *testing.T) {
 // Readers take a leader's word for less than the election timeout, so they have to know it.
 func TestServersAnnounceTheTimeout(t *testing.T) {
 	inOwnProcess(t, func() {
-		if err := SetElectionTimeout(time.Second); err != nil {
+		if err := timers.SetElectionTimeout(time.Second); err != nil {
 			t.Fatal(err)
 		}
 		srv, err := embedded.Start(t.Context(), embedded.Config{})
