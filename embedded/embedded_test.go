@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/embedded/internal/natsimpl/timers"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -19,6 +20,9 @@ func TestMain(m *testing.M) {
 		os.Exit(child(dir))
 	}
 	natstest.AsProgram(serveUntilCrash)
+	natstest.AsRole(runTimedServer)
+	// Otherwise the first test to start a server would decide the timers of all. An unknown nats-server keeps its own.
+	_ = timers.SetElectionTimeout(defaultElectionTimeout)
 	natstest.Main(m)
 }
 

@@ -20,7 +20,7 @@ type phase int
 
 // These are the phases in their usual order. An in-memory server begins with phaseLaunch.
 const (
-	phaseOpen     phase = iota // Lock the directory.
+	phaseOpen     phase = iota // Lock the directory, and set the Raft timers.
 	phaseReceive               // Take part in a growth or a restore, as a clustered server without data.
 	phaseClaim                 // Bind the directory to the name and the mode of the server.
 	phaseRestore               // Restore a backup on a standalone server without data.
@@ -35,7 +35,7 @@ const (
 	phaseMeet                  // Wait for peers that are still growing or restoring.
 	phaseProbe                 // Prove that a write succeeds.
 	phaseIdentify              // Learn the identity of the cluster.
-	phaseRestart               // Stop nats-server for a repair, and return to phaseCheck.
+	phaseRestart               // Stop nats-server for a repair or for other timers, and return to phaseCheck.
 	phaseConnect               // Connect this process.
 	phaseReady
 )
@@ -77,8 +77,9 @@ type facts struct {
 	store integrity.Status
 	round integrity.Round // the latest of phaseConsult
 
-	member       memberFacts
-	hasRestarted bool
+	member           memberFacts
+	hasRestarted     bool
+	needsStockTimers bool // The server has taken an existing cluster for a new one: see election.go.
 }
 
 // memberFacts describes the running server. Each duration says for how long its condition has held, or is 0 if it does not.
@@ -239,6 +240,8 @@ func afterRecover(f facts) step {
 
 func afterCatchUp(f facts) step {
 	switch m := f.member; {
+	case f.needsStockTimers:
+		return proceedTo(phaseRestart)
 	case !m.hasLeader:
 		return catchUpAgain(f, "the cluster has no leader")
 	case !m.isVoter:

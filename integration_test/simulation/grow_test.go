@@ -11,6 +11,7 @@ import (
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/integration_test/simulation/internal/program"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // grow turns the standalone server into a cluster. For the nodes and the rules, that is a restart of NATS.
@@ -43,6 +44,8 @@ func (w *world) startGrowing(ctx context.Context, options *server.Options) (io.C
 // configureEmbedded returns the configuration of an embedded server that takes the place of one of the testbed.
 func (w *world) configureEmbedded(options *server.Options) embedded.Config {
 	cluster := embedded.Cluster{Name: options.Cluster.Name, Addr: options.Cluster.Advertise}
+	// The default would also change the timers of the testbed, whose servers would not announce that.
+	cluster.ElectionTimeout = wire.StockElectionTimeout
 	for _, route := range options.Routes {
 		cluster.Peers = append(cluster.Peers, route.Host)
 	}

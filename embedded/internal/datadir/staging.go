@@ -48,17 +48,22 @@ func (d *Dir) MoveStagedStore() error {
 }
 
 // IsRestored reports whether a restore has filled the directory or, in ModeGrowing, has begun to fill it.
-func (d *Dir) IsRestored() bool {
-	_, err := os.Stat(filepath.Join(d.Path, restoredFile))
+func (d *Dir) IsRestored() bool { return d.hasFlag(restoredFile) }
+
+// MarkRestored sets what IsRestored reports.
+func (d *Dir) MarkRestored(isRestored bool) error { return d.setFlag(restoredFile, isRestored) }
+
+// hasFlag reports whether an empty file that stands for a flag exists.
+func (d *Dir) hasFlag(name string) bool {
+	_, err := os.Stat(filepath.Join(d.Path, name))
 	return err == nil
 }
 
-// MarkRestored sets what IsRestored reports.
-func (d *Dir) MarkRestored(isRestored bool) (err error) {
-	file := filepath.Join(d.Path, restoredFile)
+func (d *Dir) setFlag(name string, isSet bool) (err error) {
+	file := filepath.Join(d.Path, name)
 	switch {
-	case isRestored == d.IsRestored():
-	case isRestored:
+	case isSet == d.hasFlag(name):
+	case isSet:
 		err = durable.WriteFile(file, nil)
 	default:
 		err = durable.Remove(file)

@@ -26,11 +26,7 @@ type Discovery []Peer
 
 // Discover probes all peers concurrently.
 func Discover(ctx context.Context, spec instance.Spec) Discovery {
-	o := spec.Options
-	cfg := routegate.Config{
-		Identity: routegate.Identity{Cluster: o.Cluster.Name},
-		User:     instance.RouteUser, Secret: o.Cluster.Password, TLS: o.Cluster.TLSConfig, Peers: spec.Peers,
-	}
+	cfg := configureProbe(spec)
 	addrs, hosts := expandPeers(ctx, spec.Peers)
 	found := make(Discovery, len(addrs))
 	var probes sync.WaitGroup
@@ -38,12 +34,20 @@ func Discover(ctx context.Context, spec instance.Spec) Discovery {
 		probes.Go(func() {
 			found[n].Sighting = routegate.Probe(ctx, cfg, addr, hosts[n])
 			if found[n].IsRunning() {
-				found[n].URLs = chooseURLs(found[n].Sighting, hosts[n], net.ParseIP(o.Host).IsUnspecified())
+				found[n].URLs = chooseURLs(found[n].Sighting, hosts[n], net.ParseIP(spec.Options.Host).IsUnspecified())
 			}
 		})
 	}
 	probes.Wait()
 	return found
+}
+
+func configureProbe(spec instance.Spec) routegate.Config {
+	o := spec.Options
+	return routegate.Config{
+		Identity: routegate.Identity{Cluster: o.Cluster.Name},
+		User:     instance.RouteUser, Secret: o.Cluster.Password, TLS: o.Cluster.TLSConfig, Peers: spec.Peers,
+	}
 }
 
 // expandPeers resolves a single DNS name, and returns the configured host of each address too.

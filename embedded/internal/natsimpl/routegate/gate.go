@@ -17,6 +17,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/natsimpl/timers"
+	"github.com/catga/catga-go/internal/wire"
 )
 
 // holdTimeout is how long a route waits for a greeting. It is short, because the server that has dialed uses it already.
@@ -100,6 +103,8 @@ func (g *Gate) Check(c server.ClientAuthentication) bool {
 	case g.cfg.Secret != "" && !hasSecret:
 		g.reportRefusal(c, WrongSecret.Explain(g.Identity()))
 		return false
+	case opts.Name == greeterName && opts.Sig == stockTimersQuestion:
+		return timers.Current() == wire.StockElectionTimeout
 	case opts.Name == greeterName:
 		return g.acceptGreeting(c)
 	case opts.Name == g.srv.ID(): // nats-server closes a route to itself.
