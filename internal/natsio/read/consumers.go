@@ -95,7 +95,7 @@ func Consumer(ctx context.Context, js jetstream.JetStream, stream, name string) 
 		})
 		return access.ExplainTimeout(r.nc, err, subject)
 	}
-	_, _, err = awaitLeader(AllowRecent(ctx), r.nc, time.Now(), func() (replicas.Group, error) {
+	_, _, err = awaitLeader(allowIncumbent(ctx), r.nc, time.Now(), func() (replicas.Group, error) {
 		if err := ConfirmMissing(ctx, r.nc, stream, func() error { return r.confirmMissingConsumer(ctx, request) }); err != nil {
 			return replicas.Group{}, err
 		}

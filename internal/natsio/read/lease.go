@@ -67,7 +67,7 @@ func (l lease) extend(r leaderReport) lease {
 	age, _ := group.QuorumAge()
 	l.asked = r.asked
 	l.roundTrip = r.answered.Sub(r.asked)
-	l.quorumUntil = r.asked.Add(r.trust.recent - age)
+	l.quorumUntil = r.asked.Add(r.trust.incumbency - age)
 
 	age, isUnanimous := group.UnanimityAge()
 	l.isContested = !isUnanimous || age >= r.trust.lease

@@ -34,7 +34,7 @@ type connectedServer struct {
 
 // trustLeader returns the trust in a leader that was asked at some time to describe its group.
 func trustLeader(ctx context.Context, nc *nats.Conn, group replicas.Group, asked time.Time) trust {
-	stock := trust{lease: longestLease, recent: longestLease}
+	stock := trust{lease: longestLease, incumbency: longestLease}
 	if len(group.Followers) == 0 {
 		return stock
 	}

@@ -15,6 +15,8 @@ import (
 type tolerance struct {
 	maxAge time.Duration
 	since  time.Time // If it is set, the age counts from then instead of from the start of each read.
+	// needsIncumbent refuses the answer of a leader whose followers are known to have had the time to replace it.
+	needsIncumbent bool
 
 	mu   sync.Mutex
 	asOf time.Time
@@ -27,6 +29,11 @@ type toleranceKey struct{}
 func AllowRecent(ctx context.Context) context.Context {
 	ctx, _ = AllowAge(ctx, math.MaxInt64)
 	return ctx
+}
+
+// allowIncumbent is like AllowRecent, for a caller that acts on the answer without knowing its age.
+func allowIncumbent(ctx context.Context) context.Context {
+	return context.WithValue(ctx, toleranceKey{}, &tolerance{maxAge: math.MaxInt64, needsIncumbent: true})
 }
 
 // AllowAge is like AllowRecent, but accepts no answer that is older than maxAge. The reads that have succeeded have seen
@@ -55,9 +62,13 @@ func toleranceOf(ctx context.Context) *tolerance {
 }
 
 // accept reports whether an answer that is certain until one time serves a read that began at another, and records its age.
-func (t *tolerance) accept(certain, start time.Time, limit time.Duration) bool {
+func (t *tolerance) accept(certain, start time.Time, incumbency time.Duration) bool {
 	if t == nil {
 		return !certain.Before(start)
+	}
+	limit := longestLease
+	if t.needsIncumbent {
+		limit = incumbency
 	}
 	if start.Sub(certain) > limit || cmp.Or(t.since, start).Sub(certain) > t.maxAge {
 		return false

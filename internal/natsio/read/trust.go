@@ -23,8 +23,8 @@ func leaseFor(electionTimeout time.Duration) time.Duration { return electionTime
 
 // trust says how long a leader's contact with its followers counts.
 type trust struct {
-	lease  time.Duration // No follower campaigns within this time after its contact.
-	recent time.Duration // No follower is known to campaign within this time, which suffices for a read with a tolerance.
+	lease      time.Duration // No follower campaigns within this time after its contact.
+	incumbency time.Duration // No follower is known to campaign within this time, although a silent one might.
 }
 
 // serverTimer is what pings have shown of a server. Its times are local, and the zero value stands for no ping.
@@ -69,13 +69,13 @@ func (s serverTimer) isWorthPinging(contact, at time.Time) bool {
 // judgeTrust returns the trust in a leader that has heard from all its followers since contact, and whether a ping is needed
 // for the lease to cover a time. own is the election timeout of the reader's server.
 func judgeTrust(own time.Duration, followers []serverTimer, contact, at time.Time) (t trust, needsPing bool) {
-	t = trust{lease: longestLease, recent: leaseFor(own)}
+	t = trust{lease: longestLease, incumbency: leaseFor(own)}
 	age := at.Sub(contact)
 	mayExtend := age < longestLease
 	for _, f := range followers {
 		t.lease = min(t.lease, f.leaseAfter(contact))
 		if f.timeout > 0 {
-			t.recent = min(t.recent, leaseFor(f.timeout))
+			t.incumbency = min(t.incumbency, leaseFor(f.timeout))
 		}
 		mayExtend = mayExtend && f.isWorthPinging(contact, at)
 	}

@@ -40,7 +40,19 @@ func TestLeaderIsTrustedForTheShortestPossibleTimeout(t *testing.T) {
 			t.Errorf("%s: the lease is %v and needsPing is %v, want %v and %v", c.what, got.lease, needsPing, c.lease, c.needsPing)
 		}
 	}
-	if got, _ := judgeTrust(4000*ms, []serverTimer{{}, running(1000*ms, 0)}, contact, contact); got.recent != 750*ms {
-		t.Errorf("a quorum counts as recent for %v beside a server with a timeout of 1s", got.recent)
+	if got, _ := judgeTrust(4000*ms, []serverTimer{{}, running(1000*ms, 0)}, contact, contact); got.incumbency != 750*ms {
+		t.Errorf("a quorum counts as recent for %v beside a server with a timeout of 1s", got.incumbency)
+	}
+}
+
+func TestLivenessIsJudgedByTheLongestTimeout(t *testing.T) {
+	renewal, asOf := AllowAge(t.Context(), 3*time.Second)
+	start := asOf()
+	contact, incumbency := start.Add(-2*time.Second), leaseFor(time.Second)
+	if !toleranceOf(renewal).accept(contact, start, incumbency) {
+		t.Error("a caller that learns the age gets no answer from a slow leader")
+	}
+	if toleranceOf(allowIncumbent(t.Context())).accept(contact, start, incumbency) {
+		t.Error("a leader that may have a successor confirms an absence")
 	}
 }
