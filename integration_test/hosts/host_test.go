@@ -97,14 +97,20 @@ func run(t testing.TB, args ...string) {
 // start runs the machine of the host, which writes its history to the lab.
 func (h *host) start() {
 	h.t.Helper()
+	h.startRole(machine{
+		ID: h.name, IP: h.ip.String(), Dir: h.dir, Server: h.isServer(), Servers: h.lab.serverIPs(), Boot: h.lab.boot(h.name),
+	})
+}
+
+// startRole runs a role of the test binary, as the last argument of wrapper if there is one.
+func (h *host) startRole(spec any, wrapper ...string) {
+	h.t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	role := natstest.Role(machine{
-		ID: h.name, IP: h.ip.String(), Dir: h.dir, Server: h.isServer(), Servers: h.lab.serverIPs(), Boot: h.lab.boot(h.name),
-	})
-	args := h.inside(self)
+	role := natstest.Role(spec)
+	args := append(h.inside(wrapper...), self)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env, cmd.Stderr = role.Env, h.lab.stderr(h.name)
 	h.mu.Lock()

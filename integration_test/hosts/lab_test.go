@@ -35,7 +35,8 @@ type lab struct {
 	logs    map[string]*bytes.Buffer
 }
 
-func newLab(t *testing.T, servers, nodes int) *lab {
+// newNetwork returns a lab whose hosts run nothing yet.
+func newNetwork(t *testing.T, servers, nodes int) *lab {
 	t.Helper()
 	natstest.Scenario(t)
 	s := natstest.Seed()
@@ -60,6 +61,12 @@ func newLab(t *testing.T, servers, nodes int) *lab {
 			}
 		}
 	})
+	return l
+}
+
+func newLab(t *testing.T, servers, nodes int) *lab {
+	t.Helper()
+	l := newNetwork(t, servers, nodes)
 	for _, h := range l.hosts {
 		h.start()
 	}

@@ -11,6 +11,7 @@ import (
 func TestMain(m *testing.M) {
 	natstest.AsRole(hold)
 	natstest.AsRole(runMachine)
+	natstest.AsRole(runLoadedCopy)
 	natstest.Long(nil) // so that it can be tested with the others
 	natstest.Main(m)
 }

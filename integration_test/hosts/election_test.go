@@ -1,0 +1,206 @@
+//go:build hosts && linux
+
+package hosts
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/wire"
+)
+
+var electionTimeout = flag.Duration("election-timeout", 0, "the election timeout under load; 0 is the default")
+
+// loadLimit only ends a test that hangs.
+const loadLimit = 3 * time.Minute
+
+// load is a condition that can make a healthy server look silent.
+type load struct {
+	name          string
+	work          time.Duration // of each handler
+	hasHalfCore   bool
+	syncDelay     time.Duration
+	delay         time.Duration // in each direction
+	clients       int
+	leaderTimeout time.Duration // of the server that is cut off
+}
+
+// Under each load, no term ends. Then the leader of the members and of a state store is cut off: its term ends
+// before the next one begins. No read is old, and no message or increment is lost.
+func TestElectionTimeoutUnderLoad(t *testing.T) {
+	natstest.Slow(t)
+	for _, c := range []load{
+		{name: "saturated_handlers", work: 2 * time.Second},
+		{name: "half_a_core", hasHalfCore: true, work: 100 * time.Millisecond},
+		{name: "slow_syncs", syncDelay: 300 * time.Millisecond},
+		{name: "distant_servers", delay: 50 * time.Millisecond},
+		{name: "many_clients", clients: 100},
+		{name: "mixed_timeouts", leaderTimeout: wire.StockElectionTimeout},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			l := newNetwork(t, 3, min(c.clients, 1))
+			defer c.start(l)()
+			defer func() {
+				history, _ := l.since(0)
+				history = slices.SortedStableFunc(slices.Values(history), func(a, b entry) int { return a.At.Compare(b.At) })
+				checkTerms(t, history)
+				checkCounter(t, history)
+			}()
+			leader := l.hosts[0]
+			for _, h := range l.hosts[1:3] {
+				l.ask(h, "lock "+leader.name, obeyed)
+			}
+			l.pause(cmp.Or(*long, 30*time.Second))
+
+			l.ask(leader, "lead "+wire.Cluster(clusterName).Stream(wire.Members), obeyed)
+			l.ask(leader, "lead "+wire.Cluster(clusterName).StateBucket(counterStore).Stream(), obeyed)
+			l.awaitSince(l.now(), "a read at the leader", loadLimit, func(e entry) bool { return e.What == read && e.Node == leader.name })
+			from, cut := l.now(), time.Now()
+			l.cut(leader)
+			next := l.awaitSince(from, "the next term", loadLimit, func(e entry) bool { return e.What == acquired && e.ID == leader.name })
+			t.Logf("the next term began after %v", next.At.Sub(cut))
+			l.awaitSince(l.now(), "a write without the leader", loadLimit, func(e entry) bool { return e.What == wrote })
+			l.heal(leader)
+			for _, h := range l.hosts {
+				l.ask(h, "quiet", obeyed)
+			}
+			l.awaitHandled()
+		})
+	}
+}
+
+// start returns once all copies hold their locks, and send under the load.
+func (c load) start(l *lab) (stop func()) {
+	for i, h := range l.hosts {
+		spec := loadedCopy{
+			ID: h.name, IP: h.ip.String(), Dir: h.dir, Servers: l.serverIPs(),
+			ElectionTimeout: *electionTimeout, Work: c.work, SendEvery: max(100*time.Millisecond, 4*c.syncDelay),
+		}
+		if i == 0 {
+			spec.ElectionTimeout = cmp.Or(c.leaderTimeout, spec.ElectionTimeout)
+		}
+		if !h.isServer() {
+			spec.Clients, spec.SendEvery = c.clients, time.Second
+			l.await("the servers", loadLimit, func(e entry) bool { return e.What == acquired })
+		}
+		for _, other := range l.hosts {
+			l.lan.set(link{h.port, other.port}, rule{delay: c.delay})
+		}
+		h.startRole(spec, c.buildWrapper()...)
+	}
+	for _, h := range l.hosts {
+		l.await(h.name+" to hold its lock", loadLimit, func(e entry) bool { return e.What == acquired && e.Node == h.name })
+	}
+	for _, h := range l.hosts {
+		l.ask(h, "send", obeyed)
+	}
+	done := make(chan struct{})
+	var throttles sync.WaitGroup
+	for _, h := range l.hosts {
+		if c.hasHalfCore {
+			throttles.Go(func() { throttle(h.running(), done) })
+		}
+	}
+	return func() {
+		close(done)
+		throttles.Wait()
+	}
+}
+
+func (c load) buildWrapper() []string {
+	switch {
+	case c.hasHalfCore:
+		return []string{"env", "GOMAXPROCS=1"}
+	case c.syncDelay > 0: // With -D, the copy keeps the process ID, so that it can be killed.
+		return []string{
+			"strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync",
+			"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_exit=%d", c.syncDelay.Microseconds()),
+		}
+	}
+	return nil
+}
+
+// throttle stops a process for half of every 100 ms, as the CPU limit of a container does to one that is busy.
+func throttle(p *natstest.Child, done <-chan struct{}) {
+	const slice = 50 * time.Millisecond
+	for {
+		select {
+		case <-done:
+			return
+		case <-time.After(slice):
+		}
+		p.Pause()
+		time.Sleep(slice)
+		p.Resume()
+	}
+}
+
+// awaitHandled waits until every message that has been stored so far is handled.
+func (l *lab) awaitHandled() {
+	history, _ := l.since(0)
+	counts := map[what]int{}
+	pending := map[string]bool{}
+	for _, e := range history {
+		counts[e.What]++
+		if e.What == stored {
+			pending[e.ID] = true
+		}
+	}
+	l.t.Logf("history: %v", counts)
+	if len(pending) == 0 {
+		l.t.Fatal("no message was stored")
+	}
+	l.await("all stored messages to be handled", loadLimit, func(e entry) bool {
+		if e.What == handled {
+			delete(pending, e.ID)
+		}
+		return len(pending) == 0
+	})
+}
+
+// checkTerms lets terms end only after the cut. It logs those, because a repeated election can outlast any lease.
+func checkTerms(t *testing.T, history []entry) {
+	holders := map[string]string{}
+	var cut time.Time
+	for _, e := range history {
+		switch e.What {
+		case harmed:
+			cut = e.At
+		case acquired:
+			if holders[e.ID] != "" {
+				natstest.Violationf(t, "%s acquired lock %s at %s while %s held it", e.Node, e.ID, clock(e.At), holders[e.ID])
+			}
+			holders[e.ID] = e.Node
+		case released:
+			delete(holders, e.ID)
+			if cut.IsZero() {
+				t.Errorf("%s lost lock %s at %s, before any fault: %s", e.Node, e.ID, clock(e.At), e.Text)
+			} else {
+				t.Logf("%s lost lock %s %v after the cut", e.Node, e.ID, e.At.Sub(cut))
+			}
+		default:
+		}
+	}
+}
+
+func checkCounter(t *testing.T, history []entry) {
+	var latest uint64
+	isWritten := map[uint64]bool{}
+	for _, e := range history {
+		switch value := e.Incarnation; {
+		case e.What == wrote && isWritten[value]:
+			natstest.Violationf(t, "two increments have resulted in %d", value)
+		case e.What == wrote:
+			isWritten[value] = true
+			latest = max(latest, value)
+		case e.What == read && value < latest:
+			natstest.Violationf(t, "%s read %d at %s, after %d was written", e.Node, value, clock(e.At), latest)
+		}
+	}
+}
