@@ -63,12 +63,12 @@ var coreBugs = []bug{
 	},
 	{
 		name: "leave-drops-calls", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,calls",
-		under: "routing", function: "Router.Drain",
+		under: "routing", function: "internals.DrainServingCalls",
 		new: "if $on { return nil }",
 	},
 	{
 		name: "leave-skips-drain", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,work",
-		under: "routing", function: "Router.Drain",
+		under: "routing", function: "internals.DrainServingCalls",
 		new: "if $on { return nil }",
 	},
 	{
