@@ -3,6 +3,8 @@ package dashboard
 import (
 	"context"
 	"encoding/json"
+	"runtime/debug"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -132,4 +134,19 @@ func TestStreamsOfJobsAreReportedBeforeTheyAreFull(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFullDispatcherIsNamed(t *testing.T) {
+	runScene(t, func(s *scene) {
+		limit := debug.SetMemoryLimit(64 << 10) // A node sizes its dispatchers when it joins.
+		s.handle("mail-1")
+		debug.SetMemoryLimit(limit)
+		s.must(s.sender.PauseKind(s.t.Context(), "job"))
+		for i := range 150 {
+			s.send(1, cluster.Key(strconv.Itoa(i)))
+		}
+		s.wait(15 * time.Second)
+		check, _, _ := s.diagnose("dispatcher_full")
+		s.wantText(check.Found+check.Fix, "later messages", "GOMEMLIMIT", "catga work job")
+	})
 }
