@@ -45,6 +45,11 @@ var membershipRules = []rule{
 		(*checker).checkShutdowns,
 	},
 	{
+		"leaving-node-starts", "guarantees.md#handling",
+		"Leave hands over the messages that have not started, even while it waits for a leader function.",
+		(*checker).checkLateStarts,
+	},
+	{
 		"wrong-node", "messaging.md#targets",
 		"A message or a call reaches only the nodes that its target names or its selector matches.",
 		(*checker).checkTargets,
@@ -227,6 +232,29 @@ func (k *checker) checkShutdowns() {
 		}
 		if k.finds(r.outcome == crashed || r.outcome == interrupted && r.canceled.at <= r.end.at) {
 			k.fail("Leave of %s returned nil, but has interrupted %s at %v", p.id, r.messageID, r.end)
+		}
+	}
+}
+
+// resignSlowly is a leader function that delays a graceful shutdown.
+func resignSlowly(ctx context.Context, _ cluster.Term) error {
+	<-ctx.Done()
+	if errors.Is(context.Cause(ctx), cluster.ErrLeaving) {
+		sleep(3 * second)
+	}
+	return nil
+}
+
+func (k *checker) checkLateStarts() {
+	for _, r := range k.runs {
+		p := r.process
+		if !p.hasLeft || r.end.at < p.stopping {
+			continue
+		}
+		windows := k.findWindows(delay, anyNode, p.stopping, r.begin.at)
+		isDelayed := slices.ContainsFunc(windows, func(w window) bool { return w.verb != program.Leave })
+		if !isDelayed && k.finds(r.begin.at > p.stopping+second+k.grace()) {
+			k.fail("%s starts %s at %v, although it has been leaving since %v", p.id, r.messageID, r.begin, p.stopping)
 		}
 	}
 }

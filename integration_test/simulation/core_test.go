@@ -55,6 +55,7 @@ func (w *world) registerCore(p *process) {
 		cluster.Lead(p.node, election, func(ctx context.Context, t cluster.Term) error {
 			return w.holdTerm(ctx, p, t, program.Op{Name: election, Value: 1, For: forever})
 		})
+		cluster.Lead(p.node, "slow-leader", resignSlowly)
 	}
 }
 
@@ -82,7 +83,7 @@ func (w *world) performCore(ctx context.Context, p *process, op program.Op) {
 		w.runTwin(op)
 	case program.PushOrStart:
 		w.pushToCart(ctx, p, op)
-	case program.WeighKinds, program.WeighLanes, program.FillPool, program.PauseLane:
+	case program.WeighKinds, program.WeighLanes, program.FillPool, program.PauseLane, program.Burst:
 		w.performShares(p, op)
 	case program.Rush:
 		w.performRush(ctx, p, op)

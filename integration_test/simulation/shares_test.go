@@ -21,6 +21,11 @@ var shareRules = []rule{
 		(*checker).checkFullPools,
 	},
 	{
+		"burst-feeds-one-node", "messaging.md#targets",
+		"The idle nodes of a work queue share a batch.",
+		(*checker).checkBursts,
+	},
+	{
 		"paused-lane-runs", "guarantees.md#limits-on-handlers",
 		"No message of a paused lane starts, and the lane drains after its pause.",
 		(*checker).checkLanePause,
@@ -33,6 +38,9 @@ const (
 	shareWork                  = 200 * millisecond
 
 	heavyClass, lightClass, pausedClass = "heavy", "light", "paused"
+
+	burstClass        = "burst"
+	bursts, burstSize = 3, 12
 )
 
 // share is the body of the kinds below. Class is the lane, or else says which weight the kind has.
@@ -45,11 +53,13 @@ type (
 	heavyShare share
 	lightShare share
 	laneShare  share
+	burstShare share
 )
 
 func (heavyShare) Kind() string { return "share.heavy" }
 func (lightShare) Kind() string { return "share.light" }
 func (laneShare) Kind() string  { return "share.lanes" }
+func (burstShare) Kind() string { return "share.burst" }
 
 // shareHistory is what has happened to those kinds.
 type shareHistory struct {
@@ -62,6 +72,9 @@ func (w *world) registerShares(p *process) {
 		pool := cluster.SharedLimit("shares", 1)
 		handleShare[heavyShare](w, p, pool, cluster.Weight(heavyWeight))
 		handleShare[lightShare](w, p, pool)
+	}
+	if w.Does(program.Burst) {
+		handleShare[burstShare](w, p)
 	}
 	if w.Does(program.WeighLanes, program.PauseLane) {
 		handleShare[laneShare](w, p, cluster.ClusterLimit(1), cluster.PerLane(w.limitShareLane))
@@ -78,7 +91,7 @@ func (w *world) limitShareLane(lane string) cluster.LaneLimit {
 }
 
 func handleShare[T interface {
-	heavyShare | lightShare | laneShare
+	heavyShare | lightShare | laneShare | burstShare
 	cluster.Message
 }](w *world, p *process, options ...cluster.HandleOption) {
 	cluster.Handle(p.node, func(ctx context.Context, m *cluster.Msg[T]) error {
@@ -113,6 +126,11 @@ func (w *world) performShares(p *process, op program.Op) {
 	case program.WeighLanes:
 		sendToLane(lightClass, lightBacklog)
 		sendToLane(heavyClass, heavyBacklog)
+	case program.Burst:
+		for range bursts {
+			sleep(op.For)
+			send(cluster.Any(), burstSize, burstShare{burstClass, 2 * second})
+		}
 	case program.FillPool:
 		send(cluster.Any(), 1, lightShare{lightClass, op.For})
 		sleep(second)
@@ -177,12 +195,35 @@ func (k *checker) checkFullPools() {
 		}
 		for index := 1; index <= k.Nodes; index++ {
 			isBusy := slices.ContainsFunc(k.shareRuns, func(other *run) bool {
-				return !hasLanes(other) && other.process.index == index && other.begin.at <= r.begin.at && other.end.at >= since
+				isPooled := !hasLanes(other) && other.Lane != burstClass
+				return isPooled && other.process.index == index && other.begin.at <= r.begin.at && other.end.at >= since
 			})
 			if k.finds(!isBusy) {
 				k.fail("%s waits until %v, although %s has been idle since %v", r.messageID, r.begin, nameMember(index), since)
 			}
 		}
+	}
+}
+
+// checkBursts needs all batches to be lopsided, because a node misses one that arrives while it renews its pull request. A
+// distant node gets less by design.
+func (k *checker) checkBursts() {
+	runs := k.listShareRuns(false, burstClass)
+	if len(runs) != bursts*burstSize || k.Nodes < 2 || k.Latency > 5*millisecond {
+		return
+	}
+	judged, lopsided := 0, 0
+	for batch := range slices.Chunk(runs, burstSize) {
+		if k.allows(delay|redelivery, anyNode, batch[0].sent, batch[burstSize-1].begin.at) {
+			continue
+		}
+		judged++
+		if !slices.ContainsFunc(batch, func(r *run) bool { return r.process != batch[0].process }) {
+			lopsided++
+		}
+	}
+	if judged > 1 && k.finds(lopsided == judged) {
+		k.fail("each of %d batches runs on a single one of %d idle nodes", judged, k.Nodes)
 	}
 }
 

@@ -44,6 +44,11 @@ var ownerBugs = []bug{
 		new: "if $on { return }",
 	},
 	{
+		name: "leader-delays-drain", feature: "shutdown", features: "only,send,any,nodes,faults,storm,leave,locks",
+		under: "cluster", function: "Node.Leave",
+		old: "n.leaders.cancel(ErrLeaving)", new: "$0; if $on { n.leaders.wait(leave.Done()) }",
+	},
+	{
 		name: "leave-abandons-holder", feature: "locks", features: "only,send,any,nodes,faults,storm,leave,sessions",
 		under: "kvregistry", function: "Registry.stopTerms",
 		new: "if $on { r.cancelTerms(ErrClosed) }",

@@ -16,6 +16,11 @@ var shareBugs = []bug{
 		new: "$0; if $on { c.isPooled = false; c.process = func(m *message) { m.isRetriedHere = true; q.handleMessage(m) } }",
 	},
 	{
+		name: "first-watcher-takes-all", feature: "pools", features: shareFeatures + ",cluster,latency",
+		under: "routing/internal/queue", function: "puller.sharesIdleQueue",
+		new: "if $on { return false }",
+	},
+	{
 		name: "lane-weight-ignored", feature: "limits", features: shareFeatures,
 		under: "routing/internal/keys", function: "laneQueues.setLimit",
 		new: "if $on { limit.Weight = 0 }",

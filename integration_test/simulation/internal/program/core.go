@@ -52,7 +52,7 @@ func listCoreChances() map[string]int {
 func (v Verb) IsCore() bool {
 	return slices.Contains([]Verb{
 		Relabel, JoinTwin, Retire, Call, Gather, Lock, Resign, Update, Decline, Post, ReadTopic, PushOrStart, CancelCart,
-		WeighKinds, WeighLanes, FillPool, PauseLane, Rush,
+		WeighKinds, WeighLanes, FillPool, PauseLane, Burst, Rush,
 		Replace, CancelInvoice, RunOnStart, Relay, GetValue,
 		SetTasks, FailTask, FailReady, FailAllReady, OpenSession,
 	}, v)

@@ -12,6 +12,7 @@ const (
 	WeighLanes Verb = "weigh-lanes" // It sends backlogs to two lanes with different weights.
 	FillPool   Verb = "fill-pool"   // It occupies the SharedLimit of one member for Op.For, and sends more work meanwhile.
 	PauseLane  Verb = "pause-lane"  // It pauses a busy lane for Op.For, and sends more to it meanwhile.
+	Burst      Verb = "burst"       // It sends batches of long work to a queue that has been idle for Op.For.
 )
 
 const useShares = "shares"
@@ -28,5 +29,8 @@ func (g *generator) addShares() {
 	} {
 		op.ID = fmt.Sprint("w", i)
 		g.program.Ops = slices.Insert(g.program.Ops, g.IntN(len(g.program.Ops)), op)
+	}
+	if g.on[useCluster] && g.on[useSeveral] { // Only a replicated queue becomes idle.
+		g.program.Ops = append(g.program.Ops, Op{Do: Burst, For: 15 * Second})
 	}
 }
