@@ -58,7 +58,7 @@ var limitSources = map[string][]string{
 	"Key partitions": {"internal/wire:Partitions"},
 	"Running messages per partition, or in the lanes of a kind":             {inKeys + "min(maxRunsPerKind, maxOpen)"},
 	"Unfinished keys per partition, or backlogged lanes per kind":           {inKeys + "maxListed"},
-	"Memory for the unfinished keys of a partition, or the lanes of a kind": {inKeys + "sharesPerMemory", inKeys + "bytesPerKey"},
+	"Memory for the unfinished keys of a partition, or the lanes of a kind": {inKeys + "sharesPerMemory", inKeys + "bytesPerKey", inKeys + "baseBytes"},
 	"Backlog of a key that logs a warning":                                  {inKeys + "hotKeyBacklog"},
 	"Lane name":                                                             {"internal/policy/flow:MaxLane"},
 	"Largest message that a worker reads ahead":                             {"routing/internal/keys:maxReadAheadBytes"},
