@@ -32,7 +32,7 @@ func fillStreams(t *testing.T, servers ...*Server) {
 	for n := range manyStreams {
 		filling.Go(func() {
 			name := fmt.Sprint("S", n)
-			for isStored := false; !isStored && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			for isStored := false; !isStored && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) { // This paces the retries.
 				attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
 				_, err := js.CreateStream(attempt, jetstream.StreamConfig{Name: name, Replicas: 3, MaxBytes: 2 * tinyStore})
 				if err == nil {

@@ -28,6 +28,7 @@ var unconfirmedUsers = map[string]string{
 	"keys.dispatcher.isHalfFull":          "it only sets a pace",
 	"msgstore.Store.reserveLaterShare":    "it estimates free space and the server's clock for a write, which needs a quorum",
 	"pace.probeLoad":                      "it only sets a pace",
+	"peering.listStreamNames":             "it names streams that have no running server, which therefore cannot be confirmed",
 	"provision.ReadReplication":           "it reads configurations for a warning",
 	"provision.listNames":                 "the caller that returns a list confirms each stream of the cluster",
 	"provision.provisioner.lookUp":        "creating a stream that exists changes nothing",

@@ -24,6 +24,7 @@ var corePublishers = map[string]string{
 	"queue.Queue.prepareTimers":       "a notice",
 	"queue.consumer.shortenDeadlines": "negative acks and a notice",
 	"queue.consumer.requestRelease":   "a notice",
+	"queue.puller.announceActivity":   "a notice",
 	"queue.puller.handleHandover":     "a notice",
 	"queue.puller.returnStalled":      "a notice",
 	"queue.puller.sendAck":            "an ack",
