@@ -1,64 +1,148 @@
 package main
 
 import (
-	"bufio"
+	"context"
 	"fmt"
+	"log"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestMain(m *testing.M) {
-	natstest.AsProgram(main)
+	natstest.AsProgram(func() {
+		log.SetOutput(os.Stdout)
+		main()
+	})
 	natstest.Main(m)
 }
 
-// TestAnotherCopyTakesOver follows the commands of the README.
-func TestAnotherCopyTakesOver(t *testing.T) {
+// fleet runs the copies n1, n2 and so on with the variables of the README.
+type fleet struct {
+	t        *testing.T
+	root     string
+	peers    []string
+	addrs    []string
+	copies   map[int]*natstest.Child
+	leader   atomic.Int64 // the copy that has last said so
+	observer *cluster.Node
+}
+
+func startFleet(t *testing.T) *fleet {
 	natstest.Scenario(t)
-	addrs := natstest.Addrs(t, 6)
-	leaders := make(chan *exec.Cmd, 100)
-	for i := range 3 {
-		cmd := natstest.Command(t.Context())
-		cmd.Env = append(cmd.Env, fmt.Sprint("CATGA_NAME=n", i), "CATGA_DIR="+t.TempDir(), "CATGA_ADDR="+addrs[3+i],
-			"CATGA_PEER_ADDR="+addrs[i], "CATGA_PEERS="+strings.Join(addrs[:3], ","))
-		log, err := cmd.StderrPipe()
-		if err == nil {
-			err = cmd.Start()
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		exited := make(chan struct{})
-		t.Cleanup(func() { <-exited })
-		go func() {
-			defer close(exited)
-			for lines := bufio.NewScanner(log); lines.Scan(); {
-				if t.Log(lines.Text()); strings.HasSuffix(lines.Text(), "is the leader") {
-					leaders <- cmd
-				}
-			}
-			_ = cmd.Wait() // The end of the test kills it.
-		}()
+	f := &fleet{t: t, root: t.TempDir(), addrs: natstest.Addrs(t, 10), copies: map[int]*natstest.Child{}}
+	for i, addr := range natstest.Addrs(t, 3) {
+		f.peers = append(f.peers, fmt.Sprintf("n%d=%s", i+1, addr))
 	}
-	awaitLeader := func() *exec.Cmd {
-		select {
-		case cmd := <-leaders:
-			return cmd
-		case <-time.After(2 * time.Minute):
-			t.Fatal("no copy becomes the leader")
-			return nil
-		}
+	f.start(1, 3)
+	f.awaitLeader()
+	var err error
+	f.observer, err = cluster.New(natstest.Dial(t, strings.Join(f.addrs[:3], ",")), cluster.Config{Cluster: "trio"})
+	if err == nil {
+		err = f.observer.Join(t.Context())
 	}
-	first := awaitLeader()
-	if err := first.Process.Signal(os.Interrupt); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
-	if awaitLeader() == first {
-		t.Error("the stopped copy leads again")
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = f.observer.Leave(ctx) // The servers may be gone.
+	})
+	f.awaitMembers()
+	return f
+}
+
+func (f *fleet) start(first, last int) {
+	for n := first; n <= last; n++ {
+		cmd := natstest.Command(f.t.Context())
+		cmd.Env = append(cmd.Env, "CATGA_PEERS="+strings.Join(f.peers, ","), fmt.Sprint("CATGA_NAME=n", n),
+			"CATGA_DIR="+filepath.Join(f.root, fmt.Sprint(n)), "CATGA_ADDR="+f.addrs[n-1])
+		f.copies[n] = natstest.SpawnFunc(f.t, cmd, func(line string) {
+			if f.t.Log(n, line); strings.HasSuffix(line, "is the leader") {
+				f.leader.Store(int64(n))
+			}
+		})
+	}
+}
+
+func (f *fleet) stop(first, last int) {
+	for n := first; n <= last; n++ {
+		f.copies[n].Terminate()
+	}
+	for n := first; n <= last; n++ {
+		if err := f.copies[n].Wait(); err != nil {
+			f.t.Errorf("n%d: %v", n, err)
+		}
+		delete(f.copies, n)
+	}
+}
+
+// await polls for longer than natstest.Eventually, because a step can include several elections.
+func (f *fleet) await(what string, holds func() bool) {
+	f.t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(50 * time.Millisecond) {
+		for n, c := range f.copies {
+			if c.Exited() {
+				f.t.Fatalf("n%d has exited: %v", n, c.Wait())
+			}
+		}
+		if time.Now().After(deadline) {
+			f.t.Fatal("not in time: ", what)
+		}
+	}
+}
+
+func (f *fleet) awaitLeader() {
+	f.t.Helper()
+	f.await("a running copy leads", func() bool { return f.copies[int(f.leader.Load())] != nil })
+}
+
+func (f *fleet) awaitMembers() {
+	f.t.Helper()
+	f.await("exactly the running copies are online", func() bool {
+		for n := 1; n <= len(f.addrs); n++ {
+			m, isKnown := f.observer.View().Member(fmt.Sprint("n", n))
+			if isOnline := isKnown && m.State == cluster.Online; isOnline != (f.copies[n] != nil) {
+				return false
+			}
+		}
+		return true
+	})
+	f.awaitLeader()
+}
+
+func TestAnotherCopyTakesOver(t *testing.T) {
+	f := startFleet(t)
+	leader := int(f.leader.Load())
+	f.stop(leader, leader)
+	f.awaitLeader()
+}
+
+func TestThreeCopiesScaleToTenAndBack(t *testing.T) {
+	f := startFleet(t)
+	scale := func() {
+		f.start(4, 10)
+		f.awaitMembers()
+		f.stop(4, 10)
+		f.awaitMembers()
+	}
+	scale()
+
+	down := int(f.leader.Load())
+	f.copies[down].Kill()
+	delete(f.copies, down)
+	scale()
+
+	f.start(down, down)
+	f.awaitMembers()
+	if dirs, err := os.ReadDir(f.root); len(dirs) != 3 {
+		t.Errorf("the copies %v have run a server, %v", dirs, err)
 	}
 }
