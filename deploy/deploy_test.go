@@ -5,6 +5,7 @@ package deploy
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
@@ -69,7 +70,12 @@ func run(t *testing.T, s types.ServiceConfig, host string) *exec.Cmd {
 	if p := s.Build.Args["PROGRAM"]; p != nil {
 		program = *p
 	}
-	root := image(t, program)
+	return runIn(t, image(t, program), s, host)
+}
+
+// runIn is like run, with an image that has been built.
+func runIn(t *testing.T, root string, s types.ServiceConfig, host string) *exec.Cmd {
+	t.Helper()
 	if err := os.Chmod(root, 0o555); err != nil {
 		t.Fatal(err)
 	}
@@ -97,55 +103,70 @@ func run(t *testing.T, s types.ServiceConfig, host string) *exec.Cmd {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // The end of the test kills it.
 	return cmd
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func loadCompose(t *testing.T, file string) *types.Project {
+	t.Helper()
+	options, err := cli.NewProjectOptions([]string{file}, cli.WithEnv([]string{"NATS_TOKEN=a", "NATS_SECRET=b", "OPERATOR_PASSWORD=c"}))
+	must(t, err)
+	project, err := options.LoadProject(t.Context())
+	must(t, err)
+	return project
+}
+
+// awaitStatus repeats an HTTP request until its response has the wanted status.
+func awaitStatus(t *testing.T, want int, method, target, body string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	retry := time.NewTicker(50 * time.Millisecond)
+	defer retry.Stop()
+	for got := 0; got != want; <-retry.C {
+		if ctx.Err() != nil {
+			t.Fatalf("%s %s: status %d, want %d", method, target, got, want)
+		}
+		r, err := http.NewRequestWithContext(ctx, method, "http://"+target, strings.NewReader(body))
+		must(t, err)
+		if response, err := http.DefaultClient.Do(r); err == nil {
+			got = response.StatusCode
+			_ = response.Body.Close()
+		}
+	}
+}
+
+func placeOrder(t *testing.T, host string) {
+	t.Helper()
+	awaitStatus(t, http.StatusOK, "PUT", host+":8080/prices/tea", "350")
+	awaitStatus(t, http.StatusCreated, "POST", host+":8080/orders", `{"customer": "ann", "item": "tea"}`)
+}
+
+func terminate(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	must(t, cmd.Process.Signal(syscall.SIGTERM))
+	if err := cmd.Wait(); err != nil {
+		t.Errorf("%s after SIGTERM: %v", cmd.Path, err)
+	}
 }
 
 // TestCompose takes an order from the services of compose.yaml, without Docker.
 func TestCompose(t *testing.T) {
-	options, err := cli.NewProjectOptions([]string{"compose.yaml"}, cli.WithEnv([]string{"NATS_TOKEN=secret"}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	shop, err := options.LoadProject(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	shop := loadCompose(t, "compose.yaml")
 	host := fmt.Sprintf("127.%d.%d.%d", 1+rand.N(250), rand.N(250), 1+rand.N(250))
 	nats, orders := run(t, shop.Services["nats"], host), run(t, shop.Services["orders"], host)
 	variables(t, nats.SysProcAttr.Chroot+nats.Path)
-
-	request := func(method, path, body string) int {
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+host+":8080"+path, strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		answer, err := http.DefaultClient.Do(r)
-		if err != nil {
-			return 0
-		}
-		_ = answer.Body.Close()
-		return answer.StatusCode
-	}
-	retry := time.NewTicker(20 * time.Millisecond)
-	defer retry.Stop()
-	for request("GET", "/health/ready", "") != http.StatusOK {
-		<-retry.C
-	}
-	if status := request("PUT", "/prices/tea", "350"); status != http.StatusOK {
-		t.Errorf("the price: status %d", status)
-	}
-	// The price is in the memory of the process when its watcher has seen it.
-	for request("POST", "/orders", `{"customer": "ann", "item": "tea"}`) != http.StatusCreated {
-		<-retry.C
-	}
-	for _, cmd := range []*exec.Cmd{orders, nats} {
-		if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Error(err)
-		}
-		if err := cmd.Wait(); err != nil {
-			t.Errorf("%s after SIGTERM: %v", cmd.Path, err)
-		}
-	}
+	awaitStatus(t, http.StatusOK, "GET", host+":8080/health/ready", "")
+	placeOrder(t, host)
+	terminate(t, orders)
+	terminate(t, nats)
 }
 
 // TestGoVersion: the Go of the Dockerfile is the one that the modules need.

@@ -72,7 +72,7 @@ func read(t *testing.T, file string) (p pods) {
 
 func TestFiles(t *testing.T) {
 	files, err := filepath.Glob("*.yaml")
-	if err != nil || len(files) != 2 {
+	if err != nil || len(files) != 3 {
 		t.Fatalf("files %v, %v", files, err)
 	}
 	for _, file := range files {

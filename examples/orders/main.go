@@ -2,7 +2,7 @@
 // sequentially for each customer. The business logic is in service.go. The same program runs in three setups:
 //
 //	go run ./examples/orders                  one process, which embeds NATS
-//	CATGA_PEERS=a:6222,b:6222,c:6222 orders   three machines, each with its own CATGA_NAME and the same CATGA_SECRET
+//	CATGA_PEERS=a=host0:6222,b=…,c=… orders   any number of copies, of which those with these CATGA_NAMEs embed NATS
 //	NATS_URL=nats://nats:4222 orders          any number of processes on an existing NATS
 //
 // To bring the data of one process to three machines, add CATGA_GROW=true. embedded.ConfigFromEnv lists all variables.
@@ -54,6 +54,9 @@ func run(ctx context.Context) error {
 	}
 	defer srv.Close()
 
+	if !srv.Embedded() && os.Getenv("NATS_URL") == "" {
+		cfg.Name = "" // A further copy comes and goes, and a named node would have to be retired.
+	}
 	name := cmp.Or(os.Getenv("NODE"), cfg.Name) // Without a name, the node is anonymous.
 	s := &service{}
 	s.node, err = cluster.New(srv.Conn(), cluster.Config{Cluster: "shop", Node: name, Ready: s.ready, Log: slog.Default()})
