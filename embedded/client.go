@@ -55,7 +55,7 @@ func (c *client) findServers(ctx context.Context) peering.Discovery {
 }
 
 // awaitCluster connects once the cluster has a leader. Like a server, it waits for as long as ctx allows.
-func (c *client) awaitCluster(ctx context.Context) (*Server, error) {
+func (c *client) awaitCluster(ctx context.Context, whyClient string) (*Server, error) {
 	waiter := failure.NewWaiter(c.spec.Loud, ErrNotReady.Error())
 	reason := "no server has responded yet"
 	var hidden stopwatch
@@ -78,7 +78,7 @@ func (c *client) awaitCluster(ctx context.Context) (*Server, error) {
 		if ctx.Err() == nil { // An interrupted attempt explains nothing.
 			reason = cmp.Or(absence, err.Error())
 		}
-		explain := func() string { return reason + "; " + c.set.explainUnlisted() + ", so this copy is a client" }
+		explain := func() string { return reason + "; " + whyClient + ", so this copy is a client" }
 		if err := waiter.Pause(ctx, discoveryInterval, explain); err != nil {
 			return nil, err
 		}
@@ -86,7 +86,21 @@ func (c *client) awaitCluster(ctx context.Context) (*Server, error) {
 }
 
 // connect makes one attempt. The error wraps ErrNotReady if a later one can succeed.
-func (c *client) connect(ctx context.Context, found peering.Discovery) (_ *Server, err error) {
+func (c *client) connect(ctx context.Context, found peering.Discovery) (*Server, error) {
+	s, err := c.dial(ctx, found)
+	if err != nil {
+		return nil, err
+	}
+	if !hasLeader(ctx, s.conn) {
+		discardConn(s.conn)
+		return nil, failure.Errorf(ErrNotReady, "the cluster has no leader")
+	}
+	go s.run()
+	return s, nil
+}
+
+// dial returns a Server that has its connection, and does not run yet.
+func (c *client) dial(ctx context.Context, found peering.Discovery) (_ *Server, err error) {
 	if len(found.ListURLs()) == 0 {
 		return nil, failure.Wrap(ErrNotReady, errNoClientAddr)
 	}
@@ -102,14 +116,14 @@ func (c *client) connect(ctx context.Context, found peering.Discovery) (_ *Serve
 	default:
 		return nil, fmt.Errorf("%w (a copy that is a client needs %s)", err, c.describeCredentials())
 	}
-	if !hasLeader(ctx, s.conn) {
-		s.conn.SetClosedHandler(nil) // The program has never seen this connection.
-		s.conn.SetDisconnectErrHandler(nil)
-		s.conn.Close()
-		return nil, failure.Errorf(ErrNotReady, "the cluster has no leader")
-	}
-	go s.run()
 	return s, nil
+}
+
+// discardConn closes a connection that the program has never seen, without calling its handlers.
+func discardConn(nc *nats.Conn) {
+	nc.SetClosedHandler(nil)
+	nc.SetDisconnectErrHandler(nil)
+	nc.Close()
 }
 
 // hasLeader reports whether the leader of the cluster responds, or true if the NATS user may not ask.

@@ -154,3 +154,31 @@ func TestClientCopyLogsInAsAUser(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestSurplusServersWarn(t *testing.T) {
+	t.Parallel()
+	cfgs := configs(t, 3)
+	for i := range cfgs {
+		cfgs[i].Users = []User{{Name: "app", Password: "secret"}}
+	}
+	startAll(t, cfgs)
+	login := nats.UserInfo("app", "secret")
+	cfg, readLog := copyConfig(t, cfgs[0], "extra")
+	cfg.Cluster.Addr = natstest.Addrs(t, 1)[0]
+	if dialOrStart(t, cfg, login).Embedded() || !strings.Contains(readLog(), "CATGA_SERVERS") {
+		t.Fatalf("a copy with a login has logged: %s", readLog())
+	}
+	s := dialOrStart(t, cfg)
+	if !s.Embedded() || !strings.Contains(readLog(), "nats.UserInfo") {
+		t.Fatalf("a copy without a login has logged: %s", readLog())
+	}
+	_ = s.Close()
+	if !dialOrStart(t, cfg, login).Embedded() {
+		t.Error("a surplus server has abandoned its directory")
+	}
+	cfg, readLog = copyConfig(t, cfgs[0], "started")
+	cfg.Cluster.Addr = natstest.Addrs(t, 1)[0]
+	if start(t, cfg, login); !strings.Contains(readLog(), "surplus") {
+		t.Errorf("Start has logged: %s", readLog())
+	}
+}

@@ -206,3 +206,24 @@ func TestNameOfPeersHasTooFewAddresses(t *testing.T) {
 		t.Errorf("err %v", err)
 	}
 }
+
+func TestFurtherCopyBehindOneNameIsAClient(t *testing.T) {
+	natstest.Scenario(t)
+	cfgs, addrs := behindOneName(t, 5)
+	for i := range cfgs {
+		cfgs[i].Addr = "nats.test.example:0" // A server does not advertise a literal loopback address to such peers.
+	}
+	dns := resolveWith(t)
+	dns.set(addrs[:3]...)
+	startAll(t, cfgs[:3])
+	dns.set(addrs...)
+	client := dialOrStart(t, cfgs[3])
+	if client.Embedded() {
+		t.Fatal("a fourth copy runs a server")
+	}
+	replicated(t, client.Conn())
+	cfgs[4].Cluster.Servers = 4
+	if !dialOrStart(t, cfgs[4]).Embedded() {
+		t.Error("Servers does not add a server")
+	}
+}

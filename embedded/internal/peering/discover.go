@@ -132,3 +132,11 @@ func (d Discovery) Explain(cluster string) string {
 	}
 	return e.explain()
 }
+
+// HasVacancy reports whether a voter is down, or has the name in spec. A cluster can have voters that are not among the peers.
+func (d Discovery) HasVacancy(ctx context.Context, spec instance.Spec) bool {
+	return slices.ContainsFunc(d, func(p Peer) bool {
+		host, _, _ := net.SplitHostPort(p.Addr)
+		return p.IsRunning() && routegate.ProbeVacancy(ctx, configureProbe(spec), p.Addr, host, spec.Options.ServerName)
+	})
+}
