@@ -13,11 +13,13 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
 )
 
@@ -125,9 +127,16 @@ func (f *fleet) perform(p *process, operation string) {
 }
 
 func (f *fleet) request(p *process, operation, path string) {
-	if _, err := get(p.url + path); err != nil {
-		f.journal.addIncident("failed operation: "+operation, p.name+": "+err.Error())
+	_, err := get(p.url + path)
+	if err == nil {
+		return
 	}
+	title := "failed operation: " + operation
+	cannotFailOver := operation == "gather" || operation == "owner-call"
+	if cannotFailOver && strings.Contains(err.Error(), cluster.ErrNotDelivered.Error()) {
+		title = string(missedCall)
+	}
+	f.journal.addIncident(title, p.name+": "+err.Error())
 }
 
 // useEveryFeature makes each copy create the resources that it needs on first use.

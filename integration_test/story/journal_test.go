@@ -27,6 +27,7 @@ const (
 	reconnect           incidentPattern = "reconnect"
 	slowdown            incidentPattern = "slowdown"
 	redelivery          incidentPattern = "redelivery"
+	missedCall          incidentPattern = "undelivered call to a particular node"
 	taskMoved           incidentPattern = "ended term of a task"
 	leaderMoved         incidentPattern = "ended term of a leader"
 	deadLetterWarning   incidentPattern = "warning: a message is a dead letter"

@@ -78,6 +78,11 @@ func (w *week) finishStep() {
 			page.incidents[string(slowdown)+": "+name] = []string{fmt.Sprint(median(latencies), " instead of ", usual)}
 		}
 	}
+	// A node cannot be called while it reconnects, which takes less time than passes between two requests. Each
+	// reconnect can therefore fail one gather and one call to an owner.
+	if len(page.incidents[string(missedCall)]) <= 2*len(page.incidents[string(reconnect)]) {
+		delete(page.incidents, string(missedCall))
+	}
 	for _, title := range slices.Sorted(maps.Keys(page.incidents)) {
 		matches := func(p incidentPattern) bool { return strings.HasPrefix(title, string(p)) }
 		if details := page.incidents[title]; !slices.ContainsFunc(slices.Concat(w.allowed, w.alwaysAllowed), matches) {
