@@ -80,6 +80,10 @@ func TestWaitingBroadcastsAreAFinding(t *testing.T) {
 	if got := mailboxFindings(s); len(got) != 1 || got[0].Code != "broadcasts_behind" || got[0].Node != "n1" {
 		t.Errorf("the findings are %+v", got)
 	}
+	s.evidence.overview.Broadcasts["n2"] = 20_000
+	if got := mailboxFindings(s); len(got) != 2 || got[0].Level != "warn" || got[1].Level != "bad" {
+		t.Errorf("the findings are %+v", got)
+	}
 }
 
 func TestGrowingStreamIsReportedWithAnEstimate(t *testing.T) {
