@@ -113,13 +113,14 @@ func TestTicksWithoutAHandlerAreAWarningThatNamesTheirSchedule(t *testing.T) {
 			s.Node("shop-2", func(n *cluster.Node) {
 				cluster.Handle(n, func(context.Context, *cluster.Msg[receipt]) error { return nil })
 			})
-			s.must(old.Leave(ctx))
+			s.Kill(old.ID())
 			s.must(s.sender.Schedule(ctx, "newsletter", "@every 5s", job{}, cluster.SendTo(to), cluster.RunOnStart()))
 			s.must(s.sender.TriggerSchedule(ctx, "newsletter"))
 			s.wait(restartGrace + 10*time.Second)
 			check, _, _ := s.diagnose(codeKindStuck)
 			s.wantText(check.Fix, "\ncatga schedules rm newsletter\n", "catga queue purge --kind job")
 			s.wantLevel(codeKindStuck, "warn")
+			s.wantLevel(codeNodeLost, "warn")
 
 			s.must(s.sender.Unschedule(ctx, "newsletter"))
 			s.wantLevel(codeKindStuck, "warn")
