@@ -66,7 +66,7 @@ func (c loadedCopy) connect(ctx context.Context, log *slog.Logger) (*nats.Conn, 
 }
 
 func (c loadedCopy) join(ctx context.Context, id string) (loadedNode, error) {
-	ctx, cancel := context.WithTimeout(ctx, loadLimit) // Slow syncs make the first join outlast its default timeout.
+	ctx, cancel := context.WithTimeout(ctx, loadLimit)
 	defer cancel()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	nc, err := c.connect(ctx, log)

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"os/exec"
 	"slices"
 	"sync"
 	"testing"
@@ -92,7 +93,11 @@ func (c load) start(l *lab) (stop func()) {
 		for _, other := range l.hosts {
 			l.lan.set(link{h.port, other.port}, rule{delay: c.delay})
 		}
-		h.startRole(spec, c.buildWrapper()...)
+		var wrapper []string
+		if c.hasHalfCore {
+			wrapper = []string{"env", "GOMAXPROCS=1"}
+		}
+		h.startRole(spec, wrapper...)
 	}
 	for _, h := range l.hosts {
 		l.await(h.name+" to hold its lock", loadLimit, func(e entry) bool { return e.What == acquired && e.Node == h.name })
@@ -103,6 +108,9 @@ func (c load) start(l *lab) (stop func()) {
 	done := make(chan struct{})
 	var throttles sync.WaitGroup
 	for _, h := range l.hosts {
+		if c.syncDelay > 0 {
+			delaySyncs(l.t, h.running(), c.syncDelay)
+		}
 		if c.hasHalfCore {
 			throttles.Go(func() { throttle(h.running(), done) })
 		}
@@ -113,17 +121,15 @@ func (c load) start(l *lab) (stop func()) {
 	}
 }
 
-func (c load) buildWrapper() []string {
-	switch {
-	case c.hasHalfCore:
-		return []string{"env", "GOMAXPROCS=1"}
-	case c.syncDelay > 0: // With -D, the copy keeps the process ID, so that it can be killed.
-		return []string{
-			"strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync",
-			"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_exit=%d", c.syncDelay.Microseconds()),
+// delaySyncs slows down a running process. Its start would not finish, because creating a stream takes several syncs.
+func delaySyncs(t *testing.T, p *natstest.Child, delay time.Duration) {
+	strace := natstest.Spawn(t, exec.Command("strace", "-f", "-qq", "-p", fmt.Sprint(p.PID()), "-o", "/dev/null",
+		"-e", "trace=fsync,fdatasync", "-e", fmt.Sprintf("inject=fsync,fdatasync:delay_exit=%d", delay.Microseconds())))
+	t.Cleanup(func() {
+		if strace.Exited() {
+			t.Errorf("strace has exited early: %v", strace.Wait())
 		}
-	}
-	return nil
+	})
 }
 
 // throttle stops a process for half of every 100 ms, as the CPU limit of a container does to one that is busy.
