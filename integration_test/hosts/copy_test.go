@@ -135,7 +135,7 @@ func (n loadedNode) report(e entry) {
 
 // holdLock returns when its first term has ended.
 func (n loadedNode) holdLock(ctx context.Context, name string) {
-	for hasHeld := false; !hasHeld; time.Sleep(time.Second) {
+	for hasHeld := false; !hasHeld; time.Sleep(time.Second) { // This paces the attempts.
 		_ = n.Lock(ctx, name, func(ctx context.Context, _ cluster.Term) error {
 			hasHeld = true
 			n.report(entry{What: acquired, ID: name})
@@ -188,7 +188,7 @@ func (n loadedNode) readCounter(ctx context.Context, store *state.Store[uint64])
 // leadStream returns once the node's server leads a stream.
 func (n loadedNode) leadStream(ctx context.Context, name string) {
 	js, _ := jetstream.New(n.Conn()) // It fails only for an invalid option.
-	for ; ; time.Sleep(2 * time.Second) {
+	for ; ; time.Sleep(2 * time.Second) { // This paces the attempts.
 		if s, err := js.Stream(ctx, name); err == nil && s.CachedInfo().Cluster.Leader == n.ID() {
 			return
 		}

@@ -142,7 +142,7 @@ func throttle(p *natstest.Child, done <-chan struct{}) {
 		case <-time.After(slice):
 		}
 		p.Pause()
-		time.Sleep(slice)
+		time.Sleep(slice) // The process has used up its quota.
 		p.Resume()
 	}
 }
