@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -57,19 +56,25 @@ func findStranded(ctx context.Context, sys *nats.Conn) (string, error) {
 		return "", fmt.Errorf("%d of %d servers have answered %s", len(reports), s.managed, wire.StreamCensus)
 	}
 	var census peering.Census
+	refilling := map[string][]string{}
 	for _, r := range reports { // A new server may know of no stream yet.
+		refilling[r.Data.Server] = r.Data.Refilling
 		census.Count = max(census.Count, r.Data.Count)
 		if r.Data.Names != nil {
 			census.Names = r.Data.Names
 		}
 	}
-	held := map[string]server.StreamDetail{}
-	for _, info := range s.kept {
-		maps.Copy(held, monitor.IndexStreams(&info))
+	held := map[string]bool{}
+	for holder, info := range s.kept {
+		for name := range monitor.IndexStreams(&info) {
+			if !slices.Contains(refilling[holder], name) {
+				held[name] = true
+			}
+		}
 	}
 	if census.Names == nil && census.Count > len(held) {
 		return fmt.Sprintf("%d of the %d streams (NATS names them only with a quorum)", census.Count-len(held), census.Count), nil
 	}
-	isSafe := func(name string) bool { return held[name].Name != "" || wire.IsProbeStream(name) }
+	isSafe := func(name string) bool { return held[name] || wire.IsProbeStream(name) }
 	return strings.Join(slices.DeleteFunc(census.Names, isSafe), ", "), nil
 }

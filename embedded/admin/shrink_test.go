@@ -1,14 +1,19 @@
 package admin
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/embedded"
+	"github.com/catga/catga-go/embedded/internal/monitor"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -91,4 +96,59 @@ func TestRemovalProtectsTheLastCopy(t *testing.T) {
 			expectUsable(t, js, 2)
 		})
 	}
+}
+
+// With five servers, the cluster keeps its leader while both replicas of a stream are away.
+func TestRefillingReplicaIsNoCopy(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	cfgs, servers := startCluster(t)
+	js := jetStream(t, servers[0].Conn())
+	awaitCreation(t, js, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 2})
+	put(t, js, "1")
+	var holders []int
+	natstest.Eventually(t, "two servers have the message", func() bool {
+		holders = nil
+		for n, count := range stored(t, servers[0], "m1", "m2", "m3") {
+			if count == 1 {
+				holders = append(holders, n)
+			}
+		}
+		return len(holders) == 2
+	})
+	var operator *embedded.Server
+	for n, addr := range natstest.Addrs(t, 2) {
+		cfg := cfgs[0]
+		cfg.Name, cfg.Dir, cfg.Cluster.Addr = fmt.Sprint("m", n+4), t.TempDir(), addr
+		operator = start(t, cfg)
+	}
+	for _, n := range holders {
+		must(t, servers[n].Close())
+	}
+	survivor, emptied := cfgs[holders[0]], cfgs[holders[1]]
+	emptied.Dir = t.TempDir()
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	starting.Go(func() {
+		if s, err := embedded.Start(ctx, emptied); err == nil {
+			t.Cleanup(func() { _ = s.Close() })
+		}
+	})
+	sys, err := operator.System(ctx)
+	must(t, err)
+	defer sys.Close()
+	natstest.Eventually(t, "the empty server has a replica", func() bool {
+		s, err := surveyServers(ctx, sys, server.JSzOptions{Streams: true})
+		info := s.kept[emptied.Name]
+		return err == nil && monitor.IndexStreams(&info)["S"].Name != ""
+	})
+	natstest.Eventually(t, "the refusal names the stream", func() bool {
+		err := Remove(ctx, operator, survivor.Name)
+		if !errors.Is(err, ErrPeer) {
+			t.Fatalf("the removal of the survivor has returned %v", err)
+		}
+		return strings.Contains(err.Error(), "a copy of S,")
+	})
 }
