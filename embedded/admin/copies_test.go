@@ -6,8 +6,10 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/internal/storage/backupstatus"
 )
 
 // With plain addresses, DialOrStart must tell a replacement or a growth from a further copy.
@@ -61,4 +63,32 @@ func TestPlainPeersThroughReplacementsAndGrowth(t *testing.T) {
 
 	remove(fifth, 4)
 	remove(fourth, 3)
+}
+
+func TestClientCopyTakesNoBackups(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	cfgs, servers := startCluster(t)
+	ctx := within(t, 2*time.Minute)
+	cfgs[0].Name, cfgs[0].Dir = "extra", t.TempDir()
+	client, err := embedded.DialOrStart(ctx, "", cfgs[0])
+	must(t, err)
+	t.Cleanup(func() { _ = client.Close() })
+	join := func(id string, s *embedded.Server) {
+		node, err := cluster.New(s.Conn(), cluster.Config{Cluster: "shop", Node: id})
+		must(t, err)
+		t.Cleanup(func() { _ = node.Close() })
+		must(t, BackupEvery(node, BackupConfig{Dir: t.TempDir()}))
+		must(t, node.Join(ctx))
+	}
+	join("client", client) // The first candidate wins the election.
+	join("server", servers[0])
+	var status backupstatus.Status
+	natstest.Eventually(t, "a backup is recorded", func() bool {
+		status, err = backupstatus.Read(ctx, client.Conn(), "shop")
+		return err == nil && status.Node != ""
+	})
+	if status.Node != "server" {
+		t.Errorf("the %s has taken the backup", status.Node)
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/embedded/internal/backup"
+	"github.com/catga/catga-go/embedded/internal/peering"
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natsio/clock"
 	"github.com/catga/catga-go/internal/risk"
@@ -56,6 +57,9 @@ type BackupConfig struct {
 // BackupEvery makes the nodes that call it take a [Backup] periodically, beginning when the first of them joins. They elect
 // one node for that, and the schedule survives restarts. After a failure, another node tries within 5 minutes.
 //
+// A copy that [embedded.DialOrStart] has made a client of the servers in Cluster.Peers takes no backups, because a restore
+// reads only the disks of the servers. Call BackupEvery on the servers too.
+//
 // A backup that is late by 10 minutes plus twice the duration of the last one causes the finding backup_overdue, and sets
 // the metric catga_backup_overdue.
 //
@@ -64,6 +68,10 @@ func BackupEvery(node *cluster.Node, cfg BackupConfig) error {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return wrapError("periodic backups", fmt.Errorf("%w: %w", embedded.ErrConfig, err))
+	}
+	if cfg.Every > 0 && peering.IsClientCopy(node.Conn()) {
+		node.Config().Log.Info("this copy is a client, and leaves the periodic backups to the copies that run a server")
+		return nil
 	}
 	p := periodicBackups{
 		node: node, cluster: wire.Cluster(node.Cluster()), source: cmp.Or(cfg.Conn, node.Conn()),
