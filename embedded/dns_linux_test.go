@@ -227,3 +227,17 @@ func TestFurtherCopyBehindOneNameIsAClient(t *testing.T) {
 		t.Error("Servers does not add a server")
 	}
 }
+
+func TestEmptyServerWarnsOfExtraAddresses(t *testing.T) {
+	natstest.Scenario(t)
+	cfgs, addrs := behindOneName(t, 10)
+	dns := resolveWith(t)
+	for count, want := range map[int]bool{3: false, 10: true} {
+		dns.set(addrs[:count]...)
+		cfg, readLog := copyConfig(t, cfgs[0], "m1")
+		must(must(cfg.validate()).describeServer().ResolveRoutes(within(t, time.Minute), false))
+		if strings.Contains(readLog(), "stop the further copies") != want {
+			t.Errorf("with %d addresses, the log is %q", count, readLog())
+		}
+	}
+}
