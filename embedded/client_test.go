@@ -182,3 +182,15 @@ func TestSurplusServersWarn(t *testing.T) {
 		t.Errorf("Start has logged: %s", readLog())
 	}
 }
+
+func TestVoterWithoutANameDoesNotBecomeAClient(t *testing.T) {
+	t.Parallel()
+	cfgs := configs(t, 3)
+	_ = startAll(t, cfgs)[0].Close()
+	cfg := cfgs[0]
+	cfg.Cluster.Peers = nil
+	for i, addr := range cfgs[0].Cluster.Peers {
+		cfg.Cluster.Peers = append(cfg.Cluster.Peers, fmt.Sprintf("s%d=%s", i, addr))
+	}
+	expectRefusal(t, cfg, ErrDirMode, "whose vote the cluster may need")
+}
