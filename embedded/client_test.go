@@ -194,3 +194,14 @@ func TestVoterWithoutANameDoesNotBecomeAClient(t *testing.T) {
 	}
 	expectRefusal(t, cfg, ErrDirMode, "whose vote the cluster may need")
 }
+
+func TestFourthVoterWarnsWhileAServerIsDown(t *testing.T) {
+	t.Parallel()
+	cfgs := configs(t, 3)
+	_ = startAll(t, cfgs)[2].Close()
+	cfg, readLog := copyConfig(t, cfgs[0], "extra")
+	cfg.Cluster.Addr = natstest.Addrs(t, 1)[0]
+	if !dialOrStart(t, cfg).Embedded() || !strings.Contains(readLog(), "is surplus") {
+		t.Errorf("the fourth voter has logged: %s", readLog())
+	}
+}
