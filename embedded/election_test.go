@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/catga/catga-go/embedded/internal/datadir"
 	"github.com/catga/catga-go/internal/natsio/access"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
@@ -133,5 +134,28 @@ func TestRestrictedUserLearnsThatTheServerIsEmbedded(t *testing.T) {
 	nc := natstest.Dial(t, strings.Replace(s.ClientURL(), "//", "//app:open@", 1))
 	if user, err := access.ReadPermissions(t.Context(), nc); !wire.IsEmbeddedServer(user.ServerMetadata) {
 		t.Errorf("got the metadata %v and the error %v", user.ServerMetadata, err)
+	}
+}
+
+func TestTentativeTimersAreReviewedAfterACrash(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	c := &timedCluster{t: t, cfgs: configs(t, 3)}
+	for i := range c.cfgs {
+		c.cfgs[i].Name, c.cfgs[i].Cluster.Name = fmt.Sprint("m", i), "catga"
+	}
+	servers := startAll(t, c.cfgs)
+	replicated(t, servers[0].Conn())
+	dir := &datadir.Dir{Path: c.cfgs[0].Dir}
+	natstest.Eventually(t, "the server has the stream", dir.HasStreams)
+	for _, s := range servers {
+		must(0, s.Close())
+	}
+	must(0, errors.Join(dir.MarkTentativeTimers(true), dir.MarkFastFailover(true)))
+	c.launch("4s", 1, 2)
+	c.launch("", 0)
+	c.want("restart", "4s", 0)
+	if dir.HasTentativeTimers() || dir.HasFastFailover() {
+		t.Error("the directory has kept the guess")
 	}
 }

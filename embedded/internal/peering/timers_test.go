@@ -1,0 +1,22 @@
+package peering
+
+import (
+	"net"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/catga/catga-go/embedded/internal/instance"
+)
+
+func TestSilentPeerLeavesTheTimersUncertain(t *testing.T) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	spec := instance.Spec{Options: &server.Options{}, Peers: []string{silent.Addr().String()}}
+	if isStock, isCertain := FindStockTimers(t.Context(), spec, 1); isStock || isCertain {
+		t.Errorf("stock timers: %v, certain: %v", isStock, isCertain)
+	}
+}
