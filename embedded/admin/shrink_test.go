@@ -14,6 +14,7 @@ import (
 
 	"github.com/catga/catga-go/embedded"
 	"github.com/catga/catga-go/embedded/internal/monitor"
+	"github.com/catga/catga-go/internal/natsio/provision"
 	"github.com/catga/catga-go/internal/natstest"
 	"github.com/catga/catga-go/internal/wire"
 )
@@ -151,4 +152,21 @@ func TestRefillingReplicaIsNoCopy(t *testing.T) {
 		}
 		return strings.Contains(err.Error(), "a copy of S,")
 	})
+}
+
+func TestStreamFromAShrunkClusterGrowsWithIt(t *testing.T) {
+	natstest.Slow(t)
+	t.Parallel()
+	cfgs, servers := startCluster(t)
+	ctx, js := within(t, 3*time.Minute), jetStream(t, servers[0].Conn())
+	opts := provision.Options{Cluster: "shop", MaxBytes: 1 << 20}
+	awaitCreation(t, js, jetstream.StreamConfig{Name: opts.Cluster.Stream(wire.Members), Replicas: 3})
+	must(t, servers[2].Close())
+	must(t, Remove(ctx, servers[0], "m3"))
+	must(t, provision.Ensure(ctx, servers[0].Conn(), opts, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}}))
+	put(t, js, "1")
+	expectUsable(t, js, 2)
+	cfgs[2].Name, cfgs[2].Dir = "m4", t.TempDir()
+	must(t, Remove(ctx, start(t, cfgs[2])))
+	expectUsable(t, js, 3)
 }
