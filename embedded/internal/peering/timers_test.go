@@ -7,9 +7,11 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/catga/catga-go/embedded/internal/instance"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
 func TestSilentPeerLeavesTheTimersUncertain(t *testing.T) {
+	natstest.Scenario(t)
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
