@@ -20,16 +20,11 @@ import (
 var (
 	kills = flag.Int("kills", 1, "how often one of three servers is killed")
 	moves = flag.Int("moves", 1, "how many of the three servers are replaced, 1 to 3")
-
-	deployments = flag.Int("deployments", 1, "number of rolling deployments of the three copies")
 )
 
 func TestMain(m *testing.M) {
 	if spec := os.Getenv(machineEnv); spec != "" {
 		os.Exit(machineMain(spec)) // this process is a server of a test
-	}
-	if spec := os.Getenv(serviceEnv); spec != "" {
-		os.Exit(serviceMain(spec))
 	}
 	if spec := os.Getenv(shopEnv); spec != "" {
 		os.Exit(shopMain(spec))

@@ -105,39 +105,7 @@ func serveShop(spec string) error {
 	if err != nil {
 		return err
 	}
-	mux := http.NewServeMux()
-	mux.Handle("/", node.Health())
-	mux.HandleFunc("/order", func(w http.ResponseWriter, r *http.Request) {
-		if err := placeOrder(r.Context(), node, r.FormValue("id")); err != nil {
-			http.Error(w, err.Error(), cluster.HTTPStatus(err))
-		}
-	})
-	return node.Run(ctx, cluster.HTTPServer{Addr: s.HTTP, Handler: mux, ShutdownDelay: time.Second}.ListenAndServe)
-}
-
-// listOrderLines returns what the shop prints for an order.
-func listOrderLines(id string) []string {
-	return []string{id + "/work", id + "/key", id + "/job", id + "/event"}
-}
-
-// placeOrder causes every kind of traffic.
-func placeOrder(ctx context.Context, node *cluster.Node, id string) error {
-	lines := listOrderLines(id)
-	owner, _ := node.View().Owner(ask{}.Kind(), id)
-	_, ownerErr := cluster.Call(ctx, node, cluster.To(owner.ID), ask{})
-	_, callErr := cluster.Call(ctx, node, cluster.Any(), ask{})
-	errs := []error{
-		ownerErr, callErr,
-		node.Send(ctx, cluster.Any(), parcel{ID: lines[0]}),
-		node.Send(ctx, cluster.Key(id), parcel{ID: lines[1]}),
-		jobs.Start(ctx, node, id, cluster.Any(), invoice{lines[2]}),
-		node.Publish(ctx, paid{lines[3]}),
-		node.Send(ctx, cluster.All(), parcel{ID: "broadcast"}),
-	}
-	for _, err := range cluster.Gather(ctx, node, cluster.All(), ask{}) {
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
+	return node.Run(ctx, cluster.HTTPServer{Addr: s.HTTP, Handler: node.Health(), ShutdownDelay: time.Second}.ListenAndServe)
 }
 
 // shop supervises the copies.
