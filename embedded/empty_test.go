@@ -54,8 +54,11 @@ func countMessages(s *Server) uint64 { return must(s.inst.NATS.Jsz(nil)).Message
 func wantAllMessages(t *testing.T, servers ...*Server) {
 	t.Helper()
 	for _, s := range servers {
+		for ctx := within(t, 20*time.Second); countMessages(s) < manyStreams && ctx.Err() == nil; {
+			time.Sleep(10 * time.Millisecond) // A follower applies its log only after the leader has announced the commit.
+		}
 		if n := countMessages(s); n != manyStreams {
-			natstest.Violationf(t, "server %s is ready with %d of %d messages", s.Name(), n, manyStreams)
+			natstest.Violationf(t, "server %s has %d of %d messages", s.Name(), n, manyStreams)
 		}
 	}
 }
