@@ -12,7 +12,7 @@ import (
 func TestDemo(t *testing.T) {
 	natstest.Scenario(t)
 	r := catga(t.Context(), "", "demo", "--no-browser")
-	if r.code != 0 || !matches(`(?s)n2 crashed \(kill -9\).*failed over to.*n2 has rejoined.*Sent \d{3,}\. Done \d{3,}\. Lost 0\.\n\d+ were redelivered`, r.out) {
+	if r.code != 0 || !matches(`(?s)n2 crashed or was disconnected \(kill -9\).*failed over to.*n2 has rejoined.*Sent \d{3,}\. Done \d{3,}\. Lost 0\.\n\d+ were redelivered`, r.out) {
 		t.Errorf("%+v", r)
 	}
 }

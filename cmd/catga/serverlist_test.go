@@ -89,7 +89,7 @@ func TestOperatorSeesAndRemovesALostEmbeddedServer(t *testing.T) {
 	operator.want(t, 0, `m2 +up.*\n$`, "remove")
 	t.Setenv("NATS_USER", "")
 	t.Setenv("NATS_PASSWORD", "")
-	client.eventually(t, `^Risks.*\n! Replicas are missing or behind`, "status")
+	client.eventually(t, `^Risks.*\n! The cluster has 2 of its 3 NATS servers`, "status")
 }
 
 func TestOperatorSeesAndRemovesACrashedExternalServer(t *testing.T) {
