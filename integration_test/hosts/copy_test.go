@@ -187,7 +187,7 @@ func (n loadedNode) readCounter(ctx context.Context, store *state.Store[uint64])
 
 // leadStream returns once the node's server leads a stream.
 func (n loadedNode) leadStream(ctx context.Context, name string) {
-	js, _ := jetstream.New(n.Conn()) // It fails only for an invalid option.
+	js, _ := jetstream.New(n.Conn())      // It fails only for an invalid option.
 	for ; ; time.Sleep(2 * time.Second) { // This paces the attempts.
 		if s, err := js.Stream(ctx, name); err == nil && s.CachedInfo().Cluster.Leader == n.ID() {
 			return
