@@ -51,12 +51,14 @@ func (g *VoteGuard) addReports(groups Groups) {
 
 // Advance releases the groups that the guarded server has recovered, and reports whether those are all.
 func (g *VoteGuard) Advance(srv *server.Server) (isDone bool) {
-	// nats-server counts the entries of a catch-up as applied before it has started their groups. The list of groups is
+	// After a restart, the snapshot of the metadata counts as applied long before the recovery starts its groups.
+	hasRecovered := srv.Healthz(&server.HealthzOptions{JSMetaOnly: true}).Error == ""
+	// nats-server also counts the entries of a catch-up as applied before it has started their groups. The list of groups is
 	// complete only if the queue of those entries has drained since, so the order of these three reads matters.
 	meta := ListGroups(srv)[natsimpl.MetaGroup]
 	busyQueues := srv.Ipqueuesz(&server.IpqueueszOptions{Filter: "'" + natsimpl.MetaGroup + "' committedEntry"})
 	own := ListGroups(srv)
-	if meta.CatchingUp || len(*busyQueues) > 0 {
+	if !hasRecovered || meta.CatchingUp || len(*busyQueues) > 0 {
 		return g.release(own, 0)
 	}
 	return g.release(own, meta.Applied)
