@@ -29,7 +29,7 @@ const storedMessages = 60
 // fillStream creates a stream with several blocks, and a consumer that has a pending message.
 func fillStream(t *testing.T, s *Server, name string, replicas int) {
 	t.Helper()
-	js, ctx := jetStream(t, s.Conn()), within(t, time.Minute)
+	js := jetStream(t, s.Conn())
 	var st jetstream.Stream
 	natstest.Eventually(t, "the stream exists", func() bool {
 		var err error
@@ -37,7 +37,10 @@ func fillStream(t *testing.T, s *Server, name string, replicas int) {
 		return err == nil
 	})
 	for n := range storedMessages {
-		must(js.Publish(ctx, name, bytes.Repeat([]byte("x"), 1500), jetstream.WithMsgID(fmt.Sprint(n))))
+		natstest.Eventually(t, "the message is stored", func() bool { // An election can lose the request.
+			_, err := js.Publish(within(t, 2*time.Second), name, bytes.Repeat([]byte("x"), 1500), jetstream.WithMsgID(fmt.Sprint(n)))
+			return err == nil
+		})
 	}
 	natstest.Eventually(t, "a message is delivered", func() bool {
 		c, err := st.CreateConsumer(within(t, 2*time.Second), jetstream.ConsumerConfig{Durable: "c"})
