@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/catga/catga-go/internal/testing/testbed"
+	"github.com/catga/catga-go/internal/natstest/testbed"
 )
 
 // deathCounter is a log that counts the warnings about dead members.

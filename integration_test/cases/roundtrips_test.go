@@ -9,7 +9,7 @@ import (
 
 	"github.com/catga/catga-go/cluster"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/testing/testbed"
+	"github.com/catga/catga-go/internal/natstest/testbed"
 )
 
 const roundTrip = 20 * time.Millisecond

@@ -13,7 +13,7 @@ import (
 
 	"github.com/catga/catga-go/internal/natsio"
 	"github.com/catga/catga-go/internal/natstest"
-	"github.com/catga/catga-go/internal/testing/testbed"
+	"github.com/catga/catga-go/internal/natstest/testbed"
 	"github.com/catga/catga-go/routing/internal/handler"
 	"github.com/catga/catga-go/routing/internal/msgstore"
 )

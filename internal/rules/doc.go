@@ -3,7 +3,7 @@
 // linter can say is left to the linter (.golangci.yml); here is what is
 // particular to this project. CONTRIBUTING.md has the rules in prose.
 //
-//	go test -tags rules ./internal/testing/rules
+//	go test -tags rules ./internal/rules
 //
 // An exception to a rule is an entry in a list beside the rule, with its
 // reason. An entry that is no longer needed fails, too.
