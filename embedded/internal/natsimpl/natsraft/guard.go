@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -21,6 +22,8 @@ type VoteGuard struct {
 	// pending has the groups that the server has not recovered. Until hasMetadata, there can be more.
 	pending     map[string]reports
 	hasMetadata bool
+
+	isForced atomic.Bool // An operator has forced the quorum, and thereby given up the missing servers.
 }
 
 // NewVoteGuard returns the guard of a server that has lost the logs of all groups except the intact ones.
@@ -51,6 +54,7 @@ func (g *VoteGuard) addReports(groups Groups) {
 
 // Advance releases the groups that the guarded server has recovered, and reports whether those are all.
 func (g *VoteGuard) Advance(srv *server.Server) (isDone bool) {
+	g.isForced.Store(g.IsRecovering(natsimpl.MetaGroup) && isQuorumForced(srv))
 	// After a restart, the snapshot of the metadata counts as applied long before the recovery starts its groups.
 	hasRecovered := srv.Healthz(&server.HealthzOptions{JSMetaOnly: true}).Error == ""
 	// nats-server also counts the entries of a catch-up as applied before it has started their groups. The list of groups is
@@ -106,11 +110,22 @@ func (g *VoteGuard) supports(group string, candidate position) bool {
 	case !g.restricts(group):
 		return true
 	case group == natsimpl.MetaGroup:
-		// It has no preferred leader and is never new, so nats-server itself waits for all servers, unless the quorum is forced.
-		return candidate.reaches(g.findFloor(group).position)
+		return g.supportsForMetadata(candidate)
 	}
 	_, isListed := g.own[group]
 	return isListed && g.findFloor(group).admits(candidate)
+}
+
+// supportsForMetadata relies on nats-server while the own log is empty. The group has no preferred leader and is never new, so
+// nats-server then waits for all servers, unless the quorum is forced. It takes a partial log for a complete one, however.
+func (g *VoteGuard) supportsForMetadata(candidate position) bool {
+	f := g.findFloor(natsimpl.MetaGroup)
+	own, isListed := g.own[natsimpl.MetaGroup]
+	isEmpty := isListed && own.PIndex == 0
+	if isEmpty || candidate.index == 0 || g.isForced.Load() { // Only empty logs vote for an empty candidate.
+		return candidate.reaches(f.position)
+	}
+	return (isListed || f.hasLeader) && f.admits(candidate)
 }
 
 // IsRecovering reports whether the server may still lack a part of a group that it has lost.

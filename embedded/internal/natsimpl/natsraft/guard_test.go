@@ -116,3 +116,30 @@ func TestGuardWithoutMetadata(t *testing.T) {
 		t.Error("an intact group is restricted")
 	}
 }
+
+func TestPartialMetadataWaitsForMissingServers(t *testing.T) {
+	const meta = natsimpl.MetaGroup
+	for name, c := range map[string]struct {
+		ownIndex                         uint64
+		isForced, hasAllReports, mayVote bool
+	}{
+		"an empty log":          {mayVote: true},
+		"a partial log":         {ownIndex: 3},
+		"the quorum was forced": {ownIndex: 3, isForced: true, mayVote: true},
+		"all have reported":     {ownIndex: 3, hasAllReports: true, mayVote: true},
+	} {
+		g := NewVoteGuard(nil)
+		if hearsCandidate(g, meta, 1, 3) {
+			t.Error("the server votes before it knows its own log")
+		}
+		g.isForced.Store(c.isForced)
+		g.Report(Groups{meta: follower("b", 1, 3)})
+		if c.hasAllReports {
+			g.Report(Groups{meta: follower("a", 1, 3)})
+		}
+		g.release(Groups{meta: follower("me", min(c.ownIndex, 1), c.ownIndex)}, c.ownIndex)
+		if got := hearsCandidate(g, meta, 1, 3); got != c.mayVote {
+			t.Errorf("%s: votes: %v", name, got)
+		}
+	}
+}
