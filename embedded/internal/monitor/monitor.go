@@ -1,4 +1,4 @@
-// Package monitor sends the monitoring requests of the system account to all servers of a cluster.
+// Package monitor sends the requests of the system account to all servers of a cluster.
 package monitor
 
 import (
@@ -85,4 +85,9 @@ func IndexStreams(info *server.JSInfo) map[string]server.StreamDetail {
 		}
 	}
 	return streams
+}
+
+// NewRescueRequest returns the request that lowers the quorum of the metadata on every server that has no leader.
+func NewRescueRequest(quorum int) *nats.Msg {
+	return &nats.Msg{Subject: "$JS.API.META.RESCUE", Data: fmt.Appendf(nil, `{"quorum_needed":%d}`, quorum)}
 }

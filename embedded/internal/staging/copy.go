@@ -28,6 +28,7 @@ type copier struct {
 	loader   *restore.Loader
 	attempts int
 	failing  time.Duration
+	isForced bool // The copier has lowered the quorum.
 }
 
 func (g *staged) newCopier(source restore.Source) (*copier, error) {
@@ -80,10 +81,22 @@ func (c *copier) attempt(ctx context.Context, peers survey) (isDone bool, _ erro
 	c.attempts++
 	// The cap keeps a long transfer from using up the time that an election needs.
 	c.failing += min(time.Since(began), restore.StallTimeout/minCopyAttempts)
-	if c.failing >= restore.StallTimeout {
-		return false, &copyError{c.attempts, err}
+	switch {
+	case c.failing < restore.StallTimeout:
+		return false, nil
+	case !c.isForced && c.inst.Metadata().Leader == "":
+		return false, c.forceQuorum(len(peers)/2 + 1)
 	}
-	return false, nil
+	return false, &copyError{c.attempts, err}
+}
+
+// forceQuorum lets the running servers elect a leader although those of earlier attempts still count as voters. That loses
+// nothing, because the copy overwrites the cluster. The next attempts show whether it has worked.
+func (c *copier) forceQuorum(quorum int) error {
+	c.isForced = true
+	c.failing = 0
+	request := monitor.NewRescueRequest(quorum)
+	return c.sys.PublishRequest(request.Subject, c.sys.NewInbox(), request.Data)
 }
 
 func (c *copier) copyStreams(ctx context.Context, peers survey) error {
