@@ -1,7 +1,7 @@
 // Package rules keeps the rules of this repository: its tests read the code,
 // the documents and the module files and fail where they break a rule. What a
 // linter can say is left to the linter (.golangci.yml); here is what is
-// particular to this project. CONTRIBUTING.md has the rules in prose.
+// particular to this project. .ci/README.md has the rules in prose.
 //
 //	go test -tags rules ./internal/rules
 //
