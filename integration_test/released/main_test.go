@@ -7,9 +7,6 @@
 //	go test -tags long ./integration_test/released        # the previous release
 //	go test -tags long ./integration_test/released -long  # also the programs and the data of the older ones
 //
-// A few slow tests run a node of one particular older release. Each covers a special case that Catga has for that release,
-// and is deleted together with it.
-//
 // The files named released_test.go in cmd/catga, dashboard, otel and integration_test/sql cover the command line, the
 // HTTP interfaces, the metric names and the SQL tables.
 package released_test

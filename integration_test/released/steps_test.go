@@ -5,7 +5,6 @@ package released_test
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -44,15 +43,15 @@ func startSteps(t *testing.T, url string, starts ...string) (kill func(), count 
 	}
 }
 
-// joinSteps joins a current node that runs the steps of rows, and then returns the result of finish.
-func joinSteps(t *testing.T, url string, executed *atomic.Int64, limit int, finish func(context.Context) error) *cluster.Node {
+// joinSteps joins a current node that runs the steps of rows, and then sleeps.
+func joinSteps(t *testing.T, url string, executed *atomic.Int64) *cluster.Node {
 	t.Helper()
 	n, err := cluster.New(natstest.Dial(t, url), cluster.Config{Cluster: "shop", Node: "new"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	jobs.Handle(n, func(ctx context.Context, m *cluster.Msg[rows]) (string, error) {
-		for i := range min(m.Body.Steps, limit) {
+		for i := range m.Body.Steps {
 			_, err := jobs.Step(ctx, fmt.Sprint(i), func(context.Context) (string, error) {
 				executed.Add(1)
 				return strings.Repeat(rand.Text(), 20), nil
@@ -61,7 +60,7 @@ func joinSteps(t *testing.T, url string, executed *atomic.Int64, limit int, fini
 				return "", err
 			}
 		}
-		return m.ID, finish(ctx)
+		return m.ID, jobs.Sleep(ctx, "added", 1)
 	})
 	t.Cleanup(func() { _ = n.Close() })
 	if err := n.Join(bounded(t)); err != nil {
@@ -110,7 +109,7 @@ func TestJobsStoredByARelease(t *testing.T) {
 	}
 
 	var executed atomic.Int64
-	n := joinSteps(t, srv.URL(), &executed, 100, func(ctx context.Context) error { return jobs.Sleep(ctx, "added", 1) })
+	n := joinSteps(t, srv.URL(), &executed)
 	if err := n.DeadLetters().Replay(bounded(t), letter.Seq); err != nil {
 		t.Fatal(err)
 	}
@@ -122,30 +121,5 @@ func TestJobsStoredByARelease(t *testing.T) {
 	}
 	if executed.Load() != 3*50 {
 		natstest.Violationf(t, "%d steps were executed for three jobs with 50 steps left", executed.Load())
-	}
-}
-
-// TestReleaseResumesAJobWithManySteps rolls back while a job has more steps than its record normally holds.
-func TestReleaseResumesAJobWithManySteps(t *testing.T) {
-	natstest.Slow(t)
-	t.Parallel()
-	must(t, stepsProgram)
-	srv := natstest.Start(t)
-	var executed atomic.Int64
-	n := joinSteps(t, srv.URL(), &executed, 80, func(context.Context) error { return errors.New("not yet") })
-	if err := jobs.Start(bounded(t), n, "x", cluster.Any(), rows{100}); err != nil {
-		t.Fatal(err)
-	}
-	natstest.Eventually(t, "the first attempt has failed", func() bool {
-		j, _ := jobs.Get(t.Context(), n, "x")
-		return j.Error == "not yet"
-	})
-	if err := n.Leave(bounded(t)); err != nil {
-		t.Fatal(err)
-	}
-	_, count := startSteps(t, srv.URL())
-	natstest.Eventually(t, "the release has finished the job", func() bool { return count("got x 99 ") > 0 })
-	if executed.Load() != 80 || count("ran x ") != 20 {
-		natstest.Violationf(t, "100 steps were executed %d and %d times", executed.Load(), count("ran x "))
 	}
 }

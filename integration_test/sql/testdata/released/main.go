@@ -1,6 +1,6 @@
 // Released is a node that the tests build against a release and against the working tree.
 //
-//	released before|after|relay NATS_URL SQLITE_DSN RELEASE
+//	released before|after NATS_URL SQLITE_DSN RELEASE
 //
 // RELEASE is "second", "third", "fifth" or "sixth", and says whose features the node uses.
 package main
@@ -70,11 +70,6 @@ func main() {
 				log.Fatalf("order %d was not handled", order)
 			}
 		}
-	}
-	if os.Args[1] == "relay" { // It runs until the test kills it.
-		check(node.Join(ctx))
-		<-ctx.Done()
-		return
 	}
 	if !before {
 		// This node does not call CreateTables, like a service whose migrations created the tables.
