@@ -401,3 +401,17 @@ func TestServerWithTooManyConnections(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestLoginTimeoutOfTheServerIsRecognized(t *testing.T) {
+	s := natstest.Start(t, natstest.ConfigText("authorization { token: secret, timeout: 0.1 }"))
+	conn, err := net.Dial("tcp", strings.TrimPrefix(s.URL(), "nats://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	said, err := io.ReadAll(conn)
+	if _, refusal, _ := strings.Cut(string(said), "-ERR"); !IsLoginTimeout(errors.New(refusal)) {
+		t.Errorf("the server said %q, %v", said, err)
+	}
+}

@@ -78,3 +78,20 @@ func expectNoAnswers(t *testing.T, nc *nats.Conn, seq uint64) {
 	}
 	reads.Wait()
 }
+
+func TestStreamThatDeniesDeletesPromptsNoHeartbeat(t *testing.T) {
+	const stream = "catga_shop_WORK"
+	for _, denies := range []bool{false, true} {
+		natstest.Bubble(t, func(t *testing.T) {
+			nc := natstest.Memory(t).Dial(t)
+			js, err := jetstream.New(nc)
+			must(t, err)
+			cfg := jetstream.StreamConfig{Name: stream, Storage: jetstream.MemoryStorage, DenyDelete: denies}
+			_, err = js.CreateStream(t.Context(), cfg)
+			must(t, err)
+			if got := readerOf(nc, stream).promptHeartbeat(t.Context()); got == denies {
+				t.Errorf("with DenyDelete %v, promptHeartbeat returned %v", denies, got)
+			}
+		})
+	}
+}
