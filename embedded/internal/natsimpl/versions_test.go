@@ -3,10 +3,10 @@ package natsimpl
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { natstest.Main(m) }
 
 func TestSupportOfVersions(t *testing.T) {
 	for version, want := range map[string]Support{
