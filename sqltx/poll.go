@@ -22,9 +22,6 @@ const (
 	announcementTTL  = 4 * time.Second // by then, the backoff has reached idlePollInterval
 	maxAnnouncements = 2 * pageRows
 	checksumBytes    = 4
-
-	// legacyWakeInterval is how long a sender of an earlier release stays silent after its announcement, which is empty.
-	legacyWakeInterval = time.Second
 )
 
 func checksumOf(row []byte) uint32 { return crc32.ChecksumIEEE(row) }
@@ -44,9 +41,6 @@ type pollSchedule struct {
 
 // recordAnnouncement takes the body of a sender's message.
 func (s *pollSchedule) recordAnnouncement(body []byte, now time.Time) {
-	if len(body) == 0 {
-		s.unknown = now.Add(legacyWakeInterval)
-	}
 	for ; len(body) >= checksumBytes; body = body[checksumBytes:] {
 		s.expected = append(s.expected, announcement{binary.BigEndian.Uint32(body), now})
 	}

@@ -9,19 +9,17 @@ func TestPollsInTenSeconds(t *testing.T) {
 	const ms, never = time.Millisecond, time.Hour
 	announced := []byte{0, 0, 0, 7}
 	for name, c := range map[string]struct {
-		body            []byte
 		commit, latency time.Duration
 		polls           int
 	}{
-		"prompt commit":   {announced, ms, 2 * ms, 12},
-		"later commit":    {announced, 95 * ms, 10 * ms, 25},
-		"slow commit":     {announced, time.Second, 300 * ms, 45},
-		"rollback":        {announced, never, 0, 45},
-		"earlier release": {nil, 990 * ms, 10 * ms, 150},
+		"prompt commit": {ms, 2 * ms, 12},
+		"later commit":  {95 * ms, 10 * ms, 25},
+		"slow commit":   {time.Second, 300 * ms, 45},
+		"rollback":      {never, 0, 45},
 	} {
 		var s pollSchedule
 		begin := time.Unix(1e9, 0)
-		s.recordAnnouncement(c.body, begin)
+		s.recordAnnouncement(announced, begin)
 		polls, latency := 0, time.Duration(0)
 		for now := begin; now.Sub(begin) < 10*time.Second; now = s.nextPoll() {
 			found := map[uint32]bool{}
