@@ -43,12 +43,9 @@ const (
 // NoteNoResult is the note in the checkpoint of a step whose stored result only says that it has succeeded.
 const NoteNoResult = "void"
 
-// Placeholder stands in the record for the first step that is stored in a page. No ordinary Go type can hold this
-// number, so on a release without pages the step fails instead of running again.
-const Placeholder = "1e999"
-
-// IsPlaceholder reports whether the result of a step is the [Placeholder].
-func IsPlaceholder(_ string, data json.RawMessage) bool { return string(data) == Placeholder }
+// IsPlaceholder reports whether the result of a step only stands in for one in a page. Releases up to 677deb73 store such
+// a number in the record.
+func IsPlaceholder(_ string, data json.RawMessage) bool { return string(data) == "1e999" }
 
 // Merge concatenates checkpoints. If a step has several results, the first one counts.
 func Merge(parts ...Checkpoints) Checkpoints {

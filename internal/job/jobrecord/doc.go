@@ -8,7 +8,7 @@
 //   - What has to happen outside of the record follows from the record alone: see [Record.Effects]. Package jobstore
 //     does it with each write, and package reconcile repeats it if the record does not change afterwards.
 //
-// Nodes of earlier releases drop the fields that they do not know, so the zero value of each newer field is safe.
+// The records of earlier releases lack the newer fields, so the zero value of each is safe.
 //
 // # Running an ID again
 //

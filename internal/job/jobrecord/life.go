@@ -42,8 +42,6 @@ type Life struct {
 	Stale *StaleRound `json:"stale,omitempty"`
 	// Removed is how many values of each queue have been removed, by key.
 	Removed map[string]int `json:"removed,omitempty"`
-	// FalsePages exceeds the number of pages of the first round: see [storedLife].
-	FalsePages int `json:"false_pages,omitempty"`
 
 	Standby Standby `json:"standby,omitzero"`
 }

@@ -69,7 +69,6 @@ func (r *Record) beginRound(body *Body, used Usage, now time.Time) {
 	r.Life.Round = r.Run[max(len(r.Run)-IncarnationLength, 0):] // The token is random, and a run ends only one round.
 	r.Life.Body = body
 	r.Life.Dropped = joinDropped(r.Life.Dropped, used.Skipped)
-	r.Life.FalsePages = max(r.Life.FalsePages, r.Life.Stale.Pages+1)
 	r.Checkpoints = Checkpoints{}
 	r.Attempts = nil
 	r.Flow = Flow{Queues: r.Flow.Queues, PushesExpire: r.Flow.PushesExpire}
@@ -163,7 +162,6 @@ func (r *Record) restart(used Usage, now time.Time) {
 // record, and then sends the [Record.FirstMessage].
 type Renew struct {
 	Start   Start        // Its incarnation only names the round.
-	Pages   int          // that the last round has
 	Skipped []Checkpoint // the values that it has skipped
 }
 
@@ -197,7 +195,6 @@ func (e Renew) apply(r *Record, now time.Time) error {
 		Began:      Checkpoint{Type: TypeRestart, Name: string(last.State), At: now.UnixMilli(), Note: Truncate(last.Error, maxAttemptError)},
 		Dropped:    joinDropped(last.Life.Dropped, e.Skipped, last.ListUnreceived()),
 		Removed:    r.Flow.ListReceived(),
-		FalsePages: max(last.Life.FalsePages, e.Pages+1),
 		Standby:    Standby{Queues: last.Life.Standby.Queues, Body: e.Start.Input.Body},
 	}
 	return nil

@@ -95,7 +95,7 @@ func (e Conclude) applyInRun(r *Record, now time.Time) {
 	r.wake()
 }
 
-// SkipUndo gives up on an undo. It stores the checkpoint of a success with a note, so that nodes of every release pass
+// SkipUndo gives up on an undo. It stores the checkpoint of a success with a note, so that later runs pass
 // over the undo. A run that is under way loses the job, because it may be stuck in that undo.
 type SkipUndo struct {
 	// Key is that of the undo, and Step that of its result.

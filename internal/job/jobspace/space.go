@@ -222,7 +222,7 @@ func (s *Space) CountWrite(size int) {
 }
 
 // Maintain removes finished jobs before [Space.Admit] has to wait for that, until ctx is done. Every node that runs jobs
-// calls it, because jobs that are sent as plain messages, or started by an earlier release, do not pass through Admit.
+// calls it, because jobs that are sent as plain messages do not pass through Admit.
 // It makes requests only after this node has written.
 func (s *Space) Maintain(ctx context.Context) {
 	for {

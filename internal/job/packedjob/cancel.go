@@ -11,7 +11,7 @@ import (
 // cancelOpening has the length of opening, so that one SQL expression finds both kinds of rows.
 const cancelOpening = `{"job_end":"`
 
-// Cancel is a row that cancels a job. Its subject is that of no message, so a relay of an earlier release keeps the row.
+// Cancel is a row that cancels a job. Its subject is that of no message.
 type Cancel struct {
 	Key   string `json:"job_end"` // must be the first field
 	ID    []byte `json:"job_id"`  // need not be valid UTF-8

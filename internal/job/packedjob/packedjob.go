@@ -5,8 +5,7 @@
 //
 //	{"job_key":"<hash of the job's ID>","job":{...},"to":...}
 //
-// A relay of an earlier release ignores both and sends the message. The key has a fixed position and length, so that
-// SQL can find a job without a column of its own.
+// The key has a fixed position and length, so that SQL can find a job without a column of its own.
 package packedjob
 
 import (
