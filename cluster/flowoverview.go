@@ -59,7 +59,7 @@ type FlowOverview struct {
 	// Largest lists up to 10 lanes with the most waiting messages, largest first.
 	Largest []LaneOverview
 	// Unlimited lists the nodes that handle the kind without RateLimit and PerLane although others have them, for example
-	// because they run an older version. Their share of the work queue bypasses the lanes.
+	// during a rolling update. Their share of the work queue bypasses the lanes.
 	Unlimited []string
 }
 

@@ -35,7 +35,7 @@ func AskDirectly(ctx context.Context, nc *nats.Conn, cluster string) (nodes []st
 	var asking sync.WaitGroup
 	replies, asked := map[string]reply{}, clock.Of(nc).Now()
 	for _, id := range nodes[:min(len(nodes), maxAsked)] {
-		if tokens[id] == "" { // It has an earlier release.
+		if tokens[id] == "" { // It is another service with the name of the cluster.
 			continue
 		}
 		asking.Go(func() {
@@ -72,7 +72,7 @@ func discoverNodes(ctx context.Context, nc *nats.Conn, cluster string) map[strin
 	return tokens
 }
 
-// judgeVitals skips the nodes of earlier releases.
+// judgeVitals skips the replies that have no vitals.
 func judgeVitals(replies map[string]reply, now time.Time) vitals.Symptoms {
 	reports := map[string]vitals.Report{}
 	for node, r := range replies {

@@ -85,7 +85,7 @@ func combineRetries(stored Stored, answers map[string]Answer) map[string]Retries
 		for kind, r := range a.Retries {
 			all[kind] = all[kind].Plus(r)
 		}
-		if isOlderRelease := a.Retries == nil; isOlderRelease || stored.HasMoreRetries {
+		if stored.HasMoreRetries {
 			for _, s := range a.Kinds {
 				estimates[s.Kind] += s.Retrying
 			}

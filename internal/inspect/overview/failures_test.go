@@ -9,19 +9,17 @@ import (
 
 func TestEstimatesApplyOnlyToRetriesThatWereNotCounted(t *testing.T) {
 	report := Report{Kinds: []meter.Stats{{Kind: "k", Retrying: 9}}}
-	current := Answer{Report: report, Retries: map[string]Retries{"k": {Messages: 1}}}
+	answer := Answer{Report: report, Retries: map[string]Retries{"k": {Messages: 1}}}
 	for _, c := range []struct {
 		name    string
-		answer  Answer
 		hasMore bool
 		want    int
 	}{
-		{"all were counted", current, false, 3},
-		{"too many to read", current, true, 9},
-		{"an older release", Answer{Report: report}, false, 9},
+		{"all were counted", false, 3},
+		{"too many to read", true, 9},
 	} {
 		stored := Stored{Retries: map[string]Retries{"k": {Messages: 2}}, HasMoreRetries: c.hasMore}
-		if got := combineRetries(stored, map[string]Answer{"a": c.answer})["k"].Messages; got != c.want {
+		if got := combineRetries(stored, map[string]Answer{"a": answer})["k"].Messages; got != c.want {
 			t.Errorf("%s: %d retries, want %d", c.name, got, c.want)
 		}
 	}

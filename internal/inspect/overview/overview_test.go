@@ -22,8 +22,9 @@ func TestOverviewAddsUp(t *testing.T) {
 	}, map[string]Answer{
 		"b": {Report: Report{Node: "b", Kinds: []meter.Stats{{Kind: "both", InFlight: 1, Places: 2, Paused: true}}}, Keyed: waiting.Backlogs{"both": {Messages: 5, Oldest: first}}},
 		"a": {
-			Report: Report{Node: "a", Kinds: []meter.Stats{{Kind: "both", InFlight: 3, Places: 2, Retrying: 1}}},
-			Keyed:  waiting.Backlogs{"both": {Messages: 1, Oldest: later}, "runs": {Messages: 2, Oldest: first}}, KeyedRuns: map[string]int{"both": 2, "runs": 2},
+			Report:  Report{Node: "a", Kinds: []meter.Stats{{Kind: "both", InFlight: 3, Places: 2}}},
+			Retries: map[string]Retries{"both": {Messages: 1}},
+			Keyed:   waiting.Backlogs{"both": {Messages: 1, Oldest: later}, "runs": {Messages: 2, Oldest: first}}, KeyedRuns: map[string]int{"both": 2, "runs": 2},
 		},
 	}, map[string]error{"c": errors.New("no answer")}, later)
 	want := []Kind{
@@ -50,7 +51,6 @@ func TestHistoryIncludesKeyedBacklog(t *testing.T) {
 	addKeyedBacklog(history, map[string]Answer{
 		"a": {Report: Report{Kinds: []meter.Stats{{Kind: "k"}}}, KeyedPast: map[string][]meter.Point{"k": series(100, 0)}},
 		"b": {KeyedPast: map[string][]meter.Point{"k": series(20, time.Hour), "unhandled": series(3, time.Minute)}},
-		"c": {}, // an older release
 	})
 	want := map[string]map[string][]meter.Point{
 		"a": {"k": series(125, time.Hour)}, "b": {"unhandled": series(3, time.Minute)},

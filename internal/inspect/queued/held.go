@@ -27,7 +27,7 @@ type Held struct {
 	Waiting bool `json:"waiting,omitempty"`
 	// TooLate means that the request has named the message in Drop, but its handler had started.
 	TooLate bool `json:"too_late,omitempty"`
-	// Returning means that the node is handing the message back, which may store it anew. Older nodes omit it.
+	// Returning means that the node is handing the message back, which may store it anew.
 	Returning bool `json:"returning,omitempty"`
 	// BackedUp means that the message was acknowledged, and a copy in LATER has taken its place.
 	BackedUp bool `json:"backed_up,omitempty"`

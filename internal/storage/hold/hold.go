@@ -41,7 +41,7 @@ type reply struct {
 }
 
 // Serve answers the requests for a node until stop is called. token returns the node's incarnation token. A node whose
-// user lacks the permissions stays silent, like one of an older release.
+// user lacks the permissions stays silent.
 func Serve(ctx context.Context, nc *nats.Conn, c wire.Cluster, token func() string) (stop func()) {
 	if !access.AllowsSubscription(ctx, nc, c.HoldSubject()) || !access.Allows(ctx, nc, c.HoldReplySubject("*")) {
 		return func() {}
@@ -104,8 +104,8 @@ func (n Nodes) Ask(ctx context.Context, nc *nats.Conn, step Step, id string) err
 					return err
 				}
 			}
-			return fmt.Errorf("no answer from %.1000s: stop these nodes, or make sure that they are connected, "+
-				"are not of an older release, and may use %s",
+			return fmt.Errorf("no answer from %.1000s: stop these nodes, or make sure that they are connected "+
+				"and may use %s",
 				strings.Join(slices.Sorted(maps.Values(silent)), ", "), n.Cluster.Subject(wire.Touch, ">"))
 		}
 		var answer reply

@@ -29,9 +29,9 @@ type checkpoint struct {
 	Open seqDeltas `json:"open,omitempty"`
 	// Tries holds the retry state of open messages, keyed by index into Open.
 	Tries map[int]retryState `json:"tries,omitempty"`
-	// Final holds the open messages that only lack their dead letter. Older releases ignore it, and drop it like Marks.
+	// Final holds the open messages that only lack their dead letter.
 	Final finalFailures `json:"final,omitempty"`
-	// Marks describes the messages after Read. Older releases ignore it, and drop it when they store the checkpoint.
+	// Marks describes the messages after Read. A checkpoint of format 1 has none.
 	Marks marks `json:"marks,omitzero"`
 	// Lanes is set if the partition is the lanes of a kind. Its heads are further exceptions to Read.
 	Lanes flow.State `json:"lanes,omitzero"`

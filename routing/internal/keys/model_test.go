@@ -24,8 +24,8 @@ type model struct {
 	*testing.T
 	*rand.Rand
 	seed uint64
-	// lossy enables the events after which messages may repeat: crashes of workers, lost reports, dispatchers of an older
-	// release, and checkpoints that are too small for all keys.
+	// lossy enables the events after which messages may repeat: crashes of workers, lost reports, checkpoints without
+	// marks, and checkpoints that are too small for all keys.
 	lossy bool
 
 	stream     []*modelMessage
@@ -213,7 +213,7 @@ func (w *model) deleteWaiting() {
 // takeOver replaces the dispatcher without a final checkpoint.
 func (w *model) takeOver() {
 	p := decodeJSON[checkpoint](w.checkpoint)
-	if w.lossy && w.IntN(2) == 0 { // a dispatcher of an older release claims the partition
+	if w.lossy && w.IntN(2) == 0 { // the checkpoint has format 1
 		p.Marks = marks{}
 		w.checkpoint = encodeJSON(p)
 	}

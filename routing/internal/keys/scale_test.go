@@ -86,7 +86,7 @@ func TestHotKeyDelaysOnlyItself(t *testing.T) {
 		if twice := ran.twice(); twice != nil {
 			natstest.Violationf(t, "these ran twice: %v", twice)
 		}
-		// An older release would repeat finished messages beyond the list, so they do not stay in the stream for a minute.
+		// A successor may repeat finished messages beyond the list, so they do not stay in the stream for a minute.
 		natstest.Eventually(t, "the finished messages are deleted", func() bool {
 			return b.countStored(t) <= backlog+msgstore.Partitions+1
 		})
@@ -174,7 +174,7 @@ func TestManyKeysCostFewCalls(t *testing.T) {
 
 // The limit follows the offers of the workers, however long the backlog lasts.
 func TestWindowFollowsOffers(t *testing.T) {
-	w, workers := newWindow(), []*members.Member{{Token: "a"}, {Token: "b"}, {Token: "of an older release"}}
+	w, workers := newWindow(), []*members.Member{{Token: "a"}, {Token: "b"}, {Token: "without an offer"}}
 	for range 200 {
 		w.running = w.limit
 		w.widen(true)

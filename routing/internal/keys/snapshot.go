@@ -8,10 +8,9 @@ import (
 	"time"
 )
 
-// A checkpoint describes the unfinished messages in two parts. The oldest maxListed of them are listed one by one, which
-// is the only form that older releases know. If messages beyond that list have started, marks describe the remainder in
-// space that does not depend on the length of a key's queue. Whatever neither part covers counts as unfinished, so a
-// reader that ignores the marks may repeat messages but never skips one. This file has no clock and does no I/O.
+// A checkpoint describes the unfinished messages in two parts. The oldest maxListed of them are listed one by one. If
+// messages beyond that list have started, marks describe the remainder in space that does not depend on the length of a
+// key's queue. Whatever neither part covers counts as unfinished. This file has no clock and does no I/O.
 
 // marks describes the messages after checkpoint.Read. Such a message is done if its sequence is at most the mark of its
 // kind, unless its key has a mark at or before it. No mark refers to the contents of a message, so deleting messages

@@ -145,7 +145,7 @@ func TestEndOfMany(t *testing.T) {
 		done   int
 		next   message // what is known of the next one
 	}{
-		"an older node runs one": {answer: runResult{Is: statusDone}, done: 1},
+		"only the first has run": {answer: runResult{Is: statusDone}, done: 1},
 		"all are done":           {answer: runResult{Is: statusDone, Seq: 4}, done: 4},
 		"two are done in time":   {answer: runResult{Is: statusDone, Seq: 2}, done: 2},
 		"one fails":              {answer: runResult{Is: statusFailed, Seq: 3}, done: 2, next: message{failures: 1}},
@@ -387,7 +387,7 @@ func TestReportDoesNotFinishALaterMessageWithTheSameSequence(t *testing.T) {
 	}{
 		"the same message": {stored, stored, true},
 		"a later message":  {stored, stored + 1, false},
-		"an older node":    {0, stored + 1, true},
+		"an unknown time":  {0, stored + 1, true},
 	} {
 		d := &dispatcher{recoveredState: recoveredState{done: map[uint64]bool{}, storedBy: map[uint64]int64{}}}
 		if err := d.applyReport("worker", workerReport{Done: encodeDeltas([]uint64{7}), Newest: c.newest}); err != nil {

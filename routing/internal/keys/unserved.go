@@ -69,7 +69,7 @@ func (k *Keys) listLaneKinds(
 func isUnserved(v *members.View, kind string) bool { return v.Fresh && !v.HasLanes(kind) }
 
 // isSupervising reports whether this node looks after the lanes of a kind while they are unserved. One worker does so for
-// all kinds, but it may run an older release or lack the permissions, so one handler of the kind does it too.
+// all kinds, but it may lack the permissions, so one handler of the kind does it too.
 func (k *Keys) isSupervising(kind string) bool {
 	v := k.View()
 	return members.Owner(wire.LanesLockPrefix, v.Workers("")) == k.Node || members.Owner(wire.LanesLock(kind), v.Workers(kind)) == k.Node

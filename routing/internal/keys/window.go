@@ -52,7 +52,7 @@ func (w *window) widen(waiting bool) {
 }
 
 // recordOffer lowers the limit to what the workers offer, given the latest offer of one of them. A worker that has made
-// no offer, such as one of an older release, is assumed to be like the others.
+// no offer yet is assumed to be like the others.
 func (w *window) recordOffer(token string, slots int, workers []*members.Member) {
 	if w.slots == nil {
 		w.slots = map[string]int{}

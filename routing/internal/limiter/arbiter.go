@@ -108,7 +108,7 @@ func (a *arbiter) startGrant(view *members.View, to *account, now time.Time) {
 	})
 }
 
-// isExempt reports whether the error of a grant shows that a node needs no permits: it runs an older release, or it is
+// isExempt reports whether the error of a grant shows that a node needs no permits: it has no limiter, or it is
 // leaving and has stopped listening, which it does after its last handler has returned.
 func (a *arbiter) isExempt(n request.Node, err error) bool {
 	silent := errors.Is(err, outcome.ErrNotDelivered) && !errors.Is(err, outcome.ErrBusy)

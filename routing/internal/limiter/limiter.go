@@ -20,7 +20,7 @@ const (
 	retryDelay = 50 * time.Millisecond
 	// keyedWait is how long a keyed message waits to become one of those that await a permit, as it would for a slot.
 	keyedWait = 100 * time.Millisecond
-	// A new node asks a few others whether a kind has an arbiter. Any of them may be hung, or run an older release.
+	// A new node asks a few others whether a kind has an arbiter. Any of them may be hung.
 	probedNodes  = 3
 	probeTimeout = 250 * time.Millisecond
 )

@@ -232,7 +232,7 @@ func TestScheduleResumesIfNoNodeSawItStall(t *testing.T) {
 	})
 }
 
-// Nodes of the first releases forward ticks without recording them, which must not cause a second run.
+// A node can forward a tick without recording it, which must not cause a second run.
 func TestUnrecordedTicksAreNotRepeated(t *testing.T) {
 	inScheduleLab(t, func(t *testing.T, l *scheduleLab) {
 		l.scheduleAsReleased("interval", "@every 45s", 0)
