@@ -97,19 +97,19 @@ func describeCapacity(s *State) Check {
 	return Check{Found: fmt.Sprintf("the fullest stream uses %.0f %% of its size limit", 100*most)}
 }
 
-// describeResponses returns a hint if some nodes are too old to report statistics.
+// describeResponses returns a hint if some members do not use this library, and so report no statistics.
 func describeResponses(s *State) Check {
 	o := s.evidence.all()
-	old := slices.DeleteFunc(slices.Sorted(maps.Keys(o.Silent)), func(id string) bool {
+	foreign := slices.DeleteFunc(slices.Sorted(maps.Keys(o.Silent)), func(id string) bool {
 		return !errors.Is(o.Silent[id], cluster.ErrNoHandler)
 	})
-	if len(old) == 0 {
+	if len(foreign) == 0 {
 		return Check{Found: formatCount(len(o.Reports), "node") + " responded within a second"}
 	}
 	return Check{
-		Found: joinWithAnd(truncateList(old, 5, "more")) + " run an older version of Catga, which reports no statistics.",
+		Found: joinWithAnd(truncateList(foreign, 5, "more")) + " report no statistics, as members without the Go library do.",
 		Why:   "Their work is missing from rates and latencies.",
-		Fix:   "# Upgrade these nodes.\ncatga nodes",
+		Fix:   "# Monitor these members separately.\ncatga nodes",
 	}
 }
 

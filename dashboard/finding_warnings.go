@@ -106,8 +106,8 @@ func pauseFindings(s *State) (out []Finding) {
 				Since: p.Since.UTC(), Lasts: true,
 				Detail: joinWithAnd(truncateList(p.Unconfirmed, maxNamedNodes, "more")) + " did not confirm the persistent pause. " +
 					"A node that is not responding applies it when it reaches NATS again. " +
-					"A node of an older release ignores it: upgrade that node, or pause the kind on it.",
-				fix: "# Upgrade these nodes. This pauses them until they restart:\ncatga pause " + p.Kind,
+					"A member without the Go library ignores it.",
+				fix: "# Check these nodes, and stop those that keep running the kind:\ncatga nodes",
 			})
 		}
 	}

@@ -20,7 +20,7 @@ func newBackup(t *target) *cobra.Command {
 A manifest lists them with their checksums, which "catga restore --check" verifies.
 
 The nodes can keep running: they delay their writes for a moment, so that the backup is consistent. The command fails
-if that is not possible, for example beside busy nodes of an older release. Progress goes to standard error.`,
+if that is not possible, for example beside a busy node that does not respond. Progress goes to standard error.`,
 		Example: "  catga backup /backup/monday",
 		RunE: func(c *cobra.Command, args []string) error {
 			return t.withAdmin(c, func(srv *embedded.Server) error {

@@ -13,7 +13,7 @@ export const pausedKinds = doc => doc.browsable && detail("paused", `${Math.floo
 
 export const pauseNotice = (p, href) => html`<a key=${"paused " + p.kind} class="finding warn" href=${href}>${icon("paused")}<h2>${p.kind} is paused in the whole cluster</h2>
   <p>Since ${at(p.since)}. The pause survives restarts and applies to new nodes.
-    ${p.unconfirmed && ` It is not confirmed by ${p.unconfirmed.join(", ")}, which may run an older release.`}</p>${lasting(p.since)}</a>`;
+    ${p.unconfirmed && ` It is not confirmed by ${p.unconfirmed.join(", ")}.`}</p>${lasting(p.since)}</a>`;
 
 const send = (name, action, body) => post(`kinds/${encodeURIComponent(name)}/${action}`, body).finally(() => { view.again++; });
 

@@ -21,7 +21,7 @@ import (
 // which can omit a scheduled message that becomes due during the copy.
 //
 // Backup retries for a minute, for example while a server or a node fails over. It fails if it cannot get a consistent
-// copy, as when the streams keep changing beside a node of an older release or on nats-server 2.14. After an error or a
+// copy, as when the streams keep changing beside a node that does not respond or on nats-server 2.14. After an error or a
 // crash, [Restore] refuses the directory.
 //
 // A restricted NATS user must be allowed to publish to $JS.API.STREAM.LIST, $JS.SNAPSHOT.ACK.>, and for each stream to
