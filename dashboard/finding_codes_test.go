@@ -15,12 +15,12 @@ import (
 )
 
 func TestEachCodeIsDeclaredOnceAndDocumented(t *testing.T) {
-	manual, err := os.ReadFile("../docs/observability.md")
+	manual, err := os.ReadFile("../docs/reference/findings.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(manual), "\n## Findings\n")
-	section, _, _ = strings.Cut(section, "\n### Why a backlog waits")
+	_, section, _ := strings.Cut(string(manual), "\n## Codes\n")
+	section, _, _ = strings.Cut(section, "\n## Why a backlog waits")
 	documented := map[string]bool{}
 	for _, cell := range regexp.MustCompile("(?m)^\\| `[^|]*").FindAllString(section, -1) {
 		for _, code := range regexp.MustCompile(`[a-z_]+`).FindAllString(cell, -1) {

@@ -57,10 +57,10 @@ func documented(t *testing.T, path string) string {
 	return string(all[len(all)-1][1])
 }
 
-// With the permissions in docs/dashboard-api.md, an observer shows all pages. If one is missing, it names it, instead of
+// With the permissions in docs/reference/permissions.md, an observer shows all pages. If one is missing, it names it, instead of
 // saying that the nodes do not answer.
 func TestPermissionsOfAnObserver(t *testing.T) {
-	i := observer(t, documented(t, "../docs/dashboard-api.md"))
+	i := observer(t, documented(t, "../docs/reference/permissions.md"))
 	s, err := i.State(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func TestPermissionsOfAnObserver(t *testing.T) {
 		t.Error(err)
 	}
 
-	i = observer(t, strings.Replace(documented(t, "../docs/dashboard-api.md"), "catga.shop.call.node.>", "nothing", 1))
+	i = observer(t, strings.Replace(documented(t, "../docs/reference/permissions.md"), "catga.shop.call.node.>", "nothing", 1))
 	if _, err := i.State(t.Context()); err == nil || !strings.Contains(err.Error(), "catga.shop.call") {
 		t.Errorf("without the permission to ask nodes: %v", err)
 	}
@@ -86,7 +86,7 @@ func TestPermissionsOfAnObserver(t *testing.T) {
 
 // The doctor must not pass a cluster whose state it cannot read.
 func TestDoctorWithoutTheState(t *testing.T) {
-	permissions := strings.Replace(documented(t, "../docs/dashboard-api.md"), "catga.shop.call.node.>", "nothing", 1)
+	permissions := strings.Replace(documented(t, "../docs/reference/permissions.md"), "catga.shop.call.node.>", "nothing", 1)
 	r, err := observer(t, permissions).Doctor(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -84,7 +84,7 @@ func TestClusterOverTLS(t *testing.T) {
 	trusted := newAuthority(t)
 	for i := range cfgs {
 		secure := trusted.both(t)
-		if i == 0 { // as in docs/security.md
+		if i == 0 { // as in docs/operations.md
 			own := secure.Certificates[0]
 			secure.Certificates = nil
 			secure.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &own, nil }
@@ -188,7 +188,7 @@ func save(t *testing.T, c tls.Certificate, certFile, keyFile string) {
 	}
 }
 
-// Servers and clients read renewed certificates without a restart, as in docs/security.md. One without a certificate stays
+// Servers and clients read renewed certificates without a restart, as in docs/operations.md. One without a certificate stays
 // out.
 func TestRenewedCertificates(t *testing.T) {
 	natstest.Scenario(t)

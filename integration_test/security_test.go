@@ -26,8 +26,8 @@ func TestPermissionsOfTheDocument(t *testing.T) {
 	if got, err := os.ReadFile("../deploy/permissions.conf"); err != nil || string(got) != want+"\n" {
 		t.Errorf("deploy/permissions.conf has\n%s\nwant\n%s\nerror: %v", got, want, err)
 	}
-	// The subjects that docs/security.md lists for observers are those that a node needs for the same operations.
-	doc, err := os.ReadFile("../docs/security.md")
+	// The subjects that docs/reference/permissions.md lists for observers are those that a node needs for the same operations.
+	doc, err := os.ReadFile("../docs/reference/permissions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestPermissionsOfTheDocument(t *testing.T) {
 	}
 	for _, s := range subjects {
 		if !slices.Contains(slices.Concat(node.Publish, node.Subscribe), s[1]) {
-			t.Errorf("docs/security.md lists %s, which no node needs", s[1])
+			t.Errorf("docs/reference/permissions.md lists %s, which no node needs", s[1])
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestRestrictedUserReadsTopicWhileAServerIsDown(t *testing.T) {
 	}
 }
 
-// The table of docs/security.md. shop and bank are clusters in one account, other is another account.
+// The table of docs/reference/permissions.md. shop and bank are clusters in one account, other is another account.
 func TestWhatAMemberCanDo(t *testing.T) {
 	t.Parallel()
 	member := grants(t, cluster.Config{Cluster: "shop", Node: "orders-1", NoProvision: true})

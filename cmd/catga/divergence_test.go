@@ -13,7 +13,7 @@ import (
 	"github.com/catga/catga-go/state"
 )
 
-// replicaReports is the configuration in docs/operations.md, with a default user.
+// replicaReports is the configuration in docs/reference/nats.md, with a default user.
 const replicaReports = `
 system_account: SYS
 no_auth_user: shop

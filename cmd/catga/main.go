@@ -1,5 +1,5 @@
 // Command catga inspects and operates a Catga cluster: it reports health, manages jobs and messages, and runs NATS
-// servers. Run "catga help" for the commands, or see docs/cli.md.
+// servers. Run "catga help" for the commands, or see docs/reference/cli.md.
 package main
 
 import (

@@ -1,5 +1,4 @@
-// Package guides_test runs the examples of docs/membership.md, docs/routing.md and docs/ownership.md, which it contains
-// verbatim.
+// Package guides_test has runnable examples for docs/cluster.md and docs/ownership.md.
 package guides_test
 
 import (

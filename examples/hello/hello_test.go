@@ -85,7 +85,7 @@ func (term *terminal) expect(text string) {
 	}
 }
 
-// TestGettingStarted follows the first part of docs/getting-started.md.
+// TestGettingStarted follows the steps in examples/README.md.
 func TestGettingStarted(t *testing.T) {
 	natstest.Scenario(t)
 	addr := natstest.Addrs(t, 1)[0]

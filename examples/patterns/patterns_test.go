@@ -1,4 +1,4 @@
-// Package patterns_test runs the code of docs/patterns.md, which it contains verbatim.
+// Package patterns_test has recipes to copy, each with a test. examples/README.md lists them.
 package patterns_test
 
 import (

@@ -48,7 +48,7 @@ func TestThinPhoto(t *testing.T) {
 	}
 }
 
-// TestGettingStarted follows docs/getting-started.md: three processes make thumbnails, and one of them is killed.
+// TestGettingStarted follows examples/README.md: three processes make thumbnails, and one of them is killed.
 func TestGettingStarted(t *testing.T) {
 	const photos = 20
 	addrs, dir := natstest.Addrs(t, 4), t.TempDir()

@@ -57,7 +57,7 @@ func (t *earlyCleanup) cleanUp() {
 	}
 }
 
-const advanceSource = "testing.md#retries-delays-and-schedules"
+const advanceSource = "messaging.md#delay-a-message"
 
 var advanceRules = []rule{
 	{

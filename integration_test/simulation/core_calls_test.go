@@ -26,7 +26,7 @@ var callRules = []rule{
 		(*checker).checkCallsSucceed,
 	},
 	{
-		"gather-misses", "rpc.md#scatter-gather",
+		"gather-misses", "cluster.md#scatter-gather",
 		"Gather yields exactly one reply or error for each node.",
 		(*checker).checkGathers,
 	},

@@ -20,7 +20,7 @@ var lockRules = []rule{
 		(*checker).checkTermFences,
 	},
 	{
-		"term-ends-early", "leader-election.md#leader-election-and-locks",
+		"term-ends-early", "ownership.md#failure-detection",
 		"A node holds a lock until its function returns or the node is lost.",
 		(*checker).checkTermsLast,
 	},

@@ -41,7 +41,7 @@ var logRules = []rule{
 		(*checker).checkAppliedMessages,
 	},
 	{
-		"watcher-differs", "state.md#state",
+		"watcher-differs", stateSource,
 		"Watch always yields the latest value.",
 		func(k *checker) { k.checkCopies(func(log string) bool { return log != topicName }) },
 	},

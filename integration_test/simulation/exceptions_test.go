@@ -116,7 +116,7 @@ var exceptions = []exception{
 		recovery: second, // to reconnect
 	},
 	{
-		name: "lost-delivery", page: "limits.md",
+		name: "lost-delivery", page: "internals/constants.md",
 		sentence: "| Ack deadline | 15 s |",
 		faults:   lossyFaults, effects: delay, recovery: 15 * second,
 	},
@@ -141,7 +141,7 @@ var exceptions = []exception{
 		sentence: "| All processes crash. | The backlog waits. | When one is back, or up to 15 s later |",
 	},
 	{
-		name: crashLimit, page: "retries.md",
+		name: crashLimit, page: "messaging.md",
 		sentence: "A poison message that crashes its process 8 times becomes a dead letter, even with `Forever`. " +
 			"The messages that merely ran beside it do not. A lost connection can count as a crash.",
 	},
@@ -158,7 +158,7 @@ var exceptions = []exception{
 		sentence: "A retired or forgotten node can miss the broadcasts that are sent until it has rejoined.",
 	},
 	{
-		name: missedTicks, page: "scheduling.md",
+		name: missedTicks, page: "messaging.md",
 		sentence: "| NATS is down, electing a leader or out of storage. | One message is sent afterwards for all missed ticks.",
 	},
 	{
@@ -166,7 +166,7 @@ var exceptions = []exception{
 		sentence: "After a crash, finished work can run again",
 	},
 	{
-		name: movingMessage, page: "inspecting.md",
+		name: movingMessage, page: "observability.md",
 		sentence: "Neither is a snapshot: a message that moves during the search can be missed or appear twice.",
 	},
 	{
@@ -176,7 +176,7 @@ var exceptions = []exception{
 	},
 	{
 		name: unprovenCrash, page: "guarantees.md",
-		sentence: "| crashes without [proof of exit](leases.md#proof-of-exit) | 1.5 s | 12 to 15 s |",
+		sentence: "| crashes without [proof of exit](ownership.md#proof-of-exit) | 1.5 s | 12 to 15 s |",
 	},
 	{
 		name: lostInput, page: "internals/job-states.md",

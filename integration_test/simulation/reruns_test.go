@@ -29,12 +29,12 @@ var rerunRules = []rule{
 		func(k *checker) { k.checkOverlapsByID(k.invoices) },
 	},
 	{
-		"input-not-kept", "jobs.md#large-inputs",
+		"input-not-kept", "limits.md#jobs",
 		"The job of an InputKeeper has its input for as long as it exists.",
 		(*checker).checkKeptInputs,
 	},
 	{
-		"startup-tick", "scheduling.md#run-a-cron-job-once-per-cluster",
+		"startup-tick", "messaging.md#run-a-cron-job-once-per-cluster",
 		"Declaring a schedule with RunOnStart sends a tick, unless one was sent in the last minute.",
 		(*checker).checkStartupTicks,
 	},

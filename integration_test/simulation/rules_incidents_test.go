@@ -40,12 +40,12 @@ var incidentRules = []rule{
 		(*checker).checkMissedSignalsAreFound,
 	},
 	{
-		"status-misses-callers", "observability.md#callers-get-errors",
+		"status-misses-callers", "reference/findings.md#callers-get-errors",
 		"Status names calls that have all failed for 20 s on a node.",
 		(*checker).checkFailingCallersAreFound,
 	},
 	{
-		"status-misses-clock", "observability.md#one-node-differs-from-its-peers",
+		"status-misses-clock", "reference/findings.md#one-node-differs-from-its-peers",
 		"Status names a node whose clock is wrong.",
 		(*checker).checkWrongClocksAreFound,
 	},

@@ -197,7 +197,7 @@ func (k *checker) checkWasHeld(holds []hold, r *run, due duration) {
 	}
 }
 
-// isSuspect reports whether the message of a run has to wait for other suspects, of any kind. According to limits.md, "a
+// isSuspect reports whether the message of a run has to wait for other suspects, of any kind. According to constants.md, "a
 // node runs messages with 3 or more crashes one at a time".
 func (k *checker) isSuspect(r *run) bool { return k.countCrashesBefore(r) >= 3 }
 

@@ -38,7 +38,7 @@ var recoveryRules = []rule{
 		(*checker).checkNothingFollowsUndos,
 	},
 	{
-		"skip-has-no-effect", "workflows.md#undo",
+		"skip-has-no-effect", "jobs.md#undo",
 		"If SkipUndo returns nil, no later attempt executes the undo, and the job resumes with its other undos.",
 		(*checker).checkSkippedUndos,
 	},
@@ -48,12 +48,12 @@ var recoveryRules = []rule{
 		(*checker).checkDropsDuringUndos,
 	},
 	{
-		"try-miscounts", "workflows.md#retries-per-step",
+		"try-miscounts", "jobs.md#retries-per-step",
 		"TryStep makes the attempts of its own policy, and stores the last failure.",
 		(*checker).checkTryCounts,
 	},
 	{
-		"try-uses-attempt", "workflows.md#retries-per-step",
+		"try-uses-attempt", "jobs.md#retries-per-step",
 		"Between the attempts of TryStep, the job is suspended for the backoff, and its own attempts are not used.",
 		(*checker).checkTrySuspensions,
 	},

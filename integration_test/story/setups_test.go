@@ -92,7 +92,7 @@ func startServersWithJWT(t *testing.T) setup {
 	})
 }
 
-// newSeparateSetup maintains the server with the most clients, in the way that docs/operations.md prescribes.
+// newSeparateSetup maintains the server with the most clients, in the way that docs/upgrading.md prescribes.
 func newSeparateSetup(t *testing.T, servers *natstest.Cluster, configure func(int) (serviceSpec, []string)) setup {
 	busiest := servers.Servers[0]
 	s := setup{

@@ -26,7 +26,7 @@ func TestEachMetricIsComputedAndDocumented(t *testing.T) {
 	for _, call := range regexp.MustCompile(`r\.add\("([^"]+)"`).FindAllStringSubmatch(readFile(t, "samples.go"), -1) {
 		computed[call[1]] = true
 	}
-	manual := readFile(t, "../../docs/observability.md")
+	manual := readFile(t, "../../docs/reference/metrics.md")
 	for _, m := range All() {
 		if !computed[m.Name] {
 			t.Errorf("%s has no samples", m.Name)
@@ -34,7 +34,7 @@ func TestEachMetricIsComputedAndDocumented(t *testing.T) {
 		delete(computed, m.Name)
 		row := regexp.MustCompile("(?m)^\\| `" + m.Prometheus + "[{`].*").FindString(manual)
 		if !strings.Contains(row, "`"+m.Name+"`") {
-			t.Errorf("docs/observability.md has no row for %s and %s", m.Prometheus, m.Name)
+			t.Errorf("docs/reference/metrics.md has no row for %s and %s", m.Prometheus, m.Name)
 		}
 	}
 	for name := range computed {

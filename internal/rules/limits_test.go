@@ -17,10 +17,11 @@ import (
 	"time"
 )
 
-// TestLimitsMatchTheCode checks every number in docs/limits.md against the constant that limitSources names for it.
+// TestLimitsMatchTheCode checks every number on two pages against the constant that limitSources names for it.
 func TestLimitsMatchTheCode(t *testing.T) {
-	for _, problem := range checkLimits(read(t, "docs/limits.md"), limitSources, linkedCode(t)) {
-		t.Errorf("docs/limits.md: %s", problem)
+	pages := read(t, "docs/limits.md") + read(t, "docs/internals/constants.md")
+	for _, problem := range checkLimits(pages, limitSources, linkedCode(t)) {
+		t.Errorf("docs/limits.md or docs/internals/constants.md: %s", problem)
 	}
 }
 
@@ -36,7 +37,7 @@ func checkLimits(page string, sources map[string][]string, code *typed) (problem
 		switch {
 		case !isRow || isRule(i+1):
 			if len(stated) > 0 {
-				problems = append(problems, fmt.Sprintf("line %d has a number outside a row, where nothing checks it", i+1))
+				problems = append(problems, fmt.Sprintf("%q has a number outside a row, where nothing checks it", line))
 			}
 		case len(unused[label]) == 0:
 			problems = append(problems, fmt.Sprintf("%q appears twice, or has no entry in limitSources", label))

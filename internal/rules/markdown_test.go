@@ -69,15 +69,18 @@ func TestLinksResolve(t *testing.T) {
 			if anchor == "" || !slices.Contains(all, file) {
 				continue
 			}
-			var slugs []string
-			for _, h := range heading.FindAllStringSubmatch(read(t, file), -1) {
-				slugs = append(slugs, strings.ReplaceAll(noSlug.ReplaceAllString(strings.ToLower(strings.TrimSpace(h[1])), ""), " ", "-"))
-			}
-			if !slices.Contains(slugs, anchor) {
+			if !hasHeading(read(t, file), anchor) {
 				t.Errorf("%s: %s has no heading #%s", name, file, anchor)
 			}
 		}
 	}
+}
+
+func hasHeading(page, anchor string) bool {
+	return slices.ContainsFunc(heading.FindAllStringSubmatch(page, -1), func(h []string) bool {
+		title := strings.ToLower(strings.TrimSpace(h[1]))
+		return strings.ReplaceAll(noSlug.ReplaceAllString(title, ""), " ", "-") == anchor
+	})
 }
 
 // machinePath is a path that exists on one machine only. The pattern is
@@ -146,16 +149,10 @@ func TestDecisionsListDependencies(t *testing.T) {
 	}
 }
 
-// TestGettingStartedShowsItsPrograms checks that the programs of the first page are short, and tested verbatim.
-func TestGettingStartedShowsItsPrograms(t *testing.T) {
-	for _, program := range []string{"examples/hello/main.go", "examples/quickstart/main.go"} {
-		want := read(t, program)
-		if !strings.Contains(read(t, "docs/getting-started.md"), "\n```go\n"+want+"```") {
-			t.Errorf("docs/getting-started.md does not show %s", program)
-		}
-		if n := strings.Count(want, "\n"); n >= 100 {
-			t.Errorf("%s has %d lines, under 100 wanted", program, n)
-		}
+// TestGettingStartedShowsItsProgram checks that the page has all of examples/trio, whose tests run its commands.
+func TestGettingStartedShowsItsProgram(t *testing.T) {
+	if !strings.Contains(read(t, "docs/getting-started.md"), "\n```go\n"+read(t, "examples/trio/main.go")+"```") {
+		t.Error("the program of docs/getting-started.md differs from examples/trio")
 	}
 }
 
@@ -171,22 +168,6 @@ func TestReadmeCommands(t *testing.T) {
 	}
 	if want := []string{"git clone https://github.com/catga/catga-go && cd catga-go", "go run ./cmd/catga demo", "go test ./..."}; !slices.Equal(commands, want) {
 		t.Errorf("README.md begins with the commands %q, want %q", commands, want)
-	}
-}
-
-// TestPatternsAreTested: the code of docs/patterns.md is in a test, to the letter.
-func TestPatternsAreTested(t *testing.T) {
-	text := read(t, "docs/patterns.md")
-	tested := unindented(read(t, "examples/patterns/patterns_test.go") + read(t, "examples/patterns/unique_test.go") +
-		read(t, "examples/patterns/cache_test.go") + read(t, "examples/patterns/adapters_test.go"))
-	blocks := regexp.MustCompile("(?s)\n```go\n(.*?)\n```").FindAllStringSubmatch(text, -1)
-	if len(blocks) == 0 {
-		t.Error("no code")
-	}
-	for _, m := range blocks {
-		if !strings.Contains(tested, unindented(m[1])) {
-			t.Errorf("not in examples/patterns:\n%s", m[1])
-		}
 	}
 }
 
@@ -209,10 +190,6 @@ func TestTroubleshootingKnowsTheErrors(t *testing.T) {
 			t.Errorf("no error of the code contains %q", m[1])
 		}
 	}
-}
-
-func unindented(code string) string {
-	return strings.ReplaceAll(code, "\t", "")
 }
 
 // TestGoBlocksParse: Go code in the documents is Go code.

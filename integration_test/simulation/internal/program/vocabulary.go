@@ -34,7 +34,7 @@ const (
 	PauseNode  Verb = "pause-node" // Node.Pause, until Op.For has passed
 	Drop       Verb = "drop"
 	DropAll    Verb = "drop-all"
-	Abort      Verb = "abort" // Pause, DropAll and Resume, the recipe of docs/inspecting.md
+	Abort      Verb = "abort" // Pause, DropAll and Resume, the recipe of docs/observability.md
 	RunNow     Verb = "run-now"
 	DeadLetter Verb = "dead-letter" // QueuedMessages.DeadLetter
 	Replay     Verb = "replay"

@@ -7,10 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/catga/catga-go/cluster"
-	"github.com/catga/catga-go/state"
 )
 
 type (
@@ -29,20 +26,13 @@ type (
 	Pay         struct{ Order int }
 	Payment     struct{ Cents int }
 	Receipt     struct{}
-	Reindex     struct{ Shop int }
 	Remind      struct{ Order int }
 	Report      struct{}
-	Stats       struct{}
 	Video       struct{}
 	Webhook     struct{ URL string }
-	deposit     struct{ Cents int }
 	Deposit     struct{ Cents int }
 	OrderPaid   struct{ ID int }
 	OrderPlaced struct{ ID int }
-	Rate        struct {
-		Value float64
-		Fence uint64
-	}
 )
 
 func (Checkout) Kind() string    { return "checkout" }
@@ -50,22 +40,17 @@ func (Encode) Kind() string      { return "encode" }
 func (EncodePart) Kind() string  { return "encodepart" }
 func (Movie) Kind() string       { return "movie" }
 func (Pay) Kind() string         { return "pay" }
-func (Reindex) Kind() string     { return "reindex" }
 func (Remind) Kind() string      { return "remind" }
 func (Report) Kind() string      { return "report" }
 func (Webhook) Kind() string     { return "webhook" }
-func (deposit) Kind() string     { return "deposit" }
 func (Deposit) Kind() string     { return "account.deposit" }
 func (OrderPaid) Kind() string   { return "order.paid" }
 func (OrderPlaced) Kind() string { return "order.placed" }
 
 var (
-	accounts           *state.Store[account]
 	db                 *sql.DB
 	deadline           time.Time
 	id, requestID, url string
-	urls               []string
-	price              int
 	stock              interface {
 		Reserve(context.Context, string, []Item) error
 		Release(context.Context, string) error
@@ -73,23 +58,16 @@ var (
 	mux    http.Handler
 	node   *cluster.Node
 	prices map[string]Price
-	rates  *state.Store[Rate]
-	term   cluster.Term
 
-	errInvalidAddress, errNoMoney, errRateLimited error
+	errInvalidAddress, errRateLimited error
 
 	deliver                  func(context.Context, SendEmail) error
-	book                     func(context.Context, *cluster.Msg[OrderPaid]) error
 	buildReport              func(context.Context, time.Time) error
 	charge                   func(context.Context, string) (Receipt, error)
 	chargeCard, chargeWallet func(context.Context) (Receipt, error)
 	deliverWebhook, render   func(context.Context, *cluster.Msg[Webhook]) error
 	encode                   func(context.Context, string) (Video, error)
-	paid                     func(int) bool
-	pay                      func(context.Context, Pay) (Receipt, error)
 	ship                     func(context.Context, string, Payment) (string, error)
-	markUndeliverable        func(context.Context, string, error) error
-	reindex                  func(context.Context) error
 	resize                   func(context.Context, string) error
 	scrapeUntilCanceled      func(context.Context, string) error
 	serveClient              func(context.Context) error
@@ -113,8 +91,3 @@ var (
 type Revoke struct{ Session string }
 
 func (Revoke) Kind() string { return "session.revoke" }
-
-var (
-	join func(cluster.Config, ...func(*cluster.Node)) *cluster.Node
-	nc   *nats.Conn
-)
