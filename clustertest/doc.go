@@ -1,6 +1,13 @@
 // Package clustertest runs several Catga nodes inside a test, on an in-memory NATS server that opens no port. A test
 // takes milliseconds. Import this package from tests only.
 //
+// A handler is an ordinary function, so most tests can simply call it:
+//
+//	got, err := price(t.Context(), &cluster.Msg[GetPrice]{Body: GetPrice{SKU: "a"}, Attempt: 1})
+//
+// Use this package to test several nodes, retries, jobs or crashes. Give your service a function that registers its
+// handlers, and call it from both main and your tests:
+//
 //	func TestOrderIsCharged(t *testing.T) {
 //		c := clustertest.New(t)
 //		n := c.Node("shop-1", orders.Register) // func Register(*cluster.Node) adds the handlers
@@ -34,13 +41,44 @@
 //
 // [Cluster.RunningTasks] shows where the tasks of a Spread run.
 //
-// Streams and buckets that you create with nats.go need jetstream.MemoryStorage.
+// Streams and buckets that you create with nats.go need jetstream.MemoryStorage. [cluster.Node.Provision] selects it
+// automatically.
 //
-// # Where things are
+// After Hang or Cut, locks and other exclusive work fail over when the node's lease expires. Use FakeTime or a short
+// [cluster.Config.Lease] to avoid waiting 12 s.
+//
+// # Testing that a handler is idempotent
+//
+// This test crashes a node at each of its writes in turn, and fails if a crash charges the card twice:
+//
+//	func TestChargeIsIdempotent(t *testing.T) {
+//		for write, crashed := 1, true; crashed; write++ {
+//			clustertest.FakeTime(t, func(t *testing.T) {
+//				c, bank := clustertest.New(t), payments.NewFakeBank()
+//				c.Node("bank-1", bank.Register)
+//				killed := c.KillAtWrite("bank-1", write)
+//				gateway := c.Node("gateway", nil)
+//				if err := gateway.Send(t.Context(), cluster.Any(), payments.Charge{Order: "7"}); err != nil {
+//					t.Fatal(err)
+//				}
+//				c.Settle()
+//				crashed = killed()
+//				c.Node("bank-2", bank.Register)
+//				c.Settle()
+//				if bank.Charges() != 1 {
+//					t.Fatalf("after a crash at write %d, the card was charged %d times", write, bank.Charges())
+//				}
+//			})
+//		}
+//	}
+//
+// The same loop with LoseReply tests how a handler deals with [cluster.ErrUnknown].
+package clustertest
+
+// Where to look:
 //
 // cluster.go starts the server and the nodes. settle.go detects that they are idle. advance.go skips time, which clock.go
 // keeps. harness.go tracks the followers and SQL outboxes of a node, and events.go
 // the consumer groups. tasks.go tracks spreads and readiness. faults.go injects faults. recorder.go records
 // messages and handler runs, messages.go queries the record, and history.go formats it. require.go has the assertions,
 // and reset.go empties the cluster.
-package clustertest

@@ -10,7 +10,8 @@ import (
 
 // FakeTime runs a test with a fake clock, on which waiting takes no real time. That covers time.Sleep, timeouts, and
 // the lease of a node that hangs or is cut off. It is [synctest.Test] with the additional setup that
-// NATS needs. The test must not call t.Parallel.
+// NATS needs. The test must not call t.Parallel. The clock does not advance while a goroutine waits for a mutex or for
+// something outside the test, such as a database server.
 //
 // Use [Cluster.Advance] for long periods. An hour of fake time takes seconds, because idle nodes keep sending
 // heartbeats.

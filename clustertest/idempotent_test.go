@@ -38,7 +38,8 @@ func (l *ledger) book(id string) {
 	l.seen[id] = true
 }
 
-// findDoubleCharges is the loop from docs/testing.md. It returns the writes at which a crash charges the card twice.
+// findDoubleCharges is the loop from the package comment. It returns the writes at which a crash charges the card
+// twice.
 func findDoubleCharges(t *testing.T, to cluster.Target, idempotent bool) (writes []int) {
 	for write, crashed := 1, true; crashed; write++ {
 		bank := &ledger{idempotent: idempotent, seen: map[string]bool{}}

@@ -22,7 +22,9 @@ const (
 )
 
 // Node describes a service that is registered in Redis. It is stored as JSON under the key catga:nodes:<ID>, where
-// programs in any language can read and write it.
+// programs in any language can read and write it. A service registers itself by writing its key every second:
+//
+//	{"NodeId":"orders-1","Endpoint":"10.0.0.7:8080","LastSeen":"2026-01-02T03:04:05Z","Metadata":{"zone":"eu"}}
 type Node struct {
 	ID       string            `json:"NodeId"` // the node ID
 	Endpoint string            // the address at which the service can be reached, from cluster.Config.Endpoint
