@@ -31,8 +31,8 @@ func (n *Node) Stats() []KindStats { return n.router.Stats() }
 // Running handlers continue.
 //
 //   - Work queue messages go to other nodes, or wait if no other node handles the kind.
-//   - Messages addressed to this node wait in its mailbox. All kinds share the mailbox, so 64 waiting messages block
-//     the other kinds too.
+//   - Messages addressed to this node wait in its mailbox. All kinds share the mailbox, so a backlog of 20,000 messages
+//     blocks the other kinds too.
 //   - Calls are rejected with [ErrBusy], so callers fail over to another node.
 //
 // A pause is local and is not part of the membership view; [Node.PauseOn] pauses other nodes. The error wraps

@@ -121,8 +121,8 @@ func (r *run) judgeSignal(ctx context.Context, key string, s jobrecord.SignalOut
 // job has ended without it. If none of that happens within 5 seconds, the error wraps [cluster.ErrUnknown]. After the end
 // of the job, a call with the same value reports whether it was received. AwaitSignal refuses every late signal.
 //
-// A job receives one signal per name, which can have up to 1 KiB. The value is stored as JSON (see [Handle]), in the
-// job's record, so all signals of a job together must fit in one NATS message (1 MiB by default).
+// A job receives one signal per name, and a name can be up to 1 KiB long. The value is stored as JSON (see [Handle]),
+// in the job's record, so all signals of a job together must fit in one NATS message (1 MiB by default).
 //
 // The error wraps [ErrTimeout] if the deadline of the wait has passed, [cluster.ErrDuplicate] if a different
 // value came first, [ErrEnded] if the job cannot run again, [ErrNotFound] if no job has this ID, and

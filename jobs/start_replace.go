@@ -18,8 +18,8 @@ import (
 // replaces the job, and [FailIfExists] tells which. The option cannot be combined with [Coalesce] or [Reusable].
 //
 // The new job has the message, target and options of this call. The steps, signals and dead letter of the old job are
-// removed, even if the start then fails; to resume that job instead, call [Retry]. Those that were already waiting for it
-// still get its outcome. The replacement of a canceled job can inherit its retention of 30 days.
+// removed, even if the start then fails; to resume that job instead, call [Retry]. Callers and jobs that were already
+// waiting for it still get its outcome. The replacement of a canceled job can inherit its retention of 30 days.
 //
 // Start waits until a canceled handler has returned and any undos have run, for 30 seconds if ctx has no deadline, and then
 // returns [cluster.ErrNotDelivered]. A packed job stays in its outbox meanwhile. If an undo has failed for good, Start

@@ -1,4 +1,5 @@
-// Package kubernetes checks the files for Kubernetes. It is a module of its own, so that nobody else needs its types.
+// Package kubernetes checks the files for Kubernetes. It belongs to the module deploy, so that nobody else needs its
+// types.
 package kubernetes
 
 import (

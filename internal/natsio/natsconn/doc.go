@@ -6,6 +6,5 @@
 //   - url.go validates URLs and hides their credentials.
 //   - capacity.go checks that the server accepts enough subscriptions, and hub.go multiplexes subjects over few of
 //     them.
-//   - greeting.go checks whether a NATS server listens at an address.
 //   - log.go logs disconnects, reconnects and asynchronous errors.
 package natsconn
