@@ -3,6 +3,7 @@ package natsconn
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +23,10 @@ const (
 	// defaultConnectTimeout bounds Connect if its context has no deadline. It leaves time for a server that starts together with
 	// the node.
 	defaultConnectTimeout = 10 * time.Second
+
+	// connectionLimitTimeout is how long Connect retries at the connection limit of NATS, but for at most half of its time.
+	// Members free their lifelines when they reach that limit.
+	connectionLimitTimeout = 2 * time.Second
 
 	// With the 2 s default of nats.go, a node whose connection was dropped would look dead for 2 s.
 	reconnectWait   = 50 * time.Millisecond
@@ -106,8 +111,11 @@ func Connect(ctx context.Context, urls string, opts ...nats.Option) (*nats.Conn,
 				advice = "the login in the options " + problem.Error()
 			}
 			return nil, fmt.Errorf("connect to NATS at %s: %w: %s", public, err, advice)
-		case strings.Contains(err.Error(), "connections exceeded"):
-			return nil, fmt.Errorf("connect to NATS at %s: %w: close others, or raise max_connections of the server or the account", public, err)
+		case IsConnectionLimit(err):
+			last = fmt.Errorf("%w: close others, or raise max_connections of the server or the account", err)
+			if deadline, _ := ctx.Deadline(); time.Since(begin) >= min(connectionLimitTimeout, time.Until(deadline)) {
+				return nil, fmt.Errorf("connect to NATS at %s: %w", public, last)
+			}
 		case errors.Is(err, nats.ErrSecureConnWanted):
 			return nil, fmt.Errorf("connect to NATS at %s: %w: the server has no TLS: use nats:// instead of tls://", public, err)
 		case !isTransient(err):
@@ -197,6 +205,14 @@ func isTransient(err error) bool {
 		}
 	}
 	return IsLoginTimeout(err)
+}
+
+// IsConnectionLimit reports whether a connection was refused because the server or the account has too many.
+func IsConnectionLimit(err error) bool {
+	if record, ok := errors.AsType[tls.RecordHeaderError](err); ok { // A full server replies in plain text.
+		return string(record.RecordHeader[:]) == "-ERR "
+	}
+	return err != nil && strings.Contains(err.Error(), "connections exceeded")
 }
 
 // IsLoginTimeout reports whether a server closed the connection because it did not get to the login in time. That is a

@@ -396,10 +396,16 @@ func TestLoginInOneURLIsForAll(t *testing.T) {
 func TestServerWithTooManyConnections(t *testing.T) {
 	t.Parallel()
 	s := natstest.Start(t, natstest.ConfigText("accounts { A { limits { max_connections: 1 }, users: [ { user: a, password: p } ] } }"))
-	natstest.Dial(t, s.URL(), nats.UserInfo("a", "p"))
+	first := natstest.Dial(t, s.URL(), nats.UserInfo("a", "p"))
 	if _, err := Connect(t.Context(), s.URL(), nats.UserInfo("a", "p")); err == nil || !strings.Contains(err.Error(), "raise max_connections") {
 		t.Error(err)
 	}
+	time.AfterFunc(100*time.Millisecond, first.Close)
+	nc, err := Connect(t.Context(), s.URL(), nats.UserInfo("a", "p"))
+	if err != nil {
+		t.Fatal("a brief shortage of connections is not retried:", err)
+	}
+	nc.Close()
 }
 
 func TestLoginTimeoutOfTheServerIsRecognized(t *testing.T) {
