@@ -39,7 +39,7 @@ func holdLifeline() {
 	if err != nil {
 		panic(err)
 	}
-	fmt.Println(line.ID.Server, line.ID.Client)
+	fmt.Println(line.ID.Server, line.ID.Primary, line.ID.Control)
 	<-line.Broken
 }
 
@@ -58,14 +58,26 @@ func secure(t *testing.T, more string) (_ natstest.Option, certificate string) {
 	return natstest.ConfigText(fmt.Sprintf("tls { cert_file: %q, key_file: %[1]q, %s }", certificate, more)), certificate
 }
 
-// awaitEnd returns why a connection has ended.
-func awaitEnd(t *testing.T, nc *nats.Conn, id ID) (reason string) {
+// awaitEnd returns why the two connections of a lifeline have ended.
+func awaitEnd(t *testing.T, nc *nats.Conn, id ID) (reasons [2]string) {
 	t.Helper()
-	natstest.Eventually(t, "the server has noticed the end", func() bool {
-		reason = describeClient(t.Context(), nc, id).reason
-		return reason != ""
-	})
-	return reason
+	for i, cid := range []uint64{id.Primary, id.Control} {
+		natstest.Eventually(t, "the server has noticed the end", func() bool {
+			reasons[i] = describeClient(t.Context(), nc, id.Server, cid).reason
+			return reasons[i] != ""
+		})
+	}
+	return reasons
+}
+
+func open(t *testing.T, nc *nats.Conn) *Line {
+	t.Helper()
+	line, err := Open(t.Context(), nc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(line.Abort)
+	return line
 }
 
 func TestOnlyAnExitReleasesALifeline(t *testing.T) {
@@ -82,37 +94,33 @@ func TestOnlyAnExitReleasesALifeline(t *testing.T) {
 			}
 			url := natstest.Start(t, config...).URL()
 			nc := natstest.Dial(t, url, opts...)
-			open := func() *Line {
-				line, err := Open(t.Context(), nc)
-				if err != nil {
-					t.Fatal(err)
-				}
-				return line
-			}
-
-			aborted := open()
-			aborted.nc.Close() // as nats.go does after any error
-			if reason := awaitEnd(t, nc, aborted.ID); reason == endOfStream {
-				t.Error("a lifeline that a running process has closed counts as released")
-			}
-
-			released := open()
 			select {
-			case <-released.Broken:
+			case <-open(t, nc).Broken:
 				t.Error("an idle lifeline does not answer the pings of the server")
 			case <-time.After(3 * time.Second):
 			}
+
+			// A ping that is unread at the close would cause a reset, so this server sends them rarely.
+			url = natstest.Start(t, append(config[:1:1], config[2:]...)...).URL()
+			nc = natstest.Dial(t, url, opts...)
+
+			aborted := open(t, nc)
+			aborted.control.Close() // as nats.go does after any error
+			<-aborted.Broken
+			aborted.Abort()
+			if reasons := awaitEnd(t, nc, aborted.ID); reasons[0] == endOfStream || reasons[1] == readError {
+				t.Errorf("a lifeline that a running process has closed has ended with %q", reasons)
+			}
+
+			released := open(t, nc)
 			if IsReleased(t.Context(), nc, released.ID) {
 				t.Error("an open lifeline counts as released")
 			}
 			released.Release()
-			if reason := awaitEnd(t, nc, released.ID); reason != endOfStream {
-				t.Errorf("a released lifeline has ended with %q", reason)
+			if reasons := awaitEnd(t, nc, released.ID); !IsReleased(t.Context(), nc, released.ID) {
+				t.Errorf("a released lifeline has ended with %q", reasons)
 			}
 
-			// A ping that is unread at the kill would cause a reset, so this server sends none.
-			url = natstest.Start(t, append(config[:1:1], config[2:]...)...).URL()
-			nc = natstest.Dial(t, url, opts...)
 			killed := killHolder(t, url, certificate)
 			if reason := awaitEnd(t, nc, killed); !IsReleased(t.Context(), nc, killed) {
 				t.Errorf("the lifeline of a killed process has ended with %q", reason)
@@ -129,7 +137,7 @@ func killHolder(t *testing.T, url, certificate string) (id ID) {
 	if err := errors.Join(err, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
-	_, err = fmt.Fscan(bufio.NewReader(out), &id.Server, &id.Client)
+	_, err = fmt.Fscan(bufio.NewReader(out), &id.Server, &id.Primary, &id.Control)
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait() // It reports the kill.
 	if err != nil {
@@ -145,10 +153,9 @@ func TestLifelineIsAbsentWhereItProvesNothing(t *testing.T) {
 	}
 	restricted := `accounts { app { users: [{user: app, permissions: {publish: ["$SYS.REQ.USER.INFO"]}}] } }, no_auth_user: app`
 	for why, connect := range map[string]func(*testing.T) *nats.Conn{
-		"no account":               dial(),
-		"may not publish":          dial(natstest.ConfigText(restricted)),
-		"PROXY protocol":           dial(natstest.Account(), natstest.ConfigText("proxy_protocol: true")),
-		"open a second connection": dial(natstest.Account(), natstest.ConfigText("max_connections: 1")),
+		"no account":      dial(),
+		"may not publish": dial(natstest.ConfigText(restricted)),
+		"PROXY protocol":  dial(natstest.Account(), natstest.ConfigText("proxy_protocol: true")),
 		"a proxy": func(t *testing.T) *nats.Conn {
 			return natstest.Dial(t, natstest.NewProxy(t, natstest.Start(t, natstest.Account()).URL()).URL())
 		},
@@ -177,6 +184,33 @@ func TestLifelineIsAbsentWhereItProvesNothing(t *testing.T) {
 				t.Errorf("the main connection has the error %v", err)
 			}
 		})
+	}
+}
+
+func TestLifelineLeavesAConnectionFree(t *testing.T) {
+	tlsConfig, certificate := secure(t, "")
+	for name, format := range map[string]string{
+		"server":  "accounts { app { users: [{user: app}] } }, no_auth_user: app, max_connections: %d",
+		"account": "accounts { app { users: [{user: app}], limits { max_connections: %d } } }, no_auth_user: app",
+	} {
+		for limit, want := range map[int]error{2: ErrConnectionLimit, 3: ErrConnectionLimit, 4: nil} {
+			t.Run(fmt.Sprint(name, limit), func(t *testing.T) {
+				t.Parallel()
+				url := natstest.Start(t, tlsConfig, natstest.ConfigText(fmt.Sprintf(format, limit))).URL()
+				line, err := Open(t.Context(), natstest.Dial(t, url, nats.RootCAs(certificate)))
+				if err == nil {
+					defer line.Abort()
+				}
+				if !errors.Is(err, want) {
+					t.Errorf("got the error %v, want %v", err, want)
+				}
+				natstest.Eventually(t, "another client connects", func() bool {
+					nc, err := nats.Connect(url, nats.RootCAs(certificate))
+					nc.Close()
+					return err == nil
+				})
+			})
+		}
 	}
 }
 

@@ -1,0 +1,73 @@
+package kvregistry
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/catga/catga-go/internal/natsio/natsconn"
+	"github.com/catga/catga-go/internal/natstest"
+	"github.com/catga/catga-go/kvregistry/internal/schema"
+)
+
+// joinOverTCP returns a member that has opened its lifeline, or has given up on it.
+func joinOverTCP(t *testing.T, url, id string) *Registry {
+	t.Helper()
+	nc, err := natsconn.Connect(t.Context(), url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(nc.Close)
+	r, err := New(nc, Config{Cluster: "test", Node: id})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = r.Close() })
+	if err := r.Join(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	natstest.Eventually(t, "the member has tried to open a lifeline", func() bool {
+		return r.prober.lifeline.Load() != nil || r.noExitProof.Load() != nil
+	})
+	return r
+}
+
+func TestLifelinesLockNoMemberOut(t *testing.T) {
+	t.Parallel()
+	const members = 6
+	server := natstest.Start(t, natstest.Account(), natstest.ConfigText(fmt.Sprint("max_connections: ", 2*members)))
+	var running [members]*Registry
+	// The first start is followed by two rolling updates, of one and of three members at a time.
+	for _, batch := range []int{members, 1, 3} {
+		for first := 0; first < members; first += batch {
+			for _, r := range running[first : first+batch] {
+				if r == nil {
+					continue
+				}
+				if err := r.Leave(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				r.nc.Close()
+			}
+			for i := first; i < first+batch; i++ {
+				running[i] = joinOverTCP(t, server.URL(), fmt.Sprint("n", i))
+			}
+		}
+	}
+}
+
+func TestBrokenLifelineIsReplacedBeforeTheNextHeartbeat(t *testing.T) {
+	t.Parallel()
+	server := natstest.Start(t, natstest.Account())
+	r := joinOverTCP(t, server.URL(), "a")
+	server.Kill()
+	server.Restart(t)
+	restarted := time.Now()
+	natstest.Eventually(t, "the heartbeat names a new lifeline", func() bool {
+		h, _ := r.store.LastBeat(t.Context(), "a")
+		return h.Lifeline != nil && h.Lifeline.Server == r.nc.ConnectedServerId()
+	})
+	if took := time.Since(restarted); took >= schema.HeartbeatInterval {
+		t.Errorf("that has taken %v", took)
+	}
+}
