@@ -84,19 +84,26 @@ func (f *fleet) stop(first, last int) {
 	}
 }
 
-// await polls for longer than natstest.Eventually, because a step can include several elections.
+// poll waits for longer than natstest.Eventually, because a step can include several elections.
+func poll(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("not in time: ", what)
+		}
+	}
+}
+
 func (f *fleet) await(what string, holds func() bool) {
 	f.t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(50 * time.Millisecond) {
+	poll(f.t, what, func() bool {
 		for n, c := range f.copies {
 			if c.Exited() {
 				f.t.Fatalf("n%d has exited: %v", n, c.Wait())
 			}
 		}
-		if time.Now().After(deadline) {
-			f.t.Fatal("not in time: ", what)
-		}
-	}
+		return holds()
+	})
 }
 
 func (f *fleet) awaitLeader() {
