@@ -16,6 +16,8 @@ import (
 
 type tenantKey struct{}
 
+// withTenant is for Config.Middleware, which wraps every handler and sees each message before its body is decoded. A
+// sender attaches the header with cluster.Header("Tenant", "org-17").
 func withTenant(next cluster.Handler) cluster.Handler {
 	return func(ctx context.Context, m *cluster.Msg[cluster.Raw]) (cluster.Raw, error) {
 		tenant := m.Header.Get("Tenant")
@@ -47,6 +49,8 @@ func TestMiddleware(t *testing.T) {
 	})
 }
 
+// Protobuf is a Config.Codec for senders and receivers. Handlers take the pointer type, as in cluster.Msg[*pb.Order]. A
+// node with this codec still decodes JSON, so update the receivers first.
 type Protobuf struct{}
 
 func (Protobuf) ContentType() string { return "application/protobuf" }
@@ -95,6 +99,9 @@ func TestProtobuf(t *testing.T) {
 }
 
 // tryLock acquires a lock and holds it until unlock is called or ctx is done. unlock reports whether it was lost earlier.
+//
+// Some libraries, such as gocron, need a lock in this form. Their work is not canceled if the lock is lost, so prefer
+// Lock itself in your own code.
 func tryLock(ctx context.Context, node *cluster.Node, name string) (unlock func() error, err error) {
 	acquired, release, result := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go func() {

@@ -14,6 +14,10 @@ type Invalidate struct{ Key string }
 func (Invalidate) Kind() string { return "cache.invalidate" }
 
 // Cache stores an entry before it loads the value, so that an invalidation also discards a load in progress.
+//
+// Call Register before the node joins, and Invalidate after each write to your database. Set Config.OnMissedBroadcasts
+// to Clear. A disconnected node serves old entries until it is back. If a crash between the write and Invalidate
+// matters, send the message in the transaction, with package sqltx.
 type Cache struct{ entries sync.Map }
 
 func (c *Cache) Get(key string, load func() (string, error)) (string, error) {

@@ -52,6 +52,9 @@ func join(t *testing.T, node *cluster.Node) {
 
 // A local cache on every node.
 
+// Prices keeps a copy of a state store in memory. With cluster.Config{Ready: prices.Ready}, the readiness probe fails
+// until it is loaded. If the store has a MaxAge, omit All, because a key that expires between All and Watch would stay
+// cached.
 type Prices struct {
 	mu    sync.Mutex
 	cents map[string]int // nil until the first load
@@ -139,6 +142,9 @@ type MakeThumbnail struct{ Upload string }
 
 func (MakeThumbnail) Kind() string { return "thumbnail.make" }
 
+// openUploads opens a store for files that are too large for a message, in case you have neither S3 nor a shared disk.
+// Call it before Join. Store each file, and then start a job with its name, as testFiles does. Let the files expire
+// instead of deleting them in the handler, because a redelivery needs them again.
 func openUploads(ctx context.Context, node *cluster.Node) (jetstream.ObjectStore, error) {
 	err := node.Provision(ctx, jetstream.StreamConfig{
 		Name: "OBJ_uploads", Subjects: []string{"$O.uploads.C.>", "$O.uploads.M.>"},
@@ -156,6 +162,8 @@ func openUploads(ctx context.Context, node *cluster.Node) (jetstream.ObjectStore
 }
 
 // retryOnTimeout repeats a request that gets no reply within 10 s.
+//
+// Replies can be lost when a NATS server fails.
 func retryOnTimeout(ctx context.Context, request func(context.Context) error) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -300,6 +308,8 @@ func TestPartnerWithALimit(t *testing.T) {
 	}
 }
 
+// handleCharges calls a provider that allows four concurrent requests, and sometimes responds with 429. Forever keeps
+// those responses from exhausting the retries. For requests per second, add RateLimit.
 func handleCharges(node *cluster.Node, charge func(ctx context.Context, id string, cents int) (time.Duration, error)) {
 	cluster.Handle(node, func(ctx context.Context, m *cluster.Msg[Charge]) error {
 		wait, err := charge(ctx, m.ID, m.Body.Cents) // m.ID is the idempotency key.

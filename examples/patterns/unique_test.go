@@ -21,6 +21,8 @@ type Reindex struct {
 
 func (Reindex) Kind() string { return "search.reindex" }
 
+// startUnique derives the ID of a job from its kind and arguments. Concurrent callers then share one job, and can all
+// wait for its result. To free the ID as soon as the job has ended, add jobs.Reusable.
 func startUnique(ctx context.Context, node *cluster.Node, m cluster.Message) (id string, err error) {
 	args, err := json.Marshal(m)
 	if err != nil {
@@ -30,16 +32,20 @@ func startUnique(ctx context.Context, node *cluster.Node, m cluster.Message) (id
 	return id, jobs.Start(ctx, node, id, cluster.Any(), m)
 }
 
+// debounce runs the handler once the calls have stopped for 30 seconds. Let the handler read the current data instead
+// of relying on the body. If runs must not overlap, use jobs.Coalesce.
 func debounce(ctx context.Context, node *cluster.Node, m Reindex) error {
 	return node.Send(ctx, cluster.Any(), m, cluster.Unique("reindex "+m.Shop), cluster.After(30*time.Second))
 }
 
+// firstPerWindow runs on the first call of each window, which must not exceed the job's retention.
 func firstPerWindow(ctx context.Context, node *cluster.Node, m Reindex, window time.Duration) error {
 	start := time.Now().Truncate(window)
 	id := fmt.Sprintf("reindex %s %d", m.Shop, start.Unix())
 	return jobs.Start(ctx, node, id, cluster.Any(), m)
 }
 
+// lastPerMinute runs at the end of each minute in which there was a call, with the latest body.
 func lastPerMinute(ctx context.Context, node *cluster.Node, m Reindex) error {
 	end := time.Now().Truncate(time.Minute).Add(time.Minute)
 	id := fmt.Sprintf("reindex %s %d", m.Shop, end.Unix())
