@@ -88,4 +88,11 @@ type (
 
 // DeadLetters returns the dead-letter queue of the whole cluster, regardless of where each message failed. Its methods
 // require a prior [Node.Join] or [Node.Observe].
+//
+// A replayed message goes to its original target, or to another node if that target is a node that is gone. A keyed
+// message joins the end of the queue of its key. A broadcast runs only on the node where it failed, and stays a dead
+// letter if that node cannot return.
+//
+// Errors that differ only in numbers, IDs, times, addresses or quoted values form one group, whereas different status
+// codes do not. Format names with %q, so that they do not split a group.
 func (n *Node) DeadLetters() DeadLetters { return n.router.DeadLetters() }

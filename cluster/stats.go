@@ -37,6 +37,8 @@ func (n *Node) Stats() []KindStats { return n.router.Stats() }
 //
 // A pause is local and is not part of the membership view; [Node.PauseOn] pauses other nodes. The error wraps
 // [ErrNoHandler] if this node does not handle the kind.
+//
+// At-most-once messages wait during this pause, whereas [Node.PauseKind] does not affect them.
 func (n *Node) Pause(kind string) error { return prefixError(n.router.Pause(kind)) }
 
 // Resume undoes [Node.Pause]. The error wraps [ErrNoHandler] if this node does not handle the kind.

@@ -38,6 +38,9 @@ func To(id string) One { return routing.To(id) }
 // on one key delays only that key, until it fills the stream.
 //
 // Key is for durable messages only: a [Call] to a Key does not compile.
+//
+// A delayed message takes its place in the order when it is due. Messages that are due in the same second, or during an
+// outage, can be queued in any order.
 func Key(key string) Target { return routing.Key(key) }
 
 // Any targets one of the nodes that handle the kind and match all selectors. Without a selector, durable messages go to

@@ -42,6 +42,8 @@ func OnSignal(name string, value any) Case { return Case{sourceSignal, name, val
 // OnPush is the case that the queue with the given name has a value: see [Push]. If the case wins, its oldest value is
 // removed and decoded into the pointer value, which may be nil. A value of the wrong type is skipped, and the job's
 // timeline and a warning say so.
+//
+// If the wait also lists a signal, it first receives the values that were pushed before that signal was sent.
 func OnPush(name string, value any) Case { return Case{sourcePush, name, value} }
 
 // OnJob is the case that another job has ended, as described for [AwaitJobs]. If the case wins, [Result] returns that job's

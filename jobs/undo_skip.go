@@ -20,6 +20,8 @@ import (
 // timeline records the skip. If an attempt is running, its context is canceled, and any other undo that this interrupts
 // runs again.
 //
+// The dead letter of a failed undo cannot be dropped until the undo is skipped or the job is deleted.
+//
 // The error wraps [ErrNotFound] if no job has this ID. Its [cluster.HTTPStatus] is 409 if the job has no such undo left,
 // if its undos have not begun, or if its dead letter was dropped. SkipUndo is idempotent: after any other error, call it again.
 func SkipUndo(ctx context.Context, n *cluster.Node, id, name string) error {

@@ -40,6 +40,8 @@ const (
 // warning if committed messages do not leave the outbox.
 //
 // For a transaction of pgx or GORM, use [DB.SendTx].
+//
+// The delay of cluster.After starts when the message leaves the outbox.
 func (db *DB) Send(ctx context.Context, tx *sql.Tx, to cluster.Target, m cluster.Message, opts ...cluster.SendOption) error {
 	return db.SendTx(ctx, tx, to, m, opts...)
 }
