@@ -40,17 +40,20 @@ func ExampleHTTPServer_ListenAndServe() {
 	// <nil>
 }
 
-func ExampleHTTPStatus() {
+func TestHTTPStatusOfFailedOperations(t *testing.T) {
+	natstest.Scenario(t)
+	var got natstest.Transcript
 	d := newDemo()
 	defer d.end()
 	n := d.join("n1", pricer)
 	_, err := cluster.Call(d.ctx, n, cluster.Any(), getPrice{})
-	fmt.Println(cluster.HTTPStatus(err), err)
+	got.Println(cluster.HTTPStatus(err), err)
 	err = n.Send(d.ctx, cluster.Any(), greeting{"hello"})
-	fmt.Println(cluster.HTTPStatus(err), err)
-	// Output:
-	// 400 cluster: call: handler of price.get at node n1: no SKU (code 400)
-	// 503 cluster: send: not delivered: no handler for greeting: start a node that handles it, or list it in Config.Sends to store its messages until then
+	got.Println(cluster.HTTPStatus(err), err)
+	got.Want(t,
+		"400 cluster: call: handler of price.get at node n1: no SKU (code 400)",
+		"503 cluster: send: not delivered: no handler for greeting: start a node that handles it, or list it in Config.Sends to store its messages until then",
+	)
 }
 
 func TestHTTPStatus(t *testing.T) {

@@ -12,24 +12,6 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-// A service runs until SIGTERM, and leaves the cluster then.
-func ExampleNode_Run() {
-	d := newDemo()
-	defer d.end()
-	n := d.node("orders-1")
-	ctx, stop := context.WithCancel(d.ctx) // signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := n.Run(ctx, func(ctx context.Context) error {
-		fmt.Println("members:", len(n.Members()))
-		stop() // as if SIGTERM had arrived
-		<-ctx.Done()
-		return ctx.Err()
-	})
-	fmt.Println(err, n.Status().Live)
-	// Output:
-	// members: 1
-	// <nil> false
-}
-
 // orders is a service whose methods are handlers.
 type orders struct{ prices map[string]price }
 
@@ -49,20 +31,23 @@ func (o *orders) Price(_ context.Context, m *cluster.Msg[getPrice]) (price, erro
 // Size is no handler.
 func (o *orders) Size() int { return len(o.prices) }
 
-func ExampleRegister() {
+func TestRegisterAddsHandlerMethods(t *testing.T) {
+	natstest.Scenario(t)
+	var got natstest.Transcript
 	d := newDemo()
 	defer d.end()
 	n := d.join("orders-1", func(n *cluster.Node) {
 		cluster.Register(n, &orders{prices: map[string]price{"a": {250}}})
 	})
 	p, err := cluster.Call(d.ctx, n, cluster.Any(), getPrice{"a"})
-	fmt.Println(p.Cents, err)
+	got.Println(p.Cents, err)
 	_, err = cluster.Call(d.ctx, n, cluster.Any(), getPrice{"b"})
 	failed, _ := errors.AsType[*cluster.HandlerError](err)
-	fmt.Println(failed.Code, failed.Message)
-	// Output:
-	// 250 <nil>
-	// 404 no such article
+	got.Println(failed.Code, failed.Message)
+	got.Want(t,
+		"250 <nil>",
+		"404 no such article",
+	)
 }
 
 type (

@@ -9,10 +9,7 @@ import (
 	"github.com/catga/catga-go/internal/natstest"
 )
 
-func TestMain(m *testing.M) { natstest.Main(m, t.end) }
-
-// t stands for the *testing.T of a test in examples.
-var t = &fake{ctx: context.Background()}
+func TestMain(m *testing.M) { natstest.Main(m) }
 
 // fake is a test without a test. It ends with end.
 type fake struct {

@@ -3,7 +3,6 @@ package clustertest_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -16,7 +15,9 @@ import (
 )
 
 // Config.Sends lets a producer run without its handlers.
-func ExampleRequireSent() {
+func TestRequireSentNeedsNoHandler(t *testing.T) {
+	natstest.Scenario(t)
+	var got natstest.Transcript
 	c := clustertest.New(t)
 	n := c.Join(cluster.Config{Node: "api", Sends: []cluster.Message{charge{}}}, nil)
 	if err := jobs.Start(t.Context(), n, "charge-7", cluster.Any(), charge{"7", 500}); err != nil {
@@ -24,12 +25,14 @@ func ExampleRequireSent() {
 	}
 	sent := clustertest.RequireSent(c, charge{Order: "7", Cents: 500})
 	clustertest.RequireNotSent[remind](c)
-	fmt.Println(sent[0].ID, sent[0].To)
-	// Output: charge-7 Any()
+	got.Println(sent[0].ID, sent[0].To)
+	got.Want(t, "charge-7 Any()")
 }
 
 // Both cases use the same IDs, and neither sees the messages of the other.
-func ExampleCluster_Reset() {
+func TestResetSeparatesCases(t *testing.T) {
+	natstest.Scenario(t)
+	var got natstest.Transcript
 	c := clustertest.New(t)
 	n := c.Node("shop-1", shop(open))
 	for _, wait := range []time.Duration{time.Hour, 48 * time.Hour} {
@@ -38,11 +41,12 @@ func ExampleCluster_Reset() {
 			t.Fatal(err)
 		}
 		c.Advance(wait)
-		fmt.Println(len(clustertest.Handled[charge](c)), "charged,", len(clustertest.Handled[remind](c)), "reminded")
+		got.Println(len(clustertest.Handled[charge](c)), "charged,", len(clustertest.Handled[remind](c)), "reminded")
 	}
-	// Output:
-	// 1 charged, 0 reminded
-	// 1 charged, 1 reminded
+	got.Want(t,
+		"1 charged, 0 reminded",
+		"1 charged, 1 reminded",
+	)
 }
 
 func TestRequireSent(t *testing.T) {

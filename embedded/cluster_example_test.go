@@ -71,14 +71,3 @@ func ExampleStart_cluster() {
 	fmt.Println("replicas:", 1+len(st.CachedInfo().Cluster.Replicas))
 	// Output: replicas: 3
 }
-
-// Dashboards read the state of the server over HTTP.
-func ExampleServer_MonitorURL() {
-	srv, err := embedded.Start(context.Background(), embedded.Config{Name: "nats-1", Monitor: "127.0.0.1:0"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer srv.Close()
-	fmt.Println(srv.Name(), srv.MonitorURL() != "")
-	// Output: nats-1 true
-}

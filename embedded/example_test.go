@@ -172,3 +172,14 @@ func ExampleConfigFromEnv() {
 	fmt.Println(cfg.MaxStore>>30, "GiB on", len(cfg.Cluster.Peers), "servers")
 	// Output: 10 GiB on 3 servers
 }
+
+// Dashboards read the state of the server over HTTP.
+func ExampleServer_MonitorURL() {
+	srv, err := embedded.Start(context.Background(), embedded.Config{Name: "nats-1", Monitor: "127.0.0.1:0"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer srv.Close()
+	fmt.Println(srv.Name(), srv.MonitorURL() != "")
+	// Output: nats-1 true
+}

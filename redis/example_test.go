@@ -14,6 +14,10 @@ import (
 	"github.com/catga/catga-go/redis"
 )
 
+type PlaceOrder struct{ Number string }
+
+func (PlaceOrder) Kind() string { return "order.place" }
+
 // Any number of these processes are one cluster. They work on what other services add to the Redis Stream "orders".
 func Example() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -33,10 +37,10 @@ func Example() {
 	redis.Announce(node, db)
 	redis.Import(node, db, "orders", "catga", func(e goredis.XMessage) (cluster.Target, cluster.Message) {
 		number, _ := e.Values["n"].(string)
-		return cluster.Any(), order{N: number}
+		return cluster.Any(), PlaceOrder{Number: number}
 	})
-	cluster.Handle(node, func(_ context.Context, m *cluster.Msg[order]) error {
-		fmt.Println("order", m.Body.N)
+	cluster.Handle(node, func(_ context.Context, m *cluster.Msg[PlaceOrder]) error {
+		fmt.Println("order", m.Body.Number)
 		return nil
 	})
 	if err := node.Run(ctx, nil); err != nil {

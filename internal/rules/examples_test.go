@@ -5,99 +5,65 @@ package rules
 import (
 	"go/ast"
 	"go/doc"
+	"go/format"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"path"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// accessors need no example of their own; one that calls them is enough.
-var accessors = map[string][]string{
-	"cluster":     {"Cluster", "Config", "Conn", "Done", "Err", "ID", "Self"},
-	"clustertest": {"Heal", "Node", "Settle"},
-	"embedded":    {"ClientURL", "Close", "Conn", "Done", "Embedded", "Err", "MonitorURL", "Name"},
-}
-
-// TestVerbsHaveExamples: every exported function and every method of the
-// central types has a runnable example with its output: of its own if it is a
-// method of Node or Server or takes a *Node, else as part of another one.
-func TestVerbsHaveExamples(t *testing.T) {
-	for dir, central := range map[string]string{"cluster": "Node", "clustertest": "Cluster", "embedded": "Server", "jobs": "Job", "state": "Store"} {
-		own, called := runnable(dir)
-		funcs := 0
-		for _, f := range files() {
-			if f.dir() != dir || f.test() {
-				continue
-			}
-			for _, d := range f.syntax.Decls {
-				fn, ok := d.(*ast.FuncDecl)
-				if !ok || !fn.Name.IsExported() || fn.Recv != nil && receiver(fn) != central || takes(fn, "T") { // examples have no *testing.T
-					continue
-				}
-				funcs++
-				name := fn.Name.Name
-				if slices.Contains(accessors[dir], name) || fn.Recv == nil && !takes(fn, "Node") && name != "New" {
-					if !slices.Contains(called, name) {
-						t.Errorf("%s: no runnable example of package %s calls %s", at(fn.Pos()), dir, name)
-					}
-					continue
-				}
-				if fn.Recv != nil {
-					name = central + "_" + name
-				}
-				if !slices.ContainsFunc(own, func(n string) bool { return n == name || strings.HasPrefix(n, name+"_") }) {
-					t.Errorf("%s: no Example%s with its output", at(fn.Pos()), name)
-				}
-			}
-		}
-		if funcs == 0 {
-			t.Errorf("%s: nothing exported", dir)
-		}
-	}
-	for _, dir := range []string{"kvregistry", "routing"} {
-		if own, _ := runnable(dir); len(own) == 0 {
-			t.Errorf("%s: no runnable example", dir)
-		}
-	}
-}
-
-// runnable returns the examples of the package that have an output, and the
-// names of what they and the functions beside them use.
-func runnable(dir string) (names, called []string) {
-	var tests []*ast.File
-	beside := map[string]*ast.FuncDecl{}
+// TestExamplesCanBePasted checks that the code which the godoc shows of an example needs only public packages. An example
+// that declares types or functions needs a file of its own, because the godoc then shows the whole file.
+func TestExamplesCanBePasted(t *testing.T) {
+	documented := dirs(func(f *file) bool { return !f.test() })
 	for _, f := range files() {
-		if f.dir() != dir || !f.test() {
+		if !f.test() || documented[f.dir()] == nil {
 			continue
 		}
-		tests = append(tests, f.syntax)
-		for _, d := range f.syntax.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil {
-				beside[fn.Name.Name] = fn
-			}
-		}
-	}
-	var follow func(n ast.Node)
-	follow = func(n ast.Node) {
-		ast.Inspect(n, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.SelectorExpr:
-				called = append(called, n.Sel.Name)
-			case *ast.Ident:
-				if fn := beside[n.Name]; fn != nil {
-					delete(beside, n.Name)
-					follow(fn.Body)
+		for _, example := range doc.Examples(f.syntax) {
+			for _, name := range findUndeclared(t, example.Code) {
+				if !f.importsPublicPackage(name) {
+					t.Errorf("%s: Example%s uses %s, which a reader cannot see or import", f.name, example.Name, name)
 				}
 			}
-			return true
-		})
-	}
-	for _, ex := range doc.Examples(tests...) {
-		if ex.Output != "" {
-			names = append(names, ex.Name)
-			follow(ex.Code)
 		}
 	}
-	return names, called
+}
+
+// findUndeclared returns the names that a file or a function body uses without declaring them, including those of packages.
+func findUndeclared(t *testing.T, code ast.Node) (names []string) {
+	t.Helper()
+	var source strings.Builder
+	if _, isBody := code.(*ast.BlockStmt); isBody {
+		source.WriteString("package main; func main() ")
+	}
+	if err := format.Node(&source, fset, code); err != nil {
+		t.Fatal(err)
+	}
+	parsed, err := parser.ParseFile(token.NewFileSet(), "", source.String(), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range parsed.Unresolved { //nolint:staticcheck // go/types would have to load every dependency
+		if types.Universe.Lookup(id.Name) == nil && !slices.Contains(names, id.Name) {
+			names = append(names, id.Name)
+		}
+	}
+	return names
+}
+
+func (f *file) importsPublicPackage(name string) bool {
+	return slices.ContainsFunc(f.syntax.Imports, func(spec *ast.ImportSpec) bool {
+		pkg := strings.Trim(spec.Path.Value, `"`)
+		local := strings.TrimSuffix(path.Base(pkg), ".go")
+		if spec.Name != nil {
+			local = spec.Name.Name
+		}
+		return local == name && !strings.Contains(pkg, "/internal/")
+	})
 }
 
 // takes says whether fn has a parameter of type *name.

@@ -1,4 +1,4 @@
-// Package fakesql is a database for examples, so that they need no other module. It knows only the statements of package
+// Package fakesql is a database for tests, so that they need no other module. It knows only the statements of package
 // sqltx and accepts all others. The tests in integration_test/sql use real databases.
 package fakesql
 
