@@ -21,34 +21,24 @@ import (
 	"syscall"
 
 	"github.com/catga/catga-go/benchmarks/coordination"
-	"github.com/catga/catga-go/benchmarks/embedded"
-	"github.com/catga/catga-go/benchmarks/events"
 	"github.com/catga/catga-go/benchmarks/failover"
 	"github.com/catga/catga-go/benchmarks/growth"
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/benchmarks/jobs"
-	"github.com/catga/catga-go/benchmarks/lanes"
 	"github.com/catga/catga-go/benchmarks/membership"
 	"github.com/catga/catga-go/benchmarks/ownership"
-	"github.com/catga/catga-go/benchmarks/routing"
 	"github.com/catga/catga-go/benchmarks/sizing"
-	"github.com/catga/catga-go/benchmarks/workflows"
 )
 
 // suites maps the values of -suite to their implementations. Each suite adds its own flags.
 var suites = map[string]bench.Suite{
 	"coordination": &coordination.Suite{},
-	"embedded":     &embedded.Suite{Progress: os.Stderr},
-	"events":       &events.Suite{},
 	"failover":     &failover.Suite{Progress: os.Stderr},
 	"growth":       &growth.Suite{Progress: os.Stderr},
 	"jobs":         &jobs.Suite{Progress: os.Stderr},
-	"lanes":        &lanes.Suite{},
 	"membership":   &membership.Suite{Progress: os.Stderr},
 	"ownership":    &ownership.Suite{},
-	"routing":      &routing.Suite{},
 	"sizing":       &sizing.Suite{Progress: os.Stderr},
-	"workflows":    &workflows.Suite{Progress: os.Stderr},
 }
 
 func main() {
