@@ -26,7 +26,6 @@ import (
 	"github.com/catga/catga-go/benchmarks/internal/bench"
 	"github.com/catga/catga-go/benchmarks/jobs"
 	"github.com/catga/catga-go/benchmarks/membership"
-	"github.com/catga/catga-go/benchmarks/ownership"
 	"github.com/catga/catga-go/benchmarks/sizing"
 )
 
@@ -37,7 +36,6 @@ var suites = map[string]bench.Suite{
 	"growth":       &growth.Suite{Progress: os.Stderr},
 	"jobs":         &jobs.Suite{Progress: os.Stderr},
 	"membership":   &membership.Suite{Progress: os.Stderr},
-	"ownership":    &ownership.Suite{},
 	"sizing":       &sizing.Suite{Progress: os.Stderr},
 }
 
