@@ -43,7 +43,7 @@ type side struct {
 
 func dial(ctx context.Context, name, url, id string) (client, error) {
 	if name == theirName {
-		return dialEtcd(url)
+		return dialEtcd(ctx, url)
 	}
 	return dialCatga(ctx, url, id)
 }

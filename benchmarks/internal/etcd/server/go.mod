@@ -1,5 +1,5 @@
-// This module pins the etcd server that the suite builds. Its dependencies stay out of the other modules.
-module github.com/catga/catga-go/benchmarks/coordination/etcd
+// This module pins the etcd server that the suites build. Its dependencies stay out of the other modules.
+module github.com/catga/catga-go/benchmarks/internal/etcd/server
 
 go 1.26.0
 
