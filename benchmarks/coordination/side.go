@@ -51,14 +51,20 @@ func dial(ctx context.Context, name, url, id string) (client, error) {
 // connect returns n clients, which are spread over the servers.
 func (s *side) connect(ctx context.Context, n int) ([]client, error) {
 	for len(s.clients) < n {
-		s.dialed++
-		c, err := dial(ctx, s.name, s.urls[s.dialed%len(s.urls)], fmt.Sprint("n", s.dialed))
-		if err != nil {
+		if err := s.addClient(ctx, s.urls[s.dialed%len(s.urls)]); err != nil {
 			return nil, err
 		}
-		s.clients = append(s.clients, c)
 	}
 	return s.clients[:n], nil
+}
+
+func (s *side) addClient(ctx context.Context, url string) error {
+	s.dialed++
+	c, err := dial(ctx, s.name, url, fmt.Sprint("n", s.dialed))
+	if err == nil {
+		s.clients = append(s.clients, c)
+	}
+	return err
 }
 
 func (s *side) dropClients() {
