@@ -1,11 +1,8 @@
 package membership
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,8 +14,8 @@ import (
 	"github.com/catga/catga-go/kvregistry"
 )
 
-// atOnce is the default number of members in one process that connect and join concurrently.
-const atOnce = 256
+// atOnce is the number of members in one process that connect and join concurrently.
+const atOnce = 64
 
 // joinLimit is the average time per member that a large crowd may take to join.
 const joinLimit = 60 * time.Millisecond
@@ -65,10 +62,6 @@ func (m *member) hears(ctx context.Context, n int) error {
 // crowd is a set of members in one process.
 type crowd struct {
 	cluster, url string
-	// atOnce limits how many members connect and join concurrently. 0 selects the default.
-	atOnce int
-	// progress is called after every 1,000 joins. It may be nil.
-	progress func(n int64)
 	// deaths records every lost member. It may be nil.
 	deaths *deaths
 	// ended is set during shutdown, when members may see each other as lost.
@@ -86,9 +79,8 @@ func (c *crowd) join(ctx context.Context, ids []string) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var (
-		wg     sync.WaitGroup
-		joined atomic.Int64
-		place  = make(chan struct{}, cmp.Or(c.atOnce, atOnce))
+		wg    sync.WaitGroup
+		place = make(chan struct{}, atOnce)
 	)
 	for _, id := range ids {
 		place <- struct{}{}
@@ -96,10 +88,6 @@ func (c *crowd) join(ctx context.Context, ids []string) error {
 			defer func() { <-place }()
 			if _, err := c.add(ctx, c.url, id); err != nil {
 				fail(err)
-				return
-			}
-			if n := joined.Add(1); n%1000 == 0 && c.progress != nil {
-				c.progress(n)
 			}
 		})
 	}
@@ -199,60 +187,29 @@ func (c *crowd) see(ctx context.Context, n int) *sighting {
 	return watchFor(ctx, watchers)
 }
 
-var errStale = errors.New("a view is stale")
-
-// truth returns an error unless every view shows exactly the members of this crowd, in their current incarnations, and
-// others. Those in others may have rejoined since.
-func (c *crowd) truth(others map[string]uint64) error {
+// truth returns an error unless every view shows exactly the members of this crowd, in their current incarnations.
+func (c *crowd) truth() error {
 	c.mu.Lock()
-	want := make(map[string]uint64, len(c.members)+len(others))
+	want := make(map[string]uint64, len(c.members))
 	for _, m := range c.members {
 		want[m.id] = m.reg.Self().Incarnation
 	}
 	c.mu.Unlock()
-	maps.Copy(want, others)
 	for _, m := range c.all() {
 		v := m.reg.View()
 		if v.Stale {
-			return fmt.Errorf("%w: member %s", errStale, m.id)
+			return fmt.Errorf("the view of %s is stale", m.id)
 		}
 		if len(v.Members) != len(want) {
 			return fmt.Errorf("%s sees %d members instead of %d", m.id, len(v.Members), len(want))
 		}
 		for _, o := range v.Members {
-			if since, ok := others[o.ID]; ok && o.Incarnation > since {
-				continue
-			}
 			if want[o.ID] != o.Incarnation {
 				return fmt.Errorf("%s sees %s in incarnation %d instead of %d", m.id, o.ID, o.Incarnation, want[o.ID])
 			}
 		}
 	}
 	return nil
-}
-
-// lost returns how often members have lost their connection.
-func (c *crowd) lost() (n uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, m := range c.members {
-		n += m.nc.Stats().Reconnects
-		if !m.nc.IsConnected() {
-			n++
-		}
-	}
-	return n
-}
-
-// messages returns how many messages the members have sent and received. Unlike a time, it shows how the work grows even
-// on a busy machine.
-func (c *crowd) messages() (sent, received uint64) {
-	for _, m := range c.all() {
-		stats := m.nc.Stats()
-		sent += stats.OutMsgs
-		received += stats.InMsgs
-	}
-	return sent, received
 }
 
 // remove closes one member, which announces its departure, and then its connection.

@@ -17,7 +17,7 @@ func filesFor(n int) error {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &lim); err != nil {
 		return fmt.Errorf("read the limit on open files: %w", err)
 	}
-	need := uint64(n + crashed + spare)
+	need := uint64(n + spare)
 	if lim.Max < need {
 		return fmt.Errorf("%d members need %d open files, and the hard limit is %d: raise it as root with `ulimit -Hn %d`, or permanently in /etc/security/limits.conf (for a container: --ulimit nofile=%d)", n, need, lim.Max, need, need)
 	}

@@ -2,11 +2,9 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/catga/catga-go/benchmarks/internal/bench"
@@ -51,7 +49,7 @@ func (o *ours) form(ctx context.Context, rounds int) (m measured, err error) {
 		}
 		m.samples = append(m.samples, took)
 	}
-	m.note = "all members connect and join concurrently, including bucket creation"
+	m.note = fmt.Sprintf("%d members connect and join at a time, including bucket creation", min(atOnce, o.n))
 	return m, nil
 }
 
@@ -62,11 +60,11 @@ func (o *ours) formOne(ctx context.Context) (float64, error) {
 	if err := c.join(ctx, names("n", o.n)); err != nil {
 		return 0, err
 	}
-	took, err := c.watch(ctx, everybody(o.n)).since(start)
+	took, err := c.see(ctx, o.n).since(start)
 	if err != nil {
 		return 0, err
 	}
-	return took, c.truth(nil)
+	return took, c.truth()
 }
 
 func (o *ours) start(ctx context.Context) error {
@@ -77,48 +75,34 @@ func (o *ours) start(ctx context.Context) error {
 	return o.crowd.watch(ctx, everybody(o.n-1)).seen()
 }
 
-func (o *ours) churn(ctx context.Context, rounds int) (join, update, leave measured, err error) {
+func (o *ours) join(ctx context.Context, rounds int) (m measured, err error) {
 	for range rounds {
-		if err := o.churnOne(ctx, &join, &update, &leave); err != nil {
-			return join, update, leave, err
+		took, err := o.joinOne(ctx)
+		if err != nil {
+			return m, err
 		}
+		m.samples = append(m.samples, took)
 	}
-	join.note, update.note, leave.note = "from calling Join", "from calling SetMetadata", "from calling Leave"
-	return join, update, leave, nil
+	return m, nil
 }
 
-func (o *ours) churnOne(ctx context.Context, join, update, leave *measured) error {
+func (o *ours) joinOne(ctx context.Context) (float64, error) {
 	id := o.name("s")
 	m, err := o.crowd.dial(ctx, o.servers.URL(), id)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer o.crowd.remove(m)
-	step := func(to *measured, act func() error, ok func(kvregistry.View) bool) error {
-		seen := o.crowd.watch(ctx, func(w *member, v kvregistry.View) bool { return w == m || ok(v) })
-		start := time.Now()
-		if err := act(); err != nil {
-			return fmt.Errorf("%s: %w", id, err)
-		}
-		took, err := seen.since(start)
-		to.samples = append(to.samples, took)
-		return err
+	seen := o.crowd.watch(ctx, func(w *member, v kvregistry.View) bool { return w == m || is(v, id, 0) })
+	start := time.Now()
+	if err := m.reg.Join(ctx); err != nil {
+		return 0, fmt.Errorf("%s: %w", id, err)
 	}
-	if err := step(join, func() error { return m.reg.Join(ctx) }, func(v kvregistry.View) bool { return is(v, id, 0) }); err != nil {
-		return err
+	took, err := seen.since(start)
+	if err != nil {
+		return 0, err
 	}
-	incarnation := m.reg.Self().Incarnation
-	mark := strconv.Itoa(rand.Int())
-	if err := step(update, func() error { return m.reg.SetMetadata(ctx, map[string]string{"mark": mark}) }, func(v kvregistry.View) bool {
-		s, ok := v.Member(id)
-		return ok && s.Metadata["mark"] == mark
-	}); err != nil {
-		return err
-	}
-	return step(leave, func() error { return m.reg.Leave(ctx) }, func(v kvregistry.View) bool {
-		s, ok := v.Member(id)
-		return ok && s.Incarnation == incarnation && s.State == kvregistry.Offline && s.Reason == kvregistry.ReasonLeft
-	})
+	return took, m.reg.Leave(ctx)
 }
 
 // name returns an unused ID.
@@ -224,106 +208,6 @@ func (o *ours) hang(ctx context.Context, rounds int) (m measured, err error) {
 	}
 	slices.Sort(backs)
 	m.note = fmt.Sprintf("SIGSTOP of a process; after SIGCONT all see it again within %.3f s (median)", bench.Median(backs))
-	return m, nil
-}
-
-func (o *ours) restart(ctx context.Context, rounds int) (m measured, err error) {
-	id := o.name("r")
-	s, err := o.begin(ctx, id)
-	if err != nil {
-		return m, err
-	}
-	defer func() { s.kill() }()
-	o.deaths.expect(id)
-	for range rounds {
-		seen := o.seen(ctx, id, s.incarnations[id])
-		start := time.Now()
-		s.kill()
-		next, err := launch(joinOrder{URL: o.servers.URL(), Cluster: o.crowd.cluster, IDs: []string{id}})
-		if err != nil {
-			return m, err
-		}
-		s = next
-		took, err := seen.since(start)
-		if err != nil {
-			return m, err
-		}
-		m.samples = append(m.samples, took)
-		if err := s.joined(); err != nil {
-			return m, err
-		}
-		if err := pause(ctx, rand.N(time.Second)); err != nil {
-			return m, err
-		}
-	}
-	m.note = "SIGKILL and immediate restart with the same ID, including process startup"
-	return m, nil
-}
-
-func (o *ours) rejoin(ctx context.Context, seconds float64) (m measured, err error) {
-	var (
-		proxies []*proxy
-		members []*member
-		before  = map[string]uint64{}
-	)
-	defer func() {
-		for _, c := range members {
-			o.crowd.remove(c)
-		}
-		for _, p := range proxies {
-			p.close()
-		}
-	}()
-	for i := range min(3, max(1, o.n/4)) {
-		all := o.servers.All()
-		p, err := newProxy(all[i%len(all)].URL())
-		if err != nil {
-			return m, err
-		}
-		proxies = append(proxies, p)
-		id := o.name("p")
-		c, err := o.crowd.add(ctx, p.url(), id)
-		if err != nil {
-			return m, err
-		}
-		members = append(members, c)
-		before[id] = c.reg.Self().Incarnation
-	}
-	if err := o.crowd.watch(ctx, everybody(o.n-1+len(members))).seen(); err != nil {
-		return m, err
-	}
-	for i, p := range proxies {
-		o.deaths.expect(members[i].id)
-		p.cut()
-	}
-	if err := pause(ctx, time.Duration(seconds*float64(time.Second))); err != nil {
-		return m, err
-	}
-	v := o.crowd.all()[0].reg.View()
-	var again []*sighting
-	for _, c := range members {
-		if !gone(v, c.id, before[c.id]) {
-			return m, errors.New("a partitioned member was not declared dead: increase -cut")
-		}
-		again = append(again, o.crowd.watch(ctx, func(w *member, v kvregistry.View) bool {
-			if w != c && before[w.id] != 0 {
-				return true // Each partitioned member has its own sample.
-			}
-			return is(v, c.id, before[c.id]) && (w != c || len(v.Members) == o.n-1+len(members) && !v.Stale)
-		}))
-	}
-	start := time.Now()
-	for _, p := range proxies {
-		p.heal()
-	}
-	for _, s := range again {
-		took, err := s.since(start)
-		if err != nil {
-			return m, err
-		}
-		m.samples = append(m.samples, took)
-	}
-	m.note = fmt.Sprintf("%d members partitioned for %.0f s; from the moment the partition heals", len(members), seconds)
 	return m, nil
 }
 

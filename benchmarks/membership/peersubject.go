@@ -15,17 +15,14 @@ var rolePeer = bench.AddRole("memberlist", bePeer)
 type peerSubject struct {
 	proc *bench.Process
 	name string
-	port int
 }
 
 type peerOrder struct {
-	Name, Meta, Seed string
-	Port             int
+	Name, Seed string
 }
 
 type peerAnswer struct {
-	Port int
-	Err  string
+	Err string
 }
 
 // launchPeer starts a process whose member joins immediately. It does not wait for the join.
@@ -51,7 +48,6 @@ func (s *peerSubject) joined() error {
 	if err != nil {
 		return fmt.Errorf("the memberlist process of %s: %w", s.name, err)
 	}
-	s.port = answer.Port
 	return nil
 }
 
@@ -69,10 +65,9 @@ func bePeer(_ context.Context, in *json.Decoder, out *json.Encoder) error {
 		return err
 	}
 	var answer peerAnswer
-	p, err := newPeer(order.Name, order.Meta, order.Port, nil)
+	p, err := newPeer(order.Name, nil)
 	if err == nil {
 		defer p.close()
-		answer.Port = int(p.list.LocalNode().Port)
 		_, err = p.list.Join([]string{order.Seed})
 	}
 	if err != nil {

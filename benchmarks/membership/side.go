@@ -15,12 +15,9 @@ type side interface {
 	form(ctx context.Context, rounds int) (measured, error)
 	// start creates the cluster for the other cases.
 	start(ctx context.Context) error
-	// churn measures a member that joins, updates its metadata and leaves.
-	churn(ctx context.Context, rounds int) (join, update, leave measured, err error)
+	join(ctx context.Context, rounds int) (measured, error)
 	crash(ctx context.Context, rounds int) (measured, error)
 	hang(ctx context.Context, rounds int) (measured, error)
-	restart(ctx context.Context, rounds int) (measured, error)
-	rejoin(ctx context.Context, seconds float64) (measured, error)
 	// falseDeaths returns the number of live members that were declared dead.
 	falseDeaths() int
 	close()

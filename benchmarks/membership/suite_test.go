@@ -7,8 +7,6 @@ import (
 	"errors"
 	"flag"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,63 +44,24 @@ func lines(t *testing.T, ctx context.Context, opts bench.Options, args ...string
 	return all, err
 }
 
-// TestSuiteMeasures runs each kind of case once, small, and looks whether the
-// figures can be true. No figure may be too good: a grace is over before anybody
-// is called dead, and a hang takes longer.
 func TestSuiteMeasures(t *testing.T) {
-	for _, part := range []struct {
-		name   string
-		args   []string
-		beside bool
-		// least is the smallest figure of each case that can be true.
-		least map[string]float64
-	}{
-		{"beside memberlist", nil, true, map[string]float64{
-			"form": 0.001, "join_seen_by_all": 0.0001, "update_seen_by_all": 0.0001, "leave_seen_by_all": 0.0001,
-			"crash_seen_by_all": 0.0001, "false_deaths": 0,
-		}},
-		{"alone", []string{"-peers=false", "-cut", "20s"}, false, map[string]float64{
-			// With memberlist, which takes a minute for a restart and half for a cut,
-			// this would take too long.
-			"restart_same_name": 0.001, "hang_seen_by_all": 3, "rejoin_after_partition": 0.0001,
-		}},
-		{"scale", []string{"-idle", "1s"}, false, map[string]float64{
-			"crash_100_seen_by_all": 0.0001, "restart_all_true_again": 0.01, "idle_cpu_cores": 0, "server_mb": 5, "msgs_per_s": 1,
-		}},
-	} {
-		t.Run(part.name, func(t *testing.T) {
-			t.Parallel()
-			opts := bench.Options{Rounds: 1, Cases: slices.Collect(maps.Keys(part.least))}
-			all, err := lines(t, t.Context(), opts, append(part.args, "-nodes", "5", "-slow-rounds", "1")...)
-			if err != nil {
-				t.Fatal(err)
+	// least is the smallest figure of each case that can be true.
+	least := map[any]float64{caseForm: 0.001, caseJoin: 0.0001, caseCrash: 0.0001, caseHang: 3, caseFalseDeaths: 0}
+	all, err := lines(t, t.Context(), bench.Options{Rounds: 1}, "-nodes", "5")
+	if err != nil || len(all) != len(least) {
+		t.Fatalf("%d results: %v", len(all), err)
+	}
+	for _, r := range all {
+		for _, side := range []string{"ours", "theirs"} {
+			if figure, ok := r[side].(float64); !ok || figure < least[r["case"]] {
+				t.Errorf("%s is implausible: %v", side, r)
 			}
-			if len(all) != len(opts.Cases) {
-				t.Errorf("%d results of %v", len(all), opts.Cases)
-			}
-			for _, r := range all {
-				name, _ := r["case"].(string)
-				if r["suite"] != "membership" || r["nodes"] != 5.0 || r["servers"] != 1.0 || r["samples"] != 1.0 || r["unit"] == "" || r["lower_is_better"] != true {
-					t.Errorf("%v", r)
-				}
-				ours, ok := r["ours"].(float64)
-				least, known := part.least[name]
-				if !ok || !known || r["min"] != ours || r["max"] != ours || ours < least {
-					t.Errorf("%s: ours %v, min %v, max %v; at least %v", name, r["ours"], r["min"], r["max"], least)
-				}
-				if _, ok := r["theirs"].(float64); ok != part.beside || ok != (r["peer"] == "memberlist") {
-					t.Errorf("%s: memberlist beside it: %v: %v", name, ok, r)
-				}
-				if _, ok := r["ratio"].(float64); ok != (part.beside && name != "false_deaths") {
-					t.Errorf("%s: a ratio: %v: %v", name, ok, r)
-				}
-			}
-		})
+		}
 	}
 }
 
 func TestSuiteRefuses(t *testing.T) {
-	for _, args := range [][]string{{"-nodes", "2"}, {"-nodes", "x"}, {"-servers", "2"}, {"-slow-rounds", "0"}} {
+	for _, args := range [][]string{{"-nodes", "2"}, {"-nodes", "x"}, {"-servers", "2"}} {
 		if _, err := lines(t, t.Context(), bench.Options{}, args...); err == nil || !strings.Contains(err.Error(), args[0]) {
 			t.Errorf("%v: %v", args, err)
 		}

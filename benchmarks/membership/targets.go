@@ -14,23 +14,12 @@ func (s *Suite) Targets() []bench.Target {
 		return func(r bench.Result) bool { return r.Ours < median && (r.P95 == nil || *r.P95 < p95) }
 	}
 	beside := func(r bench.Result) bool { return r.Ratio != nil }
-	targets := []bench.Target{
-		{Case: "crash_seen_by_all", Says: "under 0.9 s", Applies: upTo(50), Met: under(0.9)},
-		{Case: "crash_seen_by_all", Says: "under 0.12 of memberlist", Applies: beside, Met: func(r bench.Result) bool { return *r.Ratio < 0.12 }},
-		{Case: "restart_same_name", Says: "under 0.1 s", Applies: upTo(50), Met: under(0.1)},
-		{Case: "hang_seen_by_all", Says: "under 6 s", Applies: upTo(50), Met: under(6)},
-		{Case: "rejoin_after_partition", Says: "under 2 s", Applies: upTo(50), Met: under(2)},
-		{Case: "false_deaths", Says: "0", Met: func(r bench.Result) bool { return r.Ours == 0 }},
-		{Case: "crash_100_seen_by_all", Says: "under 5 s", Met: under(5)},
-		{Case: "restart_all_true_again", Says: "under 15 s", Applies: upTo(1000), Met: under(15)},
-		{Case: "idle_cpu_cores", Says: "under 0.3 cores", Applies: upTo(1000), Met: under(0.3)},
-		{Case: "msgs_per_s", Says: "under 8 per member", Met: func(r bench.Result) bool { return r.Ours < 8*float64(r.Nodes) }},
-		{Case: "form", Says: "under 60 s", Applies: upTo(1000), Met: under(60)},
+	return []bench.Target{
+		{Case: caseCrash, Says: "under 0.9 s", Applies: upTo(50), Met: under(0.9)},
+		{Case: caseCrash, Says: "under 0.12 of memberlist", Applies: beside, Met: func(r bench.Result) bool { return *r.Ratio < 0.12 }},
+		{Case: caseHang, Says: "under 6 s", Applies: upTo(50), Met: under(6)},
+		{Case: caseFalseDeaths, Says: "0", Met: func(r bench.Result) bool { return r.Ours == 0 }},
+		{Case: caseForm, Says: "under 60 s", Applies: upTo(1000), Met: under(60)},
+		{Case: caseJoin, Says: "under 20 ms, p95 under 60 ms", Applies: upTo(50), Met: tail(0.020, 0.060)},
 	}
-	for _, name := range []string{"join_seen_by_all", "update_seen_by_all", "leave_seen_by_all"} {
-		targets = append(targets, bench.Target{
-			Case: name, Says: "under 20 ms, p95 under 60 ms", Applies: upTo(50), Met: tail(0.020, 0.060),
-		})
-	}
-	return targets
 }
